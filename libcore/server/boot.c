@@ -25,7 +25,7 @@ struct start {
     bool rebuild;                 /* the store is made anew from the whole log */
     struct wal_snapshot snapshot; /* where reading the log begins */
     raft_index newest_snapshot;   /* of any usable record */
-    raft_index log_last;          /* that the log reaches */
+    struct wal_survey log;
     struct wal_contents contents;
     struct store_start store;
     struct raft_conf_state conf;
@@ -75,33 +75,41 @@ static int log_is_whole(struct server *s, struct arena *arena, bool *whole, stru
     return rc == E_NOTFOUND || rc == E_EOF || !good ? 0 : rc;
 }
 
+/* A snapshot's file is written just before its record, so the newest file nearly always names where the log begins. */
+static struct wal_snapshot guess_snapshot(const struct server *s)
+{
+    const struct snap_opts o = {.disk = s->disk, .alloc = s->alloc};
+    struct wal_snapshot guess = {0, 0};
+    struct snap_list files;
+    if (snap_list(&o, s->dir.snap, &files, NULL) < 0) return guess;
+    if (files.count > 0) guess = (struct wal_snapshot){files.names[0].index, files.names[0].term};
+    snap_list_deinit(&files);
+    return guess;
+}
+
 /* The newest snapshot record that is committed; (0,0) stands in every log. */
 static int find_snapshot(struct server *s, struct start *st, struct errmsg *em)
 {
-    struct wal_snapshot *list = NULL;
-    size_t count = 0;
-    int rc = wal_survey(&s->wal_opts, s->dir.wal, &list, &count, &st->log_last, em);
+    const struct wal_snapshot guess = guess_snapshot(s);
+    int rc = wal_survey(&s->wal_opts, s->dir.wal, &guess, &st->log, em);
     if (rc < 0) {
         errmsg_prefix(em, "cannot read the log in %s", s->dir.wal);
         return rc;
     }
-    if (count > 0) st->snapshot = list[count - 1];
+    if (st->log.snapshot_count > 0) st->snapshot = st->log.snapshots[st->log.snapshot_count - 1];
     st->newest_snapshot = st->snapshot.index;
-    wal_snapshots_free(&s->wal_opts, list, count);
     return 0;
 }
 
 static int open_log(struct server *s, struct start *st, struct errmsg *em)
 {
-    bool repaired = false;
-    int rc = wal_open_repair(&s->wal_opts, s->dir.wal, st->snapshot, &st->contents, &repaired,
-                             &s->wal, em);
+    int rc = wal_survey_open(&st->log, st->snapshot, &st->contents, &s->wal, em);
     if (rc == E_LOCKED) {
         errmsg_set(em, "%s is in use by another process; stop it, or use another --data-dir",
                    s->dir.wal);
     }
     if (rc < 0) return rc;
-    if (repaired) LOG(s->log, LOG_INFO, "repaired WAL", LOGF_STR("path", s->dir.wal));
+    if (st->log.repaired) LOG(s->log, LOG_INFO, "repaired WAL", LOGF_STR("path", s->dir.wal));
     struct pb_metadata meta;
     if (pb_metadata_decode(bytes_of(st->contents.metadata, st->contents.metadata_len), &meta) < 0) {
         errmsg_set(em, "the log in %s has no readable metadata", s->dir.wal);
@@ -255,7 +263,7 @@ static int check_versions(const struct server *s, const struct start *st, struct
 static int check_index(const struct server *s, const struct start *st, struct errmsg *em)
 {
     if (st->rebuild) return 0;
-    return server__check_reach(s->dir.db, st->store.consistent_index, st->log_last,
+    return server__check_reach(s->dir.db, st->store.consistent_index, st->log.last_index,
                                st->snapshot.index, em);
 }
 
@@ -430,6 +438,7 @@ int server__boot(struct server *s, struct errmsg *em)
     struct start st = {.wal_exists = false};
     arena_init(&st.arena, s->alloc, 16 * 1024 * 1024);
     int rc = boot(s, &st, em);
+    wal_survey_deinit(&st.log);
     wal_contents_deinit(&st.contents);
     server__store_start_deinit(&st.store);
     arena_deinit(&st.arena);

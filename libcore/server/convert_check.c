@@ -61,15 +61,14 @@ static int look_behind(struct server *s, raft_index index, struct reach *out, st
 /* All of it; of the snapshots those that are committed. */
 static int survey(struct server *s, struct reach *out, struct errmsg *em)
 {
-    struct wal_snapshot *list = NULL;
-    size_t count = 0;
-    out->snapshot = 0;
-    int rc = wal_survey(&s->wal_opts, s->dir.wal, &list, &count, &out->last, em);
+    struct wal_survey log;
+    int rc = wal_survey(&s->wal_opts, s->dir.wal, NULL, &log, em);
     if (rc < 0) return read_failed(s, rc, em);
-    for (size_t i = 0; i < count; i++) {
-        if (list[i].index > out->snapshot) out->snapshot = list[i].index;
+    *out = (struct reach){.last = log.last_index};
+    for (size_t i = 0; i < log.snapshot_count; i++) {
+        if (log.snapshots[i].index > out->snapshot) out->snapshot = log.snapshots[i].index;
     }
-    wal_snapshots_free(&s->wal_opts, list, count);
+    wal_survey_deinit(&log);
     return 0;
 }
 

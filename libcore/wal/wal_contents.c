@@ -1,4 +1,4 @@
-/* What the records of a log amount to: for a restart, for a check, for the list of snapshots.
+/* What the records of a log amount to: for a restart, for a check.
  *
  * Entries behind the start snapshot form a list without holes; a record for a position that is there already drops
  * that entry and all behind it first, as after a change of leader (disk-format.md 2.8). */
@@ -104,7 +104,7 @@ static int on_metadata(const struct wal_view *v, struct wal_contents *c, struct 
     return 0;
 }
 
-static int on_state(const struct wal_view *v, struct raft_hard_state *out, struct errmsg *em)
+int wal__state_decode(const struct wal_view *v, struct raft_hard_state *out, struct errmsg *em)
 {
     struct pb_hard_state s;
     if (pb_hard_state_decode(v->data, &s) < 0) return bad(em, E_CORRUPT, v, "state does not parse");
@@ -113,7 +113,7 @@ static int on_state(const struct wal_view *v, struct raft_hard_state *out, struc
 }
 
 /* Index and term of a snapshot record; its conf state is not looked at. */
-static int snapshot_decode(const struct wal_view *v, struct wal_snapshot *out, struct errmsg *em)
+int wal__snapshot_decode(const struct wal_view *v, struct wal_snapshot *out, struct errmsg *em)
 {
     struct wal_snapshot s = {0};
     struct pb_reader in = pb_reader_of(v->data);
@@ -145,7 +145,7 @@ static int on_snapshot(const struct wal_view *v, struct wal_snapshot start, stru
                        struct errmsg *em)
 {
     struct wal_snapshot s;
-    int rc = snapshot_decode(v, &s, em);
+    int rc = wal__snapshot_decode(v, &s, em);
     if (rc < 0) return rc;
     drop_replaced(c, start.index, s);
     if (s.index != start.index) return 0;
@@ -155,13 +155,13 @@ static int on_snapshot(const struct wal_view *v, struct wal_snapshot start, stru
     return 0;
 }
 
-static int on_record(struct wal_reader *r, const struct wal_view *v, struct wal_snapshot start,
-                     bool keep_entries, struct wal_contents *c, struct errmsg *em)
+int wal__collect_record(struct wal_reader *r, const struct wal_view *v, struct wal_snapshot start,
+                        bool keep_entries, struct wal_contents *c, struct errmsg *em)
 {
     switch (v->type) {
     case WAL_METADATA: return on_metadata(v, c, em);
     case WAL_ENTRY: return keep_entries ? on_entry(r, v, start.index, c, em) : 0;
-    case WAL_STATE: return on_state(v, &c->hard_state, em);
+    case WAL_STATE: return wal__state_decode(v, &c->hard_state, em);
     case WAL_SNAPSHOT: return on_snapshot(v, start, c, em);
     case WAL_CRC: return 0;
     }
@@ -175,7 +175,7 @@ int wal__collect(struct wal_reader *r, struct wal_snapshot start, bool keep_entr
     struct wal_view v;
     int rc;
     while ((rc = wal_reader_next(r, &v, em)) == 0) {
-        rc = on_record(r, &v, start, keep_entries, c, em);
+        rc = wal__collect_record(r, &v, start, keep_entries, c, em);
         if (rc < 0) return rc;
     }
     return rc == E_NOTFOUND ? 0 : rc;
@@ -221,94 +221,4 @@ int wal_verify(const struct wal_opts *o, const char *dir, struct wal_snapshot st
     if (rc == 0) *state = c.hard_state;
     wal_contents_deinit(&c);
     return rc;
-}
-
-/* ---- snapshots ------------------------------------------------------------------------------------------- */
-
-struct snapshot_list {
-    const struct alloc *alloc;
-    struct wal_snapshot *v;
-    size_t count;
-    size_t cap;
-};
-
-static int snapshot_add(struct snapshot_list *l, struct wal_snapshot s)
-{
-    if (l->count == l->cap) {
-        size_t cap = l->cap == 0 ? 16 : l->cap * 2;
-        struct wal_snapshot *v =
-            l->alloc->resize(l->alloc->arg, l->v, l->cap * sizeof *v, cap * sizeof *v);
-        if (v == NULL) return E_NOMEM;
-        l->v = v;
-        l->cap = cap;
-    }
-    l->v[l->count++] = s;
-    return 0;
-}
-
-/* Like upstream's scan: records of other types are not judged here. */
-static int snapshot_scan(struct wal_reader *r, struct snapshot_list *l,
-                         struct raft_hard_state *state, raft_index *last, struct errmsg *em)
-{
-    struct wal_view v;
-    int rc;
-    while ((rc = wal_reader_next(r, &v, em)) == 0) {
-        struct wal_snapshot s;
-        if (v.type == WAL_STATE) rc = on_state(&v, state, em);
-        if (v.type == WAL_SNAPSHOT) {
-            rc = snapshot_decode(&v, &s, em);
-            if (rc == 0) rc = snapshot_add(l, s);
-            if (rc == 0 && s.index > *last) *last = s.index;
-        }
-        struct pb_entry e;
-        if (v.type == WAL_ENTRY && pb_entry_decode(v.data, &e) == 0) *last = e.index;
-        if (rc < 0) return rc;
-    }
-    return rc == E_NOTFOUND || rc == E_EOF ? 0 : rc;
-}
-
-/* Keeps those that are committed, in an array of exactly their number. */
-static int snapshot_trim(struct snapshot_list *l, raft_index commit, struct wal_snapshot **out,
-                         size_t *n)
-{
-    size_t kept = 0;
-    for (size_t i = 0; i < l->count; i++)
-        if (l->v[i].index <= commit) l->v[kept++] = l->v[i];
-    struct wal_snapshot *v = NULL;
-    if (kept > 0) {
-        v = alloc_new(l->alloc, kept * sizeof *v);
-        if (v == NULL) return E_NOMEM;
-        memcpy(v, l->v, kept * sizeof *v);
-    }
-    *out = v;
-    *n = kept;
-    return 0;
-}
-
-int wal_snapshots(const struct wal_opts *o, const char *dir, struct wal_snapshot **out, size_t *n,
-                  struct errmsg *em)
-{
-    raft_index last;
-    return wal_survey(o, dir, out, n, &last, em);
-}
-
-int wal_survey(const struct wal_opts *o, const char *dir, struct wal_snapshot **out, size_t *n,
-               raft_index *last, struct errmsg *em)
-{
-    struct wal_reader *r;
-    int rc = wal_reader_open_all(o, dir, &r, em);
-    if (rc < 0) return rc;
-    struct snapshot_list l = {.alloc = o->alloc};
-    struct raft_hard_state state = {0};
-    *last = 0;
-    rc = snapshot_scan(r, &l, &state, last, em);
-    wal_reader_close(r);
-    if (rc == 0) rc = snapshot_trim(&l, state.commit, out, n);
-    if (l.v != NULL) alloc_free(o->alloc, l.v, l.cap * sizeof *l.v);
-    return rc;
-}
-
-void wal_snapshots_free(const struct wal_opts *o, struct wal_snapshot *list, size_t n)
-{
-    if (list != NULL) alloc_free(o->alloc, list, n * sizeof *list);
 }

@@ -86,6 +86,12 @@ int wal__reader_over(const struct wal_opts *o, const char *dir, const struct wal
 
 /* ---- what a reader's records amount to (wal_contents.c) ---- */
 
+/* The data of a record; E_CORRUPT with its place. */
+int wal__state_decode(const struct wal_view *v, struct raft_hard_state *out, struct errmsg *em);
+int wal__snapshot_decode(const struct wal_view *v, struct wal_snapshot *out, struct errmsg *em);
+/* Adds the record that was just read. */
+int wal__collect_record(struct wal_reader *r, const struct wal_view *v, struct wal_snapshot start,
+                        bool keep_entries, struct wal_contents *c, struct errmsg *em);
 /* Reads to the end. 0 at a clean end, else what ended it. */
 int wal__collect(struct wal_reader *r, struct wal_snapshot start, bool keep_entries,
                  struct wal_contents *c, struct errmsg *em);
@@ -113,6 +119,19 @@ struct wal {
     bool failed;   /* takes no more */
 };
 
+/* Behind the last record of the last segment. */
+struct wal__end {
+    uint64_t offset;
+    uint32_t crc;
+};
+
+/* Opens and locks the segments from the one that has `from` on, without waiting. Close and deinit `*segs` in any case. */
+int wal__lock_from(const struct wal_opts *o, const char *dir, raft_index from,
+                   struct wal__segments *segs, struct errmsg *em);
+/* A handle that appends to `segs`, which hold `c` and were read to `end`; they move into it. */
+int wal__resume(const struct wal_opts *o, const char *dir, struct wal__segments *segs,
+                const struct wal_contents *c, struct wal__end end, struct wal **out,
+                struct errmsg *em);
 /* Allocates a handle without files; `metadata` is copied. */
 int wal__new(const struct wal_opts *o, const char *dir, struct bytes metadata, struct wal **out);
 /* Frees it; files are closed, nothing is written. */

@@ -101,6 +101,14 @@ static int lock_all(const struct wal_opts *o, const char *dir, struct wal__segme
     return 0;
 }
 
+int wal__lock_from(const struct wal_opts *o, const char *dir, raft_index from,
+                   struct wal__segments *segs, struct errmsg *em)
+{
+    int rc = wal__segments_list(o, dir, segs, em);
+    if (rc == 0) rc = wal__segments_select(segs, from, em);
+    return rc < 0 ? rc : lock_all(o, dir, segs, em);
+}
+
 /* Behind the last record there may be remains of later ones, hidden by a zero length word. They were never synced;
  * overwriting a part of them would make a log that reads as corrupt. So they go, durably, before anything is written. */
 static int zero_tail(struct wal *w, struct errmsg *em)
@@ -118,17 +126,38 @@ static int zero_tail(struct wal *w, struct errmsg *em)
 }
 
 /* Makes the handle ready to append where the reader came to its end. */
-static int stand_at_end(struct wal *w, const struct wal_reader *r, raft_index last_index,
+static int stand_at_end(struct wal *w, struct wal__end end, raft_index last_index,
                         struct errmsg *em)
 {
-    w->offset = wal_reader_offset(r);
-    w->crc = wal_reader_crc(r);
+    w->offset = end.offset;
+    w->crc = end.crc;
     w->last_index = last_index;
     int rc = zero_tail(w, em);
     if (rc < 0 || w->offset > 0) return rc;
     /* An empty last segment gets its head again, so that it can be read without the one before. */
     rc = wal__put_head(w, em);
     return rc < 0 ? rc : wal_sync(w, em);
+}
+
+int wal__resume(const struct wal_opts *o, const char *dir, struct wal__segments *segs,
+                const struct wal_contents *c, struct wal__end end, struct wal **out,
+                struct errmsg *em)
+{
+    ASSERT(segs->count > 0);
+    struct wal *w = NULL;
+    int rc = wal__new(o, dir, bytes_of(c->metadata, c->metadata_len), &w);
+    if (rc < 0) return rc;
+    w->segs = *segs;
+    *segs = (struct wal__segments){.alloc = o->alloc};
+    rc = stand_at_end(w, end, c->last_index, em);
+    if (rc < 0) {
+        wal_abandon(w);
+        return rc;
+    }
+    w->state = c->hard_state;
+    w->sync_due = w->unsynced = true; /* what was read may be in the page cache only */
+    *out = w;
+    return 0;
 }
 
 static int read_for_writing(const struct wal_opts *o, const char *dir, struct wal_snapshot start,
@@ -138,23 +167,10 @@ static int read_for_writing(const struct wal_opts *o, const char *dir, struct wa
     struct wal_reader *r;
     int rc = wal__reader_over(o, dir, segs, &r);
     if (rc < 0) return rc;
-    struct wal *w = NULL;
     rc = wal__collect(r, start, true, c, em);
-    if (rc == 0) rc = wal__new(o, dir, bytes_of(c->metadata, c->metadata_len), &w);
-    if (rc == 0) {
-        w->segs = *segs;
-        *segs = (struct wal__segments){.alloc = o->alloc};
-        rc = stand_at_end(w, r, c->last_index, em);
-        w->state = c->hard_state;
-        w->sync_due = w->unsynced = true; /* what was read may be in the page cache only */
-    }
+    const struct wal__end end = {wal_reader_offset(r), wal_reader_crc(r)};
     wal_reader_close(r);
-    if (rc < 0) {
-        wal_abandon(w);
-        return rc;
-    }
-    *out = w;
-    return 0;
+    return rc < 0 ? rc : wal__resume(o, dir, segs, c, end, out, em);
 }
 
 int wal_open(const struct wal_opts *o, const char *dir, struct wal_snapshot start,
@@ -162,10 +178,7 @@ int wal_open(const struct wal_opts *o, const char *dir, struct wal_snapshot star
 {
     struct wal__segments segs = {.alloc = o->alloc};
     struct wal_contents c = {.alloc = o->alloc};
-    int rc = wal__segments_list(o, dir, &segs, em);
-    if (rc < 0) return rc;
-    rc = wal__segments_select(&segs, start.index, em);
-    if (rc == 0) rc = lock_all(o, dir, &segs, em);
+    int rc = wal__lock_from(o, dir, start.index, &segs, em);
     if (rc == 0) rc = read_for_writing(o, dir, start, &segs, &c, out, em);
     wal__segments_close(&segs, o->disk);
     wal__segments_deinit(&segs);

@@ -124,10 +124,33 @@ int wal_verify(const struct wal_opts *o, const char *dir, struct wal_snapshot st
  * Owner:   gives `*out`, an array of `*n` (wal_snapshots_free()). */
 int wal_snapshots(const struct wal_opts *o, const char *dir, struct wal_snapshot **out, size_t *n,
                   struct errmsg *em);
-
-/* The same, and the index that the log reaches: of its last entry, or of a later snapshot. */
-int wal_survey(const struct wal_opts *o, const char *dir, struct wal_snapshot **out, size_t *n,
-               raft_index *last, struct errmsg *em);
 void wal_snapshots_free(const struct wal_opts *o, struct wal_snapshot *list, size_t n);
+
+/* ---- a start that reads each segment once ---- */
+
+struct wal_survey {
+    struct wal_snapshot *snapshots; /* as of wal_snapshots() */
+    size_t snapshot_count;
+    raft_index last_index; /* of the last entry, or of a later snapshot */
+    bool repaired;         /* wal_survey_open() has cut off a torn end */
+    /* private */
+    struct wal_opts opts;
+    const char *dir;
+    struct wal_gathered *gathered;
+};
+
+/* Reads the whole log and changes nothing. With a `guess` (may be NULL) of the snapshot that it will be opened at, the segments
+ * from there on are locked, if they can be, and their entries kept.
+ *
+ * Owner:   borrows `dir` until wal_survey_deinit(), for which it gives `*out`.   Errors: of the reader; a torn end is none. */
+int wal_survey(const struct wal_opts *o, const char *dir, const struct wal_snapshot *guess,
+               struct wal_survey *out, struct errmsg *em);
+
+/* As wal_open_repair(); when the guess was `start` and the log is sound, nothing is read again. */
+int wal_survey_open(struct wal_survey *s, struct wal_snapshot start, struct wal_contents *contents,
+                    struct wal **out, struct errmsg *em);
+
+/* A zeroed survey is allowed. */
+void wal_survey_deinit(struct wal_survey *s);
 
 #endif

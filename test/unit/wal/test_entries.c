@@ -252,9 +252,90 @@ static void memory_fails_at_each_allocation(void **state)
     end(&w);
 }
 
+static int no_read(void *arg, struct disk_file *f, uint64_t offset, void *data, size_t len,
+                   size_t *got)
+{
+    return E_IO;
+}
+
+/* A closed log of several segments: 200 entries, snapshots at 50 and 120. */
+static void begin_with_snapshots(struct world *w)
+{
+    begin(w);
+    save(w, 1, 1, 60, 60);
+    snapshot(w, 50, 1);
+    save(w, 1, 61, 200, 190);
+    snapshot(w, 120, 1);
+    assert_int_equal(wal_close(w->w, &w->em), 0);
+    w->w = NULL;
+}
+
+/* Opens at the newest snapshot, and sees that the log goes on from its end. */
+static void open_and_append(struct world *w, struct wal_survey *s)
+{
+    struct wal_contents c;
+    assert_int_equal(s->last_index, 200);
+    assert_int_equal(s->snapshot_count, 3);
+    assert_int_equal(wal_survey_open(s, s->snapshots[2], &c, &w->w, &w->em), 0);
+    wal_survey_deinit(s);
+    assert_int_equal(c.entry_count, 80);
+    assert_int_equal(c.entries[0].index, 121);
+    assert_int_equal(c.hard_state.commit, 190);
+    wal_contents_deinit(&c);
+    save(w, 1, 201, 205, 205);
+    assert_int_equal(found_behind(w, 120, 1), 85);
+}
+
+static void after_a_right_guess_nothing_is_read_again(void **state)
+{
+    struct world w;
+    struct wal_survey s;
+    begin_with_snapshots(&w);
+    struct disk disk = *w.o.disk;
+    struct wal_opts o = w.o;
+    o.disk = &disk;
+    size_t changes = simdisk_op_count(w.disk);
+    assert_int_equal(wal_survey(&o, DIR, &(struct wal_snapshot){120, 1}, &s, &w.em), 0);
+    assert_int_equal(simdisk_op_count(w.disk), changes);
+    disk.read = no_read;
+    open_and_append(&w, &s);
+    end(&w);
+}
+
+static void a_wrong_guess_does_no_harm(void **state)
+{
+    const struct wal_snapshot guesses[] = {{0, 0}, {50, 1}, {120, 2}, {150, 1}, {999, 1}};
+    for (size_t i = 0; i < sizeof guesses / sizeof *guesses; i++) {
+        struct world w;
+        struct wal_survey s;
+        begin_with_snapshots(&w);
+        assert_int_equal(wal_survey(&w.o, DIR, &guesses[i], &s, &w.em), 0);
+        open_and_append(&w, &s);
+        end(&w);
+    }
+}
+
+static void nobody_writes_between_a_survey_and_its_opening(void **state)
+{
+    const struct wal_snapshot start = {120, 1};
+    struct world w;
+    struct wal_survey first, second;
+    struct wal_contents c;
+    begin_with_snapshots(&w);
+    assert_int_equal(wal_survey(&w.o, DIR, &start, &first, &w.em), 0);
+    assert_int_equal(wal_survey(&w.o, DIR, &start, &second, &w.em), 0);
+    assert_int_equal(wal_survey_open(&second, start, &c, &w.w, &w.em), E_LOCKED);
+    wal_survey_deinit(&first);
+    open_and_append(&w, &second);
+    end(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(after_a_right_guess_nothing_is_read_again),
+        cmocka_unit_test(a_wrong_guess_does_no_harm),
+        cmocka_unit_test(nobody_writes_between_a_survey_and_its_opening),
         cmocka_unit_test(an_overwritten_tail_is_gone_behind_a_later_snapshot),
         cmocka_unit_test(a_received_snapshot_takes_the_place_of_the_log),
         cmocka_unit_test(a_snapshot_of_our_own_keeps_what_is_behind_it),

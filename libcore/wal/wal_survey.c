@@ -1,0 +1,191 @@
+/* One reading of the whole log: its snapshots, its end, and what a start needs of it.
+ *
+ * Which snapshot a start begins at is known only at the log's end, while the entries behind it come before. So the caller
+ * guesses, and what wal_open() would gather for that guess is gathered on the way, under the same locks. Whatever is
+ * unusual (a wrong guess, a torn end, a lock, a hole) only drops what was gathered: wal_open() then meets it again and has the words.
+ * Rejected: gathering behind every snapshot in turn, which copies each entry of the log to keep the last few. */
+#include "base/assert.h"
+#include "base/err.h"
+#include "wal/wal_int.h"
+
+/* ---- what is gathered for the guess ----------------------------------------------------------------------- */
+
+struct wal_gathered {
+    struct wal_snapshot start;
+    struct wal__segments segs; /* locked, from the one that has `start` on */
+    struct wal_contents contents;
+    struct wal__end end;
+};
+
+static void gathered_drop(struct wal_survey *s)
+{
+    struct wal_gathered *g = s->gathered;
+    if (g == NULL) return;
+    wal__segments_close(&g->segs, s->opts.disk);
+    wal__segments_deinit(&g->segs);
+    wal_contents_deinit(&g->contents);
+    alloc_free(s->opts.alloc, g, sizeof *g);
+    s->gathered = NULL;
+}
+
+static void gather_begin(struct wal_survey *s, struct wal_snapshot start)
+{
+    ASSERT(s->gathered == NULL);
+    struct wal_gathered *g = alloc_new(s->opts.alloc, sizeof *g);
+    if (g == NULL) return;
+    *g = (struct wal_gathered){.start = start, .contents.alloc = s->opts.alloc};
+    s->gathered = g;
+    if (wal__lock_from(&s->opts, s->dir, start.index, &g->segs, NULL) < 0) gathered_drop(s);
+}
+
+static void gather(struct wal_survey *s, struct wal_reader *r, const struct wal_view *v)
+{
+    struct wal_gathered *g = s->gathered;
+    if (g == NULL || wal_reader_at(r) + g->segs.count < wal_reader_segment_count(r)) return;
+    if (wal__collect_record(r, v, g->start, true, &g->contents, NULL) < 0) gathered_drop(s);
+}
+
+/* The reader has listed the folder later than the locks were taken: its last segment must be theirs. */
+static void gather_end(struct wal_survey *s, const struct wal_reader *r, bool torn)
+{
+    struct wal_gathered *g = s->gathered;
+    if (g == NULL) return;
+    ASSERT(g->segs.count > 0);
+    g->end = (struct wal__end){wal_reader_offset(r), wal_reader_crc(r)};
+    if (torn || wal_reader_seq(r) != g->segs.v[g->segs.count - 1].seq) gathered_drop(s);
+}
+
+/* ---- snapshots ------------------------------------------------------------------------------------------- */
+
+struct snapshot_list {
+    const struct alloc *alloc;
+    struct wal_snapshot *v;
+    size_t count;
+    size_t cap;
+};
+
+static int snapshot_add(struct snapshot_list *l, struct wal_snapshot s)
+{
+    if (l->count == l->cap) {
+        size_t cap = l->cap == 0 ? 16 : l->cap * 2;
+        struct wal_snapshot *v =
+            l->alloc->resize(l->alloc->arg, l->v, l->cap * sizeof *v, cap * sizeof *v);
+        if (v == NULL) return E_NOMEM;
+        l->v = v;
+        l->cap = cap;
+    }
+    l->v[l->count++] = s;
+    return 0;
+}
+
+/* Keeps those that are committed, in an array of exactly their number. */
+static int snapshot_trim(struct snapshot_list *l, raft_index commit, struct wal_snapshot **out,
+                         size_t *n)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < l->count; i++)
+        if (l->v[i].index <= commit) l->v[kept++] = l->v[i];
+    struct wal_snapshot *v = NULL;
+    if (kept > 0) {
+        v = alloc_new(l->alloc, kept * sizeof *v);
+        if (v == NULL) return E_NOMEM;
+        memcpy(v, l->v, kept * sizeof *v);
+    }
+    *out = v;
+    *n = kept;
+    return 0;
+}
+
+/* Like upstream's scan: records of other types are not judged here. */
+static int note_record(struct wal_survey *s, const struct wal_view *v, struct snapshot_list *l,
+                       struct raft_hard_state *state, struct errmsg *em)
+{
+    struct pb_entry e;
+    struct wal_snapshot snap;
+    if (v->type == WAL_STATE) return wal__state_decode(v, state, em);
+    if (v->type == WAL_ENTRY && pb_entry_decode(v->data, &e) == 0) s->last_index = e.index;
+    if (v->type != WAL_SNAPSHOT) return 0;
+    int rc = wal__snapshot_decode(v, &snap, em);
+    if (rc < 0) return rc;
+    if (snap.index > s->last_index) s->last_index = snap.index;
+    return snapshot_add(l, snap);
+}
+
+static int scan(struct wal_survey *s, struct wal_reader *r, struct snapshot_list *l,
+                struct errmsg *em)
+{
+    struct raft_hard_state state = {0};
+    struct wal_view v;
+    int rc;
+    while ((rc = wal_reader_next(r, &v, em)) == 0) {
+        rc = note_record(s, &v, l, &state, em);
+        if (rc < 0) return rc;
+        gather(s, r, &v);
+    }
+    if (rc != E_NOTFOUND && rc != E_EOF) return rc;
+    gather_end(s, r, rc == E_EOF);
+    return snapshot_trim(l, state.commit, &s->snapshots, &s->snapshot_count);
+}
+
+/* ---- the face ---------------------------------------------------------------------------------------------- */
+
+int wal_survey(const struct wal_opts *o, const char *dir, const struct wal_snapshot *guess,
+               struct wal_survey *out, struct errmsg *em)
+{
+    struct wal_survey s = {.opts = *o, .dir = dir};
+    struct snapshot_list l = {.alloc = o->alloc};
+    struct wal_reader *r = NULL;
+    if (guess != NULL) gather_begin(&s, *guess);
+    int rc = wal_reader_open_all(o, dir, &r, em);
+    if (rc == 0) rc = scan(&s, r, &l, em);
+    wal_reader_close(r);
+    alloc_free(o->alloc, l.v, l.cap * sizeof *l.v);
+    if (rc < 0) {
+        wal_survey_deinit(&s);
+        return rc;
+    }
+    *out = s;
+    return 0;
+}
+
+int wal_survey_open(struct wal_survey *s, struct wal_snapshot start, struct wal_contents *contents,
+                    struct wal **out, struct errmsg *em)
+{
+    ASSERT(s->dir != NULL);
+    struct wal_gathered *g = s->gathered;
+    if (g == NULL || g->start.index != start.index || g->start.term != start.term) {
+        gathered_drop(s);
+        return wal_open_repair(&s->opts, s->dir, start, contents, &s->repaired, out, em);
+    }
+    int rc = wal__resume(&s->opts, s->dir, &g->segs, &g->contents, g->end, out, em);
+    if (rc == 0) {
+        *contents = g->contents;
+        g->contents = WAL_CONTENTS_EMPTY;
+    }
+    gathered_drop(s);
+    return rc;
+}
+
+void wal_survey_deinit(struct wal_survey *s)
+{
+    gathered_drop(s);
+    wal_snapshots_free(&s->opts, s->snapshots, s->snapshot_count);
+    *s = (struct wal_survey){0};
+}
+
+int wal_snapshots(const struct wal_opts *o, const char *dir, struct wal_snapshot **out, size_t *n,
+                  struct errmsg *em)
+{
+    struct wal_survey s;
+    int rc = wal_survey(o, dir, NULL, &s, em);
+    if (rc < 0) return rc;
+    ASSERT(s.gathered == NULL);
+    *out = s.snapshots;
+    *n = s.snapshot_count;
+    return 0;
+}
+
+void wal_snapshots_free(const struct wal_opts *o, struct wal_snapshot *list, size_t n)
+{
+    if (list != NULL) alloc_free(o->alloc, list, n * sizeof *list);
+}
