@@ -92,10 +92,8 @@ static size_t kv_size(const struct mvcc_change *c)
     return c->kv.len + (c->deletion ? pb_uint_size(FIELD_MOD_REVISION, (uint64_t)c->main) : 0);
 }
 
-static int add(struct watch_batch *b, const struct mvcc_change *c)
+static int add(struct watch_batch *b, const struct mvcc_change *c, const struct pb_kv *kv)
 {
-    struct pb_kv kv;
-    if (pb_kv_decode(c->kv, &kv) < 0) return E_CORRUPT;
     size_t inner = kv_size(c);
     size_t body = (c->deletion ? pb_uint_size(FIELD_TYPE, TYPE_DELETE) : 0) +
                   pb_len_size(FIELD_KV, inner);
@@ -110,17 +108,17 @@ static int add(struct watch_batch *b, const struct mvcc_change *c)
     uint8_t *stored = pb_write_len(at, FIELD_KV, inner);
     memcpy(stored, c->kv.data, c->kv.len);
     if (c->deletion) (void)pb_write_uint(stored + c->kv.len, FIELD_MOD_REVISION, (uint64_t)c->main);
-    size_t key_at = kv.key.len == 0 ? 0
-                                    : (size_t)(stored - piece) + (size_t)(kv.key.data - c->kv.data);
+    size_t key_at =
+        kv->key.len == 0 ? 0 : (size_t)(stored - piece) + (size_t)(kv->key.data - c->kv.data);
     b->events[b->count++] =
         (struct watch_event){.main = c->main,
                              .at = b->used,
                              .len = (uint32_t)len,
                              .body = (uint32_t)(start - piece),
                              .key_at = (uint32_t)key_at,
-                             .key_len = (uint32_t)kv.key.len,
+                             .key_len = (uint32_t)kv->key.len,
                              .deletion = c->deletion,
-                             .creation = !c->deletion && kv.create_revision == kv.mod_revision};
+                             .creation = !c->deletion && kv->create_revision == kv->mod_revision};
     b->used += len;
     return 0;
 }
@@ -175,6 +173,7 @@ int watch_builder_open(struct watch_builder *b, struct mvcc *m, const struct all
     b->events_max = WATCH_SLICE_EVENTS;
     b->bytes_max = WATCH_SLICE_BYTES;
     b->step_bytes_max = WATCH_STEP_BYTES;
+    b->wanted = NULL;
     return 0;
 }
 
@@ -183,7 +182,7 @@ static bool is_full(const struct watch_builder *b)
     return b->batch->count >= b->events_max || b->batch->used >= b->bytes_max;
 }
 
-/* 1: the row is in; 0: the batch is complete. */
+/* 1: a row was read; 0: the batch is complete. */
 static int read_row(struct watch_builder *b, struct errmsg *em)
 {
     struct mvcc_change c;
@@ -195,7 +194,13 @@ static int read_row(struct watch_builder *b, struct errmsg *em)
         return 0;
     }
     b->last = c.main;
-    rc = add(b->batch, &c);
+    struct pb_kv kv;
+    if (pb_kv_decode(c.kv, &kv) < 0) return E_CORRUPT;
+    if (b->wanted != NULL && is_full(b) && !b->wanted(b->arg, kv.key)) {
+        b->batch->sifted = c.main;
+        return 1;
+    }
+    rc = add(b->batch, &c, &kv);
     return rc < 0 ? rc : 1;
 }
 

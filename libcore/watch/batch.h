@@ -31,7 +31,8 @@ struct watch_event {
 struct watch_batch {
     atomic_uint refs;
     const struct alloc *alloc; /* usable from any thread */
-    int64_t from, to;          /* revisions, inclusive; every event of theirs is here */
+    int64_t from, to;          /* revisions, inclusive; every event of theirs is here, but: */
+    int64_t sifted; /* a revision of which the builder's `wanted` has left events out; 0: none */
     struct watch_event *events;
     size_t count, cap;
     struct rcbuf *bytes; /* NULL without events */
@@ -68,6 +69,9 @@ struct watch_builder {
     int64_t last;              /* revision of the last event; 0: none yet */
     size_t events_max, bytes_max;
     size_t step_bytes_max;
+    /* Asked about each further event of the revision in which the batch became full; NULL, as after opening: all are taken. */
+    bool (*wanted)(void *arg, struct bytes key);
+    void *arg;
 };
 
 /* Starts on [from, to] (`to` is published). It may end sooner, at the end of the revision in which it reaches `events_max` or

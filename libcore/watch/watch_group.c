@@ -11,12 +11,28 @@ void watch__group_init(struct watch_group *g, const struct watch_shard *s, bool 
     list_init(&g->link);
 }
 
+void watch__group_drop_slice(struct watch_group *g)
+{
+    watch_builder_close(&g->builder);
+    watch_batch_unref(g->batch);
+    g->batch = NULL;
+}
+
 void watch__group_deinit(struct watch_group *g)
 {
     ASSERT(g->count == 0);
-    watch_builder_close(&g->builder);
-    watch_batch_unref(g->batch);
+    watch__group_drop_slice(g);
     watch__index_deinit(&g->index);
+}
+
+/* What was sifted out before a watcher came may be for it. Then the slice is read again, and whole, so that newcomers cannot hold
+ * the group up a second time. */
+static void unsift(struct watch_group *g, const struct watch_watcher *w)
+{
+    const struct watch_batch *b = g->batch != NULL ? g->batch : g->builder.batch;
+    if (b == NULL || b->sifted == 0 || b->sifted < w->next) return;
+    g->whole_until = b->sifted;
+    watch__group_drop_slice(g);
 }
 
 int watch__group_add(struct watch_group *g, struct watch_watcher *w)
@@ -24,6 +40,7 @@ int watch__group_add(struct watch_group *g, struct watch_watcher *w)
     ASSERT(w->group == NULL);
     int rc = watch__index_add(&g->index, w);
     if (rc < 0) return rc;
+    unsift(g, w);
     w->group = g;
     list_remove(&w->link);
     list_push_back(&g->watchers, &w->link);

@@ -92,6 +92,7 @@ struct watch_group {
     struct watch_batch *batch; /* being given; NULL: none */
     size_t at;                 /* its next event */
     struct watch_builder builder;
+    int64_t whole_until; /* slices that begin at or below it are not sifted */
 };
 
 struct watch__hit {
@@ -137,6 +138,8 @@ struct watch_shard {
 
 void watch__group_init(struct watch_group *g, const struct watch_shard *s, bool live);
 void watch__group_deinit(struct watch_group *g);
+/* Lets go of what is being read or given; the group goes on at its position. */
+void watch__group_drop_slice(struct watch_group *g);
 int watch__group_add(struct watch_group *g, struct watch_watcher *w);
 /* Takes a watcher out of its group; it is then in no list. */
 void watch__group_drop(struct watch_watcher *w);

@@ -134,9 +134,7 @@ void watch_stream_progress(struct watch_stream *st)
 static void follow(struct watch_shard *s)
 {
     struct watch_group *g = &s->live;
-    watch_builder_close(&g->builder);
-    watch_batch_unref(g->batch);
-    g->batch = NULL;
+    watch__group_drop_slice(g);
     if (g->pos <= s->published) g->pos = s->published + 1;
 }
 

@@ -61,6 +61,15 @@ static void take_batch(struct watch_group *g, struct watch_batch *b)
     g->at = watch_batch_find(b, g->pos);
 }
 
+static bool is_watched(void *arg, struct bytes key)
+{
+    const struct watch_group *g = arg;
+    struct watch__cover c;
+    return watch__cover_first(&g->index, key, &c) != NULL;
+}
+
+/* A revision cannot be cut into slices. So that one of a million events costs no memory where nobody watches its keys, what
+ * exceeds the slice is sifted. */
 static int open_slice(struct watch_shard *s, struct watch_group *g, int64_t until)
 {
     struct watch_batch *b = watch__ring_take(s, g->pos, g->live ? g->pos : until);
@@ -69,7 +78,10 @@ static int open_slice(struct watch_shard *s, struct watch_group *g, int64_t unti
         return 1;
     }
     int rc = watch_builder_open(&g->builder, s->mvcc, s->alloc, g->pos, until);
-    return rc < 0 ? refused(s, g, rc) : 1;
+    if (rc < 0) return refused(s, g, rc);
+    if (g->pos > g->whole_until) g->builder.wanted = is_watched;
+    g->builder.arg = g;
+    return 1;
 }
 
 static int read_slice(struct watch_shard *s, struct watch_group *g)

@@ -360,9 +360,59 @@ static void test_event_bytes(void **state)
     rig_deinit(&r);
 }
 
+/* Revision 2, with the keys k00000 and so on; only history has it. */
+static void one_huge_revision(struct rig *r, unsigned keys)
+{
+    mvcc_entry_begin(r->k.m);
+    for (unsigned i = 0; i < keys; i++) {
+        char key[16];
+        snprintf(key, sizeof key, "k%05u", i);
+        (void)kit_write(&r->k, key, "v");
+    }
+    kit_seal(&r->k);
+    rig_publish(r, NULL, false);
+}
+
+static void test_unwatched_keys_of_a_huge_revision_take_no_memory(void **state)
+{
+    struct rig r;
+    struct test_heap heap;
+    test_heap_init(&heap);
+    rig_init(&r, &heap.alloc);
+    struct rig_watcher w = rig_watcher(1, "k77777", "k77779", 0);
+    rig_add(&r, &w);
+    one_huge_revision(&r, 100000);
+    while (watch_shard_step(r.shard) != 0)
+        assert_in_range(heap.live_bytes, 0, 1024 * 1024);
+    rig_expect(&r, "1:r2 k77777 k77778; ");
+    watch_remove(&w.w);
+    rig_deinit(&r);
+}
+
+static void test_who_comes_while_a_huge_revision_is_read_misses_nothing(void **state)
+{
+    for (int steps = 0, more = 1; more != 0; steps++) {
+        struct rig r;
+        rig_init(&r, NULL);
+        struct rig_watcher first = rig_watcher(1, "k00001", NULL, 0);
+        struct rig_watcher late = rig_watcher(2, "k08500", NULL, 2);
+        rig_add(&r, &first);
+        one_huge_revision(&r, 10000);
+        for (int i = 0; i < steps; i++)
+            more = watch_shard_step(r.shard);
+        rig_add(&r, &late);
+        rig_expect(&r, "1:r2 k00001; 2:r2 k08500; ");
+        watch_remove(&first.w);
+        watch_remove(&late.w);
+        rig_deinit(&r);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_unwatched_keys_of_a_huge_revision_take_no_memory),
+        cmocka_unit_test(test_who_comes_while_a_huge_revision_is_read_misses_nothing),
         cmocka_unit_test(test_from_now),
         cmocka_unit_test(test_now_is_what_is_published),
         cmocka_unit_test(test_from_the_past),
