@@ -161,7 +161,7 @@ struct mvcc_delete {
 /* Range rules of server-behaviour.md 2. Borrows `key` and `end` until deinit. Set on_lease, want_prev after it. */
 void mvcc_delete_init(struct mvcc_delete *d, struct mvcc *m, struct bytes key, struct bytes end);
 
-/* Deletes on, looking at no more than `keys_max` keys (about 0.2 us each). Nothing else may be written to the entry until
+/* Deletes on, looking at no more than `keys_max` keys (0.2 us each at most). Nothing else may be written to the entry until
  * it is done. Returns 1 while there is more, 0 at the end. Errors: E_NOMEM. */
 int mvcc_delete_step(struct mvcc_delete *d, size_t keys_max);
 void mvcc_delete_deinit(struct mvcc_delete *d);

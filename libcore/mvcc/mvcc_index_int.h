@@ -57,11 +57,18 @@ struct mvcc_hist {
 
 /* The newest revision stands in the item itself, so that reads of the present touch nothing else. */
 struct mvcc_item {
-    struct mvcc_hist *hist; /* NULL: there is one revision, this one */
+    union {
+        struct mvcc_hist *hist; /* unless brief; NULL: there is one revision, this one */
+        struct {
+            uint32_t back; /* revisions before `mod` */
+            uint32_t sub;
+        } put; /* when brief */
+    };
     int64_t mod;
-    int64_t create; /* create and version are 0 when tomb */
+    int64_t create; /* when tomb, create and version are 0, or those of `put` */
     int64_t version;
-    uint32_t sub;
+    uint32_t sub : 31;
+    uint32_t brief : 1; /* there are two revisions: `put`, and this one, its deletion */
     uint32_t key_len : 30;
     uint32_t tomb : 1;
     uint32_t leased : 1; /* the newest row has a lease */
@@ -90,7 +97,7 @@ struct mvcc_item_change {
     struct mvcc_hist *old;
     uint32_t drop; /* of a prune: entries that go */
 };
-int mvcc__item_prepare(const struct alloc *a, const struct mvcc_item *it,
+int mvcc__item_prepare(const struct alloc *a, const struct mvcc_item *it, int64_t main, bool tomb,
                        struct mvcc_item_change *ch);
 void mvcc__item_store(struct mvcc_item *it, struct mvcc_item_change *ch, int64_t main, uint32_t sub,
                       bool tomb);
@@ -177,9 +184,9 @@ int mvcc__tree_reserve(const struct mvcc_tree *t, const struct mvcc_path *p,
 void mvcc__tree_insert(struct mvcc_tree *t, struct mvcc_path *p, struct mvcc_spare *s,
                        struct mvcc_item *it);
 void mvcc__spare_free(const struct mvcc_tree *t, struct mvcc_spare *s);
-/* Notes a change at `main` of the item at `p`, which made it live or a deletion. */
+/* Notes changes at `main` of items in the leaf of `p`, and how many of these lived before and do now. */
 void mvcc__tree_changed(const struct mvcc_tree *t, const struct mvcc_path *p, int64_t main,
-                        bool was_live, bool is_live);
+                        uint32_t was_live, uint32_t is_live);
 /* Takes the item at `p` out (p->slot must be on it); frees nodes, not the item. */
 void mvcc__tree_remove(struct mvcc_tree *t, struct mvcc_path *p);
 

@@ -2,7 +2,8 @@
  *
  * A generation is a life of the key: a put, more puts, a deletion. They lie in one flat array in revision order; each
  * entry says where its generation starts, so that create revision and version of any entry follow by subtraction. The
- * newest entry is copied into the item. A key with a single revision has no array at all: 40 bytes and the key.
+ * newest entry is copied into the item. A key with a single revision has no array at all: 40 bytes and the key. Nor
+ * does its deletion make one (the item is "brief" then), so that deleting a million such keys takes no memory here.
  *
  * Rejected: an array per generation, as upstream has it: two more pointers to chase, and memory for each. */
 #include "mvcc/mvcc_int.h"
@@ -12,6 +13,11 @@ enum { HIST_CAP_MIN = 4 };
 static size_t hist_bytes(uint32_t cap)
 {
     return sizeof(struct mvcc_hist) + (size_t)cap * sizeof(struct mvcc_ent);
+}
+
+static struct mvcc_hist *hist_of(const struct mvcc_item *it)
+{
+    return it->brief ? NULL : it->hist;
 }
 
 struct mvcc_item *mvcc__item_new(const struct alloc *a, struct bytes key)
@@ -33,7 +39,7 @@ static void hist_free(const struct alloc *a, struct mvcc_hist *h)
 void mvcc__item_free(const struct alloc *a, struct mvcc_item *it)
 {
     if (it == NULL) return;
-    hist_free(a, it->hist);
+    hist_free(a, hist_of(it));
     alloc_free(a, it, sizeof *it + it->key_len);
 }
 
@@ -70,6 +76,15 @@ static struct mvcc_row item_newest(const struct mvcc_item *it)
         .mod = it->mod, .create = it->create, .version = it->version, .sub = it->sub};
 }
 
+static struct mvcc_row brief_put(const struct mvcc_item *it)
+{
+    ASSERT(it->brief);
+    return (struct mvcc_row){.mod = it->mod - it->put.back,
+                             .create = it->create,
+                             .version = it->version,
+                             .sub = it->put.sub};
+}
+
 bool mvcc__item_at(const struct mvcc_item *it, int64_t rev, struct mvcc_row *out)
 {
     if (it->mod <= rev) {
@@ -77,7 +92,11 @@ bool mvcc__item_at(const struct mvcc_item *it, int64_t rev, struct mvcc_row *out
         *out = item_newest(it);
         return true;
     }
-    const struct mvcc_hist *h = it->hist;
+    if (it->brief && brief_put(it).mod <= rev) {
+        *out = brief_put(it);
+        return true;
+    }
+    const struct mvcc_hist *h = hist_of(it);
     if (h == NULL) return false;
     uint32_t n = hist_upper(h, rev);
     if (n == 0 || h->ents[n - 1].tomb) return false;
@@ -98,17 +117,17 @@ bool mvcc__item_is_newest(const struct mvcc_item *it, int64_t rev, int64_t main,
 bool mvcc__item_tomb_at(const struct mvcc_item *it, int64_t rev)
 {
     if (it->mod <= rev) return it->tomb && it->mod == rev;
-    if (it->hist == NULL) return false;
+    if (hist_of(it) == NULL) return false;
     uint32_t n = hist_upper(it->hist, rev);
     return n > 0 && it->hist->ents[n - 1].tomb && it->hist->ents[n - 1].main == rev;
 }
 
 /* --- appending --- */
 
-/* A bigger copy with the same entries; of an item without array, with its one revision. */
+/* A bigger copy with the same entries; of an item without array, with its one or two revisions. */
 static struct mvcc_hist *hist_grow(const struct alloc *a, const struct mvcc_item *it)
 {
-    const struct mvcc_hist *old = it->hist;
+    const struct mvcc_hist *old = hist_of(it);
     uint32_t cap = old == NULL ? HIST_CAP_MIN : old->cap + old->cap / 2 + 1;
     ASSERT(old == NULL || cap > old->cap);
     struct mvcc_hist *h = alloc_new(a, hist_bytes(cap));
@@ -116,19 +135,30 @@ static struct mvcc_hist *hist_grow(const struct alloc *a, const struct mvcc_item
     if (old != NULL) {
         memcpy(h, old, hist_bytes(old->count));
     } else {
-        *h = (struct mvcc_hist){.create0 = it->create, .version0 = it->version, .count = 1};
-        h->ents[0] = (struct mvcc_ent){.main = it->mod, .sub = it->sub & SUB_MAX, .tomb = it->tomb};
+        *h = (struct mvcc_hist){.create0 = it->create, .version0 = it->version};
+        if (it->brief) {
+            h->ents[h->count++] =
+                (struct mvcc_ent){.main = brief_put(it).mod, .sub = it->put.sub & SUB_MAX};
+        }
+        h->ents[h->count++] =
+            (struct mvcc_ent){.main = it->mod, .sub = it->sub & SUB_MAX, .tomb = it->tomb};
     }
     h->cap = cap;
     return h;
 }
 
-int mvcc__item_prepare(const struct alloc *a, const struct mvcc_item *it,
+static bool becomes_brief(const struct mvcc_item *it, int64_t main, bool tomb)
+{
+    return tomb && it->mod > 0 && !it->tomb && it->hist == NULL && main - it->mod <= UINT32_MAX;
+}
+
+int mvcc__item_prepare(const struct alloc *a, const struct mvcc_item *it, int64_t main, bool tomb,
                        struct mvcc_item_change *ch)
 {
     *ch = (struct mvcc_item_change){0};
     if (it->mod == 0) return 0; /* fresh: its first revision goes into the item */
-    if (it->hist != NULL && it->hist->count < it->hist->cap) return 0;
+    if (becomes_brief(it, main, tomb)) return 0;
+    if (hist_of(it) != NULL && it->hist->count < it->hist->cap) return 0;
     ch->hist = hist_grow(a, it);
     return ch->hist == NULL ? E_NOMEM : 0;
 }
@@ -145,20 +175,32 @@ static void hist_append(struct mvcc_hist *h, int64_t main, uint32_t sub, bool to
     h->count = i + 1;
 }
 
+static void hist_replace(struct mvcc_item *it, struct mvcc_item_change *ch)
+{
+    ch->old = hist_of(it);
+    if (it->brief) it->create = it->version = 0;
+    it->brief = false;
+    it->hist = ch->hist;
+}
+
 void mvcc__item_store(struct mvcc_item *it, struct mvcc_item_change *ch, int64_t main, uint32_t sub,
                       bool tomb)
 {
     ASSERT(sub <= SUB_MAX);
-    if (ch->hist != NULL) {
-        ch->old = it->hist;
-        it->hist = ch->hist;
+    if (ch->hist != NULL) hist_replace(it, ch);
+    ASSERT(!it->brief);
+    if (becomes_brief(it, main, tomb)) {
+        it->brief = true;
+        it->put.back = (uint32_t)(main - it->mod);
+        it->put.sub = it->sub;
+    } else {
+        bool lives = it->mod > 0 && !it->tomb;
+        if (it->hist != NULL) hist_append(it->hist, main, sub, tomb, it->tomb);
+        it->create = tomb ? 0 : lives ? it->create : main;
+        it->version = tomb ? 0 : lives ? it->version + 1 : 1;
     }
-    bool lives = it->mod > 0 && !it->tomb;
-    if (it->hist != NULL) hist_append(it->hist, main, sub, tomb, it->tomb);
-    it->create = tomb ? 0 : lives ? it->create : main;
-    it->version = tomb ? 0 : lives ? it->version + 1 : 1;
     it->mod = main;
-    it->sub = sub;
+    it->sub = sub & SUB_MAX;
     it->tomb = tomb;
 }
 
@@ -174,6 +216,7 @@ void mvcc__item_settle(const struct alloc *a, struct mvcc_item_change *ch)
  * `rev`, and that one too when it is a deletion below `rev` (one exactly at `rev` is kept, as upstream does). */
 static uint32_t prune_count(const struct mvcc_item *it, int64_t rev)
 {
+    if (it->brief) return it->mod < rev ? 2 : it->mod == rev;
     if (it->hist == NULL) return it->tomb && it->mod < rev;
     uint32_t n = hist_upper(it->hist, rev);
     if (n == 0) return 0;
@@ -204,7 +247,7 @@ int mvcc__item_prune_plan(const struct alloc *a, const struct mvcc_item *it, int
     *ch = (struct mvcc_item_change){0};
     uint32_t drop = prune_count(it, rev);
     if (drop == 0) return 0;
-    uint32_t count = it->hist == NULL ? 1 : it->hist->count;
+    uint32_t count = it->brief ? 2 : it->hist == NULL ? 1 : it->hist->count;
     ASSERT(drop <= count);
     if (drop == count) return 2;
     ch->drop = drop;
@@ -216,7 +259,6 @@ int mvcc__item_prune_plan(const struct alloc *a, const struct mvcc_item *it, int
 void mvcc__item_prune_store(struct mvcc_item *it, struct mvcc_item_change *ch)
 {
     ASSERT(ch->drop > 0);
-    ASSERT(it->hist != NULL);
-    ch->old = it->hist;
-    it->hist = ch->hist;
+    ASSERT(it->brief || it->hist != NULL);
+    hist_replace(it, ch);
 }

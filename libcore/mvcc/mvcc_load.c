@@ -197,7 +197,7 @@ static int place_row(struct mvcc *m, struct pending *p)
     bool was_live = !fresh && !it->tomb;
     if (p->tomb && it->tomb) return 0;
     struct mvcc_item_change ch;
-    int rc = mvcc__item_prepare(m->alloc, it, &ch);
+    int rc = mvcc__item_prepare(m->alloc, it, p->rev.main, p->tomb, &ch);
     if (rc < 0) return rc;
     mvcc__item_store(it, &ch, p->rev.main, p->rev.sub, p->tomb);
     mvcc__item_settle(m->alloc, &ch);

@@ -106,7 +106,8 @@ int mvcc__run_row(struct mvcc_run *r, int64_t main, uint32_t sub, bool tomb, siz
 
 void mvcc__run_publish(struct mvcc_run *r)
 {
-    atomic_fetch_add_explicit(&r->row_count, 1, memory_order_release);
+    size_t count = atomic_load_explicit(&r->row_count, memory_order_relaxed);
+    atomic_store_explicit(&r->row_count, count + 1, memory_order_release);
 }
 
 int mvcc__run_op(struct mvcc_run *r, enum table t, bool del, struct bytes key, struct bytes value)

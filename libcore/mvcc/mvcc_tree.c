@@ -162,7 +162,7 @@ uint64_t mvcc__path_step_over(const struct mvcc_tree *t, struct mvcc_path *p, ui
 _Static_assert(offsetof(struct mvcc_leaf, sum) == 0 && offsetof(struct mvcc_branch, sum) == 0,
                "a node is its sum");
 
-static void sum_change(struct mvcc_sum *s, int64_t main, bool was_live, bool is_live)
+static void sum_change(struct mvcc_sum *s, int64_t main, uint32_t was_live, uint32_t is_live)
 {
     ASSERT(s->live + is_live >= was_live);
     s->mod_max = main > s->mod_max ? main : s->mod_max;
@@ -170,7 +170,7 @@ static void sum_change(struct mvcc_sum *s, int64_t main, bool was_live, bool is_
 }
 
 static void branches_changed(const struct mvcc_tree *t, const struct mvcc_path *p, int64_t main,
-                             bool was_live, bool is_live)
+                             uint32_t was_live, uint32_t is_live)
 {
     for (uint32_t level = 0; level < t->depth; level++) {
         sum_change(&p->branch[level]->sum, main, was_live, is_live);
@@ -178,7 +178,7 @@ static void branches_changed(const struct mvcc_tree *t, const struct mvcc_path *
 }
 
 void mvcc__tree_changed(const struct mvcc_tree *t, const struct mvcc_path *p, int64_t main,
-                        bool was_live, bool is_live)
+                        uint32_t was_live, uint32_t is_live)
 {
     sum_change(&p->leaf->sum, main, was_live, is_live);
     branches_changed(t, p, main, was_live, is_live);

@@ -2,7 +2,7 @@
  *
  * A change goes to the active run first, then to the index; both are ahead of the published revision and so unseen. The
  * seal binds them to (index, term), sets a compaction mark, and publishes the revision last. The index lock is held for a few
- * stores per key only: memory is got before, old arrays are freed behind it. */
+ * stores per key, and for one leaf at most: memory is got before, old arrays are freed behind it. */
 #include "mvcc/mvcc_int.h"
 #include "pb/kv.h"
 
@@ -22,6 +22,14 @@ int64_t mvcc_entry_revision(const struct mvcc *m)
     return m->sub > 0 ? m->main : m->main - 1;
 }
 
+/* There is one writer, so no locked instruction is needed. */
+static void run_bytes_add(struct mvcc *m, size_t bytes)
+{
+    ASSERT(m->in_entry);
+    size_t now = atomic_load_explicit(&m->run_bytes, memory_order_relaxed);
+    atomic_store_explicit(&m->run_bytes, now + bytes, memory_order_relaxed);
+}
+
 /* Appends the row of a change to the run. */
 static int write_row(struct mvcc *m, const struct pb_kv *kv, bool tomb)
 {
@@ -34,7 +42,7 @@ static int write_row(struct mvcc *m, const struct pb_kv *kv, bool tomb)
     uint8_t *end = pb_kv_write(kv, at);
     ASSERT(end == at + n);
     mvcc__run_publish(run);
-    atomic_fetch_add_explicit(&m->run_bytes, run->bytes - before, memory_order_relaxed);
+    run_bytes_add(m, run->bytes - before);
     return 0;
 }
 
@@ -45,18 +53,24 @@ static void count_change(struct mvcc *m)
     if (PLANTED(PLANT_PUBLISH_EARLY)) atomic_store(&m->published, m->main);
 }
 
+/* All that can fail of a change to a known key: memory for its item, and its row. */
+static int prepare_known(struct mvcc *m, const struct mvcc_item *it, const struct pb_kv *kv,
+                         bool tomb, struct mvcc_item_change *ch)
+{
+    int rc = mvcc__item_prepare(m->alloc, it, m->main, tomb, ch);
+    if (rc == 0) rc = write_row(m, kv, tomb);
+    if (rc == 0) return 0;
+    ch->old = ch->hist;
+    mvcc__item_settle(m->alloc, ch);
+    return rc;
+}
+
 static int put_known(struct mvcc *m, const struct mvcc_path *p, struct mvcc_item *it,
                      const struct pb_kv *kv)
 {
     struct mvcc_item_change ch;
-    int rc = mvcc__item_prepare(m->alloc, it, &ch);
+    int rc = prepare_known(m, it, kv, false, &ch);
     if (rc < 0) return rc;
-    rc = write_row(m, kv, false);
-    if (rc < 0) {
-        if (ch.hist != NULL) ch.old = ch.hist;
-        mvcc__item_settle(m->alloc, &ch);
-        return rc;
-    }
     mvcc__write_lock(m);
     mvcc__tree_changed(&m->tree, p, m->main, !it->tomb, true);
     mvcc__item_store(it, &ch, m->main, m->sub, false);
@@ -159,7 +173,7 @@ static int table_op(struct mvcc *m, enum table t, bool del, struct bytes key, st
     size_t before = run->bytes;
     int rc = mvcc__run_op(run, t, del, key, value);
     if (rc < 0) return rc;
-    atomic_fetch_add_explicit(&m->run_bytes, run->bytes - before, memory_order_relaxed);
+    run_bytes_add(m, run->bytes - before);
     return 0;
 }
 
@@ -251,33 +265,91 @@ static int note_prev(struct mvcc_delete *d, const struct mvcc_item *it)
     return 0;
 }
 
-static int delete_item(struct mvcc_delete *d, const struct mvcc_path *p, struct mvcc_item *it)
+/* Keys of one leaf whose deletions are in the run, and not yet in the index. */
+struct deletions {
+    uint32_t count;
+    struct deletion {
+        struct mvcc_item *item;
+        struct mvcc_item_change change;
+        bool leased;
+    } of[LEAF_MAX];
+};
+
+static int deletions_add(struct mvcc_delete *d, struct deletions *all, struct mvcc_item *it)
+{
+    ASSERT(all->count < LEAF_MAX);
+    struct deletion *one = &all->of[all->count];
+    const struct pb_kv kv = {.key = mvcc__item_key(it)};
+    int rc = note_prev(d, it);
+    if (rc == 0) rc = prepare_known(d->m, it, &kv, true, &one->change);
+    if (rc < 0) return rc;
+    one->item = it;
+    one->leased = it->leased;
+    all->count++;
+    count_change(d->m);
+    return 0;
+}
+
+static void deletions_store(struct mvcc_delete *d, const struct mvcc_path *p, struct deletions *all)
 {
     struct mvcc *m = d->m;
-    int rc = note_prev(d, it);
-    if (rc < 0) return rc;
-    struct mvcc_item_change ch;
-    rc = mvcc__item_prepare(m->alloc, it, &ch);
-    if (rc < 0) return rc;
-    struct pb_kv kv = {.key = mvcc__item_key(it)};
-    rc = write_row(m, &kv, true);
-    if (rc < 0) {
-        if (ch.hist != NULL) ch.old = ch.hist;
-        mvcc__item_settle(m->alloc, &ch);
-        return rc;
-    }
-    bool leased = it->leased;
+    ASSERT(all->count <= m->sub);
     mvcc__write_lock(m);
-    mvcc__tree_changed(&m->tree, p, m->main, true, false);
-    mvcc__item_store(it, &ch, m->main, m->sub, true);
-    it->leased = false;
+    mvcc__tree_changed(&m->tree, p, m->main, all->count, 0);
+    for (uint32_t i = 0; i < all->count; i++) {
+        struct deletion *one = &all->of[i];
+        mvcc__item_store(one->item, &one->change, m->main, m->sub - all->count + i, true);
+        one->item->leased = false;
+    }
     mvcc__write_unlock(m);
-    mvcc__item_settle(m->alloc, &ch);
-    count_change(m);
-    live_add(m, -1);
-    d->count++;
-    if (leased && d->on_lease != NULL) d->on_lease(d->arg, mvcc__item_key(it));
-    return 0;
+    live_add(m, -(int)all->count);
+    d->count += all->count;
+    for (struct deletion *one = all->of; one < all->of + all->count; one++) {
+        mvcc__item_settle(m->alloc, &one->change);
+        if (one->leased && d->on_lease != NULL) d->on_lease(d->arg, mvcc__item_key(one->item));
+    }
+}
+
+/* Items lie anywhere in memory: while one leaf is worked on, those of the next are asked for. */
+static void ask_ahead(const struct mvcc_leaf *next, uint32_t from, uint32_t to)
+{
+    for (uint32_t i = from; next != NULL && i < to && i < next->count; i++) {
+        __builtin_prefetch(next->items[i]);
+        __builtin_prefetch(next->items[i]->key);
+    }
+}
+
+/* Deletes from the slot of `p` up to `end`, and moves `p` there. */
+static int delete_slots(struct mvcc_delete *d, struct mvcc_path *p, uint32_t end)
+{
+    ASSERT(end <= p->leaf->count);
+    const struct mvcc_leaf *next = end == p->leaf->count ? p->leaf->next : NULL;
+    struct deletions all;
+    int rc = 0;
+    all.count = 0;
+    ask_ahead(next, 0, p->slot);
+    for (; p->slot < end && rc == 0; p->slot++) {
+        struct mvcc_item *it = p->leaf->items[p->slot];
+        ask_ahead(next, p->slot, p->slot + 1);
+        if (!it->tomb) rc = deletions_add(d, &all, it);
+    }
+    ask_ahead(next, end, LEAF_MAX);
+    if (all.count > 0) deletions_store(d, p, &all);
+    return rc;
+}
+
+/* Behind the last slot of the leaf that is within the bounds, as that of `p` is, and within `keys_max` of it. */
+static uint32_t slots_end(const struct mvcc_path *p, const struct mvcc_bounds *b, size_t keys_max)
+{
+    ASSERT(keys_max > 0);
+    const struct mvcc_leaf *leaf = p->leaf;
+    uint32_t end = p->slot + 1;
+    if (b->one) return end;
+    uint32_t most = leaf->count - p->slot > keys_max ? p->slot + (uint32_t)keys_max : leaf->count;
+    if (!mvcc__beyond(b, mvcc__item_key(leaf->items[most - 1]))) return most;
+    while (!mvcc__beyond(b, mvcc__item_key(leaf->items[end])))
+        end++;
+    return end;
 }
 
 int mvcc_delete_step(struct mvcc_delete *d, size_t keys_max)
@@ -287,12 +359,13 @@ int mvcc_delete_step(struct mvcc_delete *d, size_t keys_max)
     struct mvcc_bounds b = mvcc__bounds(d->key, d->end);
     struct mvcc_path p;
     mvcc__tree_seek(&m->tree, d->at == NULL ? d->key : mvcc__item_key(d->at), &p);
-    for (;; keys_max--, p.slot++) {
-        struct mvcc_item *it = mvcc__path_item(&m->tree, &p);
-        d->at = it;
-        if (it == NULL || mvcc__beyond(&b, mvcc__item_key(it))) return 0;
+    for (;;) {
+        d->at = mvcc__path_item(&m->tree, &p);
+        if (d->at == NULL || mvcc__beyond(&b, mvcc__item_key(d->at))) return 0;
         if (keys_max == 0) return 1;
-        int rc = it->tomb ? 0 : delete_item(d, &p, it);
+        uint32_t end = slots_end(&p, &b, keys_max);
+        keys_max -= end - p.slot;
+        int rc = delete_slots(d, &p, end);
         if (rc < 0) return rc;
     }
 }

@@ -28,6 +28,11 @@ static int fill(struct rig *r)
         snprintf(key, sizeof key, "%03d", (i * 37) % 140);
         rc = put(r, key, "1");
     }
+    for (int i = 0; rc == 0 && i < 3 * 20; i++) { /* full arrays, which a deletion makes grow */
+        char key[8];
+        snprintf(key, sizeof key, "%03d", i % 20 * 2);
+        rc = put(r, key, "1");
+    }
     for (int i = 0; rc == 0 && i < 6; i++) {
         rc = put(r, "a", "2");
     }
