@@ -110,6 +110,7 @@ int apply__txn_step(struct apply_txn *x, uint32_t *budget, struct errmsg *em)
     int rc = 0;
     if (x->phase == APPLY__COMPARE) {
         rc = apply__compare_step(x, budget, em);
+        mvcc_view_rest(x->base); /* the view lives as long as the result */
         if (rc != 0) return rc;
         x->phase = APPLY__CHECK;
     }

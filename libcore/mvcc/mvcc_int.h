@@ -88,6 +88,7 @@ struct mvcc {
     _Atomic int64_t compacted;
     _Atomic int64_t now_ms;
     _Atomic size_t run_bytes;
+    atomic_uint value_sorts; /* under way */
     struct mvcc_tree tree;
     struct mvcc_pair *pair;
     struct mvcc_pair *next_pair; /* for the retirement, so that it cannot fail */

@@ -35,8 +35,28 @@ void mvcc_range_init(struct mvcc_range *r, struct mvcc_view *v, const struct mvc
     if (o->count_only) r->fetch_max = 0;
 }
 
+/* False while a sort by value has to wait for its turn. */
+static bool turn_take(struct mvcc_range *r)
+{
+    struct mvcc_view *v = r->v;
+    if (r->o.target != MVCC_SORT_VALUE || v->sorting) return true;
+    v->sorting = atomic_fetch_add(&v->m->value_sorts, 1) < VALUE_SORTS_MAX || v->of_entry;
+    if (!v->sorting) atomic_fetch_sub(&v->m->value_sorts, 1);
+    return v->sorting;
+}
+
+static void turn_end(struct mvcc_range *r)
+{
+    if (r->o.target != MVCC_SORT_VALUE || !r->v->sorting) return;
+    unsigned before = atomic_fetch_sub(&r->v->m->value_sorts, 1);
+    ASSERT(before > 0);
+    r->v->sorting = false;
+    mvcc_view_rest(r->v);
+}
+
 void mvcc_range_deinit(struct mvcc_range *r)
 {
+    turn_end(r);
     const struct alloc *a = r->v->m->alloc;
     if (r->rows != &r->one) alloc_free(a, r->rows, r->row_cap * sizeof *r->rows);
     alloc_free(a, r->values, r->perm_cap * sizeof *r->values);
@@ -267,6 +287,7 @@ static int range_sort(struct mvcc_range *r, size_t rows_max)
 static int range_finish(struct mvcc_range *r)
 {
     r->state = MVCC_RANGE_DONE;
+    turn_end(r);
     if (r->again) {
         ASSERT(r->fetched == r->row_count); /* the pin keeps what was seen */
         return 0;
@@ -296,6 +317,7 @@ int mvcc_range_step(struct mvcc_range *r, size_t keys_max, struct errmsg *em)
     int rc = 0;
     switch (r->state) {
     case MVCC_RANGE_WALK:
+        if (!turn_take(r)) return 1;
         rc = range_walk(r, keys_max);
         if (rc == 0) r->state = MVCC_RANGE_WALKED;
         return rc == 0 ? range_walked(r) : rc;

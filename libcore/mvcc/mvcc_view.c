@@ -55,7 +55,7 @@ int mvcc_view_open(struct mvcc *m, int64_t rev, struct mvcc_view *out)
     if (rc < 0) return rc;
     v.current = mvcc_revision(m);
     v.rev = v.pin_rev = rev > 0 ? rev : v.current;
-    v.pin = mvcc__pin_take(m, v.pin_rev);
+    v.pin = mvcc__pin_take(m, rev > v.current ? v.current : v.pin_rev);
     if (v.pin == NULL) rc = E_NOMEM;
     if (rev > v.current) rc = E_FUTURE_REV;
     while (rc == 0 && !view_admit(&v, false)) {
@@ -109,7 +109,8 @@ int mvcc__view_open_hash(struct mvcc *m, int64_t rev, struct mvcc_view *out)
 int mvcc_view_open_entry(struct mvcc *m, int64_t rev, struct mvcc_view *out)
 {
     ASSERT(m->in_entry);
-    struct mvcc_view v = {.m = m, .current = m->main - 1, .compacted = mvcc_compacted(m)};
+    struct mvcc_view v = {
+        .m = m, .current = m->main - 1, .compacted = mvcc_compacted(m), .of_entry = true};
     if (rev > v.current) return E_FUTURE_REV;
     if (rev > 0 && rev < v.compacted) return E_COMPACTED;
     v.rev = rev > 0 ? rev : m->main;
@@ -121,10 +122,17 @@ int mvcc_view_open_entry(struct mvcc *m, int64_t rev, struct mvcc_view *out)
     return 0;
 }
 
+void mvcc_view_rest(struct mvcc_view *v)
+{
+    if (v == NULL || v->read == NULL || v->sorting) return;
+    v->m->backend->read_end(v->read);
+    v->read = NULL;
+}
+
 static void view_let_go(struct mvcc_view *v)
 {
-    if (v->read != NULL) v->m->backend->read_end(v->read);
-    v->read = NULL;
+    ASSERT(!v->sorting);
+    mvcc_view_rest(v);
     mvcc__pair_unref(v->pair);
     v->pair = NULL;
 }

@@ -22,6 +22,8 @@ struct mvcc_view {
     struct mvcc_pair *pair;
     struct backend_read *read; /* NULL until needed, and while suspended */
     bool suspended;
+    bool of_entry; /* opened by the apply actor, which never waits for readers */
+    bool sorting;  /* a sort by value holds spans of it */
 };
 
 /* Opens a view at `rev`; <= 0 is the current revision. Any thread. Errors: E_COMPACTED, E_FUTURE_REV, E_NOMEM. */
@@ -36,12 +38,17 @@ int mvcc_view_open_entry(struct mvcc *m, int64_t rev, struct mvcc_view *out);
 
 void mvcc_view_close(struct mvcc_view *v);
 
+/* Between two slices, and whenever else others have their turn: gives the backend's read transaction back, of which there are
+ * far fewer than requests; the next row takes another. Spans from mvcc_view_kv() are no longer valid. Does nothing while a range of
+ * this view is sorted by value. NULL is allowed. */
+void mvcc_view_rest(struct mvcc_view *v);
+
 /* Across a wait: ends the backend's read transaction and lets the runs go; the pin stays. Spans from mvcc_view_kv() are no longer valid.
  * Errors of resume: E_INTR the pin was older than READ_PIN_MAX_MS and was broken: the answer is to be reset. */
 void mvcc_view_suspend(struct mvcc_view *v);
 int mvcc_view_resume(struct mvcc_view *v);
 
-/* The stored KeyValue of a row, uncopied; valid until suspend or close. Errors: E_INTR as above; E_CORRUPT the store lacks the row; those of
+/* The stored KeyValue of a row, uncopied; valid until rest, suspend or close. Errors: E_INTR as above; E_CORRUPT the store lacks the row; those of
  * the backend. */
 int mvcc_view_kv(struct mvcc_view *v, const struct mvcc_row *row, struct bytes *kv,
                  struct errmsg *em);
@@ -114,7 +121,9 @@ void mvcc_range_init(struct mvcc_range *r, struct mvcc_view *v, const struct mvc
 /* Looks at no more than `keys_max` keys or subtrees (MVCC_SLICE_KEYS is about 100 us), holding the index lock. In all it
  * looks at the rows that the answer needs; what is only counted costs O(log n), and a look at each key near those that
  * have changed since the view's revision. Returns 1 while there is
- * more to do, 0 at the end. Do not suspend the view midway when sorting by value. Errors: E_NOMEM; E_INTR; those of mvcc_view_kv(). */
+ * more to do, 0 at the end. Do not suspend the view midway when sorting by value: such a range holds its read
+ * transaction to the end, so beyond VALUE_SORTS_MAX of them a step does nothing until another has ended.
+ * Errors: E_NOMEM; E_INTR; those of mvcc_view_kv(). */
 int mvcc_range_step(struct mvcc_range *r, size_t keys_max, struct errmsg *em);
 void mvcc_range_deinit(struct mvcc_range *r);
 

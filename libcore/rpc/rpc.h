@@ -96,10 +96,11 @@ struct rpc_health_counts {
 const char *rpc_check_name(size_t check);
 bool rpc_check_in(enum rpc_probe probe, size_t check);
 
-/* Histograms of what workers do; any thread adds. */
+/* What workers do; any thread adds. */
 struct rpc_job_times {
     struct histogram hash, hash_rev; /* HISTOGRAM_10MS_15 */
     struct histogram snapshot;       /* HISTOGRAM_10MS_17 */
+    atomic_uint snapshots_open;
 };
 
 /* What a member that is short of memory refuses, with E_MEMORY_LIMIT; each the one before it, too. */

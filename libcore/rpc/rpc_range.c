@@ -332,6 +332,7 @@ static void measure(struct rpc_call *c)
         }
         e->kv_bytes += pb_len_size(FIELD_KVS, head.len + lease.len);
     }
+    mvcc_view_rest(&s->r->view);
     if (e->at < ready) {
         rpc__yield(c, measure);
     } else if (s->r->range.state != MVCC_RANGE_DONE) {

@@ -151,6 +151,7 @@ static int measure_all(struct encoder *e)
         size_t rows_bytes = 0;
         for (size_t k = 0; k < op->row_count && rc == 0; k++)
             rc = row_size(op, k, &rows_bytes);
+        mvcc_view_rest(op->view);
         set_body(e, i, rows_bytes);
     }
     return rc;
@@ -169,6 +170,7 @@ static int put_rows(const struct apply_op *op, struct buf *out)
         if (rc == 0) rc = buf_put_bytes(out, head);
         if (rc == 0) rc = buf_put_bytes(out, lease);
     }
+    mvcc_view_rest(op->view);
     return rc;
 }
 
@@ -273,11 +275,12 @@ static int answer_measure(struct rpc_answer *a)
 {
     for (int left = ROWS_PER_SLICE; a->op > 0;) {
         const struct apply_op *op = &a->e.result->ops[a->op - 1];
-        for (; a->row < op->row_count; a->row++) {
-            if (left-- == 0) return 1;
-            int rc = row_size(op, a->row, &a->rows_bytes);
-            if (rc < 0) return rc;
-        }
+        int rc = 0;
+        for (; a->row < op->row_count && left > 0 && rc == 0; a->row++, left--)
+            rc = row_size(op, a->row, &a->rows_bytes);
+        mvcc_view_rest(op->view);
+        if (rc < 0) return rc;
+        if (a->row < op->row_count) return 1;
         set_body(&a->e, --a->op, a->rows_bytes);
         a->row = 0;
         a->rows_bytes = 0;

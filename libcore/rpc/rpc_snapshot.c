@@ -10,6 +10,7 @@
 #include "rpc/rpc_int.h"
 
 #include "base/assert.h"
+#include "base/limits.h"
 #include "bbolt/bbolt_write.h"
 #include "os/sha256.h"
 
@@ -53,6 +54,7 @@ void rpc__snapshot_drop(struct rpc_call *c)
     struct snapshot *s = c->state;
     const struct rpc_member *m = c->t->member;
     if (s == NULL) return;
+    atomic_fetch_sub(&m->times->snapshots_open, 1);
     if (s->timer != NULL) loop_timer_close(s->timer);
     bbolt_writer_free(s->writer);
     if (s->read != NULL) {
@@ -281,5 +283,9 @@ void rpc__snapshot(struct rpc_call *c, struct bytes msg)
     }
     *s = (struct snapshot){.call = c, .start_ns = m->clock->mono_ns(m->clock->arg)};
     c->state = s;
-    rpc__ask(c, RPC_ASK_COMMIT, NULL, 0, committed);
+    if (atomic_fetch_add(&m->times->snapshots_open, 1) < SNAPSHOT_STREAMS_MAX) {
+        rpc__ask(c, RPC_ASK_COMMIT, NULL, 0, committed);
+    } else {
+        rpc__fail(c, E_TOO_MANY_REQUESTS);
+    }
 }
