@@ -98,7 +98,7 @@ struct grpc_conn_opts {
     uint64_t keepalive_timeout_ns;  /* and then close */
     uint64_t keepalive_min_time_ns; /* pings of the client more often than this are strikes */
     bool keepalive_without_calls;   /* with no call open that interval holds, else 2 hours */
-    uint32_t reset_burst;           /* cancelled calls that a client may pile up ... */
+    uint32_t reset_burst;           /* calls cancelled at once that may pile up ... */
     uint32_t reset_per_s;           /* ... and win back each second; each finished call gives one */
 };
 

@@ -21,7 +21,8 @@ struct grpc_call *grpc__call_new(struct grpc_conn *c, int32_t stream_id, uint64_
 {
     struct grpc_call *call = grpc_pool_get(c->opts.pool, sizeof *call);
     if (call == NULL) return NULL;
-    *call = (struct grpc_call){.conn = c, .stream_id = stream_id, .deadline_ns = deadline_ns};
+    *call = (struct grpc_call){
+        .conn = c, .stream_id = stream_id, .born_ns = c->now_ns, .deadline_ns = deadline_ns};
     const struct alloc *a = grpc_pool_alloc(c->opts.pool);
     list_init(&call->link);
     list_init(&call->wait_link);
@@ -103,9 +104,12 @@ uint64_t grpc_call_deadline_ns(const struct grpc_call *call)
     return call->deadline_ns;
 }
 
+/* Once half of the connection's room is taken, a call gets more only when all of its own has left. */
 static bool call_has_room(const struct grpc_call *call)
 {
-    return call->out.bytes <= call->conn->opts.call_queue_bytes &&
+    const struct grpc_conn *c = call->conn;
+    bool crowded = c->queued_bytes > c->opts.conn_queue_bytes_max / 2;
+    return call->out.bytes <= (crowded ? 0 : c->opts.call_queue_bytes) &&
            call->out.source_count < SOURCES_QUEUED_MAX;
 }
 

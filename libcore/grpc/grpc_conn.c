@@ -110,6 +110,12 @@ static int on_frame_sent(nghttp2_session *session, const nghttp2_frame *frame, v
     return 0;
 }
 
+/* A flood resets what it has only just begun. Who was answered, or has waited, may give up thousands of calls at once. */
+static bool is_hasty(const struct grpc_call *call)
+{
+    return !call->headers_sent && call->conn->now_ns - call->born_ns < SECOND_NS / 10;
+}
+
 static int on_stream_close(nghttp2_session *session, int32_t stream_id, uint32_t code, void *arg)
 {
     struct grpc_conn *c = arg;
@@ -119,7 +125,7 @@ static int on_stream_close(nghttp2_session *session, int32_t stream_id, uint32_t
     bool ours = code == NGHTTP2_INTERNAL_ERROR;
     if (call->stage != CALL_OPEN)
         grpc__live_finished(c);
-    else
+    else if (is_hasty(call))
         grpc__live_reset(c);
     grpc__call_cancel(call, ours ? GRPC_CANCEL_ERROR : GRPC_CANCEL_PEER);
     c->call_count--;

@@ -43,7 +43,7 @@ struct grpc_call {
     struct list link;          /* in conn->calls */
     struct list wait_link;     /* in conn->waiting */
     struct list writable_link; /* in conn->writable */
-    uint64_t deadline_ns;
+    uint64_t born_ns, deadline_ns;
     struct grpc__in in;
     struct grpc__queue out;
     struct buf text; /* the encoded grpc-message */

@@ -27,8 +27,9 @@
 #define GRPC_CONTROL_QUEUE_MAX 4096
 /* Open calls of one connection when no --max-concurrent-streams says less: some 100 MB of bookkeeping. */
 #define GRPC_CALLS_MAX 100000
-/* Calls that wait for room in the assembly budget, each with a full window buffered. */
-#define GRPC_WAITING_CALLS_MAX 256
+/* Calls that wait for room in the assembly budget, each with a full window buffered: 256 MiB. A client sends a piece of
+ * each of its requests in turn, so to stop reading would let none of them end. */
+#define GRPC_WAITING_CALLS_MAX 4096
 /* Longest grpc-message kept of a status text. */
 #define GRPC_TEXT_BYTES_MAX (16 * 1024)
 

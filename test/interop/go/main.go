@@ -320,6 +320,8 @@ func main() {
 		tests = []test{{"watch: over a restart", watchOverRestart}}
 	case "packages", "packages-restart":
 		tests, restarts = packageTests(), mode == "packages-restart"
+	case "many":
+		tests = manyTests
 	case "crowd":
 		tests = crowdTests()
 	case "crowd-again":

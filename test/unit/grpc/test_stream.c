@@ -393,9 +393,29 @@ static void survives_any_failing_allocation(void **state)
     assert_true(test_heap_every_failure(survive, NULL) > 50);
 }
 
+static void a_crowded_connection_takes_one_message_of_each_call(void **state)
+{
+    struct rig *r = malloc(sizeof *r);
+    static uint8_t msg[30000];
+    rig_init_opts(r);
+    r->opts.conn_queue_bytes_max = 50000;
+    rig_open(r);
+    rig_run(r);
+    struct grpc_call *call = later(r, "/t.S/Sink");
+    struct grpc_call *other = later(r, "/t.S/Sink");
+    assert_int_equal(grpc_call_send(call, bytes_of(msg, sizeof msg)), 0);
+    assert_true(grpc_call_writable(other));
+    assert_int_equal(grpc_call_send(other, bytes_of(msg, 1)), 0);
+    assert_false(grpc_call_writable(other));
+    rig_run(r);
+    assert_true(grpc_call_writable(other));
+    rig_free(r);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        RIG_TEST(a_crowded_connection_takes_one_message_of_each_call),
         RIG_TEST(echoes_a_bidi_stream),
         RIG_TEST(joins_small_messages_in_one_frame),
         RIG_TEST(answers_a_server_stream_when_the_request_has_ended),
