@@ -85,7 +85,7 @@ endif
 ifneq ($(FAILPOINTS),)
 DEFS += -DFAILPOINTS=1
 endif
-DEFS += -D_GNU_SOURCE
+DEFS += -D_GNU_SOURCE $(if $(findstring address,$(SANITIZE)),-DOS_HEAP_WATCHED=1)
 CFLAGS_ALL := -std=c17 $(OPT) $(WARN) $(WERROR) $(HARDEN) $(SAN) $(DEFS) -Ilibcore -isystem $(GEN) $(PKG_CFLAGS) -pthread $(CFLAGS)
 GENFLAGS   := -std=c17 $(OPT) -w -DNDEBUG $(HARDEN) $(SAN) $(DEFS) -I$(GEN) $(PKG_CFLAGS) $(CFLAGS)
 LDFLAGS_ALL := $(LDHARDEN) $(SAN) -pthread $(LDFLAGS)

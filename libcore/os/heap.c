@@ -4,10 +4,13 @@
 #include <malloc.h>
 #include <stdlib.h>
 
+#include "base/assert.h"
+
 static void *heap_resize(void *arg, void *old, size_t old_bytes, size_t new_bytes)
 {
     (void)arg;
-    (void)old_bytes;
+    /* A pool believes the size that a block comes back with. AddressSanitizer knows the true one. */
+    if (OS_HEAP_WATCHED && old != NULL) ASSERT(malloc_usable_size(old) == old_bytes);
     if (new_bytes == 0) {
         free(old);
         return NULL;

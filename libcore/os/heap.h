@@ -4,6 +4,11 @@
 
 #include "base/alloc.h"
 
+/* Whether AddressSanitizer watches the heap; a pool in front of it would hide from it what is used after it was freed. */
+#ifndef OS_HEAP_WATCHED
+#define OS_HEAP_WATCHED 0
+#endif
+
 /* Any thread. Sizes handed to frees are not checked. */
 extern const struct alloc os_heap;
 

@@ -3,6 +3,7 @@
 
 #include "base/err.h"
 #include "os/heap.h"
+#include "os/pool.h"
 #include "os/proc.h"
 #include "server/server_int.h"
 
@@ -75,6 +76,7 @@ static void trim(struct work *w)
 {
     struct server *s =
         (struct server *)(void *)((char *)w - offsetof(struct server, pressure.trim));
+    pool_trim(s->pool);
     os_heap_trim();
     atomic_store(&s->pressure.trimming, false);
 }

@@ -10,6 +10,7 @@
 #include "os/clock.h"
 #include "os/disk.h"
 #include "os/heap.h"
+#include "os/pool.h"
 #include "os/proc.h"
 #include "os/sdnotify.h"
 #include "server/server_int.h"
@@ -133,7 +134,8 @@ static void set_limits(struct server *s)
     s->limits.grpc = grpc_conn_opts_default();
     s->limits.http = http1_opts_default();
     s->limits.grpc.recv_bytes_max = (uint32_t)c->max_request_bytes + GRPC_OVERHEAD_BYTES;
-    s->limits.grpc.streams_max = (uint32_t)c->max_concurrent_streams;
+    if (c->max_concurrent_streams > 0)
+        s->limits.grpc.streams_max = (uint32_t)c->max_concurrent_streams;
     s->limits.grpc.keepalive_min_time_ns = (uint64_t)c->grpc_keepalive_min_time;
     s->limits.grpc.keepalive_time_ns =
         c->grpc_keepalive_interval > 0 ? (uint64_t)c->grpc_keepalive_interval : GRPC_NEVER;
@@ -183,7 +185,7 @@ static int init(struct server *s, const struct config *config, const struct log 
                 struct errmsg *em)
 {
     s->config = config;
-    s->alloc = &os_heap;
+    s->alloc = OS_HEAP_WATCHED ? &os_heap : pool_alloc(s->pool);
     s->log = log;
     s->clock = os_clock;
     s->disk = os_disk();
@@ -214,6 +216,7 @@ static void deinit(struct server *s)
     thread_queue_deinit(&s->store_queue);
     mutex_deinit(&s->versions_mutex);
     os_rwlock_deinit(&s->index_lock);
+    pool_free(s->pool);
 }
 
 static void log_start(const struct server *s)
@@ -273,7 +276,10 @@ int server_run(const struct config *config, const struct log *log, struct server
 {
     *end = (struct server_end){0, false};
     struct server *s = alloc_zero(&os_heap, sizeof *s);
-    if (s == NULL) return E_NOMEM;
+    if (s == NULL || pool_new(&os_heap, &s->pool) < 0) {
+        alloc_free(&os_heap, s, sizeof *s);
+        return E_NOMEM;
+    }
     int rc = init(s, config, log, em);
     if (rc == 0) log_start(s);
     if (rc == 0) rc = start(s, em);

@@ -84,6 +84,7 @@ enum server_phase {
 
 struct server {
     const struct config *config;
+    struct pool *pool;
     const struct alloc *alloc;
     const struct log *log;
     struct clock clock;
@@ -228,7 +229,6 @@ void server__undo(struct server *s, const struct boot_undo *u);
 
 /* --- drive_raft.c, drive_apply.c --- */
 
-void server__actors_init(struct server *s);
 void server__raft_post(struct server *s, struct rpc_input *in, int kind, bool may_run);
 void server__apply_post(struct server *s, struct rpc_input *in, int kind, bool may_run);
 void server__lone_post(struct server *s, struct lone_input *in, bool raft, int kind, bool may_run);

@@ -1,0 +1,31 @@
+/* Small blocks that are used again without the heap, whichever thread gives them back.
+ *
+ * What a request needs (its entry, the notes between the actors, its result) is made on one thread and let go on another, hundreds
+ * at a time. A pool keeps such blocks, so that under a steady load the heap is asked only for what stays. */
+#ifndef OS_POOL_H
+#define OS_POOL_H
+
+#include "base/alloc.h"
+
+enum {
+    /* Larger blocks go straight to the heap. */
+    POOL_BLOCK_BYTES_MAX = 1016,
+    /* Idle blocks that all threads share: those of some thousand requests. What comes back beyond it goes to the heap. */
+    POOL_SHARED_BYTES_MAX = 4 * 1024 * 1024
+};
+
+struct pool;
+
+/* Gives a pool, freed with pool_free(). Borrows `heap`, which any thread may use, for life. Errors: E_NOMEM. */
+int pool_new(const struct alloc *heap, struct pool **out);
+
+/* Every other thread that used it must have ended. NULL is allowed. */
+void pool_free(struct pool *p);
+
+/* The pool as an allocator for any thread; valid as long as the pool. A block comes back to it, with the size it was asked for. */
+const struct alloc *pool_alloc(const struct pool *p);
+
+/* Gives the shared idle blocks back to the heap. Any thread. */
+void pool_trim(struct pool *p);
+
+#endif
