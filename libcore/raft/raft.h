@@ -39,16 +39,17 @@ struct raft_opts {
     bool lease_based_reads;           /* needs check_quorum */
     bool upstream_votes;              /* scenario driver only: a candidate asks for votes before its
                                           term and log are on disk, and is not told of a higher term */
-    bool apply_unstable;              /* scenario driver only: upstream's synchronous mode may apply
+    bool tell_repeated_acks;      /* scenario driver only: a line when storage repeats an index */
+    bool apply_unstable;          /* scenario driver only: upstream's synchronous mode may apply
                                           entries that are committed but not yet stable here */
-    size_t message_bytes_max;         /* entries in one append; 0: none but one entry each */
-    uint32_t inflight_count_max;      /* appends under way to one follower, > 0 */
-    size_t inflight_bytes_max;        /* 0: no limit */
-    size_t uncommitted_bytes_max;     /* payload proposed but not yet applied; 0: no limit */
-    size_t applying_bytes_max;        /* handed out to apply, not yet applied; 0: no limit */
-    uint64_t seed;                    /* of the election timeouts */
-    const struct alloc *alloc;        /* must outlive the raft and what it gave away */
-    const struct log *log;            /* may be NULL */
+    size_t message_bytes_max;     /* entries in one append; 0: none but one entry each */
+    uint32_t inflight_count_max;  /* appends under way to one follower, > 0 */
+    size_t inflight_bytes_max;    /* 0: no limit */
+    size_t uncommitted_bytes_max; /* payload proposed but not yet applied; 0: no limit */
+    size_t applying_bytes_max;    /* handed out to apply, not yet applied; 0: no limit */
+    uint64_t seed;                /* of the election timeouts */
+    const struct alloc *alloc;    /* must outlive the raft and what it gave away */
+    const struct log *log;        /* may be NULL */
 };
 
 /* What was on disk. The log begins behind the snapshot: entries are snapshot.index + 1, ... without a gap. */

@@ -150,6 +150,8 @@ static void stable_to(struct raft *r, raft_index index, raft_term term)
                        "entry at index %" PRIu64 " matched unstable snapshot; ignoring", index);
         return;
     }
+    /* Every write names the log's last entry, so under load most are acknowledged more than once. */
+    if (index <= l->stable && !r->opts.tell_repeated_acks) return;
     if (index <= l->stable || !raft__log_term(l, index, &mine)) {
         raft__log_line(r, LOG_INFO,
                        "entry at index %" PRIu64 " missing from unstable log; ignoring", index);

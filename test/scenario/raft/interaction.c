@@ -146,6 +146,7 @@ const char *env_add_node(struct env *env, const struct node_opts *opts)
     o.log = &env->log;
     o.apply_unstable = !opts->async;
     o.upstream_votes = true;
+    o.tell_repeated_acks = true;
     if (opts->snapshot.index != 0) (void)storage_restore(&n->storage, opts->snapshot.index);
     /* Upstream starts with the commit index of the snapshot as known. */
     const struct raft_restored in = {.hard_state.commit = opts->snapshot.index,
