@@ -21,6 +21,7 @@
 
 /* The map is address space, not memory: it is reserved once and never resized. */
 #define BACKEND_MAP_BYTES_MIN ((uint64_t)64 << 30)
+#define BACKEND_MAP_BYTES_MAX ((uint64_t)16 << 40) /* an eighth of what a process can address */
 #define BACKEND_MAP_PER_QUOTA 8
 /* Read transactions at once: io threads, workers and snapshot streams stay far below. Each costs a cache
  * line in the lock table; above it read_begin() answers E_BUSY. */
@@ -38,7 +39,7 @@ struct backend_lmdb_opts {
     struct walk_opts walk;     /* what the start-up walk shall hand out; zero: it only validates */
 };
 
-/* The size of map for a quota: the larger of BACKEND_MAP_BYTES_MIN and 8 x the quota. */
+/* The size of map for a quota: 8 x the quota, within BACKEND_MAP_BYTES_MIN and BACKEND_MAP_BYTES_MAX. */
 uint64_t backend_map_bytes(uint64_t quota_bytes);
 
 /* Opens the store, after the walk.

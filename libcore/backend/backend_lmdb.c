@@ -12,7 +12,7 @@
 
 uint64_t backend_map_bytes(uint64_t quota_bytes)
 {
-    uint64_t room = UINT64_MAX / BACKEND_MAP_PER_QUOTA;
+    uint64_t room = BACKEND_MAP_BYTES_MAX / BACKEND_MAP_PER_QUOTA;
     uint64_t wanted = (quota_bytes < room ? quota_bytes : room) * BACKEND_MAP_PER_QUOTA;
     return wanted > BACKEND_MAP_BYTES_MIN ? wanted : BACKEND_MAP_BYTES_MIN;
 }

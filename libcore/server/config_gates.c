@@ -1,4 +1,5 @@
 /* --feature-gates: NAME=true,NAME=false, the last word on a name counts. */
+#include <ctype.h>
 #include <stdio.h>
 
 #include "base/err.h"
@@ -33,12 +34,21 @@ static const struct config_gate_row *gate_named(const char *name)
     return NULL;
 }
 
+static struct bytes trimmed(const char *text, size_t len)
+{
+    while (len > 0 && isspace((unsigned char)text[len - 1]))
+        len--;
+    for (; len > 0 && isspace((unsigned char)*text); len--)
+        text++;
+    return bytes_of(text, len);
+}
+
 /* Takes the next word: 1, or 0 at the end, or E_CONFIG. */
 static int next_gate(const char **at, const struct config_gate_row **gate, bool *value,
                      struct errmsg *em)
 {
     char name[GATE_NAME_BYTES_MAX];
-    const char *word = *at;
+    const char *word = *at + strspn(*at, ",");
     size_t len = strcspn(word, ",");
     size_t eq = strcspn(word, "=,");
     if (*word == '\0') return 0;
@@ -46,14 +56,15 @@ static int next_gate(const char **at, const struct config_gate_row **gate, bool 
         errmsg_set(em, "missing bool value for %.*s", (int)len, word);
         return E_CONFIG;
     }
-    (void)snprintf(name, sizeof name, "%.*s", (int)eq, word);
+    struct bytes bare = trimmed(word, eq);
+    (void)snprintf(name, sizeof name, "%.*s", (int)bare.len, (const char *)bare.data);
     *gate = gate_named(name);
     if (*gate == NULL) {
         errmsg_set(em, "unrecognized feature gate: %s", name);
         return E_CONFIG;
     }
     struct errmsg why = {""};
-    if (text_parse_bool(bytes_of(word + eq + 1, len - eq - 1), value, &why) < 0) {
+    if (text_parse_bool(trimmed(word + eq + 1, len - eq - 1), value, &why) < 0) {
         errmsg_set(em, "invalid value of %.*s, err: %s", (int)len, word, why.text);
         return E_CONFIG;
     }

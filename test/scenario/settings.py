@@ -225,6 +225,17 @@ def an_unclean_path_leads_to_the_clean_one(folder):
     expect((m.http("//health")[0], m.http("/nothing/")[0], m.http("/a/..b/...")[0]), (200, 404, 404))
 
 
+def odd_values_that_upstream_runs_with(folder):
+    m = Member(folder, "--max-concurrent-streams=0", "--feature-gates=LeaseCheckpoint=true, InitialCorruptCheck = true,,").start()
+    expect(m.ctl("put", "a", "1"), "OK\n")
+
+
+def a_load_of_puts_logs_nothing_of_raft(folder):
+    m = Member(folder).start()
+    m.ctl("check", "perf", "--duration=1s", "--load=l", check=False)
+    expect(m.log().count("ignoring"), 0)
+
+
 def add(tap):
     for name, run in (("history is compacted by itself", history_is_compacted_by_itself),
                       ("nothing is compacted by default", nothing_is_compacted_by_default),
@@ -235,6 +246,8 @@ def add(tap):
                       ("metrics are compressed on request", metrics_are_compressed_on_request),
                       ("metrics have a listener of their own", metrics_have_a_listener_of_their_own),
                       ("lines take the form of a console", lines_take_the_form_of_a_console),
+                      ("odd values that upstream runs with", odd_values_that_upstream_runs_with),
+                      ("a load of puts logs nothing of raft", a_load_of_puts_logs_nothing_of_raft),
                       ("a log is rotated", a_log_is_rotated),
                       ("memory is locked, or the start fails", memory_is_locked),
                       ("half a header is dropped in seconds", half_a_header_is_dropped),

@@ -96,7 +96,7 @@ static void map_follows_the_quota(void **state)
     assert_true(backend_map_bytes(0) == BACKEND_MAP_BYTES_MIN);
     assert_true(backend_map_bytes((uint64_t)2 << 30) == BACKEND_MAP_BYTES_MIN);
     assert_true(backend_map_bytes((uint64_t)100 << 30) == (uint64_t)800 << 30);
-    assert_true(backend_map_bytes(UINT64_MAX) > (uint64_t)1 << 60);
+    assert_true(backend_map_bytes(UINT64_MAX) == BACKEND_MAP_BYTES_MAX);
 }
 
 static void open_in_heap(struct test_heap *h, void *arg)
