@@ -165,11 +165,12 @@ static void tick_progress(struct watch_call *s)
     size_t at = 0;
     uint64_t key = 0;
     void *value = NULL;
+    bool room = rpc__watch_room(s); /* asked once, or the same watchers would always be left out */
     rw->header = rpc__header(rw->t, 0);
     while (map_u64_next(&s->ids, &at, &key, &value)) {
         struct rpc_watcher *w = value;
         if (!w->progress) continue;
-        if (w->silent && watch_is_current(&w->w) && rpc__watch_room(s)) {
+        if (w->silent && watch_is_current(&w->w) && room) {
             (void)rpc__watch_say(
                 s, &(struct watch_head){.revision = watch_shard_position(rw->shard), .id = w->id});
         }
