@@ -116,15 +116,31 @@ struct keeper {
     struct ctl *ctl;
     int64_t id;
     bool once;
+    uint64_t dead_ns;             /* unless once: from then on the lease counts as lost */
     struct client_stream *stream; /* NULL: to be opened (again) */
     struct client_status st;
     struct arena arena; /* of one answer */
     const Etcdserverpb__LeaseKeepAliveResponse *answer;
 };
 
+static bool is_lost(const struct keeper *k)
+{
+    return os_clock.mono_ns(os_clock.arg) >= k->dead_ns;
+}
+
+/* How long the server is waited for; 0: without end. */
+static uint64_t patience_ns(const struct keeper *k)
+{
+    uint64_t now_ns = os_clock.mono_ns(os_clock.arg);
+    if (k->once) return 0;
+    return now_ns < k->dead_ns ? k->dead_ns - now_ns : 1;
+}
+
 static int open_stream(struct keeper *k)
 {
     const struct client_request req = {.path = "/etcdserverpb.Lease/LeaseKeepAlive",
+                                       .timeout_ns = patience_ns(k),
+                                       .wait_only = true,
                                        .require_leader = !k->once};
     return client_stream_open(k->ctl->client, &req, false, &k->stream, &k->st);
 }
@@ -146,7 +162,7 @@ static int take_answer(struct keeper *k, struct errmsg *em)
     ProtobufCMessage *m = NULL;
     struct buf in;
     buf_init(&in, &alloc, ANSWER_BYTES_MAX);
-    int rc = client_stream_next(k->stream, 0, &in, &k->st);
+    int rc = client_stream_next(k->stream, patience_ns(k), &in, &k->st);
     if (rc <= 0) return rc == 0 ? E_CLOSED : rc;
     const struct pb_unpack_opts opts = {.bounds = &pb_bounds_own, .alias = true};
     rc = pb_unpack_opts(&etcdserverpb__lease_keep_alive_response__descriptor, buf_bytes(&in), &opts,
@@ -210,11 +226,11 @@ static void wait_on_stream(struct keeper *k, uint64_t ns)
 static bool try_again(struct keeper *k, struct errmsg *em)
 {
     bool other = k->st.code != GRPC_OK && k->st.code != GRPC_UNAVAILABLE &&
-                 k->st.code != GRPC_UNKNOWN;
+                 k->st.code != GRPC_UNKNOWN && k->st.code != GRPC_DEADLINE_EXCEEDED;
     if (other) return false;
     k->st = (struct client_status){GRPC_OK, ""};
     em->text[0] = '\0';
-    rest(RETRY_NS);
+    rest(patience_ns(k) < RETRY_NS ? patience_ns(k) : RETRY_NS);
     return true;
 }
 
@@ -223,8 +239,8 @@ static int keep(struct keeper *k, struct errmsg *em)
 {
     const struct ctl_globals *g = &k->ctl->globals;
     struct cli_printer *p = &k->ctl->printer;
-    uint64_t dead_ns = os_clock.mono_ns(os_clock.arg) + (uint64_t)g->dial_timeout_ns + NS_PER_S;
-    while (os_clock.mono_ns(os_clock.arg) < dead_ns) {
+    k->dead_ns = os_clock.mono_ns(os_clock.arg) + (uint64_t)g->dial_timeout_ns + NS_PER_S;
+    while (!is_lost(k)) {
         int rc = renew(k, em);
         if (rc < 0 && try_again(k, em)) continue;
         if (rc < 0) return tell_failure(k, rc, em);
@@ -232,7 +248,7 @@ static int keep(struct keeper *k, struct errmsg *em)
         uint64_t ttl_ns = (uint64_t)k->answer->ttl * NS_PER_S;
         int status = cli_print_keep_alive(p, k->answer, em);
         if (status != CLI_OK || cli_out_flush(p->out) < 0) return status;
-        dead_ns = os_clock.mono_ns(os_clock.arg) + ttl_ns;
+        k->dead_ns = os_clock.mono_ns(os_clock.arg) + ttl_ns;
         wait_on_stream(k, ttl_ns / 3);
     }
     if (p->format == CLI_SIMPLE) {

@@ -3,6 +3,7 @@ import glob
 import json
 import os
 import re
+import signal
 import subprocess
 import threading
 import time
@@ -36,7 +37,7 @@ def leases(m):
 
 def keys_go_with_their_lease(folder):
     m = Member(folder, *SHORT).start()
-    lease = grant(m, 2)
+    lease = grant(m, 4)
     m.ctl("put", "b", "1", "--lease", lease)
     m.ctl("put", "a", "1", "--lease", lease)
     m.ctl("put", "moved", "1", "--lease", lease)
@@ -63,7 +64,7 @@ def many_run_out_together(folder):
     m = Member(folder, *SHORT).start()
     ids = [format(0x1000 + i, "x") for i in range(40)]
     for i in ids:
-        lease = grant(m, 1)
+        lease = grant(m, 3)
         m.ctl("put", "k" + i, "v", "--lease", lease)
     until(lambda: leases(m) == [], "all run out")
     metrics = m.http("/metrics")[2]
@@ -317,7 +318,23 @@ def requests_go_on_while_it_defragments(folder):
     expect(m.hash_kv(), before)
 
 
+def a_keeper_gives_up_without_its_member(folder, signum):
+    m = Member(folder).start()
+    lease = grant(m, 3)
+    with subprocess.Popen([os.path.join(BIN, "etcd-ctl"), "--endpoints", m.endpoint, "--keepalive-time=1h", "lease", "keep-alive", lease],
+                          stdout=subprocess.PIPE, text=True) as keeper:
+        try:
+            expect_in("keepalived", keeper.stdout.readline())
+            m.child.send_signal(signum)
+            until(lambda: keeper.poll() is not None, "the keeper ends")
+        finally:
+            keeper.kill()
+        expect_in("expired or revoked", keeper.stdout.read())
+
+
 def add(tap):
+    for signum in (signal.SIGKILL, signal.SIGSTOP):
+        tap.case(f"who keeps a lease gives up without its member: {signum.name}", a_keeper_gives_up_without_its_member, signum)
     tap.case("keys go with their lease", keys_go_with_their_lease)
     tap.case("a lease does not end early", a_lease_does_not_end_early)
     tap.case("many leases run out together", many_run_out_together)
