@@ -316,7 +316,7 @@ static int get_whole(struct ctl *ctl, const struct cli_get_values *v,
     if (status == CLI_OK) status = check_format(ctl, v, em);
     if (status != CLI_OK) return status;
     const Etcdserverpb__RangeResponse *r = (const void *)answer;
-    *any = r->n_kvs > 0;
+    *any = v->count_only ? r->count > 0 : r->n_kvs > 0;
     if (v->count_only && ctl->printer.format == CLI_JSONL) {
         long long revision = r->header == NULL ? 0 : r->header->revision;
         cli_printf(&ctl->out, "{\"count\":%lld,\"revision\":%lld}\n", (long long)r->count,

@@ -41,6 +41,15 @@ static char *variable(struct arena *arena, const char *name, struct bytes value,
     return (char *)text.buf.data;
 }
 
+/* Whether one of the event's variables has the name of `inherited`. */
+static bool is_replaced(char *const *own, const char *inherited)
+{
+    for (size_t i = 0; i < ENV_MAX; i++) {
+        if (strncmp(own[i], inherited, strcspn(own[i], "=") + 1) == 0) return true;
+    }
+    return false;
+}
+
 static char **environment(struct ctl *ctl, struct arena *arena, int64_t revision,
                           const Mvccpb__Event *e)
 {
@@ -53,23 +62,27 @@ static char **environment(struct ctl *ctl, struct arena *arena, int64_t revision
         count++;
     char **out = arena_new(arena, (count + ENV_MAX + 1) * sizeof *out);
     if (out == NULL) return NULL;
-    memcpy(out, ctl->environ, count * sizeof *out);
     snprintf(number, sizeof number, "%lld", (long long)revision);
-    char **own = out + count;
-    own[0] = variable(arena, "ETCD_WATCH_REVISION", bytes_str(number), false);
-    own[1] = variable(arena, "ETCD_WATCH_EVENT_TYPE", bytes_str(deletion ? "DELETE" : "PUT"), true);
-    own[2] = variable(arena, "ETCD_WATCH_KEY", bytes_of(kv->key.data, kv->key.len), true);
-    own[3] = variable(arena, "ETCD_WATCH_VALUE", bytes_of(kv->value.data, kv->value.len), true);
-    own[4] = NULL;
-    return own[0] == NULL || own[1] == NULL || own[2] == NULL || own[3] == NULL ? NULL : out;
+    out[0] = variable(arena, "ETCD_WATCH_REVISION", bytes_str(number), false);
+    out[1] = variable(arena, "ETCD_WATCH_EVENT_TYPE", bytes_str(deletion ? "DELETE" : "PUT"), true);
+    out[2] = variable(arena, "ETCD_WATCH_KEY", bytes_of(kv->key.data, kv->key.len), true);
+    out[3] = variable(arena, "ETCD_WATCH_VALUE", bytes_of(kv->value.data, kv->value.len), true);
+    if (out[0] == NULL || out[1] == NULL || out[2] == NULL || out[3] == NULL) return NULL;
+    char **end = out + ENV_MAX;
+    for (size_t i = 0; i < count; i++) {
+        if (!is_replaced(out, ctl->environ[i])) *end++ = ctl->environ[i];
+    }
+    *end = NULL;
+    return out;
 }
 
 /* Why it could not start, in Go's words. */
 static void tell_start(struct cli_out *to, const char *program, int error)
 {
-    if (strchr(program, '/') != NULL) {
+    if (strchr(program, '/') != NULL || (error != ENOENT && error != EACCES)) {
         const char *why = error == ENOENT   ? "no such file or directory"
                           : error == EACCES ? "permission denied"
+                          : error == E2BIG  ? "argument list too long"
                                             : err_text(err_from_errno(error));
         cli_printf(to, "fork/exec %s: %s", program, why);
     } else {

@@ -168,6 +168,7 @@ put0() { printf "$@" | ctl put --stdin0; }
 
 @test "get --must-exist: 6 when nothing is found, in every format" {
     ctl put there v
+    ctl get there --must-exist --count-only -w fields
     run ctl get there --must-exist
     assert_success
     for format in simple json fields jsonl; do
@@ -175,6 +176,17 @@ put0() { printf "$@" | ctl put --stdin0; }
         assert_failure 6
         assert_line "Error: key not found"
     done
+}
+
+@test "watch with a command: the event's variables replace inherited ones, and one too long is named so" {
+    local rev
+    rev=$(ctl put told small -w jsonl | tr -dc 0-9)
+    head -c 200000 /dev/zero | tr '\0' v | ctl put told
+    ETCD_WATCH_VALUE=inherited run ctl watch told --rev="$rev" -- printenv ETCD_WATCH_VALUE
+    assert_failure 1
+    assert_line '"small"'
+    refute_line inherited
+    assert_line --partial "argument list too long"
 }
 
 @test "watch -w jsonl: a line an event" {
