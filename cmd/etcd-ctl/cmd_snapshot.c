@@ -189,8 +189,14 @@ static int save_file(struct saving *s, uint64_t stall_ns, struct errmsg *em)
     if (strlen(s->path) + sizeof ".part" > sizeof name.text)
         return cli_fail(em, CLI_INTERRUPTED, "could not open %.64s...: its name is too long",
                         s->path);
+    struct disk_stat st;
+    if (d->stat(d->arg, s->path, &st) == 0 && st.is_special)
+        return cli_fail(em, CLI_INTERRUPTED,
+                        "%s is no file, and would be replaced by one: save to - for a pipe",
+                        s->path);
     s->part = name.text;
-    int rc = d->open(d->arg, s->part, DISK_WRITE | DISK_CREATE | DISK_TRUNCATE, 0600, &s->file);
+    int rc = d->open(d->arg, s->part, DISK_WRITE | DISK_CREATE | DISK_TRUNCATE | DISK_STREAM, 0600,
+                     &s->file);
     if (rc < 0) {
         return cli_fail(em, CLI_INTERRUPTED, "could not open %s (open %s: %s)", s->part, s->part,
                         err_text(rc));

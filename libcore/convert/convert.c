@@ -196,7 +196,8 @@ static int make(const struct convert_opts *o, struct convert_source *s, const ch
                 fill_fn fill, struct convert_result *result, struct errmsg *em)
 {
     struct disk_file *file = NULL;
-    const unsigned flags = DISK_WRITE | DISK_CREATE | DISK_EXCLUSIVE | DISK_EXACT_MODE;
+    const unsigned flags = DISK_WRITE | DISK_CREATE | DISK_EXCLUSIVE | DISK_EXACT_MODE |
+                           DISK_STREAM;
     struct disk_stat st;
     int rc = o->disk->stat(o->disk->arg, s->path, &st);
     if (rc == 0) rc = o->disk->open(o->disk->arg, to, flags, st.mode | OWNER_MODE, &file);

@@ -22,13 +22,17 @@ enum disk_open_flag {
     DISK_CREATE = 2,    /* create when absent */
     DISK_EXCLUSIVE = 4, /* with DISK_CREATE: E_EXIST when present */
     DISK_TRUNCATE = 8,
-    DISK_EXACT_MODE = 16 /* with DISK_EXCLUSIVE: `mode` as it is, whatever the umask */
+    DISK_EXACT_MODE = 16, /* with DISK_EXCLUSIVE: `mode` as it is, whatever the umask */
+    /* A large file, written front to back: the device gets it while it is written, not all at its sync, behind which the
+     * syncs of others would wait. Nothing is durable any sooner. */
+    DISK_STREAM = 32
 };
 
 struct disk_stat {
     uint64_t size_bytes;
     uint32_t mode; /* permission bits */
     bool is_dir;
+    bool is_special; /* a device, a pipe or a socket */
 };
 
 /* Called once per name in a folder, "." and ".." left out, in no order; non-zero stops with that value. */

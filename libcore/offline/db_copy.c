@@ -71,7 +71,7 @@ static int make_file(const struct offline__copy *c, const char *path, struct dis
                      struct errmsg *em)
 {
     const struct disk *d = offline_db_opts(c->db)->disk;
-    unsigned flags = DISK_WRITE | DISK_CREATE | DISK_EXCLUSIVE;
+    unsigned flags = DISK_WRITE | DISK_CREATE | DISK_EXCLUSIVE | DISK_STREAM;
     int rc = c->mode == 0 ? d->open(d->arg, path, flags, 0600, out)
                           : d->open(d->arg, path, flags | DISK_EXACT_MODE, c->mode, out);
     if (rc < 0) return file_failed(path, rc, em);

@@ -1,6 +1,6 @@
 /* env/disk.h over Linux system calls.
  *
- * Reads and writes are positional, so a handle has no state but its descriptor. A failed fdatasync
+ * Reads and writes are positional, so threads may share a handle, but for a stream. A failed fdatasync
  * is not tried again, not even after EINTR: what the kernel then says about the earlier pages is
  * not known. */
 #include "os/disk.h"
@@ -17,8 +17,12 @@
 #include "base/err.h"
 #include "os/heap.h"
 
+enum { STREAM_STEP_BYTES = 512 * 1024 };
+
 struct disk_file {
     int fd;
+    bool stream;
+    uint64_t sent_bytes; /* of a stream: handed to the device */
 };
 
 static int open_flags(unsigned flags)
@@ -53,7 +57,8 @@ static int disk_open(void *arg, const char *path, unsigned flags, uint32_t mode,
     (void)arg;
     struct disk_file *f = alloc_new(&os_heap, sizeof *f);
     if (f == NULL) return E_NOMEM;
-    f->fd = open_retry(path, open_flags(flags), mode);
+    *f = (struct disk_file){.fd = open_retry(path, open_flags(flags), mode),
+                            .stream = (flags & DISK_STREAM) != 0};
     int rc = f->fd < 0 ? err_from_errno(errno) : check_regular(f->fd);
     bool exact = (flags & DISK_EXACT_MODE) != 0;
     if (rc == 0 && exact && fchmod(f->fd, (mode_t)mode) < 0) rc = err_from_errno(errno);
@@ -91,6 +96,19 @@ static int disk_read(void *arg, struct disk_file *f, uint64_t offset, void *data
     return 0;
 }
 
+/* Waits for the step before, and hands the next to the device. A failed write is told once only, here or by the sync. */
+static int stream_on(struct disk_file *f, uint64_t end)
+{
+    end -= end % STREAM_STEP_BYTES;
+    if (end <= f->sent_bytes) return 0;
+    f->sent_bytes = end;
+    if (sync_file_range(f->fd, 0, (off_t)end,
+                        SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE) == 0)
+        return 0;
+    bool unable = errno == ENOSYS || errno == EINVAL || errno == ESPIPE || errno == EPERM;
+    return unable ? 0 : err_from_errno(errno);
+}
+
 static int disk_write(void *arg, struct disk_file *f, uint64_t offset, struct bytes data)
 {
     (void)arg;
@@ -102,7 +120,7 @@ static int disk_write(void *arg, struct disk_file *f, uint64_t offset, struct by
         if (n == 0) return E_IO; /* never on a regular file; would loop for ever */
         done += (size_t)n;
     }
-    return 0;
+    return f->stream ? stream_on(f, offset + data.len) : 0;
 }
 
 static int disk_datasync(void *arg, struct disk_file *f)
@@ -122,14 +140,20 @@ static int disk_truncate(void *arg, struct disk_file *f, uint64_t size_bytes)
     return 0;
 }
 
+static struct disk_stat stat_of(const struct stat *st)
+{
+    return (struct disk_stat){.size_bytes = (uint64_t)st->st_size,
+                              .mode = st->st_mode & 07777U,
+                              .is_dir = S_ISDIR(st->st_mode),
+                              .is_special = !S_ISDIR(st->st_mode) && !S_ISREG(st->st_mode)};
+}
+
 static int disk_file_stat(void *arg, struct disk_file *f, struct disk_stat *out)
 {
     (void)arg;
     struct stat st;
     if (fstat(f->fd, &st) != 0) return err_from_errno(errno);
-    *out = (struct disk_stat){.size_bytes = (uint64_t)st.st_size,
-                              .mode = st.st_mode & 07777U,
-                              .is_dir = S_ISDIR(st.st_mode)};
+    *out = stat_of(&st);
     return 0;
 }
 
@@ -178,9 +202,7 @@ static int disk_stat_path(void *arg, const char *path, struct disk_stat *out)
     (void)arg;
     struct stat st;
     if (stat(path, &st) != 0) return err_from_errno(errno);
-    *out = (struct disk_stat){.size_bytes = (uint64_t)st.st_size,
-                              .mode = st.st_mode & 07777U,
-                              .is_dir = S_ISDIR(st.st_mode)};
+    *out = stat_of(&st);
     return 0;
 }
 
