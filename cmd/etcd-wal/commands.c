@@ -16,6 +16,8 @@ const char *const wal_groups[WAL_GROUPS] = {"Commands"};
 const struct cli_flag wal_global_rows[WAL_GLOBAL_ROWS] = {
     {"null", CLI_BOOL, '0', GLOBAL(null), NULL, "end lines with a zero byte instead of a newline",
      NULL},
+    {"store", CLI_STRING, 0, GLOBAL(store), NULL,
+     "data directory or store that tells what is committed, when it is not beside the log", NULL},
     {"write-out", CLI_STRING, 'w', GLOBAL(write_out), "simple",
      "output format: fields, json (one object a line), simple or table",
      "fields json simple table"}};
@@ -213,12 +215,17 @@ static int trouble(struct errmsg *em, const char *what, const char *path, const 
 }
 
 /* A running server knows best what is in its store, so that one is not asked. */
-static uint64_t look_at_store(struct wal_tool *tool, const char *dir)
+static uint64_t look_at_store(struct wal_tool *tool, const char *beside)
 {
     const struct offline_opts o = {.disk = os_disk(), .alloc = &os_heap};
     struct errmsg why = {""};
     uint64_t index = 0;
-    int rc = offline_store_applied(&o, dir, &index, NULL, &why);
+    struct disk_stat st;
+    const char *store = tool->globals.store.len > 0 ? cli_text(tool->globals.store) : beside;
+    if (o.disk->stat(o.disk->arg, store, &st) == E_NOENT)
+        cli_put(&tool->err,
+                "there is no store, so the log alone is judged: name it with --store\n");
+    int rc = offline_store_applied(&o, store, &index, NULL, &why);
     if (rc < 0 && rc != E_LOCKED) {
         cli_put(&tool->err, "the store cannot be read, so the log alone is judged: ");
         cli_put(&tool->err, why.text);
@@ -238,14 +245,14 @@ int wal_dir_of(struct wal_tool *tool, const char *dir, struct wal_path *out, uin
     if (d->stat(d->arg, dir, &st) < 0) return trouble(em, "no such folder:", dir, "");
     if (!st.is_dir) return trouble(em, "not a folder:", dir, "");
     if (wal_fs_join(dir, "member/wal", out, em) < 0) return WAL_EXIT_TROUBLE;
-    if (committed != NULL) *committed = 0;
     if (d->stat(d->arg, out->text, &st) == 0 && st.is_dir) {
         if (committed != NULL) *committed = look_at_store(tool, dir);
         return CLI_OK;
     }
     if (wal_exists(&o, dir, &here, em) < 0) return WAL_EXIT_TROUBLE;
     if (!here) return trouble(em, "there is no log in", dir, ", nor in its member/wal");
-    if (len >= sizeof out->text) return trouble(em, "path is too long:", dir, "");
+    if (wal_fs_join(dir, "../snap/db", out, em) < 0) return WAL_EXIT_TROUBLE;
+    if (committed != NULL) *committed = look_at_store(tool, out->text);
     memcpy(out->text, dir, len + 1);
     return CLI_OK;
 }

@@ -18,6 +18,7 @@ enum wal_format { WAL_SIMPLE, WAL_TABLE, WAL_JSON, WAL_FIELDS };
 
 struct wal_globals {
     struct bytes write_out;
+    struct bytes store;
     bool null; /* -0 */
 };
 
@@ -49,7 +50,7 @@ struct wal_tail_values {
     int64_t timeout_ns;
 };
 
-enum { WAL_GROUPS = 1, WAL_GLOBAL_ROWS = 2 };
+enum { WAL_GROUPS = 1, WAL_GLOBAL_ROWS = 3 };
 extern const char *const wal_groups[WAL_GROUPS];
 extern const struct cli_flag wal_global_rows[WAL_GLOBAL_ROWS];
 extern const struct cli_command wal_root;

@@ -204,6 +204,7 @@ END
     run --separate-stderr wal repair --force "$COPY"
     assert_success
     assert_regex "$stderr" '^committed entries [0-9]+ to [0-9]+ are lost by the cut$'
+    rm "$COPY/member/snap/db" # it has what the log has lost
     run wal verify "$COPY/member/wal"
     assert_success
 }
@@ -216,8 +217,14 @@ END
     run wal verify "$COPY"
     assert_failure 3
     assert_output --partial "were committed, as the store shows"
-    run wal verify "$COPY/member/wal"
+    run wal repair "$COPY/member/wal"
+    assert_failure 3
+    cp -r "$COPY/member/wal" "$COPY/apart"
+    run wal verify "$COPY/apart"
     assert_failure 1
+    assert_line --partial "name it with --store"
+    run wal repair "$COPY/apart" --store "$COPY"
+    assert_failure 3
     run --separate-stderr wal repair "$COPY"
     assert_failure 3
     assert_regex "$stderr" "which drops the committed entries"
