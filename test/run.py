@@ -50,8 +50,8 @@ class Suite:
 
 
 def read_tap(suite, command, stream):
-    """Counts the cases of one command; returns (planned, seen)."""
-    planned, seen, noise, reason = None, 0, [], ""
+    """Counts the cases of one command; returns (planned, seen, last lines). Some say why a case failed before its line, some behind."""
+    planned, seen, noise, reason, failed = None, 0, [], "", None
     for raw in stream:
         line = raw.decode(errors="replace").rstrip("\n")
         plan = re.match(r"^1\.\.(\d+)", line)
@@ -60,11 +60,14 @@ def read_tap(suite, command, stream):
             planned = (planned or 0) + int(plan.group(1))
         elif case:
             seen += 1
+            if failed:
+                suite.fail(failed[0], failed[1] + noise)
+            failed = None
             bad, _, name, directive, why = case.groups()
             if directive and directive.upper() == "SKIP":
                 suite.skipped.append(f"{suite.name}: {name or why}: {reason or why or 'no reason given'}")
             elif bad:
-                suite.fail(name, noise)
+                failed = (name, noise)
             else:
                 suite.passed += 1
             noise, reason = [], ""
@@ -72,6 +75,8 @@ def read_tap(suite, command, stream):
             said = re.search(r"SKIP: (.*)", line)
             reason = said.group(1) if said else reason
             noise.append(line)
+    if failed:
+        suite.fail(failed[0], failed[1] + noise)
     return planned, seen, noise
 
 

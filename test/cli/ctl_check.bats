@@ -21,7 +21,7 @@ count() { ctl get /etcdctl-check- --prefix --count-only -w fields | grep Count; 
     before=$(ctl get x -w fields | sed -n 's/"Revision" : //p')
     run ctl check perf --duration=2s --load=m
     after=$(ctl get x -w fields | sed -n 's/"Revision" : //p')
-    [ $((after - before)) -gt 1000 ]
+    [ $((after - before)) -gt 320 ] # more than load s allows; how many more is up to the machine
     [ $((after - before)) -lt 2100 ]
 }
 

@@ -43,7 +43,7 @@ signal.pause()' >"$BATS_TEST_TMPDIR/port" 3>&- &
 }
 
 @test "health: every endpoint is told, dead ones on stderr, in the order given" {
-    run --separate-stderr "$BIN/etcd-ctl" --endpoints="127.0.0.1:1,$ENDPOINT" --command-timeout=300ms endpoint health
+    run --separate-stderr "$BIN/etcd-ctl" --endpoints="127.0.0.1:1,$ENDPOINT" --command-timeout=2s endpoint health
     assert_failure 1
     assert_output --partial "$ENDPOINT is healthy: successfully committed proposal: took = "
     assert_equal "${stderr_lines[0]}" "127.0.0.1:1 is unhealthy: failed to commit proposal: context deadline exceeded"

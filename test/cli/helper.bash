@@ -4,7 +4,7 @@ load /usr/lib/bats/bats-support/load
 load /usr/lib/bats/bats-assert/load
 
 free_port() {
-    python3 -c 'import socket; s = socket.socket(); s.bind(("127.0.0.1", 0)); print(s.getsockname()[1])'
+    "${BASH_SOURCE[0]%/*}/../lib/ports.py"
 }
 
 # Starts a member in $1 and waits until it serves; sets ENDPOINT and MEMBER_PID.

@@ -5,7 +5,7 @@ import subprocess
 import sys
 import threading
 
-from harness import Member, Skip, expect_in, go_build
+from harness import Member, Skip, expect_in, fresh_seed, go_build
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 BUILD = os.path.join(os.environ.get("BUILD", os.path.join(HERE, "../../build/gcc")), "test/interop")
@@ -97,7 +97,7 @@ def python_program():
 def watch_model(folder, events, mode, planted=None):
     """The long form has $EVENTS events. Small requests make small messages: histories come in fragments."""
     kind = Restarted if mode == "model-restart" else Outside
-    run = kind(go_program, lambda m: [m.endpoint, mode], "--max-request-bytes=65536",
+    run = kind(go_program, lambda m: [m.endpoint, mode], "--max-request-bytes=65536", SEED=fresh_seed(),
                EVENTS=os.environ.get("EVENTS", str(events)), **({"PLANT": planted} if planted else {}))
     output = run.run(folder)
     if isinstance(output, Exception):

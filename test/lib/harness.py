@@ -8,7 +8,6 @@ import os
 import re
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
@@ -16,6 +15,8 @@ import time
 import traceback
 import urllib.error
 import urllib.request
+
+from ports import free_ports
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 BIN = os.environ.get("BIN", os.path.join(ROOT, "build/gcc/bin"))
@@ -120,14 +121,8 @@ def go_build(folder, program):
     return program
 
 
-def free_ports(count):
-    sockets = [socket.socket() for _ in range(count)]
-    for s in sockets:
-        s.bind(("127.0.0.1", 0))
-    ports = [s.getsockname()[1] for s in sockets]
-    for s in sockets:
-        s.close()
-    return ports
+def fresh_seed():
+    return subprocess.check_output([os.path.join(os.path.dirname(os.path.abspath(__file__)), "seed")], text=True).strip()
 
 
 RUNNING = []

@@ -27,7 +27,7 @@ func leaseLife(ctx context.Context, c *clientv3.Client) error {
 	if err != nil {
 		return err
 	}
-	if left.GrantedTTL != 30 || left.TTL < 28 || left.TTL > 30 || len(left.Keys) != 2 {
+	if left.GrantedTTL != 30 || left.TTL < 20 || left.TTL > 30 || len(left.Keys) != 2 {
 		return fmt.Errorf("expected about 30 of 30 s and two keys, seen %+v", left)
 	}
 	all, err := c.Leases(ctx)

@@ -7,6 +7,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+/* An exchange that never ends multiplies in a network that repeats messages, and virtual time all but stands still. */
+enum { EVENTS_MAX = 30000 };
+
 static void *heap_resize(void *arg, void *old, size_t old_bytes, size_t new_bytes)
 {
     struct world *w = arg;
@@ -53,6 +56,7 @@ static bool before(const struct world_event *a, const struct world_event *b)
 
 void world_at(struct world *w, int64_t delay_us, struct world_event e)
 {
+    if (w->event_count == EVENTS_MAX) world_fail(w, "storm: %d events wait at once", EVENTS_MAX);
     if (w->event_count == w->event_cap) {
         w->event_cap = w->event_cap == 0 ? 256 : 2 * w->event_cap;
         struct world_event *grown = realloc(w->events, w->event_cap * sizeof *grown);
