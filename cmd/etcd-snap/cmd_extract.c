@@ -6,7 +6,6 @@
 
 #include "base/err.h"
 #include "offline/advice.h"
-#include "offline/snap_digest.h"
 #include "os/disk.h"
 #include "os/file_util.h"
 #include "os/heap.h"
@@ -130,8 +129,7 @@ static int extract_db(struct snap_tool *t, const char *path, const struct snap_e
     const struct offline_db_info *info = offline_db_info(db);
     rc = d->open(d->arg, path, DISK_READ, 0, &p.file);
     p.size_bytes = info->file_bytes - (info->has_trailer ? SHA256_BYTES : 0);
-    if (rc == 0 && info->has_trailer)
-        rc = offline_snap_digest(d, &os_heap, p.file, p.size_bytes, em);
+    if (rc == 0) rc = offline_db_check_digest(db, em);
     if (rc == 0) rc = give(&p, v, em);
     if (p.file != NULL) d->close(d->arg, p.file);
     offline_db_close(db);

@@ -4,7 +4,6 @@
 
 #include "base/err.h"
 #include "offline/check.h"
-#include "offline/snap_digest.h"
 #include "os/disk.h"
 #include "os/heap.h"
 #include "os/sha256.h"
@@ -39,23 +38,6 @@ static void on_finding(void *arg, enum offline_finding kind, const char *part, c
     if (f->count++ == 0) errmsg_set(&f->text, "%s", text);
 }
 
-/* The digest, when there is one. */
-static int check_digest(struct verifier *v, const char *path, struct errmsg *em)
-{
-    const struct disk *d = os_disk();
-    struct offline_db *db;
-    struct disk_file *f = NULL;
-    int rc = offline_db_open(&v->t->tool.opts, path, &db, em);
-    if (rc < 0) return rc;
-    const struct offline_db_info *info = offline_db_info(db);
-    if (info->has_trailer) rc = d->open(d->arg, info->path, DISK_READ, 0, &f);
-    if (rc == 0 && f != NULL)
-        rc = offline_snap_digest(d, &os_heap, f, info->file_bytes - SHA256_BYTES, em);
-    if (f != NULL) d->close(d->arg, f);
-    offline_db_close(db);
-    return rc;
-}
-
 /* E_CORRUPT: faults, the first one in `em`. */
 static int check_db(struct verifier *v, const char *path, struct errmsg *em)
 {
@@ -64,7 +46,6 @@ static int check_db(struct verifier *v, const char *path, struct errmsg *em)
     const struct offline_check c = {
         .opts = &v->t->tool.opts, .path = path, .finding = on_finding, .arg = &f};
     int rc = offline_check(&c, &faults, em);
-    if (rc == 0 && faults == 0) rc = check_digest(v, path, em);
     if (rc < 0 || faults == 0) return rc;
     errmsg_set(em, "%s", f.text.text);
     if (faults > 1) errmsg_set(em, "%s (and %u more faults)", f.text.text, faults - 1);

@@ -232,7 +232,13 @@ int offline__check_db(struct offline__check *c, const char *path, struct errmsg 
         *em = why;
         return rc;
     }
-    rc = check_open(&d);
+    rc = offline_db_check_digest(d.db, &why);
+    if (rc == E_CORRUPT) offline__check_say(c, OFFLINE_FAULT, "db", "%s", why.text);
+    if (rc == 0 || rc == E_CORRUPT) {
+        rc = check_open(&d);
+    } else {
+        errmsg_set(em, "%s", why.text);
+    }
     offline_db_close(d.db);
     return rc;
 }

@@ -10,6 +10,7 @@
 #include "base/endian.h"
 #include "base/err.h"
 #include "bbolt/bbolt.h"
+#include "offline/snap_digest.h"
 #include "os/filelock.h"
 #include "snap/datadir.h"
 
@@ -179,6 +180,15 @@ const struct offline_opts *offline_db_opts(const struct offline_db *db)
 const struct backend *offline_db_face(const struct offline_db *db)
 {
     return &db->face;
+}
+
+int offline_db_check_digest(struct offline_db *db, struct errmsg *em)
+{
+    if (!db->info.has_trailer) return 0;
+    uint64_t bytes = db->info.file_bytes - BBOLT_SHA256_BYTES;
+    int rc = offline_snap_digest(db->o->disk, db->o->alloc, db->file, bytes, em);
+    if (rc < 0 && rc != E_CORRUPT) errmsg_set(em, "%s: %s", db->path, err_text(rc));
+    return rc;
 }
 
 /* --- scanning ------------------------------------------------------------------------------------------ */

@@ -83,6 +83,9 @@ enum { OFFLINE_ALL_TABLES = (1 << TABLE_COUNT) - 1 };
 /* Errors: E_CORRUPT with page and reason in `em`; E_NOMEM, E_IO; what a function of `s` returned. */
 int offline_db_scan(struct offline_db *db, const struct offline_scan *s, struct errmsg *em);
 
+/* That the SHA-256 behind the file, if it has one, is that of its content. Errors: E_CORRUPT it is not; E_NOMEM, of the disk. */
+int offline_db_check_digest(struct offline_db *db, struct errmsg *em);
+
 /* Where FILE leads: itself, or member/snap/db of a data directory. `out` has DATADIR_PATH_BYTES_MAX bytes. Errors: E_NOENT with
  * upstream's words (`stat FILE: no such file or directory`), E_TOOBIG, of the disk. */
 int offline_db_path(const struct disk *disk, const char *given, char *out, struct errmsg *em);

@@ -38,7 +38,9 @@ int offline__target_check(struct offline__target *t, const struct offline_scan *
     uint64_t other = 0;
     struct offline_scan scan = *s;
     scan.other_rows = &other;
-    int rc = offline_db_scan(t->db, &scan, em);
+    /* What is written gets a digest of its own, which must not vouch for damage. */
+    int rc = offline_db_check_digest(t->db, em);
+    if (rc == 0) rc = offline_db_scan(t->db, &scan, em);
     if (rc == 0 && other > 0) {
         errmsg_set(em, "%s holds tables that are none of etcd's", t->path);
         return E_UNSUPPORTED;
