@@ -37,9 +37,7 @@ static void check_together(struct offline__check *c)
     } else {
         offline__check_say(c, OFFLINE_SOUND, "together",
                            "consistent index %" PRIu64 ", %" PRIu64 " entries to apply at a start",
-                           c->consistent_index,
-                           c->log_commit > c->consistent_index ? c->log_commit - c->consistent_index
-                                                               : 0);
+                           c->consistent_index, c->log_last - c->consistent_index);
     }
 }
 

@@ -10,7 +10,7 @@ struct offline__check {
     /* What the parts found, for the questions between them. */
     bool has_index, has_log;
     uint64_t consistent_index, consistent_term;
-    uint64_t log_last, log_commit, log_snapshot; /* last index, commit, newest usable snapshot */
+    uint64_t log_last, log_snapshot; /* last index, newest usable snapshot */
 };
 
 void offline__check_say(struct offline__check *c, enum offline_finding kind, const char *part,

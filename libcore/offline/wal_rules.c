@@ -144,14 +144,15 @@ static int on_snapshot(struct offline__rules *r, const struct wal_view *v)
     if (rc == E_NOMEM) return rc;
     if (rc < 0) return offline__fault(out, OFFLINE_WAL_PARSE, "snapshot record does not parse");
     uint64_t term = term_at(r, s.index);
-    if (term != 0 && term != s.term)
+    bool replaces = term != 0 && term != s.term; /* as a leader's may, what was not committed */
+    if (replaces && s.index <= out->state.commit)
         return offline__fault(out, OFFLINE_WAL_SNAPSHOT,
                               "snapshot of index %" PRIu64 " has term %" PRIu64
                               ", the entry has %" PRIu64,
                               s.index, s.term, term);
     r->any_snapshot = true;
     if (s.index > r->start_found) r->start_found = s.index;
-    if (s.index <= r->last) return 0;
+    if (s.index <= r->last && !replaces) return 0;
     /* The log goes on behind the snapshot; what it holds before is none of its business any more. */
     runs_drop(r, 0);
     r->last = s.index;

@@ -372,9 +372,24 @@ static void remains_of_an_uncommitted_write_are_only_mentioned(void **state)
 
 #define TEST(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)
 
+static void a_received_snapshot_may_replace_what_was_not_committed(void **state)
+{
+    (void)state;
+    begin();
+    kit_entry(&kit, 2, 3, "never committed");
+    kit_entry(&kit, 2, 4, "nor this");
+    kit_snapshot(&kit, 3, 3);
+    kit_state(&kit, 3, NODE, 3);
+    size_t end = kit.file.len;
+    kit_entry(&kit, 3, 5, "behind what is gone");
+    kit_segment(&kit, 0, 0);
+    kit_expect(&kit, OFFLINE_WAL_HOLE, SEG0, end);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        TEST(a_received_snapshot_may_replace_what_was_not_committed),
         TEST(a_sound_log_is_summed_up),
         TEST(segments_have_their_own_ranges),
         TEST(a_change_of_leader_replaces_entries),
