@@ -10,7 +10,6 @@
 #include "base/err.h"
 #include "offline/db_replace.h"
 #include "offline/db_rows.h"
-#include "wal/wal_fs.h"
 
 struct compact {
     int64_t revision, last;
@@ -83,7 +82,7 @@ static int count_members(struct offline_db *db, unsigned *out, struct errmsg *em
 static int check_alone(struct offline__target *t, struct errmsg *em)
 {
     unsigned members = 0;
-    if (!wal_fs_has_suffix(t->path, "member/snap/db")) return 0; /* a file, nobody's store */
+    if (offline_db_info(t->db)->has_trailer) return 0; /* a snapshot, nobody's store */
     int rc = count_members(t->db, &members, em);
     if (rc < 0 || members <= 1) return rc;
     errmsg_set(em,

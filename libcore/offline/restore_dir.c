@@ -16,24 +16,36 @@ enum { RESTORE_TERM = 1, CONF_BYTES_MAX = 64 * 1024 };
 
 /* --- places ---------------------------------------------------------------------------------------------- */
 
+/* Slashes at the end of `dir` are left out. */
 static bool name(char out[DATADIR_PATH_BYTES_MAX], const char *dir, const char *rest)
 {
-    int n = snprintf(out, DATADIR_PATH_BYTES_MAX, "%s%s", dir, rest);
+    size_t len = strnlen(dir, DATADIR_PATH_BYTES_MAX);
+    while (len > 1 && dir[len - 1] == '/')
+        len--;
+    int n = snprintf(out, DATADIR_PATH_BYTES_MAX, "%.*s%s", (int)len, dir, rest);
     return n > 0 && n < DATADIR_PATH_BYTES_MAX;
+}
+
+/* A log that is asked for inside `member` grows, and gets its name, with it. */
+static bool name_log(struct offline__restore_dir *d, const char *wal_dir)
+{
+    char given[DATADIR_PATH_BYTES_MAX];
+    size_t len = strlen(d->member);
+    if (wal_dir == NULL || wal_dir[0] == '\0') return name(d->wal, d->building, "/wal");
+    if (!name(given, wal_dir, "")) return false;
+    if (strncmp(given, d->member, len) == 0 && given[len] == '/')
+        return name(d->wal, d->building, given + len);
+    return name(d->wal, given, ".restore") && name(d->wal_final, given, "");
 }
 
 int offline__restore_dir_init(struct offline__restore_dir *d, const struct offline_opts *o,
                               const struct offline_restore_target *t, struct errmsg *em)
 {
-    bool own_wal = t->wal_dir != NULL && t->wal_dir[0] != '\0';
     *d = (struct offline__restore_dir){.o = o};
     bool fits = name(d->root, t->data_dir, "") && name(d->member, t->data_dir, "/member") &&
                 name(d->building, t->data_dir, "/member.restore") &&
-                name(d->snap, d->building, "/snap") && name(d->db, d->snap, "/db");
-    if (fits && own_wal)
-        fits = name(d->wal, t->wal_dir, ".restore") && name(d->wal_final, t->wal_dir, "");
-    else if (fits)
-        fits = name(d->wal, d->building, "/wal");
+                name(d->snap, d->building, "/snap") && name(d->db, d->snap, "/db") &&
+                name_log(d, t->wal_dir);
     if (fits) return 0;
     errmsg_set(em, "the path is too long: %s", t->data_dir);
     return E_TOOBIG;
@@ -60,14 +72,27 @@ static size_t first_missing(const struct disk *disk, const char *path)
     return 0;
 }
 
+static int is_foreign(void *arg, const char *file)
+{
+    return !wal_fs_has_suffix(file, ".wal") && !wal_fs_has_suffix(file, ".tmp");
+}
+
+static int sweep_log(const struct offline_opts *o, const char *dir, struct errmsg *em)
+{
+    if (o->disk->list(o->disk->arg, dir, is_foreign, NULL) <= 0)
+        return wal_fs_remove_dir(o->disk, o->alloc, dir, em);
+    errmsg_set(em, "\"%s\" is in the way, and holds more than a log: move it away", dir);
+    return E_EXIST;
+}
+
 /* What an earlier run left when it was killed. */
 static int sweep(const struct offline__restore_dir *d, struct errmsg *em)
 {
     const struct disk *disk = d->o->disk;
     char log[DATADIR_PATH_BYTES_MAX]; /* while it was made: see wal_create() */
     if (!name(log, d->wal, ".tmp")) return E_TOOBIG;
-    int rc = wal_fs_remove_dir(disk, d->o->alloc, log, em);
-    if (rc == 0) rc = wal_fs_remove_dir(disk, d->o->alloc, d->wal, em);
+    int rc = sweep_log(d->o, log, em);
+    if (rc == 0) rc = sweep_log(d->o, d->wal, em);
     if (rc == 0) rc = wal_fs_remove_dir(disk, d->o->alloc, d->snap, em);
     if (rc == 0) rc = wal_fs_remove_dir(disk, d->o->alloc, d->building, em);
     return rc;
@@ -206,7 +231,11 @@ static void remove_folders(const struct offline__restore_dir *d, const char *dir
         struct wal_path path;
         if (!wal_fs_has_prefix(names.v[i], prefix)) continue;
         if (wal_fs_join(dir, names.v[i], &path, NULL) < 0) continue;
-        (void)wal_fs_remove_dir(d->o->disk, d->o->alloc, path.text, NULL);
+        if (prefix[0] == '\0') {
+            (void)wal_fs_remove_dir(d->o->disk, d->o->alloc, path.text, NULL);
+        } else {
+            (void)sweep_log(d->o, path.text, NULL); /* among folders of others */
+        }
     }
     wal_fs_names_deinit(&names);
 }

@@ -41,6 +41,11 @@ int offline_save(const struct offline_opts *o, const char *from, const char *to,
         return E_TOOBIG;
     }
     struct offline_save_result r = {0};
+    struct disk_stat st;
+    if (o->disk->stat(o->disk->arg, to, &st) == 0 && st.is_special) {
+        errmsg_set(em, "%s is no file, and would be replaced by one: save to - for a pipe", to);
+        return E_NOT_REGULAR;
+    }
     int rc = open_checked(o, from, &t, em);
     if (rc == 0) {
         const struct offline__copy c = {.db = t.db};
