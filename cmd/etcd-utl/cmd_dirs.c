@@ -4,13 +4,13 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "base/assert.h"
 #include "base/err.h"
 #include "base/text.h"
 #include "convert/convert.h"
 #include "offline/check.h"
 #include "offline/compact.h"
 #include "offline/defrag.h"
+#include "offline/downgrade.h"
 #include "offline/save.h"
 #include "os/filelock.h"
 #include "os/heap.h"
@@ -27,6 +27,8 @@ const struct cli_flag utl_defrag_rows[UTL_DEFRAG_ROWS] = {
 
 const struct cli_flag utl_migrate_rows[UTL_MIGRATE_ROWS] = {
     {"data-dir", CLI_STRING, 0, DIRS(data_dir), NULL, "the data directory; needed", NULL},
+    {"wal-dir", CLI_STRING, 0, DIRS(wal_dir), NULL,
+     "where the log is, unless in member/wal of the data directory", NULL},
     {"target-version", CLI_STRING, 0, DIRS(target), NULL,
      "storage version to go to, X.Y; needed unless --to-storage is given", NULL},
     {"to-storage", CLI_STRING, 0, DIRS(storage), NULL,
@@ -181,6 +183,10 @@ static int save_to_pipe(struct utl *u, struct cli_call *call, const char *from, 
         return cli_fail(em, CLI_BAD_ARGS, "a snapshot is not for a terminal: send it into a pipe");
     utl_begin_job(u, call);
     int rc = offline_save_to(&u->tool.opts, from, put_out, &u->out, &r, em);
+    if (rc == E_CLOSED) { /* a reader that goes away is no error */
+        em->text[0] = '\0';
+        rc = 0;
+    }
     return utl_job_end(u, rc, em) == CLI_OK ? CLI_OK : CLI_ERROR;
 }
 
@@ -197,6 +203,7 @@ int utl_save(void *arg, struct cli_call *call, struct errmsg *em)
     if (status != CLI_OK) return status;
     const char *to = cli_text(call->args.items[0]);
     if (to[0] == '\0') return cli_fail(em, CLI_BAD_ARGS, "snapshot save needs the name of a file");
+    offline_warn_of_backlog(&u->tool, cli_text(v->data_dir));
     if (strcmp(to, "-") == 0) return save_to_pipe(u, call, cli_text(v->data_dir), em);
     utl_begin_job(u, call);
     int rc = offline_save(&u->tool.opts, cli_text(v->data_dir), to, &r, em);
@@ -250,13 +257,17 @@ static int convert_progress(void *arg, uint64_t done_bytes, uint64_t total_bytes
 }
 
 /* What a directory looks like to the converter; "stat" in upstream's words when there is no store. */
-static int find_dir(struct utl *u, const char *path, struct datadir *dir, struct errmsg *em)
+static int find_dir(struct utl *u, const struct utl_dir_values *v, struct datadir *dir,
+                    struct errmsg *em)
 {
     const struct disk *d = u->tool.opts.disk;
     struct disk_stat st;
     char upstream[DATADIR_PATH_BYTES_MAX + 16];
-    int rc = datadir_init(dir, path, NULL);
-    ASSERT(rc == 0); /* check_data_dir() has tried */
+    int rc = datadir_init(dir, cli_text(v->data_dir), cli_text(v->wal_dir));
+    if (rc < 0) {
+        errmsg_set(em, "the path is too long: %s", cli_text(v->wal_dir));
+        return rc;
+    }
     rc = d->stat(d->arg, dir->db, &st);
     /* A conversion that was cut short may have left only the old store, under its other name. */
     (void)snprintf(upstream, sizeof upstream, "%s.upstream", dir->db);
@@ -275,7 +286,7 @@ static int to_storage(struct utl *u, const struct utl_dir_values *v,
     int rc = bbolt ? convert_dir_to_bbolt(o, &changed, NULL, em)
                    : convert_dir_to_lmdb(o, &changed, NULL, em);
     utl_progress_end(u);
-    if (rc == 0 && !changed && !v->dry_run) cli_put(&u->err, "nothing to convert\n");
+    if (rc == 0 && !changed && !o->dry_run) cli_put(&u->err, "nothing to convert\n");
     return rc;
 }
 
@@ -294,26 +305,43 @@ static int check_migrate(const struct utl_dir_values *v, struct cli_call *call,
                     cli_text(v->storage));
 }
 
+static int migrate(struct utl *u, const struct utl_dir_values *v, const struct convert_dir_opts *o,
+                   struct convert_version target, struct errmsg *em)
+{
+    struct convert_version_result result;
+    bool to_upstream = bytes_eq(v->storage, bytes_str("bbolt"));
+    int rc = 0;
+    if (target.major > 0 && to_upstream)
+        rc = offline_downgrade(&u->tool.opts, o->dir, target, o->dry_run, em);
+    if (rc == 0 && target.major > 0) rc = convert_set_version(o, target, &result, em);
+    return rc == 0 && v->storage.len > 0 ? to_storage(u, v, o, em) : rc;
+}
+
 int utl_migrate(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct utl *u = arg;
     const struct utl_dir_values *v = call->values;
     struct convert_version target = {0, 0};
-    struct convert_version_result result;
     struct datadir dir;
     int status = check_migrate(v, call, &target, em);
     if (status == CLI_OK) status = check_data_dir(u, cli_text(v->data_dir), em);
     if (status != CLI_OK) return status;
     utl_begin_job(u, call);
-    const struct convert_dir_opts o = {
+    struct convert_dir_opts o = {
         .base = {.disk = &u->disk, .alloc = &os_heap, .progress = convert_progress, .arg = u},
         .dir = &dir,
         .user = name_user,
         .user_arg = u,
         .force = v->force,
         .dry_run = v->dry_run};
-    int rc = find_dir(u, cli_text(v->data_dir), &dir, em);
-    if (rc == 0 && target.major > 0) rc = convert_set_version(&o, target, &result, em);
-    if (rc == 0 && v->storage.len > 0) rc = to_storage(u, v, &o, em);
+    int rc = find_dir(u, v, &dir, em);
+    if (rc == 0 && target.major > 0 && v->storage.len > 0 && !v->dry_run) {
+        /* Several steps: each has its say before the first one writes. */
+        struct convert_dir_opts trial = o;
+        trial.dry_run = true;
+        rc = migrate(u, v, &trial, target, em);
+        o.user = NULL;
+    }
+    if (rc == 0) rc = migrate(u, v, &o, target, em);
     return utl_job_end(u, rc, em);
 }

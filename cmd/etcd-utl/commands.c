@@ -97,7 +97,9 @@ static const char COMPACT_DETAILS[] =
 static const char MIGRATE_DETAILS[] =
     "Change the storage version of a stopped data directory (--target-version), or its kind of "
     "store\n"
-    "(--to-storage): with bbolt upstream starts from it, with lmdb this project's server does.";
+    "(--to-storage): with bbolt upstream starts from it, with lmdb this project's server does.\n\n"
+    "For upstream 3.6 give both, --to-storage bbolt --target-version 3.6: that lowers the version "
+    "of the\ncluster, too, which must have this one member.";
 
 /* --- the commands, in the order of suggestions --------------------------------------------------------- */
 

@@ -100,7 +100,7 @@ struct utl_dir_values {
 enum {
     UTL_RESTORE_ROWS = 13,
     UTL_DEFRAG_ROWS = 2,
-    UTL_MIGRATE_ROWS = 5,
+    UTL_MIGRATE_ROWS = 6,
     UTL_COMPACT_ROWS = 2,
     UTL_CHECK_ROWS = 1,
     UTL_SAVE_ROWS = 1

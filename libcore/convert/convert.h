@@ -104,6 +104,10 @@ struct convert_version {
     unsigned major, minor;
 };
 
+/* Reads "3.6.0" or "3.6"; anything behind the second number is not looked at. False: it is no version. */
+bool convert_version_parse(struct bytes text, struct convert_version *out);
+bool convert_version_below(struct convert_version a, struct convert_version b);
+
 struct convert_version_result {
     bool changed;                  /* false: it was at the target already */
     struct convert_version before; /* 3.5 when there is no storageVersion but a term */

@@ -26,8 +26,7 @@ enum {
 
 static const char version_key[] = "storageVersion";
 
-/* "3.6.0", "3.6"; anything behind the second number is not looked at. */
-static bool parse(struct bytes text, struct convert_version *out)
+bool convert_version_parse(struct bytes text, struct convert_version *out)
 {
     char copy[VERSION_TEXT_BYTES];
     unsigned major = 0, minor = 0;
@@ -45,7 +44,7 @@ static bool parse(struct bytes text, struct convert_version *out)
     return at > first;
 }
 
-static bool below(struct convert_version a, struct convert_version b)
+bool convert_version_below(struct convert_version a, struct convert_version b)
 {
     return a.major != b.major ? a.major < b.major : a.minor < b.minor;
 }
@@ -62,7 +61,7 @@ static int read_version(const struct backend *b, struct backend_read *r,
 {
     struct bytes text, term;
     int rc = b->get(r, TABLE_META, bytes_str(version_key), &text);
-    if (rc == 0 && !parse(text, out)) {
+    if (rc == 0 && !convert_version_parse(text, out)) {
         errmsg_set(em, "the storage version is no version: \"%.*s\"",
                    (int)(text.len < 100 ? text.len : 100), (const char *)text.data);
         return E_CORRUPT;
@@ -130,11 +129,13 @@ static int entry_needs(struct bytes request, struct convert_version *out)
     while ((rc = pb_next(&r, &f)) == 1) {
         if (f.number != VERSION_TEST_FIELD || f.wire != PB_WIRE_LEN) continue;
         struct convert_version since = {MAJOR, MINOR_KEY}, named;
-        if (below(*out, since)) *out = since;
+        if (convert_version_below(*out, since)) *out = since;
         struct pb_reader test = pb_reader_of(f.data);
         while (pb_next(&test, &inner) == 1) {
             bool is_text = inner.number == VERSION_TEST_TEXT && inner.wire == PB_WIRE_LEN;
-            if (is_text && parse(inner.data, &named) && below(*out, named)) *out = named;
+            if (is_text && convert_version_parse(inner.data, &named) &&
+                convert_version_below(*out, named))
+                *out = named;
         }
     }
     return rc < 0 ? E_CORRUPT : 0;
@@ -176,7 +177,7 @@ static int log_needs(const struct convert_dir_opts *o, struct convert_version *o
 
 static int check_log(struct convert_version needs, struct convert_version to, struct errmsg *em)
 {
-    if (!below(to, needs)) return 0;
+    if (!convert_version_below(to, needs)) return 0;
     errmsg_set(em,
                "cannot downgrade storage, WAL contains newer entries, as the target version "
                "(%u.%u.0) is lower than the version (%u.%u.0) detected from WAL logs",
@@ -264,7 +265,7 @@ int convert_set_version(const struct convert_dir_opts *o, struct convert_version
         rc = log_needs(o, &needs, em); /* upstream reads it on the way up, too */
         if (rc < 0) return rc;
         rc = check_plan(r.before, target, em);
-        if (rc == 0 && below(target, r.before)) rc = check_log(needs, target, em);
+        if (rc == 0 && convert_version_below(target, r.before)) rc = check_log(needs, target, em);
         if (rc == E_UNSUPPORTED && o->force) rc = 0;
         if (rc == 0 && !o->dry_run) rc = write_version(o, kind, target, em);
         if (rc < 0) return rc;

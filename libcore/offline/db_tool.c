@@ -8,6 +8,7 @@
 #include "cli/print.h"
 #include "offline/db_keys.h"
 #include "offline/db_status.h"
+#include "offline/wal_store.h"
 #include "snap/datadir.h"
 
 enum { FAULTS_SHOWN_MAX = 1000 };
@@ -25,6 +26,26 @@ int offline_format(const struct offline_tool *t, unsigned allowed, enum cli_form
                     cli_text(*t->write_out));
 }
 
+void offline_warn_of_backlog(const struct offline_tool *t, const char *path)
+{
+    const struct disk *d = t->opts.disk;
+    struct offline_backlog b;
+    struct datadir dir;
+    struct disk_stat st;
+    uint64_t applied = 0;
+    int rc = datadir_init(&dir, path, NULL);
+    if (rc == 0) rc = d->stat(d->arg, dir.wal, &st);
+    if (rc == 0) rc = offline_store_applied(&t->opts, path, &applied, NULL, NULL);
+    if (rc == 0) rc = offline_log_backlog(&t->opts, dir.wal, applied, &b, NULL);
+    if (rc < 0 || b.request_count == 0) return;
+    cli_put(t->err, "warning: ");
+    cli_put(t->err, path);
+    cli_printf(t->err,
+               ": requests that only the log holds are left out (%" PRIu64
+               "); start and stop the member once to have them\n",
+               b.request_count);
+}
+
 /* Opens FILE, or `-`. Returns an exit code. */
 static int open_db(struct offline_tool *t, struct bytes file, struct offline_db **out,
                    struct errmsg *em)
@@ -34,6 +55,7 @@ static int open_db(struct offline_tool *t, struct bytes file, struct offline_db 
         rc = t->open_stdin(t, out, em);
     else
         rc = offline_db_open(&t->opts, cli_text(file), out, em);
+    if (rc == 0) offline_warn_of_backlog(t, cli_text(file));
     return rc < 0 ? CLI_ERROR : CLI_OK;
 }
 

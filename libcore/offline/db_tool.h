@@ -26,6 +26,9 @@ int offline_format(const struct offline_tool *t, unsigned allowed, enum cli_form
 /* CLI_OK, or CLI_ERROR with cobra's words when there are not `wanted` arguments. */
 int offline_wrong_count(struct cli_call *call, size_t wanted, struct errmsg *em);
 
+/* Warns when `path` is a data directory whose log holds requests that its store lacks, as a crash leaves it. */
+void offline_warn_of_backlog(const struct offline_tool *t, const char *path);
+
 /* `run` functions of commands; their `arg` is a `struct offline_tool`. */
 int offline_run_status(void *arg, struct cli_call *call, struct errmsg *em); /* FILE */
 int offline_run_hashkv(void *arg, struct cli_call *call, struct errmsg *em); /* FILE */
