@@ -207,6 +207,8 @@ struct scan {
     uint64_t rows, seen_bytes;
     unsigned named; /* tables whose names are in the hash: those below it, and KEY apart */
     struct part part[PART_COUNT];
+    enum table table; /* of the bucket at hand, when its rows are `wanted` */
+    bool wanted;
 };
 
 enum { ROWS_PER_PROGRESS = 4096 };
@@ -277,19 +279,19 @@ static int bbolt_bucket(void *arg, struct bytes name)
 {
     struct scan *c = arg;
     hash_bytes(&c->part[FRONT], name);
+    c->wanted = c->s->row != NULL && bbolt_table_of(name, &c->table) &&
+                (c->s->tables & 1U << c->table) != 0;
     return 0;
 }
 
 static int bbolt_row(void *arg, struct bytes name, struct bytes key, struct bytes value)
 {
     struct scan *c = arg;
-    enum table t;
     if (c->s->hash != NULL) {
         hash_bytes(&c->part[FRONT], key);
         hash_bytes(&c->part[FRONT], value);
     }
-    if (c->s->row == NULL || !bbolt_table_of(name, &t) || (c->s->tables & 1U << t) == 0) return 0;
-    return c->s->row(c->s->arg, t, key, value);
+    return c->wanted ? c->s->row(c->s->arg, c->table, key, value) : 0;
 }
 
 static int bbolt_fault_met(void *arg, uint64_t page, const char *why)

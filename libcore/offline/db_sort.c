@@ -12,7 +12,13 @@
 #include "base/err.h"
 #include "os/rand.h"
 
-enum { LENGTH_BYTES = 4, WINDOW_BYTES_MIN = 2048, INSERT_MAX = 12, PATH_BYTES_MAX = 4096 };
+enum {
+    LENGTH_BYTES = 4,
+    WINDOW_BYTES_MIN = 2048,
+    INSERT_MAX = 4,
+    AHEAD = 16,
+    PATH_BYTES_MAX = 4096
+};
 
 struct place {
     uint64_t head; /* bytes behind the common front, as a big-endian number */
@@ -141,10 +147,13 @@ static void merge_two(const struct offline_sort *s, const struct place *from, si
                       struct place *to)
 {
     size_t a = 0, b = mid;
-    for (size_t i = 0; i < n; i++) {
-        bool second = a == mid || (b < n && comes_before(s, &from[b], &from[a]));
-        to[i] = second ? from[b++] : from[a++];
+    while (a < mid && b < n) { /* by arithmetic: a branch would be guessed wrong every other time */
+        size_t second = comes_before(s, &from[b], &from[a]);
+        *to++ = from[a + (b - a) * second];
+        a += 1 - second;
+        b += second;
     }
+    memcpy(to, from + (a < mid ? a : b), (mid - a + n - b) * sizeof *to);
 }
 
 /* Sorts the places by merging, bottom up, between the block and a scratch of the same size. */
@@ -226,6 +235,7 @@ static int write_run(struct offline_sort *s, struct errmsg *em)
     int rc = s->file == NULL ? open_file(s, em) : 0;
     if (rc == 0) rc = sort_places(s, em);
     for (size_t i = 0; i < s->place_count && rc == 0; i++) {
+        if (i + AHEAD < s->place_count) __builtin_prefetch(s->block + s->order[i + AHEAD].at);
         struct bytes r = record_at(s, s->order[i].at);
         rc = buf_put(&out, r.data - LENGTH_BYTES, r.len + LENGTH_BYTES);
         if (rc == 0) rc = put_file(s, &out, (size_t)1 << 18, em);

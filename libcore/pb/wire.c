@@ -9,48 +9,10 @@
 
 /* ---- reading ------------------------------------------------------------------------------------ */
 
-/* A varint of more than one byte. */
-static int read_long_varint(struct pb_reader *r, uint64_t *out)
-{
-    const uint8_t *at = r->at;
-    uint64_t v = 0;
-    for (unsigned shift = 0; shift < 64; shift += 7) {
-        if (at == r->end) return E_PROTO;
-        uint8_t b = *at++;
-        /* The tenth byte holds one bit only. */
-        if (shift == 63 && b > 1) return E_PROTO;
-        v |= (uint64_t)(b & 0x7f) << shift;
-        if (b < 0x80) {
-            r->at = at;
-            *out = v;
-            return 0;
-        }
-    }
-    return E_PROTO;
-}
-
-int pb_read_varint(struct pb_reader *r, uint64_t *out)
-{
-    /* Most tags, lengths and numbers are below 128. */
-    if (r->at == r->end || *r->at >= 0x80) return read_long_varint(r, out);
-    *out = *r->at++;
-    return 0;
-}
-
 static int read_fixed(struct pb_reader *r, size_t len, uint64_t *out)
 {
     if ((size_t)(r->end - r->at) < len) return E_PROTO;
     *out = len == 8 ? endian_load_le64(r->at) : endian_load_le32(r->at);
-    r->at += len;
-    return 0;
-}
-
-static int read_len(struct pb_reader *r, struct bytes *out)
-{
-    uint64_t len = 0;
-    if (pb_read_varint(r, &len) < 0) return E_PROTO;
-    if (len > (uint64_t)(r->end - r->at)) return E_PROTO;
-    *out = bytes_of(r->at, (size_t)len);
     r->at += len;
     return 0;
 }
@@ -65,7 +27,7 @@ static int read_plain(struct pb_reader *r, struct pb_field *f)
     switch (f->wire) {
     case PB_WIRE_VARINT: return pb_read_varint(r, &f->value);
     case PB_WIRE_FIXED64: return read_fixed(r, 8, &f->value);
-    case PB_WIRE_LEN: return read_len(r, &f->data);
+    case PB_WIRE_LEN: return pb_read_len(r, &f->data);
     case PB_WIRE_FIXED32: return read_fixed(r, 4, &f->value);
     case PB_WIRE_GROUP:
     case PB_WIRE_GROUP_END: return 0;
@@ -95,7 +57,7 @@ static int skip_group(struct pb_reader *r, struct pb_field *f)
     return 0;
 }
 
-int pb_next(struct pb_reader *r, struct pb_field *out)
+int pb_next_any(struct pb_reader *r, struct pb_field *out)
 {
     if (r->at == r->end) return 0;
     if (read_plain(r, out) < 0) return E_PROTO;

@@ -17,6 +17,7 @@
 
 #include "base/buf.h"
 #include "base/bytes.h"
+#include "base/err.h"
 
 enum pb_wire {
     PB_WIRE_VARINT = 0,
@@ -53,11 +54,55 @@ static inline struct pb_reader pb_reader_of(struct bytes in)
 }
 
 /* Takes one varint. 0, or E_PROTO when it is cut or over 64 bits; the place is then as before. */
-int pb_read_varint(struct pb_reader *r, uint64_t *out);
+static inline int pb_read_varint(struct pb_reader *r, uint64_t *out)
+{
+    const uint8_t *at = r->at;
+    uint64_t v = 0;
+    for (unsigned shift = 0; shift < 64 && at != r->end; shift += 7) {
+        uint8_t b = *at++;
+        v |= (uint64_t)(b & 0x7f) << shift;
+        if (b >= 0x80) continue;
+        if (shift == 63 && b > 1) break; /* the tenth byte holds one bit only */
+        r->at = at;
+        *out = v;
+        return 0;
+    }
+    return E_PROTO;
+}
+
+/* Takes a length and as many bytes, which `*out` points at. 0, or E_PROTO when they are cut. */
+static inline int pb_read_len(struct pb_reader *r, struct bytes *out)
+{
+    uint64_t len = 0;
+    if (pb_read_varint(r, &len) < 0 || len > (uint64_t)(r->end - r->at)) return E_PROTO;
+    *out = bytes_of(r->at, (size_t)len);
+    r->at += len;
+    return 0;
+}
 
 /* Takes one field; spans point into what is read. 1 with a field, 0 at the end, or E_PROTO: cut, an
  * invalid tag, a stray or missing group end, groups nested over PB_DEPTH_MAX. Never recurses. */
-int pb_next(struct pb_reader *r, struct pb_field *out);
+int pb_next_any(struct pb_reader *r, struct pb_field *out);
+
+/* The same, without a call for what nearly every field is: a number or bytes, behind a tag of one byte. */
+__attribute__((always_inline)) static inline int pb_next(struct pb_reader *r, struct pb_field *out)
+{
+    if (r->at == r->end) return 0;
+    unsigned tag = *r->at;
+    enum pb_wire wire = (enum pb_wire)(tag & 7);
+    if (tag < 8 || tag >= 0x80 || (wire != PB_WIRE_VARINT && wire != PB_WIRE_LEN)) {
+        struct pb_reader rest = *r; /* copies, so that the caller's can stay in registers */
+        struct pb_field f = {0};
+        int rc = pb_next_any(&rest, &f);
+        *r = rest;
+        *out = f;
+        return rc;
+    }
+    r->at++;
+    *out = (struct pb_field){.number = tag >> 3, .wire = wire};
+    int rc = wire == PB_WIRE_LEN ? pb_read_len(r, &out->data) : pb_read_varint(r, &out->value);
+    return rc < 0 ? rc : 1;
+}
 
 /* Whether `s` is UTF-8 as Go has it: no surrogates, nothing over U+10FFFF, no longer form than needed. */
 bool pb_utf8_valid(struct bytes s);
