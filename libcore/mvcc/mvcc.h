@@ -71,6 +71,10 @@ int mvcc_load_add(struct mvcc *m, const struct mvcc_load_change *change, struct 
 /* Both in one. */
 int mvcc_load_row(struct mvcc *m, struct bytes rev_key, struct bytes kv, struct errmsg *em);
 
+/* No row comes any more: sorts, and builds the index in bulk. For who has other things to do meanwhile; else mvcc_load_end()
+ * does it. Errors: E_NOMEM. */
+int mvcc_load_build(struct mvcc *m);
+
 /* Values of TABLE_META; an absent one is empty. */
 struct mvcc_meta {
     struct bytes scheduled_compact_rev;
@@ -79,7 +83,7 @@ struct mvcc_meta {
     struct bytes term;
 };
 
-/* Sorts, builds the index in bulk, sets revisions as bbolt-format.md 10 says; an unfinished compaction is then waiting in
+/* Builds the index and sets revisions as bbolt-format.md 10 says; an unfinished compaction is then waiting in
  * mvcc_compact_begin(). Errors: E_NOMEM; E_CORRUPT a meta value has a wrong form. */
 int mvcc_load_end(struct mvcc *m, const struct mvcc_meta *meta, struct errmsg *em);
 

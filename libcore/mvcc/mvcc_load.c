@@ -1,7 +1,7 @@
 /* Building the index from the stored rows: bbolt-format.md 10.
  *
- * Rows come in revision order. A hash table finds the item of each row's key; at the end the table is packed into
- * an array in place, sorted by key, and made into a tree in one go. The hash is seeded by the caller, so
+ * Rows come in revision order. A hash table finds the item of each row's key; at the end the items, which are kept in
+ * the order of their birth, are sorted by key and made into a tree in one go. The hash is seeded by the caller, so
  * that no set of keys is slow on purpose. A table of a million keys is in no cache: a row is placed a few rows late, when
  * the slot that was asked for at once has arrived. Leases of newest rows are noted aside and reported at the end. */
 #include "mvcc/mvcc_int.h"
@@ -13,7 +13,7 @@ enum { SLOTS_MIN = 1024, PENDING = 16 };
 struct pending {
     struct mvcc_item
         *item; /* with its key, and thrown away if the table has that key; NULL: no row */
-    uint64_t hash;
+    uint32_t hash;
     struct mvcc_rev rev;
     bool tomb;
     int64_t create, version, lease;
@@ -26,11 +26,16 @@ struct leased {
     uint32_t sub;
 };
 
-/* Slots are sort references: while loading `chunk` is the hash of the key. */
+struct slot {
+    uint32_t hash;
+    uint32_t number; /* of the item, from 1; 0: the slot is free */
+};
+
 struct mvcc_load {
-    struct mvcc_sort_ref *slots;
-    size_t slot_count; /* a power of two */
-    size_t used;
+    struct slot *slots; /* NULL once the tree is built */
+    size_t slot_count;  /* a power of two */
+    struct mvcc_sort_ref *items;
+    size_t item_count, item_cap;
     uint64_t live; /* keys whose newest row is no deletion */
     uint64_t seed;
     struct mvcc_rev last;
@@ -46,9 +51,9 @@ void mvcc__load_free(struct mvcc *m)
 {
     struct mvcc_load *l = m->load;
     if (l == NULL) return;
-    for (size_t i = 0; l->slots != NULL && i < l->slot_count; i++) {
-        mvcc__item_free(m->alloc, l->slots[i].item);
-    }
+    for (size_t i = 0; i < l->item_count; i++)
+        mvcc__item_free(m->alloc, l->items[i].item);
+    alloc_free(m->alloc, l->items, l->item_cap * sizeof *l->items);
     for (size_t i = 0; i < PENDING; i++)
         mvcc__item_free(m->alloc, l->pending[i].item);
     alloc_free(m->alloc, l->slots, l->slot_count * sizeof *l->slots);
@@ -122,7 +127,7 @@ static uint64_t mix(uint64_t h)
     return h ^ h >> 29;
 }
 
-static uint64_t key_hash(struct bytes key, uint64_t seed)
+static uint32_t key_hash(struct bytes key, uint64_t seed)
 {
     uint64_t h = seed ^ key.len * 0xff51afd7ed558ccdu;
     size_t i = 0;
@@ -131,18 +136,18 @@ static uint64_t key_hash(struct bytes key, uint64_t seed)
     }
     uint64_t rest = 0;
     if (i < key.len) memcpy(&rest, key.data + i, key.len - i);
-    return mix(mix(h ^ rest) + seed);
+    return (uint32_t)mix(mix(h ^ rest) + seed);
 }
 
 static int slots_grow(const struct alloc *a, struct mvcc_load *l)
 {
     size_t count = 2 * l->slot_count;
-    struct mvcc_sort_ref *slots = alloc_zero(a, count * sizeof *slots);
+    struct slot *slots = count > UINT32_MAX ? NULL : alloc_zero(a, count * sizeof *slots);
     if (slots == NULL) return E_NOMEM;
     for (size_t i = 0; i < l->slot_count; i++) {
-        if (l->slots[i].item == NULL) continue;
-        size_t k = l->slots[i].chunk & (count - 1);
-        while (slots[k].item != NULL) {
+        if (l->slots[i].number == 0) continue;
+        size_t k = l->slots[i].hash & (count - 1);
+        while (slots[k].number != 0) {
             k = (k + 1) & (count - 1);
         }
         slots[k] = l->slots[i];
@@ -153,22 +158,36 @@ static int slots_grow(const struct alloc *a, struct mvcc_load *l)
     return 0;
 }
 
+/* Room for one more item; the table is half full at most. */
+static int items_reserve(const struct alloc *a, struct mvcc_load *l)
+{
+    if (l->item_count < l->item_cap) return 0;
+    if (slots_grow(a, l) < 0) return E_NOMEM;
+    size_t cap = l->slot_count / 2;
+    struct mvcc_sort_ref *items =
+        a->resize(a->arg, l->items, l->item_cap * sizeof *items, cap * sizeof *items);
+    if (items == NULL) return E_NOMEM;
+    l->items = items;
+    l->item_cap = cap;
+    return 0;
+}
+
 /* The item of p's key: the one in the table, or p's own, which is the table's then. NULL without memory. */
 static struct mvcc_item *place_item(const struct alloc *a, struct mvcc_load *l, struct pending *p)
 {
-    if (l->used >= l->slot_count / 4 * 3 && slots_grow(a, l) < 0) return NULL;
+    if (items_reserve(a, l) < 0) return NULL;
     struct mvcc_item *own = p->item;
-    struct bytes key = mvcc__item_key(own);
     size_t i = p->hash & (l->slot_count - 1);
     p->item = NULL;
-    for (; l->slots[i].item != NULL; i = (i + 1) & (l->slot_count - 1)) {
-        struct mvcc_item *it = l->slots[i].item;
-        if (l->slots[i].chunk != p->hash || !bytes_eq(mvcc__item_key(it), key)) continue;
+    for (; l->slots[i].number != 0; i = (i + 1) & (l->slot_count - 1)) {
+        if (l->slots[i].hash != p->hash) continue;
+        struct mvcc_item *it = l->items[l->slots[i].number - 1].item;
+        if (!bytes_eq(mvcc__item_key(it), mvcc__item_key(own))) continue;
         mvcc__item_free(a, own);
         return it;
     }
-    l->slots[i] = (struct mvcc_sort_ref){p->hash, own};
-    l->used++;
+    l->items[l->item_count++].item = own;
+    l->slots[i] = (struct slot){p->hash, (uint32_t)l->item_count};
     return own;
 }
 
@@ -330,19 +349,6 @@ static int load_meta(struct mvcc *m, const struct mvcc_meta *meta, struct errmsg
     return 0;
 }
 
-static size_t slots_pack(struct mvcc_load *l)
-{
-    size_t n = 0;
-    for (size_t i = 0; i < l->slot_count; i++) {
-        if (l->slots[i].item != NULL) l->slots[n++] = l->slots[i];
-    }
-    ASSERT(n == l->used);
-    for (size_t i = n; i < l->slot_count; i++) {
-        l->slots[i].item = NULL;
-    }
-    return n;
-}
-
 static void report_leases(const struct mvcc_load *l)
 {
     for (size_t i = 0; l->on_lease != NULL && i < l->leased_count; i++) {
@@ -352,20 +358,29 @@ static void report_leases(const struct mvcc_load *l)
     }
 }
 
+int mvcc_load_build(struct mvcc *m)
+{
+    struct mvcc_load *l = m->load;
+    ASSERT(l != NULL && l->slots != NULL);
+    int rc = 0;
+    for (size_t i = 0; i < PENDING && rc == 0; i++)
+        rc = place_oldest(m);
+    if (rc < 0) return rc;
+    alloc_free(m->alloc, l->slots, l->slot_count * sizeof *l->slots);
+    l->slots = NULL;
+    mvcc__sort(l->items, l->item_count, l->seed);
+    rc = mvcc__tree_build(&m->tree, l->items, l->item_count);
+    if (rc == 0) l->item_count = 0; /* they are the tree's */
+    return rc;
+}
+
 int mvcc_load_end(struct mvcc *m, const struct mvcc_meta *meta, struct errmsg *em)
 {
     struct mvcc_load *l = m->load;
     ASSERT(l != NULL);
     int rc = load_meta(m, meta, em);
-    for (size_t i = 0; i < PENDING && rc == 0; i++)
-        rc = place_oldest(m);
+    if (rc == 0 && l->slots != NULL) rc = mvcc_load_build(m);
     if (rc < 0) return rc;
-    size_t n = slots_pack(l);
-    mvcc__sort(l->slots, n, l->seed);
-    rc = mvcc__tree_build(&m->tree, l->slots, n);
-    if (rc < 0) return rc;
-    for (size_t i = 0; i < n; i++)
-        l->slots[i].item = NULL; /* now the tree's */
     atomic_store(&m->live_count, l->live);
     report_leases(l);
     mvcc__load_free(m);

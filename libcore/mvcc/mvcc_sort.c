@@ -6,7 +6,7 @@
  * input is a bad one. Rejected: a merge sort that compares whole keys (two cache misses for each of twenty passes). */
 #include "mvcc/mvcc_int.h"
 
-enum { CHUNK_BYTES = 7, CHUNK_GOES_ON = 8, SMALL = 12, STACK_MAX = 160, AHEAD = 16 };
+enum { CHUNK_BYTES = 7, CHUNK_GOES_ON = 8, SMALL = 8, STACK_MAX = 160, AHEAD = 32 };
 
 struct part {
     size_t lo, hi;
@@ -16,18 +16,22 @@ struct part {
 static uint64_t chunk_of(const struct mvcc_item *it, size_t depth)
 {
     size_t left = it->key_len - depth;
-    uint8_t b[8] = {0};
-    memcpy(b, it->key + depth, left < CHUNK_BYTES ? left : CHUNK_BYTES);
-    b[7] = left > CHUNK_BYTES ? CHUNK_GOES_ON : (uint8_t)left;
-    return endian_load_be64(b);
+    if (left > CHUNK_BYTES)
+        return (endian_load_be64(it->key + depth) & ~UINT64_C(0xff)) | CHUNK_GOES_ON;
+    uint64_t chunk = left;
+    for (size_t i = 0; i < left; i++)
+        chunk |= (uint64_t)it->key[depth + i] << (56 - 8 * i);
+    return chunk;
 }
 
 /* Items lie anywhere: the ones ahead are asked for early, or each would be waited for. */
 static void chunks_load(struct mvcc_sort_ref *refs, size_t lo, size_t hi, size_t depth)
 {
-    for (size_t i = lo; i < hi; i++) {
-        if (i + AHEAD < hi) __builtin_prefetch(refs[i + AHEAD].item->key + depth);
-        if (i + AHEAD < hi) __builtin_prefetch(refs[i + AHEAD].item);
+    for (size_t i = lo, ahead = lo; i < hi; i++) {
+        for (; ahead < hi && ahead < i + AHEAD; ahead++) {
+            __builtin_prefetch(&refs[ahead].item->version);
+            __builtin_prefetch(refs[ahead].item->key + depth);
+        }
         refs[i].chunk = chunk_of(refs[i].item, depth);
     }
 }
@@ -76,14 +80,25 @@ static size_t split(struct mvcc_sort_ref *refs, size_t lo, size_t hi, uint64_t l
     return l;
 }
 
-/* Three ways around a random pivot: [lo, *lt) is below it, [*lt, *gt) equal, [*gt, hi) above. */
-static uint64_t partition(struct mvcc_sort_ref *refs, const struct part *p, size_t *lt, size_t *gt,
-                          uint64_t *rand)
+static void refs_swap(struct mvcc_sort_ref *a, struct mvcc_sort_ref *b)
 {
-    uint64_t pivot = refs[p->lo + rand_next(rand) % (p->hi - p->lo)].chunk;
-    *lt = split(refs, p->lo, p->hi, pivot);
-    *gt = split(refs, *lt, p->hi, pivot + 1); /* no chunk is the greatest number */
-    return pivot;
+    struct mvcc_sort_ref x = *a;
+    *a = *b;
+    *b = x;
+}
+
+/* Three ways around a random pivot: [lo, *lt) is below it, [*lt, *gt) equal, [*gt, hi) above. */
+static void partition(struct mvcc_sort_ref *refs, const struct part *p, size_t *lt, size_t *gt,
+                      uint64_t *rand)
+{
+    size_t last = p->hi - 1;
+    refs_swap(&refs[p->lo + rand_next(rand) % (p->hi - p->lo)], &refs[last]);
+    uint64_t pivot = refs[last].chunk;
+    *lt = split(refs, p->lo, last, pivot);
+    refs_swap(&refs[*lt], &refs[last]);
+    *gt = *lt + 1;
+    /* Only a chunk whose key goes on can have equals; and none is the greatest number. */
+    if ((pivot & 0xff) == CHUNK_GOES_ON) *gt = split(refs, *gt, p->hi, pivot + 1);
 }
 
 static size_t part_len(const struct part *p)
@@ -103,14 +118,29 @@ static void parts_order(struct part p[3])
     }
 }
 
+/* How many bytes all keys begin with alike: chunks begin behind them. */
+static size_t common_front(const struct mvcc_sort_ref *refs, size_t n)
+{
+    size_t common = n == 0 ? 0 : refs[0].item->key_len;
+    for (size_t i = 1; i < n && common > 0; i++) {
+        const struct mvcc_item *it = refs[i].item;
+        size_t same = 0;
+        while (same < common && same < it->key_len && it->key[same] == refs[0].item->key[same])
+            same++;
+        common = same;
+    }
+    return common;
+}
+
 /* Larger parts are pushed first, so the stack stays within twice the logarithm of n. */
 void mvcc__sort(struct mvcc_sort_ref *refs, size_t n, uint64_t seed)
 {
     struct part stack[STACK_MAX];
     size_t top = 0;
     uint64_t rand = seed | 1;
-    chunks_load(refs, 0, n, 0);
-    if (n > 1) stack[top++] = (struct part){0, n, 0};
+    size_t depth = common_front(refs, n);
+    chunks_load(refs, 0, n, depth);
+    if (n > 1) stack[top++] = (struct part){0, n, depth};
     while (top > 0) {
         struct part p = stack[--top];
         if (part_len(&p) <= SMALL) {
@@ -118,14 +148,10 @@ void mvcc__sort(struct mvcc_sort_ref *refs, size_t n, uint64_t seed)
             continue;
         }
         size_t lt, gt;
-        uint64_t pivot = partition(refs, &p, &lt, &gt, &rand);
+        partition(refs, &p, &lt, &gt, &rand);
         struct part next[3] = {
             {p.lo, lt, p.depth}, {lt, gt, p.depth + CHUNK_BYTES}, {gt, p.hi, p.depth}};
-        if ((pivot & 0xff) == CHUNK_GOES_ON) {
-            chunks_load(refs, lt, gt, next[1].depth);
-        } else {
-            ASSERT(gt - lt == 1); /* whole keys are equal: there is just one */
-        }
+        if (gt - lt > 1) chunks_load(refs, lt, gt, next[1].depth);
         parts_order(next);
         for (int i = 0; i < 3; i++) {
             if (part_len(&next[i]) > 1) stack[top++] = next[i];

@@ -522,6 +522,7 @@ static void leaf_level_free(const struct mvcc_tree *t, struct level_ref *refs, s
 static int build_leaves(const struct mvcc_tree *t, const struct mvcc_sort_ref *items, size_t n,
                         struct level_ref *out, size_t leaves)
 {
+    const struct mvcc_sort_ref *end = items + n;
     struct mvcc_leaf *before = NULL;
     for (size_t i = 0; i < leaves; i++) {
         struct mvcc_leaf *leaf = alloc_new(t->alloc, sizeof *leaf);
@@ -532,6 +533,7 @@ static int build_leaves(const struct mvcc_tree *t, const struct mvcc_sort_ref *i
         leaf->next = NULL;
         leaf->count = (uint32_t)part_size(n, leaves, i);
         for (uint32_t k = 0; k < leaf->count; k++) {
+            if (end - items > NODE_FILL) __builtin_prefetch(&items[NODE_FILL].item->version);
             leaf->items[k] = (items++)->item;
         }
         leaf_recount(leaf);

@@ -181,41 +181,31 @@ static int open_new_store(struct server *s, struct start *st, struct errmsg *em)
     return E_EXIST;
 }
 
-/* The search for the snapshot to begin with, in a thread. */
+/* The reading of the log, which is done once whatever becomes of the store. */
 struct scan {
     struct server *s;
     struct start *st;
-    struct thread thread;
-    bool running;
+    bool done;
     int rc;
     struct errmsg em;
 };
 
-static void run_scan(void *arg)
+static int scan_log(void *arg)
 {
     struct scan *scan = arg;
-    scan->rc = find_snapshot(scan->s, scan->st, &scan->em);
-}
-
-static int end_scan(void *arg)
-{
-    struct scan *scan = arg;
-    if (scan->running) thread_join(&scan->thread);
-    scan->running = false;
+    if (!scan->done) scan->rc = find_snapshot(scan->s, scan->st, &scan->em);
+    scan->done = true;
     return scan->rc;
 }
 
-/* A log and a store that are there. Each is read from end to end, which is most of what a start takes, so each is read by
- * a thread of its own. What is wrong with the log is told first, and before anything is changed. */
+/* A log and a store that are there. Each is read from end to end, which is most of what a start takes: the store while another
+ * thread gathers its keys, the log while that one sorts them. What is wrong with the log is told first, and before anything is changed. */
 static int open_old_store(struct server *s, struct start *st, const struct snap_opts *so,
                           struct errmsg *em)
 {
     struct scan scan = {.s = s, .st = st};
-    int rc = thread_start(&scan.thread, "scan", run_scan, &scan, em);
-    if (rc < 0) return rc;
-    scan.running = true;
-    int store_rc = server__store_open(s, false, &st->store, end_scan, &scan, em);
-    rc = end_scan(&scan);
+    int store_rc = server__store_open(s, false, &st->store, scan_log, &scan, em);
+    int rc = scan_log(&scan);
     if (rc < 0) {
         *em = scan.em;
         return rc;

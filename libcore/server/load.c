@@ -10,7 +10,7 @@
 #include "os/thread.h"
 
 enum {
-    BATCHES = 4,
+    BATCHES = 16,
     BATCH_ROWS = 2048,
     BATCH_KEY_BYTES = 64 * 1024, /* it is full then; one long key may exceed it */
     BATCH_KEY_BYTES_MAX = (1 << 30) + BATCH_KEY_BYTES /* the longest key behind what came before */
@@ -50,9 +50,10 @@ static int add_rows(struct load *l, struct batch *b, struct errmsg *em)
     const uint8_t *key = b->keys.data;
     int rc = 0;
     for (size_t i = 0; i < b->count && rc == 0; i++) {
-        b->rows[i].key.data = key;
-        key += b->rows[i].key.len;
-        rc = mvcc_load_add(l->mvcc, &b->rows[i], em);
+        struct mvcc_load_change row = b->rows[i];
+        row.key.data = key;
+        key += row.key.len;
+        rc = mvcc_load_add(l->mvcc, &row, em);
     }
     b->count = 0;
     buf_reset(&b->keys);
@@ -72,6 +73,7 @@ static void run(void *arg)
             (void)thread_queue_put(&l->back, &b->link);
         }
     }
+    if (l->rc == 0) l->rc = mvcc_load_build(l->mvcc);
 }
 
 /* --- the walk's side -------------------------------------------------------------------------------- */
@@ -127,13 +129,14 @@ static int hand_over(struct load *l, struct errmsg *em)
 
 int load_row(struct load *l, struct bytes rev_key, struct bytes kv, struct errmsg *em)
 {
-    struct mvcc_load_change c;
-    int rc = mvcc_load_parse(rev_key, kv, &c, em);
-    if (rc == 0 && (l->filling->count == BATCH_ROWS || l->filling->keys.len >= BATCH_KEY_BYTES))
-        rc = hand_over(l, em);
-    if (rc == 0) rc = buf_put_bytes(&l->filling->keys, c.key);
+    bool full = l->filling->count == BATCH_ROWS || l->filling->keys.len >= BATCH_KEY_BYTES;
+    int rc = full ? hand_over(l, em) : 0;
     if (rc < 0) return rc;
-    l->filling->rows[l->filling->count++] = c;
+    struct batch *b = l->filling;
+    rc = mvcc_load_parse(rev_key, kv, &b->rows[b->count], em);
+    if (rc == 0) rc = buf_put_bytes(&b->keys, b->rows[b->count].key);
+    if (rc < 0) return rc;
+    b->count++;
     l->rows++;
     return 0;
 }
@@ -162,11 +165,15 @@ int load_new(struct mvcc *m, const struct alloc *alloc, const struct clock *cloc
     return 0;
 }
 
+void load_close(struct load *l)
+{
+    if (l->running && thread_queue_put(&l->full, &l->filling->link)) thread_queue_close(&l->full);
+}
+
 static int finish(struct load *l, struct errmsg *em)
 {
     if (!l->running) return add_rows(l, l->filling, em);
-    (void)thread_queue_put(&l->full, &l->filling->link);
-    thread_queue_close(&l->full);
+    load_close(l);
     thread_join(&l->thread);
     if (l->rc < 0) errmsg_set(em, "%s", l->em.text);
     return l->rc;

@@ -22,7 +22,10 @@ int load_new(struct mvcc *m, const struct alloc *alloc, const struct clock *cloc
 /* One row of TABLE_KEY, in order. Borrows both. Errors: as mvcc_load_row(), of this row or one before; E_BUSY no thread. */
 int load_row(struct load *l, struct bytes rev_key, struct bytes kv, struct errmsg *em);
 
-/* No row comes any more: waits until the last is in the index, and frees `l`. NULL is allowed. Errors: as load_row(). */
+/* No row comes any more: the other thread sorts them, and the caller is free for what else a start has to do. */
+void load_close(struct load *l);
+
+/* Closes if need be, waits until the last row is in the index, and frees `l`. NULL is allowed. Errors: as load_row(). */
 int load_end(struct load *l, struct errmsg *em);
 
 #endif

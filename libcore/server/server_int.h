@@ -198,11 +198,11 @@ struct store_start {
     char storage_version[16];
 };
 void server__store_start_deinit(struct store_start *st);
-/* Opens the store, or makes it, and loads every table. `sound(arg)`, unless NULL, is called when a store that is there was
- * read and found sound, before anything in its folder is changed; non-zero ends it.
- * Errors: as backend_lmdb_open(), what `sound` returned; `*out` is then empty. */
+/* Opens the store, or makes it, and loads every table. `walked(arg)`, unless NULL, is called when a store that is there was
+ * read, while its index is sorted and before anything in its folder is changed; non-zero ends it.
+ * Errors: as backend_lmdb_open(), what `walked` returned; `*out` is then empty. */
 int server__store_open(struct server *s, bool create, struct store_start *out,
-                       int (*sound)(void *arg), void *arg, struct errmsg *em);
+                       int (*walked)(void *arg), void *arg, struct errmsg *em);
 void server__store_close(struct server *s);
 
 /* --- cluster.c: --initial-cluster --- */

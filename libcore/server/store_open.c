@@ -20,8 +20,8 @@ struct loader {
     struct load *rows;                           /* of the walk; NULL: it is over */
     struct buf scheduled, finished, index, term; /* values of meta; spans of the walk do not stay */
     struct errmsg *em;
-    int (*sound)(void *arg);
-    void *sound_arg;
+    int (*walked)(void *arg);
+    void *walked_arg;
 };
 
 static int end_rows(struct loader *l)
@@ -31,13 +31,13 @@ static int end_rows(struct loader *l)
     return load_end(rows, l->em);
 }
 
-/* The rows are in the index before anybody is told that the store is sound. */
+/* Nothing is changed before the rows are in the index, for they may still turn out to be damaged. */
 static int on_end(void *arg)
 {
     struct loader *l = arg;
-    int rc = end_rows(l);
-    if (rc < 0) return rc;
-    return l->sound == NULL ? 0 : l->sound(l->sound_arg);
+    load_close(l->rows);
+    int rc = l->walked == NULL ? 0 : l->walked(l->walked_arg);
+    return rc < 0 ? rc : end_rows(l);
 }
 
 static int keep(struct buf *to, struct bytes value)
@@ -179,9 +179,9 @@ static int open_and_load(struct server *s, bool create, struct loader *l, struct
 }
 
 int server__store_open(struct server *s, bool create, struct store_start *out,
-                       int (*sound)(void *arg), void *arg, struct errmsg *em)
+                       int (*walked)(void *arg), void *arg, struct errmsg *em)
 {
-    struct loader l = {.s = s, .out = out, .em = em, .sound = sound, .sound_arg = arg};
+    struct loader l = {.s = s, .out = out, .em = em, .walked = walked, .walked_arg = arg};
     struct buf *const bufs[] = {&l.scheduled, &l.finished, &l.index, &l.term};
     for (size_t i = 0; i < 4; i++)
         buf_init(bufs[i], s->alloc, META_ROW_BYTES_MAX);
