@@ -47,7 +47,7 @@ void *map_u64_get(const struct map_u64 *m, uint64_t key);
 /* Removes; returns the value, NULL when absent. */
 void *map_u64_remove(struct map_u64 *m, uint64_t key);
 
-/* Walks: `*at` starts at 0; false behind the last. No change of the map between the calls. */
+/* Walks: `*at` starts at 0; false behind the last. A change of the map between the calls may hide or repeat entries. */
 bool map_u64_next(const struct map_u64 *m, size_t *at, uint64_t *key, void **value);
 
 /* --- byte strings ----------------------------------------------------------------------------- */

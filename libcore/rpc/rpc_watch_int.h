@@ -61,6 +61,7 @@ struct watch_call {
     struct list rests; /* of struct watch_rest */
     bool held;         /* the client is not read from, for it does not read */
     size_t progress_count;
+    size_t progress_at; /* in `ids`: where the next round of notices begins */
     struct heap_item timer;
     uint64_t due_ns;
     uint64_t progress_due_ns;

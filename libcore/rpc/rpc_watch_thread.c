@@ -158,21 +158,24 @@ void rpc__watch_arm(struct watch_call *s)
     arm(rw);
 }
 
-/* A notice for each watcher that asked for them, got nothing since the last one, and has everything up to p. */
+/* A notice for each watcher that asked for them, got nothing since the last one, and has everything up to p. When the stream has no
+ * room for all, the next round begins behind the last one that was served. */
 static void tick_progress(struct watch_call *s)
 {
     struct rpc_watch *rw = s->c->t->watch;
-    size_t at = 0;
+    size_t at = s->progress_at;
     uint64_t key = 0;
     void *value = NULL;
-    bool room = rpc__watch_room(s); /* asked once, or the same watchers would always be left out */
     rw->header = rpc__header(rw->t, 0);
-    while (map_u64_next(&s->ids, &at, &key, &value)) {
+    for (size_t left = s->ids.count; left > 0; left--) {
+        while (!map_u64_next(&s->ids, &at, &key, &value))
+            at = 0;
         struct rpc_watcher *w = value;
         if (!w->progress) continue;
-        if (w->silent && watch_is_current(&w->w) && room) {
+        if (w->silent && watch_is_current(&w->w) && rpc__watch_room(s)) {
             (void)rpc__watch_say(
                 s, &(struct watch_head){.revision = watch_shard_position(rw->shard), .id = w->id});
+            s->progress_at = at;
         }
         w->silent = true;
     }

@@ -327,6 +327,35 @@ func watchNotices(ctx context.Context, c *clientv3.Client) error {
 		put(ctx, c, p+"b", "1"), s.want(base, "r1 #0", "r1 #0"))
 }
 
+// More watchers than a stream has room for notices at once: each gets one all the same.
+func watchManyNotices(ctx context.Context, c *clientv3.Client) error {
+	const count = 15000
+	p, _, s, err := begin(ctx, c)
+	if err != nil {
+		return err
+	}
+	defer s.cancel()
+	go func() {
+		for i := 0; i < count; i++ {
+			_ = s.create(&pb.WatchCreateRequest{Key: []byte(p + "a"), ProgressNotify: true})
+		}
+	}()
+	told := map[int64]bool{}
+	for created, notices := 0, 0; len(told) < count; {
+		r, err := s.next()
+		if err != nil || notices > 3*count {
+			return fmt.Errorf("expected notices for %d watchers, seen for %d: %v", count, len(told), err)
+		}
+		if r.Created {
+			created++
+		} else if created == count {
+			told[r.WatchId] = true
+			notices++
+		}
+	}
+	return nil
+}
+
 func watchFragments(ctx context.Context, c *clientv3.Client) error {
 	p, base, s, err := begin(ctx, c)
 	if err != nil {
@@ -727,6 +756,7 @@ func watchTests() []test {
 	return []test{{"watch: ids and refusals", watchIDs}, {"watch: events", watchEvents}, {"watch: filters and starts", watchFilters},
 		{"watch: a history is cut at 1000 revisions", watchHistory}, {"watch: compacted start", watchCompacted},
 		{"watch: progress requests", watchProgress}, {"watch: progress notices", watchNotices},
+		{"watch: notices for many", watchManyNotices},
 		{"watch: fragments", watchFragments}, {"watch: a revision of 100,000 events", watchHugeRevision},
 		{"watch: half-closed", watchHalfClosed},
 		{"watch: a stream that wants a leader", watchWithLeader}, {"watch: 10,000 watchers of one key", watchManyOfOne},
