@@ -17,7 +17,12 @@
 #include "os/sha256.h"
 #include "pb/wire.h"
 
-enum { PIECE_BYTES_MAX = INT32_MAX, SECTOR_BYTES = 512, VERSION_BYTES = 64 };
+enum {
+    PIECE_BYTES_MAX = INT32_MAX,
+    WRITE_BYTES = 256 * 1024,
+    SECTOR_BYTES = 512,
+    VERSION_BYTES = 64
+};
 
 /* Field numbers of SnapshotResponse. */
 enum { REMAINING = 2, BLOB = 3, VERSION = 4 };
@@ -29,7 +34,8 @@ struct saving {
     struct disk_file *file; /* NULL: standard output */
     struct sha256 *sum;     /* of all but the last bytes ... */
     uint8_t tail[SHA256_BYTES];
-    size_t tail_len; /* ... which wait here */
+    size_t tail_len;      /* ... which wait here */
+    struct buf unwritten; /* large writes cost the system less */
     uint64_t bytes, remaining;
     char version[VERSION_BYTES];
     struct cli_bar bar;
@@ -63,16 +69,25 @@ static void hash(struct saving *s, struct bytes data)
     s->tail_len = SHA256_BYTES;
 }
 
-static int write_piece(struct saving *s, struct bytes data, struct errmsg *em)
+static int write_out(struct saving *s, struct errmsg *em)
 {
     const struct disk *d = os_disk();
-    hash(s, data);
+    struct bytes data = buf_bytes(&s->unwritten);
     int rc = s->file == NULL ? file_write_fd(STDOUT_FILENO, data)
-                             : d->write(d->arg, s->file, s->bytes, data);
-    s->bytes += data.len;
+                             : d->write(d->arg, s->file, s->bytes - data.len, data);
+    buf_reset(&s->unwritten);
     if (rc == 0) return CLI_OK;
     return cli_fail(em, CLI_INTERRUPTED, "could not write snapshot: write %s: %s",
                     s->file == NULL ? "/dev/stdout" : s->part, err_text(rc));
+}
+
+static int write_piece(struct saving *s, struct bytes data, struct errmsg *em)
+{
+    int rc = buf_put_bytes(&s->unwritten, data);
+    if (rc < 0) return cli_fail(em, CLI_INTERRUPTED, "%s", err_text(rc));
+    hash(s, data);
+    s->bytes += data.len;
+    return s->unwritten.len < WRITE_BYTES ? CLI_OK : write_out(s, em);
 }
 
 static int take_piece(struct saving *s, struct bytes message, struct errmsg *em)
@@ -124,7 +139,10 @@ static int fetch(struct saving *s, uint64_t stall_ns, struct errmsg *em)
         client_status_text(&st, em->text, sizeof em->text);
         return CLI_INTERRUPTED;
     }
+    buf_init(&s->unwritten, &os_heap, PIECE_BYTES_MAX);
     int status = read_stream(s, stream, stall_ns, em);
+    if (status == CLI_OK) status = write_out(s, em);
+    buf_deinit(&s->unwritten);
     client_stream_close(stream);
     return status;
 }

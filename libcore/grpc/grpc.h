@@ -152,6 +152,8 @@ uint64_t grpc_call_deadline_ns(const struct grpc_call *call);
 
 /* False while more than call_queue_bytes wait to be sent; on_writable tells when that is over. */
 bool grpc_call_writable(struct grpc_call *call);
+/* Lets this call queue `bytes` in place of call_queue_bytes. */
+void grpc_call_set_queue(struct grpc_call *call, size_t bytes);
 
 /* Sends one message (copied; gzipped when the request was).
  * Errors, with nothing sent: E_AGAIN the call is not writable; E_NOMEM; E_TOOBIG. */

@@ -21,8 +21,11 @@ struct grpc_call *grpc__call_new(struct grpc_conn *c, int32_t stream_id, uint64_
 {
     struct grpc_call *call = grpc_pool_get(c->opts.pool, sizeof *call);
     if (call == NULL) return NULL;
-    *call = (struct grpc_call){
-        .conn = c, .stream_id = stream_id, .born_ns = c->now_ns, .deadline_ns = deadline_ns};
+    *call = (struct grpc_call){.conn = c,
+                               .stream_id = stream_id,
+                               .born_ns = c->now_ns,
+                               .queue_bytes = c->opts.call_queue_bytes,
+                               .deadline_ns = deadline_ns};
     const struct alloc *a = grpc_pool_alloc(c->opts.pool);
     list_init(&call->link);
     list_init(&call->wait_link);
@@ -104,13 +107,23 @@ uint64_t grpc_call_deadline_ns(const struct grpc_call *call)
     return call->deadline_ns;
 }
 
-/* Once half of the connection's room is taken, a call gets more only when all of its own has left. */
+static bool call_takes_more(const struct grpc_call *call)
+{
+    return call->out.bytes <= call->queue_bytes && call->out.source_count < SOURCES_QUEUED_MAX;
+}
+
+/* Once half of the connection's room is taken, a call is asked for more only when all of its own has left. Who was told that
+ * there is room may still send, whatever other calls have queued since. */
 static bool call_has_room(const struct grpc_call *call)
 {
     const struct grpc_conn *c = call->conn;
     bool crowded = c->queued_bytes > c->opts.conn_queue_bytes_max / 2;
-    return call->out.bytes <= (crowded ? 0 : c->opts.call_queue_bytes) &&
-           call->out.source_count < SOURCES_QUEUED_MAX;
+    return call_takes_more(call) && (!crowded || call->out.bytes == 0);
+}
+
+void grpc_call_set_queue(struct grpc_call *call, size_t bytes)
+{
+    call->queue_bytes = bytes;
 }
 
 bool grpc_call_writable(struct grpc_call *call)
@@ -160,8 +173,9 @@ static int call_send_check(struct grpc_call *call, uint64_t total)
 {
     ASSERT(call->stage == CALL_OPEN);
     if (total > UINT32_MAX) return E_TOOBIG;
-    if (!grpc_call_writable(call)) return E_AGAIN;
-    return 0;
+    if (call_takes_more(call)) return 0;
+    call->unwritable = true;
+    return E_AGAIN;
 }
 
 static int call_put_gzip(struct grpc_call *call, const struct grpc_part *parts, size_t count)
@@ -343,7 +357,7 @@ static ssize_t call_end_data(struct grpc_call *call, ssize_t n, uint32_t *flags)
 static void call_note_room(struct grpc_call *call)
 {
     if (!call->unwritable || call->stage != CALL_OPEN) return;
-    if (call->out.bytes > call->conn->opts.call_queue_bytes / 2 || !call_has_room(call)) return;
+    if (call->out.bytes > call->queue_bytes / 2 || !call_has_room(call)) return;
     call->unwritable = false;
     list_remove(&call->writable_link);
     list_push_back(&call->conn->writable, &call->writable_link);

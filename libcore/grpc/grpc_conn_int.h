@@ -46,7 +46,8 @@ struct grpc_call {
     uint64_t born_ns, deadline_ns;
     struct grpc__in in;
     struct grpc__queue out;
-    struct buf text; /* the encoded grpc-message */
+    size_t queue_bytes; /* with more in `out` it is not writable */
+    struct buf text;    /* the encoded grpc-message */
     struct buf
         backlog; /* what arrived while held or waiting; of GRPC_SERVER_STREAM its one message */
     int32_t stream_id;

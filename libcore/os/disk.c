@@ -17,7 +17,8 @@
 #include "base/err.h"
 #include "os/heap.h"
 
-enum { STREAM_STEP_BYTES = 512 * 1024 };
+/* A stream is handed to the device in steps, of which a few may be on their way: what a sync of another file may wait behind. */
+enum { STREAM_STEP_BYTES = 1024 * 1024, STREAM_AHEAD_BYTES = 4 * STREAM_STEP_BYTES };
 
 struct disk_file {
     int fd;
@@ -96,15 +97,18 @@ static int disk_read(void *arg, struct disk_file *f, uint64_t offset, void *data
     return 0;
 }
 
-/* Waits for the step before, and hands the next to the device. A failed write is told once only, here or by the sync. */
+/* Hands what was written to the device, and waits for earlier steps. A failed write is told once only, here or by the sync. */
 static int stream_on(struct disk_file *f, uint64_t end)
 {
     end -= end % STREAM_STEP_BYTES;
     if (end <= f->sent_bytes) return 0;
+    int rc = sync_file_range(f->fd, (off_t)f->sent_bytes, (off_t)(end - f->sent_bytes),
+                             SYNC_FILE_RANGE_WRITE);
     f->sent_bytes = end;
-    if (sync_file_range(f->fd, 0, (off_t)end,
-                        SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE) == 0)
-        return 0;
+    if (rc == 0 && end > STREAM_AHEAD_BYTES)
+        rc = sync_file_range(f->fd, 0, (off_t)(end - STREAM_AHEAD_BYTES),
+                             SYNC_FILE_RANGE_WAIT_BEFORE);
+    if (rc == 0) return 0;
     bool unable = errno == ENOSYS || errno == EINVAL || errno == ESPIPE || errno == EPERM;
     return unable ? 0 : err_from_errno(errno);
 }

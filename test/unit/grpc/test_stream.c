@@ -406,6 +406,7 @@ static void a_crowded_connection_takes_one_message_of_each_call(void **state)
     assert_int_equal(grpc_call_send(call, bytes_of(msg, sizeof msg)), 0);
     assert_true(grpc_call_writable(other));
     assert_int_equal(grpc_call_send(other, bytes_of(msg, 1)), 0);
+    assert_int_equal(grpc_call_send(other, bytes_of(msg, 1)), 0);
     assert_false(grpc_call_writable(other));
     rig_run(r);
     assert_true(grpc_call_writable(other));
