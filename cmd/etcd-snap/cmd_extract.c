@@ -29,7 +29,7 @@ static int each_piece(const struct payload *p, piece_fn fn, void *arg)
 {
     const struct disk *d = os_disk();
     if (p->file == NULL) return fn(arg, 0, p->bytes);
-    uint8_t *piece = alloc_new(&os_heap, PIECE_BYTES);
+    uint8_t *piece = alloc_lined(&os_heap, PIECE_BYTES);
     int rc = piece == NULL ? E_NOMEM : 0;
     for (uint64_t at = 0; at < p->size_bytes && rc == 0;) {
         uint64_t left = p->size_bytes - at;
@@ -40,7 +40,7 @@ static int each_piece(const struct payload *p, piece_fn fn, void *arg)
         if (rc == 0) rc = fn(arg, at, bytes_of(piece, got));
         at += got;
     }
-    alloc_free(&os_heap, piece, PIECE_BYTES);
+    alloc_lined_free(&os_heap, piece, PIECE_BYTES);
     return rc;
 }
 

@@ -224,7 +224,7 @@ static int read_tables(struct backend_file *f)
 
 static int get_cache(struct backend_file *f)
 {
-    f->cache = alloc_new(f->alloc, (size_t)BACKEND_FILE_CACHE_PAGES * f->meta.page_bytes);
+    f->cache = alloc_lined(f->alloc, (size_t)BACKEND_FILE_CACHE_PAGES * f->meta.page_bytes);
     f->cache_page = alloc_zero(f->alloc, BACKEND_FILE_CACHE_PAGES * sizeof *f->cache_page);
     return f->cache == NULL || f->cache_page == NULL ? E_NOMEM : 0;
 }
@@ -287,7 +287,7 @@ void backend_file_close(struct backend_file *f)
     ASSERT(f->reads == 0);
     const struct alloc *a = f->alloc;
     if (f->own_file) f->disk->close(f->disk->arg, f->file);
-    alloc_free(a, f->cache, (size_t)BACKEND_FILE_CACHE_PAGES * f->meta.page_bytes);
+    alloc_lined_free(a, f->cache, (size_t)BACKEND_FILE_CACHE_PAGES * f->meta.page_bytes);
     alloc_free(a, f->cache_page, BACKEND_FILE_CACHE_PAGES * sizeof *f->cache_page);
     alloc_free(a, f, sizeof *f);
 }

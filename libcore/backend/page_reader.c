@@ -32,7 +32,7 @@ int page_reader_init(struct page_reader *s, const struct disk *disk, struct disk
                               .page_count = page_count};
     s->window_pages = pages_of_window(page_bytes, page_count);
     for (unsigned i = 0; i < PAGE_WINDOW_COUNT; i++) {
-        s->window[i].data = alloc_new(alloc, window_bytes(s));
+        s->window[i].data = alloc_lined(alloc, window_bytes(s));
         if (s->window[i].data == NULL) return E_NOMEM;
     }
     return 0;
@@ -42,7 +42,7 @@ void page_reader_deinit(struct page_reader *s)
 {
     if (s->alloc == NULL) return;
     for (unsigned i = 0; i < PAGE_WINDOW_COUNT; i++)
-        alloc_free(s->alloc, s->window[i].data, window_bytes(s));
+        alloc_lined_free(s->alloc, s->window[i].data, window_bytes(s));
     alloc_free(s->alloc, s->run, s->run_bytes);
 }
 

@@ -27,4 +27,9 @@ static inline void alloc_free(const struct alloc *a, void *block, size_t bytes)
 /* A zeroed block, or NULL. */
 void *alloc_zero(const struct alloc *a, size_t bytes);
 
+/* A block that begins on a cache line, or NULL; alloc_lined_free() takes it. For what files are read into: malloc puts large blocks 16
+ * bytes behind the start of a page, where the kernel's copy takes five times as long on AMD's processors. */
+void *alloc_lined(const struct alloc *a, size_t bytes);
+void alloc_lined_free(const struct alloc *a, void *block, size_t bytes);
+
 #endif

@@ -10,11 +10,12 @@
 #include "bbolt/bbolt.h"
 #include "offline/db_rows.h"
 #include "offline/restore_int.h"
-#include "os/sha256.h"
+#include "offline/snap_digest.h"
+#include "os/heap.h"
 #include "os/thread.h"
 #include "wal/wal_fs.h"
 
-enum { SHA_STEP_BYTES = 1 << 20, SHA_TEXT_BYTES = 160 };
+enum { SHA_TEXT_BYTES = 160 };
 
 /* --- what is in the way ------------------------------------------------------------------------------------ */
 
@@ -83,50 +84,29 @@ struct hashing {
     const struct offline_opts *o;
     const char *path;
     uint64_t file_bytes; /* 0: nothing is hashed */
-    struct sha256 *sha;
-    uint8_t *piece;
     struct thread thread;
     bool running;
     int rc;
     struct errmsg em;
 };
 
-/* Hashes the first `bytes` of the file. */
-static int hash_file(const struct hashing *h, struct disk_file *f, uint64_t bytes,
-                     uint8_t out[SHA256_BYTES])
-{
-    const struct disk *d = h->o->disk;
-    for (uint64_t at = 0; at < bytes;) {
-        size_t want = bytes - at < SHA_STEP_BYTES ? (size_t)(bytes - at) : SHA_STEP_BYTES, got = 0;
-        int rc = d->read(d->arg, f, at, h->piece, want, &got);
-        if (rc < 0) return rc;
-        if (got != want) return E_IO;
-        sha256_put(h->sha, bytes_of(h->piece, got));
-        at += got;
-    }
-    sha256_end(h->sha, out);
-    return 0;
-}
-
+/* The caller's allocator need not be one for threads. */
 static int check_hash(const struct hashing *h, struct errmsg *em)
 {
     const struct disk *d = h->o->disk;
-    uint8_t expected[SHA256_BYTES], seen[SHA256_BYTES];
+    struct offline_digests both;
     char expected_text[SHA_TEXT_BYTES], seen_text[SHA_TEXT_BYTES];
     struct disk_file *f = NULL;
-    size_t got = 0;
     int rc = d->open(d->arg, h->path, DISK_READ, 0, &f);
-    uint64_t bytes = h->file_bytes - SHA256_BYTES;
-    if (rc == 0) rc = d->read(d->arg, f, bytes, expected, SHA256_BYTES, &got);
-    if (rc == 0) rc = got == SHA256_BYTES ? hash_file(h, f, bytes, seen) : E_IO;
+    if (rc >= 0) rc = offline_snap_digests(d, &os_heap, f, h->file_bytes - SHA256_BYTES, &both);
     if (f != NULL) d->close(d->arg, f);
     if (rc < 0) {
         errmsg_set(em, "%s: %s", h->path, err_text(rc));
         return rc;
     }
-    if (memcmp(expected, seen, SHA256_BYTES) == 0) return 0;
-    hash_text(expected, expected_text);
-    hash_text(seen, seen_text);
+    if (memcmp(both.stored, both.computed, SHA256_BYTES) == 0) return 0;
+    hash_text(both.stored, expected_text);
+    hash_text(both.computed, seen_text);
     errmsg_set(em, "expected sha256 %s, got %s", expected_text, seen_text);
     return E_CORRUPT;
 }
@@ -137,28 +117,18 @@ static void run_hash(void *arg)
     h->rc = check_hash(h, &h->em);
 }
 
-/* All memory is taken here: the caller's allocator need not be one for threads. */
-static int hash_begin(struct hashing *h, struct errmsg *em)
+static void hash_begin(struct hashing *h)
 {
     struct errmsg ignored = {""};
-    if (h->file_bytes == 0) return 0;
-    h->sha = sha256_new();
-    h->piece = alloc_new(h->o->alloc, SHA_STEP_BYTES);
-    if (h->sha == NULL || h->piece == NULL) {
-        errmsg_set(em, "%s", err_text(E_NOMEM));
-        return E_NOMEM;
-    }
+    if (h->file_bytes == 0) return;
     h->running = thread_start(&h->thread, "hash", run_hash, h, &ignored) == 0;
     if (!h->running) run_hash(h); /* then one after the other */
-    return 0;
 }
 
 /* Waits for it. */
 static int hash_end(struct hashing *h, struct errmsg *em)
 {
     if (h->running) thread_join(&h->thread);
-    alloc_free(h->o->alloc, h->piece, h->piece == NULL ? 0 : SHA_STEP_BYTES);
-    sha256_free(h->sha);
     if (h->rc < 0) *em = h->em;
     return h->rc;
 }
@@ -380,12 +350,10 @@ static int look_at(const struct offline_restore *r, struct offline_db **db, int6
     struct errmsg why = {""};
     int rc = check_trailer(r, &h.file_bytes, em);
     if (rc < 0) return rc;
-    rc = hash_begin(&h, em);
-    if (rc == 0) {
-        rc = offline_db_open(r->opts, r->snapshot, db, &why);
-        if (rc == 0) rc = scan(*db, latest, &why);
-        if (rc < 0) *em = why;
-    }
+    hash_begin(&h);
+    rc = offline_db_open(r->opts, r->snapshot, db, &why);
+    if (rc == 0) rc = scan(*db, latest, &why);
+    if (rc < 0) *em = why;
     int hashed = hash_end(&h, em);
     return hashed < 0 ? hashed : rc;
 }

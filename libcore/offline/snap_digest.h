@@ -5,6 +5,15 @@
 #include "base/alloc.h"
 #include "base/errmsg.h"
 #include "env/disk.h"
+#include "os/sha256.h"
+
+struct offline_digests {
+    uint8_t stored[SHA256_BYTES], computed[SHA256_BYTES];
+};
+
+/* Reads the 32 bytes at `size_bytes` of `f`, and hashes those before. Any thread. Errors: E_EOF; E_NOMEM; of the disk. */
+int offline_snap_digests(const struct disk *d, const struct alloc *a, struct disk_file *f,
+                         uint64_t size_bytes, struct offline_digests *out);
 
 /* Whether the 32 bytes at `size_bytes` of `f` are the digest of those before. Errors: E_CORRUPT they are not; E_NOMEM; of the disk. */
 int offline_snap_digest(const struct disk *d, const struct alloc *a, struct disk_file *f,

@@ -254,9 +254,27 @@ static void bytes_order_as_keys_do(void **state)
     assert_int_equal(bytes_cmp(BYTES_EMPTY, BYTES_EMPTY), 0);
 }
 
+static void lined_blocks_begin_on_a_cache_line(void **state)
+{
+    (void)state;
+    struct test_heap h;
+    uint8_t *blocks[40];
+    test_heap_init(&h);
+    for (size_t i = 0; i < 40; i++) {
+        blocks[i] = alloc_lined(&h.alloc, i + 1);
+        assert_int_equal((uintptr_t)blocks[i] % 64, 0);
+        memset(blocks[i], 0xff, i + 1);
+    }
+    for (size_t i = 0; i < 40; i++)
+        alloc_lined_free(&h.alloc, blocks[i], i + 1);
+    assert_null(alloc_lined(&h.alloc, SIZE_MAX - 1));
+    test_heap_check_empty(&h);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(lined_blocks_begin_on_a_cache_line),
         cmocka_unit_test(arena_blocks_are_aligned_and_apart),
         cmocka_unit_test(arena_reset_keeps_one_chunk),
         cmocka_unit_test(arena_bound_is_exact),
