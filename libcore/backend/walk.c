@@ -124,20 +124,29 @@ static int load_overflow(struct walk *w, const struct walk_node *n, uint64_t fir
 
 /* --- rows ------------------------------------------------------------------------------------------ */
 
-static int table_row(struct walk *w, const struct tree *t, uint64_t page, const struct walk_node *n)
+/* A row whose key or value is not as it stands in its node. */
+static int long_row(struct walk *w, enum table t, uint64_t page, const struct walk_node *n,
+                    bool wanted)
 {
-    if ((n->flags & WALK_NODE_TABLE) != 0) return bad(w, page, "a row is a table");
     struct bytes value = bytes_of(n->value, (size_t)n->value_bytes), key = n->key;
-    bool wanted = w->opts->row != NULL && (w->opts->tables & 1u << t->table) != 0;
-    bool stand_in = key.len == KEY_STORED_BYTES_MAX;
-    if ((n->flags & WALK_NODE_BIG) != 0 && (wanted || stand_in)) {
+    if ((n->flags & WALK_NODE_BIG) != 0) {
         int rc = load_overflow(w, n, endian_load_le64(n->value), &value);
         if (rc < 0) return rc;
     }
-    if (stand_in && backend__key_verify(n->key, value, &key, &value) < 0) {
+    if (key.len == KEY_STORED_BYTES_MAX && backend__key_verify(n->key, value, &key, &value) < 0) {
         return bad(w, page, "a long key does not match its row");
     }
-    return wanted ? w->opts->row(w->opts->arg, t->table, key, value) : 0;
+    return wanted ? w->opts->row(w->opts->arg, t, key, value) : 0;
+}
+
+static int table_row(struct walk *w, const struct tree *t, uint64_t page, const struct walk_node *n)
+{
+    if ((n->flags & WALK_NODE_TABLE) != 0) return bad(w, page, "a row is a table");
+    bool wanted = w->opts->row != NULL && (w->opts->tables & 1u << t->table) != 0;
+    if (n->key.len == KEY_STORED_BYTES_MAX || (wanted && (n->flags & WALK_NODE_BIG) != 0))
+        return long_row(w, t->table, page, n, wanted);
+    if (!wanted) return 0;
+    return w->opts->row(w->opts->arg, t->table, n->key, bytes_of(n->value, (size_t)n->value_bytes));
 }
 
 static int main_row(struct walk *w, const struct tree *t, uint64_t page, const struct walk_node *n)

@@ -42,10 +42,11 @@ struct pb_reader {
 
 /* One field as it stands on the wire. */
 struct pb_field {
-    uint32_t number; /* 1 ... PB_NUMBER_MAX */
-    enum pb_wire wire;
+    uint32_t number;   /* 1 ... PB_NUMBER_MAX */
     uint64_t value;    /* of VARINT, FIXED64, FIXED32 */
     struct bytes data; /* of LEN: the bytes; of GROUP: all between its two tags */
+    /* Not beside `number`: gcc would test both with one load, which stalls on their two stores. */
+    enum pb_wire wire;
 };
 
 static inline struct pb_reader pb_reader_of(struct bytes in)
