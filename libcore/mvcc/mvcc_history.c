@@ -29,8 +29,8 @@ static bool runs_first(const struct mvcc_pair *p, struct mvcc_rev *out)
 {
     const struct mvcc_run *run = run_rows(p->frozen) > 0 ? p->frozen : p->active;
     if (run_rows(run) == 0) return false;
-    const struct mvcc_run_row *row = mvcc__run_at(run, 0);
-    *out = (struct mvcc_rev){row->main, row->sub};
+    const struct mvcc_run_row row = mvcc__run_at(run, 0);
+    *out = (struct mvcc_rev){row.main, row.sub};
     return true;
 }
 
@@ -95,13 +95,11 @@ static int from_run(struct mvcc_history *h, const struct mvcc_run *run, struct m
         h->positioned = true;
     }
     if (h->at >= n) return next_stage(h);
-    const struct mvcc_run_row *row = mvcc__run_at(run, h->at);
-    if (row->main > h->to) return next_stage(h);
+    const struct mvcc_run_row row = mvcc__run_at(run, h->at);
+    if (row.main > h->to) return next_stage(h);
     h->at++;
-    *out = (struct mvcc_change){.main = row->main,
-                                .sub = row->sub,
-                                .deletion = row->tomb,
-                                .kv = bytes_of(row->kv, row->kv_len)};
+    *out =
+        (struct mvcc_change){.main = row.main, .sub = row.sub, .deletion = row.tomb, .kv = row.kv};
     return 0;
 }
 

@@ -7,6 +7,7 @@
  * The pair of runs that readers see is immutable too: swapping and retiring make a new pair. A view holds its pair, the
  * pair holds its runs, the last one to let go frees, on whatever thread. */
 #include "mvcc/mvcc_int.h"
+#include "pb/wire.h"
 
 enum { CHUNK_BYTES_MIN = 4096, CHUNK_BYTES_MAX = 256 * 1024 };
 
@@ -90,17 +91,19 @@ int mvcc__run_row(struct mvcc_run *r, int64_t main, uint32_t sub, bool tomb, siz
     size_t i = atomic_load_explicit(&r->row_count, memory_order_relaxed), at;
     uint32_t k = seg_of(i, &at);
     ASSERT(k < RUN_SEGS);
-    ASSERT(kv_len <= UINT32_MAX);
+    if (i == 0) r->first_main = main;
+    ASSERT((uint64_t)(main - r->first_main) <= UINT32_MAX);
     if (r->row_segs[k] == NULL) {
-        r->row_segs[k] = alloc_new(r->alloc, seg_rows(k) * sizeof(struct mvcc_run_row));
+        r->row_segs[k] = alloc_new(r->alloc, seg_rows(k) * sizeof(struct mvcc_run_slot));
         if (r->row_segs[k] == NULL) return E_NOMEM;
     }
-    uint8_t *data = run_room(r, kv_len);
+    size_t bytes = pb_varint_size(kv_len) + kv_len;
+    uint8_t *data = run_room(r, bytes);
     if (data == NULL) return E_NOMEM;
-    r->row_segs[k][at] = (struct mvcc_run_row){
-        .kv = data, .main = main, .sub = sub & SUB_MAX, .tomb = tomb, .kv_len = (uint32_t)kv_len};
-    r->bytes += kv_len + sizeof(struct mvcc_run_row);
-    *kv = data;
+    r->row_segs[k][at] = (struct mvcc_run_slot){
+        .kv = data, .main = (uint32_t)(main - r->first_main), .sub = sub & SUB_MAX, .tomb = tomb};
+    r->bytes += bytes + sizeof(struct mvcc_run_slot);
+    *kv = pb_write_varint(data, kv_len);
     return 0;
 }
 
@@ -136,11 +139,24 @@ int mvcc__run_op(struct mvcc_run *r, enum table t, bool del, struct bytes key, s
 
 /* --- reading --- */
 
-const struct mvcc_run_row *mvcc__run_at(const struct mvcc_run *r, size_t i)
+static const struct mvcc_run_slot *slot_at(const struct mvcc_run *r, size_t i)
 {
     size_t at;
     uint32_t k = seg_of(i, &at);
     return &r->row_segs[k][at];
+}
+
+struct mvcc_run_row mvcc__run_at(const struct mvcc_run *r, size_t i)
+{
+    const struct mvcc_run_slot *slot = slot_at(r, i);
+    struct pb_reader kv = {.at = slot->kv}; /* our own varint needs no end */
+    uint64_t len = 0;
+    int rc = pb_read_varint(&kv, &len);
+    ASSERT(rc == 0);
+    return (struct mvcc_run_row){.kv = bytes_of(kv.at, (size_t)len),
+                                 .main = r->first_main + slot->main,
+                                 .sub = slot->sub,
+                                 .tomb = slot->tomb};
 }
 
 size_t mvcc__run_lower(const struct mvcc_run *r, size_t n, int64_t main, uint32_t sub)
@@ -148,8 +164,8 @@ size_t mvcc__run_lower(const struct mvcc_run *r, size_t n, int64_t main, uint32_
     size_t lo = 0, hi = n;
     while (lo < hi) {
         size_t mid = lo + (hi - lo) / 2;
-        const struct mvcc_run_row *row = mvcc__run_at(r, mid);
-        if (mvcc__rev_less(row->main, row->sub, main, sub)) {
+        const struct mvcc_run_slot *slot = slot_at(r, mid);
+        if (mvcc__rev_less(r->first_main + slot->main, slot->sub, main, sub)) {
             lo = mid + 1;
         } else {
             hi = mid;
@@ -162,14 +178,12 @@ static bool run_find(const struct mvcc_run *r, int64_t main, uint32_t sub, struc
 {
     if (r == NULL) return false;
     size_t n = atomic_load_explicit(&r->row_count, memory_order_acquire);
-    if (n == 0) return false;
-    const struct mvcc_run_row *first = mvcc__run_at(r, 0);
-    if (mvcc__rev_less(main, sub, first->main, first->sub)) return false;
+    if (n == 0 || main < r->first_main) return false;
     size_t i = mvcc__run_lower(r, n, main, sub);
     if (i == n) return false;
-    const struct mvcc_run_row *row = mvcc__run_at(r, i);
-    if (row->main != main || row->sub != sub || row->tomb) return false;
-    *kv = bytes_of(row->kv, row->kv_len);
+    const struct mvcc_run_row row = mvcc__run_at(r, i);
+    if (row.main != main || row.sub != sub || row.tomb) return false;
+    *kv = row.kv;
     return true;
 }
 
@@ -228,10 +242,9 @@ static int write_rows(const struct mvcc_run *run, const struct backend *b, struc
                       struct errmsg *em)
 {
     for (size_t i = 0; i < run->sealed_rows; i++) {
-        const struct mvcc_run_row *row = mvcc__run_at(run, i);
+        const struct mvcc_run_row row = mvcc__run_at(run, i);
         uint8_t key[REV_KEY_TOMB_BYTES];
-        int rc = b->put(tx, TABLE_KEY, mvcc__rev_key(row->main, row->sub, row->tomb, key),
-                        bytes_of(row->kv, row->kv_len), em);
+        int rc = b->put(tx, TABLE_KEY, mvcc__rev_key(row.main, row.sub, row.tomb, key), row.kv, em);
         if (rc < 0) return rc;
     }
     return 0;

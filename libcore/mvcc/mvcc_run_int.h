@@ -14,11 +14,18 @@
 enum { RUN_SEG_ROWS_MIN = 64, RUN_SEGS = 26 };
 
 struct mvcc_run_row {
-    const uint8_t *kv;
+    struct bytes kv;
     int64_t main;
+    uint32_t sub;
+    bool tomb;
+};
+
+/* A row as it is kept. Of a deletion's row this is most, and one entry may delete millions. */
+struct mvcc_run_slot {
+    const uint8_t *kv; /* behind its length, a varint */
+    uint32_t main;     /* from the run's `first_main` on */
     uint32_t sub : 31;
     uint32_t tomb : 1;
-    uint32_t kv_len;
 };
 
 struct mvcc_run_op {
@@ -36,6 +43,7 @@ struct mvcc_run {
     const struct alloc *alloc;
     uint64_t seq;             /* counts runs from 1 */
     _Atomic size_t row_count; /* rows below it are complete */
+    int64_t first_main;       /* of row 0 */
     size_t op_count;
     size_t sealed_rows, sealed_ops;
     size_t bytes;         /* handed out, with row descriptors */
@@ -43,7 +51,7 @@ struct mvcc_run {
     bool sealed;          /* there was one */
     struct mvcc_chunk *chunks;
     uint8_t *room, *room_end;
-    struct mvcc_run_row *row_segs[RUN_SEGS]; /* segment k has RUN_SEG_ROWS_MIN << k */
+    struct mvcc_run_slot *row_segs[RUN_SEGS]; /* segment k has RUN_SEG_ROWS_MIN << k */
     struct mvcc_run_op *op_segs[RUN_SEGS];
 };
 
@@ -62,7 +70,7 @@ int mvcc__run_row(struct mvcc_run *r, int64_t main, uint32_t sub, bool tomb, siz
                   uint8_t **kv);
 void mvcc__run_publish(struct mvcc_run *r);
 int mvcc__run_op(struct mvcc_run *r, enum table t, bool del, struct bytes key, struct bytes value);
-const struct mvcc_run_row *mvcc__run_at(const struct mvcc_run *r, size_t i);
+struct mvcc_run_row mvcc__run_at(const struct mvcc_run *r, size_t i);
 /* How many of the first `n` rows are below (main, sub). */
 size_t mvcc__run_lower(const struct mvcc_run *r, size_t n, int64_t main, uint32_t sub);
 
