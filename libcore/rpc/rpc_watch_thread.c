@@ -3,7 +3,10 @@
 #include "rpc/rpc_watch_int.h"
 
 enum {
-    STEPS_PER_TASK = 4, /* then the loop's other work has its turn */
+    /* Then the loop's other work has its turn. A step takes from 1 to 100 us, and each revision two of them: a few steps
+     * to a round would not keep up with the writers where other work makes the rounds long. */
+    TASK_NS = 400 * 1000,
+    STEPS_PER_TASK = 256,
     RETRY_MS = 10,
     NO_LEADER_CHECKS = 3 /* as upstream */
 };
@@ -47,8 +50,11 @@ static void run_steps(struct rpc_watch *rw)
 {
     int rc = 1;
     rw->header = rpc__header(rw->t, 0);
-    for (int i = 0; i < STEPS_PER_TASK && rc > 0; i++)
+    uint64_t end_ns = now_ns(rw) + TASK_NS;
+    for (int i = 0; i < STEPS_PER_TASK && rc > 0; i++) {
         rc = watch_shard_step(rw->shard);
+        if (rc > 0 && now_ns(rw) >= end_ns) break;
+    }
     end_failing(rw);
     rpc__watch_count(rw);
     if (rc > 0) rpc__watch_kick(rw);

@@ -1,5 +1,6 @@
-/* A watch stream that wants a leader, on a member that loses its own. */
+/* Watch streams on an io thread: on a member that loses its leader, and behind many small revisions. */
 #include "os/clock.h"
+#include "rpc/rpc_hub.h"
 #include "wire.h"
 
 enum { LOOK_EVERY_NS = 1000000 };
@@ -85,6 +86,7 @@ static void begin(struct world *w, const char *leads)
                                     .term = wire_term,
                                     .election_ns = LOOK_EVERY_NS,
                                     .request_bytes_max = 1 << 20};
+    assert_int_equal(rpc_hub_new(w->mvcc, &w->heap.alloc, &w->member.hub), 0);
     wire_begin(&w->wire, &w->member, &w->heap.alloc, &w->heap.alloc);
 }
 
@@ -92,6 +94,7 @@ static void end(struct world *w)
 {
     wire_cut(&w->wire);
     wire_end(&w->wire);
+    rpc_hub_free(w->member.hub);
     mvcc_free(w->mvcc);
     fake_backend_deinit(&w->store);
     test_heap_check_empty(&w->heap);
@@ -133,9 +136,39 @@ static void without_a_leader_it_does_not_begin(void **state)
     end(&w);
 }
 
+static uint64_t no_time_passes(void *arg)
+{
+    (void)arg;
+    return 1;
+}
+
+static void one_round_catches_up_with_many_revisions(void **state)
+{
+    (void)state;
+    enum { REVISIONS = 50 };
+    const struct clock clock = {.mono_ns = no_time_passes};
+    struct world w;
+    struct told told;
+    struct rpc_watch_counts counts = {0};
+    begin(&w, "1");
+    w.member.clock = &clock;
+    watch(&w, &told, false);
+    for (uint64_t index = 1; index <= REVISIONS; index++) {
+        mvcc_entry_begin(w.mvcc);
+        assert_int_equal(mvcc_write_put(w.mvcc, bytes_str("k"), bytes_str("v"), 0, NULL), 0);
+        mvcc_entry_seal(w.mvcc, index, 2);
+        rpc_hub_publish(w.member.hub);
+    }
+    loop_run_once(w.wire.loop);
+    rpc_thread_watches(w.wire.thread, &counts);
+    assert_int_equal(counts.events, REVISIONS);
+    end(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(one_round_catches_up_with_many_revisions),
         cmocka_unit_test(it_ends_when_three_looks_in_a_row_find_no_leader),
         cmocka_unit_test(without_a_leader_it_does_not_begin),
     };
