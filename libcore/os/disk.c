@@ -8,6 +8,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -299,4 +300,24 @@ int os_disk_fd(const struct disk_file *f)
 {
     ASSERT(f != NULL);
     return f->fd;
+}
+
+/* A write lease is granted to a file's only user. Should somebody open it through /proc in this very moment, we get a signal: one
+ * that ends no process. */
+static int check_only_user(int fd)
+{
+    if (fcntl(fd, F_SETSIG, SIGURG) < 0 || fcntl(fd, F_SETLEASE, F_WRLCK) < 0)
+        return errno == EAGAIN ? E_BUSY : E_UNSUPPORTED;
+    (void)fcntl(fd, F_SETLEASE, F_UNLCK);
+    return 0;
+}
+
+int os_disk_shrink_orphan(struct disk_file *f, uint64_t bytes)
+{
+    struct stat st;
+    if (fstat(f->fd, &st) < 0) return E_IO;
+    int rc = st.st_nlink > 0 ? E_EXIST : check_only_user(f->fd);
+    if (rc < 0) return rc;
+    uint64_t left = (uint64_t)st.st_size > bytes ? (uint64_t)st.st_size - bytes : 0;
+    return disk_truncate(NULL, f, left) < 0 ? E_IO : left > 0;
 }

@@ -3,15 +3,18 @@
 #include "os/thread.h"
 
 #include <errno.h>
+#include <sched.h>
 #include <signal.h>
 #include <string.h>
+#include <sys/syscall.h>
 #include <time.h>
+#include <unistd.h>
 
 #include "base/assert.h"
 #include "base/err.h"
 #include "os/heap.h"
 
-enum { NS_PER_S = 1000000000 };
+enum { NS_PER_S = 1000000000, LONG_SLICE_NS = 8 * 1000 * 1000 };
 
 /* --- threads ---------------------------------------------------------------------------------- */
 
@@ -73,6 +76,26 @@ void thread_pause(uint64_t ns)
     struct timespec left = {.tv_sec = (time_t)(ns / 1000000000),
                             .tv_nsec = (long)(ns % 1000000000)};
     while (clock_nanosleep(CLOCK_MONOTONIC, 0, &left, &left) == EINTR) {}
+}
+
+/* sched_setattr(2), which glibc 2.36 lacks. */
+struct schedule {
+    uint32_t size, policy;
+    uint64_t flags;
+    int32_t nice;
+    uint32_t priority;
+    uint64_t slice_ns, deadline_ns, period_ns;
+};
+
+/* From Linux 6.12 on a thread with a shorter slice preempts one with a longer; the usual one is 3 ms at most. A policy that
+ * the operator has chosen stays. Rejected: nice and SCHED_IDLE, under which a holder of the index lock may wait for long. */
+void thread_give_way(void)
+{
+    struct schedule s = {0};
+    if (syscall(SYS_sched_getattr, 0, &s, sizeof s, 0) < 0 || s.policy != SCHED_OTHER) return;
+    s.policy = SCHED_BATCH;
+    s.slice_ns = LONG_SLICE_NS;
+    (void)syscall(SYS_sched_setattr, 0, &s, 0);
 }
 
 void thread_join(struct thread *t)

@@ -28,6 +28,9 @@ int thread_start(struct thread *t, const char *name, void (*run)(void *arg), voi
 void thread_join(struct thread *t);
 /* Lets others have processor and disk for that long. */
 void thread_pause(uint64_t ns);
+/* The calling thread does long work: from now on whoever wakes up may take the processor from it at once, and it takes
+ * it from nobody. Its share stays the same, so a busy machine does not starve it. Does nothing where the system will not. */
+void thread_give_way(void);
 
 /* --- locks (they abort on misuse instead of returning errors) --------------------------------- */
 

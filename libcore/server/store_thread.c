@@ -182,6 +182,7 @@ static void run(void *arg)
     struct list batch;
     bool failed = false;
     list_init(&batch);
+    thread_give_way();
     while (!list_empty(&batch) || thread_queue_take(&s->store_queue, &batch) > 0) {
         struct store_item *item = item_of(list_pop_front(&batch));
         enum store_next next = failed ? STORE_ENDS : work_on(s, item, &batch);

@@ -29,6 +29,7 @@ static struct work *next_job(struct workers *w)
 static void run(void *arg)
 {
     struct workers *w = arg;
+    thread_give_way();
     for (struct work *job = next_job(w); job != NULL; job = next_job(w))
         job->run(job);
 }

@@ -221,6 +221,7 @@ static bool watched(int fd, char path[PATH_MAX_BYTES])
     struct stat st;
     if (!trace.on || fd == trace.fd || fstat(fd, &st) != 0) return false;
     if (!S_ISREG(st.st_mode) && !S_ISDIR(st.st_mode)) return false;
+    if (st.st_nlink == 0) return false; /* it has no path to be told by */
     return path_of_fd(fd, path) && below_dir(path);
 }
 

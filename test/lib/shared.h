@@ -13,13 +13,18 @@ bool shared_find(const char *relative, char out[SHARED_PATH_BYTES_MAX]);
 /* The content of a file with a zero behind it; NULL when it cannot be read. free() frees it. */
 char *shared_read(const char *path, size_t *len);
 
-/* Leaves the running test as skipped, saying why, when `relative` is not there. */
+/* Leaves the running test as skipped, saying why as printf would. */
+#define SKIP_FOR(...)                                                                              \
+    do {                                                                                           \
+        print_message("SKIP: " __VA_ARGS__);                                                       \
+        print_message("\n");                                                                       \
+        skip();                                                                                    \
+    } while (0)
+
+/* The same when `relative` is not there. */
 #define SHARED_OR_SKIP(relative, out)                                                              \
     do {                                                                                           \
-        if (!shared_find((relative), (out))) {                                                     \
-            print_message("SKIP: no ../shared/%s here\n", (relative));                             \
-            skip();                                                                                \
-        }                                                                                          \
+        if (!shared_find((relative), (out))) SKIP_FOR("no ../shared/%s here", (relative));         \
     } while (0)
 
 #endif

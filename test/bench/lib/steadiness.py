@@ -75,9 +75,7 @@ class Snapshot(Defragmentation):
     def work(self, m):
         path = os.path.join(m.folder, "saved.db")
         m.ctl("snapshot", "save", path)
-        size = os.stat(path).st_size
-        os.unlink(path)
-        return {"mb": size / 1e6}
+        return {"mb": os.stat(path).st_size / 1e6}
 
 
 class Lists(Scenario):
@@ -224,7 +222,9 @@ def measure(m, name, scale, scenario=None):
     seconds = max(BEFORE_S * min(scale, 1), 0.5)
     scenario.prepare(m)
     watchers = m.watchers(f"--watchers {WATCHERS} --conns 10 --streams 10 --prefix w --keys 1000 --key-bytes 7")
-    quiet = m.load(PUTS, max(int(RATE * seconds), 100), rate=RATE)
+    # The better of two: what the preparation has left to the disk would flatter the ratio.
+    quiet = min((m.load(PUTS, max(int(RATE * seconds), 100), rate=RATE) for _ in range(2 if scale >= 1 else 1)),
+                key=lambda result: result["p99_us"])
     seen = during(m, scenario, max(DURING_S * min(scale, 1), 0.5))
     watched = watchers.finish()
     if (seen["failed"] and m.side == "ours") or watched["cancelled"] or watched["streams_ended"]:

@@ -148,6 +148,31 @@ static void a_golden_folder_loads_into_the_simulated_disk(void **state)
     simdisk_free(sim);
 }
 
+static void only_what_nobody_can_read_is_shrunk(void **state)
+{
+    (void)state;
+    const struct disk *d = os_disk();
+    char path[TEMPDIR_PATH_BYTES_MAX];
+    struct disk_file *f = NULL;
+    tempdir_path(&dir, "orphan", path);
+    assert_int_equal(d->open(d->arg, path, DISK_WRITE | DISK_CREATE, 0600, &f), 0);
+    assert_int_equal(d->write(d->arg, f, 0, bytes_str("12345")), 0);
+    assert_int_equal(os_disk_shrink_orphan(f, 3), E_EXIST);
+    int reader = open(path, O_RDONLY);
+    assert_int_equal(unlink(path), 0);
+    assert_true(os_disk_shrink_orphan(f, 3) < 0);
+    assert_int_equal(lseek(reader, 0, SEEK_END), 5);
+    close(reader);
+    int rc = os_disk_shrink_orphan(f, 3);
+    if (rc != E_UNSUPPORTED) {
+        assert_int_equal(rc, 1);
+        assert_int_equal(lseek(os_disk_fd(f), 0, SEEK_END), 2);
+        assert_int_equal(os_disk_shrink_orphan(f, 3), 0);
+    }
+    d->close(d->arg, f);
+    if (rc == E_UNSUPPORTED) SKIP_FOR("the file system has no leases");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -159,6 +184,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(keeps_contract_list, setup, teardown),
         cmocka_unit_test_setup_teardown(descriptors_are_not_inherited, setup, teardown),
         cmocka_unit_test_setup_teardown(a_mode_can_be_exact, setup, teardown),
+        cmocka_unit_test_setup_teardown(only_what_nobody_can_read_is_shrunk, setup, teardown),
         cmocka_unit_test(a_full_device_is_no_space),
         cmocka_unit_test_setup_teardown(allocating_reserves_blocks, setup, teardown),
         cmocka_unit_test_setup_teardown(a_golden_folder_loads_into_the_simulated_disk, setup,

@@ -1,15 +1,18 @@
 /* Threads, the blocking queue between them, and the reader-writer lock. */
 #include <pthread.h>
+#include <sched.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdatomic.h>
 #include <string.h>
+#include <sys/resource.h>
 
 #include <cmocka.h>
 
 #include "base/err.h"
 #include "os/rwlock.h"
 #include "os/thread.h"
+#include "shared.h"
 
 static void tell_name(void *arg)
 {
@@ -184,9 +187,42 @@ static void readers_never_see_half_a_write(void **state)
     os_rwlock_deinit(&g.lock);
 }
 
+struct standing {
+    int policy, nice;
+};
+
+/* From the standing that is given; tells the one that comes of it. */
+static void give_way(void *arg)
+{
+    struct standing *s = arg;
+    if (sched_setscheduler(0, s->policy, &(struct sched_param){0}) < 0 ||
+        setpriority(PRIO_PROCESS, 0, s->nice) < 0) {
+        s->policy = -1;
+        return;
+    }
+    thread_give_way();
+    *s = (struct standing){sched_getscheduler(0), getpriority(PRIO_PROCESS, 0)};
+}
+
+static void who_gives_way_keeps_what_the_operator_chose(void **state)
+{
+    (void)state;
+    struct standing of[] = {{SCHED_OTHER, 19}, {SCHED_IDLE, 19}};
+    for (size_t i = 0; i < 2; i++) {
+        struct thread t;
+        assert_int_equal(thread_start(&t, "long", give_way, &of[i], NULL), 0);
+        thread_join(&t);
+        if (of[i].policy < 0) SKIP_FOR("the system lets no policy be set");
+        assert_int_equal(of[i].nice, 19);
+    }
+    assert_int_equal(of[0].policy, SCHED_BATCH);
+    assert_int_equal(of[1].policy, SCHED_IDLE);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(who_gives_way_keeps_what_the_operator_chose),
         cmocka_unit_test(a_thread_bears_its_name),
         cmocka_unit_test(take_gives_all_in_order),
         cmocka_unit_test(a_closed_queue_gives_what_it_has_and_takes_no_more),
