@@ -349,6 +349,8 @@ static const struct cli_command COMMANDS[] = {
      .sub_count = sizeof MEMBER_SUBS / sizeof *MEMBER_SUBS},
     {.name = "snapshot",
      .brief = "Copies of a member's store",
+     .details = "Copies of a member's store. As in upstream since 3.6, what needs no server is not "
+                "done here:\nuse `etcd-utl snapshot restore` and `etcd-utl snapshot status`.",
      .group = CLUSTER,
      .subs = SNAPSHOT_SUBS,
      .sub_count = sizeof SNAPSHOT_SUBS / sizeof *SNAPSHOT_SUBS},

@@ -355,7 +355,7 @@ int snap_dump_command(void *arg, struct cli_call *call, struct errmsg *em)
     snap_begin(t, call);
     if (call->args.count == 0)
         return cli_fail(em, CLI_BAD_ARGS, "dump needs at least one argument, a file");
-    int status = offline_format(&t->tool, SNAP_ROW_FORMATS, &format, em);
+    int status = offline_format(&t->tool, CLI_ROW_FORMATS, &format, em);
     int rc = 0;
     for (size_t i = 0; i < call->args.count && status == CLI_OK && rc == 0; i++) {
         rc = dump_file(t, call->args.items[i], v->null, format, em);

@@ -13,7 +13,7 @@
 
 enum { NAME, KIND, TERM, INDEX, BYTES, STATE, RECORD, COLUMNS };
 
-static const struct snap_cell CELLS[COLUMNS] = {
+static const struct cli_column CELLS[COLUMNS] = {
     [NAME] = {"name", "NAME", "Name", false},        [KIND] = {"kind", "KIND", "Kind", false},
     [TERM] = {"term", "TERM", "Term", true},         [INDEX] = {"index", "INDEX", "Index", true},
     [BYTES] = {"bytes", "BYTES", "Bytes", true},     [STATE] = {"state", "STATE", "State", false},
@@ -21,7 +21,7 @@ static const struct snap_cell CELLS[COLUMNS] = {
 
 struct lister {
     struct snap_tool *t;
-    struct snap_rows rows;
+    struct cli_rows rows;
     struct wal_path dir; /* of the snapshots */
     /* Those that the log beside them knows and that are committed; NULL: there is no log. */
     struct wal_snapshot *records;
@@ -101,7 +101,7 @@ static int show_file(struct lister *l, const char *name, struct errmsg *em)
         [NAME] = name,  [KIND] = s.kind,   [TERM] = term,      [INDEX] = index,
         [BYTES] = size, [STATE] = s.state, [RECORD] = s.record};
     l->shown++;
-    return snap_rows_put(&l->rows, texts);
+    return cli_rows_put(&l->rows, texts);
 }
 
 /* ---- the folder ------------------------------------------------------------------------------------- */
@@ -149,9 +149,11 @@ int snap_list_command(void *arg, struct cli_call *call, struct errmsg *em)
     snap_begin(t, call);
     if (call->args.count != 1)
         return cli_fail(em, CLI_BAD_ARGS, "list needs exactly one argument, a folder");
-    int status = snap_rows_begin(&l.rows, t, CELLS, COLUMNS, v->null, em);
+    cli_rows_begin(&l.rows, &t->out, &t->arena, CELLS, COLUMNS);
+    l.rows.null = v->null;
+    int status = offline_format(&t->tool, CLI_ROW_FORMATS, &l.rows.format, em);
     int rc = status == CLI_OK ? list(&l, cli_text(call->args.items[0]), em) : 0;
-    snap_rows_end(&l.rows);
+    cli_rows_end(&l.rows);
     const struct wal_opts wal = {.disk = os_disk(), .alloc = &os_heap};
     wal_snapshots_free(&wal, l.records, l.record_count);
     if (rc == 0 || rc == E_CLOSED) return status;

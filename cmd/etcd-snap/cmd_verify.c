@@ -12,7 +12,7 @@
 
 enum { FILE_COLUMN, KIND, VERDICT, MESSAGE, COLUMNS };
 
-static const struct snap_cell CELLS[COLUMNS] = {
+static const struct cli_column CELLS[COLUMNS] = {
     [FILE_COLUMN] = {"file", "FILE", "File", false},
     [KIND] = {"kind", "KIND", "Kind", false},
     [VERDICT] = {"verdict", "VERDICT", "Verdict", false},
@@ -20,7 +20,7 @@ static const struct snap_cell CELLS[COLUMNS] = {
 
 struct verifier {
     struct snap_tool *t;
-    struct snap_rows rows;
+    struct cli_rows rows;
     bool corrupt;
     bool trouble;
 };
@@ -95,7 +95,7 @@ static int verify_file(struct verifier *v, const char *name, const char *path)
                                                     : why.text[0] == '\0'
                                                         ? err_text(rc)
                                                         : snap_words(path, why.text)};
-    if (v->rows.format != CLI_SIMPLE) return snap_rows_put(&v->rows, texts);
+    if (v->rows.format != CLI_SIMPLE) return cli_rows_put(&v->rows, texts);
     cli_put(&v->t->out, name);
     cli_printf(&v->t->out, ": %s", texts[VERDICT]);
     if (rc < 0) cli_put(&v->t->out, ": ");
@@ -148,11 +148,13 @@ int snap_verify_command(void *arg, struct cli_call *call, struct errmsg *em)
     snap_begin(t, call);
     if (call->args.count == 0)
         return cli_fail(em, CLI_BAD_ARGS, "verify needs at least one argument, a file or folder");
-    int status = snap_rows_begin(&v.rows, t, CELLS, COLUMNS, values->null, em);
+    cli_rows_begin(&v.rows, &t->out, &t->arena, CELLS, COLUMNS);
+    v.rows.null = values->null;
+    int status = offline_format(&t->tool, CLI_ROW_FORMATS, &v.rows.format, em);
     int rc = 0;
     for (size_t i = 0; i < call->args.count && status == CLI_OK && rc == 0; i++)
         rc = verify(&v, call->args.items[i], em);
-    snap_rows_end(&v.rows);
+    cli_rows_end(&v.rows);
     if (status != CLI_OK) return status;
     if (rc < 0 && rc != E_CLOSED) {
         if (em->text[0] == '\0') errmsg_set(em, "%s", err_text(rc));

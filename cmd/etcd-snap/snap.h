@@ -8,7 +8,7 @@
 #include "base/arena.h"
 #include "cli/bar.h"
 #include "cli/command.h"
-#include "cli/print.h"
+#include "cli/rows.h"
 #include "offline/db_tool.h"
 #include "offline/snap_look.h"
 
@@ -45,38 +45,6 @@ extern const struct cli_command snap_root;
 
 /* Takes the flags of all commands over into the tool. To be called first. */
 void snap_begin(struct snap_tool *t, const struct cli_call *call);
-
-/* --- rows of values in any format (rows.c) ------------------------------------------------------------- */
-
-enum { SNAP_CELLS_MAX = 8, SNAP_CELL_BYTES_MAX = 96 };
-
-struct snap_cell {
-    const char *name;    /* in JSON */
-    const char *heading; /* of tables */
-    const char *field;   /* in format fields */
-    bool number;         /* or text */
-};
-
-struct snap_rows {
-    struct snap_tool *t;
-    const struct snap_cell *cells;
-    size_t count;
-    enum cli_format format;
-    bool null;        /* -0 */
-    struct buf texts; /* of a table: struct bytes in the tool's arena */
-};
-
-enum {
-    SNAP_ROW_FORMATS = 1 << CLI_SIMPLE | 1 << CLI_TABLE | 1 << CLI_JSON | 1 << CLI_JSONL |
-                       1 << CLI_FIELDS
-};
-
-/* Begins rows in the format that -w asks for; snap_rows_end() ends what this began. Returns an exit code. */
-int snap_rows_begin(struct snap_rows *r, struct snap_tool *t, const struct snap_cell *cells,
-                    size_t count, bool null, struct errmsg *em);
-/* One row: a text for each cell. Errors: E_NOMEM, E_CLOSED nobody reads. */
-int snap_rows_put(struct snap_rows *r, const char *const *texts);
-void snap_rows_end(struct snap_rows *r);
 
 struct snap_null_values {
     bool null;

@@ -6,6 +6,7 @@
 
 #include "base/err.h"
 #include "base/text.h"
+#include "cli/rows.h"
 #include "convert/convert.h"
 #include "offline/check.h"
 #include "offline/compact.h"
@@ -94,6 +95,32 @@ int utl_defrag(void *arg, struct cli_call *call, struct errmsg *em)
 
 /* --- compact -------------------------------------------------------------------------------------------------- */
 
+static int put_compacted(struct utl *u, enum cli_format format,
+                         const struct offline_compact_result *r)
+{
+    enum { COUNT = 5 };
+    static const struct cli_column COLUMNS[COUNT] = {
+        {"revision", "REVISION", "Revision", true},
+        {"rows", "ROWS", "Rows", true},
+        {"droppedRows", "DROPPED ROWS", "DroppedRows", true},
+        {"bytesBefore", "BYTES BEFORE", "BytesBefore", true},
+        {"bytesAfter", "BYTES AFTER", "BytesAfter", true}};
+    const uint64_t numbers[COUNT] = {(uint64_t)r->revision, r->rows, r->dropped_rows,
+                                     r->before_bytes, r->after_bytes};
+    char digits[COUNT][24];
+    const char *texts[COUNT];
+    struct cli_rows rows;
+    for (size_t i = 0; i < COUNT; i++) {
+        (void)snprintf(digits[i], sizeof digits[i], "%" PRIu64, numbers[i]);
+        texts[i] = digits[i];
+    }
+    cli_rows_begin(&rows, &u->out, &u->arena, COLUMNS, COUNT);
+    rows.format = format;
+    int rc = cli_rows_put(&rows, texts);
+    cli_rows_end(&rows);
+    return rc;
+}
+
 int utl_compact(void *arg, struct cli_call *call, struct errmsg *em)
 {
     static const char *const needed[] = {"rev", NULL};
@@ -103,27 +130,22 @@ int utl_compact(void *arg, struct cli_call *call, struct errmsg *em)
     enum cli_format format = CLI_SIMPLE;
     int status = utl_required(call, needed, em);
     if (status == CLI_OK) status = offline_wrong_count(call, 1, em);
-    unsigned formats = 1U << CLI_SIMPLE | 1U << CLI_JSON;
-    if (status == CLI_OK) status = offline_format(&u->tool, formats, &format, em);
+    if (status == CLI_OK) status = offline_format(&u->tool, CLI_ROW_FORMATS, &format, em);
     if (status != CLI_OK) return status;
     utl_begin_job(u, call);
     int rc = offline_compact(&u->tool.opts, cli_text(call->args.items[0]), v->revision, v->dry_run,
                              &r, em);
     if (utl_job_end(u, rc, em) != CLI_OK) return CLI_ERROR;
-    cli_printf(&u->out,
-               format == CLI_JSON
-                   ? "{\"revision\":%" PRId64 ",\"rows\":%" PRIu64 ",\"droppedRows\":%" PRIu64
-                     ",\"bytesBefore\":%" PRIu64 ",\"bytesAfter\":%" PRIu64 "}\n"
-                   : "%" PRId64 ", %" PRIu64 ", %" PRIu64 ", %" PRIu64 ", %" PRIu64 "\n",
-               r.revision, r.rows, r.dropped_rows, r.before_bytes, r.after_bytes);
-    return CLI_OK;
+    rc = put_compacted(u, format, &r);
+    return rc == E_NOMEM ? cli_fail(em, CLI_ERROR, "%s", err_text(rc)) : CLI_OK;
 }
 
 /* --- check ------------------------------------------------------------------------------------------------------ */
 
 struct check_out {
     struct utl *u;
-    bool json;
+    struct cli_rows rows;
+    bool no_memory;
 };
 
 static void put_finding(void *arg, enum offline_finding kind, const char *part, const char *text)
@@ -132,30 +154,32 @@ static void put_finding(void *arg, enum offline_finding kind, const char *part, 
         [OFFLINE_SOUND] = "info", [OFFLINE_WARNING] = "warning", [OFFLINE_FAULT] = "fault"};
     struct check_out *c = arg;
     utl_progress_end(c->u);
-    if (!c->json) {
+    if (c->rows.format == CLI_SIMPLE) {
         cli_printf(&c->u->out, "%s: %s: ", KINDS[kind], part);
         cli_put(&c->u->out, text);
         cli_put(&c->u->out, "\n");
         return;
     }
-    cli_printf(&c->u->out, "{\"kind\":\"%s\",\"part\":\"%s\",\"text\":", KINDS[kind], part);
-    cli_put_json(&c->u->out, bytes_str(text));
-    cli_put(&c->u->out, "}\n");
+    const char *texts[] = {KINDS[kind], part, text};
+    if (cli_rows_put(&c->rows, texts) == E_NOMEM) c->no_memory = true;
 }
 
 int utl_check(void *arg, struct cli_call *call, struct errmsg *em)
 {
+    static const struct cli_column COLUMNS[] = {{"kind", "KIND", "Kind", false},
+                                                {"part", "PART", "Part", false},
+                                                {"text", "TEXT", "Text", false}};
     struct utl *u = arg;
     const struct utl_dir_values *v = call->values;
     struct check_out out = {.u = u};
     enum cli_format format = CLI_SIMPLE;
     unsigned faults = 0;
     int status = offline_wrong_count(call, 1, em);
-    unsigned formats = 1U << CLI_SIMPLE | 1U << CLI_JSON | 1U << CLI_JSONL;
-    if (status == CLI_OK) status = offline_format(&u->tool, formats, &format, em);
+    if (status == CLI_OK) status = offline_format(&u->tool, CLI_ROW_FORMATS, &format, em);
     if (status != CLI_OK) return status;
     utl_begin(u, call);
-    out.json = format != CLI_SIMPLE;
+    cli_rows_begin(&out.rows, &u->out, &u->arena, COLUMNS, sizeof COLUMNS / sizeof *COLUMNS);
+    out.rows.format = format;
     const struct offline_check c = {.opts = &u->tool.opts,
                                     .path = cli_text(call->args.items[0]),
                                     .wal_dir = cli_text(v->wal_dir),
@@ -163,7 +187,9 @@ int utl_check(void *arg, struct cli_call *call, struct errmsg *em)
                                     .arg = &out};
     int rc = offline_check(&c, &faults, em);
     utl_progress_end(u);
+    cli_rows_end(&out.rows);
     if (rc < 0) return CLI_ERROR;
+    if (out.no_memory) return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
     return faults > 0 ? UTL_EXIT_CORRUPT : CLI_OK;
 }
 

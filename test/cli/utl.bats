@@ -115,6 +115,19 @@ teardown() {
     assert_line --partial '{"kind":"fault","part":"wal"'
 }
 
+@test "utl: check and compact tell in tables and fields, too" {
+    "$utl" snapshot restore "$snapshot" --data-dir "$dir/d"
+    run "$utl" check "$dir/d" -w table
+    assert_line --regexp ' info .+ together .+ consistent index 1'
+    run "$utl" check "$dir/d" -w fields
+    assert_line '"Part" : "together"'
+    rev=$("$utl" snapshot status "$snapshot" | cut -d , -f 2 | tr -d ' ')
+    run "$utl" compact "$dir/d" --rev "$rev" --dry-run -w table
+    assert_line --partial 'DROPPED ROWS'
+    run "$utl" compact "$dir/d" --rev "$rev" --dry-run -w fields
+    assert_line "\"Revision\" : $rev"
+}
+
 @test "utl: data goes to standard output, words to standard error" {
     run bash -c "'$utl' snapshot status /nonexistent 2>/dev/null"
     assert_failure 1
