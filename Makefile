@@ -262,7 +262,7 @@ run: deps-build
 
 # ---- tests --------------------------------------------------------------------------------------
 # `make unit` runs all, `make unit M=wal` those of one module. Every suite speaks TAP; test/run.py adds up.
-unit_bins = $(if $(M),$(filter $(B)/test/unit/$(M)/%,$(UNITS)),$(UNITS))
+unit_bins = $(if $(M),$(filter $(M:%=$(B)/test/unit/%/%),$(UNITS)),$(UNITS))
 .PHONY: unit units
 units: $(unit_bins)
 unit: units
@@ -423,7 +423,7 @@ QUICK_UNITS = $(foreach m,$(QUICK_MODULES),$(filter $(B)/test/unit/$(m)/%,$(UNIT
 .PHONY: quick
 quick:
 	@$(MAKE) --no-print-directory -j$(JOBS) all $(MODULES:%=$(B)/lib/%.a) $(QUICK_UNITS)
-	@test/run.py lint="test/lint/lint.py --objects $(B)" $(foreach t,$(QUICK_UNITS),unit=$(t))
+	@test/run.py --jobs $(JOBS) lint="test/lint/lint.py --objects $(B)" $(foreach t,$(QUICK_UNITS),unit=$(t))
 
 # A look now and then, at one module or at all: clang-tidy finds what the compilers do not.
 .PHONY: tidy
