@@ -1,7 +1,8 @@
 /* Opening an LMDB file for reading, and its pages through a cache; see file.h.
  *
  * The cache is direct-mapped: a page has one slot. Branches are few and read often, so they mostly stay; a leaf costs one
- * read of a page, which the system mostly has in memory. Rejected: windows as the walk has them, since rows are
+ * read of a page, which the system mostly has in memory. Where pages are missed in their order, some are read ahead.
+ * Rejected: windows as the walk has them, since rows are
  * asked for in the order of keys, which is none in the file. */
 #include "backend/file_int.h"
 
@@ -31,6 +32,24 @@ static int read_pages(struct backend_file *f, uint64_t number, uint64_t count, u
     return rc;
 }
 
+enum { AHEAD_PAGES = 32 };
+
+/* In `cache_page`: read, but not looked at yet. What was read ahead may be a free page, or the middle of a value. */
+#define UNCHECKED (UINT64_C(1) << 63)
+
+static int fill_cache(struct backend_file *f, uint64_t number)
+{
+    size_t slot = number % BACKEND_FILE_CACHE_PAGES;
+    uint64_t count = number == f->read_until ? AHEAD_PAGES - number % AHEAD_PAGES : 1;
+    _Static_assert(BACKEND_FILE_CACHE_PAGES % AHEAD_PAGES == 0, "a read ends with the cache");
+    if (count > f->pages_in_file - number) count = f->pages_in_file - number;
+    int rc = read_pages(f, number, count, f->cache + slot * f->meta.page_bytes);
+    for (uint64_t i = 0; i < count; i++)
+        f->cache_page[slot + i] = rc < 0 ? 0 : (number + i) | UNCHECKED;
+    f->read_until = number + count;
+    return rc;
+}
+
 int file__page(struct backend_file *f, uint64_t number, uint16_t kind, const uint8_t **out)
 {
     if (number < 2 || number > f->meta.last_page || number >= f->pages_in_file) {
@@ -39,8 +58,7 @@ int file__page(struct backend_file *f, uint64_t number, uint16_t kind, const uin
     size_t slot = number % BACKEND_FILE_CACHE_PAGES;
     uint8_t *page = f->cache + slot * f->meta.page_bytes;
     if (f->cache_page[slot] != number) {
-        f->cache_page[slot] = 0;
-        int rc = read_pages(f, number, 1, page);
+        int rc = f->cache_page[slot] == (number | UNCHECKED) ? 0 : fill_cache(f, number);
         if (rc < 0) return rc;
         const char *fault = walk__page_fault(page, f->meta.page_bytes, number, kind);
         if (fault != NULL) return file__bad(f, number, fault);

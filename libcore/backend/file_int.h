@@ -23,6 +23,7 @@ struct backend_file {
     struct backend_file_info info;
     uint64_t pages_in_file;
     uint8_t *cache;       /* page n lies in slot n % BACKEND_FILE_CACHE_PAGES */
+    uint64_t read_until;  /* the page behind the last read */
     uint64_t *cache_page; /* which page a slot holds, 0: none (page 0 is never asked for) */
     unsigned reads;       /* open transactions */
 };
