@@ -63,11 +63,6 @@ static int write_snap_file(const struct downgrade *d, const struct raft_conf_sta
                            struct errmsg *em)
 {
     const struct snap_opts o = {.disk = d->o->disk, .alloc = d->o->alloc};
-    struct snap there = SNAP_EMPTY;
-    if (snap_load_newest(&o, d->dir->snap, &d->applied, 1, false, &there, NULL) == 0) {
-        snap_deinit(&there); /* the log may depend on it, so it is not written over */
-        return 0;
-    }
     struct buf json;
     buf_init(&json, d->o->alloc, SNAP_FILE_BYTES_MAX);
     int rc = snap_v2_encode_membership(d->change.next, &json);

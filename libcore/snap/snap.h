@@ -78,7 +78,7 @@ int snap_decode(struct bytes file, struct snap *out, struct errmsg *em);
 /* The file's bytes appended to `out`; E_NOMEM, E_TOOBIG leave it as it was. */
 int snap_encode(const struct snap_content *c, struct buf *out);
 
-/* Writes `dir`/TERM-INDEX.snap, synced, the folder too; on error it is deleted again. */
+/* Writes `dir`/TERM-INDEX.snap, synced, the folder too: after an error or a crash it is whole or absent. One at a time in a folder. */
 int snap_write(const struct snap_opts *o, const char *dir, const struct snap_content *c,
                struct errmsg *em);
 

@@ -119,16 +119,19 @@ static int sync_file(const struct snap_opts *o, struct disk_file *f)
     return rc;
 }
 
-static int write_synced(const struct snap_opts *o, const char *path, struct bytes content)
+/* A crash leaves no part of a file under the name `path`; what it leaves as `temporary` the next one writes over. */
+static int write_synced(const struct snap_opts *o, const char *temporary, const char *path,
+                        struct bytes content)
 {
     const struct disk *d = o->disk;
     struct disk_file *f;
-    int rc = d->open(d->arg, path, DISK_WRITE | DISK_CREATE | DISK_TRUNCATE, 0666, &f);
+    int rc = d->open(d->arg, temporary, DISK_WRITE | DISK_CREATE | DISK_TRUNCATE, 0666, &f);
     if (rc < 0) return rc;
     rc = d->write(d->arg, f, 0, content);
     if (rc == 0) rc = sync_file(o, f);
     d->close(d->arg, f);
-    if (rc < 0) (void)d->unlink(d->arg, path); /* the first error is the one to tell */
+    if (rc == 0) rc = d->rename(d->arg, temporary, path);
+    if (rc < 0) (void)d->unlink(d->arg, temporary); /* the first error is the one to tell */
     return rc;
 }
 
@@ -140,15 +143,16 @@ int snap_write(const struct snap_opts *o, const char *dir, const struct snap_con
     int n = snprintf(name, sizeof name, "%016llx-%016llx.snap", (unsigned long long)c->term,
                      (unsigned long long)c->index);
     ASSERT(n == 38);
-    struct wal_path path;
+    struct wal_path path, temporary;
     int rc = wal_fs_join(dir, name, &path, em);
+    if (rc == 0) rc = wal_fs_join(dir, "snap.tmp", &temporary, em);
     if (rc < 0) return rc;
     struct buf content;
     buf_init(&content, o->alloc, SNAP_FILE_BYTES_MAX);
     uint64_t start_ns = clock_ns(o);
     rc = snap_encode(c, &content);
     if (o->times != NULL) o->times->encode_ns = clock_ns(o) - start_ns;
-    if (rc == 0) rc = write_synced(o, path.text, buf_bytes(&content));
+    if (rc == 0) rc = write_synced(o, temporary.text, path.text, buf_bytes(&content));
     if (rc == 0) rc = o->disk->sync_dir(o->disk->arg, dir);
     buf_deinit(&content);
     return rc < 0 ? wal_fs_fail(em, rc, "write", path.text) : 0;
