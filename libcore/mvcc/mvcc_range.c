@@ -6,7 +6,8 @@
  *
  * The limit: with keys in ascending order, or with no order asked for, one row more than the limit is read, so that `more` is known; only
  * those are then sorted when a target other than the key is named (upstream's trap). With an explicit order or with a
- * revision filter all rows are read, and the limit cuts at the end.
+ * revision filter all rows are read, and the limit cuts at the end; whenever they are twice as many as it lets through, and some, they are
+ * sorted and thinned to the best, so that the first of a million costs no more memory than the first of a thousand.
  *
  * A window spares the memory of a long answer: the rows of a slice are let go when the next ones want their room, and a second
  * walk finds them once more. The pin of the view keeps what the first one saw. */
@@ -54,14 +55,23 @@ static void turn_end(struct mvcc_range *r)
     mvcc_view_rest(r->v);
 }
 
+static void sort_free(struct mvcc_range *r)
+{
+    const struct alloc *a = r->v->m->alloc;
+    alloc_free(a, r->values, r->perm_cap * sizeof *r->values);
+    alloc_free(a, r->perm, r->perm_cap * sizeof *r->perm);
+    alloc_free(a, r->spare, r->perm_cap * sizeof *r->spare);
+    r->values = NULL;
+    r->perm = r->spare = NULL;
+    r->perm_cap = 0;
+}
+
 void mvcc_range_deinit(struct mvcc_range *r)
 {
     turn_end(r);
     const struct alloc *a = r->v->m->alloc;
     if (r->rows != &r->one) alloc_free(a, r->rows, r->row_cap * sizeof *r->rows);
-    alloc_free(a, r->values, r->perm_cap * sizeof *r->values);
-    alloc_free(a, r->perm, r->perm_cap * sizeof *r->perm);
-    alloc_free(a, r->spare, r->perm_cap * sizeof *r->spare);
+    sort_free(r);
     alloc_free(a, r->resume, r->resume_cap);
     *r = (struct mvcc_range){.v = r->v, .state = MVCC_RANGE_DONE};
 }
@@ -282,10 +292,36 @@ static int range_sort(struct mvcc_range *r, size_t rows_max)
     return r->width < r->fetched;
 }
 
+/* --- thinning --- */
+
+static bool range_crowded(const struct mvcc_range *r)
+{
+    return !r->windowed && r->o.limit > 0 && r->fetched > MVCC_SLICE_KEYS &&
+           (r->fetched - MVCC_SLICE_KEYS) / 2 > (uint64_t)r->o.limit;
+}
+
+/* Keeps the rows that would be the answer now and one more, still in the order of keys; the walk goes on. */
+static int range_thin(struct mvcc_range *r)
+{
+    size_t best = (size_t)r->o.limit + 1, kept = 0;
+    ASSERT(best < r->fetched);
+    if (r->reversed) memmove(r->rows, r->rows + r->fetched - best, best * sizeof *r->rows);
+    for (size_t i = 0; i < r->perm_cap; i++)
+        r->spare[r->perm[i]] = i < best;
+    for (size_t i = 0; i < r->perm_cap; i++) {
+        if (r->spare[i] != 0) r->rows[kept++] = r->rows[i];
+    }
+    sort_free(r);
+    r->fetched = best;
+    r->state = MVCC_RANGE_WALK;
+    return 1;
+}
+
 /* --- the end --- */
 
 static int range_finish(struct mvcc_range *r)
 {
+    if (r->thinning) return range_thin(r);
     r->state = MVCC_RANGE_DONE;
     turn_end(r);
     if (r->again) {
@@ -319,8 +355,10 @@ int mvcc_range_step(struct mvcc_range *r, size_t keys_max, struct errmsg *em)
     case MVCC_RANGE_WALK:
         if (!turn_take(r)) return 1;
         rc = range_walk(r, keys_max);
-        if (rc == 0) r->state = MVCC_RANGE_WALKED;
-        return rc == 0 ? range_walked(r) : rc;
+        r->thinning = rc > 0 && range_crowded(r);
+        if (rc != 0 && !r->thinning) return rc;
+        r->state = MVCC_RANGE_WALKED;
+        return range_walked(r);
     case MVCC_RANGE_WALKED: return range_walked(r); /* again, after E_NOMEM */
     case MVCC_RANGE_VALUES: return range_values(r, keys_max, em);
     case MVCC_RANGE_SORT: rc = range_sort(r, keys_max); return rc == 0 ? range_finish(r) : rc;

@@ -99,6 +99,7 @@ struct mvcc_range {
     bool more;        /* the limit cut rows off */
     enum mvcc_range_state state;
     bool reversed;
+    bool thinning;    /* the present sort is one in the midst of the walk */
     bool windowed;    /* rows before `base` were let go */
     bool again;       /* the second walk */
     size_t fetch_max; /* rows wanted from the walk; SIZE_MAX: all */
@@ -133,7 +134,7 @@ const struct mvcc_row *mvcc_range_row(const struct mvcc_range *r, size_t i);
 /* How many rows of the answer may be looked at. Without a window none before the end, then row_count. With one,
  * and the answer in ascending order of keys, the number grows from step to step and the next step may let go of
  * all that were ready: the caller looks at them in between. Other orders keep a row (32 bytes; sorting takes 8 more, by
- * value 24) for each key in the range. */
+ * value 24) for each key in the range; with a limit, for twice as many as it and a thousand more. */
 size_t mvcc_range_ready(const struct mvcc_range *r);
 
 /* After the end: whether rows were let go. Then mvcc_range_again() goes back to the first row, and steps make the same rows

@@ -2,8 +2,8 @@
  *
  * Three threads take turns with the one item: the apply actor lets portions of compactions wait and sends it off; the store
  * thread, between two commits, holds what is committed; a worker copies that, and the store thread looks again what came
- * since (backend/defrag.h), until little is left, which it does itself. A worker gives the old file's space back piece by
- * piece. Then the apply actor hears of the new size, before the caller does.
+ * since (backend/defrag.h), until little is left, which it does itself. Then the apply actor hears of the new size, before the
+ * caller does.
  *
  * One at a time; others wait in a chain, as upstream's wait for its lock. A member that ends gives up the copy. */
 #include "server/defragment.h"
@@ -12,13 +12,11 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "os/clock.h"
-#include "os/disk.h"
 #include "server/server_int.h"
 
 enum {
-    STEP_ROWS = 512,        /* between two looks whether to go on: a millisecond */
-    SHRINK_BYTES = 4 << 20, /* of the old file, in one step */
-    PAUSE_PER_STEP = 2      /* of a step's time, while there are writers */
+    STEP_ROWS = 512,   /* between two looks whether to go on: a millisecond */
+    PAUSE_PER_STEP = 2 /* of a step's time, while there are writers */
 };
 
 #define PAUSE_NS_MAX 100000000ULL
@@ -80,52 +78,26 @@ static bool ending(void *arg)
     return atomic_load(&s->phase) >= SERVER_STOPPING || atomic_load(&s->fatal_set);
 }
 
-/* Steps until there is no more to do. The log's syncs share the disk with us: writers have it, and a processor, for most of
- * the time. */
-static int paced(struct store_item *item, int (*step)(struct store_item *item))
+/* The log's syncs share the disk with ours: writers have it, and a processor, for most of the time. */
+static int step(struct server *s, struct store_item *item)
 {
-    struct server *s = item->s;
-    for (;;) {
-        uint64_t log_bytes = counter_get(&s->counts.wal_bytes);
-        uint64_t start_ns = now_ns(s);
-        int rc = step(item);
-        if (rc != 1) return rc;
-        uint64_t pause_ns = PAUSE_PER_STEP * (now_ns(s) - start_ns);
-        if (counter_get(&s->counts.wal_bytes) != log_bytes || thread_queue_count(&s->wal_queue) > 0)
-            thread_pause(pause_ns < PAUSE_NS_MAX ? pause_ns : PAUSE_NS_MAX);
-    }
-}
-
-static void hand_back(struct store_item *item)
-{
-    bool put = thread_queue_put(&item->s->store_queue, &item->link);
-    ASSERT(put); /* it is closed when the workers have ended */
-}
-
-static int copy_step(struct store_item *item)
-{
-    return backend_defrag_step(item->copy, STEP_ROWS, &item->em);
+    uint64_t log_bytes = counter_get(&s->counts.wal_bytes);
+    uint64_t start_ns = now_ns(s);
+    int rc = backend_defrag_step(item->copy, STEP_ROWS, &item->em);
+    if (rc != 1 || counter_get(&s->counts.wal_bytes) == log_bytes) return rc;
+    uint64_t pause_ns = PAUSE_PER_STEP * (now_ns(s) - start_ns);
+    thread_pause(pause_ns < PAUSE_NS_MAX ? pause_ns : PAUSE_NS_MAX);
+    return rc;
 }
 
 static void work_copy(struct work *w)
 {
     struct store_item *item = LIST_OBJECT(w, struct store_item, release);
-    item->rc = paced(item, copy_step);
-    hand_back(item);
-}
-
-static int shrink_step(struct store_item *item)
-{
-    return ending(item->s) ? 0 : os_disk_shrink_orphan(item->old_file, SHRINK_BYTES);
-}
-
-/* A file that is still read stays whole, and goes with its last reader. */
-static void work_shrink(struct work *w)
-{
-    struct store_item *item = LIST_OBJECT(w, struct store_item, release);
-    (void)paced(item, shrink_step);
-    item->s->disk->close(item->s->disk->arg, item->old_file);
-    hand_back(item);
+    item->rc = 1;
+    while (item->rc == 1)
+        item->rc = step(item->s, item);
+    bool put = thread_queue_put(&item->s->store_queue, &item->link);
+    ASSERT(put); /* it is closed when the workers have ended */
 }
 
 /* --- the store thread --------------------------------------------------------------------------------------- */
@@ -171,7 +143,6 @@ static bool end(struct server *s, struct store_item *item)
     uint64_t start_ns = now_ns(s);
     if (item->copy != NULL) rounds = backend_defrag_rounds(item->copy);
     if (item->rc == 0) {
-        (void)s->disk->open(s->disk->arg, s->dir.db, DISK_WRITE, 0, &item->old_file);
         item->rc = backend_defrag_swap(item->copy, &must_end, &item->em);
     } else {
         backend_defrag_drop(item->copy);
@@ -186,31 +157,18 @@ static bool end(struct server *s, struct store_item *item)
     return !must_end;
 }
 
-static enum store_next hand_over(struct server *s, struct store_item *item,
-                                 void (*run)(struct work *w))
-{
-    item->release.run = run;
-    workers_put(s->workers, &item->release);
-    return STORE_KEEPS;
-}
-
 enum store_next server__defragment_step(struct server *s, struct store_item *item)
 {
-    if (item->swapped) {
-        server__note_size(s, item); /* commits have gone on */
-        return STORE_GIVES;
-    }
     if (item->copy == NULL) {
         begin(s, item);
     } else if (item->rc == 0) {
         item->rc = backend_defrag_next(item->copy, &item->em);
     }
     if (item->rc == 1 && ending(s)) item->rc = E_INTR;
-    if (item->rc == 1) return hand_over(s, item, work_copy);
-    enum store_next next = end(s, item) ? STORE_GIVES : STORE_ENDS;
-    item->swapped = item->rc == 0;
-    if (item->old_file == NULL) return next;
-    if (item->swapped && !ending(s)) return hand_over(s, item, work_shrink);
-    s->disk->close(s->disk->arg, item->old_file);
-    return next;
+    if (item->rc == 1) {
+        item->release.run = work_copy;
+        workers_put(s->workers, &item->release);
+        return STORE_KEEPS;
+    }
+    return end(s, item) ? STORE_GIVES : STORE_ENDS;
 }

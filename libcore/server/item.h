@@ -61,9 +61,8 @@ struct store_item {
     uint64_t store_bytes;
     bool storage_version; /* write the storage version and nothing else */
     /* Copy the store into a new file and nothing else; see defragment.c. */
-    bool defragments, swapped;
+    bool defragments;
     struct backend_defrag *copy; /* NULL: not begun */
-    struct disk_file *old_file;  /* whose place the copy has taken */
     int rc;                      /* how that went; 1: goes on */
     uint64_t before_bytes, start_ns;
     struct errmsg em;

@@ -181,9 +181,53 @@ static void a_long_answer_costs_a_window(void **state)
     free(heap);
 }
 
+static void expect_first_of_all(struct kit *k, struct mvcc_view *v, struct mvcc_range_opts o)
+{
+    static const size_t LIMITS[] = {1, 7, 600};
+    struct mvcc_range all, first;
+    mvcc_range_init(&all, v, &o);
+    kit_range_run(k, &all, MVCC_SLICE_KEYS);
+    for (size_t n = 0; n < sizeof LIMITS / sizeof *LIMITS; n++) {
+        o.limit = (int64_t)LIMITS[n];
+        mvcc_range_init(&first, v, &o);
+        kit_range_run(k, &first, MVCC_SLICE_KEYS);
+        assert_true(first.more);
+        assert_int_equal(first.count, all.count);
+        assert_int_equal(first.row_count, LIMITS[n]);
+        assert_in_range(first.row_cap, 0, 3 * (LIMITS[n] + MVCC_SLICE_KEYS));
+        for (size_t i = 0; i < first.row_count; i++)
+            same_row(mvcc_range_row(&first, i), mvcc_range_row(&all, i));
+        mvcc_range_deinit(&first);
+    }
+    mvcc_range_deinit(&all);
+}
+
+/* With a filter, which lets all pass, the limit cuts last in every order. Most rows are equal to many others. */
+static void the_first_in_any_order_cost_little_more_than_themselves(void **state)
+{
+    (void)state;
+    struct kit k;
+    struct mvcc_view v;
+    uint64_t rand = 88172645463325252u;
+    kit_init(&k);
+    for (int i = 0; i < 10; i++)
+        write_some(&k, &rand, KEYS / 4);
+    kit_put(&k, "003000", "a");
+    kit_put(&k, "004000", "z");
+    assert_int_equal(mvcc_view_open(k.m, 0, &v), 0);
+    struct mvcc_range_opts o = {.key = ALL_KEYS, .end = ALL_KEYS, .mod_min = 1};
+    for (o.order = MVCC_SORT_NONE; o.order <= MVCC_SORT_DESCEND; o.order++) {
+        for (o.target = MVCC_SORT_KEY; o.target <= MVCC_SORT_VALUE; o.target++)
+            expect_first_of_all(&k, &v, o);
+    }
+    mvcc_view_close(&v);
+    kit_deinit(&k);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(the_first_in_any_order_cost_little_more_than_themselves),
         cmocka_unit_test(both_walks_find_what_one_would_keep),
         cmocka_unit_test(what_fits_into_the_window_is_kept),
         cmocka_unit_test(a_long_answer_costs_a_window),
