@@ -43,10 +43,14 @@ struct rpc_watch {
     size_t part_cap;
 };
 
+enum { WATCH_HEAD_BYTES_MAX = 256 };
+
 /* A finished response that waits for room: the rest of a fragmented one. */
 struct watch_rest {
     struct list link;
-    struct rcbuf *msg;
+    struct grpc_part events; /* holds a reference */
+    size_t head_len;
+    uint8_t head[WATCH_HEAD_BYTES_MAX];
 };
 
 /* One stream. */
@@ -87,7 +91,6 @@ struct watch_head {
     int64_t compact_revision;
     const char *reason; /* NULL: none */
 };
-enum { WATCH_HEAD_BYTES_MAX = 256 };
 
 /* --- rpc_watch_send.c --------------------------------------------------------------------------- */
 

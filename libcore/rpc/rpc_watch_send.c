@@ -100,7 +100,7 @@ void rpc__watch_drop_rests(struct watch_call *s)
     struct list *at = NULL;
     while ((at = list_pop_front(&s->rests)) != NULL) {
         struct watch_rest *r = LIST_OBJECT(at, struct watch_rest, link);
-        rcbuf_unref(r->msg);
+        rcbuf_unref(r->events.shared);
         alloc_free(s->c->t->alloc, r, sizeof *r);
     }
 }
@@ -109,12 +109,12 @@ void rpc__watch_send_rests(struct watch_call *s)
 {
     while (!list_empty(&s->rests) && grpc_call_writable(s->c->call)) {
         struct watch_rest *r = LIST_OBJECT(s->rests.next, struct watch_rest, link);
-        const struct grpc_part part = {rcbuf_bytes(r->msg), r->msg};
+        const struct grpc_part parts[] = {{bytes_of(r->head, r->head_len), NULL}, r->events};
         rpc__output(s->c);
-        if (grpc_call_send_parts(s->c->call, &part, 1) < 0) return;
-        rpc__count_sent(s->c, part.bytes.len);
+        if (grpc_call_send_parts(s->c->call, parts, 2) < 0) return;
+        rpc__count_sent(s->c, r->head_len + r->events.bytes.len);
         list_remove(&r->link);
-        rcbuf_unref(r->msg);
+        rcbuf_unref(r->events.shared);
         alloc_free(s->c->t->alloc, r, sizeof *r);
     }
 }
@@ -130,25 +130,37 @@ static size_t fragment_pieces(const struct watch_piece *pieces, size_t count, si
     return n;
 }
 
-static int push_rest(struct watch_call *s, struct list *list, struct bytes head,
-                     const struct watch_piece *pieces, size_t count, size_t bytes)
+static bool adjoins(const struct grpc_part *p, const struct watch_piece *next)
+{
+    return p->shared == next->shared && p->bytes.data + p->bytes.len == next->bytes.data;
+}
+
+/* The pieces as one part with a reference: where they are, if that is one shared span, else a copy. Empty without memory. */
+static struct grpc_part hold_pieces(const struct alloc *a, const struct watch_piece *pieces,
+                                    size_t count, size_t bytes)
+{
+    struct grpc_part all = {pieces[0].bytes, pieces[0].shared};
+    for (size_t i = 1; i < count && adjoins(&all, &pieces[i]); i++)
+        all.bytes.len += pieces[i].bytes.len;
+    if (all.shared != NULL && all.bytes.len == bytes)
+        return (struct grpc_part){all.bytes, rcbuf_ref(all.shared)};
+    struct rcbuf *copy = rcbuf_new(a, bytes);
+    for (size_t i = 0, at = 0; copy != NULL && i < count; at += pieces[i++].bytes.len)
+        memcpy(copy->data + at, pieces[i].bytes.data, pieces[i].bytes.len);
+    return (struct grpc_part){rcbuf_bytes(copy), copy};
+}
+
+static int push_rest(struct watch_call *s, struct bytes head, const struct watch_piece *pieces,
+                     size_t count, size_t bytes)
 {
     const struct alloc *a = s->c->t->alloc;
     struct watch_rest *r = alloc_zero(a, sizeof *r);
-    struct rcbuf *msg = r == NULL ? NULL : rcbuf_new(a, head.len + bytes);
-    if (msg == NULL) {
-        alloc_free(a, r, sizeof *r);
-        return E_NOMEM;
-    }
-    memcpy(msg->data, head.data, head.len);
-    uint8_t *at = msg->data + head.len;
-    for (size_t i = 0; i < count; i++) {
-        memcpy(at, pieces[i].bytes.data, pieces[i].bytes.len);
-        at += pieces[i].bytes.len;
-    }
-    r->msg = msg;
-    list_push_back(list, &r->link);
-    return 0;
+    if (r == NULL) return E_NOMEM;
+    list_push_back(&s->rests, &r->link);
+    memcpy(r->head, head.data, head.len);
+    r->head_len = head.len;
+    r->events = hold_pieces(a, pieces, count, bytes);
+    return r->events.shared == NULL ? E_NOMEM : 0;
 }
 
 /* All fragments are made before the first is sent, so that memory may only be short for the whole. */
@@ -165,7 +177,7 @@ static int send_fragments(struct watch_call *s, struct watch_head *h, const stru
         size_t n = fragment_pieces(out->pieces + i, out->count - i, head.len, max, &bytes);
         h->fragment = i + n < out->count;
         head = head_bytes(s, h, room);
-        rc = push_rest(s, &s->rests, head, out->pieces + i, n, bytes);
+        rc = push_rest(s, head, out->pieces + i, n, bytes);
         i += n;
     }
     if (rc < 0) {
@@ -197,11 +209,6 @@ static void trim_parts(struct rpc_watch *rw)
     alloc_free(rw->t->alloc, rw->parts, rw->part_cap * sizeof *rw->parts);
     rw->parts = NULL;
     rw->part_cap = 0;
-}
-
-static bool adjoins(const struct grpc_part *p, const struct watch_piece *next)
-{
-    return p->shared == next->shared && p->bytes.data + p->bytes.len == next->bytes.data;
 }
 
 /* Head and pieces as parts; neighbours in memory are one part. Returns how many. */

@@ -130,6 +130,9 @@ struct watch_shard {
     struct watch_piece *pieces;
     size_t piece_count, piece_cap;
     struct buf scratch; /* pieces with prev_kv */
+    struct rcbuf *
+        with_prev; /* the pieces of `with_prev_of`, for the next watcher that has the same; or NULL */
+    struct watch__hit with_prev_of;
     struct mvcc_view prev_view;
     int64_t prev_rev; /* of prev_view; 0: closed */
 };
