@@ -214,22 +214,42 @@ void rpc__header_fill(const struct rpc_thread *t, int64_t revision,
 void rpc__open_view(struct rpc_call *c, struct mvcc_view *v, int64_t rev, bool serializable,
                     void (*go)(struct rpc_call *c));
 
+/* How far the bytes of a RangeResponse are. */
+struct rpc_emit {
+    size_t at;            /* next row to measure or to send */
+    uint64_t kv_bytes;    /* of all kvs fields */
+    struct mvcc_row last; /* that was measured */
+    size_t row_at;        /* bytes of the present row that were sent */
+    uint8_t head[RPC_HEADER_BYTES_MAX + 24], tail[32];
+    size_t head_len, head_at, tail_len, tail_at;
+};
+
 /* A decoded RangeRequest that owns its key and end. */
 struct rpc_range {
     struct mvcc_view view;
     struct mvcc_range range;
     struct mvcc_range_opts opts;
+    struct rpc_emit emit;
+    struct rpc_thread *t;
     int64_t revision;
     bool serializable;
     bool keys_only;
-    bool count_only;
-    bool has_view;
-    bool has_range;
+    bool begun;   /* view and range are open */
     size_t bytes; /* of this block: key and end stand behind it */
 };
 /* Decodes and checks (`stream`: as RangeStream); gives a block of the thread's pool, or ends the call and returns NULL. */
 struct rpc_range *rpc__range_new(struct rpc_call *c, struct bytes msg, bool stream);
-void rpc__range_free(struct rpc_thread *t, struct rpc_range *r);
+/* The same request from `key` on, not begun; NULL without memory. */
+struct rpc_range *rpc__range_from(const struct rpc_range *r, struct bytes key);
+void rpc__range_free(struct rpc_range *r);
+/* Its view is open: pass one may begin. Each step of that returns 1 while there is more; errors are the call's. */
+void rpc__range_begin(struct rpc_range *r);
+int rpc__range_measure(struct rpc_range *r);
+/* Sets what stands around the rows: a header of `revision`, more, count. */
+void rpc__range_set_ends(struct rpc_range *r, int64_t revision, uint64_t count);
+/* Pass two: queues the answer on the call, as `field` of the message or (0) as the message itself. 1: `r` was taken; 0: it is the
+ * caller's, as after an error. */
+int rpc__range_send(struct rpc_call *c, struct rpc_range *r, uint32_t field);
 
 /* How a stored KeyValue shows in an answer: whole, or without value and lease for keys_only. */
 struct bytes rpc__kv_shown(struct bytes kv, bool keys_only, enum mvcc_sort_target target,

@@ -16,29 +16,21 @@ enum {
     ONE_PIECE_ROWS_MAX = 64, /* so many are not measured first: with them it mostly is one piece */
     ROWS_PER_SLICE = 256,    /* rows measured before other requests have their turn */
     ROWS_KEPT_MAX = 2 * MVCC_SLICE_KEYS, /* a shorter answer needs no second walk */
-    STEPS_PER_PULL = 8                   /* walks that find no row, before what was found is sent */
+    ROWS_SHED_MIN = 4 * ROWS_KEPT_MAX,
+    STEPS_PER_PULL = 8 /* walks that find no row, before what was found is sent */
 };
 
 /* Fields of RangeResponse. */
 enum { FIELD_KVS = 2, FIELD_MORE = 3, FIELD_COUNT = 4 };
 
-struct emit {
-    struct rpc_range *r;
-    struct rpc_thread *t;
-    size_t at;         /* next row to measure or to send */
-    uint64_t kv_bytes; /* of all kvs fields */
-    size_t row_at;     /* bytes of the present row that were sent */
-    uint8_t head[RPC_HEADER_BYTES_MAX + 8];
-    uint8_t tail[32];
-    size_t head_len, head_at;
-    size_t tail_len, tail_at;
-};
-
 /* --- the request --------------------------------------------------------------------------------- */
 
 static void to_opts(const Etcdserverpb__RangeRequest *q, struct mvcc_range_opts *o)
 {
-    *o = (struct mvcc_range_opts){.limit = q->limit,
+    *o = (struct mvcc_range_opts){.key = bytes_of(q->key.data, q->key.len),
+                                  .end = bytes_of(q->range_end.data, q->range_end.len),
+                                  .window = ROWS_KEPT_MAX,
+                                  .limit = q->limit,
                                   .order = (enum mvcc_sort_order)q->sort_order,
                                   .target = (enum mvcc_sort_target)q->sort_target,
                                   .mod_min = q->min_mod_revision,
@@ -56,39 +48,59 @@ static bool sheds_range(const struct rpc_thread *t, const Etcdserverpb__RangeReq
     return rpc__sheds(t, few ? RPC_SHED_GROWTH : RPC_SHED_LARGE);
 }
 
+/* A block with copies of key and end. */
+static struct rpc_range *range_of(struct rpc_thread *t, const struct mvcc_range_opts *o)
+{
+    size_t bytes = sizeof(struct rpc_range) + o->key.len + o->end.len;
+    struct rpc_range *r = grpc_pool_get(t->pool, bytes);
+    if (r == NULL) return NULL;
+    *r = (struct rpc_range){.t = t, .opts = *o, .bytes = bytes};
+    uint8_t *room = (uint8_t *)(r + 1);
+    if (o->key.len > 0) memcpy(room, o->key.data, o->key.len);
+    if (o->end.len > 0) memcpy(room + o->key.len, o->end.data, o->end.len);
+    r->opts.key.data = room;
+    r->opts.end.data = room + o->key.len;
+    return r;
+}
+
 struct rpc_range *rpc__range_new(struct rpc_call *c, struct bytes msg, bool stream)
 {
+    struct mvcc_range_opts opts;
     Etcdserverpb__RangeRequest *q = rpc__unpack(c, &etcdserverpb__range_request__descriptor, msg);
     if (q == NULL) return NULL;
     int rc = stream ? apply_check_range_stream(q) : apply_check_range(q);
     if (rc == 0 && sheds_range(c->t, q)) rc = E_MEMORY_LIMIT;
-    size_t bytes = sizeof(struct rpc_range) + q->key.len + q->range_end.len;
-    struct rpc_range *r = rc == 0 ? grpc_pool_get(c->t->pool, bytes) : NULL;
+    to_opts(q, &opts);
+    struct rpc_range *r = rc == 0 ? range_of(c->t, &opts) : NULL;
     if (r == NULL) {
         rpc__fail(c, rc == 0 ? E_NOMEM : rc);
         return NULL;
     }
-    memset(r, 0, sizeof *r);
-    r->bytes = bytes;
-    uint8_t *room = (uint8_t *)(r + 1);
-    to_opts(q, &r->opts);
-    if (q->key.len > 0) memcpy(room, q->key.data, q->key.len);
-    if (q->range_end.len > 0) memcpy(room + q->key.len, q->range_end.data, q->range_end.len);
-    r->opts.key = bytes_of(room, q->key.len);
-    r->opts.end = bytes_of(room + q->key.len, q->range_end.len);
     r->revision = q->revision;
     r->serializable = q->serializable;
     r->keys_only = q->keys_only;
-    r->count_only = q->count_only;
     return r;
 }
 
-void rpc__range_free(struct rpc_thread *t, struct rpc_range *r)
+struct rpc_range *rpc__range_from(const struct rpc_range *r, struct bytes key)
+{
+    struct mvcc_range_opts opts = r->opts;
+    opts.key = key;
+    struct rpc_range *rest = range_of(r->t, &opts);
+    if (rest == NULL) return NULL;
+    rest->revision = r->revision;
+    rest->keys_only = r->keys_only;
+    return rest;
+}
+
+void rpc__range_free(struct rpc_range *r)
 {
     if (r == NULL) return;
-    if (r->has_range) mvcc_range_deinit(&r->range);
-    if (r->has_view) mvcc_view_close(&r->view);
-    grpc_pool_put(t->pool, r, r->bytes);
+    if (r->begun) {
+        mvcc_range_deinit(&r->range);
+        mvcc_view_close(&r->view);
+    }
+    grpc_pool_put(r->t->pool, r, r->bytes);
 }
 
 /* --- the view -------------------------------------------------------------------------------------- */
@@ -143,36 +155,71 @@ struct bytes rpc__kv_shown(struct bytes kv, bool keys_only, enum mvcc_sort_targe
 
 /* --- pass one: how long ------------------------------------------------------------------------- */
 
-static int row_bytes(struct emit *e, size_t i, struct bytes *head, struct bytes *lease)
+static int row_bytes(struct rpc_range *r, size_t i, struct bytes *head, struct bytes *lease)
 {
     struct bytes kv = BYTES_EMPTY;
     struct errmsg em = {""};
-    int rc = mvcc_view_kv(&e->r->view, mvcc_range_row(&e->r->range, i), &kv, &em);
-    if (rc == 0) *head = rpc__kv_shown(kv, e->r->keys_only, e->r->opts.target, lease);
+    int rc = mvcc_view_kv(&r->view, mvcc_range_row(&r->range, i), &kv, &em);
+    if (rc == 0) *head = rpc__kv_shown(kv, r->keys_only, r->opts.target, lease);
     return rc;
 }
 
-static void make_ends(struct emit *e)
+void rpc__range_begin(struct rpc_range *r)
 {
-    struct rpc_header h = rpc__header(e->t, e->r->view.current);
+    mvcc_range_init(&r->range, &r->view, &r->opts);
+    r->begun = true;
+}
+
+/* One that keeps ever more rows, to sort them, is given up when memory is short. */
+static int walk_on(struct rpc_range *r)
+{
+    struct errmsg em = {""};
+    if (r->range.row_cap > ROWS_SHED_MIN && rpc__sheds(r->t, RPC_SHED_LARGE)) return E_MEMORY_LIMIT;
+    return mvcc_range_step(&r->range, MVCC_SLICE_KEYS, &em);
+}
+
+int rpc__range_measure(struct rpc_range *r)
+{
+    struct rpc_emit *e = &r->emit;
+    int rc = e->at == mvcc_range_ready(&r->range) ? walk_on(r) : 0;
+    if (rc < 0) return rc;
+    size_t ready = mvcc_range_ready(&r->range);
+    for (size_t n = 0; n < ROWS_PER_SLICE && e->at < ready; n++, e->at++) {
+        struct bytes head = BYTES_EMPTY;
+        struct bytes lease = BYTES_EMPTY;
+        rc = row_bytes(r, e->at, &head, &lease);
+        if (rc < 0) return rc;
+        e->kv_bytes += pb_len_size(FIELD_KVS, head.len + lease.len);
+        e->last = *mvcc_range_row(&r->range, e->at);
+    }
+    mvcc_view_rest(&r->view);
+    return e->at < ready || r->range.state != MVCC_RANGE_DONE;
+}
+
+void rpc__range_set_ends(struct rpc_range *r, int64_t revision, uint64_t count)
+{
+    struct rpc_emit *e = &r->emit;
+    struct rpc_header h = rpc__header(r->t, revision);
     uint8_t *at = pb_write_len(e->head, 1, rpc__header_size(&h));
     e->head_len = (size_t)(rpc__header_write(&h, at) - e->head);
     at = e->tail;
-    if (e->r->range.more) at = pb_write_uint(at, FIELD_MORE, 1);
-    if (e->r->range.count != 0) at = pb_write_uint(at, FIELD_COUNT, e->r->range.count);
+    if (r->range.more) at = pb_write_uint(at, FIELD_MORE, 1);
+    if (count != 0) at = pb_write_uint(at, FIELD_COUNT, count);
     e->tail_len = (size_t)(at - e->tail);
 }
 
 /* Makes the whole answer in the thread's buffer. 1 when it is larger than one piece may be. */
-static int make_one_piece(struct rpc_call *c, struct emit *e)
+static int make_one_piece(struct rpc_range *r)
 {
-    struct buf *out = &c->t->out;
+    const struct rpc_emit *e = &r->emit;
+    struct buf *out = &r->t->out;
+    if (e->kv_bytes > ONE_PIECE_BYTES_MAX || mvcc_range_let_go(&r->range)) return 1;
     buf_reset(out);
     int rc = buf_put(out, e->head, e->head_len);
-    for (size_t i = 0; i < e->r->range.row_count && rc == 0; i++) {
+    for (size_t i = 0; i < r->range.row_count && rc == 0; i++) {
         struct bytes head = BYTES_EMPTY;
         struct bytes lease = BYTES_EMPTY;
-        rc = row_bytes(e, i, &head, &lease);
+        rc = row_bytes(r, i, &head, &lease);
         if (rc == 0 && out->len + head.len + lease.len > ONE_PIECE_BYTES_MAX) return 1;
         if (rc == 0) rc = pb_put_len(out, FIELD_KVS, head.len + lease.len);
         if (rc == 0) rc = buf_put_bytes(out, head);
@@ -193,11 +240,12 @@ static size_t take(uint8_t *out, size_t cap, const uint8_t *data, size_t len, si
 }
 
 /* Copies what fits of the present row: its tag and length, the row, the kept lease. */
-static int pull_row(struct emit *e, uint8_t *out, size_t cap, size_t *used)
+static int pull_row(struct rpc_range *r, uint8_t *out, size_t cap, size_t *used)
 {
+    struct rpc_emit *e = &r->emit;
     struct bytes head = BYTES_EMPTY;
     struct bytes lease = BYTES_EMPTY;
-    int rc = row_bytes(e, e->at, &head, &lease);
+    int rc = row_bytes(r, e->at, &head, &lease);
     if (rc < 0) return rc;
     uint8_t prefix[1 + PB_VARINT_BYTES_MAX];
     size_t prefix_len = (size_t)(pb_write_len(prefix, FIELD_KVS, head.len + lease.len) - prefix);
@@ -219,15 +267,16 @@ static int pull_row(struct emit *e, uint8_t *out, size_t cap, size_t *used)
 }
 
 /* Copies rows, walking on where none is ready. */
-static int pull_rows(struct emit *e, uint8_t *out, size_t cap, size_t *used)
+static int pull_rows(struct rpc_range *r, uint8_t *out, size_t cap, size_t *used)
 {
-    struct mvcc_range *range = &e->r->range;
+    struct rpc_emit *e = &r->emit;
+    struct mvcc_range *range = &r->range;
     struct errmsg em = {""};
     size_t steps = 0;
     int rc = 0;
     while (rc >= 0 && *used < cap && e->at < range->row_count) {
         if (e->at < mvcc_range_ready(range)) {
-            rc = pull_row(e, out, cap, used);
+            rc = pull_row(r, out, cap, used);
         } else if (steps++ < STEPS_PER_PULL || *used == 0) {
             rc = mvcc_range_step(range, MVCC_SLICE_KEYS, &em);
         } else {
@@ -239,158 +288,111 @@ static int pull_rows(struct emit *e, uint8_t *out, size_t cap, size_t *used)
 
 static int source_pull(void *arg, uint8_t *out, size_t cap)
 {
-    struct emit *e = arg;
+    struct rpc_range *r = arg;
+    struct rpc_emit *e = &r->emit;
     size_t used = take(out, cap, e->head, e->head_len, &e->head_at);
-    int rc = mvcc_view_resume(&e->r->view);
+    int rc = mvcc_view_resume(&r->view);
     if (rc < 0) return rc;
-    rc = pull_rows(e, out, cap, &used);
-    mvcc_view_suspend(&e->r->view);
+    rc = pull_rows(r, out, cap, &used);
+    mvcc_view_suspend(&r->view);
     if (rc < 0) return rc;
-    if (e->at == e->r->range.row_count)
+    if (e->at == r->range.row_count)
         used += take(out + used, cap - used, e->tail, e->tail_len, &e->tail_at);
     return (int)used;
 }
 
 static void source_release(void *arg)
 {
-    struct emit *e = arg;
-    struct rpc_thread *t = e->t;
-    rpc__range_free(t, e->r);
-    grpc_pool_put(t->pool, e, sizeof *e);
+    rpc__range_free(arg);
 }
 
-static void send_source(struct rpc_call *c, struct emit *measured)
+static uint64_t measured_bytes(const struct rpc_emit *e)
 {
-    uint64_t len = measured->head_len + measured->kv_bytes + measured->tail_len;
-    struct emit *e = len <= UINT32_MAX ? grpc_pool_get(c->t->pool, sizeof *e) : NULL;
-    if (e == NULL) {
-        struct rpc_thread *t = c->t;
-        rpc__fail(c, len <= UINT32_MAX ? E_NOMEM : E_TOOBIG);
-        rpc__range_free(t, measured->r);
-        return;
-    }
-    *e = *measured;
-    e->at = 0;
-    if (mvcc_range_let_go(&e->r->range)) mvcc_range_again(&e->r->range);
-    mvcc_view_suspend(&e->r->view);
-    c->state = NULL; /* the source owns it from here on */
-    struct grpc_source source = {
-        .len = len, .pull = source_pull, .release = source_release, .arg = e};
-    rpc__reply_source(c, &source);
+    return e->head_len + e->kv_bytes + e->tail_len;
+}
+
+static int send_source(struct rpc_call *c, struct rpc_range *r)
+{
+    const struct grpc_source source = {
+        .len = measured_bytes(&r->emit), .pull = source_pull, .release = source_release, .arg = r};
+    r->emit.at = 0;
+    if (mvcc_range_let_go(&r->range)) mvcc_range_again(&r->range);
+    mvcc_view_suspend(&r->view);
+    int rc = grpc_call_send_source(c->call, &source);
+    return rc < 0 ? rc : 1;
+}
+
+static void put_into_field(struct rpc_emit *e, uint32_t field)
+{
+    size_t len = (size_t)measured_bytes(e), prefix_len = pb_len_size(field, len) - len;
+    ASSERT(prefix_len + e->head_len <= sizeof e->head);
+    memmove(e->head + prefix_len, e->head, e->head_len);
+    (void)pb_write_len(e->head, field, len);
+    e->head_len += prefix_len;
+}
+
+int rpc__range_send(struct rpc_call *c, struct rpc_range *r, uint32_t field)
+{
+    if (field != 0) put_into_field(&r->emit, field);
+    int rc = make_one_piece(r);
+    if (rc < 0) return rc;
+    rpc__output(c);
+    rc = rc == 0 ? grpc_call_send(c->call, buf_bytes(&c->t->out)) : send_source(c, r);
+    c->timed.bytes = measured_bytes(&r->emit);
+    if (rc >= 0) rpc__count_sent(c, c->timed.bytes);
+    return rc;
 }
 
 /* --- the steps of a Range -------------------------------------------------------------------------- */
 
-struct range_call {
-    struct rpc_range *r;
-    struct emit emit;
-};
-
-/* Answers in one piece; false, with nothing done, when it is too large for that. */
-static bool reply_one_piece(struct rpc_call *c, struct emit *e)
-{
-    int rc = make_one_piece(c, e);
-    if (rc > 0) return false;
-    if (rc < 0) {
-        rpc__fail(c, rc);
-    } else {
-        rpc__reply(c, buf_bytes(&c->t->out));
-    }
-    return true;
-}
-
-static void walk(struct rpc_call *c);
-
-static void send_measured(struct rpc_call *c)
-{
-    struct range_call *s = c->state;
-    struct emit *e = &s->emit;
-    bool short_enough = e->kv_bytes <= ONE_PIECE_BYTES_MAX && !mvcc_range_let_go(&s->r->range);
-    if (short_enough && reply_one_piece(c, e)) return;
-    struct emit measured = *e;
-    struct rpc_thread *t = c->t;
-    s->r = NULL;
-    grpc_pool_put(t->pool, s, sizeof *s);
-    c->state = NULL;
-    send_source(c, &measured);
-}
-
-/* Measures the rows that are ready, then walks on or sends. */
-static void measure(struct rpc_call *c)
-{
-    struct range_call *s = c->state;
-    struct emit *e = &s->emit;
-    size_t ready = mvcc_range_ready(&s->r->range);
-    size_t end = e->at + ROWS_PER_SLICE < ready ? e->at + ROWS_PER_SLICE : ready;
-    for (; e->at < end; e->at++) {
-        struct bytes head = BYTES_EMPTY;
-        struct bytes lease = BYTES_EMPTY;
-        int rc = row_bytes(e, e->at, &head, &lease);
-        if (rc < 0) {
-            rpc__fail(c, rc);
-            return;
-        }
-        e->kv_bytes += pb_len_size(FIELD_KVS, head.len + lease.len);
-    }
-    mvcc_view_rest(&s->r->view);
-    if (e->at < ready) {
-        rpc__yield(c, measure);
-    } else if (s->r->range.state != MVCC_RANGE_DONE) {
-        rpc__yield(c, walk);
-    } else {
-        send_measured(c);
-    }
-}
-
 static void walked(struct rpc_call *c)
 {
-    struct range_call *s = c->state;
-    const struct mvcc_range *range = &s->r->range;
-    c->timed.rows = range->row_count;
-    c->timed.count = (int64_t)range->count;
-    make_ends(&s->emit);
-    bool few = range->row_count <= ONE_PIECE_ROWS_MAX && !mvcc_range_let_go(range);
-    if (!few || !reply_one_piece(c, &s->emit)) measure(c);
+    struct rpc_range *r = c->state;
+    c->timed.rows = r->range.row_count;
+    c->timed.count = (int64_t)r->range.count;
+    rpc__range_set_ends(r, r->view.current, r->range.count);
 }
 
-static void walk(struct rpc_call *c)
+static void measure(struct rpc_call *c)
 {
-    struct range_call *s = c->state;
-    struct errmsg em = {""};
-    int rc = mvcc_range_step(&s->r->range, MVCC_SLICE_KEYS, &em);
+    int rc = rpc__range_measure(c->state);
+    if (rc > 0) {
+        rpc__yield(c, measure);
+        return;
+    }
+    if (rc == 0) {
+        walked(c);
+        rc = rpc__range_send(c, c->state, 0);
+    }
+    if (rc > 0) c->state = NULL;
+    rpc__output(c);
+    rpc__finish(c, rc < 0 ? rc : 0);
+}
+
+/* Most answers are a few small rows, which are not measured first. */
+static void begin_walk(struct rpc_call *c)
+{
+    struct rpc_range *r = c->state;
+    rpc__range_begin(r);
+    int rc = walk_on(r);
+    if (rc == 0) {
+        walked(c);
+        rc = r->range.row_count <= ONE_PIECE_ROWS_MAX ? make_one_piece(r) : 1;
+    }
     if (rc < 0) {
         rpc__fail(c, rc);
     } else if (rc == 0) {
-        walked(c);
+        rpc__reply(c, buf_bytes(&c->t->out));
     } else {
         measure(c);
     }
-}
-
-static void begin_walk(struct rpc_call *c)
-{
-    struct range_call *s = c->state;
-    s->r->has_view = true;
-    /* A stream has none: it looks at its rows at the end of a walk only. */
-    s->r->opts.window = ROWS_KEPT_MAX;
-    mvcc_range_init(&s->r->range, &s->r->view, &s->r->opts);
-    s->r->has_range = true;
-    s->emit = (struct emit){.r = s->r, .t = c->t};
-    walk(c);
 }
 
 void rpc__kv_range(struct rpc_call *c, struct bytes msg)
 {
     struct rpc_range *r = rpc__range_new(c, msg, false);
     if (r == NULL) return;
-    struct range_call *s = grpc_pool_get(c->t->pool, sizeof *s);
-    if (s == NULL) {
-        rpc__range_free(c->t, r);
-        rpc__fail(c, E_NOMEM);
-        return;
-    }
-    *s = (struct range_call){.r = r};
-    c->state = s;
+    c->state = r;
     c->timed.request = RPC_REQUEST_RANGE;
     c->timed.range = r;
     rpc__open_view(c, &r->view, r->revision, r->serializable, begin_walk);
@@ -398,8 +400,5 @@ void rpc__kv_range(struct rpc_call *c, struct bytes msg)
 
 void rpc__range_drop(struct rpc_call *c)
 {
-    struct range_call *s = c->state;
-    if (s == NULL) return;
-    rpc__range_free(c->t, s->r);
-    grpc_pool_put(c->t->pool, s, sizeof *s);
+    rpc__range_free(c->state);
 }
