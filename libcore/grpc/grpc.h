@@ -139,6 +139,9 @@ void grpc_conn_drain(struct grpc_conn *c, uint64_t now_ns);
 size_t grpc_conn_call_count(const struct grpc_conn *c);
 /* Bytes that wait to be sent, sources not counted. */
 size_t grpc_conn_queued_bytes(const struct grpc_conn *c);
+/* Resets (ENHANCE_YOUR_CALM, which clients call ResourceExhausted) each call with a source or a full queue of which nothing has
+ * left since a call of this at least `patience_ns` ago, and lets go of what it had to send. Returns how many; then there is something to pull. */
+size_t grpc_conn_reset_stalled(struct grpc_conn *c, uint64_t now_ns, uint64_t patience_ns);
 /* Whatever the owner wants to hang on a connection; NULL at first. */
 void grpc_conn_set_data(struct grpc_conn *c, void *data);
 void *grpc_conn_data(const struct grpc_conn *c);

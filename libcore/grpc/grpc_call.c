@@ -341,6 +341,24 @@ void grpc__call_expire(struct grpc_call *call)
     grpc__call_cancel(call, GRPC_CANCEL_DEADLINE);
 }
 
+size_t grpc_conn_reset_stalled(struct grpc_conn *c, uint64_t now_ns, uint64_t patience_ns)
+{
+    size_t count = 0;
+    for (struct list *at = c->calls.next; at != &c->calls; at = at->next) {
+        struct grpc_call *call = LIST_OBJECT(at, struct grpc_call, link);
+        if (call->out.bytes <= call->queue_bytes && call->out.source_count == 0) continue;
+        if (call->stalled_ns == 0) call->stalled_ns = now_ns;
+        if (now_ns - call->stalled_ns < patience_ns) continue;
+        call_stop_timer(call);
+        call_drop_queue(call);
+        call_rst(call, NGHTTP2_ENHANCE_YOUR_CALM);
+        grpc__call_cancel(call, GRPC_CANCEL_ERROR);
+        call->stage = CALL_RESET; /* also one that was finished: no trailers may call it whole */
+        count++;
+    }
+    return count;
+}
+
 /* The last DATA frame is being made (or none is needed): trailers follow it. */
 static ssize_t call_end_data(struct grpc_call *call, ssize_t n, uint32_t *flags)
 {
@@ -369,6 +387,7 @@ int grpc__call_take(struct grpc_call *call, uint8_t *out, size_t cap)
     size_t before = call->out.bytes;
     int n = grpc__queue_read(&call->out, c->opts.pool, out, cap);
     c->queued_bytes -= before - call->out.bytes;
+    call->stalled_ns = 0;
     call_note_room(call);
     return n;
 }

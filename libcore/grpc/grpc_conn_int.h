@@ -44,6 +44,8 @@ struct grpc_call {
     struct list wait_link;     /* in conn->waiting */
     struct list writable_link; /* in conn->writable */
     uint64_t born_ns, deadline_ns;
+    uint64_t
+        stalled_ns; /* first seen with much to send, of which nothing has left since; 0: not so */
     struct grpc__in in;
     struct grpc__queue out;
     size_t queue_bytes; /* with more in `out` it is not writable */

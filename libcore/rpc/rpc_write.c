@@ -199,6 +199,8 @@ static void step_read(struct rpc_call *c)
     uint32_t budget = READ_STEPS;
     struct errmsg em = {""};
     int rc = apply_read_step(x->read, &budget, &em);
+    /* It keeps all the rows that it will show. */
+    if (rc > 0 && rpc__sheds(c->t, RPC_SHED_GROWTH)) rc = E_MEMORY_LIMIT;
     if (rc > 0) {
         rpc__yield(c, step_read);
         return;

@@ -17,6 +17,7 @@ enum {
     READ_BYTES = 256 * 1024,      /* one buffer per io thread: large puts arrive in few reads */
     READS_PER_EVENT = 4,          /* then other connections have their turn */
     BULK_PER_ROUND = 4,           /* connections with more than a buffer to send */
+    STALLED_MS = 2000,            /* that an answer may lie unread while memory is at its limit */
     SNIFF_TIMEOUT_MS = 10 * 1000, /* for the bytes that tell the protocol */
     LINGER_MS = 10 * 1000 /* for a client to take the last bytes of a connection that is over */
 };
@@ -525,6 +526,16 @@ static bool is_idle(const struct conn *c)
 void conn_set_health_changed(struct conn_set *s)
 {
     rpc_thread_health_changed(s->rpc);
+}
+
+void conn_set_shed_stalled(struct conn_set *s)
+{
+    uint64_t now = s->clock->mono_ns(s->clock->arg);
+    for (struct list *at = s->conns.next; at != &s->conns; at = at->next) {
+        struct conn *c = (struct conn *)(void *)at;
+        if (c->grpc != NULL && grpc_conn_reset_stalled(c->grpc, now, STALLED_MS * 1000000ULL) > 0)
+            mark_dirty(c);
+    }
 }
 
 void conn_set_close_idle(struct conn_set *s)

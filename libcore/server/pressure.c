@@ -66,7 +66,8 @@ static void say(const struct server *s, enum rpc_shed shed, uint64_t used)
         [RPC_SHED_NOTHING] = "memory is well below its limit again; nothing is refused",
         [RPC_SHED_LARGE] = "memory comes near its limit; refusing new streams and watchers, and "
                            "long ranges",
-        [RPC_SHED_GROWTH] = "memory has reached its limit; refusing what grows the store, too; "
+        [RPC_SHED_GROWTH] = "memory has reached its limit; refusing what grows the store, too, and "
+                            "ending answers that nobody reads; "
                             "delete keys and compact"};
     LOG(s->log, shed == RPC_SHED_NOTHING ? LOG_INFO : LOG_WARN, TEXT[shed],
         LOGF_UINT("used-bytes", used), LOGF_UINT("limit-bytes", s->config->memory_limit));
@@ -81,13 +82,15 @@ static void trim(struct work *w)
     atomic_store(&s->pressure.trimming, false);
 }
 
-/* What was freed counts until the system has it back. */
-static void trim_soon(struct server *s)
+/* Takes back what stalled clients hold; what was freed counts until the system has it back. */
+static void reclaim_soon(struct server *s)
 {
     uint64_t now = s->clock.mono_ns(s->clock.arg);
     if (now - s->pressure.trimmed_ns < TRIM_MS * UINT64_C(1000000)) return;
     if (atomic_exchange(&s->pressure.trimming, true)) return;
     s->pressure.trimmed_ns = now;
+    if (atomic_load(&s->pressure.shed) == RPC_SHED_GROWTH)
+        server__call_io(s, conn_set_shed_stalled);
     s->pressure.trim.run = trim;
     workers_put(s->workers, &s->pressure.trim);
 }
@@ -99,7 +102,7 @@ static void look(void *arg)
     if (proc_anonymous_bytes(&used) < 0) return;
     enum rpc_shed before = (enum rpc_shed)atomic_load(&s->pressure.shed);
     enum rpc_shed shed = pressure_shed(before, used, s->config->memory_limit);
-    if (shed != RPC_SHED_NOTHING) trim_soon(s);
+    if (shed != RPC_SHED_NOTHING) reclaim_soon(s);
     if (shed == before) return;
     atomic_store(&s->pressure.shed, (int)shed);
     say(s, shed, used);

@@ -3,7 +3,7 @@
  * Memory is what the process has of its own (anonymous, resident): the index, the runs not yet written, connections, answers under
  * way. Pages of files do not count, for the system takes them back. With --memory-limit it is looked at every
  * PRESSURE_LOOK_MS. At 90 % of the limit what is large or lasts is refused (new streams, watchers, long ranges), at the
- * limit also what grows the store; each ends 5 % further down, so that nothing flutters. What frees memory or tells
+ * limit also what grows the store, and large answers that nobody reads are ended; each ends 5 % further down, so that nothing flutters. What frees memory or tells
  * an operator what to do always goes on: deletes, compaction, revokes, keepalives, status, alarms, reads of single keys. */
 #ifndef SERVER_PRESSURE_H
 #define SERVER_PRESSURE_H

@@ -368,9 +368,51 @@ static void a_client_that_goes_leaves_nothing(void **state)
     end(&w);
 }
 
+static void only_an_answer_that_does_not_move_is_stalled(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w);
+    ask_txn(&w);
+    client_speaks(&w);
+    assert_int_equal(grpc_conn_reset_stalled(w.wire.conn, 100, 10), 0);
+    server_speaks(&w);
+    assert_int_equal(grpc_conn_reset_stalled(w.wire.conn, 200, 10), 0);
+    assert_int_equal(grpc_conn_reset_stalled(w.wire.conn, 209, 10), 0);
+    size_t before = w.heap.live_bytes;
+    assert_int_equal(grpc_conn_reset_stalled(w.wire.conn, 210, 10), 1);
+    assert_true(w.heap.live_bytes + RANGES * ROWS * sizeof(struct mvcc_row) / 2 < before);
+    exchange(&w);
+    assert_int_equal(w.code, GRPC_RESOURCE_EXHAUSTED);
+    assert_null(w.answer);
+    end(&w);
+}
+
+static void a_long_sort_is_given_up_when_memory_gets_short(void **state)
+{
+    (void)state;
+    struct world w;
+    struct range_op o;
+    _Atomic int shed = RPC_SHED_NOTHING;
+    _Atomic uint64_t sheds = 0;
+    bool moved = false;
+    begin_with(&w, MANY_ROWS, MANY_VALUE_BYTES);
+    w.member.shed = &shed;
+    w.member.sheds = &sheds;
+    range_op(&o)->request_range->sort_target = ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__MOD;
+    ask(&w, "/etcdserverpb.KV/Range", &o.range.base);
+    assert_true(wire_client_speaks(&w.wire, &moved));
+    shed = RPC_SHED_LARGE;
+    exchange(&w);
+    assert_int_equal(w.code, GRPC_RESOURCE_EXHAUSTED);
+    end(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(only_an_answer_that_does_not_move_is_stalled),
+        cmocka_unit_test(a_long_sort_is_given_up_when_memory_gets_short),
         cmocka_unit_test(a_txn_shows_all_its_ranges),
         cmocka_unit_test(ops_of_all_sizes_stand_in_order),
         cmocka_unit_test(a_client_that_does_not_read_costs_little),
