@@ -10,6 +10,8 @@
 #include "os/thread.h"
 
 enum {
+    TIMED_BYTES = 128 * 1024, /* of the file, between two looks at the clock */
+    ROW_BYTES = 32,           /* there, beside its value */
     BATCHES = 16,
     BATCH_ROWS = 2048,
     BATCH_KEY_BYTES = 64 * 1024, /* it is full then; one long key may exceed it */
@@ -31,6 +33,7 @@ struct load {
     uint64_t told_ns; /* of the last line about progress, or the start */
     uint64_t start_ns;
     uint64_t rows;
+    size_t untimed_bytes;
     struct batch *filling;
     struct list empty; /* batches that came back; the walk's */
     struct batch *all[BATCHES];
@@ -108,6 +111,7 @@ static int start_thread(struct load *l, struct errmsg *em)
 static void tell_progress(struct load *l)
 {
     uint64_t now = l->clock->mono_ns(l->clock->arg);
+    l->untimed_bytes = 0;
     if (now - l->told_ns < LOAD_PROGRESS_MS * UINT64_C(1000000)) return;
     l->told_ns = now;
     LOG(l->log, LOG_INFO, "reading the store", LOGF_UINT("rows", l->rows),
@@ -118,7 +122,6 @@ static int hand_over(struct load *l, struct errmsg *em)
 {
     int rc = l->running ? 0 : start_thread(l, em);
     if (rc < 0) return rc;
-    tell_progress(l);
     bool open = thread_queue_put(&l->full, &l->filling->link);
     ASSERT(open);
     l->filling = take_empty(l);
@@ -138,6 +141,8 @@ int load_row(struct load *l, struct bytes rev_key, struct bytes kv, struct errms
     if (rc < 0) return rc;
     b->count++;
     l->rows++;
+    l->untimed_bytes += ROW_BYTES + kv.len;
+    if (l->untimed_bytes >= TIMED_BYTES) tell_progress(l);
     return 0;
 }
 

@@ -48,7 +48,7 @@ struct wal_opts {
     const struct disk *disk;
     const struct alloc *alloc;   /* usable from any thread: entries are shared */
     const struct log *log;       /* may be NULL */
-    const struct clock *clock;   /* may be NULL; names wal.broken.* after a failed creation */
+    const struct clock *clock;   /* may be NULL; names wal.broken.*, and times lines of progress */
     uint64_t segment_bytes;      /* 0: WAL_SEGMENT_BYTES */
     uint64_t contents_bytes_max; /* 0: WAL_CONTENTS_BYTES_MAX */
     bool unsafe_no_sync;         /* --unsafe-no-fsync: wal_sync() only flushes */

@@ -111,16 +111,40 @@ static int note_record(struct wal_survey *s, const struct wal_view *v, struct sn
     return snapshot_add(l, snap);
 }
 
+enum { TIMED_BYTES = 128 * 1024, PROGRESS_NS = 1000 * 1000 * 1000 };
+
+struct progress {
+    size_t untimed_bytes;
+    uint64_t told_ns; /* 0: the clock was not looked at yet */
+};
+
+static void tell_progress(const struct wal_survey *s, const struct wal_reader *r,
+                          struct progress *p, size_t bytes)
+{
+    const struct clock *clock = s->opts.clock;
+    p->untimed_bytes += bytes;
+    if (p->untimed_bytes < TIMED_BYTES || clock == NULL) return;
+    uint64_t now = clock->mono_ns(clock->arg);
+    p->untimed_bytes = 0;
+    if (p->told_ns == 0) p->told_ns = now;
+    if (now - p->told_ns < PROGRESS_NS) return;
+    p->told_ns = now;
+    LOG(s->opts.log, LOG_INFO, "reading the log", LOGF_UINT("segment", wal_reader_at(r) + 1),
+        LOGF_UINT("segments", wal_reader_segment_count(r)), LOGF_UINT("index", s->last_index));
+}
+
 static int scan(struct wal_survey *s, struct wal_reader *r, struct snapshot_list *l,
                 struct errmsg *em)
 {
     struct raft_hard_state state = {0};
+    struct progress progress = {0};
     struct wal_view v;
     int rc;
     while ((rc = wal_reader_next(r, &v, em)) == 0) {
         rc = note_record(s, &v, l, &state, em);
         if (rc < 0) return rc;
         gather(s, r, &v);
+        tell_progress(s, r, &progress, v.data.len);
     }
     if (rc != E_NOTFOUND && rc != E_EOF) return rc;
     gather_end(s, r, rc == E_EOF);

@@ -180,7 +180,7 @@ static void a_row_that_is_none_is_told_at_once(void **state)
     teardown(&w);
 }
 
-/* A clock by which each batch takes 0.6 s: a line behind every second one. */
+/* A clock by which each 128 KiB take 0.6 s: a line behind every second look at it. */
 static void a_long_load_tells_how_far_it_is(void **state)
 {
     (void)state;

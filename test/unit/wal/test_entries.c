@@ -330,9 +330,37 @@ static void nobody_writes_between_a_survey_and_its_opening(void **state)
     end(&w);
 }
 
+static uint64_t a_second_more(void *arg)
+{
+    return *(uint64_t *)arg += 1000000000;
+}
+
+static void count_progress(void *arg, const struct log_event *event)
+{
+    *(unsigned *)arg += strcmp(event->msg, "reading the log") == 0;
+}
+
+static void a_slow_survey_tells_how_far_it_is(void **state)
+{
+    struct world w;
+    struct wal_survey s;
+    uint64_t now_ns = 0;
+    unsigned lines = 0;
+    begin(&w);
+    save(&w, 1, 1, 3000, 1);
+    struct wal_opts o = w.o;
+    o.clock = &(struct clock){.mono_ns = a_second_more, .arg = &now_ns};
+    o.log = &(struct log){.emit = count_progress, .arg = &lines};
+    assert_int_equal(wal_survey(&o, DIR, NULL, &s, &w.em), 0);
+    assert_true(lines > 0);
+    wal_survey_deinit(&s);
+    end(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_slow_survey_tells_how_far_it_is),
         cmocka_unit_test(after_a_right_guess_nothing_is_read_again),
         cmocka_unit_test(a_wrong_guess_does_no_harm),
         cmocka_unit_test(nobody_writes_between_a_survey_and_its_opening),
