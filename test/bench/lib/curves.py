@@ -38,7 +38,7 @@ BIG = "--conns 100 --inflight 10 --shuffled"
 
 
 def by_keys(folder, cap):
-    """Puts, gets, ranges, questions whose answer is small, and the start, by the number of keys."""
+    """Puts, watched puts, gets, ranges, questions whose answer is small, and the start, by the number of keys."""
     m, held = fresh(folder, "keys"), 0
     n = requests(cap)
     for keys in powers(10, 10 ** 4 if cap >= 10 ** 4 else 100, 10 ** 7, cap):
@@ -53,7 +53,9 @@ def by_keys(folder, cap):
         row.append(cpu_us(m.load(f"--op range --range-keys 100 {BIG}", max(n // 10, 100), keys=keys)))
         for options in ("--count-only", "--limit 10", "--limit 100 --keys-only"):
             row.append(m.load(f"--op range --all {options}", max(n // 20, 100))["p50_us"])
-        yield row
+        watchers = m.watchers("--watchers 100 --conns 10 --keys 100", events=n)
+        m.load("--op put --value-bytes 64 --conns 10 --inflight 100 --keys 100", n)
+        yield row + [cpu_us(watchers.result())]
     m.end()
 
 
@@ -125,7 +127,7 @@ def by_io_threads(folder, cap):
 # name, what makes its rows, greatest value that grows, columns; then what is drawn: title, axis of y, columns from the second
 CURVES = {
     "keys": (by_keys, "keys", ("keys", "start_ms", "start_cpu_ms", "anon_mib", "put_cpu_us", "get_cpu_us",
-                               "range_100_cpu_us", "count_us", "limit_10_us", "keys_only_100_us")),
+                               "range_100_cpu_us", "count_us", "limit_10_us", "keys_only_100_us", "watched_put_cpu_us")),
     "connections": (by_connections, "connections", ("connections", "put_cpu_us", "get_cpu_us", "put_rate", "get_rate",
                                                     "anon_mib")),
     "watchers": (by_watchers, "watchers", ("watchers", "put_beside_cpu_us", "event_cpu_us", "delay_p50_us",
@@ -137,7 +139,8 @@ CURVES = {
 
 # file: curve, label of y, columns that are drawn
 PLOTS = {
-    "keys-cost": ("keys", "processor time of a request, us", ("put_cpu_us", "get_cpu_us", "range_100_cpu_us")),
+    "keys-cost": ("keys", "processor time of a request, us",
+                  ("put_cpu_us", "watched_put_cpu_us", "get_cpu_us", "range_100_cpu_us")),
     "keys-small": ("keys", "time of an answer, us", ("count_us", "limit_10_us", "keys_only_100_us")),
     "keys-start": ("keys", "ms, MiB", ("start_ms", "start_cpu_ms", "anon_mib")),
     "connections": ("connections", "processor time of a request, us", ("put_cpu_us", "get_cpu_us")),

@@ -255,8 +255,7 @@ static bool put_rest(struct h2 *c)
 {
     struct stream *s = stream_at(c, c->rest_stream);
     size_t len = c->rest_len - c->rest_at;
-    if (s->id != c->rest_stream) c->rest_at = c->rest_len; /* the server has ended it */
-    if (len == 0 || s->id != c->rest_stream) return false;
+    if (len == 0) return false;
     int64_t window = c->send_window < s->send_window ? c->send_window : s->send_window;
     if (len > FRAME_MAX) len = FRAME_MAX;
     if (window < (int64_t)len) len = window > 0 ? (size_t)window : 0;
@@ -334,6 +333,7 @@ bool h2_flush(struct h2 *c)
 static void end_stream(struct h2 *c, struct stream *s, bool ok)
 {
     struct stream ended = *s;
+    if (s->id == c->rest_stream) c->rest_at = c->rest_len; /* refused before all was sent */
     s->id = 0;
     s->part_len = 0;
     c->inflight--;

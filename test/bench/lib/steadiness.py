@@ -39,6 +39,9 @@ class Scenario:
     def prepare(self, m):
         pass
 
+    def wait(self, m):
+        """Until the work is due."""
+
     def place(self, m):
         """What must be known of the server before it starts."""
 
@@ -116,14 +119,16 @@ class Expiry(Scenario):
     def left(self, m):
         return int(m.ctl("get", "--prefix", "e", "--count-only", "-w", "fields").split('"Count" :')[1].split()[0])
 
-    def work(self, m):
+    def wait(self, m):
         while self.left(m) == self.leases and time.monotonic() < self.granted + 3 * self.ttl_s:
             time.sleep(0.05)
+
+    def work(self, m):
         begin = time.monotonic()
         while self.left(m) > 0:
             if time.monotonic() > begin + 300:
                 raise Fault(f"{self.left(m)} leases have not run out")
-            time.sleep(0.05)
+            time.sleep(max(self.scale, 0.05))  # each look starts a program
         return {"first_to_last_s": time.monotonic() - begin}
 
 
@@ -225,6 +230,7 @@ def measure(m, name, scale, scenario=None):
     # The better of two: what the preparation has left to the disk would flatter the ratio.
     quiet = min((m.load(PUTS, max(int(RATE * seconds), 100), rate=RATE) for _ in range(2 if scale >= 1 else 1)),
                 key=lambda result: result["p99_us"])
+    scenario.wait(m)
     seen = during(m, scenario, max(DURING_S * min(scale, 1), 0.5))
     watched = watchers.finish()
     if (seen["failed"] and m.side == "ours") or watched["cancelled"] or watched["streams_ended"]:
