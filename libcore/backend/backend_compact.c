@@ -26,6 +26,15 @@ void backend__retired_close(struct backend_lmdb *b)
     b->retired = NULL;
 }
 
+/* A read that ended at the very moment of the exchange may lie in the pool and still name the old one. */
+bool backend_defrag_close_old(struct backend_lmdb *b)
+{
+    ASSERT(b->tx.txn == NULL);
+    if (b->retired != NULL) backend__readers_refresh(b);
+    backend__retired_close(b);
+    return b->retired == NULL;
+}
+
 /* --- the exchange ------------------------------------------------------------------------------------ */
 
 /* The lock file gets the name that belongs to it too, for tools that look in from outside. */

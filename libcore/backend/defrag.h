@@ -65,6 +65,10 @@ int backend_defrag_next(struct backend_defrag *d, struct errmsg *em);
  *          then the exchange may not survive a power cut and the process must end. */
 int backend_defrag_swap(struct backend_defrag *d, bool *must_end, struct errmsg *em);
 
+/* Closes the file from before the last exchange if no read is left in it, as each write transaction does; true when there is none
+ * any more. Thread: as backend_defrag_begin(). */
+bool backend_defrag_close_old(struct backend_lmdb *b);
+
 /* Gives up; no step may be under way. NULL is allowed. Thread: as backend_defrag_begin(). */
 void backend_defrag_drop(struct backend_defrag *d);
 

@@ -3,7 +3,7 @@
  * Three threads take turns with the one item: the apply actor lets portions of compactions wait and sends it off; the store
  * thread, between two commits, holds what is committed; a worker copies that, and the store thread looks again what came
  * since (backend/defrag.h), until little is left, which it does itself. Then the apply actor hears of the new size, before the
- * caller does.
+ * caller does. The old file's space goes back between later commits.
  *
  * One at a time; others wait in a chain, as upstream's wait for its lock. A member that ends gives up the copy. */
 #include "server/defragment.h"
@@ -12,11 +12,13 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "os/clock.h"
+#include "os/disk.h"
 #include "server/server_int.h"
 
 enum {
-    STEP_ROWS = 512,   /* between two looks whether to go on: a millisecond */
-    PAUSE_PER_STEP = 2 /* of a step's time, while there are writers */
+    STEP_ROWS = 512,        /* between two looks whether to go on: a millisecond */
+    SHRINK_BYTES = 4 << 20, /* of the old file, in one step */
+    PAUSE_PER_STEP = 2      /* of a step's time, while there are writers */
 };
 
 #define PAUSE_NS_MAX 100000000ULL
@@ -102,6 +104,26 @@ static void work_copy(struct work *w)
 
 /* --- the store thread --------------------------------------------------------------------------------------- */
 
+void server__old_store_drop(struct server *s, struct old_store *old)
+{
+    if (old->file != NULL) s->disk->close(s->disk->arg, old->file);
+    *old = (struct old_store){0};
+}
+
+/* A file that another program has open, or that has another name, stays whole. */
+void server__old_store_step(struct server *s, struct old_store *old)
+{
+    uint64_t start_ns = now_ns(s);
+    if (old->file == NULL || start_ns < old->due_ns) return;
+    if (!backend_defrag_close_old(s->lmdb)) {
+        old->due_ns = start_ns + PAUSE_NS_MAX;
+    } else if (os_disk_shrink_orphan(old->file, SHRINK_BYTES) == 1) {
+        old->due_ns = start_ns + (1 + PAUSE_PER_STEP) * (now_ns(s) - start_ns);
+    } else {
+        server__old_store_drop(s, old);
+    }
+}
+
 static void set_defragmenting(struct server *s, bool on)
 {
     atomic_store(&s->counts.defragmenting, on);
@@ -136,14 +158,17 @@ static void say_end(struct server *s, const struct store_item *item, unsigned ro
 }
 
 /* The copy becomes the store, or is given up. False: the process must end. */
-static bool end(struct server *s, struct store_item *item)
+static bool end(struct server *s, struct store_item *item, struct old_store *old)
 {
     bool must_end = false;
     unsigned rounds = 0;
     uint64_t start_ns = now_ns(s);
     if (item->copy != NULL) rounds = backend_defrag_rounds(item->copy);
     if (item->rc == 0) {
+        server__old_store_drop(s, old);
+        (void)s->disk->open(s->disk->arg, s->dir.db, DISK_WRITE, 0, &old->file);
         item->rc = backend_defrag_swap(item->copy, &must_end, &item->em);
+        if (item->rc < 0) server__old_store_drop(s, old); /* a power cut may bring it back */
     } else {
         backend_defrag_drop(item->copy);
         if (item->rc == E_INTR) item->rc = E_STOPPED;
@@ -157,10 +182,12 @@ static bool end(struct server *s, struct store_item *item)
     return !must_end;
 }
 
-enum store_next server__defragment_step(struct server *s, struct store_item *item)
+enum store_next server__defragment_step(struct server *s, struct store_item *item,
+                                        struct old_store *old)
 {
     if (item->copy == NULL) {
         begin(s, item);
+        if (item->rc == 1) server__old_store_drop(s, old); /* the copy may need its space */
     } else if (item->rc == 0) {
         item->rc = backend_defrag_next(item->copy, &item->em);
     }
@@ -170,5 +197,5 @@ enum store_next server__defragment_step(struct server *s, struct store_item *ite
         workers_put(s->workers, &item->release);
         return STORE_KEEPS;
     }
-    return end(s, item) ? STORE_GIVES : STORE_ENDS;
+    return end(s, item, old) ? STORE_GIVES : STORE_ENDS;
 }

@@ -10,7 +10,20 @@ struct server;
 void server__defragment(struct server *s, struct rpc_wait *w);
 /* One is done: answers its caller, takes `item`, begins the next. Apply actor. */
 void server__defragmented(struct server *s, struct store_item *item);
+
+/* The file whose place a copy has taken, while its space goes back piece by piece. Of the store thread; zero is none. */
+struct old_store {
+    struct disk_file *file;
+    uint64_t due_ns; /* of the next piece */
+};
+
+/* Gives a piece back if one is due and no read is left in the file. Between two commits. */
+void server__old_store_step(struct server *s, struct old_store *old);
+/* Lets go of it at once. */
+void server__old_store_drop(struct server *s, struct old_store *old);
+
 /* Works on `item` between two commits. Store thread. */
-enum store_next server__defragment_step(struct server *s, struct store_item *item);
+enum store_next server__defragment_step(struct server *s, struct store_item *item,
+                                        struct old_store *old);
 
 #endif

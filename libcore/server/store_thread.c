@@ -144,7 +144,8 @@ static void count_portion(struct server *s, const struct store_item *item,
         LOGF_UINT("current-db-size-in-use-bytes", atomic_load(&s->db_in_use_bytes)));
 }
 
-static bool commit(struct server *s, struct store_item *item, struct list *more)
+static bool commit(struct server *s, struct store_item *item, struct list *more,
+                   struct old_store *old)
 {
     struct errmsg em = {""};
     struct commit_times times = {0, 0, 0};
@@ -158,6 +159,10 @@ static bool commit(struct server *s, struct store_item *item, struct list *more)
             server__fatal(s, &em);
             return false;
         }
+        if (old->file != NULL) {
+            server__old_store_drop(s, old);
+            continue;
+        }
         LOG(s->log, LOG_WARN, "no space to commit the store, trying again",
             LOGF_STR("error", em.text));
         if (!wait_for_space(s, more)) return false;
@@ -170,22 +175,37 @@ static bool commit(struct server *s, struct store_item *item, struct list *more)
 
 /* --- the thread ----------------------------------------------------------------------------------------- */
 
-static enum store_next work_on(struct server *s, struct store_item *item, struct list *more)
+static enum store_next work_on(struct server *s, struct store_item *item, struct list *more,
+                               struct old_store *old)
 {
-    if (item->defragments) return server__defragment_step(s, item);
-    return commit(s, item, more) ? STORE_GIVES : STORE_ENDS;
+    if (item->defragments) return server__defragment_step(s, item, old);
+    return commit(s, item, more, old) ? STORE_GIVES : STORE_ENDS;
+}
+
+/* Waits until `batch` has something; false at the end. */
+static bool take(struct server *s, struct list *batch, struct old_store *old)
+{
+    bool closed = false;
+    while (old->file != NULL && list_empty(batch) && !closed) {
+        server__old_store_step(s, old);
+        uint64_t now = now_ns(s);
+        (void)thread_queue_take_for(&s->store_queue, old->due_ns > now ? old->due_ns - now : 0,
+                                    batch, &closed);
+    }
+    return !list_empty(batch) || thread_queue_take(&s->store_queue, batch) > 0;
 }
 
 static void run(void *arg)
 {
     struct server *s = arg;
     struct list batch;
+    struct old_store old = {0};
     bool failed = false;
     list_init(&batch);
     thread_give_way();
-    while (!list_empty(&batch) || thread_queue_take(&s->store_queue, &batch) > 0) {
+    while (take(s, &batch, &old)) {
         struct store_item *item = item_of(list_pop_front(&batch));
-        enum store_next next = failed ? STORE_ENDS : work_on(s, item, &batch);
+        enum store_next next = failed ? STORE_ENDS : work_on(s, item, &batch, &old);
         switch (next) {
         case STORE_GIVES: server__apply_post(s, &item->input, APPLY_IN_COMMITTED, false); break;
         case STORE_KEEPS: break;
@@ -196,6 +216,7 @@ static void run(void *arg)
             break;
         }
     }
+    server__old_store_drop(s, &old);
 }
 
 int server__store_start(struct server *s, struct errmsg *em)

@@ -1,0 +1,107 @@
+"""What clients cost that ask for much and read nothing."""
+import contextlib
+import glob
+import os
+import re
+import socket
+import struct
+
+from harness import Member, expect, until
+from metrics import samples
+from raw import Raw, message, op_range
+
+MIB = 1 << 20
+DATA, HEADERS, SETTINGS = 0, 1, 4
+
+
+def frame(kind, flags, stream, payload=b""):
+    return struct.pack(">IBI", len(payload) << 8 | kind, flags, stream) + payload
+
+
+def ask(m, method, body, ends=True):
+    """A connection with one call, which gets no more room than the first 64 KiB."""
+    head = {":method": "POST", ":scheme": "http", ":path": "/etcdserverpb." + method, ":authority": "test",
+            "content-type": "application/grpc"}
+    block = "".join(f"\0{len(name):c}{name}{len(value):c}{value}" for name, value in head.items()).encode()
+    link = socket.create_connection(("127.0.0.1", int(m.endpoint.rsplit(":", 1)[1])), timeout=60)
+    link.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(SETTINGS, 0, 0) + frame(HEADERS, 4, 1, block) +
+                 frame(DATA, ends, 1, struct.pack(">BI", 0, len(body)) + body))
+    return link
+
+
+def memory_mib(m):
+    with open(f"/proc/{m.child.pid}/status") as status:
+        return int(re.search(r"RssAnon:\s+(\d+)", status.read())[1]) / 1024
+
+
+def filled(folder, count, value_bytes, *flags):
+    """With keys below "k", and restarted, so that nothing of the filling is in memory."""
+    m = Member(folder).start()
+    m.ctl("import", "--stdin0", "--batch", str(min(100, MIB // value_bytes)),
+          input="".join(f"k{i:07d}\0{'v' * value_bytes}\0" for i in range(count)))
+    m.stop()
+    return Member(folder, *flags).start()
+
+
+def cost_little(m, links, owed_mib, most_mib):
+    until(lambda: samples(m)["etcd_network_client_grpc_sent_bytes_total"] >= len(links) * owed_mib * MIB, "all answers are begun")
+    expect(memory_mib(m) < most_mib, True, f"{memory_mib(m)} MiB")
+    for link in links:
+        link.close()
+
+
+def streams_hold_no_chunks(folder):
+    m = filled(folder, 30, MIB)
+    cost_little(m, [ask(m, "KV/RangeStream", message((1, "k"), (2, "l"))) for _ in range(30)], 10, 48)
+
+
+def watchers_share_previous_values(folder, fragments):
+    m = filled(folder, 1024, 8192, "--io-threads", "1")
+    create = message((1, message((1, "k"), (2, "l"), (6, True), (8, fragments))))
+    links = [ask(m, "Watch/Watch", create, ends=False) for _ in range(30)]
+    until(lambda: samples(m)["etcd_debugging_mvcc_watcher_total"] == len(links), "the watchers")
+    m.ctl("del", "--prefix", "k")
+    cost_little(m, links, 1, 64)
+
+
+def at_the_limit_unread_answers_end(folder):
+    m = filled(folder, 1024, 8192, "--memory-limit", "64MiB")
+    links = [ask(m, "Watch/Watch", message((1, message((1, f"k{i:07d}"), (2, "l"), (6, True)))), ends=False) for i in range(16)]
+    until(lambda: samples(m)["etcd_debugging_mvcc_watcher_total"] == len(links), "the watchers")
+    m.ctl("del", "--prefix", "k")
+    until(lambda: "memory is well below its limit again" in m.log(), "relief", 60)
+    m.ctl("put", "a", "1")
+    ended = len(links) - samples(m)["etcd_debugging_mvcc_watcher_total"]
+    expect(ended >= len(links) // 2, True, f"{ended} have ended")
+
+
+def at_the_limit_a_txn_is_given_up(folder):
+    m = filled(folder, 100000, 1, "--memory-limit", "64MiB")
+    with Raw(m.endpoint) as raw:
+        expect(raw.txn(success=[op_range("k", "l")] * 128).text, "etcdserver: memory limit exceeded")
+
+
+def deleted_files(m):
+    names = []
+    for fd in glob.glob(f"/proc/{m.child.pid}/fd/*"):
+        with contextlib.suppress(FileNotFoundError):
+            names.append(os.path.basename(os.readlink(fd)))
+    return {name for name in names if name.endswith("(deleted)")}
+
+
+def the_old_store_goes_with_its_last_reader(folder):
+    m = filled(folder, 20, MIB)
+    with ask(m, "Maintenance/Snapshot", b""):
+        until(lambda: "sending database snapshot" in m.log(), "a snapshot under way")
+        m.ctl("defrag")
+        expect("db (deleted)" in deleted_files(m), True)
+    until(lambda: "db (deleted)" not in deleted_files(m), "the old file is let go")
+
+
+def add(tap):
+    tap.case("stalled: RangeStreams hold no chunks", streams_hold_no_chunks)
+    tap.case("stalled: watchers share previous values", watchers_share_previous_values, False)
+    tap.case("stalled: watchers share fragments", watchers_share_previous_values, True)
+    tap.case("stalled: at the memory limit unread answers end", at_the_limit_unread_answers_end)
+    tap.case("stalled: at the memory limit a txn of many lists is given up", at_the_limit_a_txn_is_given_up)
+    tap.case("stalled: the old store goes with its last reader, on an idle member", the_old_store_goes_with_its_last_reader)
