@@ -66,6 +66,12 @@ def leases_of(raw):
     return {dict(fields(row)).get(1, 0) for row in all_of(raw.call(LEASE + "LeaseLeases").body, 2)}
 
 
+def spread_s(book):
+    """From 1,000 leases on a new leader lets only 750 a second run out (server-behaviour.md 7): what that adds at most."""
+    count = len(book.ttl) - len(book.gone)
+    return 0 if count < 1000 else count // 750 + 1
+
+
 def check(member, book, dice):
     """Keys and leases go together; nothing answered is undone; nothing ended early, nothing lasts longer than granted."""
     with Raw(member.endpoint) as raw:
@@ -82,7 +88,7 @@ def check(member, book, dice):
             left, granted = one(answer, 3), one(answer, 4)
             if left >> 63:  # -1: it has just run out
                 continue
-            expect((granted, left <= granted), (book.ttl[lease], True), f"lease {lease}: {left} s of {granted}")
+            expect((granted, left <= granted + spread_s(book)), (book.ttl[lease], True), f"lease {lease}: {left} s of {granted}")
             expect(all_of(answer, 5) in ([], [f"l/{lease}".encode()]), True)
     return after
 
