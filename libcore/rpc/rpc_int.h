@@ -72,6 +72,7 @@ struct rpc_thread {
     void (*on_http_output)(void *arg, struct http1_conn *conn);
     void *http_output_arg;
     struct arena scratch;   /* of one message being handled; reset after each */
+    size_t copied_bytes;    /* of all rpc_emit.copy */
     struct buf out;         /* of one answer being made */
     atomic_size_t pending;  /* waits that are out; counted by this thread only */
     struct rpc_wait *chain; /* asked for, not yet submitted */
@@ -219,7 +220,10 @@ struct rpc_emit {
     size_t at;            /* next row to measure or to send */
     uint64_t kv_bytes;    /* of all kvs fields */
     struct mvcc_row last; /* that was measured */
-    size_t row_at;        /* bytes of the present row that were sent */
+    bool
+        copies; /* pass one keeps the bytes of its rows in `copy`, as long as the thread has room for that */
+    struct buf copy;
+    size_t row_at; /* bytes of the present row, or of `copy`, that were sent */
     uint8_t head[RPC_HEADER_BYTES_MAX + 24], tail[32];
     size_t head_len, head_at, tail_len, tail_at;
 };
@@ -239,7 +243,7 @@ struct rpc_range {
 };
 /* Decodes and checks (`stream`: as RangeStream); gives a block of the thread's pool, or ends the call and returns NULL. */
 struct rpc_range *rpc__range_new(struct rpc_call *c, struct bytes msg, bool stream);
-/* The same request from `key` on, not begun; NULL without memory. */
+/* A stream's next chunk: the same request from `key` on, not begun; NULL without memory. */
 struct rpc_range *rpc__range_from(const struct rpc_range *r, struct bytes key);
 void rpc__range_free(struct rpc_range *r);
 /* Its view is open: pass one may begin. Each step of that returns 1 while there is more; errors are the call's. */

@@ -3,7 +3,8 @@
  * The index is walked in slices between which other requests of this thread are served. A small answer is made in one
  * piece. A large one is a source: pass one has added up the length of its rows, pass two copies them out frame by frame
  * as the client makes room, and holds no read transaction while it waits. Rows in order of keys are measured as the
- * walk finds them and found again in pass two, so that an answer of any length costs a window of rows. */
+ * walk finds them and found again in pass two, so that an answer of any length costs a window of rows.
+ * To find each row twice takes twice the time, so chunks of streams are copied in pass one, up to COPIED_BYTES_MAX a thread. */
 #include "rpc/rpc_int.h"
 
 #include "apply/check.h"
@@ -16,6 +17,7 @@ enum {
     ONE_PIECE_ROWS_MAX = 64, /* so many are not measured first: with them it mostly is one piece */
     ROWS_PER_SLICE = 256,    /* rows measured before other requests have their turn */
     ROWS_KEPT_MAX = 2 * MVCC_SLICE_KEYS, /* a shorter answer needs no second walk */
+    COPIED_BYTES_MAX = 8 * 1024 * 1024,
     ROWS_SHED_MIN = 4 * ROWS_KEPT_MAX,
     STEPS_PER_PULL = 8 /* walks that find no row, before what was found is sent */
 };
@@ -55,6 +57,7 @@ static struct rpc_range *range_of(struct rpc_thread *t, const struct mvcc_range_
     struct rpc_range *r = grpc_pool_get(t->pool, bytes);
     if (r == NULL) return NULL;
     *r = (struct rpc_range){.t = t, .opts = *o, .bytes = bytes};
+    buf_init(&r->emit.copy, t->alloc, COPIED_BYTES_MAX);
     uint8_t *room = (uint8_t *)(r + 1);
     if (o->key.len > 0) memcpy(room, o->key.data, o->key.len);
     if (o->end.len > 0) memcpy(room + o->key.len, o->end.data, o->end.len);
@@ -79,6 +82,7 @@ struct rpc_range *rpc__range_new(struct rpc_call *c, struct bytes msg, bool stre
     r->revision = q->revision;
     r->serializable = q->serializable;
     r->keys_only = q->keys_only;
+    r->emit.copies = stream;
     return r;
 }
 
@@ -90,16 +94,29 @@ struct rpc_range *rpc__range_from(const struct rpc_range *r, struct bytes key)
     if (rest == NULL) return NULL;
     rest->revision = r->revision;
     rest->keys_only = r->keys_only;
+    rest->emit.copies = true;
     return rest;
+}
+
+static void drop_copy(struct rpc_range *r)
+{
+    r->t->copied_bytes -= r->emit.copy.len;
+    r->emit.copies = false;
+    buf_deinit(&r->emit.copy);
+}
+
+static void close_view(struct rpc_range *r)
+{
+    mvcc_range_deinit(&r->range);
+    mvcc_view_close(&r->view);
+    r->begun = false;
 }
 
 void rpc__range_free(struct rpc_range *r)
 {
     if (r == NULL) return;
-    if (r->begun) {
-        mvcc_range_deinit(&r->range);
-        mvcc_view_close(&r->view);
-    }
+    if (r->begun) close_view(r);
+    if (r->emit.copies) drop_copy(r);
     grpc_pool_put(r->t->pool, r, r->bytes);
 }
 
@@ -178,6 +195,21 @@ static int walk_on(struct rpc_range *r)
     return mvcc_range_step(&r->range, MVCC_SLICE_KEYS, &em);
 }
 
+static int put_row(struct buf *out, struct bytes head, struct bytes lease)
+{
+    int rc = pb_put_len(out, FIELD_KVS, head.len + lease.len);
+    if (rc == 0) rc = buf_put_bytes(out, head);
+    return rc == 0 ? buf_put_bytes(out, lease) : rc;
+}
+
+static void copy_row(struct rpc_range *r, struct bytes head, struct bytes lease)
+{
+    size_t before = r->emit.copy.len;
+    int rc = put_row(&r->emit.copy, head, lease);
+    r->t->copied_bytes += r->emit.copy.len - before;
+    if (rc < 0 || r->t->copied_bytes > COPIED_BYTES_MAX) drop_copy(r);
+}
+
 int rpc__range_measure(struct rpc_range *r)
 {
     struct rpc_emit *e = &r->emit;
@@ -190,6 +222,7 @@ int rpc__range_measure(struct rpc_range *r)
         rc = row_bytes(r, e->at, &head, &lease);
         if (rc < 0) return rc;
         e->kv_bytes += pb_len_size(FIELD_KVS, head.len + lease.len);
+        if (e->copies) copy_row(r, head, lease);
         e->last = *mvcc_range_row(&r->range, e->at);
     }
     mvcc_view_rest(&r->view);
@@ -221,9 +254,7 @@ static int make_one_piece(struct rpc_range *r)
         struct bytes lease = BYTES_EMPTY;
         rc = row_bytes(r, i, &head, &lease);
         if (rc == 0 && out->len + head.len + lease.len > ONE_PIECE_BYTES_MAX) return 1;
-        if (rc == 0) rc = pb_put_len(out, FIELD_KVS, head.len + lease.len);
-        if (rc == 0) rc = buf_put_bytes(out, head);
-        if (rc == 0) rc = buf_put_bytes(out, lease);
+        if (rc == 0) rc = put_row(out, head, lease);
     }
     if (rc == 0) rc = buf_put(out, e->tail, e->tail_len);
     return rc;
@@ -301,6 +332,14 @@ static int source_pull(void *arg, uint8_t *out, size_t cap)
     return (int)used;
 }
 
+static int copy_pull(void *arg, uint8_t *out, size_t cap)
+{
+    struct rpc_emit *e = &((struct rpc_range *)arg)->emit;
+    size_t used = take(out, cap, e->head, e->head_len, &e->head_at);
+    used += take(out + used, cap - used, e->copy.data, e->copy.len, &e->row_at);
+    return (int)(used + take(out + used, cap - used, e->tail, e->tail_len, &e->tail_at));
+}
+
 static void source_release(void *arg)
 {
     rpc__range_free(arg);
@@ -313,11 +352,14 @@ static uint64_t measured_bytes(const struct rpc_emit *e)
 
 static int send_source(struct rpc_call *c, struct rpc_range *r)
 {
-    const struct grpc_source source = {
-        .len = measured_bytes(&r->emit), .pull = source_pull, .release = source_release, .arg = r};
+    const struct grpc_source source = {.len = measured_bytes(&r->emit),
+                                       .pull = r->emit.copies ? copy_pull : source_pull,
+                                       .release = source_release,
+                                       .arg = r};
     r->emit.at = 0;
     if (mvcc_range_let_go(&r->range)) mvcc_range_again(&r->range);
     mvcc_view_suspend(&r->view);
+    if (r->emit.copies) close_view(r);
     int rc = grpc_call_send_source(c->call, &source);
     return rc < 0 ? rc : 1;
 }

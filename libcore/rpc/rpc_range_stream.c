@@ -2,7 +2,7 @@
  *
  * The first chunk has 10 rows; the next is doubled when a chunk weighed less than half of --max-request-bytes, and halved
  * when it weighed more than twice that. All but the last hold rows only; the last has header, more and count. Each
- * chunk is a Range with a view of its own (rpc_range.c), so it costs a window of rows however much it weighs; when a
+ * chunk is a Range with a view of its own (rpc_range.c), so its memory is bounded however much it weighs; when a
  * compaction passes by, the next chunk is Compacted. */
 #include "rpc/rpc_int.h"
 
