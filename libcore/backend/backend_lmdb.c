@@ -4,6 +4,7 @@
 
 #include "backend/backend_int.h"
 #include "base/assert.h"
+#include "base/endian.h"
 #include "base/err.h"
 
 #define ENV_FLAGS (MDB_NOSUBDIR | MDB_NOTLS)
@@ -63,12 +64,23 @@ int backend__env_open(const char *path, size_t map_bytes, unsigned reader_count,
 }
 
 /* Handles of all tables; those that a file lacks are made. Writes nothing when none is lacking. */
+/* LMDB's own order, found sooner: two revisions mostly differ in their first eight bytes. */
+static int revisions_cmp(const MDB_val *a, const MDB_val *b)
+{
+    if (a->mv_size >= sizeof(uint64_t) && b->mv_size >= sizeof(uint64_t)) {
+        uint64_t x = endian_load_be64(a->mv_data), y = endian_load_be64(b->mv_data);
+        if (x != y) return x < y ? -1 : 1;
+    }
+    return bytes_cmp(backend__bytes(a), backend__bytes(b));
+}
+
 int backend__tables_open(MDB_env *env, MDB_dbi *dbi, const char *path, struct errmsg *em)
 {
     MDB_txn *txn = NULL;
     int rc = mdb_txn_begin(env, NULL, 0, &txn);
     for (unsigned t = 0; rc == 0 && t < TABLE_COUNT; t++)
         rc = mdb_dbi_open(txn, table_name((enum table)t), MDB_CREATE, &dbi[t]);
+    if (rc == 0) rc = mdb_set_compare(txn, dbi[TABLE_KEY], revisions_cmp);
     if (rc != 0) {
         if (txn != NULL) mdb_txn_abort(txn);
         return backend__error(rc, path, em);

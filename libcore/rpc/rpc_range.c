@@ -175,8 +175,7 @@ struct bytes rpc__kv_shown(struct bytes kv, bool keys_only, enum mvcc_sort_targe
 static int row_bytes(struct rpc_range *r, size_t i, struct bytes *head, struct bytes *lease)
 {
     struct bytes kv = BYTES_EMPTY;
-    struct errmsg em = {""};
-    int rc = mvcc_view_kv(&r->view, mvcc_range_row(&r->range, i), &kv, &em);
+    int rc = mvcc_view_kv(&r->view, mvcc_range_row(&r->range, i), &kv, NULL);
     if (rc == 0) *head = rpc__kv_shown(kv, r->keys_only, r->opts.target, lease);
     return rc;
 }
@@ -190,9 +189,8 @@ void rpc__range_begin(struct rpc_range *r)
 /* One that keeps ever more rows, to sort them, is given up when memory is short. */
 static int walk_on(struct rpc_range *r)
 {
-    struct errmsg em = {""};
     if (r->range.row_cap > ROWS_SHED_MIN && rpc__sheds(r->t, RPC_SHED_LARGE)) return E_MEMORY_LIMIT;
-    return mvcc_range_step(&r->range, MVCC_SLICE_KEYS, &em);
+    return mvcc_range_step(&r->range, MVCC_SLICE_KEYS, NULL);
 }
 
 static int put_row(struct buf *out, struct bytes head, struct bytes lease)
@@ -302,14 +300,13 @@ static int pull_rows(struct rpc_range *r, uint8_t *out, size_t cap, size_t *used
 {
     struct rpc_emit *e = &r->emit;
     struct mvcc_range *range = &r->range;
-    struct errmsg em = {""};
     size_t steps = 0;
     int rc = 0;
     while (rc >= 0 && *used < cap && e->at < range->row_count) {
         if (e->at < mvcc_range_ready(range)) {
             rc = pull_row(r, out, cap, used);
         } else if (steps++ < STEPS_PER_PULL || *used == 0) {
-            rc = mvcc_range_step(range, MVCC_SLICE_KEYS, &em);
+            rc = mvcc_range_step(range, MVCC_SLICE_KEYS, NULL);
         } else {
             return 0;
         }

@@ -49,11 +49,10 @@ static int make_next(struct stream *s, struct rpc_range **out)
 {
     struct rpc_range *r = s->r;
     struct buf *key = &r->t->out;
-    struct errmsg em = {""};
     struct bytes kv = BYTES_EMPTY;
     struct pb_kv last = {0};
     buf_reset(key);
-    int rc = mvcc_view_kv(&r->view, &r->emit.last, &kv, &em);
+    int rc = mvcc_view_kv(&r->view, &r->emit.last, &kv, NULL);
     if (rc == 0) rc = pb_kv_decode(kv, &last);
     if (rc == 0) rc = buf_put_bytes(key, last.key);
     if (rc == 0) rc = buf_put_u8(key, 0); /* the least key behind the last */

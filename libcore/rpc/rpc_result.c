@@ -54,9 +54,8 @@ struct rpc_answer {
 
 static int shown(const struct apply_op *op, size_t i, struct bytes *head, struct bytes *lease)
 {
-    struct errmsg em = {""};
     struct bytes kv = BYTES_EMPTY;
-    int rc = mvcc_view_kv(op->view, &op->rows[i], &kv, &em);
+    int rc = mvcc_view_kv(op->view, &op->rows[i], &kv, NULL);
     if (rc == 0) {
         *head = rpc__kv_shown(kv, op->keys_only, op->keep_lease ? MVCC_SORT_VALUE : MVCC_SORT_KEY,
                               lease);

@@ -197,8 +197,7 @@ static void step_read(struct rpc_call *c)
 {
     struct txn *x = c->state;
     uint32_t budget = READ_STEPS;
-    struct errmsg em = {""};
-    int rc = apply_read_step(x->read, &budget, &em);
+    int rc = apply_read_step(x->read, &budget, NULL);
     /* It keeps all the rows that it will show. */
     if (rc > 0 && rpc__sheds(c->t, RPC_SHED_GROWTH)) rc = E_MEMORY_LIMIT;
     if (rc > 0) {

@@ -236,10 +236,9 @@ struct watch_batch *watch_batch_read(struct mvcc *m, const struct alloc *alloc, 
                                      int64_t to, size_t events_max)
 {
     struct watch_builder b = {.batch = NULL};
-    struct errmsg em = {""};
     if (watch_builder_open(&b, m, alloc, from, to) < 0) return NULL;
     b.bytes_max = b.step_bytes_max = BATCH_BYTES_MAX;
-    int rc = watch_builder_step(&b, events_max, &em);
+    int rc = watch_builder_step(&b, events_max, NULL);
     if (rc == 0) return watch_builder_take(&b);
     watch_builder_close(&b);
     return NULL;

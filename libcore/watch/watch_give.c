@@ -73,7 +73,6 @@ static void prev_close(struct watch_shard *s)
 static int prev_kv(struct watch_shard *s, const struct watch_batch *b, const struct watch_event *e,
                    struct bytes *kv)
 {
-    struct errmsg em = {""};
     int64_t rev = e->main - 1;
     if (e->creation || rev <= 0) return E_NOTFOUND;
     if (s->prev_rev != rev) {
@@ -84,7 +83,7 @@ static int prev_kv(struct watch_shard *s, const struct watch_batch *b, const str
     }
     struct mvcc_row row;
     int rc = mvcc_view_get(&s->prev_view, watch_event_key(b, e), &row);
-    return rc < 0 ? rc : mvcc_view_kv(&s->prev_view, &row, kv, &em);
+    return rc < 0 ? rc : mvcc_view_kv(&s->prev_view, &row, kv, NULL);
 }
 
 /* Appends to scratch the event with its previous value; nothing when it has none. */

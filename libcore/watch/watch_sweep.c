@@ -86,8 +86,7 @@ static int open_slice(struct watch_shard *s, struct watch_group *g, int64_t unti
 
 static int read_slice(struct watch_shard *s, struct watch_group *g)
 {
-    struct errmsg em = {""};
-    int rc = watch_builder_step(&g->builder, WATCH_STEP_ROWS, &em);
+    int rc = watch_builder_step(&g->builder, WATCH_STEP_ROWS, NULL);
     if (rc < 0) return refused(s, g, rc);
     if (rc == 0) take_batch(g, watch_builder_take(&g->builder));
     return 1;
