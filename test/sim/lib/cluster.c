@@ -149,10 +149,13 @@ static void arrive(void *arg, struct raft_message *m)
     member_receive(&c->members[m->to], m);
 }
 
-static void snapshot_done(void *arg, raft_id from, raft_id to, bool ok)
+static bool snapshot_done(void *arg, raft_id from, raft_id to, bool ok)
 {
     struct cluster *c = arg;
-    member_snapshot_done(&c->members[from], to, ok);
+    struct member *m = &c->members[from];
+    if (m->up && m->paused) return false;
+    member_snapshot_done(m, to, ok);
+    return true;
 }
 
 static void take_id(struct cluster *c, raft_id id, bool joined)

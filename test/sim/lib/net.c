@@ -32,13 +32,18 @@ static void drop_outcome(void *arg, uint64_t life, void *payload)
     free(payload);
 }
 
+/* The sender's own transport tells it, so unlike a message it is never lost: raft waits for it. */
 static void tell_outcome(void *arg, uint64_t life, void *payload)
 {
     struct net *n = arg;
-    struct outcome o = *(struct outcome *)payload;
+    struct outcome *o = payload;
     (void)life;
-    free(payload);
-    n->snapshot_done(n->arg, o.from, o.to, o.ok);
+    if (n->snapshot_done(n->arg, o->from, o->to, o->ok)) {
+        free(o);
+        return;
+    }
+    struct world_event again = {.fn = tell_outcome, .drop = drop_outcome, .arg = n, .payload = o};
+    world_at(n->w, 100 * WORLD_MS, again);
 }
 
 static void snapshot_outcome(struct net *n, const struct raft_message *m, bool ok, int64_t after_us)

@@ -25,8 +25,8 @@ struct net {
     bool cut[NET_HOSTS][NET_HOSTS]; /* from, to */
     int64_t slow_us[NET_HOSTS][NET_HOSTS];
     int64_t last_us[NET_HOSTS][NET_HOSTS]; /* when the last message of the link arrives */
-    void (*arrive)(void *arg, struct raft_message *m); /* takes the content */
-    void (*snapshot_done)(void *arg, raft_id from, raft_id to, bool ok);
+    void (*arrive)(void *arg, struct raft_message *m);                   /* takes the content */
+    bool (*snapshot_done)(void *arg, raft_id from, raft_id to, bool ok); /* false: tell it later */
     void *arg;
     uint64_t sent;
 };
