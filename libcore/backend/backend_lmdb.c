@@ -63,7 +63,6 @@ int backend__env_open(const char *path, size_t map_bytes, unsigned reader_count,
     return 0;
 }
 
-/* Handles of all tables; those that a file lacks are made. Writes nothing when none is lacking. */
 /* LMDB's own order, found sooner: two revisions mostly differ in their first eight bytes. */
 static int revisions_cmp(const MDB_val *a, const MDB_val *b)
 {
