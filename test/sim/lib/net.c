@@ -32,6 +32,8 @@ static void drop_outcome(void *arg, uint64_t life, void *payload)
     free(payload);
 }
 
+enum { OUTCOME_AGAIN_US = 100 * WORLD_MS };
+
 /* The sender's own transport tells it, so unlike a message it is never lost: raft waits for it. */
 static void tell_outcome(void *arg, uint64_t life, void *payload)
 {
@@ -43,7 +45,7 @@ static void tell_outcome(void *arg, uint64_t life, void *payload)
         return;
     }
     struct world_event again = {.fn = tell_outcome, .drop = drop_outcome, .arg = n, .payload = o};
-    world_at(n->w, 100 * WORLD_MS, again);
+    world_at(n->w, OUTCOME_AGAIN_US, again);
 }
 
 static void snapshot_outcome(struct net *n, const struct raft_message *m, bool ok, int64_t after_us)
