@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "server/config.h"
+#include "config/config.h"
 
 /* Values that a shell can offer. A name that is no flag makes the generator fail. */
 static const struct {

@@ -5,40 +5,11 @@
 
 #include "base/assert.h"
 #include "base/err.h"
-#include "base/text.h"
 
-#define HOUR_NS        INT64_C(3600000000000)
 #define REVISION_NS    INT64_C(300000000000) /* between two looks by revision */
 #define REVS_BYTES_MAX ((size_t)64 << 20)    /* 8 million looks: a century of them */
 
 enum { LOOKS_PER_PERIOD = 10 };
-
-int auto_compact_parse(const char *mode, const char *retention, enum auto_compact_mode *out_mode,
-                       int64_t *out_retention, struct errmsg *em)
-{
-    bool periodic = strcmp(mode, "periodic") == 0;
-    struct errmsg why = {""};
-    int64_t value = 0;
-    if (mode[0] == '\0') {
-        errmsg_set(em, "undefined auto-compaction-mode");
-        return E_CONFIG;
-    }
-    if (!periodic && strcmp(mode, "revision") != 0) {
-        errmsg_set(em, "unknown auto-compaction-mode \"%s\"", mode);
-        return E_CONFIG;
-    }
-    if (retention[0] == '\0') retention = "0";
-    bool number = text_parse_int(bytes_str(retention), 10, &value, NULL) == 0 && value >= 0;
-    if (number && periodic) {
-        value = value > INT64_MAX / HOUR_NS ? INT64_MAX : value * HOUR_NS;
-    } else if (!number && text_parse_duration(bytes_str(retention), &value, &why) < 0) {
-        errmsg_set(em, "error parsing CompactionRetention: %s", why.text);
-        return E_CONFIG;
-    }
-    *out_mode = periodic ? AUTO_COMPACT_PERIODIC : AUTO_COMPACT_REVISION;
-    *out_retention = value > 0 ? value : 0;
-    return 0;
-}
 
 static int64_t hour_at_most(int64_t ns)
 {

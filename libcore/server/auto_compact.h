@@ -13,9 +13,7 @@
 
 #include "base/alloc.h"
 #include "base/buf.h"
-#include "base/errmsg.h"
-
-enum auto_compact_mode { AUTO_COMPACT_PERIODIC, AUTO_COMPACT_REVISION };
+#include "config/compaction.h"
 
 struct auto_compact {
     enum auto_compact_mode mode;
@@ -27,10 +25,6 @@ struct auto_compact {
     struct buf revs; /* int64_t each: noted ones, `first` is the oldest that counts */
     size_t first, keep;
 };
-
-/* Reads the two flags' words. Errors: E_CONFIG, with upstream's text. */
-int auto_compact_parse(const char *mode, const char *retention, enum auto_compact_mode *out_mode,
-                       int64_t *out_retention, struct errmsg *em);
 
 /* Begins at `now_ns`; `retention` is not 0. */
 void auto_compact_init(struct auto_compact *a, const struct alloc *alloc,

@@ -6,7 +6,7 @@
 
 #include "base/errmsg.h"
 #include "base/log.h"
-#include "server/config.h"
+#include "config/config.h"
 
 /* How a run ended. */
 struct server_end {

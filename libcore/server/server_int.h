@@ -14,6 +14,7 @@
 #include <stdatomic.h>
 
 #include "backend/backend.h"
+#include "config/config.h"
 #include "env/failpoint.h"
 #include "lease/lease.h"
 #include "mvcc/mvcc.h"
@@ -25,7 +26,6 @@
 #include "os/signal.h"
 #include "os/thread.h"
 #include "server/auto_compact.h"
-#include "server/config.h"
 #include "server/conn.h"
 #include "server/count.h"
 #include "server/item.h"

@@ -8,8 +8,8 @@
 #include <unistd.h>
 
 #include "base/err.h"
+#include "config/config.h"
 #include "os/heap.h"
-#include "server/config.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

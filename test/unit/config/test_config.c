@@ -10,8 +10,8 @@
 
 #include "base/buf.h"
 #include "base/err.h"
+#include "config/config.h"
 #include "os/heap.h"
-#include "server/config.h"
 
 enum { WORDS_MAX = 16 };
 

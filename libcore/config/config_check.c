@@ -1,5 +1,5 @@
 /* What must hold between flags and inside values, with upstream's words (server-flags.tsv). */
-#include "server/config.h"
+#include "config/config.h"
 
 #include <arpa/inet.h>
 #include <inttypes.h>
@@ -9,7 +9,7 @@
 #include "base/limits.h"
 #include "base/text.h"
 #include "base/url.h"
-#include "server/auto_compact.h"
+#include "config/compaction.h"
 
 enum {
     QUOTA_WARN_GIB = 8, /* upstream never tested more */

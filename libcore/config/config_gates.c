@@ -4,7 +4,7 @@
 
 #include "base/err.h"
 #include "base/text.h"
-#include "server/config.h"
+#include "config/config.h"
 
 enum { GATE_NAME_BYTES_MAX = 64 };
 

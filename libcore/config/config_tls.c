@@ -1,7 +1,7 @@
 /* How TLS would be done. While there is no TLS, any value that upstream takes means the same, and what it would refuse is
  * refused: a settings file that serves both need not be changed. */
 #include "base/err.h"
-#include "server/config.h"
+#include "config/config.h"
 
 /* Go's names, and two older ones that upstream knows. */
 static const char *const SUITES[] = {"TLS_AES_128_GCM_SHA256",

@@ -2,8 +2,8 @@
  *
  * Precedence as upstream: a config file replaces all flags and variables; without one a flag beats its variable,
  * a variable beats the default, and both at once are an error. */
-#ifndef SERVER_CONFIG_H
-#define SERVER_CONFIG_H
+#ifndef CONFIG_CONFIG_H
+#define CONFIG_CONFIG_H
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -49,14 +49,14 @@ typedef struct config_list config_type_URLS;
 
 enum config_id {
 #define FLAG(field, name, kind, def, yaml, section, support, help) CONFIG_##field,
-#include "server/config.def"
+#include "config/config.def"
 #undef FLAG
     CONFIG_COUNT
 };
 
 struct config {
 #define FLAG(field, name, kind, def, yaml, section, support, help) config_type_##kind field;
-#include "server/config.def"
+#include "config/config.def"
 #undef FLAG
     enum config_origin origin[CONFIG_COUNT];
     struct config_list warnings; /* what to log once the log is there */

@@ -1,6 +1,6 @@
 /* The usage text, section by section in the order of the table. */
 #include "base/buf.h"
-#include "server/config.h"
+#include "config/config.h"
 
 static int put_section(struct buf *out, const char *section)
 {

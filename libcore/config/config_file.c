@@ -2,7 +2,7 @@
  *
  * JSON is YAML, so a JSON file works as well. Durations are whole nanoseconds in a file, and lists are lists
  * or one comma-separated string. A key that no row has is a warning, never silence. */
-#include "server/config.h"
+#include "config/config.h"
 
 #include <errno.h>
 #include <math.h>

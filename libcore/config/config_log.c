@@ -4,8 +4,8 @@
 
 #include "base/err.h"
 #include "base/json.h"
+#include "config/config.h"
 #include "os/log.h"
-#include "server/config.h"
 
 enum { ROTATION_MB_MAX = 1 << 30, ROTATION_COUNT_MAX = INT32_MAX };
 

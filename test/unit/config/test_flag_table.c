@@ -13,8 +13,8 @@
 #include "base/buf.h"
 #include "base/err.h"
 #include "base/text.h"
+#include "config/config.h"
 #include "os/heap.h"
-#include "server/config.h"
 #include "shared.h"
 
 enum { COLUMNS = 5, LINE_BYTES_MAX = 4096, ROWS_LEAST = 110 };

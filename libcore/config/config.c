@@ -1,7 +1,7 @@
 /* The command line and the environment of the server, from the table in config.def.
  *
  * Go's flag package decides the syntax: one or two dashes, "-f=v" or "-f v", a boolean takes no separate word. */
-#include "server/config.h"
+#include "config/config.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -22,7 +22,7 @@ static const struct config_flag FLAGS[CONFIG_COUNT] = {
 #define FLAG(field, name, kind, def, yaml, section, support, help)                                 \
     {name,    CONFIG_##kind,     def,  yaml,                                                       \
      section, SUPPORT_##support, help, offsetof(struct config, field)},
-#include "server/config.def"
+#include "config/config.def"
 #undef FLAG
 };
 
