@@ -71,7 +71,7 @@ static const char *path_of(struct utl *u, struct bytes a, const char *between, s
 }
 
 static int targets_all(struct utl *u, const struct utl_restore_values *v,
-                       const struct offline_cluster *c, struct offline_restore_target *t,
+                       const struct config_cluster *c, struct offline_restore_target *t,
                        size_t *count)
 {
     if (c->count > MEMBERS_MAX) return E_TOOBIG;
@@ -86,10 +86,10 @@ static int targets_all(struct utl *u, const struct utl_restore_values *v,
 
 /* Upstream's order: own URLs, the cluster, the name in it, and whether both say the same. */
 static int target_one(struct utl *u, const struct utl_restore_values *v,
-                      const struct offline_cluster *c, struct offline_restore_target *t,
+                      const struct config_cluster *c, struct offline_restore_target *t,
                       struct errmsg *em)
 {
-    const struct member *own = offline_cluster_named(c, v->name);
+    const struct member *own = config_cluster_named(c, v->name);
     if (own == NULL) {
         errmsg_set(em, "couldn't find local name \"%s\" in the initial cluster configuration",
                    cli_text(v->name));
@@ -105,8 +105,7 @@ static int target_one(struct utl *u, const struct utl_restore_values *v,
 }
 
 /* One line a member, as upstream's tool has them. */
-static void log_added(const struct log *log, const struct offline_cluster *c,
-                      const struct member *m)
+static void log_added(const struct log *log, const struct config_cluster *c, const struct member *m)
 {
     struct buf urls;
     buf_init(&urls, &os_heap, SIZE_MAX / 2);
@@ -161,13 +160,13 @@ static void say_members(struct utl *u, const struct utl_restore_values *v,
 static int restore(struct utl *u, const struct utl_restore_values *v, const char *file,
                    struct errmsg *em)
 {
-    struct offline_cluster cluster;
+    struct config_cluster cluster;
     struct offline_restore_target targets[MEMBERS_MAX];
     size_t count = 1;
-    int rc = offline_urls_check(v->peer_urls.items, v->peer_urls.count, em);
+    int rc = config_urls_check(v->peer_urls.items, v->peer_urls.count, em);
     if (rc == 0) {
-        rc = offline_cluster_parse(cli_text(v->initial_cluster), cli_text(v->token), &u->arena,
-                                   &cluster, em);
+        rc = config_cluster_parse(cli_text(v->initial_cluster), cli_text(v->token), &u->arena,
+                                  &cluster, em);
     }
     if (rc < 0) return rc;
     rc = v->all ? targets_all(u, v, &cluster, targets, &count)

@@ -195,7 +195,7 @@ static int drop_table(struct offline__restore_rows *rows, struct arena *a, struc
 }
 
 static int put_members(struct offline__restore_rows *rows, struct arena *a,
-                       const struct offline_cluster *cluster)
+                       const struct config_cluster *cluster)
 {
     struct buf json;
     int rc = 0;

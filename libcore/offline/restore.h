@@ -9,31 +9,17 @@
 #define OFFLINE_RESTORE_H
 
 #include "base/arena.h"
-#include "membership/member.h"
+#include "config/cluster.h"
 #include "offline/db_file.h"
 
-/* The members that `--initial-cluster` names, ids in place, ascending. */
-struct offline_cluster {
-    struct member *members;
-    size_t count;
-    uint64_t id;
-};
-
-/* Reads NAME=URL,... ; everything lives in `arena`, which must outlive `out`. Errors: E_CONFIG with upstream's words; E_NOMEM. */
-int offline_cluster_parse(const char *text, const char *token, struct arena *arena,
-                          struct offline_cluster *out, struct errmsg *em);
-/* NULL: there is none of that name. */
-const struct member *offline_cluster_named(const struct offline_cluster *c, struct bytes name);
 /* That a member advertises what the cluster says of it, by address. Errors: E_CONFIG. */
 int offline_cluster_check_urls(const struct member *m, const struct bytes *urls, size_t count,
                                struct errmsg *em);
-/* That each is a peer URL. Errors: E_CONFIG. */
-int offline_urls_check(const struct bytes *urls, size_t count, struct errmsg *em);
 
 struct offline_restore {
     const struct offline_opts *opts;
     const char *snapshot;
-    const struct offline_cluster *cluster;
+    const struct config_cluster *cluster;
     uint64_t bump_revision; /* only with mark_compacted, and the other way round */
     bool mark_compacted;
     bool skip_hash_check;

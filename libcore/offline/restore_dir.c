@@ -149,7 +149,7 @@ static int put_snap_file(struct offline__restore_dir *d, const struct membership
 }
 
 /* Entries and state, the .snap file, and then its record, as upstream writes them. */
-static int fill_log(struct offline__restore_dir *d, struct wal *w, const struct offline_cluster *c,
+static int fill_log(struct offline__restore_dir *d, struct wal *w, const struct config_cluster *c,
                     const struct membership *m, struct errmsg *em)
 {
     struct raft_entry *first = NULL;
@@ -167,7 +167,7 @@ static int fill_log(struct offline__restore_dir *d, struct wal *w, const struct 
     return rc;
 }
 
-int offline__restore_dir_log(struct offline__restore_dir *d, const struct offline_cluster *c,
+int offline__restore_dir_log(struct offline__restore_dir *d, const struct config_cluster *c,
                              const struct member *member, struct errmsg *em)
 {
     const struct wal_opts o = {.disk = d->o->disk, .alloc = d->o->alloc};

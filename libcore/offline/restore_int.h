@@ -41,7 +41,7 @@ int offline__restore_dir_init(struct offline__restore_dir *d, const struct offli
 /* Makes the folders. */
 int offline__restore_dir_begin(struct offline__restore_dir *d, struct errmsg *em);
 /* Writes log and .snap file of `member`. */
-int offline__restore_dir_log(struct offline__restore_dir *d, const struct offline_cluster *c,
+int offline__restore_dir_log(struct offline__restore_dir *d, const struct config_cluster *c,
                              const struct member *member, struct errmsg *em);
 /* Gives all its name; durable when it returns 0. */
 int offline__restore_dir_place(struct offline__restore_dir *d, struct errmsg *em);

@@ -26,7 +26,7 @@ struct world {
     char store[REALDISK_PATH_BYTES_MAX + 16];
     char dir[2][REALDISK_PATH_BYTES_MAX + 16];
     struct arena arena;
-    struct offline_cluster cluster;
+    struct config_cluster cluster;
     struct errmsg em;
 };
 
@@ -37,7 +37,7 @@ static struct world world;
 static int parse(const char *text)
 {
     world.em.text[0] = '\0';
-    return offline_cluster_parse(text, "golden3", &world.arena, &world.cluster, &world.em);
+    return config_cluster_parse(text, "golden3", &world.arena, &world.cluster, &world.em);
 }
 
 /* The example of disk-format.md 6. */
@@ -51,8 +51,8 @@ static void ids_are_upstreams(void **state)
     assert_true(world.cluster.members[0].id == UINT64_C(7135781855441868016));
     assert_true(world.cluster.members[1].id == UINT64_C(7562143637537945398));
     assert_true(world.cluster.members[2].id == UINT64_C(11427897810101880175));
-    assert_non_null(offline_cluster_named(&world.cluster, bytes_str("n2")));
-    assert_null(offline_cluster_named(&world.cluster, bytes_str("n4")));
+    assert_non_null(config_cluster_named(&world.cluster, bytes_str("n2")));
+    assert_null(config_cluster_named(&world.cluster, bytes_str("n4")));
 }
 
 static void a_member_may_have_many_urls(void **state)
@@ -60,7 +60,7 @@ static void a_member_may_have_many_urls(void **state)
     (void)state;
     assert_int_equal(parse("a=http://1.2.3.4:1,b=http://1.2.3.4:2,a=http://1.2.3.4:3"), 0);
     assert_int_equal(world.cluster.count, 2);
-    assert_int_equal(offline_cluster_named(&world.cluster, bytes_str("a"))->peer_url_count, 2);
+    assert_int_equal(config_cluster_named(&world.cluster, bytes_str("a"))->peer_url_count, 2);
 }
 
 static void bad_clusters_are_refused(void **state)
@@ -76,8 +76,8 @@ static void bad_clusters_are_refused(void **state)
 static int check_urls(const char *one)
 {
     const struct bytes url = bytes_str(one);
-    return offline_cluster_check_urls(offline_cluster_named(&world.cluster, bytes_str("a")), &url,
-                                      1, &world.em);
+    return offline_cluster_check_urls(config_cluster_named(&world.cluster, bytes_str("a")), &url, 1,
+                                      &world.em);
 }
 
 static void urls_are_compared_by_address(void **state)
