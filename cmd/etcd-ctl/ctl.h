@@ -9,8 +9,8 @@
 #include "base/errmsg.h"
 #include "cli/command.h"
 #include "cli/out.h"
-#include "cli/print.h"
 #include "client/client.h"
+#include "print/print.h"
 
 #define CTL_VERSION     "3.7.1"
 #define CTL_API_VERSION "3.7"

@@ -8,9 +8,9 @@
 #include "base/arena.h"
 #include "cli/bar.h"
 #include "cli/command.h"
-#include "cli/rows.h"
 #include "offline/db_tool.h"
 #include "offline/snap_look.h"
+#include "print/rows.h"
 
 #define SNAP_TOOL_VERSION "3.7.1"
 

@@ -6,7 +6,6 @@
 
 #include "base/err.h"
 #include "base/text.h"
-#include "cli/rows.h"
 #include "convert/convert.h"
 #include "offline/check.h"
 #include "offline/compact.h"
@@ -15,6 +14,7 @@
 #include "offline/save.h"
 #include "os/filelock.h"
 #include "os/heap.h"
+#include "print/rows.h"
 #include "snap/datadir.h"
 #include "utl.h"
 

@@ -3,10 +3,10 @@
 #include <stdio.h>
 
 #include "base/err.h"
-#include "cli/print.h"
 #include "offline/wal_check.h"
 #include "os/disk.h"
 #include "os/heap.h"
+#include "print/print.h"
 #include "wal.h"
 
 enum { COLUMNS = 11, CELL_BYTES_MAX = 64 };

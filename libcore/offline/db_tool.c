@@ -5,10 +5,10 @@
 #include <stdio.h>
 
 #include "base/err.h"
-#include "cli/print.h"
 #include "offline/db_keys.h"
 #include "offline/db_status.h"
 #include "offline/wal_store.h"
+#include "print/print.h"
 #include "snap/datadir.h"
 
 enum { FAULTS_SHOWN_MAX = 1000 };

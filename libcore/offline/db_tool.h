@@ -6,8 +6,8 @@
 #define OFFLINE_DB_TOOL_H
 
 #include "cli/command.h"
-#include "cli/print.h"
 #include "offline/db_file.h"
+#include "print/print.h"
 
 /* Exit codes beside those of cli/cli.h; `diff` is like diff(1). */
 enum { OFFLINE_EXIT_DIFFERENT = 1, OFFLINE_EXIT_TROUBLE = 2, OFFLINE_EXIT_NOT_FOUND = 6 };

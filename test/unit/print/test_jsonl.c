@@ -1,8 +1,8 @@
 /* Pairs from JSON lines and back. */
-#include "cli/jsonl.h"
+#include "print/jsonl.h"
 
-#include "cli/print.h"
-#include "kit.h"
+#include "../cli/kit.h"
+#include "print/print.h"
 
 struct line {
     struct kit *k;

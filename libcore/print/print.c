@@ -1,11 +1,11 @@
 /* What the printers share: formats, JSON members, field lines. */
-#include "cli/print.h"
+#include "print/print.h"
 
 #include <string.h>
 
 #include "base/err.h"
-#include "cli/print_int.h"
 #include "pb/pack.h"
+#include "print/print_int.h"
 
 static const char *const FORMATS[] = {
     [CLI_SIMPLE] = "simple",     [CLI_JSON] = "json",   [CLI_FIELDS] = "fields",

@@ -1,12 +1,12 @@
 /* Inside cli: what the printers of all answers share. */
-#ifndef CLI_PRINT_INT_H
-#define CLI_PRINT_INT_H
+#ifndef PRINT_PRINT_INT_H
+#define PRINT_PRINT_INT_H
 
 #include <stdbool.h>
 #include <stdint.h>
 
 #include "cli/cli.h"
-#include "cli/print.h"
+#include "print/print.h"
 
 /* The answer has no such form; names the printer's format. */
 int cli__unsupported(const struct cli_printer *p, struct errmsg *em);

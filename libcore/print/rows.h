@@ -1,9 +1,9 @@
 /* Rows of named values in any format: lines, JSON lines, fields, a table. One thread. */
-#ifndef CLI_ROWS_H
-#define CLI_ROWS_H
+#ifndef PRINT_ROWS_H
+#define PRINT_ROWS_H
 
 #include "base/arena.h"
-#include "cli/print.h"
+#include "print/print.h"
 
 enum {
     CLI_COLUMNS_MAX = 8,

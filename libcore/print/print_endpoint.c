@@ -2,7 +2,7 @@
 #include <stdio.h>
 
 #include "base/text.h"
-#include "cli/print_int.h"
+#include "print/print_int.h"
 
 /* --- sizes -------------------------------------------------------------------------------------------- */
 

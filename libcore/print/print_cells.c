@@ -2,7 +2,7 @@
 #include <string.h>
 
 #include "base/err.h"
-#include "cli/print_int.h"
+#include "print/print_int.h"
 
 void cells__init(struct cells *c, const struct alloc *alloc)
 {

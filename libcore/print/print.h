@@ -1,6 +1,6 @@
 /* Answers in the five output formats (cli-etcdctl.md 5), byte for byte as scripts know them. */
-#ifndef CLI_PRINT_H
-#define CLI_PRINT_H
+#ifndef PRINT_PRINT_H
+#define PRINT_PRINT_H
 
 #include <stdbool.h>
 #include <stddef.h>

@@ -2,8 +2,8 @@
  *
  * Nothing is left out where it is zero, so that a filter finds each name in each line. Ids are hexadecimal strings, as other
  * commands take them, names those of the pairs' lines (print_jsonl.c): key_b64 for what is not UTF-8. */
-#include "cli/print_int.h"
 #include "pb/wire.h"
+#include "print/print_int.h"
 
 static void put_number(struct json *j, const char *name, int64_t v)
 {

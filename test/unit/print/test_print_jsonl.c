@@ -1,6 +1,6 @@
 /* JSON lines about leases and the cluster: a line a thing, each name in each line. */
-#include "cli/print.h"
-#include "kit.h"
+#include "../cli/kit.h"
+#include "print/print.h"
 
 static struct cli_printer printer(struct kit *k)
 {

@@ -1,5 +1,5 @@
 /* Answers about the cluster: members and alarms. */
-#include "cli/print_int.h"
+#include "print/print_int.h"
 
 /* --- members ------------------------------------------------------------------------------------------- */
 

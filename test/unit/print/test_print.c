@@ -1,7 +1,7 @@
 /* The five output formats. */
-#include "cli/print.h"
-#include "kit.h"
+#include "../cli/kit.h"
 #include "pb/pack.h"
+#include "print/print.h"
 
 struct run {
     struct kit *k;

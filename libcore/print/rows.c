@@ -1,5 +1,5 @@
 /* Rows of values: lines, JSON lines, fields, a table. */
-#include "cli/rows.h"
+#include "print/rows.h"
 
 #include "base/assert.h"
 #include "base/err.h"

@@ -1,6 +1,6 @@
 /* Lines of JSON as input: the inverse of what cli_put_pair() writes. */
-#ifndef CLI_JSONL_H
-#define CLI_JSONL_H
+#ifndef PRINT_JSONL_H
+#define PRINT_JSONL_H
 
 #include <stdbool.h>
 #include <stdint.h>

@@ -1,10 +1,10 @@
-/* JSON lines: one object a line, for pipes. `get -w jsonl` writes what `put --jsonl` reads (cli/jsonl.h).
+/* JSON lines: one object a line, for pipes. `get -w jsonl` writes what `put --jsonl` reads (print/jsonl.h).
  *
  * Keys and values stand as they are where they are UTF-8, else as base64 under a name that says so. Numbers that another
  * program might round, the lease ids, are hexadecimal strings. A pair that was deleted or replaced is a line like any other, so
  * what `del --prev-kv` printed can be put again. */
-#include "cli/print_int.h"
 #include "pb/wire.h"
+#include "print/print_int.h"
 
 /* "name": or "name_b64": with the bytes. */
 static void put_text(struct json *j, const char *name, const char *name_b64, ProtobufCBinaryData d)

@@ -1,6 +1,6 @@
 /* Answers about leases. In json the header's fields stand in the answer itself, and nothing is left out. */
 #include "base/err.h"
-#include "cli/print_int.h"
+#include "print/print_int.h"
 
 /* --- json --------------------------------------------------------------------------------------------- */
 

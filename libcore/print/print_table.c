@@ -3,7 +3,7 @@
 
 #include "base/assert.h"
 #include "base/text.h"
-#include "cli/print.h"
+#include "print/print.h"
 
 enum { COLUMNS_MAX = 16 };
 

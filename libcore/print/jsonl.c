@@ -1,5 +1,5 @@
 /* A pair from a JSON line. */
-#include "cli/jsonl.h"
+#include "print/jsonl.h"
 
 #include <string.h>
 

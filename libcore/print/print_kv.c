@@ -1,8 +1,8 @@
 /* Answers about keys: get, put, del, txn. */
 #include <string.h>
 
-#include "cli/print_int.h"
 #include "os/heap.h"
+#include "print/print_int.h"
 
 /* --- one pair -------------------------------------------------------------------------------------- */
 

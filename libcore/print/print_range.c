@@ -2,9 +2,9 @@
  * is never held as a whole. Each format has the header first and the counts last, protobuf too: a message is the
  * concatenation of its fields. */
 #include "base/err.h"
-#include "cli/print_int.h"
 #include "pb/pack.h"
 #include "pb/wire.h"
+#include "print/print_int.h"
 
 enum { FIELD_HEADER = 1, FIELD_KVS = 2, FIELD_MORE = 3, FIELD_COUNT = 4 };
 

@@ -1,5 +1,5 @@
 /* What a watch hears, response by response (cli-etcdctl.md 7.5). */
-#include "cli/print_int.h"
+#include "print/print_int.h"
 
 static const char *type_name(const Mvccpb__Event *e)
 {
