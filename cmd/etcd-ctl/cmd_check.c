@@ -7,6 +7,12 @@
 #include "os/clock.h"
 #include "os/proc.h"
 
+struct ctl_check_values {
+    struct bytes load, prefix;
+    bool auto_compact, auto_defrag;
+    int64_t duration_ns; /* of perf */
+};
+
 #define NS_PER_S UINT64_C(1000000000)
 enum {
     PERF_KEY_BYTES = 256,
@@ -215,7 +221,7 @@ static bool judge(struct cli_out *out, const struct check_report *r, uint64_t ra
     return good;
 }
 
-int ctl_check_perf(void *arg, struct cli_call *call, struct errmsg *em)
+static int ctl_check_perf(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
     const struct ctl_check_values *v = call->values;
@@ -251,7 +257,7 @@ static int no_memory_figure(struct ctl *ctl, const char *when)
     return CLI_ERROR;
 }
 
-int ctl_check_datascale(void *arg, struct cli_call *call, struct errmsg *em)
+static int ctl_check_datascale(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
     const struct ctl_check_values *v = call->values;
@@ -284,3 +290,65 @@ int ctl_check_datascale(void *arg, struct cli_call *call, struct errmsg *em)
                (after - before) / (1024 * 1024));
     return CLI_OK;
 }
+
+/* --- command table ---------------------------------------------------------------------------- */
+
+enum { CHECK_ROW_COUNT = 4 };
+#define CHECK(field) offsetof(struct ctl_check_values, field)
+#define CHECK_FLAGS(keys)                                                                          \
+    {"auto-compact",                                                                               \
+     CLI_BOOL,                                                                                     \
+     0,                                                                                            \
+     CHECK(auto_compact),                                                                          \
+     NULL,                                                                                         \
+     "compact the history when the keys have been deleted",                                        \
+     NULL},                                                                                        \
+        {"auto-defrag", CLI_BOOL, 0, CHECK(auto_defrag), NULL, "defragment all endpoints then",    \
+         NULL},                                                                                    \
+        {"load",                                                                                   \
+         CLI_STRING,                                                                               \
+         0,                                                                                        \
+         CHECK(load),                                                                              \
+         "s",                                                                                      \
+         "s(mall), m(edium), l(arge) or xl(arge)",                                                 \
+         "small medium large xLarge"},                                                             \
+    {                                                                                              \
+        "prefix", CLI_STRING, 0, CHECK(prefix), keys, "what the keys begin with", NULL             \
+    }
+static const struct cli_flag CHECK_ROWS[] = {CHECK_FLAGS("/etcdctl-check-datascale/")};
+static const struct cli_flag PERF_ROWS[] = {
+    CHECK_FLAGS("/etcdctl-check-perf/"),
+    {"duration", CLI_DURATION, 0, CHECK(duration_ns), "60s", "how long to put keys", NULL}};
+
+static const struct cli_command CHECK_SUBS[] = {
+    {.name = "datascale",
+     .usage = "[options]",
+     .brief = "See how much memory a member needs for keys of a load",
+     .details =
+         "See how much memory the first endpoint needs for the keys of a load. Loads: s 10000, m "
+         "100000,\nl 1000000, xl 3000000 keys of 512 bytes with values of 512 bytes.",
+     .rows = CHECK_ROWS,
+     .row_count = CHECK_ROW_COUNT,
+     .values_bytes = sizeof(struct ctl_check_values),
+     .run = ctl_check_datascale},
+    {.name = "perf",
+     .usage = "[options]",
+     .brief = "See whether the cluster is fast enough for a load",
+     .details =
+         "See whether the cluster is fast enough for a load, in 60 seconds. Loads: s 150 puts a "
+         "second by\n50 clients, m 1000 by 200, l 8000 by 500, xl 15000 by 1000; keys of 256 "
+         "bytes, "
+         "values of 1024.",
+     .rows = PERF_ROWS,
+     .row_count = CHECK_ROW_COUNT + 1,
+     .values_bytes = sizeof(struct ctl_check_values),
+     .run = ctl_check_perf},
+};
+
+const struct cli_command ctl_check_command = {
+    .name = "check",
+    .brief = "Is the cluster fast enough, and large enough?",
+    .group = CTL_GROUP_UTILITY,
+    .subs = CHECK_SUBS,
+    .sub_count = sizeof CHECK_SUBS / sizeof *CHECK_SUBS,
+};

@@ -1,49 +1,16 @@
-/* member list, alarm list, alarm disarm, version. */
+/* alarm list, alarm disarm, version. */
 #include <string.h>
 
 #include "base/err.h"
-#include "cli/kv.h"
 #include "ctl.h"
 
-int ctl_version(void *arg, struct cli_call *call, struct errmsg *em)
+static int ctl_version(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
     (void)em;
     cli_printf(&ctl->out, "%s version: %s\nAPI version: %s\n", call->program->name, CTL_VERSION,
                CTL_API_VERSION);
     return CLI_OK;
-}
-
-/* --- members ------------------------------------------------------------------------------------- */
-
-static const struct ctl_rpc MEMBER_LIST = {
-    .path = "/etcdserverpb.Cluster/MemberList",
-    .answer = &etcdserverpb__member_list_response__descriptor,
-    .read = true};
-
-int ctl_members(const struct ctl *ctl, struct client *c, bool serializable, struct arena *arena,
-                Etcdserverpb__MemberListResponse **out, struct errmsg *em)
-{
-    Etcdserverpb__MemberListRequest request = ETCDSERVERPB__MEMBER_LIST_REQUEST__INIT;
-    ProtobufCMessage *answer = NULL;
-    request.linearizable = !serializable;
-    int status = ctl_call(ctl, c, &MEMBER_LIST, &request.base, arena, &answer, em, NULL);
-    *out = (void *)answer;
-    return status;
-}
-
-int ctl_member_list(void *arg, struct cli_call *call, struct errmsg *em)
-{
-    struct ctl *ctl = arg;
-    const struct ctl_member_list_values *v = call->values;
-    Etcdserverpb__MemberListResponse *answer = NULL;
-    bool serializable = false;
-    /* Upstream's message quotes the flag of get, whose default this is. */
-    int status = cli_consistency(v->consistency, "l", &serializable, em);
-    if (status == CLI_OK) status = ctl_connect(ctl, call, em);
-    if (status == CLI_OK)
-        status = ctl_members(ctl, ctl->client, serializable, &ctl->arena, &answer, em);
-    return status == CLI_OK ? cli_print_members(&ctl->printer, answer, em) : status;
 }
 
 /* --- alarms -------------------------------------------------------------------------------------- */
@@ -69,7 +36,7 @@ int ctl_alarms(const struct ctl *ctl, struct client *c, struct arena *arena,
     return call_alarm(ctl, c, &request, arena, out, em);
 }
 
-int ctl_alarm_list(void *arg, struct cli_call *call, struct errmsg *em)
+static int ctl_alarm_list(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
     Etcdserverpb__AlarmResponse *answer = NULL;
@@ -100,7 +67,7 @@ static int disarm_all(struct ctl *ctl, Etcdserverpb__AlarmResponse *list, struct
     return CLI_OK;
 }
 
-int ctl_alarm_disarm(void *arg, struct cli_call *call, struct errmsg *em)
+static int ctl_alarm_disarm(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
     Etcdserverpb__AlarmResponse *list = NULL;
@@ -111,3 +78,25 @@ int ctl_alarm_disarm(void *arg, struct cli_call *call, struct errmsg *em)
     if (status == CLI_OK) status = disarm_all(ctl, list, em);
     return status == CLI_OK ? cli_print_alarms(&ctl->printer, list, em) : status;
 }
+
+/* --- command table ---------------------------------------------------------------------------- */
+
+static const struct cli_command ALARM_SUBS[] = {
+    {.name = "disarm", .brief = "Clear all alarms", .run = ctl_alarm_disarm},
+    {.name = "list", .brief = "List all alarms", .run = ctl_alarm_list},
+};
+
+const struct cli_command ctl_alarm_command = {
+    .name = "alarm",
+    .brief = "List or clear alarms",
+    .group = CTL_GROUP_CLUSTER,
+    .subs = ALARM_SUBS,
+    .sub_count = sizeof ALARM_SUBS / sizeof *ALARM_SUBS,
+};
+
+const struct cli_command ctl_version_command = {
+    .name = "version",
+    .brief = "Print the version",
+    .group = CTL_GROUP_UTILITY,
+    .run = ctl_version,
+};

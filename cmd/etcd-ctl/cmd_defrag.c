@@ -45,7 +45,7 @@ static int defragment(struct ctl *ctl, struct bytes *endpoint, bool *failed, str
     return CLI_OK;
 }
 
-int ctl_defrag(void *arg, struct cli_call *call, struct errmsg *em)
+static int ctl_defrag(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
     const struct ctl_endpoint_values *v = call->values;
@@ -60,3 +60,15 @@ int ctl_defrag(void *arg, struct cli_call *call, struct errmsg *em)
     /* What went wrong was said above, so nothing more is. */
     return status == CLI_OK && any_failed ? (int)CLI_ERROR : status;
 }
+
+/* --- command table ---------------------------------------------------------------------------- */
+
+const struct cli_command ctl_defrag_command = {
+    .name = "defrag",
+    .brief = "Give free space of the store back, member by member",
+    .group = CTL_GROUP_CLUSTER,
+    .rows = ctl_endpoint_rows,
+    .row_count = 1,
+    .values_bytes = sizeof(struct ctl_endpoint_values),
+    .run = ctl_defrag,
+};

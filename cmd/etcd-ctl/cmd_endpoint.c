@@ -9,6 +9,10 @@
 #include "os/heap.h"
 #include "os/thread.h"
 
+struct ctl_hashkv_values {
+    int64_t revision;
+};
+
 enum { ANSWER_BYTES_MAX = 64 * 1024 * 1024, HEALTH_TEXT_BYTES_MAX = ERRMSG_BYTES_MAX };
 
 /* --- which endpoints -------------------------------------------------------------------------------- */
@@ -85,7 +89,7 @@ static const struct ctl_rpc STATUS = {.path = "/etcdserverpb.Maintenance/Status"
                                       .answer = &etcdserverpb__status_response__descriptor,
                                       .read = true};
 
-int ctl_endpoint_status(void *arg, struct cli_call *call, struct errmsg *em)
+static int ctl_endpoint_status(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
     const Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
@@ -115,7 +119,7 @@ static const struct ctl_rpc HASHKV = {.path = "/etcdserverpb.Maintenance/HashKV"
                                       .answer = &etcdserverpb__hash_kvresponse__descriptor,
                                       .read = true};
 
-int ctl_endpoint_hashkv(void *arg, struct cli_call *call, struct errmsg *em)
+static int ctl_endpoint_hashkv(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
     const struct ctl_hashkv_values *v = call->values;
@@ -226,7 +230,7 @@ static void check_all(struct check *checks, size_t count)
     }
 }
 
-int ctl_endpoint_health(void *arg, struct cli_call *call, struct errmsg *em)
+static int ctl_endpoint_health(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
     struct cli_words endpoints;
@@ -248,3 +252,46 @@ int ctl_endpoint_health(void *arg, struct cli_call *call, struct errmsg *em)
     if (status != CLI_OK || !any_failed) return status;
     return cli_fail(em, CLI_ERROR, "unhealthy cluster");
 }
+
+/* --- command table ---------------------------------------------------------------------------- */
+
+const struct cli_flag ctl_endpoint_rows[1] = {
+    {"cluster", CLI_BOOL, 0, offsetof(struct ctl_endpoint_values, cluster), NULL,
+     "take the endpoints from the cluster's member list", NULL}};
+
+static const struct cli_flag HASHKV_ROWS[] = {{"rev", CLI_INT, 0,
+                                               offsetof(struct ctl_hashkv_values, revision), NULL,
+                                               "newest revision to hash; 0 means all", NULL}};
+
+static const struct cli_command ENDPOINT_SUBS[] = {
+    {.name = "hashkv",
+     .brief = "Print the hash of each endpoint's history of keys",
+     .rows = HASHKV_ROWS,
+     .row_count = 1,
+     .values_bytes = sizeof(struct ctl_hashkv_values),
+     .run = ctl_endpoint_hashkv},
+    {.name = "health",
+     .brief = "Check whether each endpoint can commit",
+     .run = ctl_endpoint_health},
+    {.name = "status",
+     .brief = "Print the state of each endpoint",
+     .details = "Print the state of each endpoint.\n\n"
+                "In format simple a line holds, between commas: endpoint, id, version, storage "
+                "version, size of\n"
+                "the store, size in use, percentage not in use, quota, whether it leads, whether "
+                "it is a learner,\n"
+                "term, raft index, applied index, errors, downgrade target, whether a downgrade is "
+                "enabled.",
+     .run = ctl_endpoint_status},
+};
+
+const struct cli_command ctl_endpoint_command = {
+    .name = "endpoint",
+    .brief = "Health, state and hashes of endpoints",
+    .group = CTL_GROUP_CLUSTER,
+    .rows = ctl_endpoint_rows,
+    .row_count = 1,
+    .values_bytes = sizeof(struct ctl_endpoint_values),
+    .subs = ENDPOINT_SUBS,
+    .sub_count = sizeof ENDPOINT_SUBS / sizeof *ENDPOINT_SUBS,
+};

@@ -364,7 +364,7 @@ static int get(struct ctl *ctl, const struct cli_get_values *v,
     return cli_fail(em, CLI_NOT_FOUND, "key not found");
 }
 
-int ctl_get(void *arg, struct cli_call *call, struct errmsg *em)
+static int ctl_get(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
     const struct cli_get_values *v = call->values;
@@ -377,7 +377,7 @@ int ctl_get(void *arg, struct cli_call *call, struct errmsg *em)
 }
 
 /* What `import` and `put` read. */
-int ctl_export(void *arg, struct cli_call *call, struct errmsg *em)
+static int ctl_export(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
     struct cli_get_values v = *(const struct cli_get_values *)call->values;
@@ -394,3 +394,41 @@ int ctl_export(void *arg, struct cli_call *call, struct errmsg *em)
         ctl->printer.format = CLI_JSONL;
     return status == CLI_OK ? get(ctl, &v, &request, em) : status;
 }
+
+/* --- command table ---------------------------------------------------------------------------- */
+
+#define EXPORT(field) offsetof(struct cli_get_values, field)
+static const struct cli_flag EXPORT_ROWS[] = {
+    {"consistency", CLI_STRING, 0, EXPORT(consistency), "l",
+     "ask the cluster first (l), or take what this member has (s)", "l s"},
+    {"keys-only", CLI_BOOL, 0, EXPORT(keys_only), NULL, "leave the values out", NULL},
+    {"null", CLI_BOOL, '0', EXPORT(null), NULL, "no JSON: a zero byte behind each key and value",
+     NULL},
+    {"rev", CLI_INT, 0, EXPORT(revision), NULL, "as it was at this revision; 0 means now", NULL}};
+
+const struct cli_command ctl_get_command = {
+    .name = "get",
+    .usage = "[options] <key> [range_end]",
+    .brief = "Get a key or a range of keys",
+    .group = CTL_GROUP_KV,
+    .rows = cli_get_rows,
+    .row_count = CLI_GET_ALL_ROWS,
+    .values_bytes = sizeof(struct cli_get_values),
+    .run = ctl_get,
+};
+
+const struct cli_command ctl_export_command = {
+    .name = "export",
+    .usage = "[options] [prefix]",
+    .brief = "Print keys and values as import reads them",
+    .details =
+        "Print the keys that begin with a prefix, or all, at one revision, as JSON lines:\n"
+        "{\"key\":...,\"value\":...} with revisions, version and lease; key_b64 and value_b64 "
+        "for what is no text.\n\n"
+        "    etcd-ctl export /app/ | etcd-ctl --endpoints=other:2379 import",
+    .group = CTL_GROUP_KV,
+    .rows = EXPORT_ROWS,
+    .row_count = sizeof EXPORT_ROWS / sizeof *EXPORT_ROWS,
+    .values_bytes = sizeof(struct cli_get_values),
+    .run = ctl_export,
+};

@@ -7,6 +7,10 @@
 #include "cli/kv.h"
 #include "ctl.h"
 
+struct ctl_compaction_values {
+    bool physical;
+};
+
 /* --- put ---------------------------------------------------------------------------------------- */
 
 static const struct ctl_rpc PUT = {.path = "/etcdserverpb.KV/Put",
@@ -21,7 +25,7 @@ static int put_bulk(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
     return status == CLI_OK ? bulk_run(ctl, call, &o, em) : status;
 }
 
-int ctl_put(void *arg, struct cli_call *call, struct errmsg *em)
+static int ctl_put(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
     const struct cli_put_values *v = call->values;
@@ -39,7 +43,7 @@ int ctl_put(void *arg, struct cli_call *call, struct errmsg *em)
 }
 
 /* put --jsonl, under the name it is looked for. */
-int ctl_import(void *arg, struct cli_call *call, struct errmsg *em)
+static int ctl_import(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct bulk_opts o = {.lease = 0};
     int status = bulk_opts_of(call->values, &call->args, "import", false, &o, em);
@@ -60,7 +64,7 @@ static int del_bulk(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
     return status == CLI_OK ? bulk_run(ctl, call, &o, em) : status;
 }
 
-int ctl_del(void *arg, struct cli_call *call, struct errmsg *em)
+static int ctl_del(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
     const struct cli_del_values *v = call->values;
@@ -81,7 +85,7 @@ int ctl_del(void *arg, struct cli_call *call, struct errmsg *em)
 static const struct ctl_rpc COMPACT = {.path = "/etcdserverpb.KV/Compact",
                                        .answer = &etcdserverpb__compaction_response__descriptor};
 
-int ctl_compaction(void *arg, struct cli_call *call, struct errmsg *em)
+static int ctl_compaction(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
     const struct ctl_compaction_values *v = call->values;
@@ -100,3 +104,75 @@ int ctl_compaction(void *arg, struct cli_call *call, struct errmsg *em)
         cli_printf(&ctl->out, "compacted revision %lld\n", (long long)request.revision);
     return status;
 }
+
+/* --- command table ---------------------------------------------------------------------------- */
+
+static const struct cli_flag COMPACTION_ROWS[] = {
+    {"physical", CLI_BOOL, 0, offsetof(struct ctl_compaction_values, physical), NULL,
+     "wait until the old revisions are removed from the store", NULL}};
+
+#define BULK(field) offsetof(struct cli_bulk_values, field)
+static const struct cli_flag IMPORT_ROWS[] = {
+    {"batch", CLI_INT, 0, BULK(batch), "100", "pairs put together", NULL},
+    {"no-leases", CLI_BOOL, 0, BULK(no_leases), NULL, "ignore the leases that lines name", NULL},
+    {"skip", CLI_INT, 0, BULK(skip), NULL, "pass over so many lines or pairs first", NULL},
+    {"stdin0", CLI_BOOL, 0, BULK(stdin0), NULL, "no JSON: a zero byte behind each key and value",
+     NULL}};
+
+const struct cli_command ctl_put_command = {
+    .name = "put",
+    .usage = "[options] <key> <value> (<value> can also be given from stdin)",
+    .brief = "Set a key",
+    .details =
+        "Set a key to a value.\n\n"
+        "Without <value> all of standard input is the value, byte for byte, the last "
+        "newline too.\n"
+        "A key or value that begins with a dash needs -- before it: put -- -key -value.\n\n"
+        "With --jsonl or --stdin0 many pairs come from standard input and are put in batches; the "
+        "number is\n"
+        "printed. A line that fails is named, and what was written is said.",
+    .group = CTL_GROUP_KV,
+    .rows = cli_put_rows,
+    .row_count = CLI_PUT_ALL_ROWS,
+    .values_bytes = sizeof(struct cli_put_values),
+    .run = ctl_put,
+};
+
+const struct cli_command ctl_del_command = {
+    .name = "del",
+    .usage = "[options] <key> [range_end]",
+    .brief = "Delete a key or a range of keys [key, range_end)",
+    .group = CTL_GROUP_KV,
+    .rows = cli_del_rows,
+    .row_count = CLI_DEL_ALL_ROWS,
+    .values_bytes = sizeof(struct cli_del_values),
+    .run = ctl_del,
+};
+
+const struct cli_command ctl_compaction_command = {
+    .name = "compaction",
+    .usage = "[options] <revision>",
+    .brief = "Drop the history before a revision",
+    .group = CTL_GROUP_KV,
+    .rows = COMPACTION_ROWS,
+    .row_count = 1,
+    .values_bytes = sizeof(struct ctl_compaction_values),
+    .run = ctl_compaction,
+};
+
+const struct cli_command ctl_import_command = {
+    .name = "import",
+    .usage = "[options]",
+    .brief = "Put keys and values from standard input",
+    .details =
+        "Put keys and values from standard input, many at once, and print how many. The same as "
+        "put "
+        "--jsonl.\n\n"
+        "When a line fails, standard error names it and says how many keys were written and how "
+        "to go on.",
+    .group = CTL_GROUP_KV,
+    .rows = IMPORT_ROWS,
+    .row_count = sizeof IMPORT_ROWS / sizeof *IMPORT_ROWS,
+    .values_bytes = sizeof(struct cli_bulk_values),
+    .run = ctl_import,
+};

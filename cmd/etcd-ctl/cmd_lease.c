@@ -9,6 +9,14 @@
 #include "pb/pack.h"
 #include "pb/unpack.h"
 
+struct ctl_time_to_live_values {
+    bool keys;
+};
+
+struct ctl_keep_alive_values {
+    bool once;
+};
+
 enum { ANSWER_BYTES_MAX = 1024 * 1024 };
 #define NS_PER_S UINT64_C(1000000000)
 #define RETRY_NS (NS_PER_S / 2)
@@ -36,7 +44,7 @@ static int enclose(struct errmsg *em, const char *what)
 
 /* --- grant and revoke ---------------------------------------------------------------------------------- */
 
-int ctl_lease_grant(void *arg, struct cli_call *call, struct errmsg *em)
+static int ctl_lease_grant(void *arg, struct cli_call *call, struct errmsg *em)
 {
     static const struct ctl_rpc RPC = {.path = "/etcdserverpb.Lease/LeaseGrant",
                                        .answer = &etcdserverpb__lease_grant_response__descriptor};
@@ -55,7 +63,7 @@ int ctl_lease_grant(void *arg, struct cli_call *call, struct errmsg *em)
     return cli_print_grant(&ctl->printer, (void *)answer, em);
 }
 
-int ctl_lease_revoke(void *arg, struct cli_call *call, struct errmsg *em)
+static int ctl_lease_revoke(void *arg, struct cli_call *call, struct errmsg *em)
 {
     static const struct ctl_rpc RPC = {.path = "/etcdserverpb.Lease/LeaseRevoke",
                                        .answer = &etcdserverpb__lease_revoke_response__descriptor};
@@ -72,7 +80,7 @@ int ctl_lease_revoke(void *arg, struct cli_call *call, struct errmsg *em)
 
 /* --- time to live, list ---------------------------------------------------------------------------------- */
 
-int ctl_lease_time_to_live(void *arg, struct cli_call *call, struct errmsg *em)
+static int ctl_lease_time_to_live(void *arg, struct cli_call *call, struct errmsg *em)
 {
     static const struct ctl_rpc RPC = {
         .path = "/etcdserverpb.Lease/LeaseTimeToLive",
@@ -93,7 +101,7 @@ int ctl_lease_time_to_live(void *arg, struct cli_call *call, struct errmsg *em)
     return cli_print_time_to_live(&ctl->printer, (void *)answer, v->keys, em);
 }
 
-int ctl_lease_list(void *arg, struct cli_call *call, struct errmsg *em)
+static int ctl_lease_list(void *arg, struct cli_call *call, struct errmsg *em)
 {
     static const struct ctl_rpc RPC = {.path = "/etcdserverpb.Lease/LeaseLeases",
                                        .answer = &etcdserverpb__lease_leases_response__descriptor,
@@ -257,7 +265,7 @@ static int keep(struct keeper *k, struct errmsg *em)
     return CLI_OK;
 }
 
-int ctl_lease_keep_alive(void *arg, struct cli_call *call, struct errmsg *em)
+static int ctl_lease_keep_alive(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
     const struct ctl_keep_alive_values *v = call->values;
@@ -271,3 +279,47 @@ int ctl_lease_keep_alive(void *arg, struct cli_call *call, struct errmsg *em)
     arena_deinit(&k.arena);
     return status;
 }
+
+/* --- command table ---------------------------------------------------------------------------- */
+
+static const struct cli_flag TIME_TO_LIVE_ROWS[] = {
+    {"keys", CLI_BOOL, 0, offsetof(struct ctl_time_to_live_values, keys), NULL,
+     "list the keys that hang on the lease, too", NULL}};
+
+static const struct cli_flag KEEP_ALIVE_ROWS[] = {{"once", CLI_BOOL, 0,
+                                                   offsetof(struct ctl_keep_alive_values, once),
+                                                   NULL, "renew once and end", NULL}};
+
+static const struct cli_command LEASE_SUBS[] = {
+    {.name = "grant",
+     .usage = "<ttl>",
+     .brief = "Make a lease that runs out after some seconds",
+     .run = ctl_lease_grant},
+    {.name = "keep-alive",
+     .usage = "[options] <leaseID>",
+     .brief = "Keep a lease alive",
+     .rows = KEEP_ALIVE_ROWS,
+     .row_count = 1,
+     .values_bytes = sizeof(struct ctl_keep_alive_values),
+     .run = ctl_lease_keep_alive},
+    {.name = "list", .brief = "List all leases", .run = ctl_lease_list},
+    {.name = "revoke",
+     .usage = "<leaseID>",
+     .brief = "End a lease and delete its keys",
+     .run = ctl_lease_revoke},
+    {.name = "timetolive",
+     .usage = "<leaseID> [options]",
+     .brief = "Show how long a lease still lives",
+     .rows = TIME_TO_LIVE_ROWS,
+     .row_count = 1,
+     .values_bytes = sizeof(struct ctl_time_to_live_values),
+     .run = ctl_lease_time_to_live},
+};
+
+const struct cli_command ctl_lease_command = {
+    .name = "lease",
+    .brief = "Leases: keys that go when nobody renews them",
+    .group = CTL_GROUP_KV,
+    .subs = LEASE_SUBS,
+    .sub_count = sizeof LEASE_SUBS / sizeof *LEASE_SUBS,
+};

@@ -17,6 +17,10 @@
 #include "os/sha256.h"
 #include "pb/wire.h"
 
+struct ctl_snapshot_values {
+    int64_t stall_timeout_ns;
+};
+
 enum {
     PIECE_BYTES_MAX = INT32_MAX,
     WRITE_BYTES = 256 * 1024,
@@ -259,7 +263,7 @@ static int one_endpoint(const struct ctl *ctl, struct errmsg *em)
     return status;
 }
 
-int ctl_snapshot_save(void *arg, struct cli_call *call, struct errmsg *em)
+static int ctl_snapshot_save(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
     const struct ctl_snapshot_values *v = call->values;
@@ -282,3 +286,34 @@ int ctl_snapshot_save(void *arg, struct cli_call *call, struct errmsg *em)
     sha256_free(s.sum);
     return status;
 }
+
+/* --- command table ---------------------------------------------------------------------------- */
+
+static const struct cli_flag SNAPSHOT_ROWS[] = {
+    {"stall-timeout", CLI_DURATION, 0, offsetof(struct ctl_snapshot_values, stall_timeout_ns), NULL,
+     "give up when no data came for so long; 0 means never", NULL}};
+
+static const struct cli_command SNAPSHOT_SUBS[] = {
+    {.name = "save",
+     .usage = "<filename>",
+     .brief = "Save the store of one member to a file",
+     .details =
+         "Save the store of one member to a file, or with - to standard output.\n\n"
+         "The file is written as <filename>.part, its checksum compared, and it is synced before "
+         "it is renamed.\n"
+         "There is no time limit unless --command-timeout is given.",
+     .rows = SNAPSHOT_ROWS,
+     .row_count = 1,
+     .values_bytes = sizeof(struct ctl_snapshot_values),
+     .run = ctl_snapshot_save},
+};
+
+const struct cli_command ctl_snapshot_command = {
+    .name = "snapshot",
+    .brief = "Copies of a member's store",
+    .details = "Copies of a member's store. As in upstream since 3.6, what needs no server is not "
+               "done here:\nuse `etcd-utl snapshot restore` and `etcd-utl snapshot status`.",
+    .group = CTL_GROUP_CLUSTER,
+    .subs = SNAPSHOT_SUBS,
+    .sub_count = sizeof SNAPSHOT_SUBS / sizeof *SNAPSHOT_SUBS,
+};

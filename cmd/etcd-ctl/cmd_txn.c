@@ -7,6 +7,10 @@
 #include "cli/txn.h"
 #include "ctl.h"
 
+struct ctl_txn_values {
+    bool interactive;
+};
+
 enum { READ_BYTES = 64 * 1024 };
 
 static const struct ctl_rpc TXN = {.path = "/etcdserverpb.KV/Txn",
@@ -92,7 +96,7 @@ static int read_txn(struct ctl *ctl, const struct cli_call *call, struct cli_txn
     return status;
 }
 
-int ctl_txn(void *arg, struct cli_call *call, struct errmsg *em)
+static int ctl_txn(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
     struct cli_txn t;
@@ -106,3 +110,38 @@ int ctl_txn(void *arg, struct cli_call *call, struct errmsg *em)
         status = ctl_call(ctl, ctl->client, &TXN, &t.request.base, &ctl->arena, &answer, em, NULL);
     return status == CLI_OK ? cli_print_txn(&ctl->printer, (const void *)answer, em) : status;
 }
+
+/* --- command table ---------------------------------------------------------------------------- */
+
+static const struct cli_flag TXN_ROWS[] = {{"interactive", CLI_BOOL, 'i',
+                                            offsetof(struct ctl_txn_values, interactive), NULL,
+                                            "say what to type next", NULL}};
+
+static const char TXN_DETAILS[] =
+    "Do all of some requests or none, depending on comparisons read from standard input.\n\n"
+    "Three parts are read, each ended by an empty line: comparisons, requests for when all of "
+    "them\n"
+    "hold, requests for when one does not.\n\n"
+    "    comparison   TARGET(\"KEY\") OP \"VALUE\"     TARGET: ver create mod val lease; OP: = != "
+    "< "
+    ">\n"
+    "    request      get|put|del ARGUMENTS       as on the command line, with the same flags\n\n"
+    "Example:\n\n"
+    "    mod(\"key1\") > \"0\"\n\n"
+    "    put key1 \"changed\"\n\n"
+    "    put key1 \"created\"\n"
+    "    put key2 \"created, too\"\n\n"
+    "Words in double quotes may hold the escapes of Go, words in single quotes hold what they "
+    "hold.";
+
+const struct cli_command ctl_txn_command = {
+    .name = "txn",
+    .usage = "[options]",
+    .brief = "Do all of some requests or none, read from standard input",
+    .details = TXN_DETAILS,
+    .group = CTL_GROUP_KV,
+    .rows = TXN_ROWS,
+    .row_count = 1,
+    .values_bytes = sizeof(struct ctl_txn_values),
+    .run = ctl_txn,
+};

@@ -365,7 +365,7 @@ static int interact(struct watching *w, const struct watch_env *env, struct errm
     return status;
 }
 
-int ctl_watch(void *arg, struct cli_call *call, struct errmsg *em)
+static int ctl_watch(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
     const struct ctl_watch_values *v = call->values;
@@ -387,3 +387,24 @@ int ctl_watch(void *arg, struct cli_call *call, struct errmsg *em)
     arena_deinit(&w.arena);
     return status;
 }
+
+/* --- command table ---------------------------------------------------------------------------- */
+
+const struct cli_command ctl_watch_command = {
+    .name = "watch",
+    .usage = "[options] [<key> [range_end]] [-- <command> [arguments]]",
+    .brief = "Print the events of keys as they happen",
+    .details =
+        "Print the events of keys as they happen, or run a command for each.\n\n"
+        "Key and range may also come from ETCDCTL_WATCH_KEY and ETCDCTL_WATCH_RANGE_END. The "
+        "command finds\n"
+        "ETCD_WATCH_REVISION, ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY and ETCD_WATCH_VALUE in its "
+        "environment,\n"
+        "the last three in quotes. With --interactive, lines of standard input are `watch ...` "
+        "or `progress`.",
+    .group = CTL_GROUP_KV,
+    .rows = ctl_watch_rows,
+    .row_count = CTL_WATCH_ROWS,
+    .values_bytes = sizeof(struct ctl_watch_values),
+    .run = ctl_watch,
+};

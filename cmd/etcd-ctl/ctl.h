@@ -44,9 +44,24 @@ struct ctl {
     struct client *client;       /* of ctl_connect(); NULL before */
 };
 
-extern const struct cli_command ctl_root;
-extern const char *const ctl_groups[];
-enum { CTL_GROUPS = 5 };
+/* The headings of help. */
+enum {
+    CTL_GROUP_KV,
+    CTL_GROUP_CLUSTER,
+    CTL_GROUP_CONCURRENCY,
+    CTL_GROUP_AUTH,
+    CTL_GROUP_UTILITY,
+    CTL_GROUPS
+};
+extern const char *const ctl_groups[CTL_GROUPS];
+
+/* Each top-level command is defined, with its flags and subcommands, in the file that runs it. */
+#define COMMAND(name) extern const struct cli_command ctl_##name##_command;
+#include "commands.def"
+#undef COMMAND
+
+/* Returns the root of the command tree, in static storage. Call it before any thread starts. */
+const struct cli_command *ctl_root(void);
 
 /* --- settings and client (client.c) ------------------------------------------------------------- */
 
@@ -101,61 +116,10 @@ int ctl_read_input(struct ctl *ctl, struct bytes *out, struct errmsg *em);
 /* Warns of the deletion of a range, and gives two seconds to think again. */
 void ctl_warn_range(struct ctl *ctl, struct bytes from, struct bytes to);
 
-/* --- commands: one function each, with the rows in commands.c ---------------------------------------- */
-
-int ctl_get(void *arg, struct cli_call *call, struct errmsg *em);
-int ctl_put(void *arg, struct cli_call *call, struct errmsg *em);
-int ctl_del(void *arg, struct cli_call *call, struct errmsg *em);
-int ctl_txn(void *arg, struct cli_call *call, struct errmsg *em);
-int ctl_compaction(void *arg, struct cli_call *call, struct errmsg *em);
-int ctl_alarm_list(void *arg, struct cli_call *call, struct errmsg *em);
-int ctl_alarm_disarm(void *arg, struct cli_call *call, struct errmsg *em);
-int ctl_endpoint_health(void *arg, struct cli_call *call, struct errmsg *em);
-int ctl_endpoint_status(void *arg, struct cli_call *call, struct errmsg *em);
-int ctl_endpoint_hashkv(void *arg, struct cli_call *call, struct errmsg *em);
-int ctl_member_list(void *arg, struct cli_call *call, struct errmsg *em);
-int ctl_lease_grant(void *arg, struct cli_call *call, struct errmsg *em);
-int ctl_lease_revoke(void *arg, struct cli_call *call, struct errmsg *em);
-int ctl_lease_time_to_live(void *arg, struct cli_call *call, struct errmsg *em);
-int ctl_lease_list(void *arg, struct cli_call *call, struct errmsg *em);
-int ctl_lease_keep_alive(void *arg, struct cli_call *call, struct errmsg *em);
-int ctl_snapshot_save(void *arg, struct cli_call *call, struct errmsg *em);
-int ctl_check_perf(void *arg, struct cli_call *call, struct errmsg *em);
-int ctl_check_datascale(void *arg, struct cli_call *call, struct errmsg *em);
-int ctl_import(void *arg, struct cli_call *call, struct errmsg *em);
-int ctl_export(void *arg, struct cli_call *call, struct errmsg *em);
-int ctl_defrag(void *arg, struct cli_call *call, struct errmsg *em);
-int ctl_version(void *arg, struct cli_call *call, struct errmsg *em);
-
-/* Their flags. */
-struct ctl_txn_values {
-    bool interactive;
-};
-struct ctl_compaction_values {
-    bool physical;
-};
+/* --cluster, a flag of both `endpoint` and `defrag`. */
 struct ctl_endpoint_values {
     bool cluster;
 };
-struct ctl_time_to_live_values {
-    bool keys;
-};
-struct ctl_keep_alive_values {
-    bool once;
-};
-struct ctl_hashkv_values {
-    int64_t revision;
-};
-struct ctl_snapshot_values {
-    int64_t stall_timeout_ns;
-};
-struct ctl_check_values {
-    struct bytes load, prefix;
-    bool auto_compact, auto_defrag;
-    int64_t duration_ns; /* of perf */
-};
-struct ctl_member_list_values {
-    struct bytes consistency;
-};
+extern const struct cli_flag ctl_endpoint_rows[1];
 
 #endif

@@ -1,4 +1,4 @@
-/* etcd-ctl: the command line client. Everything it can do stands in the table of commands.c. */
+/* etcd-ctl: the command line client. Everything it can do stands in commands.def. */
 #include <string.h>
 #include <unistd.h>
 
@@ -23,7 +23,7 @@ int main(int argc, char **argv)
     cli_out_init(&ctl.out, &os_heap, STDOUT_FILENO);
     cli_out_init(&ctl.err, &os_heap, STDERR_FILENO);
     struct cli_program program = {.name = name_of(argc > 0 ? argv[0] : NULL),
-                                  .root = &ctl_root,
+                                  .root = ctl_root(),
                                   .groups = ctl_groups,
                                   .group_count = CTL_GROUPS,
                                   .rows = ctl_global_rows,

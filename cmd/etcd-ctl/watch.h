@@ -37,6 +37,4 @@ int watch_target_of(struct ctl *ctl, const struct ctl_watch_values *v, const str
 int watch_run(struct ctl *ctl, const struct cli_words *command, int64_t revision,
               const Mvccpb__Event *event);
 
-int ctl_watch(void *arg, struct cli_call *call, struct errmsg *em);
-
 #endif
