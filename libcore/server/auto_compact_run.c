@@ -38,13 +38,13 @@ static struct rcbuf *compaction_entry(const struct server *s, int64_t rev, uint6
 
 static const char *line(const struct server *s, const char *periodic, const char *revision)
 {
-    return s->auto_compact.mode == AUTO_COMPACT_PERIODIC ? periodic : revision;
+    return s->control.auto_compact.mode == AUTO_COMPACT_PERIODIC ? periodic : revision;
 }
 
 /* The retention as upstream's lines have it. */
 static struct log_field retention(const struct server *s)
 {
-    const struct auto_compact *a = &s->auto_compact;
+    const struct auto_compact *a = &s->control.auto_compact;
     if (a->mode == AUTO_COMPACT_PERIODIC) return LOGF_DURATION("compact-period", a->retention);
     return LOGF_INT("revision-compaction-retention", a->retention);
 }
@@ -55,7 +55,7 @@ static void answered(struct task *task)
     struct server *s = p->s;
     int rc = p->wait.rc;
     if (rc == 0 || rc == E_COMPACTED) {
-        auto_compact_done(&s->auto_compact, p->rev, now_ns(s));
+        auto_compact_done(&s->control.auto_compact, p->rev, now_ns(s));
         LOG(s->log, LOG_INFO,
             line(s, "completed auto periodic compaction", "completed auto revision compaction"),
             LOGF_INT("revision", p->rev), retention(s),
@@ -64,12 +64,12 @@ static void answered(struct task *task)
         LOG(s->log, LOG_WARN,
             line(s, "failed auto periodic compaction", "failed auto revision compaction"),
             LOGF_INT("revision", p->rev), retention(s),
-            LOGF_DURATION("retry-interval", s->auto_compact.interval_ns),
+            LOGF_DURATION("retry-interval", s->control.auto_compact.interval_ns),
             LOGF_STR("error", err_text(rc)));
     }
     apply_result_free(p->wait.result);
     alloc_free(&os_heap, p, sizeof *p);
-    s->auto_compacting = false;
+    s->control.auto_compacting = false;
 }
 
 static void propose(struct server *s, int64_t rev)
@@ -88,24 +88,24 @@ static void propose(struct server *s, int64_t rev)
     p->rev = rev;
     p->start_ns = now_ns(s);
     p->wait.task.run = answered;
-    p->wait.loop = s->control;
+    p->wait.loop = s->control.loop;
     p->wait.ask = RPC_ASK_PROPOSE;
     p->wait.entry = entry;
     p->wait.waiter.request_id = id;
-    s->auto_compacting = true;
-    s->member.submit(s->member.arg, &p->wait);
+    s->control.auto_compacting = true;
+    s->face.member.submit(s->face.member.arg, &p->wait);
 }
 
 static void on_look(void *arg)
 {
     struct server *s = arg;
-    if (atomic_load(&s->phase) > SERVER_SERVING || s->auto_compacting) return;
+    if (atomic_load(&s->phase) > SERVER_SERVING || s->control.auto_compacting) return;
     int64_t rev = mvcc_revision(s->mvcc);
     if (atomic_load(&s->status.leader)) {
-        int64_t at = auto_compact_look(&s->auto_compact, rev, now_ns(s));
+        int64_t at = auto_compact_look(&s->control.auto_compact, rev, now_ns(s));
         if (at > 0) propose(s, at);
     }
-    (void)auto_compact_note(&s->auto_compact, rev); /* without memory: a little later */
+    (void)auto_compact_note(&s->control.auto_compact, rev); /* without memory: a little later */
 }
 
 int server__auto_compact_start(struct server *s, struct errmsg *em)
@@ -116,11 +116,11 @@ int server__auto_compact_start(struct server *s, struct errmsg *em)
     int rc = auto_compact_parse(c->auto_compaction_mode, c->auto_compaction_retention, &mode,
                                 &retention_value, em);
     if (rc < 0 || retention_value == 0) return rc;
-    auto_compact_init(&s->auto_compact, s->alloc, mode, retention_value, now_ns(s));
-    rc = loop_timer_open(s->control, on_look, s, &s->compact_timer);
-    if (rc == 0) rc = auto_compact_note(&s->auto_compact, mvcc_revision(s->mvcc));
+    auto_compact_init(&s->control.auto_compact, s->alloc, mode, retention_value, now_ns(s));
+    rc = loop_timer_open(s->control.loop, on_look, s, &s->control.compact_timer);
+    if (rc == 0) rc = auto_compact_note(&s->control.auto_compact, mvcc_revision(s->mvcc));
     if (rc < 0) return rc;
-    uint64_t ms = (uint64_t)s->auto_compact.interval_ns / 1000000;
-    loop_timer_start(s->compact_timer, ms > 0 ? ms : 1, ms > 0 ? ms : 1);
+    uint64_t ms = (uint64_t)s->control.auto_compact.interval_ns / 1000000;
+    loop_timer_start(s->control.compact_timer, ms > 0 ? ms : 1, ms > 0 ? ms : 1);
     return 0;
 }

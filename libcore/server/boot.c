@@ -66,7 +66,7 @@ static int log_is_whole(struct server *s, struct arena *arena, bool *whole, stru
     struct wal_view v;
     bool good = true;
     *whole = false;
-    int rc = wal_reader_open_all(&s->wal_opts, s->dir.wal, &r, em);
+    int rc = wal_reader_open_all(&s->wal.opts, s->dir.wal, &r, em);
     if (rc < 0) return rc;
     while (good && (rc = wal_reader_next(r, &v, em)) == 0)
         good = whole_takes(&w, &v, arena);
@@ -91,7 +91,7 @@ static struct wal_snapshot guess_snapshot(const struct server *s)
 static int find_snapshot(struct server *s, struct start *st, struct errmsg *em)
 {
     const struct wal_snapshot guess = guess_snapshot(s);
-    int rc = wal_survey(&s->wal_opts, s->dir.wal, &guess, &st->log, em);
+    int rc = wal_survey(&s->wal.opts, s->dir.wal, &guess, &st->log, em);
     if (rc < 0) {
         errmsg_prefix(em, "cannot read the log in %s", s->dir.wal);
         return rc;
@@ -103,7 +103,7 @@ static int find_snapshot(struct server *s, struct start *st, struct errmsg *em)
 
 static int open_log(struct server *s, struct start *st, struct errmsg *em)
 {
-    int rc = wal_survey_open(&st->log, st->snapshot, &st->contents, &s->wal, em);
+    int rc = wal_survey_open(&st->log, st->snapshot, &st->contents, &s->wal.files, em);
     if (rc == E_LOCKED) {
         errmsg_set(em, "%s is in use by another process; stop it, or use another --data-dir",
                    s->dir.wal);
@@ -127,7 +127,7 @@ static int create_log(struct server *s, struct start *st, struct errmsg *em)
     struct pb_metadata meta = {.node_id = s->member_id, .cluster_id = s->cluster_id};
     uint8_t bytes[64];
     struct bytes data = bytes_of(bytes, (size_t)(pb_metadata_write(&meta, bytes) - bytes));
-    return wal_create(&s->wal_opts, s->dir.wal, data, &s->wal, em);
+    return wal_create(&s->wal.opts, s->dir.wal, data, &s->wal.files, em);
 }
 
 /* --- the store -------------------------------------------------------------------------------------- */
@@ -312,7 +312,7 @@ static int raft_new_half(struct server *s, struct start *st, struct errmsg *em)
         .alloc = s->alloc,
         .log = s->log};
     os_rand.fill(os_rand.arg, &o.seed, sizeof o.seed);
-    if (rc == 0) rc = node_raft_new(&o, &restored, first, first_count, &s->raft, em);
+    if (rc == 0) rc = node_raft_new(&o, &restored, first, first_count, &s->raft.node, em);
     raft_entries_free(s->alloc, first, first_count);
     return rc;
 }
@@ -324,7 +324,7 @@ static int apply_new_half(struct server *s, struct start *st, struct errmsg *em)
     if (kept == NULL) return E_NOMEM;
     for (size_t i = 0; i < c->advertise_client_urls.count; i++)
         kept[i] = bytes_str(c->advertise_client_urls.items[i]);
-    s->client_urls = kept;
+    s->apply.client_urls = kept;
     struct apply_start start = {.consistent_index = st->store.consistent_index,
                                 .consistent_term = st->store.consistent_term,
                                 .conf_state_json = buf_bytes(&st->store.conf_state),
@@ -334,7 +334,7 @@ static int apply_new_half(struct server *s, struct start *st, struct errmsg *em)
     struct node_apply_opts o = {
         .apply = {.member_id = s->member_id,
                   .mvcc = s->mvcc,
-                  .leases = s->leases,
+                  .leases = s->apply.leases,
                   .quota_bytes = c->quota_backend_bytes,
                   .learners_max = c->max_learners > 0 ? (size_t)c->max_learners : 0,
                   .server_version = "3.7.0",
@@ -354,12 +354,13 @@ static int apply_new_half(struct server *s, struct start *st, struct errmsg *em)
         .client_url_count = c->advertise_client_urls.count,
         .ids = &s->ids,
         .status = &s->status,
-        .observer = &s->observer};
+        .observer = &s->apply.observer};
     server__observe(s);
-    int rc = node_apply_new(&o, &start, &s->apply, em);
+    int rc = node_apply_new(&o, &start, &s->apply.node, em);
     if (rc < 0) return rc;
-    uint64_t bytes = atomic_load(c->quota_backend_in_use ? &s->db_in_use_bytes : &s->db_bytes);
-    apply_set_store_bytes(node_apply_core(s->apply), bytes);
+    uint64_t bytes =
+        atomic_load(c->quota_backend_in_use ? &s->store.db_in_use_bytes : &s->store.db_bytes);
+    apply_set_store_bytes(node_apply_core(s->apply.node), bytes);
     server__note_quota(s, bytes);
     return 0;
 }
@@ -372,10 +373,11 @@ static int make_heart(struct server *s, struct start *st, struct errmsg *em)
     if (rc == 0) rc = raft_new_half(s, st, em);
     if (rc == 0) rc = apply_new_half(s, st, em);
     if (rc < 0) return rc;
-    s->members = membership_ref(st->store.members);
-    s->alarms = alarm_ref(st->store.alarms);
-    s->auth_revision = st->store.auth_revision;
-    atomic_store(&s->storage_version_known, strncmp(st->store.storage_version, "3.7.", 4) == 0);
+    s->face.members = membership_ref(st->store.members);
+    s->face.alarms = alarm_ref(st->store.alarms);
+    s->face.auth_revision = st->store.auth_revision;
+    atomic_store(&s->store.storage_version_known,
+                 strncmp(st->store.storage_version, "3.7.", 4) == 0);
     return 0;
 }
 
@@ -385,7 +387,7 @@ static int look(struct server *s, struct start *st, struct errmsg *em)
 {
     struct snap_opts so = {.disk = s->disk, .alloc = s->alloc, .log = s->log};
     int rc = datadir_look(&s->dir, &so, em);
-    if (rc == 0) rc = wal_exists(&s->wal_opts, s->dir.wal, &st->wal_exists, em);
+    if (rc == 0) rc = wal_exists(&s->wal.opts, s->dir.wal, &st->wal_exists, em);
     if (rc < 0) return rc;
     if (st->wal_exists) return 0;
     if (strcmp(s->config->initial_cluster_state, "existing") == 0) {
@@ -437,15 +439,15 @@ int server__boot(struct server *s, struct errmsg *em)
 
 void server__unboot(struct server *s)
 {
-    if (s->raft != NULL) node_raft_free(s->raft);
-    if (s->apply != NULL) node_apply_free(s->apply);
+    if (s->raft.node != NULL) node_raft_free(s->raft.node);
+    if (s->apply.node != NULL) node_apply_free(s->apply.node);
     /* Whatever was acknowledged was synced before; a failure here is worth a line, and no more. */
     struct errmsg em = {""};
-    if (wal_close(s->wal, &em) < 0)
+    if (wal_close(s->wal.files, &em) < 0)
         LOG(s->log, LOG_ERROR, "cannot close the log", LOGF_STR("error", em.text));
     server__store_close(s);
-    membership_unref(s->members);
-    alarm_unref(s->alarms);
-    alloc_free(s->alloc, s->client_urls,
-               (s->config->advertise_client_urls.count + 1) * sizeof *s->client_urls);
+    membership_unref(s->face.members);
+    alarm_unref(s->face.alarms);
+    alloc_free(s->alloc, s->apply.client_urls,
+               (s->config->advertise_client_urls.count + 1) * sizeof *s->apply.client_urls);
 }

@@ -14,7 +14,7 @@ int server__boot_defragment(struct server *s, struct errmsg *em)
     bool must_end = false;
     if (threshold == 0) return 0;
     if (threshold > UINT64_MAX / MEGABYTE) threshold = UINT64_MAX / MEGABYTE;
-    int rc = s->backend.size(s->backend.arg, &size);
+    int rc = s->store.backend.size(s->store.backend.arg, &size);
     if (rc < 0) return rc;
     uint64_t free_bytes = size.total_bytes - size.in_use_bytes;
     if (free_bytes < threshold * MEGABYTE) {
@@ -24,16 +24,16 @@ int server__boot_defragment(struct server *s, struct errmsg *em)
             LOGF_UINT("bootstrap-defrag-threshold-bytes", threshold * MEGABYTE));
         return 0;
     }
-    rc = backend_lmdb_compact(s->lmdb, &must_end, em);
+    rc = backend_lmdb_compact(s->store.lmdb, &must_end, em);
     if (rc < 0) {
         errmsg_prefix(em, "cannot defragment the store %s", s->dir.db);
         return rc;
     }
     uint64_t before = size.total_bytes;
-    rc = s->backend.size(s->backend.arg, &size);
+    rc = s->store.backend.size(s->store.backend.arg, &size);
     if (rc < 0) return rc;
-    atomic_store(&s->db_bytes, size.total_bytes);
-    atomic_store(&s->db_in_use_bytes, size.in_use_bytes);
+    atomic_store(&s->store.db_bytes, size.total_bytes);
+    atomic_store(&s->store.db_in_use_bytes, size.in_use_bytes);
     LOG(s->log, LOG_INFO, "finished defragmenting directory", LOGF_STR("path", s->dir.db),
         LOGF_INT("current-db-size-bytes-diff", (int64_t)(size.total_bytes - before)),
         LOGF_UINT("current-db-size-bytes", size.total_bytes));

@@ -44,7 +44,7 @@ static int look_behind(struct server *s, raft_index index, struct reach *out, st
     struct pb_entry e;
     struct pb_wal_snapshot snap;
     struct arena arena;
-    int rc = wal_reader_open(&s->wal_opts, s->dir.wal, index, &r, em);
+    int rc = wal_reader_open(&s->wal.opts, s->dir.wal, index, &r, em);
     if (rc < 0) return read_failed(s, rc, em);
     arena_init(&arena, s->alloc, SNAP_RECORD_BYTES_MAX);
     while ((rc = wal_reader_next(r, &v, em)) == 0) {
@@ -62,7 +62,7 @@ static int look_behind(struct server *s, raft_index index, struct reach *out, st
 static int survey(struct server *s, struct reach *out, struct errmsg *em)
 {
     struct wal_survey log;
-    int rc = wal_survey(&s->wal_opts, s->dir.wal, NULL, &log, em);
+    int rc = wal_survey(&s->wal.opts, s->dir.wal, NULL, &log, em);
     if (rc < 0) return read_failed(s, rc, em);
     *out = (struct reach){.last = log.last_index};
     for (size_t i = 0; i < log.snapshot_count; i++) {

@@ -34,39 +34,39 @@ static bool send_off(struct server *s)
 {
     struct store_item *item = server__need(s, sizeof *item);
     *item = (struct store_item){.defragments = true, .s = s};
-    if (thread_queue_put(&s->store_queue, &item->link)) return true;
+    if (thread_queue_put(&s->store.queue, &item->link)) return true;
     alloc_free(s->alloc, item, sizeof *item);
     return false;
 }
 
 static void answer_first(struct server *s, int rc)
 {
-    struct rpc_wait *w = s->defrags;
-    s->defrags = w->next;
+    struct rpc_wait *w = s->apply.defrags;
+    s->apply.defrags = w->next;
     server__answer(s, w, rc, NULL);
 }
 
 /* Sends off the first; portions go on when there is none. */
 static void send_first(struct server *s)
 {
-    while (s->defrags != NULL && !send_off(s))
+    while (s->apply.defrags != NULL && !send_off(s))
         answer_first(s, E_STOPPED);
-    node_apply_hold_portions(s->apply, s->defrags != NULL);
+    node_apply_hold_portions(s->apply.node, s->apply.defrags != NULL);
 }
 
 void server__defragment(struct server *s, struct rpc_wait *w)
 {
-    struct rpc_wait **end = &s->defrags;
+    struct rpc_wait **end = &s->apply.defrags;
     while (*end != NULL)
         end = &(*end)->next;
     w->next = NULL;
     *end = w;
-    if (s->defrags == w) send_first(s);
+    if (s->apply.defrags == w) send_first(s);
 }
 
 void server__defragmented(struct server *s, struct store_item *item)
 {
-    if (item->rc == 0) apply_set_store_bytes(node_apply_core(s->apply), item->store_bytes);
+    if (item->rc == 0) apply_set_store_bytes(node_apply_core(s->apply.node), item->store_bytes);
     answer_first(s, item->rc);
     alloc_free(s->alloc, item, sizeof *item);
     send_first(s);
@@ -98,7 +98,7 @@ static void work_copy(struct work *w)
     item->rc = 1;
     while (item->rc == 1)
         item->rc = step(item->s, item);
-    bool put = thread_queue_put(&item->s->store_queue, &item->link);
+    bool put = thread_queue_put(&item->s->store.queue, &item->link);
     ASSERT(put); /* it is closed when the workers have ended */
 }
 
@@ -115,7 +115,7 @@ void server__old_store_step(struct server *s, struct old_store *old)
 {
     uint64_t start_ns = now_ns(s);
     if (old->file == NULL || start_ns < old->due_ns) return;
-    if (!backend_defrag_close_old(s->lmdb)) {
+    if (!backend_defrag_close_old(s->store.lmdb)) {
         old->due_ns = start_ns + PAUSE_NS_MAX;
     } else if (os_disk_shrink_orphan(old->file, SHRINK_BYTES) == 1) {
         old->due_ns = start_ns + (1 + PAUSE_PER_STEP) * (now_ns(s) - start_ns);
@@ -127,17 +127,17 @@ void server__old_store_step(struct server *s, struct old_store *old)
 static void set_defragmenting(struct server *s, bool on)
 {
     atomic_store(&s->counts.defragmenting, on);
-    if (s->health_tells) server__call_io(s, conn_set_health_changed);
+    if (s->face.health_tells) server__call_io(s, conn_set_health_changed);
 }
 
 static void begin(struct server *s, struct store_item *item)
 {
     const struct backend_defrag_opts o = {.stop = ending, .arg = s};
-    item->before_bytes = atomic_load(&s->db_bytes);
+    item->before_bytes = atomic_load(&s->store.db_bytes);
     item->start_ns = now_ns(s);
     LOG(s->log, LOG_INFO, "defragmenting", LOGF_STR("path", s->dir.db));
     set_defragmenting(s, true);
-    item->rc = backend_defrag_begin(s->lmdb, &o, &item->copy, &item->em);
+    item->rc = backend_defrag_begin(s->store.lmdb, &o, &item->copy, &item->em);
     if (item->rc == 0) item->rc = 1;
 }
 

@@ -45,17 +45,17 @@ void server__answer(struct server *s, struct rpc_wait *w, int rc, struct apply_r
 static void take_commit_wait(struct server *s, struct rpc_wait *w)
 {
     w->waiter.request_id = atomic_load(&s->status.applied);
-    w->next = s->commit_waits;
-    s->commit_waits = w;
-    node_apply_flush(s->apply);
+    w->next = s->apply.commit_waits;
+    s->apply.commit_waits = w;
+    node_apply_flush(s->apply.node);
 }
 
 static void answer_commit_waits(struct server *s)
 {
-    struct rpc_wait **at = &s->commit_waits;
+    struct rpc_wait **at = &s->apply.commit_waits;
     while (*at != NULL) {
         struct rpc_wait *w = *at;
-        if (node_apply_durable(s->apply) < w->waiter.request_id) {
+        if (node_apply_durable(s->apply.node) < w->waiter.request_id) {
             at = &w->next;
             continue;
         }
@@ -66,9 +66,9 @@ static void answer_commit_waits(struct server *s)
 
 void server__fail_commit_waits(struct server *s)
 {
-    while (s->commit_waits != NULL) {
-        struct rpc_wait *w = s->commit_waits;
-        s->commit_waits = w->next;
+    while (s->apply.commit_waits != NULL) {
+        struct rpc_wait *w = s->apply.commit_waits;
+        s->apply.commit_waits = w->next;
         server__answer(s, w, E_STOPPED, NULL);
     }
 }
@@ -88,7 +88,7 @@ static void take_committed(struct server *s, struct store_item *item)
         return;
     }
     if (!item->storage_version) {
-        node_apply_committed(s->apply, item->run, item->portion, item->store_bytes);
+        node_apply_committed(s->apply.node, item->run, item->portion, item->store_bytes);
     }
     if (item->run == NULL) {
         alloc_free(s->alloc, item, sizeof *item);
@@ -103,7 +103,7 @@ static void take_lease_questions(struct server *s, struct rpc_wait *w)
 {
     while (w != NULL) {
         struct rpc_wait *next = w->next; /* the wait may be answered and gone */
-        node_apply_ask(s->apply, w->lease);
+        node_apply_ask(s->apply.node, w->lease);
         w = next;
     }
 }
@@ -112,30 +112,30 @@ static void publish_lease_stats(struct server *s)
 {
     struct lease_stats st;
     struct server_counts *c = &s->counts;
-    lease_get_stats(s->leases, &st);
+    lease_get_stats(s->apply.leases, &st);
     atomic_store_explicit(&c->lease_granted, st.granted_total, memory_order_relaxed);
     atomic_store_explicit(&c->lease_renewed, st.renewed_total, memory_order_relaxed);
     atomic_store_explicit(&c->lease_revoked, st.revoked_total, memory_order_relaxed);
-    atomic_store_explicit(&c->lease_expired, node_apply_leases_expired(s->apply),
+    atomic_store_explicit(&c->lease_expired, node_apply_leases_expired(s->apply.node),
                           memory_order_relaxed);
 }
 
 static void answer_lease_questions(struct server *s)
 {
     struct node_lease_question *q;
-    while ((q = node_apply_answered(s->apply)) != NULL)
+    while ((q = node_apply_answered(s->apply.node)) != NULL)
         server__answer(s, q->arg, q->error, NULL);
 }
 
 static void take_note(struct server *s, struct note_item *item)
 {
-    if (node_apply_note(s->apply, &item->note.to_apply) < 0) (void)server__need(s, SIZE_MAX);
+    if (node_apply_note(s->apply.node, &item->note.to_apply) < 0) (void)server__need(s, SIZE_MAX);
     alloc_free(s->alloc, item, sizeof *item);
 }
 
 static void take_snapshot_done(struct server *s, struct snapshot_item *item)
 {
-    node_apply_snapshot_done(s->apply, item->index, item->ok);
+    node_apply_snapshot_done(s->apply.node, item->index, item->ok);
     node_conf_free(item->conf, s->alloc);
     membership_unref(item->members);
     alloc_free(s->alloc, item, sizeof *item);
@@ -143,7 +143,7 @@ static void take_snapshot_done(struct server *s, struct snapshot_item *item)
 
 static void take_portion(struct server *s, struct compact_item *item)
 {
-    node_apply_portion(s->apply, item->portion);
+    node_apply_portion(s->apply.node, item->portion);
     alloc_free(s->alloc, item, sizeof *item);
 }
 
@@ -156,13 +156,13 @@ static void handle(void *arg, struct actor_input *link)
     case APPLY_IN_NOTE: take_note(s, (struct note_item *)(void *)in); break;
     case APPLY_IN_TICK:
         atomic_store(&lone->queued, false);
-        node_apply_tick(s->apply, now_ns(s));
+        node_apply_tick(s->apply.node, now_ns(s));
         break;
     case APPLY_IN_CONTINUE: atomic_store(&lone->queued, false); break;
     case APPLY_IN_COMMITTED: take_committed(s, (struct store_item *)(void *)in); break;
     case APPLY_IN_NO_SPACE:
         atomic_store(&lone->queued, false);
-        node_apply_no_space(s->apply);
+        node_apply_no_space(s->apply.node);
         break;
     case APPLY_IN_PORTION: take_portion(s, (struct compact_item *)(void *)in); break;
     case APPLY_IN_SNAPSHOT: take_snapshot_done(s, (struct snapshot_item *)(void *)in); break;
@@ -227,7 +227,7 @@ static void on_pruned(void *arg, int64_t longest_ns)
 void server__observe(struct server *s)
 {
     ASSERT(apply_kind_count() <= COUNT_KINDS_MAX);
-    s->observer = (struct node_apply_observer){
+    s->apply.observer = (struct node_apply_observer){
         .clock = &s->clock, .seen = on_seen, .pruned = on_pruned, .arg = s};
 }
 
@@ -243,18 +243,18 @@ static void give_note(struct server *s, const struct node_to_raft *note)
 static void give_commit(struct server *s, struct mvcc_run *run, struct mvcc_portion *portion)
 {
     struct store_item *item = server__need(s, sizeof *item);
-    *item =
-        (struct store_item){.run = run, .portion = portion, .s = s, .compaction = s->compaction};
+    *item = (struct store_item){
+        .run = run, .portion = portion, .s = s, .compaction = s->apply.compaction};
     if (run != NULL) mvcc_run_hold(run);
-    if (!thread_queue_put(&s->store_queue, &item->link)) alloc_free(s->alloc, item, sizeof *item);
+    if (!thread_queue_put(&s->store.queue, &item->link)) alloc_free(s->alloc, item, sizeof *item);
 }
 
 /* A job is handed out once for each of its portions; the first time is its start. */
 static bool note_compaction(struct server *s, const struct mvcc_compact *job)
 {
     int64_t rev = mvcc_compact_rev(job);
-    if (rev == s->compaction.rev) return false;
-    s->compaction = (struct server_compaction){rev, s->clock.mono_ns(s->clock.arg)};
+    if (rev == s->apply.compaction.rev) return false;
+    s->apply.compaction = (struct server_compaction){rev, s->clock.mono_ns(s->clock.arg)};
     return true;
 }
 
@@ -289,9 +289,9 @@ static bool give(struct server *s, struct node_apply_output *o)
     case NODE_APPLY_ALARMS: server__publish_alarms(s, o->u.alarms); break;
     case NODE_APPLY_PEER:
         break; /* no peer can be here: other members come with their own transport */
-    case NODE_APPLY_READY: loop_post(s->control, &s->ready_task); break;
+    case NODE_APPLY_READY: loop_post(s->control.loop, &s->control.ready_task); break;
     case NODE_APPLY_REMOVED:
-    case NODE_APPLY_STOPPED: loop_post(s->control, &s->stopped_task); break;
+    case NODE_APPLY_STOPPED: loop_post(s->control.loop, &s->control.stopped_task); break;
     case NODE_APPLY_FATAL: server__fatal(s, o->u.fatal); return true;
     }
     return false;
@@ -300,11 +300,11 @@ static bool give(struct server *s, struct node_apply_output *o)
 /* The control loop's timer stands for when node_apply next wants a tick of its own. */
 static void arm_deadline(struct server *s)
 {
-    int64_t deadline = node_apply_deadline(s->apply);
-    if (deadline == atomic_load(&s->deadline_ns)) return;
-    atomic_store(&s->deadline_ns, deadline);
-    if (deadline != INT64_MAX && !atomic_exchange(&s->arm_queued, true)) {
-        loop_post(s->control, &s->arm_deadline);
+    int64_t deadline = node_apply_deadline(s->apply.node);
+    if (deadline == atomic_load(&s->control.deadline_ns)) return;
+    atomic_store(&s->control.deadline_ns, deadline);
+    if (deadline != INT64_MAX && !atomic_exchange(&s->control.arm_queued, true)) {
+        loop_post(s->control.loop, &s->control.arm_deadline);
     }
 }
 
@@ -313,31 +313,31 @@ static void flush(void *arg)
     struct server *s = arg;
     struct node_apply_output o;
     if (atomic_load(&s->fatal_set)) return;
-    bool more = node_apply_run(s->apply, now_ns(s), STEPS_PER_RUN);
-    while (node_apply_take(s->apply, &o) > 0) {
+    bool more = node_apply_run(s->apply.node, now_ns(s), STEPS_PER_RUN);
+    while (node_apply_take(s->apply.node, &o) > 0) {
         if (give(s, &o)) return;
     }
-    rpc_hub_publish(s->member.hub);
+    rpc_hub_publish(s->face.member.hub);
     answer_commit_waits(s);
     answer_lease_questions(s);
     publish_lease_stats(s);
     arm_deadline(s);
-    if (more) server__lone_post(s, &s->apply_continue, false, APPLY_IN_CONTINUE, false);
+    if (more) server__lone_post(s, &s->apply.resume, false, APPLY_IN_CONTINUE, false);
 }
 
 void server__apply_init(struct server *s)
 {
-    actor_init(&s->apply_actor, &(struct actor_opts){.handle = handle,
+    actor_init(&s->apply.actor, &(struct actor_opts){.handle = handle,
                                                      .flush = flush,
                                                      .arg = s,
-                                                     .loop = s->io[s->io_count - 1].loop,
+                                                     .loop = s->net.io[s->net.io_count - 1].loop,
                                                      .clock = &s->clock});
 }
 
 void server__apply_post(struct server *s, struct rpc_input *in, int kind, bool may_run)
 {
     in->kind = kind;
-    actor_post(&s->apply_actor, &in->link, may_run);
+    actor_post(&s->apply.actor, &in->link, may_run);
 }
 
 void server__lone_post(struct server *s, struct lone_input *in, bool raft, int kind, bool may_run)

@@ -15,7 +15,7 @@ static void take_wait(struct server *s, struct rpc_wait *w)
 {
     int rc = 0;
     if (w->ask == RPC_ASK_READ) {
-        rc = node_raft_read(s->raft, &w->waiter);
+        rc = node_raft_read(s->raft.node, &w->waiter);
     } else {
         struct node_request req = {.kind = w->ask == RPC_ASK_PROPOSE_REVOKE
                                                ? NODE_REQUEST_LEASE_REVOKE
@@ -23,7 +23,7 @@ static void take_wait(struct server *s, struct rpc_wait *w)
                                    .data = w->entry,
                                    .waiter = &w->waiter};
         atomic_fetch_add_explicit(&s->counts.proposals_pending, 1, memory_order_relaxed);
-        rc = node_raft_propose(s->raft, &req);
+        rc = node_raft_propose(s->raft.node, &req);
         rcbuf_unref(w->entry);
         w->entry = NULL;
     }
@@ -46,12 +46,12 @@ static void take_persisted(struct server *s, struct wal_item *item)
     alloc_free(s->alloc, item, sizeof *item);
     if (!atomic_load(&s->status.leader)) FAILPOINT("raftBeforeFollowerSend");
     FAILPOINT("raftBeforeAdvance");
-    if (node_raft_persisted(s->raft, seq) < 0) (void)server__need(s, SIZE_MAX);
+    if (node_raft_persisted(s->raft.node, seq) < 0) (void)server__need(s, SIZE_MAX);
 }
 
 static void take_note(struct server *s, struct note_item *item)
 {
-    if (node_raft_note(s->raft, &item->note.to_raft) < 0) (void)server__need(s, SIZE_MAX);
+    if (node_raft_note(s->raft.node, &item->note.to_raft) < 0) (void)server__need(s, SIZE_MAX);
     alloc_free(s->alloc, item, sizeof *item);
 }
 
@@ -79,12 +79,12 @@ static void handle(void *arg, struct actor_input *link)
     case RAFT_IN_TICK:
         atomic_store(&lone->queued, false);
         count_tick(s, now_ns(s));
-        (void)node_raft_tick(s->raft, now_ns(s));
+        (void)node_raft_tick(s->raft.node, now_ns(s));
         break;
     case RAFT_IN_PERSISTED: take_persisted(s, (struct wal_item *)(void *)in); break;
     case RAFT_IN_NOTE: take_note(s, (struct note_item *)(void *)in); break;
     case RAFT_IN_STOP:
-        if (node_raft_stop(s->raft) < 0) (void)server__need(s, SIZE_MAX);
+        if (node_raft_stop(s->raft.node) < 0) (void)server__need(s, SIZE_MAX);
         break;
     }
 }
@@ -97,7 +97,7 @@ static void give_persist(struct server *s, struct node_persist *p)
     if (atomic_load(&s->status.leader)) FAILPOINT("raftBeforeLeaderSend");
     struct wal_item *item = server__need(s, sizeof *item);
     *item = (struct wal_item){.persist = *p};
-    if (thread_queue_put(&s->wal_queue, &item->link)) return;
+    if (thread_queue_put(&s->wal.queue, &item->link)) return;
     node_persist_deinit(&item->persist, s->alloc);
     alloc_free(s->alloc, item, sizeof *item);
 }
@@ -123,7 +123,7 @@ static void flush(void *arg)
     struct node_raft_output o;
     if (atomic_load(&s->fatal_set)) return;
     count_leaders(s);
-    while (node_raft_take(s->raft, &o) > 0) {
+    while (node_raft_take(s->raft.node, &o) > 0) {
         switch (o.kind) {
         case NODE_RAFT_PERSIST: give_persist(s, &o.u.persist); break;
         case NODE_RAFT_SEND:
@@ -143,14 +143,15 @@ static void flush(void *arg)
 
 void server__raft_init(struct server *s)
 {
-    actor_init(
-        &s->raft_actor,
-        &(struct actor_opts){
-            .handle = handle, .flush = flush, .arg = s, .loop = s->io[0].loop, .clock = &s->clock});
+    actor_init(&s->raft.actor, &(struct actor_opts){.handle = handle,
+                                                    .flush = flush,
+                                                    .arg = s,
+                                                    .loop = s->net.io[0].loop,
+                                                    .clock = &s->clock});
 }
 
 void server__raft_post(struct server *s, struct rpc_input *in, int kind, bool may_run)
 {
     in->kind = kind;
-    actor_post(&s->raft_actor, &in->link, may_run);
+    actor_post(&s->raft.actor, &in->link, may_run);
 }

@@ -60,15 +60,15 @@ static void status(void *arg, struct rpc_status *out)
                                .leader = atomic_load(&s->status.lead),
                                .committed = atomic_load(&s->status.commit),
                                .applied = atomic_load(&s->status.applied),
-                               .db_bytes = atomic_load(&s->db_bytes),
-                               .db_in_use_bytes = atomic_load(&s->db_in_use_bytes),
+                               .db_bytes = atomic_load(&s->store.db_bytes),
+                               .db_in_use_bytes = atomic_load(&s->store.db_in_use_bytes),
                                .is_learner = atomic_load(&s->status.learner),
                                .stopping = atomic_load(&s->phase) >= SERVER_DRAINING,
-                               .defragmenting = s->health_tells &&
+                               .defragmenting = s->face.health_tells &&
                                                 atomic_load(&s->counts.defragmenting)};
     int64_t quota = s->config->quota_backend_bytes;
     out->quota_bytes = quota == 0 ? APPLY_QUOTA_BYTES_DEFAULT : quota;
-    bool known = atomic_load(&s->storage_version_known);
+    bool known = atomic_load(&s->store.storage_version_known);
     snprintf(out->storage_version, sizeof out->storage_version, "%s", known ? "3.7.0" : "");
 }
 
@@ -81,46 +81,46 @@ static uint64_t term(void *arg)
 static struct membership *members(void *arg)
 {
     struct server *s = arg;
-    mutex_lock(&s->versions_mutex);
-    struct membership *m = membership_ref(s->members);
-    mutex_unlock(&s->versions_mutex);
+    mutex_lock(&s->face.versions_mutex);
+    struct membership *m = membership_ref(s->face.members);
+    mutex_unlock(&s->face.versions_mutex);
     return m;
 }
 
 static struct alarms *alarms(void *arg)
 {
     struct server *s = arg;
-    mutex_lock(&s->versions_mutex);
-    struct alarms *a = alarm_ref(s->alarms);
-    mutex_unlock(&s->versions_mutex);
+    mutex_lock(&s->face.versions_mutex);
+    struct alarms *a = alarm_ref(s->face.alarms);
+    mutex_unlock(&s->face.versions_mutex);
     return a;
 }
 
 /* Once the cluster's version is known the store gets its own version, outside raft (bbolt-format.md 14). */
 static void set_storage_version(struct server *s, const struct membership *m)
 {
-    if (membership_version(m).len == 0 || atomic_load(&s->storage_version_known)) return;
+    if (membership_version(m).len == 0 || atomic_load(&s->store.storage_version_known)) return;
     struct store_item *item = server__need(s, sizeof *item);
     *item = (struct store_item){.storage_version = true};
-    if (!thread_queue_put(&s->store_queue, &item->link)) alloc_free(s->alloc, item, sizeof *item);
+    if (!thread_queue_put(&s->store.queue, &item->link)) alloc_free(s->alloc, item, sizeof *item);
 }
 
 void server__publish_members(struct server *s, struct membership *m)
 {
     set_storage_version(s, m);
-    mutex_lock(&s->versions_mutex);
-    struct membership *old = s->members;
-    s->members = m;
-    mutex_unlock(&s->versions_mutex);
+    mutex_lock(&s->face.versions_mutex);
+    struct membership *old = s->face.members;
+    s->face.members = m;
+    mutex_unlock(&s->face.versions_mutex);
     membership_unref(old);
 }
 
 void server__publish_alarms(struct server *s, struct alarms *a)
 {
-    mutex_lock(&s->versions_mutex);
-    struct alarms *old = s->alarms;
-    s->alarms = a;
-    mutex_unlock(&s->versions_mutex);
+    mutex_lock(&s->face.versions_mutex);
+    struct alarms *old = s->face.alarms;
+    s->face.alarms = a;
+    mutex_unlock(&s->face.versions_mutex);
     alarm_unref(old);
 }
 
@@ -160,42 +160,42 @@ static void see_authority(void *arg, struct bytes authority)
 void server__face_init(struct server *s)
 {
     const struct config *c = s->config;
-    s->health_tells = config_gate(c, "StopGRPCServiceOnDefrag");
-    s->member = (struct rpc_member){.arg = s,
-                                    .cluster_id = s->cluster_id,
-                                    .member_id = s->member_id,
-                                    .mvcc = s->mvcc,
-                                    .apply = node_apply_core(s->apply),
-                                    .backend = &s->backend,
-                                    .clock = &s->clock,
-                                    .log = s->log,
-                                    .warn_read_ns = c->warning_apply_duration,
-                                    .warn_unary_ns = c->warning_unary_request_duration != 0
-                                                         ? c->warning_unary_request_duration
-                                                         : WARN_UNARY_NS_DEFAULT,
-                                    .times_methods = strcmp(c->metrics, "extensive") == 0,
-                                    .times = &s->job_times,
-                                    .health = &s->health,
-                                    .shed = &s->pressure.shed,
-                                    .sheds = &s->pressure.refused,
-                                    .request_bytes_max = (uint32_t)c->max_request_bytes,
-                                    .txn_ops_max = (uint32_t)c->max_txn_ops,
-                                    .cors = c->cors.items,
-                                    .cors_count = c->cors.count,
-                                    .hosts = c->host_whitelist.items,
-                                    .host_count = c->host_whitelist.count,
-                                    .next_request_id = next_request_id,
-                                    .submit = submit,
-                                    .reads_alone = reads_alone,
-                                    .status = status,
-                                    .term = term,
-                                    .members = members,
-                                    .alarms = alarms,
-                                    .work = work,
-                                    .metrics = server__metrics,
-                                    .vars = server__vars,
-                                    .see_authority = c->tells_authority ? see_authority : NULL,
-                                    .watch_progress_ns = c->watch_progress_notify_interval,
-                                    .election_ns = (int64_t)c->election_timeout * 1000000};
-    if (rpc_hub_new(s->mvcc, s->alloc, &s->member.hub) < 0) (void)server__need(s, SIZE_MAX);
+    s->face.health_tells = config_gate(c, "StopGRPCServiceOnDefrag");
+    s->face.member = (struct rpc_member){.arg = s,
+                                         .cluster_id = s->cluster_id,
+                                         .member_id = s->member_id,
+                                         .mvcc = s->mvcc,
+                                         .apply = node_apply_core(s->apply.node),
+                                         .backend = &s->store.backend,
+                                         .clock = &s->clock,
+                                         .log = s->log,
+                                         .warn_read_ns = c->warning_apply_duration,
+                                         .warn_unary_ns = c->warning_unary_request_duration != 0
+                                                              ? c->warning_unary_request_duration
+                                                              : WARN_UNARY_NS_DEFAULT,
+                                         .times_methods = strcmp(c->metrics, "extensive") == 0,
+                                         .times = &s->face.job_times,
+                                         .health = &s->face.health,
+                                         .shed = &s->pressure.shed,
+                                         .sheds = &s->pressure.refused,
+                                         .request_bytes_max = (uint32_t)c->max_request_bytes,
+                                         .txn_ops_max = (uint32_t)c->max_txn_ops,
+                                         .cors = c->cors.items,
+                                         .cors_count = c->cors.count,
+                                         .hosts = c->host_whitelist.items,
+                                         .host_count = c->host_whitelist.count,
+                                         .next_request_id = next_request_id,
+                                         .submit = submit,
+                                         .reads_alone = reads_alone,
+                                         .status = status,
+                                         .term = term,
+                                         .members = members,
+                                         .alarms = alarms,
+                                         .work = work,
+                                         .metrics = server__metrics,
+                                         .vars = server__vars,
+                                         .see_authority = c->tells_authority ? see_authority : NULL,
+                                         .watch_progress_ns = c->watch_progress_notify_interval,
+                                         .election_ns = (int64_t)c->election_timeout * 1000000};
+    if (rpc_hub_new(s->mvcc, s->alloc, &s->face.member.hub) < 0) (void)server__need(s, SIZE_MAX);
 }

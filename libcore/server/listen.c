@@ -45,15 +45,15 @@ static int add_listeners(struct server *s, const struct config_list *urls, struc
                          struct errmsg *em)
 {
     for (size_t i = 0; i < urls->count; i++) {
-        if (s->listener_count == LISTENERS_MAX) {
+        if (s->net.listener_count == LISTENERS_MAX) {
             errmsg_set(em, "more than %d URLs to listen on", (int)LISTENERS_MAX);
             return E_TOOBIG;
         }
-        struct listener *l = &s->listeners[s->listener_count];
+        struct listener *l = &s->net.listeners[s->net.listener_count];
         *l = (struct listener){.s = s, .fd = -1, .url = urls->items[i], .face = face};
         int rc = bind_url(s, l, em);
         if (rc < 0) return rc;
-        s->listener_count++;
+        s->net.listener_count++;
     }
     return 0;
 }
@@ -69,7 +69,7 @@ static size_t conns_max(uint64_t fds_max)
 int server__listen(struct server *s, struct errmsg *em)
 {
     const struct config *c = s->config;
-    s->conns_max = conns_max(proc_raise_fd_limit());
+    s->net.conns_max = conns_max(proc_raise_fd_limit());
     bool http_apart = c->listen_client_http_urls.count > 0;
     struct conn_face peer = {.http = true, .http_kind = RPC_HTTP_PEER};
     struct conn_face client = {.grpc = true, .http = !http_apart, .http_kind = RPC_HTTP_CLIENT};
@@ -94,19 +94,19 @@ static bool is_client(const struct listener *l)
 static bool is_full(const struct listener *l)
 {
     const struct server *s = l->s;
-    size_t reserved = s->conns_max < FDS_RESERVED ? s->conns_max : FDS_RESERVED;
-    size_t count = atomic_load(&s->handed_out);
-    for (unsigned i = 0; i < s->io_count; i++)
-        count += conn_set_open(s->io[i].conns);
+    size_t reserved = s->net.conns_max < FDS_RESERVED ? s->net.conns_max : FDS_RESERVED;
+    size_t count = atomic_load(&s->net.handed_out);
+    for (unsigned i = 0; i < s->net.io_count; i++)
+        count += conn_set_open(s->net.io[i].conns);
     if (!is_client(l)) count -= count < reserved / 2 ? count : reserved / 2;
-    return count >= s->conns_max;
+    return count >= s->net.conns_max;
 }
 
 static void on_handover(struct task *task)
 {
     struct handover *h = (struct handover *)(void *)task;
     conn_set_add(h->io->conns, h->fd, h->face);
-    atomic_fetch_sub(&h->io->s->handed_out, 1);
+    atomic_fetch_sub(&h->io->s->net.handed_out, 1);
     alloc_free(h->io->s->alloc, h, sizeof *h);
 }
 
@@ -117,11 +117,11 @@ static void hand_over(struct server *s, int fd, struct conn_face face)
         sock_close(fd);
         return;
     }
-    h->io = &s->io[s->io_next++ % s->io_count];
+    h->io = &s->net.io[s->net.io_next++ % s->net.io_count];
     h->fd = fd;
     h->face = face;
     h->task.run = on_handover;
-    atomic_fetch_add(&s->handed_out, 1);
+    atomic_fetch_add(&s->net.handed_out, 1);
     loop_post(h->io->loop, &h->task);
 }
 
@@ -139,7 +139,7 @@ static void on_connection(void *arg, unsigned events)
         if (rc == E_AGAIN) return;
         /* The socket stays readable, so the loop would come back at once, for nothing. */
         loop_watch_set(l->watch, 0);
-        loop_timer_start(l->s->accept_timer, ACCEPT_RETRY_MS, 0);
+        loop_timer_start(l->s->net.accept_timer, ACCEPT_RETRY_MS, 0);
         return;
     }
 }
@@ -147,17 +147,18 @@ static void on_connection(void *arg, unsigned events)
 void server__accept_again(void *arg)
 {
     struct server *s = arg;
-    for (unsigned i = 0; i < s->listener_count; i++) {
-        if (s->listeners[i].watch != NULL) loop_watch_set(s->listeners[i].watch, LOOP_READABLE);
+    for (unsigned i = 0; i < s->net.listener_count; i++) {
+        if (s->net.listeners[i].watch != NULL)
+            loop_watch_set(s->net.listeners[i].watch, LOOP_READABLE);
     }
 }
 
 int server__accept(struct server *s, bool clients, struct errmsg *em)
 {
-    for (unsigned i = 0; i < s->listener_count; i++) {
-        struct listener *l = &s->listeners[i];
+    for (unsigned i = 0; i < s->net.listener_count; i++) {
+        struct listener *l = &s->net.listeners[i];
         if (is_client(l) != clients || l->watch != NULL) continue;
-        int rc = loop_watch_open(s->control, l->fd, on_connection, l, &l->watch);
+        int rc = loop_watch_open(s->control.loop, l->fd, on_connection, l, &l->watch);
         if (rc < 0) {
             errmsg_set(em, "cannot watch %s", l->url);
             return rc;
@@ -172,13 +173,13 @@ int server__accept(struct server *s, bool clients, struct errmsg *em)
 
 void server__unlisten(struct server *s)
 {
-    for (unsigned i = 0; i < s->listener_count; i++) {
-        struct listener *l = &s->listeners[i];
+    for (unsigned i = 0; i < s->net.listener_count; i++) {
+        struct listener *l = &s->net.listeners[i];
         if (l->watch != NULL) loop_watch_close(l->watch);
         if (l->fd >= 0) sock_close(l->fd);
         if (l->unix_path != NULL) (void)unlink(l->unix_path);
         l->watch = NULL;
         l->fd = -1;
     }
-    s->listener_count = 0;
+    s->net.listener_count = 0;
 }

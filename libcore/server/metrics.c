@@ -71,9 +71,9 @@ static int put_metric(const struct scrape *c, const struct metric *m, struct buf
 static void look(struct scrape *c)
 {
     struct server *s = c->s;
-    c->applied = apply_counts(node_apply_core(s->apply));
-    for (unsigned i = 0; i < s->io_count; i++) {
-        const struct rpc_thread *t = conn_set_rpc(s->io[i].conns);
+    c->applied = apply_counts(node_apply_core(s->apply.node));
+    for (unsigned i = 0; i < s->net.io_count; i++) {
+        const struct rpc_thread *t = conn_set_rpc(s->net.io[i].conns);
         rpc_thread_bytes(t, &c->received_bytes, &c->sent_bytes);
         rpc_thread_watches(t, &c->watch);
         rpc_thread_times(t, &c->times);

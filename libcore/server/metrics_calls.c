@@ -32,8 +32,8 @@ static void method_labels(size_t method, char out[LABELS_BYTES_MAX])
 static struct rpc_counts counts_of(const struct server *s, size_t method)
 {
     struct rpc_counts sum = {0};
-    for (unsigned i = 0; i < s->io_count; i++)
-        rpc_thread_counts(conn_set_rpc(s->io[i].conns), method, &sum);
+    for (unsigned i = 0; i < s->net.io_count; i++)
+        rpc_thread_counts(conn_set_rpc(s->net.io[i].conns), method, &sum);
     return sum;
 }
 
@@ -88,8 +88,8 @@ int server__put_handling(const struct scrape *c, const char *name, struct buf *o
     for (size_t m = 0; m < rpc_method_count() && rc == 0; m++) {
         struct histogram sum = {0};
         char labels[LABELS_BYTES_MAX];
-        for (unsigned i = 0; i < c->s->io_count; i++)
-            rpc_thread_handling(conn_set_rpc(c->s->io[i].conns), m, &sum);
+        for (unsigned i = 0; i < c->s->net.io_count; i++)
+            rpc_thread_handling(conn_set_rpc(c->s->net.io[i].conns), m, &sum);
         if (server__histogram_empty(&sum)) continue;
         method_labels(m, labels);
         rc = server__put_histogram(out, name, labels, &HISTOGRAM_CALLS, &sum);
@@ -102,8 +102,9 @@ int server__put_versions(const struct scrape *c, const char *name, struct buf *o
     struct rpc_version_counts sum[RPC_VERSIONS_MAX];
     size_t count = 0;
     int rc = 0;
-    for (unsigned i = 0; i < c->s->io_count; i++)
-        count = rpc_thread_versions(conn_set_rpc(c->s->io[i].conns), sum, count, RPC_VERSIONS_MAX);
+    for (unsigned i = 0; i < c->s->net.io_count; i++)
+        count =
+            rpc_thread_versions(conn_set_rpc(c->s->net.io[i].conns), sum, count, RPC_VERSIONS_MAX);
     for (size_t i = 0; i < count; i++) {
         const uint64_t values[] = {sum[i].stream, sum[i].unary};
         for (size_t k = 0; k < 2 && rc == 0; k++) {

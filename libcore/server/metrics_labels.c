@@ -15,7 +15,7 @@ static int put_named(struct buf *out, const char *name, const char *label, const
 /* "3.7.0" shows as "3.7". */
 int server__put_cluster_version(const struct scrape *c, const char *name, struct buf *out)
 {
-    struct membership *m = c->s->member.members(c->s);
+    struct membership *m = c->s->face.member.members(c->s);
     struct bytes v = membership_version(m);
     char text[32];
     snprintf(text, sizeof text, "%.*s", (int)(v.len < 31 ? v.len : 31), (const char *)v.data);
@@ -28,7 +28,7 @@ int server__put_cluster_version(const struct scrape *c, const char *name, struct
 
 int server__put_alarms(const struct scrape *c, const char *name, struct buf *out)
 {
-    struct alarms *alarms = c->s->member.alarms(c->s);
+    struct alarms *alarms = c->s->face.member.alarms(c->s);
     int rc = 0;
     for (size_t i = 0; i < alarm_count(alarms) && rc == 0; i++) {
         struct pb_alarm a = alarm_at(alarms, i);
@@ -64,7 +64,7 @@ int server__put_go_version(const struct scrape *c, const char *name, struct buf 
 /* Upstream counts the member itself, too. */
 int server__put_known_peers(const struct scrape *c, const char *name, struct buf *out)
 {
-    struct membership *m = c->s->member.members(c->s);
+    struct membership *m = c->s->face.member.members(c->s);
     int rc = 0;
     for (size_t i = 0; i < membership_count(m) && rc == 0; i++)
         rc = buf_printf(out, "%s{Local=\"%" PRIx64 "\",Remote=\"%" PRIx64 "\"} 1\n", name,
@@ -123,7 +123,7 @@ static int put_count(struct buf *out, const char *name, const struct rpc_health_
 
 static int put_checks(const struct scrape *c, const char *name, put_check_fn *put, struct buf *out)
 {
-    const struct rpc_health_counts *h = &c->s->health;
+    const struct rpc_health_counts *h = &c->s->face.health;
     int rc = 0;
     for (int p = 0; p < RPC_PROBES; p++) {
         for (size_t i = 0; i < RPC_CHECKS && rc == 0; i++) {

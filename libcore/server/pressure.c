@@ -117,7 +117,7 @@ int server__pressure_start(struct server *s, struct errmsg *em)
         errmsg_set(em, "--memory-limit needs /proc/self/statm, which cannot be read");
         return rc;
     }
-    rc = loop_timer_open(s->control, look, s, &s->pressure.timer);
+    rc = loop_timer_open(s->control.loop, look, s, &s->pressure.timer);
     if (rc < 0) return rc;
     loop_timer_start(s->pressure.timer, 0, PRESSURE_LOOK_MS);
     return 0;

@@ -19,20 +19,20 @@
 
 void server__fatal(struct server *s, const struct errmsg *em)
 {
-    mutex_lock(&s->versions_mutex);
+    mutex_lock(&s->face.versions_mutex);
     bool first = !atomic_load(&s->fatal_set);
     if (first) s->fatal = *em;
     atomic_store(&s->fatal_set, true);
-    mutex_unlock(&s->versions_mutex);
-    if (first) loop_post(s->control, &s->fatal_task);
+    mutex_unlock(&s->face.versions_mutex);
+    if (first) loop_post(s->control.loop, &s->control.fatal_task);
 }
 
 static bool take_fatal(struct server *s, struct errmsg *em)
 {
-    mutex_lock(&s->versions_mutex);
+    mutex_lock(&s->face.versions_mutex);
     bool set = atomic_load(&s->fatal_set);
     if (set) *em = s->fatal;
-    mutex_unlock(&s->versions_mutex);
+    mutex_unlock(&s->face.versions_mutex);
     return set;
 }
 
@@ -46,9 +46,10 @@ void *server__need(struct server *s, size_t bytes)
 
 static void on_fatal(struct task *t)
 {
-    struct server *s = (struct server *)(void *)((char *)t - offsetof(struct server, fatal_task));
+    struct server *s =
+        (struct server *)(void *)((char *)t - offsetof(struct server, control.fatal_task));
     atomic_store(&s->phase, SERVER_STOPPED);
-    loop_stop(s->control);
+    loop_stop(s->control.loop);
 }
 
 /* --- time and readiness ---------------------------------------------------------------------------------------------- */
@@ -56,31 +57,33 @@ static void on_fatal(struct task *t)
 static void on_tick(void *arg)
 {
     struct server *s = arg;
-    server__lone_post(s, &s->raft_tick, true, RAFT_IN_TICK, true);
-    server__lone_post(s, &s->apply_tick, false, APPLY_IN_TICK, true);
+    server__lone_post(s, &s->raft.tick, true, RAFT_IN_TICK, true);
+    server__lone_post(s, &s->apply.tick, false, APPLY_IN_TICK, true);
 }
 
 static void on_deadline(void *arg)
 {
     struct server *s = arg;
-    atomic_store(&s->deadline_ns, INT64_MAX);
-    server__lone_post(s, &s->apply_tick, false, APPLY_IN_TICK, true);
+    atomic_store(&s->control.deadline_ns, INT64_MAX);
+    server__lone_post(s, &s->apply.tick, false, APPLY_IN_TICK, true);
 }
 
 static void on_arm(struct task *t)
 {
-    struct server *s = (struct server *)(void *)((char *)t - offsetof(struct server, arm_deadline));
-    atomic_store(&s->arm_queued, false);
-    int64_t deadline = atomic_load(&s->deadline_ns);
+    struct server *s =
+        (struct server *)(void *)((char *)t - offsetof(struct server, control.arm_deadline));
+    atomic_store(&s->control.arm_queued, false);
+    int64_t deadline = atomic_load(&s->control.deadline_ns);
     if (deadline == INT64_MAX) return;
     int64_t now = (int64_t)s->clock.mono_ns(s->clock.arg);
-    loop_timer_start(s->deadline_timer,
+    loop_timer_start(s->control.deadline_timer,
                      deadline > now ? (uint64_t)(deadline - now) / 1000000 + 1 : 0, 0);
 }
 
 static void on_ready(struct task *t)
 {
-    struct server *s = (struct server *)(void *)((char *)t - offsetof(struct server, ready_task));
+    struct server *s =
+        (struct server *)(void *)((char *)t - offsetof(struct server, control.ready_task));
     struct errmsg em = {""};
     int starting = SERVER_STARTING;
     if (!atomic_compare_exchange_strong(&s->phase, &starting, SERVER_SERVING)) return;
@@ -106,24 +109,24 @@ static int make_loops(struct server *s, struct errmsg *em)
                       : cores > 0               ? cores
                                                 : 1;
     if (wanted > IO_THREADS_MAX) wanted = IO_THREADS_MAX;
-    while (s->io_count < wanted) {
-        struct io_thread *io = &s->io[s->io_count];
+    while (s->net.io_count < wanted) {
+        struct io_thread *io = &s->net.io[s->net.io_count];
         io->s = s;
         int rc = loop_new(s->alloc, &io->loop, em);
         if (rc < 0) return rc;
-        s->io_count++;
+        s->net.io_count++;
     }
     return 0;
 }
 
 static int start_io(struct server *s, struct errmsg *em)
 {
-    for (unsigned i = 0; i < s->io_count; i++) {
-        int rc = conn_set_new(s->io[i].loop, s->alloc, &s->clock, &s->member, &s->limits,
-                              &s->io[i].conns);
-        if (rc == 0) rc = thread_start(&s->io[i].thread, "io", run_io, &s->io[i], em);
+    for (unsigned i = 0; i < s->net.io_count; i++) {
+        int rc = conn_set_new(s->net.io[i].loop, s->alloc, &s->clock, &s->face.member,
+                              &s->net.limits, &s->net.io[i].conns);
+        if (rc == 0) rc = thread_start(&s->net.io[i].thread, "io", run_io, &s->net.io[i], em);
         if (rc < 0) return rc;
-        s->io[i].started = true;
+        s->net.io[i].started = true;
     }
     return 0;
 }
@@ -131,29 +134,31 @@ static int start_io(struct server *s, struct errmsg *em)
 static void set_limits(struct server *s)
 {
     const struct config *c = s->config;
-    s->limits.grpc = grpc_conn_opts_default();
-    s->limits.http = http1_opts_default();
-    s->limits.grpc.recv_bytes_max = (uint32_t)c->max_request_bytes + GRPC_OVERHEAD_BYTES;
+    s->net.limits.grpc = grpc_conn_opts_default();
+    s->net.limits.http = http1_opts_default();
+    s->net.limits.grpc.recv_bytes_max = (uint32_t)c->max_request_bytes + GRPC_OVERHEAD_BYTES;
     if (c->max_concurrent_streams > 0)
-        s->limits.grpc.streams_max = (uint32_t)c->max_concurrent_streams;
-    s->limits.grpc.keepalive_min_time_ns = (uint64_t)c->grpc_keepalive_min_time;
-    s->limits.grpc.keepalive_time_ns =
+        s->net.limits.grpc.streams_max = (uint32_t)c->max_concurrent_streams;
+    s->net.limits.grpc.keepalive_min_time_ns = (uint64_t)c->grpc_keepalive_min_time;
+    s->net.limits.grpc.keepalive_time_ns =
         c->grpc_keepalive_interval > 0 ? (uint64_t)c->grpc_keepalive_interval : GRPC_NEVER;
-    s->limits.grpc.keepalive_timeout_ns = (uint64_t)c->grpc_keepalive_timeout;
+    s->net.limits.grpc.keepalive_timeout_ns = (uint64_t)c->grpc_keepalive_timeout;
 }
 
 static int start_control(struct server *s, struct errmsg *em)
 {
-    s->ready_task.run = on_ready;
-    s->fatal_task.run = on_fatal;
-    s->arm_deadline.run = on_arm;
-    atomic_store(&s->deadline_ns, INT64_MAX);
-    int rc = loop_timer_open(s->control, on_tick, s, &s->tick_timer);
-    if (rc == 0) rc = loop_timer_open(s->control, server__accept_again, s, &s->accept_timer);
-    if (rc == 0) rc = loop_timer_open(s->control, server__compact_unpause, s, &s->pause_timer);
-    if (rc == 0) rc = loop_timer_open(s->control, on_deadline, s, &s->deadline_timer);
+    s->control.ready_task.run = on_ready;
+    s->control.fatal_task.run = on_fatal;
+    s->control.arm_deadline.run = on_arm;
+    atomic_store(&s->control.deadline_ns, INT64_MAX);
+    int rc = loop_timer_open(s->control.loop, on_tick, s, &s->control.tick_timer);
+    if (rc == 0)
+        rc = loop_timer_open(s->control.loop, server__accept_again, s, &s->net.accept_timer);
+    if (rc == 0)
+        rc = loop_timer_open(s->control.loop, server__compact_unpause, s, &s->control.pause_timer);
+    if (rc == 0) rc = loop_timer_open(s->control.loop, on_deadline, s, &s->control.deadline_timer);
     if (rc == 0) rc = server__stop_init(s);
-    if (rc == 0) rc = signals_open(s->control, server__on_signal, s, &s->signals, em);
+    if (rc == 0) rc = signals_open(s->control.loop, server__on_signal, s, &s->control.signals, em);
     return rc;
 }
 
@@ -177,7 +182,7 @@ static int start(struct server *s, struct errmsg *em)
     if (rc == 0) rc = start_io(s, em);
     if (rc == 0) rc = server__accept(s, false, em);
     if (rc < 0) return rc;
-    loop_timer_start(s->tick_timer, 0, s->config->heartbeat_interval);
+    loop_timer_start(s->control.tick_timer, 0, s->config->heartbeat_interval);
     return 0;
 }
 
@@ -190,15 +195,15 @@ static int init(struct server *s, const struct config *config, const struct log 
     s->clock = os_clock;
     s->disk = os_disk();
     s->start_ns = s->clock.mono_ns(s->clock.arg);
-    s->wal_opts = (struct wal_opts){.disk = s->disk,
+    s->wal.opts = (struct wal_opts){.disk = s->disk,
                                     .alloc = s->alloc,
                                     .log = log,
                                     .clock = &s->clock,
                                     .unsafe_no_sync = config->unsafe_no_fsync};
     os_rwlock_init(&s->index_lock);
-    mutex_init(&s->versions_mutex);
-    thread_queue_init(&s->wal_queue);
-    thread_queue_init(&s->store_queue);
+    mutex_init(&s->face.versions_mutex);
+    thread_queue_init(&s->wal.queue);
+    thread_queue_init(&s->store.queue);
     signals_ignore_pipe();
     if (config->memory_mlock) {
         int locked = proc_lock_memory(em);
@@ -206,15 +211,15 @@ static int init(struct server *s, const struct config *config, const struct log 
     }
     int rc = os_rand_init();
     if (rc == 0) rc = datadir_init(&s->dir, config->data_dir, config->wal_dir);
-    return rc < 0 ? rc : loop_new(s->alloc, &s->control, em);
+    return rc < 0 ? rc : loop_new(s->alloc, &s->control.loop, em);
 }
 
 static void deinit(struct server *s)
 {
-    if (s->control != NULL) loop_free(s->control);
-    thread_queue_deinit(&s->wal_queue);
-    thread_queue_deinit(&s->store_queue);
-    mutex_deinit(&s->versions_mutex);
+    if (s->control.loop != NULL) loop_free(s->control.loop);
+    thread_queue_deinit(&s->wal.queue);
+    thread_queue_deinit(&s->store.queue);
+    mutex_deinit(&s->face.versions_mutex);
     os_rwlock_deinit(&s->index_lock);
     pool_free(s->pool);
 }
@@ -284,10 +289,10 @@ int server_run(const struct config *config, const struct log *log, struct server
     if (rc == 0) log_start(s);
     if (rc == 0) rc = start(s, em);
     if (rc < 0) add_advice(rc, em);
-    if (rc == 0) loop_run(s->control);
-    end->stop_signal = s->stop_signal;
+    if (rc == 0) loop_run(s->control.loop);
+    end->stop_signal = s->control.stop_signal;
     /* After a fatal error nothing may be written any more: memory goes with the process. */
-    bool whole = !take_fatal(s, em) && !s->abandoned && server__take_down(s);
+    bool whole = !take_fatal(s, em) && !s->control.abandoned && server__take_down(s);
     if (take_fatal(s, em)) rc = rc < 0 ? rc : E_IO;
     end->threads_left = !whole;
     if (!whole) return rc;

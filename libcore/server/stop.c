@@ -36,11 +36,11 @@ static void on_io_call(struct task *t)
 
 void server__call_io(struct server *s, void (*fn)(struct conn_set *set))
 {
-    for (unsigned i = 0; i < s->io_count; i++) {
-        if (s->io[i].conns == NULL) continue;
+    for (unsigned i = 0; i < s->net.io_count; i++) {
+        if (s->net.io[i].conns == NULL) continue;
         struct io_call *call = server__need(s, sizeof *call);
-        *call = (struct io_call){.task = {.run = on_io_call}, .io = &s->io[i], .fn = fn};
-        loop_post(s->io[i].loop, &call->task);
+        *call = (struct io_call){.task = {.run = on_io_call}, .io = &s->net.io[i], .fn = fn};
+        loop_post(s->net.io[i].loop, &call->task);
     }
 }
 
@@ -48,7 +48,7 @@ void server__call_io(struct server *s, void (*fn)(struct conn_set *set))
 
 static uint64_t stopping_ns(const struct server *s)
 {
-    return s->clock.mono_ns(s->clock.arg) - s->stop_start_ns;
+    return s->clock.mono_ns(s->clock.arg) - s->control.stop_start_ns;
 }
 
 /* T: what upstream gives a request. */
@@ -60,38 +60,38 @@ static uint64_t limit_ns(const struct server *s)
 static bool io_idle(struct server *s)
 {
     size_t open = 0;
-    for (unsigned i = 0; i < s->io_count; i++)
-        open += conn_set_open(s->io[i].conns);
+    for (unsigned i = 0; i < s->net.io_count; i++)
+        open += conn_set_open(s->net.io[i].conns);
     return open == 0;
 }
 
 static void begin_drain(struct server *s, int signum)
 {
-    s->stop_signal = signum;
+    s->control.stop_signal = signum;
     LOG(s->log, LOG_INFO, "received signal; shutting down", LOGF_INT("signal", signum));
     (void)sdnotify("STOPPING=1", NULL);
     server__unlisten(s);
     atomic_store(&s->phase, SERVER_DRAINING);
     server__compact_unpause(s);
-    s->stop_start_ns = s->clock.mono_ns(s->clock.arg);
+    s->control.stop_start_ns = s->clock.mono_ns(s->clock.arg);
     server__call_io(s, conn_set_drain);
-    loop_timer_start(s->stop_timer, POLL_MS, POLL_MS);
+    loop_timer_start(s->control.stop_timer, POLL_MS, POLL_MS);
 }
 
 static void stop_raft(struct server *s)
 {
     atomic_store(&s->phase, SERVER_STOPPING);
-    s->stop_start_ns = s->clock.mono_ns(s->clock.arg);
-    server__lone_post(s, &s->raft_stop, true, RAFT_IN_STOP, true);
+    s->control.stop_start_ns = s->clock.mono_ns(s->clock.arg);
+    server__lone_post(s, &s->raft.stop, true, RAFT_IN_STOP, true);
 }
 
 /* The store cannot take what is applied (a full disk, say); the log has it, and the next start applies it again. */
 static void abandon(struct server *s)
 {
     LOG(s->log, LOG_WARN, "stopping before the store has committed; the log holds every change");
-    s->abandoned = true;
+    s->control.abandoned = true;
     atomic_store(&s->phase, SERVER_STOPPED);
-    loop_stop(s->control);
+    loop_stop(s->control.loop);
 }
 
 static void on_poll(void *arg)
@@ -100,8 +100,8 @@ static void on_poll(void *arg)
     bool late = stopping_ns(s) > limit_ns(s);
     switch ((enum server_phase)atomic_load(&s->phase)) {
     case SERVER_DRAINING:
-        if (!s->idle_closed && stopping_ns(s) > IDLE_GRACE_MS * 1000000ULL) {
-            s->idle_closed = true;
+        if (!s->control.idle_closed && stopping_ns(s) > IDLE_GRACE_MS * 1000000ULL) {
+            s->control.idle_closed = true;
             server__call_io(s, conn_set_close_idle);
         }
         if (late || io_idle(s)) stop_raft(s);
@@ -121,10 +121,10 @@ static void toggle_level(struct server *s)
     enum log_level level = LOG_INFO;
     if (s->log == NULL || s->log->set_level == NULL) return;
     (void)os_log_level_parse(s->config->log_level, &level);
-    s->debugging = !s->debugging;
-    s->log->set_level(s->log->arg, s->debugging ? LOG_DEBUG : level);
+    s->control.debugging = !s->control.debugging;
+    s->log->set_level(s->log->arg, s->control.debugging ? LOG_DEBUG : level);
     LOG(s->log, LOG_INFO, "changed the level of the log",
-        LOGF_STR("level", s->debugging ? "debug" : s->config->log_level));
+        LOGF_STR("level", s->control.debugging ? "debug" : s->config->log_level));
 }
 
 void server__on_signal(void *arg, int signum)
@@ -145,53 +145,55 @@ void server__on_signal(void *arg, int signum)
 
 static void on_stopped(struct task *t)
 {
-    struct server *s = (struct server *)(void *)((char *)t - offsetof(struct server, stopped_task));
+    struct server *s =
+        (struct server *)(void *)((char *)t - offsetof(struct server, control.stopped_task));
     atomic_store(&s->phase, SERVER_STOPPED);
-    loop_stop(s->control);
+    loop_stop(s->control.loop);
 }
 
 int server__stop_init(struct server *s)
 {
-    s->stopped_task.run = on_stopped;
-    return loop_timer_open(s->control, on_poll, s, &s->stop_timer);
+    s->control.stopped_task.run = on_stopped;
+    return loop_timer_open(s->control.loop, on_poll, s, &s->control.stop_timer);
 }
 
 /* --- taking down ------------------------------------------------------------------------------------------ */
 
 static void close_timers(struct server *s)
 {
-    struct loop_timer *const timers[] = {s->tick_timer,    s->deadline_timer, s->stop_timer,
-                                         s->accept_timer,  s->compact_timer,  s->pause_timer,
+    struct loop_timer *const timers[] = {s->control.tick_timer,    s->control.deadline_timer,
+                                         s->control.stop_timer,    s->net.accept_timer,
+                                         s->control.compact_timer, s->control.pause_timer,
                                          s->pressure.timer};
     for (size_t i = 0; i < sizeof timers / sizeof *timers; i++) {
         if (timers[i] != NULL) loop_timer_close(timers[i]);
     }
-    if (s->signals != NULL) signals_close(s->signals);
+    if (s->control.signals != NULL) signals_close(s->control.signals);
 }
 
 /* No request is read after this; what they asked for comes home later. */
 static void end_io(struct server *s)
 {
-    for (unsigned i = 0; i < s->io_count; i++) {
-        struct io_thread *io = &s->io[i];
+    for (unsigned i = 0; i < s->net.io_count; i++) {
+        struct io_thread *io = &s->net.io[i];
         if (!io->started) continue;
         loop_stop(io->loop);
         thread_join(&io->thread);
     }
-    for (unsigned i = 0; i < s->io_count; i++) {
-        if (s->io[i].conns == NULL) continue;
-        loop_run_once(s->io[i].loop); /* sockets that were on their way */
-        conn_set_close(s->io[i].conns);
+    for (unsigned i = 0; i < s->net.io_count; i++) {
+        if (s->net.io[i].conns == NULL) continue;
+        loop_run_once(s->net.io[i].loop); /* sockets that were on their way */
+        conn_set_close(s->net.io[i].conns);
     }
 }
 
 static bool is_quiet(struct server *s)
 {
-    for (unsigned i = 0; i < s->io_count; i++) {
-        struct conn_set *set = s->io[i].conns;
+    for (unsigned i = 0; i < s->net.io_count; i++) {
+        struct conn_set *set = s->net.io[i].conns;
         if (set != NULL && (conn_set_pending(set) > 0 || conn_set_open(set) > 0)) return false;
     }
-    return !s->actors_ready || (actor_idle(&s->raft_actor) && actor_idle(&s->apply_actor));
+    return !s->actors_ready || (actor_idle(&s->raft.actor) && actor_idle(&s->apply.actor));
 }
 
 /* Runs what the ended threads have left in the queues. */
@@ -199,14 +201,14 @@ static bool run_rest(struct server *s)
 {
     int round = 0;
     do {
-        for (unsigned i = 0; i < s->io_count; i++)
-            loop_run_once(s->io[i].loop);
-        if (s->control != NULL) loop_run_once(s->control);
+        for (unsigned i = 0; i < s->net.io_count; i++)
+            loop_run_once(s->net.io[i].loop);
+        if (s->control.loop != NULL) loop_run_once(s->control.loop);
         if (s->actors_ready) server__fail_commit_waits(s);
     } while (!is_quiet(s) && ++round < QUIET_ROUNDS_MAX);
-    for (unsigned i = 0; i < s->io_count; i++)
-        loop_run_once(s->io[i].loop); /* answers to nobody: freed there */
-    if (s->control != NULL) loop_run_once(s->control);
+    for (unsigned i = 0; i < s->net.io_count; i++)
+        loop_run_once(s->net.io[i].loop); /* answers to nobody: freed there */
+    if (s->control.loop != NULL) loop_run_once(s->control.loop);
     return is_quiet(s);
 }
 
@@ -214,7 +216,7 @@ bool server__take_down(struct server *s)
 {
     server__unlisten(s);
     close_timers(s);
-    if (s->actors_ready) server__lone_post(s, &s->raft_stop, true, RAFT_IN_STOP, true);
+    if (s->actors_ready) server__lone_post(s, &s->raft.stop, true, RAFT_IN_STOP, true);
     end_io(s);
     workers_stop(s->workers);
     s->workers = NULL;
@@ -225,15 +227,15 @@ bool server__take_down(struct server *s)
         return false;
     }
     if (s->actors_ready) {
-        actor_deinit(&s->raft_actor);
-        actor_deinit(&s->apply_actor);
+        actor_deinit(&s->raft.actor);
+        actor_deinit(&s->apply.actor);
     }
-    for (unsigned i = 0; i < s->io_count; i++)
-        conn_set_free(s->io[i].conns);
-    rpc_hub_free(s->member.hub);
-    auto_compact_deinit(&s->auto_compact);
+    for (unsigned i = 0; i < s->net.io_count; i++)
+        conn_set_free(s->net.io[i].conns);
+    rpc_hub_free(s->face.member.hub);
+    auto_compact_deinit(&s->control.auto_compact);
     server__unboot(s);
-    for (unsigned i = 0; i < s->io_count; i++)
-        loop_free(s->io[i].loop);
+    for (unsigned i = 0; i < s->net.io_count; i++)
+        loop_free(s->net.io[i].loop);
     return true;
 }

@@ -64,7 +64,7 @@ static int on_row(void *arg, enum table t, struct bytes key, struct bytes value)
 {
     struct loader *l = arg;
     if (t == TABLE_KEY) return load_row(l->rows, key, value, l->em);
-    if (t == TABLE_LEASE) return lease_load(l->s->leases, value, l->em);
+    if (t == TABLE_LEASE) return lease_load(l->s->apply.leases, value, l->em);
     if (t == TABLE_META) return on_meta(l, key, value);
     if (t == TABLE_AUTH && bytes_eq(key, bytes_str("authEnabled"))) {
         l->out->auth_enabled = value.len == 1 && value.data[0] == 1;
@@ -80,10 +80,10 @@ static void on_lease(void *arg, struct bytes key, int64_t lease)
 {
     struct server *s = arg;
     if (lease == LEASE_NONE) {
-        lease_detach(s->leases, key);
+        lease_detach(s->apply.leases, key);
         return;
     }
-    int rc = lease_attach(s->leases, lease, key);
+    int rc = lease_attach(s->apply.leases, lease, key);
     if (rc == E_NOMEM) (void)server__need(s, SIZE_MAX);
     if (rc == E_LEASE_NOT_FOUND) {
         LOG(s->log, LOG_WARN, "a stored key names a lease that does not exist",
@@ -100,10 +100,10 @@ static int tables_new(struct server *s)
                                           1000000};
     if (config_gate(s->config, "LeaseCheckpoint")) lc.checkpoint_interval_ns = CHECKPOINT_NS;
     os_rand.fill(os_rand.arg, lc.hash_seed, sizeof lc.hash_seed);
-    int rc = lease_new(&lc, s->alloc, &s->leases);
+    int rc = lease_new(&lc, s->alloc, &s->apply.leases);
     struct mvcc_opts mo = {.alloc = s->alloc,
                            .index_lock = &s->index_lock.face,
-                           .backend = &s->backend,
+                           .backend = &s->store.backend,
                            .log = s->log,
                            .portion_rows = s->config->compaction_batch_limit > 0
                                                ? (size_t)s->config->compaction_batch_limit
@@ -117,11 +117,11 @@ static int tables_new(struct server *s)
 static int load_versions(struct server *s, struct store_start *out, struct errmsg *em)
 {
     struct backend_read *read = NULL;
-    int rc = s->backend.read_begin(s->backend.arg, &read, em);
+    int rc = s->store.backend.read_begin(s->store.backend.arg, &read, em);
     if (rc < 0) return rc;
-    rc = membership_load(s->alloc, &s->backend, read, &out->members, em);
-    if (rc == 0) rc = alarm_load(s->alloc, &s->backend, read, &out->alarms, em);
-    s->backend.read_end(read);
+    rc = membership_load(s->alloc, &s->store.backend, read, &out->members, em);
+    if (rc == 0) rc = alarm_load(s->alloc, &s->store.backend, read, &out->alarms, em);
+    s->store.backend.read_end(read);
     return rc;
 }
 
@@ -147,9 +147,9 @@ static int load_tables(struct server *s, struct loader *l, struct errmsg *em)
 static void note_size(struct server *s)
 {
     struct backend_size size = {0, 0};
-    (void)s->backend.size(s->backend.arg, &size);
-    atomic_store(&s->db_bytes, size.total_bytes);
-    atomic_store(&s->db_in_use_bytes, size.in_use_bytes);
+    (void)s->store.backend.size(s->store.backend.arg, &size);
+    atomic_store(&s->store.db_bytes, size.total_bytes);
+    atomic_store(&s->store.db_in_use_bytes, size.in_use_bytes);
 }
 
 static int open_and_load(struct server *s, bool create, struct loader *l, struct errmsg *em)
@@ -168,10 +168,10 @@ static int open_and_load(struct server *s, bool create, struct loader *l, struct
                            1U << TABLE_AUTH}};
     int rc = tables_new(s);
     if (rc == 0) rc = load_new(s->mvcc, s->alloc, &s->clock, s->log, &l->rows);
-    if (rc == 0) rc = backend_lmdb_open(&o, &s->lmdb, em);
+    if (rc == 0) rc = backend_lmdb_open(&o, &s->store.lmdb, em);
     if (rc == 0) rc = end_rows(l);
     if (rc < 0) return rc;
-    s->backend = backend_lmdb_face(s->lmdb);
+    s->store.backend = backend_lmdb_face(s->store.lmdb);
     rc = load_tables(s, l, em);
     if (rc == 0) rc = load_versions(s, l->out, em);
     if (rc == 0) note_size(s);
@@ -212,9 +212,9 @@ void server__store_start_deinit(struct store_start *st)
 void server__store_close(struct server *s)
 {
     mvcc_free(s->mvcc);
-    lease_free(s->leases);
-    backend_lmdb_close(s->lmdb);
+    lease_free(s->apply.leases);
+    backend_lmdb_close(s->store.lmdb);
     s->mvcc = NULL;
-    s->leases = NULL;
-    s->lmdb = NULL;
+    s->apply.leases = NULL;
+    s->store.lmdb = NULL;
 }

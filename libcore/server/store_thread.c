@@ -35,7 +35,7 @@ struct commit_times {
 static int write_item(struct server *s, const struct store_item *item, struct backend_tx *tx,
                       struct commit_times *times, struct errmsg *em)
 {
-    const struct backend *b = &s->backend;
+    const struct backend *b = &s->store.backend;
     uint64_t start_ns = now_ns(s);
     int rc = 0;
     if (item->storage_version) {
@@ -75,7 +75,7 @@ static int commit_once(struct server *s, const struct store_item *item, struct c
 {
     struct backend_tx *tx = NULL;
     FAILPOINT("beforeStartDBTxn");
-    int rc = s->backend.begin(s->backend.arg, &tx, em);
+    int rc = s->store.backend.begin(s->store.backend.arg, &tx, em);
     FAILPOINT("afterStartDBTxn");
     if (rc < 0) return rc;
     if (item->portion != NULL) FAILPOINT("compactAfterAcquiredBatchTxLock");
@@ -83,13 +83,13 @@ static int commit_once(struct server *s, const struct store_item *item, struct c
     rc = write_item(s, item, tx, times, em);
     FAILPOINT("commitAfterPreCommitHook");
     if (rc < 0) {
-        s->backend.abort(tx);
+        s->store.backend.abort(tx);
         return rc;
     }
     before_portion(item);
     FAILPOINT("beforeCommit");
     uint64_t start_ns = now_ns(s);
-    rc = s->backend.commit(tx, em);
+    rc = s->store.backend.commit(tx, em);
     times->written_ns = now_ns(s) - start_ns;
     FAILPOINT("afterCommit");
     after_portion(item);
@@ -99,11 +99,11 @@ static int commit_once(struct server *s, const struct store_item *item, struct c
 void server__note_size(struct server *s, struct store_item *item)
 {
     struct backend_size size = {0, 0};
-    (void)s->backend.size(s->backend.arg, &size);
+    (void)s->store.backend.size(s->store.backend.arg, &size);
     item->store_bytes = s->config->quota_backend_in_use ? size.in_use_bytes : size.total_bytes;
     server__note_quota(s, item->store_bytes);
-    atomic_store(&s->db_bytes, size.total_bytes);
-    atomic_store(&s->db_in_use_bytes, size.in_use_bytes);
+    atomic_store(&s->store.db_bytes, size.total_bytes);
+    atomic_store(&s->store.db_in_use_bytes, size.in_use_bytes);
 }
 
 /* Waits for space, looking at the queue's end so that a stop is not held up. */
@@ -113,8 +113,8 @@ static bool wait_for_space(struct server *s, struct list *more)
     bool closed = false;
     snprintf(path, sizeof path, "%s/ballast", s->dir.member);
     (void)backend_ballast_release(s->disk, path, NULL);
-    server__lone_post(s, &s->apply_no_space, false, APPLY_IN_NO_SPACE, false);
-    (void)thread_queue_take_for(&s->store_queue, RETRY_MS * 1000000ULL, more, &closed);
+    server__lone_post(s, &s->apply.no_space, false, APPLY_IN_NO_SPACE, false);
+    (void)thread_queue_take_for(&s->store.queue, RETRY_MS * 1000000ULL, more, &closed);
     return !closed;
 }
 
@@ -140,8 +140,8 @@ static void count_portion(struct server *s, const struct store_item *item,
     atomic_store(&c->compact_last_s, (uint64_t)(s->clock.wall_ns(s->clock.arg) / 1000000000));
     LOG(s->log, LOG_INFO, "finished scheduled compaction",
         LOGF_INT("compact-revision", item->compaction.rev), LOGF_DURATION("took", (int64_t)took_ns),
-        LOGF_UINT("current-db-size-bytes", atomic_load(&s->db_bytes)),
-        LOGF_UINT("current-db-size-in-use-bytes", atomic_load(&s->db_in_use_bytes)));
+        LOGF_UINT("current-db-size-bytes", atomic_load(&s->store.db_bytes)),
+        LOGF_UINT("current-db-size-in-use-bytes", atomic_load(&s->store.db_in_use_bytes)));
 }
 
 static bool commit(struct server *s, struct store_item *item, struct list *more,
@@ -169,7 +169,7 @@ static bool commit(struct server *s, struct store_item *item, struct list *more,
     }
     server__note_size(s, item);
     if (item->portion != NULL) count_portion(s, item, &times);
-    if (item->storage_version) atomic_store(&s->storage_version_known, true);
+    if (item->storage_version) atomic_store(&s->store.storage_version_known, true);
     return true;
 }
 
@@ -189,10 +189,10 @@ static bool take(struct server *s, struct list *batch, struct old_store *old)
     while (old->file != NULL && list_empty(batch) && !closed) {
         server__old_store_step(s, old);
         uint64_t now = now_ns(s);
-        (void)thread_queue_take_for(&s->store_queue, old->due_ns > now ? old->due_ns - now : 0,
+        (void)thread_queue_take_for(&s->store.queue, old->due_ns > now ? old->due_ns - now : 0,
                                     batch, &closed);
     }
-    return !list_empty(batch) || thread_queue_take(&s->store_queue, batch) > 0;
+    return !list_empty(batch) || thread_queue_take(&s->store.queue, batch) > 0;
 }
 
 static void run(void *arg)
@@ -221,17 +221,17 @@ static void run(void *arg)
 
 int server__store_start(struct server *s, struct errmsg *em)
 {
-    int rc = thread_start(&s->store_thread, "store", run, s, em);
-    s->store_started = rc == 0;
+    int rc = thread_start(&s->store.thread, "store", run, s, em);
+    s->store.started = rc == 0;
     return rc;
 }
 
 void server__store_stop(struct server *s)
 {
-    if (!s->store_started) return;
-    thread_queue_close(&s->store_queue);
-    thread_join(&s->store_thread);
-    s->store_started = false;
+    if (!s->store.started) return;
+    thread_queue_close(&s->store.queue);
+    thread_join(&s->store.thread);
+    s->store.started = false;
 }
 
 /* --- compaction: lists on a worker --------------------------------------------------------------------- */
@@ -257,8 +257,8 @@ static void work_compact(struct work *w)
 void server__compact_unpause(void *arg)
 {
     struct server *s = arg;
-    struct compact_item *item = s->compact_paused;
-    s->compact_paused = NULL;
+    struct compact_item *item = s->control.compact_paused;
+    s->control.compact_paused = NULL;
     if (item != NULL) workers_put(s->workers, &item->work);
 }
 
@@ -268,11 +268,11 @@ static void on_pause(struct task *t)
     struct compact_item *item = LIST_OBJECT(t, struct compact_item, pause);
     struct server *s = item->s;
     uint64_t ms = (uint64_t)s->config->compaction_sleep_interval / 1000000;
-    s->compact_paused = item;
+    s->control.compact_paused = item;
     if (atomic_load(&s->phase) >= SERVER_DRAINING) {
         server__compact_unpause(s);
     } else {
-        loop_timer_start(s->pause_timer, ms > 0 ? ms : 1, 0);
+        loop_timer_start(s->control.pause_timer, ms > 0 ? ms : 1, 0);
     }
 }
 
@@ -284,6 +284,6 @@ void server__compact_begin(struct server *s, struct mvcc_compact *job, bool firs
         workers_put(s->workers, &item->work);
     } else {
         item->pause.run = on_pause;
-        loop_post(s->control, &item->pause);
+        loop_post(s->control.loop, &item->pause);
     }
 }

@@ -23,8 +23,8 @@ static int write_snapshot_record(struct server *s, const struct snapshot_item *i
 {
     FAILPOINT("raftBeforeWALSaveSnaphot");
     struct wal_snapshot snap = {item->index, item->term};
-    int rc = wal_save_commit(s->wal, item->index, em);
-    return rc < 0 ? rc : wal_save_snapshot(s->wal, snap, item->conf, em);
+    int rc = wal_save_commit(s->wal.files, item->index, em);
+    return rc < 0 ? rc : wal_save_snapshot(s->wal.files, snap, item->conf, em);
 }
 
 static int write_items(struct server *s, struct list *batch, bool *sync, struct errmsg *em)
@@ -33,7 +33,7 @@ static int write_items(struct server *s, struct list *batch, bool *sync, struct 
         const struct wal_item *item = item_of(at);
         int rc = item->snapshot != NULL
                      ? write_snapshot_record(s, item->snapshot, em)
-                     : wal_save(s->wal, &item->persist.hard_state, item->persist.entries,
+                     : wal_save(s->wal.files, &item->persist.hard_state, item->persist.entries,
                                 item->persist.entry_count, em);
         if (rc < 0) return rc;
         if (item->snapshot != NULL || item->persist.must_sync) *sync = true;
@@ -49,12 +49,13 @@ static int write_batch(struct server *s, struct list *batch, struct errmsg *em)
     int rc = write_items(s, batch, &sync, em);
     uint64_t written_ns = s->clock.mono_ns(s->clock.arg);
     histogram_add_own(&s->counts.wal_write, &HISTOGRAM_1MS_14, written_ns - start_ns);
-    if (rc < 0 || (!sync && !wal_sync_due(s->wal))) return rc;
+    if (rc < 0 || (!sync && !wal_sync_due(s->wal.files))) return rc;
     FAILPOINT("walBeforeSync");
-    rc = wal_sync(s->wal, em);
+    rc = wal_sync(s->wal.files, em);
     histogram_add_own(&s->counts.wal_fsync, &HISTOGRAM_1MS_14,
                       s->clock.mono_ns(s->clock.arg) - written_ns);
-    atomic_store_explicit(&s->counts.wal_bytes, wal_written_bytes(s->wal), memory_order_relaxed);
+    atomic_store_explicit(&s->counts.wal_bytes, wal_written_bytes(s->wal.files),
+                          memory_order_relaxed);
     FAILPOINT("walAfterSync");
     FAILPOINT("raftAfterSave");
     return rc;
@@ -64,7 +65,7 @@ static int write_batch(struct server *s, struct list *batch, struct errmsg *em)
 static void finish_snapshot(struct server *s, struct wal_item *item)
 {
     struct snapshot_item *snapshot = item->snapshot;
-    wal_release(s->wal, snapshot->index);
+    wal_release(s->wal.files, snapshot->index);
     alloc_free(s->alloc, item, sizeof *item);
     snapshot->ok = true;
     snapshot->work.run = work_purge;
@@ -80,7 +81,7 @@ static void give_back(struct server *s, struct list *batch)
             finish_snapshot(s, item);
         } else {
             /* With nothing waiting this thread runs the actors itself: the answer is on its way without another hop. */
-            bool idle = last && thread_queue_count(&s->wal_queue) == 0;
+            bool idle = last && thread_queue_count(&s->wal.queue) == 0;
             server__raft_post(s, &item->input, RAFT_IN_PERSISTED, idle);
         }
     }
@@ -101,7 +102,7 @@ static void run(void *arg)
     struct list batch;
     bool failed = false;
     list_init(&batch);
-    while (thread_queue_take(&s->wal_queue, &batch) > 0) {
+    while (thread_queue_take(&s->wal.queue, &batch) > 0) {
         struct errmsg em = {""};
         if (!failed && write_batch(s, &batch, &em) < 0) {
             failed = true;
@@ -114,23 +115,23 @@ static void run(void *arg)
             continue;
         }
         give_back(s, &batch);
-        if (thread_queue_count(&s->wal_queue) == 0) (void)wal_prepare_next(s->wal, NULL);
+        if (thread_queue_count(&s->wal.queue) == 0) (void)wal_prepare_next(s->wal.files, NULL);
     }
 }
 
 int server__wal_start(struct server *s, struct errmsg *em)
 {
-    int rc = thread_start(&s->wal_thread, "wal", run, s, em);
-    s->wal_started = rc == 0;
+    int rc = thread_start(&s->wal.thread, "wal", run, s, em);
+    s->wal.started = rc == 0;
     return rc;
 }
 
 void server__wal_stop(struct server *s)
 {
-    if (!s->wal_started) return;
-    thread_queue_close(&s->wal_queue);
-    thread_join(&s->wal_thread);
-    s->wal_started = false;
+    if (!s->wal.started) return;
+    thread_queue_close(&s->wal.queue);
+    thread_join(&s->wal.thread);
+    s->wal.started = false;
 }
 
 /* --- local snapshots: the .snap file on a worker, its record here, old files on a worker again --------- */
@@ -172,7 +173,7 @@ static void work_purge(struct work *w)
     struct errmsg em = {""};
     if (snap_purge(&o, s->dir.snap, ".snap", s->config->max_snapshots, NULL, &em) < 0)
         LOG(s->log, LOG_WARN, "failed to remove old snapshot files", LOGF_STR("error", em.text));
-    if (wal_purge(&s->wal_opts, s->dir.wal, s->config->max_wals, NULL, &em) < 0)
+    if (wal_purge(&s->wal.opts, s->dir.wal, s->config->max_wals, NULL, &em) < 0)
         LOG(s->log, LOG_WARN, "failed to remove old WAL files", LOGF_STR("error", em.text));
     server__apply_post(s, &item->input, APPLY_IN_SNAPSHOT, false);
 }
@@ -191,7 +192,7 @@ static void work_snapshot(struct work *w)
     LOG(s->log, LOG_INFO, "saved snapshot", LOGF_UINT("snapshot-index", item->index));
     struct wal_item *record = server__need(s, sizeof *record);
     *record = (struct wal_item){.snapshot = item};
-    if (!thread_queue_put(&s->wal_queue, &record->link)) {
+    if (!thread_queue_put(&s->wal.queue, &record->link)) {
         alloc_free(s->alloc, record, sizeof *record);
         server__apply_post(s, &item->input, APPLY_IN_SNAPSHOT, false);
     }

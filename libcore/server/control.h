@@ -1,0 +1,52 @@
+/* The control loop, on the main thread: signals, accept, ticks, start and stop. */
+#ifndef SERVER_CONTROL_H
+#define SERVER_CONTROL_H
+
+#include <stdatomic.h>
+
+#include "os/loop.h"
+#include "os/signal.h"
+#include "server/auto_compact.h"
+#include "server/conn.h"
+#include "server/item.h"
+
+struct server;
+
+enum server_phase {
+    SERVER_STARTING,
+    SERVER_SERVING,
+    SERVER_DRAINING,
+    SERVER_STOPPING,
+    SERVER_STOPPED
+};
+
+struct control {
+    struct loop *loop;
+    struct loop_timer *tick_timer, *deadline_timer, *stop_timer;
+    struct task arm_deadline; /* sets the timer for apply's deadline */
+    atomic_bool arm_queued;
+    _Atomic int64_t deadline_ns;
+    struct loop_timer *pause_timer;      /* --compaction-sleep-interval */
+    struct compact_item *compact_paused; /* waits for it */
+    struct loop_timer *compact_timer;    /* NULL: history is compacted on request only */
+    struct auto_compact auto_compact;
+    bool auto_compacting; /* one is under way */
+    struct signals *signals;
+    struct task ready_task, stopped_task, fatal_task;
+    int stop_signal;
+    bool debugging;         /* SIGUSR1 has switched the log to level debug */
+    uint64_t stop_start_ns; /* of the phase DRAINING or STOPPING */
+    bool idle_closed;       /* draining: connections without a call were told to go */
+    bool abandoned;         /* the store could not commit in time: everything is left as it is */
+};
+
+/* Lets each io thread call `fn` for its connections. Any thread. */
+void server__call_io(struct server *s, void (*fn)(struct conn_set *set));
+/* Prepares the control loop's side of a stop. Errors: E_NOMEM. */
+int server__stop_init(struct server *s);
+void server__on_signal(void *arg, int signum);
+/* Ends all threads and frees everything that start() made, from whatever point it reached. False when something did not
+ * come home: all threads have ended, and the memory is left as it is. */
+bool server__take_down(struct server *s);
+
+#endif

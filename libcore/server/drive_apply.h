@@ -1,0 +1,48 @@
+/* The apply actor: it owns node_apply, mvcc's writer side and the leases; its inputs are of enum
+ * apply_input. */
+#ifndef SERVER_DRIVE_APPLY_H
+#define SERVER_DRIVE_APPLY_H
+
+#include "lease/lease.h"
+#include "node/node_apply.h"
+#include "os/actor.h"
+#include "server/item.h"
+
+struct server;
+
+enum apply_input {
+    APPLY_IN_NOTE,       /* a note_item from raft */
+    APPLY_IN_TICK,       /* server's own, reused */
+    APPLY_IN_CONTINUE,   /* server's own, reused */
+    APPLY_IN_COMMITTED,  /* a store_item */
+    APPLY_IN_NO_SPACE,   /* server's own, reused */
+    APPLY_IN_PORTION,    /* a compact_item */
+    APPLY_IN_SNAPSHOT,   /* a snapshot_item */
+    APPLY_IN_COMMIT,     /* the input of an rpc_wait that asks for a commit */
+    APPLY_IN_DEFRAGMENT, /* the input of an rpc_wait that asks for that */
+    APPLY_IN_LEASES      /* the input of the first rpc_wait of a chain that asks about leases */
+};
+
+struct apply_driver {
+    struct node_apply *node;
+    struct lease_table *leases;
+    struct bytes *client_urls; /* lent to the apply half */
+    struct actor actor;
+    struct lone_input tick, resume, no_space;
+    struct server_compaction compaction; /* the one that runs */
+    struct rpc_wait *commit_waits;       /* RPC_ASK_COMMIT, by `next` */
+    struct rpc_wait *defrags;            /* the one under way, and behind it */
+    struct node_apply_observer observer;
+};
+
+void server__apply_init(struct server *s);
+void server__apply_post(struct server *s, struct rpc_input *in, int kind, bool may_run);
+void server__lone_post(struct server *s, struct lone_input *in, bool raft, int kind, bool may_run);
+/* What the apply half tells of its entries. */
+void server__observe(struct server *s);
+/* Lets a wait go back to its requester; after a fatal error nothing leaves any more. */
+void server__answer(struct server *s, struct rpc_wait *w, int rc, struct apply_result *result);
+/* All threads have ended: answers the commits that nobody will make. */
+void server__fail_commit_waits(struct server *s);
+
+#endif

@@ -1,0 +1,50 @@
+/* Listeners, and the io threads that own the connections. */
+#ifndef SERVER_LISTEN_H
+#define SERVER_LISTEN_H
+
+#include <stdatomic.h>
+
+#include "os/thread.h"
+#include "server/conn.h"
+
+struct server;
+
+enum { IO_THREADS_MAX = 64, LISTENERS_MAX = 64 };
+
+struct io_thread {
+    struct server *s;
+    struct thread thread;
+    struct loop *loop;
+    struct conn_set *conns;
+    bool started;
+};
+
+struct listener {
+    struct server *s;
+    int fd;
+    const char *url;
+    struct conn_face face;
+    struct loop_watch *watch;
+    const char *unix_path; /* to be unlinked; NULL */
+};
+
+struct network {
+    struct conn_limits limits;
+    struct io_thread io[IO_THREADS_MAX];
+    unsigned io_count;
+    unsigned io_next; /* round robin of new connections */
+    size_t conns_max; /* of clients, others wait to be accepted: files need descriptors, too */
+    atomic_size_t handed_out; /* accepted, and not yet with their io thread */
+    struct listener listeners[LISTENERS_MAX];
+    unsigned listener_count;
+    struct loop_timer *accept_timer; /* out of descriptors: try again */
+};
+
+int server__listen(struct server *s, struct errmsg *em);
+/* Lets connections in on listeners of this kind. */
+int server__accept(struct server *s, bool clients, struct errmsg *em);
+/* Of accept_timer: looks again at listeners that were left alone for lack of descriptors. */
+void server__accept_again(void *arg);
+void server__unlisten(struct server *s);
+
+#endif

@@ -1,0 +1,33 @@
+/* The store thread: it owns the backend's write transaction; its queue holds `struct store_item`. */
+#ifndef SERVER_STORE_THREAD_H
+#define SERVER_STORE_THREAD_H
+
+#include <stdatomic.h>
+
+#include "backend/backend.h"
+#include "os/thread.h"
+#include "server/item.h"
+
+struct server;
+
+struct store_thread {
+    struct backend_lmdb *lmdb;
+    struct backend backend;
+    struct thread thread;
+    struct thread_queue queue;
+    bool started;
+    _Atomic uint64_t db_bytes, db_in_use_bytes;
+    atomic_bool storage_version_known;
+};
+
+int server__store_start(struct server *s, struct errmsg *em);
+void server__store_stop(struct server *s);
+/* Of the store after a commit or an exchange, for `item` and for whoever asks. Store thread. */
+void server__note_size(struct server *s, struct store_item *item);
+void server__snapshot_begin(struct server *s, struct snapshot_item *item);
+/* Lists the next portion of `job`; all but the first come after a pause, if one was asked for. Apply actor. */
+void server__compact_begin(struct server *s, struct mvcc_compact *job, bool first);
+/* Of pause_timer, and of a stop: the pause is over. Control loop. */
+void server__compact_unpause(void *arg);
+
+#endif

@@ -1,0 +1,21 @@
+/* The WAL thread: it owns struct wal; its queue holds `struct wal_item`. */
+#ifndef SERVER_WAL_THREAD_H
+#define SERVER_WAL_THREAD_H
+
+#include "os/thread.h"
+#include "wal/wal.h"
+
+struct server;
+
+struct wal_thread {
+    struct wal *files;
+    struct wal_opts opts;
+    struct thread thread;
+    struct thread_queue queue;
+    bool started;
+};
+
+int server__wal_start(struct server *s, struct errmsg *em);
+void server__wal_stop(struct server *s);
+
+#endif
