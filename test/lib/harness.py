@@ -25,8 +25,10 @@ TOLD_BYTES = 8000  # of a value that a failure shows
 
 
 def shared(*parts):
-    """A path in the golden data, or None where there is none."""
+    """A path in the golden data, or None where there is none. "spec" is in doc/."""
     top = os.environ.get("SHARED", os.path.join(ROOT, "../shared"))
+    if parts[:1] == ("spec",):
+        top = os.path.join(ROOT, "doc")
     path = os.path.join(top, *parts)
     return path if os.path.exists(path) else None
 

@@ -2,10 +2,11 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 bool shared_find(const char *relative, char out[SHARED_PATH_BYTES_MAX])
 {
-    const char *root = getenv("SHARED");
+    const char *root = strncmp(relative, "spec/", 5) == 0 ? "doc" : getenv("SHARED");
     int n =
         snprintf(out, SHARED_PATH_BYTES_MAX, "%s/%s", root == NULL ? "../shared" : root, relative);
     if (n < 0 || n >= SHARED_PATH_BYTES_MAX) return false;

@@ -6,7 +6,7 @@
 #include <stddef.h>
 
 /* Whether `relative` ("spec/enums.tsv") is there; then `out` is its path. The folder is $SHARED, or ../shared beside
- * the working directory, which is the root of the repository. */
+ * the working directory, which is the root of the repository. Files under "spec/" are in doc/. */
 enum { SHARED_PATH_BYTES_MAX = 4096 };
 bool shared_find(const char *relative, char out[SHARED_PATH_BYTES_MAX]);
 

@@ -105,11 +105,7 @@ func TestShow(t *testing.T) {
 
 // Every error of the list that the project keeps is here, with its text.
 func TestErrorList(t *testing.T) {
-	shared := os.Getenv("SHARED")
-	if shared == "" {
-		shared = "../../../../shared"
-	}
-	text, err := os.ReadFile(filepath.Join(shared, "spec/errors.tsv"))
+	text, err := os.ReadFile(filepath.Join("..", "..", "..", "doc", "spec", "errors.tsv"))
 	if err != nil {
 		t.Skip("needs the list of errors")
 	}
