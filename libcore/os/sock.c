@@ -11,6 +11,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "base/assert.h"
 #include "base/err.h"
 
 enum {
@@ -65,6 +66,21 @@ static int listen_at(const struct sock_addr *a, const struct sock_listen_opts *o
     return 0;
 }
 
+/* Listens on `a`; for 0.0.0.0 on the dual-stack wildcard, where the system has IPv6. */
+static int listen_dual(const struct sock_addr *a, const struct sock_listen_opts *opts, int *out,
+                       const char **step)
+{
+    const struct sockaddr_in *v4 = (const struct sockaddr_in *)(const void *)&a->storage;
+    if (a->storage.ss_family == AF_INET && v4->sin_addr.s_addr == htonl(INADDR_ANY)) {
+        const struct sockaddr_in6 v6 = {.sin6_family = AF_INET6, .sin6_port = v4->sin_port};
+        struct sock_addr any = {.len = sizeof v6};
+        memcpy(&any.storage, &v6, sizeof v6);
+        int errno_value = listen_at(&any, opts, out, step);
+        if (errno_value != EAFNOSUPPORT && errno_value != EADDRNOTAVAIL) return errno_value;
+    }
+    return listen_at(a, opts, out, step);
+}
+
 int sock_listen_tcp(const char *host_port, const struct sock_listen_opts *opts, int *out,
                     struct errmsg *em)
 {
@@ -79,7 +95,7 @@ int sock_listen_tcp(const char *host_port, const struct sock_listen_opts *opts, 
     int errno_value = 0;
     for (size_t i = 0; i < count; i++) {
         const char *step = "";
-        errno_value = listen_at(&addrs[i], opts, out, &step);
+        errno_value = listen_dual(&addrs[i], opts, out, &step);
         if (errno_value == 0) return 0;
         sock_addr_text(&addrs[i], text);
         rc = fail("listen tcp", text, step, errno_value, em);
@@ -89,7 +105,7 @@ int sock_listen_tcp(const char *host_port, const struct sock_listen_opts *opts, 
     return rc;
 }
 
-static int unix_addr(const char *path, struct sock_addr *a)
+int sock_unix_addr(const char *path, struct sock_addr *a)
 {
     struct sockaddr_un *un = (struct sockaddr_un *)(void *)&a->storage;
     size_t len = strlen(path);
@@ -130,7 +146,7 @@ int sock_listen_unix(const char *path, int *out, struct errmsg *em)
 {
     struct sock_addr a;
     const char *step = "";
-    if (unix_addr(path, &a) < 0) return bad_unix_path("listen", path, em);
+    if (sock_unix_addr(path, &a) < 0) return bad_unix_path("listen", path, em);
     int errno_value = listen_at(&a, NULL, out, &step);
     if (errno_value == EADDRINUSE && path[0] != '@' && is_dead(path, &a) && unlink(path) == 0) {
         errno_value = listen_at(&a, NULL, out, &step);
@@ -196,16 +212,31 @@ int sock_connect(const struct sock_addr *addr, int *out, struct errmsg *em)
 int sock_connect_unix(const char *path, int *out, struct errmsg *em)
 {
     struct sock_addr a;
-    if (unix_addr(path, &a) < 0) return bad_unix_path("dial", path, em);
+    if (sock_unix_addr(path, &a) < 0) return bad_unix_path("dial", path, em);
     return connect_to(&a, "dial unix", path, out, em);
+}
+
+static int pending_errno(int fd)
+{
+    int errno_value = 0;
+    socklen_t len = sizeof errno_value;
+    return getsockopt(fd, SOL_SOCKET, SO_ERROR, &errno_value, &len) == 0 ? errno_value : errno;
 }
 
 int sock_connect_result(int fd)
 {
-    int errno_value = 0;
-    socklen_t len = sizeof errno_value;
-    if (getsockopt(fd, SOL_SOCKET, SO_ERROR, &errno_value, &len) != 0) return err_from_errno(errno);
+    int errno_value = pending_errno(fd);
     return errno_value == 0 ? 0 : err_from_errno(errno_value);
+}
+
+int sock_connect_finish(int fd, const struct sock_addr *addr, struct errmsg *em)
+{
+    char text[SOCK_TEXT_BYTES_MAX];
+    int errno_value = pending_errno(fd);
+    if (errno_value == 0) return 0;
+    sock_addr_text(addr, text);
+    return fail(addr->storage.ss_family == AF_UNIX ? "dial unix" : "dial tcp", text, "connect",
+                errno_value, em);
 }
 
 /* --- bytes ------------------------------------------------------------------------------------ */
@@ -227,6 +258,23 @@ int sock_write(int fd, struct bytes data, size_t *done)
     ssize_t n = -1;
     do {
         n = send(fd, data.data, data.len, MSG_NOSIGNAL);
+    } while (n < 0 && errno == EINTR);
+    if (n < 0) return err_from_errno(errno);
+    *done = (size_t)n;
+    return 0;
+}
+
+int sock_write_parts(int fd, const struct bytes *parts, size_t count, size_t *done)
+{
+    struct iovec iov[SOCK_PARTS_MAX];
+    ASSERT(count <= SOCK_PARTS_MAX);
+    for (size_t i = 0; i < count; i++) {
+        iov[i] = (struct iovec){(void *)(uintptr_t)parts[i].data, parts[i].len};
+    }
+    const struct msghdr message = {.msg_iov = iov, .msg_iovlen = count};
+    ssize_t n = -1;
+    do {
+        n = sendmsg(fd, &message, MSG_NOSIGNAL);
     } while (n < 0 && errno == EINTR);
     if (n < 0) return err_from_errno(errno);
     *done = (size_t)n;

@@ -15,6 +15,7 @@
 
 enum {
     SOCK_BACKLOG = 1024,
+    SOCK_PARTS_MAX = 64,      /* of one vectored write */
     SOCK_ADDRS_MAX = 16,      /* of one host name that are looked at */
     SOCK_TEXT_BYTES_MAX = 128 /* "[ipv6%zone]:port" or a path */
 };
@@ -34,12 +35,18 @@ int sock_split_host_port(struct bytes text, struct bytes *host, struct bytes *po
 int sock_resolve(const char *host_port, struct sock_addr out[SOCK_ADDRS_MAX], size_t *count,
                  struct errmsg *em);
 
+/* Returns whether the host of "host:port" is a name, so that sock_resolve() may block. */
+bool sock_needs_lookup(const char *host_port);
+
+/* Makes the address of a path ("@x": abstract). Errors: E_INVAL it is empty or too long. */
+int sock_unix_addr(const char *path, struct sock_addr *out);
+
 struct sock_listen_opts {
     bool reuse_port; /* SO_REUSEPORT; SO_REUSEADDR is always set, as Go does */
 };
 
 /* Listens on the first address of "host:port" that can be had. Gives a descriptor. `opts` may be
- * NULL.
+ * NULL. As in Go, "0.0.0.0" is the wildcard of both IPv4 and IPv6.
  * Errors: E_BUSY in use, E_ACCES, E_NOTFOUND, ... */
 int sock_listen_tcp(const char *host_port, const struct sock_listen_opts *opts, int *out,
                     struct errmsg *em);
@@ -59,11 +66,15 @@ int sock_connect_unix(const char *path, int *out, struct errmsg *em);
 
 /* How a started connect ended: 0, E_CONNREFUSED, E_DEADLINE_EXCEEDED, E_IO. */
 int sock_connect_result(int fd);
+/* Likewise, with an error message that names `addr` and the system's reason. */
+int sock_connect_finish(int fd, const struct sock_addr *addr, struct errmsg *em);
 
 /* Reads or writes what can be now. `*done` bytes > 0 and 0; E_AGAIN; E_EOF (reads only); E_CLOSED,
  * E_IO. */
 int sock_read(int fd, void *data, size_t len, size_t *done);
 int sock_write(int fd, struct bytes data, size_t *done);
+/* Writes `count` <= SOCK_PARTS_MAX parts in one system call; results as sock_write(). */
+int sock_write_parts(int fd, const struct bytes *parts, size_t count, size_t *done);
 
 /* TCP keepalive as Go sets it. Sockets that are not TCP are left alone. */
 void sock_keepalive(int fd, unsigned idle_s, unsigned interval_s);

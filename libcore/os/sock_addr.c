@@ -159,6 +159,19 @@ int sock_resolve(const char *host_port, struct sock_addr out[SOCK_ADDRS_MAX], si
     return 0;
 }
 
+bool sock_needs_lookup(const char *host_port)
+{
+    char text[INET6_ADDRSTRLEN];
+    struct in6_addr ip;
+    struct bytes host;
+    struct bytes port;
+    if (sock_split_host_port(bytes_str(host_port), &host, &port, NULL) < 0) return false;
+    if (host.len == 0) return false;
+    if (host.len >= sizeof text) return true;
+    (void)snprintf(text, sizeof text, "%.*s", (int)host.len, (const char *)host.data);
+    return inet_pton(AF_INET, text, &ip) != 1 && inet_pton(AF_INET6, text, &ip) != 1;
+}
+
 /* --- showing ---------------------------------------------------------------------------------- */
 
 static void show_v6(const struct sockaddr_in6 *v6, char out[SOCK_TEXT_BYTES_MAX])

@@ -1,0 +1,33 @@
+/* Name lookups that do not block an event loop.
+ *
+ * getaddrinfo() cannot be cancelled, so each lookup runs on a short-lived thread of its own that
+ * nobody joins: a name server that hangs delays neither other lookups nor the process's exit. */
+#ifndef OS_SOCK_LOOKUP_H
+#define OS_SOCK_LOOKUP_H
+
+#include "os/loop.h"
+#include "os/sock.h"
+
+enum { SOCK_LOOKUPS_MAX = 256 }; /* in flight in the process, abandoned ones included */
+
+struct sock_lookup;
+
+/* Runs `work(copy)` on a new thread, where `copy` is a copy of the `job_bytes` bytes at `job`, and
+ * then `done(arg, copy)` on the loop's thread. `work` may outlive the caller and must use nothing
+ * but the copy. Gives `*out`, which sock_lookup_close() ends. Loop's thread.
+ * Errors: E_BUSY too many lookups or threads, E_FILES, E_NOMEM. */
+struct sock_lookup_opts {
+    const void *job;
+    size_t job_bytes;
+    void (*work)(void *copy);
+    void (*done)(void *arg, const void *copy);
+    void *arg;
+};
+int sock_lookup_start(struct loop *loop, const struct sock_lookup_opts *opts,
+                      struct sock_lookup **out);
+
+/* Ends a lookup, finished or not; `done` is not called afterwards. May be called from `done`,
+ * which then must not use the copy any more. NULL is allowed. */
+void sock_lookup_close(struct sock_lookup *l);
+
+#endif
