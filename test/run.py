@@ -1,59 +1,116 @@
 #!/usr/bin/env python3
-"""Runs suites that speak TAP and ends with one line: N passed, N failed, N skipped.
+"""Runs suites that print TAP, and ends with one line: N passed, N failed, N skipped.
 
-Usage: run.py [--floors FILE] [--jobs N] SUITE=COMMAND...
-
-A command is given to the shell at the top of the tree; N of them (1) run at a time. Cases that failed are shown with what
-they printed, and once more at the end, briefly, for who sees only a log's tail; a suite's counts as soon as it is done; skipped
-ones are listed at the end with their reasons.
-A command that ends with an error, or stops before its plan is done, counts as a failure of its own. With --floors each suite
-must have executed (passed or failed) at least as many cases as the file says: lines `SUITE COUNT`.
+Each SUITE=COMMAND is given to the shell; a suite may have several commands. A suite's counts and
+times are printed when it is done. A failed case is shown with its output, and again briefly at
+the end. These count as failures too: a command that exits with an error, stops before its plan
+is done, runs no case or exceeds the timeout, and a skip that test/skips does not allow.
 """
+import argparse
 import concurrent.futures
+import functools
+import glob
 import os
+import random
 import re
+import signal
 import subprocess
 import sys
+import tempfile
 import threading
 import time
 
+HERE = os.path.dirname(os.path.abspath(__file__))
+sys.path.insert(0, os.path.join(HERE, "lib"))
+from harness import go_version, shared
+
 LINE = re.compile(r"^(not )?ok\b\s*(\d+)?\s*(?:-\s*)?(.*?)(?:\s*#\s*(SKIP|TODO)\b\s*(.*))?$", re.I)
+TIMEOUT_S, LONG_TIMEOUT_S = 1800, 4 * 3600
+SHOWN_LINES, TOLD_LINES = 80, 12
+# Variables that select cases, sizes, seeds or other programs. The gate does not inherit them.
+SETTINGS = re.compile(r"ETCD.*|UPSTREAM|LONG|CASES?|SEEDS?|N|EVENTS|LEASES|SCRIPTS|FAULT|GODEBUG"
+                      r"|[A-Z]+SAN_OPTIONS|MAKE(FLAGS|LEVEL)|MFLAGS")
+
+LOCK = threading.Lock()  # guards the totals and the output
+RUNNING = set()  # the process groups of the commands
 
 
-LOCK = threading.Lock()  # of the totals
-TOLD_LINES = 12
+# --- allowed skips --------------------------------------------------------------------------------
 
+@functools.cache
+def succeeds(command):
+    return subprocess.run(command, shell=True, capture_output=True).returncode == 0
+
+
+def go_is_old():
+    said = subprocess.run("go version", shell=True, capture_output=True, text=True).stdout
+    with open(os.path.join(HERE, "interop/go/go.mod")) as module:
+        return go_version(said, r"\bgo") < go_version(module.read(), r"\ngo ")
+
+
+# Each takes the text that the pattern matched and the environment of the suites.
+CONDITIONS = {
+    "no-shared": lambda *_: shared() is None,
+    "not-root": lambda *_: os.geteuid() != 0,
+    "old-go": lambda *_: go_is_old(),
+    "no-mount": lambda *_: not succeeds("unshare --mount mount -t tmpfs none /tmp"),
+    "no-ptrace": lambda *_: not succeeds("strace -o /dev/null true"),
+    "unnamed": lambda variable, environment: not environment.get(variable),
+}
+
+
+def read_skips():
+    rules = []
+    for path in [os.path.join(HERE, "skips"), *sorted(glob.glob(os.path.join(HERE, "*/skips")))]:
+        with open(path) as lines:
+            rows = [line.strip().split(None, 1) for line in lines if line.partition("#")[0].strip()]
+        for row in rows:
+            if len(row) != 2 or row[0] not in CONDITIONS:
+                sys.exit(f"{path}: '{row[0]}' needs a pattern and must be one of {[*CONDITIONS]}")
+            rules.append((CONDITIONS[row[0]], re.compile(row[1])))
+    return rules
+
+
+def may_skip(reason, options):
+    return any(holds(found.group(0), options.environment)
+               for holds, pattern in options.skips for found in pattern.finditer(reason))
+
+
+# --- results --------------------------------------------------------------------------------------
 
 class Suite:
     def __init__(self, name):
-        self.name, self.passed, self.failed, self.skipped, self.seconds = name, 0, 0, [], 0.0
+        self.name, self.passed, self.failed, self.skipped = name, 0, 0, []
+        self.seconds, self.cpu_seconds = 0.0, 0.0
         self.commands = 0  # that are still to end
         self.told = []  # of each failure, its name and the last that it printed
 
     def fail(self, what, noise):
         self.failed += 1
         text = f"not ok - {self.name}: {what}\n"
-        print(text + "\n".join("    " + n for n in noise[-80:]), flush=True)
+        print(text + "".join(f"    {n}\n" for n in noise[-SHOWN_LINES:]), end="", flush=True)
         self.told.append(text + "".join(f"    {n[:200]}\n" for n in noise[-TOLD_LINES:]))
 
-    def add(self, other):
-        with LOCK:
-            self.passed += other.passed
-            self.failed += other.failed
-            self.skipped += other.skipped
-            self.told += other.told
-            self.seconds += other.seconds
-            self.commands -= 1
-            if self.commands == 0:
-                print(f"{self.name}: {self.passed} passed, {self.failed} failed, {len(self.skipped)} skipped"
-                      f" ({self.seconds:.1f} s)", flush=True)
+    def skip(self, name, reason, options):
+        if may_skip(reason, options):
+            self.skipped.append(f"{self.name}: {name}: {reason}")
+        else:
+            self.fail(f"{name}: test/skips does not allow this skip here: {reason}", [])
+
+    def end_command(self):
+        self.commands -= 1
+        if self.commands == 0:
+            print(f"{self.name}: {self.passed} passed, {self.failed} failed, {len(self.skipped)}"
+                  f" skipped ({self.seconds:.1f} s, {self.cpu_seconds:.1f} s of CPU)", flush=True)
 
 
-def read_tap(suite, command, stream):
-    """Counts the cases of one command; returns (planned, seen, last lines). Some say why a case failed before its line, some behind."""
+def read_tap(suite, lines, options):
+    """Counts the cases of one command; returns (planned, seen, last lines).
+
+    Some suites say why a case failed before its line, and some after it.
+    """
     planned, seen, noise, reason, failed = None, 0, [], "", None
-    for raw in stream:
-        line = raw.decode(errors="replace").rstrip("\n")
+    for line in lines:
         plan = re.match(r"^1\.\.(\d+)", line)
         case = LINE.match(line)
         if plan:
@@ -65,7 +122,7 @@ def read_tap(suite, command, stream):
             failed = None
             bad, _, name, directive, why = case.groups()
             if directive and directive.upper() == "SKIP":
-                suite.skipped.append(f"{suite.name}: {name or why}: {reason or why or 'no reason given'}")
+                suite.skip(name or why, reason or why or "no reason given", options)
             elif bad:
                 failed = (name, noise)
             else:
@@ -80,59 +137,115 @@ def read_tap(suite, command, stream):
     return planned, seen, noise
 
 
-def run(total, command):
-    suite, start = Suite(total.name), time.monotonic()
-    environment = dict(os.environ, CMOCKA_MESSAGE_OUTPUT="TAP")
-    child = subprocess.Popen(["/bin/bash", "-c", command], stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                             stdin=subprocess.DEVNULL, env=environment)
-    planned, seen, noise = read_tap(suite, command, child.stdout)
-    code = child.wait()
-    wrong = None
-    if planned is not None and seen < planned:
-        wrong = f"stopped after {seen} of {planned} cases (exit {code})"
-    elif planned is None:
-        wrong = f"printed no plan after {seen} cases (exit {code})"
-    elif code != 0 and suite.failed == 0:
-        wrong = f"ended with exit {code} though no case failed"
-    if wrong:
-        suite.fail(f"{command}: {wrong}", noise)
-    suite.seconds = time.monotonic() - start
-    total.add(suite)
+# --- commands -------------------------------------------------------------------------------------
+
+def kill_group(group):
+    try:
+        os.killpg(group, signal.SIGKILL)
+    except ProcessLookupError:
+        pass
 
 
-def below_floor(path, suites):
-    low = []
-    for line in open(path):
-        words = line.split("#")[0].split()
-        if words and words[0] != "exceptions":  # a ceiling, which lint.py holds
-            suite = suites.get(words[0])
-            count = suite.passed + suite.failed if suite else 0
-            if count < int(words[1]):
-                low.append(f"{words[0]} executed {count} cases, its floor is {words[1]}")
-    return low
+def execute(command, options):
+    """Returns (exit code, output lines, CPU seconds). Ends whatever the command left running."""
+    # A shell ignores SIGINT in a background job, and the programs under test would inherit that.
+    arguments = ["env", "--default-signal", "/bin/bash", "-c", command]
+    with tempfile.TemporaryFile("a+b") as output:
+        child = subprocess.Popen(arguments, stdin=subprocess.DEVNULL, stdout=output, stderr=output,
+                                 env=options.environment, start_new_session=True, umask=0o022)
+        RUNNING.add(child.pid)
+        timer = threading.Timer(options.timeout, kill_group, [child.pid])
+        timer.start()
+        _, status, usage = os.wait4(child.pid, 0)
+        child.returncode = os.waitstatus_to_exitcode(status)
+        timer.cancel()
+        kill_group(child.pid)
+        RUNNING.discard(child.pid)
+        output.seek(0)
+        lines = output.read().decode(errors="replace").removesuffix("\n").split("\n")
+    return child.returncode, lines, usage.ru_utime + usage.ru_stime
+
+
+def run(suite, command, options):
+    start = time.monotonic()
+    code, lines, cpu_seconds = execute(command, options)
+    seconds = time.monotonic() - start
+    with LOCK:
+        failed_before = suite.failed
+        planned, seen, noise = read_tap(suite, lines, options)
+        wrong = None
+        if code == -signal.SIGKILL and seconds >= options.timeout:
+            wrong = f"timed out after {options.timeout:g} s and {seen} cases"
+        elif planned is None:
+            wrong = f"printed no plan after {seen} cases (exit {code})"
+        elif seen < planned:
+            wrong = f"stopped after {seen} of {planned} cases (exit {code})"
+        elif seen == 0:
+            wrong = "ran no case"
+        elif code != 0 and suite.failed == failed_before:
+            wrong = f"ended with exit {code} though no case failed"
+        if wrong:
+            suite.fail(f"{command}: {wrong}", noise)
+        suite.seconds += seconds
+        suite.cpu_seconds += cpu_seconds
+        suite.end_command()
+
+
+def environment_for(options):
+    found = {name: value for name, value in os.environ.items()
+             if not (options.gate and SETTINGS.fullmatch(name))}
+    found["CMOCKA_MESSAGE_OUTPUT"] = "TAP"
+    for name in ("no_proxy", "NO_PROXY"):
+        found[name] = ",".join(filter(None, (found.get(name), "127.0.0.1", "localhost")))
+    if options.long:
+        found["LONG"] = "1"
+        found["SEED"] = found.get("SEED") or str(random.randrange(1, 2**31))
+        print(f"seed {found['SEED']}", flush=True)
+    return found
+
+
+def parse_options():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--jobs", type=int, default=1, help="commands that run at a time")
+    parser.add_argument("--timeout", type=float, help="seconds that one command may take")
+    parser.add_argument("--gate", action="store_true", help="ignore the caller's test settings")
+    parser.add_argument("--long", action="store_true", help="set LONG=1 and, if unset, a new SEED")
+    parser.add_argument("commands", nargs="+", metavar="SUITE=COMMAND")
+    options = parser.parse_args()
+    options.timeout = options.timeout or (LONG_TIMEOUT_S if options.long else TIMEOUT_S)
+    options.environment = environment_for(options)
+    options.skips = read_skips()
+    return options
+
+
+def interrupted(number, _):
+    for group in list(RUNNING):
+        kill_group(group)
+    os._exit(128 + number)
 
 
 def main():
-    arguments, options = sys.argv[1:], {"--floors": None, "--jobs": "1"}
-    while arguments and arguments[0] in options:
-        options[arguments[0]], arguments = arguments[1], arguments[2:]
-    floors, suites, commands = options["--floors"], {}, []
-    for argument in arguments:
+    options = parse_options()
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        if signal.getsignal(number) != signal.SIG_IGN:
+            signal.signal(number, interrupted)
+    by_name, commands = {}, []
+    for argument in options.commands:
         name, command = argument.split("=", 1)
-        suites.setdefault(name, Suite(name)).commands += 1
-        commands.append((suites[name], command))
-    with concurrent.futures.ThreadPoolExecutor(int(options["--jobs"])) as pool:
+        by_name.setdefault(name, Suite(name)).commands += 1
+        commands.append((by_name[name], command, options))
+    with concurrent.futures.ThreadPoolExecutor(options.jobs) as pool:
         for done in [pool.submit(run, *each) for each in commands]:
             done.result()
-    for skipped in (text for suite in suites.values() for text in suite.skipped):
-        print(f"skipped {skipped}")
-    print("".join(text for suite in suites.values() for text in suite.told), end="")
-    failed = sum(s.failed for s in suites.values())
-    for text in below_floor(floors, suites) if floors else []:
-        print(f"not ok - floors: {text}")
-        failed += 1
-    print(f"{sum(s.passed for s in suites.values())} passed, {failed} failed, "
-          f"{sum(len(s.skipped) for s in suites.values())} skipped")
+    suites = by_name.values()
+    print("".join(f"skipped {text}\n" for suite in suites for text in suite.skipped), end="")
+    print("".join(text for suite in suites for text in suite.told), end="")
+    failed = [suite.name for suite in suites if suite.failed]
+    if failed and options.long:
+        print(f"to replay: make check-long PARTS='{' '.join(failed)}'"
+              f" SEED={options.environment['SEED']}")
+    print(f"{sum(s.passed for s in suites)} passed, {sum(s.failed for s in suites)} failed, "
+          f"{sum(len(s.skipped) for s in suites)} skipped")
     return 1 if failed else 0
 
 

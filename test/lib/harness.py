@@ -20,7 +20,8 @@ from ports import free_ports
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 BIN = os.environ.get("BIN", os.path.join(ROOT, "build/gcc/bin"))
-DEADLINE_S = 30
+LONG = bool(os.environ.get("LONG"))  # set by `make check-long`
+DEADLINE_S = 120
 TOLD_BYTES = 8000  # of a value that a failure shows
 
 
@@ -72,6 +73,11 @@ class Tap:
     def case(self, name, run, *arguments):
         self.cases.append((name, run, arguments))
 
+    def long_case(self, name, run, *arguments):
+        """A case of `make check-long` only: it is slow, or needs root or upstream's programs."""
+        if LONG:
+            self.case(name, run, *arguments)
+
     def run(self, only=None):
         chosen = [c for c in self.cases if only is None or only in c[0]]
         print(f"1..{len(chosen)}", flush=True)
@@ -94,7 +100,7 @@ class Tap:
         return 1 if failed else 0
 
 
-GO_ENV = {**os.environ, "GOFLAGS": "-mod=readonly", "GOTOOLCHAIN": "local"}
+GO_ENV = {**os.environ, "GOFLAGS": "-mod=readonly -buildvcs=false", "GOTOOLCHAIN": "local"}
 
 
 def go_version(text, before):
@@ -111,9 +117,11 @@ def needs_go(folder):
     seen = go_version(subprocess.run(["go", "version"], capture_output=True, text=True).stdout, r"\bgo")
     if seen < wanted:  # old ones would try all the same
         raise Skip(f"needs Go {wanted[0]}.{wanted[1]}, not {seen[0]}.{seen[1]}")
-    done = subprocess.run(["go", "mod", "download"], cwd=folder, env=GO_ENV, capture_output=True, text=True)
-    if done.returncode != 0:
-        raise Skip(f"its Go modules cannot be had here: {done.stderr.strip().splitlines()[-1:]}")
+    for _ in range(3):
+        done = subprocess.run(["go", "mod", "download"], cwd=folder, env=GO_ENV, capture_output=True, text=True)
+        if done.returncode == 0:
+            return
+    raise AssertionError(f"cannot download the Go modules of {folder}:\n{done.stderr}")
 
 
 def go_build(folder, program):

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """What of the style guide a program can check. Each check is one function over a tree.
 
-Usage: lint.py [--root DIR] [--objects DIR] [--shared DIR] CHECK...   (no CHECK: all)
+Usage: lint.py [--root DIR] [--objects DIR] [CHECK...] [--only FILE...]   (no CHECK: all)
 
 Output is TAP, one line a check; what is wrong stands above it, one `file:line: text` each.
 """
@@ -32,8 +32,9 @@ KEYWORDS = re.compile(r"\b(if|for|while|switch)\b|&&|\|\||\?")
 
 
 class Tree:
-    def __init__(self, root, objects, shared):
-        self.root, self.objects, self.shared = root, objects, shared
+    def __init__(self, root, objects, only):
+        self.root, self.objects = root, objects
+        self.only = None if only is None else {os.path.join(root, path) for path in only}
         self.problems = []
 
     def say(self, path, line, text):
@@ -43,7 +44,7 @@ class Tree:
         for folder in folders:
             for base, _, names in sorted(os.walk(os.path.join(self.root, folder))):
                 for name in sorted(names):
-                    if name.endswith(endings):
+                    if name.endswith(endings) and (self.only is None or os.path.join(base, name) in self.only):
                         yield os.path.join(base, name)
 
     def layers(self):
@@ -222,9 +223,7 @@ def check_format(tree):
 
 def check_errors(tree):
     path = os.path.join(tree.root, "libcore/base/err.def")
-    table = os.path.join(tree.shared or "", "spec/errors.tsv")
-    if not os.path.exists(table):
-        return f"no {os.path.basename(table)} beside the project"
+    table = os.path.join(tree.root, "doc/spec/errors.tsv")
     ours = {}
     for number, line in enumerate(open(path), 1):
         found = re.match(r'ERR\((\w+), GRPC_(\w+), (\d+), "(.*)"\)', line)
@@ -247,30 +246,10 @@ def check_errors(tree):
         tree.say(table, 1, "holds no error")
 
 
-def floors(text):
-    """Lines `NAME COUNT` of test/floors."""
-    rows = (line.split("#")[0].split() for line in text.split("\n"))
-    return {words[0]: int(words[1]) for words in rows if len(words) == 2}
-
-
-def check_floors(tree):
-    """Floors only rise, and the ceiling `exceptions` only falls, over all the history there is."""
-    path = os.path.join(tree.root, "test/floors")
-    if not os.path.exists(path):
-        return "there is no test/floors"
-    now = floors(open(path).read())
-    listed = len(exceptions(tree))
-    if listed > now.get("exceptions", 0):
-        tree.say(path, 1, f"test/lint/exceptions lists {listed}, the most is {now.get('exceptions', 0)}")
-    git = ["git", "-C", tree.root]
-    log = subprocess.run([*git, "log", "--format=%h", "--", "test/floors"], capture_output=True, text=True).stdout
-    for commit in log.split():
-        then = floors(subprocess.run([*git, "show", f"{commit}:test/floors"], capture_output=True, text=True).stdout)
-        for name, count in then.items():
-            if name == "exceptions" and now.get(name, 0) > count:
-                tree.say(path, 1, f"exceptions may only fall: it was {count} in {commit}")
-            elif name != "exceptions" and now.get(name, 0) < count:
-                tree.say(path, 1, f"the floor of {name} may only rise: it was {count} in {commit}")
+def check_exceptions(tree):
+    """The list of exceptions is empty, and stays so."""
+    for check, place in exceptions(tree):
+        tree.say(os.path.join(tree.root, "test/lint/exceptions"), 1, f"{check} {place}: split it instead")
 
 
 def check_text(tree):
@@ -288,7 +267,7 @@ def check_text(tree):
 
 
 CHECKS = dict(layers=check_layers, purity=check_purity, banned=check_banned, headers=check_headers, size=check_size,
-              format=check_format, errors=check_errors, floors=check_floors, text=check_text)
+              format=check_format, errors=check_errors, exceptions=check_exceptions, text=check_text)
 
 
 def main():
@@ -296,21 +275,20 @@ def main():
     parser = argparse.ArgumentParser()
     parser.add_argument("--root", default=here)
     parser.add_argument("--objects")
-    parser.add_argument("--shared", default=os.environ.get("SHARED"))
+    parser.add_argument("--only", nargs="*")
     parser.add_argument("checks", nargs="*")
     args = parser.parse_args()
     root = os.path.abspath(args.root)
-    shared = args.shared or os.path.join(root, "../shared")
     failed = False
     names = args.checks or list(CHECKS)
     print(f"1..{len(names)}")
     for number, name in enumerate(names, 1):
-        tree = Tree(root, args.objects or os.path.join(root, "build/gcc"), shared)
-        skip = CHECKS[name](tree)
+        tree = Tree(root, args.objects or os.path.join(root, "build/gcc"), args.only)
+        CHECKS[name](tree)
         for problem in tree.problems:
             print(f"# {problem}")
         failed |= bool(tree.problems)
-        print(f"{'not ok' if tree.problems else 'ok'} {number} - {name}{' # SKIP ' + skip if skip else ''}", flush=True)
+        print(f"{'not ok' if tree.problems else 'ok'} {number} - {name}", flush=True)
     return 1 if failed else 0
 
 

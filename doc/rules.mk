@@ -1,0 +1,61 @@
+# Man pages, completion scripts and the systemd unit, generated from the tables of flags and
+# commands. Included by the top-level Makefile.
+
+# The server's rows come from a generator, those of the other programs from themselves.
+SHARE := $(B)/share
+ROWS  := $(B)/doc/gen/rows
+fill   = sed -e '/^@flags@$$/{r $(1)' -e 'd}' $(2) >$@
+SHELLS := bash zsh fish
+# Programs whose page and completion come from their own table of commands, and the upstream names of two.
+TABLED := $(filter etcd-ctl etcd-utl etcd-wal etcd-snap,$(PROGRAMS))
+LINKED := etcd-ctl:etcdctl etcd-utl:etcdutl
+names_of = $(1) $(patsubst $(1):%,%,$(filter $(1):%,$(LINKED)))
+TABLED_NAMES := $(foreach p,$(TABLED),$(call names_of,$(p)))
+PAGED := $(filter $(TABLED),$(patsubst doc/man/%.1.scd.in,%,$(wildcard doc/man/*.1.scd.in)))
+PAGES := $(SHARE)/man/man8/etcd-server.8 $(PAGED:%=$(SHARE)/man/man1/%.1)
+COMPLETIONS := $(SHELLS:%=$(SHARE)/%/etcd-server) $(foreach s,$(SHELLS),$(TABLED_NAMES:%=$(SHARE)/$(s)/%))
+# The date in a page is that of the last commit, so that equal sources make equal pages.
+export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 0)
+
+.PHONY: docs
+docs: $(PAGES) $(COMPLETIONS) $(SHARE)/etcd.service
+
+$(B)/doc/gen/etcd-server: $(B)/doc/gen/etcd-server.o $(B)/libcore.a
+	@$(CC) $(LDFLAGS_ALL) -o $@ $^ $(PKG_LIBS)
+$(ROWS).%: $(B)/doc/gen/etcd-server
+	@$< $* >$@
+$(SHARE)/etcd-server.8.scd: doc/man/etcd-server.8.scd.in $(ROWS).man
+	@mkdir -p $(@D)
+	@$(call fill,$(ROWS).man,$<)
+define page_rule
+$(SHARE)/man/man$(2)/$(1).$(2): $(SHARE)/$(1).$(2).scd
+	@mkdir -p $$(@D)
+	@command -v scdoc >/dev/null || { echo "scdoc is not installed: make deps" >&2; exit 1; }
+	@scdoc <$$< >$$@
+endef
+$(eval $(call page_rule,etcd-server,8))
+define tabled_rule
+$(SHARE)/$(1).1.scd: doc/man/$(1).1.scd.in $(B)/bin/$(1)
+	@mkdir -p $$(@D)
+	@$(B)/bin/$(1) __manual >$$@.rows
+	@sed -e '/^@manual@$$$$/{r $$@.rows' -e 'd}' $$< >$$@
+$(call page_rule,$(1),1)
+endef
+$(foreach p,$(TABLED),$(eval $(call tabled_rule,$(p))))
+define completion_rule
+$(SHARE)/$(1)/etcd-server: completion/etcd-server.$(1).in $(ROWS).$(1)
+	@mkdir -p $$(@D)
+	@$$(call fill,$(ROWS).$(1),$$<)
+endef
+$(foreach s,$(SHELLS),$(eval $(call completion_rule,$(s))))
+define tabled_completion_rule
+$(foreach n,$(call names_of,$(2)),$(SHARE)/$(1)/$(n)): $(B)/bin/$(2)
+	@mkdir -p $$(@D)
+	@(exec -a $$(@F) $(B)/bin/$(2) completion $(1)) >$$@
+endef
+$(foreach s,$(SHELLS),$(foreach p,$(TABLED),$(eval $(call tabled_completion_rule,$(s),$(p)))))
+# Made anew each time: PREFIX may have changed.
+.PHONY: FORCE
+$(SHARE)/etcd.service: doc/systemd/etcd.service.in FORCE
+	@mkdir -p $(@D)
+	@sed 's,@BINDIR@,$(PREFIX)/bin,' $< >$@

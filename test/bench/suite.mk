@@ -1,0 +1,14 @@
+# Benchmarks. `make check-long` runs them at tiny sizes, to show that they still work.
+LONG_ONLY += bench
+OWN_TARGET += bench
+bench_COMMAND = test/bench/smoke
+SHIM_C += test/bench/slowsync.c
+
+BENCHES := steady soak plots files costs
+.PHONY: bench $(BENCHES:%=bench-%) bench-smoke
+bench: all test-programs
+	@$(SUITE_ENV) test/bench/run
+$(BENCHES:%=bench-%): bench-%: all test-programs
+	@$(SUITE_ENV) test/bench/$*
+bench-smoke: all test-programs
+	@$(RUN_LONG) $(call job,bench)

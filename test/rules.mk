@@ -1,0 +1,173 @@
+# Tests and lint. Included by the top-level Makefile; doc/testing.md explains the two gates.
+#
+# A folder test/NAME with a program `run` that prints TAP is a suite. `make check` runs its short form,
+# and `make check-long` runs it with LONG=1 and a fresh SEED. Each test/NAME/*.c becomes a program in
+# $BUILD/test/NAME, linked with libcore, test/lib/*.c and test/NAME/lib/*.c. A suite that needs more
+# says so in test/NAME/suite.mk:
+#
+#   NAME_NEEDS = TARGET...       built before it runs: asan-server, tsan-server, failpoints-server, ...
+#   NAME_LONG_NEEDS = TARGET...  built before its long form runs
+#   NAME_COMMAND = COMMAND       runs in place of test/NAME/run
+#   TEST_PACKAGES += PACKAGE...  Debian packages
+#   LONG_ONLY += NAME            the suite is no part of `make check`
+#   LONG_PARTS += PART           one more part of `make check-long`, with a PART_COMMAND
+#   SHIM_C += FILE.c             built as FILE.so, for LD_PRELOAD
+#   OWN_LINK += PROGRAM          suite.mk has the rule that links it
+#   OWN_TARGET += NAME           suite.mk has the rule for `make NAME`
+
+TEST_PACKAGES := libcmocka-dev bats bats-support bats-assert bats-file clang clang-format clang-tidy llvm libclang-rt-14-dev \
+    python3 python3-venv protobuf-compiler etcd-client jq $(if $(shell command -v go),,golang-go) xz-utils procps binutils curl ca-certificates man-db \
+    zsh fish systemd strace gnuplot-nox shellcheck git
+
+TEST_LIBS := $(shell pkg-config --libs cmocka 2>/dev/null)
+SUBMAKE = $(MAKE) --no-print-directory
+SUITE_ENV = BIN=$(CURDIR)/$(B)/bin BUILD=$(CURDIR)/$(B)
+ASAN := address,undefined
+ASAN_B := build/$(notdir $(CC))-address-undefined
+TSAN_B := build/$(notdir $(CC))-thread
+
+# The argument of test/run.py that runs a suite or a part.
+job = $(1)="$(SUITE_ENV) $(or $($(1)_COMMAND),test/$(1)/run)"
+suite_objects = $(patsubst %.c,$(B)/%.o,$(sort $(wildcard test/$(1)/lib/*.c)))
+RUN = test/run.py --jobs $(JOBS)
+RUN_LONG = test/run.py --long
+TIMED_BUILD = TIMEFORMAT="build: %0R s, %0U s user, %0S s system"; time
+
+# ---- unit tests ---------------------------------------------------------------------------------
+UNIT_C   := $(sort $(wildcard test/unit/*/test_*.c))
+UNITS    := $(UNIT_C:%.c=$(B)/%)
+TESTLIB_C := $(sort $(wildcard test/lib/*.c))
+TESTLIB_O := $(TESTLIB_C:%.c=$(B)/%.o)
+closure  = $(shell awk -v m=$(1) '/^[0-9]/ {d=""; for(i=5;i<=NF;i++) d=d" "$$i; dep[$$2]=d; order[++n]=$$2} \
+           END {need[m]=1; for(k=n;k>0;k--) if(order[k] in need){c=split(dep[order[k]],a," "); for(j=1;j<=c;j++) need[a[j]]=1} \
+           for(k=n;k>0;k--) if(order[k] in need) print order[k]}' libcore/LAYERS)
+
+# A unit test is linked with its module's own closure of LAYERS, so a forbidden edge fails to link.
+define unit_rule
+$(B)/test/unit/$(1)/%: $(B)/test/unit/$(1)/%.o $(TESTLIB_O) $(foreach m,$(call closure,$(1)),$(B)/lib/$(m).a)
+	@$(CC) $(LDFLAGS_ALL) -o $$@ $$< $(TESTLIB_O) -Wl,--start-group $(foreach m,$(call closure,$(1)),$(B)/lib/$(m).a) -Wl,--end-group $(PKG_LIBS) $(TEST_LIBS)
+endef
+$(foreach m,$(MODULES),$(if $(wildcard test/unit/$(m)/test_*.c),$(eval $(call unit_rule,$(m)))))
+$(UNIT_C:%.c=$(B)/%.o): CFLAGS_ALL += -Itest/lib
+
+unit_bins = $(if $(M),$(filter $(M:%=$(B)/test/unit/%/%),$(UNITS)),$(UNITS))
+.PHONY: unit units
+units: $(unit_bins)
+unit: units
+	@test/run.py $(foreach t,$(unit_bins),unit=$(t))
+
+# Tests that start threads, and the client's, also run under ThreadSanitizer.
+THREADED := $(sort $(shell grep -lE 'pthread.h|os/thread.h|os/actor.h' $(UNIT_C) /dev/null) \
+    $(wildcard test/unit/client/test_*.c))
+TSAN_UNITS := $(THREADED:%.c=$(TSAN_B)/%)
+ASAN_UNITS := $(UNIT_C:%.c=$(ASAN_B)/%)
+
+# ---- other flavours -----------------------------------------------------------------------------
+# Two makes must not build one flavour at the same time, so each holds a lock on its folder.
+flavour = mkdir -p $(1) && flock $(1) $(SUBMAKE)
+.PHONY: asan-server asan-units tsan-server tsan-units failpoints-server clang-units
+asan-server: $(GEN_H)
+	+@$(call flavour,$(ASAN_B)) SANITIZE=$(ASAN) $(ASAN_B)/bin/etcd-server
+asan-units: $(GEN_H)
+	+@$(call flavour,$(ASAN_B)) SANITIZE=$(ASAN) units
+tsan-server: $(GEN_H)
+	+@$(call flavour,$(TSAN_B)) SANITIZE=thread $(TSAN_B)/bin/etcd-server
+tsan-units: $(GEN_H)
+	+@$(call flavour,$(TSAN_B)) SANITIZE=thread $(TSAN_UNITS)
+failpoints-server: $(GEN_H)
+	+@$(SUBMAKE) FAILPOINTS=1 build/$(notdir $(CC))-failpoints/bin/etcd-server
+clang-units: $(GEN_H)
+	+@$(SUBMAKE) CC=clang all units
+
+# ---- suites -------------------------------------------------------------------------------------
+SUITES := $(patsubst test/%/run,%,$(sort $(wildcard test/*/run)))
+include $(sort $(wildcard test/*/suite.mk))
+
+PROGRAM_C := $(filter-out $(SHIM_C) test/fuzz/%,$(sort $(wildcard $(SUITES:%=test/%/*.c))))
+TEST_PROGRAMS := $(PROGRAM_C:%.c=$(B)/%) $(SHIM_C:%.c=$(B)/%.so)
+.PHONY: test-programs
+test-programs: $(TEST_PROGRAMS)
+$(filter-out $(OWN_LINK),$(PROGRAM_C:%.c=$(B)/%)): $(B)/%: $(B)/%.o $(TESTLIB_O) $(B)/libcore.a
+	@$(CC) $(LDFLAGS_ALL) -o $@ $(filter %.o,$^) $(B)/libcore.a $(PKG_LIBS) $(TEST_LIBS)
+$(SHIM_C:%.c=$(B)/%.so): $(B)/%.so: %.c
+	@mkdir -p $(@D)
+	@$(CC) -std=c17 $(OPT) $(WARN) $(WERROR) $(DEFS) -fPIC -shared -o $@ $< -ldl -pthread
+
+define suite_rule
+$(B)/test/$(1)/%.o: CFLAGS_ALL += -Itest/lib -Itest/$(1)
+$(patsubst %.c,$(B)/%,$(filter test/$(1)/%,$(PROGRAM_C))): $(call suite_objects,$(1))
+ifeq ($(filter $(1),$(OWN_TARGET)),)
+.PHONY: $(1)
+$(1): all test-programs $($(1)_NEEDS)
+	@test/run.py $(call job,$(1))
+endif
+endef
+$(foreach s,$(SUITES),$(eval $(call suite_rule,$(s))))
+
+# ---- lint ---------------------------------------------------------------------------------------
+RUFF := build/tools/bin/ruff
+TIDY_FLAGS := -std=c17 $(DEFS) -Ilibcore -isystem $(GEN) $(PKG_CFLAGS)
+LINT_ENV = RUFF=$(CURDIR)/$(RUFF) TIDY_FLAGS='$(TIDY_FLAGS)'
+LINT_NEEDS = $(MODULES:%=$(B)/lib/%.a) $(RUFF)
+LINT_JOBS = lint="$(LINT_ENV) test/lint/new.py" lint="test/lint/lint.py --objects $(B)" \
+    lint="$(LINT_ENV) test/lint/test_new.py" lint=test/lint/test_lint.py
+# What differs from the branch that this one follows, or from the last commit if there is none.
+CHANGED = $(wildcard $(shell base=$$(git merge-base HEAD '@{upstream}' 2>/dev/null || echo HEAD); \
+    git diff --name-only $$base; git ls-files -o --exclude-standard))
+F ?= $(CHANGED)
+
+# Debian 12 does not package ruff.
+$(RUFF): test/lint/requirements.txt
+	@python3 -m venv build/tools && build/tools/bin/pip install -q --retries 10 -r $< && touch $@
+
+.PHONY: lint lint-changed tidy format
+lint: $(LINT_NEEDS)
+	@$(RUN) $(LINT_JOBS)
+lint-changed: $(GEN_H) $(RUFF)
+	@$(RUN) lint="$(LINT_ENV) test/lint/new.py --only $(F)" \
+	    lint="test/lint/lint.py layers banned headers size format text --only $(F)"
+tidy: $(GEN_H)
+	@clang-tidy --quiet $(filter libcore/$(if $(M),$(M)/)%,$(LIB_C)) -- $(TIDY_FLAGS)
+format:
+	clang-format -i $$(git ls-files -co --exclude-standard '*.c' '*.h')
+
+QUICK_MODULES = $(sort $(foreach f,$(filter libcore/% test/unit/%,$(F)),\
+    $(word 2,$(subst /, ,$(f:test/unit/%=libcore/%)))))
+.PHONY: quick
+quick:
+	@$(SUBMAKE) -j$(JOBS) all lint-changed
+	@$(if $(filter $(QUICK_MODULES),$(MODULES)),$(SUBMAKE) -j$(JOBS) unit M="$(QUICK_MODULES)")
+
+# ---- the gates ----------------------------------------------------------------------------------
+# The longest suites start first, so that the jobs end together.
+SHORT_SUITES := $(filter-out $(LONG_ONLY),$(SUITES))
+SLOW_SUITES := $(filter $(SHORT_SUITES),interop scenario cli fault utl)
+CHECK_SUITES := $(SLOW_SUITES) $(filter-out $(SLOW_SUITES),$(SHORT_SUITES))
+
+.PHONY: check check-build check-long
+check-build: all docs test-programs asan-units $(LINT_NEEDS) $(foreach s,$(CHECK_SUITES),$($(s)_NEEDS))
+check: deps
+	+@$(TIMED_BUILD) $(SUBMAKE) -j$(JOBS) WERROR=-Werror check-build
+	@$(RUN) --gate $(foreach s,$(CHECK_SUITES),$(call job,$(s))) $(LINT_JOBS) $(ASAN_UNITS:%=unit=%)
+
+# The parts of `make check-long` that are no folder. A part may consist of several jobs.
+LONG_PARTS += clang tsan asan
+clang_NEEDS = clang-units
+clang_JOBS = $(UNIT_C:%.c=clang=build/clang/%)
+tsan_NEEDS = tsan-units
+tsan_JOBS = $(TSAN_UNITS:%=tsan=%)
+asan_NEEDS = asan-simulators
+asan_JOBS = $(foreach s,sim raft,asan="BUILD=$(CURDIR)/$(ASAN_B) LONG= test/$(s)/run")
+.PHONY: asan-simulators
+asan-simulators: $(GEN_H)
+	+@$(call flavour,$(ASAN_B)) SANITIZE=$(ASAN) $(sim_NEEDS:$(B)/%=$(ASAN_B)/%) \
+	    $(addprefix $(ASAN_B)/test/,sim/sim sim/cluster scenario/raft_data)
+
+ALL_PARTS := $(sort $(SUITES) $(LONG_PARTS))
+PARTS ?= $(ALL_PARTS)
+check-long: deps
+	$(if $(filter-out $(ALL_PARTS),$(PARTS)),\
+	    $(error no such part: $(filter-out $(ALL_PARTS),$(PARTS)). The parts are: $(ALL_PARTS)))
+	+@$(TIMED_BUILD) $(SUBMAKE) -j$(JOBS) WERROR=-Werror all test-programs \
+	    $(foreach p,$(PARTS),$($(p)_NEEDS) $($(p)_LONG_NEEDS))
+	@$(RUN) --long $(foreach p,$(PARTS),$(or $($(p)_JOBS),$(call job,$(p))))
