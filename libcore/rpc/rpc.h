@@ -157,6 +157,13 @@ struct rpc_member {
     int (*metrics)(void *arg, struct buf *out);
 };
 
+/* What a client says about its call, apart from the messages. Absent values have NULL data. */
+struct rpc_metadata {
+    struct bytes token; /* "token", or else "authorization"; as sent, any "Bearer " included */
+    struct bytes api_version; /* "client-api-version" */
+    bool wants_leader;        /* "hasleader" is "true" */
+};
+
 struct rpc_thread;
 
 /* Gives the request side of one io thread, to be freed with rpc_thread_free() when no request is left.
@@ -187,6 +194,7 @@ struct rpc_method_name {
     const char *service;
     const char *name;
     enum grpc_kind kind;
+    const char *routes; /* of the JSON gateway, below /v3/, separated by spaces; NULL: none */
 };
 size_t rpc_method_count(void);
 struct rpc_method_name rpc_method_name(size_t method);
@@ -262,6 +270,10 @@ size_t rpc_thread_versions(const struct rpc_thread *t, struct rpc_version_counts
 enum { RPC_REMOTE_BYTES_MAX = 128 };
 void rpc_thread_on_remote(struct rpc_thread *t,
                           void (*remote)(struct grpc_conn *conn, char out[RPC_REMOTE_BYTES_MAX]));
+
+/* Sets the function that returns the CommonName of a connection's verified client certificate,
+ * valid as long as the connection, or nothing. */
+void rpc_thread_on_common_name(struct rpc_thread *t, struct bytes (*get)(struct grpc_conn *conn));
 
 /* The handler for this thread's gRPC connections, and the pool they are to be made with. */
 const struct grpc_handler *rpc_thread_grpc(struct rpc_thread *t);

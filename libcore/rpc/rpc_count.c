@@ -110,7 +110,7 @@ struct rpc_method_name rpc_method_name(size_t method)
 {
     ASSERT(method < rpc__method_count);
     const struct rpc_method *m = &rpc__methods[method];
-    return (struct rpc_method_name){m->service, m->name, m->kind};
+    return (struct rpc_method_name){m->service, m->name, m->kind, m->routes};
 }
 
 void rpc_thread_counts(const struct rpc_thread *t, size_t method, struct rpc_counts *sum)

@@ -71,7 +71,7 @@ void rpc__health_watch(struct rpc_call *c, struct bytes msg)
         list_push_back(&c->t->health_watches, &w->link);
         c->state = w;
         rpc__output(c);
-        rc = grpc_call_send(c->call, response(status, room));
+        rc = rpc__send(c, response(status, room));
         if (rc == 0) rpc__count_sent(c, sizeof room);
     }
     if (rc < 0) rpc__fail(c, rc);
@@ -93,7 +93,7 @@ void rpc_thread_health_changed(struct rpc_thread *t)
         next = at->next;
         struct rpc_call *c = ((struct health_watch *)(void *)at)->c;
         rpc__output(c);
-        int rc = grpc_call_send(c->call, response(status_of(t), room));
+        int rc = rpc__send(c, response(status_of(t), room));
         if (rc == 0) rpc__count_sent(c, sizeof room);
         if (rc < 0) rpc__finish(c, rc);
     }
@@ -107,7 +107,7 @@ void rpc_thread_drain(struct rpc_thread *t)
         next = at->next;
         struct rpc_call *c = ((struct health_watch *)(void *)at)->c;
         rpc__output(c);
-        int rc = grpc_call_send(c->call, response(NOT_SERVING, room));
+        int rc = rpc__send(c, response(NOT_SERVING, room));
         if (rc == 0) rpc__count_sent(c, sizeof room);
         rpc__finish(c, rc);
     }

@@ -11,6 +11,7 @@
 #include "etcdserverpb.pb-c.h"
 #include "pb/wire.h"
 #include "rpc/rpc.h"
+#include "rpc/rpc_transport.h"
 
 struct rpc_answer; /* rpc_result.c */
 struct rpc_call;
@@ -23,13 +24,16 @@ struct rpc_method {
     void (*handle)(struct rpc_call *c, struct bytes msg);
     /* Ends what a waiting call still holds when its client has gone. May be NULL. */
     void (*drop)(struct rpc_call *c);
+    const char *routes; /* as in struct rpc_method_name */
 };
 
-/* One gRPC call. It lives until it was answered or cancelled, and no wait of it is out. */
+/* One call. It lives until it was answered or cancelled, and no wait of it is out. */
 struct rpc_call {
     struct rpc_job job; /* first; job.wait serves every kind of wait, one at a time */
     struct rpc_thread *t;
-    struct grpc_call *call; /* NULL: the client has gone, or was answered */
+    const struct rpc_transport *transport;
+    void *call;         /* the transport's; NULL: the client has gone, or was answered */
+    struct bytes token; /* as in struct rpc_metadata; the copy follows this struct */
     const struct rpc_method *method;
     void (*resume)(struct rpc_call *c);      /* non-NULL while a wait is out */
     void (*on_writable)(struct rpc_call *c); /* wanted by a stream that waits for room */
@@ -84,6 +88,7 @@ struct rpc_thread {
     struct rpc_times *times;
     int64_t now_ns; /* the clock as last looked at in this round; 0: not yet */
     void (*remote)(struct grpc_conn *conn, char out[RPC_REMOTE_BYTES_MAX]);
+    struct bytes (*common_name)(struct grpc_conn *conn);
     const struct rpc_call *handling; /* whose message is being handled: `message` */
     struct bytes message;
     struct list health_watches;  /* of struct health_watch */
@@ -91,6 +96,9 @@ struct rpc_thread {
     struct list keepalives_idle; /* the others */
     struct list http_waits;      /* of struct http_wait: requests that wait for the member */
     struct rpc_watch *watch;     /* rpc_watch_int.h */
+    struct list locals_ready;    /* of struct rpc_local: their clients are to be notified */
+    struct task locals_task;
+    bool locals_posted;
 };
 
 /* The method behind a path, or NULL; `*service_known` tells whether its service has any. */
@@ -182,8 +190,6 @@ void rpc__keepalives_drain(struct rpc_thread *t);
 void rpc__chain(struct rpc_thread *t, struct rpc_wait *w);
 /* Goes on with `resume` after the other work of this loop. */
 void rpc__yield(struct rpc_call *c, void (*resume)(struct rpc_call *c));
-/* Tells the owner of the connection that there is something to send. */
-void rpc__output(struct rpc_call *c);
 
 /* --- decoding and encoding -------------------------------------------------------------------- */
 
@@ -273,7 +279,7 @@ void rpc__watch_drain(struct rpc_thread *t);
 
 /* --- the handlers ------------------------------------------------------------------------------ */
 
-#define RPC(service, name, kind, handler, drop) void handler(struct rpc_call *c, struct bytes msg);
+#define RPC(service, name, kind, handler, ...) void handler(struct rpc_call *c, struct bytes msg);
 #include "rpc/rpc.def"
 #undef RPC
 void rpc__range_drop(struct rpc_call *c);

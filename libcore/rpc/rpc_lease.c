@@ -162,7 +162,7 @@ static int send_answer(struct keepalive *k, const struct node_renewal *r)
     int rc = rpc__header_put(&k->header, out);
     if (rc == 0 && r->id != 0) rc = pb_put_uint(out, LEASE_FIELD_ID, (uint64_t)r->id);
     if (rc == 0 && r->ttl_s != 0) rc = pb_put_uint(out, LEASE_FIELD_TTL, (uint64_t)r->ttl_s);
-    if (rc == 0) rc = grpc_call_send(k->c->call, buf_bytes(out));
+    if (rc == 0) rc = rpc__send(k->c, buf_bytes(out));
     if (rc == 0) rpc__count_sent(k->c, out->len);
     return rc;
 }
@@ -185,7 +185,7 @@ static void next_batch(struct rpc_call *c)
         return;
     }
     /* This may give messages, or end the call: nothing of it may be touched afterwards. */
-    if (held) grpc_call_release(c->call);
+    if (held) rpc__release(c);
 }
 
 static void send_answers(struct rpc_call *c)
@@ -229,7 +229,7 @@ void rpc__lease_keep_alive(struct rpc_call *c, struct bytes msg)
     }
     if (k->pending.len == RENEWALS_MAX * sizeof r && !k->held) {
         k->held = true;
-        grpc_call_hold(c->call);
+        rpc__hold(c);
     }
 }
 

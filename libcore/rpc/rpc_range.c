@@ -357,7 +357,7 @@ static int send_source(struct rpc_call *c, struct rpc_range *r)
     if (mvcc_range_let_go(&r->range)) mvcc_range_again(&r->range);
     mvcc_view_suspend(&r->view);
     if (r->emit.copies) close_view(r);
-    int rc = grpc_call_send_source(c->call, &source);
+    int rc = rpc__send_source(c, &source);
     return rc < 0 ? rc : 1;
 }
 
@@ -376,7 +376,7 @@ int rpc__range_send(struct rpc_call *c, struct rpc_range *r, uint32_t field)
     int rc = make_one_piece(r);
     if (rc < 0) return rc;
     rpc__output(c);
-    rc = rc == 0 ? grpc_call_send(c->call, buf_bytes(&c->t->out)) : send_source(c, r);
+    rc = rc == 0 ? rpc__send(c, buf_bytes(&c->t->out)) : send_source(c, r);
     c->timed.bytes = measured_bytes(&r->emit);
     if (rc >= 0) rpc__count_sent(c, c->timed.bytes);
     return rc;

@@ -126,7 +126,7 @@ static void measure(struct rpc_call *c)
         rpc__fail(c, rc);
     } else if (s->r == NULL) {
         rpc__finish(c, 0);
-    } else if (grpc_call_writable(c->call)) {
+    } else if (rpc__writable(c)) {
         rpc__yield(c, next_chunk);
     } else {
         c->on_writable = next_chunk;

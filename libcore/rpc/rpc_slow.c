@@ -184,7 +184,7 @@ static void say_stats(struct rpc_call *c, const struct about *a, int64_t took_ns
     char remote[RPC_REMOTE_BYTES_MAX] = "No remote client info.";
     char start[TIME_BYTES];
     char method[128];
-    if (c->t->remote != NULL && c->call != NULL) c->t->remote(grpc_call_conn(c->call), remote);
+    if (c->call != NULL) rpc__address(c, remote);
     time_text(wall_ns(c) - took_ns, start);
     snprintf(method, sizeof method, "/%s/%s", c->method->service, c->method->name);
     LOG(m->log, log_enabled(m->log, LOG_DEBUG) ? LOG_DEBUG : LOG_WARN, "request stats",

@@ -148,7 +148,7 @@ static int send_message(struct rpc_call *c, struct bytes blob, struct rcbuf *sha
                                       {blob, shared},
                                       {bytes_of(tail, (size_t)(end - tail)), NULL}};
     rpc__output(c);
-    int rc = grpc_call_send_parts(c->call, parts, sizeof parts / sizeof *parts);
+    int rc = rpc__send_parts(c, parts, sizeof parts / sizeof *parts);
     if (rc == 0) rpc__count_sent(c, parts[0].bytes.len + blob.len + parts[2].bytes.len);
     return rc;
 }
@@ -157,7 +157,7 @@ static void send_sum(struct rpc_call *c)
 {
     struct snapshot *s = c->state;
     uint8_t sum[SHA256_BYTES];
-    if (!grpc_call_writable(c->call)) {
+    if (!rpc__writable(c)) {
         s->stalled = true;
         c->on_writable = send_sum;
         return;
@@ -174,7 +174,7 @@ static void send_piece(struct rpc_call *c)
 {
     struct snapshot *s = c->state;
     while (s->at < s->piece->len) {
-        if (!grpc_call_writable(c->call)) {
+        if (!rpc__writable(c)) {
             s->stalled = true;
             c->on_writable = send_piece;
             return;
@@ -283,7 +283,7 @@ void rpc__snapshot(struct rpc_call *c, struct bytes msg)
     }
     *s = (struct snapshot){.call = c, .start_ns = m->clock->mono_ns(m->clock->arg)};
     c->state = s;
-    grpc_call_set_queue(c->call, PIECE_BYTES); /* one piece travels while the next is made */
+    rpc__set_queue(c, PIECE_BYTES); /* one piece travels while the next is made */
     if (atomic_fetch_add(&m->times->snapshots_open, 1) < SNAPSHOT_STREAMS_MAX) {
         rpc__ask(c, RPC_ASK_COMMIT, NULL, 0, committed);
     } else {

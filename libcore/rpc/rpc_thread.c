@@ -15,12 +15,11 @@ enum {
     ANSWER_BYTES_MAX = INT32_MAX,    /* upstream's send limit; large ranges are sources instead */
     ANSWER_KEPT_BYTES = 1024 * 1024, /* a larger buffer is not kept for the next answer */
     POOL_IDLE_BYTES_MAX = 4 * 1024 * 1024,
-    YIELDED_PER_ROUND = 4,   /* slices of some 100 us each, with the pages of their rows at hand */
-    HTTP2_INTERNAL_ERROR = 2 /* RFC 9113, 7 */
+    YIELDED_PER_ROUND = 4 /* slices of some 100 us each, with the pages of their rows at hand */
 };
 
 const struct rpc_method rpc__methods[] = {
-#define RPC(service, name, kind, handler, drop) {service, name, kind, handler, drop},
+#define RPC(...) {__VA_ARGS__},
 #include "rpc/rpc.def"
 #undef RPC
 };
@@ -46,13 +45,7 @@ static void release(struct rpc_call *c)
     rpc__answer_free(c->answer);
     apply_result_free(c->job.wait.result);
     rcbuf_unref(c->timed.entry);
-    grpc_pool_put(c->t->pool, c, sizeof *c);
-}
-
-void rpc__output(struct rpc_call *c)
-{
-    ASSERT(c->call != NULL);
-    c->t->on_output(c->t->output_arg, grpc_call_conn(c->call));
+    grpc_pool_put(c->t->pool, c, sizeof *c + c->token.len);
 }
 
 static void end(struct rpc_call *c, enum grpc_code code)
@@ -80,9 +73,9 @@ void rpc__finish(struct rpc_call *c, int rc)
     if (rc != 0) count_unsent(c);
     rpc__timed_end(c, err_grpc_code(rc));
     if (rc == E_INTR) {
-        grpc_call_reset(c->call, HTTP2_INTERNAL_ERROR);
+        c->transport->reset(c);
     } else {
-        grpc_call_finish_err(c->call, rc);
+        c->transport->finish(c, err_grpc_code(rc), rc == 0 ? BYTES_EMPTY : bytes_str(err_text(rc)));
     }
     end(c, err_grpc_code(rc));
 }
@@ -189,14 +182,14 @@ void rpc__fail_text(struct rpc_call *c, enum grpc_code code, const char *text)
     rpc__output(c);
     count_unsent(c);
     rpc__timed_end(c, code);
-    grpc_call_finish(c->call, code, bytes_str(text));
+    c->transport->finish(c, code, bytes_str(text));
     end(c, code);
 }
 
 void rpc__reply(struct rpc_call *c, struct bytes msg)
 {
     rpc__output(c);
-    int rc = grpc_call_send(c->call, msg);
+    int rc = rpc__send(c, msg);
     if (rc == 0) rpc__count_sent(c, msg.len);
     c->timed.bytes = msg.len;
     struct buf *out = &c->t->out;
@@ -210,7 +203,7 @@ void rpc__reply(struct rpc_call *c, struct bytes msg)
 void rpc__reply_source(struct rpc_call *c, const struct grpc_source *source)
 {
     rpc__output(c);
-    int rc = grpc_call_send_source(c->call, source);
+    int rc = rpc__send_source(c, source);
     if (rc == 0) rpc__count_sent(c, source->len);
     c->timed.bytes = source->len;
     rpc__finish(c, rc);
@@ -289,7 +282,7 @@ void rpc__header_fill(const struct rpc_thread *t, int64_t revision, Etcdserverpb
     h->raft_term = v.term;
 }
 
-/* --- calls from the connection ------------------------------------------------------------------- */
+/* --- calls from a transport ------------------------------------------------------------------- */
 
 bool rpc__sheds(const struct rpc_thread *t, enum rpc_shed what)
 {
@@ -309,62 +302,43 @@ static bool sheds_method(const struct rpc_thread *t, const struct rpc_method *m)
     return (lasts && rpc__sheds(t, RPC_SHED_LARGE)) || (grows && rpc__sheds(t, RPC_SHED_GROWTH));
 }
 
-static bool refuse(const struct rpc_thread *t, struct grpc_call *call, const struct grpc_head *head)
+/* Returns the error that refuses a call on its metadata alone, or 0. */
+static int admit(const struct rpc_thread *t, const struct rpc_method *method,
+                 const struct rpc_metadata *metadata)
 {
-    bool service_known = false;
-    const struct rpc_method *method = rpc__find(head->service, head->method, &service_known);
-    if (method == NULL) {
-        grpc_call_finish_unknown(call, head, service_known);
-        return true;
-    }
     FAILPOINT("afterIsMemberExist"); /* upstream looks here whether the member is a learner */
-    if (sheds_method(t, method)) {
-        grpc_call_finish_err(call, E_MEMORY_LIMIT);
-        return true;
-    }
-    struct bytes version = grpc_head_get(head, "client-api-version");
-    if (version.data != NULL && !pb_utf8_valid(version)) {
-        grpc_call_finish_err(call, E_INVALID_CLIENT_API_VERSION);
-        return true;
-    }
-    if (bytes_eq(grpc_head_get(head, "hasleader"), bytes_str("true"))) {
+    if (sheds_method(t, method)) return E_MEMORY_LIMIT;
+    if (!pb_utf8_valid(metadata->api_version)) return E_INVALID_CLIENT_API_VERSION;
+    if (metadata->wants_leader) {
         struct rpc_status s;
         t->member->status(t->member->arg, &s);
-        if (s.leader == 0) {
-            grpc_call_finish_err(call, E_NO_LEADER);
-            return true;
-        }
+        if (s.leader == 0) return E_NO_LEADER;
     }
-    return false;
+    return 0;
 }
 
-static enum grpc_kind on_call(void *arg, struct grpc_call *call, const struct grpc_head *head)
+int rpc__call_begin(struct rpc_thread *t, const struct rpc_method *method,
+                    const struct rpc_metadata *metadata, struct rpc_call **out)
 {
-    struct rpc_thread *t = arg;
-    bool known = false;
-    if (t->member->see_authority != NULL) t->member->see_authority(t->member->arg, head->authority);
-    if (refuse(t, call, head)) return GRPC_UNARY;
-    struct rpc_call *c = grpc_pool_get(t->pool, sizeof *c);
-    if (c == NULL) {
-        grpc_call_finish_err(call, E_NOMEM);
-        return GRPC_UNARY;
-    }
+    int rc = admit(t, method, metadata);
+    if (rc < 0) return rc;
+    const struct bytes token = metadata->token;
+    struct rpc_call *c = grpc_pool_get(t->pool, sizeof *c + token.len);
+    if (c == NULL) return E_NOMEM;
     memset(c, 0, sizeof *c);
     c->t = t;
-    c->call = call;
-    c->method = rpc__find(head->service, head->method, &known);
-    c->wants_leader = bytes_eq(grpc_head_get(head, "hasleader"), bytes_str("true"));
+    c->method = method;
+    if (token.data != NULL) c->token = bytes_of(memcpy(c + 1, token.data, token.len), token.len);
+    c->wants_leader = metadata->wants_leader;
     c->timed.start_ns = rpc__now(t);
-    grpc_call_set_data(call, c);
-    rpc__count_started(t, c->method, grpc_head_get(head, "client-api-version"));
-    return c->method->kind;
+    rpc__count_started(t, method, metadata->api_version);
+    *out = c;
+    return 0;
 }
 
-static void on_message(void *arg, struct grpc_call *call, void *data, struct bytes msg)
+void rpc__call_message(struct rpc_call *c, struct bytes msg)
 {
-    struct rpc_thread *t = arg;
-    struct rpc_call *c = data;
-    (void)call;
+    struct rpc_thread *t = c->t;
     rpc__count_received(c, msg.len);
     t->handling = c;
     t->message = msg;
@@ -373,37 +347,24 @@ static void on_message(void *arg, struct grpc_call *call, void *data, struct byt
     arena_reset(&t->scratch);
 }
 
-static void on_half_close(void *arg, struct grpc_call *call, void *data)
+void rpc__call_half_close(struct rpc_call *c)
 {
-    (void)arg;
-    (void)call;
-    struct rpc_call *c = data;
     count_end(c);
     /* A watch goes on without its client's side. */
     if (c->method->handle == rpc__lease_keep_alive) rpc__keepalive_half_close(c);
 }
 
-static void on_cancel(void *arg, struct grpc_call *call, void *data, enum grpc_cancel why)
+void rpc__call_cancel(struct rpc_call *c, enum grpc_code code)
 {
-    static const enum grpc_code CODES[] = {[GRPC_CANCEL_PEER] = GRPC_CANCELED,
-                                           [GRPC_CANCEL_DEADLINE] = GRPC_DEADLINE_EXCEEDED,
-                                           [GRPC_CANCEL_CONN] = GRPC_CANCELED,
-                                           [GRPC_CANCEL_ERROR] = GRPC_INTERNAL};
-    struct rpc_call *c = data;
-    (void)arg;
-    (void)call;
     atomic_store(&c->job.unwanted, true);
     count_unsent(c);
     count_end(c);
-    rpc__timed_end(c, CODES[why]);
-    end(c, CODES[why]);
+    rpc__timed_end(c, code);
+    end(c, code);
 }
 
-static void on_writable(void *arg, struct grpc_call *call, void *data)
+void rpc__call_writable(struct rpc_call *c)
 {
-    (void)arg;
-    (void)call;
-    struct rpc_call *c = data;
     void (*resume)(struct rpc_call * c) = c->on_writable;
     c->on_writable = NULL;
     /* Not from inside pull: the next round of the loop goes on. */
@@ -428,12 +389,8 @@ int rpc_thread_new(const struct rpc_member *member, struct loop *loop, const str
     }
     t->on_output = on_output;
     t->output_arg = arg;
-    t->grpc = (struct grpc_handler){.arg = t,
-                                    .on_call = on_call,
-                                    .on_message = on_message,
-                                    .on_half_close = on_half_close,
-                                    .on_cancel = on_cancel,
-                                    .on_writable = on_writable};
+    rpc__grpc_init(t);
+    rpc__local_init(t);
     arena_init(&t->scratch, alloc, SCRATCH_BYTES_MAX);
     buf_init(&t->out, alloc, ANSWER_BYTES_MAX);
     t->chain_end = &t->chain;
@@ -469,17 +426,6 @@ void rpc_thread_free(struct rpc_thread *t)
 size_t rpc_thread_pending(const struct rpc_thread *t)
 {
     return atomic_load(&t->pending);
-}
-
-void rpc_thread_on_remote(struct rpc_thread *t,
-                          void (*remote)(struct grpc_conn *conn, char out[RPC_REMOTE_BYTES_MAX]))
-{
-    t->remote = remote;
-}
-
-const struct grpc_handler *rpc_thread_grpc(struct rpc_thread *t)
-{
-    return &t->grpc;
 }
 
 struct grpc_pool *rpc_thread_pool(struct rpc_thread *t)

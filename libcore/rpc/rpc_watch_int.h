@@ -96,7 +96,7 @@ struct watch_head {
 
 /* Whether the stream takes a response; if not, the client is not read from until it does. */
 bool rpc__watch_room(struct watch_call *s);
-/* Sends a response without events. Errors: as grpc_call_send(). */
+/* Sends a response without events. Errors: as rpc__send(). */
 int rpc__watch_say(struct watch_call *s, const struct watch_head *h);
 /* Sends what is left of fragmented responses, as far as there is room. */
 void rpc__watch_send_rests(struct watch_call *s);

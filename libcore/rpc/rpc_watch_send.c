@@ -28,7 +28,7 @@ static void on_room(struct rpc_call *c)
     if (!rpc__watch_room(s)) return;
     watch_stream_wake(&s->stream);
     rpc__watch_kick(c->t->watch);
-    grpc_call_release(c->call); /* may end the call */
+    rpc__release(c); /* may end the call */
 }
 
 bool rpc__watch_room(struct watch_call *s)
@@ -36,9 +36,9 @@ bool rpc__watch_room(struct watch_call *s)
     struct rpc_call *c = s->c;
     if (c->call == NULL) return false;
     if (s->held) return false;
-    if (grpc_call_writable(c->call) && list_empty(&s->rests)) return true;
+    if (rpc__writable(c) && list_empty(&s->rests)) return true;
     s->held = true;
-    grpc_call_hold(c->call);
+    rpc__hold(c);
     c->on_writable = on_room;
     return false;
 }
@@ -86,7 +86,7 @@ int rpc__watch_say(struct watch_call *s, const struct watch_head *h)
     bool control = h->created || h->canceled;
     struct bytes msg = head_bytes(s, h, room);
     rpc__output(s->c);
-    int rc = grpc_call_send(s->c->call, msg);
+    int rc = rpc__send(s->c, msg);
     if (rc == 0) rpc__count_sent(s->c, msg.len);
     count_step(t, control ? RPC_WATCH_CONTROL : RPC_WATCH_PROGRESS, start_ns, 1);
     (void)rpc__watch_room(s);
@@ -107,11 +107,11 @@ void rpc__watch_drop_rests(struct watch_call *s)
 
 void rpc__watch_send_rests(struct watch_call *s)
 {
-    while (!list_empty(&s->rests) && grpc_call_writable(s->c->call)) {
+    while (!list_empty(&s->rests) && rpc__writable(s->c)) {
         struct watch_rest *r = LIST_OBJECT(s->rests.next, struct watch_rest, link);
         const struct grpc_part parts[] = {{bytes_of(r->head, r->head_len), NULL}, r->events};
         rpc__output(s->c);
-        if (grpc_call_send_parts(s->c->call, parts, 2) < 0) return;
+        if (rpc__send_parts(s->c, parts, 2) < 0) return;
         rpc__count_sent(s->c, r->head_len + r->events.bytes.len);
         list_remove(&r->link);
         rcbuf_unref(r->events.shared);
@@ -256,7 +256,7 @@ static int sink_events(void *arg, struct watch_watcher *watcher, const struct wa
         rc = send_fragments(s, &h, out, max);
     } else {
         rc = reserve_parts(rw, out->count + 1);
-        if (rc == 0) rc = grpc_call_send_parts(s->c->call, rw->parts, join_parts(rw, head, out));
+        if (rc == 0) rc = rpc__send_parts(s->c, rw->parts, join_parts(rw, head, out));
         if (rc == 0) rpc__count_sent(s->c, head.len + pieces_bytes(out));
         trim_parts(rw);
     }

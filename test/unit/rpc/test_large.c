@@ -5,6 +5,7 @@
 #include "mvcc/compact.h"
 #include "os/clock.h"
 #include "pb/wire.h"
+#include "rpc/rpc_local.h"
 #include "wire.h"
 
 enum {
@@ -408,6 +409,67 @@ static void a_long_sort_is_given_up_when_memory_gets_short(void **state)
     end(&w);
 }
 
+/* --- in-process calls ------------------------------------------------------------------------- */
+
+static void count_ready(void *arg)
+{
+    ++*(int *)arg;
+}
+
+/* Starts an in-process range over all keys and runs the loop until its response is queued. */
+static struct rpc_local *local_range(struct world *w, int *ready_count)
+{
+    struct range_op o;
+    uint8_t request[64];
+    struct rpc_local *l = NULL;
+    const struct rpc_local_opts opts = {.method = rpc_method_find("etcdserverpb.KV", "Range"),
+                                        .on_ready = count_ready,
+                                        .arg = ready_count};
+    assert_int_equal(rpc_local_open(w->wire.thread, &opts, &l), 0);
+    size_t len = protobuf_c_message_pack(&range_op(&o)->request_range->base, request);
+    rpc_local_send(l, bytes_of(request, len));
+    assert_int_equal(*ready_count, 0);
+    exchange(w);
+    assert_true(*ready_count > 0);
+    return l;
+}
+
+static void an_in_process_call_gets_the_same_response(void **state)
+{
+    struct world w;
+    struct range_op o;
+    struct buf msg;
+    int ready_count = 0;
+    begin(&w);
+    ask(&w, "/etcdserverpb.KV/Range", &range_op(&o)->request_range->base);
+    exchange(&w);
+    struct rpc_local *l = local_range(&w, &ready_count);
+    buf_init(&msg, &w.heap.alloc, SIZE_MAX);
+    assert_int_equal(rpc_local_read_message(l, &msg), 1);
+    assert_true(bytes_eq(buf_bytes(&msg), bytes_of(w.answer, w.answer_bytes)));
+    assert_int_equal(rpc_local_read_message(l, &msg), 0);
+    assert_int_equal(rpc_local_status(l).code, GRPC_OK);
+    buf_deinit(&msg);
+    rpc_local_close(l);
+    end(&w);
+}
+
+static void an_in_process_response_whose_rows_went_fails(void **state)
+{
+    struct world w;
+    struct rpc_piece piece;
+    int ready_count = 0;
+    begin(&w);
+    struct rpc_local *l = local_range(&w, &ready_count);
+    assert_int_equal(rpc_local_read(l, &piece), 1);
+    assert_true(piece.first && !piece.last);
+    overtake_readers(&w);
+    assert_int_equal(rpc_local_read(l, &piece), 0);
+    assert_int_equal(rpc_local_status(l).code, GRPC_INTERNAL);
+    rpc_local_close(l);
+    end(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -419,6 +481,8 @@ int main(void)
         cmocka_unit_test(many_rows_are_found_again),
         cmocka_unit_test(an_answer_whose_rows_went_is_reset),
         cmocka_unit_test(a_client_that_goes_leaves_nothing),
+        cmocka_unit_test(an_in_process_call_gets_the_same_response),
+        cmocka_unit_test(an_in_process_response_whose_rows_went_fails),
     };
     return cmocka_run_group_tests_name("rpc_large", tests, NULL, NULL);
 }

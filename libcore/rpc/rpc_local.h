@@ -1,0 +1,74 @@
+/* In-process calls: a client of the RPC handlers that needs no connection.
+ *
+ * The JSON gateway and the Lock and Election services use them. Such a call passes the same checks
+ * as one over gRPC. The client sends encoded request messages and pulls the responses at its own
+ * pace, so a slow client holds back the handler as a slow connection does.
+ *
+ * All functions belong to the thread of the call's `struct rpc_thread`. The only callback,
+ * `on_ready`, runs from a task of that thread's loop, never inside one of these functions. */
+#ifndef RPC_RPC_LOCAL_H
+#define RPC_RPC_LOCAL_H
+
+#include "base/buf.h"
+#include "rpc/rpc.h"
+
+struct rpc_local;
+
+struct rpc_local_opts {
+    size_t method; /* an index below rpc_method_count(); see rpc_method_find() */
+    struct rpc_metadata metadata;
+    struct bytes common_name; /* of a client that is served on its behalf; empty for the gateway */
+    struct bytes address;     /* of that client, for log lines; may be empty */
+    /* There may be a response or the status to read, or the call accepts requests again. It may
+     * use and close any call. */
+    void (*on_ready)(void *arg);
+    void *arg;
+};
+
+/* A response message or, when the handler produces it gradually, a part of one. */
+struct rpc_piece {
+    struct bytes bytes;
+    bool first;
+    bool last;
+};
+
+struct rpc_local_status {
+    enum grpc_code code;
+    struct bytes text; /* valid until rpc_local_close() */
+};
+
+/* Returns the index of a method ("etcdserverpb.KV", "Range"), which must have a row in rpc.def. */
+size_t rpc_method_find(const char *service, const char *name);
+
+/* Starts a call and gives it; rpc_local_close() frees it. Copies what `opts` points to.
+ * Errors: E_NOMEM, or the E_... that the call is refused with (E_NO_LEADER, E_MEMORY_LIMIT, ...). */
+int rpc_local_open(struct rpc_thread *t, const struct rpc_local_opts *opts, struct rpc_local **out);
+
+/* Frees the call, and cancels it if it has not ended. A NULL `l` is allowed. */
+void rpc_local_close(struct rpc_local *l);
+
+/* Returns false while the handler of a bidirectional stream wants no further request. */
+bool rpc_local_sendable(const struct rpc_local *l);
+
+/* Runs the handler on a request message (borrowed); the response may be readable on return. The
+ * call must be sendable, and gets exactly one message unless it is bidirectional. A message for a
+ * call that has ended is dropped. This resets the thread's scratch arena, so a handler that makes
+ * an in-process call copies what it needs of its own request first. */
+void rpc_local_send(struct rpc_local *l, struct bytes msg);
+
+/* Ends the requests of a bidirectional stream. The call must be sendable. */
+void rpc_local_close_send(struct rpc_local *l);
+
+/* Reads the next piece, which is valid until the next read or the close. Returns 1 with a piece, 0
+ * when the call has ended (see rpc_local_status(); after an error the last message may be
+ * incomplete), or E_AGAIN when `on_ready` will report more. */
+int rpc_local_read(struct rpc_local *l, struct rpc_piece *out);
+
+/* Reads as rpc_local_read(), but joins the pieces: returns 1 when `msg` holds a whole message. Pass
+ * the same buffer again after E_AGAIN. Also fails as buf_put(). */
+int rpc_local_read_message(struct rpc_local *l, struct buf *msg);
+
+/* Returns the status of a call for which a read has returned 0. */
+struct rpc_local_status rpc_local_status(const struct rpc_local *l);
+
+#endif
