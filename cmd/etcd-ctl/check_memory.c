@@ -1,77 +1,74 @@
 /* One figure of a server's /metrics, by HTTP/1.0. */
-#include <poll.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/err.h"
 #include "check.h"
+#include "net/net.h"
 #include "os/heap.h"
-#include "os/sock.h"
 
-enum { ANSWER_BYTES_MAX = 16 * 1024 * 1024, READ_BYTES = 64 * 1024, WAIT_MS = 10 * 1000 };
+enum { ANSWER_BYTES_MAX = 16 * 1024 * 1024, WAIT_MS = 10 * 1000 };
 
 static const char FIGURE[] = "process_resident_memory_bytes";
 
-static int wait_for(int fd, short events)
+struct fetch {
+    struct loop *loop;
+    struct buf *response;
+    int rc;
+};
+
+static void finish(struct fetch *f, int rc)
 {
-    struct pollfd p = {.fd = fd, .events = events};
-    return poll(&p, 1, WAIT_MS) == 1 ? 0 : E_DEADLINE_EXCEEDED;
+    if (f->rc == E_AGAIN) f->rc = rc;
+    loop_stop(f->loop);
 }
 
-/* Connects to the first address of the name that answers. */
-static int connect_to(const char *host_port, int *fd)
+static void on_received(void *arg, struct bytes data)
 {
-    struct sock_addr addrs[SOCK_ADDRS_MAX];
-    size_t count = 0;
-    int rc = sock_resolve(host_port, addrs, &count, NULL);
-    for (size_t i = 0; i < count; i++) {
-        rc = sock_connect(&addrs[i], fd, NULL);
-        if (rc < 0 && rc != E_AGAIN) continue;
-        if (rc == E_AGAIN) rc = wait_for(*fd, POLLOUT);
-        if (rc == 0) rc = sock_connect_result(*fd);
-        if (rc == 0) return 0;
-        sock_close(*fd);
-    }
-    return rc < 0 ? rc : E_CONNREFUSED;
+    struct fetch *f = arg;
+    int rc = buf_put_bytes(f->response, data);
+    if (rc < 0) finish(f, rc);
 }
 
-static int write_all(int fd, struct bytes data)
+static void on_closed(void *arg, int rc, const char *why)
 {
-    while (data.len > 0) {
-        size_t done = 0;
-        int rc = sock_write(fd, data, &done);
-        if (rc == E_AGAIN) rc = wait_for(fd, POLLOUT);
-        if (rc < 0) return rc;
-        data = bytes_of(data.data + done, data.len - done);
-    }
-    return 0;
+    finish(arg, rc == E_EOF ? 0 : rc);
 }
 
-static int read_all(int fd, struct buf *out)
+static void on_timeout(void *arg)
 {
-    for (;;) {
-        size_t got = 0;
-        int rc = buf_reserve(out, READ_BYTES);
-        if (rc == 0) rc = sock_read(fd, out->data + out->len, READ_BYTES, &got);
-        if (rc == E_EOF) return 0;
-        if (rc == E_AGAIN) rc = wait_for(fd, POLLIN);
-        if (rc < 0) return rc;
-        out->len += got;
-    }
+    finish(arg, E_DEADLINE_EXCEEDED);
 }
 
+/* Appends the whole response to GET /metrics, and a NUL. */
 static int fetch(const char *host_port, struct buf *out)
 {
-    struct buf request;
-    int fd = -1;
-    buf_init(&request, &os_heap, READ_BYTES);
-    int rc = buf_printf(&request, "GET /metrics HTTP/1.0\r\nHost: %s\r\n\r\n", host_port);
-    if (rc == 0) rc = connect_to(host_port, &fd);
-    if (rc == 0) rc = write_all(fd, buf_bytes(&request));
-    if (rc == 0) rc = read_all(fd, out);
-    if (rc == 0) rc = buf_put_u8(out, 0);
-    if (fd >= 0) sock_close(fd);
-    buf_deinit(&request);
+    static const struct net_handler handler = {.received = on_received, .closed = on_closed};
+    struct fetch f = {.response = out, .rc = E_AGAIN};
+    struct net_address address = {.tls = false};
+    const struct net_dial_opts opts = {.address = &address};
+    struct net *net = NULL;
+    struct net_conn *conn = NULL;
+    struct loop_timer *timer = NULL;
+    char request[NET_PLACE_BYTES_MAX + 64];
+    (void)snprintf(address.place, sizeof address.place, "%s", host_port);
+    (void)snprintf(request, sizeof request, "GET /metrics HTTP/1.0\r\nHost: %s\r\n\r\n",
+                   address.place);
+    int rc = loop_new(&os_heap, &f.loop, NULL);
+    if (rc == 0) rc = net_new(f.loop, &os_heap, &net);
+    if (rc == 0) rc = loop_timer_open(f.loop, on_timeout, &f, &timer);
+    if (rc == 0) rc = net_dial(net, &opts, &handler, &f, &conn);
+    if (rc == 0) {
+        (void)net_send(conn, bytes_str(request));
+        loop_timer_start(timer, WAIT_MS, 0);
+        loop_run(f.loop);
+        rc = f.rc < 0 ? f.rc : buf_put_u8(out, 0);
+    }
+    net_close(conn);
+    loop_timer_close(timer);
+    net_free(net);
+    loop_free(f.loop);
     return rc;
 }
 

@@ -48,10 +48,11 @@ int client_new(const struct client_opts *opts, struct client **out, struct errms
     if (c->opts.recv_bytes_max == 0) c->opts.recv_bytes_max = INT32_MAX;
     int rc = loop_new(opts->alloc, &c->loop, em);
     if (rc == 0) rc = loop_timer_open(c->loop, on_wait_timer, c, &c->wait_timer);
+    if (rc == 0) rc = net_new(c->loop, opts->alloc, &c->net);
     c->pool = rc < 0 ? NULL : grpc_pool_new(opts->alloc, POOL_BYTES_MAX);
-    c->read_buffer = alloc_new(opts->alloc, CLIENT_READ_BYTES);
+    c->pull_buffer = alloc_new(opts->alloc, GRPC_PULL_BYTES);
     c->endpoints = alloc_zero(opts->alloc, (opts->endpoint_count + 1) * sizeof *c->endpoints);
-    if (rc == 0 && (c->pool == NULL || c->read_buffer == NULL || c->endpoints == NULL))
+    if (rc == 0 && (c->pool == NULL || c->pull_buffer == NULL || c->endpoints == NULL))
         rc = E_NOMEM;
     for (size_t i = 0; i < opts->endpoint_count && rc == 0; i++) {
         rc = client__endpoint_init(c, &c->endpoints[i], opts->endpoints[i], em);
@@ -80,7 +81,8 @@ void client_free(struct client *c)
         client__endpoint_deinit(&c->endpoints[i]);
     if (c->wait_timer != NULL) loop_timer_close(c->wait_timer);
     alloc_free(a, c->endpoints, (c->opts.endpoint_count + 1) * sizeof *c->endpoints);
-    alloc_free(a, c->read_buffer, CLIENT_READ_BYTES);
+    alloc_free(a, c->pull_buffer, GRPC_PULL_BYTES);
+    net_free(c->net);
     if (c->pool != NULL) grpc_pool_free(c->pool);
     if (c->loop != NULL) loop_free(c->loop);
     drop_token(c);

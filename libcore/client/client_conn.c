@@ -7,7 +7,7 @@
 #include "base/assert.h"
 #include "os/clock.h"
 
-enum { PAUSE_MS_MIN = 100, PAUSE_MS_MAX = 5000, CONNECT_MS_MAX = 20000 };
+enum { PAUSE_MS_MIN = 100, PAUSE_MS_MAX = 5000 };
 
 static void endpoint_lost(struct endpoint *e, const char *reason);
 
@@ -36,26 +36,15 @@ static void arm(struct endpoint *e, uint64_t due_ns)
 
 void client__flush(struct endpoint *e)
 {
-    while (e->conn != NULL) {
-        if (e->out_at == e->out_len) {
-            e->out_at = 0;
-            e->out_len = grpc_client_conn_pull(e->conn, e->out, GRPC_PULL_BYTES, client__now(e->c));
-            if (e->out_len == 0) break;
-        }
-        size_t done = 0;
-        int rc = sock_write(e->fd, bytes_of(e->out + e->out_at, e->out_len - e->out_at), &done);
-        if (rc == E_AGAIN) {
-            loop_watch_set(e->watch, LOOP_READABLE | LOOP_WRITABLE);
-            return;
-        }
-        if (rc < 0) {
-            endpoint_lost(e, "error writing to the server: broken pipe");
-            return;
-        }
-        e->out_at += done;
-    }
+    uint8_t *out = e->c->pull_buffer;
     if (e->conn == NULL) return;
-    loop_watch_set(e->watch, LOOP_READABLE);
+    for (;;) {
+        /* on_drained() continues; a failed write is reported by on_closed(). */
+        if (net_queued(e->socket) > 0) return;
+        size_t len = grpc_client_conn_pull(e->conn, out, GRPC_PULL_BYTES, client__now(e->c));
+        if (len == 0) break;
+        if (net_write(e->socket, bytes_of(out, len)) < 0) return;
+    }
     if (grpc_client_conn_done(e->conn)) {
         endpoint_lost(e, "the connection is draining");
         return;
@@ -63,18 +52,16 @@ void client__flush(struct endpoint *e)
     arm(e, grpc_client_conn_tick(e->conn, client__now(e->c)));
 }
 
-static void read_some(struct endpoint *e)
+static void on_drained(void *arg)
 {
-    size_t got = 0;
-    int rc = sock_read(e->fd, e->c->read_buffer, CLIENT_READ_BYTES, &got);
-    if (rc == E_AGAIN) return;
-    if (rc < 0) {
-        endpoint_lost(e, rc == E_EOF ? "error reading from server: EOF"
-                                     : "error reading from server: connection reset by peer");
-        return;
-    }
+    client__flush(arg);
+}
+
+static void on_received(void *arg, struct bytes data)
+{
+    struct endpoint *e = arg;
     bool was_ready = e->state == ENDPOINT_READY;
-    if (grpc_client_conn_feed(e->conn, e->c->read_buffer, got, client__now(e->c)) < 0) {
+    if (grpc_client_conn_feed(e->conn, data.data, data.len, client__now(e->c)) < 0) {
         endpoint_lost(e, "the server broke the protocol");
         return;
     }
@@ -83,6 +70,7 @@ static void read_some(struct endpoint *e)
         e->failures = 0;
         client__wake(e->c);
     }
+    client__flush(e);
 }
 
 /* --- connecting ---------------------------------------------------------------------------------------- */
@@ -98,11 +86,8 @@ static void pause_endpoint(struct endpoint *e)
 
 static void close_socket(struct endpoint *e)
 {
-    if (e->watch != NULL) loop_watch_close(e->watch);
-    if (e->fd >= 0) sock_close(e->fd);
-    e->watch = NULL;
-    e->fd = -1;
-    e->out_len = e->out_at = 0;
+    net_close(e->socket);
+    e->socket = NULL;
 }
 
 /* Ends all calls of the connection with the reason; the next use connects anew. */
@@ -125,12 +110,13 @@ static void endpoint_lost(struct endpoint *e, const char *reason)
 /* As upstream's client: host and port, or the last part of a socket's path. */
 static const char *authority_of(const struct endpoint *e)
 {
-    const char *slash = e->unix_socket ? strrchr(e->address, '/') : NULL;
-    return slash != NULL ? slash + 1 : e->address;
+    const char *slash = e->address.unix_socket ? strrchr(e->address.place, '/') : NULL;
+    return slash != NULL ? slash + 1 : e->address.place;
 }
 
-static void connected(struct endpoint *e)
+static void on_opened(void *arg)
 {
+    struct endpoint *e = arg;
     struct grpc_client_opts o = grpc_client_opts_default();
     const struct client_opts *co = &e->c->opts;
     o.pool = e->c->pool;
@@ -149,57 +135,20 @@ static void connected(struct endpoint *e)
     client__flush(e);
 }
 
-static void try_next(struct endpoint *e);
-
-static void on_event(void *arg, unsigned events)
+static void on_closed(void *arg, int rc, const char *why)
 {
-    struct endpoint *e = arg;
-    if (e->conn == NULL) {
-        if (sock_connect_result(e->fd) < 0) {
-            close_socket(e);
-            try_next(e);
-            return;
-        }
-        connected(e);
-        return;
-    }
-    if ((events & (LOOP_READABLE | LOOP_HANGUP)) != 0) read_some(e);
-    if (e->conn != NULL) client__flush(e);
+    char reason[ERRMSG_BYTES_MAX];
+    (void)snprintf(reason, sizeof reason, "error reading from server: %s", why);
+    endpoint_lost(arg, reason);
 }
 
-static int start_connect(struct endpoint *e)
-{
-    if (e->unix_socket) return sock_connect_unix(e->address, &e->fd, NULL);
-    return sock_connect(&e->addrs[e->addr_next++], &e->fd, NULL);
-}
-
-/* Tries the addresses of the name one after the other; behind the last there is a pause. */
-static void try_next(struct endpoint *e)
-{
-    while (e->addr_next < e->addr_count) {
-        int rc = start_connect(e);
-        if (e->unix_socket) e->addr_next++;
-        if (rc < 0 && rc != E_AGAIN) continue;
-        loop_timer_start(e->timer, CONNECT_MS_MAX, 0);
-        if (loop_watch_open(e->c->loop, e->fd, on_event, e, &e->watch) < 0) {
-            close_socket(e);
-            continue;
-        }
-        loop_watch_set(e->watch, LOOP_WRITABLE);
-        return;
-    }
-    pause_endpoint(e);
-}
-
-/* An idle endpoint's name is looked up, which may take the time of the name service. */
 static void begin_connect(struct endpoint *e)
 {
+    static const struct net_handler handler = {
+        .opened = on_opened, .received = on_received, .drained = on_drained, .closed = on_closed};
+    const struct net_dial_opts opts = {.address = &e->address};
     e->state = ENDPOINT_CONNECTING;
-    e->addr_next = 0;
-    e->addr_count = 1;
-    if (!e->unix_socket && sock_resolve(e->address, e->addrs, &e->addr_count, NULL) < 0)
-        e->addr_count = 0;
-    try_next(e);
+    if (net_dial(e->c->net, &opts, &handler, e, &e->socket) < 0) pause_endpoint(e);
 }
 
 static void on_timer(void *arg)
@@ -207,10 +156,6 @@ static void on_timer(void *arg)
     struct endpoint *e = arg;
     if (e->state == ENDPOINT_WAITING) {
         begin_connect(e);
-    } else if (e->conn == NULL) {
-        /* This address does not answer at all. */
-        close_socket(e);
-        try_next(e);
     } else {
         (void)grpc_client_conn_tick(e->conn, client__now(e->c));
         client__flush(e);
@@ -247,27 +192,25 @@ static bool cut_prefix(const char **text, const char *prefix)
 int client__endpoint_init(struct client *c, struct endpoint *e, const char *text, struct errmsg *em)
 {
     const char *rest = text;
-    *e = (struct endpoint){.c = c, .fd = -1};
+    *e = (struct endpoint){.c = c};
     if (cut_prefix(&rest, "https://") || cut_prefix(&rest, "unixs:")) {
         errmsg_set(em, "endpoint %s needs TLS, which this client does not speak yet", text);
         return E_UNSUPPORTED;
     }
     if (cut_prefix(&rest, "unix:")) {
-        e->unix_socket = true;
+        e->address.unix_socket = true;
         (void)cut_prefix(&rest, "//");
     } else {
         (void)cut_prefix(&rest, "http://");
     }
     /* Of a URL only the host counts. */
-    size_t len = e->unix_socket ? strlen(rest) : strcspn(rest, "/");
-    if (len >= sizeof e->address) {
+    size_t len = e->address.unix_socket ? strlen(rest) : strcspn(rest, "/");
+    if (len >= sizeof e->address.place) {
         errmsg_set(em, "endpoint \"%.32s...\" is too long", text);
         return E_INVAL;
     }
-    memcpy(e->address, rest, len);
-    e->address[len] = '\0';
-    e->out = alloc_new(c->opts.alloc, GRPC_PULL_BYTES);
-    if (e->out == NULL) return E_NOMEM;
+    memcpy(e->address.place, rest, len);
+    e->address.place[len] = '\0';
     return loop_timer_open(c->loop, on_timer, e, &e->timer);
 }
 
@@ -277,5 +220,4 @@ void client__endpoint_deinit(struct endpoint *e)
     e->conn = NULL;
     close_socket(e);
     if (e->timer != NULL) loop_timer_close(e->timer);
-    alloc_free(e->c->opts.alloc, e->out, GRPC_PULL_BYTES);
 }

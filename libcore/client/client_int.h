@@ -7,27 +7,18 @@
 #include "base/list.h"
 #include "client/client.h"
 #include "grpc/grpc_client.h"
-#include "os/loop.h"
-#include "os/sock.h"
+#include "net/net.h"
 
 enum endpoint_state { ENDPOINT_IDLE, ENDPOINT_CONNECTING, ENDPOINT_READY, ENDPOINT_WAITING };
 
-enum { ENDPOINT_TEXT_BYTES_MAX = 1024, CLIENT_READ_BYTES = 256 * 1024 };
-
 struct endpoint {
     struct client *c;
-    char address[ENDPOINT_TEXT_BYTES_MAX]; /* host:port, or a path */
-    bool unix_socket;
+    struct net_address address;
     enum endpoint_state state;
-    struct sock_addr addrs[SOCK_ADDRS_MAX];
-    size_t addr_count, addr_next;
-    int fd;
-    struct loop_watch *watch;
+    struct net_conn *socket;
     struct grpc_client_conn *conn;
     struct loop_timer *timer; /* the protocol's next tick, or the end of a pause */
     unsigned failures;        /* in a row, for the pause */
-    uint8_t *out;
-    size_t out_len, out_at;
 };
 
 struct client {
@@ -39,7 +30,8 @@ struct client {
     size_t next; /* round robin */
     char *token; /* of a login; NULL */
     size_t token_bytes;
-    uint8_t *read_buffer;
+    struct net *net;
+    uint8_t *pull_buffer; /* GRPC_PULL_BYTES, lent to the connection being written */
     struct loop_timer *wait_timer;
     struct list pending; /* of struct pending: started, not ended */
     struct list ended;   /* of struct pending: to be told */

@@ -11,11 +11,8 @@
 #include "base/map.h"
 #include "grpc/grpc_pool.h"
 #include "http1/sniff.h"
-#include "os/sock.h"
 
 enum {
-    READ_BYTES = 256 * 1024,      /* one buffer per io thread: large puts arrive in few reads */
-    READS_PER_EVENT = 4,          /* then other connections have their turn */
     BULK_PER_ROUND = 4,           /* connections with more than a buffer to send */
     STALLED_MS = 2000,            /* that an answer may lie unread while memory is at its limit */
     SNIFF_TIMEOUT_MS = 10 * 1000, /* for the bytes that tell the protocol */
@@ -29,13 +26,11 @@ struct conn {
     struct heap_item timer; /* in the set's heap, by due_ns */
     struct conn_set *set;
     struct conn_face face;
-    struct loop_watch *watch;
+    struct net_conn *net;
     struct grpc_conn *grpc;
     struct http1_conn *http;
     uint64_t due_ns;
     uint64_t linger_ns; /* over, but not all is sent: closed then at the latest; GRPC_NEVER */
-    int fd;
-    unsigned events; /* what the watch asks for now */
     bool dirty;
     bool bulk;
     bool in_event; /* it is written when the event was handled: no need to mark it */
@@ -43,12 +38,12 @@ struct conn {
     bool eof;      /* the client has ended its side */
     uint8_t first[SNIFF_BYTES_MAX];
     size_t first_len;
-    uint8_t *out; /* pulled from grpc but not yet taken by the socket; GRPC_PULL_BYTES long */
-    size_t out_len, out_at;
+    size_t http_queued; /* output of `http` that waits in `net`; reported as sent once it has left */
 };
 
 struct conn_set {
     struct loop *loop;
+    struct net *net;
     const struct alloc *alloc;
     const struct clock *clock;
     struct conn_limits limits;
@@ -65,7 +60,6 @@ struct conn_set {
     struct heap timers;
     struct loop_timer *timer;
     struct map_u64 by_http; /* http1_conn pointer to its conn */
-    uint8_t *read_buffer;
     uint8_t *pull_buffer; /* lent to the connection being written */
 };
 
@@ -143,8 +137,7 @@ static void on_timer(void *arg)
 static void conn_close(struct conn *c)
 {
     struct conn_set *s = c->set;
-    loop_watch_close(c->watch);
-    sock_close(c->fd);
+    net_close(c->net);
     grpc_conn_free(c->grpc);
     if (c->http != NULL) {
         (void)map_u64_remove(&s->by_http, (uint64_t)(uintptr_t)c->http);
@@ -154,17 +147,9 @@ static void conn_close(struct conn *c)
     if (c->bulk) list_remove(&c->bulk_link);
     heap_remove(&s->timers, &c->timer);
     list_remove(&c->link);
-    alloc_free(s->alloc, c->out, GRPC_PULL_BYTES);
     alloc_free(s->alloc, c, sizeof *c);
     s->count--;
     atomic_store(&s->open, s->count);
-}
-
-static void watch_for(struct conn *c, unsigned events)
-{
-    if (events == c->events) return;
-    c->events = events;
-    loop_watch_set(c->watch, events);
 }
 
 /* --- writing -------------------------------------------------------------------------------------- */
@@ -172,52 +157,34 @@ static void watch_for(struct conn *c, unsigned events)
 /* What became of what a connection had to send. */
 enum written { WRITTEN_ALL, WRITTEN_FULL, WRITTEN_PART, WRITTEN_BROKEN };
 
-/* The buffer was only lent: what is left gets a home until the socket takes it. */
-static enum written keep_left(struct conn *c, const uint8_t *lent)
-{
-    if (c->out != NULL) return WRITTEN_FULL;
-    c->out = alloc_new(c->set->alloc, GRPC_PULL_BYTES);
-    if (c->out == NULL) return WRITTEN_BROKEN;
-    memcpy(c->out, lent, c->out_len);
-    return WRITTEN_FULL;
-}
-
 /* Writes what grpc makes, one buffer of it: a client that reads as fast as we write would else hold the loop for as long as
  * its answer is, with all other connections and what actors have posted to it. */
 static enum written write_grpc(struct conn *c)
 {
     struct conn_set *s = c->set;
-    uint8_t *lent = c->out != NULL ? c->out : s->pull_buffer;
     size_t pulled = 0;
-    for (;;) {
-        if (c->out_at == c->out_len) {
-            if (pulled > GRPC_PULL_BYTES / 2) return WRITTEN_PART;
-            c->out_at = 0;
-            c->out_len =
-                grpc_conn_pull(c->grpc, lent, GRPC_PULL_BYTES, s->clock->mono_ns(s->clock->arg));
-            if (c->out_len == 0) break;
-            pulled += c->out_len;
-        }
-        size_t done = 0;
-        int rc = sock_write(c->fd, bytes_of(lent + c->out_at, c->out_len - c->out_at), &done);
-        if (rc < 0) return rc == E_AGAIN ? keep_left(c, lent) : WRITTEN_BROKEN;
-        c->out_at += done;
+    while (net_queued(c->net) == 0) {
+        if (pulled > GRPC_PULL_BYTES / 2) return WRITTEN_PART;
+        size_t len = grpc_conn_pull(c->grpc, s->pull_buffer, GRPC_PULL_BYTES,
+                                    s->clock->mono_ns(s->clock->arg));
+        if (len == 0) return WRITTEN_ALL;
+        if (net_write(c->net, bytes_of(s->pull_buffer, len)) < 0) return WRITTEN_BROKEN;
+        pulled += len;
     }
-    alloc_free(s->alloc, c->out, GRPC_PULL_BYTES);
-    c->out = NULL;
-    return WRITTEN_ALL;
+    return WRITTEN_FULL;
 }
 
+/* Writes in slices, so that a large response is not copied whole when the socket is full. */
 static enum written write_http(struct conn *c)
 {
-    for (;;) {
+    while (net_queued(c->net) == 0) {
+        if (c->http_queued > 0) http1_conn_sent(c->http, c->http_queued);
         struct bytes out = http1_conn_out(c->http);
+        c->http_queued = out.len < GRPC_PULL_BYTES ? out.len : GRPC_PULL_BYTES;
         if (out.len == 0) return WRITTEN_ALL;
-        size_t done = 0;
-        int rc = sock_write(c->fd, out, &done);
-        if (rc < 0) return rc == E_AGAIN ? WRITTEN_FULL : WRITTEN_BROKEN;
-        http1_conn_sent(c->http, done);
+        if (net_write(c->net, bytes_of(out.data, c->http_queued)) < 0) return WRITTEN_BROKEN;
     }
+    return WRITTEN_FULL;
 }
 
 static void post_flush(struct conn_set *s)
@@ -267,8 +234,7 @@ static void conn_write(struct conn *c)
     if (written == WRITTEN_PART) mark_bulk(c);
     uint64_t now = c->set->clock->mono_ns(c->set->clock->arg);
     if (is_done(c) && c->linger_ns == GRPC_NEVER) c->linger_ns = now + LINGER_MS * 1000000ULL;
-    watch_for(c,
-              (may_read(c) ? LOOP_READABLE : 0U) | (written == WRITTEN_FULL ? LOOP_WRITABLE : 0U));
+    net_set_reading(c->net, may_read(c));
     if (c->grpc != NULL) {
         set_due(c, grpc_conn_tick(c->grpc, now));
     } else {
@@ -316,7 +282,7 @@ static void on_remote(struct grpc_conn *g, char out[RPC_REMOTE_BYTES_MAX])
 {
     const struct conn *c = grpc_conn_data(g);
     _Static_assert((int)RPC_REMOTE_BYTES_MAX >= (int)SOCK_TEXT_BYTES_MAX, "an address fits");
-    sock_peer_text(c->fd, out);
+    net_remote_text(c->net, out);
 }
 
 static void on_http_output(void *arg, struct http1_conn *h)
@@ -396,39 +362,10 @@ static int feed(struct conn *c, struct bytes data)
     return 0;
 }
 
-/* Reads while there is something, within bounds; negative when the connection is to be closed now. */
-static int conn_read(struct conn *c)
+/* Ends an input event: submits the new requests together and sends what is ready. */
+static void after_input(struct conn *c, bool broken)
 {
-    struct conn_set *s = c->set;
-    for (int i = 0; i < READS_PER_EVENT && may_read(c); i++) {
-        size_t got = 0;
-        int rc = sock_read(c->fd, s->read_buffer, READ_BYTES, &got);
-        if (rc == E_AGAIN) return 0;
-        if (rc == E_EOF && c->http != NULL) {
-            c->eof = true;
-            http1_conn_eof(c->http);
-            return 0;
-        }
-        if (rc < 0) return rc;
-        rc = feed(c, bytes_of(s->read_buffer, got));
-        if (rc < 0) return rc;
-        if (got < READ_BYTES) return 0;
-    }
-    return 0;
-}
-
-/* What the connection's requests ask for leaves together, whatever becomes of the connection. */
-static void on_event(void *arg, unsigned events)
-{
-    struct conn *c = arg;
     struct rpc_thread *rpc = c->set->rpc;
-    if (events == LOOP_WRITABLE) { /* its socket was full: in its turn, too */
-        watch_for(c, c->events & ~LOOP_WRITABLE);
-        mark_bulk(c);
-        return;
-    }
-    c->in_event = true;
-    bool broken = (events & (LOOP_READABLE | LOOP_HANGUP)) != 0 && conn_read(c) < 0;
     rpc_thread_submit(rpc);
     if (broken) {
         conn_close(c);
@@ -440,19 +377,52 @@ static void on_event(void *arg, unsigned events)
     rpc_thread_submit(rpc);
 }
 
+static void on_received(void *arg, struct bytes data)
+{
+    struct conn *c = arg;
+    c->in_event = true;
+    after_input(c, feed(c, data) < 0);
+}
+
+/* Only an HTTP/1 client may end its side and still wait for a response. */
+static void on_eof(void *arg)
+{
+    struct conn *c = arg;
+    c->in_event = true;
+    c->eof = true;
+    if (c->http != NULL) http1_conn_eof(c->http);
+    after_input(c, c->http == NULL);
+}
+
+/* The socket was full: the connection continues in its turn. */
+static void on_drained(void *arg)
+{
+    mark_bulk(arg);
+}
+
+static void on_closed(void *arg, int rc, const char *why)
+{
+    after_input(arg, true);
+}
+
+static const struct net_handler handler = {
+    .received = on_received, .drained = on_drained, .eof = on_eof, .closed = on_closed};
+
 /* --- the set ---------------------------------------------------------------------------------------- */
 
 void conn_set_add(struct conn_set *s, int fd, struct conn_face face)
 {
     struct conn *c = s->draining ? NULL : alloc_zero(s->alloc, sizeof *c);
-    if (c == NULL || heap_reserve(&s->timers, 1) < 0 ||
-        loop_watch_open(s->loop, fd, on_event, c, &c->watch) < 0) {
+    if (c == NULL || heap_reserve(&s->timers, 1) < 0) {
         alloc_free(s->alloc, c, sizeof *c);
         sock_close(fd);
         return;
     }
+    if (net_accept(s->net, fd, &face.accept, &handler, c, &c->net) < 0) {
+        alloc_free(s->alloc, c, sizeof *c);
+        return;
+    }
     c->set = s;
-    c->fd = fd;
     c->face = face;
     c->due_ns = s->clock->mono_ns(s->clock->arg) + SNIFF_TIMEOUT_MS * 1000000ULL;
     c->linger_ns = GRPC_NEVER;
@@ -461,7 +431,6 @@ void conn_set_add(struct conn_set *s, int fd, struct conn_face face)
     if (heap_first(&s->timers) == &c->timer) arm_timer(s);
     s->count++;
     atomic_store(&s->open, s->count);
-    watch_for(c, LOOP_READABLE);
 }
 
 static int set_init(struct conn_set *s, const struct rpc_member *member)
@@ -470,9 +439,8 @@ static int set_init(struct conn_set *s, const struct rpc_member *member)
     if (rc < 0) return rc;
     rpc_thread_on_http_output(s->rpc, on_http_output, s);
     rpc_thread_on_remote(s->rpc, on_remote);
-    s->read_buffer = alloc_new(s->alloc, READ_BYTES);
     s->pull_buffer = alloc_new(s->alloc, GRPC_PULL_BYTES);
-    if (s->read_buffer == NULL || s->pull_buffer == NULL) return E_NOMEM;
+    if (s->pull_buffer == NULL || net_new(s->loop, s->alloc, &s->net) < 0) return E_NOMEM;
     return loop_timer_open(s->loop, on_timer, s, &s->timer);
 }
 
@@ -520,7 +488,7 @@ void conn_set_drain(struct conn_set *s)
 static bool is_idle(const struct conn *c)
 {
     return c->grpc != NULL && grpc_conn_call_count(c->grpc) == 0 &&
-           grpc_conn_queued_bytes(c->grpc) == 0;
+           grpc_conn_queued_bytes(c->grpc) == 0 && net_queued(c->net) == 0;
 }
 
 void conn_set_health_changed(struct conn_set *s)
@@ -577,7 +545,7 @@ void conn_set_free(struct conn_set *s)
     if (s->timer != NULL) loop_timer_close(s->timer);
     heap_deinit(&s->timers);
     map_u64_deinit(&s->by_http);
-    alloc_free(s->alloc, s->read_buffer, READ_BYTES);
+    net_free(s->net);
     alloc_free(s->alloc, s->pull_buffer, GRPC_PULL_BYTES);
     rpc_thread_free(s->rpc);
     alloc_free(s->alloc, s, sizeof *s);

@@ -7,7 +7,7 @@
 
 #include "base/heap.h"
 #include "base/list.h"
-#include "os/loop.h"
+#include "net/net.h"
 #include "rpc/rpc.h"
 
 /* What a listener lets in. */
@@ -15,6 +15,7 @@ struct conn_face {
     bool grpc;
     bool http;
     enum rpc_http_kind http_kind;
+    struct net_accept_opts accept;
 };
 
 /* Limits of connections, from the configuration. */

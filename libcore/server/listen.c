@@ -1,19 +1,10 @@
 /* Listeners: bound before anything on disk is touched, let in when the member can serve. */
 #include "server/server_int.h"
 
-#include <string.h>
-#include <unistd.h>
-
 #include "base/err.h"
-#include "base/url.h"
 #include "os/proc.h"
-#include "os/sock.h"
 
-enum {
-    ACCEPTS_PER_EVENT = 64,
-    ACCEPT_RETRY_MS = 100, /* out of descriptors: connections wait in the backlog meanwhile */
-    FDS_RESERVED = 150     /* for the log, the store, peers and the loops; upstream's figure */
-};
+enum { FDS_RESERVED = 150 }; /* for the log, the store, peers and the loops; upstream's figure */
 
 /* A socket on its way to its io thread. */
 struct handover {
@@ -25,20 +16,10 @@ struct handover {
 
 static int bind_url(struct server *s, struct listener *l, struct errmsg *em)
 {
-    struct url u;
-    char text[DATADIR_PATH_BYTES_MAX];
-    int rc = url_parse(&u, bytes_str(l->url), em);
-    if (rc < 0) return rc;
-    struct bytes place = u.unix_socket ? url_unix_path(&u) : u.authority;
-    if (place.len >= sizeof text) return E_TOOBIG;
-    memcpy(text, place.data, place.len);
-    text[place.len] = '\0';
-    if (u.unix_socket) {
-        l->unix_path = l->url + (place.data - (const uint8_t *)l->url);
-        return sock_listen_unix(text, &l->fd, em);
-    }
-    struct sock_listen_opts opts = {.reuse_port = s->config->socket_reuse_port};
-    return sock_listen_tcp(text, &opts, &l->fd, em);
+    const struct sock_listen_opts opts = {.reuse_port = s->config->socket_reuse_port};
+    struct net_address address;
+    int rc = net_address_parse(&address, l->url, em);
+    return rc < 0 ? rc : net_listen(s->alloc, &address, &opts, &l->socket, em);
 }
 
 static int add_listeners(struct server *s, const struct config_list *urls, struct conn_face face,
@@ -50,7 +31,7 @@ static int add_listeners(struct server *s, const struct config_list *urls, struc
             return E_TOOBIG;
         }
         struct listener *l = &s->net.listeners[s->net.listener_count];
-        *l = (struct listener){.s = s, .fd = -1, .url = urls->items[i], .face = face};
+        *l = (struct listener){.s = s, .url = urls->items[i], .face = face};
         int rc = bind_url(s, l, em);
         if (rc < 0) return rc;
         s->net.listener_count++;
@@ -91,8 +72,9 @@ static bool is_client(const struct listener *l)
 
 /* Whether a connection must wait: without a descriptor for its next segment the log could take no more, and the member
  * would end. Half of what clients must leave is for peers and for /metrics. */
-static bool is_full(const struct listener *l)
+static bool is_full(void *arg)
 {
+    const struct listener *l = arg;
     const struct server *s = l->s;
     size_t reserved = s->net.conns_max < FDS_RESERVED ? s->net.conns_max : FDS_RESERVED;
     size_t count = atomic_load(&s->net.handed_out);
@@ -110,8 +92,10 @@ static void on_handover(struct task *task)
     alloc_free(h->io->s->alloc, h, sizeof *h);
 }
 
-static void hand_over(struct server *s, int fd, struct conn_face face)
+static void hand_over(void *arg, int fd)
 {
+    const struct listener *l = arg;
+    struct server *s = l->s;
     struct handover *h = alloc_zero(s->alloc, sizeof *h);
     if (h == NULL) {
         sock_close(fd);
@@ -119,51 +103,24 @@ static void hand_over(struct server *s, int fd, struct conn_face face)
     }
     h->io = &s->net.io[s->net.io_next++ % s->net.io_count];
     h->fd = fd;
-    h->face = face;
+    h->face = l->face;
     h->task.run = on_handover;
     atomic_fetch_add(&s->net.handed_out, 1);
     loop_post(h->io->loop, &h->task);
 }
 
-static void on_connection(void *arg, unsigned events)
-{
-    struct listener *l = arg;
-    (void)events;
-    for (int i = 0; i < ACCEPTS_PER_EVENT; i++) {
-        int fd = -1;
-        int rc = is_full(l) ? E_BUSY : sock_accept(l->fd, &fd, NULL);
-        if (rc == 0) {
-            hand_over(l->s, fd, l->face);
-            continue;
-        }
-        if (rc == E_AGAIN) return;
-        /* The socket stays readable, so the loop would come back at once, for nothing. */
-        loop_watch_set(l->watch, 0);
-        loop_timer_start(l->s->net.accept_timer, ACCEPT_RETRY_MS, 0);
-        return;
-    }
-}
-
-void server__accept_again(void *arg)
-{
-    struct server *s = arg;
-    for (unsigned i = 0; i < s->net.listener_count; i++) {
-        if (s->net.listeners[i].watch != NULL)
-            loop_watch_set(s->net.listeners[i].watch, LOOP_READABLE);
-    }
-}
-
 int server__accept(struct server *s, bool clients, struct errmsg *em)
 {
+    static const struct net_listener_handler handler = {.accepted = hand_over, .is_full = is_full};
     for (unsigned i = 0; i < s->net.listener_count; i++) {
         struct listener *l = &s->net.listeners[i];
-        if (is_client(l) != clients || l->watch != NULL) continue;
-        int rc = loop_watch_open(s->control.loop, l->fd, on_connection, l, &l->watch);
+        if (is_client(l) != clients || l->accepting) continue;
+        int rc = net_listener_start(l->socket, s->control.loop, &handler, l);
         if (rc < 0) {
             errmsg_set(em, "cannot watch %s", l->url);
             return rc;
         }
-        loop_watch_set(l->watch, LOOP_READABLE);
+        l->accepting = true;
         LOG(s->log, LOG_INFO,
             clients ? "serving client traffic" : "serving peer or metrics traffic",
             LOGF_STR("address", l->url));
@@ -174,12 +131,7 @@ int server__accept(struct server *s, bool clients, struct errmsg *em)
 void server__unlisten(struct server *s)
 {
     for (unsigned i = 0; i < s->net.listener_count; i++) {
-        struct listener *l = &s->net.listeners[i];
-        if (l->watch != NULL) loop_watch_close(l->watch);
-        if (l->fd >= 0) sock_close(l->fd);
-        if (l->unix_path != NULL) (void)unlink(l->unix_path);
-        l->watch = NULL;
-        l->fd = -1;
+        net_listener_close(s->net.listeners[i].socket);
     }
     s->net.listener_count = 0;
 }

@@ -21,11 +21,10 @@ struct io_thread {
 
 struct listener {
     struct server *s;
-    int fd;
+    struct net_listener *socket;
     const char *url;
     struct conn_face face;
-    struct loop_watch *watch;
-    const char *unix_path; /* to be unlinked; NULL */
+    bool accepting;
 };
 
 struct network {
@@ -37,14 +36,11 @@ struct network {
     atomic_size_t handed_out; /* accepted, and not yet with their io thread */
     struct listener listeners[LISTENERS_MAX];
     unsigned listener_count;
-    struct loop_timer *accept_timer; /* out of descriptors: try again */
 };
 
 int server__listen(struct server *s, struct errmsg *em);
 /* Lets connections in on listeners of this kind. */
 int server__accept(struct server *s, bool clients, struct errmsg *em);
-/* Of accept_timer: looks again at listeners that were left alone for lack of descriptors. */
-void server__accept_again(void *arg);
 void server__unlisten(struct server *s);
 
 #endif

@@ -153,8 +153,6 @@ static int start_control(struct server *s, struct errmsg *em)
     atomic_store(&s->control.deadline_ns, INT64_MAX);
     int rc = loop_timer_open(s->control.loop, on_tick, s, &s->control.tick_timer);
     if (rc == 0)
-        rc = loop_timer_open(s->control.loop, server__accept_again, s, &s->net.accept_timer);
-    if (rc == 0)
         rc = loop_timer_open(s->control.loop, server__compact_unpause, s, &s->control.pause_timer);
     if (rc == 0) rc = loop_timer_open(s->control.loop, on_deadline, s, &s->control.deadline_timer);
     if (rc == 0) rc = server__stop_init(s);

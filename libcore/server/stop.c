@@ -162,9 +162,8 @@ int server__stop_init(struct server *s)
 static void close_timers(struct server *s)
 {
     struct loop_timer *const timers[] = {s->control.tick_timer,    s->control.deadline_timer,
-                                         s->control.stop_timer,    s->net.accept_timer,
-                                         s->control.compact_timer, s->control.pause_timer,
-                                         s->pressure.timer};
+                                         s->control.stop_timer,    s->control.compact_timer,
+                                         s->control.pause_timer,   s->pressure.timer};
     for (size_t i = 0; i < sizeof timers / sizeof *timers; i++) {
         if (timers[i] != NULL) loop_timer_close(timers[i]);
     }
