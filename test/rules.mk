@@ -29,7 +29,7 @@ TSAN_B := build/$(notdir $(CC))-thread
 # The argument of test/run.py that runs a suite or a part.
 job = $(1)="$(SUITE_ENV) $(or $($(1)_COMMAND),test/$(1)/run)"
 suite_objects = $(patsubst %.c,$(B)/%.o,$(sort $(wildcard test/$(1)/lib/*.c)))
-RUN = test/run.py --jobs $(JOBS)
+RUN = test/run.py --jobs $(JOBS) --logs build/logs
 RUN_LONG = test/run.py --long
 TIMED_BUILD = TIMEFORMAT="build: %0R s, %0U s user, %0S s system"; time
 

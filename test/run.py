@@ -28,8 +28,8 @@ LINE = re.compile(r"^(not )?ok\b\s*(\d+)?\s*(?:-\s*)?(.*?)(?:\s*#\s*(SKIP|TODO)\
 TIMEOUT_S, LONG_TIMEOUT_S = 1800, 4 * 3600
 SHOWN_LINES, TOLD_LINES = 80, 12
 # Variables that select cases, sizes, seeds or other programs. The gate does not inherit them.
-SETTINGS = re.compile(r"ETCD.*|UPSTREAM|LONG|CASES?|SEEDS?|N|EVENTS|LEASES|SCRIPTS|FAULT|GODEBUG"
-                      r"|[A-Z]+SAN_OPTIONS|MAKE(FLAGS|LEVEL)|MFLAGS")
+SETTINGS = re.compile(r"ETCD.*|UPSTREAM|LONG|CASES?|.*SEEDS?|N|EVENTS|LEASES|SCRIPTS|FAULT_.*"
+                      r"|GODEBUG|[A-Z]+SAN_OPTIONS|MAKE(FLAGS|LEVEL)|MFLAGS")
 
 LOCK = threading.Lock()  # guards the totals and the output
 RUNNING = set()  # the process groups of the commands
@@ -171,6 +171,9 @@ def run(suite, command, options):
     code, lines, cpu_seconds = execute(command, options)
     seconds = time.monotonic() - start
     with LOCK:
+        if options.logs:
+            with open(os.path.join(options.logs, f"{suite.name}.log"), "a") as log:
+                print(f"$ {command}", *lines, f"# {seconds:.1f} s\n", sep="\n", file=log)
         failed_before = suite.failed
         planned, seen, noise = read_tap(suite, lines, options)
         wrong = None
@@ -210,6 +213,7 @@ def parse_options():
     parser.add_argument("--timeout", type=float, help="seconds that one command may take")
     parser.add_argument("--gate", action="store_true", help="ignore the caller's test settings")
     parser.add_argument("--long", action="store_true", help="set LONG=1 and, if unset, a new SEED")
+    parser.add_argument("--logs", metavar="DIR", help="keep all output in DIR/SUITE.log")
     parser.add_argument("commands", nargs="+", metavar="SUITE=COMMAND")
     options = parser.parse_args()
     options.timeout = options.timeout or (LONG_TIMEOUT_S if options.long else TIMEOUT_S)
@@ -234,6 +238,10 @@ def main():
         name, command = argument.split("=", 1)
         by_name.setdefault(name, Suite(name)).commands += 1
         commands.append((by_name[name], command, options))
+    if options.logs:
+        os.makedirs(options.logs, exist_ok=True)
+        for name in by_name:
+            open(os.path.join(options.logs, f"{name}.log"), "w").close()
     with concurrent.futures.ThreadPoolExecutor(options.jobs) as pool:
         for done in [pool.submit(run, *each) for each in commands]:
             done.result()

@@ -10,20 +10,20 @@ import threading
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "../lib"))
-from harness import BIN, Member, expect  # noqa: E402
+from harness import BIN, LONG, Member, expect, free_ports, fresh_seed  # noqa: E402
 from history import Journal, State  # noqa: E402
 
 BUILD = os.environ.get("BUILD", os.path.dirname(BIN))
 TOOLS = os.path.join(BUILD, "test/fault")
 SHIM = os.path.join(TOOLS, "iotrace.so")
-LONG = os.environ.get("FAULT") == "long"
-SEED = int(os.environ.get("FAULT_SEED", "1"))
+SEED = int(fresh_seed()) if LONG else 1
 
 # Restarts are many and each writes a segment of 64 MB: in memory where there is some.
 DISK = tempfile.gettempdir()
 if os.access("/dev/shm", os.W_OK) and shutil.disk_usage("/dev/shm").free > 2 << 30:
     tempfile.tempdir = "/dev/shm"
 
+PORTS = free_ports(2)
 ADDRESSES = itertools.count(1)
 ADDRESS_LOCK = threading.Lock()
 
@@ -37,7 +37,7 @@ class Node(Member):
         with ADDRESS_LOCK:
             n = next(ADDRESSES)
         self.host = f"127.{1 + os.getpid() % 200}.{n // 250 % 250}.{1 + n % 250}"
-        self.port, self.peer_port = 2379, 2380
+        self.port, self.peer_port = PORTS
 
     @property
     def endpoint(self):

@@ -21,7 +21,7 @@ from ports import free_ports
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 BIN = os.environ.get("BIN", os.path.join(ROOT, "build/gcc/bin"))
 LONG = bool(os.environ.get("LONG"))  # set by `make check-long`
-DEADLINE_S = 120
+DEADLINE_S = 60
 TOLD_BYTES = 8000  # of a value that a failure shows
 
 
@@ -83,7 +83,7 @@ class Tap:
         print(f"1..{len(chosen)}", flush=True)
         failed = 0
         for number, (name, run, arguments) in enumerate(chosen, 1):
-            folder = tempfile.mkdtemp(prefix="etcd-test-")
+            folder, began = tempfile.mkdtemp(prefix="etcd-test-"), time.monotonic()
             try:
                 run(folder, *arguments)
                 print(f"ok {number} - {name}", flush=True)
@@ -97,6 +97,8 @@ class Tap:
             finally:
                 end_all()
                 shutil.rmtree(folder, ignore_errors=True)
+            if time.monotonic() - began >= 1:
+                print(f"# case {number} took {time.monotonic() - began:.1f} s", flush=True)
         return 1 if failed else 0
 
 
@@ -215,8 +217,9 @@ class Member:
 
     def ctl(self, *arguments, check=True, input=None):
         """Runs etcd-ctl against this member; gives its stdout, or the whole result with check=False."""
-        done = subprocess.run([os.path.join(BIN, "etcd-ctl"), "--endpoints", self.endpoint, *arguments],
-                              capture_output=True, text=True, input=input, timeout=60)
+        patience = [f"--command-timeout={DEADLINE_S}s", f"--dial-timeout={DEADLINE_S}s"] if check else []
+        done = subprocess.run([os.path.join(BIN, "etcd-ctl"), "--endpoints", self.endpoint, *patience, *arguments],
+                              capture_output=True, text=True, input=input, timeout=2 * DEADLINE_S)
         if not check:
             return done
         if done.returncode != 0:
