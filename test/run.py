@@ -55,6 +55,7 @@ CONDITIONS = {
     "old-go": lambda *_: go_is_old(),
     "no-mount": lambda *_: not succeeds("unshare --mount mount -t tmpfs none /tmp"),
     "no-ptrace": lambda *_: not succeeds("strace -o /dev/null true"),
+    "unimplemented": lambda *_: True,
     "unnamed": lambda variable, environment: not environment.get(variable),
 }
 

@@ -194,7 +194,7 @@ put0() { printf "$@" | ctl put --stdin0; }
     "$BIN/etcd-ctl" --endpoints="$ENDPOINT" watch w -w jsonl --prev-kv --rev="$(ctl put w new -w jsonl | tr -dc 0-9)" \
         >"$BATS_TEST_TMPDIR/out" 3>&- &
     local pid=$!
-    for i in $(seq 500); do [ -s "$BATS_TEST_TMPDIR/out" ] && break; sleep 0.01; done
+    eventually test -s "$BATS_TEST_TMPDIR/out"
     kill "$pid"
     run cat "$BATS_TEST_TMPDIR/out"
     assert_output --regexp '^\{"type":"PUT","key":"w","value":"new",.*"prev":\{"key":"w","value":"old",.*\}\}$'
@@ -272,16 +272,16 @@ put0() { printf "$@" | ctl put --stdin0; }
     produce() {
         echo '{"key":"first","value":"1"}'
         # Ends by itself when the key does not come.
-        timeout 10 bash -c "$(declare -f ctl); until ctl get first --must-exist >/dev/null 2>&1; do sleep 0.05; done" || exit 1
+        timeout 60 bash -c "$(declare -f ctl); until ctl get first --must-exist >/dev/null 2>&1; do sleep 0.05; done" || exit 1
         echo '{"key":"second","value":"2"}'
     }
-    run bash -c "$(declare -f produce ctl); export BIN='$BIN' ENDPOINT='$ENDPOINT'; produce | timeout 20 '$BIN/etcd-ctl' --endpoints=$ENDPOINT import"
+    run bash -c "$(declare -f produce ctl); export BIN='$BIN' ENDPOINT='$ENDPOINT'; produce | timeout 120 '$BIN/etcd-ctl' --endpoints=$ENDPOINT import"
     assert_success
     assert_output 2
 }
 
 @test "a server that is not there is waited for once, not by each batch" {
-    run bash -c "for i in 1 2 3 4 5 6 7 8 9; do printf 'k%d\\0v\\0' \$i; done | timeout 4 '$BIN/etcd-ctl' --endpoints=127.0.0.1:1 --command-timeout=1s put --stdin0 --batch=1"
+    run bash -c "printf 'k%d\\0v\\0' {1..100} | timeout 60 '$BIN/etcd-ctl' --endpoints=127.0.0.1:1 --command-timeout=1s put --stdin0 --batch=1"
     assert_failure 1
     assert_output --partial "pair 1: context deadline exceeded"
 }

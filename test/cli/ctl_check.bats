@@ -16,6 +16,7 @@ count() { ctl get /etcdctl-check- --prefix --count-only -w fields | grep Count; 
     assert_equal "$(count)" '"Count" : 0'
 }
 
+# bats test_tags=long
 @test "check perf: it puts at the rate of its load, by many connections" {
     local before after
     before=$(ctl get x -w fields | sed -n 's/"Revision" : //p')
@@ -36,7 +37,8 @@ count() { ctl get /etcdctl-check- --prefix --count-only -w fields | grep Count; 
 @test "check perf: an interrupt ends it early, and the keys are deleted" {
     env --default-signal=INT "$BIN/etcd-ctl" --endpoints="$ENDPOINT" check perf >"$BATS_TEST_TMPDIR/out" 3>&- &
     local pid=$!
-    for i in $(seq 500); do [ "$(count)" != '"Count" : 0' ] && break; sleep 0.01; done
+    has_keys() { [ "$(count)" != '"Count" : 0' ]; }
+    eventually has_keys
     kill -INT "$pid"
     wait "$pid" || true
     assert_equal "$(count)" '"Count" : 0'
@@ -50,6 +52,7 @@ count() { ctl get /etcdctl-check- --prefix --count-only -w fields | grep Count; 
     assert_output "Error: context deadline exceeded"
 }
 
+# bats test_tags=long
 @test "check datascale: the memory of the first endpoint" {
     run --separate-stderr ctl check datascale
     assert_success

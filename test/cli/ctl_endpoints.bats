@@ -35,7 +35,7 @@ s = socket.socket(); s.bind(("127.0.0.1", 0)); s.listen()
 print(s.getsockname()[1], flush=True)
 signal.pause()' >"$BATS_TEST_TMPDIR/port" 3>&- &
     local pid=$!
-    for i in $(seq 200); do [ -s "$BATS_TEST_TMPDIR/port" ] && break; sleep 0.01; done
+    eventually test -s "$BATS_TEST_TMPDIR/port"
     run "$BIN/etcd-ctl" --endpoints="127.0.0.1:$(cat "$BATS_TEST_TMPDIR/port")" --command-timeout=200ms get a
     kill "$pid"
     assert_failure 1
@@ -43,13 +43,14 @@ signal.pause()' >"$BATS_TEST_TMPDIR/port" 3>&- &
 }
 
 @test "health: every endpoint is told, dead ones on stderr, in the order given" {
-    run --separate-stderr "$BIN/etcd-ctl" --endpoints="127.0.0.1:1,$ENDPOINT" --command-timeout=2s endpoint health
+    run --separate-stderr "$BIN/etcd-ctl" --endpoints="127.0.0.1:1,$ENDPOINT" endpoint health
     assert_failure 1
     assert_output --partial "$ENDPOINT is healthy: successfully committed proposal: took = "
     assert_equal "${stderr_lines[0]}" "127.0.0.1:1 is unhealthy: failed to commit proposal: context deadline exceeded"
     assert_equal "${stderr_lines[1]}" "Error: unhealthy cluster"
 }
 
+# bats test_tags=long
 @test "health: dead endpoints are waited for together" {
     local start=$SECONDS
     run "$BIN/etcd-ctl" --endpoints=127.0.0.1:1,127.0.0.1:2,127.0.0.1:3,127.0.0.1:4,127.0.0.1:5 --command-timeout=1s endpoint health
@@ -131,8 +132,8 @@ if child == 0:
     import fcntl
     fcntl.ioctl(0, termios.TIOCSCTTY, 0)
     os.execv(program, [program, "--endpoints=" + endpoint, "--user=root", "get", "nothing"])
-signal.alarm(30)  # nobody waits for ever
-end = time.monotonic() + 10
+signal.alarm(120)  # nobody waits for ever
+end = time.monotonic() + 60
 while echo() and time.monotonic() < end:
     time.sleep(0.005)
 asked = echo()

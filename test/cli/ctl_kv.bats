@@ -44,11 +44,12 @@ print(answer[\"count\"], len(answer[\"kvs\"]))'"
     assert_output --partial "trying to send message larger than max ("
 }
 
+# bats test_tags=long
 @test "del: a range waits for two seconds, and an interrupt saves it" {
     ctl put r1 v
     "$BIN/etcd-ctl" --endpoints="$ENDPOINT" del r0 r9 2>"$BATS_TEST_TMPDIR/err" 3>&- &
     local pid=$!
-    for i in $(seq 100); do [ -s "$BATS_TEST_TMPDIR/err" ] && break; sleep 0.01; done
+    eventually test -s "$BATS_TEST_TMPDIR/err"
     kill "$pid"
     wait "$pid" || true
     run cat "$BATS_TEST_TMPDIR/err"

@@ -21,6 +21,9 @@ import threading
 import time
 import urllib.request
 
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
+from ports import free_port  # noqa: E402
+
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 BIN = os.path.abspath(os.environ.get("BIN", os.path.join(ROOT, "build/gcc/bin")))
 CASES = os.path.join(os.environ.get("SHARED", os.path.join(ROOT, "../shared")), "golden/cli/etcdctl")
@@ -32,8 +35,8 @@ CALLED = {"dump-logs": "etcd-dump-logs"}
 # Cases of a folder that are replayed once more, with another name for a program.
 AGAIN = {"etcdutl": {"utl": "etcdutl"}}
 WORKERS = 2
-COMMAND_SECONDS_MAX = 30
-SERVER_SECONDS_MAX = 20
+COMMAND_SECONDS_MAX = 60
+SERVER_SECONDS_MAX = 60
 
 PATTERNS = {
     "TERM": rb"\d+", "NUM": rb"\d+", "HEX": rb"[0-9a-f]+", "SP": rb" +", "ANY": rb".*?",
@@ -180,22 +183,6 @@ class Commands:
 
 # --- servers ------------------------------------------------------------------------------------------------------------
 
-class Ports:
-    """Ports that were free a moment ago; none is given twice while the run lasts."""
-    lock, given = threading.Lock(), set()
-
-    @classmethod
-    def take(cls):
-        with cls.lock:
-            while True:
-                with socket.socket() as s:
-                    s.bind(("127.0.0.1", 0))
-                    port = s.getsockname()[1]
-                if port not in cls.given:
-                    cls.given.add(port)
-                    return port
-
-
 class World:
     """What one case runs in: a scratch directory, its servers, the values of placeholders."""
 
@@ -206,7 +193,7 @@ class World:
 
     @staticmethod
     def address():
-        return f"127.0.0.1:{Ports.take()}"
+        return f"127.0.0.1:{free_port()}"
 
     def fill(self, text):
         if isinstance(text, str):
@@ -263,7 +250,8 @@ class World:
     def learn_ids(self, key):
         """Notes the ids; False when they are too short for messages that pad them."""
         endpoint = self.values["EP" + ("" if key == "1" else key)]
-        shown = subprocess.run([os.path.join(BIN, "etcd-ctl"), f"--endpoints={endpoint}", "endpoint", "status", "-w", "json"],
+        shown = subprocess.run([os.path.join(BIN, "etcd-ctl"), f"--endpoints={endpoint}", "--command-timeout=60s",
+                                "endpoint", "status", "-w", "json"],
                                capture_output=True, env={}).stdout
         header = json.loads(shown)[0]["Status"]["header"]
         cluster = "CID" if key != "B" else "CIDB"
@@ -282,7 +270,7 @@ class World:
         if child.poll() is None:
             child.terminate()
             try:
-                child.wait(10)
+                child.wait(SERVER_SECONDS_MAX)
             except subprocess.TimeoutExpired:
                 child.kill()
                 child.wait()
@@ -304,8 +292,9 @@ def as_user():
 def gather(stream, into, lines, seen):
     for piece in iter(lambda: os.read(stream.fileno(), 65536), b""):
         into.append(piece)
-        if lines and b"".join(into).count(b"\n") >= lines:
+        if b"".join(into).count(b"\n") >= lines:
             seen.set()
+    seen.set()
 
 
 def execute(world, case, block):
@@ -321,7 +310,7 @@ def execute(world, case, block):
     stop = block.stop or {}
     seen, out, err = threading.Event(), [], []
     readers = [threading.Thread(target=gather, args=(child.stdout, out, int(stop.get("lines", 0)), seen)),
-               threading.Thread(target=gather, args=(child.stderr, err, 0, seen))]
+               threading.Thread(target=gather, args=(child.stderr, err, 0, threading.Event()))]
     for reader in readers:
         reader.start()
     try:
@@ -332,7 +321,9 @@ def execute(world, case, block):
     except BrokenPipeError:
         pass
     if stop:
-        seen.wait(int(stop["ms"]) / 1000 if "ms" in stop else 6)
+        if "lines" in stop or block.out or block.pb:
+            seen.wait(COMMAND_SECONDS_MAX)
+        time.sleep(int(stop.get("ms", 0)) / 1000)
         if child.poll() is None:
             child.send_signal(getattr(signal, "SIG" + stop.get("sig", "INT")))
     try:
@@ -508,7 +499,7 @@ def run_block(world, case, block):
 
 def replay(case):
     """None, or how the case differs."""
-    for _ in range(8):
+    for _ in range(40):
         world = World()
         try:
             if not world.build(case):

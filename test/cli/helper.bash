@@ -7,6 +7,15 @@ free_port() {
     "${BASH_SOURCE[0]%/*}/../lib/ports.py"
 }
 
+# Repeats a command until it succeeds, for a minute at most.
+eventually() {
+    local end=$((SECONDS + 60))
+    until "$@"; do
+        [ "$SECONDS" -lt "$end" ] || { echo "not within 60 s: $*" >&2; return 1; }
+        sleep 0.01
+    done
+}
+
 # Starts a member in $1 and waits until it serves; sets ENDPOINT and MEMBER_PID.
 start_member() {
     local folder=$1 peer
@@ -18,7 +27,7 @@ start_member() {
         --initial-cluster "default=http://$peer" >"$folder/log" 2>&1 3>&- &
     MEMBER_PID=$!
     export ENDPOINT MEMBER_PID
-    ETCDCTL_ENDPOINTS=$ENDPOINT "$BIN/etcd-ctl" get --consistency=s ready >/dev/null || { cat "$folder/log"; return 1; }
+    ETCDCTL_ENDPOINTS=$ENDPOINT "$BIN/etcd-ctl" --command-timeout=60s get ready >/dev/null || { cat "$folder/log"; return 1; }
 }
 
 stop_member() {
@@ -34,7 +43,7 @@ ctl() {
 through() {
     "${BASH_SOURCE[0]%/*}/way.py" "$ENDPOINT" "$@" >"$BATS_TEST_TMPDIR/port" 3>&- &
     WAY_PID=$!
-    for _ in $(seq 500); do [ -s "$BATS_TEST_TMPDIR/port" ] && break; sleep 0.01; done
+    eventually test -s "$BATS_TEST_TMPDIR/port"
     WAY=127.0.0.1:$(cat "$BATS_TEST_TMPDIR/port")
 }
 

@@ -50,6 +50,25 @@ def keys_go_with_their_lease(folder):
     expect(leases(m), [])
 
 
+def keys_go_with_a_lease_that_runs_out(folder):
+    """Grants again if the lease ran out before it got its key, so a slow machine gives the same result."""
+    m = Member(folder, *SHORT).start()
+    until(lambda: m.ctl("put", "a", "1", "--lease", grant(m, 1), check=False).returncode == 0, "a key with a lease")
+    m.ctl("put", "other", "1")
+    until(lambda: leases(m) == [], "the lease runs out")
+    expect(m.ctl("get", "", "--prefix"), "other\n1\n")
+
+
+def a_long_lease_outlives_restarts(folder):
+    m = Member(folder).start()
+    lease = grant(m, 3600)
+    m.ctl("put", "long", "1", "--lease", lease)
+    for how in ("stopped", "killed"):
+        restart(m, how)
+        seen = left(m, lease, "--keys")
+        expect((seen["granted-ttl"], seen["keys"], 0 < seen["ttl"] <= 3600), (3600, ["bG9uZw=="], True), how)
+
+
 def a_lease_does_not_end_early(folder):
     m = Member(folder).start()
     began = time.monotonic()
@@ -162,11 +181,11 @@ def a_keeper_outlives_restarts(folder, how):
 
 def a_keeper_does_not_hold_up_a_stop(folder):
     m = Member(folder, *PATIENT).start()
-    lease = grant(m, 60)
+    lease = grant(m, 600)
     keeper = subprocess.Popen([os.path.join(BIN, "etcd-ctl"), "--endpoints", m.endpoint, "lease", "keep-alive", lease],
                               stdout=subprocess.PIPE, text=True)
     try:
-        expect(keeper.stdout.readline(), f"lease {lease} keepalived with TTL(60)\n")
+        expect(keeper.stdout.readline(), f"lease {lease} keepalived with TTL(600)\n")
         expect(m.stop(), -15)
     finally:
         keeper.kill()
@@ -333,16 +352,19 @@ def a_keeper_gives_up_without_its_member(folder, signum):
 
 
 def add(tap):
+    # The long cases must keep pace with leases of a few seconds. test/unit/lease has the same on a simulated clock.
+    tap.case("keys go with a lease that runs out", keys_go_with_a_lease_that_runs_out)
+    tap.case("a long lease outlives restarts", a_long_lease_outlives_restarts)
     for signum in (signal.SIGKILL, signal.SIGSTOP):
-        tap.case(f"who keeps a lease gives up without its member: {signum.name}", a_keeper_gives_up_without_its_member, signum)
-    tap.case("keys go with their lease", keys_go_with_their_lease)
+        tap.long_case(f"who keeps a lease gives up without its member: {signum.name}", a_keeper_gives_up_without_its_member, signum)
+    tap.long_case("keys go with their lease", keys_go_with_their_lease)
     tap.case("a lease does not end early", a_lease_does_not_end_early)
-    tap.case("many leases run out together", many_run_out_together)
+    tap.long_case("many leases run out together", many_run_out_together)
     for how in ("stopped", "killed"):
-        tap.case(f"leases outlive a restart: {how}", leases_outlive_a_restart, how)
-        tap.case(f"who keeps a lease outlives restarts: {how}", a_keeper_outlives_restarts, how)
+        tap.long_case(f"leases outlive a restart: {how}", leases_outlive_a_restart, how)
+        tap.long_case(f"who keeps a lease outlives restarts: {how}", a_keeper_outlives_restarts, how)
     tap.case("who keeps a lease does not hold up a stop", a_keeper_does_not_hold_up_a_stop)
-    tap.case("kills around the end of a lease", restarts_do_not_bring_back_what_ran_out)
+    tap.long_case("kills around the end of a lease", restarts_do_not_bring_back_what_ran_out)
     tap.case("a refusal comes after its alarm", a_refusal_comes_after_its_alarm)
     tap.case("no space, and back", no_space_and_back)
     tap.case("defragmentation keeps everything", defragmentation_keeps_everything)

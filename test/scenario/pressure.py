@@ -20,7 +20,7 @@ def refused(m, *arguments, input=None):
     def is_refused():
         done = m.ctl("--command-timeout", "1s", *arguments, check=False, input=input)
         return done.returncode != 0 and REFUSED in done.stderr
-    until(is_refused, f"{arguments[:2]} is refused", 30)
+    until(is_refused, f"{arguments[:2]} is refused")
 
 
 class Writer:
@@ -40,7 +40,7 @@ class Writer:
 
     def __enter__(self):
         self.thread.start()
-        until(lambda: shedding(self.m) == 2, "memory at its limit", 30)
+        until(lambda: shedding(self.m) == 2, "memory at its limit")
         return self
 
     def __exit__(self, *_):
@@ -85,7 +85,7 @@ def cure(m):
     revision = m.ctl("get", "x", "-w", "fields").split('"Revision" : ')[1].split("\n")[0]
     m.ctl("compact", revision, "--physical")
     m.ctl("defrag")
-    until(lambda: shedding(m) == 0, "memory below its limit", 30)
+    until(lambda: shedding(m) == 0, "memory below its limit")
     m.ctl("put", "b", "1")
     expect(m.ctl("get", "", "--prefix"), "b\n1\n")
     expect_in("memory is well below its limit again", m.log())

@@ -107,7 +107,7 @@ class Raw:
         except BrokenPipeError:
             pass  # it has ended, and did not take all
         self.child.stdout.close()
-        self.child.wait(10)
+        self.child.wait(60)
 
     def __enter__(self):
         return self

@@ -28,7 +28,7 @@ def call(path, message, stream=1):
 
 
 def connect(m, first=b"", port=None):
-    s = socket.create_connection(("127.0.0.1", port or m.port), timeout=30)
+    s = socket.create_connection(("127.0.0.1", port or m.port), timeout=60)
     s.sendall(first)
     return s
 
@@ -196,7 +196,7 @@ def clients_leave_descriptors_for_the_log(folder):
 def add(tap):
     tap.case("idle clients do not hold up a stop", idle_clients_do_not_hold_up_a_stop)
     tap.case("a second signal does not wait for running calls", a_second_signal_does_not_wait_for_calls)
-    tap.case("a call that hangs is waited for T at most", a_call_that_hangs_is_waited_for_T)
+    tap.long_case("a call that hangs is waited for T at most", a_call_that_hangs_is_waited_for_T)
     tap.case("a signal during the start ends it", a_signal_during_the_start_ends_it)
     tap.case("a full disk does not hold up a stop, and nothing is lost", a_full_disk_does_not_hold_up_a_stop)
     tap.case("a failing sync of the log ends it at once", a_failing_sync_ends_it_at_once, ".wal")

@@ -14,7 +14,7 @@ import (
 )
 
 func leaseLife(ctx context.Context, c *clientv3.Client) error {
-	lease, err := c.Grant(ctx, 30)
+	lease, err := c.Grant(ctx, 600)
 	if err != nil {
 		return err
 	}
@@ -27,8 +27,8 @@ func leaseLife(ctx context.Context, c *clientv3.Client) error {
 	if err != nil {
 		return err
 	}
-	if left.GrantedTTL != 30 || left.TTL < 20 || left.TTL > 30 || len(left.Keys) != 2 {
-		return fmt.Errorf("expected about 30 of 30 s and two keys, seen %+v", left)
+	if left.GrantedTTL != 600 || left.TTL < 400 || left.TTL > 600 || len(left.Keys) != 2 {
+		return fmt.Errorf("expected about 600 of 600 s and two keys, seen %+v", left)
 	}
 	all, err := c.Leases(ctx)
 	if err != nil {

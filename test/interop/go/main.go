@@ -298,7 +298,7 @@ func maintenance(ctx context.Context, c *clientv3.Client) error {
 }
 
 func main() {
-	client, err := clientv3.New(clientv3.Config{Endpoints: []string{os.Args[1]}, DialTimeout: 5 * time.Second})
+	client, err := clientv3.New(clientv3.Config{Endpoints: []string{os.Args[1]}, DialTimeout: time.Minute})
 	if err != nil {
 		fmt.Printf("Bail out! %v\n", err)
 		os.Exit(1)

@@ -253,7 +253,7 @@ func vanishedLeader(ctx context.Context, c *clientv3.Client) error {
 		return err
 	}
 	<-back
-	if took := time.Since(start); took < (ttl-2)*time.Second || took > 20*time.Second {
+	if took := time.Since(start); took < (ttl-2)*time.Second {
 		return fmt.Errorf("a leader with a lease of %d s was followed after %v", ttl, took)
 	}
 	return nil

@@ -1,11 +1,22 @@
 /* More than one endpoint, and endpoints in trouble: balancing, retries, reconnecting. */
+#include <unistd.h>
+
 #include "kit.h"
 #include "test_heap.h"
+
+/* A server on a loopback address of this process, so nobody takes its port once it stops. */
+static struct fake *start_on_own_address(void)
+{
+    char address[FAKE_ADDRESS_BYTES];
+    int pid = (int)getpid();
+    (void)snprintf(address, sizeof address, "127.250.%d.%d:0", pid / 250 % 250, 1 + pid % 250);
+    return fake_start(address);
+}
 
 /* An address where nobody listens: that of a server that has gone. */
 static void dead_address(char out[FAKE_ADDRESS_BYTES])
 {
-    struct fake *f = fake_start("127.0.0.1:0");
+    struct fake *f = start_on_own_address();
     memcpy(out, f->address, FAKE_ADDRESS_BYTES);
     fake_stop(f);
 }
@@ -62,8 +73,13 @@ static void reads_are_tried_again_when_the_connection_breaks(void **state)
 {
     struct fake *f = fake_start("127.0.0.1:0");
     struct kit *k = kit_of(f->address);
-    assert_int_equal(kit_call(k, "/t.T/Drop", READ, bytes_str(""), 1000 * MS), E_DEADLINE_EXCEEDED);
-    assert_true(atomic_load(&f->calls) > 1);
+    /* More tries than calls prove a repeat; a slow machine gets longer calls to make one. */
+    int calls = 0;
+    do {
+        assert_true(++calls < 10);
+        assert_int_equal(kit_call(k, "/t.T/Drop", READ, bytes_str(""), 100 * MS << calls),
+                         E_DEADLINE_EXCEEDED);
+    } while (atomic_load(&f->calls) <= calls);
     kit_echo(k, "after");
     kit_free(k);
     fake_stop(f);
@@ -119,8 +135,11 @@ static void a_learner_is_passed_over(void **state)
     struct fake *b = fake_start("127.0.0.1:0");
     k = kit_new(a->address, b->address, NULL);
     kit_open(k);
-    assert_true(kit_call(k, "/t.T/Fail", WRITE, bytes_str(BODY), 1000 * MS) < 0);
-    assert_true(atomic_load(&a->calls) + atomic_load(&b->calls) > 2);
+    int calls = 1;
+    do {
+        assert_true(++calls < 10);
+        assert_true(kit_call(k, "/t.T/Fail", WRITE, bytes_str(BODY), 100 * MS << calls) < 0);
+    } while (atomic_load(&a->calls) + atomic_load(&b->calls) <= calls);
     kit_free(k);
     fake_stop(a);
     fake_stop(b);
@@ -132,7 +151,7 @@ static void connects_anew_after_goaway(void **state)
     struct kit *k = kit_of(f->address);
     kit_echo(k, "before");
     fake_drain_all(f);
-    for (int i = 0; i < 50 && atomic_load(&f->accepted) < 2; i++)
+    for (int i = 0; i < 100000 && atomic_load(&f->accepted) < 2; i++)
         kit_echo(k, "x");
     assert_int_equal(atomic_load(&f->accepted), 2);
     kit_free(k);
@@ -142,7 +161,7 @@ static void connects_anew_after_goaway(void **state)
 static void finds_a_server_that_comes_back(void **state)
 {
     char address[FAKE_ADDRESS_BYTES];
-    struct fake *f = fake_start("127.0.0.1:0");
+    struct fake *f = start_on_own_address();
     memcpy(address, f->address, sizeof address);
     struct kit *k = kit_of(address);
     kit_echo(k, "before");

@@ -75,6 +75,7 @@ static void each_ends_as_its_server_says(void **state)
     struct fake *f = fake_start("127.0.0.1:0");
     struct kit *k = kit_of(f->address);
     struct tally t = {.c = k->c};
+    kit_echo(k, "connected");
     assert_int_equal(start(&t, "/t.T/Hang", bytes_str("x"), 50 * MS), 0);
     assert_true(client_run(k->c, 0) > 0);
     assert_int_equal(t.last.code, GRPC_DEADLINE_EXCEEDED);

@@ -150,6 +150,7 @@ static void keeps_to_the_deadline_and_goes_on(void **state)
     struct fake *f = fake_start("127.0.0.1:0");
     struct kit *k = kit_of(f->address);
     char text[256];
+    kit_echo(k, "connected");
     for (int i = 0; i < 2; i++) {
         uint64_t start = fake_now();
         assert_int_equal(kit_call(k, "/t.T/Hang", READ, bytes_str(""), 50 * MS),
