@@ -1,5 +1,5 @@
 # etcd in C. This file is the build; doc/rules.mk and test/rules.mk have the rules for documents and
-# tests. Sources and tests are found by folder.
+# tests. Sources and tests are found by directory.
 #
 ## make run          install what a build needs, build, start a member in ./default.etcd
 ## make              build the programs into build/FLAVOUR/bin (FLAVOUR: gcc, clang, gcc-thread, ...)
@@ -32,7 +32,7 @@
 ##
 ## Variables: PREFIX=/usr/local DESTDIR= CC=gcc|clang CFLAGS= LDFLAGS= JOBS=2
 ##            WERROR= lets a build with warnings succeed
-##            SANITIZE=address,undefined | thread and FAILPOINTS=1 each build into their own folder
+##            SANITIZE=address,undefined | thread and FAILPOINTS=1 each build into their own directory
 
 MAKEFLAGS += --no-builtin-rules
 .SUFFIXES:
@@ -48,7 +48,7 @@ ifeq ($(origin CC),default)
 CC := gcc
 endif
 
-# ---- flavour: one folder of objects for each kind of build ------------------------------------
+# ---- flavour: one directory of objects for each kind of build ------------------------------------
 comma := ,
 FLAVOUR := $(notdir $(CC))
 ifneq ($(SANITIZE),)

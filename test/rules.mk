@@ -1,6 +1,6 @@
 # Tests and lint. Included by the top-level Makefile; doc/testing.md explains the two gates.
 #
-# A folder test/NAME with a program `run` that prints TAP is a suite. `make check` runs its short form,
+# A directory test/NAME with a program `run` that prints TAP is a suite. `make check` runs its short form,
 # and `make check-long` runs it with LONG=1 and a fresh SEED. Each test/NAME/*.c becomes a program in
 # $BUILD/test/NAME, linked with libcore, test/lib/*.c and test/NAME/lib/*.c. A suite that needs more
 # says so in test/NAME/suite.mk:
@@ -63,7 +63,7 @@ TSAN_UNITS := $(THREADED:%.c=$(TSAN_B)/%)
 ASAN_UNITS := $(UNIT_C:%.c=$(ASAN_B)/%)
 
 # ---- other flavours -----------------------------------------------------------------------------
-# Two makes must not build one flavour at the same time, so each holds a lock on its folder.
+# Two makes must not build one flavour at the same time, so each holds a lock on its directory.
 flavour = mkdir -p $(1) && flock $(1) $(SUBMAKE)
 .PHONY: asan-server asan-units tsan-server tsan-units failpoints-server clang-units
 asan-server: $(GEN_H)
@@ -150,7 +150,7 @@ check: deps
 	+@$(TIMED_BUILD) $(SUBMAKE) -j$(JOBS) WERROR=-Werror check-build
 	@$(RUN) --gate $(foreach s,$(CHECK_SUITES),$(call job,$(s))) $(LINT_JOBS) $(ASAN_UNITS:%=unit=%)
 
-# The parts of `make check-long` that are no folder. A part may consist of several jobs.
+# The parts of `make check-long` that are not directories. A part may consist of several jobs.
 LONG_PARTS += clang tsan asan
 clang_NEEDS = clang-units
 clang_JOBS = $(UNIT_C:%.c=clang=build/clang/%)

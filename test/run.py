@@ -28,7 +28,7 @@ LINE = re.compile(r"^(not )?ok\b\s*(\d+)?\s*(?:-\s*)?(.*?)(?:\s*#\s*(SKIP|TODO)\
 TIMEOUT_S, LONG_TIMEOUT_S = 1800, 4 * 3600
 SHOWN_LINES, TOLD_LINES = 80, 12
 # Variables that select cases, sizes, seeds or other programs. The gate does not inherit them.
-SETTINGS = re.compile(r"ETCD.*|UPSTREAM|LONG|CASES?|.*SEEDS?|N|EVENTS|LEASES|SCRIPTS|FAULT_.*"
+SETTINGS = re.compile(r"ETCD.*|UPSTREAM.*|LONG|CASES?|.*SEEDS?|N|EVENTS|LEASES|SCRIPTS|FAULT_.*"
                       r"|GODEBUG|[A-Z]+SAN_OPTIONS|MAKE(FLAGS|LEVEL)|MFLAGS")
 
 LOCK = threading.Lock()  # guards the totals and the output

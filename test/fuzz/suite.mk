@@ -1,4 +1,4 @@
-# The fuzzers, built with clang into a folder of their own. `make fuzz S=600` runs them for S seconds
+# The fuzzers, built with clang into a directory of their own. `make fuzz S=600` runs them for S seconds
 # in all.
 LONG_ONLY += fuzz
 OWN_TARGET += fuzz

@@ -1,5 +1,7 @@
-# The long form of the watch model, and the request-by-request comparison with upstream.
-LONG_PARTS += lockstep
+# The long form of the watch model, the request-by-request comparison with upstream, and upstream's
+# own tests.
+LONG_PARTS += lockstep upstream
+upstream_COMMAND = test/interop/upstream_part.py
 lockstep_COMMAND = test/interop/lockstep/run
 
 .PHONY: watch-model lockstep

@@ -1,4 +1,4 @@
-# The programs raft_*.c share the folder raft/, and need no more of the library than raft does.
+# The programs raft_*.c share the directory raft/, and need no more of the library than raft does.
 RAFT_PROGRAMS := $(patsubst %.c,$(B)/%,$(wildcard test/scenario/raft_*.c))
 OWN_LINK += $(RAFT_PROGRAMS)
 RAFTLIB_O := $(patsubst %.c,$(B)/%.o,$(sort $(wildcard test/scenario/raft/*.c)))
