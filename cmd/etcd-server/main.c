@@ -7,6 +7,7 @@
 
 #include "base/buf.h"
 #include "base/err.h"
+#include "base/text.h"
 #include "os/failpoint.h"
 #include "os/heap.h"
 #include "os/log.h"
@@ -39,12 +40,26 @@ static int show_version(void)
     return 0;
 }
 
+/* Prints an error on standard error. It may quote a value, so control characters are escaped. */
+static void print_error(const char *prefix, const struct errmsg *em, int rc)
+{
+    struct buf text;
+    buf_init(&text, &os_heap, USAGE_BYTES_MAX);
+    (void)text_put_visible(&text, bytes_str(em->text[0] != '\0' ? em->text : err_text(rc)));
+    fprintf(stderr, "%s%.*s\n", prefix, (int)text.len, text.len > 0 ? (const char *)text.data : "");
+    buf_deinit(&text);
+}
+
 static int open_log(const struct config *c, struct os_log **out, struct errmsg *em)
 {
     const char *outputs[OS_LOG_OUTPUTS_MAX];
     struct os_log_opts o = {
         .level = LOG_INFO, .console = strcmp(c->log_format, "console") == 0, .outputs = outputs};
-    for (size_t i = 0; i < c->log_outputs.count && i < OS_LOG_OUTPUTS_MAX; i++) {
+    if (c->log_outputs.count > OS_LOG_OUTPUTS_MAX) {
+        errmsg_set(em, "--log-outputs has more than %d items, the limit", OS_LOG_OUTPUTS_MAX);
+        return E_CONFIG;
+    }
+    for (size_t i = 0; i < c->log_outputs.count; i++) {
         bool is_default = strcmp(c->log_outputs.items[i], "default") == 0;
         outputs[o.output_count++] = is_default ? "stderr" : c->log_outputs.items[i];
     }
@@ -77,8 +92,7 @@ static int run(const struct config *c)
     struct server_end end;
     int rc = open_log(c, &log, &em);
     if (rc < 0) {
-        fprintf(stderr, "etcd-server: failed to verify flags: %s\n",
-                em.text[0] != '\0' ? em.text : err_text(rc));
+        print_error("etcd-server: failed to verify flags: ", &em, rc);
         return 1;
     }
     const struct log *face = os_log_face(log);
@@ -118,11 +132,11 @@ int main(int argc, char **argv)
     if (proc_hold_std_fds() < 0) return 1;
     int rc = config_parse(&c, &os_heap, argc, argv, environ, &result, &em);
     if (rc == E_INVAL || rc == E_NOTFOUND) {
-        fprintf(stderr, "%s\n%s", em.text, config_usage_brief());
+        print_error("", &em, rc);
+        fputs(config_usage_brief(), stderr);
         status = EXIT_SYNTAX;
     } else if (rc < 0) {
-        fprintf(stderr, "etcd-server: failed to verify flags: %s\n",
-                em.text[0] != '\0' ? em.text : err_text(rc));
+        print_error("etcd-server: failed to verify flags: ", &em, rc);
         status = 1;
     } else if (result == CONFIG_SHOW_HELP) {
         status = show_help();

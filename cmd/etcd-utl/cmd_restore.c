@@ -3,6 +3,7 @@
 
 #include "base/err.h"
 #include "base/text.h"
+#include "config/urls.h"
 #include "offline/restore.h"
 #include "os/heap.h"
 #include "snap/datadir.h"
@@ -95,7 +96,7 @@ static int target_one(struct utl *u, const struct utl_restore_values *v,
                    cli_text(v->name));
         return E_CONFIG;
     }
-    int rc = offline_cluster_check_urls(own, v->peer_urls.items, v->peer_urls.count, em);
+    int rc = config_cluster_check_urls(own, v->peer_urls.items, v->peer_urls.count, em);
     if (rc < 0) return rc;
     t->member = own;
     t->wal_dir = cli_text(v->wal_dir);
@@ -163,7 +164,7 @@ static int restore(struct utl *u, const struct utl_restore_values *v, const char
     struct config_cluster cluster;
     struct offline_restore_target targets[MEMBERS_MAX];
     size_t count = 1;
-    int rc = config_urls_check(v->peer_urls.items, v->peer_urls.count, em);
+    int rc = config_urls_clean(&u->arena, v->peer_urls.items, v->peer_urls.count, em);
     if (rc == 0) {
         rc = config_cluster_parse(cli_text(v->initial_cluster), cli_text(v->token), &u->arena,
                                   &cluster, em);

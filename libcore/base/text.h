@@ -38,6 +38,13 @@ int text_put_json(struct buf *b, struct bytes s);
 /* The same as zap and encoders without HTML escaping do: < > & U+2028 U+2029 stay. */
 int text_put_json_plain(struct buf *b, struct bytes s);
 
+/* Appends `s` for a terminal: control characters and bytes that are not UTF-8 become \n \r \t or
+ * \xHH. Backslashes stay, so the result is for reading, not for parsing. */
+int text_put_visible(struct buf *b, struct bytes s);
+
+/* strings.TrimSpace: returns the part of `s` inside its leading and trailing white space. */
+struct bytes text_trim(struct bytes s);
+
 /* Decodes the rune at the start of `s` (not empty); `*size` is its length. A bad sequence gives
  * TEXT_RUNE_BAD with size 1, as Go does. */
 #define TEXT_RUNE_BAD 0xFFFDU

@@ -59,8 +59,24 @@ void cli_printf(struct cli_out *o, const char *format, ...)
     int len = vsnprintf(text, sizeof text, format, args);
     va_end(args);
     if (len < 0) return;
-    size_t n = (size_t)len < sizeof text ? (size_t)len : sizeof text - 1;
-    cli_put_bytes(o, bytes_of(text, n));
+    size_t n = (size_t)len;
+    if (n < sizeof text) {
+        cli_put_bytes(o, bytes_of(text, n));
+        return;
+    }
+    int rc = buf_reserve(&o->buf, n + 1);
+    if (rc == 0) {
+        va_start(args, format);
+        (void)vsnprintf((char *)o->buf.data + o->buf.len, n + 1, format, args);
+        va_end(args);
+        o->buf.len += n;
+    }
+    note(o, rc);
+}
+
+void cli_put_visible(struct cli_out *o, struct bytes s)
+{
+    note(o, text_put_visible(&o->buf, s));
 }
 
 void cli_put_quoted(struct cli_out *o, struct bytes s)

@@ -28,8 +28,9 @@ void cli_put(struct cli_out *o, const char *text);
 void cli_put_bytes(struct cli_out *o, struct bytes s);
 void cli_printf(struct cli_out *o, const char *format, ...) __attribute__((format(printf, 2, 3)));
 
-void cli_put_quoted(struct cli_out *o, struct bytes s); /* as Go's %q */
-void cli_put_json(struct cli_out *o, struct bytes s);   /* a JSON string */
+void cli_put_visible(struct cli_out *o, struct bytes s); /* as text_put_visible() */
+void cli_put_quoted(struct cli_out *o, struct bytes s);  /* as Go's %q */
+void cli_put_json(struct cli_out *o, struct bytes s);    /* a JSON string */
 void cli_put_base64(struct cli_out *o, struct bytes s);
 void cli_put_escaped(struct cli_out *o, struct bytes s); /* \xHH for every byte */
 /* \n \r \t \\, and \xHH for other control bytes and what is not UTF-8; all else as it is. */

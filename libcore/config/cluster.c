@@ -4,7 +4,8 @@
 #include <stdlib.h>
 
 #include "base/err.h"
-#include "base/url.h"
+#include "base/text.h"
+#include "config/urls.h"
 #include "membership/membership.h"
 #include "raft/raft_types.h"
 
@@ -18,7 +19,7 @@ static struct member *find_name(const struct config_cluster *c, struct bytes nam
 
 const struct member *config_cluster_named(const struct config_cluster *c, struct bytes name)
 {
-    return find_name(c, name);
+    return find_name(c, text_trim(name));
 }
 
 static int add_url(struct arena *a, struct member *m, struct bytes url)
@@ -27,7 +28,10 @@ static int add_url(struct arena *a, struct member *m, struct bytes url)
     if (urls == NULL) return E_NOMEM;
     for (size_t i = 0; i < m->peer_url_count; i++)
         urls[i] = m->peer_urls[i];
-    urls[m->peer_url_count++] = url;
+    size_t at = m->peer_url_count++;
+    for (; at > 0 && bytes_cmp(urls[at - 1], url) > 0; at--)
+        urls[at] = urls[at - 1];
+    urls[at] = url;
     m->peer_urls = urls;
     return 0;
 }
@@ -42,15 +46,6 @@ static bool taken(const struct config_cluster *c, struct bytes url)
     return false;
 }
 
-int config_urls_check(const struct bytes *urls, size_t count, struct errmsg *em)
-{
-    for (size_t i = 0; i < count; i++) {
-        struct url u;
-        if (url_parse(&u, urls[i], em) < 0) return E_CONFIG;
-    }
-    return 0;
-}
-
 /* One NAME=URL. */
 static int take_pair(struct arena *a, struct config_cluster *c, const char *all, struct bytes pair,
                      struct errmsg *em)
@@ -58,9 +53,9 @@ static int take_pair(struct arena *a, struct config_cluster *c, const char *all,
     const uint8_t *equal = memchr(pair.data, '=', pair.len);
     size_t name_len = equal == NULL ? pair.len : (size_t)(equal - pair.data);
     size_t skip = equal == NULL ? pair.len : name_len + 1;
-    struct bytes name = bytes_of(pair.data, name_len);
+    struct bytes name = text_trim(bytes_of(pair.data, name_len));
     struct bytes url = bytes_of(pair.data + skip, pair.len - skip);
-    int rc = config_urls_check(&url, 1, em);
+    int rc = config_urls_clean(a, &url, 1, em);
     if (rc < 0) return rc;
     if (taken(c, url)) {
         errmsg_set(em, "initial cluster %s has duplicate url %.*s", all, (int)url.len,
@@ -118,9 +113,14 @@ int config_cluster_parse(const char *text, const char *token, struct arena *aren
     int rc = 0;
     while (rc == 0) {
         size_t len = strcspn(text, ",");
-        rc = take_pair(arena, &c, all, bytes_of(text, len), em);
+        struct bytes pair = text_trim(bytes_of(text, len));
+        if (pair.len > 0) rc = take_pair(arena, &c, all, pair, em);
         if (text[len] == '\0') break;
         text += len + 1;
+    }
+    if (rc == 0 && c.count == 0) {
+        errmsg_set(em, "--initial-cluster names no member; it takes NAME=URL,...");
+        return E_CONFIG;
     }
     if (rc == 0) rc = set_ids(&c, token, arena->alloc, em);
     if (rc == 0) *out = c;

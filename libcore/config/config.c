@@ -11,9 +11,10 @@
 #include "base/text.h"
 
 enum {
-    CONFIG_ARENA_BYTES_MAX = 8 * 1024 * 1024, /* far above any sane command line or file */
-    CONFIG_VARIABLE_BYTES_MAX = 128,          /* the longest flag name has 44 */
-    CONFIG_LIST_MAX = 1024                    /* URLs, origins, names in one value */
+    CONFIG_ARENA_BYTES_MAX = 64 * 1024 * 1024, /* far above any sane command line or file */
+    CONFIG_VARIABLE_BYTES_MAX = 128,           /* the longest flag name has 44 */
+    CONFIG_WARNINGS_MAX = 100,                 /* more are not logged */
+    CONFIG_LIST_MAX = 1024                     /* URLs, origins, names in one value */
 };
 
 #define SUPPORT_LIVE  false
@@ -22,6 +23,7 @@ static const struct config_flag FLAGS[CONFIG_COUNT] = {
 #define FLAG(field, name, kind, def, yaml, section, support, help)                                 \
     {name,    CONFIG_##kind,     def,  yaml,                                                       \
      section, SUPPORT_##support, help, offsetof(struct config, field)},
+#include "base/buf.h"
 #include "config/config.def"
 #undef FLAG
 };
@@ -89,7 +91,10 @@ int config__warn(struct config *c, const char *format, ...)
     va_start(args, format);
     vsnprintf(text, sizeof text, format, args);
     va_end(args);
-    struct bytes copy = arena_copy(&c->arena, bytes_str(text));
+    if (c->warnings.count > CONFIG_WARNINGS_MAX) return 0;
+    bool last = c->warnings.count == CONFIG_WARNINGS_MAX;
+    struct bytes copy = arena_copy(
+        &c->arena, bytes_str(last ? "further warnings about the settings are not shown" : text));
     if (copy.data == NULL) return E_NOMEM;
     return list_add(&c->arena, &c->warnings, (const char *)copy.data);
 }
@@ -170,6 +175,15 @@ static int set_text(struct config *c, enum config_id id, const char *text,
 {
     const struct config_flag *f = &FLAGS[id];
     void *field = (char *)c + f->offset;
+    if (id == CONFIG_feature_gates && origin == CONFIG_FROM_FLAG && c->origin[id] == origin) {
+        /* Unlike other flags, a repeated --feature-gates adds to the earlier ones. */
+        size_t size = strlen(c->feature_gates) + strlen(text) + 2;
+        char *both = arena_new(&c->arena, size);
+        if (both == NULL) return E_NOMEM;
+        (void)snprintf(both, size, "%s,%s", c->feature_gates, text);
+        c->feature_gates = both;
+        return 0;
+    }
     if (f->kind == CONFIG_STRING) {
         struct bytes copy = arena_copy(&c->arena, bytes_str(text));
         if (copy.data == NULL) return E_NOMEM;
@@ -213,6 +227,22 @@ int config__bad_value(enum config_id id, enum config_origin origin, const char *
     return E_CONFIG;
 }
 
+static int too_many_items(enum config_id id, struct errmsg *em)
+{
+    errmsg_set(em, "%s has more than %d items, the limit for a list", FLAGS[id].name,
+               CONFIG_LIST_MAX);
+    return E_CONFIG;
+}
+
+int config__append(struct config *c, enum config_id id, const char *item, struct errmsg *em)
+{
+    ASSERT(FLAGS[id].kind == CONFIG_LIST);
+    void *field = (char *)c + FLAGS[id].offset;
+    struct bytes copy = arena_copy(&c->arena, bytes_str(item));
+    int rc = copy.data == NULL ? E_NOMEM : list_add(&c->arena, field, (const char *)copy.data);
+    return rc == E_TOOBIG ? too_many_items(id, em) : rc;
+}
+
 int config__set(struct config *c, enum config_id id, const char *text, enum config_origin origin,
                 struct errmsg *em)
 {
@@ -229,6 +259,7 @@ int config__set(struct config *c, enum config_id id, const char *text, enum conf
         rc = set_text(c, id, text, origin);
     }
     if (rc == 0) c->origin[id] = origin;
+    if (rc == E_TOOBIG) return too_many_items(id, em);
     if (rc == E_INVAL && f->kind == CONFIG_BOOL && origin == CONFIG_FROM_FLAG) {
         errmsg_set(em, "invalid boolean value \"%s\" for -%s: parse error", text, f->name);
         return E_INVAL;
@@ -345,7 +376,8 @@ static int parse_variables(struct config *c, char *const *envp, struct errmsg *e
         /* An empty one sets nothing and is as one that nobody knows, but beside a flag it is refused as any other. */
         bool beside_flag = id != CONFIG_COUNT && c->origin[id] == CONFIG_FROM_FLAG;
         bool sets = id != CONFIG_COUNT && (entry[len + 1] != '\0' || beside_flag);
-        int rc = !sets ? config__warn(c, "unrecognized environment variable: %s", entry)
+        /* The value is never logged: it may be a password meant for another program. */
+        int rc = !sets ? config__warn(c, "unrecognized environment variable: %.*s", (int)len, entry)
                        : take_variable(c, id, entry + len + 1, em);
         if (rc < 0) return rc;
     }
@@ -369,11 +401,36 @@ static bool debugs_http2(char *const *envp)
     return false;
 }
 
-/* Starts over from the defaults, so that nothing of the command line stays. */
-static int load_file_only(struct config *c, const char *path, struct errmsg *em)
+/* Warns of the flags and variables that the settings file replaces. */
+static int warn_replaced(struct config *c, const char *path, char *const *envp)
 {
+    struct buf names;
+    buf_init(&names, c->arena.alloc, CONFIG_ARENA_BYTES_MAX);
+    int rc = 0;
+    for (int i = 0; i < CONFIG_COUNT && rc == 0; i++) {
+        if (c->origin[i] == CONFIG_FROM_FLAG && i != CONFIG_config_file)
+            rc = buf_printf(&names, " --%s", FLAGS[i].name);
+    }
+    for (; *envp != NULL && rc == 0; envp++) {
+        size_t len = strcspn(*envp, "=");
+        enum config_id id = variable_find(*envp, len);
+        if (id != CONFIG_COUNT && id != CONFIG_config_file)
+            rc = buf_printf(&names, " %.*s", (int)len, *envp);
+    }
+    if (rc == 0 && names.len > 0) {
+        rc = config__warn(c, "the settings come from %s alone; ignored:%.*s", path, (int)names.len,
+                          (const char *)names.data);
+    }
+    buf_deinit(&names);
+    return rc;
+}
+
+/* Starts over from the defaults, so that nothing of the command line stays. */
+static int load_file_only(struct config *c, const char *path, char *const *envp, struct errmsg *em)
+{
+    int rc = warn_replaced(c, path, envp);
     memset(c->origin, 0, sizeof c->origin);
-    int rc = set_defaults(c);
+    if (rc == 0) rc = set_defaults(c);
     return rc < 0 ? rc : config__load_file(c, path, em);
 }
 
@@ -389,7 +446,7 @@ int config_parse(struct config *c, const struct alloc *alloc, int argc, char *co
     *result = help ? CONFIG_SHOW_HELP : c->version ? CONFIG_SHOW_VERSION : CONFIG_RUN;
     if (*result != CONFIG_RUN) return 0;
     const char *file = c->config_file[0] != '\0' ? c->config_file : file_variable(envp);
-    rc = file != NULL ? load_file_only(c, file, em) : parse_variables(c, envp, em);
+    rc = file != NULL ? load_file_only(c, file, envp, em) : parse_variables(c, envp, em);
     c->tells_authority = debugs_http2(envp);
     return rc < 0 ? rc : config__check(c, em);
 }

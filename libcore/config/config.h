@@ -121,6 +121,12 @@ int config_log_rotation(const struct config *c, struct log_rotation *out, struct
 /* Sets one flag from text. Errors: as config__bad_value(); E_NOMEM, E_TOOBIG. */
 int config__set(struct config *c, enum config_id id, const char *text, enum config_origin origin,
                 struct errmsg *em);
+/* Adds one item to a list setting. Errors: E_CONFIG too many items; E_NOMEM. */
+int config__append(struct config *c, enum config_id id, const char *item, struct errmsg *em);
+/* Normalizes all values before they are checked (clean.c). Errors: E_NOMEM. */
+int config__clean(struct config *c);
+/* Sorts each list of URLs. Runs after the checks, whose messages quote lists as given. */
+void config__sort_urls(struct config *c);
 /* Says in `em` that a value is wrong, in Go's words for a flag, a variable or a file. Returns E_INVAL for a flag,
  * else E_CONFIG. */
 int config__bad_value(enum config_id id, enum config_origin origin, const char *value,

@@ -107,6 +107,15 @@ static int check_all_urls(const struct config *c, struct errmsg *em)
     return 0;
 }
 
+/* Returns whether `text` is an origin as browsers send it for a default port: "https://host". */
+static bool is_origin_without_port(const char *text)
+{
+    char with_port[ERRMSG_BYTES_MAX];
+    struct url u;
+    (void)snprintf(with_port, sizeof with_port, "%s:80", text);
+    return url_parse(&u, bytes_str(with_port), NULL) == 0 && u.host.len > 0;
+}
+
 /* All origins, "*", or URLs. */
 static int check_cors(const struct config *c, struct errmsg *em)
 {
@@ -114,6 +123,7 @@ static int check_cors(const struct config *c, struct errmsg *em)
     for (size_t i = 0; i < c->cors.count; i++) {
         struct url u;
         struct errmsg why = {""};
+        if (is_origin_without_port(c->cors.items[i])) continue;
         if (url_parse(&u, bytes_str(c->cors.items[i]), &why) < 0)
             return bad_list(c, CONFIG_cors, &c->cors, why.text, em);
     }
@@ -294,23 +304,28 @@ static int check_learners(const struct config *c, struct errmsg *em)
     return E_CONFIG;
 }
 
-/* What numbers may be at most: a request must fit into one record of the log, the rest into 32 bits. */
-static int check_sizes(const struct config *c, struct errmsg *em)
+static int check_io_threads(const struct config *c, struct errmsg *em)
 {
-    const struct {
-        const char *flag;
-        uint64_t value;
-        uint64_t max;
-    } rows[] = {{"max-request-bytes", c->max_request_bytes, REQUEST_BYTES_MAX},
-                {"max-txn-ops", c->max_txn_ops, INT32_MAX},
-                {"io-threads", c->io_threads, IO_THREADS_FLAG_MAX}};
-    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
-        if (rows[i].value <= rows[i].max) continue;
-        errmsg_set(em, "--%s=%" PRIu64 " is too large; the most is %" PRIu64, rows[i].flag,
-                   rows[i].value, rows[i].max);
-        return E_CONFIG;
-    }
-    return 0;
+    if (c->io_threads <= IO_THREADS_FLAG_MAX) return 0;
+    errmsg_set(em, "--io-threads=%" PRIu64 " is too large; the most is %d", c->io_threads,
+               IO_THREADS_FLAG_MAX);
+    return E_CONFIG;
+}
+
+static int limit_size(struct config *c, const char *flag, uint64_t *value, uint64_t max)
+{
+    uint64_t given = *value;
+    if (given <= max) return 0;
+    *value = max;
+    return config__warn(c, "--%s=%" PRIu64 " is above this server's limit; using %" PRIu64, flag,
+                        given, max);
+}
+
+/* Upstream starts with any value. Here a request must fit into one WAL record. */
+static int limit_sizes(struct config *c)
+{
+    int rc = limit_size(c, "max-request-bytes", &c->max_request_bytes, REQUEST_BYTES_MAX);
+    return rc < 0 ? rc : limit_size(c, "max-txn-ops", &c->max_txn_ops, INT32_MAX);
 }
 
 /* Both runs of the store, its pages of a commit, and buffers need some 40 MiB at the most, whatever is deleted. */
@@ -347,6 +362,10 @@ static int warn_deprecated(struct config *c)
         rc = config__warn(
             c, "--max-snapshots is deprecated in 3.6 and will be decommissioned in 3.8.");
     }
+    if (rc == 0 && c->enable_pprof) {
+        rc = config__warn(c, "--enable-pprof has no effect: this server has no Go runtime; "
+                             "profile it with perf");
+    }
     if (rc == 0 && is_set(c, CONFIG_v2_deprecation)) {
         rc = config__warn(c,
                           "--v2-deprecation is deprecated and scheduled for removal in v3.8. The "
@@ -358,7 +377,9 @@ static int warn_deprecated(struct config *c)
 /* With only --name given, the member stands in its own cluster under that name. */
 static int default_cluster(struct config *c)
 {
-    if (c->name[0] == '\0' || is_set(c, CONFIG_initial_cluster)) return 0;
+    const char *usual = config_flags()[CONFIG_initial_cluster].default_text;
+    bool spelled_out = strcmp(c->initial_cluster, usual) == 0 && strcmp(c->name, "default") != 0;
+    if (c->name[0] == '\0' || (is_set(c, CONFIG_initial_cluster) && !spelled_out)) return 0;
     char text[4096];
     size_t len = 0;
     for (size_t i = 0; i < c->initial_advertise_peer_urls.count; i++) {
@@ -401,24 +422,19 @@ static int check_all(const struct config *c, struct errmsg *em)
         check_phases,        check_all_urls,   check_cors,         check_fallback,
         config__check_log,   check_schemes,    check_times,        check_advertised,
         config__check_gates, check_compaction, config__check_tls,  check_discovery,
-        check_default_only,  check_sizes,      check_memory_limit, check_learners};
+        check_default_only,  check_io_threads, check_memory_limit, check_learners};
     int rc = 0;
     for (size_t i = 0; i < sizeof CHECKS / sizeof *CHECKS && rc == 0; i++)
         rc = CHECKS[i](c, em);
     return rc;
 }
 
-/* Empty words of which the logging library takes the usual ones. */
-static void fill_words(struct config *c)
-{
-    if (c->log_level[0] == '\0') c->log_level = "info";
-    if (c->log_format[0] == '\0') c->log_format = "json";
-}
-
 int config__check(struct config *c, struct errmsg *em)
 {
-    fill_words(c);
-    int rc = check_all(c, em);
+    int rc = config__clean(c);
+    if (rc == 0) rc = check_all(c, em);
+    config__sort_urls(c);
+    if (rc == 0) rc = limit_sizes(c);
     if (rc == 0) rc = warn_sizes(c);
     if (rc == 0) rc = warn_deprecated(c);
     if (rc == 0) rc = default_cluster(c);

@@ -1,19 +1,29 @@
-/* The YAML form of the settings: nested maps become paths "a: b", and a path finds its row in the table.
+/* The YAML or JSON form of the settings: nested maps become paths "a: b", and a path finds its row
+ * in the table.
  *
- * JSON is YAML, so a JSON file works as well. Durations are whole nanoseconds in a file, and lists are lists
- * or one comma-separated string. A key that no row has is a warning, never silence. */
+ * The reading is upstream's: only the first document counts, keys match in any letter case, and
+ * null leaves the default. Durations are whole nanoseconds. Beyond upstream, every flag is a key,
+ * durations may have units, and a list may be written as a YAML list or with commas. A key that
+ * has no effect gets a warning. */
 #include "config/config.h"
 
-#include <errno.h>
+#include <inttypes.h>
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <yaml.h>
+#include <strings.h>
 
+#include "base/buf.h"
 #include "base/err.h"
 #include "base/text.h"
+#include "config/yaml_int.h"
 
-enum { FILE_DEPTH_MAX = 8, FILE_PATH_BYTES_MAX = 256, FILE_LIST_BYTES_MAX = 64 * 1024 };
+enum {
+    FILE_SECTION_DEPTH_MAX = 3, /* "discovery-config: secure: cert" */
+    FILE_PATH_BYTES_MAX = 256,
+    FILE_NUMBER_BYTES_MAX = 80,
+    FILE_TREE_BYTES_MAX = 128 * 1024 * 1024
+};
 
 /* Up to here a double has every whole number: 2^53. */
 static const double FILE_FLOAT_MAX = 9007199254740992.0;
@@ -22,37 +32,22 @@ struct reader {
     struct config *c;
     const char *path; /* of the file, for messages */
     struct errmsg *em;
-    char key[FILE_DEPTH_MAX][FILE_PATH_BYTES_MAX]; /* the full path at each level of maps */
-    int depth;                                     /* open maps */
-    bool want_value;                               /* a key was read, its value comes next */
-    bool in_list;
-    char list[FILE_LIST_BYTES_MAX]; /* items so far, comma-separated */
-    size_t list_len;
+    size_t line[CONFIG_COUNT]; /* where each setting was last set; 0: nowhere */
+    bool by_key[CONFIG_COUNT]; /* by upstream's key, which takes precedence over the flag's name */
 };
 
-static int say(struct reader *r, const yaml_event_t *e, const char *what, const char *about)
+static int refuse(struct reader *r, const struct node *at, const char *key, const char *cause)
 {
-    errmsg_set(r->em, "%s:%zu: %s \"%s\"", r->path, e->start_mark.line + 1, what, about);
+    errmsg_set(r->em, "%s:%zu: \"%s\" %s", r->path, at->line, key, cause);
     return E_CONFIG;
 }
 
-static enum config_id find_path(const char *path)
+static int warn(struct reader *r, const struct node *at, const char *key, const char *text)
 {
-    for (int i = 0; i < CONFIG_COUNT; i++) {
-        const char *yaml = config_flags()[i].yaml;
-        if (yaml[0] != '\0' && strcmp(yaml, path) == 0) return (enum config_id)i;
-    }
-    return CONFIG_COUNT;
+    return config__warn(r->c, "%s:%zu: \"%s\" %s", r->path, at->line, key, text);
 }
 
-/* Durations stand in files as nanoseconds without a unit; the command line's form is taken too. */
-static const char *as_duration(const char *value, char out[TEXT_DURATION_BYTES_MAX])
-{
-    int64_t ns = 0;
-    if (text_parse_int(bytes_str(value), 10, &ns, NULL) < 0) return value;
-    (void)text_duration(ns, out);
-    return out;
-}
+/* --- values ----------------------------------------------------------------------------------- */
 
 /* YAML's further words for a boolean. */
 static const char *as_bool(const char *value)
@@ -66,166 +61,222 @@ static const char *as_bool(const char *value)
     return value;
 }
 
-/* A whole number in the form of a float, as generators of files write large ones: 2.147483648e+09. */
-static const char *as_whole(const char *value, char out[TEXT_DURATION_BYTES_MAX])
+/* Parses YAML's forms of a whole number: a sign, 0x, 0o, underscores, and floats such as
+ * 2.147483648e+09, which generators write for large values. */
+static bool parse_whole(const char *value, int64_t *out)
 {
-    if (value[strspn(value, "+-.eE0123456789")] != '\0' || strpbrk(value, ".eE") == NULL)
-        return value;
+    char bare[FILE_NUMBER_BYTES_MAX];
+    size_t len = 0;
+    for (const char *p = value; *p != '\0'; p++) {
+        if (len + 1 == sizeof bare) return false;
+        if (*p != '_' || len == 0) bare[len++] = *p;
+    }
+    bare[len] = '\0';
+    if (text_parse_int(bytes_of(bare, len), 0, out, NULL) == 0) return true;
+    if (len == 0 || strspn(bare, "+-.eE0123456789") < len) return false;
     char *end = NULL;
-    double number = strtod(value, &end);
-    if (*end != '\0' || !(fabs(number) <= FILE_FLOAT_MAX) || number != trunc(number)) return value;
-    (void)snprintf(out, TEXT_DURATION_BYTES_MAX, "%.0f", number);
-    return out;
+    double number = strtod(bare, &end);
+    if (*end != '\0' || !(fabs(number) <= FILE_FLOAT_MAX) || number != trunc(number)) return false;
+    *out = (int64_t)number;
+    return true;
 }
 
-/* The form of the command line for what stands in the file. `room` may be used for it. */
+/* Returns `value` as it would be written on the command line, using `text` if needed. */
 static const char *as_flag(enum config_kind kind, const char *value,
-                           char room[TEXT_DURATION_BYTES_MAX])
+                           char text[FILE_NUMBER_BYTES_MAX])
 {
-    switch (kind) {
-    case CONFIG_BOOL: return as_bool(value);
-    case CONFIG_UINT:
-    case CONFIG_UINT32:
-    case CONFIG_INT: return as_whole(value, room);
-    case CONFIG_DURATION: return as_duration(value, room);
-    case CONFIG_SIZE:
-    case CONFIG_STRING:
-    case CONFIG_LIST:
-    case CONFIG_URLS: break;
-    }
-    return value;
+    int64_t number = 0;
+    if (kind == CONFIG_BOOL) return as_bool(value);
+    if (kind > CONFIG_DURATION || !parse_whole(value, &number)) return value;
+    (void)snprintf(text, FILE_NUMBER_BYTES_MAX, "%" PRId64 "%s", number,
+                   kind == CONFIG_DURATION ? "ns" : "");
+    return text;
 }
 
-static int set_path(struct reader *r, const yaml_event_t *e, const char *path, const char *value)
+static int set_text(struct reader *r, enum config_id id, const struct node *at, const char *value)
 {
-    enum config_id id = find_path(path);
-    if (id == CONFIG_COUNT) {
-        return config__warn(r->c, "%s:%zu: unknown key \"%s\" is ignored", r->path,
-                            e->start_mark.line + 1, path);
-    }
-    char room[TEXT_DURATION_BYTES_MAX];
-    struct errmsg why = {""};
-    value = as_flag(config_flags()[id].kind, value, room);
-    int rc = config__set(r->c, id, value, CONFIG_FROM_FILE, &why);
-    if (rc == E_CONFIG) errmsg_set(r->em, "%s:%zu: %s", r->path, e->start_mark.line + 1, why.text);
+    char text[FILE_NUMBER_BYTES_MAX];
+    value = as_flag(config_flags()[id].kind, value, text);
+    int rc = config__set(r->c, id, value, CONFIG_FROM_FILE, r->em);
+    if (rc == E_CONFIG) errmsg_prefix(r->em, "%s:%zu", r->path, at->line);
     return rc;
 }
 
-static int begin_key(struct reader *r, const yaml_event_t *e, const char *name)
+static bool takes_many(enum config_id id)
 {
-    const char *parent = r->depth > 1 ? r->key[r->depth - 2] : "";
-    char *key = r->key[r->depth - 1];
-    int len =
-        snprintf(key, FILE_PATH_BYTES_MAX, "%s%s%s", parent, parent[0] != '\0' ? ": " : "", name);
-    if (len >= FILE_PATH_BYTES_MAX) return say(r, e, "key is too long:", name);
-    r->want_value = true;
-    return 0;
+    return config_flags()[id].kind > CONFIG_STRING || id == CONFIG_initial_cluster ||
+           id == CONFIG_feature_gates || id == CONFIG_auth_token;
 }
 
-static int add_item(struct reader *r, const yaml_event_t *e, const char *item)
+static int set_joined(struct reader *r, enum config_id id, const struct node *list)
 {
-    size_t len = strlen(item);
-    if (r->list_len + len + 2 > sizeof r->list) return say(r, e, "list is too long at", item);
-    if (r->list_len > 0) r->list[r->list_len++] = ',';
-    memcpy(r->list + r->list_len, item, len + 1);
-    r->list_len += len;
-    return 0;
+    struct buf text;
+    buf_init(&text, r->c->arena.alloc, (size_t)2 * YAML_FILE_BYTES_MAX);
+    int rc = 0;
+    for (const struct node *item = list->first; item != NULL && rc == 0; item = item->next)
+        rc = buf_printf(&text, "%s%s", item->text, item->next != NULL ? "," : "");
+    if (rc == 0) rc = buf_put_u8(&text, 0);
+    if (rc == 0) rc = set_text(r, id, list, (const char *)text.data);
+    buf_deinit(&text);
+    return rc;
 }
 
-static int on_scalar(struct reader *r, const yaml_event_t *e)
+static int set_list(struct reader *r, enum config_id id, const char *key, const struct node *list)
 {
-    const char *text = (const char *)e->data.scalar.value;
-    if (strlen(text) != e->data.scalar.length) return say(r, e, "zero byte in", text);
-    if (r->in_list) return add_item(r, e, text);
-    if (r->depth == 0) return say(r, e, "expected keys with values, found", text);
-    if (!r->want_value) return begin_key(r, e, text);
-    r->want_value = false;
-    bool null = e->data.scalar.style == YAML_PLAIN_SCALAR_STYLE &&
-                (text[0] == '\0' || strcmp(text, "null") == 0 || strcmp(text, "~") == 0);
-    return null ? 0 : set_path(r, e, r->key[r->depth - 1], text);
-}
-
-static int on_open(struct reader *r, const yaml_event_t *e)
-{
-    const char *at = r->depth > 0 ? r->key[r->depth - 1] : "";
-    if (r->in_list) return say(r, e, "list items must be plain values in", at);
-    if (r->depth > 0 && !r->want_value) return say(r, e, "a key must be a plain word in", at);
-    if (e->type == YAML_SEQUENCE_START_EVENT) {
-        if (r->depth == 0) return say(r, e, "expected keys with values, found a list in", r->path);
-        r->in_list = true;
-        r->list_len = 0;
-        r->list[0] = '\0';
-        return 0;
+    for (const struct node *item = list->first; item != NULL; item = item->next) {
+        if (item->kind != NODE_SCALAR)
+            return refuse(r, item, key, "has an item that is not text; quote the item");
     }
-    if (r->depth == FILE_DEPTH_MAX) return say(r, e, "too many levels below", at);
-    r->depth++;
-    r->want_value = false;
-    return 0;
+    if (list->first != list->last && !takes_many(id))
+        return refuse(r, list, key, "takes one value, not a list");
+    if (config_flags()[id].kind != CONFIG_LIST) return set_joined(r, id, list);
+    /* An item keeps its commas, as in `allowed-cn: ["Acme, Inc."]`. */
+    int rc = set_text(r, id, list, "");
+    for (const struct node *item = list->first; item != NULL && rc == 0; item = item->next)
+        rc = config__append(r->c, id, item->text, r->em);
+    if (rc == E_CONFIG) errmsg_prefix(r->em, "%s:%zu", r->path, list->line);
+    return rc;
 }
 
-static int on_close(struct reader *r, const yaml_event_t *e)
+static int set_node(struct reader *r, enum config_id id, const char *key, const struct node *value)
 {
-    r->want_value = false;
-    if (e->type == YAML_MAPPING_END_EVENT) {
-        r->depth--;
-        return 0;
+    if (value->kind == NODE_MAP)
+        return refuse(r, value, key, "takes a value, not keys; check the indentation and quotes");
+    return value->kind == NODE_LIST ? set_list(r, id, key, value)
+                                    : set_text(r, id, value, value->text);
+}
+
+/* --- keys ------------------------------------------------------------------------------------- */
+
+static enum config_id find_key(const char *path, bool *by_key)
+{
+    enum config_id found = CONFIG_COUNT;
+    for (int i = 0; i < CONFIG_COUNT; i++) {
+        const struct config_flag *f = &config_flags()[i];
+        *by_key = f->yaml[0] != '\0' && strcasecmp(f->yaml, path) == 0;
+        if (*by_key) return (enum config_id)i;
+        if (strcasecmp(f->name, path) == 0) found = (enum config_id)i;
     }
-    r->in_list = false;
-    return set_path(r, e, r->key[r->depth - 1], r->list);
+    return found;
 }
 
-static int on_event(struct reader *r, const yaml_event_t *e)
+static bool is_section(const char *path)
 {
-    switch (e->type) {
-    case YAML_SCALAR_EVENT: return on_scalar(r, e);
-    case YAML_MAPPING_START_EVENT:
-    case YAML_SEQUENCE_START_EVENT: return on_open(r, e);
-    case YAML_MAPPING_END_EVENT:
-    case YAML_SEQUENCE_END_EVENT: return on_close(r, e);
-    case YAML_ALIAS_EVENT: return say(r, e, "aliases are not taken:", r->path);
-    case YAML_NO_EVENT:
-    case YAML_STREAM_START_EVENT:
-    case YAML_STREAM_END_EVENT:
-    case YAML_DOCUMENT_START_EVENT:
-    case YAML_DOCUMENT_END_EVENT: return 0;
+    size_t len = strlen(path);
+    for (int i = 0; i < CONFIG_COUNT; i++) {
+        const char *yaml = config_flags()[i].yaml;
+        if (strncasecmp(yaml, path, len) == 0 && yaml[len] == ':') return true;
     }
-    return 0;
+    return false;
 }
 
-static int read_events(struct reader *r, yaml_parser_t *parser)
+static int warn_overridden(struct reader *r, const char *path, size_t line, size_t by_line)
 {
-    for (bool end = false; !end;) {
-        yaml_event_t event;
-        if (!yaml_parser_parse(parser, &event)) {
-            errmsg_set(r->em, "%s:%zu: %s", r->path, parser->problem_mark.line + 1,
-                       parser->problem != NULL ? parser->problem : "cannot be parsed");
-            return E_CONFIG;
+    return config__warn(r->c, "%s:%zu: \"%s\" is ignored; line %zu overrides it", r->path, line,
+                        path, by_line);
+}
+
+static int set_setting(struct reader *r, enum config_id id, bool by_key, const char *path,
+                       const struct node_entry *e)
+{
+    const char *upstream_key = config_flags()[id].yaml;
+    size_t line = e->key->line;
+    if (r->by_key[id] && !by_key) return warn_overridden(r, path, line, r->line[id]);
+    int rc = r->line[id] > 0 ? warn_overridden(r, path, r->line[id], line) : 0;
+    if (rc == 0 && !by_key && upstream_key[0] != '\0') {
+        rc = config__warn(r->c,
+                          "%s:%zu: \"%s\" takes effect here, but upstream etcd reads only \"%s\"",
+                          r->path, line, path, upstream_key);
+    }
+    r->line[id] = line;
+    r->by_key[id] = by_key;
+    return rc < 0 ? rc : set_node(r, id, path, e->value);
+}
+
+/* Handles an entry that does not open a section. */
+static int take_entry(struct reader *r, const char *path, const struct node_entry *e)
+{
+    bool by_key = false;
+    if (config__yaml_null(e->value)) return 0;
+    if (is_section(path)) {
+        if (e->value->kind == NODE_SCALAR && e->value->text[0] == '\0') return 0;
+        return refuse(r, e->value, path, "takes indented keys, each as `key: value`");
+    }
+    enum config_id id = find_key(path, &by_key);
+    if (id == CONFIG_COUNT) {
+        return config__warn(r->c, "%s:%zu: unknown key \"%s\" is ignored", r->path, e->key->line,
+                            path);
+    }
+    /* Upstream's own sample file has `discovery-fallback: proxy`, which it refuses as a flag. */
+    bool proxy = id == CONFIG_discovery_fallback && strcmp(e->value->text, "exit") != 0;
+    if (proxy || id == CONFIG_version || id == CONFIG_config_file)
+        return warn(r, e->key, path, "has no effect in a settings file");
+    return set_setting(r, id, by_key, path, e);
+}
+
+/* Takes the entries in the order of their keys, as upstream does: of two spellings of a key, the
+ * one in lower case wins. */
+static int take_document(struct reader *r, const struct node *root)
+{
+    struct level {
+        const struct node *map;
+        size_t next, path_len;
+    } levels[FILE_SECTION_DEPTH_MAX] = {{.map = root}};
+    char path[FILE_PATH_BYTES_MAX];
+    int rc = 0;
+    for (size_t depth = 1; depth > 0 && rc == 0;) {
+        struct level *l = &levels[depth - 1];
+        if (l->next == l->map->entry_count) {
+            depth--;
+            continue;
         }
-        end = event.type == YAML_STREAM_END_EVENT;
-        int rc = on_event(r, &event);
-        yaml_event_delete(&event);
-        if (rc < 0) return rc;
+        const struct node_entry *e = &l->map->entries[l->next++];
+        (void)snprintf(path + l->path_len, sizeof path - l->path_len, "%s%s", depth > 1 ? ": " : "",
+                       e->key->text);
+        if (e->hidden_line > 0) rc = warn_overridden(r, path, e->hidden_line, e->key->line);
+        if (e->value->kind == NODE_MAP && depth < FILE_SECTION_DEPTH_MAX && is_section(path)) {
+            levels[depth++] = (struct level){.map = e->value, .path_len = strlen(path)};
+        } else if (rc == 0) {
+            rc = take_entry(r, path, e);
+        }
     }
-    return 0;
+    return rc;
+}
+
+/* --- the file --------------------------------------------------------------------------------- */
+
+static int take_file(struct reader *r, const struct yaml_file *file)
+{
+    const struct node *root = file->documents;
+    if (root == NULL) return 0;
+    if (root->kind != NODE_MAP && !config__yaml_null(root)) {
+        bool variables = strncmp(root->text, "ETCD_", strlen("ETCD_")) == 0;
+        errmsg_set(r->em, "%s:%zu: expected `key: value` lines, found %s", r->path, root->line,
+                   root->kind == NODE_LIST ? "a list"
+                   : variables ? "environment variables; load them into the environment instead"
+                               : "plain text; a space must follow each colon");
+        return E_CONFIG;
+    }
+    int rc = take_document(r, root);
+    const struct node *more = root->next;
+    while (more != NULL && config__yaml_null(more))
+        more = more->next;
+    if (rc < 0 || (more == NULL && file->broken_line == 0)) return rc;
+    return config__warn(r->c, "%s:%zu: only the first YAML document is read; the rest is ignored",
+                        r->path, more != NULL ? more->line : file->broken_line);
 }
 
 int config__load_file(struct config *c, const char *path, struct errmsg *em)
 {
-    FILE *file = fopen(path, "re");
-    if (file == NULL) {
-        int rc = err_from_errno(errno);
-        errmsg_set(em, "open %s: %s", path, err_text(rc));
-        return E_CONFIG;
-    }
-    yaml_parser_t parser;
-    int rc = E_NOMEM;
-    struct reader *r = arena_zero(&c->arena, sizeof *r);
-    if (r != NULL && yaml_parser_initialize(&parser)) {
-        *r = (struct reader){.c = c, .path = path, .em = em};
-        yaml_parser_set_input_file(&parser, file);
-        rc = read_events(r, &parser);
-        yaml_parser_delete(&parser);
-    }
-    fclose(file);
+    struct reader r = {.c = c, .path = path, .em = em};
+    struct yaml_file file;
+    struct arena tree;
+    arena_init(&tree, c->arena.alloc, FILE_TREE_BYTES_MAX);
+    int rc = config__yaml_read(path, &tree, &file, em);
+    if (rc == 0) rc = take_file(&r, &file);
+    if (rc == 0) rc = config__check_moved(c, &file, em);
+    arena_deinit(&tree);
+    if (rc != E_NOMEM) return rc;
+    errmsg_set(em, "%s: %s", path, err_text(rc));
     return rc;
 }

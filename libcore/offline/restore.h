@@ -12,10 +12,6 @@
 #include "config/cluster.h"
 #include "offline/db_file.h"
 
-/* That a member advertises what the cluster says of it, by address. Errors: E_CONFIG. */
-int offline_cluster_check_urls(const struct member *m, const struct bytes *urls, size_t count,
-                               struct errmsg *em);
-
 struct offline_restore {
     const struct offline_opts *opts;
     const char *snapshot;

@@ -122,9 +122,9 @@ static int put_console_line(struct buf *b, const struct log_event *e, int64_t wa
 {
     int rc = put_time(b, wall_ns);
     if (rc == 0) {
-        rc = buf_printf(b, "\t%s\t%s:%d\t%s", level_name(e->level), short_file(e->file), e->line,
-                        e->msg);
+        rc = buf_printf(b, "\t%s\t%s:%d\t", level_name(e->level), short_file(e->file), e->line);
     }
+    if (rc == 0) rc = text_put_visible(b, bytes_str(e->msg));
     if (rc == 0 && e->field_count > 0) rc = buf_put_str(b, "\t{");
     if (rc == 0) rc = put_fields(b, e, ", ", ": ");
     if (rc == 0) rc = buf_put_str(b, e->field_count > 0 ? "}\n" : "\n");

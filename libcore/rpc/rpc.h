@@ -139,6 +139,7 @@ struct rpc_member {
     size_t cors_count;
     const char *const *hosts; /* --host-whitelist; none or "*" allows all */
     size_t host_count;
+    bool pprof; /* --enable-pprof */
 
     uint64_t (*next_request_id)(void *arg);
     /* Takes a chain of waits; each comes back on its own. What comes together is written together. */

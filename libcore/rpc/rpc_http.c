@@ -613,10 +613,22 @@ static size_t clean_path(struct bytes path, char *out)
     return len;
 }
 
+static bool is_pprof(const struct answer *a, struct bytes path)
+{
+    struct bytes root = bytes_str("/debug/pprof");
+    if (a->face->kind != RPC_HTTP_CLIENT || !a->face->t->member->pprof) return false;
+    return path.len >= root.len && bytes_eq(bytes_of(path.data, root.len), root);
+}
+
 /* A path like //health, which an address with a slash at its end easily makes, leads to the one that was meant. */
 static void serve_none(struct answer *a, const struct http1_request *req)
 {
     char clean[TARGET_BYTES_MAX + 2];
+    if (is_pprof(a, req->path)) {
+        send_text(a, 501,
+                  "this server has no Go runtime; profile it with `perf record -g -p PID`\n");
+        return;
+    }
     size_t len = req->target.len > TARGET_BYTES_MAX ? 0 : clean_path(req->path, clean);
     if (len == 0 || bytes_eq(bytes_of(clean, len), req->path)) {
         send_text(a, 404, "404 page not found\n");

@@ -4,16 +4,9 @@
 #include "base/err.h"
 #include "config/cluster.h"
 
-static bool has_url(const struct member *m, struct bytes url)
-{
-    for (size_t i = 0; i < m->peer_url_count; i++) {
-        if (bytes_eq(m->peer_urls[i], url)) return true;
-    }
-    return false;
-}
-
 /* The own entry must be what this member advertises. */
-static int check_own(const struct config *c, const struct member *own, struct errmsg *em)
+static int check_own(const struct config *c, const struct member *own, struct arena *arena,
+                     struct errmsg *em)
 {
     const struct config_list *mine = &c->initial_advertise_peer_urls;
     if (own == NULL) {
@@ -21,19 +14,11 @@ static int check_own(const struct config *c, const struct member *own, struct er
                    c->name);
         return E_CONFIG;
     }
-    for (size_t i = 0; i < mine->count; i++) {
-        if (has_url(own, bytes_str(mine->items[i]))) continue;
-        errmsg_set(em, "--initial-advertise-peer-urls has %s but missing from --initial-cluster=%s",
-                   mine->items[i], c->initial_cluster);
-        return E_CONFIG;
-    }
-    if (own->peer_url_count > mine->count) {
-        errmsg_set(em,
-                   "--initial-cluster has more peer URLs for %s than --initial-advertise-peer-urls",
-                   c->name);
-        return E_CONFIG;
-    }
-    return 0;
+    struct bytes *urls = arena_new(arena, mine->count * sizeof *urls);
+    if (urls == NULL) return E_NOMEM;
+    for (size_t i = 0; i < mine->count; i++)
+        urls[i] = bytes_str(mine->items[i]);
+    return config_cluster_check_urls(own, urls, mine->count, em);
 }
 
 int server__first_cluster(const struct config *c, struct arena *arena, struct first_cluster *out,
@@ -46,7 +31,7 @@ int server__first_cluster(const struct config *c, struct arena *arena, struct fi
         return rc;
     }
     const struct member *own = config_cluster_named(&all, bytes_str(c->name));
-    rc = check_own(c, own, em);
+    rc = check_own(c, own, arena, em);
     if (rc < 0) return rc;
     if (all.count > 1) {
         errmsg_set(em,

@@ -180,6 +180,7 @@ void server__face_init(struct server *s)
                                          .sheds = &s->pressure.refused,
                                          .request_bytes_max = (uint32_t)c->max_request_bytes,
                                          .txn_ops_max = (uint32_t)c->max_txn_ops,
+                                         .pprof = c->enable_pprof,
                                          .cors = c->cors.items,
                                          .cors_count = c->cors.count,
                                          .hosts = c->host_whitelist.items,

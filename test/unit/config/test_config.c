@@ -112,8 +112,8 @@ static void a_variable_sets_what_no_flag_sets(void **state)
     assert_string_equal(o.c.name, "env");
     assert_string_equal(o.c.data_dir, "env.etcd");
     assert_int_equal(o.c.warnings.count, 2);
-    assert_string_equal(o.c.warnings.items[0], "unrecognized environment variable: ETCD_DATA_DIR=");
-    assert_string_equal(o.c.warnings.items[1], "unrecognized environment variable: ETCD_STRANGE=1");
+    assert_string_equal(o.c.warnings.items[0], "unrecognized environment variable: ETCD_DATA_DIR");
+    assert_string_equal(o.c.warnings.items[1], "unrecognized environment variable: ETCD_STRANGE");
     config_deinit(&o.c);
 }
 
@@ -154,7 +154,8 @@ static void a_file_replaces_everything(void **state)
     assert_true(o.c.socket_reuse_port);
     assert_int_equal(o.c.log_outputs.count, 2);
     assert_int_equal(o.c.snapshot_count, 10000);
-    assert_int_equal(o.c.warnings.count, 1);
+    assert_int_equal(o.c.warnings.count, 2);
+    assert_non_null(strstr(o.c.warnings.items[0], "ignored: --snapshot-count"));
     config_deinit(&o.c);
 }
 

@@ -76,8 +76,8 @@ static void bad_clusters_are_refused(void **state)
 static int check_urls(const char *one)
 {
     const struct bytes url = bytes_str(one);
-    return offline_cluster_check_urls(config_cluster_named(&world.cluster, bytes_str("a")), &url, 1,
-                                      &world.em);
+    return config_cluster_check_urls(config_cluster_named(&world.cluster, bytes_str("a")), &url, 1,
+                                     &world.em);
 }
 
 static void urls_are_compared_by_address(void **state)

@@ -1,9 +1,9 @@
-/* Checks that a restored member advertises the peer URLs that --initial-cluster gives it. */
+/* Checks that a member advertises the peer URLs that --initial-cluster gives it. */
 #include <stdio.h>
 
 #include "base/err.h"
 #include "base/url.h"
-#include "offline/restore.h"
+#include "config/cluster.h"
 #include "os/sock.h"
 
 enum { RESOLVED_BYTES_MAX = 512 };
@@ -19,7 +19,10 @@ static void resolve(struct bytes text, char out[RESOLVED_BYTES_MAX])
     if (url_parse(&u, text, NULL) < 0 || u.unix_socket) return;
     (void)snprintf(host, sizeof host, "%.*s", (int)u.authority.len, (const char *)u.authority.data);
     if (sock_resolve(host, addrs, &count, NULL) < 0 || count == 0) return;
-    sock_addr_text(&addrs[0], shown);
+    size_t pick = 0; /* Go prefers IPv4 */
+    while (pick < count && addrs[pick].storage.ss_family != AF_INET)
+        pick++;
+    sock_addr_text(&addrs[pick < count ? pick : 0], shown);
     (void)snprintf(out, RESOLVED_BYTES_MAX, "%.*s://%s", (int)u.scheme.len,
                    (const char *)u.scheme.data, shown);
 }
@@ -50,8 +53,8 @@ static void join(const struct bytes *urls, size_t count, char *out, size_t cap)
     }
 }
 
-int offline_cluster_check_urls(const struct member *m, const struct bytes *urls, size_t count,
-                               struct errmsg *em)
+int config_cluster_check_urls(const struct member *m, const struct bytes *urls, size_t count,
+                              struct errmsg *em)
 {
     char all[RESOLVED_BYTES_MAX], mine[RESOLVED_BYTES_MAX], theirs[RESOLVED_BYTES_MAX];
     join(urls, count, all, sizeof all);

@@ -1,0 +1,59 @@
+/* Text that came from a user: trimming it, and making it safe to show. */
+#include "base/text.h"
+
+/* unicode.IsSpace of Go. */
+static bool is_space(uint32_t rune)
+{
+    static const uint32_t RANGES[][2] = {
+        {'\t', '\r'},     {' ', ' '},       {0x85, 0x85},     {0xA0, 0xA0},     {0x1680, 0x1680},
+        {0x2000, 0x200A}, {0x2028, 0x2029}, {0x202F, 0x202F}, {0x205F, 0x205F}, {0x3000, 0x3000}};
+    for (size_t i = 0; i < sizeof RANGES / sizeof *RANGES && rune >= RANGES[i][0]; i++) {
+        if (rune <= RANGES[i][1]) return true;
+    }
+    return false;
+}
+
+struct bytes text_trim(struct bytes s)
+{
+    size_t first = 0;
+    size_t end = 0;
+    size_t size = 0;
+    for (size_t at = 0; at < s.len; at += size) {
+        if (is_space(text_rune(bytes_of(s.data + at, s.len - at), &size))) continue;
+        if (end == 0) first = at;
+        end = at + size;
+    }
+    return end == 0 ? bytes_of(s.data, 0) : bytes_of(s.data + first, end - first);
+}
+
+/* Returns the length of the longest prefix of `s` that is UTF-8 without control characters. */
+static size_t visible_run(struct bytes s)
+{
+    size_t at = 0;
+    size_t size = 0;
+    for (; at < s.len; at += size) {
+        uint32_t rune = text_rune(bytes_of(s.data + at, s.len - at), &size);
+        bool control = rune < ' ' || (rune >= 0x7F && rune <= 0x9F);
+        if (control || (rune == TEXT_RUNE_BAD && size == 1)) break;
+    }
+    return at;
+}
+
+static int put_escape(struct buf *b, uint8_t byte)
+{
+    if (byte == '\n') return buf_put_str(b, "\\n");
+    if (byte == '\r') return buf_put_str(b, "\\r");
+    if (byte == '\t') return buf_put_str(b, "\\t");
+    return buf_printf(b, "\\x%02x", byte);
+}
+
+int text_put_visible(struct buf *b, struct bytes s)
+{
+    int rc = 0;
+    while (s.len > 0 && rc == 0) {
+        size_t n = visible_run(s);
+        rc = n > 0 ? buf_put(b, s.data, n) : put_escape(b, s.data[n++]);
+        s = bytes_of(s.data + n, s.len - n);
+    }
+    return rc;
+}
