@@ -5,6 +5,7 @@
 
 #include "base/err.h"
 #include "base/text.h"
+#include "offline/db_current.h"
 #include "offline/db_status.h"
 #include "offline/wal_record.h"
 #include "os/disk.h"
@@ -301,7 +302,7 @@ static int dump_db(struct dump *d, const char *path, enum cli_format format, str
     struct offline_db *db;
     struct offline_status status;
     struct buf conf;
-    int rc = offline_db_open(&d->t->tool.opts, path, &db, em);
+    int rc = offline_db_open_current(&d->t->tool.opts, path, &db, em);
     if (rc < 0) return rc;
     buf_init(&conf, &os_heap, SIZE_MAX / 2);
     rc = offline_db_status(db, &status, em);
@@ -333,7 +334,7 @@ static int dump_file(struct snap_tool *t, struct bytes file, bool null, enum cli
     if (rc == 0) rc = offline_file_kind(os_disk(), real, &kind, em);
     if (rc < 0) return rc;
     rc = kind == OFFLINE_FILE_SNAP ? dump_snap(&d, real, format, em)
-                                   : dump_db(&d, real, format, em);
+                                   : dump_db(&d, path, format, em);
     /* The file as it was given is said by the caller. */
     if (rc < 0 && strcmp(path, real) == 0) {
         struct errmsg why = *em;
@@ -353,6 +354,7 @@ int snap_dump_command(void *arg, struct cli_call *call, struct errmsg *em)
     const struct snap_null_values *v = call->values;
     enum cli_format format;
     snap_begin(t, call);
+    offline_use_source(&t->tool, &v->source);
     if (call->args.count == 0)
         return cli_fail(em, CLI_BAD_ARGS, "dump needs at least one argument, a file");
     int status = offline_format(&t->tool, CLI_ROW_FORMATS, &format, em);

@@ -6,6 +6,7 @@
 
 #include "base/err.h"
 #include "offline/advice.h"
+#include "offline/db_current.h"
 #include "os/disk.h"
 #include "os/file_util.h"
 #include "os/heap.h"
@@ -121,17 +122,15 @@ static int extract_snap(const char *path, const struct snap_extract_values *v, s
 static int extract_db(struct snap_tool *t, const char *path, const struct snap_extract_values *v,
                       struct errmsg *em)
 {
-    const struct disk *d = os_disk();
     struct offline_db *db;
-    struct payload p = {.file = NULL};
-    int rc = offline_db_open(&t->tool.opts, path, &db, em);
+    offline_use_source(&t->tool, &v->source);
+    int rc = offline_db_open_current(&t->tool.opts, path, &db, em);
     if (rc < 0) return rc;
     const struct offline_db_info *info = offline_db_info(db);
-    rc = d->open(d->arg, path, DISK_READ, 0, &p.file);
+    struct payload p = {.file = offline_db_handle(db)};
     p.size_bytes = info->file_bytes - (info->has_trailer ? SHA256_BYTES : 0);
-    if (rc == 0) rc = offline_db_check_digest(db, em);
+    rc = offline_db_check_digest(db, em);
     if (rc == 0) rc = give(&p, v, em);
-    if (p.file != NULL) d->close(d->arg, p.file);
     offline_db_close(db);
     return rc;
 }
@@ -146,7 +145,7 @@ static int extract(struct snap_tool *t, struct bytes file, const struct snap_ext
     int rc = offline_db_path(os_disk(), path, real, em);
     if (rc == 0) rc = offline_file_kind(os_disk(), real, &kind, em);
     if (rc < 0) return rc;
-    return kind == OFFLINE_FILE_SNAP ? extract_snap(real, v, em) : extract_db(t, real, v, em);
+    return kind == OFFLINE_FILE_SNAP ? extract_snap(real, v, em) : extract_db(t, path, v, em);
 }
 
 int snap_extract_command(void *arg, struct cli_call *call, struct errmsg *em)

@@ -21,11 +21,17 @@ static const struct cli_flag NULL_ROWS[] = {
     {"null", CLI_BOOL, '0', offsetof(struct snap_null_values, null), NULL,
      "end lines with a zero byte instead of a newline", NULL}};
 
+static const struct cli_flag DUMP_ROWS[] = {
+    {"null", CLI_BOOL, '0', offsetof(struct snap_null_values, null), NULL,
+     "end lines with a zero byte instead of a newline", NULL},
+    OFFLINE_SOURCE_ROWS(offsetof(struct snap_null_values, source))};
+
 static const struct cli_flag EXTRACT_ROWS[] = {
     {"force", CLI_BOOL, 0, offsetof(struct snap_extract_values, force), NULL,
      "replace the output file when it is there", NULL},
     {"output", CLI_STRING, 'o', offsetof(struct snap_extract_values, output), NULL,
-     "file to write, instead of standard output", NULL}};
+     "file to write, instead of standard output", NULL},
+    OFFLINE_SOURCE_ROWS(offsetof(struct snap_extract_values, source))};
 
 static const char LIST_DETAILS[] =
     "List the snapshots of a data directory or of a folder: .snap files, stores received from a "
@@ -123,8 +129,8 @@ static const struct cli_command COMMANDS[] = {
      .brief = "Show term, index, conf state and members of snapshots",
      .details = DUMP_DETAILS,
      .group = FILES,
-     .rows = NULL_ROWS,
-     .row_count = 1,
+     .rows = DUMP_ROWS,
+     .row_count = sizeof DUMP_ROWS / sizeof *DUMP_ROWS,
      .values_bytes = sizeof(struct snap_null_values),
      .run = snap_dump_command},
     {.name = "verify",
@@ -149,6 +155,9 @@ static const struct cli_command COMMANDS[] = {
      .usage = "<file>",
      .brief = "Print hash, revision, keys, size and storage version",
      .group = KEYS,
+     .rows = offline_status_rows,
+     .row_count = OFFLINE_STATUS_ROWS,
+     .values_bytes = sizeof(struct offline_source),
      .run = run_status},
     {.name = "hashkv",
      .usage = "[options] <file>",

@@ -36,6 +36,7 @@ struct snap_tool {
 struct snap_extract_values {
     struct bytes output;
     bool force;
+    struct offline_source source;
 };
 
 enum { SNAP_GROUPS = 3, SNAP_GLOBAL_ROWS = 3 };
@@ -48,6 +49,7 @@ void snap_begin(struct snap_tool *t, const struct cli_call *call);
 
 struct snap_null_values {
     bool null;
+    struct offline_source source; /* of dump */
 };
 
 /* The words about a file without the path at their beginning, for where it stands already. */

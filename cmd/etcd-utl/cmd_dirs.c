@@ -47,7 +47,8 @@ const struct cli_flag utl_check_rows[UTL_CHECK_ROWS] = {
      "where the log is, unless in member/wal of the data directory", NULL}};
 
 const struct cli_flag utl_save_rows[UTL_SAVE_ROWS] = {
-    {"data-dir", CLI_STRING, 0, DIRS(data_dir), NULL, "the stopped data directory; needed", NULL}};
+    {"data-dir", CLI_STRING, 0, DIRS(data_dir), NULL, "the stopped data directory; needed", NULL},
+    OFFLINE_SOURCE_ROWS(DIRS(source))};
 
 /* --data-dir: not empty, not too long, and no file. Returns an exit code. */
 static int check_data_dir(const struct utl *u, const char *path, struct errmsg *em)
@@ -229,7 +230,7 @@ int utl_save(void *arg, struct cli_call *call, struct errmsg *em)
     if (status != CLI_OK) return status;
     const char *to = cli_text(call->args.items[0]);
     if (to[0] == '\0') return cli_fail(em, CLI_BAD_ARGS, "snapshot save needs the name of a file");
-    offline_warn_of_backlog(&u->tool, cli_text(v->data_dir));
+    offline_use_source(&u->tool, &v->source);
     if (strcmp(to, "-") == 0) return save_to_pipe(u, call, cli_text(v->data_dir), em);
     utl_begin_job(u, call);
     int rc = offline_save(&u->tool.opts, cli_text(v->data_dir), to, &r, em);

@@ -61,6 +61,9 @@ static const struct cli_command SNAPSHOT_SUBS[] = {
                 "In format simple a line holds, between commas: hash, revision, number of keys, "
                 "size, storage\n"
                 "version.",
+     .rows = offline_status_rows,
+     .row_count = OFFLINE_STATUS_ROWS,
+     .values_bytes = sizeof(struct offline_source),
      .run = utl_status},
 };
 

@@ -93,6 +93,7 @@ struct utl_restore_values {
 
 struct utl_dir_values {
     struct bytes data_dir, wal_dir, target, storage;
+    struct offline_source source; /* of snapshot save */
     int64_t revision;
     bool force, dry_run;
 };
@@ -103,7 +104,7 @@ enum {
     UTL_MIGRATE_ROWS = 6,
     UTL_COMPACT_ROWS = 2,
     UTL_CHECK_ROWS = 1,
-    UTL_SAVE_ROWS = 1
+    UTL_SAVE_ROWS = 3
 };
 extern const struct cli_flag utl_defrag_rows[UTL_DEFRAG_ROWS];
 extern const struct cli_flag utl_migrate_rows[UTL_MIGRATE_ROWS];

@@ -177,6 +177,11 @@ const struct offline_opts *offline_db_opts(const struct offline_db *db)
     return db->o;
 }
 
+struct disk_file *offline_db_handle(const struct offline_db *db)
+{
+    return db->file;
+}
+
 const struct backend *offline_db_face(const struct offline_db *db)
 {
     return &db->face;

@@ -30,6 +30,11 @@ struct offline_opts {
     void *progress_arg;
     /* What is no store at all is told in upstream's bare words, for commands that are given one file. */
     bool unnamed;
+    /* For offline_db_open_current(): */
+    const char *wal_dir;                       /* NULL or "": member/wal of the data directory */
+    bool store_only;                           /* the WAL is not read */
+    void (*warn)(void *arg, const char *text); /* may be NULL */
+    void *warn_arg;
 };
 
 enum offline_kind { OFFLINE_LMDB, OFFLINE_BBOLT };
@@ -60,6 +65,7 @@ void offline_db_close(struct offline_db *db);
 /* Valid until the file is closed. */
 const struct offline_db_info *offline_db_info(const struct offline_db *db);
 const struct offline_opts *offline_db_opts(const struct offline_db *db);
+struct disk_file *offline_db_handle(const struct offline_db *db);
 
 /* The read side of `struct backend` over the file, valid until it is closed. Spans of a cursor are valid until that cursor
  * moves, spans of get() until the next get(). */

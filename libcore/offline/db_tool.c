@@ -5,9 +5,9 @@
 #include <stdio.h>
 
 #include "base/err.h"
+#include "offline/db_current.h"
 #include "offline/db_keys.h"
 #include "offline/db_status.h"
-#include "offline/wal_store.h"
 #include "print/print.h"
 #include "snap/datadir.h"
 
@@ -26,36 +26,31 @@ int offline_format(const struct offline_tool *t, unsigned allowed, enum cli_form
                     cli_text(*t->write_out));
 }
 
-void offline_warn_of_backlog(const struct offline_tool *t, const char *path)
+static void put_warning(void *arg, const char *text)
 {
-    const struct disk *d = t->opts.disk;
-    struct offline_backlog b;
-    struct datadir dir;
-    struct disk_stat st;
-    uint64_t applied = 0;
-    int rc = datadir_init(&dir, path, NULL);
-    if (rc == 0) rc = d->stat(d->arg, dir.wal, &st);
-    if (rc == 0) rc = offline_store_applied(&t->opts, path, &applied, NULL, NULL);
-    if (rc == 0) rc = offline_log_backlog(&t->opts, dir.wal, applied, &b, NULL);
-    if (rc < 0 || b.request_count == 0) return;
-    cli_put(t->err, "warning: ");
-    cli_put(t->err, path);
-    cli_printf(t->err,
-               ": requests that only the log holds are left out (%" PRIu64
-               "); start and stop the member once to have them\n",
-               b.request_count);
+    cli_put(arg, "warning: ");
+    cli_put(arg, text);
+    cli_put(arg, "\n");
+}
+
+void offline_use_source(struct offline_tool *t, const struct offline_source *source)
+{
+    t->opts.wal_dir = cli_text(source->wal_dir);
+    t->opts.store_only = source->store_only;
+    t->opts.warn = put_warning;
+    t->opts.warn_arg = t->err;
 }
 
 /* Opens FILE, or `-`. Returns an exit code. */
-static int open_db(struct offline_tool *t, struct bytes file, struct offline_db **out,
-                   struct errmsg *em)
+static int open_db(struct offline_tool *t, struct bytes file, const struct offline_source *source,
+                   struct offline_db **out, struct errmsg *em)
 {
     int rc = 0;
+    offline_use_source(t, source);
     if (bytes_eq(file, bytes_str("-")) && t->open_stdin != NULL)
         rc = t->open_stdin(t, out, em);
     else
-        rc = offline_db_open(&t->opts, cli_text(file), out, em);
-    if (rc == 0) offline_warn_of_backlog(t, cli_text(file));
+        rc = offline_db_open_current(&t->opts, cli_text(file), out, em);
     return rc < 0 ? CLI_ERROR : CLI_OK;
 }
 
@@ -80,6 +75,8 @@ static int out_of_memory(struct errmsg *em)
 }
 
 /* --- status -------------------------------------------------------------------------------------------------- */
+
+const struct cli_flag offline_status_rows[OFFLINE_STATUS_ROWS] = {OFFLINE_SOURCE_ROWS(0)};
 
 struct faults {
     struct cli_out text; /* kept, the number comes first */
@@ -176,7 +173,7 @@ int offline_run_status(void *arg, struct cli_call *call, struct errmsg *em)
     int status = check_file(t, call->args.items[0], em);
     if (status == CLI_OK) status = offline_format(t, SUM_FORMATS, &format, em);
     t->opts.unnamed = true;
-    if (status == CLI_OK) status = open_db(t, call->args.items[0], &db, em);
+    if (status == CLI_OK) status = open_db(t, call->args.items[0], call->values, &db, em);
     if (status != CLI_OK) return status;
     int rc = offline_db_status(db, &s, em);
     if (rc == 0) print_status(t->out, format, &s);
@@ -196,7 +193,8 @@ int offline_run_status(void *arg, struct cli_call *call, struct errmsg *em)
 
 const struct cli_flag offline_hashkv_rows[OFFLINE_HASHKV_ROWS] = {
     {"rev", CLI_INT, 0, offsetof(struct offline_hashkv_values, revision), NULL,
-     "revision up to which is hashed; 0: the latest", NULL}};
+     "revision up to which is hashed; 0: the latest", NULL},
+    OFFLINE_SOURCE_ROWS(offsetof(struct offline_hashkv_values, source))};
 
 static void hashkv_table(struct cli_out *o, const struct offline_hashkv *h)
 {
@@ -244,7 +242,7 @@ int offline_run_hashkv(void *arg, struct cli_call *call, struct errmsg *em)
     int status = offline_wrong_count(call, 1, em);
     if (status == CLI_OK) status = check_file(t, call->args.items[0], em);
     if (status == CLI_OK) status = offline_format(t, SUM_FORMATS, &format, em);
-    if (status == CLI_OK) status = open_db(t, call->args.items[0], &db, em);
+    if (status == CLI_OK) status = open_db(t, call->args.items[0], &v->source, &db, em);
     if (status != CLI_OK) return status;
     int rc = offline_db_hashkv(db, v->revision, &h, em);
     if (rc == 0) print_hashkv(t->out, format, &h);
@@ -302,7 +300,8 @@ const struct cli_flag offline_get_rows[OFFLINE_GET_ROWS] = {
     {"raw", CLI_BOOL, 0, GET(raw), NULL, "the value alone, not even a newline behind it", NULL},
     {"null", CLI_BOOL, '0', GET(null), NULL, "end each field with a zero byte", NULL},
     {"must-exist", CLI_BOOL, 0, GET(must_exist), NULL, "exit code 6 when there is no such key",
-     NULL}};
+     NULL},
+    OFFLINE_SOURCE_ROWS(GET(source))};
 
 static void put_lines(struct cli_out *o, const struct offline_get_values *v, const struct pb_kv *kv)
 {
@@ -421,7 +420,7 @@ int offline_run_get(void *arg, struct cli_call *call, struct errmsg *em)
     buf_init(&end, t->opts.alloc, SIZE_MAX / 2);
     int status = get_range(call, v, &end, &o, em);
     if (status == CLI_OK) status = offline_format(t, KEY_FORMATS, &format, em);
-    if (status == CLI_OK) status = open_db(t, call->args.items[0], &db, em);
+    if (status == CLI_OK) status = open_db(t, call->args.items[0], &v->source, &db, em);
     if (status == CLI_OK) status = show_range(t, v, format, db, &o, em);
     offline_db_close(db);
     buf_deinit(&end);
@@ -439,7 +438,8 @@ const struct cli_flag offline_export_rows[OFFLINE_EXPORT_ROWS] = {
     {"prefix", CLI_STRING, 0, offsetof(struct offline_export_values, prefix), NULL,
      "only keys that begin with this", NULL},
     {"null", CLI_BOOL, '0', offsetof(struct offline_export_values, null), NULL,
-     "no JSON: keys and values, each with a zero byte behind it", NULL}};
+     "no JSON: keys and values, each with a zero byte behind it", NULL},
+    OFFLINE_SOURCE_ROWS(offsetof(struct offline_export_values, source))};
 
 /* All keys of a prefix, "" being every key there is. */
 static int open_prefix(struct offline_tool *t, struct offline_db *db, struct bytes prefix,
@@ -468,7 +468,7 @@ int offline_run_export(void *arg, struct cli_call *call, struct errmsg *em)
     enum cli_format format = CLI_SIMPLE;
     if (call->args.count != 1) return cli_fail(em, CLI_BAD_ARGS, "export needs one file");
     int status = offline_format(t, LINE_FORMATS, &format, em);
-    if (status == CLI_OK) status = open_db(t, call->args.items[0], &db, em);
+    if (status == CLI_OK) status = open_db(t, call->args.items[0], &v->source, &db, em);
     if (status != CLI_OK) return status;
     int rc = open_prefix(t, db, v->prefix, v->revision, &k, em);
     if (rc == 0 && !v->null) {
@@ -493,7 +493,10 @@ const struct cli_flag offline_diff_rows[OFFLINE_DIFF_ROWS] = {
     {"values-only", CLI_BOOL, 0, DIFF(value_only), NULL,
      "do not compare revisions, versions and leases", NULL},
     {"null", CLI_BOOL, '0', DIFF(null), NULL, "end lines with a zero byte instead of a newline",
-     NULL}};
+     NULL},
+    OFFLINE_SOURCE_ROWS(DIFF(source)),
+    {"wal-dir2", CLI_STRING, 0, DIFF(wal_dir_b), NULL,
+     "directory of the second WAL, when two data directories are compared", NULL}};
 
 struct diff_out {
     struct offline_tool *t;
@@ -527,6 +530,19 @@ static int put_difference(void *arg, const struct pb_kv *a, const struct pb_kv *
     return o->rc;
 }
 
+/* --wal-dir belongs to the first data directory among the two arguments. */
+static struct offline_source source_of(const struct offline_tool *t, const struct cli_call *call,
+                                       unsigned side)
+{
+    const struct offline_diff_values *v = call->values;
+    const struct disk *d = t->opts.disk;
+    struct offline_source source = v->source;
+    struct disk_stat st;
+    bool first_is_dir = d->stat(d->arg, cli_text(call->args.items[0]), &st) == 0 && st.is_dir;
+    if (side == 1 && (first_is_dir || v->wal_dir_b.len > 0)) source.wal_dir = v->wal_dir_b;
+    return source;
+}
+
 /* Opens both sides, and compares. Returns 0 or an error. */
 static int diff_files(struct offline_tool *t, const struct cli_call *call,
                       const struct offline_diff_values *v, struct diff_out *d, struct errmsg *em)
@@ -536,7 +552,8 @@ static int diff_files(struct offline_tool *t, const struct cli_call *call,
     int rc = 0;
     for (unsigned i = 0; i < 2 && rc == 0; i++) {
         int64_t revision = i == 0 ? v->revision : v->revision_b;
-        if (open_db(t, call->args.items[i], &db[i], em) != CLI_OK) {
+        const struct offline_source source = source_of(t, call, i);
+        if (open_db(t, call->args.items[i], &source, &db[i], em) != CLI_OK) {
             rc = E_INVAL; /* the words name the file */
             break;
         }

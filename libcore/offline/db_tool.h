@@ -26,8 +26,25 @@ int offline_format(const struct offline_tool *t, unsigned allowed, enum cli_form
 /* CLI_OK, or CLI_ERROR with cobra's words when there are not `wanted` arguments. */
 int offline_wrong_count(struct cli_call *call, size_t wanted, struct errmsg *em);
 
-/* Warns when `path` is a data directory whose log holds requests that its store lacks, as a crash leaves it. */
-void offline_warn_of_backlog(const struct offline_tool *t, const char *path);
+/* The flags of every command that reads the content of a data directory. */
+struct offline_source {
+    struct bytes wal_dir;
+    bool store_only;
+};
+
+/* Their two rows, for a struct of values with a `struct offline_source` at offset `at`. */
+#define OFFLINE_SOURCE_ROWS(at)                                                                    \
+    {"wal-dir", CLI_STRING,                                                                        \
+     0,         (at) + offsetof(struct offline_source, wal_dir),                                   \
+     NULL,      "directory of the WAL, if it is not member/wal of the data directory",             \
+     NULL},                                                                                        \
+    {                                                                                              \
+        "store-only", CLI_BOOL, 0, (at) + offsetof(struct offline_source, store_only), NULL,       \
+            "read a data directory's store without the writes that only its WAL holds", NULL       \
+    }
+
+/* Sets `t->opts` for offline_db_open_current(), with warnings to `t->err`. Borrows `source`. */
+void offline_use_source(struct offline_tool *t, const struct offline_source *source);
 
 /* `run` functions of commands; their `arg` is a `struct offline_tool`. */
 int offline_run_status(void *arg, struct cli_call *call, struct errmsg *em); /* FILE */
@@ -38,29 +55,36 @@ int offline_run_diff(void *arg, struct cli_call *call, struct errmsg *em);   /* 
 
 /* Their rows of flags. */
 struct offline_hashkv_values {
+    struct offline_source source;
     int64_t revision;
 };
 struct offline_get_values {
+    struct offline_source source;
     int64_t revision, limit;
     bool prefix, from_key, keys_only, count_only, value_only, raw, null, must_exist;
 };
 struct offline_export_values {
+    struct offline_source source;
     int64_t revision;
     struct bytes prefix;
     bool null;
 };
 struct offline_diff_values {
+    struct offline_source source;
+    struct bytes wal_dir_b;
     int64_t revision, revision_b;
     struct bytes prefix;
     bool value_only, null;
 };
 
 enum {
-    OFFLINE_HASHKV_ROWS = 1,
-    OFFLINE_GET_ROWS = 10,
-    OFFLINE_EXPORT_ROWS = 3,
-    OFFLINE_DIFF_ROWS = 5
+    OFFLINE_STATUS_ROWS = 2, /* its values are a struct offline_source */
+    OFFLINE_HASHKV_ROWS = 3,
+    OFFLINE_GET_ROWS = 12,
+    OFFLINE_EXPORT_ROWS = 5,
+    OFFLINE_DIFF_ROWS = 8
 };
+extern const struct cli_flag offline_status_rows[OFFLINE_STATUS_ROWS];
 extern const struct cli_flag offline_hashkv_rows[OFFLINE_HASHKV_ROWS];
 extern const struct cli_flag offline_get_rows[OFFLINE_GET_ROWS];
 extern const struct cli_flag offline_export_rows[OFFLINE_EXPORT_ROWS];

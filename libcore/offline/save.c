@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "base/err.h"
+#include "offline/db_current.h"
 #include "offline/db_replace.h"
 #include "wal/wal_fs.h"
 
@@ -25,7 +26,7 @@ static int open_checked(const struct offline_opts *o, const char *from, struct o
                         struct errmsg *em)
 {
     static const struct offline_scan all = {.row = NULL};
-    int rc = offline_db_open(o, from, &t->db, em);
+    int rc = offline_db_open_current(o, from, &t->db, em);
     if (rc == 0) t->path = offline_db_info(t->db)->path;
     return rc == 0 ? offline__target_check(t, &all, em) : rc;
 }
@@ -46,7 +47,16 @@ int offline_save(const struct offline_opts *o, const char *from, const char *to,
         errmsg_set(em, "%s is no file, and would be replaced by one: save to - for a pipe", to);
         return E_NOT_REGULAR;
     }
+    struct wal_path folder;
+    struct offline_opts beside = *o;
     int rc = open_checked(o, from, &t, em);
+    /* The temporary directory may be on the full disk that the backup is meant to leave. */
+    if (t.db == NULL && (rc == E_NOSPACE || rc == E_READ_ONLY) &&
+        wal_fs_parent(to, &folder, NULL) == 0) {
+        beside.temp_dir = folder.text;
+        em->text[0] = '\0';
+        rc = open_checked(&beside, from, &t, em);
+    }
     if (rc == 0) {
         const struct offline__copy c = {.db = t.db};
         (void)o->disk->unlink(o->disk->arg, part.text);

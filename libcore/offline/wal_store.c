@@ -29,7 +29,6 @@ static void backlog_add(struct offline_backlog *b, struct bytes request)
 {
     struct pb_reader r = pb_reader_of(request);
     struct pb_field f;
-    b->request_count++;
     while (pb_next(&r, &f) == 1)
         b->sets_version |= f.number == FIELD_CLUSTER_VERSION_SET;
 }

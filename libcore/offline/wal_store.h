@@ -11,7 +11,6 @@ int offline_store_applied(const struct offline_opts *o, const char *data_dir, ui
 
 /* Requests in the log behind an index. */
 struct offline_backlog {
-    uint64_t request_count;
     bool sets_version; /* one of them sets the cluster's version */
 };
 

@@ -1,0 +1,187 @@
+/* A member without raft, threads or clients; see db_replay.h.
+ *
+ * A compaction among the entries is left as a scheduled one, which every reader honours. */
+#include "offline/db_replay.h"
+
+#include "alarm/alarm.h"
+#include "apply/apply.h"
+#include "backend/backend.h"
+#include "base/err.h"
+#include "base/limits.h"
+#include "lease/lease.h"
+#include "mvcc/mvcc.h"
+#include "node/node.h"
+#include "os/rand.h"
+#include "os/rwlock.h"
+#include "wal/wal_conf.h"
+
+enum {
+    LEASE_TTL_S_MIN = 2, /* what the default election timeout gives */
+    STEPS_PER_CALL = 4096
+};
+
+struct replay {
+    const struct offline_opts *o;
+    const struct offline__replay *r;
+    struct backend_lmdb *lmdb;
+    struct backend backend;
+    struct os_rwlock lock;
+    struct lease_table *leases;
+    struct mvcc *mvcc;
+    struct apply *apply;
+    bool out_of_memory; /* while keys were attached to leases */
+    struct errmsg *em;
+};
+
+/* --- loading ---------------------------------------------------------------------------------- */
+
+static int load_lease(void *arg, enum table t, struct bytes key, struct bytes value)
+{
+    struct replay *p = arg;
+    return lease_load(p->leases, value, p->em);
+}
+
+static void attach_key(void *arg, struct bytes key, int64_t lease)
+{
+    struct replay *p = arg;
+    if (lease_attach(p->leases, lease, key) == E_NOMEM) p->out_of_memory = true;
+}
+
+static int load_keys(struct replay *p, const char *path)
+{
+    struct lease_config leases = {.ttl_s_min = LEASE_TTL_S_MIN, .retry_ns = 1};
+    struct mvcc_opts keys = {.alloc = p->o->alloc,
+                             .index_lock = &p->lock.face,
+                             .backend = &p->backend,
+                             .on_lease = attach_key,
+                             .arg = p};
+    const struct backend_lmdb_opts store = {
+        .alloc = p->o->alloc,
+        .disk = p->o->disk,
+        .path = path,
+        .walk = {.row = load_lease, .arg = p, .tables = 1U << TABLE_LEASE}};
+    os_rand.fill(os_rand.arg, leases.hash_seed, sizeof leases.hash_seed);
+    os_rand.fill(os_rand.arg, &keys.seed, sizeof keys.seed);
+    int rc = lease_new(&leases, p->o->alloc, &p->leases);
+    if (rc == 0) rc = backend_lmdb_open(&store, &p->lmdb, p->em);
+    if (rc < 0) return rc;
+    p->backend = backend_lmdb_face(p->lmdb);
+    rc = mvcc_open(&keys, &p->mvcc, p->em);
+    return rc == 0 && p->out_of_memory ? E_NOMEM : rc;
+}
+
+static bool nobody_waits(void *arg, uint64_t request_id)
+{
+    return false;
+}
+
+static int load_apply(struct replay *p)
+{
+    const struct backend *b = &p->backend;
+    struct backend_read *read = NULL;
+    const struct apply_config config = {.member_id = p->r->member_id,
+                                        .mvcc = p->mvcc,
+                                        .leases = p->leases,
+                                        .quota_bytes = -1,
+                                        .learners_max = RAFT_MEMBERS_MAX,
+                                        .server_version = "3.7.0",
+                                        .waits = nobody_waits,
+                                        .alloc = p->o->alloc};
+    struct apply_start start = {.consistent_index = mvcc_applied_index(p->mvcc),
+                                .consistent_term = mvcc_applied_term(p->mvcc)};
+    int rc = b->read_begin(b->arg, &read, p->em);
+    if (rc < 0) return rc;
+    (void)b->get(read, TABLE_META, bytes_str("confState"), &start.conf_state_json);
+    rc = membership_load(p->o->alloc, b, read, &start.members, p->em);
+    if (rc == 0) rc = alarm_load(p->o->alloc, b, read, &start.alarms, p->em);
+    if (rc == 0) rc = apply_new(&config, &start, &p->apply, p->em);
+    b->read_end(read);
+    membership_unref(start.members);
+    alarm_unref(start.alarms);
+    return rc;
+}
+
+/* --- applying --------------------------------------------------------------------------------- */
+
+static int commit(struct replay *p)
+{
+    struct mvcc_run *run = NULL;
+    struct backend_tx *tx = NULL;
+    int rc = mvcc_run_swap(p->mvcc, &run);
+    if (rc < 0 || run == NULL) return rc;
+    rc = p->backend.begin(p->backend.arg, &tx, p->em);
+    if (rc < 0) return rc;
+    rc = mvcc_run_write(run, &p->backend, tx, p->em);
+    if (rc < 0) {
+        p->backend.abort(tx);
+        return rc;
+    }
+    rc = p->backend.commit(tx, p->em);
+    if (rc == 0) mvcc_run_retire(p->mvcc, run);
+    return rc;
+}
+
+/* Does raft's part of a configuration change. A change that apply has refused has node ID 0. */
+static int switch_conf(struct replay *p, const struct pb_conf_change *change)
+{
+    struct membership *members = apply_members(p->apply);
+    struct membership_change after = {.next = NULL};
+    struct raft_conf_state conf;
+    int rc = 0;
+    if (change->node_id != 0)
+        rc = membership_conf_change(members, change, RAFT_MEMBERS_MAX, &after, p->em);
+    if (rc == 0) rc = node_conf_of_members(after.next != NULL ? after.next : members, &conf);
+    membership_unref(after.next);
+    if (rc < 0) return rc;
+    const struct pb_conf_state view = wal_conf_view(&conf);
+    apply_conf_done(p->apply, &view);
+    return 0;
+}
+
+static int apply_one(struct replay *p, const struct raft_entry *e)
+{
+    const struct apply_entry entry = {e->index, e->term, (int32_t)e->type, rcbuf_bytes(e->data)};
+    struct apply_output out;
+    int rc = 0;
+    apply_begin(p->apply, &entry);
+    while (rc == 0) {
+        uint32_t budget = STEPS_PER_CALL;
+        switch (apply_step(p->apply, 0, &budget, &out)) {
+        case APPLY_DONE: return mvcc_active_bytes(p->mvcc) < RUN_BYTES_MAX / 2 ? 0 : commit(p);
+        case APPLY_MORE: break;
+        case APPLY_PAUSED: rc = commit(p); break;
+        case APPLY_CONF: rc = switch_conf(p, &out.conf); break;
+        case APPLY_FATAL: errmsg_set(p->em, "%s", out.fatal); return E_CORRUPT;
+        }
+    }
+    return rc;
+}
+
+static bool is_committed(const struct replay *p, const struct raft_entry *e)
+{
+    if (e->index <= p->r->commit) return true;
+    const struct membership *members = apply_members(p->apply);
+    const struct member *self = membership_find(members, p->r->member_id);
+    return self != NULL && !self->is_learner && membership_voter_count(members) == 1;
+}
+
+int offline__replay(const struct offline_opts *o, const char *path, const struct offline__replay *r,
+                    size_t *count, struct errmsg *em)
+{
+    struct replay p = {.o = o, .r = r, .em = em};
+    size_t done = 0;
+    os_rwlock_init(&p.lock);
+    int rc = load_keys(&p, path);
+    if (rc == 0) rc = load_apply(&p);
+    while (rc == 0 && done < r->entry_count && is_committed(&p, &r->entries[done]))
+        rc = apply_one(&p, &r->entries[done++]);
+    if (rc == 0) rc = commit(&p);
+    apply_free(p.apply);
+    mvcc_free(p.mvcc);
+    lease_free(p.leases);
+    backend_lmdb_close(p.lmdb);
+    os_rwlock_deinit(&p.lock);
+    if (rc == 0) *count = done;
+    if (rc < 0 && em->text[0] == '\0') errmsg_set(em, "%s", err_text(rc));
+    return rc;
+}

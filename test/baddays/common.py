@@ -1,0 +1,96 @@
+"""What the cases of this suite share: tools, small file systems, and the content of a member."""
+
+import contextlib
+import json
+import os
+import subprocess
+
+from harness import BIN, Member, Skip, end_all, expect
+
+MB = 1 << 20
+NO_SPACE = "etcdserver: mvcc: database space exceeded"
+
+
+def tool(program, *arguments, status=0, wrap=(), **options):
+    """Runs one of the programs; returns the finished process."""
+    command = [*wrap, os.path.join(BIN, program), *arguments]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=120, **options)
+    if status is not None:
+        expect(done.returncode, status, f"{program} {' '.join(arguments)}: {done.stderr}")
+    return done
+
+
+def utl(*arguments, **options):
+    return tool("etcd-utl", *arguments, **options)
+
+
+def content(member):
+    """The revision and all keys of a running member."""
+    result = json.loads(member.ctl("get", "", "--prefix", "-w", "json"))
+    return result["header"]["revision"], result.get("kvs", [])
+
+
+def revision(member):
+    return json.loads(member.ctl("get", "-", "-w", "json"))["header"]["revision"]
+
+
+def status(member):
+    return json.loads(member.ctl("endpoint", "status", "-w", "json"))[0]["Status"]
+
+
+def logged(member, message):
+    """The member's log lines with this message, parsed."""
+    lines = member.log().split("\n")[:-1]
+    return [json.loads(line) for line in lines if f'"msg":"{message}' in line]
+
+
+def needs_root():
+    if os.geteuid() != 0:
+        raise Skip("needs root")
+
+
+@contextlib.contextmanager
+def volume(folder, kind, megabytes, name="volume"):
+    """Mounts a new tmpfs, ext3 or ext4 file system; yields its path."""
+    needs_root()
+    path = os.path.join(folder, name)
+    os.mkdir(path)
+    if kind == "tmpfs":
+        source = ["-t", "tmpfs", "-o", f"size={megabytes}m", "tmpfs"]
+    else:
+        image = path + ".image"
+        make = [f"mkfs.{kind}", "-q", "-m", "0", "-b", "4096", image, f"{megabytes}M"]
+        subprocess.run(make, check=True, capture_output=True)
+        source = ["-o", "loop", image]
+    if subprocess.run(["mount", *source, path], capture_output=True).returncode != 0:
+        raise Skip(f"cannot mount {kind} here")
+    try:
+        yield path
+    finally:
+        end_all()
+        subprocess.run(["umount", path], check=True)
+
+
+def member_on(folder, path, *flags, **options):
+    """A member with its data directory in `path` and its log output in `folder`."""
+    member = Member(folder, *flags, **options)
+    member.data = os.path.join(path, "data")
+    return member
+
+
+def free_bytes(path):
+    stat = os.statvfs(path)
+    return stat.f_bavail * stat.f_frsize
+
+
+def fill(path, leave=0):
+    """Takes all free space of a file system but `leave` bytes; returns the file that holds it."""
+    filler = os.path.join(path, "filler")
+    fd = os.open(filler, os.O_WRONLY | os.O_CREAT | os.O_APPEND)
+    for step in (MB, 4096):
+        with contextlib.suppress(OSError):
+            while leave == 0 or free_bytes(path) >= leave + step:
+                os.write(fd, bytes(step))
+        os.fsync(fd)
+    os.close(fd)
+    return filler
