@@ -1,0 +1,148 @@
+/* The peer transport: upstream's rafthttp in both directions, on a thread and loop of its own.
+ *
+ * It carries raft messages, snapshots and the other requests of the peer port, and makes no
+ * replication decision. Requests and snapshots are in peer/exchange.h and peer/snapshot.h.
+ *
+ * Unless a comment says otherwise, any thread may call a function between peer_transport_new()
+ * and peer_transport_free(), also from a callback, and the call does not wait for the peer thread.
+ * Calls of one thread take effect in order. Callbacks run on the peer thread and must not block. */
+#ifndef PEER_PEER_H
+#define PEER_PEER_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "base/alloc.h"
+#include "base/buf.h"
+#include "base/errmsg.h"
+#include "base/list.h"
+#include "base/log.h"
+#include "raft/raft_types.h"
+
+enum {
+    PEER_URLS_MAX = 16,        /* of one member; further ones are not dialled */
+    PEER_LISTENERS_MAX = 16,   /* --listen-peer-urls */
+    PEER_STOP_FLUSH_MS = 250,  /* how long a stop waits for queued output */
+    PEER_QUEUE_MESSAGES = 4096 /* per peer and stream, as upstream; also bounded in bytes */
+};
+
+struct peer_transport;
+struct peer_exchange;
+struct peer_snapshot_in;
+struct http1_request;
+struct net_listener;
+struct tls_context;
+
+/* Messages that arrived in one read. Each has a valid network type other than MsgSnap, `to` is
+ * this member, and `from` is not a removed member. Entry arrays come from peer_opts.alloc. */
+struct peer_batch {
+    struct list link; /* free for the owner's use */
+    struct raft_message *messages;
+    size_t count;
+};
+
+struct peer_handler {
+    void *arg;
+    /* Gives a batch; peer_batch_release() frees it. Reading pauses while unreleased batches hold
+     * too many bytes. */
+    void (*on_messages)(void *arg, struct peer_batch *batch);
+    /* A message to `id` was dropped, or may have been. */
+    void (*on_unreachable)(void *arg, raft_id id);
+    /* The streams from `id` were closed by its side and a new dial was refused: its process has
+     * probably ended. Called once per such outage. */
+    void (*on_refused)(void *arg, raft_id id);
+    /* A peer answered 403 or 410: this member was removed from the cluster. Called once. */
+    void (*on_removed)(void *arg);
+    /* Gives an incoming snapshot (peer/snapshot.h); peer_snapshot_in_finish() must follow. */
+    void (*on_snapshot)(void *arg, struct peer_snapshot_in *in);
+    /* Gives a request for a path outside /raft (peer/exchange.h), unknown paths included. `req`
+     * stays valid until peer_exchange_respond(), which must follow. */
+    void (*on_request)(void *arg, struct peer_exchange *x, const struct http1_request *req);
+};
+
+struct peer_listener {
+    struct net_listener *listener; /* from net_listen(), not started */
+    struct tls_context *tls;       /* NULL: plain HTTP */
+};
+
+/* Everything that is pointed to is copied, except `alloc`, `log` and the TLS contexts, which are
+ * borrowed until peer_transport_free(). */
+struct peer_opts {
+    const struct alloc *alloc;
+    const struct log *log; /* may be NULL */
+    raft_id id;
+    uint64_t cluster_id;
+    const char *const *urls; /* advertised peer URLs */
+    size_t url_count;
+    const char *version;       /* "3.7.1" */
+    uint64_t dial_timeout_ms;  /* upstream: 1 s plus the election timeout */
+    uint64_t read_timeout_ms;  /* --raft-read-timeout; 0: 5 s */
+    uint64_t write_timeout_ms; /* --raft-write-timeout; 0: 5 s */
+    const struct peer_listener *listeners;
+    size_t listener_count;
+    struct tls_context *dial_tls; /* for https and unixs URLs; may be NULL */
+    struct peer_handler handler;  /* every callback is required */
+};
+
+/* --- life ------------------------------------------------------------------------------------- */
+
+/* Gives a transport, and on success takes the listeners. Peers may be added and messages
+ * queued before it starts. Errors: E_NOMEM, E_FILES, E_INVAL, E_IO. */
+int peer_transport_new(const struct peer_opts *opts, struct peer_transport **out,
+                       struct errmsg *em);
+
+/* Starts the peer thread, which accepts and dials from now on. Errors: as thread_start(). */
+int peer_transport_start(struct peer_transport *t, struct errmsg *em);
+
+/* Sends queued output for at most PEER_STOP_FLUSH_MS, fails every request and snapshot in flight
+ * (their completions are called), closes all sockets and joins the thread. No callback runs after
+ * it returns; functions that start something return E_CLOSED from then on. Not from a callback.
+ * May be called again, and on a transport that never started. */
+void peer_transport_stop(struct peer_transport *t);
+
+/* Stops the transport if needed and frees it. Every batch, exchange and snapshot that it gave must
+ * have been released before. NULL is allowed. */
+void peer_transport_free(struct peer_transport *t);
+
+/* --- members ---------------------------------------------------------------------------------- */
+
+/* Adds a peer, or replaces the URLs of a known one; its streams are dialled from now on. Does
+ * nothing for this member's own ID or a removed ID. Copies `urls`. Errors: E_NOMEM. */
+int peer_set(struct peer_transport *t, raft_id id, const char *const *urls, size_t url_count);
+
+/* Adds a remote: a member that is reached by pipeline only, until peer_set() names it. Does
+ * nothing if `id` is known. Errors: E_NOMEM. */
+int peer_set_remote(struct peer_transport *t, raft_id id, const char *const *urls,
+                    size_t url_count);
+
+/* Sends what is queued for the peer, closes its connections and forgets it. Errors: E_NOMEM. */
+int peer_drop(struct peer_transport *t, raft_id id);
+
+/* As peer_drop(), and refuses `id` from now on with 410 or 403. The ID need not be known, so this
+ * also loads the removed members at start. Errors: E_NOMEM. */
+int peer_remove(struct peer_transport *t, raft_id id);
+
+/* Returns the time (os_clock's mono_ns) since which the peer has been active, or 0 if it is
+ * inactive or unknown. */
+uint64_t peer_active_since_ns(struct peer_transport *t, raft_id id);
+
+/* --- messages --------------------------------------------------------------------------------- */
+
+/* Queues messages, in order per peer and stream. Always takes their contents, which must come from
+ * peer_opts.alloc, and leaves them empty; the array stays the caller's. Not for MsgSnap. A message
+ * to an unknown ID is dropped; one that meets a full queue or a lack of memory is dropped too, and
+ * in the first case on_unreachable is called. */
+void peer_send(struct peer_transport *t, struct raft_message *messages, size_t count);
+
+/* Frees a batch and whatever its messages still hold; the owner may have moved entries out of a
+ * message, or called raft_message_deinit() on it. */
+void peer_batch_release(struct peer_transport *t, struct peer_batch *batch);
+
+/* --- metrics ---------------------------------------------------------------------------------- */
+
+/* Appends the etcd_network_* families of peers and snapshots, except etcd_network_known_peers, as
+ * Prometheus text. Errors: as buf_put(). */
+int peer_put_metrics(struct peer_transport *t, struct buf *out);
+
+#endif
