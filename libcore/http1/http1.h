@@ -51,6 +51,17 @@ struct http1_handler {
     void (*on_abort)(void *arg, struct http1_conn *c);
     /* A stream that was not writable is so again. Called inside sent. May be NULL. */
     void (*on_writable)(void *arg, struct http1_conn *c);
+    /* The headers are complete; `req` has no body yet. If the handler calls http1_stream_body(),
+     * on_body and on_body_end follow instead of on_request. May be NULL. */
+    void (*on_head)(void *arg, struct http1_conn *c, const struct http1_request *req);
+    /* The next piece of a streamed body or of an upgraded connection; borrowed for the call. */
+    void (*on_body)(void *arg, struct http1_conn *c, struct bytes piece);
+    /* The streamed body is complete, or the client has ended its side of an upgraded connection.
+     * A body that is truncated or malformed ends in on_abort instead. */
+    void (*on_body_end)(void *arg, struct http1_conn *c);
+    /* The client has ended its side after a complete request whose response is unfinished. Called
+     * at most once, inside eof or sent. May be NULL. */
+    void (*on_eof)(void *arg, struct http1_conn *c);
 };
 
 struct http1_opts {
@@ -94,6 +105,21 @@ bool http1_conn_done(const struct http1_conn *c);
 /* No further request after the current one. */
 void http1_conn_drain(struct http1_conn *c);
 
+/* A pointer of the owner's, NULL at first. */
+void http1_conn_set_data(struct http1_conn *c, void *data);
+void *http1_conn_data(const struct http1_conn *c);
+
+/* ---- streamed request bodies ------------------------------------------------------------------ */
+
+/* Chooses a streamed body, which has no size limit and no timeout. Only inside on_head. The
+ * response may begin at any time from now on; if it ends before the body, so does the connection.
+ * The request stays valid until the response is complete. */
+void http1_stream_body(struct http1_conn *c);
+
+/* Stops or resumes on_body; while held, http1_conn_want_read() is false. After resuming, call
+ * http1_conn_tick() to get the input that was kept. */
+void http1_hold(struct http1_conn *c, bool held);
+
 /* ---- answers ---------------------------------------------------------------------------------- */
 
 struct http1_response {
@@ -115,6 +141,10 @@ int http1_begin(struct http1_conn *c, const struct http1_response *resp);
 int http1_write(struct http1_conn *c, struct bytes piece);
 bool http1_writable(struct http1_conn *c);
 int http1_end(struct http1_conn *c);
+
+/* Responds to a complete request with `resp` (status 101) and leaves HTTP: input goes to on_body,
+ * http1_write() sends unframed bytes, and http1_end() closes. Errors: as http1_respond(). */
+int http1_upgrade(struct http1_conn *c, const struct http1_response *resp);
 
 /* "Not Found" of 404; "" for an unknown status. Static. */
 const char *http1_status_text(int status);

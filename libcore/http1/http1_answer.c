@@ -67,7 +67,7 @@ static int put_value(struct buf *b, struct bytes value)
     return 0;
 }
 
-static int put_field(struct buf *b, struct bytes name, struct bytes value)
+int http1__put_field(struct buf *b, struct bytes name, struct bytes value)
 {
     int rc = buf_put_bytes(b, name);
     if (rc == 0) rc = buf_put_str(b, ": ");
@@ -85,10 +85,10 @@ static int put_head(struct http1_conn *c, const struct http1_response *r)
 {
     int rc = buf_printf(&c->out, "HTTP/1.1 %03d %s\r\n", r->status, http1_status_text(r->status));
     for (size_t i = 0; i < r->field_count && rc == 0; i++) {
-        rc = put_field(&c->out, r->fields[i].name, r->fields[i].value);
+        rc = http1__put_field(&c->out, r->fields[i].name, r->fields[i].value);
     }
     if (rc == 0 && r->date != NULL) {
-        rc = put_field(&c->out, bytes_str("Date"), bytes_str(r->date));
+        rc = http1__put_field(&c->out, bytes_str("Date"), bytes_str(r->date));
     }
     if (rc == 0 && c->close && c->req.minor > 0) rc = buf_put_str(&c->out, "Connection: close\r\n");
     if (rc == 0 && !c->close && c->req.minor == 0) {
@@ -117,6 +117,7 @@ int http1_respond(struct http1_conn *c, const struct http1_response *r)
 {
     size_t before = c->out.len;
     answer_start(c, r);
+    if (c->body_open) c->close = true;
     int rc = put_head(c, r);
     if (rc == 0 && !status_bodyless(r->status)) {
         rc = buf_printf(&c->out, "Content-Length: %zu\r\n", r->body.len);
@@ -151,6 +152,24 @@ int http1_begin(struct http1_conn *c, const struct http1_response *r)
     if (rc == 0) rc = buf_put_str(&c->out, "\r\n");
     if (rc == 0) rc = put_piece(c, r->body);
     if (rc < 0) return give_up(c, before, rc);
+    http1__move(c, HTTP1__STREAMING);
+    return 0;
+}
+
+int http1_upgrade(struct http1_conn *c, const struct http1_response *r)
+{
+    size_t before = c->out.len;
+    ASSERT(c->state == HTTP1__ASKED);
+    ASSERT(!c->body_open);
+    c->close = false; /* the response has a Connection header of its own */
+    int rc = put_head(c, r);
+    if (rc == 0) rc = buf_put_str(&c->out, "\r\n");
+    if (rc < 0) return give_up(c, before, rc);
+    c->chunked = false;
+    c->bodyless = false;
+    c->close = true;
+    c->upgraded = true;
+    c->body_open = true;
     http1__move(c, HTTP1__STREAMING);
     return 0;
 }

@@ -41,6 +41,7 @@ void http1__move(struct http1_conn *c, enum http1__state to)
 
 static bool parses(const struct http1_conn *c)
 {
+    if (c->body_open) return c->state != HTTP1__OVER && !c->held;
     return c->state == HTTP1__IDLE || c->state == HTTP1__HEAD || c->state == HTTP1__BODY;
 }
 
@@ -87,14 +88,79 @@ void http1_conn_free(struct http1_conn *c)
 
 void http1__answered(struct http1_conn *c)
 {
-    http1__move(c, c->close ? HTTP1__OVER : HTTP1__IDLE);
+    http1__move(c, c->close || c->body_open ? HTTP1__OVER : HTTP1__IDLE);
     http1__parse_reset(c);
 }
 
-static void ask(struct http1_conn *c)
+static void got_head(struct http1_conn *c)
 {
+    if (c->handler->on_head != NULL) {
+        http1__request_build(c);
+        c->handler->on_head(c->handler->arg, c, &c->req);
+    }
+    if (c->state == HTTP1__BODY || c->state == HTTP1__ASKED) http1__await_body(c);
+}
+
+static void got_end(struct http1_conn *c)
+{
+    if (c->body_open) {
+        c->body_open = false;
+        c->handler->on_body_end(c->handler->arg, c);
+        return;
+    }
+    http1__move(c, HTTP1__ASKED);
     http1__request_build(c);
     c->handler->on_request(c->handler->arg, c, &c->req);
+}
+
+/* Refuses malformed input, unless part of a response has been written. */
+static void got_failure(struct http1_conn *c)
+{
+    bool reported = c->state == HTTP1__ASKED;
+    if (c->state == HTTP1__STREAMING) {
+        abort_request(c);
+        return;
+    }
+    http1__refuse(c, c->failed);
+    if (reported && c->handler->on_abort != NULL) c->handler->on_abort(c->handler->arg, c);
+}
+
+/* Parses up to the next event and reports it; returns how much input was used. */
+static size_t step(struct http1_conn *c, struct bytes input)
+{
+    if (c->upgraded) {
+        c->handler->on_body(c->handler->arg, c, input);
+        return input.len;
+    }
+    size_t n = http1__parse(c, input);
+    if (c->event == HTTP1__GOT_HEAD) got_head(c);
+    if (c->event == HTTP1__GOT_PIECE) c->handler->on_body(c->handler->arg, c, c->piece);
+    if (c->event == HTTP1__GOT_END) got_end(c);
+    if (c->failed != 0) got_failure(c);
+    return n;
+}
+
+void http1_stream_body(struct http1_conn *c)
+{
+    ASSERT(c->feeding);
+    ASSERT(c->event == HTTP1__GOT_HEAD);
+    http1__move(c, HTTP1__ASKED);
+    c->body_open = true;
+}
+
+void http1_hold(struct http1_conn *c, bool held)
+{
+    c->held = held && c->body_open;
+}
+
+void http1_conn_set_data(struct http1_conn *c, void *data)
+{
+    c->data = data;
+}
+
+void *http1_conn_data(const struct http1_conn *c)
+{
+    return c->data;
 }
 
 /* Parses and asks until the input is used up or an answer is awaited; returns what is left. */
@@ -102,13 +168,9 @@ static struct bytes run(struct http1_conn *c, struct bytes input)
 {
     c->feeding = true;
     while (input.len > 0 && parses(c)) {
-        size_t n = http1__parse(c, input);
+        size_t n = step(c, input);
         ASSERT(n <= input.len);
         input = bytes_of(input.data + n, input.len - n);
-        if (c->failed != 0)
-            http1__refuse(c, c->failed);
-        else if (c->state == HTTP1__ASKED)
-            ask(c);
     }
     c->feeding = false;
     return input;
@@ -144,7 +206,18 @@ int http1_conn_feed(struct http1_conn *c, const uint8_t *data, size_t len, uint6
 void http1_conn_eof(struct http1_conn *c)
 {
     c->eof = true;
-    if (parses(c) && c->backlog.len == 0) http1__move(c, HTTP1__OVER);
+    if (c->state == HTTP1__OVER || (c->backlog.len > 0 && (parses(c) || c->body_open))) return;
+    if (c->upgraded && c->body_open) {
+        c->eof_reported = true;
+        got_end(c);
+    } else if (c->body_open) {
+        abort_request(c);
+    } else if (parses(c)) {
+        http1__move(c, HTTP1__OVER);
+    } else if (!c->eof_reported && c->handler->on_eof != NULL) {
+        c->eof_reported = true;
+        c->handler->on_eof(c->handler->arg, c);
+    }
 }
 
 /* ---- out --------------------------------------------------------------------------------------------- */
@@ -195,6 +268,7 @@ uint64_t http1_conn_tick(struct http1_conn *c, uint64_t now_ns)
 {
     c->now_ns = now_ns;
     http1__go_on(c);
+    if (c->eof && c->body_open) http1_conn_eof(c);
     if (now_ns >= due_ns(c)) {
         if (c->state == HTTP1__IDLE)
             http1__move(c, HTTP1__OVER);
@@ -206,7 +280,7 @@ uint64_t http1_conn_tick(struct http1_conn *c, uint64_t now_ns)
 
 bool http1_conn_want_read(const struct http1_conn *c)
 {
-    return c->state != HTTP1__OVER && !c->eof && c->backlog.len < HTTP1_BACKLOG_BYTES;
+    return c->state != HTTP1__OVER && !c->eof && !c->held && c->backlog.len < HTTP1_BACKLOG_BYTES;
 }
 
 bool http1_conn_done(const struct http1_conn *c)

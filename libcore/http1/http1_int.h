@@ -25,6 +25,9 @@ enum http1__state {
     HTTP1__OVER       /* no further request: what is left is sent, then the socket closed */
 };
 
+/* Why the parser has paused. Handlers are called outside the parser, because they may reset it. */
+enum http1__event { HTTP1__NOTHING, HTTP1__GOT_HEAD, HTTP1__GOT_PIECE, HTTP1__GOT_END };
+
 struct http1__span {
     size_t name_at, name_len;
     size_t value_at, value_len;
@@ -45,7 +48,14 @@ struct http1_conn {
     bool bodyless;   /* the answer must not have a body */
     bool close;      /* after this answer */
     bool unwritable;
-    int failed; /* the HTTP status that refuses the request being parsed; 0: none */
+    bool body_open; /* a streamed body, or the input after an upgrade, has not ended */
+    bool upgraded;
+    bool held;
+    bool eof_reported;
+    enum http1__event event;
+    struct bytes piece; /* of HTTP1__GOT_PIECE */
+    void *data;         /* the owner's */
+    int failed;         /* the HTTP status that refuses the request being parsed; 0: none */
     uint64_t now_ns;
     uint64_t state_ns; /* when IDLE, HEAD or BODY began */
 
@@ -66,12 +76,17 @@ struct http1_conn {
 /* The one setter of the state. */
 void http1__move(struct http1_conn *c, enum http1__state to);
 
-/* Parses `input`; returns how much was used: all of it unless a request is whole, or refused (c->failed). */
+/* Parses `input`; returns how much was used: all of it unless c->event or c->failed is set. */
 size_t http1__parse(struct http1_conn *c, struct bytes input);
+/* Checks the announced body and handles Expect, after on_head; may set c->failed. */
+void http1__await_body(struct http1_conn *c);
 /* Makes the parser ready for the next request. */
 void http1__parse_reset(struct http1_conn *c);
 /* Builds c->req from what was parsed. */
 void http1__request_build(struct http1_conn *c);
+
+/* Appends a header line; line ends in the value become spaces. Errors: as buf_put(). */
+int http1__put_field(struct buf *b, struct bytes name, struct bytes value);
 
 /* Refuses the request in words of ours and ends the connection. */
 void http1__refuse(struct http1_conn *c, int status);

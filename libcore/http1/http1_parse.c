@@ -8,6 +8,7 @@
 #include <strings.h>
 
 #include "base/assert.h"
+#include "http1/client.h"
 
 static int refuse(http_parser *p, int status)
 {
@@ -130,6 +131,14 @@ static int expectation(http_parser *p)
     return 0;
 }
 
+static int pause_at(http_parser *p, enum http1__event event)
+{
+    struct http1_conn *c = p->data;
+    c->event = event;
+    http_parser_pause(p, 1);
+    return 0;
+}
+
 static int on_headers_complete(http_parser *p)
 {
     struct http1_conn *c = p->data;
@@ -138,18 +147,30 @@ static int on_headers_complete(http_parser *p)
     if (p->method == HTTP_CONNECT) return refuse(p, 400);
     size_t hosts = head_find(c, "host", &host);
     if (hosts > 1 || (hosts == 0 && p->http_minor > 0)) return refuse(p, 400);
-    if (p->content_length != UINT64_MAX && p->content_length > c->opts.body_bytes_max) {
-        return refuse(p, 413);
-    }
     p->upgrade = 0; /* a request like others; its handler may look at the header */
     http1__move(c, HTTP1__BODY);
     c->in_trailer = true;
-    return expectation(p);
+    c->close = http_should_keep_alive(p) == 0;
+    return pause_at(p, HTTP1__GOT_HEAD);
+}
+
+void http1__await_body(struct http1_conn *c)
+{
+    http_parser *p = &c->parser;
+    bool limited = !c->body_open && p->content_length != UINT64_MAX;
+    if (limited && p->content_length > c->opts.body_bytes_max)
+        (void)refuse(p, 413);
+    else
+        (void)expectation(p);
 }
 
 static int on_body(http_parser *p, const char *at, size_t len)
 {
     struct http1_conn *c = p->data;
+    if (c->body_open) {
+        c->piece = bytes_of(at, len);
+        return pause_at(p, HTTP1__GOT_PIECE);
+    }
     int rc = buf_put(&c->body, at, len);
     if (rc == 0) return 0;
     return refuse(p, rc == E_NOMEM ? 503 : 413);
@@ -157,11 +178,7 @@ static int on_body(http_parser *p, const char *at, size_t len)
 
 static int on_message_complete(http_parser *p)
 {
-    struct http1_conn *c = p->data;
-    http1__move(c, HTTP1__ASKED);
-    c->close = http_should_keep_alive(p) == 0;
-    http_parser_pause(p, 1);
-    return 0;
+    return pause_at(p, HTTP1__GOT_END);
 }
 
 static const http_parser_settings SETTINGS = {
@@ -182,15 +199,21 @@ void http1__parse_reset(struct http1_conn *c)
     c->target_len = 0;
     c->in_value = false;
     c->in_trailer = false;
+    c->body_open = false;
+    c->held = false;
     buf_reset(&c->head);
     buf_reset(&c->body);
 }
 
 size_t http1__parse(struct http1_conn *c, struct bytes input)
 {
+    c->event = HTTP1__NOTHING;
     size_t n = http_parser_execute(&c->parser, &SETTINGS, (const char *)input.data, input.len);
     enum http_errno rc = HTTP_PARSER_ERRNO(&c->parser);
-    if (rc == HPE_PAUSED && c->state == HTTP1__ASKED) return n;
+    if (rc == HPE_PAUSED) {
+        http_parser_pause(&c->parser, 0);
+        return n;
+    }
     if (c->failed == 0 && rc == HPE_HEADER_OVERFLOW) c->failed = 431;
     if (c->failed == 0 && rc != HPE_OK) c->failed = 400;
     return n;
@@ -232,8 +255,5 @@ void http1__request_build(struct http1_conn *c)
 
 struct bytes http1_request_get(const struct http1_request *req, const char *name)
 {
-    for (size_t i = 0; i < req->field_count; i++) {
-        if (bytes_is_nocase(req->fields[i].name, name)) return req->fields[i].value;
-    }
-    return BYTES_EMPTY;
+    return http1_fields_get(req->fields, req->field_count, name);
 }
