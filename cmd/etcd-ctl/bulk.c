@@ -317,8 +317,8 @@ static void failed(struct batch *k)
     char text[ERRMSG_BYTES_MAX / 2];
     char more[ERRMSG_BYTES_MAX];
     client_status_text(&k->st, text, sizeof text);
-    snprintf(more, sizeof more, "%s (up to %s %llu it may be written or not)", text, record(k->b),
-             (unsigned long long)line_of(k, k->count - 1));
+    snprintf(more, sizeof more, "%s (records up to %s %llu may or may not have been written)", text,
+             record(k->b), (unsigned long long)line_of(k, k->count - 1));
     bool sure = k->unsent || k->unprocessed || refused(&k->st);
     fail_at(k->b, line_of(k, 0), CLI_ERROR, sure ? text : more);
 }
@@ -480,9 +480,10 @@ static void read_all(struct bulk *b)
 
 static void tell_failure(struct bulk *b)
 {
-    cli_printf(&b->ctl->err, "%llu %s %s, and all before %s %llu; go on with --skip %llu\n",
+    cli_printf(&b->ctl->err,
+               "%llu %s %s, including all before %s %llu; continue with --skip %llu\n",
                (unsigned long long)b->written, b->written == 1 ? "key was" : "keys were",
-               b->o->deletes ? "asked to go" : "written", record(b),
+               b->o->deletes ? "submitted for deletion" : "written", record(b),
                (unsigned long long)b->first_unsure, (unsigned long long)b->first_unsure - 1);
 }
 
@@ -540,7 +541,8 @@ int bulk_run(struct ctl *ctl, struct cli_call *call, const struct bulk_opts *o, 
     int status = ctl_connect(ctl, call, em);
     if (status != CLI_OK) return status;
     if (ctl->printer.format == CLI_PROTOBUF || ctl->printer.format == CLI_TABLE)
-        return cli_fail(em, CLI_BAD_FEATURE, "bulk has no such output format");
+        return cli_fail(em, CLI_BAD_FEATURE,
+                        "this output format is not supported with keys from stdin");
     if (ctl->globals.command_timeout_ns <= 0)
         return cli_fail(em, CLI_ERROR, "context deadline exceeded");
     struct bulk *b = arena_zero(&ctl->arena, sizeof *b);
@@ -571,8 +573,8 @@ int bulk_opts_of(const struct cli_bulk_values *v, const struct cli_words *args, 
         return cli_fail(em, CLI_BAD_ARGS, "%s takes no arguments when keys come from stdin", name);
     if (other)
         return cli_fail(em, CLI_BAD_ARGS,
-                        "of the flags of %s only `--lease`, `--ignore-lease`, `--no-leases`, "
-                        "`--batch` and `--skip` go with keys from stdin",
+                        "with keys from stdin, %s accepts only `--lease`, `--ignore-lease`, "
+                        "`--no-leases`, `--batch` and `--skip`",
                         name);
     if (v->batch < 1 || v->batch > BATCH_KEYS_MAX)
         return cli_fail(em, CLI_BAD_ARGS, "`--batch` must be from 1 to %d", (int)BATCH_KEYS_MAX);

@@ -70,7 +70,8 @@ static int find(struct bulk_in *in, uint8_t mark, unsigned ends, size_t *first, 
 
 static int failed(int rc, struct errmsg *em)
 {
-    errmsg_set(em, rc == E_TOOBIG ? "larger than any request" : "cannot read: %s", err_text(rc));
+    errmsg_set(em, rc == E_TOOBIG ? "exceeds the maximum request size" : "cannot read: %s",
+               err_text(rc));
     return rc;
 }
 
@@ -84,7 +85,7 @@ static int next_fields(struct bulk_in *in, struct cli_pair *out, struct errmsg *
     in->number++;
     if (end == 0) {
         /* Cut input is no data: half a value must not be taken for one. */
-        errmsg_set(em, "ends without its zero byte");
+        errmsg_set(em, "is not terminated by NUL");
         return E_INVAL;
     }
     const uint8_t *data = in->have.data + in->at;

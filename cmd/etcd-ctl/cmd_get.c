@@ -337,7 +337,7 @@ static int check_style(const struct cli_get_values *v, const struct cli_words *a
     }
     bool one = args->count == 1 && !v->prefix && !v->from_key;
     if (v->raw && (!one || v->keys_only || v->count_only))
-        return cli_fail(em, CLI_BAD_ARGS, "`--raw` prints the value of one key");
+        return cli_fail(em, CLI_BAD_ARGS, "`--raw` needs a single key, not a range");
     return CLI_OK;
 }
 

@@ -101,7 +101,7 @@ static int run(const struct config *c)
 #ifdef FAILPOINTS
     if (getenv("GOFAIL_FAILPOINTS") != NULL)
         rc = failpoint_set_all(getenv("GOFAIL_FAILPOINTS"), &em);
-    if (rc < 0) LOG(face, LOG_WARN, "wrong failpoints", LOGF_STR("error", em.text));
+    if (rc < 0) LOG(face, LOG_WARN, "invalid failpoints", LOGF_STR("error", em.text));
     struct failpoint_http *failpoints = NULL;
     const char *address = getenv("GOFAIL_HTTP");
     if (address != NULL && failpoint_http_start(address, &failpoints, &em) < 0)
@@ -109,7 +109,7 @@ static int run(const struct config *c)
 #endif
     rc = server_run(c, face, &end, &em);
     if (rc < 0) {
-        LOG(face, LOG_FATAL, "cannot go on",
+        LOG(face, LOG_FATAL, "fatal error",
             LOGF_STR("error", em.text[0] != '\0' ? em.text : err_text(rc)));
     }
 #ifdef FAILPOINTS

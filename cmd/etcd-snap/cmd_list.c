@@ -136,8 +136,7 @@ static int list(struct lister *l, const char *given, struct errmsg *em)
     for (size_t i = 0; i < names.count && rc == 0; i++)
         rc = show_file(l, names.v[i], em);
     wal_fs_names_deinit(&names);
-    if (rc == 0 && l->shown == 0)
-        cli_printf(&l->t->err, "there are no snapshots in %s\n", l->dir.text);
+    if (rc == 0 && l->shown == 0) cli_printf(&l->t->err, "no snapshots found in %s\n", l->dir.text);
     return rc;
 }
 
@@ -148,7 +147,7 @@ int snap_list_command(void *arg, struct cli_call *call, struct errmsg *em)
     struct lister l = {.t = t};
     snap_begin(t, call);
     if (call->args.count != 1)
-        return cli_fail(em, CLI_BAD_ARGS, "list needs exactly one argument, a folder");
+        return cli_fail(em, CLI_BAD_ARGS, "list needs exactly one argument, a directory");
     cli_rows_begin(&l.rows, &t->out, &t->arena, CELLS, COLUMNS);
     l.rows.null = v->null;
     int status = offline_format(&t->tool, CLI_ROW_FORMATS, &l.rows.format, em);

@@ -58,7 +58,7 @@ static int check_snap(const char *path, struct errmsg *em)
     int rc = offline_snap_read(os_disk(), &os_heap, path, &s, em);
     if (rc < 0) return rc;
     if (!offline_snap_named(&s, path)) {
-        errmsg_set(em, "the name tells another term or index than the content");
+        errmsg_set(em, "the term or index in the file name does not match the content");
         rc = E_CORRUPT;
     }
     offline_snap_deinit(&s);
@@ -126,7 +126,7 @@ static int verify_folder(struct verifier *v, const char *given, struct errmsg *e
     }
     wal_fs_names_deinit(&names);
     if (rc < 0 || any) return rc;
-    errmsg_set(em, "there is no snapshot and no store in \"%s\", nor in its member/snap", given);
+    errmsg_set(em, "no snapshot or store found in \"%s\" or in its member/snap", given);
     return E_NOENT;
 }
 
@@ -147,7 +147,8 @@ int snap_verify_command(void *arg, struct cli_call *call, struct errmsg *em)
     struct verifier v = {.t = t};
     snap_begin(t, call);
     if (call->args.count == 0)
-        return cli_fail(em, CLI_BAD_ARGS, "verify needs at least one argument, a file or folder");
+        return cli_fail(em, CLI_BAD_ARGS,
+                        "verify needs at least one argument, a file or directory");
     cli_rows_begin(&v.rows, &t->out, &t->arena, CELLS, COLUMNS);
     v.rows.null = values->null;
     int status = offline_format(&t->tool, CLI_ROW_FORMATS, &v.rows.format, em);

@@ -77,7 +77,7 @@ static int spool(struct snap_tool *t, struct errmsg *em)
     const char *dir = t->tool.opts.temp_dir != NULL ? t->tool.opts.temp_dir : "/tmp";
     int fd = nameless(dir);
     if (fd < 0)
-        return cli_fail(em, CLI_ERROR, "cannot make a temporary file in %s: %s", dir,
+        return cli_fail(em, CLI_ERROR, "cannot create a temporary file in %s: %s", dir,
                         err_text(err_from_errno(errno)));
     int rc = copy_all(STDIN_FILENO, fd);
     if (rc < 0) {

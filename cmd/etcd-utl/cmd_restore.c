@@ -47,13 +47,16 @@ static int check_flags(const struct utl_restore_values *v, const struct cli_call
     if ((v->bump_revision > 0) != v->mark_compacted) {
         return cli_fail(em, CLI_BAD_ARGS, "--mark-compacted required if --revision-bump > 0");
     }
-    if (v->bump_revision < 0) return cli_fail(em, CLI_BAD_ARGS, "--bump-revision is negative");
+    if (v->bump_revision < 0)
+        return cli_fail(em, CLI_BAD_ARGS, "--bump-revision must not be negative");
     if (v->all != (v->output_dir.len > 0)) {
-        return cli_fail(em, CLI_BAD_ARGS, "--all and --output-dir go together");
+        return cli_fail(em, CLI_BAD_ARGS, "--all and --output-dir must be used together");
     }
     if (v->all && (utl_given(call, "data-dir") || utl_given(call, "name") ||
                    utl_given(call, "wal-dir") || utl_given(call, "initial-advertise-peer-urls"))) {
-        return cli_fail(em, CLI_BAD_ARGS, "with --all, --initial-cluster says it for each member");
+        return cli_fail(em, CLI_BAD_ARGS,
+                        "--all cannot be used with --data-dir, --name, --wal-dir or "
+                        "--initial-advertise-peer-urls");
     }
     return CLI_OK;
 }

@@ -13,7 +13,7 @@
 static void tell_lost(struct wal_tool *tool, const struct offline_wal_report *r)
 {
     if (r->committed_index <= r->last_index) return;
-    cli_printf(&tool->err, "committed entries %" PRIu64 " to %" PRIu64 " are lost by the cut\n",
+    cli_printf(&tool->err, "truncation drops the committed entries %" PRIu64 " to %" PRIu64 "\n",
                r->last_index + 1, r->committed_index);
 }
 
@@ -28,17 +28,19 @@ static int refuse(const struct offline_wal_report *r, struct errmsg *em)
                        r->last_index + 1, r->committed_index);
     errmsg_set(em, "%s: offset %" PRIu64 ": %s: %s; %s%s", r->file, r->offset,
                offline_wal_fault_name(r->fault), r->words,
-               by_force ? "--force cuts there" : "this is no torn end, and no cut mends it", lost);
+               by_force ? "use --force to truncate there"
+                        : "this is not a torn write, and truncation cannot repair it",
+               lost);
     return WAL_EXIT_CORRUPT;
 }
 
 static void tell_cut(struct wal_tool *tool, const struct offline_wal_report *r, const char *kept,
                      bool dry)
 {
-    const char *would = dry ? "would cut" : "cut";
+    const char *would = dry ? "would truncate" : "truncated";
     cli_printf(&tool->out, "%s %s at %" PRIu64 ", last index %" PRIu64, would, r->file, r->offset,
                r->last_index);
-    cli_printf(&tool->out, dry ? ", and keep it as %s" : "; as it was: %s", kept);
+    cli_printf(&tool->out, dry ? ", and keep the original as %s" : "; original kept as %s", kept);
     const char end = wal_line_end(tool);
     cli_put_bytes(&tool->out, bytes_of(&end, 1));
 }

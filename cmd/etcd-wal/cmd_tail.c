@@ -73,7 +73,7 @@ int wal_tail(void *arg, struct cli_call *call, struct errmsg *em)
     int rc = run(&t, call->values, dir.text, &torn, em);
     arena_deinit(&t.arena);
     buf_deinit(&t.line);
-    if (torn) cli_put(&tool->err, "the log ends inside a record\n");
+    if (torn) cli_put(&tool->err, "the WAL ends inside a record\n");
     if (rc == 0 || rc == E_CLOSED) return CLI_OK;
     wal_words(tool, rc, em);
     return WAL_EXIT_TROUBLE;

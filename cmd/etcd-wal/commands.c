@@ -189,8 +189,8 @@ int wal_format_get(const struct wal_tool *tool, unsigned allowed, enum wal_forma
     for (unsigned i = 0; i < sizeof NAMES / sizeof *NAMES; i++) {
         if (!bytes_eq(name, bytes_str(NAMES[i]))) continue;
         if ((allowed & 1u << i) == 0)
-            return cli_fail(em, CLI_BAD_FEATURE, "output format %s is not for this command",
-                            NAMES[i]);
+            return cli_fail(em, CLI_BAD_FEATURE,
+                            "output format %s is not supported by this command", NAMES[i]);
         *out = (enum wal_format)i;
         return CLI_OK;
     }
@@ -224,10 +224,10 @@ static uint64_t look_at_store(struct wal_tool *tool, const char *beside)
     const char *store = tool->globals.store.len > 0 ? cli_text(tool->globals.store) : beside;
     if (o.disk->stat(o.disk->arg, store, &st) == E_NOENT)
         cli_put(&tool->err,
-                "there is no store, so the log alone is judged: name it with --store\n");
+                "no store found, so only the WAL is checked: give its path with --store\n");
     int rc = offline_store_applied(&o, store, &index, NULL, &why);
     if (rc < 0 && rc != E_LOCKED) {
-        cli_put(&tool->err, "the store cannot be read, so the log alone is judged: ");
+        cli_put(&tool->err, "the store cannot be read, so only the WAL is checked: ");
         cli_put(&tool->err, why.text);
         cli_put(&tool->err, "\n");
     }
@@ -242,15 +242,15 @@ int wal_dir_of(struct wal_tool *tool, const char *dir, struct wal_path *out, uin
     struct disk_stat st;
     bool here = false;
     size_t len = strlen(dir);
-    if (d->stat(d->arg, dir, &st) < 0) return trouble(em, "no such folder:", dir, "");
-    if (!st.is_dir) return trouble(em, "not a folder:", dir, "");
+    if (d->stat(d->arg, dir, &st) < 0) return trouble(em, "no such directory:", dir, "");
+    if (!st.is_dir) return trouble(em, "not a directory:", dir, "");
     if (wal_fs_join(dir, "member/wal", out, em) < 0) return WAL_EXIT_TROUBLE;
     if (d->stat(d->arg, out->text, &st) == 0 && st.is_dir) {
         if (committed != NULL) *committed = look_at_store(tool, dir);
         return CLI_OK;
     }
     if (wal_exists(&o, dir, &here, em) < 0) return WAL_EXIT_TROUBLE;
-    if (!here) return trouble(em, "there is no log in", dir, ", nor in its member/wal");
+    if (!here) return trouble(em, "no WAL found in", dir, " or in its member/wal");
     if (wal_fs_join(dir, "../snap/db", out, em) < 0) return WAL_EXIT_TROUBLE;
     if (committed != NULL) *committed = look_at_store(tool, out->text);
     memcpy(out->text, dir, len + 1);

@@ -130,7 +130,7 @@ int wal_decoder_ask(void *arg, struct bytes data, struct buf *answer, struct err
     buf_deinit(&line);
     if (rc == E_CLOSED) rc = E_EOF; /* E_CLOSED is for our own readers */
     if (rc == 0) rc = read_line(d, answer);
-    if (rc < 0) errmsg_set(em, "the decoder does not answer: %s", err_text(rc));
+    if (rc < 0) errmsg_set(em, "the decoder did not respond: %s", err_text(rc));
     return rc;
 }
 
@@ -162,6 +162,6 @@ int wal_decoder_close(struct wal_decoder *d, struct errmsg *em)
     buf_deinit(&d->in);
     if (status == 0) return CLI_OK;
     if (WIFSIGNALED(status))
-        return cli_fail(em, CLI_ERROR, "the decoder ended with signal %d", WTERMSIG(status));
-    return cli_fail(em, CLI_ERROR, "the decoder ended with exit status %d", WEXITSTATUS(status));
+        return cli_fail(em, CLI_ERROR, "the decoder was killed by signal %d", WTERMSIG(status));
+    return cli_fail(em, CLI_ERROR, "the decoder exited with status %d", WEXITSTATUS(status));
 }

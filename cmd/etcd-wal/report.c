@@ -40,7 +40,7 @@ static void print_simple(struct wal_tool *tool, const struct offline_wal_report 
                ", term %" PRIu64 ", commit index %" PRIu64,
                r->segment_count, r->all.records, r->last_index, r->state.term, r->state.commit);
     if (r->behind_bytes > 0)
-        cli_printf(o, "; %" PRIu64 " bytes behind its end belong to no record", r->behind_bytes);
+        cli_printf(o, "; %" PRIu64 " stray bytes after the last record", r->behind_bytes);
     end_line(tool);
 }
 

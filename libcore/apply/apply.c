@@ -217,8 +217,8 @@ static int normal_admit(struct apply *a)
     const struct apply__kind *k = a->request.kind;
     if (k == NULL) {
         return apply__fatal(a, E_UNSUPPORTED,
-                            "it holds a request that this version does not know: start a newer "
-                            "etcd-server on this data dir");
+                            "it contains a request that this version does not know: start a newer "
+                            "etcd-server on this data directory");
     }
     if (k->auth) {
         return apply__fatal(a, E_UNSUPPORTED,

@@ -316,8 +316,8 @@ static int cluster_version_set_start(struct apply *a, const void *msg)
     }
     if (version_minor_below(&own, &next)) {
         return apply__fatal(a, E_UNSUPPORTED,
-                            "it sets the cluster version to %s, above our own %s: start a newer "
-                            "etcd-server on this data dir",
+                            "it sets the cluster version to %s, which is newer than this server's "
+                            "%s: start a newer etcd-server on this data directory",
                             r->ver, a->config.server_version);
     }
     if (a->out->replayed) return 0;
@@ -358,8 +358,8 @@ static int cluster_member_attr_set_start(struct apply *a, const void *msg)
     if (known) rc = attributes_change(a, r, &c);
     if (rc == E_NOTFOUND) {
         return apply__fatal(a, E_CORRUPT,
-                            "it sets the attributes of member %llx, which is neither a member nor "
-                            "a removed one",
+                            "it sets the attributes of member %llx, which is neither a current nor "
+                            "a removed member",
                             (unsigned long long)r->member_id);
     }
     if (rc == 0) rc = apply__install_members(a, &c);

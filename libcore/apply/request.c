@@ -143,7 +143,7 @@ int apply__request_decode(struct bytes data, struct arena *arena, struct apply__
         return 0;
     }
     if (has_v2(data)) {
-        errmsg_set(em, "it holds a request of the v2 API, which this version cannot read");
+        errmsg_set(em, "it contains a v2 API request, which this version cannot read");
         return E_CORRUPT;
     }
     ProtobufCMessage *base = NULL;

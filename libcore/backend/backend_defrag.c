@@ -254,7 +254,7 @@ static int put_change(struct backend_defrag *d, MDB_txn *txn, const struct backe
     int rc = c->del ? mdb_del(txn, d->dbi[c->table], &k, NULL)
                     : mdb_put(txn, d->dbi[c->table], &k, &v, 0);
     if (c->del && rc == MDB_NOTFOUND) {
-        errmsg_set(em, "%s: the copy lacks a row", d->path);
+        errmsg_set(em, "%s: a row is missing from the copy", d->path);
         return E_CORRUPT;
     }
     return backend__error(rc, d->path, em);

@@ -110,7 +110,7 @@ int backend__sync_folder_of(const struct disk *disk, const char *path, struct er
         slash[slash == folder ? 1 : 0] = 0;
     }
     rc = disk->sync_dir(disk->arg, folder);
-    if (rc < 0) errmsg_set(em, "%s: cannot sync the folder: %s", folder, err_text(rc));
+    if (rc < 0) errmsg_set(em, "%s: cannot sync the directory: %s", folder, err_text(rc));
     return rc;
 }
 

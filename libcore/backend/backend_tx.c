@@ -56,7 +56,8 @@ static int write_failed(struct backend_lmdb *b, uint64_t bytes, int mdb_rc, cons
     bool may_be_full = mdb_rc == EIO || mdb_rc == EFBIG;
     if (!may_be_retried && !may_be_full) return rc;
     if (env_is_dead(b) || b->disk->datasync(b->disk->arg, b->file) < 0) {
-        errmsg_set(em, "%s: a sync or the meta page failed: %s", what, mdb_strerror(mdb_rc));
+        errmsg_set(em, "%s: a sync or a write of the meta page failed: %s", what,
+                   mdb_strerror(mdb_rc));
         return E_IO;
     }
     if (may_be_retried) return rc;

@@ -495,8 +495,7 @@ static int check_order(struct backend_build *b, enum table t, struct bytes key, 
 {
     bool same = b->filling && t == b->table;
     if (key.len == 0) return wrong(em, E_CORRUPT, "a key is empty");
-    if (!same && (b->begun & 1U << t) != 0)
-        return wrong(em, E_CORRUPT, "a table comes a second time");
+    if (!same && (b->begun & 1U << t) != 0) return wrong(em, E_CORRUPT, "a table appears twice");
     if (same && bytes_cmp(buf_bytes(&b->last_key), key) >= 0)
         return wrong(em, E_CORRUPT, "keys are out of order");
     return 0;

@@ -53,7 +53,7 @@ static int fill_cache(struct backend_file *f, uint64_t number)
 int file__page(struct backend_file *f, uint64_t number, uint16_t kind, const uint8_t **out)
 {
     if (number < 2 || number > f->meta.last_page || number >= f->pages_in_file) {
-        return file__bad(f, number, "it is outside the file");
+        return file__bad(f, number, "page is outside the file");
     }
     size_t slot = number % BACKEND_FILE_CACHE_PAGES;
     uint8_t *page = f->cache + slot * f->meta.page_bytes;
@@ -64,7 +64,7 @@ int file__page(struct backend_file *f, uint64_t number, uint16_t kind, const uin
         if (fault != NULL) return file__bad(f, number, fault);
         f->cache_page[slot] = number;
     } else if (endian_load_le16(page + 10) != kind) {
-        return file__bad(f, number, "it is of another kind");
+        return file__bad(f, number, "wrong page type");
     }
     *out = page;
     return 0;
@@ -76,7 +76,7 @@ int file__run(struct backend_file *f, const struct walk_node *n, struct buf *run
     uint64_t first = endian_load_le64(n->value);
     uint64_t count = (WALK_HEAD_BYTES - 1 + n->value_bytes) / f->meta.page_bytes + 1;
     if (first < 2 || first >= f->pages_in_file || count > f->pages_in_file - first) {
-        return file__bad(f, first, "a run is outside the file");
+        return file__bad(f, first, "overflow pages extend outside the file");
     }
     size_t len = (size_t)count * f->meta.page_bytes;
     buf_reset(run);
@@ -86,7 +86,7 @@ int file__run(struct backend_file *f, const struct walk_node *n, struct buf *run
     const uint8_t *head = run->data;
     if (endian_load_le64(head) != first || endian_load_le16(head + 10) != WALK_PAGE_OVERFLOW ||
         endian_load_le32(head + 12) < count) {
-        return file__bad(f, first, "it is no overflow page of its value");
+        return file__bad(f, first, "not the expected overflow page");
     }
     *value = bytes_of(head + WALK_HEAD_BYTES, (size_t)n->value_bytes);
     return 0;
@@ -266,7 +266,7 @@ static int open_state(struct backend_file *f, struct errmsg *em)
     rc = get_cache(f);
     if (rc == 0) rc = read_tables(f);
     if (rc == 0) return 0;
-    const char *why = rc == E_UNSUPPORTED ? "it is of another program" : err_text(rc);
+    const char *why = rc == E_UNSUPPORTED ? "not an etcd store" : err_text(rc);
     errmsg_set(em, "%s", f->fault.text[0] != 0 ? f->fault.text : "");
     if (f->fault.text[0] == 0) errmsg_set(em, "%s: %s", f->path, why);
     return rc;
@@ -326,7 +326,7 @@ static int refuse_begin(void *arg, struct backend_tx **out, struct errmsg *em)
 {
     const struct backend_file *f = arg;
     (void)out;
-    errmsg_set(em, "%s: it is open for reading only", f->path);
+    errmsg_set(em, "%s: the store is open read-only", f->path);
     return E_UNSUPPORTED;
 }
 

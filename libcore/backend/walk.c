@@ -69,9 +69,9 @@ static int read_failed(struct walk *w, int rc)
 static int claim(struct walk *w, uint64_t from, uint64_t page)
 {
     if (page < 2 || page > w->meta.last_page)
-        return bad(w, from, "it names a page outside the file");
+        return bad(w, from, "refers to a page outside the file");
     uint8_t bit = (uint8_t)(1u << page % 8);
-    if ((w->claimed[page / 8] & bit) != 0) return bad(w, page, "it is in use twice");
+    if ((w->claimed[page / 8] & bit) != 0) return bad(w, page, "page is used twice");
     w->claimed[page / 8] |= bit;
     w->claimed_count++;
     return 0;
@@ -82,7 +82,7 @@ static int claim_run(struct walk *w, uint64_t from, uint64_t page, uint64_t coun
 {
     uint64_t have = w->source.page_count;
     if (page >= have || count > have - page)
-        return bad(w, from, "it names a page outside the file");
+        return bad(w, from, "refers to a page outside the file");
     int rc = 0;
     for (uint64_t i = 0; i < count && rc == 0; i++)
         rc = claim(w, from, page + i);
@@ -97,16 +97,16 @@ static int claim_overflow(struct walk *w, uint64_t from, const struct walk_node 
     *first = endian_load_le64(n->value);
     uint32_t page_bytes = w->meta.page_bytes;
     uint64_t need = (WALK_HEAD_BYTES - 1 + n->value_bytes) / page_bytes + 1;
-    if (*first >= w->source.page_count) return bad(w, from, "it names a page outside the file");
+    if (*first >= w->source.page_count) return bad(w, from, "refers to a page outside the file");
     const uint8_t *head = NULL;
     int rc = page_reader_get(&w->source, *first, 1, &head);
     if (rc < 0) return read_failed(w, rc);
-    if (endian_load_le64(head) != *first) return bad(w, *first, "it bears another page's number");
+    if (endian_load_le64(head) != *first) return bad(w, *first, "wrong page number in the header");
     if (endian_load_le16(head + 10) != WALK_PAGE_OVERFLOW) {
-        return bad(w, *first, "it is no overflow page");
+        return bad(w, *first, "not an overflow page");
     }
     *pages = endian_load_le32(head + 12);
-    if (*pages < need) return bad(w, *first, "its run is too short for its value");
+    if (*pages < need) return bad(w, *first, "too few overflow pages for the value");
     return claim_run(w, from, *first, *pages);
 }
 
@@ -141,7 +141,7 @@ static int long_row(struct walk *w, enum table t, uint64_t page, const struct wa
 
 static int table_row(struct walk *w, const struct tree *t, uint64_t page, const struct walk_node *n)
 {
-    if ((n->flags & WALK_NODE_TABLE) != 0) return bad(w, page, "a row is a table");
+    if ((n->flags & WALK_NODE_TABLE) != 0) return bad(w, page, "a row is marked as a table");
     bool wanted = w->opts->row != NULL && (w->opts->tables & 1u << t->table) != 0;
     if (n->key.len == KEY_STORED_BYTES_MAX || (wanted && (n->flags & WALK_NODE_BIG) != 0))
         return long_row(w, t->table, page, n, wanted);
@@ -156,9 +156,8 @@ static int main_row(struct walk *w, const struct tree *t, uint64_t page, const s
     while (i < TABLE_COUNT && !bytes_eq(n->key, bytes_str(table_name((enum table)i))))
         i++;
     if (i == TABLE_COUNT || n->flags != WALK_NODE_TABLE) {
-        errmsg_set(w->em,
-                   "%s is damaged or of another program: page %llu: it names no table of ours",
-                   w->path, (unsigned long long)page);
+        errmsg_set(w->em, "%s is damaged or not an etcd store: page %llu: unknown table", w->path,
+                   (unsigned long long)page);
         return E_UNSUPPORTED;
     }
     if (n->value_bytes != WALK_RECORD_BYTES) return bad(w, page, "a table's record is damaged");
@@ -186,9 +185,9 @@ static int claim_free(struct walk *w, uint64_t page, const uint8_t *list, uint64
 static int free_row(struct walk *w, const struct tree *t, uint64_t page, const struct walk_node *n)
 {
     (void)t;
-    if ((n->flags & WALK_NODE_TABLE) != 0) return bad(w, page, "a row is a table");
+    if ((n->flags & WALK_NODE_TABLE) != 0) return bad(w, page, "a row is marked as a table");
     if (endian_load_le64(n->key.data) > w->meta.txn_id) {
-        return bad(w, page, "the free list is of a later transaction");
+        return bad(w, page, "the free list refers to a future transaction");
     }
     struct bytes list = bytes_of(n->value, (size_t)n->value_bytes);
     if ((n->flags & WALK_NODE_BIG) != 0) {
@@ -325,10 +324,10 @@ static int walk_tree(struct walk *w, struct tree *t, uint64_t from)
     if (r->depth == 0 || r->depth > WALK_DEPTH_MAX) return bad(w, from, "a table's depth is wrong");
     int rc = tree_pages(w, t, from);
     if (rc != 0) return rc;
-    if (t->seen.rows != r->rows) return bad(w, r->root, "its table has another number of rows");
+    if (t->seen.rows != r->rows) return bad(w, r->root, "the table's row count is wrong");
     if (t->seen.branch_pages != r->branch_pages || t->seen.leaf_pages != r->leaf_pages ||
         t->seen.overflow_pages != r->overflow_pages) {
-        return bad(w, r->root, "its table has another number of pages");
+        return bad(w, r->root, "the table's page count is wrong");
     }
     return 0;
 }
@@ -366,7 +365,8 @@ static int get_memory(struct walk *w, uint64_t file_bytes)
     /* The last pages may be free and never written, so the file may be shorter than the last page says; but each
      * of those is named in the free list, which is in the file. */
     uint64_t bound = w->source.page_count + file_bytes / sizeof(uint64_t);
-    if (w->meta.last_page >= bound) return bad(w, w->meta.txn_id % 2, "its last page is wrong");
+    if (w->meta.last_page >= bound)
+        return bad(w, w->meta.txn_id % 2, "the last page number is wrong");
     w->claimed_bytes = (size_t)(w->meta.last_page / 8 + 1);
     w->pages_bytes = (size_t)WALK_DEPTH_MAX * w->meta.page_bytes;
     w->claimed = alloc_zero(w->alloc, w->claimed_bytes);
@@ -388,7 +388,7 @@ static int report(struct walk *w)
     uint64_t page = 2;
     while ((w->claimed[page / 8] & 1u << page % 8) != 0)
         page++;
-    return bad(w, page, "it is neither in use nor free");
+    return bad(w, page, "page is neither in use nor free");
 }
 
 static int walk_all(struct walk *w, const struct disk *disk, struct disk_file *file)

@@ -45,7 +45,7 @@ static int foreign(const struct disk *disk, struct disk_file *file, const char *
 {
     if (endian_load_le32(head + MAGIC_AT) == BBOLT_MAGIC) {
         errmsg_set(em,
-                   "%s is a database of upstream etcd (bbolt), convert it with 'etcd-utl migrate'",
+                   "%s is an upstream etcd database (bbolt), convert it with 'etcd-utl migrate'",
                    path);
         return E_UNSUPPORTED;
     }
@@ -55,8 +55,8 @@ static int foreign(const struct disk *disk, struct disk_file *file, const char *
     if (!ours && read_at(disk, file, WALK_PAGE_BYTES_MIN, second) == 0) {
         ours = endian_load_le32(second + MAGIC_AT) == LMDB_MAGIC;
     }
-    if (ours) return damaged(em, path, 0, "it is no meta page");
-    errmsg_set(em, "%s is no database of this program", path);
+    if (ours) return damaged(em, path, 0, "not a meta page");
+    errmsg_set(em, "%s is not an etcd store (LMDB)", path);
     return E_UNSUPPORTED;
 }
 
@@ -77,20 +77,20 @@ static const char *record_fault(const struct walk_record *r)
 
 static const char *meta_fault(const uint8_t *p, unsigned number, struct walk_meta *out)
 {
-    if (endian_load_le64(p) != number) return "it bears another page's number";
-    if (endian_load_le16(p + 10) != WALK_PAGE_META) return "it is no meta page";
-    if (endian_load_le32(p + MAGIC_AT) != LMDB_MAGIC) return "its magic number is wrong";
+    if (endian_load_le64(p) != number) return "wrong page number in the header";
+    if (endian_load_le16(p + 10) != WALK_PAGE_META) return "not a meta page";
+    if (endian_load_le32(p + MAGIC_AT) != LMDB_MAGIC) return "wrong magic number";
     walk__record(p + FREE_AT, &out->free_list);
     walk__record(p + MAIN_AT, &out->main);
     out->last_page = endian_load_le64(p + LAST_PAGE_AT);
     out->txn_id = endian_load_le64(p + TXN_AT);
     out->page_bytes = out->free_list.pad;
-    if (!page_bytes_ok(out->page_bytes)) return "its page size is wrong";
+    if (!page_bytes_ok(out->page_bytes)) return "invalid page size";
     if ((out->free_list.flags & WALK_FLAGS_OF_TABLE) != WALK_FLAG_INTEGER_KEY) {
-        return "its flags are wrong";
+        return "invalid flags";
     }
-    if (out->main.flags != 0) return "its flags are wrong";
-    if (out->last_page < 1) return "its last page is wrong";
+    if (out->main.flags != 0) return "invalid flags";
+    if (out->last_page < 1) return "the last page number is wrong";
     const char *fault = record_fault(&out->free_list);
     return fault != NULL ? fault : record_fault(&out->main);
 }
@@ -99,7 +99,7 @@ static int version_ok(const uint8_t *p, const char *path, struct errmsg *em)
 {
     uint32_t version = endian_load_le32(p + 20);
     if (endian_load_le32(p + MAGIC_AT) != LMDB_MAGIC || version == LMDB_VERSION) return 0;
-    errmsg_set(em, "%s has version %u of LMDB's format, only %u is known", path, version,
+    errmsg_set(em, "%s has LMDB format version %u, but only version %u is supported", path, version,
                LMDB_VERSION);
     return E_UNSUPPORTED;
 }
@@ -113,7 +113,7 @@ static const char *pick(const struct walk_meta m[2], struct walk_meta *out)
     if (m[newer].txn_id == 0)
         newer = 0;
     else if (distance != 1 || m[newer].txn_id % 2 != newer)
-        return "the meta pages do not follow";
+        return "the meta pages do not have consecutive transaction IDs";
     *out = m[newer];
     return NULL;
 }

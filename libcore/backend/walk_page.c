@@ -34,7 +34,7 @@ static const char *node_fault(const uint8_t *node, unsigned i, uint16_t kind)
     if (key_bytes == 0) return "a key is empty";
     unsigned flags = endian_load_le16(node + 4);
     if (flags != 0 && flags != WALK_NODE_BIG && flags != WALK_NODE_TABLE) {
-        return "a row has flags that are not used";
+        return "a row has unknown flags";
     }
     return NULL;
 }
@@ -48,12 +48,12 @@ static const char *nodes_fault(const uint8_t *page, uint32_t page_bytes, unsigne
     for (unsigned i = 0; i < count; i++) {
         unsigned at = endian_load_le16(page + WALK_HEAD_BYTES + 2 * i);
         if (at % 2 != 0 || at < upper || at + WALK_NODE_BYTES > page_bytes) {
-            return "a pointer leads outside the nodes";
+            return "a node offset is out of bounds";
         }
         const char *fault = node_fault(page + at, i, kind);
         if (fault != NULL) return fault;
         uint8_t bit = (uint8_t)(1u << (at / 2 % 8));
-        if ((starts[at / 16] & bit) != 0) return "two pointers lead to one node";
+        if ((starts[at / 16] & bit) != 0) return "two offsets point to the same node";
         starts[at / 16] |= bit;
     }
     uint64_t at = upper;
@@ -62,7 +62,7 @@ static const char *nodes_fault(const uint8_t *page, uint32_t page_bytes, unsigne
         if ((starts[at / 16] & 1u << (at / 2 % 8)) == 0) return "nodes overlap or leave a gap";
         at += node_bytes(page, page_bytes, at, kind);
     }
-    return at == page_bytes ? NULL : "nodes do not end with the page";
+    return at == page_bytes ? NULL : "nodes do not end at the end of the page";
 }
 
 const char *walk__page_fault(const uint8_t *page, uint32_t page_bytes, uint64_t number,
@@ -70,17 +70,17 @@ const char *walk__page_fault(const uint8_t *page, uint32_t page_bytes, uint64_t 
 {
     ASSERT(kind == WALK_PAGE_BRANCH || kind == WALK_PAGE_LEAF);
     ASSERT(page_bytes >= WALK_PAGE_BYTES_MIN && page_bytes <= WALK_PAGE_BYTES_MAX);
-    if (endian_load_le64(page) != number) return "it bears another page's number";
+    if (endian_load_le64(page) != number) return "wrong page number in the header";
     unsigned flags = endian_load_le16(page + 10);
     if (flags != kind) {
-        return kind == WALK_PAGE_LEAF ? "it is no leaf page" : "it is no branch page";
+        return kind == WALK_PAGE_LEAF ? "not a leaf page" : "not a branch page";
     }
     unsigned lower = endian_load_le16(page + 12), upper = endian_load_le16(page + 14);
     if (lower < WALK_HEAD_BYTES || lower % 2 != 0 || lower > upper || upper > page_bytes) {
-        return "its bounds are wrong";
+        return "invalid page bounds";
     }
     unsigned count = (lower - WALK_HEAD_BYTES) / 2;
-    if (count == 0) return "it is empty";
+    if (count == 0) return "page is empty";
     return nodes_fault(page, page_bytes, upper, count, kind);
 }
 

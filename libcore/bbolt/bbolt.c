@@ -82,21 +82,21 @@ static int no_meta(const struct bbolt *b, uint32_t magic, struct errmsg *em)
     }
     if (bbolt) return damaged(b, 0, "neither meta page is valid", em);
     if (magic == LMDB_MAGIC)
-        errmsg_set(em, "%s is a store of this program (LMDB), not of upstream etcd", b->path);
+        errmsg_set(em, "%s is an LMDB store, not an upstream etcd database (bbolt)", b->path);
     else
-        errmsg_set(em, "%s is no database of etcd", b->path);
+        errmsg_set(em, "%s is not an etcd database", b->path);
     return E_UNSUPPORTED;
 }
 
 static const char *meta_fault(const struct bbolt *b, const struct bbolt_meta *m)
 {
-    if (!page_bytes_ok(m->page_bytes)) return "its page size is wrong";
+    if (!page_bytes_ok(m->page_bytes)) return "invalid page size";
     if (m->page_count < 3 || m->page_count > b->info.file_bytes / m->page_bytes)
-        return "the file is shorter than its pages";
-    if (m->root < 2 || m->root >= m->page_count) return "its root lies outside the file";
+        return "the file is shorter than its page count";
+    if (m->root < 2 || m->root >= m->page_count) return "the root page is outside the file";
     if (m->free_list == BBOLT_NO_FREE_LIST) return NULL;
     if (m->free_list < 2 || m->free_list >= m->page_count)
-        return "its free list lies outside the file";
+        return "the free list is outside the file";
     return NULL;
 }
 

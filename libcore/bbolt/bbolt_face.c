@@ -99,13 +99,13 @@ static int read_run(struct backend_read *r, uint64_t number, struct bytes *run)
     uint64_t pages = info->meta[info->current].page_count;
     const uint8_t *data = NULL;
     struct bbolt_head h;
-    if (number < 2 || number >= pages) return bad(r, number, "a page names it outside the file");
+    if (number < 2 || number >= pages) return bad(r, number, "referenced page is outside the file");
     int rc = page_reader_get(&r->reader, number, 1, &data);
     if (rc < 0) return rc;
     bbolt__head(data, &h);
     uint64_t count = (uint64_t)h.overflow + 1;
     if (count > pages - number || count * info->page_bytes > BBOLT_RUN_BYTES_MAX)
-        return bad(r, number, "its run is too long");
+        return bad(r, number, "too many overflow pages");
     rc = page_reader_get(&r->reader, number, count, &data);
     if (rc < 0) return rc;
     *run = bytes_of(data, (size_t)(count * info->page_bytes));
@@ -301,7 +301,7 @@ static int find_bucket(struct backend_read *r, enum table t, struct bbolt_bucket
     struct bbolt_element e;
     bbolt__element(c->level[c->levels - 1].page, c->level[c->levels - 1].at, &e);
     if (!bytes_eq(e.key, name)) return 0;
-    if (!e.is_bucket) return bad(r, c->root, "a row stands outside of every bucket");
+    if (!e.is_bucket) return bad(r, c->root, "a row is outside any bucket");
     rc = hold_bytes(r, &e.value);
     if (rc < 0) return rc;
     const char *fault = bbolt__bucket_fault(e.value, out);
@@ -420,7 +420,7 @@ static int face_begin(void *arg, struct backend_tx **out, struct errmsg *em)
 {
     const struct bbolt *b = arg;
     (void)out;
-    errmsg_set(em, "%s can only be read", b->path);
+    errmsg_set(em, "%s is open read-only", b->path);
     return E_UNSUPPORTED;
 }
 

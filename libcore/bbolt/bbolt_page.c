@@ -27,25 +27,24 @@ static const char *bounds_fault(struct bytes run, const uint8_t *e, uint64_t fir
     uint64_t at = (uint64_t)(e - run.data) + pos;
     if (key_bytes == 0) return "a key is empty";
     if (key_bytes > BBOLT_KEY_BYTES_MAX) return "a key is too long";
-    if (at < first) return "an element leads into the list of elements";
-    if (at + key_bytes + value_bytes > run.len) return "an element leads outside the page";
-    if (leaf && endian_load_le32(e) > BBOLT_VALUE_IS_BUCKET)
-        return "an element has flags that are not used";
+    if (at < first) return "an element overlaps the element array";
+    if (at + key_bytes + value_bytes > run.len) return "an element extends outside the page";
+    if (leaf && endian_load_le32(e) > BBOLT_VALUE_IS_BUCKET) return "an element has unknown flags";
     return NULL;
 }
 
 const char *bbolt__page_fault(struct bytes run, uint64_t number)
 {
-    if (run.len < BBOLT_HEAD_BYTES) return "it is too short";
+    if (run.len < BBOLT_HEAD_BYTES) return "page is too short";
     struct bbolt_head h;
     bbolt__head(run.data, &h);
-    if (h.number != number) return "it bears another page's number";
+    if (h.number != number) return "wrong page number in the header";
     if (h.flags != BBOLT_PAGE_BRANCH && h.flags != BBOLT_PAGE_LEAF)
-        return "it is neither branch nor leaf";
+        return "neither a branch nor a leaf page";
     bool leaf = h.flags == BBOLT_PAGE_LEAF;
-    if (h.count == BBOLT_COUNT_IN_LIST) return "its count of elements is wrong";
+    if (h.count == BBOLT_COUNT_IN_LIST) return "invalid element count";
     uint64_t first = BBOLT_HEAD_BYTES + (uint64_t)BBOLT_ELEMENT_BYTES * h.count;
-    if (first > run.len) return "its count of elements is wrong";
+    if (first > run.len) return "invalid element count";
     if (!leaf && h.count == 0) return "a branch without a child";
     struct bytes before = BYTES_EMPTY;
     for (unsigned i = 0; i < h.count; i++) {
@@ -98,8 +97,8 @@ const char *bbolt__bucket_fault(struct bytes value, struct bbolt_bucket *out)
                             out->root == 0 ? value.len - BBOLT_BUCKET_BYTES : 0);
     if (out->root != 0) return NULL;
     const char *fault = bbolt__page_fault(out->inlined, 0);
-    if (fault != NULL) return "the page inside a bucket's value is damaged";
+    if (fault != NULL) return "an inline bucket is damaged";
     if (endian_load_le16(out->inlined.data + 8) != BBOLT_PAGE_LEAF)
-        return "the page inside a bucket's value is no leaf";
+        return "an inline bucket is not a leaf page";
     return NULL;
 }

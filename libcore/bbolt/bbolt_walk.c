@@ -93,10 +93,10 @@ static const char *claim(struct walk *w, uint64_t first, uint64_t count, uint64_
 {
     for (uint64_t page = first; page < first + count; page++) {
         *which = page;
-        if (bit(w->used, page)) return "it is in use twice";
+        if (bit(w->used, page)) return "page is used twice";
         set_bit(w->used, page);
         w->used_count++;
-        if (bit(w->free, page)) return "it is in use and in the free list";
+        if (bit(w->free, page)) return "page is both in use and in the free list";
     }
     return NULL;
 }
@@ -108,7 +108,7 @@ static int load(struct walk *w, uint64_t from, uint64_t number, struct bytes *ru
     uint64_t which = number;
     *run = BYTES_EMPTY;
     if (number < 2 || number >= w->page_count)
-        return bad(w, from, "it names a page outside the file");
+        return bad(w, from, "refers to a page outside the file");
     const char *fault = claim(w, number, 1, &which);
     if (fault != NULL) return bad(w, which, fault);
     const uint8_t *data = NULL;
@@ -116,11 +116,12 @@ static int load(struct walk *w, uint64_t from, uint64_t number, struct bytes *ru
     if (rc < 0) return read_failed(w, rc);
     struct bbolt_head h;
     bbolt__head(data, &h);
-    if (h.number != number) return bad(w, number, "it bears another page's number");
+    if (h.number != number) return bad(w, number, "wrong page number in the header");
     uint64_t count = (uint64_t)h.overflow + 1;
-    if (count > w->page_count - number) return bad(w, number, "its run leads outside the file");
+    if (count > w->page_count - number)
+        return bad(w, number, "overflow pages extend outside the file");
     if (count * page_bytes > BBOLT_RUN_BYTES_MAX)
-        return bad(w, number, "its run is longer than any row of etcd");
+        return bad(w, number, "more overflow pages than any etcd row needs");
     fault = claim(w, number + 1, count - 1, &which);
     if (fault != NULL) return bad(w, which, fault);
     rc = page_reader_get(&w->reader, number, count, &data);
@@ -138,7 +139,7 @@ static int list_pages(struct walk *w, uint64_t at, const uint8_t *list, uint64_t
         uint64_t page = endian_load_le64(list + 8 * i);
         const char *fault = NULL;
         if (page < 2 || page >= w->page_count)
-            fault = "the free list names a page outside the file";
+            fault = "the free list refers to a page outside the file";
         else if (page <= before)
             fault = "the free list is out of order";
         if (fault != NULL) {
@@ -146,7 +147,7 @@ static int list_pages(struct walk *w, uint64_t at, const uint8_t *list, uint64_t
             return bad(w, at, fault);
         }
         if (bit(w->used, page)) {
-            int rc = bad(w, page, "it is in use and in the free list");
+            int rc = bad(w, page, "page is both in use and in the free list");
             if (rc != 0) return rc;
         }
         set_bit(w->free, page);
@@ -165,7 +166,7 @@ static int load_free_list(struct walk *w)
     if (rc != 0 || run.len == 0) return rc;
     struct bbolt_head h;
     bbolt__head(run.data, &h);
-    if (h.flags != BBOLT_PAGE_FREE_LIST) return bad(w, at, "it is no free list");
+    if (h.flags != BBOLT_PAGE_FREE_LIST) return bad(w, at, "not a free list page");
     uint64_t count = h.count, first = BBOLT_HEAD_BYTES, room = (run.len - first) / 8;
     if (h.count == BBOLT_COUNT_IN_LIST) {
         count = endian_load_le64(run.data + first);
@@ -202,14 +203,14 @@ static void keep_key(struct walk *w, struct bytes key)
 static int note_bucket(struct walk *w, uint64_t page, const struct bbolt_element *e)
 {
     struct bbolt_bucket unused;
-    if (!e->is_bucket) return bad(w, page, "a row stands outside of every bucket");
+    if (!e->is_bucket) return bad(w, page, "a row is outside any bucket");
     const char *fault = bbolt__bucket_fault(e->value, &unused);
     if (fault != NULL) return bad(w, page, fault);
     uint8_t lengths[8];
     endian_store_le32(lengths, (uint32_t)e->key.len);
     endian_store_le32(lengths + 4, (uint32_t)e->value.len);
     int rc = buf_reserve(&w->buckets, sizeof lengths + e->key.len + e->value.len);
-    if (rc == E_TOOBIG) return bad(w, page, "there are more buckets than any etcd has");
+    if (rc == E_TOOBIG) return bad(w, page, "too many buckets for an etcd database");
     if (rc < 0) return read_failed(w, rc);
     (void)buf_put(&w->buckets, lengths, sizeof lengths);
     (void)buf_put_bytes(&w->buckets, e->key);
@@ -220,7 +221,7 @@ static int note_bucket(struct walk *w, uint64_t page, const struct bbolt_element
 static int one_row(struct walk *w, uint64_t page, const struct bbolt_element *e)
 {
     if (w->name.len == 0) return note_bucket(w, page, e);
-    if (e->is_bucket) return bad(w, page, "a bucket inside a bucket, which etcd never makes");
+    if (e->is_bucket) return bad(w, page, "a bucket inside a bucket, which etcd never creates");
     if (w->is_table)
         w->stats.row_count[w->table]++;
     else
@@ -377,7 +378,7 @@ static int look_for_lost(struct walk *w)
         if (bit(w->used, page)) continue;
         w->stats.free_count++;
         if (w->free_known && !bit(w->free, page))
-            rc = bad(w, page, "it is neither in use nor free");
+            rc = bad(w, page, "page is neither in use nor free");
     }
     return rc;
 }

@@ -319,7 +319,7 @@ static int end_bucket(struct bbolt_writer *w, struct errmsg *em)
     int rc = w->rows == 0 ? 0 : finish_tree(w, &root);
     if (rc < 0) return rc;
     if (w->rows != p->rows || root != p->root || w->next_page != p->next_page)
-        return wrong(em, "the store changed meanwhile");
+        return wrong(em, "the store changed while it was being written");
     return 0;
 }
 
@@ -390,7 +390,7 @@ static int make_root_value(struct bbolt_writer *w, struct errmsg *em)
         struct element e = {.child = 0};
         rc = w->source->next(w->source->arg, &e.key, &e.value, em);
         if (rc == 0 && l.bytes + element_bytes(&e) > p->bytes)
-            rc = wrong(em, "the store changed meanwhile");
+            rc = wrong(em, "the store changed while it was being written");
         if (rc == 0) rc = put_element(&l, 0, &e);
         if (rc < 0) break;
         l.count++;
@@ -398,7 +398,7 @@ static int make_root_value(struct bbolt_writer *w, struct errmsg *em)
     }
     if (rc == E_NOTFOUND)
         rc = l.bytes == p->bytes ? put_page(w, &w->inlined, &l, 0, true, false)
-                                 : wrong(em, "the store changed meanwhile");
+                                 : wrong(em, "the store changed while it was being written");
     buf_deinit(&l.elements);
     buf_deinit(&l.data);
     return rc;
@@ -422,7 +422,7 @@ static int emit_root_row(struct bbolt_writer *w, struct errmsg *em)
         rc = put_page(w, &w->out, &w->level[0], w->next_page++, true, true);
     w->stage = STAGE_DONE;
     if (rc == 0 && (root != w->root || w->next_page != w->page_count))
-        rc = wrong(em, "the store changed meanwhile");
+        rc = wrong(em, "the store changed while it was being written");
     return rc;
 }
 

@@ -93,7 +93,7 @@ static int set_ids(struct config_cluster *c, const char *token, const struct all
     struct membership *all = NULL;
     int rc = membership_new(alloc, &content, &all);
     if (rc < 0) {
-        errmsg_set(em, "two members of --initial-cluster have one id: %s", err_text(rc));
+        errmsg_set(em, "two members of --initial-cluster have the same ID: %s", err_text(rc));
         return E_CONFIG;
     }
     c->id = membership_cluster_id(all);

@@ -144,7 +144,7 @@ static int set_number(void *field, const struct config_flag *f, const char *text
         return text_parse_duration(s, (int64_t *)field, NULL) < 0 ? E_INVAL : 0;
     }
     if (f->kind == CONFIG_SIZE) {
-        errmsg_set(em, "not a number of bytes, or one of KiB, MiB or GiB");
+        errmsg_set(em, "expected a number of bytes, optionally followed by KiB, MiB or GiB");
         return parse_size(text, field);
     }
     uint64_t value = 0;

@@ -332,7 +332,7 @@ static int limit_sizes(struct config *c)
 static int check_memory_limit(const struct config *c, struct errmsg *em)
 {
     if (c->memory_limit == 0 || c->memory_limit >= MEMORY_LIMIT_BYTES_MIN) return 0;
-    errmsg_set(em, "--memory-limit=%" PRIu64 " is too small; the least is %d", c->memory_limit,
+    errmsg_set(em, "--memory-limit=%" PRIu64 " is too small; the minimum is %d", c->memory_limit,
                (int)MEMORY_LIMIT_BYTES_MIN);
     return E_CONFIG;
 }
@@ -342,7 +342,7 @@ static int warn_sizes(struct config *c)
     enum { BCRYPT_COST_MIN = 4, BCRYPT_COST_MAX = 31 };
     int rc = 0;
     if (c->bcrypt_cost < BCRYPT_COST_MIN || c->bcrypt_cost > BCRYPT_COST_MAX)
-        rc = config__warn(c, "--bcrypt-cost is outside of 4 to 31; using 10");
+        rc = config__warn(c, "--bcrypt-cost must be from 4 to 31; using 10");
     if (rc == 0 && c->quota_backend_bytes > ((int64_t)QUOTA_WARN_GIB << 30)) {
         rc = config__warn(c, "quota exceeds the maximum value: %" PRId64 " bytes",
                           c->quota_backend_bytes);

@@ -32,7 +32,7 @@ static int check_words(const struct config *c, struct errmsg *em)
     } else if (c->log_outputs.count > 1 && list_has(&c->log_outputs, "default")) {
         errmsg_set(em, "multi logoutput for \"default\" is not supported yet");
     } else if (c->log_outputs.count > 1 && list_has(&c->log_outputs, "systemd/journal")) {
-        errmsg_set(em, "systemd/journal stands alone in --log-outputs");
+        errmsg_set(em, "systemd/journal cannot be combined with other --log-outputs");
     } else if (list_has(&c->log_outputs, "")) {
         errmsg_set(em, "open sink \"\": open : no such file or directory");
     } else {
@@ -48,7 +48,7 @@ static int bad_json(const struct json_reader *r, size_t len, struct errmsg *em)
     if (json_offset(r) >= len) {
         errmsg_set(em, "improperly formatted log rotation config: unexpected end of JSON input");
     } else {
-        errmsg_set(em, "improperly formatted log rotation config: no JSON, at byte %zu",
+        errmsg_set(em, "improperly formatted log rotation config: invalid JSON at byte %zu",
                    json_offset(r));
     }
     return E_CONFIG;

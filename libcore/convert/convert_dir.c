@@ -158,7 +158,7 @@ static int from_leftovers(struct job *j, bool *changed)
     if (j->db_kind == CONVERT_BBOLT) {
         errmsg_set(
             j->em,
-            "%s and %s are both stores of upstream etcd; move away the one that is not wanted",
+            "%s and %s are both upstream etcd stores; move away the one that you do not want",
             j->db, j->upstream);
         return E_EXIST;
     }
@@ -248,9 +248,8 @@ static int check_users(struct job *j)
     if (rc < 0) return wal_fs_fail(j->em, rc, "read", j->db);
     if (bad == 0 || j->o->force) return 0;
     errmsg_set(j->em,
-               "%zu users have a password that upstream etcd cannot check; give them a new one "
-               "hashed with bcrypt, or use "
-               "--force",
+               "%zu users have a password that upstream etcd cannot check; set new passwords "
+               "hashed with bcrypt, or use --force",
                bad);
     return E_UNSUPPORTED;
 }

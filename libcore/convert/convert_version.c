@@ -62,8 +62,8 @@ static int read_version(const struct backend *b, struct backend_read *r,
     struct bytes text, term;
     int rc = b->get(r, TABLE_META, bytes_str(version_key), &text);
     if (rc == 0 && !convert_version_parse(text, out)) {
-        errmsg_set(em, "the storage version is no version: \"%.*s\"",
-                   (int)(text.len < 100 ? text.len : 100), (const char *)text.data);
+        errmsg_set(em, "invalid storage version: \"%.*s\"", (int)(text.len < 100 ? text.len : 100),
+                   (const char *)text.data);
         return E_CORRUPT;
     }
     if (rc != E_NOTFOUND) return rc;
@@ -199,7 +199,7 @@ static int give_lock(const struct convert_dir_opts *o, struct errmsg *em)
     if (rc < 0) return wal_fs_fail(em, rc, "open", path);
     rc = d->own_like(d->arg, f, o->dir->db);
     d->close(d->arg, f);
-    return rc < 0 ? wal_fs_fail(em, rc, "give away", path) : 0;
+    return rc < 0 ? wal_fs_fail(em, rc, "set the owner of", path) : 0;
 }
 
 static int write_lmdb(const struct convert_dir_opts *o, struct bytes value, struct errmsg *em)

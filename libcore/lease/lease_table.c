@@ -144,7 +144,7 @@ int lease_load(struct lease_table *t, struct bytes value, struct errmsg *em)
     ASSERT(t->phase == LEASE_DEMOTED);
     struct pb_lease row;
     if (pb_lease_decode(value, &row) < 0) {
-        errmsg_set(em, "a row of the lease bucket does not parse");
+        errmsg_set(em, "cannot decode a row of the lease bucket");
         return E_CORRUPT;
     }
     if (row.id == LEASE_NONE || lease__lookup(t, row.id) != NULL) {

@@ -160,7 +160,7 @@ static int check_id(const struct pb_conf_change *cc, const struct member_context
                     struct errmsg *em)
 {
     if (cc->type == PB_REMOVE_NODE || context->member.id == cc->node_id) return 0;
-    errmsg_set(em, "a configuration change of node %llx holds member %llx",
+    errmsg_set(em, "a configuration change for node %llx describes member %llx",
                (unsigned long long)cc->node_id, (unsigned long long)context->member.id);
     return E_CORRUPT;
 }

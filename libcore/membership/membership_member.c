@@ -162,7 +162,7 @@ int member_decode(struct bytes json, struct arena *arena, struct member_context 
     int rc = take_object(&d);
     if (rc == E_NOMEM) return rc;
     if (rc < 0) {
-        errmsg_set(em, "not a member as JSON at byte %zu", json_offset(&d.json));
+        errmsg_set(em, "invalid member JSON at byte %zu", json_offset(&d.json));
         return E_INVAL;
     }
     *out = d.value;

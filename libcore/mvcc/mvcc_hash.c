@@ -16,12 +16,12 @@ int mvcc__batch_add(struct mvcc_batch *b, struct bytes k, struct bytes v, int64_
     struct mvcc_batch_row *row = &b->rows[b->count];
     struct pb_kv kv;
     if (mvcc__rev_parse(k, &row->rev, &row->tomb) < 0) {
-        errmsg_set(em, "table \"key\": a key of %zu bytes is no revision", k.len);
+        errmsg_set(em, "table \"key\": a key of %zu bytes is not a valid revision", k.len);
         return E_CORRUPT;
     }
     if (row->rev.main > rev_max) return E_NOTFOUND;
     if (pb_kv_decode(v, &kv) < 0) {
-        errmsg_set(em, "table \"key\": revision %lld,%u holds no KeyValue",
+        errmsg_set(em, "table \"key\": revision %lld,%u is not a valid KeyValue",
                    (long long)row->rev.main, row->rev.sub);
         return E_CORRUPT;
     }

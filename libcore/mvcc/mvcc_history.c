@@ -73,7 +73,7 @@ static int from_backend(struct mvcc_history *h, struct mvcc_change *out, struct 
     int rc = backend_row(h, &k, &v, em);
     if (rc < 0 && rc != E_NOTFOUND) return rc;
     if (rc == 0 && mvcc__rev_parse(k, &rev, &tomb) < 0) {
-        errmsg_set(em, "table \"key\": a key of %zu bytes is no revision", k.len);
+        errmsg_set(em, "table \"key\": a key of %zu bytes is not a valid revision", k.len);
         return E_CORRUPT;
     }
     bool over = rc == E_NOTFOUND || rev.main > h->to ||

@@ -272,12 +272,12 @@ int mvcc_load_parse(struct bytes rev_key, struct bytes value, struct mvcc_load_c
     struct pb_kv kv;
     bool tomb;
     if (mvcc__rev_parse(rev_key, &rev, &tomb) < 0) {
-        errmsg_set(em, "table \"key\": a key of %zu bytes is no revision", rev_key.len);
+        errmsg_set(em, "table \"key\": a key of %zu bytes is not a valid revision", rev_key.len);
         return E_CORRUPT;
     }
     if (pb_kv_decode(value, &kv) < 0 || kv.key.len > KEY_LEN_MAX) {
-        errmsg_set(em, "table \"key\": revision %lld,%u holds no KeyValue", (long long)rev.main,
-                   rev.sub);
+        errmsg_set(em, "table \"key\": revision %lld,%u is not a valid KeyValue",
+                   (long long)rev.main, rev.sub);
         return E_CORRUPT;
     }
     *out = (struct mvcc_load_change){.key = kv.key,
@@ -318,7 +318,7 @@ static int meta_rev(struct bytes v, const char *name, int64_t *out, struct errms
     struct mvcc_rev rev;
     bool tomb;
     if (mvcc__rev_parse(v, &rev, &tomb) < 0) {
-        errmsg_set(em, "table \"meta\": %s is no revision", name);
+        errmsg_set(em, "table \"meta\": %s is not a valid revision", name);
         return E_CORRUPT;
     }
     *out = rev.main;

@@ -223,8 +223,8 @@ static int range_values(struct mvcc_range *r, size_t rows_max, struct errmsg *em
         int rc = mvcc_view_kv(r->v, &r->rows[r->at], &stored, em);
         if (rc < 0) return rc;
         if (pb_kv_decode(stored, &kv) < 0) {
-            errmsg_set(em, "revision %lld,%u holds no KeyValue", (long long)r->rows[r->at].mod,
-                       r->rows[r->at].sub);
+            errmsg_set(em, "revision %lld,%u is not a valid KeyValue",
+                       (long long)r->rows[r->at].mod, r->rows[r->at].sub);
             return E_CORRUPT;
         }
         r->values[r->at] = kv.value;

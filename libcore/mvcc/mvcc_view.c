@@ -183,8 +183,8 @@ int mvcc__backend_kv(const struct backend *b, struct backend_read *r, const stru
     uint8_t key[REV_KEY_TOMB_BYTES];
     int rc = b->get(r, TABLE_KEY, mvcc__rev_key(row->mod, row->sub, false, key), kv);
     if (rc != E_NOTFOUND) return rc;
-    errmsg_set(em, "the store lacks revision %lld,%u that the index knows", (long long)row->mod,
-               row->sub);
+    errmsg_set(em, "revision %lld,%u is in the index but missing from the store",
+               (long long)row->mod, row->sub);
     return E_CORRUPT;
 }
 

@@ -410,7 +410,7 @@ static int on_conf_change(struct node_raft *n, const struct node_to_raft *note)
     if (rc < 0) {
         alloc_free(n->alloc, now, sizeof *now);
         if (rc == E_NOMEM) return rc;
-        be_fatal(n, "a committed configuration change cannot be made", &em);
+        be_fatal(n, "cannot apply a committed configuration change", &em);
         return 0;
     }
     node__out_note(

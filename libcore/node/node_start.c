@@ -101,8 +101,8 @@ int node_restore(const struct node_disk_state *disk, struct raft_restored *out, 
         errmsg_set(em,
                    "the write-ahead log ends at index %" PRIu64
                    " but the store has applied index %" PRIu64
-                   ": the log has lost its end, restore the member from a backup or remove it and "
-                   "add it anew",
+                   ": the end of the WAL is missing, restore the member from a backup or remove it "
+                   "and add it again",
                    last, k);
         return E_CORRUPT;
     }

@@ -27,16 +27,17 @@ static void check_together(struct offline__check *c)
     if (!c->has_index || !c->has_log) return;
     if (c->consistent_index > c->log_last) {
         offline__check_say(c, OFFLINE_FAULT, "together",
-                           "the store has applied entry %" PRIu64 ", the log ends at %" PRIu64,
+                           "the store has applied entry %" PRIu64 ", but the WAL ends at %" PRIu64,
                            c->consistent_index, c->log_last);
     } else if (c->consistent_index < c->log_snapshot) {
         offline__check_say(c, OFFLINE_FAULT, "together",
                            "the store has applied entry %" PRIu64
-                           ", the newest snapshot is of entry %" PRIu64,
+                           ", but the newest snapshot is at entry %" PRIu64,
                            c->consistent_index, c->log_snapshot);
     } else {
         offline__check_say(c, OFFLINE_SOUND, "together",
-                           "consistent index %" PRIu64 ", %" PRIu64 " entries to apply at a start",
+                           "consistent index %" PRIu64 ", %" PRIu64
+                           " entries to apply at the next start",
                            c->consistent_index, c->log_last - c->consistent_index);
     }
 }

@@ -44,7 +44,7 @@ static void check_lease_of(struct db_check *d, const struct offline__rev *rev, i
     const struct backend *b = offline_db_face(d->db);
     if (b->get(d->read, TABLE_LEASE, bytes_of(id, sizeof id), &v) != E_NOTFOUND) return;
     offline__check_say(d->c, OFFLINE_WARNING, "db",
-                       "table key: revision %" PRId64 " names lease %016" PRIx64
+                       "table key: revision %" PRId64 " refers to lease %016" PRIx64
                        ", which does not exist",
                        rev->main, (uint64_t)lease);
 }
@@ -76,9 +76,10 @@ static int check_key_row(struct db_check *d, struct bytes key, struct bytes valu
     }
     d->last = rev.main;
     if (kv.key.len == 0) return 0; /* the mark of `--bump-revision` */
-    if (!rev.tomb && kv.mod_revision != rev.main) bad_row(d, rev.main, "its KeyValue says another");
+    if (!rev.tomb && kv.mod_revision != rev.main)
+        bad_row(d, rev.main, "its KeyValue has a different mod revision");
     if (!rev.tomb && (kv.create_revision > rev.main || kv.create_revision < 1 || kv.version < 1)) {
-        bad_row(d, rev.main, "created later than changed, or without a version");
+        bad_row(d, rev.main, "invalid create revision or version");
     }
     if (kv.lease != 0) check_lease_of(d, &rev, kv.lease);
     return keep(d, &rev, &kv);
@@ -90,7 +91,8 @@ static void check_lease_row(struct db_check *d, struct bytes key, struct bytes v
     char text[96];
     bool good = key.len == 8 && pb_lease_decode(value, &lease) == 0;
     if (good && (uint64_t)lease.id == endian_load_be64(key.data)) return;
-    (void)snprintf(text, sizeof text, "table lease: row %" PRIu64 " is no lease of its key",
+    (void)snprintf(text, sizeof text,
+                   "table lease: row %" PRIu64 " is invalid or does not match its key",
                    d->row_count[TABLE_LEASE]);
     bad(d, text);
 }
@@ -129,14 +131,15 @@ static struct history history_of(struct bytes r)
 
 static const char *does_not_follow(const struct history *before, const struct history *now)
 {
-    if (now->tomb) return before->tomb ? "it deletes a key that was deleted before" : NULL;
+    if (now->tomb) return before->tomb ? "it deletes a key that is already deleted" : NULL;
     if (before->tomb) {
-        return now->version == 1 && now->create == now->main ? NULL
-                                                             : "a new key does not begin anew";
+        return now->version == 1 && now->create == now->main
+                   ? NULL
+                   : "a re-created key does not start at version 1";
     }
     return now->version == before->version + 1 && now->create == before->create
                ? NULL
-               : "its version does not follow the key's row before";
+               : "its version does not follow the key's previous version";
 }
 
 static int check_histories(struct db_check *d)
@@ -174,7 +177,7 @@ static int check_meta(struct db_check *d)
     if (rc < 0) return rc == E_CORRUPT ? 0 : rc;
     if (marks.scheduled > marks.finished) {
         offline__check_say(d->c, OFFLINE_WARNING, "db",
-                           "a compaction at %" PRId64 " is not finished; the next start does that",
+                           "a compaction at %" PRId64 " is not finished; the next start resumes it",
                            marks.scheduled);
     }
     struct membership *m = NULL;
@@ -191,7 +194,7 @@ static void sum_up(struct db_check *d)
                            d->row_faults - ROW_FAULTS_MAX);
     }
     offline__check_say(d->c, OFFLINE_SOUND, "db",
-                       "looked at: revision %" PRId64 ", %" PRIu64 " rows of keys, %" PRIu64
+                       "checked: revision %" PRId64 ", %" PRIu64 " key revisions, %" PRIu64
                        " leases, %" PRIu64 " members, consistent index %" PRIu64,
                        d->last, d->row_count[TABLE_KEY], d->row_count[TABLE_LEASE],
                        d->row_count[TABLE_MEMBERS], d->c->consistent_index);

@@ -41,15 +41,16 @@ static int check_snap_files(struct log_check *l, const char *dir, struct errmsg 
             offline__check_say(l->c, OFFLINE_FAULT, "snap", "%s: %s", list.names[i].text,
                                why.text[0] != '\0' ? why.text : err_text(read));
         } else if (s.index != list.names[i].index || s.term != list.names[i].term) {
-            offline__check_say(l->c, OFFLINE_FAULT, "snap", "%s holds another snapshot",
+            offline__check_say(l->c, OFFLINE_FAULT, "snap",
+                               "%s contains a different snapshot than its name says",
                                list.names[i].text);
         } else if (l->c->has_log && !named(l, &list.names[i])) {
-            offline__check_say(l->c, OFFLINE_WARNING, "snap", "%s: no record of the log names it",
+            offline__check_say(l->c, OFFLINE_WARNING, "snap", "%s: no WAL record refers to it",
                                list.names[i].text);
         }
         snap_deinit(&s);
     }
-    offline__check_say(l->c, OFFLINE_SOUND, "snap", "looked at: %zu files", list.count);
+    offline__check_say(l->c, OFFLINE_SOUND, "snap", "checked: %zu files", list.count);
     snap_list_deinit(&list);
     return rc;
 }
@@ -63,10 +64,10 @@ static void sum_up(struct offline__check *c, const struct offline_wal_report *r)
         offline__check_say(c, torn ? OFFLINE_WARNING : OFFLINE_FAULT, "wal",
                            "%s, offset %" PRIu64 ": %s: %s%s", r->file, r->offset,
                            offline_wal_fault_name(r->fault), r->words,
-                           torn ? "; the next start cuts it off" : "");
+                           torn ? "; the next start truncates it" : "");
     }
     offline__check_say(c, OFFLINE_SOUND, "wal",
-                       "looked at: %" PRIu64 " records, entries %" PRIu64 " to %" PRIu64
+                       "checked: %" PRIu64 " records, entries %" PRIu64 " to %" PRIu64
                        ", term %" PRIu64 ", commit %" PRIu64,
                        r->all.records, r->all.first_index, r->last_index, r->state.term,
                        r->state.commit);

@@ -86,8 +86,8 @@ static int check_alone(struct offline__target *t, struct errmsg *em)
     int rc = count_members(t->db, &members, em);
     if (rc < 0 || members <= 1) return rc;
     errmsg_set(em,
-               "%s is the store of one of %u members: compacted alone it would differ from the "
-               "others; ask the running cluster (etcdctl compaction)",
+               "%s belongs to a cluster of %u members, and compacting one store would make them "
+               "differ; compact the running cluster (etcdctl compaction)",
                t->path, members);
     return E_UNSUPPORTED;
 }

@@ -42,7 +42,7 @@ int offline__target_check(struct offline__target *t, const struct offline_scan *
     int rc = offline_db_check_digest(t->db, em);
     if (rc == 0) rc = offline_db_scan(t->db, &scan, em);
     if (rc == 0 && other > 0) {
-        errmsg_set(em, "%s holds tables that are none of etcd's", t->path);
+        errmsg_set(em, "%s contains unknown buckets", t->path);
         return E_UNSUPPORTED;
     }
     return rc;
@@ -72,5 +72,5 @@ int offline__target_replace(struct offline__target *t, const struct offline__cop
         return wal_fs_fail(em, rc, "rename", temp);
     }
     rc = d->sync_dir(d->arg, folder.text);
-    return rc < 0 ? wal_fs_fail(em, rc, "sync folder", folder.text) : 0;
+    return rc < 0 ? wal_fs_fail(em, rc, "sync directory", folder.text) : 0;
 }

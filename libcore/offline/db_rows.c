@@ -41,11 +41,11 @@ int offline__row(struct bytes key, struct bytes value, struct offline__rev *rev,
                  struct errmsg *em)
 {
     if (offline__rev_parse(key, rev) < 0) {
-        errmsg_set(em, "table key: a row has no revision for its key");
+        errmsg_set(em, "table key: a row's key is not a valid revision");
         return E_CORRUPT;
     }
     if (pb_kv_decode(value, kv) < 0) {
-        errmsg_set(em, "table key: the row of revision %lld/%llu holds no KeyValue",
+        errmsg_set(em, "table key: the row of revision %lld/%llu is not a valid KeyValue",
                    (long long)rev->main, (unsigned long long)rev->sub);
         return E_CORRUPT;
     }
@@ -79,7 +79,7 @@ int offline__meta_rev(const struct offline_db *db, const char *name, int64_t *ou
     bool found = false;
     int rc = meta_get(db, name, raw, sizeof raw, &found, em);
     if (rc == 0 && found) rc = offline__rev_parse(bytes_of(raw, sizeof raw), &rev);
-    if (rc == E_CORRUPT) errmsg_set(em, "table meta: %s is no revision", name);
+    if (rc == E_CORRUPT) errmsg_set(em, "table meta: %s is not a valid revision", name);
     if (rc == 0) *out = rev.main;
     return rc;
 }

@@ -45,9 +45,10 @@ static int check_backlog(const struct downgrade *d, struct errmsg *em)
     struct offline_backlog backlog;
     int rc = offline_log_backlog(d->o, d->dir->wal, d->applied.index, &backlog, em);
     if (rc < 0 || !backlog.sets_version) return rc;
-    errmsg_set(
-        em, "the log in %s sets a version that is not applied yet: start and stop the member once",
-        d->dir->wal);
+    errmsg_set(em,
+               "the WAL in %s has a version change that is not applied yet: start and stop the "
+               "member once",
+               d->dir->wal);
     return E_UNSUPPORTED;
 }
 
@@ -83,7 +84,8 @@ static int write_snapshot(const struct downgrade *d, struct errmsg *em)
     int rc = node_conf_of_members(d->members, &conf);
     if (rc == 0) rc = wal_open_repair(&o, d->dir->wal, d->applied, &contents, NULL, &w, em);
     if (rc == 0 && contents.last_index < d->applied.index && !contents.start_found) {
-        errmsg_set(em, "the log in %s ends before what the store has applied", d->dir->wal);
+        errmsg_set(em, "the WAL in %s ends before the last entry that the store has applied",
+                   d->dir->wal);
         rc = E_CORRUPT;
     }
     if (rc == 0) rc = write_snap_file(d, &conf, em);
@@ -108,7 +110,7 @@ static int lower(struct downgrade *d, struct convert_version to, bool dry_run, s
     char text[VERSION_BYTES];
     if (membership_count(d->members) > 1) {
         errmsg_set(em,
-                   "%s is the store of one of %zu members, which share one version: downgrade the "
+                   "%s belongs to a cluster of %zu members, which share one version: downgrade the "
                    "running cluster (etcdctl downgrade)",
                    d->store.path, membership_count(d->members));
         return E_UNSUPPORTED;

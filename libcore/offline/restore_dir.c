@@ -81,7 +81,7 @@ static int sweep_log(const struct offline_opts *o, const char *dir, struct errms
 {
     if (o->disk->list(o->disk->arg, dir, is_foreign, NULL) <= 0)
         return wal_fs_remove_dir(o->disk, o->alloc, dir, em);
-    errmsg_set(em, "\"%s\" is in the way, and holds more than a log: move it away", dir);
+    errmsg_set(em, "\"%s\" already exists and contains more than a WAL: move it away", dir);
     return E_EXIST;
 }
 
@@ -194,7 +194,7 @@ static int sync_parent(const struct disk *disk, const char *path, struct errmsg 
     int rc = wal_fs_parent(path, &parent, em);
     if (rc < 0) return rc;
     rc = disk->sync_dir(disk->arg, parent.text);
-    return rc < 0 ? wal_fs_fail(em, rc, "sync folder", parent.text) : 0;
+    return rc < 0 ? wal_fs_fail(em, rc, "sync directory", parent.text) : 0;
 }
 
 static int move(const struct disk *disk, const char *from, const char *to, struct errmsg *em)
@@ -208,7 +208,7 @@ int offline__restore_dir_place(struct offline__restore_dir *d, struct errmsg *em
     const struct disk *disk = d->o->disk;
     int rc = disk->sync_dir(disk->arg, d->snap);
     if (rc == 0) rc = disk->sync_dir(disk->arg, d->building);
-    if (rc < 0) return wal_fs_fail(em, rc, "sync folder", d->building);
+    if (rc < 0) return wal_fs_fail(em, rc, "sync directory", d->building);
     if (d->wal_final[0] != '\0') {
         rc = move(disk, d->wal, d->wal_final, em);
         d->wal_placed = rc == 0;

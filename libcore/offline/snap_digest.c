@@ -42,6 +42,6 @@ int offline_snap_digest(const struct disk *d, const struct alloc *a, struct disk
     struct offline_digests both;
     int rc = offline_snap_digests(d, a, f, size_bytes, &both);
     if (rc < 0 || memcmp(both.stored, both.computed, SHA256_BYTES) == 0) return rc;
-    errmsg_set(em, "the SHA-256 behind the snapshot is not that of its content");
+    errmsg_set(em, "snapshot checksum mismatch (SHA-256)");
     return E_CORRUPT;
 }

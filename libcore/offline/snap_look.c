@@ -41,7 +41,7 @@ static int compare(const struct offline_snap *s, struct errmsg *em)
         for (size_t i = 0; i < lists[l].count; i++) {
             const struct member *m = membership_find(s->members, lists[l].data[i]);
             if (m != NULL && m->is_learner == (l == 1)) continue;
-            errmsg_set(em, "conf state has %s %" PRIx64 ", the members have not",
+            errmsg_set(em, "conf state has %s %" PRIx64 ", but the member list does not",
                        l == 0 ? "voter" : "learner", lists[l].data[i]);
             return E_CORRUPT;
         }

@@ -78,7 +78,7 @@ static int on_attributes(struct tree *t, const struct level *node, uint64_t id, 
     struct member *m;
     int rc = unquote(t, node->value, &json);
     if (rc == 0) rc = member_decode(json, &t->arena, &c, NULL);
-    if (rc == E_INVAL || rc == E_CORRUPT) return bad(t, "no attributes of a member in", node->path);
+    if (rc == E_INVAL || rc == E_CORRUPT) return bad(t, "invalid member attributes in", node->path);
     if (rc == 0) rc = member_of(t, id, &m);
     if (rc < 0) return rc;
     if (raft) {
@@ -108,7 +108,7 @@ static int on_member(struct tree *t, const struct level *node, struct bytes rest
     struct member *m;
     uint64_t id;
     struct bytes name = slash == NULL ? rest : bytes_of(rest.data, (size_t)(slash - rest.data));
-    if (member_id_parse(name, &id) < 0) return bad(t, "no id of a member in", node->path);
+    if (member_id_parse(name, &id) < 0) return bad(t, "invalid member ID in", node->path);
     if (slash == NULL) return member_of(t, id, &m);
     struct bytes leaf = bytes_of(slash, rest.len - name.len);
     if (bytes_eq(leaf, bytes_str("/raftAttributes"))) return on_attributes(t, node, id, true);
@@ -123,7 +123,7 @@ static int on_node(struct tree *t, const struct level *node)
     uint64_t id;
     if (below(node->path, "/0/members/", &rest)) return on_member(t, node, rest);
     if (below(node->path, "/0/removed_members/", &rest)) {
-        if (member_id_parse(rest, &id) < 0) return bad(t, "no id of a member in", node->path);
+        if (member_id_parse(rest, &id) < 0) return bad(t, "invalid member ID in", node->path);
         return buf_put(&t->removed, &id, sizeof id);
     }
     if (bytes_eq(node->path, bytes_str("/0/version"))) return unquote(t, node->value, &t->version);
@@ -190,7 +190,7 @@ static int read_top(struct tree *t, struct json_reader *r)
         if (rc < 0) return rc;
     }
     if (rc == 0) rc = json_next(r, &k); /* nothing stands behind it */
-    if (rc == 0 && !root) return bad(t, "there is no", bytes_str("Root"));
+    if (rc == 0 && !root) return bad(t, "missing", bytes_str("Root"));
     return rc;
 }
 
@@ -219,7 +219,7 @@ int offline_tree_read(const struct alloc *alloc, struct bytes json, struct membe
     if (rc == 0) rc = build(&t, out);
     bool malformed = rc == E_INVAL || (rc == E_TOOBIG && json_offset(&r) < json.len);
     if (malformed) {
-        errmsg_set(&why, "no v2 tree: bad JSON at byte %zu", json_offset(&r));
+        errmsg_set(&why, "invalid v2 store: bad JSON at byte %zu", json_offset(&r));
         rc = E_CORRUPT;
     }
     if (rc < 0) errmsg_set(em, "%s", why.text[0] == '\0' ? err_text(rc) : why.text);

@@ -53,7 +53,7 @@ static int file_bytes(const struct pass *p, const char *name, uint64_t *out, str
     int rc = wal_fs_join(p->dir, name, &path, em);
     if (rc < 0) return rc;
     rc = p->o->disk->stat(p->o->disk->arg, path.text, &st);
-    if (rc < 0) return wal_fs_fail(em, rc, "look at", path.text);
+    if (rc < 0) return wal_fs_fail(em, rc, "stat", path.text);
     *out = st.size_bytes;
     return 0;
 }
@@ -151,10 +151,11 @@ static int chain_fault(struct pass *p, const struct wal_view *v, const struct er
     bool head = v->type == WAL_CRC && v->offset == 0 && p->at > 0;
     if (head && p->before_file > p->before_used) {
         place(p->report, p, p->at - 1, p->before_used);
-        return offline__fault(p->report, OFFLINE_WAL_ZEROS,
-                              "the segment ends here with zeros, %" PRIu64
-                              " bytes before its end, but the next one continues another record",
-                              p->before_file - p->before_used);
+        return offline__fault(
+            p->report, OFFLINE_WAL_ZEROS,
+            "the last %" PRIu64
+            " bytes of the segment are zeros, but the next segment expects more records",
+            p->before_file - p->before_used);
     }
     place(p->report, p, p->at, v->offset);
     return offline__fault(p->report, OFFLINE_WAL_CRC, "%.*s", without_place(why), why->text);
@@ -169,9 +170,9 @@ static int reader_fault(struct pass *p, int rc, const struct wal_view *v, const 
     switch (rc) {
     case E_EOF:
         if (last)
-            return offline__fault(p->report, OFFLINE_WAL_TORN, "the last record is not complete");
+            return offline__fault(p->report, OFFLINE_WAL_TORN, "the last record is incomplete");
         return offline__fault(p->report, OFFLINE_WAL_SHORT,
-                              "the segment ends inside a record, though it is not the last");
+                              "the segment ends inside a record, but is not the last segment");
     case E_CORRUPT:
         return offline__fault(p->report, OFFLINE_WAL_PARSE, "%.*s", without_place(why), why->text);
     case E_TOOBIG:
@@ -223,8 +224,7 @@ static int finish(struct pass *p, struct errmsg *em)
     if (out->fault == OFFLINE_WAL_START) place(out, p, 0, 0);
     if (out->fault == OFFLINE_WAL_SOUND && !out->has_metadata) {
         place(out, p, 0, 0);
-        (void)offline__fault(out, OFFLINE_WAL_HEAD,
-                             "the log does not say whose it is: no metadata");
+        (void)offline__fault(out, OFFLINE_WAL_HEAD, "the WAL has no metadata record");
     }
     if (out->state.commit > out->committed_index) out->committed_index = out->state.commit;
     if (p->rules.start_found > out->committed_index) out->committed_index = p->rules.start_found;
@@ -233,11 +233,11 @@ static int finish(struct pass *p, struct errmsg *em)
     bool hit = out->committed_index > out->last_index;
     if (hit && (out->fault == OFFLINE_WAL_TORN || out->fault == OFFLINE_WAL_SOUND)) {
         if (out->fault == OFFLINE_WAL_SOUND) place(out, p, p->at, p->sum.used_bytes);
-        (void)offline__fault(out, OFFLINE_WAL_LOST,
-                             "entries %" PRIu64 " to %" PRIu64
-                             " are damaged or gone, though they were committed, as %s shows",
-                             out->last_index + 1, out->committed_index,
-                             known == out->committed_index ? "the store" : "what lies behind them");
+        (void)offline__fault(
+            out, OFFLINE_WAL_LOST,
+            "committed entries %" PRIu64 " to %" PRIu64 " are damaged or missing, according to %s",
+            out->last_index + 1, out->committed_index,
+            known == out->committed_index ? "the store" : "the records after them");
     }
     return 0;
 }

@@ -484,8 +484,7 @@ static int newest_snap(const struct offline__dump *d, const struct snap_opts *so
         struct wal_path path;
         rc = wal_fs_join(d->o->snap_dir, l.names[i].text, &path, em);
         if (rc == 0) rc = snap_read(so, path.text, out, em);
-        if (rc < 0)
-            offline__dump_say(d, "Warning: passed over %s: %s", l.names[i].text, err_text(rc));
+        if (rc < 0) offline__dump_say(d, "Warning: skipped %s: %s", l.names[i].text, err_text(rc));
     }
     snap_list_deinit(&l);
     return rc < 0 && rc != E_NOMEM ? E_SNAP_NONE : rc;

@@ -38,7 +38,7 @@ static int hold(const struct offline_wal_fix *f, const char *path, struct disk_f
     }
     d->close(d->arg, file);
     if (rc != E_LOCKED) return wal_fs_fail(em, rc, "lock", path);
-    errmsg_set(em, "\"%s\" is held by a running server: stop it first", path);
+    errmsg_set(em, "\"%s\" is in use by a running server: stop it first", path);
     return rc;
 }
 

@@ -78,11 +78,11 @@ static int entry_place(struct offline__rules *r, const struct pb_entry *e)
     if (e->index == 0 || e->index > r->last + 1)
         return offline__fault(out, OFFLINE_WAL_HOLE,
                               "entry %" PRIu64 " follows entry %" PRIu64
-                              ": those between are missing",
+                              ": the entries between them are missing",
                               e->index, r->last);
     if (r->has_state && e->index <= out->state.commit)
         return offline__fault(out, OFFLINE_WAL_COMMIT,
-                              "entry %" PRIu64 " comes again, though all up to %" PRIu64
+                              "entry %" PRIu64 " is overwritten, although entries up to %" PRIu64
                               " were committed",
                               e->index, out->state.commit);
     return 0;
@@ -100,7 +100,8 @@ static int on_entry(struct offline__rules *r, const struct wal_view *v)
     uint64_t before = term_at(r, e.index - 1);
     if (e.term < before)
         return offline__fault(out, OFFLINE_WAL_TERM,
-                              "entry %" PRIu64 " has term %" PRIu64 ", the one before it %" PRIu64,
+                              "entry %" PRIu64 " has term %" PRIu64
+                              ", but the previous entry has term %" PRIu64,
                               e.index, e.term, before);
     rc = runs_add(r, e.index, e.term);
     if (rc < 0) return rc;
@@ -147,8 +148,8 @@ static int on_snapshot(struct offline__rules *r, const struct wal_view *v)
     bool replaces = term != 0 && term != s.term; /* as a leader's may, what was not committed */
     if (replaces && s.index <= out->state.commit)
         return offline__fault(out, OFFLINE_WAL_SNAPSHOT,
-                              "snapshot of index %" PRIu64 " has term %" PRIu64
-                              ", the entry has %" PRIu64,
+                              "the snapshot at index %" PRIu64 " has term %" PRIu64
+                              ", but the entry has term %" PRIu64,
                               s.index, s.term, term);
     r->any_snapshot = true;
     if (s.index > r->start_found) r->start_found = s.index;
@@ -167,7 +168,8 @@ static int on_metadata(struct offline__rules *r, const struct wal_view *v)
         return offline__fault(out, OFFLINE_WAL_PARSE, "metadata does not parse");
     if (out->has_metadata && (m.node_id != out->node_id || m.cluster_id != out->cluster_id))
         return offline__fault(out, OFFLINE_WAL_METADATA,
-                              "member %" PRIx64 " of cluster %" PRIx64 ", before it member %" PRIx64
+                              "member %" PRIx64 " of cluster %" PRIx64
+                              ", but earlier segments belong to member %" PRIx64
                               " of cluster %" PRIx64,
                               m.node_id, m.cluster_id, out->node_id, out->cluster_id);
     out->has_metadata = true;
@@ -179,7 +181,8 @@ static int on_metadata(struct offline__rules *r, const struct wal_view *v)
 int offline__rules_record(struct offline__rules *r, const struct wal_view *v)
 {
     if (r->report->all.records == 0 && v->type != WAL_CRC)
-        return offline__fault(r->report, OFFLINE_WAL_HEAD, "the first segment has no head");
+        return offline__fault(r->report, OFFLINE_WAL_HEAD,
+                              "the first segment has no header records");
     switch (v->type) {
     case WAL_METADATA: return on_metadata(r, v);
     case WAL_ENTRY: return on_entry(r, v);
@@ -195,16 +198,18 @@ int offline__rules_end(struct offline__rules *r)
     struct offline_wal_report *out = r->report;
     if (out->state.commit > r->last)
         return offline__fault(out, OFFLINE_WAL_COMMIT,
-                              "entries up to %" PRIu64 " were committed, the log ends at %" PRIu64,
+                              "entries up to %" PRIu64
+                              " were committed, but the WAL ends at %" PRIu64,
                               out->state.commit, r->last);
     if (out->committed_index > r->last)
         return offline__fault(out, OFFLINE_WAL_COMMIT,
-                              "the store holds entries up to %" PRIu64 ", the log ends at %" PRIu64,
+                              "the store has applied entries up to %" PRIu64
+                              ", but the WAL ends at %" PRIu64,
                               out->committed_index, r->last);
     if (r->start_needed > 0 && (!r->any_snapshot || r->start_found < r->start_needed))
         return offline__fault(out, OFFLINE_WAL_START,
                               "entries before %" PRIu64
-                              " are missing, and no snapshot record stands for them",
+                              " are missing, and no snapshot record covers them",
                               r->start_needed);
     return 0;
 }

@@ -98,7 +98,7 @@ int file_mkdir_all(const struct disk *d, const char *path, uint32_t mode, struct
     char part[PATH_BYTES_MAX];
     struct disk_stat st;
     size_t len = strlen(path);
-    if (len == 0 || len >= sizeof part) return fail("cannot make folder", path, E_INVAL, em);
+    if (len == 0 || len >= sizeof part) return fail("cannot create directory", path, E_INVAL, em);
     if (d->stat(d->arg, path, &st) == 0 && st.is_dir) return 0;
     memcpy(part, path, len + 1);
     int rc = 0;
@@ -106,7 +106,7 @@ int file_mkdir_all(const struct disk *d, const char *path, uint32_t mode, struct
         if (part[i] != '/' && part[i] != 0) continue;
         part[i] = 0;
         rc = mkdir_one(d, part, mode);
-        if (rc < 0) return fail("cannot make folder", part, rc, em);
+        if (rc < 0) return fail("cannot create directory", part, rc, em);
         part[i] = path[i];
     }
     return 0;
@@ -153,7 +153,7 @@ int file_write_atomic(const struct disk *d, const char *path, struct bytes conte
     }
     parent(path, dir);
     rc = d->sync_dir(d->arg, dir);
-    return rc == 0 ? 0 : fail("cannot sync folder of", path, rc, em);
+    return rc == 0 ? 0 : fail("cannot sync the directory of", path, rc, em);
 }
 
 int file_write_fd(int fd, struct bytes data)

@@ -122,7 +122,7 @@ int loop_new(const struct alloc *alloc, struct loop **out, struct errmsg *em)
         if (uv_rc < 0) (void)uv_loop_close(&l->uv);
     }
     if (uv_rc < 0) {
-        errmsg_set(em, "cannot make an event loop: %s", uv_strerror(uv_rc));
+        errmsg_set(em, "cannot create an event loop: %s", uv_strerror(uv_rc));
         alloc_free(alloc, l, sizeof *l);
         return from_uv(uv_rc);
     }

@@ -76,7 +76,7 @@ static int scan_packed(struct scan *s, const ProtobufCFieldDescriptor *fd, struc
     uint64_t each = (uint64_t)PB__ARRAY_FACTOR * pb__value_bytes(fd->type);
     while (r.at < r.end) {
         uint64_t value = 0;
-        if (pb__read_scalar(&r, fd->type, &value) < 0) return malformed(s, "a cut number");
+        if (pb__read_scalar(&r, fd->type, &value) < 0) return malformed(s, "a truncated number");
         int rc = charge(s, 1, each);
         if (rc < 0) return rc;
     }

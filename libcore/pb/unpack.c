@@ -189,7 +189,7 @@ int pb_unpack_opts(const ProtobufCMessageDescriptor *desc, struct bytes in,
     }
     ASSERT(arena->used_bytes - used_bytes <= cost.memory_bytes);
     if (rc < 0) {
-        errmsg_set(em, "%s takes more memory than there is", desc->name);
+        errmsg_set(em, "not enough memory to decode %s", desc->name);
         return rc;
     }
     *out = msg;

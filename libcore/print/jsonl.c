@@ -58,7 +58,7 @@ static int take_text(struct bytes raw, struct buf *scratch, struct bytes *out, s
     if (rc < 0) return rc;
     *out = bytes_of(scratch->data + before, scratch->len - before);
     if (escapes && replacements(raw, true) != replacements(*out, false))
-        return bad(em, "half a surrogate pair in a string");
+        return bad(em, "an unpaired surrogate in a string");
     return 0;
 }
 
@@ -76,7 +76,7 @@ static int take_lease(struct bytes raw, int64_t *out, struct errmsg *em)
     uint64_t id = 0;
     struct errmsg cause;
     if (text_parse_uint(raw, 16, &id, &cause) < 0)
-        return bad(em, "bad lease, expecting an id in hexadecimal");
+        return bad(em, "bad lease, expecting a hexadecimal ID");
     *out = (int64_t)id;
     return 0;
 }
@@ -85,7 +85,7 @@ static int take_member(enum member m, const struct json_token *t, struct buf *sc
                        struct cli_pair *out, struct errmsg *em)
 {
     if (t->kind != JSON_STRING) {
-        errmsg_set(em, "\"%s\" is no string", NAMES[m]);
+        errmsg_set(em, "\"%s\" is not a string", NAMES[m]);
         return E_INVAL;
     }
     switch (m) {
@@ -146,11 +146,11 @@ int cli_jsonl_pair(struct bytes line, struct buf *scratch, struct cli_pair *out,
     em->text[0] = '\0';
     json_init(&r, line);
     rc = json_next(&r, &t);
-    if (rc == 0 && t.kind != JSON_OBJECT) return bad(em, "no JSON object");
+    if (rc == 0 && t.kind != JSON_OBJECT) return bad(em, "not a JSON object");
     if (rc == 0) rc = take_members(&r, scratch, &pair, &seen, em);
     if (rc == 0) rc = json_next(&r, &t);
     if (rc < 0 && em->text[0] == '\0') {
-        errmsg_set(em, "no JSON, at byte %zu", json_offset(&r));
+        errmsg_set(em, "invalid JSON at byte %zu", json_offset(&r));
         return E_INVAL;
     }
     if (rc < 0) return rc;

@@ -64,10 +64,11 @@ int cli_check_nulls(struct bytes key, struct bytes value, bool prints_key, bool 
     cli_out_init(&name, &os_heap, -1);
     cli_put_quoted(&name, bytes_of(key.data, key.len < NAME_BYTES_MAX ? key.len : NAME_BYTES_MAX));
     cli_put_bytes(&name, bytes_of("", 1));
-    int status = cli_fail(
-        em, CLI_ERROR, "the %s %s%s holds a zero byte, as --null puts it behind each: use -w jsonl",
-        in_key ? "key" : "value of", name.rc < 0 ? "" : (const char *)name.buf.data,
-        key.len > NAME_BYTES_MAX ? "..." : "");
+    int status =
+        cli_fail(em, CLI_ERROR,
+                 "the %s %s%s contains NUL, which --null uses as the terminator: use -w jsonl",
+                 in_key ? "key" : "value of", name.rc < 0 ? "" : (const char *)name.buf.data,
+                 key.len > NAME_BYTES_MAX ? "..." : "");
     cli_out_deinit(&name);
     return status;
 }

@@ -158,7 +158,7 @@ void raft__hup(struct raft *r, enum raft__campaign kind)
         return;
     }
     if (r->term >= RAFT_TERM_MAX) {
-        raft__log_line(r, LOG_WARN, "%" PRIx64 " cannot campaign: no term is left behind %" PRIu64,
+        raft__log_line(r, LOG_WARN, "%" PRIx64 " cannot campaign: no term is left after %" PRIu64,
                        r->opts.id, r->term);
         return;
     }
@@ -443,7 +443,7 @@ static int restored_valid(const struct raft_restored *in, struct errmsg *em)
         if (e->index != at + 1 || e->term < term) {
             errmsg_set(em,
                        "log entry %zu has index %" PRIu64 " and term %" PRIu64
-                       " behind index %" PRIu64 " and term %" PRIu64,
+                       " after index %" PRIu64 " and term %" PRIu64,
                        i, e->index, e->term, at, term);
             return E_CORRUPT;
         }

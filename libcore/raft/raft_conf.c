@@ -385,7 +385,7 @@ int raft__conf_restore(struct raft__tracker *t, const struct alloc *alloc, raft_
         if (rc == 0) rc = raft__conf_enter_joint(t, alloc, last, cs->auto_leave, in, n, em);
     }
     if (rc == 0 && !raft_conf_state_eq(cs, &t->conf)) {
-        errmsg_set(em, "conf state contradicts itself");
+        errmsg_set(em, "conf state is inconsistent");
         rc = E_INVAL;
     }
     return rc;

@@ -209,7 +209,7 @@ static void peer_append_resp(struct raft *r, struct raft__progress *pr,
         /* It acknowledges what we never had: a member of another cluster, or one whose disk was exchanged. */
         raft__log_line(r, LOG_ERROR,
                        "%" PRIx64 " ignored MsgAppResp from %" PRIx64 " for index %" PRIu64
-                       " behind the last index %" PRIu64,
+                       " beyond the last index %" PRIu64,
                        r->opts.id, m->from, m->index, raft__log_last(&r->log));
     } else {
         append_accepted(r, pr, m);

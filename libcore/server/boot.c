@@ -93,7 +93,7 @@ static int find_snapshot(struct server *s, struct start *st, struct errmsg *em)
     const struct wal_snapshot guess = guess_snapshot(s);
     int rc = wal_survey(&s->wal.opts, s->dir.wal, &guess, &st->log, em);
     if (rc < 0) {
-        errmsg_prefix(em, "cannot read the log in %s", s->dir.wal);
+        errmsg_prefix(em, "cannot read the WAL in %s", s->dir.wal);
         return rc;
     }
     if (st->log.snapshot_count > 0) st->snapshot = st->log.snapshots[st->log.snapshot_count - 1];
@@ -112,7 +112,7 @@ static int open_log(struct server *s, struct start *st, struct errmsg *em)
     if (st->log.repaired) LOG(s->log, LOG_INFO, "repaired WAL", LOGF_STR("path", s->dir.wal));
     struct pb_metadata meta;
     if (pb_metadata_decode(bytes_of(st->contents.metadata, st->contents.metadata_len), &meta) < 0) {
-        errmsg_set(em, "the log in %s has no readable metadata", s->dir.wal);
+        errmsg_set(em, "the WAL in %s has no readable metadata", s->dir.wal);
         return E_CORRUPT;
     }
     s->member_id = meta.node_id;
@@ -151,15 +151,14 @@ static int rebuild_store(struct server *s, struct start *st, struct errmsg *em)
     if (rc < 0) return rc;
     if (!whole) {
         errmsg_set(em,
-                   "the store %s is missing or damaged (%s) and the log in %s does not hold every "
-                   "change; restore "
-                   "a snapshot with etcd-utl snapshot restore",
+                   "the store %s is missing or damaged (%s) and the WAL in %s is not complete "
+                   "enough to rebuild it; restore a snapshot with etcd-utl snapshot restore",
                    s->dir.db, why.text[0] != '\0' ? why.text : "no such file", s->dir.wal);
         return E_CORRUPT;
     }
     rc = set_aside(s, em);
     if (rc < 0) return rc;
-    LOG(s->log, LOG_WARN, "the store is missing or damaged; building it from the log",
+    LOG(s->log, LOG_WARN, "the store is missing or damaged; rebuilding it from the WAL",
         LOGF_STR("path", s->dir.db), LOGF_STR("reason", why.text));
     st->rebuild = true;
     st->snapshot = (struct wal_snapshot){0, 0};
@@ -175,9 +174,10 @@ static int open_new_store(struct server *s, struct start *st, struct errmsg *em)
     bool used = st->store.consistent_index > 0 || mvcc_revision(s->mvcc) > 1 ||
                 membership_count(st->store.members) > 0;
     if (!used) return 0;
-    errmsg_set(em,
-               "%s holds data, but there is no log in %s; move the data dir away, or restore it",
-               s->dir.db, s->dir.wal);
+    errmsg_set(
+        em,
+        "%s contains data, but there is no WAL in %s; move the data directory away, or restore it",
+        s->dir.db, s->dir.wal);
     return E_EXIST;
 }
 
@@ -243,7 +243,8 @@ static int check_versions(const struct server *s, const struct start *st, struct
     char text[32];
     snprintf(text, sizeof text, "%.*s", (int)cluster.len, (const char *)cluster.data);
     if (sscanf(text, "%u.%u", &major, &minor) == 2 && (major > 3 || (major == 3 && minor > 7))) {
-        errmsg_set(em, "invalid downgrade: the cluster has version %s and this server speaks 3.7",
+        errmsg_set(em,
+                   "invalid downgrade: the cluster has version %s and this server has version 3.7",
                    text);
         return E_UNSUPPORTED;
     }
@@ -273,9 +274,9 @@ static int check_same_member(const struct server *s, struct start *st, struct er
     if (rc < 0) return rc;
     if (st->first.own_id == s->member_id && st->first.cluster_id == s->cluster_id) return 0;
     errmsg_set(em,
-               "the log in %s was made for member %" PRIx64
-               " and holds nothing yet, but the flags name member "
-               "%" PRIx64 "; start with the flags it was made with, or remove it",
+               "the empty WAL in %s belongs to member %" PRIx64
+               ", but the flags describe member %" PRIx64
+               "; start with the original flags, or remove the WAL",
                s->dir.wal, s->member_id, st->first.own_id);
     return E_CONFIG;
 }
@@ -419,7 +420,7 @@ static int boot(struct server *s, struct start *st, struct errmsg *em)
     snprintf(ballast, sizeof ballast, "%s/ballast", s->dir.member);
     struct errmsg why = {""};
     if (backend_ballast_create(s->disk, ballast, BALLAST_BYTES, &why) < 0) {
-        LOG(s->log, LOG_WARN, "cannot keep space in reserve", LOGF_STR("error", why.text));
+        LOG(s->log, LOG_WARN, "cannot reserve disk space", LOGF_STR("error", why.text));
     }
     rc = server__boot_defragment(s, em);
     return rc < 0 ? rc : make_heart(s, st, em);
@@ -444,7 +445,7 @@ void server__unboot(struct server *s)
     /* Whatever was acknowledged was synced before; a failure here is worth a line, and no more. */
     struct errmsg em = {""};
     if (wal_close(s->wal.files, &em) < 0)
-        LOG(s->log, LOG_ERROR, "cannot close the log", LOGF_STR("error", em.text));
+        LOG(s->log, LOG_ERROR, "cannot close the WAL", LOGF_STR("error", em.text));
     server__store_close(s);
     membership_unref(s->face.members);
     alarm_unref(s->face.alarms);

@@ -35,7 +35,7 @@ static int on_progress(void *arg, uint64_t done_bytes, uint64_t total_bytes)
     uint64_t now = now_ns(c->s);
     if (now - c->told_ns < PROGRESS_NS) return 0;
     c->told_ns = now;
-    LOG(c->s->log, LOG_INFO, "converting the store of upstream etcd",
+    LOG(c->s->log, LOG_INFO, "converting the store from bbolt to LMDB",
         LOGF_UINT("done-bytes", done_bytes), LOGF_UINT("total-bytes", total_bytes));
     return 0;
 }
@@ -51,11 +51,11 @@ static int convert(struct server *s, bool fresh, struct errmsg *em)
     int rc = fresh ? server__convert_check(s, s->dir.db, em) : 0;
     if (rc == 0) rc = convert_dir_to_lmdb(&o, &changed, &result, em);
     if (rc < 0) {
-        errmsg_prefix(em, "cannot convert the store of upstream etcd");
+        errmsg_prefix(em, "cannot convert the store from bbolt to LMDB");
         return rc;
     }
     if (!changed) return 0;
-    LOG(s->log, LOG_INFO, "converted the store of upstream etcd", LOGF_STR("path", s->dir.db),
+    LOG(s->log, LOG_INFO, "converted the store from bbolt to LMDB", LOGF_STR("path", s->dir.db),
         LOGF_UINT("revisions", result.row_count[TABLE_KEY]), LOGF_UINT("bytes", result.bytes),
         LOGF_DURATION("took", (int64_t)(now_ns(s) - c.start_ns)));
     return 0;
@@ -87,7 +87,7 @@ static int put_in_place(struct server *s, const char *from, struct errmsg *em)
         errmsg_set(em, "cannot rename %s to %s: %s", temp, s->dir.db, err_text(rc));
         return rc;
     }
-    LOG(s->log, LOG_INFO, "put the store that a leader sent in its place", LOGF_STR("from", from),
+    LOG(s->log, LOG_INFO, "installed the store received from the leader", LOGF_STR("from", from),
         LOGF_STR("path", s->dir.db));
     (void)d->unlink(
         d->arg, from); /* one that stays is behind the store now, and so never looked at again */
@@ -117,7 +117,7 @@ static int adopt(struct server *s, struct errmsg *em)
     if (rc == E_NOENT) return 0; /* then the start is refused for what it lacks */
     if (rc == 0) rc = server__convert_check(s, path, em);
     if (rc == 0) rc = put_in_place(s, path, em);
-    if (rc < 0) errmsg_prefix(em, "cannot use the store that a leader sent, %s", path);
+    if (rc < 0) errmsg_prefix(em, "cannot use the store received from the leader, %s", path);
     return rc;
 }
 

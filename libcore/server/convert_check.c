@@ -31,7 +31,7 @@ static bool version_ok(const char *text)
 
 static int read_failed(const struct server *s, int rc, struct errmsg *em)
 {
-    errmsg_prefix(em, "cannot read the log in %s", s->dir.wal);
+    errmsg_prefix(em, "cannot read the WAL in %s", s->dir.wal);
     return rc;
 }
 
@@ -79,16 +79,16 @@ int server__check_reach(const char *store, uint64_t consistent_index, raft_index
         errmsg_set(em,
                    "the write-ahead log ends at index %" PRIu64
                    " but the store has applied index %" PRIu64
-                   ": the log has lost its end; restore the member from a backup, or remove it and "
-                   "add it anew",
+                   ": the end of the WAL is missing; restore the member from a backup, or remove "
+                   "it and add it again",
                    log_last, consistent_index);
         return E_CORRUPT;
     }
     if (snapshot <= consistent_index) return 0;
     errmsg_set(em,
                "failed to find database snapshot file (snap: snapshot file doesn't exist): %s is "
-               "at index %" PRIu64 " but the log begins at the snapshot of index %" PRIu64
-               "; restore the member from a backup, or remove it and add it anew",
+               "at index %" PRIu64 " but the WAL starts at the snapshot at index %" PRIu64
+               "; restore the member from a backup, or remove it and add it again",
                store, consistent_index, snapshot);
     return E_NOENT;
 }
@@ -115,7 +115,8 @@ static int check_content(const struct convert_peek *peek, struct errmsg *em)
         return E_UNSUPPORTED;
     }
     if (!version_ok(peek->cluster_version)) {
-        errmsg_set(em, "invalid downgrade: the cluster has version %s and this server speaks 3.7",
+        errmsg_set(em,
+                   "invalid downgrade: the cluster has version %s and this server has version 3.7",
                    peek->cluster_version);
         return E_UNSUPPORTED;
     }

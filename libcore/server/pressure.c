@@ -51,7 +51,7 @@ void server__note_quota(struct server *s, uint64_t bytes)
     if (warning == before) return;
     atomic_store(&s->pressure.quota_warning, (int)warning);
     if (warning > before) {
-        LOG(s->log, LOG_WARN, "the store comes near its quota; compact and defragment it",
+        LOG(s->log, LOG_WARN, "the store is approaching its quota; compact and defragment it",
             LOGF_UINT("percent", warning), LOGF_UINT("bytes", bytes),
             LOGF_INT("quota-size-bytes", quota),
             LOGF_BOOL("bytes-in-use", s->config->quota_backend_in_use));
@@ -63,12 +63,11 @@ void server__note_quota(struct server *s, uint64_t bytes)
 static void say(const struct server *s, enum rpc_shed shed, uint64_t used)
 {
     static const char *const TEXT[] = {
-        [RPC_SHED_NOTHING] = "memory is well below its limit again; nothing is refused",
-        [RPC_SHED_LARGE] = "memory comes near its limit; refusing new streams and watchers, and "
-                           "long ranges",
-        [RPC_SHED_GROWTH] = "memory has reached its limit; refusing what grows the store, too, and "
-                            "ending answers that nobody reads; "
-                            "delete keys and compact"};
+        [RPC_SHED_NOTHING] = "memory use is well below the limit again; accepting all requests",
+        [RPC_SHED_LARGE] = "memory use is approaching the limit; rejecting new streams, new "
+                           "watchers and large ranges",
+        [RPC_SHED_GROWTH] = "memory use has reached the limit; also rejecting requests that grow "
+                            "the store, and cancelling unread responses; delete keys and compact"};
     LOG(s->log, shed == RPC_SHED_NOTHING ? LOG_INFO : LOG_WARN, TEXT[shed],
         LOGF_UINT("used-bytes", used), LOGF_UINT("limit-bytes", s->config->memory_limit));
 }

@@ -86,7 +86,7 @@ static void on_lease(void *arg, struct bytes key, int64_t lease)
     int rc = lease_attach(s->apply.leases, lease, key);
     if (rc == E_NOMEM) (void)server__need(s, SIZE_MAX);
     if (rc == E_LEASE_NOT_FOUND) {
-        LOG(s->log, LOG_WARN, "a stored key names a lease that does not exist",
+        LOG(s->log, LOG_WARN, "a stored key refers to a lease that does not exist",
             LOGF_HEX("lease", (uint64_t)lease));
     }
 }

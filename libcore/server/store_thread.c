@@ -247,7 +247,7 @@ static void work_compact(struct work *w)
         rc = mvcc_compact_list(item->job, COMPACT_LIST_ROWS, &item->portion, &em);
     }
     if (rc < 0) {
-        errmsg_prefix(&em, "cannot list what a compaction removes");
+        errmsg_prefix(&em, "cannot list the revisions to compact");
         server__fatal(s, &em);
         return;
     }

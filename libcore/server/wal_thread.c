@@ -106,8 +106,8 @@ static void run(void *arg)
         struct errmsg em = {""};
         if (!failed && write_batch(s, &batch, &em) < 0) {
             failed = true;
-            errmsg_prefix(&em,
-                          "cannot write the log, and what is not in it must not be acknowledged");
+            errmsg_prefix(
+                &em, "cannot write the WAL; stopping so that no unwritten request is acknowledged");
             server__fatal(s, &em);
         }
         if (failed) {

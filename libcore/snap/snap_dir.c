@@ -205,7 +205,7 @@ int snap_db_release(const struct snap_opts *o, const char *dir, raft_index index
     struct below b = {.limit = index};
     buf_init(&b.found, o->alloc, WAL_FS_NAMES_MAX * sizeof index);
     int rc = snap_db_each(o, dir, note_below, &b);
-    if (rc < 0) wal_fs_fail(em, rc, "list folder", dir);
+    if (rc < 0) wal_fs_fail(em, rc, "list directory", dir);
     for (size_t at = 0; at < b.found.len && rc == 0; at += sizeof index) {
         raft_index one;
         memcpy(&one, b.found.data + at, sizeof one);

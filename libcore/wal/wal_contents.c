@@ -81,7 +81,7 @@ static int on_entry(struct wal_reader *r, const struct wal_view *v, raft_index s
         }
         uint64_t max = r->o.contents_bytes_max;
         int rc = entry_keep(c, &e, position, max == 0 ? WAL_CONTENTS_BYTES_MAX : max);
-        if (rc < 0) return bad(em, rc, v, "the log's entries do not fit into memory");
+        if (rc < 0) return bad(em, rc, v, "the WAL's entries do not fit in memory");
     } else {
         contents_drop_from(c, 0); /* those behind it were overwritten with it */
         c->start_term = e.index == start ? e.term : 0;

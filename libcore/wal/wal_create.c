@@ -29,7 +29,7 @@ static int first_segment(struct wal *w, const char *building, struct errmsg *em)
     if (rc == 0) rc = wal_sync(w, em);
     if (rc < 0) return rc;
     rc = w->o.disk->sync_dir(w->o.disk->arg, building);
-    return rc < 0 ? wal_fs_fail(em, rc, "sync folder", building) : 0;
+    return rc < 0 ? wal_fs_fail(em, rc, "sync directory", building) : 0;
 }
 
 /* "20060102.150405.999999": up to six digits of fraction, trailing zeros dropped. */
@@ -69,7 +69,7 @@ static int holds_leftovers_only(const struct wal_opts *o, const char *dir, struc
     struct wal_path path;
     struct wal_fs_names names = {0};
     int rc = o->disk->stat(o->disk->arg, dir, &st);
-    if (rc < 0) return rc == E_NOENT ? 0 : wal_fs_fail(em, rc, "look at", dir);
+    if (rc < 0) return rc == E_NOENT ? 0 : wal_fs_fail(em, rc, "stat", dir);
     rc = wal_fs_list(o->disk, o->alloc, dir, &names, em);
     for (size_t i = 0; i < names.count && rc == 0; i++) {
         bool ours = false;
@@ -78,7 +78,7 @@ static int holds_leftovers_only(const struct wal_opts *o, const char *dir, struc
         rc = wal_fs_join(dir, names.v[i], &path, em);
         if (rc == 0) rc = o->disk->stat(o->disk->arg, path.text, &st);
         if (rc == 0 && (!ours || st.is_dir)) {
-            errmsg_set(em, "cannot make a log in \"%s\": it holds \"%s\"", dir, names.v[i]);
+            errmsg_set(em, "cannot create a WAL in \"%s\": it contains \"%s\"", dir, names.v[i]);
             rc = E_EXIST;
         }
     }
@@ -97,7 +97,7 @@ static int publish(struct wal *w, const char *building, const char *parent, stru
     rc = d->sync_dir(d->arg, parent);
     if (rc == 0) return 0;
     set_aside(w);
-    return wal_fs_fail(em, rc, "sync folder", parent);
+    return wal_fs_fail(em, rc, "sync directory", parent);
 }
 
 static int build(struct wal *w, const char *building, struct errmsg *em)
@@ -124,7 +124,7 @@ static int name_places(const char *dir, struct wal_path *clean, struct wal_path 
     size_t len = strlen(dir);
     while (len > 1 && dir[len - 1] == '/')
         len--;
-    if (len + sizeof ".tmp" > sizeof clean->text) return wal_fs_fail(em, E_TOOBIG, "make", dir);
+    if (len + sizeof ".tmp" > sizeof clean->text) return wal_fs_fail(em, E_TOOBIG, "create", dir);
     memcpy(clean->text, dir, len);
     clean->text[len] = '\0';
     memcpy(building->text, dir, len);
@@ -141,7 +141,7 @@ int wal_create(const struct wal_opts *o, const char *dir, struct bytes metadata,
     if (rc < 0) return rc;
     bool exists;
     rc = wal_exists(o, clean.text, &exists, em);
-    if (rc == 0 && exists) rc = wal_fs_fail(em, E_EXIST, "make a WAL in", clean.text);
+    if (rc == 0 && exists) rc = wal_fs_fail(em, E_EXIST, "create a WAL in", clean.text);
     if (rc < 0) return rc;
     struct wal *w;
     rc = wal__new(o, clean.text, metadata, &w);

@@ -27,7 +27,7 @@ int wal__make_segment(const struct wal_opts *o, const char *path, struct disk_fi
     const struct disk *d = o->disk;
     struct disk_file *f;
     int rc = d->open(d->arg, path, DISK_WRITE | DISK_CREATE, 0600, &f);
-    if (rc < 0) return wal_fs_fail(em, rc, "make WAL segment", path);
+    if (rc < 0) return wal_fs_fail(em, rc, "create WAL segment", path);
     rc = prepare_file(o, f);
     if (rc < 0) {
         (void)d->unlink(d->arg, path); /* the first error is the one to tell */
@@ -41,7 +41,8 @@ int wal__make_segment(const struct wal_opts *o, const char *path, struct disk_fi
 int wal_prepare_next(struct wal *w, struct errmsg *em)
 {
     if (w->failed) {
-        errmsg_set(em, "the WAL in \"%s\" has failed before and takes no more", w->dir.text);
+        errmsg_set(em, "the WAL in \"%s\" accepts no more writes after an earlier failure",
+                   w->dir.text);
         return E_IO;
     }
     if (w->next != NULL) return 0;
@@ -102,7 +103,7 @@ static int name_tail(struct wal *w, const char *temporary, struct errmsg *em)
     rc = d->rename(d->arg, from.text, to.text);
     if (rc < 0) return wal__fail(w, rc, "rename", em);
     rc = w->o.unsafe_no_sync ? 0 : d->sync_dir(d->arg, w->dir.text);
-    return rc < 0 ? wal__fail(w, rc, "sync the folder of", em) : 0;
+    return rc < 0 ? wal__fail(w, rc, "sync the directory of", em) : 0;
 }
 
 /* Without room for the next segment the current one just grows: a longer segment is as good to read, and the
@@ -121,7 +122,7 @@ int wal__cut(struct wal *w, struct errmsg *em)
     int rc = wal__segments_reserve(&w->segs);
     if (rc == 0) rc = wal_prepare_next(w, em);
     if (rc == E_NOSPACE || rc == E_NOMEM) return put_off(w, rc);
-    if (rc < 0) return wal__fail(w, rc, "prepare the one after", em);
+    if (rc < 0) return wal__fail(w, rc, "preallocate the successor of", em);
     w->put_off = false;
     rc = seal_tail(w, em);
     if (rc < 0) return rc;

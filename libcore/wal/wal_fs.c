@@ -64,7 +64,7 @@ static int mkdir_one(const struct disk *d, const char *dir, struct errmsg *em)
     if (rc == 0) return 0;
     struct disk_stat st;
     if (rc == E_EXIST && d->stat(d->arg, dir, &st) == 0 && st.is_dir) return 0;
-    return wal_fs_fail(em, rc, "make folder", dir);
+    return wal_fs_fail(em, rc, "create directory", dir);
 }
 
 int wal_fs_mkdir_all(const struct disk *d, const char *dir, struct errmsg *em)
@@ -73,7 +73,7 @@ int wal_fs_mkdir_all(const struct disk *d, const char *dir, struct errmsg *em)
     if (d->stat(d->arg, dir, &st) == 0 && st.is_dir) return 0;
     struct wal_path path;
     size_t len = strlen(dir);
-    if (len >= sizeof path.text) return wal_fs_fail(em, E_TOOBIG, "make folder", dir);
+    if (len >= sizeof path.text) return wal_fs_fail(em, E_TOOBIG, "create directory", dir);
     memcpy(path.text, dir, len + 1);
     for (size_t i = 1; i < len; i++) {
         if (path.text[i] != '/' || path.text[i - 1] == '/') continue;
@@ -123,7 +123,7 @@ int wal_fs_list(const struct disk *d, const struct alloc *a, const char *dir,
     int rc = d->list(d->arg, dir, names_add, &n);
     if (rc < 0) {
         wal_fs_names_deinit(&n);
-        return wal_fs_fail(em, rc, "list folder", dir);
+        return wal_fs_fail(em, rc, "list directory", dir);
     }
     if (n.count > 0) qsort(n.v, n.count, sizeof *n.v, name_cmp);
     *out = n;
@@ -160,7 +160,7 @@ int wal_fs_remove_dir(const struct disk *d, const struct alloc *a, const char *d
     struct disk_stat st;
     int rc = d->stat(d->arg, dir, &st);
     if (rc == E_NOENT) return 0;
-    if (rc < 0) return wal_fs_fail(em, rc, "look at", dir);
+    if (rc < 0) return wal_fs_fail(em, rc, "stat", dir);
     struct wal_fs_names names = {0};
     rc = wal_fs_list(d, a, dir, &names, em);
     if (rc < 0) return rc;
@@ -168,7 +168,7 @@ int wal_fs_remove_dir(const struct disk *d, const struct alloc *a, const char *d
     wal_fs_names_deinit(&names);
     if (rc < 0) return rc;
     rc = d->rmdir(d->arg, dir);
-    return rc < 0 ? wal_fs_fail(em, rc, "remove folder", dir) : 0;
+    return rc < 0 ? wal_fs_fail(em, rc, "remove directory", dir) : 0;
 }
 
 /* ---- files ---------------------------------------------------------------------------------------- */

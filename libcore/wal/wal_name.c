@@ -111,7 +111,7 @@ int wal__segments_list(const struct wal_opts *o, const char *dir, struct wal__se
     wal_fs_names_deinit(&names);
     if (rc < 0) {
         wal__segments_deinit(&s);
-        return wal_fs_fail(em, rc, "list folder", dir);
+        return wal_fs_fail(em, rc, "list directory", dir);
     }
     *out = s;
     return 0;

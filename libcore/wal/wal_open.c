@@ -68,7 +68,7 @@ int wal_exists(const struct wal_opts *o, const char *dir, bool *exists, struct e
         *exists = false;
         return 0;
     }
-    if (rc < 0) return wal_fs_fail(em, rc, "look at", dir);
+    if (rc < 0) return wal_fs_fail(em, rc, "stat", dir);
     struct wal_fs_names names = {0};
     rc = wal_fs_list(o->disk, o->alloc, dir, &names, em);
     if (rc < 0) return rc;
@@ -117,7 +117,7 @@ static int zero_tail(struct wal *w, struct errmsg *em)
     struct disk_file *f = wal__tail(w)->file;
     struct disk_stat st;
     int rc = d->file_stat(d->arg, f, &st);
-    if (rc < 0) return wal__fail(w, rc, "look at", em);
+    if (rc < 0) return wal__fail(w, rc, "stat", em);
     if (st.size_bytes <= w->offset) return 0;
     rc = d->truncate(d->arg, f, w->offset);
     if (rc == 0) rc = d->allocate(d->arg, f, st.size_bytes);

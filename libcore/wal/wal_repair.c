@@ -41,9 +41,9 @@ static int keep_copy(const struct wal_opts *o, const char *path, struct disk_fil
     struct disk_stat st;
     struct disk_file *to;
     int rc = d->file_stat(d->arg, f, &st);
-    if (rc < 0) return wal_fs_fail(em, rc, "look at", path);
+    if (rc < 0) return wal_fs_fail(em, rc, "stat", path);
     rc = d->open(d->arg, copy.text, DISK_WRITE | DISK_CREATE | DISK_TRUNCATE, 0600, &to);
-    if (rc < 0) return wal_fs_fail(em, rc, "make", copy.text);
+    if (rc < 0) return wal_fs_fail(em, rc, "create", copy.text);
     rc = copy_bytes(o, f, to, st.size_bytes);
     d->close(d->arg, to);
     return rc < 0 ? wal_fs_fail(em, rc, "write", copy.text) : 0;

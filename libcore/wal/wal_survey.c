@@ -129,7 +129,7 @@ static void tell_progress(const struct wal_survey *s, const struct wal_reader *r
     if (p->told_ns == 0) p->told_ns = now;
     if (now - p->told_ns < PROGRESS_NS) return;
     p->told_ns = now;
-    LOG(s->opts.log, LOG_INFO, "reading the log", LOGF_UINT("segment", wal_reader_at(r) + 1),
+    LOG(s->opts.log, LOG_INFO, "reading the WAL", LOGF_UINT("segment", wal_reader_at(r) + 1),
         LOGF_UINT("segments", wal_reader_segment_count(r)), LOGF_UINT("index", s->last_index));
 }
 

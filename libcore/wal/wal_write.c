@@ -39,7 +39,8 @@ int wal__fail(struct wal *w, int rc, const char *what, struct errmsg *em)
 static int usable(const struct wal *w, struct errmsg *em)
 {
     if (!w->failed) return 0;
-    errmsg_set(em, "the WAL in \"%s\" has failed before and takes no more", w->dir.text);
+    errmsg_set(em, "the WAL in \"%s\" accepts no more writes after an earlier failure",
+               w->dir.text);
     return E_IO;
 }
 

@@ -62,7 +62,7 @@ put0() { printf "$@" | ctl put --stdin0; }
     run --separate-stderr ctl put --jsonl <"$BATS_TEST_TMPDIR/in"
     assert_failure 3
     assert_output ""
-    assert_equal "${stderr_lines[0]}" "1 key was written, and all before line 3; go on with --skip 2"
+    assert_equal "${stderr_lines[0]}" "1 key was written, including all before line 3; continue with --skip 2"
     assert_equal "${stderr_lines[1]}" 'Error: line 3: no "value"'
     assert_equal "$(ctl get '' --prefix --escape)" $'a\t1'
     run ctl put --jsonl --skip=3 <"$BATS_TEST_TMPDIR/in"
@@ -75,7 +75,7 @@ put0() { printf "$@" | ctl put --stdin0; }
     sed -i 's/"k4"/""/' "$BATS_TEST_TMPDIR/in"
     run --separate-stderr ctl put --jsonl <"$BATS_TEST_TMPDIR/in"
     assert_failure 1
-    assert_equal "${stderr_lines[0]}" "3 keys were written, and all before line 4; go on with --skip 3"
+    assert_equal "${stderr_lines[0]}" "3 keys were written, including all before line 4; continue with --skip 3"
     assert_equal "${stderr_lines[1]}" "Error: line 4: etcdserver: key is not provided"
     run ctl get k --prefix --count-only -w fields
     assert_line '"Count" : 3'
@@ -96,12 +96,12 @@ put0() { printf "$@" | ctl put --stdin0; }
 @test "cut input is no data" {
     run put0 'a\0b\0c\0d'
     assert_failure 3
-    assert_output --partial "Error: pair 2: ends without its zero byte"
+    assert_output --partial "Error: pair 2: is not terminated by NUL"
     run ctl get "" --prefix --keys-only
     assert_output $'a'
     run ctl put --jsonl < <(printf '{"key":"a","value":"1')
     assert_failure 3
-    assert_output --partial "Error: line 1: no JSON"
+    assert_output --partial "Error: line 1: invalid JSON"
 }
 
 @test "del --stdin0 and --jsonl: what get printed goes; the number on stdout" {
@@ -147,7 +147,7 @@ put0() { printf "$@" | ctl put --stdin0; }
 @test "bulk: without a server it says that nothing was written" {
     run --separate-stderr "$BIN/etcd-ctl" --endpoints=127.0.0.1:1 --command-timeout=100ms put --stdin0 < <(printf 'a\0b\0')
     assert_failure 1
-    assert_equal "${stderr_lines[0]}" "0 keys were written, and all before pair 1; go on with --skip 0"
+    assert_equal "${stderr_lines[0]}" "0 keys were written, including all before pair 1; continue with --skip 0"
     assert_equal "${stderr_lines[1]}" "Error: pair 1: context deadline exceeded"
 }
 
@@ -252,7 +252,7 @@ put0() { printf "$@" | ctl put --stdin0; }
     printf '{"key":"a","value":"1"}\n{"key":"b","value_b64":"eAB5"}\n{"key":"c","value":"3"}\n' | ctl import
     run bash -c "'$BIN/etcd-ctl' --endpoints=$ENDPOINT export -0 2>'$BATS_TEST_TMPDIR/words' | od -An -c | tr -d ' \n'; echo; cat '$BATS_TEST_TMPDIR/words'"
     assert_line --index 0 'a\01\0'
-    assert_line --index 1 'Error: the value of "b" holds a zero byte, as --null puts it behind each: use -w jsonl'
+    assert_line --index 1 'Error: the value of "b" contains NUL, which --null uses as the terminator: use -w jsonl'
     run ctl export -0
     assert_failure 1
     run bash -c "'$BIN/etcd-ctl' --endpoints=$ENDPOINT get '' --prefix --keys-only -0 | od -An -c | tr -d ' \n'"

@@ -60,7 +60,7 @@ snap() {
     run --separate-stderr snap list "$BATS_TEST_TMPDIR/empty"
     assert_success
     assert_output ""
-    assert_equal "$stderr" "there are no snapshots in $BATS_TEST_TMPDIR/empty"
+    assert_equal "$stderr" "no snapshots found in $BATS_TEST_TMPDIR/empty"
 }
 
 @test "dump: both kinds of store tell members and figures" {
@@ -118,7 +118,7 @@ snap() {
     run snap verify "$SAVED" "$BATS_TEST_TMPDIR/bad.db" "$STOPPED/data"
     assert_failure 3
     assert_line --index 0 "$SAVED: ok"
-    assert_line --index 1 "$BATS_TEST_TMPDIR/bad.db: corrupt: the SHA-256 behind the snapshot is not that of its content"
+    assert_line --index 1 "$BATS_TEST_TMPDIR/bad.db: corrupt: snapshot checksum mismatch (SHA-256)"
     assert_line --index 2 "$STOPPED/data/member/snap/db: ok"
     head -c 5000 "$SAVED" >"$BATS_TEST_TMPDIR/cut.db"
     run bash -c "'$BIN/etcd-snap' verify -w json '$BATS_TEST_TMPDIR/cut.db' | jq -r .verdict"
@@ -174,7 +174,7 @@ snap() {
     run snap verify "$BATS_TEST_TMPDIR/snaps"
     assert_failure 3
     assert_line "$file: corrupt: snap: crc mismatch"
-    assert_line --partial "2d.snap: corrupt: the name tells another term or index than the content"
+    assert_line --partial "2d.snap: corrupt: the term or index in the file name does not match the content"
     run --separate-stderr snap dump "$file"
     assert_failure 3
     assert_equal "$stderr" "Error: $file: snap: crc mismatch"
@@ -206,7 +206,7 @@ snap() {
     mkdir -p "$BATS_TEST_TMPDIR/none"
     run snap verify "$BATS_TEST_TMPDIR/none"
     assert_failure 2
-    assert_output "Error: there is no snapshot and no store in \"$BATS_TEST_TMPDIR/none\", nor in its member/snap"
+    assert_output "Error: no snapshot or store found in \"$BATS_TEST_TMPDIR/none\" or in its member/snap"
 }
 
 @test "completion and manual come from the table" {

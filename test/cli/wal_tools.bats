@@ -52,7 +52,7 @@ tear() {
     assert_failure 128
     run --separate-stderr wal verify "$BATS_TEST_TMPDIR/none"
     assert_failure 2
-    assert_equal "$stderr" "Error: no such folder: \"$BATS_TEST_TMPDIR/none\""
+    assert_equal "$stderr" "Error: no such directory: \"$BATS_TEST_TMPDIR/none\""
     mkdir "$BATS_TEST_TMPDIR/empty"
     run wal stat "$BATS_TEST_TMPDIR/empty"
     assert_failure 2
@@ -106,7 +106,7 @@ END
     assert_failure 1
     run --separate-stderr timeout 20 "$BIN/etcd-wal" dump --stream-decoder=true "$COPY"
     assert_failure 1
-    assert_equal "$stderr" "Error: the decoder does not answer: unexpected EOF"
+    assert_equal "$stderr" "Error: the decoder did not respond: unexpected EOF"
 }
 
 @test "dump: a reader that goes away is no error" {
@@ -156,7 +156,7 @@ END
     : >"$BATS_TEST_TMPDIR/0000000000000000-0000000000000000.wal"
     run wal verify "$BATS_TEST_TMPDIR"
     assert_failure 3
-    assert_output --partial "does not say whose it is"
+    assert_output --partial "has no metadata record"
     run wal repair --force "$BATS_TEST_TMPDIR"
     assert_failure
 }
@@ -165,11 +165,11 @@ END
     tear
     run wal repair --dry-run "$COPY"
     assert_failure 1
-    assert_output --partial "would cut"
+    assert_output --partial "would truncate"
     [ ! -e "$SEGMENT.broken" ]
     run --separate-stderr wal repair "$COPY"
     assert_success
-    assert_output --regexp '^cut 0{16}-0{16}\.wal at [0-9]+, last index [0-9]+; as it was: 0{16}-0{16}\.wal\.broken$'
+    assert_output --regexp '^truncated 0{16}-0{16}\.wal at [0-9]+, last index [0-9]+; original kept as 0{16}-0{16}\.wal\.broken$'
     assert_equal "$(stat -c %s "$SEGMENT.broken")" 64000000
     assert_equal "$(stat -c %s "$SEGMENT")" "$END"
     run wal verify "$COPY"
@@ -187,7 +187,7 @@ END
     run --separate-stderr wal repair "$LIVE/data"
     assert_failure 2
     assert_output ""
-    assert_equal "$stderr" "Error: \"$LIVE/data/member/wal/0000000000000000-0000000000000000.wal\" is held by a running server: stop it first"
+    assert_equal "$stderr" "Error: \"$LIVE/data/member/wal/0000000000000000-0000000000000000.wal\" is in use by a running server: stop it first"
 }
 
 @test "repair: committed entries are named, and go by force only" {
@@ -199,11 +199,11 @@ END
     assert_failure 3
     run --separate-stderr wal repair "$COPY"
     assert_failure 3
-    assert_regex "$stderr" "offset $offset: .*--force cuts there, which drops the committed entries [0-9]+ to [0-9]+"
+    assert_regex "$stderr" "offset $offset: .*use --force to truncate there, which drops the committed entries [0-9]+ to [0-9]+"
     [ ! -e "$SEGMENT.broken" ]
     run --separate-stderr wal repair --force "$COPY"
     assert_success
-    assert_regex "$stderr" '^committed entries [0-9]+ to [0-9]+ are lost by the cut$'
+    assert_regex "$stderr" '^truncation drops the committed entries [0-9]+ to [0-9]+$'
     rm "$COPY/member/snap/db" # it has what the log has lost
     run wal verify "$COPY/member/wal"
     assert_success
@@ -216,13 +216,13 @@ END
     truncate -s $((offset + 12)) "$SEGMENT"
     run wal verify "$COPY"
     assert_failure 3
-    assert_output --partial "were committed, as the store shows"
+    assert_output --partial "are damaged or missing, according to the store"
     run wal repair "$COPY/member/wal"
     assert_failure 3
     cp -r "$COPY/member/wal" "$COPY/apart"
     run wal verify "$COPY/apart"
     assert_failure 1
-    assert_line --partial "name it with --store"
+    assert_line --partial "give its path with --store"
     run wal repair "$COPY/apart" --store "$COPY"
     assert_failure 3
     run --separate-stderr wal repair "$COPY"
@@ -231,7 +231,7 @@ END
     echo junk >"$COPY/member/snap/db"
     run --separate-stderr wal repair "$COPY"
     assert_success
-    assert_equal "$stderr" "the store cannot be read, so the log alone is judged: $COPY/member/snap/db: invalid database"
+    assert_equal "$stderr" "the store cannot be read, so only the WAL is checked: $COPY/member/snap/db: invalid database"
 }
 
 @test "tail: the last records, and with -f what a server writes" {

@@ -48,7 +48,7 @@ def cuts_while_it_defragments(cuts):
 
 def look_at_store(member):
     """A damaged store would be built anew from the log, which hides that it was."""
-    if "building it from the log" in member.log():
+    if "rebuilding it from the WAL" in member.log():
         raise AssertionError("the store was damaged")
     expect(left_over(member), [])
 

@@ -88,9 +88,9 @@ def cure(m):
     until(lambda: shedding(m) == 0, "memory below its limit")
     m.ctl("put", "b", "1")
     expect(m.ctl("get", "", "--prefix"), "b\n1\n")
-    expect_in("memory is well below its limit again", m.log())
-    told = re.findall(r"memory (?:comes near|has reached|is well below)", m.log())
-    expect((told[0], "memory has reached" in told), ("memory comes near", True), told)
+    expect_in("memory use is well below the limit again", m.log())
+    told = re.findall(r"memory use (?:is approaching|has reached|is well below)", m.log())
+    expect((told[0], "memory use has reached" in told), ("memory use is approaching", True), told)
 
 
 def a_watch_that_stands_goes_on(folder):
@@ -117,9 +117,9 @@ def without_a_limit_nothing_is_refused(folder):
 
 
 def bad_limits_are_told(folder):
-    for value, why in (("1MiB", "is too small; the least is 67108864"), ("5 MiB", "not a number of bytes"),
-                       ("MiB", "not a number of bytes"), ("-1", "not a number of bytes"),
-                       ("9999999999GiB", "not a number of bytes")):
+    for value, why in (("1MiB", "is too small; the minimum is 67108864"), ("5 MiB", "expected a number of bytes"),
+                       ("MiB", "expected a number of bytes"), ("-1", "expected a number of bytes"),
+                       ("9999999999GiB", "expected a number of bytes")):
         status, log = Member(folder, "--memory-limit", value).fails()
         expect(status != 0, True, value)
         expect_in(why, log)
@@ -143,7 +143,7 @@ def fill_store(m, first, last, mib):
 
 
 def warnings(m):
-    return [int(n) for n in re.findall(r'near its quota; compact and defragment it","percent":(\d+)', m.log())]
+    return [int(n) for n in re.findall(r'approaching its quota; compact and defragment it","percent":(\d+)', m.log())]
 
 
 def the_quota_warns_at_80_and_90_percent(folder):

@@ -70,7 +70,7 @@ def at_the_limit_unread_answers_end(folder):
     links = [ask(m, "Watch/Watch", message((1, message((1, f"k{i:07d}"), (2, "l"), (6, True)))), ends=False) for i in range(16)]
     until(lambda: samples(m)["etcd_debugging_mvcc_watcher_total"] == len(links), "the watchers")
     m.ctl("del", "--prefix", "k")
-    until(lambda: "memory is well below its limit again" in m.log(), "relief", 60)
+    until(lambda: "memory use is well below the limit again" in m.log(), "relief", 60)
     m.ctl("put", "a", "1")
     ended = len(links) - samples(m)["etcd_debugging_mvcc_watcher_total"]
     expect(ended >= len(links) // 2, True, f"{ended} have ended")

@@ -156,7 +156,7 @@ def a_failing_sync_ends_it_at_once(folder, path):
         raise AssertionError("a put was acknowledged that is on no disk")
     until(lambda: m.child.poll() is not None, "the process ends")
     expect(m.child.returncode, 1)
-    expect_in("cannot go on", m.log())
+    expect_in("fatal error", m.log())
     idle.close()
 
 

@@ -174,7 +174,7 @@ static void rows_out_of_order_are_refused(void **state)
     assert_non_null(strstr(em.text, "a key is empty"));
     assert_int_equal(backend_build_put(b, TABLE_AUTH, bytes_str("a"), BYTES_EMPTY, &em), 0);
     assert_int_equal(backend_build_put(b, TABLE_KEY, bytes_str("c"), BYTES_EMPTY, &em), E_CORRUPT);
-    assert_non_null(strstr(em.text, "a table comes a second time"));
+    assert_non_null(strstr(em.text, "a table appears twice"));
     backend_build_free(b);
     d->close(d->arg, f);
     simdisk_free(disk);

@@ -127,35 +127,35 @@ static void damaged_pages_are_named_with_the_reason(void **state)
     uint64_t branch = key_root(&im), leaf = 3;
     assert_int_equal(endian_load_le16(page(&im, branch) + 8), BBOLT_PAGE_BRANCH);
     page(&im, leaf)[0]++;
-    expect_fault(&im, "page 3: it bears another page's number");
+    expect_fault(&im, "page 3: wrong page number in the header");
     page(&im, leaf)[8] = BBOLT_PAGE_META;
-    expect_fault(&im, "page 3: it is neither branch nor leaf");
+    expect_fault(&im, "page 3: neither a branch nor a leaf page");
     endian_store_le16(page(&im, leaf) + 10, 300);
-    expect_fault(&im, "page 3: its count of elements is wrong");
+    expect_fault(&im, "page 3: invalid element count");
     endian_store_le16(page(&im, leaf) + 10, 0xFFFF);
-    expect_fault(&im, "page 3: its count of elements is wrong");
+    expect_fault(&im, "page 3: invalid element count");
     endian_store_le16(page(&im, leaf) + 10, 0);
     expect_fault(&im, "page 3: an empty leaf below a branch");
     endian_store_le16(page(&im, branch) + 10, 0);
     expect_fault(&im, "a branch without a child");
     endian_store_le32(page(&im, leaf) + 12, 1);
-    expect_fault(&im, "page 4: it is in use twice");
+    expect_fault(&im, "page 4: page is used twice");
     endian_store_le32(page(&im, leaf) + 12, UINT32_MAX);
-    expect_fault(&im, "page 3: its run leads outside the file");
+    expect_fault(&im, "page 3: overflow pages extend outside the file");
     endian_store_le32(page(&im, leaf) + 16 + 4, PAGE);
-    expect_fault(&im, "page 3: an element leads outside the page");
+    expect_fault(&im, "page 3: an element extends outside the page");
     endian_store_le32(page(&im, leaf) + 16 + 12, UINT32_MAX);
-    expect_fault(&im, "page 3: an element leads outside the page");
+    expect_fault(&im, "page 3: an element extends outside the page");
     endian_store_le32(page(&im, leaf) + 16 + 4, 8);
-    expect_fault(&im, "page 3: an element leads into the list of elements");
+    expect_fault(&im, "page 3: an element overlaps the element array");
     endian_store_le32(page(&im, leaf) + 16 + 8, 0);
     expect_fault(&im, "page 3: a key is empty");
     endian_store_le32(page(&im, leaf) + 16 + 8, BBOLT_KEY_BYTES_MAX + 1);
     expect_fault(&im, "page 3: a key is too long");
     endian_store_le32(page(&im, leaf) + 16, 2);
-    expect_fault(&im, "page 3: an element has flags that are not used");
+    expect_fault(&im, "page 3: an element has unknown flags");
     endian_store_le32(page(&im, leaf) + 16, 1);
-    expect_fault(&im, "page 3: a bucket inside a bucket, which etcd never makes");
+    expect_fault(&im, "page 3: a bucket inside a bucket, which etcd never creates");
     image_deinit(&im);
 }
 
@@ -168,11 +168,11 @@ static void damaged_trees_are_named_with_the_reason(void **state)
     uint64_t branch = key_root(&im), root = root_page(&im);
     uint8_t *first = page(&im, branch) + 16;
     endian_store_le64(first + 8, branch);
-    expect_fault(&im, "it is in use twice");
+    expect_fault(&im, "page is used twice");
     endian_store_le64(page(&im, branch) + 16 + 8, 1000);
-    expect_fault(&im, "it names a page outside the file");
+    expect_fault(&im, "refers to a page outside the file");
     endian_store_le64(page(&im, branch) + 16 + 8, 1);
-    expect_fault(&im, "it names a page outside the file");
+    expect_fault(&im, "refers to a page outside the file");
     endian_store_le64(page(&im, branch) + 16 + 8, 3); /* the second child, out of order now */
     expect_fault(&im, "keys are out of order");
     bbolt__element(page(&im, 3), 0, &e);
@@ -180,9 +180,9 @@ static void damaged_trees_are_named_with_the_reason(void **state)
     expect_fault(&im, "page 3: keys are out of order");
     bbolt__element(page(&im, root), 0, &e);
     endian_store_le16((uint8_t *)(uintptr_t)e.value.data + 16 + 8, BBOLT_PAGE_BRANCH);
-    expect_fault(&im, "the page inside a bucket's value is damaged");
+    expect_fault(&im, "an inline bucket is damaged");
     endian_store_le32(page(&im, root) + 16, 0);
-    expect_fault(&im, "a row stands outside of every bucket");
+    expect_fault(&im, "a row is outside any bucket");
     endian_store_le32(page(&im, root) + 16 + 16 + 12, 15);
     expect_fault(&im, "a bucket's value is too short");
     image_deinit(&im);
@@ -195,17 +195,17 @@ static void damaged_free_lists_are_named_with_the_reason(void **state)
     struct image im;
     image_init(&im);
     put_free_list(&im, used, 1, false);
-    expect_fault(&im, "page 3: it is in use and in the free list");
+    expect_fault(&im, "page 3: page is both in use and in the free list");
     put_free_list(&im, twice, 2, true);
     expect_fault(&im, "the free list is out of order");
     put_free_list(&im, outside, 1, false);
-    expect_fault(&im, "the free list names a page outside the file");
+    expect_fault(&im, "the free list refers to a page outside the file");
     put_free_list(&im, NULL, 0, false);
     endian_store_le16(page(&im, im.len / PAGE - 1) + 10, 600);
     expect_fault(&im, "the free list is longer than its pages");
     put_free_list(&im, NULL, 0, false);
     page(&im, im.len / PAGE - 1)[8] = BBOLT_PAGE_LEAF;
-    expect_fault(&im, "it is no free list");
+    expect_fault(&im, "not a free list page");
     /* A page that nothing names, while there is a list. */
     put_free_list(&im, NULL, 0, false);
     im.data = realloc(im.data, im.len + PAGE);
@@ -214,7 +214,7 @@ static void damaged_free_lists_are_named_with_the_reason(void **state)
     uint8_t *m = page(&im, 0) + BBOLT_HEAD_BYTES;
     endian_store_le64(m + 40, endian_load_le64(m + 40) + 1);
     seal(&im);
-    expect_fault(&im, "it is neither in use nor free");
+    expect_fault(&im, "page is neither in use nor free");
     put_free_list(&im, NULL, 0, true);
     struct answer a = ask(&im);
     assert_int_equal(a.walk_rc, 0);
@@ -273,7 +273,7 @@ static void one_valid_meta_page_is_enough(void **state)
     assert_non_null(strstr(im.w.em.text, "neither meta page is valid"));
     memset(im.data, 0, 2 * PAGE);
     assert_int_equal(ask(&im).open_rc, E_UNSUPPORTED);
-    assert_non_null(strstr(im.w.em.text, "no database of etcd"));
+    assert_non_null(strstr(im.w.em.text, "not an etcd database"));
     endian_store_le32(im.data + 16, 0xBEEFC0DE);
     assert_int_equal(ask(&im).open_rc, E_UNSUPPORTED);
     assert_non_null(strstr(im.w.em.text, "LMDB"));
@@ -292,13 +292,13 @@ static void meta_pages_that_lie_are_refused(void **state)
         uint64_t value;
         const char *why;
     } lies[] = {
-        {40, 1u << 30, "the file is shorter than its pages"},
-        {40, UINT64_MAX, "the file is shorter than its pages"},
-        {40, 0, "the file is shorter than its pages"},
-        {16, 1, "its root lies outside the file"},
-        {16, 1000, "its root lies outside the file"},
-        {32, 1000, "its free list lies outside the file"},
-        {32, 0, "its free list lies outside the file"},
+        {40, 1u << 30, "the file is shorter than its page count"},
+        {40, UINT64_MAX, "the file is shorter than its page count"},
+        {40, 0, "the file is shorter than its page count"},
+        {16, 1, "the root page is outside the file"},
+        {16, 1000, "the root page is outside the file"},
+        {32, 1000, "the free list is outside the file"},
+        {32, 0, "the free list is outside the file"},
     };
     struct image im;
     image_init(&im);

@@ -67,7 +67,7 @@ static void check_cut(struct world *w, const char *path)
 {
     struct bbolt *b = NULL;
     assert_int_equal(world_open(w, path, false, &b), E_CORRUPT);
-    assert_non_null(strstr(w->em.text, "the file is shorter than its pages"));
+    assert_non_null(strstr(w->em.text, "the file is shorter than its page count"));
 }
 
 static void check_file(struct world *w, const char *path, struct json_object *expected)

@@ -330,7 +330,7 @@ static void what_is_switched_off_may_be_described(void **state)
           NO_WORDS);
     assert_int_equal(o.rc, 0);
     assert_int_equal(o.c.warnings.count, 1);
-    assert_string_equal(o.c.warnings.items[0], "--bcrypt-cost is outside of 4 to 31; using 10");
+    assert_string_equal(o.c.warnings.items[0], "--bcrypt-cost must be from 4 to 31; using 10");
     config_deinit(&o.c);
     parse(&o,
           WORDS("--cipher-suites=TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,TLS_ECDHE_RSA_WITH_CHACHA20_"
@@ -456,7 +456,7 @@ static void a_wrong_rotation_is_refused(void **state)
     const char *const rows[][2] = {
         {"{", "improperly formatted log rotation config: unexpected end of JSON input"},
         {"", "improperly formatted log rotation config: unexpected end of JSON input"},
-        {"{} {}", "improperly formatted log rotation config: no JSON, at byte 3"},
+        {"{} {}", "improperly formatted log rotation config: invalid JSON at byte 3"},
         {"{\"maxsize\": \"1\"}", "invalid log rotation config: json: cannot unmarshal string into "
                                  "field maxsize of type int"},
         {"{\"maxage\": -1}",
@@ -480,7 +480,7 @@ static void a_wrong_rotation_is_refused(void **state)
         config_deinit(&o.c);
     }
     expect_error(WORDS("--log-outputs=systemd/journal,stderr"), NO_WORDS, E_CONFIG,
-                 "systemd/journal stands alone in --log-outputs");
+                 "systemd/journal cannot be combined with other --log-outputs");
 }
 
 static void help_names_every_flag(void **state)

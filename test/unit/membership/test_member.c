@@ -165,7 +165,7 @@ static void test_what_is_no_member_is_refused(void **state)
     }
     assert_int_equal(E_INVAL, member_decode(bytes_str("{\"id\":x}"), &f->arena,
                                             &(struct member_context){0}, &f->em));
-    assert_string_equal("not a member as JSON at byte 6", f->em.text);
+    assert_string_equal("invalid member JSON at byte 6", f->em.text);
 }
 
 static void decode_once(struct test_heap *h, void *arg)

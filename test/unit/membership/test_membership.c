@@ -245,7 +245,7 @@ static void test_words_for_what_must_stop_a_member(void **state)
 {
     struct fixture *f = *state;
     assert_int_equal(E_CORRUPT, try_change(f, PB_ADD_NODE, 0xab, "{\"id\":5,\"peerURLs\":[]}"));
-    assert_string_equal("a configuration change of node ab holds member 5", f->em.text);
+    assert_string_equal("a configuration change for node ab describes member 5", f->em.text);
     assert_int_equal(E_CORRUPT, try_change(f, 77, 4, "{}"));
     assert_string_equal("a configuration change of unknown type 77", f->em.text);
 }

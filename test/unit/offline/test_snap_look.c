@@ -204,7 +204,7 @@ static void members_of_another_conf_state_are_told(void **state)
     buf_init(&file, &heap.alloc, 1 << 20);
     put_snap(&file, 0xabcdee);
     assert_int_equal(read_snap(buf_bytes(&file), &s, &em), E_CORRUPT);
-    assert_string_equal(em.text, "conf state has learner abcdee, the members have not");
+    assert_string_equal(em.text, "conf state has learner abcdee, but the member list does not");
     buf_deinit(&file);
 }
 

@@ -37,8 +37,7 @@ static void a_file_is_read_whole_or_not_at_all(void **state)
         assert_int_equal(buf_put_str(&b, "ab"), 0);
         assert_int_equal(file_read_all(simdisk_face(d), "f", &b, &em), rows[i].rc);
         assert_int_equal(b.len, rows[i].rc == 0 ? sizeof content + 2 : 2);
-        if (rows[i].rc < 0)
-            assert_string_equal(em.text, "cannot read \"f\": larger than its limit");
+        if (rows[i].rc < 0) assert_string_equal(em.text, "cannot read \"f\": size limit exceeded");
         buf_deinit(&b);
         test_heap_check_empty(&h);
     }
@@ -97,7 +96,7 @@ static void folders_on_the_way_are_made(void **state)
     assert_int_equal(st.mode, 0700);
     simdisk_put_file(d, "file", bytes_str("x"));
     assert_true(file_mkdir_all(f, "file/sub", 0700, &em) < 0);
-    assert_non_null(strstr(em.text, "cannot make folder \"file\": file exists"));
+    assert_non_null(strstr(em.text, "cannot create directory \"file\": file exists"));
     simdisk_free(d);
 }
 

@@ -382,7 +382,7 @@ static void test_a_small_arena_is_an_answer(void **state)
     struct bytes in = BYTES(0x12, 0);
     assert_int_equal(E_NOMEM,
                      pb_unpack(&etcdserverpb__txn_request__descriptor, in, &small, &msg, &f->em));
-    assert_string_equal("etcdserverpb.TxnRequest takes more memory than there is", f->em.text);
+    assert_string_equal("not enough memory to decode etcdserverpb.TxnRequest", f->em.text);
     assert_null(msg);
     arena_deinit(&small);
 }

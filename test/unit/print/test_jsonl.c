@@ -62,8 +62,8 @@ static void keys_and_values_in_both_forms(void **state)
 static void what_would_lose_data_is_refused(void **state)
 {
     struct line *l = line_new();
-    refuses(l, bytes_str("{\"key\":\"\\ud800\"}"), "half a surrogate pair in a string");
-    refuses(l, bytes_str("{\"key\":\"\\\\ufffd\\udc00\"}"), "half a surrogate pair in a string");
+    refuses(l, bytes_str("{\"key\":\"\\ud800\"}"), "an unpaired surrogate in a string");
+    refuses(l, bytes_str("{\"key\":\"\\\\ufffd\\udc00\"}"), "an unpaired surrogate in a string");
     refuses(l, bytes_str("{\"key\":\"\xff\"}"), "not UTF-8");
     refuses(l, bytes_str("{\"key\":\"a\",\"key_b64\":\"YQ==\"}"), "\"key_b64\" is given twice");
     refuses(l, bytes_str("{\"key\":\"a\",\"value\":\"1\",\"value\":\"2\"}"),
@@ -78,13 +78,13 @@ static void what_is_no_pair_is_named(void **state)
 {
     struct line *l = line_new();
     refuses(l, bytes_str("{}"), "no \"key\"");
-    refuses(l, bytes_str("[\"key\"]"), "no JSON object");
-    refuses(l, bytes_str("{\"key\":1}"), "\"key\" is no string");
+    refuses(l, bytes_str("[\"key\"]"), "not a JSON object");
+    refuses(l, bytes_str("{\"key\":1}"), "\"key\" is not a string");
     refuses(l, bytes_str("{\"key_b64\":\"a\"}"), "bad base64");
     refuses(l, bytes_str("{\"key\":\"a\",\"lease\":\"xyz\"}"),
-            "bad lease, expecting an id in hexadecimal");
-    refuses(l, bytes_str("{\"key\":\"a\""), "no JSON, at byte 10");
-    refuses(l, bytes_str("{\"key\":\"a\"} x"), "no JSON, at byte 12");
+            "bad lease, expecting a hexadecimal ID");
+    refuses(l, bytes_str("{\"key\":\"a\""), "invalid JSON at byte 10");
+    refuses(l, bytes_str("{\"key\":\"a\"} x"), "invalid JSON at byte 12");
     line_free(l);
 }
 

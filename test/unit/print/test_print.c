@@ -165,8 +165,8 @@ static void get_in_styles_of_simple(void **state)
     range_init(&x);
     r->p.style = CLI_NULS;
     assert_int_equal(cli_print_range(&r->p, &x.r, &r->k->em), CLI_ERROR);
-    assert_string_equal(r->k->em.text, "the value of \"k<\" holds a zero byte, as --null puts it "
-                                       "behind each: use -w jsonl");
+    assert_string_equal(r->k->em.text, "the value of \"k<\" contains NUL, which --null uses as the "
+                                       "terminator: use -w jsonl");
     assert_int_equal(r->k->out.buf.len, 0);
     styled(r, &x, CLI_ESCAPED, bytes_str("k<\ta\\n\\x00\\xff\n"));
     styled(r, &x, CLI_RAW, bytes_of("a\n\0\xff", 4));

@@ -120,7 +120,7 @@ static void test_a_proxy_is_no_member(void **state)
     simdisk_put_file(w->disk, "a/b/data/member/snap/db", bytes_str("x"));
     simdisk_put_file(w->disk, "a/b/data/proxy/cluster", bytes_str("x"));
     assert_int_equal(datadir_look(&w->d, &w->o, &w->em), E_UNSUPPORTED);
-    assert_non_null(strstr(w->em.text, "a/b/data is the data of a proxy"));
+    assert_non_null(strstr(w->em.text, "a/b/data contains v2 proxy data"));
 }
 
 static void test_leftovers_go_and_the_rest_stays(void **state)
@@ -166,7 +166,7 @@ static void test_a_folder_that_takes_no_file(void **state)
     simdisk_set_fault(
         w->disk, (struct simdisk_fault){.nth = 1, .rc = E_ACCES, .kinds = 1U << SIMDISK_CREATE});
     assert_int_equal(datadir_prepare(&w->d, &w->o, &w->em), E_ACCES);
-    assert_non_null(strstr(w->em.text, "cannot write to data folder \"a/b/data\""));
+    assert_non_null(strstr(w->em.text, "cannot write to data directory \"a/b/data\""));
     assert_true(simdisk_exists(w->disk, path));
 }
 

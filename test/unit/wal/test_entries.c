@@ -337,7 +337,7 @@ static uint64_t a_second_more(void *arg)
 
 static void count_progress(void *arg, const struct log_event *event)
 {
-    *(unsigned *)arg += strcmp(event->msg, "reading the log") == 0;
+    *(unsigned *)arg += strcmp(event->msg, "reading the WAL") == 0;
 }
 
 static void a_slow_survey_tells_how_far_it_is(void **state)

@@ -195,7 +195,7 @@ static void test_what_is_not_of_a_log_stays(void **state)
     simdisk_put_file(w->disk, DIR "/0.tmp", bytes_str("old"));
     simdisk_put_file(w->disk, DIR "/notes", bytes_str("x"));
     assert_int_equal(wal_create(&w->o, DIR, bytes_of(METADATA, 4), &log, &w->em), E_EXIST);
-    assert_string_equal(w->em.text, "cannot make a log in \"" DIR "\": it holds \"notes\"");
+    assert_string_equal(w->em.text, "cannot create a WAL in \"" DIR "\": it contains \"notes\"");
     assert_true(simdisk_exists(w->disk, DIR "/notes"));
     assert_true(simdisk_exists(w->disk, DIR "/0.tmp"));
     assert_false(simdisk_exists(w->disk, DIR ".tmp"));
