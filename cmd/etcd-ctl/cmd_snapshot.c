@@ -124,7 +124,8 @@ static int read_stream(struct saving *s, struct client_stream *stream, uint64_t 
     }
     buf_deinit(&in);
     if (status != CLI_OK || rc == 0) return status;
-    if (rc == E_AGAIN) return cli_fail(em, CLI_INTERRUPTED, "no data for the --stall-timeout");
+    if (rc == E_AGAIN)
+        return cli_fail(em, CLI_INTERRUPTED, "no data received within --stall-timeout");
     client_status_text(&st, em->text, sizeof em->text);
     return CLI_INTERRUPTED;
 }
@@ -163,7 +164,7 @@ static int check_sum(struct saving *s, struct errmsg *em)
     sha256_end(s->sum, sum);
     if (memcmp(sum, s->tail, sizeof sum) == 0) return CLI_OK;
     return cli_fail(em, CLI_INTERRUPTED,
-                    "sha256 checksum mismatch: the snapshot was damaged on its way, take it again");
+                    "sha256 checksum mismatch: the snapshot was damaged in transit, save it again");
 }
 
 /* The folder of a path, in the arena. */
@@ -192,7 +193,7 @@ static int give_name(struct saving *s, struct errmsg *em)
                         err_text(rc));
     }
     rc = d->sync_dir(d->arg, folder);
-    return rc < 0 ? fail(em, "could not fsync folder", folder, "fsync", rc) : CLI_OK;
+    return rc < 0 ? fail(em, "could not fsync directory", folder, "fsync", rc) : CLI_OK;
 }
 
 static void tell(struct saving *s, struct cli_out *to)
@@ -214,8 +215,7 @@ static int save_file(struct saving *s, uint64_t stall_ns, struct errmsg *em)
     struct disk_stat st;
     if (d->stat(d->arg, s->path, &st) == 0 && st.is_special)
         return cli_fail(em, CLI_INTERRUPTED,
-                        "%s is no file, and would be replaced by one: save to - for a pipe",
-                        s->path);
+                        "%s is not a regular file: use - to write the snapshot to a pipe", s->path);
     s->part = name.text;
     int rc = d->open(d->arg, s->part, DISK_WRITE | DISK_CREATE | DISK_TRUNCATE | DISK_STREAM, 0600,
                      &s->file);
@@ -237,7 +237,8 @@ static int save_file(struct saving *s, uint64_t stall_ns, struct errmsg *em)
 static int save_stdout(struct saving *s, uint64_t stall_ns, struct errmsg *em)
 {
     if (isatty(STDOUT_FILENO) == 1)
-        return cli_fail(em, CLI_BAD_ARGS, "a snapshot is not for a terminal: send it into a pipe");
+        return cli_fail(em, CLI_BAD_ARGS,
+                        "refusing to write a snapshot to a terminal: redirect standard output");
     int status = fetch(s, stall_ns, em);
     if (status == CLI_OK) status = check_sum(s, em);
     cli_bar_end(&s->bar);

@@ -82,7 +82,7 @@ static int put_in_place(const struct payload *p, const char *path, bool force, s
     struct wal_path part, folder;
     struct disk_stat st;
     if (!force && d->stat(d->arg, path, &st) == 0) {
-        errmsg_set(em, "\"%s\" is there already; --force replaces it", path);
+        errmsg_set(em, "\"%s\" already exists; use --force to replace it", path);
         return E_EXIST;
     }
     int n = snprintf(part.text, sizeof part.text, "%s.part", path);
@@ -92,7 +92,7 @@ static int put_in_place(const struct payload *p, const char *path, bool force, s
     if (rc < 0) return rc;
     rc = d->rename(d->arg, part.text, path);
     if (rc == 0) rc = d->sync_dir(d->arg, folder.text);
-    return rc < 0 ? wal_fs_fail(em, rc, "put in place", path) : 0;
+    return rc < 0 ? wal_fs_fail(em, rc, "create", path) : 0;
 }
 
 /* ---- the command ------------------------------------------------------------------------------------ */

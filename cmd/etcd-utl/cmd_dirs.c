@@ -57,11 +57,12 @@ static int check_data_dir(const struct utl *u, const char *path, struct errmsg *
     struct disk_stat st;
     struct datadir dir;
     if (path[0] == '\0')
-        return cli_fail(em, CLI_ERROR, "--data-dir is empty: name a stopped data directory");
+        return cli_fail(em, CLI_ERROR,
+                        "--data-dir is empty: give the data directory of a stopped member");
     if (datadir_init(&dir, path, NULL) < 0)
         return cli_fail(em, CLI_ERROR, "the path is too long: %s", path);
     if (d->stat(d->arg, path, &st) < 0 || st.is_dir) return CLI_OK;
-    return cli_fail(em, CLI_ERROR, "%s is a file: --data-dir names a data directory", path);
+    return cli_fail(em, CLI_ERROR, "%s is a file: --data-dir must be a data directory", path);
 }
 
 /* --- defrag ------------------------------------------------------------------------------------------------- */
@@ -207,7 +208,8 @@ static int save_to_pipe(struct utl *u, struct cli_call *call, const char *from, 
 {
     struct offline_save_result r;
     if (isatty(STDOUT_FILENO) == 1)
-        return cli_fail(em, CLI_BAD_ARGS, "a snapshot is not for a terminal: send it into a pipe");
+        return cli_fail(em, CLI_BAD_ARGS,
+                        "refusing to write a snapshot to a terminal: redirect standard output");
     utl_begin_job(u, call);
     int rc = offline_save_to(&u->tool.opts, from, put_out, &u->out, &r, em);
     if (rc == E_CLOSED) { /* a reader that goes away is no error */
@@ -229,7 +231,7 @@ int utl_save(void *arg, struct cli_call *call, struct errmsg *em)
     }
     if (status != CLI_OK) return status;
     const char *to = cli_text(call->args.items[0]);
-    if (to[0] == '\0') return cli_fail(em, CLI_BAD_ARGS, "snapshot save needs the name of a file");
+    if (to[0] == '\0') return cli_fail(em, CLI_BAD_ARGS, "snapshot save needs a file name");
     offline_use_source(&u->tool, &v->source);
     if (strcmp(to, "-") == 0) return save_to_pipe(u, call, cli_text(v->data_dir), em);
     utl_begin_job(u, call);
@@ -328,7 +330,7 @@ static int check_migrate(const struct utl_dir_values *v, struct cli_call *call,
     if (status != CLI_OK || !storage) return status;
     if (bytes_eq(v->storage, bytes_str("bbolt")) || bytes_eq(v->storage, bytes_str("lmdb")))
         return CLI_OK;
-    return cli_fail(em, CLI_BAD_ARGS, "--to-storage is bbolt or lmdb, not \"%s\"",
+    return cli_fail(em, CLI_BAD_ARGS, "--to-storage must be bbolt or lmdb, not \"%s\"",
                     cli_text(v->storage));
 }
 

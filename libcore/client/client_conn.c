@@ -62,7 +62,7 @@ static void on_received(void *arg, struct bytes data)
     struct endpoint *e = arg;
     bool was_ready = e->state == ENDPOINT_READY;
     if (grpc_client_conn_feed(e->conn, data.data, data.len, client__now(e->c)) < 0) {
-        endpoint_lost(e, "the server broke the protocol");
+        endpoint_lost(e, "protocol error from the server");
         return;
     }
     if (!was_ready && grpc_client_conn_ready(e->conn)) {

@@ -9,9 +9,10 @@
 static const char *next_step(int rc, const char *text)
 {
     if (rc == E_READ_ONLY) return "mount it writable, or work on a copy elsewhere";
-    if (rc == E_NOSPACE) return "free some space and run it again; what was there is as it was";
+    if (rc == E_NOSPACE)
+        return "free some space and run the command again; the existing files are unchanged";
     if (rc == E_CORRUPT && strstr(text, " is damaged") != NULL)
-        return "restore from a backup or from another member (etcd-utl check shows all of it)";
+        return "restore from a backup or from another member (etcd-utl check lists all damage)";
     return NULL;
 }
 

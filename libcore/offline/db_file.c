@@ -123,7 +123,7 @@ static int open_file(struct offline_db *db, struct errmsg *em)
     struct disk_stat st;
     int rc = filelock_wait(db->path, db->o->lock_wait_ns);
     if (rc == E_LOCKED) {
-        errmsg_set(em, "%s is in use by a running server: ask the server, or stop it first",
+        errmsg_set(em, "%s is in use by a running server: use etcd-ctl, or stop the server first",
                    db->path);
         return rc;
     }

@@ -363,14 +363,15 @@ static int check_get(const struct cli_call *call, const struct offline_get_value
 {
     size_t args = call->args.count;
     if (args < 2 || args > 3) {
-        return cli_fail(em, CLI_BAD_ARGS, "get needs a file, a key, and maybe the end of a range");
+        return cli_fail(em, CLI_BAD_ARGS, "get needs a file, a key and an optional range end");
     }
     unsigned ends = (args == 3) + v->prefix + v->from_key;
     if (ends > 1) {
-        return cli_fail(em, CLI_BAD_ARGS, "give --prefix, --from-key or the end of a range");
+        return cli_fail(em, CLI_BAD_ARGS, "give only one of --prefix, --from-key and a range end");
     }
     if (ends == 0 && call->args.items[1].len == 0) {
-        return cli_fail(em, CLI_BAD_ARGS, "the key is empty: add --prefix or --from-key for all");
+        return cli_fail(em, CLI_BAD_ARGS,
+                        "the key is empty: add --prefix or --from-key to get all keys");
     }
     return CLI_OK;
 }

@@ -19,7 +19,7 @@ static int place(const struct disk *d, const char *part, const char *to, struct 
         return wal_fs_fail(em, rc, "rename", part);
     }
     rc = d->sync_dir(d->arg, folder.text);
-    return rc < 0 ? wal_fs_fail(em, rc, "sync folder", folder.text) : 0;
+    return rc < 0 ? wal_fs_fail(em, rc, "sync directory", folder.text) : 0;
 }
 
 static int open_checked(const struct offline_opts *o, const char *from, struct offline__target *t,
@@ -44,7 +44,7 @@ int offline_save(const struct offline_opts *o, const char *from, const char *to,
     struct offline_save_result r = {0};
     struct disk_stat st;
     if (o->disk->stat(o->disk->arg, to, &st) == 0 && st.is_special) {
-        errmsg_set(em, "%s is no file, and would be replaced by one: save to - for a pipe", to);
+        errmsg_set(em, "%s is not a regular file: use - to write the snapshot to a pipe", to);
         return E_NOT_REGULAR;
     }
     struct wal_path folder;

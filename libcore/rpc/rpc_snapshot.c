@@ -226,7 +226,7 @@ static void look_at_pace(void *arg)
     s->window_bytes = s->sent_bytes;
     s->stalled = c->on_writable != NULL;
     if (c->call == NULL || !slow || c->on_writable == NULL) return;
-    LOG(c->t->member->log, LOG_WARN, "dropped a client that does not read its snapshot",
+    LOG(c->t->member->log, LOG_WARN, "dropped a client that stopped reading its snapshot",
         LOGF_UINT("sent-bytes", s->sent_bytes), LOGF_UINT("total-bytes", s->total_bytes));
     rpc__output(c);
     rpc__finish(c, E_INTR);

@@ -40,8 +40,8 @@ void *server__need(struct server *s, size_t bytes)
 {
     void *block = bytes == SIZE_MAX ? NULL : alloc_zero(s->alloc, bytes);
     if (block != NULL) return block;
-    LOG(s->log, LOG_FATAL, "out of memory, and what was taken on cannot be dropped");
-    assert_failed(__FILE__, __LINE__, "memory for what cannot be refused");
+    LOG(s->log, LOG_FATAL, "out of memory in an operation that cannot be rejected");
+    assert_failed(__FILE__, __LINE__, "memory for an operation that cannot be rejected");
 }
 
 static void on_fatal(struct task *t)
@@ -243,12 +243,12 @@ static const struct {
     int rc;
     const char *text;
 } ADVICE[] = {{E_NOSPACE, "free some space and start again"},
-              {E_BUSY, "stop what uses it, or choose another address"},
+              {E_BUSY, "stop the process that uses it, or choose another address"},
               {E_FILES, "raise the limit of open files (ulimit -n, LimitNOFILE)"},
               {E_NOMEM, "give it more memory, or raise its limit (ulimit -v)"},
-              {E_TOOBIG, "raise the limit it exceeds"},
-              {E_ACCES, "check owner and mode, and who runs the server"},
-              {E_READ_ONLY, "mount it writable, or use another folder"},
+              {E_TOOBIG, "raise the limit that it exceeds"},
+              {E_ACCES, "check its owner and permissions, and the user that runs the server"},
+              {E_READ_ONLY, "mount it writable, or use another directory"},
               {E_CORRUPT, "restore the member from a backup"},
               {E_EOF, "restore the member from a backup"},
               {E_WAL_CRC, "restore the member from a backup"},
@@ -256,11 +256,11 @@ static const struct {
               {E_WAL_SEQUENCE, "restore the member from a backup"},
               {E_WAL_METADATA, "restore the member from a backup"},
               {E_NOT_REGULAR, "restore the member from a backup"},
-              {E_UNSUPPORTED, "move it away, or use another folder"},
-              {E_NOT_DIR, "move it away, or use another folder"},
-              {E_EXIST, "move it away, or use another folder"},
+              {E_UNSUPPORTED, "move it away, or use another directory"},
+              {E_NOT_DIR, "move it away, or use another directory"},
+              {E_EXIST, "move it away, or use another directory"},
               {E_NOENT, "check the path, or use another one"},
-              {E_NOTFOUND, "listen at an address of this machine"},
+              {E_NOTFOUND, "listen on an address of this machine"},
               {E_INVAL, "see --help"},
               {E_CONFIG, "see --help"}};
 

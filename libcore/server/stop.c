@@ -88,7 +88,7 @@ static void stop_raft(struct server *s)
 /* The store cannot take what is applied (a full disk, say); the log has it, and the next start applies it again. */
 static void abandon(struct server *s)
 {
-    LOG(s->log, LOG_WARN, "stopping before the store has committed; the log holds every change");
+    LOG(s->log, LOG_WARN, "stopping before the store has committed; the WAL contains every change");
     s->control.abandoned = true;
     atomic_store(&s->phase, SERVER_STOPPED);
     loop_stop(s->control.loop);
@@ -123,7 +123,7 @@ static void toggle_level(struct server *s)
     (void)os_log_level_parse(s->config->log_level, &level);
     s->control.debugging = !s->control.debugging;
     s->log->set_level(s->log->arg, s->control.debugging ? LOG_DEBUG : level);
-    LOG(s->log, LOG_INFO, "changed the level of the log",
+    LOG(s->log, LOG_INFO, "changed the log level",
         LOGF_STR("level", s->control.debugging ? "debug" : s->config->log_level));
 }
 
@@ -161,9 +161,9 @@ int server__stop_init(struct server *s)
 
 static void close_timers(struct server *s)
 {
-    struct loop_timer *const timers[] = {s->control.tick_timer,    s->control.deadline_timer,
-                                         s->control.stop_timer,    s->control.compact_timer,
-                                         s->control.pause_timer,   s->pressure.timer};
+    struct loop_timer *const timers[] = {s->control.tick_timer,  s->control.deadline_timer,
+                                         s->control.stop_timer,  s->control.compact_timer,
+                                         s->control.pause_timer, s->pressure.timer};
     for (size_t i = 0; i < sizeof timers / sizeof *timers; i++) {
         if (timers[i] != NULL) loop_timer_close(timers[i]);
     }
@@ -222,7 +222,7 @@ bool server__take_down(struct server *s)
     server__wal_stop(s);
     server__store_stop(s);
     if (!run_rest(s)) {
-        LOG(s->log, LOG_WARN, "something has not ended; its memory is left to the process");
+        LOG(s->log, LOG_WARN, "some tasks have not finished; exiting without freeing their memory");
         return false;
     }
     if (s->actors_ready) {

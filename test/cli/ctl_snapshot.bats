@@ -81,6 +81,6 @@ is_whole() {
     through stall
     run "$BIN/etcd-ctl" --endpoints="$WAY" snapshot save --stall-timeout=300ms "$BATS_TEST_TMPDIR/stalled"
     assert_failure 5
-    assert_output "Error: no data for the --stall-timeout"
+    assert_output "Error: no data received within --stall-timeout"
     [ ! -e "$BATS_TEST_TMPDIR/stalled.part" ]
 }

@@ -139,7 +139,7 @@ snap() {
     cmp "$out" <(head -c -32 "$SAVED")
     run --separate-stderr snap extract "$SAVED" -o "$out"
     assert_failure 2
-    assert_equal "$stderr" "Error: \"$out\" is there already; --force replaces it"
+    assert_equal "$stderr" "Error: \"$out\" already exists; use --force to replace it"
     run snap extract --force "$SAVED" -o "$out"
     assert_success
     cmp <(snap extract - <"$SAVED") "$out"

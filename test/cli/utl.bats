@@ -165,7 +165,7 @@ teardown() {
     assert_output 1
     run "$utl" snapshot save "" --data-dir d
     assert_failure 128
-    assert_output --partial "Error: snapshot save needs the name of a file"
+    assert_output --partial "Error: snapshot save needs a file name"
     run bash -c "'$utl' snapshot save - --data-dir d >/dev/full"
     assert_failure 1
     assert_output --partial "no space left on device"
@@ -177,7 +177,7 @@ teardown() {
     "$utl" snapshot restore "$snapshot" --data-dir "$dir/d"
     run script -qec "'$utl' snapshot save - --data-dir '$dir/d'" /dev/null
     assert_failure 128
-    assert_output --partial "a snapshot is not for a terminal"
+    assert_output --partial "refusing to write a snapshot to a terminal"
 }
 
 @test "utl: migrate needs a target, and knows two kinds of store" {
@@ -212,10 +212,10 @@ teardown() {
     for job in "defrag" "migrate --to-storage lmdb" "migrate --target-version 3.6"; do
         run "$utl" $job --data-dir "$dir/x"
         assert_failure 1
-        assert_output "Error: $dir/x is a file: --data-dir names a data directory"
+        assert_output "Error: $dir/x is a file: --data-dir must be a data directory"
         run "$utl" $job --data-dir ""
         assert_failure 1
-        assert_output "Error: --data-dir is empty: name a stopped data directory"
+        assert_output "Error: --data-dir is empty: give the data directory of a stopped member"
         run "$utl" $job --data-dir "$(printf 'x/%.0s' {1..3000})"
         assert_failure 1
         assert_output --partial "the path is too long: x/x"

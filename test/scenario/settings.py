@@ -81,7 +81,7 @@ def the_level_changes_while_it_runs(folder):
     m.ctl("put", "a", "2")
     until(lambda: lines(m, "request stats"), "a line of level debug")
     m.child.send_signal(signal.SIGUSR1)
-    until(lambda: len(lines(m, "changed the level of the log")) == 2, "the second word about the level")
+    until(lambda: len(lines(m, "changed the log level")) == 2, "the second word about the level")
     before = len(lines(m, "request stats"))
     m.ctl("put", "a", "3")
     expect(len(lines(m, "request stats")), before)

@@ -137,7 +137,7 @@ def a_full_disk_does_not_hold_up_a_stop(folder):
     m.ctl("put", "a", "2")
     until(lambda: "no space to commit" in m.log(), "the store finds no space")
     stop(m)
-    expect_in("the log holds every change", m.log())
+    expect_in("the WAL contains every change", m.log())
     os.unlink(full)
     m.start()
     expect(m.ctl("get", "a"), "a\n2\n")
