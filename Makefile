@@ -82,7 +82,8 @@ ifeq ($(SANITIZE),)
 HARDEN += -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=2
 OPT := -O2 -g
 else
-OPT := -O1 -g -fno-omit-frame-pointer
+# This compiles twice as fast as -O1 -g, and reports still have line numbers. For gdb, add CFLAGS=-g.
+OPT := -Og -g1 -fno-omit-frame-pointer
 SAN := -fsanitize=$(SANITIZE) $(if $(findstring undefined,$(SANITIZE)),-fno-sanitize-recover=undefined)
 endif
 ifneq ($(FAILPOINTS),)
