@@ -21,10 +21,10 @@
 #include "raft/raft_types.h"
 
 enum {
-    PEER_URLS_MAX = 16,        /* of one member; further ones are not dialled */
-    PEER_LISTENERS_MAX = 16,   /* --listen-peer-urls */
-    PEER_STOP_FLUSH_MS = 250,  /* how long a stop waits for queued output */
-    PEER_QUEUE_MESSAGES = 4096 /* per peer and stream, as upstream; also bounded in bytes */
+    PEER_URLS_MAX = 16,                     /* of one member; further ones are not dialled */
+    PEER_LISTENERS_MAX = 16,                /* --listen-peer-urls */
+    PEER_STOP_FLUSH_MS = 250,               /* how long a stop waits for queued output */
+    PEER_QUEUE_BYTES_MAX = 64 * 1024 * 1024 /* unsent, per peer and channel */
 };
 
 struct peer_transport;

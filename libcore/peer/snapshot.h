@@ -1,8 +1,9 @@
 /* Snapshot transfers: POST /raft/snapshot, a MsgSnap followed by a database file.
  *
  * The file passes through a window of PEER_SNAPSHOT_WINDOW_BYTES between the peer thread and one
- * thread of the owner, which blocks in write or read. Neither blocks for long: a transfer that
- * makes no progress for PEER_SNAPSHOT_STALL_MS fails, and so does every transfer at a stop. */
+ * thread of the owner, which blocks in write or read. Neither blocks for ever: a transfer fails
+ * when its receiver takes no window for PEER_SNAPSHOT_STALL_MS, when its sender is silent for five
+ * minutes, and at a stop. */
 #ifndef PEER_SNAPSHOT_H
 #define PEER_SNAPSHOT_H
 

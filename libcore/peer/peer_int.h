@@ -1,0 +1,199 @@
+/* Inside the transport. State belongs to the peer thread unless a comment says otherwise; other
+ * threads reach it by posting tasks. */
+#ifndef PEER_PEER_INT_H
+#define PEER_PEER_INT_H
+
+#include "base/assert.h"
+#include "base/err.h"
+#include "base/histogram.h"
+#include "os/thread.h"
+#include "peer/client_int.h"
+#include "peer/codec.h"
+#include "peer/snapshot.h"
+
+enum {
+    PEER_ID_TEXT_BYTES = 17,
+    PEER_VERSION_BYTES_MAX = 64,
+    PEER_FIELDS_MAX = 6, /* of a request of ours */
+    /* Received messages that the owner has not released. Appends pause first, so that votes and
+     * heartbeats still arrive. */
+    PEER_HELD_APPEND_BYTES_MAX = 64 * 1024 * 1024,
+    PEER_HELD_BYTES_MAX = 128 * 1024 * 1024
+};
+
+/* --- members ---------------------------------------------------------------------------------- */
+
+/* The stream on which this member reads from a peer. The reader dials. */
+struct peer_reader {
+    struct peer_member *member;
+    enum peer_stream kind;
+    struct loop_timer *timer; /* the next dial, or the next check while reading is paused */
+    struct peer_link *link;   /* NULL between dials */
+    struct peer_decoder decoder;
+    size_t url_index;
+    bool streaming;
+    unsigned reset_dials; /* dials left in which a refusal means that the peer has died */
+    int logged_status;    /* of the last refusal, so that it is logged once */
+};
+
+/* The stream on which this member writes to a peer, over a connection that the peer dialled. */
+struct peer_writer {
+    struct peer_member *member;
+    struct peer_conn *conn; /* NULL: not attached */
+    struct peer_encoder encoder;
+    uint64_t put_bytes;  /* given to the connection */
+    uint64_t left_bytes; /* of these, how many had left at `progress_ns` */
+    uint64_t progress_ns;
+};
+
+/* Counted by the peer thread, read by any. */
+struct peer_counts {
+    counter active, activations, disconnects;
+    counter sent_bytes, sent_failures, received_bytes, received_failures;
+    counter snapshots_sending, snapshots_sent, snapshot_send_failures;
+    counter snapshots_receiving, snapshots_received, snapshot_receive_failures;
+    counter snapshot_sends, snapshot_receives; /* begun */
+    struct histogram round_trip, snapshot_send, snapshot_receive;
+};
+
+enum peer_role { PEER_ROLE_NONE, PEER_ROLE_REMOTE, PEER_ROLE_PEER, PEER_ROLE_REMOVED };
+
+/* Another member. The record lives as long as the transport, like the metrics that it holds. */
+struct peer_member {
+    struct list link; /* changed under `members_lock` */
+    struct peer_transport *t;
+    raft_id id;
+    enum peer_role role;
+    struct buf urls;  /* comma-separated, zero-terminated */
+    size_t url_index; /* of the URL for posts and probes; advances after a failure */
+    _Atomic uint64_t active_since_ns;
+    struct peer_reader readers[PEER_STREAM_COUNT];
+    struct peer_writer writers[PEER_STREAM_COUNT];
+    size_t pipeline_count, pipeline_bytes; /* posts in flight */
+    uint64_t drop_logged_ns;
+    struct loop_timer *probe_timer;
+    uint64_t probe_began_ns; /* 0: no probe is in flight */
+    uint64_t probe_logged_ns;
+    struct peer_counts counts;
+};
+
+/* --- the transport ---------------------------------------------------------------------------- */
+
+struct peer_acceptor {
+    struct peer_transport *t;
+    struct peer_listener of;
+};
+
+struct peer_transport {
+    /* Constant. The pointers of `opts` to URLs, version and listeners are not kept. */
+    struct peer_opts opts;
+    struct peer_dialer dialer;
+    char id_text[PEER_ID_TEXT_BYTES];
+    char cluster_text[PEER_ID_TEXT_BYTES];
+    char version[PEER_VERSION_BYTES_MAX];
+    struct buf urls;
+
+    /* Any thread. */
+    struct mutex post_lock;
+    bool closed; /* under `post_lock`: no further task is accepted */
+    struct mutex members_lock;
+    atomic_size_t outbox_bytes; /* of messages on their way to the peer thread */
+    atomic_size_t held_bytes;
+    atomic_size_t request_count;
+
+    /* The thread that starts and stops. */
+    struct thread thread;
+    bool started, stopped;
+
+    struct task stop_task;
+    struct loop_timer *stop_timer;
+    uint64_t stop_ns; /* when flushing ends; 0: not stopping */
+    bool down;        /* everything is closed; remaining tasks only clean up */
+    bool removal_reported;
+    uint64_t mismatch_logged_ns;
+    struct peer_acceptor acceptors[PEER_LISTENERS_MAX];
+    struct list members; /* removed ones last */
+    size_t remote_count;
+    struct list conns;
+    size_t conn_count;
+    struct list snapshots_out;
+    size_t snapshot_in_count;
+    struct peer_pool pipeline, requests;
+    struct peer_inbox *inbox; /* received messages that were not handed over yet */
+};
+
+/* --- peer.c ----------------------------------------------------------------------------------- */
+
+/* Posts a task to the peer thread. Returns false, and does nothing, after the stop. Any thread. */
+bool peer__post(struct peer_transport *t, struct task *task);
+uint64_t peer__mono_ns(void);
+
+/* Fills the headers that identify this member and one more; returns their count. */
+size_t peer__fields(const struct peer_transport *t, const char *name, const char *value,
+                    struct http1_field out[PEER_FIELDS_MAX]);
+void peer__id_text(uint64_t id, char out[PEER_ID_TEXT_BYTES]);
+
+/* Appends URLs, separated by commas, and a terminating zero. Errors: as buf_put(). */
+int peer__urls_join(struct buf *out, const struct alloc *alloc, const char *const *urls,
+                    size_t count);
+
+/* --- peer_member.c ---------------------------------------------------------------------------- */
+
+struct peer_member *peer__member_find(struct peer_transport *t, raft_id id);
+bool peer__is_removed(struct peer_transport *t, raft_id id);
+/* Notes an unknown sender as a remote. */
+void peer__note_remote(struct peer_transport *t, raft_id id, struct bytes urls);
+/* Writes the member's URL at `index`, counted round robin. */
+void peer__member_url(const struct peer_member *m, size_t index, char out[PEER_URL_BYTES_MAX]);
+void peer__activate(struct peer_member *m);
+void peer__deactivate(struct peer_member *m, const char *action, const char *why);
+/* Returns whether a post got 204; if not, handles the failure and writes its cause. */
+bool peer__post_succeeded(struct peer_member *m, const struct peer_response *resp,
+                          struct errmsg *em);
+/* Describes a failed or refused request, and reports a removal if the status is `gone_status`. */
+void peer__refusal(struct peer_member *m, const struct peer_response *resp, int gone_status,
+                   struct errmsg *em);
+void peer__members_close(struct peer_transport *t);
+void peer__members_free(struct peer_transport *t);
+
+/* --- peer_receive.c: the inbox and the stream readers ----------------------------------------- */
+
+/* Returns why the message must be refused with status 403, or NULL. */
+const char *peer__forbidden(struct peer_transport *t, const struct raft_message *m);
+/* Returns the memory that a message holds. Any thread. */
+size_t peer__message_bytes(const struct raft_message *m);
+/* Takes a message, and adds it to the inbox unless its type is not for the network. */
+void peer__inbox_add(struct peer_transport *t, struct raft_message *m);
+void peer__inbox_flush(struct peer_transport *t);
+
+/* Errors: E_NOMEM; stop may be called all the same. */
+int peer__reader_start(struct peer_member *m, enum peer_stream kind);
+void peer__reader_stop(struct peer_reader *r);
+const char *peer__stream_name(enum peer_stream kind);
+
+/* --- peer_send.c: the stream writers and the pipeline ----------------------------------------- */
+
+void peer__writer_attach(struct peer_member *m, enum peer_stream kind, struct peer_conn *c);
+/* Ends the stream after its queued messages. */
+void peer__writer_end(struct peer_writer *w);
+/* The connection has failed and is about to be freed. */
+void peer__writer_lost(struct peer_writer *w, const char *why);
+/* Sends a link heartbeat; returns false if nothing has left for the write timeout. */
+bool peer__writer_tick(struct peer_writer *w);
+
+/* --- peer_probe.c ----------------------------------------------------------------------------- */
+
+enum { PEER_PROBE_BYTES_MAX = 80 };
+extern const struct histogram_scale peer__round_trip_scale;
+
+int peer__probe_start(struct peer_member *m);
+void peer__probe_stop(struct peer_member *m);
+/* Writes the body of a response to /raft/probing. */
+struct bytes peer__probe_body(char out[PEER_PROBE_BYTES_MAX]);
+
+/* --- peer_snapshot_out.c ---------------------------------------------------------------------- */
+
+/* Fails the transfers to `id`. */
+void peer__snapshots_cancel(struct peer_transport *t, raft_id id);
+
+#endif

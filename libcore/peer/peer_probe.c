@@ -1,0 +1,115 @@
+/* The prober: measures the round trip to each peer and warns when its clock differs. */
+#include <stdio.h>
+#include <time.h>
+
+#include "os/clock.h"
+#include "peer/peer_int.h"
+
+enum { PROBE_INTERVAL_MS = 4000 };
+
+#define SECOND_NS       1000000000LL
+#define LOG_INTERVAL_NS (30ULL * SECOND_NS)
+#define NOW_KEY         "\"Now\":\""
+#define TIME_FORMAT     "%Y-%m-%dT%H:%M:%S"
+
+const struct histogram_scale peer__round_trip_scale = {
+    .count = 16, .first = 100000, .unit = SECOND_NS};
+
+struct bytes peer__probe_body(char out[PEER_PROBE_BYTES_MAX])
+{
+    int64_t now_ns = os_clock.wall_ns(os_clock.arg);
+    time_t seconds = (time_t)(now_ns / SECOND_NS);
+    struct tm tm;
+    char text[32] = "";
+    if (gmtime_r(&seconds, &tm) != NULL) (void)strftime(text, sizeof text, TIME_FORMAT, &tm);
+    (void)snprintf(out, PEER_PROBE_BYTES_MAX, "{\"OK\":true," NOW_KEY "%s.%09dZ\"}\n", text,
+                   (int)(now_ns % SECOND_NS));
+    return bytes_str(out);
+}
+
+/* Reads the RFC 3339 time of a probe's response, to the millisecond. */
+static bool parse_now_ms(struct bytes body, int64_t *out_ms)
+{
+    char text[2 * PEER_PROBE_BYTES_MAX] = "";
+    if (body.len == 0 || body.len >= sizeof text) return false;
+    memcpy(text, body.data, body.len);
+    const char *at = strstr(text, NOW_KEY);
+    struct tm tm = {0};
+    if (at != NULL) at = strptime(at + strlen(NOW_KEY), TIME_FORMAT, &tm);
+    if (at == NULL) return false;
+    int64_t ms = 0;
+    if (*at == '.') at++;
+    for (int64_t scale = 100; *at >= '0' && *at <= '9'; at++, scale /= 10) {
+        ms += (*at - '0') * scale;
+    }
+    struct tm zone = {0};
+    if (strptime(at, "%z", &zone) == NULL) return false;
+    *out_ms = ((int64_t)timegm(&tm) - zone.tm_gmtoff) * 1000 + ms;
+    return true;
+}
+
+static bool may_log(struct peer_member *m, uint64_t now_ns)
+{
+    if (m->probe_logged_ns != 0 && now_ns - m->probe_logged_ns < LOG_INTERVAL_NS) return false;
+    m->probe_logged_ns = now_ns;
+    return true;
+}
+
+static void check_clock(struct peer_member *m, struct bytes body, uint64_t rtt_ns)
+{
+    int64_t remote_ms = 0;
+    if (!parse_now_ms(body, &remote_ms)) return;
+    int64_t drift_ms = os_clock.wall_ns(os_clock.arg) / 1000000 - remote_ms;
+    /* The peer read its clock at some moment of the round trip. */
+    if (drift_ms >= -1000 && drift_ms <= 1000 + (int64_t)(rtt_ns / 1000000)) return;
+    if (!may_log(m, peer__mono_ns())) return;
+    LOG(m->t->opts.log, LOG_WARN, "prober found high clock drift",
+        LOGF_HEX("remote-peer-id", m->id), LOGF_INT("clock-drift-ms", drift_ms),
+        LOGF_DURATION("rtt", (int64_t)rtt_ns));
+}
+
+static void on_response(void *arg, const struct peer_response *resp)
+{
+    struct peer_member *m = arg;
+    uint64_t now_ns = peer__mono_ns();
+    uint64_t rtt_ns = now_ns - m->probe_began_ns;
+    m->probe_began_ns = 0;
+    if (m->probe_timer == NULL) return;
+    if (resp->rc == 0 && resp->status == 200) {
+        histogram_add_own(&m->counts.round_trip, &peer__round_trip_scale, rtt_ns);
+        check_clock(m, resp->body, rtt_ns);
+        return;
+    }
+    m->url_index++;
+    if (!may_log(m, now_ns)) return;
+    LOG(m->t->opts.log, LOG_WARN, "prober detected unhealthy status",
+        LOGF_HEX("remote-peer-id", m->id),
+        LOGF_STR("error", resp->rc < 0 ? resp->error : http1_status_text(resp->status)));
+}
+
+static void on_timer(void *arg)
+{
+    struct peer_member *m = arg;
+    if (m->probe_began_ns != 0) return;
+    char url[PEER_URL_BYTES_MAX];
+    peer__member_url(m, m->url_index, url);
+    const struct peer_request req = {
+        .url = url, .method = "GET", .path = "/raft/probing", .timeout_ms = PROBE_INTERVAL_MS};
+    struct peer_call *c = peer__call_new(m->t->opts.alloc, &req, on_response, m);
+    if (c == NULL) return;
+    m->probe_began_ns = peer__mono_ns();
+    peer__pool_start(&m->t->requests, c);
+}
+
+int peer__probe_start(struct peer_member *m)
+{
+    int rc = loop_timer_open(m->t->dialer.loop, on_timer, m, &m->probe_timer);
+    if (rc == 0) loop_timer_start(m->probe_timer, PROBE_INTERVAL_MS, PROBE_INTERVAL_MS);
+    return rc;
+}
+
+void peer__probe_stop(struct peer_member *m)
+{
+    if (m->probe_timer != NULL) loop_timer_close(m->probe_timer);
+    m->probe_timer = NULL;
+}

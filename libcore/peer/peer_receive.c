@@ -1,0 +1,306 @@
+/* Incoming messages: the inbox that collects one read into a batch, and the stream readers. */
+#include <stdio.h>
+
+#include "env/failpoint.h"
+#include "peer/peer_int.h"
+
+enum {
+    INBOX_FIRST_CAP = 4,
+    REDIAL_MS = 100, /* as upstream */
+    /* A dying process may close its listener a moment after its streams, so that the first dial is
+     * accepted and then reset. A few quick dials find the refusal early. */
+    RESET_DIALS = 4,
+    RESET_REDIAL_MS = 5,
+    PAUSE_POLL_MS = 2,
+    PATH_BYTES_MAX = 64
+};
+
+/* --- the inbox -------------------------------------------------------------------------------- */
+
+struct peer_inbox {
+    struct peer_batch batch;
+    size_t cap;
+    size_t bytes;
+    struct raft_message messages[];
+};
+
+static size_t inbox_size(size_t cap)
+{
+    return sizeof(struct peer_inbox) + cap * sizeof(struct raft_message);
+}
+
+static bool inbox_reserve(struct peer_transport *t)
+{
+    const struct alloc *a = t->opts.alloc;
+    struct peer_inbox *in = t->inbox;
+    if (in != NULL && in->batch.count < in->cap) return true;
+    size_t cap = in == NULL ? INBOX_FIRST_CAP : 2 * in->cap;
+    struct peer_inbox *grown =
+        a->resize(a->arg, in, in == NULL ? 0 : inbox_size(in->cap), inbox_size(cap));
+    if (grown == NULL) return false;
+    if (t->inbox == NULL) memset(grown, 0, sizeof *grown);
+    grown->cap = cap;
+    t->inbox = grown;
+    return true;
+}
+
+/* A MsgSnap is valid only with its database, at /raft/snapshot. */
+static bool is_for_network(enum raft_message_type type)
+{
+    const uint32_t types = 1U << RAFT_MSG_PROP | 1U << RAFT_MSG_APP | 1U << RAFT_MSG_APP_RESP |
+                           1U << RAFT_MSG_VOTE | 1U << RAFT_MSG_VOTE_RESP |
+                           1U << RAFT_MSG_HEARTBEAT | 1U << RAFT_MSG_HEARTBEAT_RESP |
+                           1U << RAFT_MSG_TRANSFER_LEADER | 1U << RAFT_MSG_TIMEOUT_NOW |
+                           1U << RAFT_MSG_READ_INDEX | 1U << RAFT_MSG_READ_INDEX_RESP |
+                           1U << RAFT_MSG_PRE_VOTE | 1U << RAFT_MSG_PRE_VOTE_RESP;
+    return (types >> type & 1U) != 0;
+}
+
+const char *peer__forbidden(struct peer_transport *t, const struct raft_message *m)
+{
+    if (peer__is_removed(t, m->from)) return "cannot process message from removed member";
+    return m->to != t->opts.id ? "cannot process message to mismatch member" : NULL;
+}
+
+size_t peer__message_bytes(const struct raft_message *m)
+{
+    size_t bytes = sizeof *m + m->entry_count * sizeof *m->entries;
+    for (size_t i = 0; i < m->entry_count; i++) {
+        bytes += rcbuf_bytes(m->entries[i].data).len;
+    }
+    return bytes;
+}
+
+void peer__inbox_add(struct peer_transport *t, struct raft_message *m)
+{
+    if (!is_for_network(m->type) || !inbox_reserve(t)) {
+        raft_message_deinit(m, t->opts.alloc);
+        return;
+    }
+    t->inbox->bytes += peer__message_bytes(m);
+    t->inbox->messages[t->inbox->batch.count++] = *m;
+}
+
+void peer__inbox_flush(struct peer_transport *t)
+{
+    struct peer_inbox *in = t->inbox;
+    if (in == NULL) return;
+    t->inbox = NULL;
+    list_init(&in->batch.link);
+    in->batch.messages = in->messages;
+    atomic_fetch_add(&t->held_bytes, in->bytes);
+    t->opts.handler.on_messages(t->opts.handler.arg, &in->batch);
+}
+
+void peer_batch_release(struct peer_transport *t, struct peer_batch *batch)
+{
+    struct peer_inbox *in = LIST_OBJECT(batch, struct peer_inbox, batch);
+    for (size_t i = 0; i < batch->count; i++) {
+        raft_message_deinit(&in->messages[i], t->opts.alloc);
+    }
+    atomic_fetch_sub(&t->held_bytes, in->bytes);
+    alloc_free(t->opts.alloc, in, inbox_size(in->cap));
+}
+
+/* --- stream readers --------------------------------------------------------------------------- */
+
+const char *peer__stream_name(enum peer_stream kind)
+{
+    return kind == PEER_STREAM_MSGAPP ? "stream MsgApp v2" : "stream Message";
+}
+
+static void log_reader(const struct peer_reader *r, enum log_level level, const char *text,
+                       const char *why)
+{
+    const struct peer_transport *t = r->member->t;
+    const struct log_field fields[] = {LOGF_STR("stream-reader-type", peer__stream_name(r->kind)),
+                                       LOGF_HEX("local-member-id", t->opts.id),
+                                       LOGF_HEX("remote-peer-id", r->member->id),
+                                       LOGF_STR("error", why)};
+    log_emit(t->opts.log,
+             &(struct log_event){level, __FILE__, __LINE__, text, fields, why == NULL ? 3 : 4});
+}
+
+static void hang_up(struct peer_reader *r)
+{
+    peer__link_close(r->link);
+    r->link = NULL;
+    if (r->streaming) peer_decoder_deinit(&r->decoder);
+    r->streaming = false;
+}
+
+static bool is_reset(int rc)
+{
+    return rc == E_EOF || rc == E_CLOSED;
+}
+
+static void stream_lost(struct peer_reader *r, int rc, const char *why)
+{
+    struct peer_member *m = r->member;
+    peer__inbox_flush(m->t);
+    log_reader(r, LOG_WARN, "lost TCP streaming connection with remote peer", why);
+    if (rc == E_PROTO || rc == E_TOOBIG) counter_add_own(&m->counts.received_failures, 1);
+    /* After an orderly end, the next dial shows whether the peer is still there. */
+    if (rc != E_EOF) peer__deactivate(m, "read", why);
+    hang_up(r);
+    r->reset_dials = is_reset(rc) ? RESET_DIALS : 0;
+    loop_timer_start(r->timer, is_reset(rc) ? RESET_REDIAL_MS : REDIAL_MS, 0);
+}
+
+/* Decides after a failed dial whether the peer's process has ended. */
+static void check_death(struct peer_reader *r, int rc)
+{
+    struct peer_member *m = r->member;
+    if (r->reset_dials == 0) return;
+    bool refused = rc == E_CONNREFUSED;
+    r->reset_dials = refused || is_reset(rc) ? r->reset_dials - 1 : 0;
+    if (!refused || r->kind != PEER_STREAM_MESSAGE) return;
+    if (m->readers[PEER_STREAM_MSGAPP].streaming) return;
+    r->reset_dials = 0;
+    m->t->opts.handler.on_refused(m->t->opts.handler.arg, m->id);
+}
+
+static void dial_failed(struct peer_reader *r, int rc, const char *why)
+{
+    peer__deactivate(r->member, "dial", why);
+    hang_up(r);
+    check_death(r, rc);
+    if (r->reset_dials == 0) r->url_index++;
+    loop_timer_start(r->timer, r->reset_dials > 0 ? RESET_REDIAL_MS : REDIAL_MS, 0);
+}
+
+/* Logs a refusal that will not pass by itself, once rather than at every dial. */
+static void log_refusal(struct peer_reader *r, const struct peer_response *resp, const char *why)
+{
+    int kind = resp->rc < 0 ? resp->rc : resp->status;
+    if (kind == r->logged_status) return;
+    r->logged_status = kind;
+    if (kind == 412 && strstr(why, "cluster ID mismatch") != NULL) {
+        log_reader(r, LOG_WARN,
+                   "request sent was ignored by remote peer due to cluster ID mismatch", why);
+    } else if (kind == 412 && strstr(why, "incompatible version") != NULL) {
+        log_reader(r, LOG_WARN,
+                   "request sent was ignored by remote peer due to server version incompatibility",
+                   why);
+    } else if (kind == 412 || kind == E_PROTO || kind == E_NOTFOUND) {
+        log_reader(r, LOG_WARN, "failed to open a stream with remote peer", why);
+    }
+}
+
+static void on_done(void *arg, const struct peer_response *resp)
+{
+    struct peer_reader *r = arg;
+    if (r->streaming) {
+        stream_lost(r, resp->rc < 0 ? resp->rc : E_EOF, resp->rc < 0 ? resp->error : "EOF");
+        return;
+    }
+    struct errmsg em;
+    peer__refusal(r->member, resp, 410, &em);
+    log_refusal(r, resp, em.text);
+    dial_failed(r, resp->rc, em.text);
+}
+
+static void on_streaming(void *arg)
+{
+    struct peer_reader *r = arg;
+    struct peer_member *m = r->member;
+    peer_decoder_init(&r->decoder, m->t->opts.alloc, r->kind);
+    r->decoder.from = m->id;
+    r->decoder.to = m->t->opts.id;
+    r->streaming = true;
+    r->reset_dials = 0;
+    r->logged_status = 0;
+    peer__activate(m);
+    log_reader(r, LOG_INFO, "established TCP streaming connection with remote peer", NULL);
+}
+
+static void on_piece(void *arg, struct bytes piece)
+{
+    struct peer_reader *r = arg;
+    struct peer_transport *t = r->member->t;
+    counter_add_own(&r->member->counts.received_bytes, piece.len);
+    struct raft_message m;
+    int rc;
+    while ((rc = peer_decode(&r->decoder, &piece, &m)) > 0) {
+        const char *why = peer__forbidden(t, &m);
+        if (why != NULL) log_reader(r, LOG_WARN, "failed to process Raft message", why);
+        if (why != NULL || FAILPOINT_TEXT("raftDropHeartbeat") != NULL) {
+            raft_message_deinit(&m, t->opts.alloc);
+        } else {
+            peer__inbox_add(t, &m);
+        }
+    }
+    if (rc < 0) stream_lost(r, rc, err_text(rc));
+}
+
+/* Pauses reading while the owner is behind, and otherwise restarts the read timeout. */
+static void regulate(struct peer_reader *r)
+{
+    struct peer_transport *t = r->member->t;
+    size_t limit = r->kind == PEER_STREAM_MSGAPP ? PEER_HELD_APPEND_BYTES_MAX : PEER_HELD_BYTES_MAX;
+    bool paused = atomic_load(&t->held_bytes) > limit;
+    net_set_reading(peer__link_net(r->link), !paused);
+    peer__link_deadline(r->link, paused ? 0 : t->opts.read_timeout_ms);
+    if (paused) loop_timer_start(r->timer, PAUSE_POLL_MS, 0);
+}
+
+static void on_read_done(void *arg)
+{
+    struct peer_reader *r = arg;
+    peer__inbox_flush(r->member->t);
+    if (r->streaming) regulate(r);
+}
+
+static int dial(struct peer_reader *r, struct errmsg *em)
+{
+    static const struct peer_link_handler EVENTS = {
+        .done = on_done, .streaming = on_streaming, .piece = on_piece, .read_done = on_read_done};
+    struct peer_transport *t = r->member->t;
+    char url[PEER_URL_BYTES_MAX];
+    peer__member_url(r->member, r->url_index, url);
+    int rc = peer__link_open(&t->dialer, url, &EVENTS, r, &r->link, em);
+    if (rc < 0) return rc;
+    char path[PATH_BYTES_MAX];
+    (void)snprintf(path, sizeof path, "/raft/stream/%s/%s",
+                   r->kind == PEER_STREAM_MSGAPP ? "msgapp" : "message", t->id_text);
+    char to[PEER_ID_TEXT_BYTES];
+    peer__id_text(r->member->id, to);
+    struct http1_field fields[PEER_FIELDS_MAX];
+    const struct http1_request_head head = {
+        .method = "GET",
+        .target = path,
+        .fields = fields,
+        .field_count = peer__fields(t, "X-Raft-To", to, fields)};
+    peer__link_deadline(r->link, t->opts.dial_timeout_ms + t->opts.read_timeout_ms);
+    return peer__link_request(r->link, head);
+}
+
+static void on_timer(void *arg)
+{
+    struct peer_reader *r = arg;
+    if (r->streaming) {
+        regulate(r);
+        return;
+    }
+    ASSERT(r->link == NULL);
+    struct errmsg em;
+    int rc = dial(r, &em);
+    if (rc < 0) dial_failed(r, rc, em.text);
+}
+
+int peer__reader_start(struct peer_member *m, enum peer_stream kind)
+{
+    struct peer_reader *r = &m->readers[kind];
+    *r = (struct peer_reader){.member = m, .kind = kind};
+    int rc = loop_timer_open(m->t->dialer.loop, on_timer, r, &r->timer);
+    if (rc == 0) loop_timer_start(r->timer, 0, 0);
+    return rc;
+}
+
+void peer__reader_stop(struct peer_reader *r)
+{
+    if (r->timer == NULL) return;
+    hang_up(r);
+    loop_timer_close(r->timer);
+    r->timer = NULL;
+}

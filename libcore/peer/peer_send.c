@@ -1,0 +1,238 @@
+/* Outgoing messages. A stream has no queue besides its connection's: a message is encoded into it
+ * at once, as one HTTP chunk, and the connection writes everything of one round together. */
+#include "peer/server_int.h"
+
+enum {
+    OUTBOX_BYTES_MAX = 1024 * 1024 * 1024, /* reached only if the peer thread does not run */
+    PIPELINE_POSTS_MAX = 64 + 4,           /* upstream's queue and its requests in flight */
+    SHARED_BYTES_MIN = 1024                /* below it a copy is cheaper than a reference */
+};
+
+#define DROP_LOG_INTERVAL_NS 1000000000ULL
+
+static void report_unreachable(const struct peer_member *m)
+{
+    const struct peer_transport *t = m->t;
+    if (!t->down) t->opts.handler.on_unreachable(t->opts.handler.arg, m->id);
+}
+
+/* --- stream writers --------------------------------------------------------------------------- */
+
+static void log_writer(const struct peer_writer *w, enum log_level level, const char *text)
+{
+    const struct peer_transport *t = w->member->t;
+    LOG(t->opts.log, level, text,
+        LOGF_STR("stream-writer-type", peer__stream_name(w->encoder.kind)),
+        LOGF_HEX("local-member-id", t->opts.id), LOGF_HEX("remote-peer-id", w->member->id));
+}
+
+static void put(void *arg, struct rcbuf *owner, struct bytes data)
+{
+    struct peer_writer *w = arg;
+    w->put_bytes += data.len;
+    if (owner != NULL && data.len >= SHARED_BYTES_MIN) {
+        (void)net_send_shared(w->conn->net, owner, data);
+    } else {
+        (void)net_send(w->conn->net, data);
+    }
+}
+
+static void chunk_begin(struct peer_writer *w, size_t size)
+{
+    char head[HTTP1_CHUNK_HEAD_BYTES_MAX];
+    put(w, NULL, http1_chunk_head(size, head));
+    counter_add_own(&w->member->counts.sent_bytes, size);
+}
+
+static void chunk_end(struct peer_writer *w)
+{
+    put(w, NULL, bytes_str("\r\n"));
+}
+
+static void detach(struct peer_writer *w)
+{
+    w->conn->writer = NULL;
+    w->conn = NULL;
+}
+
+void peer__writer_end(struct peer_writer *w)
+{
+    struct peer_conn *c = w->conn;
+    if (c == NULL) return;
+    chunk_begin(w, 0);
+    chunk_end(w);
+    detach(w);
+    peer__conn_retire(c);
+    log_writer(w, LOG_INFO, "closed TCP streaming connection with remote peer");
+}
+
+void peer__writer_attach(struct peer_member *m, enum peer_stream kind, struct peer_conn *c)
+{
+    struct peer_writer *w = &m->writers[kind];
+    /* The peer has given up the old connection, and with it whatever was still on its way. */
+    if (w->conn != NULL) report_unreachable(m);
+    peer__writer_end(w);
+    *w = (struct peer_writer){
+        .member = m, .conn = c, .encoder.kind = kind, .progress_ns = peer__mono_ns()};
+    c->writer = w;
+    peer__activate(m);
+    log_writer(w, LOG_INFO, "established TCP streaming connection with remote peer");
+}
+
+void peer__writer_lost(struct peer_writer *w, const char *why)
+{
+    detach(w);
+    counter_add_own(&w->member->counts.sent_failures, 1);
+    log_writer(w, LOG_WARN, "lost TCP streaming connection with remote peer");
+    peer__deactivate(w->member, "write", why);
+    report_unreachable(w->member);
+}
+
+bool peer__writer_tick(struct peer_writer *w)
+{
+    uint64_t now_ns = peer__mono_ns();
+    size_t queued = net_queued(w->conn->net);
+    if (queued == 0 || w->put_bytes - queued != w->left_bytes) {
+        w->left_bytes = w->put_bytes - queued;
+        w->progress_ns = now_ns;
+    }
+    struct bytes beat = peer_link_heartbeat(w->encoder.kind);
+    chunk_begin(w, beat.len);
+    put(w, NULL, beat);
+    chunk_end(w);
+    return now_ns - w->progress_ns < w->member->t->opts.write_timeout_ms * 1000000;
+}
+
+static bool stream_send(struct peer_writer *w, const struct raft_message *m)
+{
+    if (net_queued(w->conn->net) > PEER_QUEUE_BYTES_MAX) return false;
+    chunk_begin(w, peer_encoded_size(&w->encoder, m));
+    peer_encode(&w->encoder, m, &(struct peer_sink){put, w});
+    chunk_end(w);
+    return true;
+}
+
+/* --- the pipeline ----------------------------------------------------------------------------- */
+
+/* A post is its own completion argument, which gives the completion its member and size. */
+static void on_posted(void *arg, const struct peer_response *resp)
+{
+    const struct peer_call *c = arg;
+    struct peer_member *m = c->owner;
+    m->pipeline_count--;
+    m->pipeline_bytes -= c->request.body.len;
+    struct errmsg em;
+    if (peer__post_succeeded(m, resp, &em)) {
+        counter_add_own(&m->counts.sent_bytes, c->request.body.len);
+    } else {
+        report_unreachable(m);
+    }
+}
+
+static bool pipeline_send(struct peer_member *to, const struct raft_message *m)
+{
+    struct peer_transport *t = to->t;
+    if (to->pipeline_count == PIPELINE_POSTS_MAX) return false;
+    if (to->pipeline_bytes > PEER_QUEUE_BYTES_MAX) return false;
+    struct buf body;
+    buf_init(&body, t->opts.alloc, PEER_MESSAGE_BYTES_MAX);
+    if (buf_reserve(&body, peer_message_size(m)) < 0) return false;
+    const struct peer_sink sink = peer_sink_of_buf(&body);
+    peer_message_write(m, &sink);
+    char url[PEER_URL_BYTES_MAX];
+    peer__member_url(to, to->url_index, url);
+    struct http1_field fields[PEER_FIELDS_MAX];
+    const struct peer_request req = {
+        .url = url,
+        .method = "POST",
+        .path = "/raft",
+        .fields = fields,
+        .field_count = peer__fields(t, "Content-Type", "application/protobuf", fields),
+        .body = buf_bytes(&body),
+        .timeout_ms = t->opts.dial_timeout_ms + t->opts.write_timeout_ms};
+    struct peer_call *c = peer__call_new(t->opts.alloc, &req, on_posted, NULL);
+    buf_deinit(&body);
+    if (c == NULL) return false;
+    c->arg = c;
+    c->owner = to;
+    to->pipeline_count++;
+    to->pipeline_bytes += req.body.len;
+    peer__pool_start(&t->pipeline, c);
+    return true;
+}
+
+/* --- choosing the channel --------------------------------------------------------------------- */
+
+static void dropped(struct peer_member *to, const struct raft_message *m)
+{
+    counter_add_own(&to->counts.sent_failures, 1);
+    report_unreachable(to);
+    uint64_t now_ns = peer__mono_ns();
+    if (now_ns - to->drop_logged_ns < DROP_LOG_INTERVAL_NS) return;
+    to->drop_logged_ns = now_ns;
+    LOG(to->t->opts.log, LOG_WARN,
+        "dropped internal Raft message since sending buffer is full (overloaded network)",
+        LOGF_STR("message-type", raft_message_name(m->type)),
+        LOGF_HEX("local-member-id", to->t->opts.id), LOGF_HEX("remote-peer-id", to->id));
+}
+
+static void route(struct peer_transport *t, const struct raft_message *m)
+{
+    struct peer_member *to = peer__member_find(t, m->to);
+    if (to == NULL || to->role == PEER_ROLE_NONE || to->role == PEER_ROLE_REMOVED) return;
+    struct peer_writer *w = &to->writers[PEER_STREAM_MSGAPP];
+    if (m->type != RAFT_MSG_APP || w->conn == NULL) w = &to->writers[PEER_STREAM_MESSAGE];
+    bool sent = w->conn != NULL ? stream_send(w, m) : pipeline_send(to, m);
+    if (!sent) dropped(to, m);
+}
+
+struct outbox {
+    struct task task;
+    struct peer_transport *t;
+    size_t bytes;
+    size_t count;
+    struct raft_message messages[];
+};
+
+static void discard(struct peer_transport *t, struct raft_message *messages, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        raft_message_deinit(&messages[i], t->opts.alloc);
+    }
+}
+
+static void outbox_free(struct outbox *o)
+{
+    discard(o->t, o->messages, o->count);
+    atomic_fetch_sub(&o->t->outbox_bytes, o->bytes);
+    alloc_free(o->t->opts.alloc, o, sizeof *o + o->count * sizeof *o->messages);
+}
+
+static void on_outbox(struct task *task)
+{
+    struct outbox *o = LIST_OBJECT(task, struct outbox, task);
+    for (size_t i = 0; i < o->count && !o->t->down; i++) {
+        route(o->t, &o->messages[i]);
+    }
+    outbox_free(o);
+}
+
+void peer_send(struct peer_transport *t, struct raft_message *messages, size_t count)
+{
+    if (count == 0) return;
+    bool full = atomic_load(&t->outbox_bytes) > OUTBOX_BYTES_MAX;
+    struct outbox *o = full ? NULL : alloc_new(t->opts.alloc, sizeof *o + count * sizeof *messages);
+    if (o == NULL) {
+        discard(t, messages, count);
+        return;
+    }
+    *o = (struct outbox){.task.run = on_outbox, .t = t, .count = count};
+    for (size_t i = 0; i < count; i++) {
+        ASSERT(messages[i].type != RAFT_MSG_SNAP);
+        o->bytes += peer__message_bytes(&messages[i]);
+        o->messages[i] = messages[i];
+        messages[i] = (struct raft_message){0};
+    }
+    atomic_fetch_add(&t->outbox_bytes, o->bytes);
+    if (!peer__post(t, &o->task)) outbox_free(o);
+}

@@ -1,0 +1,173 @@
+/* Raft messages between two transports over loopback. */
+#include "member.h"
+#include "os/thread.h"
+
+/* Sends one message, with one entry if `data` is not NULL. */
+static void send_one(struct member *from, raft_id to, enum raft_message_type type, raft_index index,
+                     struct rcbuf *data)
+{
+    struct raft_message m = {
+        .type = type, .to = to, .from = from->id, .term = 1, .log_term = 1, .index = index};
+    if (data != NULL) {
+        const struct raft_entry e = {.term = 1, .index = index + 1, .data = data};
+        assert_int_equal(raft_entries_copy(&os_heap, &e, 1, &m.entries), 0);
+        m.entry_count = 1;
+    }
+    peer_send(from->t, &m, 1);
+    assert_null(m.entries);
+}
+
+static struct rcbuf *filled(size_t len)
+{
+    struct rcbuf *b = rcbuf_new(&os_heap, len);
+    memset(b->data, 'x', len);
+    return b;
+}
+
+static void appends_of_all_sizes_arrive_in_order(void **state)
+{
+    struct pair *p = *state;
+    pair_connect(p);
+    size_t bytes = 0;
+    for (raft_index i = 0; i < 2000; i++) {
+        struct rcbuf *data = filled(i % 500 == 7 ? 1500000 : 1 + i);
+        send_one(&p->a, 2, RAFT_MSG_APP, i, data);
+        bytes += data->len;
+        rcbuf_unref(data);
+    }
+    EVENTUALLY(p->b.messages == 2000);
+    assert_int_equal(p->b.entry_bytes, bytes);
+    assert_int_equal(p->b.disorders, 0);
+    assert_int_equal(p->a.unreachable, 0);
+    assert_true(peer_active_since_ns(p->b.t, 1) > 0);
+    assert_true(member_has_metric(&p->b, "etcd_network_active_peers{Local=\"2\",Remote=\"1\"} 1"));
+    assert_true(member_has_metric(&p->a, "etcd_network_peer_sent_bytes_total{To=\"2\"}"));
+}
+
+static void an_unknown_sender_becomes_a_remote_and_is_reached_by_pipeline(void **state)
+{
+    struct pair *p = *state;
+    assert_int_equal(peer_set_remote(p->a.t, 2, (const char *[]){p->b.url}, 1), 0);
+    send_one(&p->a, 2, RAFT_MSG_HEARTBEAT, 1, NULL);
+    EVENTUALLY(p->b.messages == 1);
+    send_one(&p->b, 1, RAFT_MSG_HEARTBEAT_RESP, 1, NULL);
+    EVENTUALLY(p->a.messages == 1);
+    assert_int_equal(p->a.streams_written + p->b.streams_written, 0);
+}
+
+static void local_message_types_are_dropped(void **state)
+{
+    struct pair *p = *state;
+    pair_connect(p);
+    send_one(&p->a, 2, RAFT_MSG_HUP, 1, NULL);
+    send_one(&p->a, 2, RAFT_MSG_VOTE, 2, NULL);
+    EVENTUALLY(p->b.last_index == 2 && p->b.messages > 0);
+    assert_int_equal(p->b.messages, 1);
+}
+
+static void a_stop_delivers_what_was_queued_and_is_seen_as_a_refusal(void **state)
+{
+    struct pair *p = *state;
+    pair_connect(p);
+    send_one(&p->a, 2, RAFT_MSG_TIMEOUT_NOW, 1, NULL);
+    EVENTUALLY(p->b.messages == 1);
+    send_one(&p->a, 2, RAFT_MSG_APP_RESP, 2, NULL);
+    peer_transport_stop(p->a.t);
+    EVENTUALLY(p->b.messages == 2 && p->b.refused == 1);
+    EVENTUALLY(peer_active_since_ns(p->b.t, 1) == 0 && p->b.unreachable > 0);
+    assert_true(member_has_metric(&p->b, "disconnected_peers_total{Local=\"2\",Remote=\"1\"}"));
+}
+
+static void a_dead_url_is_skipped_and_is_not_a_death(void **state)
+{
+    struct pair *p = *state;
+    const char *urls[] = {"unix:///dev/null/none", "not a URL", p->b.url};
+    assert_int_equal(peer_set(p->a.t, 2, urls, 3), 0);
+    member_knows(&p->b, &p->a);
+    EVENTUALLY(p->b.streams_written == 2);
+    assert_int_equal(p->a.refused, 0);
+}
+
+static void a_removed_member_gets_its_last_messages_and_learns_of_its_removal(void **state)
+{
+    struct pair *p = *state;
+    pair_connect(p);
+    send_one(&p->a, 2, RAFT_MSG_HEARTBEAT, 1, NULL);
+    assert_int_equal(peer_remove(p->a.t, 2), 0);
+    member_knows(&p->a, &p->b); /* has no effect any more */
+    EVENTUALLY(p->b.removed == 1 && p->b.messages == 1);
+    assert_int_equal(p->a.removed, 0);
+}
+
+static void a_removed_member_learns_it_from_the_pipeline_too(void **state)
+{
+    struct pair *p = *state;
+    assert_int_equal(peer_remove(p->a.t, 2), 0);
+    assert_int_equal(peer_set_remote(p->b.t, 1, (const char *[]){p->a.url}, 1), 0);
+    while (p->b.removed == 0) {
+        size_t before = p->a.messages;
+        send_one(&p->b, 1, RAFT_MSG_VOTE, 1, NULL);
+        EVENTUALLY(p->b.removed == 1 || p->a.messages > before);
+    }
+    EVENTUALLY(p->b.unreachable == 1);
+}
+
+static void a_dropped_peer_may_come_back(void **state)
+{
+    struct pair *p = *state;
+    pair_connect(p);
+    assert_int_equal(peer_drop(p->a.t, 2), 0);
+    member_knows(&p->a, &p->b);
+    EVENTUALLY(p->a.streams_written == 4);
+    assert_int_equal(p->b.removed, 0);
+}
+
+static void a_receiver_that_keeps_its_batches_bounds_both_sides(void **state)
+{
+    struct pair *p = *state;
+    pair_connect(p);
+    p->b.hoards = true;
+    struct rcbuf *data = filled(1 << 20);
+    for (raft_index i = 0; i < 400; i++) {
+        send_one(&p->a, 2, RAFT_MSG_APP, i, data);
+        if (i < 64) EVENTUALLY(p->b.messages > i);
+    }
+    rcbuf_unref(data);
+    EVENTUALLY(p->a.unreachable > 0);
+    send_one(&p->a, 2, RAFT_MSG_HEARTBEAT, 1000, NULL);
+    EVENTUALLY(p->b.last_index == 1000);
+    peer_transport_stop(p->b.t);
+    assert_in_range(p->b.entry_bytes, 64 << 20, 66 << 20);
+    for (struct list *at; (at = list_pop_front(&p->b.hoard)) != NULL;) {
+        peer_batch_release(p->b.t, LIST_OBJECT(at, struct peer_batch, link));
+    }
+}
+
+static void a_silent_stream_is_dropped_and_dialled_again(void **state)
+{
+    struct pair *p = *state;
+    peer_transport_free(p->b.t);
+    member_start(&p->b, 2, 50); /* member 1 sends its link heartbeats far less often */
+    member_knows(&p->a, &p->b);
+    member_knows(&p->b, &p->a);
+    EVENTUALLY(p->a.streams_written >= 4);
+    assert_int_equal(p->b.refused, 0);
+    EVENTUALLY(member_has_metric(&p->a, "received_bytes_total{From=\"2\"}"));
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        PAIR_CASE(appends_of_all_sizes_arrive_in_order),
+        PAIR_CASE(an_unknown_sender_becomes_a_remote_and_is_reached_by_pipeline),
+        PAIR_CASE(local_message_types_are_dropped),
+        PAIR_CASE(a_stop_delivers_what_was_queued_and_is_seen_as_a_refusal),
+        PAIR_CASE(a_dead_url_is_skipped_and_is_not_a_death),
+        PAIR_CASE(a_removed_member_gets_its_last_messages_and_learns_of_its_removal),
+        PAIR_CASE(a_removed_member_learns_it_from_the_pipeline_too),
+        PAIR_CASE(a_dropped_peer_may_come_back),
+        PAIR_CASE(a_receiver_that_keeps_its_batches_bounds_both_sides),
+        PAIR_CASE(a_silent_stream_is_dropped_and_dialled_again),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

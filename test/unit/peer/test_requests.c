@@ -1,0 +1,216 @@
+/* Requests to the peer port: every refusal, and the requests that the owner serves and sends. */
+#include "member.h"
+#include "os/thread.h"
+
+struct outcome {
+    atomic_uint count;
+    int rc, status;
+    char body[256], cluster[32], allow[16];
+};
+
+static void keep(char *out, size_t size, struct bytes s)
+{
+    (void)snprintf(out, size, "%.*s", (int)s.len, s.len == 0 ? "" : (const char *)s.data);
+}
+
+static void on_response(void *arg, const struct peer_response *resp)
+{
+    struct outcome *o = arg;
+    o->rc = resp->rc;
+    o->status = resp->status;
+    keep(o->body, sizeof o->body, resp->body);
+    keep(o->cluster, sizeof o->cluster, peer_response_get(resp, "x-etcd-cluster-id"));
+    keep(o->allow, sizeof o->allow, peer_response_get(resp, "allow"));
+    o->count++;
+}
+
+#define FRAME(size) "\0\0\0\0\0\0\0" size
+#define BODY(text)  (const uint8_t *)(text), sizeof(text) - 1
+
+/* Member 1 knows member 2; member 3 is removed. `name` and `value` override a header. */
+static const struct refusal {
+    const char *method, *path, *name, *value;
+    struct bytes body;
+    int status;
+    const char *text;
+} REFUSALS[] = {
+    {"GET", "/raft", "A", "", {0}, 405, "Method Not Allowed\n"},
+    {"GET", "/raft/snapshot", "A", "", {0}, 405, "Method Not Allowed\n"},
+    {"POST", "/raft/stream/message/2", "A", "", {0}, 405, "Method Not Allowed\n"},
+    {"POST", "/raft", "X-Server-Version", "2.3.0", {0}, 412, "incompatible version\n"},
+    {"POST", "/raft", "X-Server-Version", "", {0}, 412, "incompatible version\n"},
+    {"POST", "/raft", "X-Server-Version", "x", {0}, 412, "incompatible version\n"},
+    {"POST", "/raft", "X-Min-Cluster-Version", "3.8.0", {0}, 412, "incompatible version\n"},
+    {"POST", "/raft", "X-Etcd-Cluster-ID", "c2", {0}, 412, "cluster ID mismatch\n"},
+    {"POST", "/raft/snapshot", "X-Etcd-Cluster-ID", "", {BODY("x")}, 412, "cluster ID mismatch\n"},
+    {"POST", "/raft", "A", "", {BODY("\x08")}, 400, "error unmarshalling raft message\n"},
+    {"POST", "/raft", "A", "", {BODY("\x08\x01\x10\1\x18\2")}, 204, ""},
+    {"POST",
+     "/raft",
+     "A",
+     "",
+     {BODY("\x08\x08\x10\1\x18\3")},
+     403,
+     "{\"message\":\"cannot process message from removed member\"}"},
+    {"POST",
+     "/raft",
+     "A",
+     "",
+     {BODY("\x08\x08\x10\4\x18\2")},
+     403,
+     "{\"message\":\"cannot process message to mismatch member\"}"},
+    {"GET", "/raft/stream/other/2", "A", "", {0}, 404, "invalid path\n"},
+    {"GET", "/raft/stream/msgapp/2/2", "A", "", {0}, 404, "invalid path\n"},
+    {"GET", "/raft/stream/message/xyz", "A", "", {0}, 404, "invalid from\n"},
+    {"GET", "/raft/stream/message/3", "A", "", {0}, 410, "removed member\n"},
+    {"GET", "/raft/stream/message/4", "A", "", {0}, 404, "error sender not found\n"},
+    {"GET", "/raft/stream/message/2", "X-Raft-To", "5", {0}, 412, "to field mismatch\n"},
+    {"POST",
+     "/raft/snapshot",
+     "A",
+     "",
+     {0},
+     400,
+     "failed to decode raft message (unexpected EOF)\n"},
+    {"POST",
+     "/raft/snapshot",
+     "A",
+     "",
+     {BODY("\0\0\0\0\4\0\0\1")},
+     400,
+     "failed to decode raft message (larger than its limit)\n"},
+    {"POST",
+     "/raft/snapshot",
+     "A",
+     "",
+     {BODY(FRAME("\6") "\x08\3\x10\1\x18\2")},
+     400,
+     "wrong raft message type\n"},
+    {"POST",
+     "/raft/snapshot",
+     "A",
+     "",
+     {BODY(FRAME("\x0a") "\x08\7\x10\1\x18\3\x4a\2\x12\0")},
+     403,
+     "{\"message\":\"cannot process message from removed member\"}"},
+};
+
+static void request_refused(const struct member *to, const struct refusal *r, struct outcome *o)
+{
+    const struct http1_field fields[] = {{bytes_str(r->name), bytes_str(r->value)},
+                                         {bytes_str("X-Server-Version"), bytes_str("3.6.14")},
+                                         {bytes_str("X-Min-Cluster-Version"), bytes_str("3.0.0")},
+                                         {bytes_str("X-Etcd-Cluster-Id"), bytes_str("c1")}};
+    const struct peer_request req = {to->url, r->method, r->path, fields, 4, r->body, PATIENCE_MS};
+    assert_int_equal(peer_request_blocking(&os_heap, NULL, &req, on_response, o), 0);
+}
+
+static void each_refusal_has_its_status_and_text(void **state)
+{
+    struct pair *p = *state;
+    assert_int_equal(peer_remove(p->a.t, 3), 0);
+    pair_connect(p);
+    for (size_t i = 0; i < sizeof REFUSALS / sizeof *REFUSALS; i++) {
+        const struct refusal *r = &REFUSALS[i];
+        struct outcome o = {0};
+        request_refused(&p->a, r, &o);
+        assert_string_equal(o.body, r->text);
+        assert_int_equal(o.status, r->status);
+        assert_string_equal(o.cluster, r->status == 405 ? "" : "c1");
+        assert_int_equal(o.allow[0] != '\0', r->status == 405);
+    }
+    assert_int_equal(p->a.messages, 0);
+    assert_null(p->a.snapshot);
+}
+
+static struct peer_request request_to(const struct member *m, const char *path, struct bytes body)
+{
+    static const struct http1_field field = {{(const uint8_t *)"Allow", 5},
+                                             {(const uint8_t *)"it", 2}};
+    return (struct peer_request){m->url, "POST", path, &field, 1, body, PATIENCE_MS};
+}
+
+static void probes_and_oversized_bodies_do_not_reach_the_owner(void **state)
+{
+    struct pair *p = *state;
+    struct outcome o = {0};
+    struct peer_request req = request_to(&p->a, "/raft/probing", BYTES_EMPTY);
+    assert_int_equal(peer_request_blocking(&os_heap, NULL, &req, on_response, &o), 0);
+    assert_memory_equal(o.body, "{\"OK\":true,\"Now\":\"2", 19);
+    static const uint8_t big[4 << 20];
+    req = request_to(&p->a, "/echo", bytes_of(big, sizeof big));
+    assert_int_equal(peer_request_blocking(&os_heap, NULL, &req, on_response, &o), 0);
+    assert_int_equal(o.status, 413);
+    req = request_to(&p->a, "/raft/", BYTES_EMPTY);
+    assert_int_equal(peer_request_blocking(&os_heap, NULL, &req, on_response, &o), 0);
+    assert_string_equal(o.body, "404 page not found\n");
+}
+
+static void more_requests_than_connections_each_complete_once(void **state)
+{
+    struct pair *p = *state;
+    static struct outcome outcomes[10 * PEER_REQUEST_CONNS_MAX];
+    const size_t count = sizeof outcomes / sizeof *outcomes;
+    char text[32];
+    for (size_t i = 0; i < count; i++) {
+        (void)snprintf(text, sizeof text, "%zu", i);
+        const struct peer_request req = request_to(&p->b, "/echo", bytes_str(text));
+        assert_int_equal(peer_request(p->a.t, &req, on_response, &outcomes[i]), 0);
+    }
+    for (size_t i = 0; i < count; i++) {
+        EVENTUALLY(outcomes[i].count == 1);
+        (void)snprintf(text, sizeof text, "%zu", i);
+        assert_string_equal(outcomes[i].body, text);
+        assert_string_equal(outcomes[i].allow, "it");
+    }
+}
+
+static void a_request_without_a_response_times_out(void **state)
+{
+    struct pair *p = *state;
+    struct outcome o = {0};
+    struct peer_request req = request_to(&p->b, "/later", BYTES_EMPTY);
+    req.timeout_ms = 50;
+    assert_int_equal(peer_request(p->a.t, &req, on_response, &o), 0);
+    EVENTUALLY(o.count == 1);
+    assert_int_equal(o.rc, E_DEADLINE_EXCEEDED);
+    peer_transport_stop(p->b.t);
+    if (p->b.exchange != NULL) peer_exchange_fail(p->b.exchange, 500, "late", NULL);
+}
+
+static void a_stop_completes_requests_and_refuses_new_ones(void **state)
+{
+    struct pair *p = *state;
+    struct outcome o = {0};
+    const struct peer_request req = request_to(&p->b, "/later", BYTES_EMPTY);
+    assert_int_equal(peer_request(p->a.t, &req, on_response, &o), 0);
+    EVENTUALLY(p->b.exchange != NULL);
+    peer_transport_stop(p->a.t);
+    assert_int_equal(o.count, 1);
+    assert_int_equal(o.rc, E_CLOSED);
+    assert_int_equal(peer_request(p->a.t, &req, on_response, &o), E_CLOSED);
+    peer_exchange_fail(p->b.exchange, 500, "nobody hears this", NULL);
+}
+
+static void a_blocking_request_reports_why_it_failed(void **state)
+{
+    struct outcome o = {0};
+    struct peer_request req = {.url = "x", .method = "GET", .path = "/", .timeout_ms = PATIENCE_MS};
+    assert_int_equal(peer_request_blocking(&os_heap, NULL, &req, on_response, &o), E_INVAL);
+    req.url = "unix:///nonexistent/socket";
+    assert_int_equal(peer_request_blocking(&os_heap, NULL, &req, on_response, &o), E_CONNREFUSED);
+    assert_int_equal(o.count, 2);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        PAIR_CASE(each_refusal_has_its_status_and_text),
+        PAIR_CASE(probes_and_oversized_bodies_do_not_reach_the_owner),
+        PAIR_CASE(more_requests_than_connections_each_complete_once),
+        PAIR_CASE(a_request_without_a_response_times_out),
+        PAIR_CASE(a_stop_completes_requests_and_refuses_new_ones),
+        cmocka_unit_test(a_blocking_request_reports_why_it_failed),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
