@@ -301,44 +301,52 @@ enum { CHECK_ROW_COUNT = 4 };
      0,                                                                                            \
      CHECK(auto_compact),                                                                          \
      NULL,                                                                                         \
-     "compact the history when the keys have been deleted",                                        \
+     "compact the history after deleting the test keys",                                           \
      NULL},                                                                                        \
-        {"auto-defrag", CLI_BOOL, 0, CHECK(auto_defrag), NULL, "defragment all endpoints then",    \
+        {"auto-defrag",                                                                            \
+         CLI_BOOL,                                                                                 \
+         0,                                                                                        \
+         CHECK(auto_defrag),                                                                       \
+         NULL,                                                                                     \
+         "defragment all endpoints afterwards",                                                    \
          NULL},                                                                                    \
         {"load",                                                                                   \
          CLI_STRING,                                                                               \
          0,                                                                                        \
          CHECK(load),                                                                              \
          "s",                                                                                      \
-         "s(mall), m(edium), l(arge) or xl(arge)",                                                 \
+         "workload size: s(mall), m(edium), l(arge) or xl(arge)",                                  \
          "small medium large xLarge"},                                                             \
     {                                                                                              \
-        "prefix", CLI_STRING, 0, CHECK(prefix), keys, "what the keys begin with", NULL             \
+        "prefix", CLI_STRING, 0, CHECK(prefix), keys, "prefix of the test keys", NULL              \
     }
 static const struct cli_flag CHECK_ROWS[] = {CHECK_FLAGS("/etcdctl-check-datascale/")};
 static const struct cli_flag PERF_ROWS[] = {
     CHECK_FLAGS("/etcdctl-check-perf/"),
-    {"duration", CLI_DURATION, 0, CHECK(duration_ns), "60s", "how long to put keys", NULL}};
+    {"duration", CLI_DURATION, 0, CHECK(duration_ns), "60s", "how long to run the workload", NULL}};
 
 static const struct cli_command CHECK_SUBS[] = {
     {.name = "datascale",
      .usage = "[options]",
-     .brief = "See how much memory a member needs for keys of a load",
-     .details =
-         "See how much memory the first endpoint needs for the keys of a load. Loads: s 10000, m "
-         "100000,\nl 1000000, xl 3000000 keys of 512 bytes with values of 512 bytes.",
+     .brief = "Measure the memory that a member needs for a workload",
+     .details = "Measure the memory that the first endpoint needs for a workload. The workloads "
+                "write 10000 (s), 100000 (m), 1000000 (l) or 3000000 (xl) keys of 512 bytes, with "
+                "values of 512 bytes.\n\n"
+                "Examples:\n"
+                "  etcd-ctl check datascale --load m --auto-compact --auto-defrag",
      .rows = CHECK_ROWS,
      .row_count = CHECK_ROW_COUNT,
      .values_bytes = sizeof(struct ctl_check_values),
      .run = ctl_check_datascale},
     {.name = "perf",
      .usage = "[options]",
-     .brief = "See whether the cluster is fast enough for a load",
+     .brief = "Check that the cluster is fast enough for a workload",
      .details =
-         "See whether the cluster is fast enough for a load, in 60 seconds. Loads: s 150 puts a "
-         "second by\n50 clients, m 1000 by 200, l 8000 by 500, xl 15000 by 1000; keys of 256 "
-         "bytes, "
-         "values of 1024.",
+         "Check that the cluster is fast enough for a workload. The test runs for 60 seconds, with "
+         "keys of 256 bytes and values of 1024 bytes. The workloads are 150 puts per second from "
+         "50 clients (s), 1000 from 200 (m), 8000 from 500 (l) and 15000 from 1000 (xl).\n\n"
+         "Examples:\n"
+         "  etcd-ctl check perf --load m --duration 10s",
      .rows = PERF_ROWS,
      .row_count = CHECK_ROW_COUNT + 1,
      .values_bytes = sizeof(struct ctl_check_values),
@@ -347,7 +355,7 @@ static const struct cli_command CHECK_SUBS[] = {
 
 const struct cli_command ctl_check_command = {
     .name = "check",
-    .brief = "Is the cluster fast enough, and large enough?",
+    .brief = "Test the cluster's speed and memory use",
     .group = CTL_GROUP_UTILITY,
     .subs = CHECK_SUBS,
     .sub_count = sizeof CHECK_SUBS / sizeof *CHECK_SUBS,

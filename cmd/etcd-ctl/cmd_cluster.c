@@ -82,8 +82,18 @@ static int ctl_alarm_disarm(void *arg, struct cli_call *call, struct errmsg *em)
 /* --- command table ---------------------------------------------------------------------------- */
 
 static const struct cli_command ALARM_SUBS[] = {
-    {.name = "disarm", .brief = "Clear all alarms", .run = ctl_alarm_disarm},
-    {.name = "list", .brief = "List all alarms", .run = ctl_alarm_list},
+    {.name = "disarm",
+     .brief = "Clear all alarms",
+     .details = "Clear all alarms. Remove the cause first, or the alarm is raised again.\n\n"
+                "Examples:\n"
+                "  etcd-ctl alarm disarm",
+     .run = ctl_alarm_disarm},
+    {.name = "list",
+     .brief = "List all alarms",
+     .details = "List all alarms.\n\n"
+                "Examples:\n"
+                "  etcd-ctl alarm list",
+     .run = ctl_alarm_list},
 };
 
 const struct cli_command ctl_alarm_command = {

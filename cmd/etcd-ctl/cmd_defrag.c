@@ -65,7 +65,11 @@ static int ctl_defrag(void *arg, struct cli_call *call, struct errmsg *em)
 
 const struct cli_command ctl_defrag_command = {
     .name = "defrag",
-    .brief = "Give free space of the store back, member by member",
+    .brief = "Defragment the store of each endpoint",
+    .details = "Defragment the store of each endpoint in turn, returning its free space to the "
+               "file system.\n\n"
+               "Examples:\n"
+               "  etcd-ctl defrag --cluster --command-timeout 5m",
     .group = CTL_GROUP_CLUSTER,
     .rows = ctl_endpoint_rows,
     .row_count = 1,

@@ -257,37 +257,44 @@ static int ctl_endpoint_health(void *arg, struct cli_call *call, struct errmsg *
 
 const struct cli_flag ctl_endpoint_rows[1] = {
     {"cluster", CLI_BOOL, 0, offsetof(struct ctl_endpoint_values, cluster), NULL,
-     "take the endpoints from the cluster's member list", NULL}};
+     "use all endpoints in the cluster's member list", NULL}};
 
 static const struct cli_flag HASHKV_ROWS[] = {{"rev", CLI_INT, 0,
                                                offsetof(struct ctl_hashkv_values, revision), NULL,
-                                               "newest revision to hash; 0 means all", NULL}};
+                                               "last revision to hash; 0 means the latest", NULL}};
 
 static const struct cli_command ENDPOINT_SUBS[] = {
     {.name = "hashkv",
-     .brief = "Print the hash of each endpoint's history of keys",
+     .brief = "Print the hash of each endpoint's key history",
+     .details = "Print the hash of each endpoint's key history. Members with the same data have "
+                "the same hash at the same revision.\n\n"
+                "Examples:\n"
+                "  etcd-ctl endpoint hashkv --cluster -w table",
      .rows = HASHKV_ROWS,
      .row_count = 1,
      .values_bytes = sizeof(struct ctl_hashkv_values),
      .run = ctl_endpoint_hashkv},
     {.name = "health",
-     .brief = "Check whether each endpoint can commit",
+     .brief = "Check the health of each endpoint",
+     .details = "Check that each endpoint can serve a linearizable read and has no alarm.\n\n"
+                "Examples:\n"
+                "  etcd-ctl endpoint health --cluster",
      .run = ctl_endpoint_health},
     {.name = "status",
-     .brief = "Print the state of each endpoint",
-     .details = "Print the state of each endpoint.\n\n"
-                "In format simple a line holds, between commas: endpoint, id, version, storage "
-                "version, size of\n"
-                "the store, size in use, percentage not in use, quota, whether it leads, whether "
-                "it is a learner,\n"
-                "term, raft index, applied index, errors, downgrade target, whether a downgrade is "
-                "enabled.",
+     .brief = "Print the status of each endpoint",
+     .details = "Print the status of each endpoint.\n\n"
+                "The simple format prints these fields, separated by commas: endpoint, ID, "
+                "version, storage version, store size, size in use, percentage not in use, quota, "
+                "is leader, is learner, raft term, raft index, applied index, errors, downgrade "
+                "target version, downgrade enabled.\n\n"
+                "Examples:\n"
+                "  etcd-ctl endpoint status --cluster -w table",
      .run = ctl_endpoint_status},
 };
 
 const struct cli_command ctl_endpoint_command = {
     .name = "endpoint",
-    .brief = "Health, state and hashes of endpoints",
+    .brief = "Show the health, status and hashes of endpoints",
     .group = CTL_GROUP_CLUSTER,
     .rows = ctl_endpoint_rows,
     .row_count = 1,

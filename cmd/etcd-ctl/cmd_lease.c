@@ -284,32 +284,50 @@ static int ctl_lease_keep_alive(void *arg, struct cli_call *call, struct errmsg 
 
 static const struct cli_flag TIME_TO_LIVE_ROWS[] = {
     {"keys", CLI_BOOL, 0, offsetof(struct ctl_time_to_live_values, keys), NULL,
-     "list the keys that hang on the lease, too", NULL}};
+     "also list the keys attached to the lease", NULL}};
 
 static const struct cli_flag KEEP_ALIVE_ROWS[] = {{"once", CLI_BOOL, 0,
                                                    offsetof(struct ctl_keep_alive_values, once),
-                                                   NULL, "renew once and end", NULL}};
+                                                   NULL, "renew once and exit", NULL}};
 
 static const struct cli_command LEASE_SUBS[] = {
     {.name = "grant",
      .usage = "<ttl>",
-     .brief = "Make a lease that runs out after some seconds",
+     .brief = "Create a lease with a TTL in seconds",
+     .details = "Create a lease with a TTL in seconds, and print its ID. Keys attached to the "
+                "lease are deleted when it expires.\n\n"
+                "Examples:\n"
+                "  etcd-ctl lease grant 60",
      .run = ctl_lease_grant},
     {.name = "keep-alive",
      .usage = "[options] <leaseID>",
-     .brief = "Keep a lease alive",
+     .brief = "Renew a lease until interrupted",
+     .details = "Renew a lease until interrupted.\n\n"
+                "Examples:\n"
+                "  etcd-ctl lease keep-alive 694d8c1f0a3b7e15",
      .rows = KEEP_ALIVE_ROWS,
      .row_count = 1,
      .values_bytes = sizeof(struct ctl_keep_alive_values),
      .run = ctl_lease_keep_alive},
-    {.name = "list", .brief = "List all leases", .run = ctl_lease_list},
+    {.name = "list",
+     .brief = "List all leases",
+     .details = "List all leases.\n\n"
+                "Examples:\n"
+                "  etcd-ctl lease list",
+     .run = ctl_lease_list},
     {.name = "revoke",
      .usage = "<leaseID>",
-     .brief = "End a lease and delete its keys",
+     .brief = "Revoke a lease and delete its keys",
+     .details = "Revoke a lease and delete its keys.\n\n"
+                "Examples:\n"
+                "  etcd-ctl lease revoke 694d8c1f0a3b7e15",
      .run = ctl_lease_revoke},
     {.name = "timetolive",
      .usage = "<leaseID> [options]",
-     .brief = "Show how long a lease still lives",
+     .brief = "Show the remaining TTL of a lease",
+     .details = "Show the remaining TTL of a lease.\n\n"
+                "Examples:\n"
+                "  etcd-ctl lease timetolive 694d8c1f0a3b7e15 --keys",
      .rows = TIME_TO_LIVE_ROWS,
      .row_count = 1,
      .values_bytes = sizeof(struct ctl_time_to_live_values),
@@ -318,7 +336,7 @@ static const struct cli_command LEASE_SUBS[] = {
 
 const struct cli_command ctl_lease_command = {
     .name = "lease",
-    .brief = "Leases: keys that go when nobody renews them",
+    .brief = "Grant, renew and revoke leases",
     .group = CTL_GROUP_KV,
     .subs = LEASE_SUBS,
     .sub_count = sizeof LEASE_SUBS / sizeof *LEASE_SUBS,

@@ -40,15 +40,16 @@ static int ctl_member_list(void *arg, struct cli_call *call, struct errmsg *em)
 
 static const struct cli_flag MEMBER_LIST_ROWS[] = {
     {"consistency", CLI_STRING, 0, offsetof(struct ctl_member_list_values, consistency), "l",
-     "ask the cluster first (l), or take what this member has (s)", "l s"}};
+     "linearizable (l) or serializable (s) read", "l s"}};
 
 static const struct cli_command MEMBER_SUBS[] = {
     {.name = "list",
      .brief = "List all members of the cluster",
      .details = "List all members of the cluster.\n\n"
-                "In format simple a line holds, between commas: id, status, name, peer URLs, "
-                "client URLs, whether\n"
-                "it is a learner.",
+                "The simple format prints these fields, separated by commas: ID, status, name, "
+                "peer URLs, client URLs, is learner.\n\n"
+                "Examples:\n"
+                "  etcd-ctl member list -w table",
      .rows = MEMBER_LIST_ROWS,
      .row_count = 1,
      .values_bytes = sizeof(struct ctl_member_list_values),
@@ -57,7 +58,7 @@ static const struct cli_command MEMBER_SUBS[] = {
 
 const struct cli_command ctl_member_command = {
     .name = "member",
-    .brief = "Members of the cluster",
+    .brief = "Manage cluster membership",
     .group = CTL_GROUP_CLUSTER,
     .subs = MEMBER_SUBS,
     .sub_count = sizeof MEMBER_SUBS / sizeof *MEMBER_SUBS,

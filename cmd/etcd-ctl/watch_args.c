@@ -9,12 +9,12 @@
 
 const struct cli_flag ctl_watch_rows[CTL_WATCH_ROWS] = {
     {"interactive", CLI_BOOL, 'i', AT(interactive), NULL,
-     "read watch and progress lines from standard input", NULL},
-    {"prefix", CLI_BOOL, 0, AT(prefix), NULL, "watch all keys that begin with the key", NULL},
-    {"prev-kv", CLI_BOOL, 0, AT(prev_kv), NULL, "print the pair as it was before, too", NULL},
+     "read watch and progress commands from standard input", NULL},
+    {"prefix", CLI_BOOL, 0, AT(prefix), NULL, "watch all keys with the given prefix", NULL},
+    {"prev-kv", CLI_BOOL, 0, AT(prev_kv), NULL, "also print the previous key and value", NULL},
     {"progress-notify", CLI_BOOL, 0, AT(progress_notify), NULL,
-     "let the server tell from time to time how far the watch is", NULL},
-    {"rev", CLI_INT, 0, AT(revision), NULL, "revision to begin with; 0 means now", NULL},
+     "request periodic progress notifications", NULL},
+    {"rev", CLI_INT, 0, AT(revision), NULL, "revision to start from; 0 means now", NULL},
 };
 
 static struct bytes env_get(const struct ctl *ctl, const char *name)

@@ -3,67 +3,69 @@
 
 enum group { FILES, KEYS, UTILITY };
 
-const char *const snap_groups[SNAP_GROUPS] = {[FILES] = "Looking into snapshots",
-                                              [KEYS] = "Keys in snapshots and stores",
-                                              [UTILITY] = "Utility commands"};
+const char *const snap_groups[SNAP_GROUPS] = {
+    [FILES] = "Inspecting snapshots", [KEYS] = "Reading keys", [UTILITY] = "Utility commands"};
 
 #define GLOBAL(field) offsetof(struct snap_globals, field)
 
 const struct cli_flag snap_global_rows[SNAP_GLOBAL_ROWS] = {
-    {"quiet", CLI_BOOL, 'q', GLOBAL(quiet), NULL, "no bar for long jobs", NULL},
+    {"quiet", CLI_BOOL, 'q', GLOBAL(quiet), NULL, "do not show a progress bar", NULL},
     {"timeout", CLI_DURATION, 0, GLOBAL(timeout_ns), "10s",
-     "how long to wait for a store that a server holds, 0s: for ever; unless given nobody waits",
+     "wait this long for a store that a server has open (0s: forever); without the flag, fail at "
+     "once",
      NULL},
     {"write-out", CLI_STRING, 'w', GLOBAL(write_out), "simple",
      "output format: fields, json, simple or table", "fields json simple table"}};
 
-static const struct cli_flag NULL_ROWS[] = {
-    {"null", CLI_BOOL, '0', offsetof(struct snap_null_values, null), NULL,
-     "end lines with a zero byte instead of a newline", NULL}};
+static const struct cli_flag NULL_ROWS[] = {{"null", CLI_BOOL, '0',
+                                             offsetof(struct snap_null_values, null), NULL,
+                                             "end lines with NUL instead of a newline", NULL}};
 
 static const struct cli_flag DUMP_ROWS[] = {
     {"null", CLI_BOOL, '0', offsetof(struct snap_null_values, null), NULL,
-     "end lines with a zero byte instead of a newline", NULL},
+     "end lines with NUL instead of a newline", NULL},
     OFFLINE_SOURCE_ROWS(offsetof(struct snap_null_values, source))};
 
 static const struct cli_flag EXTRACT_ROWS[] = {
     {"force", CLI_BOOL, 0, offsetof(struct snap_extract_values, force), NULL,
-     "replace the output file when it is there", NULL},
+     "replace the output file if it exists", NULL},
     {"output", CLI_STRING, 'o', offsetof(struct snap_extract_values, output), NULL,
-     "file to write, instead of standard output", NULL},
+     "write to this file instead of standard output", NULL},
     OFFLINE_SOURCE_ROWS(offsetof(struct snap_extract_values, source))};
 
 static const char LIST_DETAILS[] =
-    "List the snapshots of a data directory or of a folder: .snap files, stores received from a "
-    "leader (.snap.db), and the store itself.\n\n"
-    "STATE is ok, or what is wrong; of stores only the head is looked at, see verify. RECORD tells "
-    "whether the log beside them has a committed record of the snapshot, without which it is not "
-    "used. A folder without snapshots is no error; words on standard error say that there are "
-    "none.";
+    "List the snapshots in a directory: .snap files, stores received from a leader (.snap.db), and "
+    "the store itself.\n\n"
+    "STATE is ok or describes the problem; for stores, only the header is checked (see verify). "
+    "RECORD shows whether the WAL has a committed record of the snapshot, without which the server "
+    "does not use it.\n\n"
+    "Examples:\n"
+    "  etcd-snap list -w table /var/lib/etcd";
 
 static const char DUMP_DETAILS[] =
-    "Show what snapshots say of themselves: term and index, conf state, members; of stores also "
-    "revisions, hash, and how many rows each table has.\n\n"
-    "A data directory stands for its store. In format json each file is an object on a line of its "
-    "own. In format simple a member is a line of id, name, peer URLs, client URLs, and whether it "
-    "is a "
-    "learner.";
+    "Show the term, index, conf state and members of snapshots. For stores, also show the "
+    "revisions, the hash and the number of rows in each table.\n\n"
+    "A data directory means its store. The json format prints one object per file. The simple "
+    "format prints each member's ID, name, peer URLs, client URLs and whether it is a learner.\n\n"
+    "Examples:\n"
+    "  etcd-snap dump backup.db";
 
-static const char VERIFY_DETAILS[] = "Check snapshots as a whole: of a .snap file the crc, the "
-                                     "content, the tree of members, that they "
-                                     "are those of the conf state, and the name; of a store or a "
-                                     "file of `snapshot save` the digest, "
-                                     "every page, every row.\n\n"
-                                     "A folder stands for all the snapshots in it. A line for each "
-                                     "file; the exit status is 0 when all "
-                                     "are sound, 3 when one is corrupt, 2 when one cannot be read.";
+static const char VERIFY_DETAILS[] =
+    "Verify snapshots. For a .snap file, check the CRC, the content, the members and the file "
+    "name. For a store or a file from `snapshot save`, check the SHA-256, every page and every "
+    "row.\n\n"
+    "A directory means all snapshots in it. The exit status is 0 if all are valid, 3 if one is "
+    "corrupt and 2 if one cannot be read.\n\n"
+    "Examples:\n"
+    "  etcd-snap verify backup.db\n"
+    "  etcd-ctl snapshot save - | tee backup.db | etcd-snap verify -";
 
 static const char EXTRACT_DETAILS[] =
-    "Write out what a snapshot carries: of a file of `snapshot save` the store, without the digest "
-    "behind it, which is checked first; of a .snap file the tree of members as JSON.\n\n"
-    "The output file is written under another name, synced and renamed; one that is there is "
-    "replaced "
-    "with --force only.";
+    "Extract the content of a snapshot. For a file from `snapshot save`, verify the SHA-256 and "
+    "write the store without it. For a .snap file, write the membership as JSON.\n\n"
+    "The output file is written under a temporary name, synced and renamed.\n\n"
+    "Examples:\n"
+    "  etcd-snap extract -o db backup.db";
 
 static int version(void *arg, struct cli_call *call, struct errmsg *em)
 {
@@ -126,7 +128,7 @@ static const struct cli_command COMMANDS[] = {
      .run = snap_list_command},
     {.name = "dump",
      .usage = "<file>...",
-     .brief = "Show term, index, conf state and members of snapshots",
+     .brief = "Show the term, index, conf state and members of snapshots",
      .details = DUMP_DETAILS,
      .group = FILES,
      .rows = DUMP_ROWS,
@@ -135,7 +137,7 @@ static const struct cli_command COMMANDS[] = {
      .run = snap_dump_command},
     {.name = "verify",
      .usage = "<file>...",
-     .brief = "Check snapshots as a whole",
+     .brief = "Verify snapshots",
      .details = VERIFY_DETAILS,
      .group = FILES,
      .rows = NULL_ROWS,
@@ -144,7 +146,7 @@ static const struct cli_command COMMANDS[] = {
      .run = snap_verify_command},
     {.name = "extract",
      .usage = "[options] <file>",
-     .brief = "Write out what a snapshot carries",
+     .brief = "Extract the content of a snapshot",
      .details = EXTRACT_DETAILS,
      .group = FILES,
      .rows = EXTRACT_ROWS,
@@ -153,7 +155,10 @@ static const struct cli_command COMMANDS[] = {
      .run = snap_extract_command},
     {.name = "status",
      .usage = "<file>",
-     .brief = "Print hash, revision, keys, size and storage version",
+     .brief = "Print the hash, revision, key count, size and storage version",
+     .details = "Print the hash, revision, key count, size and storage version.\n\n"
+                "Examples:\n"
+                "  etcd-snap status -w table backup.db",
      .group = KEYS,
      .rows = offline_status_rows,
      .row_count = OFFLINE_STATUS_ROWS,
@@ -161,7 +166,10 @@ static const struct cli_command COMMANDS[] = {
      .run = run_status},
     {.name = "hashkv",
      .usage = "[options] <file>",
-     .brief = "Print the hash of the history of keys",
+     .brief = "Print the hash of the key history",
+     .details = "Print the hash of the key history.\n\n"
+                "Examples:\n"
+                "  etcd-snap hashkv backup.db --rev 4711",
      .group = KEYS,
      .rows = offline_hashkv_rows,
      .row_count = OFFLINE_HASHKV_ROWS,
@@ -169,7 +177,10 @@ static const struct cli_command COMMANDS[] = {
      .run = run_hashkv},
     {.name = "get",
      .usage = "[options] <file> <key> [range_end]",
-     .brief = "Print keys as they were at a revision",
+     .brief = "Print keys at a revision",
+     .details = "Print keys at a revision.\n\n"
+                "Examples:\n"
+                "  etcd-snap get backup.db /config/ --prefix --rev 4711",
      .group = KEYS,
      .rows = offline_get_rows,
      .row_count = OFFLINE_GET_ROWS,
@@ -177,7 +188,10 @@ static const struct cli_command COMMANDS[] = {
      .run = run_get},
     {.name = "export",
      .usage = "[options] <file>",
-     .brief = "Print all keys as lines of JSON",
+     .brief = "Print all keys as JSON lines",
+     .details = "Print all keys as JSON lines.\n\n"
+                "Examples:\n"
+                "  etcd-snap export backup.db | etcd-ctl import",
      .group = KEYS,
      .rows = offline_export_rows,
      .row_count = OFFLINE_EXPORT_ROWS,
@@ -185,7 +199,11 @@ static const struct cli_command COMMANDS[] = {
      .run = run_export},
     {.name = "diff",
      .usage = "[options] <file> <file>",
-     .brief = "Compare the keys of two files; exit status as that of diff(1)",
+     .brief = "Compare the keys of two files",
+     .details = "Compare the keys of two files. The exit status is 0 if they are equal, 1 if they "
+                "differ and 2 on an error.\n\n"
+                "Examples:\n"
+                "  etcd-snap diff --prefix /registry/ monday.db tuesday.db",
      .group = KEYS,
      .rows = offline_diff_rows,
      .row_count = OFFLINE_DIFF_ROWS,
@@ -193,19 +211,19 @@ static const struct cli_command COMMANDS[] = {
      .run = run_diff},
     {.name = "completion",
      .usage = "[bash|zsh|fish|powershell]",
-     .brief = "Print the script that completes commands in a shell",
+     .brief = "Print a shell completion script",
+     .details = "Print a shell completion script.\n\n"
+                "Examples:\n"
+                "  source <(etcd-snap completion bash)",
      .group = UTILITY,
      .choices = "bash zsh fish powershell",
      .run = cli_run_completion},
     {.name = "help",
      .usage = "[command]",
-     .brief = "Help about any command",
+     .brief = "Show help for a command",
      .group = UTILITY,
      .run = cli_run_help},
-    {.name = "options",
-     .brief = "Show the flags that every command takes",
-     .group = UTILITY,
-     .run = cli_run_options},
+    {.name = "options", .brief = "Show the global flags", .group = UTILITY, .run = cli_run_options},
     {.name = "version", .brief = "Print the version", .group = UTILITY, .run = version},
     {.name = "__complete", .brief = "", .hidden = true, .raw = true, .run = cli_run_complete},
     {.name = "__completeNoDesc",
@@ -218,9 +236,8 @@ static const struct cli_command COMMANDS[] = {
 
 const struct cli_command snap_root = {
     .name = "",
-    .brief = "snapshots of etcd, without a server",
-    .details =
-        "Looks into .snap files, files of `snapshot save`, and stores. FILE is one of these, a "
-        "data directory, or - for standard input.",
+    .brief = "inspect etcd snapshots without a server",
+    .details = "Inspect .snap files, files from `snapshot save`, and stores. A <file> argument can "
+               "also be a data directory, or - for standard input.",
     .subs = COMMANDS,
     .sub_count = sizeof COMMANDS / sizeof *COMMANDS};

@@ -3,7 +3,7 @@
 
 enum group { FILES, DIRECTORIES, UTILITY };
 
-const char *const utl_groups[UTL_GROUPS] = {[FILES] = "Looking into stores and snapshots",
+const char *const utl_groups[UTL_GROUPS] = {[FILES] = "Inspecting stores and snapshots",
                                             [DIRECTORIES] = "Changing data directories",
                                             [UTILITY] = "Utility commands"};
 
@@ -11,33 +11,38 @@ const char *const utl_groups[UTL_GROUPS] = {[FILES] = "Looking into stores and s
 
 const struct cli_flag utl_global_rows[UTL_GLOBAL_ROWS] = {
     {"timeout", CLI_DURATION, 0, GLOBAL(timeout_ns), "10s",
-     "how long to wait for a store that a server holds, 0s: for ever; unless given nobody waits",
+     "wait this long for a store that a server has open (0s: forever); without the flag, fail at "
+     "once",
      NULL},
     {"write-out", CLI_STRING, 'w', GLOBAL(write_out), "simple",
      "output format: fields, json, protobuf, simple or table", "fields json protobuf simple table"},
-    {"quiet", CLI_BOOL, 'q', GLOBAL(quiet), NULL,
-     "no bar for long jobs, no lines about what was done", NULL}};
+    {"quiet", CLI_BOOL, 'q', GLOBAL(quiet), NULL, "do not show a progress bar or log output",
+     NULL}};
 
 /* --- subcommands ------------------------------------------------------------------------------------ */
 
 static const char RESTORE_DETAILS[] =
-    "Make the data directory of a member of a new cluster from a snapshot, or with --all those of "
-    "all\n"
-    "members at once.\n\n"
-    "Everything is checked before anything is written, and what a failed restore wrote is taken "
-    "away.";
+    "Restore a snapshot to the data directory of a member of a new cluster, or with --all to those "
+    "of all members.\n\n"
+    "The snapshot is verified before anything is written, and a failed restore removes its "
+    "output.\n\n"
+    "Examples:\n"
+    "  etcd-utl snapshot restore backup.db --data-dir /var/lib/etcd-restored";
 
 static const struct cli_command SNAPSHOT_SUBS[] = {
     {.name = "hashkv",
      .usage = "<filename>",
-     .brief = "Print the hash of the history of keys of a snapshot or store",
+     .brief = "Print the hash of the key history of a snapshot or store",
+     .details = "Print the hash of the key history of a snapshot or store.\n\n"
+                "Examples:\n"
+                "  etcd-utl snapshot hashkv backup.db --rev 4711",
      .rows = offline_hashkv_rows,
      .row_count = OFFLINE_HASHKV_ROWS,
      .values_bytes = sizeof(struct offline_hashkv_values),
      .run = utl_hashkv},
     {.name = "restore",
      .usage = "<filename> [options]",
-     .brief = "Make data directories from a snapshot",
+     .brief = "Restore a snapshot to a data directory",
      .details = RESTORE_DETAILS,
      .rows = utl_restore_rows,
      .row_count = UTL_RESTORE_ROWS,
@@ -45,22 +50,23 @@ static const struct cli_command SNAPSHOT_SUBS[] = {
      .run = utl_restore},
     {.name = "save",
      .usage = "<filename> --data-dir <dir>",
-     .brief = "Write a snapshot of a stopped data directory",
-     .details =
-         "Write a snapshot of a stopped data directory: the file that a running server would "
-         "have sent,\nwith its SHA-256, for upstream's tools and ours. With - for the name it goes "
-         "to standard output.",
+     .brief = "Save a snapshot of a stopped member",
+     .details = "Save a snapshot of a stopped member, in the format that a running server sends. "
+                "If the name is -, write to standard output.\n\n"
+                "Examples:\n"
+                "  etcd-utl snapshot save backup.db --data-dir /var/lib/etcd",
      .rows = utl_save_rows,
      .row_count = UTL_SAVE_ROWS,
      .values_bytes = sizeof(struct utl_dir_values),
      .run = utl_save},
     {.name = "status",
      .usage = "<filename>",
-     .brief = "Check a snapshot or store, and print what it holds in sum",
-     .details = "Check a snapshot or store as a whole, and print what it holds in sum.\n\n"
-                "In format simple a line holds, between commas: hash, revision, number of keys, "
-                "size, storage\n"
-                "version.",
+     .brief = "Verify a snapshot or store and print a summary",
+     .details = "Verify a snapshot or store and print a summary.\n\n"
+                "The simple format prints these fields, separated by commas: hash, revision, "
+                "number of keys, size, storage version.\n\n"
+                "Examples:\n"
+                "  etcd-utl snapshot status backup.db -w table",
      .rows = offline_status_rows,
      .row_count = OFFLINE_STATUS_ROWS,
      .values_bytes = sizeof(struct offline_source),
@@ -68,48 +74,63 @@ static const struct cli_command SNAPSHOT_SUBS[] = {
 };
 
 static const char GET_DETAILS[] =
-    "Print keys straight from a store, a snapshot or a data directory, as they were at a "
-    "revision.\n\n"
-    "Format simple is that of `etcdctl get`, json and jsonl are a line for each key.";
+    "Print keys from a store, a snapshot or a data directory, at any revision that it contains.\n\n"
+    "The simple format is that of `etcd-ctl get`. The json and jsonl formats print one line per "
+    "key.\n\n"
+    "Examples:\n"
+    "  etcd-utl get backup.db /config/ --prefix\n"
+    "  etcd-utl get backup.db /config/main --rev 4711 --print-value-only";
 
 static const char EXPORT_DETAILS[] =
-    "Print all keys as lines of JSON, the first line being revision and number of keys.\n\n"
-    "What is not UTF-8 stands as base64 in key_b64 and value_b64. `etcd-ctl import` reads it.";
+    "Print all keys as JSON lines, after a line with the revision and the number of keys.\n\n"
+    "Data that is not UTF-8 is base64-encoded in key_b64 and value_b64.\n\n"
+    "Examples:\n"
+    "  etcd-utl export backup.db | etcd-ctl import";
 
 static const char DIFF_DETAILS[] =
     "Compare the keys of two stores, snapshots or data directories.\n\n"
-    "A line for each key that differs: `+ key` only in the second, `- key` only in the first, "
-    "`! key`\n"
-    "different; with -w json objects with both sides. Exit code 0: equal, 1: different, 2: "
-    "trouble.";
+    "Prints `+ key` for a key that is only in the second, `- key` for one that is only in the "
+    "first, and `! key` for one that differs. With -w json, prints both versions. The exit status "
+    "is 0 if they are equal, 1 if they differ and 2 on an error.\n\n"
+    "Examples:\n"
+    "  etcd-utl diff monday.db tuesday.db";
 
 static const char CHECK_DETAILS[] =
-    "Verify a stopped data directory as a whole, or a store or snapshot alone: pages, rows, the "
-    "history of\n"
-    "each key, leases; the log record by record; .snap files; and that store and log fit each "
-    "other.\n\n"
-    "A line for each finding: info, warning or fault. Exit code 0: no fault, 3: faults.";
+    "Verify the data directory of a stopped member, or a single store or snapshot. This checks "
+    "pages, rows, key history, leases, every WAL record, the .snap files, and that the store "
+    "matches the WAL.\n\n"
+    "Each finding is an info, a warning or a fault. The exit status is 3 if there is a fault, and "
+    "0 otherwise.\n\n"
+    "Examples:\n"
+    "  etcd-utl check /var/lib/etcd";
 
 static const char COMPACT_DETAILS[] =
-    "Drop the history of keys up to a revision from a snapshot, or from the stopped data directory "
-    "of a\n"
-    "cluster's only member. A member of a larger cluster is refused: its store would differ from "
-    "the others'.\n\n"
-    "Prints, between commas: revision, rows, rows dropped, bytes before and after.";
+    "Discard the key history before a revision, in a snapshot or in the data directory of a "
+    "stopped single-member cluster. A member of a larger cluster is rejected, because its store "
+    "would differ from the others.\n\n"
+    "Prints these fields, separated by commas: revision, rows, rows dropped, bytes before, bytes "
+    "after.\n\n"
+    "Examples:\n"
+    "  etcd-utl compact backup.db --rev 4711";
 
 static const char MIGRATE_DETAILS[] =
-    "Change the storage version of a stopped data directory (--target-version), or its kind of "
-    "store\n"
-    "(--to-storage): with bbolt upstream starts from it, with lmdb this project's server does.\n\n"
-    "For upstream 3.6 give both, --to-storage bbolt --target-version 3.6: that lowers the version "
-    "of the\ncluster, too, which must have this one member.";
+    "Change the storage version (--target-version) or the store format (--to-storage) of a stopped "
+    "member. Upstream etcd needs bbolt; etcd-server uses lmdb.\n\n"
+    "For upstream 3.6, give both flags. This also lowers the cluster version, and requires a "
+    "single-member cluster.\n\n"
+    "Examples:\n"
+    "  etcd-utl migrate --data-dir /var/lib/etcd --to-storage bbolt\n"
+    "  etcd-utl migrate --data-dir /var/lib/etcd --to-storage bbolt --target-version 3.6";
 
 /* --- the commands, in the order of suggestions --------------------------------------------------------- */
 
 static const struct cli_command COMMANDS[] = {
     {.name = "defrag",
      .usage = "--data-dir <dir>",
-     .brief = "Write the store of a stopped data directory anew, without free space",
+     .brief = "Defragment the store of a stopped member",
+     .details = "Defragment the store of a stopped member.\n\n"
+                "Examples:\n"
+                "  etcd-utl defrag --data-dir /var/lib/etcd",
      .group = DIRECTORIES,
      .rows = utl_defrag_rows,
      .row_count = UTL_DEFRAG_ROWS,
@@ -117,7 +138,7 @@ static const struct cli_command COMMANDS[] = {
      .run = utl_defrag},
     {.name = "migrate",
      .usage = "--data-dir <dir> [--target-version X.Y] [--to-storage bbolt|lmdb]",
-     .brief = "Change storage version or kind of store of a stopped data directory",
+     .brief = "Change the storage version or store format of a stopped member",
      .details = MIGRATE_DETAILS,
      .group = DIRECTORIES,
      .rows = utl_migrate_rows,
@@ -126,7 +147,7 @@ static const struct cli_command COMMANDS[] = {
      .run = utl_migrate},
     {.name = "compact",
      .usage = "<file> --rev <revision>",
-     .brief = "Drop old history of keys from a snapshot or a single member's directory",
+     .brief = "Discard old key history in a snapshot or a stopped member",
      .details = COMPACT_DETAILS,
      .group = DIRECTORIES,
      .rows = utl_compact_rows,
@@ -144,20 +165,23 @@ static const struct cli_command COMMANDS[] = {
      .run = utl_check},
     {.name = "hashkv",
      .usage = "<filename>",
-     .brief = "Print the hash of the history of keys of a snapshot or store",
+     .brief = "Print the hash of the key history of a snapshot or store",
+     .details = "Print the hash of the key history of a snapshot or store.\n\n"
+                "Examples:\n"
+                "  etcd-utl hashkv backup.db --rev 4711",
      .group = FILES,
      .rows = offline_hashkv_rows,
      .row_count = OFFLINE_HASHKV_ROWS,
      .values_bytes = sizeof(struct offline_hashkv_values),
      .run = utl_hashkv},
     {.name = "snapshot",
-     .brief = "Snapshots: what is in them, to and from data directories",
+     .brief = "Save, inspect and restore snapshots",
      .group = FILES,
      .subs = SNAPSHOT_SUBS,
      .sub_count = sizeof SNAPSHOT_SUBS / sizeof *SNAPSHOT_SUBS},
     {.name = "get",
      .usage = "[options] <file> <key> [range_end]",
-     .brief = "Print keys straight from a file",
+     .brief = "Print keys from a file",
      .details = GET_DETAILS,
      .group = FILES,
      .rows = offline_get_rows,
@@ -166,7 +190,7 @@ static const struct cli_command COMMANDS[] = {
      .run = utl_get},
     {.name = "export",
      .usage = "[options] <file>",
-     .brief = "Print all keys as lines of JSON",
+     .brief = "Print all keys as JSON lines",
      .details = EXPORT_DETAILS,
      .group = FILES,
      .rows = offline_export_rows,
@@ -182,22 +206,20 @@ static const struct cli_command COMMANDS[] = {
      .row_count = OFFLINE_DIFF_ROWS,
      .values_bytes = sizeof(struct offline_diff_values),
      .run = utl_diff},
-    {.name = "options",
-     .brief = "Show the flags that every command takes",
-     .group = UTILITY,
-     .run = cli_run_options},
+    {.name = "options", .brief = "Show the global flags", .group = UTILITY, .run = cli_run_options},
     {.name = "version", .brief = "Print the version", .group = UTILITY, .run = utl_version},
     {.name = "completion",
      .usage = "[bash|zsh|fish|powershell]",
-     .brief = "Print the script that completes commands in a shell",
-     .details = "Print the script that completes commands in a shell. For bash:\n\n"
-                "    source <(etcdutl completion bash)",
+     .brief = "Print a shell completion script",
+     .details = "Print a shell completion script.\n\n"
+                "Examples:\n"
+                "  source <(etcd-utl completion bash)",
      .group = UTILITY,
      .choices = "bash zsh fish powershell",
      .run = cli_run_completion},
     {.name = "help",
      .usage = "[command]",
-     .brief = "Help about any command",
+     .brief = "Show help for a command",
      .group = UTILITY,
      .run = cli_run_help},
     {.name = "__complete", .brief = "", .hidden = true, .raw = true, .run = cli_run_complete},
@@ -209,10 +231,9 @@ static const struct cli_command COMMANDS[] = {
     {.name = "__manual", .brief = "", .hidden = true, .run = cli_run_manual},
 };
 
-const struct cli_command utl_root = {.name = "",
-                                     .brief = "jobs on stores and snapshots of etcd, without a "
-                                              "server",
-                                     .details = "Jobs on stores and snapshots of etcd, without a "
-                                                "server.",
-                                     .subs = COMMANDS,
-                                     .sub_count = sizeof COMMANDS / sizeof *COMMANDS};
+const struct cli_command utl_root = {
+    .name = "",
+    .brief = "work on etcd stores and snapshots without a server",
+    .details = "Work on etcd stores and snapshots without a server.",
+    .subs = COMMANDS,
+    .sub_count = sizeof COMMANDS / sizeof *COMMANDS};

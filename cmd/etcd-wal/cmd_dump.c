@@ -130,19 +130,19 @@ static const char USAGE[] =
     "  -end-index uint\n"
     "    \tThe index to stop dumping (exclusive)\n"
     "  -entry-type string\n"
-    "    \tComma separated kinds of entries to show: ConfigChange, Normal, Request,\n"
+    "    \tComma-separated entry types to show: ConfigChange, Normal, Request,\n"
     "    \tInternalRaftRequest, IRRRange, IRRPut, IRRDeleteRange, IRRTxn, IRRCompaction,\n"
     "    \tIRRLeaseGrant, IRRLeaseRevoke, IRRLeaseCheckpoint (default \"Normal,ConfigChange\")\n"
     "  -raw\n"
-    "    \tShow all records as they lie in the files\n"
+    "    \tShow all records in file order\n"
     "  -start-index uint\n"
-    "    \tThe index to start dumping (inclusive); without it the newest snapshot's\n"
+    "    \tThe index to start dumping (inclusive); defaults to the newest snapshot's\n"
     "  -start-snap string\n"
     "    \tThe name of the .snap file to start from\n"
     "  -stream-decoder string\n"
     "    \tProgram that decodes the data of entries, line by line\n"
     "  -wal-dir string\n"
-    "    \tThe folder of the log, when it is not member/wal\n";
+    "    \tThe WAL directory, if it is not member/wal\n";
 
 struct old_flags {
     const char *start_snap, *wal_dir, *start_index, *end_index, *entry_type, *decoder;

@@ -20,7 +20,7 @@ struct cli_command {
     const char *name;
     const char *usage;           /* behind the name in the usage line; NULL: nothing */
     const char *brief;           /* one line */
-    const char *details;         /* above the usage; NULL: the brief line */
+    const char *details;         /* help text, ending in "\n\nExamples:\n  ..."; NULL: `brief` */
     unsigned group;              /* index into the program's `groups`; of top-level commands */
     const struct cli_flag *rows; /* its flags; those of a group are also its subcommands' */
     size_t row_count;

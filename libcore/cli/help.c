@@ -4,6 +4,43 @@
 #include "cli/command.h"
 
 enum { ROWS_MAX = CLI_FLAGS_MAX + 1, COMMANDS_MAX = 64, FLAG_TEXT_MAX = 96 };
+enum { HELP_COLUMNS = 100, DEFAULT_TEXT_COLUMNS = sizeof " (default \"\")" - 1 };
+
+/* Prints one line of text that starts at column `indent`, breaking it at spaces so that it fits
+ * HELP_COLUMNS. Returns the column at which it ends. */
+static size_t put_wrapped(struct bytes text, size_t indent, struct cli_out *to)
+{
+    size_t column = indent;
+    for (size_t at = 0; at < text.len;) {
+        size_t end = at + 1;
+        while (end < text.len && text.data[end] != ' ')
+            end++;
+        if (column > indent && column + (end - at) > HELP_COLUMNS) {
+            cli_printf(to, "\n%*s", (int)indent, "");
+            column = indent;
+            at++; /* the space at the break */
+        }
+        cli_put_bytes(to, bytes_of(text.data + at, end - at));
+        column += end - at;
+        at = end;
+    }
+    return column;
+}
+
+/* Prints a command's description. Indented lines, such as examples, are never broken. */
+static void put_description(const char *text, const char *end, struct cli_out *to)
+{
+    while (text < end) {
+        struct bytes line = bytes_of(text, strcspn(text, "\n"));
+        if (text[0] == ' ') {
+            cli_put_bytes(to, line);
+        } else {
+            (void)put_wrapped(line, 0, to);
+        }
+        cli_put(to, "\n");
+        text += line.len + (text[line.len] == '\n');
+    }
+}
 
 /* --- flags ------------------------------------------------------------------------------------------- */
 
@@ -39,7 +76,11 @@ static void put_rows(const struct cli_flag *const *rows, size_t count, struct cl
     }
     for (size_t i = 0; i < count; i++) {
         (void)flag_text(rows[i], text);
-        cli_printf(to, "%-*s   %s", width, text, rows[i]->help);
+        cli_printf(to, "%-*s   ", width, text);
+        size_t column = put_wrapped(bytes_str(rows[i]->help), (size_t)width + 3, to);
+        size_t def_len = rows[i]->def == NULL ? 0 : strlen(rows[i]->def);
+        if (def_len > 0 && column + DEFAULT_TEXT_COLUMNS + def_len > HELP_COLUMNS)
+            cli_printf(to, "\n%*s", width + 2, "");
         put_default(rows[i], to);
         cli_put(to, "\n");
     }
@@ -156,16 +197,19 @@ void cli_usage(const struct cli_program *p, const struct cli_command *group,
 void cli_help(const struct cli_program *p, const struct cli_command *group,
               const struct cli_command *command, struct cli_out *to)
 {
-    cli_put(to, command->details != NULL ? command->details : command->brief);
-    cli_put(to, "\n\n");
+    const char *text = command->details != NULL ? command->details : command->brief;
+    const char *examples = strstr(text, "\n\nExamples:\n");
+    put_description(text, examples != NULL ? examples : text + strlen(text), to);
+    cli_put(to, "\n");
     cli_usage(p, group, command, to);
+    if (examples != NULL) cli_printf(to, "%s\n", examples + 1);
     cli_put(to, "\n");
     if (command->sub_count > 0) {
         cli_put(to, "Use \"");
         put_name(p, group, command, to);
         cli_put(to, " [command] --help\" for more information about a command.\n");
     }
-    cli_printf(to, "Use \"%s options\" for the flags that every command takes.\n", p->name);
+    cli_printf(to, "Use \"%s options\" for a list of global flags.\n", p->name);
 }
 
 void cli_options(const struct cli_program *p, struct cli_out *to)
@@ -250,6 +294,7 @@ void cli_manual(const struct cli_program *p, struct cli_out *to)
         for (size_t k = 0; k < subs[i]->sub_count; k++)
             manual_command(subs[i], &subs[i]->subs[k], to);
     }
-    cli_put(to, "\n# FLAGS OF EVERY COMMAND\n");
+    cli_put(to, "\n"
+                "# GLOBAL FLAGS\n");
     manual_flags(p->rows, p->row_count, to);
 }

@@ -24,11 +24,20 @@ static int put_flag(struct buf *out, const struct config_flag *f)
 
 const char *config_usage_brief(void)
 {
-    return "Usage:\n\n  etcd-server [flags]\n    Start a member.\n\n"
-           "  etcd-server --version\n    Show the version.\n\n"
-           "  etcd-server -h | --help\n    List the flags.\n\n"
-           "  etcd-server --config-file FILE\n    Start with the settings of FILE only.\n\n"
-           "Every flag NAME is also the environment variable ETCD_NAME, with - as _.\n";
+    return "Usage:\n\n"
+           "  etcd-server [flags]\n"
+           "    Start a member.\n\n"
+           "  etcd-server --version\n"
+           "    Show the version.\n\n"
+           "  etcd-server -h | --help\n"
+           "    List the flags.\n\n"
+           "  etcd-server --config-file FILE\n"
+           "    Start with only the settings in FILE.\n\n"
+           "Every flag can also be set in the environment: --data-dir is ETCD_DATA_DIR.\n\n"
+           "Examples:\n"
+           "  etcd-server --data-dir /var/lib/etcd --auto-compaction-retention 1h\n"
+           "  etcd-server --listen-client-urls http://0.0.0.0:2379 --advertise-client-urls "
+           "http://10.0.0.1:2379\n";
 }
 
 int config_usage(struct buf *out)

@@ -212,7 +212,7 @@ snap() {
 @test "completion and manual come from the table" {
     bash -n <(snap completion bash)
     run snap __complete ver
-    assert_output --partial $'verify\tCheck snapshots as a whole'
+    assert_output --partial $'verify\tVerify snapshots'
     command -v scdoc >/dev/null || skip "scdoc is not installed"
     run bash -c "'$BIN/etcd-snap' __manual | scdoc"
     assert_success

@@ -180,8 +180,7 @@ static void help_has_many_forms(void **state)
                                         "get k --order=down -h"};
     char out[1024];
     snprintf(out, sizeof out,
-             "Get a thing\n\n%s\nUse \"tool options\" for the flags that every command takes.\n",
-             GET_USAGE);
+             "Get a thing\n\n%s\nUse \"tool options\" for a list of global flags.\n", GET_USAGE);
     for (size_t i = 0; i < sizeof LINES / sizeof *LINES; i++)
         expect_run(LINES[i], 0, out, "");
 }
@@ -202,7 +201,7 @@ static const char ROOT_HELP[] =
     "  thing       Things\n"
     "\n"
     "Use \"tool [command] --help\" for more information about a command.\n"
-    "Use \"tool options\" for the flags that every command takes.\n";
+    "Use \"tool options\" for a list of global flags.\n";
 
 static void no_command_is_a_question_for_help(void **state)
 {
@@ -228,7 +227,7 @@ static void groups_help_when_their_subcommand_is_missing_or_unknown(void **state
         "  -h, --help         help for thing\n"
         "\n"
         "Use \"tool thing [command] --help\" for more information about a command.\n"
-        "Use \"tool options\" for the flags that every command takes.\n";
+        "Use \"tool options\" for a list of global flags.\n";
     expect_run("thing", 0, HELP, "");
     expect_run("thing remove x", 0, HELP, "");
     expect_run("thing li", 0, HELP, "");
