@@ -49,6 +49,7 @@ int apply_new(const struct apply_config *config, const struct apply_start *start
     struct apply *a = alloc_zero(config->alloc, sizeof *a);
     if (a == NULL) return E_NOMEM;
     a->config = *config;
+    a->shared_mvcc = config->mvcc;
     atomic_init(&a->store_bytes, 0);
     arena_init(&a->arena, config->alloc, APPLY_ARENA_BYTES_MAX);
     buf_init(&a->conf_json_next, config->alloc, CONF_JSON_BYTES_MAX);
@@ -90,6 +91,13 @@ int apply_restart(struct apply *a, const struct apply_start *start)
     return start_from(a, start);
 }
 
+void apply_use_tables(struct apply *a, struct mvcc *mvcc, struct lease_table *leases)
+{
+    ASSERT(a->stage == APPLY__IDLE);
+    a->config.mvcc = mvcc;
+    a->config.leases = leases;
+}
+
 /* ---- what others ask ------------------------------------------------------------------------- */
 
 struct membership *apply_members(const struct apply *a)
@@ -120,7 +128,7 @@ void apply_set_store_bytes(struct apply *a, uint64_t bytes)
 uint64_t apply_store_bytes(const struct apply *a)
 {
     uint64_t stored = atomic_load_explicit(&a->store_bytes, memory_order_relaxed);
-    return stored + mvcc_run_bytes(a->config.mvcc);
+    return stored + mvcc_run_bytes(a->shared_mvcc);
 }
 
 bool apply_quota_has_room(const struct apply *a, uint64_t cost)

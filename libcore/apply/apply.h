@@ -122,10 +122,11 @@ int apply_new(const struct apply_config *config, const struct apply_start *start
               struct apply **out, struct errmsg *em);
 void apply_free(struct apply *a);
 
-/* After a snapshot replaced the store: mvcc and leases have been reloaded in place, here are the
- * versions of the rest (a reference is taken) and where applying goes on. No entry may be in
- * progress. Errors: E_NOMEM, nothing changed. */
+/* After a snapshot replaced the store: takes a reference of the new versions, and continues after
+ * the new consistent index. No entry may be in progress. Errors: E_NOMEM, nothing changed. */
 int apply_restart(struct apply *a, const struct apply_start *start);
+/* Together with apply_restart(): writes to these tables from now on, and borrows them for life. */
+void apply_use_tables(struct apply *a, struct mvcc *mvcc, struct lease_table *leases);
 
 /* Starts on the next entry; the one before must be done. Indexes follow one another (asserted, but
  * after apply_new() and apply_restart()). */

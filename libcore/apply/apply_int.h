@@ -196,6 +196,7 @@ enum apply__stage {
 
 struct apply {
     struct apply_config config;
+    const struct mvcc *shared_mvcc; /* the handle for other threads (mvcc/replace.h) */
     struct membership *members;
     struct alarms *alarms;
     uint64_t consistent; /* the store's index at start */

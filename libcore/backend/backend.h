@@ -61,6 +61,10 @@ void backend_lmdb_close(struct backend_lmdb *b);
  * than 1 us, takes no lock and makes no system call once as many transactions were open before. */
 struct backend backend_lmdb_face(struct backend_lmdb *b);
 
+/* Renames the store and its lock file to `path`, over any that are there, and syncs the directory.
+ * Thread: the writer's. Errors: those of the disk; the rename may have happened. */
+int backend_lmdb_rename(struct backend_lmdb *b, const char *path, struct errmsg *em);
+
 /* Read transactions that are open now. Any thread. */
 unsigned backend_lmdb_open_reads(const struct backend_lmdb *b);
 

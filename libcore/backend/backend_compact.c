@@ -8,7 +8,6 @@
 #include "backend/defrag.h"
 #include "base/assert.h"
 #include "base/err.h"
-#include "env/failpoint.h"
 
 /* Rows looked at in one go where nobody waits. */
 enum { STEP_ROWS = 4096 };
@@ -44,7 +43,6 @@ int backend__take_place(struct backend_lmdb *b, const char *copy, const char *co
     char lock[BACKEND_PATH_BYTES_MAX];
     int rc = backend__path_join(lock, b->path, "-lock", em);
     if (rc < 0) return rc;
-    FAILPOINT("defragBeforeRename");
     rc = b->disk->rename(b->disk->arg, copy, b->path);
     if (rc < 0) {
         errmsg_set(em, "%s: %s", copy, err_text(rc));
@@ -54,6 +52,18 @@ int backend__take_place(struct backend_lmdb *b, const char *copy, const char *co
     rc = backend__sync_folder_of(b->disk, b->path, em);
     *must_end = rc < 0;
     return rc;
+}
+
+int backend_lmdb_rename(struct backend_lmdb *b, const char *path, struct errmsg *em)
+{
+    char from[BACKEND_PATH_BYTES_MAX];
+    char from_lock[BACKEND_PATH_BYTES_MAX];
+    bool unsynced = false;
+    ASSERT(b->tx.txn == NULL);
+    int rc = backend__path_join(from, b->path, "", em);
+    if (rc == 0) rc = backend__path_join(from_lock, b->path, "-lock", em);
+    if (rc == 0) rc = backend__path_join(b->path, path, "", em);
+    return rc < 0 ? rc : backend__take_place(b, from, from_lock, &unsynced, em);
 }
 
 void backend__switch_to(struct backend_lmdb *b, MDB_env *env, struct disk_file *file)

@@ -426,6 +426,7 @@ int backend_defrag_swap(struct backend_defrag *d, bool *must_end, struct errmsg 
     struct backend_lmdb *b = d->b;
     *must_end = false;
     int rc = catch_up(d, em);
+    if (rc == 0) FAILPOINT("defragBeforeRename");
     if (rc == 0) rc = backend__take_place(b, d->path, d->lock, must_end, em);
     if (rc < 0 && !*must_end) {
         backend_defrag_drop(d);

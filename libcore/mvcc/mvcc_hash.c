@@ -95,7 +95,7 @@ static bool hash_recall(struct mvcc *m, int64_t rev, struct mvcc_hash_answer *ou
 int mvcc_hash_open(struct mvcc *m, int64_t rev, struct mvcc_hash *out)
 {
     struct mvcc_hash h = {0};
-    if (rev > 0 && hash_recall(m, rev, &h.answer)) {
+    if (rev > 0 && hash_recall(mvcc__newest(m), rev, &h.answer)) {
         h.answer.current_rev = mvcc_revision(m);
         h.cached = true;
         *out = h;
@@ -163,6 +163,7 @@ void mvcc_hash_close(struct mvcc_hash *h)
 
 size_t mvcc_hash_remembered(struct mvcc *m, struct mvcc_hash_answer out[MVCC_HASHES_KEPT])
 {
+    m = mvcc__newest(m);
     mvcc__read_lock(m);
     size_t n = m->hash_count;
     memcpy(out, m->hashes, n * sizeof out[0]);

@@ -59,6 +59,8 @@ void mvcc__pin_drop(struct mvcc_pin *p);
 bool mvcc__pin_broken(const struct mvcc_pin *p);
 /* Whether a pin below `rev` is left after those that are too old were broken. */
 bool mvcc__pins_below(struct mvcc *m, int64_t rev);
+/* Returns true if any pin is taken, broken ones included. */
+bool mvcc__pins_taken(struct mvcc *m);
 void mvcc__pins_free(struct mvcc *m);
 
 /* --- the store --- */
@@ -93,7 +95,8 @@ struct mvcc {
     struct mvcc_pair *pair;
     struct mvcc_pair *next_pair; /* for the retirement, so that it cannot fail */
     struct mvcc_pin_block pins;
-    struct mvcc_load *load; /* while loading */
+    struct mvcc_load *load;         /* while loading */
+    struct mvcc *_Atomic successor; /* set under the index lock; see mvcc/replace.h */
 
     /* the entry in progress */
     bool in_entry;
@@ -113,6 +116,16 @@ struct mvcc {
     struct mvcc_hash_answer hashes[MVCC_HASHES_KEPT]; /* newest first */
     uint32_t hash_count;
 };
+
+/* Returns the store that has replaced `m`, or `m` itself. */
+static inline struct mvcc *mvcc__newest(const struct mvcc *m)
+{
+    for (;;) {
+        struct mvcc *next = atomic_load(&m->successor);
+        if (next == NULL) return (struct mvcc *)(uintptr_t)m;
+        m = next;
+    }
+}
 
 static inline void mvcc__read_lock(struct mvcc *m)
 {

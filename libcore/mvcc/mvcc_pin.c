@@ -94,6 +94,16 @@ bool mvcc__pins_below(struct mvcc *m, int64_t rev)
     return blocked;
 }
 
+bool mvcc__pins_taken(struct mvcc *m)
+{
+    for (struct mvcc_pin_block *b = &m->pins; b != NULL; b = atomic_load(&b->next)) {
+        for (size_t i = 0; i < PINS_PER_BLOCK; i++) {
+            if (atomic_load(&b->pins[i].value) != PIN_FREE) return true;
+        }
+    }
+    return false;
+}
+
 void mvcc__pins_free(struct mvcc *m)
 {
     struct mvcc_pin_block *b = atomic_load(&m->pins.next);

@@ -5,27 +5,27 @@
 
 int64_t mvcc_revision(const struct mvcc *m)
 {
-    return atomic_load_explicit(&m->published, memory_order_acquire);
+    return atomic_load_explicit(&mvcc__newest(m)->published, memory_order_acquire);
 }
 
 int64_t mvcc_compacted(const struct mvcc *m)
 {
-    return atomic_load_explicit(&m->compacted, memory_order_acquire);
+    return atomic_load_explicit(&mvcc__newest(m)->compacted, memory_order_acquire);
 }
 
 size_t mvcc_run_bytes(const struct mvcc *m)
 {
-    return atomic_load_explicit(&m->run_bytes, memory_order_relaxed);
+    return atomic_load_explicit(&mvcc__newest(m)->run_bytes, memory_order_relaxed);
 }
 
 uint64_t mvcc_key_count(const struct mvcc *m)
 {
-    return atomic_load_explicit(&m->tree.count, memory_order_relaxed);
+    return atomic_load_explicit(&mvcc__newest(m)->tree.count, memory_order_relaxed);
 }
 
 uint64_t mvcc_live_count(const struct mvcc *m)
 {
-    return atomic_load_explicit(&m->live_count, memory_order_relaxed);
+    return atomic_load_explicit(&mvcc__newest(m)->live_count, memory_order_relaxed);
 }
 
 void mvcc_tick(struct mvcc *m, int64_t now_ms)

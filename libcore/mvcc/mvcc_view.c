@@ -18,16 +18,18 @@ static struct mvcc_pair *pair_take(struct mvcc *m)
     return p;
 }
 
-/* Tests under the lock and takes the pair in the same hold. False when compaction has passed the pin. */
-static bool view_admit(struct mvcc_view *v, bool exact)
+/* Tests under the lock and takes the pair in the same hold. Errors: E_COMPACTED a compaction has
+ * passed the pin; E_AGAIN the store was replaced. */
+static int view_admit(struct mvcc_view *v, bool exact)
 {
     struct mvcc *m = v->m;
     mvcc__read_lock(m);
     v->compacted = mvcc_compacted(m);
     bool ok = exact ? v->pin_rev == v->compacted : v->pin_rev >= v->compacted;
-    if (ok && v->pair == NULL) v->pair = mvcc__pair_ref(m->pair);
+    int rc = atomic_load(&m->successor) != NULL ? E_AGAIN : ok ? 0 : E_COMPACTED;
+    if (rc == 0 && v->pair == NULL) v->pair = mvcc__pair_ref(m->pair);
     mvcc__read_unlock(m);
-    return ok;
+    return rc;
 }
 
 static void view_refuse(struct mvcc_view *v)
@@ -48,7 +50,7 @@ static int view_planted(struct mvcc_view *v)
 }
 
 /* Opens at `v->rev`, or the current revision when that is <= 0, with the pin at the same. */
-int mvcc_view_open(struct mvcc *m, int64_t rev, struct mvcc_view *out)
+static int view_open(struct mvcc *m, int64_t rev, struct mvcc_view *out)
 {
     struct mvcc_view v = {.m = m};
     int rc = view_planted(&v);
@@ -58,11 +60,12 @@ int mvcc_view_open(struct mvcc *m, int64_t rev, struct mvcc_view *out)
     v.pin = mvcc__pin_take(m, rev > v.current ? v.current : v.pin_rev);
     if (v.pin == NULL) rc = E_NOMEM;
     if (rev > v.current) rc = E_FUTURE_REV;
-    while (rc == 0 && !view_admit(&v, false)) {
-        if (rev > 0) rc = E_COMPACTED;
+    if (rc == 0) rc = view_admit(&v, false);
+    while (rc == E_COMPACTED && rev <= 0) {
         v.current = mvcc_revision(m); /* the current revision moved on and was compacted at once */
-        if (rev <= 0) v.rev = v.pin_rev = v.current;
+        v.rev = v.pin_rev = v.current;
         mvcc__pin_move(v.pin, v.pin_rev);
+        rc = view_admit(&v, false);
     }
     if (rc < 0) {
         if (v.pin != NULL) view_refuse(&v);
@@ -70,6 +73,14 @@ int mvcc_view_open(struct mvcc *m, int64_t rev, struct mvcc_view *out)
     }
     *out = v;
     return 0;
+}
+
+int mvcc_view_open(struct mvcc *m, int64_t rev, struct mvcc_view *out)
+{
+    int rc = E_AGAIN;
+    while (rc == E_AGAIN)
+        rc = view_open(mvcc__newest(m), rev, out);
+    return rc;
 }
 
 int mvcc_view_open_history(struct mvcc *m, int64_t from, struct mvcc_view *out)
@@ -84,26 +95,36 @@ int mvcc_view_open_history(struct mvcc *m, int64_t from, struct mvcc_view *out)
 }
 
 /* For hashes: pins the compact revision itself, so that no later compaction starts to take rows away. */
-int mvcc__view_open_hash(struct mvcc *m, int64_t rev, struct mvcc_view *out)
+static int view_open_hash(struct mvcc *m, int64_t rev, struct mvcc_view *out)
 {
     struct mvcc_view v = {.m = m};
     v.current = mvcc_revision(m);
     v.pin_rev = mvcc_compacted(m);
     v.pin = mvcc__pin_take(m, v.pin_rev);
     if (v.pin == NULL) return E_NOMEM;
-    while (!view_admit(&v, true)) {
+    int rc;
+    while ((rc = view_admit(&v, true)) == E_COMPACTED) {
         v.current = mvcc_revision(m);
         v.pin_rev = v.compacted;
         mvcc__pin_move(v.pin, v.pin_rev);
     }
     v.rev = rev == 0 ? v.current : rev;
-    int rc = rev > v.current ? E_FUTURE_REV : rev > 0 && rev < v.compacted ? E_COMPACTED : 0;
+    if (rc == 0)
+        rc = rev > v.current ? E_FUTURE_REV : rev > 0 && rev < v.compacted ? E_COMPACTED : 0;
     if (rc < 0) {
         view_refuse(&v);
         return rc;
     }
     *out = v;
     return 0;
+}
+
+int mvcc__view_open_hash(struct mvcc *m, int64_t rev, struct mvcc_view *out)
+{
+    int rc = E_AGAIN;
+    while (rc == E_AGAIN)
+        rc = view_open_hash(mvcc__newest(m), rev, out);
+    return rc;
 }
 
 int mvcc_view_open_entry(struct mvcc *m, int64_t rev, struct mvcc_view *out)

@@ -8,9 +8,12 @@
  *
  *      io threads -> raft half:   propose, read, cancel, message, tick
  *      raft half  -> WAL thread:  PERSIST;   back: node_raft_persisted(seq), in order
- *      raft half  -> peers:       SEND
+ *      raft half  -> peers:       SEND, SEND_SNAPSHOT;   back: node_raft_snapshot_sent()
+ *      raft half  -> worker:      LOAD;      back: node_raft_loaded()
  *      raft half  -> apply half:  NOTE;      back: NOTE
  *      apply half -> backend:     COMMIT;    back: node_apply_committed()
+ *      apply half -> backend:     INSTALL;   back: node_apply_installed()
+ *      apply half -> peers:       ASK_VERSIONS;   back: node_apply_versions()
  *      apply half -> worker:      COMPACT, SNAPSHOT;   back: ..._portion(), ..._snapshot_done()
  *      either     -> io threads:  REPLY
  */
@@ -53,6 +56,8 @@ struct node_waiter {
     bool no_limit; /* set by the caller: only the client's own deadline ends it (conf changes) */
     bool read;     /* node's */
     raft_index read_index;     /* node's: what must be applied, or noted, before the answer */
+    raft_term term;            /* node's: in which it was proposed */
+    raft_id transferee;        /* node's: of a MoveLeader */
     struct apply_result *held; /* node's: an answer that something else must come before */
 };
 
@@ -68,6 +73,7 @@ struct node_reply {
 
 enum node_to_apply_kind {
     NODE_SPAN,      /* committed and stable entries, to be applied in order */
+    NODE_INSTALL,   /* the snapshot at `index` is in the WAL; later spans follow it */
     NODE_REGISTER,  /* who waits for a request; comes before its entry can */
     NODE_CANCEL,    /* nobody waits any more */
     NODE_LEADER,    /* this member leads `term` */
@@ -90,6 +96,7 @@ struct node_to_apply {
     struct node_waiter
         *waiter;  /* REGISTER; READ_OK: the first of a chain by link.next, ended by NULL */
     bool confirm; /* READ_OK: answers NODE_CONFIRM */
+    bool early;   /* LEAD: the last leader was given up before the election timeout */
     struct raft_conf_state *conf; /* CONF_DONE: given */
 };
 
@@ -98,7 +105,7 @@ enum node_to_raft_kind {
     NODE_CONF_CHANGE, /* apply stands at `index`: switch, answer CONF_DONE */
     NODE_PROPOSE,     /* a request of the member itself: `data` */
     NODE_CONFIRM,     /* is this member still the leader? answer READ_OK with confirm */
-    NODE_COMPACT_LOG  /* drop the log up to `index`; members that need older are sent a snapshot */
+    NODE_COMPACT_LOG  /* members that need entries up to `index` are sent a snapshot instead */
 };
 
 struct node_to_raft {
@@ -107,7 +114,8 @@ struct node_to_raft {
     bool ack;                     /* APPLIED: answer with NOTED */
     struct rcbuf *data;           /* PROPOSE: given */
     struct raft_conf_single conf; /* CONF_CHANGE: as raft must see it */
-    raft_index snapshot_index;    /* COMPACT_LOG: what a snapshot made now would be of */
+    raft_term
+        term; /* PROPOSE: unless 0, it is dropped once this member no longer leads that term */
 };
 
 /* Gives back what a note holds. */
@@ -129,6 +137,7 @@ struct node_status {
     /* A linearizable read needs no round. To be read after the view was taken (design: linearizable reads). */
     _Atomic bool reads_alone;
     _Atomic bool stopped;
+    _Atomic bool handed_over; /* node_raft_hand_over() has ended, with or without success */
 };
 
 /* --- start ------------------------------------------------------------------------------------------ */
@@ -155,5 +164,14 @@ struct node_disk_state {
 /* What raft starts from: commit := max(commit, min(consistent index, last)), for commit is not synced.
  * Errors: E_CORRUPT the log ends before the store's consistent index; `em` names both. */
 int node_restore(const struct node_disk_state *disk, struct raft_restored *out, struct errmsg *em);
+
+/* For --force-new-cluster (doc/spec/walkthroughs.md, section 10): replaces the uncommitted entries
+ * of `restored`, which node_restore() has made of `disk`, by a committed RemoveNode for each member
+ * other than `id`. Returns their number; the caller writes those last entries and the hard state to
+ * the WAL. Unless it is 0, `*out` is given and holds all of the entries (raft_entries_free()).
+ * Errors: E_NOMEM, E_CORRUPT; E_CONFIG `id` is not a voter. */
+int node_force_new_cluster(const struct alloc *alloc, raft_id id,
+                           const struct node_disk_state *disk, struct raft_restored *restored,
+                           struct raft_entry **out, struct errmsg *em);
 
 #endif

@@ -37,17 +37,23 @@ void node__apply_reply(struct node_apply *n, struct node_waiter *w, int error,
 
 /* --- notes --------------------------------------------------------------------------------------- */
 
-static int on_span(struct node_apply *n, const struct node_to_apply *note)
+static int put_span(struct node_apply *n, struct node__span span, raft_index durable)
 {
-    ASSERT(note->entry_count > 0);
-    ASSERT(note->entries[note->entry_count - 1].index <= note->index);
+    ASSERT(span.count == 0 || span.entries[span.count - 1].index <= durable);
     void *v = n->spans;
     int rc = node__reserve(n->alloc, &v, &n->span_at, 1, sizeof *n->spans);
     n->spans = v;
     if (rc < 0) return rc;
-    if (note->index > n->wal_durable) n->wal_durable = note->index;
-    n->spans[n->span_at.end++] = (struct node__span){note->entries, note->entry_count, 0};
+    if (durable > n->wal_durable) n->wal_durable = durable;
+    n->spans[n->span_at.end++] = span;
     return 0;
+}
+
+static int on_span(struct node_apply *n, const struct node_to_apply *note)
+{
+    ASSERT(note->entry_count > 0);
+    return put_span(n, (struct node__span){.entries = note->entries, .count = note->entry_count},
+                    note->index);
 }
 
 static void on_lost(struct node_apply *n)
@@ -60,10 +66,11 @@ static void on_lost(struct node_apply *n)
     node__lease_lost(n);
 }
 
-static void on_lead(struct node_apply *n, raft_id lead)
+static void on_lead(struct node_apply *n, raft_id lead, bool early)
 {
     ASSERT(n->now_ns >= n->lead_elected_ns);
     n->lead = lead;
+    n->elected_early = early;
     if (lead != 0) n->lead_elected_ns = n->now_ns;
 }
 
@@ -110,11 +117,13 @@ static int take_note(struct node_apply *n, struct node_to_apply *note)
     ASSERT(note != NULL);
     switch (note->kind) {
     case NODE_SPAN: return on_span(n, note);
+    case NODE_INSTALL:
+        return put_span(n, (struct node__span){.snapshot_index = note->index}, note->index);
     case NODE_REGISTER: node__register(n, note->waiter); return 0;
     case NODE_CANCEL: node__cancel(n, note->id, note->error); return 0;
     case NODE_LEADER: n->lead_term = note->term; return 0;
     case NODE_LOST: on_lost(n); return 0;
-    case NODE_LEAD: on_lead(n, note->id); return 0;
+    case NODE_LEAD: on_lead(n, note->id, note->early); return 0;
     case NODE_READ_OK: on_read_ok(n, note); return 0;
     case NODE_CONF_DONE:
         on_conf_done(n, note->conf);
@@ -195,6 +204,7 @@ static void tell_versions(struct node_apply *n, const struct apply_output *out)
         o = (struct node_apply_output){.kind = NODE_APPLY_MEMBERS};
         o.u.members = membership_ref(apply_members(n->core));
         node__apply_out(n, o);
+        n->storage_version_due = true;
     }
     if (out->alarms_changed) {
         o = (struct node_apply_output){.kind = NODE_APPLY_ALARMS};
@@ -209,6 +219,21 @@ static void tell_versions(struct node_apply *n, const struct apply_output *out)
     }
     if (out->removed_self)
         node__apply_out(n, (struct node_apply_output){.kind = NODE_APPLY_REMOVED});
+}
+
+void node__tell_tables(struct node_apply *n)
+{
+    ASSERT(!n->entry_open);
+    tell_versions(n, &(struct apply_output){.members_changed = true, .alarms_changed = true});
+}
+
+/* A live former leader passes on the proposals that it still gets, so they get an election timeout
+ * more. One whose process has ended cannot. */
+static void note_term(struct node_apply *n, raft_term term)
+{
+    ASSERT(term > n->newest_term);
+    n->newest_term = term;
+    n->older_due_ns = n->now_ns + (n->elected_early ? 0 : node__election_ns(n));
 }
 
 /* Time for the observer, who alone has a clock: one look serves an entry's end and the next one's begin. */
@@ -241,6 +266,7 @@ static void entry_done(struct node_apply *n, struct apply_output *out)
     ASSERT(out->index == e->index && e->index == n->applied + 1);
     n->entry_open = false;
     n->applied = e->index;
+    if (e->term > n->newest_term) note_term(n, e->term);
     bool conf = e->type != RAFT_ENTRY_NORMAL;
     if (conf) n->applied_ack = true;
     /* The revision is published; from here on others may name it. */
@@ -260,6 +286,8 @@ static bool begin_entry(struct node_apply *n)
 {
     ASSERT(!n->entry_open);
     if (n->span_at.head == n->span_at.end || n->stopping) return false;
+    n->installing = n->spans[n->span_at.head].snapshot_index != 0;
+    if (n->installing) return false;
     if (mvcc_run_full(n->mvcc)) {
         /* Rule 6: both runs are full, so entries wait; nothing else does. */
         n->commit_wanted = true;
@@ -330,7 +358,6 @@ static void tell_applied(struct node_apply *n)
         n, (struct node_to_raft){.kind = NODE_APPLIED, .index = n->applied, .ack = n->applied_ack});
     n->applied_told = n->applied;
     n->applied_ack = false;
-    node__compact_log_step(n);
 }
 
 static bool nobody_waits(const struct node_apply *n)
@@ -346,7 +373,7 @@ static void stop_step(struct node_apply *n)
     ASSERT(n->stopping);
     node__answer_all(n, E_STOPPED);
     if (n->entry_open || n->commit_open || n->stopped_told || !nobody_waits(n)) return;
-    if (n->job_listing || n->snapshot.handed_out) return;
+    if (n->job_listing || n->snapshot.handed_out || n->installing) return;
     if (n->durable < n->applied) {
         n->commit_wanted = true;
         node__commit_step(n);
@@ -364,11 +391,15 @@ bool node_apply_run(struct node_apply *n, int64_t now_ns, uint32_t budget)
     if (n->fatal.text[0] != '\0') return false;
     node__own_start(n);
     bool more = work_on_entries(n, budget);
+    if (n->installing) node__install_step(n);
     more |= node__background_step(n);
     node__snapshot_step(n);
     node__commit_step(n);
+    node__storage_version_step(n);
     tell_applied(n);
+    node__compact_log_step(n);
     node__reads_release(n);
+    if (n->elected_early) node__expire(n);
     more |= node__lease_answer(n);
     if (n->stopping) stop_step(n);
     return more && n->fatal.text[0] == '\0';
@@ -390,7 +421,7 @@ void node_apply_tick(struct node_apply *n, int64_t now_ns)
 int64_t node_apply_deadline(const struct node_apply *n)
 {
     ASSERT(n != NULL);
-    if (n->dirty_since_ns < 0 || n->commit_open) return INT64_MAX;
+    if (n->dirty_since_ns < 0 || n->commit_open || n->installing) return INT64_MAX;
     return n->dirty_since_ns + n->opts.commit_interval_ns;
 }
 
@@ -452,7 +483,8 @@ int node_apply_new(const struct node_apply_opts *opts, const struct apply_start 
     n->durable = start->consistent_index;
     n->applied = opts->replay_index;
     n->applied_told = opts->replay_index;
-    n->log_compact_last = opts->replay_index;
+    n->storage_version = opts->storage_version;
+    n->storage_version_due = true;
     n->snapshot_last = opts->snapshot_index;
     n->published = opts->ready;
     init_lists(n);
@@ -476,12 +508,15 @@ static void free_output(struct node_apply *n, struct node_apply_output *o)
         node_conf_free(o->u.snapshot.conf, n->alloc);
         membership_unref(o->u.snapshot.members);
         break;
+    case NODE_APPLY_ASK_VERSIONS:
     case NODE_APPLY_MEMBERS: membership_unref(o->u.members); break;
     case NODE_APPLY_ALARMS: alarm_unref(o->u.alarms); break;
     case NODE_APPLY_COMMIT: mvcc_portion_free(o->u.commit.portion); break;
     case NODE_APPLY_REPLY:
     case NODE_APPLY_COMPACT:
     case NODE_APPLY_PEER:
+    case NODE_APPLY_INSTALL:
+    case NODE_APPLY_STORAGE_VERSION:
     case NODE_APPLY_READY:
     case NODE_APPLY_STOPPED:
     case NODE_APPLY_REMOVED:

@@ -15,6 +15,7 @@
 #include "env/clock.h"
 #include "mvcc/compact.h"
 #include "node/node.h"
+#include "node/node_version.h"
 
 struct node_apply;
 
@@ -38,18 +39,19 @@ struct node_apply_observer {
 struct node_apply_opts {
     /* `waits` and `waits_arg` are set here; the rest as apply.h says. */
     struct apply_config apply;
-    int64_t tick_ns;            /* H */
-    int64_t timeout_ns;         /* T; 0: 5 s + 2 E */
-    uint32_t election_ticks;    /* E / H */
-    int64_t commit_interval_ns; /* --backend-batch-interval */
-    uint64_t commit_limit;      /* --backend-batch-limit; 0: none */
-    size_t run_bytes_max;       /* of mvcc; 0: RUN_BYTES_MAX */
-    uint64_t snapshot_count;    /* --snapshot-count */
-    uint64_t catchup_entries;   /* --snapshot-catchup-entries */
-    raft_index snapshot_index;  /* of the newest snapshot record in the WAL */
-    raft_index replay_index;    /* entries handed out begin behind this */
-    bool ready;                 /* answer from the start: no publishing (tests) */
-    struct bytes name;          /* published; borrowed for life */
+    int64_t tick_ns;              /* H */
+    int64_t timeout_ns;           /* T; 0: 5 s + 2 E */
+    uint32_t election_ticks;      /* E / H */
+    int64_t commit_interval_ns;   /* --backend-batch-interval */
+    uint64_t commit_limit;        /* --backend-batch-limit; 0: none */
+    size_t run_bytes_max;         /* of mvcc; 0: RUN_BYTES_MAX */
+    uint64_t snapshot_count;      /* --snapshot-count */
+    uint64_t catchup_entries;     /* --snapshot-catchup-entries */
+    raft_index snapshot_index;    /* of the newest snapshot record in the WAL */
+    raft_index replay_index;      /* entries handed out begin behind this */
+    node_version storage_version; /* of the store; 0: it has none */
+    bool ready;                   /* answer from the start: no publishing (tests) */
+    struct bytes name;            /* published; borrowed for life */
     const struct bytes *client_urls;
     size_t client_url_count;
     struct node_ids *ids;
@@ -97,6 +99,29 @@ void node_apply_snapshot_done(struct node_apply *n, raft_index index, bool ok);
  * status of node_apply_durable() tells when. */
 void node_apply_flush(struct node_apply *n);
 
+/* Completes an ASK_VERSIONS: `versions[i]` is the server version of member i of `asked`, or 0 if
+ * it did not respond. The own member's item is not read. Borrows both. */
+void node_apply_versions(struct node_apply *n, const struct membership *asked,
+                         const node_version *versions);
+
+/* Checks the database of a received snapshot against the metadata of its message, which came in
+ * `leader_term`. If the database is further, `meta` is changed to describe it. Any thread.
+ * Errors: E_CORRUPT the database is older than the snapshot; E_TOOBIG. */
+int node_snapshot_check(struct raft_snapshot_meta *meta, raft_term leader_term,
+                        const struct apply_start *store, struct errmsg *em);
+
+/* A received store with its tables loaded. `mvcc` and `leases` are borrowed for life. */
+struct node_store {
+    struct mvcc *mvcc;
+    struct lease_table *leases;
+    struct apply_start start;
+    node_version storage_version;
+};
+
+/* Completes an INSTALL: `store` is durably in place. Readers see it from now on (mvcc/replace.h),
+ * and the old lease table is no longer used. Errors: E_NOMEM, nothing changed. */
+int node_apply_installed(struct node_apply *n, const struct node_store *store);
+
 /* --- outputs ------------------------------------------------------------------------------------------ */
 
 enum node_apply_output_kind {
@@ -108,10 +133,13 @@ enum node_apply_output_kind {
     NODE_APPLY_MEMBERS,  /* a new version; a reference is given */
     NODE_APPLY_ALARMS,   /* likewise */
     NODE_APPLY_PEER,     /* the transport has to add, update or remove a peer */
-    NODE_APPLY_READY,    /* published: serve clients now */
-    NODE_APPLY_STOPPED,  /* after NODE_STOPPING: all is answered and committed */
-    NODE_APPLY_REMOVED,  /* this member was removed from the cluster: stop */
-    NODE_APPLY_FATAL     /* end the process with this line */
+    NODE_APPLY_INSTALL,  /* put the received store in place; no other work on the store is open */
+    NODE_APPLY_ASK_VERSIONS,    /* get /version from `members`; a reference is given */
+    NODE_APPLY_STORAGE_VERSION, /* write `version` to the store, outside raft */
+    NODE_APPLY_READY,           /* published: serve clients now */
+    NODE_APPLY_STOPPED,         /* after NODE_STOPPING: all is answered and committed */
+    NODE_APPLY_REMOVED,         /* this member was removed from the cluster: stop */
+    NODE_APPLY_FATAL            /* end the process with this line */
 };
 
 struct node_apply_output {
@@ -132,6 +160,7 @@ struct node_apply_output {
         } snapshot;
         struct membership *members;
         struct alarms *alarms;
+        node_version version;
         struct {
             enum apply_peer_action action;
             uint64_t id;

@@ -44,7 +44,7 @@ static bool commit_due(const struct node_apply *n)
 void node__commit_step(struct node_apply *n)
 {
     ASSERT(n->mvcc != NULL);
-    if (n->commit_open || n->entry_open || !commit_due(n)) return;
+    if (n->commit_open || n->entry_open || n->installing || !commit_due(n)) return;
     if (node__apply_reserve(n, 1) < 0) return;
     struct mvcc_run *run = NULL;
     if (mvcc_run_swap(n->mvcc, &run) < 0) return; /* no memory: at the next step */
@@ -123,6 +123,7 @@ bool node__background_step(struct node_apply *n)
         n->promoting = !lease_promote_step(n->leases, NODE__SLICE_STEPS);
         more |= n->promoting;
     }
+    if (n->installing) return more;
     if (n->job == NULL) begin_job(n);
     if (n->job == NULL) return more;
     if (!n->stopping) hand_out_job(n);
@@ -222,6 +223,7 @@ static void begin_snapshot(struct node_apply *n)
 void node__snapshot_step(struct node_apply *n)
 {
     ASSERT(n->core != NULL);
+    if (n->installing) return;
     if (snapshot_due(n)) begin_snapshot(n);
     struct node__snapshot *s = &n->snapshot;
     if (s->index == 0 || s->handed_out || n->durable < s->index) return;
@@ -242,6 +244,7 @@ void node_apply_snapshot_done(struct node_apply *n, raft_index index, bool ok)
     ASSERT(n->snapshot.handed_out && n->snapshot.index == index);
     n->snapshot = (struct node__snapshot){0};
     /* After a failure the next one is tried when as many entries have come again. */
+    n->floor_due = ok;
     if (ok)
         n->snapshot_last = index;
     else
@@ -255,17 +258,13 @@ void node_conf_free(struct raft_conf_state *conf, const struct alloc *alloc)
     alloc_free(alloc, conf, sizeof *conf);
 }
 
-/* disk-format.md 3.2: everything up to max(1, applied - catch-up entries) may leave memory. raft must have heard
- * of `applied` before. */
+/* Followers are sent entries down to --snapshot-catchup-entries below the newest snapshot. */
 void node__compact_log_step(struct node_apply *n)
 {
     ASSERT(n->applied_told <= n->applied);
-    if (n->applied_told < n->log_compact_last + NODE__COMPACT_LOG_ENTRIES) return;
-    if (node__apply_reserve(n, 1) < 0) return;
-    raft_index keep = n->opts.catchup_entries;
-    raft_index to = n->applied_told > keep ? n->applied_told - keep : 0;
-    n->log_compact_last = n->applied_told;
+    if (!n->floor_due || node__apply_reserve(n, 1) < 0) return;
+    n->floor_due = false;
+    if (n->snapshot_last <= n->opts.catchup_entries) return;
     node__apply_note(n, (struct node_to_raft){.kind = NODE_COMPACT_LOG,
-                                              .index = to == 0 ? 1 : to,
-                                              .snapshot_index = n->applied_told});
+                                              .index = n->snapshot_last - n->opts.catchup_entries});
 }

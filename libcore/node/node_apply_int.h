@@ -15,8 +15,6 @@
 #define NODE__REVOKES_MAX 16
 /* How often the leader looks at the cluster's version, as upstream. */
 #define NODE__VERSION_CHECK_NS INT64_C(4000000000)
-/* The log in memory is cut every so many entries, as upstream. */
-#define NODE__COMPACT_LOG_ENTRIES 100
 /* Keys pruned, leases promoted in one go between entries. */
 #define NODE__SLICE_STEPS 256
 /* Outputs that one entry, or one small step, makes at most. */
@@ -25,7 +23,8 @@
 struct node__span {
     struct raft_entry *entries;
     size_t count;
-    size_t at; /* the next one to be applied */
+    size_t at;                 /* the next one to be applied */
+    raft_index snapshot_index; /* not 0: no entries, but the snapshot to be installed */
 };
 
 /* A disk snapshot on its way. */
@@ -103,6 +102,9 @@ struct node_apply {
     int64_t confirmed_ns; /* when it last heard that it has not */
     int64_t lead_elected_ns;
     raft_id lead;
+    bool elected_early;    /* as node_to_apply.early, of the present leader */
+    raft_term newest_term; /* of the applied entries */
+    int64_t older_due_ns;  /* from then on, proposals of older terms count as lost */
 
     /* Commits. */
     bool commit_open;
@@ -126,14 +128,18 @@ struct node_apply {
     raft_index snapshot_last;
     bool snapshot_forced;
     struct node__snapshot snapshot;
-    raft_index log_compact_last;
+    bool floor_due;  /* raft has not been told of `snapshot_last` */
+    bool installing; /* a received snapshot is at the front of the spans */
+    bool install_handed_out;
 
     /* The member's own requests. */
     uint64_t publish_id;
     int64_t publish_due_ns;
     bool published;
     int64_t version_due_ns;
-    uint64_t version_id; /* of the one proposed, 0: none */
+    bool versions_asked;
+    node_version storage_version;
+    bool storage_version_due;
     int64_t lease_due_ns;
     bool nospace_wanted;
 
@@ -149,6 +155,11 @@ struct node_apply {
     bool fatal_told;
     struct errmsg fatal; /* "": none */
 };
+
+static inline int64_t node__election_ns(const struct node_apply *n)
+{
+    return (int64_t)n->opts.election_ticks * n->opts.tick_ns;
+}
 
 /* Outputs. node__apply_out() needs room. */
 int node__apply_reserve(struct node_apply *n, size_t more);
@@ -177,6 +188,9 @@ void node__commit_step(struct node_apply *n);
 bool node__background_step(struct node_apply *n); /* true: more to do now */
 void node__snapshot_step(struct node_apply *n);
 void node__compact_log_step(struct node_apply *n);
+void node__install_step(struct node_apply *n);
+/* Outputs the present version of every table; the outputs must be reserved. */
+void node__tell_tables(struct node_apply *n);
 
 /* The member's own requests. */
 void node__own_start(struct node_apply *n);
@@ -184,6 +198,10 @@ void node__own_tick(struct node_apply *n);
 void node__own_applied(struct node_apply *n, const struct apply_output *out);
 /* Marshals and hands to the raft half, with a header of its own. Returns the request's id, 0 without memory. */
 uint64_t node__propose(struct node_apply *n, Etcdserverpb__InternalRaftRequest *req);
+/* Likewise, for a request that is only valid while this member leads its present term. */
+uint64_t node__propose_as_leader(struct node_apply *n, Etcdserverpb__InternalRaftRequest *req);
+void node__upkeep_step(struct node_apply *n);
+void node__storage_version_step(struct node_apply *n);
 /* Proposes {ACTIVATE, own id, NOSPACE}; returns its request id, 0 without memory. */
 uint64_t node__raise_nospace(struct node_apply *n);
 

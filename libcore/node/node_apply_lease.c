@@ -15,7 +15,8 @@ enum {
     KEYS_FIELD = 5              /* of LeaseTimeToLiveResponse */
 };
 
-#define APPLIED_WAIT_NS INT64_C(1000000000)
+#define APPLIED_WAIT_NS  INT64_C(1000000000)
+#define FORWARD_PAUSE_NS INT64_C(50000000)
 /* As upstream's limit of a message; a longer list is refused. */
 #define LIST_KEY_BYTES_MAX ((size_t)INT32_MAX)
 
@@ -56,7 +57,7 @@ static uint64_t propose_revoke(struct node_apply *n, lease_id id)
     msg.id = id;
     request_msg req = ETCDSERVERPB__INTERNAL_RAFT_REQUEST__INIT;
     req.lease_revoke = &msg;
-    return node__propose(n, &req);
+    return node__propose_as_leader(n, &req);
 }
 
 static int pack_checkpoints(struct arena *a, const struct lease_checkpoint *list, size_t count,
@@ -86,7 +87,7 @@ static void propose_checkpoints(struct node_apply *n, const struct lease_checkpo
     Etcdserverpb__LeaseCheckpointRequest msg = ETCDSERVERPB__LEASE_CHECKPOINT_REQUEST__INIT;
     request_msg req = ETCDSERVERPB__INTERNAL_RAFT_REQUEST__INIT;
     req.lease_checkpoint = &msg;
-    if (pack_checkpoints(&a, list, count, &msg) == 0) (void)node__propose(n, &req);
+    if (pack_checkpoints(&a, list, count, &msg) == 0) (void)node__propose_as_leader(n, &req);
     arena_deinit(&a);
 }
 
@@ -198,7 +199,12 @@ static enum step wait_for_leader(const struct node_apply *n, struct node_lease_q
 {
     ASSERT(n->timeout_ns > 0);
     if (n->unconfirmed) return wait_or(n, q, n->timeout_ns, E_NOT_PRIMARY);
-    return wait_or(n, q, n->timeout_ns, n->lead == 0 ? E_NO_LEADER : E_TIMEOUT);
+    if (n->lead_term == 0 && q->from_peer) return fail(q, E_NOT_PRIMARY);
+    enum step s = wait_or(n, q, n->timeout_ns, n->lead == 0 ? E_NO_LEADER : E_TIMEOUT);
+    bool other_leads = n->lead != 0 && n->lead != n->opts.apply.member_id;
+    if (s == STEP_DONE || !other_leads || q->done > 0 || n->now_ns < q->place.forward_ns) return s;
+    q->leader = n->lead;
+    return STEP_DONE;
 }
 
 /* Whether all is applied that was committed when the question came. */
@@ -251,7 +257,7 @@ static enum step renew(struct node_apply *n, struct node_lease_question *q, size
         (*budget)--;
         enum step s = renew_one(n, q);
         if (s == STEP_WAIT && q->done > 0) return STEP_DONE;
-        if (s == STEP_WAIT || q->error < 0) return s;
+        if (s == STEP_WAIT || q->error < 0 || q->leader != 0) return s;
         q->place = (struct node_lease_place){.start_ns = n->now_ns};
         if (++q->done == q->count) return STEP_DONE;
     }
@@ -281,7 +287,12 @@ static enum step tell_left(struct node_apply *n, struct node_lease_question *q)
 {
     struct lease_info info;
     FAILPOINT("beforeLookupWhenLeaseTimeToLive");
-    if (n->lead_term == 0 || !lease_is_primary(n->leases)) return wait_for_leader(n, q);
+    if (n->lead_term == 0 || !lease_is_primary(n->leases)) {
+        /* Keys may have been listed before leadership was lost. */
+        buf_reset(&q->list);
+        q->place.cursor = 0;
+        return wait_for_leader(n, q);
+    }
     if (!caught_up(n, q)) return wait_or(n, q, APPLIED_WAIT_NS, E_TIMEOUT_WAIT_APPLIED_INDEX);
     int rc = lease_time_to_live(n->leases, q->id, n->now_ns, &q->left_s);
     if (rc < 0) {
@@ -366,10 +377,21 @@ void node_apply_ask(struct node_apply *n, struct node_lease_question *q)
 {
     ASSERT(q->ask != NODE_LEASE_RENEW || q->count > 0);
     q->error = 0;
+    q->leader = 0;
     q->done = 0;
     q->left_s = 0;
     q->granted_s = 0;
     q->place = (struct node_lease_place){.start_ns = n->now_ns};
+    list_push_back(&n->questions, &q->link);
+}
+
+void node_apply_ask_again(struct node_apply *n, struct node_lease_question *q)
+{
+    ASSERT(q->leader != 0);
+    ASSERT(q->done == 0);
+    /* The same leader is tried again after a pause, a new one at once. */
+    q->place.forward_ns = q->leader == n->lead ? n->now_ns + FORWARD_PAUSE_NS : 0;
+    q->leader = 0;
     list_push_back(&n->questions, &q->link);
 }
 

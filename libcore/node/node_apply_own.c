@@ -1,5 +1,5 @@
-/* What the member asks of its cluster by itself: publishing its attributes, the cluster's version, alarms (the end of
- * leases stands in node_apply_lease.c). Such requests have an id and nobody who waits; each is asked again until it has
+/* What the member asks of its cluster by itself: publishing its attributes and alarms (leases and
+ * versions have their own files). Such requests have an id and nobody who waits; each is asked again until it has
  * happened. */
 #include "alarm/alarm.h"
 #include "base/arena.h"
@@ -12,13 +12,13 @@
 typedef Etcdserverpb__InternalRaftRequest request_msg;
 typedef Etcdserverpb__RequestHeader header_msg;
 
-uint64_t node__propose(struct node_apply *n, request_msg *req)
+static uint64_t propose(struct node_apply *n, request_msg *req, uint64_t id, raft_term term)
 {
     ASSERT(n->opts.ids != NULL);
     if (node__apply_reserve(n, 1) < 0) return 0;
     header_msg header;
     etcdserverpb__request_header__init(&header);
-    header.id = node_ids_next(n->opts.ids);
+    header.id = id != 0 ? id : node_ids_next(n->opts.ids);
     req->header = &header;
     struct buf data;
     buf_init(&data, n->alloc, MAX_REQUEST_BYTES_DEFAULT);
@@ -27,8 +27,20 @@ uint64_t node__propose(struct node_apply *n, request_msg *req)
     buf_deinit(&data);
     req->header = NULL;
     if (entry == NULL) return 0;
-    node__apply_note(n, (struct node_to_raft){.kind = NODE_PROPOSE, .data = entry});
+    node__apply_note(n, (struct node_to_raft){.kind = NODE_PROPOSE, .data = entry, .term = term});
     return header.id;
+}
+
+uint64_t node__propose(struct node_apply *n, request_msg *req)
+{
+    ASSERT(req->header == NULL);
+    return propose(n, req, 0, 0);
+}
+
+uint64_t node__propose_as_leader(struct node_apply *n, request_msg *req)
+{
+    ASSERT(n->lead_term != 0);
+    return propose(n, req, 0, n->lead_term);
 }
 
 /* --- publishing ---------------------------------------------------------------------------------- */
@@ -74,10 +86,11 @@ static void publish(struct node_apply *n)
         set.member_attributes = &attributes;
         request_msg req = ETCDSERVERPB__INTERNAL_RAFT_REQUEST__INIT;
         req.cluster_member_attr_set = &set;
-        uint64_t id = node__propose(n, &req);
+        /* Every attempt has the same ID, so whichever is applied first counts. */
+        uint64_t id = propose(n, &req, n->publish_id, 0);
         if (id != 0) {
             n->publish_id = id;
-            n->publish_due_ns = n->now_ns + n->timeout_ns;
+            n->publish_due_ns = n->now_ns + node__election_ns(n);
         }
     }
     arena_deinit(&a);
@@ -86,68 +99,8 @@ static void publish(struct node_apply *n)
 static void publish_step(struct node_apply *n)
 {
     ASSERT(n->timeout_ns > 0);
-    if (!n->published && (n->publish_id == 0 || n->now_ns >= n->publish_due_ns)) publish(n);
-}
-
-/* --- the cluster's version (walkthroughs.md 9) --------------------------------------------------- */
-
-/* "3.7.1" -> "3.7.0". */
-static void own_cluster_version(const struct node_apply *n, char out[32])
-{
-    const char *v = n->opts.apply.server_version;
-    ASSERT(v != NULL);
-    size_t len = 0;
-    int dots = 0;
-    for (; v[len] != '\0' && len < 24; len++) {
-        if (v[len] == '.' && ++dots == 2) break;
-        out[len] = v[len];
-    }
-    memcpy(out + len, ".0", 3);
-}
-
-static bool alone(const struct node_apply *n)
-{
-    const struct membership *m = apply_members(n->core);
-    ASSERT(m != NULL);
-    return membership_count(m) == 1 && membership_find(m, n->opts.apply.member_id) != NULL;
-}
-
-/* Numbers of "X.Y.Z" as one, for comparing; 0 when it is none. */
-static uint64_t version_number(struct bytes v)
-{
-    uint64_t parts[2] = {0, 0};
-    size_t k = 0;
-    for (size_t i = 0; i < v.len && k < 2; i++) {
-        if (v.data[i] == '.') {
-            k++;
-        } else if (v.data[i] >= '0' && v.data[i] <= '9' && parts[k] < 1000000) {
-            parts[k] = parts[k] * 10 + (uint64_t)(v.data[i] - '0');
-        }
-    }
-    ASSERT(parts[1] <= 10000000);
-    return parts[0] * 100000000 + parts[1];
-}
-
-/* A cluster of one needs to ask nobody: its version is its member's. With other members the server asks them and
- * proposes. */
-static void version_step(struct node_apply *n)
-{
-    ASSERT(n->lead_term != 0);
-    if (n->now_ns < n->version_due_ns || !alone(n)) return;
-    struct membership *m = apply_members(n->core);
-    struct membership_downgrade down = membership_downgrade(m);
-    char own[32];
-    own_cluster_version(n, own);
-    if (down.enabled || version_number(membership_version(m)) >= version_number(bytes_str(own))) {
-        n->version_due_ns = n->now_ns + NODE__VERSION_CHECK_NS;
-        return;
-    }
-    Membershippb__ClusterVersionSetRequest set;
-    membershippb__cluster_version_set_request__init(&set);
-    set.ver = own;
-    request_msg req = ETCDSERVERPB__INTERNAL_RAFT_REQUEST__INIT;
-    req.cluster_version_set = &set;
-    if (node__propose(n, &req) != 0) n->version_due_ns = n->now_ns + NODE__VERSION_CHECK_NS;
+    if (n->published) return;
+    if (n->publish_id == 0 || (n->lead != 0 && n->now_ns >= n->publish_due_ns)) publish(n);
 }
 
 /* --- alarms -------------------------------------------------------------------------------------- */
@@ -191,7 +144,7 @@ void node__own_tick(struct node_apply *n)
     publish_step(n);
     nospace_step(n);
     if (n->lead_term == 0) return;
-    if (n->primary) version_step(n);
+    if (n->primary) node__upkeep_step(n);
     node__lease_tick(n, gap_ns);
 }
 
@@ -203,6 +156,7 @@ void node__own_applied(struct node_apply *n, const struct apply_output *out)
         n->published = true;
         node__apply_out(n, (struct node_apply_output){.kind = NODE_APPLY_READY});
     }
+    if (out->members_changed) n->version_due_ns = n->now_ns;
     if (n->lead_term != 0) node__lease_applied(n, out->request_id);
     /* Leases begin to run when all of earlier terms is applied, if nobody took over since (design, "Between the
      * two actors"). */
@@ -211,6 +165,7 @@ void node__own_applied(struct node_apply *n, const struct apply_output *out)
     n->promoting = true;
     n->unconfirmed = false;
     n->version_due_ns = n->now_ns;
-    lease_promote(n->leases, (int64_t)n->opts.election_ticks * n->opts.tick_ns, n->now_ns);
-    if (!n->stopping) version_step(n);
+    /* A leader that was given up early may be alive, and renew leases for two election timeouts. */
+    lease_promote(n->leases, node__election_ns(n) * (n->elected_early ? 2 : 1), n->now_ns);
+    node__upkeep_step(n);
 }

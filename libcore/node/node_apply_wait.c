@@ -109,16 +109,25 @@ static int timeout_error(const struct node_apply *n, const struct node_waiter *w
     return during ? E_TIMEOUT_DUE_TO_LEADER_FAIL : E_TIMEOUT;
 }
 
+/* A leader of a later term has committed, and the proposal has not been applied: it was very likely
+ * lost. The caller learns now what it would learn after T, that the outcome is unknown. */
+static bool overtaken(const struct node_apply *n, const struct node_waiter *w)
+{
+    ASSERT(!w->read);
+    return w->term < n->newest_term && n->now_ns >= n->older_due_ns;
+}
+
 void node__expire(struct node_apply *n)
 {
     ASSERT(n->timeout_ns > 0);
     while (!list_empty(&n->limited)) {
         struct node_waiter *w = node__waiter_of(n->limited.next);
-        if (n->now_ns - w->start_ns < n->timeout_ns) return;
+        bool lost = overtaken(n, w);
+        if (!lost && n->now_ns - w->start_ns < n->timeout_ns) return;
         if (node__apply_reserve(n, 1) < 0) return;
         (void)map_u64_remove(&n->waiters, w->request_id);
         list_remove(&w->link);
-        answer_held(n, w, timeout_error(n, w));
+        answer_held(n, w, lost ? E_TIMEOUT_DUE_TO_LEADER_FAIL : timeout_error(n, w));
     }
 }
 

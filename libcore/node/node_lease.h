@@ -5,6 +5,9 @@
  * yet, cannot be sure that it still leads, has not applied what is committed, or revokes the lease
  * at the moment) stays inside until it can, or until its time is over.
  *
+ * On a follower the answer is "ask `leader`": the driver forwards the question, and if that fails
+ * it calls node_apply_ask_again().
+ *
  * Thread: the apply actor. */
 #ifndef NODE_NODE_LEASE_H
 #define NODE_NODE_LEASE_H
@@ -39,10 +42,11 @@ struct node_lease_item {
 
 /* How far a question has come. */
 struct node_lease_place {
-    int64_t start_ns;  /* 0: not looked at yet */
-    raft_index commit; /* what had been committed then; 0: not asked yet */
-    size_t cursor;     /* LIST */
-    bool reset_asked;  /* RENEW: the remaining TTL is on its way to 0 */
+    int64_t start_ns;   /* 0: not looked at yet */
+    raft_index commit;  /* what had been committed then; 0: not asked yet */
+    size_t cursor;      /* LIST */
+    int64_t forward_ns; /* it is not forwarded again before this time */
+    bool reset_asked;   /* RENEW: the remaining TTL is on its way to 0 */
 };
 
 /* The caller's; node has it from node_apply_ask() until node_apply_answered() gives it. */
@@ -50,6 +54,8 @@ struct node_lease_question {
     struct list link; /* node's */
     void *arg;        /* the caller's */
     enum node_lease_ask ask;
+    bool from_peer; /* forwarded by another member: it is never forwarded again */
+    raft_id leader; /* answer; not 0: no other field is set, and this member must be asked */
 
     /* RENEW: in order; comes back when the first of them, and those behind it that need no waiting,
      * are answered, or with an error of the first. What is behind `done` may be asked again. */
@@ -72,6 +78,9 @@ struct node_lease_question {
 };
 
 void node_apply_ask(struct node_apply *n, struct node_lease_question *q);
+
+/* Takes a question back that could not be forwarded; its time limit keeps running. */
+void node_apply_ask_again(struct node_apply *n, struct node_lease_question *q);
 
 /* The next question that is answered, NULL when there is none now. */
 struct node_lease_question *node_apply_answered(struct node_apply *n);

@@ -76,6 +76,7 @@ static int tell_roles(struct node_raft *n)
     if (rc < 0) return rc;
     bool leads = st.state == RAFT_LEADER;
     raft_term term = st.hard_state.term;
+    bool early = n->failed_lead != 0 && term != n->failed_term;
     if (n->leading && (!leads || term != n->led_term)) {
         node__out_note(n, (struct node_to_apply){.kind = NODE_LOST, .term = n->led_term});
         n->leading = false;
@@ -85,133 +86,14 @@ static int tell_roles(struct node_raft *n)
         n->leading = true;
         n->led_term = term;
     }
+    if (st.lead != 0) n->failed_lead = 0;
     if (st.lead == n->lead_told) return 0;
-    node__out_note(n, (struct node_to_apply){.kind = NODE_LEAD, .id = st.lead});
+    node__out_note(n, (struct node_to_apply){.kind = NODE_LEAD, .id = st.lead, .early = early});
     n->lead_told = st.lead;
     if (st.lead == 0) return 0;
     if (n->had_leader) node__reads_leader_changed(n);
     n->round_resend = true;
     n->had_leader = true;
-    return 0;
-}
-
-/* --- proposals ----------------------------------------------------------------------------------- */
-
-static int enqueue(struct node_raft *n, struct node__waiting w)
-{
-    ASSERT(w.data != NULL);
-    if (n->waiting_at.end - n->waiting_at.head >= NODE_WAITING_MAX) return E_TOO_MANY_REQUESTS;
-    void *v = n->waiting;
-    int rc = node__reserve(n->alloc, &v, &n->waiting_at, 1, sizeof *n->waiting);
-    n->waiting = v;
-    if (rc < 0) return rc;
-    n->waiting[n->waiting_at.end++] = w;
-    return 0;
-}
-
-/* Rule 6: the one refusal is upstream's. */
-static bool backlog_full(const struct node_raft *n, enum node_request_kind kind)
-{
-    struct raft_status st;
-    raft_status(n->core, &st);
-    ASSERT(st.applied <= st.hard_state.commit);
-    uint64_t max = kind == NODE_REQUEST_LEASE_REVOKE ? APPLY_BACKLOG_LEASE_REVOKE_MAX
-                                                     : APPLY_BACKLOG_MAX;
-    return kind != NODE_REQUEST_CONF_CHANGE && st.hard_state.commit - st.applied > max;
-}
-
-int node_raft_propose(struct node_raft *n, const struct node_request *req)
-{
-    ASSERT(req->waiter != NULL && req->waiter->request_id != 0);
-    if (n->stopping) return E_STOPPED;
-    if (backlog_full(n, req->kind)) return E_TOO_MANY_REQUESTS;
-    struct node__waiting w = {req->kind, req->data, req->waiter};
-    int rc = enqueue(n, w);
-    if (rc < 0) return rc;
-    (void)rcbuf_ref(req->data);
-    req->waiter->start_ns = n->now_ns;
-    req->waiter->read = false;
-    req->waiter->held = NULL;
-    return 0;
-}
-
-static bool leader_known(const struct node_raft *n)
-{
-    struct raft_status st;
-    raft_status(n->core, &st);
-    ASSERT(st.id != 0);
-    return st.lead != 0 && st.transferee == 0;
-}
-
-static int offer(struct node_raft *n, struct raft_entry *entries, size_t count)
-{
-    ASSERT(count > 0);
-    for (size_t i = 0; i < count; i++) {
-        const struct node__waiting *w = &n->waiting[n->waiting_at.head + i];
-        entries[i] = (struct raft_entry){.data = w->data};
-        if (w->kind == NODE_REQUEST_CONF_CHANGE) entries[i].type = RAFT_ENTRY_CONF_CHANGE;
-    }
-    return raft_propose(n->core, entries, count);
-}
-
-/* Everything that waits becomes one proposal, so one write. */
-static void propose_waiting(struct node_raft *n)
-{
-    size_t count = n->waiting_at.end - n->waiting_at.head;
-    ASSERT(n->waiting_at.head <= n->waiting_at.end);
-    if (count == 0 || !leader_known(n)) return;
-    if (node__out_reserve(n, count) < 0) return;
-    struct raft_entry *entries = alloc_new(n->alloc, count * sizeof *entries);
-    if (entries == NULL) return;
-    int rc = offer(n, entries, count);
-    alloc_free(n->alloc, entries, count * sizeof *entries);
-    if (rc < 0) return; /* no leader after all, or no memory: they wait on */
-    for (size_t i = 0; i < count; i++) {
-        struct node__waiting *w = &n->waiting[n->waiting_at.head + i];
-        if (w->waiter != NULL)
-            node__out_note(n, (struct node_to_apply){.kind = NODE_REGISTER, .waiter = w->waiter});
-        rcbuf_unref(w->data);
-    }
-    n->waiting_at.head = n->waiting_at.end = 0;
-}
-
-/* Takes the i-th out of the queue and answers it. */
-static void drop_waiting(struct node_raft *n, size_t i, int error)
-{
-    ASSERT(i >= n->waiting_at.head && i < n->waiting_at.end);
-    node__out_error(n, n->waiting[i].waiter, error);
-    rcbuf_unref(n->waiting[i].data);
-    for (size_t k = i; k > n->waiting_at.head; k--)
-        n->waiting[k] = n->waiting[k - 1];
-    node__drop_first(&n->waiting_at);
-}
-
-/* "Not accepted by raft (no leader): DeadlineExceeded after T." */
-static void expire_waiting(struct node_raft *n)
-{
-    ASSERT(n->timeout_ns > 0);
-    for (size_t i = n->waiting_at.head; i < n->waiting_at.end; i++) {
-        const struct node_waiter *w = n->waiting[i].waiter;
-        if (w == NULL || w->no_limit || n->now_ns - w->start_ns < n->timeout_ns) continue;
-        if (node__out_reserve(n, 1) < 0) return;
-        drop_waiting(n, i, E_DEADLINE_EXCEEDED);
-    }
-}
-
-int node_raft_cancel(struct node_raft *n, uint64_t request_id, int error)
-{
-    ASSERT(error < 0);
-    int rc = node__out_reserve(n, 1);
-    if (rc < 0) return rc;
-    for (size_t i = n->waiting_at.head; i < n->waiting_at.end; i++) {
-        if (n->waiting[i].waiter == NULL || n->waiting[i].waiter->request_id != request_id)
-            continue;
-        drop_waiting(n, i, error);
-        return 0;
-    }
-    if (!node__reads_cancel(n, request_id, error))
-        node__out_note(
-            n, (struct node_to_apply){.kind = NODE_CANCEL, .id = request_id, .error = error});
     return 0;
 }
 
@@ -229,8 +111,13 @@ static void on_persist(struct node_raft *n, struct raft_persist *p)
 {
     ASSERT(n->ticket_at.end < n->ticket_at.cap);
     uint64_t seq = n->seq_next++;
-    if (p->ack_count > 0)
-        n->tickets[n->ticket_at.end++] = (struct node__ticket){seq, p->acks, p->ack_count};
+    if (p->ack_count > 0) {
+        n->tickets[n->ticket_at.end++] =
+            (struct node__ticket){.seq = seq,
+                                  .acks = p->acks,
+                                  .ack_count = p->ack_count,
+                                  .snapshot_index = p->snapshot ? p->snapshot->meta.index : 0};
+    }
     const struct node_persist out = {seq,           p->entries,  p->entry_count,
                                      p->hard_state, p->snapshot, p->must_sync};
     node__out(n, (struct node_raft_output){.kind = NODE_RAFT_PERSIST, .u.persist = out});
@@ -251,13 +138,34 @@ static void on_apply(struct node_raft *n, struct raft_apply *a)
                                              .entry_count = a->entry_count});
 }
 
+/* Returns true if `next` makes `last`, which has not left yet, redundant. */
+static bool supersedes(const struct raft_message *next, const struct raft_message *last)
+{
+    ASSERT(next->to != 0);
+    return next->type == RAFT_MSG_APP_RESP && last->type == RAFT_MSG_APP_RESP && !next->reject &&
+           !last->reject && next->to == last->to && next->term == last->term &&
+           next->index >= last->index;
+}
+
+static void on_send(struct node_raft *n, const struct raft_message *m)
+{
+    ASSERT(m->to != n->opts.id);
+    struct node_raft_output *last = n->out_at.end > n->out_at.head ? &n->out[n->out_at.end - 1]
+                                                                   : NULL;
+    if (last != NULL && last->kind == NODE_RAFT_SEND && supersedes(m, &last->u.message)) {
+        last->u.message.index = m->index;
+        return;
+    }
+    enum node_raft_output_kind kind = m->type == RAFT_MSG_SNAP ? NODE_RAFT_SEND_SNAPSHOT
+                                                               : NODE_RAFT_SEND;
+    node__out(n, (struct node_raft_output){.kind = kind, .u.message = *m});
+}
+
 static void on_obligation(struct node_raft *n, struct raft_obligation *o)
 {
     ASSERT(n->out_at.end < n->out_at.cap);
     switch (o->kind) {
-    case RAFT_SEND:
-        node__out(n, (struct node_raft_output){.kind = NODE_RAFT_SEND, .u.message = o->u.message});
-        break;
+    case RAFT_SEND: on_send(n, &o->u.message); break;
     case RAFT_PERSIST: on_persist(n, &o->u.persist); break;
     case RAFT_APPLY: on_apply(n, &o->u.apply); break;
     case RAFT_READ_OK:
@@ -265,8 +173,7 @@ static void on_obligation(struct node_raft *n, struct raft_obligation *o)
         rcbuf_unref(o->u.read.context);
         break;
     case RAFT_LOAD:
-        /* Of a time when the member was alone: who is new since is sent a snapshot. */
-        (void)raft_loaded(n->core, &o->u.load, E_NOTFOUND, NULL, 0);
+        node__out(n, (struct node_raft_output){.kind = NODE_RAFT_LOAD, .u.load = o->u.load});
         break;
     }
 }
@@ -300,10 +207,11 @@ static void pump(struct node_raft *n)
     ASSERT(n->core != NULL);
     if (n->fatal.text[0] != '\0') return;
     campaign_alone(n);
-    propose_waiting(n);
+    node__propose_waiting(n);
     /* The flag goes down before a conf change just appended is sent or persisted. */
     publish(n);
     if (tell_roles(n) < 0) return;
+    node__lead_pump(n);
     node__reads_pump(n);
     while (drain_one(n)) {}
 }
@@ -332,13 +240,13 @@ int node_raft_take(struct node_raft *n, struct node_raft_output *out)
 int node_raft_tick(struct node_raft *n, int64_t now_ns)
 {
     ASSERT(now_ns >= n->now_ns);
-    /* What came before the first tick has waited since now. */
-    for (size_t i = n->waiting_at.head; n->now_ns == 0 && i < n->waiting_at.end; i++)
-        if (n->waiting[i].waiter != NULL) n->waiting[i].waiter->start_ns = now_ns;
-    if (n->now_ns == 0) n->round_start_ns = n->round_sent_ns = now_ns;
+    bool first = n->now_ns == 0;
+    if (first) n->round_start_ns = n->round_sent_ns = now_ns;
     n->now_ns = now_ns;
     int rc = raft_tick(n->core);
-    expire_waiting(n);
+    node__lead_tick(n);
+    node__log_step(n);
+    node__waiting_tick(n, first);
     node__reads_tick(n);
     return rc;
 }
@@ -349,10 +257,33 @@ void node_raft_advance(struct node_raft *n, uint32_t ticks)
     raft_skip_ticks(n->core, ticks);
 }
 
+/* A leader only names as committed what this member has acknowledged. Voting with a log that has
+ * lost such entries could lose them for the whole cluster. */
+static void check_heartbeat(struct node_raft *n, const struct raft_message *m)
+{
+    struct raft_status st;
+    struct errmsg why = {""};
+    raft_status(n->core, &st);
+    ASSERT(m->type == RAFT_MSG_HEARTBEAT);
+    if (m->commit <= st.last || m->term != st.hard_state.term || st.lead != m->from) return;
+    errmsg_set(&why,
+               "the leader knows it to have index %" PRIu64 ", but its WAL ends at %" PRIu64
+               "; run `etcd-ctl member remove` and `member add` for it, then start it with an "
+               "empty data directory",
+               m->commit, st.last);
+    be_fatal(n, "this member has lost data", &why);
+}
+
 int node_raft_message(struct node_raft *n, const struct raft_message *m)
 {
     ASSERT(m != NULL);
-    return raft_step(n->core, m);
+    /* A snapshot comes with its database, through node_raft_snapshot(). */
+    if (m->type == RAFT_MSG_SNAP) return E_INVAL;
+    if (m->type == RAFT_MSG_PROP) return node__forwarded_proposal(n, m);
+    if (m->type == RAFT_MSG_TIMEOUT_NOW && n->leaving) return 0;
+    int rc = raft_step(n->core, m);
+    if (rc == E_INVAL && m->type == RAFT_MSG_HEARTBEAT) check_heartbeat(n, m);
+    return rc;
 }
 
 void node_raft_unreachable(struct node_raft *n, raft_id id)
@@ -361,52 +292,28 @@ void node_raft_unreachable(struct node_raft *n, raft_id id)
     raft_report_unreachable(n->core, id);
 }
 
-void node_raft_snapshot_sent(struct node_raft *n, raft_id id, bool ok)
-{
-    ASSERT(id != 0);
-    raft_report_snapshot(n->core, id, ok);
-}
-
-int node_raft_transfer(struct node_raft *n, raft_id to)
-{
-    ASSERT(to != 0);
-    return raft_transfer_leader(n->core, to);
-}
-
-int node_raft_persisted(struct node_raft *n, uint64_t seq)
-{
-    ASSERT(seq < n->seq_next);
-    while (n->ticket_at.head < n->ticket_at.end && n->tickets[n->ticket_at.head].seq <= seq) {
-        struct node__ticket *t = &n->tickets[n->ticket_at.head];
-        int rc = raft_persisted(n->core, t->acks, t->ack_count);
-        if (rc < 0) return rc;
-        node__drop_first(&n->ticket_at);
-    }
-    return 0;
-}
-
 /* Errors: as raft_apply_conf_change(). */
-static int switch_conf(struct node_raft *n, const struct node_to_raft *note,
+static int switch_conf(struct node_raft *n, const struct node__ticket *t,
                        struct raft_conf_state *now, struct errmsg *em)
 {
-    ASSERT(note->kind == NODE_CONF_CHANGE);
+    ASSERT(t->conf_index > 0);
     struct raft_conf_change cc = {.change_count = 1};
     struct raft_status st;
     raft_status(n->core, &st);
-    cc.changes[0] = note->conf;
-    if (note->index >= st.first) return raft_apply_conf_change(n->core, &cc, now, em);
+    cc.changes[0] = t->conf;
+    if (t->conf_index >= st.first) return raft_apply_conf_change(n->core, &cc, now, em);
     /* A snapshot was received since the entry was handed out, and its configuration has this change and later ones. */
     *now = *raft_conf(n->core);
     return 0;
 }
 
-static int on_conf_change(struct node_raft *n, const struct node_to_raft *note)
+static int on_conf_synced(struct node_raft *n, const struct node__ticket *t)
 {
-    ASSERT(note->index > 0);
+    ASSERT(t->conf_index > 0);
     struct raft_conf_state *now = alloc_new(n->alloc, sizeof *now);
     if (now == NULL) return E_NOMEM;
     struct errmsg em = {""};
-    int rc = switch_conf(n, note, now, &em);
+    int rc = switch_conf(n, t, now, &em);
     if (rc < 0) {
         alloc_free(n->alloc, now, sizeof *now);
         if (rc == E_NOMEM) return rc;
@@ -414,52 +321,59 @@ static int on_conf_change(struct node_raft *n, const struct node_to_raft *note)
         return 0;
     }
     node__out_note(
-        n, (struct node_to_apply){.kind = NODE_CONF_DONE, .index = note->index, .conf = now});
+        n, (struct node_to_apply){.kind = NODE_CONF_DONE, .index = t->conf_index, .conf = now});
+    if (t->conf.type == RAFT_CONF_REMOVE_NODE && t->conf.node_id != 0)
+        node_raft_peer_gone(n, t->conf.node_id);
     return 0;
 }
 
-static int on_compact(struct node_raft *n, const struct node_to_raft *note)
+/* The commit index is synced before the change takes effect. Otherwise a restart could bring back a
+ * configuration that is two changes old, whose majorities need not overlap with today's. */
+static int on_conf_change(struct node_raft *n, const struct node_to_raft *note)
 {
-    struct raft_status st;
-    raft_status(n->core, &st);
-    ASSERT(note->index <= note->snapshot_index);
-    ASSERT(note->snapshot_index <= st.applied);
-    int rc = raft_set_snapshot(n->core, note->snapshot_index, raft_conf(n->core), NULL);
-    if (rc == 0) raft_compact(n->core, note->index);
-    /* A newer snapshot was received meanwhile, and the log begins behind it. */
-    return rc == E_NOTFOUND ? 0 : rc;
+    ASSERT(note->index > 0);
+    int rc = ticket_reserve(n);
+    if (rc < 0) return rc;
+    uint64_t seq = n->seq_next++;
+    n->tickets[n->ticket_at.end++] =
+        (struct node__ticket){.seq = seq, .conf_index = note->index, .conf = note->conf};
+    node__out(n, (struct node_raft_output){.kind = NODE_RAFT_PERSIST,
+                                           .u.persist = {.seq = seq, .must_sync = true}});
+    return 0;
 }
 
-/* Nobody else has, or will soon have, a part in the log. */
-static bool is_alone(const struct node_raft *n)
+static int on_ticket(struct node_raft *n, const struct node__ticket *t)
 {
-    const struct raft_conf_state *conf = raft_conf(n->core);
-    return conf->voter_count == 1 && conf->learner_count == 0 && conf->voter_outgoing_count == 0 &&
-           conf->learner_next_count == 0;
+    ASSERT(t->seq < n->seq_next);
+    int rc = node__out_reserve(n, 1);
+    if (rc < 0) return rc;
+    if (t->conf_index != 0) return on_conf_synced(n, t);
+    rc = raft_persisted(n->core, t->acks, t->ack_count);
+    if (rc == 0 && t->snapshot_index != 0)
+        node__out_note(n, (struct node_to_apply){.kind = NODE_INSTALL, .index = t->snapshot_index});
+    return rc;
 }
 
-/* A log that nobody follows is read at a start only, from disk: no entry stays in memory once it is applied. Thousands of
- * them stand between two snapshots, of a MiB and more each. Who joins later is sent a snapshot. */
+int node_raft_persisted(struct node_raft *n, uint64_t seq)
+{
+    ASSERT(seq < n->seq_next);
+    while (n->ticket_at.head < n->ticket_at.end && n->tickets[n->ticket_at.head].seq <= seq) {
+        int rc = on_ticket(n, &n->tickets[n->ticket_at.head]);
+        if (rc < 0) return rc;
+        node__drop_first(&n->ticket_at);
+    }
+    n->seq_done = seq;
+    return 0;
+}
+
 static int on_applied(struct node_raft *n, const struct node_to_raft *note)
 {
     ASSERT(note->index > 0);
     int rc = raft_applied(n->core, note->index);
-    if (rc == 0 && is_alone(n)) raft_evict(n->core, note->index);
+    if (rc == 0) node__log_applied(n, note->index);
     if (rc == 0 && note->ack)
         node__out_note(n, (struct node_to_apply){.kind = NODE_NOTED, .index = note->index});
     return rc;
-}
-
-static int on_own_proposal(struct node_raft *n, struct node_to_raft *note)
-{
-    ASSERT(note->data != NULL);
-    struct node__waiting w = {NODE_REQUEST_NORMAL, note->data, NULL};
-    int rc = n->stopping ? E_STOPPED : enqueue(n, w);
-    if (rc == E_NOMEM) return rc;
-    /* A full queue drops it: whatever the member asks of itself, it asks again. */
-    if (rc < 0) rcbuf_unref(note->data);
-    note->data = NULL;
-    return 0;
 }
 
 int node_raft_note(struct node_raft *n, struct node_to_raft *note)
@@ -470,9 +384,12 @@ int node_raft_note(struct node_raft *n, struct node_to_raft *note)
     switch (note->kind) {
     case NODE_APPLIED: return on_applied(n, note);
     case NODE_CONF_CHANGE: return on_conf_change(n, note);
-    case NODE_PROPOSE: return on_own_proposal(n, note);
+    case NODE_PROPOSE: return node__own_proposal(n, note);
     case NODE_CONFIRM: n->confirm_wanted = true; return 0;
-    case NODE_COMPACT_LOG: return on_compact(n, note);
+    case NODE_COMPACT_LOG:
+        n->floor_wanted = note->index;
+        node__log_step(n);
+        return 0;
     }
     return 0;
 }
@@ -484,8 +401,7 @@ int node_raft_stop(struct node_raft *n)
     int rc = node__out_reserve(n, n->waiting_at.end - n->waiting_at.head + n->read_count + 1);
     if (rc < 0) return rc;
     n->stopping = true;
-    while (n->waiting_at.head < n->waiting_at.end)
-        drop_waiting(n, n->waiting_at.head, E_STOPPED);
+    node__fail_waiting(n, E_STOPPED);
     node__reads_fail_list(n, &n->round, E_STOPPED);
     node__reads_fail_list(n, &n->next_round, E_STOPPED);
     node__out_note(n, (struct node_to_apply){.kind = NODE_STOPPING});
@@ -505,7 +421,8 @@ static int make_core(struct node_raft *n, const struct raft_restored *restored,
         .heartbeat_tick = 1,
         .pre_vote = n->opts.pre_vote,
         .check_quorum = true,
-        .message_bytes_max = (size_t)1024 * 1024,
+        .message_bytes_max = NODE__MESSAGE_BYTES_MAX,
+        .inflight_bytes_max = NODE__INFLIGHT_BYTES_MAX,
         .inflight_count_max = 512,
         .applying_bytes_max = NODE__APPLYING_BYTES_MAX,
         .seed = n->opts.seed,
@@ -532,6 +449,8 @@ int node_raft_new(const struct node_raft_opts *opts, const struct raft_restored 
     n->campaign_wanted = true;
     list_init(&n->round);
     list_init(&n->next_round);
+    list_init(&n->moves);
+    n->kept_index = restored->snapshot.index;
     int rc = make_core(n, restored, first, first_count, em);
     if (rc < 0) {
         node_raft_free(n);
@@ -547,8 +466,10 @@ static void free_output(struct node_raft *n, struct node_raft_output *o)
     ASSERT(o->kind != NODE_RAFT_REPLY);
     switch (o->kind) {
     case NODE_RAFT_PERSIST: node_persist_deinit(&o->u.persist, n->alloc); break;
-    case NODE_RAFT_SEND: raft_message_deinit(&o->u.message, n->alloc); break;
+    case NODE_RAFT_SEND:
+    case NODE_RAFT_SEND_SNAPSHOT: raft_message_deinit(&o->u.message, n->alloc); break;
     case NODE_RAFT_NOTE: node_to_apply_deinit(&o->u.note, n->alloc); break;
+    case NODE_RAFT_LOAD:
     case NODE_RAFT_REPLY:
     case NODE_RAFT_FATAL: break;
     }

@@ -39,15 +39,22 @@ void node_raft_free(struct node_raft *n);
 /* To be called every `tick_ns`; `now_ns` is monotonic. */
 int node_raft_tick(struct node_raft *n, int64_t now_ns);
 
-enum node_request_kind { NODE_REQUEST_NORMAL, NODE_REQUEST_LEASE_REVOKE, NODE_REQUEST_CONF_CHANGE };
+enum node_request_kind {
+    NODE_REQUEST_NORMAL,
+    NODE_REQUEST_LEASE_REVOKE,
+    NODE_REQUEST_CONF_CHANGE,
+    NODE_REQUEST_PROMOTE /* a conf change that only the leader takes, if `learner` has caught up */
+};
 
 struct node_request {
     enum node_request_kind kind;
     struct rcbuf *data; /* a marshalled InternalRaftRequest or ConfChange; a reference is taken */
     struct node_waiter *waiter; /* lent until its REPLY */
+    raft_id learner;
 };
 
-/* Errors (the waiter is still the caller's): E_TOO_MANY_REQUESTS, E_STOPPED, E_NOMEM. */
+/* Errors (the waiter is still the caller's): E_TOO_MANY_REQUESTS, E_STOPPED, E_NOMEM; of a promotion
+ * also E_NOT_LEADER, E_MEMBER_NOT_FOUND, E_MEMBER_NOT_LEARNER, E_LEARNER_NOT_READY. */
 int node_raft_propose(struct node_raft *n, const struct node_request *req);
 
 /* A linearizable read. Errors: E_TOO_MANY_REQUESTS, E_STOPPED. */
@@ -63,8 +70,29 @@ void node_raft_advance(struct node_raft *n, uint32_t ticks);
 /* A message of another member; borrowed. Errors as raft_step(). */
 int node_raft_message(struct node_raft *n, const struct raft_message *m);
 void node_raft_unreachable(struct node_raft *n, raft_id id);
+
+/* The process of member `id` has probably ended. If it was the leader, an election begins early. */
+void node_raft_peer_gone(struct node_raft *n, raft_id id);
+
+/* Steps a borrowed MsgSnap whose database is on disk and has passed node_snapshot_check(). Returns
+ * true if raft accepts it: a PERSIST with the snapshot follows, and later NODE_APPLY_INSTALL. The
+ * driver offers no other snapshot until it has installed this one. */
+bool node_raft_snapshot(struct node_raft *n, const struct raft_message *m);
+
+/* Reports the outcome of a SEND_SNAPSHOT; required once for each. */
 void node_raft_snapshot_sent(struct node_raft *n, raft_id id, bool ok);
-int node_raft_transfer(struct node_raft *n, raft_id to);
+
+/* Completes a LOAD. Ownership and errors are those of raft_loaded(). */
+int node_raft_loaded(struct node_raft *n, const struct raft_load *load, int rc,
+                     struct raft_entry *entries, size_t count);
+
+/* Transfers leadership. The REPLY comes when `to` leads, or with E_LEADER_TRANSFER_TIMEOUT.
+ * Errors: E_NOT_LEADER, E_BAD_LEADER_TRANSFEREE, E_TOO_MANY_REQUESTS, E_STOPPED, E_NOMEM. */
+int node_raft_move_leader(struct node_raft *n, raft_id to, struct node_waiter *waiter);
+
+/* The member is about to stop: it no longer seeks leadership, and hands it over if it has it.
+ * node_status.handed_over is set within an election timeout. */
+void node_raft_hand_over(struct node_raft *n);
 
 /* All PERSISTs up to `seq` are done: written, and synced where that was asked for. In order. Errors: E_NOMEM. */
 int node_raft_persisted(struct node_raft *n, uint64_t seq);
@@ -80,6 +108,8 @@ int node_raft_stop(struct node_raft *n);
 enum node_raft_output_kind {
     NODE_RAFT_PERSIST,
     NODE_RAFT_SEND,
+    NODE_RAFT_SEND_SNAPSHOT, /* `message`, with the store at its snapshot index or later */
+    NODE_RAFT_LOAD,          /* read entries back from the WAL */
     NODE_RAFT_NOTE,
     NODE_RAFT_REPLY,
     NODE_RAFT_FATAL
@@ -100,8 +130,9 @@ struct node_raft_output {
     enum node_raft_output_kind kind;
     union {
         struct node_persist persist;
-        struct raft_message message; /* SEND: given */
-        struct node_to_apply note;   /* given */
+        struct raft_message message; /* SEND, SEND_SNAPSHOT: given */
+        struct raft_load load;
+        struct node_to_apply note; /* given */
         struct node_reply reply;
         struct errmsg
             *fatal; /* borrowed for the life of the half: end the process with this line */

@@ -12,11 +12,21 @@
 /* Entries of one span and of what apply holds at a time. */
 #define NODE__APPLYING_BYTES_MAX ((size_t)16 * 1024 * 1024)
 
+/* Entries in one message, as upstream. */
+#define NODE__MESSAGE_BYTES_MAX ((size_t)1024 * 1024)
+/* Entries sent to one follower and not yet acknowledged. */
+#define NODE__INFLIGHT_BYTES_MAX ((size_t)32 * 1024 * 1024)
+/* Waiting proposals above which those of other members are dropped. */
+#define NODE__WAITING_BYTES_MAX ((size_t)64 * 1024 * 1024)
+#define NODE__FOLLOWERS_MAX     (2 * RAFT_MEMBERS_MAX)
+
 /* A request that raft has not taken yet. */
 struct node__waiting {
-    enum node_request_kind kind;
+    enum raft_entry_type type;
     struct rcbuf *data;
-    struct node_waiter *waiter; /* NULL: the member's own */
+    struct node_waiter *waiter; /* NULL: the member's own, or forwarded by another member */
+    raft_term term;             /* as node_to_raft.term */
+    int64_t start_ns;
 };
 
 /* What waits for one write. */
@@ -24,6 +34,9 @@ struct node__ticket {
     uint64_t seq;
     struct raft_message *acks;
     size_t ack_count;
+    raft_index snapshot_index; /* not 0: the write has this received snapshot */
+    raft_index conf_index;     /* not 0: the write precedes this configuration change */
+    struct raft_conf_single conf;
 };
 
 struct node_raft {
@@ -38,9 +51,29 @@ struct node_raft {
     struct node__window out_at;
     struct node__waiting *waiting;
     struct node__window waiting_at;
+    size_t waiting_bytes;
     struct node__ticket *tickets;
     struct node__window ticket_at;
     uint64_t seq_next;
+    uint64_t seq_done; /* the last write that has completed */
+
+    /* The log (node_raft_log.c). */
+    raft_index kept_index; /* applied entries in memory up to here are counted in `kept_bytes` */
+    size_t kept_bytes;
+    raft_index floor_wanted;
+    raft_index offered_index; /* of the snapshot that raft knows of */
+    int64_t catch_up_until_ns;
+
+    /* Leadership (node_raft_lead.c). */
+    struct list moves; /* waiters of MoveLeader */
+    size_t move_count;
+    bool leaving;
+    uint32_t handover_ticks; /* left for the handover */
+    uint64_t seq_done_at_tick;
+    uint32_t stuck_ticks;
+    raft_id failed_lead; /* given up early; 0 once there is a leader again */
+    raft_term failed_term;
+    uint32_t failover_ticks; /* left for the early election */
 
     /* Reads: those of the running round, and those of the next. */
     struct list round;
@@ -69,6 +102,25 @@ int node__out_reserve(struct node_raft *n, size_t more);
 void node__out(struct node_raft *n, struct node_raft_output o);
 void node__out_note(struct node_raft *n, struct node_to_apply note);
 void node__out_error(struct node_raft *n, struct node_waiter *w, int error);
+
+/* Proposals. */
+void node__propose_waiting(struct node_raft *n);
+void node__waiting_tick(struct node_raft *n, bool first);
+int node__own_proposal(struct node_raft *n, struct node_to_raft *note);
+int node__forwarded_proposal(struct node_raft *n, const struct raft_message *m);
+/* Answers all of them; their outputs must be reserved. */
+void node__fail_waiting(struct node_raft *n, int error);
+
+/* The log. */
+void node__log_applied(struct node_raft *n, raft_index index);
+void node__log_step(struct node_raft *n);
+
+/* Leadership. `out` holds NODE__FOLLOWERS_MAX items. */
+size_t node__follower_count(const struct node_raft *n);
+size_t node__followers(const struct node_raft *n, struct raft_progress_status *out);
+int node__may_promote(const struct node_raft *n, raft_id id);
+void node__lead_tick(struct node_raft *n);
+void node__lead_pump(struct node_raft *n);
 
 /* Reads. */
 void node__reads_tick(struct node_raft *n);

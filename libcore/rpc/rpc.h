@@ -117,7 +117,6 @@ struct rpc_member {
     uint64_t member_id;
     struct mvcc *mvcc;
     struct apply *apply; /* quota questions only */
-    const struct backend *backend;
     const struct clock *clock;
     const struct log *log;       /* slow requests; NULL: nobody listens */
     int64_t warn_read_ns;        /* --warning-apply-duration: reads above it are told */

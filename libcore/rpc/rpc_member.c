@@ -8,6 +8,7 @@
 #include "base/assert.h"
 #include "etcdserverpb.pb-c.h"
 #include "membership/membership.h"
+#include "mvcc/replace.h"
 
 enum {
     HASH_ROWS_PER_STEP = 65536, /* a worker has nothing else to do: only bounds one call */
@@ -261,15 +262,20 @@ static void work_hash(struct rpc_job *job)
 {
     struct rpc_call *c = (struct rpc_call *)job;
     const struct rpc_member *m = c->t->member;
-    const struct backend *b = m->backend;
+    struct mvcc_hold hold;
     struct hash *h = c->state;
     struct backend_read *read = NULL;
     struct errmsg em = {""};
     uint64_t start_ns = m->clock->mono_ns(m->clock->arg);
-    h->rc = b->read_begin(b->arg, &read, &em);
+    h->rc = mvcc_hold_open(m->mvcc, &hold);
     if (h->rc < 0) return;
-    h->rc = mvcc_hash_all(b, read, &h->all);
-    b->read_end(read);
+    const struct backend *b = hold.backend;
+    h->rc = b->read_begin(b->arg, &read, &em);
+    if (h->rc == 0) {
+        h->rc = mvcc_hash_all(b, read, &h->all);
+        b->read_end(read);
+    }
+    mvcc_hold_close(&hold);
     histogram_add(&m->times->hash, &HISTOGRAM_10MS_15, m->clock->mono_ns(m->clock->arg) - start_ns);
 }
 

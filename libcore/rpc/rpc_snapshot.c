@@ -11,8 +11,8 @@
 
 #include "base/assert.h"
 #include "base/limits.h"
-#include "bbolt/bbolt_write.h"
 #include "os/sha256.h"
+#include "rpc/store_image.h"
 
 enum {
     MESSAGE_BYTES = 32 * 1024,        /* of a blob, as upstream's */
@@ -28,9 +28,7 @@ enum {
 
 /* One stream. It belongs to a worker while a job is out, else to the io thread. */
 struct snapshot {
-    struct backend_read *read;
-    struct bbolt_tables tables;
-    struct bbolt_writer *writer;
+    struct store_image image;
     struct sha256 *sha;
     bool planned;
     char version[VERSION_BYTES];
@@ -56,11 +54,7 @@ void rpc__snapshot_drop(struct rpc_call *c)
     if (s == NULL) return;
     atomic_fetch_sub(&m->times->snapshots_open, 1);
     if (s->timer != NULL) loop_timer_close(s->timer);
-    bbolt_writer_free(s->writer);
-    if (s->read != NULL) {
-        bbolt_tables_deinit(&s->tables);
-        m->backend->read_end(s->read);
-    }
+    store_image_close(&s->image);
     sha256_free(s->sha);
     rcbuf_unref(s->piece);
     if (s->planned) {
@@ -73,25 +67,20 @@ void rpc__snapshot_drop(struct rpc_call *c)
 /* --- on a worker ------------------------------------------------------------------------------------ */
 
 /* The version is at most a few bytes; a longer one is none. */
-static void read_version(struct snapshot *s, const struct backend *b)
+static void read_version(struct snapshot *s)
 {
-    struct bytes v;
-    int rc = b->get(s->read, TABLE_META, bytes_str("storageVersion"), &v);
-    if (rc == 0 && v.len < sizeof s->version) memcpy(s->version, v.data, v.len);
+    struct bytes v = store_image_meta(&s->image, "storageVersion");
+    if (v.len > 0 && v.len < sizeof s->version) memcpy(s->version, v.data, v.len);
 }
 
 static int open_store(struct snapshot *s, const struct rpc_member *m, const struct alloc *alloc)
 {
     struct errmsg em = {""};
-    const struct backend *b = m->backend;
     s->sha = sha256_new();
     if (s->sha == NULL) return E_NOMEM;
-    int rc = b->read_begin(b->arg, &s->read, &em);
-    if (rc < 0) return rc;
-    read_version(s, b);
-    bbolt_tables_init(&s->tables, b, s->read);
-    const struct bbolt_writer_opts o = {.alloc = alloc, .source = &s->tables.source};
-    return bbolt_writer_new(&o, &s->writer);
+    int rc = store_image_open(&s->image, m->mvcc, alloc, &em);
+    if (rc == 0) read_version(s);
+    return rc;
 }
 
 static void work_plan(struct rpc_job *job)
@@ -99,9 +88,9 @@ static void work_plan(struct rpc_job *job)
     struct rpc_call *c = (struct rpc_call *)job;
     struct snapshot *s = c->state;
     struct errmsg em = {""};
-    s->rc = s->writer != NULL ? 0 : open_store(s, c->t->member, c->t->alloc);
-    if (s->rc == 0) s->rc = bbolt_writer_plan(s->writer, PLAN_ROWS, &em);
-    if (s->rc == 0) s->total_bytes = bbolt_writer_bytes(s->writer);
+    s->rc = s->image.writer != NULL ? 0 : open_store(s, c->t->member, c->t->alloc);
+    if (s->rc == 0) s->rc = bbolt_writer_plan(s->image.writer, PLAN_ROWS, &em);
+    if (s->rc == 0) s->total_bytes = bbolt_writer_bytes(s->image.writer);
 }
 
 static void work_piece(struct rpc_job *job)
@@ -112,7 +101,8 @@ static void work_piece(struct rpc_job *job)
     uint64_t left = s->total_bytes - s->sent_bytes;
     size_t want = left < PIECE_BYTES ? (size_t)left : PIECE_BYTES, got = 0;
     struct rcbuf *piece = rcbuf_new(c->t->alloc, want);
-    s->rc = piece == NULL ? E_NOMEM : bbolt_writer_read(s->writer, piece->data, want, &got, &em);
+    s->rc = piece == NULL ? E_NOMEM
+                          : bbolt_writer_read(s->image.writer, piece->data, want, &got, &em);
     if (s->rc < 0) {
         rcbuf_unref(piece);
         return;

@@ -5,33 +5,18 @@
  * entry (a restored or joined directory has one, and its log alone is not the whole story). */
 #include "server/server_int.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 
 #include "alarm/alarm.h"
 #include "base/err.h"
 #include "os/heap.h"
 #include "pb/raftpb.h"
+#include "server/boot.h"
 #include "server/convert_check.h"
 #include "wal/wal_read.h"
 
 enum {
     BALLAST_BYTES = 16 * 1024 * 1024 /* enough to write out deletions and a compaction's marks */
-};
-
-/* What is known about the directory while starting. */
-struct start {
-    bool wal_exists;
-    bool rebuild;                 /* the store is made anew from the whole log */
-    struct wal_snapshot snapshot; /* where reading the log begins */
-    raft_index newest_snapshot;   /* of any usable record */
-    struct wal_survey log;
-    struct wal_contents contents;
-    struct store_start store;
-    struct raft_conf_state conf;
-    struct first_cluster first;
-    struct boot_undo undo;
-    struct arena arena;
 };
 
 /* --- the log ---------------------------------------------------------------------------------------- */
@@ -258,130 +243,6 @@ static int check_index(const struct server *s, const struct start *st, struct er
                                st->snapshot.index, em);
 }
 
-/* --- the heart -------------------------------------------------------------------------------------- */
-
-/* The log was made, but a crash came before its first entry: still a first boot, of the same member. */
-static bool log_is_bare(const struct start *st)
-{
-    return st->wal_exists && st->contents.entry_count == 0 && st->contents.last_index == 0 &&
-           st->snapshot.index == 0 && raft_hard_state_empty(st->contents.hard_state) &&
-           st->store.consistent_index == 0;
-}
-
-static int check_same_member(const struct server *s, struct start *st, struct errmsg *em)
-{
-    int rc = server__first_cluster(s->config, &st->arena, &st->first, em);
-    if (rc < 0) return rc;
-    if (st->first.own_id == s->member_id && st->first.cluster_id == s->cluster_id) return 0;
-    errmsg_set(em,
-               "the empty WAL in %s belongs to member %" PRIx64
-               ", but the flags describe member %" PRIx64
-               "; start with the original flags, or remove the WAL",
-               s->dir.wal, s->member_id, st->first.own_id);
-    return E_CONFIG;
-}
-
-static int raft_new_half(struct server *s, struct start *st, struct errmsg *em)
-{
-    const struct config *c = s->config;
-    struct raft_restored restored = {0};
-    struct raft_entry *first = NULL;
-    size_t first_count = 0;
-    bool bare = log_is_bare(st);
-    int rc = bare ? check_same_member(s, st, em) : 0;
-    if (rc < 0) return rc;
-    if (st->wal_exists && !bare) {
-        struct node_disk_state disk = {.hard_state = st->contents.hard_state,
-                                       .snapshot_index = st->snapshot.index,
-                                       .snapshot_term = st->snapshot.term,
-                                       .entries = st->contents.entries,
-                                       .entry_count = st->contents.entry_count,
-                                       .consistent_index = st->store.consistent_index,
-                                       .conf = &st->conf};
-        rc = node_restore(&disk, &restored, em);
-    } else {
-        first_count = st->first.count;
-        rc = node_first_entries(s->alloc, st->first.members, first_count, &first);
-    }
-    struct node_raft_opts o = {
-        .id = s->member_id,
-        .election_ticks = (uint32_t)(c->election_timeout / c->heartbeat_interval),
-        .tick_ns = (int64_t)c->heartbeat_interval * 1000000,
-        .pre_vote = c->pre_vote,
-        .ids = &s->ids,
-        .status = &s->status,
-        .alloc = s->alloc,
-        .log = s->log};
-    os_rand.fill(os_rand.arg, &o.seed, sizeof o.seed);
-    if (rc == 0) rc = node_raft_new(&o, &restored, first, first_count, &s->raft.node, em);
-    raft_entries_free(s->alloc, first, first_count);
-    return rc;
-}
-
-static int apply_new_half(struct server *s, struct start *st, struct errmsg *em)
-{
-    const struct config *c = s->config;
-    struct bytes *kept = alloc_new(s->alloc, (c->advertise_client_urls.count + 1) * sizeof *kept);
-    if (kept == NULL) return E_NOMEM;
-    for (size_t i = 0; i < c->advertise_client_urls.count; i++)
-        kept[i] = bytes_str(c->advertise_client_urls.items[i]);
-    s->apply.client_urls = kept;
-    struct apply_start start = {.consistent_index = st->store.consistent_index,
-                                .consistent_term = st->store.consistent_term,
-                                .conf_state_json = buf_bytes(&st->store.conf_state),
-                                .members = st->store.members,
-                                .alarms = st->store.alarms};
-    int64_t interval = c->backend_batch_interval == 0 ? 100 * 1000000LL : c->backend_batch_interval;
-    struct node_apply_opts o = {
-        .apply = {.member_id = s->member_id,
-                  .mvcc = s->mvcc,
-                  .leases = s->apply.leases,
-                  .quota_bytes = c->quota_backend_bytes,
-                  .learners_max = c->max_learners > 0 ? (size_t)c->max_learners : 0,
-                  .server_version = "3.7.0",
-                  .auth_enabled = st->store.auth_enabled,
-                  .alloc = s->alloc,
-                  .log = s->log},
-        .tick_ns = (int64_t)c->heartbeat_interval * 1000000,
-        .election_ticks = (uint32_t)(c->election_timeout / c->heartbeat_interval),
-        .commit_interval_ns = interval,
-        .commit_limit = c->backend_batch_limit > 0 ? (uint64_t)c->backend_batch_limit : 0,
-        .snapshot_count = c->snapshot_count,
-        .catchup_entries = c->snapshot_catchup_entries,
-        .snapshot_index = st->newest_snapshot,
-        .replay_index = st->snapshot.index,
-        .name = bytes_str(c->name),
-        .client_urls = kept,
-        .client_url_count = c->advertise_client_urls.count,
-        .ids = &s->ids,
-        .status = &s->status,
-        .observer = &s->apply.observer};
-    server__observe(s);
-    int rc = node_apply_new(&o, &start, &s->apply.node, em);
-    if (rc < 0) return rc;
-    uint64_t bytes =
-        atomic_load(c->quota_backend_in_use ? &s->store.db_in_use_bytes : &s->store.db_bytes);
-    apply_set_store_bytes(node_apply_core(s->apply.node), bytes);
-    server__note_quota(s, bytes);
-    return 0;
-}
-
-static int make_heart(struct server *s, struct start *st, struct errmsg *em)
-{
-    uint64_t start_ms = (uint64_t)(s->clock.wall_ns(s->clock.arg) / 1000000);
-    node_ids_init(&s->ids, s->member_id, start_ms);
-    int rc = node_conf_of_members(st->store.members, &st->conf);
-    if (rc == 0) rc = raft_new_half(s, st, em);
-    if (rc == 0) rc = apply_new_half(s, st, em);
-    if (rc < 0) return rc;
-    s->face.members = membership_ref(st->store.members);
-    s->face.alarms = alarm_ref(st->store.alarms);
-    s->face.auth_revision = st->store.auth_revision;
-    atomic_store(&s->store.storage_version_known,
-                 strncmp(st->store.storage_version, "3.7.", 4) == 0);
-    return 0;
-}
-
 /* --- in order ---------------------------------------------------------------------------------------- */
 
 static int look(struct server *s, struct start *st, struct errmsg *em)
@@ -423,7 +284,7 @@ static int boot(struct server *s, struct start *st, struct errmsg *em)
         LOG(s->log, LOG_WARN, "cannot reserve disk space", LOGF_STR("error", why.text));
     }
     rc = server__boot_defragment(s, em);
-    return rc < 0 ? rc : make_heart(s, st, em);
+    return rc < 0 ? rc : server__boot_node(s, st, em);
 }
 
 int server__boot(struct server *s, struct errmsg *em)
@@ -446,6 +307,7 @@ void server__unboot(struct server *s)
     struct errmsg em = {""};
     if (wal_close(s->wal.files, &em) < 0)
         LOG(s->log, LOG_ERROR, "cannot close the WAL", LOGF_STR("error", em.text));
+    server__store_start_deinit(&s->install.store);
     server__store_close(s);
     membership_unref(s->face.members);
     alarm_unref(s->face.alarms);

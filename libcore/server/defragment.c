@@ -77,7 +77,8 @@ void server__defragmented(struct server *s, struct store_item *item)
 static bool ending(void *arg)
 {
     struct server *s = arg;
-    return atomic_load(&s->phase) >= SERVER_STOPPING || atomic_load(&s->fatal_set);
+    return atomic_load(&s->phase) >= SERVER_STOPPING || atomic_load(&s->fatal_set) ||
+           atomic_load(&s->install.switching);
 }
 
 /* The log's syncs share the disk with ours: writers have it, and a processor, for most of the time. */
@@ -171,7 +172,8 @@ static bool end(struct server *s, struct store_item *item, struct old_store *old
         if (item->rc < 0) server__old_store_drop(s, old); /* a power cut may bring it back */
     } else {
         backend_defrag_drop(item->copy);
-        if (item->rc == E_INTR) item->rc = E_STOPPED;
+        if (item->rc == E_INTR)
+            item->rc = atomic_load(&s->install.switching) ? E_CANCELED : E_STOPPED;
     }
     item->copy = NULL;
     uint64_t swap_ns = now_ns(s) - start_ns;

@@ -36,7 +36,11 @@ void server__answer(struct server *s, struct rpc_wait *w, int rc, struct apply_r
     }
     w->rc = rc;
     w->result = result;
-    loop_post(w->loop, &w->task);
+    if (w->loop != NULL) {
+        loop_post(w->loop, &w->task);
+    } else {
+        w->task.run(&w->task);
+    }
 }
 
 /* --- inputs --------------------------------------------------------------------------------------- */
@@ -85,9 +89,14 @@ static void take_committed(struct server *s, struct store_item *item)
 {
     if (item->defragments) {
         server__defragmented(s, item);
+        server__install_resume(s);
         return;
     }
-    if (!item->storage_version) {
+    if (item->installs) {
+        server__installed(s, item);
+        return;
+    }
+    if (item->storage_version == 0) {
         node_apply_committed(s->apply.node, item->run, item->portion, item->store_bytes);
     }
     if (item->run == NULL) {
@@ -112,7 +121,7 @@ static void publish_lease_stats(struct server *s)
 {
     struct lease_stats st;
     struct server_counts *c = &s->counts;
-    lease_get_stats(s->apply.leases, &st);
+    lease_get_stats(s->apply.tables->leases, &st);
     atomic_store_explicit(&c->lease_granted, st.granted_total, memory_order_relaxed);
     atomic_store_explicit(&c->lease_renewed, st.renewed_total, memory_order_relaxed);
     atomic_store_explicit(&c->lease_revoked, st.revoked_total, memory_order_relaxed);
@@ -157,6 +166,7 @@ static void handle(void *arg, struct actor_input *link)
     case APPLY_IN_TICK:
         atomic_store(&lone->queued, false);
         node_apply_tick(s->apply.node, now_ns(s));
+        server__release_replaced(s);
         break;
     case APPLY_IN_CONTINUE: atomic_store(&lone->queued, false); break;
     case APPLY_IN_COMMITTED: take_committed(s, (struct store_item *)(void *)in); break;
@@ -173,6 +183,9 @@ static void handle(void *arg, struct actor_input *link)
     case APPLY_IN_DEFRAGMENT:
         server__defragment(
             s, (struct rpc_wait *)(void *)((char *)in - offsetof(struct rpc_wait, input)));
+        break;
+    case APPLY_IN_CALL:
+        ((struct call_item *)(void *)in)->run(s, (struct call_item *)(void *)in);
         break;
     case APPLY_IN_LEASES:
         take_lease_questions(
@@ -249,6 +262,13 @@ static void give_commit(struct server *s, struct mvcc_run *run, struct mvcc_port
     if (!thread_queue_put(&s->store.queue, &item->link)) alloc_free(s->alloc, item, sizeof *item);
 }
 
+static void give_storage_version(struct server *s, node_version version)
+{
+    struct store_item *item = server__need(s, sizeof *item);
+    *item = (struct store_item){.storage_version = version};
+    if (!thread_queue_put(&s->store.queue, &item->link)) alloc_free(s->alloc, item, sizeof *item);
+}
+
 /* A job is handed out once for each of its portions; the first time is its start. */
 static bool note_compaction(struct server *s, const struct mvcc_compact *job)
 {
@@ -289,6 +309,9 @@ static bool give(struct server *s, struct node_apply_output *o)
     case NODE_APPLY_ALARMS: server__publish_alarms(s, o->u.alarms); break;
     case NODE_APPLY_PEER:
         break; /* no peer can be here: other members come with their own transport */
+    case NODE_APPLY_INSTALL: server__install_begin(s); break;
+    case NODE_APPLY_ASK_VERSIONS: membership_unref(o->u.members); break;
+    case NODE_APPLY_STORAGE_VERSION: give_storage_version(s, o->u.version); break;
     case NODE_APPLY_READY: loop_post(s->control.loop, &s->control.ready_task); break;
     case NODE_APPLY_REMOVED:
     case NODE_APPLY_STOPPED: loop_post(s->control.loop, &s->control.stopped_task); break;
@@ -338,6 +361,13 @@ void server__apply_post(struct server *s, struct rpc_input *in, int kind, bool m
 {
     in->kind = kind;
     actor_post(&s->apply.actor, &in->link, may_run);
+}
+
+void server__apply_call(struct server *s, struct call_item *call,
+                        void (*run)(struct server *s, struct call_item *call))
+{
+    call->run = run;
+    server__apply_post(s, &call->input, APPLY_IN_CALL, true);
 }
 
 void server__lone_post(struct server *s, struct lone_input *in, bool raft, int kind, bool may_run)

@@ -3,10 +3,10 @@
 #ifndef SERVER_DRIVE_APPLY_H
 #define SERVER_DRIVE_APPLY_H
 
-#include "lease/lease.h"
 #include "node/node_apply.h"
 #include "os/actor.h"
 #include "server/item.h"
+#include "server/store_open.h"
 
 struct server;
 
@@ -20,13 +20,14 @@ enum apply_input {
     APPLY_IN_SNAPSHOT,   /* a snapshot_item */
     APPLY_IN_COMMIT,     /* the input of an rpc_wait that asks for a commit */
     APPLY_IN_DEFRAGMENT, /* the input of an rpc_wait that asks for that */
+    APPLY_IN_CALL,       /* a call_item */
     APPLY_IN_LEASES      /* the input of the first rpc_wait of a chain that asks about leases */
 };
 
 struct apply_driver {
     struct node_apply *node;
-    struct lease_table *leases;
-    struct bytes *client_urls; /* lent to the apply half */
+    struct store_tables *tables; /* in use; the replaced ones hang on it */
+    struct bytes *client_urls;   /* lent to the apply half */
     struct actor actor;
     struct lone_input tick, resume, no_space;
     struct server_compaction compaction; /* the one that runs */
@@ -37,10 +38,13 @@ struct apply_driver {
 
 void server__apply_init(struct server *s);
 void server__apply_post(struct server *s, struct rpc_input *in, int kind, bool may_run);
+/* Has the apply actor call `run`, in this thread if the actor is idle. Any thread. */
+void server__apply_call(struct server *s, struct call_item *call,
+                        void (*run)(struct server *s, struct call_item *call));
 void server__lone_post(struct server *s, struct lone_input *in, bool raft, int kind, bool may_run);
 /* What the apply half tells of its entries. */
 void server__observe(struct server *s);
-/* Lets a wait go back to its requester; after a fatal error nothing leaves any more. */
+/* Lets a wait go back to its requester, at once if it names no loop; after a fatal error nothing leaves any more. */
 void server__answer(struct server *s, struct rpc_wait *w, int rc, struct apply_result *result);
 /* All threads have ended: answers the commits that nobody will make. */
 void server__fail_commit_waits(struct server *s);

@@ -83,6 +83,9 @@ static void handle(void *arg, struct actor_input *link)
         break;
     case RAFT_IN_PERSISTED: take_persisted(s, (struct wal_item *)(void *)in); break;
     case RAFT_IN_NOTE: take_note(s, (struct note_item *)(void *)in); break;
+    case RAFT_IN_CALL:
+        ((struct call_item *)(void *)in)->run(s, (struct call_item *)(void *)in);
+        break;
     case RAFT_IN_STOP:
         if (node_raft_stop(s->raft.node) < 0) (void)server__need(s, SIZE_MAX);
         break;
@@ -126,6 +129,8 @@ static void flush(void *arg)
     while (node_raft_take(s->raft.node, &o) > 0) {
         switch (o.kind) {
         case NODE_RAFT_PERSIST: give_persist(s, &o.u.persist); break;
+        case NODE_RAFT_LOAD: server__read_back(s, &o.u.load); break;
+        case NODE_RAFT_SEND_SNAPSHOT:
         case NODE_RAFT_SEND:
             raft_message_deinit(&o.u.message, s->alloc);
             break; /* there is nobody else */
@@ -154,4 +159,11 @@ void server__raft_post(struct server *s, struct rpc_input *in, int kind, bool ma
 {
     in->kind = kind;
     actor_post(&s->raft.actor, &in->link, may_run);
+}
+
+void server__raft_call(struct server *s, struct call_item *call,
+                       void (*run)(struct server *s, struct call_item *call))
+{
+    call->run = run;
+    server__raft_post(s, &call->input, RAFT_IN_CALL, true);
 }

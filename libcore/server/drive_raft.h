@@ -13,6 +13,7 @@ enum raft_input {
     RAFT_IN_TICK,      /* server's own, reused */
     RAFT_IN_PERSISTED, /* a wal_item */
     RAFT_IN_NOTE,      /* a note_item from apply */
+    RAFT_IN_CALL,      /* a call_item */
     RAFT_IN_STOP       /* server's own */
 };
 
@@ -24,5 +25,10 @@ struct raft_driver {
 
 void server__raft_init(struct server *s);
 void server__raft_post(struct server *s, struct rpc_input *in, int kind, bool may_run);
+/* Has the raft actor call `run`, in this thread if the actor is idle. Any thread. */
+void server__raft_call(struct server *s, struct call_item *call,
+                       void (*run)(struct server *s, struct call_item *call));
+/* Carries out a LOAD (read_back.c). Raft actor. */
+void server__read_back(struct server *s, const struct raft_load *load);
 
 #endif

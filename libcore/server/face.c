@@ -1,8 +1,6 @@
 /* The member as requests see it (rpc/rpc.h): every function may be called from any io thread. */
 #include "server/server_int.h"
 
-#include <stdio.h>
-
 #include "alarm/alarm.h"
 #include "base/err.h"
 #include "base/text.h"
@@ -68,8 +66,7 @@ static void status(void *arg, struct rpc_status *out)
                                                 atomic_load(&s->counts.defragmenting)};
     int64_t quota = s->config->quota_backend_bytes;
     out->quota_bytes = quota == 0 ? APPLY_QUOTA_BYTES_DEFAULT : quota;
-    bool known = atomic_load(&s->store.storage_version_known);
-    snprintf(out->storage_version, sizeof out->storage_version, "%s", known ? "3.7.0" : "");
+    node_version_text(atomic_load(&s->store.storage_version), out->storage_version);
 }
 
 static uint64_t term(void *arg)
@@ -96,18 +93,8 @@ static struct alarms *alarms(void *arg)
     return a;
 }
 
-/* Once the cluster's version is known the store gets its own version, outside raft (bbolt-format.md 14). */
-static void set_storage_version(struct server *s, const struct membership *m)
-{
-    if (membership_version(m).len == 0 || atomic_load(&s->store.storage_version_known)) return;
-    struct store_item *item = server__need(s, sizeof *item);
-    *item = (struct store_item){.storage_version = true};
-    if (!thread_queue_put(&s->store.queue, &item->link)) alloc_free(s->alloc, item, sizeof *item);
-}
-
 void server__publish_members(struct server *s, struct membership *m)
 {
-    set_storage_version(s, m);
     mutex_lock(&s->face.versions_mutex);
     struct membership *old = s->face.members;
     s->face.members = m;
@@ -166,7 +153,6 @@ void server__face_init(struct server *s)
                                          .member_id = s->member_id,
                                          .mvcc = s->mvcc,
                                          .apply = node_apply_core(s->apply.node),
-                                         .backend = &s->store.backend,
                                          .clock = &s->clock,
                                          .log = s->log,
                                          .warn_read_ns = c->warning_apply_duration,

@@ -20,6 +20,12 @@ struct lone_input {
     atomic_bool queued;
 };
 
+/* A function that an actor runs; it may free the item. */
+struct call_item {
+    struct rpc_input input; /* first */
+    void (*run)(struct server *s, struct call_item *call);
+};
+
 /* --- work of the WAL thread ----------------------------------------------------------------------- */
 
 struct snapshot_item;
@@ -59,7 +65,8 @@ struct store_item {
     struct server *s;
     struct server_compaction compaction; /* of the portion */
     uint64_t store_bytes;
-    bool storage_version; /* write the storage version and nothing else */
+    node_version storage_version; /* not 0: write the storage version and nothing else */
+    bool installs; /* put a received store in place and nothing else; see install.h */
     /* Copy the store into a new file and nothing else; see defragment.c. */
     bool defragments;
     struct backend_defrag *copy; /* NULL: not begun */

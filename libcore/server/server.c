@@ -201,6 +201,8 @@ static int init(struct server *s, const struct config *config, const struct log 
     os_rwlock_init(&s->index_lock);
     mutex_init(&s->face.versions_mutex);
     thread_queue_init(&s->wal.queue);
+    mutex_init(&s->wal.snap_mutex);
+    errands_init(&s->errands);
     thread_queue_init(&s->store.queue);
     signals_ignore_pipe();
     if (config->memory_mlock) {
@@ -216,6 +218,8 @@ static void deinit(struct server *s)
 {
     if (s->control.loop != NULL) loop_free(s->control.loop);
     thread_queue_deinit(&s->wal.queue);
+    mutex_deinit(&s->wal.snap_mutex);
+    errands_deinit(&s->errands);
     thread_queue_deinit(&s->store.queue);
     mutex_deinit(&s->face.versions_mutex);
     os_rwlock_deinit(&s->index_lock);

@@ -13,7 +13,9 @@
 #include "server/count.h"
 #include "server/drive_apply.h"
 #include "server/drive_raft.h"
+#include "server/errand.h"
 #include "server/face.h"
+#include "server/install.h"
 #include "server/listen.h"
 #include "server/pressure.h"
 #include "server/server.h"
@@ -39,7 +41,7 @@ struct server {
 
     /* what all threads share */
     struct os_rwlock index_lock;
-    struct mvcc *mvcc;
+    struct mvcc *mvcc; /* the first store, which forwards to the newest (mvcc/replace.h) */
     struct node_status status;
     struct server_counts counts;
     struct pressure pressure;
@@ -58,9 +60,11 @@ struct server {
     struct control control;
     struct network net;
     struct face face;
+    struct errands errands;
+    struct install install;
 };
 
-/* --- boot.c, store_open.c --- */
+/* --- boot.c --- */
 
 /* Opens or makes the data directory and everything that lives on it, up to node halves that have run nothing yet. */
 int server__boot(struct server *s, struct errmsg *em);
@@ -70,25 +74,6 @@ void server__unboot(struct server *s);
  * store's place when the log begins behind the store. Errors: those of convert_dir_to_lmdb(), and of
  * server__convert_check(); the directory is then as before. */
 int server__convert(struct server *s, struct errmsg *em);
-
-/* What the store said at start. */
-struct store_start {
-    uint64_t consistent_index;
-    uint64_t consistent_term;
-    struct membership *members;
-    struct alarms *alarms;
-    bool auth_enabled;
-    uint64_t auth_revision;
-    struct buf conf_state;
-    char storage_version[16];
-};
-void server__store_start_deinit(struct store_start *st);
-/* Opens the store, or makes it, and loads every table. `walked(arg)`, unless NULL, is called when a store that is there was
- * read, while its index is sorted and before anything in its folder is changed; non-zero ends it.
- * Errors: as backend_lmdb_open(), what `walked` returned; `*out` is then empty. */
-int server__store_open(struct server *s, bool create, struct store_start *out,
-                       int (*walked)(void *arg), void *arg, struct errmsg *em);
-void server__store_close(struct server *s);
 
 /* --- cluster.c: --initial-cluster --- */
 

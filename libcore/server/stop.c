@@ -216,6 +216,7 @@ bool server__take_down(struct server *s)
     server__unlisten(s);
     close_timers(s);
     if (s->actors_ready) server__lone_post(s, &s->raft.stop, true, RAFT_IN_STOP, true);
+    errands_stop(&s->errands);
     end_io(s);
     workers_stop(s->workers);
     s->workers = NULL;

@@ -64,7 +64,7 @@ static int on_row(void *arg, enum table t, struct bytes key, struct bytes value)
 {
     struct loader *l = arg;
     if (t == TABLE_KEY) return load_row(l->rows, key, value, l->em);
-    if (t == TABLE_LEASE) return lease_load(l->s->apply.leases, value, l->em);
+    if (t == TABLE_LEASE) return lease_load(l->out->tables->leases, value, l->em);
     if (t == TABLE_META) return on_meta(l, key, value);
     if (t == TABLE_AUTH && bytes_eq(key, bytes_str("authEnabled"))) {
         l->out->auth_enabled = value.len == 1 && value.data[0] == 1;
@@ -78,12 +78,13 @@ static int on_row(void *arg, enum table t, struct bytes key, struct bytes value)
 /* While loading: the lease of a key's newest row holds the key; one that does not exist is passed over. */
 static void on_lease(void *arg, struct bytes key, int64_t lease)
 {
-    struct server *s = arg;
+    struct store_tables *t = arg;
+    struct server *s = t->s;
     if (lease == LEASE_NONE) {
-        lease_detach(s->apply.leases, key);
+        lease_detach(t->leases, key);
         return;
     }
-    int rc = lease_attach(s->apply.leases, lease, key);
+    int rc = lease_attach(t->leases, lease, key);
     if (rc == E_NOMEM) (void)server__need(s, SIZE_MAX);
     if (rc == E_LEASE_NOT_FOUND) {
         LOG(s->log, LOG_WARN, "a stored key refers to a lease that does not exist",
@@ -91,7 +92,7 @@ static void on_lease(void *arg, struct bytes key, int64_t lease)
     }
 }
 
-static int tables_new(struct server *s)
+static int tables_new(struct server *s, struct store_tables *t)
 {
     uint64_t ticks = s->config->election_timeout / s->config->heartbeat_interval;
     uint64_t ttl_ms = ticks * 3 / 2 * s->config->heartbeat_interval;
@@ -100,28 +101,29 @@ static int tables_new(struct server *s)
                                           1000000};
     if (config_gate(s->config, "LeaseCheckpoint")) lc.checkpoint_interval_ns = CHECKPOINT_NS;
     os_rand.fill(os_rand.arg, lc.hash_seed, sizeof lc.hash_seed);
-    int rc = lease_new(&lc, s->alloc, &s->apply.leases);
+    int rc = lease_new(&lc, s->alloc, &t->leases);
     struct mvcc_opts mo = {.alloc = s->alloc,
                            .index_lock = &s->index_lock.face,
-                           .backend = &s->store.backend,
+                           .backend = &t->backend,
                            .log = s->log,
                            .portion_rows = s->config->compaction_batch_limit > 0
                                                ? (size_t)s->config->compaction_batch_limit
                                                : 0,
                            .on_lease = on_lease,
-                           .arg = s};
+                           .arg = t};
     os_rand.fill(os_rand.arg, &mo.seed, sizeof mo.seed);
-    return rc < 0 ? rc : mvcc_load_begin(&mo, &s->mvcc);
+    return rc < 0 ? rc : mvcc_load_begin(&mo, &t->mvcc);
 }
 
 static int load_versions(struct server *s, struct store_start *out, struct errmsg *em)
 {
+    const struct backend *b = &out->tables->backend;
     struct backend_read *read = NULL;
-    int rc = s->store.backend.read_begin(s->store.backend.arg, &read, em);
+    int rc = b->read_begin(b->arg, &read, em);
     if (rc < 0) return rc;
-    rc = membership_load(s->alloc, &s->store.backend, read, &out->members, em);
-    if (rc == 0) rc = alarm_load(s->alloc, &s->store.backend, read, &out->alarms, em);
-    s->store.backend.read_end(read);
+    rc = membership_load(s->alloc, b, read, &out->members, em);
+    if (rc == 0) rc = alarm_load(s->alloc, b, read, &out->alarms, em);
+    b->read_end(read);
     return rc;
 }
 
@@ -133,7 +135,7 @@ static uint64_t number_of(const struct buf *b)
     return v;
 }
 
-static int load_tables(struct server *s, struct loader *l, struct errmsg *em)
+static int load_tables(struct loader *l, struct errmsg *em)
 {
     struct mvcc_meta meta = {.scheduled_compact_rev = buf_bytes(&l->scheduled),
                              .finished_compact_rev = buf_bytes(&l->finished),
@@ -141,7 +143,7 @@ static int load_tables(struct server *s, struct loader *l, struct errmsg *em)
                              .term = buf_bytes(&l->term)};
     l->out->consistent_index = number_of(&l->index);
     l->out->consistent_term = number_of(&l->term);
-    return mvcc_load_end(s->mvcc, &meta, em);
+    return mvcc_load_end(l->out->tables->mvcc, &meta, em);
 }
 
 static void note_size(struct server *s)
@@ -152,13 +154,15 @@ static void note_size(struct server *s)
     atomic_store(&s->store.db_in_use_bytes, size.in_use_bytes);
 }
 
-static int open_and_load(struct server *s, bool create, struct loader *l, struct errmsg *em)
+static int open_and_load(struct server *s, const char *path, bool create, struct loader *l,
+                         struct errmsg *em)
 {
+    struct store_tables *t = l->out->tables;
     int64_t quota = s->config->quota_backend_bytes;
     struct backend_lmdb_opts o = {
         .alloc = s->alloc,
         .disk = s->disk,
-        .path = s->dir.db,
+        .path = path,
         .create = create,
         .map_bytes = backend_map_bytes(quota > 0 ? (uint64_t)quota : APPLY_QUOTA_BYTES_DEFAULT),
         .walk = {.row = on_row,
@@ -166,42 +170,105 @@ static int open_and_load(struct server *s, bool create, struct loader *l, struct
                  .arg = l,
                  .tables = 1U << TABLE_KEY | 1U << TABLE_LEASE | 1U << TABLE_META |
                            1U << TABLE_AUTH}};
-    int rc = tables_new(s);
-    if (rc == 0) rc = load_new(s->mvcc, s->alloc, &s->clock, s->log, &l->rows);
-    if (rc == 0) rc = backend_lmdb_open(&o, &s->store.lmdb, em);
+    int rc = tables_new(s, t);
+    if (rc == 0) rc = load_new(t->mvcc, s->alloc, &s->clock, s->log, &l->rows);
+    if (rc == 0) rc = backend_lmdb_open(&o, &t->lmdb, em);
     if (rc == 0) rc = end_rows(l);
     if (rc < 0) return rc;
-    s->store.backend = backend_lmdb_face(s->store.lmdb);
-    rc = load_tables(s, l, em);
+    t->backend = backend_lmdb_face(t->lmdb);
+    rc = load_tables(l, em);
     if (rc == 0) rc = load_versions(s, l->out, em);
-    if (rc == 0) note_size(s);
     return rc;
 }
 
-int server__store_open(struct server *s, bool create, struct store_start *out,
-                       int (*walked)(void *arg), void *arg, struct errmsg *em)
+static int load_file(struct loader l, const char *path, bool create)
 {
-    struct loader l = {.s = s, .out = out, .em = em, .walked = walked, .walked_arg = arg};
+    struct server *s = l.s;
+    struct store_start *out = l.out;
     struct buf *const bufs[] = {&l.scheduled, &l.finished, &l.index, &l.term};
     for (size_t i = 0; i < 4; i++)
         buf_init(bufs[i], s->alloc, META_ROW_BYTES_MAX);
     memset(out, 0, sizeof *out);
     buf_init(&out->conf_state, s->alloc, CONF_STATE_BYTES_MAX);
-    int rc = open_and_load(s, create, &l, em);
+    out->tables = server__need(s, sizeof *out->tables);
+    out->tables->s = s;
+    int rc = open_and_load(s, path, create, &l, l.em);
     struct errmsg of_rows = {""};
     l.em = &of_rows; /* a walk that failed: what the rows say of it comes too late */
     (void)end_rows(&l);
     for (size_t i = 0; i < 4; i++)
         buf_deinit(bufs[i]);
-    if (rc < 0) {
-        server__store_close(s);
-        server__store_start_deinit(out);
-    }
+    if (rc < 0) server__store_start_deinit(out);
     return rc;
+}
+
+int server__store_load(struct server *s, const char *path, struct store_start *out,
+                       struct errmsg *em)
+{
+    return load_file((struct loader){.s = s, .out = out, .em = em}, path, false);
+}
+
+int server__store_open(struct server *s, bool create, struct store_start *out,
+                       int (*walked)(void *arg), void *arg, struct errmsg *em)
+{
+    const struct loader l = {.s = s, .out = out, .em = em, .walked = walked, .walked_arg = arg};
+    int rc = load_file(l, s->dir.db, create);
+    if (rc < 0) return rc;
+    server__store_use(s, out);
+    note_size(s);
+    s->mvcc = out->tables->mvcc;
+    s->apply.tables = out->tables;
+    out->tables = NULL;
+    return 0;
+}
+
+void server__store_use(struct server *s, const struct store_start *store)
+{
+    mutex_lock(&s->face.versions_mutex);
+    s->store.lmdb = store->tables->lmdb;
+    mutex_unlock(&s->face.versions_mutex);
+    s->store.backend = store->tables->backend;
+    atomic_store(&s->store.storage_version, server__storage_version(store));
+}
+
+unsigned server__store_open_reads(struct server *s)
+{
+    mutex_lock(&s->face.versions_mutex);
+    unsigned count = backend_lmdb_open_reads(s->store.lmdb);
+    mutex_unlock(&s->face.versions_mutex);
+    return count;
+}
+
+struct apply_start server__apply_start(const struct store_start *store)
+{
+    return (struct apply_start){.consistent_index = store->consistent_index,
+                                .consistent_term = store->consistent_term,
+                                .conf_state_json = buf_bytes(&store->conf_state),
+                                .members = store->members,
+                                .alarms = store->alarms};
+}
+
+node_version server__storage_version(const struct store_start *store)
+{
+    return node_version_parse(bytes_str(store->storage_version));
+}
+
+static void tables_free(struct store_tables *t)
+{
+    while (t != NULL) {
+        struct store_tables *older = t->older;
+        mvcc_free(t->mvcc);
+        lease_free(t->leases);
+        backend_lmdb_close(t->lmdb);
+        alloc_free(t->s->alloc, t, sizeof *t);
+        t = older;
+    }
 }
 
 void server__store_start_deinit(struct store_start *st)
 {
+    tables_free(st->tables);
+    st->tables = NULL;
     membership_unref(st->members);
     alarm_unref(st->alarms);
     buf_deinit(&st->conf_state);
@@ -211,10 +278,8 @@ void server__store_start_deinit(struct store_start *st)
 
 void server__store_close(struct server *s)
 {
-    mvcc_free(s->mvcc);
-    lease_free(s->apply.leases);
-    backend_lmdb_close(s->store.lmdb);
+    tables_free(s->apply.tables);
     s->mvcc = NULL;
-    s->apply.leases = NULL;
+    s->apply.tables = NULL;
     s->store.lmdb = NULL;
 }

@@ -15,8 +15,6 @@ enum {
     COMPACT_LIST_ROWS = 8192 /* rows of one portion: a few ms of a commit */
 };
 
-#define STORAGE_VERSION "3.7.0"
-
 static struct store_item *item_of(struct list *link)
 {
     return (struct store_item *)(void *)((char *)link - offsetof(struct store_item, link));
@@ -38,8 +36,10 @@ static int write_item(struct server *s, const struct store_item *item, struct ba
     const struct backend *b = &s->store.backend;
     uint64_t start_ns = now_ns(s);
     int rc = 0;
-    if (item->storage_version) {
-        rc = b->put(tx, TABLE_META, bytes_str("storageVersion"), bytes_str(STORAGE_VERSION), em);
+    if (item->storage_version != 0) {
+        char version[NODE_VERSION_TEXT_BYTES];
+        node_version_text(item->storage_version, version);
+        rc = b->put(tx, TABLE_META, bytes_str("storageVersion"), bytes_str(version), em);
     }
     if (rc == 0 && item->run != NULL) rc = mvcc_run_write(item->run, b, tx, em);
     uint64_t put_ns = now_ns(s);
@@ -169,7 +169,7 @@ static bool commit(struct server *s, struct store_item *item, struct list *more,
     }
     server__note_size(s, item);
     if (item->portion != NULL) count_portion(s, item, &times);
-    if (item->storage_version) atomic_store(&s->store.storage_version_known, true);
+    if (item->storage_version != 0) atomic_store(&s->store.storage_version, item->storage_version);
     return true;
 }
 
@@ -178,6 +178,7 @@ static bool commit(struct server *s, struct store_item *item, struct list *more,
 static enum store_next work_on(struct server *s, struct store_item *item, struct list *more,
                                struct old_store *old)
 {
+    if (item->installs) return server__install_step(s, item, old);
     if (item->defragments) return server__defragment_step(s, item, old);
     return commit(s, item, more, old) ? STORE_GIVES : STORE_ENDS;
 }

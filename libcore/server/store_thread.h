@@ -11,13 +11,13 @@
 struct server;
 
 struct store_thread {
-    struct backend_lmdb *lmdb;
+    struct backend_lmdb *lmdb; /* changed under face.versions_mutex */
     struct backend backend;
     struct thread thread;
     struct thread_queue queue;
     bool started;
     _Atomic uint64_t db_bytes, db_in_use_bytes;
-    atomic_bool storage_version_known;
+    _Atomic node_version storage_version; /* as committed; 0: none */
 };
 
 int server__store_start(struct server *s, struct errmsg *em);

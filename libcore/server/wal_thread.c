@@ -4,14 +4,14 @@
  * write or sync ends the process; nothing is tried again. */
 #include "server/server_int.h"
 
+#include "base/assert.h"
 #include "base/buf.h"
 #include "base/err.h"
 #include "snap/snap.h"
 #include "snap/snap_v2.h"
 
-enum { SNAP_JSON_BYTES_MAX = 16 * 1024 * 1024 };
-
 static void work_purge(struct work *w);
+static int write_snap_file(struct server *s, const struct snap_content *content, struct errmsg *em);
 
 static struct wal_item *item_of(struct list *link)
 {
@@ -21,20 +21,46 @@ static struct wal_item *item_of(struct list *link)
 static int write_snapshot_record(struct server *s, const struct snapshot_item *item,
                                  struct errmsg *em)
 {
+    /* A start takes the last record for the newest one. */
+    if (item->index <= s->wal.received_index) return 0;
     FAILPOINT("raftBeforeWALSaveSnaphot");
     struct wal_snapshot snap = {item->index, item->term};
     int rc = wal_save_commit(s->wal.files, item->index, em);
     return rc < 0 ? rc : wal_save_snapshot(s->wal.files, snap, item->conf, em);
 }
 
+/* The record only counts once a hard state commits its index. That state comes before any entry,
+ * since a crash must not leave entries after a snapshot that does not count. */
+static int write_received(struct server *s, const struct node_persist *p, struct errmsg *em)
+{
+    const struct raft_snapshot_meta *meta = &p->snapshot->meta;
+    const struct snap_content content = {.index = meta->index,
+                                         .term = meta->term,
+                                         .conf = &meta->conf,
+                                         .data = rcbuf_bytes(p->snapshot->data)};
+    const struct raft_hard_state state = {p->hard_state.term, p->hard_state.vote, meta->index};
+    ASSERT(p->hard_state.commit >= meta->index);
+    int rc = write_snap_file(s, &content, em);
+    if (rc < 0) return rc;
+    FAILPOINT("raftBeforeWALSaveSnaphot");
+    s->wal.received_index = meta->index;
+    rc = wal_save_snapshot(s->wal.files, (struct wal_snapshot){meta->index, meta->term},
+                           &meta->conf, em);
+    return rc < 0 ? rc : wal_save(s->wal.files, &state, NULL, 0, em);
+}
+
+static int write_persist(struct server *s, const struct node_persist *p, struct errmsg *em)
+{
+    int rc = p->snapshot != NULL ? write_received(s, p, em) : 0;
+    return rc < 0 ? rc : wal_save(s->wal.files, &p->hard_state, p->entries, p->entry_count, em);
+}
+
 static int write_items(struct server *s, struct list *batch, bool *sync, struct errmsg *em)
 {
     for (struct list *at = batch->next; at != batch; at = at->next) {
         const struct wal_item *item = item_of(at);
-        int rc = item->snapshot != NULL
-                     ? write_snapshot_record(s, item->snapshot, em)
-                     : wal_save(s->wal.files, &item->persist.hard_state, item->persist.entries,
-                                item->persist.entry_count, em);
+        int rc = item->snapshot != NULL ? write_snapshot_record(s, item->snapshot, em)
+                                        : write_persist(s, &item->persist, em);
         if (rc < 0) return rc;
         if (item->snapshot != NULL || item->persist.must_sync) *sync = true;
     }
@@ -72,6 +98,15 @@ static void finish_snapshot(struct server *s, struct wal_item *item)
     workers_put(s->workers, &snapshot->work);
 }
 
+/* The segments are removed with the next local snapshot. */
+static void finish_received(struct server *s, raft_index index)
+{
+    FAILPOINT("raftBeforeApplySnap");
+    FAILPOINT("raftAfterApplySnap");
+    wal_release(s->wal.files, index);
+    FAILPOINT("raftAfterWALRelease");
+}
+
 static void give_back(struct server *s, struct list *batch)
 {
     while (!list_empty(batch)) {
@@ -80,6 +115,8 @@ static void give_back(struct server *s, struct list *batch)
         if (item->snapshot != NULL) {
             finish_snapshot(s, item);
         } else {
+            if (item->persist.snapshot != NULL)
+                finish_received(s, item->persist.snapshot->meta.index);
             /* With nothing waiting this thread runs the actors itself: the answer is on its way without another hop. */
             bool idle = last && thread_queue_count(&s->wal.queue) == 0;
             server__raft_post(s, &item->input, RAFT_IN_PERSISTED, idle);
@@ -136,25 +173,31 @@ void server__wal_stop(struct server *s)
 
 /* --- local snapshots: the .snap file on a worker, its record here, old files on a worker again --------- */
 
-static int write_snap_file(struct server *s, const struct snapshot_item *item, struct errmsg *em)
+static int write_snap_file(struct server *s, const struct snap_content *content, struct errmsg *em)
 {
     struct snap_times times = {0, 0};
     struct snap_opts o = {s->disk, s->alloc, s->log, &s->clock, &times};
+    FAILPOINT("raftBeforeSaveSnap");
+    uint64_t start_ns = s->clock.mono_ns(s->clock.arg);
+    mutex_lock(&s->wal.snap_mutex);
+    int rc = snap_write(&o, s->dir.snap, content, em);
+    mutex_unlock(&s->wal.snap_mutex);
+    histogram_add(&s->counts.snap_save, &HISTOGRAM_1MS_14,
+                  s->clock.mono_ns(s->clock.arg) - start_ns);
+    histogram_add(&s->counts.snap_encode, &HISTOGRAM_1MS_14, times.encode_ns);
+    histogram_add(&s->counts.snap_fsync, &HISTOGRAM_1MS_14, times.sync_ns);
+    FAILPOINT("raftAfterSaveSnap");
+    return rc;
+}
+
+static int write_local_snap(struct server *s, const struct snapshot_item *item, struct errmsg *em)
+{
     struct buf json;
     buf_init(&json, s->alloc, SNAP_JSON_BYTES_MAX);
     int rc = snap_v2_encode_membership(item->members, &json);
-    if (rc == 0) {
-        struct snap_content content = {
-            .index = item->index, .term = item->term, .conf = item->conf, .data = buf_bytes(&json)};
-        FAILPOINT("raftBeforeSaveSnap");
-        uint64_t start_ns = s->clock.mono_ns(s->clock.arg);
-        rc = snap_write(&o, s->dir.snap, &content, em);
-        histogram_add(&s->counts.snap_save, &HISTOGRAM_1MS_14,
-                      s->clock.mono_ns(s->clock.arg) - start_ns);
-        histogram_add(&s->counts.snap_encode, &HISTOGRAM_1MS_14, times.encode_ns);
-        histogram_add(&s->counts.snap_fsync, &HISTOGRAM_1MS_14, times.sync_ns);
-        FAILPOINT("raftAfterSaveSnap");
-    }
+    const struct snap_content content = {
+        .index = item->index, .term = item->term, .conf = item->conf, .data = buf_bytes(&json)};
+    if (rc == 0) rc = write_snap_file(s, &content, em);
     buf_deinit(&json);
     return rc;
 }
@@ -183,7 +226,7 @@ static void work_snapshot(struct work *w)
     struct snapshot_item *item = snapshot_of(w);
     struct server *s = item->s;
     struct errmsg em = {""};
-    int rc = write_snap_file(s, item, &em);
+    int rc = write_local_snap(s, item, &em);
     if (rc < 0) {
         LOG(s->log, LOG_WARN, "failed to save snapshot", LOGF_STR("error", em.text));
         server__apply_post(s, &item->input, APPLY_IN_SNAPSHOT, false);

@@ -13,6 +13,8 @@ struct wal_thread {
     struct thread thread;
     struct thread_queue queue;
     bool started;
+    raft_index received_index; /* of the last snapshot from a leader */
+    struct mutex snap_mutex;   /* .snap files are written one at a time */
 };
 
 int server__wal_start(struct server *s, struct errmsg *em);

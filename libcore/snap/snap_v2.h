@@ -13,6 +13,8 @@
 #include "membership/member.h"
 #include "membership/membership.h"
 
+enum { SNAP_JSON_BYTES_MAX = 16 * 1024 * 1024 };
+
 struct snap_v2_store {
     const struct member *members; /* in the order in which they are to be made */
     size_t member_count;

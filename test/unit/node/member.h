@@ -365,6 +365,10 @@ static inline void member_raft_outputs(struct member_world *w)
             if (w->plant_reply_before_sync)
                 MEMBER_INSIST(node_raft_persisted(w->raft, o.u.persist.seq));
             break;
+        case NODE_RAFT_LOAD:
+            MEMBER_INSIST(node_raft_loaded(w->raft, &o.u.load, E_NOTFOUND, NULL, 0));
+            break;
+        case NODE_RAFT_SEND_SNAPSHOT:
         case NODE_RAFT_SEND: raft_message_deinit(&o.u.message, &w->heap.alloc); break;
         case NODE_RAFT_NOTE: MEMBER_INSIST(node_apply_note(w->apply, &o.u.note)); break;
         case NODE_RAFT_REPLY: member_reply(w, &o.u.reply); break;
@@ -394,11 +398,14 @@ static inline void member_apply_output(struct member_world *w, struct node_apply
         node_conf_free(o->u.snapshot.conf, &w->heap.alloc);
         membership_unref(o->u.snapshot.members);
         break;
+    case NODE_APPLY_ASK_VERSIONS:
     case NODE_APPLY_MEMBERS: membership_unref(o->u.members); break;
     case NODE_APPLY_ALARMS: alarm_unref(o->u.alarms); break;
     case NODE_APPLY_READY: w->ready = true; break;
     case NODE_APPLY_STOPPED: w->stopped = true; break;
     case NODE_APPLY_PEER:
+    case NODE_APPLY_INSTALL:
+    case NODE_APPLY_STORAGE_VERSION:
     case NODE_APPLY_REMOVED: break;
     case NODE_APPLY_FATAL: (void)snprintf(w->fatal, sizeof w->fatal, "%s", o->u.fatal->text); break;
     }

@@ -109,7 +109,7 @@ static void a_change_that_a_snapshot_overtook_changes_nothing(void **state)
     struct raft_snapshot s = {.meta = {10, 1, {.voters = {1}, .voter_count = 1}}};
     const struct raft_message m = {
         .type = RAFT_MSG_SNAP, .from = 2, .to = 1, .term = 1, .snapshot = &s};
-    assert_int_equal(node_raft_message(n, &m), 0);
+    assert_true(node_raft_snapshot(n, &m));
     assert_null(drain());
     struct raft_conf_state *now = apply_change(1);
     assert_true(raft_conf_state_eq(now, &s.meta.conf));

@@ -153,7 +153,6 @@ static void begin_with(struct world *w, uint64_t rows, size_t value_bytes)
                                     .cluster_id = 5,
                                     .member_id = 9,
                                     .mvcc = w->mvcc,
-                                    .backend = &w->store.face,
                                     .clock = &os_clock,
                                     .txn_ops_max = 128,
                                     .status = wire_status,

@@ -226,7 +226,6 @@ static void make_member(struct world *w)
                                     .member_id = SELF,
                                     .mvcc = w->mvcc,
                                     .apply = w->apply,
-                                    .backend = &w->store.face,
                                     .clock = &w->clock,
                                     .times = &w->times,
                                     .health = &w->health,

@@ -146,7 +146,6 @@ static void begin(struct world *w)
                                     .cluster_id = 5,
                                     .member_id = 9,
                                     .mvcc = w->mvcc,
-                                    .backend = &w->store.face,
                                     .clock = &os_clock,
                                     .times = &w->times,
                                     .snapshot_window_ms = 20,

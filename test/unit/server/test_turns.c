@@ -115,7 +115,6 @@ static void begin(struct world *w)
     assert_int_equal(mvcc_open(&mo, &w->mvcc, &em), 0);
     w->member = (struct rpc_member){.arg = w,
                                     .mvcc = w->mvcc,
-                                    .backend = &w->store.face,
                                     .clock = &os_clock,
                                     .term = term,
                                     .status = status,

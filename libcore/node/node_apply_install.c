@@ -1,0 +1,80 @@
+/* Installing a snapshot from the leader: the apply half's part.
+ *
+ * The snapshot waits in the queue of spans, as a span without entries, so everything that was
+ * committed before it is applied to the old store first. When it is at the front, no further work
+ * on the old store begins. When none is in flight, the driver is told to switch the files. */
+#include "alarm/alarm.h"
+#include "mvcc/replace.h"
+#include "node/node_apply_int.h"
+
+int node_snapshot_check(struct raft_snapshot_meta *meta, raft_term leader_term,
+                        const struct apply_start *store, struct errmsg *em)
+{
+    ASSERT(store->members != NULL);
+    if (store->consistent_index == meta->index) return 0;
+    bool ahead = store->consistent_index > meta->index && store->consistent_term >= meta->term &&
+                 store->consistent_term <= leader_term;
+    if (!ahead) {
+        errmsg_set(em, "the database is at index %llu, term %llu, but the snapshot at %llu, %llu",
+                   (unsigned long long)store->consistent_index,
+                   (unsigned long long)store->consistent_term, (unsigned long long)meta->index,
+                   (unsigned long long)meta->term);
+        return E_CORRUPT;
+    }
+    /* An upstream leader that still replays its WAL names the index it has reached, although its
+     * store is further. That state is committed too, so it is taken for what it is. */
+    meta->index = store->consistent_index;
+    meta->term = store->consistent_term;
+    return node_conf_of_members(store->members, &meta->conf);
+}
+
+static void drop_old_work(struct node_apply *n)
+{
+    ASSERT(!n->portion_open);
+    mvcc_portion_free(n->portion);
+    mvcc_compact_abandon(n->job);
+    node_conf_free(n->snapshot.conf, n->alloc);
+    membership_unref(n->snapshot.members);
+    n->portion = NULL;
+    n->job = NULL;
+    n->snapshot = (struct node__snapshot){0};
+    n->snapshot_forced = false;
+    n->commit_wanted = false;
+    n->dirty_since_ns = -1;
+    n->entries_uncommitted = 0;
+}
+
+void node__install_step(struct node_apply *n)
+{
+    ASSERT(n->installing);
+    ASSERT(!n->entry_open);
+    if (n->install_handed_out || n->commit_open || n->job_listing || n->snapshot.handed_out) return;
+    if (node__apply_reserve(n, 1) < 0) return;
+    drop_old_work(n);
+    n->install_handed_out = true;
+    node__apply_out(n, (struct node_apply_output){.kind = NODE_APPLY_INSTALL});
+}
+
+int node_apply_installed(struct node_apply *n, const struct node_store *store)
+{
+    raft_index index = store->start.consistent_index;
+    ASSERT(n->install_handed_out);
+    ASSERT(n->spans[n->span_at.head].snapshot_index == index);
+    ASSERT(index > n->applied);
+    int rc = node__apply_reserve(n, NODE__OUTPUTS_PER_STEP);
+    if (rc == 0) rc = apply_restart(n->core, &store->start);
+    if (rc < 0) return rc;
+    apply_use_tables(n->core, store->mvcc, store->leases);
+    mvcc_replace(n->opts.apply.mvcc, store->mvcc);
+    n->mvcc = store->mvcc;
+    n->leases = store->leases;
+    mvcc_tick(n->mvcc, n->now_ns / 1000000);
+    node__drop_first(&n->span_at);
+    n->installing = n->install_handed_out = false;
+    n->applied = n->durable = n->snapshot_last = index;
+    n->storage_version = store->storage_version;
+    atomic_store(&n->opts.status->applied, index);
+    node__tell_tables(n);
+    if (!mvcc_compact_pending(n->mvcc)) node__answer_list(n, &n->compacting);
+    return 0;
+}

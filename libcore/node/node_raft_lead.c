@@ -1,0 +1,206 @@
+/* Changes of leadership that the member brings about: transfers, the handover at a stop or from a
+ * stuck disk, and the early election after the leader's process has ended. */
+#include <inttypes.h>
+
+#include "node/node_raft_int.h"
+
+/* --- followers -------------------------------------------------------------------------------- */
+
+size_t node__follower_count(const struct node_raft *n)
+{
+    const struct raft_conf_state *conf = raft_conf(n->core);
+    size_t count = (size_t)conf->voter_count + conf->learner_count;
+    ASSERT(count <= NODE__FOLLOWERS_MAX);
+    return count > 0 ? count - 1 : 0;
+}
+
+size_t node__followers(const struct node_raft *n, struct raft_progress_status *out)
+{
+    const struct raft_conf_state *conf = raft_conf(n->core);
+    size_t count = 0;
+    for (uint32_t i = 0; i < conf->voter_count + conf->learner_count; i++) {
+        raft_id id = i < conf->voter_count ? conf->voters[i]
+                                           : conf->learners[i - conf->voter_count];
+        if (id != n->opts.id && raft_progress(n->core, id, &out[count]) == 0) count++;
+    }
+    ASSERT(count <= NODE__FOLLOWERS_MAX);
+    return count;
+}
+
+int node__may_promote(const struct node_raft *n, raft_id id)
+{
+    struct raft_status st;
+    struct raft_progress_status learner;
+    raft_status(n->core, &st);
+    ASSERT(st.stable <= st.last);
+    if (st.state != RAFT_LEADER) return E_NOT_LEADER;
+    if (raft_progress(n->core, id, &learner) < 0) return E_MEMBER_NOT_FOUND;
+    if (!learner.learner) return E_MEMBER_NOT_LEARNER;
+    /* Upstream's threshold: 90 % of the leader's log. */
+    return learner.match >= st.stable - st.stable / 10 ? 0 : E_LEARNER_NOT_READY;
+}
+
+/* --- MoveLeader ------------------------------------------------------------------------------- */
+
+static bool is_voter(const struct node_raft *n, raft_id id)
+{
+    const struct raft_conf_state *conf = raft_conf(n->core);
+    ASSERT(conf->voter_count <= RAFT_MEMBERS_MAX);
+    for (uint32_t i = 0; i < conf->voter_count; i++) {
+        if (conf->voters[i] == id) return true;
+    }
+    return false;
+}
+
+int node_raft_move_leader(struct node_raft *n, raft_id to, struct node_waiter *waiter)
+{
+    struct raft_status st;
+    raft_status(n->core, &st);
+    ASSERT(waiter != NULL);
+    if (n->stopping) return E_STOPPED;
+    if (st.state != RAFT_LEADER) return E_NOT_LEADER;
+    if (!is_voter(n, to)) return E_BAD_LEADER_TRANSFEREE;
+    if (n->move_count >= NODE_WAITING_MAX) return E_TOO_MANY_REQUESTS;
+    int rc = raft_transfer_leader(n->core, to);
+    if (rc < 0) return rc;
+    waiter->start_ns = n->now_ns;
+    waiter->transferee = to;
+    list_push_back(&n->moves, &waiter->link);
+    n->move_count++;
+    return 0;
+}
+
+static void answer_moves(struct node_raft *n, raft_id lead)
+{
+    ASSERT(n->move_count > 0);
+    if (node__out_reserve(n, n->move_count) < 0) return;
+    for (struct list *at = n->moves.next; at != &n->moves;) {
+        struct node_waiter *w = node__waiter_of(at);
+        at = at->next;
+        bool late = n->now_ns - w->start_ns >= n->timeout_ns;
+        if (w->transferee != lead && !late && !n->stopping) continue;
+        list_remove(&w->link);
+        n->move_count--;
+        int error = late ? E_LEADER_TRANSFER_TIMEOUT : E_STOPPED;
+        const struct node_reply reply = {.waiter = w, .error = w->transferee == lead ? 0 : error};
+        node__out(n, (struct node_raft_output){.kind = NODE_RAFT_REPLY, .u.reply = reply});
+    }
+}
+
+/* --- handing over ----------------------------------------------------------------------------- */
+
+/* Returns the voter with the longest log among those that replicate and have responded lately, or
+ * 0. `*any` is false if no voter replicates at all. */
+static raft_id best_successor(const struct node_raft *n, bool *any)
+{
+    struct raft_progress_status followers[NODE__FOLLOWERS_MAX];
+    size_t count = node__followers(n, followers);
+    const struct raft_progress_status *best = NULL;
+    ASSERT(any != NULL);
+    *any = false;
+    for (size_t i = 0; i < count; i++) {
+        const struct raft_progress_status *f = &followers[i];
+        if (f->learner || f->state != RAFT_REPLICATE) continue;
+        *any = true;
+        if (f->recent_active && (best == NULL || f->match > best->match)) best = f;
+    }
+    return best == NULL ? 0 : best->id;
+}
+
+void node_raft_hand_over(struct node_raft *n)
+{
+    struct raft_status st;
+    raft_status(n->core, &st);
+    ASSERT(n->opts.election_ticks > 0);
+    n->leaving = true;
+    n->failover_ticks = 0;
+    n->handover_ticks = st.state == RAFT_LEADER ? n->opts.election_ticks : 0;
+}
+
+/* The member stays until another one leads, since its vote may be needed. */
+static void handover_step(struct node_raft *n, const struct raft_status *st)
+{
+    ASSERT(n->leaving);
+    bool any = st->lead == 0 || st->transferee != 0;
+    if (n->handover_ticks > 0 && st->state == RAFT_LEADER && st->transferee == 0) {
+        raft_id to = best_successor(n, &any);
+        if (to != 0) (void)raft_transfer_leader(n->core, to);
+    }
+    if (!any) n->handover_ticks = 0;
+    if (n->handover_ticks == 0) atomic_store(&n->opts.status->handed_over, true);
+}
+
+/* A leader with a stuck disk still sends heartbeats, but cannot answer its own clients. */
+static void stuck_disk_tick(struct node_raft *n, const struct raft_status *st)
+{
+    ASSERT(n->seq_done < n->seq_next);
+    bool stuck = n->seq_done + 1 < n->seq_next && n->seq_done == n->seq_done_at_tick;
+    n->seq_done_at_tick = n->seq_done;
+    n->stuck_ticks = stuck ? n->stuck_ticks + 1 : 0;
+    if (n->stuck_ticks <= n->opts.election_ticks) return;
+    if (st->state != RAFT_LEADER || st->transferee != 0) return;
+    bool any = false;
+    raft_id to = best_successor(n, &any);
+    if (to == 0) return;
+    LOG(n->opts.log, LOG_WARN,
+        "the WAL has not been synced for an election timeout; transferring leadership",
+        LOGF_HEX("transferee-member-id", to));
+    n->stuck_ticks = 0;
+    (void)raft_transfer_leader(n->core, to);
+}
+
+/* --- early election --------------------------------------------------------------------------- */
+
+/* The remaining voters take turns, a tick each in the order of their IDs, so that they do not split
+ * the vote. A pre-vote fails without effect unless a majority has lost the leader too. */
+static void failover_turn(struct node_raft *n)
+{
+    const struct raft_conf_state *conf = raft_conf(n->core);
+    uint32_t rank = 0;
+    uint32_t count = 0;
+    ASSERT(n->failover_ticks > 0);
+    for (uint32_t i = 0; i < conf->voter_count; i++) {
+        if (conf->voters[i] == n->failed_lead) continue;
+        rank += conf->voters[i] < n->opts.id;
+        count++;
+    }
+    uint32_t turn = n->opts.election_ticks - n->failover_ticks--;
+    if (is_voter(n, n->opts.id) && count > 0 && turn % count == rank) (void)raft_campaign(n->core);
+}
+
+void node_raft_peer_gone(struct node_raft *n, raft_id id)
+{
+    struct raft_status st;
+    raft_status(n->core, &st);
+    ASSERT(id != 0);
+    if (st.lead != id || st.state != RAFT_FOLLOWER || !n->opts.pre_vote) return;
+    if (raft_forget_leader(n->core) < 0) return;
+    n->failed_lead = id;
+    n->failed_term = st.hard_state.term;
+    if (n->leaving) return;
+    n->failover_ticks = n->opts.election_ticks;
+    failover_turn(n);
+}
+
+/* --- the whole -------------------------------------------------------------------------------- */
+
+void node__lead_tick(struct node_raft *n)
+{
+    struct raft_status st;
+    raft_status(n->core, &st);
+    ASSERT(st.id == n->opts.id);
+    stuck_disk_tick(n, &st);
+    if (n->handover_ticks > 0) n->handover_ticks--;
+    if (st.lead != 0 || st.hard_state.term != n->failed_term) n->failover_ticks = 0;
+    if (n->failover_ticks > 0) failover_turn(n);
+}
+
+void node__lead_pump(struct node_raft *n)
+{
+    ASSERT(n->core != NULL);
+    if (!n->leaving && n->move_count == 0) return;
+    struct raft_status st;
+    raft_status(n->core, &st);
+    if (n->leaving) handover_step(n, &st);
+    if (n->move_count > 0) answer_moves(n, st.lead);
+}

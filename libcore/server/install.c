@@ -1,0 +1,90 @@
+/* Steps 5 to 7 of installing a snapshot (server/install.h). */
+#include "server/install.h"
+
+#include "base/assert.h"
+#include "base/err.h"
+#include "mvcc/replace.h"
+#include "server/server_int.h"
+#include "snap/snap.h"
+
+void server__install_resume(struct server *s)
+{
+    if (!s->install.waits_for_defrag || s->apply.defrags != NULL) return;
+    s->install.waits_for_defrag = false;
+    struct store_item *item = server__need(s, sizeof *item);
+    *item = (struct store_item){.installs = true, .s = s};
+    if (!thread_queue_put(&s->store.queue, &item->link)) alloc_free(s->alloc, item, sizeof *item);
+}
+
+void server__install_begin(struct server *s)
+{
+    ASSERT(s->install.store.tables != NULL);
+    LOG(s->log, LOG_INFO, "applying snapshot",
+        LOGF_UINT("current-applied-index", atomic_load(&s->status.applied)),
+        LOGF_UINT("incoming-leader-snapshot-index", s->install.store.consistent_index));
+    atomic_store(&s->install.switching, true);
+    s->install.waits_for_defrag = true;
+    server__install_resume(s);
+}
+
+enum store_next server__install_step(struct server *s, struct store_item *item,
+                                     struct old_store *old)
+{
+    const struct snap_opts files = {.disk = s->disk, .alloc = s->alloc, .log = s->log};
+    const struct store_start *store = &s->install.store;
+    FAILPOINT("applyBeforeOpenSnapshot");
+    server__old_store_drop(s, old);
+    if (backend_lmdb_rename(store->tables->lmdb, s->dir.db, &item->em) < 0) {
+        errmsg_prefix(&item->em, "cannot install the leader's snapshot");
+        server__fatal(s, &item->em);
+        return STORE_ENDS;
+    }
+    LOG(s->log, LOG_INFO, "applySnapshot: opened snapshot backend");
+    FAILPOINT("applyAfterOpenSnapshot");
+    server__store_use(s, store);
+    server__note_size(s, item);
+    if (snap_db_release(&files, s->dir.snap, store->consistent_index + 1, &item->em) < 0)
+        LOG(s->log, LOG_WARN, "failed to remove a .snap.db file", LOGF_STR("error", item->em.text));
+    return STORE_GIVES;
+}
+
+void server__installed(struct server *s, struct store_item *item)
+{
+    struct store_start *store = &s->install.store;
+    const struct node_store tables = {.mvcc = store->tables->mvcc,
+                                      .leases = store->tables->leases,
+                                      .start = server__apply_start(store),
+                                      .storage_version = server__storage_version(store)};
+    if (node_apply_installed(s->apply.node, &tables) < 0) (void)server__need(s, SIZE_MAX);
+    apply_set_store_bytes(node_apply_core(s->apply.node), item->store_bytes);
+    LOG(s->log, LOG_INFO, "applied snapshot",
+        LOGF_UINT("incoming-leader-snapshot-index", store->consistent_index),
+        LOGF_UINT("incoming-leader-snapshot-term", store->consistent_term));
+    store->tables->older = s->apply.tables;
+    s->apply.tables = store->tables;
+    store->tables = NULL;
+    server__store_start_deinit(store);
+    alloc_free(s->alloc, item, sizeof *item);
+    atomic_store(&s->install.switching, false);
+    atomic_store(&s->install.busy, false);
+}
+
+static void release_tables(struct work *w)
+{
+    struct store_tables *t = LIST_OBJECT(w, struct store_tables, release);
+    mvcc_release(t->mvcc);
+    lease_free(t->leases);
+    backend_lmdb_close(t->lmdb);
+    t->leases = NULL;
+    t->lmdb = NULL;
+}
+
+void server__release_replaced(struct server *s)
+{
+    if (atomic_load(&s->phase) >= SERVER_STOPPING) return;
+    for (struct store_tables *t = s->apply.tables->older; t != NULL; t = t->older) {
+        if (t->release.run != NULL || !mvcc_unused(t->mvcc)) continue;
+        t->release.run = release_tables;
+        workers_put(s->workers, &t->release);
+    }
+}

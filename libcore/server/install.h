@@ -1,0 +1,38 @@
+/* Installing a snapshot that the leader has sent, while the member serves.
+ *
+ *   1. errand        saves INDEX.snap.db, converts it and loads its tables (snapshot_receive.c)
+ *   2. raft actor    accepts it
+ *   3. WAL thread    writes the .snap file, the snapshot record and the hard state
+ *   4. apply actor   finishes with the old store
+ *   5. store thread  renames the converted file over the store
+ *   6. apply actor   switches to the new tables
+ *   7. worker        frees the old ones when their last reader has finished
+ *
+ * After a crash before step 3 the old state is intact. After one between steps 3 and 5 the next
+ * start converts INDEX.snap.db again (convert.c). */
+#ifndef SERVER_INSTALL_H
+#define SERVER_INSTALL_H
+
+#include "server/defragment.h"
+#include "server/store_open.h"
+
+struct install {
+    atomic_bool busy;         /* from step 1 to step 6: one snapshot at a time */
+    struct store_start store; /* of whichever thread has the step */
+    atomic_bool switching;    /* steps 4 to 6 */
+    bool waits_for_defrag;    /* apply actor */
+};
+
+/* Starts step 5, after a running defragmentation has been given up. Apply actor. */
+void server__install_begin(struct server *s);
+/* A defragmentation has ended. Apply actor. */
+void server__install_resume(struct server *s);
+/* Step 5. Store thread. */
+enum store_next server__install_step(struct server *s, struct store_item *item,
+                                     struct old_store *old);
+/* Step 6; takes `item`. Apply actor. */
+void server__installed(struct server *s, struct store_item *item);
+/* Starts step 7 for replaced stores that are no longer read. Apply actor, at each tick. */
+void server__release_replaced(struct server *s);
+
+#endif

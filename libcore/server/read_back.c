@@ -1,0 +1,40 @@
+/* Reads old entries back from the WAL, on a worker, for a follower that lags. */
+#include "base/err.h"
+#include "server/server_int.h"
+#include "wal/wal_read.h"
+
+struct read_back {
+    struct call_item done; /* first */
+    struct work work;
+    struct server *s;
+    struct raft_load load;
+    int rc;
+    struct raft_entry *entries;
+    size_t count;
+};
+
+static void on_done(struct server *s, struct call_item *call)
+{
+    struct read_back *r = (struct read_back *)(void *)call;
+    if (node_raft_loaded(s->raft.node, &r->load, r->rc, r->entries, r->count) < 0)
+        (void)server__need(s, SIZE_MAX);
+    alloc_free(s->alloc, r, sizeof *r);
+}
+
+static void read_entries(struct work *w)
+{
+    struct read_back *r = LIST_OBJECT(w, struct read_back, work);
+    struct server *s = r->s;
+    struct errmsg em = {""};
+    r->rc = wal_read_entries(&s->wal.opts, s->dir.wal, r->load.lo, r->load.hi, r->load.bytes_max,
+                             &r->entries, &r->count, &em);
+    server__raft_call(s, &r->done, on_done);
+}
+
+void server__read_back(struct server *s, const struct raft_load *load)
+{
+    if (atomic_load(&s->status.stopped)) return; /* the workers may have ended */
+    struct read_back *r = server__need(s, sizeof *r);
+    *r = (struct read_back){.work = {.run = read_entries}, .s = s, .load = *load};
+    workers_put(s->workers, &r->work);
+}

@@ -1,0 +1,57 @@
+/* Opening a store file and loading its tables. */
+#ifndef SERVER_STORE_OPEN_H
+#define SERVER_STORE_OPEN_H
+
+#include "apply/apply.h"
+#include "backend/backend.h"
+#include "lease/lease.h"
+#include "mvcc/mvcc.h"
+#include "node/node_version.h"
+#include "server/worker.h"
+
+struct server;
+
+/* One store file with its index and leases. Each installed snapshot adds one. */
+struct store_tables {
+    struct backend_lmdb *lmdb;
+    struct backend backend;
+    struct mvcc *mvcc;
+    struct lease_table *leases;
+    struct server *s;
+    struct store_tables *older; /* the one that this has replaced */
+    struct work release;
+};
+
+/* What the store said at start. */
+struct store_start {
+    struct store_tables *tables; /* owned until the server takes them */
+    uint64_t consistent_index;
+    uint64_t consistent_term;
+    struct membership *members;
+    struct alarms *alarms;
+    bool auth_enabled;
+    uint64_t auth_revision;
+    struct buf conf_state;
+    char storage_version[16];
+};
+void server__store_start_deinit(struct store_start *st);
+/* Opens the store, or makes it, and loads every table. `walked(arg)`, unless NULL, is called when a store that is there was
+ * read, while its index is sorted and before anything in its folder is changed; non-zero ends it.
+ * Errors: as backend_lmdb_open(), what `walked` returned; `*out` is then empty. */
+int server__store_open(struct server *s, bool create, struct store_start *out,
+                       int (*walked)(void *arg), void *arg, struct errmsg *em);
+void server__store_close(struct server *s);
+
+/* Loads the store at `path` beside the one in use. Any thread. Errors: as server__store_open(). */
+int server__store_load(struct server *s, const char *path, struct store_start *out,
+                       struct errmsg *em);
+/* Makes `store` the one that commits go to. Store thread, or before it runs. */
+void server__store_use(struct server *s, const struct store_start *store);
+/* Returns the number of open read transactions. Any thread. */
+unsigned server__store_open_reads(struct server *s);
+
+/* Return parts of `store` as node takes them; they borrow from it. */
+struct apply_start server__apply_start(const struct store_start *store);
+node_version server__storage_version(const struct store_start *store);
+
+#endif
