@@ -18,8 +18,12 @@ static int start_from(struct apply *a, const struct apply_start *start)
 {
     struct buf json;
     buf_init(&json, a->config.alloc, CONF_JSON_BYTES_MAX);
+    ASSERT(start->auth != NULL || a->config.auth_live == NULL);
+    struct auth *auth = auth_ref(start->auth);
     int rc = buf_put_bytes(&json, start->conf_state_json);
+    if (rc == 0 && auth == NULL) rc = auth_new(a->config.alloc, &auth);
     if (rc < 0) {
+        auth_unref(auth);
         buf_deinit(&json);
         return rc;
     }
@@ -31,6 +35,9 @@ static int start_from(struct apply *a, const struct apply_start *start)
     alarm_unref(a->alarms);
     a->members = members;
     a->alarms = alarms;
+    auth_unref(a->auth);
+    a->auth = auth;
+    if (a->config.auth_live != NULL) auth_live_publish(a->config.auth_live, auth);
     a->consistent = start->consistent_index;
     a->index = start->consistent_index;
     a->term = start->consistent_term;
@@ -41,11 +48,6 @@ static int start_from(struct apply *a, const struct apply_start *start)
 int apply_new(const struct apply_config *config, const struct apply_start *start,
               struct apply **out, struct errmsg *em)
 {
-    if (config->auth_enabled) {
-        errmsg_set(em, "the store has authentication enabled, which this version does not "
-                       "support yet");
-        return E_UNSUPPORTED;
-    }
     struct apply *a = alloc_zero(config->alloc, sizeof *a);
     if (a == NULL) return E_NOMEM;
     a->config = *config;
@@ -82,6 +84,7 @@ void apply_free(struct apply *a)
     buf_deinit(&a->conf_json_next);
     membership_unref(a->members);
     alarm_unref(a->alarms);
+    auth_unref(a->auth);
     alloc_free(a->config.alloc, a, sizeof *a);
 }
 
@@ -108,6 +111,11 @@ struct membership *apply_members(const struct apply *a)
 struct alarms *apply_alarms(const struct apply *a)
 {
     return a->alarms;
+}
+
+struct auth *apply_auth(const struct apply *a)
+{
+    return a->auth;
 }
 
 uint64_t apply_index(const struct apply *a)
@@ -223,15 +231,15 @@ static int result_begin(struct apply *a)
 static int normal_admit(struct apply *a)
 {
     const struct apply__kind *k = a->request.kind;
+    if (a->request.v2 == APPLY__V2_KEYS) {
+        return apply__fatal(a, E_UNSUPPORTED,
+                            "it contains a v2 API request, which this version cannot apply: "
+                            "start and stop etcd 3.5 on this data directory first");
+    }
     if (k == NULL) {
         return apply__fatal(a, E_UNSUPPORTED,
                             "it contains a request that this version does not know: start a newer "
                             "etcd-server on this data directory");
-    }
-    if (k->auth) {
-        return apply__fatal(a, E_UNSUPPORTED,
-                            "it holds %s, and this version does not support authentication yet",
-                            k->name);
     }
     int rc = result_begin(a);
     if (rc < 0) return rc;
@@ -289,6 +297,8 @@ static int entry_start(struct apply *a)
         return 0;
     }
     int rc = apply__request_decode(a->entry.data, &a->arena, &a->request, &a->em);
+    /* Members publish their attributes and the cluster version again, as v3 requests. */
+    if (rc == 0 && a->request.v2 == APPLY__V2_CLUSTER) return 0;
     if (rc == 0) rc = normal_admit(a);
     if (rc < 0) return rc;
     return normal_has_steps(a) ? 1 : 0;

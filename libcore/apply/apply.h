@@ -34,6 +34,8 @@
 #include "pb/raftpb.h"
 
 struct alarms;
+struct auth;
+struct auth_live;
 struct lease_table;
 struct membership;
 struct mvcc;
@@ -50,7 +52,8 @@ struct apply_config {
     size_t learners_max;        /* --max-learners */
     const char *server_version; /* "3.7.0": no cluster version above it; borrowed for life */
 
-    bool auth_enabled; /* auth/authEnabled of the store: refused until there is module auth */
+    /* Gets each auth version and each simple token; borrowed for life. NULL: no other thread asks. */
+    struct auth_live *auth_live;
 
     /* Whether anybody here waits for the answer to this request: a pure question, asked from
      * apply_step(). NULL: always true. Without a waiter no result is made. */
@@ -68,6 +71,7 @@ struct apply_start {
     struct bytes conf_state_json; /* row meta/confState, empty when absent; borrowed */
     struct membership *members;   /* one more reference is taken */
     struct alarms *alarms;        /* likewise */
+    struct auth *auth;            /* likewise; without `auth_live` it may be NULL: no users */
 };
 
 struct apply_entry {
@@ -116,8 +120,7 @@ struct apply_output {
     const char *fatal;
 };
 
-/* Gives an instance, to be freed with apply_free(). Errors: E_NOMEM; E_UNSUPPORTED the store has
- * authentication enabled (said in `em`). */
+/* Gives an instance, to be freed with apply_free(). Errors: E_NOMEM. */
 int apply_new(const struct apply_config *config, const struct apply_start *start,
               struct apply **out, struct errmsg *em);
 void apply_free(struct apply *a);
@@ -144,6 +147,7 @@ void apply_conf_done(struct apply *a, const struct pb_conf_state *now);
  * show it to others. */
 struct membership *apply_members(const struct apply *a);
 struct alarms *apply_alarms(const struct apply *a);
+struct auth *apply_auth(const struct apply *a);
 
 /* What the tables reflect: the last entry that is done, at least the consistent index. */
 uint64_t apply_index(const struct apply *a);

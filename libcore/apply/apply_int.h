@@ -5,13 +5,16 @@
 #include "alarm/alarm.h"
 #include "apply/apply.h"
 #include "apply/check.h"
+#include "apply/permit.h"
 #include "apply/result.h"
 #include "apply/txn.h"
+#include "auth/live.h"
 #include "base/arena.h"
 #include "base/assert.h"
 #include "base/buf.h"
 #include "base/err.h"
 #include "base/limits.h"
+#include "base/stack.h"
 #include "etcdserverpb.pb-c.h"
 #include "lease/lease.h"
 #include "membership/membership.h"
@@ -84,8 +87,8 @@ struct apply_txn {
     struct apply__prog_op *prog;
     size_t prog_count;
     size_t prog_cap;
-    struct apply__frame frames[PB_DEPTH_MAX]; /* innermost last */
-    size_t depth;
+    struct apply__frame first_frames[8];
+    struct stack frames; /* of struct apply__frame, innermost last */
 
     enum apply__phase phase;
     size_t at;         /* op in progress */
@@ -104,6 +107,9 @@ struct apply_txn {
     struct mvcc_delete delete;
     size_t row_at;
     bool row_differs; /* a row did not pass the compare */
+
+    struct bytes deleted_from; /* the lowest key of a from-key delete so far; empty: none */
+    bool put_after_delete;     /* a put has followed inside that range */
 
     struct apply__tally tally;
 };
@@ -141,7 +147,6 @@ struct apply__kind {
     bool replay;      /* looked at below the consistent index too */
     bool read;        /* no side effect: skipped where nobody waits */
     bool not_corrupt; /* refused under alarm CORRUPT */
-    bool auth;        /* needs module auth: fatal */
     enum apply_op_kind op;
     /* Starts it. 0, or an error that ends the process. */
     int (*start)(struct apply *a, const void *msg);
@@ -149,8 +154,17 @@ struct apply__kind {
     int (*step)(struct apply *a, uint32_t *budget);
 };
 
+/* Requests of the v2 API, which logs of etcd 3.5 and older hold. */
+enum apply__v2 {
+    APPLY__V2_NONE,
+    APPLY__V2_CLUSTER, /* sets a member's attributes or the cluster version */
+    APPLY__V2_KEYS
+};
+
 struct apply__request {
     uint64_t id;
+    struct auth_caller caller;
+    enum apply__v2 v2;
     const struct apply__kind *kind;
     const void *msg;       /* of that kind; for a put: struct apply__put */
     struct apply__put put; /* where `msg` of a put points */
@@ -168,11 +182,38 @@ void apply__put_from(const Etcdserverpb__PutRequest *p, struct apply__put *out);
 extern const struct apply__kind apply__kinds[];
 extern const struct apply__kind *const apply__kind_put;
 
+/* Makes the result of a request that has nothing to show. Errors: E_NOMEM. */
+int apply__empty_answer(struct apply *a);
+
 struct apply__version {
     unsigned major, minor, patch;
 };
 /* "3.7.0". Errors: E_INVAL. */
 int apply__version_parse(struct bytes text, struct apply__version *out);
+
+/* ---- permit.c -------------------------------------------------------------------------------- */
+
+int apply__permit_put(const struct apply_permit *p, const struct apply__put *put);
+int apply__permit_delete(const struct apply_permit *p, const Etcdserverpb__DeleteRangeRequest *r);
+
+/* ---- kinds_auth.c: each is the start() of a kind --------------------------------------------- */
+
+int apply__authenticate(struct apply *a, const void *msg);
+int apply__auth_enable(struct apply *a, const void *msg);
+int apply__auth_disable(struct apply *a, const void *msg);
+int apply__auth_status(struct apply *a, const void *msg);
+int apply__auth_list(struct apply *a, const void *msg);
+int apply__auth_user_add(struct apply *a, const void *msg);
+int apply__auth_user_delete(struct apply *a, const void *msg);
+int apply__auth_user_change_password(struct apply *a, const void *msg);
+int apply__auth_user_grant_role(struct apply *a, const void *msg);
+int apply__auth_user_revoke_role(struct apply *a, const void *msg);
+int apply__auth_user_get(struct apply *a, const void *msg);
+int apply__auth_role_add(struct apply *a, const void *msg);
+int apply__auth_role_delete(struct apply *a, const void *msg);
+int apply__auth_role_grant_permission(struct apply *a, const void *msg);
+int apply__auth_role_revoke_permission(struct apply *a, const void *msg);
+int apply__auth_role_get(struct apply *a, const void *msg);
 
 /* ---- conf.c ---------------------------------------------------------------------------------- */
 
@@ -199,6 +240,7 @@ struct apply {
     const struct mvcc *shared_mvcc; /* the handle for other threads (mvcc/replace.h) */
     struct membership *members;
     struct alarms *alarms;
+    struct auth *auth;
     uint64_t consistent; /* the store's index at start */
     uint64_t index;      /* what the tables reflect */
     uint64_t term;

@@ -3,6 +3,7 @@
  * Nested txns are walked with a stack of frames. Overlaps of one branch are in check_overlap.c. */
 #include "apply/apply_int.h"
 #include "apply/check_int.h"
+#include "apply/walk.h"
 
 /* ---- single requests ------------------------------------------------------------------------- */
 
@@ -54,15 +55,10 @@ int apply_check_size(size_t bytes, size_t bytes_max)
 
 /* ---- txns: limits and single ops ------------------------------------------------------------- */
 
-struct check_frame {
-    const Etcdserverpb__TxnRequest *txn;
-    size_t ops_max; /* left for the txns inside */
-    size_t at;      /* op, counted over both branches */
-};
-
-/* What is judged when a txn is entered. */
-static int txn_enter(const Etcdserverpb__TxnRequest *txn, size_t ops_max, struct check_frame *f)
+/* Checks a txn when it is entered. Its first note is the limit left for the txns inside it. */
+static int txn_enter(struct apply__level *l, size_t ops_max)
 {
+    const Etcdserverpb__TxnRequest *txn = l->txn;
     size_t n = txn->n_compare;
     if (n < txn->n_success) n = txn->n_success;
     if (n < txn->n_failure) n = txn->n_failure;
@@ -70,7 +66,7 @@ static int txn_enter(const Etcdserverpb__TxnRequest *txn, size_t ops_max, struct
     for (size_t i = 0; i < txn->n_compare; i++) {
         if (txn->compare[i]->key.len == 0) return E_EMPTY_KEY;
     }
-    *f = (struct check_frame){.txn = txn, .ops_max = ops_max - n};
+    l->notes[0] = ops_max - n;
     return 0;
 }
 
@@ -82,44 +78,30 @@ static int check_op(const Etcdserverpb__RequestOp *op)
     case ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT: return apply_check_put(op->request_put);
     case ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE:
         return apply_check_delete_range(op->request_delete_range);
-    case ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN: return 0;
     default: return E_KEY_NOT_FOUND;
     }
 }
 
-static const Etcdserverpb__RequestOp *frame_op(const struct check_frame *f)
+static int check_ops(const Etcdserverpb__TxnRequest *r, size_t ops_max, const struct alloc *alloc)
 {
-    const Etcdserverpb__TxnRequest *t = f->txn;
-    if (f->at < t->n_success) return t->success[f->at];
-    if (f->at - t->n_success < t->n_failure) return t->failure[f->at - t->n_success];
-    return NULL;
-}
-
-static int check_ops(const Etcdserverpb__TxnRequest *r, size_t ops_max)
-{
-    struct check_frame frames[PB_DEPTH_MAX];
-    size_t depth = 1;
-    int rc = txn_enter(r, ops_max, &frames[0]);
-    while (rc == 0 && depth > 0) {
-        struct check_frame *f = &frames[depth - 1];
-        const Etcdserverpb__RequestOp *op = frame_op(f);
-        if (op == NULL) {
-            depth--;
-            continue;
+    struct apply__walk w;
+    apply__walk_init(&w, r, alloc);
+    int rc;
+    while ((rc = apply__walk_next(&w)) > 0) {
+        if (rc == APPLY__ENTER) {
+            rc = txn_enter(w.level, w.parent == NULL ? ops_max : w.parent->notes[0]);
+        } else if (rc == APPLY__OP) {
+            rc = check_op(w.op);
         }
-        f->at++;
-        rc = check_op(op);
-        if (rc < 0 || op->request_case != ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN) continue;
-        if (depth == PB_DEPTH_MAX) return E_TOO_MANY_OPS;
-        rc = txn_enter(op->request_txn, f->ops_max, &frames[depth]);
-        depth++;
+        if (rc < 0) break;
     }
+    apply__walk_deinit(&w);
     return rc;
 }
 
 int apply_check_txn(const Etcdserverpb__TxnRequest *r, size_t ops_max, const struct alloc *alloc)
 {
-    int rc = check_ops(r, ops_max);
+    int rc = check_ops(r, ops_max, alloc);
     if (rc == 0) rc = apply__check_overlap(r->success, r->n_success, alloc);
     if (rc == 0) rc = apply__check_overlap(r->failure, r->n_failure, alloc);
     return rc;
@@ -155,51 +137,4 @@ bool apply_txn_is_serializable(const Etcdserverpb__TxnRequest *r)
 uint64_t apply_cost_put(size_t key_bytes, size_t value_bytes)
 {
     return (uint64_t)COST_KEY_OVERHEAD + key_bytes + value_bytes;
-}
-
-struct cost_frame {
-    const Etcdserverpb__TxnRequest *txn;
-    size_t at; /* op, counted over both branches */
-    uint64_t success;
-    uint64_t failure;
-};
-
-static void frame_add(struct cost_frame *f, uint64_t cost)
-{
-    if (f->at <= f->txn->n_success) {
-        f->success += cost;
-    } else {
-        f->failure += cost;
-    }
-}
-
-/* `f->at` is behind the op that the cost is of. */
-static uint64_t frame_cost(const struct cost_frame *f)
-{
-    return f->success > f->failure ? f->success : f->failure;
-}
-
-uint64_t apply_cost_txn(const Etcdserverpb__TxnRequest *r)
-{
-    struct cost_frame frames[PB_DEPTH_MAX];
-    size_t depth = 0;
-    frames[0] = (struct cost_frame){.txn = r};
-    for (;;) {
-        struct cost_frame *f = &frames[depth];
-        const Etcdserverpb__RequestOp *op =
-            frame_op(&(struct check_frame){.txn = f->txn, .at = f->at});
-        if (op == NULL && depth == 0) return frame_cost(f);
-        if (op == NULL) {
-            uint64_t cost = frame_cost(f);
-            frame_add(&frames[--depth], cost);
-            continue;
-        }
-        f->at++;
-        if (op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT) {
-            frame_add(f, apply_cost_put(op->request_put->key.len, op->request_put->value.len));
-        } else if (op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN &&
-                   depth + 1 < PB_DEPTH_MAX) {
-            frames[++depth] = (struct cost_frame){.txn = op->request_txn};
-        }
-    }
 }

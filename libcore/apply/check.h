@@ -10,6 +10,7 @@
 #include <stdint.h>
 
 #include "base/alloc.h"
+#include "base/buf.h"
 #include "etcdserverpb.pb-c.h"
 
 /* Errors: E_EMPTY_KEY, E_INVALID_SORT_OPTION. */
@@ -36,8 +37,12 @@ bool apply_txn_is_serializable(const Etcdserverpb__TxnRequest *r);
 
 /* What a request may add to the store, as quotas count it; apply_quota_has_room() takes it. */
 uint64_t apply_cost_put(size_t key_bytes, size_t value_bytes);
-uint64_t
-apply_cost_txn(const Etcdserverpb__TxnRequest *r); /* the dearer branch, nested ones included */
+/* The dearer branch, nested ones included. Errors: E_NOMEM from `alloc`. */
+int apply_cost_txn(const Etcdserverpb__TxnRequest *r, const struct alloc *alloc, uint64_t *out);
 #define APPLY_COST_LEASE_GRANT 64
+
+/* Appends the txn as pb_pack() would, at any depth. Errors: E_NOMEM, E_TOOBIG; `out` is then as
+ * before. */
+int apply_txn_pack(const Etcdserverpb__TxnRequest *r, const struct alloc *alloc, struct buf *out);
 
 #endif

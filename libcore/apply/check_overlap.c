@@ -39,35 +39,41 @@ struct overlap {
     uint32_t *puts;  /* by rank: how often it is put on paths that may be ours */
     struct action *log;
     size_t log_count;
-    size_t put_count; /* puts and deletions anywhere, */
-    size_t del_count; /* counted before anything is allocated */
-    struct level levels[2 * PB_DEPTH_MAX];
-    size_t depth;
+    size_t put_count;    /* puts and deletions anywhere, */
+    size_t del_count;    /* counted before anything is allocated */
+    struct stack levels; /* of struct level */
+    struct level first[16];
 };
+
+static int level_push(struct overlap *o, Etcdserverpb__RequestOp *const *ops, size_t n)
+{
+    struct level *l = stack_push(&o->levels);
+    if (l == NULL) return E_NOMEM;
+    *l = (struct level){.ops = ops, .n = n};
+    return 0;
+}
 
 /* ---- every op once, in any order ------------------------------------------------------------- */
 
-/* Calls `fn` for each op below `ops`. Errors: those of `fn`; E_TOO_MANY_OPS too deep. */
+/* Calls `fn` for each op below `ops`. Errors: E_NOMEM. */
 static int each_op(struct overlap *o, Etcdserverpb__RequestOp *const *ops, size_t n,
                    void (*fn)(struct overlap *o, const Etcdserverpb__RequestOp *op))
 {
-    o->levels[0] = (struct level){.ops = ops, .n = n};
-    size_t depth = 1;
-    while (depth > 0) {
-        struct level *l = &o->levels[depth - 1];
+    int rc = level_push(o, ops, n);
+    while (rc == 0 && o->levels.count > 0) {
+        struct level *l = stack_top(&o->levels);
         if (l->at == l->n) {
-            depth--;
+            o->levels.count--;
             continue;
         }
         const Etcdserverpb__RequestOp *op = l->ops[l->at++];
         fn(o, op);
         if (op->request_case != ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN) continue;
-        if (depth + 2 > 2 * PB_DEPTH_MAX) return E_TOO_MANY_OPS;
         const Etcdserverpb__TxnRequest *t = op->request_txn;
-        o->levels[depth++] = (struct level){.ops = t->success, .n = t->n_success};
-        o->levels[depth++] = (struct level){.ops = t->failure, .n = t->n_failure};
+        rc = level_push(o, t->success, t->n_success);
+        if (rc == 0) rc = level_push(o, t->failure, t->n_failure);
     }
-    return 0;
+    return rc;
 }
 
 static void count_op(struct overlap *o, const Etcdserverpb__RequestOp *op)
@@ -202,8 +208,7 @@ static void log_replay(struct overlap *o, size_t from, size_t to, int32_t by)
 
 static int level_enter(struct overlap *o, Etcdserverpb__RequestOp *const *ops, size_t n)
 {
-    if (o->depth == sizeof o->levels / sizeof *o->levels) return E_TOO_MANY_OPS;
-    o->levels[o->depth++] = (struct level){.ops = ops, .n = n};
+    if (level_push(o, ops, n) < 0) return E_NOMEM;
     for (size_t i = 0; i < n; i++) {
         if (ops[i]->request_case != ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE) {
             continue;
@@ -217,7 +222,7 @@ static int level_enter(struct overlap *o, Etcdserverpb__RequestOp *const *ops, s
 /* The puts of the level itself, behind all that is nested in it. */
 static int level_leave(struct overlap *o, const struct level *l)
 {
-    o->depth--;
+    o->levels.count--;
     for (size_t i = 0; i < l->n; i++) {
         if (l->ops[i]->request_case != ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT) continue;
         size_t rank = rank_of(o, apply__bytes(l->ops[i]->request_put->key));
@@ -268,12 +273,14 @@ int apply__check_overlap(Etcdserverpb__RequestOp *const *ops, size_t n, const st
     struct overlap *o = alloc_zero(alloc, sizeof *o);
     if (o == NULL) return E_NOMEM;
     arena_init(&o->arena, alloc, APPLY_ARENA_BYTES_MAX);
+    o->levels = STACK_IN(o->first, alloc);
     int rc = each_op(o, ops, n, count_op);
     if (rc == 0 && o->put_count > 0) rc = overlap_prepare(o, ops, n);
     if (rc == 0 && o->put_count > 0) rc = level_enter(o, ops, n);
-    while (rc == 0 && o->depth > 0) {
-        rc = level_step(o, &o->levels[o->depth - 1]);
+    while (rc == 0 && o->levels.count > 0) {
+        rc = level_step(o, stack_top(&o->levels));
     }
+    stack_deinit(&o->levels);
     arena_deinit(&o->arena);
     alloc_free(alloc, o, sizeof *o);
     return rc;

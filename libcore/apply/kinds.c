@@ -4,6 +4,7 @@
  * What the request itself is refused for goes into a->answer. */
 #include "apply/apply_int.h"
 #include "membershippb.pb-c.h"
+#include "pb/unpack.h"
 
 /* The only op of a result, when somebody waits. */
 static int single_op(struct apply *a, struct apply_op **out)
@@ -18,13 +19,18 @@ static int single_op(struct apply *a, struct apply_op **out)
     return 0;
 }
 
-static int empty_answer(struct apply *a)
+int apply__empty_answer(struct apply *a)
 {
     struct apply_op *op;
     return single_op(a, &op);
 }
 
 /* ---- keys ------------------------------------------------------------------------------------ */
+
+static struct apply_permit permit_of(const struct apply *a)
+{
+    return (struct apply_permit){a->auth, &a->request.caller, a->config.leases};
+}
 
 static void txn_init(struct apply *a)
 {
@@ -37,6 +43,12 @@ static int program_step(struct apply *a, uint32_t *budget)
     int rc = apply__txn_step(&a->txn, budget, &a->em);
     if (rc != 0) return rc;
     a->answer = a->txn.answer;
+    if (a->txn.put_after_delete) {
+        LOG(a->config.log, LOG_WARN,
+            "a txn put a key inside a from-key range that it had deleted; upstream members can "
+            "lose that key at a compaction, and their HashKV then differs",
+            LOGF_INT("revision", mvcc_entry_revision(a->config.mvcc)));
+    }
     apply__count(a, &a->txn.tally);
     return 0;
 }
@@ -48,6 +60,9 @@ static int put_start(struct apply *a, const void *msg)
         a->answer = E_QUOTA;
         return 0;
     }
+    const struct apply_permit permit = permit_of(a);
+    a->answer = auth_enabled(a->auth) ? apply__permit_put(&permit, put) : 0;
+    if (a->answer < 0) return 0;
     a->over_quota = !apply_quota_has_room(a, apply_cost_put(put->key.len, put->value.len));
     txn_init(a);
     return apply__txn_set_op(&a->txn, &(struct apply__prog_op){.kind = APPLY_OP_PUT, .put = put});
@@ -56,6 +71,9 @@ static int put_start(struct apply *a, const void *msg)
 static int range_start(struct apply *a, const void *msg)
 {
     const Etcdserverpb__RangeRequest *r = msg;
+    a->answer = auth_check_range(a->auth, &a->request.caller, AUTH_READ, apply__bytes(r->key),
+                                 apply__bytes(r->range_end));
+    if (a->answer < 0) return 0;
     txn_init(a);
     if (r->revision > a->txn.current) a->answer = E_FUTURE_REV;
     if (r->revision > 0 && r->revision < a->txn.compacted) a->answer = E_COMPACTED;
@@ -64,6 +82,9 @@ static int range_start(struct apply *a, const void *msg)
 
 static int delete_range_start(struct apply *a, const void *msg)
 {
+    const struct apply_permit permit = permit_of(a);
+    a->answer = apply__permit_delete(&permit, msg);
+    if (a->answer < 0) return 0;
     txn_init(a);
     return apply__txn_set_op(&a->txn,
                              &(struct apply__prog_op){.kind = APPLY_OP_DELETE_RANGE, .del = msg});
@@ -71,11 +92,16 @@ static int delete_range_start(struct apply *a, const void *msg)
 
 static int txn_start(struct apply *a, const void *msg)
 {
-    uint64_t cost = apply_cost_txn(msg);
+    uint64_t cost = 0;
+    int rc = apply_cost_txn(msg, a->config.alloc, &cost);
+    if (rc < 0) return rc;
     if (cost > 0 && alarm_has(a->alarms, ALARM_NOSPACE)) {
         a->answer = E_QUOTA;
         return 0;
     }
+    const struct apply_permit permit = permit_of(a);
+    a->answer = apply_permit_txn(&permit, msg, a->config.alloc);
+    if (a->answer < 0) return a->answer == E_NOMEM ? E_NOMEM : 0;
     a->over_quota = !apply_quota_has_room(a, cost);
     txn_init(a);
     return apply__txn_set(&a->txn, msg);
@@ -94,7 +120,7 @@ static int compaction_start(struct apply *a, const void *msg)
     a->out->compacted = true;
     a->out->compact_revision = r->revision;
     a->out->compact_physical = r->physical;
-    return empty_answer(a);
+    return apply__empty_answer(a);
 }
 
 /* ---- leases ---------------------------------------------------------------------------------- */
@@ -144,7 +170,10 @@ static int lease_grant_start(struct apply *a, const void *msg)
 static int lease_revoke_start(struct apply *a, const void *msg)
 {
     const Etcdserverpb__LeaseRevokeRequest *r = msg;
-    if (!lease_find(a->config.leases, r->id, NULL)) a->answer = E_LEASE_NOT_FOUND;
+    const struct apply_permit permit = permit_of(a);
+    a->answer = lease_find(a->config.leases, r->id, NULL)
+                    ? apply_permit_lease(&permit, r->id, AUTH_WRITE)
+                    : E_LEASE_NOT_FOUND;
     return 0;
 }
 
@@ -181,7 +210,7 @@ static int lease_revoke_step(struct apply *a, uint32_t *budget)
     rc = mvcc_table_del(a->config.mvcc, TABLE_LEASE, bytes_of(key, sizeof key));
     if (rc < 0) return rc;
     lease_remove(a->config.leases, r->id);
-    return empty_answer(a);
+    return apply__empty_answer(a);
 }
 
 /* A cluster version of at least 3.6; false while it is unknown. */
@@ -204,7 +233,7 @@ static int lease_checkpoint_step(struct apply *a, uint32_t *budget)
         int rc = lease_row_put(a, c->id);
         if (rc < 0) return rc;
     }
-    return empty_answer(a);
+    return apply__empty_answer(a);
 }
 
 /* ---- alarms ---------------------------------------------------------------------------------- */
@@ -265,7 +294,7 @@ static int alarm_start(struct apply *a, const void *msg)
     } else if (r->action == ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__DEACTIVATE) {
         rc = alarm_set(a, alarm, false);
     }
-    return rc < 0 ? rc : empty_answer(a);
+    return rc < 0 ? rc : apply__empty_answer(a);
 }
 
 /* ---- the cluster ----------------------------------------------------------------------------- */
@@ -311,7 +340,7 @@ static int cluster_version_set_start(struct apply *a, const void *msg)
     struct apply__version next;
     int rc = apply__version_parse(bytes_str(a->config.server_version), &own);
     ASSERT(rc == 0);
-    if (apply__version_parse(bytes_str(r->ver), &next) < 0) {
+    if (apply__version_parse(pb_string(r->ver), &next) < 0) {
         return apply__fatal(a, E_CORRUPT, "it sets the cluster version to \"%s\"", r->ver);
     }
     if (version_minor_below(&own, &next)) {
@@ -324,11 +353,11 @@ static int cluster_version_set_start(struct apply *a, const void *msg)
     struct apply__version before;
     bool known = apply__version_parse(membership_version(a->members), &before) == 0;
     struct membership_change c;
-    rc = membership_set_version(a->members, bytes_str(r->ver), &c);
+    rc = membership_set_version(a->members, pb_string(r->ver), &c);
     if (rc == 0) rc = apply__install_members(a, &c);
     if (rc < 0) return rc;
     a->out->force_snapshot = known && version_below(&next, &before);
-    return empty_answer(a);
+    return apply__empty_answer(a);
 }
 
 static int attributes_change(struct apply *a, const Membershippb__ClusterMemberAttrSetRequest *r,
@@ -341,9 +370,9 @@ static int attributes_change(struct apply *a, const Membershippb__ClusterMemberA
     struct bytes *urls = arena_new(&a->arena, (m->n_client_urls + 1) * sizeof *urls);
     if (urls == NULL) return E_NOMEM;
     for (size_t i = 0; i < m->n_client_urls; i++) {
-        urls[i] = bytes_str(m->client_urls[i]);
+        urls[i] = pb_string(m->client_urls[i]);
     }
-    return membership_set_attributes(a->members, r->member_id, bytes_str(m->name), urls,
+    return membership_set_attributes(a->members, r->member_id, pb_string(m->name), urls,
                                      m->n_client_urls, out);
 }
 
@@ -363,7 +392,7 @@ static int cluster_member_attr_set_start(struct apply *a, const void *msg)
                             (unsigned long long)r->member_id);
     }
     if (rc == 0) rc = apply__install_members(a, &c);
-    return rc < 0 ? rc : empty_answer(a);
+    return rc < 0 ? rc : apply__empty_answer(a);
 }
 
 static int downgrade_info_set_start(struct apply *a, const void *msg)
@@ -371,25 +400,16 @@ static int downgrade_info_set_start(struct apply *a, const void *msg)
     const Membershippb__DowngradeInfoSetRequest *r = msg;
     if (a->out->replayed) return 0;
     struct membership_change c;
-    int rc = membership_set_downgrade(a->members, r->enabled, bytes_str(r->ver), &c);
+    int rc = membership_set_downgrade(a->members, r->enabled, pb_string(r->ver), &c);
     if (rc == 0) rc = apply__install_members(a, &c);
-    return rc < 0 ? rc : empty_answer(a);
+    return rc < 0 ? rc : apply__empty_answer(a);
 }
 
 /* For upstream's own tests: does nothing. */
 static int nothing_start(struct apply *a, const void *msg)
 {
     (void)msg;
-    return a->out->replayed ? 0 : empty_answer(a);
-}
-
-/* A read of users or roles: until there are any it is refused where somebody waits, and nothing
- * elsewhere. */
-static int auth_read_start(struct apply *a, const void *msg)
-{
-    (void)msg;
-    a->answer = E_UNSUPPORTED;
-    return 0;
+    return a->out->replayed ? 0 : apply__empty_answer(a);
 }
 
 /* ---- the table ------------------------------------------------------------------------------- */
@@ -397,11 +417,11 @@ static int auth_read_start(struct apply *a, const void *msg)
 #define FIELD(f) #f, offsetof(Etcdserverpb__InternalRaftRequest, f)
 #define AUTH(f)                                                                                    \
     {                                                                                              \
-        FIELD(f), .auth = true, .op = APPLY_OP_OTHER                                               \
+        FIELD(f), .op = APPLY_OP_OTHER, .start = apply__##f                                        \
     }
-#define AUTH_READ(f)                                                                               \
+#define AUTH_QUERY(f, fn)                                                                          \
     {                                                                                              \
-        FIELD(f), .read = true, .op = APPLY_OP_OTHER, .start = auth_read_start                     \
+        FIELD(f), .read = true, .op = APPLY_OP_OTHER, .start = (fn)                                \
     }
 
 enum { KIND_PUT = 5 };
@@ -431,20 +451,20 @@ const struct apply__kind apply__kinds[] = {
     AUTH(authenticate),
     AUTH(auth_enable),
     AUTH(auth_disable),
-    AUTH_READ(auth_status),
+    AUTH_QUERY(auth_status, apply__auth_status),
     AUTH(auth_user_add),
     AUTH(auth_user_delete),
     AUTH(auth_user_change_password),
     AUTH(auth_user_grant_role),
-    AUTH_READ(auth_user_get),
+    AUTH_QUERY(auth_user_get, apply__auth_user_get),
     AUTH(auth_user_revoke_role),
     AUTH(auth_role_add),
     AUTH(auth_role_grant_permission),
-    AUTH_READ(auth_role_get),
+    AUTH_QUERY(auth_role_get, apply__auth_role_get),
     AUTH(auth_role_revoke_permission),
     AUTH(auth_role_delete),
-    AUTH_READ(auth_user_list),
-    AUTH_READ(auth_role_list),
+    AUTH_QUERY(auth_user_list, apply__auth_list),
+    AUTH_QUERY(auth_role_list, apply__auth_list),
     {.name = NULL},
 };
 

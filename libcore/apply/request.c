@@ -9,10 +9,13 @@
 
 /* Fields of an InternalRaftRequest that are looked at by number. */
 enum { FIELD_ID = 1, FIELD_V2 = 2, FIELD_PUT = 4, FIELD_HEADER = 100 };
+/* Fields of a v2 Request. */
+enum { V2_METHOD = 2, V2_PATH = 3 };
 
 /* A committed request is never refused for its size: these bounds are those of memory. */
 static const struct pb_bounds committed_bounds = {
-    .depth_max = PB_DEPTH_MAX,
+    .raw_strings = true,
+    .depth_max = UINT32_MAX,
     .count_max = UINT32_MAX,
     .memory_max = APPLY_ARENA_BYTES_MAX / 2,
 };
@@ -61,17 +64,17 @@ static bool put_decode(struct bytes in, struct apply__put *out)
 }
 
 /* RequestHeader {ID = 1, username = 2, auth_revision = 3}. */
-static bool header_decode(struct bytes in, uint64_t *id)
+static bool header_decode(struct bytes in, struct apply__request *out)
 {
     struct pb_reader r = pb_reader_of(in);
     struct pb_field f;
     int rc;
-    *id = 0;
     while ((rc = pb_next(&r, &f)) == 1) {
         enum pb_wire want = f.number == 2 ? PB_WIRE_LEN : PB_WIRE_VARINT;
         if (f.number <= 3 && f.wire != want) return false;
-        if (f.number == 1) *id = f.value;
-        if (f.number == 2 && !pb_utf8_valid(f.data)) return false;
+        if (f.number == 1) out->id = f.value;
+        if (f.number == 2) out->caller.user = f.data;
+        if (f.number == 3) out->caller.revision = f.value;
     }
     return rc == 0;
 }
@@ -90,7 +93,7 @@ static bool request_is_put(struct bytes data, struct apply__request *out)
             put = put_decode(f.data, &out->put);
             if (!put) return false;
         } else if (f.number == FIELD_HEADER && !header) {
-            header = header_decode(f.data, &out->id);
+            header = header_decode(f.data, out);
             if (!header) return false;
         } else {
             return false;
@@ -101,14 +104,37 @@ static bool request_is_put(struct bytes data, struct apply__request *out)
 
 /* ---- the long way ---------------------------------------------------------------------------- */
 
-static bool has_v2(struct bytes data)
+/* Returns the last field `number` with a length; its data is NULL if there is none. */
+static struct bytes field_of(struct bytes message, uint32_t number)
 {
-    struct pb_reader r = pb_reader_of(data);
+    struct pb_reader r = pb_reader_of(message);
     struct pb_field f;
+    struct bytes found = BYTES_EMPTY;
     while (pb_next(&r, &f) == 1) {
-        if (f.number == FIELD_V2) return true;
+        if (f.number == number && f.wire == PB_WIRE_LEN) found = f.data;
     }
-    return false;
+    return found;
+}
+
+static bool is_cluster_path(struct bytes path)
+{
+    struct bytes head = bytes_str("/0/members/");
+    struct bytes tail = bytes_str("/attributes");
+    if (bytes_eq(path, bytes_str("/0/version"))) return true;
+    return path.len > head.len + tail.len && bytes_eq(bytes_of(path.data, head.len), head) &&
+           bytes_eq(bytes_of(path.data + path.len - tail.len, tail.len), tail);
+}
+
+/* A v2 request is the whole entry, or field 2 of an InternalRaftRequest. Its own field 2 is the
+ * method, so either form has that field. */
+static enum apply__v2 v2_kind(struct bytes data)
+{
+    struct bytes second = field_of(data, FIELD_V2);
+    if (second.data == NULL) return APPLY__V2_NONE;
+    struct bytes request = field_of(data, V2_PATH).data != NULL ? data : second;
+    bool is_put = bytes_eq(field_of(request, V2_METHOD), bytes_str("PUT"));
+    return is_put && is_cluster_path(field_of(request, V2_PATH)) ? APPLY__V2_CLUSTER
+                                                                 : APPLY__V2_KEYS;
 }
 
 static const void *message_at(const Etcdserverpb__InternalRaftRequest *m, size_t offset)
@@ -137,15 +163,15 @@ static int request_find_kind(const Etcdserverpb__InternalRaftRequest *m, struct 
 int apply__request_decode(struct bytes data, struct arena *arena, struct apply__request *out,
                           struct errmsg *em)
 {
+    out->id = 0;
+    out->caller = (struct auth_caller){.revision = 0};
     if (request_is_put(data, out)) {
         out->kind = apply__kind_put;
         out->msg = &out->put;
         return 0;
     }
-    if (has_v2(data)) {
-        errmsg_set(em, "it contains a v2 API request, which this version cannot read");
-        return E_CORRUPT;
-    }
+    *out = (struct apply__request){.v2 = v2_kind(data)};
+    if (out->v2 != APPLY__V2_NONE) return 0;
     ProtobufCMessage *base = NULL;
     int rc = pb_unpack_opts(&etcdserverpb__internal_raft_request__descriptor, data,
                             &(struct pb_unpack_opts){.bounds = &committed_bounds, .alias = true},
@@ -157,8 +183,10 @@ int apply__request_decode(struct bytes data, struct arena *arena, struct apply__
         return E_CORRUPT;
     }
     out->id = m->id != 0 ? m->id : m->header->id;
-    out->kind = NULL;
-    out->msg = NULL;
+    if (m->header != NULL) {
+        out->caller =
+            (struct auth_caller){pb_string(m->header->username), m->header->auth_revision};
+    }
     /* Without a known kind it is the caller's to judge: below the consistent index that is no
      * error. */
     (void)request_find_kind(m, out);

@@ -57,5 +57,6 @@ void apply_result_free(struct apply_result *r)
     apply__result_clear(r);
     alloc_free(r->alloc, r->alarms, r->alarm_count * sizeof *r->alarms);
     membership_unref(r->members);
+    auth_unref(r->auth);
     alloc_free(r->alloc, r, sizeof *r);
 }

@@ -30,6 +30,9 @@
 #include "mvcc/view.h"
 #include "pb/kv.h"
 
+struct auth;
+struct auth_role;
+struct auth_user;
 struct membership;
 
 enum apply_op_kind {
@@ -81,6 +84,12 @@ struct apply_result {
     size_t alarm_count;
     struct membership
         *members; /* CONF_CHANGE: the list to answer with, a reference of the result */
+
+    /* Requests of the Auth service: the version after the entry, a reference of the result. */
+    struct auth *auth;
+    const struct auth_user *user; /* of a UserGet, in `auth` */
+    const struct auth_role *role; /* of a RoleGet, in `auth` */
+    uint64_t token_index;         /* of a login: the number in its simple token */
 
     /* private */
     const struct alloc *alloc;

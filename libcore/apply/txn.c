@@ -11,8 +11,9 @@ void apply__txn_init(struct apply_txn *x, struct mvcc *m, struct lease_table *le
                      const struct alloc *alloc, struct arena *arena, struct apply_result *result)
 {
     /* Not the frames: they are large, and filled before they are read. */
-    memset((char *)x + offsetof(struct apply_txn, depth), 0,
-           sizeof *x - offsetof(struct apply_txn, depth));
+    memset((char *)x + offsetof(struct apply_txn, phase), 0,
+           sizeof *x - offsetof(struct apply_txn, phase));
+    x->frames = STACK_IN(x->first_frames, alloc);
     x->m = m;
     x->leases = leases;
     x->alloc = alloc;
@@ -44,8 +45,8 @@ int apply__txn_set(struct apply_txn *x, const Etcdserverpb__TxnRequest *txn)
     ASSERT(x->prog_count == 0);
     int rc = apply__txn_push(x, &(struct apply__prog_op){.kind = APPLY_OP_TXN});
     if (rc < 0) return rc;
-    x->frames[0] = (struct apply__frame){.txn = txn};
-    x->depth = 1;
+    x->first_frames[0] = (struct apply__frame){.txn = txn};
+    x->frames.count = 1;
     x->phase = APPLY__COMPARE;
     x->check_ranges = true;
     return 0;
@@ -74,6 +75,7 @@ void apply__txn_deinit(struct apply_txn *x)
     if (x->range_open) mvcc_range_deinit(&x->range);
     if (x->delete_open) mvcc_delete_deinit(&x->delete);
     if (x->base == &x->own_view) mvcc_view_close(x->base);
+    stack_deinit(&x->frames);
     x->range_open = x->delete_open = false;
     x->base = NULL;
     x->phase = APPLY__FINISHED;

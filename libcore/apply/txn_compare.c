@@ -162,6 +162,14 @@ static int push_put(struct apply_txn *x, const Etcdserverpb__PutRequest *p)
     return apply__txn_push(x, &(struct apply__prog_op){.kind = APPLY_OP_PUT, .put = put});
 }
 
+static int push_txn(struct apply_txn *x, const Etcdserverpb__TxnRequest *txn)
+{
+    struct apply__frame *f = stack_push(&x->frames);
+    if (f == NULL) return E_NOMEM;
+    *f = (struct apply__frame){.txn = txn, .op = x->prog_count};
+    return apply__txn_push(x, &(struct apply__prog_op){.kind = APPLY_OP_TXN});
+}
+
 static int push_op(struct apply_txn *x, const Etcdserverpb__RequestOp *op)
 {
     struct apply__prog_op p = {.kind = APPLY_OP_NONE};
@@ -175,11 +183,7 @@ static int push_op(struct apply_txn *x, const Etcdserverpb__RequestOp *op)
         p.kind = APPLY_OP_DELETE_RANGE;
         p.del = op->request_delete_range;
         break;
-    case ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN:
-        if (x->depth == PB_DEPTH_MAX) return E_CORRUPT; /* pb_unpack() has refused it */
-        x->frames[x->depth++] = (struct apply__frame){.txn = op->request_txn, .op = x->prog_count};
-        p.kind = APPLY_OP_TXN;
-        break;
+    case ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN: return push_txn(x, op->request_txn);
     default: break;
     }
     return apply__txn_push(x, &p);
@@ -193,14 +197,14 @@ static int frame_walk(struct apply_txn *x, struct apply__frame *f)
     Etcdserverpb__RequestOp **branch = ok ? f->txn->success : f->txn->failure;
     if (f->branch_at < n) return push_op(x, branch[f->branch_at++]);
     x->prog[f->op].op_count = x->prog_count - f->op - 1;
-    x->depth--;
+    x->frames.count--;
     return 0;
 }
 
 int apply__compare_step(struct apply_txn *x, uint32_t *budget, struct errmsg *em)
 {
-    while (x->depth > 0) {
-        struct apply__frame *f = &x->frames[x->depth - 1];
+    while (x->frames.count > 0) {
+        struct apply__frame *f = stack_top(&x->frames);
         if (!f->decided) {
             int rc = frame_compare(x, f, budget, em);
             if (rc != 0) return rc;

@@ -99,11 +99,9 @@ static int put_prev(struct apply_txn *x, struct apply__put *p, struct errmsg *em
     if (!inherit && !(p->prev_kv && op != NULL)) return 0;
     struct mvcc_row row;
     int rc = mvcc_write_get(x->m, p->key, &row);
-    if (rc == E_NOTFOUND && !inherit) return 0;
-    if (rc == E_NOTFOUND) {
-        errmsg_set(em, "a put keeps the value or lease of a key that its own txn has deleted");
-        return E_CORRUPT;
-    }
+    /* With `inherit`, the txn's own from-key delete has removed the key. Upstream's process ends on
+     * that entry; here there is no value and no lease to keep. */
+    if (rc == E_NOTFOUND) return 0;
     if (rc < 0) return rc;
     if (inherit) rc = put_inherit(x, p, &row, em);
     if (rc == 0 && p->prev_kv && op != NULL) rc = keep_prev(x, op, &row);
@@ -114,6 +112,8 @@ static int exec_put(struct apply_txn *x, const struct apply__put *request, struc
 {
     struct apply__put p = *request;
     if (x->check_ranges && put_looks(&p)) x->tally.ranges++;
+    if (x->deleted_from.len > 0 && bytes_cmp(x->deleted_from, p.key) <= 0)
+        x->put_after_delete = true;
     int rc = put_prev(x, &p, em);
     if (rc == 0) rc = mvcc_write_put(x->m, p.key, p.value, p.lease, NULL);
     if (rc == 0) rc = put_lease(x, &p);
@@ -147,6 +147,13 @@ static int delete_result(struct apply_txn *x, struct apply_op *op)
     return 0;
 }
 
+static void note_from_key(struct apply_txn *x, const Etcdserverpb__DeleteRangeRequest *r)
+{
+    struct bytes key = apply__bytes(r->key);
+    if (r->range_end.len != 1 || r->range_end.data[0] != 0) return;
+    if (x->deleted_from.len == 0 || bytes_cmp(key, x->deleted_from) < 0) x->deleted_from = key;
+}
+
 static int exec_delete(struct apply_txn *x, const Etcdserverpb__DeleteRangeRequest *r,
                        uint32_t *budget)
 {
@@ -159,6 +166,7 @@ static int exec_delete(struct apply_txn *x, const Etcdserverpb__DeleteRangeReque
         x->delete.arg = x->leases;
         x->delete.want_prev = r->prev_kv && x->result != NULL;
         x->delete_open = true;
+        note_from_key(x, r);
         x->tally.deletes++;
         x->tally.ranges += r->prev_kv;
     }

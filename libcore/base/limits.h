@@ -8,7 +8,7 @@
 #define GRPC_OVERHEAD_BYTES 524288
 /* Upstream's default for --max-txn-ops. */
 #define MAX_TXN_OPS_DEFAULT 128
-/* Nesting of any protobuf message or txn that we look into; the format itself has no bound. */
+/* Nesting of any protobuf message but a txn, which is walked without recursion (pb/scan.h). */
 #define PB_DEPTH_MAX 100
 /* A WAL record: the largest request, its entry frame, and room for what followers forward. */
 #define WAL_RECORD_BYTES_MAX (64 * 1024 * 1024)

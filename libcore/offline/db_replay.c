@@ -5,6 +5,7 @@
 
 #include "alarm/alarm.h"
 #include "apply/apply.h"
+#include "auth/auth.h"
 #include "backend/backend.h"
 #include "base/err.h"
 #include "base/limits.h"
@@ -94,10 +95,12 @@ static int load_apply(struct replay *p)
     (void)b->get(read, TABLE_META, bytes_str("confState"), &start.conf_state_json);
     rc = membership_load(p->o->alloc, b, read, &start.members, p->em);
     if (rc == 0) rc = alarm_load(p->o->alloc, b, read, &start.alarms, p->em);
+    if (rc == 0) rc = auth_load(p->o->alloc, b, read, &start.auth, p->em);
     if (rc == 0) rc = apply_new(&config, &start, &p->apply, p->em);
     b->read_end(read);
     membership_unref(start.members);
     alarm_unref(start.alarms);
+    auth_unref(start.auth);
     return rc;
 }
 

@@ -5,11 +5,18 @@
 
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/stack.h"
 #include "pb/pb_int.h"
 #include "pb/wire.h"
 
 const struct pb_bounds pb_bounds_default = {
     .depth_max = PB_REQUEST_DEPTH_MAX,
+    .count_max = 1u << 20,
+    .memory_max = 64u * 1024 * 1024,
+};
+
+const struct pb_bounds pb_bounds_txn = {
+    .depth_max = PB_TXN_DEPTH_MAX,
     .count_max = 1u << 20,
     .memory_max = 64u * 1024 * 1024,
 };
@@ -26,8 +33,8 @@ struct frame {
 };
 
 struct scan {
-    struct frame open[PB_DEPTH_MAX];
-    uint32_t depth;
+    struct stack open; /* of struct frame */
+    const char *name;  /* of the outermost message */
     struct pb_cost cost;
     const struct pb_bounds *bounds;
     struct errmsg *em;
@@ -41,13 +48,14 @@ static uint64_t block_bytes(uint64_t bytes)
 
 static int too_much(const struct scan *s, const char *what)
 {
-    errmsg_set(s->em, "%s has too %s", s->open[0].desc->name, what);
+    errmsg_set(s->em, "%s has too %s", s->name, what);
     return E_TOOBIG;
 }
 
 static int malformed(const struct scan *s, const char *what)
 {
-    errmsg_set(s->em, "%s: %s", s->open[s->depth - 1].desc->name, what);
+    const struct frame *top = stack_top(&s->open);
+    errmsg_set(s->em, "%s: %s", top->desc->name, what);
     return E_PROTO;
 }
 
@@ -64,9 +72,11 @@ static int charge(struct scan *s, uint32_t count, uint64_t memory_bytes)
 
 static int open_message(struct scan *s, const ProtobufCMessageDescriptor *desc, struct bytes in)
 {
-    if (s->depth >= s->bounds->depth_max) return too_much(s, "deep nesting");
-    s->open[s->depth++] = (struct frame){desc, pb_reader_of(in)};
-    if (s->depth > s->cost.depth) s->cost.depth = s->depth;
+    if (s->open.count >= s->bounds->depth_max) return too_much(s, "deep nesting");
+    struct frame *top = stack_push(&s->open);
+    if (top == NULL) return E_NOMEM;
+    *top = (struct frame){desc, pb_reader_of(in)};
+    if (s->open.count > s->cost.depth) s->cost.depth = (uint32_t)s->open.count;
     return charge(s, 1, block_bytes(desc->sizeof_message));
 }
 
@@ -85,14 +95,15 @@ static int scan_packed(struct scan *s, const ProtobufCFieldDescriptor *fd, struc
 
 static int scan_string(struct scan *s, const ProtobufCFieldDescriptor *fd, struct bytes text)
 {
-    if (pb__wants_utf8(fd) && !pb_utf8_valid(text)) {
+    bool checked = !s->bounds->raw_strings;
+    if (checked && pb__wants_utf8(fd) && !pb_utf8_valid(text)) {
         return malformed(s, "a string contains invalid UTF-8");
     }
     /* In C it would end there: a name that goes on behind must not pass for the shorter one. */
-    if (text.len > 0 && memchr(text.data, 0, text.len) != NULL) {
+    if (checked && text.len > 0 && memchr(text.data, 0, text.len) != NULL) {
         return malformed(s, "a string contains a zero byte");
     }
-    return charge(s, 0, block_bytes((uint64_t)text.len + 1));
+    return charge(s, 0, block_bytes(sizeof text.len + (uint64_t)text.len + 1));
 }
 
 static int scan_field(struct scan *s, const ProtobufCFieldDescriptor *fd, const struct pb_field *f)
@@ -118,32 +129,37 @@ static int scan_field(struct scan *s, const ProtobufCFieldDescriptor *fd, const 
 /* Goes on with the innermost open message: takes a field, or closes it. */
 static int scan_step(struct scan *s)
 {
-    struct frame *top = &s->open[s->depth - 1];
+    struct frame *top = stack_top(&s->open);
     struct pb_field f;
     int rc = pb_next(&top->in, &f);
     if (rc < 0) return malformed(s, "not a protobuf message");
     if (rc == 0) {
-        s->depth--;
+        s->open.count--;
         return 0;
     }
     return scan_field(s, protobuf_c_message_descriptor_get_field(top->desc, f.number), &f);
 }
 
+int pb__scan(const ProtobufCMessageDescriptor *desc, struct bytes in,
+             const struct pb_bounds *bounds, const struct alloc *alloc, struct pb_cost *cost,
+             struct errmsg *em)
+{
+    ASSERT(bounds->depth_max >= 1);
+    struct frame first[PB_DEPTH_MAX];
+    struct scan s = {
+        .open = STACK_IN(first, alloc), .name = desc->name, .bounds = bounds, .em = em};
+    int rc = open_message(&s, desc, in);
+    while (rc == 0 && s.open.count > 0) {
+        rc = scan_step(&s);
+    }
+    stack_deinit(&s.open);
+    if (rc == 0) *cost = s.cost;
+    return rc;
+}
+
 int pb_scan(const ProtobufCMessageDescriptor *desc, struct bytes in, const struct pb_bounds *bounds,
             struct pb_cost *cost, struct errmsg *em)
 {
-    ASSERT(bounds->depth_max >= 1 && bounds->depth_max <= PB_DEPTH_MAX);
-    struct scan s;
-    s.depth = 0;
-    s.cost = (struct pb_cost){0};
-    s.bounds = bounds;
-    s.em = em;
-    s.open[0].desc = desc;
-    int rc = open_message(&s, desc, in);
-    while (rc == 0 && s.depth > 0) {
-        rc = scan_step(&s);
-    }
-    if (rc < 0) return rc;
-    *cost = s.cost;
-    return 0;
+    ASSERT(bounds->depth_max <= PB_DEPTH_MAX);
+    return pb__scan(desc, in, bounds, NULL, cost, em);
 }

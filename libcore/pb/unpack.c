@@ -7,6 +7,7 @@
 
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/stack.h"
 #include "pb/pb_int.h"
 #include "pb/wire.h"
 
@@ -16,8 +17,7 @@ struct frame {
 };
 
 struct unpack {
-    struct frame open[PB_DEPTH_MAX];
-    uint32_t depth;
+    struct stack open; /* of struct frame */
     struct arena *arena;
     bool alias;
 };
@@ -48,12 +48,22 @@ static void store_scalar(void *at, ProtobufCType type, uint64_t v)
 
 static int store_string(struct unpack *u, char **at, struct bytes data)
 {
-    char *copy = arena_new(u->arena, data.len + 1);
+    char *copy = arena_new(u->arena, sizeof data.len + data.len + 1);
     if (copy == NULL) return E_NOMEM;
+    memcpy(copy, &data.len, sizeof data.len);
+    copy += sizeof data.len;
     if (data.len > 0) memcpy(copy, data.data, data.len);
     copy[data.len] = 0;
     *at = copy;
     return 0;
+}
+
+struct bytes pb_string(const char *field)
+{
+    if (field == NULL || field == protobuf_c_empty_string) return bytes_of("", 0);
+    size_t len;
+    memcpy(&len, field - sizeof len, sizeof len);
+    return bytes_of(field, len);
 }
 
 static int store_bytes(struct unpack *u, ProtobufCBinaryData *at, struct bytes data)
@@ -129,8 +139,9 @@ static int open_message(struct unpack *u, const ProtobufCMessageDescriptor *desc
         desc->message_init(msg);
         *place = msg;
     }
-    ASSERT(u->depth < PB_DEPTH_MAX);
-    u->open[u->depth++] = (struct frame){*place, pb_reader_of(in)};
+    struct frame *top = stack_push(&u->open);
+    if (top == NULL) return E_NOMEM;
+    *top = (struct frame){*place, pb_reader_of(in)};
     return 0;
 }
 
@@ -156,12 +167,12 @@ static int unpack_field(struct unpack *u, ProtobufCMessage *msg, const ProtobufC
 
 static int unpack_step(struct unpack *u)
 {
-    struct frame *top = &u->open[u->depth - 1];
+    struct frame *top = stack_top(&u->open);
     struct pb_field f;
     int rc = pb_next(&top->in, &f);
     ASSERT(rc >= 0);
     if (rc == 0) {
-        u->depth--;
+        u->open.count--;
         return 0;
     }
     const ProtobufCFieldDescriptor *fd =
@@ -175,18 +186,17 @@ int pb_unpack_opts(const ProtobufCMessageDescriptor *desc, struct bytes in,
 {
     const struct pb_bounds *bounds = opts->bounds == NULL ? &pb_bounds_default : opts->bounds;
     struct pb_cost cost;
-    int rc = pb_scan(desc, in, bounds, &cost, em);
+    int rc = pb__scan(desc, in, bounds, arena->alloc, &cost, em);
     if (rc < 0) return rc;
-    struct unpack u;
-    u.depth = 0;
-    u.arena = arena;
-    u.alias = opts->alias;
+    struct frame first[PB_DEPTH_MAX];
+    struct unpack u = {.open = STACK_IN(first, arena->alloc), .arena = arena, .alias = opts->alias};
     size_t used_bytes = arena->used_bytes;
     ProtobufCMessage *msg = NULL;
     rc = open_message(&u, desc, &msg, in);
-    while (rc == 0 && u.depth > 0) {
+    while (rc == 0 && u.open.count > 0) {
         rc = unpack_step(&u);
     }
+    stack_deinit(&u.open);
     ASSERT(arena->used_bytes - used_bytes <= cost.memory_bytes);
     if (rc < 0) {
         errmsg_set(em, "not enough memory to decode %s", desc->name);

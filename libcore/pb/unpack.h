@@ -36,4 +36,8 @@ int pb_unpack_opts(const ProtobufCMessageDescriptor *desc, struct bytes in,
                    const struct pb_unpack_opts *opts, struct arena *arena, ProtobufCMessage **out,
                    struct errmsg *em);
 
+/* Returns the whole of a string field, zero bytes included. Only for a message that was unpacked
+ * here, which keeps the length in front of the text. */
+struct bytes pb_string(const char *field);
+
 #endif

@@ -223,10 +223,11 @@ void rpc__reply_pb(struct rpc_call *c, const ProtobufCMessage *msg)
 
 void *rpc__unpack(struct rpc_call *c, const ProtobufCMessageDescriptor *d, struct bytes msg)
 {
-    static const struct pb_unpack_opts ALIAS = {.alias = true};
+    bool is_txn = d == &etcdserverpb__txn_request__descriptor;
+    const struct pb_unpack_opts opts = {.bounds = is_txn ? &pb_bounds_txn : NULL, .alias = true};
     ProtobufCMessage *out = NULL;
     struct errmsg em = {""};
-    int rc = pb_unpack_opts(d, msg, &ALIAS, &c->t->scratch, &out, &em);
+    int rc = pb_unpack_opts(d, msg, &opts, &c->t->scratch, &out, &em);
     if (rc == 0) return out;
     if (rc == E_PROTO || rc == E_TOOBIG) {
         bool unary = c->method->kind == GRPC_UNARY; /* grpc-go words the two apart */

@@ -82,7 +82,9 @@ static void propose(struct rpc_call *c, enum rpc_ask ask, uint32_t field,
     uint8_t *body = NULL;
     struct buf *out = &c->t->out;
     buf_reset(out);
-    int rc = pb_pack(request, out);
+    int rc = field == RAFT_TXN
+                 ? apply_txn_pack((const Etcdserverpb__TxnRequest *)request, c->t->alloc, out)
+                 : pb_pack(request, out);
     if (rc < 0) {
         rpc__fail(c, rc);
         return;
@@ -276,9 +278,10 @@ void rpc__kv_txn(struct rpc_call *c, struct bytes msg)
     Etcdserverpb__TxnRequest *q = rpc__unpack(c, &etcdserverpb__txn_request__descriptor, msg);
     if (q == NULL) return;
     bool reads = apply_txn_is_readonly(q);
-    uint64_t cost = reads ? 0 : apply_cost_txn(q);
+    uint64_t cost = 0;
+    int rc = reads ? 0 : apply_cost_txn(q, c->t->alloc, &cost);
     if (!rpc__has_room(c, cost)) return;
-    int rc = apply_check_txn(q, m->txn_ops_max, c->t->alloc);
+    if (rc == 0) rc = apply_check_txn(q, m->txn_ops_max, c->t->alloc);
     if (rc == 0 && (reads || cost > 0) && rpc__sheds(c->t, RPC_SHED_GROWTH)) rc = E_MEMORY_LIMIT;
     if (rc < 0) {
         rpc__fail(c, rc);

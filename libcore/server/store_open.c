@@ -66,12 +66,6 @@ static int on_row(void *arg, enum table t, struct bytes key, struct bytes value)
     if (t == TABLE_KEY) return load_row(l->rows, key, value, l->em);
     if (t == TABLE_LEASE) return lease_load(l->out->tables->leases, value, l->em);
     if (t == TABLE_META) return on_meta(l, key, value);
-    if (t == TABLE_AUTH && bytes_eq(key, bytes_str("authEnabled"))) {
-        l->out->auth_enabled = value.len == 1 && value.data[0] == 1;
-    }
-    if (t == TABLE_AUTH && bytes_eq(key, bytes_str("authRevision")) && value.len == 8) {
-        l->out->auth_revision = endian_load_be64(value.data);
-    }
     return 0;
 }
 
@@ -123,6 +117,7 @@ static int load_versions(struct server *s, struct store_start *out, struct errms
     if (rc < 0) return rc;
     rc = membership_load(s->alloc, b, read, &out->members, em);
     if (rc == 0) rc = alarm_load(s->alloc, b, read, &out->alarms, em);
+    if (rc == 0) rc = auth_load(s->alloc, b, read, &out->auth, em);
     b->read_end(read);
     return rc;
 }
@@ -168,8 +163,7 @@ static int open_and_load(struct server *s, const char *path, bool create, struct
         .walk = {.row = on_row,
                  .end = on_end,
                  .arg = l,
-                 .tables = 1U << TABLE_KEY | 1U << TABLE_LEASE | 1U << TABLE_META |
-                           1U << TABLE_AUTH}};
+                 .tables = 1U << TABLE_KEY | 1U << TABLE_LEASE | 1U << TABLE_META}};
     int rc = tables_new(s, t);
     if (rc == 0) rc = load_new(t->mvcc, s->alloc, &s->clock, s->log, &l->rows);
     if (rc == 0) rc = backend_lmdb_open(&o, &t->lmdb, em);
@@ -245,7 +239,8 @@ struct apply_start server__apply_start(const struct store_start *store)
                                 .consistent_term = store->consistent_term,
                                 .conf_state_json = buf_bytes(&store->conf_state),
                                 .members = store->members,
-                                .alarms = store->alarms};
+                                .alarms = store->alarms,
+                                .auth = store->auth};
 }
 
 node_version server__storage_version(const struct store_start *store)
@@ -271,9 +266,11 @@ void server__store_start_deinit(struct store_start *st)
     st->tables = NULL;
     membership_unref(st->members);
     alarm_unref(st->alarms);
+    auth_unref(st->auth);
     buf_deinit(&st->conf_state);
     st->members = NULL;
     st->alarms = NULL;
+    st->auth = NULL;
 }
 
 void server__store_close(struct server *s)

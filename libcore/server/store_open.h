@@ -3,6 +3,7 @@
 #define SERVER_STORE_OPEN_H
 
 #include "apply/apply.h"
+#include "auth/auth.h"
 #include "backend/backend.h"
 #include "lease/lease.h"
 #include "mvcc/mvcc.h"
@@ -29,8 +30,7 @@ struct store_start {
     uint64_t consistent_term;
     struct membership *members;
     struct alarms *alarms;
-    bool auth_enabled;
-    uint64_t auth_revision;
+    struct auth *auth;
     struct buf conf_state;
     char storage_version[16];
 };

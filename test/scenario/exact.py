@@ -144,8 +144,11 @@ def paths_and_bytes(raw):
         expect(a.code, INTERNAL)
         expect_in("grpc: failed to unmarshal the received message: ", a.text)
     deep = message((1, "a"))
-    for _ in range(60):
+    for depth in range(1, 5001):
         deep = message((2, message((4, deep))))
+        if depth in (128, 4999):
+            expect(raw.call(KV + "Txn", deep).text,
+                   "" if depth == 128 else "etcdserver: too many operations in txn request")
     expect(raw.call(KV + "Txn", deep).status,
            (EXHAUSTED, "grpc: error unmarshalling request: etcdserverpb.TxnRequest has too deep nesting"))
     expect(raw.range("a", client_api_version="3.7").status, OK)

@@ -177,8 +177,6 @@ func TestTwins(t *testing.T) {
 			t.Errorf("no %s", name)
 		}
 	}
-	// A Txn nested too deep is our own.
-	delete(total.errors, symbolOf(codes.ResourceExhausted, "grpc: error unmarshalling request: etcdserverpb.TxnRequest has too deep nesting", false))
 	if more := total.unlisted(); len(more) != 0 {
 		t.Errorf("errors that stand in no list: %q", more)
 	}

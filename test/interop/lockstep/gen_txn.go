@@ -165,13 +165,10 @@ func (g *gen) tooManyOps() {
 	g.add("Txn of too many operations", call{"/etcdserverpb.KV/Txn", r})
 }
 
-// Txns nested up to here are taken by both.
-const depthOfBoth = 40
-
-// deepTxn nests so deep that ours refuses it, or nearly so. It changes nothing.
+// deepTxn nests up to the default limit of operations. It changes nothing.
 func (g *gen) deepTxn() {
 	r := &pb.TxnRequest{Success: []*pb.RequestOp{rangeOp(&pb.RangeRequest{Key: g.key()})}}
-	for range choose(g, 10, depthOfBoth-1, 70, 110) {
+	for range choose(g, 10, 39, 70, 127) {
 		r = &pb.TxnRequest{Success: []*pb.RequestOp{txnOp(r)}}
 	}
 	g.add("Txn nested deep", call{"/etcdserverpb.KV/Txn", r})

@@ -39,7 +39,6 @@ var rules = []rule{
 	{"hash of the whole store", "it covers tables and marks of the store itself, not only what clients see", applyWholeHash},
 	{"words of the protobuf parser", "they are the parser's own, and change from build to build", applyParserWords},
 	{"deletion from a key on", "a txn that also puts inside is refused (doc/differences.md)", applyFromKey},
-	{"nesting of txns", "more than some 48 deep is refused (doc/differences.md)", applyDeepTxn},
 	{"hash after a compaction at revision 0", "upstream answers with that compaction's hash from then on (doc/differences.md)", applyHashOfZero},
 	{"zero byte in a string", "refused as malformed (doc/differences.md)", applyZeroByte},
 }
@@ -382,34 +381,6 @@ func applyFromKey(o *op, ours, theirs *answer) {
 	r, is := c.req.(*pb.TxnRequest)
 	refused := ours.code == codes.InvalidArgument && strings.Contains(ours.text, "duplicate key")
 	if is && refused && theirs.code == codes.NotFound && (putsBelowDeletion(r.Success) || putsBelowDeletion(r.Failure)) {
-		agree(ours, theirs)
-		theirs.entries++
-	}
-}
-
-func txnDepth(r *pb.TxnRequest) int {
-	depth := 0
-	for level := []*pb.TxnRequest{r}; len(level) != 0; depth++ {
-		var next []*pb.TxnRequest
-		for _, t := range level {
-			for _, o := range slices.Concat(t.Success, t.Failure) {
-				if o.GetRequestTxn() != nil {
-					next = append(next, o.GetRequestTxn())
-				}
-			}
-		}
-		level = next
-	}
-	return depth
-}
-
-func applyDeepTxn(o *op, ours, theirs *answer) {
-	c, is := o.act.(call)
-	if !is {
-		return
-	}
-	r, is := c.req.(*pb.TxnRequest)
-	if is && ours.code != codes.OK && theirs.code == codes.OK && txnDepth(r) > depthOfBoth+1 {
 		agree(ours, theirs)
 		theirs.entries++
 	}

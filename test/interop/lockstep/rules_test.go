@@ -63,14 +63,6 @@ func statusAnswer(change func(*pb.StatusResponse)) *answer {
 	return said(m)
 }
 
-func nested(depth int) *pb.TxnRequest {
-	r := &pb.TxnRequest{}
-	for range depth - 1 {
-		r = &pb.TxnRequest{Failure: []*pb.RequestOp{txnOp(r)}}
-	}
-	return r
-}
-
 // pair is two answers to one op, and whether they count as the same.
 type pair struct {
 	about        string
@@ -197,11 +189,6 @@ func pairsOfRules() map[string][]pair {
 			{"taken by theirs", unary("", below), duplicate(), said(&pb.TxnResponse{}), false},
 			{"taken by ours", unary("", below), said(&pb.TxnResponse{}), noLease(), false},
 		},
-		"nesting of txns": {
-			{"too deep", unary("", nested(depthOfBoth+9)), refused(codes.Internal, "x"), said(&pb.TxnResponse{}), true},
-			{"not too deep", unary("", nested(depthOfBoth)), refused(codes.Internal, "x"), said(&pb.TxnResponse{}), false},
-			{"refused by theirs only", unary("", nested(depthOfBoth+9)), said(&pb.TxnResponse{}), refused(codes.Internal, "x"), false},
-		},
 		"hash after a compaction at revision 0": {
 			{"theirs is that one's", unary("", &pb.HashKVRequest{}), hash(1, 0, 9), hash(2, -1, 0), true},
 			{"at the compacted revision", unary("", &pb.HashKVRequest{Revision: gone(0)}), hash(1, 0, 9), hash(2, -1, 0), true},
@@ -258,8 +245,11 @@ func TestRulesTogether(t *testing.T) {
 // An entry that only their log has is remembered for the next Status.
 func TestLogLead(t *testing.T) {
 	c := &comparer{tally: newTally(), rules: rules}
-	deep := unary("", nested(depthOfBoth+9))
-	if left := c.compare(deep, refused(codes.Internal, "x"), said(&pb.TxnResponse{})); left != "" {
+	both := unary("", &pb.TxnRequest{Success: []*pb.RequestOp{
+		deleteOp(&pb.DeleteRangeRequest{Key: []byte("m"), RangeEnd: []byte{0}}),
+		putOp(&pb.PutRequest{Key: []byte("n")})}})
+	duplicate := refused(codes.InvalidArgument, "etcdserver: duplicate key given in txn request")
+	if left := c.compare(both, duplicate, refused(codes.NotFound, "x")); left != "" {
 		t.Fatal(left)
 	}
 	behind := statusAnswer(func(m *pb.StatusResponse) { m.RaftIndex, m.RaftAppliedIndex = 6, 6 })

@@ -130,6 +130,7 @@ struct world {
     size_t run_bytes_max;
     int64_t quota_bytes;
     uint64_t consistent;
+    const struct log *log;
 };
 
 static inline void no_lock(void *arg)
@@ -194,6 +195,7 @@ static inline int world_start(struct world *w)
                              .server_version = "3.7.0",
                              .waits = world_waits,
                              .waits_arg = w,
+                             .log = w->log,
                              .alloc = &w->heap.alloc};
     struct apply_start start = {.consistent_index = w->consistent,
                                 .consistent_term = w->consistent == 0 ? 0 : 1,

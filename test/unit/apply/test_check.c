@@ -350,23 +350,30 @@ static void test_readonly_and_serializable(void **state)
     bench_close(&b);
 }
 
+static uint64_t cost(struct bench *b, const txn_request *t)
+{
+    uint64_t bytes = 0;
+    assert_int_equal(apply_cost_txn(t, &b->heap.alloc, &bytes), 0);
+    return bytes;
+}
+
 static void test_costs(void **state)
 {
     struct bench b;
     bench_open(&b);
     assert_int_equal(apply_cost_put(3, 5), 264);
     txn_request *t = txn_new(&b.a);
-    assert_int_equal(apply_cost_txn(t), 0);
+    assert_int_equal(cost(&b, t), 0);
     txn_success(&b.a, t, op_delete(&b.a, delete_of(&b.a, "a", "z")));
     txn_success(&b.a, t, op_range(&b.a, range_of(&b.a, "a", "z")));
-    assert_int_equal(apply_cost_txn(t), 0);
+    assert_int_equal(cost(&b, t), 0);
     txn_success(&b.a, t, op_put(&b.a, put_of(&b.a, "ab", "cd")));
     txn_request *in = nest(&b, NULL, op_put(&b.a, put_of(&b.a, "k", "")));
     txn_failure(&b.a, in, op_put(&b.a, put_of(&b.a, "l", "")));
     txn_failure(&b.a, t, op_txn(&b.a, in));
-    assert_int_equal(apply_cost_txn(t), 2 * 257); /* the failure branch is the dearer one */
+    assert_int_equal(cost(&b, t), 2 * 257); /* the failure branch is the dearer one */
     txn_success(&b.a, t, op_txn(&b.a, in));
-    assert_int_equal(apply_cost_txn(t), 260 + 2 * 257);
+    assert_int_equal(cost(&b, t), 260 + 2 * 257);
     bench_close(&b);
 }
 

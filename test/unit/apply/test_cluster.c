@@ -216,8 +216,6 @@ static void test_fatal_entries(void **state)
     fatal(bytes_of("\x22\x00", 2), PB_ENTRY_NORMAL, "neither an id nor a header");
     fatal(bytes_of("\x08\x01", 2), PB_ENTRY_NORMAL, "does not know");
     fatal(bytes_of("\x12\x00\x08\x01", 4), PB_ENTRY_NORMAL, "v2 API");
-    fatal(bytes_of("\x08\x01\xc2\x3e\x00", 5), PB_ENTRY_NORMAL, "auth_enable");
-    fatal(bytes_of("\x08\x01\xe2\x44\x00", 5), PB_ENTRY_NORMAL, "auth_user_add");
     fatal(bytes_of("\x08\x01", 2), PB_ENTRY_CONF_CHANGE_V2, "type 2 is unknown");
     fatal(bytes_of("\x08\x01", 2), 7, "type 7 is unknown");
     fatal(bytes_of("\x08", 1), PB_ENTRY_CONF_CHANGE, "does not parse");
@@ -229,28 +227,10 @@ static void test_reads_of_users_leave_no_trace(void **state)
     world_open(&w);
     struct bytes auth_status = bytes_of("\x08\x01\xaa\x3f\x00", 5);
     assert_int_equal(feed_bytes(&w, auth_status), APPLY_DONE);
-    assert_int_equal(w.out.result->error, E_UNSUPPORTED);
+    assert_int_equal(w.out.result->error, 0);
     w.nobody_waits = true;
     assert_int_equal(feed_bytes(&w, auth_status), APPLY_DONE);
     assert_int_equal(mvcc_applied_index(w.m), 2);
-    world_close(&w);
-}
-
-static void test_a_store_with_users_is_refused(void **state)
-{
-    struct world w;
-    world_open(&w);
-    struct apply_config c = {.mvcc = w.m,
-                             .leases = w.leases,
-                             .server_version = "3.7.0",
-                             .auth_enabled = true,
-                             .alloc = &w.heap.alloc};
-    struct apply *a = NULL;
-    struct errmsg em = {{0}};
-    assert_int_equal(
-        apply_new(&c, &(struct apply_start){.members = apply_members(w.apply)}, &a, &em),
-        E_UNSUPPORTED);
-    assert_non_null(strstr(em.text, "authentication"));
     world_close(&w);
 }
 
@@ -267,7 +247,6 @@ int main(void)
         cmocka_unit_test(test_an_impossible_conf_change_is_fatal),
         cmocka_unit_test(test_fatal_entries),
         cmocka_unit_test(test_reads_of_users_leave_no_trace),
-        cmocka_unit_test(test_a_store_with_users_is_refused),
     };
     return cmocka_run_group_tests_name("apply cluster", tests, NULL, NULL);
 }

@@ -369,22 +369,6 @@ static void test_a_put_inside_a_deleted_range_applies(void **state)
     world_close(&w);
 }
 
-static void test_keeping_a_value_that_the_txn_deleted_is_fatal(void **state)
-{
-    struct world w;
-    world_open(&w);
-    put(&w, "m", "old");
-    txn_request *t = txn_new(&w.a);
-    Etcdserverpb__PutRequest *p = put_of(&w.a, "m", "");
-    p->ignore_value = 1;
-    txn_success(&w.a, t, op_delete(&w.a, delete_of(&w.a, "a", "0")));
-    txn_success(&w.a, t, op_put(&w.a, p));
-    assert_int_equal(feed_txn(&w, t), APPLY_FATAL);
-    assert_non_null(strstr(w.out.fatal, "deleted"));
-    assert_int_equal(mvcc_revision(w.m), 2);
-    world_close(&w);
-}
-
 static void test_deep_nesting(void **state)
 {
     struct world w;
@@ -458,7 +442,6 @@ int main(void)
         cmocka_unit_test(test_a_failed_txn_keeps_the_revision),
         cmocka_unit_test(test_negative_revisions_in_a_txn),
         cmocka_unit_test(test_a_put_inside_a_deleted_range_applies),
-        cmocka_unit_test(test_keeping_a_value_that_the_txn_deleted_is_fatal),
         cmocka_unit_test(test_deep_nesting),
         cmocka_unit_test(test_a_result_outlives_a_compaction),
         cmocka_unit_test(test_keys_only_says_what_to_leave_out),

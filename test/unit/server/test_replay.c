@@ -13,6 +13,7 @@
 
 #include "alarm/alarm.h"
 #include "apply/apply.h"
+#include "auth/auth.h"
 #include "backend/memory.h"
 #include "base/err.h"
 #include "golden.h"
@@ -180,23 +181,18 @@ static void compact(struct world *w)
     mvcc_compact_end(c);
 }
 
-/* Applies what is committed; true at the end, false when an entry with users or roles stopped it.
- */
-static bool apply_log(struct world *w)
+/* Applies what is committed. */
+static void apply_log(struct world *w)
 {
     for (size_t i = 0; i < w->log.entry_count; i++) {
         const struct raft_entry *e = &w->log.entries[i];
         if (e->index > w->log.hard_state.commit) break;
         struct apply_output out;
         enum apply_state s = apply_one(w, e, &out);
-        if (s == APPLY_FATAL && strstr(out.fatal, "does not support authentication") != NULL) {
-            return false;
-        }
         if (s != APPLY_DONE) fail_msg("%s", out.fatal);
         if (out.compacted) compact(w);
     }
     commit(w, NULL);
-    return true;
 }
 
 static struct json_object *get(struct json_object *o, const char *key)
@@ -243,9 +239,11 @@ static uint32_t hash_of_all(struct world *w)
     struct backend_tx *tx = NULL;
     /* What a first boot writes beside the log. */
     assert_int_equal(w->face.begin(w->face.arg, &tx, &em), 0);
-    assert_int_equal(w->face.put(tx, TABLE_AUTH, bytes_str("authRevision"),
-                                 bytes_of("\0\0\0\0\0\0\0\1", 8), &em),
-                     0);
+    if (auth_revision(apply_auth(w->apply)) == 1) {
+        assert_int_equal(w->face.put(tx, TABLE_AUTH, bytes_str("authRevision"),
+                                     bytes_of("\0\0\0\0\0\0\0\1", 8), &em),
+                         0);
+    }
     assert_int_equal(w->face.commit(tx, &em), 0);
     struct backend_read *read = NULL;
     assert_int_equal(w->face.read_begin(w->face.arg, &read, &em), 0);
@@ -272,15 +270,15 @@ static void replay(const char *dir, struct tally *t)
         struct json_object *expected = golden_expected(dir);
         first_conf(&w);
         t->dirs++;
-        bool whole = apply_log(&w);
-        t->with_users += !whole;
-        unsigned n = whole ? compare_hashkv(&w, expected) : 0;
+        apply_log(&w);
+        unsigned n = compare_hashkv(&w, expected);
         t->hashes += n;
         int64_t want = get_int(get(expected, "db"), "dump_db_hash");
-        bool same = whole && hash_of_all(&w) == want;
+        bool same = hash_of_all(&w) == want;
+        t->with_users += same && auth_user_count(apply_auth(w.apply)) > 0;
         t->whole += same;
-        print_message("%s: %zu entries, %u hashes%s%s\n", dir, w.log.entry_count, n,
-                      same ? ", every bucket" : "", whole ? "" : ", stops at users");
+        print_message("%s: %zu entries, %u hashes%s\n", dir, w.log.entry_count, n,
+                      same ? ", every bucket" : "");
         json_object_put(expected);
     }
     world_close(&w);
@@ -302,6 +300,7 @@ static void test_golden_logs_make_upstreams_stores(void **state)
     print_message("%u logs, %u hashes, %u equal in every bucket, %u with users\n", t.dirs, t.hashes,
                   t.whole, t.with_users);
     assert_true(t.dirs >= 30);
+    assert_true(t.with_users >= 2);
     assert_true(t.hashes >= 284);
     assert_true(t.whole >= 24); /* the others were killed: their dbs are older than their logs */
 }

@@ -1,0 +1,169 @@
+/* The walk over a txn, and the two jobs that need nothing else: its cost and its encoding. */
+#include "apply/walk.h"
+
+#include "apply/apply_int.h"
+#include "pb/pack.h"
+#include "pb/wire.h"
+
+void apply__walk_init(struct apply__walk *w, const Etcdserverpb__TxnRequest *txn,
+                      const struct alloc *alloc)
+{
+    w->root = txn;
+    w->leaving = false;
+    w->levels = STACK_IN(w->first, alloc);
+}
+
+void apply__walk_deinit(struct apply__walk *w)
+{
+    stack_deinit(&w->levels);
+}
+
+static int event(struct apply__walk *w, enum apply__event e)
+{
+    w->level = stack_top(&w->levels);
+    w->parent = w->levels.count > 1 ? w->level - 1 : NULL;
+    w->leaving = e == APPLY__LEAVE;
+    return (int)e;
+}
+
+static int enter(struct apply__walk *w, const Etcdserverpb__TxnRequest *txn)
+{
+    struct apply__level *l = stack_push(&w->levels);
+    if (l == NULL) return E_NOMEM;
+    *l = (struct apply__level){.txn = txn};
+    w->root = NULL;
+    return event(w, APPLY__ENTER);
+}
+
+int apply__walk_next(struct apply__walk *w)
+{
+    if (w->root != NULL) return enter(w, w->root);
+    ASSERT(w->levels.count > 0);
+    if (w->leaving && --w->levels.count == 0) return APPLY__END;
+    struct apply__level *l = stack_top(&w->levels);
+    const Etcdserverpb__TxnRequest *t = l->txn;
+    if (l->ops_begun == t->n_success + t->n_failure) return event(w, APPLY__LEAVE);
+    size_t i = l->ops_begun++;
+    w->op = i < t->n_success ? t->success[i] : t->failure[i - t->n_success];
+    if (w->op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN) {
+        return enter(w, w->op->request_txn);
+    }
+    return event(w, APPLY__OP);
+}
+
+/* ---- cost: a level's notes are the costs of its two branches ---- */
+
+int apply_cost_txn(const Etcdserverpb__TxnRequest *r, const struct alloc *alloc, uint64_t *out)
+{
+    struct apply__walk w;
+    apply__walk_init(&w, r, alloc);
+    int rc;
+    while ((rc = apply__walk_next(&w)) > 0) {
+        uint64_t *costs = w.level->notes;
+        if (rc == APPLY__LEAVE) {
+            uint64_t dearer = costs[0] > costs[1] ? costs[0] : costs[1];
+            if (w.parent == NULL) {
+                *out = dearer;
+            } else {
+                w.parent->notes[apply__in_failure(w.parent)] += dearer;
+            }
+        } else if (rc == APPLY__OP &&
+                   w.op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT) {
+            const Etcdserverpb__PutRequest *p = w.op->request_put;
+            costs[apply__in_failure(w.level)] += apply_cost_put(p->key.len, p->value.len);
+        }
+    }
+    apply__walk_deinit(&w);
+    return rc;
+}
+
+/* ---- encoding: protobuf-c recurses, so it gets only the messages without a txn inside ---- */
+
+enum { TXN_COMPARE = 1, TXN_SUCCESS = 2, TXN_FAILURE = 3, OP_TXN = 4 };
+enum { NOTE_BYTES, NOTE_ORDINAL };
+
+static uint32_t branch_field(const struct apply__level *l)
+{
+    return apply__in_failure(l) ? TXN_FAILURE : TXN_SUCCESS;
+}
+
+static int measure_event(const struct apply__walk *w, int e, struct stack *sizes)
+{
+    uint64_t *notes = w->level->notes;
+    if (e == APPLY__OP) {
+        notes[NOTE_BYTES] += pb_len_size(TXN_SUCCESS, pb_packed_size(&w->op->base));
+    } else if (e == APPLY__ENTER) {
+        for (size_t i = 0; i < w->level->txn->n_compare; i++) {
+            size_t bytes = pb_packed_size(&w->level->txn->compare[i]->base);
+            notes[NOTE_BYTES] += pb_len_size(TXN_COMPARE, bytes);
+        }
+        notes[NOTE_ORDINAL] = sizes->count;
+        if (stack_push(sizes) == NULL) return E_NOMEM;
+    } else {
+        *(size_t *)stack_at(sizes, notes[NOTE_ORDINAL]) = notes[NOTE_BYTES];
+        size_t op_bytes = pb_len_size(OP_TXN, notes[NOTE_BYTES]);
+        if (w->parent != NULL) w->parent->notes[NOTE_BYTES] += pb_len_size(TXN_SUCCESS, op_bytes);
+    }
+    return 0;
+}
+
+/* Fills `sizes` with the encoded size of each txn, in the order in which they begin. */
+static int measure(const Etcdserverpb__TxnRequest *r, struct stack *sizes)
+{
+    struct apply__walk w;
+    apply__walk_init(&w, r, sizes->alloc);
+    int rc;
+    while ((rc = apply__walk_next(&w)) > 0 && (rc = measure_event(&w, rc, sizes)) == 0) {}
+    apply__walk_deinit(&w);
+    return rc;
+}
+
+static int put_message(struct buf *out, uint32_t number, const ProtobufCMessage *m)
+{
+    int rc = pb_put_len(out, number, pb_packed_size(m));
+    return rc < 0 ? rc : pb_pack(m, out);
+}
+
+static int put_txn_head(const struct apply__walk *w, size_t bytes, struct buf *out)
+{
+    int rc = 0;
+    if (w->parent != NULL) {
+        rc = pb_put_len(out, branch_field(w->parent), pb_len_size(OP_TXN, bytes));
+        if (rc == 0) rc = pb_put_len(out, OP_TXN, bytes);
+    }
+    for (size_t i = 0; rc == 0 && i < w->level->txn->n_compare; i++) {
+        rc = put_message(out, TXN_COMPARE, &w->level->txn->compare[i]->base);
+    }
+    return rc;
+}
+
+static int put_txns(const Etcdserverpb__TxnRequest *r, const struct stack *sizes, struct buf *out)
+{
+    struct apply__walk w;
+    apply__walk_init(&w, r, sizes->alloc);
+    const size_t *size = stack_at(sizes, 0);
+    int rc;
+    while ((rc = apply__walk_next(&w)) > 0) {
+        if (rc == APPLY__ENTER) {
+            rc = put_txn_head(&w, *size++, out);
+        } else if (rc == APPLY__OP) {
+            rc = put_message(out, branch_field(w.level), &w.op->base);
+        }
+        if (rc < 0) break;
+    }
+    apply__walk_deinit(&w);
+    return rc;
+}
+
+int apply_txn_pack(const Etcdserverpb__TxnRequest *r, const struct alloc *alloc, struct buf *out)
+{
+    size_t first[16];
+    struct stack sizes = STACK_IN(first, alloc);
+    size_t start = out->len;
+    int rc = measure(r, &sizes);
+    if (rc == 0) rc = put_txns(r, &sizes, out);
+    if (rc == 0) ASSERT(out->len - start == *(size_t *)stack_at(&sizes, 0));
+    if (rc < 0) out->len = start;
+    stack_deinit(&sizes);
+    return rc;
+}

@@ -1,0 +1,97 @@
+/* Inside of module auth: the records that versions share. */
+#ifndef AUTH_AUTH_INT_H
+#define AUTH_AUTH_INT_H
+
+#include <stdatomic.h>
+
+#include "auth/auth.h"
+#include "base/assert.h"
+#include "base/err.h"
+
+/* The start of a user or role: one block of memory that holds the row and what is parsed from it.
+ */
+struct auth__record {
+    atomic_uint refs;
+    size_t block_bytes;
+    struct bytes name;
+    struct bytes row;
+    struct auth__record **held; /* of a user: the roles that its intervals point into */
+    size_t held_count;
+};
+
+/* The keys from `begin` up to but excluding `end`; an empty `end` is above every key. */
+struct auth__interval {
+    struct bytes begin;
+    struct bytes end;
+};
+
+/* Intervals in ascending order that neither overlap nor touch. */
+struct auth__intervals {
+    struct auth__interval *at;
+    size_t count;
+};
+
+struct auth__role {
+    struct auth__record record; /* first */
+    struct auth_role shown;
+    struct auth__interval *intervals; /* one for each permission */
+};
+
+struct auth__user {
+    struct auth__record record; /* first */
+    struct auth_user shown;
+    bool is_root;
+    struct auth__intervals rights[2]; /* by AUTH_READ and AUTH_WRITE */
+};
+
+/* Records ordered by name; the list holds a reference to each. */
+struct auth__list {
+    struct auth__record **at;
+    size_t count;
+    size_t capacity;
+};
+
+struct auth {
+    atomic_uint refs;
+    const struct alloc *alloc;
+    bool enabled;
+    uint64_t revision;
+    struct auth__list users;
+    struct auth__list roles;
+};
+
+/* ---- auth.c ---- */
+
+/* Gives a version equal to `a` that the caller may still change; NULL without memory. */
+struct auth *auth__copy(const struct auth *a);
+struct auth__record *auth__find(const struct auth__list *l, struct bytes name);
+/* Parses `row` and adds or replaces the record in a version that is not shared yet. A user's
+ * rights come from the roles that `a` has at this moment. Errors: E_NOMEM, E_CORRUPT. */
+int auth__set_user(struct auth *a, struct bytes row);
+int auth__set_role(struct auth *a, struct bytes row);
+/* Removes a record that exists. */
+void auth__remove(struct auth *a, struct auth__list *l, struct bytes name);
+
+/* ---- auth_record.c ---- */
+
+/* Give a record with one reference. Errors: E_NOMEM, E_CORRUPT. */
+int auth__role_new(const struct alloc *alloc, struct bytes row, struct auth__record **out);
+int auth__user_new(const struct auth *a, struct bytes row, struct auth__record **out);
+struct auth__record *auth__record_ref(struct auth__record *r);
+void auth__record_unref(const struct alloc *alloc, struct auth__record *r);
+/* Append the row, byte for byte as upstream writes it. Errors: as buf_put(). */
+int auth__user_put(const struct auth_user *u, struct buf *out);
+int auth__role_put(const struct auth_role *r, struct buf *out);
+
+/* ---- auth_check.c ---- */
+
+bool auth__is_open_end(struct bytes range_end);
+/* Sorts the intervals and joins those that overlap or touch. */
+void auth__merge(struct auth__intervals *s);
+
+/* ---- auth_sort.c ---- */
+
+/* Sorts by key and leaves equal keys in the order in which upstream leaves them. */
+void auth__sort_perms(struct auth_perm *perms, size_t count);
+
+#endif

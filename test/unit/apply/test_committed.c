@@ -1,0 +1,212 @@
+/* Entries that this server would not propose but that upstream can commit. */
+#include "fixture.h"
+
+#include "apply/check.h"
+#include "auth/auth.h"
+#include "pb/unpack.h"
+#include "pb/wire.h"
+
+enum { DEEP = 10000 };
+
+#define LITERAL(text) bytes_of(text, sizeof(text) - 1)
+
+static struct buf scratch(struct world *w)
+{
+    struct buf b;
+    buf_init(&b, &w->store_heap.alloc, (size_t)1 << 30);
+    return b;
+}
+
+/* Returns `value` as the field `number`, followed by `rest`. */
+static struct bytes field(struct world *w, uint32_t number, struct bytes value, struct bytes rest)
+{
+    struct buf b = scratch(w);
+    assert_int_equal(pb_put_bytes(&b, number, value), 0);
+    assert_int_equal(buf_put_bytes(&b, rest), 0);
+    struct bytes kept = arena_copy(&w->a, buf_bytes(&b));
+    buf_deinit(&b);
+    return kept;
+}
+
+static struct bytes entry_of(struct world *w, uint32_t number, struct bytes request)
+{
+    return field(w, number, request, field(w, 100, LITERAL("\x08\x01"), BYTES_EMPTY));
+}
+
+/* Returns `depth` txns inside each other; the innermost puts a key. */
+static txn_request *nest(struct world *w, int depth)
+{
+    txn_request *t = txn_new(&w->a);
+    txn_success(&w->a, t, op_put(&w->a, put_of(&w->a, "k", "deep")));
+    for (int i = 1; i < depth; i++) {
+        txn_request *outer = txn_new(&w->a);
+        txn_success(&w->a, outer, op_txn(&w->a, t));
+        t = outer;
+    }
+    return t;
+}
+
+static struct bytes packed(struct world *w, const txn_request *t)
+{
+    struct buf b = scratch(w);
+    assert_int_equal(apply_txn_pack(t, &w->heap.alloc, &b), 0);
+    struct bytes kept = arena_copy(&w->a, buf_bytes(&b));
+    buf_deinit(&b);
+    return kept;
+}
+
+static void test_a_txn_of_any_depth_is_applied(void **state)
+{
+    struct world w;
+    world_open(&w);
+    w.budget = 100;
+    assert_int_equal(feed_bytes(&w, entry_of(&w, 6, packed(&w, nest(&w, DEEP)))), APPLY_DONE);
+    assert_int_equal(w.out.result->error, 0);
+    assert_int_equal(w.out.result->op_count, DEEP + 1);
+    assert_int_equal(mvcc_revision(w.m), 2);
+    world_close(&w);
+}
+
+static void test_the_depth_of_a_request_follows_the_op_limit(void **state)
+{
+    struct world w;
+    world_open(&w);
+    const txn_request *t = nest(&w, DEEP);
+    uint64_t cost = 0;
+    assert_int_equal(apply_check_txn(t, DEEP, &w.heap.alloc), 0);
+    assert_int_equal(apply_check_txn(t, DEEP - 1, &w.heap.alloc), E_TOO_MANY_OPS);
+    assert_int_equal(apply_cost_txn(t, &w.heap.alloc, &cost), 0);
+    assert_int_equal(cost, apply_cost_put(1, 4));
+    world_close(&w);
+}
+
+/* Upstream 3.7 panics on an entry that is nested more than 10,000 messages deep. */
+static void test_a_request_is_no_deeper_than_upstream_decodes(void **state)
+{
+    struct world w;
+    world_open(&w);
+    const struct pb_unpack_opts opts = {.bounds = &pb_bounds_txn};
+    const ProtobufCMessageDescriptor *d = &etcdserverpb__txn_request__descriptor;
+    ProtobufCMessage *m = NULL;
+    assert_int_equal(pb_unpack_opts(d, packed(&w, nest(&w, 4999)), &opts, &w.a, &m, NULL), 0);
+    assert_int_equal(pb_unpack_opts(d, packed(&w, nest(&w, 5000)), &opts, &w.a, &m, NULL),
+                     E_TOOBIG);
+    world_close(&w);
+}
+
+static void test_a_txn_is_encoded_as_protobuf_c_encodes_it(void **state)
+{
+    struct world w;
+    world_open(&w);
+    txn_request *t = nest(&w, 30);
+    txn_compare(&w.a, t, compare_new(&w.a, "a", "z"));
+    txn_success(&w.a, t, op_delete(&w.a, delete_of(&w.a, "a", "")));
+    txn_failure(&w.a, t, op_txn(&w.a, txn_new(&w.a)));
+    txn_failure(&w.a, t, op_range(&w.a, range_of(&w.a, "a", "0")));
+    txn_failure(&w.a, t, op_txn(&w.a, nest(&w, 3)));
+    struct buf want = scratch(&w);
+    assert_int_equal(pb_pack(&t->base, &want), 0);
+    assert_true(bytes_eq(packed(&w, t), buf_bytes(&want)));
+    buf_deinit(&want);
+    world_close(&w);
+}
+
+static void test_an_explicitly_empty_range_end_is_not_proposed(void **state)
+{
+    struct world w;
+    world_open(&w);
+    ProtobufCMessage *m = NULL;
+    struct bytes sent =
+        field(&w, 2, field(&w, 3, LITERAL("\x0a\x01k\x12\x00"), BYTES_EMPTY), BYTES_EMPTY);
+    struct bytes want = field(&w, 2, field(&w, 3, LITERAL("\x0a\x01k"), BYTES_EMPTY), BYTES_EMPTY);
+    assert_int_equal(pb_unpack(&etcdserverpb__txn_request__descriptor, sent, &w.a, &m, NULL), 0);
+    assert_true(bytes_eq(packed(&w, (txn_request *)m), want));
+    world_close(&w);
+}
+
+static void test_names_may_hold_any_bytes(void **state)
+{
+    const struct bytes names[] = {LITERAL("a"), LITERAL("a\0b"), LITERAL("\0"), LITERAL("\xff")};
+    struct world w;
+    world_open(&w);
+    for (size_t i = 0; i < 4; i++) {
+        struct bytes role_add = entry_of(&w, 1200, field(&w, 1, names[i], BYTES_EMPTY));
+        assert_int_equal(feed_bytes(&w, role_add), APPLY_DONE);
+        assert_int_equal(w.out.result->error, 0);
+        assert_non_null(auth_role_find(apply_auth(w.apply), names[i]));
+    }
+    world_commit(&w);
+    size_t at;
+    assert_true(store_find(&w.store, TABLE_AUTH_ROLES, names[1], &at));
+    world_close(&w);
+}
+
+static void count_warning(void *arg, const struct log_event *e)
+{
+    *(int *)arg += e->level == LOG_WARN && strstr(e->msg, "HashKV") != NULL;
+}
+
+static void test_a_put_inside_a_deleted_from_key_range_is_kept_and_logged(void **state)
+{
+    int warnings = 0;
+    struct world w;
+    world_init(&w);
+    w.log = &(struct log){.emit = count_warning, .arg = &warnings};
+    assert_int_equal(world_start(&w), 0);
+    for (int keep_value = 0; keep_value < 2; keep_value++) {
+        put(&w, "k", "old");
+        Etcdserverpb__PutRequest *p = put_of(&w.a, "k", keep_value ? "" : "new");
+        p->ignore_value = keep_value;
+        txn_request *t = txn_new(&w.a);
+        txn_success(&w.a, t, op_delete(&w.a, delete_of(&w.a, "b", "0")));
+        txn_success(&w.a, t, op_put(&w.a, p));
+        txn_success(&w.a, t, op_range(&w.a, range_of(&w.a, "k", "")));
+        assert_int_equal(feed_txn(&w, t), APPLY_DONE);
+        assert_span(row_of(w.out.result, 3, 0).value, keep_value ? "" : "new");
+        assert_int_equal(row_of(w.out.result, 3, 0).version, 1);
+        assert_int_equal(warnings, keep_value + 1);
+    }
+    txn_request *below = txn_new(&w.a);
+    txn_success(&w.a, below, op_delete(&w.a, delete_of(&w.a, "b", "0")));
+    txn_success(&w.a, below, op_put(&w.a, put_of(&w.a, "a", "")));
+    assert_int_equal(feed_txn(&w, below), APPLY_DONE);
+    assert_int_equal(warnings, 2);
+    world_close(&w);
+}
+
+static struct bytes v2_put(struct world *w, const char *path)
+{
+    return field(w, 2, bytes_str("PUT"), field(w, 3, bytes_str(path), LITERAL("\x08\x01")));
+}
+
+static void test_v2_requests_of_old_logs(void **state)
+{
+    struct world w;
+    world_init(&w);
+    w.consistent = 2;
+    assert_int_equal(world_start(&w), 0);
+    assert_int_equal(feed_bytes(&w, v2_put(&w, "/0/version")), APPLY_DONE);
+    assert_int_equal(feed_bytes(&w, v2_put(&w, "/1/key")), APPLY_DONE);
+    assert_true(w.out.replayed);
+    assert_int_equal(feed_bytes(&w, v2_put(&w, "/0/members/a1/attributes")), APPLY_DONE);
+    assert_int_equal(feed_bytes(&w, entry_of(&w, 2, v2_put(&w, "/0/version"))), APPLY_DONE);
+    assert_int_equal(mvcc_applied_index(w.m), 4);
+    assert_int_equal(mvcc_revision(w.m), 1);
+    assert_int_equal(feed_bytes(&w, v2_put(&w, "/1/key")), APPLY_FATAL);
+    world_close(&w);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_a_txn_of_any_depth_is_applied),
+        cmocka_unit_test(test_the_depth_of_a_request_follows_the_op_limit),
+        cmocka_unit_test(test_a_request_is_no_deeper_than_upstream_decodes),
+        cmocka_unit_test(test_a_txn_is_encoded_as_protobuf_c_encodes_it),
+        cmocka_unit_test(test_an_explicitly_empty_range_end_is_not_proposed),
+        cmocka_unit_test(test_names_may_hold_any_bytes),
+        cmocka_unit_test(test_a_put_inside_a_deleted_from_key_range_is_kept_and_logged),
+        cmocka_unit_test(test_v2_requests_of_old_logs),
+    };
+    return cmocka_run_group_tests_name("apply committed", tests, NULL, NULL);
+}
