@@ -1,0 +1,1 @@
+cluster_LONG_NEEDS = asan-server tsan-server failpoints-server

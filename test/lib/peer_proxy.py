@@ -1,0 +1,151 @@
+"""Network partitions without root: a TCP proxy in front of each member's peer port.
+
+The proxy finds out which member dialled by looking its socket up in /proc, so it needs to know
+nothing of HTTP or TLS. While a direction is blocked its bytes wait, as in a TCP connection whose
+packets are lost, and they arrive late when the partition ends.
+"""
+import asyncio
+import contextlib
+import os
+import socket
+import struct
+import threading
+
+READ_BYTES = 256 * 1024
+RESET_ON_CLOSE = struct.pack("ii", 1, 0)
+
+
+def socket_name(local_port, remote_port):
+    """Returns how /proc/PID/fd names the loopback socket with these ports, or None."""
+    ends = (f":{local_port:04X}", f":{remote_port:04X}")
+    with open("/proc/net/tcp") as table:
+        for line in table:
+            fields = line.split()
+            if (fields[1][-5:], fields[2][-5:]) == ends and fields[9] != "0":
+                return f"socket:[{fields[9]}]"
+    return None
+
+
+def holds(pid, name):
+    try:
+        descriptors = os.listdir(f"/proc/{pid}/fd")
+    except OSError:
+        return False
+    for descriptor in descriptors:
+        with contextlib.suppress(OSError):
+            if os.readlink(f"/proc/{pid}/fd/{descriptor}") == name:
+                return True
+    return False
+
+
+class Network:
+    """The proxies of one cluster, on a thread of their own. Methods are for the test's thread."""
+
+    def __init__(self):
+        self.loop = asyncio.new_event_loop()
+        self.thread = threading.Thread(target=self.loop.run_forever, daemon=True)
+        self.thread.start()
+        self.listeners = {}  # member -> socket
+        self.blocked = set()  # (sender, receiver)
+        self.waiters = []
+        self.connections = {}  # task -> (dialler, target)
+
+    def call(self, coroutine):
+        return asyncio.run_coroutine_threadsafe(coroutine, self.loop).result()
+
+    def listen(self, member):
+        """Forwards member.advertised_port to member.peer_port."""
+        self.call(self._listen(member))
+
+    def refuse(self, member):
+        """Refuses new connections, as the host of a dead process does."""
+        self.call(self._refuse(member))
+
+    def block(self, pairs):
+        """Blocks exactly these (sender, receiver) directions."""
+        self.call(self._block(set(pairs)))
+
+    def reset(self, member):
+        """Resets every connection from or to the member; bytes that wait are lost."""
+        tasks = [task for task, ends in self.connections.copy().items() if member in ends]
+        self.call(self._cancel(tasks))
+
+    def close(self):
+        for member in list(self.listeners):
+            self.refuse(member)
+        self.call(self._cancel(list(self.connections)))
+        self.loop.call_soon_threadsafe(self.loop.stop)
+        self.thread.join()
+        self.loop.close()
+
+    async def _listen(self, member):
+        if member not in self.listeners:
+            listener = socket.create_server(("127.0.0.1", member.advertised_port), backlog=512)
+            listener.setblocking(False)
+            self.listeners[member] = listener
+            self.loop.add_reader(listener, self._accept, member)
+
+    async def _refuse(self, member):
+        listener = self.listeners.pop(member, None)
+        if listener is not None:
+            self.loop.remove_reader(listener)
+            listener.close()
+
+    async def _block(self, pairs):
+        self.blocked = pairs
+        waiters, self.waiters = self.waiters, []
+        for waiter in waiters:
+            waiter.set()
+
+    async def _cancel(self, tasks):
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+    def _accept(self, target):
+        try:
+            near, (_, port) = self.listeners[target].accept()
+        except OSError:
+            return
+        name = socket_name(port, target.advertised_port)
+        dialler = next((m for m in self.listeners if m.child and holds(m.child.pid, name)), None)
+        if dialler is None:  # it has closed the connection already, or is not a member
+            near.close()
+            return
+        task = self.loop.create_task(self._serve(near, dialler, target))
+        self.connections[task] = (dialler, target)
+        task.add_done_callback(self.connections.pop)
+
+    async def _passable(self, sender, receiver):
+        while (sender, receiver) in self.blocked:
+            self.waiters.append(asyncio.Event())
+            await self.waiters[-1].wait()
+
+    async def _copy(self, source, sink, sender, receiver):
+        while True:
+            try:
+                data = await self.loop.sock_recv(source, READ_BYTES)
+            except OSError:
+                await self._passable(sender, receiver)
+                raise
+            await self._passable(sender, receiver)
+            if not data:
+                sink.shutdown(socket.SHUT_WR)
+                return
+            await self.loop.sock_sendall(sink, data)
+
+    async def _serve(self, near, dialler, target):
+        copies = []
+        with near, socket.socket() as far:
+            try:
+                for end in (near, far):
+                    end.setblocking(False)
+                    end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                await self.loop.sock_connect(far, ("127.0.0.1", target.peer_port))
+                copies = [self.loop.create_task(self._copy(near, far, dialler, target)),
+                          self.loop.create_task(self._copy(far, near, target, dialler))]
+                await asyncio.gather(*copies)
+            except (OSError, asyncio.CancelledError):
+                await self._cancel(copies)
+                for end in (near, far):
+                    end.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, RESET_ON_CLOSE)
