@@ -1,0 +1,5 @@
+# `make docs` builds the man pages, so this suite runs as `make docs-check`.
+OWN_TARGET += docs
+.PHONY: docs-check
+docs-check: all
+	@$(RUN) $(call job,docs)
