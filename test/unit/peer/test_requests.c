@@ -78,7 +78,7 @@ static const struct refusal {
      "",
      {BODY("\0\0\0\0\4\0\0\1")},
      400,
-     "failed to decode raft message (larger than its limit)\n"},
+     "failed to decode raft message (size limit exceeded)\n"},
     {"POST",
      "/raft/snapshot",
      "A",
