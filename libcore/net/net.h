@@ -15,6 +15,7 @@
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "base/errmsg.h"
+#include "base/log.h"
 #include "base/rcbuf.h"
 #include "os/loop.h"
 #include "os/sock.h"
@@ -24,7 +25,9 @@ enum {
     NET_READ_BYTES = 256 * 1024,   /* read at once, so that large messages arrive in few calls */
     NET_QUEUE_BYTES_MAX = 1 << 30, /* per connection; protocols stop far below this */
     NET_KEEPALIVE_S = 30,          /* idle time before a TCP keepalive probe, and between probes */
-    NET_DIAL_TIMEOUT_MS = 20 * 1000
+    NET_DIAL_TIMEOUT_MS = 20 * 1000,
+    NET_HANDSHAKE_TIMEOUT_MS = 10 * 1000,
+    NET_HANDSHAKES_MAX = 1024 /* in progress per loop; then the oldest is dropped */
 };
 
 struct net;         /* what the connections of one loop share */
@@ -35,8 +38,13 @@ struct tls_context; /* certificates and rules: tls/tls.h; may be shared between 
  * Errors: E_NOMEM. */
 int net_new(struct loop *loop, const struct alloc *alloc, struct net **out);
 
-/* Frees `n` after all its connections were closed; its loop must not run again. NULL is allowed. */
+/* Frees `n` after all its connections were closed, and before its loop, which must not run again.
+ * NULL is allowed. */
 void net_free(struct net *n);
+
+/* Has accepted connections that are refused over TLS logged as `message`, with the reason, at a
+ * limited rate. Borrows both arguments for the life of `n`. */
+void net_log_refusals(struct net *n, const struct log *log, const char *message);
 
 /* --- addresses -------------------------------------------------------------------------------- */
 

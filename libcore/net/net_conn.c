@@ -33,6 +33,13 @@ int net__fail(struct net_conn *c, int rc, const char *why)
     return rc;
 }
 
+static void forget_failure(struct net_conn *c)
+{
+    if (c->why != NULL) alloc_free(c->net->alloc, c->why, strlen(c->why) + 1);
+    c->why = NULL;
+    c->error = 0;
+}
+
 static bool wants_input(const struct net_conn *c)
 {
     return c->state == NET_OPEN && c->reading && !c->eof;
@@ -41,15 +48,17 @@ static bool wants_input(const struct net_conn *c)
 void net__arm(struct net_conn *c)
 {
     if (c->watch == NULL) return;
-    loop_watch_set(c->watch,
-                   (wants_input(c) ? LOOP_READABLE : 0U) | (c->blocked ? LOOP_WRITABLE : 0U));
+    bool reads = wants_input(c) || net__handshake_wants_input(c);
+    loop_watch_set(c->watch, (reads ? LOOP_READABLE : 0U) | (c->blocked ? LOOP_WRITABLE : 0U));
 }
 
 /* Releases the socket and the queue; the handle stays. */
 static void end(struct net_conn *c)
 {
+    if (c->tls != NULL) net__tls_shutdown(c);
     c->state = NET_ENDED;
     net__dial_free(c);
+    net__handshake_free(c);
     loop_watch_close(c->watch);
     sock_close(c->fd);
     c->watch = NULL;
@@ -61,44 +70,60 @@ static void end(struct net_conn *c)
 static void conn_free(struct net_conn *c)
 {
     struct net *n = c->net;
-    if (c->why != NULL) alloc_free(n->alloc, c->why, strlen(c->why) + 1);
+    net__tls_free(c);
+    forget_failure(c);
     alloc_free(n->alloc, c, sizeof *c);
     n->conn_count--;
 }
 
 /* --- events ----------------------------------------------------------------------------------- */
 
-static void end_input(struct net_conn *c, int rc)
+static void end_input(struct net_conn *c, int rc, const char *why)
 {
     c->eof = true;
     if (rc == E_EOF && c->handler->eof != NULL && c->error == 0) {
         c->handler->eof(c->arg);
-    } else {
-        (void)net__fail(c, rc, NULL);
+        return;
     }
+    if (rc == E_PROTO) forget_failure(c); /* an alert explains more than the reset after it */
+    (void)net__fail(c, rc, rc == E_PROTO ? why : NULL);
+}
+
+static void deliver(struct net_conn *c, struct bytes data)
+{
+    bool first = !c->has_input;
+    c->has_input = true;
+    if (first && c->accepted && c->tls == NULL && net__refuse_if_tls(c, data)) {
+        c->eof = true;
+        return;
+    }
+    c->handler->received(c->arg, data);
 }
 
 static void read_input(struct net_conn *c)
 {
     uint8_t *buffer = c->net->read_buffer;
-    for (int i = 0; i < READS_PER_EVENT && wants_input(c); i++) {
+    bool more = true;
+    for (int i = 0; i < READS_PER_EVENT && more && wants_input(c); i++) {
+        struct errmsg em;
         size_t got = 0;
-        int rc = sock_read(c->fd, buffer, NET_READ_BYTES, &got);
+        int rc = c->tls != NULL ? net__tls_read(c, &got, &more, &em)
+                                : sock_read(c->fd, buffer, NET_READ_BYTES, &got);
         if (rc == E_AGAIN) return;
-        if (rc < 0) {
-            end_input(c, rc);
-            return;
-        }
-        c->handler->received(c->arg, bytes_of(buffer, got));
-        if (got < NET_READ_BYTES) return;
+        if (c->tls == NULL) more = got == NET_READ_BYTES;
+        /* A session that has failed must not be written to by the handler. */
+        if (rc == E_PROTO) end_input(c, rc, em.text);
+        if (got > 0) deliver(c, bytes_of(buffer, got));
+        if (rc < 0 && rc != E_PROTO && c->state == NET_OPEN) end_input(c, rc, NULL);
     }
 }
 
 static void write_output(struct net_conn *c)
 {
-    if (c->state != NET_OPEN || c->error != 0 || net_queued(c) == 0) return;
+    if (c->fd < 0 || c->error != 0 || net_queued(c) == 0) return;
     net__flush(c);
-    if (c->error == 0 && !c->blocked && c->handler->drained != NULL) c->handler->drained(c->arg);
+    if (c->state == NET_OPEN && c->error == 0 && !c->blocked && c->handler->drained != NULL)
+        c->handler->drained(c->arg);
 }
 
 static const char *failure_text(const struct net_conn *c)
@@ -127,7 +152,10 @@ static void serve(struct net_conn *c, unsigned events)
         c->state = NET_OPEN;
         if (c->handler->opened != NULL) c->handler->opened(c->arg);
     }
-    if ((events & LOOP_READABLE) != 0 && c->error == 0) read_input(c);
+    if ((events & LOOP_READABLE) != 0 && c->error == 0) {
+        net__handshake_input(c);
+        read_input(c);
+    }
     if ((events & LOOP_WRITABLE) != 0) write_output(c);
     if (c->error != 0 && c->state != NET_ENDED) report_failure(c);
     c->in_event = false;
@@ -177,6 +205,10 @@ int net__attach(struct net_conn *c, int fd)
     c->fd = fd;
     int rc = loop_watch_open(c->net->loop, fd, on_event, c, &c->watch);
     if (rc < 0) return rc;
+    if (c->handshake != NULL) {
+        net__handshake_begin(c);
+        return 0;
+    }
     c->state = NET_STARTING;
     net__schedule(c);
     return 0;
@@ -185,13 +217,16 @@ int net__attach(struct net_conn *c, int fd)
 int net_accept(struct net *n, int fd, const struct net_accept_opts *opts,
                const struct net_handler *handler, void *arg, struct net_conn **out)
 {
-    ASSERT(opts == NULL || opts->tls == NULL);
     struct net_conn *c = net__conn_new(n, handler, arg);
-    if (c == NULL) {
+    int rc = c == NULL ? E_NOMEM : 0;
+    if (rc == 0 && opts != NULL && opts->tls != NULL)
+        rc = net__handshake_new(c, opts->tls, BYTES_EMPTY, opts->plain_too);
+    if (rc < 0) {
         sock_close(fd);
-        return E_NOMEM;
+    } else {
+        c->accepted = true;
+        rc = net__attach(c, fd);
     }
-    int rc = net__attach(c, fd);
     if (rc < 0) {
         net_close(c);
         return rc;
@@ -231,12 +266,13 @@ void net_remote_text(const struct net_conn *c, char out[SOCK_TEXT_BYTES_MAX])
 
 bool net_is_tls(const struct net_conn *c)
 {
-    return false;
+    return c->tls != NULL;
 }
 
 struct bytes net_common_name(const struct net_conn *c)
 {
-    return BYTES_EMPTY;
+    bool has_session = c->tls != NULL && c->tls->session != NULL;
+    return has_session ? tls_session_common_name(c->tls->session) : BYTES_EMPTY;
 }
 
 /* --- the loop's state ------------------------------------------------------------------------- */
@@ -248,7 +284,7 @@ int net_new(struct loop *loop, const struct alloc *alloc, struct net **out)
     *n = (struct net){.loop = loop, .alloc = alloc, .round_end.run = on_round_end};
     list_init(&n->due);
     n->read_buffer = alloc_new(alloc, NET_READ_BYTES);
-    if (n->read_buffer == NULL) {
+    if (n->read_buffer == NULL || net__handshakes_init(n) < 0) {
         net_free(n);
         return E_NOMEM;
     }
@@ -260,6 +296,9 @@ void net_free(struct net *n)
 {
     if (n == NULL) return;
     ASSERT(n->conn_count == 0);
+    net__handshakes_deinit(n);
+    buf_deinit(&n->tls_output);
+    alloc_free(n->alloc, n->tls_scratch, NET_READ_BYTES);
     alloc_free(n->alloc, n->read_buffer, NET_READ_BYTES);
     alloc_free(n->alloc, n, sizeof *n);
 }

@@ -177,6 +177,17 @@ static void start(struct net_dial *d, uint64_t timeout_ms)
     give_up(d);
 }
 
+/* The name that the server's certificate must have. As in upstream, that of a unix socket is its
+ * file's name without a port. */
+static struct bytes host_of(const struct net_address *a)
+{
+    const char *slash = a->unix_socket ? strrchr(a->place, '/') : NULL;
+    struct bytes host = bytes_str(slash != NULL ? slash + 1 : a->place);
+    struct bytes port;
+    (void)sock_split_host_port(host, &host, &port, NULL);
+    return host;
+}
+
 int net_dial(struct net *n, const struct net_dial_opts *opts, const struct net_handler *handler,
              void *arg, struct net_conn **out)
 {
@@ -189,12 +200,15 @@ int net_dial(struct net *n, const struct net_dial_opts *opts, const struct net_h
         d->found.address = *opts->address;
         c->dial = d;
     }
-    if (d == NULL || loop_timer_open(n->loop, on_timeout, d, &d->timer) < 0) {
+    int rc = d == NULL ? E_NOMEM : loop_timer_open(n->loop, on_timeout, d, &d->timer);
+    if (rc == 0 && opts->address->tls && opts->tls != NULL)
+        rc = net__handshake_new(c, opts->tls, host_of(opts->address), false);
+    if (rc < 0) {
         net_close(c);
         return E_NOMEM;
     }
     *out = c;
-    if (opts->address->tls) {
+    if (opts->address->tls && opts->tls == NULL) {
         (void)net__fail(c, E_PROTO, "the address needs TLS, which is not configured");
         return 0;
     }

@@ -2,8 +2,33 @@
 #ifndef NET_NET_INT_H
 #define NET_NET_INT_H
 
+#include "base/buf.h"
 #include "base/list.h"
 #include "net/net.h"
+#include "tls/session.h"
+
+enum { NET_TLS_FIRST_BYTE = 22 }; /* the type of a handshake record */
+
+/* The TLS handshakes of one loop. */
+struct net_handshakes {
+    struct list all;   /* oldest first, which is the order of their deadlines */
+    struct list ready; /* have input and wait for their step */
+    size_t count, count_max;
+    uint64_t timeout_ms;
+    struct loop_timer *deadline;
+    struct task turn;
+    struct loop_timer *pause;
+    bool turn_pending;    /* `turn` is posted, or `pause` runs */
+    int64_t credit_ns;    /* time that steps may take now */
+    uint64_t credited_ns; /* when the credit was last updated */
+};
+
+struct net_refusals {
+    const struct log *log;
+    const char *message;
+    uint64_t paid_until_ns; /* every line moves this on by one interval */
+    uint64_t suppressed;    /* since the last line */
+};
 
 struct net {
     struct loop *loop;
@@ -12,7 +37,11 @@ struct net {
     struct task round_end;
     bool round_end_posted;
     size_t conn_count;
-    uint8_t *read_buffer; /* NET_READ_BYTES */
+    uint8_t *read_buffer;  /* NET_READ_BYTES */
+    uint8_t *tls_scratch;  /* NET_READ_BYTES, from the first TLS connection on */
+    struct buf tls_output; /* records of the session being called; empty in between */
+    struct net_handshakes handshakes;
+    struct net_refusals refusals;
 };
 
 /* Bytes that wait for the socket, as a list of copied or shared pieces. */
@@ -21,8 +50,17 @@ struct net_queue {
     size_t bytes;
 };
 
+struct net_tls {
+    struct tls_context *context;
+    struct tls_session *session; /* from the first step of the handshake on */
+    struct net_queue sealed;     /* records that the socket has not taken yet */
+    struct bytes input;          /* records that are being decrypted */
+    int read_error;              /* of the socket, during the handshake */
+};
+
 enum net_state {
-    NET_DIALING,  /* resolving or connecting */
+    NET_DIALING, /* resolving or connecting */
+    NET_HANDSHAKING,
     NET_STARTING, /* the socket is connected; opened() is still to come */
     NET_OPEN,
     NET_ENDED /* closed() was called, or net_close() */
@@ -36,22 +74,27 @@ struct net_conn {
     enum net_state state;
     int fd;
     struct loop_watch *watch;
-    struct net_dial *dial; /* while NET_DIALING */
+    struct net_dial *dial;           /* while NET_DIALING */
+    struct net_handshake *handshake; /* until the TLS handshake has ended */
+    struct net_tls *tls;             /* NULL: plain text */
     struct net_queue queue;
-    int error;     /* the first failure, which closed() reports */
-    char *why;     /* its message, or NULL for the error's own text */
-    bool reading;  /* the owner wants received() */
-    bool eof;      /* the input has ended */
-    bool blocked;  /* output waits for the socket to become writable */
-    bool in_event; /* net_close() must leave the memory to net__leave() */
-    bool released; /* net_close() was called during the event */
+    int error;      /* the first failure, which closed() reports */
+    char *why;      /* its message, or NULL for the error's own text */
+    bool accepted;  /* not dialled */
+    bool has_input; /* something has been received */
+    bool reading;   /* the owner wants received() */
+    bool eof;       /* the input has ended */
+    bool blocked;   /* output waits for the socket to become writable */
+    bool in_event;  /* net_close() must leave the memory to net__leave() */
+    bool released;  /* net_close() was called during the event */
 };
 
 /* net_conn.c */
 
 /* Gives a connection without a socket, or NULL. */
 struct net_conn *net__conn_new(struct net *n, const struct net_handler *handler, void *arg);
-/* Takes the connected socket `fd`, also on error, and schedules opened(). */
+/* Takes the connected socket `fd`, also on error, and starts the handshake or schedules
+ * opened(). */
 int net__attach(struct net_conn *c, int fd);
 /* Has the connection served at the end of the round. */
 void net__schedule(struct net_conn *c);
@@ -64,6 +107,51 @@ void net__arm(struct net_conn *c);
 
 /* Writes queued bytes, a bounded amount, and sets `blocked` if some remain. */
 void net__flush(struct net_conn *c);
+
+/* Hands parts to the socket as they are and returns how many bytes it took. */
+size_t net__transmit(struct net_conn *c, const struct bytes *parts, size_t count);
+
+/* net_tls.c */
+
+/* Makes `c` a TLS connection. Errors: E_NOMEM. */
+int net__tls_new(struct net_conn *c, struct tls_context *context);
+/* Creates the session. Errors: those of tls_session_new(). */
+int net__tls_start(struct net_conn *c, const char *host, struct errmsg *em);
+/* Sends the closing notice if the connection is healthy and idle. */
+void net__tls_shutdown(struct net_conn *c);
+void net__tls_free(struct net_conn *c);
+/* Sends or queues the records that the last call of the session has produced. */
+void net__tls_transmit(struct net_conn *c);
+/* Reads once and decrypts into the net's read buffer. `*got` starts at 0 and may grow even if an
+ * error is returned; `*more` tells that the socket may hold more. Errors: those of sock_read();
+ * E_PROTO, with `em`. */
+int net__tls_read(struct net_conn *c, size_t *got, bool *more, struct errmsg *em);
+/* Encrypts and transmits the first bytes of the parts; returns how many. */
+size_t net__tls_write(struct net_conn *c, const struct bytes *parts, size_t count);
+
+/* net_handshake.c */
+
+int net__handshakes_init(struct net *n);
+void net__handshakes_deinit(struct net *n);
+/* Prepares TLS for a connection without a socket; `host` is the server's, when dialling.
+ * Errors: E_NOMEM. */
+int net__handshake_new(struct net_conn *c, struct tls_context *context, struct bytes host,
+                       bool plain_too);
+/* Starts the handshake on the connected socket. */
+void net__handshake_begin(struct net_conn *c);
+bool net__handshake_wants_input(const struct net_conn *c);
+/* The socket is readable. */
+void net__handshake_input(struct net_conn *c);
+void net__handshake_free(struct net_conn *c);
+
+/* net_refuse.c */
+
+/* Logs why an accepted connection is refused. */
+void net__refuse(struct net_conn *c, const char *remote, int rc, const char *why);
+/* Writes an HTTP/1.0 error with `hint`, in plain text, to a client that is being refused. */
+void net__send_hint(struct net_conn *c, const char *hint);
+/* Refuses a plain connection whose `first` bytes are TLS; returns whether it did. */
+bool net__refuse_if_tls(struct net_conn *c, struct bytes first);
 
 /* net_dial.c */
 

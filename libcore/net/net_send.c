@@ -10,8 +10,7 @@ static bool has_failed(const struct net_conn *c)
     return c->error != 0 || c->state == NET_ENDED;
 }
 
-/* Hands parts to the socket and returns how many bytes it took. */
-static size_t transmit(struct net_conn *c, const struct bytes *parts, size_t count)
+size_t net__transmit(struct net_conn *c, const struct bytes *parts, size_t count)
 {
     size_t done = 0;
     int rc = count == 1 ? sock_write(c->fd, parts[0], &done)
@@ -20,17 +19,37 @@ static size_t transmit(struct net_conn *c, const struct bytes *parts, size_t cou
     return done;
 }
 
-void net__flush(struct net_conn *c)
+static size_t sealed_bytes(const struct net_conn *c)
+{
+    return c->tls != NULL ? c->tls->sealed.bytes : 0;
+}
+
+/* Sends plain text, through TLS if the connection has it; returns how many bytes were taken. */
+static size_t write_plain(struct net_conn *c, const struct bytes *parts, size_t count)
+{
+    if (c->tls == NULL) return net__transmit(c, parts, count);
+    return sealed_bytes(c) > 0 ? 0 : net__tls_write(c, parts, count);
+}
+
+static void flush_queue(struct net_conn *c, struct net_queue *q,
+                        size_t (*write)(struct net_conn *, const struct bytes *, size_t))
 {
     struct bytes parts[SOCK_PARTS_MAX];
     size_t written = 0;
-    while (c->queue.bytes > 0 && written < TURN_BYTES_MAX && !has_failed(c)) {
-        size_t done = transmit(c, parts, net__queue_peek(&c->queue, parts));
+    while (q->bytes > 0 && written < TURN_BYTES_MAX && !has_failed(c)) {
+        size_t done = write(c, parts, net__queue_peek(q, parts));
         if (done == 0) break;
-        net__queue_drop(&c->queue, c->net->alloc, done);
+        net__queue_drop(q, c->net->alloc, done);
         written += done;
     }
-    c->blocked = net_queued(c) > 0;
+}
+
+void net__flush(struct net_conn *c)
+{
+    bool open = c->state == NET_OPEN;
+    if (c->tls != NULL) flush_queue(c, &c->tls->sealed, net__transmit);
+    if (open) flush_queue(c, &c->queue, write_plain);
+    c->blocked = (open ? net_queued(c) : sealed_bytes(c)) > 0;
 }
 
 int net_send_shared(struct net_conn *c, struct rcbuf *owner, struct bytes data)
@@ -51,16 +70,18 @@ int net_write(struct net_conn *c, struct bytes data)
 {
     if (has_failed(c)) return E_CLOSED;
     if (c->state != NET_OPEN || net_queued(c) > 0) return net_send(c, data);
-    if (data.len == 0) return 0;
-    size_t done = transmit(c, &data, 1);
-    if (has_failed(c)) return E_CLOSED;
-    if (done == data.len) return 0;
+    for (size_t done = 1; data.len > 0 && done > 0;) {
+        done = write_plain(c, &data, 1);
+        if (has_failed(c)) return E_CLOSED;
+        data = bytes_of(data.data + done, data.len - done);
+    }
+    if (data.len == 0 && sealed_bytes(c) == 0) return 0;
     c->blocked = true;
     net__arm(c);
-    return net_send(c, bytes_of(data.data + done, data.len - done));
+    return net_send(c, data);
 }
 
 size_t net_queued(const struct net_conn *c)
 {
-    return c->queue.bytes;
+    return c->queue.bytes + sealed_bytes(c);
 }

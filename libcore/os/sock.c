@@ -253,6 +253,13 @@ int sock_read(int fd, void *data, size_t len, size_t *done)
     return 0;
 }
 
+int sock_peek(int fd, uint8_t *byte)
+{
+    ssize_t n = recv(fd, byte, 1, MSG_PEEK);
+    if (n < 0) return errno == EINTR ? E_AGAIN : err_from_errno(errno);
+    return n == 0 ? E_EOF : 0;
+}
+
 int sock_write(int fd, struct bytes data, size_t *done)
 {
     ssize_t n = -1;

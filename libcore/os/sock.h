@@ -73,6 +73,8 @@ int sock_connect_finish(int fd, const struct sock_addr *addr, struct errmsg *em)
  * E_IO. */
 int sock_read(int fd, void *data, size_t len, size_t *done);
 int sock_write(int fd, struct bytes data, size_t *done);
+/* Reads the next byte without consuming it; results as sock_read(). */
+int sock_peek(int fd, uint8_t *byte);
 /* Writes `count` <= SOCK_PARTS_MAX parts in one system call; results as sock_write(). */
 int sock_write_parts(int fd, const struct bytes *parts, size_t count, size_t *done);
 
@@ -84,6 +86,14 @@ void sock_keepalive(int fd, unsigned idle_s, unsigned interval_s);
 void sock_local_text(int fd, char out[SOCK_TEXT_BYTES_MAX]);
 void sock_peer_text(int fd, char out[SOCK_TEXT_BYTES_MAX]);
 void sock_addr_text(const struct sock_addr *a, char out[SOCK_TEXT_BYTES_MAX]);
+/* Writes the IP address alone, without port or zone; "" for a unix socket. */
+void sock_addr_ip_text(const struct sock_addr *a, char out[SOCK_TEXT_BYTES_MAX]);
+
+/* Gets the address that a socket is connected to. Errors: E_CLOSED. */
+int sock_peer_addr(int fd, struct sock_addr *out);
+
+/* Looks up the name of an IP address. Blocks (DNS). Errors: E_NOTFOUND. */
+int sock_reverse_name(const char *ip, char *out, size_t cap);
 
 void sock_close(int fd);
 

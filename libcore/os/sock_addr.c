@@ -172,6 +172,17 @@ bool sock_needs_lookup(const char *host_port)
     return inet_pton(AF_INET, text, &ip) != 1 && inet_pton(AF_INET6, text, &ip) != 1;
 }
 
+int sock_reverse_name(const char *ip, char *out, size_t cap)
+{
+    const struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICHOST};
+    struct addrinfo *list = NULL;
+    if (getaddrinfo(ip, NULL, &hints, &list) != 0) return E_NOTFOUND;
+    int gai_rc =
+        getnameinfo(list->ai_addr, list->ai_addrlen, out, (socklen_t)cap, NULL, 0, NI_NAMEREQD);
+    freeaddrinfo(list);
+    return gai_rc == 0 ? 0 : E_NOTFOUND;
+}
+
 /* --- showing ---------------------------------------------------------------------------------- */
 
 static void show_v6(const struct sockaddr_in6 *v6, char out[SOCK_TEXT_BYTES_MAX])
@@ -213,6 +224,22 @@ void sock_addr_text(const struct sock_addr *a, char out[SOCK_TEXT_BYTES_MAX])
     } else if (a->storage.ss_family == AF_UNIX) {
         show_unix(a, out);
     }
+}
+
+void sock_addr_ip_text(const struct sock_addr *a, char out[SOCK_TEXT_BYTES_MAX])
+{
+    char text[SOCK_TEXT_BYTES_MAX];
+    out[0] = 0;
+    if (a->storage.ss_family != AF_INET && a->storage.ss_family != AF_INET6) return;
+    sock_addr_text(a, text);
+    const char *ip = text[0] == '[' ? text + 1 : text;
+    (void)snprintf(out, SOCK_TEXT_BYTES_MAX, "%.*s", (int)strcspn(ip, ip == text ? ":" : "%]"), ip);
+}
+
+int sock_peer_addr(int fd, struct sock_addr *out)
+{
+    out->len = sizeof out->storage;
+    return getpeername(fd, (struct sockaddr *)&out->storage, &out->len) == 0 ? 0 : E_CLOSED;
 }
 
 static void show_end(int fd, int (*name)(int, struct sockaddr *, socklen_t *),

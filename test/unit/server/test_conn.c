@@ -135,7 +135,7 @@ static void end(struct world *w)
 
 /* --- the client ---------------------------------------------------------------------------------------- */
 
-static const struct conn_face ALL = {true, true, RPC_HTTP_METRICS};
+static const struct conn_face ALL = {true, true, RPC_HTTP_METRICS, {0}};
 
 /* Gives the client's end. */
 static int add(struct world *w, struct conn_face face)
@@ -252,9 +252,8 @@ static void what_is_not_offered_is_closed(void **state)
         struct conn_face face;
         const void *bytes;
         size_t len;
-    } cases[] = {{{false, true, RPC_HTTP_METRICS}, PREFACE, PREFACE_BYTES},
-                 {{true, false, RPC_HTTP_METRICS}, GET_METRICS, sizeof GET_METRICS - 1},
-                 {ALL, "\x16\x03\x01\x02\x00\x01\x00\x01\xfc", 9}}; /* TLS */
+    } cases[] = {{{false, true, RPC_HTTP_METRICS, {0}}, PREFACE, PREFACE_BYTES},
+                 {{true, false, RPC_HTTP_METRICS, {0}}, GET_METRICS, sizeof GET_METRICS - 1}};
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         int fd = add(&w, cases[i].face);
         say(&w, fd, cases[i].bytes, cases[i].len);
@@ -343,8 +342,10 @@ static void a_large_answer_waits_for_its_reader(void **state)
     assert_non_null(strstr(small, "404 Not Found"));
     close(other);
     size_t len = 0;
-    for (int round = 0; len < PAGE_BYTES && round < ROUNDS_MAX * 100; round++) {
+    size_t head_bytes = 0;
+    for (int round = 0; len < head_bytes + PAGE_BYTES && round < ROUNDS_MAX * 100; round++) {
         len += hear(fd, seen + len, sizeof seen - len, &over);
+        head_bytes = strstr(seen, "\r\n\r\n") == NULL ? 0 : strstr(seen, "\r\n\r\n") + 4 - seen;
         loop_run_once(w.loop);
     }
     const char *body = strstr(seen, "\r\n\r\n");

@@ -90,7 +90,7 @@ static void connect_client(struct world *w)
     int bytes = SOCKET_BYTES;
     assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, fds), 0);
     assert_int_equal(setsockopt(fds[1], SOL_SOCKET, SO_SNDBUF, &bytes, sizeof bytes), 0);
-    conn_set_add(w->set, fds[1], (struct conn_face){true, true, RPC_HTTP_METRICS});
+    conn_set_add(w->set, fds[1], (struct conn_face){true, true, RPC_HTTP_METRICS, {0}});
     w->fd = fds[0];
     struct grpc_client_opts co = grpc_client_opts_default();
     w->pool = grpc_pool_new(&w->heap.alloc, 1 << 20);

@@ -1,0 +1,263 @@
+/* Builds an SSL_CTX from the options and the files. Each load builds a new one and swaps it in, so
+ * a handshake never sees a mixture of old and new files. */
+#include <openssl/err.h>
+#include <string.h>
+
+#include "base/buf.h"
+#include "base/err.h"
+#include "os/heap.h"
+#include "tls/tls_int.h"
+
+enum {
+    SUITES_BYTES_MAX = 16 * 1024,
+    SECURITY_LEVEL = 1 /* as Go: RSA from 1024 bits, and no SHA-1 in certificates */
+};
+
+static const char DEFAULT_SUITES[] = "ECDHE+AES128+AESGCM:ECDHE+AESGCM:ECDHE+CHACHA20:"
+                                     "ECDHE-ECDSA-AES128-SHA:ECDHE-RSA-AES128-SHA:"
+                                     "ECDHE-ECDSA-AES256-SHA:ECDHE-RSA-AES256-SHA";
+static const char TLS13_SUITES[] =
+    "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256";
+static const unsigned char ALPN_H2[] = {2, 'h', '2'};
+
+const char *tls__take_error(void)
+{
+    const char *reason = ERR_reason_error_string(ERR_peek_error());
+    ERR_clear_error();
+    return reason != NULL ? reason : "unknown error";
+}
+
+/* --- protocol --------------------------------------------------------------------------------- */
+
+static int version_of(const char *name, int otherwise)
+{
+    if (!tls__is_set(name)) return otherwise;
+    return strcmp(name, "TLS1.3") == 0 ? TLS1_3_VERSION : TLS1_2_VERSION;
+}
+
+/* Appends OpenSSL's name of a suite. Go also knows two ChaCha20 suites without their hash. */
+static int put_suite(struct buf *list, const char *name)
+{
+    char standard[128];
+    const char *last = strrchr(name, '_');
+    bool short_form = last != NULL && strcmp(last, "_POLY1305") == 0;
+    (void)snprintf(standard, sizeof standard, "%s%s", name, short_form ? "_SHA256" : "");
+    return buf_printf(list, "%s:", OPENSSL_cipher_name(standard));
+}
+
+/* Sets the suites of TLS 1.2; returns 0 if OpenSSL has none of them, else 1. As in Go, the suites
+ * of TLS 1.3 cannot be chosen. */
+static int set_suites(SSL_CTX *ssl, struct tls_list names)
+{
+    struct buf list;
+    buf_init(&list, &os_heap, SUITES_BYTES_MAX);
+    int rc = names.count == 0 ? buf_put_str(&list, DEFAULT_SUITES) : 0;
+    for (size_t i = 0; i < names.count && rc == 0; i++) {
+        if (strstr(names.items[i], "_WITH_") != NULL) rc = put_suite(&list, names.items[i]);
+    }
+    if (rc == 0) rc = buf_put_u8(&list, 0);
+    if (rc == 0) rc = SSL_CTX_set_cipher_list(ssl, (const char *)list.data);
+    buf_deinit(&list);
+    ERR_clear_error();
+    return rc;
+}
+
+/* Chooses "h2" if the client offers it; otherwise nothing is chosen, which means HTTP/1.1. */
+static int on_alpn(SSL *ssl, const unsigned char **out, unsigned char *out_len,
+                   const unsigned char *offers, unsigned len, void *arg)
+{
+    for (size_t at = 0; at + sizeof ALPN_H2 <= len; at += 1U + offers[at]) {
+        if (memcmp(offers + at, ALPN_H2, sizeof ALPN_H2) != 0) continue;
+        *out = ALPN_H2 + 1;
+        *out_len = ALPN_H2[0];
+        return SSL_TLSEXT_ERR_OK;
+    }
+    return SSL_TLSEXT_ERR_NOACK;
+}
+
+static int set_protocol(SSL_CTX *ssl, const struct tls_opts *o, struct errmsg *em)
+{
+    int min = version_of(o->min_version, TLS1_2_VERSION);
+    int max = version_of(o->max_version, TLS1_3_VERSION);
+    SSL_CTX_set_security_level(ssl, SECURITY_LEVEL);
+    int rc = set_suites(ssl, o->cipher_suites);
+    if (rc < 0) return rc;
+    if (rc == 0) min = TLS1_3_VERSION;
+    if (min > max) {
+        errmsg_set(em, "none of the cipher suites is available for TLS 1.2; choose others");
+        return E_CONFIG;
+    }
+    (void)SSL_CTX_set_min_proto_version(ssl, min);
+    (void)SSL_CTX_set_max_proto_version(ssl, max);
+    (void)SSL_CTX_set_ciphersuites(ssl, TLS13_SUITES);
+    (void)SSL_CTX_set_options(ssl, SSL_OP_NO_TICKET | SSL_OP_NO_RENEGOTIATION |
+                                       SSL_OP_CIPHER_SERVER_PREFERENCE | SSL_OP_PRIORITIZE_CHACHA);
+    (void)SSL_CTX_set_session_cache_mode(ssl, SSL_SESS_CACHE_OFF);
+    (void)SSL_CTX_set_num_tickets(ssl, 0);
+    (void)SSL_CTX_set_mode(ssl, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_NO_AUTO_CHAIN);
+    if (!o->http2) return 0;
+    SSL_CTX_set_alpn_select_cb(ssl, on_alpn, NULL);
+    return SSL_CTX_set_alpn_protos(ssl, ALPN_H2, sizeof ALPN_H2) == 0 ? 0 : E_NOMEM;
+}
+
+/* --- files ------------------------------------------------------------------------------------ */
+
+static int use_identity(struct tls_files *f, const struct tls_opts *o, EVP_PKEY *key,
+                        struct errmsg *em)
+{
+    X509 *leaf = sk_X509_value(f->chain, 0);
+    if (X509_check_private_key(leaf, key) != 1) {
+        errmsg_set(em,
+                   "tls: private key does not match public key: %s is not the key of %s; "
+                   "use the key that the certificate was issued for",
+                   o->key_file, o->cert_file);
+        return E_CONFIG;
+    }
+    bool ok = SSL_CTX_use_cert_and_key(f->ssl, leaf, key, NULL, 1) == 1;
+    for (int i = 1; ok && i < sk_X509_num(f->chain); i++)
+        ok = SSL_CTX_add1_chain_cert(f->ssl, sk_X509_value(f->chain, i)) == 1;
+    if (ok) return 0;
+    errmsg_set(em, "%s cannot be used (%s); issue a new certificate", o->cert_file,
+               tls__take_error());
+    return E_CONFIG;
+}
+
+static int load_identity(struct tls_files *f, const struct tls_opts *o, struct errmsg *em)
+{
+    EVP_PKEY *key = NULL;
+    if (!tls__is_set(o->cert_file)) return 0;
+    int rc = tls__read_certificates(o->cert_file, &f->chain, em);
+    if (rc == 0) rc = tls__read_key(o->key_file, &key, em);
+    if (rc == 0) rc = use_identity(f, o, key, em);
+    EVP_PKEY_free(key);
+    return rc;
+}
+
+static int load_trust(struct tls_files *f, const struct tls_opts *o, struct errmsg *em)
+{
+    if (o->verify) {
+        SSL_CTX_set_verify(f->ssl, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
+        SSL_CTX_set_cert_verify_callback(f->ssl, tls__on_verify, NULL);
+    }
+    if (!tls__is_set(o->ca_file))
+        return !o->verify || SSL_CTX_set_default_verify_paths(f->ssl) == 1 ? 0 : E_NOMEM;
+    int rc = tls__read_certificates(o->ca_file, &f->trusted, em);
+    for (int i = 0; rc == 0 && i < sk_X509_num(f->trusted); i++) {
+        X509 *ca = sk_X509_value(f->trusted, i);
+        if (X509_STORE_add_cert(SSL_CTX_get_cert_store(f->ssl), ca) != 1) rc = E_NOMEM;
+        /* Clients with several certificates choose by these names. */
+        if (o->server && SSL_CTX_add_client_CA(f->ssl, ca) != 1) rc = E_NOMEM;
+    }
+    return rc;
+}
+
+static int load(struct tls_files *f, const struct tls_opts *o, struct errmsg *em)
+{
+    f->ssl = SSL_CTX_new(o->server ? TLS_server_method() : TLS_client_method());
+    f->transport = tls__transport_new();
+    if (f->ssl == NULL || f->transport == NULL) {
+        errmsg_set(em, "cannot initialize OpenSSL: %s", tls__take_error());
+        return E_NOMEM;
+    }
+    int rc = set_protocol(f->ssl, o, em);
+    if (rc == 0) rc = load_identity(f, o, em);
+    if (rc == 0) rc = load_trust(f, o, em);
+    if (rc == 0 && tls__is_set(o->crl_file)) rc = tls__read_crls(o->crl_file, &f->crls, em);
+    ERR_clear_error();
+    return rc;
+}
+
+void tls__files_unref(struct tls_files *f)
+{
+    if (f == NULL || atomic_fetch_sub(&f->refs, 1) != 1) return;
+    if (f->ssl != NULL) SSL_CTX_free(f->ssl);
+    BIO_meth_free(f->transport);
+    sk_X509_pop_free(f->chain, X509_free);
+    sk_X509_pop_free(f->trusted, X509_free);
+    sk_X509_CRL_pop_free(f->crls, X509_CRL_free);
+    alloc_free(&os_heap, f, sizeof *f);
+}
+
+/* --- contexts --------------------------------------------------------------------------------- */
+
+int tls_context_load(struct tls_context *t, struct errmsg *em)
+{
+    struct tls_files *f = alloc_zero(&os_heap, sizeof *f);
+    errmsg_set(em, "cannot load the TLS files: %s", err_text(E_NOMEM)); /* unless more is said */
+    if (f == NULL) return E_NOMEM;
+    atomic_init(&f->refs, 1);
+    int rc = load(f, &t->opts, em);
+    if (rc == 0) {
+        errmsg_set(em, "%s", "");
+        mutex_lock(&t->mutex);
+        struct tls_files *old = t->files;
+        t->files = f;
+        f = old;
+        mutex_unlock(&t->mutex);
+    }
+    tls__files_unref(f);
+    return rc;
+}
+
+/* Gives a reference to the files in force, or NULL. */
+static struct tls_files *files_in_force(struct tls_context *t)
+{
+    mutex_lock(&t->mutex);
+    struct tls_files *f = t->files;
+    if (f != NULL) atomic_fetch_add(&f->refs, 1);
+    mutex_unlock(&t->mutex);
+    return f;
+}
+
+int tls__files_get(struct tls_context *t, struct tls_files **out, struct errmsg *em)
+{
+    *out = files_in_force(t);
+    if (*out != NULL) return 0;
+    int rc = tls_context_load(t, em);
+    if (rc == 0) *out = files_in_force(t);
+    return rc;
+}
+
+int tls_context_new(const struct tls_opts *opts, struct tls_context **out, struct errmsg *em)
+{
+    bool has_cert = tls__is_set(opts->cert_file);
+    bool has_key = tls__is_set(opts->key_file);
+    if (has_cert != has_key || (opts->server && !has_cert)) {
+        errmsg_set(em, "KeyFile and CertFile must both be present[key: %s, cert: %s]",
+                   has_key ? opts->key_file : "", has_cert ? opts->cert_file : "");
+        return E_CONFIG;
+    }
+    struct tls_context *t = alloc_zero(&os_heap, sizeof *t);
+    if (t == NULL) return E_NOMEM;
+    t->opts = *opts;
+    mutex_init(&t->mutex);
+    *out = t;
+    return 0;
+}
+
+void tls_context_free(struct tls_context *t)
+{
+    if (t == NULL) return;
+    tls__files_unref(t->files);
+    mutex_deinit(&t->mutex);
+    alloc_free(&os_heap, t, sizeof *t);
+}
+
+int tls_context_certificates(struct tls_context *t,
+                             int (*visit)(void *arg, const struct tls_certificate *cert), void *arg)
+{
+    struct tls_files *f = files_in_force(t);
+    if (f == NULL) return 0;
+    const STACK_OF(X509) *const lists[] = {f->chain, f->trusted};
+    const char *const paths[] = {t->opts.cert_file, t->opts.ca_file};
+    int rc = 0;
+    for (size_t k = 0; k < 2; k++) {
+        for (int i = 0; rc == 0 && i < sk_X509_num(lists[k]); i++) {
+            struct tls_certificate cert = {.file = paths[k], .index = (size_t)i};
+            tls__describe(sk_X509_value(lists[k], i), &cert);
+            rc = visit(arg, &cert);
+        }
+    }
+    tls__files_unref(f);
+    return rc;
+}

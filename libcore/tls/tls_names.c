@@ -1,0 +1,162 @@
+/* Matches host names and addresses against a certificate. X509_check_host() is not used: it
+ * refuses wildcards such as "*.etcd", which Go accepts. The CommonName is never a host name. */
+#include <arpa/inet.h>
+#include <string.h>
+#include <strings.h>
+
+#include "os/sock.h"
+#include "tls/tls_int.h"
+
+enum { KIND_DNS = 'D', KIND_IP = 'I' };
+
+#define EACH_NAME(names, entry)                                                                    \
+    for (const char *entry = (names)->text; entry < (names)->text + (names)->len;                  \
+         entry += strlen(entry) + 1)
+
+/* Writes the usual text of an address; an IPv4 address inside an IPv6 one counts as IPv4. */
+static bool ip_text(const unsigned char *ip, size_t len, char out[INET6_ADDRSTRLEN])
+{
+    static const unsigned char MAPPED[12] = {[10] = 0xff, [11] = 0xff};
+    if (len == 16 && memcmp(ip, MAPPED, sizeof MAPPED) == 0) {
+        ip += sizeof MAPPED;
+        len = 4;
+    }
+    if (len != 4 && len != 16) return false;
+    return inet_ntop(len == 4 ? AF_INET : AF_INET6, ip, out, INET6_ADDRSTRLEN) != NULL;
+}
+
+/* Returns false if `host` is not an IP address. A zone is ignored. */
+static bool canonical_ip(const char *host, char out[INET6_ADDRSTRLEN])
+{
+    unsigned char ip[16];
+    char bare[TLS_HOST_BYTES_MAX];
+    (void)snprintf(bare, sizeof bare, "%.*s", (int)strcspn(host, "%"), host);
+    if (inet_pton(AF_INET, bare, ip) == 1) return ip_text(ip, 4, out);
+    return inet_pton(AF_INET6, bare, ip) == 1 && ip_text(ip, 16, out);
+}
+
+bool tls__is_ip(const char *host)
+{
+    char ip[INET6_ADDRSTRLEN];
+    return canonical_ip(host, ip);
+}
+
+/* A name that cannot be a host is kept as "?": it matches nothing, but the certificate still
+ * counts as one that has names. */
+static void add(struct tls_names *names, char kind, struct bytes name)
+{
+    if (name.len == 0 || name.len >= TLS_HOST_BYTES_MAX || memchr(name.data, 0, name.len) != NULL)
+        name = bytes_str("?");
+    if (name.len + 2 > sizeof names->text - names->len) return;
+    char *at = names->text + names->len;
+    at[0] = kind;
+    memcpy(at + 1, name.data, name.len);
+    at[1 + name.len] = '\0';
+    names->len += name.len + 2;
+    if (kind == KIND_DNS) names->has_dns = true;
+}
+
+void tls__names_of(const X509 *cert, struct tls_names *out)
+{
+    GENERAL_NAMES *all = X509_get_ext_d2i(cert, NID_subject_alt_name, NULL, NULL);
+    out->len = 0;
+    out->has_dns = false;
+    for (int i = 0; i < sk_GENERAL_NAME_num(all); i++) {
+        char ip[INET6_ADDRSTRLEN];
+        int type = 0;
+        const ASN1_STRING *value = GENERAL_NAME_get0_value(sk_GENERAL_NAME_value(all, i), &type);
+        if (type != GEN_DNS && type != GEN_IPADD) continue;
+        struct bytes raw =
+            bytes_of(ASN1_STRING_get0_data(value), (size_t)ASN1_STRING_length(value));
+        if (type == GEN_DNS) add(out, KIND_DNS, raw);
+        if (type == GEN_IPADD)
+            add(out, KIND_IP, bytes_str(ip_text(raw.data, raw.len, ip) ? ip : ""));
+    }
+    GENERAL_NAMES_free(all);
+}
+
+static bool is_wildcard(const char *name)
+{
+    return name[0] == '*' && name[1] == '.';
+}
+
+static bool dns_matches(const char *pattern, const char *host)
+{
+    if (is_wildcard(pattern)) {
+        size_t label = strcspn(host, ".");
+        if (label == 0) return false;
+        pattern++;
+        host += label;
+    }
+    size_t len = strlen(host);
+    if (len > 0 && host[len - 1] == '.') len--;
+    return strlen(pattern) == len && strncasecmp(pattern, host, len) == 0;
+}
+
+bool tls_names_match(const struct tls_names *names, const char *host)
+{
+    char ip[INET6_ADDRSTRLEN];
+    bool is_ip = canonical_ip(host, ip);
+    EACH_NAME(names, entry)
+    {
+        if (entry[0] != (is_ip ? KIND_IP : KIND_DNS)) continue;
+        if (is_ip ? strcmp(entry + 1, ip) == 0 : dns_matches(entry + 1, host)) return true;
+    }
+    return false;
+}
+
+void tls_names_text(const struct tls_names *names, char *out, size_t cap)
+{
+    size_t len = 0;
+    out[0] = '\0';
+    EACH_NAME(names, entry)
+    {
+        if (len >= cap) break;
+        len += (size_t)snprintf(out + len, cap - len, "%s%s", len > 0 ? ", " : "", entry + 1);
+    }
+}
+
+/* --- by DNS ----------------------------------------------------------------------------------- */
+
+static bool matches_reverse(const char *name, const char *reverse)
+{
+    if (!is_wildcard(name)) return strcasecmp(name, reverse) == 0;
+    size_t suffix = strlen(name + 1);
+    size_t len = strlen(reverse);
+    return len > suffix && strcasecmp(reverse + len - suffix, name + 1) == 0;
+}
+
+static bool resolves_to(const char *name, const char *ip)
+{
+    struct sock_addr addrs[SOCK_ADDRS_MAX];
+    char host_port[TLS_HOST_BYTES_MAX + 2];
+    size_t count = 0;
+    (void)snprintf(host_port, sizeof host_port, "%s:0", name);
+    if (sock_resolve(host_port, addrs, &count, NULL) < 0) return false;
+    for (size_t i = 0; i < count; i++) {
+        char found[SOCK_TEXT_BYTES_MAX];
+        sock_addr_ip_text(&addrs[i], found);
+        if (strcmp(found, ip) == 0) return true;
+    }
+    return false;
+}
+
+bool tls_names_resolve_to(const struct tls_names *names, const char *ip, struct errmsg *em)
+{
+    char reverse[TLS_HOST_BYTES_MAX];
+    char list[ERRMSG_BYTES_MAX / 2];
+    bool has_reverse = sock_reverse_name(ip, reverse, sizeof reverse) == 0;
+    EACH_NAME(names, entry)
+    {
+        if (has_reverse && entry[0] == KIND_DNS && matches_reverse(entry + 1, reverse)) return true;
+    }
+    EACH_NAME(names, entry)
+    {
+        if (entry[0] == KIND_DNS && !is_wildcard(entry + 1) && resolves_to(entry + 1, ip))
+            return true;
+    }
+    tls_names_text(names, list, sizeof list);
+    errmsg_set(em, "tls: \"%s\" does not match any of DNSNames [%s] (its reverse name is %s)", ip,
+               list, has_reverse ? reverse : "unknown");
+    return false;
+}
