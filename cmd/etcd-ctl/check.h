@@ -36,6 +36,6 @@ int check_run(struct ctl *ctl, struct client *c, const struct check_load *load,
 
 /* The resident memory of the server at `endpoint` as its /metrics say; 0, with the reason on standard output, when that cannot
  * be had. */
-double check_memory(struct ctl *ctl, const char *endpoint);
+double check_memory(struct ctl *ctl);
 
 #endif

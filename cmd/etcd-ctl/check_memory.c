@@ -42,23 +42,20 @@ static void on_timeout(void *arg)
 }
 
 /* Appends the whole response to GET /metrics, and a NUL. */
-static int fetch(const char *host_port, struct buf *out)
+static int fetch(const struct net_dial_opts *opts, struct buf *out)
 {
     static const struct net_handler handler = {.received = on_received, .closed = on_closed};
     struct fetch f = {.response = out, .rc = E_AGAIN};
-    struct net_address address = {.tls = false};
-    const struct net_dial_opts opts = {.address = &address};
     struct net *net = NULL;
     struct net_conn *conn = NULL;
     struct loop_timer *timer = NULL;
     char request[NET_PLACE_BYTES_MAX + 64];
-    (void)snprintf(address.place, sizeof address.place, "%s", host_port);
     (void)snprintf(request, sizeof request, "GET /metrics HTTP/1.0\r\nHost: %s\r\n\r\n",
-                   address.place);
+                   opts->address->unix_socket ? "localhost" : opts->address->place);
     int rc = loop_new(&os_heap, &f.loop, NULL);
     if (rc == 0) rc = net_new(f.loop, &os_heap, &net);
     if (rc == 0) rc = loop_timer_open(f.loop, on_timeout, &f, &timer);
-    if (rc == 0) rc = net_dial(net, &opts, &handler, &f, &conn);
+    if (rc == 0) rc = net_dial(net, opts, &handler, &f, &conn);
     if (rc == 0) {
         (void)net_send(conn, bytes_str(request));
         loop_timer_start(timer, WAIT_MS, 0);
@@ -72,14 +69,14 @@ static int fetch(const char *host_port, struct buf *out)
     return rc;
 }
 
-double check_memory(struct ctl *ctl, const char *endpoint)
+double check_memory(struct ctl *ctl)
 {
-    static const char SCHEME[] = "http://";
+    struct net_dial_opts dial;
     struct buf answer;
     double found = 0;
-    if (strncmp(endpoint, SCHEME, sizeof SCHEME - 1) == 0) endpoint += sizeof SCHEME - 1;
+    client_first_endpoint(ctl->client, &dial);
     buf_init(&answer, &os_heap, ANSWER_BYTES_MAX);
-    int rc = fetch(endpoint, &answer);
+    int rc = fetch(&dial, &answer);
     /* The line begins with the name; comments begin with "# ". */
     char *line = rc < 0 ? NULL : (char *)answer.data;
     while (line != NULL && strncmp(line, FIGURE, sizeof FIGURE - 1) != 0) {
@@ -87,7 +84,7 @@ double check_memory(struct ctl *ctl, const char *endpoint)
         if (line != NULL) line++;
     }
     if (rc < 0) {
-        cli_printf(&ctl->out, "fetch error: %s: %s\n", endpoint, err_text(rc));
+        cli_printf(&ctl->out, "fetch error: %s: %s\n", dial.address->place, err_text(rc));
     } else if (line == NULL) {
         cli_printf(&ctl->out, "could not find: %s\n", FIGURE);
     } else {

@@ -5,17 +5,18 @@
 #include <unistd.h>
 
 #include "base/err.h"
+#include "base/json_write.h"
 #include "base/text.h"
 #include "cli/env.h"
 #include "ctl.h"
-#include "os/disk.h"
 #include "os/file_util.h"
 #include "os/heap.h"
 #include "os/tty.h"
 #include "pb/pack.h"
 #include "pb/unpack.h"
+#include "tls/tls.h"
 
-enum { LINE_BYTES_MAX = 64 * 1024, PEM_BYTES_MAX = 16 * 1024 * 1024, GRACE_S = 2 };
+enum { LINE_BYTES_MAX = 64 * 1024, GRACE_S = 2 };
 
 static const char ENV_PREFIX[] = "ETCDCTL";
 
@@ -125,36 +126,38 @@ static int check_tls_flags(struct ctl *ctl, struct cli_call *call, struct errmsg
     return status;
 }
 
-static int check_readable(struct bytes path, struct errmsg *em)
+static const char *path_or_null(struct bytes path)
 {
-    struct buf content;
-    buf_init(&content, &os_heap, PEM_BYTES_MAX);
-    int rc = path.len == 0 ? 0 : file_read_all(os_disk(), cli_text(path), &content, em);
-    buf_deinit(&content);
-    if (rc == E_NOENT) {
-        return cli_fail(em, CLI_BAD_ARGS, "open %s: no such file or directory", cli_text(path));
-    }
-    return rc < 0 ? (int)CLI_BAD_ARGS : CLI_OK;
+    return path.len > 0 ? cli_text(path) : NULL;
 }
 
-/* Whether TLS is asked for, which this client does not speak. Its files are looked at first, as mistakes there have an exit
- * code of their own. */
-static int check_tls(const struct ctl *ctl, struct errmsg *em)
+/* Fills in `out` and returns it if a flag asks for TLS; otherwise returns NULL. */
+static const struct tls_opts *tls_settings(const struct ctl_globals *g, struct tls_opts *out)
 {
-    const struct ctl_globals *g = &ctl->globals;
-    if ((g->cert.len > 0) != (g->key.len > 0)) {
-        return cli_fail(em, CLI_BAD_ARGS,
-                        "KeyFile and CertFile must both be present[key: %s, cert: %s]",
-                        cli_text(g->key), cli_text(g->cert));
-    }
-    int status = check_readable(g->cert, em);
-    if (status == CLI_OK) status = check_readable(g->key, em);
-    if (status == CLI_OK) status = check_readable(g->cacert, em);
-    if (status != CLI_OK) return status;
-    bool wanted = g->cert.len > 0 || g->cacert.len > 0 || g->insecure_skip_verify ||
-                  !g->insecure_transport;
-    if (!wanted) return CLI_OK;
-    return cli_fail(em, CLI_BAD_CONNECTION, "TLS is not available in this version");
+    *out = (struct tls_opts){.cert_file = path_or_null(g->cert),
+                             .key_file = path_or_null(g->key),
+                             .ca_file = path_or_null(g->cacert),
+                             .verify = !g->insecure_skip_verify};
+    bool has_files = g->cert.len > 0 || g->key.len > 0 || g->cacert.len > 0;
+    return has_files || g->insecure_skip_verify || !g->insecure_transport ? out : NULL;
+}
+
+/* Logs the reason, since the command's own error is only "context deadline exceeded". One write
+ * per line: several clients may run on threads of their own. */
+static void log_tls_failure(const char *endpoint, const char *why)
+{
+    struct buf line;
+    buf_init(&line, &os_heap, LINE_BYTES_MAX);
+    struct json_writer w = json_writer_of(&line, JSON_ESCAPE_PLAIN);
+    json_begin_object(&w, NULL);
+    json_put_str(&w, "level", "warn");
+    json_put_str(&w, "msg", "cannot connect");
+    json_put_str(&w, "endpoint", endpoint);
+    json_put_str(&w, "error", why);
+    json_end_object(&w);
+    json_end_line(&w);
+    if (w.rc == 0) (void)file_write_fd(STDERR_FILENO, buf_bytes(&line));
+    buf_deinit(&line);
 }
 
 /* --- credentials ----------------------------------------------------------------------------------------- */
@@ -241,8 +244,8 @@ int ctl_dial(const struct ctl *ctl, const struct cli_words *endpoints, struct cl
     const struct ctl_globals *g = &ctl->globals;
     const char **texts =
         os_heap.resize(os_heap.arg, NULL, 0, (endpoints->count + 1) * sizeof *texts);
-    int status = check_tls(ctl, em);
-    if (status == CLI_OK && texts == NULL) status = fail_rc(em, E_NOMEM);
+    struct tls_opts tls;
+    int status = texts == NULL ? fail_rc(em, E_NOMEM) : CLI_OK;
     if (status != CLI_OK) goto out;
     for (size_t i = 0; i < endpoints->count; i++)
         texts[i] = cli_text(endpoints->items[i]);
@@ -257,14 +260,16 @@ int ctl_dial(const struct ctl *ctl, const struct cli_words *endpoints, struct cl
                             .dial_timeout_ns = at_least_zero(g->dial_timeout_ns),
                             .send_bytes_max = size_limit(g->max_request_bytes),
                             .recv_bytes_max = size_limit(g->max_recv_bytes),
-                            .alloc = &os_heap};
+                            .alloc = &os_heap,
+                            .tls = tls_settings(g, &tls),
+                            .on_tls_failure = log_tls_failure};
     struct client_status st = {GRPC_OK, ""};
     int rc = endpoints->count == 0 ? E_NOTFOUND : client_new(&o, out, em);
     if (endpoints->count == 0) {
         status = cli_fail(em, CLI_BAD_CONNECTION, "etcdclient: no available endpoints");
     } else if (rc < 0) {
         if (em->text[0] == '\0') errmsg_set(em, "%s", err_text(rc));
-        status = CLI_BAD_CONNECTION;
+        status = rc == E_CONFIG ? CLI_BAD_ARGS : CLI_BAD_CONNECTION;
     } else if (client_login(*out, &st) < 0) {
         client_status_text(&st, em->text, sizeof em->text);
         client_free(*out);

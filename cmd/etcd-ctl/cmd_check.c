@@ -268,10 +268,9 @@ static int ctl_check_datascale(void *arg, struct cli_call *call, struct errmsg *
     if (report == NULL) return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
     int status = begin(ctl, call, "", &load, &end, em);
     if (status != CLI_OK) return status;
-    const char *first = cli_text(ctl->globals.endpoints.items[0]);
     load.key_bytes = load.value_bytes = SCALE_BYTES;
     load.rate = 0;
-    double before = check_memory(ctl, first);
+    double before = check_memory(ctl);
     if (before <= 0) return no_memory_figure(ctl, "before");
     cli_printf(&ctl->out,
                "Start data scale check for work load [%llu key-value pairs, %d bytes per "
@@ -279,7 +278,7 @@ static int ctl_check_datascale(void *arg, struct cli_call *call, struct errmsg *
                (unsigned long long)load.count, 2 * SCALE_BYTES, load.clients);
     (void)cli_out_flush(&ctl->out);
     status = put_keys(ctl, &load, report, em);
-    double after = status == CLI_OK ? check_memory(ctl, first) : 0;
+    double after = status == CLI_OK ? check_memory(ctl) : 0;
     if (status == CLI_OK && after <= 0) return no_memory_figure(ctl, "after");
     if (status == CLI_OK) status = delete_keys(ctl, v->prefix, end, &revision, em);
     if (status == CLI_OK) status = tidy_up(ctl, v, revision, em);

@@ -9,6 +9,7 @@
 #include "etcdserverpb.pb-c.h"
 #include "pb/pack.h"
 #include "pb/wire.h"
+#include "tls/tls.h"
 
 enum {
     SEND_BYTES_MAX = 2 * 1024 * 1024,
@@ -58,6 +59,7 @@ int client_new(const struct client_opts *opts, struct client **out, struct errms
         rc = client__endpoint_init(c, &c->endpoints[i], opts->endpoints[i], em);
         c->endpoint_count++;
     }
+    if (rc == 0) rc = client__tls_init(c, em);
     if (rc < 0) {
         client_free(c);
         return rc;
@@ -83,6 +85,7 @@ void client_free(struct client *c)
     alloc_free(a, c->endpoints, (c->opts.endpoint_count + 1) * sizeof *c->endpoints);
     alloc_free(a, c->pull_buffer, GRPC_PULL_BYTES);
     net_free(c->net);
+    tls_context_free(c->tls);
     if (c->pool != NULL) grpc_pool_free(c->pool);
     if (c->loop != NULL) loop_free(c->loop);
     drop_token(c);

@@ -18,11 +18,13 @@
 #include "base/errmsg.h"
 
 struct client;
+struct net_dial_opts;
+struct tls_opts;
 
 #define CLIENT_API_VERSION "3.7"
 
 struct client_opts {
-    const char *const *endpoints; /* host:port, http://host:port, unix:path; borrowed for life */
+    const char *const *endpoints; /* host:port, http(s)://host:port, unix(s):path; borrowed for life */
     size_t endpoint_count;
     const char *user_agent;
     const char *token; /* sent as it is; NULL: none */
@@ -34,6 +36,11 @@ struct client_opts {
     uint32_t send_bytes_max;   /* 0: 2 MiB */
     uint32_t recv_bytes_max;   /* 0: 2147483647 */
     const struct alloc *alloc; /* outlives the client */
+    /* Files and rules for TLS; copied, but their texts are borrowed for life. An endpoint without a
+     * scheme follows the first endpoint's, and otherwise uses TLS if this is not NULL. */
+    const struct tls_opts *tls;
+    /* Reports why a connection failed over TLS, which is then retried; once per reason. Optional. */
+    void (*on_tls_failure)(const char *endpoint, const char *why);
 };
 
 /* How a call ended. */
@@ -43,9 +50,13 @@ struct client_status {
 };
 
 /* Gives a client, to be freed with client_free(); connects to nothing yet.
- * Errors: E_NOMEM; E_INVAL an endpoint that is too long; E_UNSUPPORTED one that needs TLS. */
+ * Errors: E_NOMEM; E_INVAL an endpoint that is too long; E_CONFIG a TLS file cannot be used. */
 int client_new(const struct client_opts *opts, struct client **out, struct errmsg *em);
 void client_free(struct client *c);
+
+/* Fills in how the first endpoint is dialled, for other protocols on the same port. The result
+ * lives as long as the client. */
+void client_first_endpoint(const struct client *c, struct net_dial_opts *out);
 
 /* Gets a token for user and password. Without both, or when the server has no authentication, nothing is done and 0
  * returned. Otherwise `*st` says why not and E_AUTH_FAILED is returned. */

@@ -5,7 +5,9 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/crc32c.h"
 #include "os/clock.h"
+#include "tls/tls.h"
 
 enum { PAUSE_MS_MIN = 100, PAUSE_MS_MAX = 5000 };
 
@@ -52,6 +54,14 @@ void client__flush(struct endpoint *e)
     arm(e, grpc_client_conn_tick(e->conn, client__now(e->c)));
 }
 
+static void report_tls_failure(struct endpoint *e, const char *why)
+{
+    uint32_t sum = crc32c(bytes_str(why));
+    if (sum == e->reported || e->c->opts.on_tls_failure == NULL) return;
+    e->reported = sum;
+    e->c->opts.on_tls_failure(e->address.place, why);
+}
+
 static void on_drained(void *arg)
 {
     client__flush(arg);
@@ -61,6 +71,12 @@ static void on_received(void *arg, struct bytes data)
 {
     struct endpoint *e = arg;
     bool was_ready = e->state == ENDPOINT_READY;
+    if (!was_ready && !e->address.tls && data.len >= 5 && memcmp(data.data, "HTTP/", 5) == 0) {
+        report_tls_failure(e, "the server responded with HTTP/1, not gRPC; if it uses TLS, use "
+                              "https:// and --cacert");
+        endpoint_lost(e, "the server broke the protocol");
+        return;
+    }
     if (grpc_client_conn_feed(e->conn, data.data, data.len, client__now(e->c)) < 0) {
         endpoint_lost(e, "protocol error from the server");
         return;
@@ -122,7 +138,7 @@ static void on_opened(void *arg)
     o.pool = e->c->pool;
     o.authority = authority_of(e);
     o.user_agent = co->user_agent;
-    o.scheme = "http";
+    o.scheme = e->address.tls ? "https" : "http";
     o.recv_bytes_max = co->recv_bytes_max;
     o.send_bytes_max = co->send_bytes_max;
     if (co->keepalive_time_ns > 0) o.keepalive_time_ns = co->keepalive_time_ns;
@@ -137,16 +153,22 @@ static void on_opened(void *arg)
 
 static void on_closed(void *arg, int rc, const char *why)
 {
+    struct endpoint *e = arg;
     char reason[ERRMSG_BYTES_MAX];
+    bool cut_short = e->state == ENDPOINT_CONNECTING && (rc == E_EOF || rc == E_CLOSED);
+    if (rc == E_PROTO || (cut_short && e->address.tls)) report_tls_failure(e, why);
     (void)snprintf(reason, sizeof reason, "error reading from server: %s", why);
-    endpoint_lost(arg, reason);
+    endpoint_lost(e, reason);
 }
 
 static void begin_connect(struct endpoint *e)
 {
     static const struct net_handler handler = {
         .opened = on_opened, .received = on_received, .drained = on_drained, .closed = on_closed};
-    const struct net_dial_opts opts = {.address = &e->address};
+    const struct net_dial_opts opts = {.address = &e->address, .tls = e->c->tls};
+    /* A client that runs for long picks up renewed files; bad ones leave the old in force. */
+    if (e->dialled && e->address.tls && e->c->tls_has_files) (void)tls_context_load(e->c->tls, NULL);
+    e->dialled = true;
     e->state = ENDPOINT_CONNECTING;
     if (net_dial(e->c->net, &opts, &handler, e, &e->socket) < 0) pause_endpoint(e);
 }
@@ -189,20 +211,48 @@ static bool cut_prefix(const char **text, const char *prefix)
     return true;
 }
 
+/* Takes the scheme off `*text`; an endpoint without one, or with "unix", keeps `a->tls`. */
+static void cut_scheme(const char **text, struct net_address *a)
+{
+    if (cut_prefix(text, "https://")) {
+        a->tls = true;
+    } else if (cut_prefix(text, "http://")) {
+        a->tls = false;
+    } else if (cut_prefix(text, "unixs:")) {
+        a->tls = a->unix_socket = true;
+    } else if (cut_prefix(text, "unix:")) {
+        a->unix_socket = true;
+    }
+    if (a->unix_socket) (void)cut_prefix(text, "//");
+}
+
+int client__tls_init(struct client *c, struct errmsg *em)
+{
+    struct tls_opts opts = c->opts.tls != NULL ? *c->opts.tls : (struct tls_opts){.verify = true};
+    bool wanted = c->opts.tls != NULL;
+    c->opts.tls = NULL; /* it was only lent */
+    for (size_t i = 0; i < c->endpoint_count; i++)
+        wanted = wanted || c->endpoints[i].address.tls;
+    if (!wanted) return 0;
+    opts.http2 = true;
+    c->tls_has_files = opts.cert_file != NULL || opts.ca_file != NULL;
+    int rc = tls_context_new(&opts, &c->tls, em);
+    if (rc == 0 && c->tls_has_files) rc = tls_context_load(c->tls, em);
+    return rc < 0 && rc != E_NOMEM ? E_CONFIG : rc;
+}
+
+void client_first_endpoint(const struct client *c, struct net_dial_opts *out)
+{
+    ASSERT(c->endpoint_count > 0);
+    *out = (struct net_dial_opts){.address = &c->endpoints[0].address, .tls = c->tls};
+}
+
 int client__endpoint_init(struct client *c, struct endpoint *e, const char *text, struct errmsg *em)
 {
     const char *rest = text;
     *e = (struct endpoint){.c = c};
-    if (cut_prefix(&rest, "https://") || cut_prefix(&rest, "unixs:")) {
-        errmsg_set(em, "endpoint %s needs TLS, which this client does not speak yet", text);
-        return E_UNSUPPORTED;
-    }
-    if (cut_prefix(&rest, "unix:")) {
-        e->address.unix_socket = true;
-        (void)cut_prefix(&rest, "//");
-    } else {
-        (void)cut_prefix(&rest, "http://");
-    }
+    e->address.tls = e == c->endpoints ? c->opts.tls != NULL : c->endpoints[0].address.tls;
+    cut_scheme(&rest, &e->address);
     /* Of a URL only the host counts. */
     size_t len = e->address.unix_socket ? strlen(rest) : strcspn(rest, "/");
     if (len >= sizeof e->address.place) {

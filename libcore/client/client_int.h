@@ -16,6 +16,8 @@ struct endpoint {
     struct net_address address;
     enum endpoint_state state;
     struct net_conn *socket;
+    bool dialled; /* at least once */
+    uint32_t reported; /* checksum of the last TLS failure that was reported */
     struct grpc_client_conn *conn;
     struct loop_timer *timer; /* the protocol's next tick, or the end of a pause */
     unsigned failures;        /* in a row, for the pause */
@@ -31,6 +33,8 @@ struct client {
     char *token; /* of a login; NULL */
     size_t token_bytes;
     struct net *net;
+    struct tls_context *tls; /* NULL if neither the options nor an endpoint ask for TLS */
+    bool tls_has_files;
     uint8_t *pull_buffer; /* GRPC_PULL_BYTES, lent to the connection being written */
     struct loop_timer *wait_timer;
     struct list pending; /* of struct pending: started, not ended */
@@ -86,6 +90,8 @@ void client__wake(struct client *c);
 void client__flush(struct endpoint *e);
 int client__endpoint_init(struct client *c, struct endpoint *e, const char *text,
                           struct errmsg *em);
+/* Makes the TLS context, after the endpoints. Errors: E_CONFIG, E_NOMEM. */
+int client__tls_init(struct client *c, struct errmsg *em);
 void client__endpoint_deinit(struct endpoint *e);
 uint64_t client__now(const struct client *c);
 

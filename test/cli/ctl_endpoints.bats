@@ -106,15 +106,6 @@ signal.pause()' >"$BATS_TEST_TMPDIR/port" 3>&- &
     refute_output --partial hidden
 }
 
-@test "TLS: asked for, it is refused with a reason" {
-    run "$BIN/etcd-ctl" --endpoints="https://$ENDPOINT" get a
-    assert_failure 2
-    assert_output --partial TLS
-    run ctl --insecure-transport=false get a
-    assert_failure 2
-    assert_output --partial TLS
-}
-
 # Types a password on a terminal of its own; prints whether the terminal echoed before, while asked, and after.
 on_a_terminal() {
     python3 - "$BIN/etcd-ctl" "$ENDPOINT" "$@" <<'PY'

@@ -1,6 +1,7 @@
 /* Unary calls: endpoints of all kinds, statuses, limits, deadlines. */
 #include "kit.h"
 #include "tempdir.h"
+#include "tls/tls.h"
 
 static void calls_over_tcp(void **state)
 {
@@ -46,12 +47,13 @@ static void calls_over_unix_sockets(void **state)
     tempdir_deinit(&t);
 }
 
-static void refuses_tls_endpoints(void **state)
+static void refuses_tls_files_that_are_missing(void **state)
 {
     struct kit *k = kit_new("https://127.0.0.1:1", NULL, NULL);
     struct errmsg em = {""};
-    assert_int_equal(client_new(&k->opts, &k->c, &em), E_UNSUPPORTED);
-    assert_non_null(strstr(em.text, "https://127.0.0.1:1"));
+    k->opts.tls = &(struct tls_opts){.ca_file = "/nonexistent/ca.pem", .verify = true};
+    assert_int_equal(client_new(&k->opts, &k->c, &em), E_CONFIG);
+    assert_string_equal(em.text, "open /nonexistent/ca.pem: no such file or directory");
     kit_free(k);
 }
 
@@ -205,7 +207,7 @@ int main(void)
         cmocka_unit_test(calls_over_tcp),
         cmocka_unit_test(takes_urls_for_endpoints),
         cmocka_unit_test(calls_over_unix_sockets),
-        cmocka_unit_test(refuses_tls_endpoints),
+        cmocka_unit_test(refuses_tls_files_that_are_missing),
         cmocka_unit_test(carries_large_messages),
         cmocka_unit_test(does_not_send_what_is_too_large),
         cmocka_unit_test(refuses_answers_that_are_too_large),
