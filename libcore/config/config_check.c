@@ -130,26 +130,6 @@ static int check_cors(const struct config *c, struct errmsg *em)
     return 0;
 }
 
-/* There is no TLS listener: a scheme that asks for one is refused, never served in the clear. */
-static int check_schemes(const struct config *c, struct errmsg *em)
-{
-    const struct config_list *lists[] = {&c->listen_peer_urls, &c->listen_client_urls,
-                                         &c->listen_client_http_urls, &c->listen_metrics_urls};
-    for (size_t l = 0; l < sizeof lists / sizeof *lists; l++) {
-        for (size_t i = 0; i < lists[l]->count; i++) {
-            const char *url = lists[l]->items[i];
-            if (strncmp(url, "https", 5) != 0 && strncmp(url, "unixs", 5) != 0) continue;
-            errmsg_set(
-                em,
-                "TLS key/cert (--cert-file, --key-file) must be provided for client url %s with "
-                "HTTPS scheme",
-                url);
-            return E_CONFIG;
-        }
-    }
-    return 0;
-}
-
 static int check_times(const struct config *c, struct errmsg *em)
 {
     uint64_t h = c->heartbeat_interval;
@@ -420,7 +400,7 @@ static int check_all(const struct config *c, struct errmsg *em)
 {
     static int (*const CHECKS[])(const struct config *c, struct errmsg *em) = {
         check_phases,        check_all_urls,   check_cors,         check_fallback,
-        config__check_log,   check_schemes,    check_times,        check_advertised,
+        config__check_log,   check_times,        check_advertised,
         config__check_gates, check_compaction, config__check_tls,  check_discovery,
         check_default_only,  check_io_threads, check_memory_limit, check_learners};
     int rc = 0;

@@ -1,5 +1,4 @@
-/* How TLS would be done. While there is no TLS, any value that upstream takes means the same, and what it would refuse is
- * refused: a settings file that serves both need not be changed. */
+/* Checks the TLS flags as far as that is possible without reading their files. */
 #include "base/err.h"
 #include "config/config.h"
 
@@ -71,8 +70,73 @@ static int check_versions(const struct config *c, struct errmsg *em)
     return E_CONFIG;
 }
 
+/* Returns the first URL of `list` that needs TLS, or NULL. */
+static const char *tls_url(const struct config_list *list)
+{
+    for (size_t i = 0; i < list->count; i++) {
+        const char *url = list->items[i];
+        if (strncmp(url, "https", 5) == 0 || strncmp(url, "unixs", 5) == 0) return url;
+    }
+    return NULL;
+}
+
+/* A listener with a TLS scheme is refused without a certificate, never served in plain text. */
+static int check_schemes(const struct config *c, struct errmsg *em)
+{
+    bool client = c->auto_tls || c->cert_file[0] != '\0' || c->key_file[0] != '\0';
+    bool peer = c->peer_auto_tls || c->peer_cert_file[0] != '\0' || c->peer_key_file[0] != '\0';
+    const char *url = tls_url(&c->listen_client_urls);
+    if (url == NULL) url = tls_url(&c->listen_client_http_urls);
+    if (!peer && tls_url(&c->listen_peer_urls) != NULL) {
+        errmsg_set(em,
+                   "cannot listen on TLS for %s: KeyFile and CertFile are not presented; set "
+                   "--peer-cert-file and --peer-key-file, or --peer-auto-tls",
+                   tls_url(&c->listen_peer_urls));
+    } else if (!client && url != NULL) {
+        errmsg_set(em,
+                   "TLS key/cert (--cert-file, --key-file) must be provided for client url %s with "
+                   "HTTPS scheme",
+                   url);
+    } else if (!client && tls_url(&c->listen_metrics_urls) != NULL) {
+        errmsg_set(
+            em, "TLS key/cert (--cert-file, --key-file) must be provided for metrics endpoint %s",
+            tls_url(&c->listen_metrics_urls));
+    } else {
+        return 0;
+    }
+    return E_CONFIG;
+}
+
+static int check_pair(const char *cert_file, const char *key_file, struct errmsg *em)
+{
+    if ((cert_file[0] == '\0') == (key_file[0] == '\0')) return 0;
+    errmsg_set(em,
+               "ClientKeyFile and ClientCertFile must both be present or both absent: key: %s, "
+               "cert: %s",
+               key_file, cert_file);
+    return E_CONFIG;
+}
+
+static int check_certificates(const struct config *c, struct errmsg *em)
+{
+    if (c->peer_cert_file[0] != '\0' && c->peer_cert_allowed_cn.count > 0 &&
+        c->peer_cert_allowed_hostname.count > 0) {
+        errmsg_set(em, "AllowedCNs and AllowedHostnames are mutually exclusive; set either "
+                       "--peer-cert-allowed-cn or --peer-cert-allowed-hostname");
+        return E_CONFIG;
+    }
+    if ((c->auto_tls || c->peer_auto_tls) && c->self_signed_cert_validity == 0) {
+        errmsg_set(em, "--self-signed-cert-validity must be at least 1 (year)");
+        return E_CONFIG;
+    }
+    int rc = check_pair(c->client_cert_file, c->client_key_file, em);
+    return rc < 0 ? rc : check_pair(c->peer_client_cert_file, c->peer_client_key_file, em);
+}
+
 int config__check_tls(const struct config *c, struct errmsg *em)
 {
     int rc = check_versions(c, em);
-    return rc == 0 ? check_suites(c, em) : rc;
+    if (rc == 0) rc = check_suites(c, em);
+    if (rc == 0) rc = check_schemes(c, em);
+    return rc == 0 ? check_certificates(c, em) : rc;
 }

@@ -1,4 +1,4 @@
-/* SIGTERM, SIGINT and SIGUSR1 through a signalfd watched by the loop.
+/* SIGTERM, SIGINT, SIGHUP and SIGUSR1 through a signalfd watched by the loop.
  *
  * They are blocked in the thread that opens this and in all it starts later, so nothing is
  * interrupted and no handler runs; they wait in the descriptor. Closing unblocks them: from then on
@@ -36,6 +36,7 @@ static sigset_t stop_set(void)
     (void)sigaddset(&set, SIGTERM);
     (void)sigaddset(&set, SIGINT);
     (void)sigaddset(&set, SIGUSR1);
+    (void)sigaddset(&set, SIGHUP);
     return set;
 }
 

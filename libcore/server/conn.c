@@ -38,7 +38,7 @@ struct conn {
     bool eof;      /* the client has ended its side */
     uint8_t first[SNIFF_BYTES_MAX];
     size_t first_len;
-    size_t http_queued; /* output of `http` that waits in `net`; reported as sent once it has left */
+    size_t http_queued; /* of `http`, waiting in `net`; reported as sent once it has left */
 };
 
 struct conn_set {
@@ -285,6 +285,12 @@ static void on_remote(struct grpc_conn *g, char out[RPC_REMOTE_BYTES_MAX])
     net_remote_text(c->net, out);
 }
 
+static struct bytes on_common_name(struct grpc_conn *g)
+{
+    const struct conn *c = grpc_conn_data(g);
+    return c->set->limits.client_cert_auth ? net_common_name(c->net) : BYTES_EMPTY;
+}
+
 static void on_http_output(void *arg, struct http1_conn *h)
 {
     struct conn_set *s = arg;
@@ -424,7 +430,8 @@ void conn_set_add(struct conn_set *s, int fd, struct conn_face face)
     }
     c->set = s;
     c->face = face;
-    c->due_ns = s->clock->mono_ns(s->clock->arg) + SNIFF_TIMEOUT_MS * 1000000ULL;
+    uint64_t wait_ms = SNIFF_TIMEOUT_MS + (face.accept.tls != NULL ? NET_HANDSHAKE_TIMEOUT_MS : 0);
+    c->due_ns = s->clock->mono_ns(s->clock->arg) + wait_ms * 1000000ULL;
     c->linger_ns = GRPC_NEVER;
     list_push_back(&s->conns, &c->link);
     (void)heap_push(&s->timers, &c->timer);
@@ -441,6 +448,8 @@ static int set_init(struct conn_set *s, const struct rpc_member *member)
     rpc_thread_on_remote(s->rpc, on_remote);
     s->pull_buffer = alloc_new(s->alloc, GRPC_PULL_BYTES);
     if (s->pull_buffer == NULL || net_new(s->loop, s->alloc, &s->net) < 0) return E_NOMEM;
+    net_log_refusals(s->net, member->log, "rejected connection on client endpoint");
+    rpc_thread_on_common_name(s->rpc, on_common_name);
     return loop_timer_open(s->loop, on_timer, s, &s->timer);
 }
 

@@ -22,6 +22,7 @@ struct conn_face {
 struct conn_limits {
     struct grpc_conn_opts grpc;
     struct http1_opts http;
+    bool client_cert_auth; /* a client certificate's CommonName identifies a user */
 };
 
 struct conn_set; /* the connections of one io thread */

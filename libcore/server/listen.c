@@ -1,6 +1,9 @@
 /* Listeners: bound before anything on disk is touched, let in when the member can serve. */
 #include "server/server_int.h"
 
+#include <string.h>
+
+#include "base/assert.h"
 #include "base/err.h"
 #include "os/proc.h"
 
@@ -14,29 +17,52 @@ struct handover {
     struct conn_face face;
 };
 
-static int bind_url(struct server *s, struct listener *l, struct errmsg *em)
+/* Returns the listener of the same kind that is bound to `address` with the other scheme. */
+static struct listener *find_twin(struct server *s, const struct net_address *address,
+                                  struct conn_face face)
+{
+    for (unsigned i = 0; i < s->net.listener_count; i++) {
+        struct listener *l = &s->net.listeners[i];
+        struct net_address bound;
+        if (l->face.http_kind != RPC_HTTP_CLIENT || face.http_kind != RPC_HTTP_CLIENT) continue;
+        if (l->face.grpc != face.grpc || net_address_parse(&bound, l->url, NULL) < 0) continue;
+        if (bound.tls != address->tls && strcmp(bound.place, address->place) == 0) return l;
+    }
+    return NULL;
+}
+
+/* `face` has the TLS context for URLs that ask for one. */
+static int add_listener(struct server *s, const char *url, struct conn_face face, struct errmsg *em)
 {
     const struct sock_listen_opts opts = {.reuse_port = s->config->socket_reuse_port};
     struct net_address address;
-    int rc = net_address_parse(&address, l->url, em);
-    return rc < 0 ? rc : net_listen(s->alloc, &address, &opts, &l->socket, em);
+    int rc = net_address_parse(&address, url, em);
+    if (rc < 0) return rc;
+    ASSERT(!address.tls || face.accept.tls != NULL);
+    struct listener *l = find_twin(s, &address, face);
+    if (l != NULL) { /* http and https share the address */
+        l->face.accept = (struct net_accept_opts){.tls = face.accept.tls, .plain_too = true};
+        return 0;
+    }
+    if (s->net.listener_count == LISTENERS_MAX) {
+        errmsg_set(em, "more than %d URLs to listen on", (int)LISTENERS_MAX);
+        return E_TOOBIG;
+    }
+    if (!address.tls) face.accept.tls = NULL;
+    l = &s->net.listeners[s->net.listener_count];
+    *l = (struct listener){.s = s, .url = url, .face = face};
+    rc = net_listen(s->alloc, &address, &opts, &l->socket, em);
+    if (rc == 0) s->net.listener_count++;
+    return rc;
 }
 
 static int add_listeners(struct server *s, const struct config_list *urls, struct conn_face face,
                          struct errmsg *em)
 {
-    for (size_t i = 0; i < urls->count; i++) {
-        if (s->net.listener_count == LISTENERS_MAX) {
-            errmsg_set(em, "more than %d URLs to listen on", (int)LISTENERS_MAX);
-            return E_TOOBIG;
-        }
-        struct listener *l = &s->net.listeners[s->net.listener_count];
-        *l = (struct listener){.s = s, .url = urls->items[i], .face = face};
-        int rc = bind_url(s, l, em);
-        if (rc < 0) return rc;
-        s->net.listener_count++;
-    }
-    return 0;
+    int rc = 0;
+    for (size_t i = 0; i < urls->count && rc == 0; i++)
+        rc = add_listener(s, urls->items[i], face, em);
+    return rc;
 }
 
 /* How many connections a process that may open `fds_max` files (0: unknown) takes. */
@@ -51,12 +77,17 @@ int server__listen(struct server *s, struct errmsg *em)
 {
     const struct config *c = s->config;
     s->net.conns_max = conns_max(proc_raise_fd_limit());
+    s->net.limits.client_cert_auth = c->client_cert_auth;
     bool http_apart = c->listen_client_http_urls.count > 0;
     struct conn_face peer = {.http = true, .http_kind = RPC_HTTP_PEER};
     struct conn_face client = {.grpc = true, .http = !http_apart, .http_kind = RPC_HTTP_CLIENT};
     struct conn_face http = {.http = true, .http_kind = RPC_HTTP_CLIENT};
     struct conn_face metrics = {.http = true, .http_kind = RPC_HTTP_METRICS};
-    int rc = add_listeners(s, &c->listen_peer_urls, peer, em);
+    int rc = server__tls_start(s, em);
+    peer.accept.tls = s->net.tls.peer;
+    client.accept.tls = http.accept.tls = s->net.tls.client;
+    metrics.accept.tls = s->net.tls.metrics;
+    if (rc == 0) rc = add_listeners(s, &c->listen_peer_urls, peer, em);
     if (rc == 0) rc = add_listeners(s, &c->listen_client_urls, client, em);
     if (rc == 0) rc = add_listeners(s, &c->listen_client_http_urls, http, em);
     if (rc == 0) rc = add_listeners(s, &c->listen_metrics_urls, metrics, em);

@@ -6,6 +6,7 @@
 
 #include "os/thread.h"
 #include "server/conn.h"
+#include "server/tls.h"
 
 struct server;
 
@@ -29,6 +30,7 @@ struct listener {
 
 struct network {
     struct conn_limits limits;
+    struct server_tls tls;
     struct io_thread io[IO_THREADS_MAX];
     unsigned io_count;
     unsigned io_next; /* round robin of new connections */

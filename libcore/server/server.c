@@ -175,6 +175,7 @@ static int start(struct server *s, struct errmsg *em)
     if (rc == 0) rc = server__auto_compact_start(s, em);
     if (rc == 0) rc = workers_start(s->alloc, WORKER_COUNT, &s->workers, em);
     if (rc == 0) rc = server__pressure_start(s, em);
+    if (rc == 0) rc = server__tls_watch(s, em);
     if (rc == 0) rc = server__wal_start(s, em);
     if (rc == 0) rc = server__store_start(s, em);
     if (rc == 0) rc = start_io(s, em);
@@ -216,6 +217,7 @@ static int init(struct server *s, const struct config *config, const struct log 
 
 static void deinit(struct server *s)
 {
+    server__tls_stop(s);
     if (s->control.loop != NULL) loop_free(s->control.loop);
     thread_queue_deinit(&s->wal.queue);
     mutex_deinit(&s->wal.snap_mutex);

@@ -130,6 +130,10 @@ static void toggle_level(struct server *s)
 void server__on_signal(void *arg, int signum)
 {
     struct server *s = arg;
+    if (signum == SIGHUP) {
+        reloader_force(s->net.tls.reloader);
+        return;
+    }
     if (signum == SIGUSR1) {
         toggle_level(s);
         return;
