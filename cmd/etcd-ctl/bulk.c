@@ -1,8 +1,9 @@
 /* put and del in bulk: batches, several under way at once.
  *
- * A batch is one txn, so that a revision and a sync of the server's log are shared by many keys; some batches are under way
- * while the next is read. Answers may come in any order and servers may apply calls in any order, therefore a key that is
- * in a batch under way holds further reading back until all have been answered: of a key given twice the later one counts.
+ * A batch is one txn, so that many keys share a revision and a sync of the WAL; several batches are
+ * in flight while the next is read. Of a key given twice the later value counts. A txn cannot put a
+ * key twice, so within a batch only its last put is sent. Servers may apply calls in any order, so
+ * a batch that repeats a key of a batch in flight waits until those have been answered.
  *
  * While there is nothing to read, answers are taken, so that none runs into its time behind a slow producer; and once all are there
  * and the producer pauses, a batch that is not full goes out, too: who pipes in single keys now and then sees them arrive.
@@ -12,7 +13,6 @@
  * under it), this is said, and nothing is sent twice: somebody else may have written meanwhile. */
 #include "bulk.h"
 
-#include <poll.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
@@ -32,9 +32,11 @@ enum {
     BODY_BYTES_MAX = INT32_MAX,
     TRIES_MAX = 100, /* of a batch that no server has begun */
     PAUSE_NS = 25 * 1000 * 1000,
-    PAUSE_MS = 10,              /* of the producer, after which a batch goes out that is not full */
-    LOOK_NS = 5 * 1000 * 1000,  /* between two looks at the input, while answers are to come */
-    SHOW_NS = 500 * 1000 * 1000 /* between two looks at the progress, on a terminal */
+    PAUSE_MS = 10,             /* of the producer, after which a batch goes out that is not full */
+    LOOK_NS = 5 * 1000 * 1000, /* between two looks at the input, while answers are to come */
+    SIGNAL_POLL_MS = 100,      /* longest wait for input without a check for signals */
+    GRACE_NS = 2000 * 1000 * 1000, /* for the responses in flight after a signal */
+    SHOW_NS = 500 * 1000 * 1000    /* between two looks at the progress, on a terminal */
 };
 
 /* Field numbers of the messages that are written here. */
@@ -52,9 +54,12 @@ struct bulk;
 
 struct batch {
     struct bulk *b;
-    struct buf body;  /* a TxnRequest; never moved while it has keys */
-    struct buf lines; /* uint64_t: the record of each key */
+    struct buf body;     /* a TxnRequest; never moved while it has keys */
+    struct buf lines;    /* uint64_t: the record of each key */
+    struct buf distinct; /* `body` without the replaced puts, when there are any */
     size_t count;
+    size_t replaced; /* puts that a later one of this batch replaces */
+    bool follows;    /* it has a key of an earlier batch that was in flight */
     bool under_way, answered;
     bool unsent; /* could not even be started */
     unsigned tries;
@@ -69,7 +74,7 @@ struct bulk {
     struct bulk_in in;
     struct batch batches[WINDOW];
     struct batch *filling;
-    struct map_bytes keys; /* of puts not yet answered, to anything */
+    struct map_bytes keys; /* of unanswered puts, to the end of the key's last put */
     size_t under_way;
     size_t batch_max;
     uint64_t written; /* puts, or delete requests, that are done */
@@ -80,13 +85,14 @@ struct bulk {
     struct errmsg *em;
     bool shows;
     uint64_t shown_ns;
+    uint64_t signal_ns; /* when a signal was noticed; 0: none */
 };
 
 /* --- failing ------------------------------------------------------------------------------------------ */
 
 static const char *record(const struct bulk *b)
 {
-    return b->o->form == BULK_JSONL ? "line" : b->o->deletes ? "key" : "pair";
+    return bulk_record_name(&b->in);
 }
 
 static uint64_t line_of(const struct batch *k, size_t i)
@@ -109,18 +115,42 @@ static void fail_at(struct bulk *b, uint64_t line, int status, const char *text)
 
 /* --- batches ------------------------------------------------------------------------------------------- */
 
+/* Returns whether `op`, an operation of a batch, is the last put of its key so far. */
+static bool is_latest(const struct bulk *b, struct bytes op, struct bytes *key)
+{
+    struct pb_reader in = pb_reader_of(op);
+    struct pb_field f;
+    if (pb_next(&in, &f) <= 0) return false;
+    in = pb_reader_of(f.data);
+    if (pb_next(&in, &f) <= 0) return false;
+    *key = f.data;
+    return map_bytes_get(&b->keys, *key) == op.data + op.len;
+}
+
+/* Fills `distinct`, which add() has reserved. */
+static void drop_replaced(struct batch *k)
+{
+    struct pb_reader r = pb_reader_of(buf_bytes(&k->body));
+    struct pb_field op;
+    struct bytes key;
+    while (k->replaced > 0 && pb_next(&r, &op) > 0) {
+        int rc = is_latest(k->b, op.data, &key) ? pb_put_bytes(&k->distinct, TXN_SUCCESS, op.data)
+                                                : 0;
+        ASSERT(rc == 0);
+    }
+}
+
 static void batch_reset(struct batch *k)
 {
     struct pb_reader r = pb_reader_of(buf_bytes(&k->body));
     struct pb_field op;
-    struct pb_field request;
-    struct pb_field key;
+    struct bytes key;
     while (k->b->keys.count > 0 && pb_next(&r, &op) > 0) {
-        struct pb_reader in = pb_reader_of(op.data);
-        if (pb_next(&in, &request) <= 0) break;
-        in = pb_reader_of(request.data);
-        if (pb_next(&in, &key) > 0) (void)map_bytes_remove(&k->b->keys, key.data);
+        if (is_latest(k->b, op.data, &key)) (void)map_bytes_remove(&k->b->keys, key);
     }
+    buf_reset(&k->distinct);
+    k->replaced = 0;
+    k->follows = false;
     buf_reset(&k->body);
     buf_reset(&k->lines);
     k->count = 0;
@@ -131,7 +161,7 @@ static void batch_reset(struct batch *k)
 static size_t request_size(const struct bulk *b, const struct cli_pair *p, int64_t lease)
 {
     size_t n = pb_len_size(KEY, p->key.len);
-    if (b->o->deletes) return n;
+    if (b->o->keys_only) return n;
     if (p->value.len > 0) n += pb_len_size(VALUE, p->value.len);
     if (lease != 0) n += pb_uint_size(LEASE, (uint64_t)lease);
     if (b->o->ignore_lease) n += pb_uint_size(IGNORE_LEASE, 1);
@@ -150,13 +180,13 @@ static int put_op(const struct bulk *b, struct buf *body, const struct cli_pair 
 {
     int64_t lease = lease_of(b, p);
     size_t size = request_size(b, p, lease);
-    uint32_t kind = b->o->deletes ? OP_DELETE : OP_PUT;
+    uint32_t kind = b->o->keys_only ? OP_DELETE : OP_PUT;
     int rc = pb_put_len(body, TXN_SUCCESS, pb_len_size(kind, size));
     if (rc == 0) rc = pb_put_len(body, kind, size);
     size_t start = body->len;
     if (rc == 0) rc = pb_put_bytes(body, KEY, p->key);
     *key = bytes_of(body->data + body->len - p->key.len, p->key.len);
-    if (rc < 0 || b->o->deletes) return rc;
+    if (rc < 0 || b->o->keys_only) return rc;
     if (p->value.len > 0) rc = pb_put_bytes(body, VALUE, p->value);
     if (rc == 0 && lease != 0) rc = pb_put_uint(body, LEASE, (uint64_t)lease);
     if (rc == 0 && b->o->ignore_lease) rc = pb_put_uint(body, IGNORE_LEASE, 1);
@@ -182,8 +212,8 @@ static struct bytes inner_of(struct bytes op)
 
 static struct client_request single(const struct bulk *b, struct bytes op)
 {
-    return (struct client_request){.path = b->o->deletes ? "/etcdserverpb.KV/DeleteRange"
-                                                         : "/etcdserverpb.KV/Put",
+    return (struct client_request){.path = b->o->keys_only ? "/etcdserverpb.KV/DeleteRange"
+                                                           : "/etcdserverpb.KV/Put",
                                    .body = inner_of(op),
                                    .timeout_ns = (uint64_t)b->ctl->globals.command_timeout_ns};
 }
@@ -194,7 +224,7 @@ static struct client_request request_of(const struct batch *k)
     struct pb_field op = {.number = 0};
     if (k->count == 1 && pb_next(&r, &op) > 0) return single(k->b, op.data);
     return (struct client_request){.path = "/etcdserverpb.KV/Txn",
-                                   .body = buf_bytes(&k->body),
+                                   .body = buf_bytes(k->replaced > 0 ? &k->distinct : &k->body),
                                    .timeout_ns = (uint64_t)k->b->ctl->globals.command_timeout_ns};
 }
 
@@ -225,7 +255,7 @@ static void count_deleted(struct bulk *b, struct bytes answer, uint32_t field)
 {
     struct pb_reader r = pb_reader_of(answer);
     struct pb_field f;
-    if (!b->o->deletes) return;
+    if (!b->o->keys_only) return;
     if (field != 0) {
         if (pb_next(&r, &f) <= 0 || f.number != field) return;
         r = pb_reader_of(f.data);
@@ -299,6 +329,10 @@ static void one_by_one(struct batch *k)
     for (size_t i = 0; i < k->count && pb_next(&r, &op) > 0; i++) {
         const struct client_request req = single(b, op.data);
         struct client_status st;
+        if (bulk_signals_caught()) {
+            fail_at(b, line_of(k, i), CLI_INTERRUPTED, "interrupted");
+            break;
+        }
         buf_reset(&answer);
         int rc = client_unary(b->ctl->client, &req, &answer, &st);
         if (rc < 0) {
@@ -375,39 +409,61 @@ static void pump(struct bulk *b, uint64_t timeout_ns)
     show(b);
 }
 
-static void drain(struct bulk *b)
+/* Notes a signal as a failure at the record being read. Returns whether the command has failed. */
+static bool stopped(struct bulk *b)
 {
-    while (b->under_way > 0)
-        pump(b, 0);
+    if (b->signal_ns == 0 && bulk_signals_caught()) {
+        b->signal_ns = os_clock.mono_ns(os_clock.arg);
+        fail_at(b, b->in.number, CLI_INTERRUPTED, "interrupted");
+    }
+    return b->failed;
 }
 
+/* Gives up on the batches in flight: they count as not written. */
+static void abandon(struct bulk *b)
+{
+    for (size_t i = 0; i < WINDOW; i++) {
+        if (b->batches[i].under_way) fail_at(b, line_of(&b->batches[i], 0), CLI_INTERRUPTED, "");
+    }
+    b->under_way = 0;
+}
+
+static void drain(struct bulk *b)
+{
+    while (b->under_way > 0) {
+        (void)stopped(b);
+        if (b->signal_ns != 0 && os_clock.mono_ns(os_clock.arg) - b->signal_ns > GRACE_NS) {
+            abandon(b);
+        } else {
+            pump(b, b->signal_ns != 0 ? LOOK_NS : 0);
+        }
+    }
+}
+
+/* After a failure the batch stays in `filling`, unsent. */
 static void send_filling(struct bulk *b)
 {
     struct batch *k = b->filling;
+    if (k != NULL && k->follows) drain(b);
+    if (stopped(b)) return;
     b->filling = NULL;
     if (k == NULL || k->count == 0) return;
+    drop_replaced(k);
     send(k);
     /* The others would wait as long for a server that is not there. */
     if (k->unsent) (void)judge_answered(b);
 }
 
-static bool readable(const struct bulk *b, int timeout_ms)
-{
-    struct pollfd p = {.fd = b->in.fd, .events = POLLIN};
-    return poll(&p, 1, timeout_ms) != 0; /* an error is found by who reads */
-}
-
-/* Of struct bulk_in: while there is nothing to read. */
+/* Of struct input: while there is nothing to read. */
 static bool wait_for_input(void *arg)
 {
     struct bulk *b = arg;
-    while (!b->failed && !readable(b, 0)) {
+    while (!stopped(b) && !input_ready(0)) {
         /* A producer that is only a little slower than the server shall not make many small batches. */
-        if (b->under_way == 0 && !readable(b, b->filling != NULL ? PAUSE_MS : 0)) send_filling(b);
+        if (b->under_way == 0 && !input_ready(b->filling != NULL ? PAUSE_MS : 0)) send_filling(b);
         if (b->under_way > 0) {
             pump(b, LOOK_NS);
-        } else if (b->filling == NULL) {
-            (void)readable(b, -1);
+        } else if (b->filling == NULL && input_ready(SIGNAL_POLL_MS)) {
             /* Whether the connection has ended meanwhile is seen before it is written to. */
             (void)client_run(b->ctl->client, LOOK_NS);
         }
@@ -426,31 +482,46 @@ static struct batch *free_batch(struct bulk *b, size_t bytes)
             if (buf_reserve(&k->body, need) < 0) return NULL;
             return k;
         }
-        if (b->failed) return NULL;
+        if (stopped(b)) return NULL;
         pump(b, 0);
     }
+}
+
+static bool is_full(const struct bulk *b, const struct batch *k, size_t bytes)
+{
+    size_t len = k->body.len + bytes;
+    return k->count - k->replaced >= b->batch_max || len > k->body.cap || len > BATCH_BYTES;
+}
+
+/* Notes that the put which ends the body of `k` is the latest of `key`. Cannot fail after
+ * map_bytes_reserve(). */
+static void note_put(struct bulk *b, struct batch *k, struct bytes key, bool replaces)
+{
+    k->follows |= !replaces && map_bytes_get(&b->keys, key) != NULL;
+    k->replaced += replaces ? 1 : 0;
+    int rc = map_bytes_put(&b->keys, key, k->body.data + k->body.len);
+    ASSERT(rc == 0);
 }
 
 static int add(struct bulk *b, const struct cli_pair *p)
 {
     struct bytes key = BYTES_EMPTY;
     size_t bytes = op_size(b, p);
-    struct batch *k = b->filling;
-    if (!b->o->deletes && map_bytes_get(&b->keys, p->key) != NULL) {
-        send_filling(b);
-        drain(b);
-    } else if (k != NULL && (k->count >= b->batch_max || k->body.len + bytes > k->body.cap ||
-                             k->body.len + bytes > BATCH_BYTES)) {
-        send_filling(b);
-    }
+    if (b->filling != NULL && is_full(b, b->filling, bytes)) send_filling(b);
     if (b->filling == NULL) b->filling = free_batch(b, bytes);
-    k = b->filling;
-    if (k == NULL) return b->failed ? 0 : E_NOMEM;
-    int rc = buf_put(&k->lines, &b->in.number, sizeof b->in.number);
+    struct batch *k = b->filling;
+    if (b->failed || k == NULL) return b->failed ? 0 : E_NOMEM;
+    uintptr_t earlier = (uintptr_t)map_bytes_get(&b->keys, p->key);
+    bool replaces = earlier > (uintptr_t)k->body.data &&
+                    earlier <= (uintptr_t)k->body.data + k->body.len;
+    int rc = map_bytes_reserve(&b->keys, 1);
+    if (rc == 0 && replaces) rc = buf_reserve(&k->distinct, BATCH_BYTES);
+    if (rc == 0) rc = buf_put(&k->lines, &b->in.number, sizeof b->in.number);
     if (rc == 0) rc = put_op(b, &k->body, p, &key);
     if (rc < 0) return rc;
     k->count++;
-    return b->o->deletes ? 0 : map_bytes_put(&b->keys, key, k);
+    if (!b->o->keys_only) note_put(b, k, key, replaces);
+    return 0;
 }
 
 /* --- the whole ----------------------------------------------------------------------------------------------- */
@@ -478,29 +549,29 @@ static void read_all(struct bulk *b)
     drain(b);
 }
 
-static void tell_failure(struct bulk *b)
+/* `next` is the first record that may not have been written. */
+static void tell_failure(struct ctl *ctl, const struct bulk_in *in, uint64_t written, uint64_t next)
 {
-    cli_printf(&b->ctl->err,
-               "%llu %s %s, including all before %s %llu; continue with --skip %llu\n",
-               (unsigned long long)b->written, b->written == 1 ? "key was" : "keys were",
-               b->o->deletes ? "submitted for deletion" : "written", record(b),
-               (unsigned long long)b->first_unsure, (unsigned long long)b->first_unsure - 1);
+    if (next <= in->o->skip) next = in->o->skip + 1;
+    cli_printf(&ctl->err, "%llu %s %s, including all before %s %llu; continue with --skip %llu\n",
+               (unsigned long long)written, written == 1 ? "key was" : "keys were",
+               in->o->keys_only ? "submitted for deletion" : "written", bulk_record_name(in),
+               (unsigned long long)next, (unsigned long long)next - 1);
+    (void)cli_out_flush(&ctl->err);
 }
 
 static int tell(struct bulk *b)
 {
     struct cli_out *out = &b->ctl->out;
-    const char *name = b->o->deletes ? "deleted" : "written";
-    unsigned long long count = b->o->deletes ? (unsigned long long)b->deleted : b->written;
+    const char *name = b->o->keys_only ? "deleted" : "written";
+    unsigned long long count = b->o->keys_only ? (unsigned long long)b->deleted : b->written;
     switch (b->ctl->printer.format) {
     case CLI_SIMPLE: cli_printf(out, "%llu\n", count); return CLI_OK;
     case CLI_JSON:
-    case CLI_JSONL:
-        cli_printf(out, "{\"%s\":%llu,\"revision\":%lld}\n", name, count, (long long)b->revision);
-        return CLI_OK;
+    case CLI_JSONL: cli_put_count(out, name, (int64_t)count, b->revision); return CLI_OK;
     case CLI_FIELDS:
         cli_printf(out, "\"%s\" : %llu\n\"Revision\" : %lld\n",
-                   b->o->deletes ? "Deleted" : "Written", count, (long long)b->revision);
+                   b->o->keys_only ? "Deleted" : "Written", count, (long long)b->revision);
         return CLI_OK;
     case CLI_PROTOBUF:
     case CLI_TABLE: break;
@@ -510,15 +581,15 @@ static int tell(struct bulk *b)
 
 static void bulk_init(struct bulk *b)
 {
-    bulk_in_init(&b->in, b->o->form, b->o->deletes, STDIN_FILENO);
-    b->in.skip = b->o->skip;
-    b->in.wait = wait_for_input;
-    b->in.wait_arg = b;
+    bulk_in_init(&b->in, b->o, &b->ctl->err);
+    b->in.input.wait = wait_for_input;
+    b->in.input.wait_arg = b;
     map_bytes_init(&b->keys, &os_heap, os_clock.mono_ns(os_clock.arg));
     for (size_t i = 0; i < WINDOW; i++) {
         struct batch *k = &b->batches[i];
         k->b = b;
         buf_init(&k->body, &os_heap, BODY_BYTES_MAX);
+        buf_init(&k->distinct, &os_heap, BODY_BYTES_MAX);
         buf_init(&k->lines, &os_heap, BODY_BYTES_MAX);
     }
     b->batch_max = b->o->batch;
@@ -530,6 +601,7 @@ static void bulk_deinit(struct bulk *b)
 {
     for (size_t i = 0; i < WINDOW; i++) {
         buf_deinit(&b->batches[i].body);
+        buf_deinit(&b->batches[i].distinct);
         buf_deinit(&b->batches[i].lines);
     }
     map_bytes_deinit(&b->keys);
@@ -539,26 +611,34 @@ static void bulk_deinit(struct bulk *b)
 int bulk_run(struct ctl *ctl, struct cli_call *call, const struct bulk_opts *o, struct errmsg *em)
 {
     int status = ctl_connect(ctl, call, em);
-    if (status != CLI_OK) return status;
+    if (status != CLI_OK) {
+        tell_failure(ctl, &(struct bulk_in){.o = o}, 0, 1);
+        return status;
+    }
     if (ctl->printer.format == CLI_PROTOBUF || ctl->printer.format == CLI_TABLE)
         return cli_fail(em, CLI_BAD_FEATURE,
                         "this output format is not supported with keys from stdin");
-    if (ctl->globals.command_timeout_ns <= 0)
+    if (ctl->globals.command_timeout_ns <= 0) {
+        tell_failure(ctl, &(struct bulk_in){.o = o}, 0, 1);
         return cli_fail(em, CLI_ERROR, "context deadline exceeded");
+    }
     struct bulk *b = arena_zero(&ctl->arena, sizeof *b);
     if (b == NULL) return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
     b->ctl = ctl;
     b->o = o;
     b->em = em;
     bulk_init(b);
+    bulk_signals_catch(ctl->client);
     read_all(b);
     if (b->shows) cli_put(&ctl->err, "\r");
     if (b->failed) {
-        tell_failure(b);
+        tell_failure(ctl, &b->in, b->written, b->first_unsure);
         status = b->status;
     } else {
         status = tell(b);
     }
+    (void)cli_out_flush(&ctl->out);
+    bulk_signals_release();
     bulk_deinit(b);
     return status;
 }
@@ -566,9 +646,10 @@ int bulk_run(struct ctl *ctl, struct cli_call *call, const struct bulk_opts *o, 
 int bulk_opts_of(const struct cli_bulk_values *v, const struct cli_words *args, const char *name,
                  bool other, struct bulk_opts *out, struct errmsg *em)
 {
-    if (v->stdin0 && v->jsonl)
+    if (v->stdin0 + (v->jsonl || v->base64) + (v->lines || v->escape) > 1)
         return cli_fail(em, CLI_BAD_ARGS,
-                        "`--stdin0` and `--jsonl` cannot be set at the same time, choose one");
+                        "standard input has one format: choose `--jsonl` (and `--base64`), "
+                        "`--stdin0`, `--escape` or `--lines`");
     if (args->count > 0)
         return cli_fail(em, CLI_BAD_ARGS, "%s takes no arguments when keys come from stdin", name);
     if (other)
@@ -579,9 +660,18 @@ int bulk_opts_of(const struct cli_bulk_values *v, const struct cli_words *args, 
     if (v->batch < 1 || v->batch > BATCH_KEYS_MAX)
         return cli_fail(em, CLI_BAD_ARGS, "`--batch` must be from 1 to %d", (int)BATCH_KEYS_MAX);
     if (v->skip < 0) return cli_fail(em, CLI_BAD_ARGS, "`--skip` must not be negative");
-    out->form = v->stdin0 ? BULK_NULS : BULK_JSONL;
+    out->form = v->stdin0   ? BULK_NULS
+                : v->escape ? BULK_ESCAPED
+                : v->lines  ? BULK_LINES
+                            : BULK_JSONL;
+    out->base64 = v->base64;
     out->no_leases = v->no_leases;
     out->batch = (size_t)v->batch;
     out->skip = (uint64_t)v->skip;
     return CLI_OK;
+}
+
+bool bulk_wanted(const struct cli_bulk_values *v)
+{
+    return v->stdin0 || v->jsonl || v->base64 || v->lines || v->escape;
 }

@@ -4,44 +4,60 @@
 
 #include "cli/kv.h"
 #include "ctl.h"
+#include "input.h"
 #include "print/jsonl.h"
 
-/* --- input ----------------------------------------------------------------------------------------- */
-
-enum bulk_form { BULK_JSONL, BULK_NULS };
-
-struct bulk_in {
-    enum bulk_form form;
-    bool keys_only; /* no values; of BULK_NULS: one field a record */
-    int fd;
-    struct buf have; /* read, not yet taken from `at` on */
-    size_t at;
-    bool ended;
-    struct buf scratch;
-    uint64_t number; /* of the last record: a line, or a pair; from 1 */
-    uint64_t skip;   /* so many are passed over unseen */
-    /* Waits until there is something to read, in place of the read itself; false: read no more. NULL: nobody wants to. */
-    bool (*wait)(void *arg);
-    void *wait_arg;
+enum bulk_form {
+    BULK_JSONL,
+    BULK_NULS,   /* NUL after each key and value */
+    BULK_LINES,  /* one key per line */
+    BULK_ESCAPED /* as `get --escape` prints */
 };
 
-void bulk_in_init(struct bulk_in *in, enum bulk_form form, bool keys_only, int fd);
-void bulk_in_deinit(struct bulk_in *in);
-
-/* Takes the next record; its spans live until the next call. Empty lines are passed over. Returns 1; 0 at the end;
- * E_INVAL with the reason in `em`, E_INTR when wait() said so, or another error of reading. */
-int bulk_next(struct bulk_in *in, struct cli_pair *out, struct errmsg *em);
-
-/* --- sending ---------------------------------------------------------------------------------------- */
-
 struct bulk_opts {
-    bool deletes; /* else puts */
+    bool keys_only; /* there are no values; bulk_run() then deletes the keys */
     enum bulk_form form;
+    bool base64;
     bool no_leases, ignore_lease;
     int64_t lease; /* of every pair; 0: that of its line */
     size_t batch;
     uint64_t skip;
 };
+
+/* --- input (bulk_in.c) ------------------------------------------------------------------------ */
+
+struct bulk_in {
+    const struct bulk_opts *o;
+    struct cli_out *warnings;
+    struct input input;
+    struct cli_jsonl json;
+    /* Of the last record, or of the one that failed; from 1. Every line counts, and of a line
+     * that holds a list, each pair instead. */
+    uint64_t number;
+    bool listing; /* inside such a list */
+    bool had_list, had_pair, warned;
+};
+
+/* Borrows `o` and `warnings` until bulk_in_deinit(). */
+void bulk_in_init(struct bulk_in *in, const struct bulk_opts *o, struct cli_out *warnings);
+void bulk_in_deinit(struct bulk_in *in);
+
+/* Takes the next record after the skipped ones; it is valid until the next call. Returns 1, or 0
+ * at the end. Errors: E_INVAL with the cause in `em`; those of input_line(). */
+int bulk_next(struct bulk_in *in, struct cli_pair *out, struct errmsg *em);
+
+/* Returns what `number` counts, for messages: "line", "pair", ... */
+const char *bulk_record_name(const struct bulk_in *in);
+
+/* --- signals (bulk_signal.c) ------------------------------------------------------------------ */
+
+/* From now on SIGINT, SIGTERM and SIGHUP only interrupt the wait of `client` and are noted. */
+void bulk_signals_catch(struct client *client);
+bool bulk_signals_caught(void);
+/* Restores the default actions. If a signal was caught, it now ends the process. */
+void bulk_signals_release(void);
+
+/* --- sending (bulk.c) ------------------------------------------------------------------------- */
 
 /* Connects, sends what standard input holds and prints how many keys were written. Returns an exit code; on a failure
  * standard error tells what was written. */
@@ -51,5 +67,8 @@ int bulk_run(struct ctl *ctl, struct cli_call *call, const struct bulk_opts *o, 
  * code. */
 int bulk_opts_of(const struct cli_bulk_values *v, const struct cli_words *args, const char *name,
                  bool other, struct bulk_opts *out, struct errmsg *em);
+
+/* Returns whether a flag asks for keys from standard input. */
+bool bulk_wanted(const struct cli_bulk_values *v);
 
 #endif

@@ -1,137 +1,118 @@
-/* Records from standard input: lines of JSON, or fields with a zero byte behind each. */
-#include <errno.h>
-#include <string.h>
-#include <unistd.h>
-
+/* Records from standard input, in each of the forms of enum bulk_form. */
 #include "base/err.h"
+#include "base/text.h"
 #include "bulk.h"
 #include "os/heap.h"
 
-enum { READ_BYTES = 256 * 1024, RECORD_BYTES_MAX = 256 * 1024 * 1024 };
-
-void bulk_in_init(struct bulk_in *in, enum bulk_form form, bool keys_only, int fd)
+void bulk_in_init(struct bulk_in *in, const struct bulk_opts *o, struct cli_out *warnings)
 {
-    *in = (struct bulk_in){.form = form, .keys_only = keys_only, .fd = fd};
-    buf_init(&in->have, &os_heap, RECORD_BYTES_MAX);
-    buf_init(&in->scratch, &os_heap, RECORD_BYTES_MAX);
+    *in = (struct bulk_in){.o = o, .warnings = warnings, .json.base64 = o->base64};
+    input_init(&in->input, INPUT_RECORD_BYTES_MAX);
+    buf_init(&in->json.scratch, &os_heap, (size_t)2 * INPUT_RECORD_BYTES_MAX);
 }
 
 void bulk_in_deinit(struct bulk_in *in)
 {
-    buf_deinit(&in->have);
-    buf_deinit(&in->scratch);
+    input_deinit(&in->input);
+    buf_deinit(&in->json.scratch);
 }
 
-/* Reads more behind what there is; what was taken makes room. */
-static int read_more(struct bulk_in *in)
+const char *bulk_record_name(const struct bulk_in *in)
 {
-    buf_consume(&in->have, in->at);
-    in->at = 0;
-    int rc = buf_reserve(&in->have, READ_BYTES);
-    if (rc < 0) return rc;
-    if (in->wait != NULL && !in->wait(in->wait_arg)) return E_INTR;
-    ssize_t n;
-    do {
-        n = read(in->fd, in->have.data + in->have.len, READ_BYTES);
-    } while (n < 0 && errno == EINTR);
-    if (n < 0) return err_from_errno(errno);
-    in->ended = n == 0;
-    in->have.len += (size_t)n;
+    if (in->o->form == BULK_NULS) return in->o->keys_only ? "key" : "pair";
+    return in->had_list ? "record" : "line";
+}
+
+static int invalid(struct errmsg *em, const char *cause)
+{
+    errmsg_set(em, "%s", cause);
+    return E_INVAL;
+}
+
+static void warn_once(struct bulk_in *in, const char *text)
+{
+    if (in->warned) return;
+    in->warned = true;
+    cli_printf(in->warnings, "Warning: line %llu: %s\n", (unsigned long long)in->number, text);
+    (void)cli_out_flush(in->warnings);
+}
+
+/* Each of the take functions returns 1 for a record, 0 for input that holds none, or an error. */
+
+static int begin_list(struct bulk_in *in, bool skipped, struct errmsg *em)
+{
+    if (!in->json.list_has_values && !in->o->keys_only && !in->o->base64 && !skipped)
+        return invalid(
+            em,
+            "no key has a value, as with `get --keys-only`; to write empty values, add --base64");
+    in->listing = in->had_list = true;
+    in->number--; /* the pairs are counted instead of the line */
     return 0;
 }
 
-/* Where the `ends`-th `mark` from `at` on is, as the offset behind it from `at`; `*first` that of the first one. 0: the input ended
- * before. */
-static int find(struct bulk_in *in, uint8_t mark, unsigned ends, size_t *first, size_t *out)
+static int take_json(struct bulk_in *in, struct bytes line, struct cli_pair *out, struct errmsg *em)
 {
-    size_t searched = 0;
-    unsigned seen = 0;
-    for (;;) {
-        size_t left = in->have.len - in->at - searched;
-        const uint8_t *from = left == 0 ? NULL : in->have.data + in->at + searched;
-        const uint8_t *found = from == NULL ? NULL : memchr(from, mark, left);
-        if (found != NULL) {
-            searched = (size_t)(found - in->have.data) - in->at + 1;
-            if (seen++ == 0) *first = searched;
-            if (seen == ends) break;
-            continue;
-        }
-        searched = in->have.len - in->at;
-        if (in->ended) {
-            *out = 0;
-            return 0;
-        }
-        int rc = read_more(in);
-        if (rc < 0) return rc;
-    }
-    *out = searched;
-    return 0;
-}
-
-static int failed(int rc, struct errmsg *em)
-{
-    errmsg_set(em, rc == E_TOOBIG ? "exceeds the maximum request size" : "cannot read: %s",
-               err_text(rc));
-    return rc;
-}
-
-static int next_fields(struct bulk_in *in, struct cli_pair *out, struct errmsg *em)
-{
-    size_t first = 0;
-    size_t end = 0;
-    int rc = find(in, '\0', in->keys_only ? 1 : 2, &first, &end);
-    if (rc < 0) return failed(rc, em);
-    if (end == 0 && in->at == in->have.len) return 0;
-    in->number++;
-    if (end == 0) {
-        /* Cut input is no data: half a value must not be taken for one. */
-        errmsg_set(em, "is not terminated by NUL");
-        return E_INVAL;
-    }
-    const uint8_t *data = in->have.data + in->at;
-    in->at += end;
-    *out = (struct cli_pair){.key = bytes_of(data, first - 1)};
-    if (in->keys_only) return 1;
-    out->value = bytes_of(data + first, end - first - 1);
-    out->has_value = true;
+    /* Of skipped lines only lists are parsed, to count their pairs; a bad line can be skipped. */
+    bool skipped = in->number <= in->o->skip;
+    if (skipped && memmem(line.data, line.len, "kvs\"", strlen("kvs\"")) == NULL) return 0;
+    if (line.len == 0 || (line.data[0] != '{' && text_trim(line).len == 0)) return 0;
+    int kind = cli_jsonl_line(&in->json, line, out, em);
+    if (kind < 0) return skipped ? 0 : kind;
+    if (kind == CLI_JSONL_NOTHING) return 0;
+    if (kind == CLI_JSONL_LIST) return begin_list(in, skipped, em);
+    if (!in->had_pair && !skipped && cli_jsonl_looks_base64(&in->json, out))
+        warn_once(in, "the keys look like the base64 of `get -w json`, and are used as they are; "
+                      "add --base64 to decode them");
+    in->had_pair |= !skipped;
     return 1;
 }
 
-static bool blank(struct bytes line)
+static int take_key(struct bulk_in *in, struct bytes line, struct cli_pair *out, struct errmsg *em)
 {
-    for (size_t i = 0; i < line.len; i++) {
-        if (memchr(" \t\r", line.data[i], 3) == NULL) return false;
-    }
-    return true;
+    if (memchr(line.data, '\0', line.len) != NULL)
+        return invalid(em, "the key contains NUL; for NUL-terminated keys use --stdin0");
+    if (text_trim(line).len != line.len) warn_once(in, "white space around a key is part of it");
+    *out = (struct cli_pair){.key = line};
+    return 1;
 }
 
-static int next_line(struct bulk_in *in, struct cli_pair *out, struct errmsg *em)
+static int take_line(struct bulk_in *in, struct bytes line, struct cli_pair *out, struct errmsg *em)
 {
-    for (;;) {
-        size_t first = 0;
-        size_t end = 0;
-        int rc = find(in, '\n', 1, &first, &end);
-        if (rc < 0) return failed(rc, em);
-        /* The last line needs no end: an object that is cut is none. */
-        bool last = end == 0;
-        size_t len = last ? in->have.len - in->at : end - 1;
-        struct bytes line = bytes_of(in->have.data + in->at, len);
-        if (last && len == 0) return 0;
-        in->at += last ? len : end;
-        in->number++;
-        if (in->number <= in->skip || blank(line)) continue;
-        rc = cli_jsonl_pair(line, &in->scratch, out, em);
-        return rc < 0 ? rc : 1;
+    if (in->o->form == BULK_JSONL) return take_json(in, line, out, em);
+    if (line.len == 0 || in->number <= in->o->skip) return 0;
+    if (in->o->form == BULK_LINES) return take_key(in, line, out, em);
+    int rc = cli_escaped_pair(line, &in->json.scratch, out, em);
+    if (rc == 0 && !out->has_value && !in->o->keys_only)
+        return invalid(em, "no tab between key and value");
+    return rc < 0 ? rc : 1;
+}
+
+/* As the take functions, but E_EOF stands for the end of the input. */
+static int take_next(struct bulk_in *in, struct cli_pair *out, struct errmsg *em)
+{
+    struct bytes parts[2] = {BYTES_EMPTY, BYTES_EMPTY};
+    int rc = 0;
+    in->number++;
+    if (in->listing) {
+        rc = cli_jsonl_listed(&in->json, out, em);
+        in->listing = rc != 0;
+        if (rc == 0) in->number--;
+        return rc < 0 && in->number <= in->o->skip ? 0 : rc;
     }
+    if (in->o->form != BULK_NULS) {
+        rc = input_line(&in->input, parts, em);
+        return rc > 0 ? take_line(in, parts[0], out, em) : rc == 0 ? E_EOF : rc;
+    }
+    rc = input_fields(&in->input, in->o->keys_only ? 1 : 2, parts, em);
+    *out = (struct cli_pair){.key = parts[0], .value = parts[1], .has_value = !in->o->keys_only};
+    return rc == 0 ? E_EOF : rc;
 }
 
 int bulk_next(struct bulk_in *in, struct cli_pair *out, struct errmsg *em)
 {
     int rc = 0;
-    do {
-        rc = in->form == BULK_NULS ? next_fields(in, out, em) : next_line(in, out, em);
-    } while (rc > 0 && in->number <= in->skip);
-    if (rc <= 0 || in->keys_only || out->has_value) return rc;
-    errmsg_set(em, "no \"value\"");
-    return E_INVAL;
+    while (rc == 0 || (rc > 0 && in->number <= in->o->skip))
+        rc = take_next(in, out, em);
+    if (rc < 0) return rc == E_EOF ? 0 : rc;
+    return in->o->keys_only || out->has_value ? 1 : invalid(em, "no \"value\"");
 }

@@ -330,16 +330,6 @@ int ctl_call(const struct ctl *ctl, struct client *c, const struct ctl_rpc *rpc,
 
 /* --- input ------------------------------------------------------------------------------------------------ */
 
-int ctl_read_input(struct ctl *ctl, struct bytes *out, struct errmsg *em)
-{
-    struct alloc alloc = arena_alloc(&ctl->arena);
-    struct buf all;
-    buf_init(&all, &alloc, SIZE_MAX / 2);
-    int rc = file_read_fd(STDIN_FILENO, &all, em);
-    *out = buf_bytes(&all);
-    return rc < 0 ? fail_rc(em, rc) : CLI_OK;
-}
-
 void ctl_warn_range(struct ctl *ctl, struct bytes from, struct bytes to)
 {
     cli_put(&ctl->err, "Warning: Keys between ");

@@ -10,8 +10,7 @@
 #include <time.h>
 
 #include "base/err.h"
-#include "cli/kv.h"
-#include "ctl.h"
+#include "bulk.h"
 #include "os/heap.h"
 #include "pb/kv.h"
 #include "pb/pack.h"
@@ -278,12 +277,13 @@ static int read_rest(struct reading *r, const Etcdserverpb__RangeResponse *first
 }
 
 static int get_in_parts(struct ctl *ctl, const struct cli_get_values *v,
-                        const Etcdserverpb__RangeRequest *request, bool *any, struct errmsg *em)
+                        const Etcdserverpb__RangeRequest *request, struct arena *arena, bool *any,
+                        struct errmsg *em)
 {
     struct reading r = {.ctl = ctl, .request = *request};
     ProtobufCMessage *m = NULL;
     r.request.limit = FIRST_ROWS;
-    int status = ctl_call(ctl, ctl->client, &RANGE, &r.request.base, &ctl->arena, &m, em, NULL);
+    int status = ctl_call(ctl, ctl->client, &RANGE, &r.request.base, arena, &m, em, NULL);
     if (status == CLI_OK) status = check_format(ctl, v, em);
     if (status != CLI_OK) return status;
     const Etcdserverpb__RangeResponse *first = (const void *)m;
@@ -304,23 +304,22 @@ static int get_in_parts(struct ctl *ctl, const struct cli_get_values *v,
 }
 
 static int get_whole(struct ctl *ctl, const struct cli_get_values *v,
-                     const Etcdserverpb__RangeRequest *request, bool *any, struct errmsg *em)
+                     const Etcdserverpb__RangeRequest *request, struct arena *arena, bool *any,
+                     struct errmsg *em)
 {
     ProtobufCMessage *answer = NULL;
     int status = CLI_OK;
     if (v->stream) {
         status = ctl_range_stream(ctl, request, &answer, em);
     } else {
-        status = ctl_call(ctl, ctl->client, &RANGE, &request->base, &ctl->arena, &answer, em, NULL);
+        status = ctl_call(ctl, ctl->client, &RANGE, &request->base, arena, &answer, em, NULL);
     }
     if (status == CLI_OK) status = check_format(ctl, v, em);
     if (status != CLI_OK) return status;
     const Etcdserverpb__RangeResponse *r = (const void *)answer;
     *any = v->count_only ? r->count > 0 : r->n_kvs > 0;
     if (v->count_only && ctl->printer.format == CLI_JSONL) {
-        long long revision = r->header == NULL ? 0 : r->header->revision;
-        cli_printf(&ctl->out, "{\"count\":%lld,\"revision\":%lld}\n", (long long)r->count,
-                   revision);
+        cli_put_count(&ctl->out, "count", r->count, r->header == NULL ? 0 : r->header->revision);
         return CLI_OK;
     }
     return cli_print_range(&ctl->printer, r, em);
@@ -353,15 +352,54 @@ static int set_style(struct ctl *ctl, const struct cli_get_values *v, struct err
 }
 
 static int get(struct ctl *ctl, const struct cli_get_values *v,
-               const Etcdserverpb__RangeRequest *request, struct errmsg *em)
+               const Etcdserverpb__RangeRequest *request, struct arena *arena, struct errmsg *em)
 {
     bool any = false;
-    int status = in_parts(request) ? get_in_parts(ctl, v, request, &any, em)
-                                   : get_whole(ctl, v, request, &any, em);
+    int status = in_parts(request) ? get_in_parts(ctl, v, request, arena, &any, em)
+                                   : get_whole(ctl, v, request, arena, &any, em);
     /* Nobody reads on, which is no error: the rest was not even asked for. */
     if (ctl->out.rc == E_CLOSED) return CLI_OK;
     if (status != CLI_OK || any || !(v->must_exist || v->raw)) return status;
     return cli_fail(em, CLI_NOT_FOUND, "key not found");
+}
+
+/* Of struct input: shows the results so far before it waits for more keys. */
+static bool flush_before_waiting(void *arg)
+{
+    if (!input_ready(0)) (void)cli_out_flush(arg);
+    return true;
+}
+
+static int get_key(struct ctl *ctl, const struct cli_get_values *v, struct bytes key,
+                   struct errmsg *em)
+{
+    Etcdserverpb__RangeRequest request;
+    struct arena arena;
+    arena_init(&arena, &os_heap, SIZE_MAX / 2);
+    int status = cli_get_request(v, &(struct cli_words){&key, 1}, &arena, &request, em);
+    if (status == CLI_OK) status = get(ctl, v, &request, &arena, em);
+    arena_deinit(&arena);
+    return status;
+}
+
+/* Runs one get for each line of standard input. */
+static int get_lines(struct ctl *ctl, const struct cli_get_values *v, struct errmsg *em)
+{
+    const struct bulk_opts o = {.keys_only = true, .form = BULK_LINES};
+    struct bulk_in in;
+    struct cli_pair pair;
+    int status = CLI_OK;
+    bulk_in_init(&in, &o, &ctl->err);
+    in.input.wait = flush_before_waiting;
+    in.input.wait_arg = &ctl->out;
+    for (int rc = 1; rc > 0 && status == CLI_OK && ctl->out.rc == 0;) {
+        rc = bulk_next(&in, &pair, em);
+        status = rc < 0 ? CLI_BAD_INPUT : rc > 0 ? get_key(ctl, v, pair.key, em) : CLI_OK;
+    }
+    if (status != CLI_OK && em->text[0] != '\0')
+        errmsg_prefix(em, "line %llu", (unsigned long long)in.number);
+    bulk_in_deinit(&in);
+    return status;
 }
 
 static int ctl_get(void *arg, struct cli_call *call, struct errmsg *em)
@@ -369,11 +407,16 @@ static int ctl_get(void *arg, struct cli_call *call, struct errmsg *em)
     struct ctl *ctl = arg;
     const struct cli_get_values *v = call->values;
     Etcdserverpb__RangeRequest request;
-    int status = cli_get_request(v, &call->args, &ctl->arena, &request, em);
-    if (status == CLI_OK) status = check_style(v, &call->args, em);
+    struct bytes any_key = bytes_str("key");
+    const struct cli_words args = v->lines ? (struct cli_words){&any_key, 1} : call->args;
+    if (v->lines && (call->args.count > 0 || v->raw))
+        return cli_fail(em, CLI_BAD_ARGS, "`--lines` takes neither a key argument nor `--raw`");
+    int status = cli_get_request(v, &args, &ctl->arena, &request, em);
+    if (status == CLI_OK) status = check_style(v, &args, em);
     if (status == CLI_OK) status = ctl_connect(ctl, call, em);
     if (status == CLI_OK) status = set_style(ctl, v, em);
-    return status == CLI_OK ? get(ctl, v, &request, em) : status;
+    if (status != CLI_OK) return status;
+    return v->lines ? get_lines(ctl, v, em) : get(ctl, v, &request, &ctl->arena, em);
 }
 
 /* What `import` and `put` read. */
@@ -392,24 +435,29 @@ static int ctl_export(void *arg, struct cli_call *call, struct errmsg *em)
     if (status == CLI_OK) status = set_style(ctl, &v, em);
     if (status == CLI_OK && ctl->printer.format == CLI_SIMPLE && !v.null)
         ctl->printer.format = CLI_JSONL;
-    return status == CLI_OK ? get(ctl, &v, &request, em) : status;
+    return status == CLI_OK ? get(ctl, &v, &request, &ctl->arena, em) : status;
 }
 
 /* --- command table ---------------------------------------------------------------------------- */
 
 #define EXPORT(field) offsetof(struct cli_get_values, field)
 static const struct cli_flag EXPORT_ROWS[] = {
-    {"consistency", CLI_STRING, 0, EXPORT(consistency), "l",
-     "ask the cluster first (l), or take what this member has (s)", "l s"},
-    {"keys-only", CLI_BOOL, 0, EXPORT(keys_only), NULL, "leave the values out", NULL},
-    {"null", CLI_BOOL, '0', EXPORT(null), NULL, "no JSON: a zero byte behind each key and value",
-     NULL},
-    {"rev", CLI_INT, 0, EXPORT(revision), NULL, "as it was at this revision; 0 means now", NULL}};
+    {"consistency", CLI_STRING, 0, EXPORT(consistency), "l", "linearizable (l) or serializable (s)",
+     "l s"},
+    {"keys-only", CLI_BOOL, 0, EXPORT(keys_only), NULL, "omit the values", NULL},
+    {"null", CLI_BOOL, '0', EXPORT(null), NULL,
+     "end each key and value with NUL instead of printing JSON", NULL},
+    {"rev", CLI_INT, 0, EXPORT(revision), NULL, "revision to read at; 0 means the latest", NULL}};
 
 const struct cli_command ctl_get_command = {
     .name = "get",
     .usage = "[options] <key> [range_end]",
     .brief = "Get a key or a range of keys",
+    .details = "Get a key or the range [key, range_end).\n\n"
+               "Examples:\n"
+               "  etcd-ctl get greeting\n"
+               "  etcd-ctl get /app/ --prefix --keys-only\n"
+               "  etcd-ctl get --lines --escape < keys.txt",
     .group = CTL_GROUP_KV,
     .rows = cli_get_rows,
     .row_count = CLI_GET_ALL_ROWS,
@@ -420,12 +468,12 @@ const struct cli_command ctl_get_command = {
 const struct cli_command ctl_export_command = {
     .name = "export",
     .usage = "[options] [prefix]",
-    .brief = "Print keys and values as import reads them",
-    .details =
-        "Print the keys that begin with a prefix, or all, at one revision, as JSON lines:\n"
-        "{\"key\":...,\"value\":...} with revisions, version and lease; key_b64 and value_b64 "
-        "for what is no text.\n\n"
-        "    etcd-ctl export /app/ | etcd-ctl --endpoints=other:2379 import",
+    .brief = "Print keys and values in the format of import",
+    .details = "Print the keys with a prefix, or all keys, at one revision, as JSON lines.\n\n"
+               "Each line has key, value, revisions, version and lease. Data that is not UTF-8\n"
+               "text is in key_b64 or value_b64 instead.\n\n"
+               "Examples:\n"
+               "  etcd-ctl export /app/ | etcd-ctl --endpoints=other:2379 import",
     .group = CTL_GROUP_KV,
     .rows = EXPORT_ROWS,
     .row_count = sizeof EXPORT_ROWS / sizeof *EXPORT_ROWS,

@@ -1,11 +1,14 @@
 /* put, del, compaction. */
 #include <string.h>
+#include <unistd.h>
 
 #include "base/err.h"
 #include "base/text.h"
 #include "bulk.h"
 #include "cli/kv.h"
 #include "ctl.h"
+#include "os/file_util.h"
+#include "os/heap.h"
 
 struct ctl_compaction_values {
     bool physical;
@@ -25,20 +28,41 @@ static int put_bulk(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
     return status == CLI_OK ? bulk_run(ctl, call, &o, em) : status;
 }
 
+/* Reads the value of a put from standard input. Returns an exit code. */
+static int read_value(struct buf *value, struct errmsg *em)
+{
+    int rc = file_read_fd(STDIN_FILENO, value, em);
+    if (rc != E_TOOBIG) return rc < 0 ? CLI_ERROR : CLI_OK;
+    return cli_fail(em, CLI_ERROR, "the value on standard input is longer than %zu MiB, the limit",
+                    value->bytes_max / INPUT_MIB);
+}
+
+/* Upstream ignores further arguments without a word, and scripts may compare its output. */
+static void warn_of_extra_arguments(struct ctl *ctl, const struct cli_words *args)
+{
+    if (args->count <= 2 || isatty(STDERR_FILENO) != 1) return;
+    cli_put(&ctl->err,
+            "Warning: arguments after the value are ignored; quote a value with spaces\n");
+}
+
 static int ctl_put(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
     const struct cli_put_values *v = call->values;
-    if (v->bulk.stdin0 || v->bulk.jsonl) return put_bulk(ctl, call, em);
-    struct bytes input = BYTES_EMPTY;
+    if (bulk_wanted(&v->bulk)) return put_bulk(ctl, call, em);
+    int64_t allowed = ctl->globals.max_request_bytes;
+    struct buf input;
     Etcdserverpb__PutRequest request;
     ProtobufCMessage *answer = NULL;
-    int status = CLI_OK;
-    if (cli_put_wants_input(v, &call->args)) status = ctl_read_input(ctl, &input, em);
-    if (status == CLI_OK) status = cli_put_request(v, &call->args, input, &request, em);
+    buf_init(&input, &os_heap,
+             allowed > INPUT_REQUEST_BYTES_MAX ? (size_t)allowed : INPUT_REQUEST_BYTES_MAX);
+    warn_of_extra_arguments(ctl, &call->args);
+    int status = cli_put_wants_input(v, &call->args) ? read_value(&input, em) : CLI_OK;
+    if (status == CLI_OK) status = cli_put_request(v, &call->args, buf_bytes(&input), &request, em);
     if (status == CLI_OK) status = ctl_connect(ctl, call, em);
     if (status == CLI_OK)
         status = ctl_call(ctl, ctl->client, &PUT, &request.base, &ctl->arena, &answer, em, NULL);
+    buf_deinit(&input);
     return status == CLI_OK ? cli_print_put(&ctl->printer, (const void *)answer, em) : status;
 }
 
@@ -58,7 +82,7 @@ static const struct ctl_rpc DEL = {.path = "/etcdserverpb.KV/DeleteRange",
 static int del_bulk(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
 {
     const struct cli_del_values *v = call->values;
-    struct bulk_opts o = {.deletes = true};
+    struct bulk_opts o = {.keys_only = true};
     bool other = v->prefix || v->from_key || v->prev_kv || v->range;
     int status = bulk_opts_of(&v->bulk, &call->args, "del", other, &o, em);
     return status == CLI_OK ? bulk_run(ctl, call, &o, em) : status;
@@ -68,7 +92,7 @@ static int ctl_del(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
     const struct cli_del_values *v = call->values;
-    if (v->bulk.stdin0 || v->bulk.jsonl) return del_bulk(ctl, call, em);
+    if (bulk_wanted(&v->bulk)) return del_bulk(ctl, call, em);
     Etcdserverpb__DeleteRangeRequest request;
     ProtobufCMessage *answer = NULL;
     bool risky = false;
@@ -113,24 +137,28 @@ static const struct cli_flag COMPACTION_ROWS[] = {
 
 #define BULK(field) offsetof(struct cli_bulk_values, field)
 static const struct cli_flag IMPORT_ROWS[] = {
-    {"batch", CLI_INT, 0, BULK(batch), "100", "pairs put together", NULL},
-    {"no-leases", CLI_BOOL, 0, BULK(no_leases), NULL, "ignore the leases that lines name", NULL},
-    {"skip", CLI_INT, 0, BULK(skip), NULL, "pass over so many lines or pairs first", NULL},
-    {"stdin0", CLI_BOOL, 0, BULK(stdin0), NULL, "no JSON: a zero byte behind each key and value",
-     NULL}};
+    {"base64", CLI_BOOL, 0, BULK(base64), NULL,
+     "\"key\" and \"value\" are base64, as in get -w json", NULL},
+    {"batch", CLI_INT, 0, BULK(batch), "100", "keys per transaction", NULL},
+    {"escape", CLI_BOOL, 0, BULK(escape), NULL, "read the output of get --escape instead of JSON",
+     NULL},
+    {"no-leases", CLI_BOOL, 0, BULK(no_leases), NULL, "ignore the leases in the input", NULL},
+    {"skip", CLI_INT, 0, BULK(skip), NULL, "skip this many lines or pairs", NULL},
+    {"stdin0", CLI_BOOL, 0, BULK(stdin0), NULL,
+     "read NUL-terminated keys and values instead of JSON", NULL}};
 
 const struct cli_command ctl_put_command = {
     .name = "put",
     .usage = "[options] <key> <value> (<value> can also be given from stdin)",
     .brief = "Set a key",
-    .details =
-        "Set a key to a value.\n\n"
-        "Without <value> all of standard input is the value, byte for byte, the last "
-        "newline too.\n"
-        "A key or value that begins with a dash needs -- before it: put -- -key -value.\n\n"
-        "With --jsonl or --stdin0 many pairs come from standard input and are put in batches; the "
-        "number is\n"
-        "printed. A line that fails is named, and what was written is said.",
+    .details = "Set a key to a value.\n\n"
+               "Without <value>, the value is all of standard input, including a final newline.\n"
+               "Write -- before a key or value that begins with a dash. The bulk flags read many\n"
+               "keys from standard input, as import does.\n\n"
+               "Examples:\n"
+               "  etcd-ctl put greeting 'hello, world'\n"
+               "  etcd-ctl put /app/config < config.json\n"
+               "  etcd-ctl get /app/ --prefix --escape | sed s/old/new/ | etcd-ctl put --escape",
     .group = CTL_GROUP_KV,
     .rows = cli_put_rows,
     .row_count = CLI_PUT_ALL_ROWS,
@@ -141,7 +169,14 @@ const struct cli_command ctl_put_command = {
 const struct cli_command ctl_del_command = {
     .name = "del",
     .usage = "[options] <key> [range_end]",
-    .brief = "Delete a key or a range of keys [key, range_end)",
+    .brief = "Delete a key or a range of keys",
+    .details =
+        "Delete a key or the range [key, range_end), and print the number of keys deleted.\n\n"
+        "The bulk flags read the keys from standard input and delete them in batches.\n\n"
+        "Examples:\n"
+        "  etcd-ctl del greeting\n"
+        "  etcd-ctl del /app/ --prefix\n"
+        "  etcd-ctl del --lines < keys.txt",
     .group = CTL_GROUP_KV,
     .rows = cli_del_rows,
     .row_count = CLI_DEL_ALL_ROWS,
@@ -152,7 +187,10 @@ const struct cli_command ctl_del_command = {
 const struct cli_command ctl_compaction_command = {
     .name = "compaction",
     .usage = "[options] <revision>",
-    .brief = "Drop the history before a revision",
+    .brief = "Discard the history before a revision",
+    .details = "Discard the history before a revision. Current values are kept.\n\n"
+               "Examples:\n"
+               "  etcd-ctl compaction 1000",
     .group = CTL_GROUP_KV,
     .rows = COMPACTION_ROWS,
     .row_count = 1,
@@ -164,12 +202,15 @@ const struct cli_command ctl_import_command = {
     .name = "import",
     .usage = "[options]",
     .brief = "Put keys and values from standard input",
-    .details =
-        "Put keys and values from standard input, many at once, and print how many. The same as "
-        "put "
-        "--jsonl.\n\n"
-        "When a line fails, standard error names it and says how many keys were written and how "
-        "to go on.",
+    .details = "Put keys and values from standard input in batches, and print their number.\n\n"
+               "The input is JSON lines, as the export commands print them, or the output of\n"
+               "get -w json. Of a repeated key the last value counts; the earlier ones may not\n"
+               "get revisions of their own. If the import ends early, it reports how many keys\n"
+               "were written and the --skip that continues.\n\n"
+               "Examples:\n"
+               "  etcd-utl export backup.db | etcd-ctl import --no-leases\n"
+               "  etcd-ctl import < get-output.json\n"
+               "  jq -c '.kvs[]' get-output.json | etcd-ctl import --base64",
     .group = CTL_GROUP_KV,
     .rows = IMPORT_ROWS,
     .row_count = sizeof IMPORT_ROWS / sizeof *IMPORT_ROWS,

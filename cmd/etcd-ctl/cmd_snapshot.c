@@ -307,13 +307,27 @@ static const struct cli_command SNAPSHOT_SUBS[] = {
      .row_count = 1,
      .values_bytes = sizeof(struct ctl_snapshot_values),
      .run = ctl_snapshot_save},
+    {.name = "restore",
+     .usage = "<filename> [options]",
+     .brief = "Create a data directory from a snapshot",
+     .details = "Run `etcd-utl snapshot restore` with the same arguments.\n\n"
+                "Examples:\n  etcd-ctl snapshot restore backup.db --data-dir restored.etcd",
+     .raw = true,
+     .exact = true,
+     .run = ctl_run_utl},
+    {.name = "status",
+     .usage = "<filename>",
+     .brief = "Print the hash, revision and size of a snapshot",
+     .details = "Run `etcd-utl snapshot status` with the same arguments.\n\n"
+                "Examples:\n  etcd-ctl snapshot status backup.db -w table",
+     .raw = true,
+     .exact = true,
+     .run = ctl_run_utl},
 };
 
 const struct cli_command ctl_snapshot_command = {
     .name = "snapshot",
-    .brief = "Copies of a member's store",
-    .details = "Copies of a member's store. As in upstream since 3.6, what needs no server is not "
-               "done here:\nuse `etcd-utl snapshot restore` and `etcd-utl snapshot status`.",
+    .brief = "Save, check and restore snapshots",
     .group = CTL_GROUP_CLUSTER,
     .subs = SNAPSHOT_SUBS,
     .sub_count = sizeof SNAPSHOT_SUBS / sizeof *SNAPSHOT_SUBS,

@@ -1,51 +1,19 @@
 /* txn: reads its grammar from standard input, line by line, so that prompts come when they are due. */
-#include <errno.h>
-#include <string.h>
-#include <unistd.h>
-
 #include "base/err.h"
+#include "base/text.h"
 #include "cli/txn.h"
 #include "ctl.h"
+#include "input.h"
 
 struct ctl_txn_values {
     bool interactive;
 };
 
-enum { READ_BYTES = 64 * 1024 };
+enum { TXN_LINES_MAX = 100 * 1000 /* servers accept 128 requests by default */ };
 
 static const struct ctl_rpc TXN = {.path = "/etcdserverpb.KV/Txn",
                                    .answer = &etcdserverpb__txn_response__descriptor,
                                    .no_timeout = true};
-
-/* Lines of standard input. */
-struct lines {
-    struct buf have; /* read and not yet taken */
-};
-
-/* Takes the next line, its end included; borrowed until the next. E_EOF: there is no further whole line. */
-static int next_line(struct lines *in, size_t *taken, struct bytes *out)
-{
-    buf_consume(&in->have, *taken);
-    *taken = 0;
-    size_t searched = 0;
-    for (;;) {
-        const uint8_t *from = in->have.data == NULL ? NULL : in->have.data + searched;
-        const uint8_t *end = from == NULL ? NULL : memchr(from, '\n', in->have.len - searched);
-        if (end != NULL) {
-            *taken = (size_t)(end - in->have.data) + 1;
-            *out = bytes_of(in->have.data, *taken);
-            return 0;
-        }
-        searched = in->have.len;
-        int rc = buf_reserve(&in->have, READ_BYTES);
-        if (rc < 0) return rc;
-        ssize_t n = read(STDIN_FILENO, in->have.data + in->have.len, READ_BYTES);
-        if (n < 0 && errno == EINTR) continue;
-        if (n < 0) return err_from_errno(errno);
-        if (n == 0) return E_EOF;
-        in->have.len += (size_t)n;
-    }
-}
 
 static void prompt(struct ctl *ctl, const struct cli_call *call, enum cli_txn_part part)
 {
@@ -69,30 +37,89 @@ static void show_usage_of(struct ctl *ctl, const struct cli_call *call, const ch
     cli_put(&ctl->err, "\n");
 }
 
+/* Fails because the input ended after line `t->line`. */
+static int fail_early_end(const struct cli_txn *t, struct errmsg *em)
+{
+    static const char *const PARTS[] = {"comparisons", "success requests", "failure requests"};
+    int missing = CLI_TXN_DONE - (int)t->part;
+    return cli_fail(em, CLI_BAD_INPUT,
+                    "EOF after line %zu, among the %s; an empty line ends each of the three parts, "
+                    "so add %d more",
+                    t->line, PARTS[t->part], missing);
+}
+
+static int take_line(struct input *in, struct cli_txn *t, size_t *total_bytes, struct errmsg *em)
+{
+    struct bytes line = BYTES_EMPTY;
+    int rc = input_line(in, &line, em);
+    if (rc < 0) {
+        errmsg_prefix(em, "line %zu", t->line + 1);
+        return CLI_BAD_INPUT;
+    }
+    if (rc == 0) return fail_early_end(t, em);
+    if (in->unterminated) {
+        return cli_fail(em, CLI_BAD_INPUT, "EOF inside line %zu; end it, and add %d empty line(s)",
+                        t->line + 1, CLI_TXN_DONE - (int)t->part);
+    }
+    *total_bytes += line.len;
+    if (t->line == TXN_LINES_MAX || *total_bytes > INPUT_REQUEST_BYTES_MAX) {
+        return cli_fail(em, CLI_BAD_INPUT,
+                        "line %zu: the txn is over the limit of %d lines or %d MiB", t->line + 1,
+                        TXN_LINES_MAX, INPUT_REQUEST_BYTES_MAX / INPUT_MIB);
+    }
+    return cli_txn_line(t, line, em);
+}
+
+/* Refuses text that follows the end of the txn and has already arrived; it never waits for more. */
+static int check_rest(struct input *in, const struct cli_txn *t, struct errmsg *em)
+{
+    struct bytes line = BYTES_EMPTY;
+    in->wait = input_never_wait;
+    for (size_t number = t->line + 1; number <= TXN_LINES_MAX; number++) {
+        if (input_line(in, &line, NULL) <= 0) break;
+        if (text_trim(line).len == 0) continue;
+        return cli_fail(em, CLI_BAD_INPUT,
+                        "line %zu follows the third empty line (%zu), which ends the txn; remove "
+                        "the empty line that is too many",
+                        number, t->line);
+    }
+    return CLI_OK;
+}
+
+/* Without comparisons the failure requests cannot run, so an empty line is probably misplaced. */
+static int check_reachable(struct ctl *ctl, const struct cli_txn *t, struct errmsg *em)
+{
+    const Etcdserverpb__TxnRequest *r = &t->request;
+    if (r->n_compare > 0 || r->n_failure == 0) return CLI_OK;
+    size_t first = t->line - r->n_failure;
+    struct errmsg why;
+    errmsg_set(&why,
+               "line %zu is a failure request, which never runs without a comparison; remove the "
+               "empty line %zu",
+               first, first - 1);
+    if (r->n_success == 0) return cli_fail(em, CLI_BAD_INPUT, "%s", why.text);
+    cli_printf(&ctl->err, "Warning: %s\n", why.text);
+    return CLI_OK;
+}
+
 static int read_txn(struct ctl *ctl, const struct cli_call *call, struct cli_txn *t,
                     struct errmsg *em)
 {
-    struct lines in;
-    struct bytes line;
-    size_t taken = 0;
+    struct input in;
+    size_t total_bytes = 0;
     int status = CLI_OK;
-    buf_init(&in.have, ctl->arena.alloc, SIZE_MAX / 2);
+    input_init(&in, INPUT_REQUEST_BYTES_MAX);
     prompt(ctl, call, t->part);
     while (status == CLI_OK && t->part != CLI_TXN_DONE) {
         enum cli_txn_part part = t->part;
-        int rc = next_line(&in, &taken, &line);
-        if (rc == E_EOF) {
-            status = cli_fail(em, CLI_BAD_INPUT, "EOF");
-        } else if (rc < 0) {
-            status = cli_fail(em, CLI_BAD_INPUT, "%s", err_text(rc));
-        } else {
-            status = cli_txn_line(t, line, em);
-        }
+        status = take_line(&in, t, &total_bytes, em);
         if (status == CLI_OK && t->risky) ctl_warn_range(ctl, t->from, t->to);
         if (status == CLI_OK && t->part != part) prompt(ctl, call, t->part);
     }
     if (status != CLI_OK && t->usage_of != NULL) show_usage_of(ctl, call, t->usage_of);
-    buf_deinit(&in.have);
+    if (status == CLI_OK) status = check_rest(&in, t, em);
+    if (status == CLI_OK) status = check_reachable(ctl, t, em);
+    input_deinit(&in);
     return status;
 }
 
@@ -115,30 +142,23 @@ static int ctl_txn(void *arg, struct cli_call *call, struct errmsg *em)
 
 static const struct cli_flag TXN_ROWS[] = {{"interactive", CLI_BOOL, 'i',
                                             offsetof(struct ctl_txn_values, interactive), NULL,
-                                            "say what to type next", NULL}};
-
-static const char TXN_DETAILS[] =
-    "Do all of some requests or none, depending on comparisons read from standard input.\n\n"
-    "Three parts are read, each ended by an empty line: comparisons, requests for when all of "
-    "them\n"
-    "hold, requests for when one does not.\n\n"
-    "    comparison   TARGET(\"KEY\") OP \"VALUE\"     TARGET: ver create mod val lease; OP: = != "
-    "< "
-    ">\n"
-    "    request      get|put|del ARGUMENTS       as on the command line, with the same flags\n\n"
-    "Example:\n\n"
-    "    mod(\"key1\") > \"0\"\n\n"
-    "    put key1 \"changed\"\n\n"
-    "    put key1 \"created\"\n"
-    "    put key2 \"created, too\"\n\n"
-    "Words in double quotes may hold the escapes of Go, words in single quotes hold what they "
-    "hold.";
+                                            "prompt for each part", NULL}};
 
 const struct cli_command ctl_txn_command = {
     .name = "txn",
     .usage = "[options]",
-    .brief = "Do all of some requests or none, read from standard input",
-    .details = TXN_DETAILS,
+    .brief = "Run a transaction",
+    .details =
+        "Run a transaction that is read from standard input.\n\n"
+        "The input has three parts, each ended by an empty line: the comparisons, the\n"
+        "requests to run if all of them hold, and the requests to run otherwise.\n\n"
+        "    comparison   TARGET(\"KEY\") OP \"VALUE\"    TARGET: ver create mod val lease\n"
+        "    request      get|put|del ARGUMENTS       OP: = != < >\n\n"
+        "Requests take the flags of those commands. Quote an argument that has spaces:\n"
+        "double quotes allow Go's escapes, single quotes are literal.\n\n"
+        "Examples:\n"
+        "  printf 'mod(\"k\") > \"0\"\\n\\nput k changed\\n\\nput k created\\n\\n' | etcd-ctl txn\n"
+        "  etcd-ctl txn --interactive",
     .group = CTL_GROUP_KV,
     .rows = TXN_ROWS,
     .row_count = 1,

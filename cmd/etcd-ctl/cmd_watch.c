@@ -1,19 +1,18 @@
 /* watch: one stream for all targets; it is opened anew, from where each target stands, when a connection breaks. */
-#include <errno.h>
-#include <poll.h>
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
 
 #include "base/err.h"
 #include "cli/txn.h"
+#include "input.h"
 #include "pb/pack.h"
 #include "pb/unpack.h"
 #include "watch.h"
 
 enum {
     MESSAGE_BYTES_MAX = INT32_MAX,
-    READ_BYTES = 4096,
+    LINE_BYTES_MAX = 8 * INPUT_MIB,   /* of --interactive; far above any key */
     INPUT_POLL_NS = 20 * 1000 * 1000, /* interactive: how often standard input is looked at */
     RETRY_NS = 100 * 1000 * 1000
 };
@@ -255,7 +254,7 @@ static void invalid(struct watching *w, struct bytes line, const char *why)
 {
     struct cli_out *to = &w->ctl->err;
     cli_put(to, "Invalid command ");
-    cli_put_bytes(to, line);
+    cli_put_visible(to, line);
     cli_printf(to, " (%s)\n", why);
     (void)cli_out_flush(to);
 }
@@ -298,8 +297,12 @@ static int take_line(struct watching *w, struct bytes borrowed, const struct wat
                      struct errmsg *em)
 {
     struct cli_words words;
-    struct bytes line = arena_copy(&w->ctl->arena, borrowed);
-    if (line.data == NULL || cli_split_words(line, &w->ctl->arena, &words) < 0) {
+    /* A watch keeps its words; other lines must not use up memory. */
+    bool keep = memmem(borrowed.data, borrowed.len, "watch", strlen("watch")) != NULL;
+    struct arena *arena = keep ? &w->ctl->arena : &w->arena;
+    arena_reset(&w->arena);
+    struct bytes line = arena_copy(arena, borrowed);
+    if (line.data == NULL || cli_split_words(line, arena, &words) < 0) {
         invalid(w, borrowed, "invalid syntax");
         return CLI_OK;
     }
@@ -320,48 +323,39 @@ static int take_line(struct watching *w, struct bytes borrowed, const struct wat
     return CLI_OK;
 }
 
-/* Reads what there is; the whole lines of it are taken. */
-static int read_lines(struct watching *w, struct buf *have, const struct watch_env *env,
-                      struct errmsg *em)
+/* Takes the complete lines that have arrived. */
+static int read_lines(struct watching *w, struct input *in, uint64_t *number,
+                      const struct watch_env *env, struct errmsg *em)
 {
-    if (buf_reserve(have, READ_BYTES) < 0) return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
-    ssize_t n = read(STDIN_FILENO, have->data + have->len, READ_BYTES);
-    if (n < 0 && errno == EINTR) return CLI_OK;
-    if (n <= 0)
-        return cli_fail(em, CLI_BAD_INPUT, "error reading watch request line: %s",
-                        n == 0 ? "EOF" : err_text(err_from_errno(errno)));
-    have->len += (size_t)n;
-    int status = CLI_OK;
-    const uint8_t *end = NULL;
-    while (status == CLI_OK && have->len > 0 &&
-           (end = memchr(have->data, '\n', have->len)) != NULL) {
-        size_t len = (size_t)(end - have->data);
-        status = take_line(w, bytes_of(have->data, len), env, em);
-        buf_consume(have, len + 1);
+    struct errmsg why = {"EOF"};
+    struct bytes line = BYTES_EMPTY;
+    int rc = 0;
+    while ((rc = input_line(in, &line, &why)) > 0 && !in->unterminated) {
+        ++*number;
+        int status = take_line(w, line, env, em);
+        if (status != CLI_OK) return status;
     }
-    return status;
-}
-
-static bool input_waits(int timeout_ms)
-{
-    struct pollfd p = {.fd = STDIN_FILENO, .events = POLLIN};
-    return poll(&p, 1, timeout_ms) > 0;
+    if (rc == E_INTR) return CLI_OK;
+    if (rc < 0) errmsg_prefix(&why, "line %llu", (unsigned long long)*number + 1);
+    return cli_fail(em, CLI_BAD_INPUT, "error reading watch request line: %s", why.text);
 }
 
 static int interact(struct watching *w, const struct watch_env *env, struct errmsg *em)
 {
-    struct buf have;
+    struct input in;
+    uint64_t number = 0;
     int status = CLI_OK;
-    buf_init(&have, w->ctl->arena.alloc, MESSAGE_BYTES_MAX);
+    input_init(&in, LINE_BYTES_MAX);
+    in.wait = input_never_wait;
     while (status == CLI_OK) {
         bool idle = w->stream == NULL && all_ended(w);
-        if (input_waits(idle ? -1 : 0)) {
-            status = read_lines(w, &have, env, em);
+        if (input_ready(idle ? -1 : 0)) {
+            status = read_lines(w, &in, &number, env, em);
         } else if (!idle) {
             status = hear(w, INPUT_POLL_NS, em);
         }
     }
-    buf_deinit(&have);
+    input_deinit(&in);
     return status;
 }
 

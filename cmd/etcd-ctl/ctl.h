@@ -110,8 +110,9 @@ int ctl_endpoints(struct ctl *ctl, struct cli_call *call, const bool *cluster,
 int ctl_range_stream(struct ctl *ctl, const Etcdserverpb__RangeRequest *request,
                      ProtobufCMessage **answer, struct errmsg *em);
 
-/* The rest of standard input, in the run's arena. Returns an exit code. */
-int ctl_read_input(struct ctl *ctl, struct bytes *out, struct errmsg *em);
+/* Runs the subcommand of the same name in etcd-utl, in place of this process (run_utl.c). The
+ * command must be raw. Returns, with an exit code, only if etcd-utl cannot be started. */
+int ctl_run_utl(void *arg, struct cli_call *call, struct errmsg *em);
 
 /* Warns of the deletion of a range, and gives two seconds to think again. */
 void ctl_warn_range(struct ctl *ctl, struct bytes from, struct bytes to);

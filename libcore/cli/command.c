@@ -62,7 +62,7 @@ const struct cli_command *cli_command_find(const struct cli_command *c, struct b
         struct bytes name = bytes_str(c->subs[i].name);
         if (bytes_eq(name, word)) return &c->subs[i];
         bool prefix = name.len > word.len && memcmp(name.data, word.data, word.len) == 0;
-        if (!prefix || begins(name, "__")) continue;
+        if (!prefix || c->subs[i].exact || begins(name, "__")) continue;
         found = &c->subs[i];
         count++;
     }
@@ -161,6 +161,25 @@ static void say_unknown(const struct cli_program *p, struct bytes word)
     if (any) cli_put(to, "\n");
 }
 
+/* Upstream prints the group's help and exits with 0, so that a script takes a typo for success. */
+static int unknown_subcommand(const struct cli_program *p, const struct cli_command *group,
+                              struct bytes word)
+{
+    struct cli_out *to = p->err;
+    bool any = false;
+    cli_put(to, "Error: unknown command ");
+    cli_put_quoted(to, word);
+    cli_printf(to, " for \"%s %s\"\n\nDid you mean this?\n", p->name, group->name);
+    for (size_t i = 0; i < group->sub_count; i++)
+        any |= close_to(word, group->subs[i].name);
+    for (size_t i = 0; i < group->sub_count; i++) {
+        const struct cli_command *c = &group->subs[i];
+        if (!c->hidden && (!any || close_to(word, c->name))) cli_printf(to, "\t%s\n", c->name);
+    }
+    cli_printf(to, "\nRun '%s %s --help' for usage.\n", p->name, group->name);
+    return CLI_ERROR;
+}
+
 static int unknown_command(const struct cli_program *p, struct bytes word)
 {
     say_unknown(p, word);
@@ -197,19 +216,31 @@ int cli_call_init(struct cli_call *call, const struct cli_program *p,
     return rc;
 }
 
+/* Prints an error, which may quote the user's text. Some of upstream's errors have several lines;
+ * all other control characters are escaped. */
+static void put_error(struct cli_out *to, const char *text)
+{
+    cli_put(to, "Error: ");
+    for (bool more = true; more; text++) {
+        size_t len = strcspn(text, "\n\t");
+        cli_put_visible(to, bytes_of(text, len));
+        text += len;
+        more = *text != '\0';
+        cli_put(to, *text == '\t' ? "\t" : "\n");
+    }
+}
+
 static int end_with(const struct cli_call *call, int status, const struct errmsg *em)
 {
     const struct cli_program *p = call->program;
     if (status == CLI_OK || em->text[0] == '\0') return status;
     /* What was printed so far comes before the error, as it did in time. */
     (void)cli_out_flush(p->out);
-    cli_put(p->err, "Error: ");
-    cli_put(p->err, em->text);
-    cli_put(p->err, "\n");
+    put_error(p->err, em->text);
     if (call->show_usage) {
         cli_usage(p, call->group, call->command, p->err);
         cli_put(p->err, "\n");
-        if (p->says_twice) cli_printf(p->err, "Error: %s\n", em->text);
+        if (p->says_twice) put_error(p->err, em->text);
     }
     return status;
 }
@@ -223,6 +254,10 @@ static int run_call(struct cli_call *call, struct errmsg *em)
         if (rc == E_NOMEM) return cli_fail(em, CLI_ERROR, "%s", err_text(rc));
         call->show_usage = rc < 0;
         if (rc < 0) return CLI_ERROR;
+    }
+    if (!call->help && c->run == NULL && call->args.count > 0) {
+        struct bytes word = call->args.items[0];
+        return c == p->root ? unknown_command(p, word) : unknown_subcommand(p, c, word);
     }
     if (call->help || c->run == NULL) {
         cli_help(p, call->group, c, p->out);

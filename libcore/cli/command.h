@@ -1,7 +1,7 @@
 /* Commands by table: one row makes the parser, the help text, the manual page and the completion of a command.
  *
  * Words are taken apart as Go's cobra does it (cli-etcdctl.md 1): the first words that are no flags name the command, any
- * unambiguous prefix will do, a group without a (known) subcommand shows its help, and a mistyped command gets
+ * unambiguous prefix will do, a group without a subcommand shows its help, and a mistyped command gets
  * suggestions. */
 #ifndef CLI_COMMAND_H
 #define CLI_COMMAND_H
@@ -29,6 +29,7 @@ struct cli_command {
     size_t sub_count;    /* > 0: a group, `run` is NULL */
     const char *choices; /* for completion: values of the first argument; NULL: anything */
     bool hidden;         /* not in help, suggestions and completion */
+    bool exact;          /* no prefix stands for it */
     bool raw;            /* gets its words as they are, flags too */
     /* Does the job. Returns an exit code; an empty `em` then means that all has been said. */
     int (*run)(void *arg, struct cli_call *call, struct errmsg *em);

@@ -143,3 +143,27 @@ void cli_put_plain(struct cli_out *o, struct bytes s)
         s = bytes_of(s.data + n, s.len - n);
     }
 }
+
+struct json_writer cli_json_writer(struct cli_out *o)
+{
+    return json_writer_of(&o->buf, JSON_ESCAPE_HTML);
+}
+
+void cli_json_done(struct cli_out *o, const struct json_writer *w)
+{
+    note(o, w->rc);
+}
+
+struct json_writer cli_json_begin(struct cli_out *o)
+{
+    struct json_writer w = cli_json_writer(o);
+    json_begin_object(&w, NULL);
+    return w;
+}
+
+void cli_json_end(struct cli_out *o, struct json_writer *w)
+{
+    json_end_object(w);
+    json_end_line(w);
+    cli_json_done(o, w);
+}

@@ -10,6 +10,7 @@
 
 #include "base/buf.h"
 #include "base/bytes.h"
+#include "base/json_write.h"
 
 struct cli_out {
     struct buf buf;
@@ -35,5 +36,12 @@ void cli_put_base64(struct cli_out *o, struct bytes s);
 void cli_put_escaped(struct cli_out *o, struct bytes s); /* \xHH for every byte */
 /* \n \r \t \\, and \xHH for other control bytes and what is not UTF-8; all else as it is. */
 void cli_put_plain(struct cli_out *o, struct bytes s);
+
+/* Returns a writer of JSON into `o`. cli_json_done() passes on its error, and may flush. */
+struct json_writer cli_json_writer(struct cli_out *o);
+void cli_json_done(struct cli_out *o, const struct json_writer *w);
+/* The same for an object that is a line of its own: these also write the braces and the newline. */
+struct json_writer cli_json_begin(struct cli_out *o);
+void cli_json_end(struct cli_out *o, struct json_writer *w);
 
 #endif

@@ -292,6 +292,17 @@ static int make_op(struct cli_txn *t, struct bytes line, struct cli_words words,
         t->usage_of = v->name;
         return cli_fail(em, CLI_BAD_INPUT, "invalid txn request: %s", cli_text(line));
     }
+    if (cli_has_open_quote(line))
+        return cli_fail(
+            em, CLI_BAD_INPUT,
+            "line %zu: a quote is not closed; write a newline inside a value as \"\\n\"", t->line);
+    /* Upstream drops further words of get and put, and would store the first word of a value. */
+    if (args.count > 2 && v->make != make_del) {
+        return cli_fail(em, CLI_BAD_INPUT,
+                        "line %zu: %s has %zu arguments but takes at most 2; put quotes around a "
+                        "key or value with spaces, as in put key '{\"a\": 1}'",
+                        t->line, v->name, args.count);
+    }
     return v->make(t, values, &args, op, em);
 }
 
@@ -318,25 +329,31 @@ static int request_line(struct cli_txn *t, struct bytes line, struct errmsg *em)
 
 /* --- lines ---------------------------------------------------------------------------------------------- */
 
-static bool is_space(uint8_t c)
+/* Adds the remedy to the error of a line that is in the wrong part. */
+static int explain_place(const struct cli_txn *t, struct bytes line, int status, struct errmsg *em)
 {
-    return c == ' ' || (c >= '\t' && c <= '\r');
-}
-
-static struct bytes trim(struct bytes s)
-{
-    while (s.len > 0 && is_space(s.data[s.len - 1]))
-        s.len--;
-    while (s.len > 0 && is_space(s.data[0]))
-        s = bytes_of(s.data + 1, s.len - 1);
-    return s;
+    const char *text = cli_text(line);
+    size_t word = strcspn(text, " \t(");
+    bool is_request = text[word] != '(' && word == 3 && verb_named(bytes_of(text, word)) != NULL;
+    bool is_comparison = text[word] == '(';
+    if (status != CLI_BAD_INPUT) return status;
+    if (t->part == CLI_TXN_COMPARES && is_request) {
+        errmsg_set(em,
+                   "%s; line %zu is a request, so an empty line must end the comparisons before it",
+                   em->text, t->line);
+    } else if (t->part != CLI_TXN_COMPARES && is_comparison) {
+        errmsg_set(em, "%s; line %zu is a comparison, so remove the empty line before it", em->text,
+                   t->line);
+    }
+    return status;
 }
 
 int cli_txn_line(struct cli_txn *t, struct bytes line, struct errmsg *em)
 {
     ASSERT(t->part < CLI_TXN_DONE);
     t->risky = false;
-    line = trim(line);
+    t->line++;
+    line = text_trim(line);
     if (line.len == 0) {
         t->part = (enum cli_txn_part)(t->part + 1);
         return CLI_OK;
@@ -344,6 +361,7 @@ int cli_txn_line(struct cli_txn *t, struct bytes line, struct errmsg *em)
     /* Messages quote the line, and the request keeps parts of it. */
     line = arena_copy(t->arena, line);
     if (line.data == NULL) return out_of_memory(em);
-    if (t->part == CLI_TXN_COMPARES) return compare_line(t, line, em);
-    return request_line(t, line, em);
+    int status = t->part == CLI_TXN_COMPARES ? compare_line(t, line, em)
+                                             : request_line(t, line, em);
+    return explain_place(t, line, status, em);
 }

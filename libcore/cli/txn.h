@@ -20,6 +20,7 @@ enum cli_txn_part { CLI_TXN_COMPARES, CLI_TXN_SUCCESS, CLI_TXN_FAILURE, CLI_TXN_
 
 struct cli_txn {
     enum cli_txn_part part; /* what the next line belongs to */
+    size_t line;            /* number of lines taken */
     Etcdserverpb__TxnRequest request;
     size_t capacity[CLI_TXN_DONE]; /* of the three lists */
     struct arena *arena;           /* all of the request lives there */
@@ -38,6 +39,9 @@ int cli_txn_line(struct cli_txn *t, struct bytes line, struct errmsg *em);
 /* Splits a line into words: "..." with Go's escapes, '...' as it is, or a run of bytes without blanks. Errors: E_INVAL a bad
  * escape; E_NOMEM. A quote without its partner is passed over. */
 int cli_split_words(struct bytes line, struct arena *arena, struct cli_words *out);
+
+/* Returns whether cli_split_words() would skip a quote of `line` for lack of a closing one. */
+bool cli_has_open_quote(struct bytes line);
 
 /* Reads a Go string literal, "..." or `...`, from the start of `*text` and moves behind it. E_INVAL, E_NOMEM. */
 int cli_unquote(struct bytes *text, struct arena *arena, struct bytes *out);

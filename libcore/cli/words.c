@@ -179,3 +179,14 @@ int cli_split_words(struct bytes line, struct arena *arena, struct cli_words *ou
     *out = (struct cli_words){items, count};
     return 0;
 }
+
+bool cli_has_open_quote(struct bytes line)
+{
+    while (line.len > 0) {
+        bool quote = line.data[0] == '"' || line.data[0] == '\'';
+        size_t n = is_blank(line.data[0]) ? 1 : quote ? quoted_length(line) : plain_length(line);
+        if (n == 0) return true;
+        line = bytes_of(line.data + n, line.len - n);
+    }
+    return false;
+}

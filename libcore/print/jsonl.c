@@ -81,22 +81,45 @@ static int take_lease(struct bytes raw, int64_t *out, struct errmsg *em)
     return 0;
 }
 
-static int take_member(enum member m, const struct json_token *t, struct buf *scratch,
-                       struct cli_pair *out, struct errmsg *em)
+/* What one object holds. */
+struct object {
+    struct cli_jsonl *j;
+    bool base64;
+    struct cli_pair pair;
+    unsigned seen;   /* as in note() */
+    bool list;       /* "kvs" */
+    bool summary;    /* "header", "revision" or "count" */
+    bool unfamiliar; /* any other member */
+};
+
+/* Upstream prints a lease in decimal: as a number, or in the JSON gateway as a string. */
+static int take_any_lease(struct object *o, const struct json_token *t, struct errmsg *em)
 {
-    if (t->kind != JSON_STRING) {
+    if (!o->base64 && t->kind == JSON_NUMBER)
+        return bad(em, "\"lease\" is a number; for the output of `get -w json` add --base64");
+    if (!o->base64) return take_lease(t->text, &o->pair.lease, em);
+    if (text_parse_int(t->text, 10, &o->pair.lease, NULL) == 0) return 0;
+    return bad(em, "bad lease, expecting a decimal ID");
+}
+
+static int take_member(struct object *o, enum member m, const struct json_token *t,
+                       struct errmsg *em)
+{
+    bool number = m == LEASE && t->kind == JSON_NUMBER;
+    if (t->kind != JSON_STRING && !number) {
         errmsg_set(em, "\"%s\" is not a string", NAMES[m]);
         return E_INVAL;
     }
-    switch (m) {
-    case KEY: return take_text(t->text, scratch, &out->key, em);
-    case KEY_B64: return take_base64(t->text, scratch, &out->key, em);
-    case VALUE: return take_text(t->text, scratch, &out->value, em);
-    case VALUE_B64: return take_base64(t->text, scratch, &out->value, em);
-    case LEASE: return take_lease(t->text, &out->lease, em);
-    case OTHER: break;
-    }
-    return 0;
+    if (m == LEASE) return take_any_lease(o, t, em);
+    struct bytes *to = m == KEY || m == KEY_B64 ? &o->pair.key : &o->pair.value;
+    int rc = 0;
+    struct bytes text = t->text;
+    bool decode = o->base64 || m == KEY_B64 || m == VALUE_B64;
+    /* Some encoders write the slashes of base64 as \/. */
+    if (!decode || memchr(text.data, '\\', text.len) != NULL)
+        rc = take_text(text, &o->j->scratch, &text, em);
+    *to = text;
+    return rc == 0 && decode ? take_base64(text, &o->j->scratch, to, em) : rc;
 }
 
 /* `seen`: bits of the members that were there; a name in plain and in base64 is one member. */
@@ -111,51 +134,139 @@ static int note(unsigned *seen, enum member m, struct errmsg *em)
     return 0;
 }
 
-/* Members up to the object's end. */
-static int take_members(struct json_reader *r, struct buf *scratch, struct cli_pair *out,
-                        unsigned *seen, struct errmsg *em)
+static bool named(const struct json_token *name, const char *text)
+{
+    return bytes_eq(name->text, bytes_str(text));
+}
+
+/* Skips an array of pairs, noting whether any has a value. */
+static int scan_list(struct cli_jsonl *j, struct json_reader *r)
+{
+    struct json_token t;
+    unsigned depth = r->depth;
+    int rc = 0;
+    j->list = *r;
+    j->list_has_values = false;
+    while (rc == 0 && r->depth >= depth) {
+        rc = json_next(r, &t);
+        if (rc == 0 && t.kind == JSON_KEY && named(&t, "value")) j->list_has_values = true;
+    }
+    return rc;
+}
+
+static int take_other(struct object *o, struct json_reader *r, const struct json_token *name,
+                      const struct json_token *value)
+{
+    bool top = r->depth == 2 && value->kind == JSON_ARRAY;
+    if (top && (named(name, "kvs") || named(name, "prev_kvs"))) {
+        o->list = true;
+        return scan_list(o->j, r);
+    }
+    if (named(name, "create_revision")) o->j->value_is_last = (o->seen & 3) == 1;
+    bool summary = named(name, "header") || named(name, "revision") || named(name, "count");
+    o->summary |= summary;
+    o->unfamiliar |= !summary;
+    return json_skip(r, value);
+}
+
+/* Takes the members up to the object's end. */
+static int take_members(struct object *o, struct json_reader *r, struct errmsg *em)
 {
     struct json_token name;
     struct json_token value;
+    buf_reset(&o->j->scratch);
+    o->j->value_is_last = false;
     int rc = json_next(r, &name);
     while (rc == 0 && name.kind == JSON_KEY) {
         enum member m = member_of(name.text);
         rc = json_next(r, &value);
         if (rc == 0 && m == OTHER) {
-            rc = json_skip(r, &value);
+            rc = take_other(o, r, &name, &value);
         } else if (rc == 0) {
-            rc = note(seen, m, em);
-            if (rc == 0) rc = take_member(m, &value, scratch, out, em);
+            rc = note(&o->seen, m, em);
+            if (rc == 0) rc = take_member(o, m, &value, em);
         }
         if (rc == 0) rc = json_next(r, &name);
     }
     return rc;
 }
 
-int cli_jsonl_pair(struct bytes line, struct buf *scratch, struct cli_pair *out, struct errmsg *em)
+static int finish_pair(const struct object *o, struct cli_pair *out, struct errmsg *em)
+{
+    if ((o->seen & 1) == 0) return bad(em, "no \"key\"");
+    *out = o->pair;
+    out->has_value = (o->seen & 2) != 0 || o->base64; /* upstream omits an empty value */
+    return CLI_JSONL_PAIR;
+}
+
+static int syntax_error(const struct json_reader *r, struct bytes line, struct errmsg *em)
+{
+    bool opens = bytes_eq(text_trim(line), bytes_str("{"));
+    errmsg_set(em, "invalid JSON at byte %zu%s", json_offset(r),
+               opens ? "; each object must be on one line, as `jq -c` prints it" : "");
+    return E_INVAL;
+}
+
+int cli_jsonl_line(struct cli_jsonl *j, struct bytes line, struct cli_pair *out, struct errmsg *em)
 {
     struct json_reader r;
     struct json_token t;
-    struct cli_pair pair = {.lease = 0};
-    unsigned seen = 0;
+    struct object o = {.j = j, .base64 = j->base64};
     if (!pb_utf8_valid(line)) return bad(em, "not UTF-8");
-    buf_reset(scratch);
-    /* Neither escapes nor base64 grow when they are resolved, so that the spans stay where they are. */
-    int rc = buf_reserve(scratch, line.len + 1);
+    buf_reset(&j->scratch);
+    /* Neither escapes nor base64 grow when they are resolved, so the spans stay in place. */
+    int rc = buf_reserve(&j->scratch, 2 * line.len + 1);
     if (rc < 0) return rc;
     em->text[0] = '\0';
     json_init(&r, line);
     rc = json_next(&r, &t);
-    if (rc == 0 && t.kind != JSON_OBJECT) return bad(em, "not a JSON object");
-    if (rc == 0) rc = take_members(&r, scratch, &pair, &seen, em);
-    if (rc == 0) rc = json_next(&r, &t);
-    if (rc < 0 && em->text[0] == '\0') {
-        errmsg_set(em, "invalid JSON at byte %zu", json_offset(&r));
-        return E_INVAL;
+    if (rc == 0 && t.kind != JSON_OBJECT) {
+        return bad(em, t.kind == JSON_ARRAY
+                           ? "an array; `jq -c '.[]'` prints its objects one per line"
+                           : "not a JSON object");
     }
-    if (rc < 0) return rc;
-    if ((seen & 1) == 0) return bad(em, "no \"key\"");
-    pair.has_value = (seen & 2) != 0;
-    *out = pair;
-    return 0;
+    if (rc == 0) rc = take_members(&o, &r, em);
+    if (rc == 0) rc = json_next(&r, &t);
+    if (rc < 0) return em->text[0] == '\0' ? syntax_error(&r, line, em) : rc;
+    if (o.seen == 0 && o.list) return CLI_JSONL_LIST;
+    if (o.seen == 0 && o.summary && !o.unfamiliar) return CLI_JSONL_NOTHING;
+    return finish_pair(&o, out, em);
+}
+
+int cli_jsonl_listed(struct cli_jsonl *j, struct cli_pair *out, struct errmsg *em)
+{
+    struct json_token t;
+    struct object o = {.j = j, .base64 = true};
+    unsigned depth = 2; /* inside the response and its array */
+    int rc = 0;
+    /* Skip the rest of a pair that failed. */
+    while (rc == 0 && j->list.depth > depth)
+        rc = json_next(&j->list, &t);
+    if (rc == 0) rc = json_next(&j->list, &t);
+    if (rc < 0 || t.kind == JSON_ARRAY_END) return rc;
+    if (t.kind != JSON_OBJECT) return bad(em, "not a JSON object");
+    rc = take_members(&o, &j->list, em);
+    return rc < 0 ? rc : finish_pair(&o, out, em);
+}
+
+/* Returns whether `text` is base64; `*printable`: of ASCII text. */
+static bool is_base64(const struct cli_jsonl *j, struct bytes text, bool *printable)
+{
+    struct buf plain;
+    buf_init(&plain, j->scratch.alloc, text.len + 1);
+    bool valid = text_get_base64(&plain, text) == 0;
+    *printable = valid;
+    for (size_t i = 0; i < plain.len; i++)
+        *printable &= plain.data[i] >= ' ' && plain.data[i] <= '~';
+    buf_deinit(&plain);
+    return valid;
+}
+
+bool cli_jsonl_looks_base64(const struct cli_jsonl *j, const struct cli_pair *pair)
+{
+    bool printable = false;
+    if (j->base64 || pair->key.len == 0) return false;
+    if (!is_base64(j, pair->value, &printable) || !is_base64(j, pair->key, &printable))
+        return false;
+    return printable || (pair->has_value && j->value_is_last);
 }

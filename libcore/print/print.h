@@ -31,6 +31,9 @@ struct cli_printer {
     bool comma; /* between begin and end of a range: a JSON member stands already */
 };
 
+/* Prints the JSON line {"NAME":count,"revision":revision}. */
+void cli_put_count(struct cli_out *o, const char *name, int64_t count, int64_t revision);
+
 /* E_INVAL: no such format. */
 int cli_format_parse(struct bytes name, enum cli_format *out);
 

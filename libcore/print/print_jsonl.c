@@ -138,3 +138,11 @@ void jsonl__watch(struct cli_printer *p, const Etcdserverpb__WatchResponse *r)
     json__int(&j, "compact_revision", r->compact_revision);
     close_line(&j);
 }
+
+void cli_put_count(struct cli_out *o, const char *name, int64_t count, int64_t revision)
+{
+    struct json_writer w = cli_json_begin(o);
+    json_put_int(&w, name, count);
+    json_put_int(&w, "revision", revision);
+    cli_json_end(o, &w);
+}

@@ -21,6 +21,8 @@ import threading
 import time
 import urllib.request
 
+import differences
+
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from ports import free_port  # noqa: E402
 
@@ -91,6 +93,7 @@ class Case:
             for line in lines.read().split("\n"):
                 if line:
                     self.take(*line.partition(" ")[::2])
+        differences.apply(self)
 
     def take(self, key, value):
         block = self.blocks[-1] if self.blocks else None

@@ -210,7 +210,7 @@ static void no_command_is_a_question_for_help(void **state)
     expect_run("-w json", 0, ROOT_HELP, "");
 }
 
-static void groups_help_when_their_subcommand_is_missing_or_unknown(void **state)
+static void groups_help_without_a_subcommand_and_refuse_an_unknown_one(void **state)
 {
     static const char HELP[] =
         "Things\n\n"
@@ -229,8 +229,12 @@ static void groups_help_when_their_subcommand_is_missing_or_unknown(void **state
         "Use \"tool thing [command] --help\" for more information about a command.\n"
         "Use \"tool options\" for a list of global flags.\n";
     expect_run("thing", 0, HELP, "");
-    expect_run("thing remove x", 0, HELP, "");
-    expect_run("thing li", 0, HELP, "");
+    expect_run("thing remove x", 1, "",
+               "Error: unknown command \"remove\" for \"tool thing\"\n\nDid you mean "
+               "this?\n\tadd\n\tlist\n\tlisten\n\nRun 'tool thing --help' for usage.\n");
+    expect_run("thing li", 1, "",
+               "Error: unknown command \"li\" for \"tool thing\"\n\nDid you mean "
+               "this?\n\tlist\n\tlisten\n\nRun 'tool thing --help' for usage.\n");
 }
 
 static void help_for_an_unknown_topic_goes_to_stderr(void **state)
@@ -324,7 +328,7 @@ int main(void)
         cmocka_unit_test(flag_errors_come_with_the_usage),
         cmocka_unit_test(help_has_many_forms),
         cmocka_unit_test(no_command_is_a_question_for_help),
-        cmocka_unit_test(groups_help_when_their_subcommand_is_missing_or_unknown),
+        cmocka_unit_test(groups_help_without_a_subcommand_and_refuse_an_unknown_one),
         cmocka_unit_test(help_for_an_unknown_topic_goes_to_stderr),
         cmocka_unit_test(options_are_listed),
         cmocka_unit_test(completion_offers_commands_flags_and_values),

@@ -6,7 +6,7 @@
 
 struct line {
     struct kit *k;
-    struct buf scratch;
+    struct cli_jsonl j;
     struct cli_pair pair;
 };
 
@@ -14,20 +14,20 @@ static struct line *line_new(void)
 {
     struct line *l = calloc(1, sizeof *l);
     l->k = kit_new();
-    buf_init(&l->scratch, &l->k->heap.alloc, 1 << 20);
+    buf_init(&l->j.scratch, &l->k->heap.alloc, 1 << 20);
     return l;
 }
 
 static void line_free(struct line *l)
 {
-    buf_deinit(&l->scratch);
+    buf_deinit(&l->j.scratch);
     kit_free(l->k);
     free(l);
 }
 
 static void takes(struct line *l, const char *text, struct bytes key, struct bytes value)
 {
-    int rc = cli_jsonl_pair(bytes_str(text), &l->scratch, &l->pair, &l->k->em);
+    int rc = cli_jsonl_line(&l->j, bytes_str(text), &l->pair, &l->k->em);
     if (rc < 0) fail_msg("%s: %s", text, l->k->em.text);
     assert_true(bytes_eq(l->pair.key, key));
     assert_true(bytes_eq(l->pair.value, value));
@@ -37,7 +37,7 @@ static void takes(struct line *l, const char *text, struct bytes key, struct byt
 static void refuses(struct line *l, struct bytes text, const char *why)
 {
     l->pair = (struct cli_pair){.lease = 77};
-    assert_int_equal(cli_jsonl_pair(text, &l->scratch, &l->pair, &l->k->em), E_INVAL);
+    assert_int_equal(cli_jsonl_line(&l->j, text, &l->pair, &l->k->em), E_INVAL);
     assert_string_equal(l->k->em.text, why);
     assert_int_equal(l->pair.lease, 77);
 }
@@ -78,7 +78,7 @@ static void what_is_no_pair_is_named(void **state)
 {
     struct line *l = line_new();
     refuses(l, bytes_str("{}"), "no \"key\"");
-    refuses(l, bytes_str("[\"key\"]"), "not a JSON object");
+    refuses(l, bytes_str("\"key\""), "not a JSON object");
     refuses(l, bytes_str("{\"key\":1}"), "\"key\" is not a string");
     refuses(l, bytes_str("{\"key_b64\":\"a\"}"), "bad base64");
     refuses(l, bytes_str("{\"key\":\"a\",\"lease\":\"xyz\"}"),
@@ -101,7 +101,7 @@ static void what_is_printed_is_read(void **state)
         kv.key.data = kv.value.data = (uint8_t *)(uintptr_t)text.data;
         kv.lease = INT64_MIN;
         cli_put_pair(&l->k->out, &kv, true);
-        int rc = cli_jsonl_pair(buf_bytes(&l->k->out.buf), &l->scratch, &l->pair, &l->k->em);
+        int rc = cli_jsonl_line(&l->j, buf_bytes(&l->k->out.buf), &l->pair, &l->k->em);
         if (rc < 0) fail_msg("%s", l->k->em.text);
         assert_true(bytes_eq(l->pair.key, text));
         assert_true(bytes_eq(l->pair.value, text));
@@ -114,13 +114,13 @@ static void what_is_printed_is_read(void **state)
 
 static void read_in(struct test_heap *h, void *arg)
 {
-    struct buf scratch;
+    struct cli_jsonl j = {.base64 = false};
     struct cli_pair pair;
     struct errmsg em;
-    buf_init(&scratch, &h->alloc, 1000);
-    int rc = cli_jsonl_pair(bytes_str("{\"key\":\"a\\n\",\"value\":\"b\"}"), &scratch, &pair, &em);
-    assert_true(rc == 0 || rc == E_NOMEM);
-    buf_deinit(&scratch);
+    buf_init(&j.scratch, &h->alloc, 1000);
+    int rc = cli_jsonl_line(&j, bytes_str("{\"key\":\"a\\n\",\"value\":\"b\"}"), &pair, &em);
+    assert_true(rc == CLI_JSONL_PAIR || rc == E_NOMEM);
+    buf_deinit(&j.scratch);
 }
 
 static void every_allocation_may_fail(void **state)

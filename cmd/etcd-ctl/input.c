@@ -1,0 +1,181 @@
+/* Reads standard input record by record; see input.h. */
+#include "input.h"
+
+#include <errno.h>
+#include <poll.h>
+#include <unistd.h>
+
+#include "base/err.h"
+#include "os/heap.h"
+
+enum { READ_BYTES = 256 * 1024, WIDE_UNITS_MIN = 4 };
+
+void input_init(struct input *in, size_t record_bytes_max)
+{
+    *in = (struct input){.record_bytes_max = record_bytes_max};
+    buf_init(&in->have, &os_heap, record_bytes_max + READ_BYTES);
+}
+
+void input_deinit(struct input *in)
+{
+    buf_deinit(&in->have);
+}
+
+bool input_ready(int timeout_ms)
+{
+    struct pollfd p = {.fd = STDIN_FILENO, .events = POLLIN};
+    return poll(&p, 1, timeout_ms) > 0;
+}
+
+bool input_never_wait(void *arg)
+{
+    return input_ready(0);
+}
+
+/* --- encodings -------------------------------------------------------------------------------- */
+
+static bool starts_with(const struct input *in, const char *mark)
+{
+    size_t len = strlen(mark);
+    return in->have.len >= len && memcmp(in->have.data, mark, len) == 0;
+}
+
+static bool has_utf8_mark(const struct input *in)
+{
+    return starts_with(in, "\xef\xbb\xbf");
+}
+
+static bool has_utf16_mark(const struct input *in)
+{
+    return starts_with(in, "\xff\xfe") || starts_with(in, "\xfe\xff");
+}
+
+/* Returns whether every other one of the first four bytes is NUL, starting with byte `zero`. */
+static bool begins_wide(const struct input *in, size_t zero)
+{
+    const uint8_t *d = in->have.data;
+    return in->have.len >= 4 && d[zero] == 0 && d[zero + 2] == 0 && d[1 - zero] != 0 &&
+           d[3 - zero] != 0;
+}
+
+/* Little-endian UTF-16 without a mark has the bytes of a list of one-byte fields. It is taken for
+ * UTF-16 when a key would be a slash, a line end or empty, or when a list of keys repeats one. */
+static bool fields_look_wide(const struct input *in, size_t count)
+{
+    const uint8_t *d = in->have.data;
+    bool seen[UINT8_MAX + 1] = {false};
+    bool odd = false;
+    size_t units = 0;
+    for (; 2 * units + 1 < in->have.len && d[2 * units + 1] == 0; units++) {
+        uint8_t c = d[2 * units];
+        if (units % count != 0) continue;
+        odd |= strchr("/\r\n", c) != NULL || (count == 1 && seen[c]);
+        seen[c] = true;
+    }
+    return odd && units >= WIDE_UNITS_MIN && begins_wide(in, 1);
+}
+
+static int refuse_utf16(struct errmsg *em)
+{
+    errmsg_set(em, "the input is UTF-16; convert it first with `iconv -f UTF-16 -t UTF-8`");
+    return E_INVAL;
+}
+
+/* --- records ---------------------------------------------------------------------------------- */
+
+static int read_more(struct input *in)
+{
+    buf_consume(&in->have, in->at);
+    in->at = 0;
+    if (in->have.len > in->record_bytes_max) return E_TOOBIG;
+    int rc = buf_reserve(&in->have, READ_BYTES);
+    if (rc < 0) return rc;
+    ssize_t n = -1;
+    while (n < 0) {
+        if (in->wait != NULL && !in->wait(in->wait_arg)) return E_INTR;
+        n = read(STDIN_FILENO, in->have.data + in->have.len, READ_BYTES);
+        if (n < 0 && errno != EINTR && errno != EAGAIN) return err_from_errno(errno);
+        if (n < 0 && errno == EAGAIN) (void)input_ready(-1);
+    }
+    in->ended = n == 0;
+    in->have.len += (size_t)n;
+    return 0;
+}
+
+/* Advances `*offset`, which counts from `at`, to the next `mark`. Returns 1, or 0 with the offset
+ * of the end of the input. */
+static int find(struct input *in, uint8_t mark, size_t *offset, struct errmsg *em)
+{
+    int rc = 0;
+    while (rc == 0) {
+        size_t left = in->have.len - in->at - *offset;
+        const uint8_t *from = left == 0 ? NULL : in->have.data + in->at + *offset;
+        const uint8_t *found = from == NULL ? NULL : memchr(from, mark, left);
+        *offset += found == NULL ? left : (size_t)(found - from);
+        if (found != NULL) return 1;
+        if (in->ended) return 0;
+        rc = read_more(in);
+    }
+    if (rc == E_TOOBIG) {
+        errmsg_set(em, "longer than %zu MiB, the limit", in->record_bytes_max / INPUT_MIB);
+    } else {
+        errmsg_set(em, "cannot read standard input: %s", err_text(rc));
+    }
+    return rc;
+}
+
+int input_line(struct input *in, struct bytes *out, struct errmsg *em)
+{
+    size_t len = 0;
+    int found = find(in, '\n', &len, em);
+    if (found < 0) return found;
+    if (!in->checked) {
+        if (has_utf16_mark(in) || begins_wide(in, 0) || begins_wide(in, 1)) return refuse_utf16(em);
+        in->at = has_utf8_mark(in) ? 3 : 0;
+        len -= in->at;
+        in->checked = true;
+    }
+    if (found == 0 && len == 0) return 0;
+    *out = bytes_of(in->have.data + in->at, len);
+    if (len > 0 && out->data[len - 1] == '\r') out->len--;
+    in->at += len + (size_t)found;
+    in->unterminated = found == 0;
+    return 1;
+}
+
+static int check_fields_encoding(struct input *in, size_t count, struct errmsg *em)
+{
+    in->checked = true;
+    if (has_utf16_mark(in) || begins_wide(in, 0) || fields_look_wide(in, count))
+        return refuse_utf16(em);
+    if (!has_utf8_mark(in)) return 0;
+    errmsg_set(em, "the input begins with a UTF-8 byte order mark; remove it, or use --jsonl if it "
+                   "is part of the key");
+    return E_INVAL;
+}
+
+int input_fields(struct input *in, size_t count, struct bytes *out, struct errmsg *em)
+{
+    size_t key_len = 0;
+    int found = find(in, '\0', &key_len, em);
+    size_t end = key_len;
+    if (found > 0 && count == 2) {
+        end++;
+        found = find(in, '\0', &end, em);
+    }
+    if (found < 0) return found;
+    if (!in->checked && check_fields_encoding(in, count, em) < 0) return E_INVAL;
+    if (found == 0 && end == 0) return 0;
+    const uint8_t *data = in->have.data + in->at;
+    if (found == 0) {
+        /* Truncated input is not data: half a value must not be taken for the whole. */
+        bool lines = count == 1 && memchr(data, '\n', end) != NULL;
+        errmsg_set(em, "is not terminated by NUL%s",
+                   lines ? "; for one key per line use --lines" : "");
+        return E_INVAL;
+    }
+    out[0] = bytes_of(data, key_len);
+    if (count == 2) out[1] = bytes_of(data + key_len + 1, end - key_len - 1);
+    in->at += end + 1;
+    return 1;
+}

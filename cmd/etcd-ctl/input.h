@@ -1,0 +1,46 @@
+/* Standard input as lines or NUL-terminated fields, with a size limit and a check of its encoding.
+ * One thread. */
+#ifndef ETCD_CTL_INPUT_H
+#define ETCD_CTL_INPUT_H
+
+#include "base/buf.h"
+#include "base/errmsg.h"
+
+enum {
+    INPUT_MIB = 1024 * 1024,
+    INPUT_REQUEST_BYTES_MAX = 64 * INPUT_MIB, /* of one request; servers accept less */
+    INPUT_RECORD_BYTES_MAX = 256 * INPUT_MIB  /* of a bulk record, which escapes make longer */
+};
+
+struct input {
+    struct buf have; /* read; consumed up to `at` */
+    size_t at;
+    size_t record_bytes_max;
+    bool ended;        /* end of file was seen */
+    bool checked;      /* the encoding has been checked */
+    bool unterminated; /* the last line returned had no newline */
+    /* Called before each read; false makes the caller fail with E_INTR. May be NULL. */
+    bool (*wait)(void *arg);
+    void *wait_arg;
+};
+
+void input_init(struct input *in, size_t record_bytes_max);
+void input_deinit(struct input *in);
+
+/* Takes the next line, without its LF or CRLF; it is valid until the next call. A UTF-8 byte order
+ * mark is skipped. Returns 1, or 0 at the end of the input.
+ * Errors, with the cause in `em`: E_INVAL the input is UTF-16; E_TOOBIG; E_INTR, after which the
+ * call may be repeated; E_NOMEM; those of read(). */
+int input_line(struct input *in, struct bytes *out, struct errmsg *em);
+
+/* Takes the next `count` (1 or 2) NUL-terminated fields; otherwise as input_line(). E_INVAL also
+ * stands for a last field without its NUL, and for a byte order mark. */
+int input_fields(struct input *in, size_t count, struct bytes *out, struct errmsg *em);
+
+/* Returns whether a read would not block, after waiting at most `timeout_ms` (-1: no limit). */
+bool input_ready(int timeout_ms);
+
+/* A `wait` callback with which reading never blocks. */
+bool input_never_wait(void *arg);
+
+#endif

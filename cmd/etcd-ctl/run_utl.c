@@ -1,0 +1,66 @@
+/* `snapshot status` and `snapshot restore`, which were etcdctl's until 3.6: both run etcd-utl. */
+#include <errno.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "base/err.h"
+#include "ctl.h"
+
+static const char UTL[] = "etcd-utl";
+
+/* Returns how many words, starting with `word`, are a global flag of etcd-ctl that etcd-utl lacks.
+ * Scripts pass --endpoints and certificates to every command. */
+static size_t client_flag_words(const char *word)
+{
+    size_t len = strcspn(word, "=");
+    if (strncmp(word, "--", 2) != 0) return 0;
+    for (size_t i = 0; i < CTL_GLOBAL_ROWS; i++) {
+        const struct cli_flag *f = &ctl_global_rows[i];
+        if (f->letter == 'w' || !bytes_eq(bytes_of(word + 2, len - 2), bytes_str(f->name)))
+            continue;
+        return f->kind == CLI_BOOL || word[len] == '=' ? 1 : 2;
+    }
+    return 0;
+}
+
+/* Replaces this process by the etcd-utl beside it or, failing that, in PATH. Returns the error. */
+static int exec_utl(const char **words)
+{
+    char *const *argv = (char *const *)(void *)words;
+    char path[PATH_MAX + sizeof UTL];
+    ssize_t len = readlink("/proc/self/exe", path, PATH_MAX);
+    char *slash = len > 0 ? memrchr(path, '/', (size_t)len) : NULL;
+    if (slash != NULL) {
+        memcpy(slash + 1, UTL, sizeof UTL);
+        (void)execv(path, argv);
+    }
+    (void)execvp(UTL, argv);
+    return err_from_errno(errno);
+}
+
+int ctl_run_utl(void *arg, struct cli_call *call, struct errmsg *em)
+{
+    enum { WORDS_ADDED_MAX = 6 };
+    struct ctl *ctl = arg;
+    const char *format = getenv("ETCDCTL_WRITE_OUT");
+    const char **words =
+        arena_zero(&ctl->arena, (call->args.count + WORDS_ADDED_MAX) * sizeof *words);
+    size_t count = 0;
+    if (words == NULL) return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
+    words[count++] = UTL;
+    words[count++] = call->group->name;
+    words[count++] = call->command->name;
+    if (format != NULL && format[0] != '\0') {
+        words[count++] = "--write-out";
+        words[count++] = format;
+    }
+    for (size_t i = 0; i < call->args.count;) {
+        size_t skip = client_flag_words(cli_text(call->args.items[i]));
+        if (skip == 0) words[count++] = cli_text(call->args.items[i++]);
+        i += skip;
+    }
+    return cli_fail(em, CLI_ERROR, "snapshot %s needs %s, beside this program or in PATH: %s",
+                    call->command->name, UTL, err_text(exec_utl(words)));
+}

@@ -1,0 +1,32 @@
+"""Where a golden transcript is not followed on purpose; doc/differences.md has the reasons.
+
+Each row replaces what one command of a case must print. It is (case, command, exit status, lines
+of standard error); standard output must be empty.
+"""
+
+UNKNOWN = "etcdctl/global/group-with-unknown-subcommand"
+TXN = "ctl --endpoints={EP} txn"
+NO_FILE = ["Error: stat x: no such file or directory"]
+
+ROWS = [
+    (UNKNOWN, "ctl lease foo", 1, ['Error: unknown command "foo" for "{CTL} lease"', "{LINES}"]),
+    (UNKNOWN, "ctl downgrade 3.6", 1, ["Error: unknown command {ANY}", "{LINES}"]),
+    (UNKNOWN, "ctl snapshot restore x", 1, NO_FILE),
+    (UNKNOWN, "ctl snapshot status x", 1, NO_FILE),
+    (
+        "etcdutl/global/help",
+        "utl snapshot foo",
+        1,
+        ['Error: unknown command "foo" for "{UTL} snapshot"', "{LINES}"],
+    ),
+    ("etcdctl/txn/eof-compares", TXN, 3, ["Error: EOF after line 1, {ANY} add 3 more"]),
+    ("etcdctl/txn/eof-failure-section", TXN, 3, ["Error: EOF after line 3, {ANY} add 1 more"]),
+]
+
+
+def apply(case):
+    """Rewrites the expectations of `case`, a golden.Case."""
+    for name, command, status, lines in ROWS:
+        if case.path.endswith(f"/{name}.case"):
+            (block,) = [b for b in case.blocks if b.command == command]
+            block.exit, block.out, block.err = str(status), [], [(line, False) for line in lines]
