@@ -35,6 +35,12 @@ struct disk_stat {
     bool is_special; /* a device, a pipe or a socket */
 };
 
+/* The file system that holds a path. */
+struct disk_space {
+    uint64_t free_bytes; /* available to users other than root */
+    uint64_t device;     /* equal for two paths on the same file system */
+};
+
 /* Called once per name in a folder, "." and ".." left out, in no order; non-zero stops with that value. */
 typedef int (*disk_list_fn)(void *arg, const char *name);
 
@@ -47,7 +53,8 @@ struct disk {
     int (*write)(void *arg, struct disk_file *f, uint64_t offset, struct bytes data);
     int (*datasync)(void *arg, struct disk_file *f);
     int (*truncate)(void *arg, struct disk_file *f, uint64_t size_bytes);
-    /* Makes the file `size_bytes` long with zeros and, where the system can, reserves the space. */
+    /* Makes the file `size_bytes` long with zeros, unless it is longer, and reserves the space for
+     * all of it. After an error the file has its old length. */
     int (*allocate)(void *arg, struct disk_file *f, uint64_t size_bytes);
     int (*file_stat)(void *arg, struct disk_file *f, struct disk_stat *out);
     /* Gives the file owner and group of the one at `path`, as far as this process may; what it may not stays as it is. */
@@ -63,6 +70,10 @@ struct disk {
     int (*rmdir)(void *arg, const char *path); /* an empty one */
     int (*list)(void *arg, const char *path, disk_list_fn fn, void *fn_arg);
     int (*sync_dir)(void *arg, const char *path);
+    /* The next two may be NULL on a disk that is not real. */
+    int (*space)(void *arg, const char *path, struct disk_space *out);
+    /* When run by root, gives `path` and everything below it the owner and group of `like`. */
+    int (*own_tree_like)(void *arg, const char *path, const char *like);
     void *arg;
 };
 

@@ -11,6 +11,7 @@
 #include "offline/db_rows.h"
 #include "offline/restore_int.h"
 #include "offline/snap_digest.h"
+#include "os/disk.h"
 #include "os/heap.h"
 #include "os/thread.h"
 #include "wal/wal_fs.h"
@@ -19,17 +20,17 @@ enum { SHA_TEXT_BYTES = 160 };
 
 /* --- what is in the way ------------------------------------------------------------------------------------ */
 
-static bool dir_is_free(const struct offline_opts *o, const char *dir)
+/* What a killed restore has left under the name `leftover` is not content. */
+static bool dir_is_free(const struct offline_opts *o, const char *dir, const char *leftover)
 {
     struct disk_stat st;
     struct wal_fs_names names = {0};
     int rc = o->disk->stat(o->disk->arg, dir, &st);
     if (rc == E_NOENT) return true;
     if (rc < 0 || !st.is_dir) return false;
-    rc = wal_fs_list(o->disk, o->alloc, dir, &names, NULL);
-    /* What a killed restore has left is no content. */
-    bool is_free = rc == 0 && (names.count == 0 ||
-                               (names.count == 1 && strcmp(names.v[0], "member.restore") == 0));
+    bool is_free = wal_fs_list(o->disk, o->alloc, dir, &names, NULL) == 0;
+    for (size_t i = 0; i < names.count; i++)
+        is_free &= strcmp(names.v[i], leftover) == 0 || wal_fs_is_lost_found(names.v[i]);
     wal_fs_names_deinit(&names);
     return is_free;
 }
@@ -43,19 +44,30 @@ static bool is_half_done(const struct offline_opts *o, const char *data_dir)
     return n > 0 && (size_t)n < sizeof half && o->disk->stat(o->disk->arg, half, &st) == 0;
 }
 
+/* Upstream refuses every WAL directory that exists. A volume has to exist, so an empty one is fine. */
+static bool wal_dir_is_free(const struct offline_opts *o, const struct offline_restore_target *t)
+{
+    struct disk_stat st;
+    struct wal_path lost;
+    if (o->disk->stat(o->disk->arg, t->wal_dir, &st) == E_NOENT) return true;
+    if (!dir_is_free(o, t->wal_dir, "wal.restore")) return false;
+    return os_disk_dir_is_fixed(t->wal_dir) || is_half_done(o, t->data_dir) ||
+           (wal_fs_join(t->wal_dir, "lost+found", &lost, NULL) == 0 &&
+            o->disk->stat(o->disk->arg, lost.text, &st) == 0);
+}
+
 int offline_restore_check_targets(const struct offline_opts *o,
                                   const struct offline_restore_target *t, size_t count,
                                   struct errmsg *em)
 {
     for (size_t i = 0; i < count; i++) {
-        struct disk_stat st;
-        if (!dir_is_free(o, t[i].data_dir)) {
+        if (!dir_is_free(o, t[i].data_dir, "member.restore")) {
             errmsg_set(em, "data-dir \"%s\" not empty or could not be read", t[i].data_dir);
             return E_EXIST;
         }
         const char *wal = t[i].wal_dir;
         if (wal == NULL || wal[0] == '\0') continue;
-        if (o->disk->stat(o->disk->arg, wal, &st) != E_NOENT) {
+        if (!wal_dir_is_free(o, &t[i])) {
             errmsg_set(em, "wal-dir \"%s\" exists%s", wal,
                        is_half_done(o, t[i].data_dir)
                            ? "; if a restore that was cut short has left it, delete it"

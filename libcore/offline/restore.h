@@ -1,7 +1,7 @@
 /* `snapshot restore`: new data directories of ours from a snapshot, one member at a time or a whole cluster at once.
  *
  * All is looked at before anything is made: flags, targets, the snapshot's SHA-256, its pages and rows. A directory grows as
- * DATADIR/member.restore and becomes DATADIR/member by one rename; a log of its own folder is renamed before that. What a failed
+ * DATADIR/member.restore and becomes DATADIR/member by one rename; a WAL elsewhere grows in WALDIR/wal.restore and moves up before that. What a failed
  * restore has made, it takes away again.
  *
  * What is written follows upstream byte for byte (bbolt-format.md 13), but the store, which is LMDB. */
@@ -26,7 +26,8 @@ struct offline_restore {
 struct offline_restore_target {
     const struct member *member; /* of the cluster */
     const char *data_dir;        /* absent or empty */
-    const char *wal_dir;         /* absent; NULL or "": member/wal of the data directory */
+    const char
+        *wal_dir; /* absent, or an empty volume; NULL or "": member/wal of the data directory */
 };
 
 /* That the targets can take what comes. Errors: E_EXIST with upstream's words; of the disk. */

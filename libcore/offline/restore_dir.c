@@ -14,6 +14,8 @@
 
 enum { RESTORE_TERM = 1, CONF_BYTES_MAX = 64 * 1024 };
 
+static const char FIRST_SEGMENT[] = "0000000000000000-0000000000000000.wal";
+
 /* --- places ---------------------------------------------------------------------------------------------- */
 
 /* Slashes at the end of `dir` are left out. */
@@ -35,7 +37,7 @@ static bool name_log(struct offline__restore_dir *d, const char *wal_dir)
     if (!name(given, wal_dir, "")) return false;
     if (strncmp(given, d->member, len) == 0 && given[len] == '/')
         return name(d->wal, d->building, given + len);
-    return name(d->wal, given, ".restore") && name(d->wal_final, given, "");
+    return name(d->wal, given, "/wal.restore") && name(d->wal_final, given, "");
 }
 
 int offline__restore_dir_init(struct offline__restore_dir *d, const struct offline_opts *o,
@@ -89,10 +91,7 @@ static int sweep_log(const struct offline_opts *o, const char *dir, struct errms
 static int sweep(const struct offline__restore_dir *d, struct errmsg *em)
 {
     const struct disk *disk = d->o->disk;
-    char log[DATADIR_PATH_BYTES_MAX]; /* while it was made: see wal_create() */
-    if (!name(log, d->wal, ".tmp")) return E_TOOBIG;
-    int rc = sweep_log(d->o, log, em);
-    if (rc == 0) rc = sweep_log(d->o, d->wal, em);
+    int rc = sweep_log(d->o, d->wal, em);
     if (rc == 0) rc = wal_fs_remove_dir(disk, d->o->alloc, d->snap, em);
     if (rc == 0) rc = wal_fs_remove_dir(disk, d->o->alloc, d->building, em);
     return rc;
@@ -107,10 +106,8 @@ int offline__restore_dir_begin(struct offline__restore_dir *d, struct errmsg *em
     d->begun = true;
     rc = wal_fs_mkdir_all(disk, d->snap, em);
     if (rc < 0 || d->wal_final[0] == '\0') return rc;
-    rc = wal_fs_parent(d->wal_final, &d->wal_parent, em);
-    if (rc < 0) return rc;
-    d->wal_made_from = first_missing(disk, d->wal_parent.text);
-    return wal_fs_mkdir_all(disk, d->wal_parent.text, em);
+    d->wal_made_from = first_missing(disk, d->wal_final);
+    return wal_fs_mkdir_all(disk, d->wal_final, em);
 }
 
 /* --- log and .snap file --------------------------------------------------------------------------------------- */
@@ -203,39 +200,53 @@ static int move(const struct disk *disk, const char *from, const char *to, struc
     return rc < 0 ? wal_fs_fail(em, rc, "rename", from) : 0;
 }
 
+static int give_to_owner(const struct offline__restore_dir *d, const char *path, struct errmsg *em)
+{
+    const struct disk *disk = d->o->disk;
+    int rc = disk->own_tree_like == NULL ? 0 : disk->own_tree_like(disk->arg, path, d->root);
+    return rc < 0 ? wal_fs_fail(em, rc, "set the owner of", path) : 0;
+}
+
+/* Moves the one segment up into the directory that was given, which may be a mount point. */
+static int place_log(struct offline__restore_dir *d, struct errmsg *em)
+{
+    const struct disk *disk = d->o->disk;
+    struct wal_path from;
+    struct wal_path to;
+    int rc = wal_fs_join(d->wal, FIRST_SEGMENT, &from, em);
+    if (rc == 0) rc = wal_fs_join(d->wal_final, FIRST_SEGMENT, &to, em);
+    if (rc == 0) rc = give_to_owner(d, d->wal_made_from > 0 ? d->wal_final : d->wal, em);
+    if (rc == 0) rc = move(disk, from.text, to.text, em);
+    if (rc < 0) return rc;
+    d->wal_placed = true;
+    (void)disk->rmdir(disk->arg, d->wal);
+    rc = sync_parent(disk, to.text, em);
+    return rc == 0 && d->wal_made_from > 0 ? sync_parent(disk, d->wal_final, em) : rc;
+}
+
 int offline__restore_dir_place(struct offline__restore_dir *d, struct errmsg *em)
 {
     const struct disk *disk = d->o->disk;
     int rc = disk->sync_dir(disk->arg, d->snap);
     if (rc == 0) rc = disk->sync_dir(disk->arg, d->building);
     if (rc < 0) return wal_fs_fail(em, rc, "sync directory", d->building);
-    if (d->wal_final[0] != '\0') {
-        rc = move(disk, d->wal, d->wal_final, em);
-        d->wal_placed = rc == 0;
-        if (rc == 0) rc = sync_parent(disk, d->wal_final, em);
-    }
+    rc = give_to_owner(d, d->building, em);
+    if (rc == 0 && d->wal_final[0] != '\0') rc = place_log(d, em);
     if (rc == 0) rc = move(disk, d->building, d->member, em);
     if (rc < 0) return rc;
     d->placed = true;
     rc = sync_parent(disk, d->member, em);
-    return rc == 0 ? sync_parent(disk, d->root, em) : rc;
+    return rc == 0 && d->made_from > 0 ? sync_parent(disk, d->root, em) : rc;
 }
 
-/* Removes the folders of `dir` whose names begin with `prefix`; a log that could not be made leaves one of another name. */
-static void remove_folders(const struct offline__restore_dir *d, const char *dir,
-                           const char *prefix)
+static void remove_folders(const struct offline__restore_dir *d, const char *dir)
 {
     struct wal_fs_names names = {0};
     if (wal_fs_list(d->o->disk, d->o->alloc, dir, &names, NULL) < 0) return;
     for (size_t i = 0; i < names.count; i++) {
         struct wal_path path;
-        if (!wal_fs_has_prefix(names.v[i], prefix)) continue;
-        if (wal_fs_join(dir, names.v[i], &path, NULL) < 0) continue;
-        if (prefix[0] == '\0') {
+        if (wal_fs_join(dir, names.v[i], &path, NULL) == 0)
             (void)wal_fs_remove_dir(d->o->disk, d->o->alloc, path.text, NULL);
-        } else {
-            (void)sweep_log(d->o, path.text, NULL); /* among folders of others */
-        }
     }
     wal_fs_names_deinit(&names);
 }
@@ -259,11 +270,13 @@ static void unmake(const struct disk *disk, const char *folder, size_t made_from
 /* Takes a log of its own folder away, under whichever name it is. */
 static void remove_log(const struct offline__restore_dir *d)
 {
-    if (d->wal_final[0] == '\0' || d->wal_parent.text[0] == '\0') return;
-    if (d->wal_placed) (void)wal_fs_remove_dir(d->o->disk, d->o->alloc, d->wal_final, NULL);
-    const char *slash = strrchr(d->wal, '/');
-    remove_folders(d, d->wal_parent.text, slash == NULL ? d->wal : slash + 1);
-    unmake(d->o->disk, d->wal_parent.text, d->wal_made_from);
+    const struct disk *disk = d->o->disk;
+    struct wal_path placed;
+    if (d->wal_final[0] == '\0') return;
+    if (d->wal_placed && wal_fs_join(d->wal_final, FIRST_SEGMENT, &placed, NULL) == 0)
+        (void)disk->unlink(disk->arg, placed.text);
+    (void)sweep_log(d->o, d->wal, NULL);
+    unmake(disk, d->wal_final, d->wal_made_from);
 }
 
 void offline__restore_dir_undo(struct offline__restore_dir *d)
@@ -271,7 +284,7 @@ void offline__restore_dir_undo(struct offline__restore_dir *d)
     const char *member = d->placed ? d->member : d->building;
     if (!d->begun) return;
     remove_log(d);
-    remove_folders(d, member, "");
+    remove_folders(d, member);
     (void)d->o->disk->rmdir(d->o->disk->arg, member);
     unmake(d->o->disk, d->root, d->made_from);
     d->begun = false;

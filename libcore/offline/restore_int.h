@@ -30,7 +30,6 @@ struct offline__restore_dir {
     char db[DATADIR_PATH_BYTES_MAX];
     char wal[DATADIR_PATH_BYTES_MAX];       /* where the log is written */
     char wal_final[DATADIR_PATH_BYTES_MAX]; /* "": it goes with `building` */
-    struct wal_path wal_parent;             /* its folder */
     size_t wal_made_from;                   /* as made_from */
     bool begun, wal_placed, placed;
 };

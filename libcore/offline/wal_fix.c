@@ -100,13 +100,14 @@ static enum offline_wal_fixed judge(const struct offline_wal_fix *f,
 }
 
 static int cut(const struct offline_wal_fix *f, const char *path, struct disk_file *file,
-               uint64_t offset, struct errmsg *em)
+               const struct offline_wal_report *r, struct errmsg *em)
 {
     struct wal_path copy;
     int n = snprintf(copy.text, sizeof copy.text, "%s.broken", path);
     if (n < 0 || (size_t)n >= sizeof copy.text) return wal_fs_fail(em, E_TOOBIG, "copy", path);
     int rc = step_aside(f, copy.text, em);
-    return rc < 0 ? rc : wal_cut_off(f->wal, f->dir, path, file, offset, em);
+    bool torn = r->fault == OFFLINE_WAL_TORN;
+    return rc < 0 ? rc : wal_cut_off(f->wal, f->dir, path, file, r->offset, torn, em);
 }
 
 int offline_wal_repair(const struct offline_wal_fix *f, struct offline_wal_report *report,
@@ -125,7 +126,7 @@ int offline_wal_repair(const struct offline_wal_fix *f, struct offline_wal_repor
     if (rc == 0 && *done == OFFLINE_WAL_CUT) {
         (void)snprintf(kept, OFFLINE_WAL_NAME_BYTES, "%.*s.broken", OFFLINE_WAL_NAME_BYTES - 8,
                        report->file);
-        if (!f->dry_run) rc = cut(f, path.text, file, report->offset, em);
+        if (!f->dry_run) rc = cut(f, path.text, file, report, em);
     }
     if (file != NULL) d->close(d->arg, file);
     return rc;

@@ -8,10 +8,13 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <fts.h>
+#include <limits.h>
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "base/assert.h"
@@ -20,6 +23,8 @@
 
 /* A stream is handed to the device in steps, of which a few may be on their way: what a sync of another file may wait behind. */
 enum { STREAM_STEP_BYTES = 1024 * 1024, STREAM_AHEAD_BYTES = 4 * STREAM_STEP_BYTES };
+
+enum { ZEROS_BYTES = 64 * 1024, STAT_BLOCK_BYTES = 512 };
 
 struct disk_file {
     int fd;
@@ -174,20 +179,56 @@ static int disk_own_like(void *arg, struct disk_file *f, const char *path)
     return errno == EPERM || errno == EINVAL ? 0 : err_from_errno(errno);
 }
 
-/* File systems without fallocate still get a file of that length; its blocks are then not reserved.
- */
-static int disk_allocate(void *arg, struct disk_file *f, uint64_t size_bytes)
+static int write_zeros(struct disk_file *f, uint64_t from, uint64_t to)
 {
-    if (size_bytes == 0) return 0;
-    while (fallocate(f->fd, 0, 0, (off_t)size_bytes) != 0) {
-        if (errno == EINTR) continue;
-        if (errno != EOPNOTSUPP && errno != ENOSYS) return err_from_errno(errno);
-        struct disk_stat st;
-        int rc = disk_file_stat(arg, f, &st);
-        if (rc < 0) return rc;
-        return st.size_bytes < size_bytes ? disk_truncate(arg, f, size_bytes) : 0;
+    static const uint8_t zeros[ZEROS_BYTES];
+    struct disk_file plain = {.fd = f->fd};
+    int rc = 0;
+    for (; from < to && rc == 0; from += sizeof zeros) {
+        size_t n = to - from < sizeof zeros ? (size_t)(to - from) : sizeof zeros;
+        rc = disk_write(NULL, &plain, from, bytes_of(zeros, n));
+    }
+    return rc;
+}
+
+/* Without fallocate, only writing takes blocks: zeros go into every hole and after the end. */
+static int fill_holes(struct disk_file *f, uint64_t from, uint64_t to)
+{
+    int rc = 0;
+    while (from < to && rc == 0) {
+        off_t hole = lseek(f->fd, (off_t)from, SEEK_HOLE);
+        if (hole < 0 && errno != ENXIO) return err_from_errno(errno);
+        if (hole >= 0) from = (uint64_t)hole;
+        off_t data = lseek(f->fd, (off_t)from, SEEK_DATA);
+        if (data < 0 && errno != ENXIO) return err_from_errno(errno);
+        uint64_t end = data < 0 || (uint64_t)data > to ? to : (uint64_t)data;
+        if (from < to && end <= from) return E_IO; /* the file changed meanwhile */
+        rc = write_zeros(f, from, end);
+        from = end;
+    }
+    return rc;
+}
+
+static int reserve_range(struct disk_file *f, uint64_t from, uint64_t to)
+{
+    while (fallocate(f->fd, 0, (off_t)from, (off_t)(to - from)) != 0) {
+        if (errno == EOPNOTSUPP || errno == ENOSYS) return fill_holes(f, from, to);
+        if (errno != EINTR) return err_from_errno(errno);
     }
     return 0;
+}
+
+/* A range that has its blocks is left out, because XFS wants free space for all that is asked. */
+static int disk_allocate(void *arg, struct disk_file *f, uint64_t size_bytes)
+{
+    struct stat st;
+    if (fstat(f->fd, &st) != 0) return err_from_errno(errno);
+    uint64_t old_bytes = (uint64_t)st.st_size;
+    uint64_t from = (uint64_t)st.st_blocks * STAT_BLOCK_BYTES >= old_bytes ? old_bytes : 0;
+    int rc = from < size_bytes ? reserve_range(f, from, size_bytes) : 0;
+    /* A call that fails keeps what it got, which is all the space that the disk had left. */
+    if (rc < 0 && size_bytes > old_bytes) (void)disk_truncate(arg, f, old_bytes);
+    return rc;
 }
 
 static int disk_lock(void *arg, struct disk_file *f, bool wait)
@@ -270,6 +311,35 @@ static int disk_sync_dir(void *arg, const char *path)
     return rc;
 }
 
+static int disk_space(void *arg, const char *path, struct disk_space *out)
+{
+    struct stat st;
+    struct statvfs fs;
+    if (stat(path, &st) != 0 || statvfs(path, &fs) != 0) return err_from_errno(errno);
+    /* A file system without a size, such as ramfs, reports no blocks at all. */
+    uint64_t free_bytes = fs.f_blocks == 0 ? INT64_MAX / 4 : (uint64_t)fs.f_bavail * fs.f_frsize;
+    *out = (struct disk_space){.free_bytes = free_bytes, .device = st.st_dev};
+    return 0;
+}
+
+/* A directory is given away after its content, so its new owner cannot redirect the walk. */
+static int disk_own_tree_like(void *arg, const char *path, const char *like)
+{
+    struct stat owner;
+    char *const roots[] = {(char *)(uintptr_t)path, NULL};
+    if (geteuid() != 0) return 0;
+    if (stat(like, &owner) != 0) return err_from_errno(errno);
+    FTS *walk = fts_open(roots, FTS_PHYSICAL | FTS_NOCHDIR, NULL);
+    if (walk == NULL) return err_from_errno(errno);
+    int rc = 0;
+    for (const FTSENT *e = fts_read(walk); e != NULL && rc == 0; e = fts_read(walk)) {
+        if (e->fts_info == FTS_D || lchown(e->fts_path, owner.st_uid, owner.st_gid) == 0) continue;
+        if (errno != EPERM && errno != EINVAL) rc = err_from_errno(errno);
+    }
+    (void)fts_close(walk);
+    return rc;
+}
+
 static const struct disk real = {
     .open = disk_open,
     .close = disk_close,
@@ -288,12 +358,31 @@ static const struct disk real = {
     .rmdir = disk_rmdir,
     .list = disk_list,
     .sync_dir = disk_sync_dir,
+    .space = disk_space,
+    .own_tree_like = disk_own_tree_like,
     .arg = NULL,
 };
 
 const struct disk *os_disk(void)
 {
     return &real;
+}
+
+bool os_disk_dir_is_fixed(const char *path)
+{
+    char name[PATH_MAX];
+    struct statx self;
+    struct stat dir, parent;
+    size_t len = strlen(path);
+    while (len > 1 && path[len - 1] == '/')
+        len--;
+    if (len + sizeof "/.." > sizeof name) return false;
+    (void)snprintf(name, sizeof name, "%.*s", (int)len, path);
+    if (statx(AT_FDCWD, name, AT_SYMLINK_NOFOLLOW, STATX_TYPE, &self) != 0) return false;
+    if (S_ISLNK(self.stx_mode) || (self.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0) return true;
+    memcpy(name + len, "/..", sizeof "/..");
+    if (stat(path, &dir) != 0 || stat(name, &parent) != 0) return false;
+    return dir.st_dev != parent.st_dev || access(name, W_OK) != 0;
 }
 
 int os_disk_fd(const struct disk_file *f)

@@ -7,6 +7,10 @@
 /* Stateless, static storage; handles may be used by one thread at a time. */
 const struct disk *os_disk(void);
 
+/* True when the directory at `path` cannot simply be removed and created again: it is a mount point
+ * or a symbolic link, or its parent is not writable. */
+bool os_disk_dir_is_fixed(const char *path);
+
 /* The file descriptor below a handle of os_disk(), for mmap and sendfile; it stays the handle's. */
 int os_disk_fd(const struct disk_file *f);
 

@@ -31,12 +31,11 @@ static int look_at_names(const struct datadir *d, const struct snap_opts *o,
         const char *name = names->v[i];
         if (strcmp(name, "proxy") == 0) {
             errmsg_set(em,
-                       "%s contains v2 proxy data, which etcd 3.6 and later do not support; move "
-                       "it away, or use another --data-dir",
+                       "%s is the data of a proxy, which no version since 3.6 runs; move it away, "
+                       "or use another --data-dir",
                        d->root);
             return E_UNSUPPORTED;
         }
-        if (strcmp(name, "fixtures") == 0) continue; /* certificates of --auto-tls */
         if (strcmp(name, "member") == 0 || strangers++ >= DATADIR_STRANGERS_NAMED_MAX) continue;
         LOG(o->log, LOG_WARN, "found invalid file under data directory", LOGF_STR("filename", name),
             LOGF_STR("data-dir", d->root));
@@ -78,7 +77,7 @@ int datadir_touch(const struct snap_opts *o, const char *dir, struct errmsg *em)
         d->close(d->arg, f);
         rc = d->unlink(d->arg, path.text);
     }
-    return rc < 0 ? wal_fs_fail(em, rc, "write to data directory", dir) : 0;
+    return rc < 0 ? wal_fs_fail(em, rc, "write to data folder", dir) : 0;
 }
 
 /* Half-received stores and interrupted defragmentations: nobody will finish them. */

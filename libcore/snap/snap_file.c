@@ -120,14 +120,15 @@ static int sync_file(const struct snap_opts *o, struct disk_file *f)
 }
 
 /* A crash leaves no part of a file under the name `path`; what it leaves as `temporary` the next one writes over. */
-static int write_synced(const struct snap_opts *o, const char *temporary, const char *path,
+static int write_synced(const struct snap_opts *o, const char *dir, const char *temporary, const char *path,
                         struct bytes content)
 {
     const struct disk *d = o->disk;
     struct disk_file *f;
     int rc = d->open(d->arg, temporary, DISK_WRITE | DISK_CREATE | DISK_TRUNCATE, 0666, &f);
     if (rc < 0) return rc;
-    rc = d->write(d->arg, f, 0, content);
+    rc = d->own_like(d->arg, f, dir);
+    if (rc == 0) rc = d->write(d->arg, f, 0, content);
     if (rc == 0) rc = sync_file(o, f);
     d->close(d->arg, f);
     if (rc == 0) rc = d->rename(d->arg, temporary, path);
@@ -152,7 +153,7 @@ int snap_write(const struct snap_opts *o, const char *dir, const struct snap_con
     uint64_t start_ns = clock_ns(o);
     rc = snap_encode(c, &content);
     if (o->times != NULL) o->times->encode_ns = clock_ns(o) - start_ns;
-    if (rc == 0) rc = write_synced(o, temporary.text, path.text, buf_bytes(&content));
+    if (rc == 0) rc = write_synced(o, dir, temporary.text, path.text, buf_bytes(&content));
     if (rc == 0) rc = o->disk->sync_dir(o->disk->arg, dir);
     buf_deinit(&content);
     return rc < 0 ? wal_fs_fail(em, rc, "write", path.text) : 0;

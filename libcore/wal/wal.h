@@ -48,7 +48,7 @@ struct wal_opts {
     const struct disk *disk;
     const struct alloc *alloc;   /* usable from any thread: entries are shared */
     const struct log *log;       /* may be NULL */
-    const struct clock *clock;   /* may be NULL; names wal.broken.*, and times lines of progress */
+    const struct clock *clock;   /* may be NULL; times lines of progress */
     uint64_t segment_bytes;      /* 0: WAL_SEGMENT_BYTES */
     uint64_t contents_bytes_max; /* 0: WAL_CONTENTS_BYTES_MAX */
     bool unsafe_no_sync;         /* --unsafe-no-fsync: wal_sync() only flushes */
@@ -57,12 +57,12 @@ struct wal_opts {
 struct wal;
 struct wal_contents; /* wal/wal_read.h */
 
-/* Makes a new log in `dir` (0700): built in `dir`.tmp, synced, renamed, parent folder synced. The first segment
- * holds the records crc(0), metadata, snapshot (0,0). A present `dir` must hold no segment.
+/* Creates a WAL inside `dir`, which is created (0700) if it is absent. The first segment holds the
+ * records crc(0), metadata, snapshot (0,0), and gets its name when it is durable.
  *
  * Owner:   borrows metadata; gives `*out` (wal_close()).
- * Errors:  E_EXIST `dir` has segments, or it or `dir`.tmp holds what no log leaves behind, and nothing was changed;
- *          E_NOMEM; what the disk says. Nothing of `dir` is left then. */
+ * Errors:  E_EXIST `dir` has segments, or holds something other than lost+found and leftovers of a
+ *          WAL, and nothing was changed; E_NOMEM; those of the disk. Nothing new is left then. */
 int wal_create(const struct wal_opts *o, const char *dir, struct bytes metadata, struct wal **out,
                struct errmsg *em);
 
@@ -117,6 +117,27 @@ int wal_sync(struct wal *w, struct errmsg *em);
  * moments of the WAL thread. Errors: E_NOSPACE and others of the disk; `w` is as before. */
 int wal_prepare_next(struct wal *w, struct errmsg *em);
 
+/* ---- disk space: a full disk is met here, where it leaves the handle usable ---- */
+
+/* Makes sure that records with `data_bytes` in all, `record_count` of them, can be written without
+ * more disk space. Errors: E_NOSPACE and others of the disk; `w` is as before. */
+int wal_reserve(struct wal *w, uint64_t data_bytes, size_t record_count, struct errmsg *em);
+
+/* Bytes that are allocated and not written yet, in the current segment and in the next. */
+uint64_t wal_room(const struct wal *w);
+bool wal_has_next(const struct wal *w);
+
+/* Returns the next segment to the file system, and all but `keep_bytes` of the unwritten part of
+ * the current one. */
+void wal_shrink(struct wal *w, uint64_t keep_bytes);
+
+/* Sets the size of segments from now on (0: WAL_SEGMENT_BYTES), and rotates the current one if it
+ * is that long. Errors: as wal_save(). */
+int wal_set_segment_bytes(struct wal *w, uint64_t bytes, struct errmsg *em);
+
+/* The index from which a snapshot lets wal_release() drop a segment; 0: only one is held. */
+raft_index wal_release_index(const struct wal *w);
+
 /* Drops the locks of segments in front of the last one whose first index is < `index`, so that wal_purge() may take
  * them. Called when a snapshot record with `index` is durable. */
 void wal_release(struct wal *w, raft_index index);
@@ -149,9 +170,12 @@ int wal_repair(const struct wal_opts *o, const char *dir, bool *repaired, struct
  * PATH.broken (one that is there is replaced), then cuts `f`, that file open and locked, off at `offset`. All is synced;
  * after a crash the file is as before, or cut and the copy whole.
  *
+ * On a nearly full disk the copy holds only the bytes from `offset` on. When even those do not fit,
+ * a `torn` write, which was never acknowledged, is cut off without a copy.
+ *
  * Owner: borrows `f`.   Errors: of the disk; the file may be cut all the same when the last sync failed. */
 int wal_cut_off(const struct wal_opts *o, const char *dir, const char *path, struct disk_file *f,
-                uint64_t offset, struct errmsg *em);
+                uint64_t offset, bool torn, struct errmsg *em);
 
 /* Deletes the oldest segments while there are more than `keep` (0: none), stopping at the first that is locked.
  * `*removed` (may be NULL) counts. Any thread; the log may be open. */

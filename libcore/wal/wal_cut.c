@@ -12,23 +12,24 @@ static const char *next_name(const struct wal *w)
     return w->next_count % 2 == 0 ? "0.tmp" : "1.tmp";
 }
 
-static int prepare_file(const struct wal_opts *o, struct disk_file *f)
+static int prepare_file(const struct wal_opts *o, const char *dir, struct disk_file *f)
 {
     const struct disk *d = o->disk;
     int rc = d->lock(d->arg, f, true);
+    if (rc == 0) rc = d->own_like(d->arg, f, dir);
     if (rc == 0) rc = d->truncate(d->arg, f, 0);
     if (rc == 0) rc = d->allocate(d->arg, f, wal__segment_bytes(o));
     return rc;
 }
 
-int wal__make_segment(const struct wal_opts *o, const char *path, struct disk_file **out,
-                      struct errmsg *em)
+int wal__make_segment(const struct wal_opts *o, const char *dir, const char *path,
+                      struct disk_file **out, struct errmsg *em)
 {
     const struct disk *d = o->disk;
     struct disk_file *f;
     int rc = d->open(d->arg, path, DISK_WRITE | DISK_CREATE, 0600, &f);
     if (rc < 0) return wal_fs_fail(em, rc, "create WAL segment", path);
-    rc = prepare_file(o, f);
+    rc = prepare_file(o, dir, f);
     if (rc < 0) {
         (void)d->unlink(d->arg, path); /* the first error is the one to tell */
         d->close(d->arg, f);
@@ -49,15 +50,17 @@ int wal_prepare_next(struct wal *w, struct errmsg *em)
     struct wal_path path;
     int rc = wal_fs_join(w->dir.text, next_name(w), &path, em);
     if (rc < 0) return rc;
-    return wal__make_segment(&w->o, path.text, &w->next, em);
+    w->next_bytes = wal__segment_bytes(&w->o);
+    /* An attempt that fails would take all free space for a moment. */
+    if (wal__lacks_space(&w->o, w->dir.text, w->next_bytes))
+        return wal_fs_fail(em, E_NOSPACE, "allocate WAL segment", path.text);
+    return wal__make_segment(&w->o, w->dir.text, path.text, &w->next, em);
 }
 
 void wal__drop_next(struct wal *w)
 {
     if (w->next == NULL) return;
-    struct wal_path path;
-    if (wal_fs_join(w->dir.text, next_name(w), &path, NULL) == 0)
-        (void)w->o.disk->unlink(w->o.disk->arg, path.text); /* a leftover is reused */
+    wal__remove(&w->o, w->dir.text, next_name(w));
     w->o.disk->close(w->o.disk->arg, w->next);
     w->next = NULL;
 }
@@ -90,6 +93,7 @@ static void adopt_next(struct wal *w)
     w->segs.v[w->segs.count++] = s;
     w->next = NULL;
     w->offset = 0;
+    w->allocated = w->next_bytes;
 }
 
 static int name_tail(struct wal *w, const char *temporary, struct errmsg *em)
@@ -121,7 +125,7 @@ int wal__cut(struct wal *w, struct errmsg *em)
 {
     int rc = wal__segments_reserve(&w->segs);
     if (rc == 0) rc = wal_prepare_next(w, em);
-    if (rc == E_NOSPACE || rc == E_NOMEM) return put_off(w, rc);
+    if (rc == E_NOSPACE || rc == E_NOMEM || rc == E_FILES) return put_off(w, rc);
     if (rc < 0) return wal__fail(w, rc, "preallocate the successor of", em);
     w->put_off = false;
     rc = seal_tail(w, em);

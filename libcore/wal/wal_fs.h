@@ -31,6 +31,9 @@ int wal_fs_parent(const char *path, struct wal_path *out, struct errmsg *em);
 bool wal_fs_has_suffix(const char *name, const char *suffix);
 bool wal_fs_has_prefix(const char *name, const char *prefix);
 
+/* True for the directory that mkfs leaves at the top of a volume. */
+bool wal_fs_is_lost_found(const char *name);
+
 /* Makes `dir` and the parents that are missing (0700). A present one is fine. */
 int wal_fs_mkdir_all(const struct disk *d, const char *dir, struct errmsg *em);
 

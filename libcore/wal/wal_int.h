@@ -104,13 +104,15 @@ struct wal {
     struct wal__segments segs; /* those whose locks are held; the last one is being written */
     uint8_t *buffer;           /* WAL__BUFFER_BYTES + WAL__PAGE_BYTES */
     size_t buffered;
-    uint64_t offset; /* of the file, behind what was handed to the disk */
+    uint64_t offset;    /* of the file, behind what was handed to the disk */
+    uint64_t allocated; /* length of the file; `offset` passes it when nothing was reserved */
     uint32_t crc;
     uint8_t *metadata;
     size_t metadata_len;
     struct raft_hard_state state; /* last one in the log */
     raft_index last_index;
     struct disk_file *next; /* the prepared segment, locked, or NULL */
+    uint64_t next_bytes;    /* its length */
     unsigned next_count;    /* prepared so far; its parity names the file */
     uint64_t written_bytes;
     bool sync_due; /* see wal_sync_due() */
@@ -147,11 +149,24 @@ int wal__flush(struct wal *w, struct errmsg *em);
 /* crc, metadata, and the last state if there is one. */
 int wal__put_head(struct wal *w, struct errmsg *em);
 int wal__cut(struct wal *w, struct errmsg *em);
-/* Makes or reuses `name` as an empty, locked, preallocated file. */
-int wal__make_segment(const struct wal_opts *o, const char *path, struct disk_file **out,
-                      struct errmsg *em);
+/* Makes or reuses `path` as an empty, locked, preallocated file with the owner of `dir`. */
+int wal__make_segment(const struct wal_opts *o, const char *dir, const char *path,
+                      struct disk_file **out, struct errmsg *em);
+/* Deletes a file of `dir` if it can. */
+void wal__remove(const struct wal_opts *o, const char *dir, const char *name);
+/* Deletes prepared segments that a crash has left. */
+void wal__remove_prepared(const struct wal_opts *o, const char *dir);
+/* True when the file system of `dir` is known to have less than `bytes` free. */
+bool wal__lacks_space(const struct wal_opts *o, const char *dir, uint64_t bytes);
+/* Makes everything after `w->offset` read as zeros, durably. */
+int wal__zero_tail(struct wal *w, struct errmsg *em);
 /* Deletes the prepared segment, if any. */
 void wal__drop_next(struct wal *w);
+
+static inline bool wal__all_zero(const uint8_t *p, size_t n)
+{
+    return n == 0 || (p[0] == 0 && memcmp(p, p + 1, n - 1) == 0);
+}
 
 uint64_t wal__segment_bytes(const struct wal_opts *o);
 

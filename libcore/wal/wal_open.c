@@ -109,22 +109,6 @@ int wal__lock_from(const struct wal_opts *o, const char *dir, raft_index from,
     return rc < 0 ? rc : lock_all(o, dir, segs, em);
 }
 
-/* Behind the last record there may be remains of later ones, hidden by a zero length word. They were never synced;
- * overwriting a part of them would make a log that reads as corrupt. So they go, durably, before anything is written. */
-static int zero_tail(struct wal *w, struct errmsg *em)
-{
-    const struct disk *d = w->o.disk;
-    struct disk_file *f = wal__tail(w)->file;
-    struct disk_stat st;
-    int rc = d->file_stat(d->arg, f, &st);
-    if (rc < 0) return wal__fail(w, rc, "stat", em);
-    if (st.size_bytes <= w->offset) return 0;
-    rc = d->truncate(d->arg, f, w->offset);
-    if (rc == 0) rc = d->allocate(d->arg, f, st.size_bytes);
-    if (rc == 0) rc = d->datasync(d->arg, f);
-    return rc < 0 ? wal__fail(w, rc, "zero the rest of", em) : 0;
-}
-
 /* Makes the handle ready to append where the reader came to its end. */
 static int stand_at_end(struct wal *w, struct wal__end end, raft_index last_index,
                         struct errmsg *em)
@@ -132,7 +116,8 @@ static int stand_at_end(struct wal *w, struct wal__end end, raft_index last_inde
     w->offset = end.offset;
     w->crc = end.crc;
     w->last_index = last_index;
-    int rc = zero_tail(w, em);
+    wal__remove_prepared(&w->o, w->dir.text);
+    int rc = wal__zero_tail(w, em);
     if (rc < 0 || w->offset > 0) return rc;
     /* An empty last segment gets its head again, so that it can be read without the one before. */
     rc = wal__put_head(w, em);

@@ -5,32 +5,28 @@
 
 /* ---- repair -------------------------------------------------------------------------------------------- */
 
-static bool all_zero(const uint8_t *p, size_t n)
-{
-    return n == 0 || (p[0] == 0 && memcmp(p, p + 1, n - 1) == 0);
-}
-
-/* Copies `size_bytes`; parts that are all zero stay holes. */
+/* Copies the bytes from `start` to `size_bytes`; parts that are all zero stay holes. */
 static int copy_bytes(const struct wal_opts *o, struct disk_file *from, struct disk_file *to,
-                      uint64_t size_bytes)
+                      uint64_t start, uint64_t size_bytes)
 {
     const struct disk *d = o->disk;
     uint8_t *chunk = alloc_new(o->alloc, WAL__BUFFER_BYTES);
     if (chunk == NULL) return E_NOMEM;
     int rc = d->truncate(d->arg, to, size_bytes);
-    for (uint64_t at = 0; at < size_bytes && rc == 0;) {
+    for (uint64_t at = start; at < size_bytes && rc == 0;) {
         size_t got = 0;
         rc = d->read(d->arg, from, at, chunk, WAL__BUFFER_BYTES, &got);
         if (rc == 0 && got == 0) rc = E_EOF;
-        if (rc == 0 && !all_zero(chunk, got)) rc = d->write(d->arg, to, at, bytes_of(chunk, got));
+        if (rc == 0 && !wal__all_zero(chunk, got))
+            rc = d->write(d->arg, to, at, bytes_of(chunk, got));
         at += got;
     }
     alloc_free(o->alloc, chunk, WAL__BUFFER_BYTES);
     return rc == 0 ? d->datasync(d->arg, to) : rc;
 }
 
-static int keep_copy(const struct wal_opts *o, const char *path, struct disk_file *f,
-                     struct errmsg *em)
+static int keep_copy(const struct wal_opts *o, const char *dir, const char *path,
+                     struct disk_file *f, uint64_t start, struct errmsg *em)
 {
     const struct disk *d = o->disk;
     struct wal_path copy;
@@ -44,8 +40,10 @@ static int keep_copy(const struct wal_opts *o, const char *path, struct disk_fil
     if (rc < 0) return wal_fs_fail(em, rc, "stat", path);
     rc = d->open(d->arg, copy.text, DISK_WRITE | DISK_CREATE | DISK_TRUNCATE, 0600, &to);
     if (rc < 0) return wal_fs_fail(em, rc, "create", copy.text);
-    rc = copy_bytes(o, f, to, st.size_bytes);
+    rc = d->own_like(d->arg, to, dir);
+    if (rc == 0) rc = copy_bytes(o, f, to, start, st.size_bytes);
     d->close(d->arg, to);
+    if (rc == E_NOSPACE) (void)d->unlink(d->arg, copy.text);
     return rc < 0 ? wal_fs_fail(em, rc, "write", copy.text) : 0;
 }
 
@@ -64,10 +62,13 @@ static int find_end(const struct wal_opts *o, const char *dir, const struct wal_
 }
 
 int wal_cut_off(const struct wal_opts *o, const char *dir, const char *path, struct disk_file *f,
-                uint64_t good, struct errmsg *em)
+                uint64_t good, bool torn, struct errmsg *em)
 {
     const struct disk *d = o->disk;
-    int rc = keep_copy(o, path, f, em);
+    bool tight = wal__lacks_space(o, dir, good + wal__segment_bytes(o));
+    if (tight) wal__remove_prepared(o, dir);
+    int rc = keep_copy(o, dir, path, f, tight ? good : 0, em);
+    if (rc == E_NOSPACE && tight && torn) rc = 0;
     if (rc < 0) return rc;
     rc = d->sync_dir(d->arg, dir);
     if (rc == 0) rc = d->truncate(d->arg, f, good);
@@ -94,7 +95,7 @@ static int repair_last(const struct wal_opts *o, const char *dir, struct wal__se
     uint64_t good = 0;
     rc = find_end(o, dir, one, &good, em);
     if (rc == E_EOF) {
-        rc = wal_cut_off(o, dir, path.text, one->v[0].file, good, em);
+        rc = wal_cut_off(o, dir, path.text, one->v[0].file, good, true, em);
         *repaired = rc == 0;
     }
     if (rc == 0)

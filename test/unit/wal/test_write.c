@@ -170,7 +170,6 @@ static void test_creation_over_a_log_is_refused(void **state)
 static void test_leftovers_give_way_to_a_new_log(void **state)
 {
     struct world *w = *state;
-    simdisk_put_file(w->disk, DIR ".tmp/0000000000000000-0000000000000000.wal", bytes_str("old"));
     simdisk_put_file(w->disk, DIR "/0.tmp", bytes_str("old"));
     create(w);
     assert_false(simdisk_exists(w->disk, DIR "/0.tmp"));
@@ -201,17 +200,15 @@ static void test_what_is_not_of_a_log_stays(void **state)
     assert_false(simdisk_exists(w->disk, DIR ".tmp"));
 }
 
-static void test_what_is_not_of_a_log_under_construction_stays(void **state)
+static void test_lost_and_found_is_no_obstacle(void **state)
 {
     struct world *w = *state;
-    struct wal *log;
-    simdisk_put_file(w->disk, DIR ".tmp/notes", bytes_str("x"));
-    assert_int_equal(wal_create(&w->o, DIR, bytes_of(METADATA, 4), &log, &w->em), E_EXIST);
-    assert_true(simdisk_exists(w->disk, DIR ".tmp/notes"));
-    assert_false(simdisk_exists(w->disk, DIR));
+    simdisk_put_file(w->disk, DIR "/lost+found/file", bytes_str("x"));
+    create(w);
+    assert_true(simdisk_exists(w->disk, DIR "/lost+found/file"));
 }
 
-static void test_a_log_whose_name_is_not_durable_is_set_aside(void **state)
+static void test_a_log_whose_name_is_not_durable_is_removed(void **state)
 {
     struct world *w = *state;
     struct wal *log;
@@ -220,7 +217,6 @@ static void test_a_log_whose_name_is_not_durable_is_set_aside(void **state)
     simdisk_set_fault(w->disk, f);
     assert_int_equal(wal_create(&w->o, DIR "/", bytes_of(METADATA, 4), &log, &w->em), E_IO);
     assert_false(simdisk_exists(w->disk, DIR));
-    assert_true(simdisk_exists(w->disk, DIR ".broken.20231114.221320.12"));
 }
 
 static void test_existence(void **state)
@@ -604,8 +600,8 @@ int main(void)
         TEST(test_leftovers_give_way_to_a_new_log),
         TEST(test_a_folder_in_the_place_of_the_log_stays),
         TEST(test_what_is_not_of_a_log_stays),
-        TEST(test_what_is_not_of_a_log_under_construction_stays),
-        TEST(test_a_log_whose_name_is_not_durable_is_set_aside),
+        TEST(test_lost_and_found_is_no_obstacle),
+        TEST(test_a_log_whose_name_is_not_durable_is_removed),
         TEST(test_existence),
         TEST(test_what_asks_for_a_sync),
         TEST(test_the_first_state_after_a_restart_asks_for_a_sync),
