@@ -19,10 +19,10 @@
 #include "env/backend.h"
 #include "env/disk.h"
 
-/* The map is address space, not memory: it is reserved once and never resized. */
-#define BACKEND_MAP_BYTES_MIN ((uint64_t)64 << 30)
-#define BACKEND_MAP_BYTES_MAX ((uint64_t)16 << 40) /* an eighth of what a process can address */
-#define BACKEND_MAP_PER_QUOTA 8
+/* The map is address space, not memory. It starts at twice the quota or the file, less when the
+ * address space limit requires it, and doubles when it is half full and no read is open. */
+#define BACKEND_MAP_BYTES_SLACK ((uint64_t)256 << 20) /* beyond those two, for small stores */
+#define BACKEND_MAP_BYTES_MAX   ((uint64_t)16 << 40)  /* an eighth of what a process can address */
 /* Read transactions at once: io threads, workers and snapshot streams stay far below. Each costs a cache
  * line in the lock table; above it read_begin() answers E_BUSY. */
 #define BACKEND_READERS_DEFAULT 1024
@@ -34,12 +34,17 @@ struct backend_lmdb_opts {
     const struct disk *disk;   /* of real files, LMDB opens `path` by itself; outlives the store */
     const char *path;          /* of the db file; its folder must exist */
     bool create;               /* make a new store when there is no file */
-    uint64_t map_bytes;        /* 0: BACKEND_MAP_BYTES_MIN */
+    uint64_t map_bytes;        /* to start with; 0: as the file needs */
+    bool map_fixed;            /* a full map is E_NOSPACE for good */
     unsigned reader_count_max; /* 0: BACKEND_READERS_DEFAULT */
     struct walk_opts walk;     /* what the start-up walk shall hand out; zero: it only validates */
 };
 
-/* The size of map for a quota: 8 x the quota, within BACKEND_MAP_BYTES_MIN and BACKEND_MAP_BYTES_MAX. */
+/* Checks that the LMDB library is a 0.9.x with data format 1, whose pages we read and write
+ * ourselves. Errors: E_UNSUPPORTED. Any thread. */
+int backend_check_library(struct errmsg *em);
+
+/* Returns the size of map for a quota. */
 uint64_t backend_map_bytes(uint64_t quota_bytes);
 
 /* Opens the store, after the walk.
@@ -65,6 +70,14 @@ struct backend backend_lmdb_face(struct backend_lmdb *b);
  * Thread: the writer's. Errors: those of the disk; the rename may have happened. */
 int backend_lmdb_rename(struct backend_lmdb *b, const char *path, struct errmsg *em);
 
+/* Frees the reader slots of processes that have died, which would stop the reuse of pages for good.
+ * Returns their number. Thread: the writer's. */
+unsigned backend_lmdb_clear_stale_readers(struct backend_lmdb *b);
+
+/* Locks the used part of the store into memory; call it again when the store has grown.
+ * Thread: the writer's. Errors: E_NOMEM, `em` names the amount and RLIMIT_MEMLOCK. */
+int backend_lmdb_lock_memory(struct backend_lmdb *b, struct errmsg *em);
+
 /* Read transactions that are open now. Any thread. */
 unsigned backend_lmdb_open_reads(const struct backend_lmdb *b);
 
@@ -76,15 +89,11 @@ unsigned backend_lmdb_open_reads(const struct backend_lmdb *b);
  *          before, unless `*must_end`: then the exchange may not survive a power cut and the process must end. */
 int backend_lmdb_compact(struct backend_lmdb *b, bool *must_end, struct errmsg *em);
 
-/* Disk space kept for the day the disk is full: rule 8 of the design's "Durability and visibility".
+/* Sets the size of the ballast: disk space that is kept for the day the disk is full. `path` should
+ * be `<data dir>/member/ballast`; upstream reads the directories in `member`, not `member` itself.
  *
- * `path` should be `<data dir>/member/ballast`: upstream reads the folders below `member`, not `member`
- * itself. Creating one that has the size already does nothing; one of another size is replaced.
- * Errors: E_NOSPACE (no file stays behind), E_IO, E_ACCES. */
-int backend_ballast_create(const struct disk *disk, const char *path, uint64_t bytes,
+ * Errors: E_NOSPACE, E_IO, E_ACCES; the file keeps the size that it had. */
+int backend_ballast_resize(const struct disk *disk, const char *path, uint64_t bytes,
                            struct errmsg *em);
-
-/* Gives the space back; no ballast is no error. */
-int backend_ballast_release(const struct disk *disk, const char *path, struct errmsg *em);
 
 #endif

@@ -69,6 +69,7 @@ int backend_lmdb_rename(struct backend_lmdb *b, const char *path, struct errmsg 
 void backend__switch_to(struct backend_lmdb *b, MDB_env *env, struct disk_file *file)
 {
     ASSERT(b->retired == NULL && b->tx.txn == NULL);
+    backend__unlock_memory(b);
     b->retired = b->env;
     b->env = env;
     b->disk->close(b->disk->arg, b->file);

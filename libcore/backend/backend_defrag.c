@@ -231,10 +231,15 @@ static int open_copy(struct backend_defrag *d, struct errmsg *em)
     struct backend_lmdb *b = d->b;
     MDB_envinfo info;
     struct walk_stats stats;
+    size_t map_bytes = 0;
     const struct walk_opts check = {.row = walked, .arg = d, .tables = 1u << TABLE_KEY};
     int rc = backend__error(mdb_env_info(d->now.read->env, &info), d->path, em);
     if (rc == 0) rc = backend_walk_file(b->disk, d->file, d->path, &b->alloc, &check, &stats, em);
-    if (rc == 0) rc = backend__env_open(d->path, info.me_mapsize, b->reader_count + 1, &d->env, em);
+    if (rc == 0)
+        rc = backend__map_fit(d->path, stats.page_count * stats.page_bytes, info.me_mapsize,
+                              &map_bytes, em);
+    if (rc == 0)
+        rc = backend__env_open(b->disk, d->path, map_bytes, b->reader_count + 1, &d->env, em);
     if (rc == 0) rc = backend__tables_open(d->env, d->dbi, d->path, em);
     if (rc == 0) rc = backend__error(mdb_env_set_flags(d->env, MDB_NOSYNC, 1), d->path, em);
     if (rc < 0) return rc;
@@ -281,6 +286,9 @@ static int put_changes(struct backend_defrag *d, size_t rows_max, struct errmsg 
         mdb_txn_abort(txn);
     } else if (txn != NULL) {
         int done = backend__error(mdb_txn_commit(txn), d->path, em);
+        /* LMDB reports a short write as EIO. */
+        if (done == E_IO && backend__free_below(d->b->disk, d->path, DEFRAG_PORTION_BYTES))
+            done = failed(em, d->path, E_NOSPACE);
         if (done < 0) rc = done;
     }
     d->round_bytes += bytes;

@@ -8,6 +8,12 @@
 
 #include "backend/backend.h"
 
+/* 0.9.90 and later are previews of 1.0, with another data format. */
+#define BACKEND_LMDB_FITS(major, minor, patch) ((major) == 0 && (minor) == 9 && (patch) < 90)
+#if !BACKEND_LMDB_FITS(MDB_VERSION_MAJOR, MDB_VERSION_MINOR, MDB_VERSION_PATCH)
+#error "LMDB 0.9.x with data format 1 is required"
+#endif
+
 /* Paths of the store: what the caller gave plus the longest suffix. */
 enum { BACKEND_PATH_BYTES_MAX = 4096 };
 #define BACKEND_FILE_MODE 0600
@@ -70,6 +76,11 @@ struct backend_lmdb {
     MDB_dbi dbi[TABLE_COUNT];
     pid_t pid; /* of the opener: LMDB does not survive fork() */
     struct backend_tx tx;
+    bool map_fixed;
+    bool map_full;         /* the last write transaction has met the end of the map */
+    unsigned short_writes; /* in a row, that a full disk could not be proved to have caused */
+    const uint8_t *locked; /* the start of the map, when `locked_bytes` of it are in memory */
+    uint64_t locked_bytes;
 
     unsigned reader_count;
     struct backend_read *readers;
@@ -88,11 +99,13 @@ struct backend_lmdb {
 /* Maps what LMDB returned (0, an errno or MDB_...) to 0 or an E_...; puts LMDB's words and `what` in `em`. */
 int backend__error(int mdb_rc, const char *what, struct errmsg *em);
 
-int backend__env_open(const char *path, size_t map_bytes, unsigned reader_count, MDB_env **out,
-                      struct errmsg *em);
+int backend__env_open(const struct disk *disk, const char *path, size_t map_bytes,
+                      unsigned reader_count, MDB_env **out, struct errmsg *em);
 /* Handles of all tables; those that a file lacks are made. Writes nothing when none is lacking. */
 int backend__tables_open(MDB_env *env, MDB_dbi *dbi, const char *path, struct errmsg *em);
 int backend__path_join(char *out, const char *path, const char *suffix, struct errmsg *em);
+/* True when the file system of `path` is known to have less than `bytes` free. */
+bool backend__free_below(const struct disk *disk, const char *path, uint64_t bytes);
 int backend__sync_file(const struct disk *disk, const char *path);
 int backend__sync_folder_of(const struct disk *disk, const char *path, struct errmsg *em);
 
@@ -120,6 +133,10 @@ int backend__readers_init(struct backend_lmdb *b, unsigned count);
 void backend__readers_deinit(struct backend_lmdb *b);
 /* Lets every reader that is free now forget the environment of before. The writer only. */
 void backend__readers_refresh(struct backend_lmdb *b);
+/* Keeps new reads waiting until those that are open have ended, for `wait_ms` at most, and then
+ * calls `fn`. Returns what `fn` returns, or E_BUSY. The writer only. */
+int backend__without_readers(struct backend_lmdb *b, unsigned wait_ms,
+                             int (*fn)(struct backend_lmdb *b, void *arg), void *arg);
 int backend__read_begin(void *arg, struct backend_read **out, struct errmsg *em);
 void backend__read_end(struct backend_read *r);
 int backend__get(struct backend_read *r, enum table t, struct bytes key, struct bytes *value);
@@ -132,6 +149,18 @@ int backend__next(struct backend_cursor *c, struct bytes *k, struct bytes *v);
 int backend__size(void *arg, struct backend_size *out);
 /* The file was exchanged: transaction ids begin anew. */
 void backend__size_forget(struct backend_lmdb *b);
+
+/* --- backend_map.c ---------------------------------------------------------------------------- */
+
+/* Finds the size of map for the file `path` of `used_bytes`: `wanted_bytes` if that leaves enough
+ * address space. Errors: E_NOMEM, `em` names the amount and the limit. */
+int backend__map_fit(const char *path, uint64_t used_bytes, uint64_t wanted_bytes, size_t *out,
+                     struct errmsg *em);
+/* Enlarges a map that is half full, if it can. Errors: E_IO the map is lost. The writer only. */
+int backend__map_grow(struct backend_lmdb *b, struct errmsg *em);
+/* Returns E_NOSPACE with a message that names the size of the map and the limit. */
+int backend__map_full(const struct backend_lmdb *b, struct errmsg *em);
+void backend__unlock_memory(struct backend_lmdb *b);
 
 /* --- backend_compact.c ---------------------------------------------------------------------------- */
 

@@ -11,11 +11,16 @@
 /* The map of a store while it is made: ten empty tables. */
 #define NEW_MAP_BYTES ((size_t)1 << 20)
 
-uint64_t backend_map_bytes(uint64_t quota_bytes)
+enum { KEY_BYTES_MAX = 511 };
+
+int backend_check_library(struct errmsg *em)
 {
-    uint64_t room = BACKEND_MAP_BYTES_MAX / BACKEND_MAP_PER_QUOTA;
-    uint64_t wanted = (quota_bytes < room ? quota_bytes : room) * BACKEND_MAP_PER_QUOTA;
-    return wanted > BACKEND_MAP_BYTES_MIN ? wanted : BACKEND_MAP_BYTES_MIN;
+    int major = 0, minor = 0, patch = 0;
+    (void)mdb_version(&major, &minor, &patch);
+    if (BACKEND_LMDB_FITS(major, minor, patch)) return 0;
+    errmsg_set(em, "LMDB %d.%d.%d is not supported; install LMDB 0.9.x with data format 1", major,
+               minor, patch);
+    return E_UNSUPPORTED;
 }
 
 static int map_mdb_error(int mdb_rc)
@@ -28,9 +33,10 @@ static int map_mdb_error(int mdb_rc)
     case MDB_TXN_FULL:
     case MDB_BAD_VALSIZE: return E_TOOBIG;
     case MDB_CORRUPTED:
-    case MDB_PAGE_NOTFOUND:
+    case MDB_PAGE_NOTFOUND: return E_CORRUPT;
+    /* The file has passed our own walk, so the library expects another format. */
     case MDB_INVALID:
-    case MDB_VERSION_MISMATCH: return E_CORRUPT;
+    case MDB_VERSION_MISMATCH: return E_UNSUPPORTED;
     default: return mdb_rc > 0 ? err_from_errno(mdb_rc) : E_IO;
     }
 }
@@ -44,12 +50,45 @@ int backend__error(int mdb_rc, const char *what, struct errmsg *em)
 
 /* --- the environment ----------------------------------------------------------------------------- */
 
-int backend__env_open(const char *path, size_t map_bytes, unsigned reader_count, MDB_env **out,
-                      struct errmsg *em)
+/* LMDB's table of readers: its head, and a cache line each. */
+enum { LOCK_HEAD_BYTES = 192, LOCK_READER_BYTES = 64 };
+
+/* LMDB maps that table and only sets its length. On a full disk the first touch would be a SIGBUS,
+ * so the space is allocated before. */
+static int reserve_lock(const struct disk *d, const char *store, unsigned readers,
+                        struct errmsg *em)
+{
+    char path[BACKEND_PATH_BYTES_MAX];
+    struct disk_file *f = NULL;
+    struct disk_stat st = {.size_bytes = 0};
+    int rc = backend__path_join(path, store, "-lock", em);
+    if (rc < 0) return rc;
+    bool had = d->stat(d->arg, path, &st) == 0;
+    rc = d->open(d->arg, path, DISK_WRITE | DISK_CREATE, BACKEND_FILE_MODE, &f);
+    if (rc == 0) {
+        uint64_t bytes = LOCK_HEAD_BYTES + (uint64_t)(readers - 1) * LOCK_READER_BYTES;
+        if (!had) (void)d->own_like(d->arg, f, store); /* a new store is not there yet */
+        rc = d->allocate(d->arg, f, bytes > st.size_bytes ? bytes : st.size_bytes);
+        d->close(d->arg, f);
+        if (rc < 0 && !had) (void)d->unlink(d->arg, path);
+    }
+    if (rc < 0) errmsg_set(em, "%s: %s", path, err_text(rc));
+    return rc;
+}
+
+int backend__env_open(const struct disk *disk, const char *path, size_t map_bytes,
+                      unsigned reader_count, MDB_env **out, struct errmsg *em)
 {
     MDB_env *env = NULL;
-    int rc = mdb_env_create(&env);
+    int rc = reserve_lock(disk, path, reader_count, em);
+    if (rc < 0) return rc;
+    rc = mdb_env_create(&env);
     if (rc != 0) return backend__error(rc, path, em);
+    if (mdb_env_get_maxkeysize(env) != KEY_BYTES_MAX) {
+        errmsg_set(em, "LMDB was built with another key size limit; install a default build");
+        mdb_env_close(env);
+        return E_UNSUPPORTED;
+    }
     rc = mdb_env_set_mapsize(env, map_bytes);
     if (rc == 0) rc = mdb_env_set_maxreaders(env, reader_count);
     if (rc == 0) rc = mdb_env_set_maxdbs(env, TABLE_COUNT);
@@ -58,7 +97,6 @@ int backend__env_open(const char *path, size_t map_bytes, unsigned reader_count,
         mdb_env_close(env);
         return backend__error(rc, path, em);
     }
-    ASSERT(mdb_env_get_maxkeysize(env) == 511);
     *out = env;
     return 0;
 }
@@ -114,6 +152,13 @@ int backend__sync_folder_of(const struct disk *disk, const char *path, struct er
     return rc;
 }
 
+bool backend__free_below(const struct disk *disk, const char *path, uint64_t bytes)
+{
+    struct disk_space space;
+    return disk->space != NULL && disk->space(disk->arg, path, &space) == 0 &&
+           space.free_bytes < bytes;
+}
+
 /* What LMDB committed is durable; this covers the rest of the file before it gets its name. */
 int backend__sync_file(const struct disk *disk, const char *path)
 {
@@ -125,11 +170,11 @@ int backend__sync_file(const struct disk *disk, const char *path)
     return rc;
 }
 
-static int fill_new(const char *path, struct errmsg *em)
+static int fill_new(const struct disk *disk, const char *path, struct errmsg *em)
 {
     MDB_env *env = NULL;
     MDB_dbi dbi[TABLE_COUNT];
-    int rc = backend__env_open(path, NEW_MAP_BYTES, 1, &env, em);
+    int rc = backend__env_open(disk, path, NEW_MAP_BYTES, 1, &env, em);
     if (rc < 0) return rc;
     rc = backend__tables_open(env, dbi, path, em);
     mdb_env_close(env);
@@ -144,7 +189,12 @@ static int create_store(const struct backend_lmdb_opts *o, struct errmsg *em)
     if (rc == 0) rc = backend__path_join(lock, o->path, ".tmp.new-lock", em);
     if (rc < 0) return rc;
     (void)disk->unlink(disk->arg, made); /* of a start that was cut short */
-    rc = fill_new(made, em);
+    rc = fill_new(disk, made, em);
+    /* LMDB reports a short write as EIO. */
+    if (rc == E_IO && backend__free_below(disk, made, NEW_MAP_BYTES)) {
+        rc = E_NOSPACE;
+        errmsg_set(em, "%s: %s", made, err_text(rc));
+    }
     if (rc == 0) {
         rc = backend__sync_file(disk, made);
         if (rc == 0) rc = disk->rename(disk->arg, made, o->path);
@@ -177,40 +227,6 @@ static int open_file(const struct backend_lmdb_opts *o, struct disk_file **out, 
     return rc;
 }
 
-/* A file that is larger than the map asked for (a smaller quota, a test's setting) still gets room to grow. */
-static size_t map_for(const struct backend_lmdb_opts *o, const struct walk_stats *st)
-{
-    uint64_t wanted = o->map_bytes != 0 ? o->map_bytes : BACKEND_MAP_BYTES_MIN;
-    uint64_t used = st->page_count * st->page_bytes;
-    if (wanted < used * 2) wanted = used * 2;
-    return (size_t)(wanted / st->page_bytes * st->page_bytes);
-}
-
-/* LMDB's table of readers: its head, and a cache line each. */
-enum { LOCK_HEAD_BYTES = 192, LOCK_READER_BYTES = 64 };
-
-/* LMDB maps that table into memory and only sets its length. Without space for it on a full disk the first touch would be a SIGBUS,
- * so the space is taken before. The store is locked, so nobody else has the table open. */
-static int reserve_lock(const struct backend_lmdb *b, unsigned readers, struct errmsg *em)
-{
-    char path[BACKEND_PATH_BYTES_MAX];
-    const struct disk *d = b->disk;
-    struct disk_file *f = NULL;
-    struct disk_stat st = {.size_bytes = 0};
-    int rc = backend__path_join(path, b->path, "-lock", em);
-    if (rc < 0) return rc;
-    bool had = d->stat(d->arg, path, &st) == 0;
-    rc = d->open(d->arg, path, DISK_WRITE | DISK_CREATE, BACKEND_FILE_MODE, &f);
-    if (rc == 0) {
-        uint64_t bytes = LOCK_HEAD_BYTES + (uint64_t)readers * LOCK_READER_BYTES;
-        rc = d->allocate(d->arg, f, bytes > st.size_bytes ? bytes : st.size_bytes);
-        d->close(d->arg, f);
-        if (rc < 0 && !had) (void)d->unlink(d->arg, path);
-    }
-    if (rc < 0) errmsg_set(em, "%s: %s", path, err_text(rc));
-    return rc;
-}
-
 static int open_env(struct backend_lmdb *b, const struct backend_lmdb_opts *o, struct errmsg *em)
 {
     struct walk_stats stats;
@@ -218,9 +234,15 @@ static int open_env(struct backend_lmdb *b, const struct backend_lmdb_opts *o, s
     if (rc != 0) return rc;
     unsigned readers = o->reader_count_max != 0 ? o->reader_count_max : BACKEND_READERS_DEFAULT;
     MDB_env *env = NULL;
-    rc = reserve_lock(b, readers, em);
+    /* A file that is larger than the map asked for still gets room to grow. */
+    uint64_t used = stats.page_count * stats.page_bytes;
+    uint64_t wanted = o->map_fixed ? 2 * used : backend_map_bytes(used);
+    size_t map_bytes = 0;
+    rc = backend__map_fit(o->path, used, o->map_bytes > wanted ? o->map_bytes : wanted, &map_bytes,
+                          em);
     if (rc < 0) return rc;
-    rc = backend__env_open(o->path, map_for(o, &stats), readers + 1, &env, em);
+    rc = backend__env_open(b->disk, o->path, map_bytes / stats.page_bytes * stats.page_bytes,
+                           readers + 1, &env, em);
     if (rc < 0) return rc;
     b->env = env;
     rc = backend__tables_open(env, b->dbi, o->path, em);
@@ -240,8 +262,10 @@ int backend_lmdb_open(const struct backend_lmdb_opts *o, struct backend_lmdb **o
     b->disk = o->disk;
     b->pid = getpid();
     b->tx.store = b;
+    b->map_fixed = o->map_fixed;
     atomic_flag_clear(&b->size_busy);
-    int rc = backend__path_join(b->path, o->path, "", em);
+    int rc = backend_check_library(em);
+    if (rc == 0) rc = backend__path_join(b->path, o->path, "", em);
     if (rc == 0) rc = open_file(o, &b->file, em);
     if (rc == 0) {
         rc = open_env(b, o, em);

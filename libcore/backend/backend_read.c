@@ -5,6 +5,9 @@
  * stores and two loads. Free ones are a stack without a lock; its head carries a change count against the same
  * entry leaving and coming back in between (ABA). Last in, first out keeps the used part of the table small, which
  * the writer scans. */
+#include <sched.h>
+#include <time.h>
+
 #include "backend/backend_int.h"
 #include "backend/backend_key.h"
 #include "base/assert.h"
@@ -74,6 +77,16 @@ static void reader_reset(struct backend_lmdb *b, struct backend_read *r)
     r->env = NULL; /* last: the environment may be closed from here on */
 }
 
+static void put_back(struct backend_lmdb *b, struct backend_read *taken)
+{
+    while (taken != NULL) {
+        struct backend_read *r = taken;
+        taken = r->next_taken;
+        push(b, r);
+    }
+    b->refresh_count++;
+}
+
 void backend__readers_refresh(struct backend_lmdb *b)
 {
     struct backend_read *taken = NULL;
@@ -83,12 +96,33 @@ void backend__readers_refresh(struct backend_lmdb *b)
         r->next_taken = taken;
         taken = r;
     }
-    while (taken != NULL) {
-        struct backend_read *r = taken;
-        taken = r->next_taken;
-        push(b, r);
-    }
+    put_back(b, taken);
+}
+
+int backend__without_readers(struct backend_lmdb *b, unsigned wait_ms,
+                             int (*fn)(struct backend_lmdb *b, void *arg), void *arg)
+{
+    const struct timespec millisecond = {.tv_nsec = 1000000};
+    struct backend_read *taken = NULL;
+    unsigned count = 0;
     b->refresh_count++;
+    for (unsigned waited_ms = 0;; waited_ms++) {
+        for (struct backend_read *r = pop(b); r != NULL; r = pop(b), count++) {
+            r->next_taken = taken;
+            taken = r;
+        }
+        if (count == b->reader_count || waited_ms == wait_ms) break;
+        (void)nanosleep(&millisecond, NULL);
+    }
+    int rc = count == b->reader_count ? fn(b, arg) : E_BUSY;
+    put_back(b, taken);
+    return rc;
+}
+
+unsigned backend_lmdb_clear_stale_readers(struct backend_lmdb *b)
+{
+    int count = 0;
+    return mdb_reader_check(b->env, &count) == 0 ? (unsigned)count : 0;
 }
 
 void backend__readers_deinit(struct backend_lmdb *b)
@@ -109,8 +143,12 @@ static struct backend_read *take(struct backend_lmdb *b)
 {
     for (;;) {
         uint32_t before = b->refresh_count;
+        if (before % 2 != 0) { /* the writer collects the readers */
+            (void)sched_yield();
+            continue;
+        }
         struct backend_read *r = pop(b);
-        if (r != NULL || (before % 2 == 0 && b->refresh_count == before)) return r;
+        if (r != NULL || b->refresh_count == before) return r;
     }
 }
 

@@ -23,6 +23,7 @@
 
 /* Added to what was put when the disk is asked for room: branch pages, the list of free pages. */
 #define PROBE_SLACK_BYTES ((uint64_t)1 << 20)
+enum { SHORT_WRITES_MAX = 3, NEARLY_FULL_BYTES = 512 << 20 };
 
 /* --- what a failure means -------------------------------------------------------------------------- */
 
@@ -45,13 +46,22 @@ static bool disk_is_full(struct backend_lmdb *b, uint64_t bytes)
     return rc == E_NOSPACE;
 }
 
+/* Space may have come back between the write and the probe. Another try is safe, because the sync
+ * has succeeded; a disk that really fails does so again. */
+static bool was_perhaps_full(struct backend_lmdb *b)
+{
+    return b->short_writes++ < SHORT_WRITES_MAX &&
+           backend__free_below(b->disk, b->path, NEARLY_FULL_BYTES);
+}
+
 /* Decides about an error of writing pages, see the top. */
 static int write_failed(struct backend_lmdb *b, uint64_t bytes, int mdb_rc, const char *what,
                         struct errmsg *em)
 {
     int rc = backend__error(mdb_rc, what, em);
     ASSERT(rc < 0);
-    if (mdb_rc == MDB_MAP_FULL) return rc;
+    b->map_full = mdb_rc == MDB_MAP_FULL;
+    if (b->map_full) return backend__map_full(b, em);
     bool may_be_retried = rc == E_NOSPACE || rc == E_NOMEM;
     bool may_be_full = mdb_rc == EIO || mdb_rc == EFBIG;
     if (!may_be_retried && !may_be_full) return rc;
@@ -61,7 +71,7 @@ static int write_failed(struct backend_lmdb *b, uint64_t bytes, int mdb_rc, cons
         return E_IO;
     }
     if (may_be_retried) return rc;
-    if (!disk_is_full(b, 2 * bytes + PROBE_SLACK_BYTES)) return E_IO;
+    if (!disk_is_full(b, 2 * bytes + PROBE_SLACK_BYTES) && !was_perhaps_full(b)) return E_IO;
     errmsg_set(em, "%s: no space left on device", what);
     return E_NOSPACE;
 }
@@ -80,7 +90,9 @@ int backend__begin(void *arg, struct backend_tx **out, struct errmsg *em)
     ASSERT(b->tx.txn == NULL);
     ASSERT(b->pid == getpid());
     backend__retired_close(b);
-    int rc = mdb_txn_begin(b->env, NULL, 0, &b->tx.txn);
+    int rc = backend__map_grow(b, em);
+    if (rc < 0) return rc;
+    rc = mdb_txn_begin(b->env, NULL, 0, &b->tx.txn);
     if (rc != 0) {
         b->tx.txn = NULL;
         return backend__error(rc, "backend begin", em);
@@ -164,6 +176,7 @@ int backend__commit(struct backend_tx *tx, struct errmsg *em)
     MDB_txn *txn = tx->txn;
     tx->txn = NULL;
     int rc = mdb_txn_commit(txn); /* ends the transaction in any case */
+    if (rc == 0) tx->store->short_writes = 0;
     return rc == 0 ? 0 : write_failed(tx->store, tx->bytes, rc, "backend commit", em);
 }
 

@@ -49,6 +49,14 @@ static int foreign(const struct disk *disk, struct disk_file *file, const char *
                    path);
         return E_UNSUPPORTED;
     }
+    /* The page header has another length in LMDB 1.0, and on 32-bit machines. */
+    if (endian_load_le32(head + MAGIC_AT + 8) == LMDB_MAGIC ||
+        endian_load_le32(head + MAGIC_AT - 4) == LMDB_MAGIC) {
+        errmsg_set(
+            em, "%s is in another version of LMDB's format; open it with the build that wrote it",
+            path);
+        return E_UNSUPPORTED;
+    }
     static const uint8_t zeros[WALK_META_BYTES];
     uint8_t second[WALK_META_BYTES];
     bool ours = memcmp(head, zeros, sizeof zeros) == 0;

@@ -280,7 +280,7 @@ static int boot(struct server *s, struct start *st, struct errmsg *em)
     if (rc < 0) return rc;
     snprintf(ballast, sizeof ballast, "%s/ballast", s->dir.member);
     struct errmsg why = {""};
-    if (backend_ballast_create(s->disk, ballast, BALLAST_BYTES, &why) < 0) {
+    if (backend_ballast_resize(s->disk, ballast, BALLAST_BYTES, &why) < 0) {
         LOG(s->log, LOG_WARN, "cannot reserve disk space", LOGF_STR("error", why.text));
     }
     rc = server__boot_defragment(s, em);

@@ -112,7 +112,7 @@ static bool wait_for_space(struct server *s, struct list *more)
     char path[DATADIR_PATH_BYTES_MAX + 16];
     bool closed = false;
     snprintf(path, sizeof path, "%s/ballast", s->dir.member);
-    (void)backend_ballast_release(s->disk, path, NULL);
+    (void)backend_ballast_resize(s->disk, path, 0, NULL);
     server__lone_post(s, &s->apply.no_space, false, APPLY_IN_NO_SPACE, false);
     (void)thread_queue_take_for(&s->store.queue, RETRY_MS * 1000000ULL, more, &closed);
     return !closed;

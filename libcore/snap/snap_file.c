@@ -120,8 +120,8 @@ static int sync_file(const struct snap_opts *o, struct disk_file *f)
 }
 
 /* A crash leaves no part of a file under the name `path`; what it leaves as `temporary` the next one writes over. */
-static int write_synced(const struct snap_opts *o, const char *dir, const char *temporary, const char *path,
-                        struct bytes content)
+static int write_synced(const struct snap_opts *o, const char *dir, const char *temporary,
+                        const char *path, struct bytes content)
 {
     const struct disk *d = o->disk;
     struct disk_file *f;

@@ -27,7 +27,8 @@ static int check_names(const struct wal *w, const struct wal_fs_names *names, st
         if (rc < 0) return rc;
         if (is_leftover(names->v[i]) && d->stat(d->arg, path.text, &st) == 0 && !st.is_dir)
             continue;
-        errmsg_set(em, "cannot make a log in \"%s\": it holds \"%s\"", w->dir.text, names->v[i]);
+        errmsg_set(em, "cannot create a WAL in \"%s\": it contains \"%s\"", w->dir.text,
+                   names->v[i]);
         return E_EXIST;
     }
     return 0;

@@ -50,6 +50,7 @@ UNUSED_FN int store_open(struct store *s)
                                   .path = s->path,
                                   .create = true,
                                   .map_bytes = s->map_bytes,
+                                  .map_fixed = s->map_bytes != 0,
                                   .reader_count_max = s->reader_count_max};
     int rc = backend_lmdb_open(&o, &s->lmdb, &s->em);
     if (rc == 0) s->face = backend_lmdb_face(s->lmdb);

@@ -475,7 +475,7 @@ static void every_failure_leaves_the_store_as_it_was(void **state)
     (void)state;
     assert_true(fail_each(&spy.fail_write, E_NOSPACE) > 6);
     assert_true(fail_each(&spy.fail_sync, E_IO) > 3);
-    assert_int_equal(fail_each(&spy.fail_allocate, E_NOSPACE), 1);
+    assert_int_equal(fail_each(&spy.fail_allocate, E_NOSPACE), 2); /* copy, lock file */
     assert_true(fail_at(&spy.fail_rename, 1, E_IO, false)); /* the next is that of the lock file */
 }
 

@@ -93,9 +93,9 @@ static void leftovers_of_a_cut_creation_are_removed(void **state)
 static void map_follows_the_quota(void **state)
 {
     (void)state;
-    assert_true(backend_map_bytes(0) == BACKEND_MAP_BYTES_MIN);
-    assert_true(backend_map_bytes((uint64_t)2 << 30) == BACKEND_MAP_BYTES_MIN);
-    assert_true(backend_map_bytes((uint64_t)100 << 30) == (uint64_t)800 << 30);
+    assert_true(backend_map_bytes(0) == BACKEND_MAP_BYTES_SLACK);
+    assert_true(backend_map_bytes((uint64_t)2 << 30) ==
+                ((uint64_t)4 << 30) + BACKEND_MAP_BYTES_SLACK);
     assert_true(backend_map_bytes(UINT64_MAX) == BACKEND_MAP_BYTES_MAX);
 }
 
@@ -207,6 +207,31 @@ static void full_map_is_no_space_and_deletes_go_on(void **state)
     store_deinit(&s);
 }
 
+/* The map starts with BACKEND_MAP_BYTES_SLACK beyond twice the file. */
+static void a_map_grows_beyond_its_first_size(void **state)
+{
+    (void)state;
+    enum { VALUE_BYTES = 16 << 20, COMMITS = BACKEND_MAP_BYTES_SLACK / VALUE_BYTES + 1 };
+    struct store s;
+    uint8_t key[17];
+    struct bytes v;
+    uint8_t *value = calloc(1, VALUE_BYTES);
+    store_prepare(&s, KIND_LMDB);
+    s.map_bytes = 0;
+    assert_int_equal(store_open(&s), 0);
+    for (uint64_t i = 1; i <= COMMITS; i++) {
+        struct backend_tx *tx = tx_begin(&s);
+        tx_put(&s, tx, TABLE_KEY, revision(key, i, 0), bytes_of(value, VALUE_BYTES));
+        tx_commit(&s, tx);
+        struct backend_read *r = read_begin(&s);
+        assert_int_equal(s.face.get(r, TABLE_KEY, revision(key, 1, 0), &v), 0);
+        assert_int_equal(v.data[VALUE_BYTES - 1], 0);
+        s.face.read_end(r);
+    }
+    free(value);
+    store_deinit(&s);
+}
+
 /* --- threads ---------------------------------------------------------------------------------------------- */
 
 enum { READER_THREADS = 3, THREAD_COMMITS = 200 };
@@ -304,16 +329,13 @@ static void ballast_holds_space_until_released(void **state)
     (void)snprintf(path, sizeof path, "%s/ballast", folder);
     struct errmsg em;
     struct disk_stat st;
-    assert_int_equal(backend_ballast_create(realdisk(), path, 1 << 20, &em), 0);
-    assert_int_equal(backend_ballast_create(realdisk(), path, 1 << 20, &em), 0);
+    assert_int_equal(backend_ballast_resize(realdisk(), path, 1 << 20, &em), 0);
+    assert_int_equal(backend_ballast_resize(realdisk(), path, 1 << 20, &em), 0);
     assert_int_equal(realdisk()->stat(NULL, path, &st), 0);
     assert_int_equal(st.size_bytes, 1 << 20);
-    assert_int_equal(backend_ballast_create(realdisk(), path, 1 << 16, &em), 0);
+    assert_int_equal(backend_ballast_resize(realdisk(), path, 1 << 16, &em), 0);
     assert_int_equal(realdisk()->stat(NULL, path, &st), 0);
     assert_int_equal(st.size_bytes, 1 << 16);
-    assert_int_equal(backend_ballast_release(realdisk(), path, &em), 0);
-    assert_int_equal(realdisk()->stat(NULL, path, &st), E_NOENT);
-    assert_int_equal(backend_ballast_release(realdisk(), path, &em), 0);
     realdisk_remove(folder);
 }
 
@@ -325,8 +347,9 @@ static void ballast_on_a_full_disk_leaves_nothing(void **state)
     (void)snprintf(path, sizeof path, "%s/ballast", folder);
     struct errmsg em;
     struct disk_stat st;
-    assert_true(backend_ballast_create(realdisk(), path, (uint64_t)1 << 50, &em) < 0);
-    assert_int_equal(realdisk()->stat(NULL, path, &st), E_NOENT);
+    assert_true(backend_ballast_resize(realdisk(), path, (uint64_t)1 << 50, &em) < 0);
+    assert_int_equal(realdisk()->stat(NULL, path, &st), 0);
+    assert_int_equal(st.size_bytes, 0);
     realdisk_remove(folder);
 }
 
@@ -344,6 +367,7 @@ int main(void)
         cmocka_unit_test(full_map_is_no_space_and_deletes_go_on),
         cmocka_unit_test(lmdb_readers_see_whole_commits),
         cmocka_unit_test(memory_readers_see_whole_commits),
+        cmocka_unit_test(a_map_grows_beyond_its_first_size),
         cmocka_unit_test(ballast_holds_space_until_released),
         cmocka_unit_test(ballast_on_a_full_disk_leaves_nothing),
     };

@@ -1,0 +1,161 @@
+/* The store's memory map: its size within the process's limits, its growth, and locking it. */
+#include <inttypes.h>
+#include <sys/mman.h>
+#include <sys/resource.h>
+
+#include "backend/backend_int.h"
+#include "base/assert.h"
+#include "base/endian.h"
+#include "base/err.h"
+
+enum {
+    STEP_BYTES = 64 << 20, /* the least that a map has beyond its file */
+    SHARES = 3,            /* of the address space: the map, a defragmentation's map, the heap */
+    FULL_WAIT_MS = 50,     /* that reads wait for a full map to grow */
+    HALF_WAIT_MS = 2,      /* and for one that is only half full */
+    MAIN_DBI = 1
+};
+
+uint64_t backend_map_bytes(uint64_t quota_bytes)
+{
+    uint64_t most = (BACKEND_MAP_BYTES_MAX - BACKEND_MAP_BYTES_SLACK) / 2;
+    return 2 * (quota_bytes < most ? quota_bytes : most) + BACKEND_MAP_BYTES_SLACK;
+}
+
+static uint64_t limit_of(int resource)
+{
+    struct rlimit limit = {0, 0};
+    (void)getrlimit((__rlimit_resource_t)resource, &limit);
+    return limit.rlim_cur;
+}
+
+static bool can_map(uint64_t bytes)
+{
+    void *at = mmap(NULL, bytes, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+    return at != MAP_FAILED && munmap(at, bytes) == 0;
+}
+
+/* Returns an amount from `least` to `wanted` that leaves room for others, or 0 when not even
+ * `least` can be mapped. */
+static uint64_t affordable(uint64_t least, uint64_t wanted)
+{
+    for (uint64_t bytes = wanted; bytes > least; bytes = bytes / 2 / STEP_BYTES * STEP_BYTES) {
+        if (can_map(SHARES * bytes)) return bytes;
+    }
+    return can_map(least) ? least : 0;
+}
+
+int backend__map_fit(const char *path, uint64_t used_bytes, uint64_t wanted_bytes, size_t *out,
+                     struct errmsg *em)
+{
+    uint64_t least = used_bytes + STEP_BYTES;
+    if (least > wanted_bytes) least = wanted_bytes;
+    *out = (size_t)affordable(least, wanted_bytes);
+    if (*out > 0) return 0;
+    errmsg_set(em,
+               "cannot map %" PRIu64 " bytes for %s: the address space limit is %" PRIu64
+               " bytes; raise it (ulimit -v, LimitAS)",
+               least, path, limit_of(RLIMIT_AS));
+    return E_NOMEM;
+}
+
+/* Returns the bytes up to the last used page; `*map_bytes` is the size of the map. */
+static uint64_t used_bytes_of(MDB_env *env, uint64_t *map_bytes)
+{
+    MDB_envinfo info = {0};
+    MDB_stat stat = {0};
+    (void)mdb_env_info(env, &info); /* these fail for NULL arguments only */
+    (void)mdb_env_stat(env, &stat);
+    *map_bytes = info.me_mapsize;
+    return ((uint64_t)info.me_last_pgno + 1) * stat.ms_psize;
+}
+
+static int remap(struct backend_lmdb *b, void *arg)
+{
+    const uint64_t *bytes = arg;
+    backend__unlock_memory(b);
+    return mdb_env_set_mapsize(b->env, (size_t)*bytes) == 0 ? 0 : E_IO;
+}
+
+int backend__map_grow(struct backend_lmdb *b, struct errmsg *em)
+{
+    ASSERT(b->tx.txn == NULL);
+    uint64_t bytes = 0;
+    bool full = b->map_full;
+    b->map_full = false;
+    uint64_t used = used_bytes_of(b->env, &bytes);
+    if (b->map_fixed || (!full && used <= bytes / 2) || bytes >= BACKEND_MAP_BYTES_MAX) return 0;
+    if (!full && !can_map(SHARES * bytes)) return 0; /* under a limit it grows only when it must */
+    uint64_t more = affordable(STEP_BYTES, bytes);
+    if (more == 0) return 0;
+    bytes += more;
+    if (backend__without_readers(b, full ? FULL_WAIT_MS : HALF_WAIT_MS, remap, &bytes) != E_IO)
+        return 0;
+    errmsg_set(em, "cannot map %" PRIu64 " bytes for %s", bytes, b->path);
+    return E_IO;
+}
+
+int backend__map_full(const struct backend_lmdb *b, struct errmsg *em)
+{
+    uint64_t bytes = 0;
+    uint64_t limit = limit_of(RLIMIT_AS);
+    (void)used_bytes_of(b->env, &bytes);
+    if (limit == RLIM_INFINITY) {
+        errmsg_set(em, "the store's map of %" PRIu64 " bytes is full", bytes);
+    } else {
+        errmsg_set(em,
+                   "the store's map of %" PRIu64 " bytes is full and the address space limit is "
+                   "%" PRIu64 " bytes; raise it (ulimit -v, LimitAS)",
+                   bytes, limit);
+    }
+    return E_NOSPACE;
+}
+
+/* --- locking ---------------------------------------------------------------------------------- */
+
+/* LMDB does not report where its map is. A key lies in a page, which starts with its number. */
+static int find_map(struct backend_lmdb *b, const uint8_t **out)
+{
+    struct backend_read *r = NULL;
+    MDB_cursor *cursor = NULL;
+    MDB_stat stat = {0};
+    MDB_val key;
+    MDB_val value;
+    int rc = backend__read_begin(b, &r, NULL);
+    if (rc < 0) return rc;
+    (void)mdb_env_stat(b->env, &stat);
+    rc = mdb_cursor_open(r->txn, MAIN_DBI, &cursor);
+    if (rc == 0) rc = mdb_cursor_get(cursor, &key, &value, MDB_FIRST);
+    if (rc == 0) {
+        const uint8_t *page = (const uint8_t *)key.mv_data - (uintptr_t)key.mv_data % stat.ms_psize;
+        *out = page - endian_load_le64(page) * stat.ms_psize;
+    }
+    if (cursor != NULL) mdb_cursor_close(cursor);
+    backend__read_end(r);
+    return backend__error(rc, b->path, NULL);
+}
+
+int backend_lmdb_lock_memory(struct backend_lmdb *b, struct errmsg *em)
+{
+    uint64_t map_bytes = 0;
+    uint64_t used = used_bytes_of(b->env, &map_bytes);
+    if (used <= b->locked_bytes) return 0;
+    int rc = b->locked == NULL ? find_map(b, &b->locked) : 0;
+    if (rc == 0 &&
+        mlock2(b->locked + b->locked_bytes, used - b->locked_bytes, MLOCK_ONFAULT) == 0) {
+        b->locked_bytes = used;
+        return 0;
+    }
+    errmsg_set(em,
+               "cannot lock %" PRIu64 " bytes of %s (--memory-mlock): the limit is %" PRIu64
+               " bytes; raise it (ulimit -l, LimitMEMLOCK)",
+               used, b->path, limit_of(RLIMIT_MEMLOCK));
+    return E_NOMEM;
+}
+
+void backend__unlock_memory(struct backend_lmdb *b)
+{
+    if (b->locked_bytes > 0) (void)munlock(b->locked, b->locked_bytes);
+    b->locked = NULL;
+    b->locked_bytes = 0;
+}
