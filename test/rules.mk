@@ -147,7 +147,7 @@ CHECK_SUITES := $(SLOW_SUITES) $(filter-out $(SLOW_SUITES),$(SHORT_SUITES))
 .PHONY: check check-build check-long
 check-build: all docs test-programs asan-units $(LINT_NEEDS) $(foreach s,$(CHECK_SUITES),$($(s)_NEEDS))
 check: deps
-	+@$(TIMED_BUILD) $(SUBMAKE) -j$(JOBS) WERROR=-Werror check-build
+	+@$(TIMED_BUILD) $(SUBMAKE) -k -j$(JOBS) WERROR=-Werror check-build
 	@$(RUN) --gate $(foreach s,$(CHECK_SUITES),$(call job,$(s))) $(LINT_JOBS) $(ASAN_UNITS:%=unit=%)
 
 # The parts of `make check-long` that are not directories. A part may consist of several jobs.
@@ -168,6 +168,6 @@ PARTS ?= $(ALL_PARTS)
 check-long: deps
 	$(if $(filter-out $(ALL_PARTS),$(PARTS)),\
 	    $(error no such part: $(filter-out $(ALL_PARTS),$(PARTS)). The parts are: $(ALL_PARTS)))
-	+@$(TIMED_BUILD) $(SUBMAKE) -j$(JOBS) WERROR=-Werror all test-programs \
+	+@$(TIMED_BUILD) $(SUBMAKE) -k -j$(JOBS) WERROR=-Werror all test-programs \
 	    $(foreach p,$(PARTS),$($(p)_NEEDS) $($(p)_LONG_NEEDS))
 	@$(RUN) --long $(foreach p,$(PARTS),$(or $($(p)_JOBS),$(call job,$(p))))
