@@ -99,8 +99,7 @@ static void fill(struct world *w)
 
 static int start(struct world *w)
 {
-    struct conn_limits limits = {.grpc = grpc_conn_opts_default(),
-                                 .http = http1_opts_default()};
+    struct conn_limits limits = {.grpc = grpc_conn_opts_default(), .http = http1_opts_default()};
     return conn_set_new(w->loop, &w->heap.alloc, &w->clock, &w->member, &limits, &w->set);
 }
 

@@ -105,8 +105,7 @@ static void connect_client(struct world *w)
 static void begin(struct world *w)
 {
     struct errmsg em = {""};
-    struct conn_limits limits = {.grpc = grpc_conn_opts_default(),
-                                 .http = http1_opts_default()};
+    struct conn_limits limits = {.grpc = grpc_conn_opts_default(), .http = http1_opts_default()};
     memset(w, 0, sizeof *w);
     test_heap_init(&w->heap);
     fake_backend_init(&w->store);
