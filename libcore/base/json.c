@@ -8,7 +8,8 @@
 void json_init(struct json_reader *r, struct bytes text)
 {
     const uint8_t *end = text.len == 0 ? text.data : text.data + text.len;
-    *r = (struct json_reader){.first = text.data, .at = text.data, .end = end};
+    *r = (struct json_reader){
+        .first = text.data, .at = text.data, .end = end, .depth_max = JSON_DEPTH_MAX};
 }
 
 size_t json_offset(const struct json_reader *r)
@@ -18,7 +19,7 @@ size_t json_offset(const struct json_reader *r)
 
 static bool in_object(const struct json_reader *r)
 {
-    return r->depth > 0 && (r->objects >> (r->depth - 1) & 1) != 0;
+    return r->depth > 0 && (r->objects[(r->depth - 1) / 64] >> (r->depth - 1) % 64 & 1) != 0;
 }
 
 static void skip_space(struct json_reader *r)
@@ -131,10 +132,11 @@ static int take_word(struct json_reader *r, struct json_token *out)
 
 static int open_nest(struct json_reader *r, bool object, struct json_token *out)
 {
-    if (r->depth == JSON_DEPTH_MAX) return E_TOOBIG;
+    if (r->depth == r->depth_max) return E_TOOBIG;
     r->at++;
-    uint64_t bit = (uint64_t)1 << r->depth;
-    r->objects = object ? r->objects | bit : r->objects & ~bit;
+    uint64_t bit = (uint64_t)1 << r->depth % 64;
+    uint64_t *word = &r->objects[r->depth / 64];
+    *word = object ? *word | bit : *word & ~bit;
     r->depth++;
     r->state = JSON_AT_FIRST;
     *out = (struct json_token){.kind = object ? JSON_OBJECT : JSON_ARRAY};

@@ -25,7 +25,7 @@ enum json_kind {
 };
 
 /* Arrays and objects inside each other; one bit each is all the reader keeps. */
-enum { JSON_DEPTH_MAX = 64 };
+enum { JSON_DEPTH_MAX = 64, JSON_DEPTH_LIMIT = 512 };
 
 struct json_token {
     enum json_kind kind;
@@ -41,7 +41,8 @@ struct json_reader {
     const uint8_t *at;
     const uint8_t *end;
     unsigned depth;
-    uint64_t objects; /* bit d: the one opened at depth d is an object */
+    unsigned depth_max; /* JSON_DEPTH_MAX; the caller may raise it up to JSON_DEPTH_LIMIT */
+    uint64_t objects[JSON_DEPTH_LIMIT / 64]; /* bit d: the one opened at depth d is an object */
     enum json_state state;
 };
 

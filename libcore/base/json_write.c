@@ -95,7 +95,7 @@ void json_put_bool(struct json_writer *w, const char *name, bool value)
     json_put_raw(w, name, bytes_str(value ? "true" : "false"));
 }
 
-/* Formats by hand: a response of the gateway is mostly numbers, and printf is several times slower. */
+/* Formats by hand: a response of the gateway is mostly numbers, and printf is slow. */
 static void put_number(struct json_writer *w, const char *name, struct number n)
 {
     uint8_t text[NUMBER_BYTES_MAX];

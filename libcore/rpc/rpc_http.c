@@ -14,15 +14,9 @@
 #include "base/url.h"
 #include "membership/member.h"
 #include "membership/membership.h"
+#include "rpc/rpc_http.h"
 
-enum {
-    BODY_BYTES_MAX = 16 * 1024 * 1024,
-    FIELDS_MAX = 8,
-    TARGET_BYTES_MAX = 4096,
-    DATE_BYTES_MAX = 32, /* "Mon, 02 Jan 2006 15:04:05 GMT" */
-    NS_PER_S = 1000000000,
-    ORIGIN_BYTES_MAX = 512
-};
+enum { BODY_BYTES_MAX = 16 * 1024 * 1024, TARGET_BYTES_MAX = 4096, NS_PER_S = 1000000000 };
 
 /* The checks of /livez and /readyz. */
 enum check {
@@ -72,28 +66,31 @@ struct http_wait {
     struct rpc_http_face *face;
     struct http1_conn *conn; /* NULL: it has gone */
     struct question q;
-    char origin[ORIGIN_BYTES_MAX]; /* as in the answer */
-    char text[TARGET_BYTES_MAX];   /* of q */
+    char origin[RPC_HTTP_ORIGIN_BYTES_MAX]; /* as in the answer */
+    char text[TARGET_BYTES_MAX];            /* of q */
 };
 
 struct answer {
     struct rpc_http_face *face;
     struct http1_conn *conn;
-    struct http1_field fields[FIELDS_MAX];
-    size_t field_count;
-    char origin[ORIGIN_BYTES_MAX]; /* allowed origin; empty: no CORS fields */
+    struct rpc_http_head *head;
 };
 
 /* --- answering ----------------------------------------------------------------------------------- */
 
+void rpc_http_add(struct rpc_http_head *head, const char *name, struct bytes value)
+{
+    ASSERT(head->field_count < RPC_HTTP_FIELDS_MAX);
+    head->fields[head->field_count++] = (struct http1_field){bytes_str(name), value};
+}
+
 static void add_field(struct answer *a, const char *name, const char *value)
 {
-    ASSERT(a->field_count < FIELDS_MAX);
-    a->fields[a->field_count++] = (struct http1_field){bytes_str(name), bytes_str(value)};
+    rpc_http_add(a->head, name, bytes_str(value));
 }
 
 /* By hand: what strftime() writes depends on the language. */
-static void date_text(const struct clock *clock, char out[DATE_BYTES_MAX])
+static void date_text(const struct clock *clock, char out[RPC_HTTP_DATE_BYTES_MAX])
 {
     static const char DAYS[][4] = {"Sun", "Mon", "Tue", "Wed", "Thu", "Fri", "Sat"};
     static const char MONTHS[][4] = {"Jan", "Feb", "Mar", "Apr", "May", "Jun",
@@ -102,24 +99,34 @@ static void date_text(const struct clock *clock, char out[DATE_BYTES_MAX])
     struct tm tm;
     out[0] = '\0';
     if (gmtime_r(&seconds, &tm) == NULL) return;
-    snprintf(out, DATE_BYTES_MAX, "%s, %02u %s %04u %02u:%02u:%02u GMT", DAYS[tm.tm_wday % 7],
-             (unsigned)tm.tm_mday % 100, MONTHS[tm.tm_mon % 12],
+    snprintf(out, RPC_HTTP_DATE_BYTES_MAX, "%s, %02u %s %04u %02u:%02u:%02u GMT",
+             DAYS[tm.tm_wday % 7], (unsigned)tm.tm_mday % 100, MONTHS[tm.tm_mon % 12],
              ((unsigned)tm.tm_year + 1900) % 10000, (unsigned)tm.tm_hour % 100,
              (unsigned)tm.tm_min % 100, (unsigned)tm.tm_sec % 100);
 }
 
+struct http1_response rpc_http_response(const struct rpc_thread *t, struct rpc_http_head *head,
+                                        int status)
+{
+    date_text(t->member->clock, head->date);
+    return (struct http1_response){.status = status,
+                                   .fields = head->fields,
+                                   .field_count = head->field_count,
+                                   .date = head->date[0] != '\0' ? head->date : NULL};
+}
+
+void rpc_http_output(struct rpc_thread *t, struct http1_conn *conn)
+{
+    t->on_http_output(t->http_output_arg, conn);
+}
+
 static void send(struct answer *a, int status, struct bytes body)
 {
-    char date[DATE_BYTES_MAX];
-    date_text(a->face->t->member->clock, date);
-    struct http1_response r = {.status = status,
-                               .fields = a->fields,
-                               .field_count = a->field_count,
-                               .body = body,
-                               .date = date[0] != '\0' ? date : NULL};
+    struct http1_response r = rpc_http_response(a->face->t, a->head, status);
+    r.body = body;
     int rc = http1_respond(a->conn, &r);
     (void)rc; /* on error the connection is done, and its owner sees that */
-    a->face->t->on_http_output(a->face->t->http_output_arg, a->conn);
+    rpc_http_output(a->face->t, a->conn);
 }
 
 static void send_text(struct answer *a, int status, const char *body)
@@ -148,14 +155,15 @@ static void find_origin(struct answer *a, const struct http1_request *req)
     } else if (origin.data == NULL || !list_has(m->cors, m->cors_count, origin)) {
         return;
     }
-    snprintf(a->origin, sizeof a->origin, "%.*s", (int)origin.len, (const char *)origin.data);
+    snprintf(a->head->origin, sizeof a->head->origin, "%.*s", (int)origin.len,
+             (const char *)origin.data);
 }
 
 static void add_cors(struct answer *a)
 {
-    if (a->origin[0] == '\0') return;
+    if (a->head->origin[0] == '\0') return;
     add_field(a, "Access-Control-Allow-Methods", "POST, GET, OPTIONS, PUT, DELETE");
-    add_field(a, "Access-Control-Allow-Origin", a->origin);
+    add_field(a, "Access-Control-Allow-Origin", a->head->origin);
     add_field(a, "Access-Control-Allow-Headers", "accept, content-type, authorization");
 }
 
@@ -374,8 +382,9 @@ static void on_read_done(struct task *task)
     rpc__pending_add(t, -1);
     list_remove(&w->link);
     if (w->conn != NULL) {
-        struct answer a = {.face = w->face, .conn = w->conn};
-        memcpy(a.origin, w->origin, sizeof a.origin);
+        struct rpc_http_head head = {.field_count = 0};
+        struct answer a = {.face = w->face, .conn = w->conn, .head = &head};
+        memcpy(head.origin, w->origin, sizeof head.origin);
         add_cors(&a);
         finish_page(&a, &w->q, w->wait.rc);
     }
@@ -399,7 +408,7 @@ static void read_then(struct answer *a, const struct question *q)
     memset(w, 0, sizeof *w);
     w->face = a->face;
     w->conn = a->conn;
-    memcpy(w->origin, a->origin, sizeof w->origin);
+    memcpy(w->origin, a->head->origin, sizeof w->origin);
     w->q = *q;
     w->q.path = keep(w->text, q->path);
     w->q.query = keep(w->text + q->path.len, q->query);
@@ -660,22 +669,27 @@ static void route(struct answer *a, const struct http1_request *req)
     }
 }
 
+bool rpc_http_admit(struct rpc_thread *t, struct http1_conn *conn, const struct http1_request *req,
+                    struct rpc_http_head *head)
+{
+    struct answer a = {.face = &t->http[RPC_HTTP_CLIENT], .conn = conn, .head = head};
+    if (!host_allowed(t->member, req)) {
+        send_misdirected(&a, req);
+        return false;
+    }
+    find_origin(&a, req);
+    add_cors(&a);
+    if (!bytes_eq(req->method, bytes_str("OPTIONS"))) return true;
+    send(&a, 200, BYTES_EMPTY);
+    return false;
+}
+
 static void on_request(void *arg, struct http1_conn *conn, const struct http1_request *req)
 {
     struct rpc_http_face *face = arg;
-    struct answer a = {.face = face, .conn = conn};
-    if (face->kind == RPC_HTTP_CLIENT) {
-        if (!host_allowed(face->t->member, req)) {
-            send_misdirected(&a, req);
-            return;
-        }
-        find_origin(&a, req);
-        add_cors(&a);
-        if (bytes_eq(req->method, bytes_str("OPTIONS"))) {
-            send(&a, 200, BYTES_EMPTY);
-            return;
-        }
-    }
+    struct rpc_http_head head = {.field_count = 0};
+    struct answer a = {.face = face, .conn = conn, .head = &head};
+    if (face->kind == RPC_HTTP_CLIENT && !rpc_http_admit(face->t, conn, req, &head)) return;
     route(&a, req);
 }
 

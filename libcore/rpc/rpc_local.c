@@ -290,6 +290,11 @@ void rpc_local_close(struct rpc_local *l)
     grpc_pool_put(l->t->pool, l, sizeof *l + l->common_name_len + l->address_len);
 }
 
+void rpc_local_wake(struct rpc_local *l)
+{
+    mark_ready(l);
+}
+
 bool rpc_local_sendable(const struct rpc_local *l)
 {
     return !l->held;
