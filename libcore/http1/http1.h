@@ -142,6 +142,11 @@ int http1_write(struct http1_conn *c, struct bytes piece);
 bool http1_writable(struct http1_conn *c);
 int http1_end(struct http1_conn *c);
 
+/* Gives up an unanswered request or an unfinished stream. The connection closes after what was
+ * written, without a last chunk, so the client sees that the response is incomplete. on_abort is
+ * not called. */
+void http1_abort(struct http1_conn *c);
+
 /* Responds to a complete request with `resp` (status 101) and leaves HTTP: input goes to on_body,
  * http1_write() sends unframed bytes, and http1_end() closes. Errors: as http1_respond(). */
 int http1_upgrade(struct http1_conn *c, const struct http1_response *resp);

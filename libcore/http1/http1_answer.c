@@ -40,6 +40,7 @@ static const struct status {
     {426, "Upgrade Required"},
     {429, "Too Many Requests"},
     {431, "Request Header Fields Too Large"},
+    {499, "Client Closed Request"},
     {500, "Internal Server Error"},
     {501, "Not Implemented"},
     {502, "Bad Gateway"},
@@ -195,6 +196,12 @@ int http1_end(struct http1_conn *c)
     if (rc < 0) return give_up(c, c->out.len, rc);
     http1__answered(c);
     return 0;
+}
+
+void http1_abort(struct http1_conn *c)
+{
+    ASSERT(c->state == HTTP1__ASKED || c->state == HTTP1__STREAMING);
+    http1__move(c, HTTP1__OVER);
 }
 
 /* In the form that Go's server gives to what it does not understand. */

@@ -89,6 +89,7 @@ void http1_conn_free(struct http1_conn *c)
 void http1__answered(struct http1_conn *c)
 {
     http1__move(c, c->close || c->body_open ? HTTP1__OVER : HTTP1__IDLE);
+    c->answered = !c->feeding;
     http1__parse_reset(c);
 }
 
@@ -267,6 +268,8 @@ static uint64_t due_ns(const struct http1_conn *c)
 uint64_t http1_conn_tick(struct http1_conn *c, uint64_t now_ns)
 {
     c->now_ns = now_ns;
+    if (c->answered) c->state_ns = now_ns;
+    c->answered = false;
     http1__go_on(c);
     if (c->eof && c->body_open) http1_conn_eof(c);
     if (now_ns >= due_ns(c)) {

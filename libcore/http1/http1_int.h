@@ -48,6 +48,7 @@ struct http1_conn {
     bool bodyless;   /* the answer must not have a body */
     bool close;      /* after this answer */
     bool unwritable;
+    bool answered;  /* since the last tick, which starts the idle timeout */
     bool body_open; /* a streamed body, or the input after an upgrade, has not ended */
     bool upgraded;
     bool held;

@@ -9,6 +9,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/map.h"
+#include "gateway/gateway.h"
 #include "grpc/grpc_pool.h"
 #include "http1/sniff.h"
 
@@ -48,6 +49,7 @@ struct conn_set {
     const struct clock *clock;
     struct conn_limits limits;
     struct rpc_thread *rpc;
+    struct gateway *gateway; /* NULL: turned off */
     struct list conns;
     struct list dirty;
     struct list
@@ -60,7 +62,7 @@ struct conn_set {
     struct heap timers;
     struct loop_timer *timer;
     struct map_u64 by_http; /* http1_conn pointer to its conn */
-    uint8_t *pull_buffer; /* lent to the connection being written */
+    uint8_t *pull_buffer;   /* lent to the connection being written */
 };
 
 static void conn_close(struct conn *c);
@@ -250,7 +252,8 @@ static void on_flush(struct task *task)
     while (!list_empty(&s->dirty)) {
         struct list *at = list_pop_front(&s->dirty);
         struct conn *c = (struct conn *)(void *)((char *)at - offsetof(struct conn, dirty_link));
-        c->dirty = false; /* popped above */
+        if (c->http != NULL) conn_tick(c, s->clock->mono_ns(s->clock->arg)); /* held input */
+        c->dirty = false;                                                    /* popped above */
         conn_write(c);
     }
     for (int i = 0; i < BULK_PER_ROUND && !list_empty(&s->bulk); i++) {
@@ -313,14 +316,20 @@ static int begin_grpc(struct conn *c, uint64_t now)
     return 0;
 }
 
+static const struct http1_handler *http_handler(const struct conn *c)
+{
+    const struct conn_set *s = c->set;
+    if (c->face.http_kind == RPC_HTTP_CLIENT && s->gateway != NULL) return gateway_http(s->gateway);
+    return rpc_thread_http(s->rpc, c->face.http_kind);
+}
+
 static int begin_http(struct conn *c, uint64_t now)
 {
     struct conn_set *s = c->set;
     if (!c->face.http) return E_PROTO;
     int rc = map_u64_reserve(&s->by_http, 1);
     if (rc < 0) return rc;
-    c->http =
-        http1_conn_new(s->alloc, &s->limits.http, rpc_thread_http(s->rpc, c->face.http_kind), now);
+    c->http = http1_conn_new(s->alloc, &s->limits.http, http_handler(c), now);
     if (c->http == NULL) return E_NOMEM;
     if (s->draining) http1_conn_drain(c->http);
     return map_u64_put(&s->by_http, (uint64_t)(uintptr_t)c->http, c);
@@ -446,6 +455,11 @@ static int set_init(struct conn_set *s, const struct rpc_member *member)
     if (rc < 0) return rc;
     rpc_thread_on_http_output(s->rpc, on_http_output, s);
     rpc_thread_on_remote(s->rpc, on_remote);
+    const struct gateway_opts gateway = {.rpc = s->rpc,
+                                         .loop = s->loop,
+                                         .alloc = s->alloc,
+                                         .message_bytes_max = s->limits.grpc.recv_bytes_max};
+    if (s->limits.gateway && gateway_new(&gateway, &s->gateway) < 0) return E_NOMEM;
     s->pull_buffer = alloc_new(s->alloc, GRPC_PULL_BYTES);
     if (s->pull_buffer == NULL || net_new(s->loop, s->alloc, &s->net) < 0) return E_NOMEM;
     net_log_refusals(s->net, member->log, "rejected connection on client endpoint");
@@ -556,6 +570,7 @@ void conn_set_free(struct conn_set *s)
     map_u64_deinit(&s->by_http);
     net_free(s->net);
     alloc_free(s->alloc, s->pull_buffer, GRPC_PULL_BYTES);
+    gateway_free(s->gateway);
     rpc_thread_free(s->rpc);
     alloc_free(s->alloc, s, sizeof *s);
 }

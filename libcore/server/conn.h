@@ -23,6 +23,7 @@ struct conn_limits {
     struct grpc_conn_opts grpc;
     struct http1_opts http;
     bool client_cert_auth; /* a client certificate's CommonName identifies a user */
+    bool gateway; /* client listeners serve the JSON gateway */
 };
 
 struct conn_set; /* the connections of one io thread */

@@ -7,6 +7,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/limits.h"
+#include "gateway/gateway.h"
 #include "os/clock.h"
 #include "os/disk.h"
 #include "os/heap.h"
@@ -137,6 +138,8 @@ static void set_limits(struct server *s)
     s->net.limits.grpc = grpc_conn_opts_default();
     s->net.limits.http = http1_opts_default();
     s->net.limits.grpc.recv_bytes_max = (uint32_t)c->max_request_bytes + GRPC_OVERHEAD_BYTES;
+    s->net.limits.http.body_bytes_max = gateway_body_bytes_max(s->net.limits.grpc.recv_bytes_max);
+    s->net.limits.gateway = c->enable_grpc_gateway;
     if (c->max_concurrent_streams > 0)
         s->net.limits.grpc.streams_max = (uint32_t)c->max_concurrent_streams;
     s->net.limits.grpc.keepalive_min_time_ns = (uint64_t)c->grpc_keepalive_min_time;

@@ -1,0 +1,221 @@
+/* An exchange: JSON requests go to an in-process call, and its responses go to the connection.
+ *
+ * Every event only records what has happened and then calls gateway__advance(), which is the one
+ * place where an exchange ends. Back-pressure works in both directions: responses are read only
+ * while the connection is writable, and the connection is read only while the call takes more. */
+#include "gateway/gateway_int.h"
+
+enum {
+    ERROR_BYTES_MAX = 4096,
+    /* A piece of input may arrive on top of an incomplete request of the largest size. */
+    INPUT_SLACK_BYTES = 1024 * 1024,
+    KEPT_BYTES_MAX = 256 * 1024 /* a larger buffer is freed after use */
+};
+
+struct gateway_exchange *gateway__exchange_new(struct gateway *g, struct http1_conn *conn)
+{
+    struct gateway_exchange *x = alloc_zero(g->pool, sizeof *x);
+    if (x == NULL) return NULL;
+    x->g = g;
+    x->conn = conn;
+    x->close_status = WEBSOCKET_STATUS_NORMAL;
+    buf_init(&x->input, g->pool,
+             gateway_body_bytes_max(g->opts.message_bytes_max) + INPUT_SLACK_BYTES);
+    buf_init(&x->error_text, g->pool, ERROR_BYTES_MAX);
+    transcode_response_init(&x->response, g->pool);
+    http1_conn_set_data(conn, x);
+    return x;
+}
+
+void gateway__exchange_free(struct gateway_exchange *x)
+{
+    http1_conn_set_data(x->conn, NULL);
+    rpc_local_close(x->call);
+    if (x->deadline != NULL) loop_timer_close(x->deadline);
+    alloc_free(x->g->pool, x->websocket, sizeof *x->websocket);
+    buf_deinit(&x->input);
+    buf_deinit(&x->error_text);
+    transcode_response_deinit(&x->response);
+    alloc_free(x->g->pool, x, sizeof *x);
+}
+
+static void shrink(struct buf *b)
+{
+    if (b->cap <= KEPT_BYTES_MAX) return;
+    const struct buf old = *b;
+    buf_deinit(b);
+    buf_init(b, old.alloc, old.bytes_max);
+}
+
+/* --- failures --------------------------------------------------------------------------------- */
+
+void gateway__fail(struct gateway_exchange *x, enum grpc_code code, struct bytes text)
+{
+    if (x->error_code != GRPC_OK) return;
+    x->error_code = code;
+    if (text.len > ERROR_BYTES_MAX) text.len = ERROR_BYTES_MAX;
+    (void)buf_put_bytes(&x->error_text, text); /* without memory the code alone is reported */
+    rpc_local_close(x->call);
+    x->call = NULL;
+    x->requests_ended = true;
+}
+
+void gateway__fail_rc(struct gateway_exchange *x, int rc)
+{
+    gateway__fail(x, err_grpc_code(rc), bytes_str(err_text(rc)));
+}
+
+void gateway__fail_too_large(struct gateway_exchange *x)
+{
+    struct errmsg em;
+    errmsg_set(&em,
+               "JSON request larger than max (%zu bytes); the limit follows "
+               "--max-request-bytes",
+               gateway_body_bytes_max(x->g->opts.message_bytes_max));
+    gateway__fail(x, GRPC_RESOURCE_EXHAUSTED, bytes_str(em.text));
+}
+
+/* --- requests --------------------------------------------------------------------------------- */
+
+static size_t leading_space(struct bytes text)
+{
+    size_t n = 0;
+    while (n < text.len && text.data[n] != 0 && strchr(" \t\r\n", text.data[n]) != NULL)
+        n++;
+    return n;
+}
+
+static void send_request(struct gateway_exchange *x, struct bytes json)
+{
+    struct gateway *g = x->g;
+    struct errmsg em;
+    buf_reset(&g->message);
+    int rc = transcode_request(x->route->request, json, &g->message, &g->scratch, &em);
+    if (x->route->kind != GRPC_BIDI) x->requests_ended = true;
+    if (rc == E_INVAL) {
+        gateway__fail(x, GRPC_INVALID_ARGUMENT, bytes_str(em.text));
+    } else if (rc < 0) {
+        gateway__fail_rc(x, rc);
+    } else if (g->message.len > g->opts.message_bytes_max) {
+        errmsg_set(&em, "grpc: received message larger than max (%zu vs. %u)", g->message.len,
+                   (unsigned)g->opts.message_bytes_max);
+        gateway__fail(x, GRPC_RESOURCE_EXHAUSTED, bytes_str(em.text));
+    } else {
+        rpc_local_send(x->call, buf_bytes(&g->message));
+    }
+    shrink(&g->message);
+    shrink(&g->scratch);
+}
+
+void gateway__take_body(struct gateway_exchange *x, struct bytes body)
+{
+    x->input_ended = true;
+    if (x->requests_ended) return;
+    if (x->route->kind == GRPC_BIDI) {
+        gateway__take_piece(x, body);
+    } else {
+        send_request(x, leading_space(body) == body.len ? bytes_str("{}") : body);
+    }
+}
+
+void gateway__take_piece(struct gateway_exchange *x, struct bytes piece)
+{
+    if (x->error_code != GRPC_OK) return;
+    int rc = x->websocket != NULL ? websocket_read(x->websocket, piece, &x->input)
+                                  : buf_put_bytes(&x->input, piece);
+    if (rc == E_PROTO) {
+        x->close_status = WEBSOCKET_STATUS_PROTOCOL_ERROR;
+        gateway__fail(x, GRPC_INVALID_ARGUMENT, bytes_str("invalid WebSocket frame (RFC 6455, 5)"));
+    } else if (rc == E_TOOBIG) {
+        gateway__fail_too_large(x);
+    } else if (rc < 0) {
+        gateway__fail_rc(x, rc);
+    }
+}
+
+static struct bytes unread_input(const struct gateway_exchange *x)
+{
+    if (x->input_at == x->input.len) return BYTES_EMPTY;
+    return bytes_of(x->input.data + x->input_at, x->input.len - x->input_at);
+}
+
+/* Passes the next complete request, or the end of the requests, to the call. Returns false when
+ * there is nothing to pass now. */
+static bool send_next(struct gateway_exchange *x)
+{
+    if (x->requests_ended || !rpc_local_sendable(x->call)) return false;
+    x->input_at += leading_space(unread_input(x));
+    struct bytes rest = unread_input(x);
+    size_t len = transcode_split(&x->splitter, rest);
+    if (len == 0 && x->input_ended) len = rest.len; /* truncated: the parser reports where */
+    if ((len > 0 ? len : rest.len) > gateway_body_bytes_max(x->g->opts.message_bytes_max)) {
+        gateway__fail_too_large(x);
+    } else if (len > 0) {
+        x->input_at += len;
+        send_request(x, bytes_of(rest.data, len));
+    } else if (x->input_ended) {
+        x->requests_ended = true;
+        rpc_local_close_send(x->call);
+    } else {
+        return false;
+    }
+    return true;
+}
+
+/* Drops the input that was used, and reads more only if the call could take it. */
+static void regulate_input(struct gateway_exchange *x)
+{
+    if (x->requests_ended) x->input_at = x->input.len;
+    if (x->input_at > 0) buf_consume(&x->input, x->input_at);
+    x->input_at = 0;
+    if (x->input.len == 0) shrink(&x->input);
+    http1_hold(x->conn, !x->requests_ended && !rpc_local_sendable(x->call));
+}
+
+/* --- responses -------------------------------------------------------------------------------- */
+
+/* Writes the next thing that is due. Returns false when there is none, or no buffer space. */
+static bool reply_next(struct gateway_exchange *x)
+{
+    if (x->over || (x->begun && !http1_writable(x->conn))) return false;
+    if (x->error_code != GRPC_OK) {
+        gateway__reply_error(x);
+        return true;
+    }
+    if (x->websocket != NULL && x->websocket->pinged) {
+        gateway__reply_pong(x);
+        return true;
+    }
+    struct rpc_piece piece;
+    int rc = rpc_local_read(x->call, &piece);
+    if (rc == E_AGAIN) return false;
+    if (rc > 0) {
+        gateway__reply_piece(x, &piece);
+        return true;
+    }
+    struct rpc_local_status status = rpc_local_status(x->call);
+    if (status.code == GRPC_OK) {
+        gateway__reply_end(x);
+    } else {
+        gateway__fail(x, status.code, status.text);
+    }
+    return true;
+}
+
+void gateway__advance(void *arg)
+{
+    struct gateway_exchange *x = arg;
+    struct gateway *g = x->g;
+    struct http1_conn *conn = x->conn;
+    if (!x->over && x->websocket != NULL && x->websocket->closed) gateway__reply_end(x);
+    /* Responses first: those to earlier requests are written before a bad request ends it all. */
+    while (reply_next(x) || (!x->over && send_next(x))) {}
+    if (x->over) {
+        gateway__exchange_free(x);
+    } else {
+        regulate_input(x);
+    }
+    shrink(&g->json);
+    shrink(&g->scratch);
+    rpc_http_output(g->opts.rpc, conn);
+}
