@@ -291,5 +291,6 @@ void rpc__keepalive_drop(struct rpc_call *c);
 void rpc__lease_question_drop(struct rpc_call *c);
 void rpc__health_drop(struct rpc_call *c);
 void rpc__watch_drop(struct rpc_call *c);
+void rpc__errand_drop(struct rpc_call *c);
 
 #endif
