@@ -63,7 +63,7 @@ static struct rpc_metadata read_metadata(const struct http1_request *req)
 static bool parse_timeout(struct bytes text, uint64_t *out_ms)
 {
     static const struct {
-        char unit;
+        uint8_t unit;
         uint64_t times, per;
     } UNITS[] = {{'H', 3600000, 1}, {'M', 60000, 1}, {'S', 1000, 1},
                  {'m', 1, 1},       {'u', 1, 1000},  {'n', 1, 1000000}};

@@ -88,7 +88,7 @@ void http1_conn_free(struct http1_conn *c)
 
 void http1__answered(struct http1_conn *c)
 {
-    http1__move(c, c->close || c->body_open ? HTTP1__OVER : HTTP1__IDLE);
+    http1__move(c, c->close || c->body_open || c->draining ? HTTP1__OVER : HTTP1__IDLE);
     c->answered = !c->feeding;
     http1__parse_reset(c);
 }

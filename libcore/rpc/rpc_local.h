@@ -41,7 +41,7 @@ struct rpc_local_status {
 size_t rpc_method_find(const char *service, const char *name);
 
 /* Starts a call and gives it; rpc_local_close() frees it. Copies what `opts` points to.
- * Errors: E_NOMEM, or the E_... that the call is refused with (E_NO_LEADER, E_MEMORY_LIMIT, ...). */
+ * Errors: E_NOMEM, or the E_... that refuses the call (E_NO_LEADER, E_MEMORY_LIMIT, ...). */
 int rpc_local_open(struct rpc_thread *t, const struct rpc_local_opts *opts, struct rpc_local **out);
 
 /* Frees the call, and cancels it if it has not ended. A NULL `l` is allowed. */

@@ -1,0 +1,176 @@
+"""Upstream's recorded HTTP exchanges, replayed in order against one member per directory.
+
+The README of the golden directory describes the format.
+"""
+
+import glob
+import http.client
+import json
+import os
+import re
+
+from harness import DEADLINE_S, Member, Skip, expect, shared, until
+from ports import free_port
+from web import b64, call, post
+
+FLAGS = {
+    "base": (),
+    "quota": ("--quota-backend-bytes", "200000"),
+    "access": ("--host-whitelist", "127.0.0.1,good.example", "--cors", "http://ok.example:80"),
+}
+# Requests that this server does not implement. They are not sent and do not count as cases.
+NOT_IMPLEMENTED = (
+    "/v3/maintenance/downgrade",
+    "/v3/maintenance/transfer-leadership",
+    "/v3/auth/",
+    "/v3/cluster/member/add",
+    "/v3/cluster/member/remove",
+    "/v3/cluster/member/promote",
+    "/raft",
+    "/downgrade",
+    "/members/",
+    "/leases",
+)
+WILDCARD = r"<(TERM|NUM|TIME|PARSER_TEXT|TOKEN)>"
+
+
+class Exchange:
+    def __init__(self, path):
+        self.name = os.path.basename(path)
+        with open(path) as file:
+            request, response = file.read().split("\n----\n", 1)
+        head, self.body = (request + "\n").split("\n\n", 1)
+        port, line, *headers = head.split("\n")
+        self.port = port.split(": ")[1]
+        self.method, self.target = line.split(" ", 1)
+        self.headers = dict(header.split(": ", 1) for header in headers)
+        head, self.response = response.split("\n\n", 1)
+        status, *headers = head.split("\n")
+        self.status = int(status)
+        self.response_headers = dict(header.split(": ", 1) for header in headers)
+        self.kind = self.response_headers.pop("# compare", "text")
+
+
+def same(seen, wanted):
+    """Compares JSON values; a wildcard in `wanted` matches any text."""
+    if isinstance(wanted, str) and re.search(WILDCARD, wanted):
+        return re.fullmatch(re.sub(WILDCARD, ".*", re.escape(wanted)), str(seen)) is not None
+    if isinstance(wanted, dict) and isinstance(seen, dict):
+        return wanted.keys() == seen.keys() and all(same(seen[k], wanted[k]) for k in wanted)
+    if isinstance(wanted, list) and isinstance(seen, list):
+        return len(wanted) == len(seen) and all(map(same, seen, wanted))
+    return seen == wanted
+
+
+def expect_json(seen, wanted):
+    quoted = re.sub(r"(?<=[:\[,])(<[A-Z_]+>)(?=[,\]}])", r'"\1"', wanted)
+    if not same(json.loads(seen), json.loads(quoted)):
+        raise AssertionError(f"expected: {wanted}\nseen:     {seen}")
+
+
+def expect_body(kind, response, wanted):
+    if kind.startswith("jsonlines"):
+        for line in wanted.splitlines():
+            expect_json(response.readline(), line)
+        return None
+    body = response.read().decode()
+    if kind.startswith("json"):
+        expect_json(body, wanted)
+    elif kind.startswith("lines-any-order"):
+        expect(*(sorted(filter(None, lines.split("\n"))) for lines in (body, wanted)))
+    elif "no-cors" not in kind:
+        expect(body, wanted if "ends with newline" in kind else wanted.removesuffix("\n"))
+    return body
+
+
+class Replay:
+    def __init__(self, folder, directory):
+        metrics_port = free_port()
+        flags = ("--listen-metrics-urls", f"http://127.0.0.1:{metrics_port}", *FLAGS[directory])
+        m = self.member = Member(folder, *flags, name="g1").start()
+        self.ports = {"client": m.port, "peer": m.peer_port, "metrics": metrics_port}
+        until(lambda: '"storage":"3.7.0"' in m.http("/version")[2], "the storage version")
+        header = call(m, "maintenance/status", {})["header"]
+        self.extra_revisions = 0
+        self.bound = {
+            "<MEMBER_ID>": header["member_id"],
+            "<MEMBER_ID_HEX>": f"{int(header['member_id']):x}",
+            "<CLUSTER_ID>": header["cluster_id"],
+            "<CLUSTER_ID_HEX>": f"{int(header['cluster_id']):x}",
+            "<CLIENT_URL>": f"http://{m.endpoint}",
+            "<PEER_URL>": f"http://127.0.0.1:{m.peer_port}",
+            "<BASE64 of 60000 zero bytes>": b64(bytes(60000)),
+        }
+
+    def bind(self, text):
+        for name, value in self.bound.items():
+            text = text.replace(name, value)
+        return text
+
+    def fill_store(self, e):
+        """Sends one of the four large puts. Which is refused first depends on the store's file."""
+        status, body = post(self.member, "kv/put", self.bind(e.body))
+        if status != 200:
+            expect((status, body["message"]), (429, "etcdserver: mvcc: database space exceeded"))
+            expect(e.name.startswith("001"), False, "the first put must fit")
+        self.extra_revisions += (status == 200) - (e.status == 200)
+        if status == 200:
+            least = 60000 * (int(body["header"]["revision"]) - 1)
+            until(lambda: self.store_bytes() >= least, "the commit of the put")
+
+    def store_bytes(self):
+        return int(call(self.member, "maintenance/status", {})["dbSizeInUse"])
+
+    def expected(self, e):
+        def shifted(match):
+            return str(int(match[0]) + self.extra_revisions)
+
+        return re.sub(r'(?<="revision":")\d+', shifted, self.bind(e.response))
+
+    def exchange(self, e):
+        if "-put-60000-bytes-" in e.name:
+            self.fill_store(e)
+            return
+        conn = http.client.HTTPConnection("127.0.0.1", self.ports[e.port], timeout=DEADLINE_S)
+        headers = {name: self.bind(value) for name, value in e.headers.items()}
+        conn.request(e.method, self.bind(e.target), self.bind(e.body).strip() or None, headers)
+        with conn.getresponse() as response:
+            if response.status != e.status:
+                expect(response.status, e.status, response.readline().decode())
+            for name, value in e.response_headers.items():
+                expect(response.getheader(name), self.bind(value), f"header {name}")
+            body = expect_body(e.kind, response, self.expected(e))
+        conn.close()
+        if e.target == "/v3/auth/authenticate" and e.status == 200:
+            self.bound[f"<TOKEN:{json.loads(e.body)['name']}>"] = json.loads(body)["token"]
+
+
+def check(folder, directory, exchanges, name, results):
+    """Replays the whole directory at its first case, and reports the result of one exchange."""
+    if not results:
+        replay = Replay(folder, directory)
+        for e in exchanges:
+            try:
+                results[e.name] = replay.exchange(e)
+            except (AssertionError, OSError, ValueError, http.client.HTTPException) as error:
+                results[e.name] = error
+    if results[name] is not None:
+        raise results[name]
+
+
+def missing(folder):
+    raise Skip("needs the golden data")
+
+
+def add(tap):
+    top = shared("golden", "http")
+    if top is None:
+        tap.case("golden http", missing)
+        return
+    for directory in FLAGS:
+        exchanges = map(Exchange, sorted(glob.glob(os.path.join(top, directory, "*.txt"))))
+        exchanges = [e for e in exchanges if not e.target.startswith(NOT_IMPLEMENTED)]
+        results = {}
+        for e in exchanges:
+            name = f"golden http/{directory}/{e.name}"
+            tap.case(name, check, directory, exchanges, e.name, results)

@@ -1,0 +1,172 @@
+"""Streams through the gateway: lines of JSON, chunked request bodies, and WebSocket."""
+
+import base64
+import hashlib
+import json
+import threading
+
+from harness import Member, expect, expect_in
+from web import Stream, WebSocket, add_cases, await_watchers, b64, grant, post, put, text
+
+WATCH_K = {"create_request": {"key": b64("k")}}
+
+
+def requests_and_responses_of_a_watch_interleave(folder):
+    m = Member(folder).start()
+    watch = Stream(m, "watch")
+    request = json.dumps({"create_request": {"key": b64("k"), "watch_id": 7, "x": '}"{'}})
+    for character in request:
+        watch.send(character)
+    expect(watch.result()["created"], True)
+    put(m, "k", "1")
+    expect(text(watch.result()["events"][0]["kv"]["value"]), "1")
+    watch.send('{"cancel_request":{"watch_id":7}}\n' + json.dumps(WATCH_K))
+    expect([list(watch.result())[-1] for _ in range(2)], ["canceled", "created"])
+    watch.send("")
+    put(m, "k", "2")
+    expect(text(watch.result()["events"][0]["kv"]["value"]), "2", "after the end of the body")
+
+
+def keep_alive_answers_every_request_and_ends(folder):
+    m = Member(folder).start()
+    lease, count = grant(m), 30_000
+    stream = Stream(m, "lease/keepalive")
+
+    def send_all():
+        for _ in range(count // 1000):
+            stream.send(json.dumps({"ID": lease}) * 1000)
+        stream.send("")
+
+    sender = threading.Thread(target=send_all)
+    sender.start()
+    expect({stream.result()["TTL"] for _ in range(count)}, {"3600"})
+    expect(stream.next(), None)
+    sender.join()
+
+
+def a_slow_watcher_misses_nothing(folder):
+    m = Member(folder).start()
+    watch = Stream(m, "watch", WATCH_K)
+    watch.result()
+    revisions = [put(m, "k", bytes(300_000))["header"]["revision"] for _ in range(40)]
+    seen = []
+    while len(seen) < len(revisions):
+        seen += [event["kv"]["mod_revision"] for event in watch.result()["events"]]
+    expect(seen, revisions)
+
+
+def a_snapshot_arrives_whole(folder):
+    m = Member(folder).start()
+    put(m, "k", bytes(1_000_000))
+    stream = Stream(m, "maintenance/snapshot", {})
+    data = b"".join(base64.b64decode(line["result"]["blob"]) for line in iter(stream.next, None))
+    expect(len(data) > 1_000_000, True)
+    expect(hashlib.sha256(data[:-32]).digest(), data[-32:])
+
+
+def a_bad_request_ends_a_stream_with_an_error(folder):
+    m = Member(folder).start()
+    status, line = post(m, "watch", '{"create_request":')
+    expect((status, line["error"]["code"]), (400, 3))
+    watch = Stream(m, "watch")
+    watch.send(WATCH_K)
+    watch.result()
+    watch.send('{"create_request":{"key":7}}')
+    expect_in("(line 1:26)", watch.next()["error"]["message"])
+    expect(watch.next(), None)
+    await_watchers(m, 0)
+
+
+def an_endless_request_in_a_stream_is_refused(folder):
+    m = Member(folder).start()
+    watch = Stream(m, "watch")
+    watch.send('{"x":"' + "a" * (4 * 1024 * 1024 - 5))
+    expect(watch.next()["error"]["code"], 8)
+
+
+def streams_report_that_the_member_stops(folder):
+    m = Member(folder).start()
+    put(m, "e/1", "leader")
+    watch = Stream(m, "watch", WATCH_K)
+    observe = Stream(m, "election/observe", {"name": b64("e")})
+    socket = WebSocket(m, "watch")
+    socket.send(WATCH_K)
+    for stream in (watch, observe, socket):
+        expect(list(stream.next()), ["result"])
+    await_watchers(m, 3)
+    m.stop()
+    for stream in (watch, observe, socket):
+        expect(stream.next(), {"error": {"code": 14, "message": "etcdserver: server stopped"}})
+    expect(watch.next(), None)
+    socket.expect_close(1000)
+
+
+def a_client_that_goes_away_frees_its_watchers(folder):
+    m = Member(folder).start()
+    clients = [Stream(m, "watch"), WebSocket(m, "watch")]
+    for client in clients:
+        client.send(WATCH_K)
+    clients.append(Stream(m, "watch", WATCH_K))
+    clients.append(Stream(m, "election/observe", {"name": b64("e")}))
+    await_watchers(m, 4)
+    clients[2].result()  # without unread data, its close is a FIN instead of a reset
+    for client in clients:
+        client.close()
+    await_watchers(m, 0)
+
+
+def a_websocket_carries_a_watch(folder):
+    m = Member(folder).start()
+    socket = WebSocket(m, "watch")
+    request = json.dumps(WATCH_K).encode()
+    socket.send_frame(socket.TEXT, request[:9], last=False)
+    socket.send_frame(socket.PING, b"between")
+    expect(socket.message(), (socket.PONG, b"between"))
+    socket.send_frame(0, request[9:])
+    expect(socket.next()["result"]["created"], True)
+    for size in (1, 200, 70_000):
+        put(m, "k", "v" * size)
+        expect(text(socket.next()["result"]["events"][0]["kv"]["value"]), "v" * size)
+    socket.send_frame(socket.CLOSE, b"\x03\xe8")
+    socket.expect_close(1000)
+    await_watchers(m, 0)
+
+
+def a_websocket_carries_a_large_unary_response(folder):
+    m = Member(folder).start()
+    for i in range(8):
+        put(m, f"k{i}", bytes(200_000))
+    socket = WebSocket(m, "kv/range")
+    socket.send({"key": b64("k"), "range_end": b64("l")})
+    expect([kv["value"] == b64(bytes(200_000)) for kv in socket.next()["kvs"]], [True] * 8)
+    socket.expect_close(1000)
+
+
+def a_broken_websocket_is_refused(folder):
+    m = Member(folder).start()
+    socket = WebSocket(m, "watch")
+    socket.sock.sendall(b"\x81\x02{}")  # not masked
+    expect_in("invalid WebSocket frame", socket.next()["error"]["message"])
+    socket.expect_close(1002)
+    status, _, body = m.http("/v3/watch", headers={"Upgrade": "websocket"})
+    expect(status, 501, f"without Connection: Upgrade it is a plain GET: {body}")
+    status, line = post(m, "watch", "", {"Upgrade": "websocket", "Connection": "Upgrade"})
+    expect(status, 400)
+    expect_in("Sec-WebSocket-Key", line["error"]["message"])
+
+
+def add(tap):
+    add_cases(
+        tap,
+        requests_and_responses_of_a_watch_interleave,
+        keep_alive_answers_every_request_and_ends,
+        a_slow_watcher_misses_nothing,
+        a_snapshot_arrives_whole,
+        a_bad_request_ends_a_stream_with_an_error,
+        an_endless_request_in_a_stream_is_refused,
+        streams_report_that_the_member_stops,
+        a_client_that_goes_away_frees_its_watchers,
+        a_websocket_carries_a_watch,
+        a_websocket_carries_a_large_unary_response,
+        a_broken_websocket_is_refused,
+    )
