@@ -230,8 +230,9 @@ static void groups_help_without_a_subcommand_and_refuse_an_unknown_one(void **st
         "Use \"tool options\" for a list of global flags.\n";
     expect_run("thing", 0, HELP, "");
     expect_run("thing remove x", 1, "",
-               "Error: unknown command \"remove\" for \"tool thing\"\n\nDid you mean "
-               "this?\n\tadd\n\tlist\n\tlisten\n\nRun 'tool thing --help' for usage.\n");
+               "Error: unknown command \"remove\" for \"tool thing\"\n\n"
+               "Did you mean this?\n\tlist\n\tlisten\n\tadd\n\n"
+               "Run 'tool thing --help' for usage.\n");
     expect_run("thing li", 1, "",
                "Error: unknown command \"li\" for \"tool thing\"\n\nDid you mean "
                "this?\n\tlist\n\tlisten\n\nRun 'tool thing --help' for usage.\n");
