@@ -45,4 +45,8 @@ int apply_cost_txn(const Etcdserverpb__TxnRequest *r, const struct alloc *alloc,
  * before. */
 int apply_txn_pack(const Etcdserverpb__TxnRequest *r, const struct alloc *alloc, struct buf *out);
 
+/* Appends the key of each put with ignore_lease, as a protobuf field. Errors: as buf_put(). */
+int apply_txn_kept_leases(const Etcdserverpb__TxnRequest *r, const struct alloc *alloc,
+                          struct buf *out);
+
 #endif

@@ -1,4 +1,4 @@
-/* The walk over a txn, and the two jobs that need nothing else: its cost and its encoding. */
+/* The walk over a txn, and the jobs that need nothing else: kept leases, cost and encoding. */
 #include "apply/walk.h"
 
 #include "apply/apply_int.h"
@@ -49,6 +49,24 @@ int apply__walk_next(struct apply__walk *w)
         return enter(w, w->op->request_txn);
     }
     return event(w, APPLY__OP);
+}
+
+int apply_txn_kept_leases(const Etcdserverpb__TxnRequest *r, const struct alloc *alloc,
+                          struct buf *out)
+{
+    struct apply__walk w;
+    apply__walk_init(&w, r, alloc);
+    int rc;
+    while ((rc = apply__walk_next(&w)) > 0) {
+        if (rc == APPLY__OP &&
+            w.op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT &&
+            w.op->request_put->ignore_lease) {
+            rc = pb_put_bytes(out, 1, apply__bytes(w.op->request_put->key));
+        }
+        if (rc < 0) break;
+    }
+    apply__walk_deinit(&w);
+    return rc;
 }
 
 /* ---- cost: a level's notes are the costs of its two branches ---- */

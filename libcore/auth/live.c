@@ -130,12 +130,13 @@ struct auth *auth_live_get(struct auth_live *l)
     return a;
 }
 
-void auth_live_refresh(struct auth_live *l, struct auth **cached)
+bool auth_live_refresh(struct auth_live *l, struct auth **cached)
 {
     /* The cached reference keeps its address from being reused for a newer version. */
-    if (*cached == atomic_load(&l->version)) return;
+    if (*cached == atomic_load(&l->version)) return false;
     auth_unref(*cached);
     *cached = auth_live_get(l);
+    return true;
 }
 
 /* ---- simple tokens ---- */

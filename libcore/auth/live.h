@@ -51,8 +51,8 @@ void auth_live_drop_tokens(struct auth_live *l, struct bytes user);
 struct auth *auth_live_get(struct auth_live *l);
 
 /* Replaces the reference `*cached` (NULL at first) by one to the newest version. Takes no lock if
- * it is the newest. */
-void auth_live_refresh(struct auth_live *l, struct auth **cached);
+ * it is the newest. Returns whether it was replaced. */
+bool auth_live_refresh(struct auth_live *l, struct auth **cached);
 
 /* Splits a simple token; returns false if it is malformed. */
 bool auth_token_split(struct bytes token, struct bytes *prefix, uint64_t *index);

@@ -203,12 +203,9 @@ static int check_fallback(const struct config *c, struct errmsg *em)
     return E_CONFIG;
 }
 
-/* Empty words that were given: they name nothing, and nothing is what there is. No kind of token has no name, either: upstream
- * takes that for one that no user gets. */
+/* Empty words that were given: they name nothing, and nothing is what there is. */
 static bool is_nothing(const struct config_flag *f, const void *field)
 {
-    if (f->kind == CONFIG_STRING && strcmp(f->name, "auth-token") == 0)
-        return **(const char *const *)field == '\0';
     if (f->kind != CONFIG_LIST) return false;
     const struct config_list *list = field;
     return list->count == 1 && list->items[0][0] == '\0';

@@ -321,6 +321,14 @@ static enum step list_leases(struct node_apply *n, struct node_lease_question *q
     return STEP_MORE;
 }
 
+static enum step inspect(struct node_apply *n, struct node_lease_question *q)
+{
+    ASSERT(q->inspect != NULL);
+    int rc = q->inspect(q, &(struct node_lease_tables){n->leases, apply_auth(n->core), n->mvcc});
+    if (rc < 0) return fail(q, rc);
+    return rc > 0 ? STEP_MORE : STEP_DONE;
+}
+
 static enum step step(struct node_apply *n, struct node_lease_question *q, size_t *budget)
 {
     ASSERT(q->error == 0);
@@ -330,6 +338,9 @@ static enum step step(struct node_apply *n, struct node_lease_question *q, size_
     case NODE_LEASE_LEFT:
         *budget -= *budget < SCAN_KEYS ? *budget : SCAN_KEYS;
         return tell_left(n, q);
+    case NODE_LEASE_INSPECT:
+        *budget -= *budget < SCAN_KEYS ? *budget : SCAN_KEYS;
+        return inspect(n, q);
     case NODE_LEASE_LIST:
         *budget -= *budget < SCAN_KEYS ? *budget : SCAN_KEYS;
         return list_leases(n, q);

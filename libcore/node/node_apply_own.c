@@ -2,6 +2,7 @@
  * versions have their own files). Such requests have an id and nobody who waits; each is asked again until it has
  * happened. */
 #include "alarm/alarm.h"
+#include "auth/auth.h"
 #include "base/arena.h"
 #include "base/buf.h"
 #include "env/failpoint.h"
@@ -19,6 +20,12 @@ static uint64_t propose(struct node_apply *n, request_msg *req, uint64_t id, raf
     header_msg header;
     etcdserverpb__request_header__init(&header);
     header.id = id != 0 ? id : node_ids_next(n->opts.ids);
+    char root[] = "root";
+    const struct auth *auth = apply_auth(n->core);
+    if (req->lease_revoke != NULL && auth_enabled(auth)) {
+        header.username = root;
+        header.auth_revision = auth_revision(auth);
+    }
     req->header = &header;
     struct buf data;
     buf_init(&data, n->alloc, MAX_REQUEST_BYTES_DEFAULT);

@@ -21,12 +21,15 @@
 #include "lease/lease.h"
 #include "raft/raft.h"
 
+struct auth;
+struct mvcc;
 struct node_apply;
 
 enum node_lease_ask {
-    NODE_LEASE_RENEW, /* `renewals`, one after the other */
-    NODE_LEASE_LEFT,  /* what is left of `id`, and with `keys` what hangs on it */
-    NODE_LEASE_LIST   /* all leases of this member; needs no leader */
+    NODE_LEASE_RENEW,   /* `renewals`, one after the other */
+    NODE_LEASE_LEFT,    /* what is left of `id`, and with `keys` what hangs on it */
+    NODE_LEASE_INSPECT, /* runs `inspect` on this member; needs no leader */
+    NODE_LEASE_LIST     /* all leases of this member; needs no leader */
 };
 
 struct node_renewal {
@@ -38,6 +41,13 @@ struct node_renewal {
 struct node_lease_item {
     lease_id id;
     int64_t expiry_ns; /* LEASE_FOREVER unless primary */
+};
+
+/* What an inspector may read, for the duration of its call. */
+struct node_lease_tables {
+    const struct lease_table *leases;
+    const struct auth *auth;
+    struct mvcc *mvcc;
 };
 
 /* How far a question has come. */
@@ -62,6 +72,9 @@ struct node_lease_question {
     struct node_renewal *renewals;
     size_t count; /* > 0 */
     size_t done;
+
+    /* INSPECT: works for a short time; returns 1 to be called again, 0, or the answer's error. */
+    int (*inspect)(struct node_lease_question *q, const struct node_lease_tables *tables);
 
     /* LEFT */
     lease_id id;

@@ -28,7 +28,8 @@ static bool name_is(const ProtobufCFieldDescriptor *f, const char *name)
 
 static bool is_secret(const ProtobufCFieldDescriptor *f)
 {
-    return name_is(f, "password") || name_is(f, "hashedPassword");
+    return name_is(f, "password") || name_is(f, "hashedPassword") || name_is(f, "simple_token") ||
+           name_is(f, "token");
 }
 
 static int put_bytes(struct describer *d, const ProtobufCFieldDescriptor *f, struct bytes data)

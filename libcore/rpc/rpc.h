@@ -61,6 +61,8 @@ struct rpc_wait {
     struct rpc_wait *next;     /* of a chain that is submitted together */
 };
 
+struct rpc_auth;
+
 struct rpc_status {
     uint64_t term;
     uint64_t leader; /* 0: none known */
@@ -123,6 +125,7 @@ struct rpc_member {
     int64_t warn_unary_ns;       /* --warning-unary-request-duration, resolved */
     bool times_methods;          /* --metrics=extensive */
     struct rpc_job_times *times; /* of work on workers; written by all of them */
+    struct rpc_auth *auth;       /* rpc/rpc_auth.h; NULL in tests that need no users */
     struct rpc_hub *hub;         /* tells threads what is published (rpc/rpc_hub.h) */
     /* Told of each call's :authority; NULL: nobody listens. */
     void (*see_authority)(void *arg, struct bytes authority);

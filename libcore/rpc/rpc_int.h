@@ -11,6 +11,7 @@
 #include "etcdserverpb.pb-c.h"
 #include "pb/wire.h"
 #include "rpc/rpc.h"
+#include "rpc/rpc_auth_int.h"
 #include "rpc/rpc_transport.h"
 
 struct rpc_answer; /* rpc_result.c */
@@ -25,6 +26,7 @@ struct rpc_method {
     /* Ends what a waiting call still holds when its client has gone. May be NULL. */
     void (*drop)(struct rpc_call *c);
     const char *routes; /* as in struct rpc_method_name */
+    enum rpc_rule rule;
 };
 
 /* One call. It lives until it was answered or cancelled, and no wait of it is out. */
@@ -51,11 +53,14 @@ struct rpc_call {
         struct rcbuf *entry;           /* what was proposed */
         const struct rpc_range *range; /* what is read; of the method's state */
     } timed;
+    struct rpc_identity id;
+    struct rcbuf *parked;                    /* a request message that is handled later */
+    struct node_lease_question *kept_leases; /* rpc_kept_lease.c */
+    bool unparking;    /* keeps the struct alive while the parked message is handled */
     bool heard_out;    /* a stream of many messages has had its last */
     bool wants_leader; /* metadata hasleader: a stream ends when there is none */
     struct {
-        struct mvcc_view *view;
-        int64_t rev;
+        struct rpc_range *range;
         void (*go)(struct rpc_call *c);
     } read; /* while rpc__open_view() waits for its round */
 };
@@ -95,8 +100,9 @@ struct rpc_thread {
     struct list keepalives;      /* of struct keepalive: with something to ask for */
     struct list keepalives_idle; /* the others */
     struct list http_waits;      /* of struct http_wait: requests that wait for the member */
-    struct rpc_watch *watch;     /* rpc_watch_int.h */
-    struct list locals_ready;    /* of struct rpc_local: their clients are to be notified */
+    struct rpc_auth_thread auth;
+    struct rpc_watch *watch;  /* rpc_watch_int.h */
+    struct list locals_ready; /* of struct rpc_local: their clients are to be notified */
     struct task locals_task;
     bool locals_posted;
 };
@@ -171,6 +177,17 @@ void rpc__wait(struct rpc_call *c, void (*resume)(struct rpc_call *c));
 /* The same, and asks the member; `entry` (a reference is taken over) and `id` for proposals only. */
 void rpc__ask(struct rpc_call *c, enum rpc_ask ask, struct rcbuf *entry, uint64_t id,
               void (*resume)(struct rpc_call *c));
+/* Keeps a copy of the request message, and holds a stream's further ones. Errors: E_NOMEM. */
+int rpc__call_park(struct rpc_call *c, struct bytes msg);
+/* Runs the handler on the parked message. The call may have ended on return. */
+void rpc__call_unpark(struct rpc_call *c);
+/* Checks the leases of `keys` (protobuf fields), which the request `msg` puts with ignore_lease. On
+ * false the call has ended, or its handler will run again and then get true. */
+bool rpc__kept_leases_exist(struct rpc_call *c, struct bytes keys, struct bytes msg);
+void rpc__kept_leases_free(struct rpc_call *c);
+/* Proposes `request` in the caller's name and continues with `resume` once it was applied. */
+void rpc__propose(struct rpc_call *c, enum rpc_ask ask, uint32_t field,
+                  const ProtobufCMessage *request, void (*resume)(struct rpc_call *c));
 /* Proposes `request` as this field of an InternalRaftRequest and answers with what was applied. */
 void rpc__propose_pb(struct rpc_call *c, enum rpc_ask ask, uint32_t field,
                      const ProtobufCMessage *request);
@@ -195,6 +212,9 @@ void rpc__yield(struct rpc_call *c, void (*resume)(struct rpc_call *c));
 
 /* Unpacks into the thread's scratch; on error the call is ended and NULL returned. */
 void *rpc__unpack(struct rpc_call *c, const ProtobufCMessageDescriptor *d, struct bytes msg);
+/* The same into `arena`, with copies of all bytes. */
+void *rpc__unpack_in(struct rpc_call *c, const ProtobufCMessageDescriptor *d, struct bytes msg,
+                     struct arena *arena);
 
 /* A ResponseHeader with the present term; `revision` 0 leaves it out. */
 struct rpc_header {
@@ -216,10 +236,9 @@ void rpc__header_fill(const struct rpc_thread *t, int64_t revision,
 
 /* --- reads --------------------------------------------------------------------------------------- */
 
-/* Opens `*v` at `rev` and calls `go` at once if a linearizable read may be served from it (or `serializable`);
- * else does a read-index round first. `go` finds the view in `*v`. On error the call is ended. */
-void rpc__open_view(struct rpc_call *c, struct mvcc_view *v, int64_t rev, bool serializable,
-                    void (*go)(struct rpc_call *c));
+/* Opens the view of `r`, after a read-index round if the read needs one, checks the caller's right
+ * and calls `go`. On error the call is ended. */
+void rpc__open_view(struct rpc_call *c, struct rpc_range *r, void (*go)(struct rpc_call *c));
 
 /* How far the bytes of a RangeResponse are. */
 struct rpc_emit {
@@ -279,7 +298,8 @@ void rpc__watch_drain(struct rpc_thread *t);
 
 /* --- the handlers ------------------------------------------------------------------------------ */
 
-#define RPC(service, name, kind, handler, ...) void handler(struct rpc_call *c, struct bytes msg);
+#define RPC(service, name, kind, handler, drop, routes, rule)                                      \
+    void handler(struct rpc_call *c, struct bytes msg);
 #include "rpc/rpc.def"
 #undef RPC
 void rpc__range_drop(struct rpc_call *c);

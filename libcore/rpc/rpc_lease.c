@@ -55,6 +55,7 @@ struct keepalive {
     struct buf batch;   /* likewise: lent to the member while `asked` */
     struct node_lease_question q;
     struct rpc_header header; /* of the batch's answers */
+    size_t unchecked;         /* renewals after q.count whose permission is not checked yet */
     size_t sent;              /* of the q.done answers */
     bool asked;
     bool held;   /* the client is not read from */
@@ -102,20 +103,55 @@ static void answered(struct rpc_call *c)
     if (c->job.wait.rc < 0) {
         rpc__fail(c, c->job.wait.rc);
     } else {
+        k->q.count += k->unchecked;
         k->sent = 0;
         send_answers(c);
     }
 }
 
-static void ask(struct keepalive *k)
+static void ask_as(struct keepalive *k, enum node_lease_ask ask, void (*resume)(struct rpc_call *c))
 {
     struct rpc_call *c = k->c;
     ASSERT(!k->asked && k->q.count > 0);
     k->asked = true;
-    k->q.ask = NODE_LEASE_RENEW;
+    k->q.ask = ask;
     k->q.arg = &c->job.wait;
-    rpc__ask(c, RPC_ASK_LEASE, NULL, 0, answered);
+    rpc__ask(c, RPC_ASK_LEASE, NULL, 0, resume);
     c->job.wait.lease = &k->q;
+}
+
+static void permitted(struct rpc_call *c)
+{
+    struct keepalive *k = c->state;
+    k->asked = false;
+    if (c->job.wait.rc < 0) {
+        rpc__fail(c, c->job.wait.rc);
+        return;
+    }
+    k->unchecked = k->q.count - k->q.done;
+    k->q.count = k->q.done;
+    ask_as(k, NODE_LEASE_RENEW, answered);
+}
+
+static void refused(struct rpc_call *c)
+{
+    rpc__fail(c, c->id.error < 0 ? c->id.error : E_USER_EMPTY);
+}
+
+/* A user other than root needs the write right on every key of each lease. */
+static void ask(struct keepalive *k)
+{
+    int restricted = rpc__restricted(k->c);
+    k->unchecked = 0;
+    k->q.inspect = rpc__inspect_renewals;
+    if (restricted < 0) {
+        k->asked = true;
+        rpc__yield(k->c, refused); /* the callers still use `k` */
+    } else if (restricted) {
+        ask_as(k, NODE_LEASE_INSPECT, permitted);
+    } else {
+        ask_as(k, NODE_LEASE_RENEW, answered);
+    }
 }
 
 /* What has come since makes the next batch. */
@@ -276,6 +312,8 @@ static int put_left(struct rpc_call *c, struct buf *out)
 static void answer_left(struct rpc_call *c)
 {
     int rc = c->job.wait.rc;
+    const struct node_lease_question *q = c->state;
+    if (rc == 0) rc = rpc__permit_lease_keys(c, buf_bytes(&q->list));
     if (rc == 0) rc = put_left(c, &c->t->out);
     if (rc < 0) {
         rpc__fail(c, rc);
@@ -357,9 +395,24 @@ static void listed(struct rpc_call *c)
     }
 }
 
+static void list_permitted(struct rpc_call *c)
+{
+    struct node_lease_question *q = c->state;
+    if (c->job.wait.rc < 0) {
+        rpc__fail(c, c->job.wait.rc);
+        return;
+    }
+    q->ask = NODE_LEASE_LIST;
+    rpc__ask(c, RPC_ASK_LEASE, NULL, 0, listed);
+}
+
+/* A user other than root needs the read right on the keys of all leases. */
 void rpc__lease_leases(struct rpc_call *c, struct bytes msg)
 {
     if (rpc__unpack(c, &etcdserverpb__lease_leases_request__descriptor, msg) == NULL) return;
-    const struct node_lease_question what = {.ask = NODE_LEASE_LIST};
-    ask_question(c, &what, listed);
+    bool restricted = rpc__restricted(c) != 0;
+    const struct node_lease_question what = {.ask = restricted ? NODE_LEASE_INSPECT
+                                                               : NODE_LEASE_LIST,
+                                             .inspect = rpc__inspect_all_leases};
+    ask_question(c, &what, restricted ? list_permitted : listed);
 }

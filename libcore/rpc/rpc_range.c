@@ -122,39 +122,42 @@ void rpc__range_free(struct rpc_range *r)
 
 /* --- the view -------------------------------------------------------------------------------------- */
 
-static void after_round(struct rpc_call *c)
+/* Continues after an attempt to open the view. The right is checked against permissions that are at
+ * least as new as the view, and before the view's own error. */
+static void view_opened(struct rpc_call *c, int rc)
 {
-    int rc = c->job.wait.rc;
-    if (rc == 0) {
-        rpc__timed_look(c);
-        rc = mvcc_view_open(c->t->member->mvcc, c->read.rev, c->read.view);
-    }
-    if (rc < 0) {
-        rpc__fail(c, rc);
+    struct rpc_range *r = c->read.range;
+    int denied = rpc__permit_read(c, r->opts.key, r->opts.end);
+    if (denied == 0) rpc__timed_look(c);
+    if (denied < 0 && rc == 0) mvcc_view_close(&r->view);
+    if (denied < 0 || rc < 0) {
+        rpc__fail(c, denied < 0 ? denied : rc);
     } else {
         c->read.go(c);
     }
 }
 
-void rpc__open_view(struct rpc_call *c, struct mvcc_view *v, int64_t rev, bool serializable,
-                    void (*go)(struct rpc_call *c))
+static void after_round(struct rpc_call *c)
+{
+    struct rpc_range *r = c->read.range;
+    if (c->job.wait.rc < 0) {
+        rpc__fail(c, c->job.wait.rc);
+    } else {
+        view_opened(c, mvcc_view_open(c->t->member->mvcc, r->revision, &r->view));
+    }
+}
+
+void rpc__open_view(struct rpc_call *c, struct rpc_range *r, void (*go)(struct rpc_call *c))
 {
     const struct rpc_member *m = c->t->member;
-    int rc = mvcc_view_open(m->mvcc, rev, v);
-    bool opened = rc == 0;
-    if (serializable || m->reads_alone(m->arg)) {
-        rpc__timed_look(c);
-        if (opened) {
-            go(c);
-        } else {
-            rpc__fail(c, rc);
-        }
+    int rc = mvcc_view_open(m->mvcc, r->revision, &r->view);
+    c->read.range = r;
+    c->read.go = go;
+    if (r->serializable || m->reads_alone(m->arg)) {
+        view_opened(c, rc);
         return;
     }
-    if (opened) mvcc_view_close(v);
-    c->read.view = v;
-    c->read.rev = rev;
-    c->read.go = go;
+    if (rc == 0) mvcc_view_close(&r->view);
     rpc__ask(c, RPC_ASK_READ, NULL, m->next_request_id(m->arg), after_round);
 }
 
@@ -434,7 +437,7 @@ void rpc__kv_range(struct rpc_call *c, struct bytes msg)
     c->state = r;
     c->timed.request = RPC_REQUEST_RANGE;
     c->timed.range = r;
-    rpc__open_view(c, &r->view, r->revision, r->serializable, begin_walk);
+    rpc__open_view(c, r, begin_walk);
 }
 
 void rpc__range_drop(struct rpc_call *c)

@@ -158,5 +158,5 @@ void rpc__kv_range_stream(struct rpc_call *c, struct bytes msg)
     r->opts.no_count = !r->opts.count_only;
     c->state = s;
     c->timed.request = RPC_REQUEST_RANGE;
-    rpc__open_view(c, &r->view, r->revision, r->serializable, first_view);
+    rpc__open_view(c, r, first_view);
 }

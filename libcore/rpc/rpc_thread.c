@@ -40,11 +40,14 @@ const struct rpc_method *rpc__find(struct bytes service, struct bytes name, bool
 
 static void release(struct rpc_call *c)
 {
-    if (c->call != NULL || c->resume != NULL) return;
+    if (c->call != NULL || c->resume != NULL || c->unparking) return;
     if (c->method->drop != NULL) c->method->drop(c);
     rpc__answer_free(c->answer);
     apply_result_free(c->job.wait.result);
     rcbuf_unref(c->timed.entry);
+    rcbuf_unref(c->parked);
+    rpc__kept_leases_free(c);
+    buf_deinit(&c->id.name);
     grpc_pool_put(c->t->pool, c, sizeof *c + c->token.len);
 }
 
@@ -71,6 +74,7 @@ static void count_end(struct rpc_call *c)
 void rpc__finish(struct rpc_call *c, int rc)
 {
     if (rc != 0) count_unsent(c);
+    if (rc != 0) rpc__log_denial(c, rc);
     rpc__timed_end(c, err_grpc_code(rc));
     if (rc == E_INTR) {
         c->transport->reset(c);
@@ -223,11 +227,18 @@ void rpc__reply_pb(struct rpc_call *c, const ProtobufCMessage *msg)
 
 void *rpc__unpack(struct rpc_call *c, const ProtobufCMessageDescriptor *d, struct bytes msg)
 {
+    return rpc__unpack_in(c, d, msg, &c->t->scratch);
+}
+
+void *rpc__unpack_in(struct rpc_call *c, const ProtobufCMessageDescriptor *d, struct bytes msg,
+                     struct arena *arena)
+{
     bool is_txn = d == &etcdserverpb__txn_request__descriptor;
-    const struct pb_unpack_opts opts = {.bounds = is_txn ? &pb_bounds_txn : NULL, .alias = true};
+    const struct pb_unpack_opts opts = {.bounds = is_txn ? &pb_bounds_txn : NULL,
+                                        .alias = arena == &c->t->scratch};
     ProtobufCMessage *out = NULL;
     struct errmsg em = {""};
-    int rc = pb_unpack_opts(d, msg, &opts, &c->t->scratch, &out, &em);
+    int rc = pb_unpack_opts(d, msg, &opts, arena, &out, &em);
     if (rc == 0) return out;
     if (rc == E_PROTO || rc == E_TOOBIG) {
         bool unary = c->method->kind == GRPC_UNARY; /* grpc-go words the two apart */
@@ -343,9 +354,34 @@ void rpc__call_message(struct rpc_call *c, struct bytes msg)
     rpc__count_received(c, msg.len);
     t->handling = c;
     t->message = msg;
-    c->method->handle(c, msg);
+    if (c->id.gated || rpc__gate(c, msg)) c->method->handle(c, msg);
     t->handling = NULL;
     arena_reset(&t->scratch);
+}
+
+int rpc__call_park(struct rpc_call *c, struct bytes msg)
+{
+    ASSERT(c->parked == NULL);
+    c->parked = rcbuf_copy(c->t->alloc, msg);
+    if (c->parked == NULL) return E_NOMEM;
+    if (c->method->kind == GRPC_BIDI) rpc__hold(c);
+    return 0;
+}
+
+void rpc__call_unpark(struct rpc_call *c)
+{
+    struct rpc_thread *t = c->t;
+    struct rcbuf *msg = c->parked;
+    c->parked = NULL;
+    c->unparking = true;
+    t->handling = c;
+    t->message = rcbuf_bytes(msg);
+    c->method->handle(c, t->message);
+    t->handling = NULL;
+    rcbuf_unref(msg);
+    if (c->call != NULL && c->method->kind == GRPC_BIDI) rpc__release(c);
+    c->unparking = false;
+    release(c);
 }
 
 void rpc__call_half_close(struct rpc_call *c)
@@ -416,6 +452,7 @@ void rpc_thread_free(struct rpc_thread *t)
     if (t == NULL) return;
     ASSERT(rpc_thread_pending(t) == 0);
     rpc__watch_deinit(t);
+    rpc__auth_deinit(t);
     arena_deinit(&t->scratch);
     buf_deinit(&t->out);
     rpc__counts_free(t);

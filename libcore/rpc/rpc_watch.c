@@ -173,7 +173,12 @@ static int create(struct watch_call *s, const Etcdserverpb__WatchCreateRequest *
     struct rpc_watcher *w = watcher_new(t, q);
     if (w == NULL) return E_NOMEM;
     const char *reason = NULL;
-    if (range_is_empty(w)) {
+    char text[RPC_REASON_BYTES_MAX];
+    int denied = rpc__permit_read(s->c, w->w.key, w->w.end);
+    if (denied < 0) {
+        rpc__log_denial(s->c, denied);
+        reason = rpc__denial_reason(denied, text);
+    } else if (range_is_empty(w)) {
         reason = "mvcc: watcher range is empty";
     } else if (!choose_id(s, q->watch_id, &w->id)) {
         reason = "mvcc: duplicate watch ID provided on the WatchStream";

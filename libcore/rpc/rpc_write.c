@@ -53,45 +53,61 @@ static enum rpc_request request_of(uint32_t field)
     return field < sizeof OF / sizeof *OF ? OF[field] : RPC_REQUEST_NONE;
 }
 
-/* Room for an entry whose request field holds `len` bytes; the place to write them. */
-static struct rcbuf *entry_new(struct rpc_call *c, uint32_t field, size_t len, uint64_t id,
-                               uint8_t **body)
+/* Fields of RequestHeader. */
+enum { HEADER_ID = 1, HEADER_USER = 2, HEADER_AUTH_REVISION = 3 };
+
+static size_t header_size(uint64_t id, const struct auth_caller *who)
 {
-    size_t header_len = pb_uint_size(1, id);
-    size_t bytes = pb_len_size(field, len) + pb_len_size(RAFT_HEADER, header_len);
-    if (apply_check_size(bytes, c->t->member->request_bytes_max) < 0) {
-        rpc__fail(c, E_REQUEST_TOO_LARGE);
-        return NULL;
-    }
-    struct rcbuf *entry = rcbuf_new(c->t->alloc, bytes);
-    if (entry == NULL) {
-        rpc__fail(c, E_NOMEM);
-        return NULL;
-    }
-    *body = pb_write_len(entry->data, field, len);
-    uint8_t *at = pb_write_len(*body + len, RAFT_HEADER, header_len);
-    (void)pb_write_uint(at, 1, id);
-    return entry;
+    return pb_uint_size(HEADER_ID, id) +
+           (who->user.len > 0 ? pb_len_size(HEADER_USER, who->user.len) : 0) +
+           (who->revision > 0 ? pb_uint_size(HEADER_AUTH_REVISION, who->revision) : 0);
 }
 
-/* Proposes `request` and goes on with `resume` once it was applied. */
-static void propose(struct rpc_call *c, enum rpc_ask ask, uint32_t field,
-                    const ProtobufCMessage *request, void (*resume)(struct rpc_call *c))
+static uint8_t *header_write(uint8_t *at, uint64_t id, const struct auth_caller *who)
+{
+    at = pb_write_len(at, RAFT_HEADER, header_size(id, who));
+    at = pb_write_uint(at, HEADER_ID, id);
+    if (who->user.len > 0) at = pb_write_bytes(at, HEADER_USER, who->user);
+    return who->revision > 0 ? pb_write_uint(at, HEADER_AUTH_REVISION, who->revision) : at;
+}
+
+/* Gives the entry of an encoded request, its fields in ascending order.
+ * Errors: those of rpc__identify(), E_REQUEST_TOO_LARGE, E_NOMEM. */
+static int entry_new(struct rpc_call *c, uint32_t field, struct bytes request, uint64_t id,
+                     struct rcbuf **out)
+{
+    int rc = rpc__identify(c);
+    if (rc < 0) return rc;
+    const struct auth_caller *who =
+        c->method->rule == RPC_RULE_ANYONE ? &(struct auth_caller){.revision = 0} : &c->id.who;
+    size_t bytes = pb_len_size(field, request.len) + pb_len_size(RAFT_HEADER, header_size(id, who));
+    rc = apply_check_size(bytes, c->t->member->request_bytes_max);
+    if (rc < 0) return rc;
+    *out = rcbuf_new(c->t->alloc, bytes);
+    if (*out == NULL) return E_NOMEM;
+    uint8_t *at = (*out)->data;
+    if (field > RAFT_HEADER) at = header_write(at, id, who);
+    at = pb_write_bytes(at, field, request);
+    if (field < RAFT_HEADER) (void)header_write(at, id, who);
+    return 0;
+}
+
+void rpc__propose(struct rpc_call *c, enum rpc_ask ask, uint32_t field,
+                  const ProtobufCMessage *request, void (*resume)(struct rpc_call *c))
 {
     uint64_t id = c->t->member->next_request_id(c->t->member->arg);
-    uint8_t *body = NULL;
+    struct rcbuf *entry = NULL;
     struct buf *out = &c->t->out;
     buf_reset(out);
     int rc = field == RAFT_TXN
                  ? apply_txn_pack((const Etcdserverpb__TxnRequest *)request, c->t->alloc, out)
                  : pb_pack(request, out);
+    if (rc == 0) rc = entry_new(c, field, buf_bytes(out), id, &entry);
     if (rc < 0) {
         rpc__fail(c, rc);
         return;
     }
-    struct rcbuf *entry = entry_new(c, field, out->len, id, &body);
-    if (entry == NULL) return;
-    if (out->len > 0) memcpy(body, out->data, out->len);
+    rcbuf_unref(c->timed.entry);
     c->timed.request = request_of(field);
     c->timed.entry = rcbuf_ref(entry);
     rpc__ask(c, ask, entry, id, resume);
@@ -100,7 +116,7 @@ static void propose(struct rpc_call *c, enum rpc_ask ask, uint32_t field,
 void rpc__propose_pb(struct rpc_call *c, enum rpc_ask ask, uint32_t field,
                      const ProtobufCMessage *request)
 {
-    propose(c, ask, field, request, applied);
+    rpc__propose(c, ask, field, request, applied);
 }
 
 static void propose_pb(struct rpc_call *c, uint32_t field, const ProtobufCMessage *request)
@@ -122,7 +138,7 @@ bool rpc__has_room(struct rpc_call *c, uint64_t cost)
     alarm.action = ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE;
     alarm.memberid = m->member_id;
     alarm.alarm = ETCDSERVERPB__ALARM_TYPE__NOSPACE;
-    propose(c, RPC_ASK_PROPOSE, RAFT_ALARM, &alarm.base, refused);
+    rpc__propose(c, RPC_ASK_PROPOSE, RAFT_ALARM, &alarm.base, refused);
     return false;
 }
 
@@ -131,10 +147,13 @@ void rpc__kv_put(struct rpc_call *c, struct bytes msg)
     Etcdserverpb__PutRequest *q = rpc__unpack(c, &etcdserverpb__put_request__descriptor, msg);
     if (q == NULL) return;
     if (!rpc__has_room(c, apply_cost_put(q->key.len, q->value.len))) return;
+    struct buf *kept = &c->t->out;
+    buf_reset(kept);
     int rc = apply_check_put(q);
+    if (rc == 0 && q->ignore_lease) rc = pb_put_bytes(kept, 1, bytes_of(q->key.data, q->key.len));
     if (rc < 0) {
         rpc__fail(c, rc);
-    } else {
+    } else if (rpc__kept_leases_exist(c, buf_bytes(kept), msg)) {
         propose_pb(c, RAFT_PUT, &q->base);
     }
 }
@@ -162,7 +181,16 @@ void rpc__kv_compact(struct rpc_call *c, struct bytes msg)
 void rpc__alarm(struct rpc_call *c, struct bytes msg)
 {
     Etcdserverpb__AlarmRequest *q = rpc__unpack(c, &etcdserverpb__alarm_request__descriptor, msg);
-    if (q != NULL) propose_pb(c, RAFT_ALARM, &q->base);
+    if (q == NULL) return;
+    int rc = q->action == ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__GET ? 0 : rpc__permit_root(c);
+    if (rc < 0) {
+        rpc__fail(c, rc);
+    } else if ((unsigned)q->action > ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__DEACTIVATE) {
+        /* An upstream member would end its process when it applies the entry. */
+        rpc__fail_text(c, GRPC_INVALID_ARGUMENT, "etcdserver: unknown alarm action");
+    } else {
+        propose_pb(c, RAFT_ALARM, &q->base);
+    }
 }
 
 /* --- txn ------------------------------------------------------------------------------------------- */
@@ -219,6 +247,18 @@ static void step_read(struct rpc_call *c)
     rpc__reply_result(c);
 }
 
+/* The state is pinned, so the permissions are at least as new as what is read. */
+static void permit_read(struct rpc_call *c)
+{
+    const struct txn *x = c->state;
+    int rc = rpc__permit_read_txn(c, x->request);
+    if (rc < 0) {
+        rpc__fail(c, rc);
+    } else {
+        step_read(c);
+    }
+}
+
 static void begin_read(struct rpc_call *c)
 {
     struct txn *x = c->state;
@@ -228,7 +268,7 @@ static void begin_read(struct rpc_call *c)
     if (rc < 0) {
         rpc__fail(c, rc);
     } else {
-        step_read(c);
+        permit_read(c);
     }
 }
 
@@ -241,7 +281,7 @@ static void read_txn(struct rpc_call *c)
         int rc = apply_read_new(c->t->alloc, m->mvcc, x->request, &x->read);
         if (rc == 0 && m->reads_alone(m->arg)) {
             rpc__timed_look(c);
-            step_read(c);
+            permit_read(c);
             return;
         }
         apply_read_free(x->read);
@@ -283,12 +323,14 @@ void rpc__kv_txn(struct rpc_call *c, struct bytes msg)
     if (!rpc__has_room(c, cost)) return;
     if (rc == 0) rc = apply_check_txn(q, m->txn_ops_max, c->t->alloc);
     if (rc == 0 && (reads || cost > 0) && rpc__sheds(c->t, RPC_SHED_GROWTH)) rc = E_MEMORY_LIMIT;
+    buf_reset(&c->t->out);
+    if (rc == 0 && !reads) rc = apply_txn_kept_leases(q, c->t->alloc, &c->t->out);
     if (rc < 0) {
         rpc__fail(c, rc);
     } else if (reads) {
         c->timed.request = RPC_REQUEST_READONLY_TXN;
         keep_request(c, msg);
-    } else {
+    } else if (rpc__kept_leases_exist(c, buf_bytes(&c->t->out), msg)) {
         propose_pb(c, RAFT_TXN, &q->base);
     }
 }

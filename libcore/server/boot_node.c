@@ -115,6 +115,7 @@ static int apply_new_half(struct server *s, struct start *st, struct errmsg *em)
                   .quota_bytes = c->quota_backend_bytes,
                   .learners_max = c->max_learners > 0 ? (size_t)c->max_learners : 0,
                   .server_version = "3.7.0",
+                  .auth_live = s->auth.shared.live,
                   .alloc = s->alloc,
                   .log = s->log},
         .tick_ns = (int64_t)c->heartbeat_interval * 1000000,
@@ -152,6 +153,5 @@ int server__boot_node(struct server *s, struct start *st, struct errmsg *em)
     if (rc < 0) return rc;
     s->face.members = membership_ref(st->store.members);
     s->face.alarms = alarm_ref(st->store.alarms);
-    s->face.auth_revision = auth_revision(st->store.auth);
     return 0;
 }

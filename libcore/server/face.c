@@ -161,6 +161,7 @@ void server__face_init(struct server *s)
                                                               : WARN_UNARY_NS_DEFAULT,
                                          .times_methods = strcmp(c->metrics, "extensive") == 0,
                                          .times = &s->face.job_times,
+                                         .auth = &s->auth.shared,
                                          .health = &s->face.health,
                                          .shed = &s->pressure.shed,
                                          .sheds = &s->pressure.refused,

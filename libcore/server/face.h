@@ -11,8 +11,7 @@ struct face {
     struct rpc_member member;
     struct rpc_health_counts health;
     struct rpc_job_times job_times;
-    bool health_tells;      /* gate StopGRPCServiceOnDefrag */
-    uint64_t auth_revision; /* of the store at its start */
+    bool health_tells; /* gate StopGRPCServiceOnDefrag */
 
     /* versions that io threads look at */
     struct mutex versions_mutex;

@@ -166,6 +166,7 @@ static int start_control(struct server *s, struct errmsg *em)
 static int start(struct server *s, struct errmsg *em)
 {
     int rc = server__listen(s, em);
+    if (rc == 0) rc = server__auth_start(s, em);
     if (rc == 0) rc = make_loops(s, em);
     if (rc == 0) rc = server__boot(s, em);
     if (rc < 0) return rc;
@@ -221,6 +222,7 @@ static int init(struct server *s, const struct config *config, const struct log 
 static void deinit(struct server *s)
 {
     server__tls_stop(s);
+    server__auth_stop(s);
     if (s->control.loop != NULL) loop_free(s->control.loop);
     thread_queue_deinit(&s->wal.queue);
     mutex_deinit(&s->wal.snap_mutex);

@@ -9,6 +9,7 @@
 #include "mvcc/mvcc.h"
 #include "os/rand.h"
 #include "os/rwlock.h"
+#include "server/auth.h"
 #include "server/control.h"
 #include "server/count.h"
 #include "server/drive_apply.h"
@@ -60,6 +61,7 @@ struct server {
     struct control control;
     struct network net;
     struct face face;
+    struct server_auth auth;
     struct errands errands;
     struct install install;
 };

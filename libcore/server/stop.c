@@ -222,6 +222,7 @@ bool server__take_down(struct server *s)
     if (s->actors_ready) server__lone_post(s, &s->raft.stop, true, RAFT_IN_STOP, true);
     errands_stop(&s->errands);
     end_io(s);
+    server__auth_join(s);
     workers_stop(s->workers);
     s->workers = NULL;
     server__wal_stop(s);

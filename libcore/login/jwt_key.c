@@ -1,0 +1,198 @@
+/* Keys and signatures of JWTs. */
+#include "login/jwt_int.h"
+
+#include <openssl/ec.h>
+#include <openssl/err.h>
+#include <openssl/pem.h>
+#include <openssl/rsa.h>
+#include <sodium.h>
+
+#include "base/err.h"
+
+/* Go's crypto/rsa refuses shorter keys, so upstream members could not verify the tokens. */
+enum { RSA_BITS_MIN = 1024 };
+
+static const struct login__method METHODS[] = {
+    {"HS256", "SHA256", "HMAC", LOGIN__HMAC, 0},  {"HS384", "SHA384", "HMAC", LOGIN__HMAC, 0},
+    {"HS512", "SHA512", "HMAC", LOGIN__HMAC, 0},  {"RS256", "SHA256", "RSA", LOGIN__RSA, 0},
+    {"RS384", "SHA384", "RSA", LOGIN__RSA, 0},    {"RS512", "SHA512", "RSA", LOGIN__RSA, 0},
+    {"PS256", "SHA256", "RSA", LOGIN__PSS, 0},    {"PS384", "SHA384", "RSA", LOGIN__PSS, 0},
+    {"PS512", "SHA512", "RSA", LOGIN__PSS, 0},    {"ES256", "SHA256", "EC", LOGIN__ECDSA, 256},
+    {"ES384", "SHA384", "EC", LOGIN__ECDSA, 384}, {"ES512", "SHA512", "EC", LOGIN__ECDSA, 521},
+    {"EdDSA", NULL, "ED25519", LOGIN__EDDSA, 0},
+};
+
+const struct login__method *login__method_find(struct bytes name)
+{
+    for (size_t i = 0; i < sizeof METHODS / sizeof *METHODS; i++) {
+        if (bytes_eq(name, bytes_str(METHODS[i].name))) return &METHODS[i];
+    }
+    return NULL;
+}
+
+/* ---- keys ---- */
+
+/* Keeps OpenSSL from asking on the terminal for the passphrase of an encrypted key. */
+static int no_passphrase(char *buffer, int size, int writing, void *arg)
+{
+    if (size > 0) buffer[0] = '\0';
+    return -1;
+}
+
+static EVP_PKEY *read_private(struct bytes pem)
+{
+    BIO *in = BIO_new_mem_buf(pem.data, (int)pem.len);
+    EVP_PKEY *key = in == NULL ? NULL : PEM_read_bio_PrivateKey(in, NULL, no_passphrase, NULL);
+    BIO_free(in);
+    return key;
+}
+
+static EVP_PKEY *read_public(struct bytes pem)
+{
+    BIO *in = BIO_new_mem_buf(pem.data, (int)pem.len);
+    if (in == NULL) return NULL;
+    X509 *certificate = PEM_read_bio_X509(in, NULL, no_passphrase, NULL);
+    (void)BIO_reset(in);
+    EVP_PKEY *key = certificate != NULL ? X509_get_pubkey(certificate)
+                                        : PEM_read_bio_PUBKEY(in, NULL, no_passphrase, NULL);
+    X509_free(certificate);
+    BIO_free(in);
+    return key;
+}
+
+static bool suits(const struct login__method *m, const EVP_PKEY *key)
+{
+    if (key == NULL || !EVP_PKEY_is_a(key, m->key_type)) return false;
+    if (m->family == LOGIN__ECDSA) return EVP_PKEY_get_bits(key) == m->curve_bits;
+    return m->family == LOGIN__EDDSA || (EVP_PKEY_get_bits(key) >= RSA_BITS_MIN &&
+                                         EVP_PKEY_get_size(key) <= LOGIN__SIGNATURE_BYTES_MAX);
+}
+
+static int load_pair(const struct login__method *m, const struct login_jwt_keys *keys,
+                     EVP_PKEY **out, struct errmsg *em)
+{
+    bool has_private = keys->private_key.len > 0;
+    bool has_public = keys->public_key.len > 0;
+    EVP_PKEY *private_key = has_private ? read_private(keys->private_key) : NULL;
+    EVP_PKEY *public_key = has_public ? read_public(keys->public_key) : NULL;
+    int rc = E_CONFIG;
+    if (has_private && !suits(m, private_key)) {
+        errmsg_set(em, "priv-key is not an unencrypted PEM private key for %s", m->name);
+    } else if (has_public && !suits(m, public_key)) {
+        errmsg_set(em, "pub-key is not a PEM public key or certificate for %s", m->name);
+    } else if (has_private && has_public && EVP_PKEY_eq(private_key, public_key) != 1) {
+        errmsg_set(em, "auth: public and private keys don't match");
+    } else {
+        *out = has_private ? private_key : public_key;
+        rc = EVP_PKEY_up_ref(*out) == 1 ? 0 : E_NOMEM;
+    }
+    EVP_PKEY_free(private_key);
+    EVP_PKEY_free(public_key);
+    return rc;
+}
+
+int login__key_load(const struct login__method *m, const struct login_jwt_keys *keys,
+                    struct login__key *out, struct errmsg *em)
+{
+    struct bytes secret = keys->private_key;
+    struct login__key k = {.method = m, .can_sign = secret.len > 0};
+    if (!k.can_sign && (m->family == LOGIN__HMAC || keys->public_key.len == 0)) {
+        errmsg_set(em, "auth: missing key data; name a file that is not empty with priv-key=");
+        return E_CONFIG;
+    }
+    int rc = 0;
+    if (m->family == LOGIN__HMAC) {
+        k.pkey = EVP_PKEY_new_raw_private_key(EVP_PKEY_HMAC, NULL, secret.data, secret.len);
+        if (k.pkey == NULL) rc = E_NOMEM;
+    } else {
+        rc = load_pair(m, keys, &k.pkey, em);
+    }
+    ERR_clear_error();
+    if (rc == 0) *out = k;
+    return rc;
+}
+
+/* ---- signatures ---- */
+
+/* A JWT holds an ECDSA signature as two numbers of this many bytes each; OpenSSL wants DER. */
+static int number_bytes(const struct login__key *k)
+{
+    return (k->method->curve_bits + 7) / 8;
+}
+
+static bool ecdsa_from_der(const struct login__key *k, struct login__signature *s)
+{
+    const uint8_t *at = s->data;
+    int n = number_bytes(k);
+    ECDSA_SIG *pair = d2i_ECDSA_SIG(NULL, &at, (long)s->len);
+    bool ok = pair != NULL && BN_bn2binpad(ECDSA_SIG_get0_r(pair), s->data, n) == n &&
+              BN_bn2binpad(ECDSA_SIG_get0_s(pair), s->data + n, n) == n;
+    s->len = 2 * (size_t)n;
+    ECDSA_SIG_free(pair);
+    return ok;
+}
+
+static bool ecdsa_to_der(const struct login__key *k, struct bytes raw, struct login__signature *out)
+{
+    int n = number_bytes(k);
+    if (raw.len != 2 * (size_t)n) return false;
+    ECDSA_SIG *pair = ECDSA_SIG_new();
+    BIGNUM *r = BN_bin2bn(raw.data, n, NULL);
+    BIGNUM *s = BN_bin2bn(raw.data + n, n, NULL);
+    int len = 0;
+    if (pair != NULL && ECDSA_SIG_set0(pair, r, s) == 1) {
+        uint8_t *at = out->data;
+        len = i2d_ECDSA_SIG(pair, &at);
+    } else {
+        BN_free(r);
+        BN_free(s);
+    }
+    ECDSA_SIG_free(pair);
+    out->len = len > 0 ? (size_t)len : 0;
+    return len > 0;
+}
+
+static bool set_padding(const struct login__key *k, EVP_PKEY_CTX *ctx, int salt_length)
+{
+    return k->method->family != LOGIN__PSS ||
+           (EVP_PKEY_CTX_set_rsa_padding(ctx, RSA_PKCS1_PSS_PADDING) == 1 &&
+            EVP_PKEY_CTX_set_rsa_pss_saltlen(ctx, salt_length) == 1);
+}
+
+bool login__sign(const struct login__key *k, struct bytes message, struct login__signature *out)
+{
+    EVP_MD_CTX *md = EVP_MD_CTX_new();
+    EVP_PKEY_CTX *ctx = NULL;
+    out->len = sizeof out->data;
+    bool ok = md != NULL &&
+              EVP_DigestSignInit_ex(md, &ctx, k->method->digest, NULL, NULL, k->pkey, NULL) == 1 &&
+              set_padding(k, ctx, RSA_PSS_SALTLEN_DIGEST) &&
+              EVP_DigestSign(md, out->data, &out->len, message.data, message.len) == 1;
+    EVP_MD_CTX_free(md);
+    if (ok && k->method->family == LOGIN__ECDSA) ok = ecdsa_from_der(k, out);
+    ERR_clear_error(); /* the queue belongs to the thread, and TLS reads it */
+    return ok;
+}
+
+bool login__verify(const struct login__key *k, struct bytes message, struct bytes signature)
+{
+    struct login__signature own;
+    if (k->method->family == LOGIN__HMAC) {
+        return login__sign(k, message, &own) && own.len == signature.len &&
+               sodium_memcmp(own.data, signature.data, own.len) == 0;
+    }
+    if (k->method->family == LOGIN__ECDSA) {
+        if (!ecdsa_to_der(k, signature, &own)) return false;
+        signature = bytes_of(own.data, own.len);
+    }
+    EVP_MD_CTX *md = EVP_MD_CTX_new();
+    EVP_PKEY_CTX *ctx = NULL;
+    bool ok = md != NULL &&
+              EVP_DigestVerifyInit_ex(md, &ctx, k->method->digest, NULL, NULL, k->pkey, NULL) ==
+                  1 &&
+              set_padding(k, ctx, RSA_PSS_SALTLEN_AUTO) &&
+              EVP_DigestVerify(md, signature.data, signature.len, message.data, message.len) == 1;
+    EVP_MD_CTX_free(md);
+    ERR_clear_error();
+    return ok;
+}

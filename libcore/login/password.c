@@ -1,0 +1,92 @@
+/* bcrypt and Argon2id behind one interface. */
+#include "login/password.h"
+
+#include <crypt.h>
+#include <errno.h>
+#include <sodium.h>
+
+#include "base/assert.h"
+#include "base/err.h"
+#include "base/text.h"
+
+/* "$2a$10$", 22 characters of salt, 31 of digest. */
+enum { BCRYPT_BYTES = 60, BCRYPT_SALT_BYTES = 16, BCRYPT_VARIANT_AT = 2 };
+
+/* OWASP's recommendation; it takes about as long as bcrypt at the default cost. */
+enum { ARGON2_PASSES = 2, ARGON2_KIB = 19 * 1024 };
+#define ARGON2_HEAD "$argon2id$v=19$m="
+
+_Static_assert(LOGIN_HASH_BYTES_MAX >= crypto_pwhash_STRBYTES, "an Argon2id hash fits");
+
+/* Reads at most 72 bytes of the password, as Go's bcrypt does when it compares. */
+static int bcrypt(struct bytes password, const char *setting, char out[LOGIN_HASH_BYTES_MAX])
+{
+    struct crypt_data state;
+    memset(&state, 0, sizeof state);
+    if (password.len > LOGIN_BCRYPT_PASSWORD_MAX) password.len = LOGIN_BCRYPT_PASSWORD_MAX;
+    if (password.len > 0) memcpy(state.input, password.data, password.len);
+    const char *hash = crypt_rn(state.input, setting, &state, sizeof state);
+    int rc = hash != NULL && strlen(hash) == BCRYPT_BYTES ? 0 : E_AUTH_FAILED;
+    if (rc == 0) memcpy(out, hash, BCRYPT_BYTES + 1);
+    sodium_memzero(&state, sizeof state);
+    return rc;
+}
+
+int login_hash(const struct login_hash_opts *opts, struct bytes password,
+               char out[LOGIN_HASH_BYTES_MAX])
+{
+    if (opts->argon2id) {
+        int rc = crypto_pwhash_str_alg(out, (const char *)password.data, password.len,
+                                       ARGON2_PASSES, (size_t)ARGON2_KIB * 1024,
+                                       crypto_pwhash_ALG_ARGON2ID13);
+        return rc == 0 ? 0 : E_NOMEM;
+    }
+    if (password.len > LOGIN_BCRYPT_PASSWORD_MAX) return E_LONG_PASSWORD;
+    char salt[BCRYPT_SALT_BYTES];
+    char setting[CRYPT_GENSALT_OUTPUT_SIZE];
+    randombytes_buf(salt, sizeof salt);
+    const char *made =
+        crypt_gensalt_rn("$2a$", opts->bcrypt_cost, salt, sizeof salt, setting, sizeof setting);
+    ASSERT(made != NULL);
+    return bcrypt(password, setting, out) == 0 ? 0 : E_NOMEM;
+}
+
+/* Go computes every variant ($2a$, $2b$, $2y$) in the same way. */
+static int verify_bcrypt(char *hash, struct bytes password)
+{
+    char computed[LOGIN_HASH_BYTES_MAX];
+    hash[BCRYPT_VARIANT_AT] = 'b';
+    int rc = bcrypt(password, hash, computed);
+    if (rc == 0 && sodium_memcmp(hash, computed, BCRYPT_BYTES) != 0) rc = E_AUTH_FAILED;
+    sodium_memzero(computed, sizeof computed);
+    return rc;
+}
+
+static int verify_argon2(const char *hash, struct bytes password)
+{
+    const char *memory = hash + strlen(ARGON2_HEAD);
+    uint64_t kib = 0;
+    if (text_parse_uint(bytes_of(memory, strcspn(memory, ",")), 10, &kib, NULL) < 0 ||
+        kib > LOGIN_ARGON2_KIB_MAX) {
+        return E_AUTH_FAILED;
+    }
+    errno = 0;
+    if (crypto_pwhash_str_verify(hash, (const char *)password.data, password.len) == 0) return 0;
+    return errno == ENOMEM ? E_NOMEM : E_AUTH_FAILED;
+}
+
+/* The prefixes are checked here because libxcrypt would also accept DES and MD5 hashes. */
+int login_verify(struct bytes hash, struct bytes password)
+{
+    char text[LOGIN_HASH_BYTES_MAX] = "";
+    if (hash.len == 0 || hash.len >= sizeof text) return E_AUTH_FAILED;
+    memcpy(text, hash.data, hash.len);
+    int rc = E_AUTH_FAILED;
+    if (hash.len == BCRYPT_BYTES && strncmp(text, "$2", 2) == 0) {
+        rc = verify_bcrypt(text, password);
+    } else if (strncmp(text, ARGON2_HEAD, strlen(ARGON2_HEAD)) == 0) {
+        rc = verify_argon2(text, password);
+    }
+    sodium_memzero(text, sizeof text);
+    return rc;
+}

@@ -1,0 +1,382 @@
+/* The Auth service. Every request becomes an entry, and apply decides whether its caller may make
+ * it. A password is hashed or verified first, on a thread of the login pool, and is never part of
+ * an entry. */
+#include "rpc/rpc_int.h"
+
+#include <inttypes.h>
+#include <sodium.h>
+
+#include "base/assert.h"
+#include "pb/describe.h"
+
+/* Fields of InternalRaftRequest. */
+enum {
+    RAFT_ENABLE = 1000,
+    RAFT_DISABLE = 1011,
+    RAFT_AUTHENTICATE = 1012,
+    RAFT_STATUS = 1013,
+    RAFT_USER_ADD = 1100,
+    RAFT_USER_DELETE = 1101,
+    RAFT_USER_GET = 1102,
+    RAFT_USER_CHANGE_PASSWORD = 1103,
+    RAFT_USER_GRANT_ROLE = 1104,
+    RAFT_USER_REVOKE_ROLE = 1105,
+    RAFT_USER_LIST = 1106,
+    RAFT_ROLE_LIST = 1107,
+    RAFT_ROLE_ADD = 1200,
+    RAFT_ROLE_DELETE = 1201,
+    RAFT_ROLE_GET = 1202,
+    RAFT_ROLE_GRANT_PERMISSION = 1203,
+    RAFT_ROLE_REVOKE_PERMISSION = 1204
+};
+
+/* Fields of the responses: each has at most one after its header, but for AuthStatusResponse. */
+enum { RESPONSE_BODY = 2, STATUS_REVISION = 3 };
+
+enum {
+    TOKEN_LETTERS = 16,
+    DESCRIPTION_BYTES_MAX = 512,
+    /* Of a request that waits for the pool, which bounds the memory of a full queue. */
+    QUEUED_BYTES_MAX = 64 * 1024
+};
+
+/* ---- responses ---- */
+
+static int put_names(const struct auth *a, bool users, struct buf *out)
+{
+    int rc = 0;
+    size_t count = users ? auth_user_count(a) : auth_role_count(a);
+    for (size_t i = 0; rc == 0 && i < count; i++) {
+        struct bytes name = users ? auth_user_at(a, i)->name : auth_role_at(a, i)->name;
+        rc = pb_put_bytes(out, RESPONSE_BODY, name);
+    }
+    return rc;
+}
+
+static int put_roles(const struct auth_user *u, struct buf *out)
+{
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < u->role_count; i++) {
+        rc = pb_put_bytes(out, RESPONSE_BODY, u->roles[i]);
+    }
+    return rc;
+}
+
+static int put_perms(const struct auth_role *r, struct buf *out)
+{
+    if (bytes_eq(r->name, AUTH_ROOT)) {
+        const struct auth_perm all = {.type = AUTH_READWRITE, .range_end = bytes_of("", 1)};
+        return auth_perm_put(&all, RESPONSE_BODY, out);
+    }
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < r->perm_count; i++) {
+        rc = auth_perm_put(&r->perms[i], RESPONSE_BODY, out);
+    }
+    return rc;
+}
+
+static int put_status(const struct auth *a, struct buf *out)
+{
+    int rc = auth_enabled(a) ? pb_put_uint(out, RESPONSE_BODY, 1) : 0;
+    return rc < 0 ? rc : pb_put_uint(out, STATUS_REVISION, auth_revision(a));
+}
+
+/* Returns the request in the call's entry, and its field number. */
+static struct pb_field proposed(const struct rpc_call *c)
+{
+    struct pb_reader r = pb_reader_of(rcbuf_bytes(c->timed.entry));
+    struct pb_field f = {.number = 0};
+    while (f.number < RAFT_ENABLE) {
+        int rc = pb_next(&r, &f);
+        ASSERT(rc == 1);
+    }
+    return f;
+}
+
+static void log_change(struct rpc_call *c, const struct pb_field *request)
+{
+    const ProtobufCFieldDescriptor *field = protobuf_c_message_descriptor_get_field(
+        &etcdserverpb__internal_raft_request__descriptor, request->number);
+    struct buf text;
+    buf_init(&text, c->t->alloc, INT32_MAX);
+    int rc = pb_describe(field->descriptor, request->data, DESCRIPTION_BYTES_MAX, &text);
+    if (rc == 0) rc = buf_put_u8(&text, 0);
+    rpc__log_change(c, rc == 0 ? (const char *)text.data : "");
+    buf_deinit(&text);
+}
+
+/* Returns the error of an applied request; without one, starts the response with its header. */
+static int begin_response(struct rpc_call *c)
+{
+    const struct apply_result *r = c->job.wait.result;
+    int rc = c->job.wait.rc < 0 ? c->job.wait.rc : r->error;
+    if (rc < 0) return rc;
+    const struct rpc_header header = rpc__header(c->t, r->revision);
+    buf_reset(&c->t->out);
+    return rpc__header_put(&header, &c->t->out);
+}
+
+static void end_response(struct rpc_call *c, int rc)
+{
+    if (rc < 0) {
+        rpc__fail(c, rc);
+    } else {
+        rpc__reply(c, buf_bytes(&c->t->out));
+    }
+}
+
+static int put_body(struct rpc_call *c, struct buf *out)
+{
+    const struct apply_result *r = c->job.wait.result;
+    const struct pb_field request = proposed(c);
+    switch (request.number) {
+    case RAFT_STATUS: return put_status(r->auth, out);
+    case RAFT_USER_GET: return put_roles(r->user, out);
+    case RAFT_ROLE_GET: return put_perms(r->role, out);
+    case RAFT_USER_LIST: return put_names(r->auth, true, out);
+    case RAFT_ROLE_LIST: return put_names(r->auth, false, out);
+    default: log_change(c, &request); return 0;
+    }
+}
+
+static void applied(struct rpc_call *c)
+{
+    int rc = begin_response(c);
+    end_response(c, rc < 0 ? rc : put_body(c, &c->t->out));
+}
+
+/* ---- requests without a password ---- */
+
+#define PLAIN(name, field)                                                                         \
+    void rpc__auth_##name(struct rpc_call *c, struct bytes msg)                                    \
+    {                                                                                              \
+        const void *q = rpc__unpack(c, &etcdserverpb__auth_##name##_request__descriptor, msg);     \
+        if (q != NULL) rpc__propose(c, RPC_ASK_PROPOSE, (field), q, applied);                      \
+    }
+
+PLAIN(enable, RAFT_ENABLE)
+PLAIN(disable, RAFT_DISABLE)
+PLAIN(status, RAFT_STATUS)
+PLAIN(user_get, RAFT_USER_GET)
+PLAIN(user_list, RAFT_USER_LIST)
+PLAIN(user_delete, RAFT_USER_DELETE)
+PLAIN(user_grant_role, RAFT_USER_GRANT_ROLE)
+PLAIN(user_revoke_role, RAFT_USER_REVOKE_ROLE)
+PLAIN(role_add, RAFT_ROLE_ADD)
+PLAIN(role_get, RAFT_ROLE_GET)
+PLAIN(role_list, RAFT_ROLE_LIST)
+PLAIN(role_delete, RAFT_ROLE_DELETE)
+PLAIN(role_grant_permission, RAFT_ROLE_GRANT_PERMISSION)
+PLAIN(role_revoke_permission, RAFT_ROLE_REVOKE_PERMISSION)
+
+/* ---- work for the login pool ---- */
+
+struct password_job {
+    struct login_job job; /* first */
+    struct rpc_call *c;
+    struct arena arena;
+    ProtobufCMessage *request;
+    char *password; /* in `request` */
+    size_t password_len;
+    struct auth *version;         /* of a login: holds `user` */
+    const struct auth_user *user; /* of a login: verify its hash; NULL: compute `hash` */
+    char hash[LOGIN_HASH_BYTES_MAX];
+    char token_prefix[TOKEN_LETTERS + 1];
+};
+
+void rpc__auth_drop(struct rpc_call *c)
+{
+    struct password_job *j = c->state;
+    if (j == NULL) return;
+    if (j->password_len > 0) sodium_memzero(j->password, j->password_len);
+    arena_deinit(&j->arena);
+    auth_unref(j->version);
+    sodium_memzero(j, sizeof *j);
+    alloc_free(c->t->alloc, j, sizeof *j);
+}
+
+/* Returns the unpacked request, which lives as long as the call; or ends the call and returns NULL.
+ * The password is field 2 of every such request. */
+static void *job_begin(struct rpc_call *c, const ProtobufCMessageDescriptor *d, struct bytes msg)
+{
+    if (msg.len > QUEUED_BYTES_MAX) {
+        rpc__fail(c, E_REQUEST_TOO_LARGE);
+        return NULL;
+    }
+    struct password_job *j = alloc_zero(c->t->alloc, sizeof *j);
+    if (j == NULL) {
+        rpc__fail(c, E_NOMEM);
+        return NULL;
+    }
+    j->c = c;
+    arena_init(&j->arena, c->t->alloc, SIZE_MAX / 2);
+    c->state = j;
+    ProtobufCMessage *request = rpc__unpack_in(c, d, msg, &j->arena);
+    if (request == NULL) return NULL;
+    j->request = request;
+    size_t offset = protobuf_c_message_descriptor_get_field(d, 2)->offset;
+    memcpy(&j->password, (char *)request + offset, sizeof j->password);
+    j->password_len = strlen(j->password);
+    return request;
+}
+
+static void job_run(struct login_job *job, int rc)
+{
+    struct password_job *j = (struct password_job *)job;
+    struct rpc_call *c = j->c;
+    struct bytes password = bytes_of(j->password, j->password_len);
+    if (rc == 0 && atomic_load(&c->job.unwanted)) rc = E_CANCELED;
+    if (rc == 0) {
+        rc = j->user != NULL ? login_verify(j->user->hash, password)
+                             : login_hash(&c->t->member->auth->hash, password, j->hash);
+    }
+    c->job.wait.rc = rc;
+    loop_post(c->job.wait.loop, &c->job.wait.task);
+}
+
+static void job_submit(struct rpc_call *c, void (*resume)(struct rpc_call *c))
+{
+    struct password_job *j = c->state;
+    char address[RPC_REMOTE_BYTES_MAX] = "";
+    rpc__address(c, address);
+    j->job.run = job_run;
+    rpc__wait(c, resume);
+    login_pool_put(c->t->member->auth->pool, bytes_str(address), &j->job);
+}
+
+/* ---- setting a password ---- */
+
+static void hashed(struct rpc_call *c)
+{
+    struct password_job *j = c->state;
+    char text[sodium_base64_ENCODED_LEN(LOGIN_HASH_BYTES_MAX, sodium_base64_VARIANT_ORIGINAL)];
+    if (c->job.wait.rc < 0) {
+        rpc__fail(c, c->job.wait.rc);
+        return;
+    }
+    (void)sodium_bin2base64(text, sizeof text, (const uint8_t *)j->hash, strlen(j->hash),
+                            sodium_base64_VARIANT_ORIGINAL);
+    if (j->password_len > 0) sodium_memzero(j->password, j->password_len);
+    bool is_add = j->request->descriptor == &etcdserverpb__auth_user_add_request__descriptor;
+    if (is_add) {
+        ((Etcdserverpb__AuthUserAddRequest *)j->request)->hashedpassword = text;
+    } else {
+        ((Etcdserverpb__AuthUserChangePasswordRequest *)j->request)->hashedpassword = text;
+    }
+    rpc__propose(c, RPC_ASK_PROPOSE, is_add ? RAFT_USER_ADD : RAFT_USER_CHANGE_PASSWORD, j->request,
+                 applied);
+}
+
+void rpc__auth_user_add(struct rpc_call *c, struct bytes msg)
+{
+    Etcdserverpb__AuthUserAddRequest *q =
+        job_begin(c, &etcdserverpb__auth_user_add_request__descriptor, msg);
+    if (q == NULL) return;
+    if (q->options == NULL || !q->options->no_password) {
+        job_submit(c, hashed);
+        return;
+    }
+    /* Upstream writes the unused password to the WAL. */
+    if (q->password[0] != '\0') q->password[0] = '\0';
+    rpc__propose(c, RPC_ASK_PROPOSE, RAFT_USER_ADD, &q->base, applied);
+}
+
+/* Without a password, the client's own hash is stored. */
+void rpc__auth_user_change_password(struct rpc_call *c, struct bytes msg)
+{
+    Etcdserverpb__AuthUserChangePasswordRequest *q =
+        job_begin(c, &etcdserverpb__auth_user_change_password_request__descriptor, msg);
+    if (q == NULL) return;
+    if (q->password[0] != '\0') {
+        job_submit(c, hashed);
+    } else {
+        rpc__propose(c, RPC_ASK_PROPOSE, RAFT_USER_CHANGE_PASSWORD, &q->base, applied);
+    }
+}
+
+/* ---- logging in ---- */
+
+static void verify(struct rpc_call *c);
+
+static int put_token(struct rpc_call *c, struct buf *token)
+{
+    const struct password_job *j = c->state;
+    const struct apply_result *r = c->job.wait.result;
+    const struct rpc_auth *a = c->t->member->auth;
+    if (a->token_kind == LOGIN_TOKEN_SIMPLE) {
+        return buf_printf(token, "%s.%" PRIu64, j->token_prefix, r->token_index);
+    }
+    if (a->token_kind == LOGIN_TOKEN_NONE) return E_AUTH_FAILED;
+    const struct login_claims claims = {
+        .revision = auth_revision(r->auth),
+        .expires_s = (rpc__wall_ns(c->t) / 1000 + a->jwt_ttl_ns / 1000) / 1000000};
+    return login_jwt_sign(a->jwt, j->user->name, &claims, token);
+}
+
+static void logged_in(struct rpc_call *c)
+{
+    const struct password_job *j = c->state;
+    int rc = begin_response(c);
+    if (rc == 0 &&
+        !bytes_eq(auth_user_find(c->job.wait.result->auth, j->user->name)->hash, j->user->hash)) {
+        /* The password changed after it was verified; nobody learns the token of that entry. */
+        apply_result_free(c->job.wait.result);
+        c->job.wait.result = NULL;
+        verify(c);
+        return;
+    }
+    struct buf token;
+    buf_init(&token, c->t->alloc, LOGIN_JWT_BYTES_MAX);
+    if (rc == 0) rc = put_token(c, &token);
+    if (rc == 0) rc = pb_put_bytes(&c->t->out, RESPONSE_BODY, buf_bytes(&token));
+    if (token.len > 0) sodium_memzero(token.data, token.len);
+    buf_deinit(&token);
+    if (rc == E_UNSUPPORTED) {
+        rpc__fail_text(c, GRPC_UNKNOWN, "auth: token signing attempted with verify-only key");
+    } else {
+        end_response(c, rc);
+    }
+}
+
+static void verified(struct rpc_call *c)
+{
+    static const char LETTERS[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
+    struct password_job *j = c->state;
+    if (c->job.wait.rc < 0) {
+        rpc__fail(c, c->job.wait.rc);
+        return;
+    }
+    for (size_t i = 0; c->t->member->auth->token_kind == LOGIN_TOKEN_SIMPLE && i < TOKEN_LETTERS;
+         i++) {
+        j->token_prefix[i] = LETTERS[randombytes_uniform(sizeof LETTERS - 1)];
+    }
+    Etcdserverpb__InternalAuthenticateRequest q = ETCDSERVERPB__INTERNAL_AUTHENTICATE_REQUEST__INIT;
+    q.name = ((Etcdserverpb__AuthenticateRequest *)j->request)->name;
+    q.simple_token = j->token_prefix;
+    rpc__propose(c, RPC_ASK_PROPOSE, RAFT_AUTHENTICATE, &q.base, logged_in);
+}
+
+static void verify(struct rpc_call *c)
+{
+    struct password_job *j = c->state;
+    int rc = c->job.wait.rc;
+    /* For the log of denials; the entry of a login names no caller. */
+    c->id.who.user = bytes_str(((Etcdserverpb__AuthenticateRequest *)j->request)->name);
+    (void)auth_live_refresh(c->t->member->auth->live, &j->version);
+    j->user = auth_user_find(j->version, c->id.who.user);
+    if (rc == 0 && !auth_enabled(j->version)) rc = E_AUTH_NOT_ENABLED;
+    if (rc == 0 && j->user == NULL) rc = E_AUTH_FAILED;
+    if (rc == 0 && j->user->no_password) rc = E_NO_PASSWORD_USER;
+    if (rc < 0) {
+        rpc__fail(c, rc);
+    } else {
+        job_submit(c, verified);
+    }
+}
+
+void rpc__auth_authenticate(struct rpc_call *c, struct bytes msg)
+{
+    const struct rpc_member *m = c->t->member;
+    if (job_begin(c, &etcdserverpb__authenticate_request__descriptor, msg) == NULL) return;
+    rpc__ask(c, RPC_ASK_READ, NULL, m->next_request_id(m->arg), verify);
+}

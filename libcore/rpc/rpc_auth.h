@@ -1,0 +1,31 @@
+/* What the server provides for authentication. One instance serves all io threads. */
+#ifndef RPC_RPC_AUTH_H
+#define RPC_RPC_AUTH_H
+
+#include <stdatomic.h>
+
+#include "auth/live.h"
+#include "login/jwt.h"
+#include "login/options.h"
+#include "login/password.h"
+#include "login/pool.h"
+
+/* Counts the log lines of one kind within the current second. All zero at first. */
+struct rpc_log_limit {
+    _Atomic int64_t second;
+    _Atomic uint64_t lines;
+    _Atomic uint64_t suppressed; /* since the last line that was written */
+};
+
+struct rpc_auth {
+    struct auth_live *live;
+    struct login_pool *pool;
+    struct login_hash_opts hash;
+    enum login_token_kind token_kind;
+    struct login_jwt *jwt; /* with LOGIN_TOKEN_JWT */
+    int64_t jwt_ttl_ns;
+    struct rpc_log_limit denials;
+    struct rpc_log_limit changes;
+};
+
+#endif

@@ -1,0 +1,200 @@
+/* The rules of rpc.def, the checks that handlers make, and the log of denials and changes. */
+#include "rpc/rpc_int.h"
+
+#include <stdio.h>
+
+#include "base/assert.h"
+
+enum {
+    DENIALS_PER_SECOND = 10,
+    CHANGES_PER_SECOND = 100,
+    LOGGED_NAME_BYTES_MAX = 128,
+    LEASES_PER_SLICE = 256
+};
+
+static bool enabled(const struct rpc_call *c)
+{
+    return c->t->auth.version != NULL && auth_enabled(c->t->auth.version);
+}
+
+/* ---- checks ---- */
+
+int rpc__permit_root(struct rpc_call *c)
+{
+    int rc = rpc__identify(c);
+    return rc < 0 || !enabled(c) ? rc : auth_check_root(c->t->auth.version, &c->id.who);
+}
+
+int rpc__permit_read(struct rpc_call *c, struct bytes key, struct bytes range_end)
+{
+    int rc = rpc__identify(c);
+    if (rc < 0 || !enabled(c)) return rc;
+    return auth_check_range(c->t->auth.version, &c->id.who, AUTH_READ, key, range_end);
+}
+
+int rpc__permit_read_txn(struct rpc_call *c, const Etcdserverpb__TxnRequest *txn)
+{
+    int rc = rpc__identify(c);
+    if (rc < 0 || !enabled(c)) return rc;
+    const struct apply_permit p = {.auth = c->t->auth.version, .who = &c->id.who};
+    return apply_permit_txn(&p, txn, c->t->alloc);
+}
+
+int rpc__restricted(struct rpc_call *c)
+{
+    int rc = rpc__identify(c);
+    if (rc < 0 || !enabled(c)) return rc;
+    rc = auth_check_root(c->t->auth.version, &c->id.who);
+    return rc == 0 || rc == E_USER_EMPTY ? rc : 1;
+}
+
+int rpc__permit_lease_keys(struct rpc_call *c, struct bytes keys)
+{
+    int rc = rpc__restricted(c);
+    if (rc <= 0) return rc;
+    struct pb_reader r = pb_reader_of(keys);
+    struct pb_field f;
+    for (rc = 0; rc == 0 && pb_next(&r, &f) == 1;) {
+        rc = auth_check_range(c->t->auth.version, &c->id.who, AUTH_READ, f.data, BYTES_EMPTY);
+    }
+    return rc;
+}
+
+/* ---- on the apply actor, while the call waits ---- */
+
+static struct apply_permit permit_of(const struct node_lease_question *q,
+                                     const struct node_lease_tables *tables)
+{
+    const struct rpc_call *c = q->arg;
+    return (struct apply_permit){tables->auth, &c->id.who, tables->leases};
+}
+
+int rpc__inspect_renewals(struct node_lease_question *q, const struct node_lease_tables *tables)
+{
+    const struct apply_permit p = permit_of(q, tables);
+    for (; q->done < q->count && q->done < LEASES_PER_SLICE; q->done++) {
+        int rc = apply_permit_lease(&p, q->renewals[q->done].id, AUTH_WRITE);
+        if (rc < 0) return q->done == 0 ? rc : 0;
+    }
+    return 0;
+}
+
+int rpc__inspect_all_leases(struct node_lease_question *q, const struct node_lease_tables *tables)
+{
+    const struct apply_permit p = permit_of(q, tables);
+    struct lease_info lease;
+    for (int i = 0; i < LEASES_PER_SLICE; i++) {
+        if (!lease_next(p.leases, &q->place.cursor, &lease)) return 0;
+        int rc = apply_permit_lease(&p, lease.id, AUTH_READ);
+        if (rc < 0) return rc;
+    }
+    return 1;
+}
+
+/* ---- the gate ---- */
+
+/* An invalid token is reported later by the other rules, after the request's own checks. */
+static bool enforce(struct rpc_call *c)
+{
+    int rc = 0;
+    switch (c->method->rule) {
+    case RPC_RULE_ROOT: rc = rpc__permit_root(c); break;
+    case RPC_RULE_USER: rc = rpc__restricted(c); break;
+    case RPC_RULE_KEYS:
+    case RPC_RULE_APPLY:
+    case RPC_RULE_ANYONE: break;
+    }
+    if (rc < 0) rpc__fail(c, rc);
+    return rc >= 0;
+}
+
+static void caught_up(struct rpc_call *c)
+{
+    c->id.version = 0;
+    if (c->job.wait.rc < 0) {
+        rpc__fail(c, c->job.wait.rc);
+    } else if (enforce(c)) {
+        rpc__call_unpark(c);
+    }
+}
+
+/* A genuine token's entry is committed, so this member has applied it after a read-index round.
+ * Upstream waits for the index itself, which for a made-up token never comes. */
+static void park(struct rpc_call *c, struct bytes msg)
+{
+    const struct rpc_member *m = c->t->member;
+    if (rpc__call_park(c, msg) < 0) {
+        rpc__fail(c, E_NOMEM);
+        return;
+    }
+    rpc__ask(c, RPC_ASK_READ, NULL, m->next_request_id(m->arg), caught_up);
+}
+
+bool rpc__gate(struct rpc_call *c, struct bytes msg)
+{
+    ASSERT(!c->id.gated);
+    c->id.gated = true;
+    if (rpc__identify(c) < 0 && c->id.token_pending) {
+        park(c, msg);
+        return false;
+    }
+    return enforce(c);
+}
+
+/* ---- the log ---- */
+
+/* Returns whether a line may be written now. Concurrent threads may let a few more through. */
+static bool within_limit(struct rpc_thread *t, struct rpc_log_limit *l, uint64_t per_second)
+{
+    int64_t second = rpc__now(t) / 1000000000;
+    if (atomic_load(&l->second) < second) {
+        atomic_store(&l->second, second);
+        atomic_store(&l->lines, 0);
+    }
+    if (atomic_fetch_add(&l->lines, 1) < per_second) return true;
+    atomic_fetch_add(&l->suppressed, 1);
+    return false;
+}
+
+static void log_call(struct rpc_call *c, enum log_level level, const char *message,
+                     struct log_field detail, struct rpc_log_limit *limit)
+{
+    char remote[RPC_REMOTE_BYTES_MAX] = "";
+    char user[LOGGED_NAME_BYTES_MAX] = "";
+    struct bytes name = c->id.who.user;
+    if (name.len > 0) memcpy(user, name.data, name.len < sizeof user ? name.len : sizeof user - 1);
+    rpc__address(c, remote);
+    LOG(c->t->member->log, level, message, LOGF_STR("method", c->method->name),
+        LOGF_STR("user-name", user), LOGF_STR("remote", remote), detail,
+        LOGF_UINT("suppressed", atomic_exchange(&limit->suppressed, 0)));
+}
+
+void rpc__log_denial(struct rpc_call *c, int rc)
+{
+    struct rpc_auth *a = c->t->member->auth;
+    bool denial = rc == E_PERMISSION_DENIED || rc == E_INVALID_AUTH_TOKEN || rc == E_AUTH_FAILED ||
+                  rc == E_NO_PASSWORD_USER || (rc == E_USER_EMPTY && c->id.who.user.len == 0);
+    if (!denial || !enabled(c) || !within_limit(c->t, &a->denials, DENIALS_PER_SECOND)) return;
+    log_call(c, LOG_WARN, "request denied", LOGF_STR("error", err_text(rc)), &a->denials);
+}
+
+void rpc__log_change(struct rpc_call *c, const char *request)
+{
+    struct rpc_auth *a = c->t->member->auth;
+    if (!within_limit(c->t, &a->changes, CHANGES_PER_SECOND)) return;
+    log_call(c, LOG_INFO, "auth settings changed", LOGF_STR("request", request), &a->changes);
+}
+
+/* The text of a Go gRPC error: clients compare it to decide whether to log in again. */
+const char *rpc__denial_reason(int rc, char out[RPC_REASON_BYTES_MAX])
+{
+    const char *code = "InvalidArgument";
+    if (rc == E_INVALID_AUTH_TOKEN) {
+        code = "Unauthenticated";
+    } else if (rc != E_AUTH_OLD_REVISION && rc != E_USER_EMPTY) {
+        code = "PermissionDenied";
+        rc = E_PERMISSION_DENIED;
+    }
+    (void)snprintf(out, RPC_REASON_BYTES_MAX, "rpc error: code = %s desc = %s", code, err_text(rc));
+    return out;
+}

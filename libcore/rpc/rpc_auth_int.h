@@ -1,0 +1,90 @@
+/* Inside rpc: who is calling, and what the caller may do.
+ *
+ * Every method has a rule in rpc.def. rpc__gate() enforces it before the handler runs, as far as
+ * the method alone decides. Rights on keys are checked by the handlers of reads, after they have
+ * pinned their view, and by apply for writes. */
+#ifndef RPC_RPC_AUTH_INT_H
+#define RPC_RPC_AUTH_INT_H
+
+#include "apply/permit.h"
+#include "node/node_lease.h"
+#include "rpc/rpc_auth.h"
+
+struct rpc_call;
+struct rpc_thread;
+
+/* What a method demands while authentication is enabled. */
+enum rpc_rule {
+    RPC_RULE_ROOT,   /* a user with the role root; first, so that it is the default */
+    RPC_RULE_USER,   /* any user; the handler or apply may demand more */
+    RPC_RULE_KEYS,   /* rights on the keys of the request: the handler checks, or apply */
+    RPC_RULE_APPLY,  /* apply decides, from the caller in the entry's header */
+    RPC_RULE_ANYONE, /* nothing; the token is not even read */
+};
+
+/* A call's part. */
+struct rpc_identity {
+    struct auth_caller who; /* zero for an anonymous caller */
+    struct buf name;        /* holds `who.user` */
+    uint64_t version;       /* the thread's `version_count` when this was resolved; 0: never */
+    int error;
+    bool gated;         /* the first message has passed the gate */
+    bool token_pending; /* the token is unknown, and its entry is not applied here yet */
+};
+
+/* A thread's part. */
+struct rpc_auth_thread {
+    struct auth *version; /* NULL while the member has no `auth` */
+    uint64_t version_count;
+    struct rpc_jwt_cache *jwts; /* NULL until the first JWT */
+};
+
+/* ---- rpc_auth_identity.c ---- */
+
+void rpc__auth_deinit(struct rpc_thread *t);
+
+/* Brings `c->id.who` and the thread's version up to date. A stream's token is verified again each
+ * time, since it may have expired. Errors: E_INVALID_AUTH_TOKEN, E_NOMEM. */
+int rpc__identify(struct rpc_call *c);
+
+/* Returns the wall clock in nanoseconds. */
+int64_t rpc__wall_ns(const struct rpc_thread *t);
+
+/* ---- rpc_auth_gate.c ---- */
+
+/* Enforces the method's rule on the first message of a call. On false the call has ended, or it
+ * waits and rpc__call_unpark() will handle the message. */
+bool rpc__gate(struct rpc_call *c, struct bytes msg);
+
+/* These identify the caller and check one thing. Errors: those of rpc__identify() and auth.h. */
+int rpc__permit_root(struct rpc_call *c);
+int rpc__permit_read(struct rpc_call *c, struct bytes key, struct bytes range_end);
+int rpc__permit_read_txn(struct rpc_call *c, const Etcdserverpb__TxnRequest *txn);
+
+/* Returns 1 if the caller is a user whose rights on keys must be checked, 0 if everything is
+ * permitted. Errors: E_USER_EMPTY, those of rpc__identify(). */
+int rpc__restricted(struct rpc_call *c);
+
+/* Checks the read right on each key in the encoded fields `keys` of a LeaseTimeToLiveResponse. */
+int rpc__permit_lease_keys(struct rpc_call *c, struct bytes keys);
+
+/* Inspectors for NODE_LEASE_INSPECT, whose `arg` is the call. The first sets `done` to the number
+ * of leading renewals that the caller may make, and fails if that is none. The second checks the
+ * read right on the keys of all leases. */
+int rpc__inspect_renewals(struct node_lease_question *q, const struct node_lease_tables *tables);
+int rpc__inspect_all_leases(struct node_lease_question *q, const struct node_lease_tables *tables);
+
+/* Logs a refusal if `rc` is one of authentication or authorization. */
+void rpc__log_denial(struct rpc_call *c, int rc);
+/* Logs a successful change of users or roles; `request` describes it. */
+void rpc__log_change(struct rpc_call *c, const char *request);
+
+/* Returns the cancel reason of a watch that is refused with `rc`, written to `out`. */
+enum { RPC_REASON_BYTES_MAX = 128 };
+const char *rpc__denial_reason(int rc, char out[RPC_REASON_BYTES_MAX]);
+
+/* ---- rpc_auth.c ---- */
+
+void rpc__auth_drop(struct rpc_call *c);
+
+#endif

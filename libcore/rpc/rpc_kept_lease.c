@@ -1,0 +1,74 @@
+/* Puts that keep their key's lease (ignore_lease).
+ *
+ * A damaged store can have a key whose lease does not exist. Upstream's process ends when it
+ * applies such a put to that key, so the keys are checked before the request is proposed. Only the
+ * apply actor may read the lease table: the request is parked meanwhile and then handled again. */
+#include "rpc/rpc_int.h"
+
+#include "pb/kv.h"
+
+static int check_key(struct mvcc_view *v, const struct lease_table *leases, struct bytes key)
+{
+    struct mvcc_row row;
+    struct bytes raw;
+    struct pb_kv kv = {.lease = LEASE_NONE};
+    if (lease_of_key(leases, key) != LEASE_NONE) return 0;
+    int rc = mvcc_view_get(v, key, &row);
+    if (rc == E_NOTFOUND) return 0;
+    if (rc == 0) rc = mvcc_view_kv(v, &row, &raw, NULL);
+    if (rc == 0) rc = pb_kv_decode(raw, &kv);
+    if (rc < 0) return rc;
+    return kv.lease == LEASE_NONE || lease_find(leases, kv.lease, NULL) ? 0 : E_LEASE_NOT_FOUND;
+}
+
+static int inspect(struct node_lease_question *q, const struct node_lease_tables *tables)
+{
+    struct pb_reader keys = pb_reader_of(buf_bytes(&q->list));
+    struct pb_field key;
+    struct mvcc_view v;
+    int rc = mvcc_view_open(tables->mvcc, 0, &v);
+    if (rc < 0) return rc;
+    while (rc == 0 && pb_next(&keys, &key) == 1) {
+        rc = check_key(&v, tables->leases, key.data);
+    }
+    mvcc_view_close(&v);
+    return rc;
+}
+
+static void inspected(struct rpc_call *c)
+{
+    if (c->job.wait.rc < 0) {
+        rpc__fail(c, c->job.wait.rc);
+    } else {
+        rpc__call_unpark(c);
+    }
+}
+
+bool rpc__kept_leases_exist(struct rpc_call *c, struct bytes keys, struct bytes msg)
+{
+    if (keys.len == 0 || c->kept_leases != NULL) return true;
+    struct node_lease_question *q = alloc_new(c->t->alloc, sizeof *q);
+    int rc = q == NULL ? E_NOMEM : 0;
+    if (rc == 0) {
+        *q = (struct node_lease_question){
+            .ask = NODE_LEASE_INSPECT, .inspect = inspect, .arg = &c->job.wait};
+        buf_init(&q->list, c->t->alloc, keys.len);
+        c->kept_leases = q;
+        rc = buf_put_bytes(&q->list, keys);
+    }
+    if (rc == 0) rc = rpc__call_park(c, msg);
+    if (rc < 0) {
+        rpc__fail(c, rc);
+        return false;
+    }
+    rpc__ask(c, RPC_ASK_LEASE, NULL, 0, inspected);
+    c->job.wait.lease = q;
+    return false;
+}
+
+void rpc__kept_leases_free(struct rpc_call *c)
+{
+    if (c->kept_leases == NULL) return;
+    buf_deinit(&c->kept_leases->list);
+    alloc_free(c->t->alloc, c->kept_leases, sizeof *c->kept_leases);
+}
