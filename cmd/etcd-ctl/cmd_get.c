@@ -456,8 +456,7 @@ const struct cli_command ctl_get_command = {
     .details = "Get a key or the range [key, range_end).\n\n"
                "Examples:\n"
                "  etcd-ctl get greeting\n"
-               "  etcd-ctl get /app/ --prefix --keys-only\n"
-               "  etcd-ctl get --lines --escape < keys.txt",
+               "  etcd-ctl get /app/ --prefix --keys-only",
     .group = CTL_GROUP_KV,
     .rows = cli_get_rows,
     .row_count = CLI_GET_ALL_ROWS,

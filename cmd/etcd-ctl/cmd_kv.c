@@ -150,14 +150,13 @@ static const struct cli_flag IMPORT_ROWS[] = {
 const struct cli_command ctl_put_command = {
     .name = "put",
     .usage = "[options] <key> <value> (<value> can also be given from stdin)",
-    .brief = "Set a key",
+    .brief = "Set a key to a value",
     .details = "Set a key to a value.\n\n"
                "Without <value>, the value is all of standard input, including a final newline.\n"
                "Write -- before a key or value that begins with a dash. The bulk flags read many\n"
                "keys from standard input, as import does.\n\n"
                "Examples:\n"
                "  etcd-ctl put greeting 'hello, world'\n"
-               "  etcd-ctl put /app/config < config.json\n"
                "  etcd-ctl get /app/ --prefix --escape | sed s/old/new/ | etcd-ctl put --escape",
     .group = CTL_GROUP_KV,
     .rows = cli_put_rows,
@@ -174,7 +173,6 @@ const struct cli_command ctl_del_command = {
         "Delete a key or the range [key, range_end), and print the number of keys deleted.\n\n"
         "The bulk flags read the keys from standard input and delete them in batches.\n\n"
         "Examples:\n"
-        "  etcd-ctl del greeting\n"
         "  etcd-ctl del /app/ --prefix\n"
         "  etcd-ctl del --lines < keys.txt",
     .group = CTL_GROUP_KV,
@@ -201,7 +199,7 @@ const struct cli_command ctl_compaction_command = {
 const struct cli_command ctl_import_command = {
     .name = "import",
     .usage = "[options]",
-    .brief = "Put keys and values from standard input",
+    .brief = "Write keys and values from standard input",
     .details = "Put keys and values from standard input in batches, and print their number.\n\n"
                "The input is JSON lines, as the export commands print them, or the output of\n"
                "get -w json. Of a repeated key the last value counts; the earlier ones may not\n"
@@ -209,7 +207,6 @@ const struct cli_command ctl_import_command = {
                "were written and the --skip that continues.\n\n"
                "Examples:\n"
                "  etcd-utl export backup.db | etcd-ctl import --no-leases\n"
-               "  etcd-ctl import < get-output.json\n"
                "  jq -c '.kvs[]' get-output.json | etcd-ctl import --base64",
     .group = CTL_GROUP_KV,
     .rows = IMPORT_ROWS,

@@ -292,17 +292,19 @@ static int ctl_snapshot_save(void *arg, struct cli_call *call, struct errmsg *em
 
 static const struct cli_flag SNAPSHOT_ROWS[] = {
     {"stall-timeout", CLI_DURATION, 0, offsetof(struct ctl_snapshot_values, stall_timeout_ns), NULL,
-     "give up when no data came for so long; 0 means never", NULL}};
+     "fail if no data arrives for this long; 0 means never", NULL}};
 
 static const struct cli_command SNAPSHOT_SUBS[] = {
     {.name = "save",
      .usage = "<filename>",
-     .brief = "Save the store of one member to a file",
+     .brief = "Save a snapshot of one member to a file",
      .details =
-         "Save the store of one member to a file, or with - to standard output.\n\n"
-         "The file is written as <filename>.part, its checksum compared, and it is synced before "
-         "it is renamed.\n"
-         "There is no time limit unless --command-timeout is given.",
+         "Save a snapshot of one member to a file, or to standard output if the name is -.\n\n"
+         "The snapshot is written to <filename>.part, verified, synced and then renamed. There is "
+         "no time limit unless --command-timeout is given.\n\n"
+         "Examples:\n"
+         "  etcd-ctl snapshot save backup.db\n"
+         "  etcd-ctl snapshot save - | gzip > backup.db.gz",
      .rows = SNAPSHOT_ROWS,
      .row_count = 1,
      .values_bytes = sizeof(struct ctl_snapshot_values),

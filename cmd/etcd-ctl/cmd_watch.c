@@ -387,15 +387,16 @@ static int ctl_watch(void *arg, struct cli_call *call, struct errmsg *em)
 const struct cli_command ctl_watch_command = {
     .name = "watch",
     .usage = "[options] [<key> [range_end]] [-- <command> [arguments]]",
-    .brief = "Print the events of keys as they happen",
+    .brief = "Watch keys for changes",
     .details =
-        "Print the events of keys as they happen, or run a command for each.\n\n"
-        "Key and range may also come from ETCDCTL_WATCH_KEY and ETCDCTL_WATCH_RANGE_END. The "
-        "command finds\n"
-        "ETCD_WATCH_REVISION, ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY and ETCD_WATCH_VALUE in its "
-        "environment,\n"
-        "the last three in quotes. With --interactive, lines of standard input are `watch ...` "
-        "or `progress`.",
+        "Print the changes to a key or range as they happen, or run a command for each.\n\n"
+        "The key and range end can also be set in ETCDCTL_WATCH_KEY and ETCDCTL_WATCH_RANGE_END. "
+        "The command gets ETCD_WATCH_REVISION, ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY and "
+        "ETCD_WATCH_VALUE in its environment, the last three quoted. With --interactive, each line "
+        "of standard input is `watch ...` or `progress`.\n\n"
+        "Examples:\n"
+        "  etcd-ctl watch /app/ --prefix\n"
+        "  etcd-ctl watch /app/config -- systemctl reload app",
     .group = CTL_GROUP_KV,
     .rows = ctl_watch_rows,
     .row_count = CTL_WATCH_ROWS,

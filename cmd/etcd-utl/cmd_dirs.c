@@ -23,31 +23,34 @@
 #define DIRS(field) offsetof(struct utl_dir_values, field)
 
 const struct cli_flag utl_defrag_rows[UTL_DEFRAG_ROWS] = {
-    {"data-dir", CLI_STRING, 0, DIRS(data_dir), NULL, "the data directory; needed", NULL},
-    {"dry-run", CLI_BOOL, 0, DIRS(dry_run), NULL, "check everything, write nothing", NULL}};
+    {"data-dir", CLI_STRING, 0, DIRS(data_dir), NULL, "data directory (required)", NULL},
+    {"dry-run", CLI_BOOL, 0, DIRS(dry_run), NULL, "run all checks but write nothing", NULL}};
 
 const struct cli_flag utl_migrate_rows[UTL_MIGRATE_ROWS] = {
-    {"data-dir", CLI_STRING, 0, DIRS(data_dir), NULL, "the data directory; needed", NULL},
+    {"data-dir", CLI_STRING, 0, DIRS(data_dir), NULL, "data directory (required)", NULL},
     {"wal-dir", CLI_STRING, 0, DIRS(wal_dir), NULL,
-     "where the log is, unless in member/wal of the data directory", NULL},
+     "WAL directory, if it is not member/wal in the data directory", NULL},
     {"target-version", CLI_STRING, 0, DIRS(target), NULL,
-     "storage version to go to, X.Y; needed unless --to-storage is given", NULL},
+     "storage version to migrate to, X.Y (required without --to-storage)", NULL},
     {"to-storage", CLI_STRING, 0, DIRS(storage), NULL,
-     "store to go to: bbolt, which upstream reads, or lmdb, which is ours", "bbolt lmdb"},
+     "store format to convert to: bbolt (upstream) or lmdb (etcd-server)", "bbolt lmdb"},
     {"force", CLI_BOOL, 0, DIRS(force), NULL,
-     "go on in spite of newer entries, or of passwords that upstream cannot check", NULL},
-    {"dry-run", CLI_BOOL, 0, DIRS(dry_run), NULL, "with --to-storage: check, write nothing", NULL}};
+     "continue despite newer WAL entries, or passwords that upstream cannot check", NULL},
+    {"dry-run", CLI_BOOL, 0, DIRS(dry_run), NULL,
+     "with --to-storage: run all checks but write nothing", NULL}};
 
 const struct cli_flag utl_compact_rows[UTL_COMPACT_ROWS] = {
-    {"rev", CLI_INT, 0, DIRS(revision), NULL, "revision up to which history goes; needed", NULL},
-    {"dry-run", CLI_BOOL, 0, DIRS(dry_run), NULL, "say how much would go, write nothing", NULL}};
+    {"rev", CLI_INT, 0, DIRS(revision), NULL, "revision to compact to (required)", NULL},
+    {"dry-run", CLI_BOOL, 0, DIRS(dry_run), NULL,
+     "report how much would be removed but write nothing", NULL}};
 
 const struct cli_flag utl_check_rows[UTL_CHECK_ROWS] = {
     {"wal-dir", CLI_STRING, 0, DIRS(wal_dir), NULL,
-     "where the log is, unless in member/wal of the data directory", NULL}};
+     "WAL directory, if it is not member/wal in the data directory", NULL}};
 
 const struct cli_flag utl_save_rows[UTL_SAVE_ROWS] = {
-    {"data-dir", CLI_STRING, 0, DIRS(data_dir), NULL, "the stopped data directory; needed", NULL},
+    {"data-dir", CLI_STRING, 0, DIRS(data_dir), NULL,
+     "data directory of a stopped member (required)", NULL},
     OFFLINE_SOURCE_ROWS(DIRS(source))};
 
 /* --data-dir: not empty, not too long, and no file. Returns an exit code. */

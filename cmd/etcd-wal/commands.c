@@ -14,98 +14,96 @@ const char *const wal_groups[WAL_GROUPS] = {"Commands"};
 #define GLOBAL(field) offsetof(struct wal_globals, field)
 
 const struct cli_flag wal_global_rows[WAL_GLOBAL_ROWS] = {
-    {"null", CLI_BOOL, '0', GLOBAL(null), NULL, "end lines with a zero byte instead of a newline",
-     NULL},
+    {"null", CLI_BOOL, '0', GLOBAL(null), NULL, "end lines with NUL instead of a newline", NULL},
     {"store", CLI_STRING, 0, GLOBAL(store), NULL,
-     "data directory or store that tells what is committed, when it is not beside the log", NULL},
+     "data directory or store that shows what is committed, if it is not next to the WAL", NULL},
     {"write-out", CLI_STRING, 'w', GLOBAL(write_out), "simple",
-     "output format: fields, json (one object a line), simple or table",
+     "output format: fields, json (one object per line), simple or table",
      "fields json simple table"}};
 
 #define DUMP(field) offsetof(struct wal_dump_values, field)
 
 static const struct cli_flag DUMP_ROWS[] = {
-    {"end-index", CLI_INT, 0, DUMP(end_index), NULL, "first index that is not shown", NULL},
+    {"end-index", CLI_INT, 0, DUMP(end_index), NULL, "index to stop at (exclusive)", NULL},
     {"entry-type", CLI_STRING, 0, DUMP(entry_type), OFFLINE_ENTRY_TYPES_DEFAULT,
-     "kinds of entries to show, separated by commas: ConfigChange, Normal, Request, "
-     "InternalRaftRequest, IRRRange, IRRPut, IRRDeleteRange, IRRTxn, IRRCompaction, IRRLeaseGrant, "
-     "IRRLeaseRevoke, IRRLeaseCheckpoint",
+     "comma-separated entry types to show: ConfigChange, Normal, Request, InternalRaftRequest, "
+     "IRRRange, IRRPut, IRRDeleteRange, IRRTxn, IRRCompaction, IRRLeaseGrant, IRRLeaseRevoke, "
+     "IRRLeaseCheckpoint",
      "ConfigChange Normal Request InternalRaftRequest IRRRange IRRPut IRRDeleteRange IRRTxn "
      "IRRCompaction IRRLeaseGrant IRRLeaseRevoke IRRLeaseCheckpoint"},
-    {"raw", CLI_BOOL, 0, DUMP(raw), NULL, "show all records as they lie in the files", NULL},
+    {"raw", CLI_BOOL, 0, DUMP(raw), NULL, "show all records in file order", NULL},
     {"start-index", CLI_INT, 0, DUMP(start_index), NULL,
-     "first index to show; without it the log is shown from the newest snapshot on", NULL},
+     "first index to show (default: after the newest snapshot)", NULL},
     {"start-snap", CLI_STRING, 0, DUMP(start_snap), NULL,
      "name of the .snap file to start from, instead of the newest", NULL},
     {"stream-decoder", CLI_STRING, 0, DUMP(decoder), NULL,
-     "program that is given the data of each shown entry, a line of hexadecimal digits, and "
-     "answers with a line STATUS|DATA",
+     "program that reads each entry's data as a line of hexadecimal digits and prints a line "
+     "STATUS|DATA",
      NULL},
-    {"wal-dir", CLI_STRING, 0, DUMP(wal_dir), NULL,
-     "folder of the segments, when it is not member/wal", NULL}};
+    {"wal-dir", CLI_STRING, 0, DUMP(wal_dir), NULL, "WAL directory, if it is not member/wal",
+     NULL}};
 
 #define REPAIR(field) offsetof(struct wal_repair_values, field)
 
 static const struct cli_flag REPAIR_ROWS[] = {
-    {"dry-run", CLI_BOOL, 0, REPAIR(dry_run), NULL, "only say what would be done", NULL},
+    {"dry-run", CLI_BOOL, 0, REPAIR(dry_run), NULL, "report what would be done but change nothing",
+     NULL},
     {"force", CLI_BOOL, 0, REPAIR(force), NULL,
-     "cut at the fault even when it is no torn end, or committed entries go", NULL}};
+     "truncate even if the damage is not a torn write, or committed entries are lost", NULL}};
 
 #define TAIL(field) offsetof(struct wal_tail_values, field)
 
 static const struct cli_flag TAIL_ROWS[] = {
-    {"follow", CLI_BOOL, 'f', TAIL(follow), NULL, "wait for what is written next", NULL},
-    {"lines", CLI_INT, 'n', TAIL(lines), "10", "how many records to begin with; -1 means all",
+    {"follow", CLI_BOOL, 'f', TAIL(follow), NULL, "wait for new records", NULL},
+    {"lines", CLI_INT, 'n', TAIL(lines), "10", "number of existing records to show; -1 means all",
      NULL},
     {"timeout", CLI_DURATION, 0, TAIL(timeout_ns), NULL,
-     "end after so long without a record; 0 means never", NULL}};
+     "exit after this long without a new record; 0 means never", NULL}};
 
 static const char DUMP_DETAILS[] =
-    "Show the entries of the log of a data directory.\n\n"
-    "The output is that of etcd-dump-logs 3.6: the newest .snap file, what the last hard state "
-    "says, and a line for each entry behind the snapshot. In format json each entry is an object "
-    "on "
-    "a line of its own. With --raw all records are shown, "
-    "from the first segment on.\n\n"
-    "    etcd-wal dump -w json --start-index=0 DIR | jq -r "
-    "'select(.kind==\"put\").request.put.key'";
+    "Show the WAL entries of a data directory.\n\n"
+    "The output is that of etcd-dump-logs 3.6: the newest .snap file, the last hard state, and one "
+    "line for each entry after the snapshot. The json format prints one object per entry.\n\n"
+    "Examples:\n"
+    "  etcd-wal dump --entry-type IRRPut /var/lib/etcd\n"
+    "  etcd-wal dump -w json --start-index 0 /var/lib/etcd | jq 'select(.kind == \"put\")'";
 
 static const char VERIFY_DETAILS[] =
-    "Check a log: crc chain, sequence of segments, heads, indexes, terms, commit indexes, snapshot "
-    "records.\n\n"
-    "Names file, offset and kind of the first fault. The store beside the log is asked which "
-    "entries it has "
-    "applied, unless a server holds it. Nothing is written, no lock is taken. The "
-    "exit "
-    "status is 0 for a clean log, 1 when only the end of the last segment is torn, as a power cut "
-    "leaves it, 3 when the log is corrupt, 2 when it cannot be read.\n\n"
-    "Kinds of faults: torn, lost (a damaged record hides committed entries), crc, short (a segment "
-    "that is not the last ends inside a record), zeros (such a segment ends in zeros), parse, "
-    "size, sequence (a segment is missing), head, metadata (segments of two members), hole "
-    "(entries "
-    "are missing), term, vote, commit, snapshot, start (what came before the first segment is "
-    "missing).";
+    "Verify a WAL: the CRC chain, the sequence of segments, their headers, indexes, terms, commit "
+    "indexes and snapshot records.\n\n"
+    "Reports the file, offset and kind of the first fault. Unless a server has the store open, "
+    "also checks that the WAL has every entry that the store has applied. Takes no lock and writes "
+    "nothing.\n\n"
+    "The exit status is 0 if the WAL is clean, 1 if it only ends in a torn write (as after a power "
+    "loss), 3 if it is corrupt and 2 if it cannot be read.\n\n"
+    "The kinds of fault are torn, lost (damage hides committed entries), crc, parse, size, short "
+    "(an earlier segment ends inside a record), zeros (an earlier segment ends in zeros), sequence "
+    "(a segment is missing), start (the first segments are missing), hole (entries are missing), "
+    "head, metadata (segments of different members), term, vote, commit and snapshot.\n\n"
+    "Examples:\n"
+    "  etcd-wal verify /var/lib/etcd";
 
-static const char STAT_DETAILS[] = "Show what the segments of a log hold: records of each type, "
-                                   "ranges of indexes and terms, sizes, "
-                                   "and what verify says of them. Exit status as that of verify.";
+static const char STAT_DETAILS[] =
+    "Show statistics for each WAL segment: record counts by type, index and term ranges, and "
+    "sizes. Also verifies the WAL, with the same exit status as verify.\n\n"
+    "Examples:\n"
+    "  etcd-wal stat -w table /var/lib/etcd";
 
 static const char REPAIR_DETAILS[] =
-    "Cut a torn record off the end of a log.\n\n"
-    "The last segment is kept as it was beside it, as NAME.broken (an older one becomes "
-    "NAME.broken.1, ...); everything is synced before and after the cut. A log that a server holds "
-    "is "
-    "refused at once. What is not a torn end is refused, too, and so are entries that the log "
-    "itself or the store shows to be committed: they are named, and dropped only with --force. A "
-    "fault in "
-    "another segment than the last cannot be repaired.\n\n"
-    "With --dry-run nothing is locked or written, and the exit status is that of verify.";
+    "Truncate a torn write at the end of a WAL. The server must be stopped.\n\n"
+    "The original segment is kept as NAME.broken (an older copy becomes NAME.broken.1, and so on). "
+    "Other damage, and truncation that would drop committed entries, need --force. Only the last "
+    "segment can be repaired.\n\n"
+    "With --dry-run, nothing is locked or written, and the exit status is that of verify.\n\n"
+    "Examples:\n"
+    "  etcd-wal repair --dry-run /var/lib/etcd";
 
 static const char TAIL_DETAILS[] =
-    "Show the last records of a log as JSON lines, also while a server writes it.\n\n"
-    "With --follow it waits for more and goes on across segments. No lock is taken. Records that "
-    "are "
-    "shown need not be synced yet, so a power cut may take them back.";
+    "Show the last records of a WAL as JSON lines. The server may be running.\n\n"
+    "With --follow, wait for new records, across segments. A record that is shown may not be "
+    "synced yet, so a power loss can still remove it.\n\n"
+    "Examples:\n"
+    "  etcd-wal tail -f /var/lib/etcd | jq 'select(.kind == \"put\")'";
 
 static int version(void *arg, struct cli_call *call, struct errmsg *em)
 {
@@ -118,7 +116,7 @@ static int version(void *arg, struct cli_call *call, struct errmsg *em)
 static const struct cli_command COMMANDS[] = {
     {.name = "dump",
      .usage = "[options] <data-dir>",
-     .brief = "Show the entries of a log",
+     .brief = "Show the entries of a WAL",
      .details = DUMP_DETAILS,
      .rows = DUMP_ROWS,
      .row_count = sizeof DUMP_ROWS / sizeof *DUMP_ROWS,
@@ -126,17 +124,17 @@ static const struct cli_command COMMANDS[] = {
      .run = wal_dump},
     {.name = "verify",
      .usage = "<data-dir>",
-     .brief = "Check a log and name its first fault",
+     .brief = "Verify a WAL and report the first fault",
      .details = VERIFY_DETAILS,
      .run = wal_verify_command},
     {.name = "stat",
      .usage = "<data-dir>",
-     .brief = "Show what the segments of a log hold",
+     .brief = "Show statistics for each WAL segment",
      .details = STAT_DETAILS,
      .run = wal_stat_command},
     {.name = "repair",
      .usage = "[options] <data-dir>",
-     .brief = "Cut a torn record off the end of a log",
+     .brief = "Truncate a torn write at the end of a WAL",
      .details = REPAIR_DETAILS,
      .rows = REPAIR_ROWS,
      .row_count = sizeof REPAIR_ROWS / sizeof *REPAIR_ROWS,
@@ -144,7 +142,7 @@ static const struct cli_command COMMANDS[] = {
      .run = wal_repair_command},
     {.name = "tail",
      .usage = "[options] <data-dir>",
-     .brief = "Show the last records of a log, and what comes",
+     .brief = "Show or follow the last records of a WAL",
      .details = TAIL_DETAILS,
      .rows = TAIL_ROWS,
      .row_count = sizeof TAIL_ROWS / sizeof *TAIL_ROWS,
@@ -152,11 +150,14 @@ static const struct cli_command COMMANDS[] = {
      .run = wal_tail},
     {.name = "completion",
      .usage = "[bash|zsh|fish|powershell]",
-     .brief = "Print the script that completes commands in a shell",
+     .brief = "Print a shell completion script",
+     .details = "Print a shell completion script.\n\n"
+                "Examples:\n"
+                "  source <(etcd-wal completion bash)",
      .choices = "bash zsh fish powershell",
      .run = cli_run_completion},
-    {.name = "help", .usage = "[command]", .brief = "Help about any command", .run = cli_run_help},
-    {.name = "options", .brief = "Show the flags that every command takes", .run = cli_run_options},
+    {.name = "help", .usage = "[command]", .brief = "Show help for a command", .run = cli_run_help},
+    {.name = "options", .brief = "Show the global flags", .run = cli_run_options},
     {.name = "version", .brief = "Print the version", .run = version},
     {.name = "__complete", .brief = "", .hidden = true, .raw = true, .run = cli_run_complete},
     {.name = "__completeNoDesc",
@@ -169,8 +170,8 @@ static const struct cli_command COMMANDS[] = {
 
 const struct cli_command wal_root = {
     .name = "",
-    .brief = "the write-ahead log of an etcd member, offline",
-    .details = "Shows, checks, repairs and follows the write-ahead log of an etcd member.",
+    .brief = "inspect and repair etcd's write-ahead log",
+    .details = "Show, verify, repair and follow the write-ahead log (WAL) of an etcd member.",
     .subs = COMMANDS,
     .sub_count = sizeof COMMANDS / sizeof *COMMANDS};
 

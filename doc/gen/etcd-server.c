@@ -101,7 +101,7 @@ static void man_flag(const struct config_flag *f)
     if (f->kind != CONFIG_BOOL) printf(" _%s_", kind_name(f->kind));
     fputs("\n\t", stdout);
     put_marked(f->help, "_*\\#`", "\\");
-    if (f->default_only) fputs(" Takes its default only, so far.", stdout);
+    if (f->default_only) fputs(" Not implemented: only the default is accepted.", stdout);
     fputs("++\nDefault: ", stdout);
     if (f->default_text[0] == '\0') fputs("empty", stdout);
     put_marked(f->default_text, "_*\\#`", "\\");

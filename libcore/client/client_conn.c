@@ -74,7 +74,7 @@ static void on_received(void *arg, struct bytes data)
     if (!was_ready && !e->address.tls && data.len >= 5 && memcmp(data.data, "HTTP/", 5) == 0) {
         report_tls_failure(e, "the server responded with HTTP/1, not gRPC; if it uses TLS, use "
                               "https:// and --cacert");
-        endpoint_lost(e, "the server broke the protocol");
+        endpoint_lost(e, "protocol error from the server");
         return;
     }
     if (grpc_client_conn_feed(e->conn, data.data, data.len, client__now(e->c)) < 0) {
@@ -167,7 +167,8 @@ static void begin_connect(struct endpoint *e)
         .opened = on_opened, .received = on_received, .drained = on_drained, .closed = on_closed};
     const struct net_dial_opts opts = {.address = &e->address, .tls = e->c->tls};
     /* A client that runs for long picks up renewed files; bad ones leave the old in force. */
-    if (e->dialled && e->address.tls && e->c->tls_has_files) (void)tls_context_load(e->c->tls, NULL);
+    if (e->dialled && e->address.tls && e->c->tls_has_files)
+        (void)tls_context_load(e->c->tls, NULL);
     e->dialled = true;
     e->state = ENDPOINT_CONNECTING;
     if (net_dial(e->c->net, &opts, &handler, e, &e->socket) < 0) pause_endpoint(e);

@@ -284,7 +284,7 @@ static int check_learners(const struct config *c, struct errmsg *em)
 static int check_io_threads(const struct config *c, struct errmsg *em)
 {
     if (c->io_threads <= IO_THREADS_FLAG_MAX) return 0;
-    errmsg_set(em, "--io-threads=%" PRIu64 " is too large; the most is %d", c->io_threads,
+    errmsg_set(em, "--io-threads=%" PRIu64 " is too large; the maximum is %d", c->io_threads,
                IO_THREADS_FLAG_MAX);
     return E_CONFIG;
 }
@@ -396,10 +396,10 @@ static int check_advertised(const struct config *c, struct errmsg *em)
 static int check_all(const struct config *c, struct errmsg *em)
 {
     static int (*const CHECKS[])(const struct config *c, struct errmsg *em) = {
-        check_phases,        check_all_urls,   check_cors,         check_fallback,
-        config__check_log,   check_times,        check_advertised,
-        config__check_gates, check_compaction, config__check_tls,  check_discovery,
-        check_default_only,  check_io_threads, check_memory_limit, check_learners};
+        check_phases,      check_all_urls,     check_cors,       check_fallback,
+        config__check_log, check_times,        check_advertised, config__check_gates,
+        check_compaction,  config__check_tls,  check_discovery,  check_default_only,
+        check_io_threads,  check_memory_limit, check_learners};
     int rc = 0;
     for (size_t i = 0; i < sizeof CHECKS / sizeof *CHECKS && rc == 0; i++)
         rc = CHECKS[i](c, em);

@@ -19,7 +19,7 @@ static int put_flag(struct buf *out, const struct config_flag *f)
                     : buf_printf(out, "  --%s %s\n", f->name, f->default_text);
     if (rc < 0) return rc;
     return buf_printf(out, "    %s%s\n", f->help,
-                      f->default_only ? " Takes its default only, so far." : "");
+                      f->default_only ? " Not implemented: only the default is accepted." : "");
 }
 
 const char *config_usage_brief(void)
@@ -33,16 +33,19 @@ const char *config_usage_brief(void)
            "    List the flags.\n\n"
            "  etcd-server --config-file FILE\n"
            "    Start with only the settings in FILE.\n\n"
-           "Every flag can also be set in the environment: --data-dir is ETCD_DATA_DIR.\n\n"
-           "Examples:\n"
-           "  etcd-server --data-dir /var/lib/etcd --auto-compaction-retention 1h\n"
-           "  etcd-server --listen-client-urls http://0.0.0.0:2379 --advertise-client-urls "
-           "http://10.0.0.1:2379\n";
+           "Every flag can also be set in the environment: --log-level is ETCD_LOG_LEVEL.\n";
 }
+
+static const char EXAMPLES[] =
+    "\nExamples:\n"
+    "  etcd-server --data-dir /var/lib/etcd --auto-compaction-retention 1h\n"
+    "  etcd-server --listen-client-urls http://0.0.0.0:2379 \\\n"
+    "      --advertise-client-urls http://10.0.0.1:2379\n";
 
 int config_usage(struct buf *out)
 {
     int rc = buf_put_str(out, config_usage_brief());
+    if (rc == 0) rc = buf_put_str(out, EXAMPLES);
     const char *section = "";
     for (int i = 0; i < CONFIG_COUNT && rc == 0; i++) {
         const struct config_flag *f = &config_flags()[i];

@@ -70,7 +70,7 @@ int offline_restore_check_targets(const struct offline_opts *o,
         if (!wal_dir_is_free(o, &t[i])) {
             errmsg_set(em, "wal-dir \"%s\" exists%s", wal,
                        is_half_done(o, t[i].data_dir)
-                           ? "; if a restore that was cut short has left it, delete it"
+                           ? "; if an interrupted restore left it, delete it"
                            : "");
             return E_EXIST;
         }
@@ -300,7 +300,7 @@ static int scan(struct offline_db *db, int64_t *latest, struct errmsg *em)
         .row = note_latest, .arg = latest, .other_rows = &other, .tables = 1U << TABLE_KEY};
     int rc = offline_db_scan(db, &s, em);
     if (rc == 0 && other > 0) {
-        errmsg_set(em, "%s holds tables that are none of etcd's", offline_db_info(db)->path);
+        errmsg_set(em, "%s contains unknown buckets", offline_db_info(db)->path);
         return E_UNSUPPORTED;
     }
     if (rc < 0 && em->text[0] == '\0') errmsg_set(em, "%s", err_text(rc));
@@ -310,7 +310,7 @@ static int scan(struct offline_db *db, int64_t *latest, struct errmsg *em)
 static int bump_fits(const struct offline_restore *r, int64_t latest, struct errmsg *em)
 {
     if (r->bump_revision <= (uint64_t)(INT64_MAX - latest)) return 0;
-    errmsg_set(em, "--bump-revision %llu leads beyond the last possible revision",
+    errmsg_set(em, "--bump-revision %llu would exceed the largest possible revision",
                (unsigned long long)r->bump_revision);
     return E_INVAL;
 }

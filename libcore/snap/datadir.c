@@ -31,8 +31,8 @@ static int look_at_names(const struct datadir *d, const struct snap_opts *o,
         const char *name = names->v[i];
         if (strcmp(name, "proxy") == 0) {
             errmsg_set(em,
-                       "%s is the data of a proxy, which no version since 3.6 runs; move it away, "
-                       "or use another --data-dir",
+                       "%s contains v2 proxy data, which etcd 3.6 and later do not support; move "
+                       "it away, or use another --data-dir",
                        d->root);
             return E_UNSUPPORTED;
         }
@@ -77,7 +77,7 @@ int datadir_touch(const struct snap_opts *o, const char *dir, struct errmsg *em)
         d->close(d->arg, f);
         rc = d->unlink(d->arg, path.text);
     }
-    return rc < 0 ? wal_fs_fail(em, rc, "write to data folder", dir) : 0;
+    return rc < 0 ? wal_fs_fail(em, rc, "write to data directory", dir) : 0;
 }
 
 /* Half-received stores and interrupted defragmentations: nobody will finish them. */

@@ -268,7 +268,7 @@ END
 @test "completion and manual come from the table" {
     bash -n <(wal completion bash)
     run wal __complete rep
-    assert_output --partial $'repair\tCut a torn record'
+    assert_output --partial $'repair\tTruncate a torn write'
     command -v scdoc >/dev/null || skip "scdoc is not installed"
     run bash -c "'$BIN/etcd-wal' __manual | scdoc"
     assert_success
