@@ -1,0 +1,81 @@
+"""Checks that the help of every command fits a screen and has one or two examples."""
+import re
+import subprocess
+
+from harness import BIN, expect
+
+LINES_MAX, COLUMNS_MAX = 40, 100
+WITHOUT_EXAMPLE = ("help", "options", "version")  # their usage line says it all
+
+
+def output(*words):
+    return subprocess.run([f"{BIN}/{words[0]}", *words[1:]], capture_output=True, text=True,
+                          check=True).stdout
+
+
+def flags(text):
+    return set(re.findall(r"(?<![\w-])--[a-z][a-z0-9-]*", text))
+
+
+def subcommands(text):
+    if "[command]\n" not in text:
+        return []
+    listing = text.split("Usage:\n")[1].split("\nFlags:")[0].split("\n\n", 1)[1]
+    return re.findall(r"^  ([a-z][a-z-]*) ", listing, re.M)
+
+
+def problems(words, text, global_flags):
+    """What is wrong with `text`, the help of the command `words`."""
+    lines = text.splitlines()
+    if len(lines) > LINES_MAX:
+        yield f"has more than {LINES_MAX} lines"
+    if any(len(line) > COLUMNS_MAX for line in lines):
+        yield f"is wider than {COLUMNS_MAX} columns"
+    if subcommands(text) or words[-1] in WITHOUT_EXAMPLE:
+        return
+    reference, _, rest = text.partition("\nExamples:\n")
+    name = re.escape(" ".join(words[1:]))
+    examples = re.findall(rf"\betcd-?[a-z]+ (?:--\S+ )*{name}\b([^|\n]*)", rest)
+    if not 1 <= len(examples) <= 2:
+        yield 'needs one or two examples: end its .details with "\\n\\nExamples:\\n  ..."'
+    for example in examples:
+        for flag in sorted(flags(example.split(" -- ")[0]) - flags(reference) - global_flags):
+            yield f"has an example with the unknown flag {flag}"
+
+
+def help_is_short_and_has_examples(_folder, program):
+    global_flags, pending, found, count = flags(output(program, "options")), [[program]], [], 0
+    while pending:
+        words = pending.pop()
+        text = output(*words, "--help")
+        if words[-1] != "help":
+            pending += [[*words, name] for name in subcommands(text)]
+        found += [f"{' '.join(words)} {problem}" for problem in problems(words, text, global_flags)]
+        count += 1
+    expect(count > 5, True, "commands were found")
+    expect(found, [])
+
+
+def server_help_starts_with_examples(_folder):
+    """The server lists over a hundred flags, so only its introduction fits a screen."""
+    text = output("etcd-server", "--help")
+    screen = "\n".join(text.splitlines()[:LINES_MAX])
+    used = flags(screen.split("\nExamples:\n")[1].split("\n\n")[0])
+    expect(len(used) > 0, True, "the examples use flags")
+    expect(used - set(re.findall(r"^  (--\S+)", text, re.M)), set(), "unknown flags in examples")
+
+
+def bad_help_is_noticed(_folder):
+    good = "Get.\n\nFlags:\n  --rev int\n\nExamples:\n  etcd-ctl get a --rev 1\n"
+    expect(list(problems(["etcd-ctl", "get"], good, set())), [])
+    for bad in (good + "\n" * LINES_MAX, "x" * COLUMNS_MAX + good, good.split("Examples")[0],
+                good.replace("--rev 1", "--revision 1")):
+        expect(len(list(problems(["etcd-ctl", "get"], bad, set()))), 1, bad)
+
+
+def add(tap):
+    for program in ("etcd-ctl", "etcd-utl", "etcd-wal", "etcd-snap"):
+        tap.case(f"{program}: help fits a screen and has examples", help_is_short_and_has_examples,
+                 program)
+    tap.case("etcd-server: help starts with examples", server_help_starts_with_examples)
+    tap.case("long help, a missing example or an unknown flag is noticed", bad_help_is_noticed)
