@@ -3,7 +3,7 @@
 
 #include "base/err.h"
 #include "base/text.h"
-#include "config/urls.h"
+#include "base/url.h"
 #include "offline/restore.h"
 #include "os/heap.h"
 #include "snap/datadir.h"
@@ -167,7 +167,7 @@ static int restore(struct utl *u, const struct utl_restore_values *v, const char
     struct config_cluster cluster;
     struct offline_restore_target targets[MEMBERS_MAX];
     size_t count = 1;
-    int rc = config_urls_clean(&u->arena, v->peer_urls.items, v->peer_urls.count, em);
+    int rc = url_list_clean(&u->arena, v->peer_urls.items, v->peer_urls.count, em);
     if (rc == 0) {
         rc = config_cluster_parse(cli_text(v->initial_cluster), cli_text(v->token), &u->arena,
                                   &cluster, em);

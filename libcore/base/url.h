@@ -6,6 +6,7 @@
 
 #include <stdbool.h>
 
+#include "base/arena.h"
 #include "base/bytes.h"
 #include "base/errmsg.h"
 
@@ -26,5 +27,13 @@ int url_parse(struct url *out, struct bytes text, struct errmsg *em);
 
 /* The file name of a unix URL: "unix://a:1" is "a:1", "unix:///x/y" is "/x/y". */
 struct bytes url_unix_path(const struct url *u);
+
+/* Returns a zero-terminated copy in `arena` without surrounding blanks and with a lower-case
+ * scheme. Its data is NULL without memory. */
+struct bytes url_clean(struct arena *arena, struct bytes url);
+
+/* Cleans, validates and sorts `urls` in place; the new texts live in `arena`.
+ * Errors: E_CONFIG, with upstream's message; E_NOMEM. */
+int url_list_clean(struct arena *arena, struct bytes *urls, size_t count, struct errmsg *em);
 
 #endif

@@ -5,8 +5,8 @@
 
 #include "base/err.h"
 #include "base/text.h"
+#include "base/url.h"
 #include "config/config.h"
-#include "config/urls.h"
 
 static int by_text(const void *a, const void *b)
 {
@@ -38,7 +38,7 @@ static void drop_duplicates(struct config_list *list)
 static int clean_urls(struct config *c, struct config_list *list)
 {
     for (size_t i = 0; i < list->count; i++) {
-        list->items[i] = (const char *)config_url_clean(&c->arena, bytes_str(list->items[i])).data;
+        list->items[i] = (const char *)url_clean(&c->arena, bytes_str(list->items[i])).data;
         if (list->items[i] == NULL) return E_NOMEM;
     }
     drop_duplicates(list);

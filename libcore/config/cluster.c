@@ -5,7 +5,7 @@
 
 #include "base/err.h"
 #include "base/text.h"
-#include "config/urls.h"
+#include "base/url.h"
 #include "membership/membership.h"
 #include "raft/raft_types.h"
 
@@ -55,7 +55,7 @@ static int take_pair(struct arena *a, struct config_cluster *c, const char *all,
     size_t skip = equal == NULL ? pair.len : name_len + 1;
     struct bytes name = text_trim(bytes_of(pair.data, name_len));
     struct bytes url = bytes_of(pair.data + skip, pair.len - skip);
-    int rc = config_urls_clean(a, &url, 1, em);
+    int rc = url_list_clean(a, &url, 1, em);
     if (rc < 0) return rc;
     if (taken(c, url)) {
         errmsg_set(em, "initial cluster %s has duplicate url %.*s", all, (int)url.len,

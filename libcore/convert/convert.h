@@ -119,7 +119,6 @@ struct convert_peek {
     char cluster_version[32];
     uint64_t consistent_index;
     bool auth_enabled;
-    size_t voter_count; /* members that vote */
 };
 int convert_peek(const struct convert_opts *o, const char *path, struct convert_peek *out,
                  struct errmsg *em);

@@ -5,7 +5,6 @@
 #include "base/err.h"
 #include "bbolt/bbolt.h"
 #include "convert/convert_int.h"
-#include "membership/membership.h"
 #include "wal/wal_fs.h"
 
 static int open_bbolt(const struct convert_opts *o, struct convert_source *s, struct errmsg *em)
@@ -84,16 +83,6 @@ static int peek_auth(const struct convert_source *s, struct backend_read *r, boo
     return rc == E_NOTFOUND ? 0 : rc;
 }
 
-static int peek_members(const struct convert_opts *o, const struct convert_source *s,
-                        struct backend_read *r, size_t *out, struct errmsg *em)
-{
-    struct membership *m = NULL;
-    int rc = membership_load(o->alloc, &s->face, r, &m, em);
-    if (rc == 0) *out = membership_voter_count(m);
-    membership_unref(m);
-    return rc;
-}
-
 int convert_peek(const struct convert_opts *o, const char *path, struct convert_peek *out,
                  struct errmsg *em)
 {
@@ -108,7 +97,6 @@ int convert_peek(const struct convert_opts *o, const char *path, struct convert_
     if (rc == 0) rc = peek_text(&s, r, TABLE_CLUSTER, "clusterVersion", p.cluster_version);
     if (rc == 0) rc = peek_index(&s, r, &p.consistent_index);
     if (rc == 0) rc = peek_auth(&s, r, &p.auth_enabled);
-    if (rc == 0) rc = peek_members(o, &s, r, &p.voter_count, &why);
     if (r != NULL) s.face.read_end(r);
     convert__source_close(&s);
     if (rc < 0 && why.text[0] != '\0') {

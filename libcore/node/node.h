@@ -31,6 +31,7 @@
 #include "base/log.h"
 #include "base/rcbuf.h"
 #include "membership/membership.h"
+#include "pb/kv.h"
 #include "raft/raft.h"
 
 /* --- request ids (disk-format.md 7) ---------------------------------------------------------------- */
@@ -139,6 +140,10 @@ struct node_status {
     _Atomic bool stopped;
     _Atomic bool handed_over; /* node_raft_hand_over() has ended, with or without success */
 };
+
+/* Gives the entry that raises `alarm`, with `request_id`; NULL without memory. Any thread. */
+struct rcbuf *node_alarm_entry(const struct alloc *alloc, struct pb_alarm alarm,
+                               uint64_t request_id);
 
 /* --- start ------------------------------------------------------------------------------------------ */
 

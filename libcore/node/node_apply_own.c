@@ -13,6 +13,19 @@
 typedef Etcdserverpb__InternalRaftRequest request_msg;
 typedef Etcdserverpb__RequestHeader header_msg;
 
+static struct rcbuf *entry_of(const struct alloc *alloc, request_msg *req, header_msg *header)
+{
+    ASSERT(header->id != 0);
+    req->header = header;
+    struct buf data;
+    buf_init(&data, alloc, MAX_REQUEST_BYTES_DEFAULT);
+    struct rcbuf *entry = NULL;
+    if (pb_pack(&req->base, &data) == 0) entry = rcbuf_copy(alloc, buf_bytes(&data));
+    buf_deinit(&data);
+    req->header = NULL;
+    return entry;
+}
+
 static uint64_t propose(struct node_apply *n, request_msg *req, uint64_t id, raft_term term)
 {
     ASSERT(n->opts.ids != NULL);
@@ -26,13 +39,7 @@ static uint64_t propose(struct node_apply *n, request_msg *req, uint64_t id, raf
         header.username = root;
         header.auth_revision = auth_revision(auth);
     }
-    req->header = &header;
-    struct buf data;
-    buf_init(&data, n->alloc, MAX_REQUEST_BYTES_DEFAULT);
-    struct rcbuf *entry = NULL;
-    if (pb_pack(&req->base, &data) == 0) entry = rcbuf_copy(n->alloc, buf_bytes(&data));
-    buf_deinit(&data);
-    req->header = NULL;
+    struct rcbuf *entry = entry_of(n->alloc, req, &header);
     if (entry == NULL) return 0;
     node__apply_note(n, (struct node_to_raft){.kind = NODE_PROPOSE, .data = entry, .term = term});
     return header.id;
@@ -112,16 +119,32 @@ static void publish_step(struct node_apply *n)
 
 /* --- alarms -------------------------------------------------------------------------------------- */
 
+struct rcbuf *node_alarm_entry(const struct alloc *alloc, struct pb_alarm alarm,
+                               uint64_t request_id)
+{
+    ASSERT(alarm.type != ALARM_NONE);
+    Etcdserverpb__AlarmRequest raise = ETCDSERVERPB__ALARM_REQUEST__INIT;
+    raise.action = ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE;
+    raise.memberid = alarm.member_id;
+    raise.alarm = (Etcdserverpb__AlarmType)alarm.type;
+    request_msg req = ETCDSERVERPB__INTERNAL_RAFT_REQUEST__INIT;
+    header_msg header;
+    etcdserverpb__request_header__init(&header);
+    header.id = request_id;
+    req.alarm = &raise;
+    return entry_of(alloc, &req, &header);
+}
+
 uint64_t node__raise_nospace(struct node_apply *n)
 {
-    ASSERT(n->opts.apply.member_id != 0);
-    Etcdserverpb__AlarmRequest alarm = ETCDSERVERPB__ALARM_REQUEST__INIT;
-    alarm.action = ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE;
-    alarm.memberid = n->opts.apply.member_id;
-    alarm.alarm = ETCDSERVERPB__ALARM_TYPE__NOSPACE;
-    request_msg req = ETCDSERVERPB__INTERNAL_RAFT_REQUEST__INIT;
-    req.alarm = &alarm;
-    return node__propose(n, &req);
+    const struct pb_alarm alarm = {.member_id = n->opts.apply.member_id, .type = ALARM_NOSPACE};
+    ASSERT(alarm.member_id != 0);
+    if (node__apply_reserve(n, 1) < 0) return 0;
+    uint64_t id = node_ids_next(n->opts.ids);
+    struct rcbuf *entry = node_alarm_entry(n->alloc, alarm, id);
+    if (entry == NULL) return 0;
+    node__apply_note(n, (struct node_to_raft){.kind = NODE_PROPOSE, .data = entry});
+    return id;
 }
 
 static void nospace_step(struct node_apply *n)

@@ -184,6 +184,44 @@ void cond_broadcast(struct cond *c)
     ASSERT(rc == 0);
 }
 
+void latch_init(struct latch *l)
+{
+    mutex_init(&l->mutex);
+    cond_init(&l->opened);
+    l->open = false;
+}
+
+void latch_deinit(struct latch *l)
+{
+    cond_deinit(&l->opened);
+    mutex_deinit(&l->mutex);
+}
+
+void latch_open(struct latch *l)
+{
+    mutex_lock(&l->mutex);
+    l->open = true;
+    cond_broadcast(&l->opened);
+    mutex_unlock(&l->mutex);
+}
+
+void latch_wait(struct latch *l)
+{
+    mutex_lock(&l->mutex);
+    while (!l->open)
+        cond_wait(&l->opened, &l->mutex);
+    mutex_unlock(&l->mutex);
+}
+
+bool latch_wait_for(struct latch *l, uint64_t timeout_ns)
+{
+    mutex_lock(&l->mutex);
+    if (!l->open) (void)cond_wait_for(&l->opened, &l->mutex, timeout_ns);
+    bool open = l->open;
+    mutex_unlock(&l->mutex);
+    return open;
+}
+
 /* --- queue ------------------------------------------------------------------------------------ */
 
 void thread_queue_init(struct thread_queue *q)

@@ -55,6 +55,20 @@ bool cond_wait_for(struct cond *c, struct mutex *m, uint64_t timeout_ns);
 void cond_signal(struct cond *c);
 void cond_broadcast(struct cond *c);
 
+/* A signal that is given once. The waiter may free it as soon as latch_wait() has returned. */
+struct latch {
+    struct mutex mutex;
+    struct cond opened;
+    bool open;
+};
+
+void latch_init(struct latch *l);
+void latch_deinit(struct latch *l);
+void latch_open(struct latch *l);
+void latch_wait(struct latch *l);
+/* Returns false if the latch is still closed after at most `timeout_ns`. */
+bool latch_wait_for(struct latch *l, uint64_t timeout_ns);
+
 /* --- queue ------------------------------------------------------------------------------------ */
 
 struct thread_queue {

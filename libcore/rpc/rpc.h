@@ -40,10 +40,13 @@ struct rpc_input {
 enum rpc_ask {
     RPC_ASK_PROPOSE,        /* `entry` through raft */
     RPC_ASK_PROPOSE_REVOKE, /* likewise, with the greater backlog of lease revocations */
-    RPC_ASK_READ,           /* a linearizable read may be served */
-    RPC_ASK_COMMIT,         /* all that was applied before is durable in the store */
-    RPC_ASK_LEASE,          /* `lease`, of the apply half; its arg is this wait */
-    RPC_ASK_DEFRAGMENT      /* the store is copied into a new file */
+    RPC_ASK_CONF_CHANGE,    /* likewise; `entry` is a ConfChange */
+    RPC_ASK_PROMOTE, /* likewise for learner `member`; no result if the leader had to be asked */
+    RPC_ASK_MOVE_LEADER, /* leadership goes to `member` */
+    RPC_ASK_READ,        /* a linearizable read may be served */
+    RPC_ASK_COMMIT,      /* all that was applied before is durable in the store */
+    RPC_ASK_LEASE,       /* `lease`, of the apply half; its arg is this wait */
+    RPC_ASK_DEFRAGMENT   /* the store is copied into a new file */
 };
 
 /* A request that waits for the member. The member sets the answer, then posts `task` to `loop`. */
@@ -54,6 +57,8 @@ struct rpc_wait {
     struct apply_result *result; /* of a proposal that was applied; the requester's */
 
     enum rpc_ask ask;
+    uint64_t member;                   /* whom a change of the cluster concerns */
+    struct bytes token;                /* of a promotion, for the leader; borrowed */
     struct node_lease_question *lease; /* the member's while it waits */
     struct rcbuf *entry; /* an InternalRaftRequest; its reference is the member's once submitted */
     struct node_waiter waiter; /* its request_id is that of the entry's header */
@@ -135,6 +140,8 @@ struct rpc_member {
     uint64_t snapshot_window_ms; /* in which a client must take some of its snapshot; 0: 30 s */
     const _Atomic int *shed;     /* enum rpc_shed; NULL: nothing, ever */
     _Atomic uint64_t *sheds;     /* counts what is refused; where `shed` is */
+    const _Atomic bool *learner; /* NULL: never */
+    bool strict_reconfig;        /* --strict-reconfig-check */
     uint32_t request_bytes_max;  /* --max-request-bytes */
     uint32_t txn_ops_max;        /* --max-txn-ops */
     const char *const *cors;     /* --cors; "*" allows all origins */
@@ -153,6 +160,8 @@ struct rpc_member {
     /* One reference of the present versions. */
     struct membership *(*members)(void *arg);
     struct alarms *(*alarms)(void *arg);
+    /* As in struct node_reach. */
+    int64_t (*connected_ns)(void *arg, uint64_t id);
     void (*work)(void *arg, struct rpc_job *job);
     /* Appends the JSON of /debug/vars. Errors: as buf_put(). */
     int (*vars)(void *arg, struct buf *out);
@@ -282,11 +291,14 @@ void rpc_thread_on_common_name(struct rpc_thread *t, struct bytes (*get)(struct 
 const struct grpc_handler *rpc_thread_grpc(struct rpc_thread *t);
 struct grpc_pool *rpc_thread_pool(struct rpc_thread *t);
 
+/* Writes the body of /version into `out` and returns it. Any thread. */
+enum { RPC_VERSION_JSON_BYTES = 256 };
+struct bytes rpc_version_json(const struct rpc_member *m, char out[RPC_VERSION_JSON_BYTES]);
+
 /* What a listener serves over HTTP. */
 enum rpc_http_kind {
     RPC_HTTP_CLIENT,  /* everything plain, with CORS and the host check */
     RPC_HTTP_METRICS, /* metrics and health only */
-    RPC_HTTP_PEER,    /* what other members ask: /version, /members */
     RPC_HTTP_KINDS
 };
 

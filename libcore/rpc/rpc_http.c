@@ -1,4 +1,4 @@
-/* The plain HTTP endpoints: /version, /health, /livez, /readyz, /metrics, and /members for peers.
+/* The plain HTTP endpoints: /version, /health, /livez, /readyz, /metrics.
  *
  * A check that needs the cluster's word (a linearizable read) waits like any other request; while it does, the request is
  * in the thread's list, where an aborted connection takes itself out. */
@@ -12,8 +12,6 @@
 #include "base/assert.h"
 #include "base/text.h"
 #include "base/url.h"
-#include "membership/member.h"
-#include "membership/membership.h"
 #include "rpc/rpc_http.h"
 
 enum { BODY_BYTES_MAX = 16 * 1024 * 1024, TARGET_BYTES_MAX = 4096, NS_PER_S = 1000000000 };
@@ -446,24 +444,13 @@ static void serve_page(struct answer *a, enum page page, const struct http1_requ
     }
 }
 
-/* --- /version, /metrics, /members -------------------------------------------------------------------- */
+/* --- /version, /metrics ------------------------------------------------------------------------------ */
 
 static void serve_version(struct answer *a)
 {
-    const struct rpc_member *m = a->face->t->member;
-    char body[256];
-    struct rpc_status s;
-    m->status(m->arg, &s);
-    struct membership *members = m->members(m->arg);
-    struct bytes cluster = membership_version(members);
-    if (cluster.len == 0) cluster = bytes_str("not_decided");
-    snprintf(body, sizeof body,
-             "{\"etcdserver\":\"%s\",\"etcdcluster\":\"%.*s\",\"storage\":\"%s\"}",
-             RPC_SERVER_VERSION, (int)cluster.len, (const char *)cluster.data,
-             s.storage_version[0] != '\0' ? s.storage_version : "unknown");
-    membership_unref(members);
+    char body[RPC_VERSION_JSON_BYTES];
     add_field(a, "Content-Type", "application/json");
-    send(a, 200, bytes_str(body));
+    send(a, 200, rpc_version_json(a->face->t->member, body));
 }
 
 static void send_buffer(struct answer *a, const char *type, struct buf *body, int rc)
@@ -542,26 +529,6 @@ static void serve_vars(struct answer *a)
     buf_deinit(&body);
 }
 
-static void serve_members(struct answer *a)
-{
-    struct rpc_thread *t = a->face->t;
-    struct buf body;
-    char id[MEMBER_ID_TEXT_BYTES];
-    buf_init(&body, t->alloc, BODY_BYTES_MAX);
-    struct membership *members = t->member->members(t->member->arg);
-    int rc = buf_put_u8(&body, '[');
-    for (size_t i = 0; i < membership_count(members) && rc == 0; i++) {
-        if (i > 0) rc = buf_put_u8(&body, ',');
-        if (rc == 0) rc = member_put_json(membership_at(members, i), &body);
-    }
-    if (rc == 0) rc = buf_put_str(&body, "]\n");
-    membership_unref(members);
-    (void)member_id_text(t->member->cluster_id, id);
-    add_field(a, "X-Etcd-Cluster-Id", id);
-    send_buffer(a, "application/json", &body, rc);
-    buf_deinit(&body);
-}
-
 /* --- routing --------------------------------------------------------------------------------------- */
 
 static bool is_get(const struct http1_request *req)
@@ -578,7 +545,6 @@ static void refuse_method(struct answer *a)
 enum target {
     TARGET_NONE,
     TARGET_VERSION,
-    TARGET_MEMBERS,
     TARGET_METRICS,
     TARGET_VARS,
     TARGET_HEALTH,
@@ -589,10 +555,8 @@ enum target {
 /* What a path means on a listener of this kind. */
 static enum target find_target(enum rpc_http_kind kind, struct bytes path)
 {
-    bool peer = kind == RPC_HTTP_PEER;
     if (bytes_eq(path, bytes_str("/version")))
         return kind != RPC_HTTP_METRICS ? TARGET_VERSION : TARGET_NONE;
-    if (peer) return bytes_eq(path, bytes_str("/members")) ? TARGET_MEMBERS : TARGET_NONE;
     if (bytes_eq(path, bytes_str("/metrics"))) return TARGET_METRICS;
     if (bytes_eq(path, bytes_str("/health"))) return TARGET_HEALTH;
     if (bytes_eq(path, bytes_str("/debug/vars")))
@@ -660,7 +624,6 @@ static void route(struct answer *a, const struct http1_request *req)
     switch (target) {
     case TARGET_NONE: serve_none(a, req); break;
     case TARGET_VERSION: serve_version(a); break;
-    case TARGET_MEMBERS: serve_members(a); break;
     case TARGET_METRICS: serve_metrics(a, req); break;
     case TARGET_VARS: serve_vars(a); break;
     case TARGET_HEALTH: serve_page(a, PAGE_HEALTH, req); break;

@@ -108,6 +108,11 @@ struct rpc_thread {
     bool locals_posted;
 };
 
+static inline bool rpc__is_learner(const struct rpc_thread *t)
+{
+    return t->member->learner != NULL && atomic_load(t->member->learner);
+}
+
 /* The method behind a path, or NULL; `*service_known` tells whether its service has any. */
 const struct rpc_method *rpc__find(struct bytes service, struct bytes name, bool *service_known);
 
@@ -277,6 +282,7 @@ void rpc__watch_drain(struct rpc_thread *t);
 void rpc__range_drop(struct rpc_call *c);
 void rpc__range_stream_drop(struct rpc_call *c);
 void rpc__hash_drop(struct rpc_call *c);
+void rpc__downgrade_drop(struct rpc_call *c);
 void rpc__snapshot_drop(struct rpc_call *c);
 void rpc__txn_drop(struct rpc_call *c);
 void rpc__keepalive_drop(struct rpc_call *c);

@@ -1,5 +1,5 @@
 /* What a member says of itself and its cluster: member list, status, hashes. */
-#include "rpc/rpc_int.h"
+#include "rpc/rpc_cluster.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -47,33 +47,39 @@ static Etcdserverpb__Member *member_message(struct arena *a, const struct member
     return out->name == NULL || out->peerurls == NULL || out->clienturls == NULL ? NULL : out;
 }
 
-static void answer_members(struct rpc_call *c)
+void rpc__reply_members(struct rpc_call *c, const struct membership *members, uint64_t added)
+{
+    struct arena *a = &c->t->scratch;
+    Etcdserverpb__ResponseHeader header;
+    Etcdserverpb__MemberAddResponse add = ETCDSERVERPB__MEMBER_ADD_RESPONSE__INIT;
+    Etcdserverpb__MemberListResponse out = ETCDSERVERPB__MEMBER_LIST_RESPONSE__INIT;
+    rpc__header_fill(c->t, 0, &header);
+    add.header = out.header = &header;
+    add.n_members = out.n_members = membership_count(members);
+    add.members = out.members = arena_new(a, (out.n_members + 1) * sizeof *out.members);
+    int rc = out.members == NULL ? E_NOMEM : 0;
+    for (size_t i = 0; i < out.n_members && rc == 0; i++) {
+        out.members[i] = member_message(a, membership_at(members, i));
+        if (out.members[i] == NULL) rc = E_NOMEM;
+        if (membership_at(members, i)->id == added) add.member = out.members[i];
+    }
+    if (rc < 0) {
+        rpc__fail(c, rc);
+    } else {
+        rpc__reply_pb(c, added != 0 ? &add.base : &out.base);
+    }
+}
+
+void rpc__answer_members(struct rpc_call *c)
 {
     const struct rpc_member *m = c->t->member;
-    struct arena *a = &c->t->scratch;
     if (c->job.wait.rc < 0) {
         rpc__fail(c, c->job.wait.rc);
         return;
     }
     struct membership *members = m->members(m->arg);
-    Etcdserverpb__ResponseHeader header;
-    Etcdserverpb__MemberListResponse out;
-    etcdserverpb__member_list_response__init(&out);
-    rpc__header_fill(c->t, 0, &header);
-    out.header = &header;
-    out.n_members = membership_count(members);
-    out.members = arena_new(a, (out.n_members + 1) * sizeof *out.members);
-    int rc = out.members == NULL ? E_NOMEM : 0;
-    for (size_t i = 0; i < out.n_members && rc == 0; i++) {
-        out.members[i] = member_message(a, membership_at(members, i));
-        if (out.members[i] == NULL) rc = E_NOMEM;
-    }
+    rpc__reply_members(c, members, 0);
     membership_unref(members);
-    if (rc < 0) {
-        rpc__fail(c, rc);
-    } else {
-        rpc__reply_pb(c, &out.base);
-    }
 }
 
 void rpc__member_list(struct rpc_call *c, struct bytes msg)
@@ -83,13 +89,28 @@ void rpc__member_list(struct rpc_call *c, struct bytes msg)
         rpc__unpack(c, &etcdserverpb__member_list_request__descriptor, msg);
     if (q == NULL) return;
     if (!q->linearizable || m->reads_alone(m->arg)) {
-        answer_members(c);
+        rpc__answer_members(c);
         return;
     }
-    rpc__ask(c, RPC_ASK_READ, NULL, m->next_request_id(m->arg), answer_members);
+    rpc__ask(c, RPC_ASK_READ, NULL, m->next_request_id(m->arg), rpc__answer_members);
 }
 
 /* --- status ----------------------------------------------------------------------------------------- */
+
+struct bytes rpc_version_json(const struct rpc_member *m, char out[RPC_VERSION_JSON_BYTES])
+{
+    struct rpc_status s;
+    m->status(m->arg, &s);
+    struct membership *members = m->members(m->arg);
+    struct bytes cluster = membership_version(members);
+    if (cluster.len == 0) cluster = bytes_str("not_decided");
+    snprintf(out, RPC_VERSION_JSON_BYTES,
+             "{\"etcdserver\":\"%s\",\"etcdcluster\":\"%.*s\",\"storage\":\"%s\"}",
+             RPC_SERVER_VERSION, (int)cluster.len, (const char *)cluster.data,
+             s.storage_version[0] != '\0' ? s.storage_version : "unknown");
+    membership_unref(members);
+    return bytes_str(out);
+}
 
 const char *rpc__alarm_name(int32_t type)
 {

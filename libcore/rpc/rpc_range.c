@@ -72,6 +72,7 @@ struct rpc_range *rpc__range_new(struct rpc_call *c, struct bytes msg, bool stre
     Etcdserverpb__RangeRequest *q = rpc__unpack(c, &etcdserverpb__range_request__descriptor, msg);
     if (q == NULL) return NULL;
     int rc = stream ? apply_check_range_stream(q) : apply_check_range(q);
+    if (!q->serializable && rpc__is_learner(c->t)) rc = E_NOT_SUPPORTED_FOR_LEARNER;
     if (rc == 0 && sheds_range(c->t, q)) rc = E_MEMORY_LIMIT;
     to_opts(q, &opts);
     struct rpc_range *r = rc == 0 ? range_of(c->t, &opts) : NULL;

@@ -319,6 +319,9 @@ static int admit(const struct rpc_thread *t, const struct rpc_method *method,
                  const struct rpc_metadata *metadata)
 {
     FAILPOINT("afterIsMemberExist"); /* upstream looks here whether the member is a learner */
+    bool for_learners = method->handle == rpc__kv_range || method->handle == rpc__status ||
+                        method->handle == rpc__snapshot;
+    if (!for_learners && rpc__is_learner(t)) return E_NOT_SUPPORTED_FOR_LEARNER;
     if (sheds_method(t, method)) return E_MEMORY_LIMIT;
     if (!pb_utf8_valid(metadata->api_version)) return E_INVALID_CLIENT_API_VERSION;
     if (metadata->wants_leader) {

@@ -212,30 +212,6 @@ static int open_store(struct server *s, struct start *st, struct errmsg *em)
     return rc < 0 ? rc : open_new_store(s, st, em);
 }
 
-/* Versions that this server can open: 3.5 (no storage version), 3.6, 3.7; and no newer cluster. */
-static int check_versions(const struct server *s, const struct start *st, struct errmsg *em)
-{
-    const char *v = st->store.storage_version;
-    (void)s;
-    if (v[0] != '\0' && strncmp(v, "3.5.", 4) != 0 && strncmp(v, "3.6.", 4) != 0 &&
-        strncmp(v, "3.7.", 4) != 0) {
-        errmsg_set(em, "version \"%s\" is not supported", v);
-        return E_UNSUPPORTED;
-    }
-    struct bytes cluster = membership_version(st->store.members);
-    unsigned major = 0;
-    unsigned minor = 0;
-    char text[32];
-    snprintf(text, sizeof text, "%.*s", (int)cluster.len, (const char *)cluster.data);
-    if (sscanf(text, "%u.%u", &major, &minor) == 2 && (major > 3 || (major == 3 && minor > 7))) {
-        errmsg_set(em,
-                   "invalid downgrade: the cluster has version %s and this server has version 3.7",
-                   text);
-        return E_UNSUPPORTED;
-    }
-    return 0;
-}
-
 static int check_index(const struct server *s, const struct start *st, struct errmsg *em)
 {
     if (st->rebuild) return 0;
@@ -252,9 +228,9 @@ static int look(struct server *s, struct start *st, struct errmsg *em)
     if (rc == 0) rc = wal_exists(&s->wal.opts, s->dir.wal, &st->wal_exists, em);
     if (rc < 0) return rc;
     if (st->wal_exists) return 0;
-    if (strcmp(s->config->initial_cluster_state, "existing") == 0) {
-        errmsg_set(em, "--initial-cluster-state=existing: this server cannot join a cluster yet");
-        return E_UNSUPPORTED;
+    if (s->peers.joined != NULL) {
+        st->first = (struct first_cluster){.own_id = s->member_id, .cluster_id = s->cluster_id};
+        return 0;
     }
     return server__first_cluster(s->config, &st->arena, &st->first, em);
 }
@@ -263,7 +239,7 @@ static int open_files(struct server *s, struct start *st, struct errmsg *em)
 {
     server__undo_note(s, &st->undo);
     int rc = open_store(s, st, em);
-    if (rc == 0) rc = check_versions(s, st, em);
+    if (rc == 0) rc = server__check_versions(&st->store, em);
     if (rc == 0 && st->wal_exists) rc = check_index(s, st, em);
     if (rc == 0) rc = st->wal_exists ? open_log(s, st, em) : create_log(s, st, em);
     return rc;

@@ -93,8 +93,7 @@ static int raft_new_half(struct server *s, struct start *st, struct errmsg *em)
 {
     bool bare = log_is_bare(st);
     if (st->wal_exists && !bare) return restart_raft(s, st, em);
-    bool joins = strcmp(s->config->initial_cluster_state, "existing") == 0;
-    int rc = bare && !joins ? check_same_member(s, st, em) : 0;
+    int rc = bare && !server__joins(s->config) ? check_same_member(s, st, em) : 0;
     return rc < 0 ? rc : bootstrap_raft(s, st, em);
 }
 

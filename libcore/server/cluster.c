@@ -33,13 +33,6 @@ int server__first_cluster(const struct config *c, struct arena *arena, struct fi
     const struct member *own = config_cluster_named(&all, bytes_str(c->name));
     rc = check_own(c, own, arena, em);
     if (rc < 0) return rc;
-    if (all.count > 1) {
-        errmsg_set(em,
-                   "--initial-cluster names %zu members, and this server runs alone so far; name "
-                   "only \"%s\"",
-                   all.count, c->name);
-        return E_UNSUPPORTED;
-    }
     *out = (struct first_cluster){
         .members = all.members, .count = all.count, .own_id = own->id, .cluster_id = all.id};
     return 0;

@@ -556,7 +556,7 @@ size_t conn_set_open(const struct conn_set *s)
     return atomic_load(&s->open);
 }
 
-const struct rpc_thread *conn_set_rpc(const struct conn_set *s)
+struct rpc_thread *conn_set_rpc(const struct conn_set *s)
 {
     return s->rpc;
 }

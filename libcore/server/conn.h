@@ -23,7 +23,7 @@ struct conn_limits {
     struct grpc_conn_opts grpc;
     struct http1_opts http;
     bool client_cert_auth; /* a client certificate's CommonName identifies a user */
-    bool gateway; /* client listeners serve the JSON gateway */
+    bool gateway;          /* client listeners serve the JSON gateway */
 };
 
 struct conn_set; /* the connections of one io thread */
@@ -56,7 +56,7 @@ size_t conn_set_open(const struct conn_set *s);
 size_t conn_set_pending(const struct conn_set *s);
 
 /* The set's requests, for what they have counted. */
-const struct rpc_thread *conn_set_rpc(const struct conn_set *s);
+struct rpc_thread *conn_set_rpc(const struct conn_set *s);
 
 /* With no connection and no request left. NULL is allowed. */
 void conn_set_free(struct conn_set *s);

@@ -33,6 +33,8 @@ struct control {
     bool auto_compacting; /* one is under way */
     struct signals *signals;
     struct task ready_task, stopped_task, fatal_task;
+    bool published;      /* clients are served once the initial corruption check has passed, too */
+    uint64_t removed_ns; /* when it learnt of its removal; 0: it has not */
     int stop_signal;
     bool debugging;         /* SIGUSR1 has switched the log to level debug */
     uint64_t stop_start_ns; /* of the phase DRAINING or STOPPING */
@@ -45,6 +47,8 @@ void server__call_io(struct server *s, void (*fn)(struct conn_set *set));
 /* Prepares the control loop's side of a stop. Errors: E_NOMEM. */
 int server__stop_init(struct server *s);
 void server__on_signal(void *arg, int signum);
+/* Stops a member that was removed from the cluster. At each tick. */
+void server__removal_tick(struct server *s);
 /* Ends all threads and frees everything that start() made, from whatever point it reached. False when something did not
  * come home: all threads have ended, and the memory is left as it is. */
 bool server__take_down(struct server *s);

@@ -120,13 +120,6 @@ static int check_content(const struct convert_peek *peek, struct errmsg *em)
                    peek->cluster_version);
         return E_UNSUPPORTED;
     }
-    if (peek->voter_count > 1) {
-        errmsg_set(em,
-                   "it is the store of one of %zu members, and this version cannot be one of many "
-                   "yet",
-                   peek->voter_count);
-        return E_UNSUPPORTED;
-    }
     return 0;
 }
 

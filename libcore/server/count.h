@@ -9,6 +9,7 @@
 #include "base/histogram.h"
 
 enum { COUNT_KINDS_MAX = 40 }; /* apply_kind_count() */
+enum { COUNT_PROMOTION_REASONS = 4 };
 
 struct server_counts {
     /* WAL thread; HISTOGRAM_1MS_14 */
@@ -27,13 +28,19 @@ struct server_counts {
     /* workers */
     struct histogram snap_save, snap_encode, snap_fsync; /* HISTOGRAM_1MS_14 */
 
+    /* errands */
+    struct histogram snap_db_fsync; /* HISTOGRAM_1MS_14 */
+    struct histogram snap_db_save;  /* HISTOGRAM_100MS_10 */
+
     /* apply actor; kinds as apply_kind_name(), index 1 is success; HISTOGRAM_100US_20 */
     struct histogram apply[COUNT_KINDS_MAX][2];
     struct histogram prune; /* HISTOGRAM_IN_MS_HALF_14 */
     counter slow_applies;
 
     counter proposals_pending, proposals_failed, leader_changes;
-    counter reads_failed, reads_late; /* rounds: broken off; timed out */
+    counter heartbeats_late, promotions;
+    counter promotions_failed[COUNT_PROMOTION_REASONS]; /* by server__promotion_reason() */
+    counter reads_failed, reads_late;                   /* rounds: broken off; timed out */
     counter lease_granted, lease_renewed, lease_revoked, lease_expired;
     counter scrapes[2], scraping; /* /metrics: index 1 is success; now */
     uint64_t leader;              /* of the raft actor: the last one seen */

@@ -1,5 +1,6 @@
 /* The apply actor: committed entries and the store's word into node_apply; answers, commits and jobs out. */
 #include "server/defragment.h"
+#include "server/peer_call.h"
 #include "server/server_int.h"
 
 #include "alarm/alarm.h"
@@ -31,6 +32,11 @@ void server__answer(struct server *s, struct rpc_wait *w, int rc, struct apply_r
         /* Upstream counts what raft did not take or did not commit in time, not what was refused in applying it. */
         if (rc < 0 && result == NULL && rc != E_TOO_MANY_REQUESTS)
             counter_add(&s->counts.proposals_failed, 1);
+        if (rc == E_TIMEOUT && atomic_load(&s->status.lead) != 0 &&
+            !server__in_contact(s, w->waiter.start_ns))
+            rc = E_TIMEOUT_DUE_TO_CONNECTION_LOST;
+    } else if (w->ask == RPC_ASK_PROMOTE) {
+        server__count_promotion(s, rc);
     } else if (w->ask == RPC_ASK_READ && rc < 0) {
         counter_add(rc == E_TIMEOUT ? &s->counts.reads_late : &s->counts.reads_failed, 1);
     }
@@ -132,8 +138,13 @@ static void publish_lease_stats(struct server *s)
 static void answer_lease_questions(struct server *s)
 {
     struct node_lease_question *q;
-    while ((q = node_apply_answered(s->apply.node)) != NULL)
-        server__answer(s, q->arg, q->error, NULL);
+    while ((q = node_apply_answered(s->apply.node)) != NULL) {
+        if (q->leader != 0) {
+            server__forward_lease(s, q->arg);
+        } else {
+            server__answer(s, q->arg, q->error, NULL);
+        }
+    }
 }
 
 static void take_note(struct server *s, struct note_item *item)
@@ -307,13 +318,12 @@ static bool give(struct server *s, struct node_apply_output *o)
     case NODE_APPLY_SNAPSHOT: give_snapshot(s, o); break;
     case NODE_APPLY_MEMBERS: server__publish_members(s, o->u.members); break;
     case NODE_APPLY_ALARMS: server__publish_alarms(s, o->u.alarms); break;
-    case NODE_APPLY_PEER:
-        break; /* no peer can be here: other members come with their own transport */
+    case NODE_APPLY_PEER: server__peer_changed(s, o->u.peer.action, o->u.peer.id); break;
     case NODE_APPLY_INSTALL: server__install_begin(s); break;
-    case NODE_APPLY_ASK_VERSIONS: membership_unref(o->u.members); break;
+    case NODE_APPLY_ASK_VERSIONS: server__ask_versions(s, o->u.members); break;
     case NODE_APPLY_STORAGE_VERSION: give_storage_version(s, o->u.version); break;
     case NODE_APPLY_READY: loop_post(s->control.loop, &s->control.ready_task); break;
-    case NODE_APPLY_REMOVED:
+    case NODE_APPLY_REMOVED: atomic_store(&s->peers.removed, true); break;
     case NODE_APPLY_STOPPED: loop_post(s->control.loop, &s->control.stopped_task); break;
     case NODE_APPLY_FATAL: server__fatal(s, o->u.fatal); return true;
     }

@@ -11,21 +11,32 @@ static int64_t now_ns(const struct server *s)
 
 /* --- inputs --------------------------------------------------------------------------------------- */
 
+static int propose(struct server *s, struct rpc_wait *w)
+{
+    enum node_request_kind kind = w->ask == RPC_ASK_PROPOSE          ? NODE_REQUEST_NORMAL
+                                  : w->ask == RPC_ASK_PROPOSE_REVOKE ? NODE_REQUEST_LEASE_REVOKE
+                                  : w->ask == RPC_ASK_PROMOTE        ? NODE_REQUEST_PROMOTE
+                                                                     : NODE_REQUEST_CONF_CHANGE;
+    const struct node_request req = {kind, w->entry, &w->waiter, w->member};
+    if (kind == NODE_REQUEST_NORMAL || kind == NODE_REQUEST_LEASE_REVOKE)
+        atomic_fetch_add_explicit(&s->counts.proposals_pending, 1, memory_order_relaxed);
+    int rc = node_raft_propose(s->raft.node, &req);
+    rcbuf_unref(w->entry);
+    w->entry = NULL;
+    if (rc != E_NOT_LEADER) return rc;
+    server__forward_promotion(s, w);
+    return 0;
+}
+
 static void take_wait(struct server *s, struct rpc_wait *w)
 {
     int rc = 0;
     if (w->ask == RPC_ASK_READ) {
         rc = node_raft_read(s->raft.node, &w->waiter);
+    } else if (w->ask == RPC_ASK_MOVE_LEADER) {
+        rc = node_raft_move_leader(s->raft.node, w->member, &w->waiter);
     } else {
-        struct node_request req = {.kind = w->ask == RPC_ASK_PROPOSE_REVOKE
-                                               ? NODE_REQUEST_LEASE_REVOKE
-                                               : NODE_REQUEST_NORMAL,
-                                   .data = w->entry,
-                                   .waiter = &w->waiter};
-        atomic_fetch_add_explicit(&s->counts.proposals_pending, 1, memory_order_relaxed);
-        rc = node_raft_propose(s->raft.node, &req);
-        rcbuf_unref(w->entry);
-        w->entry = NULL;
+        rc = propose(s, w);
     }
     if (rc < 0) server__answer(s, w, rc, NULL);
 }
@@ -64,6 +75,10 @@ static void count_tick(struct server *s, int64_t at_ns)
     if (c->ticked_ns != 0) {
         histogram_add_own(&c->tick_late, &HISTOGRAM_TICKS, late_ns > 0 ? (uint64_t)late_ns : 0);
     }
+    /* As upstream: more than two intervals lie between two heartbeats. */
+    bool late = c->ticked_ns != 0 && late_ns > (int64_t)s->config->heartbeat_interval * 1000000;
+    if (late && atomic_load(&s->status.leader) && !atomic_load(&s->status.reads_alone))
+        counter_add_own(&c->heartbeats_late, 1);
     c->ticked_ns = at_ns;
 }
 
@@ -79,6 +94,7 @@ static void handle(void *arg, struct actor_input *link)
     case RAFT_IN_TICK:
         atomic_store(&lone->queued, false);
         count_tick(s, now_ns(s));
+        server__peers_tick(s);
         (void)node_raft_tick(s->raft.node, now_ns(s));
         break;
     case RAFT_IN_PERSISTED: take_persisted(s, (struct wal_item *)(void *)in); break;
@@ -86,6 +102,7 @@ static void handle(void *arg, struct actor_input *link)
     case RAFT_IN_CALL:
         ((struct call_item *)(void *)in)->run(s, (struct call_item *)(void *)in);
         break;
+    case RAFT_IN_HAND_OVER: node_raft_hand_over(s->raft.node); break;
     case RAFT_IN_STOP:
         if (node_raft_stop(s->raft.node) < 0) (void)server__need(s, SIZE_MAX);
         break;
@@ -127,13 +144,13 @@ static void flush(void *arg)
     if (atomic_load(&s->fatal_set)) return;
     count_leaders(s);
     while (node_raft_take(s->raft.node, &o) > 0) {
+        /* Messages leave before the WAL or apply gets its turn, which may be in this thread. */
+        if (o.kind != NODE_RAFT_SEND) server__peers_flush(s);
         switch (o.kind) {
         case NODE_RAFT_PERSIST: give_persist(s, &o.u.persist); break;
         case NODE_RAFT_LOAD: server__read_back(s, &o.u.load); break;
-        case NODE_RAFT_SEND_SNAPSHOT:
-        case NODE_RAFT_SEND:
-            raft_message_deinit(&o.u.message, s->alloc);
-            break; /* there is nobody else */
+        case NODE_RAFT_SEND_SNAPSHOT: server__send_snapshot(s, &o.u.message); break;
+        case NODE_RAFT_SEND: server__peers_send(s, &o.u.message); break;
         case NODE_RAFT_NOTE: give_note(s, &o.u.note); break;
         case NODE_RAFT_REPLY:
             server__answer(s,
@@ -144,6 +161,7 @@ static void flush(void *arg)
         case NODE_RAFT_FATAL: server__fatal(s, o.u.fatal); return;
         }
     }
+    server__peers_flush(s);
 }
 
 void server__raft_init(struct server *s)

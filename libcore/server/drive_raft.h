@@ -14,13 +14,14 @@ enum raft_input {
     RAFT_IN_PERSISTED, /* a wal_item */
     RAFT_IN_NOTE,      /* a note_item from apply */
     RAFT_IN_CALL,      /* a call_item */
+    RAFT_IN_HAND_OVER, /* server's own */
     RAFT_IN_STOP       /* server's own */
 };
 
 struct raft_driver {
     struct node_raft *node;
     struct actor actor;
-    struct lone_input tick, stop;
+    struct lone_input tick, hand_over, stop;
 };
 
 void server__raft_init(struct server *s);

@@ -67,18 +67,13 @@ void errands_stop(struct errands *e)
 
 struct awaited {
     struct rpc_wait wait; /* first */
-    struct mutex mutex;
-    struct cond answered;
-    bool done;
+    struct latch answered;
 };
 
 static void on_answer(struct task *t)
 {
     struct awaited *a = (struct awaited *)(void *)t;
-    mutex_lock(&a->mutex);
-    a->done = true;
-    cond_signal(&a->answered);
-    mutex_unlock(&a->mutex);
+    latch_open(&a->answered);
 }
 
 int server__await(struct server *s, enum rpc_ask ask, struct rcbuf *entry, uint64_t request_id)
@@ -86,19 +81,15 @@ int server__await(struct server *s, enum rpc_ask ask, struct rcbuf *entry, uint6
     struct awaited *a = server__need(s, sizeof *a);
     a->wait = (struct rpc_wait){.task = {.run = on_answer}, .ask = ask, .entry = entry};
     a->wait.waiter.request_id = request_id != 0 ? request_id : node_ids_next(&s->ids);
-    mutex_init(&a->mutex);
-    cond_init(&a->answered);
+    latch_init(&a->answered);
     s->face.member.submit(s, &a->wait);
-    mutex_lock(&a->mutex);
-    while (!a->done && !atomic_load(&s->fatal_set))
-        (void)cond_wait_for(&a->answered, &a->mutex, FATAL_POLL_NS);
-    bool done = a->done;
-    mutex_unlock(&a->mutex);
-    if (!done) return E_STOPPED; /* the process ends, and the member still has the wait */
+    while (!latch_wait_for(&a->answered, FATAL_POLL_NS)) {
+        /* The process ends without an answer, and the member keeps the wait. */
+        if (atomic_load(&s->fatal_set)) return E_STOPPED;
+    }
     int rc = a->wait.rc;
     apply_result_free(a->wait.result);
-    cond_deinit(&a->answered);
-    mutex_deinit(&a->mutex);
+    latch_deinit(&a->answered);
     alloc_free(s->alloc, a, sizeof *a);
     return rc;
 }

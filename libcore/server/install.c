@@ -57,6 +57,7 @@ void server__installed(struct server *s, struct store_item *item)
                                       .storage_version = server__storage_version(store)};
     if (node_apply_installed(s->apply.node, &tables) < 0) (void)server__need(s, SIZE_MAX);
     apply_set_store_bytes(node_apply_core(s->apply.node), item->store_bytes);
+    server__peers_reload(s, store->members);
     LOG(s->log, LOG_INFO, "applied snapshot",
         LOGF_UINT("incoming-leader-snapshot-index", store->consistent_index),
         LOGF_UINT("incoming-leader-snapshot-term", store->consistent_term));

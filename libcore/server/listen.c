@@ -17,6 +17,11 @@ struct handover {
     struct conn_face face;
 };
 
+static bool serves_clients(struct conn_face face)
+{
+    return face.grpc || (face.http && face.http_kind == RPC_HTTP_CLIENT);
+}
+
 /* Returns the listener of the same kind that is bound to `address` with the other scheme. */
 static struct listener *find_twin(struct server *s, const struct net_address *address,
                                   struct conn_face face)
@@ -24,7 +29,7 @@ static struct listener *find_twin(struct server *s, const struct net_address *ad
     for (unsigned i = 0; i < s->net.listener_count; i++) {
         struct listener *l = &s->net.listeners[i];
         struct net_address bound;
-        if (l->face.http_kind != RPC_HTTP_CLIENT || face.http_kind != RPC_HTTP_CLIENT) continue;
+        if (!serves_clients(l->face) || !serves_clients(face)) continue;
         if (l->face.grpc != face.grpc || net_address_parse(&bound, l->url, NULL) < 0) continue;
         if (bound.tls != address->tls && strcmp(bound.place, address->place) == 0) return l;
     }
@@ -79,11 +84,13 @@ int server__listen(struct server *s, struct errmsg *em)
     s->net.conns_max = conns_max(proc_raise_fd_limit());
     s->net.limits.client_cert_auth = c->client_cert_auth;
     bool http_apart = c->listen_client_http_urls.count > 0;
-    struct conn_face peer = {.http = true, .http_kind = RPC_HTTP_PEER};
+    struct conn_face peer = {.http = false}; /* the peer transport takes these listeners */
     struct conn_face client = {.grpc = true, .http = !http_apart, .http_kind = RPC_HTTP_CLIENT};
     struct conn_face http = {.http = true, .http_kind = RPC_HTTP_CLIENT};
     struct conn_face metrics = {.http = true, .http_kind = RPC_HTTP_METRICS};
     int rc = server__tls_start(s, em);
+    /* Before binding, or members that start together would wait for each other's response. */
+    if (rc == 0) rc = server__ask_cluster(s, em);
     peer.accept.tls = s->net.tls.peer;
     client.accept.tls = http.accept.tls = s->net.tls.client;
     metrics.accept.tls = s->net.tls.metrics;
@@ -96,11 +103,6 @@ int server__listen(struct server *s, struct errmsg *em)
 
 /* --- accepting -------------------------------------------------------------------------------------- */
 
-static bool is_client(const struct listener *l)
-{
-    return l->face.grpc || l->face.http_kind == RPC_HTTP_CLIENT;
-}
-
 /* Whether a connection must wait: without a descriptor for its next segment the log could take no more, and the member
  * would end. Half of what clients must leave is for peers and for /metrics. */
 static bool is_full(void *arg)
@@ -111,7 +113,7 @@ static bool is_full(void *arg)
     size_t count = atomic_load(&s->net.handed_out);
     for (unsigned i = 0; i < s->net.io_count; i++)
         count += conn_set_open(s->net.io[i].conns);
-    if (!is_client(l)) count -= count < reserved / 2 ? count : reserved / 2;
+    if (!serves_clients(l->face)) count -= count < reserved / 2 ? count : reserved / 2;
     return count >= s->net.conns_max;
 }
 
@@ -145,15 +147,14 @@ int server__accept(struct server *s, bool clients, struct errmsg *em)
     static const struct net_listener_handler handler = {.accepted = hand_over, .is_full = is_full};
     for (unsigned i = 0; i < s->net.listener_count; i++) {
         struct listener *l = &s->net.listeners[i];
-        if (is_client(l) != clients || l->accepting) continue;
+        if (serves_clients(l->face) != clients || l->accepting || l->socket == NULL) continue;
         int rc = net_listener_start(l->socket, s->control.loop, &handler, l);
         if (rc < 0) {
             errmsg_set(em, "cannot watch %s", l->url);
             return rc;
         }
         l->accepting = true;
-        LOG(s->log, LOG_INFO,
-            clients ? "serving client traffic" : "serving peer or metrics traffic",
+        LOG(s->log, LOG_INFO, clients ? "serving client traffic" : "serving metrics",
             LOGF_STR("address", l->url));
     }
     return 0;

@@ -90,6 +90,7 @@ int server__metrics(void *arg, struct buf *out)
     int rc = 0;
     for (size_t i = 0; i < sizeof METRICS / sizeof *METRICS && rc == 0; i++)
         rc = put_metric(&c, &METRICS[i], out);
+    if (rc == 0) rc = peer_put_metrics(s->peers.transport, out);
     atomic_fetch_sub_explicit(&s->counts.scraping, 1, memory_order_relaxed);
     counter_add(&s->counts.scrapes[rc == 0], 1);
     return rc;

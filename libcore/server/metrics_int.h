@@ -13,7 +13,6 @@ struct scrape {
     uint64_t received_bytes, sent_bytes;
     struct rpc_watch_counts watch;
     struct rpc_times times;
-    struct histogram none; /* of what cannot happen yet */
 };
 
 /* --- metrics_text.c: lines. Errors: as buf_put(). --- */

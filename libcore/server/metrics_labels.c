@@ -62,6 +62,18 @@ int server__put_go_version(const struct scrape *c, const char *name, struct buf 
 }
 
 /* Upstream counts the member itself, too. */
+int server__put_promotion_failures(const struct scrape *c, const char *name, struct buf *out)
+{
+    int rc = 0;
+    for (size_t i = 0; i < COUNT_PROMOTION_REASONS && rc == 0; i++) {
+        uint64_t count = counter_get(&c->s->counts.promotions_failed[i]);
+        if (count == 0) continue;
+        rc = buf_printf(out, "%s{Reason=\"%s\"} %" PRIu64 "\n", name, server__promotion_reason(i),
+                        count);
+    }
+    return rc;
+}
+
 int server__put_known_peers(const struct scrape *c, const char *name, struct buf *out)
 {
     struct membership *m = c->s->face.member.members(c->s);

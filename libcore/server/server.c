@@ -55,9 +55,27 @@ static void on_fatal(struct task *t)
 
 /* --- time and readiness ---------------------------------------------------------------------------------------------- */
 
+static void serve_if_ready(struct server *s)
+{
+    struct errmsg em = {""};
+    int starting = SERVER_STARTING;
+    if (!s->control.published || atomic_load(&s->corrupt.initial_pending)) return;
+    if (!atomic_compare_exchange_strong(&s->phase, &starting, SERVER_SERVING)) return;
+    LOG(s->log, LOG_INFO, "published local member to cluster through raft",
+        LOGF_HEX("local-member-id", s->member_id), LOGF_HEX("cluster-id", s->cluster_id));
+    LOG(s->log, LOG_INFO, "ready to serve client requests");
+    if (server__accept(s, true, &em) < 0) server__fatal(s, &em);
+    (void)sdnotify("READY=1", NULL);
+}
+
 static void on_tick(void *arg)
 {
     struct server *s = arg;
+    server__removal_tick(s);
+    /* Without ticks a member whose store is still in doubt cannot become the leader. */
+    if (atomic_load(&s->corrupt.initial_pending)) return;
+    serve_if_ready(s);
+    server__corrupt_tick(s);
     server__lone_post(s, &s->raft.tick, true, RAFT_IN_TICK, true);
     server__lone_post(s, &s->apply.tick, false, APPLY_IN_TICK, true);
 }
@@ -83,16 +101,9 @@ static void on_arm(struct task *t)
 
 static void on_ready(struct task *t)
 {
-    struct server *s =
-        (struct server *)(void *)((char *)t - offsetof(struct server, control.ready_task));
-    struct errmsg em = {""};
-    int starting = SERVER_STARTING;
-    if (!atomic_compare_exchange_strong(&s->phase, &starting, SERVER_SERVING)) return;
-    LOG(s->log, LOG_INFO, "published local member to cluster through raft",
-        LOGF_HEX("local-member-id", s->member_id), LOGF_HEX("cluster-id", s->cluster_id));
-    LOG(s->log, LOG_INFO, "ready to serve client requests");
-    if (server__accept(s, true, &em) < 0) server__fatal(s, &em);
-    (void)sdnotify("READY=1", NULL);
+    struct server *s = LIST_OBJECT(t, struct server, control.ready_task);
+    s->control.published = true;
+    serve_if_ready(s);
 }
 
 /* --- threads ------------------------------------------------------------------------------------------- */
@@ -175,7 +186,8 @@ static int start(struct server *s, struct errmsg *em)
     s->actors_ready = true;
     server__face_init(s);
     set_limits(s);
-    rc = start_control(s, em);
+    rc = server__peers_init(s, em);
+    if (rc == 0) rc = start_control(s, em);
     if (rc == 0) rc = server__auto_compact_start(s, em);
     if (rc == 0) rc = workers_start(s->alloc, WORKER_COUNT, &s->workers, em);
     if (rc == 0) rc = server__pressure_start(s, em);
@@ -183,6 +195,8 @@ static int start(struct server *s, struct errmsg *em)
     if (rc == 0) rc = server__wal_start(s, em);
     if (rc == 0) rc = server__store_start(s, em);
     if (rc == 0) rc = start_io(s, em);
+    if (rc == 0) rc = server__corrupt_start(s);
+    if (rc == 0) rc = server__peers_start(s, em);
     if (rc == 0) rc = server__accept(s, false, em);
     if (rc < 0) return rc;
     loop_timer_start(s->control.tick_timer, 0, s->config->heartbeat_interval);

@@ -11,6 +11,7 @@
 #include "os/rwlock.h"
 #include "server/auth.h"
 #include "server/control.h"
+#include "server/corrupt.h"
 #include "server/count.h"
 #include "server/drive_apply.h"
 #include "server/drive_raft.h"
@@ -18,6 +19,7 @@
 #include "server/face.h"
 #include "server/install.h"
 #include "server/listen.h"
+#include "server/peers.h"
 #include "server/pressure.h"
 #include "server/server.h"
 #include "server/store_thread.h"
@@ -64,6 +66,8 @@ struct server {
     struct server_auth auth;
     struct errands errands;
     struct install install;
+    struct peers peers;
+    struct corrupt_checks corrupt;
 };
 
 /* --- boot.c --- */
@@ -87,6 +91,14 @@ struct first_cluster {
 };
 int server__first_cluster(const struct config *c, struct arena *arena, struct first_cluster *out,
                           struct errmsg *em);
+
+/* --- join.c --- */
+
+/* Returns true for --initial-cluster-state=existing. */
+bool server__joins(const struct config *c);
+/* Without a WAL: checks with the other members that this one may bootstrap, or learns its IDs and
+ * peers from them to join. Blocks. Errors: E_CONFIG, E_EXIST, E_UNSUPPORTED, E_NOMEM. */
+int server__ask_cluster(struct server *s, struct errmsg *em);
 
 /* --- boot_undo.c --- */
 

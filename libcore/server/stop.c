@@ -17,6 +17,7 @@
 
 enum {
     POLL_MS = 20,
+    REMOVAL_GRACE_MS = 1000,
     IDLE_GRACE_MS = 1000,   /* for clients without a call to see the GOAWAY and leave */
     QUIET_ROUNDS_MAX = 1000 /* each lets every loop run what it has; a stop takes a handful */
 };
@@ -54,7 +55,7 @@ static uint64_t stopping_ns(const struct server *s)
 /* T: what upstream gives a request. */
 static uint64_t limit_ns(const struct server *s)
 {
-    return (5000 + 2 * s->config->election_timeout) * 1000000ULL;
+    return server__timeout_ms(s) * 1000000ULL;
 }
 
 static bool io_idle(struct server *s)
@@ -65,15 +66,14 @@ static bool io_idle(struct server *s)
     return open == 0;
 }
 
-static void begin_drain(struct server *s, int signum)
+static void begin_drain(struct server *s)
 {
-    s->control.stop_signal = signum;
-    LOG(s->log, LOG_INFO, "received signal; shutting down", LOGF_INT("signal", signum));
     (void)sdnotify("STOPPING=1", NULL);
     server__unlisten(s);
     atomic_store(&s->phase, SERVER_DRAINING);
     server__compact_unpause(s);
     s->control.stop_start_ns = s->clock.mono_ns(s->clock.arg);
+    server__lone_post(s, &s->raft.hand_over, true, RAFT_IN_HAND_OVER, true);
     server__call_io(s, conn_set_drain);
     loop_timer_start(s->control.stop_timer, POLL_MS, POLL_MS);
 }
@@ -104,7 +104,7 @@ static void on_poll(void *arg)
             s->control.idle_closed = true;
             server__call_io(s, conn_set_close_idle);
         }
-        if (late || io_idle(s)) stop_raft(s);
+        if (late || (io_idle(s) && atomic_load(&s->status.handed_over))) stop_raft(s);
         break;
     case SERVER_STOPPING:
         if (late) abandon(s);
@@ -140,10 +140,35 @@ void server__on_signal(void *arg, int signum)
     }
     switch ((enum server_phase)atomic_load(&s->phase)) {
     case SERVER_STARTING:
-    case SERVER_SERVING: begin_drain(s, signum); break;
+    case SERVER_SERVING:
+        s->control.stop_signal = signum;
+        LOG(s->log, LOG_INFO, "received signal; shutting down", LOGF_INT("signal", signum));
+        begin_drain(s);
+        break;
     case SERVER_DRAINING: stop_raft(s); break;
     case SERVER_STOPPING: abandon(s); break;
     case SERVER_STOPPED: break;
+    }
+}
+
+/* A serving member keeps running for a second, so that the others learn of the commit from it. */
+void server__removal_tick(struct server *s)
+{
+    static const char *const removed = "the member has been permanently removed from the cluster";
+    static const char *const advice = "data-dir used by this member must be removed";
+    uint64_t now_ns = s->clock.mono_ns(s->clock.arg);
+    int phase = atomic_load(&s->phase);
+    if (!atomic_load(&s->peers.removed) || phase > SERVER_SERVING) return;
+    if (s->control.removed_ns == 0) s->control.removed_ns = now_ns;
+    if (phase == SERVER_STARTING) {
+        struct errmsg em = {""};
+        errmsg_set(&em, "%s; the %s (%s) before `etcd-ctl member add` can bring it back", removed,
+                   advice, s->config->data_dir);
+        server__fatal(s, &em);
+    } else if (now_ns - s->control.removed_ns >= REMOVAL_GRACE_MS * 1000000ULL) {
+        LOG(s->log, LOG_WARN, "server error", LOGF_STR("error", removed));
+        LOG(s->log, LOG_WARN, advice, LOGF_STR("data-dir", s->config->data_dir));
+        begin_drain(s);
     }
 }
 
@@ -220,6 +245,7 @@ bool server__take_down(struct server *s)
     server__unlisten(s);
     close_timers(s);
     if (s->actors_ready) server__lone_post(s, &s->raft.stop, true, RAFT_IN_STOP, true);
+    if (s->peers.transport != NULL) peer_transport_stop(s->peers.transport);
     errands_stop(&s->errands);
     end_io(s);
     server__auth_join(s);
@@ -239,6 +265,8 @@ bool server__take_down(struct server *s)
         conn_set_free(s->net.io[i].conns);
     rpc_hub_free(s->face.member.hub);
     auto_compact_deinit(&s->control.auto_compact);
+    peer_transport_free(s->peers.transport);
+    membership_unref(s->peers.joined);
     server__unboot(s);
     for (unsigned i = 0; i < s->net.io_count; i++)
         loop_free(s->net.io[i].loop);

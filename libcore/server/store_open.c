@@ -248,6 +248,29 @@ node_version server__storage_version(const struct store_start *store)
     return node_version_parse(bytes_str(store->storage_version));
 }
 
+/* Versions that this server can open: 3.5 (no storage version), 3.6, 3.7; and no newer cluster. */
+int server__check_versions(const struct store_start *store, struct errmsg *em)
+{
+    const char *v = store->storage_version;
+    if (v[0] != '\0' && strncmp(v, "3.5.", 4) != 0 && strncmp(v, "3.6.", 4) != 0 &&
+        strncmp(v, "3.7.", 4) != 0) {
+        errmsg_set(em, "version \"%s\" is not supported", v);
+        return E_UNSUPPORTED;
+    }
+    struct bytes cluster = membership_version(store->members);
+    unsigned major = 0;
+    unsigned minor = 0;
+    char text[32];
+    snprintf(text, sizeof text, "%.*s", (int)cluster.len, (const char *)cluster.data);
+    if (sscanf(text, "%u.%u", &major, &minor) == 2 && (major > 3 || (major == 3 && minor > 7))) {
+        errmsg_set(em,
+                   "invalid downgrade: the cluster has version %s and this server has version 3.7",
+                   text);
+        return E_UNSUPPORTED;
+    }
+    return 0;
+}
+
 static void tables_free(struct store_tables *t)
 {
     while (t != NULL) {

@@ -50,6 +50,9 @@ void server__store_use(struct server *s, const struct store_start *store);
 /* Returns the number of open read transactions. Any thread. */
 unsigned server__store_open_reads(struct server *s);
 
+/* Checks that this server can use the store. Errors: E_UNSUPPORTED. */
+int server__check_versions(const struct store_start *store, struct errmsg *em);
+
 /* Return parts of `store` as node takes them; they borrow from it. */
 struct apply_start server__apply_start(const struct store_start *store);
 node_version server__storage_version(const struct store_start *store);

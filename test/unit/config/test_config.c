@@ -416,9 +416,6 @@ static void what_is_not_there_is_refused_not_ignored(void **state)
     parse(&o, WORDS("--client-cert-auth=false", "--auth-token=simple"), NO_WORDS);
     assert_int_equal(o.rc, 0);
     config_deinit(&o.c);
-    expect_error(
-        WORDS("--force-new-cluster"), NO_WORDS, E_CONFIG,
-        "--force-new-cluster: this server cannot do that yet; leave it at its default 'false'");
 }
 
 static void a_log_is_rotated_as_the_flags_say(void **state)

@@ -1,13 +1,10 @@
 /* The canonical spelling of URLs, as upstream's types.NewURLs() produces it. */
-#include "config/urls.h"
-
-#include <stdlib.h>
+#include "base/url.h"
 
 #include "base/err.h"
 #include "base/text.h"
-#include "base/url.h"
 
-struct bytes config_url_clean(struct arena *arena, struct bytes url)
+struct bytes url_clean(struct arena *arena, struct bytes url)
 {
     url = text_trim(url);
     uint8_t *copy = arena_zero(arena, url.len + 1);
@@ -21,20 +18,17 @@ struct bytes config_url_clean(struct arena *arena, struct bytes url)
     return bytes_of(copy, url.len);
 }
 
-static int by_text(const void *a, const void *b)
-{
-    return bytes_cmp(*(const struct bytes *)a, *(const struct bytes *)b);
-}
-
-int config_urls_clean(struct arena *arena, struct bytes *urls, size_t count, struct errmsg *em)
+int url_list_clean(struct arena *arena, struct bytes *urls, size_t count, struct errmsg *em)
 {
     for (size_t i = 0; i < count; i++) {
         struct url u;
-        struct bytes clean = config_url_clean(arena, urls[i]);
+        struct bytes clean = url_clean(arena, urls[i]);
         if (clean.data == NULL) return E_NOMEM;
         if (url_parse(&u, clean, em) < 0) return E_CONFIG;
-        urls[i] = clean;
+        size_t at = i;
+        for (; at > 0 && bytes_cmp(urls[at - 1], clean) > 0; at--)
+            urls[at] = urls[at - 1];
+        urls[at] = clean;
     }
-    if (count > 1) qsort(urls, count, sizeof *urls, by_text);
     return 0;
 }

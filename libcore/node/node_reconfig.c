@@ -1,0 +1,41 @@
+/* Checks before a change of members is proposed (node/node_reconfig.h). */
+#include "node/node_reconfig.h"
+
+#include "node/node_int.h"
+
+static size_t connected_voters(const struct node_reach *r, int64_t ns)
+{
+    size_t count = 0;
+    ASSERT(ns >= 0);
+    for (size_t i = 0; i < membership_count(r->members); i++) {
+        const struct member *m = membership_at(r->members, i);
+        count += !m->is_learner && (m->id == r->own_id || r->connected_ns(r->arg, m->id) >= ns);
+    }
+    return count;
+}
+
+bool node_reaches_quorum(const struct node_reach *r, int64_t ns, size_t voter_count)
+{
+    ASSERT(r->members != NULL);
+    return connected_voters(r, ns) > voter_count / 2;
+}
+
+int node_may_add(const struct node_reach *r, bool learner)
+{
+    size_t voters = membership_voter_count(r->members);
+    int rc = learner ? 0 : membership_may_add_voter(r->members);
+    if (rc < 0 || voters == 1) return rc;
+    return node_reaches_quorum(r, NODE_HEALTHY_NS, voters + 1) ? 0 : E_UNHEALTHY;
+}
+
+int node_may_remove(const struct node_reach *r, uint64_t id)
+{
+    const struct member *m = membership_find(r->members, id);
+    if (m != NULL && m->is_learner) return 0;
+    int rc = membership_may_remove(r->members, id);
+    if (rc < 0) return rc;
+    if (id != r->own_id && r->connected_ns(r->arg, id) < 0) return 0;
+    size_t voters = membership_voter_count(r->members);
+    ASSERT(voters > 0);
+    return connected_voters(r, NODE_HEALTHY_NS) > 1 + (voters - 1) / 2 ? 0 : E_UNHEALTHY;
+}

@@ -1,0 +1,29 @@
+/* The corruption checks: gathers hashes from the members and raises the alarms that
+ * node/node_corrupt.h decides on. Each check is an errand, one at a time. */
+#ifndef SERVER_CORRUPT_H
+#define SERVER_CORRUPT_H
+
+#include <stdatomic.h>
+
+#include "mvcc/compact.h"
+
+struct server;
+
+struct corrupt_checks {
+    atomic_bool running;
+    atomic_bool initial_pending; /* the member neither ticks nor serves clients meanwhile */
+    uint64_t periodic_due_ns, compact_due_ns; /* control loop; 0: the check is off */
+    int64_t checked_rev; /* errand: the last compaction whose hash was equal on all members */
+};
+
+/* Schedules the checks, and starts the initial one if its gate is on and the store has peers.
+ * Control thread. Errors: as errands_start(). */
+int server__corrupt_start(struct server *s);
+
+/* Starts a check that is due. Control loop, at each tick. */
+void server__corrupt_tick(struct server *s);
+
+/* Computes HashKV, blocking. Errors: E_STOPPED, and those of mvcc_hash_open() and _step(). */
+int server__hash_kv(struct server *s, int64_t revision, struct mvcc_hash_answer *out);
+
+#endif

@@ -1,0 +1,233 @@
+/* What a member without a WAL asks the others before it starts (doc/spec/walkthroughs.md, sections
+ * 1 and 4). Nothing on disk is changed here. */
+#include <inttypes.h>
+
+#include "base/err.h"
+#include "config/cluster.h"
+#include "server/peer_call.h"
+#include "server/server_int.h"
+
+enum {
+    BOOTSTRAP_ASK_MS = 1000, /* as upstream */
+    JOIN_ASK_MS = 10000,
+    ARENA_BYTES_MAX = 64 * 1024 * 1024
+};
+
+struct joiner {
+    struct server *s;
+    struct arena arena;
+    struct first_cluster local; /* from --initial-cluster */
+    struct member remote[RAFT_MEMBERS_MAX];
+    size_t remote_count;
+    uint64_t cluster_id;
+};
+
+static int parse_members(struct joiner *j, struct bytes json, struct errmsg *em)
+{
+    struct json_reader r;
+    struct json_token token;
+    json_init(&r, json);
+    j->remote_count = 0;
+    if (json_next(&r, &token) < 0 || token.kind != JSON_ARRAY) return E_PROTO;
+    while (json_next(&r, &token) == 0 && token.kind == JSON_OBJECT) {
+        size_t start = json_offset(&r) - 1;
+        struct member_context context;
+        if (json_skip(&r, &token) < 0 || j->remote_count == RAFT_MEMBERS_MAX) return E_PROTO;
+        struct bytes object = bytes_of(json.data + start, json_offset(&r) - start);
+        if (member_decode(object, &j->arena, &context, em) < 0) return E_PROTO;
+        j->remote[j->remote_count++] = context.member;
+    }
+    return token.kind == JSON_ARRAY_END && j->remote_count > 0 ? 0 : E_PROTO;
+}
+
+static int fetch_members(struct joiner *j, const struct member *from, uint64_t timeout_ms,
+                         struct errmsg *em)
+{
+    const struct peer_request req = {.method = "GET", .path = "/members", .timeout_ms = timeout_ms};
+    struct peer_reply reply = server__peer_call(j->s, from, req);
+    int rc = reply.status == 200 && reply.cluster_id != 0 ? 0 : E_PROTO;
+    if (rc == 0) rc = parse_members(j, buf_bytes(&reply.body), em);
+    j->cluster_id = reply.cluster_id;
+    *em = reply.em;
+    if (rc < 0 && reply.status != 0) {
+        errmsg_set(em, "%.*s did not return a list of members (status %d)", (int)from->name.len,
+                   (const char *)from->name.data, reply.status);
+    }
+    buf_deinit(&reply.body);
+    return rc;
+}
+
+/* --- a new cluster ---------------------------------------------------------------------------- */
+
+/* A member that has run before, and lost its data, must not vote again under its old ID. */
+static int check_not_bootstrapped(struct joiner *j, struct errmsg *em)
+{
+    for (size_t i = 0; i < j->local.count && j->remote_count == 0; i++) {
+        struct errmsg why = {""};
+        if (j->local.members[i].id == j->local.own_id) continue;
+        if (fetch_members(j, &j->local.members[i], BOOTSTRAP_ASK_MS, &why) < 0) j->remote_count = 0;
+    }
+    for (size_t i = 0; i < j->remote_count; i++) {
+        if (j->remote[i].id != j->local.own_id || j->remote[i].client_url_count == 0) continue;
+        errmsg_set(em,
+                   "member %" PRIx64 " has already been bootstrapped; its data directory is empty, "
+                   "so run `etcd-ctl member remove` and `member add` for it, then start it with "
+                   "--initial-cluster-state=existing",
+                   j->local.own_id);
+        return E_EXIST;
+    }
+    return 0;
+}
+
+/* --- an existing cluster ---------------------------------------------------------------------- */
+
+static bool same_urls(const struct member *a, const struct member *b)
+{
+    bool same = a->peer_url_count == b->peer_url_count;
+    for (size_t i = 0; same && i < a->peer_url_count; i++)
+        same = bytes_eq(a->peer_urls[i], b->peer_urls[i]);
+    return same;
+}
+
+static const struct member *local_with_urls(const struct joiner *j, const struct member *remote)
+{
+    for (size_t i = 0; i < j->local.count; i++) {
+        const struct member *m = &j->local.members[i];
+        if (same_urls(m, remote)) return m;
+    }
+    /* Names are only resolved when no text matches, since they may not resolve yet. */
+    for (size_t i = 0; i < j->local.count; i++) {
+        const struct member *m = &j->local.members[i];
+        if (config_cluster_check_urls(m, remote->peer_urls, remote->peer_url_count, NULL) == 0)
+            return m;
+    }
+    return NULL;
+}
+
+/* Pairs the cluster's members with those of --initial-cluster, and so finds this member's ID. */
+static int match_members(struct joiner *j, struct errmsg *em)
+{
+    const char *advice = "use the --initial-cluster that `etcd-ctl member add` printed";
+    if (j->remote_count != j->local.count) {
+        errmsg_set(em,
+                   "error validating peerURLs: member count is unequal (the cluster has %zu, "
+                   "--initial-cluster has %zu); %s",
+                   j->remote_count, j->local.count, advice);
+        return E_CONFIG;
+    }
+    j->s->member_id = 0;
+    for (size_t i = 0; i < j->remote_count; i++) {
+        const struct member *remote = &j->remote[i];
+        const struct member *local = local_with_urls(j, remote);
+        if (local != NULL && local->id == j->local.own_id) j->s->member_id = remote->id;
+        if (local != NULL) continue;
+        struct bytes url = remote->peer_url_count > 0 ? remote->peer_urls[0] : bytes_str("");
+        errmsg_set(em,
+                   "error validating peerURLs: no match found for existing member %" PRIx64
+                   " (%.*s); %s",
+                   remote->id, (int)url.len, (const char *)url.data, advice);
+        return E_CONFIG;
+    }
+    if (j->s->member_id != 0) return 0;
+    errmsg_set(em, "error validating peerURLs: no member has this one's peer URLs; %s", advice);
+    return E_CONFIG;
+}
+
+/* A member that has not applied the addition yet gives a list that does not match: try the next. */
+static int find_cluster(struct joiner *j, struct errmsg *em)
+{
+    struct errmsg why = {"--initial-cluster names no other member"};
+    int rc = E_NOTFOUND;
+    for (size_t i = 0; i < j->local.count && rc < 0; i++) {
+        if (j->local.members[i].id == j->local.own_id) continue;
+        if (fetch_members(j, &j->local.members[i], JOIN_ASK_MS, &why) == 0)
+            rc = match_members(j, em);
+    }
+    if (rc != E_NOTFOUND) return rc;
+    errmsg_set(em,
+               "cannot fetch cluster info from peer urls: could not retrieve cluster information "
+               "from the given URLs (%s); check that the other members run, or use "
+               "--initial-cluster-state=new for a new cluster",
+               why.text);
+    return E_CONFIG;
+}
+
+static bool downgrade_enabled(struct joiner *j)
+{
+    const struct peer_request req = {.method = "GET", .path = "/downgrade/enabled"};
+    for (size_t i = 0; i < j->remote_count; i++) {
+        if (j->remote[i].id == j->s->member_id) continue;
+        struct peer_reply reply = server__peer_call(j->s, &j->remote[i], req);
+        bool enabled = bytes_eq(buf_bytes(&reply.body), bytes_str("true"));
+        buf_deinit(&reply.body);
+        if (reply.status == 200) return enabled;
+    }
+    return false;
+}
+
+static int check_versions(struct joiner *j, struct errmsg *em)
+{
+    node_version own = node_version_parse(bytes_str(RPC_SERVER_VERSION));
+    char text[NODE_VERSION_TEXT_BYTES] = "not decided";
+    bool fits = false;
+    for (size_t i = 0; i < j->remote_count; i++) {
+        if (j->remote[i].id == j->s->member_id) continue;
+        node_version cluster = server__peer_version(j->s, &j->remote[i], "etcdcluster");
+        if (cluster == 0) continue;
+        node_version_text(cluster, text);
+        /* Asking for a downgrade takes a quorum, which a cluster that grows to two lacks. */
+        fits = node_version_may_join(own, cluster, cluster > own && downgrade_enabled(j));
+        if (!fits) break;
+    }
+    if (fits) return 0;
+    errmsg_set(em,
+               "incompatible with current running cluster: its version is %s; this server "
+               "joins clusters up to " RPC_SERVER_VERSION,
+               text);
+    return E_UNSUPPORTED;
+}
+
+static int check_learners(const struct joiner *j, struct errmsg *em)
+{
+    int64_t learners = 0;
+    for (size_t i = 0; i < j->remote_count; i++)
+        learners += j->remote[i].is_learner;
+    if (learners <= j->s->config->max_learners) return 0;
+    errmsg_set(em,
+               "membership: too many learner members in cluster; set --max-learners to at "
+               "least %" PRId64 ", equal on all members",
+               learners);
+    return E_CONFIG;
+}
+
+static int join_existing(struct joiner *j, struct errmsg *em)
+{
+    struct server *s = j->s;
+    int rc = find_cluster(j, em);
+    if (rc == 0) rc = check_versions(j, em);
+    if (rc == 0) rc = check_learners(j, em);
+    if (rc < 0) return rc;
+    s->cluster_id = j->cluster_id;
+    const struct membership_content content = {.members = j->remote,
+                                               .member_count = j->remote_count};
+    return membership_new(s->alloc, &content, &s->peers.joined);
+}
+
+bool server__joins(const struct config *c)
+{
+    return strcmp(c->initial_cluster_state, "existing") == 0;
+}
+
+int server__ask_cluster(struct server *s, struct errmsg *em)
+{
+    struct joiner j = {.s = s};
+    bool has_wal = false;
+    /* The start itself reports a directory that cannot be read. */
+    if (wal_exists(&s->wal.opts, s->dir.wal, &has_wal, NULL) < 0 || has_wal) return 0;
+    arena_init(&j.arena, s->alloc, ARENA_BYTES_MAX);
+    int rc = server__first_cluster(s->config, &j.arena, &j.local, em);
+    if (rc == 0)
+        rc = server__joins(s->config) ? join_existing(&j, em) : check_not_bootstrapped(&j, em);
+    arena_deinit(&j.arena);
+    return rc;
+}

@@ -1,0 +1,261 @@
+/* Lease renewals and time-to-live between a follower and the leader, on both sides
+ * (doc/spec/peer-protocol.md, section 7). */
+#include "base/assert.h"
+#include "base/err.h"
+#include "pb/wire.h"
+#include "server/server_int.h"
+
+enum {
+    RENEWALS_MAX = PEER_REQUEST_CONNS_MAX, /* of one question, in flight together */
+    MESSAGE_BYTES_MAX = 64,                /* of a request, or of a response without keys */
+    /* Field numbers. */
+    REQUEST_ID = 1,
+    REQUEST_KEYS = 2,
+    RESPONSE_HEADER = 1,
+    RESPONSE_ID = 2,
+    RESPONSE_TTL = 3,
+    RESPONSE_GRANTED = 4,
+    RESPONSE_KEYS = 5,
+    INTERNAL_MESSAGE = 1
+};
+
+#define PROTOBUF_TYPE "application/protobuf"
+
+/* Reads the last occurrence of a field; an absent one is zero and empty. Errors: E_PROTO. */
+static int field_of(struct bytes message, uint32_t number, struct pb_field *out)
+{
+    struct pb_reader r = pb_reader_of(message);
+    struct pb_field f;
+    int rc;
+    *out = (struct pb_field){.number = number};
+    while ((rc = pb_next(&r, &f)) > 0) {
+        if (f.number == number && f.wire == PB_WIRE_VARINT) out->value = f.value;
+        if (f.number == number && f.wire == PB_WIRE_LEN) out->data = f.data;
+    }
+    return rc;
+}
+
+/* --- the follower ----------------------------------------------------------------------------- */
+
+struct forward {
+    struct call_item done; /* first */
+    struct server *s;
+    struct rpc_wait *wait;
+    atomic_size_t open; /* requests in flight, and one for the sender */
+    struct request {
+        struct forward *forward;
+        bool answered;
+    } requests[RENEWALS_MAX];
+    size_t count;
+};
+
+/* Renewals count as done up to the first one that failed; the stream asks again for the rest. */
+static void on_forwarded(struct server *s, struct call_item *call)
+{
+    struct forward *f = (struct forward *)(void *)call;
+    struct node_lease_question *q = f->wait->lease;
+    size_t answered = 0;
+    while (answered < f->count && f->requests[answered].answered)
+        answered++;
+    if (answered == 0) {
+        atomic_fetch_add(&s->peers.url_turn, 1);
+        buf_reset(&q->list);
+        node_apply_ask_again(s->apply.node, q);
+    } else {
+        if (q->ask == NODE_LEASE_RENEW) q->done = answered;
+        server__answer(s, f->wait, 0, NULL);
+    }
+    alloc_free(s->alloc, f, sizeof *f);
+}
+
+static void request_ended(struct forward *f)
+{
+    if (atomic_fetch_sub(&f->open, 1) == 1) server__apply_call(f->s, &f->done, on_forwarded);
+}
+
+static void on_renewed(void *arg, const struct peer_response *resp)
+{
+    struct request *r = arg;
+    struct forward *f = r->forward;
+    struct pb_field ttl = {.value = 0};
+    r->answered = resp->rc == 0 &&
+                  (resp->status == 404 ||
+                   (resp->status == 200 && field_of(resp->body, RESPONSE_TTL, &ttl) == 0));
+    f->wait->lease->renewals[r - f->requests].ttl_s = (int64_t)ttl.value;
+    request_ended(f);
+}
+
+static int read_time_to_live(struct node_lease_question *q, struct bytes body)
+{
+    struct pb_field message;
+    struct pb_field f;
+    int rc = field_of(body, INTERNAL_MESSAGE, &message);
+    struct pb_reader r = pb_reader_of(message.data);
+    q->left_s = q->granted_s = 0;
+    while (rc == 0 && (rc = pb_next(&r, &f)) > 0) {
+        bool number = f.wire == PB_WIRE_VARINT;
+        if (number && f.number == RESPONSE_TTL) q->left_s = (int64_t)f.value;
+        if (number && f.number == RESPONSE_GRANTED) q->granted_s = (int64_t)f.value;
+        bool key = f.wire == PB_WIRE_LEN && f.number == RESPONSE_KEYS;
+        rc = key ? pb_put_bytes(&q->list, RESPONSE_KEYS, f.data) : 0;
+    }
+    return rc;
+}
+
+static void on_time_to_live(void *arg, const struct peer_response *resp)
+{
+    struct request *r = arg;
+    struct node_lease_question *q = r->forward->wait->lease;
+    bool unknown = resp->rc == 0 && resp->status == 404;
+    if (unknown) q->left_s = -1;
+    if (unknown) q->granted_s = 0;
+    r->answered = unknown ||
+                  (resp->rc == 0 && resp->status == 200 && read_time_to_live(q, resp->body) == 0);
+    request_ended(r->forward);
+}
+
+/* A leader that has stalled is given up after an election timeout: another one is due by then. */
+static void send_request(struct forward *f, const char *url, size_t i)
+{
+    const struct node_lease_question *q = f->wait->lease;
+    const struct http1_field type = {bytes_str("Content-Type"), bytes_str(PROTOBUF_TYPE)};
+    bool renews = q->ask == NODE_LEASE_RENEW;
+    uint64_t id = (uint64_t)(renews ? q->renewals[i].id : q->id);
+    uint8_t body[MESSAGE_BYTES_MAX];
+    uint8_t *at = body;
+    if (!renews) {
+        at = pb_write_len(at, INTERNAL_MESSAGE,
+                          pb_uint_size(REQUEST_ID, id) + pb_uint_size(REQUEST_KEYS, q->keys));
+    }
+    at = pb_write_uint(at, REQUEST_ID, id);
+    if (!renews) at = pb_write_uint(at, REQUEST_KEYS, q->keys);
+    const struct peer_request req = {.url = url,
+                                     .method = "POST",
+                                     .path = renews ? "/leases" : "/leases/internal",
+                                     .fields = &type,
+                                     .field_count = 1,
+                                     .body = bytes_of(body, (size_t)(at - body)),
+                                     .timeout_ms = !renews && q->keys
+                                                       ? server__timeout_ms(f->s)
+                                                       : f->s->config->election_timeout};
+    f->requests[i].forward = f;
+    atomic_fetch_add(&f->open, 1);
+    if (peer_request(f->s->peers.transport, &req, renews ? on_renewed : on_time_to_live,
+                     &f->requests[i]) < 0)
+        request_ended(f);
+}
+
+void server__forward_lease(struct server *s, struct rpc_wait *w)
+{
+    const struct node_lease_question *q = w->lease;
+    const struct member *leader =
+        membership_find(apply_members(node_apply_core(s->apply.node)), q->leader);
+    struct forward *f = server__need(s, sizeof *f);
+    char url[PEERS_URL_BYTES_MAX];
+    ASSERT(q->ask != NODE_LEASE_LIST);
+    f->s = s;
+    f->wait = w;
+    atomic_init(&f->open, 1);
+    if (leader != NULL && leader->peer_url_count > 0) {
+        size_t turn = atomic_load(&s->peers.url_turn) % leader->peer_url_count;
+        server__url_text(leader->peer_urls[turn], url);
+        f->count = q->ask != NODE_LEASE_RENEW ? 1 : q->count;
+        if (f->count > RENEWALS_MAX) f->count = RENEWALS_MAX;
+    }
+    for (size_t i = 0; i < f->count; i++)
+        send_request(f, url, i);
+    request_ended(f);
+}
+
+/* --- the leader ------------------------------------------------------------------------------- */
+
+struct served {
+    struct rpc_wait wait; /* first */
+    struct server *s;
+    struct peer_exchange *x;
+    struct node_lease_question question;
+    struct node_renewal renewal;
+};
+
+static int put_response(const struct node_lease_question *q, struct buf *out)
+{
+    uint8_t head[MESSAGE_BYTES_MAX];
+    bool renews = q->ask == NODE_LEASE_RENEW;
+    /* Upstream's followers fill the header in, so it must be there. */
+    uint8_t *at = pb_write_len(head, RESPONSE_HEADER, 0);
+    at = pb_write_uint(at, RESPONSE_ID, (uint64_t)q->id);
+    at = pb_write_uint(at, RESPONSE_TTL, (uint64_t)(renews ? q->renewals[0].ttl_s : q->left_s));
+    if (!renews) at = pb_write_uint(at, RESPONSE_GRANTED, (uint64_t)q->granted_s);
+    size_t len = (size_t)(at - head);
+    int rc = renews ? 0 : pb_put_len(out, INTERNAL_MESSAGE, len + q->list.len);
+    if (rc == 0) rc = buf_put(out, head, len);
+    return rc < 0 ? rc : buf_put_bytes(out, buf_bytes(&q->list));
+}
+
+static void on_served(struct task *t)
+{
+    struct served *r = (struct served *)(void *)t;
+    struct node_lease_question *q = &r->question;
+    bool renews = q->ask == NODE_LEASE_RENEW;
+    struct buf body;
+    buf_init(&body, r->s->alloc, PEER_RESPONSE_BODY_BYTES_MAX);
+    if (r->wait.rc == E_TIMEOUT_WAIT_APPLIED_INDEX) {
+        peer_exchange_fail(r->x, 408,
+                           "waiting for node to catch up its applied index has timed out", NULL);
+    } else if (r->wait.rc < 0) {
+        peer_exchange_fail(r->x, renews ? 400 : 500, err_text(r->wait.rc), NULL);
+    } else if (renews ? r->renewal.ttl_s == 0 : q->granted_s == 0) {
+        peer_exchange_fail(r->x, 404, "lease not found", NULL);
+    } else {
+        int rc = put_response(q, &body);
+        server__respond(r->s, r->x, rc, PROTOBUF_TYPE, buf_bytes(&body));
+    }
+    buf_deinit(&body);
+    buf_deinit(&q->list);
+    alloc_free(r->s->alloc, r, sizeof *r);
+}
+
+static void serve(struct server *s, struct peer_exchange *x, enum node_lease_ask ask,
+                  struct bytes request)
+{
+    struct pb_field id;
+    struct pb_field keys;
+    if (field_of(request, REQUEST_ID, &id) < 0 || field_of(request, REQUEST_KEYS, &keys) < 0) {
+        peer_exchange_fail(x, 400, "error unmarshalling request", NULL);
+        return;
+    }
+    struct served *r = server__need(s, sizeof *r);
+    r->wait =
+        (struct rpc_wait){.task = {.run = on_served}, .ask = RPC_ASK_LEASE, .lease = &r->question};
+    r->s = s;
+    r->x = x;
+    r->renewal.id = (lease_id)id.value;
+    r->question = (struct node_lease_question){.arg = &r->wait,
+                                               .ask = ask,
+                                               .from_peer = true,
+                                               .renewals = &r->renewal,
+                                               .count = 1,
+                                               .id = r->renewal.id,
+                                               .keys = keys.value != 0};
+    buf_init(&r->question.list, s->alloc, PEER_RESPONSE_BODY_BYTES_MAX - MESSAGE_BYTES_MAX);
+    s->face.member.submit(s, &r->wait);
+}
+
+void server__serve_renewal(struct server *s, struct peer_exchange *x,
+                           const struct http1_request *req)
+{
+    FAILPOINT("beforeServeHTTPLeaseRenew");
+    serve(s, x, NODE_LEASE_RENEW, req->body);
+}
+
+void server__serve_time_to_live(struct server *s, struct peer_exchange *x,
+                                const struct http1_request *req)
+{
+    struct pb_field message;
+    FAILPOINT("beforeLookupWhenForwardLeaseTimeToLive");
+    if (field_of(req->body, INTERNAL_MESSAGE, &message) < 0) {
+        peer_exchange_fail(x, 400, "error unmarshalling request", NULL);
+        return;
+    }
+    serve(s, x, NODE_LEASE_LEFT, message.data);
+}

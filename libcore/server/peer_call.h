@@ -1,0 +1,33 @@
+/* Blocking requests to other members, for errands and for the start. */
+#ifndef SERVER_PEER_CALL_H
+#define SERVER_PEER_CALL_H
+
+#include "base/json.h"
+#include "membership/membership.h"
+#include "node/node_version.h"
+#include "peer/exchange.h"
+
+struct server;
+
+struct peer_reply {
+    int status;          /* 0: no URL responded, and `em` says why */
+    uint64_t cluster_id; /* of the header X-Etcd-Cluster-ID; 0: none */
+    struct buf body;     /* the caller's: buf_deinit() */
+    struct errmsg em;
+};
+
+/* Sends `req`, without its `url`, to the peer URLs of `to` in turn until one responds, and gives
+ * the reply. A `timeout_ms` of 0 means T. It returns early when the transport stops. */
+struct peer_reply server__peer_call(struct server *s, const struct member *to,
+                                    struct peer_request req);
+
+/* Returns the first value called `name` at any depth of a JSON document, or a JSON_END token. */
+struct json_token server__json_field(struct bytes json, const char *name);
+
+/* Returns the field "etcdserver" or "etcdcluster" of a member's /version, or 0. */
+node_version server__peer_version(struct server *s, const struct member *m, const char *field);
+
+/* Carries out an ASK_VERSIONS; takes the reference. Apply actor. */
+void server__ask_versions(struct server *s, struct membership *members);
+
+#endif

@@ -1,0 +1,247 @@
+/* Between the peer transport and the actors: messages in both directions, and the set of peers. */
+#include "server/peers.h"
+
+#include "base/assert.h"
+#include "base/err.h"
+#include "server/server_int.h"
+
+enum {
+    ADVANCE_WINDOW_MS = 5000, /* after the start, as upstream */
+    DIAL_MS = 1000            /* on top of the election timeout, as upstream */
+};
+
+static int64_t now_ns(const struct server *s)
+{
+    return (int64_t)s->clock.mono_ns(s->clock.arg);
+}
+
+uint64_t server__timeout_ms(const struct server *s)
+{
+    return 5000 + 2 * s->config->election_timeout;
+}
+
+void server__url_text(struct bytes url, char out[PEERS_URL_BYTES_MAX])
+{
+    size_t len = url.len < PEERS_URL_BYTES_MAX ? url.len : 0;
+    if (len > 0) memcpy(out, url.data, len);
+    out[len] = '\0';
+}
+
+/* --- from the peer thread to the raft actor --------------------------------------------------- */
+
+struct peer_event {
+    struct call_item call; /* first */
+    struct peer_batch *batch;
+    raft_id id;
+};
+
+static void post_event(struct server *s, struct peer_event event,
+                       void (*run)(struct server *s, struct call_item *call))
+{
+    struct peer_event *e = server__need(s, sizeof *e);
+    *e = event;
+    server__raft_call(s, &e->call, run);
+}
+
+/* A message that raft refuses counts as lost; raft has logged it if it was invalid. */
+static void step_messages(struct server *s, struct call_item *call)
+{
+    struct peer_event *e = (struct peer_event *)(void *)call;
+    for (size_t i = 0; i < e->batch->count; i++)
+        (void)node_raft_message(s->raft.node, &e->batch->messages[i]);
+    peer_batch_release(s->peers.transport, e->batch);
+    alloc_free(s->alloc, e, sizeof *e);
+}
+
+static void step_unreachable(struct server *s, struct call_item *call)
+{
+    struct peer_event *e = (struct peer_event *)(void *)call;
+    node_raft_unreachable(s->raft.node, e->id);
+    alloc_free(s->alloc, e, sizeof *e);
+}
+
+static void step_gone(struct server *s, struct call_item *call)
+{
+    struct peer_event *e = (struct peer_event *)(void *)call;
+    node_raft_unreachable(s->raft.node, e->id);
+    node_raft_peer_gone(s->raft.node, e->id);
+    alloc_free(s->alloc, e, sizeof *e);
+}
+
+static void on_messages(void *arg, struct peer_batch *batch)
+{
+    post_event(arg, (struct peer_event){.batch = batch}, step_messages);
+}
+
+static void on_unreachable(void *arg, raft_id id)
+{
+    post_event(arg, (struct peer_event){.id = id}, step_unreachable);
+}
+
+static void on_refused(void *arg, raft_id id)
+{
+    post_event(arg, (struct peer_event){.id = id}, step_gone);
+}
+
+static void on_removed(void *arg)
+{
+    struct server *s = arg;
+    atomic_store(&s->peers.removed, true);
+}
+
+/* --- from the raft actor ---------------------------------------------------------------------- */
+
+void server__peers_flush(struct server *s)
+{
+    struct peers *p = &s->peers;
+    if (p->outbox_count > 0) peer_send(p->transport, p->outbox, p->outbox_count);
+    p->outbox_count = 0;
+}
+
+void server__peers_send(struct server *s, const struct raft_message *m)
+{
+    struct peers *p = &s->peers;
+    if (p->outbox_count == PEERS_OUTBOX_MESSAGES) server__peers_flush(s);
+    p->outbox[p->outbox_count++] = *m;
+}
+
+/* --- connections ------------------------------------------------------------------------------ */
+
+int64_t server__connected_ns(void *arg, uint64_t id)
+{
+    struct server *s = arg;
+    int64_t since_ns = (int64_t)peer_active_since_ns(s->peers.transport, id);
+    return since_ns == 0 ? -1 : now_ns(s) - since_ns;
+}
+
+static bool reaches_quorum(struct server *s, int64_t ns)
+{
+    struct membership *members = s->face.member.members(s);
+    const struct node_reach reach = {members, s->member_id, server__connected_ns, s};
+    bool reaches = node_reaches_quorum(&reach, ns, membership_voter_count(members));
+    membership_unref(members);
+    return reaches;
+}
+
+bool server__in_contact(struct server *s, int64_t since_ns)
+{
+    uint64_t lead = atomic_load(&s->status.lead);
+    int64_t ns = now_ns(s) - since_ns;
+    return lead == s->member_id ? reaches_quorum(s, ns) : server__connected_ns(s, lead) >= ns;
+}
+
+/* A cluster that has just started need not wait a whole election timeout. Two ticks are left, so
+ * that a member that restarts hears from the present leader first. */
+void server__peers_tick(struct server *s)
+{
+    const struct config *c = s->config;
+    if (s->peers.ticks_advanced || !c->initial_election_tick_advance) return;
+    bool late = now_ns(s) - (int64_t)s->start_ns > ADVANCE_WINDOW_MS * INT64_C(1000000);
+    s->peers.ticks_advanced = late || atomic_load(&s->status.lead) != 0;
+    if (s->peers.ticks_advanced || !reaches_quorum(s, 0)) return;
+    uint32_t ticks = (uint32_t)(c->election_timeout / c->heartbeat_interval) - 2;
+    LOG(s->log, LOG_INFO, "initialized peer connections; fast-forwarding election ticks",
+        LOGF_HEX("local-member-id", s->member_id), LOGF_UINT("forward-ticks", ticks));
+    node_raft_advance(s->raft.node, ticks);
+    s->peers.ticks_advanced = true;
+}
+
+/* --- the set of peers ------------------------------------------------------------------------- */
+
+/* A peer that is missing from the transport would be cut off in silence. */
+static void must(struct server *s, int rc)
+{
+    if (rc == E_NOMEM) (void)server__need(s, SIZE_MAX);
+}
+
+static void set_peer(struct server *s, const struct member *m)
+{
+    char texts[PEER_URLS_MAX][PEERS_URL_BYTES_MAX];
+    const char *urls[PEER_URLS_MAX];
+    size_t count = m->peer_url_count < PEER_URLS_MAX ? m->peer_url_count : PEER_URLS_MAX;
+    for (size_t i = 0; i < count; i++) {
+        server__url_text(m->peer_urls[i], texts[i]);
+        urls[i] = texts[i];
+    }
+    must(s, peer_set(s->peers.transport, m->id, urls, count));
+}
+
+void server__peer_changed(struct server *s, enum apply_peer_action action, uint64_t id)
+{
+    const struct member *m = membership_find(apply_members(node_apply_core(s->apply.node)), id);
+    const struct membership *joined = s->peers.joined;
+    ASSERT(action != APPLY_PEER_NONE);
+    if (action == APPLY_PEER_REMOVE) must(s, peer_remove(s->peers.transport, id));
+    /* A member that joins replays old additions, whose URLs may be out of date. */
+    bool known = action == APPLY_PEER_ADD && joined != NULL && membership_find(joined, id) != NULL;
+    if (m != NULL && !known) set_peer(s, m);
+}
+
+void server__peers_reload(struct server *s, const struct membership *members)
+{
+    for (size_t i = 0; i < membership_count(members); i++)
+        set_peer(s, membership_at(members, i));
+    for (size_t i = 0; i < membership_removed_count(members); i++)
+        must(s, peer_remove(s->peers.transport, membership_removed_at(members, i)));
+}
+
+/* --- start ------------------------------------------------------------------------------------ */
+
+static int new_transport(struct server *s, const struct peer_listener *listeners, size_t count,
+                         struct errmsg *em)
+{
+    const struct config *c = s->config;
+    const struct peer_opts opts = {
+        .alloc = s->alloc,
+        .log = s->log,
+        .id = s->member_id,
+        .cluster_id = s->cluster_id,
+        .urls = (const char *const *)c->initial_advertise_peer_urls.items,
+        .url_count = c->initial_advertise_peer_urls.count,
+        .version = RPC_SERVER_VERSION,
+        .dial_timeout_ms = DIAL_MS + c->election_timeout,
+        .read_timeout_ms = c->raft_read_timeout > 0 ? (uint64_t)c->raft_read_timeout / 1000000 : 0,
+        .write_timeout_ms = c->raft_write_timeout > 0 ? (uint64_t)c->raft_write_timeout / 1000000
+                                                      : 0,
+        .listeners = listeners,
+        .listener_count = count,
+        .dial_tls = s->net.tls.peer_dial,
+        .handler = {.arg = s,
+                    .on_messages = on_messages,
+                    .on_unreachable = on_unreachable,
+                    .on_refused = on_refused,
+                    .on_removed = on_removed,
+                    .on_snapshot = server__on_snapshot,
+                    .on_request = server__on_peer_request}};
+    return peer_transport_new(&opts, &s->peers.transport, em);
+}
+
+int server__peers_init(struct server *s, struct errmsg *em)
+{
+    struct listener *bound = s->net.listeners; /* the peers' come first */
+    struct peer_listener listeners[PEER_LISTENERS_MAX];
+    size_t count = s->config->listen_peer_urls.count;
+    if (count > PEER_LISTENERS_MAX) {
+        errmsg_set(em, "--listen-peer-urls has more than %d URLs", (int)PEER_LISTENERS_MAX);
+        return E_CONFIG;
+    }
+    for (size_t i = 0; i < count; i++)
+        listeners[i] = (struct peer_listener){bound[i].socket, bound[i].face.accept.tls};
+    int rc = new_transport(s, listeners, count, em);
+    if (rc < 0) return rc;
+    for (size_t i = 0; i < count; i++)
+        bound[i].socket = NULL;
+    if (s->peers.joined != NULL) server__peers_reload(s, s->peers.joined);
+    server__peers_reload(s, s->face.members);
+    return 0;
+}
+
+int server__peers_start(struct server *s, struct errmsg *em)
+{
+    int rc = peer_transport_start(s->peers.transport, em);
+    for (size_t i = 0; rc == 0 && i < s->config->listen_peer_urls.count; i++) {
+        LOG(s->log, LOG_INFO, "serving peer traffic",
+            LOGF_STR("address", s->config->listen_peer_urls.items[i]));
+    }
+    return rc;
+}

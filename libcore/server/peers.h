@@ -1,0 +1,92 @@
+/* The member's side of the peer transport. It only carries out what node decides. */
+#ifndef SERVER_PEERS_H
+#define SERVER_PEERS_H
+
+#include "membership/membership.h"
+#include "node/node_reconfig.h"
+#include "peer/exchange.h"
+#include "peer/snapshot.h"
+#include "server/item.h"
+
+enum { PEERS_OUTBOX_MESSAGES = 32, PEERS_URL_BYTES_MAX = 1024 };
+
+struct peers {
+    struct peer_transport *transport;
+    struct membership *joined; /* the members as the cluster listed them at a join, or NULL */
+    atomic_bool removed;       /* from the cluster; the control loop polls it */
+    atomic_uint url_turn;      /* advances when a request to the leader fails */
+
+    /* raft actor */
+    struct raft_message outbox[PEERS_OUTBOX_MESSAGES];
+    size_t outbox_count;
+    bool ticks_advanced;
+};
+
+/* --- peers.c --- */
+
+/* Makes the transport over the bound peer listeners, with the peers that the store names. It does
+ * not run before server__peers_start(). Control thread. Errors: as peer_transport_new(). */
+int server__peers_init(struct server *s, struct errmsg *em);
+int server__peers_start(struct server *s, struct errmsg *em);
+
+/* Takes a message for a peer; server__peers_flush() sends what has gathered. Raft actor. */
+void server__peers_send(struct server *s, const struct raft_message *m);
+void server__peers_flush(struct server *s);
+/* --initial-election-tick-advance. Raft actor, at each tick. */
+void server__peers_tick(struct server *s);
+
+/* Updates the transport after one change of members, or after all were replaced. Apply actor. */
+void server__peer_changed(struct server *s, enum apply_peer_action action, uint64_t id);
+void server__peers_reload(struct server *s, const struct membership *members);
+
+/* Returns for how long a peer has been connected, or -1. `arg` is the server. Any thread. */
+int64_t server__connected_ns(void *arg, uint64_t id);
+
+/* Returns true if this member has been in contact with the leader, or as the leader with a quorum,
+ * since the monotonic time `since_ns`. Any thread. */
+bool server__in_contact(struct server *s, int64_t since_ns);
+
+/* Writes `url` with a terminating zero; one that is too long becomes "", which fails to dial. */
+void server__url_text(struct bytes url, char out[PEERS_URL_BYTES_MAX]);
+
+/* Returns T, the time limit of a request. */
+uint64_t server__timeout_ms(const struct server *s);
+
+/* --- peer_routes.c, snapshot_send.c, snapshot_receive.c: `arg` is the server --- */
+
+void server__on_peer_request(void *arg, struct peer_exchange *x, const struct http1_request *req);
+void server__on_snapshot(void *arg, struct peer_snapshot_in *in);
+/* Carries out a SEND_SNAPSHOT; takes the message. Raft actor. */
+void server__send_snapshot(struct server *s, struct raft_message *m);
+
+/* --- lease_forward.c --- */
+
+/* Asks the leader that `w->lease` names, then answers `w` or gives it back to node. Apply actor. */
+void server__forward_lease(struct server *s, struct rpc_wait *w);
+/* Serve POST /leases and POST /leases/internal. Peer thread. */
+void server__serve_renewal(struct server *s, struct peer_exchange *x,
+                           const struct http1_request *req);
+void server__serve_time_to_live(struct server *s, struct peer_exchange *x,
+                                const struct http1_request *req);
+
+/* --- promote.c --- */
+
+/* Has the leader promote `w->member`, then answers `w` without a result. Raft actor. */
+void server__forward_promotion(struct server *s, struct rpc_wait *w);
+/* Counts the outcome of a promotion on the leader. Any thread. */
+void server__count_promotion(struct server *s, int rc);
+/* Returns the label of counts.promotions_failed[i]. */
+const char *server__promotion_reason(size_t i);
+/* Serves POST /members/promote/ID. Peer thread. */
+void server__serve_promotion(struct server *s, struct peer_exchange *x,
+                             const struct http1_request *req);
+
+/* --- peer_routes.c: responses. Any thread. --- */
+
+/* Responds with 200 and `body`, or with 500 if `rc` is an error. `type` is the Content-Type. */
+void server__respond(struct server *s, struct peer_exchange *x, int rc, const char *type,
+                     struct bytes body);
+void server__respond_error(struct server *s, struct peer_exchange *x, int status, const char *text);
+void server__respond_members(struct server *s, struct peer_exchange *x);
+
+#endif

@@ -1,0 +1,135 @@
+/* Sending a snapshot to a follower, as an errand. raft only asks for one; its index, term and
+ * members are read from the same transaction as the rows. The outcome always reaches raft. */
+#include "base/endian.h"
+#include "base/err.h"
+#include "rpc/store_image.h"
+#include "server/server_int.h"
+#include "snap/snap_v2.h"
+
+enum { PLAN_ROWS = 65536, PIECE_BYTES = 128 * 1024 };
+
+struct sender {
+    struct server *s;
+    struct raft_message message;
+    struct store_image image;
+    struct errmsg em;
+    uint8_t piece[PIECE_BYTES];
+};
+
+struct outcome {
+    struct call_item call; /* first */
+    raft_id to;
+    bool ok;
+};
+
+static void step_outcome(struct server *s, struct call_item *call)
+{
+    struct outcome *o = (struct outcome *)(void *)call;
+    node_raft_snapshot_sent(s->raft.node, o->to, o->ok);
+    alloc_free(s->alloc, o, sizeof *o);
+}
+
+static void report(void *arg, raft_id to, int rc)
+{
+    struct server *s = arg;
+    struct outcome *o = server__need(s, sizeof *o);
+    *o = (struct outcome){.to = to, .ok = rc == 0};
+    server__raft_call(s, &o->call, step_outcome);
+}
+
+static uint64_t meta_number(const struct store_image *image, const char *name)
+{
+    struct bytes value = store_image_meta(image, name);
+    return value.len == 8 ? endian_load_be64(value.data) : 0;
+}
+
+static int describe_members(struct sender *x, struct raft_snapshot *snapshot)
+{
+    const struct alloc *alloc = x->s->alloc;
+    struct membership *members = NULL;
+    struct buf json;
+    buf_init(&json, alloc, SNAP_JSON_BYTES_MAX);
+    int rc = membership_load(alloc, x->image.hold.backend, x->image.read, &members, &x->em);
+    if (rc == 0) rc = node_conf_of_members(members, &snapshot->meta.conf);
+    if (rc == 0) rc = snap_v2_encode_membership(members, &json);
+    if (rc == 0) {
+        rcbuf_unref(snapshot->data);
+        snapshot->data = rcbuf_copy(alloc, buf_bytes(&json));
+        if (snapshot->data == NULL) rc = E_NOMEM;
+    }
+    membership_unref(members);
+    buf_deinit(&json);
+    return rc;
+}
+
+static int prepare(struct sender *x)
+{
+    struct server *s = x->s;
+    struct raft_snapshot *snapshot = x->message.snapshot;
+    int rc = server__await(s, RPC_ASK_COMMIT, NULL, 0);
+    if (rc == 0) rc = store_image_open(&x->image, s->mvcc, s->alloc, &x->em);
+    if (rc < 0) return rc;
+    raft_index index = meta_number(&x->image, "consistent_index");
+    /* This member was elected while it still installs a snapshot itself. */
+    if (index < snapshot->meta.index) return E_AGAIN;
+    snapshot->meta.index = index;
+    snapshot->meta.term = meta_number(&x->image, "term");
+    rc = describe_members(x, snapshot);
+    for (rc = rc < 0 ? rc : 1; rc > 0;) {
+        bool stopping = atomic_load(&s->phase) >= SERVER_STOPPING;
+        rc = stopping ? E_STOPPED : bbolt_writer_plan(x->image.writer, PLAN_ROWS, &x->em);
+    }
+    return rc;
+}
+
+static int write_file(struct sender *x, struct peer_snapshot_out *out)
+{
+    for (;;) {
+        size_t got = 0;
+        int rc = bbolt_writer_read(x->image.writer, x->piece, sizeof x->piece, &got, &x->em);
+        if (rc < 0 || got == 0) return rc;
+        rc = peer_snapshot_write(out, bytes_of(x->piece, got));
+        if (rc < 0) return rc;
+    }
+}
+
+static void sender_end(struct sender *x, int rc)
+{
+    struct server *s = x->s;
+    /* The transport logs what goes wrong with the connection. */
+    if (rc < 0 && rc != E_CLOSED && rc != E_STOPPED) {
+        LOG(s->log, LOG_WARN, "failed to send database snapshot",
+            LOGF_HEX("remote-peer-id", x->message.to),
+            LOGF_STR("error", x->em.text[0] != '\0' ? x->em.text : err_text(rc)));
+    }
+    store_image_close(&x->image);
+    raft_message_deinit(&x->message, s->alloc);
+    alloc_free(s->alloc, x, sizeof *x);
+}
+
+static void send_snapshot(void *arg)
+{
+    struct sender *x = arg;
+    struct server *s = x->s;
+    struct peer_snapshot_out *out = NULL;
+    int rc = prepare(x);
+    if (rc == 0) rc = peer_snapshot_send(s->peers.transport, &x->message, &out, report, s);
+    if (rc < 0) {
+        report(s, x->message.to, rc);
+    } else {
+        rc = write_file(x, out);
+        peer_snapshot_out_finish(out, rc);
+    }
+    sender_end(x, rc);
+}
+
+void server__send_snapshot(struct server *s, struct raft_message *m)
+{
+    struct sender *x = server__need(s, sizeof *x);
+    x->s = s;
+    x->message = *m;
+    int rc = errands_start(&s->errands, "snapshot-out", send_snapshot, x);
+    if (rc == 0) return;
+    report(s, m->to, rc);
+    sender_end(x, rc);
+}
