@@ -185,6 +185,6 @@ def planted_exchange_before_its_sync_is_found(power_cuts):
 def add(tap, power_cuts, choose):
     tap.case("power cuts while it defragments lose nothing", power_cuts_lose_nothing(power_cuts, choose))
     tap.case("planted: an exchange before its sync is found", planted_exchange_before_its_sync_is_found(power_cuts))
-    tap.case("killed at each operation of a defragmentation", killed_at_each_operation)
+    tap.long_case("killed at each operation of a defragmentation", killed_at_each_operation)
     for errno in ("EIO", "ENOSPC"):
-        tap.case(f"each operation of a defragmentation once fails: {errno}", each_operation_fails_once, errno)
+        tap.long_case(f"each operation of a defragmentation once fails: {errno}", each_operation_fails_once, errno)

@@ -16,6 +16,7 @@ from history import Journal, State  # noqa: E402
 BUILD = os.environ.get("BUILD", os.path.dirname(BIN))
 TOOLS = os.path.join(BUILD, "test/fault")
 SHIM = os.path.join(TOOLS, "iotrace.so")
+STRIDE = 1 if LONG else 7  # the short form makes every seventh operation fail
 SEED = int(fresh_seed()) if LONG else 1
 
 # Restarts are many and each writes a segment of 64 MB: in memory where there is some.

@@ -143,7 +143,7 @@ def paths_and_bytes(raw):
         a = raw.call(stream, b"\xff")
         expect(a.code, INTERNAL)
         expect_in("grpc: failed to unmarshal the received message: ", a.text)
-    deep = message((1, "a"))
+    deep = b""
     for depth in range(1, 5001):
         deep = message((2, message((4, deep))))
         if depth in (128, 4999):

@@ -190,8 +190,8 @@ def restart_keeps_room(m):
 
 
 def add(tap):
-    tap.case("memory: what needs more is refused, what frees it goes on", what_needs_memory_is_refused)
-    tap.case("memory: a watch that stands goes on", a_watch_that_stands_goes_on)
+    tap.long_case("memory: what needs more is refused, what frees it goes on", what_needs_memory_is_refused)
+    tap.long_case("memory: a watch that stands goes on", a_watch_that_stands_goes_on)
     tap.case("memory: without a limit nothing is refused", without_a_limit_nothing_is_refused)
     tap.case("memory: bad limits are told", bad_limits_are_told)
     tap.case("quota: warnings at 80 and 90 %", the_quota_warns_at_80_and_90_percent)
