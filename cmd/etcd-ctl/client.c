@@ -34,12 +34,13 @@ static int apply_environment(struct ctl *ctl, struct cli_call *call, struct errm
     int rc = cli_env_apply(&call->flags, CLI_OF_GROUP, ENV_PREFIX, ctl->environ, &name);
     if (rc == 0) rc = cli_env_apply(&call->flags, CLI_OF_PROGRAM, ENV_PREFIX, ctl->environ, &name);
     if (rc == E_EXIST) {
-        cli_put(&ctl->err,
-                "{\"level\":\"fatal\",\"msg\":\"conflicting environment variable is shadowed by "
-                "corresponding command-line flag (either unset environment variable or "
-                "disable flag))\",\"environment-variable\":");
-        cli_put_json(&ctl->err, bytes_str(name.text));
-        cli_put(&ctl->err, "}\n");
+        struct json_writer w = cli_json_begin(&ctl->err);
+        json_put_str(&w, "level", "fatal");
+        json_put_str(&w, "msg",
+                     "conflicting environment variable is shadowed by corresponding command-line "
+                     "flag (either unset environment variable or disable flag))");
+        json_put_str(&w, "environment-variable", name.text);
+        cli_json_end(&ctl->err, &w);
         return CLI_ERROR;
     }
     return rc < 0 ? fail_rc(em, rc) : CLI_OK;

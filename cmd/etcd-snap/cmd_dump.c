@@ -69,54 +69,53 @@ static void end_line(const struct dump *d)
     cli_put_bytes(&d->t->out, d->null ? bytes_of("", 1) : bytes_str("\n"));
 }
 
-static void put_urls(struct cli_out *o, const struct bytes *urls, size_t count, bool json)
+static void put_urls(struct cli_out *o, const struct bytes *urls, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
         cli_put(o, i == 0 ? "" : ",");
-        if (json) {
-            cli_put_json(o, urls[i]);
-        } else {
-            cli_put_bytes(o, urls[i]);
-        }
+        cli_put_bytes(o, urls[i]);
     }
 }
 
-static void json_member(struct cli_out *o, const struct member *m)
+static void json_urls(struct json_writer *w, const char *name, const struct bytes *urls,
+                      size_t count)
 {
-    cli_printf(o, "{\"id\":\"%" PRIx64 "\",\"name\":", m->id);
-    cli_put_json(o, m->name);
-    cli_put(o, ",\"peer_urls\":[");
-    put_urls(o, m->peer_urls, m->peer_url_count, true);
-    cli_put(o, "],\"client_urls\":[");
-    put_urls(o, m->client_urls, m->client_url_count, true);
-    cli_printf(o, "],\"learner\":%s}", m->is_learner ? "true" : "false");
+    json_begin_array(w, name);
+    for (size_t i = 0; i < count; i++)
+        json_put_text(w, NULL, urls[i]);
+    json_end_array(w);
+}
+
+static void json_member(struct json_writer *w, const struct member *m)
+{
+    json_begin_object(w, NULL);
+    json_put_hex(w, "id", m->id);
+    json_put_text(w, "name", m->name);
+    json_urls(w, "peer_urls", m->peer_urls, m->peer_url_count);
+    json_urls(w, "client_urls", m->client_urls, m->client_url_count);
+    json_put_bool(w, "learner", m->is_learner);
+    json_end_object(w);
 }
 
 static void print_json(const struct dump *d)
 {
-    struct cli_out *o = &d->t->out;
-    cli_put(o, "{\"file\":");
-    cli_put_json(o, bytes_str(d->file));
+    struct json_writer w = cli_json_begin(&d->t->out);
+    json_put_str(&w, "file", d->file);
     for (size_t i = 0; i < d->line_count; i++) {
         const struct line *l = &d->lines[i];
-        cli_printf(o, ",\"%s\":", l->name);
-        if (l->number) {
-            cli_put(o, l->text);
-        } else {
-            cli_put_json(o, bytes_str(l->text));
-        }
+        (l->number ? json_put_raw : json_put_text)(&w, l->name, bytes_str(l->text));
     }
-    cli_put(o, ",\"conf_state\":");
-    cli_put_bytes(o, d->conf_json.len == 0 ? bytes_str("null") : d->conf_json);
-    cli_put(o, ",\"members\":[");
-    for (size_t i = 0; i < membership_count(d->members); i++) {
-        cli_put(o, i == 0 ? "" : ",");
-        json_member(o, membership_at(d->members, i));
-    }
-    cli_put(o, "],\"removed\":[");
+    json_put_raw(&w, "conf_state", d->conf_json.len == 0 ? bytes_str("null") : d->conf_json);
+    json_begin_array(&w, "members");
+    for (size_t i = 0; i < membership_count(d->members); i++)
+        json_member(&w, membership_at(d->members, i));
+    json_end_array(&w);
+    json_begin_array(&w, "removed");
     for (size_t i = 0; i < membership_removed_count(d->members); i++)
-        cli_printf(o, "%s\"%" PRIx64 "\"", i == 0 ? "" : ",", membership_removed_at(d->members, i));
-    cli_put(o, "]}");
+        json_put_hex(&w, NULL, membership_removed_at(d->members, i));
+    json_end_array(&w);
+    json_end_object(&w);
+    cli_json_done(&d->t->out, &w);
     end_line(d);
 }
 
@@ -145,9 +144,9 @@ static void print_member(const struct dump *d, const struct member *m, bool quot
     cli_printf(o, "%" PRIx64 ", ", m->id);
     cli_put_bytes(o, m->name);
     cli_put(o, ", ");
-    put_urls(o, m->peer_urls, m->peer_url_count, false);
+    put_urls(o, m->peer_urls, m->peer_url_count);
     cli_put(o, ", ");
-    put_urls(o, m->client_urls, m->client_url_count, false);
+    put_urls(o, m->client_urls, m->client_url_count);
     cli_put(o, m->is_learner ? ", true" : ", false");
     if (quoted) cli_put(o, "\"");
     end_line(d);
@@ -186,7 +185,7 @@ static struct bytes cell(const struct dump *d, const struct bytes *urls, size_t 
     struct alloc a = arena_alloc(&d->t->arena);
     struct cli_out text;
     cli_out_init(&text, &a, -1);
-    put_urls(&text, urls, count, false);
+    put_urls(&text, urls, count);
     return buf_bytes(&text.buf);
 }
 

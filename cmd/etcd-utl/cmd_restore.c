@@ -113,12 +113,12 @@ static void log_added(const struct log *log, const struct config_cluster *c, con
 {
     struct buf urls;
     buf_init(&urls, &os_heap, SIZE_MAX / 2);
-    int rc = buf_put_str(&urls, "[");
-    for (size_t i = 0; i < m->peer_url_count && rc == 0; i++) {
-        rc = buf_put_str(&urls, i == 0 ? "" : ",");
-        if (rc == 0) rc = text_put_json_plain(&urls, m->peer_urls[i]);
-    }
-    if (rc == 0) rc = buf_put_bytes(&urls, bytes_of("]", 2));
+    struct json_writer w = json_writer_of(&urls, JSON_ESCAPE_PLAIN);
+    json_begin_array(&w, NULL);
+    for (size_t i = 0; i < m->peer_url_count; i++)
+        json_put_text(&w, NULL, m->peer_urls[i]);
+    json_end_array(&w);
+    int rc = w.rc < 0 ? w.rc : buf_put_u8(&urls, 0);
     LOG(log, LOG_INFO, "added member", LOGF_HEX("cluster-id", c->id),
         LOGF_STR("local-member-id", "0"), LOGF_HEX("added-peer-id", m->id),
         LOGF_JSON("added-peer-peer-urls", rc == 0 ? (const char *)buf_bytes(&urls).data : "null"),

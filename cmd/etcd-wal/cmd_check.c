@@ -59,19 +59,23 @@ static void print_simple(struct wal_tool *tool, const struct offline_wal_segment
 static void print_json(struct wal_tool *tool, const struct offline_wal_segment *s)
 {
     const struct offline_wal_sum *m = &s->sum;
-    cli_put(&tool->out, "{\"segment\":");
-    cli_put_json(&tool->out, bytes_str(s->name));
-    cli_printf(&tool->out,
-               ",\"seq\":%" PRIu64 ",\"records\":%" PRIu64 ",\"entries\":%" PRIu64
-               ",\"states\":%" PRIu64 ",\"snapshots\":%" PRIu64 ",\"metadata\":%" PRIu64
-               ",\"crcs\":%" PRIu64,
-               s->seq, m->records, m->by_type[WAL_ENTRY], m->by_type[WAL_STATE],
-               m->by_type[WAL_SNAPSHOT], m->by_type[WAL_METADATA], m->by_type[WAL_CRC]);
-    cli_printf(&tool->out,
-               ",\"first_index\":%" PRIu64 ",\"last_index\":%" PRIu64 ",\"first_term\":%" PRIu64
-               ",\"last_term\":%" PRIu64 ",\"used_bytes\":%" PRIu64 ",\"file_bytes\":%" PRIu64 "}",
-               m->first_index, m->last_index, m->first_term, m->last_term, m->used_bytes,
-               m->file_bytes);
+    struct json_writer w = cli_json_begin(&tool->out);
+    json_put_str(&w, "segment", s->name);
+    json_put_uint(&w, "seq", s->seq);
+    json_put_uint(&w, "records", m->records);
+    json_put_uint(&w, "entries", m->by_type[WAL_ENTRY]);
+    json_put_uint(&w, "states", m->by_type[WAL_STATE]);
+    json_put_uint(&w, "snapshots", m->by_type[WAL_SNAPSHOT]);
+    json_put_uint(&w, "metadata", m->by_type[WAL_METADATA]);
+    json_put_uint(&w, "crcs", m->by_type[WAL_CRC]);
+    json_put_uint(&w, "first_index", m->first_index);
+    json_put_uint(&w, "last_index", m->last_index);
+    json_put_uint(&w, "first_term", m->first_term);
+    json_put_uint(&w, "last_term", m->last_term);
+    json_put_uint(&w, "used_bytes", m->used_bytes);
+    json_put_uint(&w, "file_bytes", m->file_bytes);
+    json_end_object(&w);
+    cli_json_done(&tool->out, &w);
     end_line(tool);
 }
 

@@ -50,21 +50,22 @@ static void tell_json(struct wal_tool *tool, const struct offline_wal_report *r,
 {
     static const char *const WORDS[] = {"nothing", "cut", "refused"};
     struct cli_out *o = &tool->out;
-    cli_printf(o, "{\"action\":\"%s\",\"dry_run\":%s,\"fault\":\"%s\"", WORDS[done],
-               dry ? "true" : "false", offline_wal_fault_name(r->fault));
+    struct json_writer w = cli_json_begin(o);
+    json_put_str(&w, "action", WORDS[done]);
+    json_put_bool(&w, "dry_run", dry);
+    json_put_str(&w, "fault", offline_wal_fault_name(r->fault));
     if (r->fault != OFFLINE_WAL_SOUND) {
-        cli_put(o, ",\"file\":");
-        cli_put_json(o, bytes_str(r->file));
-        cli_printf(o, ",\"offset\":%" PRIu64, r->offset);
+        json_put_str(&w, "file", r->file);
+        json_put_uint(&w, "offset", r->offset);
     }
-    if (done == OFFLINE_WAL_CUT) {
-        cli_put(o, ",\"kept\":");
-        cli_put_json(o, bytes_str(kept));
+    if (done == OFFLINE_WAL_CUT) json_put_str(&w, "kept", kept);
+    if (r->committed_index > r->last_index && r->fault != OFFLINE_WAL_SOUND) {
+        json_put_uint(&w, "lost_from", r->last_index + 1);
+        json_put_uint(&w, "lost_to", r->committed_index);
     }
-    if (r->committed_index > r->last_index && r->fault != OFFLINE_WAL_SOUND)
-        cli_printf(o, ",\"lost_from\":%" PRIu64 ",\"lost_to\":%" PRIu64, r->last_index + 1,
-                   r->committed_index);
-    cli_printf(o, ",\"last_index\":%" PRIu64 "}", r->last_index);
+    json_put_uint(&w, "last_index", r->last_index);
+    json_end_object(&w);
+    cli_json_done(o, &w);
     const char end = wal_line_end(tool);
     cli_put_bytes(o, bytes_of(&end, 1));
 }

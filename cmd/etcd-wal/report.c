@@ -49,44 +49,40 @@ static void print_simple(struct wal_tool *tool, const struct offline_wal_report 
 struct writer {
     struct wal_tool *tool;
     bool json;
-    bool any;
+    struct json_writer j;
 };
 
-static void put_name(struct writer *w, const char *field, const char *name)
+/* Returns the name for the JSON writer; in format fields, prints the label and returns NULL. */
+static const char *put_name(struct writer *w, const char *field, const char *name)
 {
-    struct cli_out *o = &w->tool->out;
-    if (w->json) {
-        cli_printf(o, "%s\"%s\":", w->any ? "," : "{", name);
-    } else {
-        cli_printf(o, "\"%s\" : ", field);
-    }
-    w->any = true;
+    if (w->json) return name;
+    cli_printf(&w->tool->out, "\"%s\" : ", field);
+    w->j.comma = false;
+    return NULL;
 }
 
 static void put_u64(struct writer *w, const char *field, const char *name, uint64_t v)
 {
-    put_name(w, field, name);
-    cli_printf(&w->tool->out, "%" PRIu64, v);
+    json_put_uint(&w->j, put_name(w, field, name), v);
     if (!w->json) end_line(w->tool);
 }
 
 static void put_text(struct writer *w, const char *field, const char *name, const char *v)
 {
-    put_name(w, field, name);
-    cli_put_json(&w->tool->out, bytes_str(v));
+    json_put_str(&w->j, put_name(w, field, name), v);
     if (!w->json) end_line(w->tool);
 }
 
 static void put_id(struct writer *w, const char *field, const char *name, uint64_t v)
 {
-    put_name(w, field, name);
-    cli_printf(&w->tool->out, "\"%" PRIx64 "\"", v);
+    json_put_hex(&w->j, put_name(w, field, name), v);
     if (!w->json) end_line(w->tool);
 }
 
 static void print_values(struct wal_tool *tool, const struct offline_wal_report *r, bool json)
 {
-    struct writer w = {tool, json, false};
+    struct writer w = {tool, json, cli_json_writer(&tool->out)};
+    if (json) json_begin_object(&w.j, NULL);
     put_text(&w, "Verdict", "verdict", verdict(r));
     put_text(&w, "Fault", "fault", offline_wal_fault_name(r->fault));
     if (r->fault != OFFLINE_WAL_SOUND) {
@@ -111,9 +107,9 @@ static void print_values(struct wal_tool *tool, const struct offline_wal_report 
     put_u64(&w, "UsedBytes", "used_bytes", r->all.used_bytes);
     put_u64(&w, "RecordsBehind", "behind_records", r->behind_records);
     put_u64(&w, "BytesBehind", "behind_bytes", r->behind_bytes);
-    if (!json) return;
-    cli_put(&tool->out, "}");
-    end_line(tool);
+    if (json) json_end_object(&w.j);
+    cli_json_done(&tool->out, &w.j);
+    if (json) end_line(tool);
 }
 
 void wal_report_print(struct wal_tool *tool, const struct offline_wal_report *r,

@@ -112,12 +112,13 @@ static int say_faults(struct offline_tool *t, struct offline_db *db, struct errm
 
 static void status_json(struct cli_out *o, const struct offline_status *s)
 {
-    cli_printf(o,
-               "{\"hash\":%" PRIu32 ",\"revision\":%" PRId64 ",\"totalKey\":%" PRIu64
-               ",\"totalSize\":%" PRIu64 ",\"version\":",
-               s->hash, s->revision, s->total_keys, s->total_bytes);
-    cli_put_json(o, bytes_str(s->version));
-    cli_put(o, "}\n");
+    struct json_writer w = cli_json_begin(o);
+    json_put_uint(&w, "hash", s->hash);
+    json_put_int(&w, "revision", s->revision);
+    json_put_uint(&w, "totalKey", s->total_keys);
+    json_put_uint(&w, "totalSize", s->total_bytes);
+    json_put_str(&w, "version", s->version);
+    cli_json_end(o, &w);
 }
 
 static void status_table(struct cli_out *o, const struct offline_status *s)
@@ -207,6 +208,15 @@ static void hashkv_table(struct cli_out *o, const struct offline_hashkv *h)
     cli_print_table(o, HEADINGS, 3, cells, 1);
 }
 
+static void hashkv_json(struct cli_out *o, const struct offline_hashkv *h)
+{
+    struct json_writer w = cli_json_begin(o);
+    json_put_uint(&w, "hash", h->hash);
+    json_put_int(&w, "hashRevision", h->hash_revision);
+    json_put_int(&w, "compactRevision", h->compact_revision);
+    cli_json_end(o, &w);
+}
+
 static void print_hashkv(struct cli_out *o, enum cli_format format, const struct offline_hashkv *h)
 {
     switch (format) {
@@ -221,12 +231,7 @@ static void print_hashkv(struct cli_out *o, enum cli_format format, const struct
                    h->hash, h->hash_revision, h->compact_revision);
         break;
     case CLI_JSON:
-    case CLI_JSONL:
-        cli_printf(o,
-                   "{\"hash\":%" PRIu32 ",\"hashRevision\":%" PRId64 ",\"compactRevision\":%" PRId64
-                   "}\n",
-                   h->hash, h->hash_revision, h->compact_revision);
-        break;
+    case CLI_JSONL: hashkv_json(o, h); break;
     case CLI_TABLE: hashkv_table(o, h); break;
     case CLI_PROTOBUF: break;
     }
@@ -473,8 +478,10 @@ int offline_run_export(void *arg, struct cli_call *call, struct errmsg *em)
     if (status != CLI_OK) return status;
     int rc = open_prefix(t, db, v->prefix, v->revision, &k, em);
     if (rc == 0 && !v->null) {
-        cli_printf(t->out, "{\"revision\":%" PRId64 ",\"count\":%" PRIu64 "}\n",
-                   offline_keys_revision(k), offline_keys_count(k));
+        struct json_writer w = cli_json_begin(t->out);
+        json_put_int(&w, "revision", offline_keys_revision(k));
+        json_put_uint(&w, "count", offline_keys_count(k));
+        cli_json_end(t->out, &w);
     }
     if (rc == 0) rc = put_keys(t, v->null ? CLI_SIMPLE : CLI_JSONL, &lines, k, em);
     offline_keys_close(k);
@@ -519,14 +526,16 @@ static int put_difference(void *arg, const struct pb_kv *a, const struct pb_kv *
         cli_put_bytes(o, bytes_of(&end, 1));
         return o->rc;
     }
-    cli_printf(o, "{\"op\":\"%c\"", sign);
+    struct json_writer w = cli_json_begin(o);
+    json_put_text(&w, "op", bytes_of(&sign, 1));
     for (unsigned i = 0; i < 2; i++) {
         const struct pb_kv *kv = i == 0 ? a : b;
         if (kv == NULL) continue;
-        cli_printf(o, ",\"%c\":", i == 0 ? 'a' : 'b');
+        json_put_raw(&w, i == 0 ? "a" : "b", BYTES_EMPTY);
         put_pair(o, kv, true);
     }
-    cli_put(o, "}");
+    json_end_object(&w);
+    cli_json_done(o, &w);
     cli_put_bytes(o, bytes_of(&end, 1));
     return o->rc;
 }

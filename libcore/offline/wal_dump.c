@@ -412,14 +412,19 @@ static void head_text(struct offline__dump *d, const struct survey *s, uint64_t 
 static int head_json(struct offline__dump *d, const struct survey *s, uint64_t start)
 {
     uint64_t last = end_of(d, s, start);
-    int rc = buf_printf(&d->line,
-                        "{\"type\":\"log\",\"node_id\":\"%" PRIx64 "\",\"cluster_id\":\"%" PRIx64
-                        "\",\"term\":%" PRIu64 ",\"vote\":\"%" PRIx64 "\",\"commit\":%" PRIu64
-                        ",\"start\":%" PRIu64 ",\"entries\":%" PRIu64 ",\"last_index\":%" PRIu64
-                        "}",
-                        s->metadata.node_id, s->metadata.cluster_id, s->state.term, s->state.vote,
-                        s->state.commit, start, last - start, last);
-    return rc < 0 ? rc : offline__dump_line(d);
+    struct json_writer w = json_writer_of(&d->line, JSON_ESCAPE_PLAIN);
+    json_begin_object(&w, NULL);
+    json_put_str(&w, "type", "log");
+    json_put_hex(&w, "node_id", s->metadata.node_id);
+    json_put_hex(&w, "cluster_id", s->metadata.cluster_id);
+    json_put_uint(&w, "term", s->state.term);
+    json_put_hex(&w, "vote", s->state.vote);
+    json_put_uint(&w, "commit", s->state.commit);
+    json_put_uint(&w, "start", start);
+    json_put_uint(&w, "entries", last - start);
+    json_put_uint(&w, "last_index", last);
+    json_end_object(&w);
+    return w.rc < 0 ? w.rc : offline__dump_line(d);
 }
 
 static int list(struct offline__dump *d, const struct survey *s, uint64_t start, struct errmsg *em)
@@ -442,31 +447,31 @@ static int list(struct offline__dump *d, const struct survey *s, uint64_t start,
 
 /* ---- where to start --------------------------------------------------------------------------------- */
 
-static void print_ids(struct cli_out *out, const char *name, struct pb_ids ids, bool *any)
+static void print_ids(struct json_writer *w, const char *name, struct pb_ids ids)
 {
     if (ids.count == 0) return;
-    cli_printf(out, "%s\"%s\":[", *any ? "," : "", name);
+    json_begin_array(w, name);
     for (size_t i = 0; i < ids.count; i++)
-        cli_printf(out, "%s%" PRIu64, i == 0 ? "" : ",", ids.data[i]);
-    cli_put(out, "]");
-    *any = true;
+        json_put_uint(w, NULL, ids.data[i]);
+    json_end_array(w);
 }
 
 static int print_snap(struct offline__dump *d, const struct snap *s)
 {
     struct pb_conf_state cs;
-    bool any = false;
     int rc = pb_conf_state_decode(s->conf, &d->arena, &cs);
     if (rc < 0) return rc;
     cli_printf(d->out, "Snapshot:\nterm=%" PRIu64 " index=%" PRIu64 " nodes=[", s->term, s->index);
     for (size_t i = 0; i < cs.voters.count; i++)
         cli_printf(d->out, "%s%" PRIx64, i == 0 ? "" : " ", cs.voters.data[i]);
-    cli_put(d->out, "] confstate={");
-    print_ids(d->out, "voters", cs.voters, &any);
-    print_ids(d->out, "learners", cs.learners, &any);
-    print_ids(d->out, "voters_outgoing", cs.voters_outgoing, &any);
-    print_ids(d->out, "learners_next", cs.learners_next, &any);
-    cli_printf(d->out, "%s\"auto_leave\":%s}\n", any ? "," : "", cs.auto_leave ? "true" : "false");
+    cli_put(d->out, "] confstate=");
+    struct json_writer w = cli_json_begin(d->out);
+    print_ids(&w, "voters", cs.voters);
+    print_ids(&w, "learners", cs.learners);
+    print_ids(&w, "voters_outgoing", cs.voters_outgoing);
+    print_ids(&w, "learners_next", cs.learners_next);
+    json_put_bool(&w, "auto_leave", cs.auto_leave);
+    cli_json_end(d->out, &w);
     arena_reset(&d->arena);
     return 0;
 }

@@ -1,10 +1,12 @@
 /* Messages as text and JSON: a walk over descriptors with a stack of its own, and two ways of writing what it meets. */
 #include "offline/wal_message.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/json_write.h"
 #include "base/limits.h"
 #include "base/text.h"
 #include "pb/wire.h"
@@ -15,7 +17,6 @@ struct frame {
     const ProtobufCMessage *m;
     unsigned order; /* of the field at hand, in the order of showing */
     size_t element; /* of a repeated field */
-    bool any;       /* something of it was written */
 };
 
 enum event { WALK_END, WALK_VALUE, WALK_OPEN, WALK_CLOSE };
@@ -284,14 +285,16 @@ int offline_message_text(const ProtobufCMessage *m, struct buf *out)
 
 /* ---- JSON ------------------------------------------------------------------------------------------- */
 
-int offline_put_json_bytes(struct buf *out, const char *name, struct bytes s)
+static void json_bytes(struct json_writer *j, const char *name, struct bytes s)
 {
-    bool valid = pb_utf8_valid(s);
-    int rc = buf_printf(out, "\"%s%s\":", name, valid ? "" : "_b64");
-    if (rc == 0 && valid) return text_put_json_plain(out, s);
-    if (rc == 0) rc = buf_put_u8(out, '"');
-    if (rc == 0) rc = text_put_base64(out, s);
-    return rc < 0 ? rc : buf_put_u8(out, '"');
+    enum { NAME_BYTES_MAX = 64 };
+    char name_b64[NAME_BYTES_MAX];
+    if (pb_utf8_valid(s)) {
+        json_put_text(j, name, s);
+        return;
+    }
+    (void)snprintf(name_b64, sizeof name_b64, "%s_b64", name);
+    json_put_base64(j, name_b64, s);
 }
 
 /* Ids are hexadecimal strings: as numbers they would be rounded by what reads 64 bits as a double. */
@@ -308,75 +311,57 @@ static bool is_secret(const ProtobufCFieldDescriptor *f)
     return strcmp(f->name, "password") == 0 || strcmp(f->name, "hashedPassword") == 0;
 }
 
-/* A comma where one is due, and for what follows. */
-static int json_comma(struct frame *f, struct buf *out)
+/* Returns the name of the next value: NULL in an array, which is begun before its first element. */
+static const char *json_name(const struct walk *w, struct json_writer *j)
 {
-    if (f->any) return buf_put_u8(out, ',');
-    f->any = true;
-    return 0;
+    if (!is_repeated(w->field)) return w->field->name;
+    if (w->element == 0) json_begin_array(j, w->field->name);
+    return NULL;
 }
 
-/* What stands before a value: comma, name, and "[" when it is the first of several. */
-static int json_name(const struct walk *w, struct frame *of, struct buf *out)
+static void json_list_end(const struct walk *w, struct json_writer *j)
 {
-    if (w->element > 0) return buf_put_u8(out, ',');
-    int rc = json_comma(of, out);
-    if (rc < 0) return rc;
-    return buf_printf(out, "\"%s\":%s", w->field->name, is_repeated(w->field) ? "[" : "");
+    if (is_repeated(w->field) && w->element + 1 == w->count) json_end_array(j);
 }
 
-static int json_list_end(const struct walk *w, struct buf *out)
-{
-    return is_repeated(w->field) && w->element + 1 == w->count ? buf_put_u8(out, ']') : 0;
-}
-
-static int json_value(struct walk *w, struct buf *out)
+static void json_value(const struct walk *w, struct json_writer *j)
 {
     struct bytes s;
-    struct frame *of = &w->stack[w->depth - 1];
     bool text = as_bytes(w->field, w->value, &s);
-    if (text && is_secret(w->field)) return 0;
-    if (text && !is_repeated(w->field)) {
-        int rc = json_comma(of, out);
-        return rc < 0 ? rc : offline_put_json_bytes(out, w->field->name, s);
-    }
-    int rc = json_name(w, of, out);
-    if (rc < 0) return rc;
-    if (text) {
-        rc = text_put_json_plain(out, s);
+    if (text && is_secret(w->field)) return;
+    const char *name = json_name(w, j);
+    if (text && name != NULL) {
+        json_bytes(j, name, s);
+    } else if (text) {
+        json_put_text(j, NULL, s);
     } else if (is_id(w->field)) {
-        rc = buf_printf(out, "\"%llx\"", (unsigned long long)*(const uint64_t *)w->value);
+        json_put_hex(j, name, *(const uint64_t *)w->value);
     } else {
-        rc = put_number(out, w->field, w->value, "\"");
+        json_put_raw(j, name, BYTES_EMPTY);
+        if (j->rc == 0) j->rc = put_number(j->out, w->field, w->value, "\"");
     }
-    return rc < 0 ? rc : json_list_end(w, out);
-}
-
-static int json_open(struct walk *w, struct buf *out)
-{
-    if (w->depth > PB_DEPTH_MAX) return E_TOOBIG;
-    int rc = json_name(w, &w->stack[w->depth - 2], out);
-    return rc < 0 ? rc : buf_put_u8(out, '{');
-}
-
-static int json_close(const struct walk *w, struct buf *out)
-{
-    int rc = buf_put_u8(out, '}');
-    return rc < 0 ? rc : json_list_end(w, out);
+    json_list_end(w, j);
 }
 
 int offline_message_json(const ProtobufCMessage *m, struct buf *out)
 {
     struct walk w = {.depth = 1};
+    struct json_writer j = json_writer_of(out, JSON_ESCAPE_PLAIN);
     w.stack[0] = (struct frame){.m = m};
-    int rc = buf_put_u8(out, '{');
-    while (rc == 0) {
+    json_begin_object(&j, NULL);
+    while (j.rc == 0 && w.depth > 0) {
         switch (walk_next(&w)) {
-        case WALK_END: return buf_put_u8(out, '}');
-        case WALK_VALUE: rc = json_value(&w, out); break;
-        case WALK_OPEN: rc = json_open(&w, out); break;
-        case WALK_CLOSE: rc = json_close(&w, out); break;
+        case WALK_END: json_end_object(&j); break;
+        case WALK_VALUE: json_value(&w, &j); break;
+        case WALK_OPEN:
+            if (w.depth > PB_DEPTH_MAX) return E_TOOBIG;
+            json_begin_object(&j, json_name(&w, &j));
+            break;
+        case WALK_CLOSE:
+            json_end_object(&j);
+            json_list_end(&w, &j);
+            break;
         }
     }
-    return rc;
+    return j.rc;
 }

@@ -21,7 +21,4 @@ int offline_message_json(const ProtobufCMessage *m, struct buf *out);
 /* Appends `s` in double quotes, bytes outside printable ASCII as \ooo or \n \r \t, as Go's text form does. */
 int offline_put_octal(struct buf *out, struct bytes s);
 
-/* Appends `"name":"text"`, or `"name_b64":"..."` when `s` is no UTF-8. */
-int offline_put_json_bytes(struct buf *out, const char *name, struct bytes s);
-
 #endif

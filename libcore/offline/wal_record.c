@@ -2,11 +2,12 @@
 #include "offline/wal_record.h"
 
 #include <stddef.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "base/err.h"
 #include "base/json.h"
-#include "base/text.h"
+#include "base/json_write.h"
 #include "offline/wal_message.h"
 #include "pb/unpack.h"
 
@@ -70,47 +71,30 @@ const char *offline_conf_change_name(int32_t type)
 
 /* ---- pieces of JSON --------------------------------------------------------------------------------- */
 
-static int put_u64(struct buf *out, const char *name, uint64_t v)
+static void put_ids(struct json_writer *w, const char *name, struct pb_ids ids)
 {
-    return buf_printf(out, ",\"%s\":%llu", name, (unsigned long long)v);
+    json_begin_array(w, name);
+    for (size_t i = 0; i < ids.count; i++)
+        json_put_hex(w, NULL, ids.data[i]);
+    json_end_array(w);
 }
 
-static int put_id(struct buf *out, const char *name, uint64_t v)
+static void put_conf(struct json_writer *w, const char *name, const struct pb_conf_state *cs)
 {
-    return buf_printf(out, ",\"%s\":\"%llx\"", name, (unsigned long long)v);
-}
-
-static int put_data(struct buf *out, struct bytes data)
-{
-    int rc = buf_put_str(out, ",\"data_b64\":\"");
-    if (rc == 0) rc = text_put_base64(out, data);
-    return rc < 0 ? rc : buf_put_u8(out, '"');
-}
-
-int offline_put_json_ids(struct buf *out, const char *name, struct pb_ids ids)
-{
-    int rc = buf_printf(out, "\"%s\":[", name);
-    for (size_t i = 0; i < ids.count && rc == 0; i++)
-        rc = buf_printf(out, "%s\"%llx\"", i == 0 ? "" : ",", (unsigned long long)ids.data[i]);
-    return rc < 0 ? rc : buf_put_u8(out, ']');
-}
-
-static int put_more_ids(struct buf *out, const char *name, struct pb_ids ids)
-{
-    if (ids.count == 0) return 0;
-    int rc = buf_put_u8(out, ',');
-    return rc < 0 ? rc : offline_put_json_ids(out, name, ids);
+    json_begin_object(w, name);
+    put_ids(w, "voters", cs->voters);
+    if (cs->learners.count > 0) put_ids(w, "learners", cs->learners);
+    if (cs->voters_outgoing.count > 0) put_ids(w, "voters_outgoing", cs->voters_outgoing);
+    if (cs->learners_next.count > 0) put_ids(w, "learners_next", cs->learners_next);
+    if (cs->auto_leave) json_put_bool(w, "auto_leave", true);
+    json_end_object(w);
 }
 
 int offline_put_json_conf(struct buf *out, const struct pb_conf_state *cs)
 {
-    int rc = buf_put_u8(out, '{');
-    if (rc == 0) rc = offline_put_json_ids(out, "voters", cs->voters);
-    if (rc == 0) rc = put_more_ids(out, "learners", cs->learners);
-    if (rc == 0) rc = put_more_ids(out, "voters_outgoing", cs->voters_outgoing);
-    if (rc == 0) rc = put_more_ids(out, "learners_next", cs->learners_next);
-    if (rc == 0 && cs->auto_leave) rc = buf_put_str(out, ",\"auto_leave\":true");
-    return rc < 0 ? rc : buf_put_u8(out, '}');
+    struct json_writer w = json_writer_of(out, JSON_ESCAPE_PLAIN);
+    put_conf(&w, NULL, cs);
+    return w.rc;
 }
 
 /* ---- one kind of record each ------------------------------------------------------------------------ */
@@ -126,91 +110,80 @@ static bool is_json(struct bytes text)
     return rc == 0;
 }
 
-static int conf_json(const struct pb_conf_change *c, struct buf *out)
+static void conf_json(const struct pb_conf_change *c, struct json_writer *w)
 {
     const char *method = offline_conf_change_name(c->type);
-    int rc = buf_put_str(out, ",\"kind\":\"conf_change\",\"method\":");
-    if (rc == 0)
-        rc = method == NULL ? buf_printf(out, "%d", c->type) : buf_printf(out, "\"%s\"", method);
-    if (rc == 0) rc = put_id(out, "id", c->node_id);
-    if (rc == 0 && c->id != 0) rc = put_id(out, "request_id", c->id);
-    if (rc < 0 || c->context.len == 0) return rc;
-    if (!is_json(c->context)) return put_data(out, c->context);
-    rc = buf_put_str(out, ",\"context\":");
-    return rc < 0 ? rc : buf_put_bytes(out, c->context);
+    json_put_str(w, "kind", "conf_change");
+    if (method == NULL) {
+        json_put_int(w, "method", c->type);
+    } else {
+        json_put_str(w, "method", method);
+    }
+    json_put_hex(w, "id", c->node_id);
+    if (c->id != 0) json_put_hex(w, "request_id", c->id);
+    if (c->context.len > 0 && is_json(c->context)) {
+        json_put_raw(w, "context", c->context);
+    } else if (c->context.len > 0) {
+        json_put_base64(w, "data_b64", c->context);
+    }
 }
 
-static int request_json(const Etcdserverpb__InternalRaftRequest *r, struct buf *out)
+static void request_json(const Etcdserverpb__InternalRaftRequest *r, struct json_writer *w)
 {
     const char *name = offline_request_name(r);
-    int rc = buf_printf(out, ",\"kind\":\"%s\"", *name == '\0' ? "empty" : name);
-    if (rc < 0 || *name == '\0') return rc;
-    rc = buf_put_str(out, ",\"request\":");
-    return rc < 0 ? rc : offline_message_json(&r->base, out);
+    json_put_str(w, "kind", *name == '\0' ? "empty" : name);
+    if (*name == '\0') return;
+    json_put_raw(w, "request", BYTES_EMPTY);
+    if (w->rc == 0) w->rc = offline_message_json(&r->base, w->out);
 }
 
-static int entry_json(const struct pb_entry *e, struct arena *arena, struct buf *out)
+static void entry_json(const struct pb_entry *e, struct arena *arena, struct json_writer *w)
 {
     struct offline_entry entry;
-    int rc = offline_entry_open(e, arena, &entry);
-    if (rc == 0) rc = put_u64(out, "term", e->term);
-    if (rc == 0) rc = put_u64(out, "index", e->index);
-    if (rc < 0) return rc;
+    char other[sizeof "type -2147483648"];
+    json_put_uint(w, "term", e->term);
+    json_put_uint(w, "index", e->index);
+    if (w->rc < 0) return;
+    w->rc = offline_entry_open(e, arena, &entry);
+    if (w->rc < 0) return;
     switch (entry.kind) {
-    case OFFLINE_ENTRY_REQUEST: return request_json(entry.request, out);
-    case OFFLINE_ENTRY_CONF: return conf_json(&entry.change, out);
-    case OFFLINE_ENTRY_BAD_CONF: rc = buf_put_str(out, ",\"kind\":\"bad_conf_change\""); break;
-    case OFFLINE_ENTRY_OPAQUE: rc = buf_put_str(out, ",\"kind\":\"unknown\""); break;
-    case OFFLINE_ENTRY_OTHER: rc = buf_printf(out, ",\"kind\":\"type %d\"", e->type); break;
+    case OFFLINE_ENTRY_REQUEST: request_json(entry.request, w); return;
+    case OFFLINE_ENTRY_CONF: conf_json(&entry.change, w); return;
+    case OFFLINE_ENTRY_BAD_CONF: json_put_str(w, "kind", "bad_conf_change"); break;
+    case OFFLINE_ENTRY_OPAQUE: json_put_str(w, "kind", "unknown"); break;
+    case OFFLINE_ENTRY_OTHER:
+        (void)snprintf(other, sizeof other, "type %d", e->type);
+        json_put_str(w, "kind", other);
+        break;
     }
-    return rc < 0 ? rc : put_data(out, e->data);
-}
-
-static int state_json(const struct pb_hard_state *s, struct buf *out)
-{
-    int rc = put_u64(out, "term", s->term);
-    if (rc == 0) rc = put_id(out, "vote", s->vote);
-    return rc < 0 ? rc : put_u64(out, "commit", s->commit);
-}
-
-static int snapshot_json(const struct pb_wal_snapshot *s, struct buf *out)
-{
-    int rc = put_u64(out, "index", s->index);
-    if (rc == 0) rc = put_u64(out, "term", s->term);
-    if (rc < 0 || !s->has_conf_state) return rc;
-    rc = buf_put_str(out, ",\"conf_state\":");
-    return rc < 0 ? rc : offline_put_json_conf(out, &s->conf_state);
-}
-
-static int metadata_json(const struct pb_metadata *m, struct buf *out)
-{
-    int rc = put_id(out, "node_id", m->node_id);
-    return rc < 0 ? rc : put_id(out, "cluster_id", m->cluster_id);
+    json_put_base64(w, "data_b64", e->data);
 }
 
 /* The fields that the record's type has. */
-static int body_json(const struct wal_view *v, struct arena *arena, struct buf *out)
+static void body_json(const struct wal_view *v, struct arena *arena, struct json_writer *w)
 {
     struct pb_metadata m;
     struct pb_entry e;
     struct pb_hard_state s;
     struct pb_wal_snapshot snap;
-    switch (v->type) {
-    case WAL_METADATA:
-        if (pb_metadata_decode(v->data, &m) == 0) return metadata_json(&m, out);
-        break;
-    case WAL_ENTRY:
-        if (pb_entry_decode(v->data, &e) == 0) return entry_json(&e, arena, out);
-        break;
-    case WAL_STATE:
-        if (pb_hard_state_decode(v->data, &s) == 0) return state_json(&s, out);
-        break;
-    case WAL_CRC: return put_u64(out, "crc", v->crc);
-    case WAL_SNAPSHOT:
-        if (pb_wal_snapshot_decode(v->data, arena, &snap) == 0) return snapshot_json(&snap, out);
-        break;
+    if (v->type == WAL_METADATA && pb_metadata_decode(v->data, &m) == 0) {
+        json_put_hex(w, "node_id", m.node_id);
+        json_put_hex(w, "cluster_id", m.cluster_id);
+    } else if (v->type == WAL_ENTRY && pb_entry_decode(v->data, &e) == 0) {
+        entry_json(&e, arena, w);
+    } else if (v->type == WAL_STATE && pb_hard_state_decode(v->data, &s) == 0) {
+        json_put_uint(w, "term", s.term);
+        json_put_hex(w, "vote", s.vote);
+        json_put_uint(w, "commit", s.commit);
+    } else if (v->type == WAL_CRC) {
+        json_put_uint(w, "crc", v->crc);
+    } else if (v->type == WAL_SNAPSHOT && pb_wal_snapshot_decode(v->data, arena, &snap) == 0) {
+        json_put_uint(w, "index", snap.index);
+        json_put_uint(w, "term", snap.term);
+        if (snap.has_conf_state) put_conf(w, "conf_state", &snap.conf_state);
+    } else {
+        json_put_base64(w, "data_b64", v->data);
     }
-    return put_data(out, v->data);
 }
 
 static const char *type_name(int64_t type)
@@ -227,10 +200,12 @@ static const char *type_name(int64_t type)
 
 int offline_record_json(const struct wal_view *v, struct arena *arena, struct buf *out)
 {
-    int rc = buf_printf(out, "{\"type\":\"%s\"", type_name(v->type));
-    if (rc == 0) rc = body_json(v, arena, out);
-    if (rc == 0) rc = buf_put_str(out, ",\"segment\":");
-    if (rc == 0) rc = text_put_json_plain(out, bytes_str(v->segment));
-    if (rc == 0) rc = buf_printf(out, ",\"offset\":%llu}", (unsigned long long)v->offset);
-    return rc;
+    struct json_writer w = json_writer_of(out, JSON_ESCAPE_PLAIN);
+    json_begin_object(&w, NULL);
+    json_put_str(&w, "type", type_name(v->type));
+    body_json(v, arena, &w);
+    json_put_str(&w, "segment", v->segment);
+    json_put_uint(&w, "offset", v->offset);
+    json_end_object(&w);
+    return w.rc;
 }

@@ -38,9 +38,6 @@ const char *offline_conf_change_name(int32_t type);
  * its bytes in "data_b64". `arena` is scratch. Errors: E_NOMEM, as buf_put(). */
 int offline_record_json(const struct wal_view *v, struct arena *arena, struct buf *out);
 
-/* Appends `"NAME":["HEX",...]`. */
-int offline_put_json_ids(struct buf *out, const char *name, struct pb_ids ids);
-
 /* Appends a conf state as an object: voters, and what else is not empty, ids in hexadecimal. */
 int offline_put_json_conf(struct buf *out, const struct pb_conf_state *cs);
 

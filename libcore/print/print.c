@@ -37,26 +37,46 @@ int cli__protobuf(struct cli_printer *p, const ProtobufCMessage *m, struct errms
 
 struct json json__open(struct cli_out *out)
 {
-    cli_put(out, "{");
-    return (struct json){out, false};
+    return (struct json){out, cli_json_begin(out)};
 }
 
 void json__close(struct json *j)
 {
-    cli_put(j->out, "}");
+    json_end_object(&j->w);
+    cli_json_done(j->out, &j->w);
+}
+
+void json__close_line(struct json *j)
+{
+    cli_json_end(j->out, &j->w);
 }
 
 void json__name(struct json *j, const char *name)
 {
-    cli_printf(j->out, j->any ? ",\"%s\":" : "\"%s\":", name);
-    j->any = true;
+    json_put_raw(&j->w, name, BYTES_EMPTY);
+}
+
+struct json json__open_rows(struct cli_out *out, size_t count)
+{
+    struct json j = {out, cli_json_writer(out)};
+    if (count > 0) json_begin_array(&j.w, NULL);
+    return j;
+}
+
+void json__close_rows(struct json *j, size_t count)
+{
+    if (count > 0) {
+        json_end_array(&j->w);
+    } else {
+        json_put_null(&j->w, NULL);
+    }
+    json_end_line(&j->w);
+    cli_json_done(j->out, &j->w);
 }
 
 void json__int(struct json *j, const char *name, int64_t v)
 {
-    if (v == 0) return;
-    json__name(j, name);
-    cli_printf(j->out, "%lld", (long long)v);
+    if (v != 0) json_put_int(&j->w, name, v);
 }
 
 void json__uint(struct json *j, const char *name, uint64_t v)
@@ -66,43 +86,35 @@ void json__uint(struct json *j, const char *name, uint64_t v)
 
 void json__id(struct json *j, const char *name, uint64_t v, bool hex)
 {
-    if (v == 0) return;
-    json__name(j, name);
-    cli_printf(j->out, hex ? "\"%llx\"" : "%llu", (unsigned long long)v);
+    if (v != 0) (hex ? json_put_hex : json_put_uint)(&j->w, name, v);
 }
 
 void json__true(struct json *j, const char *name, bool v)
 {
-    if (!v) return;
-    json__name(j, name);
-    cli_put(j->out, "true");
+    if (v) json_put_bool(&j->w, name, true);
 }
 
 void json__text(struct json *j, const char *name, const char *v)
 {
-    if (*v == '\0') return;
-    json__name(j, name);
-    cli_put_json(j->out, bytes_str(v));
+    if (*v != '\0') json_put_str(&j->w, name, v);
 }
 
 void json__base64(struct json *j, const char *name, ProtobufCBinaryData v)
 {
-    if (v.len == 0) return;
-    json__name(j, name);
-    cli_put(j->out, "\"");
-    cli_put_base64(j->out, cli__bytes(v));
-    cli_put(j->out, "\"");
+    if (v.len > 0) json_put_base64(&j->w, name, cli__bytes(v));
+}
+
+void json__all_texts(struct json *j, const char *name, char *const *v, size_t count)
+{
+    json_begin_array(&j->w, name);
+    for (size_t i = 0; i < count; i++)
+        json_put_str(&j->w, NULL, v[i]);
+    json_end_array(&j->w);
 }
 
 void json__texts(struct json *j, const char *name, char *const *v, size_t count)
 {
-    if (count == 0) return;
-    json__name(j, name);
-    for (size_t i = 0; i < count; i++) {
-        cli_put(j->out, i == 0 ? "[" : ",");
-        cli_put_json(j->out, bytes_str(v[i]));
-    }
-    cli_put(j->out, "]");
+    if (count > 0) json__all_texts(j, name, v, count);
 }
 
 void json__header(struct json *j, const Etcdserverpb__ResponseHeader *h, bool hex)

@@ -28,7 +28,7 @@ struct cli_printer {
     bool value_only; /* simple: values without their keys */
     bool keys_only;  /* there are no values: styles but CLI_LINES, and jsonl, show none */
     enum cli_style style;
-    bool comma; /* between begin and end of a range: a JSON member stands already */
+    struct json_writer range; /* from cli_range_begin() to cli_range_end() */
 };
 
 /* Prints the JSON line {"NAME":count,"revision":revision}. */

@@ -44,14 +44,13 @@ static void json_members(struct cli_printer *p, const Etcdserverpb__MemberListRe
 {
     struct json j = json__open(p->out);
     json__header(&j, r->header, p->hex);
-    if (r->n_members > 0) json__name(&j, "members");
+    if (r->n_members > 0) json_begin_array(&j.w, "members");
     for (size_t i = 0; i < r->n_members; i++) {
-        cli_put(p->out, i == 0 ? "[" : ",");
+        json__name(&j, NULL);
         json_member(p, r->members[i]);
     }
-    if (r->n_members > 0) cli_put(p->out, "]");
-    json__close(&j);
-    cli_put(p->out, "\n");
+    if (r->n_members > 0) json_end_array(&j.w);
+    json__close_line(&j);
 }
 
 static void fields_members(struct cli_printer *p, const Etcdserverpb__MemberListResponse *r)
@@ -97,17 +96,16 @@ static void json_alarms(struct cli_printer *p, const Etcdserverpb__AlarmResponse
 {
     struct json j = json__open(p->out);
     json__header(&j, r->header, false);
-    if (r->n_alarms > 0) json__name(&j, "alarms");
+    if (r->n_alarms > 0) json_begin_array(&j.w, "alarms");
     for (size_t i = 0; i < r->n_alarms; i++) {
-        cli_put(p->out, i == 0 ? "[" : ",");
+        json__name(&j, NULL);
         struct json in = json__open(p->out);
         json__uint(&in, "memberID", r->alarms[i]->memberid);
         json__int(&in, "alarm", (int64_t)r->alarms[i]->alarm);
         json__close(&in);
     }
-    if (r->n_alarms > 0) cli_put(p->out, "]");
-    json__close(&j);
-    cli_put(p->out, "\n");
+    if (r->n_alarms > 0) json_end_array(&j.w);
+    json__close_line(&j);
 }
 
 static void fields_alarms(struct cli_printer *p, const Etcdserverpb__AlarmResponse *r)

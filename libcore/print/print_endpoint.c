@@ -46,22 +46,19 @@ static void simple_health(struct cli_printer *p, const struct cli_health *h, str
 
 static void json_health(struct cli_printer *p, const struct cli_health *rows, size_t count)
 {
-    cli_put(p->out, count == 0 ? "null" : "[");
+    struct json list = json__open_rows(p->out, count);
     for (size_t i = 0; i < count; i++) {
         char took[TEXT_DURATION_BYTES_MAX];
         (void)text_duration(rows[i].took_ns, took);
-        cli_put(p->out, i == 0 ? "" : ",");
+        json__name(&list, NULL);
         struct json j = json__open(p->out);
-        json__name(&j, "endpoint");
-        cli_put_json(p->out, rows[i].endpoint);
-        json__name(&j, "health");
-        cli_put(p->out, rows[i].healthy ? "true" : "false");
-        json__name(&j, "took");
-        cli_put_json(p->out, bytes_str(took));
+        json_put_text(&j.w, "endpoint", rows[i].endpoint);
+        json_put_bool(&j.w, "health", rows[i].healthy);
+        json_put_text(&j.w, "took", bytes_str(took));
         json__text(&j, "error", rows[i].error);
         json__close(&j);
     }
-    cli_put(p->out, count == 0 ? "\n" : "]\n");
+    json__close_rows(&list, count);
 }
 
 static void fields_health(struct cli_printer *p, const struct cli_health *rows, size_t count)
@@ -218,17 +215,16 @@ static void json_status_body(struct cli_printer *p, const Etcdserverpb__StatusRe
 
 static void json_status(struct cli_printer *p, const struct cli_status *rows, size_t count)
 {
-    cli_put(p->out, count == 0 ? "null" : "[");
+    struct json list = json__open_rows(p->out, count);
     for (size_t i = 0; i < count; i++) {
-        cli_put(p->out, i == 0 ? "" : ",");
+        json__name(&list, NULL);
         struct json j = json__open(p->out);
-        json__name(&j, "Endpoint");
-        cli_put_json(p->out, rows[i].endpoint);
+        json_put_text(&j.w, "Endpoint", rows[i].endpoint);
         json__name(&j, "Status");
         json_status_body(p, rows[i].status);
         json__close(&j);
     }
-    cli_put(p->out, count == 0 ? "\n" : "]\n");
+    json__close_rows(&list, count);
 }
 
 static void fields_status(struct cli_printer *p, const struct cli_status *row)
@@ -295,12 +291,11 @@ static int rows_of_hash(struct cli_printer *p, const struct cli_hash *rows, size
 
 static void json_hash(struct cli_printer *p, const struct cli_hash *rows, size_t count)
 {
-    cli_put(p->out, count == 0 ? "null" : "[");
+    struct json list = json__open_rows(p->out, count);
     for (size_t i = 0; i < count; i++) {
-        cli_put(p->out, i == 0 ? "" : ",");
+        json__name(&list, NULL);
         struct json j = json__open(p->out);
-        json__name(&j, "Endpoint");
-        cli_put_json(p->out, rows[i].endpoint);
+        json_put_text(&j.w, "Endpoint", rows[i].endpoint);
         json__name(&j, "HashKV");
         struct json in = json__open(p->out);
         json__header(&in, rows[i].hash->header, false);
@@ -310,7 +305,7 @@ static void json_hash(struct cli_printer *p, const struct cli_hash *rows, size_t
         json__close(&in);
         json__close(&j);
     }
-    cli_put(p->out, count == 0 ? "\n" : "]\n");
+    json__close_rows(&list, count);
 }
 
 int cli_print_hash(struct cli_printer *p, const struct cli_hash *rows, size_t count,

@@ -16,15 +16,20 @@ int cli__protobuf(struct cli_printer *p, const ProtobufCMessage *m, struct errms
 
 /* --- json: an object's members, those that are zero or empty left out ------------------------------- */
 
+/* One object. Members that are always present are written with `w` directly. */
 struct json {
     struct cli_out *out;
-    bool any; /* a member stands already */
+    struct json_writer w;
 };
 
 struct json json__open(struct cli_out *out); /* "{" */
 void json__close(struct json *j);            /* "}" */
-/* "name": with the comma it needs; the value is the caller's. */
+void json__close_line(struct json *j);       /* "}" and a newline */
+/* Begins a member, or with NULL an element of an array; the caller then prints the value. */
 void json__name(struct json *j, const char *name);
+/* Begin and end a line that is an array of `count` elements, or null when there are none. */
+struct json json__open_rows(struct cli_out *out, size_t count);
+void json__close_rows(struct json *j, size_t count);
 void json__int(struct json *j, const char *name, int64_t v);
 void json__uint(struct json *j, const char *name, uint64_t v);
 /* An id: a number, or in hexadecimal a string. */
@@ -33,6 +38,8 @@ void json__true(struct json *j, const char *name, bool v);
 void json__text(struct json *j, const char *name, const char *v);
 void json__base64(struct json *j, const char *name, ProtobufCBinaryData v);
 void json__texts(struct json *j, const char *name, char *const *v, size_t count);
+/* As json__texts(), but an empty array is printed too. */
+void json__all_texts(struct json *j, const char *name, char *const *v, size_t count);
 void json__header(struct json *j, const Etcdserverpb__ResponseHeader *h, bool hex);
 
 /* --- fields: lines of `"Name" : value` ---------------------------------------------------------------- */

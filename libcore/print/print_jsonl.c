@@ -11,14 +11,10 @@ static void put_text(struct json *j, const char *name, const char *name_b64, Pro
 {
     struct bytes s = cli__bytes(d);
     if (pb_utf8_valid(s)) {
-        json__name(j, name);
-        cli_put_json(j->out, s);
-        return;
+        json_put_text(&j->w, name, s);
+    } else {
+        json_put_base64(&j->w, name_b64, s);
     }
-    json__name(j, name_b64);
-    cli_put(j->out, "\"");
-    cli_put_base64(j->out, s);
-    cli_put(j->out, "\"");
 }
 
 static void put_members(struct json *j, const Mvccpb__KeyValue *kv, bool with_value)
@@ -44,12 +40,6 @@ static void pair_line(struct cli_out *o, const Mvccpb__KeyValue *kv)
     cli_put(o, "\n");
 }
 
-static void close_line(struct json *j)
-{
-    json__close(j);
-    cli_put(j->out, "\n");
-}
-
 static void put_revision(struct json *j, const Etcdserverpb__ResponseHeader *h)
 {
     if (h != NULL) json__int(j, "revision", h->revision);
@@ -63,7 +53,7 @@ void jsonl__put(struct cli_printer *p, const Etcdserverpb__PutResponse *r)
         json__name(&j, "prev");
         cli_put_pair(p->out, r->prev_kv, true);
     }
-    close_line(&j);
+    json__close_line(&j);
 }
 
 /* The pairs that are gone, or where they were not asked for, how many. */
@@ -74,18 +64,16 @@ void jsonl__delete(struct cli_printer *p, const Etcdserverpb__DeleteRangeRespons
     if (r->n_prev_kvs > 0) return;
     struct json j = json__open(p->out);
     put_revision(&j, r->header);
-    json__name(&j, "deleted");
-    cli_printf(p->out, "%lld", (long long)r->deleted);
-    close_line(&j);
+    json_put_int(&j.w, "deleted", r->deleted);
+    json__close_line(&j);
 }
 
 static void result_line(struct cli_out *o, bool succeeded, const Etcdserverpb__ResponseHeader *h)
 {
     struct json j = json__open(o);
-    json__name(&j, "succeeded");
-    cli_put(o, succeeded ? "true" : "false");
+    json_put_bool(&j.w, "succeeded", succeeded);
     put_revision(&j, h);
-    close_line(&j);
+    json__close_line(&j);
 }
 
 static void op_lines(struct cli_printer *p, const Etcdserverpb__ResponseOp *op)
@@ -129,14 +117,14 @@ void jsonl__watch(struct cli_printer *p, const Etcdserverpb__WatchResponse *r)
             json__name(&j, "prev");
             cli_put_pair(p->out, e->prev_kv, true);
         }
-        close_line(&j);
+        json__close_line(&j);
     }
     if (r->n_events > 0) return;
     struct json j = json__open(p->out);
     json__text(&j, "type", r->canceled ? "CANCELED" : "PROGRESS");
     put_revision(&j, r->header);
     json__int(&j, "compact_revision", r->compact_revision);
-    close_line(&j);
+    json__close_line(&j);
 }
 
 void cli_put_count(struct cli_out *o, const char *name, int64_t count, int64_t revision)

@@ -5,69 +5,22 @@
 #include "pb/wire.h"
 #include "print/print_int.h"
 
-static void put_number(struct json *j, const char *name, int64_t v)
-{
-    json__name(j, name);
-    cli_printf(j->out, "%lld", (long long)v);
-}
-
-static void put_unsigned(struct json *j, const char *name, uint64_t v)
-{
-    json__name(j, name);
-    cli_printf(j->out, "%llu", (unsigned long long)v);
-}
-
-static void put_bool(struct json *j, const char *name, bool v)
-{
-    json__name(j, name);
-    cli_put(j->out, v ? "true" : "false");
-}
-
-static void put_text(struct json *j, const char *name, struct bytes s)
-{
-    json__name(j, name);
-    cli_put_json(j->out, s);
-}
-
-static void put_texts(struct json *j, const char *name, char *const *texts, size_t count)
-{
-    json__name(j, name);
-    cli_put(j->out, "[");
-    for (size_t i = 0; i < count; i++) {
-        cli_put(j->out, i == 0 ? "" : ",");
-        cli_put_json(j->out, bytes_str(texts[i]));
-    }
-    cli_put(j->out, "]");
-}
-
-static void put_id(struct json *j, const char *name, uint64_t id)
-{
-    json__name(j, name);
-    cli_printf(j->out, "\"%llx\"", (unsigned long long)id);
-}
-
-static void end_line(struct json *j)
-{
-    json__close(j);
-    cli_put(j->out, "\n");
-}
-
 /* --- leases --------------------------------------------------------------------------------------------------- */
 
 void jsonl__lease(struct cli_printer *p, int64_t id, int64_t ttl_s)
 {
     struct json j = json__open(p->out);
-    put_id(&j, "lease", (uint64_t)id);
-    put_number(&j, "ttl", ttl_s);
-    end_line(&j);
+    json_put_hex(&j.w, "lease", (uint64_t)id);
+    json_put_int(&j.w, "ttl", ttl_s);
+    json__close_line(&j);
 }
 
 void jsonl__revoked(struct cli_printer *p, int64_t id)
 {
     struct json j = json__open(p->out);
-    put_id(&j, "lease", (uint64_t)id);
-    put_bool(&j, "revoked", true);
-    end_line(&j);
+    json_put_hex(&j.w, "lease", (uint64_t)id);
+    json_put_bool(&j.w, "revoked", true);
+    json__close_line(&j);
 }
 
 /* Those keys that are UTF-8, or those that are not. */
@@ -77,37 +30,30 @@ static void put_keys(struct json *j, const Etcdserverpb__LeaseTimeToLiveResponse
     for (size_t i = 0; i < r->n_keys; i++) {
         struct bytes key = cli__bytes(r->keys[i]);
         if (pb_utf8_valid(key) != utf8) continue;
-        if (!any) json__name(j, utf8 ? "keys" : "keys_b64");
-        cli_put(j->out, any ? "," : "[");
+        if (!any) json_begin_array(&j->w, utf8 ? "keys" : "keys_b64");
         any = true;
-        if (utf8) {
-            cli_put_json(j->out, key);
-            continue;
-        }
-        cli_put(j->out, "\"");
-        cli_put_base64(j->out, key);
-        cli_put(j->out, "\"");
+        (utf8 ? json_put_text : json_put_base64)(&j->w, NULL, key);
     }
-    if (any) cli_put(j->out, "]");
+    if (any) json_end_array(&j->w);
 }
 
 void jsonl__time_to_live(struct cli_printer *p, const Etcdserverpb__LeaseTimeToLiveResponse *r)
 {
     struct json j = json__open(p->out);
-    put_id(&j, "lease", (uint64_t)r->id);
-    put_number(&j, "ttl", r->ttl);
-    put_number(&j, "granted_ttl", r->grantedttl);
+    json_put_hex(&j.w, "lease", (uint64_t)r->id);
+    json_put_int(&j.w, "ttl", r->ttl);
+    json_put_int(&j.w, "granted_ttl", r->grantedttl);
     put_keys(&j, r, true);
     put_keys(&j, r, false);
-    end_line(&j);
+    json__close_line(&j);
 }
 
 void jsonl__leases(struct cli_printer *p, const Etcdserverpb__LeaseLeasesResponse *r)
 {
     for (size_t i = 0; i < r->n_leases; i++) {
         struct json j = json__open(p->out);
-        put_id(&j, "lease", (uint64_t)r->leases[i]->id);
-        end_line(&j);
+        json_put_hex(&j.w, "lease", (uint64_t)r->leases[i]->id);
+        json__close_line(&j);
     }
 }
 
@@ -118,13 +64,13 @@ void jsonl__members(struct cli_printer *p, const Etcdserverpb__MemberListRespons
     for (size_t i = 0; i < r->n_members; i++) {
         const Etcdserverpb__Member *m = r->members[i];
         struct json j = json__open(p->out);
-        put_id(&j, "id", m->id);
-        put_bool(&j, "started", *m->name != '\0');
-        put_text(&j, "name", bytes_str(m->name));
-        put_texts(&j, "peer_urls", m->peerurls, m->n_peerurls);
-        put_texts(&j, "client_urls", m->clienturls, m->n_clienturls);
-        put_bool(&j, "is_learner", m->islearner);
-        end_line(&j);
+        json_put_hex(&j.w, "id", m->id);
+        json_put_bool(&j.w, "started", *m->name != '\0');
+        json_put_text(&j.w, "name", bytes_str(m->name));
+        json__all_texts(&j, "peer_urls", m->peerurls, m->n_peerurls);
+        json__all_texts(&j, "client_urls", m->clienturls, m->n_clienturls);
+        json_put_bool(&j.w, "is_learner", m->islearner);
+        json__close_line(&j);
     }
 }
 
@@ -132,9 +78,9 @@ void jsonl__alarms(struct cli_printer *p, const Etcdserverpb__AlarmResponse *r)
 {
     for (size_t i = 0; i < r->n_alarms; i++) {
         struct json j = json__open(p->out);
-        put_id(&j, "member_id", r->alarms[i]->memberid);
-        put_text(&j, "alarm", bytes_str(cli__alarm_name(r->alarms[i]->alarm)));
-        end_line(&j);
+        json_put_hex(&j.w, "member_id", r->alarms[i]->memberid);
+        json_put_text(&j.w, "alarm", bytes_str(cli__alarm_name(r->alarms[i]->alarm)));
+        json__close_line(&j);
     }
 }
 
@@ -144,24 +90,24 @@ void jsonl__health(struct cli_printer *p, const struct cli_health *rows, size_t 
 {
     for (size_t i = 0; i < count; i++) {
         struct json j = json__open(p->out);
-        put_text(&j, "endpoint", rows[i].endpoint);
-        put_bool(&j, "healthy", rows[i].healthy);
+        json_put_text(&j.w, "endpoint", rows[i].endpoint);
+        json_put_bool(&j.w, "healthy", rows[i].healthy);
         json__name(&j, "took_seconds");
         cli_printf(p->out, "%.6f", (double)rows[i].took_ns / 1e9);
-        if (!rows[i].healthy) put_text(&j, "error", bytes_str(rows[i].error));
-        end_line(&j);
+        if (!rows[i].healthy) json_put_text(&j.w, "error", bytes_str(rows[i].error));
+        json__close_line(&j);
     }
 }
 
 static void put_raft(struct json *j, const Etcdserverpb__StatusResponse *s)
 {
-    put_unsigned(j, "raft_term", s->raftterm);
-    put_unsigned(j, "raft_index", s->raftindex);
-    put_unsigned(j, "raft_applied_index", s->raftappliedindex);
-    put_texts(j, "errors", s->errors, s->n_errors);
+    json_put_uint(&j->w, "raft_term", s->raftterm);
+    json_put_uint(&j->w, "raft_index", s->raftindex);
+    json_put_uint(&j->w, "raft_applied_index", s->raftappliedindex);
+    json__all_texts(j, "errors", s->errors, s->n_errors);
     const Etcdserverpb__DowngradeInfo *d = s->downgradeinfo;
-    put_bool(j, "downgrade_enabled", d != NULL && d->enabled);
-    put_text(j, "downgrade_target_version", bytes_str(d == NULL ? "" : d->targetversion));
+    json_put_bool(&j->w, "downgrade_enabled", d != NULL && d->enabled);
+    json_put_text(&j->w, "downgrade_target_version", bytes_str(d == NULL ? "" : d->targetversion));
 }
 
 void jsonl__status(struct cli_printer *p, const struct cli_status *rows, size_t count)
@@ -170,18 +116,18 @@ void jsonl__status(struct cli_printer *p, const struct cli_status *rows, size_t 
         const Etcdserverpb__StatusResponse *s = rows[i].status;
         uint64_t id = s->header == NULL ? 0 : s->header->member_id;
         struct json j = json__open(p->out);
-        put_text(&j, "endpoint", rows[i].endpoint);
-        put_id(&j, "id", id);
-        put_text(&j, "version", bytes_str(s->version));
-        put_text(&j, "storage_version", bytes_str(s->storageversion));
-        put_number(&j, "db_size", s->dbsize);
-        put_number(&j, "db_size_in_use", s->dbsizeinuse);
-        put_number(&j, "db_size_quota", s->dbsizequota);
-        put_bool(&j, "is_leader", s->leader == id);
-        put_bool(&j, "is_learner", s->islearner);
+        json_put_text(&j.w, "endpoint", rows[i].endpoint);
+        json_put_hex(&j.w, "id", id);
+        json_put_text(&j.w, "version", bytes_str(s->version));
+        json_put_text(&j.w, "storage_version", bytes_str(s->storageversion));
+        json_put_int(&j.w, "db_size", s->dbsize);
+        json_put_int(&j.w, "db_size_in_use", s->dbsizeinuse);
+        json_put_int(&j.w, "db_size_quota", s->dbsizequota);
+        json_put_bool(&j.w, "is_leader", s->leader == id);
+        json_put_bool(&j.w, "is_learner", s->islearner);
         put_raft(&j, s);
-        put_number(&j, "revision", s->header == NULL ? 0 : s->header->revision);
-        end_line(&j);
+        json_put_int(&j.w, "revision", s->header == NULL ? 0 : s->header->revision);
+        json__close_line(&j);
     }
 }
 
@@ -190,10 +136,10 @@ void jsonl__hash(struct cli_printer *p, const struct cli_hash *rows, size_t coun
     for (size_t i = 0; i < count; i++) {
         const Etcdserverpb__HashKVResponse *h = rows[i].hash;
         struct json j = json__open(p->out);
-        put_text(&j, "endpoint", rows[i].endpoint);
-        put_unsigned(&j, "hash", h->hash);
-        put_number(&j, "hash_revision", h->hash_revision);
-        put_number(&j, "compact_revision", h->compact_revision);
-        end_line(&j);
+        json_put_text(&j.w, "endpoint", rows[i].endpoint);
+        json_put_uint(&j.w, "hash", h->hash);
+        json_put_int(&j.w, "hash_revision", h->hash_revision);
+        json_put_int(&j.w, "compact_revision", h->compact_revision);
+        json__close_line(&j);
     }
 }

@@ -88,12 +88,12 @@ void json__kv(struct cli_out *out, const Mvccpb__KeyValue *kv)
 static void json_kvs(struct json *j, const char *name, Mvccpb__KeyValue *const *kvs, size_t count)
 {
     if (count == 0) return;
-    json__name(j, name);
+    json_begin_array(&j->w, name);
     for (size_t i = 0; i < count; i++) {
-        cli_put(j->out, i == 0 ? "[" : ",");
+        json__name(j, NULL);
         json__kv(j->out, kvs[i]);
     }
-    cli_put(j->out, "]");
+    json_end_array(&j->w);
 }
 
 void fields__kv(struct cli_printer *p, const char *prefix, const Mvccpb__KeyValue *kv)
@@ -301,16 +301,15 @@ static void json_txn(struct cli_printer *p, const Etcdserverpb__TxnResponse *r)
     struct json j = json__open(p->out);
     json__header(&j, r->header, false);
     json__true(&j, "succeeded", r->succeeded);
-    if (r->n_responses > 0) json__name(&j, "responses");
+    if (r->n_responses > 0) json_begin_array(&j.w, "responses");
     for (size_t i = 0; i < r->n_responses; i++) {
-        cli_put(p->out, i == 0 ? "[" : ",");
-        cli_put(p->out, "{\"Response\":");
+        json_begin_object(&j.w, NULL);
+        json__name(&j, "Response");
         json_op(p, r->responses[i]);
-        cli_put(p->out, "}");
+        json_end_object(&j.w);
     }
-    if (r->n_responses > 0) cli_put(p->out, "]");
-    json__close(&j);
-    cli_put(p->out, "\n");
+    if (r->n_responses > 0) json_end_array(&j.w);
+    json__close_line(&j);
 }
 
 int cli_print_txn(struct cli_printer *p, const Etcdserverpb__TxnResponse *r, struct errmsg *em)

@@ -16,44 +16,30 @@ static struct json open_flat(struct cli_out *out, const Etcdserverpb__ResponseHe
     return j;
 }
 
-static void close_line(struct json *j)
-{
-    json__close(j);
-    cli_put(j->out, "\n");
-}
-
-/* Also when it is zero. */
-static void number(struct json *j, const char *name, int64_t v)
-{
-    json__name(j, name);
-    cli_printf(j->out, "%lld", (long long)v);
-}
-
 static void json_keys(struct json *j, const Etcdserverpb__LeaseTimeToLiveResponse *r)
 {
-    json__name(j, "keys");
-    if (r->n_keys == 0) cli_put(j->out, "null");
-    for (size_t i = 0; i < r->n_keys; i++) {
-        cli_put(j->out, i == 0 ? "[\"" : ",\"");
-        cli_put_base64(j->out, cli__bytes(r->keys[i]));
-        cli_put(j->out, "\"");
+    if (r->n_keys == 0) {
+        json_put_null(&j->w, "keys");
+        return;
     }
-    if (r->n_keys > 0) cli_put(j->out, "]");
+    json_begin_array(&j->w, "keys");
+    for (size_t i = 0; i < r->n_keys; i++)
+        json_put_base64(&j->w, NULL, cli__bytes(r->keys[i]));
+    json_end_array(&j->w);
 }
 
 static void json_leases(struct cli_printer *p, const Etcdserverpb__LeaseLeasesResponse *r)
 {
     struct json j = open_flat(p->out, r->header);
-    json__name(&j, "leases");
-    cli_put(p->out, "[");
+    json_begin_array(&j.w, "leases");
     for (size_t i = 0; i < r->n_leases; i++) {
-        cli_put(p->out, i == 0 ? "" : ",");
+        json__name(&j, NULL);
         struct json in = json__open(p->out);
-        number(&in, "id", r->leases[i]->id);
+        json_put_int(&in.w, "id", r->leases[i]->id);
         json__close(&in);
     }
-    cli_put(p->out, "]");
-    close_line(&j);
+    json_end_array(&j.w);
+    json__close_line(&j);
 }
 
 /* --- the answers ---------------------------------------------------------------------------------------- */
@@ -83,13 +69,10 @@ static void json_grant(struct cli_printer *p, const Etcdserverpb__ResponseHeader
                        int64_t ttl_s, bool granted)
 {
     struct json j = open_flat(p->out, h);
-    number(&j, "ID", id);
-    number(&j, "TTL", ttl_s);
-    if (granted) {
-        json__name(&j, "Error");
-        cli_put(p->out, "\"\"");
-    }
-    close_line(&j);
+    json_put_int(&j.w, "ID", id);
+    json_put_int(&j.w, "TTL", ttl_s);
+    if (granted) json_put_str(&j.w, "Error", "");
+    json__close_line(&j);
 }
 
 int cli_print_grant(struct cli_printer *p, const Etcdserverpb__LeaseGrantResponse *r,
@@ -136,7 +119,7 @@ int cli_print_revoke(struct cli_printer *p, int64_t id, const Etcdserverpb__Leas
     case CLI_JSON: {
         struct json j = json__open(p->out);
         json__header(&j, r->header, false);
-        close_line(&j);
+        json__close_line(&j);
         return CLI_OK;
     }
     case CLI_FIELDS: fields__header(p, r->header); return CLI_OK;
@@ -169,11 +152,11 @@ static void simple_left(struct cli_printer *p, const Etcdserverpb__LeaseTimeToLi
 static void json_left(struct cli_printer *p, const Etcdserverpb__LeaseTimeToLiveResponse *r)
 {
     struct json j = open_flat(p->out, r->header);
-    number(&j, "id", r->id);
-    number(&j, "ttl", r->ttl);
-    number(&j, "granted-ttl", r->grantedttl);
+    json_put_int(&j.w, "id", r->id);
+    json_put_int(&j.w, "ttl", r->ttl);
+    json_put_int(&j.w, "granted-ttl", r->grantedttl);
     json_keys(&j, r);
-    close_line(&j);
+    json__close_line(&j);
 }
 
 int cli_print_time_to_live(struct cli_printer *p, const Etcdserverpb__LeaseTimeToLiveResponse *r,

@@ -31,7 +31,7 @@ int cli_range_begin(struct cli_printer *p, const Etcdserverpb__ResponseHeader *h
     case CLI_JSON: {
         struct json j = json__open(p->out);
         json__header(&j, h, false);
-        p->comma = j.any;
+        p->range = j.w;
         return CLI_OK;
     }
     case CLI_FIELDS: fields__header(p, h); return CLI_OK;
@@ -57,9 +57,8 @@ int cli_range_pair(struct cli_printer *p, const Mvccpb__KeyValue *kv, bool first
     switch (p->format) {
     case CLI_SIMPLE: return simple_pair(p, kv, em);
     case CLI_JSON:
-        if (!first || p->comma) cli_put(p->out, ",");
-        if (first) cli_put(p->out, "\"kvs\":[");
-        p->comma = true;
+        if (first) json_begin_array(&p->range, "kvs");
+        json_put_raw(&p->range, NULL, BYTES_EMPTY);
         json__kv(p->out, kv);
         return CLI_OK;
     case CLI_FIELDS: fields__kv(p, "", kv); return CLI_OK;
@@ -80,12 +79,11 @@ int cli_range_end(struct cli_printer *p, bool any, bool more, int64_t count, str
     case CLI_SIMPLE:
     case CLI_JSONL: return CLI_OK;
     case CLI_JSON: {
-        struct json j = {p->out, p->comma};
-        if (any) cli_put(p->out, "]");
+        struct json j = {p->out, p->range};
+        if (any) json_end_array(&j.w);
         json__true(&j, "more", more);
         json__int(&j, "count", count);
-        json__close(&j);
-        cli_put(p->out, "\n");
+        json__close_line(&j);
         return CLI_OK;
     }
     case CLI_FIELDS:

@@ -39,8 +39,8 @@ static void json_event(struct cli_out *out, const Mvccpb__Event *e)
 /* The names are capital and nothing is left out: upstream prints its client's own struct. */
 static void json_response(struct cli_out *out, const Etcdserverpb__WatchResponse *r)
 {
-    struct json j = {.out = out};
-    cli_put(out, "{\"Header\":");
+    struct json j = json__open(out);
+    json__name(&j, "Header");
     struct json header = json__open(out);
     if (r->header != NULL) {
         json__uint(&header, "cluster_id", r->header->cluster_id);
@@ -49,19 +49,17 @@ static void json_response(struct cli_out *out, const Etcdserverpb__WatchResponse
         json__uint(&header, "raft_term", r->header->raft_term);
     }
     json__close(&header);
-    cli_put(out, ",\"Events\":");
-    cli_put(out, r->n_events == 0 ? "null" : "[");
+    (r->n_events == 0 ? json_put_null : json_begin_array)(&j.w, "Events");
     for (size_t i = 0; i < r->n_events; i++) {
-        if (i > 0) cli_put(out, ",");
+        json__name(&j, NULL);
         json_event(out, r->events[i]);
     }
-    if (r->n_events > 0) cli_put(out, "]");
-    cli_printf(out, ",\"CompactRevision\":%lld,\"Canceled\":%s,\"Created\":%s,\"CancelReason\":",
-               (long long)r->compact_revision, r->canceled ? "true" : "false",
-               r->created ? "true" : "false");
-    cli_put_json(out, bytes_str(r->cancel_reason));
-    json__close(&j);
-    cli_put(out, "\n");
+    if (r->n_events > 0) json_end_array(&j.w);
+    json_put_int(&j.w, "CompactRevision", r->compact_revision);
+    json_put_bool(&j.w, "Canceled", r->canceled);
+    json_put_bool(&j.w, "Created", r->created);
+    json_put_str(&j.w, "CancelReason", r->cancel_reason);
+    json__close_line(&j);
 }
 
 static void fields_response(struct cli_printer *p, const Etcdserverpb__WatchResponse *r)

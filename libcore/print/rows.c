@@ -37,11 +37,13 @@ static void put_simple(const struct cli_rows *r, const char *const *texts)
 
 static void put_json(const struct cli_rows *r, const char *const *texts)
 {
+    struct json_writer w = cli_json_begin(r->out);
     for (size_t i = 0; i < r->count; i++) {
-        cli_printf(r->out, "%s\"%s\":", i == 0 ? "{" : ",", r->columns[i].name);
-        put_value(r, i, texts[i]);
+        const struct cli_column *c = &r->columns[i];
+        (c->number ? json_put_raw : json_put_text)(&w, c->name, bytes_str(texts[i]));
     }
-    cli_put(r->out, "}");
+    json_end_object(&w);
+    cli_json_done(r->out, &w);
     end_line(r);
 }
 
