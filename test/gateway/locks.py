@@ -154,7 +154,7 @@ def a_slow_observer_sees_every_value(folder):
 
 def add(tap):
     add_cases(
-        tap,
+        tap.case,
         a_lock_passes_on_in_order_with_rising_revisions,
         a_lock_without_a_lease_gets_one,
         a_waiter_whose_lease_ends_is_never_granted_the_lock,

@@ -157,7 +157,7 @@ def a_broken_websocket_is_refused(folder):
 
 def add(tap):
     add_cases(
-        tap,
+        tap.case,
         requests_and_responses_of_a_watch_interleave,
         keep_alive_answers_every_request_and_ends,
         a_slow_watcher_misses_nothing,

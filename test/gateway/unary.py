@@ -151,7 +151,7 @@ def large_ranges_are_streamed_in_bounded_memory(folder):
 
 def add(tap):
     add_cases(
-        tap,
+        tap.case,
         malformed_json_is_refused_with_its_position,
         sizes_are_limited_as_over_grpc,
         an_oversized_body_is_refused_before_it_is_sent,

@@ -18,9 +18,9 @@ def text(value):
     return base64.b64decode(value).decode()
 
 
-def add_cases(tap, *functions):
+def add_cases(register, *functions):
     for function in functions:
-        tap.case(function.__name__.replace("_", " "), function)
+        register(function.__name__.replace("_", " "), function)
 
 
 def connect(member):

@@ -1,0 +1,111 @@
+/* Starting a program, and reporting its end in the words of Go's os/exec. */
+#include "child.h"
+
+#include <ctype.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <signal.h>
+#include <spawn.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+/* Returns the words as an argument vector in `arena`; NULL without memory. */
+static char **argv_of(struct arena *arena, const struct cli_words *words)
+{
+    char **argv = arena_new(arena, (words->count + 1) * sizeof *argv);
+    for (size_t i = 0; argv != NULL && i < words->count; i++) {
+        argv[i] = (char *)(uintptr_t)arena_copy(arena, words->items[i]).data;
+        if (argv[i] == NULL) return NULL;
+    }
+    if (argv != NULL) argv[words->count] = NULL;
+    return argv;
+}
+
+static size_t count_of(char *const *list)
+{
+    size_t count = 0;
+    while (list[count] != NULL)
+        count++;
+    return count;
+}
+
+static bool is_replaced(char *const *variables, const char *inherited)
+{
+    for (; *variables != NULL; variables++) {
+        if (strncmp(*variables, inherited, strcspn(*variables, "=") + 1) == 0) return true;
+    }
+    return false;
+}
+
+static char **environment(char *const *inherited, char *const *variables, struct arena *arena)
+{
+    size_t count = count_of(variables);
+    char **out = arena_new(arena, (count + count_of(inherited) + 1) * sizeof *out);
+    if (out == NULL) return NULL;
+    memcpy(out, variables, count * sizeof *out);
+    for (; *inherited != NULL; inherited++) {
+        if (!is_replaced(variables, *inherited)) out[count++] = *inherited;
+    }
+    out[count] = NULL;
+    return out;
+}
+
+/* Returns 0 or an errno. */
+static int spawn(char **argv, char **env, pid_t *pid)
+{
+    posix_spawn_file_actions_t actions;
+    posix_spawnattr_t attributes;
+    sigset_t none;
+    int rc = posix_spawn_file_actions_init(&actions);
+    if (rc != 0) return rc;
+    (void)posix_spawnattr_init(&attributes); /* it only clears the struct */
+    (void)sigemptyset(&none);
+    rc = posix_spawnattr_setsigmask(&attributes, &none);
+    if (rc == 0) rc = posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGMASK);
+    if (rc == 0)
+        rc = posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
+    if (rc == 0) rc = posix_spawnp(pid, argv[0], &actions, &attributes, argv, env);
+    (void)posix_spawnattr_destroy(&attributes);
+    (void)posix_spawn_file_actions_destroy(&actions);
+    return rc;
+}
+
+/* Go's texts for errors and signals are those of the C library with a lower-case initial. */
+static void set_lower(struct errmsg *em, const char *text)
+{
+    errmsg_set(em, "%c%s", tolower((unsigned char)text[0]), text + 1);
+}
+
+static int refuse_start(const char *program, int error, struct arena *arena, struct errmsg *em)
+{
+    if (strchr(program, '/') != NULL || (error != ENOENT && error != EACCES)) {
+        set_lower(em, strerror(error));
+        errmsg_prefix(em, "fork/exec %s", program);
+        return CLI_ERROR;
+    }
+    struct alloc alloc = arena_alloc(arena);
+    struct cli_out quoted;
+    cli_out_init(&quoted, &alloc, -1);
+    cli_put_quoted(&quoted, bytes_str(program));
+    return cli_fail(em, CLI_ERROR, "exec: %.*s: executable file not found in $PATH",
+                    (int)quoted.buf.len, quoted.buf.len == 0 ? "" : (const char *)quoted.buf.data);
+}
+
+int child_start(const struct ctl *ctl, const struct cli_words *command, char *const *variables,
+                struct arena *arena, pid_t *pid, struct errmsg *em)
+{
+    char **argv = argv_of(arena, command);
+    char **env = environment(ctl->environ, variables, arena);
+    int error = argv == NULL || env == NULL ? ENOMEM : spawn(argv, env, pid);
+    return error == 0 ? CLI_OK : refuse_start(cli_text(command->items[0]), error, arena, em);
+}
+
+void child_describe_end(int status, struct errmsg *em)
+{
+    if (WIFSIGNALED(status)) {
+        set_lower(em, strsignal(WTERMSIG(status)));
+        errmsg_prefix(em, "signal");
+    } else {
+        errmsg_set(em, "exit status %d", WEXITSTATUS(status));
+    }
+}

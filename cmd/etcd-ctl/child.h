@@ -1,0 +1,18 @@
+/* Programs that etcd-ctl runs for the user: after a watch event, or while it holds a lock. */
+#ifndef ETCD_CTL_CHILD_H
+#define ETCD_CTL_CHILD_H
+
+#include <sys/types.h>
+
+#include "ctl.h"
+
+/* Starts `command` with /dev/null as standard input and no signal blocked. `variables` is a list of
+ * NAME=VALUE that ends with NULL; they replace inherited ones. Uses `arena` for the call only.
+ * Returns an exit code, with the reason in Go's words in `em`. */
+int child_start(const struct ctl *ctl, const struct cli_words *command, char *const *variables,
+                struct arena *arena, pid_t *pid, struct errmsg *em);
+
+/* Describes a status of waitpid() as Go does: "exit status 7" or "signal: killed". */
+void child_describe_end(int status, struct errmsg *em);
+
+#endif

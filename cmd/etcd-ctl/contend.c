@@ -1,0 +1,170 @@
+/* The client's side of the recipe in lock/lock.h.
+ *
+ * It does not call the Lock service: a member deletes a waiter's key when the connection breaks,
+ * whereas here the waiter keeps its place in the queue and continues on another member. */
+#include "contend.h"
+
+#include "base/text.h"
+#include "pb/pack.h"
+
+enum { MEMORY_BYTES_MAX = INT32_MAX /* of one step; the client limits messages on the wire */ };
+
+static const struct ctl_rpc TXN = {.path = "/etcdserverpb.KV/Txn",
+                                   .answer = &etcdserverpb__txn_response__descriptor};
+
+/* The state of the job that waits. */
+struct wait {
+    struct session *session;
+    struct contender *contender;
+    struct buf request;
+    struct arena arena; /* of one step */
+    ProtobufCMessage *response;
+};
+
+static struct buf *new_request(struct wait *w)
+{
+    buf_reset(&w->request);
+    return &w->request;
+}
+
+static int fail_rc(struct errmsg *em, int rc)
+{
+    return cli_fail(em, CLI_ERROR, "%s", err_text(rc));
+}
+
+/* Sends the request; `rc` is the result of building it. */
+static int call(struct wait *w, const struct ctl_rpc *rpc, int rc, struct errmsg *em)
+{
+    if (rc < 0) return fail_rc(em, rc);
+    arena_reset(&w->arena);
+    return session_call(w->session, rpc, buf_bytes(&w->request), &w->arena, &w->response, em);
+}
+
+static int watch_delete(struct wait *w, struct client_stream *stream, struct bytes key,
+                        int64_t revision)
+{
+    int rc = lock_put_watch_delete(key, revision, new_request(w));
+    return rc < 0 ? rc : client_stream_send(stream, buf_bytes(&w->request));
+}
+
+/* Returns when the predecessor or the contender's own key is deleted, or when the watch fails. The
+ * check that follows finds out which, and reports an error that lasts. */
+static void await_deletion(struct wait *w, struct bytes predecessor, int64_t revision)
+{
+    static const struct client_status RETRY = {GRPC_UNAVAILABLE, ""};
+    const struct client_request req = {.path = "/etcdserverpb.Watch/Watch", .require_leader = true};
+    struct client_stream *stream = NULL;
+    struct client_status st;
+    int rc = client_stream_open(w->session->ctl->client, &req, false, &stream, &st);
+    if (rc == 0) rc = watch_delete(w, stream, predecessor, revision);
+    if (rc == 0) rc = watch_delete(w, stream, w->contender->claim.key, revision);
+    bool deleted = false;
+    while (rc == 0 && !deleted && !w->session->cancelled &&
+           session_receive(stream, &etcdserverpb__watch_response__descriptor, 0, &w->arena,
+                           &w->response, &st) > 0) {
+        const Etcdserverpb__WatchResponse *r = (const void *)w->response;
+        deleted = r->n_events > 0;
+        if (r->canceled) rc = E_WATCH_CANCELED;
+        arena_reset(&w->arena);
+    }
+    client_stream_close(stream);
+    if (!deleted && !w->session->cancelled) (void)session_may_retry(&RETRY);
+}
+
+static int await_turn(struct wait *w, struct errmsg *em)
+{
+    struct contender *c = w->contender;
+    int status = call(w, &TXN, lock_put_enqueue(&c->claim, c->proposal, new_request(w)), em);
+    if (status != CLI_OK) return status;
+    const Etcdserverpb__TxnResponse *r = (const void *)w->response;
+    int state = lock_read_enqueue(&c->claim, r);
+    while (state == LOCK_WAITING) {
+        struct bytes predecessor = BYTES_EMPTY;
+        status = call(w, &TXN, lock_put_check(&c->claim, new_request(w)), em);
+        if (status != CLI_OK) return status;
+        r = (const void *)w->response;
+        state = lock_read_check(r, &predecessor);
+        if (state == LOCK_WAITING) await_deletion(w, predecessor, r->header->revision);
+    }
+    if (state == LOCK_EXPIRED) w->session->lost = true;
+    if (state != LOCK_OWNED) return fail_rc(em, state < 0 ? state : E_LEASE_NOT_FOUND);
+    c->revision = r->header->revision;
+    return CLI_OK;
+}
+
+static int show_key(struct wait *w, struct errmsg *em)
+{
+    static const struct ctl_rpc RANGE = {.path = "/etcdserverpb.KV/Range",
+                                         .answer = &etcdserverpb__range_response__descriptor};
+    struct ctl *ctl = w->session->ctl;
+    const struct bytes key = w->contender->claim.key;
+    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    request.key = (ProtobufCBinaryData){key.len, (uint8_t *)(uintptr_t)key.data};
+    int status = call(w, &RANGE, pb_pack(&request.base, new_request(w)), em);
+    if (status != CLI_OK) return status;
+    const Etcdserverpb__RangeResponse *r = (const void *)w->response;
+    if (r->n_kvs == 0) return cli_fail(em, CLI_ERROR, "lock lost on init");
+    status = cli_print_range(&ctl->printer, r, em);
+    int rc = cli_out_flush(&ctl->out);
+    return status == CLI_OK && rc < 0 ? fail_rc(em, rc) : status;
+}
+
+static int acquire(struct session *s, void *arg, struct errmsg *em)
+{
+    struct contender *c = arg;
+    int status = session_grant(s, c->ttl_s, em);
+    if (status != CLI_OK) return status;
+    if (lock_claim_init(&c->claim, c->name, s->lease, &s->ctl->arena) < 0) {
+        return fail_rc(em, E_NOMEM);
+    }
+    struct wait w = {.session = s, .contender = c};
+    buf_init(&w.request, s->ctl->arena.alloc, MEMORY_BYTES_MAX);
+    arena_init(&w.arena, s->ctl->arena.alloc, MEMORY_BYTES_MAX);
+    status = await_turn(&w, em);
+    if (status == CLI_OK && c->shows_key) status = show_key(&w, em);
+    arena_deinit(&w.arena);
+    buf_deinit(&w.request);
+    return status;
+}
+
+static int expired(const struct contender *c, struct errmsg *em)
+{
+    return cli_fail(em, CLI_ERROR, "%ssession expired", c->proposal != NULL ? "elect: " : "");
+}
+
+int contend_acquire(struct session *s, struct contender *c, struct errmsg *em)
+{
+    uint64_t deadline_ns = SESSION_NEVER;
+    if (c->wait_timeout_ns > 0) deadline_ns = session_now_ns() + (uint64_t)c->wait_timeout_ns;
+    enum session_event event = session_run(s, acquire, c, deadline_ns, em);
+    if (s->lost) return expired(c, em);
+    if (event == SESSION_DONE) return s->job_status;
+    if (s->job_status == CLI_OK && (event == SESSION_TIMEOUT || c->shows_key)) {
+        /* The turn came at the same moment. A signal is left for contend_hold(). */
+        if (event == SESSION_SIGNAL) (void)raise(s->signal.si_signo);
+        return CLI_OK;
+    }
+    if (event == SESSION_SIGNAL) return cli_fail(em, CLI_ERROR, "context canceled");
+    char timeout[TEXT_DURATION_BYTES_MAX];
+    (void)text_duration(c->wait_timeout_ns, timeout);
+    errmsg_set(em, "\"%s\" was not acquired within %s (--wait-timeout)", cli_text(c->name),
+               timeout);
+    return CONTEND_TIMED_OUT;
+}
+
+int contend_hold(struct session *s, const struct contender *c, struct errmsg *em)
+{
+    enum session_event event = SESSION_CHILD;
+    while (event == SESSION_CHILD)
+        event = session_wait(s, SESSION_NEVER);
+    return event == SESSION_LOST ? expired(c, em) : CLI_OK;
+}
+
+int contend_release(struct session *s, int status, struct errmsg *em)
+{
+    struct errmsg why = {""};
+    int released = session_close(s, &why);
+    if (status != CLI_OK || released == CLI_OK || s->lost) return status;
+    return cli_fail(em, CLI_ERROR, "cannot revoke the lease, which will expire by itself: %s",
+                    why.text);
+}

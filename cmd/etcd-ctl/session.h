@@ -1,0 +1,93 @@
+/* A session of `lock` and `elect`: a lease that is kept alive, and signals handled in one place.
+ *
+ * The main thread only waits for events. A job that talks to the cluster runs on a thread of its
+ * own, so that a signal, a timeout or the loss of the lease can cancel it, and a third thread with
+ * its own connections renews the lease. Unless noted, the functions belong to the main thread. */
+#ifndef ETCD_CTL_SESSION_H
+#define ETCD_CTL_SESSION_H
+
+#include <signal.h>
+#include <stdatomic.h>
+
+#include "ctl.h"
+#include "os/thread.h"
+
+#define SESSION_NEVER UINT64_MAX
+
+enum session_event {
+    SESSION_DONE,   /* the job has ended */
+    SESSION_SIGNAL, /* see `signal` */
+    SESSION_CHILD,  /* a child process may have ended */
+    SESSION_LOST,   /* the lease is gone, or was not renewed within its TTL; reported once */
+    SESSION_TIMEOUT
+};
+
+struct session;
+
+/* Returns an exit code. It may use `ctl->client`, `ctl->arena` and the printer. */
+typedef int (*session_job)(struct session *s, void *arg, struct errmsg *em);
+
+struct session {
+    struct ctl *ctl;
+    pthread_t main;
+    sigset_t signals;
+    siginfo_t signal; /* of the last SESSION_SIGNAL */
+
+    session_job job;
+    void *job_arg;
+    int job_status;
+    struct errmsg *job_error;
+    atomic_bool job_done;
+    atomic_bool cancelled; /* the job must return */
+
+    int64_t lease; /* 0 before it is granted */
+    uint64_t ttl_ns;
+    _Atomic uint64_t expiry_ns; /* until then the lease is alive, unless somebody revokes it */
+    struct client *renewer;     /* NULL while no thread renews */
+    struct thread renewer_thread;
+    atomic_bool closing;
+    atomic_bool lost;
+    bool loss_reported;
+};
+
+/* Blocks the signals for good, completes the settings and connects. Returns an exit code. */
+int session_open(struct session *s, struct ctl *ctl, struct cli_call *call, struct errmsg *em);
+
+/* Stops the renewals and revokes the lease, if there is one, which deletes its keys. Sets `lost` if
+ * the lease was gone already. Returns an exit code. */
+int session_close(struct session *s, struct errmsg *em);
+
+/* Returns the time of the monotonic clock that deadlines refer to. Any thread. */
+uint64_t session_now_ns(void);
+
+/* Waits for the next event. */
+enum session_event session_wait(struct session *s, uint64_t deadline_ns);
+
+/* Runs a job until it ends, or cancels it at the first other event. Returns that event; with
+ * SESSION_DONE, `job_status` and `em` are the job's result. */
+enum session_event session_run(struct session *s, session_job job, void *arg, uint64_t deadline_ns,
+                               struct errmsg *em);
+
+/* --- for jobs --------------------------------------------------------------------------------- */
+
+/* Grants the session's lease and starts its renewal. Returns an exit code. */
+int session_grant(struct session *s, int64_t ttl_s, struct errmsg *em);
+
+/* Fails if no endpoint accepts a connection within --command-timeout. Returns an exit code. */
+int session_reach(struct session *s, struct errmsg *em);
+
+/* Makes a call that is safe to repeat, and repeats it for as long as the cluster is unavailable and
+ * the job is not cancelled. `*response` lives in `arena`. Returns an exit code. */
+int session_call(struct session *s, const struct ctl_rpc *rpc, struct bytes request,
+                 struct arena *arena, ProtobufCMessage **response, struct errmsg *em);
+
+/* Waits for the next message of a stream and decodes it into `arena`. Returns 1, or else as
+ * client_stream_next(). Any thread. */
+int session_receive(struct client_stream *stream, const ProtobufCMessageDescriptor *type,
+                    uint64_t timeout_ns, struct arena *arena, ProtobufCMessage **message,
+                    struct client_status *st);
+
+/* Returns whether another try may succeed after this status, and if so pauses before it. */
+bool session_may_retry(const struct client_status *st);
+
+#endif
