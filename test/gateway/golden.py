@@ -15,6 +15,7 @@ from web import b64, call, post
 
 FLAGS = {
     "base": (),
+    "auth": ("--bcrypt-cost", "4"),
     "quota": ("--quota-backend-bytes", "200000"),
     "access": ("--host-whitelist", "127.0.0.1,good.example", "--cors", "http://ok.example:80"),
 }
@@ -22,7 +23,6 @@ FLAGS = {
 NOT_IMPLEMENTED = (
     "/v3/maintenance/downgrade",
     "/v3/maintenance/transfer-leadership",
-    "/v3/auth/",
     "/v3/cluster/member/add",
     "/v3/cluster/member/remove",
     "/v3/cluster/member/promote",
