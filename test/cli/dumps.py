@@ -102,6 +102,8 @@ def main():
     folders = sorted(folder for kind in ("datadir", "restore") for folder, _, names in os.walk(os.path.join(GOLDEN, kind))
                      if "data.tar.xz" in names and any(name.startswith("dump-logs") for name in names))
     folders = [f for f in folders if len(sys.argv) == 1 or any(re.search(p, f) for p in sys.argv[1:])]
+    if len(sys.argv) == 1 and not os.environ.get("LONG"):
+        folders = folders[::5]
     if not folders:
         print(f"1..1\nok 1 - recorded dumps # SKIP no {GOLDEN}/datadir")
         return 0

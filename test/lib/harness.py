@@ -3,6 +3,7 @@
 Programs are found in $BIN, golden data in $SHARED or beside the project. Nothing here waits for a time: it waits for
 a condition until a deadline.
 """
+import collections
 import json
 import os
 import re
@@ -68,7 +69,7 @@ class Tap:
     """Runs named cases, each in a folder of its own, and prints TAP."""
 
     def __init__(self):
-        self.cases = []
+        self.cases, self.sampled = [], collections.Counter()
 
     def case(self, name, run, *arguments):
         self.cases.append((name, run, arguments))
@@ -77,6 +78,12 @@ class Tap:
         """A case of `make check-long` only: it is slow, or needs root or upstream's programs."""
         if LONG:
             self.case(name, run, *arguments)
+
+    def sampled_case(self, name, run, *arguments):
+        """One of many cases that share `run`. The short form has the first and every fifth after it."""
+        if LONG or self.sampled[run] % 5 == 0:
+            self.case(name, run, *arguments)
+        self.sampled[run] += 1
 
     def run(self, only=None):
         chosen = [c for c in self.cases if only is None or only in c[0]]
