@@ -138,6 +138,8 @@ struct node_apply {
     bool published;
     int64_t version_due_ns;
     bool versions_asked;
+    node_version version_proposed; /* not proposed again before `version_retry_ns` */
+    int64_t version_retry_ns;
     node_version storage_version;
     bool storage_version_due;
     int64_t lease_due_ns;

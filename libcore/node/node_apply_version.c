@@ -16,6 +16,9 @@ static void propose_version(struct node_apply *n, node_version version)
 {
     char text[NODE_VERSION_TEXT_BYTES];
     ASSERT(version != 0);
+    if (version == n->version_proposed && n->now_ns < n->version_retry_ns) return;
+    n->version_proposed = version;
+    n->version_retry_ns = n->now_ns + NODE__VERSION_CHECK_NS;
     node_version_text(version, text);
     Membershippb__ClusterVersionSetRequest set = MEMBERSHIPPB__CLUSTER_VERSION_SET_REQUEST__INIT;
     set.ver = text;

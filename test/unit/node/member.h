@@ -94,6 +94,12 @@ struct member_world {
     uint64_t replies;
     uint64_t errors;
 
+    /* Of a member of a cluster (cluster.h). A hook returns true if it has taken the output. */
+    raft_id id;
+    size_t first_count; /* the first members have the IDs 1 to this; 0: it is alone */
+    bool (*raft_hook)(struct member_world *w, struct node_raft_output *o);
+    bool (*apply_hook)(struct member_world *w, struct node_apply_output *o);
+
     /* Options. */
     uint64_t snapshot_count;
     uint64_t catchup_entries;
@@ -358,6 +364,7 @@ static inline void member_raft_outputs(struct member_world *w)
 {
     struct node_raft_output o;
     while (node_raft_take(w->raft, &o) > 0) {
+        if (w->raft_hook != NULL && w->raft_hook(w, &o)) continue;
         switch (o.kind) {
         case NODE_RAFT_PERSIST:
             MEMBER_MUST(w->persist_count < MEMBER_QUEUE_MAX);
@@ -381,6 +388,7 @@ static inline void member_raft_outputs(struct member_world *w)
 
 static inline void member_apply_output(struct member_world *w, struct node_apply_output *o)
 {
+    if (w->apply_hook != NULL && w->apply_hook(w, o)) return;
     switch (o->kind) {
     case NODE_APPLY_REPLY: member_reply(w, &o->u.reply); break;
     case NODE_APPLY_NOTE: MEMBER_INSIST(node_raft_note(w->raft, &o->u.note)); break;
@@ -487,6 +495,7 @@ static inline void member_world_init(struct member_world *w, uint64_t seed)
     fake_backend_init(&w->store);
     prng_init(&w->prng, seed);
     w->now_ns = 1;
+    w->id = MEMBER_ID;
     w->snapshot_count = 10000;
     w->catchup_entries = 5000;
     node_ids_init(&w->ids, MEMBER_ID, 1);
@@ -570,22 +579,29 @@ static inline int member_make_raft(struct member_world *w, struct node_disk_stat
     size_t first_count = 0;
     int rc = 0;
     if (fresh) {
-        struct bytes url = bytes_str("http://localhost:2380");
-        const struct member m = {
-            .id = MEMBER_ID, .name = bytes_str("default"), .peer_urls = &url, .peer_url_count = 1};
-        rc = node_first_entries(&w->heap.alloc, &m, 1, &first);
-        first_count = 1;
+        static const char *const urls[] = {"http://localhost:2380", "http://b:1", "http://c:1"};
+        struct bytes url[3];
+        struct member m[3];
+        first_count = w->first_count == 0 ? 1 : w->first_count;
+        for (size_t i = 0; i < first_count; i++) {
+            url[i] = bytes_str(urls[i]);
+            m[i] = (struct member){.id = w->first_count == 0 ? MEMBER_ID : i + 1,
+                                   .name = bytes_str("default"),
+                                   .peer_urls = &url[i],
+                                   .peer_url_count = 1};
+        }
+        rc = node_first_entries(&w->heap.alloc, m, first_count, &first);
         restored.snapshot.conf.voters[0] = MEMBER_ID;
-        restored.snapshot.conf.voter_count = 1;
+        restored.snapshot.conf.voter_count = w->first_count == 0;
     } else {
         rc = node_restore(d, &restored, em);
     }
     if (rc < 0) return rc;
-    const struct node_raft_opts ro = {.id = MEMBER_ID,
+    const struct node_raft_opts ro = {.id = w->id,
                                       .election_ticks = 10,
                                       .tick_ns = MEMBER_TICK_NS,
                                       .pre_vote = true,
-                                      .seed = 7,
+                                      .seed = w->first_count == 0 ? 7 : w->id,
                                       .ids = &w->ids,
                                       .status = &w->status,
                                       .alloc = &w->heap.alloc};
@@ -600,7 +616,7 @@ static inline int member_make_apply(struct member_world *w, const struct apply_s
     static struct bytes url;
     url = bytes_str("http://localhost:2379");
     const struct node_apply_opts ao = {
-        .apply = {.member_id = MEMBER_ID,
+        .apply = {.member_id = w->id,
                   .mvcc = w->mvcc,
                   .leases = w->leases,
                   .learners_max = 1,

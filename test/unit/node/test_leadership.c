@@ -1,0 +1,260 @@
+/* Changes of leadership in a cluster, and what they do to proposals and leases. */
+#include "cluster.h"
+
+enum { LEASE = 7, TTL_S = 5 };
+
+static struct peer *begin(void)
+{
+    cluster_init();
+    return cluster_start();
+}
+
+static uint64_t term_of(const struct peer *p)
+{
+    return atomic_load(&p->w.status.term);
+}
+
+static void grant(struct peer *p)
+{
+    Etcdserverpb__LeaseGrantRequest msg = ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
+    Etcdserverpb__InternalRaftRequest req = ETCDSERVERPB__INTERNAL_RAFT_REQUEST__INIT;
+    msg.id = LEASE;
+    msg.ttl = TTL_S;
+    req.lease_grant = &msg;
+    struct member_client *c = propose(p, &req);
+    settle();
+    assert_int_equal(c->error, 0);
+}
+
+static int64_t ticks_left(const struct peer *p)
+{
+    struct lease_info info;
+    assert_true(lease_find(p->w.leases, LEASE, &info));
+    return (info.expiry_ns - p->w.now_ns) / MEMBER_TICK_NS;
+}
+
+static void crash(struct peer *p)
+{
+    p->frozen = true;
+    node_raft_peer_gone(other(p, 0)->w.raft, p->w.id);
+    node_raft_peer_gone(other(p, 1)->w.raft, p->w.id);
+    settle();
+}
+
+static void a_follower_forwards_its_proposals_in_one_message(void **state)
+{
+    struct peer *follower = other(begin(), 0);
+    unsigned before = follower->proposals_forwarded;
+    struct member_client *last = NULL;
+    for (int i = 0; i < 20; i++)
+        last = member_put(&follower->w, 0);
+    settle();
+    assert_int_equal(follower->proposals_forwarded, before + 1);
+    assert_int_equal(last->state, CLIENT_DONE);
+    assert_int_equal(last->error, 0);
+    cluster_end();
+}
+
+static void a_crashed_leader_is_replaced_without_a_tick(void **state)
+{
+    struct peer *old = begin();
+    grant(old);
+    crash(old);
+    assert_non_null(leader());
+    assert_int_equal(term_of(leader()), term_of(old) + 1);
+    assert_int_equal(ticks_left(leader()), TTL_S * 10 + 2 * ELECTION_TICKS);
+    cluster_end();
+}
+
+static void after_silence_leases_gain_one_election_timeout(void **state)
+{
+    struct peer *old = begin();
+    grant(old);
+    old->frozen = true;
+    ticks(ELECTION_TICKS - 1);
+    assert_null(leader());
+    assert_int_equal(ticks_left(elect()), TTL_S * 10 + ELECTION_TICKS);
+    cluster_end();
+}
+
+static void one_followers_false_report_deposes_no_leader(void **state)
+{
+    struct peer *first = begin();
+    uint64_t term = term_of(first);
+    for (size_t i = 0; i < 2; i++) {
+        node_raft_peer_gone(other(first, i)->w.raft, first->w.id);
+        settle();
+        ticks(3 * ELECTION_TICKS);
+    }
+    assert_ptr_equal(leader(), first);
+    assert_int_equal(term_of(first), term);
+    cluster_end();
+}
+
+static void a_proposal_lost_with_the_leader_fails_when_the_next_one_commits(void **state)
+{
+    struct peer *old = begin();
+    old->frozen = true;
+    struct member_client *c = member_put(&other(old, 0)->w, 0);
+    settle();
+    assert_int_equal(c->state, CLIENT_WAITS);
+    crash(old);
+    assert_int_equal(c->error, E_TIMEOUT_DUE_TO_LEADER_FAIL);
+    cluster_end();
+}
+
+static void a_transfer_loses_no_forwarded_proposal(void **state)
+{
+    struct peer *old = begin();
+    struct peer *target = other(old, 0);
+    struct member_client *move = client_free(&old->w);
+    move->compaction = true;
+    assert_int_equal(node_raft_move_leader(old->w.raft, target->w.id, &move->waiter), 0);
+    struct member_client *put = member_put(&other(old, 1)->w, 0);
+    member_raft_outputs(&other(old, 1)->w); /* it arrives during the transfer */
+    settle();
+    assert_ptr_equal(leader(), target);
+    assert_int_equal(move->state, CLIENT_DONE);
+    assert_int_equal(move->error, 0);
+    assert_int_equal(put->state, CLIENT_DONE);
+    assert_int_equal(put->error, 0);
+    cluster_end();
+}
+
+static void a_transfer_needs_the_leader_a_voter_and_a_response(void **state)
+{
+    struct peer *first = begin();
+    struct peer *target = other(first, 0);
+    struct member_client *c = client_free(&first->w);
+    assert_int_equal(node_raft_move_leader(target->w.raft, 1, &c->waiter), E_NOT_LEADER);
+    assert_int_equal(node_raft_move_leader(first->w.raft, 9, &c->waiter), E_BAD_LEADER_TRANSFEREE);
+    target->frozen = true;
+    assert_int_equal(node_raft_move_leader(first->w.raft, target->w.id, &c->waiter), 0);
+    ticks(71);
+    assert_int_equal(c->error, E_LEADER_TRANSFER_TIMEOUT);
+    cluster_end();
+}
+
+static void a_leader_hands_over_to_a_live_member_in_one_term(void **state)
+{
+    struct peer *old = begin();
+    uint64_t term = term_of(old);
+    other(old, 0)->frozen = true;
+    ticks(1);
+    node_raft_hand_over(old->w.raft);
+    ticks(1);
+    assert_true(atomic_load(&old->w.status.handed_over));
+    assert_ptr_equal(leader(), other(old, 1));
+    assert_int_equal(term_of(leader()), term + 1);
+    cluster_end();
+}
+
+static void without_followers_the_handover_ends_at_once(void **state)
+{
+    struct peer *old = begin();
+    old->cut = true;
+    ticks(1);
+    node_raft_hand_over(old->w.raft);
+    settle();
+    assert_true(atomic_load(&old->w.status.handed_over));
+    cluster_end();
+}
+
+static void a_leader_with_a_stuck_disk_hands_over_after_an_election_timeout(void **state)
+{
+    struct peer *old = begin();
+    old->disk_stuck = true;
+    struct member_client *c = member_put(&old->w, 0);
+    settle();
+    ticks(ELECTION_TICKS - 1);
+    assert_ptr_equal(leader(), old);
+    ticks(4);
+    assert_non_null(leader());
+    assert_ptr_not_equal(leader(), old);
+    assert_int_equal(c->state, CLIENT_WAITS); /* its own disk does not have the entry */
+    assert_int_equal(member_get(&leader()->w, 0), c->value);
+    old->disk_stuck = false;
+    settle();
+    assert_int_equal(c->error, 0);
+    cluster_end();
+}
+
+static void a_revocation_of_a_past_term_is_not_forwarded(void **state)
+{
+    struct peer *old = begin();
+    uint64_t term = term_of(old);
+    grant(old);
+    node_raft_hand_over(old->w.raft);
+    ticks(1);
+    Etcdserverpb__LeaseRevokeRequest msg = ETCDSERVERPB__LEASE_REVOKE_REQUEST__INIT;
+    Etcdserverpb__InternalRaftRequest req = ETCDSERVERPB__INTERNAL_RAFT_REQUEST__INIT;
+    msg.id = LEASE;
+    req.lease_revoke = &msg;
+    struct node_to_raft note = {
+        .kind = NODE_PROPOSE, .data = member_pack(&old->w, &req, 1), .term = term};
+    assert_int_equal(node_raft_note(old->w.raft, &note), 0);
+    ticks(2);
+    assert_true(lease_find(leader()->w.leases, LEASE, NULL));
+    cluster_end();
+}
+
+static void a_paused_leader_revokes_nothing_when_it_wakes(void **state)
+{
+    struct peer *old = begin();
+    int64_t ttl_s = 0;
+    grant(old);
+    old->frozen = true;
+    struct peer *next = elect();
+    for (int i = 0; i < 2 * TTL_S; i++) {
+        assert_int_equal(lease_renew(next->w.leases, LEASE, next->w.now_ns, &ttl_s), 0);
+        ticks(10);
+    }
+    old->frozen = false;
+    ticks(20);
+    assert_true(lease_find(next->w.leases, LEASE, NULL));
+    assert_true(lease_find(old->w.leases, LEASE, NULL));
+    cluster_end();
+}
+
+static void a_follower_sends_a_renewal_to_the_leader_until_its_time_is_over(void **state)
+{
+    struct peer *first = begin();
+    struct node_apply *follower = other(first, 0)->w.apply;
+    struct node_renewal renewal = {.id = LEASE};
+    struct node_lease_question q = {.ask = NODE_LEASE_RENEW, .renewals = &renewal, .count = 1};
+    int forwards = 0;
+    node_apply_ask(follower, &q);
+    for (settle(); node_apply_answered(follower) == &q && q.leader != 0; ticks(1)) {
+        assert_int_equal(q.leader, first->w.id);
+        node_apply_ask_again(follower, &q);
+        forwards++;
+    }
+    assert_int_equal(q.error, E_TIMEOUT);
+    assert_int_equal(forwards, 70);
+    q.from_peer = true;
+    node_apply_ask(follower, &q);
+    settle();
+    assert_ptr_equal(node_apply_answered(follower), &q);
+    assert_int_equal(q.error, E_NOT_PRIMARY);
+    cluster_end();
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_follower_forwards_its_proposals_in_one_message),
+        cmocka_unit_test(a_crashed_leader_is_replaced_without_a_tick),
+        cmocka_unit_test(after_silence_leases_gain_one_election_timeout),
+        cmocka_unit_test(one_followers_false_report_deposes_no_leader),
+        cmocka_unit_test(a_proposal_lost_with_the_leader_fails_when_the_next_one_commits),
+        cmocka_unit_test(a_transfer_loses_no_forwarded_proposal),
+        cmocka_unit_test(a_transfer_needs_the_leader_a_voter_and_a_response),
+        cmocka_unit_test(a_leader_hands_over_to_a_live_member_in_one_term),
+        cmocka_unit_test(without_followers_the_handover_ends_at_once),
+        cmocka_unit_test(a_leader_with_a_stuck_disk_hands_over_after_an_election_timeout),
+        cmocka_unit_test(a_revocation_of_a_past_term_is_not_forwarded),
+        cmocka_unit_test(a_paused_leader_revokes_nothing_when_it_wakes),
+        cmocka_unit_test(a_follower_sends_a_renewal_to_the_leader_until_its_time_is_over),
+    };
+    return cmocka_run_group_tests_name("node leadership", tests, NULL, NULL);
+}

@@ -1,0 +1,253 @@
+/* Followers that lag, snapshots, versions and alarms in a cluster. */
+#include "cluster.h"
+#include "mvcc/replace.h"
+
+static struct peer *begin(uint64_t snapshot_count, uint64_t catchup_entries)
+{
+    cluster_init();
+    for (size_t i = 0; i < CLUSTER_SIZE; i++) {
+        peers[i].w.snapshot_count = snapshot_count;
+        peers[i].w.catchup_entries = catchup_entries;
+    }
+    return cluster_start();
+}
+
+static void rejoin(struct peer *lagging, struct peer *first)
+{
+    lagging->frozen = false;
+    ticks(3);
+    put_many(first, 1);
+    assert_int_equal(mvcc_revision(lagging->w.mvcc), mvcc_revision(first->w.mvcc));
+    assert_int_equal(member_get(&lagging->w, 0), first->w.acked[0]);
+}
+
+static void entries_that_left_memory_are_read_from_the_wal(void **state)
+{
+    static uint8_t value[512 * 1024];
+    struct peer *first = begin(10000, 5000);
+    struct peer *lagging = other(first, 0);
+    Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
+    Etcdserverpb__InternalRaftRequest req = ETCDSERVERPB__INTERNAL_RAFT_REQUEST__INIT;
+    put.key = (ProtobufCBinaryData){1, value};
+    put.value = (ProtobufCBinaryData){sizeof value, value};
+    req.put = &put;
+    lagging->frozen = true;
+    for (int i = 0; i < 40; i++) {
+        (void)propose(first, &req);
+        settle();
+    }
+    lagging->frozen = false;
+    ticks(3);
+    assert_int_equal(mvcc_revision(lagging->w.mvcc), 41);
+    assert_true(first->loads > 0);
+    assert_int_equal(first->snapshots_sent, 0);
+    cluster_end();
+}
+
+static void within_the_catch_up_entries_no_snapshot_is_sent(void **state)
+{
+    struct peer *first = begin(20, 50);
+    other(first, 0)->frozen = true;
+    put_many(first, 45);
+    rejoin(other(first, 0), first);
+    assert_int_equal(first->snapshots_sent, 0);
+    cluster_end();
+}
+
+static void below_them_a_snapshot_is_installed_beside_a_reader(void **state)
+{
+    struct peer *first = begin(20, 5);
+    struct peer *lagging = other(first, 0);
+    struct mvcc_view view;
+    struct mvcc_row row;
+    put_many(first, 1);
+    assert_int_equal(mvcc_view_open(lagging->w.mvcc, 0, &view), 0);
+    lagging->frozen = true;
+    put_many(first, 45);
+    rejoin(lagging, first);
+    assert_int_equal(lagging->installs, 1);
+    assert_int_equal(mvcc_revision(lagging->replaced), 48); /* the first handle forwards */
+    assert_int_equal(mvcc_view_get(&view, bytes_str("a"), &row), 0);
+    assert_int_equal(row.mod, 2);
+    assert_false(mvcc_unused(lagging->replaced));
+    mvcc_view_close(&view);
+    assert_true(mvcc_unused(lagging->replaced));
+    mvcc_release(lagging->replaced);
+    assert_int_equal(mvcc_view_open(lagging->replaced, 0, &view), 0);
+    assert_int_equal(view.rev, 48);
+    mvcc_view_close(&view);
+    cluster_end();
+}
+
+static void an_installed_snapshot_is_passed_on_instead_of_older_entries(void **state)
+{
+    struct peer *first = begin(20, 5);
+    struct peer *lagging = other(first, 0);
+    struct raft_status st;
+    lagging->frozen = true;
+    put_many(first, 45);
+    raft_index index = atomic_load(&first->w.status.applied);
+    rejoin(lagging, first);
+    raft_status(node_raft_core(lagging->w.raft), &st);
+    assert_int_equal(st.floor, index);
+    cluster_end();
+}
+
+static void a_snapshots_database_must_not_be_older_than_its_message(void **state)
+{
+    struct peer *first = begin(20, 5);
+    struct errmsg em = {""};
+    struct raft_snapshot_meta meta = {.index = 10, .term = 2};
+    struct apply_start store = {.consistent_index = 9,
+                                .consistent_term = 2,
+                                .members = apply_members(node_apply_core(first->w.apply))};
+    assert_int_equal(node_snapshot_check(&meta, 3, &store, &em), E_CORRUPT);
+    store.consistent_index = 14;
+    store.consistent_term = 4; /* above the sender's */
+    assert_int_equal(node_snapshot_check(&meta, 3, &store, &em), E_CORRUPT);
+    store.consistent_term = 3;
+    assert_int_equal(node_snapshot_check(&meta, 3, &store, &em), 0);
+    assert_int_equal(meta.index, 14);
+    assert_int_equal(meta.term, 3);
+    assert_int_equal(meta.conf.voter_count, CLUSTER_SIZE);
+    cluster_end();
+}
+
+static void a_member_that_has_lost_entries_stops(void **state)
+{
+    struct peer *first = begin(10000, 5000);
+    struct peer *follower = other(first, 0);
+    const struct raft_message heartbeat = {.type = RAFT_MSG_HEARTBEAT,
+                                           .from = first->w.id,
+                                           .to = follower->w.id,
+                                           .term = atomic_load(&first->w.status.term),
+                                           .commit = 1000};
+    struct node_raft_output o;
+    assert_int_equal(node_raft_message(follower->w.raft, &heartbeat), E_INVAL);
+    assert_int_equal(node_raft_take(follower->w.raft, &o), 1);
+    assert_int_equal(o.kind, NODE_RAFT_FATAL);
+    assert_non_null(strstr(o.u.fatal->text, "member remove"));
+    cluster_end();
+}
+
+static node_version cluster_version(const struct peer *p)
+{
+    return node_version_parse(membership_version(apply_members(node_apply_core(p->w.apply))));
+}
+
+static void the_cluster_version_rises_to_the_lowest_server_version(void **state)
+{
+    cluster_init();
+    peers[0].frozen = true;
+    peers[0].version = NODE_VERSION(3, 6);
+    struct peer *first = cluster_start();
+    assert_int_equal(cluster_version(first), NODE_VERSION(3, 0));
+    assert_int_equal(first->storage_version, 0);
+    peers[0].frozen = false;
+    ticks(45);
+    assert_int_equal(cluster_version(first), NODE_VERSION(3, 6));
+    assert_int_equal(first->storage_version, NODE_VERSION(3, 6));
+    peers[0].version = NODE_VERSION(3, 7);
+    ticks(45);
+    assert_int_equal(cluster_version(&peers[0]), NODE_VERSION(3, 7));
+    assert_int_equal(first->storage_version, NODE_VERSION(3, 7));
+    cluster_end();
+}
+
+static bool has_snapshot_record(const struct peer *p)
+{
+    bool found = false;
+    for (size_t i = 0; i < p->w.rec_count; i++)
+        found |= p->w.recs[i].kind == REC_SNAPSHOT;
+    return found;
+}
+
+static void a_downgrade_lowers_the_version_after_a_snapshot(void **state)
+{
+    struct peer *first = begin(10000, 5000);
+    char target[] = "3.6.0";
+    Membershippb__DowngradeInfoSetRequest set = MEMBERSHIPPB__DOWNGRADE_INFO_SET_REQUEST__INIT;
+    Etcdserverpb__InternalRaftRequest req = ETCDSERVERPB__INTERNAL_RAFT_REQUEST__INIT;
+    set.enabled = true;
+    set.ver = target;
+    req.downgrade_info_set = &set;
+    assert_false(has_snapshot_record(first));
+    (void)propose(first, &req);
+    ticks(3);
+    for (size_t i = 0; i < CLUSTER_SIZE; i++) {
+        assert_int_equal(cluster_version(&peers[i]), NODE_VERSION(3, 6));
+        assert_int_equal(peers[i].storage_version, NODE_VERSION(3, 6));
+        assert_true(has_snapshot_record(&peers[i]));
+    }
+    ticks(90); /* and it does not rise again */
+    assert_int_equal(cluster_version(first), NODE_VERSION(3, 6));
+    cluster_end();
+}
+
+static void raise_alarm(struct peer *p, uint64_t member_id)
+{
+    struct member_client *c = client_free(&p->w);
+    const struct pb_alarm alarm = {.member_id = member_id, .type = ALARM_NOSPACE};
+    c->compaction = true;
+    (void)member_propose(&p->w, c, node_alarm_entry(&p->w.heap.alloc, alarm, c->waiter.request_id));
+    settle();
+}
+
+static void remove_member(struct peer *p, raft_id id)
+{
+    struct member_client *c = client_free(&p->w);
+    const struct pb_conf_change cc = {c->waiter.request_id, PB_REMOVE_NODE, id, BYTES_EMPTY};
+    struct rcbuf *data = rcbuf_new(&p->w.heap.alloc, pb_conf_change_size(&cc));
+    const struct node_request req = {NODE_REQUEST_CONF_CHANGE, data, &c->waiter, 0};
+    c->compaction = true;
+    (void)pb_conf_change_write(&cc, data->data);
+    assert_int_equal(node_raft_propose(p->w.raft, &req), 0);
+    rcbuf_unref(data);
+    settle();
+}
+
+static void the_leader_clears_only_the_alarms_of_removed_members(void **state)
+{
+    struct peer *first = begin(10000, 5000);
+    raft_id removed = other(first, 0)->w.id;
+    raise_alarm(first, 0);
+    raise_alarm(first, 99); /* never a member */
+    raise_alarm(first, removed);
+    remove_member(first, removed);
+    ticks(2);
+    const struct alarms *alarms = apply_alarms(node_apply_core(other(first, 1)->w.apply));
+    assert_int_equal(alarm_count(alarms), 2);
+    assert_false(alarm_find(alarms, (struct pb_alarm){removed, ALARM_NOSPACE}));
+    cluster_end();
+}
+
+static void the_commit_of_a_change_is_synced_before_it_takes_effect(void **state)
+{
+    struct peer *first = begin(10000, 5000);
+    struct peer *follower = other(first, 0);
+    raft_index synced_commit = 0;
+    remove_member(first, other(first, 1)->w.id);
+    assert_int_equal(raft_conf(node_raft_core(follower->w.raft))->voter_count, 2);
+    for (size_t i = 0; i < follower->w.rec_synced; i++) {
+        if (follower->w.recs[i].kind == REC_STATE) synced_commit = follower->w.recs[i].hs.commit;
+    }
+    assert_int_equal(synced_commit, atomic_load(&follower->w.status.applied));
+    cluster_end();
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(entries_that_left_memory_are_read_from_the_wal),
+        cmocka_unit_test(within_the_catch_up_entries_no_snapshot_is_sent),
+        cmocka_unit_test(below_them_a_snapshot_is_installed_beside_a_reader),
+        cmocka_unit_test(an_installed_snapshot_is_passed_on_instead_of_older_entries),
+        cmocka_unit_test(a_snapshots_database_must_not_be_older_than_its_message),
+        cmocka_unit_test(a_member_that_has_lost_entries_stops),
+        cmocka_unit_test(the_cluster_version_rises_to_the_lowest_server_version),
+        cmocka_unit_test(a_downgrade_lowers_the_version_after_a_snapshot),
+        cmocka_unit_test(the_leader_clears_only_the_alarms_of_removed_members),
+        cmocka_unit_test(the_commit_of_a_change_is_synced_before_it_takes_effect),
+    };
+    return cmocka_run_group_tests_name("node replication", tests, NULL, NULL);
+}
