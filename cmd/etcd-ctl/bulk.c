@@ -53,6 +53,7 @@ enum {
 struct bulk;
 
 struct batch {
+    uint64_t login; /* client_login_count() when it was sent */
     struct bulk *b;
     struct buf body;     /* a TxnRequest; never moved while it has keys */
     struct buf lines;    /* uint64_t: the record of each key */
@@ -280,6 +281,7 @@ static void send(struct batch *k)
 {
     struct bulk *b = k->b;
     const struct client_request req = request_of(k);
+    k->login = client_login_count(b->ctl->client);
     k->under_way = true;
     k->answered = k->unsent = false;
     b->under_way++;
@@ -357,12 +359,24 @@ static void failed(struct batch *k)
     fail_at(k->b, line_of(k, 0), CLI_ERROR, sure ? text : more);
 }
 
+/* Returns whether the batch was refused for its token, and there is a newer token now. */
+static bool has_new_token(struct batch *k)
+{
+    struct client *c = k->b->ctl->client;
+    if (k->b->failed || !client_needs_login(c, k->st.text) || ++k->tries >= TRIES_MAX) return false;
+    return k->login != client_login_count(c) ||
+           client_login(c, &(struct client_status){GRPC_OK, ""}) == 0;
+}
+
 static void judge(struct batch *k)
 {
     struct bulk *b = k->b;
     b->under_way--;
     if (k->rc == 0) {
         b->written += k->count;
+    } else if (has_new_token(k)) {
+        send(k);
+        return;
     } else if (k->unprocessed && ++k->tries < TRIES_MAX && !b->failed) {
         const struct timespec pause = {.tv_nsec = PAUSE_NS};
         (void)nanosleep(&pause, NULL);

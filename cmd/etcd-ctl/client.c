@@ -11,7 +11,6 @@
 #include "ctl.h"
 #include "os/file_util.h"
 #include "os/heap.h"
-#include "os/tty.h"
 #include "pb/pack.h"
 #include "pb/unpack.h"
 #include "tls/tls.h"
@@ -72,6 +71,14 @@ static void put_value(struct cli_out *to, const struct cli_table *t, const struc
     }
 }
 
+static bool is_secret(const struct ctl *ctl, const char *flag)
+{
+    if (strcmp(flag, "user") == 0)
+        return ctl->globals.user.len > 0 &&
+               memchr(ctl->globals.user.data, ':', ctl->globals.user.len) != NULL;
+    return strcmp(flag, "password") == 0 || strcmp(flag, "auth-jwt-token") == 0;
+}
+
 static void show_settings(struct ctl *ctl, const struct cli_call *call)
 {
     for (size_t k = CLI_OF_GROUP; k <= CLI_OF_PROGRAM; k++) {
@@ -79,7 +86,7 @@ static void show_settings(struct ctl *ctl, const struct cli_call *call)
         for (size_t i = 0; i < t->count; i++) {
             char name[CLI_ENV_BYTES_MAX];
             cli_env_name(ENV_PREFIX, t->rows[i].name, name);
-            bool secret = strcmp(t->rows[i].name, "password") == 0;
+            bool secret = is_secret(ctl, t->rows[i].name);
             cli_printf(&ctl->err, "%s=", name);
             if (!secret) put_value(&ctl->err, t, &t->rows[i]);
             cli_put(&ctl->err, "\n");
@@ -87,21 +94,11 @@ static void show_settings(struct ctl *ctl, const struct cli_call *call)
     }
 }
 
-static struct bytes trim(struct bytes s)
-{
-    static const char BLANKS[] = " \t\r\n";
-    while (s.len > 0 && memchr(BLANKS, s.data[0], sizeof BLANKS - 1) != NULL)
-        s = bytes_of(s.data + 1, s.len - 1);
-    while (s.len > 0 && memchr(BLANKS, s.data[s.len - 1], sizeof BLANKS - 1) != NULL)
-        s.len--;
-    return s;
-}
-
 static int trim_endpoints(struct ctl *ctl, struct errmsg *em)
 {
     struct cli_words *endpoints = &ctl->globals.endpoints;
     for (size_t i = 0; i < endpoints->count; i++) {
-        endpoints->items[i] = arena_copy(&ctl->arena, trim(endpoints->items[i]));
+        endpoints->items[i] = arena_copy(&ctl->arena, ctl_trim(endpoints->items[i]));
         if (endpoints->items[i].data == NULL) return fail_rc(em, E_NOMEM);
     }
     return CLI_OK;
@@ -159,49 +156,6 @@ static void log_tls_failure(const char *endpoint, const char *why)
     json_end_line(&w);
     if (w.rc == 0) (void)file_write_fd(STDERR_FILENO, buf_bytes(&line));
     buf_deinit(&line);
-}
-
-/* --- credentials ----------------------------------------------------------------------------------------- */
-
-static int ask_password(struct ctl *ctl, struct bytes *out, struct errmsg *em)
-{
-    struct alloc alloc = arena_alloc(&ctl->arena);
-    struct buf line;
-    buf_init(&line, &alloc, LINE_BYTES_MAX);
-    cli_put(&ctl->out, "Password: ");
-    (void)cli_out_flush(&ctl->out);
-    int rc = tty_read_secret(STDIN_FILENO, &line);
-    cli_put(&ctl->out, "\n");
-    if (rc == 0) rc = buf_put_u8(&line, 0);
-    if (rc < 0) return fail_rc(em, rc);
-    *out = trim(bytes_of(line.data, line.len - 1));
-    return CLI_OK;
-}
-
-/* A copy with a zero behind it. */
-static const char *copy_text(struct ctl *ctl, struct bytes s)
-{
-    return (const char *)arena_copy(&ctl->arena, s).data;
-}
-
-int ctl_credentials(struct ctl *ctl, struct errmsg *em)
-{
-    const struct ctl_globals *g = &ctl->globals;
-    ctl->user = NULL;
-    if (g->token.len > 0 || g->user.len == 0) return CLI_OK;
-    struct bytes user = g->user;
-    struct bytes password = g->password;
-    const uint8_t *colon = memchr(user.data, ':', user.len);
-    if (password.len == 0 && colon != NULL) {
-        password = bytes_of(colon + 1, user.len - (size_t)(colon - user.data) - 1);
-        user.len = (size_t)(colon - user.data);
-    } else if (password.len == 0) {
-        int status = ask_password(ctl, &password, em);
-        if (status != CLI_OK) return status;
-    }
-    ctl->user = copy_text(ctl, user);
-    ctl->password = copy_text(ctl, password);
-    return ctl->user == NULL || ctl->password == NULL ? fail_rc(em, E_NOMEM) : CLI_OK;
 }
 
 /* --- settings ---------------------------------------------------------------------------------------------- */

@@ -124,6 +124,7 @@ struct keeper {
     struct ctl *ctl;
     int64_t id;
     bool once;
+    int logins;                   /* since the last renewal */
     uint64_t dead_ns;             /* unless once: from then on the lease counts as lost */
     struct client_stream *stream; /* NULL: to be opened (again) */
     struct client_status st;
@@ -186,6 +187,7 @@ static int renew(struct keeper *k, struct errmsg *em)
     int rc = k->stream == NULL ? open_stream(k) : 0;
     if (rc == 0) rc = send_request(k);
     if (rc == 0) rc = take_answer(k, em);
+    if (rc == 0) k->logins = 0;
     if (rc == 0) return 0;
     client_stream_close(k->stream);
     k->stream = NULL;
@@ -233,6 +235,12 @@ static void wait_on_stream(struct keeper *k, uint64_t ns)
 /* Whether the lease may still live although this try failed. */
 static bool try_again(struct keeper *k, struct errmsg *em)
 {
+    struct client *c = k->ctl->client;
+    if (k->logins < CLIENT_LOGINS_MAX && client_needs_login(c, k->st.text) &&
+        client_login(c, &k->st) == 0) {
+        k->logins++;
+        return true;
+    }
     bool other = k->st.code != GRPC_OK && k->st.code != GRPC_UNAVAILABLE &&
                  k->st.code != GRPC_UNKNOWN && k->st.code != GRPC_DEADLINE_EXCEEDED;
     if (other) return false;

@@ -20,6 +20,7 @@ enum {
 static const char CANCELED[] = "watch is canceled by the server";
 
 struct watching {
+    int logins; /* since a watch was last created */
     struct ctl *ctl;
     struct client_stream *stream;
     struct watch_target *targets; /* in the run's arena */
@@ -153,12 +154,36 @@ static struct watch_target *next_created(struct watching *w)
     return NULL;
 }
 
+static int broken(struct watching *w, struct errmsg *em);
+
+/* A stream keeps the token that it was opened with, so a new token needs a new stream. */
+static int log_in_again(struct watching *w, struct errmsg *em)
+{
+    if (client_login(w->ctl->client, &w->st) == 0) {
+        w->logins++;
+    } else if (w->st.code == GRPC_DEADLINE_EXCEEDED) {
+        w->st = (struct client_status){GRPC_OK, ""};
+    }
+    return broken(w, em);
+}
+
 static int on_created(struct watching *w, const Etcdserverpb__WatchResponse *r, struct errmsg *em)
 {
     struct watch_target *t = next_created(w);
     if (t == NULL) return CLI_OK;
+    if (w->logins < CLIENT_LOGINS_MAX && client_needs_login(w->ctl->client, r->cancel_reason))
+        return log_in_again(w, em);
+    w->logins = 0;
     t->created = true;
     t->id = r->watch_id;
+    if (r->canceled && strncmp(r->cancel_reason, "rpc error:", 10) == 0) {
+        /* For a denied watch, upstream's client prints a response without any of the details. */
+        Etcdserverpb__WatchResponse bare = ETCDSERVERPB__WATCH_RESPONSE__INIT;
+        bare.canceled = 1;
+        t->ended = true;
+        tell_canceled(w, r);
+        return cli_print_watch(&w->ctl->printer, &bare, em);
+    }
     if (r->canceled) return show(w, t, r, em);
     if (t->next == 0 && r->header != NULL) t->next = r->header->revision + 1;
     return CLI_OK;

@@ -22,14 +22,15 @@ struct ctl_globals {
     bool insecure_transport, insecure_discovery, insecure_skip_verify;
     struct bytes write_out;
     struct bytes cert, key, cacert;
-    struct bytes token, user, password;
+    struct bytes token, user, password, password_file;
+    int64_t password_fd; /* -1: none */
     struct bytes discovery_srv, discovery_srv_name;
     int64_t dial_timeout_ns, command_timeout_ns;
     int64_t keepalive_time_ns, keepalive_timeout_ns;
     int64_t max_request_bytes, max_recv_bytes;
 };
 
-enum { CTL_GLOBAL_ROWS = 21 };
+enum { CTL_GLOBAL_ROWS = 23 };
 extern const struct cli_flag ctl_global_rows[CTL_GLOBAL_ROWS];
 
 /* One run of the program. */
@@ -39,6 +40,7 @@ struct ctl {
     struct cli_out out, err;    /* the standard streams */
     struct cli_printer printer; /* set by ctl_settings() */
     char *const *environ;
+    char **shown_words;          /* the arguments as the process list shows them; ends with NULL */
     bool timeout_given;          /* --command-timeout, or its variable */
     const char *user, *password; /* of the login, NULL: none; set by ctl_settings() */
     struct client *client;       /* of ctl_connect(); NULL before */
@@ -69,9 +71,6 @@ const struct cli_command *ctl_root(void);
  * an exit code. */
 int ctl_settings(struct ctl *ctl, struct cli_call *call, struct errmsg *em);
 
-/* Asks for the password once more, where upstream does. */
-int ctl_credentials(struct ctl *ctl, struct errmsg *em);
-
 /* Gives a client of some endpoints, logged in where credentials were given. Returns an exit code. Any thread may, since
  * nothing of `ctl` is changed. */
 int ctl_dial(const struct ctl *ctl, const struct cli_words *endpoints, struct client **out,
@@ -79,6 +78,27 @@ int ctl_dial(const struct ctl *ctl, const struct cli_words *endpoints, struct cl
 
 /* ctl_settings(), and a client of all endpoints in `ctl->client`. */
 int ctl_connect(struct ctl *ctl, struct cli_call *call, struct errmsg *em);
+
+/* --- credentials (credentials.c) --- */
+
+/* Sets `ctl->user` and `ctl->password` from the flags, prompting if need be. Returns an exit code. */
+int ctl_credentials(struct ctl *ctl, struct errmsg *em);
+
+/* Prints `prompt`, reads a line of standard input without echo, and gives it trimmed, in the run's
+ * arena. Returns an exit code. */
+int ctl_ask_secret(struct ctl *ctl, struct bytes prompt, struct bytes *out, struct errmsg *em);
+
+/* Returns a copy of the program's arguments, or NULL without memory, and overwrites the passwords
+ * and tokens in `words`, which the process list shows. */
+char **ctl_hide_secrets(struct ctl *ctl, size_t count, char **words);
+/* Overwrites the password in the argument `word`, which is NAME:PASSWORD. */
+void ctl_hide_argument(struct ctl *ctl, const char *word);
+
+/* Appends the content of a file or pipe. Returns 0, or an error with the file named in `em`. */
+int ctl_read_file(const char *path, struct buf *out, struct errmsg *em);
+
+/* Returns `s` without the white space around it. */
+struct bytes ctl_trim(struct bytes s);
 
 /* --- calls ------------------------------------------------------------------------------------------ */
 

@@ -33,7 +33,9 @@ int main(int argc, char **argv)
                                   .arena = &ctl.arena,
                                   .out = &ctl.out,
                                   .err = &ctl.err};
-    int status = cli_run(&program, argc > 0 ? (size_t)argc - 1 : 0, argv + 1);
+    size_t count = argc > 0 ? (size_t)argc - 1 : 0;
+    char **words = ctl_hide_secrets(&ctl, count, argv + 1);
+    int status = words == NULL ? CLI_ERROR : cli_run(&program, count, words);
     (void)cli_out_flush(&ctl.err);
     client_free(ctl.client);
     cli_out_deinit(&ctl.out);

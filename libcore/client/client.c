@@ -454,15 +454,14 @@ int client_unary(struct client *c, const struct client_request *req, struct buf 
                  struct client_status *st)
 {
     uint64_t deadline = deadline_of(c, req);
-    bool logged_in_anew = false;
+    int logins = 0;
     int rc = 0;
     for (int i = 0; i < RETRIES_MAX; i++) {
         bool again = false;
         *st = (struct client_status){GRPC_OK, ""};
         rc = unary_once(c, req, deadline, answer, st, &again);
-        if (rc == E_INVALID_AUTH_TOKEN && c->token != NULL && !logged_in_anew) {
+        if (rc < 0 && client_needs_login(c, st->text) && logins++ < CLIENT_LOGINS_MAX) {
             struct client_status login;
-            logged_in_anew = true;
             if (client_login(c, &login) == 0) continue;
         }
         if (rc == 0 || rc == E_INTR || !may_retry(c, req, rc, st, again)) break;
@@ -487,18 +486,35 @@ static int take_token(struct client *c, struct bytes answer)
         drop_token(c);
         c->token = token;
         c->token_bytes = f.data.len + 1;
+        c->login_count++;
     }
     return 0;
+}
+
+static bool has_password(const struct client_opts *o)
+{
+    return o->token == NULL && o->user != NULL && o->user[0] != '\0' && o->password != NULL &&
+           o->password[0] != '\0';
+}
+
+bool client_needs_login(const struct client *c, const char *refusal)
+{
+    if (!has_password(&c->opts)) return false;
+    return strstr(refusal, err_text(E_INVALID_AUTH_TOKEN)) != NULL ||
+           strstr(refusal, err_text(E_AUTH_OLD_REVISION)) != NULL ||
+           (c->token == NULL && strstr(refusal, err_text(E_USER_EMPTY)) != NULL);
+}
+
+uint64_t client_login_count(const struct client *c)
+{
+    return c->login_count;
 }
 
 int client_login(struct client *c, struct client_status *st)
 {
     const struct client_opts *o = &c->opts;
     *st = (struct client_status){GRPC_OK, ""};
-    if (o->token != NULL || o->user == NULL || o->user[0] == '\0' || o->password == NULL ||
-        o->password[0] == '\0') {
-        return 0;
-    }
+    if (!has_password(o)) return 0;
     struct buf body;
     struct buf answer;
     buf_init(&body, o->alloc, LOGIN_BYTES_MAX);

@@ -24,7 +24,8 @@ struct tls_opts;
 #define CLIENT_API_VERSION "3.7"
 
 struct client_opts {
-    const char *const *endpoints; /* host:port, http(s)://host:port, unix(s):path; borrowed for life */
+    const char *const
+        *endpoints; /* host:port, http(s)://host:port, unix(s):path; borrowed for life */
     size_t endpoint_count;
     const char *user_agent;
     const char *token; /* sent as it is; NULL: none */
@@ -61,6 +62,17 @@ void client_first_endpoint(const struct client *c, struct net_dial_opts *out);
 /* Gets a token for user and password. Without both, or when the server has no authentication, nothing is done and 0
  * returned. Otherwise `*st` says why not and E_AUTH_FAILED is returned. */
 int client_login(struct client *c, struct client_status *st);
+
+/* Returns whether a new login can cure `refusal`, the text of a status or of a watch's cancel
+ * reason: the token has expired or is older than the permissions, or there is none although the
+ * client has a password. */
+bool client_needs_login(const struct client *c, const char *refusal);
+
+/* Returns how many tokens the client has received. */
+uint64_t client_login_count(const struct client *c);
+
+/* How often in a row a request is repeated after a new login. */
+enum { CLIENT_LOGINS_MAX = 5 };
 
 struct client_request {
     const char *path; /* "/etcdserverpb.KV/Put" */

@@ -16,7 +16,7 @@ struct endpoint {
     struct net_address address;
     enum endpoint_state state;
     struct net_conn *socket;
-    bool dialled; /* at least once */
+    bool dialled;      /* at least once */
     uint32_t reported; /* checksum of the last TLS failure that was reported */
     struct grpc_client_conn *conn;
     struct loop_timer *timer; /* the protocol's next tick, or the end of a pause */
@@ -32,6 +32,7 @@ struct client {
     size_t next; /* round robin */
     char *token; /* of a login; NULL */
     size_t token_bytes;
+    uint64_t login_count;
     struct net *net;
     struct tls_context *tls; /* NULL if neither the options nor an endpoint ask for TLS */
     bool tls_has_files;

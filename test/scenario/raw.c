@@ -3,7 +3,8 @@
  * Usage: raw HOST:PORT, one connection. Each line of stdin is a call: PATH, then the request message in hex ("-" for an
  * empty one), then metadata as NAME=VALUE. Each call answers with one line: the status code, the messages in hex with
  * commas between (in brackets, for there may be none), the status text. A call "wait" reads until the server closes and
- * says "closed". Calls run one after the other; all kinds are sent as one message and the end of the request. */
+ * says "closed". Calls run one after the other; all kinds are sent as one message and the end of the request.
+ * With the metadata first=1 the call is cancelled after its first response, for streams that do not end. */
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -147,8 +148,10 @@ static void do_call(struct raw *r, char *line)
         fflush(stdout);
         r->ended = true;
     }
-    while (!r->ended)
+    bool first = field_count > 0 && bytes_eq(fields[0].name, bytes_str("first"));
+    while (!r->ended && !(first && r->messages > 0))
         turn(r);
+    if (!r->ended) grpc_client_cancel(call);
     turn(r); /* what is left to send: window updates, settings */
     free(body);
 }

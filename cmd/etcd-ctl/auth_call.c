@@ -1,0 +1,106 @@
+/* Requests of the Auth service, from one flat description. */
+#include "auth.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#include <strings.h>
+
+#include "base/assert.h"
+
+enum { NAME_BYTES_MAX = 96, REQUEST_BYTES_MAX = 128 };
+
+/* Returns the field `name` of a message; NULL if it has none. */
+static void *field_of(ProtobufCMessage *m, const char *name)
+{
+    const ProtobufCFieldDescriptor *f =
+        protobuf_c_message_descriptor_get_field_by_name(m->descriptor, name);
+    return f == NULL ? NULL : (char *)m + f->offset;
+}
+
+/* Sets a field that holds a pointer, if the message has it and `value` is not NULL. */
+static void set_pointer(ProtobufCMessage *m, const char *name, const void *value)
+{
+    void *field = field_of(m, name);
+    if (field != NULL && value != NULL) memcpy(field, &value, sizeof value);
+}
+
+static void set_bytes(ProtobufCMessage *m, const char *name, struct bytes value)
+{
+    ProtobufCBinaryData *field = field_of(m, name);
+    if (field != NULL) *field = (ProtobufCBinaryData){value.len, (uint8_t *)(uintptr_t)value.data};
+}
+
+int auth_call(struct ctl *ctl, const struct auth_request *q, void *response, int *rc,
+              struct errmsg *em)
+{
+    const ProtobufCMethodDescriptor *method = protobuf_c_service_descriptor_get_method_by_name(
+        &etcdserverpb__auth__descriptor, q->method);
+    ASSERT(method != NULL);
+    _Alignas(ProtobufCMessage) uint8_t room[REQUEST_BYTES_MAX];
+    ASSERT(method->input->sizeof_message <= sizeof room);
+    ProtobufCMessage *m = (ProtobufCMessage *)room;
+    protobuf_c_message_init(method->input, m);
+    Authpb__UserAddOptions options = AUTHPB__USER_ADD_OPTIONS__INIT;
+    Authpb__Permission perm = AUTHPB__PERMISSION__INIT;
+    options.no_password = q->no_password;
+    perm.permtype = (Authpb__Permission__Type)q->type;
+    set_bytes(&perm.base, "key", q->key);
+    set_bytes(&perm.base, "range_end", q->range_end);
+    set_pointer(m, "name", q->user != NULL ? q->user : q->role);
+    set_pointer(m, "user", q->user);
+    set_pointer(m, "role", q->role);
+    set_pointer(m, "password", q->password);
+    set_pointer(m, "hashedPassword", q->hash_base64);
+    set_pointer(m, "options", &options);
+    set_pointer(m, "perm", &perm);
+    set_bytes(m, "key", q->key);
+    set_bytes(m, "range_end", q->range_end);
+
+    char path[NAME_BYTES_MAX];
+    (void)snprintf(path, sizeof path, "/etcdserverpb.Auth/%s", q->method);
+    bool reads = strstr(q->method, "Get") != NULL || strstr(q->method, "List") != NULL;
+    /* As upstream has it, only enable, disable and status have a timeout by default. */
+    const struct ctl_rpc rpc = {.path = path,
+                                .answer = method->output,
+                                .read = reads,
+                                .no_timeout = strncmp(q->method, "Auth", 4) != 0};
+    ProtobufCMessage *answer = NULL;
+    int status = ctl_call(ctl, ctl->client, &rpc, m, &ctl->arena, &answer, em, rc);
+    if (response != NULL) memcpy(response, &answer, sizeof(ProtobufCMessage *));
+    return status;
+}
+
+int auth_change(struct ctl *ctl, struct cli_call *call, const struct auth_request *q,
+                struct bytes sentence, struct errmsg *em)
+{
+    ProtobufCMessage *response = NULL;
+    int status = ctl_connect(ctl, call, em);
+    if (status == CLI_OK) status = auth_call(ctl, q, &response, NULL, em);
+    return status == CLI_OK ? cli_print_auth_done(&ctl->printer, response, sentence, em) : status;
+}
+
+struct bytes auth_sentence(struct ctl *ctl, const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    int len = vsnprintf(NULL, 0, format, args);
+    va_end(args);
+    char *text = len < 0 ? NULL : arena_new(&ctl->arena, (size_t)len + 1);
+    if (text == NULL) return bytes_str("");
+    va_start(args, format);
+    (void)vsnprintf(text, (size_t)len + 1, format, args);
+    va_end(args);
+    return bytes_of(text, (size_t)len);
+}
+
+int auth_permission_type(struct bytes name)
+{
+    for (int type = 0; cli_permission_name(type) != NULL; type++) {
+        const char *known = cli_permission_name(type);
+        if (name.len == strlen(known) &&
+            strncasecmp((const char *)name.data, known, name.len) == 0) {
+            return type;
+        }
+    }
+    return -1;
+}

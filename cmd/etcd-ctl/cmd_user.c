@@ -1,0 +1,241 @@
+/* user add, delete, get, list, passwd, grant-role, revoke-role. */
+#include "auth.h"
+
+struct user_values {
+    bool interactive;
+    bool no_password;
+    bool detail;
+    struct bytes new_password;
+};
+
+static const char *argument(const struct cli_call *call, size_t i)
+{
+    return cli_text(call->args.items[i]);
+}
+
+static int need_name(const struct cli_call *call, struct errmsg *em)
+{
+    if (call->args.count == 1) return CLI_OK;
+    return cli_fail(em, CLI_BAD_ARGS, "user %s command requires user name as its argument",
+                    call->command->name);
+}
+
+/* ---- passwords ---- */
+
+static int ask_twice(struct ctl *ctl, const char *user, struct bytes *out, struct errmsg *em)
+{
+    struct bytes again = BYTES_EMPTY;
+    int status = ctl_ask_secret(ctl, auth_sentence(ctl, "Password of %s: ", user), out, em);
+    if (status != CLI_OK) return status;
+    if (out->len == 0) return cli_fail(em, CLI_BAD_ARGS, "empty password");
+    struct bytes prompt = auth_sentence(ctl, "Type password of %s again for confirmation: ", user);
+    status = ctl_ask_secret(ctl, prompt, &again, em);
+    if (status != CLI_OK || bytes_eq(*out, again)) return status;
+    return cli_fail(em, CLI_BAD_ARGS, "given passwords are different");
+}
+
+/* Without prompts the password is the first word of standard input. */
+static int read_password(struct ctl *ctl, const struct user_values *v, struct auth_request *q,
+                         struct errmsg *em)
+{
+    struct bytes password = BYTES_EMPTY;
+    int status = v->interactive ? ask_twice(ctl, q->user, &password, em)
+                                : ctl_ask_secret(ctl, BYTES_EMPTY, &password, em);
+    if (status != CLI_OK) return status;
+    q->password = cli_text(password);
+    if (!v->interactive) {
+        int len = (int)strcspn(q->password, " \t");
+        q->password = cli_text(auth_sentence(ctl, "%.*s", len, q->password));
+    }
+    return CLI_OK;
+}
+
+static int choose_password(struct ctl *ctl, const struct user_values *v, struct auth_request *q,
+                           struct errmsg *em)
+{
+    const char *colon = strchr(q->user, ':');
+    if (v->no_password) return CLI_OK;
+    if (v->new_password.len > 0) {
+        q->password = cli_text(v->new_password);
+        return CLI_OK;
+    }
+    if (colon == NULL) return read_password(ctl, v, q, em);
+    ctl_hide_argument(ctl, q->user);
+    if (colon == q->user) return cli_fail(em, CLI_BAD_ARGS, "empty user name is not allowed");
+    q->password = colon + 1;
+    q->user = cli_text(auth_sentence(ctl, "%.*s", (int)(colon - q->user), q->user));
+    return CLI_OK;
+}
+
+/* ---- commands ---- */
+
+static int ctl_user_add(void *arg, struct cli_call *call, struct errmsg *em)
+{
+    const struct user_values *v = call->values;
+    int status = need_name(call, em);
+    if (status != CLI_OK) return status;
+    struct auth_request q = {
+        .method = "UserAdd", .user = argument(call, 0), .no_password = v->no_password};
+    status = choose_password(arg, v, &q, em);
+    if (status != CLI_OK) return status;
+    return auth_change(arg, call, &q, auth_sentence(arg, "User %s created", q.user), em);
+}
+
+static int ctl_user_passwd(void *arg, struct cli_call *call, struct errmsg *em)
+{
+    int status = need_name(call, em);
+    if (status != CLI_OK) return status;
+    struct auth_request q = {.method = "UserChangePassword", .user = argument(call, 0)};
+    status = read_password(arg, call->values, &q, em);
+    if (status != CLI_OK) return status;
+    return auth_change(arg, call, &q, bytes_str("Password updated"), em);
+}
+
+static int ctl_user_delete(void *arg, struct cli_call *call, struct errmsg *em)
+{
+    int status = need_name(call, em);
+    if (status != CLI_OK) return status;
+    const struct auth_request q = {.method = "UserDelete", .user = argument(call, 0)};
+    return auth_change(arg, call, &q, auth_sentence(arg, "User %s deleted", q.user), em);
+}
+
+static int print_detail(struct ctl *ctl, const char *user,
+                        const Etcdserverpb__AuthUserGetResponse *r, struct errmsg *em)
+{
+    bool jsonl = ctl->printer.format == CLI_JSONL;
+    int status = jsonl ? cli_print_user(&ctl->printer, user, r, em) : CLI_OK;
+    if (!jsonl) cli_printf(&ctl->out, "User: %s\n", user);
+    for (size_t i = 0; i < r->n_roles && status == CLI_OK; i++) {
+        const struct auth_request q = {.method = "RoleGet", .role = r->roles[i]};
+        const Etcdserverpb__AuthRoleGetResponse *role = NULL;
+        if (!jsonl) cli_put(&ctl->out, "\n");
+        status = auth_call(ctl, &q, &role, NULL, em);
+        if (status == CLI_OK) status = cli_print_role(&ctl->printer, q.role, role, em);
+    }
+    return status;
+}
+
+static int ctl_user_get(void *arg, struct cli_call *call, struct errmsg *em)
+{
+    struct ctl *ctl = arg;
+    const struct user_values *v = call->values;
+    const Etcdserverpb__AuthUserGetResponse *r = NULL;
+    int status = need_name(call, em);
+    if (status != CLI_OK) return status;
+    const struct auth_request q = {.method = "UserGet", .user = argument(call, 0)};
+    status = ctl_connect(ctl, call, em);
+    if (status == CLI_OK) status = auth_call(ctl, &q, &r, NULL, em);
+    if (status != CLI_OK) return status;
+    return v->detail ? print_detail(ctl, q.user, r, em)
+                     : cli_print_user(&ctl->printer, q.user, r, em);
+}
+
+static int ctl_user_list(void *arg, struct cli_call *call, struct errmsg *em)
+{
+    struct ctl *ctl = arg;
+    const struct auth_request q = {.method = "UserList"};
+    const Etcdserverpb__AuthUserListResponse *r = NULL;
+    if (call->args.count != 0) {
+        return cli_fail(em, CLI_BAD_ARGS, "user list command requires no arguments");
+    }
+    int status = ctl_connect(ctl, call, em);
+    if (status == CLI_OK) status = auth_call(ctl, &q, &r, NULL, em);
+    return status == CLI_OK ? cli_print_users(&ctl->printer, r, em) : status;
+}
+
+static int ctl_user_grant_role(void *arg, struct cli_call *call, struct errmsg *em)
+{
+    if (call->args.count != 2) {
+        return cli_fail(em, CLI_BAD_ARGS,
+                        "user grant command requires user name and role name as its argument");
+    }
+    const struct auth_request q = {
+        .method = "UserGrantRole", .user = argument(call, 0), .role = argument(call, 1)};
+    struct bytes done = auth_sentence(arg, "Role %s is granted to user %s", q.role, q.user);
+    return auth_change(arg, call, &q, done, em);
+}
+
+static int ctl_user_revoke_role(void *arg, struct cli_call *call, struct errmsg *em)
+{
+    if (call->args.count != 2) {
+        return cli_fail(em, CLI_BAD_ARGS,
+                        "user revoke-role requires user name and role name as its argument");
+    }
+    const struct auth_request q = {
+        .method = "UserRevokeRole", .user = argument(call, 0), .role = argument(call, 1)};
+    struct bytes done = auth_sentence(arg, "Role %s is revoked from user %s", q.role, q.user);
+    return auth_change(arg, call, &q, done, em);
+}
+
+/* ---- command table ---- */
+
+#define VALUE(field) offsetof(struct user_values, field)
+
+/* The first row is also that of `user passwd`. */
+static const struct cli_flag ADD_ROWS[] = {
+    {"interactive", CLI_BOOL, 0, VALUE(interactive), "true",
+     "prompt for the password; if false, read it from standard input", NULL},
+    {"new-user-password", CLI_STRING, 0, VALUE(new_password), NULL, "password of the new user",
+     NULL},
+    {"no-password", CLI_BOOL, 0, VALUE(no_password), NULL,
+     "create a user that is identified only by a certificate's CommonName", NULL}};
+
+static const struct cli_flag GET_ROWS[] = {
+    {"detail", CLI_BOOL, 0, VALUE(detail), NULL, "show the permissions of each role", NULL}};
+
+static const struct cli_command SUBS[] = {
+    {.name = "add",
+     .usage = "<name>[:<password>] [options]",
+     .brief = "Create a user",
+     .details = "Create a user. The password is prompted for unless it is given.\n\n"
+                "Examples:\n"
+                "  etcd-ctl user add alice\n"
+                "  etcd-ctl user add alice --interactive=false < password.txt",
+     .rows = ADD_ROWS,
+     .row_count = 3,
+     .values_bytes = sizeof(struct user_values),
+     .run = ctl_user_add},
+    {.name = "delete",
+     .usage = "<name>",
+     .brief = "Delete a user",
+     .details = "Delete a user.\n\nExamples:\n  etcd-ctl user delete alice",
+     .run = ctl_user_delete},
+    {.name = "get",
+     .usage = "<name> [options]",
+     .brief = "Show the roles of a user",
+     .details = "Show the roles of a user.\n\nExamples:\n  etcd-ctl user get alice --detail",
+     .rows = GET_ROWS,
+     .row_count = 1,
+     .values_bytes = sizeof(struct user_values),
+     .run = ctl_user_get},
+    {.name = "grant-role",
+     .usage = "<user> <role>",
+     .brief = "Grant a role to a user",
+     .details = "Grant a role to a user.\n\nExamples:\n  etcd-ctl user grant-role alice app",
+     .run = ctl_user_grant_role},
+    {.name = "list",
+     .brief = "List all users",
+     .details = "List all users.\n\nExamples:\n  etcd-ctl user list",
+     .run = ctl_user_list},
+    {.name = "passwd",
+     .usage = "<name> [options]",
+     .brief = "Change the password of a user",
+     .details = "Change the password of a user.\n\nExamples:\n  etcd-ctl user passwd alice",
+     .rows = ADD_ROWS,
+     .row_count = 1,
+     .values_bytes = sizeof(struct user_values),
+     .run = ctl_user_passwd},
+    {.name = "revoke-role",
+     .usage = "<user> <role>",
+     .brief = "Revoke a role from a user",
+     .details = "Revoke a role from a user.\n\nExamples:\n  etcd-ctl user revoke-role alice app",
+     .run = ctl_user_revoke_role},
+};
+
+const struct cli_command ctl_user_command = {
+    .name = "user",
+    .brief = "Manage users",
+    .group = CTL_GROUP_AUTH,
+    .subs = SUBS,
+    .sub_count = sizeof SUBS / sizeof *SUBS,
+};

@@ -1,0 +1,172 @@
+/* Where the password of --user comes from, and how secrets are kept out of the process list. */
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <unistd.h>
+
+#include "ctl.h"
+#include "os/file_util.h"
+#include "os/tty.h"
+
+enum { SECRET_BYTES_MAX = 64 * 1024 };
+
+struct bytes ctl_trim(struct bytes s)
+{
+    static const char BLANKS[] = " \t\r\n";
+    while (s.len > 0 && memchr(BLANKS, s.data[0], sizeof BLANKS - 1) != NULL) {
+        s = bytes_of(s.data + 1, s.len - 1);
+    }
+    while (s.len > 0 && memchr(BLANKS, s.data[s.len - 1], sizeof BLANKS - 1) != NULL) {
+        s.len--;
+    }
+    return s;
+}
+
+/* ---- the process list ---- */
+
+static void blot(char *secret)
+{
+    if (secret != NULL) memset(secret, 'x', strlen(secret));
+}
+
+static void blot_after_colon(char *word)
+{
+    char *colon = word == NULL ? NULL : strchr(word, ':');
+    if (colon != NULL) blot(colon + 1);
+}
+
+/* Returns the value of `flag` if words[0] is that flag, in either of its forms; otherwise NULL. */
+static char *value_of(char **words, const char *flag)
+{
+    size_t len = strlen(flag);
+    if (strncmp(words[0], flag, len) != 0) return NULL;
+    if (words[0][len] == '=') return words[0] + len + 1;
+    return words[0][len] == '\0' ? words[1] : NULL;
+}
+
+char **ctl_hide_secrets(struct ctl *ctl, size_t count, char **words)
+{
+    char **copy = arena_zero(&ctl->arena, (count + 1) * sizeof(char *));
+    for (size_t i = 0; copy != NULL && i < count; i++) {
+        size_t bytes = strlen(words[i]) + 1;
+        copy[i] = arena_new(&ctl->arena, bytes);
+        if (copy[i] == NULL) return NULL;
+        memcpy(copy[i], words[i], bytes);
+    }
+    for (size_t i = 0; i < count; i++) {
+        blot(value_of(words + i, "--password"));
+        blot(value_of(words + i, "--new-user-password"));
+        blot(value_of(words + i, "--auth-jwt-token"));
+        blot_after_colon(value_of(words + i, "--user"));
+    }
+    ctl->shown_words = words;
+    return copy;
+}
+
+void ctl_hide_argument(struct ctl *ctl, const char *word)
+{
+    for (char **shown = ctl->shown_words; *shown != NULL; shown++) {
+        if (strcmp(*shown, word) == 0) blot_after_colon(*shown);
+    }
+}
+
+/* ---- reading ---- */
+
+/* Gives one line of `fd`, without its line end, followed by a NUL. */
+static int read_line(struct ctl *ctl, int fd, struct bytes *out)
+{
+    struct alloc alloc = arena_alloc(&ctl->arena);
+    struct buf line;
+    buf_init(&line, &alloc, SECRET_BYTES_MAX);
+    int rc = fcntl(fd, F_GETFD) < 0 ? E_NOTFOUND : tty_read_secret(fd, &line);
+    if (rc < 0) return rc;
+    if (line.len > 0 && line.data[line.len - 1] == '\r') line.len--;
+    if (line.len > 0 && memchr(line.data, 0, line.len) != NULL) return E_INVAL;
+    *out = arena_copy(&ctl->arena, buf_bytes(&line));
+    return out->data == NULL ? E_NOMEM : 0;
+}
+
+int ctl_ask_secret(struct ctl *ctl, struct bytes prompt, struct bytes *out, struct errmsg *em)
+{
+    cli_put_bytes(&ctl->out, prompt);
+    (void)cli_out_flush(&ctl->out);
+    int rc = read_line(ctl, STDIN_FILENO, out);
+    if (prompt.len > 0) cli_put(&ctl->out, "\n");
+    if (rc == 0) *out = arena_copy(&ctl->arena, ctl_trim(*out));
+    if (rc == 0 && out->data == NULL) rc = E_NOMEM;
+    return rc < 0 ? cli_fail(em, CLI_BAD_ARGS, "failed to ask password: %s", err_text(rc)) : CLI_OK;
+}
+
+/* Returns a descriptor, or an error with the file named in `em`. The file may be a pipe. */
+static int open_file(const char *path, struct errmsg *em)
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd >= 0) return fd;
+    int rc = err_from_errno(errno);
+    errmsg_set(em, "open %s: %s", path, err_text(rc));
+    return rc;
+}
+
+int ctl_read_file(const char *path, struct buf *out, struct errmsg *em)
+{
+    int fd = open_file(path, em);
+    if (fd < 0) return fd;
+    int rc = file_read_fd(fd, out, em);
+    (void)close(fd);
+    if (rc < 0) errmsg_prefix(em, "%s", path);
+    return rc;
+}
+
+static const char *why_no_password(int rc)
+{
+    if (rc == E_NOTFOUND) return "not an open descriptor";
+    if (rc == E_INVAL) return "the password contains NUL";
+    return rc < 0 ? err_text(rc) : "the first line is empty";
+}
+
+/* Moves the first line of --password-file or --password-fd into `password`. */
+static int load_password(struct ctl *ctl, struct errmsg *em)
+{
+    struct ctl_globals *g = &ctl->globals;
+    bool named = g->password_file.len > 0;
+    const char *flag = named ? "--password-file" : "--password-fd";
+    if (g->password.len > 0 || (named && g->password_fd != -1)) {
+        return cli_fail(em, CLI_BAD_ARGS,
+                        "give only one of --password, --password-file and --password-fd");
+    }
+    if (g->user.len == 0) return cli_fail(em, CLI_BAD_ARGS, "%s needs --user", flag);
+    int fd = named ? open_file(cli_text(g->password_file), em) : -1;
+    if (named && fd < 0) return CLI_BAD_ARGS;
+    if (!named && g->password_fd >= 0 && g->password_fd <= INT_MAX) fd = (int)g->password_fd;
+    int rc = read_line(ctl, fd, &g->password);
+    if (named) (void)close(fd);
+    if (rc < 0 || g->password.len == 0) {
+        return cli_fail(em, CLI_BAD_ARGS, "%s: %s", flag, why_no_password(rc));
+    }
+    g->password_file = BYTES_EMPTY;
+    g->password_fd = -1;
+    return CLI_OK;
+}
+
+int ctl_credentials(struct ctl *ctl, struct errmsg *em)
+{
+    const struct ctl_globals *g = &ctl->globals;
+    ctl->user = NULL;
+    if (g->token.len > 0) return CLI_OK;
+    int status = g->password_file.len > 0 || g->password_fd != -1 ? load_password(ctl, em) : CLI_OK;
+    if (status != CLI_OK || g->user.len == 0) return status;
+    struct bytes user = g->user;
+    struct bytes password = g->password;
+    const uint8_t *colon = memchr(user.data, ':', user.len);
+    if (password.len == 0 && colon != NULL) {
+        password = bytes_of(colon + 1, user.len - (size_t)(colon - user.data) - 1);
+        user.len = (size_t)(colon - user.data);
+    } else if (password.len == 0) {
+        status = ctl_ask_secret(ctl, bytes_str("Password: "), &password, em);
+        if (status != CLI_OK) return status;
+    }
+    ctl->user = (const char *)arena_copy(&ctl->arena, user).data;
+    ctl->password = (const char *)arena_copy(&ctl->arena, password).data;
+    if (ctl->user != NULL && ctl->password != NULL) return CLI_OK;
+    return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
+}
