@@ -524,6 +524,8 @@ static const struct reset_status {
     [NGHTTP2_HTTP_1_1_REQUIRED] = {"HTTP_1_1_REQUIRED", GRPC_INTERNAL},
 };
 
+enum { DEADLINE_SLACK_NS = 20 * 1000 * 1000 };
+
 void grpc__client_closed(struct grpc_client_call *call, uint32_t http2_code)
 {
     struct grpc_client_conn *c = call->conn;
@@ -535,7 +537,11 @@ void grpc__client_closed(struct grpc_client_call *call, uint32_t http2_code)
                      known ? RESETS[http2_code].name : "unknown");
     struct bytes words = bytes_of(text, (size_t)n);
     call->unprocessed = http2_code == NGHTTP2_REFUSED_STREAM;
-    if (code == GRPC_CANCELED && call->deadline_ns <= c->now_ns) code = GRPC_DEADLINE_EXCEEDED;
+    /* The server resets a call at its deadline, and its timer may fire a little before ours. */
+    if (code == GRPC_CANCELED && call->deadline_ns <= c->now_ns + DEADLINE_SLACK_NS) {
+        code = GRPC_DEADLINE_EXCEEDED;
+        words = bytes_str(err_text(E_DEADLINE_EXCEEDED));
+    }
     if (call->unprocessed && c->draining) words = bytes_str("the connection is draining");
     call->held = false;
     grpc__client_end(call, code, words);

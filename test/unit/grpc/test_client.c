@@ -206,7 +206,7 @@ static void a_reset_by_the_server_at_the_deadline_is_one_too(void **state)
     p->r->now_ns += 5 * RIG_SECOND;
     (void)grpc_conn_tick(p->r->conn, p->r->now_ns);
     (void)server_to_client(p);
-    EXPECT_LOG(&p->told, "end 4 stream terminated by RST_STREAM with error code: CANCEL\n");
+    EXPECT_LOG(&p->told, "end 4 context deadline exceeded\n");
     pair_free(p);
 }
 
