@@ -113,12 +113,6 @@ static void on_abort(void *arg, struct http1_conn *http)
 
 /* --- events of the socket and the timer ------------------------------------------------------- */
 
-static void on_opened(void *arg)
-{
-    struct peer_conn *c = arg;
-    c->opened = true;
-}
-
 static void on_received(void *arg, struct bytes data)
 {
     struct peer_conn *c = arg;
@@ -152,14 +146,7 @@ static void on_eof(void *arg)
 
 static void on_closed(void *arg, int rc, const char *why)
 {
-    struct peer_conn *c = arg;
-    if (!c->opened && rc == E_PROTO) {
-        char remote[SOCK_TEXT_BYTES_MAX];
-        net_remote_text(c->net, remote);
-        LOG(c->t->opts.log, LOG_WARN, "rejected connection on peer endpoint",
-            LOGF_STR("remote-addr", remote), LOGF_STR("error", why));
-    }
-    conn_free(c, why);
+    conn_free(arg, why);
 }
 
 static void on_timer(void *arg)
@@ -177,11 +164,8 @@ static void on_timer(void *arg)
 
 static int conn_open(struct peer_conn *c, int fd, struct tls_context *tls)
 {
-    static const struct net_handler SOCKET = {.opened = on_opened,
-                                              .received = on_received,
-                                              .drained = on_drained,
-                                              .eof = on_eof,
-                                              .closed = on_closed};
+    static const struct net_handler SOCKET = {
+        .received = on_received, .drained = on_drained, .eof = on_eof, .closed = on_closed};
     static const struct http1_handler HTTP = {
         .on_head = on_head, .on_body = on_body, .on_body_end = on_body_end, .on_abort = on_abort};
     const struct peer_dialer *d = &c->t->dialer;

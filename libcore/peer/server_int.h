@@ -12,7 +12,6 @@ struct peer_conn {
     struct net_conn *net;
     struct http1_conn *http;
     struct loop_timer *timer;
-    bool opened;
     bool eof;
     bool paused;  /* the owner is behind with a snapshot */
     bool closing; /* HTTP is over; the socket is closed when its output has left */
