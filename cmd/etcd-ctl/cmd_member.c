@@ -1,6 +1,6 @@
 /* The member commands. */
 #include "cli/kv.h"
-#include "ctl.h"
+#include "member.h"
 
 struct ctl_member_list_values {
     struct bytes consistency;
@@ -42,7 +42,48 @@ static const struct cli_flag MEMBER_LIST_ROWS[] = {
     {"consistency", CLI_STRING, 0, offsetof(struct ctl_member_list_values, consistency), "l",
      "linearizable (l) or serializable (s) read", "l s"}};
 
+static const struct cli_flag MEMBER_URL_ROWS[] = {
+    {"peer-urls", CLI_STRING, 0, offsetof(struct ctl_member_values, peer_urls), NULL,
+     "the member's peer URLs, separated by commas", NULL},
+    {"learner", CLI_BOOL, 0, offsetof(struct ctl_member_values, learner), NULL,
+     "add a learner, which does not vote until it is promoted", NULL}};
+
+static const struct cli_flag MEMBER_PROMOTE_ROWS[] = {
+    {"wait", CLI_BOOL, 0, offsetof(struct ctl_member_values, wait), NULL,
+     "wait until the learner has caught up; bounded only by an explicit --command-timeout", NULL}};
+
 static const struct cli_command MEMBER_SUBS[] = {
+    {.name = "add",
+     .usage = "<name> --peer-urls=<urls> [--learner]",
+     .brief = "Add a member to the cluster",
+     .details = "Add a member to the cluster, and print the variables to start it with.\n\n"
+                "A voter counts for the quorum at once, before it has started. It is safer to add "
+                "a learner and to promote it when it runs.\n\n"
+                "Examples:\n"
+                "  etcd-ctl member add m4 --learner --peer-urls=http://10.0.0.4:2380",
+     .rows = MEMBER_URL_ROWS,
+     .row_count = 2,
+     .values_bytes = sizeof(struct ctl_member_values),
+     .run = ctl_member_add},
+    {.name = "remove",
+     .usage = "<member>",
+     .brief = "Remove a member from the cluster",
+     .details = "Remove a member, given by its ID or its name.\n\n"
+                "The member stops, and its data directory cannot be used again.\n\n"
+                "Examples:\n"
+                "  etcd-ctl member remove m4\n"
+                "  etcd-ctl member remove 8e9e05c52164694d",
+     .run = ctl_member_remove},
+    {.name = "update",
+     .usage = "<member> --peer-urls=<urls>",
+     .brief = "Change the peer URLs of a member",
+     .details = "Change the peer URLs of a member, given by its ID or its name.\n\n"
+                "Examples:\n"
+                "  etcd-ctl member update m2 --peer-urls=http://10.0.1.2:2380",
+     .rows = MEMBER_URL_ROWS,
+     .row_count = 1,
+     .values_bytes = sizeof(struct ctl_member_values),
+     .run = ctl_member_update},
     {.name = "list",
      .brief = "List all members of the cluster",
      .details = "List all members of the cluster.\n\n"
@@ -54,6 +95,18 @@ static const struct cli_command MEMBER_SUBS[] = {
      .row_count = 1,
      .values_bytes = sizeof(struct ctl_member_list_values),
      .run = ctl_member_list},
+    {.name = "promote",
+     .usage = "<member> [--wait]",
+     .brief = "Promote a learner to a voter",
+     .details = "Promote a learner, given by its ID or its name, to a voter.\n\n"
+                "The leader refuses while the learner is behind. A member has no name until it "
+                "has started.\n\n"
+                "Examples:\n"
+                "  etcd-ctl member promote --wait 8e9e05c52164694d",
+     .rows = MEMBER_PROMOTE_ROWS,
+     .row_count = 1,
+     .values_bytes = sizeof(struct ctl_member_values),
+     .run = ctl_member_promote},
 };
 
 const struct cli_command ctl_member_command = {

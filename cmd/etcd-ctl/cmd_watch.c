@@ -211,10 +211,12 @@ static bool all_ended(const struct watching *w)
     return true;
 }
 
-/* What another connection may mend, as upstream's client sees it. */
-static bool may_go_on(const struct client_status *st)
+/* What another connection may mend, as upstream's client sees it. Unlike upstream, a member without
+ * a leader does not end the watch if there are other endpoints: right after a leader has died, every
+ * member is in that state. */
+static bool may_go_on(const struct client_status *st, size_t endpoint_count)
 {
-    if (strcmp(st->text, err_text(E_NO_LEADER)) == 0) return false;
+    if (strcmp(st->text, err_text(E_NO_LEADER)) == 0) return endpoint_count > 1;
     return st->code == GRPC_OK || st->code == GRPC_UNAVAILABLE || st->code == GRPC_INTERNAL;
 }
 
@@ -241,7 +243,7 @@ static int broken(struct watching *w, struct errmsg *em)
     const struct timespec pause = {.tv_nsec = RETRY_NS};
     client_stream_close(w->stream);
     w->stream = NULL;
-    if (!may_go_on(&w->st)) return end_all(w, em);
+    if (!may_go_on(&w->st, w->ctl->globals.endpoints.count)) return end_all(w, em);
     w->st = (struct client_status){GRPC_OK, ""};
     (void)nanosleep(&pause, NULL);
     return CLI_OK;

@@ -40,10 +40,15 @@ static void json_member(struct cli_printer *p, const Etcdserverpb__Member *m)
     json__close(&j);
 }
 
-static void json_members(struct cli_printer *p, const Etcdserverpb__MemberListResponse *r)
+void json__members(struct cli_printer *p, const Etcdserverpb__MemberListResponse *r,
+                   const Etcdserverpb__Member *added)
 {
     struct json j = json__open(p->out);
     json__header(&j, r->header, p->hex);
+    if (added != NULL) {
+        json__name(&j, "member");
+        json_member(p, added);
+    }
     if (r->n_members > 0) json_begin_array(&j.w, "members");
     for (size_t i = 0; i < r->n_members; i++) {
         json__name(&j, NULL);
@@ -75,7 +80,7 @@ int cli_print_members(struct cli_printer *p, const Etcdserverpb__MemberListRespo
     switch (p->format) {
     case CLI_SIMPLE:
     case CLI_TABLE: return rows_of_members(p, r, em);
-    case CLI_JSON: json_members(p, r); return CLI_OK;
+    case CLI_JSON: json__members(p, r, NULL); return CLI_OK;
     case CLI_FIELDS: fields_members(p, r); return CLI_OK;
     case CLI_PROTOBUF: return cli__protobuf(p, &r->base, em);
     case CLI_JSONL: jsonl__members(p, r); return CLI_OK;

@@ -77,6 +77,10 @@ void jsonl__health(struct cli_printer *p, const struct cli_health *rows, size_t 
 void jsonl__status(struct cli_printer *p, const struct cli_status *rows, size_t count);
 void jsonl__hash(struct cli_printer *p, const struct cli_hash *rows, size_t count);
 
+/* Prints header, `added` (may be NULL) and members as one line of JSON. */
+void json__members(struct cli_printer *p, const Etcdserverpb__MemberListResponse *r,
+                   const Etcdserverpb__Member *added);
+
 /* Upstream's word for it; borrowed for ever. */
 const char *cli__alarm_name(Etcdserverpb__AlarmType type);
 

@@ -19,6 +19,12 @@ ROWS = [
         1,
         ['Error: unknown command "foo" for "{UTL} snapshot"', "{LINES}"],
     ),
+    (
+        "etcdctl/member/remove-bad-id",
+        "ctl --endpoints={EP} member remove m1",
+        1,
+        ["Error: etcdserver: re-configuration failed due to not enough started members"],
+    ),
     ("etcdctl/txn/eof-compares", TXN, 3, ["Error: EOF after line 1, {ANY} add 3 more"]),
     ("etcdctl/txn/eof-failure-section", TXN, 3, ["Error: EOF after line 3, {ANY} add 1 more"]),
 ]

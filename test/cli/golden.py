@@ -163,8 +163,6 @@ class Commands:
 
     def needs(self, case):
         """Why a case cannot be replayed yet; None when it can."""
-        if case.topology in ("three", "learner"):
-            return "a cluster of more than one member"
         texts = " ".join([*case.server, *(block.command for block in case.blocks)])
         if "--auto-tls" in texts or "https://" in texts or case.group == "tls":
             return "TLS"
@@ -212,7 +210,7 @@ class World:
         self.children.append(child)
         return child
 
-    def add_server(self, key, name, extra):
+    def define_server(self, key, name, extra):
         client, peer = self.address(), self.address()
         suffix = "" if key == "1" else key
         self.values.update({"EP" + suffix: client, "PEER" + key: peer, "DATA" + key: os.path.join(self.dir, "data" + key)})
@@ -222,12 +220,43 @@ class World:
             "--listen-peer-urls", f"http://{peer}", "--initial-advertise-peer-urls", f"http://{peer}",
             "--initial-cluster", f"{name}=http://{peer}", "--heartbeat-interval", "20", "--election-timeout", "200",
             "--log-level", "warn", *(self.fill(flag).decode() for flag in extra)]
+
+    def add_server(self, key, name, extra):
+        self.define_server(key, name, extra)
         self.start(key)
         return self.learn_ids(key)
 
-    def start(self, key):
+    def add_cluster(self, keys, learner, extra):
+        """Starts members with an election timeout that a loaded machine does not reach."""
+        for key in keys:
+            self.define_server(key, "m" + key, ["--election-timeout", "2000", *extra])
+        members = ",".join(f"m{key}=http://{self.values['PEER' + key]}" for key in keys)
+        if learner:
+            self.start("1")
+            self.ctl("1", "member", "add", "m2", "--learner", "--peer-urls", f"http://{self.values['PEER2']}")
+        joining = keys[1:] if learner else keys
+        for key in joining:
+            self.servers[key] += ["--initial-cluster", members, "--initial-cluster-state", "existing" if learner else "new"]
+        for key, child in [(key, self.spawn_server(key)) for key in joining]:
+            self.wait_for(key, child)
+        good = all([self.learn_ids(key) for key in keys])
+        leader = self.status("1")["leader"]
+        endpoints = {key: self.values["EP" + key.replace("1", "")] for key in keys}
+        self.values["EPS"] = ",".join(endpoints.values())
+        by_role = sorted(keys, key=lambda key: self.values[f"MID{key}D"] != str(leader))
+        for role, key in zip(("LEADER", "FOLLOWER", "FOLLOWER2"), by_role):
+            self.values.update({role + "EP": endpoints[key], role + "ID": self.values["MID" + key]})
+        return good
+
+    def spawn_server(self, key):
         child = self.spawn("server", self.servers[key], f"log{key}")
         self.values["pid" + key] = str(child.pid)
+        return child
+
+    def start(self, key):
+        self.wait_for(key, self.spawn_server(key))
+
+    def wait_for(self, key, child):
         endpoint = self.values["EP" + ("" if key == "1" else key)]
         end = time.monotonic() + SERVER_SECONDS_MAX
         while time.monotonic() < end and child.poll() is None:
@@ -250,13 +279,17 @@ class World:
         pid = int(self.values["pid" + key])
         self.end(next(child for child in self.children if child.pid == pid))
 
+    def ctl(self, key, *arguments):
+        endpoint = self.values["EP" + ("" if key == "1" else key)]
+        return subprocess.run([os.path.join(BIN, "etcd-ctl"), f"--endpoints={endpoint}", "--command-timeout=60s", *arguments],
+                              capture_output=True, env={}, check=True).stdout
+
+    def status(self, key):
+        return json.loads(self.ctl(key, "endpoint", "status", "-w", "json"))[0]["Status"]
+
     def learn_ids(self, key):
         """Notes the ids; False when they are too short for messages that pad them."""
-        endpoint = self.values["EP" + ("" if key == "1" else key)]
-        shown = subprocess.run([os.path.join(BIN, "etcd-ctl"), f"--endpoints={endpoint}", "--command-timeout=60s",
-                                "endpoint", "status", "-w", "json"],
-                               capture_output=True, env={}).stdout
-        header = json.loads(shown)[0]["Status"]["header"]
+        header = self.status(key)["header"]
         cluster = "CID" if key != "B" else "CIDB"
         for name, value in (("MID" + key, header["member_id"]), (cluster, header["cluster_id"])):
             self.values[name], self.values[name + "D"] = f"{value:x}", str(value)
@@ -265,6 +298,9 @@ class World:
     def build(self, case):
         if case.topology == "none":
             return True
+        if case.topology in ("three", "learner"):
+            learner = case.topology == "learner"
+            return self.add_cluster("12" if learner else "123", learner, case.server)
         good = self.add_server("1", "m1", case.server)
         return self.add_server("B", "mb", []) and good if case.topology == "two" else good
 
@@ -280,6 +316,9 @@ class World:
 
     def close(self):
         for child in self.children:
+            if "EPS" in self.values:  # a leader that stops would first hand over
+                child.kill()
+                child.wait()
             self.end(child)
         shutil.rmtree(self.dir, ignore_errors=True)
 

@@ -1,0 +1,85 @@
+/* move-leader: finds the leader among the endpoints and has it transfer its leadership. */
+#include "member.h"
+#include "print/members.h"
+
+static const struct ctl_rpc STATUS = {.path = "/etcdserverpb.Maintenance/Status",
+                                      .answer = &etcdserverpb__status_response__descriptor,
+                                      .read = true};
+static const struct ctl_rpc MOVE_LEADER = {
+    .path = "/etcdserverpb.Maintenance/MoveLeader",
+    .answer = &etcdserverpb__move_leader_response__descriptor};
+
+/* Connects ctl->client to one endpoint. Sets `*leader` to its member's ID if that is the leader. */
+static int try_endpoint(struct ctl *ctl, struct bytes *endpoint, uint64_t *leader,
+                        struct errmsg *em)
+{
+    const Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
+    ProtobufCMessage *response = NULL;
+    client_free(ctl->client);
+    ctl->client = NULL;
+    int status = ctl_dial(ctl, &(struct cli_words){endpoint, 1}, &ctl->client, em);
+    if (status != CLI_OK) return status;
+    status = ctl_call(ctl, ctl->client, &STATUS, &request.base, &ctl->arena, &response, em, NULL);
+    if (status != CLI_OK) return status;
+    const Etcdserverpb__StatusResponse *r = (const void *)response;
+    if (r->header != NULL && r->header->member_id == r->leader) *leader = r->leader;
+    return CLI_OK;
+}
+
+static int no_leader(const struct cli_words *endpoints, struct errmsg *em)
+{
+    struct errmsg list = {""};
+    for (size_t i = 0; i < endpoints->count; i++) {
+        const struct errmsg before = list;
+        errmsg_set(&list, "%s%s%s", before.text, i > 0 ? " " : "", cli_text(endpoints->items[i]));
+    }
+    return cli_fail(em, CLI_BAD_ARGS, "no leader endpoint given at [%s]", list.text);
+}
+
+/* Leaves ctl->client connected to the leader. An endpoint that fails is an error only if no other
+ * one leads: leadership is often moved because a member is down. */
+static int find_leader(struct ctl *ctl, uint64_t *leader, struct errmsg *em)
+{
+    const struct cli_words *endpoints = &ctl->globals.endpoints;
+    int failure = CLI_OK;
+    for (size_t i = 0; i < endpoints->count; i++) {
+        int status = try_endpoint(ctl, &endpoints->items[i], leader, em);
+        if (status != CLI_OK) failure = status;
+        if (*leader == 0) continue;
+        em->text[0] = '\0';
+        return CLI_OK;
+    }
+    return failure != CLI_OK ? failure : no_leader(endpoints, em);
+}
+
+static int ctl_move_leader(void *arg, struct cli_call *call, struct errmsg *em)
+{
+    struct ctl *ctl = arg;
+    if (call->args.count != 1) {
+        return cli_fail(em, CLI_BAD_ARGS, "move-leader command needs 1 argument");
+    }
+    Etcdserverpb__MoveLeaderRequest request = ETCDSERVERPB__MOVE_LEADER_REQUEST__INIT;
+    ProtobufCMessage *response = NULL;
+    uint64_t leader = 0;
+    int status = ctl_settings(ctl, call, em);
+    if (status == CLI_OK) status = find_leader(ctl, &leader, em);
+    if (status == CLI_OK) status = ctl_member_id(ctl, call->args.items[0], &request.targetid, em);
+    if (status != CLI_OK) return status;
+    status =
+        ctl_call(ctl, ctl->client, &MOVE_LEADER, &request.base, &ctl->arena, &response, em, NULL);
+    if (status != CLI_OK) return status;
+    return cli_print_leader_moved(&ctl->printer, (const void *)response, leader, request.targetid,
+                                  em);
+}
+
+const struct cli_command ctl_move_leader_command = {
+    .name = "move-leader",
+    .usage = "<member>",
+    .brief = "Transfer leadership to another member",
+    .details = "Transfer leadership to another member, given by its ID or its name.\n\n"
+               "The current leader must be among the endpoints.\n\n"
+               "Examples:\n"
+               "  etcd-ctl --endpoints 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379 move-leader m2",
+    .group = CTL_GROUP_CLUSTER,
+    .run = ctl_move_leader,
+};

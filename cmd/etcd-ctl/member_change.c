@@ -1,0 +1,207 @@
+/* member add, remove, update and promote. */
+#include <inttypes.h>
+
+#include "base/text.h"
+#include "base/url.h"
+#include "member.h"
+#include "os/clock.h"
+#include "os/thread.h"
+#include "print/members.h"
+
+enum {
+    /* A longer hexadecimal word is an ID. A shorter one, such as "e1", is more likely a name. */
+    HEX_NAME_BYTES_MAX = 8,
+    PROMOTE_RETRY_NS = 200 * 1000 * 1000
+};
+
+#define CLUSTER "/etcdserverpb.Cluster/"
+
+static const struct ctl_rpc ADD = {.path = CLUSTER "MemberAdd",
+                                   .answer = &etcdserverpb__member_add_response__descriptor};
+/* The responses of these three have the fields of MemberList's. */
+static const struct ctl_rpc REMOVE = {.path = CLUSTER "MemberRemove",
+                                      .answer = &etcdserverpb__member_list_response__descriptor};
+static const struct ctl_rpc UPDATE = {.path = CLUSTER "MemberUpdate",
+                                      .answer = &etcdserverpb__member_list_response__descriptor};
+static const struct ctl_rpc PROMOTE = {.path = CLUSTER "MemberPromote",
+                                       .answer = &etcdserverpb__member_list_response__descriptor};
+
+/* --- arguments -------------------------------------------------------------------------------- */
+
+int ctl_member_id(struct ctl *ctl, struct bytes word, uint64_t *id, struct errmsg *em)
+{
+    bool is_hex = text_parse_uint(word, 16, id, NULL) == 0;
+    if (is_hex && word.len > HEX_NAME_BYTES_MAX) return CLI_OK;
+    Etcdserverpb__MemberListResponse *list = NULL;
+    /* Serializable, so that a name works when the cluster has no leader, too. */
+    int status = ctl_members(ctl, ctl->client, true, &ctl->arena, &list, em);
+    if (status != CLI_OK) return status;
+    uint64_t named_id = 0;
+    size_t named_count = 0;
+    for (size_t i = 0; i < list->n_members; i++) {
+        const Etcdserverpb__Member *m = list->members[i];
+        if (is_hex && m->id == *id) return CLI_OK;
+        if (word.len == 0 || !bytes_eq(bytes_str(m->name), word)) continue;
+        named_id = m->id;
+        named_count++;
+    }
+    if (named_count > 1) {
+        return cli_fail(em, CLI_ERROR, "%zu members are named \"%s\"; give an ID from member list",
+                        named_count, cli_text(word));
+    }
+    if (named_count == 0) return text_parse_uint(word, 16, id, em) == 0 ? CLI_OK : CLI_BAD_ARGS;
+    *id = named_id;
+    return CLI_OK;
+}
+
+/* Connects, and finds the member that the only argument names. */
+static int connect_for_member(struct ctl *ctl, struct cli_call *call, uint64_t *id,
+                              struct errmsg *em)
+{
+    int status = ctl_connect(ctl, call, em);
+    if (status != CLI_OK) return status;
+    struct errmsg cause = {""};
+    status = ctl_member_id(ctl, call->args.items[0], id, &cause);
+    if (status == CLI_BAD_ARGS) {
+        return cli_fail(em, CLI_BAD_ARGS, "bad member ID arg (%s), expecting ID in Hex",
+                        cause.text);
+    }
+    *em = cause;
+    return status;
+}
+
+static int need_id(const struct cli_call *call, struct errmsg *em)
+{
+    return call->args.count == 1 ? CLI_OK : cli_fail(em, CLI_BAD_ARGS, "member ID is not provided");
+}
+
+/* Splits and validates the value of --peer-urls. */
+static int split_urls(struct ctl *ctl, struct bytes text, char ***urls, size_t *count,
+                      struct errmsg *em)
+{
+    if (text.len == 0) return cli_fail(em, CLI_BAD_ARGS, "member peer urls not provided");
+    char *at = arena_zero(&ctl->arena, text.len + 1);
+    *urls = arena_new(&ctl->arena, (text.len + 1) * sizeof **urls);
+    if (at == NULL || *urls == NULL) return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
+    memcpy(at, text.data, text.len);
+    for (*count = 0; at != NULL;) {
+        char *item = strsep(&at, ",");
+        struct url url;
+        if (url_parse(&url, bytes_str(item), em) < 0) return CLI_ERROR;
+        (*urls)[(*count)++] = item;
+    }
+    return CLI_OK;
+}
+
+static int too_many_arguments(const struct cli_call *call, struct errmsg *em)
+{
+    errmsg_set(em, "too many arguments");
+    for (size_t i = 0; i < call->args.count; i++) {
+        const char *word = cli_text(call->args.items[i]);
+        if (strncasecmp(word, "http", 4) != 0) continue;
+        const struct errmsg before = *em;
+        errmsg_set(em, "%s, did you mean --peer-urls=%s", before.text, word);
+    }
+    return CLI_BAD_ARGS;
+}
+
+/* --- commands --------------------------------------------------------------------------------- */
+
+int ctl_member_add(void *arg, struct cli_call *call, struct errmsg *em)
+{
+    struct ctl *ctl = arg;
+    const struct ctl_member_values *v = call->values;
+    if (call->args.count == 0) return cli_fail(em, CLI_BAD_ARGS, "member name not provided");
+    if (call->args.count > 1) return too_many_arguments(call, em);
+    Etcdserverpb__MemberAddRequest request = ETCDSERVERPB__MEMBER_ADD_REQUEST__INIT;
+    request.islearner = v->learner;
+    ProtobufCMessage *response = NULL;
+    int status = split_urls(ctl, v->peer_urls, &request.peerurls, &request.n_peerurls, em);
+    if (status == CLI_OK) status = ctl_connect(ctl, call, em);
+    if (status == CLI_OK) {
+        status = ctl_call(ctl, ctl->client, &ADD, &request.base, &ctl->arena, &response, em, NULL);
+    }
+    if (status != CLI_OK) return status;
+    return cli_print_member_added(&ctl->printer, (const void *)response,
+                                  cli_text(call->args.items[0]), cli_text(v->peer_urls), em);
+}
+
+static int print_change(struct ctl *ctl, const char *phrase, uint64_t id,
+                        const ProtobufCMessage *response, struct errmsg *em)
+{
+    const Etcdserverpb__MemberListResponse *list = (const void *)response;
+    return cli_print_member_change(&ctl->printer, &(struct cli_member_change){phrase, id, *list},
+                                   em);
+}
+
+int ctl_member_remove(void *arg, struct cli_call *call, struct errmsg *em)
+{
+    struct ctl *ctl = arg;
+    Etcdserverpb__MemberRemoveRequest request = ETCDSERVERPB__MEMBER_REMOVE_REQUEST__INIT;
+    ProtobufCMessage *response = NULL;
+    int status = need_id(call, em);
+    if (status == CLI_OK) status = connect_for_member(ctl, call, &request.id, em);
+    if (status != CLI_OK) return status;
+    status = ctl_call(ctl, ctl->client, &REMOVE, &request.base, &ctl->arena, &response, em, NULL);
+    return status == CLI_OK ? print_change(ctl, "removed from", request.id, response, em) : status;
+}
+
+int ctl_member_update(void *arg, struct cli_call *call, struct errmsg *em)
+{
+    struct ctl *ctl = arg;
+    const struct ctl_member_values *v = call->values;
+    Etcdserverpb__MemberUpdateRequest request = ETCDSERVERPB__MEMBER_UPDATE_REQUEST__INIT;
+    ProtobufCMessage *response = NULL;
+    int status = need_id(call, em);
+    if (status == CLI_OK) {
+        status = split_urls(ctl, v->peer_urls, &request.peerurls, &request.n_peerurls, em);
+    }
+    if (status == CLI_OK) status = connect_for_member(ctl, call, &request.id, em);
+    if (status != CLI_OK) return status;
+    status = ctl_call(ctl, ctl->client, &UPDATE, &request.base, &ctl->arena, &response, em, NULL);
+    return status == CLI_OK ? print_change(ctl, "updated in", request.id, response, em) : status;
+}
+
+/* Returns whether a refused promotion may succeed once the learner has caught up. */
+static bool is_early(int rc)
+{
+    return rc == E_LEARNER_NOT_READY || rc == E_UNHEALTHY || rc == E_MEMBER_NOT_ENOUGH_STARTED;
+}
+
+/* Tries once. Sets `*early` if waiting may help; memory is freed because the wait has no bound. */
+static int promote_once(struct ctl *ctl, const Etcdserverpb__MemberPromoteRequest *request,
+                        bool *early, struct errmsg *em)
+{
+    struct arena arena;
+    arena_init(&arena, ctl->arena.alloc, SIZE_MAX / 2);
+    ProtobufCMessage *response = NULL;
+    int rc = 0;
+    em->text[0] = '\0';
+    int status = ctl_call(ctl, ctl->client, &PROMOTE, &request->base, &arena, &response, em, &rc);
+    if (status == CLI_OK) status = print_change(ctl, "promoted in", request->id, response, em);
+    arena_deinit(&arena);
+    *early = is_early(rc);
+    return status;
+}
+
+int ctl_member_promote(void *arg, struct cli_call *call, struct errmsg *em)
+{
+    struct ctl *ctl = arg;
+    const struct ctl_member_values *v = call->values;
+    Etcdserverpb__MemberPromoteRequest request = ETCDSERVERPB__MEMBER_PROMOTE_REQUEST__INIT;
+    int status = need_id(call, em);
+    if (status == CLI_OK) status = connect_for_member(ctl, call, &request.id, em);
+    if (status != CLI_OK) return status;
+    uint64_t began_ns = os_clock.mono_ns(os_clock.arg);
+    for (bool first = true, early = false;; first = false) {
+        status = promote_once(ctl, &request, &early, em);
+        uint64_t waited_ns = os_clock.mono_ns(os_clock.arg) - began_ns;
+        bool late = ctl->timeout_given && waited_ns >= (uint64_t)ctl->globals.command_timeout_ns;
+        if (!v->wait || !early || late) return status;
+        if (first) {
+            cli_printf(&ctl->err, "Waiting for member %" PRIx64 " to catch up\n", request.id);
+            (void)cli_out_flush(&ctl->err);
+        }
+        thread_pause(PROMOTE_RETRY_NS);
+    }
+}
