@@ -2,6 +2,7 @@
 # tests. Sources and tests are found by directory.
 #
 ## make run          install what a build needs, build, start a member in ./default.etcd
+## make run-cluster  the same with three members in ./cluster.etcd
 ## make              build the programs into build/FLAVOUR/bin (FLAVOUR: gcc, clang, gcc-thread, ...)
 ## make deps         install the Debian packages that building and testing need
 ## make docs         man pages and completion scripts, in build/FLAVOUR/share
@@ -188,6 +189,11 @@ deps-test:
 run: deps-build
 	@$(MAKE) --no-print-directory -j$(JOBS) all
 	@.ci/member $(B)/bin
+
+.PHONY: run-cluster
+run-cluster: deps-build
+	@$(MAKE) --no-print-directory -j$(JOBS) all
+	@.ci/cluster $(B)/bin
 
 .PHONY: help clean
 help:
