@@ -169,7 +169,7 @@ def checker_finds_planted_faults(_):
 
 def register(tap):
     tap.case("faults: the checker finds planted faults", checker_finds_planted_faults)
-    tap.long_case("faults: each kind once", fault_run, len(EACH_ONCE))
+    tap.case("faults: each kind once", fault_run, len(EACH_ONCE))
     tap.long_case("faults: 300 at random", fault_run, 300)
     tap.long_case("faults: under AddressSanitizer", sanitized_run, 40, "address-undefined")
     tap.long_case("faults: under ThreadSanitizer", sanitized_run, 40, "thread")

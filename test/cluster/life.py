@@ -1,0 +1,171 @@
+"""Starting, serving on every member, losing the leader, and stopping."""
+import json
+import os
+import socket
+
+from cluster import QUICK_ELECTIONS, Cluster, ClusterMember, upstream
+from harness import Skip, expect, expect_in, until
+from tools import watch_key
+
+
+def sizes(folder, size):
+    """The cluster works with a bare majority, and again after all have restarted."""
+    cluster = Cluster(folder, *QUICK_ELECTIONS, size=size).start()
+    for member in cluster.members:
+        member.insist("put", member.name, "1")
+    for member in cluster.members[:(size - 1) // 2]:
+        member.kill()
+    cluster[-1].insist("put", "majority", "1")
+    for member in cluster.members[(size - 1) // 2:]:
+        member.kill()
+    cluster.start()
+    expect(len(cluster[0].insist("get", "m", "--prefix", "--keys-only").split()), size + 1)
+    cluster.expect_equal_hashes()
+
+
+def ids_are_upstreams(folder):
+    cluster, identities = Cluster(folder, "--initial-cluster-token=t"), []
+    for program in (upstream(), cluster[0].program):
+        for member in cluster.members:
+            member.program, member.data = program, f"{member.data}-next"
+        cluster.start()
+        listed = json.loads(cluster[0].insist("member", "list", "-w", "json"))
+        identities.append((listed["header"]["cluster_id"], listed["members"]))
+        for member in cluster.members:
+            member.kill()
+    expect(identities[1], identities[0])
+
+
+class OtherUrl(ClusterMember):
+    """A member that listens for peers at `listen_url` and advertises `advertised_url`."""
+
+    @property
+    def peer_url(self):
+        return self.advertised_url
+
+    def command(self):
+        return [*super().command(), "--listen-peer-urls", self.listen_url]
+
+
+def peer_urls(folder, listen, advertised=None):
+    if "[" in listen:
+        try:
+            socket.create_server(("::1", 0), family=socket.AF_INET6).close()
+        except OSError as error:
+            raise Skip(f"needs IPv6: {error}") from error
+    cluster = Cluster(folder, *QUICK_ELECTIONS, size=0)
+    for name in ("m1", "m2", "m3"):
+        member = OtherUrl(cluster, name, None, ())
+        member.listen_url = listen.format(port=member.peer_port, folder=member.folder)
+        member.advertised_url = (advertised or listen).format(port=member.peer_port,
+                                                              folder=member.folder)
+        cluster.members.append(member)
+    cluster.start().followers()[0].insist("put", "a", "1")
+    cluster.expect_equal_hashes()
+
+
+def followers_serve_everything(folder):
+    cluster = Cluster(folder).start()
+    leader = cluster.leader()
+    one, other = cluster.others(leader)
+    watch = watch_key(other, "a")
+    lease = one.insist("lease", "grant", "600").split()[1]
+    one.insist("put", "a", "1", "--lease", lease)
+    expect(other.insist("get", "a"), "a\n1\n")
+    expect_in("keepalived with TTL(600)", other.insist("lease", "keep-alive", "--once", lease))
+    expect_in("attached keys([a])", other.insist("lease", "timetolive", "--keys", lease))
+    expect_in("SUCCESS", one.insist("txn", input='version("z") = "0"\n\nput b 2\n\n\n'))
+    other.insist("lease", "revoke", lease)
+    expect_in("already expired", one.insist("lease", "timetolive", lease))
+    watch.wait_for("DELETE\na\n")
+    one.insist("compaction", "3", "--physical")
+    one.insist("defrag")
+    one.insist("snapshot", "save", os.path.join(folder, "saved.db"))
+    cluster.expect_equal_hashes()
+    expect(leader.metric("etcd_network_active_peers"), 2)
+    expect(one.metric(f'etcd_network_peer_sent_bytes_total{{To="{leader.hex_id}"}}') > 0, True)
+
+
+def without_a_leader(folder):
+    cluster = Cluster(folder, *QUICK_ELECTIONS).start()
+    alone = cluster[0]
+    alone.insist("put", "a", "1")
+    watch = watch_key(alone, "a")
+    watch.wait_for("PUT")
+    for member in cluster.others(alone):
+        member.kill()
+    watch.wait_for("etcdserver: no leader")
+    expect(alone.ctl("get", "a", "--consistency=s"), "a\n1\n")
+    expect(alone.http("/livez")[0], 200)
+    status, _, body = alone.http("/health")
+    expect((status, json.loads(body)["reason"]), (503, "RAFT NO LEADER"))
+    for command in (["get", "a"], ["put", "a", "2"]):
+        failed = alone.ctl(*command, "--command-timeout=200ms", check=False)
+        expect_in("context deadline exceeded", failed.stderr)
+    cluster.start()
+    alone.insist("put", "a", "3")
+
+
+def server_timeouts_without_a_leader(folder):
+    cluster = Cluster(folder, *QUICK_ELECTIONS).start()
+    alone = cluster[0]
+    for member in cluster.others(alone):
+        member.kill()
+    until(lambda: alone.status().get("leader", 0) == 0, "the member has no leader")
+    expect(alone.http("/readyz")[0], 503)
+    failed = alone.ctl("put", "a", "1", "--command-timeout=60s", check=False)
+    expect_in("deadline exceeded", failed.stderr)
+
+
+def a_stopping_leader_hands_over(folder):
+    """The election timeout is so long that only a transfer can bring a leader in time."""
+    cluster = Cluster(folder, *QUICK_ELECTIONS).start()
+    for member in cluster.members:
+        member.kill()
+        member.flags = ("--election-timeout=40000", "--heartbeat-interval=100")
+    cluster[0].flags = ("--election-timeout=1000",)
+    old = cluster.start().leader()
+    for member in cluster.members:
+        member.insist("put", "a", "1")
+    term = old.status()["raftTerm"]
+    old.stop()
+    expect(cluster.leader().status()["raftTerm"], term + 1)
+
+
+def a_paused_leader_revokes_no_renewed_lease(folder):
+    cluster = Cluster(folder, *QUICK_ELECTIONS).start()
+    old = cluster.leader()
+    others = cluster.others(old)
+    kept = old.insist("lease", "grant", "10").split()[1]
+    old.insist("put", "kept", "1", "--lease", kept)
+    # This lease is granted later and is not renewed. When it has expired, so has the other one by
+    # the clock of the paused member.
+    old.insist("put", "clock", "1", "--lease", old.insist("lease", "grant", "10").split()[1])
+    old.pause()
+    cluster.leader(among=others)
+
+    def renewed_until_the_other_expires():
+        others[0].insist("lease", "keep-alive", "--once", kept)
+        return others[0].insist("get", "clock") == ""
+    until(renewed_until_the_other_expires, "the lease that is not renewed expires", pause_s=0.2)
+    old.resume()
+    for _ in range(20):
+        old.insist("lease", "keep-alive", "--once", kept)
+        old.insist("put", "a", "1")
+    expect(old.insist("get", "kept"), "kept\n1\n")
+
+
+def register(tap):
+    tap.case("life: 2 members", sizes, 2)
+    for size in (3, 4, 5, 6, 7):
+        tap.long_case(f"life: {size} members", sizes, size)
+    tap.long_case("life: member and cluster IDs are upstream's", ids_are_upstreams)
+    tap.case("life: peers on unix sockets", peer_urls, "unix://{folder}/peer.sock")
+    tap.case("life: peers by name", peer_urls, "http://127.0.0.1:{port}", "http://localhost:{port}")
+    tap.long_case("life: peers on IPv6", peer_urls, "http://[::1]:{port}")
+    tap.case("life: followers serve every request", followers_serve_everything)
+    tap.case("life: what works without a leader", without_a_leader)
+    tap.long_case("life: requests time out without a leader", server_timeouts_without_a_leader)
+    tap.case("life: a stopping leader hands over", a_stopping_leader_hands_over)
+    tap.long_case("life: a paused leader revokes no renewed lease",
+                  a_paused_leader_revokes_no_renewed_lease)

@@ -1,0 +1,110 @@
+"""etcd-ctl and `make run-cluster` with several members."""
+import json
+import os
+import re
+import signal
+import subprocess
+
+import harness
+from cluster import QUICK_ELECTIONS, Cluster
+from harness import BIN, DEADLINE_S, ROOT, expect, expect_in, until
+from ports import free_ports
+
+
+class Background:
+    """A program in a process group of its own, with its output in a file."""
+
+    def __init__(self, folder, command, env=None):
+        self.path = os.path.join(folder, f"output-{len(harness.RUNNING)}")
+        with open(self.path, "w") as output:
+            self.child = subprocess.Popen(
+                command, stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT,
+                cwd=folder, env={**os.environ, **(env or {})}, start_new_session=True)
+        harness.RUNNING.append(self)
+
+    def output(self):
+        with open(self.path) as output:
+            return output.read()
+
+    def wait_for(self, text):
+        until(lambda: text in self.output() or self.child.poll() is not None, repr(text))
+        expect_in(text, self.output())
+        return self.output()
+
+    def kill(self):
+        if self.child.poll() is None:
+            os.killpg(self.child.pid, signal.SIGKILL)
+        self.child.wait()
+        harness.RUNNING.remove(self)
+
+
+def watch_key(member, key):
+    """Watches the key's whole history at one member."""
+    return Background(member.folder, [os.path.join(BIN, "etcd-ctl"), "--endpoints", member.endpoint,
+                                      "watch", key, "--rev=1"])
+
+
+def watch_follows_failovers(folder):
+    """Each member dies once, so the one that serves the watch does too."""
+    cluster = Cluster(folder, *QUICK_ELECTIONS).start()
+    watch = Background(folder, cluster.ctl_command("watch", "k", "--rev=1", "-w", "json"))
+    for victim in [cluster.leader(), *cluster.members]:
+        victim.kill()
+        for _ in range(3):
+            put = until(lambda: cluster.ctl("put", "k", "v", "-w", "json", "--command-timeout=2s")
+                        .stdout, "a put with one endpoint down")
+        newest = json.loads(put)["header"]["revision"]
+        expect(cluster.ctl("get", "k").stdout, "k\nv\n")
+        watch.wait_for(f'"mod_revision":{newest},')
+        cluster.start()
+    seen = [int(number) for number in re.findall(r'"mod_revision":(\d+)', watch.output())]
+    expect(seen, list(range(2, max(newest, seen[-1]) + 1)))
+
+
+def members_by_name(folder):
+    cluster = Cluster(folder, "--strict-reconfig-check=false", size=1).start()
+    first, learner = cluster[0], cluster.add(learner=True)
+    refused = first.ctl("member", "promote", learner.hex_id, "--command-timeout=60s", check=False)
+    expect_in("in sync with leader", refused.stderr)
+    promote = Background(folder, cluster.ctl_command("member", "promote", "--wait", learner.hex_id))
+    promote.wait_for(f"Waiting for member {learner.hex_id} to catch up")
+    learner.start()
+    promote.wait_for(f"{learner.hex_id} promoted in cluster")
+    expect(promote.child.wait(DEADLINE_S), 0)
+
+    moved = cluster.leader().insist("move-leader", "m2")
+    expect_in(f" to {learner.hex_id}\n", moved)
+    urls = f"{first.peer_url},http://127.0.0.1:{free_ports(1)[0]}"
+    updated = learner.insist("member", "update", "m1", "--peer-urls", urls, "-w", "jsonl")
+    expect_in(json.dumps(urls.split(","), separators=(",", ":")), updated)
+    unknown = learner.ctl("member", "remove", "m3", "--command-timeout=60s", check=False)
+    expect((unknown.returncode, "bad member ID arg" in unknown.stderr), (128, True))
+    expect_in(f"{first.hex_id} removed from cluster", learner.ctl("member", "remove", "m1"))
+    until(lambda: not first.running, "the removed member stops")
+    expect_in("permanently removed", first.log())
+
+
+def run_cluster_shows_a_failover(folder):
+    """Runs the commands that the script prints, and then presses Ctrl-C."""
+    ports = {"CLUSTER_PORTS": " ".join(map(str, free_ports(6)))}
+    script = Background(folder, [os.path.join(ROOT, ".ci/cluster"), BIN], ports)
+    commands = re.findall(r"^    (.*)", script.wait_for("Ctrl-C stops"), re.MULTILINE)
+    expect(len(commands), 4)
+    done = subprocess.run(["bash", "-ec", "\n".join(commands)], capture_output=True, text=True,
+                          env={**os.environ, "ETCDCTL_COMMAND_TIMEOUT": f"{DEADLINE_S}s"},
+                          check=False)
+    expect((done.returncode, done.stdout[-15:]), (0, "greeting\nhello\n"), done.stderr)
+    os.killpg(script.child.pid, signal.SIGINT)
+    expect(script.child.wait(DEADLINE_S), 0)
+    try:
+        os.killpg(script.child.pid, 0)
+    except ProcessLookupError:
+        return
+    os.killpg(script.child.pid, signal.SIGKILL)
+    raise AssertionError("a member has outlived the script")
+
+
+def register(tap):
+    tap.case("tools: put, get and watch follow failovers", watch_follows_failovers)
+    tap.case("tools: promote --wait, and members by name", members_by_name)
+    tap.case("tools: run-cluster shows a failover and stops", run_cluster_shows_a_failover)
