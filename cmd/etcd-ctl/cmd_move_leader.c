@@ -79,7 +79,7 @@ const struct cli_command ctl_move_leader_command = {
     .details = "Transfer leadership to another member, given by its ID or its name.\n\n"
                "The current leader must be among the endpoints.\n\n"
                "Examples:\n"
-               "  etcd-ctl --endpoints 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379 move-leader m2",
+               "  etcd-ctl move-leader m2 --endpoints 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379",
     .group = CTL_GROUP_CLUSTER,
     .run = ctl_move_leader,
 };
