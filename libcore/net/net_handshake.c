@@ -152,7 +152,7 @@ static void on_pause_end(void *arg)
     post_turn(n);
 }
 
-/* Time between steps earns credit, and a step spends as much as it takes. */
+/* Time between steps earns credit, and a step spends as much as the CPU time it takes. */
 static void on_turn(struct task *task)
 {
     struct net *n = LIST_OBJECT(task, struct net, handshakes.turn);
@@ -167,9 +167,10 @@ static void on_turn(struct task *task)
     }
     all->turn_pending = false;
     if (list_empty(&all->ready)) return;
+    uint64_t cpu_ns = os_thread_cpu_ns();
     step(LIST_OBJECT(list_pop_front(&all->ready), struct net_handshake, ready_link));
     all->credited_ns = now_ns();
-    all->credit_ns -= (int64_t)(all->credited_ns - start);
+    all->credit_ns -= (int64_t)(os_thread_cpu_ns() - cpu_ns);
     post_turn(n);
 }
 

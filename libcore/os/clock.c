@@ -23,3 +23,10 @@ static int64_t wall_ns(void *arg)
 }
 
 const struct clock os_clock = {.mono_ns = mono_ns, .wall_ns = wall_ns, .arg = NULL};
+
+uint64_t os_thread_cpu_ns(void)
+{
+    struct timespec ts;
+    (void)clock_gettime(CLOCK_THREAD_CPUTIME_ID, &ts);
+    return (uint64_t)ts.tv_sec * NS_PER_S + (uint64_t)ts.tv_nsec;
+}

@@ -7,4 +7,7 @@
 /* CLOCK_MONOTONIC and CLOCK_REALTIME. Any thread. */
 extern const struct clock os_clock;
 
+/* Returns the CPU time that the calling thread has used. */
+uint64_t os_thread_cpu_ns(void);
+
 #endif

@@ -35,14 +35,16 @@ static int version_of(const char *name, int otherwise)
     return strcmp(name, "TLS1.3") == 0 ? TLS1_3_VERSION : TLS1_2_VERSION;
 }
 
-/* Appends OpenSSL's name of a suite. Go also knows two ChaCha20 suites without their hash. */
+/* Appends OpenSSL's name of a suite, if it has the suite. Go also knows two ChaCha20 suites
+ * without their hash. */
 static int put_suite(struct buf *list, const char *name)
 {
     char standard[128];
     const char *last = strrchr(name, '_');
     bool short_form = last != NULL && strcmp(last, "_POLY1305") == 0;
     (void)snprintf(standard, sizeof standard, "%s%s", name, short_form ? "_SHA256" : "");
-    return buf_printf(list, "%s:", OPENSSL_cipher_name(standard));
+    const char *own = OPENSSL_cipher_name(standard);
+    return strcmp(own, "(NONE)") == 0 ? 0 : buf_printf(list, "%s:", own);
 }
 
 /* Sets the suites of TLS 1.2; returns 0 if OpenSSL has none of them, else 1. As in Go, the suites

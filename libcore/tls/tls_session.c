@@ -10,10 +10,11 @@
 
 static int transport_read(BIO *bio, char *out, size_t cap, size_t *got)
 {
-    const struct tls_session *s = BIO_get_data(bio);
+    struct tls_session *s = BIO_get_data(bio);
     BIO_clear_retry_flags(bio);
     *got = s->io.read(s->io.arg, (uint8_t *)out, cap);
-    if (*got == 0) BIO_set_retry_read(bio);
+    s->starved = *got == 0;
+    if (s->starved) BIO_set_retry_read(bio);
     return *got > 0;
 }
 
@@ -106,7 +107,7 @@ static int failure(const struct tls_session *s, struct errmsg *em)
 {
     if ((SSL_get_shutdown(s->ssl) & SSL_RECEIVED_SHUTDOWN) != 0 && ERR_peek_error() == 0)
         return E_EOF;
-    if (SSL_want_read(s->ssl)) return E_AGAIN;
+    if (s->starved) return E_AGAIN;
     explain(s, em);
     return E_PROTO;
 }
@@ -171,6 +172,7 @@ int tls_session_handshake(struct tls_session *s, struct errmsg *em)
     struct errmsg refusal = {""};
     ERR_clear_error();
     s->refusal = &refusal;
+    s->starved = false;
     int rc = SSL_do_handshake(s->ssl) == 1 ? 0 : failure(s, em);
     s->refusal = NULL;
     if (rc == E_PROTO && refusal.text[0] != '\0') errmsg_set(em, "%s", refusal.text);
@@ -186,6 +188,7 @@ const struct tls_names *tls_session_unconfirmed_names(const struct tls_session *
 int tls_session_read(struct tls_session *s, uint8_t *out, size_t cap, size_t *got,
                      struct errmsg *em)
 {
+    s->starved = false;
     return SSL_read_ex(s->ssl, out, cap, got) == 1 ? 0 : failure(s, em);
 }
 
