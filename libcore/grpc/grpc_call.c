@@ -321,7 +321,7 @@ void grpc__call_fail(struct grpc_call *call, enum grpc_code code, struct bytes t
 {
     bool told = call->begun && call->stage == CALL_OPEN;
     grpc_call_finish(call, code, text);
-    const struct grpc_handler *h = call->conn->handler;
+    const struct grpc_handler *h = grpc__handler_of(call);
     if (told) h->on_cancel(h->arg, call, call->data, GRPC_CANCEL_ERROR);
 }
 
@@ -329,7 +329,7 @@ void grpc__call_cancel(struct grpc_call *call, enum grpc_cancel why)
 {
     bool told = call->begun && call->stage == CALL_OPEN;
     if (call->stage == CALL_OPEN) call->stage = CALL_RESET;
-    const struct grpc_handler *h = call->conn->handler;
+    const struct grpc_handler *h = grpc__handler_of(call);
     if (told) h->on_cancel(h->arg, call, call->data, why);
 }
 
@@ -366,7 +366,9 @@ static ssize_t call_end_data(struct grpc_call *call, ssize_t n, uint32_t *flags)
         nv_static("grpc-status", bytes_str(grpc__code_text(call->code))),
         nv_static("grpc-message", buf_bytes(&call->text)),
     };
-    *flags |= NGHTTP2_DATA_FLAG_EOF | NGHTTP2_DATA_FLAG_NO_END_STREAM;
+    *flags |= NGHTTP2_DATA_FLAG_EOF;
+    if (call->http) return n;
+    *flags |= NGHTTP2_DATA_FLAG_NO_END_STREAM;
     int rc =
         nghttp2_submit_trailer(call->conn->session, call->stream_id, nv, sizeof nv / sizeof *nv);
     return rc == 0 ? n : NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;

@@ -102,7 +102,7 @@ static int on_frame_sent(nghttp2_session *session, const nghttp2_frame *frame, v
     if (frame->hd.type != NGHTTP2_HEADERS && frame->hd.type != NGHTTP2_DATA) return 0;
     c->sent_since_ping = true;
     /* An answer before the end of the request: the client is told to stop sending. */
-    if (frame->hd.type == NGHTTP2_HEADERS && (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) != 0 &&
+    if ((frame->hd.flags & NGHTTP2_FLAG_END_STREAM) != 0 &&
         nghttp2_session_get_stream_remote_close(session, frame->hd.stream_id) == 0) {
         return nghttp2_submit_rst_stream(session, NGHTTP2_FLAG_NONE, frame->hd.stream_id,
                                          NGHTTP2_NO_ERROR);
@@ -326,7 +326,7 @@ static void tell_writable(struct grpc_conn *c)
     struct list *link;
     while ((link = list_pop_front(&c->writable)) != NULL) {
         struct grpc_call *call = LIST_OBJECT(link, struct grpc_call, writable_link);
-        const struct grpc_handler *h = c->handler;
+        const struct grpc_handler *h = grpc__handler_of(call);
         if (call->stage == CALL_OPEN && h->on_writable != NULL) {
             h->on_writable(h->arg, call, call->data);
         }

@@ -4,6 +4,7 @@
 
 #include "base/heap.h"
 #include "base/list.h"
+#include "grpc/grpc_http.h"
 #include "grpc/grpc_int.h"
 
 /* What a header block said, while it arrives and until its call has begun. */
@@ -59,6 +60,7 @@ struct grpc_call {
     uint8_t stage; /* enum grpc__stage */
     bool begun;    /* on_call has returned and did not end it */
     bool gzip_in;
+    bool http; /* not gRPC: see grpc_http.h */
     bool headers_sent;
     bool deferred; /* nghttp2 waits for resume_data */
     bool half_closed;
@@ -76,6 +78,7 @@ struct grpc_conn {
     nghttp2_session *session;
     struct grpc_conn_opts opts;
     const struct grpc_handler *handler;
+    const struct grpc_http_handler *http; /* NULL: only gRPC is served */
     void *data;
     uint64_t now_ns; /* as last told */
 
@@ -109,6 +112,14 @@ struct grpc_conn {
     bool dead;     /* nothing more goes either way */
     bool told_off; /* GOAWAY ENHANCE_YOUR_CALM has left: nothing else does */
 };
+
+static inline const struct grpc_handler *grpc__handler_of(const struct grpc_call *call)
+{
+    return call->http ? &call->conn->http->events : call->conn->handler;
+}
+
+/* Passes a new call, whose headers are in its connection's `req`, to the HTTP handler. */
+void grpc__http_begin(struct grpc_call *call, bool end_stream);
 
 /* ---- grpc_head.c: a request's headers -------------------------------------------------------- */
 

@@ -257,6 +257,16 @@ static int request_start(struct grpc_conn *c, int32_t id, struct bytes suffix, u
     return call_begin(c, &head, suffix, end_stream);
 }
 
+static int request_start_http(struct grpc_conn *c, int32_t id, bool end_stream)
+{
+    int rc = 0;
+    if (c->drained || request_over_limit(c, id, &rc)) return rc;
+    struct grpc_call *call = grpc__call_new(c, id, GRPC_NEVER);
+    if (call == NULL) return reset_stream(c, id, NGHTTP2_REFUSED_STREAM);
+    grpc__http_begin(call, end_stream);
+    return 0;
+}
+
 /* The order of the checks is upstream's: what is refused first decides what the client sees. */
 static int request_judge(struct grpc_conn *c, int32_t id, bool end_stream)
 {
@@ -269,7 +279,9 @@ static int request_judge(struct grpc_conn *c, int32_t id, bool end_stream)
         return abort_hosts(c, id);
     }
     if (request_refused(c, id, &rc)) return rc;
-    if (!grpc__content_type(r->content_type, &suffix)) {
+    bool is_grpc = grpc__content_type(r->content_type, &suffix);
+    if (c->http != NULL && (!is_grpc || c->http->all)) return request_start_http(c, id, end_stream);
+    if (!is_grpc) {
         return abort_quoted(c, id, "415", BYTES_EMPTY, GRPC_INVALID_ARGUMENT,
                             "invalid gRPC request content-type ", r->content_type, "");
     }

@@ -30,6 +30,14 @@ static void fail_printf(struct grpc_call *call, enum grpc_code code, const char 
     grpc__call_fail(call, code, bytes_of(text, (size_t)n));
 }
 
+/* Resets a call for lack of memory, and tells its handler. */
+static void call_abort(struct grpc_call *call)
+{
+    const struct grpc_handler *h = grpc__handler_of(call);
+    grpc_call_reset(call, NGHTTP2_INTERNAL_ERROR);
+    h->on_cancel(h->arg, call, call->data, GRPC_CANCEL_ERROR);
+}
+
 /* ---- the assembly budget ----------------------------------------------------------------------- */
 
 static bool budget_allows(const struct grpc_conn *c, uint32_t need)
@@ -79,7 +87,7 @@ static void call_wait(struct grpc_call *call)
 
 static void call_give(struct grpc_call *call, struct bytes msg)
 {
-    const struct grpc_handler *h = call->conn->handler;
+    const struct grpc_handler *h = grpc__handler_of(call);
     if (call->kind != GRPC_SERVER_STREAM) {
         call->got_message = true;
         h->on_message(h->arg, call, call->data, msg);
@@ -92,7 +100,7 @@ static void call_give(struct grpc_call *call, struct bytes msg)
         return;
     }
     call->got_message = true; /* given when the client has ended its side */
-    if (buf_put_bytes(&call->backlog, msg) < 0) grpc_call_reset(call, NGHTTP2_INTERNAL_ERROR);
+    if (buf_put_bytes(&call->backlog, msg) < 0) call_abort(call);
 }
 
 static void call_give_inflated(struct grpc_call *call, struct bytes msg)
@@ -161,6 +169,11 @@ static struct bytes call_parse(struct grpc_call *call, struct bytes input)
     struct grpc_pool *pool = call->conn->opts.pool;
     bool more = true;
     call->parsing = true;
+    if (call->http) { /* a plain body has no messages */
+        if (input.len > 0) call_give(call, input);
+        input = BYTES_EMPTY;
+        more = false;
+    }
     while (more && call_runs(call)) {
         struct bytes msg = BYTES_EMPTY;
         switch (grpc__in_step(&call->in, pool, &input, &msg)) {
@@ -192,7 +205,7 @@ static void call_extend(struct grpc_call *call, size_t used)
 /* An end inside the five bytes before a message counts as one before them, as in upstream's library. */
 static void call_end_request(struct grpc_call *call)
 {
-    const struct grpc_handler *h = call->conn->handler;
+    const struct grpc_handler *h = grpc__handler_of(call);
     bool unary = call->kind == GRPC_UNARY;
     call->half_told = true;
     if (unary && call->got_message) return;
@@ -223,7 +236,7 @@ void grpc__call_data(struct grpc_call *call, struct bytes chunk)
     struct bytes left = call_stalled(call) ? chunk : call_parse(call, chunk);
     call_extend(call, chunk.len - left.len);
     if (!call_stalled(call) || left.len == 0) return;
-    if (buf_put_bytes(&call->backlog, left) < 0) grpc_call_reset(call, NGHTTP2_INTERNAL_ERROR);
+    if (buf_put_bytes(&call->backlog, left) < 0) call_abort(call);
 }
 
 void grpc__call_half_close(struct grpc_call *call)
@@ -240,7 +253,7 @@ static void call_go_on(struct grpc_call *call)
     struct bytes left = call_parse(call, buf_bytes(&old));
     call_extend(call, old.len - left.len);
     if (call_stalled(call) && left.len > 0 && buf_put_bytes(&call->backlog, left) < 0) {
-        grpc_call_reset(call, NGHTTP2_INTERNAL_ERROR);
+        call_abort(call);
     }
     buf_deinit(&old);
     call_settle(call);

@@ -64,7 +64,14 @@ struct http1_handler {
     void (*on_eof)(void *arg, struct http1_conn *c);
 };
 
+/* What the transport knows of the client. */
+struct http1_identity {
+    bool tls;
+    struct bytes common_name; /* of its verified certificate; borrowed for the connection's life */
+};
+
 struct http1_opts {
+    struct http1_identity identity;
     size_t target_bytes_max;
     size_t header_bytes_max; /* all names and values of one request */
     size_t header_count_max;
@@ -104,6 +111,8 @@ bool http1_conn_want_read(const struct http1_conn *c);
 bool http1_conn_done(const struct http1_conn *c);
 /* No further request after the current one. */
 void http1_conn_drain(struct http1_conn *c);
+
+struct http1_identity http1_conn_identity(const struct http1_conn *c);
 
 /* A pointer of the owner's, NULL at first. */
 void http1_conn_set_data(struct http1_conn *c, void *data);

@@ -154,6 +154,11 @@ void http1_hold(struct http1_conn *c, bool held)
     c->held = held && c->body_open;
 }
 
+struct http1_identity http1_conn_identity(const struct http1_conn *c)
+{
+    return c->opts.identity;
+}
+
 void http1_conn_set_data(struct http1_conn *c, void *data)
 {
     c->data = data;

@@ -636,7 +636,8 @@ bool rpc_http_admit(struct rpc_thread *t, struct http1_conn *conn, const struct 
                     struct rpc_http_head *head)
 {
     struct answer a = {.face = &t->http[RPC_HTTP_CLIENT], .conn = conn, .head = head};
-    if (!host_allowed(t->member, req)) {
+    /* With TLS the client has verified the host name, so DNS rebinding cannot occur. */
+    if (!http1_conn_identity(conn).tls && !host_allowed(t->member, req)) {
         send_misdirected(&a, req);
         return false;
     }

@@ -12,6 +12,7 @@
 #include "gateway/gateway.h"
 #include "grpc/grpc_pool.h"
 #include "http1/sniff.h"
+#include "server/bridge.h"
 
 enum {
     BULK_PER_ROUND = 4,           /* connections with more than a buffer to send */
@@ -30,6 +31,7 @@ struct conn {
     struct net_conn *net;
     struct grpc_conn *grpc;
     struct http1_conn *http;
+    struct bridge *bridge; /* plain requests on `grpc`; only with TLS */
     uint64_t due_ns;
     uint64_t linger_ns; /* over, but not all is sent: closed then at the latest; GRPC_NEVER */
     bool dirty;
@@ -139,12 +141,13 @@ static void on_timer(void *arg)
 static void conn_close(struct conn *c)
 {
     struct conn_set *s = c->set;
-    net_close(c->net);
     grpc_conn_free(c->grpc);
+    bridge_free(c->bridge);
     if (c->http != NULL) {
         (void)map_u64_remove(&s->by_http, (uint64_t)(uintptr_t)c->http);
         http1_conn_free(c->http);
     }
+    net_close(c->net); /* last: the protocols borrow its CommonName */
     if (c->dirty) list_remove(&c->dirty_link);
     if (c->bulk) list_remove(&c->bulk_link);
     heap_remove(&s->timers, &c->timer);
@@ -227,6 +230,9 @@ static void conn_write(struct conn *c)
     if (c->dirty) list_remove(&c->dirty_link);
     if (c->bulk) list_remove(&c->bulk_link);
     c->dirty = c->bulk = false;
+    uint64_t bridge_ns = GRPC_NEVER;
+    if (c->bridge != NULL)
+        bridge_ns = bridge_pump(c->bridge, c->set->clock->mono_ns(c->set->clock->arg));
     if (c->grpc != NULL) written = write_grpc(c);
     if (c->http != NULL) written = write_http(c);
     if (written == WRITTEN_BROKEN || (written == WRITTEN_ALL && is_done(c))) {
@@ -237,11 +243,8 @@ static void conn_write(struct conn *c)
     uint64_t now = c->set->clock->mono_ns(c->set->clock->arg);
     if (is_done(c) && c->linger_ns == GRPC_NEVER) c->linger_ns = now + LINGER_MS * 1000000ULL;
     net_set_reading(c->net, may_read(c));
-    if (c->grpc != NULL) {
-        set_due(c, grpc_conn_tick(c->grpc, now));
-    } else {
-        set_due(c, c->due_ns);
-    }
+    uint64_t due_ns = c->grpc != NULL ? grpc_conn_tick(c->grpc, now) : c->due_ns;
+    set_due(c, due_ns < bridge_ns ? due_ns : bridge_ns);
 }
 
 static void on_flush(struct task *task)
@@ -288,10 +291,19 @@ static void on_remote(struct grpc_conn *g, char out[RPC_REMOTE_BYTES_MAX])
     net_remote_text(c->net, out);
 }
 
+static struct bytes common_name(const struct conn *c)
+{
+    return c->set->limits.client_cert_auth ? net_common_name(c->net) : BYTES_EMPTY;
+}
+
 static struct bytes on_common_name(struct grpc_conn *g)
 {
-    const struct conn *c = grpc_conn_data(g);
-    return c->set->limits.client_cert_auth ? net_common_name(c->net) : BYTES_EMPTY;
+    return common_name(grpc_conn_data(g));
+}
+
+static void on_bridge_wake(void *owner)
+{
+    mark_dirty(owner);
 }
 
 static void on_http_output(void *arg, struct http1_conn *h)
@@ -303,24 +315,47 @@ static void on_http_output(void *arg, struct http1_conn *h)
 
 /* --- reading -------------------------------------------------------------------------------------- */
 
-static int begin_grpc(struct conn *c, uint64_t now)
-{
-    struct conn_set *s = c->set;
-    if (!c->face.grpc) return E_PROTO;
-    struct grpc_conn_opts opts = s->limits.grpc;
-    opts.pool = rpc_thread_pool(s->rpc);
-    c->grpc = grpc_conn_new(&opts, rpc_thread_grpc(s->rpc), now);
-    if (c->grpc == NULL) return E_NOMEM;
-    grpc_conn_set_data(c->grpc, c);
-    if (s->draining) grpc_conn_drain(c->grpc, now);
-    return 0;
-}
-
 static const struct http1_handler *http_handler(const struct conn *c)
 {
     const struct conn_set *s = c->set;
     if (c->face.http_kind == RPC_HTTP_CLIENT && s->gateway != NULL) return gateway_http(s->gateway);
     return rpc_thread_http(s->rpc, c->face.http_kind);
+}
+
+static struct http1_opts http_opts(const struct conn *c)
+{
+    struct http1_opts opts = c->set->limits.http;
+    opts.identity = (struct http1_identity){net_is_tls(c->net), common_name(c)};
+    return opts;
+}
+
+/* As in upstream, HTTP/2 carries plain requests only with TLS, and such a connection has no limit
+ * on how often the client pings. */
+static int begin_grpc(struct conn *c, uint64_t now)
+{
+    struct conn_set *s = c->set;
+    bool bridged = c->face.http && net_is_tls(c->net);
+    if (!c->face.grpc && !bridged) return E_PROTO;
+    struct grpc_conn_opts opts = s->limits.grpc;
+    opts.pool = rpc_thread_pool(s->rpc);
+    if (bridged) {
+        opts.keepalive_min_time_ns = 0;
+        opts.keepalive_without_calls = true;
+    }
+    c->grpc = grpc_conn_new(&opts, rpc_thread_grpc(s->rpc), now);
+    if (c->grpc == NULL) return E_NOMEM;
+    grpc_conn_set_data(c->grpc, c);
+    if (s->draining) grpc_conn_drain(c->grpc, now);
+    if (!bridged) return 0;
+    const struct bridge_opts bridge = {.alloc = s->alloc,
+                                       .http = http_opts(c),
+                                       .handler = http_handler(c),
+                                       .all = !c->face.grpc,
+                                       .owners = &s->by_http,
+                                       .owner = c,
+                                       .wake = on_bridge_wake};
+    c->bridge = bridge_new(c->grpc, &bridge, now);
+    return c->bridge == NULL ? E_NOMEM : 0;
 }
 
 static int begin_http(struct conn *c, uint64_t now)
@@ -329,7 +364,8 @@ static int begin_http(struct conn *c, uint64_t now)
     if (!c->face.http) return E_PROTO;
     int rc = map_u64_reserve(&s->by_http, 1);
     if (rc < 0) return rc;
-    c->http = http1_conn_new(s->alloc, &s->limits.http, http_handler(c), now);
+    const struct http1_opts opts = http_opts(c);
+    c->http = http1_conn_new(s->alloc, &opts, http_handler(c), now);
     if (c->http == NULL) return E_NOMEM;
     if (s->draining) http1_conn_drain(c->http);
     return map_u64_put(&s->by_http, (uint64_t)(uintptr_t)c->http, c);
@@ -365,6 +401,7 @@ static int feed(struct conn *c, struct bytes data)
 {
     uint64_t now = c->set->clock->mono_ns(c->set->clock->arg);
     int rc = 0;
+    if (c->bridge != NULL) bridge_set_time(c->bridge, now);
     if (c->grpc != NULL) {
         rc = grpc_conn_feed(c->grpc, data.data, data.len, now);
         c->closing = rc < 0;
