@@ -156,8 +156,9 @@ clang_NEEDS = clang-units
 clang_JOBS = $(UNIT_C:%.c=clang=build/clang/%)
 tsan_NEEDS = tsan-units
 tsan_JOBS = $(TSAN_UNITS:%=tsan=%)
-asan_NEEDS = asan-simulators
-asan_JOBS = $(foreach s,sim raft,asan="BUILD=$(CURDIR)/$(ASAN_B) LONG= test/$(s)/run")
+asan_NEEDS = asan-units asan-simulators
+asan_JOBS = $(ASAN_UNITS:%=asan=%) \
+    $(foreach s,sim raft,asan="BUILD=$(CURDIR)/$(ASAN_B) LONG= test/$(s)/run")
 .PHONY: asan-simulators
 asan-simulators: $(GEN_H)
 	+@$(call flavour,$(ASAN_B)) SANITIZE=$(ASAN) $(sim_NEEDS:$(B)/%=$(ASAN_B)/%) \

@@ -174,7 +174,8 @@ def run(suite, command, options):
     with LOCK:
         if options.logs:
             with open(os.path.join(options.logs, f"{suite.name}.log"), "a") as log:
-                print(f"$ {command}", *lines, f"# {seconds:.1f} s\n", sep="\n", file=log)
+                print(f"$ {command}", *lines, f"# {seconds:.1f} s, {cpu_seconds:.1f} s of CPU\n",
+                      sep="\n", file=log)
         failed_before = suite.failed
         planned, seen, noise = read_tap(suite, lines, options)
         wrong = None

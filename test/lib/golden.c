@@ -13,6 +13,7 @@
 #include <cmocka.h>
 #include <json-c/json.h>
 
+#include "form.h"
 #include "shared.h"
 
 enum { TAR_BLOCK_BYTES = 512, TAR_SIZE_AT = 124, TAR_SIZE_BYTES = 12, TAR_TYPE_AT = 156 };
@@ -53,6 +54,8 @@ static void find_below(struct golden_dirs *g, const char *relative, bool deeper)
     closedir(dir);
 }
 
+enum { SAMPLE_STEP = 6 };
+
 void golden_find(struct golden_dirs *g, const char *under)
 {
     char relative[GOLDEN_PATH_BYTES_MAX];
@@ -60,6 +63,11 @@ void golden_find(struct golden_dirs *g, const char *under)
     snprintf(relative, sizeof relative, "golden/%s", under);
     find_below(g, relative, true);
     qsort(g->path, g->count, sizeof g->path[0], path_cmp);
+    if (form_is_long() || (strcmp(under, "datadir") != 0 && strcmp(under, "restore") != 0)) return;
+    size_t kept = 1;
+    for (size_t i = SAMPLE_STEP; i < g->count; i += SAMPLE_STEP)
+        memcpy(g->path[kept++], g->path[i], sizeof g->path[0]);
+    if (g->count > 0) g->count = kept;
 }
 
 /* ---- unpacking -------------------------------------------------------------------------------------- */

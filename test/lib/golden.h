@@ -17,6 +17,7 @@ struct golden_dirs {
     size_t count; /* 0 when ../shared is not there */
 };
 
+/* Data directories are slow to unpack, so the short form (form.h) gets only every sixth. */
 void golden_find(struct golden_dirs *g, const char *under);
 
 /* Unpacks ../shared/`dir`/data.tar.xz: the files whose path holds `part` ("/wal/"), as "data/member/wal/...". Fails

@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "backend/file.h"
+#include "form.h"
 
 struct pair {
     struct store lmdb; /* closed while `file` is looked at */
@@ -179,7 +180,7 @@ static void damage_is_an_answer(void **state)
     assert_true(fd >= 0);
     off_t size = lseek(fd, 0, SEEK_END);
     unsigned faults = 0;
-    for (off_t at = 0; at < size; at += 61) {
+    for (off_t at = 0; at < size; at += (off_t)form_pick(1409, 61)) {
         uint8_t was = 0, now = 0;
         assert_int_equal(pread(fd, &was, 1, at), 1);
         now = (uint8_t)~was;
@@ -207,7 +208,7 @@ static void damage_is_an_answer(void **state)
         assert_int_equal(pwrite(fd, &was, 1, at), 1);
     }
     (void)close(fd);
-    assert_true(faults > 100);
+    assert_true(faults > form_pick(0, 100));
 }
 
 static void open_in_heap(struct test_heap *h, void *arg)

@@ -1,5 +1,6 @@
 /* The walker: it accepts all that LMDB writes, gives its rows, and refuses what is damaged. */
 #include "fixture.h"
+#include "form.h"
 #include "memfile.h"
 
 #include <lmdb.h>
@@ -679,8 +680,8 @@ static void flip_all(uint8_t xor, size_t step, unsigned use_every)
 static void every_byte_flipped_is_safe(void **state)
 {
     (void)state;
-    flip_all(0xff, 1, 211);
-    flip_all(0x01, 5, 61);
+    flip_all(0xff, form_pick(13, 1), 211);
+    flip_all(0x01, form_pick(35, 5), 61);
 }
 
 static void every_length_is_safe(void **state)

@@ -3,6 +3,7 @@
 #include "rows.h"
 
 #include "bbolt/bbolt_int.h"
+#include "form.h"
 
 enum { PAGE = 4096 };
 
@@ -337,7 +338,7 @@ static void each_flipped_byte_gives_an_answer(void **state)
     (void)state;
     struct image im;
     image_init(&im);
-    for (size_t i = 0; i < im.len; i++) {
+    for (size_t i = 0; i < im.len; i += form_pick(29, 1)) {
         static const uint8_t masks[] = {0x01, 0x80, 0xff};
         for (size_t k = 0; k < sizeof masks; k++) {
             im.data[i] ^= masks[k];
@@ -354,7 +355,7 @@ static void each_prefix_gives_an_error(void **state)
     struct image im;
     image_init(&im);
     size_t whole = im.len;
-    for (im.len = 0; im.len < whole; im.len++) {
+    for (im.len = 0; im.len < whole; im.len += form_pick(29, 1)) {
         check_answer(&im);
         assert_true(ask(&im).open_rc < 0);
     }
@@ -368,7 +369,7 @@ static void each_number_set_to_an_extreme_gives_an_answer(void **state)
     static const uint32_t values[] = {0, 1, 2, 0x7fffffff, 0xfffffff0, UINT32_MAX};
     struct image im;
     image_init(&im);
-    for (size_t i = 0; i + 4 <= im.len; i += 4) {
+    for (size_t i = 0; i + 4 <= im.len; i += 4 * form_pick(29, 1)) {
         uint32_t old = endian_load_le32(im.data + i);
         for (size_t k = 0; k < sizeof values / sizeof values[0]; k++) {
             endian_store_le32(im.data + i, values[k]);

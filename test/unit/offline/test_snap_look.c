@@ -11,6 +11,7 @@
 
 #include "base/crc32c.h"
 #include "base/err.h"
+#include "form.h"
 #include "golden.h"
 #include "offline/snap_digest.h"
 #include "offline/snap_look.h"
@@ -361,7 +362,7 @@ static void upstreams_files_are_as_described(void **state)
         disk = simdisk_new();
         count += compare_dir(g.path[i]);
     }
-    assert_true(count > 20);
+    assert_true(count > form_pick(0, 20));
 }
 
 #define TEST(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)

@@ -16,6 +16,7 @@
 #include "auth/auth.h"
 #include "backend/memory.h"
 #include "base/err.h"
+#include "form.h"
 #include "golden.h"
 #include "lease/lease.h"
 #include "membership/membership.h"
@@ -299,7 +300,9 @@ static void test_golden_logs_make_upstreams_stores(void **state)
     }
     print_message("%u logs, %u hashes, %u equal in every bucket, %u with users\n", t.dirs, t.hashes,
                   t.whole, t.with_users);
-    assert_true(t.dirs >= 30);
+    assert_true(t.dirs >= form_pick(5, 30));
+    assert_true(t.hashes > 0);
+    if (!form_is_long()) return;
     assert_true(t.with_users >= 2);
     assert_true(t.hashes >= 284);
     assert_true(t.whole >= 24); /* the others were killed: their dbs are older than their logs */
