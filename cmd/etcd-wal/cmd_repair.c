@@ -48,7 +48,7 @@ static void tell_cut(struct wal_tool *tool, const struct offline_wal_report *r, 
 static void tell_json(struct wal_tool *tool, const struct offline_wal_report *r,
                       enum offline_wal_fixed done, const char *kept, bool dry)
 {
-    static const char *const WORDS[] = {"nothing", "cut", "refused"};
+    static const char *const WORDS[] = {"nothing", "cut", "refused", "refused"};
     struct cli_out *o = &tool->out;
     struct json_writer w = cli_json_begin(o);
     json_put_str(&w, "action", WORDS[done]);
@@ -103,5 +103,11 @@ int wal_repair_command(void *arg, struct cli_call *call, struct errmsg *em)
         tell_cut(tool, &r, kept, v->dry_run);
     }
     if (done == OFFLINE_WAL_REFUSED) return refuse(&r, em);
+    if (done == OFFLINE_WAL_SHARED) {
+        errmsg_set(em, "this member's cluster has other voters, which rely on the entries that "
+                       "truncation would drop; run `etcd-ctl member remove` and `member add` for it, "
+                       "and start it with an empty data directory");
+        return WAL_EXIT_CORRUPT;
+    }
     return v->dry_run ? wal_report_exit(&r) : CLI_OK;
 }

@@ -92,7 +92,8 @@ static const char STAT_DETAILS[] =
 static const char REPAIR_DETAILS[] =
     "Truncate a torn write at the end of a WAL. The server must be stopped.\n\n"
     "The original segment is kept as NAME.broken (an older copy becomes NAME.broken.1, and so on). "
-    "Other damage, and truncation that would drop committed entries, need --force. Only the last "
+    "Other damage, and truncation that would drop committed entries, need --force, which is "
+    "refused in a cluster of several voters. Only the last "
     "segment can be repaired.\n\n"
     "With --dry-run, nothing is locked or written, and the exit status is that of verify.\n\n"
     "Examples:\n"

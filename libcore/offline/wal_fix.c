@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/err.h"
+#include "offline/wal_voters.h"
 #include "wal/wal_fs.h"
 
 /* Copies of earlier repairs that are kept; a member that was repaired more often has other troubles. */
@@ -123,6 +124,11 @@ int offline_wal_repair(const struct offline_wal_fix *f, struct offline_wal_repor
     if (rc < 0) return rc;
     rc = offline_wal_check(f->wal, f->dir, f->committed, NULL, NULL, report, em);
     if (rc == 0) *done = judge(f, report);
+    /* A voter that forgets what it has acknowledged can make the whole cluster lose it. */
+    size_t voters = 0;
+    if (rc == 0 && *done == OFFLINE_WAL_CUT && report->fault != OFFLINE_WAL_TORN)
+        rc = offline_wal_voters(f->wal, f->dir, &voters, em);
+    if (voters > 1) *done = OFFLINE_WAL_SHARED;
     if (rc == 0 && *done == OFFLINE_WAL_CUT) {
         (void)snprintf(kept, OFFLINE_WAL_NAME_BYTES, "%.*s.broken", OFFLINE_WAL_NAME_BYTES - 8,
                        report->file);

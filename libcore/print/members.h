@@ -22,4 +22,8 @@ int cli_print_member_change(struct cli_printer *p, const struct cli_member_chang
 int cli_print_leader_moved(struct cli_printer *p, const Etcdserverpb__MoveLeaderResponse *r,
                            uint64_t from, uint64_t to, struct errmsg *em);
 
+/* `action` is "validate", "enable" or "cancel". */
+int cli_print_downgrade(struct cli_printer *p, const Etcdserverpb__DowngradeResponse *r,
+                        const char *action, struct errmsg *em);
+
 #endif

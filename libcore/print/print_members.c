@@ -87,3 +87,19 @@ int cli_print_leader_moved(struct cli_printer *p, const Etcdserverpb__MoveLeader
     }
     return cli__unsupported(p, em);
 }
+
+int cli_print_downgrade(struct cli_printer *p, const Etcdserverpb__DowngradeResponse *r,
+                        const char *action, struct errmsg *em)
+{
+    if (p->format == CLI_PROTOBUF) return cli__protobuf(p, &r->base, em);
+    if (p->format == CLI_FIELDS || p->format == CLI_TABLE) return cli__unsupported(p, em);
+    if (p->format == CLI_SIMPLE) {
+        cli_printf(p->out, "Downgrade %s success, cluster version %s\n", action, r->version);
+        return CLI_OK;
+    }
+    struct json j = json__open(p->out);
+    if (p->format == CLI_JSON) json__header(&j, r->header, false);
+    json__text(&j, "version", r->version);
+    json__close_line(&j);
+    return CLI_OK;
+}

@@ -7,6 +7,7 @@
 #include "apply/check.h"
 #include "apply/txn.h"
 #include "etcdserverpb.pb-c.h"
+#include "node/node_version.h"
 #include "pb/pack.h"
 #include "pb/unpack.h"
 
@@ -312,6 +313,31 @@ static void keep_request(struct rpc_call *c, struct bytes msg)
     read_txn(c);
 }
 
+static bool is_mixed_with_36(const struct rpc_member *m)
+{
+    struct membership *members = m->members(m->arg);
+    bool mixed = membership_count(members) > 1 &&
+                 node_version_parse(membership_version(members)) < NODE_VERSION(3, 7);
+    membership_unref(members);
+    return mixed;
+}
+
+/* Members of 3.6 skip a txn's top-level ranges unless their own client waits for it. They would
+ * apply a txn that the others refuse for such a range, so it must not be proposed. */
+static int check_ranges_for_36(struct rpc_call *c, const Etcdserverpb__TxnRequest *q)
+{
+    const struct rpc_member *m = c->t->member;
+    for (size_t i = 0; i < q->n_success + q->n_failure; i++) {
+        const Etcdserverpb__RequestOp *op = i < q->n_success ? q->success[i] : q->failure[i - q->n_success];
+        if (op->request_case != ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE) continue;
+        int64_t revision = op->request_range->revision;
+        int rc = revision > mvcc_revision(m->mvcc) ? E_FUTURE_REV : 0;
+        if (revision != 0 && revision < mvcc_compacted(m->mvcc)) rc = E_COMPACTED;
+        if (rc < 0) return is_mixed_with_36(m) ? rc : 0;
+    }
+    return 0;
+}
+
 void rpc__kv_txn(struct rpc_call *c, struct bytes msg)
 {
     const struct rpc_member *m = c->t->member;
@@ -324,6 +350,7 @@ void rpc__kv_txn(struct rpc_call *c, struct bytes msg)
     if (rc == 0) rc = apply_check_txn(q, m->txn_ops_max, c->t->alloc);
     if (rc == 0 && (reads || cost > 0) && rpc__sheds(c->t, RPC_SHED_GROWTH)) rc = E_MEMORY_LIMIT;
     buf_reset(&c->t->out);
+    if (rc == 0 && !reads) rc = check_ranges_for_36(c, q);
     if (rc == 0 && !reads) rc = apply_txn_kept_leases(q, c->t->alloc, &c->t->out);
     if (rc < 0) {
         rpc__fail(c, rc);

@@ -1,0 +1,218 @@
+"""Operators' mistakes, disaster recovery, corruption checks and downgrades."""
+import glob
+import json
+import os
+import shutil
+import subprocess
+
+from cluster import EARLY_SNAPSHOTS, SNAPSHOT_LAG, Cluster
+from harness import BIN, DEADLINE_S, expect, expect_in, tree, until
+
+LAX = "--strict-reconfig-check=false"  # the strict check refuses changes during the first 5 s
+
+
+def refusal(member):
+    """Starts a member that must exit with status 1; returns its last log line."""
+    status, log = member.fails()
+    expect(status, 1, log)
+    return log.splitlines()[-1]
+
+
+def expect_error(member, text, *arguments, **options):
+    """Other errors, such as a timeout during an election, are retried."""
+    def failed():
+        done = member.ctl(*arguments, check=False, **options)
+        expect(done.returncode != 0, True, f"{arguments} succeeds")
+        return text in done.stderr
+    until(failed, f"{arguments} fails with {text!r}")
+
+
+def put_many(member, count):
+    for i in range(count):
+        member.insist("put", f"k{i}", "v")
+
+
+def a_wiped_member_is_refused(folder):
+    cluster = Cluster(folder).start()
+    wiped = cluster.followers()[0]
+    wiped.insist("put", "a", "1")
+    cluster.expect_equal_hashes()
+    wiped.stop()
+    shutil.rmtree(wiped.data)
+    line = refusal(wiped)
+    expect_in("has already been bootstrapped", line)
+    expect_in("member remove", line)
+    expect(os.path.exists(wiped.data), False)
+    cluster.leader().insist("put", "a", "2")
+
+
+def a_wrong_member_list_is_refused(folder):
+    cluster = Cluster(folder, size=1).start()
+    joiner = cluster.add(learner=True)
+    right = cluster.initial_cluster()
+    joiner.initial_cluster = right + ",x=http://127.0.0.1:1"
+    expect_in("member count is unequal", refusal(joiner))
+    joiner.initial_cluster, joiner.advertised_port = None, 1
+    expect_in("no match found for existing member", refusal(joiner))
+    joiner.advertised_port = joiner.peer_port
+    cluster[0].stop()
+    expect_in("cannot fetch cluster info from peer urls", refusal(joiner))
+    expect(os.path.exists(joiner.data), False)
+    cluster[0].start()
+    joiner.start()
+    expect_error(joiner, "rpc not supported for learner", "put", "a", "1")
+    expect(joiner.ctl("get", "a", "--consistency=s"), "")
+
+
+def a_wrong_token_harms_nobody(folder):
+    cluster = Cluster(folder)
+    cluster[2].flags += ("--initial-cluster-token=other",)
+    for member in [m.spawn() for m in cluster.members][:2]:
+        member.wait_ready()
+    until(lambda: "cluster ID mismatch" in cluster[2].log(), "a line about the cluster ID")
+    cluster[0].insist("put", "a", "1")
+    expect([m.running for m in cluster.members], [True] * 3)
+
+
+def a_removed_member_stops_and_stays_out(folder):
+    cluster = Cluster(folder, LAX).start()
+    removed = cluster.leader()
+    removed.insist("member", "remove", removed.hex_id)
+    expect(removed.child.wait(DEADLINE_S), 0)
+    expect_in("the member has been permanently removed from the cluster", removed.log())
+    removed.kill()
+    expect_in("data-dir used by this member must be removed", refusal(removed))
+    cluster.leader().insist("put", "a", "1")
+
+
+def force_new_cluster(folder):
+    cluster = Cluster(folder, LAX, *EARLY_SNAPSHOTS).start()
+    cluster.add(learner=True)
+    survivor = cluster.followers()[0]
+    put_many(survivor, SNAPSHOT_LAG // 2)
+    before = survivor.status()["header"]
+    for member in [m for m in cluster.members if m.running]:
+        member.kill()
+    cluster.members = [survivor]
+    survivor.flags += ("--force-new-cluster",)
+    survivor.start()
+    expect(len(survivor.ctl("member", "list").splitlines()), 1)
+    after = survivor.status()["header"]
+    for field in ("cluster_id", "member_id", "revision"):
+        expect(after[field], before[field], field)
+    cluster.add().start()
+    cluster[1].insist("put", "grown", "again")
+    cluster.expect_equal_hashes()
+
+
+def damage_a_value(member):
+    """Changes a stored value behind the member's back; it is left stopped."""
+    member.stop()
+    with open(os.path.join(member.data, "member/snap/db"), "r+b") as store:
+        data = store.read()
+        expect(b"right-value" in data, True)
+        store.seek(0)
+        store.write(data.replace(b"right-value", b"wrong-value"))
+
+
+def with_a_damaged_follower(folder, *flags):
+    cluster = Cluster(folder, LAX, *flags).start()
+    damaged = cluster.followers()[0]
+    damaged.insist("put", "a", "right-value")
+    cluster.expect_equal_hashes()
+    expect(cluster.leader().insist("alarm", "list"), "")
+    expect(damaged.id != 0, True)  # known from here on
+    damage_a_value(damaged)
+    return cluster, damaged
+
+
+def the_initial_check_stops_the_damaged_member(folder):
+    cluster, damaged = with_a_damaged_follower(folder, "--feature-gates=InitialCorruptCheck=true")
+    expect_in(f"{damaged.hex_id} found data inconsistency with peers", refusal(damaged))
+    intact = cluster.leader()
+    intact.stop()
+    expect_in("initial corruption checking passed", intact.start().log())
+
+
+def a_check_raises_the_alarm(folder, *flags):
+    cluster, damaged = with_a_damaged_follower(folder, *flags)
+    leader = cluster.leader()
+    damaged.start()
+
+    def alarmed():
+        leader.ctl("compaction", "2", check=False)  # fails once it is done, or the alarm is up
+        return leader.insist("alarm", "list")
+    alarms = until(alarmed, "an alarm", pause_s=0.1)
+    expect(alarms.split(), [f"memberID:{damaged.id}", "alarm:CORRUPT"])
+    expect_error(leader, "corrupt cluster", "put", "b", "1")
+    leader.insist("member", "remove", damaged.hex_id)
+    until(lambda: leader.insist("alarm", "list") == "", "the removed member's alarm is cleared")
+    leader.insist("put", "b", "1")
+
+
+def nospace_applies_to_every_member(folder):
+    cluster = Cluster(folder)
+    cluster[0].flags += ("--quota-backend-bytes=300000",)
+    cluster.start()
+    until(lambda: "space exceeded" in cluster[0].ctl("put", "a", "v" * 100000, check=False).stderr,
+          "the small member is full")
+    for member in cluster.members:
+        expect_error(member, "database space exceeded", "put", "b", "1")
+    cluster.expect_equal_hashes()
+
+
+def versions_of(member):
+    version = json.loads(member.http("/version")[2])
+    return version["etcdcluster"], version["storage"]
+
+
+def wait_for_version(cluster, version):
+    for member in cluster.members:
+        until(lambda m=member: versions_of(m) == (version, version), f"{member} at {version}")
+
+
+def a_downgrade_and_its_cancellation(folder):
+    cluster = Cluster(folder).start()
+    member = cluster.followers()[0]
+    wait_for_version(cluster, "3.7.0")
+    expect_error(member, "invalid downgrade target version", "downgrade", "validate", "3.5")
+    expect(member.ctl("downgrade", "enable", "3.6"),
+           "Downgrade enable success, cluster version 3.7\n")
+    wait_for_version(cluster, "3.6.0")
+    expect(member.http("/downgrade/enabled", port=member.peer_port)[2], "true")
+    expect_error(member, "future revision", "txn", input="\nput a 1\n\nget a --rev=99\n\n")
+    expect(member.ctl("get", "a"), "")
+    expect_in("Downgrade cancel success", member.ctl("downgrade", "cancel"))
+    wait_for_version(cluster, "3.7.0")
+
+
+def repair_keeps_a_voters_entries(folder):
+    cluster = Cluster(folder).start()
+    member = cluster[0]
+    member.insist("put", "a", "right-value")
+    member.insist("put", "b", "2")
+    member.stop()
+    with open(glob.glob(os.path.join(member.data, "member/wal/*.wal"))[0], "r+b") as segment:
+        segment.seek(segment.read(1 << 20).index(b"right-value"))
+        segment.write(b"wrong")
+    before = tree(member.data)
+    done = subprocess.run([os.path.join(BIN, "etcd-wal"), "repair", "--force", member.data],
+                          capture_output=True, text=True, check=False)
+    expect(done.returncode != 0, True)
+    expect_in("member remove", done.stderr)
+    expect(tree(member.data), before)
+
+
+def register(tap):
+    tap.case("recovery: a wiped member is refused", a_wiped_member_is_refused)
+    tap.case("recovery: a wrong member list is refused", a_wrong_member_list_is_refused)
+    tap.case("recovery: a wrong token harms nobody", a_wrong_token_harms_nobody)
+    tap.case("recovery: a removed member stops and stays out", a_removed_member_stops_and_stays_out)
+    tap.case("recovery: --force-new-cluster, and growing again", force_new_cluster)
+    tap.case("recovery: repair --force keeps a voter's entries", repair_keeps_a_voters_entries)
+    tap.case("integrity: the initial check", the_initial_check_stops_the_damaged_member)
+    tap.case("integrity: the periodic check", a_check_raises_the_alarm, "--corrupt-check-time=200ms")
+    tap.case("integrity: the compaction check", a_check_raises_the_alarm,
+             "--feature-gates=CompactHashCheck=true", "--compact-hash-check-time=200ms")
+    tap.case("integrity: NOSPACE applies to every member", nospace_applies_to_every_member)
+    tap.case("versions: a downgrade and its cancellation", a_downgrade_and_its_cancellation)
