@@ -6,7 +6,6 @@
 
 #include "base/text.h"
 #include "os/file_util.h"
-#include "os/rand.h"
 
 enum { FILE_BYTES_MAX = 256 * 1024 * 1024, RANDOM_PASSWORD_BYTES = 24 };
 
@@ -178,7 +177,9 @@ static const char *base64_of(struct applying *a, struct bytes raw)
 static int add_user(struct applying *a, const struct auth_line *l)
 {
     uint8_t random[RANDOM_PASSWORD_BYTES];
-    os_rand.fill(os_rand.arg, random, sizeof random);
+    /* Not os_rand: every start of the program would load libsodium for it. */
+    if (getentropy(random, sizeof random) != 0)
+        return cli_fail(a->em, CLI_ERROR, "the system has no random source");
     struct auth_request q = {.method = "UserAdd", .user = l->user, .no_password = l->no_password};
     q.password = l->password != NULL ? l->password : base64_of(a, bytes_of(random, sizeof random));
     const char *hash = base64_of(a, bytes_str(l->password_hash != NULL ? l->password_hash : ""));
@@ -288,7 +289,6 @@ int ctl_auth_apply(void *arg, struct cli_call *call, struct errmsg *em)
     int rc = strcmp(path, "-") == 0 ? file_read_fd(STDIN_FILENO, &text, em)
                                     : ctl_read_file(path, &text, em);
     if (rc < 0) return CLI_ERROR;
-    if (os_rand_init() < 0) return cli_fail(em, CLI_ERROR, "the system has no random source");
     int status = auth_file_parse(buf_bytes(&text), &lines, em);
     if (status == CLI_OK) status = ctl_connect(ctl, call, em);
     if (status != CLI_OK) return status;
