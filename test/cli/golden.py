@@ -14,6 +14,7 @@ import re
 import shutil
 import signal
 import socket
+import ssl
 import subprocess
 import sys
 import tempfile
@@ -46,6 +47,8 @@ PATTERNS = {
     "TIME": rb"\d{4}/\d\d/\d\d \d\d:\d\d:\d\d", "CTL": rb"(?:etcdctl|etcd-ctl)", "UTL": rb"(?:etcdutl|etcd-utl)",
     "VERSION": rb"3\.7\.1",
 }
+UNVERIFIED = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+UNVERIFIED.check_hostname, UNVERIFIED.verify_mode = False, ssl.CERT_NONE
 LOG_LINES = rb'(?:(?:\{"level":|stty: |\d{4}-\d\d-\d\dT\S+\t(?:debug|info|warn|error)\t).*\n)*'
 LINES = rb"(?s:.*)"
 NAME = re.compile(rb"\{([A-Z][A-Z0-9]*)\}")
@@ -164,8 +167,6 @@ class Commands:
     def needs(self, case):
         """Why a case cannot be replayed yet; None when it can."""
         texts = " ".join([*case.server, *(block.command for block in case.blocks)])
-        if "--auto-tls" in texts or "https://" in texts or case.group == "tls":
-            return "TLS"
         if "--discovery-srv" in texts:
             return "discovery by DNS"
         for block in case.blocks:
@@ -214,9 +215,10 @@ class World:
         client, peer = self.address(), self.address()
         suffix = "" if key == "1" else key
         self.values.update({"EP" + suffix: client, "PEER" + key: peer, "DATA" + key: os.path.join(self.dir, "data" + key)})
+        scheme = "https" if "--auto-tls" in extra else "http"
         self.servers[key] = [
             "--name", name, "--data-dir", self.values["DATA" + key],
-            "--listen-client-urls", f"http://{client}", "--advertise-client-urls", f"http://{client}",
+            "--listen-client-urls", f"{scheme}://{client}", "--advertise-client-urls", f"{scheme}://{client}",
             "--listen-peer-urls", f"http://{peer}", "--initial-advertise-peer-urls", f"http://{peer}",
             "--initial-cluster", f"{name}=http://{peer}", "--heartbeat-interval", "20", "--election-timeout", "200",
             "--log-level", "warn", *(self.fill(flag).decode() for flag in extra)]
@@ -256,12 +258,14 @@ class World:
     def start(self, key):
         self.wait_for(key, self.spawn_server(key))
 
+    def url(self, key):
+        return self.servers[key][self.servers[key].index("--listen-client-urls") + 1]
+
     def wait_for(self, key, child):
-        endpoint = self.values["EP" + ("" if key == "1" else key)]
         end = time.monotonic() + SERVER_SECONDS_MAX
         while time.monotonic() < end and child.poll() is None:
             try:
-                with urllib.request.urlopen(f"http://{endpoint}/version", timeout=1) as answer:
+                with urllib.request.urlopen(f"{self.url(key)}/version", timeout=1, context=UNVERIFIED) as answer:
                     version = json.load(answer)
                 if version.get("etcdcluster") == "3.7.0" and version.get("storage") == "3.7.0":
                     return
@@ -280,8 +284,8 @@ class World:
         self.end(next(child for child in self.children if child.pid == pid))
 
     def ctl(self, key, *arguments):
-        endpoint = self.values["EP" + ("" if key == "1" else key)]
-        return subprocess.run([os.path.join(BIN, "etcd-ctl"), f"--endpoints={endpoint}", "--command-timeout=60s", *arguments],
+        return subprocess.run([os.path.join(BIN, "etcd-ctl"), f"--endpoints={self.url(key)}", "--command-timeout=60s",
+                               "--insecure-skip-tls-verify", *arguments],
                               capture_output=True, env={}, check=True).stdout
 
     def status(self, key):

@@ -61,31 +61,6 @@ def run(program, folder, binaries, name, wrap):
                 pass
 
 
-def plain_peers(binaries, folder):
-    """A folder of the same programs whose etcd leaves out TLS between peers when it has no peer: many tests ask for that by
-    default, and mean something else."""
-    for program in os.listdir(binaries):
-        os.symlink(os.path.join(binaries, program), os.path.join(folder, program))
-    wrapper = os.path.join(folder, "etcd")
-    os.unlink(wrapper)
-    with open(wrapper, "w") as text:
-        text.write(f"""#!/bin/bash
-if [[ "$*" != *--initial-cluster=*,* && "$*" == *--peer-auto-tls* ]]; then
-    for a; do
-        shift
-        case $a in
-        --peer-auto-tls) continue ;;
-        --listen-peer-urls=*) a=${{a//https:/http:}} ;;
-        esac
-        set -- "$@" "$a"
-    done
-fi
-exec {binaries}/etcd "$@"
-""")
-    os.chmod(wrapper, 0o755)
-    return folder
-
-
 def sections(output):
     """{case: what it printed}, by Go's marks of who is speaking."""
     found, name = {}, ""
@@ -95,13 +70,6 @@ def sections(output):
             name = mark.group(1)
         found.setdefault(name, []).append(line)
     return {n: "\n".join(lines) for n, lines in found.items()}
-
-
-def changed(output, cases):
-    """The cases whose member, or that of a test around them, was started without TLS towards peers in spite of being asked."""
-    said = sections(output)
-    asked = [n for n, text in said.items() if re.search(r'"--peer-auto-tls"(?!.*--initial-cluster=[^"]*,)', text)]
-    return [c for c in cases if any(c == n or c.startswith(n + "/") for n in asked)]
 
 
 def leaves(output, name):
@@ -121,7 +89,6 @@ def one(suite, name, program, folder, binaries, wrap):
     if status != 0 and "FAIL" not in seen.values() and not leak:
         seen[name] = "FAIL"
     return {"suite": suite, "test": name, "status": status, "seconds": round(time.monotonic() - start, 1), "cases": seen,
-            "plain_peers": changed(output, seen),
             "output": output if "FAIL" in seen.values() else ""}
 
 
@@ -129,10 +96,7 @@ def main():
     source, binaries, results = (os.path.abspath(a) for a in sys.argv[1:4])
     only = re.compile(sys.argv[4] if len(sys.argv) > 4 else ".")
     wrap, lock = alone(), threading.Lock()
-    with tempfile.TemporaryDirectory(prefix="upstream-bin-") as folder, open(results, "w") as out, \
-            concurrent.futures.ThreadPoolExecutor(JOBS) as pool:
-        binaries = plain_peers(binaries, folder)
-
+    with open(results, "w") as out, concurrent.futures.ThreadPoolExecutor(JOBS) as pool:
         def note(done):
             result = done.result()
             with lock:

@@ -14,7 +14,6 @@ from upstream import sections
 
 # What is missing, and the words by which a case shows it. The first that fits counts.
 RULES = (
-    ("TLS", r"TLS key/cert .* must be provided|--(?:peer-)?(?:auto-tls|cert-file|client-cert-auth|trusted-ca-file|cipher-suites)\S*: this server cannot"),
     ("users and roles", r'unknown command .{0,2}(?:user|role|auth)|--auth-token: this server cannot|unknown flag: --user'),
     ("more than one member", r"names \d+ members, and this server runs alone"),
     ("changes of members", r'"member", "(?:add|remove|update|promote)"|member (?:add|remove|update|promote) |"move-leader"'),
@@ -59,8 +58,6 @@ def sort(results):
             if group is None:
                 missing = reason(case, said.get(case, result["output"]))
                 group = "failed" if missing is None else f"failed as meant: {missing}" if missing in MEANT else missing
-            if group == "passed" and case in result["plain_peers"]:
-                group = "passed, TLS towards peers left out"
             groups.setdefault((result["suite"], group), []).append(case)
     return groups
 
