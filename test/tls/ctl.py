@@ -1,0 +1,104 @@
+"""etcd-ctl over TLS, and the reason that each side gives when a connection is refused."""
+import os
+import time
+
+from common import (TlsMember, authority, ctl_complaint, ctl_flags, file_flags, identity, revoked,
+                    run)
+from harness import BIN, DEADLINE_S, Member, expect, expect_in
+
+
+def date(who):
+    return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(who.expires))
+
+
+def expect_reasons(m, flags, at_client, at_server, endpoint=None):
+    complaint = ctl_complaint(endpoint or m.url, *flags)
+    for part in at_client:
+        expect_in(part, complaint)
+    m.wait_for_refusal(at_server)
+
+
+def a_refused_client_is_explained(folder):
+    expired = identity("expired", days=(-9, -2))
+    m = TlsMember(folder, f"--client-crl-file={revoked()[2]}")
+    for who, at_client, at_server in (
+            (None, ["certificate required", "no client certificate"], "didn't provide"),
+            (expired, ["expired certificate", date(expired)], f"expired at {date(expired)}"),
+            (identity("stranger", by="other"), ["unknown certificate authority", "CN=stranger"],
+             'unknown authority: "CN=other"'),
+            (revoked()[0], ["revoked certificate"], "revoked by"),
+            (identity("server-only", usage="serverAuth"), ["key usage"], "lacks clientAuth")):
+        expect_reasons(m.start(), ctl_flags(who), at_client, at_server)
+        m.kill()
+
+
+def a_refused_server_is_explained(folder):
+    expired = identity("expired", days=(-9, -2))
+    for who, at_client, at_server in (
+            (expired, [f"expired at {date(expired)}"], date(expired)),
+            (identity("far", names=("a.test", "192.0.2.1")),
+             ["x509: certificate is valid for a.test, 192.0.2.1, not 127.0.0.1"],
+             "remote error: tls: bad certificate"),
+            (identity("127.0.0.1", names=()), ["no subject alternative name"], "bad certificate"),
+            (identity("stranger", by="other"), ["unknown authority"], "unknown certificate"),
+            (identity("client-only", usage="clientAuth"), ["lacks serverAuth"], "key usage")):
+        m = TlsMember(folder, *file_flags(who)).start()
+        expect_reasons(m, ctl_flags(identity()), at_client, at_server)
+        expect(m.ctl("--insecure-skip-tls-verify", "put", "a", "b"), "OK\n")
+        m.kill()
+
+
+def the_wrong_scheme_is_explained(folder):
+    m = TlsMember(folder).start()
+    expect_reasons(m, [], ["use https://"], "plain text to a TLS address", m.endpoint)
+    m.kill()
+    m.add_flags(f"--listen-client-urls=http://{m.endpoint}").start()
+    expect_reasons(m, [], ["try http://"], "TLS handshake on a plain-text address")
+
+
+def ctl(*arguments, **environment):
+    return run([os.path.join(BIN, "etcd-ctl"), f"--command-timeout={DEADLINE_S}s", *arguments],
+               env={**os.environ, **environment})
+
+
+def variables_and_the_system_store_work(folder):
+    m = TlsMember(folder).start()
+    own = {"ETCDCTL_CERT": identity().cert, "ETCDCTL_KEY": identity().key}
+    for trust in ({"ETCDCTL_CACERT": authority().cert}, {"SSL_CERT_FILE": authority().cert}):
+        done = ctl(f"--endpoints={m.endpoint}", "put", "a", "b", **own, **trust)
+        expect((done.stdout, done.stderr), ("OK\n", ""))
+    expect_in("unknown authority", ctl_complaint(m.endpoint, "--insecure-transport=false"))
+    expect_in("is healthy", m.ctl("endpoint", "health", "--cluster", check=True))
+
+
+def http_drops_tls(folder):
+    m = Member(folder).start()
+    done = ctl(f"--endpoints=http://{m.endpoint}", *ctl_flags(identity()), "put", "a", "b")
+    expect((done.stdout, done.stderr), ("OK\n", ""))
+
+
+def bad_files_are_bad_arguments(folder):
+    m = Member(folder)  # never started
+    other = identity("nameless", names=())
+    for flags, message in (([f"--cacert={folder}/no"], f"open {folder}/no: no such file"),
+                           ([f"--cacert={other.key}"], "contains no PEM certificate"),
+                           ([f"--cert={identity().cert}", f"--key={other.key}"], "does not match")):
+        done = ctl(f"--endpoints={m.endpoint}", *flags, "get", "a")
+        expect(done.returncode, 128, done.stderr)
+        expect_in(message, done.stderr)
+
+
+def libssl_is_loaded_on_demand(_):
+    needed = run(["readelf", "--dynamic", os.path.join(BIN, "etcd-ctl")]).stdout
+    expect_in("libc.so", needed)
+    expect("libssl" in needed, False, "add the new function to cmd/etcd-ctl/libssl.c")
+
+
+def register(tap):
+    tap.case("ctl: a refused client is explained on both sides", a_refused_client_is_explained)
+    tap.case("ctl: a refused server is explained on both sides", a_refused_server_is_explained)
+    tap.case("ctl: the wrong scheme is explained on both sides", the_wrong_scheme_is_explained)
+    tap.case("ctl: variables and the system's CA store work", variables_and_the_system_store_work)
+    tap.case("ctl: http:// drops TLS", http_drops_tls)
+    tap.case("ctl: bad files are bad arguments", bad_files_are_bad_arguments)
+    tap.case("ctl: libssl is loaded on demand", libssl_is_loaded_on_demand)

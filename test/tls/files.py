@@ -1,0 +1,152 @@
+"""Bad files at the start, reloading, and expiry."""
+import os
+import signal
+import ssl
+
+from common import (TlsMember, authority, client_context, connect, file_flags, get, identity,
+                    served)
+from harness import Member, expect, expect_in, until
+from pki import Identity, openssl, read, write
+
+FAILED = "cannot reload files"
+
+
+def bad_files_are_named(folder):
+    good, other = identity(), identity("nameless", names=())
+    truncated = write(f"{folder}/truncated", read(authority().cert) + read(good.cert)[:300])
+    openssl("pkey", "-in", good.key, "-aes128", "-passout", "pass:x", "-out", f"{folder}/locked")
+    for flag, message in (
+            (f"--cert-file={folder}/no", f"open {folder}/no: no such file or directory"),
+            (f"--cert-file={folder}", f"read {folder}: not a regular file"),
+            (f"--cert-file={good.key}", f"{good.key} contains no PEM certificate"),
+            (f"--key-file={good.cert}", f"{good.cert} contains no valid PEM private key"),
+            (f"--key-file={other.key}", f"{other.key} is not the key of {good.cert}"),
+            (f"--key-file={folder}/locked", f"{folder}/locked is encrypted"),
+            ("--key-file=", "KeyFile and CertFile must both be present"),
+            (f"--trusted-ca-file={truncated}", f"{truncated}: PEM certificate number 2 is damaged"),
+            (f"--client-crl-file={good.cert}", f"{good.cert} contains no revocation list"),
+            (f"--peer-client-cert-file={good.cert}", "must both be present or both absent")):
+        m = TlsMember(folder, flag)
+        status, log = m.fails()
+        expect(status, 1, flag)
+        expect_in(message, log)
+        expect(os.path.exists(m.data), False, "a data directory was made")
+
+
+def tls_urls_need_a_certificate(folder):
+    for kind, message in (("client", "must be provided for client url"),
+                          ("metrics", "must be provided for metrics endpoint"),
+                          ("peer", "set --peer-cert-file")):
+        m = Member(folder)
+        m.flags = [f"--listen-{kind}-urls=https://{m.endpoint}"]
+        expect_in(message, m.fails()[1])
+
+
+def presented(m):
+    """Returns the CommonName of the member's certificate."""
+    with connect(m.port, client_context(identity())) as connection:
+        return connection.getpeercert()["subject"][0][0][1]
+
+
+def a_half_replaced_pair_leaves_the_old_one(folder):
+    old, new = identity(), identity("renewed")
+    own = Identity(write(f"{folder}/crt", read(old.cert)), write(f"{folder}/key", read(old.key)), 0)
+    m = TlsMember(folder, *file_flags(own)).start()
+    with connect(m.port, client_context(identity())) as established:
+        write(own.cert, read(new.cert))
+        until(lambda: m.logged(FAILED), "the mismatch is logged")
+        expect_in(f"{own.key} is not the key of {own.cert}", m.logged(FAILED)[0]["error"])
+        expect(presented(m), "good")
+        with open(own.key, "wb") as in_place:
+            in_place.write(read(new.key))
+        until(lambda: presented(m) == "renewed", "the new certificate is in force")
+        expect_in("200 OK", get(established))
+
+
+def a_bad_file_is_logged_once(folder):
+    ca = write(f"{folder}/ca", read(authority().cert))
+    peer_ca = write(f"{folder}/peer-ca", read(authority().cert))
+    m = TlsMember(folder, f"--trusted-ca-file={ca}", f"--peer-trusted-ca-file={peer_ca}").start()
+    write(ca, b"nonsense")
+    until(lambda: len(m.logged(FAILED)) == 2, "the client and metrics listeners complain")
+    for count in (1, 2):  # a reload of another file proves that a further poll has happened
+        write(peer_ca, read(peer_ca))
+        until(lambda count=count: len(m.logged("reloaded files")) == count, "another poll")
+    expect(len(m.logged(FAILED)), 2)
+    expect(served(m.port, client_context(identity())), True)
+
+
+def a_swapped_link_replaces_the_ca(folder):
+    """As Kubernetes updates a secret: the files are links into a linked directory."""
+    for version, name in (("v1", "ca"), ("v2", "other")):
+        os.mkdir(f"{folder}/{version}")
+        write(f"{folder}/{version}/ca.crt", read(authority(name).cert))
+    os.symlink("v1", f"{folder}/..data")
+    os.symlink("..data/ca.crt", f"{folder}/ca.crt")
+    m = TlsMember(folder, f"--trusted-ca-file={folder}/ca.crt").start()
+    old, new = client_context(identity()), client_context(identity("stranger", by="other"))
+    expect([served(m.port, old), served(m.port, new)], [True, False])
+    os.symlink("v2", f"{folder}/..next")
+    os.replace(f"{folder}/..next", f"{folder}/..data")
+    until(lambda: served(m.port, new), "the new CA is in force")
+    expect(served(m.port, old), False)
+
+
+def resumption_does_not_bypass_a_new_crl(folder):
+    ca = authority("revoking")
+    who = identity("victim", by="revoking")
+    crl = write(f"{folder}/crl", read(ca.crl("PEM")))
+    m = TlsMember(folder, f"--trusted-ca-file={ca.cert}", f"--client-crl-file={crl}").start()
+    sessions = {}
+    for version in (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3):
+        context = client_context(who, version=version)
+        for _ in range(2):
+            with connect(m.port, context, session=sessions.get(context)) as connection:
+                expect(connection.session_reused, False)
+                expect_in("200 OK", get(connection))
+                sessions[context] = connection.session
+    ca.revoke(who)
+    write(crl, read(ca.crl("PEM")))
+    until(lambda: not served(m.port, client_context(who)), "the new CRL is in force")
+    for context, session in sessions.items():
+        try:
+            with connect(m.port, context, session=session) as connection:
+                response = get(connection)
+        except (ssl.SSLError, ConnectionError):
+            response = ""
+        expect(response, "")
+
+
+def sighup_reloads(folder):
+    m = TlsMember(folder).start()
+    m.child.send_signal(signal.SIGHUP)
+    until(lambda: m.logged("reloaded files"), "unchanged files are loaded again")
+    m.kill()
+    plain = Member(folder).start()
+    plain.child.send_signal(signal.SIGHUP)
+    plain.ctl("put", "a", "b")
+    expect(plain.stop(), -signal.SIGTERM)
+
+
+def expiry_is_a_metric_and_a_warning(folder):
+    soon, later = identity("soon", days=(-1, 29)), identity("later", days=(-1, 31))
+    m = TlsMember(folder, *file_flags(soon), *file_flags(later, prefix="peer-")).start()
+    with connect(m.metrics_port, client_context(identity())) as connection:
+        lines = get(connection, "/metrics").splitlines()
+    name = "etcd_server_tls_certificate_expiry_timestamp_seconds"
+    expect(sorted(line for line in lines if line.startswith(name)),
+           sorted(f'{name}{{file="{who.cert}",index="0",subject="CN={cn}"}} {who.expires}'
+                  for who, cn in ((soon, "soon"), (later, "later"), (authority().own, "ca"))))
+    m.stop()
+    expect([event["file"] for event in m.logged("certificate expires soon")], [soon.cert])
+
+
+def register(tap):
+    tap.case("files: a bad file at the start is named", bad_files_are_named)
+    tap.case("files: TLS URLs need a certificate", tls_urls_need_a_certificate)
+    tap.case("files: a half-replaced pair leaves the old", a_half_replaced_pair_leaves_the_old_one)
+    tap.case("files: a bad file is logged once", a_bad_file_is_logged_once)
+    tap.case("files: a swapped link replaces the CA", a_swapped_link_replaces_the_ca)
+    tap.case("files: resumption does not bypass a new CRL", resumption_does_not_bypass_a_new_crl)
+    tap.case("files: SIGHUP reloads", sighup_reloads)
+    tap.case("files: expiry is a metric and a warning", expiry_is_a_metric_and_a_warning)

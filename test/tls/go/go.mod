@@ -1,0 +1,3 @@
+module etcd-in-c/test/tls
+
+go 1.19

@@ -1,0 +1,267 @@
+"""TLS between members: the check of a peer's address, and whole clusters."""
+import concurrent.futures
+import os
+import signal
+import threading
+
+from cluster import Cluster, ClusterMember, upstream
+from common import (LOOPBACK, Observed, TlsMember, authority, client_context, connect, ctl_flags,
+                    file_flags, get, hosts_env, identity, revoked, served)
+from harness import expect, expect_in, until
+from pki import Identity, read, write
+from ports import free_port
+
+KUBEADM_FLAGS = ("--feature-gates=InitialCorruptCheck=true", "--snapshot-count=10000",
+                 "--watch-progress-notify-interval=5s")
+
+
+def named(name):
+    return client_context(identity(name.replace("*", "any"), names=(name,)))
+
+
+def dns_names_must_belong_to_the_address(folder):
+    env = hosts_env(folder, f"m1.etcd.ns.test {LOOPBACK}", f"alias.test {LOOPBACK}",
+                    "far.test 192.0.2.1")
+    m = TlsMember(folder, env=env)
+    m.add_flags(*m.peer_tls_flags()).start()
+    for name, expected in (("alias.test", True), ("*.etcd.ns.test", True), ("*.ns.test", True),
+                           ("far.test", False), ("unknown.test", False), ("*.other.test", False),
+                           ("*.m1.etcd.ns.test", False)):
+        expect(served(m.peer_port, named(name)), expected, name)
+    m.wait_for_refusal('"127.0.0.1" does not match any of DNSNames [far.test]')
+    m.kill()
+    m.add_flags("--peer-skip-client-san-verification").start()
+    expect(served(m.peer_port, named("far.test")), True)
+
+
+def a_slow_lookup_delays_no_other_peer(folder):
+    m = TlsMember(folder, env=hosts_env(folder, "slow.test hang"))
+    m.add_flags("--io-threads=1", *m.peer_tls_flags()).start()
+    other, slow = client_context(identity()), named("slow.test")
+
+    def attempt():  # fails only if the machine stalls for longer than a handshake may take
+        hosts_env(folder, "slow.test hang")
+        with connect(m.peer_port, slow) as waiting:
+            waiting.sendall(b"GET /version HTTP/1.0\r\n\r\n")
+            expect(served(m.peer_port, other), True)
+            hosts_env(folder, f"slow.test {LOOPBACK}")
+            return b"200 OK" in waiting.recv(100)
+    until(attempt, "the waiting peer is served once its name resolves")
+
+
+class SecureMember(Observed, ClusterMember):
+    """A member with mutual TLS for clients and peers, and files of its own."""
+
+    def __init__(self, cluster, name, program, flags):
+        super().__init__(cluster, name, program, flags)
+        self.own = Identity(f"{self.folder}/tls.crt", f"{self.folder}/tls.key", 0)
+        self.ca = write(f"{self.folder}/ca.crt", read(authority().cert))
+        self.peer_flags = file_flags(self.own, self.ca, "peer-")
+        self.peer_scheme, self.peer_host = "https", LOOPBACK
+        self.metrics_port = free_port()
+        self.credentials = ctl_flags(identity())
+        self.install(identity(name))
+
+    def install(self, who):
+        write(self.own.key, read(who.key))
+        write(self.own.cert, read(who.cert))
+
+    @property
+    def peer_url(self):
+        return f"{self.peer_scheme}://{self.peer_host}:{self.peer_port}"
+
+    def command(self):
+        client = f"https://{self.endpoint}"
+        return [*super().command(), f"--listen-client-urls={client}",
+                f"--advertise-client-urls={client}", *file_flags(self.own, self.ca),
+                f"--listen-peer-urls={self.peer_scheme}://{LOOPBACK}:{self.peer_port}",
+                f"--listen-metrics-urls=http://{LOOPBACK}:{self.metrics_port}", *self.peer_flags]
+
+    def reload(self):
+        """Sends SIGHUP, and waits until all three contexts have read the present files."""
+        def counts():
+            events = self.logged("reloaded files")
+            return [sum(event["files"] == name for event in events)
+                    for name in ("client TLS", "peer TLS", "peer client TLS")]
+        for _ in range(2):  # the first lines may be those of a poll that was under way
+            before = counts()
+            self.child.send_signal(signal.SIGHUP)
+            until(lambda old=before: all(n > o for n, o in zip(counts(), old)), f"{self} reloads")
+
+
+class SecureCluster(Cluster):
+    def __init__(self, folder, *flags, **options):
+        super().__init__(folder, "--unsafe-no-fsync", *flags, **options)
+
+    def new_member(self, *flags, program=None):
+        self.made += 1
+        self.members.append(SecureMember(self, f"m{self.made}", program, flags))
+        return self.members[-1]
+
+
+def expect_replication(cluster):
+    for member in cluster.members:
+        member.insist("put", member.name, "v")
+    cluster.expect_equal_hashes()
+
+
+def kubeadm_cluster(folder, programs=(None, None, None)):
+    """Starts one member; the others join as learners, by snapshot, and are promoted."""
+    cluster = SecureCluster(folder, *KUBEADM_FLAGS, "--snapshot-count=5",
+                            "--snapshot-catchup-entries=1", programs=programs[:1]).start()
+    for i in range(12):
+        cluster[0].insist("put", f"k{i}", input="v" * 100000)
+    for program in programs[1:]:
+        member = cluster.add(learner=True, program=program).spawn().wait_ready()
+        cluster[0].insist("member", "promote", member.hex_id)
+    expect_replication(cluster)
+    for member in cluster.members:
+        for page in ("/livez", "/readyz"):
+            until(lambda m=member, p=page: m.http(p, port=m.metrics_port)[0] == 200, page)
+
+
+def mixed_with_upstream(folder, ours):
+    kubeadm_cluster(folder, [None if own else upstream() for own in ours])
+
+
+def three_members(folder, programs=(None, None, None)):
+    cluster = SecureCluster(folder, *KUBEADM_FLAGS, programs=programs).start()
+    expect_replication(cluster)
+    for member in cluster.members:
+        member.stop()
+
+
+def peer_auto_tls(folder, with_upstream=False):
+    cluster = SecureCluster(folder, programs=[None, upstream() if with_upstream else None])
+    for member in cluster.members:
+        member.peer_flags = ["--peer-auto-tls"]
+    expect_replication(cluster.start())
+    expect(os.path.exists(f"{cluster[0].data}/fixtures/peer/cert.pem"), True)
+
+
+def separate_client_certificates_and_late_names(folder):
+    cluster = SecureCluster(folder, size=2, env=hosts_env(folder, "m1.test 127.0.0.2"))
+    client = identity("client-only", usage="clientAuth")
+    for member in cluster.members:
+        server = identity(f"{member}-server", names=("*.test",), usage="serverAuth")
+        member.peer_host = f"{member}.test"
+        member.peer_flags = [*file_flags(server, member.ca, "peer-"),
+                             *file_flags(client, prefix="peer-client-")]
+    for member in cluster.members:
+        member.spawn()
+    until(lambda: "no such host" in cluster[0].log(), "a name does not resolve")
+    until(lambda: "127.0.0.2" in cluster[1].log(), "a name resolves to the wrong address")
+    hosts_env(folder, f"m1.test {LOOPBACK}", f"m2.test {LOOPBACK}")
+    expect_replication(cluster)
+
+
+def a_revoked_member_is_kept_out_both_ways(folder):
+    leaf, _, crl = revoked()
+    cluster = SecureCluster(folder)
+    outcast = cluster[2]
+    outcast.peer_flags = file_flags(leaf, outcast.ca, "peer-")
+    for member in cluster.others(outcast):
+        member.peer_flags.append(f"--peer-crl-file={crl}")
+    for member in cluster.members:
+        member.spawn()
+    cluster[0].wait_ready().insist("put", "a", "b")
+    cluster[0].wait_for_refusal(f"revoked by {crl}")
+    outcast.wait_for_refusal("remote error: tls: revoked certificate")
+    expect_in("peer endpoint", outcast.logged("rejected connection")[0]["msg"])
+    expect("ready to serve" in outcast.log(), False)
+
+
+class Load:
+    """Writes through the JSON gateway on a new connection each time; any failure is an error."""
+
+    def __init__(self, cluster, context):
+        self.context, self.done = context, 0
+        self.stopping = threading.Event()
+        self.pool = concurrent.futures.ThreadPoolExecutor(1)
+        self.work = self.pool.submit(self.write, cluster)
+
+    def write(self, cluster):
+        body = '{"key":"aw==","value":"dg=="}'
+        while not self.stopping.is_set():
+            with connect(cluster[self.done % 3].port, self.context) as connection:
+                connection.sendall(f"POST /v3/kv/put HTTP/1.0\r\nContent-Length: {len(body)}\r\n"
+                                   f"\r\n{body}".encode())
+                expect_in(b"200 OK", connection.recv(1000))
+            self.done += 1
+
+    def progress(self):
+        goal = self.done + 7
+        until(lambda: self.work.done() or self.done >= goal, "more writes")
+
+    def finish(self):
+        self.stopping.set()
+        self.pool.shutdown()
+        self.work.result()
+
+
+def rotate(cluster, load, both):
+    """The three steps of doc/operations.md."""
+    for member in cluster.members:
+        write(member.ca, read(both))
+        member.reload()
+    load.progress()
+    for member in cluster.members:
+        member.install(identity(member.name, by="next"))
+        member.reload()
+    load.context = client_context(identity("client", by="next"), both)
+    load.progress()
+    for member in cluster.members:
+        write(member.ca, read(authority("next").cert))
+        member.reload()
+    load.progress()
+
+
+def a_ca_is_rotated_under_load(folder, programs=(None, None, None)):
+    both = write(f"{folder}/both.crt", read(authority().cert) + read(authority("next").cert))
+    cluster = SecureCluster(folder, "--election-timeout=3000", programs=programs).start()
+    expect_replication(cluster)
+    load = Load(cluster, client_context(identity(), both))
+    try:
+        rotate(cluster, load, both)
+    finally:
+        load.finish()
+    for member in cluster.members:
+        member.credentials = ctl_flags(identity("client", by="next"), authority("next").cert)
+        expect([served(port, client_context(identity(), both))
+                for port in (member.port, member.peer_port)], [False, False], "the old CA")
+    follower = cluster.followers()[0]
+    follower.kill()  # its peers must now connect with the new certificates
+    expect_replication(cluster.start())
+    with connect(follower.port, load.context) as connection:
+        expect_in("200 OK", get(connection))
+
+
+def peer_tls_is_turned_on_in_a_running_cluster(folder):
+    """The steps of doc/operations.md."""
+    cluster = SecureCluster(folder)
+    for member in cluster.members:
+        member.peer_scheme = "http"
+    expect_replication(cluster.start())
+    for member in cluster.members:
+        member.peer_scheme = "https"
+        member.insist("member", "update", member.hex_id, f"--peer-urls={member.peer_url}")
+        member.stop()
+        expect_replication(cluster.start())
+    expect(cluster[0].ctl("member", "list").count("http://"), 0)
+
+
+def register(tap):
+    tap.case("peers: DNS names must belong to the address", dns_names_must_belong_to_the_address)
+    tap.case("peers: a slow lookup delays no other peer", a_slow_lookup_delays_no_other_peer)
+    tap.case("cluster: three members with kubeadm's flags", three_members)
+    tap.case("cluster: separate client certificates, and names that resolve late",
+             separate_client_certificates_and_late_names)
+    tap.case("cluster: a revoked member is kept out", a_revoked_member_is_kept_out_both_ways)
+    tap.long_case("cluster: --peer-auto-tls", peer_auto_tls)
+    tap.long_case("cluster: learners join as with kubeadm", kubeadm_cluster)
+    tap.long_case("cluster: a CA is rotated under load", a_ca_is_rotated_under_load)
+    tap.long_case("cluster: TLS is turned on while it runs",
+                  peer_tls_is_turned_on_in_a_running_cluster)
+    tap.long_case("mixed: we join upstream", mixed_with_upstream, (False, True, True))
+    tap.long_case("mixed: upstream joins us", mixed_with_upstream, (True, False, False))
+    tap.long_case("mixed: --peer-auto-tls", peer_auto_tls, True)
