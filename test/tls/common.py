@@ -191,6 +191,11 @@ HTTP2_PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 DATA, HEADERS, SETTINGS, PING, GOAWAY, WINDOW_UPDATE = 0, 1, 4, 6, 7, 8
 
 
+def field(number, value):
+    """Encodes a short protobuf field of bytes."""
+    return bytes([number << 3 | 2, len(value)]) + value
+
+
 class Http2:
     """Frames of HTTP/2 on one TLS connection, with windows that never close."""
 

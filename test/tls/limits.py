@@ -3,15 +3,10 @@ import concurrent.futures
 import socket
 import time
 
-from common import DATA, LOOPBACK, Http2, TlsMember, client_context, get, identity, served
+from common import DATA, LOOPBACK, Http2, TlsMember, client_context, field, get, identity, served
 from harness import DEADLINE_S, expect
 
 MIB = 1 << 20
-
-
-def field(number, value):
-    """Encodes a short protobuf field of bytes."""
-    return bytes([number << 3 | 2, len(value)]) + value
 
 
 def a_watch_overtakes_bulk_reads(folder):

@@ -89,7 +89,7 @@ def server_keys_of_every_kind_work(folder):
 def register(tap):
     tap.case("matrix: Python, TLS 1.2", check_matrix, python(ssl.TLSVersion.TLSv1_2))
     tap.case("matrix: Python, TLS 1.3", check_matrix, python(ssl.TLSVersion.TLSv1_3))
-    tap.case("matrix: curl", check_matrix, by_curl)
+    tap.long_case("matrix: curl", check_matrix, by_curl)
     tap.long_case("matrix: openssl s_client", check_matrix, s_client)
     tap.long_case("matrix: Go", check_matrix, by_go)
     tap.long_case("matrix: upstream accepts and refuses the same", upstream_agrees)
