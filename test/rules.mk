@@ -141,7 +141,7 @@ quick:
 # ---- the gates ----------------------------------------------------------------------------------
 # The longest suites start first, so that the jobs end together.
 SHORT_SUITES := $(filter-out $(LONG_ONLY),$(SUITES))
-SLOW_SUITES := $(filter $(SHORT_SUITES),interop scenario cli fault utl)
+SLOW_SUITES := $(filter $(SHORT_SUITES),cli cluster fault interop scenario utl)
 CHECK_SUITES := $(SLOW_SUITES) $(filter-out $(SLOW_SUITES),$(SHORT_SUITES))
 
 .PHONY: check check-build check-long

@@ -5,7 +5,7 @@
 #include "base/err.h"
 #include "server/boot.h"
 
-/* The log was made, but a crash came before its first entry: still a first boot, of the same member. */
+/* A crash came before the WAL's first entry: this is still a first boot, of the same member. */
 static bool log_is_bare(const struct start *st)
 {
     return st->wal_exists && st->contents.entry_count == 0 && st->contents.last_index == 0 &&

@@ -1,4 +1,4 @@
-/* Errands (server/errand.h). A finished thread is joined when its slot is needed, or at the stop. */
+/* Errands (server/errand.h). A finished thread is joined when its slot is needed or on stop. */
 #include "server/errand.h"
 
 #include "base/err.h"

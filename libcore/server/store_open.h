@@ -35,8 +35,9 @@ struct store_start {
     char storage_version[16];
 };
 void server__store_start_deinit(struct store_start *st);
-/* Opens the store, or makes it, and loads every table. `walked(arg)`, unless NULL, is called when a store that is there was
- * read, while its index is sorted and before anything in its folder is changed; non-zero ends it.
+/* Opens or creates the store, and loads every table. `walked(arg)`, unless NULL, is called after an
+ * existing store was read, while its index is sorted and before anything in its directory is
+ * changed; a non-zero result ends the call.
  * Errors: as backend_lmdb_open(), what `walked` returned; `*out` is then empty. */
 int server__store_open(struct server *s, bool create, struct store_start *out,
                        int (*walked)(void *arg), void *arg, struct errmsg *em);
