@@ -142,7 +142,7 @@ static const struct tls_opts *tls_settings(const struct ctl_globals *g, struct t
 
 /* Logs the reason, since the command's own error is only "context deadline exceeded". One write
  * per line: several clients may run on threads of their own. */
-static void log_tls_failure(const char *endpoint, const char *why)
+static void log_connect_failure(const char *endpoint, const char *why)
 {
     struct buf line;
     buf_init(&line, &os_heap, LINE_BYTES_MAX);
@@ -217,7 +217,7 @@ int ctl_dial(const struct ctl *ctl, const struct cli_words *endpoints, struct cl
                             .recv_bytes_max = size_limit(g->max_recv_bytes),
                             .alloc = &os_heap,
                             .tls = tls_settings(g, &tls),
-                            .on_tls_failure = log_tls_failure};
+                            .on_failure = log_connect_failure};
     struct client_status st = {GRPC_OK, ""};
     int rc = endpoints->count == 0 ? E_NOTFOUND : client_new(&o, out, em);
     if (endpoints->count == 0) {

@@ -213,7 +213,10 @@ static int save_file(struct saving *s, uint64_t stall_ns, struct errmsg *em)
         return cli_fail(em, CLI_INTERRUPTED, "could not open %.64s...: its name is too long",
                         s->path);
     struct disk_stat st;
-    if (d->stat(d->arg, s->path, &st) == 0 && st.is_special)
+    bool exists = d->stat(d->arg, s->path, &st) == 0;
+    if (exists && st.is_dir)
+        return cli_fail(em, CLI_INTERRUPTED, "%s is a directory; name a file in it", s->path);
+    if (exists && st.is_special)
         return cli_fail(em, CLI_INTERRUPTED,
                         "%s is not a regular file: use - to write the snapshot to a pipe", s->path);
     s->part = name.text;

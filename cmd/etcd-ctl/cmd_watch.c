@@ -335,7 +335,7 @@ static int take_line(struct watching *w, struct bytes borrowed, const struct wat
     }
     if (words.count == 0) {
         cli_put(&w->ctl->err, "Invalid command: ");
-        cli_put_bytes(&w->ctl->err, line);
+        cli_put_visible(&w->ctl->err, line);
         cli_put(&w->ctl->err, " (watch and progress supported)\n");
         (void)cli_out_flush(&w->ctl->err);
         return CLI_OK;

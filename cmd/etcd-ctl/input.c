@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "base/err.h"
+#include "base/file_type.h"
 #include "os/heap.h"
 
 enum { READ_BYTES = 256 * 1024, WIDE_UNITS_MIN = 4 };
@@ -124,13 +125,25 @@ static int find(struct input *in, uint8_t mark, size_t *offset, struct errmsg *e
     return rc;
 }
 
+static int check_text_encoding(const struct input *in, struct errmsg *em)
+{
+    if (has_utf16_mark(in) || begins_wide(in, 0) || begins_wide(in, 1)) return refuse_utf16(em);
+    size_t len = in->have.len < FILE_TYPE_HEAD_BYTES ? in->have.len : FILE_TYPE_HEAD_BYTES;
+    /* Only binary data is checked: a line of text may happen to contain a magic number. */
+    bool binary = len > 0 && memchr(in->have.data, '\0', len) != NULL;
+    const char *type = binary ? file_type_explain(bytes_of(in->have.data, len)) : NULL;
+    if (type == NULL) return 0;
+    errmsg_set(em, "the input is %s", type);
+    return E_INVAL;
+}
+
 int input_line(struct input *in, struct bytes *out, struct errmsg *em)
 {
     size_t len = 0;
     int found = find(in, '\n', &len, em);
     if (found < 0) return found;
     if (!in->checked) {
-        if (has_utf16_mark(in) || begins_wide(in, 0) || begins_wide(in, 1)) return refuse_utf16(em);
+        if (check_text_encoding(in, em) < 0) return E_INVAL;
         in->at = has_utf8_mark(in) ? 3 : 0;
         len -= in->at;
         in->checked = true;

@@ -73,7 +73,7 @@ static void put_urls(struct cli_out *o, const struct bytes *urls, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
         cli_put(o, i == 0 ? "" : ",");
-        cli_put_bytes(o, urls[i]);
+        cli_put_visible(o, urls[i]);
     }
 }
 
@@ -131,7 +131,7 @@ static void put_text(const struct dump *d, const char *label, bool quoted, struc
     if (quoted) {
         cli_put_json(&d->t->out, text);
     } else {
-        cli_put_bytes(&d->t->out, text);
+        cli_put_visible(&d->t->out, text);
     }
     end_line(d);
 }
@@ -142,7 +142,7 @@ static void print_member(const struct dump *d, const struct member *m, bool quot
     put_label(d, "Member", quoted);
     if (quoted) cli_put(o, "\"");
     cli_printf(o, "%" PRIx64 ", ", m->id);
-    cli_put_bytes(o, m->name);
+    cli_put_visible(o, m->name);
     cli_put(o, ", ");
     put_urls(o, m->peer_urls, m->peer_url_count);
     cli_put(o, ", ");
@@ -167,7 +167,7 @@ static void print_lines(const struct dump *d, bool quoted)
     }
     if (d->conf_json.len > 0) {
         put_label(d, "ConfState", quoted);
-        cli_put_bytes(&d->t->out, d->conf_json);
+        cli_put_visible(&d->t->out, d->conf_json);
         end_line(d);
     }
     for (size_t i = 0; i < membership_count(d->members); i++)
@@ -344,7 +344,8 @@ static int dump_file(struct snap_tool *t, struct bytes file, bool null, enum cli
 
 static bool is_corrupt(int rc)
 {
-    return rc == E_CORRUPT || rc == E_SNAP_CRC || rc == E_SNAP_EMPTY || rc == E_EOF;
+    return rc == E_CORRUPT || rc == E_FILE_TYPE || rc == E_SNAP_CRC || rc == E_SNAP_EMPTY ||
+           rc == E_EOF;
 }
 
 int snap_dump_command(void *arg, struct cli_call *call, struct errmsg *em)

@@ -157,6 +157,6 @@ int snap_extract_command(void *arg, struct cli_call *call, struct errmsg *em)
     int rc = extract(t, call->args.items[0], call->values, em);
     if (rc == 0 || rc == E_CLOSED) return CLI_OK;
     if (em->text[0] == '\0') errmsg_set(em, "%s", err_text(rc));
-    bool corrupt = rc == E_CORRUPT || rc == E_SNAP_CRC || rc == E_SNAP_EMPTY;
+    bool corrupt = rc == E_CORRUPT || rc == E_FILE_TYPE || rc == E_SNAP_CRC || rc == E_SNAP_EMPTY;
     return corrupt ? SNAP_EXIT_CORRUPT : SNAP_EXIT_TROUBLE;
 }

@@ -136,7 +136,8 @@ static int list(struct lister *l, const char *given, struct errmsg *em)
     for (size_t i = 0; i < names.count && rc == 0; i++)
         rc = show_file(l, names.v[i], em);
     wal_fs_names_deinit(&names);
-    if (rc == 0 && l->shown == 0) cli_printf(&l->t->err, "no snapshots found in %s\n", l->dir.text);
+    if (rc == 0 && l->shown == 0)
+        cli_printf_visible(&l->t->err, "no snapshots found in %s\n", l->dir.text);
     return rc;
 }
 

@@ -67,8 +67,8 @@ static int check_snap(const char *path, struct errmsg *em)
 
 static bool is_corrupt(int rc)
 {
-    return rc == E_CORRUPT || rc == E_SNAP_CRC || rc == E_SNAP_EMPTY || rc == E_TOOBIG ||
-           rc == E_EOF || rc == E_UNSUPPORTED;
+    return rc == E_CORRUPT || rc == E_FILE_TYPE || rc == E_SNAP_CRC || rc == E_SNAP_EMPTY ||
+           rc == E_TOOBIG || rc == E_EOF || rc == E_UNSUPPORTED;
 }
 
 /* `name` is how the file is called in the output. */
@@ -96,10 +96,10 @@ static int verify_file(struct verifier *v, const char *name, const char *path)
                                                         ? err_text(rc)
                                                         : snap_words(path, why.text)};
     if (v->rows.format != CLI_SIMPLE) return cli_rows_put(&v->rows, texts);
-    cli_put(&v->t->out, name);
+    (v->rows.null ? cli_put_bytes : cli_put_visible)(&v->t->out, bytes_str(name));
     cli_printf(&v->t->out, ": %s", texts[VERDICT]);
     if (rc < 0) cli_put(&v->t->out, ": ");
-    cli_put(&v->t->out, texts[MESSAGE]);
+    cli_put_visible(&v->t->out, bytes_str(texts[MESSAGE]));
     cli_put_bytes(&v->t->out, v->rows.null ? bytes_of("", 1) : bytes_str("\n"));
     return v->t->out.rc;
 }

@@ -161,7 +161,7 @@ static void put_finding(void *arg, enum offline_finding kind, const char *part, 
     utl_progress_end(c->u);
     if (c->rows.format == CLI_SIMPLE) {
         cli_printf(&c->u->out, "%s: %s: ", KINDS[kind], part);
-        cli_put(&c->u->out, text);
+        cli_put_visible(&c->u->out, bytes_str(text));
         cli_put(&c->u->out, "\n");
         return;
     }
@@ -240,7 +240,7 @@ int utl_save(void *arg, struct cli_call *call, struct errmsg *em)
     utl_begin_job(u, call);
     int rc = offline_save(&u->tool.opts, cli_text(v->data_dir), to, &r, em);
     if (utl_job_end(u, rc, em) != CLI_OK) return CLI_ERROR;
-    cli_printf(&u->out, "Snapshot saved at %s\n", to);
+    cli_printf_visible(&u->out, "Snapshot saved at %s\n", to);
     return CLI_OK;
 }
 

@@ -150,14 +150,14 @@ static void say_members(struct utl *u, const struct utl_restore_values *v,
     for (size_t i = 0; i < count; i++) {
         const struct member *m = t[i].member;
         cli_put(&u->out, "--name=");
-        cli_put_bytes(&u->out, m->name);
-        cli_printf(&u->out, " --data-dir=%s --initial-advertise-peer-urls=", t[i].data_dir);
+        cli_put_visible(&u->out, m->name);
+        cli_printf_visible(&u->out, " --data-dir=%s --initial-advertise-peer-urls=", t[i].data_dir);
         for (size_t k = 0; k < m->peer_url_count; k++) {
             cli_put(&u->out, k == 0 ? "" : ",");
-            cli_put_bytes(&u->out, m->peer_urls[k]);
+            cli_put_visible(&u->out, m->peer_urls[k]);
         }
-        cli_printf(&u->out, " --initial-cluster=%s --initial-cluster-token=%s\n",
-                   cli_text(v->initial_cluster), cli_text(v->token));
+        cli_printf_visible(&u->out, " --initial-cluster=%s --initial-cluster-token=%s\n",
+                           cli_text(v->initial_cluster), cli_text(v->token));
     }
 }
 

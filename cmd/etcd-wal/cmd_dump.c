@@ -220,7 +220,7 @@ static int old_flags_parse(struct wal_tool *tool, struct old_flags *f, int *at, 
 static int old_number(struct wal_tool *tool, const char *name, const char *text, uint64_t *out)
 {
     if (text == NULL || text_parse_uint(bytes_str(text), 0, out, NULL) == 0) return 0;
-    cli_printf(&tool->err, "invalid value \"%s\" for flag -%s: ", text, name);
+    cli_printf_visible(&tool->err, "invalid value \"%s\" for flag -%s: ", text, name);
     return bad_flag(tool, "parse error", "");
 }
 

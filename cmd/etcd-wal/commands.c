@@ -230,7 +230,7 @@ static uint64_t look_at_store(struct wal_tool *tool, const char *beside)
     int rc = offline_store_applied(&o, store, &index, NULL, &why);
     if (rc < 0 && rc != E_LOCKED) {
         cli_put(&tool->err, "the store cannot be read, so only the WAL is checked: ");
-        cli_put(&tool->err, why.text);
+        cli_put_visible(&tool->err, bytes_str(why.text));
         cli_put(&tool->err, "\n");
     }
     return index;

@@ -29,9 +29,9 @@ static void print_simple(struct wal_tool *tool, const struct offline_wal_report 
 {
     struct cli_out *o = &tool->out;
     if (r->fault != OFFLINE_WAL_SOUND) {
-        cli_printf(o, "%s: %s: offset %" PRIu64 ": %s: ", verdict(r), r->file, r->offset,
-                   offline_wal_fault_name(r->fault));
-        cli_put(o, r->words);
+        cli_printf_visible(o, "%s: %s: offset %" PRIu64 ": %s: ", verdict(r), r->file, r->offset,
+                           offline_wal_fault_name(r->fault));
+        cli_put_visible(o, bytes_str(r->words));
         end_line(tool);
         return;
     }

@@ -2,6 +2,7 @@
 #include "base/err.h"
 
 #include <errno.h>
+#include <stdbool.h>
 #include <stddef.h>
 
 struct err_row {
@@ -26,8 +27,24 @@ static const struct err_row *row(int rc)
     return &rows[-rc];
 }
 
+/* An errno without a code of its own becomes -(ERRNO_BASE + errno), so that it keeps its text. */
+enum { ERRNO_BASE = 1000 };
+_Static_assert((int)ERR_ORDINAL_END < ERRNO_BASE, "the two ranges of codes are distinct");
+
+static const char *const errno_texts[] = {
+#include "base/errno.def"
+};
+
+static const char *errno_text(long long errno_value)
+{
+    bool listed = errno_value > 0 && (size_t)errno_value < sizeof errno_texts / sizeof *errno_texts;
+    return listed ? errno_texts[errno_value] : NULL;
+}
+
 const char *err_text(int rc)
 {
+    const char *text = errno_text(-(long long)rc - ERRNO_BASE);
+    if (text != NULL) return text;
     return row(rc)->text;
 }
 
@@ -54,11 +71,11 @@ static const struct {
     {ENOSPC, E_NOSPACE},
     {EDQUOT, E_NOSPACE},
     {ENOENT, E_NOENT},
-    {ENOTDIR, E_NOENT},
+    {ENOTDIR, E_NOT_DIR},
+    {EISDIR, E_IS_DIR},
+    {EIO, E_IO},
     {EEXIST, E_EXIST},
-    {ENOTEMPTY, E_EXIST},
     {EACCES, E_ACCES},
-    {EPERM, E_ACCES},
     {EROFS, E_READ_ONLY},
     {ELOOP, E_LOOP},
     {EINTR, E_INTR},
@@ -67,14 +84,12 @@ static const struct {
     {EBUSY, E_BUSY},
     {EADDRINUSE, E_BUSY},
     {EADDRNOTAVAIL, E_NOTFOUND},
-    {ETXTBSY, E_BUSY},
     {ECONNREFUSED, E_CONNREFUSED},
     {ECONNRESET, E_CLOSED},
     {EPIPE, E_CLOSED},
     {ENOTCONN, E_CLOSED},
     {ECONNABORTED, E_CLOSED},
     {EINVAL, E_INVAL},
-    {ENAMETOOLONG, E_INVAL},
     {EFBIG, E_TOOBIG},
     {EMSGSIZE, E_TOOBIG},
     {EMFILE, E_FILES},
@@ -90,5 +105,5 @@ int err_from_errno(int errno_value)
     for (size_t i = 0; i < sizeof errno_rows / sizeof *errno_rows; i++) {
         if (errno_rows[i].errno_value == errno_value) return errno_rows[i].rc;
     }
-    return E_IO;
+    return errno_text(errno_value) != NULL ? -(ERRNO_BASE + errno_value) : E_IO;
 }

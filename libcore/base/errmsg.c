@@ -2,9 +2,12 @@
 #include "base/errmsg.h"
 
 #include <stdarg.h>
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdio.h>
 #include <string.h>
+
+#include "base/err.h"
 
 void errmsg_set(struct errmsg *em, const char *format, ...)
 {
@@ -41,4 +44,19 @@ void errmsg_prefix(struct errmsg *em, const char *format, ...)
     append(text, &len, ": ");
     append(text, &len, em->text);
     memcpy(em->text, text, len + 1);
+}
+
+/* A message names its input, then the cause, then after "; " the next step. The input is the user's
+ * text and may contain anything, so only what follows the cause counts. */
+static bool has_next_step(const char *text, const char *cause)
+{
+    const char *tail = NULL;
+    for (const char *at = text; (at = strstr(at, cause)) != NULL; at++)
+        tail = at;
+    return strstr(tail != NULL ? tail : text, "; ") != NULL;
+}
+
+void errmsg_advise(struct errmsg *em, int rc, const char *next_step)
+{
+    if (!has_next_step(em->text, err_text(rc))) errmsg_set(em, "%s; %s", em->text, next_step);
 }

@@ -15,4 +15,7 @@ void errmsg_set(struct errmsg *em, const char *format, ...) __attribute__((forma
 void errmsg_prefix(struct errmsg *em, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
+/* Appends "; next_step" to the message of the error `rc`, unless it has a next step already. */
+void errmsg_advise(struct errmsg *em, int rc, const char *next_step);
+
 #endif

@@ -42,6 +42,9 @@ int text_put_json_plain(struct buf *b, struct bytes s);
  * \xHH. Backslashes stay, so the result is for reading, not for parsing. */
 int text_put_visible(struct buf *b, struct bytes s);
 
+/* Returns the number of characters that text_put_visible() writes for `s`. */
+size_t text_visible_width(struct bytes s);
+
 /* strings.TrimSpace: returns the part of `s` inside its leading and trailing white space. */
 struct bytes text_trim(struct bytes s);
 

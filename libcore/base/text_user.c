@@ -57,3 +57,20 @@ int text_put_visible(struct buf *b, struct bytes s)
     }
     return rc;
 }
+
+size_t text_visible_width(struct bytes s)
+{
+    size_t width = 0;
+    while (s.len > 0) {
+        size_t size = 1;
+        (void)text_rune(s, &size);
+        if (visible_run(bytes_of(s.data, size)) > 0) {
+            width++;
+        } else {
+            size = 1;
+            width += s.data[0] == '\n' || s.data[0] == '\r' || s.data[0] == '\t' ? 2 : 4;
+        }
+        s = bytes_of(s.data + size, s.len - size);
+    }
+    return width;
+}

@@ -51,27 +51,43 @@ void cli_put_bytes(struct cli_out *o, struct bytes s)
     note(o, buf_put_bytes(&o->buf, s));
 }
 
-void cli_printf(struct cli_out *o, const char *format, ...)
+__attribute__((format(printf, 2, 0))) static int put_formatted(struct buf *b, const char *format,
+                                                               va_list args)
 {
     char text[LINE_BYTES_MAX];
+    va_list again;
+    va_copy(again, args);
+    int len = vsnprintf(text, sizeof text, format, args);
+    size_t n = len < 0 ? 0 : (size_t)len;
+    int rc = n < sizeof text ? buf_put(b, text, n) : buf_reserve(b, n + 1);
+    if (rc == 0 && n >= sizeof text) {
+        (void)vsnprintf((char *)b->data + b->len, n + 1, format, again);
+        b->len += n;
+    }
+    va_end(again);
+    return rc;
+}
+
+void cli_printf(struct cli_out *o, const char *format, ...)
+{
     va_list args;
     va_start(args, format);
-    int len = vsnprintf(text, sizeof text, format, args);
+    note(o, put_formatted(&o->buf, format, args));
     va_end(args);
-    if (len < 0) return;
-    size_t n = (size_t)len;
-    if (n < sizeof text) {
-        cli_put_bytes(o, bytes_of(text, n));
-        return;
-    }
-    int rc = buf_reserve(&o->buf, n + 1);
-    if (rc == 0) {
-        va_start(args, format);
-        (void)vsnprintf((char *)o->buf.data + o->buf.len, n + 1, format, args);
-        va_end(args);
-        o->buf.len += n;
-    }
-    note(o, rc);
+}
+
+void cli_printf_visible(struct cli_out *o, const char *format, ...)
+{
+    struct buf text;
+    va_list args;
+    buf_init(&text, o->buf.alloc, o->buf.bytes_max);
+    va_start(args, format);
+    note(o, put_formatted(&text, format, args));
+    va_end(args);
+    bool ends_line = text.len > 0 && format[strlen(format) - 1] == '\n';
+    cli_put_visible(o, bytes_of(text.data, text.len - (ends_line ? 1 : 0)));
+    cli_put(o, ends_line ? "\n" : "");
+    buf_deinit(&text);
 }
 
 void cli_put_visible(struct cli_out *o, struct bytes s)
@@ -87,11 +103,6 @@ void cli_put_quoted(struct cli_out *o, struct bytes s)
 void cli_put_json(struct cli_out *o, struct bytes s)
 {
     note(o, text_put_json(&o->buf, s));
-}
-
-void cli_put_base64(struct cli_out *o, struct bytes s)
-{
-    note(o, text_put_base64(&o->buf, s));
 }
 
 static void put_hex_byte(struct cli_out *o, uint8_t byte)
@@ -124,8 +135,8 @@ static void put_special(struct cli_out *o, struct bytes s, size_t *used)
     *used = 1;
     if (at != NULL) {
         cli_put(o, TO[at - FROM]);
-    } else if (s.data[0] < 0x80 || (text_rune(s, used) == TEXT_RUNE_BAD && *used == 1)) {
-        put_hex_byte(o, s.data[0]);
+    } else if (text_rune(s, used) < 0xA0 || *used == 1) { /* C0, DEL, C1, or not UTF-8 */
+        cli_put_escaped(o, bytes_of(s.data, *used));
     } else {
         cli_put_bytes(o, bytes_of(s.data, *used));
     }

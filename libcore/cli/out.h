@@ -32,10 +32,14 @@ void cli_printf(struct cli_out *o, const char *format, ...) __attribute__((forma
 void cli_put_visible(struct cli_out *o, struct bytes s); /* as text_put_visible() */
 void cli_put_quoted(struct cli_out *o, struct bytes s);  /* as Go's %q */
 void cli_put_json(struct cli_out *o, struct bytes s);    /* a JSON string */
-void cli_put_base64(struct cli_out *o, struct bytes s);
 void cli_put_escaped(struct cli_out *o, struct bytes s); /* \xHH for every byte */
 /* \n \r \t \\, and \xHH for other control bytes and what is not UTF-8; all else as it is. */
 void cli_put_plain(struct cli_out *o, struct bytes s);
+
+/* Prints one line or part of one, with control characters escaped as by cli_put_visible(), except
+ * for a newline that ends `format`. */
+void cli_printf_visible(struct cli_out *o, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
 
 /* Returns a writer of JSON into `o`. cli_json_done() passes on its error, and may flush. */
 struct json_writer cli_json_writer(struct cli_out *o);

@@ -316,7 +316,7 @@ int client__find_endpoint(struct client *c, uint64_t deadline_ns, struct endpoin
         client__connect_all(c);
         *out = client__pick(c);
         if (*out != NULL) return 0;
-        if (!client__wait(c, deadline_ns)) break;
+        if (!client__wait_for_endpoint(c, deadline_ns)) break;
         if (c->interrupted) {
             c->interrupted = false;
             set_status(st, GRPC_CANCELED, bytes_str("context canceled"));

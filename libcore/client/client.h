@@ -40,8 +40,9 @@ struct client_opts {
     /* Files and rules for TLS; copied, but their texts are borrowed for life. An endpoint without a
      * scheme follows the first endpoint's, and otherwise uses TLS if this is not NULL. */
     const struct tls_opts *tls;
-    /* Reports why a connection failed over TLS, which is then retried; once per reason. Optional. */
-    void (*on_tls_failure)(const char *endpoint, const char *why);
+    /* Reports why an endpoint cannot be reached, once per reason: at once for TLS, otherwise when a
+     * call has waited in vain for any endpoint. Optional. */
+    void (*on_failure)(const char *endpoint, const char *why);
 };
 
 /* How a call ended. */

@@ -9,7 +9,11 @@
 #include "os/clock.h"
 #include "tls/tls.h"
 
-enum { PAUSE_MS_MIN = 100, PAUSE_MS_MAX = 5000 };
+enum {
+    PAUSE_MS_MIN = 100,
+    PAUSE_MS_MAX = 5000,
+    QUIET_FAILURES_MAX = 3 /* about 0.7 s of pauses */
+};
 
 static void endpoint_lost(struct endpoint *e, const char *reason);
 
@@ -54,12 +58,12 @@ void client__flush(struct endpoint *e)
     arm(e, grpc_client_conn_tick(e->conn, client__now(e->c)));
 }
 
-static void report_tls_failure(struct endpoint *e, const char *why)
+static void report_failure(struct endpoint *e, const char *why)
 {
     uint32_t sum = crc32c(bytes_str(why));
-    if (sum == e->reported || e->c->opts.on_tls_failure == NULL) return;
+    if (sum == e->reported || e->c->opts.on_failure == NULL) return;
     e->reported = sum;
-    e->c->opts.on_tls_failure(e->address.place, why);
+    e->c->opts.on_failure(e->address.place, why);
 }
 
 static void on_drained(void *arg)
@@ -72,8 +76,8 @@ static void on_received(void *arg, struct bytes data)
     struct endpoint *e = arg;
     bool was_ready = e->state == ENDPOINT_READY;
     if (!was_ready && !e->address.tls && data.len >= 5 && memcmp(data.data, "HTTP/", 5) == 0) {
-        report_tls_failure(e, "the server responded with HTTP/1, not gRPC; if it uses TLS, use "
-                              "https:// and --cacert");
+        report_failure(e, "the server responded with HTTP/1, not gRPC; if it uses TLS, use "
+                          "https:// and --cacert");
         endpoint_lost(e, "protocol error from the server");
         return;
     }
@@ -84,6 +88,8 @@ static void on_received(void *arg, struct bytes data)
     if (!was_ready && grpc_client_conn_ready(e->conn)) {
         e->state = ENDPOINT_READY;
         e->failures = 0;
+        e->failure.text[0] = '\0';
+        e->c->was_connected = true;
         client__wake(e->c);
     }
     client__flush(e);
@@ -156,7 +162,8 @@ static void on_closed(void *arg, int rc, const char *why)
     struct endpoint *e = arg;
     char reason[ERRMSG_BYTES_MAX];
     bool cut_short = e->state == ENDPOINT_CONNECTING && (rc == E_EOF || rc == E_CLOSED);
-    if (rc == E_PROTO || (cut_short && e->address.tls)) report_tls_failure(e, why);
+    if (rc == E_PROTO || (cut_short && e->address.tls)) report_failure(e, why);
+    if (e->state == ENDPOINT_CONNECTING) errmsg_set(&e->failure, "%s", why);
     (void)snprintf(reason, sizeof reason, "error reading from server: %s", why);
     endpoint_lost(e, reason);
 }
@@ -171,7 +178,10 @@ static void begin_connect(struct endpoint *e)
         (void)tls_context_load(e->c->tls, NULL);
     e->dialled = true;
     e->state = ENDPOINT_CONNECTING;
-    if (net_dial(e->c->net, &opts, &handler, e, &e->socket) < 0) pause_endpoint(e);
+    int rc = net_dial(e->c->net, &opts, &handler, e, &e->socket);
+    if (rc == 0) return;
+    errmsg_set(&e->failure, "%s", err_text(rc));
+    pause_endpoint(e);
 }
 
 static void on_timer(void *arg)
@@ -191,6 +201,25 @@ void client__connect_all(struct client *c)
         struct endpoint *e = &c->endpoints[i];
         if (e->state == ENDPOINT_IDLE) begin_connect(e);
     }
+}
+
+bool client__wait_for_endpoint(struct client *c, uint64_t deadline_ns)
+{
+    bool in_time = client__wait(c, deadline_ns);
+    bool endless = deadline_ns == GRPC_NEVER && !c->was_connected;
+    if (in_time && !endless) return true;
+    for (size_t i = 0; i < c->endpoint_count; i++) {
+        if (in_time && c->endpoints[i].failures <= QUIET_FAILURES_MAX) return true;
+    }
+    for (size_t i = 0; i < c->endpoint_count; i++) {
+        struct endpoint *e = &c->endpoints[i];
+        if (e->failure.text[0] != '\0') {
+            report_failure(e, e->failure.text);
+        } else if (e->reported == 0) {
+            report_failure(e, "no response to the attempt to connect");
+        }
+    }
+    return in_time;
 }
 
 struct endpoint *client__pick(struct client *c)

@@ -16,8 +16,9 @@ struct endpoint {
     struct net_address address;
     enum endpoint_state state;
     struct net_conn *socket;
-    bool dialled;      /* at least once */
-    uint32_t reported; /* checksum of the last TLS failure that was reported */
+    bool dialled;          /* at least once */
+    uint32_t reported;     /* checksum of the last failure that was reported */
+    struct errmsg failure; /* of the last attempt to connect; empty after a success */
     struct grpc_client_conn *conn;
     struct loop_timer *timer; /* the protocol's next tick, or the end of a pause */
     unsigned failures;        /* in a row, for the pause */
@@ -41,6 +42,7 @@ struct client {
     struct list pending; /* of struct pending: started, not ended */
     struct list ended;   /* of struct pending: to be told */
     bool timed_out;
+    bool was_connected;
     atomic_bool interrupted;
 };
 
@@ -83,6 +85,9 @@ void client__drop_pending(struct client *c);
 
 /* Starts connecting wherever nothing is under way. */
 void client__connect_all(struct client *c);
+/* Waits as client__wait() for a change of the endpoints, and reports why they are down when the
+ * deadline passes or, without one, when the first connection takes long. */
+bool client__wait_for_endpoint(struct client *c, uint64_t deadline_ns);
 /* The next endpoint that is up, or NULL. */
 struct endpoint *client__pick(struct client *c);
 /* Something changed that a waiting call may want to see. */

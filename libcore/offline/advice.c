@@ -1,26 +1,36 @@
-/* Next steps, one for each error that has the same one everywhere; see advice.h. */
+/* Next steps by error code and by file type; see advice.h. */
 #include "offline/advice.h"
 
-#include <stdio.h>
-#include <string.h>
-
 #include "base/err.h"
+#include "base/file_type.h"
 
-static const char *next_step(int rc, const char *text)
-{
-    if (rc == E_READ_ONLY) return "mount it writable, or work on a copy elsewhere";
-    if (rc == E_NOSPACE)
-        return "free some space and run the command again; the existing files are unchanged";
-    if (rc == E_CORRUPT && strstr(text, " is damaged") != NULL)
-        return "restore from a backup or from another member (etcd-utl check lists all damage)";
-    return NULL;
-}
+static const struct {
+    int rc;
+    const char *text;
+} NEXT_STEPS[] = {
+    {E_READ_ONLY, "mount it writable, or work on a copy elsewhere"},
+    {E_NOSPACE, "free some space and run the command again; the existing files are unchanged"},
+    {E_CORRUPT, "restore from a backup or from another member (etcd-utl check lists all damage)"},
+};
 
 void offline_advise(int rc, struct errmsg *em)
 {
     if (em->text[0] == '\0') errmsg_set(em, "%s", err_text(rc));
-    const char *next = next_step(rc, em->text);
-    size_t len = strlen(em->text);
-    if (next == NULL || strchr(em->text, ';') != NULL) return;
-    (void)snprintf(em->text + len, sizeof em->text - len, "; %s", next);
+    for (size_t i = 0; i < sizeof NEXT_STEPS / sizeof *NEXT_STEPS; i++) {
+        if (NEXT_STEPS[i].rc == rc) errmsg_advise(em, rc, NEXT_STEPS[i].text);
+    }
+}
+
+int offline_check_file_type(const struct disk *d, const char *path, struct errmsg *em)
+{
+    uint8_t head[FILE_TYPE_HEAD_BYTES];
+    struct disk_file *f = NULL;
+    size_t got = 0;
+    if (d->open(d->arg, path, DISK_READ, 0, &f) < 0) return 0;
+    int rc = d->read(d->arg, f, 0, head, sizeof head, &got);
+    d->close(d->arg, f);
+    const char *type = rc < 0 ? NULL : file_type_explain(bytes_of(head, got));
+    if (type == NULL) return 0;
+    errmsg_set(em, "%s: the file is %s", path, type);
+    return E_FILE_TYPE;
 }

@@ -1,10 +1,15 @@
-/* What to do next about a disk that does not take what a tool writes, and about a store that is damaged. */
+/* The next step after an error of an offline tool. Any thread. */
 #ifndef OFFLINE_ADVICE_H
 #define OFFLINE_ADVICE_H
 
 #include "base/errmsg.h"
+#include "env/disk.h"
 
-/* Behind an error `rc` of a job: puts its text into an empty `em`, and adds the next step to words that tell none. */
+/* After a job failed with `rc`: fills an empty `em`, and adds the next step for that code. */
 void offline_advise(int rc, struct errmsg *em);
+
+/* Checks whether `path` is empty, an archive or a web page. Returns E_FILE_TYPE with the type and
+ * the next step in `em`; 0 for any other file, also one that cannot be read. */
+int offline_check_file_type(const struct disk *d, const char *path, struct errmsg *em);
 
 #endif

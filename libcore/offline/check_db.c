@@ -227,7 +227,7 @@ int offline__check_db(struct offline__check *c, const char *path, struct errmsg 
     struct db_check d = {.c = c, .em = em};
     struct errmsg why = {{0}};
     int rc = offline_db_open(c->c->opts, path, &d.db, &why);
-    if (rc == E_CORRUPT || rc == E_UNSUPPORTED || rc == E_EOF) {
+    if (rc == E_CORRUPT || rc == E_FILE_TYPE || rc == E_UNSUPPORTED || rc == E_EOF) {
         offline__check_say(c, OFFLINE_FAULT, "db", "%s", why.text);
         return 0;
     }

@@ -10,6 +10,7 @@
 #include "base/endian.h"
 #include "base/err.h"
 #include "bbolt/bbolt.h"
+#include "offline/advice.h"
 #include "offline/snap_digest.h"
 #include "os/filelock.h"
 #include "snap/datadir.h"
@@ -107,9 +108,10 @@ static int open_kind(struct offline_db *db, struct errmsg *em)
     int rc = open_bbolt(db, &why);
     bool foreign = rc == E_UNSUPPORTED || rc == E_EOF || rc == E_CORRUPT;
     if (foreign && !has_mark(db, BBOLT_MARK)) {
+        if (offline_check_file_type(db->o->disk, db->path, em) < 0) return E_FILE_TYPE;
         errmsg_set(em, "%s%sinvalid database", db->o->unnamed ? "" : db->path,
                    db->o->unnamed ? "" : ": ");
-        return E_CORRUPT;
+        return E_FILE_TYPE;
     }
     if (rc < 0) errmsg_set(em, "%s", why.text);
     return rc;

@@ -8,6 +8,7 @@
 #include "base/endian.h"
 #include "base/err.h"
 #include "bbolt/bbolt.h"
+#include "offline/advice.h"
 #include "offline/db_rows.h"
 #include "offline/restore_int.h"
 #include "offline/snap_digest.h"
@@ -120,7 +121,7 @@ static int check_hash(const struct hashing *h, struct errmsg *em)
     hash_text(both.stored, expected_text);
     hash_text(both.computed, seen_text);
     errmsg_set(em, "expected sha256 %s, got %s", expected_text, seen_text);
-    return E_CORRUPT;
+    return E_SNAP_HASH;
 }
 
 static void run_hash(void *arg)
@@ -155,10 +156,11 @@ static int check_trailer(const struct offline_restore *r, uint64_t *hashed_bytes
         errmsg_set(em, "open %s: %s", r->snapshot, rc < 0 ? err_text(rc) : "is a directory");
         return rc < 0 ? rc : E_NOT_REGULAR;
     }
-    if (r->skip_hash_check) return 0;
+    rc = offline_check_file_type(o->disk, r->snapshot, em);
+    if (rc < 0 || r->skip_hash_check) return rc;
     if (st.size_bytes % BBOLT_TRAILER_MODULO != SHA256_BYTES) {
         errmsg_set(em, "snapshot missing hash but --skip-hash-check=false");
-        return E_CORRUPT;
+        return E_SNAP_HASH;
     }
     *hashed_bytes = st.size_bytes;
     return 0;

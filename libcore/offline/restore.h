@@ -37,7 +37,7 @@ int offline_restore_check_targets(const struct offline_opts *o,
 
 /* Restores all targets or none: when one fails, those before it are taken away again.
  *
- * Errors: those of offline_restore_check_targets(), offline_db_open(), offline_db_scan(); E_CORRUPT the SHA-256 is missing or
+ * Errors: those of offline_restore_check_targets(), offline_db_open(), offline_db_scan(); E_SNAP_HASH the SHA-256 is missing or
  *         another; E_UNSUPPORTED the snapshot has tables that our store has no place for; of the disk. */
 int offline_restore(const struct offline_restore *r, const struct offline_restore_target *t,
                     size_t count, struct errmsg *em);

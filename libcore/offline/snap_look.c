@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/err.h"
+#include "offline/advice.h"
 #include "offline/snap_tree.h"
 #include "wal/wal_fs.h"
 
@@ -67,7 +68,8 @@ static int read_parts(struct offline_snap *s, const struct alloc *a, struct errm
 /* The reader's words without the path in quotes, which the caller knows. */
 static void say_why(int rc, const char *path, const struct errmsg *why, struct errmsg *em)
 {
-    const char *words = strstr(why->text, "\": ");
+    const char *named = strstr(why->text, path);
+    const char *words = named == NULL ? NULL : strstr(named + strlen(path), "\": ");
     if (rc == E_NOENT) {
         errmsg_set(em, "open %s: %s", path, err_text(rc));
     } else {
@@ -84,6 +86,7 @@ int offline_snap_read(const struct disk *d, const struct alloc *a, const char *p
     arena_init(&s.arena, a, SIZE_MAX / 2);
     int rc = snap_read(&o, path, &s.file, &why);
     if (rc < 0) say_why(rc, path, &why, em);
+    if (rc < 0 && rc != E_SNAP_EMPTY) (void)offline_check_file_type(d, path, em);
     if (rc == 0) rc = read_parts(&s, a, em);
     if (rc < 0) {
         offline_snap_deinit(&s);

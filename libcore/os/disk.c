@@ -285,7 +285,7 @@ static int disk_list(void *arg, const char *path, disk_list_fn fn, void *fn_arg)
 {
     (void)arg;
     DIR *dir = opendir(path);
-    if (dir == NULL) return errno == ENOTDIR ? E_NOT_DIR : err_from_errno(errno);
+    if (dir == NULL) return err_from_errno(errno);
     int rc = 0;
     while (rc == 0) {
         errno = 0;

@@ -118,6 +118,17 @@ static int put_json_line(struct buf *b, const struct log_event *e, int64_t wall_
     return rc;
 }
 
+/* JSON leaves DEL and the C1 controls as they are; a terminal must not get them. */
+static int put_console_fields(struct buf *b, const struct log_event *e)
+{
+    struct buf json;
+    buf_init(&json, b->alloc, b->bytes_max);
+    int rc = put_fields(&json, e, ", ", ": ");
+    if (rc == 0) rc = text_put_visible(b, buf_bytes(&json));
+    buf_deinit(&json);
+    return rc;
+}
+
 static int put_console_line(struct buf *b, const struct log_event *e, int64_t wall_ns)
 {
     int rc = put_time(b, wall_ns);
@@ -126,7 +137,7 @@ static int put_console_line(struct buf *b, const struct log_event *e, int64_t wa
     }
     if (rc == 0) rc = text_put_visible(b, bytes_str(e->msg));
     if (rc == 0 && e->field_count > 0) rc = buf_put_str(b, "\t{");
-    if (rc == 0) rc = put_fields(b, e, ", ", ": ");
+    if (rc == 0) rc = put_console_fields(b, e);
     if (rc == 0) rc = buf_put_str(b, e->field_count > 0 ? "}\n" : "\n");
     return rc;
 }

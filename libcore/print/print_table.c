@@ -7,18 +7,6 @@
 
 enum { COLUMNS_MAX = 16 };
 
-/* Columns on a terminal; every character counts as one. */
-static size_t width_of(struct bytes s)
-{
-    size_t width = 0;
-    for (size_t i = 0; i < s.len; width++) {
-        size_t size = 1;
-        (void)text_rune(bytes_of(s.data + i, s.len - i), &size);
-        i += size;
-    }
-    return width;
-}
-
 static void repeat(struct cli_out *o, const char *text, size_t n)
 {
     while (n-- > 0)
@@ -55,8 +43,8 @@ static void put_cells(struct cli_out *o, const struct bytes *cells, const size_t
 {
     for (size_t c = 0; c < count; c++) {
         cli_put(o, "│ ");
-        repeat(o, " ", widths[c] - width_of(cells[c]));
-        cli_put_bytes(o, cells[c]);
+        repeat(o, " ", widths[c] - text_visible_width(cells[c]));
+        cli_put_visible(o, cells[c]);
         cli_put(o, " ");
     }
     cli_put(o, "│\n");
@@ -70,7 +58,7 @@ void cli_print_table(struct cli_out *o, const char *const *headings, size_t colu
     for (size_t c = 0; c < column_count; c++) {
         widths[c] = strlen(headings[c]);
         for (size_t r = 0; r < row_count; r++) {
-            size_t w = width_of(cells[r * column_count + c]);
+            size_t w = text_visible_width(cells[r * column_count + c]);
             if (w > widths[c]) widths[c] = w;
         }
     }

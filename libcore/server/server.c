@@ -283,6 +283,7 @@ static const struct {
               {E_NOT_REGULAR, "restore the member from a backup"},
               {E_UNSUPPORTED, "move it away, or use another directory"},
               {E_NOT_DIR, "move it away, or use another directory"},
+              {E_IS_DIR, "move it away, or use another directory"},
               {E_EXIST, "move it away, or use another directory"},
               {E_NOENT, "check the path, or use another one"},
               {E_NOTFOUND, "listen on an address of this machine"},
@@ -291,11 +292,8 @@ static const struct {
 
 static void add_advice(int rc, struct errmsg *em)
 {
-    size_t len = strlen(em->text);
-    if (strchr(em->text, ';') != NULL) return;
     for (size_t i = 0; i < sizeof ADVICE / sizeof *ADVICE; i++) {
-        if (ADVICE[i].rc == rc)
-            snprintf(em->text + len, sizeof em->text - len, "; %s", ADVICE[i].text);
+        if (ADVICE[i].rc == rc) errmsg_advise(em, rc, ADVICE[i].text);
     }
 }
 

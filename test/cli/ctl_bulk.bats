@@ -147,8 +147,8 @@ put0() { printf "$@" | ctl put --stdin0; }
 @test "bulk: without a server it says that nothing was written" {
     run --separate-stderr "$BIN/etcd-ctl" --endpoints=127.0.0.1:1 --command-timeout=100ms put --stdin0 < <(printf 'a\0b\0')
     assert_failure 1
-    assert_equal "${stderr_lines[0]}" "0 keys were written, including all before pair 1; continue with --skip 0"
-    assert_equal "${stderr_lines[1]}" "Error: pair 1: context deadline exceeded"
+    assert_equal "${stderr_lines[-2]}" "0 keys were written, including all before pair 1; continue with --skip 0"
+    assert_equal "${stderr_lines[-1]}" "Error: pair 1: context deadline exceeded"
 }
 
 @test "get --raw: the value and nothing else; 6 when there is no such key" {

@@ -49,7 +49,7 @@ count() { ctl get /etcdctl-check- --prefix --count-only -w fields | grep Count; 
 @test "check perf: a server that refuses is a failure" {
     run "$BIN/etcd-ctl" --endpoints=127.0.0.1:1 --command-timeout=100ms check perf --duration=1s
     assert_failure 1
-    assert_output "Error: context deadline exceeded"
+    assert_equal "${lines[-1]}" "Error: context deadline exceeded"
 }
 
 # bats test_tags=long

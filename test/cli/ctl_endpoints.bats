@@ -39,15 +39,15 @@ signal.pause()' >"$BATS_TEST_TMPDIR/port" 3>&- &
     run "$BIN/etcd-ctl" --endpoints="127.0.0.1:$(cat "$BATS_TEST_TMPDIR/port")" --command-timeout=200ms get a
     kill "$pid"
     assert_failure 1
-    assert_output "Error: context deadline exceeded"
+    assert_equal "${lines[-1]}" "Error: context deadline exceeded"
 }
 
 @test "health: every endpoint is told, dead ones on stderr, in the order given" {
     run --separate-stderr "$BIN/etcd-ctl" --endpoints="127.0.0.1:1,$ENDPOINT" endpoint health
     assert_failure 1
     assert_output --partial "$ENDPOINT is healthy: successfully committed proposal: took = "
-    assert_equal "${stderr_lines[0]}" "127.0.0.1:1 is unhealthy: failed to commit proposal: context deadline exceeded"
-    assert_equal "${stderr_lines[1]}" "Error: unhealthy cluster"
+    assert_equal "${stderr_lines[-2]}" "127.0.0.1:1 is unhealthy: failed to commit proposal: context deadline exceeded"
+    assert_equal "${stderr_lines[-1]}" "Error: unhealthy cluster"
 }
 
 # bats test_tags=long
@@ -90,7 +90,7 @@ signal.pause()' >"$BATS_TEST_TMPDIR/port" 3>&- &
     run --separate-stderr "$BIN/etcd-ctl" --endpoints=127.0.0.1:1 --dial-timeout=50ms --user=root get a < <(printf '  secret \n')
     assert_failure 2
     assert_output "Password: "
-    assert_equal "$stderr" "Error: context deadline exceeded"
+    assert_equal "${stderr_lines[-1]}" "Error: context deadline exceeded"
 }
 
 @test "credentials: without a password nobody logs in" {

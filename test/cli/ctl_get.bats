@@ -93,7 +93,7 @@ print(seen, value)'"
     through stall
     run bash -c "'$BIN/etcd-ctl' --endpoints=$WAY --command-timeout=300ms get k/ --prefix 2>&1 >/dev/null"
     assert_failure 1
-    assert_output "Error: context deadline exceeded"
+    assert_equal "${lines[-1]}" "Error: context deadline exceeded"
 }
 
 @test "a reader that goes away, and a full device, end a long answer at once" {

@@ -83,7 +83,7 @@ print(answer[\"count\"], len(answer[\"kvs\"]))'"
 @test "txn: --command-timeout counts when it is given" {
     run "$BIN/etcd-ctl" --endpoints=127.0.0.1:1 --command-timeout=100ms txn < <(printf '\n\n\n')
     assert_failure 1
-    assert_output "Error: context deadline exceeded"
+    assert_equal "${lines[-1]}" "Error: context deadline exceeded"
 }
 
 @test "--command-timeout=0 fails at once" {

@@ -66,14 +66,14 @@ is_whole() {
     mkdir -p "$BATS_TEST_TMPDIR/d/x"
     run ctl snapshot save "$BATS_TEST_TMPDIR/d"
     assert_failure 5
-    assert_output --partial "could not rename $BATS_TEST_TMPDIR/d.part to $BATS_TEST_TMPDIR/d"
+    assert_output --partial "$BATS_TEST_TMPDIR/d is a directory"
     [ ! -e "$BATS_TEST_TMPDIR/d.part" ]
 }
 
 @test "save: --command-timeout counts when it is given, --stall-timeout while nothing comes" {
     run "$BIN/etcd-ctl" --endpoints=127.0.0.1:1 --command-timeout=100ms snapshot save "$BATS_TEST_TMPDIR/t"
     assert_failure 5
-    assert_output "Error: context deadline exceeded"
+    assert_equal "${lines[-1]}" "Error: context deadline exceeded"
     run ctl --command-timeout=0 snapshot save "$BATS_TEST_TMPDIR/t"
     assert_failure 5
     run ctl snapshot save --stall-timeout=10s "$BATS_TEST_TMPDIR/t"

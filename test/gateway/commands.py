@@ -126,7 +126,7 @@ def lock_reports_how_its_command_failed(folder):
 
 def lock_fails_without_a_server(folder):
     end = Ctl(f"127.0.0.1:{free_port()}", "lock", "l", "--command-timeout=100ms").end()
-    expect(end, (1, "Error: context deadline exceeded\n"))
+    expect((end[0], end[1].splitlines()[-1]), (1, "Error: context deadline exceeded"))
 
 
 def lose_lease(member, *arguments):

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include <cmocka.h>
+#include <strings.h>
 
 #include "base/err.h"
 #include "base/errmsg.h"
@@ -51,6 +52,31 @@ static void errno_values_are_mapped(void **state)
     assert_int_equal(err_from_errno(EAGAIN), E_AGAIN);
     assert_int_equal(err_from_errno(EIO), E_IO);
     assert_int_equal(err_from_errno(123456), E_IO);
+}
+
+/* Only EDQUOT and ENFILE have the text of their sibling, because callers must treat them alike. */
+static void no_errno_has_the_text_of_another(void **state)
+{
+    (void)state;
+    for (int e = 1; e <= ENOTRECOVERABLE; e++) {
+        const char *text = err_text(err_from_errno(e));
+        if (e == EDQUOT || e == ENFILE || strncmp(strerror(e), "Unknown", 7) == 0) continue;
+        for (int other = 1; other <= ENOTRECOVERABLE; other++) {
+            if (other != e && strcasecmp(text, strerror(other)) == 0)
+                fail_msg("errno %d: %s", e, text);
+        }
+        assert_string_not_equal(text, "unknown error");
+    }
+    assert_string_equal(err_text(err_from_errno(EXDEV)), "invalid cross-device link");
+}
+
+static void advice_does_not_depend_on_the_path(void **state)
+{
+    (void)state;
+    struct errmsg em = {"write a; b: no space left on device"};
+    errmsg_advise(&em, E_NOSPACE, "free some");
+    errmsg_advise(&em, E_NOSPACE, "a second step");
+    assert_string_equal(em.text, "write a; b: no space left on device; free some");
 }
 
 /* Rows of spec/errors.tsv whose text stands in our table must carry the same code. */
@@ -131,6 +157,8 @@ int main(void)
         cmocka_unit_test(every_row_can_be_looked_up),
         cmocka_unit_test(zero_is_no_error_and_strangers_are_unknown),
         cmocka_unit_test(errno_values_are_mapped),
+        cmocka_unit_test(no_errno_has_the_text_of_another),
+        cmocka_unit_test(advice_does_not_depend_on_the_path),
         cmocka_unit_test(codes_agree_with_the_shared_table),
         cmocka_unit_test(messages_are_set_prefixed_and_cut),
         cmocka_unit_test(events_reach_the_sink_with_their_fields),

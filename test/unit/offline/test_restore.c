@@ -210,7 +210,7 @@ static void a_hash_that_differs_is_a_fault(void **state)
     digest_of_store(digest);
     if (hash_beside(&os_heap, digest) < 0) fail_msg("%s", world.em.text);
     digest[31] ^= 1;
-    assert_int_equal(hash_beside(&os_heap, digest), E_CORRUPT);
+    assert_int_equal(hash_beside(&os_heap, digest), E_SNAP_HASH);
     assert_non_null(strstr(world.em.text, "expected sha256 ["));
     expect_nothing();
 }
