@@ -30,13 +30,15 @@ static void read_record(struct voters *v, const struct wal_view *record, struct 
     struct pb_wal_snapshot snapshot;
     struct pb_entry entry;
     struct pb_conf_change change;
-    if (record->type == WAL_SNAPSHOT && pb_wal_snapshot_decode(record->data, arena, &snapshot) == 0) {
+    if (record->type == WAL_SNAPSHOT &&
+        pb_wal_snapshot_decode(record->data, arena, &snapshot) == 0) {
         for (size_t i = 0; i < snapshot.conf_state.voters.count; i++)
             note(v, snapshot.conf_state.voters.data[i], false);
         arena_reset(arena);
     }
     if (record->type != WAL_ENTRY || pb_entry_decode(record->data, &entry) < 0) return;
-    if (entry.type != PB_ENTRY_CONF_CHANGE || pb_conf_change_decode(entry.data, &change) < 0) return;
+    if (entry.type != PB_ENTRY_CONF_CHANGE || pb_conf_change_decode(entry.data, &change) < 0)
+        return;
     if (change.type == PB_ADD_NODE || change.type == PB_REMOVE_NODE)
         note(v, change.node_id, change.type == PB_REMOVE_NODE);
 }

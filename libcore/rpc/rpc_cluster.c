@@ -95,34 +95,41 @@ static int take_urls(struct rpc_call *c, char **texts, size_t count, struct memb
     return 0;
 }
 
-static int check_strictly(struct rpc_call *c, enum pb_conf_change_type type,
+/* Limits that hold whatever --strict-reconfig-check says. */
+static int check_limits(const struct membership *members, enum pb_conf_change_type type,
+                        const struct member_context *context)
+{
+    const struct member *present = membership_find(members, context->member.id);
+    if (present == NULL) {
+        bool adds = type != PB_REMOVE_NODE && type != PB_UPDATE_NODE && !context->is_promote;
+        return adds && membership_count(members) >= RAFT_MEMBERS_MAX ? E_TOOBIG : 0;
+    }
+    bool last_voter = !present->is_learner && membership_voter_count(members) == 1;
+    return type == PB_REMOVE_NODE && last_voter ? E_MEMBER_NOT_ENOUGH_STARTED : 0;
+}
+
+static int check_strictly(const struct node_reach *reach, enum pb_conf_change_type type,
                           const struct member_context *context)
 {
-    const struct rpc_member *m = c->t->member;
-    struct membership *members = m->members(m->arg);
-    const struct node_reach reach = {members, m->member_id, m->connected_ns, m->arg};
-    const struct member *present = membership_find(members, context->member.id);
-    bool adds = !context->is_promote && (type == PB_ADD_NODE || type == PB_ADD_LEARNER_NODE);
-    int rc = adds && membership_count(members) >= RAFT_MEMBERS_MAX ? E_TOOBIG : 0;
-    /* Raft cannot do without a voter, whatever the flag says. */
-    if (type == PB_REMOVE_NODE && present != NULL && !present->is_learner &&
-        membership_voter_count(members) == 1)
-        rc = E_MEMBER_NOT_ENOUGH_STARTED;
-    if (rc == 0 && m->strict_reconfig) {
-        if (adds) rc = node_may_add(&reach, type == PB_ADD_LEARNER_NODE);
-        if (type == PB_REMOVE_NODE) rc = node_may_remove(&reach, context->member.id);
-        if (context->is_promote && present != NULL && present->is_learner && present->name.len > 0)
-            rc = membership_may_promote(members);
-    }
-    membership_unref(members);
-    return rc;
+    const struct member *present = membership_find(reach->members, context->member.id);
+    if (type == PB_UPDATE_NODE) return 0;
+    if (type == PB_REMOVE_NODE) return node_may_remove(reach, context->member.id);
+    if (!context->is_promote) return node_may_add(reach, type == PB_ADD_LEARNER_NODE);
+    /* The leader refuses the others, with the error that upstream checks for first. */
+    bool started_learner = present != NULL && present->is_learner && present->name.len > 0;
+    return started_learner ? membership_may_promote(reach->members) : 0;
 }
 
 /* `rc` is the outcome of the checks so far. */
 static void change(struct rpc_call *c, int rc, enum pb_conf_change_type type,
                    const struct member_context *context)
 {
-    if (rc == 0) rc = check_strictly(c, type, context);
+    const struct rpc_member *m = c->t->member;
+    struct membership *members = m->members(m->arg);
+    const struct node_reach reach = {members, m->member_id, m->connected_ns, m->arg};
+    if (rc == 0) rc = check_limits(members, type, context);
+    if (rc == 0 && m->strict_reconfig) rc = check_strictly(&reach, type, context);
+    membership_unref(members);
     if (rc == 0 && context->member.id == 0) rc = E_MEMBER_NOT_FOUND;
     if (rc < 0) {
         refuse(c, rc);

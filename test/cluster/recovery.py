@@ -64,6 +64,13 @@ def a_wrong_member_list_is_refused(folder):
     expect(joiner.ctl("get", "a", "--consistency=s"), "")
 
 
+def election_ticks_are_advanced_unless_turned_off(folder):
+    cluster = Cluster(folder, "--election-timeout=3000", size=2)
+    cluster[1].flags += ("--initial-election-tick-advance=false",)
+    cluster.start()
+    expect(["fast-forwarding election ticks" in m.log() for m in cluster.members], [True, False])
+
+
 def a_wrong_token_harms_nobody(folder):
     cluster = Cluster(folder)
     cluster[2].flags += ("--initial-cluster-token=other",)
@@ -206,6 +213,8 @@ def repair_keeps_a_voters_entries(folder):
 def register(tap):
     tap.case("recovery: a wiped member is refused", a_wiped_member_is_refused)
     tap.case("recovery: a wrong member list is refused", a_wrong_member_list_is_refused)
+    tap.long_case("start: election ticks are advanced",
+                  election_ticks_are_advanced_unless_turned_off)
     tap.case("recovery: a wrong token harms nobody", a_wrong_token_harms_nobody)
     tap.case("recovery: a removed member stops and stays out", a_removed_member_stops_and_stays_out)
     tap.case("recovery: --force-new-cluster, and growing again", force_new_cluster)

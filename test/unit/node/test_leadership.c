@@ -77,6 +77,19 @@ static void after_silence_leases_gain_one_election_timeout(void **state)
     cluster_end();
 }
 
+static void a_new_leader_continues_from_the_last_checkpoint(void **state)
+{
+    cluster_init();
+    for (size_t i = 0; i < CLUSTER_SIZE; i++)
+        peers[i].w.checkpoint_interval_ns = 20 * MEMBER_TICK_NS;
+    struct peer *old = cluster_start();
+    grant(old);
+    ticks(27);
+    crash(old);
+    assert_in_range(ticks_left(leader()) - 2 * ELECTION_TICKS, 20, 30);
+    cluster_end();
+}
+
 static void one_followers_false_report_deposes_no_leader(void **state)
 {
     struct peer *first = begin();
@@ -245,6 +258,7 @@ int main(void)
         cmocka_unit_test(a_follower_forwards_its_proposals_in_one_message),
         cmocka_unit_test(a_crashed_leader_is_replaced_without_a_tick),
         cmocka_unit_test(after_silence_leases_gain_one_election_timeout),
+        cmocka_unit_test(a_new_leader_continues_from_the_last_checkpoint),
         cmocka_unit_test(one_followers_false_report_deposes_no_leader),
         cmocka_unit_test(a_proposal_lost_with_the_leader_fails_when_the_next_one_commits),
         cmocka_unit_test(a_transfer_loses_no_forwarded_proposal),
