@@ -56,8 +56,8 @@ class Host:
 
 
 def replicated_state(member):
-    return [sorted(member.insist(*words).splitlines())
-            for words in (("lease", "list"), ("alarm", "list"), ("member", "list"), ("role", "list"))]
+    return [sorted(member.insist(kind, "list").splitlines())
+            for kind in ("lease", "alarm", "member", "role")]
 
 
 def expect_equal_members(cluster):

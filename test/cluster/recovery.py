@@ -220,7 +220,8 @@ def register(tap):
     tap.case("recovery: --force-new-cluster, and growing again", force_new_cluster)
     tap.case("recovery: repair --force keeps a voter's entries", repair_keeps_a_voters_entries)
     tap.case("integrity: the initial check", the_initial_check_stops_the_damaged_member)
-    tap.case("integrity: the periodic check", a_check_raises_the_alarm, "--corrupt-check-time=200ms")
+    tap.case("integrity: the periodic check", a_check_raises_the_alarm,
+             "--corrupt-check-time=200ms")
     tap.case("integrity: the compaction check", a_check_raises_the_alarm,
              "--feature-gates=CompactHashCheck=true", "--compact-hash-check-time=200ms")
     tap.case("integrity: NOSPACE applies to every member", nospace_applies_to_every_member)
