@@ -186,7 +186,11 @@ void node__own_applied(struct node_apply *n, const struct apply_output *out)
         n->published = true;
         node__apply_out(n, (struct node_apply_output){.kind = NODE_APPLY_READY});
     }
-    if (out->members_changed) n->version_due_ns = n->now_ns;
+    /* A downgrade takes effect after one interval, so that a prompt cancel changes nothing. */
+    if (out->members_changed) {
+        bool downgrading = membership_downgrade(apply_members(n->core)).enabled;
+        n->version_due_ns = n->now_ns + (downgrading ? NODE__VERSION_CHECK_NS : 0);
+    }
     if (n->lead_term != 0) node__lease_applied(n, out->request_id);
     /* Leases begin to run when all of earlier terms is applied, if nobody took over since (design, "Between the
      * two actors"). */

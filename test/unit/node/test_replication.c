@@ -173,7 +173,9 @@ static void a_downgrade_lowers_the_version_after_a_snapshot(void **state)
     req.downgrade_info_set = &set;
     assert_false(has_snapshot_record(first));
     (void)propose(first, &req);
-    ticks(3);
+    ticks(39);
+    assert_int_equal(cluster_version(first), NODE_VERSION(3, 7));
+    ticks(4);
     for (size_t i = 0; i < CLUSTER_SIZE; i++) {
         assert_int_equal(cluster_version(&peers[i]), NODE_VERSION(3, 6));
         assert_int_equal(peers[i].storage_version, NODE_VERSION(3, 6));
