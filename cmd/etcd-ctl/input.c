@@ -137,6 +137,12 @@ static int check_text_encoding(const struct input *in, struct errmsg *em)
     return E_INVAL;
 }
 
+/* Returns whether the whole input, which has no LF, is several lines that end with CR. */
+static bool has_cr_lines(const struct input *in)
+{
+    return in->have.len > 1 && memchr(in->have.data, '\r', in->have.len - 1) != NULL;
+}
+
 int input_line(struct input *in, struct bytes *out, struct errmsg *em)
 {
     size_t len = 0;
@@ -144,6 +150,10 @@ int input_line(struct input *in, struct bytes *out, struct errmsg *em)
     if (found < 0) return found;
     if (!in->checked) {
         if (check_text_encoding(in, em) < 0) return E_INVAL;
+        if (found == 0 && has_cr_lines(in)) {
+            errmsg_set(em, "the lines end with CR alone; convert them first with `tr '\\r' '\\n'`");
+            return E_INVAL;
+        }
         in->at = has_utf8_mark(in) ? 3 : 0;
         len -= in->at;
         in->checked = true;

@@ -29,8 +29,9 @@ void input_deinit(struct input *in);
 
 /* Takes the next line, without its LF or CRLF; it is valid until the next call. A UTF-8 byte order
  * mark is skipped. Returns 1, or 0 at the end of the input.
- * Errors, with the cause in `em`: E_INVAL the input is UTF-16; E_TOOBIG; E_INTR, after which the
- * call may be repeated; E_NOMEM; those of read(). */
+ * Errors, with the cause in `em`: E_INVAL the input is UTF-16, an archive, or has CR line
+ * endings; E_TOOBIG; E_INTR, after which the call may be repeated;
+ * E_NOMEM; those of read(). */
 int input_line(struct input *in, struct bytes *out, struct errmsg *em);
 
 /* Takes the next `count` (1 or 2) NUL-terminated fields; otherwise as input_line(). E_INVAL also
