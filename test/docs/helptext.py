@@ -5,6 +5,7 @@ import subprocess
 from harness import BIN, expect
 
 LINES_MAX, COLUMNS_MAX = 40, 100
+INDEX_LINES_MAX = 50  # a program's own help, which lists all of its commands
 WITHOUT_EXAMPLE = ("help", "options", "version")  # their usage line says it all
 
 
@@ -27,8 +28,9 @@ def subcommands(text):
 def problems(words, text, global_flags):
     """What is wrong with `text`, the help of the command `words`."""
     lines = text.splitlines()
-    if len(lines) > LINES_MAX:
-        yield f"has more than {LINES_MAX} lines"
+    lines_max = INDEX_LINES_MAX if len(words) == 1 else LINES_MAX
+    if len(lines) > lines_max:
+        yield f"has more than {lines_max} lines"
     if any(len(line) > COLUMNS_MAX for line in lines):
         yield f"is wider than {COLUMNS_MAX} columns"
     if subcommands(text) or words[-1] in WITHOUT_EXAMPLE:
