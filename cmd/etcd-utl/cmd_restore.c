@@ -12,29 +12,30 @@
 #define AT(field) offsetof(struct utl_restore_values, field)
 
 const struct cli_flag utl_restore_rows[UTL_RESTORE_ROWS] = {
-    {"data-dir", CLI_STRING, 0, AT(data_dir), NULL, "where to; NAME.etcd unless given", NULL},
+    {"data-dir", CLI_STRING, 0, AT(data_dir), NULL, "data directory to create (default NAME.etcd)",
+     NULL},
     {"wal-dir", CLI_STRING, 0, AT(wal_dir), NULL,
-     "where the log goes; member/wal of the data directory unless given", NULL},
+     "WAL directory to create (default member/wal in the data directory)", NULL},
     {"initial-cluster", CLI_STRING, 0, AT(initial_cluster), "default=http://localhost:2380",
      "members of the new cluster: NAME=PEERURL,...", NULL},
     {"initial-cluster-token", CLI_STRING, 0, AT(token), "etcd-cluster",
-     "what makes the ids of this cluster its own", NULL},
+     "token that makes the new cluster's IDs unique", NULL},
     {"initial-advertise-peer-urls", CLI_LIST, 0, AT(peer_urls), "http://localhost:2380",
      "this member's peer URLs", NULL},
     {"name", CLI_STRING, 0, AT(name), "default", "this member's name", NULL},
     {"skip-hash-check", CLI_BOOL, 0, AT(skip_hash_check), NULL,
-     "take a file without a SHA-256, such as a copied db", NULL},
+     "accept a file without a SHA-256, such as a copied db", NULL},
     {"initial-memory-map-size", CLI_INT, 0, AT(map_bytes), "10737418240",
-     "of upstream's store; nothing depends on it here", NULL},
+     "accepted for compatibility and ignored", NULL},
     {"bump-revision", CLI_INT, 0, AT(bump_revision), NULL,
-     "raise the revision by so much; with --mark-compacted", NULL},
+     "increase the revision by this amount; needs --mark-compacted", NULL},
     {"mark-compacted", CLI_BOOL, 0, AT(mark_compacted), NULL,
-     "let watches on revisions before the raised one fail; with --bump-revision", NULL},
+     "mark all earlier revisions as compacted; needs --bump-revision", NULL},
     {"all", CLI_BOOL, 0, AT(all), NULL,
-     "restore every member of --initial-cluster, each into OUTPUT-DIR/NAME", NULL},
-    {"output-dir", CLI_STRING, 0, AT(output_dir), NULL, "with --all: the folder for all members",
-     NULL},
-    {"dry-run", CLI_BOOL, 0, AT(dry_run), NULL, "check everything, write nothing", NULL}};
+     "restore every member of --initial-cluster into OUTPUT-DIR/NAME", NULL},
+    {"output-dir", CLI_STRING, 0, AT(output_dir), NULL,
+     "with --all: parent directory for the members", NULL},
+    {"dry-run", CLI_BOOL, 0, AT(dry_run), NULL, "run all checks but write nothing", NULL}};
 
 enum { MEMBERS_MAX = 64 };
 

@@ -194,7 +194,7 @@ int offline_run_status(void *arg, struct cli_call *call, struct errmsg *em)
 
 const struct cli_flag offline_hashkv_rows[OFFLINE_HASHKV_ROWS] = {
     {"rev", CLI_INT, 0, offsetof(struct offline_hashkv_values, revision), NULL,
-     "revision up to which is hashed; 0: the latest", NULL},
+     "last revision to hash; 0 means the latest", NULL},
     OFFLINE_SOURCE_ROWS(offsetof(struct offline_hashkv_values, source))};
 
 static void hashkv_table(struct cli_out *o, const struct offline_hashkv *h)
@@ -295,16 +295,17 @@ enum { KEY_FORMATS = 1 << CLI_SIMPLE | 1 << CLI_FIELDS | 1 << CLI_JSON | 1 << CL
 #define GET(field) offsetof(struct offline_get_values, field)
 
 const struct cli_flag offline_get_rows[OFFLINE_GET_ROWS] = {
-    {"rev", CLI_INT, 0, GET(revision), NULL, "revision to look at; 0: the latest", NULL},
-    {"limit", CLI_INT, 0, GET(limit), NULL, "show so many keys at most; 0: all", NULL},
-    {"prefix", CLI_BOOL, 0, GET(prefix), NULL, "all keys that begin with KEY", NULL},
-    {"from-key", CLI_BOOL, 0, GET(from_key), NULL, "all keys from KEY on", NULL},
-    {"keys-only", CLI_BOOL, 0, GET(keys_only), NULL, "no values", NULL},
-    {"count-only", CLI_BOOL, 0, GET(count_only), NULL, "only how many keys there are", NULL},
-    {"print-value-only", CLI_BOOL, 0, GET(value_only), NULL, "no keys", NULL},
-    {"raw", CLI_BOOL, 0, GET(raw), NULL, "the value alone, not even a newline behind it", NULL},
-    {"null", CLI_BOOL, '0', GET(null), NULL, "end each field with a zero byte", NULL},
-    {"must-exist", CLI_BOOL, 0, GET(must_exist), NULL, "exit code 6 when there is no such key",
+    {"rev", CLI_INT, 0, GET(revision), NULL, "revision to read; 0 means the latest", NULL},
+    {"limit", CLI_INT, 0, GET(limit), NULL, "maximum number of keys; 0 means no limit", NULL},
+    {"prefix", CLI_BOOL, 0, GET(prefix), NULL, "select all keys with the given prefix", NULL},
+    {"from-key", CLI_BOOL, 0, GET(from_key), NULL, "select all keys from the given key onwards",
+     NULL},
+    {"keys-only", CLI_BOOL, 0, GET(keys_only), NULL, "print only the keys", NULL},
+    {"count-only", CLI_BOOL, 0, GET(count_only), NULL, "print only the number of keys", NULL},
+    {"print-value-only", CLI_BOOL, 0, GET(value_only), NULL, "print only the values", NULL},
+    {"raw", CLI_BOOL, 0, GET(raw), NULL, "print one value with no newline", NULL},
+    {"null", CLI_BOOL, '0', GET(null), NULL, "end each key and value with NUL", NULL},
+    {"must-exist", CLI_BOOL, 0, GET(must_exist), NULL, "exit with status 6 if no key is found",
      NULL},
     OFFLINE_SOURCE_ROWS(GET(source))};
 
@@ -440,11 +441,11 @@ enum { LINE_FORMATS = 1U << CLI_SIMPLE | 1U << CLI_JSON | 1U << CLI_JSONL };
 
 const struct cli_flag offline_export_rows[OFFLINE_EXPORT_ROWS] = {
     {"rev", CLI_INT, 0, offsetof(struct offline_export_values, revision), NULL,
-     "revision to look at; 0: the latest", NULL},
+     "revision to read; 0 means the latest", NULL},
     {"prefix", CLI_STRING, 0, offsetof(struct offline_export_values, prefix), NULL,
-     "only keys that begin with this", NULL},
+     "select only keys with this prefix", NULL},
     {"null", CLI_BOOL, '0', offsetof(struct offline_export_values, null), NULL,
-     "no JSON: keys and values, each with a zero byte behind it", NULL},
+     "print keys and values terminated by NUL instead of JSON", NULL},
     OFFLINE_SOURCE_ROWS(offsetof(struct offline_export_values, source))};
 
 /* All keys of a prefix, "" being every key there is. */
@@ -494,14 +495,14 @@ int offline_run_export(void *arg, struct cli_call *call, struct errmsg *em)
 #define DIFF(field) offsetof(struct offline_diff_values, field)
 
 const struct cli_flag offline_diff_rows[OFFLINE_DIFF_ROWS] = {
-    {"rev", CLI_INT, 0, DIFF(revision), NULL, "revision of the first file; 0: the latest", NULL},
-    {"rev2", CLI_INT, 0, DIFF(revision_b), NULL, "revision of the second file; 0: the latest",
+    {"rev", CLI_INT, 0, DIFF(revision), NULL, "revision of the first file; 0 means the latest",
      NULL},
-    {"prefix", CLI_STRING, 0, DIFF(prefix), NULL, "only keys that begin with this", NULL},
+    {"rev2", CLI_INT, 0, DIFF(revision_b), NULL, "revision of the second file; 0 means the latest",
+     NULL},
+    {"prefix", CLI_STRING, 0, DIFF(prefix), NULL, "select only keys with this prefix", NULL},
     {"values-only", CLI_BOOL, 0, DIFF(value_only), NULL,
      "do not compare revisions, versions and leases", NULL},
-    {"null", CLI_BOOL, '0', DIFF(null), NULL, "end lines with a zero byte instead of a newline",
-     NULL},
+    {"null", CLI_BOOL, '0', DIFF(null), NULL, "end lines with NUL instead of a newline", NULL},
     OFFLINE_SOURCE_ROWS(DIFF(source)),
     {"wal-dir2", CLI_STRING, 0, DIFF(wal_dir_b), NULL,
      "directory of the second WAL, when two data directories are compared", NULL}};
