@@ -24,6 +24,7 @@
 ## make lockstep     the same requests to us and to upstream: ETCD_PEER=PATH [SEED=1 SEEDS=50 N=10000]
 ##
 ## make bench        measure; ETCD_PEER=PATH compares with another etcd
+## make bench-secure only the rows of `make bench` with mutual TLS and authentication
 ## make bench-steady how compaction, defragmentation and other big jobs affect puts and watchers
 ## make bench-files  the file tools beside those of the etcd that ETCD_PEER names
 ## make bench-costs  the memory that a key, a lease, a watcher and a connection take

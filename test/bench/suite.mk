@@ -4,10 +4,11 @@ OWN_TARGET += bench
 bench_COMMAND = test/bench/smoke
 SHIM_C += test/bench/slowsync.c
 
-BENCHES := steady soak plots files costs
+BENCHES := secure steady soak plots files costs
 .PHONY: bench $(BENCHES:%=bench-%) bench-smoke
 bench: all test-programs
 	@$(SUITE_ENV) test/bench/run
+	@$(SUITE_ENV) test/bench/secure
 $(BENCHES:%=bench-%): bench-%: all test-programs
 	@$(SUITE_ENV) test/bench/$*
 bench-smoke: all test-programs

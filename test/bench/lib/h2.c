@@ -15,6 +15,8 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "lib/transport.h"
+
 enum {
     FRAME_HEAD = 9,
     FRAME_MAX = 16384,        /* of one we accept; never raised */
@@ -54,7 +56,8 @@ struct stream {
 
 struct h2 {
     struct h2_opts opts;
-    int fd;
+    struct transport transport;
+    const char *token; /* $BENCH_TOKEN, sent with every request; NULL */
     nghttp2_hd_inflater *inflater;
     struct stream *streams; /* at id / 2 modulo their number */
     uint32_t stream_mask;
@@ -198,6 +201,16 @@ static void put_headers(struct h2 *c, uint32_t id, const char *path)
 {
     uint8_t head[REQUEST_HEAD_MAX];
     size_t len = make_head(c, path, head);
+    if (c->token != NULL) { /* a literal that is not kept */
+        static const uint8_t NAME[] = {0, 5, 't', 'o', 'k', 'e', 'n'};
+        size_t token_len = strlen(c->token);
+        if (token_len > PATH_BYTES_MAX) die("a token that is too long");
+        memcpy(head + len, NAME, sizeof NAME);
+        len += sizeof NAME;
+        head[len++] = (uint8_t)token_len;
+        memcpy(head + len, c->token, token_len);
+        len += token_len;
+    }
     memcpy(frame(c, len, TYPE_HEADERS, FLAG_END_HEADERS, id), head, len);
 }
 
@@ -301,7 +314,7 @@ bool h2_send(struct h2 *c, uint32_t stream, struct bytes message)
 static bool send_queued(struct h2 *c)
 {
     while (c->out_at < c->out_len) {
-        ssize_t n = send(c->fd, c->out + c->out_at, c->out_len - c->out_at, MSG_NOSIGNAL);
+        ssize_t n = transport_send(&c->transport, c->out + c->out_at, c->out_len - c->out_at);
         if (n < 0 && errno == EINTR) continue;
         if (n < 0) {
             c->over = c->over || errno != EAGAIN;
@@ -521,7 +534,7 @@ bool h2_read(struct h2 *c)
 {
     while (!c->over) {
         size_t room = IN_BYTES - c->in_len;
-        ssize_t n = recv(c->fd, c->in + c->in_len, room, 0);
+        ssize_t n = transport_recv(&c->transport, c->in + c->in_len, room);
         if (n < 0 && errno == EINTR) continue;
         if (n < 0 && errno == EAGAIN) break;
         c->over = n <= 0;
@@ -575,19 +588,20 @@ struct h2 *h2_connect(const char *address, uint16_t port, const struct h2_opts *
     c->streams_max = UINT32_MAX;
     c->send_window = c->stream_window = 65535;
     c->id_next = 1;
-    c->fd = dial(address, port);
+    c->transport = transport_open(dial(address, port));
+    c->token = secure_getenv("BENCH_TOKEN");
     say_hello(c);
     while (!c->settled && h2_flush(c) && h2_read(c))
         continue;
     if (!c->settled) die("no HTTP/2 server");
     (void)h2_flush(c);
-    (void)fcntl(c->fd, F_SETFL, O_NONBLOCK);
+    (void)fcntl(c->transport.fd, F_SETFL, O_NONBLOCK);
     return c;
 }
 
 void h2_close(struct h2 *c)
 {
-    close(c->fd);
+    transport_close(&c->transport);
     nghttp2_hd_inflate_del(c->inflater);
     for (uint32_t i = 0; i <= c->stream_mask; i++)
         free(c->streams[i].part);
@@ -598,7 +612,7 @@ void h2_close(struct h2 *c)
 
 int h2_fd(const struct h2 *c)
 {
-    return c->fd;
+    return c->transport.fd;
 }
 
 size_t h2_inflight(const struct h2 *c)
