@@ -98,9 +98,10 @@ static int check_schemes(const struct config *c, struct errmsg *em)
                    "HTTPS scheme",
                    url);
     } else if (!client && tls_url(&c->listen_metrics_urls) != NULL) {
-        errmsg_set(
-            em, "TLS key/cert (--cert-file, --key-file) must be provided for metrics endpoint %s",
-            tls_url(&c->listen_metrics_urls));
+        errmsg_set(em,
+                   "client TLS key/cert (--cert-file, --key-file) must be provided for metrics "
+                   "secure url %s",
+                   tls_url(&c->listen_metrics_urls));
     } else {
         return 0;
     }

@@ -1,11 +1,12 @@
 """Bad files at the start, reloading, and expiry."""
 import os
+import re
 import signal
 import ssl
 
-from common import (TlsMember, authority, client_context, connect, file_flags, get, identity,
-                    served)
-from harness import Member, expect, expect_in, until
+from common import (TlsMember, authority, client_context, connect, ctl_flags, file_flags, get,
+                    identity, run, served)
+from harness import ROOT, Member, expect, expect_in, until
 from pki import Identity, openssl, read, write
 
 FAILED = "cannot reload files"
@@ -35,7 +36,7 @@ def bad_files_are_named(folder):
 
 def tls_urls_need_a_certificate(folder):
     for kind, message in (("client", "must be provided for client url"),
-                          ("metrics", "must be provided for metrics endpoint"),
+                          ("metrics", "must be provided for metrics secure url"),
                           ("peer", "set --peer-cert-file")):
         m = Member(folder)
         m.flags = [f"--listen-{kind}-urls=https://{m.endpoint}"]
@@ -141,6 +142,17 @@ def expiry_is_a_metric_and_a_warning(folder):
     expect([event["file"] for event in m.logged("certificate expires soon")], [soon.cert])
 
 
+def the_documented_certificates_work(folder):
+    manual = read(os.path.join(ROOT, "doc/operations.md")).decode()
+    commands = re.search(r"### Making certificates.*?```sh\n(.*?)```", manual, re.S)[1]
+    done = run(["bash", "-ec", commands], cwd=folder)
+    expect(done.returncode, 0, done.stderr)
+    own, user = (Identity(f"{folder}/{n}.crt", f"{folder}/{n}.key", 0) for n in ("m1", "root"))
+    m = TlsMember(folder, *file_flags(own, f"{folder}/ca.crt")).start()
+    m.credentials = ctl_flags(user, f"{folder}/ca.crt")
+    expect(m.ctl("put", "a", "b"), "OK\n")
+
+
 def register(tap):
     tap.case("files: a bad file at the start is named", bad_files_are_named)
     tap.case("files: TLS URLs need a certificate", tls_urls_need_a_certificate)
@@ -150,3 +162,4 @@ def register(tap):
     tap.case("files: resumption does not bypass a new CRL", resumption_does_not_bypass_a_new_crl)
     tap.case("files: SIGHUP reloads", sighup_reloads)
     tap.case("files: expiry is a metric and a warning", expiry_is_a_metric_and_a_warning)
+    tap.case("files: the documented certificates work", the_documented_certificates_work)
