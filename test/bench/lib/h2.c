@@ -9,6 +9,7 @@
 #include <fcntl.h>
 #include <netinet/tcp.h>
 #include <nghttp2/nghttp2.h>
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -591,7 +592,8 @@ struct h2 *h2_connect(const char *address, uint16_t port, const struct h2_opts *
     c->transport = transport_open(dial(address, port));
     c->token = secure_getenv("BENCH_TOKEN");
     say_hello(c);
-    while (!c->settled && h2_flush(c) && h2_read(c))
+    struct pollfd input = {.fd = c->transport.fd, .events = POLLIN};
+    while (!c->settled && h2_flush(c) && poll(&input, 1, -1) > 0 && h2_read(c))
         continue;
     if (!c->settled) die("no HTTP/2 server");
     (void)h2_flush(c);
