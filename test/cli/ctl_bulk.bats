@@ -36,10 +36,10 @@ put0() { printf "$@" | ctl put --stdin0; }
     ctl get leased -w jsonl >"$BATS_TEST_TMPDIR/one"
     ctl put --jsonl <"$BATS_TEST_TMPDIR/one"
     run ctl get leased -w jsonl
-    assert_output --partial "\"lease\":\"${id##0}\""
+    assert_output --partial "\"lease\":\"$(printf %x "0x$id")\""
     ctl put --jsonl --lease="$other" <"$BATS_TEST_TMPDIR/one"
     run ctl get leased -w jsonl
-    assert_output --partial "\"lease\":\"${other##0}\""
+    assert_output --partial "\"lease\":\"$(printf %x "0x$other")\""
     ctl put --jsonl --no-leases <"$BATS_TEST_TMPDIR/one"
     run ctl get leased -w jsonl
     refute_output --partial lease\"
