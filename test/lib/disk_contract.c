@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include <cmocka.h>
+#include <errno.h>
 
 #include "base/err.h"
 
@@ -123,7 +124,7 @@ void disk_contract_names(const struct disk *d, const char *dir)
     assert_true(st.is_dir);
     assert_int_equal(st.mode, 0700);
     d->close(d->arg, open_ok(d, in_sub, DISK_WRITE | DISK_CREATE));
-    assert_int_equal(d->rmdir(d->arg, sub), E_EXIST);
+    assert_int_equal(d->rmdir(d->arg, sub), err_from_errno(ENOTEMPTY));
     assert_int_equal(d->unlink(d->arg, a), E_NOENT);
     assert_int_equal(d->rename(d->arg, a, b), E_NOENT);
     struct disk_file *f = open_ok(d, a, DISK_WRITE | DISK_CREATE);

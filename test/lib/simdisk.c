@@ -2,6 +2,7 @@
  * state by the very function that crash images use, and is put in the trace. */
 #include "simdisk.h"
 
+#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -323,7 +324,7 @@ static int may_replace(const struct sim_image *im, size_t node, const struct sim
     if (target == NULL || target->node == node) return 0;
     const struct sim_node *old = &im->nodes[target->node];
     if (im->nodes[node].is_dir != old->is_dir) return E_IO;
-    return old->is_dir && old->entry_count > 0 ? E_EXIST : 0;
+    return old->is_dir && old->entry_count > 0 ? err_from_errno(ENOTEMPTY) : 0;
 }
 
 static int rename_in(struct simdisk *d, const char *from, const char *to)
@@ -368,7 +369,7 @@ static int remove_in(struct simdisk *d, const char *path, bool is_dir)
     if (e == NULL) return E_NOENT;
     const struct sim_node *n = &d->now.nodes[e->node];
     if (n->is_dir != is_dir) return is_dir ? E_NOENT : E_IO;
-    if (is_dir && n->entry_count > 0) return E_EXIST;
+    if (is_dir && n->entry_count > 0) return err_from_errno(ENOTEMPTY);
     struct sim_record r = {.kind = is_dir ? SIMDISK_RMDIR : SIMDISK_UNLINK,
                            .path = sim_strdup(path),
                            .node = dir,

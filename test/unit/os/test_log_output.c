@@ -293,7 +293,7 @@ static void the_journal_gets_fields(void **state)
     static char got[1024];
     ssize_t n = recv(journal, got, sizeof got, MSG_DONTWAIT);
     close(journal);
-    const char *line = "2006-01-02T20:34:05.12345+0530\twarn\ta/b.c:1\ttwo\nlines";
+    const char *line = "2006-01-02T20:34:05.12345+0530\twarn\ta/b.c:1\ttwo\\nlines";
     const char *head = strstr(got, "MESSAGE\n");
     assert_memory_equal(got, "PRIORITY=4\nSYSLOG_IDENTIFIER=", 29);
     assert_non_null(head);
