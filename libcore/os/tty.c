@@ -30,7 +30,8 @@ static bool set_echo(int fd, bool on)
     } else {
         t.c_lflag &= ~(tcflag_t)ECHO;
     }
-    return tcsetattr(fd, TCSAFLUSH, &t) == 0;
+    /* Not TCSAFLUSH: a script on a terminal may have sent the password already. */
+    return tcsetattr(fd, TCSANOW, &t) == 0;
 }
 
 static void hide(struct hiding *h)
