@@ -248,7 +248,9 @@ static int normal_admit(struct apply *a)
         a->answer = E_CLUSTER_CORRUPT;
         return 0;
     }
-    return k->start == NULL ? 0 : k->start(a, a->request.msg);
+    rc = k->start == NULL ? 0 : k->start(a, a->request.msg);
+    /* A check that ran out of memory has no verdict: the other members may permit the request. */
+    return a->answer == E_NOMEM ? E_NOMEM : rc;
 }
 
 /* Whether the kind's step() has to run. */

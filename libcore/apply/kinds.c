@@ -101,7 +101,7 @@ static int txn_start(struct apply *a, const void *msg)
     }
     const struct apply_permit permit = permit_of(a);
     a->answer = apply_permit_txn(&permit, msg, a->config.alloc);
-    if (a->answer < 0) return a->answer == E_NOMEM ? E_NOMEM : 0;
+    if (a->answer < 0) return 0;
     a->over_quota = !apply_quota_has_room(a, cost);
     txn_init(a);
     return apply__txn_set(&a->txn, msg);

@@ -94,7 +94,8 @@ int auth_perm_put(const struct auth_perm *p, uint32_t number, struct buf *out);
 int auth_check_root(const struct auth *a, const struct auth_caller *who);
 
 /* Checks that the union of the caller's permissions covers the whole range, in O(log n). `right`
- * is AUTH_READ or AUTH_WRITE. Errors: E_USER_EMPTY, E_AUTH_OLD_REVISION, E_PERMISSION_DENIED. */
+ * is AUTH_READ or AUTH_WRITE. Errors: E_USER_EMPTY, E_AUTH_OLD_REVISION, E_PERMISSION_DENIED.
+ * Only a range whose end is below its key takes O(n log n), and can fail with E_NOMEM. */
 int auth_check_range(const struct auth *a, const struct auth_caller *who, enum auth_right right,
                      struct bytes key, struct bytes range_end);
 

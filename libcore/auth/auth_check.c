@@ -9,8 +9,7 @@ bool auth__is_open_end(struct bytes range_end)
     return range_end.len == 1 && range_end.data[0] == 0;
 }
 
-/* Compares two ends of intervals, where an empty one is above every key. */
-static int end_cmp(struct bytes a, struct bytes b)
+int auth__end_cmp(struct bytes a, struct bytes b)
 {
     if (a.len == 0 || b.len == 0) return (a.len == 0) - (b.len == 0);
     return bytes_cmp(a, b);
@@ -29,9 +28,9 @@ void auth__merge(struct auth__intervals *s)
     struct auth__interval *last = s->at;
     for (size_t i = 1; i < s->count; i++) {
         ASSERT(s->at[i].begin.len > 0);
-        if (end_cmp(last->end, s->at[i].begin) < 0) {
+        if (auth__end_cmp(last->end, s->at[i].begin) < 0) {
             *++last = s->at[i];
-        } else if (end_cmp(last->end, s->at[i].end) < 0) {
+        } else if (auth__end_cmp(last->end, s->at[i].end) < 0) {
             last->end = s->at[i].end;
         }
     }
@@ -51,7 +50,7 @@ static const struct auth__interval *containing(const struct auth__intervals *s, 
             high = middle;
         }
     }
-    return low > 0 && end_cmp(key, s->at[low - 1].end) < 0 ? &s->at[low - 1] : NULL;
+    return low > 0 && auth__end_cmp(key, s->at[low - 1].end) < 0 ? &s->at[low - 1] : NULL;
 }
 
 int auth_check_root(const struct auth *a, const struct auth_caller *who)
@@ -87,5 +86,8 @@ int auth_check_range(const struct auth *a, const struct auth_caller *who, enum a
     int rc = auth_check_from(a, who, right, key, &granted_end);
     if (rc < 0 || range_end.len == 0) return rc;
     struct bytes end = auth__is_open_end(range_end) ? BYTES_EMPTY : range_end;
-    return end_cmp(end, granted_end) <= 0 ? 0 : E_PERMISSION_DENIED;
+    if (auth__end_cmp(end, granted_end) > 0) return E_PERMISSION_DENIED;
+    if (!a->enabled || end.len == 0 || bytes_cmp(key, end) <= 0) return 0;
+    const struct auth__user *u = (const struct auth__user *)auth__find(&a->users, who->user);
+    return u->is_root ? 0 : auth__check_inverted(a, u, right, (struct auth__interval){key, end});
 }

@@ -79,6 +79,8 @@ int auth__role_new(const struct alloc *alloc, struct bytes row, struct auth__rec
 int auth__user_new(const struct auth *a, struct bytes row, struct auth__record **out);
 struct auth__record *auth__record_ref(struct auth__record *r);
 void auth__record_unref(const struct alloc *alloc, struct auth__record *r);
+/* Returns whether permission `i` of the role gives `right`. */
+bool auth__grants(const struct auth__role *role, size_t i, enum auth_right right);
 /* Append the row, byte for byte as upstream writes it. Errors: as buf_put(). */
 int auth__user_put(const struct auth_user *u, struct buf *out);
 int auth__role_put(const struct auth_role *r, struct buf *out);
@@ -86,8 +88,16 @@ int auth__role_put(const struct auth_role *r, struct buf *out);
 /* ---- auth_check.c ---- */
 
 bool auth__is_open_end(struct bytes range_end);
+/* Compares two ends of intervals, where an empty one is above every key. */
+int auth__end_cmp(struct bytes a, struct bytes b);
 /* Sorts the intervals and joins those that overlap or touch. */
 void auth__merge(struct auth__intervals *s);
+
+/* ---- auth_inverted.c ---- */
+
+/* Checks a range whose end is below its begin. Errors: E_PERMISSION_DENIED, E_NOMEM. */
+int auth__check_inverted(const struct auth *a, const struct auth__user *u, enum auth_right right,
+                         struct auth__interval range);
 
 /* ---- auth_sort.c ---- */
 

@@ -170,18 +170,20 @@ static int user_parse(const struct auth *a, struct bytes row, struct bytes *role
     return rc < 0 ? E_CORRUPT : 0;
 }
 
-/* Old versions of etcd stored permissions with an empty key or an empty range: they grant nothing.
- */
-static void add_rights(struct auth__user *u, const struct auth__role *role)
+/* Old versions of etcd stored permissions with an empty key or range: they grant nothing. */
+bool auth__grants(const struct auth__role *role, size_t i, enum auth_right right)
 {
+    struct auth__interval v = role->intervals[i];
+    int32_t type = role->shown.perms[i].type;
+    if (v.begin.len == 0 || auth__end_cmp(v.begin, v.end) >= 0) return false;
+    return type == (int32_t)right || type == AUTH_READWRITE;
+}
+
+static void add_rights(struct auth__user *u, const struct auth__role *role, enum auth_right right)
+{
+    struct auth__intervals *s = &u->rights[right];
     for (size_t i = 0; i < role->shown.perm_count; i++) {
-        struct auth__interval v = role->intervals[i];
-        if (v.begin.len == 0 || (v.end.len > 0 && bytes_cmp(v.begin, v.end) >= 0)) continue;
-        int32_t type = role->shown.perms[i].type;
-        for (int32_t right = AUTH_READ; right <= AUTH_WRITE; right++) {
-            struct auth__intervals *s = &u->rights[right];
-            if (type == right || type == AUTH_READWRITE) s->at[s->count++] = v;
-        }
+        if (auth__grants(role, i, right)) s->at[s->count++] = role->intervals[i];
     }
 }
 
@@ -191,7 +193,8 @@ static void gather_rights(const struct auth *a, struct auth__user *u)
         struct auth__record *role = auth__find(&a->roles, u->shown.roles[i]);
         if (role == NULL) continue;
         u->record.held[u->record.held_count++] = auth__record_ref(role);
-        add_rights(u, (const struct auth__role *)role);
+        add_rights(u, (const struct auth__role *)role, AUTH_READ);
+        add_rights(u, (const struct auth__role *)role, AUTH_WRITE);
     }
     auth__merge(&u->rights[AUTH_READ]);
     auth__merge(&u->rights[AUTH_WRITE]);
