@@ -2,6 +2,7 @@
 #include "base/err.h"
 #include "offline/wal_follow.h"
 #include "offline/wal_record.h"
+#include "offline/wal_secrets.h"
 #include "os/clock.h"
 #include "os/disk.h"
 #include "os/heap.h"
@@ -19,7 +20,9 @@ static int on_record(void *arg, const struct wal_view *v)
 {
     struct tail *t = arg;
     const char end = wal_line_end(t->tool);
-    int rc = offline_record_json(v, &t->arena, &t->line);
+    struct wal_view shown = *v;
+    int rc = offline_hide_secrets(&shown, &t->arena);
+    if (rc == 0) rc = offline_record_json(&shown, &t->arena, &t->line);
     if (rc < 0) return rc;
     cli_put_bytes(&t->tool->out, buf_bytes(&t->line));
     cli_put_bytes(&t->tool->out, bytes_of(&end, 1));

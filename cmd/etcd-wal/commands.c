@@ -32,6 +32,8 @@ static const struct cli_flag DUMP_ROWS[] = {
      "ConfigChange Normal Request InternalRaftRequest IRRRange IRRPut IRRDeleteRange IRRTxn "
      "IRRCompaction IRRLeaseGrant IRRLeaseRevoke IRRLeaseCheckpoint"},
     {"raw", CLI_BOOL, 0, DUMP(raw), NULL, "show all records in file order", NULL},
+    {"show-secrets", CLI_BOOL, 0, DUMP(show_secrets), NULL,
+     "show password hashes and tokens instead of asterisks (json has no hashes)", NULL},
     {"start-index", CLI_INT, 0, DUMP(start_index), NULL,
      "first index to show (default: after the newest snapshot)", NULL},
     {"start-snap", CLI_STRING, 0, DUMP(start_snap), NULL,

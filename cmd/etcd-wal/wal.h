@@ -37,6 +37,7 @@ struct wal_dump_values {
     struct bytes entry_type;
     struct bytes decoder;
     bool raw;
+    bool show_secrets;
 };
 
 struct wal_repair_values {

@@ -13,6 +13,7 @@
 #include "offline/wal_dump_int.h"
 #include "offline/wal_message.h"
 #include "offline/wal_record.h"
+#include "offline/wal_secrets.h"
 #include "snap/snap.h"
 #include "wal/wal_fs.h"
 
@@ -362,7 +363,10 @@ static int list_record(struct listing *l, struct offline__dump *d, const struct 
     struct pb_entry e;
     struct offline_entry entry;
     if (v->type != WAL_ENTRY || pb_entry_decode(v->data, &e) < 0) return 0;
-    if (!stands(l, e.index) || e.index >= d->o->end_index) return 0;
+    if (!stands(l, e.index) || e.index >= d->o->end_index) {
+        arena_reset(&d->arena);
+        return 0;
+    }
     int rc = offline_entry_open(&e, &d->arena, &entry);
     if (rc < 0 || (entry_bits(&entry) & l->filters) == 0) {
         arena_reset(&d->arena);
@@ -380,6 +384,7 @@ static int list_entries(struct listing *l, struct offline__dump *d, struct errms
     if (rc < 0) return rc;
     for (; l->record < l->s->records && rc == 0; l->record++) {
         rc = wal_reader_next(r, &v, em);
+        if (rc == 0 && !d->o->show_secrets) rc = offline_hide_secrets(&v, &d->arena);
         if (rc == 0) rc = list_record(l, d, &v, em);
     }
     wal_reader_close(r);

@@ -30,6 +30,7 @@ struct offline_wal_dump {
     uint64_t end_index;      /* exclusive; UINT64_MAX: none */
     const char *entry_types; /* NULL: OFFLINE_ENTRY_TYPES_DEFAULT */
     bool raw;
+    bool show_secrets; /* otherwise passwords, hashes and tokens are overwritten */
     bool json;
     char line_end; /* '\n', or 0 with -0 */
     /* Decodes an entry's data: appends one line to `answer`, its end too. NULL: no decoder. */

@@ -5,6 +5,7 @@
 #include "offline/wal_dump_int.h"
 #include "offline/wal_message.h"
 #include "offline/wal_record.h"
+#include "offline/wal_secrets.h"
 #include "wal/wal_fs.h"
 
 /* `name:N `, nothing for zero, as Go's text form of a message that leaves zeros out. */
@@ -169,7 +170,8 @@ static int records(struct offline__dump *d, struct wal_reader *r, struct errmsg 
     bool told = false;
     int rc;
     while ((rc = next(d, r, &v, &told, em)) == 0) {
-        rc = show(d, &v, em);
+        if (!d->o->show_secrets) rc = offline_hide_secrets(&v, &d->arena);
+        if (rc == 0) rc = show(d, &v, em);
         if (rc < 0) return rc;
     }
     if (rc == E_NOTFOUND || rc == E_EOF) {
