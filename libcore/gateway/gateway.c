@@ -109,9 +109,10 @@ static void open_call(struct gateway_exchange *x, const struct http1_request *re
 {
     set_deadline(x, http1_request_get(req, "Grpc-Timeout"));
     if (x->error_code != GRPC_OK) return;
+    const struct http1_identity client = http1_conn_identity(x->conn);
     const struct rpc_local_opts opts = {.method = x->route->method,
                                         .metadata = read_metadata(req),
-                                        .address = bytes_str("JSON gateway"),
+                                        .address = bytes_str(client.address),
                                         .on_ready = gateway__advance,
                                         .arg = x};
     int rc = rpc_local_open(x->g->opts.rpc, &opts, &x->call);

@@ -64,10 +64,13 @@ struct http1_handler {
     void (*on_eof)(void *arg, struct http1_conn *c);
 };
 
+enum { HTTP1_ADDRESS_BYTES_MAX = 128 };
+
 /* What the transport knows of the client. */
 struct http1_identity {
     bool tls;
     struct bytes common_name; /* of its verified certificate; borrowed for the connection's life */
+    char address[HTTP1_ADDRESS_BYTES_MAX]; /* "HOST:PORT"; empty if unknown */
 };
 
 struct http1_opts {

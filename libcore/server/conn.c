@@ -325,7 +325,9 @@ static const struct http1_handler *http_handler(const struct conn *c)
 static struct http1_opts http_opts(const struct conn *c)
 {
     struct http1_opts opts = c->set->limits.http;
-    opts.identity = (struct http1_identity){net_is_tls(c->net), common_name(c)};
+    opts.identity = (struct http1_identity){net_is_tls(c->net), common_name(c), ""};
+    _Static_assert(sizeof opts.identity.address >= SOCK_TEXT_BYTES_MAX, "an address fits");
+    net_remote_text(c->net, opts.identity.address);
     return opts;
 }
 
