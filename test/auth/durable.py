@@ -1,0 +1,99 @@
+"""The auth state across restarts, backups and conversions."""
+import json
+import os
+import shutil
+
+from api import CHEAP, DENIED, OK, ROOT, WRONG_PASSWORD, Api, expect_alice, run, secured
+from cluster import upstream
+from harness import Member, expect, unpack_golden, until
+from raw import kvs
+
+
+def state_of(member):
+    return member.ctl(ROOT, "auth", "status") + member.ctl(ROOT, "auth", "export")
+
+
+def restarts_keep_the_state(folder):
+    with secured(folder, "--backend-batch-interval=1h") as (member, _):
+        before = state_of(member)
+    member.kill()  # the state is in the WAL only
+    expect(state_of(member.start()), before)
+    member.stop()  # and now in the store
+    expect(state_of(member.start()), before)
+    expect_alice(member)
+    revision = before.split("AuthRevision: ")[1].split()[0]
+    expect(f"\netcd_debugging_auth_revision {revision}\n" in member.http("/metrics")[2], True)
+
+
+def long_names_are_stored(folder):
+    name = "n" * 2000
+    with secured(folder) as (member, api):
+        api.must("RoleAdd", (1, name))
+        api.must("UserAdd", (1, name), (2, "x"))
+        api.must("UserGrantRole", (1, name), (2, name))
+        before = state_of(member)
+    member.stop()
+    expect(state_of(member.start()), before)
+
+
+def a_restored_backup_has_the_state(folder):
+    with secured(folder) as (member, _):
+        before = state_of(member)
+        member.ctl(ROOT, "snapshot", "save", f"{folder}/backup.db")
+    member.stop()
+    shutil.rmtree(member.data)
+    run("etcd-utl", "snapshot", "restore", f"{folder}/backup.db", f"--data-dir={member.data}")
+    expect(state_of(member.start()), before)
+    expect_alice(member)
+
+
+def leases_expire(folder):
+    with secured(folder) as (_, api):
+        def attached():
+            api.lease("Grant", (1, 2), (2, 5))
+            return api.put("z", "", (3, 5)).status == OK
+        until(attached, "a key on a lease")
+        until(lambda: not kvs(api.range("z").body), "the key goes with its lease")
+
+
+def a_golden_directory_is_served(folder, name, keep_store):
+    live = unpack_golden(folder, "datadir", name)["live"]
+    if not keep_store:
+        os.unlink(os.path.join(folder, "data/member/snap/db"))
+    member = Member(folder, name="m1").start()
+    for kind in ("role", "user"):
+        for one, text in live[kind + "s"].items():
+            expect(member.ctl("--user=root:rootpw", kind, "get", one), text)
+    status = json.loads(member.ctl("auth", "status", "-w", "json"))
+    expect(status["authRevision"], json.loads(live["auth_status"])["authRevision"])
+    with Api(member) as api:
+        expect(api.try_login("alice", "alicepw").status, WRONG_PASSWORD)
+        api.token = api.login("alice", "newpw")
+        expect((api.put("w").status, api.range("w").status), (OK, DENIED))
+
+
+def upstream_takes_over_and_hands_back(folder):
+    """Each side verifies the hashes that the other one made."""
+    with secured(folder, program=upstream()) as (member, _):
+        member.stop()
+    theirs, member.program = member.program, Member(folder).program
+    expect_alice(member.start())
+    member.ctl(ROOT, "user", "add", "bob:pässwörd")
+    before = state_of(member)
+    member.stop()
+    run("etcd-utl", "migrate", f"--data-dir={member.data}", "--to-storage=bbolt")
+    member.program, member.flags = theirs, (CHEAP,)
+    expect(state_of(member.start()), before)
+    with Api(member) as api:
+        expect(api.try_login("bob", "pässwörd").status, OK)
+
+
+def register(tap):
+    for case in (restarts_keep_the_state, long_names_are_stored, a_restored_backup_has_the_state,
+                 leases_expire):
+        tap.case("durable: " + case.__name__.replace("_", " "), case)
+    for name in ("v36-auth", "v37-auth"):
+        tap.case(f"durable: {name} is served", a_golden_directory_is_served, name, True)
+    tap.case("durable: v37-auth is rebuilt from its WAL", a_golden_directory_is_served, "v37-auth",
+             False)
+    tap.long_case("durable: upstream takes over and hands back", upstream_takes_over_and_hands_back)

@@ -1,0 +1,145 @@
+"""JSON Web Tokens. Tokens are made here with Python's hmac and read with its json, and exchanged
+with upstream for every signing method."""
+import base64
+import hashlib
+import hmac
+import json
+import os
+import subprocess
+import time
+
+from api import BAD_TOKEN, DENIED, NO_USER, OK, OLD_REVISION, Api, secured
+from cluster import upstream
+from harness import Member, expect, expect_in, until
+from raw import one
+
+KEY_OPTIONS = {
+    "RS": ("RSA",), "PS": ("RSA",), "Ed": ("ED25519",),
+    "ES256": ("EC", "-pkeyopt", "ec_paramgen_curve:P-256"),
+    "ES384": ("EC", "-pkeyopt", "ec_paramgen_curve:P-384"),
+    "ES512": ("EC", "-pkeyopt", "ec_paramgen_curve:P-521"),
+}
+METHODS = [f"{family}{bits}" for family in ("HS", "RS", "PS", "ES") for bits in (256, 384, 512)]
+METHODS.append("EdDSA")
+
+
+def write(path, content):
+    with open(path + ".new", "wb") as out:
+        out.write(content)
+    os.rename(path + ".new", path)
+    return path
+
+
+def key_flag(folder, method, more=",ttl=1h"):
+    """Makes FOLDER/key, and key.pub unless the method has none; returns --auth-token for them."""
+    key = os.path.join(folder, "key")
+    if method.startswith("HS"):
+        write(key, b"shared\n")
+        return f"--auth-token=jwt,sign-method={method},priv-key={key}{more}"
+    options = KEY_OPTIONS.get(method) or KEY_OPTIONS[method[:2]]
+    for command in (("genpkey", "-algorithm", *options, "-out", key),
+                    ("pkey", "-in", key, "-pubout", "-out", f"{key}.pub")):
+        subprocess.run(["openssl", *command], check=True, capture_output=True)
+    return f"--auth-token=jwt,sign-method={method},priv-key={key},pub-key={key}.pub{more}"
+
+
+def part(data):
+    return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
+
+
+def signed(claims, key=b"shared\n", alg="HS256", digest=hashlib.sha256):
+    body = ".".join(part(json.dumps(x).encode()) for x in ({"alg": alg, "typ": "JWT"}, claims))
+    return f"{body}.{part(hmac.digest(key, body.encode(), digest))}"
+
+
+def subfolder(folder, name):
+    os.mkdir(os.path.join(folder, name))
+    return os.path.join(folder, name)
+
+
+def claims_are_checked(folder):
+    with secured(folder, key_flag(folder, "HS256")) as (_, api):
+        revision, now = one(api.must("AuthStatus"), 3), int(time.time())
+        good = {"username": "alice", "revision": revision}
+        issued = api.login("alice")
+        claims = json.loads(base64.urlsafe_b64decode(issued.split(".")[1] + "=="))
+        expect(abs(claims.pop("exp") - now - 3600) < 600, True)
+        expect(claims, good)
+        for token, status in (
+            (signed(good), OK),
+            (signed({**good, "exp": now + 3600.5, "nbf": now - 60, "aud": ["x", {}]}), OK),
+            (signed({**good, "exp": now - 1}), BAD_TOKEN),
+            (signed({**good, "exp": "never"}), BAD_TOKEN),
+            (signed({**good, "nbf": now + 3600}), BAD_TOKEN),
+            (signed({**good, "revision": revision - 1}), OLD_REVISION),
+            (signed({**good, "revision": 0}), NO_USER),
+            (signed({**good, "username": "nobody"}), DENIED),
+            (signed({**good, "username": "alice\0"}), DENIED),
+            (signed({"username": "alice"}), BAD_TOKEN),
+            (signed({"revision": revision}), BAD_TOKEN),
+            (signed(good, key=b"other"), BAD_TOKEN),
+            (signed(good, alg="HS384", digest=hashlib.sha384), BAD_TOKEN),
+            (signed(good, alg="none"), BAD_TOKEN),
+            (signed(good, alg="none").rsplit(".", 1)[0] + ".", BAD_TOKEN),
+        ):
+            for _ in range(2):  # the second use finds a verified token in the cache
+                expect(api.range("a", token=token).status, status, token)
+                expect(api.put("a", token=token).status, status, token)
+        api.must("RoleAdd", (1, "any change"))
+        expect(api.range("a", token=issued).status, OLD_REVISION)
+
+
+def a_public_key_only_verifies(folder):
+    with secured(folder, key_flag(folder, "RS256")) as (member, api):
+        token = api.login("alice")
+        claims = {"username": "root", "revision": one(api.must("AuthStatus"), 3)}
+        member.stop()
+    member.flags = (f"--auth-token=jwt,sign-method=RS256,pub-key={folder}/key.pub",)
+    with Api(member.start()) as api, open(f"{folder}/key.pub", "rb") as public:
+        expect(api.range("a", token=token).status, OK)
+        expect(api.try_login("alice").status,
+               (2, "auth: token signing attempted with verify-only key"))
+        expect(api.range("a", token=signed(claims, key=public.read())).status, BAD_TOKEN)
+
+
+def keys_are_reloaded(folder):
+    with secured(folder, key_flag(folder, "HS256")) as (member, api):
+        expect(api.range("a").status, OK)
+        write(f"{folder}/key", b"")
+        until(lambda: "missing key data" in member.log(), "the failed reload is logged")
+        expect(api.range("a").status, OK)
+        write(f"{folder}/key", b"next")
+        until(lambda: api.range("a").status == BAD_TOKEN, "the old key is out of force")
+        expect(api.range("a", token=api.login("alice")).status, OK)
+
+
+def wrong_keys_are_refused(folder):
+    flag = key_flag(folder, "ES256")
+    other = subfolder(folder, "other")
+    key_flag(other, "ES256")
+    for wrong, text in ((flag.replace("ES256", "ES384"), "private key for ES384"),
+                        (flag.replace(f"{folder}/key.pub", f"{other}/key.pub"), "don't match")):
+        expect_in(text, Member(folder, wrong).fails()[1])
+
+
+def exchange(folder, method, other):
+    """Two servers with the same users and keys accept each other's tokens, unless altered."""
+    flag = key_flag(folder, method)
+    with secured(subfolder(folder, "a"), flag) as (_, ours), \
+            secured(subfolder(folder, "b"), flag, program=other and other()) as (_, theirs):
+        for issuer, verifier in ((ours, theirs), (theirs, ours)):
+            token = issuer.login("alice")
+            expect(verifier.put("a", token=token).status, OK)
+            expect(verifier.put("z", token=token).status, DENIED)
+            as_root = f"{issuer.token.rsplit('.', 1)[0]}.{token.rsplit('.', 1)[1]}"
+            expect(verifier.put("z", token=as_root).status, BAD_TOKEN)
+
+
+def register(tap):
+    for case in (claims_are_checked, a_public_key_only_verifies, keys_are_reloaded,
+                 wrong_keys_are_refused):
+        tap.case("jwt: " + case.__name__.replace("_", " "), case)
+    for method in ("PS384", "ES512", "EdDSA"):
+        tap.case(f"jwt: {method} between two members", exchange, method, None)
+    for method in METHODS:
+        tap.long_case(f"jwt: {method} with upstream", exchange, method, upstream)

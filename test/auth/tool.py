@@ -1,0 +1,156 @@
+"""What etcd-ctl adds to upstream's commands; the golden transcripts cover the rest."""
+import json
+
+from api import CHEAP, OK, ROOT, WRONG_PASSWORD, Api, Background, secured
+from harness import DEADLINE_S, Member, expect, expect_in, until
+from jwts import key_flag, subfolder, write
+
+ALICE = "--user=alice:alice-secret"
+# bcrypt of "U*U", from the test vectors of crypt_blowfish.
+KNOWN_HASH = "$2a$05$CCCCCCCCCCCCCCCCCCCCC.E5YPO9kmyuRGyh0XouQYb4YMJKvyOeW"
+
+
+def lines(*objects):
+    return "".join(json.dumps(o) + "\n" for o in objects)
+
+
+def passwords_come_from_files(folder):
+    with secured(folder) as (member, _):
+        path = write(f"{folder}/password", b"alice-secret\r\nrest\n")
+        member.ctl("--user=alice", f"--password-file={path}", "put", "a", "1")
+        member.ctl("--user=alice", "--password-fd=0", "put", "b", "value", input="alice-secret\n")
+        expect(member.ctl(ALICE, "get", "b"), "b\nvalue\n")
+        for flags, text in (((f"--password-file={path}",), "needs --user"),
+                            (("--user=a", "--password-fd=99"), "not an open descriptor"),
+                            (("--user=a", "--password-file=/dev/null"), "first line is empty"),
+                            (("--user=a", f"--password-file={path}x"), f"open {path}x"),
+                            (("--user=a", "--password=b", "--password-fd=0"), "only one of")):
+            done = member.ctl(*flags, "get", "a", check=False)
+            expect_in(text, done.stderr)
+            expect(done.returncode, 128)
+
+
+def the_process_list_shows_no_password(folder):
+    def command_line(child):
+        with open(f"/proc/{child.pid}/cmdline", "rb") as words:
+            return words.read()
+
+    with secured(folder) as (member, api):
+        expect(api.put("a", "seen").status, OK)
+        for flags in ((ALICE,), ("--user", "alice", "--password", "alice-secret"),
+                      ("--auth-jwt-token", api.token)):
+            with Background(member, *flags, "watch", "a", "--rev=1") as watch:
+                watch.wait_for("seen")
+                shown = command_line(watch.child)
+                expect((b"secret" in shown, api.token.encode() in shown), (False, False))
+        with Background(member, "--user=root", "user", "add", "bob:bob-secret") as prompting:
+            prompting.wait_for("Password: ")
+            expect_in(b"bob:xxxxxxxxxx", command_line(prompting.child))
+
+
+def invalidate(api):
+    """Makes alice's tokens useless, of either kind."""
+    api.token = api.login("root")
+    api.must("UserChangePassword", (1, "alice"), (2, "alice-secret"))
+    api.token = api.login("root")
+
+
+def a_watch_logs_in_again(folder):
+    with secured(folder) as (member, api):
+        expect(api.put("a", "first").status, OK)
+        with Background(member, ALICE, "watch", "a", "--rev=1") as watch:
+            watch.wait_for("first")
+            member.stop()
+            member.start().ctl(ALICE, "put", "a", "second")
+            watch.wait_for("second")
+            expect(watch.output(), "PUT\na\nfirst\nPUT\na\nsecond\n")
+
+
+def keep_alive_logs_in_again(folder):
+    """The renewal after the invalidation is the proof; a lease lost to a stall is granted again."""
+    def renewed():
+        expect(api.lease("Grant", (1, 3), (2, 7)).code in (0, 9), True)
+        with Background(member, ALICE, "lease", "keep-alive", "7") as keeper:
+            def reaches(count):
+                until(lambda: keeper.child.poll() is not None or
+                      keeper.output().count("keepalived") >= count, "a renewal")
+                expect("Error" in keeper.output(), False, keeper.output())
+                return keeper.output().count("keepalived") >= count
+            if not reaches(1):
+                return False
+            invalidate(api)
+            return reaches(keeper.output().count("keepalived") + 2)
+
+    with secured(folder) as (member, api):
+        until(renewed, "two renewals after the token was invalidated")
+
+
+def an_import_logs_in_again(folder, method):
+    flags = (key_flag(folder, method),) if method else ()
+    with secured(folder, *flags) as (member, api), Background(member, ALICE, "import") as bulk:
+        bulk.send(lines({"key": "a", "value": "1"}))
+        until(lambda: member.ctl(ROOT, "get", "a"), "the first key")
+        invalidate(api)
+        bulk.send(lines(*({"key": f"b{i}", "value": ""} for i in range(1000))))
+        bulk.child.stdin.close()
+        expect(bulk.child.wait(DEADLINE_S), 0, bulk.output())
+        expect(len(member.ctl(ROOT, "get", "b", "--prefix", "--keys-only").split()), 1000)
+
+
+def export_and_apply_move_everything(folder):
+    with secured(subfolder(folder, "from")) as (source, api):
+        api.add_user("bob", (0, b"\xff\xfe", b"\0"), (1, "k", ""), (2, b"\0", "a"))
+        exported = source.ctl(ROOT, "auth", "export")
+    target = Member(subfolder(folder, "to"), CHEAP).start()
+    path = write(f"{folder}/users.jsonl", exported.encode())
+    planned = target.ctl("auth", "apply", "--dry-run", path)
+    expect(target.ctl("auth", "export"), "")
+    expect(target.ctl("auth", "apply", path), planned)
+    expect_in('role grant-permission bob read "\\xff\\xfe" "\\x00"\n', planned)
+    expect(target.ctl("auth", "export"), exported)
+    expect(target.ctl("auth", "apply", path), "")
+    target.ctl("auth", "enable")
+    with Api(target) as api:
+        expect(api.try_login("alice", "").status, WRONG_PASSWORD)
+
+
+def apply_narrows_and_sets_passwords(folder):
+    wanted = [{"role": "alice", "permissions": [{"type": "read", "key": "a", "range_end": "c"}]},
+              {"user": "alice", "roles": []},
+              {"user": "bob", "roles": ["alice"], "password": "bob-secret"},
+              {"user": "carol", "roles": [], "password_hash": KNOWN_HASH},
+              {"user": "dave", "roles": [], "no_password": True}]
+    with secured(folder) as (member, api):
+        member.ctl(ROOT, "auth", "apply", "-", input=lines(*reversed(wanted)))
+        exported = [json.loads(line) for line in member.ctl(ROOT, "auth", "export").splitlines()]
+        expect(exported[:-1], [{k: v for k, v in o.items() if "password" not in k} for o in wanted])
+        for user, password in (("alice", None), ("bob", None), ("carol", "U*U")):
+            expect(api.try_login(user, password).status, OK)
+        expect_in("no password user", api.try_login("dave").text)
+
+
+def a_bad_file_changes_nothing(folder):
+    member = Member(folder).start()
+    first = {"role": "first", "permissions": []}
+    for line, text in (({"role": "r", "permission": []}, '"permission" is unknown'),
+                       ({"role": "r"}, "either role and permissions"),
+                       ({"user": "u", "roles": ["missing"]}, "neither in the file nor"),
+                       ({"user": "u", "roles": [], "password": "x", "no_password": True}, "only"),
+                       ({"role": "r", "permissions": [{"type": "all", "key": "k"}]}, "the type"),
+                       ({"role": "r", "permissions": [{"type": "read"}]}, "needs a key"),
+                       (first, "already on line 1"), ([], "not a JSON object")):
+        done = member.ctl(f"--command-timeout={DEADLINE_S}s", "auth", "apply", "-",
+                          input=lines(first, line), check=False)
+        expect_in("line 2: ", done.stderr)
+        expect_in(text, done.stderr)
+        expect(done.returncode, 3)
+    expect(member.ctl("role", "list"), "")
+
+
+def register(tap):
+    for case in (passwords_come_from_files, the_process_list_shows_no_password,
+                 a_watch_logs_in_again, keep_alive_logs_in_again, export_and_apply_move_everything,
+                 apply_narrows_and_sets_passwords, a_bad_file_changes_nothing):
+        tap.case("ctl: " + case.__name__.replace("_", " "), case)
+    tap.case("ctl: an import logs in again", an_import_logs_in_again, None)
+    tap.case("ctl: an import replaces an old JWT", an_import_logs_in_again, "HS256")

@@ -1,0 +1,299 @@
+/* Versions of the auth state: rights against a model, rows, and every allocation failing. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdio.h>
+
+#include <cmocka.h>
+
+#include "auth/live.h"
+#include "base/err.h"
+#include "base/prng.h"
+#include "test_heap.h"
+
+#define S bytes_str
+
+static const struct bytes OPEN = {(const uint8_t *)"", 1};
+
+static int change(struct auth **a, struct auth_change c)
+{
+    struct auth *next = NULL;
+    int rc = auth_change(*a, &c, &next);
+    if (rc < 0) return rc;
+    auth_unref(*a);
+    *a = next;
+    return 0;
+}
+
+static int grant(struct auth **a, const char *role, struct auth_perm perm)
+{
+    return change(a, (struct auth_change){AUTH_ROLE_GRANT, .role = S(role), .perm = &perm});
+}
+
+/* Enables authentication, with a user "u" that has the empty roles "r0" and "r1". */
+static int set_up(const struct alloc *alloc, struct auth **a)
+{
+    const struct auth_change steps[] = {
+        {AUTH_USER_ADD, .user = S("root")},
+        {AUTH_USER_GRANT_ROLE, .user = S("root"), .role = S("root")},
+        {AUTH_USER_ADD, .user = S("u"), .hash_base64 = S("aGFzaA==")},
+        {AUTH_ROLE_ADD, .role = S("r1")},
+        {AUTH_ROLE_ADD, .role = S("r0")},
+        {AUTH_USER_GRANT_ROLE, .user = S("u"), .role = S("r1")},
+        {AUTH_USER_GRANT_ROLE, .user = S("u"), .role = S("r0")},
+        {.kind = AUTH_ENABLE},
+    };
+    int rc = auth_new(alloc, a);
+    for (size_t i = 0; rc == 0 && i < sizeof steps / sizeof *steps; i++) {
+        rc = change(a, steps[i]);
+    }
+    return rc;
+}
+
+static int check(const struct auth *a, enum auth_right right, struct bytes key, struct bytes end)
+{
+    return auth_check_range(a, &(struct auth_caller){S("u"), auth_revision(a)}, right, key, end);
+}
+
+/* The model's keys are "a", "a\0", "b", "b\0", ...: an even one alone ends at the next one. */
+enum { KEYS = 12 };
+
+static struct bytes key_at(unsigned i)
+{
+    static const char TEXT[] = "a\0b\0c\0d\0e\0f";
+    return i == KEYS ? OPEN : bytes_of(TEXT + i / 2 * 2, 1 + i % 2);
+}
+
+static void expect_model(const struct auth *a, enum auth_right right, const bool covered[KEYS])
+{
+    for (unsigned from = 0; from < KEYS; from++) {
+        bool all = true;
+        assert_int_equal(check(a, right, key_at(from), BYTES_EMPTY) == 0, covered[from]);
+        for (unsigned to = from + 1; to <= KEYS; to++) {
+            all = all && covered[to - 1];
+            assert_int_equal(check(a, right, key_at(from), key_at(to)) == 0, all);
+        }
+    }
+}
+
+static void test_rights_are_the_union_of_all_roles(void **state)
+{
+    struct test_heap heap;
+    struct prng r;
+    test_heap_init(&heap);
+    prng_init(&r, 20);
+    for (int round = 0; round < 300; round++) {
+        struct auth *a = NULL;
+        bool covered[2][KEYS] = {{false}};
+        assert_int_equal(set_up(&heap.alloc, &a), 0);
+        for (unsigned from = 0; from < KEYS; from++) {
+            if (prng_below(&r, 2) == 0) continue;
+            unsigned to = from + 1 + (unsigned)prng_below(&r, KEYS - from < 4 ? KEYS - from : 4);
+            int32_t type = (int32_t)prng_below(&r, 4);
+            struct bytes end = to == from + 1 && from % 2 == 0 ? BYTES_EMPTY : key_at(to);
+            const char *role = prng_below(&r, 2) == 0 ? "r0" : "r1";
+            assert_int_equal(grant(&a, role, (struct auth_perm){type, key_at(from), end}), 0);
+            for (unsigned k = from; k < to; k++) {
+                covered[AUTH_READ][k] |= type == AUTH_READ || type == AUTH_READWRITE;
+                covered[AUTH_WRITE][k] |= type == AUTH_WRITE || type == AUTH_READWRITE;
+            }
+        }
+        expect_model(a, AUTH_READ, covered[AUTH_READ]);
+        expect_model(a, AUTH_WRITE, covered[AUTH_WRITE]);
+        auth_unref(a);
+    }
+    test_heap_check_empty(&heap);
+}
+
+static void test_an_inverted_range_depends_on_the_tree(void **state)
+{
+    struct test_heap heap;
+    struct auth *a = NULL;
+    test_heap_init(&heap);
+    assert_int_equal(set_up(&heap.alloc, &a), 0);
+    assert_int_equal(grant(&a, "r0", (struct auth_perm){.key = S("m")}), 0);
+    assert_int_equal(grant(&a, "r0", (struct auth_perm){.key = S("x")}), 0);
+    assert_int_equal(check(a, AUTH_READ, S("x"), S("n")), 0);
+    assert_int_equal(check(a, AUTH_READ, S("x"), S("a")), E_PERMISSION_DENIED); /* m is the root */
+    assert_int_equal(grant(&a, "r0", (struct auth_perm){.key = S("z")}), 0);
+    assert_int_equal(check(a, AUTH_READ, S("x"), S("a")), 0); /* now x is */
+    assert_int_equal(check(a, AUTH_READ, S("y"), S("a")), E_PERMISSION_DENIED);
+    auth_unref(a);
+    test_heap_check_empty(&heap);
+}
+
+static void test_only_the_first_permission_of_a_key_is_replaced(void **state)
+{
+    struct test_heap heap;
+    struct auth *a = NULL;
+    test_heap_init(&heap);
+    assert_int_equal(set_up(&heap.alloc, &a), 0);
+    const char *const ends[] = {"b", "c", "b", "c"};
+    for (int i = 0; i < 4; i++) {
+        assert_int_equal(grant(&a, "r0", (struct auth_perm){i / 2, S("a"), S(ends[i])}), 0);
+    }
+    const struct auth_role *r = auth_role_find(a, S("r0"));
+    assert_int_equal(r->perm_count, 3);
+    assert_int_equal(r->perms[0].type, AUTH_WRITE);
+    assert_int_equal(r->perms[1].type, AUTH_READ);
+    auth_unref(a);
+    test_heap_check_empty(&heap);
+}
+
+static void test_many_permissions_stay_sorted(void **state)
+{
+    struct test_heap heap;
+    struct auth *a = NULL;
+    struct prng r;
+    test_heap_init(&heap);
+    prng_init(&r, 21);
+    assert_int_equal(set_up(&heap.alloc, &a), 0);
+    for (unsigned n = 1; n <= 300; n++) {
+        char end[16];
+        uint8_t key = (uint8_t)('a' + prng_below(&r, 20));
+        (void)snprintf(end, sizeof end, "z%u", n);
+        assert_int_equal(grant(&a, "r0", (struct auth_perm){0, bytes_of(&key, 1), S(end)}), 0);
+        const struct auth_role *role = auth_role_find(a, S("r0"));
+        assert_int_equal(role->perm_count, n);
+        for (size_t i = 1; i < n; i++) {
+            assert_true(bytes_cmp(role->perms[i - 1].key, role->perms[i].key) <= 0);
+        }
+    }
+    auth_unref(a);
+    test_heap_check_empty(&heap);
+}
+
+static int note_row(void *arg, enum table t, struct bytes key, const struct bytes *value)
+{
+    return buf_printf(arg, "%c%.*s ", value == NULL ? '-' : '+', (int)key.len, key.data);
+}
+
+static void test_a_change_writes_only_its_rows_and_spares_the_old_version(void **state)
+{
+    struct test_heap heap;
+    struct auth *a = NULL;
+    struct buf rows;
+    test_heap_init(&heap);
+    buf_init(&rows, &heap.alloc, 1024);
+    assert_int_equal(set_up(&heap.alloc, &a), 0);
+    struct auth *empty = auth_ref(a);
+    assert_int_equal(grant(&a, "r0", (struct auth_perm){.key = S("k")}), 0);
+    struct auth *granted = auth_ref(a);
+    assert_int_equal(change(&a, (struct auth_change){AUTH_ROLE_DELETE, .role = S("r0")}), 0);
+    assert_int_equal(auth_diff(empty, granted, note_row, &rows), 0);
+    assert_int_equal(auth_diff(granted, a, note_row, &rows), 0);
+    assert_true(bytes_eq(buf_bytes(&rows), S("+r0 +authRevision +u -r0 +authRevision ")));
+    assert_int_equal(check(granted, AUTH_READ, S("k"), BYTES_EMPTY), 0);
+    assert_int_equal(check(a, AUTH_READ, S("k"), BYTES_EMPTY), E_PERMISSION_DENIED);
+    auth_unref(empty);
+    auth_unref(granted);
+    auth_unref(a);
+    buf_deinit(&rows);
+    test_heap_check_empty(&heap);
+}
+
+/* ---- simple tokens ---- */
+
+static void no_lock(void *arg)
+{
+}
+
+static void wipe(void *secret, size_t len)
+{
+    memset(secret, 0, len);
+}
+
+static int live_new(struct test_heap *heap, struct auth_live **out)
+{
+    static const struct rwlock LOCK = {no_lock, no_lock, no_lock, no_lock, NULL};
+    return auth_live_new(&(struct auth_live_opts){&heap->alloc, &LOCK, 10, memcmp, wipe}, out);
+}
+
+static int use(struct test_heap *heap, struct auth_live *l, uint64_t index, int64_t now_ns)
+{
+    struct buf user;
+    buf_init(&user, &heap->alloc, 64);
+    int rc = auth_live_use_token(l, index, S("secret"), now_ns, &user);
+    buf_deinit(&user);
+    return rc;
+}
+
+static void test_tokens_live_from_their_last_use_and_are_swept(void **state)
+{
+    struct test_heap heap;
+    struct auth_live *l = NULL;
+    test_heap_init(&heap);
+    assert_int_equal(live_new(&heap, &l), 0);
+    assert_int_equal(auth_live_add_token(l, 1, S("secret"), S("u"), 0), 0);
+    assert_int_equal(use(&heap, l, 1, 10), 0);
+    assert_int_equal(use(&heap, l, 1, 20), 0);
+    assert_int_equal(use(&heap, l, 2, 20), E_INVALID_AUTH_TOKEN);
+    assert_int_equal(use(&heap, l, 1, 31), E_INVALID_AUTH_TOKEN);
+    for (int64_t now = 40; now < 10000; now++) {
+        assert_int_equal(auth_live_add_token(l, (uint64_t)now, S("secret"), S("u"), now), 0);
+    }
+    assert_true(heap.live_blocks < 40);
+    auth_live_free(l);
+    test_heap_check_empty(&heap);
+}
+
+/* An installed snapshot can hold a change of password that this member never applied. */
+static void test_publishing_another_password_drops_tokens(void **state)
+{
+    struct test_heap heap;
+    struct auth_live *l = NULL;
+    struct auth *a = NULL;
+    test_heap_init(&heap);
+    assert_int_equal(live_new(&heap, &l), 0);
+    assert_int_equal(set_up(&heap.alloc, &a), 0);
+    auth_live_publish(l, a);
+    assert_int_equal(auth_live_add_token(l, 1, S("secret"), S("u"), 0), 0);
+    assert_int_equal(auth_live_add_token(l, 2, S("secret"), S("root"), 0), 0);
+    assert_int_equal(change(&a, (struct auth_change){AUTH_USER_CHANGE_PASSWORD, .user = S("u")}),
+                     0);
+    auth_live_publish(l, a);
+    assert_int_equal(use(&heap, l, 1, 0), E_INVALID_AUTH_TOKEN);
+    assert_int_equal(use(&heap, l, 2, 0), 0);
+    auth_unref(a);
+    auth_live_free(l);
+    test_heap_check_empty(&heap);
+}
+
+static void everything(struct test_heap *heap, void *arg)
+{
+    struct auth *a = NULL;
+    struct auth_live *l = NULL;
+    const struct auth_perm perm = {.key = S("k")};
+    int rc = set_up(&heap->alloc, &a);
+    if (rc == 0) rc = grant(&a, "r0", perm);
+    if (rc == 0) rc = check(a, AUTH_READ, S("k"), S("a"));
+    if (rc == 0) rc = live_new(heap, &l);
+    if (rc == 0) rc = auth_live_add_token(l, 1, S("secret"), S("u"), 0);
+    if (rc == 0)
+        rc = change(&a, (struct auth_change){AUTH_ROLE_REVOKE, .role = S("r0"), .perm = &perm});
+    if (rc == 0) rc = change(&a, (struct auth_change){AUTH_ROLE_DELETE, .role = S("r1")});
+    if (rc == 0) rc = change(&a, (struct auth_change){AUTH_USER_DELETE, .user = S("u")});
+    assert_int_equal(rc, heap->failure_count > 0 ? E_NOMEM : 0);
+    auth_live_free(l);
+    auth_unref(a);
+}
+
+static void test_every_allocation_may_fail(void **state)
+{
+    assert_true(test_heap_every_failure(everything, NULL) > 40);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_rights_are_the_union_of_all_roles),
+        cmocka_unit_test(test_an_inverted_range_depends_on_the_tree),
+        cmocka_unit_test(test_only_the_first_permission_of_a_key_is_replaced),
+        cmocka_unit_test(test_many_permissions_stay_sorted),
+        cmocka_unit_test(test_a_change_writes_only_its_rows_and_spares_the_old_version),
+        cmocka_unit_test(test_tokens_live_from_their_last_use_and_are_swept),
+        cmocka_unit_test(test_publishing_another_password_drops_tokens),
+        cmocka_unit_test(test_every_allocation_may_fail),
+    };
+    return cmocka_run_group_tests_name("auth", tests, NULL, NULL);
+}
