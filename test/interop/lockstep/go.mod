@@ -3,6 +3,7 @@ module etcd-in-c/test/interop/lockstep
 go 1.26
 
 require (
+	go.etcd.io/bbolt v1.5.0
 	go.etcd.io/etcd/api/v3 v3.7.1
 	golang.org/x/net v0.55.0
 	google.golang.org/grpc v1.82.1

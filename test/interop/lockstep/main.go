@@ -24,6 +24,7 @@ type settings struct {
 	seeds, n, shrinks  int
 	jobs               int
 	least              int64
+	users              bool
 	tamper             func(i int, ours *answer) // for tests: changes what our side was told
 }
 
@@ -38,6 +39,7 @@ func main() {
 	flag.IntVar(&s.jobs, "jobs", 2, "seeds at the same time")
 	flag.IntVar(&s.shrinks, "shrinks", 60, "runs spent on cutting down a list with a difference")
 	flag.Int64Var(&s.least, "least", -1, "how often each kind of request and each error must have come (100 when there are 500,000 requests)")
+	flag.BoolVar(&s.users, "auth", false, "requests about users and roles, and random callers")
 	flag.Parse()
 	if s.ours == "" || s.peer == "" || flag.NArg() != 0 {
 		flag.Usage()
@@ -66,6 +68,10 @@ func (s *settings) run() error {
 	}
 	if err := os.RemoveAll(folder); err != nil {
 		return err
+	}
+	if s.users {
+		total.printAll()
+		return nil
 	}
 	total.print()
 	if s.least < 0 && total.requests >= bigRun {
@@ -98,7 +104,7 @@ func (s *settings) playSeeds(folder string) (*tally, error) {
 		go func() {
 			for seed := range seeds {
 				place := filepath.Join(folder, fmt.Sprint(seed))
-				t, err := s.play(generate(seed, s.n), place)
+				t, err := s.playSeed(seed, place)
 				if err == nil {
 					err = os.RemoveAll(place)
 				}
@@ -125,10 +131,12 @@ func (s *settings) playSeeds(folder string) (*tally, error) {
 func (s *settings) tell(seed uint64, err error, folder string) error {
 	fmt.Printf("seed %d: %v\n", seed, err)
 	var d *differs
-	if errors.As(err, &d) && s.shrinks > 0 {
-		s.shrink(generate(seed, s.n)[:d.at+1], folder)
+	if errors.As(err, &d) && s.shrinks > 0 && !s.users {
+		s.shrink(s.generate(seed)[:d.at+1], folder)
 	}
-	fmt.Printf("to see it again: make lockstep SEED=%d N=%d SEEDS=1\nlogs: %s\n", seed, s.n, folder)
+	mode := map[bool]string{true: " AUTH=1"}[s.users]
+	fmt.Printf("to see it again: make lockstep SEED=%d N=%d SEEDS=1%s\n", seed, s.n, mode)
+	fmt.Printf("logs: %s\n", folder)
 	return errors.New("the two differ")
 }
 
@@ -140,15 +148,33 @@ type differs struct {
 
 func (d *differs) Error() string { return d.what }
 
+func (s *settings) generate(seed uint64) []*op {
+	if s.users {
+		return generateAuth(seed, s.n)
+	}
+	return generate(seed, s.n)
+}
+
+func (s *settings) playSeed(seed uint64, folder string) (*tally, error) {
+	if !s.users {
+		return s.play(s.generate(seed), folder)
+	}
+	flags, err := authFlags(seed, filepath.Dir(folder))
+	if err != nil {
+		return newTally(), err
+	}
+	return s.play(s.generate(seed), folder, flags...)
+}
+
 // play runs a list on two fresh members.
-func (s *settings) play(ops []*op, folder string) (*tally, error) {
+func (s *settings) play(ops []*op, folder string, flags ...string) (*tally, error) {
 	c := &comparer{tally: newTally(), rules: rules}
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	var sides [2]*side
 	for i, program := range []string{s.ours, s.peer} {
 		name := []string{"ours", "theirs"}[i]
-		one, err := newSide(ctx, name, program, filepath.Join(folder, name))
+		one, err := newSide(ctx, name, program, filepath.Join(folder, name), flags...)
 		if err != nil {
 			return c.tally, err
 		}

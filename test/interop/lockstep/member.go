@@ -31,6 +31,7 @@ type member struct {
 	program, folder string
 	client, peer    int
 	quota           int64
+	flags           []string
 	child           *exec.Cmd
 	ended           chan error
 }
@@ -76,6 +77,7 @@ func (m *member) spawn() error {
 		fmt.Sprintf("--listen-peer-urls=http://127.0.0.1:%d", m.peer), "--initial-advertise-peer-urls="+advertisedPeer,
 		"--initial-cluster=m="+advertisedPeer, "--log-level=warn", "--unsafe-no-fsync", "--snapshot-count=1000",
 		fmt.Sprintf("--quota-backend-bytes=%d", m.quota), "--watch-progress-notify-interval=500ms")
+	m.child.Args = append(m.child.Args, m.flags...)
 	m.child.Stdout, m.child.Stderr = log, log
 	m.child.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := m.child.Start(); err != nil {

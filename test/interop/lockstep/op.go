@@ -24,7 +24,8 @@ const (
 type op struct {
 	kind string // what is counted
 	act  action
-	read bool // changes nothing and waits for nothing: may run beside its neighbours of the same kind
+	user string // whose last token it carries; empty: none
+	read bool   // changes nothing and waits for nothing: may run beside its neighbours of the same kind
 }
 
 // action sends what an op says and gives what came back.

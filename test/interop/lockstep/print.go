@@ -27,6 +27,17 @@ func (t *tally) print() {
 	fmt.Printf("%d requests, %d events of watches, %d progress notices, %d fragments, no difference\n", t.requests, t.events, t.notices, t.fragments)
 }
 
+// printAll prints what came in a run that has no list of what must come.
+func (t *tally) printAll() {
+	for _, counts := range []map[string]int64{t.kinds, t.errors, t.rules} {
+		for _, name := range slices.Sorted(maps.Keys(counts)) {
+			fmt.Printf("%10d  %s\n", counts[name], strings.TrimPrefix(name, "NOT LISTED "))
+		}
+		fmt.Println()
+	}
+	fmt.Printf("%d requests, no difference\n", t.requests)
+}
+
 // everyError names the errors that must come.
 func everyError() []string {
 	var out []string

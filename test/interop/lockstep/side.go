@@ -40,14 +40,19 @@ type side struct {
 	alive   pb.Lease_LeaseKeepAliveClient
 	streams map[int]*watchStream
 	seen    watchCounts
+	tokens  map[string]string // by user; nil in a run without users
 }
 
-func newSide(ctx context.Context, name, program, folder string) (*side, error) {
+func newSide(ctx context.Context, name, program, folder string, flags ...string) (*side, error) {
 	m, err := newMember(program, folder)
 	if err != nil {
 		return nil, err
 	}
+	m.flags = flags
 	s := &side{name: name, m: m, ctx: ctx, streams: map[int]*watchStream{}, leases: map[int64]window{}, ttl: map[int64]int64{}}
+	if flags != nil {
+		s.tokens = map[string]string{}
+	}
 	s.state = state{revision: 1, compacted: -1, picked: map[int64]int64{}}
 	s.conn, err = m.start(ctx)
 	if err != nil {
@@ -97,6 +102,9 @@ func (s *side) runAll(ops []*op, out chan<- *answer) {
 }
 
 func (s *side) runSome(ops []*op) []*answer {
+	if s.tokens != nil {
+		defer s.identify(ops[0].user)()
+	}
 	answers := make([]*answer, len(ops))
 	var wg sync.WaitGroup
 	for i, o := range ops[1:] {
