@@ -37,7 +37,10 @@ int rpc__permit_read_txn(struct rpc_call *c, const Etcdserverpb__TxnRequest *txn
     int rc = rpc__identify(c);
     if (rc < 0 || !enabled(c)) return rc;
     const struct apply_permit p = {.auth = c->t->auth.version, .who = &c->id.who};
-    return apply_permit_txn(&p, txn, c->t->alloc);
+    rc = apply_permit_txn(&p, txn, c->t->alloc);
+    /* Upstream refuses an outdated token even if the txn names no key. */
+    bool outdated = p.who->revision != 0 && p.who->revision < auth_revision(p.auth);
+    return rc == 0 && outdated ? E_AUTH_OLD_REVISION : rc;
 }
 
 int rpc__restricted(struct rpc_call *c)
