@@ -429,6 +429,9 @@ static bool may_retry(const struct client *c, const struct client_request *req, 
                       const struct client_status *st, bool again)
 {
     if (again) return true;
+    /* Users or roles changed meanwhile. Without a token the identity is a certificate's
+     * CommonName, for which the server takes the current revision at each request. */
+    if (rc == E_AUTH_OLD_REVISION) return c->token == NULL && c->opts.token == NULL;
     if (rc == E_NOT_SUPPORTED_FOR_LEARNER) return c->endpoint_count > 1;
     return req->read && st->code == GRPC_UNAVAILABLE && c->endpoint_count > 0;
 }

@@ -145,6 +145,20 @@ static void a_learner_is_passed_over(void **state)
     fake_stop(b);
 }
 
+static void an_old_auth_revision_is_retried_without_a_token(void **state)
+{
+    static const char BODY[] = "\3etcdserver: revision of auth store is old";
+    struct fake *f = fake_start("127.0.0.1:0");
+    struct kit *k = kit_of(f->address);
+    int calls = 0;
+    do {
+        assert_true(++calls < 10);
+        assert_true(kit_call(k, "/t.T/Fail", WRITE, bytes_str(BODY), 100 * MS << calls) < 0);
+    } while (atomic_load(&f->calls) <= calls);
+    kit_free(k);
+    fake_stop(f);
+}
+
 static void connects_anew_after_goaway(void **state)
 {
     struct fake *f = fake_start("127.0.0.1:0");
@@ -213,6 +227,7 @@ int main(void)
         cmocka_unit_test(reads_wait_for_a_member_in_trouble),
         cmocka_unit_test(the_deadline_holds_between_tries),
         cmocka_unit_test(a_learner_is_passed_over),
+        cmocka_unit_test(an_old_auth_revision_is_retried_without_a_token),
         cmocka_unit_test(connects_anew_after_goaway),
         cmocka_unit_test(finds_a_server_that_comes_back),
         cmocka_unit_test(every_allocation_may_fail),
