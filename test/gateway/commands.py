@@ -25,9 +25,9 @@ sys.exit(3)
 class Ctl:
     """An etcd-ctl in the background, in a process group that ends with the case."""
 
-    def __init__(self, endpoints, *arguments):
+    def __init__(self, endpoints, *arguments, program=f"{BIN}/etcd-ctl"):
         self.child = subprocess.Popen(
-            [f"{BIN}/etcd-ctl", f"--endpoints={endpoints}", "--command-timeout=60s", *arguments],
+            [program, f"--endpoints={endpoints}", "--command-timeout=60s", *arguments],
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
             text=True,

@@ -19,18 +19,6 @@ FLAGS = {
     "quota": ("--quota-backend-bytes", "200000"),
     "access": ("--host-whitelist", "127.0.0.1,good.example", "--cors", "http://ok.example:80"),
 }
-# Requests that this server does not implement. They are not sent and do not count as cases.
-NOT_IMPLEMENTED = (
-    "/v3/maintenance/downgrade",
-    "/v3/maintenance/transfer-leadership",
-    "/v3/cluster/member/add",
-    "/v3/cluster/member/remove",
-    "/v3/cluster/member/promote",
-    "/raft",
-    "/downgrade",
-    "/members/",
-    "/leases",
-)
 WILDCARD = r"<(TERM|NUM|TIME|PARSER_TEXT|TOKEN)>"
 
 
@@ -168,8 +156,8 @@ def add(tap):
         tap.case("golden http", missing)
         return
     for directory in FLAGS:
-        exchanges = map(Exchange, sorted(glob.glob(os.path.join(top, directory, "*.txt"))))
-        exchanges = [e for e in exchanges if not e.target.startswith(NOT_IMPLEMENTED)]
+        paths = sorted(glob.glob(os.path.join(top, directory, "*.txt")))
+        exchanges = [Exchange(path) for path in paths]
         results = {}
         for e in exchanges:
             name = f"golden http/{directory}/{e.name}"

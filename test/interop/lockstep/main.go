@@ -25,6 +25,7 @@ type settings struct {
 	jobs               int
 	least              int64
 	users              bool
+	gateway            bool
 	tamper             func(i int, ours *answer) // for tests: changes what our side was told
 }
 
@@ -40,6 +41,7 @@ func main() {
 	flag.IntVar(&s.shrinks, "shrinks", 60, "runs spent on cutting down a list with a difference")
 	flag.Int64Var(&s.least, "least", -1, "how often each kind of request and each error must have come (100 when there are 500,000 requests)")
 	flag.BoolVar(&s.users, "auth", false, "requests about users and roles, and random callers")
+	flag.BoolVar(&s.gateway, "gateway", false, "call our member through its JSON gateway")
 	flag.Parse()
 	if s.ours == "" || s.peer == "" || flag.NArg() != 0 {
 		flag.Usage()
@@ -174,7 +176,7 @@ func (s *settings) play(ops []*op, folder string, flags ...string) (*tally, erro
 	var sides [2]*side
 	for i, program := range []string{s.ours, s.peer} {
 		name := []string{"ours", "theirs"}[i]
-		one, err := newSide(ctx, name, program, filepath.Join(folder, name), flags...)
+		one, err := newSide(ctx, name, program, filepath.Join(folder, name), s.gateway && name == "ours", flags...)
 		if err != nil {
 			return c.tally, err
 		}

@@ -32,6 +32,7 @@ type member struct {
 	client, peer    int
 	quota           int64
 	flags           []string
+	gateway         bool // calls go through the JSON gateway
 	child           *exec.Cmd
 	ended           chan error
 }
@@ -94,10 +95,15 @@ func (m *member) start(ctx context.Context) (*grpc.ClientConn, error) {
 		return nil, err
 	}
 	quick := backoff.Config{BaseDelay: 10 * time.Millisecond, Multiplier: 1.2, MaxDelay: 100 * time.Millisecond}
-	conn, err := grpc.NewClient("passthrough:///"+m.address(), grpc.WithTransportCredentials(insecure.NewCredentials()),
+	var options []grpc.DialOption
+	if m.gateway {
+		options = gatewayOptions(m.address())
+	}
+	options = append(options, grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(1<<31-1), grpc.MaxCallSendMsgSize(1<<31-1)),
 		grpc.WithInitialWindowSize(1<<24), grpc.WithInitialConnWindowSize(1<<26),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: quick, MinConnectTimeout: time.Second}))
+	conn, err := grpc.NewClient("passthrough:///"+m.address(), options...)
 	if err != nil {
 		return nil, err
 	}

@@ -43,12 +43,13 @@ type side struct {
 	tokens  map[string]string // by user; nil in a run without users
 }
 
-func newSide(ctx context.Context, name, program, folder string, flags ...string) (*side, error) {
+func newSide(ctx context.Context, name, program, folder string, gateway bool, flags ...string) (*side, error) {
 	m, err := newMember(program, folder)
 	if err != nil {
 		return nil, err
 	}
 	m.flags = flags
+	m.gateway = gateway
 	s := &side{name: name, m: m, ctx: ctx, streams: map[int]*watchStream{}, leases: map[int64]window{}, ttl: map[int64]int64{}}
 	if flags != nil {
 		s.tokens = map[string]string{}
