@@ -152,6 +152,23 @@ static void open_websocket(struct gateway_exchange *x, const struct http1_reques
     x->over = http1_upgrade(x->conn, &response) < 0;
 }
 
+/* A client that expects its certificate to identify it would act as nobody or, with a token, as
+ * somebody else. Returns whether the request was refused for that reason. */
+static bool refuse_common_name(struct gateway_exchange *x)
+{
+    struct rpc_thread *rpc = x->g->opts.rpc;
+    if (http1_conn_identity(x->conn).common_name.len == 0 || !rpc_http_auth_enabled(rpc)) {
+        return false;
+    }
+    rpc_http_add(&x->head, "Content-Type", bytes_str("text/plain; charset=utf-8"));
+    rpc_http_add(&x->head, "X-Content-Type-Options", bytes_str("nosniff"));
+    struct http1_response response = rpc_http_response(rpc, &x->head, 400);
+    response.body = bytes_str("CommonName of client sending a request against gateway will be "
+                              "ignored and not used as expected\n");
+    (void)http1_respond(x->conn, &response); /* on error the connection ends */
+    return true;
+}
+
 /* Gives the exchange for a request, or NULL if the request has been answered already. */
 static struct gateway_exchange *admit(struct gateway *g, struct http1_conn *conn,
                                       const struct http1_request *req)
@@ -161,8 +178,9 @@ static struct gateway_exchange *admit(struct gateway *g, struct http1_conn *conn
         http1_abort(conn);
         return NULL;
     }
-    if (rpc_http_admit(g->opts.rpc, conn, req, &x->head)) return x;
+    if (!refuse_common_name(x) && rpc_http_admit(g->opts.rpc, conn, req, &x->head)) return x;
     gateway__exchange_free(x);
+    rpc_http_output(g->opts.rpc, conn);
     return NULL;
 }
 

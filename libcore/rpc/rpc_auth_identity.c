@@ -7,6 +7,7 @@
 #include <sodium.h>
 
 #include "base/map.h"
+#include "rpc/rpc_http.h"
 
 enum {
     JWT_CACHE_SLOTS = 1024,
@@ -132,6 +133,13 @@ static int resolve(struct rpc_call *c)
     c->id.who.user = buf_bytes(&c->id.name);
     if (rc < 0) c->id.who = (struct auth_caller){.revision = 0};
     return rc;
+}
+
+bool rpc_http_auth_enabled(struct rpc_thread *t)
+{
+    if (t->member->auth == NULL) return false;
+    t->auth.version_count += auth_live_refresh(t->member->auth->live, &t->auth.version);
+    return auth_enabled(t->auth.version);
 }
 
 int rpc__identify(struct rpc_call *c)

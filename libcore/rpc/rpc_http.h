@@ -26,6 +26,9 @@ struct rpc_http_head {
 bool rpc_http_admit(struct rpc_thread *t, struct http1_conn *conn, const struct http1_request *req,
                     struct rpc_http_head *head);
 
+/* Returns whether authentication is enabled, as far as this member has applied it. */
+bool rpc_http_auth_enabled(struct rpc_thread *t);
+
 /* Adds a header; borrows `name` and `value` until the response has been written. */
 void rpc_http_add(struct rpc_http_head *head, const char *name, struct bytes value);
 
