@@ -16,6 +16,7 @@
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "base/errmsg.h"
+#include "base/json_write.h"
 
 struct member {
     uint64_t id;
@@ -38,6 +39,10 @@ enum { MEMBER_URLS_MAX = 1024 };
 
 /* Appends the JSON. Errors as buf_reserve(). */
 int member_put_json(const struct member *m, struct buf *out);
+
+/* Writes a list of URLs as Go does: an empty one is null. */
+void member_put_urls(struct json_writer *w, const char *name, const struct bytes *urls,
+                     size_t count);
 /* Appends the context of a conf change: the same with `"isPromote":true` at the end when it is one. */
 int member_put_context(const struct member_context *c, struct buf *out);
 

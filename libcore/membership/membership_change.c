@@ -225,10 +225,12 @@ int membership_set_version(struct membership *m, struct bytes version,
 /* {"target-version":"3.6.0","enabled":true} */
 static int put_downgrade(const struct membership_downgrade *d, struct buf *out)
 {
-    int rc = buf_put_str(out, "{\"target-version\":");
-    if (rc == 0) rc = text_put_json(out, d->target);
-    if (rc == 0) rc = buf_put_str(out, ",\"enabled\":");
-    return rc < 0 ? rc : buf_put_str(out, d->enabled ? "true}" : "false}");
+    struct json_writer w = json_writer_of(out, JSON_ESCAPE_HTML);
+    json_begin_object(&w, NULL);
+    json_put_text(&w, "target-version", d->target);
+    json_put_bool(&w, "enabled", d->enabled);
+    json_end_object(&w);
+    return w.rc;
 }
 
 int membership_set_downgrade(struct membership *m, bool enabled, struct bytes target,

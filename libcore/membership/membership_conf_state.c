@@ -10,15 +10,14 @@ static const char *const names[LISTS] = {"voters", "learners", "voters_outgoing"
 
 /* ---- writing -------------------------------------------------------------------------------------- */
 
-/* Appends `"name":[1,2],`, or nothing for an empty list. */
-static int put_list(struct buf *out, const char *name, struct pb_ids ids)
+/* Writes nothing for an empty list. */
+static void put_list(struct json_writer *w, const char *name, struct pb_ids ids)
 {
-    if (ids.count == 0) return 0;
-    int rc = buf_printf(out, "\"%s\":", name);
-    for (size_t i = 0; i < ids.count && rc == 0; i++) {
-        rc = buf_printf(out, "%c%llu", i == 0 ? '[' : ',', (unsigned long long)ids.data[i]);
-    }
-    return rc < 0 ? rc : buf_put_str(out, "],");
+    if (ids.count == 0) return;
+    json_begin_array(w, name);
+    for (size_t i = 0; i < ids.count; i++)
+        json_put_uint(w, NULL, ids.data[i]);
+    json_end_array(w);
 }
 
 int membership_conf_state_put(const struct pb_conf_state *cs, struct buf *out)
@@ -26,18 +25,14 @@ int membership_conf_state_put(const struct pb_conf_state *cs, struct buf *out)
     const struct pb_ids *lists[LISTS] = {&cs->voters, &cs->learners, &cs->voters_outgoing,
                                          &cs->learners_next};
     size_t len = out->len;
-    int rc = buf_put_u8(out, '{');
-    for (size_t i = 0; i < LISTS && rc == 0; i++) {
-        rc = put_list(out, names[i], *lists[i]);
-    }
-    if (rc == 0 && !cs->auto_leave_unset) {
-        rc = buf_put_str(out, cs->auto_leave ? "\"auto_leave\":true" : "\"auto_leave\":false");
-    } else if (rc == 0 && out->data[out->len - 1] == ',') {
-        out->len--;
-    }
-    if (rc == 0) rc = buf_put_u8(out, '}');
-    if (rc < 0) out->len = len;
-    return rc;
+    struct json_writer w = json_writer_of(out, JSON_ESCAPE_HTML);
+    json_begin_object(&w, NULL);
+    for (size_t i = 0; i < LISTS; i++)
+        put_list(&w, names[i], *lists[i]);
+    if (!cs->auto_leave_unset) json_put_bool(&w, "auto_leave", cs->auto_leave);
+    json_end_object(&w);
+    if (w.rc < 0) out->len = len;
+    return w.rc;
 }
 
 /* ---- reading -------------------------------------------------------------------------------------- */

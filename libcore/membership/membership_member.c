@@ -10,42 +10,35 @@
 
 /* ---- writing -------------------------------------------------------------------------------------- */
 
-static int put_urls(const struct bytes *urls, size_t count, struct buf *out)
+void member_put_urls(struct json_writer *w, const char *name, const struct bytes *urls,
+                     size_t count)
 {
-    if (count == 0) return buf_put_str(out, "null");
-    int rc = 0;
-    for (size_t i = 0; i < count && rc == 0; i++) {
-        rc = buf_put_u8(out, i == 0 ? '[' : ',');
-        if (rc == 0) rc = text_put_json(out, urls[i]);
+    if (count == 0) {
+        json_put_null(w, name);
+        return;
     }
-    return rc < 0 ? rc : buf_put_u8(out, ']');
-}
-
-/* All but the closing brace. */
-static int put_fields(const struct member *m, struct buf *out)
-{
-    int rc = buf_printf(out, "{\"id\":%llu,\"peerURLs\":", (unsigned long long)m->id);
-    if (rc == 0) rc = put_urls(m->peer_urls, m->peer_url_count, out);
-    if (rc == 0 && m->is_learner) rc = buf_put_str(out, ",\"isLearner\":true");
-    if (rc == 0 && m->name.len > 0) {
-        rc = buf_put_str(out, ",\"name\":");
-        if (rc == 0) rc = text_put_json(out, m->name);
-    }
-    if (rc == 0 && m->client_url_count > 0) {
-        rc = buf_put_str(out, ",\"clientURLs\":");
-        if (rc == 0) rc = put_urls(m->client_urls, m->client_url_count, out);
-    }
-    return rc;
+    json_begin_array(w, name);
+    for (size_t i = 0; i < count; i++)
+        json_put_text(w, NULL, urls[i]);
+    json_end_array(w);
 }
 
 int member_put_context(const struct member_context *c, struct buf *out)
 {
+    const struct member *m = &c->member;
+    struct json_writer w = json_writer_of(out, JSON_ESCAPE_HTML);
     size_t len = out->len;
-    int rc = put_fields(&c->member, out);
-    if (rc == 0 && c->is_promote) rc = buf_put_str(out, ",\"isPromote\":true");
-    if (rc == 0) rc = buf_put_u8(out, '}');
-    if (rc < 0) out->len = len;
-    return rc;
+    json_begin_object(&w, NULL);
+    json_put_uint(&w, "id", m->id);
+    member_put_urls(&w, "peerURLs", m->peer_urls, m->peer_url_count);
+    if (m->is_learner) json_put_bool(&w, "isLearner", true);
+    if (m->name.len > 0) json_put_text(&w, "name", m->name);
+    if (m->client_url_count > 0)
+        member_put_urls(&w, "clientURLs", m->client_urls, m->client_url_count);
+    if (c->is_promote) json_put_bool(&w, "isPromote", true);
+    json_end_object(&w);
+    if (w.rc < 0) out->len = len;
+    return w.rc;
 }
 
 int member_put_json(const struct member *m, struct buf *out)

@@ -5,7 +5,7 @@
 
 #include "base/buf.h"
 #include "base/err.h"
-#include "base/text.h"
+#include "base/json_write.h"
 #include "os/proc.h"
 
 enum { CMDLINE_BYTES_MAX = 1024 * 1024 };
@@ -15,17 +15,21 @@ static int put_words(const struct server *s, struct buf *out)
     struct buf words;
     buf_init(&words, s->alloc, CMDLINE_BYTES_MAX);
     int rc = proc_cmdline(&words);
-    size_t at = 0;
-    if (rc == 0) rc = buf_put_u8(out, '[');
-    while (rc == 0 && at < words.len) {
+    if (rc < 0) {
+        buf_deinit(&words);
+        return rc;
+    }
+    struct json_writer w = json_writer_of(out, JSON_ESCAPE_PLAIN);
+    json_begin_array(&w, NULL);
+    for (size_t at = 0; at < words.len;) {
         const char *word = (const char *)words.data + at;
         size_t len = strnlen(word, words.len - at);
-        if (at > 0) rc = buf_put_u8(out, ',');
-        if (rc == 0) rc = text_put_json_plain(out, bytes_of(word, len));
+        json_put_text(&w, NULL, bytes_of(word, len));
         at += len + 1;
     }
+    json_end_array(&w);
     buf_deinit(&words);
-    return rc < 0 ? rc : buf_put_u8(out, ']');
+    return w.rc;
 }
 
 static int put_raft(const struct server *s, struct buf *out)
@@ -34,22 +38,31 @@ static int put_raft(const struct server *s, struct buf *out)
                                          "StatePreCandidate"};
     const struct node_status *st = &s->status;
     unsigned state = (unsigned)atomic_load(&st->state);
-    int rc = buf_printf(
-        out,
-        "{\"id\":\"%" PRIx64 "\",\"term\":%" PRIu64 ",\"vote\":\"%" PRIx64 "\",\"commit\":%" PRIu64
-        ",\"lead\":\"%" PRIx64 "\",\"raftState\":\"%s\",\"applied\":%" PRIu64 ",\"progress\":{",
-        s->member_id, atomic_load(&st->term), atomic_load(&st->vote), atomic_load(&st->commit),
-        atomic_load(&st->lead), state < sizeof STATES / sizeof *STATES ? STATES[state] : "",
-        atomic_load(&st->applied));
+    struct json_writer w = json_writer_of(out, JSON_ESCAPE_PLAIN);
+    json_begin_object(&w, NULL);
+    json_put_hex(&w, "id", s->member_id);
+    json_put_uint(&w, "term", atomic_load(&st->term));
+    json_put_hex(&w, "vote", atomic_load(&st->vote));
+    json_put_uint(&w, "commit", atomic_load(&st->commit));
+    json_put_hex(&w, "lead", atomic_load(&st->lead));
+    json_put_str(&w, "raftState", state < sizeof STATES / sizeof *STATES ? STATES[state] : "");
+    json_put_uint(&w, "applied", atomic_load(&st->applied));
+    json_begin_object(&w, "progress");
     /* A leader alone follows itself only: what is in its own log. */
-    if (rc == 0 && atomic_load(&st->leader)) {
+    if (atomic_load(&st->leader)) {
+        char id[MEMBER_ID_TEXT_BYTES];
         uint64_t last = atomic_load(&st->last);
-        rc = buf_printf(out,
-                        "\"%" PRIx64 "\":{\"match\":%" PRIu64 ",\"next\":%" PRIu64
-                        ",\"state\":\"StateReplicate\"}",
-                        s->member_id, last, last + 1);
+        (void)member_id_text(s->member_id, id);
+        json_begin_object(&w, id);
+        json_put_uint(&w, "match", last);
+        json_put_uint(&w, "next", last + 1);
+        json_put_str(&w, "state", "StateReplicate");
+        json_end_object(&w);
     }
-    return rc < 0 ? rc : buf_put_str(out, "},\"leadtransferee\":\"0\"}");
+    json_end_object(&w);
+    json_put_hex(&w, "leadtransferee", 0);
+    json_end_object(&w);
+    return w.rc;
 }
 
 int server__vars(void *arg, struct buf *out)

@@ -11,7 +11,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/err.h"
-#include "base/text.h"
+#include "base/json_write.h"
 
 enum {
     EVENTS_MAX = 1000, /* slots of the event ring */
@@ -28,64 +28,15 @@ struct slot {
 
 struct enc {
     const struct snap_v2_store *s;
-    struct buf *out;
-    struct buf value;   /* scratch: a node's value */
-    struct slot *slots; /* members, then removed ones, each in order of making */
+    struct json_writer w; /* its rc is the first error; nothing is written after it */
+    struct buf value;     /* scratch: a node's value */
+    struct slot *slots;   /* members, then removed ones, each in order of making */
     size_t slot_count;
     uint64_t step_count;
     uint64_t set_count;
-    int rc; /* the first error; nothing is written after it */
 };
 
-/* ---- writing, with the error kept ------------------------------------------------------------------------ */
-
-static void put(struct enc *e, const char *text)
-{
-    if (e->rc == 0) e->rc = buf_put_str(e->out, text);
-}
-
-static void put_num(struct enc *e, const char *name, uint64_t v)
-{
-    if (e->rc == 0) e->rc = buf_printf(e->out, "\"%s\":%llu", name, (unsigned long long)v);
-}
-
-static void put_json(struct enc *e, struct bytes s)
-{
-    if (e->rc == 0) e->rc = text_put_json(e->out, s);
-}
-
 /* ---- values ---------------------------------------------------------------------------------------------- */
-
-static int value_urls(struct buf *b, const char *name, const struct bytes *urls, size_t n)
-{
-    int rc = buf_printf(b, "\"%s\":", name);
-    if (rc == 0 && n == 0) return buf_put_str(b, "null");
-    for (size_t i = 0; i < n && rc == 0; i++) {
-        rc = buf_put_u8(b, i == 0 ? '[' : ',');
-        if (rc == 0) rc = text_put_json(b, urls[i]);
-    }
-    return rc == 0 ? buf_put_u8(b, ']') : rc;
-}
-
-static int value_raft_attributes(struct buf *b, const struct member *m)
-{
-    int rc = buf_put_u8(b, '{');
-    if (rc == 0) rc = value_urls(b, "peerURLs", m->peer_urls, m->peer_url_count);
-    if (rc == 0 && m->is_learner) rc = buf_put_str(b, ",\"isLearner\":true");
-    return rc == 0 ? buf_put_u8(b, '}') : rc;
-}
-
-static int value_attributes(struct buf *b, const struct member *m)
-{
-    int rc = buf_put_u8(b, '{');
-    if (rc == 0 && m->name.len > 0) {
-        rc = buf_put_str(b, "\"name\":");
-        if (rc == 0) rc = text_put_json(b, m->name);
-        if (rc == 0) rc = buf_put_u8(b, ',');
-    }
-    if (rc == 0) rc = value_urls(b, "clientURLs", m->client_urls, m->client_url_count);
-    return rc == 0 ? buf_put_u8(b, '}') : rc;
-}
 
 static bool has_attributes(const struct slot *s)
 {
@@ -96,9 +47,19 @@ static bool has_attributes(const struct slot *s)
 static struct bytes slot_value(struct enc *e, const struct slot *s, bool attributes)
 {
     buf_reset(&e->value);
-    if (s->member == NULL || e->rc < 0) return BYTES_EMPTY;
-    e->rc = attributes ? value_attributes(&e->value, s->member)
-                       : value_raft_attributes(&e->value, s->member);
+    const struct member *m = s->member;
+    if (m == NULL || e->w.rc < 0) return BYTES_EMPTY;
+    struct json_writer w = json_writer_of(&e->value, JSON_ESCAPE_HTML);
+    json_begin_object(&w, NULL);
+    if (attributes) {
+        if (m->name.len > 0) json_put_text(&w, "name", m->name);
+        member_put_urls(&w, "clientURLs", m->client_urls, m->client_url_count);
+    } else {
+        member_put_urls(&w, "peerURLs", m->peer_urls, m->peer_url_count);
+        if (m->is_learner) json_put_bool(&w, "isLearner", true);
+    }
+    json_end_object(&w);
+    e->w.rc = w.rc;
     return buf_bytes(&e->value);
 }
 
@@ -108,21 +69,32 @@ static struct bytes slot_value(struct enc *e, const struct slot *s, bool attribu
 static void put_node(struct enc *e, const char *key, const char *path, uint64_t step,
                      struct bytes value)
 {
-    if (e->rc == 0 && key[0] != '\0') e->rc = buf_printf(e->out, "\"%s\":", key);
-    if (e->rc == 0)
-        e->rc = buf_printf(e->out,
-                           "{\"Path\":\"%s\",\"CreatedIndex\":%llu,\"ModifiedIndex\":%llu,"
-                           "\"ExpireTime\":\"0001-01-01T00:00:00Z\",\"Value\":",
-                           path, (unsigned long long)step, (unsigned long long)step);
-    put_json(e, value);
-    put(e, ",\"Children\":");
+    json_begin_object(&e->w, key);
+    json_put_str(&e->w, "Path", path);
+    json_put_uint(&e->w, "CreatedIndex", step);
+    json_put_uint(&e->w, "ModifiedIndex", step);
+    json_put_str(&e->w, "ExpireTime", "0001-01-01T00:00:00Z");
+    json_put_text(&e->w, "Value", value);
+}
+
+static void begin_directory(struct enc *e, const char *key, const char *path, uint64_t step)
+{
+    put_node(e, key, path, step, BYTES_EMPTY);
+    json_begin_object(&e->w, "Children");
+}
+
+static void end_directory(struct enc *e)
+{
+    json_end_object(&e->w);
+    json_end_object(&e->w);
 }
 
 static void put_leaf(struct enc *e, const char *key, const char *path, uint64_t step,
                      struct bytes value)
 {
     put_node(e, key, path, step, value);
-    put(e, "null}");
+    json_put_null(&e->w, "Children");
+    json_end_object(&e->w);
 }
 
 enum { PATH_BYTES_MAX = 64 };
@@ -143,16 +115,14 @@ static void put_slot(struct enc *e, const struct slot *s)
         put_leaf(e, s->hex, slot_path(s, "", path), s->step, BYTES_EMPTY);
         return;
     }
-    put_node(e, s->hex, slot_path(s, "", path), s->step, BYTES_EMPTY);
-    put(e, "{");
+    begin_directory(e, s->hex, slot_path(s, "", path), s->step);
     if (has_attributes(s)) {
         put_leaf(e, "attributes", slot_path(s, "/attributes", path), s->step + 1,
                  slot_value(e, s, true));
-        put(e, ",");
     }
     put_leaf(e, "raftAttributes", slot_path(s, "/raftAttributes", path), s->step,
              slot_value(e, s, false));
-    put(e, "}}");
+    end_directory(e);
 }
 
 static int slot_cmp(const void *a, const void *b)
@@ -164,20 +134,19 @@ static int slot_cmp(const void *a, const void *b)
 static void put_folder(struct enc *e, const char *key, const char *path, const struct slot *slots,
                        size_t n)
 {
-    put_node(e, key, path, slots[0].step, BYTES_EMPTY);
-    struct slot *sorted = alloc_new(e->out->alloc, n * sizeof *sorted);
+    begin_directory(e, key, path, slots[0].step);
+    struct slot *sorted = alloc_new(e->w.out->alloc, n * sizeof *sorted);
     if (sorted == NULL) {
-        if (e->rc == 0) e->rc = E_NOMEM;
+        if (e->w.rc == 0) e->w.rc = E_NOMEM;
         return;
     }
     memcpy(sorted, slots, n * sizeof *sorted);
     qsort(sorted, n, sizeof *sorted, slot_cmp);
     for (size_t i = 0; i < n; i++) {
-        put(e, i == 0 ? "{" : ",");
         put_slot(e, &sorted[i]);
     }
-    put(e, "}}");
-    alloc_free(e->out->alloc, sorted, n * sizeof *sorted);
+    end_directory(e);
+    alloc_free(e->w.out->alloc, sorted, n * sizeof *sorted);
 }
 
 static void put_tree(struct enc *e)
@@ -185,20 +154,16 @@ static void put_tree(struct enc *e)
     size_t members = e->s->member_count;
     size_t removed = e->s->removed_count;
     bool version = e->s->version.len > 0;
-    put(e, "\"Root\":");
-    put_node(e, "", "/", 0, BYTES_EMPTY);
-    put(e, "{");
-    put_node(e, "0", "/0", 0, BYTES_EMPTY);
-    put(e, "{");
+    begin_directory(e, "Root", "/", 0);
+    begin_directory(e, "0", "/0", 0);
     if (members > 0) put_folder(e, "members", "/0/members", e->slots, members);
-    if (members > 0 && (removed > 0 || version)) put(e, ",");
     if (removed > 0)
         put_folder(e, "removed_members", "/0/removed_members", e->slots + members, removed);
-    if (removed > 0 && version) put(e, ",");
     if (version) put_leaf(e, "version", "/0/version", e->step_count, e->s->version);
-    put(e, "}},");
-    put_node(e, "1", "/1", 0, BYTES_EMPTY);
-    put(e, "{}}}}");
+    end_directory(e);
+    begin_directory(e, "1", "/1", 0);
+    end_directory(e);
+    end_directory(e);
 }
 
 /* ---- the events ------------------------------------------------------------------------------------------ */
@@ -206,15 +171,15 @@ static void put_tree(struct enc *e)
 static void put_event(struct enc *e, const char *action, const char *path, struct bytes value,
                       uint64_t step)
 {
-    if (e->rc == 0)
-        e->rc = buf_printf(e->out, "{\"action\":\"%s\",\"node\":{\"key\":\"%s\",\"value\":", action,
-                           path);
-    put_json(e, value);
-    put(e, ",");
-    put_num(e, "modifiedIndex", step);
-    put(e, ",");
-    put_num(e, "createdIndex", step);
-    put(e, "}}");
+    json_begin_object(&e->w, NULL);
+    json_put_str(&e->w, "action", action);
+    json_begin_object(&e->w, "node");
+    json_put_str(&e->w, "key", path);
+    json_put_text(&e->w, "value", value);
+    json_put_uint(&e->w, "modifiedIndex", step);
+    json_put_uint(&e->w, "createdIndex", step);
+    json_end_object(&e->w);
+    json_end_object(&e->w);
 }
 
 /* The event of step `step`; `*at` is the slot to look at first and moves on. */
@@ -241,49 +206,63 @@ static void put_ring(struct enc *e)
     uint64_t wrapped = n > EVENTS_MAX ? n % EVENTS_MAX : 0; /* slots of the newest lap */
     uint64_t lap = n > EVENTS_MAX ? n - wrapped : 0;        /* steps before it */
     size_t at = 0;
-    put(e, "[");
+    json_begin_array(&e->w, "Events");
     for (uint64_t i = 0; i < EVENTS_MAX; i++) {
-        if (i > 0) put(e, ",");
         uint64_t step = i < wrapped ? lap + i + 1 : i + 1;
         if (n > EVENTS_MAX && i >= wrapped) step = lap - EVENTS_MAX + i + 1;
         if (i == wrapped) at = 0;
         if (step > n)
-            put(e, "null");
+            json_put_null(&e->w, NULL);
         else
             put_step(e, step, &at);
     }
-    put(e, "]");
+    json_end_array(&e->w);
 }
 
 static void put_history(struct enc *e)
 {
     uint64_t n = e->step_count;
     bool full = n >= EVENTS_MAX;
-    put(e, "\"WatcherHub\":{\"EventHistory\":{\"Queue\":{\"Events\":");
+    json_begin_object(&e->w, "WatcherHub");
+    json_begin_object(&e->w, "EventHistory");
+    json_begin_object(&e->w, "Queue");
     put_ring(e);
-    put(e, ",");
-    put_num(e, "Size", full ? EVENTS_MAX : n);
-    put(e, ",");
-    put_num(e, "Front", full ? n % EVENTS_MAX : 0);
-    put(e, ",");
-    put_num(e, "Back", n % EVENTS_MAX);
-    put(e, ",\"Capacity\":1000},");
-    put_num(e, "StartIndex", n == 0 ? 0 : full ? n - EVENTS_MAX + 1 : 1);
-    put(e, ",");
-    put_num(e, "LastIndex", n);
-    put(e, "}}");
+    json_put_uint(&e->w, "Size", full ? EVENTS_MAX : n);
+    json_put_uint(&e->w, "Front", full ? n % EVENTS_MAX : 0);
+    json_put_uint(&e->w, "Back", n % EVENTS_MAX);
+    json_put_uint(&e->w, "Capacity", EVENTS_MAX);
+    json_end_object(&e->w);
+    json_put_uint(&e->w, "StartIndex", n == 0 ? 0 : full ? n - EVENTS_MAX + 1 : 1);
+    json_put_uint(&e->w, "LastIndex", n);
+    json_end_object(&e->w);
+    json_end_object(&e->w);
 }
 
 static void put_stats(struct enc *e)
 {
-    put(e, "\"Stats\":{\"getsSuccess\":0,\"getsFail\":1,");
-    put_num(e, "setsSuccess", e->set_count);
-    put(e, ",\"setsFail\":0,\"deleteSuccess\":0,\"deleteFail\":0,"
-           "\"updateSuccess\":0,\"updateFail\":0,");
-    put_num(e, "createSuccess", e->step_count - e->set_count);
-    put(e, ",\"createFail\":0,\"compareAndSwapSuccess\":0,\"compareAndSwapFail\":0,"
-           "\"compareAndDeleteSuccess\":0,\"compareAndDeleteFail\":0,"
-           "\"expireCount\":0,\"watchers\":0}");
+    const struct {
+        const char *name;
+        uint64_t count;
+    } stats[] = {{"getsSuccess", 0},
+                 {"getsFail", 1},
+                 {"setsSuccess", e->set_count},
+                 {"setsFail", 0},
+                 {"deleteSuccess", 0},
+                 {"deleteFail", 0},
+                 {"updateSuccess", 0},
+                 {"updateFail", 0},
+                 {"createSuccess", e->step_count - e->set_count},
+                 {"createFail", 0},
+                 {"compareAndSwapSuccess", 0},
+                 {"compareAndSwapFail", 0},
+                 {"compareAndDeleteSuccess", 0},
+                 {"compareAndDeleteFail", 0},
+                 {"expireCount", 0},
+                 {"watchers", 0}};
+    json_begin_object(&e->w, "Stats");
+    for (size_t i = 0; i < sizeof stats / sizeof *stats; i++)
+        json_put_uint(&e->w, stats[i].name, stats[i].count);
+    json_end_object(&e->w);
 }
 
 /* ---- the whole ------------------------------------------------------------------------------------------- */
@@ -312,20 +291,18 @@ static void number_steps(struct enc *e)
 
 static void put_all(struct enc *e)
 {
-    put(e, "{");
+    json_begin_object(&e->w, NULL);
     put_tree(e);
-    put(e, ",");
     put_history(e);
-    put(e, ",");
-    put_num(e, "CurrentIndex", e->step_count);
-    put(e, ",");
+    json_put_uint(&e->w, "CurrentIndex", e->step_count);
     put_stats(e);
-    put(e, ",\"CurrentVersion\":2}");
+    json_put_uint(&e->w, "CurrentVersion", 2);
+    json_end_object(&e->w);
 }
 
 int snap_v2_encode(const struct snap_v2_store *s, struct buf *out)
 {
-    struct enc e = {.s = s, .out = out};
+    struct enc e = {.s = s, .w = json_writer_of(out, JSON_ESCAPE_HTML)};
     size_t slots = s->member_count + s->removed_count;
     size_t before = out->len;
     if (slots > 0) {
@@ -337,6 +314,6 @@ int snap_v2_encode(const struct snap_v2_store *s, struct buf *out)
     put_all(&e);
     buf_deinit(&e.value);
     if (slots > 0) alloc_free(out->alloc, e.slots, slots * sizeof *e.slots);
-    if (e.rc < 0) out->len = before;
-    return e.rc;
+    if (e.w.rc < 0) out->len = before;
+    return e.w.rc;
 }
