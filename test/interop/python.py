@@ -1,10 +1,12 @@
 #!/usr/bin/env python3
-"""The Python client etcd3 from PyPI against a member. Usage: python.py HOST PORT [restart]. Output is TAP."""
+"""The Python client etcd3 from PyPI against a member. Usage: python.py HOST PORT [restart|user].
+Output is TAP."""
 import sys
 import threading
 import time
 
 import etcd3
+import grpc
 
 
 def expect(seen, expected):
@@ -177,12 +179,29 @@ def leases_over_a_restart(client):
     expect(client.get("py/kept")[0], None)
 
 
+def a_user(client):
+    """The caller has enabled authentication; this user may use the keys under py/."""
+    with etcd3.client(host=sys.argv[1], port=int(sys.argv[2]), timeout=20, user="snake",
+                      password="secret") as user:
+        for case in (put_and_get, transactions, watches):
+            case(user)
+        for who, key, text in ((user, "other", "permission denied"),
+                               (client, "py/a", "user name is empty")):
+            try:
+                who.put(key, "x")
+                raise AssertionError(f"{key} was written")
+            except grpc.RpcError as error:
+                expect(error.details(), f"etcdserver: {text}")
+
+
 def main():
     client = etcd3.client(host=sys.argv[1], port=int(sys.argv[2]), timeout=20)
     cases = [put_and_get, ranges, transactions, threads_share_a_client, status_and_members, compaction, leases,
              a_lease_that_is_kept, watches]
     if sys.argv[3:] == ["restart"]:
         cases = [watches_over_a_restart, leases_over_a_restart]
+    if sys.argv[3:] == ["user"]:
+        cases = [a_user]
     print(f"1..{len(cases)}")
     failed = 0
     for number, case in enumerate(cases, 1):
