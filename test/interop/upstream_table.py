@@ -14,7 +14,6 @@ from upstream import sections
 
 # What is missing, and the words by which a case shows it. The first that fits counts.
 RULES = (
-    ("users and roles", r'unknown command .{0,2}(?:user|role|auth)|--auth-token: this server cannot|unknown flag: --user'),
     ("more than one member", r"names \d+ members, and this server runs alone"),
     ("changes of members", r'"member", "(?:add|remove|update|promote)"|member (?:add|remove|update|promote) |"move-leader"'),
     ("lock, elect, make-mirror", r'unknown command .{0,2}(?:lock|elect|make-mirror)'),
@@ -30,7 +29,6 @@ NAMED = (
     ("lock, elect, make-mirror", r"TestCtlV3MakeMirror"),
     ("the JSON gateway", r"TestCurlV3"),
     ("the gRPC proxy", r"TestGrpcProxy"),
-    ("users and roles", r"TestCtlV3Auth"),
 )
 
 
