@@ -86,7 +86,8 @@ struct peer_decoder {
     size_t need;              /* bytes of the next unit */
     struct buf partial;       /* a unit that spans inputs */
     struct raft_message open; /* a MsgApp in the short form, while it is read */
-    size_t open_count;        /* its entries so far */
+    size_t open_count;        /* its entries so far; open.entry_count is their capacity */
+    size_t open_total;        /* its entries in all */
     size_t open_bytes;
 };
 

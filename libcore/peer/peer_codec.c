@@ -9,6 +9,7 @@ enum item { ITEM_HEARTBEAT = 0, ITEM_ENTRIES = 1, ITEM_MESSAGE = 2 };
 
 enum {
     NUMBER_BYTES = 8,
+    ENTRIES_FIRST_CAP = 1024,
     PARTIAL_KEPT_BYTES_MAX = 2 * 1024 * 1024 /* a larger buffer is freed after its use */
 };
 
@@ -89,7 +90,7 @@ static int expect_item(struct peer_decoder *d)
 
 static int expect_entry_or_commit(struct peer_decoder *d)
 {
-    bool more = d->open_count < d->open.entry_count;
+    bool more = d->open_count < d->open_total;
     return expect(d, more ? PEER_AT_ENTRY_SIZE : PEER_AT_COMMIT, NUMBER_BYTES);
 }
 
@@ -137,27 +138,37 @@ static int got_message(struct peer_decoder *d, struct bytes unit, struct raft_me
 static int got_count(struct peer_decoder *d, uint64_t count)
 {
     if (count > PEER_ENTRIES_MAX) return E_TOOBIG;
-    struct raft_entry *entries = NULL;
-    if (count > 0) {
-        entries = alloc_zero(d->alloc, count * sizeof *entries);
-        if (entries == NULL) return E_NOMEM;
-    }
     d->open = (struct raft_message){.type = RAFT_MSG_APP,
                                     .from = d->from,
                                     .to = d->to,
                                     .term = d->term,
                                     .log_term = d->term,
-                                    .index = d->index,
-                                    .entries = entries,
-                                    .entry_count = count};
+                                    .index = d->index};
     d->open_count = 0;
+    d->open_total = count;
     d->index += count;
     return expect_entry_or_commit(d);
 }
 
+/* Grows the array of entries as they arrive, so that a count alone costs little memory. */
+static int grow_entries(struct peer_decoder *d)
+{
+    struct raft_message *m = &d->open;
+    size_t cap = m->entry_count == 0 ? ENTRIES_FIRST_CAP : 2 * m->entry_count;
+    if (cap > d->open_total) cap = d->open_total;
+    struct raft_entry *grown = d->alloc->resize(
+        d->alloc->arg, m->entries, m->entry_count * sizeof *grown, cap * sizeof *grown);
+    if (grown == NULL) return E_NOMEM;
+    memset(grown + m->entry_count, 0, (cap - m->entry_count) * sizeof *grown);
+    m->entries = grown;
+    m->entry_count = cap;
+    return 0;
+}
+
 static int got_entry(struct peer_decoder *d, struct bytes unit)
 {
-    ASSERT(d->open_count < d->open.entry_count);
+    ASSERT(d->open_count < d->open_total);
+    if (d->open_count == d->open.entry_count && grow_entries(d) < 0) return E_NOMEM;
     int rc = peer__entry_decode(unit, d->alloc, &d->open.entries[d->open_count++]);
     return rc < 0 ? rc : expect_entry_or_commit(d);
 }

@@ -83,6 +83,28 @@ static void appends_are_decoded_alike_however_they_are_split(void **state)
     }
 }
 
+static void a_message_may_have_thousands_of_entries(void **state)
+{
+    static struct raft_entry entries[2500];
+    entries[2499].index = 77;
+    const struct raft_message sent = {
+        .type = RAFT_MSG_APP, .entries = entries, .entry_count = 2500};
+    struct buf out;
+    buf_init(&out, &os_heap, 1 << 20);
+    const struct peer_sink sink = peer_sink_of_buf(&out);
+    peer_encode(&(struct peer_encoder){.kind = PEER_STREAM_MSGAPP}, &sent, &sink);
+    struct peer_decoder d;
+    peer_decoder_init(&d, &os_heap, PEER_STREAM_MSGAPP);
+    struct bytes input = buf_bytes(&out);
+    struct raft_message m;
+    assert_int_equal(peer_decode(&d, &input, &m), 1);
+    assert_int_equal(m.entry_count, 2500);
+    assert_int_equal(m.entries[2499].index, 77);
+    raft_message_deinit(&m, &os_heap);
+    peer_decoder_deinit(&d);
+    buf_deinit(&out);
+}
+
 static void decode_with_failures(struct test_heap *h, void *arg)
 {
     int rc = decode_appends(&h->alloc, BYTES(APPENDS APPENDS_END), 3);
@@ -146,6 +168,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(appends_that_continue_use_the_short_form),
         cmocka_unit_test(appends_are_decoded_alike_however_they_are_split),
+        cmocka_unit_test(a_message_may_have_thousands_of_entries),
         cmocka_unit_test(a_failed_allocation_leaks_nothing),
         cmocka_unit_test(malformed_and_oversized_items_are_errors),
         cmocka_unit_test(link_heartbeats_of_both_versions_are_skipped),
