@@ -3,6 +3,7 @@ import base64
 import http.client
 import json
 import os
+import re
 import subprocess
 
 from cluster import EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster, flavour
@@ -32,6 +33,19 @@ def write(member, count, prefix="k", size=1):
     connection.close()
 
 
+def outrun(members, prefix="k", size=1):
+    """Writes at the first of the members until any other member needs a snapshot from them."""
+    def saved(member):
+        indexes = re.findall(r'"saved snapshot".*?"snapshot-index":(\d+)', member.log())
+        return max(map(int, indexes), default=0)
+    start = max(until(m.status, f"the status of {m}")["raftIndex"] for m in members)
+    write(members[0], SNAPSHOT_LAG, prefix, size)
+    # A member saves a snapshot some time after it is due, and drops entries only then.
+    until(lambda: min(map(saved, members)) > start + SNAPSHOT_LAG // 4 or write(members[0], 5),
+          "snapshots that cover the new entries")
+    write(members[0], 5)
+
+
 def from_the_wal(folder):
     """The leader has restarted, so it has the entries only on disk."""
     cluster = Cluster(folder, *QUICK_ELECTIONS).start()
@@ -54,7 +68,7 @@ def while_serving(folder):
     cluster.isolate(behind)
     lease = leader.insist("lease", "grant", "600").split()[1]
     leader.insist("put", "w", "meanwhile", "--lease", lease)
-    write(leader, 2 * SNAPSHOT_LAG)
+    outrun(cluster.others(behind))
     cluster.network.reset(behind)
     cluster.heal()
     behind.resume()
@@ -90,7 +104,7 @@ def crash_while_receiving(folder, failpoint):
     cluster = Cluster(folder, *QUICK_ELECTIONS, *EARLY_SNAPSHOTS).start()
     victim = cluster[0]
     victim.kill()
-    write(cluster[1], 2 * SNAPSHOT_LAG)
+    outrun(cluster.others(victim))
     victim.program = flavour("failpoints")
     # Only a received snapshot may reach the failpoint, not one that the member makes itself.
     victim.flags += ("--snapshot-count=100000",)
@@ -110,7 +124,7 @@ def crash_during_the_transfer(folder, who):
     cluster = Cluster(folder, *QUICK_ELECTIONS, *EARLY_SNAPSHOTS, proxied=True).start()
     receiver = cluster[0]
     receiver.kill()
-    write(cluster[1], SNAPSHOT_LAG, "big", 500000)
+    outrun(cluster.others(receiver), "big", 200000)
     receiver.spawn()
     until(lambda: "receiving database snapshot" in receiver.log(), "a transfer", pause_s=0.001)
     cluster.isolate(receiver)

@@ -249,5 +249,6 @@ class Cluster:
 
     def log_tails(self, lines=30):
         """Returns the end of each member's log, for a failure message."""
-        tails = [(m, m.whole_log().splitlines()[-lines:]) for m in self.members if m.child]
+        tails = [(m, [t for t in m.whole_log().splitlines() if "rpc_slow.c" not in t][-lines:])
+                 for m in self.members if m.child]
         return "\n".join(f"{m}: {line[:400]}" for m, tail in tails for line in tail)

@@ -1,17 +1,20 @@
 """Network partitions without root: a TCP proxy in front of each member's peer port.
 
-The proxy finds out which member dialled by looking its socket up in /proc, so it needs to know
-nothing of HTTP or TLS. While a direction is blocked its bytes wait, as in a TCP connection whose
-packets are lost, and they arrive late when the partition ends.
+The proxy learns which member dialled from the X-PeerURLs header of raft requests. For the few other
+connections it looks the socket up in /proc, which is too slow to do for all. While a direction is
+blocked its bytes wait, as in a TCP connection whose packets are lost, and they arrive late when the
+partition ends.
 """
 import asyncio
 import contextlib
 import os
+import re
 import socket
 import struct
 import threading
 
 READ_BYTES = 256 * 1024
+PEER_URLS = re.compile(rb"\nX-PeerURLs: http://127.0.0.1:(\d+)", re.IGNORECASE)
 RESET_ON_CLOSE = struct.pack("ii", 1, 0)
 
 
@@ -48,7 +51,7 @@ class Network:
         self.listeners = {}  # member -> socket
         self.blocked = set()  # (sender, receiver)
         self.waiters = []
-        self.connections = {}  # task -> (dialler, target)
+        self.connections = {}  # task -> [target, dialler]
 
     def call(self, coroutine):
         return asyncio.run_coroutine_threadsafe(coroutine, self.loop).result()
@@ -107,14 +110,19 @@ class Network:
             near, (_, port) = self.listeners[target].accept()
         except OSError:
             return
-        name = socket_name(port, target.advertised_port)
-        dialler = next((m for m in self.listeners if m.child and holds(m.child.pid, name)), None)
-        if dialler is None:  # it has closed the connection already, or is not a member
-            near.close()
-            return
-        task = self.loop.create_task(self._serve(near, dialler, target))
-        self.connections[task] = (dialler, target)
+        task = self.loop.create_task(self._serve(near, port, target))
+        self.connections[task] = [target]
         task.add_done_callback(self.connections.pop)
+
+    async def _dialler(self, request, port, target):
+        """Returns the member that has dialled, or None if it has gone or is not a member."""
+        named = PEER_URLS.search(request)
+        if named:
+            return next((m for m in self.listeners if m.advertised_port == int(named[1])), None)
+        if request.startswith(b"GET /raft/probing"):
+            return target  # never blocked: probes only feed a metric
+        name = await asyncio.to_thread(socket_name, port, target.advertised_port)
+        return next((m for m in self.listeners if m.child and holds(m.child.pid, name)), None)
 
     async def _passable(self, sender, receiver):
         while (sender, receiver) in self.blocked:
@@ -134,14 +142,21 @@ class Network:
                 return
             await self.loop.sock_sendall(sink, data)
 
-    async def _serve(self, near, dialler, target):
+    async def _serve(self, near, port, target):
         copies = []
         with near, socket.socket() as far:
             try:
                 for end in (near, far):
                     end.setblocking(False)
                     end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                request = await self.loop.sock_recv(near, READ_BYTES)
+                dialler = request and await self._dialler(request, port, target)
+                if not dialler:
+                    return
+                self.connections[asyncio.current_task()].append(dialler)
+                await self._passable(dialler, target)
                 await self.loop.sock_connect(far, ("127.0.0.1", target.peer_port))
+                await self.loop.sock_sendall(far, request)
                 copies = [self.loop.create_task(self._copy(near, far, dialler, target)),
                           self.loop.create_task(self._copy(far, near, target, dialler))]
                 await asyncio.gather(*copies)
