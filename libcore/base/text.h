@@ -74,6 +74,10 @@ enum { TEXT_DURATION_BYTES_MAX = 32 };
  * `time: unknown unit "x" in duration "V"`. */
 int text_parse_duration(struct bytes text, int64_t *out_ns, struct errmsg *em);
 
+/* A size in SI steps with at most one decimal, as go-humanize writes it: "20 kB"; zero-terminated. */
+enum { TEXT_SIZE_BYTES_MAX = 32 };
+void text_size(uint64_t bytes, char out[TEXT_SIZE_BYTES_MAX]);
+
 /* time.Duration.String(): "1m30s", "1.5ms", "0s"; zero-terminated. Returns the length. */
 size_t text_duration(int64_t ns, char out[TEXT_DURATION_BYTES_MAX]);
 

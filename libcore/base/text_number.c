@@ -1,4 +1,6 @@
 /* Integers and truth values as Go's strconv reads them, with its error texts. */
+#include <stdio.h>
+
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/text.h"
@@ -156,4 +158,22 @@ int text_parse_bool(struct bytes text, bool *out, struct errmsg *em)
         return 0;
     }
     return bad(em, "ParseBool", text, bad_syntax);
+}
+
+void text_size(uint64_t bytes, char out[TEXT_SIZE_BYTES_MAX])
+{
+    static const char *const UNITS[] = {"B", "kB", "MB", "GB", "TB", "PB", "EB"};
+    if (bytes < 10) {
+        snprintf(out, TEXT_SIZE_BYTES_MAX, "%u B", (unsigned)bytes);
+        return;
+    }
+    unsigned unit = 0;
+    double whole = 1;
+    while ((double)bytes / whole >= 1000 && unit < 6) {
+        whole *= 1000;
+        unit++;
+    }
+    /* One decimal, rounded half up; printing then rounds half to even where it shows none. */
+    double tenths = (double)(uint64_t)((double)bytes / whole * 10 + 0.5) / 10;
+    snprintf(out, TEXT_SIZE_BYTES_MAX, tenths < 10 ? "%.1f %s" : "%.0f %s", tenths, UNITS[unit]);
 }

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "base/err.h"
+#include "base/text.h"
 #include "offline/db_current.h"
 #include "offline/db_keys.h"
 #include "offline/db_status.h"
@@ -125,11 +126,11 @@ static void status_table(struct cli_out *o, const struct offline_status *s)
 {
     static const char *const HEADINGS[] = {"HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE",
                                            "VERSION"};
-    char hash[16], revision[24], keys[24], size[CLI_SIZE_BYTES_MAX];
+    char hash[16], revision[24], keys[24], size[TEXT_SIZE_BYTES_MAX];
     snprintf(hash, sizeof hash, "%" PRIx32, s->hash);
     snprintf(revision, sizeof revision, "%" PRId64, s->revision);
     snprintf(keys, sizeof keys, "%" PRIu64, s->total_keys);
-    cli_size_text(s->total_bytes, size);
+    text_size(s->total_bytes, size);
     const struct bytes cells[] = {bytes_str(hash), bytes_str(revision), bytes_str(keys),
                                   bytes_str(size), bytes_str(s->version)};
     cli_print_table(o, HEADINGS, sizeof cells / sizeof *cells, cells, 1);
@@ -137,8 +138,8 @@ static void status_table(struct cli_out *o, const struct offline_status *s)
 
 static void print_status(struct cli_out *o, enum cli_format format, const struct offline_status *s)
 {
-    char size[CLI_SIZE_BYTES_MAX];
-    cli_size_text(s->total_bytes, size);
+    char size[TEXT_SIZE_BYTES_MAX];
+    text_size(s->total_bytes, size);
     switch (format) {
     case CLI_SIMPLE:
         cli_printf(o, "%" PRIx32 ", %" PRId64 ", %" PRIu64 ", %s, %s\n", s->hash, s->revision,

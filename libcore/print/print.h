@@ -104,10 +104,6 @@ int cli_check_nulls(struct bytes key, struct bytes value, bool prints_key, bool 
 
 /* --- parts --------------------------------------------------------------------------------------- */
 
-/* A size in SI steps with at most one decimal, as go-humanize writes it: "20 kB"; zero-terminated. */
-enum { CLI_SIZE_BYTES_MAX = 32 };
-void cli_size_text(uint64_t bytes, char out[CLI_SIZE_BYTES_MAX]);
-
 /* Draws `row_count` rows of `column_count` cells (row by row in `cells`) under their headings in a frame of lines. */
 void cli_print_table(struct cli_out *o, const char *const *headings, size_t column_count,
                      const struct bytes *cells, size_t row_count);

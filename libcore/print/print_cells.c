@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "base/err.h"
+#include "base/text.h"
 #include "print/print_int.h"
 
 void cells__init(struct cells *c, const struct alloc *alloc)
@@ -48,8 +49,8 @@ int cells__hex(struct cells *c, uint64_t v)
 
 int cells__size(struct cells *c, int64_t v)
 {
-    char text[CLI_SIZE_BYTES_MAX];
-    cli_size_text((uint64_t)v, text);
+    char text[TEXT_SIZE_BYTES_MAX];
+    text_size((uint64_t)v, text);
     return cells__text(c, text);
 }
 

@@ -4,26 +4,6 @@
 #include "base/text.h"
 #include "print/print_int.h"
 
-/* --- sizes -------------------------------------------------------------------------------------------- */
-
-void cli_size_text(uint64_t bytes, char out[CLI_SIZE_BYTES_MAX])
-{
-    static const char *const UNITS[] = {"B", "kB", "MB", "GB", "TB", "PB", "EB"};
-    if (bytes < 10) {
-        snprintf(out, CLI_SIZE_BYTES_MAX, "%u B", (unsigned)bytes);
-        return;
-    }
-    unsigned unit = 0;
-    double whole = 1;
-    while ((double)bytes / whole >= 1000 && unit < 6) {
-        whole *= 1000;
-        unit++;
-    }
-    /* One decimal, rounded half up; printing then rounds half to even where it shows none. */
-    double tenths = (double)(uint64_t)((double)bytes / whole * 10 + 0.5) / 10;
-    snprintf(out, CLI_SIZE_BYTES_MAX, tenths < 10 ? "%.1f %s" : "%.0f %s", tenths, UNITS[unit]);
-}
-
 /* --- endpoint health -------------------------------------------------------------------------------------- */
 
 static const char *const HEALTH_HEADINGS[] = {"ENDPOINT", "HEALTH", "TOOK", "ERROR"};

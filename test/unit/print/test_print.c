@@ -1,5 +1,6 @@
 /* The five output formats. */
 #include "../cli/kit.h"
+#include "base/text.h"
 #include "pb/pack.h"
 #include "print/print.h"
 
@@ -475,8 +476,8 @@ static void sizes_are_rounded_as_humanize_does(void **state)
         {1000, "1.0 kB"}, {20480, "20 kB"},    {28672, "29 kB"},       {9949, "9.9 kB"},
         {9950, "10 kB"},  {82854982, "83 MB"}, {2147483648, "2.1 GB"}, {UINT64_MAX, "18 EB"}};
     for (size_t i = 0; i < sizeof CASES / sizeof *CASES; i++) {
-        char text[CLI_SIZE_BYTES_MAX];
-        cli_size_text(CASES[i].bytes, text);
+        char text[TEXT_SIZE_BYTES_MAX];
+        text_size(CASES[i].bytes, text);
         assert_string_equal(text, CASES[i].text);
     }
 }
