@@ -53,8 +53,10 @@ static void print_error(const char *prefix, const struct errmsg *em, int rc)
 static int open_log(const struct config *c, struct os_log **out, struct errmsg *em)
 {
     const char *outputs[OS_LOG_OUTPUTS_MAX];
-    struct os_log_opts o = {
-        .level = LOG_INFO, .console = strcmp(c->log_format, "console") == 0, .outputs = outputs};
+    struct os_log_opts o = {.level = LOG_INFO,
+                            .console = strcmp(c->log_format, "console") == 0,
+                            .outputs = outputs,
+                            .never_blocks = true};
     if (c->log_outputs.count > OS_LOG_OUTPUTS_MAX) {
         errmsg_set(em, "--log-outputs has more than %d items, the limit", OS_LOG_OUTPUTS_MAX);
         return E_CONFIG;
@@ -115,6 +117,7 @@ static int run(const struct config *c)
 #ifdef FAILPOINTS
     failpoint_http_stop(failpoints);
 #endif
+    os_log_flush(log);
     if (end.threads_left) _exit(rc < 0 ? 1 : end_by_signal(end.stop_signal));
     os_log_close(log);
 #ifdef __SANITIZE_ADDRESS__

@@ -1,8 +1,8 @@
 /* Log lines in zap's two forms.
  *
  * A line is built in a buffer of its own and leaves by one write(), so lines of several threads
- * never mix and no lock is held while the disk or a pipe is slow. What cannot be written is
- * dropped: logging never fails its caller. */
+ * never mix. An output that may block gets a queue and a thread (log_queue.h). What cannot be
+ * written is dropped: logging never fails its caller. */
 #include "os/log.h"
 
 #include <stdatomic.h>
@@ -16,7 +16,7 @@
 #include "base/text.h"
 #include "os/clock.h"
 #include "os/heap.h"
-#include "os/log_output.h"
+#include "os/log_queue.h"
 
 enum { LOG_LINE_BYTES_MAX = 64 * 1024, NS_PER_S = 1000000000 };
 
@@ -26,6 +26,7 @@ struct os_log {
     bool console;
     const struct clock *clock;
     struct log_output outputs[OS_LOG_OUTPUTS_MAX];
+    struct log_queue *queues[OS_LOG_OUTPUTS_MAX]; /* NULL: written by the caller */
     size_t output_count;
 };
 
@@ -163,8 +164,25 @@ static void emit(void *arg, const struct log_event *event)
         buf_reset(&line);
         rc = put_line(l, &line, &bare);
     }
-    for (size_t i = 0; i < l->output_count && rc == 0; i++)
-        log_output_write(&l->outputs[i], event->level, buf_bytes(&line));
+    for (size_t i = 0; i < l->output_count && rc == 0; i++) {
+        if (l->queues[i] != NULL)
+            log_queue_put(l->queues[i], event->level, buf_bytes(&line));
+        else
+            log_output_write(&l->outputs[i], event->level, buf_bytes(&line));
+    }
+    buf_deinit(&line);
+    if (event->level == LOG_FATAL) os_log_flush(l);
+}
+
+static void report_dropped(void *arg, const struct log_output *output, uint64_t count)
+{
+    const struct log_field field = LOGF_UINT("count", count);
+    const struct log_event event = {
+        LOG_WARN, __FILE__, __LINE__, "dropped log lines because the output was not being read",
+        &field,   1};
+    struct buf line;
+    buf_init(&line, &os_heap, LOG_LINE_BYTES_MAX);
+    if (put_line(arg, &line, &event) == 0) log_output_write(output, event.level, buf_bytes(&line));
     buf_deinit(&line);
 }
 
@@ -196,8 +214,11 @@ int os_log_open(const struct os_log_opts *opts, struct os_log **out, struct errm
     l->console = opts->console;
     l->clock = opts->clock != NULL ? opts->clock : &os_clock;
     const struct log_output_opts how = {opts->rotation, l->clock, opts->journal_socket};
-    for (; l->output_count < count; l->output_count++) {
-        int rc = log_output_open(names[l->output_count], &how, &l->outputs[l->output_count], em);
+    for (size_t i = 0; i < count; i++) {
+        int rc = log_output_open(names[i], &how, &l->outputs[i], em);
+        if (rc == 0) l->output_count++;
+        if (rc == 0 && opts->never_blocks && log_output_may_block(&l->outputs[i]))
+            rc = log_queue_open(&l->outputs[i], report_dropped, l, &l->queues[i], em);
         if (rc < 0) {
             os_log_close(l);
             return rc;
@@ -210,9 +231,20 @@ int os_log_open(const struct os_log_opts *opts, struct os_log **out, struct errm
 void os_log_close(struct os_log *l)
 {
     if (l == NULL) return;
+    bool ended = true;
+    for (size_t i = 0; i < l->output_count; i++)
+        ended &= log_queue_close(l->queues[i]);
+    if (!ended) return; /* a thread is stuck in a write, and still uses `l` */
     for (size_t i = 0; i < l->output_count; i++)
         log_output_close(&l->outputs[i]);
     alloc_free(&os_heap, l, sizeof *l);
+}
+
+void os_log_flush(const struct os_log *l)
+{
+    for (size_t i = 0; i < l->output_count; i++) {
+        if (l->queues[i] != NULL) (void)log_queue_flush(l->queues[i]);
+    }
 }
 
 const struct log *os_log_face(const struct os_log *l)

@@ -23,12 +23,16 @@ struct os_log_opts {
     const struct clock *clock;           /* must outlive the log; NULL: the system's */
     const struct log_rotation *rotation; /* of files; NULL: they grow */
     const char *journal_socket;          /* of systemd; NULL: the system's */
+    bool never_blocks; /* lines that a pipe or the journal does not take in time are dropped */
 };
 
 /* Opens the outputs. Gives a log, os_log_close() closes it. Errors: E_NOMEM; E_INVAL too many
  * outputs; an output that cannot be opened, named in `em`. */
 int os_log_open(const struct os_log_opts *opts, struct os_log **out, struct errmsg *em);
 void os_log_close(struct os_log *l);
+
+/* Waits for queued lines, unless their output is stuck; for a process that ends without closing. */
+void os_log_flush(const struct os_log *l);
 
 /* What modules are given; lives as long as `l`. Any thread may emit. */
 const struct log *os_log_face(const struct os_log *l);

@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <sys/uio.h>
 #include <sys/un.h>
 #include <unistd.h>
@@ -94,6 +95,12 @@ void log_output_close(struct log_output *o)
     log_rotate_close(o->rotated);
     if (o->fd > STDERR_FILENO) (void)close(o->fd);
     *o = (struct log_output){.fd = -1};
+}
+
+bool log_output_may_block(const struct log_output *o)
+{
+    struct stat st;
+    return o->fd >= 0 && fstat(o->fd, &st) == 0 && !S_ISREG(st.st_mode);
 }
 
 void log_output_write(const struct log_output *o, enum log_level level, struct bytes line)

@@ -25,6 +25,9 @@ int log_output_open(const char *name, const struct log_output_opts *opts, struct
                     struct errmsg *em);
 void log_output_close(struct log_output *o);
 
+/* True when a write may wait for another process: the output is not a regular file. */
+bool log_output_may_block(const struct log_output *o);
+
 /* A whole line, its newline with it; what cannot be written is lost. Any thread. */
 void log_output_write(const struct log_output *o, enum log_level level, struct bytes line);
 

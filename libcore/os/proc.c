@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "base/err.h"
+#include "os/cgroup.h"
 
 enum { PROC_TEXT_BYTES_MAX = 16 * 1024 };
 
@@ -133,7 +134,9 @@ unsigned proc_cpu_count(void)
 {
     cpu_set_t set;
     if (sched_getaffinity(0, sizeof set, &set) != 0) return 0;
-    return (unsigned)CPU_COUNT(&set);
+    unsigned count = (unsigned)CPU_COUNT(&set);
+    unsigned quota = cgroup_cpu_quota("/proc/self/cgroup", "/sys/fs/cgroup");
+    return quota > 0 && quota < count ? quota : count;
 }
 
 int proc_hold_std_fds(void)
@@ -165,6 +168,19 @@ int proc_cmdline(struct buf *out)
         rc = buf_put(out, part, n);
     (void)fclose(f);
     return rc;
+}
+
+bool proc_may_lock_all(void)
+{
+    uint64_t most = limit(RLIMIT_MEMLOCK);
+    if (most == UINT64_MAX) return true;
+    /* Only a process with CAP_IPC_LOCK may exceed the limit. */
+    size_t bytes = (size_t)most + (size_t)sysconf(_SC_PAGESIZE);
+    void *at = mmap(NULL, bytes, PROT_READ, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+    if (at == MAP_FAILED) return false;
+    bool exceeded = mlock2(at, bytes, MLOCK_ONFAULT) == 0;
+    (void)munmap(at, bytes);
+    return exceeded;
 }
 
 int proc_lock_memory(struct errmsg *em)

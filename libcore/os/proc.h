@@ -2,6 +2,7 @@
 #ifndef OS_PROC_H
 #define OS_PROC_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/buf.h"
@@ -28,7 +29,7 @@ int proc_stats_read(struct proc_stats *out);
  * calls. E_IO when there is no /proc. */
 int proc_anonymous_bytes(uint64_t *out);
 
-/* Processors that this process may run on; 0 when unknown. */
+/* Processors that this process may use, by its affinity mask and its cgroup's quota; 0 when unknown. */
 unsigned proc_cpu_count(void);
 
 /* Opens /dev/null for those of the descriptors 0, 1 and 2 that are closed, so that no file that is opened later takes the
@@ -40,6 +41,9 @@ uint64_t proc_raise_fd_limit(void);
 
 /* Appends the words of the command line, each with a zero behind it. E_IO, or as buf_put(). */
 int proc_cmdline(struct buf *out);
+
+/* True when no limit keeps the process from locking all of its address space. */
+bool proc_may_lock_all(void);
 
 /* Keeps all memory, present and to come, out of swap; what is only mapped is locked once it is touched. Errors: E_ACCES,
  * E_NOMEM, as RLIMIT_MEMLOCK says. */

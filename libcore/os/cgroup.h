@@ -1,0 +1,11 @@
+/* The CPU quota of this process's control group. */
+#ifndef OS_CGROUP_H
+#define OS_CGROUP_H
+
+/* Returns the smallest quota of the process's cgroup and its ancestors, in whole processors rounded
+ * up, or 0 when there is none. Reads cgroup v2 and v1.
+ *
+ * `membership` is the path of /proc/self/cgroup and `root` that of /sys/fs/cgroup. Any thread. */
+unsigned cgroup_cpu_quota(const char *membership, const char *root);
+
+#endif

@@ -1,0 +1,83 @@
+/* The CPU quota, read from directories that are laid out like /sys/fs/cgroup. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdio.h>
+
+#include <cmocka.h>
+
+#include "os/cgroup.h"
+#include "os/disk.h"
+#include "os/file_util.h"
+#include "realdisk.h"
+
+enum { PATH_BYTES = REALDISK_PATH_BYTES_MAX + 64 };
+
+static char root[REALDISK_PATH_BYTES_MAX];
+
+static int set_up(void **state)
+{
+    realdisk_folder("cgroup", root);
+    return 0;
+}
+
+static int tear_down(void **state)
+{
+    realdisk_remove(root);
+    return 0;
+}
+
+static void put(const char *dir, const char *name, const char *text)
+{
+    char path[PATH_BYTES];
+    (void)snprintf(path, sizeof path, "%s/%s", root, dir);
+    assert_int_equal(file_mkdir_all(os_disk(), path, 0700, NULL), 0);
+    (void)snprintf(path, sizeof path, "%s/%s/%s", root, dir, name);
+    assert_int_equal(file_write_atomic(os_disk(), path, bytes_str(text), 0600, NULL), 0);
+}
+
+static unsigned quota_for(const char *membership)
+{
+    char path[PATH_BYTES];
+    put(".", "membership", membership);
+    (void)snprintf(path, sizeof path, "%s/membership", root);
+    return cgroup_cpu_quota(path, root);
+}
+
+static void the_smallest_quota_above_counts_rounded_up(void **state)
+{
+    put("a/b", "cpu.max", "max 100000\n");
+    assert_int_equal(quota_for("0::/a/b\n"), 0);
+    put("a", "cpu.max", "250000 100000\n");
+    assert_int_equal(quota_for("0::/a/b\n"), 3);
+    put("a/b", "cpu.max", "5000 100000\n");
+    assert_int_equal(quota_for("0::/a/b\n"), 1);
+}
+
+static void a_container_sees_its_quota_at_the_root(void **state)
+{
+    put(".", "cpu.max", "200000 100000\n");
+    assert_int_equal(quota_for("0::/\n"), 2);
+    assert_int_equal(quota_for("0::/path/on/the/host\n"), 2);
+}
+
+static void version_1_is_read_from_the_cpu_controller(void **state)
+{
+    put("cpu", "cpu.cfs_quota_us", "-1\n");
+    put("cpu", "cpu.cfs_period_us", "100000\n");
+    put("cpu/a", "cpu.cfs_quota_us", "400000\n");
+    put("cpu/a", "cpu.cfs_period_us", "100000\n");
+    assert_int_equal(quota_for("5:cpuset:/a\n4:cpu,cpuacct:/\n"), 0);
+    assert_int_equal(quota_for("5:cpuset:/\n4:cpu,cpuacct:/a\nnonsense\n"), 4);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(the_smallest_quota_above_counts_rounded_up, set_up,
+                                        tear_down),
+        cmocka_unit_test_setup_teardown(a_container_sees_its_quota_at_the_root, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(version_1_is_read_from_the_cpu_controller, set_up,
+                                        tear_down)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
