@@ -78,6 +78,9 @@ static int on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *
     struct grpc_conn *c = arg;
     bool end_stream = (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) != 0;
     struct grpc_call *call = NULL;
+    if (frame->hd.type == NGHTTP2_DATA && frame->data.padlen > 0 && !end_stream)
+        call = call_of(c, frame->hd.stream_id);
+    if (call != NULL) grpc__call_padding(call, frame->data.padlen);
     switch (frame->hd.type) {
     case NGHTTP2_HEADERS:
         if (is_request(frame)) return grpc__request_end(c, frame->hd.stream_id, end_stream);

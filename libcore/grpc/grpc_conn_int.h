@@ -65,6 +65,7 @@ struct grpc_call {
     bool deferred; /* nghttp2 waits for resume_data */
     bool half_closed;
     bool half_told;   /* and that was acted upon */
+    bool padded;      /* the client pads its DATA frames */
     bool got_message; /* of a call that takes one only */
     bool parsing;     /* inside the loop over its bytes */
     bool held;
@@ -153,6 +154,7 @@ ssize_t grpc__call_read(nghttp2_session *session, int32_t stream_id, uint8_t *ou
 /* ---- grpc_recv.c: receiving ------------------------------------------------------------------ */
 
 void grpc__call_data(struct grpc_call *call, struct bytes chunk);
+void grpc__call_padding(struct grpc_call *call, size_t bytes);
 void grpc__call_half_close(struct grpc_call *call);
 /* Gives back what the call reserved, and its place among the waiting. */
 void grpc__call_unreserve(struct grpc_call *call);

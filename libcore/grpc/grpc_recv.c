@@ -239,6 +239,19 @@ void grpc__call_data(struct grpc_call *call, struct bytes chunk)
     if (buf_put_bytes(&call->backlog, left) < 0) call_abort(call);
 }
 
+/* The window of a call that takes one message is as large as that message, so padding has to be
+ * returned at once. The first time there is room for one more frame's, or the last could not go. */
+void grpc__call_padding(struct grpc_call *call, size_t bytes)
+{
+    enum { PADDING_BYTES_MAX = 256 };
+    if (!call_takes_one(call) || call->stage != CALL_OPEN || call->got_message) return;
+    ASSERT(bytes <= PADDING_BYTES_MAX);
+    if (!call->padded) bytes += PADDING_BYTES_MAX;
+    call->padded = true;
+    (void)nghttp2_submit_window_update(call->conn->session, NGHTTP2_FLAG_NONE, call->stream_id,
+                                       (int32_t)bytes);
+}
+
 void grpc__call_half_close(struct grpc_call *call)
 {
     call->half_closed = true;
