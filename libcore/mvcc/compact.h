@@ -17,6 +17,8 @@ struct mvcc_portion; /* rows to delete, owned by one thread at a time */
 int mvcc_compact_begin(struct mvcc *m, struct mvcc_compact **out);
 /* True while a mark has not been worked off (a job may be open). Apply actor. */
 bool mvcc_compact_pending(const struct mvcc *m);
+/* Returns the revision of the last compaction that is done, or -1. Apply actor. */
+int64_t mvcc_compact_finished(const struct mvcc *m);
 /* The revision of the job. */
 int64_t mvcc_compact_rev(const struct mvcc_compact *c);
 
@@ -32,6 +34,12 @@ int mvcc_portion_write(const struct mvcc_portion *p, const struct backend *b, st
                        struct errmsg *em);
 size_t mvcc_portion_rows(const struct mvcc_portion *p);
 bool mvcc_portion_is_last(const struct mvcc_portion *p);
+/* What a whole job has done; asked of its last portion. */
+struct mvcc_compact_sum {
+    uint64_t rows;
+    uint32_t hash;
+};
+struct mvcc_compact_sum mvcc_portion_sum(const struct mvcc_portion *p);
 /* Any thread, after the commit. NULL is allowed. */
 void mvcc_portion_free(struct mvcc_portion *p);
 

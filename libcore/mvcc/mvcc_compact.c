@@ -21,7 +21,8 @@ struct gone {
 
 struct mvcc_portion {
     const struct alloc *alloc;
-    int64_t finished; /* with the last portion: the revision of the job; else -1 */
+    int64_t finished;            /* with the last portion: the revision of the job; else -1 */
+    struct mvcc_compact_sum sum; /* with the last portion */
     uint32_t count;
     struct gone rows[PORTION_ROWS];
 };
@@ -47,6 +48,11 @@ struct mvcc_compact {
 bool mvcc_compact_pending(const struct mvcc *m)
 {
     return m->job != NULL || m->mark_count > 0;
+}
+
+int64_t mvcc_compact_finished(const struct mvcc *m)
+{
+    return m->finished;
 }
 
 int64_t mvcc_compact_rev(const struct mvcc_compact *c)
@@ -179,6 +185,7 @@ int mvcc_compact_list(struct mvcc_compact *c, size_t rows_max, struct mvcc_porti
     if (rc < 0) return rc;
     if (rc == 0) {
         c->open->finished = c->rev;
+        c->open->sum = (struct mvcc_compact_sum){.rows = c->gone_count, .hash = c->crc};
         c->listed = true;
     }
     if (rc == 0 || c->open->count == portion_max(c)) portion_give(c, portion);
@@ -209,6 +216,12 @@ size_t mvcc_portion_rows(const struct mvcc_portion *p)
 bool mvcc_portion_is_last(const struct mvcc_portion *p)
 {
     return p->finished >= 0;
+}
+
+struct mvcc_compact_sum mvcc_portion_sum(const struct mvcc_portion *p)
+{
+    ASSERT(mvcc_portion_is_last(p));
+    return p->sum;
 }
 
 void mvcc_portion_free(struct mvcc_portion *p)
@@ -297,8 +310,6 @@ void mvcc_compact_end(struct mvcc_compact *c)
     ASSERT(c->listed);
     ASSERT(c->pruned);
     ASSERT(c->open == NULL);
-    LOG(m->log, LOG_INFO, "finished scheduled compaction", LOGF_INT("compact-revision", c->rev),
-        LOGF_UINT("number-of-keys-compacted", c->gone_count), LOGF_UINT("hash", c->crc));
     if (c->remember) {
         hash_remember(m, (struct mvcc_hash_answer){
                              .hash = c->crc, .compact_rev = c->prev, .hash_rev = c->rev});

@@ -272,7 +272,7 @@ static void entry_done(struct node_apply *n, struct apply_output *out)
     /* The revision is published; from here on others may name it. */
     atomic_store(&n->opts.status->applied, n->applied);
     tell_observer(n, e, out);
-    if (!out->replayed) node__sealed(n, out);
+    if (!out->replayed) node__sealed(n, out, rcbuf_bytes(e->data).len);
     tell_versions(n, out);
     answer(n, out, conf);
     node__own_applied(n, out);

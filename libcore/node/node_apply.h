@@ -85,6 +85,11 @@ void node_apply_committed(struct node_apply *n, struct mvcc_run *run, struct mvc
  * rows of its own too, and may have found space before this is heard. */
 void node_apply_no_space(struct node_apply *n);
 
+/* Takes a local snapshot as soon as `index` is applied, unless there is one of that index. */
+void node_apply_snapshot_soon(struct node_apply *n, raft_index index);
+/* True while such a snapshot, or any other, is on its way. */
+bool node_apply_snapshotting(const struct node_apply *n);
+
 /* While it is on, commits take no portion of a compaction along; they wait (for a defragmentation, whose copy would have
  * to remove them again). A stop does not wait for them: the next start resumes the compaction. */
 void node_apply_hold_portions(struct node_apply *n, bool on);

@@ -2,6 +2,7 @@
  *
  * One commit is open at a time: a frozen run, a portion of a compaction, or both. Rules 3 to 5 of the design are
  * decided here; the backend thread only does what it is handed. */
+#include "alarm/alarm.h"
 #include "env/failpoint.h"
 #include "node/node_apply_int.h"
 
@@ -11,12 +12,16 @@ static size_t run_bytes_max(const struct node_apply *n)
     return n->opts.run_bytes_max == 0 ? RUN_BYTES_MAX : n->opts.run_bytes_max;
 }
 
-void node__sealed(struct node_apply *n, const struct apply_output *out)
+void node__sealed(struct node_apply *n, const struct apply_output *out, size_t entry_bytes)
 {
     ASSERT(out->index == n->applied);
     n->entries_uncommitted++;
+    n->bytes_uncommitted += entry_bytes;
+    n->snapshot_bytes += entry_bytes;
     /* Rule 4: index and term alone start no timer. */
     if (n->dirty_since_ns < 0 && !mvcc_active_is_trivial(n->mvcc)) n->dirty_since_ns = n->now_ns;
+    if (n->dirty_since_ns < 0 && n->bytes_uncommitted > NODE__TRIVIAL_BYTES)
+        n->commit_wanted = true;
     if (out->compacted) {
         FAILPOINT("compactBeforeCommitScheduledCompact");
         n->commit_wanted = true;
@@ -51,6 +56,7 @@ void node__commit_step(struct node_apply *n)
     n->commit_wanted = false;
     n->dirty_since_ns = -1;
     n->entries_uncommitted = 0;
+    n->bytes_uncommitted = 0;
     struct mvcc_portion *portion = portion_due(n);
     if (run == NULL && portion == NULL) return;
     /* Rule 3: the store is never ahead of the log. */
@@ -186,7 +192,9 @@ void node_apply_flush(struct node_apply *n)
 void node_apply_no_space(struct node_apply *n)
 {
     ASSERT(n->core != NULL);
-    n->nospace_wanted = true;
+    /* A wish that outlived the alarm would raise it again right after it is disarmed. */
+    const struct pb_alarm own = {.member_id = n->opts.apply.member_id, .type = ALARM_NOSPACE};
+    n->nospace_wanted = !alarm_find(apply_alarms(n->core), own);
 }
 
 /* --- snapshots ----------------------------------------------------------------------------------- */
@@ -198,7 +206,9 @@ static bool snapshot_due(const struct node_apply *n)
     if (n->applied < n->snapshot_last) return false;
     if (n->stopping || n->entry_open || n->snapshot.index != 0) return false;
     uint64_t since = n->applied - n->snapshot_last;
-    return since > n->opts.snapshot_count || (n->snapshot_forced && since > 0);
+    bool wanted = n->snapshot_last < n->snapshot_wanted && n->snapshot_wanted <= n->applied;
+    bool early = n->snapshot_forced || wanted || n->snapshot_bytes > NODE__SNAPSHOT_BYTES;
+    return since > n->opts.snapshot_count || (early && since > 0);
 }
 
 /* What the file must say is as of this index; the store commits at least up to it before the file is made. */
@@ -217,6 +227,7 @@ static void begin_snapshot(struct node_apply *n)
                                           .conf = conf,
                                           .members = membership_ref(members)};
     n->snapshot_forced = false;
+    n->snapshot_bytes = 0;
     if (n->durable < n->applied) n->commit_wanted = true;
 }
 
@@ -237,6 +248,18 @@ void node__snapshot_step(struct node_apply *n)
     s->members = NULL;
     s->handed_out = true;
     node__apply_out(n, o);
+}
+
+void node_apply_snapshot_soon(struct node_apply *n, raft_index index)
+{
+    ASSERT(index > 0);
+    if (n->snapshot_wanted <= n->snapshot_last) n->snapshot_wanted = index;
+}
+
+bool node_apply_snapshotting(const struct node_apply *n)
+{
+    ASSERT(n->core != NULL);
+    return n->snapshot.index != 0;
 }
 
 void node_apply_snapshot_done(struct node_apply *n, raft_index index, bool ok)

@@ -15,6 +15,10 @@
 #define NODE__REVOKES_MAX 16
 /* How often the leader looks at the cluster's version, as upstream. */
 #define NODE__VERSION_CHECK_NS INT64_C(4000000000)
+/* A snapshot is taken after this many bytes of entries too, so that the WAL stays bounded. */
+#define NODE__SNAPSHOT_BYTES (UINT64_C(64) << 20)
+/* Entries that change nothing are committed after this many bytes: disk space is held for them. */
+#define NODE__TRIVIAL_BYTES (UINT64_C(4) << 20)
 /* Keys pruned, leases promoted in one go between entries. */
 #define NODE__SLICE_STEPS 256
 /* Outputs that one entry, or one small step, makes at most. */
@@ -111,6 +115,7 @@ struct node_apply {
     bool commit_wanted;
     int64_t dirty_since_ns; /* -1: nothing but index and term to commit */
     uint64_t entries_uncommitted;
+    uint64_t bytes_uncommitted;
     raft_index durable;
 
     /* Compaction. */
@@ -127,6 +132,8 @@ struct node_apply {
     /* Snapshots. */
     raft_index snapshot_last;
     bool snapshot_forced;
+    raft_index snapshot_wanted;
+    uint64_t snapshot_bytes; /* of the entries applied since the last one */
     struct node__snapshot snapshot;
     bool floor_due;  /* raft has not been told of `snapshot_last` */
     bool installing; /* a received snapshot is at the front of the spans */
@@ -185,7 +192,7 @@ void node__answer_list(struct node_apply *n, struct list *list);
 void node__answer_noted(struct node_apply *n, raft_index index);
 
 /* Commits, compaction, snapshots. */
-void node__sealed(struct node_apply *n, const struct apply_output *out);
+void node__sealed(struct node_apply *n, const struct apply_output *out, size_t entry_bytes);
 void node__commit_step(struct node_apply *n);
 bool node__background_step(struct node_apply *n); /* true: more to do now */
 void node__snapshot_step(struct node_apply *n);

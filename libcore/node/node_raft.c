@@ -243,7 +243,7 @@ int node_raft_tick(struct node_raft *n, int64_t now_ns)
     bool first = n->now_ns == 0;
     if (first) n->round_start_ns = n->round_sent_ns = now_ns;
     n->now_ns = now_ns;
-    int rc = raft_tick(n->core);
+    int rc = n->disk_full && !n->leading ? 0 : raft_tick(n->core);
     node__lead_tick(n);
     node__log_step(n);
     node__waiting_tick(n, first);
@@ -274,11 +274,26 @@ static void check_heartbeat(struct node_raft *n, const struct raft_message *m)
     be_fatal(n, "this member has lost data", &why);
 }
 
+void node_raft_disk_full(struct node_raft *n, bool full)
+{
+    ASSERT(n->core != NULL);
+    n->disk_full = full;
+}
+
+/* True for a message that would have to be written before it is answered, or asks for a vote. */
+static bool needs_disk(const struct raft_message *m)
+{
+    ASSERT(m != NULL);
+    return m->type == RAFT_MSG_APP || m->type == RAFT_MSG_PROP || m->type == RAFT_MSG_VOTE ||
+           m->type == RAFT_MSG_PRE_VOTE || m->type == RAFT_MSG_TIMEOUT_NOW;
+}
+
 int node_raft_message(struct node_raft *n, const struct raft_message *m)
 {
     ASSERT(m != NULL);
     /* A snapshot comes with its database, through node_raft_snapshot(). */
     if (m->type == RAFT_MSG_SNAP) return E_INVAL;
+    if (n->disk_full && needs_disk(m)) return 0;
     if (m->type == RAFT_MSG_PROP) return node__forwarded_proposal(n, m);
     if (m->type == RAFT_MSG_TIMEOUT_NOW && n->leaving) return 0;
     int rc = raft_step(n->core, m);

@@ -94,6 +94,10 @@ int node_raft_move_leader(struct node_raft *n, raft_id to, struct node_waiter *w
  * node_status.handed_over is set within an election timeout. */
 void node_raft_hand_over(struct node_raft *n);
 
+/* While the disk is `full`, PERSISTs do not complete. The member then refuses proposals with
+ * E_QUOTA, takes no entries, and neither votes nor campaigns; a leader hands over if it can. */
+void node_raft_disk_full(struct node_raft *n, bool full);
+
 /* All PERSISTs up to `seq` are done: written, and synced where that was asked for. In order. Errors: E_NOMEM. */
 int node_raft_persisted(struct node_raft *n, uint64_t seq);
 

@@ -71,6 +71,7 @@ struct node_raft {
     uint32_t handover_ticks; /* left for the handover */
     uint64_t seq_done_at_tick;
     uint32_t stuck_ticks;
+    bool disk_full;
     raft_id failed_lead; /* given up early; 0 once there is a leader again */
     raft_term failed_term;
     uint32_t failover_ticks; /* left for the early election */

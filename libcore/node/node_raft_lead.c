@@ -165,6 +165,7 @@ static void failover_turn(struct node_raft *n)
         count++;
     }
     uint32_t turn = n->opts.election_ticks - n->failover_ticks--;
+    if (n->disk_full) return;
     if (is_voter(n, n->opts.id) && count > 0 && turn % count == rank) (void)raft_campaign(n->core);
 }
 

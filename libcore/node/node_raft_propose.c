@@ -39,6 +39,7 @@ int node_raft_propose(struct node_raft *n, const struct node_request *req)
 {
     ASSERT(req->waiter != NULL && req->waiter->request_id != 0);
     if (n->stopping) return E_STOPPED;
+    if (n->disk_full) return E_QUOTA;
     if (backlog_full(n, req->kind)) return E_TOO_MANY_REQUESTS;
     enum raft_entry_type type = is_conf_change(req->kind) ? RAFT_ENTRY_CONF_CHANGE
                                                           : RAFT_ENTRY_NORMAL;

@@ -68,6 +68,13 @@ struct rpc_wait {
 
 struct rpc_auth;
 
+/* What the member's disk says to a request that grows the store. */
+enum rpc_space {
+    RPC_SPACE_OK,
+    RPC_SPACE_LOW,  /* it does not fit: raise NOSPACE */
+    RPC_SPACE_ALARM /* NOSPACE is active, and the refusal must not cost space in the WAL */
+};
+
 struct rpc_status {
     uint64_t term;
     uint64_t leader; /* 0: none known */
@@ -75,7 +82,8 @@ struct rpc_status {
     uint64_t applied;
     uint64_t db_bytes;
     uint64_t db_in_use_bytes;
-    int64_t quota_bytes; /* as configured, 0 resolved to its meaning */
+    int64_t quota_bytes;    /* as configured, 0 resolved to its meaning */
+    const char *disk_fault; /* why nothing can be stored now; NULL: it can */
     bool is_learner;
     bool stopping;
     bool defragmenting;       /* and the gate says that health has to tell of it */
@@ -153,6 +161,8 @@ struct rpc_member {
     uint64_t (*next_request_id)(void *arg);
     /* Takes a chain of waits; each comes back on its own. What comes together is written together. */
     void (*submit)(void *arg, struct rpc_wait *chain);
+    /* Asked for each request with a `cost` (apply/check.h). NULL: always RPC_SPACE_OK. */
+    enum rpc_space (*space)(void *arg, uint64_t cost);
     /* True when it may be served at once; asked after the view was opened. */
     bool (*reads_alone)(void *arg);
     void (*status)(void *arg, struct rpc_status *out);

@@ -331,6 +331,17 @@ static void count_check(const struct rpc_member *m, enum page page, size_t check
                               1, memory_order_relaxed);
 }
 
+/* Upstream has no such check, so it is listed only when it fails. Returns the reason, or NULL. */
+static const char *disk_fault(const struct rpc_member *m, const struct question *q)
+{
+    struct rpc_status s;
+    if (q->page != PAGE_READYZ || q->path.len > strlen(page_path(q->page)) ||
+        query_has(q->query, "exclude", "disk_space"))
+        return NULL;
+    m->status(m->arg, &s);
+    return s.disk_fault;
+}
+
 static void checks_done(struct answer *a, const struct question *q, int read_rc)
 {
     char body[2048];
@@ -346,6 +357,11 @@ static void checks_done(struct answer *a, const struct question *q, int read_rc)
         len += (size_t)n;
         count_check(a->face->t->member, q->page, i, reason[0] == '\0');
         good = good && reason[0] == '\0';
+    }
+    const char *fault = disk_fault(a->face->t->member, q);
+    if (fault != NULL) {
+        len += (size_t)snprintf(body + len, sizeof body - len, "[-]disk_space failed: %s\n", fault);
+        good = false;
     }
     if (good && !query_has(q->query, "verbose", NULL)) len = 0;
     snprintf(body + len, sizeof body - len, good ? "ok\n" : "\n");
@@ -438,7 +454,11 @@ static void serve_page(struct answer *a, enum page page, const struct http1_requ
     if (reason[0] != '\0') {
         send_health(a, reason);
     } else if (read && !m->reads_alone(m->arg)) {
-        read_then(a, &q);
+        /* A member that cannot write would only let the read time out. */
+        if (disk_fault(m, &q) != NULL)
+            finish_page(a, &q, E_NOSPACE);
+        else
+            read_then(a, &q);
     } else {
         finish_page(a, &q, 0);
     }

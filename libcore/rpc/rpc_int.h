@@ -57,7 +57,12 @@ struct rpc_call {
     struct rpc_identity id;
     struct rcbuf *parked;                    /* a request message that is handled later */
     struct node_lease_question *kept_leases; /* rpc_kept_lease.c */
-    bool unparking;    /* keeps the struct alive while the parked message is handled */
+    bool unparking; /* keeps the struct alive while the parked message is handled */
+    struct {
+        uint64_t cost; /* not 0: the entry is only proposed if NOSPACE turns out to be disarmed */
+        uint64_t request_id;
+        void (*resume)(struct rpc_call *c);
+    } alarmed;
     bool heard_out;    /* a stream of many messages has had its last */
     bool wants_leader; /* metadata hasleader: a stream ends when there is none */
     struct {

@@ -93,6 +93,23 @@ static int entry_new(struct rpc_call *c, uint32_t field, struct bytes request, u
     return 0;
 }
 
+/* Another member may have acknowledged the disarming of the alarm before this one has applied it,
+ * so the request is refused only after a linearizable read. */
+static void check_alarm(struct rpc_call *c)
+{
+    uint64_t cost = c->alarmed.cost;
+    c->alarmed.cost = 0;
+    if (c->job.wait.rc < 0) {
+        rpc__fail(c, c->job.wait.rc);
+    } else if (rpc__has_room(c, cost)) {
+        if (c->alarmed.cost != 0)
+            rpc__fail(c, E_QUOTA);
+        else
+            rpc__ask(c, RPC_ASK_PROPOSE, rcbuf_ref(c->timed.entry), c->alarmed.request_id,
+                     c->alarmed.resume);
+    }
+}
+
 void rpc__propose(struct rpc_call *c, enum rpc_ask ask, uint32_t field,
                   const ProtobufCMessage *request, void (*resume)(struct rpc_call *c))
 {
@@ -111,7 +128,14 @@ void rpc__propose(struct rpc_call *c, enum rpc_ask ask, uint32_t field,
     rcbuf_unref(c->timed.entry);
     c->timed.request = request_of(field);
     c->timed.entry = rcbuf_ref(entry);
-    rpc__ask(c, ask, entry, id, resume);
+    if (c->alarmed.cost == 0) {
+        rpc__ask(c, ask, entry, id, resume);
+        return;
+    }
+    rcbuf_unref(entry);
+    c->alarmed.request_id = id;
+    c->alarmed.resume = resume;
+    rpc__ask(c, RPC_ASK_READ, NULL, c->t->member->next_request_id(c->t->member->arg), check_alarm);
 }
 
 void rpc__propose_pb(struct rpc_call *c, enum rpc_ask ask, uint32_t field,
@@ -134,7 +158,10 @@ static void refused(struct rpc_call *c)
 bool rpc__has_room(struct rpc_call *c, uint64_t cost)
 {
     const struct rpc_member *m = c->t->member;
-    if (apply_quota_has_room(m->apply, cost)) return true;
+    enum rpc_space space = apply_quota_has_room(m->apply, cost) ? RPC_SPACE_OK : RPC_SPACE_LOW;
+    if (space == RPC_SPACE_OK && cost > 0 && m->space != NULL) space = m->space(m->arg, cost);
+    c->alarmed.cost = space == RPC_SPACE_ALARM ? cost : 0;
+    if (space != RPC_SPACE_LOW) return true;
     Etcdserverpb__AlarmRequest alarm = ETCDSERVERPB__ALARM_REQUEST__INIT;
     alarm.action = ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE;
     alarm.memberid = m->member_id;

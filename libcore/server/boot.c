@@ -15,10 +15,6 @@
 #include "server/convert_check.h"
 #include "wal/wal_read.h"
 
-enum {
-    BALLAST_BYTES = 16 * 1024 * 1024 /* enough to write out deletions and a compaction's marks */
-};
-
 /* --- the log ---------------------------------------------------------------------------------------- */
 
 /* How far a log was seen to be whole. */
@@ -76,7 +72,9 @@ static struct wal_snapshot guess_snapshot(const struct server *s)
 static int find_snapshot(struct server *s, struct start *st, struct errmsg *em)
 {
     const struct wal_snapshot guess = guess_snapshot(s);
-    int rc = wal_survey(&s->wal.opts, s->dir.wal, &guess, &st->log, em);
+    struct wal_opts opts = s->wal.opts;
+    opts.applied = st->rebuild ? 0 : st->store.consistent_index;
+    int rc = wal_survey(&opts, s->dir.wal, &guess, &st->log, em);
     if (rc < 0) {
         errmsg_prefix(em, "cannot read the WAL in %s", s->dir.wal);
         return rc;
@@ -95,6 +93,8 @@ static int open_log(struct server *s, struct start *st, struct errmsg *em)
     }
     if (rc < 0) return rc;
     if (st->log.repaired) LOG(s->log, LOG_INFO, "repaired WAL", LOGF_STR("path", s->dir.wal));
+    st->floor = st->snapshot.index;
+    if (st->contents.skipped.index != 0) st->snapshot = st->contents.skipped;
     struct pb_metadata meta;
     if (pb_metadata_decode(bytes_of(st->contents.metadata, st->contents.metadata_len), &meta) < 0) {
         errmsg_set(em, "the WAL in %s has no readable metadata", s->dir.wal);
@@ -146,6 +146,10 @@ static int rebuild_store(struct server *s, struct start *st, struct errmsg *em)
     LOG(s->log, LOG_WARN, "the store is missing or damaged; rebuilding it from the WAL",
         LOGF_STR("path", s->dir.db), LOGF_STR("reason", why.text));
     st->rebuild = true;
+    /* The first reading may have left out the entries that the damaged store claimed to hold. */
+    wal_survey_deinit(&st->log);
+    rc = find_snapshot(s, st, em);
+    if (rc < 0) return rc;
     st->snapshot = (struct wal_snapshot){0, 0};
     return server__store_open(s, true, &st->store, NULL, NULL, em);
 }
@@ -247,20 +251,18 @@ static int open_files(struct server *s, struct start *st, struct errmsg *em)
 
 static int boot(struct server *s, struct start *st, struct errmsg *em)
 {
-    char ballast[DATADIR_PATH_BYTES_MAX + 16];
+    server__space_before_boot(s);
     int rc = look(s, st, em);
     if (rc == 0 && st->wal_exists) rc = server__convert(s, em);
     if (rc < 0) return rc;
     rc = open_files(s, st, em);
     if (rc < 0 && !st->wal_exists) server__undo(s, &st->undo);
     if (rc < 0) return rc;
-    snprintf(ballast, sizeof ballast, "%s/ballast", s->dir.member);
-    struct errmsg why = {""};
-    if (backend_ballast_resize(s->disk, ballast, BALLAST_BYTES, &why) < 0) {
-        LOG(s->log, LOG_WARN, "cannot reserve disk space", LOGF_STR("error", why.text));
-    }
     rc = server__boot_defragment(s, em);
-    return rc < 0 ? rc : server__boot_node(s, st, em);
+    if (rc == 0) rc = server__store_lock(s, em);
+    if (rc == 0) rc = server__boot_node(s, st, em);
+    if (rc == 0) server__space_start(s);
+    return rc;
 }
 
 int server__boot(struct server *s, struct errmsg *em)

@@ -10,7 +10,8 @@ struct start {
     bool wal_exists;
     bool rebuild;                 /* the store is made anew from the whole log */
     struct wal_snapshot snapshot; /* where reading the log begins */
-    raft_index newest_snapshot;   /* of any usable record */
+    raft_index floor; /* its index, before it moved past entries that the store has applied */
+    raft_index newest_snapshot; /* of any usable record */
     struct wal_survey log;
     struct wal_contents contents;
     struct store_start store;

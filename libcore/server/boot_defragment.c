@@ -25,6 +25,12 @@ int server__boot_defragment(struct server *s, struct errmsg *em)
         return 0;
     }
     rc = backend_lmdb_compact(s->store.lmdb, &must_end, em);
+    if (rc == E_NOSPACE && !must_end) {
+        LOG(s->log, LOG_WARN, "not enough disk space to defragment; starting without",
+            LOGF_STR("error", em->text));
+        em->text[0] = '\0';
+        return 0;
+    }
     if (rc < 0) {
         errmsg_prefix(em, "cannot defragment the store %s", s->dir.db);
         return rc;

@@ -85,6 +85,8 @@ static int restart_raft(struct server *s, const struct start *st, struct errmsg 
                                          .conf = &st->conf};
     int rc = node_restore(&disk, &restored, em);
     if (rc < 0) return rc;
+    restored.loadable = true;
+    restored.floor = st->floor;
     if (s->config->force_new_cluster) return force_raft(s, &disk, &restored, em);
     return new_raft(s, &restored, NULL, 0, em);
 }

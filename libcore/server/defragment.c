@@ -46,12 +46,37 @@ static void answer_first(struct server *s, int rc)
     server__answer(s, w, rc, NULL);
 }
 
-/* Sends off the first; portions go on when there is none. */
-static void send_first(struct server *s)
+/* A compaction that was acknowledged before the request has to be done first, or the copy would
+ * keep its rows. On a follower it may not even be applied yet. A snapshot that is on its way may
+ * free the space for the copy. */
+static bool may_begin(struct server *s)
 {
+    struct defrag_wait *wait = &s->apply.defrag_wait;
+    if (atomic_load(&s->phase) >= SERVER_STOPPING || atomic_load(&s->install.switching) ||
+        server__space_fault(s) != NULL)
+        return true;
+    if (atomic_load(&s->status.applied) < wait->index) return false;
+    const struct mvcc *mvcc = s->apply.tables->mvcc;
+    if (wait->revision == 0) wait->revision = mvcc_compacted(mvcc);
+    if (mvcc_compact_pending(mvcc) && mvcc_compact_finished(mvcc) < wait->revision) return false;
+    return !atomic_load(&s->space.frugal) || !node_apply_snapshotting(s->apply.node);
+}
+
+void server__defragment_resume(struct server *s)
+{
+    if (!s->apply.defrag_wait.waits || !may_begin(s)) return;
+    s->apply.defrag_wait.waits = false;
     while (s->apply.defrags != NULL && !send_off(s))
         answer_first(s, E_STOPPED);
     node_apply_hold_portions(s->apply.node, s->apply.defrags != NULL);
+}
+
+/* Lets portions go on until the first request may begin. */
+static void send_first(struct server *s)
+{
+    s->apply.defrag_wait = (struct defrag_wait){.waits = s->apply.defrags != NULL,
+                                                .index = atomic_load(&s->status.commit)};
+    node_apply_hold_portions(s->apply.node, false);
 }
 
 void server__defragment(struct server *s, struct rpc_wait *w)
@@ -78,7 +103,7 @@ static bool ending(void *arg)
 {
     struct server *s = arg;
     return atomic_load(&s->phase) >= SERVER_STOPPING || atomic_load(&s->fatal_set) ||
-           atomic_load(&s->install.switching);
+           atomic_load(&s->install.switching) || atomic_load(&s->space.store_stalled);
 }
 
 /* The log's syncs share the disk with ours: writers have it, and a processor, for most of the time. */
@@ -138,7 +163,8 @@ static void begin(struct server *s, struct store_item *item)
     item->start_ns = now_ns(s);
     LOG(s->log, LOG_INFO, "defragmenting", LOGF_STR("path", s->dir.db));
     set_defragmenting(s, true);
-    item->rc = backend_defrag_begin(s->store.lmdb, &o, &item->copy, &item->em);
+    item->rc = server__space_lend(s, atomic_load(&s->store.db_in_use_bytes), &item->em);
+    if (item->rc == 0) item->rc = backend_defrag_begin(s->store.lmdb, &o, &item->copy, &item->em);
     if (item->rc == 0) item->rc = 1;
 }
 
@@ -176,6 +202,10 @@ static bool end(struct server *s, struct store_item *item, struct old_store *old
             item->rc = atomic_load(&s->install.switching) ? E_CANCELED : E_STOPPED;
     }
     item->copy = NULL;
+    /* The request after this one disarms the alarm, and the next needs the space. */
+    if (atomic_load(&s->space.frugal) && backend_defrag_close_old(s->store.lmdb))
+        server__old_store_drop(s, old);
+    server__space_repay(s);
     uint64_t swap_ns = now_ns(s) - start_ns;
     set_defragmenting(s, false);
     if (item->rc == 0) server__note_size(s, item);
@@ -187,9 +217,10 @@ static bool end(struct server *s, struct store_item *item, struct old_store *old
 enum store_next server__defragment_step(struct server *s, struct store_item *item,
                                         struct old_store *old)
 {
-    if (item->copy == NULL) {
+    if (item->start_ns == 0) {
+        (void)backend_defrag_close_old(s->store.lmdb);
+        server__old_store_drop(s, old); /* the copy may need its space */
         begin(s, item);
-        if (item->rc == 1) server__old_store_drop(s, old); /* the copy may need its space */
     } else if (item->rc == 0) {
         item->rc = backend_defrag_next(item->copy, &item->em);
     }

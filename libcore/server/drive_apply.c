@@ -347,6 +347,7 @@ static void flush(void *arg)
     struct node_apply_output o;
     if (atomic_load(&s->fatal_set)) return;
     bool more = node_apply_run(s->apply.node, now_ns(s), STEPS_PER_RUN);
+    server__defragment_resume(s);
     while (node_apply_take(s->apply.node, &o) > 0) {
         if (give(s, &o)) return;
     }

@@ -24,6 +24,13 @@ enum apply_input {
     APPLY_IN_LEASES      /* the input of the first rpc_wait of a chain that asks about leases */
 };
 
+/* What the first defragmentation in line waits for (defragment.c). */
+struct defrag_wait {
+    bool waits;
+    raft_index index; /* that was committed when it came */
+    int64_t revision; /* that was compacted once `index` was applied; 0: not known yet */
+};
+
 struct apply_driver {
     struct node_apply *node;
     struct store_tables *tables; /* in use; the replaced ones hang on it */
@@ -32,7 +39,8 @@ struct apply_driver {
     struct lone_input tick, resume, no_space;
     struct server_compaction compaction; /* the one that runs */
     struct rpc_wait *commit_waits;       /* RPC_ASK_COMMIT, by `next` */
-    struct rpc_wait *defrags;            /* the one under way, and behind it */
+    struct defrag_wait defrag_wait;
+    struct rpc_wait *defrags; /* the one under way, and behind it */
     struct node_apply_observer observer;
 };
 

@@ -64,6 +64,7 @@ static void status(void *arg, struct rpc_status *out)
                                .stopping = atomic_load(&s->phase) >= SERVER_DRAINING,
                                .defragmenting = s->face.health_tells &&
                                                 atomic_load(&s->counts.defragmenting)};
+    out->disk_fault = server__space_fault(s);
     int64_t quota = s->config->quota_backend_bytes;
     out->quota_bytes = quota == 0 ? APPLY_QUOTA_BYTES_DEFAULT : quota;
     node_version_text(atomic_load(&s->store.storage_version), out->storage_version);
@@ -104,6 +105,7 @@ void server__publish_members(struct server *s, struct membership *m)
 
 void server__publish_alarms(struct server *s, struct alarms *a)
 {
+    server__space_alarms(s, a);
     mutex_lock(&s->face.versions_mutex);
     struct alarms *old = s->face.alarms;
     s->face.alarms = a;
@@ -177,6 +179,7 @@ void server__face_init(struct server *s)
                                          .connected_ns = server__connected_ns,
                                          .next_request_id = next_request_id,
                                          .submit = submit,
+                                         .space = server__space_admit,
                                          .reads_alone = reads_alone,
                                          .status = status,
                                          .term = term,

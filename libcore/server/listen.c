@@ -7,8 +7,6 @@
 #include "base/err.h"
 #include "os/proc.h"
 
-enum { FDS_RESERVED = 150 }; /* for the log, the store, peers and the loops; upstream's figure */
-
 /* A socket on its way to its io thread. */
 struct handover {
     struct task task; /* first */
@@ -70,18 +68,10 @@ static int add_listeners(struct server *s, const struct config_list *urls, struc
     return rc;
 }
 
-/* How many connections a process that may open `fds_max` files (0: unknown) takes. */
-static size_t conns_max(uint64_t fds_max)
-{
-    if (fds_max == 0 || fds_max > SIZE_MAX) return SIZE_MAX;
-    size_t reserved = fds_max / 2 < FDS_RESERVED ? (size_t)fds_max / 2 : FDS_RESERVED;
-    return (size_t)fds_max - reserved;
-}
-
 int server__listen(struct server *s, struct errmsg *em)
 {
     const struct config *c = s->config;
-    s->net.conns_max = conns_max(proc_raise_fd_limit());
+    (void)proc_raise_fd_limit();
     s->net.limits.client_cert_auth = c->client_cert_auth;
     bool http_apart = c->listen_client_http_urls.count > 0;
     struct conn_face peer = {.http = false}; /* the peer transport takes these listeners */
@@ -103,18 +93,14 @@ int server__listen(struct server *s, struct errmsg *em)
 
 /* --- accepting -------------------------------------------------------------------------------------- */
 
-/* Whether a connection must wait: without a descriptor for its next segment the log could take no more, and the member
- * would end. Half of what clients must leave is for peers and for /metrics. */
 static bool is_full(void *arg)
 {
     const struct listener *l = arg;
     const struct server *s = l->s;
-    size_t reserved = s->net.conns_max < FDS_RESERVED ? s->net.conns_max : FDS_RESERVED;
     size_t count = atomic_load(&s->net.handed_out);
     for (unsigned i = 0; i < s->net.io_count; i++)
         count += conn_set_open(s->net.io[i].conns);
-    if (!serves_clients(l->face)) count -= count < reserved / 2 ? count : reserved / 2;
-    return count >= s->net.conns_max;
+    return server__descriptors_spent(l->s, count, serves_clients(l->face));
 }
 
 static void on_handover(struct task *task)

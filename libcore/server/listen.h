@@ -10,7 +10,7 @@
 
 struct server;
 
-enum { IO_THREADS_MAX = 64, LISTENERS_MAX = 64 };
+enum { IO_THREADS_MAX = 64, IO_THREADS_DEFAULT_MAX = 8, LISTENERS_MAX = 64 };
 
 struct io_thread {
     struct server *s;
@@ -33,8 +33,7 @@ struct network {
     struct server_tls tls;
     struct io_thread io[IO_THREADS_MAX];
     unsigned io_count;
-    unsigned io_next; /* round robin of new connections */
-    size_t conns_max; /* of clients, others wait to be accepted: files need descriptors, too */
+    unsigned io_next;         /* round robin of new connections */
     atomic_size_t handed_out; /* accepted, and not yet with their io thread */
     struct listener listeners[LISTENERS_MAX];
     unsigned listener_count;

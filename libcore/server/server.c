@@ -117,6 +117,7 @@ static void run_io(void *arg)
 static int make_loops(struct server *s, struct errmsg *em)
 {
     unsigned cores = proc_cpu_count();
+    if (cores > IO_THREADS_DEFAULT_MAX) cores = IO_THREADS_DEFAULT_MAX;
     unsigned wanted = s->config->io_threads > 0 ? (unsigned)s->config->io_threads
                       : cores > 0               ? cores
                                                 : 1;
@@ -154,8 +155,10 @@ static void set_limits(struct server *s)
     if (c->max_concurrent_streams > 0)
         s->net.limits.grpc.streams_max = (uint32_t)c->max_concurrent_streams;
     s->net.limits.grpc.keepalive_min_time_ns = (uint64_t)c->grpc_keepalive_min_time;
-    s->net.limits.grpc.keepalive_time_ns =
-        c->grpc_keepalive_interval > 0 ? (uint64_t)c->grpc_keepalive_interval : GRPC_NEVER;
+    s->net.limits.grpc.keepalive_time_ns = c->grpc_keepalive_interval > 0 &&
+                                                   c->grpc_keepalive_timeout > 0
+                                               ? (uint64_t)c->grpc_keepalive_interval
+                                               : GRPC_NEVER;
     s->net.limits.grpc.keepalive_timeout_ns = (uint64_t)c->grpc_keepalive_timeout;
 }
 
@@ -197,6 +200,7 @@ static int start(struct server *s, struct errmsg *em)
     if (rc == 0) rc = start_io(s, em);
     if (rc == 0) rc = server__corrupt_start(s);
     if (rc == 0) rc = server__peers_start(s, em);
+    if (rc == 0) rc = server__descriptors_start(s, em);
     if (rc == 0) rc = server__accept(s, false, em);
     if (rc < 0) return rc;
     loop_timer_start(s->control.tick_timer, 0, s->config->heartbeat_interval);
@@ -217,6 +221,7 @@ static int init(struct server *s, const struct config *config, const struct log 
                                     .log = log,
                                     .clock = &s->clock,
                                     .unsafe_no_sync = config->unsafe_no_fsync};
+    server__space_init(s);
     os_rwlock_init(&s->index_lock);
     mutex_init(&s->face.versions_mutex);
     thread_queue_init(&s->wal.queue);
@@ -224,11 +229,13 @@ static int init(struct server *s, const struct config *config, const struct log 
     errands_init(&s->errands);
     thread_queue_init(&s->store.queue);
     signals_ignore_pipe();
-    if (config->memory_mlock) {
+    s->store.locks_memory = config->memory_mlock && !proc_may_lock_all();
+    if (config->memory_mlock && !s->store.locks_memory) {
         int locked = proc_lock_memory(em);
         if (locked < 0) return locked;
     }
-    int rc = os_rand_init();
+    int rc = backend_check_library(em);
+    if (rc == 0) rc = os_rand_init();
     if (rc == 0) rc = datadir_init(&s->dir, config->data_dir, config->wal_dir);
     return rc < 0 ? rc : loop_new(s->alloc, &s->control.loop, em);
 }
@@ -243,6 +250,7 @@ static void deinit(struct server *s)
     errands_deinit(&s->errands);
     thread_queue_deinit(&s->store.queue);
     mutex_deinit(&s->face.versions_mutex);
+    server__space_deinit(s);
     os_rwlock_deinit(&s->index_lock);
     pool_free(s->pool);
 }

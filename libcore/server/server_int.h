@@ -13,6 +13,7 @@
 #include "server/control.h"
 #include "server/corrupt.h"
 #include "server/count.h"
+#include "server/descriptors.h"
 #include "server/drive_apply.h"
 #include "server/drive_raft.h"
 #include "server/errand.h"
@@ -22,6 +23,7 @@
 #include "server/peers.h"
 #include "server/pressure.h"
 #include "server/server.h"
+#include "server/space.h"
 #include "server/store_thread.h"
 #include "server/wal_thread.h"
 #include "snap/datadir.h"
@@ -48,6 +50,8 @@ struct server {
     struct node_status status;
     struct server_counts counts;
     struct pressure pressure;
+    struct space space;
+    struct descriptors descriptors;
     struct workers *workers;
     bool actors_ready;
     _Atomic int phase; /* enum server_phase; set by the control thread, looked at by all */

@@ -24,6 +24,14 @@ struct loader {
     void *walked_arg;
 };
 
+static uint64_t number_of(const struct buf *b)
+{
+    uint64_t v = 0;
+    for (size_t i = 0; i < b->len && b->len == 8; i++)
+        v = v << 8 | b->data[i];
+    return v;
+}
+
 static int end_rows(struct loader *l)
 {
     struct load *rows = l->rows;
@@ -36,6 +44,7 @@ static int on_end(void *arg)
 {
     struct loader *l = arg;
     load_close(l->rows);
+    l->out->consistent_index = number_of(&l->index); /* for `walked` */
     int rc = l->walked == NULL ? 0 : l->walked(l->walked_arg);
     return rc < 0 ? rc : end_rows(l);
 }
@@ -122,21 +131,12 @@ static int load_versions(struct server *s, struct store_start *out, struct errms
     return rc;
 }
 
-static uint64_t number_of(const struct buf *b)
-{
-    uint64_t v = 0;
-    for (size_t i = 0; i < b->len && b->len == 8; i++)
-        v = v << 8 | b->data[i];
-    return v;
-}
-
 static int load_tables(struct loader *l, struct errmsg *em)
 {
     struct mvcc_meta meta = {.scheduled_compact_rev = buf_bytes(&l->scheduled),
                              .finished_compact_rev = buf_bytes(&l->finished),
                              .consistent_index = buf_bytes(&l->index),
                              .term = buf_bytes(&l->term)};
-    l->out->consistent_index = number_of(&l->index);
     l->out->consistent_term = number_of(&l->term);
     return mvcc_load_end(l->out->tables->mvcc, &meta, em);
 }

@@ -1,17 +1,17 @@
 /* The store thread: the one write transaction of the backend.
  *
- * A commit that finds no space is tried again in a new transaction from the same run, after the ballast was given up and
- * NOSPACE raised; any other failure ends the process (design, rule 8). */
+ * A commit that finds no space is tried again in a new transaction from the same run, with space from the reserves
+ * (space.h); any other failure ends the process (design, rule 8). */
 #include "server/defragment.h"
 #include "server/server_int.h"
 
-#include <stdio.h>
-
 #include "base/err.h"
+#include "base/text.h"
 #include "os/clock.h"
 
 enum {
-    RETRY_MS = 500,          /* between two tries while the disk is full */
+    READERS_MS = 2000,       /* between two checks for readers whose process has died */
+    RETRY_MS = 200,          /* between two tries while the disk is full */
     COMPACT_LIST_ROWS = 8192 /* rows of one portion: a few ms of a commit */
 };
 
@@ -104,16 +104,48 @@ void server__note_size(struct server *s, struct store_item *item)
     server__note_quota(s, item->store_bytes);
     atomic_store(&s->store.db_bytes, size.total_bytes);
     atomic_store(&s->store.db_in_use_bytes, size.in_use_bytes);
+    struct errmsg em = {""};
+    if (server__store_lock(s, &em) == 0) return;
+    s->store.locks_memory = false;
+    LOG(s->log, LOG_WARN, "no longer locking new pages of the store", LOGF_STR("error", em.text));
 }
 
-/* Waits for space, looking at the queue's end so that a stop is not held up. */
-static bool wait_for_space(struct server *s, struct list *more)
+int server__store_lock(struct server *s, struct errmsg *em)
 {
-    char path[DATADIR_PATH_BYTES_MAX + 16];
+    return s->store.locks_memory ? backend_lmdb_lock_memory(s->store.lmdb, em) : 0;
+}
+
+/* A defragmentation that has stopped for the sake of a commit gives its space back. */
+static bool drop_copy(struct list *more)
+{
+    for (struct list *at = more->next; at != more; at = at->next) {
+        struct store_item *item = item_of(at);
+        if (item->copy == NULL) continue;
+        backend_defrag_drop(item->copy);
+        item->copy = NULL;
+        item->rc = E_NOSPACE;
+        errmsg_set(&item->em, "%s: commits need the space of the copy", err_text(E_NOSPACE));
+        return true;
+    }
+    return false;
+}
+
+/* Finds space for another try of a commit, or waits for some. False: the member is stopping. */
+static bool find_space(struct server *s, struct list *more, struct old_store *old,
+                       const struct errmsg *why)
+{
     bool closed = false;
-    snprintf(path, sizeof path, "%s/ballast", s->dir.member);
-    (void)backend_ballast_resize(s->disk, path, 0, NULL);
-    server__lone_post(s, &s->apply.no_space, false, APPLY_IN_NO_SPACE, false);
+    if (old->file != NULL) {
+        server__old_store_drop(s, old);
+        return true;
+    }
+    bool reported = atomic_load(&s->space.store_stalled);
+    if (server__space_release(s) || drop_copy(more)) return true;
+    if (!reported) {
+        LOG(s->log, LOG_WARN, "no space to commit the store, trying again",
+            LOGF_STR("error", why->text));
+    }
+    (void)backend_lmdb_clear_stale_readers(s->store.lmdb);
     (void)thread_queue_take_for(&s->store.queue, RETRY_MS * 1000000ULL, more, &closed);
     return !closed;
 }
@@ -138,10 +170,19 @@ static void count_portion(struct server *s, const struct store_item *item,
     uint64_t took_ns = now_ns(s) - item->compaction.start_ns;
     histogram_add_own(&c->compact_total, &HISTOGRAM_IN_MS_100_14, took_ns);
     atomic_store(&c->compact_last_s, (uint64_t)(s->clock.wall_ns(s->clock.arg) / 1000000000));
+    const struct mvcc_compact_sum sum = mvcc_portion_sum(item->portion);
+    uint64_t bytes = atomic_load(&s->store.db_bytes);
+    uint64_t in_use_bytes = atomic_load(&s->store.db_in_use_bytes);
+    char size[TEXT_SIZE_BYTES_MAX];
+    char in_use[TEXT_SIZE_BYTES_MAX];
+    text_size(bytes, size);
+    text_size(in_use_bytes, in_use);
     LOG(s->log, LOG_INFO, "finished scheduled compaction",
         LOGF_INT("compact-revision", item->compaction.rev), LOGF_DURATION("took", (int64_t)took_ns),
-        LOGF_UINT("current-db-size-bytes", atomic_load(&s->store.db_bytes)),
-        LOGF_UINT("current-db-size-in-use-bytes", atomic_load(&s->store.db_in_use_bytes)));
+        LOGF_UINT("number-of-keys-compacted", sum.rows), LOGF_UINT("hash", sum.hash),
+        LOGF_UINT("current-db-size-bytes", bytes), LOGF_STR("current-db-size", size),
+        LOGF_UINT("current-db-size-in-use-bytes", in_use_bytes),
+        LOGF_STR("current-db-size-in-use", in_use));
 }
 
 static bool commit(struct server *s, struct store_item *item, struct list *more,
@@ -149,7 +190,7 @@ static bool commit(struct server *s, struct store_item *item, struct list *more,
 {
     struct errmsg em = {""};
     struct commit_times times = {0, 0, 0};
-    for (;;) {
+    for (uint64_t tries = 0;; tries++) {
         uint64_t start_ns = now_ns(s);
         int rc = commit_once(s, item, &times, &em);
         count_commit(s, now_ns(s) - start_ns, &times);
@@ -159,15 +200,11 @@ static bool commit(struct server *s, struct store_item *item, struct list *more,
             server__fatal(s, &em);
             return false;
         }
-        if (old->file != NULL) {
-            server__old_store_drop(s, old);
-            continue;
-        }
-        LOG(s->log, LOG_WARN, "no space to commit the store, trying again",
-            LOGF_STR("error", em.text));
-        if (!wait_for_space(s, more)) return false;
+        /* The second try has a larger map, if that was what lacked. */
+        if (tries > 0 && !find_space(s, more, old, &em)) return false;
     }
     server__note_size(s, item);
+    server__space_committed(s, item->run != NULL ? mvcc_run_index(item->run) : 0);
     if (item->portion != NULL) count_portion(s, item, &times);
     if (item->storage_version != 0) atomic_store(&s->store.storage_version, item->storage_version);
     return true;
@@ -183,17 +220,27 @@ static enum store_next work_on(struct server *s, struct store_item *item, struct
     return commit(s, item, more, old) ? STORE_GIVES : STORE_ENDS;
 }
 
+static void clear_stale_readers(struct server *s)
+{
+    if (now_ns(s) < s->store.readers_due_ns) return;
+    s->store.readers_due_ns = now_ns(s) + READERS_MS * 1000000ULL;
+    unsigned count = backend_lmdb_clear_stale_readers(s->store.lmdb);
+    if (count > 0)
+        LOG(s->log, LOG_WARN, "cleared store readers of dead processes", LOGF_UINT("count", count));
+}
+
 /* Waits until `batch` has something; false at the end. */
 static bool take(struct server *s, struct list *batch, struct old_store *old)
 {
     bool closed = false;
-    while (old->file != NULL && list_empty(batch) && !closed) {
+    while (list_empty(batch) && !closed) {
+        clear_stale_readers(s);
         server__old_store_step(s, old);
+        uint64_t due = old->file != NULL ? old->due_ns : s->store.readers_due_ns;
         uint64_t now = now_ns(s);
-        (void)thread_queue_take_for(&s->store.queue, old->due_ns > now ? old->due_ns - now : 0,
-                                    batch, &closed);
+        (void)thread_queue_take_for(&s->store.queue, due > now ? due - now : 0, batch, &closed);
     }
-    return !list_empty(batch) || thread_queue_take(&s->store.queue, batch) > 0;
+    return !list_empty(batch);
 }
 
 static void run(void *arg)

@@ -16,6 +16,8 @@ struct store_thread {
     struct thread thread;
     struct thread_queue queue;
     bool started;
+    bool locks_memory;       /* --memory-mlock under a limit: only the store is locked */
+    uint64_t readers_due_ns; /* of the next check for stale readers */
     _Atomic uint64_t db_bytes, db_in_use_bytes;
     _Atomic node_version storage_version; /* as committed; 0: none */
 };
@@ -24,6 +26,8 @@ int server__store_start(struct server *s, struct errmsg *em);
 void server__store_stop(struct server *s);
 /* Of the store after a commit or an exchange, for `item` and for whoever asks. Store thread. */
 void server__note_size(struct server *s, struct store_item *item);
+/* Locks the store into memory if `locks_memory`. Errors: as backend_lmdb_lock_memory(). */
+int server__store_lock(struct server *s, struct errmsg *em);
 void server__snapshot_begin(struct server *s, struct snapshot_item *item);
 /* Lists the next portion of `job`; all but the first come after a pause, if one was asked for. Apply actor. */
 void server__compact_begin(struct server *s, struct mvcc_compact *job, bool first);

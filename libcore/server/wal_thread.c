@@ -1,7 +1,8 @@
 /* The WAL thread: gathers all that waits, writes it, and lets one fdatasync stand for it.
  *
  * Only after that do the items go back to the raft actor, so no answer can leave before the sync that covers it. A failed
- * write or sync ends the process; nothing is tried again. */
+ * write or sync ends the process; nothing is tried again. Space is reserved before each write
+ * (space.h), and an item that finds none waits, with all that follow it. */
 #include "server/server_int.h"
 
 #include "base/assert.h"
@@ -9,6 +10,11 @@
 #include "base/err.h"
 #include "snap/snap.h"
 #include "snap/snap_v2.h"
+
+enum { RETRY_MS = 50 }; /* between two tries while the disk is full */
+
+/* A shortage that a commit or a snapshot ends within this time is not reported. */
+#define STALL_NS UINT64_C(500000000)
 
 static void work_purge(struct work *w);
 static int write_snap_file(struct server *s, const struct snap_content *content, struct errmsg *em);
@@ -41,7 +47,7 @@ static int write_received(struct server *s, const struct node_persist *p, struct
     const struct raft_hard_state state = {p->hard_state.term, p->hard_state.vote, meta->index};
     ASSERT(p->hard_state.commit >= meta->index);
     int rc = write_snap_file(s, &content, em);
-    if (rc < 0) return rc;
+    if (rc < 0) return rc == E_NOSPACE ? E_AGAIN : rc;
     FAILPOINT("raftBeforeWALSaveSnaphot");
     s->wal.received_index = meta->index;
     rc = wal_save_snapshot(s->wal.files, (struct wal_snapshot){meta->index, meta->term},
@@ -55,27 +61,39 @@ static int write_persist(struct server *s, const struct node_persist *p, struct 
     return rc < 0 ? rc : wal_save(s->wal.files, &p->hard_state, p->entries, p->entry_count, em);
 }
 
-static int write_items(struct server *s, struct list *batch, bool *sync, struct errmsg *em)
+/* Errors: E_AGAIN the disk has no space for the item, and the WAL is as before. */
+static int write_item(struct server *s, const struct wal_item *item, struct errmsg *em)
 {
-    for (struct list *at = batch->next; at != batch; at = at->next) {
-        const struct wal_item *item = item_of(at);
-        int rc = item->snapshot != NULL ? write_snapshot_record(s, item->snapshot, em)
-                                        : write_persist(s, &item->persist, em);
-        if (rc < 0) return rc;
+    int rc = server__space_reserve(s, item->snapshot != NULL ? NULL : &item->persist, em);
+    if (rc < 0) return rc == E_NOSPACE ? E_AGAIN : rc;
+    return item->snapshot != NULL ? write_snapshot_record(s, item->snapshot, em)
+                                  : write_persist(s, &item->persist, em);
+}
+
+/* Moves the items that it writes from `waiting` to `batch`, as far as there is space. */
+static int write_items(struct server *s, struct list *waiting, struct list *batch, bool *sync,
+                       struct errmsg *em)
+{
+    while (!list_empty(waiting)) {
+        const struct wal_item *item = item_of(waiting->next);
+        int rc = write_item(s, item, em);
+        if (rc < 0) return rc == E_AGAIN ? 0 : rc;
         if (item->snapshot != NULL || item->persist.must_sync) *sync = true;
+        list_push_back(batch, list_pop_front(waiting));
     }
     return 0;
 }
 
-static int write_batch(struct server *s, struct list *batch, struct errmsg *em)
+static int write_batch(struct server *s, struct list *waiting, struct list *batch,
+                       struct errmsg *em)
 {
     bool sync = false;
     FAILPOINT("raftBeforeSave");
     uint64_t start_ns = s->clock.mono_ns(s->clock.arg);
-    int rc = write_items(s, batch, &sync, em);
+    int rc = write_items(s, waiting, batch, &sync, em);
     uint64_t written_ns = s->clock.mono_ns(s->clock.arg);
     histogram_add_own(&s->counts.wal_write, &HISTOGRAM_1MS_14, written_ns - start_ns);
-    if (rc < 0 || (!sync && !wal_sync_due(s->wal.files))) return rc;
+    if (rc < 0 || list_empty(batch) || (!sync && !wal_sync_due(s->wal.files))) return rc;
     FAILPOINT("walBeforeSync");
     rc = wal_sync(s->wal.files, em);
     histogram_add_own(&s->counts.wal_fsync, &HISTOGRAM_1MS_14,
@@ -87,11 +105,20 @@ static int write_batch(struct server *s, struct list *batch, struct errmsg *em)
     return rc;
 }
 
+/* A start needs no segment before the one that begins at the snapshot's index. Upstream keeps one
+ * more then, and so do we unless space is short. */
+static void release(struct server *s, raft_index index)
+{
+    mutex_lock(&s->space.mutex);
+    wal_release(s->wal.files, atomic_load(&s->space.frugal) ? index + 1 : index);
+    mutex_unlock(&s->space.mutex);
+}
+
 /* The record is durable, so what is older may go. To remove a segment takes long: a worker does it. */
 static void finish_snapshot(struct server *s, struct wal_item *item)
 {
     struct snapshot_item *snapshot = item->snapshot;
-    wal_release(s->wal.files, snapshot->index);
+    release(s, snapshot->index);
     alloc_free(s->alloc, item, sizeof *item);
     snapshot->ok = true;
     snapshot->work.run = work_purge;
@@ -103,7 +130,7 @@ static void finish_received(struct server *s, raft_index index)
 {
     FAILPOINT("raftBeforeApplySnap");
     FAILPOINT("raftAfterApplySnap");
-    wal_release(s->wal.files, index);
+    release(s, index);
     FAILPOINT("raftAfterWALRelease");
 }
 
@@ -133,27 +160,58 @@ static void drop(struct server *s, struct list *batch)
     }
 }
 
+static void fail(struct server *s, struct errmsg *em)
+{
+    errmsg_prefix(em,
+                  "cannot write the WAL; stopping so that no unwritten request is acknowledged");
+    server__fatal(s, em);
+}
+
+/* Writes what fits, returns it to its senders, and maintains the reserves. */
+static int serve(struct server *s, struct list *waiting, struct list *batch, struct errmsg *em)
+{
+    mutex_lock(&s->space.mutex);
+    int rc = list_empty(waiting) ? 0 : write_batch(s, waiting, batch, em);
+    mutex_unlock(&s->space.mutex);
+    if (rc < 0) return rc;
+    give_back(s, batch);
+    bool idle = list_empty(waiting) && thread_queue_count(&s->wal.queue) == 0;
+    mutex_lock(&s->space.mutex);
+    rc = server__space_tend(s, idle, em);
+    mutex_unlock(&s->space.mutex);
+    return rc;
+}
+
 static void run(void *arg)
 {
     struct server *s = arg;
+    struct list waiting;
     struct list batch;
+    uint64_t short_since_ns = 0; /* of space for the first item that waits; 0: it is not */
     bool failed = false;
+    bool closed = false;
+    list_init(&waiting);
     list_init(&batch);
-    while (thread_queue_take(&s->wal.queue, &batch) > 0) {
+    while (!closed || thread_queue_count(&s->wal.queue) > 0) {
         struct errmsg em = {""};
-        if (!failed && write_batch(s, &batch, &em) < 0) {
+        uint64_t wait_ms = list_empty(&waiting) ? SPACE_POLL_MS : RETRY_MS;
+        (void)thread_queue_take_for(&s->wal.queue, wait_ms * 1000000, &waiting, &closed);
+        const struct list *first = waiting.next;
+        if (!failed && serve(s, &waiting, &batch, &em) < 0) {
             failed = true;
-            errmsg_prefix(
-                &em, "cannot write the WAL; stopping so that no unwritten request is acknowledged");
-            server__fatal(s, &em);
+            fail(s, &em);
         }
         if (failed) {
             drop(s, &batch);
+            drop(s, &waiting);
             continue;
         }
-        give_back(s, &batch);
-        if (thread_queue_count(&s->wal.queue) == 0) (void)wal_prepare_next(s->wal.files, NULL);
+        uint64_t now_ns = s->clock.mono_ns(s->clock.arg);
+        if (list_empty(&waiting) || waiting.next != first) short_since_ns = 0;
+        if (!list_empty(&waiting) && short_since_ns == 0) short_since_ns = now_ns;
+        server__space_stall(s, short_since_ns != 0 && now_ns - short_since_ns > STALL_NS);
     }
+    drop(s, &waiting);
 }
 
 int server__wal_start(struct server *s, struct errmsg *em)
@@ -216,7 +274,9 @@ static void work_purge(struct work *w)
     struct errmsg em = {""};
     if (snap_purge(&o, s->dir.snap, ".snap", s->config->max_snapshots, NULL, &em) < 0)
         LOG(s->log, LOG_WARN, "failed to remove old snapshot files", LOGF_STR("error", em.text));
-    if (wal_purge(&s->wal.opts, s->dir.wal, s->config->max_wals, NULL, &em) < 0)
+    size_t keep = s->config->max_wals;
+    if (keep > 0 && atomic_load(&s->space.frugal)) keep = 1;
+    if (wal_purge(&s->wal.opts, s->dir.wal, keep, NULL, &em) < 0)
         LOG(s->log, LOG_WARN, "failed to remove old WAL files", LOGF_STR("error", em.text));
     server__apply_post(s, &item->input, APPLY_IN_SNAPSHOT, false);
 }

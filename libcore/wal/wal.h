@@ -26,6 +26,8 @@
 #define WAL_SEGMENT_BYTES 64000000
 /* Entries that one restart may hold in memory: 10,000 of the largest default request. */
 #define WAL_CONTENTS_BYTES_MAX ((uint64_t)16 * 1024 * 1024 * 1024)
+/* Of entries that are applied already, about this much is kept when the WAL is read. */
+#define WAL_APPLIED_BYTES_MAX ((uint64_t)4 * 1024 * 1024)
 /* Upstream's default for --max-wals. */
 #define WAL_FILES_MAX_DEFAULT 5
 
@@ -51,6 +53,7 @@ struct wal_opts {
     const struct clock *clock;   /* may be NULL; times lines of progress */
     uint64_t segment_bytes;      /* 0: WAL_SEGMENT_BYTES */
     uint64_t contents_bytes_max; /* 0: WAL_CONTENTS_BYTES_MAX */
+    raft_index applied;          /* entries up to it need not be kept in wal_contents; see there */
     bool unsafe_no_sync;         /* --unsafe-no-fsync: wal_sync() only flushes */
 };
 

@@ -64,6 +64,21 @@ static int entry_keep(struct wal_contents *c, const struct pb_entry *e, uint64_t
     return 0;
 }
 
+/* Returns the index that `entries` follow. */
+static raft_index base_of(const struct wal_contents *c, raft_index start)
+{
+    return c->skipped.index > start ? c->skipped.index : start;
+}
+
+static bool skips(const struct wal_reader *r, const struct wal_contents *c,
+                  const struct pb_entry *e)
+{
+    if (e->index > r->o.applied) return false;
+    return e->index <= c->skipped.index ||
+           c->entry_bytes + e->data.len + c->entry_count * sizeof *c->entries >
+               WAL_APPLIED_BYTES_MAX;
+}
+
 static int on_entry(struct wal_reader *r, const struct wal_view *v, raft_index start,
                     struct wal_contents *c, struct errmsg *em)
 {
@@ -72,18 +87,25 @@ static int on_entry(struct wal_reader *r, const struct wal_view *v, raft_index s
     if (e.type < RAFT_ENTRY_NORMAL || e.type > RAFT_ENTRY_CONF_CHANGE_V2)
         return bad(em, E_CORRUPT, v, "entry of unknown type");
     if (e.index > start) {
-        uint64_t position = e.index - start - 1;
-        if (position > c->entry_count) {
+        raft_index base = base_of(c, start);
+        if (e.index > base + c->entry_count + 1) {
             errmsg_set(em, "%s, snapshot[Index: %llu], current entry[Index: %llu, Term: %llu]",
                        err_text(E_WAL_HOLE), (unsigned long long)start, (unsigned long long)e.index,
                        (unsigned long long)e.term);
             return E_WAL_HOLE;
         }
         uint64_t max = r->o.contents_bytes_max;
-        int rc = entry_keep(c, &e, position, max == 0 ? WAL_CONTENTS_BYTES_MAX : max);
+        int rc = 0;
+        if (skips(r, c, &e)) {
+            contents_drop_from(c, 0);
+            c->skipped = (struct wal_snapshot){e.index, e.term};
+        } else {
+            rc = entry_keep(c, &e, e.index - base - 1, max == 0 ? WAL_CONTENTS_BYTES_MAX : max);
+        }
         if (rc < 0) return bad(em, rc, v, "the WAL's entries do not fit in memory");
     } else {
         contents_drop_from(c, 0); /* those behind it were overwritten with it */
+        c->skipped = (struct wal_snapshot){0, 0};
         c->start_term = e.index == start ? e.term : 0;
     }
     c->last_index = e.index;
@@ -135,10 +157,14 @@ int wal__snapshot_decode(const struct wal_view *v, struct wal_snapshot *out, str
  * other. */
 static void drop_replaced(struct wal_contents *c, raft_index start, struct wal_snapshot s)
 {
-    if (s.index < start || s.index - start > c->entry_count) return;
-    size_t behind = (size_t)(s.index - start);
-    raft_term term = behind == 0 ? c->start_term : c->entries[behind - 1].term;
-    if (term != 0 && term != s.term) contents_drop_from(c, behind == 0 ? 0 : behind - 1);
+    raft_index base = base_of(c, start);
+    if (s.index == start && c->start_term != 0 && c->start_term != s.term) {
+        contents_drop_from(c, 0);
+        c->skipped = (struct wal_snapshot){0, 0};
+    }
+    if (s.index <= base || s.index - base > c->entry_count) return;
+    size_t at = (size_t)(s.index - base - 1);
+    if (c->entries[at].term != 0 && c->entries[at].term != s.term) contents_drop_from(c, at);
 }
 
 static int on_snapshot(const struct wal_view *v, struct wal_snapshot start, struct wal_contents *c,

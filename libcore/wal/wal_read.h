@@ -86,6 +86,9 @@ struct wal_contents {
     size_t metadata_len;
     struct raft_hard_state hard_state; /* the last one; zeros when there is none */
     struct raft_entry *entries;        /* those behind the start snapshot, without holes */
+    /* When entries up to `applied` of the options were too many to keep: the last one left out.
+     * `entries` then follow it instead of the start snapshot. Index 0: none. */
+    struct wal_snapshot skipped;
     size_t entry_count;
     size_t entry_cap;
     uint64_t entry_bytes;  /* of all entries' data */

@@ -1,0 +1,75 @@
+/* See descriptors.h. */
+#include "server/descriptors.h"
+
+#include <inttypes.h>
+
+#include "base/err.h"
+#include "os/proc.h"
+#include "server/server_int.h"
+
+enum {
+    /* WAL segments until the next snapshot, the next one, directories to sync, a .snap file, the
+     * ballast: without these the member cannot write. */
+    FILES_MIN = 12,
+    /* With a defragmentation, a received snapshot, WAL readers, log rotation and certificates. */
+    FILES_MAX = 48,
+    PER_PEER = 16, /* streams in both directions, pipelines, a snapshot, probes */
+    FOR_METRICS = 8,
+    CONNECTIONS_MIN = 2,
+    OPEN_PER_THREAD = 8 /* an estimate, for when /proc cannot be read */
+};
+
+#define LOG_AGAIN_NS UINT64_C(10000000000)
+
+int server__descriptors_start(struct server *s, struct errmsg *em)
+{
+    struct descriptors *d = &s->descriptors;
+    struct proc_stats process = {.open_fds = 0};
+    uint64_t threads = s->net.io_count;
+    d->limit = proc_raise_fd_limit();
+    if (d->limit == 0) d->limit = UINT64_MAX;
+    (void)proc_stats_read(&process);
+    uint64_t open = process.open_fds;
+    if (open == 0) open = FILES_MAX + s->net.listener_count + OPEN_PER_THREAD * threads;
+    /* Each io thread may be reading /proc for /metrics. */
+    uint64_t least = open + threads + FILES_MIN + CONNECTIONS_MIN;
+    if (d->limit < least) {
+        errmsg_set(em,
+                   "the limit of open files is %" PRIu64 ", but at least %" PRIu64
+                   " are needed; raise it (ulimit -n, LimitNOFILE) or lower --io-threads",
+                   d->limit, least);
+        return E_FILES;
+    }
+    uint64_t rest = d->limit - least;
+    uint64_t more_files = rest / 2 < FILES_MAX - FILES_MIN ? rest / 2 : FILES_MAX - FILES_MIN;
+    d->available = CONNECTIONS_MIN + rest - more_files;
+    return 0;
+}
+
+static uint64_t connections_max(struct server *s, bool client)
+{
+    struct membership *members = s->face.member.members(s);
+    size_t count = membership_count(members);
+    membership_unref(members);
+    /* One peer more than there are: a member may be added while clients hold all the rest. */
+    uint64_t available = s->descriptors.available;
+    uint64_t kept = PER_PEER * (uint64_t)count + (client ? FOR_METRICS : 0);
+    if (count <= 1 && kept > available / 2) kept = available / 2;
+    return available >= kept + CONNECTIONS_MIN ? available - kept : CONNECTIONS_MIN;
+}
+
+bool server__descriptors_spent(struct server *s, size_t open, bool client)
+{
+    struct descriptors *d = &s->descriptors;
+    uint64_t most = connections_max(s, client);
+    if (open < most) return false;
+    uint64_t now = s->clock.mono_ns(s->clock.arg);
+    if (d->logged_ns != 0 && now - d->logged_ns < LOG_AGAIN_NS) return true;
+    d->logged_ns = now;
+    LOG(s->log, LOG_WARN,
+        "refusing new connections until others close; raise the limit of open files (ulimit -n, "
+        "LimitNOFILE)",
+        LOGF_UINT("connections", open), LOGF_UINT("connection-limit", most),
+        LOGF_UINT("file-descriptor-limit", d->limit));
+    return true;
+}

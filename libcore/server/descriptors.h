@@ -1,0 +1,28 @@
+/* How many connections the member accepts, so that its files and peers always find descriptors.
+ * Thread: the control thread. */
+#ifndef SERVER_DESCRIPTORS_H
+#define SERVER_DESCRIPTORS_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "base/errmsg.h"
+
+struct server;
+
+struct descriptors {
+    uint64_t limit;     /* RLIMIT_NOFILE */
+    uint64_t available; /* for connections of all kinds, peers included */
+    uint64_t logged_ns; /* of the last line about a refusal; 0: none yet */
+};
+
+/* Counts what is open when the start is complete, and sets aside what files need later.
+ * Errors: E_FILES the limit leaves nothing for clients; `em` names the number that is needed. */
+int server__descriptors_start(struct server *s, struct errmsg *em);
+
+/* Returns true, and logs now and then, if one more connection does not fit beside `open` ones. A
+ * few more fit on listeners that are not for a `client`, so that /metrics stays reachable. */
+bool server__descriptors_spent(struct server *s, size_t open, bool client);
+
+#endif

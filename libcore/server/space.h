@@ -1,0 +1,106 @@
+/* Disk space: the member accepts only what it can store, and keeps reserves for a full disk.
+ *
+ * Three steps stand between a filling disk and a failed write:
+ *
+ *   1. Admission. A request that grows the store is refused, and NOSPACE raised, unless the free
+ *      space covers it and everything accepted before it, without touching the reserves.
+ *   2. Reservation. Before the WAL thread writes an entry, its space in the WAL is allocated and the
+ *      ballast file is large enough for all entries that the store has not committed. Another
+ *      program that fills the disk can therefore not take what an acknowledged write needs.
+ *   3. Stall. An entry that cannot be reserved waits, and the member neither acknowledges, votes nor
+ *      campaigns until space returns.
+ *
+ * A member that has been low turns frugal: it uses small WAL segments, takes a snapshot after each
+ * and deletes the older ones. That frees space for deletes, compaction and defragmentation.
+ * See doc/decisions/full-disk.md. */
+#ifndef SERVER_SPACE_H
+#define SERVER_SPACE_H
+
+#include <stdatomic.h>
+
+#include "node/node_raft.h"
+#include "os/thread.h"
+#include "rpc/rpc.h"
+#include "snap/datadir.h"
+
+struct server;
+
+enum {
+    SPACE_POLL_MS = 200, /* between two measurements of an idle member */
+    SPACE_MARKS_MAX = 64 /* positions in the WAL that are remembered; later ones are merged */
+};
+
+/* Entries in the WAL that the store has not committed, by what they may take there. */
+struct space_backlog {
+    struct mutex mutex;
+    struct space_mark {
+        raft_index index;
+        uint64_t bytes; /* of the entries after the previous mark, up to `index` */
+    } marks[SPACE_MARKS_MAX];
+    size_t count;
+    _Atomic uint64_t bytes; /* of all marks */
+};
+
+struct space {
+    /* Guards the ballast, the handle of the WAL, and the fields that are not atomic. */
+    struct mutex mutex;
+    char ballast_path[DATADIR_PATH_BYTES_MAX + sizeof "/ballast"];
+    bool same_disk; /* of the WAL and the store */
+    bool low;
+    bool lent;              /* to a defragmentation: the reserves are not refilled */
+    uint64_t written_bytes; /* since the last measurement */
+    uint64_t measured_ns, ballast_needed_ns, snapshot_asked_ns;
+    struct space_backlog backlog;
+
+    _Atomic uint64_t ballast_bytes, wal_room;
+    _Atomic int64_t room;     /* for growth, as last measured */
+    _Atomic int64_t admitted; /* and what has been admitted but is not in the WAL yet */
+    atomic_bool refused;      /* a request was, since the last measurement */
+    atomic_bool frugal;
+    atomic_bool alarm;         /* NOSPACE is active, and CORRUPT is not */
+    atomic_bool wal_stalled;   /* step 3 */
+    atomic_bool store_short;   /* a commit has failed for lack of space and is being retried */
+    atomic_bool store_stalled; /* and the reserves had nothing left for it */
+};
+
+/* --- life: the control thread, while no other runs --- */
+
+void server__space_init(struct server *s);
+void server__space_deinit(struct server *s);
+/* Before any file is opened: releases a little ballast if the disk is too full for a start. */
+void server__space_before_boot(struct server *s);
+/* With the WAL and the store open: measures, and creates the ballast if there is space. */
+void server__space_start(struct server *s);
+
+/* --- admission: any thread --- */
+
+/* Decides about a request that grows the store by `cost` (apply/check.h). */
+enum rpc_space server__space_admit(void *server, uint64_t cost);
+/* Notes a new version of the alarms. */
+void server__space_alarms(struct server *s, const struct alarms *alarms);
+/* Returns why the member cannot store anything now, or NULL. */
+const char *server__space_fault(const struct server *s);
+
+/* --- the WAL thread, which holds `space.mutex` whenever it uses the WAL --- */
+
+/* Reserves for one write; `p` is NULL for a snapshot record. Returns 0, E_NOSPACE (try again
+ * later), or another error of the disk. */
+int server__space_reserve(struct server *s, const struct node_persist *p, struct errmsg *em);
+/* Measures if that is due, and maintains the reserves. `idle`: no write is waiting.
+ * Errors: as wal_save(). */
+int server__space_tend(struct server *s, bool idle, struct errmsg *em);
+/* Reports the beginning or the end of step 3. Call it without the mutex. */
+void server__space_stall(struct server *s, bool stalled);
+
+/* --- the store thread --- */
+
+/* A commit has succeeded; the store holds the entries up to `index`, if that is not 0. */
+void server__space_committed(struct server *s, raft_index index);
+/* A commit has failed for lack of space. Returns false when the reserves have none to give. */
+bool server__space_release(struct server *s);
+/* Frees `bytes` for the copy of a defragmentation, until server__space_repay().
+ * Errors: E_NOSPACE, `em` names the amounts. */
+int server__space_lend(struct server *s, uint64_t bytes, struct errmsg *em);
+void server__space_repay(struct server *s);
+
+#endif

@@ -1,0 +1,385 @@
+/* The reserves: the ballast, and what the WAL has allocated or keeps; see space.h. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/assert.h"
+#include "base/err.h"
+#include "server/space_int.h"
+
+#define FRUGAL_SEGMENT_BYTES (4 * SPACE_MIB)
+#define PLENTY_BYTES         (512 * SPACE_MIB) /* of room, at which a member stops being frugal */
+#define RELEASE_BYTES        (4 * SPACE_MIB)   /* of ballast for one more try */
+#define UNCOVERED_BYTES      (SPACE_BALLAST_BYTES / 2) /* of ballast that covers no backlog */
+#define LAST_BYTES           (4 * SPACE_MIB)           /* that only small entries may use */
+#define LEFT_FREE_BYTES      (SPACE_MIB / 2)           /* when the ballast is refilled */
+#define MEASURE_BYTES        (SPACE_MIB / 4)           /* written between two measurements */
+#define NS_PER_MS            UINT64_C(1000000)
+
+enum {
+    SMALL_BYTES = 16 * 1024,  /* in the store, of a write that is never held back for the store */
+    RECORDS_BYTES = 8 * 1024, /* a hard state and a snapshot record of the largest cluster */
+    BALLAST_KEPT_MS = 10000,  /* after it was last needed, a grown ballast shrinks again */
+    SNAPSHOT_AGAIN_MS = 1000
+};
+
+static uint64_t now_ns(const struct server *s)
+{
+    return s->clock.mono_ns(s->clock.arg);
+}
+
+static int64_t ballast_bytes(const struct server *s)
+{
+    return (int64_t)atomic_load(&s->space.ballast_bytes);
+}
+
+static int64_t backlog_bytes(const struct server *s)
+{
+    return (int64_t)atomic_load(&s->space.backlog.bytes);
+}
+
+static bool resize_ballast(struct server *s, int64_t bytes)
+{
+    if (bytes < 0) bytes = 0;
+    if (backend_ballast_resize(s->disk, s->space.ballast_path, (uint64_t)bytes, NULL) < 0)
+        return false;
+    atomic_store(&s->space.ballast_bytes, (uint64_t)bytes);
+    return true;
+}
+
+/* Returns false when there was nothing to release. */
+static bool release_ballast(struct server *s, int64_t bytes)
+{
+    return ballast_bytes(s) > 0 && resize_ballast(s, ballast_bytes(s) - bytes);
+}
+
+static void note_wal_room(struct server *s)
+{
+    atomic_store(&s->space.wal_room, wal_room(s->wal.files));
+}
+
+/* --max-wals 0 asks for every segment to be kept. */
+static size_t purge_wal(struct server *s)
+{
+    size_t removed = 0;
+    if (s->config->max_wals > 0) (void)wal_purge(&s->wal.opts, s->dir.wal, 1, &removed, NULL);
+    return removed;
+}
+
+/* Frees what the WAL can spare at once. Returns false when that is nothing. */
+static bool release_wal(struct server *s)
+{
+    uint64_t before = wal_room(s->wal.files);
+    atomic_store(&s->space.refused, true);
+    wal_shrink(s->wal.files, SPACE_WAL_FLOOR_BYTES);
+    note_wal_room(s);
+    return purge_wal(s) > 0 || wal_room(s->wal.files) < before;
+}
+
+/* --- messages to the actors ------------------------------------------------------------------- */
+
+struct space_call {
+    struct call_item call; /* first */
+    raft_index index;
+};
+
+static struct space_call *call_new(struct server *s, raft_index index)
+{
+    struct space_call *c = server__need(s, sizeof *c);
+    c->index = index;
+    return c;
+}
+
+static void on_snapshot_wanted(struct server *s, struct call_item *call)
+{
+    struct space_call *c = (struct space_call *)(void *)call;
+    node_apply_snapshot_soon(s->apply.node, c->index);
+    alloc_free(s->alloc, c, sizeof *c);
+}
+
+static void on_stall(struct server *s, struct call_item *call)
+{
+    node_raft_disk_full(s->raft.node, atomic_load(&s->space.wal_stalled));
+    alloc_free(s->alloc, call, sizeof(struct space_call));
+}
+
+static void raise_alarm(struct server *s)
+{
+    server__lone_post(s, &s->apply.no_space, false, APPLY_IN_NO_SPACE, false);
+}
+
+void server__space_stall(struct server *s, bool stalled)
+{
+    if (atomic_exchange(&s->space.wal_stalled, stalled) == stalled) return;
+    if (stalled) {
+        LOG(s->log, LOG_ERROR,
+            "the disk is full and the reserve is spent; not acknowledging, voting or campaigning "
+            "until space is freed",
+            LOGF_STR("data-dir", s->dir.root), LOGF_STR("wal-dir", s->dir.wal));
+    } else {
+        LOG(s->log, LOG_INFO, "the WAL has space again");
+    }
+    server__raft_call(s, &call_new(s, 0)->call, on_stall);
+}
+
+/* --- reserving for a write -------------------------------------------------------------------- */
+
+static int reserve_wal(struct server *s, uint64_t bytes, size_t count, struct errmsg *em)
+{
+    int rc = wal_reserve(s->wal.files, bytes, count, em);
+    if (rc == E_NOSPACE && release_wal(s)) rc = wal_reserve(s->wal.files, bytes, count, em);
+    /* The ballast may give what the store does not need for entries that are already written. */
+    int64_t wanted = (int64_t)bytes + SPACE_MIB;
+    if (rc == E_NOSPACE && s->space.same_disk && ballast_bytes(s) - backlog_bytes(s) >= wanted &&
+        release_ballast(s, wanted))
+        rc = wal_reserve(s->wal.files, bytes, count, em);
+    return rc;
+}
+
+static bool store_can_take(struct server *s, int64_t bytes)
+{
+    return space__measure(s).store_free + ballast_bytes(s) >= bytes + LAST_BYTES;
+}
+
+/* Makes sure that the store can commit its backlog and `bytes` more. */
+static bool reserve_store(struct server *s, int64_t bytes)
+{
+    struct space *sp = &s->space;
+    int64_t total = backlog_bytes(s) + bytes;
+    int64_t wanted = total + UNCOVERED_BYTES;
+    if (wanted > SPACE_BALLAST_BYTES) sp->ballast_needed_ns = now_ns(s);
+    if (wanted <= ballast_bytes(s) || bytes <= SMALL_BYTES) return true;
+    /* In steps, and only while the store keeps space to write the backlog beside it. */
+    wanted += SPACE_BALLAST_BYTES - wanted % SPACE_BALLAST_BYTES;
+    bool may_grow = !sp->lent && !atomic_load(&sp->store_short) &&
+                    space__measure(s).store_free >= wanted - ballast_bytes(s) + total;
+    if (may_grow && resize_ballast(s, wanted)) return true;
+    return store_can_take(s, total) ||
+           (sp->same_disk && release_wal(s) && store_can_take(s, total));
+}
+
+int server__space_reserve(struct server *s, const struct node_persist *p, struct errmsg *em)
+{
+    struct space *sp = &s->space;
+    size_t count = p != NULL ? p->entry_count : 0;
+    uint64_t wal_bytes = RECORDS_BYTES;
+    int64_t store_bytes = 0;
+    for (size_t i = 0; i < count; i++) {
+        size_t len = rcbuf_bytes(p->entries[i].data).len;
+        wal_bytes += len;
+        store_bytes += space__store_bytes(len);
+    }
+    /* A received snapshot also needs its .snap file. */
+    if (p != NULL && p->snapshot != NULL && space__measure(s).store_free < LEFT_FREE_BYTES)
+        (void)release_ballast(s, SPACE_MIB);
+    if (!reserve_store(s, store_bytes)) return E_NOSPACE;
+    int rc = reserve_wal(s, wal_bytes, count, em);
+    if (rc < 0 || count == 0) return rc;
+    space__backlog_add(&sp->backlog, p->entries[count - 1].index, (uint64_t)store_bytes);
+    sp->written_bytes += (uint64_t)store_bytes;
+    atomic_fetch_sub(&sp->room, store_bytes);
+    if (atomic_fetch_sub(&sp->admitted, store_bytes) < store_bytes) atomic_store(&sp->admitted, 0);
+    return 0;
+}
+
+/* --- maintenance ------------------------------------------------------------------------------ */
+
+static int set_frugal(struct server *s, bool frugal, struct errmsg *em)
+{
+    if (atomic_exchange(&s->space.frugal, frugal) == frugal) return 0;
+    LOG(s->log, frugal ? LOG_WARN : LOG_INFO,
+        frugal ? "disk space is short; keeping only the newest WAL segment"
+               : "disk space is plentiful again; keeping --max-wals segments");
+    if (frugal) (void)purge_wal(s);
+    return wal_set_segment_bytes(s->wal.files, frugal ? FRUGAL_SEGMENT_BYTES : 0, em);
+}
+
+/* A whole segment is worth having only while it leaves room for the store to grow. */
+static bool affords_segment(const struct server *s, const struct space_view *v)
+{
+    return v->wal_free >= WAL_SEGMENT_BYTES + (s->space.same_disk ? UNCOVERED_BYTES : 0);
+}
+
+static int choose_mode(struct server *s, const struct space_view *v, struct errmsg *em)
+{
+    bool refused = atomic_exchange(&s->space.refused, false);
+    bool wal_ends = wal_room(s->wal.files) < FRUGAL_SEGMENT_BYTES && !affords_segment(s, v);
+    if (v->room >= PLENTY_BYTES) return set_frugal(s, false, em);
+    return refused || wal_ends || v->room <= 0 ? set_frugal(s, true, em) : 0;
+}
+
+static void tend_ballast(struct server *s, const struct space_view *v)
+{
+    int64_t held = ballast_bytes(s);
+    if (held > SPACE_BALLAST_BYTES) {
+        if (now_ns(s) - s->space.ballast_needed_ns > BALLAST_KEPT_MS * NS_PER_MS &&
+            backlog_bytes(s) <= UNCOVERED_BYTES)
+            (void)resize_ballast(s, SPACE_BALLAST_BYTES);
+        return;
+    }
+    int64_t possible = held + v->store_free - backlog_bytes(s) - LEFT_FREE_BYTES;
+    if (possible > SPACE_BALLAST_BYTES) possible = SPACE_BALLAST_BYTES;
+    if (possible > held) (void)resize_ballast(s, possible);
+}
+
+static void tend_wal(struct server *s, const struct space_view *v)
+{
+    struct wal *w = s->wal.files;
+    if (wal_has_next(w)) return;
+    bool wanted = atomic_load(&s->space.frugal) ? wal_room(w) < FRUGAL_SEGMENT_BYTES
+                                                : affords_segment(s, v);
+    if (wanted) (void)wal_prepare_next(w, NULL);
+}
+
+/* A snapshot lets the older segments go. Its commit also clears entries that changed nothing from
+ * the backlog. */
+static void ask_for_snapshot(struct server *s)
+{
+    struct space *sp = &s->space;
+    raft_index index = wal_release_index(s->wal.files);
+    raft_index last = wal_last_index(s->wal.files);
+    if (index == 0 || last < index) {
+        sp->snapshot_asked_ns = 0;
+        return;
+    }
+    if (now_ns(s) - sp->snapshot_asked_ns < SNAPSHOT_AGAIN_MS * NS_PER_MS) return;
+    sp->snapshot_asked_ns = now_ns(s);
+    struct space_call *c = call_new(s, last);
+    c->call.run = on_snapshot_wanted;
+    server__apply_post(s, &c->call.input, APPLY_IN_CALL, false);
+}
+
+/* A sole member raises the alarm when it first refuses a request. In a cluster the others accept
+ * requests too, so it has to be raised ahead of them. */
+static void report_low(struct server *s, const struct space_view *v, bool wrote)
+{
+    struct space *sp = &s->space;
+    bool low = v->room <= 0 && !sp->lent;
+    if (low && !sp->low) {
+        LOG(s->log, LOG_WARN, "the disk is nearly full; refusing requests that need more space",
+            LOGF_INT("free-bytes", v->store_free), LOGF_INT("wal-free-bytes", v->wal_free));
+    }
+    if (low && (wrote || !sp->low) && space__in_cluster(s)) raise_alarm(s);
+    sp->low = low;
+}
+
+int server__space_tend(struct server *s, bool idle, struct errmsg *em)
+{
+    struct space *sp = &s->space;
+    uint64_t now = now_ns(s);
+    note_wal_room(s);
+    if (idle) atomic_store(&sp->admitted, 0);
+    bool due = sp->written_bytes >= MEASURE_BYTES || atomic_load(&sp->room) <= 0 ||
+               atomic_load(&sp->refused) || now - sp->measured_ns >= SPACE_POLL_MS * NS_PER_MS / 2;
+    if (due) {
+        struct space_view v = space__measure(s);
+        report_low(s, &v, sp->written_bytes > 0);
+        sp->measured_ns = now;
+        sp->written_bytes = 0;
+        int rc = choose_mode(s, &v, em);
+        if (rc < 0) return rc;
+        if (!sp->lent && !atomic_load(&sp->store_short)) {
+            tend_ballast(s, &v);
+            if (idle) tend_wal(s, &v);
+        }
+        note_wal_room(s);
+    }
+    if (atomic_load(&sp->frugal)) ask_for_snapshot(s);
+    return 0;
+}
+
+/* --- for the store ---------------------------------------------------------------------------- */
+
+bool server__space_release(struct server *s)
+{
+    struct space *sp = &s->space;
+    mutex_lock(&sp->mutex);
+    atomic_store(&sp->store_short, true);
+    int64_t grown = ballast_bytes(s) - SPACE_BALLAST_BYTES;
+    bool released = release_ballast(s, grown > RELEASE_BYTES ? grown : RELEASE_BYTES) ||
+                    (sp->same_disk && release_wal(s));
+    mutex_unlock(&sp->mutex);
+    atomic_store(&sp->refused, true);
+    if (released) return true;
+    atomic_store(&sp->store_stalled, true);
+    raise_alarm(s);
+    return false;
+}
+
+int server__space_lend(struct server *s, uint64_t bytes, struct errmsg *em)
+{
+    struct space *sp = &s->space;
+    int64_t wanted = (int64_t)bytes + backlog_bytes(s) + LEFT_FREE_BYTES;
+    mutex_lock(&sp->mutex);
+    int64_t lacking = wanted - space__measure(s).store_free;
+    if (lacking > 0 && sp->same_disk && release_wal(s))
+        lacking = wanted - space__measure(s).store_free;
+    int64_t spare = ballast_bytes(s) > LAST_BYTES ? ballast_bytes(s) - LAST_BYTES : 0;
+    bool fits = lacking <= 0 || (lacking <= spare && release_ballast(s, lacking));
+    sp->lent = fits;
+    mutex_unlock(&sp->mutex);
+    if (fits) return 0;
+    errmsg_set(em,
+               "%s: a copy of the store needs %" PRId64 " bytes, %" PRId64 " more than are free",
+               err_text(E_NOSPACE), wanted, lacking - spare);
+    return E_NOSPACE;
+}
+
+void server__space_repay(struct server *s)
+{
+    mutex_lock(&s->space.mutex);
+    s->space.lent = false;
+    mutex_unlock(&s->space.mutex);
+}
+
+/* --- life ------------------------------------------------------------------------------------- */
+
+void server__space_init(struct server *s)
+{
+    mutex_init(&s->space.mutex);
+    mutex_init(&s->space.backlog.mutex);
+}
+
+void server__space_deinit(struct server *s)
+{
+    if (ballast_bytes(s) > SPACE_BALLAST_BYTES) (void)resize_ballast(s, SPACE_BALLAST_BYTES);
+    mutex_deinit(&s->space.mutex);
+    mutex_deinit(&s->space.backlog.mutex);
+}
+
+static int64_t ballast_on_disk(const struct server *s)
+{
+    struct disk_stat st = {.size_bytes = 0};
+    (void)s->disk->stat(s->disk->arg, s->space.ballast_path, &st);
+    return (int64_t)st.size_bytes;
+}
+
+void server__space_before_boot(struct server *s)
+{
+    struct space *sp = &s->space;
+    struct disk_space disk;
+    int n = snprintf(sp->ballast_path, sizeof sp->ballast_path, "%s/ballast", s->dir.member);
+    ASSERT(n > 0);
+    int64_t held = ballast_on_disk(s);
+    if (held > 0 && s->disk->space(s->disk->arg, s->dir.member, &disk) == 0 &&
+        disk.free_bytes < LEFT_FREE_BYTES / 2)
+        (void)resize_ballast(s, held - LEFT_FREE_BYTES);
+    atomic_store(&sp->ballast_bytes, 0); /* it may belong to a member that is running */
+}
+
+void server__space_start(struct server *s)
+{
+    struct space *sp = &s->space;
+    struct disk_space store = {0, 0};
+    struct disk_space wal = {0, 0};
+    (void)s->disk->space(s->disk->arg, s->dir.member, &store);
+    (void)s->disk->space(s->disk->arg, s->dir.wal, &wal);
+    sp->same_disk = store.device == wal.device;
+    sp->ballast_needed_ns = now_ns(s);
+    /* An earlier version may have left a ballast without blocks. */
+    if (!resize_ballast(s, ballast_on_disk(s))) (void)resize_ballast(s, 0);
+    note_wal_room(s);
+    struct space_view v = space__measure(s);
+    tend_ballast(s, &v);
+    server__space_alarms(s, s->face.alarms);
+    (void)space__measure(s);
+}

@@ -1,0 +1,305 @@
+"""A full disk or quota never ends a member, prevents a start, or loses an acknowledged write."""
+
+import contextlib
+import glob
+import os
+import re
+import subprocess
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+from common import (
+    MB,
+    NO_SPACE,
+    content,
+    fill,
+    free_bytes,
+    logged,
+    member_on,
+    revision,
+    status,
+    tool,
+    utl,
+    volume,
+)
+from harness import BIN, ROOT, Member, expect, expect_in, until
+from raw import Raw
+
+REFUSED = (8, NO_SPACE)
+
+
+def value_of(key, size):
+    return (key * (size // len(key) + 1))[:size]
+
+
+def put_until_refused(member, size, writers=1, prefix="k"):
+    """Puts new keys until each writer is refused for lack of space; returns the acknowledged."""
+
+    def write(number):
+        keys = []
+        with Raw(member.endpoint) as raw:
+            while True:
+                key = f"{prefix}{len(keys):06}-{number:02}"
+                answer = raw.put(key, value_of(key, size))
+                if answer.code != 0:
+                    expect(answer.status, REFUSED, member.log()[-3000:])
+                    return keys
+                keys.append(key)
+
+    with ThreadPoolExecutor(writers) as pool:
+        return sorted(key for keys in pool.map(write, range(writers)) for key in keys)
+
+
+def expect_holds(source, keys, size):
+    """A member or a snapshot file has these keys with their values."""
+    words = ("", "--prefix")
+    text = utl("get", source, *words).stdout if isinstance(source, str) else None
+    lines = (source.ctl("get", *words) if text is None else text).split()
+    held = dict(zip(lines[::2], lines[1::2], strict=True))
+    expect([key for key in keys if held.get(key) != value_of(key, size)], [], "lost keys")
+
+
+def run_documented_steps(member, heading):
+    """Runs the first shell block under a heading of doc/operations.md as it is written."""
+    with open(os.path.join(ROOT, "doc/operations.md")) as page:
+        steps = re.search(rf"### {heading}\n.*?```sh\n(.*?)```", page.read(), re.S).group(1)
+    env = {**os.environ, "PATH": f"{BIN}:{os.environ['PATH']}"}
+    env.update(ETCDCTL_ENDPOINTS=member.endpoint)
+    done = subprocess.run(["sh", "-ec", steps], env=env, capture_output=True, text=True)
+    expect(done.returncode, 0, done.stdout + done.stderr + member.log()[-3000:])
+    return done.stdout
+
+
+def a_full_quota_is_recovered_by_the_documented_steps(folder):
+    """The pauses keep each compaction running when the defragmentation is requested."""
+    slow = ("--compaction-batch-limit", "10", "--compaction-sleep-interval", "20ms")
+    member = Member(folder, "--quota-backend-bytes", str(4 * MB), *slow).start()
+    for _ in range(3):
+        with Raw(member.endpoint) as raw:
+            until(lambda r=raw: r.put("k", "v" * 50000).status == REFUSED, "a full quota", 60, 0)
+        run_documented_steps(member, "A full quota")
+        expect(status(member)["dbSize"] < MB, True, "the file has shrunk")
+        member.ctl("put", "k", "again")
+
+
+def a_compaction_is_logged_once(folder):
+    member = Member(folder).start()
+    for value in "abc":
+        member.ctl("put", "k", value)
+    member.ctl("compaction", "--physical", "4")
+    member.stop()
+    (line,) = logged(member, "finished scheduled compaction")
+    expect((line["compact-revision"], line["number-of-keys-compacted"]), (4, 2))
+    sizes = [f"current-db-size{part}" for part in ("-bytes", "", "-in-use-bytes", "-in-use")]
+    expect(list(line)[5:], ["took", "number-of-keys-compacted", "hash", *sizes])
+
+
+def back_up_and_recover(folder, member, keys, size):
+    """With NOSPACE raised: a backup, a restart, deletes, the documented steps, and a restart."""
+    expect_in("NOSPACE", member.ctl("alarm", "list"))
+    member.ctl("snapshot", "save", folder + "/backup.db")
+    expect_holds(folder + "/backup.db", keys, size)
+    member.kill()
+    expect_holds(member.start(), keys, size)
+    kept = keys[: len(keys) // 10]
+    member.ctl("del", keys[len(kept)], "--from-key")
+    run_documented_steps(member, "A full disk")
+    member.ctl("put", "after", "recovery")
+    held = content(member)
+    expect(len(held[1]), len(kept) + 1)
+    expect(member.stop(), -15)
+    expect(content(member.start()), held)
+    expect_holds(member, kept, size)
+    member.stop()
+    utl("check", member.data, *member.flags[:2] if "--wal-dir" in member.flags else ())
+
+
+def writes_fill_the_disk(folder, kind, megabytes, size, writers):
+    with volume(folder, kind, megabytes) as path:
+        member = member_on(folder, path).start()
+        keys = put_until_refused(member, size, writers)
+        expect(len(keys) * size > MB, True, "some writes fit")
+        expect(member.http("/readyz")[0], 200)
+        back_up_and_recover(folder, member, keys, size)
+
+
+def writes_fill_the_disk_of_the_wal(folder):
+    with volume(folder, "tmpfs", 65) as wal:
+        member = Member(folder, "--wal-dir", wal).start()
+        with Raw(member.endpoint) as raw:
+            for i in range(100):
+                if raw.put("k", bytes([i]) * 1000000).code != 0:
+                    member.ctl("alarm", "disarm")
+        expect_in("disk space is short", member.log())
+        fill(wal)
+        keys = put_until_refused(member, 1400000, 8)
+        member.ctl("del", "k")
+        os.unlink(wal + "/filler")
+        member.ctl("alarm", "disarm")
+        member.ctl("put", "k", "v")
+        member.kill()
+        expect_holds(member.start(), keys, 1400000)
+
+
+def another_program_fills_the_disk(folder, kind, leave_kb):
+    """The WAL segment is near its end, and there is no next one."""
+    size = 100000
+    with volume(folder, kind, 160) as path:
+        member = member_on(folder, path).start()
+        with Raw(member.endpoint) as raw:
+            for _ in range(62):
+                revision_now = raw.put("old", bytes(1000000)).header[3]
+                expect(raw.compact(revision_now, physical=True).code, 0)
+            keys = [f"a{i:03}" for i in range(10)]
+            for key in keys:
+                expect(raw.put(key, value_of(key, size)).code, 0)
+            raw.delete("old")
+        fill(path, leave_kb * 1024)
+        back_up_and_recover(folder, member, keys + put_until_refused(member, size, 4), size)
+
+
+def another_program_fills_the_disk_during_an_import(folder):
+    """Nothing commits by time, so the store lacks much of what was acknowledged."""
+    with volume(folder, "tmpfs", 100) as path:
+        flags = ("--wal-dir", folder + "/wal", "--backend-batch-interval", "1h")
+        member = member_on(folder, path, *flags).start()
+        keys = [f"a{i:04}" for i in range(6000)]
+        with Raw(member.endpoint) as raw:
+            for key in keys:
+                expect(raw.put(key, value_of(key, 2100)).code, 0)
+        fill(path)
+        put_until_refused(member, 2100)
+        member.ctl("snapshot", "save", folder + "/backup.db")
+        expect_holds(folder + "/backup.db", keys, 2100)
+
+
+def tear(wal):
+    """Appends the start of a record, as a power loss leaves it."""
+    with open(max(glob.glob(wal + "/*.wal")), "r+b") as segment:
+        segment.seek((len(segment.read(MB).rstrip(b"\0")) + 7) // 8 * 8)
+        segment.write((4096).to_bytes(8, "little") + b"torn")
+
+
+def a_start_and_a_repair_need_no_free_space(folder, kind):
+    with volume(folder, kind, 160) as path:
+        member = member_on(folder, path).start()
+        member.ctl("put", "a", "1")
+        for end, torn, repair in (
+            (member.kill, False, False),
+            (member.stop, False, False),
+            (member.kill, True, False),
+            (member.stop, True, True),
+        ):
+            end()
+            if torn:
+                tear(member.data + "/member/wal")
+            fill(path)
+            if repair:
+                tool("etcd-wal", "repair", member.data)
+            expect(member.start().ctl("get", "a"), "a\n1\n")
+            member.ctl("del", "b")
+
+
+def a_first_start_without_space_is_an_error(folder, kind):
+    with volume(folder, kind, 16) as path:
+        member = member_on(folder, path)
+        for leave in [0, *range(4096, 160 * 1024, 8192)]:
+            filler = fill(path, leave)
+            code, log = member.fails()
+            expect(code, 1, log)
+            expect_in("no space left on device", log.lower())
+            os.unlink(filler)
+
+
+def a_defragmentation_without_space_is_an_error(folder):
+    """Around the size of the copy, and around what the reserves add to it."""
+    with volume(folder, "tmpfs", 100) as path:
+        member = member_on(folder, path, "--wal-dir", folder + "/wal").start()
+        keys = [f"k{i:03}" for i in range(20)]
+        with Raw(member.endpoint) as raw:
+            for key in keys:
+                raw.put(key, value_of(key, 1000000))
+        member.ctl("defrag")
+        copy = status(member)["dbSize"]
+        outcomes = set()
+        for leave in (0, *(copy - 12 * MB + i * MB // 4 for i in range(6)), copy, copy + 4096):
+            until(lambda: free_bytes(path) > 60 * MB, "the old file is gone")
+            filler = fill(path, leave)
+            done = member.ctl("defrag", check=False)
+            outcomes.add(done.returncode)
+            if done.returncode != 0:
+                expect_in("no space left on device", done.stderr)
+            os.unlink(filler)
+            member.ctl("defrag")
+        expect(outcomes, {0, 1})
+        member.ctl("put", "still", "serving")
+        expect_holds(member, keys, 1000000)
+
+
+@contextlib.contextmanager
+def greedy_program(path):
+    """Takes every byte that becomes free, and returns them all at the end."""
+    done = threading.Event()
+
+    def take():
+        while not done.wait(0.005):
+            fill(path)
+
+    thread = threading.Thread(target=take)
+    filler = fill(path)
+    thread.start()
+    try:
+        yield
+    finally:
+        done.set()
+        thread.join()
+        os.unlink(filler)
+
+
+def spend_reserve(through, member):
+    """Sends large deletes, which NOSPACE does not refuse, until `member` is not ready."""
+
+    def spent():
+        through.ctl("--command-timeout", "300ms", "del", "x" * 100000, check=False)
+        return "the reserve is spent" in member.log()
+
+    until(spent, "the reserve is spent", 120, 0)
+    code, _, body = member.http("/readyz")
+    expect(code, 503)
+    expect_in("[-]disk_space failed", body)
+
+
+def a_member_without_reserve_waits_for_space(folder):
+    with volume(folder, "tmpfs", 70) as wal:
+        member = Member(folder, "--wal-dir", wal, "--max-wals", "0").start()
+        member.ctl("put", "a", "1")
+        with greedy_program(wal):
+            spend_reserve(member, member)
+            expect(member.ctl("get", "a"), "a\n1\n")
+            expect_in(NO_SPACE, member.ctl("del", "a", check=False).stderr)
+            member.ctl("snapshot", "save", folder + "/backup.db")
+        until(lambda: member.http("/readyz")[0] == 200, "the member is ready again")
+        member.ctl("alarm", "disarm")
+        member.ctl("put", "b", "2")
+        held = content(member)
+        member.kill()
+        expect(content(member.start()), held)
+        expect(revision(member), 3)
+
+
+CASES = [a_full_quota_is_recovered_by_the_documented_steps, a_compaction_is_logged_once]
+LONG = [
+    *((writes_fill_the_disk, "tmpfs", mb, 100000, 16) for mb in (90, 120, 145, 170, 200, 230, 300)),
+    (writes_fill_the_disk, "tmpfs", 170, 1400000, 32),
+    (writes_fill_the_disk, "tmpfs", 160, 2100, 8),
+    (writes_fill_the_disk, "tmpfs", 200, 30000, 1),
+    *((writes_fill_the_disk, kind, 220, 100000, 16) for kind in ("ext3", "ext4")),
+    writes_fill_the_disk_of_the_wal,
+    *((another_program_fills_the_disk, "tmpfs", kb) for kb in (0, 64, 1000, 3000, 10000, 30000)),
+    *((another_program_fills_the_disk, kind, 0) for kind in ("ext3", "ext4")),
+    another_program_fills_the_disk_during_an_import,
+    *((a_start_and_a_repair_need_no_free_space, kind) for kind in ("tmpfs", "ext3", "ext4")),
+    *((a_first_start_without_space_is_an_error, kind) for kind in ("tmpfs", "ext3")),
+    a_defragmentation_without_space_is_an_error,
+    a_member_without_reserve_waits_for_space,
+]
