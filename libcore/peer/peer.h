@@ -82,7 +82,10 @@ struct peer_opts {
     const struct peer_listener *listeners;
     size_t listener_count;
     struct tls_context *dial_tls; /* for https and unixs URLs; may be NULL */
-    struct peer_handler handler;  /* every callback is required */
+    /* Returns how many incoming connections may be open; called with the handler's `arg` on the
+     * transport's thread. May be NULL. */
+    size_t (*connections_max)(void *arg);
+    struct peer_handler handler; /* every callback is required */
 };
 
 /* --- life ------------------------------------------------------------------------------------- */

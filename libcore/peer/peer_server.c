@@ -203,7 +203,9 @@ static void on_accepted(void *arg, int fd)
 static bool is_full(void *arg)
 {
     const struct peer_acceptor *a = arg;
-    return a->t->conn_count >= CONNS_MAX;
+    const struct peer_opts *o = &a->t->opts;
+    if (a->t->conn_count >= CONNS_MAX) return true;
+    return o->connections_max != NULL && a->t->conn_count >= o->connections_max(o->handler.arg);
 }
 
 int peer__server_start(struct peer_transport *t)

@@ -13,7 +13,8 @@ enum {
     FILES_MIN = 12,
     /* With a defragmentation, a received snapshot, WAL readers, log rotation and certificates. */
     FILES_MAX = 48,
-    PER_PEER = 16, /* streams in both directions, pipelines, a snapshot, probes */
+    PER_PEER = 16,   /* streams in both directions, pipelines, a snapshot, probes */
+    PEER_SHARE = 16, /* this part of all connections is for peers too */
     FOR_METRICS = 8,
     CONNECTIONS_MIN = 2,
     OPEN_PER_THREAD = 8 /* an estimate, for when /proc cannot be read */
@@ -46,15 +47,29 @@ int server__descriptors_start(struct server *s, struct errmsg *em)
     return 0;
 }
 
-static uint64_t connections_max(struct server *s, bool client)
+/* Counts one peer more than there are: a member may be added while clients hold all the rest. */
+static uint64_t peer_count(struct server *s)
 {
     struct membership *members = s->face.member.members(s);
     size_t count = membership_count(members);
     membership_unref(members);
-    /* One peer more than there are: a member may be added while clients hold all the rest. */
+    return count > 0 ? count : 1;
+}
+
+/* Half of a peer's descriptors are for what it dials. A larger limit leaves more, for forwarded
+ * lease requests and for members that this one does not know yet. */
+size_t server__descriptors_for_peers(void *server)
+{
+    struct server *s = server;
+    return (size_t)(PER_PEER / 2 * peer_count(s) + s->descriptors.available / PEER_SHARE);
+}
+
+static uint64_t connections_max(struct server *s, bool client)
+{
     uint64_t available = s->descriptors.available;
-    uint64_t kept = PER_PEER * (uint64_t)count + (client ? FOR_METRICS : 0);
-    if (count <= 1 && kept > available / 2) kept = available / 2;
+    uint64_t kept = server__descriptors_for_peers(s) + PER_PEER / 2 * peer_count(s) +
+                    (client ? FOR_METRICS : 0);
+    if (peer_count(s) == 1 && kept > available / 2) kept = available / 2;
     return available >= kept + CONNECTIONS_MIN ? available - kept : CONNECTIONS_MIN;
 }
 

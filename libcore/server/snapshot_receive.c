@@ -33,6 +33,8 @@ static int copy_body(struct receiver *r, struct disk_file *file)
     uint64_t offset = 0;
     int rc;
     while ((rc = peer_snapshot_read(r->in, &piece)) == 0 && piece.len > 0) {
+        /* The piece, and the converted copy of the body up to its end. */
+        if (!server__space_takes_snapshot(s, offset + 2 * piece.len)) return E_NOSPACE;
         rc = d->write(d->arg, file, offset, piece);
         if (rc < 0) return rc;
         offset += piece.len;

@@ -125,6 +125,13 @@ enum rpc_space server__space_admit(void *server, uint64_t cost)
     return RPC_SPACE_LOW;
 }
 
+bool server__space_takes_snapshot(struct server *s, uint64_t bytes)
+{
+    if (store_room(s, free_bytes(s, s->dir.member)) > (int64_t)bytes + MARGIN_BYTES) return true;
+    atomic_store(&s->space.refused, true);
+    return false;
+}
+
 void server__space_alarms(struct server *s, const struct alarms *alarms)
 {
     atomic_store(&s->space.alarm,

@@ -76,6 +76,9 @@ void server__space_start(struct server *s);
 
 /* Decides about a request that grows the store by `cost` (apply/check.h). */
 enum rpc_space server__space_admit(void *server, uint64_t cost);
+/* Returns true if `bytes` more fit, beside the reserves, for a snapshot that is being received.
+ * Otherwise the WAL frees what it can for the leader's next attempt. */
+bool server__space_takes_snapshot(struct server *s, uint64_t bytes);
 /* Notes a new version of the alarms. */
 void server__space_alarms(struct server *s, const struct alarms *alarms);
 /* Returns why the member cannot store anything now, or NULL. */

@@ -1,0 +1,1 @@
+TEST_PACKAGES += e2fsprogs util-linux mount
