@@ -3,6 +3,7 @@
 import contextlib
 import json
 import os
+import signal
 import subprocess
 
 from harness import BIN, Member, Skip, end_all, expect
@@ -93,4 +94,12 @@ def fill(path, leave=0):
                 os.write(fd, bytes(step))
         os.fsync(fd)
     os.close(fd)
+    return filler
+
+
+def fill_under(member, path, leave=0):
+    """Fills the disk while the member is paused, so that it does not lose what it releases."""
+    member.child.send_signal(signal.SIGSTOP)
+    filler = fill(path, leave)
+    member.child.send_signal(signal.SIGCONT)
     return filler

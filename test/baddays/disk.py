@@ -13,6 +13,7 @@ from common import (
     NO_SPACE,
     content,
     fill,
+    fill_under,
     free_bytes,
     logged,
     member_on,
@@ -131,7 +132,7 @@ def writes_fill_the_disk_of_the_wal(folder):
                 if raw.put("k", bytes([i]) * 1000000).code != 0:
                     member.ctl("alarm", "disarm")
         expect_in("disk space is short", member.log())
-        fill(wal)
+        fill_under(member, wal)
         keys = put_until_refused(member, 1400000, 8)
         member.ctl("del", "k")
         os.unlink(wal + "/filler")
@@ -154,7 +155,7 @@ def another_program_fills_the_disk(folder, kind, leave_kb):
             for key in keys:
                 expect(raw.put(key, value_of(key, size)).code, 0)
             raw.delete("old")
-        fill(path, leave_kb * 1024)
+        fill_under(member, path, leave_kb * 1024)
         back_up_and_recover(folder, member, keys + put_until_refused(member, size, 4), size)
 
 
@@ -167,7 +168,7 @@ def another_program_fills_the_disk_during_an_import(folder):
         with Raw(member.endpoint) as raw:
             for key in keys:
                 expect(raw.put(key, value_of(key, 2100)).code, 0)
-        fill(path)
+        fill_under(member, path)
         put_until_refused(member, 2100)
         member.ctl("snapshot", "save", folder + "/backup.db")
         expect_holds(folder + "/backup.db", keys, 2100)
@@ -224,7 +225,7 @@ def a_defragmentation_without_space_is_an_error(folder):
         outcomes = set()
         for leave in (0, *(copy - 12 * MB + i * MB // 4 for i in range(6)), copy, copy + 4096):
             until(lambda: free_bytes(path) > 60 * MB, "the old file is gone")
-            filler = fill(path, leave)
+            filler = fill_under(member, path, leave)
             done = member.ctl("defrag", check=False)
             outcomes.add(done.returncode)
             if done.returncode != 0:

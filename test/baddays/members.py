@@ -4,7 +4,7 @@ import contextlib
 import os
 
 from cluster import EARLY_SNAPSHOTS, SNAPSHOT_LAG, Cluster
-from common import NO_SPACE, fill, logged, utl, volume
+from common import NO_SPACE, fill, fill_under, logged, utl, volume
 from disk import (
     expect_holds,
     greedy_program,
@@ -60,7 +60,7 @@ def writes_fill(folder, which):
 def an_idle_follower_that_runs_low_raises_the_alarm(folder):
     with cluster_on_volumes(folder, 1) as cluster:
         cluster.make_leader(cluster[1])
-        fill(cluster[0].volume)
+        fill_under(cluster[0], cluster[0].volume)
         alarm = f"memberID:{cluster[0].id} alarm:NOSPACE"
         until(lambda: alarm in cluster[1].insist("alarm", "list"), "the follower's alarm")
         cluster[0].ctl("del", "a")
