@@ -93,7 +93,8 @@ def our_locks_and_upstreams_exclude_each_other(folder):
 
 def add(tap):
     counter = a_counter_under_lock_is_exact_while_leaders_are_killed
-    tap.case("waiters on followers survive the leader", waiters_on_followers_survive_the_leader)
+    survival = waiters_on_followers_survive_the_leader
+    tap.long_case("waiters on followers survive the leader", survival)
     tap.long_case("20 processes count under a lock while leaders are killed", counter, 20, 10)
     mixed = our_locks_and_upstreams_exclude_each_other
     tap.long_case("our locks and upstream's exclude each other", mixed)

@@ -26,6 +26,13 @@ def key_of(lease):
     return f"l/{int(lease):x}"
 
 
+def acquire(member):
+    """Takes the free lock and returns the owner's lease."""
+    lease = grant(member)
+    call(member, "lock/lock", {"name": NAME, "lease": lease})
+    return lease
+
+
 def contend(member, route="lock/lock", **fields):
     """Starts a contender and waits for its key; returns its lease and its connection."""
     lease = grant(member)
@@ -72,14 +79,15 @@ def a_waiter_whose_lease_ends_is_never_granted_the_lock(folder):
 
 def a_waiter_that_loses_its_key_with_the_owner_is_not_granted_the_lock(folder):
     m = Member(folder).start()
-    _, (_, conn) = contend(m), contend(m)
+    acquire(m)
+    _, conn = contend(m)
     call(m, "kv/deleterange", {"key": b64("l/"), "range_end": b64("l0")})
     expect(receive(conn)[1]["message"], "mutex: session is expired")
 
 
 def a_waiter_that_disconnects_leaves_no_key(folder):
     m = Member(folder).start()
-    owner, _ = contend(m)
+    owner = acquire(m)
     for route in ("lock/lock", "election/campaign"):
         contend(m, route)[1].close()
     for _ in range(20):  # these go before or while their keys are written
@@ -93,7 +101,8 @@ def a_waiter_that_disconnects_leaves_no_key(folder):
 
 def a_member_with_waiters_stops(folder):
     m = Member(folder).start()
-    _, (_, conn) = contend(m), contend(m)
+    acquire(m)
+    _, conn = contend(m)
     await_watchers(m, 2)
     expect(m.stop(), -15)
     expect(receive(conn), (500, {"code": 2, "message": "etcdserver: server stopped"}))
@@ -103,7 +112,7 @@ def a_release_wakes_one_of_a_thousand_waiters(folder):
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     m = Member(folder, "--unsafe-no-fsync").start()
-    contend(m)
+    acquire(m)
     waiters = {}
     for _ in range(1000):
         lease = grant(m)
