@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""The Python client etcd3 from PyPI against a member. Usage: python.py HOST PORT [restart|user].
-Output is TAP."""
+"""The Python client etcd3 from PyPI against a member. Usage: python.py HOST PORT
+[restart | user CA_FILE]. Output is TAP."""
 import sys
 import threading
 import time
@@ -179,14 +179,15 @@ def leases_over_a_restart(client):
     expect(client.get("py/kept")[0], None)
 
 
-def a_user(client):
+def a_user(_):
     """The caller has enabled authentication; this user may use the keys under py/."""
-    with etcd3.client(host=sys.argv[1], port=int(sys.argv[2]), timeout=20, user="snake",
-                      password="secret") as user:
+    address = {"host": sys.argv[1], "port": int(sys.argv[2]), "ca_cert": sys.argv[4], "timeout": 20}
+    with etcd3.client(**address, user="snake", password="secret") as user, \
+            etcd3.client(**address) as anonymous:
         for case in (put_and_get, transactions, watches):
             case(user)
         for who, key, text in ((user, "other", "permission denied"),
-                               (client, "py/a", "user name is empty")):
+                               (anonymous, "py/a", "user name is empty")):
             try:
                 who.put(key, "x")
                 raise AssertionError(f"{key} was written")
@@ -200,7 +201,7 @@ def main():
              a_lease_that_is_kept, watches]
     if sys.argv[3:] == ["restart"]:
         cases = [watches_over_a_restart, leases_over_a_restart]
-    if sys.argv[3:] == ["user"]:
+    if sys.argv[3:4] == ["user"]:
         cases = [a_user]
     print(f"1..{len(cases)}")
     failed = 0
