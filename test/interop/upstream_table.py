@@ -16,8 +16,7 @@ from upstream import sections
 RULES = (
     ("more than one member", r"names \d+ members, and this server runs alone"),
     ("changes of members", r'"member", "(?:add|remove|update|promote)"|member (?:add|remove|update|promote) |"move-leader"'),
-    ("lock, elect, make-mirror", r'unknown command .{0,2}(?:lock|elect|make-mirror)'),
-    ("the JSON gateway", r"invalid character 'p' after top-level value|\[curl [^\]\n]*/v3/"),
+    ("make-mirror", r'unknown command .{0,2}make-mirror'),
     ("metrics of the Go runtime", r"Should be empty, but was \[(?:go_\w+ ?)+\]"),
     ("a store that bbolt can open in place", r"storage/backend\.newBackend"),
     ("a way to the internet", r"network is unreachable"),
@@ -26,8 +25,7 @@ RULES = (
 # Those that wait for what does not come and end without a word of it, by their names.
 NAMED = (
     ("changes of members", r"TestMemberRemove|TestRemoveNonExistingMember"),
-    ("lock, elect, make-mirror", r"TestCtlV3MakeMirror"),
-    ("the JSON gateway", r"TestCurlV3"),
+    ("make-mirror", r"TestCtlV3MakeMirror"),
     ("the gRPC proxy", r"TestGrpcProxy"),
 )
 
