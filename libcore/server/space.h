@@ -4,11 +4,11 @@
  *
  *   1. Admission. A request that grows the store is refused, and NOSPACE raised, unless the free
  *      space covers it and everything accepted before it, without touching the reserves.
- *   2. Reservation. Before the WAL thread writes an entry, its space in the WAL is allocated and the
- *      ballast file is large enough for all entries that the store has not committed. Another
+ *   2. Reservation. Before the WAL thread writes an entry, its space in the WAL is allocated and
+ *      the ballast file is large enough for all entries that the store has not committed. Another
  *      program that fills the disk can therefore not take what an acknowledged write needs.
- *   3. Stall. An entry that cannot be reserved waits, and the member neither acknowledges, votes nor
- *      campaigns until space returns.
+ *   3. Stall. An entry that cannot be reserved waits, and the member neither acknowledges, votes
+ *      nor campaigns until space returns.
  *
  * A member that has been low turns frugal: it uses small WAL segments, takes a snapshot after each
  * and deletes the older ones. That frees space for deletes, compaction and defragmentation.

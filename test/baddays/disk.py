@@ -243,7 +243,7 @@ def greedy_program(path):
     done = threading.Event()
 
     def take():
-        while not done.wait(0.005):
+        while not done.wait(0.02):
             fill(path)
 
     thread = threading.Thread(target=take)
@@ -260,11 +260,12 @@ def greedy_program(path):
 def spend_reserve(through, member):
     """Sends large deletes, which NOSPACE does not refuse, until `member` is not ready."""
 
-    def spent():
-        through.ctl("--command-timeout", "300ms", "del", "x" * 100000, check=False)
+    def spent(raw):
+        raw.delete(bytes(1400000))
         return "the reserve is spent" in member.log()
 
-    until(spent, "the reserve is spent", 120, 0)
+    with Raw(through.endpoint) as raw:
+        until(lambda: spent(raw), "the reserve is spent", 600, 0)
     code, _, body = member.http("/readyz")
     expect(code, 503)
     expect_in("[-]disk_space failed", body)

@@ -103,7 +103,7 @@ def a_snapshot_that_does_not_fit(folder):
         small.spawn()
         lines = until(lambda: logged(small, "failed to save incoming"), "a refused snapshot")
         expect_in("no space left on device", lines[0]["error"])
-        cluster[1].ctl("put", "others", "go on")
+        cluster[1].ctl("put", "others", "continue")
         os.unlink(filler)
         expect_holds(small.wait_ready(), keys, SIZE)
         cluster.expect_equal_hashes()

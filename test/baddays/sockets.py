@@ -129,8 +129,15 @@ def a_log_pipe_that_nobody_reads_stops_nothing(folder):
 def dropped_log_lines_are_counted(folder):
     member = Member(folder, *SLOW)
     flood_the_log(member)
-    member.child.terminate()
-    lines = [json.loads(line) for line in member.child.stderr]
+    lines = []
+
+    def read_until(part):
+        while not lines or part not in str(lines[-1]):
+            lines.append(json.loads(member.child.stderr.readline()))
+
+    read_until("dropped log lines")
+    member.ctl("put", "the last request", "v")
+    read_until("the last request")
     dropped = sum(line["count"] for line in lines if line["msg"].startswith("dropped log lines"))
     written = sum("k" * 100 in str(line) for line in lines)
     expect(dropped > 0, True)
