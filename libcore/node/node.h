@@ -166,6 +166,10 @@ struct node_disk_state {
     const struct raft_conf_state *conf; /* of the store's members */
 };
 
+/* True if the first write to the WAL never completed. Entries found there may be only a part of the
+ * first membership, so the member bootstraps again and overwrites them. */
+bool node_never_started(const struct node_disk_state *disk);
+
 /* What raft starts from: commit := max(commit, min(consistent index, last)), for commit is not synced.
  * Errors: E_CORRUPT the log ends before the store's consistent index; `em` names both. */
 int node_restore(const struct node_disk_state *disk, struct raft_restored *out, struct errmsg *em);

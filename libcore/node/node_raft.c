@@ -294,6 +294,7 @@ int node_raft_message(struct node_raft *n, const struct raft_message *m)
     /* A snapshot comes with its database, through node_raft_snapshot(). */
     if (m->type == RAFT_MSG_SNAP) return E_INVAL;
     if (n->disk_full && needs_disk(m)) return 0;
+    if (m->type == RAFT_MSG_APP && !node__log_admits(n, m)) return 0;
     if (m->type == RAFT_MSG_PROP) return node__forwarded_proposal(n, m);
     if (m->type == RAFT_MSG_TIMEOUT_NOW && n->leaving) return 0;
     int rc = raft_step(n->core, m);

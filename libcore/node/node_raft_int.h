@@ -7,7 +7,7 @@
 
 /* How long a round of reads waits before it asks again (server-behaviour.md 12). */
 #define NODE__READ_RESEND_NS INT64_C(500000000)
-/* Payload proposed but not applied, above which further requests wait here: as much as two runs hold. */
+/* Committed entries that wait to be applied, above which a follower takes no more. */
 #define NODE__UNAPPLIED_BYTES_MAX ((size_t)2 * RUN_BYTES_MAX)
 /* Entries of one span and of what apply holds at a time. */
 #define NODE__APPLYING_BYTES_MAX ((size_t)16 * 1024 * 1024)
@@ -60,6 +60,7 @@ struct node_raft {
     /* The log (node_raft_log.c). */
     raft_index kept_index; /* applied entries in memory up to here are counted in `kept_bytes` */
     size_t kept_bytes;
+    size_t backlog_bound; /* bytes waiting for apply when last summed, plus all received since */
     raft_index floor_wanted;
     raft_index offered_index; /* of the snapshot that raft knows of */
     int64_t catch_up_until_ns;
@@ -114,6 +115,8 @@ void node__fail_waiting(struct node_raft *n, int error);
 
 /* The log. */
 void node__log_applied(struct node_raft *n, raft_index index);
+/* Counts the entries of the append `m`. False if apply is so far behind that it must be dropped. */
+bool node__log_admits(struct node_raft *n, const struct raft_message *m);
 void node__log_step(struct node_raft *n);
 
 /* Leadership. `out` holds NODE__FOLLOWERS_MAX items. */

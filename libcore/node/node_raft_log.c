@@ -43,6 +43,25 @@ void node__log_applied(struct node_raft *n, raft_index index)
     evict(n, node__follower_count(n) == 0 ? index : 0);
 }
 
+/* Only committed entries count: they drain without the leader's help, so dropping cannot stall the
+ * follower for good. They are summed anew whenever the bound exceeds the limit. */
+bool node__log_admits(struct node_raft *n, const struct raft_message *m)
+{
+    ASSERT(m->type == RAFT_MSG_APP);
+    if (n->backlog_bound > NODE__UNAPPLIED_BYTES_MAX) {
+        struct raft_status st;
+        raft_status(n->core, &st);
+        size_t bytes = 0;
+        for (raft_index i = n->kept_index + 1; i <= st.hard_state.commit; i++)
+            bytes += kept_bytes_of(n, i);
+        n->backlog_bound = bytes;
+        if (bytes > NODE__UNAPPLIED_BYTES_MAX) return false;
+    }
+    for (size_t i = 0; i < m->entry_count; i++)
+        n->backlog_bound += rcbuf_bytes(m->entries[i].data).len + KEPT_ENTRY_OVERHEAD_BYTES;
+    return true;
+}
+
 /* Whether a follower that is being sent a snapshot, or just was, needs entries up to `index`. */
 static bool floor_held(struct node_raft *n, raft_index index)
 {

@@ -5,14 +5,6 @@
 #include "base/err.h"
 #include "server/boot.h"
 
-/* A crash came before the WAL's first entry: this is still a first boot, of the same member. */
-static bool log_is_bare(const struct start *st)
-{
-    return st->wal_exists && st->contents.entry_count == 0 && st->contents.last_index == 0 &&
-           st->snapshot.index == 0 && raft_hard_state_empty(st->contents.hard_state) &&
-           st->store.consistent_index == 0;
-}
-
 static int check_same_member(const struct server *s, struct start *st, struct errmsg *em)
 {
     int rc = server__first_cluster(s->config, &st->arena, &st->first, em);
@@ -73,9 +65,19 @@ static int force_raft(struct server *s, const struct node_disk_state *disk,
     return rc;
 }
 
-static int restart_raft(struct server *s, const struct start *st, struct errmsg *em)
+static int restart_raft(struct server *s, const struct node_disk_state *disk, raft_index floor, struct errmsg *em)
 {
     struct raft_restored restored;
+    int rc = node_restore(disk, &restored, em);
+    if (rc < 0) return rc;
+    restored.loadable = true;
+    restored.floor = floor;
+    if (s->config->force_new_cluster) return force_raft(s, disk, &restored, em);
+    return new_raft(s, &restored, NULL, 0, em);
+}
+
+static int raft_new_half(struct server *s, struct start *st, struct errmsg *em)
+{
     const struct node_disk_state disk = {.hard_state = st->contents.hard_state,
                                          .snapshot_index = st->snapshot.index,
                                          .snapshot_term = st->snapshot.term,
@@ -83,19 +85,8 @@ static int restart_raft(struct server *s, const struct start *st, struct errmsg 
                                          .entry_count = st->contents.entry_count,
                                          .consistent_index = st->store.consistent_index,
                                          .conf = &st->conf};
-    int rc = node_restore(&disk, &restored, em);
-    if (rc < 0) return rc;
-    restored.loadable = true;
-    restored.floor = st->floor;
-    if (s->config->force_new_cluster) return force_raft(s, &disk, &restored, em);
-    return new_raft(s, &restored, NULL, 0, em);
-}
-
-static int raft_new_half(struct server *s, struct start *st, struct errmsg *em)
-{
-    bool bare = log_is_bare(st);
-    if (st->wal_exists && !bare) return restart_raft(s, st, em);
-    int rc = bare && !server__joins(s->config) ? check_same_member(s, st, em) : 0;
+    if (st->wal_exists && !node_never_started(&disk)) return restart_raft(s, &disk, st->floor, em);
+    int rc = st->wal_exists && !server__joins(s->config) ? check_same_member(s, st, em) : 0;
     return rc < 0 ? rc : bootstrap_raft(s, st, em);
 }
 

@@ -14,6 +14,7 @@ struct peer {
     bool cut;              /* nothing reaches it or leaves it */
     bool frozen;           /* it does not run */
     bool disk_stuck;
+    bool apply_stuck; /* raft is not told what has been applied */
     node_version version;
     unsigned loads, snapshots_sent, installs, proposals_forwarded;
     node_version storage_version;
@@ -171,7 +172,7 @@ static inline bool cluster_apply_hook(struct member_world *w, struct node_apply_
 static inline void peer_step(struct peer *p)
 {
     member_raft_outputs(&p->w);
-    member_apply_outputs(&p->w);
+    if (!p->apply_stuck) member_apply_outputs(&p->w);
     if (p->disk_stuck) return;
     member_wal_write(&p->w);
     member_wal_sync(&p->w);

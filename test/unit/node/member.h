@@ -649,7 +649,6 @@ static inline int member_up(struct member_world *w, struct errmsg *em)
     MEMBER_MUST(w->store.face.read_begin(w->store.face.arg, &r, em) == 0);
     struct apply_start start;
     struct raft_conf_state conf;
-    bool fresh = w->rec_count == 0;
     memset(&w->status, 0, sizeof w->status);
     w->up = true;
     int rc = member_open_store(w, &start, r, em);
@@ -658,7 +657,7 @@ static inline int member_up(struct member_world *w, struct errmsg *em)
         (void)member_read_log(w, &d, es);
         d.consistent_index = start.consistent_index;
         d.conf = &conf;
-        rc = member_make_raft(w, &d, fresh, em);
+        rc = member_make_raft(w, &d, node_never_started(&d), em);
     }
     if (rc == 0) rc = member_make_apply(w, &start, d.snapshot_index, em);
     w->store.face.read_end(r);

@@ -21,24 +21,68 @@ static void rejoin(struct peer *lagging, struct peer *first)
     assert_int_equal(member_get(&lagging->w, 0), first->w.acked[0]);
 }
 
-static void entries_that_left_memory_are_read_from_the_wal(void **state)
+/* Proposes `count` requests of 512 KiB each. */
+static void propose_large(struct peer *p, int count)
 {
-    static uint8_t value[512 * 1024];
-    struct peer *first = begin(10000, 5000);
-    struct peer *lagging = other(first, 0);
-    Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
+    static uint8_t key[512 * 1024];
+    Etcdserverpb__DeleteRangeRequest del = ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
     Etcdserverpb__InternalRaftRequest req = ETCDSERVERPB__INTERNAL_RAFT_REQUEST__INIT;
-    put.key = (ProtobufCBinaryData){1, value};
-    put.value = (ProtobufCBinaryData){sizeof value, value};
-    req.put = &put;
-    lagging->frozen = true;
-    for (int i = 0; i < 40; i++) {
-        (void)propose(first, &req);
+    del.key = (ProtobufCBinaryData){sizeof key, key};
+    req.delete_range = &del;
+    for (int i = 0; i < count; i++) {
+        (void)propose(p, &req);
         settle();
     }
+}
+
+static raft_index last_written(const struct peer *p)
+{
+    size_t i = p->w.rec_count - 1;
+    while (p->w.recs[i].kind != REC_ENTRY)
+        i--;
+    return p->w.recs[i].e.index;
+}
+
+static void a_follower_that_cannot_apply_stops_taking_entries(void **state)
+{
+    struct peer *first = begin(10000, 5000);
+    struct peer *slow = other(first, 0);
+    slow->apply_stuck = true;
+    propose_large(first, 150);
+    ticks(3);
+    assert_in_range(last_written(first) - last_written(slow), 10, 25); /* at 64 MiB */
+    slow->apply_stuck = false;
+    rejoin(slow, first);
+    assert_int_equal(last_written(slow), last_written(first));
+    cluster_end();
+}
+
+static void a_torn_bootstrap_makes_no_cluster_of_one(void **state)
+{
+    struct errmsg em = {""};
+    struct peer *torn = &peers[0];
+    cluster_init();
+    assert_int_equal(member_up(&torn->w, &em), 0);
+    member_raft_outputs(&torn->w);
+    member_wal_write(&torn->w);
+    member_crash(&torn->w, 1); /* only the entry that adds this member is left */
+    assert_int_equal(torn->w.rec_count, 1);
+    put_many(cluster_start(), 1);
+    assert_int_equal(membership_count(apply_members(node_apply_core(torn->w.apply))), CLUSTER_SIZE);
+    assert_int_equal(mvcc_revision(torn->w.mvcc), 2);
+    cluster_end();
+}
+
+static void entries_that_left_memory_are_read_from_the_wal(void **state)
+{
+    struct peer *first = begin(10000, 5000);
+    struct peer *lagging = other(first, 0);
+    lagging->frozen = true;
+    put_many(first, 1);
+    propose_large(first, 40);
     lagging->frozen = false;
     ticks(3);
-    assert_int_equal(mvcc_revision(lagging->w.mvcc), 41);
+    assert_int_equal(mvcc_revision(lagging->w.mvcc), 2);
     assert_true(first->loads > 0);
     assert_int_equal(first->snapshots_sent, 0);
     cluster_end();
@@ -240,6 +284,8 @@ static void the_commit_of_a_change_is_synced_before_it_takes_effect(void **state
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_follower_that_cannot_apply_stops_taking_entries),
+        cmocka_unit_test(a_torn_bootstrap_makes_no_cluster_of_one),
         cmocka_unit_test(entries_that_left_memory_are_read_from_the_wal),
         cmocka_unit_test(within_the_catch_up_entries_no_snapshot_is_sent),
         cmocka_unit_test(below_them_a_snapshot_is_installed_beside_a_reader),
