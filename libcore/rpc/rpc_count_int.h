@@ -2,7 +2,7 @@
 #ifndef RPC_RPC_COUNT_INT_H
 #define RPC_RPC_COUNT_INT_H
 
-#include "rpc/rpc.h"
+#include "rpc/rpc_count.h"
 
 struct rpc_call;
 struct rpc_method;

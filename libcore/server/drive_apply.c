@@ -9,6 +9,7 @@
 #include "base/err.h"
 #include "etcdserverpb.pb-c.h"
 #include "pb/describe.h"
+#include "rpc/rpc_count.h"
 #include "rpc/rpc_hub.h"
 
 #include <stdio.h>

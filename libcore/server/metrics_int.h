@@ -3,6 +3,7 @@
 #define SERVER_METRICS_INT_H
 
 #include "os/proc.h"
+#include "rpc/rpc_count.h"
 #include "server/server_int.h"
 
 /* What is looked at once for a whole answer. */

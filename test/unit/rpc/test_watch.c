@@ -1,5 +1,6 @@
 /* Watch streams on an io thread: on a member that loses its leader, and behind many small revisions. */
 #include "os/clock.h"
+#include "rpc/rpc_count.h"
 #include "rpc/rpc_hub.h"
 #include "wire.h"
 
