@@ -147,12 +147,12 @@ static bool reserve_store(struct server *s, int64_t bytes)
     int64_t total = backlog_bytes(s) + bytes;
     int64_t wanted = total + UNCOVERED_BYTES;
     if (wanted > SPACE_BALLAST_BYTES) sp->ballast_needed_ns = now_ns(s);
-    if (wanted <= ballast_bytes(s) || bytes <= SMALL_BYTES) return true;
+    if (wanted <= ballast_bytes(s)) return true;
     /* In steps, and only while the store keeps space to write the backlog beside it. */
     wanted += SPACE_BALLAST_BYTES - wanted % SPACE_BALLAST_BYTES;
     bool may_grow = !sp->lent && !atomic_load(&sp->store_short) &&
                     space__measure(s).store_free >= wanted - ballast_bytes(s) + total;
-    if (may_grow && resize_ballast(s, wanted)) return true;
+    if ((may_grow && resize_ballast(s, wanted)) || bytes <= SMALL_BYTES) return true;
     return store_can_take(s, total) ||
            (sp->same_disk && release_wal(s) && store_can_take(s, total));
 }
