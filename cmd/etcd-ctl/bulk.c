@@ -3,7 +3,9 @@
  * A batch is one txn, so that many keys share a revision and a sync of the WAL; several batches are
  * in flight while the next is read. Of a key given twice the later value counts. A txn cannot put a
  * key twice, so within a batch only its last put is sent. Servers may apply calls in any order, so
- * a batch that repeats a key of a batch in flight waits until those have been answered.
+ * a batch that repeats a key of a batch in flight waits until those have been answered. Such a
+ * batch takes up to WINDOW times as many keys, and is sent as that many txns at once: otherwise an
+ * input that cycles through a few hundred keys would wait for a sync after every txn.
  *
  * While there is nothing to read, answers are taken, so that none runs into its time behind a slow producer; and once all are there
  * and the producer pauses, a batch that is not full goes out, too: who pipes in single keys now and then sees them arrive.
@@ -52,6 +54,14 @@ enum {
 
 struct bulk;
 
+struct batch;
+
+/* One txn of a batch. No key is in two parts. */
+struct part {
+    struct batch *k;
+    bool applied;
+};
+
 struct batch {
     uint64_t login; /* client_login_count() when it was sent */
     struct bulk *b;
@@ -61,6 +71,10 @@ struct batch {
     size_t count;
     size_t replaced; /* puts that a later one of this batch replaces */
     bool follows;    /* it has a key of an earlier batch that was in flight */
+    struct part parts[WINDOW];
+    size_t part_keys; /* the most keys of a part */
+    size_t calls;     /* parts that await their answer */
+    bool partly;      /* a part has been applied */
     bool under_way, answered;
     bool unsent; /* could not even be started */
     unsigned tries;
@@ -151,7 +165,8 @@ static void batch_reset(struct batch *k)
     }
     buf_reset(&k->distinct);
     k->replaced = 0;
-    k->follows = false;
+    k->follows = k->partly = false;
+    memset(k->parts, 0, sizeof k->parts);
     buf_reset(&k->body);
     buf_reset(&k->lines);
     k->count = 0;
@@ -229,6 +244,21 @@ static struct client_request request_of(const struct batch *k)
                                    .timeout_ns = (uint64_t)k->b->ctl->globals.command_timeout_ns};
 }
 
+/* Takes the operations of the next part off `rest`. */
+static struct bytes next_part(const struct batch *k, struct bytes *rest)
+{
+    struct bytes part = *rest;
+    if (k->follows && k->count > 1) {
+        struct pb_reader r = pb_reader_of(*rest);
+        struct pb_field op;
+        for (size_t i = 0; i < k->part_keys && pb_next(&r, &op) > 0; i++)
+            part.len = (size_t)(op.data.data + op.data.len - part.data);
+    }
+    *rest = bytes_of(rest->data + part.len, rest->len - part.len);
+    return part;
+}
+
+static bool refused(const struct client_status *st);
 static void count_deleted(struct bulk *b, struct bytes answer, uint32_t field);
 
 /* Reads revision and numbers of deleted keys: field 1 is the header everywhere, its field 3 the revision. */
@@ -266,30 +296,57 @@ static void count_deleted(struct bulk *b, struct bytes answer, uint32_t field)
     }
 }
 
-static void on_done(void *arg, const struct client_result *r)
+/* Of the failures of several parts, one that leaves the outcome unknown counts. */
+static void note_failure(struct batch *k, int rc, const struct client_status *st, bool unprocessed)
 {
-    struct batch *k = arg;
-    k->answered = true;
-    k->rc = r->rc;
-    k->st = r->st;
-    k->unprocessed = r->unprocessed;
-    if (r->rc == 0) take_answer(k->b, r->answer, k->count > 1);
+    if (k->rc != 0 && !k->unprocessed && !refused(&k->st)) return;
+    k->rc = rc;
+    k->st = *st;
+    k->unprocessed = unprocessed;
 }
 
-/* What cannot be started fails as a call would. */
+static void on_done(void *arg, const struct client_result *r)
+{
+    struct part *part = arg;
+    struct batch *k = part->k;
+    k->answered = --k->calls == 0;
+    if (r->rc != 0) {
+        note_failure(k, r->rc, &r->st, r->unprocessed);
+        return;
+    }
+    part->applied = k->partly = true;
+    take_answer(k->b, r->answer, k->count > 1);
+}
+
+/* Starts the parts that have not been applied. What cannot be started fails as a call would. */
 static void send(struct batch *k)
 {
     struct bulk *b = k->b;
-    const struct client_request req = request_of(k);
+    struct client_request req = request_of(k);
+    struct bytes rest = req.body;
+    size_t i = 0;
     k->login = client_login_count(b->ctl->client);
-    k->under_way = true;
-    k->answered = k->unsent = false;
+    k->under_way = k->unsent = true;
+    k->rc = 0;
+    k->calls = 1; /* this function's own, so that an early answer does not end the batch */
     b->under_way++;
-    int rc = client_start(b->ctl->client, &req, on_done, k, &k->st);
-    if (rc == 0) return;
-    k->answered = k->unsent = true;
-    k->rc = rc;
-    k->unprocessed = rc == E_CLOSED;
+    do {
+        ASSERT(i < WINDOW);
+        struct part *part = &k->parts[i++];
+        struct client_status st = {GRPC_OK, ""};
+        req.body = next_part(k, &rest);
+        if (part->applied) continue;
+        part->k = k;
+        k->calls++;
+        int rc = client_start(b->ctl->client, &req, on_done, part, &st);
+        if (rc != 0) {
+            k->calls--;
+            note_failure(k, rc, &st, rc == E_CLOSED);
+            break;
+        }
+        k->unsent = false;
+    } while (rest.len > 0);
+    k->answered = --k->calls == 0;
 }
 
 /* --- judging answers -------------------------------------------------------------------------------------- */
@@ -355,7 +412,7 @@ static void failed(struct batch *k)
     client_status_text(&k->st, text, sizeof text);
     snprintf(more, sizeof more, "%s (records up to %s %llu may or may not have been written)", text,
              record(k->b), (unsigned long long)line_of(k, k->count - 1));
-    bool sure = k->unsent || k->unprocessed || refused(&k->st);
+    bool sure = !k->partly && (k->unsent || k->unprocessed || refused(&k->st));
     fail_at(k->b, line_of(k, 0), CLI_ERROR, sure ? text : more);
 }
 
@@ -463,6 +520,9 @@ static void send_filling(struct bulk *b)
     b->filling = NULL;
     if (k == NULL || k->count == 0) return;
     drop_replaced(k);
+    /* batch_max may have been lowered since the batch was filled. */
+    size_t least = (k->count - k->replaced + WINDOW - 1) / WINDOW;
+    k->part_keys = least > b->batch_max ? least : b->batch_max;
     send(k);
     /* The others would wait as long for a server that is not there. */
     if (k->unsent) (void)judge_answered(b);
@@ -504,7 +564,8 @@ static struct batch *free_batch(struct bulk *b, size_t bytes)
 static bool is_full(const struct bulk *b, const struct batch *k, size_t bytes)
 {
     size_t len = k->body.len + bytes;
-    return k->count - k->replaced >= b->batch_max || len > k->body.cap || len > BATCH_BYTES;
+    size_t keys_max = k->follows && b->batch_max > 1 ? WINDOW * b->batch_max : b->batch_max;
+    return k->count - k->replaced >= keys_max || len > k->body.cap || len > BATCH_BYTES;
 }
 
 /* Notes that the put which ends the body of `k` is the latest of `key`. Cannot fail after

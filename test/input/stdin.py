@@ -194,13 +194,13 @@ def endless_input_is_refused(folder):
 def a_repeated_key_shares_batches(folder):
     """The rate follows from the number of revisions: each one is a sync of the WAL."""
     m = Member(folder).start()
-    for period in (1, 7, 150):
+    for period in (1, 7, 150, 700):
         pairs = [(b"k%d" % (i % period), b"%d" % i) for i in range(20000)]
         with open(write(folder, "in", lines_of(pairs)), "rb") as data:
             before = json.loads(everything(m, "-w", "json"))["header"]["revision"]
             result = json.loads(succeeds(ctl(m, "import", "-w", "json", stdin=data)))
         expect((result["written"], stored(m)), (20000, dict(pairs)))
-        expect(result["revision"] - before <= 200, True, f"{before} to {result}")
+        expect(result["revision"] - before <= 50, True, f"{before} to {result}")
 
 
 def a_refused_batch_with_repeats_is_written_up_to_the_bad_line(folder):
@@ -208,6 +208,15 @@ def a_refused_batch_with_repeats_is_written_up_to_the_bad_line(folder):
     data = lines_of([(b"k", b"1"), (b"k", b"2"), (b"", b"bad"), (b"k", b"3")])
     fails(ctl(m, "import", data=data), 1, "2 keys were written", "--skip 2")
     expect(stored(m), {b"k": b"2"})
+
+
+def a_cycle_of_keys_continues_after_a_bad_line(folder):
+    m = Member(folder).start()
+    pairs = [(b"k%d" % (i % 5), b"%d" % i) for i in range(40)]
+    data = lines_of([*pairs[:23], (b"", b"bad"), *pairs[23:]])
+    fails(ctl(m, "import", "--batch=2", data=data), 1, "line 24", "--skip 23")
+    succeeds(ctl(m, "import", "--batch=2", "--skip=24", data=data))
+    expect(stored(m), dict(pairs))
 
 
 def a_signal_reports_how_to_continue(folder):
@@ -239,6 +248,7 @@ def register(tap):
         endless_input_is_refused,
         a_repeated_key_shares_batches,
         a_refused_batch_with_repeats_is_written_up_to_the_bad_line,
+        a_cycle_of_keys_continues_after_a_bad_line,
         a_signal_reports_how_to_continue,
     ):
         tap.case("stdin: " + case.__name__.replace("_", " "), case)
