@@ -15,7 +15,7 @@ static size_t find(struct bytes s, char c)
     return at == NULL ? s.len : (size_t)(at - s.data);
 }
 
-/* "host:port" or "[v6]:port"; false when there is no port made of digits. */
+/* "host:port" or "[v6]:port"; false without the colon, or when the port is not made of digits. */
 static bool split_authority(struct url *u)
 {
     struct bytes a = u->authority;
@@ -35,7 +35,7 @@ static bool split_authority(struct url *u)
     for (size_t i = 0; i < u->port.len; i++) {
         if (u->port.data[i] < '0' || u->port.data[i] > '9') return false;
     }
-    return u->port.len > 0 && u->port.len <= 5;
+    return u->port.len <= 5;
 }
 
 static bool split_scheme(struct url *u, struct bytes *rest)
@@ -46,6 +46,17 @@ static bool split_scheme(struct url *u, struct bytes *rest)
     *rest = bytes_of(rest->data + colon + 1, rest->len - colon - 1);
     u->unix_socket = is_scheme(u->scheme, "unix") || is_scheme(u->scheme, "unixs");
     return u->unix_socket || is_scheme(u->scheme, "http") || is_scheme(u->scheme, "https");
+}
+
+/* Drops the user name, the query and the fragment, which upstream accepts and does not use. */
+static struct bytes address_and_path(struct bytes rest)
+{
+    rest.len = find(rest, '#');
+    rest.len = find(rest, '?');
+    size_t start = find(rest, '/');
+    while (start > 0 && rest.data[start - 1] != '@')
+        start--;
+    return bytes_of(rest.data + start, rest.len - start);
 }
 
 int url_parse(struct url *out, struct bytes text, struct errmsg *em)
@@ -60,6 +71,7 @@ int url_parse(struct url *out, struct bytes text, struct errmsg *em)
     if (rest.len >= 2 && rest.data[0] == '/' && rest.data[1] == '/') {
         rest = bytes_of(rest.data + 2, rest.len - 2);
     }
+    if (!u.unix_socket) rest = address_and_path(rest);
     size_t slash = find(rest, '/');
     u.authority = bytes_of(rest.data, slash);
     u.path = bytes_of(rest.data + slash, rest.len - slash);

@@ -15,6 +15,9 @@ struct bytes url_clean(struct arena *arena, struct bytes url)
     for (size_t i = 0; has_scheme && i < scheme_len; i++) {
         if (copy[i] >= 'A' && copy[i] <= 'Z') copy[i] = (uint8_t)(copy[i] - 'A' + 'a');
     }
+    /* Upstream drops an empty fragment, and a member's ID depends on its URLs. */
+    if (url.len > 0 && copy[0] == 'h' && strcspn((const char *)copy, "#") == url.len - 1)
+        copy[--url.len] = '\0';
     return bytes_of(copy, url.len);
 }
 

@@ -151,6 +151,17 @@ def urls_are_cleaned(folder):
     expect(seen[1], seen[0])
 
 
+def unused_parts_of_urls_are_accepted(folder):
+    s = Server(folder)
+    client, peer = s.client.replace("//", "//u:p@") + "?a=/b#c", s.peer.replace("//", "//u@") + "?q"
+    s.flags = (
+        *("--name=a", f"--listen-client-urls={client}", f"--advertise-client-urls={client}"),
+        *("--listen-peer-urls=http://127.0.0.1:", f"--initial-advertise-peer-urls={peer}#"),
+    )
+    member = s.start().members()["members"][0]
+    expect((member["clientURLs"], member["peerURLs"]), ([client], [peer]))
+
+
 def the_own_url_is_compared_by_address(folder):
     m = Member(folder)
     m.flags = ("--initial-advertise-peer-urls", f"http://localhost:{m.peer_port}")
@@ -240,6 +251,7 @@ def register(tap):
         a_file_may_come_from_windows,
         a_member_in_both_directories_starts,
         urls_are_cleaned,
+        unused_parts_of_urls_are_accepted,
         the_own_url_is_compared_by_address,
         restore_cleans_urls,
         restore_prints_long_flags_whole,
