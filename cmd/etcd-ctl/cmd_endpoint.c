@@ -81,7 +81,7 @@ static void complain(struct ctl *ctl, const char *what, struct bytes endpoint,
     cli_printf(&ctl->err, "Failed to get the %s of endpoint ", what);
     cli_put_bytes(&ctl->err, endpoint);
     cli_put(&ctl->err, " (");
-    cli_put(&ctl->err, em->text);
+    cli_put_visible(&ctl->err, bytes_str(em->text));
     cli_put(&ctl->err, ")\n");
 }
 

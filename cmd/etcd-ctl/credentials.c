@@ -94,6 +94,9 @@ int ctl_ask_secret(struct ctl *ctl, struct bytes prompt, struct bytes *out, stru
     if (prompt.len > 0) cli_put(&ctl->out, "\n");
     if (rc == 0) *out = arena_copy(&ctl->arena, ctl_trim(*out));
     if (rc == 0 && out->data == NULL) rc = E_NOMEM;
+    if (rc == E_TOOBIG)
+        return cli_fail(em, CLI_BAD_ARGS, "the password is longer than %d bytes, the limit",
+                        (int)SECRET_BYTES_MAX);
     return rc < 0 ? cli_fail(em, CLI_BAD_ARGS, "failed to ask password: %s", err_text(rc)) : CLI_OK;
 }
 

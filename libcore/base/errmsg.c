@@ -58,5 +58,8 @@ static bool has_next_step(const char *text, const char *cause)
 
 void errmsg_advise(struct errmsg *em, int rc, const char *next_step)
 {
-    if (!has_next_step(em->text, err_text(rc))) errmsg_set(em, "%s; %s", em->text, next_step);
+    const char *cause = err_text(rc);
+    /* The readers of stores word E_CORRUPT as "PATH is damaged". */
+    if (rc == E_CORRUPT && strstr(em->text, cause) == NULL) cause = " is damaged";
+    if (!has_next_step(em->text, cause)) errmsg_set(em, "%s; %s", em->text, next_step);
 }

@@ -216,18 +216,12 @@ int cli_call_init(struct cli_call *call, const struct cli_program *p,
     return rc;
 }
 
-/* Prints an error, which may quote the user's text. Some of upstream's errors have several lines;
- * all other control characters are escaped. */
+/* Prints an error as one line: it may quote the user's text, so control characters are escaped. */
 static void put_error(struct cli_out *to, const char *text)
 {
     cli_put(to, "Error: ");
-    for (bool more = true; more; text++) {
-        size_t len = strcspn(text, "\n\t");
-        cli_put_visible(to, bytes_of(text, len));
-        text += len;
-        more = *text != '\0';
-        cli_put(to, *text == '\t' ? "\t" : "\n");
-    }
+    cli_put_visible(to, bytes_str(text));
+    cli_put(to, "\n");
 }
 
 static int end_with(const struct cli_call *call, int status, const struct errmsg *em)

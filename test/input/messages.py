@@ -10,7 +10,7 @@ import tarfile
 import zipfile
 
 from common import ctl, fails, run, succeeds, write
-from harness import BIN, DEADLINE_S, Member, expect, expect_in, free_ports
+from harness import BIN, DEADLINE_S, Member, Skip, expect, expect_in, free_ports
 
 HOSTILE = "x\x1b[2J\u009b\n+ forged"
 SHOWN = rb"x\x1b[2J\xc2\x9b\n+ forged"
@@ -78,7 +78,7 @@ def advice_does_not_follow_the_file_name(folder):
     restore = ("etcd-utl", "snapshot", "restore", "--skip-hash-check", "--data-dir", folder + "/r")
     expect(run(*restore, junk).stderr.decode(), f"Error: {junk}: invalid database\n")
     with open(saved(folder, Member(folder).start()), "rb") as file:
-        damaged = write(folder, "a;b", file.read(2 * 4096) + b"\1" * len(file.read()))
+        damaged = write(folder, "a; b", file.read(2 * 4096) + b"\1" * len(file.read()))
     fails(run(*restore, damaged), 1, "is damaged", "; restore from a backup")
 
 
@@ -98,6 +98,37 @@ def an_absent_server_is_explained(folder):
             expect_in(b"connection refused", child.stderr.read(), command)
     m = Member(folder).start()
     expect(ctl(m, "--endpoints", endpoint, "get", "k").stderr, b"")
+
+
+def a_failed_lookup_is_explained(_folder):
+    """In a network namespace without interfaces, no query leaves the machine."""
+    alone = ["unshare", "--net"]
+    if subprocess.run([*alone, "true"], capture_output=True, check=False).returncode != 0:
+        raise Skip("needs root that may mount, for a network namespace")
+    words = [*alone, f"{BIN}/etcd-ctl", "--endpoints=nowhere.invalid:1", "watch", "k"]
+    with subprocess.Popen(words, stderr=subprocess.PIPE) as child:
+        select.select([child.stderr], [], [], DEADLINE_S)
+        child.kill()
+        line = json.loads(child.stderr.readline())
+    expect(line["endpoint"], "nowhere.invalid:1")
+    expect_in("lookup nowhere.invalid: ", line["error"])
+
+
+def a_file_name_cannot_forge_an_error(folder):
+    path = os.path.join(folder, HOSTILE)
+    for command in (
+        ("etcd-utl", "snapshot", "status"),
+        ("etcd-wal", "dump"),
+        ("etcd-snap", "dump"),
+        ("etcd-ctl", "auth", "apply"),
+    ):
+        error = run(*command, path).stderr
+        expect((error.count(b"\n"), SHOWN in error), (1, True), error)
+
+
+def the_limit_of_a_password_is_stated(folder):
+    done = ctl(Member(folder), "user", "add", "u", "--interactive=false", data=b"x" * (1 << 20))
+    fails(done, 128, "the password is longer than", "bytes, the limit")
 
 
 def control_characters_are_escaped(folder):
@@ -138,6 +169,9 @@ def register(tap):
         a_directory_is_named,
         advice_does_not_follow_the_file_name,
         an_absent_server_is_explained,
+        a_file_name_cannot_forge_an_error,
+        the_limit_of_a_password_is_stated,
         control_characters_are_escaped,
     ):
         tap.case("messages: " + case.__name__.replace("_", " "), case)
+    tap.long_case("messages: a failed lookup is explained", a_failed_lookup_is_explained)
