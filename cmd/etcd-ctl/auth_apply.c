@@ -288,6 +288,9 @@ int ctl_auth_apply(void *arg, struct cli_call *call, struct errmsg *em)
     const char *path = cli_text(call->args.items[0]);
     int rc = strcmp(path, "-") == 0 ? file_read_fd(STDIN_FILENO, &text, em)
                                     : ctl_read_file(path, &text, em);
+    if (rc == E_TOOBIG)
+        errmsg_set(em, "%s is larger than %d MiB, the limit",
+                   strcmp(path, "-") == 0 ? "standard input" : path, FILE_BYTES_MAX >> 20);
     if (rc < 0) return CLI_ERROR;
     int status = auth_file_parse(buf_bytes(&text), &lines, em);
     if (status == CLI_OK) status = ctl_connect(ctl, call, em);
