@@ -20,6 +20,7 @@
 #include "base/assert.h"
 #include "base/endian.h"
 #include "base/err.h"
+#include "base/err_kind.h"
 
 /* Added to what was put when the disk is asked for room: branch pages, the list of free pages. */
 #define PROBE_SLACK_BYTES ((uint64_t)1 << 20)
@@ -43,7 +44,7 @@ static bool disk_is_full(struct backend_lmdb *b, uint64_t bytes)
     if (b->disk->file_stat(b->disk->arg, b->file, &st) < 0) return false;
     int rc = b->disk->allocate(b->disk->arg, b->file, st.size_bytes + bytes);
     if (b->disk->truncate(b->disk->arg, b->file, st.size_bytes) < 0) return false;
-    return rc == E_NOSPACE;
+    return err_kind(rc) == E_NOSPACE;
 }
 
 /* Space may have come back between the write and the probe. Another try is safe, because the sync
@@ -62,7 +63,7 @@ static int write_failed(struct backend_lmdb *b, uint64_t bytes, int mdb_rc, cons
     ASSERT(rc < 0);
     b->map_full = mdb_rc == MDB_MAP_FULL;
     if (b->map_full) return backend__map_full(b, em);
-    bool may_be_retried = rc == E_NOSPACE || rc == E_NOMEM;
+    bool may_be_retried = err_kind(rc) == E_NOSPACE || rc == E_NOMEM;
     bool may_be_full = mdb_rc == EIO || mdb_rc == EFBIG;
     if (!may_be_retried && !may_be_full) return rc;
     if (env_is_dead(b) || b->disk->datasync(b->disk->arg, b->file) < 0) {

@@ -5,6 +5,8 @@
 #include <stdbool.h>
 #include <stddef.h>
 
+#include "base/err_kind.h"
+
 struct err_row {
     const char *symbol;
     const char *text;
@@ -21,15 +23,22 @@ static const struct err_row rows[ERR_ORDINAL_END] = {
 
 static const struct err_row unknown = {"E_?", "unknown error", GRPC_UNKNOWN, 1};
 
-static const struct err_row *row(int rc)
-{
-    if (rc > 0 || rc <= -(int)ERR_ORDINAL_END) return &unknown;
-    return &rows[-rc];
-}
-
 /* An errno without a code of its own becomes -(ERRNO_BASE + errno), so that it keeps its text. */
 enum { ERRNO_BASE = 1000 };
 _Static_assert((int)ERR_ORDINAL_END < ERRNO_BASE, "the two ranges of codes are distinct");
+
+int err_kind(int rc)
+{
+    if (rc == -(ERRNO_BASE + EDQUOT)) return E_NOSPACE;
+    return rc == -(ERRNO_BASE + ENFILE) ? E_FILES : rc;
+}
+
+static const struct err_row *row(int rc)
+{
+    rc = err_kind(rc);
+    if (rc > 0 || rc <= -(int)ERR_ORDINAL_END) return &unknown;
+    return &rows[-rc];
+}
 
 static const char *const errno_texts[] = {
 #include "base/errno.def"
@@ -69,7 +78,6 @@ static const struct {
 } errno_rows[] = {
     {ENOMEM, E_NOMEM},
     {ENOSPC, E_NOSPACE},
-    {EDQUOT, E_NOSPACE},
     {ENOENT, E_NOENT},
     {ENOTDIR, E_NOT_DIR},
     {EISDIR, E_IS_DIR},
@@ -93,7 +101,6 @@ static const struct {
     {EFBIG, E_TOOBIG},
     {EMSGSIZE, E_TOOBIG},
     {EMFILE, E_FILES},
-    {ENFILE, E_FILES},
     {ETIMEDOUT, E_DEADLINE_EXCEEDED},
     {EOPNOTSUPP, E_UNSUPPORTED},
     {ENOSYS, E_UNSUPPORTED},

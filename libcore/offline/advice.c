@@ -2,6 +2,7 @@
 #include "offline/advice.h"
 
 #include "base/err.h"
+#include "base/err_kind.h"
 #include "base/file_type.h"
 
 static const struct {
@@ -17,7 +18,7 @@ void offline_advise(int rc, struct errmsg *em)
 {
     if (em->text[0] == '\0') errmsg_set(em, "%s", err_text(rc));
     for (size_t i = 0; i < sizeof NEXT_STEPS / sizeof *NEXT_STEPS; i++) {
-        if (NEXT_STEPS[i].rc == rc) errmsg_advise(em, rc, NEXT_STEPS[i].text);
+        if (NEXT_STEPS[i].rc == err_kind(rc)) errmsg_advise(em, rc, NEXT_STEPS[i].text);
     }
 }
 

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "base/err.h"
+#include "base/err_kind.h"
 #include "offline/db_replace.h"
 #include "offline/db_replay.h"
 #include "offline/db_rows.h"
@@ -161,8 +162,9 @@ static int open_replayed(const struct tail *t, struct offline_db *store, struct 
     if (rc == 0 || rc == E_INTR) return rc;
     struct errmsg why = *em;
     errmsg_set(em, "cannot apply the WAL to a temporary copy of the store: %s; %s", why.text,
-               !copied || rc == E_NOSPACE ? "set TMPDIR to a directory with enough space"
-                                          : "use --store-only to read the store without it");
+               !copied || err_kind(rc) == E_NOSPACE
+                   ? "set TMPDIR to a directory with enough space"
+                   : "use --store-only to read the store without it");
     return rc;
 }
 

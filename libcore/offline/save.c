@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "base/err.h"
+#include "base/err_kind.h"
 #include "offline/db_current.h"
 #include "offline/db_replace.h"
 #include "wal/wal_fs.h"
@@ -51,7 +52,7 @@ int offline_save(const struct offline_opts *o, const char *from, const char *to,
     struct offline_opts beside = *o;
     int rc = open_checked(o, from, &t, em);
     /* The temporary directory may be on the full disk that the backup is meant to leave. */
-    if (t.db == NULL && (rc == E_NOSPACE || rc == E_READ_ONLY) &&
+    if (t.db == NULL && (err_kind(rc) == E_NOSPACE || rc == E_READ_ONLY) &&
         wal_fs_parent(to, &folder, NULL) == 0) {
         beside.temp_dir = folder.text;
         em->text[0] = '\0';

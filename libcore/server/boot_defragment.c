@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "base/err.h"
+#include "base/err_kind.h"
 
 enum { MEGABYTE = 1024 * 1024 };
 
@@ -25,7 +26,7 @@ int server__boot_defragment(struct server *s, struct errmsg *em)
         return 0;
     }
     rc = backend_lmdb_compact(s->store.lmdb, &must_end, em);
-    if (rc == E_NOSPACE && !must_end) {
+    if (err_kind(rc) == E_NOSPACE && !must_end) {
         LOG(s->log, LOG_WARN, "not enough disk space to defragment; starting without",
             LOGF_STR("error", em->text));
         em->text[0] = '\0';

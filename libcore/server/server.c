@@ -6,6 +6,7 @@
 
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/err_kind.h"
 #include "base/limits.h"
 #include "gateway/gateway.h"
 #include "os/clock.h"
@@ -301,7 +302,7 @@ static const struct {
 static void add_advice(int rc, struct errmsg *em)
 {
     for (size_t i = 0; i < sizeof ADVICE / sizeof *ADVICE; i++) {
-        if (ADVICE[i].rc == rc) errmsg_advise(em, rc, ADVICE[i].text);
+        if (ADVICE[i].rc == err_kind(rc)) errmsg_advise(em, rc, ADVICE[i].text);
     }
 }
 

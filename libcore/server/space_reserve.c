@@ -4,6 +4,7 @@
 
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/err_kind.h"
 #include "server/space_int.h"
 
 #define FRUGAL_SEGMENT_BYTES (4 * SPACE_MIB)
@@ -126,11 +127,12 @@ void server__space_stall(struct server *s, bool stalled)
 static int reserve_wal(struct server *s, uint64_t bytes, size_t count, struct errmsg *em)
 {
     int rc = wal_reserve(s->wal.files, bytes, count, em);
-    if (rc == E_NOSPACE && release_wal(s)) rc = wal_reserve(s->wal.files, bytes, count, em);
+    if (err_kind(rc) == E_NOSPACE && release_wal(s))
+        rc = wal_reserve(s->wal.files, bytes, count, em);
     /* The ballast may give what the store does not need for entries that are already written. */
     int64_t wanted = (int64_t)bytes + SPACE_MIB;
-    if (rc == E_NOSPACE && s->space.same_disk && ballast_bytes(s) - backlog_bytes(s) >= wanted &&
-        release_ballast(s, wanted))
+    if (err_kind(rc) == E_NOSPACE && s->space.same_disk &&
+        ballast_bytes(s) - backlog_bytes(s) >= wanted && release_ballast(s, wanted))
         rc = wal_reserve(s->wal.files, bytes, count, em);
     return rc;
 }

@@ -6,6 +6,7 @@
 #include "server/server_int.h"
 
 #include "base/err.h"
+#include "base/err_kind.h"
 #include "base/text.h"
 #include "os/clock.h"
 
@@ -195,7 +196,7 @@ static bool commit(struct server *s, struct store_item *item, struct list *more,
         int rc = commit_once(s, item, &times, &em);
         count_commit(s, now_ns(s) - start_ns, &times);
         if (rc == 0) break;
-        if (rc != E_NOSPACE) {
+        if (err_kind(rc) != E_NOSPACE) {
             errmsg_prefix(&em, "cannot commit the store %s", s->dir.db);
             server__fatal(s, &em);
             return false;

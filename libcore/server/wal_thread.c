@@ -8,6 +8,7 @@
 #include "base/assert.h"
 #include "base/buf.h"
 #include "base/err.h"
+#include "base/err_kind.h"
 #include "snap/snap.h"
 #include "snap/snap_v2.h"
 
@@ -47,7 +48,7 @@ static int write_received(struct server *s, const struct node_persist *p, struct
     const struct raft_hard_state state = {p->hard_state.term, p->hard_state.vote, meta->index};
     ASSERT(p->hard_state.commit >= meta->index);
     int rc = write_snap_file(s, &content, em);
-    if (rc < 0) return rc == E_NOSPACE ? E_AGAIN : rc;
+    if (rc < 0) return err_kind(rc) == E_NOSPACE ? E_AGAIN : rc;
     FAILPOINT("raftBeforeWALSaveSnaphot");
     s->wal.received_index = meta->index;
     rc = wal_save_snapshot(s->wal.files, (struct wal_snapshot){meta->index, meta->term},
@@ -65,7 +66,7 @@ static int write_persist(struct server *s, const struct node_persist *p, struct 
 static int write_item(struct server *s, const struct wal_item *item, struct errmsg *em)
 {
     int rc = server__space_reserve(s, item->snapshot != NULL ? NULL : &item->persist, em);
-    if (rc < 0) return rc == E_NOSPACE ? E_AGAIN : rc;
+    if (rc < 0) return err_kind(rc) == E_NOSPACE ? E_AGAIN : rc;
     return item->snapshot != NULL ? write_snapshot_record(s, item->snapshot, em)
                                   : write_persist(s, &item->persist, em);
 }

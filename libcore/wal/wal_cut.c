@@ -5,6 +5,7 @@
  * or 1.tmp in turn; one that a crash left behind is emptied first, for its content is not known. */
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/err_kind.h"
 #include "wal/wal_int.h"
 
 static const char *next_name(const struct wal *w)
@@ -125,7 +126,8 @@ int wal__cut(struct wal *w, struct errmsg *em)
 {
     int rc = wal__segments_reserve(&w->segs);
     if (rc == 0) rc = wal_prepare_next(w, em);
-    if (rc == E_NOSPACE || rc == E_NOMEM || rc == E_FILES) return put_off(w, rc);
+    if (err_kind(rc) == E_NOSPACE || rc == E_NOMEM || err_kind(rc) == E_FILES)
+        return put_off(w, rc);
     if (rc < 0) return wal__fail(w, rc, "preallocate the successor of", em);
     w->put_off = false;
     rc = seal_tail(w, em);

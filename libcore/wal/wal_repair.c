@@ -1,6 +1,7 @@
 /* Repair of a torn end, and the end of segments that nobody needs. */
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/err_kind.h"
 #include "wal/wal_int.h"
 
 /* ---- repair -------------------------------------------------------------------------------------------- */
@@ -43,7 +44,7 @@ static int keep_copy(const struct wal_opts *o, const char *dir, const char *path
     rc = d->own_like(d->arg, to, dir);
     if (rc == 0) rc = copy_bytes(o, f, to, start, st.size_bytes);
     d->close(d->arg, to);
-    if (rc == E_NOSPACE) (void)d->unlink(d->arg, copy.text);
+    if (err_kind(rc) == E_NOSPACE) (void)d->unlink(d->arg, copy.text);
     return rc < 0 ? wal_fs_fail(em, rc, "write", copy.text) : 0;
 }
 
@@ -68,7 +69,7 @@ int wal_cut_off(const struct wal_opts *o, const char *dir, const char *path, str
     bool tight = wal__lacks_space(o, dir, good + wal__segment_bytes(o));
     if (tight) wal__remove_prepared(o, dir);
     int rc = keep_copy(o, dir, path, f, tight ? good : 0, em);
-    if (rc == E_NOSPACE && tight && torn) rc = 0;
+    if (err_kind(rc) == E_NOSPACE && tight && torn) rc = 0;
     if (rc < 0) return rc;
     rc = d->sync_dir(d->arg, dir);
     if (rc == 0) rc = d->truncate(d->arg, f, good);

@@ -1,6 +1,7 @@
 /* The WAL's disk space: reserved before it is written, and returned when others need it. */
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/err_kind.h"
 #include "wal/wal_int.h"
 
 enum {
@@ -50,7 +51,7 @@ static int zero_by_truncation(struct wal *w, struct disk_file *f, uint64_t size_
     const struct disk *d = w->o.disk;
     int rc = d->truncate(d->arg, f, w->offset);
     if (rc == 0) rc = d->allocate(d->arg, f, size_bytes);
-    if (rc != E_NOSPACE) return rc;
+    if (err_kind(rc) != E_NOSPACE) return rc;
     w->allocated = w->offset;
     return 0;
 }
@@ -68,7 +69,7 @@ int wal__zero_tail(struct wal *w, struct errmsg *em)
     if (st.size_bytes <= w->offset) return 0;
     bool tight = wal__lacks_space(&w->o, w->dir.text, st.size_bytes);
     if (tight) rc = zero_in_place(w, f, st.size_bytes);
-    if (!tight || rc == E_NOSPACE) rc = zero_by_truncation(w, f, st.size_bytes);
+    if (!tight || err_kind(rc) == E_NOSPACE) rc = zero_by_truncation(w, f, st.size_bytes);
     if (rc == 0) rc = d->datasync(d->arg, f);
     return rc < 0 ? wal__fail(w, rc, "zero the rest of", em) : 0;
 }

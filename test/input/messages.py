@@ -131,6 +131,22 @@ def the_limit_of_a_password_is_stated(folder):
     fails(done, 128, "the password is longer than", "bytes, the limit")
 
 
+def the_limit_of_auth_apply_is_stated(_folder):
+    done = run("etcd-ctl", "auth", "apply", "/dev/zero")
+    fails(done, 1, "/dev/zero is larger than 256 MiB, the limit")
+
+
+def a_quota_is_named_and_handled_as_a_full_disk(folder):
+    trace = ["strace", "-f", "-o", "/dev/null"]
+    if subprocess.run([*trace, "true"], capture_output=True, check=False).returncode != 0:
+        raise Skip("strace may not trace")
+    path = saved(folder, Member(folder).start())
+    words = [*trace, "-e", "inject=mkdir,mkdirat:error=EDQUOT", f"{BIN}/etcd-utl"]
+    words += ["snapshot", "restore", path, "--data-dir", f"{folder}/restored"]
+    done = subprocess.run(words, capture_output=True, timeout=120, check=False)
+    fails(done, 1, "disk quota exceeded", "; free some space")
+
+
 def control_characters_are_escaped(folder):
     m = Member(folder, "--log-format=console", name=HOSTILE)
     m.log_path = os.path.join(folder, "log")
@@ -171,7 +187,9 @@ def register(tap):
         an_absent_server_is_explained,
         a_file_name_cannot_forge_an_error,
         the_limit_of_a_password_is_stated,
+        the_limit_of_auth_apply_is_stated,
         control_characters_are_escaped,
     ):
         tap.case("messages: " + case.__name__.replace("_", " "), case)
+    tap.long_case("messages: a quota is named", a_quota_is_named_and_handled_as_a_full_disk)
     tap.long_case("messages: a failed lookup is explained", a_failed_lookup_is_explained)

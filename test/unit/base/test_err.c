@@ -10,6 +10,7 @@
 #include <strings.h>
 
 #include "base/err.h"
+#include "base/err_kind.h"
 #include "base/errmsg.h"
 #include "base/log.h"
 #include "shared.h"
@@ -43,7 +44,9 @@ static void errno_values_are_mapped(void **state)
 {
     (void)state;
     assert_int_equal(err_from_errno(ENOSPC), E_NOSPACE);
-    assert_int_equal(err_from_errno(EDQUOT), E_NOSPACE);
+    assert_int_equal(err_kind(err_from_errno(EDQUOT)), E_NOSPACE);
+    assert_int_equal(err_grpc_code(err_from_errno(EDQUOT)), GRPC_RESOURCE_EXHAUSTED);
+    assert_int_equal(err_kind(err_from_errno(ENFILE)), E_FILES);
     assert_int_equal(err_from_errno(ENOENT), E_NOENT);
     assert_int_equal(err_from_errno(EADDRINUSE), E_BUSY);
     assert_int_equal(err_from_errno(EADDRNOTAVAIL), E_NOTFOUND);
@@ -54,13 +57,12 @@ static void errno_values_are_mapped(void **state)
     assert_int_equal(err_from_errno(123456), E_IO);
 }
 
-/* Only EDQUOT and ENFILE have the text of their sibling, because callers must treat them alike. */
 static void no_errno_has_the_text_of_another(void **state)
 {
     (void)state;
     for (int e = 1; e <= ENOTRECOVERABLE; e++) {
         const char *text = err_text(err_from_errno(e));
-        if (e == EDQUOT || e == ENFILE || strncmp(strerror(e), "Unknown", 7) == 0) continue;
+        if (strncmp(strerror(e), "Unknown", 7) == 0) continue;
         for (int other = 1; other <= ENOTRECOVERABLE; other++) {
             if (other != e && strcasecmp(text, strerror(other)) == 0)
                 fail_msg("errno %d: %s", e, text);
