@@ -64,6 +64,8 @@ def filled(folder, **settings):
     member.stop()
     trace = shim(folder, member, FAIL_PATH=COPY, **settings)
     member.start()
+    # A commit of what the start has applied would add operations if it came during the copy.
+    member.ctl("snapshot", "save", folder + "/flushed.db")
     return member, trace, journal
 
 
