@@ -76,8 +76,7 @@ def while_serving(folder):
     leader.insist("lease", "revoke", lease)
     watch.wait_for("DELETE\nw\n\n")
     expect(watch.output(), "PUT\nw\nbefore\nPUT\nw\nmeanwhile\nDELETE\nw\n\n")
-    expect(behind.metric(RECEIVED) > 0, True)
-    expect_in("applied snapshot", behind.log())
+    until(lambda: behind.metric(RECEIVED) > 0 and "applied snapshot" in behind.log(), "a snapshot")
     cluster.expect_equal_hashes()
 
 
@@ -96,7 +95,7 @@ def after_a_restore(folder):
     new = cluster.add().start()
     for member in cluster.members:
         expect(member.insist("get", "restored"), "restored\nyes\n")
-    expect(new.metric(RECEIVED) > 0, True)
+    until(lambda: new.metric(RECEIVED) > 0, "the new member has received a snapshot")
     cluster.expect_equal_hashes()
 
 

@@ -82,7 +82,7 @@ def followers_serve_everything(folder):
     one.insist("defrag")
     one.insist("snapshot", "save", os.path.join(folder, "saved.db"))
     cluster.expect_equal_hashes()
-    expect(leader.metric("etcd_network_active_peers"), 2)
+    until(lambda: leader.metric("etcd_network_active_peers") == 2, "two active peers")
     expect(one.metric(f'etcd_network_peer_sent_bytes_total{{To="{leader.hex_id}"}}') > 0, True)
 
 
@@ -90,11 +90,15 @@ def without_a_leader(folder):
     cluster = Cluster(folder, *QUICK_ELECTIONS).start()
     alone = cluster[0]
     alone.insist("put", "a", "1")
-    watch = watch_key(alone, "a")
-    watch.wait_for("PUT")
+
+    def established():  # an election may cancel the watch too early
+        watch = watch_key(alone, "a", resumes=False)
+        return "PUT" in until(watch.output, "the watch prints something") and watch
+    watch = until(established, "a watch")
     for member in cluster.others(alone):
         member.kill()
     watch.wait_for("etcdserver: no leader")
+    until(lambda: (alone.status() or {"leader": 1}).get("leader", 0) == 0, "there is no leader")
     expect(alone.ctl("get", "a", "--consistency=s"), "a\n1\n")
     expect(alone.http("/livez")[0], 200)
     status, _, body = alone.http("/health")
@@ -118,18 +122,19 @@ def server_timeouts_without_a_leader(folder):
 
 
 def a_stopping_leader_hands_over(folder):
-    """The election timeout is so long that only a transfer can bring a leader in time."""
-    cluster = Cluster(folder, *QUICK_ELECTIONS).start()
-    for member in cluster.members:
-        member.kill()
-        member.flags = ("--election-timeout=40000", "--heartbeat-interval=100")
-    cluster[0].flags = ("--election-timeout=1000",)
-    old = cluster.start().leader()
+    """Only the first member times out, and the others ignore it while they have a leader."""
+    cluster = Cluster(folder)
+    for member in cluster.members[1:]:
+        member.flags = ("--election-timeout=40000",)
+    old = cluster.start()[1]
+    cluster.make_leader(old)
     for member in cluster.members:
         member.insist("put", "a", "1")
-    term = old.status()["raftTerm"]
+    term = until(old.status, "the leader's status")["raftTerm"]
     old.stop()
-    expect(cluster.leader().status()["raftTerm"], term + 1)
+    texts = (f"[term {term}] received MsgTimeoutNow", f"became leader at term {term + 1}")
+    until(lambda: any(all(text in m.log() for text in texts) for m in cluster.others(old)),
+          "a member takes over in the next term")
 
 
 def a_paused_leader_revokes_no_renewed_lease(folder):

@@ -38,9 +38,11 @@ class Background:
         harness.RUNNING.remove(self)
 
 
-def watch_key(member, key):
-    """Watches the key's whole history at one member."""
-    return Background(member.folder, [os.path.join(BIN, "etcd-ctl"), "--endpoints", member.endpoint,
+def watch_key(member, key, resumes=True):
+    """Watches the key's whole history at one member. Naming it twice makes etcd-ctl resume the
+    watch after an election."""
+    endpoints = ",".join([member.endpoint] * (2 if resumes else 1))
+    return Background(member.folder, [os.path.join(BIN, "etcd-ctl"), "--endpoints", endpoints,
                                       "watch", key, "--rev=1"])
 
 
@@ -57,7 +59,7 @@ def watch_follows_failovers(folder):
         expect(cluster.ctl("get", "k").stdout, "k\nv\n")
         watch.wait_for(f'"mod_revision":{newest},')
         cluster.start()
-    seen = [int(number) for number in re.findall(r'"mod_revision":(\d+)', watch.output())]
+    seen = [int(number) for number in re.findall(r'"mod_revision":(\d+),', watch.output())]
     expect(seen, list(range(2, max(newest, seen[-1]) + 1)))
 
 
@@ -72,7 +74,7 @@ def members_by_name(folder):
     promote.wait_for(f"{learner.hex_id} promoted in cluster")
     expect(promote.child.wait(DEADLINE_S), 0)
 
-    moved = cluster.leader().insist("move-leader", "m2")
+    moved = until(lambda: cluster.ctl("move-leader", "m2").stdout, "leadership moves")
     expect_in(f" to {learner.hex_id}\n", moved)
     urls = f"{first.peer_url},http://127.0.0.1:{free_ports(1)[0]}"
     updated = learner.insist("member", "update", "m1", "--peer-urls", urls, "-w", "jsonl")
