@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 #include <string.h>
+#include <strings.h>
 
 #include "base/assert.h"
 #include "base/crc32c.h"
@@ -236,7 +237,7 @@ struct endpoint *client__pick(struct client *c)
 static bool cut_prefix(const char **text, const char *prefix)
 {
     size_t n = strlen(prefix);
-    if (strncmp(*text, prefix, n) != 0) return false;
+    if (strncasecmp(*text, prefix, n) != 0) return false;
     *text += n;
     return true;
 }
@@ -284,7 +285,9 @@ int client__endpoint_init(struct client *c, struct endpoint *e, const char *text
     e->address.tls = e == c->endpoints ? c->opts.tls != NULL : c->endpoints[0].address.tls;
     cut_scheme(&rest, &e->address);
     /* Of a URL only the host counts. */
-    size_t len = e->address.unix_socket ? strlen(rest) : strcspn(rest, "/");
+    size_t len = e->address.unix_socket ? strlen(rest) : strcspn(rest, "/?#");
+    for (size_t at; !e->address.unix_socket && (at = strcspn(rest, "@")) < len; len -= at + 1)
+        rest += at + 1;
     if (len >= sizeof e->address.place) {
         errmsg_set(em, "endpoint \"%.32s...\" is too long", text);
         return E_INVAL;

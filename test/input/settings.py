@@ -2,7 +2,7 @@
 
 import os
 
-from common import Server, ctl, run, succeeds
+from common import PATIENT, Server, ctl, run, succeeds
 from harness import Member, expect, expect_in
 
 # Name, file, expected settings, expected warning.
@@ -162,6 +162,14 @@ def unused_parts_of_urls_are_accepted(folder):
     expect((member["clientURLs"], member["peerURLs"]), ([client], [peer]))
 
 
+def endpoints_are_read_as_urls(folder):
+    m = Member(folder).start()
+    for form in (" HTTP://{}", "http://{}?a", "http://{}#a", "http://u:p@{}/x@y"):
+        endpoint = form.format(f"127.0.0.1:{m.port}")
+        done = run("etcd-ctl", "--endpoints", endpoint, *PATIENT, "put", "k", "v")
+        expect(succeeds(done), b"OK\n", endpoint)
+
+
 def the_own_url_is_compared_by_address(folder):
     m = Member(folder)
     m.flags = ("--initial-advertise-peer-urls", f"http://localhost:{m.peer_port}")
@@ -251,6 +259,7 @@ def register(tap):
         a_file_may_come_from_windows,
         a_member_in_both_directories_starts,
         urls_are_cleaned,
+        endpoints_are_read_as_urls,
         unused_parts_of_urls_are_accepted,
         the_own_url_is_compared_by_address,
         restore_cleans_urls,
