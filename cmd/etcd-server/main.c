@@ -8,6 +8,7 @@
 #include "base/buf.h"
 #include "base/err.h"
 #include "base/text.h"
+#include "config/config_summary.h"
 #include "os/failpoint.h"
 #include "os/heap.h"
 #include "os/log.h"
@@ -24,11 +25,12 @@ enum { USAGE_BYTES_MAX = 1024 * 1024, EXIT_SYNTAX = 2 };
 
 extern char **environ;
 
+/* A terminal gets one screen. A pipe gets every flag, because scripts search the list. */
 static int show_help(void)
 {
     struct buf text;
     buf_init(&text, &os_heap, USAGE_BYTES_MAX);
-    int rc = config_usage(&text);
+    int rc = isatty(STDOUT_FILENO) ? config_summary(&text) : config_usage(&text);
     if (rc == 0) fwrite(text.data, 1, text.len, stdout);
     buf_deinit(&text);
     return rc == 0 ? 0 : 1;

@@ -1,6 +1,9 @@
 /* The usage text, section by section in the order of the table. */
+#include <string.h>
+
 #include "base/buf.h"
 #include "config/config.h"
+#include "config/config_summary.h"
 
 static int put_section(struct buf *out, const char *section)
 {
@@ -54,4 +57,30 @@ int config_usage(struct buf *out)
         if (rc == 0) rc = put_flag(out, f);
     }
     return rc;
+}
+
+static bool is_common(const struct config_flag *f)
+{
+    static const char *const NAMES[] = {"name",
+                                        "data-dir",
+                                        "listen-peer-urls",
+                                        "listen-client-urls",
+                                        "initial-advertise-peer-urls",
+                                        "advertise-client-urls",
+                                        "initial-cluster"};
+    for (size_t i = 0; i < sizeof NAMES / sizeof NAMES[0]; i++)
+        if (strcmp(f->name, NAMES[i]) == 0) return true;
+    return false;
+}
+
+int config_summary(struct buf *out)
+{
+    int rc = buf_put_str(out, config_usage_brief());
+    if (rc == 0) rc = buf_put_str(out, EXAMPLES);
+    if (rc == 0) rc = put_section(out, "common flags");
+    for (int i = 0; i < CONFIG_COUNT && rc == 0; i++)
+        if (is_common(&config_flags()[i])) rc = put_flag(out, &config_flags()[i]);
+    if (rc < 0) return rc;
+    return buf_put_str(out,
+                       "\nFor all flags, run `etcd-server --help | less` or `man etcd-server`.\n");
 }

@@ -1,4 +1,7 @@
 """Checks that the help of every command fits a screen and has one or two examples."""
+import contextlib
+import os
+import pty
 import re
 import subprocess
 
@@ -58,13 +61,26 @@ def help_is_short_and_has_examples(_folder, program):
     expect(found, [])
 
 
-def server_help_starts_with_examples(_folder):
-    """The server lists over a hundred flags, so only its introduction fits a screen."""
-    text = output("etcd-server", "--help")
-    screen = "\n".join(text.splitlines()[:LINES_MAX])
-    used = flags(screen.split("\nExamples:\n")[1].split("\n\n")[0])
-    expect(len(used) > 0, True, "the examples use flags")
-    expect(used - set(re.findall(r"^  (--\S+)", text, re.M)), set(), "unknown flags in examples")
+def output_on_terminal(*words):
+    master, slave = pty.openpty()
+    text = b""
+    with subprocess.Popen([f"{BIN}/{words[0]}", *words[1:]], stdout=slave):
+        os.close(slave)
+        with contextlib.suppress(OSError):  # EIO: the program has closed the terminal
+            while chunk := os.read(master, 65536):
+                text += chunk
+    os.close(master)
+    return text.decode().replace("\r\n", "\n")
+
+
+def server_help_fits_a_terminal(_folder):
+    screen, full = output_on_terminal("etcd-server", "--help"), output("etcd-server", "--help")
+    lines = screen.splitlines()
+    expect(len(lines) <= LINES_MAX and max(map(len, lines)) <= COLUMNS_MAX, True, screen)
+    expect("\nExamples:\n" in screen and "\n  --data-dir " in screen, True, screen)
+    listed = set(re.findall(r"^  (--\S+)", full, re.M))
+    expect(len(listed) > 100, True, "a pipe gets every flag")
+    expect(flags(screen) - listed - {"--help"}, set(), "unknown flags on the screen")
 
 
 def bad_help_is_noticed(_folder):
@@ -79,5 +95,6 @@ def add(tap):
     for program in ("etcd-ctl", "etcd-utl", "etcd-wal", "etcd-snap"):
         tap.case(f"{program}: help fits a screen and has examples", help_is_short_and_has_examples,
                  program)
-    tap.case("etcd-server: help starts with examples", server_help_starts_with_examples)
+    tap.case("etcd-server: help fits a terminal, and is complete in a pipe",
+             server_help_fits_a_terminal)
     tap.case("long help, a missing example or an unknown flag is noticed", bad_help_is_noticed)
