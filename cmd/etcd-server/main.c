@@ -5,15 +5,14 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "about.h"
 #include "base/buf.h"
 #include "base/err.h"
 #include "base/text.h"
-#include "config/config_summary.h"
 #include "os/failpoint.h"
 #include "os/heap.h"
 #include "os/log.h"
 #include "os/proc.h"
-#include "rpc/rpc.h"
 #include "server/failpoint_http.h"
 #include "server/server.h"
 
@@ -24,23 +23,6 @@ enum { USAGE_BYTES_MAX = 1024 * 1024, EXIT_SYNTAX = 2 };
 #endif
 
 extern char **environ;
-
-/* A terminal gets one screen. A pipe gets every flag, because scripts search the list. */
-static int show_help(void)
-{
-    struct buf text;
-    buf_init(&text, &os_heap, USAGE_BYTES_MAX);
-    int rc = isatty(STDOUT_FILENO) ? config_summary(&text) : config_usage(&text);
-    if (rc == 0) fwrite(text.data, 1, text.len, stdout);
-    buf_deinit(&text);
-    return rc == 0 ? 0 : 1;
-}
-
-static int show_version(void)
-{
-    printf("etcd Version: %s\netcd in C: %s\n", RPC_SERVER_VERSION, ETCD_C_VERSION);
-    return 0;
-}
 
 /* Prints an error on standard error. It may quote a value, so control characters are escaped. */
 static void print_error(const char *prefix, const struct errmsg *em, int rc)

@@ -1,0 +1,30 @@
+/* The output of --help and --version. */
+#include "about.h"
+
+#include <stdio.h>
+#include <unistd.h>
+
+#include "base/buf.h"
+#include "config/config.h"
+#include "config/config_summary.h"
+#include "os/heap.h"
+#include "rpc/rpc.h"
+
+enum { HELP_BYTES_MAX = 1024 * 1024 };
+
+/* A terminal gets one screen. A pipe gets every flag, because scripts search the list. */
+int show_help(void)
+{
+    struct buf text;
+    buf_init(&text, &os_heap, HELP_BYTES_MAX);
+    int rc = isatty(STDOUT_FILENO) ? config_summary(&text) : config_usage(&text);
+    if (rc == 0) fwrite(text.data, 1, text.len, stdout);
+    buf_deinit(&text);
+    return rc == 0 ? 0 : 1;
+}
+
+int show_version(void)
+{
+    printf("etcd Version: %s\netcd in C: %s\n", RPC_SERVER_VERSION, ETCD_C_VERSION);
+    return 0;
+}
