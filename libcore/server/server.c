@@ -178,6 +178,20 @@ static int start_control(struct server *s, struct errmsg *em)
     return rc;
 }
 
+static int start_threads(struct server *s, struct errmsg *em)
+{
+    int rc = server__peers_init(s, em);
+    if (rc == 0) rc = start_control(s, em);
+    if (rc == 0) rc = server__auto_compact_start(s, em);
+    if (rc == 0) rc = workers_start(s->alloc, WORKER_COUNT, &s->workers, em);
+    if (rc == 0) rc = server__pressure_start(s, em);
+    if (rc == 0) rc = server__tls_watch(s, em);
+    if (rc == 0) rc = server__wal_start(s, em);
+    if (rc == 0) rc = server__store_start(s, em);
+    if (rc == 0) rc = start_io(s, em);
+    return rc;
+}
+
 static int start(struct server *s, struct errmsg *em)
 {
     int rc = server__listen(s, em);
@@ -190,15 +204,7 @@ static int start(struct server *s, struct errmsg *em)
     s->actors_ready = true;
     server__face_init(s);
     set_limits(s);
-    rc = server__peers_init(s, em);
-    if (rc == 0) rc = start_control(s, em);
-    if (rc == 0) rc = server__auto_compact_start(s, em);
-    if (rc == 0) rc = workers_start(s->alloc, WORKER_COUNT, &s->workers, em);
-    if (rc == 0) rc = server__pressure_start(s, em);
-    if (rc == 0) rc = server__tls_watch(s, em);
-    if (rc == 0) rc = server__wal_start(s, em);
-    if (rc == 0) rc = server__store_start(s, em);
-    if (rc == 0) rc = start_io(s, em);
+    rc = start_threads(s, em);
     if (rc == 0) rc = server__corrupt_start(s);
     if (rc == 0) rc = server__peers_start(s, em);
     if (rc == 0) rc = server__descriptors_start(s, em);
