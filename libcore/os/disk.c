@@ -19,7 +19,6 @@
 
 #include "base/assert.h"
 #include "base/err.h"
-#include "base/err_kind.h"
 #include "os/heap.h"
 
 /* A stream is handed to the device in steps, of which a few may be on their way: what a sync of another file may wait behind. */
@@ -137,9 +136,7 @@ static int disk_write(void *arg, struct disk_file *f, uint64_t offset, struct by
 static int disk_datasync(void *arg, struct disk_file *f)
 {
     (void)arg;
-    if (fdatasync(f->fd) == 0) return 0;
-    int rc = err_from_errno(errno);
-    return err_kind(rc) == E_NOSPACE ? rc : E_IO;
+    return fdatasync(f->fd) == 0 ? 0 : err_from_errno(errno);
 }
 
 static int disk_truncate(void *arg, struct disk_file *f, uint64_t size_bytes)

@@ -1,4 +1,5 @@
 /* The real disk keeps the contract of env/disk.h. */
+#include <errno.h>
 #include <fcntl.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -173,6 +174,16 @@ static void only_what_nobody_can_read_is_shrunk(void **state)
     if (rc == E_UNSUPPORTED) SKIP_FOR("the file system has no leases");
 }
 
+static void a_failed_sync_keeps_its_errno(void **state)
+{
+    const struct disk *d = os_disk();
+    struct disk_file *f = NULL;
+    (void)state;
+    assert_int_equal(d->open(d->arg, "/dev/null", DISK_WRITE, 0, &f), 0);
+    assert_int_equal(d->datasync(d->arg, f), err_from_errno(EINVAL));
+    d->close(d->arg, f);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -186,6 +197,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_mode_can_be_exact, setup, teardown),
         cmocka_unit_test_setup_teardown(only_what_nobody_can_read_is_shrunk, setup, teardown),
         cmocka_unit_test(a_full_device_is_no_space),
+        cmocka_unit_test(a_failed_sync_keeps_its_errno),
         cmocka_unit_test_setup_teardown(allocating_reserves_blocks, setup, teardown),
         cmocka_unit_test_setup_teardown(a_golden_folder_loads_into_the_simulated_disk, setup,
                                         teardown),
