@@ -32,6 +32,7 @@ struct tls_session {
     struct tls_session_opts io;
     char host[TLS_HOST_BYTES_MAX];
     bool starved;                  /* the current call has run out of input */
+    bool alerted;                  /* the current read has sent an alert of TLS 1.2 */
     struct errmsg *refusal;        /* during a handshake step: where verification explains itself */
     struct tls_names *unconfirmed; /* or NULL */
     unsigned char *common_name;    /* OpenSSL's memory, or NULL */

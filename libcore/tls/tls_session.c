@@ -20,7 +20,8 @@ static int transport_read(BIO *bio, char *out, size_t cap, size_t *got)
 
 static int transport_write(BIO *bio, const char *data, size_t len, size_t *done)
 {
-    const struct tls_session *s = BIO_get_data(bio);
+    struct tls_session *s = BIO_get_data(bio);
+    if (len > 0 && data[0] == SSL3_RT_ALERT) s->alerted = true;
     s->io.write(s->io.arg, bytes_of(data, len));
     *done = len;
     return 1;
@@ -188,8 +189,13 @@ const struct tls_names *tls_session_unconfirmed_names(const struct tls_session *
 int tls_session_read(struct tls_session *s, uint8_t *out, size_t cap, size_t *got,
                      struct errmsg *em)
 {
-    s->starved = false;
-    return SSL_read_ex(s->ssl, out, cap, got) == 1 ? 0 : failure(s, em);
+    s->starved = s->alerted = false;
+    int rc = SSL_read_ex(s->ssl, out, cap, got) == 1 ? 0 : failure(s, em);
+    if (!s->alerted || (rc != 0 && rc != E_AGAIN)) return rc;
+    /* OpenSSL declines each request to renegotiate with a warning and carries on. The warnings
+     * would queue without limit for a sender that does not read, so the first is final. */
+    errmsg_set(em, "tls: renegotiation is not supported; open a new connection");
+    return E_PROTO;
 }
 
 int tls_session_write(struct tls_session *s, struct bytes data, struct errmsg *em)

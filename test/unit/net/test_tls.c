@@ -1,7 +1,7 @@
 /* Connections with TLS, and the limits on handshakes. test/tls checks certificates. */
 #include "net/net_int.h"
 #include "tempdir.h"
-#include "tls/tls.h"
+#include "tls/tls_int.h"
 #include "world.h"
 
 enum { CROWD = 8 };
@@ -74,6 +74,28 @@ static void a_damaged_record_fails_the_connection(void **state)
     assert_int_equal(w->server.rc, E_PROTO);
     assert_int_equal(w->server.got.len, 0);
     assert_non_null(strstr(w->client.why, "remote error"));
+}
+
+/* The client does not read, so refusals of further requests would pile up in the server. */
+static void a_request_to_renegotiate_fails_the_connection(void **state)
+{
+    struct world *w = *state;
+    struct tls_opts opts = client_tls->opts;
+    opts.max_version = "TLS1.2";
+    assert_int_equal(tls_context_new(&opts, &w->dial_tls, NULL), 0);
+    connect_pair(w);
+    net_set_reading(w->client.conn, false);
+    SSL *ssl = w->client.conn->tls->session->ssl;
+    (void)SSL_clear_options(ssl, SSL_OP_NO_RENEGOTIATION);
+    assert_int_equal(SSL_renegotiate(ssl), 1);
+    assert_int_equal(SSL_get_error(ssl, SSL_do_handshake(ssl)), SSL_ERROR_WANT_READ);
+    net__tls_transmit(w->client.conn);
+    RUN_UNTIL(w, w->server.rc != 0);
+    assert_int_equal(w->server.rc, E_PROTO);
+    assert_non_null(strstr(w->server.why, "renegotiation"));
+    net_close(w->client.conn);
+    w->client.conn = NULL;
+    tls_context_free(w->dial_tls);
 }
 
 static void the_wrong_host_is_refused_before_any_byte(void **state)
@@ -222,6 +244,7 @@ int main(void)
         CASE(bytes_queued_before_the_handshake_arrive),
         CASE(a_paused_reader_holds_the_writer_and_loses_nothing),
         CASE(a_damaged_record_fails_the_connection),
+        CASE(a_request_to_renegotiate_fails_the_connection),
         CASE(the_wrong_host_is_refused_before_any_byte),
         CASE(an_https_address_is_never_dialled_in_plain_text),
         CASE(a_silent_client_times_out),
