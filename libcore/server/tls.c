@@ -262,7 +262,7 @@ static int open_context(struct server *s, const char *name, const struct tls_opt
     return rc;
 }
 
-static void warn_of_unused(const struct server *s, const struct side *side)
+static void warn_of_gaps(const struct server *s, const struct side *side)
 {
     const struct tls_opts *o = &side->opts;
     const char *plain = find_listener(side, false);
@@ -271,6 +271,12 @@ static void warn_of_unused(const struct server *s, const struct side *side)
             "scheme is http or unix; ignoring key and cert files and client "
             "cert auth for this URL",
             LOGF_STR("for", side->name), LOGF_STR("url", plain));
+    }
+    if (o->verify && !is_set(o->ca_file) && find_listener(side, true) != NULL) {
+        LOG(s->log, LOG_WARN,
+            "no trusted CA file is set, so a certificate from any CA of the "
+            "system is accepted; set the trusted CA file",
+            LOGF_STR("for", side->name));
     }
     if (!o->verify &&
         (o->allowed_names.count > 0 || o->allowed_hosts.count > 0 || is_set(o->crl_file))) {
@@ -307,7 +313,7 @@ static int start_clients(struct server *s, struct errmsg *em)
     o->http2 = true;
     int rc = apply_auto_tls(s, &side, em);
     if (rc < 0) return rc;
-    warn_of_unused(s, &side);
+    warn_of_gaps(s, &side);
     if (find_listener(&side, true) != NULL)
         rc = open_context(s, "client TLS", o, &s->net.tls.client, em);
     if (rc < 0 || find_url(&c->listen_metrics_urls, true) == NULL) return rc;
@@ -334,7 +340,7 @@ static int start_peers(struct server *s, struct errmsg *em)
     o->allowed_hosts = list_of(c->peer_cert_allowed_hostname);
     int rc = apply_auto_tls(s, &side, em);
     if (rc < 0) return rc;
-    warn_of_unused(s, &side);
+    warn_of_gaps(s, &side);
     if (find_listener(&side, true) != NULL)
         rc = open_context(s, "peer TLS", o, &s->net.tls.peer, em);
     o->server = false;

@@ -121,16 +121,25 @@ static int push_crl(STACK_OF(X509_CRL) * crls, X509_CRL *crl)
     return E_NOMEM;
 }
 
+/* The file holds one list or several, all in DER or all in PEM. */
 static int parse_crls(struct file *f, STACK_OF(X509_CRL) * crls, struct errmsg *em)
 {
+    static const char WHAT[] = "revocation list";
     const unsigned char *der = f->content.data;
-    X509_CRL *crl = d2i_X509_CRL(NULL, &der, (long)f->content.len);
-    if (crl != NULL) return push_crl(crls, crl);
+    const unsigned char *end = der + f->content.len;
+    X509_CRL *crl = NULL;
+    while ((crl = d2i_X509_CRL(NULL, &der, end - der)) != NULL) {
+        if (push_crl(crls, crl) < 0) return E_NOMEM;
+        while (der < end && (*der == '\r' || *der == '\n'))
+            der++;
+        if (der == end) return 0;
+    }
+    if (sk_X509_CRL_num(crls) > 0) return check_end(f, sk_X509_CRL_num(crls), WHAT, em);
     ERR_clear_error();
     while ((crl = PEM_read_bio_X509_CRL(f->bio, NULL, refuse_passphrase, NULL)) != NULL) {
         if (push_crl(crls, crl) < 0) return E_NOMEM;
     }
-    return check_end(f, sk_X509_CRL_num(crls), "revocation list", em);
+    return check_end(f, sk_X509_CRL_num(crls), WHAT, em);
 }
 
 int tls__read_crls(const char *path, STACK_OF(X509_CRL) * *out, struct errmsg *em)

@@ -102,13 +102,16 @@ static bool is_revoked(const struct tls_files *f, const X509 *cert)
     return false;
 }
 
-/* As in upstream, the CRL file is trusted as it is: neither its issuer nor its dates matter. */
+/* As in upstream, the CRL file is trusted as it is: neither its issuer nor its dates matter.
+ * A root is exempt, because its serial number may equal that of a certificate that it issued. */
 static int check_revoked(struct tls_session *s, const X509_STORE_CTX *store, X509 **culprit)
 {
     const STACK_OF(X509) *chain = X509_STORE_CTX_get0_chain(store);
     for (int i = 0; i < sk_X509_num(chain); i++) {
-        if (!is_revoked(s->files, sk_X509_value(chain, i))) continue;
-        *culprit = sk_X509_value(chain, i);
+        X509 *cert = sk_X509_value(chain, i);
+        bool root = i > 0 && (X509_get_extension_flags(cert) & EXFLAG_SS) != 0;
+        if (root || !is_revoked(s->files, cert)) continue;
+        *culprit = cert;
         const ASN1_INTEGER *serial = X509_get0_serialNumber(*culprit);
         char hex[64] = "";
         for (int k = 0; k < ASN1_STRING_length(serial) && 2 * k + 2 < (int)sizeof hex; k++)

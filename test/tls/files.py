@@ -5,9 +5,9 @@ import signal
 import ssl
 
 from common import (TlsMember, authority, client_context, connect, ctl_flags, file_flags, get,
-                    identity, run, served)
+                    identity, revoked, run, served)
 from harness import ROOT, Member, expect, expect_in, until
-from pki import Identity, openssl, read, write
+from pki import Authority, Identity, openssl, read, write
 
 FAILED = "cannot reload files"
 
@@ -15,6 +15,7 @@ FAILED = "cannot reload files"
 def bad_files_are_named(folder):
     good, other = identity(), identity("nameless", names=())
     truncated = write(f"{folder}/truncated", read(authority().cert) + read(good.cert)[:300])
+    cut_crl = write(f"{folder}/cut-crl", read(revoked()[2]) + read(revoked()[2])[:50])
     openssl("pkey", "-in", good.key, "-aes128", "-passout", "pass:x", "-out", f"{folder}/locked")
     for flag, message in (
             (f"--cert-file={folder}/no", f"open {folder}/no: no such file or directory"),
@@ -26,6 +27,7 @@ def bad_files_are_named(folder):
             ("--key-file=", "KeyFile and CertFile must both be present"),
             (f"--trusted-ca-file={truncated}", f"{truncated}: PEM certificate number 2 is damaged"),
             (f"--client-crl-file={good.cert}", f"{good.cert} contains no revocation list"),
+            (f"--client-crl-file={cut_crl}", f"{cut_crl}: revocation list number 2 is damaged"),
             (f"--peer-client-cert-file={good.cert}", "must both be present or both absent")):
         m = TlsMember(folder, flag)
         status, log = m.fails()
@@ -118,6 +120,31 @@ def resumption_does_not_bypass_a_new_crl(folder):
         expect(response, "")
 
 
+def every_crl_of_a_file_applies(folder):
+    """While a CA is replaced, one file holds the lists of both CAs."""
+    thief, _, crl = revoked()
+    both = write(f"{folder}/crl", read(authority("other").crl()) + read(crl))
+    m = TlsMember(folder, f"--client-crl-file={both}").start()
+    expect([served(m.port, client_context(who)) for who in (identity(), thief)], [True, False])
+
+
+def a_crl_does_not_revoke_the_root(folder):
+    """A root and the first certificate that it issues often both have the serial number 1."""
+    ca = Authority(folder, "root")
+    write(ca.path("index"), b"")
+    write(ca.path("serial"), read(ca.path("serial.old")))
+    first, second = ca.revoke(ca.issue("first")), ca.issue("second")
+    m = TlsMember(folder, f"--trusted-ca-file={ca.cert}", f"--client-crl-file={ca.crl()}").start()
+    expect([served(m.port, client_context(who)) for who in (first, second)], [False, True])
+
+
+def trusting_the_system_store_is_a_warning(folder):
+    warning = "no trusted CA file is set"
+    m = TlsMember(folder, "--client-cert-auth", mutual=False)
+    m.add_flags(*m.peer_tls_flags()).start()
+    expect([event["for"] for event in m.logged(warning)], ["client"])
+
+
 def sighup_reloads(folder):
     m = TlsMember(folder).start()
     m.child.send_signal(signal.SIGHUP)
@@ -160,6 +187,9 @@ def register(tap):
     tap.case("files: a bad file is logged once", a_bad_file_is_logged_once)
     tap.case("files: a swapped link replaces the CA", a_swapped_link_replaces_the_ca)
     tap.case("files: resumption does not bypass a new CRL", resumption_does_not_bypass_a_new_crl)
+    tap.case("files: every CRL of a file applies", every_crl_of_a_file_applies)
+    tap.case("files: a CRL does not revoke the root", a_crl_does_not_revoke_the_root)
+    tap.case("files: trusting system CAs is a warning", trusting_the_system_store_is_a_warning)
     tap.case("files: SIGHUP reloads", sighup_reloads)
     tap.case("files: expiry is a metric and a warning", expiry_is_a_metric_and_a_warning)
     tap.case("files: the documented certificates work", the_documented_certificates_work)
