@@ -76,9 +76,12 @@ static void on_received(void *arg, struct bytes data)
 {
     struct endpoint *e = arg;
     bool was_ready = e->state == ENDPOINT_READY;
-    if (!was_ready && !e->address.tls && data.len >= 5 && memcmp(data.data, "HTTP/", 5) == 0) {
-        report_failure(e, "the server responded with HTTP/1, not gRPC; if it uses TLS, use "
-                          "https:// and --cacert");
+    if (!was_ready && data.len >= 5 && memcmp(data.data, "HTTP/", 5) == 0) {
+        report_failure(e, e->address.tls
+                              ? "the server responded with HTTP/1, not gRPC; use a client URL, "
+                                "not a peer URL"
+                              : "the server responded with HTTP/1, not gRPC; if it uses TLS, use "
+                                "https:// and --cacert");
         endpoint_lost(e, "protocol error from the server");
         return;
     }

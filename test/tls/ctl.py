@@ -56,6 +56,13 @@ def the_wrong_scheme_is_explained(folder):
     expect_reasons(m, [], ["try http://"], "TLS handshake on a plain-text address")
 
 
+def the_peer_port_is_explained(folder):
+    m = TlsMember(folder)
+    m.add_flags(*m.peer_tls_flags()).start()
+    complaint = ctl_complaint(f"https://127.0.0.1:{m.peer_port}", *ctl_flags(identity()))
+    expect_in("use a client URL", complaint)
+
+
 def ctl(*arguments, **environment):
     return run([os.path.join(BIN, "etcd-ctl"), f"--command-timeout={DEADLINE_S}s", *arguments],
                env={**os.environ, **environment})
@@ -98,6 +105,7 @@ def register(tap):
     tap.case("ctl: a refused client is explained on both sides", a_refused_client_is_explained)
     tap.case("ctl: a refused server is explained on both sides", a_refused_server_is_explained)
     tap.case("ctl: the wrong scheme is explained on both sides", the_wrong_scheme_is_explained)
+    tap.case("ctl: the peer port is explained", the_peer_port_is_explained)
     tap.case("ctl: variables and the system's CA store work", variables_and_the_system_store_work)
     tap.case("ctl: http:// drops TLS", http_drops_tls)
     tap.case("ctl: bad files are bad arguments", bad_files_are_bad_arguments)
