@@ -11,6 +11,7 @@
 #include "os/file_util.h"
 #include "os/heap.h"
 #include "os/sha256.h"
+#include "os/temp_guard.h"
 #include "snap.h"
 #include "snap/datadir.h"
 #include "wal/wal_fs.h"
@@ -88,9 +89,14 @@ static int put_in_place(const struct payload *p, const char *path, bool force, s
     int n = snprintf(part.text, sizeof part.text, "%s.part", path);
     if (n < 0 || (size_t)n >= sizeof part.text) return E_TOOBIG;
     int rc = wal_fs_parent(path, &folder, em);
-    if (rc == 0) rc = write_part(p, part.text, em);
     if (rc < 0) return rc;
-    rc = d->rename(d->arg, part.text, path);
+    const char *const files[] = {part.text};
+    temp_guard_begin(files, 1);
+    rc = write_part(p, part.text, em);
+    bool written = rc == 0;
+    if (written) rc = d->rename(d->arg, part.text, path);
+    temp_guard_end();
+    if (!written) return rc;
     if (rc == 0) rc = d->sync_dir(d->arg, folder.text);
     return rc < 0 ? wal_fs_fail(em, rc, "create", path) : 0;
 }

@@ -11,6 +11,7 @@
 #include "offline/db_rows.h"
 #include "offline/wal_check.h"
 #include "os/rand.h"
+#include "os/temp_guard.h"
 #include "pb/raftpb.h"
 #include "snap/datadir.h"
 
@@ -118,14 +119,6 @@ static int name_copy(const struct offline_opts *o, char out[DATADIR_PATH_BYTES_M
     return E_TOOBIG;
 }
 
-static void remove_copy(const struct disk *d, const char *path)
-{
-    char lock[DATADIR_PATH_BYTES_MAX + sizeof "-lock"];
-    (void)snprintf(lock, sizeof lock, "%s-lock", path);
-    (void)d->unlink(d->arg, path);
-    (void)d->unlink(d->arg, lock);
-}
-
 static void warn_of_rest(const struct tail *t, size_t applied_count)
 {
     struct errmsg text;
@@ -142,7 +135,10 @@ static int open_replayed(const struct tail *t, struct offline_db *store, struct 
                          struct errmsg *em)
 {
     static const struct offline_scan all = {.row = NULL};
+    const struct disk *d = t->o->disk;
     char path[DATADIR_PATH_BYTES_MAX];
+    char lock[DATADIR_PATH_BYTES_MAX + sizeof "-lock"];
+    const char *const files[] = {path, lock};
     struct offline__target source = {.db = store, .path = t->dir.db};
     const struct offline__copy copy = {.db = store};
     const struct offline__replay replay = {.entries = t->contents.entries,
@@ -153,11 +149,15 @@ static int open_replayed(const struct tail *t, struct offline_db *store, struct 
     int rc = offline__target_check(&source, &all, em);
     if (rc == 0) rc = name_copy(t->o, path, em);
     if (rc < 0) return rc;
+    (void)snprintf(lock, sizeof lock, "%s-lock", path);
+    temp_guard_begin(files, sizeof files / sizeof files[0]);
     rc = offline__copy_lmdb(&copy, path, NULL, em);
     bool copied = rc == 0;
     if (rc == 0) rc = offline__replay(t->o, path, &replay, &applied_count, em);
     if (rc == 0) rc = offline_db_open(t->o, path, out, em);
-    remove_copy(t->o->disk, path);
+    (void)d->unlink(d->arg, path);
+    (void)d->unlink(d->arg, lock);
+    temp_guard_end();
     if (rc == 0) warn_of_rest(t, applied_count);
     if (rc == 0 || rc == E_INTR) return rc;
     struct errmsg why = *em;

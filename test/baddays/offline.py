@@ -4,6 +4,8 @@ import glob
 import json
 import os
 import shutil
+import signal
+import subprocess
 
 from common import content, tool, utl
 from harness import Member, expect, expect_in, tree
@@ -61,6 +63,57 @@ def every_reader_applies_the_wal(folder):
     expect(tree(member.data), before, "the data directory is not changed")
     expect(os.listdir(temp), [], "no temporary file is left")
     expect(content(member.start()), held)
+
+
+# Sends the program a signal when the copy of the store and its lock file both exist, or when an
+# output file has been written.
+INTERRUPTER = """
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+static void interrupt(const char *place)
+{
+    if (strcmp(getenv("PLACE"), place) == 0) raise(atoi(getenv("SIGNAL")));
+}
+int mdb_txn_commit(void *txn)
+{
+    interrupt("copy");
+    return ((int (*)(void *))dlsym(RTLD_NEXT, "mdb_txn_commit"))(txn);
+}
+int rename(const char *from, const char *to)
+{
+    interrupt("output");
+    return ((int (*)(const char *, const char *))dlsym(RTLD_NEXT, "rename"))(from, to);
+}
+"""
+
+
+def an_interrupted_reader_leaves_no_file(folder):
+    member, _ = crashed(folder)
+    data, temp, library = member.data, folder + "/temp", folder + "/interrupter.so"
+    os.mkdir(temp)
+    build = ["cc", "-shared", "-fPIC", "-x", "c", "-", "-o", library]
+    subprocess.run(build, input=INTERRUPTER, text=True, check=True)
+
+    def interrupted(number, place, *command, handling="--default-signal"):
+        settings = (f"TMPDIR={temp}", f"LD_PRELOAD={library}", f"SIGNAL={number:d}")
+        done = tool(*command, status=None, wrap=("env", handling, *settings, f"PLACE={place}"))
+        expect(os.listdir(temp), [], f"files left by {command}")
+        return done
+
+    for number, place, *command in (
+        (signal.SIGINT, "copy", "etcd-utl", "get", data, "old"),
+        (signal.SIGTERM, "copy", "etcd-utl", "export", data),
+        (signal.SIGHUP, "copy", "etcd-snap", "export", data),
+        (signal.SIGINT, "copy", "etcd-utl", "snapshot", "save", temp + "/db", "--data-dir", data),
+        (signal.SIGTERM, "output", "etcd-snap", "extract", data, "-o", temp + "/db"),
+    ):
+        expect(interrupted(number, place, *command).returncode, -number, str(command))
+    get = ("etcd-utl", "get", data, "old")
+    under_nohup = interrupted(signal.SIGHUP, "copy", *get, handling="--ignore-signal=HUP")
+    expect((under_nohup.returncode, under_nohup.stdout), (0, "old\n2\n"))
 
 
 def a_store_file_is_read_alone(folder):
@@ -127,6 +180,7 @@ def a_torn_write_is_left_out(folder):
 
 CASES = [
     every_reader_applies_the_wal,
+    an_interrupted_reader_leaves_no_file,
     a_store_file_is_read_alone,
     a_wal_elsewhere_is_named_or_missed,
     a_damaged_wal_is_an_error,
