@@ -6,7 +6,7 @@ import subprocess
 import sys
 
 from common import MB, content, logged, needs_root, status
-from harness import Member, expect, expect_in, tree, until
+from harness import ROOT, Member, expect, expect_in, tree, until
 from raw import Raw
 
 GB = 1 << 30
@@ -150,6 +150,26 @@ def another_lmdb_library_is_refused(folder):
     expect(os.path.exists(member.data), False)
 
 
+def another_lmdb_header_is_refused_at_build(folder):
+    """Preprocesses a file of the store with an lmdb.h that has nothing but a version."""
+    libcore = os.path.join(ROOT, "libcore")
+    command = ["cc", "-E", "-I", folder, "-I", libcore, libcore + "/backend/backend_lmdb.c"]
+    for version, accepted in (
+        ((0, 9, 14), True),
+        ((0, 9, 70), True),
+        ((0, 9, 90), False),
+        ((0, 8, 0), False),
+        ((1, 0, 0), False),
+        ((1, 9, 0), False),
+    ):
+        with open(folder + "/lmdb.h", "w") as header:
+            for part, number in zip(("MAJOR", "MINOR", "PATCH"), version, strict=True):
+                header.write(f"#define MDB_VERSION_{part} {number}\n")
+        done = subprocess.run(command, capture_output=True, text=True)
+        refused = "LMDB 0.9.x with data format 1 is required" in done.stderr
+        expect((done.returncode == 0, refused), (accepted, not accepted), done.stderr)
+
+
 CASES = [
     a_restart_does_not_load_applied_entries,
     (it_works_with_little_address_space, 16),
@@ -157,6 +177,7 @@ CASES = [
     a_killed_reader_does_not_stop_page_reuse,
     a_store_of_another_lmdb_format_is_refused_untouched,
     another_lmdb_library_is_refused,
+    another_lmdb_header_is_refused_at_build,
 ]
 LONG = [
     snapshots_bound_the_wal_by_bytes,
