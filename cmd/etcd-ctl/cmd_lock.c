@@ -4,6 +4,7 @@
 
 #include "child.h"
 #include "contend.h"
+#include "family.h"
 
 struct lock_values {
     int64_t ttl_s;
@@ -18,6 +19,8 @@ enum {
 
 /* From SIGTERM to SIGKILL for a command that has lost the lock. */
 #define KILL_DELAY_NS (5 * UINT64_C(1000000000))
+/* Between searches for processes that are being ended; only children announce their end. */
+#define SEARCH_NS (UINT64_C(100) * 1000000)
 
 static int start_command(struct ctl *ctl, const struct contender *c,
                          const struct cli_words *command, pid_t *pid, struct errmsg *em)
@@ -33,39 +36,55 @@ static int start_command(struct ctl *ctl, const struct contender *c,
     return child_start(ctl, command, variables, &ctl->arena, pid, em);
 }
 
-/* Waits for the command's end and returns its status of waitpid(). */
-static int supervise(struct session *s, pid_t pid, bool kills)
+/* Waits for an event, and passes a signal on to the command. Returns whether it was a signal. */
+static bool relay(struct session *s, const struct family *f, bool kills, uint64_t deadline_ns)
 {
-    uint64_t kill_ns = SESSION_NEVER;
-    int status = 0;
-    while (waitpid(pid, &status, WNOHANG) == 0) {
-        enum session_event event = session_wait(s, kill_ns);
-        /* The terminal sends its signals to the whole process group, the command included. */
-        bool from_terminal = s->signal.si_code == SI_KERNEL && s->signal.si_signo != SIGHUP;
-        if (event == SESSION_SIGNAL && !from_terminal) {
-            (void)kill(pid, s->signal.si_signo);
-        } else if (event == SESSION_LOST && kills) {
-            (void)kill(pid, SIGTERM);
-            kill_ns = session_now_ns() + KILL_DELAY_NS;
-        } else if (event == SESSION_LOST) {
-            cli_put(&s->ctl->err, "Warning: session expired; the command continues without the "
-                                  "lock (--on-lost=ignore)\n");
-            (void)cli_out_flush(&s->ctl->err);
-        } else if (event == SESSION_TIMEOUT) {
-            (void)kill(pid, SIGKILL);
-            kill_ns = SESSION_NEVER;
-        }
+    enum session_event event = session_wait(s, deadline_ns);
+    if (event == SESSION_LOST && !kills) {
+        cli_put(&s->ctl->err, "Warning: session expired; the command continues without the "
+                              "lock (--on-lost=ignore)\n");
+        (void)cli_out_flush(&s->ctl->err);
     }
-    return status;
+    if (event != SESSION_SIGNAL) return false;
+    /* The terminal sends its signals to the whole process group, the command included. */
+    bool from_terminal = s->signal.si_code == SI_KERNEL && s->signal.si_signo != SIGHUP;
+    if (!from_terminal && f->command != 0) (void)kill(f->command, s->signal.si_signo);
+    return true;
 }
 
-static int run_locked(struct session *s, const struct contender *c, const struct cli_words *command,
+/* Ends the command and all that it has started, and waits for that. */
+static void terminate(struct session *s, struct family *f, bool kills)
+{
+    const uint64_t kill_ns = session_now_ns() + KILL_DELAY_NS;
+    (void)family_signal(f, SIGTERM);
+    for (;;) {
+        bool runs = family_reap(f);
+        if (!family_signal(f, session_now_ns() < kill_ns ? 0 : SIGKILL) && !runs) return;
+        (void)relay(s, f, kills, session_now_ns() + SEARCH_NS);
+    }
+}
+
+/* Waits for the command's end. A shell that dies of a signal leaves its current program running,
+ * which must not continue once the next holder has the lock. */
+static void supervise(struct session *s, struct family *f, bool kills)
+{
+    bool signaled = false;
+    while (family_reap(f) && !(s->lost && kills)) {
+        if (relay(s, f, kills, SESSION_NEVER)) signaled = true;
+    }
+    if ((s->lost && kills) || (signaled && WIFSIGNALED(f->status))) terminate(s, f, kills);
+}
+
+static int run_locked(struct session *s, struct contender *c, const struct cli_words *command,
                       bool kills, struct errmsg *em)
 {
-    pid_t pid = 0;
-    int status = start_command(s->ctl, c, command, &pid, em);
+    struct family family;
+    family_init(&family);
+    int status = start_command(s->ctl, c, command, &family.command, em);
     if (status != CLI_OK) return contend_release(s, status, em);
-    int end = supervise(s, pid, kills);
+    contend_guard(s, c);
+    supervise(s, &family, kills);
+    const int end = family.status;
     if (end != 0) {
         child_describe_end(end, em);
         status = WIFSIGNALED(end) ? EXIT_SIGNALED : WEXITSTATUS(end);
@@ -116,8 +135,8 @@ const struct cli_command ctl_lock_command = {
         "SIGINT or SIGTERM.\n\n"
         "With a command, run it while holding the lock, pass signals on to it, and exit with its "
         "exit code. Its environment has ETCD_LOCK_KEY, and ETCD_LOCK_REV, a fencing token that is "
-        "higher for each later holder. If the lease is lost, the command gets SIGTERM, and SIGKILL "
-        "5 seconds later.\n\n"
+        "higher for each later holder. If the lease is lost, the command and the processes that "
+        "it has started get SIGTERM, and SIGKILL 5 seconds later.\n\n"
         "Examples:\n"
         "  etcd-ctl lock backup -- ./backup.sh --full\n"
         "  etcd-ctl lock --wait-timeout 30s deploy -- make deploy",

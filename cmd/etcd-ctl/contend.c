@@ -21,6 +21,19 @@ struct wait {
     ProtobufCMessage *response;
 };
 
+static void wait_init(struct wait *w, struct session *s, struct contender *c)
+{
+    *w = (struct wait){.session = s, .contender = c};
+    buf_init(&w->request, s->ctl->arena.alloc, MEMORY_BYTES_MAX);
+    arena_init(&w->arena, s->ctl->arena.alloc, MEMORY_BYTES_MAX);
+}
+
+static void wait_deinit(struct wait *w)
+{
+    arena_deinit(&w->arena);
+    buf_deinit(&w->request);
+}
+
 static struct buf *new_request(struct wait *w)
 {
     buf_reset(&w->request);
@@ -47,8 +60,8 @@ static int watch_delete(struct wait *w, struct client_stream *stream, struct byt
     return rc < 0 ? rc : client_stream_send(stream, buf_bytes(&w->request));
 }
 
-/* Returns when the predecessor or the contender's own key is deleted, or when the watch fails. The
- * check that follows finds out which, and reports an error that lasts. */
+/* Returns when the predecessor, if any, or the contender's own key is deleted, or when the watch
+ * fails. The check that follows finds out which, and reports an error that lasts. */
 static void await_deletion(struct wait *w, struct bytes predecessor, int64_t revision)
 {
     static const struct client_status RETRY = {GRPC_UNAVAILABLE, ""};
@@ -56,7 +69,7 @@ static void await_deletion(struct wait *w, struct bytes predecessor, int64_t rev
     struct client_stream *stream = NULL;
     struct client_status st;
     int rc = client_stream_open(w->session->ctl->client, &req, false, &stream, &st);
-    if (rc == 0) rc = watch_delete(w, stream, predecessor, revision);
+    if (rc == 0 && predecessor.len > 0) rc = watch_delete(w, stream, predecessor, revision);
     if (rc == 0) rc = watch_delete(w, stream, w->contender->claim.key, revision);
     bool deleted = false;
     while (rc == 0 && !deleted && !w->session->cancelled &&
@@ -117,13 +130,11 @@ static int acquire(struct session *s, void *arg, struct errmsg *em)
     if (lock_claim_init(&c->claim, c->name, s->lease, &s->ctl->arena) < 0) {
         return fail_rc(em, E_NOMEM);
     }
-    struct wait w = {.session = s, .contender = c};
-    buf_init(&w.request, s->ctl->arena.alloc, MEMORY_BYTES_MAX);
-    arena_init(&w.arena, s->ctl->arena.alloc, MEMORY_BYTES_MAX);
+    struct wait w;
+    wait_init(&w, s, c);
     status = await_turn(&w, em);
     if (status == CLI_OK && c->shows_key) status = show_key(&w, em);
-    arena_deinit(&w.arena);
-    buf_deinit(&w.request);
+    wait_deinit(&w);
     return status;
 }
 
@@ -152,10 +163,35 @@ int contend_acquire(struct session *s, struct contender *c, struct errmsg *em)
     return CONTEND_TIMED_OUT;
 }
 
-int contend_hold(struct session *s, const struct contender *c, struct errmsg *em)
+/* A job: waits until the owner's key is gone. */
+static int guard(struct session *s, void *arg, struct errmsg *em)
+{
+    struct contender *c = arg;
+    struct wait w;
+    wait_init(&w, s, c);
+    int status = CLI_OK;
+    for (int64_t revision = c->revision; status == CLI_OK;) {
+        await_deletion(&w, BYTES_EMPTY, revision);
+        status = call(&w, &TXN, lock_put_check(&c->claim, new_request(&w)), em);
+        const Etcdserverpb__TxnResponse *r = (const void *)w.response;
+        if (status != CLI_OK || !r->succeeded || r->header == NULL) break;
+        revision = r->header->revision;
+    }
+    if (status == CLI_OK) session_renew_now(s);
+    wait_deinit(&w);
+    return status;
+}
+
+void contend_guard(struct session *s, struct contender *c)
+{
+    (void)session_start(s, guard, c, &c->guard_error);
+}
+
+int contend_hold(struct session *s, struct contender *c, struct errmsg *em)
 {
     enum session_event event = SESSION_CHILD;
-    while (event == SESSION_CHILD)
+    contend_guard(s, c);
+    while (event == SESSION_CHILD || event == SESSION_DONE)
         event = session_wait(s, SESSION_NEVER);
     return event == SESSION_LOST ? expired(c, em) : CLI_OK;
 }

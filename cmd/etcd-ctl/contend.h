@@ -17,13 +17,18 @@ struct contender {
 
     struct lock_claim claim;
     int64_t revision; /* at which it was seen to own the lock: the fencing token */
+    struct errmsg guard_error;
 };
 
 /* Grants the session's lease and waits until the contender owns the lock. Returns an exit code. */
 int contend_acquire(struct session *s, struct contender *c, struct errmsg *em);
 
+/* Watches the owner's key until the session is closed, so that a revoked lease is reported at once:
+ * the next holder has the lock by then. If the watch fails, the next renewal finds it out. */
+void contend_guard(struct session *s, struct contender *c);
+
 /* Waits for a signal. Returns an exit code, which is an error if the lease is lost first. */
-int contend_hold(struct session *s, const struct contender *c, struct errmsg *em);
+int contend_hold(struct session *s, struct contender *c, struct errmsg *em);
 
 /* Closes the session, which releases the lock. Returns `status`, or if that is CLI_OK the result of
  * the release. */

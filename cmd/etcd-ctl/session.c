@@ -62,6 +62,18 @@ int session_open(struct session *s, struct ctl *ctl, struct cli_call *call, stru
     return status;
 }
 
+/* Cancels the job unless it has ended, and joins its thread. */
+static void finish_job(struct session *s)
+{
+    if (!s->job_started) return;
+    if (!s->job_done) {
+        s->cancelled = true;
+        client_interrupt(s->ctl->client);
+    }
+    thread_join(&s->job_thread);
+    s->job_started = false;
+}
+
 enum session_event session_wait(struct session *s, uint64_t deadline_ns)
 {
     for (;;) {
@@ -69,7 +81,10 @@ enum session_event session_wait(struct session *s, uint64_t deadline_ns)
             s->loss_reported = true;
             return SESSION_LOST;
         }
-        if (atomic_exchange(&s->job_done, false)) return SESSION_DONE;
+        if (s->job_started && s->job_done) {
+            finish_job(s);
+            return SESSION_DONE;
+        }
         if (session_now_ns() >= deadline_ns) return SESSION_TIMEOUT;
         uint64_t ns = min_ns(left_ns(deadline_ns), 3600 * NS_PER_S);
         const struct timespec timeout = {(time_t)(ns / NS_PER_S), (long)(ns % NS_PER_S)};
@@ -87,25 +102,26 @@ static void run_job(void *arg)
     (void)pthread_kill(s->main, WAKE_SIGNAL);
 }
 
-enum session_event session_run(struct session *s, session_job job, void *arg, uint64_t deadline_ns,
-                               struct errmsg *em)
+bool session_start(struct session *s, session_job job, void *arg, struct errmsg *em)
 {
-    struct thread thread;
     s->job = job;
     s->job_arg = arg;
     s->job_error = em;
     s->job_status = CLI_ERROR;
     s->cancelled = false;
-    if (thread_start(&thread, "job", run_job, s, em) < 0) return SESSION_DONE;
+    s->job_done = false;
+    s->job_started = thread_start(&s->job_thread, "job", run_job, s, em) == 0;
+    return s->job_started;
+}
+
+enum session_event session_run(struct session *s, session_job job, void *arg, uint64_t deadline_ns,
+                               struct errmsg *em)
+{
+    if (!session_start(s, job, arg, em)) return SESSION_DONE;
     enum session_event event = SESSION_CHILD;
     while (event == SESSION_CHILD)
         event = session_wait(s, deadline_ns);
-    if (event != SESSION_DONE) {
-        s->cancelled = true;
-        client_interrupt(s->ctl->client);
-    }
-    thread_join(&thread);
-    s->job_done = false;
+    finish_job(s);
     return event;
 }
 
@@ -241,6 +257,11 @@ static void keep_alive(void *arg)
     (void)pthread_kill(s->main, WAKE_SIGNAL);
 }
 
+void session_renew_now(struct session *s)
+{
+    client_interrupt(s->renewer);
+}
+
 int session_grant(struct session *s, int64_t ttl_s, struct errmsg *em)
 {
     static const struct ctl_rpc RPC = {.path = "/etcdserverpb.Lease/LeaseGrant",
@@ -288,6 +309,7 @@ static int revoke_lease(struct session *s, void *arg, struct errmsg *em)
         .require_leader = true};
     for (bool first = true;; first = false) {
         int rc = client_unary(s->ctl->client, &req, &in, &st);
+        if (rc == E_INTR && !s->cancelled) continue; /* meant for the job before this one */
         if (rc == E_LEASE_NOT_FOUND && first) s->lost = true;
         if (rc == 0 || rc == E_LEASE_NOT_FOUND) return CLI_OK;
         if (s->cancelled || session_now_ns() >= s->expiry_ns || !session_may_retry(&st)) {
@@ -298,6 +320,7 @@ static int revoke_lease(struct session *s, void *arg, struct errmsg *em)
 
 int session_close(struct session *s, struct errmsg *em)
 {
+    finish_job(s);
     if (s->renewer != NULL) {
         s->closing = true;
         client_interrupt(s->renewer);

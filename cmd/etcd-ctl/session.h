@@ -35,6 +35,8 @@ struct session {
 
     session_job job;
     void *job_arg;
+    struct thread job_thread;
+    bool job_started; /* its thread has yet to be joined */
     int job_status;
     struct errmsg *job_error;
     atomic_bool job_done;
@@ -53,8 +55,8 @@ struct session {
 /* Blocks the signals for good, completes the settings and connects. Returns an exit code. */
 int session_open(struct session *s, struct ctl *ctl, struct cli_call *call, struct errmsg *em);
 
-/* Stops the renewals and revokes the lease, if there is one, which deletes its keys. Sets `lost` if
- * the lease was gone already. Returns an exit code. */
+/* Cancels the job, stops the renewals and revokes the lease, if there is one, which deletes its
+ * keys. Sets `lost` if the lease was gone already. Returns an exit code. */
 int session_close(struct session *s, struct errmsg *em);
 
 /* Returns the time of the monotonic clock that deadlines refer to. Any thread. */
@@ -62,6 +64,10 @@ uint64_t session_now_ns(void);
 
 /* Waits for the next event. */
 enum session_event session_wait(struct session *s, uint64_t deadline_ns);
+
+/* Starts a job that runs until it ends or the session is closed; one at a time. Borrows `arg` and
+ * `em` until then. Returns false, with the reason in `em`, if there is no thread for it. */
+bool session_start(struct session *s, session_job job, void *arg, struct errmsg *em);
 
 /* Runs a job until it ends, or cancels it at the first other event. Returns that event; with
  * SESSION_DONE, `job_status` and `em` are the job's result. */
@@ -72,6 +78,9 @@ enum session_event session_run(struct session *s, session_job job, void *arg, ui
 
 /* Grants the session's lease and starts its renewal. Returns an exit code. */
 int session_grant(struct session *s, int64_t ttl_s, struct errmsg *em);
+
+/* Has the granted lease renewed now, which finds out whether it is lost. */
+void session_renew_now(struct session *s);
 
 /* Fails if no endpoint accepts a connection within --command-timeout. Returns an exit code. */
 int session_reach(struct session *s, struct errmsg *em);

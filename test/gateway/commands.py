@@ -130,8 +130,9 @@ def lock_fails_without_a_server(folder):
 
 
 def lose_lease(member, *arguments):
-    """Runs lock with a command that reports signals, and revokes its lease."""
-    holder = lock(member, "--ttl=9", *arguments)
+    """Runs lock with a command that reports signals, and revokes its lease long before the
+    next renewal."""
+    holder = lock(member, *arguments)
     expect(holder.line(), "ready")
     revoke(member, keys(member, "l")[0])
     return holder
@@ -146,6 +147,47 @@ def a_lost_lease_ends_the_command_unless_that_is_turned_off(folder):
     ignored.child.send_signal(signal.SIGUSR1)
     expect(ignored.line(), "SIGUSR1")
     expect(ignored.end(signal.SIGTERM), (3, "Error: exit status 3\n"))
+
+
+# Starts a child and an orphan, and prints their process IDs.
+SCRIPT = "(sleep 3600 >&- 2>&- & echo $!); sleep 3600 >&- 2>&- & echo $!; wait"
+
+
+def exists(pid):
+    return os.path.exists(f"/proc/{int(pid)}")
+
+
+def the_processes_of_a_script_do_not_outlive_the_lock(folder):
+    m = Member(folder).start()
+    for stop, end in (
+        (lambda _: revoke(m, keys(m, "l")[0]), (1, "Error: session expired\n")),
+        (lambda ctl: ctl.child.terminate(), (255, "Error: signal: terminated\n")),
+    ):
+        holder = lock(m, "--", "sh", "-c", SCRIPT)
+        pids = [holder.line(), holder.line()]
+        stop(holder)
+        expect(holder.end(), end)
+        expect([pid for pid in pids if exists(pid)], [])
+
+
+def a_process_from_before_the_command_is_left_alone(folder):
+    m = Member(folder).start()
+    wrapper = os.path.join(folder, "wrapper")
+    with open(wrapper, "w") as file:
+        file.write(f'#!/bin/sh\nsleep 3600 >&- 2>&- &\necho $!\nexec {BIN}/etcd-ctl "$@"\n')
+    os.chmod(wrapper, 0o755)
+    holder = Ctl(m.endpoint, "lock", "l", "--ttl=3600", "--", "sh", "-c", SCRIPT, program=wrapper)
+    earlier, _, _ = (holder.line() for _ in range(3))
+    expect(holder.end(signal.SIGTERM)[0], 255)
+    expect(exists(earlier), True)
+    os.kill(int(earlier), signal.SIGKILL)
+
+
+def a_holder_without_a_command_notices_a_revocation_before_its_next_renewal(folder):
+    m = Member(folder).start()
+    holder = lock(m)
+    revoke(m, holder.line())
+    expect(holder.end(), (1, "Error: session expired\n"))
 
 
 def a_command_that_ignores_sigterm_is_killed(folder):
@@ -195,6 +237,9 @@ def add(tap):
         lock_reports_how_its_command_failed,
         lock_fails_without_a_server,
         a_lost_lease_ends_the_command_unless_that_is_turned_off,
+        the_processes_of_a_script_do_not_outlive_the_lock,
+        a_process_from_before_the_command_is_left_alone,
+        a_holder_without_a_command_notices_a_revocation_before_its_next_renewal,
         elect_hands_over_and_listeners_follow_across_a_restart,
     )
     add_cases(
