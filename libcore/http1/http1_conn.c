@@ -5,6 +5,7 @@
 #include "http1/http1_int.h"
 
 #include "base/assert.h"
+#include "http1/cut_short.h"
 
 #define SECOND_NS 1000000000ULL
 
@@ -90,6 +91,7 @@ void http1__answered(struct http1_conn *c)
 {
     http1__move(c, c->close || c->body_open || c->draining ? HTTP1__OVER : HTTP1__IDLE);
     c->answered = !c->feeding;
+    c->cut_short = c->body_open;
     http1__parse_reset(c);
 }
 
@@ -123,6 +125,7 @@ static void got_failure(struct http1_conn *c)
         return;
     }
     http1__refuse(c, c->failed);
+    c->cut_short = c->failed == 413;
     if (reported && c->handler->on_abort != NULL) c->handler->on_abort(c->handler->arg, c);
 }
 
@@ -294,6 +297,11 @@ bool http1_conn_want_read(const struct http1_conn *c)
 bool http1_conn_done(const struct http1_conn *c)
 {
     return c->state == HTTP1__OVER;
+}
+
+bool http1_conn_cut_short(const struct http1_conn *c)
+{
+    return c->cut_short;
 }
 
 void http1_conn_drain(struct http1_conn *c)

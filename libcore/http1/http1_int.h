@@ -53,6 +53,7 @@ struct http1_conn {
     bool upgraded;
     bool held;
     bool eof_reported;
+    bool cut_short; /* see http1_conn_cut_short() */
     enum http1__event event;
     struct bytes piece; /* of HTTP1__GOT_PIECE */
     void *data;         /* the owner's */

@@ -7,6 +7,7 @@
 
 #include "base/assert.h"
 #include "base/err.h"
+#include "net/half_close.h"
 #include "net/net_int.h"
 
 enum { READS_PER_EVENT = 4 }; /* then other connections have their turn */
@@ -55,7 +56,7 @@ void net__arm(struct net_conn *c)
 /* Releases the socket and the queue; the handle stays. */
 static void end(struct net_conn *c)
 {
-    if (c->tls != NULL) net__tls_shutdown(c);
+    if (c->tls != NULL && !c->output_ended) net__tls_shutdown(c);
     c->state = NET_ENDED;
     net__dial_free(c);
     net__handshake_free(c);
@@ -233,6 +234,15 @@ int net_accept(struct net *n, int fd, const struct net_accept_opts *opts,
     }
     *out = c;
     return 0;
+}
+
+void net_half_close(struct net_conn *c)
+{
+    ASSERT(net_queued(c) == 0);
+    if (c->state != NET_OPEN || c->output_ended) return;
+    if (c->tls != NULL) net__tls_shutdown(c);
+    c->output_ended = true;
+    (void)shutdown(c->fd, SHUT_WR); /* a connection that is broken fails at its next read */
 }
 
 void net_close(struct net_conn *c)

@@ -82,11 +82,12 @@ struct net_conn {
     char *why;      /* its message, or NULL for the error's own text */
     bool accepted;  /* not dialled */
     bool has_input; /* something has been received */
-    bool reading;   /* the owner wants received() */
-    bool eof;       /* the input has ended */
-    bool blocked;   /* output waits for the socket to become writable */
-    bool in_event;  /* net_close() must leave the memory to net__leave() */
-    bool released;  /* net_close() was called during the event */
+    bool output_ended;
+    bool reading;  /* the owner wants received() */
+    bool eof;      /* the input has ended */
+    bool blocked;  /* output waits for the socket to become writable */
+    bool in_event; /* net_close() must leave the memory to net__leave() */
+    bool released; /* net_close() was called during the event */
 };
 
 /* net_conn.c */

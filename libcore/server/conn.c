@@ -11,7 +11,9 @@
 #include "base/map.h"
 #include "gateway/gateway.h"
 #include "grpc/grpc_pool.h"
+#include "http1/cut_short.h"
 #include "http1/sniff.h"
+#include "net/half_close.h"
 #include "server/bridge.h"
 
 enum {
@@ -39,6 +41,7 @@ struct conn {
     bool in_event; /* it is written when the event was handled: no need to mark it */
     bool closing;  /* feed said that it is over: send what is left, then close */
     bool eof;      /* the client has ended its side */
+    bool discards; /* all is sent; input is dropped until its end or linger_ns */
     uint8_t first[SNIFF_BYTES_MAX];
     size_t first_len;
     size_t http_queued; /* of `http`, waiting in `net`; reported as sent once it has left */
@@ -223,6 +226,22 @@ static bool may_read(const struct conn *c)
     return c->http == NULL || http1_conn_want_read(c->http);
 }
 
+/* Closes a connection that has sent all. Closing with input on its way would reset it, and a client
+ * that reads only after it has sent its whole body would never see why that was refused. */
+static void conn_finish(struct conn *c)
+{
+    if (c->http == NULL || !http1_conn_cut_short(c->http) || c->eof || c->set->draining) {
+        conn_close(c);
+        return;
+    }
+    if (c->linger_ns == GRPC_NEVER)
+        c->linger_ns = c->set->clock->mono_ns(c->set->clock->arg) + LINGER_MS * 1000000ULL;
+    c->discards = true;
+    net_half_close(c->net);
+    net_set_reading(c->net, true);
+    set_due(c, c->linger_ns);
+}
+
 /* Sends what there is, then asks the loop for what is wanted next, or closes. `c` may be gone afterwards. */
 static void conn_write(struct conn *c)
 {
@@ -235,8 +254,12 @@ static void conn_write(struct conn *c)
         bridge_ns = bridge_pump(c->bridge, c->set->clock->mono_ns(c->set->clock->arg));
     if (c->grpc != NULL) written = write_grpc(c);
     if (c->http != NULL) written = write_http(c);
-    if (written == WRITTEN_BROKEN || (written == WRITTEN_ALL && is_done(c))) {
+    if (written == WRITTEN_BROKEN) {
         conn_close(c);
+        return;
+    }
+    if (written == WRITTEN_ALL && is_done(c)) {
+        conn_finish(c);
         return;
     }
     if (written == WRITTEN_PART) mark_bulk(c);
@@ -434,6 +457,7 @@ static void after_input(struct conn *c, bool broken)
 static void on_received(void *arg, struct bytes data)
 {
     struct conn *c = arg;
+    if (c->discards) return;
     c->in_event = true;
     after_input(c, feed(c, data) < 0);
 }

@@ -34,6 +34,15 @@ def an_oversized_body_is_refused_before_it_is_sent(folder):
     expect_in(b"--max-request-bytes", response)
 
 
+def a_client_that_sends_all_of_an_oversized_body_sees_the_refusal(folder):
+    m = Member(folder).start()
+    body = b" " * 30_000_000  # more than the sockets' buffers take
+    status, error = post(m, "kv/put", body)
+    expect((status, error["code"]), (429, 8))
+    head = b"POST /v3/%s HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n%x\r\n"
+    expect_in(b"HTTP/1.1 413 ", read_all(raw(m, head % (b"kv/put", len(body)) + body)))
+
+
 def nested_txn(depth):
     inner = '{"success":[{"request_put":{"key":"YQ=="}}]}'
     return '{"success":[{"request_txn":' * depth + inner + "}]}" * depth
@@ -155,6 +164,7 @@ def add(tap):
         malformed_json_is_refused_with_its_position,
         sizes_are_limited_as_over_grpc,
         an_oversized_body_is_refused_before_it_is_sent,
+        a_client_that_sends_all_of_an_oversized_body_sees_the_refusal,
         nesting_is_limited,
         conflicting_length_headers_are_refused,
         pipelined_requests_are_answered_in_order_after_a_half_close,
