@@ -7,6 +7,15 @@
 
 #define JWT_TTL_DEFAULT_NS (300 * INT64_C(1000000000))
 
+/* Returns where the option's value goes, or NULL for an unknown option. */
+static struct bytes *value_of(struct login_options *o, struct bytes *ttl, struct bytes name)
+{
+    if (bytes_eq(name, bytes_str("sign-method"))) return &o->sign_method;
+    if (bytes_eq(name, bytes_str("pub-key"))) return &o->public_key_path;
+    if (bytes_eq(name, bytes_str("priv-key"))) return &o->private_key_path;
+    return bytes_eq(name, bytes_str("ttl")) ? ttl : NULL;
+}
+
 static int set_option(struct login_options *o, struct bytes *ttl, const char *pair, size_t len,
                       struct errmsg *em)
 {
@@ -15,11 +24,7 @@ static int set_option(struct login_options *o, struct bytes *ttl, const char *pa
         errmsg_set(em, "option \"%.*s\" is not of the form NAME=VALUE", (int)len, pair);
         return E_CONFIG;
     }
-    struct bytes *value = NULL;
-    if (bytes_eq(name, bytes_str("sign-method"))) value = &o->sign_method;
-    if (bytes_eq(name, bytes_str("pub-key"))) value = &o->public_key_path;
-    if (bytes_eq(name, bytes_str("priv-key"))) value = &o->private_key_path;
-    if (bytes_eq(name, bytes_str("ttl"))) value = ttl;
+    struct bytes *value = value_of(o, ttl, name);
     if (value == NULL) {
         o->unknown = name;
     } else if (value->data == NULL) {
