@@ -1,11 +1,12 @@
 """What etcd-ctl adds to upstream's commands; the golden transcripts cover the rest."""
 import json
 
-from api import CHEAP, OK, ROOT, WRONG_PASSWORD, Api, Background, secured
+from api import BAD_TOKEN, CHEAP, OK, ROOT, WRONG_PASSWORD, Api, Background, secured
 from harness import DEADLINE_S, Member, expect, expect_in, until
 from jwts import key_flag, subfolder, write
 
 ALICE = "--user=alice:alice-secret"
+TTL_S = 3
 # bcrypt of "U*U", from the test vectors of crypt_blowfish.
 KNOWN_HASH = "$2a$05$CCCCCCCCCCCCCCCCCCCCC.E5YPO9kmyuRGyh0XouQYb4YMJKvyOeW"
 
@@ -97,6 +98,36 @@ def an_import_logs_in_again(folder, method):
         expect(len(member.ctl(ROOT, "get", "b", "--prefix", "--keys-only").split()), 1000)
 
 
+def outlive_tokens(api):
+    """Returns when a new token has expired, and with it every earlier one that is not in use."""
+    token = api.login("alice")
+    until(lambda: api.range("a", token=token).status == BAD_TOKEN, "expiry", pause_s=TTL_S + 0.1)
+    api.token = api.login("root")
+
+
+def commands_outlive_their_token(folder, method):
+    flag = key_flag(folder, method, f",ttl={TTL_S}s") if method else f"--auth-token-ttl={TTL_S}"
+    with secured(folder, flag) as (member, api):
+        with Background(member, ALICE, "import") as bulk:
+            bulk.send(lines({"key": "a", "value": "first"}))
+            until(lambda: member.ctl(ROOT, "get", "a"), "the first key")
+            outlive_tokens(api)
+            bulk.send(lines({"key": "b", "value": "second"}))
+            bulk.child.stdin.close()
+            expect(bulk.child.wait(DEADLINE_S), 0, bulk.output())
+        with Background(member, ALICE, "watch", "--interactive") as watch:
+            watch.send("watch a --rev=1\n")
+            watch.wait_for("first")
+            outlive_tokens(api)
+            watch.send("watch b --rev=1\n")
+            watch.wait_for("second")
+        # Renewals come every third of the lease's TTL, so each finds its token expired.
+        api.token = api.login("root")
+        expect(api.lease("Grant", (1, 3 * (TTL_S + 1)), (2, 7)).status, OK)
+        with Background(member, ALICE, "lease", "keep-alive", "7") as keeper:
+            keeper.wait_for("keepalived", 3)
+
+
 def export_and_apply_move_everything(folder):
     with secured(subfolder(folder, "from")) as (source, api):
         api.add_user("bob", (0, b"\xff\xfe", b"\0"), (1, "k", ""), (2, b"\0", "a"))
@@ -154,3 +185,5 @@ def register(tap):
         tap.case("ctl: " + case.__name__.replace("_", " "), case)
     tap.case("ctl: an import logs in again", an_import_logs_in_again, None)
     tap.case("ctl: an import replaces an old JWT", an_import_logs_in_again, "HS256")
+    tap.long_case("ctl: commands outlive a simple token", commands_outlive_their_token, None)
+    tap.long_case("ctl: commands outlive a JWT", commands_outlive_their_token, "HS256")
