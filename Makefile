@@ -25,6 +25,7 @@
 ##
 ## make bench        measure; ETCD_PEER=PATH compares with another etcd
 ## make bench-secure only the rows of `make bench` with mutual TLS and authentication
+## make bench-logins put latency while 200 clients send wrong passwords
 ## make bench-steady how compaction, defragmentation and other big jobs affect puts and watchers
 ## make bench-files  the file tools beside those of the etcd that ETCD_PEER names
 ## make bench-costs  the memory that a key, a lease, a watcher and a connection take

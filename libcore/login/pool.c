@@ -1,9 +1,12 @@
 /* A round-robin list of sources, each with its own list of jobs. A job takes tens of milliseconds,
- * so one mutex and a linear search for the source are cheap enough. */
+ * so one mutex and a linear search for the source are cheap enough.
+ *
+ * A thread cannot regain its priority, so each priority has its own threads: a lane. */
 #include "login/pool.h"
 
 #include "base/assert.h"
 #include "base/err.h"
+#include "os/priority.h"
 #include "os/thread.h"
 
 enum { HOST_BYTES_MAX = 64 };
@@ -12,21 +15,28 @@ struct source {
     struct list link; /* first */
     struct list jobs; /* never empty while the source is listed */
     size_t job_count;
+    bool flooding;
     size_t host_len;
     uint8_t host[HOST_BYTES_MAX];
+};
+
+struct lane {
+    struct login_pool *pool;
+    unsigned busy_count;
+    unsigned thread_count;
+    struct thread threads[LOGIN_THREADS_MAX];
 };
 
 struct login_pool {
     const struct alloc *alloc;
     struct mutex mutex;
-    struct cond filled;
+    struct cond changed;
     struct list sources; /* the next turn is the first one's */
     size_t job_count;
     bool stopping;
-    unsigned idle_count;
-    unsigned thread_count;
-    unsigned thread_count_max;
-    struct thread threads[LOGIN_THREADS_MAX];
+    unsigned thread_count_max; /* of each lane */
+    struct lane normal;
+    struct lane lowest; /* for the sources that flood */
 };
 
 /* Takes a job out of its source's queue; frees the source with its last job. */
@@ -41,29 +51,55 @@ static struct login_job *take(struct login_pool *p, struct source *s, struct lis
     return (struct login_job *)job;
 }
 
-static struct login_job *next_job(struct login_pool *p)
+/* Returns the source that `lane` serves next, or NULL if it must wait. The normal lane never waits
+ * for the lowest, which a busy machine may starve. */
+static struct source *next_source(struct login_pool *p, const struct lane *lane)
 {
-    struct login_job *job = NULL;
-    mutex_lock(&p->mutex);
-    p->idle_count++;
-    while (p->job_count == 0 && !p->stopping) {
-        cond_wait(&p->filled, &p->mutex);
+    struct source *flood = NULL;
+    for (struct list *at = p->sources.next; at != &p->sources; at = at->next) {
+        struct source *s = (struct source *)at;
+        if (!s->flooding) return lane == &p->normal ? s : NULL;
+        if (flood == NULL) flood = s;
     }
-    p->idle_count--;
-    if (p->job_count > 0) {
-        struct source *s = (struct source *)list_pop_front(&p->sources);
-        list_push_back(&p->sources, &s->link);
-        job = take(p, s, s->jobs.next);
-    }
-    mutex_unlock(&p->mutex);
-    return job;
+    bool floods_here = p->stopping ? lane == &p->normal : lane == &p->lowest;
+    bool room = p->normal.busy_count + p->lowest.busy_count < p->thread_count_max;
+    return floods_here && (room || p->stopping) ? flood : NULL;
 }
 
 static void work(void *arg)
 {
-    thread_give_way();
-    for (struct login_job *job = next_job(arg); job != NULL; job = next_job(arg)) {
+    struct lane *lane = arg;
+    struct login_pool *p = lane->pool;
+    if (lane == &p->lowest) {
+        priority_set_lowest();
+    } else {
+        thread_give_way();
+    }
+    mutex_lock(&p->mutex);
+    for (;;) {
+        struct source *s = next_source(p, lane);
+        if (s == NULL && p->stopping) break;
+        if (s == NULL) {
+            cond_wait(&p->changed, &p->mutex);
+            continue;
+        }
+        list_remove(&s->link);
+        list_push_back(&p->sources, &s->link);
+        struct login_job *job = take(p, s, s->jobs.next);
+        lane->busy_count++;
+        mutex_unlock(&p->mutex);
         job->run(job, 0);
+        mutex_lock(&p->mutex);
+        lane->busy_count--;
+        if (p->job_count > 0) cond_broadcast(&p->changed);
+    }
+    mutex_unlock(&p->mutex);
+}
+
+static void join_lane(struct lane *lane)
+{
+    for (unsigned i = 0; i < lane->thread_count; i++) {
+        thread_join(&lane->threads[i]);
     }
 }
 
@@ -75,7 +111,9 @@ int login_pool_new(const struct alloc *alloc, unsigned thread_count, struct logi
     p->alloc = alloc;
     p->thread_count_max = thread_count < LOGIN_THREADS_MAX ? thread_count : LOGIN_THREADS_MAX;
     mutex_init(&p->mutex);
-    cond_init(&p->filled);
+    cond_init(&p->changed);
+    p->normal.pool = p;
+    p->lowest.pool = p;
     list_init(&p->sources);
     *out = p;
     return 0;
@@ -86,13 +124,12 @@ void login_pool_free(struct login_pool *p)
     if (p == NULL) return;
     mutex_lock(&p->mutex);
     p->stopping = true;
-    cond_broadcast(&p->filled);
+    cond_broadcast(&p->changed);
     mutex_unlock(&p->mutex);
-    for (unsigned i = 0; i < p->thread_count; i++) {
-        thread_join(&p->threads[i]);
-    }
+    join_lane(&p->normal);
+    join_lane(&p->lowest);
     ASSERT(p->job_count == 0);
-    cond_deinit(&p->filled);
+    cond_deinit(&p->changed);
     mutex_deinit(&p->mutex);
     alloc_free(p->alloc, p, sizeof *p);
 }
@@ -133,27 +170,30 @@ static struct login_job *evict(struct login_pool *p, struct source *newcomer)
 }
 
 /* Starts a thread if all are busy and the limit allows. Fails only when there is none at all. */
-static int provide_thread(struct login_pool *p)
+static int provide_thread(struct lane *lane)
 {
-    if (p->idle_count > p->job_count || p->thread_count == p->thread_count_max) return 0;
-    int rc = thread_start(&p->threads[p->thread_count], "password", work, p, NULL);
-    if (rc == 0) p->thread_count++;
-    return p->thread_count > 0 ? 0 : rc;
+    const struct login_pool *p = lane->pool;
+    unsigned idle_count = lane->thread_count - lane->busy_count;
+    if (idle_count > p->job_count || lane->thread_count == p->thread_count_max) return 0;
+    int rc = thread_start(&lane->threads[lane->thread_count], "password", work, lane, NULL);
+    if (rc == 0) lane->thread_count++;
+    return lane->thread_count > 0 ? 0 : rc;
 }
 
 void login_pool_put(struct login_pool *p, struct bytes address, struct login_job *job)
 {
     struct login_job *refused = job;
     mutex_lock(&p->mutex);
-    int rc = provide_thread(p);
+    int rc = provide_thread(&p->normal);
     struct source *s = rc < 0 ? NULL : source_of(p, host_of(address));
     if (s != NULL) {
         list_push_back(&s->jobs, &job->link);
         s->job_count++;
         p->job_count++;
+        if (s->job_count > LOGIN_BACKLOG_MAX && provide_thread(&p->lowest) == 0) s->flooding = true;
         refused = p->job_count > LOGIN_QUEUE_MAX ? evict(p, s) : NULL;
         rc = E_TOO_MANY_REQUESTS;
-        cond_signal(&p->filled);
+        cond_broadcast(&p->changed);
     }
     mutex_unlock(&p->mutex);
     if (refused != NULL) refused->run(refused, rc < 0 ? rc : E_NOMEM);

@@ -135,8 +135,8 @@ def begin_login(member, source, user):
     return conn
 
 
-def a_login_overtakes_wrong_ones(folder):
-    """200 wrong passwords queue 200 hashes; the other address waits for about one of them."""
+def a_login_overtakes_wrong_ones(folder, count):
+    """Each wrong password queues a hash; the other address waits for at most about one of them."""
     def refused():
         return sum(float(line.split()[-1]) for line in member.http("/metrics")[2].splitlines()
                    if "InvalidArgument" in line and "Authenticate" in line)
@@ -144,12 +144,12 @@ def a_login_overtakes_wrong_ones(folder):
     with secured(folder) as (member, api):
         costly = base64.b64encode(b"$2a$12$" + b"." * 53)
         api.must("UserChangePassword", (1, "alice"), (3, costly))
-        wrong = [begin_login(member, "127.0.0.1", "alice") for _ in range(200)]
+        wrong = [begin_login(member, "127.0.0.1", "alice") for _ in range(count)]
         until(refused, "the first wrong login is refused")
         with_password = begin_login(member, "127.0.0.2", "root")
         expect(with_password.getresponse().status, 200)
         expect(api.put("a").status, OK)
-        expect(refused() < 150, True, "most wrong logins are still queued")
+        expect(refused() < count * 3 / 4, True, "most wrong logins are still queued")
         for conn in (*wrong, with_password):
             conn.close()
         expect(member.stop(), -15)
@@ -214,7 +214,9 @@ def renewals_need_the_keys(folder):
 def register(tap):
     for case in (tokens_end_with_their_cause, an_unused_token_expires, passwords_at_the_edges,
                  both_kinds_of_hash_verify, bad_flags_are_refused, no_secret_is_shown,
-                 denials_and_changes_are_logged, a_login_overtakes_wrong_ones,
-                 the_common_name_is_the_user, a_watch_is_checked_at_creation_only,
-                 renewals_need_the_keys):
+                 denials_and_changes_are_logged, the_common_name_is_the_user,
+                 a_watch_is_checked_at_creation_only, renewals_need_the_keys):
         tap.case("logins: " + case.__name__.replace("_", " "), case)
+    tap.case("logins: a login overtakes wrong ones", a_login_overtakes_wrong_ones, 32)
+    # A flood is hashed at the lowest priority, which is slow on a busy machine.
+    tap.long_case("logins: a login overtakes a flood", a_login_overtakes_wrong_ones, 200)

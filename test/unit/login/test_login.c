@@ -1,4 +1,5 @@
 /* Password hashes, and the fairness and bound of the pool. */
+#include <sched.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -52,7 +53,7 @@ struct bench {
     struct mutex hold;
     struct thread_queue started;
     struct list signal;
-    size_t turns;
+    _Atomic size_t turns;
 };
 
 struct job {
@@ -60,6 +61,8 @@ struct job {
     struct bench *bench;
     size_t turn; /* from 1; 0: it did not run */
     int rc;
+    int policy;
+    struct latch *ran; /* may be NULL */
 };
 
 static void run(struct login_job *job, int rc)
@@ -69,6 +72,8 @@ static void run(struct login_job *job, int rc)
     j->rc = rc;
     if (rc < 0) return;
     j->turn = ++b->turns;
+    j->policy = sched_getscheduler(0);
+    if (j->ran != NULL) latch_open(j->ran);
     if (j->turn > 1) return;
     (void)thread_queue_put(&b->started, &b->signal);
     mutex_lock(&b->hold);
@@ -101,9 +106,16 @@ static void test_a_flood_neither_delays_nor_displaces_another_source(void **stat
         put(&b, &flood[i], "[::1]", i);
     }
     put(&b, &other, "127.0.0.2", 1);
+    struct latch flood_ran;
+    latch_init(&flood_ran);
+    flood[1].ran = &flood_ran;
     mutex_unlock(&b.hold);
+    latch_wait(&flood_ran);
     login_pool_free(b.pool);
-    assert_int_equal(other.turn, 3);
+    latch_deinit(&flood_ran);
+    assert_int_equal(other.turn, 2);
+    assert_int_equal(other.policy, flood[0].policy);
+    assert_int_equal(flood[1].policy, SCHED_IDLE);
     for (size_t i = 0; i < FLOOD; i++) {
         assert_int_equal(flood[i].rc, i < LOGIN_QUEUE_MAX ? 0 : E_TOO_MANY_REQUESTS);
     }
