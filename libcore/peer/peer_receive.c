@@ -176,8 +176,13 @@ static void log_refusal(struct peer_reader *r, const struct peer_response *resp,
     if (kind == r->logged_status) return;
     r->logged_status = kind;
     if (kind == 412 && strstr(why, "cluster ID mismatch") != NULL) {
+        struct errmsg em;
+        errmsg_set(&em,
+                   "%s; compare --initial-cluster and --initial-cluster-token on both members, and "
+                   "restart the one that was wrong with an empty data directory",
+                   why);
         log_reader(r, LOG_WARN,
-                   "request sent was ignored by remote peer due to cluster ID mismatch", why);
+                   "request sent was ignored by remote peer due to cluster ID mismatch", em.text);
     } else if (kind == 412 && strstr(why, "incompatible version") != NULL) {
         log_reader(r, LOG_WARN,
                    "request sent was ignored by remote peer due to server version incompatibility",

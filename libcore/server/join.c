@@ -57,7 +57,34 @@ static int fetch_members(struct joiner *j, const struct member *from, uint64_t t
     return rc;
 }
 
+static bool same_urls(const struct member *a, const struct member *b)
+{
+    bool same = a->peer_url_count == b->peer_url_count;
+    for (size_t i = 0; same && i < a->peer_url_count; i++)
+        same = bytes_eq(a->peer_urls[i], b->peer_urls[i]);
+    return same;
+}
+
 /* --- a new cluster ---------------------------------------------------------------------------- */
+
+/* Only a member that was added to a running cluster is listed without a name. If it bootstrapped,
+ * it would write other IDs to its data directory, and could never join with that directory. */
+static int check_not_added(const struct joiner *j, struct errmsg *em)
+{
+    const struct member *own = j->local.members;
+    while (own->id != j->local.own_id)
+        own++;
+    for (size_t i = 0; i < j->remote_count; i++) {
+        const struct member *m = &j->remote[i];
+        if (m->id == own->id || m->name.len > 0 || !same_urls(own, m)) continue;
+        errmsg_set(em,
+                   "member %" PRIx64 " was added to the running cluster %" PRIx64
+                   " with these peer URLs; start it with --initial-cluster-state=existing",
+                   m->id, j->cluster_id);
+        return E_CONFIG;
+    }
+    return 0;
+}
 
 /* A member that has run before, and lost its data, must not vote again under its old ID. */
 static int check_not_bootstrapped(struct joiner *j, struct errmsg *em)
@@ -76,18 +103,10 @@ static int check_not_bootstrapped(struct joiner *j, struct errmsg *em)
                    j->local.own_id);
         return E_EXIST;
     }
-    return 0;
+    return check_not_added(j, em);
 }
 
 /* --- an existing cluster ---------------------------------------------------------------------- */
-
-static bool same_urls(const struct member *a, const struct member *b)
-{
-    bool same = a->peer_url_count == b->peer_url_count;
-    for (size_t i = 0; same && i < a->peer_url_count; i++)
-        same = bytes_eq(a->peer_urls[i], b->peer_urls[i]);
-    return same;
-}
 
 static const struct member *local_with_urls(const struct joiner *j, const struct member *remote)
 {

@@ -7,7 +7,8 @@
 
 enum {
     ADVANCE_WINDOW_MS = 5000, /* after the start, as upstream */
-    DIAL_MS = 1000            /* on top of the election timeout, as upstream */
+    DIAL_MS = 1000,           /* on top of the election timeout, as upstream */
+    STREAM_TIMEOUT_MS_MIN = 5000
 };
 
 static int64_t now_ns(const struct server *s)
@@ -187,6 +188,15 @@ void server__peers_reload(struct server *s, const struct membership *members)
 
 /* --- start ------------------------------------------------------------------------------------ */
 
+/* An idle stream carries a heartbeat at a third of its writer's read timeout, so a reader with a
+ * timeout below the default would keep dropping the streams of other members. */
+static uint64_t stream_timeout_ms(const struct server *s, int64_t given_ns, const char *raised)
+{
+    if (given_ns / 1000000 >= STREAM_TIMEOUT_MS_MIN) return (uint64_t)given_ns / 1000000;
+    LOG(s->log, LOG_INFO, raised);
+    return STREAM_TIMEOUT_MS_MIN;
+}
+
 static int new_transport(struct server *s, const struct peer_listener *listeners, size_t count,
                          struct errmsg *em)
 {
@@ -200,9 +210,10 @@ static int new_transport(struct server *s, const struct peer_listener *listeners
         .url_count = c->initial_advertise_peer_urls.count,
         .version = RPC_SERVER_VERSION,
         .dial_timeout_ms = DIAL_MS + c->election_timeout,
-        .read_timeout_ms = c->raft_read_timeout > 0 ? (uint64_t)c->raft_read_timeout / 1000000 : 0,
-        .write_timeout_ms = c->raft_write_timeout > 0 ? (uint64_t)c->raft_write_timeout / 1000000
-                                                      : 0,
+        .read_timeout_ms = stream_timeout_ms(s, c->raft_read_timeout,
+                                             "raft-read-timeout increased to minimum value: 5s"),
+        .write_timeout_ms = stream_timeout_ms(s, c->raft_write_timeout,
+                                              "raft-write-timeout increased to minimum value: 5s"),
         .listeners = listeners,
         .listener_count = count,
         .dial_tls = s->net.tls.peer_dial,

@@ -64,6 +64,21 @@ def a_wrong_member_list_is_refused(folder):
     expect(joiner.ctl("get", "a", "--consistency=s"), "")
 
 
+def an_added_member_does_not_bootstrap(folder):
+    cluster = Cluster(folder, size=1).start()
+    joiner = cluster.add(learner=True)
+    joiner.state = "new"
+    expect_in("start it with --initial-cluster-state=existing", refusal(joiner))
+    expect(os.path.exists(joiner.data), False)
+
+
+def short_stream_timeouts_are_raised(folder):
+    cluster = Cluster(folder, "--raft-read-timeout=1ms", "--raft-write-timeout=1ms", size=2).start()
+    cluster[0].insist("put", "a", "1")
+    for flag in ("raft-read-timeout", "raft-write-timeout"):
+        expect_in(f"{flag} increased to minimum value: 5s", cluster[0].log())
+
+
 def election_ticks_are_advanced_unless_turned_off(folder):
     cluster = Cluster(folder, "--election-timeout=3000", size=2)
     cluster[1].flags += ("--initial-election-tick-advance=false",)
@@ -76,7 +91,7 @@ def a_wrong_token_harms_nobody(folder):
     cluster[2].flags += ("--initial-cluster-token=other",)
     for member in [m.spawn() for m in cluster.members][:2]:
         member.wait_ready()
-    until(lambda: "cluster ID mismatch" in cluster[2].log(), "a line about the cluster ID")
+    until(lambda: "cluster ID mismatch; compare --initial-cluster" in cluster[2].log(), "advice")
     cluster[0].insist("put", "a", "1")
     expect([m.running for m in cluster.members], [True] * 3)
 
@@ -213,6 +228,8 @@ def repair_keeps_a_voters_entries(folder):
 def register(tap):
     tap.case("recovery: a wiped member is refused", a_wiped_member_is_refused)
     tap.case("recovery: a wrong member list is refused", a_wrong_member_list_is_refused)
+    tap.case("recovery: an added member does not bootstrap", an_added_member_does_not_bootstrap)
+    tap.case("start: short stream timeouts are raised", short_stream_timeouts_are_raised)
     tap.long_case("start: election ticks are advanced",
                   election_ticks_are_advanced_unless_turned_off)
     tap.case("recovery: a wrong token harms nobody", a_wrong_token_harms_nobody)
