@@ -54,20 +54,25 @@ int ctl_member_id(struct ctl *ctl, struct bytes word, uint64_t *id, struct errms
     return CLI_OK;
 }
 
-/* Connects, and finds the member that the only argument names. */
-static int connect_for_member(struct ctl *ctl, struct cli_call *call, uint64_t *id,
-                              struct errmsg *em)
+/* Finds the member that the only argument names. */
+static int find_member(struct ctl *ctl, const struct cli_call *call, uint64_t *id,
+                       struct errmsg *em)
 {
-    int status = ctl_connect(ctl, call, em);
-    if (status != CLI_OK) return status;
     struct errmsg cause = {""};
-    status = ctl_member_id(ctl, call->args.items[0], id, &cause);
+    int status = ctl_member_id(ctl, call->args.items[0], id, &cause);
     if (status == CLI_BAD_ARGS) {
         return cli_fail(em, CLI_BAD_ARGS, "bad member ID arg (%s), expecting ID in Hex",
                         cause.text);
     }
     *em = cause;
     return status;
+}
+
+static int connect_for_member(struct ctl *ctl, struct cli_call *call, uint64_t *id,
+                              struct errmsg *em)
+{
+    int status = ctl_connect(ctl, call, em);
+    return status == CLI_OK ? find_member(ctl, call, id, em) : status;
 }
 
 static int need_id(const struct cli_call *call, struct errmsg *em)
@@ -184,20 +189,63 @@ static int promote_once(struct ctl *ctl, const Etcdserverpb__MemberPromoteReques
     return status;
 }
 
+static bool is_late(const struct ctl *ctl, uint64_t began_ns)
+{
+    uint64_t waited_ns = os_clock.mono_ns(os_clock.arg) - began_ns;
+    return ctl->timeout_given && waited_ns >= (uint64_t)ctl->globals.command_timeout_ns;
+}
+
+/* Sets `*may` if no member is known as `word`, but a learner has yet to publish its name. */
+static int may_appear(struct ctl *ctl, struct bytes word, bool *may, struct errmsg *em)
+{
+    struct arena arena;
+    arena_init(&arena, ctl->arena.alloc, SIZE_MAX / 2);
+    Etcdserverpb__MemberListResponse *list = NULL;
+    uint64_t id = 0;
+    bool is_hex = text_parse_uint(word, 16, &id, NULL) == 0;
+    bool known = is_hex && word.len > HEX_NAME_BYTES_MAX;
+    bool unnamed = false;
+    int status = known ? CLI_OK : ctl_members(ctl, ctl->client, true, &arena, &list, em);
+    for (size_t i = 0; status == CLI_OK && !known && i < list->n_members; i++) {
+        const Etcdserverpb__Member *m = list->members[i];
+        known = (is_hex && m->id == id) || bytes_eq(bytes_str(m->name), word);
+        unnamed |= m->islearner && m->name[0] == '\0';
+    }
+    arena_deinit(&arena);
+    *may = unnamed && !known;
+    return status;
+}
+
+/* A learner publishes its name only once it has caught up, which is what --wait waits for. */
+static int wait_for_name(struct ctl *ctl, struct bytes word, uint64_t began_ns, struct errmsg *em)
+{
+    for (bool first = true, may = false;; first = false) {
+        int status = may_appear(ctl, word, &may, em);
+        if (status != CLI_OK || !may) return status;
+        if (is_late(ctl, began_ns))
+            return cli_fail(em, CLI_ERROR, "no learner named \"%s\" has started", cli_text(word));
+        if (first) {
+            cli_printf(&ctl->err, "Waiting for a learner named %s to start\n", cli_text(word));
+            (void)cli_out_flush(&ctl->err);
+        }
+        thread_pause(PROMOTE_RETRY_NS);
+    }
+}
+
 int ctl_member_promote(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
     const struct ctl_member_values *v = call->values;
     Etcdserverpb__MemberPromoteRequest request = ETCDSERVERPB__MEMBER_PROMOTE_REQUEST__INIT;
     int status = need_id(call, em);
-    if (status == CLI_OK) status = connect_for_member(ctl, call, &request.id, em);
-    if (status != CLI_OK) return status;
+    if (status == CLI_OK) status = ctl_connect(ctl, call, em);
     uint64_t began_ns = os_clock.mono_ns(os_clock.arg);
+    if (status == CLI_OK && v->wait) status = wait_for_name(ctl, call->args.items[0], began_ns, em);
+    if (status == CLI_OK) status = find_member(ctl, call, &request.id, em);
+    if (status != CLI_OK) return status;
     for (bool first = true, early = false;; first = false) {
         status = promote_once(ctl, &request, &early, em);
-        uint64_t waited_ns = os_clock.mono_ns(os_clock.arg) - began_ns;
-        bool late = ctl->timeout_given && waited_ns >= (uint64_t)ctl->globals.command_timeout_ns;
-        if (!v->wait || !early || late) return status;
+        if (!v->wait || !early || is_late(ctl, began_ns)) return status;
         if (first) {
             cli_printf(&ctl->err, "Waiting for member %" PRIx64 " to catch up\n", request.id);
             (void)cli_out_flush(&ctl->err);

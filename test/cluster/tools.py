@@ -86,12 +86,23 @@ def members_by_name(folder):
     expect_in("permanently removed", first.log())
 
 
+def promote_waits_for_a_name(folder):
+    cluster = Cluster(folder, "--strict-reconfig-check=false", size=1).start()
+    learner = cluster.add(learner=True)
+    promote = Background(folder, cluster.ctl_command("member", "promote", "--wait", "m2"))
+    promote.wait_for("Waiting for a learner named m2 to start")
+    learner.start()
+    promote.wait_for(f"{learner.hex_id} promoted in cluster")
+
+
 def run_cluster_shows_a_failover(folder):
     """Runs the commands that the script prints, and then presses Ctrl-C."""
     ports = {"CLUSTER_PORTS": " ".join(map(str, free_ports(6)))}
-    script = Background(folder, [os.path.join(ROOT, ".ci/cluster"), BIN], ports)
+    env = {**ports, "ETCDCTL_ENDPOINTS": f"127.0.0.1:{free_ports(1)[0]}"}  # as after an earlier run
+    script = Background(folder, [os.path.join(ROOT, ".ci/cluster"), BIN], env)
     commands = re.findall(r"^    (.*)", script.wait_for("Ctrl-C stops"), re.MULTILINE)
     expect(len(commands), 4)
+    expect("conflicting environment variable" in script.output(), False)
     done = subprocess.run(["bash", "-ec", "\n".join(commands)], capture_output=True, text=True,
                           env={**os.environ, "ETCDCTL_COMMAND_TIMEOUT": f"{DEADLINE_S}s"},
                           check=False)
@@ -109,4 +120,5 @@ def run_cluster_shows_a_failover(folder):
 def register(tap):
     tap.case("tools: put, get and watch follow failovers", watch_follows_failovers)
     tap.case("tools: promote --wait, and members by name", members_by_name)
+    tap.case("tools: promote --wait waits for a name", promote_waits_for_a_name)
     tap.case("tools: run-cluster shows a failover and stops", run_cluster_shows_a_failover)
