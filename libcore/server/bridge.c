@@ -8,6 +8,7 @@
 #include "base/list.h"
 #include "grpc/grpc_http.h"
 #include "http1/client.h"
+#include "http1/cut_short.h"
 
 enum {
     REQUEST_FIELDS_MAX = 256,
@@ -18,6 +19,10 @@ enum {
     H2_INTERNAL_ERROR = 2,
     H2_REFUSED_STREAM = 7
 };
+
+/* A stream that ends before its request is reset, and curl then drops a response that it has not
+ * read yet. So after a refusal the client gets this long to end the request itself. */
+#define LINGER_NS UINT64_C(2000000000)
 
 struct bridge {
     struct bridge_opts opts;
@@ -32,7 +37,10 @@ struct stream {
     struct grpc_call *call;
     struct http1_conn *http;
     struct http1_reader *response;
+    uint64_t linger_ns; /* not 0: the response is complete, and the stream ends by then */
     bool has_body;
+    bool body_ended;
+    bool refused; /* the status is an error */
     bool held;    /* the request's body waits for the handler */
     bool is_head; /* the method is HEAD */
 };
@@ -141,6 +149,7 @@ static void feed_chunk(const struct bridge *b, struct stream *s, struct bytes pi
 static void on_body(void *arg, struct grpc_call *call, void *data, struct bytes piece)
 {
     struct stream *s = data;
+    if (s->linger_ns != 0) return;
     feed_chunk(arg, s, piece);
     s->held = !http1_conn_want_read(s->http);
     if (s->held) grpc_call_hold(call);
@@ -149,6 +158,7 @@ static void on_body(void *arg, struct grpc_call *call, void *data, struct bytes 
 static void on_body_end(void *arg, struct grpc_call *call, void *data)
 {
     struct stream *s = data;
+    s->body_ended = true;
     if (s->has_body) feed_chunk(arg, s, BYTES_EMPTY);
 }
 
@@ -173,6 +183,7 @@ static int send_head(struct stream *s)
     for (const struct http1_field *f = head->fields; f < head->fields + head->field_count; f++) {
         if (!is_hop_by_hop(f->name)) fields[count++] = (struct grpc_field){f->name, f->value};
     }
+    s->refused = head->status >= 400;
     return grpc_http_respond(s->call, head->status, fields, count);
 }
 
@@ -205,17 +216,30 @@ static int relay_output(struct stream *s)
     return E_AGAIN;
 }
 
+/* Takes more of the request's body. May free the stream. */
+static void release(struct bridge *b, struct stream *s)
+{
+    s->held = false;
+    b->opts.wake(b->opts.owner); /* for what the rest of the body causes */
+    grpc_call_release(s->call);
+}
+
 static uint64_t pump(struct bridge *b, struct stream *s)
 {
     (void)http1_conn_tick(s->http, b->now_ns);
-    int rc = relay_output(s);
+    int rc = s->linger_ns != 0 ? 0 : relay_output(s);
     if (rc == E_AGAIN) {
         uint64_t due_ns = http1_conn_tick(s->http, b->now_ns);
-        if (!s->held || !http1_conn_want_read(s->http)) return due_ns;
-        s->held = false;
-        b->opts.wake(b->opts.owner); /* for what the rest of the body causes */
-        grpc_call_release(s->call);  /* may free the stream */
+        if (s->held && http1_conn_want_read(s->http)) release(b, s);
         return due_ns;
+    }
+    if (rc == 0 && s->refused && !s->body_ended && http1_conn_cut_short(s->http)) {
+        if (s->linger_ns == 0) s->linger_ns = b->now_ns + LINGER_NS;
+        const uint64_t due_ns = s->linger_ns;
+        if (b->now_ns < due_ns) {
+            if (s->held) release(b, s);
+            return due_ns;
+        }
     }
     if (rc == 0) {
         grpc_http_end(s->call);

@@ -66,6 +66,11 @@ def too_large_a_body_is_refused_over_http2(folder):
         if (kind, stream) == (WINDOW_UPDATE, 1):
             window += int.from_bytes(payload, "big")
     expect(payload, b"413 Request Entity Too Large")
+    # The stream stays open for the rest of the request: curl drops a response that a reset follows.
+    client.send(DATA, b"", stream=1, flags=1)
+    while (frame := client.frame())[0] == WINDOW_UPDATE or frame[1] != 1:
+        pass
+    expect(frame, (DATA, 1, b""))
     expect(fetch(f"{m.url}/health", "--http2")[:2], ("2", "200"))
 
 
