@@ -3,6 +3,8 @@ import base64
 import http.client
 import json
 import os
+import socket
+import struct
 import subprocess
 
 from api import (BAD_TOKEN, CHEAP, DENIED, NO_USER, OK, ROOT, WRONG_PASSWORD, Api, Background,
@@ -151,6 +153,8 @@ def a_login_overtakes_wrong_ones(folder, count):
         expect(api.put("a").status, OK)
         expect(refused() < count * 3 / 4, True, "most wrong logins are still queued")
         for conn in (*wrong, with_password):
+            # A reset cancels a queued login; after a plain close it would still be answered.
+            conn.sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
             conn.close()
         expect(member.stop(), -15)
 
