@@ -333,12 +333,14 @@ static bool step_entry(struct node_apply *n, uint32_t *budget)
     return false;
 }
 
-/* True: the budget ended it, and more can be done. */
+/* True: the budget or a promotion ended it, and more can be done. */
 static bool work_on_entries(struct node_apply *n, uint32_t budget)
 {
     ASSERT(budget > 0);
     n->clock_ns = 0;
     while (!n->conf_wait && !n->paused && n->fatal.text[0] == '\0') {
+        /* The lease table must not change while it is being promoted. */
+        if (n->promoting) return true;
         if (budget == 0) return n->entry_open || n->span_at.head < n->span_at.end;
         /* Whatever a step makes has room before it begins. */
         if (node__apply_reserve(n, NODE__OUTPUTS_PER_STEP) < 0) return false;

@@ -66,6 +66,29 @@ static void a_crashed_leader_is_replaced_without_a_tick(void **state)
     cluster_end();
 }
 
+/* The new leader's empty entry and the next ones are applied in one run. */
+static void lease_entries_wait_for_the_promotion_of_the_table(void **state)
+{
+    struct peer *old = begin();
+    grant(old);
+    other(old, 0)->apply_stuck = other(old, 1)->apply_stuck = true;
+    crash(old);
+    struct peer *next = leader();
+    assert_non_null(next);
+    Etcdserverpb__LeaseRevokeRequest msg = ETCDSERVERPB__LEASE_REVOKE_REQUEST__INIT;
+    Etcdserverpb__InternalRaftRequest req = ETCDSERVERPB__INTERNAL_RAFT_REQUEST__INIT;
+    msg.id = LEASE;
+    req.lease_revoke = &msg;
+    struct member_client *revoke = propose(next, &req);
+    grant(next);
+    other(old, 0)->apply_stuck = other(old, 1)->apply_stuck = false;
+    settle();
+    assert_int_equal(revoke->state, CLIENT_DONE);
+    assert_int_equal(revoke->error, 0);
+    assert_int_equal(ticks_left(next), TTL_S * 10);
+    cluster_end();
+}
+
 static void after_silence_leases_gain_one_election_timeout(void **state)
 {
     struct peer *old = begin();
@@ -257,6 +280,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_follower_forwards_its_proposals_in_one_message),
         cmocka_unit_test(a_crashed_leader_is_replaced_without_a_tick),
+        cmocka_unit_test(lease_entries_wait_for_the_promotion_of_the_table),
         cmocka_unit_test(after_silence_leases_gain_one_election_timeout),
         cmocka_unit_test(a_new_leader_continues_from_the_last_checkpoint),
         cmocka_unit_test(one_followers_false_report_deposes_no_leader),
