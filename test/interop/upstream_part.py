@@ -2,6 +2,7 @@
 """Runs upstream's end-to-end tests (upstream.py) as a part of `make check-long`, and prints TAP.
 
 UPSTREAM_SOURCE names a checkout of upstream, and CASE is a regular expression that selects tests.
+The cases with mixed versions also need ETCD_36.
 A case fails unless it passed or upstream_table.py can explain its failure. Explained failures and
 the tests' own skips are printed as comments, and count as nothing.
 """
@@ -24,6 +25,8 @@ def run_tests(source):
     with tempfile.TemporaryDirectory() as links:
         for theirs, ours in NAMES.items():
             os.symlink(os.path.abspath(os.path.join(BIN, ours)), os.path.join(links, theirs))
+        if os.environ.get("ETCD_36"):
+            os.symlink(os.path.join(HERE, "last_release"), os.path.join(links, "etcd-last-release"))
         subprocess.run([os.path.join(HERE, "upstream.py"), source, links, RESULTS,
                         os.environ.get("CASE", ".")], check=True)
     with open(RESULTS) as lines:
