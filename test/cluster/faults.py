@@ -21,10 +21,10 @@ def stop(member):
 
 
 class Run:
-    def __init__(self, folder, seed, programs=None):
+    def __init__(self, folder, seed, programs=None, flags=()):
         self.random = random.Random(seed)
-        self.cluster = Cluster(folder, *QUICK_ELECTIONS, *EARLY_SNAPSHOTS, programs=programs,
-                               env=SANITIZER_ENV, proxied=True).start()
+        self.cluster = Cluster(folder, *QUICK_ELECTIONS, *EARLY_SNAPSHOTS, *flags,
+                               programs=programs, env=SANITIZER_ENV, proxied=True).start()
         self.load = Workload(self.cluster, seed)
 
     def leader(self):
@@ -34,7 +34,7 @@ class Run:
         return self.random.choice(self.cluster.followers())
 
     def others_work(self, victim, writes=20):
-        self.load.wait_for_progress(self.cluster.others(victim), writes)
+        self.load.wait_for_progress([m for m in self.load.members if m is not victim], writes)
 
     def kill(self, victim):
         victim.kill()
