@@ -119,6 +119,10 @@ int node_force_new_cluster(const struct alloc *alloc, raft_id id,
         *out = NULL;
         return 0;
     }
-    return force_entries(alloc, &others, (size_t)(commit - restored->snapshot.index), restored,
-                         out);
+    /* The WAL's commit index lags, so writes behind it may have been acknowledged. */
+    size_t kept = (size_t)(commit - restored->snapshot.index);
+    while (kept < restored->entry_count && restored->entries[kept].type == RAFT_ENTRY_NORMAL)
+        kept++;
+    restored->hard_state.commit = restored->snapshot.index + kept;
+    return force_entries(alloc, &others, kept, restored, out);
 }

@@ -6,13 +6,12 @@ of standard error); standard output must be empty.
 
 UNKNOWN = "etcdctl/global/group-with-unknown-subcommand"
 TXN = "ctl --endpoints={EP} txn"
-NO_FILE = ["Error: stat x: no such file or directory"]
 
 ROWS = [
     (UNKNOWN, "ctl lease foo", 1, ['Error: unknown command "foo" for "{CTL} lease"', "{LINES}"]),
     (UNKNOWN, "ctl downgrade 3.6", 1, ["Error: unknown command {ANY}", "{LINES}"]),
-    (UNKNOWN, "ctl snapshot restore x", 1, NO_FILE),
-    (UNKNOWN, "ctl snapshot status x", 1, NO_FILE),
+    (UNKNOWN, "ctl snapshot restore x", 1, ["Error: open x: no such file or directory"]),
+    (UNKNOWN, "ctl snapshot status x", 1, ["Error: stat x: no such file or directory"]),
     (
         "etcdutl/global/help",
         "utl snapshot foo",

@@ -112,7 +112,7 @@ def force_new_cluster(folder):
     cluster.add(learner=True)
     survivor = cluster.followers()[0]
     put_many(survivor, SNAPSHOT_LAG // 2)
-    before = survivor.status()["header"]
+    before = survivor.status()["header"]  # with a last write whose commit is not in the WAL yet
     for member in [m for m in cluster.members if m.running]:
         member.kill()
     cluster.members = [survivor]
@@ -162,7 +162,9 @@ def a_check_raises_the_alarm(folder, *flags):
     damaged.start()
 
     def alarmed():
-        leader.ctl("compaction", "2", check=False)  # fails once it is done, or the alarm is up
+        # As upstream's, the periodic check cannot compare a revision that has just been compacted.
+        if any("CompactHashCheck" in flag for flag in flags):
+            leader.ctl("compaction", "2", check=False)  # fails once it is done
         return leader.insist("alarm", "list")
     alarms = until(alarmed, "an alarm", pause_s=0.1)
     expect(alarms.split(), [f"memberID:{damaged.id}", "alarm:CORRUPT"])
