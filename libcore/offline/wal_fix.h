@@ -19,7 +19,7 @@ enum offline_wal_fixed {
     OFFLINE_WAL_NOTHING, /* the log is clean */
     OFFLINE_WAL_CUT,     /* done, or with `dry_run` what would be done */
     OFFLINE_WAL_REFUSED, /* see report and force */
-    OFFLINE_WAL_SHARED /* refused in spite of `force`: the cluster has other voters */
+    OFFLINE_WAL_SHARED   /* refused in spite of `force`: the cluster has other voters */
 };
 
 /* Judges and repairs; `*report` is what was found before. `*kept` is the copy's name ("" while there is none). A copy from an

@@ -355,7 +355,8 @@ static int check_ranges_for_36(struct rpc_call *c, const Etcdserverpb__TxnReques
 {
     const struct rpc_member *m = c->t->member;
     for (size_t i = 0; i < q->n_success + q->n_failure; i++) {
-        const Etcdserverpb__RequestOp *op = i < q->n_success ? q->success[i] : q->failure[i - q->n_success];
+        const Etcdserverpb__RequestOp *op = i < q->n_success ? q->success[i]
+                                                             : q->failure[i - q->n_success];
         if (op->request_case != ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE) continue;
         int64_t revision = op->request_range->revision;
         int rc = revision > mvcc_revision(m->mvcc) ? E_FUTURE_REV : 0;
@@ -363,6 +364,14 @@ static int check_ranges_for_36(struct rpc_call *c, const Etcdserverpb__TxnReques
         if (rc < 0) return is_mixed_with_36(m) ? rc : 0;
     }
     return 0;
+}
+
+/* Leaves the IDs of the leases that the txn keeps in the thread's `out`. */
+static int check_writing_txn(struct rpc_call *c, const Etcdserverpb__TxnRequest *q)
+{
+    int rc = check_ranges_for_36(c, q);
+    buf_reset(&c->t->out);
+    return rc < 0 ? rc : apply_txn_kept_leases(q, c->t->alloc, &c->t->out);
 }
 
 void rpc__kv_txn(struct rpc_call *c, struct bytes msg)
@@ -376,9 +385,7 @@ void rpc__kv_txn(struct rpc_call *c, struct bytes msg)
     if (!rpc__has_room(c, cost)) return;
     if (rc == 0) rc = apply_check_txn(q, m->txn_ops_max, c->t->alloc);
     if (rc == 0 && (reads || cost > 0) && rpc__sheds(c->t, RPC_SHED_GROWTH)) rc = E_MEMORY_LIMIT;
-    buf_reset(&c->t->out);
-    if (rc == 0 && !reads) rc = check_ranges_for_36(c, q);
-    if (rc == 0 && !reads) rc = apply_txn_kept_leases(q, c->t->alloc, &c->t->out);
+    if (rc == 0 && !reads) rc = check_writing_txn(c, q);
     if (rc < 0) {
         rpc__fail(c, rc);
     } else if (reads) {

@@ -65,7 +65,8 @@ static int force_raft(struct server *s, const struct node_disk_state *disk,
     return rc;
 }
 
-static int restart_raft(struct server *s, const struct node_disk_state *disk, raft_index floor, struct errmsg *em)
+static int restart_raft(struct server *s, const struct node_disk_state *disk, raft_index floor,
+                        struct errmsg *em)
 {
     struct raft_restored restored;
     int rc = node_restore(disk, &restored, em);

@@ -87,7 +87,7 @@ def claims_are_checked(folder):
                 expect(api.put("a", token=token).status, status, token)
         api.must("RoleAdd", (1, "any change"))
         expect(api.range("a", token=issued).status, OLD_REVISION)
-        expect(api.call("/etcdserverpb.KV/Txn", token=issued).status, OLD_REVISION, "a txn without keys")
+        expect(api.call("/etcdserverpb.KV/Txn", token=issued).status, OLD_REVISION, "no keys")
 
 
 def a_public_key_only_verifies(folder):

@@ -86,6 +86,7 @@ def there_and_back(folder, variable, title):
     if variable == "ETCD_36":
         Host(cluster, cluster[0], theirs).run(blocks("Back to 3.6")[0])
         wait_for_version(cluster, "3.6.0")
+        commands = blocks("In place")
     each_member(cluster, load, theirs, commands[-1].replace("make install", "install upstream"))
     print(f"# {load.finish()}")
 

@@ -161,14 +161,14 @@ def a_log_is_rotated(folder):
 
 def memory_is_locked(folder):
     """With no right to lock it, a start says so."""
-    m = Member(folder, "--memory-mlock", wrap=("prlimit", "--memlock=65536", "setpriv", "--bounding-set", "-ipc_lock",
+    m = Member(folder, "--memory-mlock", wrap=("prlimit", "--memlock=4096", "setpriv", "--bounding-set", "-ipc_lock",
                                                "--inh-caps", "-ipc_lock", "--reuid", "65534", "--clear-groups"))
     os.chmod(folder, 0o777)
     if os.getuid() != 0:
-        m.wrap = ["prlimit", "--memlock=65536"]
+        m.wrap = ["prlimit", "--memlock=4096"]
     status, log = m.fails()
     expect(status, 1)
-    expect_in("cannot lock memory (--memory-mlock)", log)
+    expect_in("(--memory-mlock): the limit is 4096 bytes", log)
 
 
 def half_a_header_is_dropped(folder):
