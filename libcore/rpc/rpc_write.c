@@ -366,7 +366,7 @@ static int check_ranges_for_36(struct rpc_call *c, const Etcdserverpb__TxnReques
     return 0;
 }
 
-/* Leaves the IDs of the leases that the txn keeps in the thread's `out`. */
+/* Leaves the keys whose leases the txn keeps in the thread's `out`. */
 static int check_writing_txn(struct rpc_call *c, const Etcdserverpb__TxnRequest *q)
 {
     int rc = check_ranges_for_36(c, q);
