@@ -5,10 +5,9 @@ import signal
 import subprocess
 import time
 
-from harness import until
-
 from lib.figures import at_least, at_most, below, line
-from lib.server import (BUILD, START_S, Fault, MemoryWatch, Server, cpu_seconds, end_all, memory)
+from lib.server import (BUILD, START_S, Fault, MemoryWatch, Server, cpu_seconds, end_all, memory,
+                        until)
 
 WIDE = "--conns 100 --inflight 10"
 GET = f"--op get {WIDE} --keys 100000 --shuffled"

@@ -9,6 +9,7 @@
 #ifndef TEST_UNIT_MVCC_INTERLEAVE_H
 #define TEST_UNIT_MVCC_INTERLEAVE_H
 
+#include "form.h"
 #include "kit.h"
 
 enum step {

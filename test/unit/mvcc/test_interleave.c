@@ -42,7 +42,7 @@ static const enum step *const scripts[] = {run_life, two_runs, mid_entry, early}
 
 static size_t try_all(size_t *runs)
 {
-    rig.places = 13;
+    rig.places = form_pick(7, 13);
     size_t bad = try_crashes(compaction);
     rig.hash_count = 0;
     for (size_t s = 0; s < sizeof scripts / sizeof *scripts; s++) {

@@ -2,9 +2,10 @@
 #include <malloc.h>
 #include <time.h>
 
+#include "form.h"
 #include "kit.h"
 
-enum { KEYS = 1000000 };
+#define KEYS ((uint32_t)form_pick(100000, 1000000))
 
 static double seconds(void)
 {
@@ -79,7 +80,7 @@ static void load(bool long_keys)
     double rows = seconds() - t;
     struct mvcc_meta meta = {0};
     assert_int_equal(mvcc_load_end(k.m, &meta, &k.em), 0);
-    print_message("%d keys: rows %.0f ms, sort and build %.0f ms, %.1f bytes a key\n", KEYS,
+    print_message("%u keys: rows %.0f ms, sort and build %.0f ms, %.1f bytes a key\n", KEYS,
                   rows * 1e3, (seconds() - t - rows) * 1e3, (double)(live_bytes() - before) / KEYS);
     check_order(&k, long_keys);
     kit_deinit(&k);

@@ -15,6 +15,7 @@
 #include "base/endian.h"
 #include "base/err.h"
 #include "base/prng.h"
+#include "form.h"
 #include "mvcc/compact.h"
 #include "offline/check.h"
 #include "offline/compact.h"
@@ -297,7 +298,7 @@ static void expect_views(struct world *w, const char *path, int64_t from)
 static void keys_are_those_of_the_model(void **state)
 {
     struct world *w = *state;
-    for (uint64_t seed = 1; seed <= 4; seed++) {
+    for (uint64_t seed = 1; seed <= form_pick(1, 4); seed++) {
         random_history(w, seed);
         write_stores(w, 0);
         for (unsigned kind = 0; kind < 2; kind++)
@@ -324,7 +325,7 @@ static void revisions_out_of_reach_are_refused(void **state)
 static void hashes_are_those_of_the_server(void **state)
 {
     struct world *w = *state;
-    for (uint64_t seed = 10; seed < 14; seed++) {
+    for (uint64_t seed = 10; seed < form_pick(11, 14); seed++) {
         random_history(w, seed);
         write_stores(w, 0);
         hashes_are_the_servers(w);

@@ -175,7 +175,7 @@ static size_t try_all(size_t *runs)
     rig.hash_count = 0;
     for (size_t s = 0; s < sizeof scripts / sizeof *scripts; s++) {
         bad += try_crashes(scripts[s].steps);
-        rig.places = scripts[s].places;
+        rig.places = form_pick(2, scripts[s].places);
         for (int who = 0; who < READER_COUNT && (bad == 0 || !rig.quiet); who++)
             bad += try_script(scripts[s].steps, (enum reader)who, runs);
     }
