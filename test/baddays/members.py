@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import subprocess
 
 from cluster import EARLY_SNAPSHOTS, SNAPSHOT_LAG, Cluster
 from common import NO_SPACE, fill, fill_under, logged, utl, volume
@@ -77,15 +78,21 @@ def the_reserve_is_spent_on(folder, which):
             leader.insist("del", "a")
             # With the leader gone, an election needs the full member's vote.
             (rest,) = cluster.others(full, leader)
-            term = full.status()["raftTerm"]
+            term = rest.status()["raftTerm"]
             leader.kill()
             until(lambda: rest.log().count("became pre-candidate") > 3, "several campaigns")
-            expect((rest.status().get("leader", 0), full.status()["raftTerm"]), (0, term))
+            expect((rest.status().get("leader", 0), rest.status()["raftTerm"]), (0, term))
             spent = full.log().split("the reserve is spent")[-1]
             expect("became pre-candidate" in spent, False)
+        # The WAL that it must keep may fill the volume by itself.
+        subprocess.run(["mount", "-o", "remount,size=200m", full.volume], check=True)
         rest.insist("del", "b")
-        cluster.start().leader().insist("alarm", "disarm")
-        full.insist("put", "b", "2")
+        cluster.start()
+
+        def accepted():  # an alarm that was on its way can arrive after the disarming
+            rest.insist("alarm", "disarm")
+            return full.ctl("put", "b", "2", check=False).returncode == 0
+        until(accepted, "a put at the member that was full")
         expect((full.ctl("get", "a"), full.http("/readyz")[0]), ("", 200))
         cluster.expect_equal_hashes()
 
