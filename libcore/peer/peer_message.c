@@ -192,6 +192,27 @@ static int decode_entries(struct bytes in, const struct alloc *alloc, size_t cou
     return rc;
 }
 
+static void sort_ids(raft_id *ids, uint32_t count)
+{
+    ASSERT(count <= RAFT_MEMBERS_MAX);
+    for (uint32_t i = 1; i < count; i++) {
+        raft_id id = ids[i];
+        uint32_t at = i;
+        for (; at > 0 && ids[at - 1] > id; at--)
+            ids[at] = ids[at - 1];
+        ids[at] = id;
+    }
+}
+
+/* raft's lists ascend, but an upstream member that has restarted sends them in any order. */
+static void sort_conf(struct raft_conf_state *c)
+{
+    sort_ids(c->voters, c->voter_count);
+    sort_ids(c->learners, c->learner_count);
+    sort_ids(c->voters_outgoing, c->voter_outgoing_count);
+    sort_ids(c->learners_next, c->learner_next_count);
+}
+
 static int decode_snapshot(struct bytes in, const struct alloc *alloc, struct raft_message *m)
 {
     m->snapshot = alloc_zero(alloc, sizeof *m->snapshot);
@@ -201,6 +222,7 @@ static int decode_snapshot(struct bytes in, const struct alloc *alloc, struct ra
     struct pb_snapshot s = {0};
     int rc = pb_snapshot_decode(in, &arena, &s);
     if (rc == 0) rc = wal_conf_from(&s.conf_state, &m->snapshot->meta.conf);
+    if (rc == 0) sort_conf(&m->snapshot->meta.conf);
     if (rc == 0) rc = copy_data(alloc, s.data, &m->snapshot->data);
     m->snapshot->meta.index = s.index;
     m->snapshot->meta.term = s.term;

@@ -163,6 +163,24 @@ static void every_field_of_a_snapshot_message_survives(void **state)
     buf_deinit(&out);
 }
 
+static void the_members_of_a_snapshot_may_come_in_any_order(void **state)
+{
+    const struct raft_conf_state sorted = {
+        .voters = {1, 2, 7}, .voter_count = 3, .learners = {3, 4}, .learner_count = 2};
+    struct raft_snapshot s = {
+        .meta.conf = {
+            .voters = {7, 1, 2}, .voter_count = 3, .learners = {4, 3}, .learner_count = 2}};
+    const struct raft_message sent = {.type = RAFT_MSG_SNAP, .to = 2, .from = 1, .snapshot = &s};
+    struct raft_message m;
+    struct buf out;
+    buf_init(&out, &os_heap, 1024);
+    assert_int_equal(peer_snap_frame_put(&sent, &out), 0);
+    assert_int_equal(peer_message_decode(bytes_of(out.data + 8, out.len - 8), &os_heap, &m), 0);
+    assert_true(raft_conf_state_eq(&m.snapshot->meta.conf, &sorted));
+    raft_message_deinit(&m, &os_heap);
+    buf_deinit(&out);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -173,6 +191,7 @@ int main(void)
         cmocka_unit_test(malformed_and_oversized_items_are_errors),
         cmocka_unit_test(link_heartbeats_of_both_versions_are_skipped),
         cmocka_unit_test(every_field_of_a_snapshot_message_survives),
+        cmocka_unit_test(the_members_of_a_snapshot_may_come_in_any_order),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
