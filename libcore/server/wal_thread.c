@@ -210,7 +210,9 @@ static void run(void *arg)
         uint64_t now_ns = s->clock.mono_ns(s->clock.arg);
         if (list_empty(&waiting) || waiting.next != first) short_since_ns = 0;
         if (!list_empty(&waiting) && short_since_ns == 0) short_since_ns = now_ns;
-        server__space_stall(s, short_since_ns != 0 && now_ns - short_since_ns > STALL_NS);
+        /* A stall lasts until all is written, even if some of it fits meanwhile. */
+        bool stalled = atomic_load(&s->space.wal_stalled) || now_ns - short_since_ns > STALL_NS;
+        server__space_stall(s, short_since_ns != 0 && stalled);
     }
     drop(s, &waiting);
 }
