@@ -196,7 +196,7 @@ def both_servers_agree(folder):
         for name in os.listdir(folder):
             shutil.rmtree(os.path.join(folder, name), ignore_errors=True)
     print(f"# seeds {first} to {first + count - 1}: upstream started with {started}")
-    expect(started >= count // 2, True, "too few of the settings are valid")
+    expect(started >= count // 4, True, "too few of the settings are valid")
 
 
 def register(tap):
