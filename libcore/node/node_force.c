@@ -79,8 +79,9 @@ static int force_entries(const struct alloc *alloc, const struct id_set *others,
     size_t count = kept + others->count;
     struct raft_hard_state *state = &restored->hard_state;
     ASSERT(kept <= restored->entry_count);
-    struct raft_entry *v = count == 0 ? NULL : alloc_zero(alloc, count * sizeof *v);
-    if (v == NULL && count > 0) return E_NOMEM;
+    ASSERT(others->count > 0);
+    struct raft_entry *v = alloc_zero(alloc, count * sizeof *v);
+    if (v == NULL) return E_NOMEM;
     for (size_t i = 0; i < count; i++) {
         v[i] = i < kept ? restored->entries[i]
                         : (struct raft_entry){.term = state->term,
