@@ -54,7 +54,7 @@ $(foreach n,$(call names_of,$(2)),$(SHARE)/$(1)/$(n)): $(B)/bin/$(2)
 	@(exec -a $$(@F) $(B)/bin/$(2) completion $(1)) >$$@
 endef
 $(foreach s,$(SHELLS),$(foreach p,$(TABLED),$(eval $(call tabled_completion_rule,$(s),$(p)))))
-# Made anew each time: PREFIX may have changed.
+# Rebuilt each time: PREFIX may have changed.
 .PHONY: FORCE
 $(SHARE)/etcd.service: doc/systemd/etcd.service.in FORCE
 	@mkdir -p $(@D)

@@ -211,7 +211,7 @@ static bool all_ended(const struct watching *w)
     return true;
 }
 
-/* What another connection may mend, as upstream's client sees it. Unlike upstream, a member without
+/* What another connection may fix, as upstream's client sees it. Unlike upstream, a member without
  * a leader does not end the watch if there are other endpoints: right after a leader has died, every
  * member is in that state. */
 static bool may_go_on(const struct client_status *st, size_t endpoint_count)

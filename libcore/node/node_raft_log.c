@@ -44,7 +44,7 @@ void node__log_applied(struct node_raft *n, raft_index index)
 }
 
 /* Only committed entries count: they drain without the leader's help, so dropping cannot stall the
- * follower for good. They are summed anew whenever the bound exceeds the limit. */
+ * follower for ever. They are summed again whenever the bound exceeds the limit. */
 bool node__log_admits(struct node_raft *n, const struct raft_message *m)
 {
     ASSERT(m->type == RAFT_MSG_APP);
