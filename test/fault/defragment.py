@@ -175,10 +175,14 @@ def planted_exchange_before_its_sync_is_found(power_cuts):
         last = max(r.seq for r in records if r.kind == "RENAME" and r.path.endswith(COPY))
         folder_synced = min(r.seq for r in records if r.kind == "FSYNC" and r.seq > last)
         for seed in range(12):
+            cut = (folder_synced + 1, "torn", seed, False)
             try:
-                cuts.restart((folder_synced + 1, "torn", seed, False))
-            except AssertionError as error:
-                expect_in("the store was damaged", str(error))
+                cuts.restart(cut)
+            except AssertionError:
+                # The symptom depends on which pages were torn. With the syncs, there is none.
+                honest = power_cuts(folder, FLAGS, records, world, History(journal))
+                honest.look = look_at_store
+                honest.restart(cut)
                 return
         raise AssertionError("a copy that was not synced was not found")
     return case
