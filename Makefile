@@ -70,8 +70,10 @@ PKG_CFLAGS := $(shell pkg-config --cflags $(PKGS) 2>/dev/null)
 PKG_LIBS   := $(shell pkg-config --libs $(PKGS) 2>/dev/null) -lhttp_parser -lm
 
 WARN := -Wall -Wextra -Wpedantic -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wold-style-definition \
-        -Wpointer-arith -Wcast-qual -Wwrite-strings -Wundef -Wvla -Wformat=2 -Wimplicit-fallthrough -Wswitch-enum \
+        -Wpointer-arith -Wwrite-strings -Wundef -Wvla -Wformat=2 -Wimplicit-fallthrough -Wswitch-enum \
         -Wno-unused-parameter
+# clang gives this warning for protobuf-c's __INIT macros too, which gcc knows to be the system's.
+WARN += $(if $(findstring clang,$(CC)),,-Wcast-qual)
 # Warnings are errors with the compilers that we test, gcc 12 and clang 14. Others may warn of more.
 WERROR ?= $(if $(CI)$(filter 12 14.0.%,$(shell $(CC) -dumpversion 2>/dev/null)),-Werror)
 HARDEN := -fPIE -fstack-protector-strong
