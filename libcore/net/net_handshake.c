@@ -90,6 +90,7 @@ static void on_names_checked(void *arg, const void *job)
     if (check->confirmed) {
         succeed(arg);
     } else {
+        net__send_hint(arg, check->em.text); /* it is too late for an alert */
         fail(arg, E_PROTO, check->em.text);
     }
 }
@@ -118,12 +119,7 @@ static void step(struct net_handshake *h)
     h->step_count++;
     int rc = c->tls->session == NULL ? net__tls_start(c, h->host, &em) : 0;
     if (rc == 0) rc = tls_session_handshake(c->tls->session, &em);
-    if (rc == E_PROTO) {
-        /* The alert is sent, but a failure to send it must not replace the reason. */
-        size_t done = 0;
-        (void)sock_write(c->fd, buf_bytes(&c->net->tls_output), &done);
-        buf_reset(&c->net->tls_output);
-    }
+    if (rc == E_PROTO) net__tls_transmit_last(c); /* the alert */
     net__tls_transmit(c);
     if (rc == E_AGAIN && c->tls->read_error != 0) rc = c->tls->read_error;
     if (rc == E_EOF || rc == E_CLOSED) {

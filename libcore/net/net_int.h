@@ -123,6 +123,9 @@ void net__tls_shutdown(struct net_conn *c);
 void net__tls_free(struct net_conn *c);
 /* Sends or queues the records that the last call of the session has produced. */
 void net__tls_transmit(struct net_conn *c);
+/* The same before the connection ends: tries once, and records no failure, which would replace the
+ * reason for the end. */
+void net__tls_transmit_last(struct net_conn *c);
 /* Reads once and decrypts into the net's read buffer. `*got` starts at 0 and may grow even if an
  * error is returned; `*more` tells that the socket may hold more. Errors: those of sock_read();
  * E_PROTO, with `em`. */
@@ -149,7 +152,8 @@ void net__handshake_free(struct net_conn *c);
 
 /* Logs why an accepted connection is refused. */
 void net__refuse(struct net_conn *c, const char *remote, int rc, const char *why);
-/* Writes an HTTP/1.0 error with `hint`, in plain text, to a client that is being refused. */
+/* Writes an HTTP/1.0 error with `hint` to a client that is being refused: in plain text before a
+ * TLS handshake, encrypted after one. */
 void net__send_hint(struct net_conn *c, const char *hint);
 /* Refuses a plain connection whose `first` bytes are TLS; returns whether it did. */
 bool net__refuse_if_tls(struct net_conn *c, struct bytes first);

@@ -41,10 +41,16 @@ void net__refuse(struct net_conn *c, const char *remote, int rc, const char *why
 
 void net__send_hint(struct net_conn *c, const char *hint)
 {
-    char response[256];
+    char response[ERRMSG_BYTES_MAX + 64];
+    struct errmsg em;
     size_t done = 0;
     (void)snprintf(response, sizeof response, "HTTP/1.0 400 Bad Request\r\n\r\n%s\n", hint);
-    (void)sock_write(c->fd, bytes_str(response), &done);
+    if (c->tls == NULL || c->tls->session == NULL) {
+        (void)sock_write(c->fd, bytes_str(response), &done);
+        return;
+    }
+    (void)tls_session_write(c->tls->session, bytes_str(response), &em);
+    net__tls_transmit_last(c);
 }
 
 bool net__refuse_if_tls(struct net_conn *c, struct bytes first)

@@ -56,6 +56,13 @@ void net__tls_transmit(struct net_conn *c)
     c->blocked = true;
 }
 
+void net__tls_transmit_last(struct net_conn *c)
+{
+    size_t done = 0;
+    (void)sock_write(c->fd, buf_bytes(&c->net->tls_output), &done);
+    buf_reset(&c->net->tls_output);
+}
+
 /* --- life ------------------------------------------------------------------------------------- */
 
 int net__tls_new(struct net_conn *c, struct tls_context *context)
@@ -81,11 +88,9 @@ int net__tls_start(struct net_conn *c, const char *host, struct errmsg *em)
 
 void net__tls_shutdown(struct net_conn *c)
 {
-    size_t done = 0;
     if (c->state != NET_OPEN || c->error != 0 || net_queued(c) > 0) return;
     tls_session_shutdown(c->tls->session);
-    (void)sock_write(c->fd, buf_bytes(&c->net->tls_output), &done);
-    buf_reset(&c->net->tls_output);
+    net__tls_transmit_last(c);
 }
 
 void net__tls_free(struct net_conn *c)

@@ -171,6 +171,16 @@ def a_revoked_member_is_kept_out_both_ways(folder):
     expect("ready to serve" in outcast.log(), False)
 
 
+def a_member_with_a_foreign_name_is_told_why(folder):
+    cluster = SecureCluster(folder, size=2, env=hosts_env(folder, "far.test 192.0.2.1"))
+    stranger = identity("far.test", names=("far.test",))
+    cluster[1].peer_flags += file_flags(stranger, prefix="peer-client-")
+    for member in cluster.members:
+        member.spawn()
+    until(lambda: "does not match any of DNSNames [far.test]" in "".join(
+        line for line in cluster[1].log().splitlines() if "status 400" in line), "the reason")
+
+
 class Load:
     """Writes through the JSON gateway on a new connection each time; any failure is an error."""
 
@@ -257,6 +267,8 @@ def register(tap):
     tap.case("cluster: separate client certificates, and names that resolve late",
              separate_client_certificates_and_late_names)
     tap.case("cluster: a revoked member is kept out", a_revoked_member_is_kept_out_both_ways)
+    tap.case("cluster: a member with a foreign name is told why",
+             a_member_with_a_foreign_name_is_told_why)
     tap.long_case("cluster: --peer-auto-tls", peer_auto_tls)
     tap.long_case("cluster: learners join as with kubeadm", kubeadm_cluster)
     tap.long_case("cluster: a CA is rotated under load", a_ca_is_rotated_under_load)
