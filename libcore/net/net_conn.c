@@ -281,7 +281,7 @@ bool net_is_tls(const struct net_conn *c)
 
 struct bytes net_common_name(const struct net_conn *c)
 {
-    bool has_session = c->tls != NULL && c->tls->session != NULL;
+    bool has_session = c->tls != NULL && c->tls->session != NULL && c->tls->step == NULL;
     return has_session ? tls_session_common_name(c->tls->session) : BYTES_EMPTY;
 }
 

@@ -1,9 +1,8 @@
-/* TLS handshakes, bounded in time, in number and in their share of the loop.
+/* TLS handshakes, bounded in time, in number and in CPU time.
  *
- * A step of a handshake costs about a millisecond of public-key arithmetic. Accepted connections
- * therefore queue for their steps: the loop does one per round and spends at most half of its time
- * on them, so established connections and timers are served in between, however many clients
- * connect. Our own dials are few and do not queue. */
+ * Accepted connections queue for their steps. A thread beside the loop does one at a time
+ * (net_step.c) and works at most half of the time, however many clients connect. Our own dials are
+ * few; they do not queue, and their steps run on the loop. */
 #include <stdio.h>
 #include <string.h>
 
@@ -14,7 +13,7 @@
 
 enum {
     NS_PER_MS = 1000 * 1000,
-    BURST_NS = 20 * NS_PER_MS, /* of steps that an idle loop does without a pause */
+    BURST_NS = 20 * NS_PER_MS, /* of credit that a quiet time saves up */
     FAVOURED_STEPS = 3         /* a handshake that has begun goes before new ones this often */
 };
 
@@ -54,6 +53,8 @@ void net__handshake_free(struct net_conn *c)
 {
     struct net_handshake *h = c->handshake;
     if (h == NULL) return;
+    struct net_stepper *stepper = &c->net->handshakes.stepper;
+    if (stepper->conn == c) net__step_end(net__stepper_take(stepper));
     if (!list_empty(&h->link)) c->net->handshakes.count--;
     list_remove(&h->link);
     list_remove(&h->ready_link);
@@ -71,9 +72,11 @@ static void succeed(struct net_conn *c)
 
 static void fail(struct net_conn *c, int rc, const char *why)
 {
+    char remote[SOCK_TEXT_BYTES_MAX];
+    memcpy(remote, c->handshake->remote, sizeof remote);
+    net__handshake_free(c); /* first: a step may be using the socket */
     (void)net__fail(c, rc, why);
-    if (c->accepted) net__refuse(c, c->handshake->remote, rc, why);
-    net__handshake_free(c);
+    if (c->accepted) net__refuse(c, remote, rc, why);
 }
 
 /* --- the client's address --------------------------------------------------------------------- */
@@ -112,26 +115,45 @@ static void finish(struct net_handshake *h)
 
 /* --- steps ------------------------------------------------------------------------------------ */
 
-static void step(struct net_handshake *h)
+/* Returns whether a step can begin; otherwise the handshake has failed. */
+static bool prepare_step(struct net_handshake *h)
 {
     struct net_conn *c = h->conn;
     struct errmsg em = {""};
     h->step_count++;
     int rc = c->tls->session == NULL ? net__tls_start(c, h->host, &em) : 0;
-    if (rc == 0) rc = tls_session_handshake(c->tls->session, &em);
+    if (rc < 0) fail(c, rc, em.text[0] != '\0' ? em.text : err_text(rc));
+    return rc == 0;
+}
+
+/* Sends the records of a step that has run, and acts on its result. */
+static void conclude_step(struct net_conn *c)
+{
+    struct net_step *s = c->tls->step;
+    int rc = s->io_error != 0 ? s->io_error : s->rc;
+    if (buf_put_bytes(&c->net->tls_output, buf_bytes(&s->output)) < 0) rc = E_NOMEM;
+    net__step_end(c);
     if (rc == E_PROTO) net__tls_transmit_last(c); /* the alert */
     net__tls_transmit(c);
-    if (rc == E_AGAIN && c->tls->read_error != 0) rc = c->tls->read_error;
     if (rc == E_EOF || rc == E_CLOSED) {
-        errmsg_set(&em, "connection closed during the TLS handshake%s",
+        errmsg_set(&s->em, "connection closed during the TLS handshake%s",
                    c->accepted ? "" : "; check that the server uses TLS on this address");
     }
     if (rc == 0) {
-        finish(h);
+        finish(c->handshake);
     } else if (rc != E_AGAIN) {
-        fail(c, rc, em.text[0] != '\0' ? em.text : err_text(rc));
+        fail(c, rc, s->em.text[0] != '\0' ? s->em.text : err_text(rc));
     }
     net__arm(c);
+}
+
+static void step_here(struct net_handshake *h)
+{
+    struct net_step s;
+    if (!prepare_step(h)) return;
+    net__step_begin(&s, h->conn);
+    net__step_run(&s);
+    conclude_step(h->conn);
 }
 
 static void post_turn(struct net *n)
@@ -148,7 +170,7 @@ static void on_pause_end(void *arg)
     post_turn(n);
 }
 
-/* Time between steps earns credit, and a step spends as much as the CPU time it takes. */
+/* Time earns credit, and a step spends twice the CPU time that it takes. */
 static void on_turn(struct task *task)
 {
     struct net *n = LIST_OBJECT(task, struct net, handshakes.turn);
@@ -161,12 +183,25 @@ static void on_turn(struct task *task)
         loop_timer_start(all->pause, ms_until(start + (uint64_t)-all->credit_ns), 0);
         return;
     }
+    struct list *next = list_pop_front(&all->ready);
+    struct net_handshake *h = next == NULL ? NULL
+                                           : LIST_OBJECT(next, struct net_handshake, ready_link);
+    if (h != NULL && prepare_step(h)) {
+        net__stepper_start(&all->stepper, h->conn);
+        return;
+    }
     all->turn_pending = false;
-    if (list_empty(&all->ready)) return;
-    uint64_t cpu_ns = os_thread_cpu_ns();
-    step(LIST_OBJECT(list_pop_front(&all->ready), struct net_handshake, ready_link));
-    all->credited_ns = now_ns();
-    all->credit_ns -= (int64_t)(os_thread_cpu_ns() - cpu_ns);
+    post_turn(n);
+}
+
+static void on_step_done(struct task *task)
+{
+    struct net *n = LIST_OBJECT(task, struct net, handshakes.stepper.done);
+    struct net_handshakes *all = &n->handshakes;
+    struct net_conn *c = net__stepper_take(&all->stepper);
+    if (c != NULL) conclude_step(c);
+    all->credit_ns -= 2 * (int64_t)all->stepper.step.cpu_ns;
+    all->turn_pending = false;
     post_turn(n);
 }
 
@@ -194,7 +229,7 @@ static bool begins_with_tls(struct net_handshake *h)
 bool net__handshake_wants_input(const struct net_conn *c)
 {
     const struct net_handshake *h = c->handshake;
-    return h != NULL && h->lookup == NULL && list_empty(&h->ready_link);
+    return h != NULL && h->lookup == NULL && list_empty(&h->ready_link) && c->tls->step == NULL;
 }
 
 void net__handshake_input(struct net_conn *c)
@@ -203,7 +238,7 @@ void net__handshake_input(struct net_conn *c)
     struct list *ready = &c->net->handshakes.ready;
     if (!net__handshake_wants_input(c)) return;
     if (!c->accepted) {
-        step(h);
+        step_here(h);
         return;
     }
     if (h->step_count == 0 && !begins_with_tls(h)) return;
@@ -273,7 +308,7 @@ void net__handshake_begin(struct net_conn *c)
     h->deadline_ns = now_ns() + all->timeout_ms * NS_PER_MS;
     list_push_back(&all->all, &h->link);
     if (!c->accepted) {
-        step(h);
+        step_here(h);
     } else if (sock_peer_addr(c->fd, &remote) < 0) {
         fail(c, E_CLOSED, "connection closed before the TLS handshake");
     } else {
@@ -287,6 +322,7 @@ int net__handshakes_init(struct net *n)
 {
     struct net_handshakes *all = &n->handshakes;
     *all = (struct net_handshakes){.turn.run = on_turn,
+                                   .stepper = {.loop = n->loop, .done.run = on_step_done},
                                    .count_max = NET_HANDSHAKES_MAX,
                                    .timeout_ms = NET_HANDSHAKE_TIMEOUT_MS};
     list_init(&all->all);
@@ -297,6 +333,7 @@ int net__handshakes_init(struct net *n)
 
 void net__handshakes_deinit(struct net *n)
 {
+    net__stepper_deinit(&n->handshakes.stepper);
     loop_timer_close(n->handshakes.deadline);
     loop_timer_close(n->handshakes.pause);
 }

@@ -5,9 +5,37 @@
 #include "base/buf.h"
 #include "base/list.h"
 #include "net/net.h"
+#include "os/thread.h"
 #include "tls/session.h"
 
-enum { NET_TLS_FIRST_BYTE = 22 }; /* the type of a handshake record */
+enum {
+    NET_TLS_FIRST_BYTE = 22,                    /* the type of a handshake record */
+    NET_TLS_OUTPUT_BYTES_MAX = 16 * 1024 * 1024 /* of one call: a handshake may list many CAs */
+};
+
+/* One call of tls_session_handshake(), with all that it reads and writes. */
+struct net_step {
+    struct tls_session *session;
+    int fd;
+    struct buf output;
+    int io_error; /* of the socket or of `output` */
+    int rc;
+    struct errmsg em;
+    uint64_t cpu_ns;
+};
+
+/* The thread that does one step at a time; it starts with the first. */
+struct net_stepper {
+    struct loop *loop;
+    struct task done;      /* posted after each step */
+    struct net_conn *conn; /* whose step it is; NULL once that has been taken */
+    struct net_step step;
+    struct latch ran;
+    struct list link; /* in `queue` */
+    struct thread_queue queue;
+    struct thread thread;
+    bool has_thread;
+};
 
 /* The TLS handshakes of one loop. */
 struct net_handshakes {
@@ -18,7 +46,8 @@ struct net_handshakes {
     struct loop_timer *deadline;
     struct task turn;
     struct loop_timer *pause;
-    bool turn_pending;    /* `turn` is posted, or `pause` runs */
+    struct net_stepper stepper;
+    bool turn_pending;    /* `turn` is posted, or `pause` or a step runs */
     int64_t credit_ns;    /* time that steps may take now */
     uint64_t credited_ns; /* when the credit was last updated */
 };
@@ -55,7 +84,7 @@ struct net_tls {
     struct tls_session *session; /* from the first step of the handshake on */
     struct net_queue sealed;     /* records that the socket has not taken yet */
     struct bytes input;          /* records that are being decrypted */
-    int read_error;              /* of the socket, during the handshake */
+    struct net_step *step;       /* while set, the session and the socket are the step's */
 };
 
 enum net_state {
@@ -147,6 +176,19 @@ bool net__handshake_wants_input(const struct net_conn *c);
 /* The socket is readable. */
 void net__handshake_input(struct net_conn *c);
 void net__handshake_free(struct net_conn *c);
+
+/* net_step.c */
+
+/* Lends the session and the socket of `c` to `s`, until net__step_end(). */
+void net__step_begin(struct net_step *s, struct net_conn *c);
+void net__step_run(struct net_step *s); /* any thread */
+void net__step_end(struct net_conn *c);
+/* Begins a step and has it run; `done` of the one before must have been called. If no thread can be
+ * started, it runs here. */
+void net__stepper_start(struct net_stepper *w, struct net_conn *c);
+/* Waits for the step and returns its connection, or NULL if that was taken before. */
+struct net_conn *net__stepper_take(struct net_stepper *w);
+void net__stepper_deinit(struct net_stepper *w);
 
 /* net_refuse.c */
 

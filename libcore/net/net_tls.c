@@ -13,8 +13,7 @@
 enum {
     /* With the rest of a record from the previous read, the plain text fits the read buffer. */
     RECORDS_READ_BYTES = NET_READ_BYTES - 2 * TLS_RECORD_BYTES_MAX,
-    SEAL_BYTES = 4 * TLS_RECORD_BYTES_MAX, /* of plain text per write */
-    OUTPUT_BYTES_MAX = 16 * 1024 * 1024    /* of one call: a handshake may list many CAs */
+    SEAL_BYTES = 4 * TLS_RECORD_BYTES_MAX /* of plain text per write */
 };
 
 /* --- the session's transport ------------------------------------------------------------------ */
@@ -24,9 +23,9 @@ static size_t take_records(void *arg, uint8_t *out, size_t cap)
     struct net_conn *c = arg;
     struct net_tls *t = c->tls;
     size_t got = 0;
-    if (c->state == NET_HANDSHAKING) {
-        int rc = sock_read(c->fd, out, cap, &got);
-        if (rc < 0 && rc != E_AGAIN) t->read_error = rc;
+    if (t->step != NULL) {
+        int rc = sock_read(t->step->fd, out, cap, &got);
+        if (rc < 0 && rc != E_AGAIN) t->step->io_error = rc;
         return got;
     }
     got = t->input.len < cap ? t->input.len : cap;
@@ -39,8 +38,13 @@ static size_t take_records(void *arg, uint8_t *out, size_t cap)
 static void put_records(void *arg, struct bytes records)
 {
     struct net_conn *c = arg;
-    int rc = buf_put_bytes(&c->net->tls_output, records);
-    if (rc < 0) (void)net__fail(c, rc, NULL);
+    struct net_step *step = c->tls->step;
+    int rc = buf_put_bytes(step != NULL ? &step->output : &c->net->tls_output, records);
+    if (rc < 0 && step != NULL) {
+        step->io_error = rc;
+    } else if (rc < 0) {
+        (void)net__fail(c, rc, NULL);
+    }
 }
 
 void net__tls_transmit(struct net_conn *c)
@@ -71,7 +75,7 @@ int net__tls_new(struct net_conn *c, struct tls_context *context)
     if (n->tls_scratch == NULL) {
         n->tls_scratch = alloc_new(n->alloc, NET_READ_BYTES);
         if (n->tls_scratch == NULL) return E_NOMEM;
-        buf_init(&n->tls_output, n->alloc, OUTPUT_BYTES_MAX);
+        buf_init(&n->tls_output, n->alloc, NET_TLS_OUTPUT_BYTES_MAX);
     }
     c->tls = alloc_new(n->alloc, sizeof *c->tls);
     if (c->tls == NULL) return E_NOMEM;

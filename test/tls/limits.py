@@ -5,6 +5,7 @@ import time
 
 from common import DATA, LOOPBACK, Http2, TlsMember, client_context, field, get, identity, served
 from harness import DEADLINE_S, expect
+from peers import SecureCluster
 
 MIB = 1 << 20
 
@@ -43,6 +44,19 @@ def established_clients_work_during_a_flood(folder):
     expect({attempt.result() for attempt in flood}, {True})
 
 
+def a_flood_on_both_ports_causes_no_election(folder):
+    cluster = SecureCluster(folder, "--io-threads=1").start()
+    leader, context = cluster.leader(), client_context(identity())
+    before = [member.status()["raftTerm"] for member in cluster.members]
+    with concurrent.futures.ThreadPoolExecutor(64) as pool:
+        flood = [pool.submit(served, port, context)
+                 for _ in range(250) for port in (leader.port, leader.peer_port)]
+        while not all(attempt.done() for attempt in flood):
+            leader.insist("put", "k", "v")
+    expect({attempt.result() for attempt in flood}, {True})
+    expect([member.status()["raftTerm"] for member in cluster.members], before)
+
+
 def refusals_are_logged_at_a_limited_rate(folder):
     m = TlsMember(folder, "--io-threads=1").start()
     began = time.monotonic()
@@ -67,4 +81,6 @@ def register(tap):
     tap.case("limits: established clients work during a flood",
              established_clients_work_during_a_flood)
     tap.case("limits: refusals are logged at a limited rate", refusals_are_logged_at_a_limited_rate)
+    tap.long_case("limits: a flood on both ports causes no election",
+                  a_flood_on_both_ports_causes_no_election)
     tap.long_case("limits: a silent client is dropped", a_silent_client_is_dropped)

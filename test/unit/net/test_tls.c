@@ -221,6 +221,23 @@ static void steps_wait_for_credit_and_established_connections_do_not(void **stat
     crowd_close(&crowd);
 }
 
+static void a_connection_may_be_closed_while_the_thread_does_its_step(void **state)
+{
+    struct world *w = *state;
+    struct crowd crowd;
+    struct net_handshakes *all = &w->net->handshakes;
+    crowd_open(w, &crowd);
+    crowd_speak(&crowd);
+    all->turn_pending = true; /* the turn is taken by hand, so that the loop cannot conclude it */
+    net__handshake_input(crowd.ends[0].conn);
+    all->turn.run(&all->turn);
+    assert_ptr_equal(all->stepper.conn, crowd.ends[0].conn);
+    assert_true(all->stepper.has_thread);
+    crowd_close(&crowd);
+    assert_null(all->stepper.conn);
+    connect_pair(w);
+}
+
 static void every_allocation_of_a_dial_may_fail(void **state)
 {
     struct world *w = *state;
@@ -250,6 +267,7 @@ int main(void)
         CASE(a_silent_client_times_out),
         CASE(the_oldest_handshake_gives_way),
         CASE(a_round_does_one_step),
+        CASE(a_connection_may_be_closed_while_the_thread_does_its_step),
         CASE(steps_wait_for_credit_and_established_connections_do_not),
         CASE(every_allocation_of_a_dial_may_fail),
     };
