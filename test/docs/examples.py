@@ -4,9 +4,8 @@ A `text` block directly after an `sh` block is its expected standard output, in 
 anything. If that output ends with the line ^C, the command is interrupted once it has printed the
 rest. A block after the comment <!-- server --> keeps running until the next such block.
 
-Environment variables move the server to free ports. `make` is the one command that is not run as
-written, because this suite itself runs under `make check`: its targets must exist, and `make run`
-starts the server as its recipe does.
+Environment variables move the server to free ports. `make` runs in the checkout. Only `make check`
+is left out, because it is what runs this suite.
 """
 import os
 import re
@@ -23,11 +22,11 @@ PROLOGUE = r"""
 set -aeo pipefail
 . "$HOME/state"
 make() {
-    for target; do
-        grep -qE "^([a-z-]+ )*$target( [a-z-]+)*:" "$ROOT/Makefile" "$ROOT/test/rules.mk" ||
-            { echo "no make target $target" >&2; return 1; }
-    done
-    if [ "$*" = run ]; then exec "$ROOT/.ci/member" "$BIN"; fi
+    case "$*" in
+    check) grep -q '^check:' "$ROOT/test/rules.mk" ;;
+    run) ETCD_DATA_DIR="$PWD/default.etcd" exec make -s -C "$ROOT" run ;;
+    *) command make -s -C "$ROOT" "$@" ;;
+    esac
 }
 """
 EPILOGUE = r"""
