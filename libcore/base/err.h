@@ -48,7 +48,7 @@ enum grpc_code err_grpc_code(int rc);
 /* What a program that ends because of `rc` exits with: 0 for 0, else never 0. */
 int err_exit_code(int rc);
 
-/* Maps an errno value to an E_... where callers tell it apart: ENOMEM, ENOSPC and EDQUOT, ENOENT,
+/* Maps an errno value to an E_... where callers tell it apart: ENOMEM, ENOSPC, EDQUOT, ENOENT,
  * EEXIST, EACCES, EINTR, EAGAIN, ECONNREFUSED, ... Any other gets a negative code without a name,
  * for which err_text() returns the errno's own text. */
 int err_from_errno(int errno_value);
