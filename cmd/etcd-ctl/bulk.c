@@ -43,7 +43,12 @@ enum {
 
 /* Field numbers of the messages that are written here. */
 enum {
+    TXN_COMPARE = 1,
     TXN_SUCCESS = 2,
+    COMPARE_TARGET = 2,
+    COMPARE_KEY = 3,
+    COMPARE_CREATE_REVISION = 5,
+    OP_TXN = 4,
     OP_PUT = 2,
     OP_DELETE = 3,
     KEY = 1,
@@ -93,7 +98,8 @@ struct bulk {
     size_t under_way;
     size_t batch_max;
     uint64_t written; /* puts, or delete requests, that are done */
-    int64_t deleted, revision;
+    int64_t changed;  /* keys that were deleted, or with --if-absent created */
+    int64_t revision;
     bool failed;
     uint64_t first_unsure; /* the first record that may not be written, once failed */
     int status;
@@ -138,6 +144,8 @@ static bool is_latest(const struct bulk *b, struct bytes op, struct bytes *key)
     if (pb_next(&in, &f) <= 0) return false;
     in = pb_reader_of(f.data);
     if (pb_next(&in, &f) <= 0) return false;
+    if (b->o->if_absent) in = pb_reader_of(f.data); /* the comparison, which begins with the key */
+    if (b->o->if_absent && pb_next(&in, &f) <= 0) return false;
     *key = f.data;
     return map_bytes_get(&b->keys, *key) == op.data + op.len;
 }
@@ -190,6 +198,31 @@ static int64_t lease_of(const struct bulk *b, const struct cli_pair *p)
     return b->o->no_leases || b->o->ignore_lease ? 0 : p->lease;
 }
 
+static size_t compare_size(struct bytes key)
+{
+    return pb_len_size(COMPARE_KEY, key.len) + pb_uint_size(COMPARE_TARGET, 1) +
+           pb_uint_size(COMPARE_CREATE_REVISION, 0);
+}
+
+/* Returns the size of the txn that runs an operation of `op_bytes` if `key` is absent. */
+static size_t guard_size(struct bytes key, size_t op_bytes)
+{
+    return pb_len_size(TXN_COMPARE, compare_size(key)) + pb_len_size(TXN_SUCCESS, op_bytes);
+}
+
+/* Writes that txn, up to the operation. */
+static int put_guard(struct buf *body, struct bytes key, size_t op_bytes)
+{
+    size_t size = guard_size(key, op_bytes);
+    int rc = pb_put_len(body, TXN_SUCCESS, pb_len_size(OP_TXN, size));
+    if (rc == 0) rc = pb_put_len(body, OP_TXN, size);
+    if (rc == 0) rc = pb_put_len(body, TXN_COMPARE, compare_size(key));
+    if (rc == 0) rc = pb_put_bytes(body, COMPARE_KEY, key);
+    if (rc == 0)
+        rc = pb_put_uint(body, COMPARE_TARGET, ETCDSERVERPB__COMPARE__COMPARE_TARGET__CREATE);
+    return rc == 0 ? pb_put_uint(body, COMPARE_CREATE_REVISION, 0) : rc;
+}
+
 /* Writes the pair behind the others; there is room. */
 static int put_op(const struct bulk *b, struct buf *body, const struct cli_pair *p,
                   struct bytes *key)
@@ -197,7 +230,8 @@ static int put_op(const struct bulk *b, struct buf *body, const struct cli_pair 
     int64_t lease = lease_of(b, p);
     size_t size = request_size(b, p, lease);
     uint32_t kind = b->o->keys_only ? OP_DELETE : OP_PUT;
-    int rc = pb_put_len(body, TXN_SUCCESS, pb_len_size(kind, size));
+    int rc = b->o->if_absent ? put_guard(body, p->key, pb_len_size(kind, size)) : 0;
+    if (rc == 0) rc = pb_put_len(body, TXN_SUCCESS, pb_len_size(kind, size));
     if (rc == 0) rc = pb_put_len(body, kind, size);
     size_t start = body->len;
     if (rc == 0) rc = pb_put_bytes(body, KEY, p->key);
@@ -213,6 +247,7 @@ static int put_op(const struct bulk *b, struct buf *body, const struct cli_pair 
 static size_t op_size(const struct bulk *b, const struct cli_pair *p)
 {
     size_t size = request_size(b, p, lease_of(b, p));
+    if (b->o->if_absent) size = guard_size(p->key, pb_len_size(OP_PUT, size));
     return pb_len_size(TXN_SUCCESS, pb_len_size(OP_PUT, size));
 }
 
@@ -228,8 +263,9 @@ static struct bytes inner_of(struct bytes op)
 
 static struct client_request single(const struct bulk *b, struct bytes op)
 {
-    return (struct client_request){.path = b->o->keys_only ? "/etcdserverpb.KV/DeleteRange"
-                                                           : "/etcdserverpb.KV/Put",
+    return (struct client_request){.path = b->o->keys_only   ? "/etcdserverpb.KV/DeleteRange"
+                                           : b->o->if_absent ? ctl_rpc_txn.path
+                                                             : "/etcdserverpb.KV/Put",
                                    .body = inner_of(op),
                                    .timeout_ns = (uint64_t)b->ctl->globals.command_timeout_ns};
 }
@@ -259,7 +295,7 @@ static struct bytes next_part(const struct batch *k, struct bytes *rest)
 }
 
 static bool refused(const struct client_status *st);
-static void count_deleted(struct bulk *b, struct bytes answer, uint32_t field);
+static void count_changed(struct bulk *b, struct bytes answer, uint32_t field);
 
 /* Reads revision and numbers of deleted keys: field 1 is the header everywhere, its field 3 the revision. */
 static void take_answer(struct bulk *b, struct bytes answer, bool txn)
@@ -275,24 +311,25 @@ static void take_answer(struct bulk *b, struct bytes answer, bool txn)
                     b->revision = (int64_t)in.value;
             }
         } else if (txn && f.number == 3 && f.wire == PB_WIRE_LEN) {
-            count_deleted(b, f.data, OP_DELETE);
+            count_changed(b, f.data, b->o->if_absent ? OP_TXN : OP_DELETE);
         }
     }
-    if (!txn) count_deleted(b, answer, 0);
+    if (!txn) count_changed(b, answer, 0);
 }
 
-/* `field`: the answer lies in this field of a ResponseOp; 0: it is the answer. */
-static void count_deleted(struct bulk *b, struct bytes answer, uint32_t field)
+/* `field`: the answer lies in this field of a ResponseOp; 0: it is the answer. Its field 2 is
+ * `deleted` of a delete, and `succeeded` of a txn. */
+static void count_changed(struct bulk *b, struct bytes answer, uint32_t field)
 {
     struct pb_reader r = pb_reader_of(answer);
     struct pb_field f;
-    if (!b->o->keys_only) return;
+    if (!b->o->keys_only && !b->o->if_absent) return;
     if (field != 0) {
         if (pb_next(&r, &f) <= 0 || f.number != field) return;
         r = pb_reader_of(f.data);
     }
     while (pb_next(&r, &f) > 0) {
-        if (f.number == 2 && f.wire == PB_WIRE_VARINT) b->deleted += (int64_t)f.value;
+        if (f.number == 2 && f.wire == PB_WIRE_VARINT) b->changed += (int64_t)f.value;
     }
 }
 
@@ -607,6 +644,7 @@ static void read_all(struct bulk *b)
     struct cli_pair pair = {.lease = 0};
     int rc = 0;
     while (!b->failed && (rc = bulk_next(&b->in, &pair, &why)) > 0) {
+        if (b->o->if_absent && map_bytes_get(&b->keys, pair.key) != NULL) continue;
         rc = add(b, &pair);
         if (rc < 0) break;
         /* It was read and is not in a batch. */
@@ -630,8 +668,10 @@ static void tell_failure(struct ctl *ctl, const struct bulk_in *in, uint64_t wri
     if (next <= in->o->skip) next = in->o->skip + 1;
     cli_printf(&ctl->err, "%llu %s %s, including all before %s %llu; continue with --skip %llu\n",
                (unsigned long long)written, written == 1 ? "key was" : "keys were",
-               in->o->keys_only ? "submitted for deletion" : "written", bulk_record_name(in),
-               (unsigned long long)next, (unsigned long long)next - 1);
+               in->o->keys_only   ? "submitted for deletion"
+               : in->o->if_absent ? "written or present"
+                                  : "written",
+               bulk_record_name(in), (unsigned long long)next, (unsigned long long)next - 1);
     (void)cli_out_flush(&ctl->err);
 }
 
@@ -639,7 +679,8 @@ static int tell(struct bulk *b)
 {
     struct cli_out *out = &b->ctl->out;
     const char *name = b->o->keys_only ? "deleted" : "written";
-    unsigned long long count = b->o->keys_only ? (unsigned long long)b->deleted : b->written;
+    unsigned long long count = b->o->keys_only || b->o->if_absent ? (unsigned long long)b->changed
+                                                                  : b->written;
     switch (b->ctl->printer.format) {
     case CLI_SIMPLE: cli_printf(out, "%llu\n", count); return CLI_OK;
     case CLI_JSON:

@@ -19,7 +19,9 @@ struct bulk_opts {
     enum bulk_form form;
     bool base64;
     bool no_leases, ignore_lease;
-    int64_t lease; /* of every pair; 0: that of its line */
+    bool if_absent;              /* each put is a txn that requires its key to be absent */
+    struct cli_words prefix_map; /* OLD=NEW, as bulk_check_prefix_map() accepts them */
+    int64_t lease;               /* of every pair; 0: that of its line */
     size_t batch;
     uint64_t skip;
 };
@@ -31,6 +33,7 @@ struct bulk_in {
     struct cli_out *warnings;
     struct input input;
     struct cli_jsonl json;
+    struct buf mapped; /* the last key, with its prefix replaced */
     /* Of the last record, or of the one that failed; from 1. Every line counts, and of a line
      * that holds a list, each pair instead. */
     uint64_t number;
@@ -48,6 +51,15 @@ int bulk_next(struct bulk_in *in, struct cli_pair *out, struct errmsg *em);
 
 /* Returns what `number` counts, for messages: "line", "pair", ... */
 const char *bulk_record_name(const struct bulk_in *in);
+
+/* Checks the values of --prefix-map. Returns an exit code. */
+int bulk_check_prefix_map(const struct cli_words *map, struct errmsg *em);
+
+/* --- dry run (bulk_dry_run.c) ----------------------------------------------------------------- */
+
+/* Reads standard input and lists the keys that bulk_run() would write. Returns an exit code. */
+int bulk_dry_run(struct ctl *ctl, struct cli_call *call, const struct bulk_opts *o,
+                 struct errmsg *em);
 
 /* --- signals (bulk_signal.c) ------------------------------------------------------------------ */
 

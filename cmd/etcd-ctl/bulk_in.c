@@ -9,12 +9,14 @@ void bulk_in_init(struct bulk_in *in, const struct bulk_opts *o, struct cli_out 
     *in = (struct bulk_in){.o = o, .warnings = warnings, .json.base64 = o->base64};
     input_init(&in->input, INPUT_RECORD_BYTES_MAX);
     buf_init(&in->json.scratch, &os_heap, (size_t)2 * INPUT_RECORD_BYTES_MAX);
+    buf_init(&in->mapped, &os_heap, (size_t)2 * INPUT_RECORD_BYTES_MAX);
 }
 
 void bulk_in_deinit(struct bulk_in *in)
 {
     input_deinit(&in->input);
     buf_deinit(&in->json.scratch);
+    buf_deinit(&in->mapped);
 }
 
 const char *bulk_record_name(const struct bulk_in *in)
@@ -108,11 +110,38 @@ static int take_next(struct bulk_in *in, struct cli_pair *out, struct errmsg *em
     return rc == 0 ? E_EOF : rc;
 }
 
+int bulk_check_prefix_map(const struct cli_words *map, struct errmsg *em)
+{
+    for (size_t i = 0; i < map->count; i++) {
+        const char *rule = cli_text(map->items[i]);
+        if (strchr(rule, '=') == NULL)
+            return cli_fail(em, CLI_BAD_ARGS, "`--prefix-map` needs OLD=NEW, not \"%s\"", rule);
+    }
+    return CLI_OK;
+}
+
+/* Applies the first rule of --prefix-map that matches `*key`. Returns 1, or an error. */
+static int map_prefix(struct bulk_in *in, struct bytes *key)
+{
+    for (size_t i = 0; i < in->o->prefix_map.count; i++) {
+        const char *rule = cli_text(in->o->prefix_map.items[i]);
+        size_t len = strcspn(rule, "=");
+        if (key->len < len || !bytes_eq(bytes_of(key->data, len), bytes_of(rule, len))) continue;
+        buf_reset(&in->mapped);
+        int rc = buf_put_str(&in->mapped, rule + len + 1);
+        if (rc == 0 && key->len > len) rc = buf_put(&in->mapped, key->data + len, key->len - len);
+        *key = buf_bytes(&in->mapped);
+        return rc < 0 ? rc : 1;
+    }
+    return 1;
+}
+
 int bulk_next(struct bulk_in *in, struct cli_pair *out, struct errmsg *em)
 {
     int rc = 0;
     while (rc == 0 || (rc > 0 && in->number <= in->o->skip))
         rc = take_next(in, out, em);
     if (rc < 0) return rc == E_EOF ? 0 : rc;
-    return in->o->keys_only || out->has_value ? 1 : invalid(em, "no \"value\"");
+    if (!in->o->keys_only && !out->has_value) return invalid(em, "no \"value\"");
+    return map_prefix(in, &out->key);
 }

@@ -32,17 +32,20 @@ static size_t count_of(char *const *list)
 static bool is_replaced(char *const *variables, const char *inherited)
 {
     for (; *variables != NULL; variables++) {
-        if (strncmp(*variables, inherited, strcspn(*variables, "=") + 1) == 0) return true;
+        size_t len = strcspn(*variables, "=");
+        if (strncmp(*variables, inherited, len) == 0 && inherited[len] == '=') return true;
     }
     return false;
 }
 
 static char **environment(char *const *inherited, char *const *variables, struct arena *arena)
 {
-    size_t count = count_of(variables);
-    char **out = arena_new(arena, (count + count_of(inherited) + 1) * sizeof *out);
+    size_t count = 0;
+    char **out = arena_new(arena, (count_of(variables) + count_of(inherited) + 1) * sizeof *out);
     if (out == NULL) return NULL;
-    memcpy(out, variables, count * sizeof *out);
+    for (char *const *own = variables; *own != NULL; own++) {
+        if (strchr(*own, '=') != NULL) out[count++] = *own;
+    }
     for (; *inherited != NULL; inherited++) {
         if (!is_replaced(variables, *inherited)) out[count++] = *inherited;
     }

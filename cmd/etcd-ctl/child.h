@@ -7,8 +7,8 @@
 #include "ctl.h"
 
 /* Starts `command` with /dev/null as standard input and no signal blocked. `variables` is a list of
- * NAME=VALUE that ends with NULL; they replace inherited ones. Uses `arena` for the call only.
- * Returns an exit code, with the reason in Go's words in `em`. */
+ * NAME=VALUE that ends with NULL; they replace inherited ones, and a bare NAME unsets one. Uses
+ * `arena` for the call only. Returns an exit code, with the reason in Go's words in `em`. */
 int child_start(const struct ctl *ctl, const struct cli_words *command, char *const *variables,
                 struct arena *arena, pid_t *pid, struct errmsg *em);
 

@@ -40,6 +40,8 @@ static int apply_environment(struct ctl *ctl, struct cli_call *call, struct errm
                      "flag (either unset environment variable or disable flag))");
         json_put_str(&w, "environment-variable", name.text);
         cli_json_end(&ctl->err, &w);
+        errmsg_set(&ctl->cause, "%.64s is set, and so is its flag; use only one of them",
+                   name.text);
         return CLI_ERROR;
     }
     return rc < 0 ? fail_rc(em, rc) : CLI_OK;
@@ -109,9 +111,7 @@ static int trim_endpoints(struct ctl *ctl, struct errmsg *em)
 static int refuse_empty(struct cli_call *call, const char *name, struct bytes value,
                         struct errmsg *em)
 {
-    struct cli_table *t = NULL;
-    const struct cli_flag *flag = cli_flags_named(&call->flags, bytes_str(name), &t);
-    if (value.len > 0 || !cli_flag_changed(t, flag)) return CLI_OK;
+    if (value.len > 0 || !ctl_flag_given(call, name)) return CLI_OK;
     return cli_fail(em, CLI_BAD_ARGS, "empty string is passed to --%s option", name);
 }
 
@@ -160,15 +160,34 @@ static void log_connect_failure(const char *endpoint, const char *why)
 
 /* --- settings ---------------------------------------------------------------------------------------------- */
 
+bool ctl_flag_given(struct cli_call *call, const char *name)
+{
+    struct cli_table *t = NULL;
+    const struct cli_flag *flag = cli_flags_named(&call->flags, bytes_str(name), &t);
+    return cli_flag_changed(t, flag);
+}
+
+static int set_formats(struct ctl *ctl, struct errmsg *em)
+{
+    const struct ctl_globals *g = &ctl->globals;
+    ctl->printer = (struct cli_printer){.out = &ctl->out, .hex = g->hex};
+    if (cli_format_parse(g->write_out, &ctl->printer.format) < 0)
+        return cli_fail(em, CLI_BAD_FEATURE, "unsupported output format");
+    ctl->out.hex_ids = bytes_eq(g->json_ids, bytes_str("hex"));
+    if (!ctl->out.hex_ids && !bytes_eq(g->json_ids, bytes_str("decimal")))
+        return cli_fail(em, CLI_BAD_FEATURE, "`--json-ids` must be decimal or hex");
+    if (!bytes_eq(g->error_format, bytes_str("text")) &&
+        !bytes_eq(g->error_format, bytes_str("json")))
+        return cli_fail(em, CLI_BAD_FEATURE, "`--error-format` must be text or json");
+    return CLI_OK;
+}
+
 int ctl_settings(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
 {
     const struct ctl_globals *g = &ctl->globals;
     int status = apply_environment(ctl, call, em);
     if (status != CLI_OK) return status;
-    struct cli_table *t = NULL;
-    const struct cli_flag *timeout =
-        cli_flags_named(&call->flags, bytes_str("command-timeout"), &t);
-    ctl->timeout_given = cli_flag_changed(t, timeout);
+    ctl->timeout_given = ctl_flag_given(call, "command-timeout");
     if (g->debug) show_settings(ctl, call);
     if (g->discovery_srv.len > 0)
         return cli_fail(em, CLI_ERROR,
@@ -176,11 +195,7 @@ int ctl_settings(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
     status = trim_endpoints(ctl, em);
     if (status == CLI_OK) status = check_tls_flags(ctl, call, em);
     if (status == CLI_OK) status = ctl_credentials(ctl, em);
-    if (status != CLI_OK) return status;
-    ctl->printer = (struct cli_printer){.out = &ctl->out, .hex = g->hex};
-    if (cli_format_parse(g->write_out, &ctl->printer.format) < 0)
-        return cli_fail(em, CLI_BAD_FEATURE, "unsupported output format");
-    return CLI_OK;
+    return status == CLI_OK ? set_formats(ctl, em) : status;
 }
 
 static uint64_t at_least_zero(int64_t v)
@@ -217,7 +232,7 @@ int ctl_dial(const struct ctl *ctl, const struct cli_words *endpoints, struct cl
                             .recv_bytes_max = size_limit(g->max_recv_bytes),
                             .alloc = &os_heap,
                             .tls = tls_settings(g, &tls),
-                            .on_failure = log_connect_failure};
+                            .on_failure = ctl->quiet_connects ? NULL : log_connect_failure};
     struct client_status st = {GRPC_OK, ""};
     int rc = endpoints->count == 0 ? E_NOTFOUND : client_new(&o, out, em);
     if (endpoints->count == 0) {
@@ -243,6 +258,9 @@ int ctl_connect(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
 }
 
 /* --- calls ------------------------------------------------------------------------------------------------ */
+
+const struct ctl_rpc ctl_rpc_txn = {.path = "/etcdserverpb.KV/Txn",
+                                    .answer = &etcdserverpb__txn_response__descriptor};
 
 static int unpack(const struct ctl_rpc *rpc, struct bytes in, struct arena *arena,
                   ProtobufCMessage **answer, struct errmsg *em)

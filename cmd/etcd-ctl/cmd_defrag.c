@@ -4,6 +4,11 @@
 #include "ctl.h"
 #include "os/clock.h"
 
+struct ctl_defrag_values {
+    bool cluster;
+    int64_t min_free_percent;
+};
+
 static const struct ctl_rpc DEFRAGMENT = {.path = "/etcdserverpb.Maintenance/Defragment",
                                           .answer = &etcdserverpb__defragment_response__descriptor};
 
@@ -18,6 +23,7 @@ static void tell(struct ctl *ctl, struct bytes endpoint, int64_t took_ns, const 
     cli_put_bytes(to, endpoint);
     cli_printf(to, "]. took %s", took);
     if (why != NULL) {
+        errmsg_set(&ctl->cause, "%s", why);
         cli_put(to, ". (");
         cli_put(to, why);
         cli_put(to, ")");
@@ -26,8 +32,29 @@ static void tell(struct ctl *ctl, struct bytes endpoint, int64_t took_ns, const 
     (void)cli_out_flush(to);
 }
 
+/* Sets `*skip`, and prints so, if less than `percent` of the store is free. Returns an exit code. */
+static int check_free(struct ctl *ctl, struct client *c, struct bytes endpoint, int64_t percent,
+                      bool *skip, struct errmsg *em)
+{
+    const Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
+    ProtobufCMessage *answer = NULL;
+    int status = ctl_call(ctl, c, &ctl_rpc_status, &request.base, &ctl->arena, &answer, em, NULL);
+    if (status != CLI_OK) return status;
+    const Etcdserverpb__StatusResponse *s = (const void *)answer;
+    double free_bytes = (double)s->dbsize - (double)s->dbsizeinuse;
+    int free_percent = s->dbsize > 0 && free_bytes > 0 ? (int)(100 * free_bytes / (double)s->dbsize)
+                                                       : 0;
+    *skip = free_percent < percent;
+    if (!*skip) return CLI_OK;
+    cli_printf(&ctl->out, "Skipped etcd member[%s]. %d%% of its store is free\n",
+               cli_text(endpoint), free_percent);
+    (void)cli_out_flush(&ctl->out);
+    return CLI_OK;
+}
+
 /* Returns an exit code: one of ctl_dial()'s ends the command; `*failed`: this endpoint's part went wrong. */
-static int defragment(struct ctl *ctl, struct bytes *endpoint, bool *failed, struct errmsg *em)
+static int defragment(struct ctl *ctl, struct bytes *endpoint, int64_t min_free_percent,
+                      bool *failed, struct errmsg *em)
 {
     const Etcdserverpb__DefragmentRequest request = ETCDSERVERPB__DEFRAGMENT_REQUEST__INIT;
     const struct cli_words one = {endpoint, 1};
@@ -37,10 +64,14 @@ static int defragment(struct ctl *ctl, struct bytes *endpoint, bool *failed, str
     int status = ctl_dial(ctl, &one, &c, em);
     if (status != CLI_OK) return status;
     uint64_t start_ns = os_clock.mono_ns(os_clock.arg);
-    *failed = ctl_call(ctl, c, &DEFRAGMENT, &request.base, &ctl->arena, &answer, &why, NULL) !=
-              CLI_OK;
-    tell(ctl, *endpoint, (int64_t)(os_clock.mono_ns(os_clock.arg) - start_ns),
-         *failed ? why.text : NULL);
+    bool skip = false;
+    if (min_free_percent > 0) status = check_free(ctl, c, *endpoint, min_free_percent, &skip, &why);
+    if (status == CLI_OK && !skip)
+        status = ctl_call(ctl, c, &DEFRAGMENT, &request.base, &ctl->arena, &answer, &why, NULL);
+    *failed = status != CLI_OK;
+    if (!skip)
+        tell(ctl, *endpoint, (int64_t)(os_clock.mono_ns(os_clock.arg) - start_ns),
+             *failed ? why.text : NULL);
     client_free(c);
     return CLI_OK;
 }
@@ -48,13 +79,15 @@ static int defragment(struct ctl *ctl, struct bytes *endpoint, bool *failed, str
 static int ctl_defrag(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
-    const struct ctl_endpoint_values *v = call->values;
+    const struct ctl_defrag_values *v = call->values;
     struct cli_words endpoints;
     bool any_failed = false;
+    if (v->min_free_percent < 0 || v->min_free_percent > 100)
+        return cli_fail(em, CLI_BAD_ARGS, "`--min-free-percent` must be from 0 to 100");
     int status = ctl_endpoints(ctl, call, &v->cluster, &endpoints, em);
     for (size_t i = 0; i < endpoints.count && status == CLI_OK; i++) {
         bool failed = false;
-        status = defragment(ctl, &endpoints.items[i], &failed, em);
+        status = defragment(ctl, &endpoints.items[i], v->min_free_percent, &failed, em);
         any_failed = any_failed || failed;
     }
     /* What went wrong was said above, so nothing more is. */
@@ -63,16 +96,23 @@ static int ctl_defrag(void *arg, struct cli_call *call, struct errmsg *em)
 
 /* --- command table ---------------------------------------------------------------------------- */
 
+#define AT(field) offsetof(struct ctl_defrag_values, field)
+static const struct cli_flag DEFRAG_ROWS[] = {
+    {"cluster", CLI_BOOL, 0, AT(cluster), NULL, "use all endpoints in the cluster's member list",
+     NULL},
+    {"min-free-percent", CLI_INT, 0, AT(min_free_percent), NULL,
+     "skip a member if less than this part of its store is free", NULL}};
+
 const struct cli_command ctl_defrag_command = {
     .name = "defrag",
     .brief = "Defragment the store of each endpoint",
     .details = "Defragment the store of each endpoint in turn, returning its free space to the "
                "file system.\n\n"
                "Examples:\n"
-               "  etcd-ctl defrag --cluster --command-timeout 5m",
+               "  etcd-ctl defrag --cluster --min-free-percent 30 --command-timeout 5m",
     .group = CTL_GROUP_CLUSTER,
-    .rows = ctl_endpoint_rows,
-    .row_count = 1,
-    .values_bytes = sizeof(struct ctl_endpoint_values),
+    .rows = DEFRAG_ROWS,
+    .row_count = sizeof DEFRAG_ROWS / sizeof *DEFRAG_ROWS,
+    .values_bytes = sizeof(struct ctl_defrag_values),
     .run = ctl_defrag,
 };

@@ -78,6 +78,7 @@ static int ask(struct ctl *ctl, struct bytes *endpoint, const struct ctl_rpc *rp
 static void complain(struct ctl *ctl, const char *what, struct bytes endpoint,
                      const struct errmsg *em)
 {
+    ctl->cause = *em;
     cli_printf(&ctl->err, "Failed to get the %s of endpoint ", what);
     cli_put_bytes(&ctl->err, endpoint);
     cli_put(&ctl->err, " (");
@@ -85,9 +86,9 @@ static void complain(struct ctl *ctl, const char *what, struct bytes endpoint,
     cli_put(&ctl->err, ")\n");
 }
 
-static const struct ctl_rpc STATUS = {.path = "/etcdserverpb.Maintenance/Status",
-                                      .answer = &etcdserverpb__status_response__descriptor,
-                                      .read = true};
+const struct ctl_rpc ctl_rpc_status = {.path = "/etcdserverpb.Maintenance/Status",
+                                       .answer = &etcdserverpb__status_response__descriptor,
+                                       .read = true};
 
 static int ctl_endpoint_status(void *arg, struct cli_call *call, struct errmsg *em)
 {
@@ -104,7 +105,8 @@ static int ctl_endpoint_status(void *arg, struct cli_call *call, struct errmsg *
         ProtobufCMessage *answer = NULL;
         struct errmsg why = {""};
         bool failed = false;
-        status = ask(ctl, &endpoints.items[i], &STATUS, &request.base, &answer, &failed, &why);
+        status =
+            ask(ctl, &endpoints.items[i], &ctl_rpc_status, &request.base, &answer, &failed, &why);
         if (status != CLI_OK) return cli_fail(em, (enum cli_exit)status, "%s", why.text);
         if (failed) complain(ctl, "status", endpoints.items[i], &why);
         any_failed = any_failed || failed;
@@ -115,9 +117,9 @@ static int ctl_endpoint_status(void *arg, struct cli_call *call, struct errmsg *
     return status == CLI_OK && any_failed ? CLI_ERROR : status;
 }
 
-static const struct ctl_rpc HASHKV = {.path = "/etcdserverpb.Maintenance/HashKV",
-                                      .answer = &etcdserverpb__hash_kvresponse__descriptor,
-                                      .read = true};
+const struct ctl_rpc ctl_rpc_hashkv = {.path = "/etcdserverpb.Maintenance/HashKV",
+                                       .answer = &etcdserverpb__hash_kvresponse__descriptor,
+                                       .read = true};
 
 static int ctl_endpoint_hashkv(void *arg, struct cli_call *call, struct errmsg *em)
 {
@@ -136,7 +138,8 @@ static int ctl_endpoint_hashkv(void *arg, struct cli_call *call, struct errmsg *
         ProtobufCMessage *answer = NULL;
         struct errmsg why = {""};
         bool failed = false;
-        status = ask(ctl, &endpoints.items[i], &HASHKV, &request.base, &answer, &failed, &why);
+        status =
+            ask(ctl, &endpoints.items[i], &ctl_rpc_hashkv, &request.base, &answer, &failed, &why);
         if (status != CLI_OK) return cli_fail(em, (enum cli_exit)status, "%s", why.text);
         if (failed) {
             complain(ctl, "hash", endpoints.items[i], &why);
@@ -163,10 +166,6 @@ struct check {
     struct errmsg why; /* "" when healthy */
 };
 
-static const struct ctl_rpc RANGE = {.path = "/etcdserverpb.KV/Range",
-                                     .answer = &etcdserverpb__range_response__descriptor,
-                                     .read = true};
-
 static void name_alarms(struct check *k, const Etcdserverpb__AlarmResponse *r)
 {
     size_t len = (size_t)snprintf(k->why.text, sizeof k->why.text, "Active Alarm(s): ");
@@ -190,7 +189,7 @@ static void check_with(struct check *k, struct client *c, struct arena *arena)
     int rc = 0;
     request.key = (ProtobufCBinaryData){sizeof key - 1, key};
     uint64_t start = os_clock.mono_ns(os_clock.arg);
-    int status = ctl_call(k->ctl, c, &RANGE, &request.base, arena, &answer, &em, &rc);
+    int status = ctl_call(k->ctl, c, &ctl_rpc_range, &request.base, arena, &answer, &em, &rc);
     k->took_ns = (int64_t)(os_clock.mono_ns(os_clock.arg) - start);
     k->healthy = status == CLI_OK || rc == E_PERMISSION_DENIED;
     if (!k->healthy) {
@@ -246,6 +245,7 @@ static int ctl_endpoint_health(void *arg, struct cli_call *call, struct errmsg *
     for (size_t i = 0; i < endpoints.count; i++) {
         const struct check *k = &checks[i];
         rows[i] = (struct cli_health){k->endpoint, k->healthy, k->took_ns, k->why.text};
+        if (k->why.text[0] != '\0') ctl->cause = k->why;
         any_failed = any_failed || k->why.text[0] != '\0';
     }
     status = cli_print_health(&ctl->printer, rows, endpoints.count, &ctl->err, em);

@@ -11,6 +11,7 @@
 
 #include "base/err.h"
 #include "bulk.h"
+#include "get_show.h"
 #include "os/heap.h"
 #include "pb/kv.h"
 #include "pb/pack.h"
@@ -29,13 +30,14 @@ enum {
     PAUSE_NS = 25 * 1000 * 1000
 };
 
-static const struct ctl_rpc RANGE = {.path = "/etcdserverpb.KV/Range",
-                                     .answer = &etcdserverpb__range_response__descriptor,
-                                     .read = true};
+const struct ctl_rpc ctl_rpc_range = {.path = "/etcdserverpb.KV/Range",
+                                      .answer = &etcdserverpb__range_response__descriptor,
+                                      .read = true};
 
 /* A range whose rest is to come. */
 struct reading {
     struct ctl *ctl;
+    struct get_show *show;
     Etcdserverpb__RangeRequest request; /* of the rest */
     struct buf next;                    /* its key */
     struct buf in;                      /* a message */
@@ -78,7 +80,7 @@ static int take_first(struct reading *r, const Etcdserverpb__RangeResponse *firs
 {
     int status = CLI_OK;
     for (size_t i = 0; i < first->n_kvs && status == CLI_OK; i++) {
-        status = cli_range_pair(&r->ctl->printer, first->kvs[i], r->pairs == 0, em);
+        status = get_show_pair(r->show, first->kvs[i], em);
         r->pairs++;
     }
     if (status != CLI_OK || first->n_kvs == 0) return status;
@@ -100,7 +102,7 @@ static int take_pair(struct reading *r, const struct pb_kv *kv, struct errmsg *e
     r->pair.version = kv->version;
     r->pair.value = binary(kv->value);
     r->pair.lease = kv->lease;
-    int status = cli_range_pair(&r->ctl->printer, &r->pair, r->pairs == 0, em);
+    int status = get_show_pair(r->show, &r->pair, em);
     r->pairs++;
     return status;
 }
@@ -225,7 +227,7 @@ static int read_page(struct reading *r, int64_t rows, struct errmsg *em)
     r->request.limit = limit > 0 && limit < rows ? limit : rows;
     int status = pack(r, &body, em);
     r->request.limit = limit;
-    struct client_request req = {.path = RANGE.path,
+    struct client_request req = {.path = ctl_rpc_range.path,
                                  .body = buf_bytes(&body),
                                  .timeout_ns = (uint64_t)r->ctl->globals.command_timeout_ns,
                                  .read = true};
@@ -277,13 +279,13 @@ static int read_rest(struct reading *r, const Etcdserverpb__RangeResponse *first
 }
 
 static int get_in_parts(struct ctl *ctl, const struct cli_get_values *v,
-                        const Etcdserverpb__RangeRequest *request, struct arena *arena, bool *any,
-                        struct errmsg *em)
+                        const Etcdserverpb__RangeRequest *request, struct arena *arena,
+                        struct get_show *show, struct errmsg *em)
 {
-    struct reading r = {.ctl = ctl, .request = *request};
+    struct reading r = {.ctl = ctl, .show = show, .request = *request};
     ProtobufCMessage *m = NULL;
     r.request.limit = FIRST_ROWS;
-    int status = ctl_call(ctl, ctl->client, &RANGE, &r.request.base, arena, &m, em, NULL);
+    int status = ctl_call(ctl, ctl->client, &ctl_rpc_range, &r.request.base, arena, &m, em, NULL);
     if (status == CLI_OK) status = check_format(ctl, v, em);
     if (status != CLI_OK) return status;
     const Etcdserverpb__RangeResponse *first = (const void *)m;
@@ -291,38 +293,40 @@ static int get_in_parts(struct ctl *ctl, const struct cli_get_values *v,
     buf_init(&r.next, &os_heap, MESSAGE_BYTES_MAX);
     buf_init(&r.in, &os_heap, MESSAGE_BYTES_MAX);
     mvccpb__key_value__init(&r.pair);
-    status = cli_range_begin(&ctl->printer, first->header, em);
+    status = get_show_begin(show, first->header, em);
     if (status == CLI_OK) status = take_first(&r, first, em);
     if (status == CLI_OK && first->more && !r.done) status = read_rest(&r, first, em);
     bool more = request->limit > 0 && first->count > request->limit;
-    if (status == CLI_OK)
-        status = cli_range_end(&ctl->printer, r.pairs > 0, more, first->count, em);
-    *any = r.pairs > 0;
+    if (status == CLI_OK) status = get_show_end(show, more, first->count, em);
     buf_deinit(&r.in);
     buf_deinit(&r.next);
     return status;
 }
 
 static int get_whole(struct ctl *ctl, const struct cli_get_values *v,
-                     const Etcdserverpb__RangeRequest *request, struct arena *arena, bool *any,
-                     struct errmsg *em)
+                     const Etcdserverpb__RangeRequest *request, struct arena *arena,
+                     struct get_show *show, struct errmsg *em)
 {
     ProtobufCMessage *answer = NULL;
     int status = CLI_OK;
     if (v->stream) {
         status = ctl_range_stream(ctl, request, &answer, em);
     } else {
-        status = ctl_call(ctl, ctl->client, &RANGE, &request->base, arena, &answer, em, NULL);
+        status =
+            ctl_call(ctl, ctl->client, &ctl_rpc_range, &request->base, arena, &answer, em, NULL);
     }
     if (status == CLI_OK) status = check_format(ctl, v, em);
     if (status != CLI_OK) return status;
     const Etcdserverpb__RangeResponse *r = (const void *)answer;
-    *any = v->count_only ? r->count > 0 : r->n_kvs > 0;
+    if (v->count_only) show->count = (uint64_t)r->count;
     if (v->count_only && ctl->printer.format == CLI_JSONL) {
         cli_put_count(&ctl->out, "count", r->count, r->header == NULL ? 0 : r->header->revision);
         return CLI_OK;
     }
-    return cli_print_range(&ctl->printer, r, em);
+    status = get_show_begin(show, r->header, em);
+    for (size_t i = 0; i < r->n_kvs && status == CLI_OK; i++)
+        status = get_show_pair(show, r->kvs[i], em);
+    return status == CLI_OK ? get_show_end(show, r->more, r->count, em) : status;
 }
 
 /* The flags that are ours. */
@@ -334,10 +338,12 @@ static int check_style(const struct cli_get_values *v, const struct cli_words *a
             em, CLI_BAD_ARGS,
             "`--null`, `--raw` and `--escape` cannot be set at the same time, choose one");
     }
+    if (v->format.len > 0 && (v->null || v->raw || v->escape || v->value_only || v->count_only))
+        return cli_fail(em, CLI_BAD_ARGS, "`--format` cannot be combined with other output flags");
     bool one = args->count == 1 && !v->prefix && !v->from_key;
     if (v->raw && (!one || v->keys_only || v->count_only))
         return cli_fail(em, CLI_BAD_ARGS, "`--raw` needs a single key, not a range");
-    return CLI_OK;
+    return get_show_check_template(v->format, em);
 }
 
 static int set_style(struct ctl *ctl, const struct cli_get_values *v, struct errmsg *em)
@@ -346,20 +352,40 @@ static int set_style(struct ctl *ctl, const struct cli_get_values *v, struct err
     p->value_only = v->value_only;
     p->keys_only = v->keys_only;
     p->style = v->null ? CLI_NULS : v->escape ? CLI_ESCAPED : v->raw ? CLI_RAW : CLI_LINES;
+    if (v->format.len > 0 && p->format != CLI_SIMPLE)
+        return cli_fail(em, CLI_BAD_ARGS, "`--format` is only for `--write-out=simple`");
     if (p->style == CLI_LINES || p->format == CLI_SIMPLE) return CLI_OK;
     return cli_fail(em, CLI_BAD_ARGS,
                     "`--null`, `--raw` and `--escape` are only for `--write-out=simple`");
 }
 
+static int print_range(struct ctl *ctl, const struct cli_get_values *v,
+                       const Etcdserverpb__RangeRequest *request, struct arena *arena,
+                       uint64_t *count, struct errmsg *em)
+{
+    struct get_show show;
+    get_show_init(&show, &ctl->printer, v->format);
+    int status = in_parts(request) ? get_in_parts(ctl, v, request, arena, &show, em)
+                                   : get_whole(ctl, v, request, arena, &show, em);
+    *count = show.count;
+    get_show_deinit(&show);
+    return status;
+}
+
+int ctl_print_range(struct ctl *ctl, const Etcdserverpb__RangeRequest *request, uint64_t *count,
+                    struct errmsg *em)
+{
+    return print_range(ctl, &(struct cli_get_values){.limit = 0}, request, &ctl->arena, count, em);
+}
+
 static int get(struct ctl *ctl, const struct cli_get_values *v,
                const Etcdserverpb__RangeRequest *request, struct arena *arena, struct errmsg *em)
 {
-    bool any = false;
-    int status = in_parts(request) ? get_in_parts(ctl, v, request, arena, &any, em)
-                                   : get_whole(ctl, v, request, arena, &any, em);
+    uint64_t count = 0;
+    int status = print_range(ctl, v, request, arena, &count, em);
     /* Nobody reads on, which is no error: the rest was not even asked for. */
     if (ctl->out.rc == E_CLOSED) return CLI_OK;
-    if (status != CLI_OK || any || !(v->must_exist || v->raw)) return status;
+    if (status != CLI_OK || count > 0 || !(v->must_exist || v->raw)) return status;
     return cli_fail(em, CLI_NOT_FOUND, "key not found");
 }
 
@@ -416,7 +442,9 @@ static int ctl_get(void *arg, struct cli_call *call, struct errmsg *em)
     if (status == CLI_OK) status = ctl_connect(ctl, call, em);
     if (status == CLI_OK) status = set_style(ctl, v, em);
     if (status != CLI_OK) return status;
-    return v->lines ? get_lines(ctl, v, em) : get(ctl, v, &request, &ctl->arena, em);
+    struct cli_get_values strict = *v;
+    strict.must_exist |= ctl->globals.strict_exit && !v->count_only;
+    return v->lines ? get_lines(ctl, &strict, em) : get(ctl, &strict, &request, &ctl->arena, em);
 }
 
 /* What `import` and `put` read. */
@@ -456,7 +484,7 @@ const struct cli_command ctl_get_command = {
     .details = "Get a key or the range [key, range_end).\n\n"
                "Examples:\n"
                "  etcd-ctl get greeting\n"
-               "  etcd-ctl get /app/ --prefix --keys-only",
+               "  etcd-ctl get /app/ --prefix --format '%k\\t%V\\t%v'",
     .group = CTL_GROUP_KV,
     .rows = cli_get_rows,
     .row_count = CLI_GET_ALL_ROWS,

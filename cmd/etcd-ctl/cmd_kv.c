@@ -7,6 +7,7 @@
 #include "bulk.h"
 #include "cli/kv.h"
 #include "ctl.h"
+#include "del_guard.h"
 #include "os/file_util.h"
 #include "os/heap.h"
 
@@ -69,9 +70,12 @@ static int ctl_put(void *arg, struct cli_call *call, struct errmsg *em)
 /* put --jsonl, under the name it is looked for. */
 static int ctl_import(void *arg, struct cli_call *call, struct errmsg *em)
 {
-    struct bulk_opts o = {.lease = 0};
-    int status = bulk_opts_of(call->values, &call->args, "import", false, &o, em);
-    return status == CLI_OK ? bulk_run(arg, call, &o, em) : status;
+    const struct cli_bulk_values *v = call->values;
+    struct bulk_opts o = {.if_absent = v->if_absent, .prefix_map = v->prefix_map};
+    int status = bulk_opts_of(v, &call->args, "import", false, &o, em);
+    if (status == CLI_OK) status = bulk_check_prefix_map(&v->prefix_map, em);
+    if (status != CLI_OK) return status;
+    return v->dry_run ? bulk_dry_run(arg, call, &o, em) : bulk_run(arg, call, &o, em);
 }
 
 /* --- del ---------------------------------------------------------------------------------------- */
@@ -92,6 +96,8 @@ static int ctl_del(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
     const struct cli_del_values *v = call->values;
+    bool guarded = v->dry_run || ctl_flag_given(call, "expect");
+    if (guarded) return del_guarded(ctl, call, em);
     if (bulk_wanted(&v->bulk)) return del_bulk(ctl, call, em);
     Etcdserverpb__DeleteRangeRequest request;
     ProtobufCMessage *answer = NULL;
@@ -140,9 +146,15 @@ static const struct cli_flag IMPORT_ROWS[] = {
     {"base64", CLI_BOOL, 0, BULK(base64), NULL,
      "\"key\" and \"value\" are base64, as in get -w json", NULL},
     {"batch", CLI_INT, 0, BULK(batch), "100", "keys per transaction", NULL},
+    {"dry-run", CLI_BOOL, 0, BULK(dry_run), NULL,
+     "check the input and list the keys that would be written", NULL},
     {"escape", CLI_BOOL, 0, BULK(escape), NULL, "read the output of get --escape instead of JSON",
      NULL},
+    {"if-absent", CLI_BOOL, 0, BULK(if_absent), NULL,
+     "do not change keys that exist; of a repeated key the first value counts", NULL},
     {"no-leases", CLI_BOOL, 0, BULK(no_leases), NULL, "ignore the leases in the input", NULL},
+    {"prefix-map", CLI_LIST, 0, BULK(prefix_map), NULL,
+     "OLD=NEW: replace a prefix of the keys; the first match counts", NULL},
     {"skip", CLI_INT, 0, BULK(skip), NULL, "skip this many lines or pairs", NULL},
     {"stdin0", CLI_BOOL, 0, BULK(stdin0), NULL,
      "read NUL-terminated keys and values instead of JSON", NULL}};
@@ -171,9 +183,11 @@ const struct cli_command ctl_del_command = {
     .brief = "Delete a key or a range of keys",
     .details =
         "Delete a key or the range [key, range_end), and print the number of keys deleted.\n\n"
+        "With --expect, the keys are counted and then deleted in a transaction that fails if a key "
+        "was created in between.\n\n"
         "The bulk flags read the keys from standard input and delete them in batches.\n\n"
         "Examples:\n"
-        "  etcd-ctl del /app/ --prefix\n"
+        "  etcd-ctl del /app/ --prefix --expect 3\n"
         "  etcd-ctl del --lines < keys.txt",
     .group = CTL_GROUP_KV,
     .rows = cli_del_rows,
@@ -207,7 +221,7 @@ const struct cli_command ctl_import_command = {
                "were written and the --skip that continues.\n\n"
                "Examples:\n"
                "  etcd-utl export backup.db | etcd-ctl import --no-leases\n"
-               "  jq -c '.kvs[]' get-output.json | etcd-ctl import --base64",
+               "  etcd-ctl export /prod/ | etcd-ctl import --prefix-map /prod/=/test/ --if-absent",
     .group = CTL_GROUP_KV,
     .rows = IMPORT_ROWS,
     .row_count = sizeof IMPORT_ROWS / sizeof *IMPORT_ROWS,

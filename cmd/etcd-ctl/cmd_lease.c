@@ -98,7 +98,10 @@ static int ctl_lease_time_to_live(void *arg, struct cli_call *call, struct errms
     if (status != CLI_OK) return status;
     status = ctl_call(ctl, ctl->client, &RPC, &request.base, &ctl->arena, &answer, em, NULL);
     if (status != CLI_OK) return as_bad_connection(status);
-    return cli_print_time_to_live(&ctl->printer, (void *)answer, v->keys, em);
+    const Etcdserverpb__LeaseTimeToLiveResponse *r = (const void *)answer;
+    status = cli_print_time_to_live(&ctl->printer, r, v->keys, em);
+    if (status != CLI_OK || r->grantedttl != 0 || r->ttl != -1) return status;
+    return ctl_fail_if_strict(ctl, CLI_NOT_FOUND, err_text(E_LEASE_NOT_FOUND), em);
 }
 
 static int ctl_lease_list(void *arg, struct cli_call *call, struct errmsg *em)
@@ -256,11 +259,13 @@ static int keep(struct keeper *k, struct errmsg *em)
     const struct ctl_globals *g = &k->ctl->globals;
     struct cli_printer *p = &k->ctl->printer;
     k->dead_ns = os_clock.mono_ns(os_clock.arg) + (uint64_t)g->dial_timeout_ns + NS_PER_S;
+    bool gone = false;
     while (!is_lost(k)) {
         int rc = renew(k, em);
         if (rc < 0 && try_again(k, em)) continue;
         if (rc < 0) return tell_failure(k, rc, em);
-        if (k->answer->ttl <= 0) break;
+        gone = k->answer->ttl <= 0;
+        if (gone) break;
         uint64_t ttl_ns = (uint64_t)k->answer->ttl * NS_PER_S;
         int status = cli_print_keep_alive(p, k->answer, em);
         if (status != CLI_OK || cli_out_flush(p->out) < 0) return status;
@@ -270,7 +275,8 @@ static int keep(struct keeper *k, struct errmsg *em)
     if (p->format == CLI_SIMPLE) {
         cli_printf(p->out, "lease %016llx expired or revoked.\n", (unsigned long long)k->id);
     }
-    return CLI_OK;
+    return ctl_fail_if_strict(k->ctl, CLI_ERROR,
+                              err_text(gone ? E_LEASE_NOT_FOUND : E_DEADLINE_EXCEEDED), em);
 }
 
 static int ctl_lease_keep_alive(void *arg, struct cli_call *call, struct errmsg *em)

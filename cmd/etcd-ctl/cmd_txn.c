@@ -1,12 +1,18 @@
 /* txn: reads its grammar from standard input, line by line, so that prompts come when they are due. */
+#include <unistd.h>
+
 #include "base/err.h"
 #include "base/text.h"
 #include "cli/txn.h"
 #include "ctl.h"
+#include "gateway/transcode.h"
 #include "input.h"
+#include "os/file_util.h"
+#include "os/heap.h"
+#include "pb/unpack.h"
 
 struct ctl_txn_values {
-    bool interactive;
+    bool interactive, json;
 };
 
 enum { TXN_LINES_MAX = 100 * 1000 /* servers accept 128 requests by default */ };
@@ -123,26 +129,69 @@ static int read_txn(struct ctl *ctl, const struct cli_call *call, struct cli_txn
     return status;
 }
 
+/* Parses one TxnRequest in protobuf's JSON form into the run's arena. A misspelled "compare" must
+ * not make a txn unconditional, so unknown members are errors. */
+static int parse_json(struct ctl *ctl, struct bytes json, ProtobufCMessage **out, struct errmsg *em)
+{
+    const ProtobufCMessageDescriptor *type = &etcdserverpb__txn_request__descriptor;
+    struct alloc alloc = arena_alloc(&ctl->arena);
+    struct buf body;
+    struct buf scratch;
+    struct bytes text = text_trim(json);
+    if (text.len == 0)
+        return cli_fail(em, CLI_BAD_INPUT, "standard input is empty; expected a JSON object");
+    buf_init(&body, &alloc, INPUT_REQUEST_BYTES_MAX);
+    buf_init(&scratch, &alloc, INPUT_REQUEST_BYTES_MAX);
+    int rc = transcode_request_strict(type, json, &body, &scratch, em);
+    if (rc == 0 && transcode_split(&(struct transcode_splitter){0}, text) != text.len)
+        return cli_fail(em, CLI_BAD_INPUT, "text follows the JSON object; give one txn at a time");
+    if (rc == 0) rc = pb_unpack(type, buf_bytes(&body), &ctl->arena, out, em);
+    if (rc < 0 && em->text[0] == '\0') errmsg_set(em, "%s", err_text(rc));
+    return rc < 0 ? CLI_BAD_INPUT : CLI_OK;
+}
+
+static int read_json(struct ctl *ctl, ProtobufCMessage **out, struct errmsg *em)
+{
+    struct buf input;
+    buf_init(&input, &os_heap, INPUT_REQUEST_BYTES_MAX);
+    int rc = file_read_fd(STDIN_FILENO, &input, em);
+    if (rc == E_TOOBIG)
+        errmsg_set(em, "the txn is over the limit of %d MiB", INPUT_REQUEST_BYTES_MAX / INPUT_MIB);
+    int status = rc < 0 ? CLI_BAD_INPUT : parse_json(ctl, buf_bytes(&input), out, em);
+    buf_deinit(&input);
+    return status;
+}
+
 static int ctl_txn(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
+    const struct ctl_txn_values *v = call->values;
     struct cli_txn t;
+    ProtobufCMessage *request = &t.request.base;
     ProtobufCMessage *answer = NULL;
     if (call->args.count != 0)
         return cli_fail(em, CLI_BAD_ARGS, "txn command does not accept argument");
+    if (v->json && v->interactive)
+        return cli_fail(em, CLI_BAD_ARGS, "`--json` and `--interactive` cannot be combined");
     cli_txn_init(&t, &ctl->arena);
     int status = ctl_connect(ctl, call, em);
-    if (status == CLI_OK) status = read_txn(ctl, call, &t, em);
     if (status == CLI_OK)
-        status = ctl_call(ctl, ctl->client, &TXN, &t.request.base, &ctl->arena, &answer, em, NULL);
-    return status == CLI_OK ? cli_print_txn(&ctl->printer, (const void *)answer, em) : status;
+        status = v->json ? read_json(ctl, &request, em) : read_txn(ctl, call, &t, em);
+    if (status == CLI_OK)
+        status = ctl_call(ctl, ctl->client, &TXN, request, &ctl->arena, &answer, em, NULL);
+    const Etcdserverpb__TxnResponse *r = (const void *)answer;
+    if (status == CLI_OK) status = cli_print_txn(&ctl->printer, r, em);
+    if (status != CLI_OK || r->succeeded) return status;
+    return ctl_fail_if_strict(ctl, CLI_CONDITION_FALSE, "a comparison of the txn is false", em);
 }
 
 /* --- command table ---------------------------------------------------------------------------- */
 
-static const struct cli_flag TXN_ROWS[] = {{"interactive", CLI_BOOL, 'i',
-                                            offsetof(struct ctl_txn_values, interactive), NULL,
-                                            "prompt for each part", NULL}};
+static const struct cli_flag TXN_ROWS[] = {
+    {"interactive", CLI_BOOL, 'i', offsetof(struct ctl_txn_values, interactive), NULL,
+     "prompt for each part", NULL},
+    {"json", CLI_BOOL, 0, offsetof(struct ctl_txn_values, json), NULL,
+     "read the txn as one JSON object", NULL}};
 
 const struct cli_command ctl_txn_command = {
     .name = "txn",
@@ -156,12 +205,15 @@ const struct cli_command ctl_txn_command = {
         "    request      get|put|del ARGUMENTS       OP: = != < >\n\n"
         "Requests take the flags of those commands. Quote an argument that has spaces:\n"
         "double quotes allow Go's escapes, single quotes are literal.\n\n"
+        "With --json, the input is what the gateway takes at /v3/kv/txn: the lists compare,\n"
+        "success and failure, with keys and values in base64.\n\n"
         "Examples:\n"
         "  printf 'mod(\"k\") > \"0\"\\n\\nput k changed\\n\\nput k created\\n\\n' | etcd-ctl txn\n"
-        "  etcd-ctl txn --interactive",
+        "  echo '{\"success\":[{\"request_put\":{\"key\":\"aw==\",\"value\":\"YQpi\"}}]}' | "
+        "etcd-ctl txn --json",
     .group = CTL_GROUP_KV,
     .rows = TXN_ROWS,
-    .row_count = 1,
+    .row_count = sizeof TXN_ROWS / sizeof *TXN_ROWS,
     .values_bytes = sizeof(struct ctl_txn_values),
     .run = ctl_txn,
 };

@@ -29,6 +29,9 @@ struct watching {
     struct arena arena;
     struct buf in;
     struct client_status st;
+    struct watch_resume resume;
+    uint64_t events, events_max; /* handled so far; of --count, or 0 */
+    bool compacted;
 };
 
 /* --- requests ------------------------------------------------------------------------------------ */
@@ -51,7 +54,8 @@ static int send_create(struct watching *w, const struct watch_target *t)
     create.range_end = (ProtobufCBinaryData){t->end.len, (uint8_t *)(uintptr_t)t->end.data};
     create.start_revision = t->next;
     create.prev_kv = t->prev_kv;
-    create.progress_notify = t->progress_notify;
+    /* Progress keeps the resume file of a quiet key ahead of compactions. */
+    create.progress_notify = t->progress_notify || w->resume.path != NULL;
     request.request_union_case = ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST;
     request.create_request = &create;
     return send_request(w, &request);
@@ -113,35 +117,79 @@ static void tell_canceled(struct watching *w, const Etcdserverpb__WatchResponse 
         st.text[sizeof st.text - 1] = '\0';
         client_status_text(&st, text.text, sizeof text.text);
     }
+    w->ctl->cause = text;
+    w->compacted = r->compact_revision != 0;
     cli_printf(&w->ctl->err, "watch was canceled (%s)\n", text.text);
     (void)cli_out_flush(&w->ctl->err);
 }
 
+static int64_t revision_of(const Mvccpb__Event *e)
+{
+    return e->kv != NULL ? e->kv->mod_revision : 0;
+}
+
+static bool ends_revision(const Etcdserverpb__WatchResponse *r, size_t i)
+{
+    return i + 1 == r->n_events || revision_of(r->events[i + 1]) != revision_of(r->events[i]);
+}
+
 static int run_commands(struct watching *w, const struct watch_target *t,
-                        const Etcdserverpb__WatchResponse *r)
+                        const Etcdserverpb__WatchResponse *r, struct errmsg *em)
 {
     int status = CLI_OK;
-    for (size_t i = 0; t->command.count > 0 && i < r->n_events && status == CLI_OK; i++)
+    for (size_t i = 0; t->command.count > 0 && i < r->n_events && status == CLI_OK; i++) {
         status = watch_run(w->ctl, &t->command, r->header != NULL ? r->header->revision : 0,
                            r->events[i]);
+        if (status == CLI_OK && ends_revision(r, i))
+            status = watch_resume_save(&w->resume, revision_of(r->events[i]), em);
+    }
     return status;
 }
 
-static int show(struct watching *w, struct watch_target *t, const Etcdserverpb__WatchResponse *r,
-                struct errmsg *em)
+static bool count_reached(const struct watching *w)
+{
+    return w->events_max > 0 && w->events >= w->events_max;
+}
+
+/* Counts the events of `r` that --count admits, and returns their number. A resume file cannot
+ * point into a revision, so with one the last revision is completed. */
+static size_t admit_events(struct watching *w, const Etcdserverpb__WatchResponse *r)
+{
+    size_t n = 0;
+    while (n < r->n_events) {
+        bool unfinished = w->resume.path != NULL && n > 0 && !ends_revision(r, n - 1);
+        if (count_reached(w) && !unfinished) break;
+        n++;
+        w->events++;
+    }
+    return n;
+}
+
+static int print_response(struct watching *w, const Etcdserverpb__WatchResponse *r, bool notice,
+                          struct errmsg *em)
 {
     struct cli_out *out = &w->ctl->out;
-    int64_t revision = r->header != NULL ? r->header->revision : 0;
-    bool notice = r->n_events == 0 && !r->canceled && revision != 0;
-    if (r->canceled) tell_canceled(w, r);
     if (notice && w->ctl->printer.format != CLI_JSONL)
-        cli_printf(out, "progress notify: %lld\n", (long long)revision);
-    if (notice && t->next <= revision) t->next = revision + 1;
-    if (r->n_events > 0) t->next = r->events[r->n_events - 1]->kv->mod_revision + 1;
+        cli_printf(out, "progress notify: %lld\n", (long long)r->header->revision);
     int status = cli_print_watch(&w->ctl->printer, r, em);
-    if (cli_out_flush(out) < 0) return CLI_ERROR;
-    if (status == CLI_OK) status = run_commands(w, t, r);
-    if (r->canceled) t->ended = true;
+    return cli_out_flush(out) < 0 ? CLI_ERROR : status;
+}
+
+static int show(struct watching *w, struct watch_target *t,
+                const Etcdserverpb__WatchResponse *whole, struct errmsg *em)
+{
+    Etcdserverpb__WatchResponse r = *whole;
+    int64_t revision = r.header != NULL ? r.header->revision : 0;
+    bool notice = r.n_events == 0 && !r.canceled && revision != 0;
+    bool unasked = notice && w->resume.path != NULL && !t->progress_notify;
+    r.n_events = admit_events(w, whole);
+    if (r.canceled) tell_canceled(w, &r);
+    if (notice && t->next <= revision) t->next = revision + 1;
+    if (r.n_events > 0) t->next = revision_of(r.events[r.n_events - 1]) + 1;
+    int status = unasked ? CLI_OK : print_response(w, &r, notice, em);
+    if (status == CLI_OK) status = run_commands(w, t, &r, em);
+    if (status == CLI_OK && !r.canceled) status = watch_resume_save(&w->resume, t->next - 1, em);
+    t->ended = r.canceled;
     return status;
 }
 
@@ -186,7 +234,10 @@ static int on_created(struct watching *w, const Etcdserverpb__WatchResponse *r, 
     }
     if (r->canceled) return show(w, t, r, em);
     if (t->next == 0 && r->header != NULL) t->next = r->header->revision + 1;
-    return CLI_OK;
+    if (r->header != NULL && r->header->revision < w->resume.revision)
+        return watch_resume_check(w->ctl, &w->resume, t->key, em);
+    /* A watch that ends before its first event must not miss what happens until it runs again. */
+    return watch_resume_save(&w->resume, t->next - 1, em);
 }
 
 static int on_response(struct watching *w, const Etcdserverpb__WatchResponse *r, struct errmsg *em)
@@ -228,6 +279,7 @@ static int end_all(struct watching *w, struct errmsg *em)
     int status = CLI_OK;
     etcdserverpb__watch_response__init(&r);
     client_status_text(&w->st, text.text, sizeof text.text);
+    w->ctl->cause = text;
     r.canceled = 1;
     for (size_t i = 0; i < w->count && status == CLI_OK; i++) {
         if (w->targets[i].ended) continue;
@@ -268,10 +320,16 @@ static int hear(struct watching *w, uint64_t timeout_ns, struct errmsg *em)
 static int watch_one(struct watching *w, const struct watch_target *t, struct errmsg *em)
 {
     int status = add_target(w, t) < 0 ? cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM)) : CLI_OK;
-    while (status == CLI_OK && !all_ended(w))
+    while (status == CLI_OK && !all_ended(w) && !count_reached(w))
         status = hear(w, 0, em);
-    if (status != CLI_OK) return status;
+    if (status != CLI_OK || count_reached(w)) return status;
     (void)cli_out_flush(&w->ctl->out);
+    if (w->compacted && w->resume.path != NULL) {
+        return cli_fail(
+            em, CLI_BAD_REVISION,
+            "the revision to resume at has been compacted; read the keys again and remove %s",
+            w->resume.path);
+    }
     return cli_fail(em, CLI_INTERRUPTED, "%s", CANCELED);
 }
 
@@ -386,6 +444,26 @@ static int interact(struct watching *w, const struct watch_env *env, struct errm
     return status;
 }
 
+/* Applies --count and --resume-file. */
+static int set_script_flags(struct watching *w, struct cli_call *call, struct watch_target *t,
+                            struct errmsg *em)
+{
+    const struct ctl_watch_values *v = call->values;
+    bool resumes = ctl_flag_given(call, "resume-file");
+    if (v->interactive && (v->count != 0 || resumes))
+        return cli_fail(em, CLI_BAD_ARGS,
+                        "`--interactive` takes neither `--count` nor `--resume-file`");
+    if (v->count < 0) return cli_fail(em, CLI_BAD_ARGS, "`--count` must not be negative");
+    w->events_max = (uint64_t)v->count;
+    if (!resumes) return CLI_OK;
+    if (v->resume_file.len == 0)
+        return cli_fail(em, CLI_BAD_ARGS, "`--resume-file` needs a file name");
+    w->resume.path = cli_text(v->resume_file);
+    int status = watch_resume_load(&w->resume, em);
+    if (w->resume.revision > 0) t->next = w->resume.revision + 1;
+    return status;
+}
+
 static int ctl_watch(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
@@ -398,6 +476,7 @@ static int ctl_watch(void *arg, struct cli_call *call, struct errmsg *em)
     if (status == CLI_OK && !v->interactive)
         status = watch_target_of(ctl, v, &call->args, call->flags.dashed, call->flags.before_dash,
                                  &env, &t, &range, em);
+    if (status == CLI_OK) status = set_script_flags(&w, call, &t, em);
     if (status == CLI_OK) status = ctl_connect(ctl, call, em);
     if (status != CLI_OK) return status;
     arena_init(&w.arena, ctl->arena.alloc, SIZE_MAX / 2);
@@ -419,14 +498,19 @@ const struct cli_command ctl_watch_command = {
         "Print the changes to a key or range as they happen, or run a command for each.\n\n"
         "The key and range end can also be set in ETCDCTL_WATCH_KEY and ETCDCTL_WATCH_RANGE_END. "
         "The command gets ETCD_WATCH_REVISION, ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY and "
-        "ETCD_WATCH_VALUE in its environment, the last three quoted. With --interactive, each line "
-        "of standard input is `watch ...` or `progress`.\n\n"
+        "ETCD_WATCH_VALUE in its environment, the last three quoted; also "
+        "ETCD_WATCH_MOD_REVISION, and ETCD_WATCH_KEY_RAW and ETCD_WATCH_VALUE_RAW unless they "
+        "contain NUL. With --interactive, each line of standard input is `watch ...` or "
+        "`progress`.\n\n"
+        "With --resume-file, every event is handled at least once, even across restarts. An "
+        "existing file overrides --rev, --count completes its last revision, and the exit code is "
+        "8 if the history was compacted.\n\n"
         "Examples:\n"
         "  etcd-ctl watch /app/ --prefix\n"
-        "  etcd-ctl watch /app/config -- systemctl reload app",
+        "  etcd-ctl watch /app/config --resume-file app.rev -- systemctl reload app",
     .group = CTL_GROUP_KV,
     .rows = ctl_watch_rows,
-    .row_count = CTL_WATCH_ROWS,
+    .row_count = CTL_WATCH_ALL_ROWS,
     .values_bytes = sizeof(struct ctl_watch_values),
     .run = ctl_watch,
 };

@@ -1,11 +1,11 @@
 /* The flags of all commands, the built-in commands, and the root of the command tree. */
 #include "ctl.h"
 
-const char *const ctl_groups[CTL_GROUPS] = {[CTL_GROUP_KV] = "Key-value commands",
-                                            [CTL_GROUP_CLUSTER] = "Cluster maintenance commands",
-                                            [CTL_GROUP_CONCURRENCY] = "Concurrency commands",
-                                            [CTL_GROUP_AUTH] = "Authentication commands",
-                                            [CTL_GROUP_UTILITY] = "Utility commands"};
+const char *const ctl_groups[CTL_GROUPS] = {[CTL_GROUP_KV] = "Keys",
+                                            [CTL_GROUP_CLUSTER] = "Cluster",
+                                            [CTL_GROUP_CONCURRENCY] = "Locks",
+                                            [CTL_GROUP_AUTH] = "Access",
+                                            [CTL_GROUP_UTILITY] = "Other"};
 
 /* --- flags of all commands (ctl_globals), by name, since the environment is read in this order ------ */
 
@@ -29,6 +29,8 @@ const struct cli_flag ctl_global_rows[CTL_GLOBAL_ROWS] = {
      "service name for the SRV lookup", NULL},
     {"endpoints", CLI_LIST, 0, GLOBAL(endpoints), "127.0.0.1:2379",
      "members to connect to: host:port, http://host:port or unix:PATH", NULL},
+    {"error-format", CLI_STRING, 0, GLOBAL(error_format), "text",
+     "format of errors and warnings on standard error: text or json", "text json"},
     {"hex", CLI_BOOL, 0, GLOBAL(hex), NULL, "print byte strings and IDs in hexadecimal", NULL},
     {"insecure-discovery", CLI_BOOL, 0, GLOBAL(insecure_discovery), "true",
      "accept http endpoints from SRV records", NULL},
@@ -36,6 +38,8 @@ const struct cli_flag ctl_global_rows[CTL_GLOBAL_ROWS] = {
      "do not verify the server's certificate", NULL},
     {"insecure-transport", CLI_BOOL, 0, GLOBAL(insecure_transport), "true",
      "connect without TLS unless a TLS flag or an https URL is given", NULL},
+    {"json-ids", CLI_STRING, 0, GLOBAL(json_ids), "decimal",
+     "IDs in format json: decimal numbers, or hex strings, which jq does not round", "decimal hex"},
     {"keepalive-time", CLI_DURATION, 0, GLOBAL(keepalive_time_ns), "2s",
      "idle time after which the server is pinged; at least 10s", NULL},
     {"keepalive-timeout", CLI_DURATION, 0, GLOBAL(keepalive_timeout_ns), "6s",
@@ -50,6 +54,10 @@ const struct cli_flag ctl_global_rows[CTL_GLOBAL_ROWS] = {
      "read the password for --user from this file descriptor", NULL},
     {"password-file", CLI_STRING, 0, GLOBAL(password_file), NULL,
      "read the password for --user from this file", NULL},
+    {"strict-exit", CLI_BOOL, 0, GLOBAL(strict_exit), NULL,
+     "exit with 2 if unreachable or timed out, 6 not found, 7 denied, 8 compacted or future "
+     "revision, 9 txn failed",
+     NULL},
     {"user", CLI_STRING, 0, GLOBAL(user), NULL,
      "name[:password] to log in with; prompts if there is no password", NULL},
     {"write-out", CLI_STRING, 'w', GLOBAL(write_out), "simple",

@@ -18,9 +18,9 @@
 /* Values of the flags that every command takes (globals.c). */
 struct ctl_globals {
     struct cli_words endpoints;
-    bool debug, hex;
+    bool debug, hex, strict_exit;
     bool insecure_transport, insecure_discovery, insecure_skip_verify;
-    struct bytes write_out;
+    struct bytes write_out, error_format, json_ids;
     struct bytes cert, key, cacert;
     struct bytes token, user, password, password_file;
     int64_t password_fd; /* -1: none */
@@ -30,7 +30,7 @@ struct ctl_globals {
     int64_t max_request_bytes, max_recv_bytes;
 };
 
-enum { CTL_GLOBAL_ROWS = 23 };
+enum { CTL_GLOBAL_ROWS = 26 };
 extern const struct cli_flag ctl_global_rows[CTL_GLOBAL_ROWS];
 
 /* One run of the program. */
@@ -44,6 +44,9 @@ struct ctl {
     bool timeout_given;          /* --command-timeout, or its variable */
     const char *user, *password; /* of the login, NULL: none; set by ctl_settings() */
     struct client *client;       /* of ctl_connect(); NULL before */
+    bool quiet_connects;         /* the command reports failures to connect itself */
+    /* The reason of a failure that the command has printed itself, for ctl_finish(). */
+    struct errmsg cause;
 };
 
 /* The headings of help. */
@@ -79,6 +82,23 @@ int ctl_dial(const struct ctl *ctl, const struct cli_words *endpoints, struct cl
 /* ctl_settings(), and a client of all endpoints in `ctl->client`. */
 int ctl_connect(struct ctl *ctl, struct cli_call *call, struct errmsg *em);
 
+/* Returns whether the flag `name` is on the command line. */
+bool ctl_flag_given(struct cli_call *call, const char *name);
+
+/* --- the end of a run (finish.c) --- */
+
+/* Returns whether the arguments or the environment ask for --error-format=json. It is needed before
+ * the arguments are parsed, since parsing can fail. */
+bool ctl_wants_json_errors(const struct ctl *ctl, size_t count, char *const *words);
+
+/* Returns the exit code of a run that ended with `status` and the error `text`, which may be empty,
+ * and prints the error if --error-format is json. */
+int ctl_finish(struct ctl *ctl, int status, const char *text);
+
+/* Returns CLI_OK, or with --strict-exit fails with `status` and the error `text`. */
+int ctl_fail_if_strict(const struct ctl *ctl, enum cli_exit status, const char *text,
+                       struct errmsg *em);
+
 /* --- credentials (credentials.c) --- */
 
 /* Sets `ctl->user` and `ctl->password` from the flags, prompting if need be. Returns an exit code. */
@@ -109,6 +129,9 @@ struct ctl_rpc {
     bool no_timeout; /* --command-timeout counts only when it was given */
 };
 
+/* Calls of several commands. A txn has a timeout here, unlike that of the `txn` command. */
+extern const struct ctl_rpc ctl_rpc_range, ctl_rpc_txn, ctl_rpc_status, ctl_rpc_hashkv;
+
 /* Does one call; `*answer` lives in `arena`. Returns CLI_OK, or CLI_ERROR with the words for the user. `*rc` (may be NULL) is the
  * error itself. */
 int ctl_call(const struct ctl *ctl, struct client *c, const struct ctl_rpc *rpc,
@@ -134,10 +157,15 @@ int ctl_range_stream(struct ctl *ctl, const Etcdserverpb__RangeRequest *request,
  * command must be raw. Returns, with an exit code, only if etcd-utl cannot be started. */
 int ctl_run_utl(void *arg, struct cli_call *call, struct errmsg *em);
 
+/* Prints the keys of `request` as `get` does, in the printer's format, and sets `*count` to their
+ * number (cmd_get.c). Returns an exit code. */
+int ctl_print_range(struct ctl *ctl, const Etcdserverpb__RangeRequest *request, uint64_t *count,
+                    struct errmsg *em);
+
 /* Warns of the deletion of a range, and gives two seconds to think again. */
 void ctl_warn_range(struct ctl *ctl, struct bytes from, struct bytes to);
 
-/* --cluster, a flag of both `endpoint` and `defrag`. */
+/* --cluster, the flag of `endpoint`. */
 struct ctl_endpoint_values {
     bool cluster;
 };

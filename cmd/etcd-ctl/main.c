@@ -18,6 +18,7 @@ static const char *name_of(const char *path)
 int main(int argc, char **argv)
 {
     static struct ctl ctl;
+    struct errmsg failure = {""};
     ctl.environ = environ;
     arena_init(&ctl.arena, &os_heap, SIZE_MAX / 2);
     cli_out_init(&ctl.out, &os_heap, STDOUT_FILENO);
@@ -29,13 +30,17 @@ int main(int argc, char **argv)
                                   .rows = ctl_global_rows,
                                   .row_count = CTL_GLOBAL_ROWS,
                                   .values = &ctl.globals,
+                                  .groups_in_margin = true,
+                                  .failure = &failure,
                                   .arg = &ctl,
                                   .arena = &ctl.arena,
                                   .out = &ctl.out,
                                   .err = &ctl.err};
     size_t count = argc > 0 ? (size_t)argc - 1 : 0;
+    program.quiet = ctl.err.json_messages = ctl_wants_json_errors(&ctl, count, argv + 1);
     char **words = ctl_hide_secrets(&ctl, count, argv + 1);
     int status = words == NULL ? CLI_ERROR : cli_run(&program, count, words);
+    status = ctl_finish(&ctl, status, failure.text);
     (void)cli_out_flush(&ctl.err);
     client_free(ctl.client);
     cli_out_deinit(&ctl.out);

@@ -6,10 +6,12 @@
 
 struct ctl_watch_values {
     bool interactive, prefix, prev_kv, progress_notify;
-    int64_t revision;
+    int64_t revision, count;
+    struct bytes resume_file;
 };
-enum { CTL_WATCH_ROWS = 5 };
-extern const struct cli_flag ctl_watch_rows[CTL_WATCH_ROWS];
+/* The first rows are those of an interactive line, all of them those of the command. */
+enum { CTL_WATCH_ROWS = 5, CTL_WATCH_ALL_ROWS = 7 };
+extern const struct cli_flag ctl_watch_rows[CTL_WATCH_ALL_ROWS];
 
 /* What is to be watched, and the program that is run for each event. */
 struct watch_target {
@@ -36,5 +38,22 @@ int watch_target_of(struct ctl *ctl, const struct ctl_watch_values *v, const str
 /* Runs the target's command for one event (watch_exec.c). Returns an exit code; what went wrong has been said. */
 int watch_run(struct ctl *ctl, const struct cli_words *command, int64_t revision,
               const Mvccpb__Event *event);
+
+/* The file of --resume-file, which holds the last revision that was handled (watch_resume.c). */
+struct watch_resume {
+    const char *path; /* NULL: there is none */
+    int64_t revision; /* in the file; 0: none yet */
+};
+
+/* Reads the file, if it exists. Returns an exit code. */
+int watch_resume_load(struct watch_resume *r, struct errmsg *em);
+
+/* Durably records `revision`, if there is a file and the revision is newer. Returns an exit code. */
+int watch_resume_save(struct watch_resume *r, int64_t revision, struct errmsg *em);
+
+/* Fails if the cluster has not reached the recorded revision, as after a restore: the watch would
+ * silently miss events. `key` must be readable. Returns an exit code. */
+int watch_resume_check(struct ctl *ctl, const struct watch_resume *r, struct bytes key,
+                       struct errmsg *em);
 
 #endif

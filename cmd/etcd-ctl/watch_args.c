@@ -7,7 +7,7 @@
 
 #define AT(field) offsetof(struct ctl_watch_values, field)
 
-const struct cli_flag ctl_watch_rows[CTL_WATCH_ROWS] = {
+const struct cli_flag ctl_watch_rows[CTL_WATCH_ALL_ROWS] = {
     {"interactive", CLI_BOOL, 'i', AT(interactive), NULL,
      "read watch and progress commands from standard input", NULL},
     {"prefix", CLI_BOOL, 0, AT(prefix), NULL, "watch all keys with the given prefix", NULL},
@@ -15,6 +15,9 @@ const struct cli_flag ctl_watch_rows[CTL_WATCH_ROWS] = {
     {"progress-notify", CLI_BOOL, 0, AT(progress_notify), NULL,
      "request periodic progress notifications", NULL},
     {"rev", CLI_INT, 0, AT(revision), NULL, "revision to start from; 0 means now", NULL},
+    {"count", CLI_INT, 0, AT(count), NULL, "exit after this many events; 0 means never", NULL},
+    {"resume-file", CLI_STRING, 0, AT(resume_file), NULL,
+     "record the last handled revision in this file, and continue after it", NULL},
 };
 
 static struct bytes env_get(const struct ctl *ctl, const char *name)

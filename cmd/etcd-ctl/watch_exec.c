@@ -26,6 +26,14 @@ static char *variable(struct arena *arena, const char *name, struct bytes value,
     return (char *)text.buf.data;
 }
 
+/* Returns NAME=value, or only the name, which unsets it, if the value contains NUL. */
+static char *raw_variable(struct arena *arena, const char *name, ProtobufCBinaryData value)
+{
+    if (value.len == 0 || memchr(value.data, 0, value.len) == NULL)
+        return variable(arena, name, bytes_of(value.data, value.len), false);
+    return (char *)(uintptr_t)name;
+}
+
 /* Starts the command with the event in its environment. Returns an exit code. */
 static int start(struct ctl *ctl, const struct cli_words *command, int64_t revision,
                  const Mvccpb__Event *e, pid_t *pid, struct errmsg *em)
@@ -34,15 +42,23 @@ static int start(struct ctl *ctl, const struct cli_words *command, int64_t revis
     const Mvccpb__KeyValue *kv = e->kv != NULL ? e->kv : &NONE;
     bool deletion = e->type == MVCCPB__EVENT__EVENT_TYPE__DELETE;
     char number[TEXT_BYTES_MAX];
+    char modified[TEXT_BYTES_MAX];
     struct arena arena;
     arena_init(&arena, ctl->arena.alloc, SIZE_MAX / 2);
     snprintf(number, sizeof number, "%lld", (long long)revision);
+    snprintf(modified, sizeof modified, "%lld", (long long)kv->mod_revision);
     char *const own[] = {
         variable(&arena, "ETCD_WATCH_REVISION", bytes_str(number), false),
         variable(&arena, "ETCD_WATCH_EVENT_TYPE", bytes_str(deletion ? "DELETE" : "PUT"), true),
         variable(&arena, "ETCD_WATCH_KEY", bytes_of(kv->key.data, kv->key.len), true),
-        variable(&arena, "ETCD_WATCH_VALUE", bytes_of(kv->value.data, kv->value.len), true), NULL};
-    bool complete = own[0] != NULL && own[1] != NULL && own[2] != NULL && own[3] != NULL;
+        variable(&arena, "ETCD_WATCH_VALUE", bytes_of(kv->value.data, kv->value.len), true),
+        variable(&arena, "ETCD_WATCH_MOD_REVISION", bytes_str(modified), false),
+        raw_variable(&arena, "ETCD_WATCH_KEY_RAW", kv->key),
+        raw_variable(&arena, "ETCD_WATCH_VALUE_RAW", kv->value),
+        NULL};
+    bool complete = true;
+    for (size_t i = 0; i + 1 < sizeof own / sizeof *own; i++)
+        complete = complete && own[i] != NULL;
     int status = complete ? child_start(ctl, command, own, &arena, pid, em)
                           : cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
     arena_deinit(&arena);
@@ -60,6 +76,7 @@ static int wait_for(pid_t pid)
 static int complain(struct ctl *ctl, const struct cli_words *command, const struct errmsg *why)
 {
     struct cli_out *to = &ctl->err;
+    errmsg_set(&ctl->cause, "the command failed: %.512s", why->text);
     cli_put(to, "command [");
     for (size_t i = 0; i < command->count; i++) {
         cli_put(to, i == 0 ? "" : " ");

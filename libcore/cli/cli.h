@@ -16,7 +16,10 @@ enum cli_exit {
     CLI_BAD_INPUT = 3,      /* standard input does not follow its grammar */
     CLI_BAD_FEATURE = 4,    /* a flag's value that exists nowhere, or not for this command */
     CLI_INTERRUPTED = 5,
-    CLI_NOT_FOUND = 6, /* there is no such key, and a flag said that this matters */
+    CLI_NOT_FOUND = 6,       /* there is no such key, and a flag said that this matters */
+    CLI_DENIED = 7,          /* missing permission or bad credentials, with --strict-exit */
+    CLI_BAD_REVISION = 8,    /* the revision is compacted or in the future */
+    CLI_CONDITION_FALSE = 9, /* a condition that the user set does not hold */
     CLI_BAD_ARGS = 128
 };
 

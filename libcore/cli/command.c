@@ -9,7 +9,7 @@
 #include "os/proc.h"
 
 /* Names that are this close to a mistyped one are suggested. */
-enum { SUGGEST_DISTANCE_MAX = 2, NAME_BYTES_MAX = 64 };
+enum { SUGGEST_DISTANCE_MAX = 2, SHORT_NAME_BYTES = 4, NAME_BYTES_MAX = 64 };
 
 static const struct cli_flag HELP_ROW[] = {
     {"help", CLI_BOOL, 'h', offsetof(struct cli_call, help), NULL, "", NULL}};
@@ -144,6 +144,15 @@ static bool close_to(struct bytes word, const char *name)
     return word.len <= n + SUGGEST_DISTANCE_MAX && distance(word, name) <= SUGGEST_DISTANCE_MAX;
 }
 
+/* Commands that upstream lacks are suggested only for near misses, which leaves its lists alone. */
+static bool is_suggested(const struct cli_command *c, struct bytes word)
+{
+    if (c->hidden || c->run == cli_run_help || !close_to(word, c->name)) return false;
+    if (!c->exact) return true;
+    return word.len > SUGGEST_DISTANCE_MAX &&
+           (strlen(c->name) > SHORT_NAME_BYTES || distance(word, c->name) <= 1);
+}
+
 static void say_unknown(const struct cli_program *p, struct bytes word)
 {
     struct cli_out *to = p->err;
@@ -153,12 +162,19 @@ static void say_unknown(const struct cli_program *p, struct bytes word)
     cli_printf(to, " for \"%s\"\n", p->name);
     for (size_t i = 0; i < p->root->sub_count; i++) {
         const struct cli_command *c = &p->root->subs[i];
-        if (c->hidden || c->run == cli_run_help || !close_to(word, c->name)) continue;
+        if (!is_suggested(c, word)) continue;
         if (!any) cli_put(to, "\nDid you mean this?\n");
         any = true;
         cli_printf(to, "\t%s\n", c->name);
     }
     if (any) cli_put(to, "\n");
+}
+
+/* Hands an unknown command to the caller. Returns whether that is all to do. */
+static bool note_unknown(const struct cli_program *p, struct bytes word)
+{
+    errmsg_set(p->failure, "unknown command \"%s\"", cli_text(word));
+    return p->quiet;
 }
 
 /* Upstream prints the group's help and exits with 0, so that a script takes a typo for success. */
@@ -167,6 +183,7 @@ static int unknown_subcommand(const struct cli_program *p, const struct cli_comm
 {
     struct cli_out *to = p->err;
     bool any = false;
+    if (note_unknown(p, word)) return CLI_ERROR;
     cli_put(to, "Error: unknown command ");
     cli_put_quoted(to, word);
     cli_printf(to, " for \"%s %s\"\n\nDid you mean this?\n", p->name, group->name);
@@ -182,6 +199,7 @@ static int unknown_subcommand(const struct cli_program *p, const struct cli_comm
 
 static int unknown_command(const struct cli_program *p, struct bytes word)
 {
+    if (note_unknown(p, word)) return CLI_ERROR;
     say_unknown(p, word);
     cli_printf(p->err, "Run '%s --help' for usage.\n", p->name);
     if (p->says_twice) say_unknown(p, word);
@@ -230,6 +248,8 @@ static int end_with(const struct cli_call *call, int status, const struct errmsg
     if (status == CLI_OK || em->text[0] == '\0') return status;
     /* What was printed so far comes before the error, as it did in time. */
     (void)cli_out_flush(p->out);
+    errmsg_set(p->failure, "%s", em->text);
+    if (p->quiet) return status;
     put_error(p->err, em->text);
     if (call->show_usage) {
         cli_usage(p, call->group, call->command, p->err);
@@ -286,8 +306,9 @@ int cli_run(const struct cli_program *p, size_t count, char *const *argv)
     int rc = cli_out_flush(p->out);
     /* A program that ignores SIGPIPE ends in peace when nobody reads on. */
     if (rc < 0 && rc != E_CLOSED && em.text[0] == '\0') {
-        cli_printf(p->err, "Error: cannot write the output: %s\n", err_text(rc));
-        if (status == CLI_OK) status = CLI_ERROR;
+        errmsg_set(&em, "cannot write the output: %s", err_text(rc));
+        call.show_usage = false;
+        status = end_with(&call, status == CLI_OK ? CLI_ERROR : status, &em);
     }
     return status;
 }

@@ -29,7 +29,7 @@ struct cli_command {
     size_t sub_count;    /* > 0: a group, `run` is NULL */
     const char *choices; /* for completion: values of the first argument; NULL: anything */
     bool hidden;         /* not in help, suggestions and completion */
-    bool exact;          /* no prefix stands for it */
+    bool exact;          /* not upstream's: no prefix stands for it */
     bool raw;            /* gets its words as they are, flags too */
     /* Does the job. Returns an exit code; an empty `em` then means that all has been said. */
     int (*run)(void *arg, struct cli_call *call, struct errmsg *em);
@@ -45,10 +45,13 @@ struct cli_program {
     void *values; /* the zeroed struct for them */
     bool
         says_twice; /* what is wrong with a command line is said before its usage and behind it, as etcdutl does */
-    void *arg;           /* handed to the commands */
-    struct arena *arena; /* for the run */
-    struct cli_out *out; /* standard output */
-    struct cli_out *err; /* standard error */
+    bool groups_in_margin;  /* the index of commands has its headings on the left, to be short */
+    bool quiet;             /* errors are not printed: the caller reports `failure` */
+    struct errmsg *failure; /* receives the text of the error that ends the run; may be NULL */
+    void *arg;              /* handed to the commands */
+    struct arena *arena;    /* for the run */
+    struct cli_out *out;    /* standard output */
+    struct cli_out *err;    /* standard error */
 };
 
 /* The tables of a call's flags. */

@@ -4,6 +4,7 @@
 #include "cli/command.h"
 
 enum { ROWS_MAX = CLI_FLAGS_MAX + 1, COMMANDS_MAX = 64, FLAG_TEXT_MAX = 96 };
+enum { MARGIN_COLUMNS = 8 };
 enum { HELP_COLUMNS = 100, DEFAULT_TEXT_COLUMNS = sizeof " (default \"\")" - 1 };
 
 /* Prints one line of text that starts at column `indent`, breaking it at spaces so that it fits
@@ -132,9 +133,10 @@ static size_t sorted_subs(const struct cli_command *c, const struct cli_command 
     return n;
 }
 
-/* All groups, or (`group` < 0) all commands. */
-static void put_subs(const struct cli_command *c, int group, struct cli_out *to)
+/* Lists the commands of a group, or all if `group` < 0. `margin` is printed left of the first. */
+static void put_subs(const struct cli_command *c, int group, const char *margin, struct cli_out *to)
 {
+    int indent = *margin == '\0' ? 0 : MARGIN_COLUMNS;
     const struct cli_command *subs[COMMANDS_MAX];
     size_t n = sorted_subs(c, subs);
     int width = 11;
@@ -143,8 +145,9 @@ static void put_subs(const struct cli_command *c, int group, struct cli_out *to)
         if (len > width) width = len;
     }
     for (size_t i = 0; i < n; i++) {
-        if (group < 0 || subs[i]->group == (unsigned)group)
-            cli_printf(to, "  %-*s %s\n", width, subs[i]->name, subs[i]->brief);
+        if (group >= 0 && subs[i]->group != (unsigned)group) continue;
+        cli_printf(to, "%-*s  %-*s %s\n", indent, margin, width, subs[i]->name, subs[i]->brief);
+        margin = "";
     }
 }
 
@@ -164,6 +167,16 @@ static void put_name(const struct cli_program *p, const struct cli_command *grou
     if (command != p->root) cli_printf(to, " %s", command->name);
 }
 
+static void put_index(const struct cli_program *p, struct cli_out *to)
+{
+    if (p->groups_in_margin) cli_put(to, "\n");
+    for (unsigned g = 0; g < p->group_count; g++) {
+        if (!group_has_any(p->root, g)) continue;
+        if (!p->groups_in_margin) cli_printf(to, "\n%s\n", p->groups[g]);
+        put_subs(p->root, (int)g, p->groups_in_margin ? p->groups[g] : "", to);
+    }
+}
+
 void cli_usage(const struct cli_program *p, const struct cli_command *group,
                const struct cli_command *command, struct cli_out *to)
 {
@@ -176,16 +189,12 @@ void cli_usage(const struct cli_program *p, const struct cli_command *group,
         cli_put(to, " [flags]\n");
     }
     if (command == p->root) {
-        for (unsigned g = 0; g < p->group_count; g++) {
-            if (!group_has_any(command, g)) continue;
-            cli_printf(to, "\n%s\n", p->groups[g]);
-            put_subs(command, (int)g, to);
-        }
+        put_index(p, to);
         return;
     }
     if (command->sub_count > 0) {
         cli_put(to, "\nAvailable Commands:\n");
-        put_subs(command, -1, to);
+        put_subs(command, -1, "", to);
     }
     char text[FLAG_TEXT_MAX];
     snprintf(text, sizeof text, "help for %s", command->name);

@@ -17,12 +17,15 @@ struct cli_get_values {
     int64_t min_create, max_create, min_mod, max_mod;
     bool prefix, from_key, keys_only, count_only, value_only, stream;
     bool null, raw, escape, must_exist, lines; /* of the command only */
+    struct bytes format;                       /* likewise */
 };
 
 /* Many keys from standard input. */
 struct cli_bulk_values {
     bool stdin0, jsonl, base64, lines, escape, no_leases;
     int64_t batch, skip;
+    bool if_absent, dry_run;     /* of import only */
+    struct cli_words prefix_map; /* likewise */
 };
 
 struct cli_put_values {
@@ -33,15 +36,17 @@ struct cli_put_values {
 
 struct cli_del_values {
     bool prefix, from_key, prev_kv, range;
+    bool dry_run;                /* of the command only */
+    int64_t expect;              /* likewise */
     struct cli_bulk_values bulk; /* of the command only */
 };
 
 /* The first rows of each table are those of a txn's lines, all of them those of the command. */
 enum { CLI_GET_ROWS = 15, CLI_PUT_ROWS = 4, CLI_DEL_ROWS = 4 };
 enum {
-    CLI_GET_ALL_ROWS = CLI_GET_ROWS + 5,
+    CLI_GET_ALL_ROWS = CLI_GET_ROWS + 6,
     CLI_PUT_ALL_ROWS = CLI_PUT_ROWS + 7,
-    CLI_DEL_ALL_ROWS = CLI_DEL_ROWS + 7
+    CLI_DEL_ALL_ROWS = CLI_DEL_ROWS + 9
 };
 extern const struct cli_flag cli_get_rows[CLI_GET_ALL_ROWS];
 extern const struct cli_flag cli_put_rows[CLI_PUT_ALL_ROWS];

@@ -13,9 +13,8 @@ enum { PIECE_BYTES = 64 * 1024, LINE_BYTES_MAX = 512 };
 
 void cli_out_init(struct cli_out *o, const struct alloc *alloc, int fd)
 {
+    *o = (struct cli_out){.fd = fd};
     buf_init(&o->buf, alloc, SIZE_MAX / 2);
-    o->fd = fd;
-    o->rc = 0;
 }
 
 void cli_out_deinit(struct cli_out *o)
@@ -23,11 +22,45 @@ void cli_out_deinit(struct cli_out *o)
     buf_deinit(&o->buf);
 }
 
+static int write_as_json(int fd, struct bytes line, struct buf *scratch)
+{
+    struct json_writer w = json_writer_of(scratch, JSON_ESCAPE_PLAIN);
+    buf_reset(scratch);
+    if (line.data[0] == '{') {
+        json_put_raw(&w, NULL, line);
+    } else {
+        json_begin_object(&w, NULL);
+        json_put_str(&w, "level", "warn");
+        json_put_text(&w, "msg", line);
+        json_end_object(&w);
+    }
+    json_end_line(&w);
+    return w.rc < 0 ? w.rc : file_write_fd(fd, buf_bytes(scratch));
+}
+
+static int write_json_messages(const struct cli_out *o)
+{
+    struct buf scratch;
+    int rc = 0;
+    buf_init(&scratch, o->buf.alloc, o->buf.bytes_max);
+    for (size_t at = 0; at < o->buf.len && rc == 0;) {
+        const uint8_t *start = o->buf.data + at;
+        const uint8_t *end = memchr(start, '\n', o->buf.len - at);
+        size_t len = end == NULL ? o->buf.len - at : (size_t)(end - start);
+        struct bytes line = text_trim(bytes_of(start, len));
+        if (line.len > 0) rc = write_as_json(o->fd, line, &scratch);
+        at += len + 1;
+    }
+    buf_deinit(&scratch);
+    return rc;
+}
+
 int cli_out_flush(struct cli_out *o)
 {
     if (o->fd < 0) return o->rc;
     if (o->buf.len > 0) {
-        int rc = file_write_fd(o->fd, buf_bytes(&o->buf));
+        int rc = o->json_messages ? write_json_messages(o)
+                                  : file_write_fd(o->fd, buf_bytes(&o->buf));
         if (o->rc == 0) o->rc = rc;
         buf_reset(&o->buf);
     }

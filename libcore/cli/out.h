@@ -15,7 +15,9 @@
 struct cli_out {
     struct buf buf;
     int fd;
-    int rc; /* the first error, E_... */
+    int rc;       /* the first error, E_... */
+    bool hex_ids; /* format json prints cluster, member and lease IDs as hexadecimal strings */
+    bool json_messages; /* each line that is not a JSON object is written as the "msg" of one */
 };
 
 /* `alloc` must outlive it. The descriptor stays the caller's. */

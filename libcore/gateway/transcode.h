@@ -26,6 +26,10 @@ enum { TRANSCODE_DEPTH_MAX = 288 };
 int transcode_request(const ProtobufCMessageDescriptor *type, struct bytes json, struct buf *out,
                       struct buf *scratch, struct errmsg *em);
 
+/* As transcode_request(), but a member that is not a field of its message is an error. */
+int transcode_request_strict(const ProtobufCMessageDescriptor *type, struct bytes json,
+                             struct buf *out, struct buf *scratch, struct errmsg *em);
+
 /* Finds the ends of JSON objects in a stream without parsing them. Starts zeroed. */
 struct transcode_splitter {
     size_t scanned_bytes;

@@ -28,6 +28,7 @@ struct parser {
     struct buf *out;
     struct buf *scratch;
     struct errmsg *em;
+    bool strict; /* unknown members are errors */
     size_t depth;
     struct frame frames[TRANSCODE_DEPTH_MAX];
 };
@@ -250,6 +251,13 @@ static int skip_value(struct parser *p)
     return rc < 0 ? refuse_syntax(p, rc) : 0;
 }
 
+static int refuse_unknown(const struct parser *p, const struct frame *f, struct bytes name)
+{
+    errmsg_set(p->em, "%s has no field \"%.*s\"", f->type->short_name, (int)name.len,
+               name.len == 0 ? "" : (const char *)name.data);
+    return refuse_token(p);
+}
+
 /* Handles a member of an object; the current token is its name. */
 static int put_member(struct parser *p, struct frame *f)
 {
@@ -257,7 +265,7 @@ static int put_member(struct parser *p, struct frame *f)
     int rc = token_text(p, &key);
     if (rc < 0) return rc;
     const ProtobufCFieldDescriptor *field = find_field(f->type, key);
-    if (field == NULL) return skip_value(p);
+    if (field == NULL) return p->strict ? refuse_unknown(p, f, key) : skip_value(p);
     uint64_t bit = (uint64_t)1 << (field - f->type->fields);
     if ((f->named & bit) != 0) return refuse_field(p, field, "appears twice", "");
     f->named |= bit;
@@ -286,14 +294,15 @@ static int step(struct parser *p)
     return --p->depth == 0 ? 0 : close_length(p->out, f->content_at);
 }
 
-int transcode_request(const ProtobufCMessageDescriptor *type, struct bytes json, struct buf *out,
-                      struct buf *scratch, struct errmsg *em)
+static int transcode(const ProtobufCMessageDescriptor *type, struct bytes json, bool strict,
+                     struct buf *out, struct buf *scratch, struct errmsg *em)
 {
     struct parser p; /* not cleared: the frames are large and few of them are used */
     p.json = json;
     p.out = out;
     p.scratch = scratch;
     p.em = em;
+    p.strict = strict;
     p.depth = 0;
     json_init(&p.reader, json);
     p.reader.depth_max = JSON_DEPTH_LIMIT;
@@ -307,6 +316,18 @@ int transcode_request(const ProtobufCMessageDescriptor *type, struct bytes json,
     while (rc == 0 && p.depth > 0)
         rc = step(&p);
     return rc;
+}
+
+int transcode_request(const ProtobufCMessageDescriptor *type, struct bytes json, struct buf *out,
+                      struct buf *scratch, struct errmsg *em)
+{
+    return transcode(type, json, false, out, scratch, em);
+}
+
+int transcode_request_strict(const ProtobufCMessageDescriptor *type, struct bytes json,
+                             struct buf *out, struct buf *scratch, struct errmsg *em)
+{
+    return transcode(type, json, true, out, scratch, em);
 }
 
 /* --- streams of requests ---------------------------------------------------------------------- */

@@ -81,12 +81,21 @@ void json__int(struct json *j, const char *name, int64_t v)
 
 void json__uint(struct json *j, const char *name, uint64_t v)
 {
-    json__id(j, name, v, false);
+    if (v != 0) json_put_uint(&j->w, name, v);
 }
 
 void json__id(struct json *j, const char *name, uint64_t v, bool hex)
 {
-    if (v != 0) (hex ? json_put_hex : json_put_uint)(&j->w, name, v);
+    if (v != 0) (hex || j->out->hex_ids ? json_put_hex : json_put_uint)(&j->w, name, v);
+}
+
+void json__lease(struct json *j, const char *name, int64_t id)
+{
+    if (j->out->hex_ids) {
+        json_put_hex(&j->w, name, (uint64_t)id);
+    } else {
+        json_put_int(&j->w, name, id);
+    }
 }
 
 void json__true(struct json *j, const char *name, bool v)

@@ -105,7 +105,7 @@ static void json_alarms(struct cli_printer *p, const Etcdserverpb__AlarmResponse
     for (size_t i = 0; i < r->n_alarms; i++) {
         json__name(&j, NULL);
         struct json in = json__open(p->out);
-        json__uint(&in, "memberID", r->alarms[i]->memberid);
+        json__id(&in, "memberID", r->alarms[i]->memberid, false);
         json__int(&in, "alarm", (int64_t)r->alarms[i]->alarm);
         json__close(&in);
     }

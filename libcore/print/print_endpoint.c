@@ -174,7 +174,7 @@ static void json_status_body(struct cli_printer *p, const Etcdserverpb__StatusRe
     json__header(&j, s->header, false);
     json__text(&j, "version", s->version);
     json__int(&j, "dbSize", s->dbsize);
-    json__uint(&j, "leader", s->leader);
+    json__id(&j, "leader", s->leader, false);
     json__uint(&j, "raftIndex", s->raftindex);
     json__uint(&j, "raftTerm", s->raftterm);
     json__uint(&j, "raftAppliedIndex", s->raftappliedindex);
@@ -219,7 +219,6 @@ static void fields_status(struct cli_printer *p, const struct cli_status *row)
     fields__uint(p, "Leader", s->leader);
     fields__bool(p, "IsLearner", s->islearner);
     fields__uint(p, "RaftIndex", s->raftindex);
-    fields__uint(p, "RaftTerm", s->raftterm);
     fields__uint(p, "RaftAppliedIndex", s->raftappliedindex);
     cli_put(p->out, "\"Errors\" : [");
     for (size_t i = 0; i < s->n_errors; i++) {

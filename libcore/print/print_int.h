@@ -34,6 +34,8 @@ void json__int(struct json *j, const char *name, int64_t v);
 void json__uint(struct json *j, const char *name, uint64_t v);
 /* An id: a number, or in hexadecimal a string. */
 void json__id(struct json *j, const char *name, uint64_t v, bool hex);
+/* A lease ID, which is signed, and printed even if it is 0. */
+void json__lease(struct json *j, const char *name, int64_t id);
 void json__true(struct json *j, const char *name, bool v);
 void json__text(struct json *j, const char *name, const char *v);
 void json__base64(struct json *j, const char *name, ProtobufCBinaryData v);

@@ -81,7 +81,7 @@ void json__kv(struct cli_out *out, const Mvccpb__KeyValue *kv)
     json__int(&j, "mod_revision", kv->mod_revision);
     json__int(&j, "version", kv->version);
     json__base64(&j, "value", kv->value);
-    json__int(&j, "lease", kv->lease);
+    if (kv->lease != 0) json__lease(&j, "lease", kv->lease);
     json__close(&j);
 }
 

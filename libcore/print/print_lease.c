@@ -9,8 +9,8 @@ static struct json open_flat(struct cli_out *out, const Etcdserverpb__ResponseHe
 {
     struct json j = json__open(out);
     if (h == NULL) return j;
-    json__uint(&j, "cluster_id", h->cluster_id);
-    json__uint(&j, "member_id", h->member_id);
+    json__id(&j, "cluster_id", h->cluster_id, false);
+    json__id(&j, "member_id", h->member_id, false);
     json__int(&j, "revision", h->revision);
     json__uint(&j, "raft_term", h->raft_term);
     return j;
@@ -35,7 +35,7 @@ static void json_leases(struct cli_printer *p, const Etcdserverpb__LeaseLeasesRe
     for (size_t i = 0; i < r->n_leases; i++) {
         json__name(&j, NULL);
         struct json in = json__open(p->out);
-        json_put_int(&in.w, "id", r->leases[i]->id);
+        json__lease(&in, "id", r->leases[i]->id);
         json__close(&in);
     }
     json_end_array(&j.w);
@@ -69,7 +69,7 @@ static void json_grant(struct cli_printer *p, const Etcdserverpb__ResponseHeader
                        int64_t ttl_s, bool granted)
 {
     struct json j = open_flat(p->out, h);
-    json_put_int(&j.w, "ID", id);
+    json__lease(&j, "ID", id);
     json_put_int(&j.w, "TTL", ttl_s);
     if (granted) json_put_str(&j.w, "Error", "");
     json__close_line(&j);
@@ -152,7 +152,7 @@ static void simple_left(struct cli_printer *p, const Etcdserverpb__LeaseTimeToLi
 static void json_left(struct cli_printer *p, const Etcdserverpb__LeaseTimeToLiveResponse *r)
 {
     struct json j = open_flat(p->out, r->header);
-    json_put_int(&j.w, "id", r->id);
+    json__lease(&j, "id", r->id);
     json_put_int(&j.w, "ttl", r->ttl);
     json_put_int(&j.w, "granted-ttl", r->grantedttl);
     json_keys(&j, r);

@@ -43,8 +43,8 @@ static void json_response(struct cli_out *out, const Etcdserverpb__WatchResponse
     json__name(&j, "Header");
     struct json header = json__open(out);
     if (r->header != NULL) {
-        json__uint(&header, "cluster_id", r->header->cluster_id);
-        json__uint(&header, "member_id", r->header->member_id);
+        json__id(&header, "cluster_id", r->header->cluster_id, false);
+        json__id(&header, "member_id", r->header->member_id, false);
         json__int(&header, "revision", r->header->revision);
         json__uint(&header, "raft_term", r->header->raft_term);
     }

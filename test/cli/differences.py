@@ -1,7 +1,7 @@
 """Where a golden transcript is not followed on purpose; doc/differences.md has the reasons.
 
 Each row replaces what one command of a case must print. It is (case, command, exit status, lines
-of standard error); standard output must be empty.
+of standard error); standard output must be empty. EDITS change the expected lines of a case.
 """
 
 UNKNOWN = "etcdctl/global/group-with-unknown-subcommand"
@@ -29,8 +29,35 @@ ROWS = [
 ]
 
 
+def raft_term_once(blocks):
+    (block,) = blocks
+    del block.out[[i for i, (line, _) in enumerate(block.out) if '"RaftTerm"' in line][1]]
+
+
+def get_has_tables(blocks):
+    block = blocks[-1]
+    block.exit, block.err = "0", []
+    block.out = [(line, False) for line in ("{LINES}", "│ foo │ {ANY}", "{LINES}")]
+
+
+def export_is_suggested(blocks):
+    (block,) = [b for b in blocks if b.command == "ctl e x"]
+    block.err.insert(-2, ("\\texport", False))
+
+
+EDITS = {
+    "etcdctl/endpoint/status-fields": raft_term_once,
+    "etcdctl/endpoint/status-fields-hex": raft_term_once,
+    "etcdctl/get/one-table": get_has_tables,
+    "etcdctl/global/ambiguous-prefix": export_is_suggested,
+}
+
+
 def apply(case):
     """Rewrites the expectations of `case`, a golden.Case."""
+    for name, edit in EDITS.items():
+        if case.path.endswith(f"/{name}.case"):
+            edit(case.blocks)
     for name, command, status, lines in ROWS:
         if case.path.endswith(f"/{name}.case"):
             (block,) = [b for b in case.blocks if b.command == command]

@@ -316,6 +316,14 @@ def cleaned(line, server, out, err):
     return both
 
 
+def on_purpose(line, ours, theirs):
+    """Whether the difference is one of doc/differences.md: get has tables, and RaftTerm is printed once."""
+    if line.words[:1] == ["get"] and "table" in line.words:
+        return (ours[0], theirs[0]) == (0, 4) and b" KEY " in ours[1]
+    once = re.sub(rb'("RaftIndex" : \d+\n)"RaftTerm" : \d+\n', rb"\1", theirs[1])
+    return ours == (theirs[0], once, theirs[2])
+
+
 class Differ:
     def __init__(self, ours, theirs, servers, folder):
         self.clients, self.servers, self.folder = (ours, theirs), servers, folder
@@ -327,7 +335,7 @@ class Differ:
             server = self.servers[i if line.writes else 0]
             code, out, err = run(client, server, line, self.folder)
             seen.append((code, *cleaned(line, server, out, err)))
-        if seen[0] == seen[1]:
+        if seen[0] == seen[1] or on_purpose(line, *seen):
             return None
         parts = [f"{name}: ours {a!r:.1500}, upstream's {b!r:.1500}" for name, a, b in zip(("exit", "stdout", "stderr"), *seen) if a != b]
         return "; ".join(parts)

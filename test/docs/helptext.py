@@ -8,7 +8,6 @@ import subprocess
 from harness import BIN, expect
 
 LINES_MAX, COLUMNS_MAX = 40, 100
-INDEX_LINES_MAX = 50  # a program's own help, which lists all of its commands
 WITHOUT_EXAMPLE = ("help", "options", "version")  # their usage line says it all
 
 
@@ -25,15 +24,14 @@ def subcommands(text):
     if "[command]\n" not in text:
         return []
     listing = text.split("Usage:\n")[1].split("\nFlags:")[0].split("\n\n", 1)[1]
-    return re.findall(r"^  ([a-z][a-z-]*) ", listing, re.M)
+    return re.findall(r"^(?:[A-Z][a-z]+)? {2,}([a-z][a-z-]*) ", listing, re.M)
 
 
 def problems(words, text, global_flags):
     """What is wrong with `text`, the help of the command `words`."""
     lines = text.splitlines()
-    lines_max = INDEX_LINES_MAX if len(words) == 1 else LINES_MAX
-    if len(lines) > lines_max:
-        yield f"has more than {lines_max} lines"
+    if len(lines) > LINES_MAX:
+        yield f"has more than {LINES_MAX} lines"
     if any(len(line) > COLUMNS_MAX for line in lines):
         yield f"is wider than {COLUMNS_MAX} columns"
     if subcommands(text) or words[-1] in WITHOUT_EXAMPLE:

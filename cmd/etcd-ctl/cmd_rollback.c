@@ -1,0 +1,348 @@
+/* rollback: gives the keys of a prefix the values that they had at an earlier revision.
+ *
+ * The prefix is read twice, page by page, at that revision and at the current one, and the two
+ * sorted streams are merged. Each difference becomes an operation in a txn of bounded size, guarded
+ * by the key's modification revision, so that a concurrent write is never overwritten. */
+#include <inttypes.h>
+
+#include "base/err.h"
+#include "cli/kv.h"
+#include "ctl.h"
+#include "os/heap.h"
+
+enum {
+    PAGE_ROWS_FIRST = 16,
+    PAGE_ROWS_MAX = 8192,
+    PAGE_BYTES = 2 * 1024 * 1024,
+    ARENA_BYTES_MAX = INT32_MAX,
+    BATCH_KEYS_MAX = 100,    /* servers accept 128 operations by default */
+    BATCH_BYTES = 512 * 1024 /* of a txn with more than one key; servers accept 1.5 MiB */
+};
+
+struct ctl_rollback_values {
+    struct bytes prefix;
+    int64_t revision, batch;
+    bool dry_run, no_leases;
+};
+
+/* The keys of a range at one revision. */
+struct scan {
+    Etcdserverpb__RangeRequest request; /* of the next page */
+    struct buf next_key;
+    struct arena arena; /* of the page */
+    const Etcdserverpb__RangeResponse *page;
+    size_t at;
+};
+
+struct change {
+    Etcdserverpb__Compare guard;
+    Etcdserverpb__RequestOp op;
+    Etcdserverpb__PutRequest put;
+    Etcdserverpb__DeleteRangeRequest del;
+};
+
+struct rollback {
+    struct ctl *ctl;
+    const struct ctl_rollback_values *v;
+    struct scan past, present;
+    struct arena arena; /* of the batch */
+    Etcdserverpb__Compare *guards[BATCH_KEYS_MAX];
+    Etcdserverpb__RequestOp *ops[BATCH_KEYS_MAX];
+    size_t count, bytes; /* of the batch */
+    uint64_t changed, skipped;
+    int64_t lease; /* the last one that was looked up */
+    bool lease_exists;
+};
+
+static struct bytes span(ProtobufCBinaryData d)
+{
+    return bytes_of(d.data, d.len);
+}
+
+static ProtobufCBinaryData binary(struct bytes s)
+{
+    return (ProtobufCBinaryData){s.len, (uint8_t *)(uintptr_t)s.data};
+}
+
+static int no_memory(struct errmsg *em)
+{
+    return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
+}
+
+/* --- reading ---------------------------------------------------------------------------------- */
+
+static void scan_init(struct scan *s, struct bytes key, struct bytes end, int64_t revision)
+{
+    *s = (struct scan){.request = ETCDSERVERPB__RANGE_REQUEST__INIT};
+    s->request.key = binary(key);
+    s->request.range_end = binary(end);
+    s->request.revision = revision;
+    s->request.limit = PAGE_ROWS_FIRST;
+    buf_init(&s->next_key, &os_heap, ARENA_BYTES_MAX);
+    arena_init(&s->arena, &os_heap, ARENA_BYTES_MAX);
+}
+
+static void scan_deinit(struct scan *s)
+{
+    buf_deinit(&s->next_key);
+    arena_deinit(&s->arena);
+}
+
+static int read_page(struct ctl *ctl, struct scan *s, struct errmsg *em)
+{
+    ProtobufCMessage *answer = NULL;
+    arena_reset(&s->arena);
+    int status =
+        ctl_call(ctl, ctl->client, &ctl_rpc_range, &s->request.base, &s->arena, &answer, em, NULL);
+    if (status != CLI_OK) return status;
+    s->page = (const void *)answer;
+    s->at = 0;
+    if (s->request.revision == 0 && s->page->header != NULL)
+        s->request.revision = s->page->header->revision;
+    if (s->arena.used_bytes < PAGE_BYTES && s->request.limit < PAGE_ROWS_MAX) s->request.limit *= 2;
+    if (s->arena.used_bytes > 4 * PAGE_BYTES && s->request.limit > 1) s->request.limit /= 2;
+    if (s->page->n_kvs == 0) return CLI_OK;
+    buf_reset(&s->next_key);
+    if (buf_put_bytes(&s->next_key, span(s->page->kvs[s->page->n_kvs - 1]->key)) < 0 ||
+        buf_put_u8(&s->next_key, 0) < 0)
+        return no_memory(em);
+    s->request.key = binary(buf_bytes(&s->next_key));
+    return CLI_OK;
+}
+
+/* Sets `*kv` to the scan's current key, or to NULL at its end. Returns an exit code. */
+static int peek(struct ctl *ctl, struct scan *s, const Mvccpb__KeyValue **kv, struct errmsg *em)
+{
+    bool needs_page = s->page == NULL || (s->at == s->page->n_kvs && s->page->more);
+    int status = needs_page ? read_page(ctl, s, em) : CLI_OK;
+    if (status == CLI_OK) *kv = s->at < s->page->n_kvs ? s->page->kvs[s->at] : NULL;
+    return status;
+}
+
+static int look_up_lease(struct rollback *r, int64_t id, struct errmsg *em)
+{
+    static const struct ctl_rpc RPC = {
+        .path = "/etcdserverpb.Lease/LeaseTimeToLive",
+        .answer = &etcdserverpb__lease_time_to_live_response__descriptor,
+        .read = true};
+    Etcdserverpb__LeaseTimeToLiveRequest request = ETCDSERVERPB__LEASE_TIME_TO_LIVE_REQUEST__INIT;
+    ProtobufCMessage *answer = NULL;
+    struct arena arena;
+    if (id == r->lease) return CLI_OK;
+    request.id = r->lease = id;
+    arena_init(&arena, &os_heap, ARENA_BYTES_MAX);
+    int status = ctl_call(r->ctl, r->ctl->client, &RPC, &request.base, &arena, &answer, em, NULL);
+    if (status == CLI_OK)
+        r->lease_exists = ((const Etcdserverpb__LeaseTimeToLiveResponse *)(void *)answer)->ttl >= 0;
+    arena_deinit(&arena);
+    return status;
+}
+
+/* --- writing ---------------------------------------------------------------------------------- */
+
+static void print_change(struct rollback *r, size_t i)
+{
+    struct cli_out *out = &r->ctl->out;
+    Mvccpb__KeyValue kv = MVCCPB__KEY_VALUE__INIT;
+    bool deletes = r->ops[i]->request_case ==
+                   ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE;
+    bool creates = r->guards[i]->mod_revision == 0;
+    kv.key = r->guards[i]->key;
+    if (r->ctl->printer.format == CLI_SIMPLE) {
+        cli_put(out, deletes ? "- " : creates ? "+ " : "! ");
+        cli_put_plain(out, span(kv.key));
+        cli_put(out, "\n");
+        return;
+    }
+    struct json_writer w = cli_json_begin(out);
+    json_put_str(&w, "change", deletes ? "delete" : creates ? "create" : "update");
+    json_put_raw(&w, "kv", BYTES_EMPTY);
+    cli_put_pair(out, &kv, false);
+    cli_json_end(out, &w);
+}
+
+static int send_batch(struct rollback *r, struct errmsg *em)
+{
+    Etcdserverpb__TxnRequest txn = ETCDSERVERPB__TXN_REQUEST__INIT;
+    ProtobufCMessage *answer = NULL;
+    txn.n_compare = txn.n_success = r->count;
+    txn.compare = r->guards;
+    txn.success = r->ops;
+    int status =
+        ctl_call(r->ctl, r->ctl->client, &ctl_rpc_txn, &txn.base, &r->arena, &answer, em, NULL);
+    if (status != CLI_OK || ((const Etcdserverpb__TxnResponse *)(void *)answer)->succeeded)
+        return status;
+    return cli_fail(em, CLI_CONDITION_FALSE,
+                    "another client changed a key during the rollback; stop it and run this again");
+}
+
+static int finish_batch(struct rollback *r, struct errmsg *em)
+{
+    int status = r->count == 0 || r->v->dry_run ? CLI_OK : send_batch(r, em);
+    if (status != CLI_OK) return status;
+    for (size_t i = 0; i < r->count; i++)
+        print_change(r, i);
+    r->changed += r->count;
+    r->count = r->bytes = 0;
+    arena_reset(&r->arena);
+    return CLI_OK;
+}
+
+/* Adds the operation that turns `present` into `past`; one of them may be NULL. */
+static int add_change(struct rollback *r, const Mvccpb__KeyValue *past,
+                      const Mvccpb__KeyValue *present, struct errmsg *em)
+{
+    struct bytes key = span(past != NULL ? past->key : present->key);
+    struct bytes value = past != NULL ? span(past->value) : BYTES_EMPTY;
+    size_t bytes = 2 * key.len + value.len;
+    bool full = r->count == (size_t)r->v->batch || r->bytes + bytes > BATCH_BYTES;
+    int status = full ? finish_batch(r, em) : CLI_OK;
+    if (status != CLI_OK) return status;
+    struct change *c = arena_new(&r->arena, sizeof *c);
+    key = arena_copy(&r->arena, key);
+    value = arena_copy(&r->arena, value);
+    if (c == NULL || key.data == NULL || value.data == NULL) return no_memory(em);
+    *c = (struct change){ETCDSERVERPB__COMPARE__INIT, ETCDSERVERPB__REQUEST_OP__INIT,
+                         ETCDSERVERPB__PUT_REQUEST__INIT, ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT};
+    c->guard.key = c->put.key = c->del.key = binary(key);
+    c->guard.target = ETCDSERVERPB__COMPARE__COMPARE_TARGET__MOD;
+    c->guard.target_union_case = ETCDSERVERPB__COMPARE__TARGET_UNION_MOD_REVISION;
+    c->guard.mod_revision = present != NULL ? present->mod_revision : 0;
+    if (past != NULL) {
+        c->put.value = binary(value);
+        c->put.lease = r->v->no_leases ? 0 : past->lease;
+        c->op.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT;
+        c->op.request_put = &c->put;
+    } else {
+        c->op.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE;
+        c->op.request_delete_range = &c->del;
+    }
+    r->guards[r->count] = &c->guard;
+    r->ops[r->count++] = &c->op;
+    r->bytes += bytes;
+    return CLI_OK;
+}
+
+/* --- merging ---------------------------------------------------------------------------------- */
+
+static int restore_key(struct rollback *r, const Mvccpb__KeyValue *past,
+                       const Mvccpb__KeyValue *present, struct errmsg *em)
+{
+    int64_t lease = r->v->no_leases ? 0 : past->lease;
+    if (present != NULL &&
+        (present->mod_revision == past->mod_revision ||
+         (present->lease == lease && bytes_eq(span(present->value), span(past->value)))))
+        return CLI_OK;
+    int status = lease != 0 ? look_up_lease(r, lease, em) : CLI_OK;
+    if (status != CLI_OK) return status;
+    if (lease == 0 || r->lease_exists) return add_change(r, past, present, em);
+    r->skipped++;
+    return CLI_OK;
+}
+
+/* Handles the smallest key of the two scans, or sets `*ended`. */
+static int merge_next(struct rollback *r, bool *ended, struct errmsg *em)
+{
+    const Mvccpb__KeyValue *past = NULL;
+    const Mvccpb__KeyValue *present = NULL;
+    int status = peek(r->ctl, &r->past, &past, em);
+    if (status == CLI_OK) status = peek(r->ctl, &r->present, &present, em);
+    *ended = past == NULL && present == NULL;
+    if (status != CLI_OK || *ended) return status;
+    int order = past == NULL      ? 1
+                : present == NULL ? -1
+                                  : bytes_cmp(span(past->key), span(present->key));
+    r->past.at += order <= 0;
+    r->present.at += order >= 0;
+    if (order > 0) return add_change(r, NULL, present, em);
+    return restore_key(r, past, order == 0 ? present : NULL, em);
+}
+
+static int roll_back(struct rollback *r, struct errmsg *em)
+{
+    struct ctl *ctl = r->ctl;
+    int status = CLI_OK;
+    for (bool ended = false; !ended && status == CLI_OK;)
+        status = merge_next(r, &ended, em);
+    if (status == CLI_OK) status = finish_batch(r, em);
+    if (r->skipped > 0) {
+        cli_printf(&ctl->err,
+                   "Warning: skipped %" PRIu64 " key(s) whose lease has ended; "
+                   "--no-leases restores them\n",
+                   r->skipped);
+    }
+    if (status != CLI_OK && r->changed > 0 && !r->v->dry_run) {
+        cli_printf(&ctl->err,
+                   "%" PRIu64 " key(s) were rolled back; --rev %" PRId64 " undoes that\n",
+                   r->changed, r->present.request.revision);
+    }
+    return status;
+}
+
+static int check_arguments(const struct cli_call *call, struct errmsg *em)
+{
+    const struct ctl_rollback_values *v = call->values;
+    if (call->args.count > 0)
+        return cli_fail(em, CLI_BAD_ARGS, "rollback takes no arguments; use --prefix and --rev");
+    if (v->prefix.len == 0)
+        return cli_fail(em, CLI_BAD_ARGS, "rollback needs a `--prefix` that is not empty");
+    if (v->revision <= 0) return cli_fail(em, CLI_BAD_ARGS, "rollback needs a positive `--rev`");
+    if (v->batch < 1 || v->batch > BATCH_KEYS_MAX)
+        return cli_fail(em, CLI_BAD_ARGS, "`--batch` must be from 1 to %d", BATCH_KEYS_MAX);
+    return CLI_OK;
+}
+
+static int ctl_rollback(void *arg, struct cli_call *call, struct errmsg *em)
+{
+    struct ctl *ctl = arg;
+    struct rollback r = {.ctl = ctl, .v = call->values};
+    struct bytes end = BYTES_EMPTY;
+    int status = check_arguments(call, em);
+    if (status == CLI_OK) status = ctl_connect(ctl, call, em);
+    if (status != CLI_OK) return status;
+    if (ctl->printer.format != CLI_SIMPLE && ctl->printer.format != CLI_JSONL)
+        return cli_fail(em, CLI_BAD_FEATURE, "rollback supports the formats simple and jsonl");
+    if (cli_prefix_end(r.v->prefix, &ctl->arena, &end) < 0) return no_memory(em);
+    scan_init(&r.past, r.v->prefix, end, r.v->revision);
+    scan_init(&r.present, r.v->prefix, end, 0);
+    arena_init(&r.arena, &os_heap, ARENA_BYTES_MAX);
+    status = roll_back(&r, em);
+    arena_deinit(&r.arena);
+    scan_deinit(&r.present);
+    scan_deinit(&r.past);
+    return status;
+}
+
+/* --- command table ---------------------------------------------------------------------------- */
+
+#define AT(field) offsetof(struct ctl_rollback_values, field)
+static const struct cli_flag ROLLBACK_ROWS[] = {
+    {"batch", CLI_INT, 0, AT(batch), "100", "keys per transaction", NULL},
+    {"dry-run", CLI_BOOL, 0, AT(dry_run), NULL, "only print the changes", NULL},
+    {"no-leases", CLI_BOOL, 0, AT(no_leases), NULL, "restore keys without their leases", NULL},
+    {"prefix", CLI_STRING, 0, AT(prefix), NULL, "prefix of the keys to roll back", NULL},
+    {"rev", CLI_INT, 0, AT(revision), NULL, "revision to return to; it must not be compacted",
+     NULL}};
+
+const struct cli_command ctl_rollback_command = {
+    .name = "rollback",
+    .usage = "--prefix <prefix> --rev <revision>",
+    .brief = "Return the keys of a prefix to an earlier revision",
+    .details =
+        "Give the keys of a prefix the values that they had at an earlier revision, and delete "
+        "those that did not exist then. Each change is printed: + created, - deleted, ! "
+        "updated.\n\n"
+        "The changes are new writes, so watchers see them and another rollback can undo them. They "
+        "are made in batches. If another client writes a key that is about to be changed, the "
+        "rollback stops with exit code 9 and can be run again. A key whose lease has ended is "
+        "skipped.\n\n"
+        "Examples:\n"
+        "  etcd-ctl rollback --prefix /app/ --rev 1200 --dry-run\n"
+        "  etcd-ctl rollback --prefix /app/ --rev 1200",
+    .group = CTL_GROUP_KV,
+    .rows = ROLLBACK_ROWS,
+    .row_count = sizeof ROLLBACK_ROWS / sizeof *ROLLBACK_ROWS,
+    .values_bytes = sizeof(struct ctl_rollback_values),
+    .exact = true,
+    .run = ctl_rollback,
+};

@@ -1,0 +1,105 @@
+/* del --dry-run and del --expect.
+ *
+ * A txn cannot compare a count. So --expect counts at a revision, and deletes in a txn that
+ * requires every key of the range to have existed then: an uncounted key is never deleted. */
+#include "del_guard.h"
+
+#include <inttypes.h>
+
+#include "bulk.h"
+#include "get_show.h"
+
+static Etcdserverpb__RangeRequest range_of(const Etcdserverpb__DeleteRangeRequest *del)
+{
+    Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    range.key = del->key;
+    range.range_end = del->range_end;
+    return range;
+}
+
+static int check_count(int64_t count, int64_t expected, struct errmsg *em)
+{
+    if (count == expected) return CLI_OK;
+    return cli_fail(em, CLI_CONDITION_FALSE,
+                    "found %" PRId64 " key(s), but --expect is %" PRId64 "; nothing was deleted",
+                    count, expected);
+}
+
+static int list_keys(struct ctl *ctl, const Etcdserverpb__DeleteRangeRequest *del, uint64_t *count,
+                     struct errmsg *em)
+{
+    Etcdserverpb__RangeRequest range = range_of(del);
+    range.keys_only = !del->prev_kv;
+    get_show_only_keys(&ctl->printer);
+    ctl->printer.keys_only = range.keys_only;
+    int status = ctl_print_range(ctl, &range, count, em);
+    if (status == CLI_OK && cli_out_flush(&ctl->out) == 0)
+        cli_printf(&ctl->err, "%" PRIu64 " key(s) would be deleted\n", *count);
+    return status;
+}
+
+static int delete_if_none_newer(struct ctl *ctl, Etcdserverpb__DeleteRangeRequest *del,
+                                int64_t revision, struct errmsg *em)
+{
+    Etcdserverpb__Compare compare = ETCDSERVERPB__COMPARE__INIT;
+    Etcdserverpb__RequestOp op = ETCDSERVERPB__REQUEST_OP__INIT;
+    Etcdserverpb__TxnRequest txn = ETCDSERVERPB__TXN_REQUEST__INIT;
+    ProtobufCMessage *answer = NULL;
+    compare.key = del->key;
+    compare.range_end = del->range_end;
+    compare.target = ETCDSERVERPB__COMPARE__COMPARE_TARGET__CREATE;
+    compare.result = ETCDSERVERPB__COMPARE__COMPARE_RESULT__LESS;
+    compare.target_union_case = ETCDSERVERPB__COMPARE__TARGET_UNION_CREATE_REVISION;
+    compare.create_revision = revision + 1;
+    op.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE;
+    op.request_delete_range = del;
+    txn.n_compare = txn.n_success = 1;
+    txn.compare = (Etcdserverpb__Compare *[]){&compare};
+    txn.success = (Etcdserverpb__RequestOp *[]){&op};
+    int status =
+        ctl_call(ctl, ctl->client, &ctl_rpc_txn, &txn.base, &ctl->arena, &answer, em, NULL);
+    if (status != CLI_OK) return status;
+    const Etcdserverpb__TxnResponse *r = (const void *)answer;
+    if (!r->succeeded) {
+        return cli_fail(em, CLI_CONDITION_FALSE,
+                        "a key was created after the keys were counted; nothing was deleted");
+    }
+    if (r->n_responses != 1 ||
+        r->responses[0]->response_case != ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_DELETE_RANGE)
+        return cli_fail(em, CLI_ERROR, "the server's response lacks the result of the deletion");
+    Etcdserverpb__DeleteRangeResponse *deleted = r->responses[0]->response_delete_range;
+    deleted->header = r->header;
+    return cli_print_delete(&ctl->printer, deleted, em);
+}
+
+static int delete_expected(struct ctl *ctl, Etcdserverpb__DeleteRangeRequest *del, int64_t expected,
+                           struct errmsg *em)
+{
+    Etcdserverpb__RangeRequest range = range_of(del);
+    ProtobufCMessage *answer = NULL;
+    range.count_only = true;
+    int status =
+        ctl_call(ctl, ctl->client, &ctl_rpc_range, &range.base, &ctl->arena, &answer, em, NULL);
+    const Etcdserverpb__RangeResponse *r = (const void *)answer;
+    if (status == CLI_OK) status = check_count(r->count, expected, em);
+    if (status != CLI_OK) return status;
+    return delete_if_none_newer(ctl, del, r->header != NULL ? r->header->revision : 0, em);
+}
+
+int del_guarded(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
+{
+    const struct cli_del_values *v = call->values;
+    Etcdserverpb__DeleteRangeRequest del;
+    bool risky = false; /* both flags make the warning about ranges unnecessary */
+    uint64_t count = 0;
+    if (bulk_wanted(&v->bulk))
+        return cli_fail(em, CLI_BAD_ARGS, "`--dry-run` and `--expect` do not take keys from stdin");
+    if (v->expect < 0) return cli_fail(em, CLI_BAD_ARGS, "`--expect` must not be negative");
+    int status = cli_del_request(v, &call->args, &ctl->arena, &del, &risky, em);
+    if (status == CLI_OK) status = ctl_connect(ctl, call, em);
+    if (status != CLI_OK) return status;
+    if (!v->dry_run) return delete_expected(ctl, &del, v->expect, em);
+    status = list_keys(ctl, &del, &count, em);
+    if (status != CLI_OK || !ctl_flag_given(call, "expect")) return status;
+    return check_count((int64_t)count, v->expect, em);
+}
