@@ -58,8 +58,8 @@ static int take_pair(struct arena *a, struct config_cluster *c, const char *all,
     int rc = url_list_clean(a, &url, 1, em);
     if (rc < 0) return rc;
     if (taken(c, url)) {
-        errmsg_set(em, "initial cluster %s has duplicate url %.*s", all, (int)url.len,
-                   (const char *)url.data);
+        errmsg_set(em, "initial cluster %s has duplicate url %.*s; give each member its own URL",
+                   all, (int)url.len, (const char *)url.data);
         return E_CONFIG;
     }
     struct member *m = find_name(c, name);

@@ -130,6 +130,10 @@ int peer_remove(struct peer_transport *t, raft_id id);
  * inactive or unknown. */
 uint64_t peer_active_since_ns(struct peer_transport *t, raft_id id);
 
+/* Returns the time since which every dial of the peer has been refused for a different cluster ID,
+ * or 0. */
+uint64_t peer_foreign_since_ns(struct peer_transport *t, raft_id id);
+
 /* --- messages --------------------------------------------------------------------------------- */
 
 /* Queues messages, in order per peer and stream. Always takes their contents, which must come from

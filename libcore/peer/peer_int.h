@@ -67,6 +67,7 @@ struct peer_member {
     struct buf urls;  /* comma-separated, zero-terminated */
     size_t url_index; /* of the URL for posts and probes; advances after a failure */
     _Atomic uint64_t active_since_ns;
+    _Atomic uint64_t foreign_since_ns; /* see peer_foreign_since_ns() */
     struct peer_reader readers[PEER_STREAM_COUNT];
     struct peer_writer writers[PEER_STREAM_COUNT];
     size_t pipeline_count, pipeline_bytes; /* posts in flight */

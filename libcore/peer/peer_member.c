@@ -44,6 +44,15 @@ void peer__member_url(const struct peer_member *m, size_t index, char out[PEER_U
 
 /* --- active or not ---------------------------------------------------------------------------- */
 
+uint64_t peer_foreign_since_ns(struct peer_transport *t, raft_id id)
+{
+    mutex_lock(&t->members_lock);
+    const struct peer_member *m = peer__member_find(t, id);
+    uint64_t since_ns = m == NULL ? 0 : atomic_load(&m->foreign_since_ns);
+    mutex_unlock(&t->members_lock);
+    return since_ns;
+}
+
 uint64_t peer_active_since_ns(struct peer_transport *t, raft_id id)
 {
     mutex_lock(&t->members_lock);

@@ -169,13 +169,24 @@ static void dial_failed(struct peer_reader *r, int rc, const char *why)
     loop_timer_start(r->timer, r->reset_dials > 0 ? RESET_REDIAL_MS : REDIAL_MS, 0);
 }
 
+static bool is_foreign(const struct peer_response *resp, const char *why)
+{
+    return resp->rc >= 0 && resp->status == 412 && strstr(why, "cluster ID mismatch") != NULL;
+}
+
+static void note_foreign(struct peer_member *m, bool foreign)
+{
+    if (foreign && atomic_load(&m->foreign_since_ns) != 0) return;
+    atomic_store(&m->foreign_since_ns, foreign ? peer__mono_ns() : 0);
+}
+
 /* Logs a refusal that will not pass by itself, once rather than at every dial. */
 static void log_refusal(struct peer_reader *r, const struct peer_response *resp, const char *why)
 {
     int kind = resp->rc < 0 ? resp->rc : resp->status;
     if (kind == r->logged_status) return;
     r->logged_status = kind;
-    if (kind == 412 && strstr(why, "cluster ID mismatch") != NULL) {
+    if (is_foreign(resp, why)) {
         struct errmsg em;
         errmsg_set(&em,
                    "%s; compare --initial-cluster and --initial-cluster-token on both members, and "
@@ -202,6 +213,7 @@ static void on_done(void *arg, const struct peer_response *resp)
     struct errmsg em;
     peer__refusal(r->member, resp, 410, &em);
     log_refusal(r, resp, em.text);
+    note_foreign(r->member, is_foreign(resp, em.text));
     dial_failed(r, resp->rc, em.text);
 }
 
@@ -215,6 +227,7 @@ static void on_streaming(void *arg)
     r->streaming = true;
     r->reset_dials = 0;
     r->logged_status = 0;
+    note_foreign(m, false);
     peer__activate(m);
     log_reader(r, LOG_INFO, "established TCP streaming connection with remote peer", NULL);
 }

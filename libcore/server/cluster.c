@@ -18,7 +18,19 @@ static int check_own(const struct config *c, const struct member *own, struct ar
     if (urls == NULL) return E_NOMEM;
     for (size_t i = 0; i < mine->count; i++)
         urls[i] = bytes_str(mine->items[i]);
-    return config_cluster_check_urls(own, urls, mine->count, em);
+    struct errmsg why = {""};
+    int rc = config_cluster_check_urls(own, urls, mine->count, &why);
+    if (rc == 0) return 0;
+    /* A name that is repeated in --initial-cluster means one member with several URLs. */
+    if (own->peer_url_count > mine->count) {
+        errmsg_set(em,
+                   "%s; the name \"%s\" appears %zu times in --initial-cluster: give each member "
+                   "its own name, or advertise all of these URLs",
+                   why.text, c->name, own->peer_url_count);
+    } else {
+        errmsg_set(em, "%s; give this member the same peer URLs in both flags", why.text);
+    }
+    return rc;
 }
 
 int server__first_cluster(const struct config *c, struct arena *arena, struct first_cluster *out,

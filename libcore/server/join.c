@@ -65,6 +65,22 @@ static bool same_urls(const struct member *a, const struct member *b)
     return same;
 }
 
+/* A member that has run before, and lost its data, must not vote again under its old ID. A member
+ * has client URLs from its first start on. */
+static int check_not_wiped(const struct joiner *j, uint64_t id, struct errmsg *em)
+{
+    for (size_t i = 0; i < j->remote_count; i++) {
+        if (j->remote[i].id != id || j->remote[i].client_url_count == 0) continue;
+        errmsg_set(em,
+                   "member %" PRIx64 " has already been bootstrapped; its data directory is empty, "
+                   "so run `etcd-ctl member remove` and `member add` for it, then start it with "
+                   "--initial-cluster-state=existing",
+                   id);
+        return E_EXIST;
+    }
+    return 0;
+}
+
 /* --- a new cluster ---------------------------------------------------------------------------- */
 
 /* Only a member that was added to a running cluster is listed without a name. If it bootstrapped,
@@ -86,7 +102,6 @@ static int check_not_added(const struct joiner *j, struct errmsg *em)
     return 0;
 }
 
-/* A member that has run before, and lost its data, must not vote again under its old ID. */
 static int check_not_bootstrapped(struct joiner *j, struct errmsg *em)
 {
     for (size_t i = 0; i < j->local.count && j->remote_count == 0; i++) {
@@ -94,16 +109,8 @@ static int check_not_bootstrapped(struct joiner *j, struct errmsg *em)
         if (j->local.members[i].id == j->local.own_id) continue;
         if (fetch_members(j, &j->local.members[i], BOOTSTRAP_ASK_MS, &why) < 0) j->remote_count = 0;
     }
-    for (size_t i = 0; i < j->remote_count; i++) {
-        if (j->remote[i].id != j->local.own_id || j->remote[i].client_url_count == 0) continue;
-        errmsg_set(em,
-                   "member %" PRIx64 " has already been bootstrapped; its data directory is empty, "
-                   "so run `etcd-ctl member remove` and `member add` for it, then start it with "
-                   "--initial-cluster-state=existing",
-                   j->local.own_id);
-        return E_EXIST;
-    }
-    return check_not_added(j, em);
+    int rc = check_not_wiped(j, j->local.own_id, em);
+    return rc < 0 ? rc : check_not_added(j, em);
 }
 
 /* --- an existing cluster ---------------------------------------------------------------------- */
@@ -223,6 +230,7 @@ static int join_existing(struct joiner *j, struct errmsg *em)
 {
     struct server *s = j->s;
     int rc = find_cluster(j, em);
+    if (rc == 0) rc = check_not_wiped(j, s->member_id, em);
     if (rc == 0) rc = check_versions(j, em);
     if (rc == 0) rc = check_learners(j, em);
     if (rc < 0) return rc;

@@ -1,6 +1,8 @@
 /* Between the peer transport and the actors: messages in both directions, and the set of peers. */
 #include "server/peers.h"
 
+#include <inttypes.h>
+
 #include "base/assert.h"
 #include "base/err.h"
 #include "server/server_int.h"
@@ -8,7 +10,9 @@
 enum {
     ADVANCE_WINDOW_MS = 5000, /* after the start, as upstream */
     DIAL_MS = 1000,           /* on top of the election timeout, as upstream */
-    STREAM_TIMEOUT_MS_MIN = 5000
+    STREAM_TIMEOUT_MS_MIN = 5000,
+    /* Leaves time to replace a cluster by a new one on the same URLs, member by member. */
+    FOREIGN_ELECTION_TIMEOUTS = 30
 };
 
 static int64_t now_ns(const struct server *s)
@@ -145,6 +149,35 @@ void server__peers_tick(struct server *s)
         LOGF_HEX("local-member-id", s->member_id), LOGF_UINT("forward-ticks", ticks));
     node_raft_advance(s->raft.node, ticks);
     s->peers.ticks_advanced = true;
+}
+
+static bool is_foreign(struct server *s, const struct member *m)
+{
+    int64_t since_ns = (int64_t)peer_foreign_since_ns(s->peers.transport, m->id);
+    int64_t limit_ms = FOREIGN_ELECTION_TIMEOUTS * (int64_t)s->config->election_timeout;
+    return since_ns != 0 && (now_ns(s) - since_ns) / 1000000 >= limit_ms;
+}
+
+void server__foreign_tick(struct server *s)
+{
+    if (atomic_load(&s->phase) != SERVER_STARTING) return;
+    struct membership *members = s->face.member.members(s);
+    size_t voters = membership_voter_count(members);
+    size_t foreign = 0;
+    for (size_t i = 0; i < membership_count(members); i++) {
+        const struct member *m = membership_at(members, i);
+        foreign += !m->is_learner && is_foreign(s, m);
+    }
+    membership_unref(members);
+    if (foreign == 0 || voters - foreign > voters / 2) return;
+    struct errmsg em = {""};
+    errmsg_set(
+        &em,
+        "cluster ID mismatch: %zu of the %zu voters are not in this member's cluster %" PRIx64
+        "; move %s away, then start with their --initial-cluster and "
+        "--initial-cluster-token, or join them with `etcd-ctl member add`",
+        foreign, voters, s->cluster_id, s->config->data_dir);
+    server__fatal(s, &em);
 }
 
 /* --- the set of peers ------------------------------------------------------------------------- */

@@ -34,6 +34,9 @@ void server__peers_send(struct server *s, const struct raft_message *m);
 void server__peers_flush(struct server *s);
 /* --initial-election-tick-advance. Raft actor, at each tick. */
 void server__peers_tick(struct server *s);
+/* Ends a start that cannot reach a quorum because the peers belong to another cluster. Control
+ * thread, at each tick. */
+void server__foreign_tick(struct server *s);
 
 /* Updates the transport after one change of members, or after all were replaced. Apply actor. */
 void server__peer_changed(struct server *s, enum apply_peer_action action, uint64_t id);

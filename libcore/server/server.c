@@ -73,6 +73,7 @@ static void on_tick(void *arg)
 {
     struct server *s = arg;
     server__removal_tick(s);
+    server__foreign_tick(s);
     /* Without ticks a member whose store is still in doubt cannot become the leader. */
     if (atomic_load(&s->corrupt.initial_pending)) return;
     serve_if_ready(s);

@@ -5,7 +5,7 @@ import os
 import shutil
 import subprocess
 
-from cluster import EARLY_SNAPSHOTS, SNAPSHOT_LAG, Cluster
+from cluster import EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster
 from harness import BIN, DEADLINE_S, expect, expect_in, tree, until
 
 LAX = "--strict-reconfig-check=false"  # the strict check refuses changes during the first 5 s
@@ -39,10 +39,12 @@ def a_wiped_member_is_refused(folder):
     cluster.expect_equal_hashes()
     wiped.stop()
     shutil.rmtree(wiped.data)
-    line = refusal(wiped)
-    expect_in("has already been bootstrapped", line)
-    expect_in("member remove", line)
-    expect(os.path.exists(wiped.data), False)
+    for state in ("new", "existing"):
+        wiped.state = state
+        line = refusal(wiped)
+        expect_in("has already been bootstrapped", line)
+        expect_in("member remove", line)
+        expect(os.path.exists(wiped.data), False)
     cluster.leader().insist("put", "a", "2")
 
 
@@ -87,13 +89,51 @@ def election_ticks_are_advanced_unless_turned_off(folder):
 
 
 def a_wrong_token_harms_nobody(folder):
+    """The member waits for 30 of its election timeouts before it gives up."""
     cluster = Cluster(folder)
-    cluster[2].flags += ("--initial-cluster-token=other",)
+    wrong = cluster[2]
+    wrong.flags = ("--initial-cluster-token=other", "--heartbeat-interval=10",
+                   "--election-timeout=50")
     for member in [m.spawn() for m in cluster.members][:2]:
         member.wait_ready()
-    until(lambda: "cluster ID mismatch; compare --initial-cluster" in cluster[2].log(), "advice")
+    expect(wrong.child.wait(DEADLINE_S), 1)
+    line = wrong.log().splitlines()[-1]
+    expect_in("cluster ID mismatch: 2 of the 3 voters", line)
+    expect_in(f"move {wrong.data} away, then start with their --initial-cluster and", line)
     cluster[0].insist("put", "a", "1")
-    expect([m.running for m in cluster.members], [True] * 3)
+    shutil.rmtree(wrong.data)
+    wrong.flags = ()
+    wrong.start()
+    cluster.expect_equal_hashes()
+
+
+def data_of_another_cluster_is_refused(folder):
+    cluster = Cluster(folder, *QUICK_ELECTIONS).start()
+    for member in cluster.members:
+        member.stop()
+    for member in cluster[:2]:
+        shutil.rmtree(member.data)
+        member.flags += ("--initial-cluster-token=next",)
+        member.spawn()
+    expect_in("cluster ID mismatch: 2 of the 3 voters", refusal(cluster[2]))
+    cluster[0].insist("put", "a", "1")
+
+
+def repeated_names_and_urls_are_refused(folder):
+    first, second = Cluster(folder, size=2).members
+    for pairs, advice in (((first.peer_url, "m1", second.peer_url), "each member its own name"),
+                          ((first.peer_url, "m2", first.peer_url), "each member its own URL"),
+                          ((second.peer_url, "m2", first.peer_url), "the same peer URLs in both")):
+        first.initial_cluster = "m1={},{}={}".format(*pairs)
+        expect_in(advice, refusal(first))
+        expect(os.path.exists(first.data), False)
+
+
+def a_url_in_use_cannot_be_added(folder):
+    member = Cluster(folder, size=1).start()[0]
+    expect_error(member, "Peer URLs already exists", "member", "add", "m2", "--learner",
+                 f"--peer-urls={member.peer_url}")
+    until(lambda: "remove the member that has the URL first" in member.log(), "the remedy")
 
 
 def a_removed_member_stops_and_stays_out(folder):
@@ -235,6 +275,10 @@ def register(tap):
     tap.long_case("start: election ticks are advanced",
                   election_ticks_are_advanced_unless_turned_off)
     tap.case("recovery: a wrong token harms nobody", a_wrong_token_harms_nobody)
+    tap.long_case("recovery: data of another cluster is refused",
+                  data_of_another_cluster_is_refused)
+    tap.case("recovery: repeated names and URLs are refused", repeated_names_and_urls_are_refused)
+    tap.case("recovery: a URL in use cannot be added", a_url_in_use_cannot_be_added)
     tap.case("recovery: a removed member stops and stays out", a_removed_member_stops_and_stays_out)
     tap.case("recovery: --force-new-cluster, and growing again", force_new_cluster)
     tap.case("recovery: repair --force keeps a voter's entries", repair_keeps_a_voters_entries)
