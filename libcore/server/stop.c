@@ -71,7 +71,6 @@ static void begin_drain(struct server *s)
     (void)sdnotify("STOPPING=1", NULL);
     server__unlisten(s);
     atomic_store(&s->phase, SERVER_DRAINING);
-    server__compact_unpause(s);
     s->control.stop_start_ns = s->clock.mono_ns(s->clock.arg);
     server__lone_post(s, &s->raft.hand_over, true, RAFT_IN_HAND_OVER, true);
     server__call_io(s, conn_set_drain);
@@ -107,6 +106,8 @@ static void on_poll(void *arg)
         if (late || (io_idle(s) && atomic_load(&s->status.handed_over))) stop_raft(s);
         break;
     case SERVER_STOPPING:
+        /* Apply needs the paused batch back, and starts no other; the next start continues. */
+        server__compact_unpause(s);
         if (late) abandon(s);
         break;
     case SERVER_STARTING:

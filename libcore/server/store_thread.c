@@ -311,18 +311,15 @@ void server__compact_unpause(void *arg)
     if (item != NULL) workers_put(s->workers, &item->work);
 }
 
-/* A stop does not wait for a pause. */
+/* During a stop, its poll ends the pause instead of the timer. */
 static void on_pause(struct task *t)
 {
     struct compact_item *item = LIST_OBJECT(t, struct compact_item, pause);
     struct server *s = item->s;
     uint64_t ms = (uint64_t)s->config->compaction_sleep_interval / 1000000;
     s->control.compact_paused = item;
-    if (atomic_load(&s->phase) >= SERVER_DRAINING) {
-        server__compact_unpause(s);
-    } else {
+    if (atomic_load(&s->phase) < SERVER_STOPPING)
         loop_timer_start(s->control.pause_timer, ms > 0 ? ms : 1, 0);
-    }
 }
 
 void server__compact_begin(struct server *s, struct mvcc_compact *job, bool first)

@@ -3,6 +3,7 @@ import glob
 import json
 import os
 import shutil
+import socket
 import subprocess
 
 from cluster import EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster
@@ -209,9 +210,36 @@ def a_check_raises_the_alarm(folder, *flags):
     alarms = until(alarmed, "an alarm", pause_s=0.1)
     expect(alarms.split(), [f"memberID:{damaged.id}", "alarm:CORRUPT"])
     expect_error(leader, "corrupt cluster", "put", "b", "1")
+    expect([leader.http(page)[0] for page in ("/livez", "/readyz")], [200, 503])
     leader.insist("member", "remove", damaged.hex_id)
     until(lambda: leader.insist("alarm", "list") == "", "the removed member's alarm is cleared")
     leader.insist("put", "b", "1")
+
+
+def an_interrupted_compaction_raises_no_alarm(folder):
+    cluster = Cluster(folder, "--feature-gates=CompactHashCheck=true",
+                      "--compact-hash-check-time=200ms", "--compaction-batch-limit=1").start()
+    slow = cluster.followers()[0]
+    slow.stop()
+    slow.flags += ("--compaction-sleep-interval=1h",)
+    slow.start()
+    for _ in range(2):
+        slow.insist("txn", input="\n" + "".join(f"put k{i} v\n" for i in range(100)) + "\n\n")
+    slow.insist("compaction", "3")
+    with socket.create_connection(("127.0.0.1", slow.port)) as idle:  # makes the stop take longer
+        idle.sendall(b"GET /version HTTP/1.1\r\n")
+        slow.status()
+        slow.stop()
+    expect("finished scheduled compaction" in slow.log(), False, "a stop ignores the pauses")
+    slow.flags = slow.flags[:-1]
+    slow.start()
+    until(lambda: "finished scheduled compaction" in slow.log(), "the compaction is resumed")
+    checked = "finished compaction hash check"
+    before = sum(m.log().count(checked) for m in cluster.members)
+    until(lambda: sum(m.log().count(checked) for m in cluster.members) > before + 1, "a check")
+    expect(slow.insist("alarm", "list"), "")
+    slow.insist("put", "after", "1")
+    cluster.expect_equal_hashes()
 
 
 def nospace_applies_to_every_member(folder):
@@ -287,5 +315,7 @@ def register(tap):
              "--corrupt-check-time=200ms")
     tap.case("integrity: the compaction check", a_check_raises_the_alarm,
              "--feature-gates=CompactHashCheck=true", "--compact-hash-check-time=200ms")
+    tap.case("integrity: an interrupted compaction raises no alarm",
+             an_interrupted_compaction_raises_no_alarm)
     tap.case("integrity: NOSPACE applies to every member", nospace_applies_to_every_member)
     tap.case("versions: a downgrade and its cancellation", a_downgrade_and_its_cancellation)
