@@ -154,6 +154,7 @@ PLANTED = [("get 0 50 60 k/1 b 3", "get 0 50 60 k/1 a 2", "stale"),
            ("event 1 k/1 b 3", "event 1 k/1 a 2", "a gap or a repeat"),
            ("event 1 k/1 b 3", "event 1 k/1 c 3", "watchers disagree"),
            ("event 1 k/1 b 3", "event 1 k/1 b 3\nevent 1 k/1 a 4", "applied twice"),
+           ("event 1 k/1 b 3", "event 1 k/1 b 3\nevent 1 k/1 - 4", "never sent"),
            ("event 1 k/1 b 3", "canceled 1 3", "canceled")]
 
 

@@ -2,16 +2,23 @@
  *
  *   load JOURNAL SEED PAUSE_US ENDPOINT...
  *
- * Each client stays with one endpoint. Every write is a put of a unique value, so each revision
- * after the first has exactly one event. History is compacted as far as all watchers have come.
+ * Each client stays with one endpoint. Every write is a put of a unique value, or the end of a
+ * lease with one key, so each revision after the first has exactly one event. History is compacted
+ * as far as all watchers have come.
  * For each line on stdin, one line on stdout has the acknowledged writes and reads of each
  * endpoint. At the end of stdin the watchers catch up and the program ends. Journal lines, with
  * times in nanoseconds of one monotonic clock:
  *
  *   put ENDPOINT BEGIN END KEY VALUE REVISION    REVISION is 0 if the outcome is unknown
  *   get ENDPOINT BEGIN END KEY VALUE REVISION    VALUE is - if the key does not exist
- *   event ENDPOINT KEY VALUE REVISION
- *   canceled ENDPOINT COMPACT_REVISION */
+ *   event ENDPOINT KEY VALUE REVISION            VALUE is - for a deletion
+ *   canceled ENDPOINT COMPACT_REVISION
+ *
+ * The environment adds:
+ *
+ *   LOAD_CA, LOAD_CERT, LOAD_KEY    files for TLS
+ *   LOAD_PASSWORD                   of the user "root", who compacts, and of "load" for the rest
+ *   LOAD_LEASES                     if set: keys with leases, and frequent compactions */
 #include <inttypes.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -25,6 +32,7 @@
 #include "os/heap.h"
 #include "os/thread.h"
 #include "pb/pack.h"
+#include "tls/tls.h"
 
 enum {
     ENDPOINTS_MAX = 7,
@@ -34,7 +42,10 @@ enum {
     KEYS = 16,
     TEXT_BYTES = 48,
     MESSAGE_BYTES_MAX = 1 << 30,
-    COMPACT_STEP = 3000
+    COMPACT_STEP = 3000,
+    FREQUENT_COMPACT_STEP = 200,
+    LEASE_EVERY = 16, /* writes of the client that uses leases */
+    LEASE_TTL_S = 2
 };
 
 #define MS 1000000ULL
@@ -48,6 +59,9 @@ struct endpoint {
 struct load {
     FILE *journal;
     uint64_t pause_ns;
+    struct tls_opts tls;
+    const char *password;
+    bool leases;
     struct endpoint endpoints[ENDPOINTS_MAX];
     size_t endpoint_count;
     atomic_bool stopping;
@@ -95,6 +109,7 @@ static void *call(struct worker *w, const char *path, const ProtobufCMessage *me
     buf_reset(&w->in);
     if (client_unary(w->client, &request, &w->in, &status) < 0) {
         thread_pause(20 * MS);
+        (void)client_login(w->client, &status); /* a login that failed has left no token */
         return NULL;
     }
     ProtobufCMessage *response = protobuf_c_message_unpack(type, NULL, w->in.len, w->in.data);
@@ -107,15 +122,17 @@ static void pick_key(struct worker *w, char key[TEXT_BYTES])
     (void)snprintf(key, TEXT_BYTES, "k/%" PRIu64, prng_below(&w->prng, KEYS));
 }
 
-static void put(struct worker *w, uint64_t serial)
+static void put(struct worker *w, uint64_t serial, int64_t lease)
 {
     char key[TEXT_BYTES];
     char value[TEXT_BYTES];
     pick_key(w, key);
+    if (lease != 0) (void)snprintf(key, sizeof key, "k/lease/%" PRIx64, (uint64_t)lease);
     (void)snprintf(value, sizeof value, "%zu.%zu.%" PRIu64, w->endpoint, w->number, serial);
     Etcdserverpb__PutRequest request = ETCDSERVERPB__PUT_REQUEST__INIT;
     request.key = binary(key);
     request.value = binary(value);
+    request.lease = lease;
     uint64_t begin_ns = now_ns();
     Etcdserverpb__PutResponse *r =
         call(w, "/etcdserverpb.KV/Put", &request.base, &etcdserverpb__put_response__descriptor);
@@ -124,6 +141,29 @@ static void put(struct worker *w, uint64_t serial)
     if (r == NULL) return;
     w->load->endpoints[w->endpoint].writes++;
     protobuf_c_message_free_unpacked(&r->base, NULL);
+}
+
+/* Puts a key with a new lease and renews the lease. Half of the leases are revoked, and the others
+ * expire. */
+static void use_lease(struct worker *w, uint64_t serial)
+{
+    Etcdserverpb__LeaseGrantRequest grant = ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
+    Etcdserverpb__LeaseKeepAliveRequest renew = ETCDSERVERPB__LEASE_KEEP_ALIVE_REQUEST__INIT;
+    Etcdserverpb__LeaseRevokeRequest revoke = ETCDSERVERPB__LEASE_REVOKE_REQUEST__INIT;
+    grant.ttl = LEASE_TTL_S;
+    Etcdserverpb__LeaseGrantResponse *r = call(w, "/etcdserverpb.Lease/LeaseGrant", &grant.base,
+                                               &etcdserverpb__lease_grant_response__descriptor);
+    if (r == NULL) return;
+    renew.id = revoke.id = r->id;
+    put(w, serial, r->id);
+    protobuf_c_message_free_unpacked(&r->base, NULL);
+    protobuf_c_message_free_unpacked(call(w, "/etcdserverpb.Lease/LeaseKeepAlive", &renew.base,
+                                          &etcdserverpb__lease_keep_alive_response__descriptor),
+                                     NULL);
+    if (prng_below(&w->prng, 2) == 0) return;
+    protobuf_c_message_free_unpacked(call(w, "/etcdserverpb.Lease/LeaseRevoke", &revoke.base,
+                                          &etcdserverpb__lease_revoke_response__descriptor),
+                                     NULL);
 }
 
 /* Returns the revision of the read, or 0. */
@@ -151,37 +191,43 @@ static int64_t get(struct worker *w)
 static void compact(struct worker *w, int64_t *compacted)
 {
     Etcdserverpb__CompactionRequest request = ETCDSERVERPB__COMPACTION_REQUEST__INIT;
+    int64_t step = w->load->leases ? FREQUENT_COMPACT_STEP : COMPACT_STEP;
     request.revision = INT64_MAX;
     for (size_t i = 0; i < w->load->endpoint_count; i++) {
         int64_t watched = w->load->endpoints[i].watched;
         if (watched - 1 < request.revision) request.revision = watched - 1;
     }
-    if (request.revision < *compacted + COMPACT_STEP) return;
+    if (request.revision < *compacted + step) return;
     *compacted = request.revision;
     ProtobufCMessage *r = call(w, "/etcdserverpb.KV/Compact", &request.base,
                                &etcdserverpb__compaction_response__descriptor);
     if (r != NULL) protobuf_c_message_free_unpacked(r, NULL);
 }
 
-static void record_events(struct worker *w)
+/* Returns false if the watch must be created again, because its token was refused. */
+static bool record_events(struct worker *w)
 {
+    char none[] = "-";
     struct load *load = w->load;
     Etcdserverpb__WatchResponse *r =
         etcdserverpb__watch_response__unpack(NULL, w->in.len, w->in.data);
     ASSERT(r != NULL);
     for (size_t i = 0; i < r->n_events; i++) {
         const Mvccpb__KeyValue *kv = r->events[i]->kv;
+        ProtobufCBinaryData value = kv->value.len == 0 ? binary(none) : kv->value;
         (void)fprintf(load->journal, "event %zu %.*s %.*s %" PRId64 "\n", w->endpoint,
-                      (int)kv->key.len, (const char *)kv->key.data, (int)kv->value.len,
-                      (const char *)kv->value.data, kv->mod_revision);
+                      (int)kv->key.len, (const char *)kv->key.data, (int)value.len,
+                      (const char *)value.data, kv->mod_revision);
         load->endpoints[w->endpoint].watched = kv->mod_revision;
     }
-    if (r->canceled) {
+    bool refused = r->canceled && r->created && load->password != NULL;
+    if (r->canceled && !refused) {
         (void)fprintf(load->journal, "canceled %zu %" PRId64 "\n", w->endpoint,
                       r->compact_revision);
         load->endpoints[w->endpoint].watched = INT64_MAX;
     }
     etcdserverpb__watch_response__free_unpacked(r, NULL);
+    return !refused;
 }
 
 static bool has_watched_all(const struct worker *w)
@@ -205,11 +251,12 @@ static void watch(struct worker *w)
     request.timeout_ns = 0;
     struct client_stream *stream = NULL;
     struct client_status status;
+    if (client_login(w->client, &status) < 0) return;
     if (client_stream_open(w->client, &request, false, &stream, &status) < 0) return;
     int rc = client_stream_send(stream, request.body) == 0 ? E_AGAIN : 0;
     while ((rc > 0 || rc == E_AGAIN) && !has_watched_all(w)) {
         rc = client_stream_next(stream, 50 * MS, &w->in, &status);
-        if (rc > 0) record_events(w);
+        if (rc > 0 && !record_events(w)) break;
     }
     client_stream_close(stream);
 }
@@ -219,10 +266,14 @@ static void work(void *arg)
     struct worker *w = arg;
     struct load *load = w->load;
     int64_t compacted = 0;
+    struct client_status status;
+    (void)client_login(w->client, &status);
     for (uint64_t serial = 0; w->number == CLIENTS - 1 ? !has_watched_all(w) : !load->stopping;
          serial++) {
-        if (w->number < WRITERS) {
-            put(w, serial);
+        if (load->leases && w->number == 1 && serial % LEASE_EVERY == 0) {
+            use_lease(w, serial);
+        } else if (w->number < WRITERS) {
+            put(w, serial, 0);
         } else if (w->number < WRITERS + READERS) {
             (void)get(w);
         } else {
@@ -240,9 +291,14 @@ static void worker_start(struct worker *w, struct load *load, size_t index, uint
     prng_init(&w->prng, seed + index);
     buf_init(&w->out, &os_heap, MESSAGE_BYTES_MAX);
     buf_init(&w->in, &os_heap, MESSAGE_BYTES_MAX);
+    const char *user = index == 0 ? "root" : "load";
     const struct client_opts opts = {.endpoints = &load->endpoints[w->endpoint].address,
                                      .endpoint_count = 1,
                                      .user_agent = "load",
+                                     .user = load->password == NULL ? NULL : user,
+                                     .password = load->password,
+                                     .dial_timeout_ns = load->password == NULL ? 0 : 3000 * MS,
+                                     .tls = load->tls.ca_file == NULL ? NULL : &load->tls,
                                      .alloc = &os_heap};
     int rc = client_new(&opts, &w->client, NULL);
     if (rc == 0) rc = thread_start(&w->thread, "load", work, w, NULL);
@@ -270,6 +326,13 @@ int main(int argc, char **argv)
         return 2;
     }
     load.pause_ns = strtoull(argv[3], NULL, 10) * 1000;
+    load.tls = (struct tls_opts){.ca_file = secure_getenv("LOAD_CA"),
+                                 .cert_file = secure_getenv("LOAD_CERT"),
+                                 .key_file = secure_getenv("LOAD_KEY"),
+                                 .verify = true,
+                                 .http2 = true};
+    load.password = secure_getenv("LOAD_PASSWORD");
+    load.leases = secure_getenv("LOAD_LEASES") != NULL;
     load.endpoint_count = (size_t)argc - 4;
     for (size_t i = 0; i < load.endpoint_count; i++) {
         load.endpoints[i] = (struct endpoint){.address = argv[4 + i], .watched = 1};

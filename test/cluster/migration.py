@@ -1,16 +1,28 @@
-"""Runs the commands of doc/migration.md for a live cluster against upstream, under load."""
+"""Runs the commands of doc/migration.md for a live cluster against upstream, with mutual TLS and
+authentication, under load with leases, watches and compactions."""
 import os
 import re
 import shlex
 import subprocess
+import sys
 
-from cluster import Cluster, upstream
+from cluster import upstream
 from harness import BIN, DEADLINE_S, ROOT, expect, until
-from recovery import wait_for_version
+from rows import rows_of
 from workload import Workload
 
-CHECKS = ("--corrupt-check-time=1s", "--feature-gates=CompactHashCheck=true",
-          "--compact-hash-check-time=1s", "--snapshot-count=500")
+sys.path.append(os.path.join(ROOT, "test/tls"))
+from common import Http2, authority, identity  # noqa: E402
+from peers import SecureCluster  # noqa: E402
+
+FLAGS = ("--corrupt-check-time=1s", "--compact-hash-check-time=1s", "--snapshot-count=500",
+         "--feature-gates=CompactHashCheck=true,InitialCorruptCheck=true", "--bcrypt-cost=4",
+         "--unsafe-no-fsync=false")
+PASSWORD = "secret"
+TABLES = ("lease", "auth", "authUsers", "authRoles", "alarm", "members", "members_removed")
+# What a leader of either kind logs when it has compared hashes with its peers.
+CHECKED = (r'finished peer corruption check","number-of-peers-checked":[1-9]',
+           r'finished compaction hash check","number-of-hashes-checked":[1-9]')
 OURS = os.path.join(BIN, "etcd-server")
 
 
@@ -30,7 +42,9 @@ class Host:
         others = ",".join(m.endpoint for m in self.cluster.others(self.member))
         env = {**os.environ, "PATH": f"{BIN}:{os.environ['PATH']}", "NAME": self.member.name,
                "DATA_DIR": self.member.data, "PEER_URL": self.member.peer_url,
-               "ETCDCTL_ENDPOINTS": others}
+               "ETCDCTL_ENDPOINTS": others, "ETCDCTL_CACERT": authority().cert,
+               "ETCDCTL_CERT": identity().cert, "ETCDCTL_KEY": identity().key,
+               "ETCDCTL_USER": f"root:{PASSWORD}"}
         done = subprocess.run(["bash", "-c", line], env=env, capture_output=True, text=True,
                               timeout=2 * DEADLINE_S, check=False)
         # An operator repeats what a cluster refuses just after a change.
@@ -55,30 +69,85 @@ class Host:
                 until(lambda line=line: self.shell(line), f"{line} for {member}", pause_s=0.2)
 
 
-def replicated_state(member):
-    return [sorted(member.insist(kind, "list").splitlines())
-            for kind in ("lease", "alarm", "member", "role")]
+def enable_authentication(member):
+    """The certificate of the test's own etcd-ctl names the user "good"."""
+    for command in (f"user add root:{PASSWORD}", "user grant-role root root",
+                    "user add good --no-password", "user grant-role good root",
+                    f"user add load:{PASSWORD}", "role add load", "user grant-role load load",
+                    "role grant-permission load readwrite k/ --prefix", "auth enable"):
+        member.ctl(*command.split())
 
 
-def expect_equal_members(cluster):
-    cluster.expect_equal_hashes()
-    until(lambda: len({repr(replicated_state(m)) for m in cluster.members}) == 1, "equal tables")
-    expect(cluster.leader().insist("alarm", "list"), "")
+def start_load(cluster):
+    client = identity("nobody")
+    env = {"LOAD_CA": authority().cert, "LOAD_CERT": client.cert, "LOAD_KEY": client.key,
+           "LOAD_PASSWORD": PASSWORD, "LOAD_LEASES": "1"}
+    return Workload(cluster, pause_us=30000, env=env)
+
+
+def raise_nospace(member):
+    """Returns whether the alarm, which is for member ID 0, is active."""
+    client = Http2(member.port)
+    client.call(1, "/etcdserverpb.Maintenance/Alarm", bytes([1 << 3, 1, 3 << 3, 1]))
+    while client.frame()[1] != 1:
+        pass
+    client.connection.close()
+    return "NOSPACE" in member.insist("alarm", "list")
+
+
+def expect_equal_members(cluster, load):
+    with load.paused():
+        cluster.expect_equal_hashes()
+        leader = cluster.leader()
+        expect(leader.insist("alarm", "list"), "", "a false alarm")
+        until(lambda: raise_nospace(leader), "an alarm, so that its table has a row")
+
+        def different():
+            first, *others = (rows_of(member) for member in cluster.members)
+            expect([t for t in TABLES[:-1] if not first[t]], [], "tables without rows")
+            return {t: [rows[t] for rows in (first, *others)] for t in TABLES
+                    if any(rows[t] != first[t] for rows in others)}
+        try:
+            until(lambda: not different(), "equal rows")  # leases are still expiring
+        except AssertionError as error:
+            raise AssertionError(different()) from error
+        leader.insist("alarm", "disarm")
+
+
+def wait_for_checks(cluster, member):
+    """Lets the member run both of the leader's corruption checks."""
+    start = len(member.log())
+
+    def checked():
+        cluster.make_leader(member)
+        return all(re.search(line, member.log()[start:]) for line in CHECKED)
+    until(checked, f"{member} compares hashes", pause_s=0.2)
 
 
 def each_member(cluster, load, theirs, block):
     for member in cluster.members:
         Host(cluster, member, theirs).run(block)
-        member.insist("lease", "grant", "3600")
-        member.insist("role", "add", f"role-{os.urandom(4).hex()}")
+        name = os.urandom(4).hex()
+        for command in ("lease grant 3600", f"user add {name}:{name}", f"role add {name}",
+                        f"role grant-permission {name} read {name}",
+                        f"user grant-role {name} {name}"):
+            member.insist(*command.split())
         load.wait_for_progress()
-        expect_equal_members(cluster)
+        wait_for_checks(cluster, member)
+        expect_equal_members(cluster, load)
+
+
+def wait_for_version(cluster, version):
+    for member in cluster.members:
+        until(lambda m=member: (m.status() or {}).get("storageVersion") == version,
+              f"{member} at {version}")
 
 
 def there_and_back(folder, variable, title):
     theirs = upstream(variable)
-    cluster = Cluster(folder, *CHECKS, programs=[theirs] * 3).start()
-    load = Workload(cluster)
+    cluster = SecureCluster(folder, *FLAGS, programs=[theirs] * 3).start()
+    enable_authentication(cluster.leader())
+    load = start_load(cluster)
     load.wait_for_progress()
     commands = blocks(title)
     each_member(cluster, load, theirs, commands[0])

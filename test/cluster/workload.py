@@ -6,8 +6,10 @@ had arrived before its request was sent.
 """
 import bisect
 import collections
+import contextlib
 import itertools
 import os
+import signal
 import subprocess
 
 import harness
@@ -19,18 +21,26 @@ Operation = collections.namedtuple("Operation", "kind endpoint begin end key val
 
 
 class Workload:
-    def __init__(self, cluster, seed=1, pause_us=5000):
+    def __init__(self, cluster, seed=1, pause_us=5000, env=None):
+        """`env` has the variables that load.c describes."""
         self.cluster, self.members = cluster, list(cluster.members)
         self.journal = os.path.join(cluster.folder, "journal")
         self.child = subprocess.Popen(
             [PROGRAM, self.journal, str(seed), str(pause_us), *(m.endpoint for m in self.members)],
-            stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+            stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
+            env={**os.environ, **(env or {})})
         harness.RUNNING.append(self)
 
     def kill(self):
         self.child.kill()
         self.child.wait()
         harness.RUNNING.remove(self)
+
+    @contextlib.contextmanager
+    def paused(self):
+        self.child.send_signal(signal.SIGSTOP)
+        yield
+        self.child.send_signal(signal.SIGCONT)
 
     def counts(self):
         """Returns member -> (acknowledged writes, reads)."""
@@ -93,6 +103,8 @@ def check_values(operations, history):
         if event not in sent:
             raise AssertionError(f"revision {revision} was never sent, or applied twice: {event}")
         sent.remove(event)
+        if event[0].startswith("k/lease/") and event[1] != "-":
+            sent.add((event[0], "-"))
         revisions[event[0]].append(revision)
     for o in operations:
         if o.kind == "put" and o.revision:
@@ -118,5 +130,7 @@ def check(lines, watcher_count):
     check_values(operations, history)
     check_order(operations)
     kinds = collections.Counter((o.kind, o.revision > 0) for o in operations)
+    ended = sum(value == "-" for _, value in history)
     return (f"{kinds['put', True]} acknowledged writes, {kinds['put', False]} of unknown outcome, "
-            f"{kinds['get', True]} reads, {len(history)} events for each watcher")
+            f"{kinds['get', True]} reads, {ended} keys deleted with their lease, "
+            f"{len(history)} events for each watcher")
