@@ -35,9 +35,32 @@ const struct cli_flag utl_restore_rows[UTL_RESTORE_ROWS] = {
      "restore every member of --initial-cluster into OUTPUT-DIR/NAME", NULL},
     {"output-dir", CLI_STRING, 0, AT(output_dir), NULL,
      "with --all: parent directory for the members", NULL},
+    {"replay", CLI_STRING, 0, AT(replay), NULL, "then replay this WAL archive or data directory",
+     NULL},
+    {"to-revision", CLI_INT, 0, AT(to_revision), NULL, "with --replay: stop at this revision",
+     NULL},
+    {"to-index", CLI_INT, 0, AT(to_index), NULL, "with --replay: stop after this raft index", NULL},
     {"dry-run", CLI_BOOL, 0, AT(dry_run), NULL, "run all checks but write nothing", NULL}};
 
 enum { MEMBERS_MAX = 64 };
+
+/* An unset shell variable must not turn into a restore of another point in time. */
+static int check_replay_flags(const struct utl_restore_values *v, const struct cli_call *call,
+                              struct errmsg *em)
+{
+    bool by_revision = utl_given(call, "to-revision");
+    bool by_index = utl_given(call, "to-index");
+    const char *flag = by_revision ? "--to-revision" : "--to-index";
+    if (utl_given(call, "replay") && v->replay.len == 0)
+        return cli_fail(em, CLI_BAD_ARGS, "--replay is empty: give a directory of WAL segments");
+    if (!by_revision && !by_index) return CLI_OK;
+    if (by_revision && by_index)
+        return cli_fail(em, CLI_BAD_ARGS, "give only one of --to-revision and --to-index");
+    if (v->replay.len == 0) return cli_fail(em, CLI_BAD_ARGS, "%s needs --replay", flag);
+    if ((by_revision ? v->to_revision : v->to_index) < 1)
+        return cli_fail(em, CLI_BAD_ARGS, "%s must be 1 or more", flag);
+    return CLI_OK;
+}
 
 static int check_flags(const struct utl_restore_values *v, const struct cli_call *call,
                        struct errmsg *em)
@@ -59,7 +82,7 @@ static int check_flags(const struct utl_restore_values *v, const struct cli_call
                         "--all cannot be used with --data-dir, --name, --wal-dir or "
                         "--initial-advertise-peer-urls");
     }
-    return CLI_OK;
+    return check_replay_flags(v, call, em);
 }
 
 /* A path made of two words; NULL without memory. */
@@ -127,6 +150,23 @@ static void log_added(const struct log *log, const struct config_cluster *c, con
     buf_deinit(&urls);
 }
 
+static void log_replayed(struct utl *u, const struct offline_restore_replay *r)
+{
+    utl_progress_end(u);
+    LOG(utl_log(u), LOG_INFO, "replayed WAL", LOGF_STR("path", r->wal_dir),
+        LOGF_INT("snapshot-revision", r->from_revision), LOGF_UINT("snapshot-index", r->from_index),
+        LOGF_INT("revision", r->revision), LOGF_UINT("index", r->index));
+}
+
+/* Returns the member/wal of `given` if it has one, and otherwise `given`. */
+static const char *segments_of(struct utl *u, struct bytes given)
+{
+    const struct disk *d = u->tool.opts.disk;
+    const char *inner = path_of(u, given, "/member/wal", BYTES_EMPTY);
+    struct disk_stat st;
+    return inner != NULL && d->stat(d->arg, inner, &st) == 0 ? inner : cli_text(given);
+}
+
 static void log_restored(struct utl *u, const struct offline_restore *r,
                          const struct offline_restore_target *t, size_t count)
 {
@@ -176,14 +216,19 @@ static int restore(struct utl *u, const struct utl_restore_values *v, const char
     if (rc < 0) return rc;
     rc = v->all ? targets_all(u, v, &cluster, targets, &count)
                 : target_one(u, v, &cluster, targets, em);
+    struct offline_restore_replay replay = {.to_revision = v->to_revision,
+                                            .to_index = (uint64_t)v->to_index};
+    if (v->replay.len > 0) replay.wal_dir = segments_of(u, v->replay);
     const struct offline_restore r = {.opts = &u->tool.opts,
                                       .snapshot = file,
                                       .cluster = &cluster,
                                       .bump_revision = (uint64_t)v->bump_revision,
                                       .mark_compacted = v->mark_compacted,
                                       .skip_hash_check = v->skip_hash_check,
-                                      .dry_run = v->dry_run};
+                                      .dry_run = v->dry_run,
+                                      .replay = v->replay.len > 0 ? &replay : NULL};
     if (rc == 0) rc = offline_restore(&r, targets, count, em);
+    if (rc == 0 && r.replay != NULL) log_replayed(u, &replay);
     if (rc == 0) log_restored(u, &r, targets, count);
     if (rc == 0 && v->all) say_members(u, v, targets, count);
     return rc;
@@ -196,6 +241,7 @@ int utl_restore(void *arg, struct cli_call *call, struct errmsg *em)
     int status = check_flags(v, call, em);
     if (status != CLI_OK) return status;
     utl_begin_job(u, call);
+    offline_use_source(&u->tool, &(struct offline_source){.wal_dir = bytes_str("")});
     int rc = restore(u, v, cli_text(call->args.items[0]), em);
     return utl_job_end(u, rc, em);
 }

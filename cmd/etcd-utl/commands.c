@@ -27,7 +27,8 @@ static const char RESTORE_DETAILS[] =
     "The snapshot is verified before anything is written, and a failed restore removes its "
     "output.\n\n"
     "Examples:\n"
-    "  etcd-utl snapshot restore backup.db --data-dir /var/lib/etcd-restored";
+    "  etcd-utl snapshot restore backup.db --data-dir /var/lib/etcd-restored\n"
+    "  etcd-utl snapshot restore backup.db --replay /backup/wal --to-revision 4711";
 
 static const struct cli_command SNAPSHOT_SUBS[] = {
     {.name = "hashkv",

@@ -85,10 +85,10 @@ int utl_version(void *arg, struct cli_call *call, struct errmsg *em);
 
 /* Their flags. */
 struct utl_restore_values {
-    struct bytes data_dir, wal_dir, initial_cluster, token, name, output_dir;
+    struct bytes data_dir, wal_dir, initial_cluster, token, name, output_dir, replay;
     struct cli_words peer_urls;
     bool skip_hash_check, mark_compacted, all, dry_run;
-    int64_t map_bytes, bump_revision;
+    int64_t map_bytes, bump_revision, to_revision, to_index;
 };
 
 struct utl_dir_values {
@@ -99,7 +99,7 @@ struct utl_dir_values {
 };
 
 enum {
-    UTL_RESTORE_ROWS = 13,
+    UTL_RESTORE_ROWS = 16,
     UTL_DEFRAG_ROWS = 2,
     UTL_MIGRATE_ROWS = 6,
     UTL_COMPACT_ROWS = 2,

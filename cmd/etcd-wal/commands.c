@@ -62,6 +62,20 @@ static const struct cli_flag TAIL_ROWS[] = {
     {"timeout", CLI_DURATION, 0, TAIL(timeout_ns), NULL,
      "exit after this long without a new record; 0 means never", NULL}};
 
+static const struct cli_flag ARCHIVE_ROWS[] = {
+    {"follow", CLI_BOOL, 'f', offsetof(struct wal_archive_values, follow), NULL,
+     "keep copying new records until SIGINT or SIGTERM", NULL}};
+
+static const char ARCHIVE_DETAILS[] =
+    "Copy the WAL of a running or stopped member to a directory, for `etcd-utl snapshot restore "
+    "--replay`. A later run continues where the last one ended.\n\n"
+    "Only complete records that are durable in the member's WAL are copied. Prints the name, size "
+    "and last index of each segment that was extended.\n\n"
+    "The exit status is 3 if a segment was purged before it was copied, if the destination holds a "
+    "different history, or if a WAL is damaged, and 2 on any other error.\n\n"
+    "Examples:\n"
+    "  etcd-wal archive --follow /var/lib/etcd /backup/wal";
+
 static const char DUMP_DETAILS[] =
     "Show the WAL entries of a data directory.\n\n"
     "The output is that of etcd-dump-logs 3.6: the newest .snap file, the last hard state, and one "
@@ -151,6 +165,14 @@ static const struct cli_command COMMANDS[] = {
      .row_count = sizeof TAIL_ROWS / sizeof *TAIL_ROWS,
      .values_bytes = sizeof(struct wal_tail_values),
      .run = wal_tail},
+    {.name = "archive",
+     .usage = "[options] <data-dir> <destination>",
+     .brief = "Copy a WAL continuously, for point-in-time recovery",
+     .details = ARCHIVE_DETAILS,
+     .rows = ARCHIVE_ROWS,
+     .row_count = sizeof ARCHIVE_ROWS / sizeof *ARCHIVE_ROWS,
+     .values_bytes = sizeof(struct wal_archive_values),
+     .run = wal_archive},
     {.name = "completion",
      .usage = "[bash|zsh|fish|powershell]",
      .brief = "Print a shell completion script",
@@ -174,7 +196,8 @@ static const struct cli_command COMMANDS[] = {
 const struct cli_command wal_root = {
     .name = "",
     .brief = "inspect and repair etcd's write-ahead log",
-    .details = "Show, verify, repair and follow the write-ahead log (WAL) of an etcd member.",
+    .details =
+        "Show, verify, repair, follow and archive the write-ahead log (WAL) of an etcd member.",
     .subs = COMMANDS,
     .sub_count = sizeof COMMANDS / sizeof *COMMANDS};
 

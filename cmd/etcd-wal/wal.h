@@ -51,6 +51,10 @@ struct wal_tail_values {
     int64_t timeout_ns;
 };
 
+struct wal_archive_values {
+    bool follow;
+};
+
 enum { WAL_GROUPS = 1, WAL_GLOBAL_ROWS = 3 };
 extern const char *const wal_groups[WAL_GROUPS];
 extern const struct cli_flag wal_global_rows[WAL_GLOBAL_ROWS];
@@ -92,6 +96,7 @@ int wal_verify_command(void *arg, struct cli_call *call, struct errmsg *em);
 int wal_stat_command(void *arg, struct cli_call *call, struct errmsg *em);
 int wal_repair_command(void *arg, struct cli_call *call, struct errmsg *em);
 int wal_tail(void *arg, struct cli_call *call, struct errmsg *em);
+int wal_archive(void *arg, struct cli_call *call, struct errmsg *em);
 
 /* --- the program that decodes entries (decoder.c) ---------------------------------------------------- */
 

@@ -2,7 +2,6 @@
 #include "offline/db_current.h"
 
 #include <inttypes.h>
-#include <stdio.h>
 
 #include "base/err.h"
 #include "base/err_kind.h"
@@ -10,8 +9,6 @@
 #include "offline/db_replay.h"
 #include "offline/db_rows.h"
 #include "offline/wal_check.h"
-#include "os/rand.h"
-#include "os/temp_guard.h"
 #include "pb/raftpb.h"
 #include "snap/datadir.h"
 
@@ -21,6 +18,7 @@ struct tail {
     struct datadir dir;
     struct wal_snapshot applied; /* the store's consistent index and its term */
     struct wal_contents contents;
+    size_t taken; /* of its entries, by the replay */
     uint64_t member_id;
 };
 
@@ -105,20 +103,6 @@ static size_t count_requests(const struct wal_contents *c, size_t from)
 
 /* --- the temporary copy ----------------------------------------------------------------------- */
 
-static int name_copy(const struct offline_opts *o, char out[DATADIR_PATH_BYTES_MAX],
-                     struct errmsg *em)
-{
-    const char *dir = o->temp_dir != NULL ? o->temp_dir : "/tmp";
-    uint64_t name = 0;
-    int rc = os_rand_init();
-    if (rc < 0) return rc;
-    os_rand.fill(os_rand.arg, &name, sizeof name);
-    int n = snprintf(out, DATADIR_PATH_BYTES_MAX, "%s/etcd-replay.%016" PRIx64, dir, name);
-    if (n > 0 && n < DATADIR_PATH_BYTES_MAX) return 0;
-    errmsg_set(em, "the path is too long: %s", dir);
-    return E_TOOBIG;
-}
-
 static void warn_of_rest(const struct tail *t, size_t applied_count)
 {
     struct errmsg text;
@@ -131,38 +115,33 @@ static void warn_of_rest(const struct tail *t, size_t applied_count)
     warn(t, &text);
 }
 
-static int open_replayed(const struct tail *t, struct offline_db *store, struct offline_db **out,
+static int next_entry(void *arg, struct apply_entry *out, struct errmsg *em)
+{
+    struct tail *t = arg;
+    if (t->taken == t->contents.entry_count) return E_NOTFOUND;
+    const struct raft_entry *e = &t->contents.entries[t->taken++];
+    *out = (struct apply_entry){e->index, e->term, (int32_t)e->type, rcbuf_bytes(e->data)};
+    return 0;
+}
+
+static int open_replayed(struct tail *t, struct offline_db *store, struct offline_db **out,
                          struct errmsg *em)
 {
     static const struct offline_scan all = {.row = NULL};
-    const struct disk *d = t->o->disk;
-    char path[DATADIR_PATH_BYTES_MAX];
-    char lock[DATADIR_PATH_BYTES_MAX + sizeof "-lock"];
-    const char *const files[] = {path, lock};
     struct offline__target source = {.db = store, .path = t->dir.db};
-    const struct offline__copy copy = {.db = store};
-    const struct offline__replay replay = {.entries = t->contents.entries,
-                                           .entry_count = t->contents.entry_count,
+    const struct offline__replay replay = {.next = next_entry,
+                                           .arg = t,
                                            .commit = t->contents.hard_state.commit,
                                            .member_id = t->member_id};
-    size_t applied_count = 0;
+    struct offline__replayed done;
     int rc = offline__target_check(&source, &all, em);
-    if (rc == 0) rc = name_copy(t->o, path, em);
     if (rc < 0) return rc;
-    (void)snprintf(lock, sizeof lock, "%s-lock", path);
-    temp_guard_begin(files, sizeof files / sizeof files[0]);
-    rc = offline__copy_lmdb(&copy, path, NULL, em);
-    bool copied = rc == 0;
-    if (rc == 0) rc = offline__replay(t->o, path, &replay, &applied_count, em);
-    if (rc == 0) rc = offline_db_open(t->o, path, out, em);
-    (void)d->unlink(d->arg, path);
-    (void)d->unlink(d->arg, lock);
-    temp_guard_end();
-    if (rc == 0) warn_of_rest(t, applied_count);
+    rc = offline__replay(store, &replay, &done, out, em);
+    if (rc == 0) warn_of_rest(t, (size_t)(done.index - t->applied.index));
     if (rc == 0 || rc == E_INTR) return rc;
     struct errmsg why = *em;
     errmsg_set(em, "cannot apply the WAL to a temporary copy of the store: %s; %s", why.text,
-               !copied || err_kind(rc) == E_NOSPACE
+               !done.copied || err_kind(rc) == E_NOSPACE
                    ? "set TMPDIR to a directory with enough space"
                    : "use --store-only to read the store without it");
     return rc;

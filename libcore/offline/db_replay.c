@@ -1,19 +1,25 @@
 /* A member without raft, threads or clients; see db_replay.h.
  *
- * A compaction among the entries is left as a scheduled one, which every reader honours. */
+ * Unless the caller asks for it to be run, a compaction among the entries is left as a scheduled
+ * one, which every reader honours. */
 #include "offline/db_replay.h"
 
+#include <inttypes.h>
+#include <stdio.h>
+
 #include "alarm/alarm.h"
-#include "apply/apply.h"
 #include "auth/auth.h"
 #include "backend/backend.h"
 #include "base/err.h"
 #include "base/limits.h"
 #include "lease/lease.h"
-#include "mvcc/mvcc.h"
+#include "mvcc/compact.h"
 #include "node/node.h"
+#include "offline/db_copy.h"
 #include "os/rand.h"
 #include "os/rwlock.h"
+#include "os/temp_guard.h"
+#include "snap/datadir.h"
 #include "wal/wal_conf.h"
 
 enum {
@@ -106,6 +112,38 @@ static int load_apply(struct replay *p)
 
 /* --- applying --------------------------------------------------------------------------------- */
 
+static int commit_portion(struct replay *p, const struct mvcc_portion *portion)
+{
+    struct backend_tx *tx = NULL;
+    int rc = p->backend.begin(p->backend.arg, &tx, p->em);
+    if (rc < 0) return rc;
+    rc = mvcc_portion_write(portion, &p->backend, tx, p->em);
+    if (rc == 0) return p->backend.commit(tx, p->em);
+    p->backend.abort(tx);
+    return rc;
+}
+
+/* Runs the compaction that is scheduled, if there is one. */
+static int compact(struct replay *p)
+{
+    struct mvcc_compact *job = NULL;
+    int rc = mvcc_compact_begin(p->mvcc, &job);
+    if (rc < 0 || job == NULL) return rc;
+    for (int more = 1; more > 0 && rc == 0;) {
+        struct mvcc_portion *portion = NULL;
+        more = mvcc_compact_list(job, STEPS_PER_CALL, &portion, p->em);
+        if (more < 0) rc = more;
+        if (rc == 0 && portion != NULL) rc = commit_portion(p, portion);
+        mvcc_portion_free(portion);
+    }
+    if (rc == 0) {
+        while ((rc = mvcc_compact_prune(job, STEPS_PER_CALL)) > 0)
+            continue;
+    }
+    (rc == 0 ? mvcc_compact_end : mvcc_compact_abandon)(job);
+    return rc;
+}
+
 static int commit(struct replay *p)
 {
     struct mvcc_run *run = NULL;
@@ -120,8 +158,9 @@ static int commit(struct replay *p)
         return rc;
     }
     rc = p->backend.commit(tx, p->em);
-    if (rc == 0) mvcc_run_retire(p->mvcc, run);
-    return rc;
+    if (rc < 0) return rc;
+    mvcc_run_retire(p->mvcc, run);
+    return p->r->compact ? compact(p) : 0;
 }
 
 /* Does raft's part of a configuration change. A change that apply has refused has node ID 0. */
@@ -141,12 +180,11 @@ static int switch_conf(struct replay *p, const struct pb_conf_change *change)
     return 0;
 }
 
-static int apply_one(struct replay *p, const struct raft_entry *e)
+static int apply_one(struct replay *p, const struct apply_entry *e)
 {
-    const struct apply_entry entry = {e->index, e->term, (int32_t)e->type, rcbuf_bytes(e->data)};
     struct apply_output out;
     int rc = 0;
-    apply_begin(p->apply, &entry);
+    apply_begin(p->apply, e);
     while (rc == 0) {
         uint32_t budget = STEPS_PER_CALL;
         switch (apply_step(p->apply, 0, &budget, &out)) {
@@ -160,7 +198,7 @@ static int apply_one(struct replay *p, const struct raft_entry *e)
     return rc;
 }
 
-static bool is_committed(const struct replay *p, const struct raft_entry *e)
+static bool is_committed(const struct replay *p, const struct apply_entry *e)
 {
     if (e->index <= p->r->commit) return true;
     const struct membership *members = apply_members(p->apply);
@@ -168,23 +206,82 @@ static bool is_committed(const struct replay *p, const struct raft_entry *e)
     return self != NULL && !self->is_learner && membership_voter_count(members) == 1;
 }
 
-int offline__replay(const struct offline_opts *o, const char *path, const struct offline__replay *r,
-                    size_t *count, struct errmsg *em)
+static bool at_target(const struct replay *p)
+{
+    const struct offline__replay *r = p->r;
+    return (r->to_revision > 0 && mvcc_revision(p->mvcc) >= r->to_revision) ||
+           (r->to_index > 0 && apply_index(p->apply) >= r->to_index);
+}
+
+static int apply_all(struct replay *p, struct offline__replayed *done)
+{
+    int rc = 0;
+    while (rc == 0) {
+        struct apply_entry e;
+        done->revision = mvcc_revision(p->mvcc);
+        done->index = apply_index(p->apply);
+        if (at_target(p)) break;
+        rc = p->r->next(p->r->arg, &e, p->em);
+        if (rc == E_NOTFOUND || (rc == 0 && !is_committed(p, &e))) return 0;
+        if (rc == 0) rc = apply_one(p, &e);
+    }
+    return rc;
+}
+
+static int replay_file(const struct offline_opts *o, const char *path,
+                       const struct offline__replay *r, struct offline__replayed *done,
+                       struct errmsg *em)
 {
     struct replay p = {.o = o, .r = r, .em = em};
-    size_t done = 0;
     os_rwlock_init(&p.lock);
     int rc = load_keys(&p, path);
     if (rc == 0) rc = load_apply(&p);
-    while (rc == 0 && done < r->entry_count && is_committed(&p, &r->entries[done]))
-        rc = apply_one(&p, &r->entries[done++]);
+    if (rc == 0) rc = apply_all(&p, done);
     if (rc == 0) rc = commit(&p);
     apply_free(p.apply);
     mvcc_free(p.mvcc);
     lease_free(p.leases);
     backend_lmdb_close(p.lmdb);
     os_rwlock_deinit(&p.lock);
-    if (rc == 0) *count = done;
+    return rc;
+}
+
+/* --- the temporary copy ----------------------------------------------------------------------- */
+
+static int name_copy(const struct offline_opts *o, char out[DATADIR_PATH_BYTES_MAX],
+                     struct errmsg *em)
+{
+    const char *dir = o->temp_dir != NULL ? o->temp_dir : "/tmp";
+    uint64_t name = 0;
+    int rc = os_rand_init();
+    if (rc < 0) return rc;
+    os_rand.fill(os_rand.arg, &name, sizeof name);
+    int n = snprintf(out, DATADIR_PATH_BYTES_MAX, "%s/etcd-replay.%016" PRIx64, dir, name);
+    if (n > 0 && n < DATADIR_PATH_BYTES_MAX) return 0;
+    errmsg_set(em, "the path is too long: %s", dir);
+    return E_TOOBIG;
+}
+
+int offline__replay(struct offline_db *store, const struct offline__replay *r,
+                    struct offline__replayed *done, struct offline_db **out, struct errmsg *em)
+{
+    const struct offline_opts *o = offline_db_opts(store);
+    const struct offline__copy copy = {.db = store};
+    char path[DATADIR_PATH_BYTES_MAX];
+    char lock[DATADIR_PATH_BYTES_MAX + sizeof "-lock"];
+    const char *const files[] = {path, lock};
+    *done = (struct offline__replayed){.copied = false};
+    int rc = name_copy(o, path, em);
+    if (rc < 0) return rc;
+    (void)snprintf(lock, sizeof lock, "%s-lock", path);
+    temp_guard_begin(files, sizeof files / sizeof files[0]);
+    rc = offline__copy_lmdb(&copy, path, NULL, em);
+    done->copied = rc == 0;
+    if (rc == 0) rc = replay_file(o, path, r, done, em);
+    if (rc == 0) rc = offline_db_open(o, path, out, em);
+    (void)o->disk->unlink(o->disk->arg, path);
+    (void)o->disk->unlink(o->disk->arg, lock);
+    temp_guard_end();
     if (rc < 0 && em->text[0] == '\0') errmsg_set(em, "%s", err_text(rc));
     return rc;
 }

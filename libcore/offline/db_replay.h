@@ -1,24 +1,40 @@
-/* Applies raft entries to a store file with the server's own apply code. Inside of the module. */
+/* Applies raft entries to a copy of a store with the server's own apply code. Inside of the module.
+ */
 #ifndef OFFLINE_DB_REPLAY_H
 #define OFFLINE_DB_REPLAY_H
 
+#include "apply/apply.h"
 #include "offline/db_file.h"
 #include "raft/raft_types.h"
 
 struct offline__replay {
-    const struct raft_entry *entries; /* borrowed; the first follows the consistent index */
-    size_t entry_count;
-    raft_index commit;  /* the last commit index in the WAL */
-    uint64_t member_id; /* of the member that wrote the WAL */
+    /* Returns the next entry, valid until the next call, or E_NOTFOUND after the last. The first
+     * one follows the consistent index. */
+    int (*next)(void *arg, struct apply_entry *out, struct errmsg *em);
+    void *arg;
+    raft_index commit;   /* the last commit index in the WAL */
+    uint64_t member_id;  /* of the member that wrote the WAL */
+    int64_t to_revision; /* stop when the store has this revision; 0: no limit */
+    raft_index to_index; /* stop after this entry; 0: no limit */
+    bool compact;        /* run the compactions, so that a long replay stays as small as a member */
 };
 
-/* Applies the committed entries to the LMDB store at `path` and returns their number in `*count`.
- * An entry is committed when it is at or below the commit index, or when the member is the sole
- * voter at that point: the commit index is not synced, and a sole voter commits what it writes.
+/* How far a replay came, also one that failed. */
+struct offline__replayed {
+    bool copied;      /* the temporary copy was made */
+    int64_t revision; /* 0: it was not loaded */
+    raft_index index; /* of the last entry that was applied */
+};
+
+/* Copies `store`, which has been scanned, to `temp_dir` and applies the committed entries to the
+ * copy. An entry is committed when it is at or below the commit index, or when the member is the
+ * sole voter at that point: the commit index is not synced, and a sole voter commits what it
+ * writes.
  *
- * Errors: those of backend_lmdb_open(); E_CORRUPT an entry cannot be applied; E_NOSPACE, E_NOMEM,
- *         E_IO. The file then holds only part of the entries. */
-int offline__replay(const struct offline_opts *o, const char *path, const struct offline__replay *r,
-                    size_t *count, struct errmsg *em);
+ * Owner:  gives `*out`, the copy, whose file has no name any more.
+ * Errors: those of backend_lmdb_open() and `next`; E_CORRUPT an entry cannot be applied;
+ *         E_NOSPACE, E_NOMEM, E_IO. */
+int offline__replay(struct offline_db *store, const struct offline__replay *r,
+                    struct offline__replayed *done, struct offline_db **out, struct errmsg *em);
 
 #endif

@@ -382,6 +382,7 @@ int offline_restore(const struct offline_restore *r, const struct offline_restor
     arena_init(&arena, r->opts->alloc, SIZE_MAX / 2);
     int rc = offline_restore_check_targets(r->opts, t, count, em);
     if (rc == 0) rc = look_at(r, &db, &latest, em);
+    if (rc == 0 && r->replay != NULL) rc = offline__restore_replay(r->replay, &db, &latest, em);
     if (rc == 0) rc = restore_from(r, db, latest, t, count, &arena, em);
     offline_db_close(db);
     arena_deinit(&arena);

@@ -12,6 +12,17 @@
 #include "config/cluster.h"
 #include "offline/db_file.h"
 
+/* Point-in-time recovery: the entries of a WAL that are applied to the snapshot first. */
+struct offline_restore_replay {
+    const char *wal_dir; /* holds the segments */
+    /* Where to stop; at most one is set. Without both, at the last committed entry. */
+    int64_t to_revision;
+    uint64_t to_index;
+    /* Filled by offline_restore(): */
+    int64_t from_revision, revision; /* of the snapshot, and of the result */
+    uint64_t from_index, index;
+};
+
 struct offline_restore {
     const struct offline_opts *opts;
     const char *snapshot;
@@ -19,7 +30,8 @@ struct offline_restore {
     uint64_t bump_revision; /* only with mark_compacted, and the other way round */
     bool mark_compacted;
     bool skip_hash_check;
-    bool dry_run; /* look at everything, make nothing */
+    bool dry_run;                          /* look at everything, make nothing */
+    struct offline_restore_replay *replay; /* may be NULL */
 };
 
 /* Where one member goes. */
@@ -38,7 +50,9 @@ int offline_restore_check_targets(const struct offline_opts *o,
 /* Restores all targets or none: when one fails, those before it are taken away again.
  *
  * Errors: those of offline_restore_check_targets(), offline_db_open(), offline_db_scan(); E_SNAP_HASH the SHA-256 is missing or
- *         another; E_UNSUPPORTED the snapshot has tables that our store has no place for; of the disk. */
+ *         another; E_UNSUPPORTED the snapshot has tables that our store has no place for; of the disk.
+ *         With `replay`: E_INVAL the WAL does not continue the snapshot up to the target, and `em`
+ *         names the revisions that are possible. No target has been touched then. */
 int offline_restore(const struct offline_restore *r, const struct offline_restore_target *t,
                     size_t count, struct errmsg *em);
 

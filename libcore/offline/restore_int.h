@@ -19,6 +19,11 @@ int offline__restore_rows(const struct offline_restore *r, struct offline_db *db
                           struct arena *arena, struct offline__restore_rows *out,
                           struct errmsg *em);
 
+/* Replaces `*db`, the verified snapshot, by a temporary store with `replay` applied, and `*latest`
+ * by its revision (restore_replay.c). On an error both are unchanged. */
+int offline__restore_replay(struct offline_restore_replay *replay, struct offline_db **db,
+                            int64_t *latest, struct errmsg *em);
+
 /* One target while it is made. */
 struct offline__restore_dir {
     const struct offline_opts *o;

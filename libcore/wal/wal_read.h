@@ -69,6 +69,14 @@ struct wal_segment_info {
 };
 struct wal_segment_info wal_reader_segment(const struct wal_reader *r, size_t i);
 
+/* Moves a reader of a directory to `offset` of its segment `i`, where the running crc is `crc`.
+ * The start of a segment is (0, 0). */
+void wal_reader_seek(struct wal_reader *r, size_t i, uint64_t offset, uint32_t crc);
+
+/* Returns the bytes that the record of the last successful wal_reader_next() has in its file. They
+ * are borrowed until the next call with the reader. */
+struct bytes wal_reader_frame(const struct wal_reader *r);
+
 /* For who follows a log that is being written. Behind an error of wal_reader_next() in the last segment, which may have been
  * met while a record was only half written: the reader stands before that record again. */
 void wal_reader_again(struct wal_reader *r);

@@ -348,6 +348,26 @@ struct wal_segment_info wal_reader_segment(const struct wal_reader *r, size_t i)
     return (struct wal_segment_info){s->name, s->seq, s->first};
 }
 
+void wal_reader_seek(struct wal_reader *r, size_t i, uint64_t offset, uint32_t crc)
+{
+    ASSERT(!r->borrowed);
+    ASSERT(i < r->segs.count);
+    if (r->file != NULL) r->o.disk->close(r->o.disk->arg, r->file);
+    r->file = NULL;
+    r->at = i;
+    r->offset = r->offset_before = offset;
+    r->crc = r->crc_before = crc;
+    (void)at_end(r);
+}
+
+struct bytes wal_reader_frame(const struct wal_reader *r)
+{
+    ASSERT(r->offset_before >= r->window_at);
+    ASSERT(r->offset - r->window_at <= r->window.len);
+    return bytes_of(r->window.data + (size_t)(r->offset_before - r->window_at),
+                    (size_t)(r->offset - r->offset_before));
+}
+
 /* ---- following ---------------------------------------------------------------------------------------- */
 
 void wal_reader_again(struct wal_reader *r)

@@ -1,0 +1,139 @@
+/* archive: copies a member's WAL for point-in-time recovery. */
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <signal.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "base/err.h"
+#include "cli/bar.h"
+#include "offline/wal_archive.h"
+#include "os/clock.h"
+#include "os/disk.h"
+#include "os/heap.h"
+#include "wal.h"
+
+/* Between two passes. Each pass that copies something syncs the member's segment once. */
+enum { PAUSE_NS = 100 * 1000 * 1000 };
+
+struct archiving {
+    struct wal_tool *tool;
+    enum wal_format format;
+    struct cli_bar bar;
+    bool caught_up;
+    sigset_t stop_signals; /* blocked, with --follow */
+};
+
+static void on_copied(void *arg, const char *segment, uint64_t bytes, raft_index last_index)
+{
+    struct archiving *a = arg;
+    struct cli_out *out = &a->tool->out;
+    const char end = wal_line_end(a->tool);
+    cli_bar_end(&a->bar);
+    if (a->format == WAL_JSON) {
+        struct json_writer w = cli_json_begin(out);
+        json_put_str(&w, "segment", segment);
+        json_put_uint(&w, "bytes", bytes);
+        json_put_uint(&w, "last_index", last_index);
+        json_end_object(&w);
+        cli_json_done(out, &w);
+    } else {
+        cli_printf(out, "%s, %" PRIu64 ", %" PRIu64, segment, bytes, last_index);
+    }
+    cli_put_bytes(out, bytes_of(&end, 1));
+    (void)cli_out_flush(out);
+}
+
+static void on_progress(void *arg, uint64_t done, uint64_t total)
+{
+    struct archiving *a = arg;
+    if (!a->caught_up) cli_bar_tell(&a->bar, done < total ? done : total, total);
+}
+
+static bool on_wait(void *arg)
+{
+    struct archiving *a = arg;
+    const struct timespec pause = {.tv_nsec = PAUSE_NS};
+    cli_bar_end(&a->bar);
+    a->caught_up = true;
+    return sigtimedwait(&a->stop_signals, NULL, &pause) < 0;
+}
+
+static int fail_errno(struct errmsg *em, const char *what, const char *path)
+{
+    (void)wal_fs_fail(em, err_from_errno(errno), what, path);
+    return WAL_EXIT_TROUBLE;
+}
+
+/* Creates the destination durably, and locks it against other archivers through `*fd`. Returns an
+ * exit code. */
+static int claim(const char *source, const char *destination, int *fd, struct errmsg *em)
+{
+    const struct disk *d = os_disk();
+    struct wal_path parent;
+    struct stat from;
+    struct stat to;
+    if (wal_fs_mkdir_all(d, destination, em) < 0 || wal_fs_join(destination, "..", &parent, em) < 0)
+        return WAL_EXIT_TROUBLE;
+    (void)d->sync_dir(d->arg, parent.text); /* it need not be readable */
+    *fd = open(destination, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (*fd < 0 || fstat(*fd, &to) < 0) return fail_errno(em, "open", destination);
+    if (stat(source, &from) < 0) return fail_errno(em, "stat", source);
+    if (from.st_dev == to.st_dev && from.st_ino == to.st_ino) {
+        errmsg_set(em, "%s is the member's own WAL directory; name another one", destination);
+        return WAL_EXIT_TROUBLE;
+    }
+    /* NFS cannot lock a directory; there the lock on the last segment has to do. */
+    if (flock(*fd, LOCK_EX | LOCK_NB) == 0 || errno != EWOULDBLOCK) return CLI_OK;
+    errmsg_set(em, "%s is in use by another `etcd-wal archive`", destination);
+    return WAL_EXIT_TROUBLE;
+}
+
+static int run(struct archiving *a, const char *source, const char *destination, bool follow,
+               struct errmsg *em)
+{
+    const struct wal_opts o = {.disk = os_disk(), .alloc = &os_heap};
+    const struct offline_wal_archive job = {.wal = &o,
+                                            .clock = &os_clock,
+                                            .source = source,
+                                            .destination = destination,
+                                            .follow = follow,
+                                            .copied = on_copied,
+                                            .progress = isatty(STDERR_FILENO) ? on_progress : NULL,
+                                            .wait = on_wait,
+                                            .arg = a};
+    (void)sigemptyset(&a->stop_signals);
+    if (follow) {
+        (void)sigaddset(&a->stop_signals, SIGINT);
+        (void)sigaddset(&a->stop_signals, SIGTERM);
+        (void)sigprocmask(SIG_BLOCK, &a->stop_signals, NULL);
+    }
+    int rc = offline_wal_archive(&job, em);
+    cli_bar_end(&a->bar);
+    if (rc == 0) return CLI_OK;
+    wal_words(a->tool, rc, em);
+    bool broken = rc == E_WAL_SEQUENCE || rc == E_WAL_METADATA || rc == E_CORRUPT;
+    return broken ? WAL_EXIT_CORRUPT : WAL_EXIT_TROUBLE;
+}
+
+int wal_archive(void *arg, struct cli_call *call, struct errmsg *em)
+{
+    struct wal_tool *tool = arg;
+    const struct wal_archive_values *v = call->values;
+    struct archiving a = {.tool = tool, .bar.to = &tool->err};
+    struct wal_path source;
+    int fd = -1;
+    if (call->args.count != 2 || call->args.items[1].len == 0)
+        return cli_fail(em, CLI_BAD_ARGS, "archive needs a data directory and a destination");
+    const char *destination = cli_text(call->args.items[1]);
+    int status = wal_format_get(tool, 1U << WAL_SIMPLE | 1U << WAL_JSON, &a.format, em);
+    if (status == CLI_OK)
+        status = wal_dir_of(tool, cli_text(call->args.items[0]), &source, NULL, em);
+    if (status == CLI_OK) status = claim(source.text, destination, &fd, em);
+    if (status == CLI_OK) status = run(&a, source.text, destination, v->follow, em);
+    if (fd >= 0) (void)close(fd);
+    return status;
+}

@@ -1,0 +1,184 @@
+/* Point-in-time recovery: checks that a WAL continues a snapshot, and applies it to a copy. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/err.h"
+#include "base/err_kind.h"
+#include "membership/membership.h"
+#include "offline/db_replay.h"
+#include "offline/db_rows.h"
+#include "offline/restore_int.h"
+#include "offline/wal_history.h"
+
+enum { ENTRIES_PER_PROGRESS = 1024 };
+
+struct recovery {
+    struct offline_restore_replay *replay;
+    const struct offline_opts *o;
+    struct offline_db *snapshot;
+    raft_term term; /* of the snapshot's consistent index */
+    struct offline__history history;
+    struct offline__replayed done;
+};
+
+/* Completes the cause in `em` with what can be restored instead. */
+static int refuse(const struct recovery *c, struct errmsg *em)
+{
+    const struct offline_restore_replay *r = c->replay;
+    const struct errmsg cause = *em;
+    if (c->done.revision == 0) {
+        errmsg_set(em,
+                   "cannot replay %s: %s; only revision %" PRId64 " (index %" PRIu64
+                   ") can be restored, without --replay",
+                   r->wal_dir, cause.text, r->from_revision, r->from_index);
+    } else {
+        errmsg_set(em,
+                   "cannot replay %s: %s; revisions %" PRId64 " to %" PRId64 " (indexes %" PRIu64
+                   " to %" PRIu64 ") can be restored with --to-revision",
+                   r->wal_dir, cause.text, r->from_revision, c->done.revision, r->from_index,
+                   c->done.index);
+    }
+    return E_INVAL;
+}
+
+/* --- whether the WAL continues the snapshot --------------------------------------------------- */
+
+static int read_position(struct recovery *c, int64_t latest, struct errmsg *em)
+{
+    struct offline__marks marks;
+    int rc = offline__marks_read(c->snapshot, &marks, em);
+    if (rc == 0) rc = offline__meta_u64(c->snapshot, "term", &c->term, em);
+    if (rc == 0)
+        rc = offline__meta_u64(c->snapshot, "consistent_index", &c->replay->from_index, em);
+    if (rc < 0) return rc;
+    if (marks.compacted > latest) latest = marks.compacted;
+    c->replay->from_revision = latest > 1 ? latest : 1;
+    return 0;
+}
+
+static int check_member(const struct recovery *c, struct errmsg *em)
+{
+    const struct backend *b = offline_db_face(c->snapshot);
+    const uint64_t id = c->history.member_id;
+    struct backend_read *read = NULL;
+    struct membership *members = NULL;
+    int rc = b->read_begin(b->arg, &read, em);
+    if (rc < 0) return rc;
+    rc = membership_load(c->o->alloc, b, read, &members, em);
+    b->read_end(read);
+    if (rc == 0 && membership_find(members, id) == NULL) {
+        errmsg_set(em, "the WAL is that of member %" PRIx64 ", which is not in the snapshot", id);
+        rc = refuse(c, em);
+    }
+    membership_unref(members);
+    return rc;
+}
+
+static int check_start(const struct recovery *c, struct errmsg *em)
+{
+    const struct offline__history *h = &c->history;
+    const raft_index index = c->replay->from_index;
+    bool has_gap = h->gap.text[0] != '\0';
+    int rc = h->member_id != 0 || !has_gap ? check_member(c, em) : 0;
+    if (rc < 0 || (c->term != 0 && h->start_term == c->term)) return rc;
+    if (c->term == 0) {
+        errmsg_set(em, "the snapshot records no term to compare, as those before etcd 3.5");
+    } else if (has_gap && h->commit < index) {
+        errmsg_set(em, "%s, and the snapshot is at index %" PRIu64, h->gap.text, index);
+    } else if (h->start_term == 0) {
+        errmsg_set(em, "the WAL ends at index %" PRIu64 ", before the snapshot", h->last);
+    } else {
+        errmsg_set(em,
+                   "the histories differ: entry %" PRIu64 " has term %" PRIu64
+                   " in the WAL and term %" PRIu64 " in the snapshot",
+                   index, h->start_term, c->term);
+    }
+    return refuse(c, em);
+}
+
+/* --- applying --------------------------------------------------------------------------------- */
+
+static int next_entry(void *arg, struct apply_entry *out, struct errmsg *em)
+{
+    struct recovery *c = arg;
+    const raft_index from = c->replay->from_index;
+    int rc = offline__history_next(&c->history, out, em);
+    if (rc == 0 && c->o->progress != NULL && out->index % ENTRIES_PER_PROGRESS == 0)
+        c->o->progress(c->o->progress_arg, out->index - from, c->history.last - from);
+    return rc;
+}
+
+static int apply(struct recovery *c, struct offline_db **out, struct errmsg *em)
+{
+    const struct offline_restore_replay *r = c->replay;
+    /* A target before the snapshot is refused later; the whole replay finds the possible range. */
+    const struct offline__replay replay = {
+        .next = next_entry,
+        .arg = c,
+        .commit = c->history.commit,
+        .member_id = c->history.member_id,
+        .to_revision = r->to_revision >= r->from_revision ? r->to_revision : 0,
+        .to_index = r->to_index >= r->from_index ? r->to_index : 0,
+        .compact = true};
+    int rc = offline__replay(c->snapshot, &replay, &c->done, out, em);
+    if (rc == 0 || rc == E_INTR) return rc;
+    if (rc == E_CORRUPT && c->done.revision > 0) return refuse(c, em);
+    const struct errmsg cause = *em;
+    bool wrong_place = !c->done.copied || err_kind(rc) == E_NOSPACE;
+    errmsg_set(em, "cannot replay %s on a temporary copy of the snapshot: %s%s", r->wal_dir,
+               cause.text, wrong_place ? "; set TMPDIR to a directory with enough space" : "");
+    return rc;
+}
+
+static int check_target(const struct recovery *c, struct errmsg *em)
+{
+    const struct offline_restore_replay *r = c->replay;
+    const char *gap = c->history.gap.text;
+    bool by_index = r->to_index > 0;
+    uint64_t wanted = by_index ? r->to_index : (uint64_t)r->to_revision;
+    uint64_t reached = by_index ? c->done.index : (uint64_t)c->done.revision;
+    if (wanted == 0 ? gap[0] == '\0' : wanted == reached) return 0;
+    const char *cause = gap[0] != '\0' ? gap : "the committed entries end before it";
+    if (wanted == 0) {
+        errmsg_set(em, "%s", gap);
+    } else {
+        errmsg_set(em, "%s %" PRIu64 " is out of reach: %s", by_index ? "index" : "revision",
+                   wanted, wanted < reached ? "it is older than the snapshot" : cause);
+    }
+    return refuse(c, em);
+}
+
+static void warn_of_uncommitted(const struct recovery *c)
+{
+    const struct offline_restore_replay *r = c->replay;
+    struct errmsg text;
+    bool to_end = r->to_revision == 0 && r->to_index == 0;
+    if (!to_end || c->done.index >= c->history.last || c->o->warn == NULL) return;
+    errmsg_set(&text,
+               "%s: entries that its member does not know to be committed are left out (%" PRIu64
+               "); another member may have committed them",
+               r->wal_dir, c->history.last - c->done.index);
+    c->o->warn(c->o->warn_arg, text.text);
+}
+
+int offline__restore_replay(struct offline_restore_replay *replay, struct offline_db **db,
+                            int64_t *latest, struct errmsg *em)
+{
+    struct recovery c = {.replay = replay, .o = offline_db_opts(*db), .snapshot = *db};
+    const struct wal_opts wal = {.disk = c.o->disk, .alloc = c.o->alloc};
+    struct offline_db *result = NULL;
+    int rc = read_position(&c, *latest, em);
+    if (rc == 0)
+        rc = offline__history_open(&c.history, &wal, replay->wal_dir, replay->from_index, em);
+    if (rc == 0) rc = check_start(&c, em);
+    if (rc == 0) rc = apply(&c, &result, em);
+    if (rc == 0) rc = check_target(&c, em);
+    offline__history_close(&c.history);
+    offline_db_close(rc == 0 ? *db : result);
+    if (rc < 0) return rc;
+    warn_of_uncommitted(&c);
+    *db = result;
+    *latest = replay->revision = c.done.revision;
+    replay->index = c.done.index;
+    return 0;
+}

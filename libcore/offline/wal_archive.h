@@ -1,0 +1,40 @@
+/* Copies the WAL of a running or stopped member into an archive, which is itself a WAL directory.
+ *
+ * The archive's segments have the member's names and bytes, up to the last complete record. A
+ * record is copied only after the member's segment has been synced, so that a power loss cannot
+ * take back what the archive holds. The archive may be interrupted at any point, and keeps no state
+ * beside the segments. No lock is taken on the member's files.
+ *
+ * Thread: one at a time. The caller keeps other writers away from the archive. */
+#ifndef OFFLINE_WAL_ARCHIVE_H
+#define OFFLINE_WAL_ARCHIVE_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "env/clock.h"
+#include "wal/wal_read.h"
+
+struct offline_wal_archive {
+    const struct wal_opts *wal;
+    const struct clock *clock;
+    const char *source;      /* the member's WAL directory */
+    const char *destination; /* exists */
+    bool follow;
+    /* Reports a segment that was extended, when it is complete or the job ends. */
+    void (*copied)(void *arg, const char *segment, uint64_t bytes, raft_index last_index);
+    /* Reports the progress of a pass over the source, in bytes. May be NULL. */
+    void (*progress)(void *arg, uint64_t done, uint64_t total);
+    /* Pauses between two passes. Returns false to end `follow` after one more pass. */
+    bool (*wait)(void *arg);
+    void *arg;
+};
+
+/* Copies the records that the archive lacks.
+ *
+ * Errors: E_WAL_SEQUENCE records were purged before they were copied; E_WAL_METADATA the archive
+ *         holds a different history; E_CORRUPT the source or the archive is damaged; E_LOCKED a
+ *         member uses the destination; E_NOMEM; those of the disk. The archive stays valid. */
+int offline_wal_archive(const struct offline_wal_archive *job, struct errmsg *em);
+
+#endif
