@@ -57,7 +57,9 @@ char **ctl_hide_secrets(struct ctl *ctl, size_t count, char **words)
         blot(value_of(words + i, "--password"));
         blot(value_of(words + i, "--new-user-password"));
         blot(value_of(words + i, "--auth-jwt-token"));
+        blot(value_of(words + i, "--dest-password"));
         blot_after_colon(value_of(words + i, "--user"));
+        blot_after_colon(value_of(words + i, "--dest-user"));
     }
     ctl->shown_words = words;
     return copy;

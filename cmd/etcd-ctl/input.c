@@ -13,7 +13,7 @@ enum { READ_BYTES = 256 * 1024, WIDE_UNITS_MIN = 4 };
 
 void input_init(struct input *in, size_t record_bytes_max)
 {
-    *in = (struct input){.record_bytes_max = record_bytes_max};
+    *in = (struct input){.fd = STDIN_FILENO, .record_bytes_max = record_bytes_max};
     buf_init(&in->have, &os_heap, record_bytes_max + READ_BYTES);
 }
 
@@ -94,7 +94,7 @@ static int read_more(struct input *in)
     ssize_t n = -1;
     while (n < 0) {
         if (in->wait != NULL && !in->wait(in->wait_arg)) return E_INTR;
-        n = read(STDIN_FILENO, in->have.data + in->have.len, READ_BYTES);
+        n = read(in->fd, in->have.data + in->have.len, READ_BYTES);
         if (n < 0 && errno != EINTR && errno != EAGAIN) return err_from_errno(errno);
         if (n < 0 && errno == EAGAIN) (void)input_ready(-1);
     }
@@ -120,7 +120,8 @@ static int find(struct input *in, uint8_t mark, size_t *offset, struct errmsg *e
     if (rc == E_TOOBIG) {
         errmsg_set(em, "longer than %zu MiB, the limit", in->record_bytes_max / INPUT_MIB);
     } else {
-        errmsg_set(em, "cannot read standard input: %s", err_text(rc));
+        errmsg_set(em, "cannot read %s: %s", in->fd == STDIN_FILENO ? "standard input" : "it",
+                   err_text(rc));
     }
     return rc;
 }

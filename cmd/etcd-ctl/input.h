@@ -13,6 +13,7 @@ enum {
 };
 
 struct input {
+    int fd;          /* standard input, unless the caller sets another after input_init() */
     struct buf have; /* read; consumed up to `at` */
     size_t at;
     size_t record_bytes_max;

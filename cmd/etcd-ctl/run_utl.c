@@ -7,6 +7,7 @@
 
 #include "base/err.h"
 #include "ctl.h"
+#include "run_utl.h"
 
 static const char UTL[] = "etcd-utl";
 
@@ -25,8 +26,7 @@ static size_t client_flag_words(const char *word)
     return 0;
 }
 
-/* Replaces this process by the etcd-utl beside it or, failing that, in PATH. Returns the error. */
-static int exec_utl(const char **words)
+int ctl_exec_utl(const char **words)
 {
     char *const *argv = (char *const *)(void *)words;
     char path[PATH_MAX + sizeof UTL];
@@ -62,5 +62,5 @@ int ctl_run_utl(void *arg, struct cli_call *call, struct errmsg *em)
         i += skip;
     }
     return cli_fail(em, CLI_ERROR, "snapshot %s needs %s, beside this program or in PATH: %s",
-                    call->command->name, UTL, err_text(exec_utl(words)));
+                    call->command->name, UTL, err_text(ctl_exec_utl(words)));
 }

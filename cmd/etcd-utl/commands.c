@@ -96,6 +96,16 @@ static const char DIFF_DETAILS[] =
     "Examples:\n"
     "  etcd-utl diff monday.db tuesday.db";
 
+static const char DU_DETAILS[] =
+    "Show the space that the keys of a store, a snapshot or a data directory take, by prefix, "
+    "largest first.\n\n"
+    "Prints these fields, separated by tabs: bytes of keys and values, number of keys, bytes and "
+    "rows of the history that a compaction would free, prefix. A prefix includes those below "
+    "it.\n\n"
+    "Examples:\n"
+    "  etcd-utl du backup.db --depth 2 -w table\n"
+    "  etcd-utl du backup.db /registry/";
+
 static const char CHECK_DETAILS[] =
     "Verify the data directory of a stopped member, or a single store or snapshot. This checks "
     "pages, rows, key history, leases, every WAL record, the .snap files, and that the store "
@@ -207,6 +217,16 @@ static const struct cli_command COMMANDS[] = {
      .row_count = OFFLINE_DIFF_ROWS,
      .values_bytes = sizeof(struct offline_diff_values),
      .run = utl_diff},
+    {.name = "du",
+     .usage = "[options] <file> [prefix]",
+     .brief = "Show the size of keys and their history by prefix",
+     .details = DU_DETAILS,
+     .group = FILES,
+     .rows = utl_du_rows,
+     .row_count = UTL_DU_ROWS,
+     .values_bytes = sizeof(struct utl_du_values),
+     .exact = true,
+     .run = utl_du},
     {.name = "options", .brief = "Show the global flags", .group = UTILITY, .run = cli_run_options},
     {.name = "version", .brief = "Print the version", .group = UTILITY, .run = utl_version},
     {.name = "completion",

@@ -11,6 +11,7 @@
 #include "cli/command.h"
 #include "cli/out.h"
 #include "offline/db_tool.h"
+#include "offline/du.h"
 #include "os/log.h"
 
 #define UTL_VERSION     "3.7.1"
@@ -75,6 +76,7 @@ int utl_hashkv(void *arg, struct cli_call *call, struct errmsg *em);
 int utl_get(void *arg, struct cli_call *call, struct errmsg *em);
 int utl_export(void *arg, struct cli_call *call, struct errmsg *em);
 int utl_diff(void *arg, struct cli_call *call, struct errmsg *em);
+int utl_du(void *arg, struct cli_call *call, struct errmsg *em);
 int utl_restore(void *arg, struct cli_call *call, struct errmsg *em);
 int utl_save(void *arg, struct cli_call *call, struct errmsg *em);
 int utl_defrag(void *arg, struct cli_call *call, struct errmsg *em);
@@ -98,7 +100,13 @@ struct utl_dir_values {
     bool force, dry_run;
 };
 
+struct utl_du_values {
+    struct offline_du_values du;
+    struct offline_source source;
+};
+
 enum {
+    UTL_DU_ROWS = 5,
     UTL_RESTORE_ROWS = 16,
     UTL_DEFRAG_ROWS = 2,
     UTL_MIGRATE_ROWS = 6,
@@ -106,6 +114,7 @@ enum {
     UTL_CHECK_ROWS = 1,
     UTL_SAVE_ROWS = 3
 };
+extern const struct cli_flag utl_du_rows[UTL_DU_ROWS];
 extern const struct cli_flag utl_defrag_rows[UTL_DEFRAG_ROWS];
 extern const struct cli_flag utl_migrate_rows[UTL_MIGRATE_ROWS];
 extern const struct cli_flag utl_compact_rows[UTL_COMPACT_ROWS];

@@ -217,43 +217,87 @@ int offline_keys_next(struct offline_keys *k, struct pb_kv *out, struct errmsg *
     return rc == E_NOTFOUND ? E_CORRUPT : rc;
 }
 
-/* --- comparing --------------------------------------------------------------------------------------------- */
+/* --- sizes ------------------------------------------------------------------------------------ */
 
-static bool same(const struct pb_kv *a, const struct pb_kv *b, bool value_only)
+/* These records end with the size of their row, which follows the revision and so sorts nothing. */
+enum { SIZE_BYTES = 8 };
+
+static int pick_sized_row(void *arg, enum table t, struct bytes key, struct bytes value)
 {
-    if (!bytes_eq(a->value, b->value)) return false;
-    return value_only || (a->mod_revision == b->mod_revision && a->lease == b->lease &&
-                          a->create_revision == b->create_revision && a->version == b->version);
-}
-
-struct side {
-    struct offline_keys *keys;
+    struct pick *p = arg;
+    struct offline__rev rev;
     struct pb_kv kv;
-    bool end;
-};
-
-static int step(struct side *s, struct errmsg *em)
-{
-    int rc = offline_keys_next(s->keys, &s->kv, em);
-    s->end = rc == E_NOTFOUND;
-    return s->end ? 0 : rc;
+    uint8_t size[SIZE_BYTES];
+    int rc = offline__row(key, value, &rev, &kv, p->em);
+    if (rc < 0) return rc;
+    p->last = rev.main;
+    if (!in_range(p->o, kv.key)) return 0;
+    endian_store_be64(size, kv.key.len + kv.value.len);
+    rc = make_record(&p->record, kv.key, &rev);
+    if (rc == 0) rc = buf_put(&p->record, size, sizeof size);
+    return rc == 0 ? offline_sort_put(p->all, buf_bytes(&p->record), p->em) : rc;
 }
 
-int offline_keys_diff(struct offline_keys *a, struct offline_keys *b, bool value_only,
-                      offline_diff_fn each, void *arg, struct errmsg *em)
+/* Undoes put_key() in place. */
+static struct bytes unescape(uint8_t *data, size_t len)
 {
-    struct side x = {.keys = a}, y = {.keys = b};
-    int rc = step(&x, em);
-    if (rc == 0) rc = step(&y, em);
-    while (rc == 0 && !(x.end && y.end)) {
-        int order = x.end ? 1 : y.end ? -1 : bytes_cmp(x.kv.key, y.kv.key);
-        if (order != 0)
-            rc = each(arg, order < 0 ? &x.kv : NULL, order < 0 ? NULL : &y.kv);
-        else if (!same(&x.kv, &y.kv, value_only))
-            rc = each(arg, &x.kv, &y.kv);
-        if (rc == 0 && order <= 0) rc = step(&x, em);
-        if (rc == 0 && order >= 0) rc = step(&y, em);
+    size_t kept = 0;
+    for (size_t i = 0; i + 2 < len; i += data[kept - 1] == 0 ? 2 : 1)
+        data[kept++] = data[i];
+    return bytes_of(data, kept);
+}
+
+/* Reports the row in `p->record`, which `next` follows, and destroys the record. A compaction keeps
+ * the newest row of a key, unless that is a deletion before the revision it compacts to. */
+static int report_row(struct pick *p, struct bytes next, int64_t current, offline_row_fn each,
+                      void *arg)
+{
+    const struct bytes held = bytes_of(p->record.data, p->record.len - SIZE_BYTES);
+    const struct offline__rev rev = rev_part(held);
+    bool newest = next.len == 0 ||
+                  !bytes_eq(key_part(held), key_part(bytes_of(next.data, next.len - SIZE_BYTES)));
+    if (newest && rev.tomb && rev.main == current) return 0;
+    uint64_t size = endian_load_be64(held.data + held.len);
+    return each(arg, unescape(p->record.data, key_part(held).len), size, !newest || rev.tomb);
+}
+
+static int report_rows(struct pick *p, int64_t current, offline_row_fn each, void *arg)
+{
+    int rc = offline_sort_end(p->all, p->em);
+    buf_reset(&p->record);
+    for (bool end = false; rc == 0 && !end;) {
+        struct bytes next = BYTES_EMPTY;
+        rc = offline_sort_next(p->all, &next, p->em);
+        end = rc == E_NOTFOUND;
+        if (rc < 0 && !end) break;
+        rc = p->record.len > 0 ? report_row(p, end ? BYTES_EMPTY : next, current, each, arg) : 0;
+        buf_reset(&p->record);
+        if (rc == 0 && !end) rc = buf_put_bytes(&p->record, next);
     }
+    return rc;
+}
+
+int offline_keys_rows(struct offline_db *db, struct bytes prefix, offline_row_fn each, void *arg,
+                      struct errmsg *em)
+{
+    const struct offline_opts *opts = offline_db_opts(db);
+    struct offline_keys_opts range = {.key = prefix};
+    struct pick p = {.o = &range, .em = em};
+    const struct offline_scan scan = {.row = pick_sized_row, .arg = &p, .tables = 1U << TABLE_KEY};
+    struct offline__marks marks;
+    struct buf end;
+    buf_init(&end, opts->alloc, KEY_BYTES_MAX);
+    buf_init(&p.record, opts->alloc, (size_t)2 * KEY_BYTES_MAX);
+    int rc = offline_prefix_end(prefix, &end);
+    range.end = buf_bytes(&end);
+    if (rc == 0) rc = offline__marks_read(db, &marks, em);
+    if (rc == 0) rc = offline_sort_new(opts, 0, &p.all, em);
+    if (rc == 0) rc = offline_db_scan(db, &scan, em);
+    if (rc == 0)
+        rc = report_rows(&p, p.last > marks.compacted ? p.last : marks.compacted, each, arg);
+    offline_sort_free(p.all);
+    buf_deinit(&p.record);
+    buf_deinit(&end);
     return rc;
 }
 

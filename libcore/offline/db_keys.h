@@ -32,11 +32,12 @@ uint64_t offline_keys_count(const struct offline_keys *k);
 /* The next key; spans are valid until the next call. E_NOTFOUND behind the last. Errors: E_CORRUPT, E_IO, E_NOMEM. */
 int offline_keys_next(struct offline_keys *k, struct pb_kv *out, struct errmsg *em);
 
-/* Every key that is not the same on both sides, in key order: `a` or `b` is NULL where it is lacking. What `each` returns other
- * than 0 ends the walk. By `value_only` two keys with one value are the same, else their revisions and leases count, too. */
-typedef int (*offline_diff_fn)(void *arg, const struct pb_kv *a, const struct pb_kv *b);
-int offline_keys_diff(struct offline_keys *a, struct offline_keys *b, bool value_only,
-                      offline_diff_fn each, void *arg, struct errmsg *em);
+/* Calls `each` for the stored revisions of the keys with `prefix`, in key order, with the length of
+ * key and value. `history` means that a compaction to the current revision would remove the row;
+ * the other rows are the current keys. Errors: as offline_keys_open(); what `each` returned. */
+typedef int (*offline_row_fn)(void *arg, struct bytes key, uint64_t bytes, bool history);
+int offline_keys_rows(struct offline_db *db, struct bytes prefix, offline_row_fn each, void *arg,
+                      struct errmsg *em);
 
 /* The end of a range of all keys that begin with `prefix`, in `out`; one zero byte when there is none. E_NOMEM. */
 int offline_prefix_end(struct bytes prefix, struct buf *out);

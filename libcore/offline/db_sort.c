@@ -6,11 +6,11 @@
 #include "offline/db_sort.h"
 
 #include <stdio.h>
+#include <sys/random.h>
 
 #include "base/assert.h"
 #include "base/endian.h"
 #include "base/err.h"
-#include "os/rand.h"
 
 enum {
     LENGTH_BYTES = 4,
@@ -207,7 +207,8 @@ static int open_file(struct offline_sort *s, struct errmsg *em)
     const struct disk *d = s->o->disk;
     char path[PATH_BYTES_MAX];
     uint64_t name = 0;
-    os_rand.fill(os_rand.arg, &name, sizeof name);
+    /* Not os_rand, for which etcd-ctl would have to load libsodium at every start. */
+    if (getrandom(&name, sizeof name, 0) < 0) return disk_failed(temp_dir(s), E_IO, em);
     int n =
         snprintf(path, sizeof path, "%s/etcd-sort.%016llx", temp_dir(s), (unsigned long long)name);
     if (n < 0 || (size_t)n >= sizeof path) return disk_failed(temp_dir(s), E_TOOBIG, em);

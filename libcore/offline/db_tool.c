@@ -9,6 +9,7 @@
 #include "offline/db_current.h"
 #include "offline/db_keys.h"
 #include "offline/db_status.h"
+#include "offline/key_diff.h"
 #include "print/print.h"
 #include "snap/datadir.h"
 
@@ -258,23 +259,6 @@ int offline_run_hashkv(void *arg, struct cli_call *call, struct errmsg *em)
 
 /* --- keys ------------------------------------------------------------------------------------------------------- */
 
-static ProtobufCBinaryData data_of(struct bytes s)
-{
-    return (ProtobufCBinaryData){.len = s.len, .data = (uint8_t *)(uintptr_t)s.data};
-}
-
-static void put_pair(struct cli_out *o, const struct pb_kv *kv, bool with_value)
-{
-    Mvccpb__KeyValue m = MVCCPB__KEY_VALUE__INIT;
-    m.key = data_of(kv->key);
-    m.value = data_of(kv->value);
-    m.create_revision = kv->create_revision;
-    m.mod_revision = kv->mod_revision;
-    m.version = kv->version;
-    m.lease = kv->lease;
-    cli_put_pair(o, &m, with_value);
-}
-
 static void put_fields(struct cli_out *o, const struct pb_kv *kv, bool with_value)
 {
     cli_put(o, "\"Key\" : ");
@@ -340,7 +324,7 @@ static int put_kv(struct offline_tool *t, enum cli_format format,
     case CLI_FIELDS: put_fields(t->out, kv, !v->keys_only); break;
     case CLI_JSON:
     case CLI_JSONL:
-        put_pair(t->out, kv, !v->keys_only);
+        offline_put_pair(t->out, kv, !v->keys_only);
         cli_put(t->out, "\n");
         break;
     case CLI_TABLE:
@@ -493,78 +477,22 @@ int offline_run_export(void *arg, struct cli_call *call, struct errmsg *em)
 
 /* --- diff ----------------------------------------------------------------------------------------------------------- */
 
-#define DIFF(field) offsetof(struct offline_diff_values, field)
-
-const struct cli_flag offline_diff_rows[OFFLINE_DIFF_ROWS] = {
-    {"rev", CLI_INT, 0, DIFF(revision), NULL, "revision of the first file; 0 means the latest",
-     NULL},
-    {"rev2", CLI_INT, 0, DIFF(revision_b), NULL, "revision of the second file; 0 means the latest",
-     NULL},
-    {"prefix", CLI_STRING, 0, DIFF(prefix), NULL, "select only keys with this prefix", NULL},
-    {"values-only", CLI_BOOL, 0, DIFF(value_only), NULL,
-     "do not compare revisions, versions and leases", NULL},
-    {"null", CLI_BOOL, '0', DIFF(null), NULL, "end lines with NUL instead of a newline", NULL},
-    OFFLINE_SOURCE_ROWS(DIFF(source)),
-    {"wal-dir2", CLI_STRING, 0, DIFF(wal_dir_b), NULL,
-     "directory of the second WAL, when two data directories are compared", NULL}};
-
-struct diff_out {
-    struct offline_tool *t;
-    enum cli_format format;
-    bool null;
-    bool different;
-};
-
-static int put_difference(void *arg, const struct pb_kv *a, const struct pb_kv *b)
+static int next_key(void *arg, struct pb_kv *out, struct errmsg *em)
 {
-    struct diff_out *d = arg;
-    struct cli_out *o = d->t->out;
-    const char end = d->null ? '\0' : '\n';
-    char sign = a == NULL ? '+' : b == NULL ? '-' : '!';
-    d->different = true;
-    if (d->format == CLI_SIMPLE) {
-        cli_printf(o, "%c ", sign);
-        (d->null ? cli_put_bytes : cli_put_plain)(o, a != NULL ? a->key : b->key);
-        cli_put_bytes(o, bytes_of(&end, 1));
-        return o->rc;
-    }
-    struct json_writer w = cli_json_begin(o);
-    json_put_text(&w, "op", bytes_of(&sign, 1));
-    for (unsigned i = 0; i < 2; i++) {
-        const struct pb_kv *kv = i == 0 ? a : b;
-        if (kv == NULL) continue;
-        json_put_raw(&w, i == 0 ? "a" : "b", BYTES_EMPTY);
-        put_pair(o, kv, true);
-    }
-    json_end_object(&w);
-    cli_json_done(o, &w);
-    cli_put_bytes(o, bytes_of(&end, 1));
-    return o->rc;
-}
-
-/* --wal-dir belongs to the first data directory among the two arguments. */
-static struct offline_source source_of(const struct offline_tool *t, const struct cli_call *call,
-                                       unsigned side)
-{
-    const struct offline_diff_values *v = call->values;
-    const struct disk *d = t->opts.disk;
-    struct offline_source source = v->source;
-    struct disk_stat st;
-    bool first_is_dir = d->stat(d->arg, cli_text(call->args.items[0]), &st) == 0 && st.is_dir;
-    if (side == 1 && (first_is_dir || v->wal_dir_b.len > 0)) source.wal_dir = v->wal_dir_b;
-    return source;
+    return offline_keys_next(arg, out, em);
 }
 
 /* Opens both sides, and compares. Returns 0 or an error. */
 static int diff_files(struct offline_tool *t, const struct cli_call *call,
-                      const struct offline_diff_values *v, struct diff_out *d, struct errmsg *em)
+                      const struct offline_diff_values *v, struct offline_diff_out *d,
+                      struct errmsg *em)
 {
     struct offline_db *db[2] = {NULL, NULL};
     struct offline_keys *k[2] = {NULL, NULL};
     int rc = 0;
     for (unsigned i = 0; i < 2 && rc == 0; i++) {
         int64_t revision = i == 0 ? v->revision : v->revision_b;
-        const struct offline_source source = source_of(t, call, i);
+        const struct offline_source source = offline_diff_source(t->opts.disk, call, i);
         if (open_db(t, call->args.items[i], &source, &db[i], em) != CLI_OK) {
             rc = E_INVAL; /* the words name the file */
             break;
@@ -572,7 +500,8 @@ static int diff_files(struct offline_tool *t, const struct cli_call *call,
         rc = open_prefix(t, db[i], v->prefix, revision, &k[i], em);
         if (rc < 0) errmsg_prefix(em, "%s", cli_text(call->args.items[i]));
     }
-    if (rc == 0) rc = offline_keys_diff(k[0], k[1], v->value_only, put_difference, d, em);
+    const struct offline_key_stream sides[2] = {{next_key, k[0]}, {next_key, k[1]}};
+    if (rc == 0) rc = offline_diff(sides, v->value_only, offline_put_difference, d, em);
     for (unsigned i = 0; i < 2; i++) {
         offline_keys_close(k[i]);
         offline_db_close(db[i]);
@@ -584,12 +513,10 @@ int offline_run_diff(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct offline_tool *t = arg;
     const struct offline_diff_values *v = call->values;
-    struct diff_out d = {.t = t, .null = v->null};
+    struct offline_diff_out d = {.out = t->out, .null = v->null};
     if (call->args.count != 2) return cli_fail(em, CLI_BAD_ARGS, "diff needs two files");
     int status = offline_format(t, LINE_FORMATS, &d.format, em);
     if (status != CLI_OK) return status;
     int rc = diff_files(t, call, v, &d, em);
-    if (rc < 0 && t->out->rc < 0) return OFFLINE_EXIT_DIFFERENT; /* nobody reads on */
-    if (rc < 0) return OFFLINE_EXIT_TROUBLE;
-    return d.different ? OFFLINE_EXIT_DIFFERENT : CLI_OK;
+    return offline_diff_status(&d, rc);
 }

@@ -343,6 +343,16 @@ def gather(stream, into, lines, seen):
     seen.set()
 
 
+def await_mirror(world, case, block, child):
+    """Waits until the next command, which reads the destination, prints what it should."""
+    reader = case.blocks[case.blocks.index(block) + 1]
+    end = time.monotonic() + COMMAND_SECONDS_MAX
+    while child.poll() is None and time.monotonic() < end:
+        if re.fullmatch(stream_pattern(world, reader.out), execute(world, case, reader)[1]):
+            return
+        time.sleep(0.01)
+
+
 def execute(world, case, block):
     """Runs a command; returns its exit as the case files write it, stdout and stderr."""
     environment = {"PATH": os.environ["PATH"], "HOME": world.dir}
@@ -369,7 +379,10 @@ def execute(world, case, block):
     if stop:
         if "lines" in stop or block.out or block.pb:
             seen.wait(COMMAND_SECONDS_MAX)
-        time.sleep(int(stop.get("ms", 0)) / 1000)
+        if "make-mirror" in arguments:
+            await_mirror(world, case, block, child)
+        else:
+            time.sleep(int(stop.get("ms", 0)) / 1000)
         if child.poll() is None:
             child.send_signal(getattr(signal, "SIG" + stop.get("sig", "INT")))
     try:

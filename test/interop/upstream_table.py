@@ -14,7 +14,6 @@ from upstream import sections
 
 # What is missing, and the words by which a case shows it. The first that fits counts.
 RULES = (
-    ("make-mirror", r'unknown command .{0,2}make-mirror'),
     ("metrics of the Go runtime", r"Should be empty, but was \[(?:go_\w+ ?)+\]"),
     ("a store that bbolt can open in place", r"storage/backend\.newBackend|(?m:^\s+invalid database$)"),
     ("a way to the internet", r"network is unreachable"),
@@ -22,7 +21,6 @@ RULES = (
 
 # Those that wait for what does not come and end without a word of it, by their names.
 NAMED = (
-    ("make-mirror", r"TestCtlV3MakeMirror"),
     ("the gRPC proxy", r"TestGrpcProxy"),
 )
 

@@ -1,0 +1,219 @@
+/* make-mirror: its flags, the connection to the destination, and the order of its phases. */
+#include <inttypes.h>
+
+#include "key_pager.h"
+#include "mirror.h"
+#include "os/clock.h"
+#include "os/heap.h"
+
+/* As upstream, --rev 1 copies everything. */
+static bool only_follows(const struct mirror_values *v)
+{
+    return v->revision > 1;
+}
+
+/* The flags that upstream lacks make the mirror read the destination too. */
+static bool compares(const struct mirror_values *v)
+{
+    return v->once || v->delete_extra || v->checkpoint_file.len > 0;
+}
+
+/* --- before the first write ------------------------------------------------------------------- */
+
+static int check_flags(const struct mirror_values *v, const struct cli_call *call,
+                       struct errmsg *em)
+{
+    if (call->args.count != 1)
+        return cli_fail(em, CLI_BAD_ARGS, "make-mirror takes one destination argument");
+    if (v->no_dest_prefix && v->dest_prefix.len > 0)
+        return cli_fail(
+            em, CLI_BAD_ARGS,
+            "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one");
+    if (v->max_txn_ops < 0) return cli_fail(em, CLI_ERROR, "`--max-txn-ops` must not be negative");
+    if (v->delete_extra && only_follows(v))
+        return cli_fail(em, CLI_BAD_ARGS, "`--delete-extra` needs the copy that `--rev` skips");
+    return CLI_OK;
+}
+
+/* Only the timeouts and size limits of the source's flags apply to the destination. */
+static int dial_destination(struct mirror *m, struct bytes endpoints)
+{
+    const struct mirror_values *v = m->v;
+    struct ctl *ctl = m->ctl;
+    struct bytes user = v->user;
+    struct bytes password = v->password;
+    const uint8_t *colon = user.len > 0 ? memchr(user.data, ':', user.len) : NULL;
+    if (password.len == 0 && colon != NULL) {
+        password = bytes_of(colon + 1, user.len - (size_t)(colon - user.data) - 1);
+        user = arena_copy(&ctl->arena, bytes_of(user.data, (size_t)(colon - user.data)));
+        if (user.data == NULL) return cli_fail(m->em, CLI_ERROR, "%s", err_text(E_NOMEM));
+    } else if (password.len == 0 && user.len > 0) {
+        if (ctl_ask_secret(ctl, bytes_str("Destination Password: "), &password, m->em) != CLI_OK)
+            return CLI_ERROR;
+    }
+    struct ctl settings = *ctl;
+    settings.user = user.len > 0 ? cli_text(user) : NULL;
+    settings.password = user.len > 0 ? cli_text(password) : NULL;
+    settings.globals.token = BYTES_EMPTY;
+    settings.globals.cert = v->cert;
+    settings.globals.key = v->key;
+    settings.globals.cacert = v->cacert;
+    settings.globals.insecure_transport = v->insecure_transport;
+    settings.globals.insecure_skip_verify = false;
+    return key_dial_list(&settings, endpoints, &ctl->arena, &m->dest, m->em);
+}
+
+/* Learns both cluster IDs, and the current revision of the source. */
+static int probe(struct mirror *m, int64_t *current)
+{
+    struct key_pager source = {
+        .ctl = m->ctl, .client = m->ctl->client, .prefix = m->v->prefix, .no_timeout = !m->v->once};
+    struct key_pager dest = {
+        .ctl = m->ctl, .client = m->dest, .prefix = m->dest_prefix, .no_timeout = !m->v->once};
+    int rc = key_pager_open(&source, m->em);
+    if (rc == 0) {
+        rc = key_pager_open(&dest, m->em);
+        if (rc < 0) errmsg_prefix(m->em, "destination");
+    }
+    m->source_id = source.cluster_id;
+    m->dest_id = dest.cluster_id;
+    *current = source.revision;
+    key_pager_close(&source);
+    key_pager_close(&dest);
+    return rc;
+}
+
+/* Within one cluster, the source's own keys would be the extra ones. */
+static int check_overlap(const struct mirror *m)
+{
+    const struct bytes a = m->v->prefix;
+    const struct bytes b = m->dest_prefix;
+    const size_t common = a.len < b.len ? a.len : b.len;
+    if (!m->v->delete_extra || m->source_id != m->dest_id || a.len == b.len) return 0;
+    if (!bytes_eq(bytes_of(a.data, common), bytes_of(b.data, common))) return 0;
+    errmsg_set(m->em, "`--delete-extra` would delete keys of the source: both sides have the same "
+                      "cluster ID, and one prefix contains the other");
+    return E_INVAL;
+}
+
+static int check_checkpoint(const struct mirror *m, int64_t current)
+{
+    if (m->v->delete_extra || m->saved <= current || m->saved < m->v->revision) return 0;
+    errmsg_set(m->em,
+               "%s is at revision %" PRId64 ", but the source is only at %" PRId64
+               "; if it was restored, --delete-extra copies it again",
+               cli_text(m->v->checkpoint_file), m->saved, current);
+    return E_INVAL;
+}
+
+/* --- the phases ------------------------------------------------------------------------------- */
+
+/* Brings the destination to a revision from which it can follow. */
+static int begin(struct mirror *m, int64_t current)
+{
+    const struct mirror_values *v = m->v;
+    if (m->saved > 0 && !v->delete_extra) return m->copying ? mirror_copy(m, true) : 0;
+    m->revision = only_follows(v) ? v->revision - 1 : current;
+    return only_follows(v) ? mirror_save(m) : mirror_copy(m, compares(v));
+}
+
+static int finish_once(struct mirror *m, int64_t current)
+{
+    int rc = mirror_follow(m, current);
+    if (rc == 0 && !only_follows(m->v)) rc = mirror_verify(m);
+    if (rc == 0) mirror_print_count(m);
+    return rc;
+}
+
+static int follow_for_ever(struct mirror *m)
+{
+    int rc = mirror_follow(m, INT64_MAX);
+    while (rc == E_COMPACTED && m->v->delete_extra) {
+        m->revision = 0;
+        rc = mirror_copy(m, true);
+        if (rc < 0) break;
+        rc = mirror_follow(m, INT64_MAX);
+    }
+    return rc;
+}
+
+static int run(struct mirror *m)
+{
+    int64_t current = 0;
+    int rc = compares(m->v) ? probe(m, &current) : 0;
+    if (rc == 0) rc = check_overlap(m);
+    if (rc == 0) rc = mirror_load(m);
+    if (rc == 0) rc = check_checkpoint(m, current);
+    if (rc == 0) rc = begin(m, current);
+    if (rc == 0) rc = m->v->once ? finish_once(m, current) : follow_for_ever(m);
+    if (rc == 0) return CLI_OK;
+    if (m->em->text[0] == '\0') errmsg_set(m->em, "%s", err_text(rc));
+    if (rc == E_COMPACTED && m->saved > 0 && !m->v->delete_extra)
+        errmsg_advise(m->em, rc, "--delete-extra brings the mirror up to date");
+    return CLI_ERROR;
+}
+
+static int ctl_make_mirror(void *arg, struct cli_call *call, struct errmsg *em)
+{
+    struct ctl *ctl = arg;
+    const struct mirror_values *v = call->values;
+    struct mirror m = {.ctl = ctl, .v = v, .em = em, .dest_prefix = v->dest_prefix};
+    int status = check_flags(v, call, em);
+    if (status == CLI_OK) status = ctl_connect(ctl, call, em);
+    if (status == CLI_OK) status = dial_destination(&m, call->args.items[0]);
+    if (status != CLI_OK) return status;
+    /* As upstream, --rev without --dest-prefix strips the prefix. */
+    if (!v->no_dest_prefix && v->dest_prefix.len == 0 && !only_follows(v))
+        m.dest_prefix = v->prefix;
+    if ((v->once || ctl->timeout_given) && ctl->globals.command_timeout_ns > 0)
+        m.timeout_ns = (uint64_t)ctl->globals.command_timeout_ns;
+    m.reported_ns = os_clock.mono_ns(os_clock.arg);
+    buf_init(&m.txn, &os_heap, INT32_MAX);
+    status = run(&m);
+    buf_deinit(&m.txn);
+    client_free(m.dest);
+    return status;
+}
+
+/* --- command table ---------------------------------------------------------------------------- */
+
+#define AT(field) offsetof(struct mirror_values, field)
+
+static const struct cli_flag ROWS[] = {
+    {"prefix", CLI_STRING, 0, AT(prefix), NULL, "mirror only the keys with this prefix", NULL},
+    {"rev", CLI_INT, 0, AT(revision), NULL, "skip the copy, and follow from this revision", NULL},
+    {"max-txn-ops", CLI_INT, 0, AT(max_txn_ops), "128", "most operations in one transaction", NULL},
+    {"dest-prefix", CLI_STRING, 0, AT(dest_prefix), NULL,
+     "replace the prefix by this one; with --rev, the default is none", NULL},
+    {"no-dest-prefix", CLI_BOOL, 0, AT(no_dest_prefix), NULL, "remove the prefix", NULL},
+    {"dest-cert", CLI_STRING, 0, AT(cert), NULL, "client certificate for the destination", NULL},
+    {"dest-key", CLI_STRING, 0, AT(key), NULL, "private key of --dest-cert", NULL},
+    {"dest-cacert", CLI_STRING, 0, AT(cacert), NULL, "CA bundle for verifying the destination",
+     NULL},
+    {"dest-insecure-transport", CLI_BOOL, 0, AT(insecure_transport), "true",
+     "no TLS unless a flag or the URL asks for it", NULL},
+    {"dest-user", CLI_STRING, 0, AT(user), NULL,
+     "name[:password] at the destination; prompts without a password", NULL},
+    {"dest-password", CLI_STRING, 0, AT(password), NULL, "password for --dest-user", NULL},
+    {"checkpoint-file", CLI_STRING, 0, AT(checkpoint_file), NULL,
+     "record the mirrored revision here, and resume from it", NULL},
+    {"once", CLI_BOOL, 0, AT(once), NULL, "catch up, verify the destination, and exit", NULL},
+    {"delete-extra", CLI_BOOL, 0, AT(delete_extra), NULL,
+     "delete keys under the destination prefix that the source lacks", NULL}};
+
+const struct cli_command ctl_make_mirror_command = {
+    .name = "make-mirror",
+    .usage = "[options] <destination>",
+    .brief = "Mirror keys to another cluster",
+    .details = "Copy keys to another cluster, then apply their changes as they happen.\n\n"
+               "Leases are not copied. Prints the number of keys written every 30 seconds, or with "
+               "--once at the end.\n\n"
+               "Examples:\n"
+               "  etcd-ctl make-mirror standby:2379 --prefix /app/ --checkpoint-file mirror.json\n"
+               "  etcd-ctl make-mirror standby:2379 --prefix /app/ --once --delete-extra",
+    .group = CTL_GROUP_UTILITY,
+    .rows = ROWS,
+    .row_count = sizeof ROWS / sizeof *ROWS,
+    .values_bytes = sizeof(struct mirror_values),
+    .run = ctl_make_mirror,
+};

@@ -1,0 +1,179 @@
+/* Reading an export; see export_reader.h. */
+#include "export_reader.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <signal.h>
+#include <stdio.h>
+#include <sys/stat.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "base/text.h"
+#include "os/heap.h"
+#include "run_utl.h"
+
+enum { HEAD_BYTES = 32, EXIT_NO_PROGRAM = 127 };
+
+static int fail(struct errmsg *em, int rc, const char *cause)
+{
+    errmsg_set(em, "%s", cause != NULL ? cause : err_text(rc));
+    return rc;
+}
+
+/* --- opening ---------------------------------------------------------------------------------- */
+
+/* Stores begin with a page number of zero, and compressed files have a NUL early too. */
+static bool needs_utl(int fd)
+{
+    struct stat st;
+    uint8_t head[HEAD_BYTES];
+    if (fstat(fd, &st) < 0) return false;
+    ssize_t got = S_ISREG(st.st_mode) ? pread(fd, head, sizeof head, 0) : 0;
+    return S_ISDIR(st.st_mode) || (got > 0 && memchr(head, 0, (size_t)got) != NULL);
+}
+
+static int start_utl(struct export_reader *r, struct errmsg *em)
+{
+    char revision[32];
+    int ends[2];
+    (void)snprintf(revision, sizeof revision, "%" PRId64, r->revision);
+    const char *words[] = {"etcd-utl",
+                           "export",
+                           "--rev",
+                           revision,
+                           "--prefix",
+                           r->prefix.len > 0 ? cli_text(r->prefix) : "",
+                           "--wal-dir",
+                           r->source.wal_dir.len > 0 ? cli_text(r->source.wal_dir) : "",
+                           r->source.store_only ? "--store-only=true" : "--store-only=false",
+                           "--",
+                           r->path,
+                           NULL};
+    if (pipe2(ends, O_CLOEXEC) < 0) return fail(em, err_from_errno(errno), NULL);
+    pid_t pid = fork();
+    if (pid == 0) {
+        if (dup2(ends[1], STDOUT_FILENO) >= 0) (void)ctl_exec_utl(words);
+        _exit(EXIT_NO_PROGRAM);
+    }
+    int rc = pid < 0 ? fail(em, err_from_errno(errno), NULL) : 0;
+    (void)close(ends[1]);
+    (void)close(r->input.fd);
+    r->input.fd = ends[0];
+    r->child = pid < 0 ? 0 : pid;
+    return rc;
+}
+
+int export_reader_open(struct export_reader *r, struct errmsg *em)
+{
+    r->opened = true;
+    input_init(&r->input, INPUT_RECORD_BYTES_MAX);
+    buf_init(&r->json.scratch, &os_heap, (size_t)2 * INPUT_RECORD_BYTES_MAX);
+    buf_init(&r->last_key, &os_heap, INPUT_RECORD_BYTES_MAX);
+    if (strcmp(r->path, "-") != 0) {
+        r->input.fd = open(r->path, O_RDONLY | O_CLOEXEC);
+        if (r->input.fd < 0) return fail(em, err_from_errno(errno), NULL);
+        if (needs_utl(r->input.fd)) return start_utl(r, em);
+    }
+    return r->revision > 0 ? fail(em, E_INVAL, "an export has no other revisions to choose") : 0;
+}
+
+/* Returns the child's exit status, or -1 if it did not exit. */
+static int wait_for_child(struct export_reader *r)
+{
+    int status = -1;
+    while (waitpid(r->child, &status, 0) < 0 && errno == EINTR)
+        continue;
+    r->child = 0;
+    return WIFEXITED(status) ? WEXITSTATUS(status) : -1;
+}
+
+void export_reader_close(struct export_reader *r)
+{
+    if (!r->opened) return;
+    if (r->child > 0) {
+        (void)kill(r->child, SIGTERM);
+        (void)wait_for_child(r);
+    }
+    if (r->input.fd > STDIN_FILENO) (void)close(r->input.fd);
+    input_deinit(&r->input);
+    buf_deinit(&r->json.scratch);
+    buf_deinit(&r->last_key);
+}
+
+/* --- reading ---------------------------------------------------------------------------------- */
+
+/* Takes the numbers that cli_jsonl_line() skips, from a line that it has accepted. */
+static void take_numbers(struct export_reader *r, struct bytes line, struct pb_kv *kv)
+{
+    struct json_reader json;
+    struct json_token name;
+    struct json_token value;
+    json_init(&json, line);
+    (void)json_next(&json, &value);
+    while (json_next(&json, &name) == 0 && name.kind == JSON_KEY && json_next(&json, &value) == 0) {
+        uint64_t number = 0;
+        if (value.kind != JSON_NUMBER || json_uint(&value, &number) < 0) {
+            (void)json_skip(&json, &value);
+        } else if (json_key_is(&name, "create_revision")) {
+            kv->create_revision = (int64_t)number;
+        } else if (json_key_is(&name, "mod_revision")) {
+            kv->mod_revision = (int64_t)number;
+        } else if (json_key_is(&name, "version")) {
+            kv->version = (int64_t)number;
+        } else if (r->line == 1 && kv->key.len == 0 && json_key_is(&name, "count")) {
+            r->count = number;
+            r->has_count = true;
+        }
+    }
+}
+
+/* Returns 1 for a key with the prefix, 0 for any other valid line, or an error. */
+static int take_line(struct export_reader *r, struct bytes line, struct pb_kv *out,
+                     struct errmsg *em)
+{
+    struct cli_pair pair = {.lease = 0};
+    if (text_trim(line).len == 0) return 0;
+    int kind = cli_jsonl_line(&r->json, line, &pair, em);
+    if (kind < 0) return kind;
+    if (kind == CLI_JSONL_LIST) return fail(em, E_INVAL, "this is `get -w json`, not an export");
+    *out = (struct pb_kv){.key = pair.key, .value = pair.value, .lease = pair.lease};
+    take_numbers(r, line, out);
+    if (kind == CLI_JSONL_NOTHING) return 0;
+    if (!pair.has_value) return fail(em, E_INVAL, "no \"value\"");
+    if (r->keys++ > 0 && bytes_cmp(buf_bytes(&r->last_key), pair.key) >= 0)
+        return fail(em, E_INVAL, "the keys are not in ascending order, as `export` prints them");
+    buf_reset(&r->last_key);
+    if (buf_put_bytes(&r->last_key, pair.key) < 0) return fail(em, E_NOMEM, NULL);
+    return pair.key.len >= r->prefix.len &&
+           bytes_eq(bytes_of(pair.key.data, r->prefix.len), r->prefix);
+}
+
+/* An early end must not pass for missing keys. */
+static int check_end(struct export_reader *r, struct errmsg *em)
+{
+    int status = r->child > 0 ? wait_for_child(r) : 0;
+    if (status == EXIT_NO_PROGRAM)
+        return fail(em, E_INVAL, "reading it needs etcd-utl, beside this program or in PATH");
+    if (status != 0) return fail(em, E_INVAL, "etcd-utl cannot read it");
+    if (!r->has_count || r->count == r->keys) return E_NOTFOUND;
+    errmsg_set(em, "it has %" PRIu64 " keys, but its first line counts %" PRIu64, r->keys,
+               r->count);
+    return E_INVAL;
+}
+
+int export_reader_next(void *arg, struct pb_kv *out, struct errmsg *em)
+{
+    struct export_reader *r = arg;
+    int rc = 0;
+    while (rc == 0) {
+        struct bytes line;
+        r->line++;
+        rc = input_line(&r->input, &line, em);
+        if (rc == 0) return check_end(r, em);
+        if (rc > 0) rc = take_line(r, line, out, em);
+    }
+    if (rc < 0) errmsg_prefix(em, "line %" PRIu64, r->line);
+    return rc < 0 ? rc : 0;
+}

@@ -1,0 +1,135 @@
+/* Reading a prefix page by page; see key_pager.h. */
+#include "key_pager.h"
+
+#include <unistd.h>
+
+#include "cli/kv.h"
+#include "os/heap.h"
+
+/* A Range is limited by rows, so their number follows the size of the last page. */
+enum { FIRST_ROWS = 16, ROWS_MAX = 8192, PAGE_BYTES = 2 * 1024 * 1024 };
+
+static struct bytes bytes_from(ProtobufCBinaryData d)
+{
+    return bytes_of(d.data, d.len);
+}
+
+static ProtobufCBinaryData binary_from(struct bytes s)
+{
+    return (ProtobufCBinaryData){s.len, (uint8_t *)(uintptr_t)s.data};
+}
+
+int key_range_of(struct bytes prefix, struct arena *arena, struct bytes *key, struct bytes *end)
+{
+    *key = *end = bytes_of("", 1);
+    if (prefix.len == 0) return 0;
+    *key = prefix;
+    return cli_prefix_end(prefix, arena, end);
+}
+
+int key_dial_list(const struct ctl *settings, struct bytes list, struct arena *arena,
+                  struct client **out, struct errmsg *em)
+{
+    struct cli_words endpoints = {arena_new(arena, (list.len + 1) * sizeof(struct bytes)), 0};
+    bool failed = endpoints.items == NULL;
+    for (size_t from = 0, i = 0; i <= list.len && !failed; i++) {
+        if (i < list.len && list.data[i] != ',') continue;
+        struct bytes one = arena_copy(arena, ctl_trim(bytes_of(list.data + from, i - from)));
+        failed = one.data == NULL;
+        if (one.len > 0) endpoints.items[endpoints.count++] = one;
+        from = i + 1;
+    }
+    if (failed) return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
+    return ctl_dial(settings, &endpoints, out, em);
+}
+
+static int fetch(struct key_pager *p, struct errmsg *em)
+{
+    const struct ctl_rpc rpc = {.path = "/etcdserverpb.KV/Range",
+                                .answer = &etcdserverpb__range_response__descriptor,
+                                .read = true,
+                                .no_timeout = p->no_timeout};
+    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    ProtobufCMessage *response = NULL;
+    int rc = 0;
+    request.key = binary_from(buf_bytes(&p->from));
+    request.range_end = binary_from(p->end);
+    request.revision = p->revision;
+    request.limit = p->rows;
+    arena_reset(&p->arena);
+    p->page = NULL;
+    p->at = 0;
+    if (ctl_call(p->ctl, p->client, &rpc, &request.base, &p->arena, &response, em, &rc) != CLI_OK)
+        return rc < 0 && rc != E_NOTFOUND ? rc : E_PROTO;
+    p->page = (const void *)response;
+    if (p->page->header != NULL && (p->page->n_kvs > 0 || !p->page->more)) return 0;
+    errmsg_set(em, "the server sent an incomplete RangeResponse");
+    return E_PROTO;
+}
+
+static int out_of_memory(struct errmsg *em)
+{
+    errmsg_set(em, "%s", err_text(E_NOMEM));
+    return E_NOMEM;
+}
+
+int key_pager_open(struct key_pager *p, struct errmsg *em)
+{
+    struct bytes key;
+    p->rows = FIRST_ROWS;
+    arena_init(&p->arena, &os_heap, SIZE_MAX / 2);
+    buf_init(&p->from, &os_heap, INT32_MAX);
+    if (p->bar != NULL && isatty(STDERR_FILENO) != 1) p->bar = NULL;
+    if (key_range_of(p->prefix, &p->ctl->arena, &key, &p->end) < 0 ||
+        buf_put_bytes(&p->from, key) < 0)
+        return out_of_memory(em);
+    int rc = fetch(p, em);
+    if (rc < 0) return rc;
+    p->cluster_id = p->page->header->cluster_id;
+    p->total = p->page->count;
+    if (p->revision == 0) p->revision = p->page->header->revision;
+    return 0;
+}
+
+void key_pager_close(struct key_pager *p)
+{
+    if (p->rows == 0) return;
+    if (p->bar != NULL) cli_bar_end(p->bar);
+    arena_deinit(&p->arena);
+    buf_deinit(&p->from);
+}
+
+static int turn_page(struct key_pager *p, struct errmsg *em)
+{
+    const Etcdserverpb__RangeResponse *page = p->page;
+    size_t bytes = 0;
+    for (size_t i = 0; i < page->n_kvs; i++)
+        bytes += page->kvs[i]->key.len + page->kvs[i]->value.len;
+    if (bytes < PAGE_BYTES / 2 && p->rows < ROWS_MAX) p->rows *= 2;
+    for (; bytes > (size_t)2 * PAGE_BYTES && p->rows > 1; bytes /= 2)
+        p->rows /= 2;
+    if (p->bar != NULL && page->count <= p->total)
+        cli_bar_tell(p->bar, (uint64_t)(p->total - page->count), (uint64_t)p->total);
+    buf_reset(&p->from);
+    if (buf_put_bytes(&p->from, bytes_from(page->kvs[page->n_kvs - 1]->key)) < 0 ||
+        buf_put_u8(&p->from, 0) < 0)
+        return out_of_memory(em);
+    return fetch(p, em);
+}
+
+int key_pager_next(void *arg, struct pb_kv *out, struct errmsg *em)
+{
+    struct key_pager *p = arg;
+    int rc = p->at == p->page->n_kvs && p->page->more ? turn_page(p, em) : 0;
+    if (rc < 0) return rc;
+    if (p->at == p->page->n_kvs) return E_NOTFOUND;
+    const Mvccpb__KeyValue *kv = p->page->kvs[p->at++];
+    size_t skip = p->strip && kv->key.len >= p->prefix.len ? p->prefix.len : 0;
+    *out = (struct pb_kv){.key = bytes_of(kv->key.data + skip, kv->key.len - skip),
+                          .value = bytes_from(kv->value),
+                          .create_revision = kv->create_revision,
+                          .mod_revision = kv->mod_revision,
+                          .version = kv->version,
+                          .lease = kv->lease};
+    return 0;
+}

@@ -1,0 +1,46 @@
+/* The keys of a prefix at one revision, one at a time, fetched in pages. One thread. */
+#ifndef ETCD_CTL_KEY_PAGER_H
+#define ETCD_CTL_KEY_PAGER_H
+
+#include "cli/bar.h"
+#include "ctl.h"
+#include "pb/kv.h"
+
+struct key_pager {
+    /* Set by the caller, who zeroes the rest; borrowed until key_pager_close(): */
+    struct ctl *ctl;
+    struct client *client;
+    struct bytes prefix; /* empty: all keys */
+    int64_t revision;    /* 0: the latest, which key_pager_open() then fills in */
+    bool strip;          /* return the keys without the prefix */
+    bool no_timeout;     /* --command-timeout counts only if it was given */
+    struct cli_bar *bar; /* shows the progress if standard error is a terminal; may be NULL */
+    /* Set by key_pager_open(): */
+    uint64_t cluster_id;
+    /* private */
+    struct bytes end;
+    struct buf from;
+    struct arena arena; /* of `page` */
+    const Etcdserverpb__RangeResponse *page;
+    size_t at;
+    int64_t rows, total;
+};
+
+/* Fetches the first page. Call key_pager_close() in any case. Errors: those of the request, with
+ * the server's text in `em`; E_NOMEM. */
+int key_pager_open(struct key_pager *p, struct errmsg *em);
+/* A pager that was never opened is allowed. */
+void key_pager_close(struct key_pager *p);
+
+/* Returns the next key of the struct key_pager `arg`, valid until the next call, or E_NOTFOUND.
+ * Errors: as key_pager_open(). */
+int key_pager_next(void *arg, struct pb_kv *out, struct errmsg *em);
+
+/* Gives the range of the keys with `prefix`, in `arena`. Errors: E_NOMEM. */
+int key_range_of(struct bytes prefix, struct arena *arena, struct bytes *key, struct bytes *end);
+
+/* Gives a client of `list`, endpoints separated by commas. Returns an exit code. */
+int key_dial_list(const struct ctl *settings, struct bytes list, struct arena *arena,
+                  struct client **out, struct errmsg *em);
+
+#endif

@@ -1,0 +1,67 @@
+/* The parts of make-mirror: writing to the destination (mirror_write.c), following the source
+ * (mirror_follow.c) and the checkpoint file (mirror_checkpoint.c). One thread.
+ *
+ * Unless noted, functions return 0 or an error with its text in `m->em`. */
+#ifndef ETCD_CTL_MIRROR_H
+#define ETCD_CTL_MIRROR_H
+
+#include "ctl.h"
+
+struct mirror_values {
+    struct bytes prefix, dest_prefix, checkpoint_file;
+    struct bytes cert, key, cacert, user, password;
+    int64_t revision, max_txn_ops;
+    bool no_dest_prefix, insecure_transport, once, delete_extra;
+};
+
+struct mirror {
+    struct ctl *ctl; /* its client is the source */
+    const struct mirror_values *v;
+    struct errmsg *em;
+    struct client *dest;
+    struct bytes dest_prefix; /* replaces v->prefix */
+    uint64_t timeout_ns;      /* of a request; 0: none */
+    uint64_t source_id, dest_id;
+
+    int64_t revision; /* of the source, up to which the destination is complete */
+    bool copying;     /* the destination has only a part of `revision` so far */
+    int64_t saved;    /* the revision in the checkpoint file */
+
+    struct buf txn; /* the TxnRequest being filled */
+    int64_t ops;
+    size_t lone_put_bytes; /* its end is a PutRequest of this size, if that is its only operation */
+    uint64_t written, reported_ns;
+};
+
+/* --- mirror_write.c --- */
+
+/* Adds a put of `*value`, or without one a deletion, for the key that has `suffix` after the
+ * prefix. Sends the transaction first if it has --max-txn-ops operations. */
+int mirror_add(struct mirror *m, struct bytes suffix, const struct bytes *value);
+/* Sends the transaction, unless it is empty. */
+int mirror_flush(struct mirror *m);
+/* Prints the number of keys written, if that is due. */
+void mirror_report(struct mirror *m);
+void mirror_print_count(struct mirror *m);
+
+/* Copies the source at `m->revision` (0: the latest, which is filled in). With `compare`, reads the
+ * destination too, and writes only what differs, in batches. */
+int mirror_copy(struct mirror *m, bool compare);
+/* Checks that the destination has the source's keys of `m->revision`. */
+int mirror_verify(struct mirror *m);
+
+/* --- mirror_follow.c --- */
+
+/* Applies the changes after `m->revision`, up to revision `until` or, with INT64_MAX, until an
+ * error. Errors: E_COMPACTED among others. */
+int mirror_follow(struct mirror *m, int64_t until);
+
+/* --- mirror_checkpoint.c; both do nothing without --checkpoint-file --- */
+
+/* Sets `revision`, `copying` and `saved` if the file exists. Errors: E_INVAL it is another
+ * mirror's, or not a checkpoint. */
+int mirror_load(struct mirror *m);
+/* Replaces the file, durably. */
+int mirror_save(struct mirror *m);
+
+#endif

@@ -1,0 +1,92 @@
+/* The checkpoint file of make-mirror: one line of JSON with the revision, and with the clusters and
+ * prefixes that it is valid for.
+ *
+ * It is also written before the first copy. A restart then finishes the copy at the same revision,
+ * and so sees the deletions that came after it. */
+#include "base/json.h"
+#include "base/text.h"
+#include "mirror.h"
+#include "os/disk.h"
+#include "os/file_util.h"
+#include "os/heap.h"
+
+enum { FILE_BYTES_MAX = 1024 * 1024 };
+
+static int encode(const struct mirror *m, struct buf *out)
+{
+    struct json_writer w = json_writer_of(out, JSON_ESCAPE_PLAIN);
+    json_begin_object(&w, NULL);
+    json_put_int(&w, "revision", m->revision);
+    json_put_bool(&w, "copying", m->copying);
+    json_put_hex(&w, "cluster_id", m->source_id);
+    json_put_hex(&w, "dest_cluster_id", m->dest_id);
+    json_put_base64(&w, "prefix_b64", m->v->prefix);
+    json_put_base64(&w, "dest_prefix_b64", m->dest_prefix);
+    json_end_object(&w);
+    json_end_line(&w);
+    return w.rc;
+}
+
+int mirror_save(struct mirror *m)
+{
+    struct buf text;
+    if (m->v->checkpoint_file.len == 0) return 0;
+    buf_init(&text, &os_heap, FILE_BYTES_MAX);
+    int rc = encode(m, &text);
+    if (rc == 0)
+        rc = file_write_atomic(os_disk(), cli_text(m->v->checkpoint_file), buf_bytes(&text), 0600,
+                               m->em);
+    buf_deinit(&text);
+    if (rc == 0) m->saved = m->revision;
+    return rc;
+}
+
+/* Reads the first two members. */
+static bool decode_position(struct mirror *m, struct bytes text)
+{
+    enum { REVISION = 2, COPYING = 4, TOKENS };
+    struct json_reader json;
+    struct json_token t[TOKENS];
+    uint64_t revision = 0;
+    json_init(&json, text);
+    for (size_t i = 0; i < TOKENS; i++) {
+        if (json_next(&json, &t[i]) < 0) return false;
+    }
+    if (t[REVISION].kind != JSON_NUMBER || t[COPYING].kind != JSON_BOOL) return false;
+    if (json_uint(&t[REVISION], &revision) < 0 || revision == 0 || revision >= INT64_MAX)
+        return false;
+    m->revision = m->saved = (int64_t)revision;
+    m->copying = t[COPYING].truth;
+    return true;
+}
+
+static int decode(struct mirror *m, struct bytes text)
+{
+    const char *cause = NULL;
+    struct buf own;
+    buf_init(&own, &os_heap, FILE_BYTES_MAX);
+    bool parsed = decode_position(m, text);
+    int rc = encode(m, &own);
+    if (!parsed) {
+        cause = "is not a checkpoint of make-mirror";
+    } else if (rc == 0 && !bytes_eq(text_trim(text), text_trim(buf_bytes(&own)))) {
+        cause = "is the checkpoint of other clusters or prefixes";
+    }
+    buf_deinit(&own);
+    if (cause == NULL) return rc;
+    errmsg_set(m->em, "%s %s; name another file", cli_text(m->v->checkpoint_file), cause);
+    return E_INVAL;
+}
+
+int mirror_load(struct mirror *m)
+{
+    struct errmsg why = {""};
+    struct buf text;
+    if (m->v->checkpoint_file.len == 0) return 0;
+    buf_init(&text, &os_heap, FILE_BYTES_MAX);
+    int rc = file_read_all(os_disk(), cli_text(m->v->checkpoint_file), &text, &why);
+    if (rc < 0 && rc != E_NOENT) *m->em = why;
+    if (rc == 0) rc = decode(m, buf_bytes(&text));
+    buf_deinit(&text);
+    return rc == E_NOENT ? 0 : rc;
+}

@@ -1,0 +1,166 @@
+/* What make-mirror writes to the destination: transactions, and the first copy.
+ *
+ * A write whose outcome is unknown is not repeated: it could still be applied after a later one. */
+#include <inttypes.h>
+
+#include "key_pager.h"
+#include "mirror.h"
+#include "offline/key_diff.h"
+#include "os/clock.h"
+#include "os/heap.h"
+#include "pb/wire.h"
+
+enum {
+    TXN_SUCCESS = 2, /* field numbers */
+    OP_PUT = 2,
+    OP_DELETE = 3,
+    KEY = 1,
+    VALUE = 2,
+    BATCH_BYTES = 512 * 1024 /* of a transaction of the copy; servers take 1.5 MiB */
+};
+
+#define REPORT_NS UINT64_C(30000000000)
+
+/* --- transactions ----------------------------------------------------------------------------- */
+
+void mirror_print_count(struct mirror *m)
+{
+    struct cli_out *out = &m->ctl->out;
+    if (m->ctl->printer.format == CLI_JSONL) {
+        cli_put_count(out, "written", (int64_t)m->written, m->revision);
+    } else {
+        cli_printf(out, "%" PRIu64 "\n", m->written);
+    }
+    (void)cli_out_flush(out);
+}
+
+void mirror_report(struct mirror *m)
+{
+    uint64_t now_ns = os_clock.mono_ns(os_clock.arg);
+    if (m->v->once || now_ns - m->reported_ns < REPORT_NS) return;
+    m->reported_ns = now_ns;
+    mirror_print_count(m);
+}
+
+int mirror_flush(struct mirror *m)
+{
+    struct client_request request = {
+        .path = "/etcdserverpb.KV/Txn", .body = buf_bytes(&m->txn), .timeout_ns = m->timeout_ns};
+    struct client_status st = {GRPC_OK, ""};
+    struct buf response;
+    if (m->ops == 0) return 0;
+    if (m->lone_put_bytes > 0) {
+        request.path = "/etcdserverpb.KV/Put";
+        request.body = bytes_of(m->txn.data + m->txn.len - m->lone_put_bytes, m->lone_put_bytes);
+    }
+    buf_init(&response, &os_heap, INT32_MAX);
+    int rc = client_unary(m->dest, &request, &response, &st);
+    buf_deinit(&response);
+    if (rc < 0 && st.code != GRPC_OK) client_status_text(&st, m->em->text, sizeof m->em->text);
+    if (rc < 0) return rc;
+    m->written += (uint64_t)m->ops;
+    m->ops = 0;
+    buf_reset(&m->txn);
+    mirror_report(m);
+    return 0;
+}
+
+int mirror_add(struct mirror *m, struct bytes suffix, const struct bytes *value)
+{
+    const uint32_t kind = value != NULL ? OP_PUT : OP_DELETE;
+    const size_t key_len = m->dest_prefix.len + suffix.len;
+    const size_t size = pb_len_size(KEY, key_len) +
+                        (value != NULL ? pb_len_size(VALUE, value->len) : 0);
+    int rc = m->ops == m->v->max_txn_ops ? mirror_flush(m) : 0;
+    if (rc == 0) rc = pb_put_len(&m->txn, TXN_SUCCESS, pb_len_size(kind, size));
+    if (rc == 0) rc = pb_put_len(&m->txn, kind, size);
+    if (rc == 0) rc = pb_put_len(&m->txn, KEY, key_len);
+    if (rc == 0) rc = buf_put_bytes(&m->txn, m->dest_prefix);
+    if (rc == 0) rc = buf_put_bytes(&m->txn, suffix);
+    if (rc == 0 && value != NULL) rc = pb_put_bytes(&m->txn, VALUE, *value);
+    m->lone_put_bytes = ++m->ops == 1 && value != NULL ? size : 0;
+    return rc;
+}
+
+/* --- the copy --------------------------------------------------------------------------------- */
+
+struct merging {
+    struct mirror *m;
+    bool compare;
+    uint64_t differences;
+};
+
+static int no_key(void *arg, struct pb_kv *out, struct errmsg *em)
+{
+    return E_NOTFOUND;
+}
+
+/* Calls `each` for the keys that differ; without `compare`, for all keys of the source. */
+static int merge(struct merging *g, offline_diff_fn each)
+{
+    struct mirror *m = g->m;
+    struct cli_bar bar = {.to = &m->ctl->err};
+    struct key_pager source = {.ctl = m->ctl,
+                               .client = m->ctl->client,
+                               .prefix = m->v->prefix,
+                               .revision = m->revision,
+                               .strip = true,
+                               .no_timeout = !m->v->once,
+                               .bar = m->v->once ? &bar : NULL};
+    struct key_pager dest = {.ctl = m->ctl,
+                             .client = m->dest,
+                             .prefix = m->dest_prefix,
+                             .strip = true,
+                             .no_timeout = !m->v->once};
+    const struct offline_key_stream sides[2] = {{key_pager_next, &source},
+                                                {g->compare ? key_pager_next : no_key, &dest}};
+    int rc = key_pager_open(&source, m->em);
+    m->revision = source.revision;
+    if (rc == 0 && m->copying) rc = mirror_save(m);
+    if (rc == 0 && g->compare) rc = key_pager_open(&dest, m->em);
+    if (rc == 0) rc = offline_diff(sides, true, each, g, m->em);
+    key_pager_close(&source);
+    key_pager_close(&dest);
+    return rc;
+}
+
+static int repair(void *arg, const struct pb_kv *source, const struct pb_kv *dest)
+{
+    const struct merging *g = arg;
+    struct mirror *m = g->m;
+    const struct pb_kv *kv = source != NULL ? source : dest;
+    if (source == NULL && !m->v->delete_extra) return 0;
+    int rc = m->txn.len + kv->key.len + kv->value.len > BATCH_BYTES ? mirror_flush(m) : 0;
+    if (rc == 0) rc = mirror_add(m, kv->key, source != NULL ? &source->value : NULL);
+    return rc == 0 && !g->compare ? mirror_flush(m) : rc; /* one put per key, as upstream */
+}
+
+int mirror_copy(struct mirror *m, bool compare)
+{
+    struct merging g = {.m = m, .compare = compare};
+    m->copying = true;
+    int rc = merge(&g, repair);
+    if (rc == 0) rc = mirror_flush(m);
+    if (rc < 0) return rc;
+    m->copying = false;
+    return mirror_save(m);
+}
+
+static int count_difference(void *arg, const struct pb_kv *source, const struct pb_kv *dest)
+{
+    struct merging *g = arg;
+    g->differences += source != NULL || g->m->v->delete_extra;
+    return 0;
+}
+
+int mirror_verify(struct mirror *m)
+{
+    struct merging g = {.m = m, .compare = true};
+    int rc = merge(&g, count_difference);
+    if (rc < 0 || g.differences == 0) return rc;
+    errmsg_set(m->em,
+               "the destination differs from revision %" PRId64 " of the source in %" PRIu64
+               " key(s), so something else has changed it; --delete-extra makes it equal",
+               m->revision, g.differences);
+    return E_INVAL;
+}

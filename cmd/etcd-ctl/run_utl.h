@@ -1,0 +1,9 @@
+/* Running etcd-utl, which has the code that reads stores and snapshots. */
+#ifndef ETCD_CTL_RUN_UTL_H
+#define ETCD_CTL_RUN_UTL_H
+
+/* Replaces this process by the etcd-utl beside it or, failing that, in PATH. `words` begins with
+ * the program's name and ends with NULL. Returns the error. */
+int ctl_exec_utl(const char **words);
+
+#endif
