@@ -30,6 +30,7 @@
 ## make bench-files  the file tools beside those of the etcd that ETCD_PEER names
 ## make bench-costs  the memory that a key, a lease, a watcher and a connection take
 ## make bench-json   puts and gets through the JSON gateway
+## make bench-replay point-in-time recovery against the rate at which a cluster wrote
 ## make bench-soak   SOAK_S=3600 seconds of writes and compaction beside clients that do not read
 ## make bench-plots  how cost grows, as CSV and SVG: PLOTS_OUT=build/FLAVOUR/plots PLOTS_CAP=1000000
 ## make bench-smoke  all benchmarks at tiny sizes, to show that they still work

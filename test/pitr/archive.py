@@ -1,0 +1,188 @@
+"""etcd-wal archive."""
+import json
+import os
+import shutil
+import signal
+
+from cluster import upstream
+from harness import LONG, expect, expect_in, tree, until
+from tools import Background, Wal, member, overwrite, put, records, refused, run, segments
+
+MEGABYTE = "x" * 1_000_000
+
+
+def content(folder):
+    return {os.path.basename(path): b"".join(records(path)) for path in segments(folder)}
+
+
+def expect_copy(source, archive):
+    expect(content(archive) == content(source), True, "the archive has the source's records")
+    run("etcd-wal", "verify", archive)
+
+
+def caught_up(source, archive):
+    until(lambda: content(archive) == content(source), "the archive has caught up")
+
+
+def written(folder, name="source", member_id=1, value="v"):
+    wal = Wal(f"{folder}/{name}", member_id).snapshot(0, 0)
+    return wal.put(1, 1, "a", value).put(2, 1, "b").commit(2, 1)
+
+
+def follows_a_member(folder, program=None):
+    """Across a kill of the archiver and of the member, and in the long form a rotation."""
+    server, archive = member(folder, program=program and upstream(program)), f"{folder}/archive"
+    server.ctl("snapshot", "save", f"{folder}/backup.db")
+    follower = Background("etcd-wal", "archive", "--follow", server.data, archive)
+    for number in range(66 if LONG else 4):
+        put(server, "big", MEGABYTE)
+        if number == 2:
+            follower.kill()
+            follower = Background("etcd-wal", "archive", "--follow", server.data, archive)
+    server.kill()
+    server.start()
+    revision = put(server, "last")
+    caught_up(server.data, archive)
+    expect(len(segments(archive)), 2 if LONG else 1)
+    server.stop()
+    expect(follower.stop(), (0, ""))
+    expect_copy(server.data, archive)
+    done = run("etcd-utl", "snapshot", "restore", f"{folder}/backup.db", "--replay", archive,
+               "--dry-run", cwd=folder)
+    expect_in(f'"revision":{revision},', done.stderr.replace(" ", ""))
+
+
+def continues_and_reports(folder):
+    wal, archive = written(folder), f"{folder}/new/archive"
+    name = os.path.basename(wal.path)
+    done = run("etcd-wal", "archive", wal.folder, archive)
+    expect((done.stdout, done.stderr), (f"{name}, {os.path.getsize(wal.path)}, 2\n", ""))
+    expect(run("etcd-wal", "archive", wal.folder, archive).stdout, "", "nothing is new")
+    wal.put(3, 1, "lost").rotate(4).put(3, 2, "c").commit(3, 2)
+    lines = run("etcd-wal", "archive", "-w", "json", wal.folder, archive).stdout.splitlines()
+    expect([json.loads(line)["bytes"] for line in lines],
+           [os.path.getsize(path) for path in segments(wal.folder)])
+    expect_copy(wal.folder, archive)
+    expect({os.stat(path).st_mode & 0o077 for path in [archive, *segments(archive)]}, {0})
+
+
+def leaves_out_a_torn_write(folder):
+    """The member truncates it at its next start, and writes other records there."""
+    wal, archive = written(folder), f"{folder}/archive"
+    size, crc = os.path.getsize(wal.path), wal.crc
+    wal.put(3, 1, "torn", "x" * 100)
+    os.truncate(wal.path, size + 40)
+    run("etcd-wal", "archive", wal.folder, archive)
+    expect(os.path.getsize(segments(archive)[0]), size)
+    os.truncate(wal.path, size)
+    wal.crc = crc
+    wal.put(3, 2, "other")
+    run("etcd-wal", "archive", wal.folder, archive)
+    expect_copy(wal.folder, archive)
+
+
+def repairs_an_interrupted_copy(folder):
+    wal, archive = written(folder), f"{folder}/archive"
+    run("etcd-wal", "archive", wal.folder, archive)
+    os.truncate(segments(archive)[0], os.path.getsize(wal.path) - 5)
+    with open(f"{archive}/segment.partial", "w") as leftover:
+        leftover.write("x" * 1000)
+    wal.rotate(3)
+    run("etcd-wal", "archive", wal.folder, archive)
+    expect(tree(archive), tree(wal.folder))
+
+
+def accepts_a_purge_of_what_it_has(folder):
+    wal, archive = written(folder), f"{folder}/archive"
+    run("etcd-wal", "archive", wal.folder, archive)
+    os.remove(wal.path)
+    wal.rotate(3).put(3, 1, "c")
+    run("etcd-wal", "archive", wal.folder, archive)
+    expect(len(segments(archive)), 2)
+    run("etcd-wal", "verify", archive)
+
+
+def refuses_after_a_purge(folder, whole_segment):
+    wal, archive = written(folder), f"{folder}/archive"
+    run("etcd-wal", "archive", wal.folder, archive)
+    before = tree(archive)
+    (wal.rotate(3) if whole_segment else wal).put(3, 1, "missed").rotate(4).put(4, 1, "d")
+    for path in segments(wal.folder)[:-1]:
+        os.remove(path)
+    done = refused(3, "was purged before it was copied", "etcd-wal", "archive", wal.folder, archive)
+    expect_in("ends at index 2", done.stderr)
+    expect(tree(archive), before)
+
+
+def a_paused_follower_notices_a_purge(folder):
+    server = member(folder, "default", "--max-wals=1", "--snapshot-count=10",
+                    "--snapshot-catchup-entries=1")
+    archive = f"{folder}/archive"
+    follower = Background("etcd-wal", "archive", "--follow", server.data, archive)
+    caught_up(server.data, archive)
+    first = segments(server.data)[0]
+    follower.child.send_signal(signal.SIGSTOP)
+    for _ in range(90):
+        put(server, "big", MEGABYTE)
+    until(lambda: not os.path.exists(first), "the member purges its first segment")
+    follower.child.send_signal(signal.SIGCONT)
+    status, err = follower.wait()
+    expect(status, 3)
+    expect_in("was purged before it was copied", err)
+
+
+def refuses_a_different_history(folder):
+    archive = f"{folder}/archive"
+    run("etcd-wal", "archive", written(folder).folder, archive)
+    before = tree(archive)
+    others = (written(folder, "member", member_id=2), written(folder, "value", value="w"),
+              Wal(f"{folder}/shorter", 1).snapshot(0, 0).put(1, 1, "a"),
+              written(folder, "longer", value="w").rotate(3).put(3, 1, "c"))
+    for other in others:
+        refused(3, "holds a different history", "etcd-wal", "archive", other.folder, archive)
+    expect(tree(archive), before)
+
+
+def a_follower_notices_a_replaced_directory(folder):
+    wal, archive = written(folder), f"{folder}/archive"
+    follower = Background("etcd-wal", "archive", "--follow", wal.folder, archive)
+    caught_up(wal.folder, archive)
+    refused(2, "in use by another", "etcd-wal", "archive", wal.folder, archive)
+    os.replace(written(folder, "other", value="w").path, wal.path)
+    status, err = follower.wait()
+    expect(status, 3)
+    expect_in("holds a different history", err)
+
+
+def refuses_damage(folder, damage):
+    wal = written(folder)
+    size = os.path.getsize(wal.path)
+    wal.put(3, 1, "c", "x" * 100).put(4, 1, "d").commit(4, 1)
+    overwrite(wal.path, *damage(size))
+    refused(3, "is damaged", "etcd-wal", "archive", wal.folder, f"{folder}/archive")
+    expect(os.path.getsize(segments(f"{folder}/archive")[0]), size, "the good part is kept")
+
+
+def does_not_write_into_a_members_wal(folder):
+    server = member(folder)
+    wal = f"{server.data}/member/wal"
+    refused(2, "the member's own WAL", "etcd-wal", "archive", server.data, wal)
+    shutil.copytree(wal, f"{folder}/copy")
+    refused(2, "lock", "etcd-wal", "archive", f"{folder}/copy", wal)
+    refused(128, "needs a data directory and a destination", "etcd-wal", "archive", server.data)
+    refused(2, "no WAL found", "etcd-wal", "archive", folder, f"{folder}/archive")
+
+
+def add(tap):
+    for case in (follows_a_member, continues_and_reports, leaves_out_a_torn_write,
+                 repairs_an_interrupted_copy, accepts_a_purge_of_what_it_has,
+                 refuses_a_different_history, a_follower_notices_a_replaced_directory,
+                 does_not_write_into_a_members_wal):
+        tap.case("archive: " + case.__name__.replace("_", " "), case)
+    tap.case("archive: refuses after the purge of a segment", refuses_after_a_purge, True)
+    tap.case("archive: refuses after the purge of a segment's end", refuses_after_a_purge, False)
+    tap.long_case("archive: refuses zeros that hide committed entries", refuses_damage,
+                  lambda at: (at, bytes(16)))
+    tap.case("archive: refuses a wrong checksum", refuses_damage, lambda at: (at + 60, b"!"))
+    tap.long_case("archive: a paused follower notices a purge", a_paused_follower_notices_a_purge)
+    tap.long_case("archive: follows upstream", follows_a_member, "ETCD_PEER")

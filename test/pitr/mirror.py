@@ -1,0 +1,169 @@
+"""etcd-ctl make-mirror, beyond the recorded transcripts."""
+import json
+import os
+
+from cluster import upstream
+from harness import DEADLINE_S, expect, expect_in, until
+from keys import fill
+from ports import free_port
+from tools import Background, member, pairs, put, refused, run, values
+
+
+class Pair:
+    """A source and a destination."""
+
+    def __init__(self, folder, *dest_flags, program=None):
+        program = program and upstream(program)
+        self.source = member(folder, "source", program=program)
+        self.dest = member(folder, "dest", *dest_flags, program=program)
+        self.file = f"{folder}/checkpoint"
+        self.checkpoint = f"--checkpoint-file={self.file}"
+
+    def command(self, *flags):
+        return ("etcd-ctl", f"--endpoints={self.source.endpoint}", "make-mirror",
+                f"--command-timeout={DEADLINE_S}s", f"--dial-timeout={DEADLINE_S}s",
+                self.dest.endpoint, *flags)
+
+    def once(self, *flags, **options):
+        """Returns the number of keys written."""
+        return int(run(*self.command("--once", *flags), **options).stdout.split()[-1])
+
+    def saved(self):
+        if not os.path.exists(self.file):
+            return {}
+        with open(self.file) as text:
+            return json.load(text)
+
+    def edit_checkpoint(self, **members):
+        text = json.dumps({**self.saved(), **members}, separators=(",", ":"))
+        with open(self.file, "w") as file:
+            file.write(text)
+
+    def wait_for(self, expected):
+        until(lambda: values(self.dest) == expected, f"the destination has {expected}")
+
+
+def follows_revision_by_revision(folder):
+    """Also across a restart of the source, and within --max-txn-ops."""
+    p = Pair(folder, "--max-txn-ops=3")
+    put(p.source, "p/first")
+    mirror = Background(*p.command("--prefix=p/", "--dest-prefix=q/", "--max-txn-ops=3"))
+    p.wait_for({"q/first": "v"})
+    p.source.kill()
+    p.source.start()
+    fill(p.source, {b"p/a": "1", b"p/b": "2", b"other": "3"})
+    p.wait_for({"q/first": "v", "q/a": "1", "q/b": "2"})
+    expect([pair["mod_revision"] for pair in pairs(p.dest.ctl("export"))], [3, 3, 2])
+    fill(p.source, {b"p/%d" % i: "" for i in range(10)})
+    p.source.ctl("del", "--prefix", "p/")
+    put(p.source, "p/last")
+    p.wait_for({"q/last": "v"})
+    expect(mirror.stop()[0], -15)
+
+
+def once_writes_only_what_differs(folder, program=None):
+    p = Pair(folder, program=program)
+    fill(p.source, {b"p/%d" % i: "x" * (400_000 if i < 5 else 1) for i in range(300)})
+    fill(p.dest, {b"p/7": "x", b"p/8": "other", b"p/extra": "1", b"outside": "1"})
+    expect(p.once("--prefix=p/"), 299)
+    expect(values(p.dest), {**values(p.source), "p/extra": "1", "outside": "1"})
+    expect(p.once("--prefix=p/", "--delete-extra"), 1)
+    expect(values(p.dest), {**values(p.source), "outside": "1"})
+    expect(p.once("--prefix=p/", "--delete-extra"), 0)
+
+
+def a_checkpoint_resumes(folder, program=None):
+    p = Pair(folder, program=program)
+    flags = ("--prefix=p/", p.checkpoint)
+    fill(p.source, {b"p/a": "1", b"p/b": "2", b"p/c": "3"})
+    mirror = Background(*p.command(*flags))
+    p.wait_for(values(p.source))
+    quiet = put(p.source, "outside")
+    until(lambda: p.saved().get("revision") == quiet, "the checkpoint passes other keys' changes")
+    mirror.kill()
+    p.source.ctl("compaction", str(quiet))
+    p.source.ctl("del", "p/a")
+    put(p.source, "p/b", "new")
+    last = put(p.source, "outside")
+    expect(p.once(*flags), 2)
+    expect((values(p.dest), p.saved()["revision"]), ({"p/b": "new", "p/c": "3"}, last))
+    expect(p.once(*flags), 0)
+    put(p.dest, "p/c", "changed by another client")
+    refused(1, "differs from revision", *p.command("--once", *flags))
+
+
+def an_interrupted_copy_sees_later_deletions(folder):
+    p = Pair(folder, "--max-request-bytes=100000")
+    fill(p.source, {b"a": "1", b"b": "x" * 200_000})
+    refused(1, "too large", *p.command(p.checkpoint, "--max-txn-ops=1"))
+    expect((values(p.dest), p.saved()["copying"]), ({"a": "1"}, True))
+    p.source.ctl("del", "a")
+    p.dest.stop()
+    p.dest.flags = p.dest.flags[:-1]
+    p.dest.start()
+    p.once(p.checkpoint)
+    expect(values(p.dest), values(p.source))
+
+
+def delete_extra_recovers_from_a_compaction(folder):
+    p = Pair(folder)
+    fill(p.source, {b"a": "1", b"b": "2"})
+    p.once(p.checkpoint)
+    p.source.ctl("del", "a")
+    p.source.ctl("compaction", str(put(p.source, "c")))
+    compacted = "Error: etcdserver: mvcc: required revision has been compacted"
+    expect(refused(1, compacted, *p.command("--rev=2")).stderr, compacted + "\n")
+    expect_in("--delete-extra", refused(1, compacted, *p.command(p.checkpoint)).stderr)
+    mirror = Background(*p.command(p.checkpoint, "--delete-extra"))
+    p.wait_for({"b": "2", "c": "v"})
+    port = p.source.port  # the source changes where the mirror cannot see it
+    p.source.stop()
+    p.source.port = free_port()
+    p.source.start().ctl("del", "b")
+    p.source.ctl("compaction", str(put(p.source, "d")))
+    p.source.stop()
+    p.source.port = port
+    p.source.start()
+    p.wait_for({"c": "v", "d": "v"})
+    expect(mirror.stop()[0], -15)
+
+
+def refusals_write_nothing(folder):
+    p = Pair(folder)
+    put(p.source, "p/a")
+    p.once("--prefix=p/", p.checkpoint)
+    put(p.source, "p/b")
+    refused(1, "other clusters or prefixes", *p.command(p.checkpoint))
+    p.edit_checkpoint(revision=99)
+    refused(1, "the source is only at 3", *p.command("--prefix=p/", p.checkpoint))
+    p.edit_checkpoint(revision="text")
+    refused(1, "is not a checkpoint", *p.command("--prefix=p/", p.checkpoint))
+    refused(1, "no such file", *p.command(f"--checkpoint-file={folder}/none/checkpoint"))
+    refused(128, "needs the copy", *p.command("--rev=2", "--delete-extra"))
+    expect(values(p.dest), {"p/a": "v"})
+    p.dest = p.source
+    refused(1, "would delete keys of the source",
+            *p.command("--prefix=p/", "--no-dest-prefix", "--delete-extra"))
+    expect(values(p.source), {"p/a": "v", "p/b": "v"})
+
+
+def logs_in_at_the_destination(folder):
+    p = Pair(folder)
+    put(p.source, "a")
+    p.dest.ctl("user", "add", "root:secret")
+    p.dest.ctl("user", "grant-role", "root", "root")
+    p.dest.ctl("auth", "enable")
+    refused(1, "user name is empty", *p.command())
+    refused(2, "authentication failed", *p.command("--dest-user=root:wrong"))
+    expect(p.once("--dest-user=root:secret"), 1)
+    expect(p.once("--dest-user=root", "--dest-password=secret"), 0)
+    expect(p.once("--dest-user=root", input="secret\n"), 0)
+
+
+def add(tap):
+    for case in (follows_revision_by_revision, once_writes_only_what_differs, a_checkpoint_resumes,
+                 an_interrupted_copy_sees_later_deletions, delete_extra_recovers_from_a_compaction,
+                 refusals_write_nothing, logs_in_at_the_destination):
+        tap.case("mirror: " + case.__name__.replace("_", " "), case)
+    for case in (once_writes_only_what_differs, a_checkpoint_resumes):
+        tap.long_case(f"mirror: upstream: {case.__name__.replace('_', ' ')}", case, "ETCD_PEER")

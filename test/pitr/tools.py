@@ -1,0 +1,145 @@
+"""What the cases of this suite share: running the tools, and reading and writing WAL records."""
+import glob
+import json
+import os
+import struct
+import subprocess
+
+import harness
+from cluster import QUICK_ELECTIONS
+from harness import BIN, DEADLINE_S, Member, expect, expect_in
+
+METADATA, ENTRY, STATE, CRC, SNAPSHOT = 1, 2, 3, 4, 5
+
+
+def run(program, *arguments, status=0, **options):
+    """Runs one of our programs and checks its exit status; returns the completed process."""
+    done = subprocess.run([f"{BIN}/{program}", *map(str, arguments)], capture_output=True,
+                          text=True, timeout=2 * DEADLINE_S, check=False, **options)
+    expect(done.returncode, status, f"{program} {arguments}: {done.stderr}")
+    return done
+
+
+def refused(status, text, program, *arguments, **options):
+    done = run(program, *arguments, status=status, **options)
+    expect_in(text, done.stderr)
+    return done
+
+
+class Background:
+    """One of our programs that runs until the case stops it or ends."""
+
+    def __init__(self, program, *arguments):
+        self.child = subprocess.Popen([f"{BIN}/{program}", *arguments], text=True,
+                                      stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+        harness.RUNNING.append(self)
+
+    def wait(self):
+        """Returns the exit status and standard error."""
+        _, err = self.child.communicate(timeout=DEADLINE_S)
+        harness.RUNNING.remove(self)
+        return self.child.returncode, err
+
+    def stop(self):
+        self.child.terminate()
+        return self.wait()
+
+    def kill(self):
+        self.child.kill()
+        self.wait()
+
+
+def member(folder, name="default", *flags, program=None):
+    os.makedirs(f"{folder}/{name}")
+    return Member(f"{folder}/{name}", *QUICK_ELECTIONS, *flags, name=name, program=program).start()
+
+
+def put(server, key, value="v"):
+    """Returns the revision of the put."""
+    return json.loads(server.ctl("put", key, "-w", "json", input=value))["header"]["revision"]
+
+
+def pairs(text):
+    """Returns the keys of an export, with their revisions and leases."""
+    lines = [json.loads(line) for line in text.splitlines()]
+    return [line for line in lines if "key" in line or "key_b64" in line]
+
+
+def values(server):
+    return {pair["key"]: pair["value"] for pair in pairs(server.ctl("export"))}
+
+
+def segments(folder):
+    return sorted(glob.glob(f"{folder}/*.wal") + glob.glob(f"{folder}/member/wal/*.wal"))
+
+
+def records(path):
+    """Returns the frames of a segment, up to its preallocated part."""
+    frames = []
+    with open(path, "rb") as segment:
+        while (word := segment.read(8)).strip(b"\0"):
+            length, = struct.unpack("<Q", word)
+            padding = length >> 56 & 7 if length >> 63 else 0
+            frames.append(word + segment.read((length & (1 << 56) - 1) + padding))
+    return frames
+
+
+# --- writing a WAL, for histories that are hard to provoke ---
+
+
+def varint(number):
+    return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + varint(number >> 7)
+
+
+def message(*fields):
+    """Encodes (field number, integer or bytes) pairs as protobuf."""
+    return b"".join(varint(n << 3) + varint(v) if isinstance(v, int)
+                    else varint(n << 3 | 2) + varint(len(v)) + v for n, v in fields)
+
+
+def crc32c(crc, data):
+    crc ^= 0xFFFFFFFF
+    for byte in data:
+        crc ^= byte
+        for _ in range(8):
+            crc = crc >> 1 ^ 0x82F63B78 * (crc & 1)
+    return crc ^ 0xFFFFFFFF
+
+
+class Wal:
+    """Appends records to a new WAL whose first segment begins at index `first`."""
+
+    def __init__(self, folder, member_id, first=0):
+        os.makedirs(folder)
+        self.folder, self.member_id, self.crc, self.seq = folder, member_id, 0, -1
+        self.rotate(first)
+
+    def rotate(self, first):
+        self.seq += 1
+        self.path = f"{self.folder}/{self.seq:016x}-{first:016x}.wal"
+        return self.record(CRC, b"").record(METADATA, message((1, self.member_id), (2, 7)))
+
+    def record(self, kind, data):
+        self.crc = crc32c(self.crc, data)
+        body = message((1, kind), (2, self.crc), (3, data))
+        padding = -len(body) % 8
+        word = len(body) | ((0x80 | padding) << 56 if padding else 0)
+        with open(self.path, "ab") as segment:
+            segment.write(struct.pack("<Q", word) + body + bytes(padding))
+        return self
+
+    def put(self, index, term, key, value="v"):
+        request = message((1, index), (4, message((1, key.encode()), (2, value.encode()))))
+        return self.record(ENTRY, message((1, 0), (2, term), (3, index), (4, request)))
+
+    def commit(self, index, term):
+        return self.record(STATE, message((1, term), (2, 0), (3, index)))
+
+    def snapshot(self, index, term):
+        return self.record(SNAPSHOT, message((1, index), (2, term)))
+
+
+def overwrite(path, offset, data):
+    with open(path, "r+b") as file:
+        file.seek(offset)
+        file.write(data)
