@@ -15,6 +15,7 @@
 #include "http1/sniff.h"
 #include "net/half_close.h"
 #include "server/bridge.h"
+#include "v2/v2.h"
 
 enum {
     BULK_PER_ROUND = 4,           /* connections with more than a buffer to send */
@@ -55,6 +56,7 @@ struct conn_set {
     struct conn_limits limits;
     struct rpc_thread *rpc;
     struct gateway *gateway; /* NULL: turned off */
+    struct v2 *v2;           /* NULL: turned off */
     struct list conns;
     struct list dirty;
     struct list
@@ -338,11 +340,16 @@ static void on_http_output(void *arg, struct http1_conn *h)
 
 /* --- reading -------------------------------------------------------------------------------------- */
 
+static const struct http1_handler *v3_handler(const struct conn_set *s)
+{
+    return s->gateway != NULL ? gateway_http(s->gateway) : rpc_thread_http(s->rpc, RPC_HTTP_CLIENT);
+}
+
 static const struct http1_handler *http_handler(const struct conn *c)
 {
     const struct conn_set *s = c->set;
-    if (c->face.http_kind == RPC_HTTP_CLIENT && s->gateway != NULL) return gateway_http(s->gateway);
-    return rpc_thread_http(s->rpc, c->face.http_kind);
+    if (c->face.http_kind != RPC_HTTP_CLIENT) return rpc_thread_http(s->rpc, c->face.http_kind);
+    return s->v2 != NULL ? v2_http(s->v2) : v3_handler(s);
 }
 
 static struct http1_opts http_opts(const struct conn *c)
@@ -523,6 +530,8 @@ static int set_init(struct conn_set *s, const struct rpc_member *member)
                                          .alloc = s->alloc,
                                          .message_bytes_max = s->limits.grpc.recv_bytes_max};
     if (s->limits.gateway && gateway_new(&gateway, &s->gateway) < 0) return E_NOMEM;
+    const struct v2_opts v2 = {s->limits.v2, member, s->rpc, s->loop, v3_handler(s)};
+    if (s->limits.v2 != NULL && v2_new(&v2, &s->v2) < 0) return E_NOMEM;
     s->pull_buffer = alloc_new(s->alloc, GRPC_PULL_BYTES);
     if (s->pull_buffer == NULL || net_new(s->loop, s->alloc, &s->net) < 0) return E_NOMEM;
     net_log_refusals(s->net, member->log, "rejected connection on client endpoint");
@@ -559,6 +568,7 @@ void conn_set_drain(struct conn_set *s)
 {
     uint64_t now = s->clock->mono_ns(s->clock->arg);
     s->draining = true;
+    v2_drain(s->v2);
     rpc_thread_drain(s->rpc);
     struct list *next = NULL;
     for (struct list *at = s->conns.next; at != &s->conns; at = next) {
@@ -607,6 +617,7 @@ void conn_set_close(struct conn_set *s)
     s->draining = true;
     while (!list_empty(&s->conns))
         conn_close((struct conn *)(void *)s->conns.next);
+    v2_drain(s->v2);
 }
 
 size_t conn_set_pending(const struct conn_set *s)
@@ -633,6 +644,7 @@ void conn_set_free(struct conn_set *s)
     map_u64_deinit(&s->by_http);
     net_free(s->net);
     alloc_free(s->alloc, s->pull_buffer, GRPC_PULL_BYTES);
+    v2_free(s->v2);
     gateway_free(s->gateway);
     rpc_thread_free(s->rpc);
     alloc_free(s->alloc, s, sizeof *s);

@@ -24,6 +24,7 @@ struct conn_limits {
     struct http1_opts http;
     bool client_cert_auth; /* a client certificate's CommonName identifies a user */
     bool gateway;          /* client listeners serve the JSON gateway */
+    struct v2_shared *v2;  /* not NULL: they serve the v2 API */
 };
 
 struct conn_set; /* the connections of one io thread */

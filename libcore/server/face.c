@@ -1,5 +1,6 @@
 /* The member as requests see it (rpc/rpc.h): every function may be called from any io thread. */
 #include "server/server_int.h"
+#include "v2/v2.h"
 
 #include "alarm/alarm.h"
 #include "base/err.h"
@@ -192,4 +193,6 @@ void server__face_init(struct server *s)
                                          .watch_progress_ns = c->watch_progress_notify_interval,
                                          .election_ns = (int64_t)c->election_timeout * 1000000};
     if (rpc_hub_new(s->mvcc, s->alloc, &s->face.member.hub) < 0) (void)server__need(s, SIZE_MAX);
+    if (c->enable_v2 && v2_shared_new(s->alloc, &s->clock, c->name, &s->net.limits.v2) < 0)
+        (void)server__need(s, SIZE_MAX);
 }

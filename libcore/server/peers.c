@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "server/server_int.h"
+#include "v2/v2.h"
 
 enum {
     ADVANCE_WINDOW_MS = 5000, /* after the start, as upstream */
@@ -52,6 +53,8 @@ static void post_event(struct server *s, struct peer_event event,
 static void step_messages(struct server *s, struct call_item *call)
 {
     struct peer_event *e = (struct peer_event *)(void *)call;
+    for (size_t i = 0; s->net.limits.v2 != NULL && i < e->batch->count; i++)
+        v2_note_received(s->net.limits.v2, &e->batch->messages[i]);
     for (size_t i = 0; i < e->batch->count; i++)
         (void)node_raft_message(s->raft.node, &e->batch->messages[i]);
     peer_batch_release(s->peers.transport, e->batch);
@@ -61,6 +64,7 @@ static void step_messages(struct server *s, struct call_item *call)
 static void step_unreachable(struct server *s, struct call_item *call)
 {
     struct peer_event *e = (struct peer_event *)(void *)call;
+    if (s->net.limits.v2 != NULL) v2_note_unreachable(s->net.limits.v2, e->id);
     node_raft_unreachable(s->raft.node, e->id);
     alloc_free(s->alloc, e, sizeof *e);
 }
@@ -107,6 +111,7 @@ void server__peers_send(struct server *s, const struct raft_message *m)
 {
     struct peers *p = &s->peers;
     if (p->outbox_count == PEERS_OUTBOX_MESSAGES) server__peers_flush(s);
+    if (s->net.limits.v2 != NULL) v2_note_sent(s->net.limits.v2, m);
     p->outbox[p->outbox_count++] = *m;
 }
 

@@ -14,6 +14,7 @@
 #include "os/sdnotify.h"
 #include "rpc/rpc_hub.h"
 #include "server/server_int.h"
+#include "v2/v2.h"
 
 enum {
     POLL_MS = 20,
@@ -264,6 +265,7 @@ bool server__take_down(struct server *s)
     }
     for (unsigned i = 0; i < s->net.io_count; i++)
         conn_set_free(s->net.io[i].conns);
+    v2_shared_free(s->net.limits.v2);
     rpc_hub_free(s->face.member.hub);
     auto_compact_deinit(&s->control.auto_compact);
     peer_transport_free(s->peers.transport);

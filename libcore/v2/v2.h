@@ -1,0 +1,56 @@
+/* The v2 API: /v2/keys, /v2/members, /v2/machines and /v2/stats (doc/v2.md, doc/spec/v2-api.md).
+ *
+ * It is an in-process client of the v3 handlers (rpc/rpc_local.h): the tree is stored in ordinary
+ * keys (v2/layout.h), each write is one guarded transaction, and `wait` follows a watch. Nothing
+ * else in the server knows the tree. */
+#ifndef V2_V2_H
+#define V2_V2_H
+
+#include "http1/http1.h"
+#include "raft/raft_types.h"
+#include "rpc/rpc.h"
+
+/* --- what all threads share ------------------------------------------------------------------- */
+
+struct v2_shared;
+
+/* Gives the shared state; v2_shared_free() frees it after its last user. Borrows all arguments for
+ * its life; `name` is the member's. Errors: E_NOMEM. */
+int v2_shared_new(const struct alloc *alloc, const struct clock *clock, const char *name,
+                  struct v2_shared **out);
+/* A NULL `s` is allowed. */
+void v2_shared_free(struct v2_shared *s);
+
+/* Report raft's traffic for /v2/stats. Any thread. */
+void v2_note_sent(struct v2_shared *s, const struct raft_message *m);
+void v2_note_received(struct v2_shared *s, const struct raft_message *m);
+void v2_note_unreachable(struct v2_shared *s, raft_id id);
+
+/* --- one io thread ---------------------------------------------------------------------------- */
+
+struct v2;
+
+struct v2_opts {
+    struct v2_shared *shared;
+    const struct rpc_member *member;
+    struct rpc_thread *rpc;
+    struct loop *loop;                /* that of `rpc` */
+    const struct http1_handler *next; /* serves all other paths */
+};
+
+/* Gives the API of one io thread, to which the functions below belong; v2_free() frees it. The
+ * first one of a member also deletes expired nodes. Borrows what `opts` points to.
+ * Errors: E_NOMEM. */
+int v2_new(const struct v2_opts *opts, struct v2 **out);
+
+/* Returns the handler for the HTTP connections of a client listener. */
+const struct http1_handler *v2_http(struct v2 *v);
+
+/* Ends all waits and background calls, because the member stops. A NULL `v` is allowed. */
+void v2_drain(struct v2 *v);
+
+/* Frees a `v` that is drained or was never run, after its connections and before its `rpc`. A NULL
+ * `v` is allowed. */
+void v2_free(struct v2 *v);
+
+#endif

@@ -1,0 +1,149 @@
+/* In-process calls: starting one, and decoding its response or its failure. */
+#include "pb/unpack.h"
+#include "v2/v2_int.h"
+
+enum { KEPT_BYTES_MAX = 256 * 1024 };
+
+static const ProtobufCMessageDescriptor *const RESPONSES[V2_RPCS] = {
+    [V2_RPC_RANGE] = &etcdserverpb__range_response__descriptor,
+    [V2_RPC_TXN] = &etcdserverpb__txn_response__descriptor,
+    [V2_RPC_WATCH] = &etcdserverpb__watch_response__descriptor,
+    [V2_RPC_AUTHENTICATE] = &etcdserverpb__authenticate_response__descriptor,
+    [V2_RPC_MEMBER_ADD] = &etcdserverpb__member_add_response__descriptor,
+    [V2_RPC_MEMBER_REMOVE] = &etcdserverpb__member_remove_response__descriptor,
+    [V2_RPC_MEMBER_UPDATE] = &etcdserverpb__member_update_response__descriptor};
+
+int64_t v2__wall_ns(const struct v2 *v)
+{
+    const struct clock *clock = v->opts.member->clock;
+    return clock->wall_ns(clock->arg);
+}
+
+int64_t v2__mono_ns(const struct v2 *v)
+{
+    const struct clock *clock = v->opts.member->clock;
+    return (int64_t)clock->mono_ns(clock->arg);
+}
+
+struct rpc_status v2__status(const struct v2 *v)
+{
+    struct rpc_status status;
+    v->opts.member->status(v->opts.member->arg, &status);
+    return status;
+}
+
+static void release(struct buf *b)
+{
+    const struct buf old = *b;
+    buf_deinit(b);
+    buf_init(b, old.alloc, old.bytes_max);
+}
+
+void v2__shrink(struct buf *b)
+{
+    if (b->cap > KEPT_BYTES_MAX) release(b);
+    buf_reset(b);
+}
+
+void v2__call_init(struct v2 *v, struct v2_call *c)
+{
+    *c = (struct v2_call){.local = NULL};
+    buf_init(&c->response, v->pool, V2_BUFFER_BYTES_MAX);
+}
+
+void v2__call_close(struct v2_call *c)
+{
+    rpc_local_close(c->local);
+    c->local = NULL;
+    c->error = BYTES_EMPTY;
+    release(&c->response);
+}
+
+int v2__call_start(struct v2 *v, struct v2_call *c, enum v2_rpc rpc, struct rpc_local_opts *opts)
+{
+    v2__call_close(c);
+    c->rpc = rpc;
+    opts->method = v->methods[rpc];
+    int rc = rpc_local_open(v->opts.rpc, opts, &c->local);
+    if (rc == 0) rpc_local_send(c->local, buf_bytes(&v->message));
+    v2__shrink(&v->message);
+    return rc;
+}
+
+/* A call reports its error as a text, as it would to a remote client. */
+static int failure(struct v2_call *c)
+{
+    static const int KNOWN[] = {
+        E_AUTH_OLD_REVISION, E_AUTH_FAILED,    E_NO_PASSWORD_USER,  E_AUTH_NOT_ENABLED,
+        E_USER_EMPTY,        E_USER_NOT_FOUND, E_PERMISSION_DENIED, E_QUOTA,
+        E_REQUEST_TOO_LARGE, E_MEMBER_EXIST,   E_MEMBER_NOT_FOUND,  E_PEER_URL_EXIST};
+    c->error = rpc_local_status(c->local).text;
+    for (size_t i = 0; i < sizeof KNOWN / sizeof *KNOWN; i++) {
+        if (bytes_eq(c->error, bytes_str(err_text(KNOWN[i])))) return KNOWN[i];
+    }
+    return E_IO;
+}
+
+int v2__call_read(struct v2 *v, struct v2_call *c, const void **out)
+{
+    static const struct pb_unpack_opts UNPACK = {.bounds = &pb_bounds_own, .alias = true};
+    int rc = rpc_local_read_message(c->local, &c->response);
+    if (rc <= 0) return rc < 0 ? rc : failure(c);
+    ProtobufCMessage *response = NULL;
+    arena_reset(&v->decoded);
+    rc = pb_unpack_opts(RESPONSES[c->rpc], buf_bytes(&c->response), &UNPACK, &v->decoded, &response,
+                        NULL);
+    *out = response;
+    return rc;
+}
+
+/* --- the calls of an exchange ----------------------------------------------------------------- */
+
+static void fail(struct v2_exchange *x, int rc)
+{
+    if (rc == E_AUTH_OLD_REVISION) {
+        v2__retry(x); /* the permissions changed after they were checked; nothing was written */
+    } else {
+        (x->on_failure != NULL ? x->on_failure : v2__reply_failure)(x, rc);
+    }
+}
+
+static void on_ready(void *arg)
+{
+    struct v2_exchange *x = arg;
+    struct v2 *v = x->v;
+    const void *response = NULL;
+    int rc = v2__call_read(v, &x->call, &response);
+    if (rc == 0) {
+        x->on_response(x, response);
+        arena_reset(&v->decoded);
+    } else if (rc != E_AGAIN) {
+        fail(x, rc);
+    }
+}
+
+void v2__send(struct v2_exchange *x, enum v2_rpc rpc, int rc,
+              void (*on_response)(struct v2_exchange *x, const void *response))
+{
+    /* A write also touches ancestors and indexes, on which the user needs no right. So v2 checks
+     * the rights on paths itself, and accesses the rows as root. */
+    const struct http1_identity client = http1_conn_identity(x->conn);
+    struct rpc_local_opts opts = {.common_name = x->for_keys && x->user.len > 0 ? AUTH_ROOT
+                                                                                : x->user,
+                                  .address = bytes_str(client.address),
+                                  .on_ready = on_ready,
+                                  .arg = x};
+    x->on_response = on_response;
+    if (rc == 0) rc = v2__call_start(x->v, &x->call, rpc, &opts);
+    if (rc < 0) v2__reply_failure(x, rc);
+}
+
+void v2__retry(struct v2_exchange *x)
+{
+    v2__call_close(&x->call);
+    if (v2__mono_ns(x->v) < x->deadline_ns) {
+        x->serve(x);
+    } else {
+        v2__reply_failure(x, E_TIMEOUT);
+    }
+}

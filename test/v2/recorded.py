@@ -1,0 +1,103 @@
+"""The exchanges that were recorded from etcd 3.4, replayed in order against one member.
+
+Each write takes one index on both sides, so the recorded indexes only differ by a constant.
+"""
+
+import glob
+import json
+import os
+import re
+import sys
+
+from api import Client
+from harness import Member, Skip, expect, shared
+
+sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "../gateway"))
+import golden  # noqa: E402
+
+RECORDED_FIRST_INDEX = 3
+INDEXES = r'(?<=[Ii]ndex":)\d+|(?<=waitIndex=)\d+|(?<=cleared \[)\d+(?=/)|(?<=\d/)\d+(?=\])'
+COMPARED_INDEX = r"(?<=\[1 != )\d+"
+
+
+class Replay:
+    def __init__(self, folder):
+        self.member = Member(folder, "--enable-v2", "--unsafe-no-fsync", name="g1").start()
+        self.client = Client(self.member)
+        first = int(self.client.keys("GET", "/").headers["X-Etcd-Index"])
+        self.shift = first - RECORDED_FIRST_INDEX
+        header = self.client.json("POST", "/v3/maintenance/status", {}).body["header"]
+        member_id = f"{int(header['member_id']):x}"
+        self.bound = {
+            "<CLUSTER_ID_HEX>": f"{int(header['cluster_id']):x}",
+            "<MEMBER_ID>": member_id,
+            "<MEMBER_ID_HEX>": member_id,
+            "<CLIENT_URL>": f"http://{self.member.endpoint}",
+            "<PEER_URL>": f"http://127.0.0.1:{self.member.peer_port}",
+        }
+
+    def shifted(self, index):
+        return str(int(index) + self.shift) if int(index) else index
+
+    def bind(self, text, e):
+        for name, value in self.bound.items():
+            text = text.replace(name, value)
+        indexes = f"{INDEXES}|{COMPARED_INDEX}" if "prevIndex" in e.target else INDEXES
+        text = re.sub(indexes, lambda m: self.shifted(m[0]), text)
+        return re.sub(r"\d{20}", lambda m: self.shifted(m[0]).zfill(20), text)
+
+    def exchange(self, e):
+        if "wait-cleared" in e.name:
+            for value in range(1001):
+                last = self.client.put("/fill", value)
+            # The history is complete once it has the last event.
+            self.client.wait("/fill", waitIndex=last["modifiedIndex"]).next()
+        body = self.bind(e.body, e).strip() or None
+        response = self.client.send(e.method, self.bind(e.target, e), body, e.headers)
+        seen = response.read().decode()
+        expect(response.status, e.status, seen)
+        for name, value in e.response_headers.items():
+            value = self.shifted(value) if name == "X-Etcd-Index" else self.bind(value, e)
+            if not golden.same(response.getheader(name, ""), value):
+                expect(response.getheader(name), value, f"header {name}")
+        wanted = self.bind(e.response, e)
+        if e.kind == "json":
+            golden.expect_json(with_recorded_ttl(seen), wanted)
+        else:
+            expect(seen, wanted if "ends with newline" in e.kind else wanted.removesuffix("\n"))
+
+
+def with_recorded_ttl(text):
+    """Rounds the TTL of each prevNode up to a hundred: it falls while the test runs."""
+    body = json.loads(text)
+    if "ttl" in body.get("prevNode", {}):
+        body["prevNode"]["ttl"] += -body["prevNode"]["ttl"] % 100
+    return json.dumps(body)
+
+
+def check(folder, exchanges, name, results):
+    """Replays all exchanges at the first case, and reports the result of one."""
+    if not results:
+        replay = Replay(folder)
+        for e in exchanges:
+            try:
+                results[e.name] = replay.exchange(e)
+            except (AssertionError, ValueError) as error:
+                results[e.name] = error
+    if results[name] is not None:
+        raise results[name]
+
+
+def missing(folder):
+    raise Skip("needs the golden data")
+
+
+def add(tap):
+    top = shared("golden", "http", "v2")
+    if top is None:
+        tap.case("golden http/v2", missing)
+        return
+    exchanges = [golden.Exchange(path) for path in sorted(glob.glob(f"{top}/*.txt"))]
+    results = {}
+    for e in exchanges:
+        tap.case(f"golden http/v2/{e.name}", check, exchanges, e.name, results)
