@@ -165,6 +165,22 @@ static const struct cli_command COMMANDS[] = {
      .row_count = UTL_COMPACT_ROWS,
      .values_bytes = sizeof(struct utl_dir_values),
      .run = utl_compact},
+    {.name = "import-v2",
+     .usage = "--data-dir <dir> [--output <file>]",
+     .brief = "Carry the v2 keys of etcd 3.5 or older into the store",
+     .details = "Carry the v2 keys of a stopped member of etcd 3.5 or older into the prefix that "
+                "--enable-v2 serves. Values and expiry times are kept; indexes change.\n\n"
+                "Only a single-member cluster is changed in place. For a larger one, give --output "
+                "and restore every member from that snapshot.\n\n"
+                "Examples:\n"
+                "  etcd-utl import-v2 --data-dir /var/lib/etcd\n"
+                "  etcd-utl import-v2 --data-dir /var/lib/etcd --output with-v2.db",
+     .group = DIRECTORIES,
+     .exact = true,
+     .rows = utl_import_rows,
+     .row_count = UTL_IMPORT_ROWS,
+     .values_bytes = sizeof(struct utl_import_values),
+     .run = utl_import_v2},
     {.name = "check",
      .usage = "[options] <file or dir>",
      .brief = "Verify a data directory, a store or a snapshot",

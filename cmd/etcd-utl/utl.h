@@ -83,6 +83,7 @@ int utl_defrag(void *arg, struct cli_call *call, struct errmsg *em);
 int utl_compact(void *arg, struct cli_call *call, struct errmsg *em);
 int utl_check(void *arg, struct cli_call *call, struct errmsg *em);
 int utl_migrate(void *arg, struct cli_call *call, struct errmsg *em);
+int utl_import_v2(void *arg, struct cli_call *call, struct errmsg *em);
 int utl_version(void *arg, struct cli_call *call, struct errmsg *em);
 
 /* Their flags. */
@@ -92,6 +93,14 @@ struct utl_restore_values {
     bool skip_hash_check, mark_compacted, all, dry_run;
     int64_t map_bytes, bump_revision, to_revision, to_index;
 };
+
+struct utl_import_values {
+    struct bytes data_dir, wal_dir, output;
+    bool force;
+};
+
+enum { UTL_IMPORT_ROWS = 4 };
+extern const struct cli_flag utl_import_rows[UTL_IMPORT_ROWS];
 
 struct utl_dir_values {
     struct bytes data_dir, wal_dir, target, storage;

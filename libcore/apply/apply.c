@@ -234,7 +234,7 @@ static int normal_admit(struct apply *a)
     if (a->request.v2 == APPLY__V2_KEYS) {
         return apply__fatal(a, E_UNSUPPORTED,
                             "it contains a v2 API request, which this version cannot apply: "
-                            "start and stop etcd 3.5 on this data directory first");
+                            "run `etcd-utl import-v2` on this data directory first");
     }
     if (k == NULL) {
         return apply__fatal(a, E_UNSUPPORTED,

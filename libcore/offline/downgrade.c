@@ -60,37 +60,41 @@ static bool is_above(struct bytes version, struct convert_version to)
 
 /* --- writing ------------------------------------------------------------------------------------------------ */
 
-static int write_snap_file(const struct downgrade *d, const struct raft_conf_state *conf,
+static int write_snap_file(const struct offline_opts *opts, const struct datadir *dir,
+                           const struct membership *members, struct snap_content content,
                            struct errmsg *em)
 {
-    const struct snap_opts o = {.disk = d->o->disk, .alloc = d->o->alloc};
+    const struct snap_opts o = {.disk = opts->disk, .alloc = opts->alloc};
     struct buf json;
-    buf_init(&json, d->o->alloc, SNAP_FILE_BYTES_MAX);
-    int rc = snap_v2_encode_membership(d->change.next, &json);
-    const struct snap_content content = {
-        .index = d->applied.index, .term = d->applied.term, .conf = conf, .data = buf_bytes(&json)};
-    if (rc == 0) rc = snap_write(&o, d->dir->snap, &content, em);
+    buf_init(&json, opts->alloc, SNAP_FILE_BYTES_MAX);
+    int rc = snap_v2_encode_membership(members, &json);
+    content.data = buf_bytes(&json);
+    if (rc == 0) rc = snap_write(&o, dir->snap, &content, em);
     buf_deinit(&json);
     return rc;
 }
 
 /* File, commit index and record, in the order of a server. */
-static int write_snapshot(const struct downgrade *d, struct errmsg *em)
+int offline_raft_snapshot(const struct offline_opts *opts, const struct datadir *dir,
+                          const struct membership *members, struct wal_snapshot applied,
+                          struct errmsg *em)
 {
-    const struct wal_opts o = {.disk = d->o->disk, .alloc = d->o->alloc};
+    const struct wal_opts o = {.disk = opts->disk, .alloc = opts->alloc};
     struct wal_contents contents = WAL_CONTENTS_EMPTY;
     struct raft_conf_state conf = {.auto_leave = false};
     struct wal *w = NULL;
-    int rc = node_conf_of_members(d->members, &conf);
-    if (rc == 0) rc = wal_open_repair(&o, d->dir->wal, d->applied, &contents, NULL, &w, em);
-    if (rc == 0 && contents.last_index < d->applied.index && !contents.start_found) {
+    int rc = node_conf_of_members(members, &conf);
+    if (rc == 0) rc = wal_open_repair(&o, dir->wal, applied, &contents, NULL, &w, em);
+    if (rc == 0 && contents.last_index < applied.index && !contents.start_found) {
         errmsg_set(em, "the WAL in %s ends before the last entry that the store has applied",
-                   d->dir->wal);
+                   dir->wal);
         rc = E_CORRUPT;
     }
-    if (rc == 0) rc = write_snap_file(d, &conf, em);
-    if (rc == 0) rc = wal_save_commit(w, d->applied.index, em);
-    if (rc == 0) rc = wal_save_snapshot(w, d->applied, &conf, em);
+    const struct snap_content content = {
+        .index = applied.index, .term = applied.term, .conf = &conf};
+    if (rc == 0) rc = write_snap_file(opts, dir, members, content, em);
+    if (rc == 0) rc = wal_save_commit(w, applied.index, em);
+    if (rc == 0) rc = wal_save_snapshot(w, applied, &conf, em);
     wal_contents_deinit(&contents);
     int closed = wal_close(w, rc == 0 ? em : NULL);
     return rc < 0 ? rc : closed;
@@ -119,7 +123,7 @@ static int lower(struct downgrade *d, struct convert_version to, bool dry_run, s
     int rc = offline__target_check(&d->store, &(struct offline_scan){.row = NULL}, em);
     if (rc == 0) rc = membership_set_version(d->members, bytes_str(text), &d->change);
     if (rc < 0 || dry_run) return rc;
-    rc = write_snapshot(d, em);
+    rc = offline_raft_snapshot(d->o, d->dir, d->change.next, d->applied, em);
     return rc < 0 ? rc : write_store(d, em);
 }
 

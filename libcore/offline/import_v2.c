@@ -1,0 +1,290 @@
+/* The import of v2 keys; see import_v2.h.
+ *
+ * A temporary copy of the store gets the tail of the WAL, without its v2 requests, and then one txn
+ * per node. Those txns are in no log, so the consistent index is set back, and a raft snapshot
+ * makes sure that a new member gets the store and not the log. */
+#include "offline/import_v2.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "alarm/alarm.h"
+#include "base/endian.h"
+#include "base/err.h"
+#include "membership/membership.h"
+#include "offline/db_replace.h"
+#include "offline/db_replay.h"
+#include "offline/db_rows.h"
+#include "offline/downgrade.h"
+#include "pb/wire.h"
+#include "v2/legacy.h"
+#include "v2/txn.h"
+#include "wal/wal_read.h"
+
+/* Fields of InternalRaftRequest and RequestHeader. */
+enum { RAFT_TXN = 6, RAFT_HEADER = 100, HEADER_ID = 1, HEADER_USER = 2, HEADER_AUTH_REVISION = 3 };
+enum { SEQUENCE_TXNS = 2, SHOWN_PATH_BYTES_MAX = 200 };
+
+struct import {
+    const struct offline_opts *o;
+    const struct offline_import *what;
+    struct v2_legacy_dir dir;
+    struct v2_legacy old;
+    struct offline__target store;
+    struct wal_contents wal;
+    struct wal_snapshot applied; /* the last entry of the WAL that the copy has */
+    size_t tail_count;           /* committed entries that the store lacks */
+    size_t at;                   /* the next entry or txn */
+    struct buf txn;
+    struct buf entry;
+    struct offline_db *current; /* with the tail */
+    struct offline_db *result;  /* with the keys too */
+    struct membership *members;
+};
+
+/* --- checks ----------------------------------------------------------------------------------- */
+
+static bool fits(struct bytes path)
+{
+    return path.len <= V2_PATH_BYTES_MAX && v2_path_depth(path) <= V2_DEPTH_MAX;
+}
+
+static int check_paths(const struct import *m, struct errmsg *em)
+{
+    for (size_t i = 0; !m->what->force && i < m->old.node_count; i++) {
+        const struct bytes path = m->old.nodes[i].path;
+        if (fits(path)) continue;
+        errmsg_set(em,
+                   "the v2 key %.*s exceeds %d levels or %d bytes; add --force to leave out such "
+                   "keys",
+                   (int)(path.len < SHOWN_PATH_BYTES_MAX ? path.len : SHOWN_PATH_BYTES_MAX),
+                   (const char *)path.data, V2_DEPTH_MAX, V2_PATH_BYTES_MAX);
+        return E_UNSUPPORTED;
+    }
+    return 0;
+}
+
+/* Loads the members of `db`. Under an alarm, apply would refuse the txns. */
+static int check_cluster(struct import *m, struct offline_db *db, struct errmsg *em)
+{
+    const struct backend *b = offline_db_face(db);
+    struct backend_read *read = NULL;
+    struct alarms *alarms = NULL;
+    int rc = b->read_begin(b->arg, &read, em);
+    if (rc < 0) return rc;
+    membership_unref(m->members);
+    m->members = NULL;
+    rc = membership_load(m->o->alloc, b, read, &m->members, em);
+    if (rc == 0) rc = alarm_load(m->o->alloc, b, read, &alarms, em);
+    b->read_end(read);
+    bool alarmed = rc == 0 && alarm_count(alarms) > 0;
+    alarm_unref(alarms);
+    if (alarmed) {
+        errmsg_set(em, "the cluster has an alarm; start it and run `etcd-ctl alarm disarm` first");
+        return E_UNSUPPORTED;
+    }
+    if (rc < 0 || m->what->output != NULL || membership_count(m->members) <= 1) return rc;
+    errmsg_set(em,
+               "%s belongs to a cluster of %zu members, whose stores must stay equal; add --output "
+               "FILE, and restore every member from that snapshot",
+               m->what->dir->root, membership_count(m->members));
+    return E_UNSUPPORTED;
+}
+
+/* --- the tail of the WAL ---------------------------------------------------------------------- */
+
+static int read_tail(struct import *m, struct errmsg *em)
+{
+    const struct wal_opts o = {.disk = m->o->disk, .alloc = m->o->alloc};
+    int rc = offline__meta_u64(m->store.db, "consistent_index", &m->applied.index, em);
+    if (rc == 0) rc = offline__meta_u64(m->store.db, "term", &m->applied.term, em);
+    if (rc < 0) return rc;
+    /* Stores of etcd 3.4 have no term, and a wrong one would not match a snapshot at the index. */
+    struct wal_snapshot start = m->applied;
+    struct wal_snapshot *snapshots = NULL;
+    size_t count = 0;
+    rc = wal_snapshots(&o, m->what->dir->wal, &snapshots, &count, em);
+    if (rc < 0) return rc;
+    for (size_t i = 0; i < count; i++) {
+        if (snapshots[i].index >= start.index) start = snapshots[i];
+    }
+    wal_snapshots_free(&o, snapshots, count);
+    if (start.index > m->applied.index) {
+        errmsg_set(em, "%s is older than the newest snapshot; start and stop the old etcd once",
+                   m->store.path);
+        return E_CORRUPT;
+    }
+    rc = wal_read(&o, m->what->dir->wal, start, &m->wal, em);
+    if (rc < 0 && rc != E_WAL_SNAPSHOT_NOT_FOUND) return rc;
+    m->applied.term = m->wal.start_term != 0 ? m->wal.start_term : start.term;
+    /* The commit index is not synced, but a sole member commits whatever it writes. */
+    for (; m->tail_count < m->wal.entry_count; m->tail_count++) {
+        const struct raft_entry *e = &m->wal.entries[m->tail_count];
+        if (e->index > m->wal.hard_state.commit && membership_count(m->members) > 1) break;
+        m->applied = (struct wal_snapshot){e->index, e->term};
+    }
+    return 0;
+}
+
+static int next_of_tail(void *arg, struct apply_entry *out, struct errmsg *em)
+{
+    struct import *m = arg;
+    if (m->at == m->tail_count) return E_NOTFOUND;
+    const struct raft_entry *e = &m->wal.entries[m->at++];
+    *out = (struct apply_entry){e->index, e->term, (int32_t)e->type, rcbuf_bytes(e->data)};
+    if (e->type == RAFT_ENTRY_NORMAL && v2_legacy_request(out->data).len > 0) {
+        out->data = BYTES_EMPTY;
+    }
+    return 0;
+}
+
+/* --- the txns --------------------------------------------------------------------------------- */
+
+/* A node that the prefix has already is kept. */
+static void put_node(struct v2_txn *t, const struct v2_legacy_node *n)
+{
+    struct v2_key key;
+    struct v2_record r = n->record;
+    if (!fits(n->path)) return;
+    const struct bytes parent = v2_path_prefix(n->path, v2_path_depth(n->path) - 1);
+    if (parent.len > 0) v2_if_value_starts(t, v2_key(&key, V2_KEY_NODE, parent), bytes_str("d"));
+    v2_if_absent(t, v2_key(&key, V2_KEY_NODE, n->path), BYTES_EMPTY);
+    r.created = 0;
+    v2_do_put_node(t, n->path, &r);
+}
+
+/* New names of POST must sort after the old ones. Exactly one of two txns writes the row. */
+static void put_sequence(struct v2_txn *t, uint64_t index, bool first)
+{
+    const struct bytes key = bytes_str(V2_SEQUENCE_KEY);
+    char name[V2_SEQUENCE_DIGITS + 1];
+    (void)snprintf(name, sizeof name, "%020" PRIu64, index);
+    if (first) {
+        v2_if_value_below(t, key, bytes_str(name));
+    } else {
+        v2_if_absent(t, key, BYTES_EMPTY);
+    }
+    v2_do_put(t, key, bytes_str(name));
+}
+
+/* The entry is made in root's name, at an auth revision that is never out of date. */
+static int next_txn(void *arg, struct apply_entry *out, struct errmsg *em)
+{
+    struct import *m = arg;
+    const size_t at = m->at++;
+    if (at == SEQUENCE_TXNS + m->old.node_count) return E_NOTFOUND;
+    struct v2_txn t = v2_txn_begin(&m->txn);
+    if (at < SEQUENCE_TXNS) {
+        put_sequence(&t, m->old.index, at == 0);
+    } else {
+        put_node(&t, &m->old.nodes[at - SEQUENCE_TXNS]);
+    }
+    uint8_t header[64];
+    uint8_t *end = pb_write_uint(header, HEADER_ID, 1);
+    end = pb_write_bytes(end, HEADER_USER, bytes_str("root"));
+    end = pb_write_uint(end, HEADER_AUTH_REVISION, UINT64_MAX);
+    buf_reset(&m->entry);
+    int rc = t.rc < 0 ? t.rc : pb_put_bytes(&m->entry, RAFT_TXN, buf_bytes(&m->txn));
+    if (rc == 0)
+        rc = pb_put_bytes(&m->entry, RAFT_HEADER, bytes_of(header, (size_t)(end - header)));
+    *out = (struct apply_entry){m->applied.index + 1 + at, m->applied.term, RAFT_ENTRY_NORMAL,
+                                buf_bytes(&m->entry)};
+    return rc;
+}
+
+/* Counts the rows of nodes, of any revision. */
+static int count_node(void *arg, enum table t, struct bytes key, struct bytes value)
+{
+    struct pb_kv kv;
+    struct v2_key path;
+    if (pb_kv_decode(value, &kv) == 0) *(size_t *)arg += v2_node_key_path(&path, kv.key).len > 0;
+    return 0;
+}
+
+static int build(struct import *m, size_t *carried, struct errmsg *em)
+{
+    size_t before = 0;
+    struct offline_scan scan = {.row = count_node, .arg = &before, .tables = 1U << TABLE_KEY};
+    struct offline__replay replay = {.next = next_of_tail, .arg = m, .commit = UINT64_MAX};
+    struct offline__replayed done;
+    int rc = offline__replay(m->store.db, &replay, &done, &m->current, em);
+    if (rc == 0) rc = offline_db_scan(m->current, &scan, em);
+    if (rc == 0) rc = check_cluster(m, m->current, em);
+    m->at = 0;
+    replay.next = next_txn;
+    scan.arg = carried;
+    if (rc == 0) rc = offline__replay(m->current, &replay, &done, &m->result, em);
+    if (rc == 0) rc = offline_db_scan(m->result, &scan, em);
+    if (rc == 0) *carried -= before;
+    return rc;
+}
+
+/* --- writing ---------------------------------------------------------------------------------- */
+
+/* The keys are saved first, since the raft snapshot hides the old ones from a second run. */
+static int replace_store(struct import *m, struct offline__copy *copy, struct errmsg *em)
+{
+    const struct disk *d = m->o->disk;
+    const struct datadir *dir = m->what->dir;
+    char temp[DATADIR_PATH_BYTES_MAX + sizeof ".tmp.import"];
+    (void)snprintf(temp, sizeof temp, "%s.tmp.import", dir->db);
+    (void)d->unlink(d->arg, temp); /* of a run that was killed */
+    int rc = v2_legacy_save(&m->dir, &m->old, em);
+    if (rc == 0) rc = offline__copy_lmdb(copy, temp, NULL, em);
+    if (rc < 0) return rc;
+    if (d->own_tree_like != NULL) rc = d->own_tree_like(d->arg, temp, dir->db);
+    if (rc == 0) rc = d->rename(d->arg, temp, dir->db);
+    if (rc == 0) rc = d->sync_dir(d->arg, dir->snap);
+    if (rc < 0) {
+        errmsg_set(em, "cannot replace %s: %s", dir->db, err_text(rc));
+        (void)d->unlink(d->arg, temp);
+        return rc;
+    }
+    rc = offline_raft_snapshot(m->o, dir, m->members, m->applied, em);
+    return rc < 0 ? rc : v2_legacy_retire(&m->dir, em);
+}
+
+static int write_result(struct import *m, struct errmsg *em)
+{
+    uint8_t index[sizeof m->applied.index];
+    endian_store_be64(index, m->applied.index);
+    const struct bbolt_overlay row = {TABLE_META, bytes_str("consistent_index"),
+                                      bytes_of(index, sizeof index)};
+    struct offline__copy copy = {.db = m->result, .overlay = &row, .overlay_count = 1};
+    if (m->what->output == NULL) return replace_store(m, &copy, em);
+    return offline__copy_bbolt(&copy, m->what->output, true, NULL, em);
+}
+
+static int run(struct import *m, struct offline_imported *out, struct errmsg *em)
+{
+    int rc = offline__target_open(m->o, m->what->dir->db, &m->store, em);
+    if (rc == 0) rc = v2_legacy_load(&m->dir, &m->old, em);
+    if (rc < 0) return rc;
+    *out = (struct offline_imported){.found = m->old.node_count, .had_users = m->old.has_users};
+    if (out->found == 0 && m->old.last_request == 0 && m->what->output == NULL) return 0;
+    rc = check_paths(m, em);
+    if (rc == 0) rc = offline__target_check(&m->store, &(struct offline_scan){.row = NULL}, em);
+    if (rc == 0) rc = check_cluster(m, m->store.db, em);
+    if (rc == 0) rc = read_tail(m, em);
+    if (rc == 0) rc = build(m, &out->carried, em);
+    return rc < 0 ? rc : write_result(m, em);
+}
+
+int offline_import_v2(const struct offline_opts *o, const struct offline_import *what,
+                      struct offline_imported *out, struct errmsg *em)
+{
+    struct import m = {.o = o, .what = what, .dir = {o->disk, o->alloc, what->dir}};
+    buf_init(&m.txn, o->alloc, INT32_MAX);
+    buf_init(&m.entry, o->alloc, INT32_MAX);
+    int rc = run(&m, out, em);
+    if (rc == E_NOMEM) errmsg_set(em, "%s", err_text(rc));
+    offline_db_close(m.result);
+    offline_db_close(m.current);
+    membership_unref(m.members);
+    wal_contents_deinit(&m.wal);
+    v2_legacy_deinit(&m.old);
+    buf_deinit(&m.txn);
+    buf_deinit(&m.entry);
+    offline__target_close(&m.store);
+    return rc;
+}

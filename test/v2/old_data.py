@@ -1,0 +1,137 @@
+"""Data directories of etcd 3.4 with v2 keys: the take-over and `etcd-utl import-v2`."""
+
+import os
+import random
+import subprocess
+
+import harness
+from api import Client, add_cases, etcd_34, start, start_34
+from cluster import Cluster
+from harness import BIN, expect, expect_in, until
+from random_requests import random_request
+
+WARNING = "holds v2 keys that are not served"
+
+
+def utl(*arguments, status=0):
+    command = [os.path.join(BIN, "etcd-utl"), *arguments]
+    done = subprocess.run(command, capture_output=True, text=True)
+    expect(done.returncode, status, done.stderr)
+    return done.stdout + done.stderr
+
+
+def fill(member, count=400):
+    """Sends random requests; returns what must survive of the resulting tree."""
+    rng, client = random.Random(1), Client(member)
+    client.put("/gone/child", "x")
+    client.put("/gone", prevExist=True, ttl=0)
+    until(lambda: client.code("GET", "/gone") == 100, "the expiry")
+    for _ in range(count):
+        method, path, parameters = random_request(rng)
+        client.keys(method, path, **parameters)
+    node = client.put("/_last/k", "old", ttl=100000)
+    client.put("/_last/k", "new", prevIndex=node["modifiedIndex"], ttl=200000)
+    client.ok("POST", "/queue", value="old")
+    return content(client)
+
+
+def content(client):
+    return client.tree(), client.tree("/_last"), client.get("/_last/k")["expiration"]
+
+
+def as_ours(member):
+    member.program, member.flags = os.path.join(BIN, "etcd-server"), ("--enable-v2",)
+    return member
+
+
+def a_directory_without_v2_keys_is_left_alone(folder):
+    member = start(folder)
+    expect_in("in use by a running server", utl("import-v2", "--data-dir", member.data, status=1))
+    member.stop()
+    before = harness.tree(member.data)
+    expect_in("Imported 0 of 0", utl("import-v2", "--data-dir", member.data))
+    expect(harness.tree(member.data), before)
+    expect_in("no such file", utl("import-v2", "--data-dir", f"{folder}/absent", status=1))
+
+
+def unapplied_requests_stop_the_start_until_the_import(folder, flags):
+    member = start_34(folder, *flags)
+    member.ctl("put", "v3", "kept")
+    wanted = fill(member)
+    member.kill()
+    before = harness.tree(member.data)
+    expect_in(f"etcd-utl import-v2 --data-dir {member.data}", as_ours(member).fails()[1])
+    expect(harness.tree(member.data), before)
+    utl("import-v2", "--data-dir", member.data)
+    utl("check", member.data)
+    client = Client(member.start())
+    expect((content(client), member.ctl("get", "v3")), (wanted, "v3\nkept\n"))
+    expect(WARNING in member.log(), False)
+    client.ok("POST", "/queue", value="new")
+    expect([node["value"] for node in client.get("/queue", sorted=True)["nodes"]], ["old", "new"])
+
+
+def applied_keys_are_saved_and_each_start_warns(folder):
+    cluster = Cluster(folder, programs=[etcd_34()])
+    member = cluster[0]
+    member.flags = ("--enable-v2",)
+    cluster.start()
+    Client(member).put("/d/old", "1")
+    Client(member).put("/both", "old")
+    member.ctl("put", "v3", "kept")  # moves the consistent index past the v2 requests
+    member.stop()
+    as_ours(member).flags += ("--snapshot-count=5", "--max-snapshots=1")
+    expect_in(WARNING, member.start().log())
+    for _ in range(20):
+        Client(member).put("/both", "new")
+    member.stop()
+    expect_in(WARNING, member.start().log())
+    member.stop()
+    expect_in("Imported 2 of 3", utl("import-v2", "--data-dir", member.data))
+    expect_in("Imported 0 of 0", utl("import-v2", "--data-dir", member.data))
+    expect(WARNING in member.start().log(), False)
+    second = cluster.add("--enable-v2").start()
+    expect(Client(second).tree(), {"/d": None, "/d/old": "1", "/both": "new"})
+    cluster.expect_equal_hashes()
+
+
+def migrate_warns_and_deep_keys_need_force(folder):
+    member = start_34(folder)
+    Client(member).put("/d" * 65, "deep")
+    member.stop()
+    expect_in("holds v2 keys", utl("migrate", "--data-dir", member.data, "--to-storage=lmdb"))
+    expect_in("etcd-utl import-v2", as_ours(member).fails()[1])
+    expect_in("add --force", utl("import-v2", "--data-dir", member.data, status=1))
+    expect_in("Imported 64 of 65", utl("import-v2", "--data-dir", member.data, "--force"))
+    expect(len(Client(member.start()).tree()), 64)
+
+
+def a_cluster_is_restored_from_the_output(folder):
+    cluster = Cluster(folder, "--enable-v2", programs=[etcd_34()] * 3).start()
+    wanted = fill(cluster[0], 50)
+    cluster[0].ctl("put", "v3", "kept")
+    for member in cluster.members:
+        member.kill() if member is not cluster[0] else member.stop()
+    source, output = ("--data-dir", cluster[0].data), os.path.join(folder, "with-v2.db")
+    expect_in("add --output", utl("import-v2", *source, status=1))
+    utl("import-v2", *source, "--output", output)
+    for m in cluster.members:
+        as_ours(m).data += ".new"
+        names = f"--name={m.name}", f"--initial-cluster={cluster.initial_cluster()}"
+        url = f"--initial-advertise-peer-urls={m.peer_url}"
+        utl("snapshot", "restore", output, "--data-dir", m.data, *names, url)
+    cluster.start()
+    expect((content(Client(cluster[2])), cluster[1].ctl("get", "v3")), (wanted, "v3\nkept\n"))
+
+
+def add(tap):
+    add_cases(tap.case, a_directory_without_v2_keys_is_left_alone)
+    for name, flags in (("the WAL", ()), ("a snapshot", ("--snapshot-count=150",))):
+        title = f"old keys in {name} stop the start until the import"
+        tap.long_case(title, unapplied_requests_stop_the_start_until_the_import, flags)
+    add_cases(
+        tap.long_case,
+        applied_keys_are_saved_and_each_start_warns,
+        migrate_warns_and_deep_keys_need_force,
+        a_cluster_is_restored_from_the_output,
+    )
