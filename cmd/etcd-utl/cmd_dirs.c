@@ -337,6 +337,23 @@ static int check_migrate(const struct utl_dir_values *v, struct cli_call *call,
                     cli_text(v->storage));
 }
 
+static void log_version(struct utl *u, struct convert_version target,
+                        const struct convert_version_result *r)
+{
+    char text[32];
+    bool planned = r->changed && !r->forced;
+    (void)snprintf(text, sizeof text, "%u.%u%s", target.major, target.minor, planned ? ".0" : "");
+    utl_progress_end(u);
+    if (planned) {
+        LOG(utl_log(u), LOG_INFO, "updated storage version", LOGF_STR("new-storage-version", text));
+    } else if (r->changed) {
+        LOG(utl_log(u), LOG_WARN, "forcefully set storage version",
+            LOGF_STR("storage-version", text));
+    } else {
+        LOG(utl_log(u), LOG_INFO, "storage version up-to-date", LOGF_STR("storage-version", text));
+    }
+}
+
 static int migrate(struct utl *u, const struct utl_dir_values *v, const struct convert_dir_opts *o,
                    struct convert_version target, struct errmsg *em)
 {
@@ -346,6 +363,8 @@ static int migrate(struct utl *u, const struct utl_dir_values *v, const struct c
     if (target.major > 0 && to_upstream)
         rc = offline_downgrade(&u->tool.opts, o->dir, target, o->dry_run, em);
     if (rc == 0 && target.major > 0) rc = convert_set_version(o, target, &result, em);
+    if (rc == 0 && target.major > 0 && !o->dry_run && v->storage.len == 0)
+        log_version(u, target, &result);
     return rc == 0 && v->storage.len > 0 ? to_storage(u, v, o, em) : rc;
 }
 

@@ -110,6 +110,7 @@ bool convert_version_below(struct convert_version a, struct convert_version b);
 
 struct convert_version_result {
     bool changed;                  /* false: it was at the target already */
+    bool forced;                   /* only `force` allowed the change */
     struct convert_version before; /* 3.5 when there is no storageVersion but a term */
 };
 

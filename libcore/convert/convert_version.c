@@ -266,7 +266,8 @@ int convert_set_version(const struct convert_dir_opts *o, struct convert_version
         if (rc < 0) return rc;
         rc = check_plan(r.before, target, em);
         if (rc == 0 && convert_version_below(target, r.before)) rc = check_log(needs, target, em);
-        if (rc == E_UNSUPPORTED && o->force) rc = 0;
+        r.forced = rc == E_UNSUPPORTED && o->force;
+        if (r.forced) rc = 0;
         if (rc == 0 && !o->dry_run) rc = write_version(o, kind, target, em);
         if (rc < 0) return rc;
         r.changed = true;
