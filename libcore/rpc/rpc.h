@@ -59,6 +59,7 @@ struct rpc_wait {
     enum rpc_ask ask;
     uint64_t member;                   /* whom a change of the cluster concerns */
     struct bytes token;                /* of a promotion, for the leader; borrowed */
+    struct errmsg *why;                /* of a defragmentation: the member fills it on failure */
     struct node_lease_question *lease; /* the member's while it waits */
     struct rcbuf *entry; /* an InternalRaftRequest; its reference is the member's once submitted */
     struct node_waiter waiter; /* its request_id is that of the entry's header */

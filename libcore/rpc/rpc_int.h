@@ -287,6 +287,7 @@ void rpc__watch_drain(struct rpc_thread *t);
 void rpc__range_drop(struct rpc_call *c);
 void rpc__range_stream_drop(struct rpc_call *c);
 void rpc__hash_drop(struct rpc_call *c);
+void rpc__defragment_drop(struct rpc_call *c);
 void rpc__downgrade_drop(struct rpc_call *c);
 void rpc__snapshot_drop(struct rpc_call *c);
 void rpc__txn_drop(struct rpc_call *c);

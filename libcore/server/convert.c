@@ -116,7 +116,11 @@ static int adopt(struct server *s, struct errmsg *em)
     if (rc == 0) rc = s->disk->stat(s->disk->arg, path, &st);
     if (rc == E_NOENT) return 0; /* then the start is refused for what it lacks */
     if (rc == 0) rc = server__convert_check(s, path, em);
-    if (rc == 0) rc = put_in_place(s, path, em);
+    if (rc == 0) {
+        LOG(s->log, LOG_INFO, "Recovering from snapshot backend",
+            LOGF_UINT("snapshot-index", wanted));
+        rc = put_in_place(s, path, em);
+    }
     if (rc < 0) errmsg_prefix(em, "cannot use the store received from the leader, %s", path);
     return rc;
 }

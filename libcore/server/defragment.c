@@ -92,6 +92,7 @@ void server__defragment(struct server *s, struct rpc_wait *w)
 void server__defragmented(struct server *s, struct store_item *item)
 {
     if (item->rc == 0) apply_set_store_bytes(node_apply_core(s->apply.node), item->store_bytes);
+    if (item->rc < 0 && s->apply.defrags->why != NULL) *s->apply.defrags->why = item->em;
     answer_first(s, item->rc);
     alloc_free(s->alloc, item, sizeof *item);
     send_first(s);
