@@ -1,1 +1,2 @@
 cluster_LONG_NEEDS = asan-server tsan-server failpoints-server
+TEST_PACKAGES += iproute2 util-linux
