@@ -21,7 +21,7 @@ CHANCES = {
     "GET": {"recursive": 0.4, "quorum": 0.2},
     "HEAD": {},
     "PUT": {"dir": 0.15, "prevExist": 0.35, "refresh": 0.12, "noValueOnSuccess": 0.05},
-    "POST": {"dir": 0.1, "prevExist": 0.05, "refresh": 0.03, "noValueOnSuccess": 0.05},
+    "POST": {"dir": 0.1, "prevExist": 0.05, "refresh": 0.03},
     "DELETE": {"dir": 0.4, "recursive": 0.4, "noValueOnSuccess": 0.05},
 }
 
