@@ -17,6 +17,7 @@
 #include "print/rows.h"
 #include "snap/datadir.h"
 #include "utl.h"
+#include "v2/legacy.h"
 
 /* --- flags ------------------------------------------------------------------------------------------------ */
 
@@ -310,13 +311,32 @@ static int find_dir(struct utl *u, const struct utl_dir_values *v, struct datadi
     return rc;
 }
 
+/* As the server does before its conversion. Unapplied v2 requests are left to its start. */
+static int keep_v2_keys(struct utl *u, const struct convert_dir_opts *o, struct errmsg *em)
+{
+    const struct v2_legacy_dir dir = {o->base.disk, o->base.alloc, o->dir};
+    enum convert_kind kind = CONVERT_OTHER;
+    struct errmsg text = {""};
+    bool unapplied = false;
+    (void)convert_kind(dir.disk, o->dir->db, &kind, NULL);
+    if (kind != CONVERT_BBOLT || o->dry_run) return 0;
+    int rc = v2_legacy_keep(&dir, true, UINT64_MAX, &unapplied, &text);
+    if (rc < 0) {
+        *em = text;
+        return rc;
+    }
+    if (v2_legacy_pending(&dir, &text))
+        cli_printf_visible(&u->err, "warning: the directory holds v2 keys; %s\n", text.text);
+    return 0;
+}
+
 static int to_storage(struct utl *u, const struct utl_dir_values *v,
                       const struct convert_dir_opts *o, struct errmsg *em)
 {
     bool changed = false;
     bool bbolt = bytes_eq(v->storage, bytes_str("bbolt"));
-    int rc = bbolt ? convert_dir_to_bbolt(o, &changed, NULL, em)
-                   : convert_dir_to_lmdb(o, &changed, NULL, em);
+    int rc = bbolt ? convert_dir_to_bbolt(o, &changed, NULL, em) : keep_v2_keys(u, o, em);
+    if (rc == 0 && !bbolt) rc = convert_dir_to_lmdb(o, &changed, NULL, em);
     utl_progress_end(u);
     if (rc == 0 && !changed && !o->dry_run) cli_put(&u->err, "nothing to convert\n");
     return rc;

@@ -15,6 +15,7 @@
 #include "server/convert_check.h"
 #include "server/server_int.h"
 #include "snap/snap.h"
+#include "v2/legacy.h"
 
 #define PROGRESS_NS (5 * UINT64_C(1000000000))
 
@@ -40,6 +41,34 @@ static int on_progress(void *arg, uint64_t done_bytes, uint64_t total_bytes)
     return 0;
 }
 
+/* Stores of etcd 3.6 and later have a storage version, and no v2 keys in their WAL. */
+static int keep_v2_keys(struct server *s, struct errmsg *em)
+{
+    const struct convert_opts o = {.disk = s->disk, .alloc = s->alloc};
+    const struct v2_legacy_dir dir = {s->disk, s->alloc, &s->dir};
+    struct convert_peek peek;
+    struct errmsg text = {""};
+    bool unapplied = false;
+    int rc = convert_peek(&o, s->dir.db, &peek, em);
+    if (rc < 0) return rc;
+    rc = v2_legacy_keep(&dir, peek.storage_version[0] == '\0', peek.consistent_index, &unapplied,
+                        &text);
+    if (rc > 0) LOG(s->log, LOG_WARN, "cannot check for v2 keys", LOGF_STR("error", text.text));
+    if (rc < 0) *em = text;
+    if (!unapplied) return rc < 0 ? rc : 0;
+    v2_legacy_command(&dir, &text);
+    errmsg_set(em, "the data directory holds v2 keys or requests; run `%s` first", text.text);
+    return E_UNSUPPORTED;
+}
+
+static void warn_of_v2_keys(const struct server *s)
+{
+    struct errmsg advice;
+    if (!v2_legacy_pending(&(struct v2_legacy_dir){s->disk, s->alloc, &s->dir}, &advice)) return;
+    LOG(s->log, LOG_WARN, "the data directory holds v2 keys that are not served",
+        LOGF_STR("remedy", advice.text));
+}
+
 static int convert(struct server *s, bool fresh, struct errmsg *em)
 {
     struct conversion c = {.s = s, .start_ns = now_ns(s), .told_ns = now_ns(s)};
@@ -49,6 +78,7 @@ static int convert(struct server *s, bool fresh, struct errmsg *em)
     struct convert_result result = {.bytes = 0};
     bool changed = false;
     int rc = fresh ? server__convert_check(s, s->dir.db, em) : 0;
+    if (rc == 0 && fresh) rc = keep_v2_keys(s, em);
     if (rc == 0) rc = convert_dir_to_lmdb(&o, &changed, &result, em);
     if (rc < 0) {
         errmsg_prefix(em, "cannot convert the store from bbolt to LMDB");
@@ -140,7 +170,7 @@ static int convert_and_adopt(struct server *s, enum convert_kind left, struct er
     return rc == 0 && left == CONVERT_BBOLT ? adopt(s, em) : rc;
 }
 
-int server__convert(struct server *s, struct errmsg *em)
+static int convert_if_needed(struct server *s, struct errmsg *em)
 {
     char upstream[DATADIR_PATH_BYTES_MAX + 16];
     enum convert_kind db = CONVERT_OTHER, left = CONVERT_OTHER;
@@ -159,5 +189,12 @@ int server__convert(struct server *s, struct errmsg *em)
         errmsg_set(em, "cannot lock %s: %s", s->dir.db, err_text(rc));
     if (rc == 0 || rc == E_NOENT) rc = convert_and_adopt(s, left, em);
     filelock_drop(&lock);
+    return rc;
+}
+
+int server__convert(struct server *s, struct errmsg *em)
+{
+    int rc = convert_if_needed(s, em);
+    if (rc == 0) warn_of_v2_keys(s);
     return rc;
 }
