@@ -19,6 +19,7 @@
 
 struct client;
 struct net_dial_opts;
+struct tls_certificate;
 struct tls_opts;
 
 #define CLIENT_API_VERSION "3.7"
@@ -59,6 +60,14 @@ void client_free(struct client *c);
 /* Fills in how the first endpoint is dialled, for other protocols on the same port. The result
  * lives as long as the client. */
 void client_first_endpoint(const struct client *c, struct net_dial_opts *out);
+
+/* Returns why the last attempt to connect to the first endpoint failed, or "". The text is valid
+ * until the client is used again. */
+const char *client_connect_failure(const struct client *c);
+
+/* Describes the certificate of the first endpoint that expires first. Returns false if that endpoint
+ * is not connected, or does not use TLS. */
+bool client_server_certificate(const struct client *c, struct tls_certificate *out);
 
 /* Gets a token for user and password. Without both, or when the server has no authentication, nothing is done and 0
  * returned. Otherwise `*st` says why not and E_AUTH_FAILED is returned. */

@@ -281,6 +281,19 @@ void client_first_endpoint(const struct client *c, struct net_dial_opts *out)
     *out = (struct net_dial_opts){.address = &c->endpoints[0].address, .tls = c->tls};
 }
 
+const char *client_connect_failure(const struct client *c)
+{
+    ASSERT(c->endpoint_count > 0);
+    return c->endpoints[0].failure.text;
+}
+
+bool client_server_certificate(const struct client *c, struct tls_certificate *out)
+{
+    ASSERT(c->endpoint_count > 0);
+    const struct endpoint *e = &c->endpoints[0];
+    return e->state == ENDPOINT_READY && net_server_certificate(e->socket, out);
+}
+
 int client__endpoint_init(struct client *c, struct endpoint *e, const char *text, struct errmsg *em)
 {
     const char *rest = text;

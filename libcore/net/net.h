@@ -150,6 +150,10 @@ bool net_is_tls(const struct net_conn *c);
  * opened() until net_close(). */
 struct bytes net_common_name(const struct net_conn *c);
 
+/* As tls_session_server_certificate(); false without TLS. Valid from opened() on. */
+struct tls_certificate;
+bool net_server_certificate(const struct net_conn *c, struct tls_certificate *out);
+
 /* --- listening -------------------------------------------------------------------------------- */
 
 struct net_listener;

@@ -285,6 +285,12 @@ struct bytes net_common_name(const struct net_conn *c)
     return has_session ? tls_session_common_name(c->tls->session) : BYTES_EMPTY;
 }
 
+bool net_server_certificate(const struct net_conn *c, struct tls_certificate *out)
+{
+    bool has_session = c->tls != NULL && c->tls->session != NULL;
+    return has_session && tls_session_server_certificate(c->tls->session, out);
+}
+
 /* --- the loop's state ------------------------------------------------------------------------- */
 
 int net_new(struct loop *loop, const struct alloc *alloc, struct net **out)

@@ -50,4 +50,8 @@ void tls_session_shutdown(struct tls_session *s);
 /* Returns the CommonName of the other side's verified certificate, or nothing. */
 struct bytes tls_session_common_name(const struct tls_session *s);
 
+/* Describes the certificate that expires first among those that the server sent; `file` is NULL.
+ * Returns false if there is none. For a dialled session, after its handshake. */
+bool tls_session_server_certificate(const struct tls_session *s, struct tls_certificate *out);
+
 #endif

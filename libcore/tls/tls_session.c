@@ -215,3 +215,14 @@ struct bytes tls_session_common_name(const struct tls_session *s)
 {
     return bytes_of(s->common_name, s->common_name_len);
 }
+
+bool tls_session_server_certificate(const struct tls_session *s, struct tls_certificate *out)
+{
+    STACK_OF(X509) *chain = SSL_get_peer_cert_chain(s->ssl);
+    for (int i = 0; i < sk_X509_num(chain); i++) {
+        struct tls_certificate cert = {.index = (size_t)i};
+        tls__describe(sk_X509_value(chain, i), &cert);
+        if (i == 0 || cert.expires_s < out->expires_s) *out = cert;
+    }
+    return sk_X509_num(chain) > 0;
+}
