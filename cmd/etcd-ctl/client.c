@@ -129,8 +129,7 @@ static const char *path_or_null(struct bytes path)
     return path.len > 0 ? cli_text(path) : NULL;
 }
 
-/* Fills in `out` and returns it if a flag asks for TLS; otherwise returns NULL. */
-static const struct tls_opts *tls_settings(const struct ctl_globals *g, struct tls_opts *out)
+const struct tls_opts *ctl_tls_settings(const struct ctl_globals *g, struct tls_opts *out)
 {
     *out = (struct tls_opts){.cert_file = path_or_null(g->cert),
                              .key_file = path_or_null(g->key),
@@ -231,7 +230,7 @@ int ctl_dial(const struct ctl *ctl, const struct cli_words *endpoints, struct cl
                             .send_bytes_max = size_limit(g->max_request_bytes),
                             .recv_bytes_max = size_limit(g->max_recv_bytes),
                             .alloc = &os_heap,
-                            .tls = tls_settings(g, &tls),
+                            .tls = ctl_tls_settings(g, &tls),
                             .on_failure = ctl->quiet_connects ? NULL : log_connect_failure};
     struct client_status st = {GRPC_OK, ""};
     int rc = endpoints->count == 0 ? E_NOTFOUND : client_new(&o, out, em);
@@ -242,6 +241,8 @@ int ctl_dial(const struct ctl *ctl, const struct cli_words *endpoints, struct cl
         status = rc == E_CONFIG ? CLI_BAD_ARGS : CLI_BAD_CONNECTION;
     } else if (client_login(*out, &st) < 0) {
         client_status_text(&st, em->text, sizeof em->text);
+        const char *failure = client_connect_failure(*out);
+        if (ctl->quiet_connects && *failure != '\0') errmsg_set(em, "%s", failure);
         client_free(*out);
         *out = NULL;
         status = CLI_BAD_CONNECTION;

@@ -82,6 +82,9 @@ int ctl_dial(const struct ctl *ctl, const struct cli_words *endpoints, struct cl
 /* ctl_settings(), and a client of all endpoints in `ctl->client`. */
 int ctl_connect(struct ctl *ctl, struct cli_call *call, struct errmsg *em);
 
+/* Fills in `out`, and returns it if a flag asks for TLS; otherwise returns NULL. */
+const struct tls_opts *ctl_tls_settings(const struct ctl_globals *g, struct tls_opts *out);
+
 /* Returns whether the flag `name` is on the command line. */
 bool ctl_flag_given(struct cli_call *call, const char *name);
 

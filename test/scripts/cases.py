@@ -1,9 +1,11 @@
 #!/usr/bin/env python3
 """The cases of this suite that need more than a shell. `run` starts it."""
+import doctor
 import guards
 import harness
+import top
 
 tap = harness.Tap()
-for module in (guards,):
+for module in (guards, doctor, top):
     module.add(tap)
 harness.main(tap)

@@ -1,0 +1,143 @@
+/* doctor: runs the checks once, and prints their findings. */
+#include "base/err.h"
+#include "doctor.h"
+#include "os/heap.h"
+
+enum { FINDINGS_MAX = 16 * SURVEY_PROBES_MAX, EXIT_WARNINGS = 1, EXIT_BROKEN = 2 };
+
+static const struct {
+    const char *name;
+    const char *verdict; /* of a report whose worst finding has this severity */
+    int exit_code;
+} SEVERITIES[] = {[DOCTOR_OK] = {"ok", "healthy", CLI_OK},
+                  [DOCTOR_SKIPPED] = {"skipped", "healthy", CLI_OK},
+                  [DOCTOR_WARNING] = {"warning", "warnings", EXIT_WARNINGS},
+                  [DOCTOR_BROKEN] = {"broken", "broken", EXIT_BROKEN}};
+
+static void print_text(struct cli_out *out, const struct doctor_finding *f)
+{
+    const struct probe *p = f->probe;
+    cli_printf(out, "%-8s %-13s ", SEVERITIES[f->severity].name, f->check);
+    if (p != NULL) {
+        bool both = p->name[0] != '\0' && p->endpoint[0] != '\0';
+        cli_printf_visible(out, "%s%s%s: ", p->name, both ? " at " : "", p->endpoint);
+    }
+    cli_printf_visible(out, "%s\n", f->message.text);
+    if (f->next_step != NULL) cli_printf(out, "%-8s next step: %s\n", "", f->next_step);
+}
+
+static void put_json(struct json_writer *w, const struct doctor_finding *f)
+{
+    const struct probe *p = f->probe;
+    json_begin_object(w, NULL);
+    json_put_str(w, "check", f->check);
+    json_put_str(w, "severity", SEVERITIES[f->severity].name);
+    if (p != NULL && p->id != 0) {
+        json_put_str(w, "member", p->name);
+        json_put_hex(w, "id", p->id);
+    }
+    if (p != NULL) json_put_str(w, "endpoint", p->endpoint);
+    json_put_str(w, "message", f->message.text);
+    if (f->next_step != NULL) json_put_str(w, "next_step", f->next_step);
+    json_end_object(w);
+}
+
+/* Prints the report and returns its exit code. */
+static int report(const struct cli_printer *printer, const struct doctor_finding *findings,
+                  size_t count)
+{
+    enum doctor_severity worst = DOCTOR_OK;
+    struct json_writer w = cli_json_writer(printer->out);
+    if (printer->format == CLI_JSON) {
+        json_begin_object(&w, NULL);
+        json_begin_array(&w, "findings");
+    }
+    for (size_t i = 0; i < count; i++) {
+        if (findings[i].severity > worst) worst = findings[i].severity;
+        if (printer->format == CLI_SIMPLE) {
+            print_text(printer->out, &findings[i]);
+        } else {
+            put_json(&w, &findings[i]);
+        }
+        if (printer->format == CLI_JSONL) json_end_line(&w);
+    }
+    if (printer->format == CLI_JSON) {
+        json_end_array(&w);
+        json_put_str(&w, "status", SEVERITIES[worst].verdict);
+        cli_json_end(printer->out, &w);
+    } else if (printer->format == CLI_SIMPLE) {
+        cli_printf(printer->out, "\nstatus: %s\n", SEVERITIES[worst].verdict);
+    } else {
+        cli_json_done(printer->out, &w);
+    }
+    return SEVERITIES[worst].exit_code;
+}
+
+static int check_settings(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
+{
+    const struct doctor_limits *l = call->values;
+    if (call->args.count > 0)
+        return cli_fail(em, CLI_BAD_ARGS, "doctor takes no arguments; use --endpoints");
+    if (l->lag_entries < 0 || l->reclaimable_bytes < 0 || l->sync_ns < 0 || l->certificate_ns < 0)
+        return cli_fail(em, CLI_BAD_ARGS, "the limits of doctor must not be negative");
+    int status = ctl_settings(ctl, call, em);
+    enum cli_format format = ctl->printer.format;
+    if (status != CLI_OK || format == CLI_SIMPLE || format == CLI_JSON || format == CLI_JSONL)
+        return status;
+    return cli_fail(em, CLI_BAD_FEATURE, "doctor supports the formats simple, json and jsonl");
+}
+
+static int ctl_doctor(void *arg, struct cli_call *call, struct errmsg *em)
+{
+    struct ctl *ctl = arg;
+    struct doctor d = {.limits = call->values};
+    ctl->quiet_connects = true;
+    buf_init(&d.findings, &os_heap, FINDINGS_MAX * sizeof(struct doctor_finding));
+    int status = check_settings(ctl, call, em);
+    if (status == CLI_OK) status = survey_init(&d.survey, ctl, em);
+    if (status == CLI_OK) status = survey_refresh(&d.survey, em);
+    if (status == CLI_OK) doctor_examine(&d);
+    if (d.rc < 0) status = cli_fail(em, CLI_ERROR, "%s", err_text(d.rc));
+    if (status == CLI_OK) {
+        status = report(&ctl->printer, (const void *)d.findings.data,
+                        d.findings.len / sizeof(struct doctor_finding));
+    } else if (status == EXIT_WARNINGS) {
+        status = EXIT_BROKEN; /* without a report, 1 would promise too much */
+    }
+    survey_deinit(&d.survey);
+    buf_deinit(&d.findings);
+    return status;
+}
+
+/* --- command table ---------------------------------------------------------------------------- */
+
+#define AT(field) offsetof(struct doctor_limits, field)
+static const struct cli_flag DOCTOR_ROWS[] = {
+    {"max-lag", CLI_INT, 0, AT(lag_entries), "1000", "warn if a member is more raft entries behind",
+     NULL},
+    {"max-reclaimable-bytes", CLI_INT, 0, AT(reclaimable_bytes), "100000000",
+     "warn if more of a store, and at least half of it, is free", NULL},
+    {"max-sync-latency", CLI_DURATION, 0, AT(sync_ns), "10ms",
+     "warn if the 99th percentile of WAL syncs is longer", NULL},
+    {"min-cert-validity", CLI_DURATION, 0, AT(certificate_ns), "720h",
+     "warn if a certificate expires sooner", NULL}};
+
+const struct cli_command ctl_doctor_command = {
+    .name = "doctor",
+    .brief = "Check a cluster and suggest the next steps",
+    .details =
+        "Check all members of a cluster: reachability, leader, versions, raft lag, hashes, "
+        "alarms, quota, reclaimable space, WAL sync latency and certificates. Each problem "
+        "comes with its next step. Nothing is written, but hashing reads each store once.\n\n"
+        "The exit code is 0 if the cluster is healthy, 1 with warnings, and 2 if it is "
+        "broken or unreachable. The formats are simple, json and jsonl.\n\n"
+        "Examples:\n"
+        "  etcd-ctl doctor\n"
+        "  etcd-ctl doctor -w json | jq '.findings[] | select(.severity != \"ok\")'",
+    .group = CTL_GROUP_CLUSTER,
+    .rows = DOCTOR_ROWS,
+    .row_count = sizeof DOCTOR_ROWS / sizeof *DOCTOR_ROWS,
+    .values_bytes = sizeof(struct doctor_limits),
+    .exact = true,
+    .run = ctl_doctor,
+};

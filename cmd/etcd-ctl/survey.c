@@ -1,0 +1,300 @@
+/* Finds the members of a cluster, and queries them in parallel. */
+#include "survey.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/err.h"
+#include "os/clock.h"
+#include "os/heap.h"
+#include "os/thread.h"
+
+enum { RESPONSES_BYTES_MAX = 16 * 1024 * 1024 };
+
+/* --- one probe -------------------------------------------------------------------------------- */
+
+void probe_update_status(struct probe *p)
+{
+    const Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
+    ProtobufCMessage *answer = NULL;
+    if (ctl_call(p->ctl, p->client, &ctl_rpc_status, &request.base, &p->arena, &answer, &p->why,
+                 NULL) != CLI_OK) {
+        const char *failure = client_connect_failure(p->client);
+        if (*failure != '\0') errmsg_set(&p->why, "%s", failure);
+        return;
+    }
+    const Etcdserverpb__StatusResponse *status = (const void *)answer;
+    if (status->header == NULL) {
+        errmsg_set(&p->why, "its status has no header");
+    } else if (p->id != 0 && status->header->member_id != p->id) {
+        errmsg_set(&p->why, "that address leads to member %" PRIx64, status->header->member_id);
+    } else {
+        p->status = status;
+    }
+}
+
+void probe_read(struct probe *p)
+{
+    static uint8_t key[] = "health";
+    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    ProtobufCMessage *answer = NULL;
+    int rc = 0;
+    if (p->status->islearner) return;
+    request.key = (ProtobufCBinaryData){sizeof key - 1, key};
+    request.count_only = true;
+    uint64_t start_ns = os_clock.mono_ns(os_clock.arg);
+    (void)ctl_call(p->ctl, p->client, &ctl_rpc_range, &request.base, &p->arena, &answer, &p->why,
+                   &rc);
+    p->read_ns = (int64_t)(os_clock.mono_ns(os_clock.arg) - start_ns);
+    p->serves = rc == 0 || rc == E_PERMISSION_DENIED;
+}
+
+void probe_fetch_metrics(struct probe *p)
+{
+    (void)metrics_fetch(&p->metrics, p->ctl, p->client,
+                        (uint64_t)p->ctl->globals.command_timeout_ns);
+}
+
+static void query(void *arg, struct probe *p, size_t index)
+{
+    struct bytes endpoint = bytes_str(p->endpoint);
+    Etcdserverpb__MemberListResponse *members = NULL;
+    struct errmsg ignored = {""};
+    if (p->client == NULL &&
+        ctl_dial(p->ctl, &(struct cli_words){&endpoint, 1}, &p->client, &p->why) != CLI_OK)
+        return;
+    probe_update_status(p);
+    if (p->status != NULL && !p->status->islearner &&
+        ctl_members(p->ctl, p->client, true, &p->arena, &members, &ignored) == CLI_OK)
+        p->members = members;
+}
+
+static void forget_responses(struct probe *p)
+{
+    arena_reset(&p->arena);
+    p->status = NULL;
+    p->members = NULL;
+    p->why.text[0] = '\0';
+    p->serves = p->foreign = false;
+}
+
+static void probe_free(struct probe *p)
+{
+    client_free(p->client);
+    metrics_deinit(&p->metrics);
+    arena_deinit(&p->arena);
+    alloc_free(&os_heap, p, sizeof *p);
+}
+
+/* --- all probes at once ----------------------------------------------------------------------- */
+
+struct job {
+    survey_visit_fn visit;
+    void *arg;
+    struct probe *probe;
+    size_t index;
+    struct thread thread;
+    bool started;
+};
+
+static void run_job(void *arg)
+{
+    struct job *j = arg;
+    j->visit(j->arg, j->probe, j->index);
+}
+
+static void visit_chosen(struct survey *s, bool (*chosen)(const struct probe *p),
+                         survey_visit_fn visit, void *arg)
+{
+    struct job jobs[SURVEY_PROBES_MAX];
+    size_t count = 0;
+    for (size_t i = 0; i < s->count; i++) {
+        if (!chosen(s->probes[i])) continue;
+        struct job *j = &jobs[count++];
+        *j = (struct job){.visit = visit, .arg = arg, .probe = s->probes[i], .index = i};
+        j->started = thread_start(&j->thread, "probe", run_job, j, NULL) == 0;
+        if (!j->started) run_job(j);
+    }
+    for (size_t i = 0; i < count; i++) {
+        if (jobs[i].started) thread_join(&jobs[i].thread);
+    }
+}
+
+static bool has_status(const struct probe *p)
+{
+    return p->status != NULL;
+}
+
+static bool is_unqueried(const struct probe *p)
+{
+    return p->endpoint[0] != '\0' && p->status == NULL && p->why.text[0] == '\0';
+}
+
+void survey_each(struct survey *s, survey_visit_fn visit, void *arg)
+{
+    visit_chosen(s, has_status, visit, arg);
+}
+
+/* --- the member list -------------------------------------------------------------------------- */
+
+static int add_probe(struct survey *s, const char *endpoint, struct errmsg *em)
+{
+    if (s->count == SURVEY_PROBES_MAX)
+        return cli_fail(em, CLI_ERROR, "there are more than %d endpoints and members",
+                        SURVEY_PROBES_MAX);
+    struct probe *p = alloc_zero(&os_heap, sizeof *p);
+    if (p == NULL) return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
+    p->ctl = s->ctl;
+    (void)snprintf(p->endpoint, sizeof p->endpoint, "%s", endpoint);
+    arena_init(&p->arena, &os_heap, RESPONSES_BYTES_MAX);
+    metrics_init(&p->metrics);
+    s->probes[s->count++] = p;
+    return CLI_OK;
+}
+
+/* Learns the member behind each endpoint from its status. */
+static void identify(struct survey *s)
+{
+    for (size_t i = 0; i < s->count; i++) {
+        struct probe *p = s->probes[i];
+        if (p->status == NULL) continue;
+        const Etcdserverpb__ResponseHeader *h = p->status->header;
+        if (s->cluster_id == 0) s->cluster_id = h->cluster_id;
+        p->foreign = h->cluster_id != s->cluster_id;
+        if (p->foreign) {
+            errmsg_set(&p->why, "it belongs to cluster %" PRIx64 ", not %" PRIx64, h->cluster_id,
+                       s->cluster_id);
+            p->status = NULL;
+        } else if (p->id == 0) {
+            p->id = h->member_id;
+            (void)snprintf(p->name, sizeof p->name, "%" PRIx64, p->id);
+        }
+    }
+}
+
+static const struct probe *newest(const struct survey *s, bool with_members)
+{
+    const struct probe *best = NULL;
+    for (size_t i = 0; i < s->count; i++) {
+        const struct probe *p = s->probes[i];
+        if (p->status == NULL || (with_members && p->members == NULL)) continue;
+        if (best == NULL || p->status->raftappliedindex > best->status->raftappliedindex) best = p;
+    }
+    return best;
+}
+
+const struct probe *survey_newest(const struct survey *s)
+{
+    return newest(s, false);
+}
+
+static const char *without_scheme(const char *url)
+{
+    const char *end = strstr(url, "://");
+    return end == NULL ? url : end + strlen("://");
+}
+
+/* Returns the probe that is known to be `m`, or else one with an address of `m`, or NULL. */
+static struct probe *find_probe(const struct survey *s, const Etcdserverpb__Member *m)
+{
+    struct probe *by_address = NULL;
+    for (size_t i = 0; i < s->count; i++) {
+        struct probe *p = s->probes[i];
+        if (p->id == m->id) return p;
+        for (size_t k = 0; k < m->n_clienturls && p->id == 0 && !p->foreign; k++) {
+            if (strcmp(without_scheme(p->endpoint), without_scheme(m->clienturls[k])) == 0)
+                by_address = p;
+        }
+    }
+    return by_address;
+}
+
+static void describe(struct probe *p, const Etcdserverpb__Member *m)
+{
+    p->id = m->id;
+    p->learner = m->islearner;
+    if (p->endpoint[0] == '\0' && m->n_clienturls > 0)
+        (void)snprintf(p->endpoint, sizeof p->endpoint, "%s", m->clienturls[0]);
+    if (m->name[0] == '\0') {
+        (void)snprintf(p->name, sizeof p->name, "%" PRIx64, m->id);
+    } else {
+        (void)snprintf(p->name, sizeof p->name, "%s", m->name);
+    }
+}
+
+/* Removes the probes of former members, and all but the first probe of each member. */
+static void drop_surplus(struct survey *s, const Etcdserverpb__MemberListResponse *list)
+{
+    bool needed[SURVEY_PROBES_MAX];
+    size_t kept = 0;
+    for (size_t i = 0; i < s->count; i++) {
+        needed[i] = s->probes[i]->id == 0;
+        for (size_t k = 0; k < list->n_members; k++)
+            needed[i] = needed[i] || find_probe(s, list->members[k]) == s->probes[i];
+    }
+    /* Only now, since `list` lives in one of the probes. */
+    for (size_t i = 0; i < s->count; i++) {
+        if (needed[i]) {
+            s->probes[kept++] = s->probes[i];
+        } else {
+            probe_free(s->probes[i]);
+        }
+    }
+    s->count = kept;
+}
+
+static int follow_members(struct survey *s, const Etcdserverpb__MemberListResponse *list,
+                          struct errmsg *em)
+{
+    for (size_t i = 0; i < list->n_members; i++) {
+        struct probe *p = find_probe(s, list->members[i]);
+        if (p == NULL && add_probe(s, "", em) != CLI_OK) return CLI_ERROR;
+        describe(p != NULL ? p : s->probes[s->count - 1], list->members[i]);
+    }
+    drop_surplus(s, list);
+    s->has_members = true;
+    return CLI_OK;
+}
+
+static int by_name(const void *a, const void *b)
+{
+    const struct probe *p = *(struct probe *const *)a;
+    const struct probe *q = *(struct probe *const *)b;
+    int order = strcmp(p->name, q->name);
+    return order != 0 ? order : strcmp(p->endpoint, q->endpoint);
+}
+
+int survey_refresh(struct survey *s, struct errmsg *em)
+{
+    for (size_t i = 0; i < s->count; i++)
+        forget_responses(s->probes[i]);
+    visit_chosen(s, is_unqueried, query, NULL);
+    identify(s);
+    const struct probe *source = newest(s, true);
+    int status = source == NULL ? CLI_OK : follow_members(s, source->members, em);
+    if (status != CLI_OK) return status;
+    visit_chosen(s, is_unqueried, query, NULL);
+    identify(s);
+    qsort(s->probes, s->count, sizeof *s->probes, by_name);
+    return CLI_OK;
+}
+
+int survey_init(struct survey *s, const struct ctl *ctl, struct errmsg *em)
+{
+    const struct cli_words *endpoints = &ctl->globals.endpoints;
+    *s = (struct survey){.ctl = ctl};
+    for (size_t i = 0; i < endpoints->count; i++) {
+        if (endpoints->items[i].len > 0 &&
+            add_probe(s, cli_text(endpoints->items[i]), em) != CLI_OK)
+            return CLI_ERROR;
+    }
+    return s->count > 0 ? CLI_OK
+                        : cli_fail(em, CLI_BAD_CONNECTION, "etcdclient: no available endpoints");
+}
+
+void survey_deinit(struct survey *s)
+{
+    while (s->count > 0)
+        probe_free(s->probes[--s->count]);
+}

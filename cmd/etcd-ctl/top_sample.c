@@ -1,0 +1,117 @@
+/* Turns the status and the metrics of each member into the figures of top. */
+#include "os/clock.h"
+#include "top.h"
+
+enum { NS_PER_S = 1000 * 1000 * 1000 };
+
+static double requests(const struct probe *p, const char *method_label)
+{
+    return metrics_sum(&p->metrics, "grpc_server_started_total", method_label);
+}
+
+static void measure(void *arg, struct probe *p, size_t index)
+{
+    struct top_counters *c = (struct top_counters *)arg + index;
+    if (p->status->leader != 0) probe_read(p);
+    probe_fetch_metrics(p);
+    if (p->metrics.text.len == 0) return;
+    c->at_ns = os_clock.mono_ns(os_clock.arg);
+    c->reads = requests(p, "grpc_method=\"Range"); /* and RangeStream */
+    c->writes = requests(p, "grpc_method=\"Put\"") + requests(p, "grpc_method=\"DeleteRange\"") +
+                requests(p, "grpc_method=\"Txn\"");
+    c->syncs = metrics_sum(&p->metrics, "etcd_disk_wal_fsync_duration_seconds_count", "");
+    c->sync_s = metrics_sum(&p->metrics, "etcd_disk_wal_fsync_duration_seconds_sum", "");
+}
+
+static const char *role_of(const struct probe *p)
+{
+    if (p->status == NULL) return p->endpoint[0] == '\0' ? "unstarted" : "down";
+    if (p->status->leader == 0) return "no-leader";
+    if (p->status->islearner) return "learner";
+    return p->status->leader == p->id ? "leader" : "follower";
+}
+
+/* Counters that have fallen belong to a member that has restarted, and give no rate. */
+static void set_rates(struct top_member *m, const struct top_counters *now, bool has_read)
+{
+    const struct top_counters *before = &m->counters;
+    if (now->at_ns == 0 || before->at_ns == 0 || now->reads < before->reads ||
+        now->writes < before->writes)
+        return;
+    double seconds = (double)(now->at_ns - before->at_ns) / NS_PER_S;
+    double reads = now->reads - before->reads - (has_read ? 1 : 0); /* without top's own */
+    m->history[TOP_READS][0] = reads > 0 ? reads / seconds : 0;
+    m->history[TOP_WRITES][0] = (now->writes - before->writes) / seconds;
+    if (now->syncs > before->syncs)
+        m->history[TOP_SYNC_S][0] = (now->sync_s - before->sync_s) / (now->syncs - before->syncs);
+}
+
+static void advance(struct top_member *m, const struct probe *p, const struct top_counters *now)
+{
+    for (size_t f = 0; f < TOP_FIGURES; f++) {
+        memmove(&m->history[f][1], &m->history[f][0], (TOP_HISTORY - 1) * sizeof(double));
+        m->history[f][0] = -1;
+    }
+    memcpy(m->name, p->name, sizeof m->name);
+    memcpy(m->endpoint, p->endpoint, sizeof m->endpoint);
+    m->role = role_of(p);
+    set_rates(m, now, p->serves);
+    m->counters = *now;
+    if (p->serves) m->history[TOP_READ_S][0] = (double)p->read_ns / NS_PER_S;
+    if (p->status == NULL) return;
+    m->history[TOP_SIZE][0] = (double)p->status->dbsize;
+    m->history[TOP_IN_USE][0] = (double)p->status->dbsizeinuse;
+}
+
+/* Puts the row of member `id` at `index`. Its history is lost only if the frame is full. */
+static struct top_member *place_member(struct top_frame *f, size_t index, uint64_t id)
+{
+    struct top_member row = {.id = id};
+    size_t at = index;
+    while (at < f->count && f->members[at].id != id)
+        at++;
+    if (at < f->count) {
+        row = f->members[at];
+    } else {
+        for (size_t i = 0; i < (size_t)TOP_FIGURES * TOP_HISTORY; i++)
+            row.history[i / TOP_HISTORY][i % TOP_HISTORY] = -1;
+        at = f->count < SURVEY_PROBES_MAX ? f->count++ : index;
+    }
+    if (at != index) f->members[at] = f->members[index];
+    f->members[index] = row;
+    return &f->members[index];
+}
+
+int top_sample(struct top *t, struct errmsg *em)
+{
+    struct top_counters counters[SURVEY_PROBES_MAX] = {{0}};
+    struct survey *s = &t->survey;
+    struct top_frame *f = &t->frame;
+    t->due_ns = os_clock.mono_ns(os_clock.arg) + t->interval_ns;
+    int status = survey_refresh(s, em);
+    if (status != CLI_OK) return status;
+    const struct probe *newest = survey_newest(s);
+    if (newest == NULL && f->number == 0)
+        return cli_fail(em, CLI_BAD_CONNECTION, "no member responds: %s: %.512s",
+                        s->probes[0]->endpoint, s->probes[0]->why.text);
+    survey_each(s, measure, counters);
+    f->up = 0;
+    for (size_t i = 0; i < s->count; i++) {
+        advance(place_member(f, i, s->probes[i]->id), s->probes[i], &counters[i]);
+        f->up += s->probes[i]->status != NULL;
+    }
+    f->count = s->count;
+    f->number++;
+    f->time_s = os_clock.wall_ns(os_clock.arg) / NS_PER_S;
+    f->cluster_id = s->cluster_id;
+    if (newest == NULL) return CLI_OK;
+    f->term = newest->status->raftterm;
+    f->revision = newest->status->header->revision;
+    return CLI_OK;
+}
+
+uint64_t top_pause_ns(const struct top *t)
+{
+    uint64_t now_ns = os_clock.mono_ns(os_clock.arg);
+    return t->due_ns > now_ns ? t->due_ns - now_ns : 0;
+}
