@@ -22,6 +22,8 @@ TIMEOUT_S = 300
 JOBS = int(os.environ.get("JOBS", "2"))
 SUITES = ("common", "e2e")
 OUTCOME = re.compile(r"^\s*--- (PASS|FAIL|SKIP): (\S+) \(([\d.]+)s\)", re.M)
+# This test compares all .snap files of both servers, and counts on upstream purging them only every 30 s.
+SETTINGS = {"TestV2DeprecationSnapshotMatches": {"ETCD_MAX_SNAPSHOTS": "0"}}
 ALONE = ["unshare", "--net", "--pid", "--fork", "--kill-child", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
 
 
@@ -47,7 +49,7 @@ def run(program, folder, binaries, name, wrap):
         child = subprocess.Popen([*wrap, program, "-test.v", f"-test.run=^{name}$", f"-test.timeout={TIMEOUT_S}s",
                                   f"-bin-dir={binaries}"], cwd=folder, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
                                  stderr=subprocess.STDOUT, text=True, errors="replace", start_new_session=True,
-                                 env={**os.environ, "TMPDIR": scratch})
+                                 env={**os.environ, "TMPDIR": scratch, **SETTINGS.get(name, {})})
         try:
             output, _ = child.communicate(timeout=TIMEOUT_S + 30)
             return child.returncode, output

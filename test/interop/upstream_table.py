@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Makes the counts and tables of doc/compatibility.md of what upstream.py has found. Usage: upstream_table.py RESULTS... [explain]
 
-A case that failed is "not yet applicable" only when its own output shows what it needs and is not there, by one of the
+A failure is explained only when its own output shows what it needs and is not there, by one of the
 rules below; whatever no rule explains has failed. With `explain` the ends of those outputs are printed. Of a test that several
 files have, the last one counts.
 """
@@ -12,31 +12,20 @@ import sys
 
 from upstream import sections
 
-# What is missing, and the words by which a case shows it. The first that fits counts.
+# The reason, the cases that it may explain, and the output by which a case shows it. The first that fits counts.
 RULES = (
-    ("metrics of the Go runtime", r"Should be empty, but was \[(?:go_\w+ ?)+\]"),
-    ("a store that bbolt can open in place", r"storage/backend\.newBackend|(?m:^\s+invalid database$)"),
-    ("a way to the internet", r"network is unreachable"),
+    ("expects metrics of the Go runtime", r"TestNoMetricsMissing", r"Should be empty, but was \[(?:go_\w+ ?)+\]"),
+    ("opens the live store with bbolt", r"", r"storage/backend\.newBackend|(?m:^\s+invalid database$)"),
+    ("needs an outside address", r"TestEtcdPeerLocalAddr", r"network is unreachable"),
+    ("not implemented: discovery", r"Test\w+UsingV3Discovery", r"--discovery-[a-z-]+: "),
+    ("not implemented: gateway", r"TestGateway", r'"gateway" is not a valid flag'),
+    ("not implemented: grpc-proxy", r"TestGrpcProxy",
+     r"grpc-proxy\W+is not a valid flag|127.0.0.1:32379: connect: connection refused"),
 )
-
-# Those that wait for what does not come and end without a word of it, by their names.
-NAMED = (
-    ("the gRPC proxy", r"TestGrpcProxy"),
-)
-
-
-# What is otherwise on purpose: doc/differences.md.
-MEANT = ("metrics of the Go runtime", "a store that bbolt can open in place", "the flag --enable-pprof")
 
 
 def reason(case, text):
-    for name, words in RULES:
-        if re.search(words, text):
-            return name
-    later = re.search(r"--([a-z0-9-]+): this server cannot do that yet|feature gate (\w+): this server cannot", text)
-    if later:
-        return f"the flag --{later.group(1)}" if later.group(1) else f"the gate {later.group(2)}"
-    return next((name for name, words in NAMED if re.match(words, case)), None)
+    return next((name for name, cases, words in RULES if re.match(cases, case) and re.search(words, text)), None)
 
 
 def sort(results):
@@ -48,7 +37,7 @@ def sort(results):
             group = {"PASS": "passed", "SKIP": "skipped by the test itself"}.get(outcome)
             if group is None:
                 missing = reason(case, said.get(case, result["output"]))
-                group = "failed" if missing is None else f"failed as meant: {missing}" if missing in MEANT else missing
+                group = missing or "failed"
             groups.setdefault((result["suite"], group), []).append(case)
     return groups
 
@@ -86,8 +75,7 @@ def main():
     order = sorted({g for _, g in groups}, key=lambda g: (not g.startswith("passed"), not g.startswith("failed"), g))
     print("| outcome | tests/common | tests/e2e |\n|---|---|---|")
     for group in order:
-        name = group if group.startswith(("passed", "failed", "skipped")) else f"not yet applicable: {group}"
-        print(f"| {name} | {len(groups.get(('common', group), []))} | {len(groups.get(('e2e', group), []))} |")
+        print(f"| {group} | {len(groups.get(('common', group), []))} | {len(groups.get(('e2e', group), []))} |")
     for group in order:
         for suite in ("common", "e2e"):
             cases = groups.get((suite, group), [])
