@@ -87,6 +87,12 @@ void v2_if_modified_at(struct v2_txn *t, struct bytes key, int64_t revision)
             (struct field){TARGET_MOD, .value = (uint64_t)revision});
 }
 
+void v2_if_value_above(struct v2_txn *t, struct bytes key, struct bytes value)
+{
+    compare(t, &(struct v2_range){.key = key}, GREATER,
+            (struct field){TARGET_VALUE, .bytes = value});
+}
+
 void v2_if_value_below(struct v2_txn *t, struct bytes key, struct bytes value)
 {
     compare(t, &(struct v2_range){.key = key}, LESS, (struct field){TARGET_VALUE, .bytes = value});
@@ -97,7 +103,7 @@ void v2_if_value_starts(struct v2_txn *t, struct bytes key, struct bytes start)
 {
     ASSERT(start.len < V2_HEADER_BYTES);
     const struct v2_range r = {.key = key};
-    compare(t, &r, GREATER, (struct field){TARGET_VALUE, .bytes = start});
+    v2_if_value_above(t, key, start);
     compare(t, &r, LESS, (struct field){TARGET_VALUE, .bytes = start, .more = bytes_str("\xff")});
 }
 

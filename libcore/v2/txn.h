@@ -29,6 +29,7 @@ struct v2_txn v2_txn_begin(struct buf *out);
 /* Conditions. With an `end`, no key of the range may exist. */
 void v2_if_absent(struct v2_txn *t, struct bytes key, struct bytes end);
 void v2_if_modified_at(struct v2_txn *t, struct bytes key, int64_t revision);
+void v2_if_value_above(struct v2_txn *t, struct bytes key, struct bytes value);
 void v2_if_value_below(struct v2_txn *t, struct bytes key, struct bytes value);
 /* The value is longer than `start`, a part of a record's header, and begins with it. */
 void v2_if_value_starts(struct v2_txn *t, struct bytes key, struct bytes start);

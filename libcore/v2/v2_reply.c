@@ -1,7 +1,4 @@
 /* Responses: their headers, and the two forms of errors. */
-#include <inttypes.h>
-#include <stdio.h>
-
 #include "base/assert.h"
 #include "v2/v2_int.h"
 
@@ -42,26 +39,30 @@ struct json_writer v2__json(struct v2 *v)
 /* --- headers ---------------------------------------------------------------------------------- */
 
 /* Without memory the header is left out. */
-static void add_number(struct v2_exchange *x, const char *name, uint64_t value, bool hex)
+static void add_number(struct v2_exchange *x, const char *name, uint64_t value, unsigned base)
 {
     char *text = arena_new(&x->arena, NUMBER_BYTES_MAX);
     if (text == NULL) return;
-    (void)snprintf(text, NUMBER_BYTES_MAX, hex ? "%" PRIx64 : "%" PRIu64, value);
-    rpc_http_add(&x->head, name, bytes_str(text));
+    size_t at = NUMBER_BYTES_MAX;
+    do {
+        text[--at] = "0123456789abcdef"[value % base];
+        value /= base;
+    } while (value > 0);
+    rpc_http_add(&x->head, name, bytes_of(text + at, NUMBER_BYTES_MAX - at));
 }
 
 void v2__add_cluster_id(struct v2_exchange *x)
 {
-    add_number(x, "X-Etcd-Cluster-Id", x->v->opts.member->cluster_id, true);
+    add_number(x, "X-Etcd-Cluster-Id", x->v->opts.member->cluster_id, 16);
 }
 
 void v2__add_key_headers(struct v2_exchange *x, int64_t index)
 {
     const struct rpc_status status = v2__status(x->v);
     rpc_http_add(&x->head, "Content-Type", bytes_str(JSON_TYPE));
-    add_number(x, "X-Etcd-Index", (uint64_t)index, false);
-    add_number(x, "X-Raft-Index", status.committed, false);
-    add_number(x, "X-Raft-Term", status.term, false);
+    add_number(x, "X-Etcd-Index", (uint64_t)index, 10);
+    add_number(x, "X-Raft-Index", status.committed, 10);
+    add_number(x, "X-Raft-Term", status.term, 10);
 }
 
 /* --- responses -------------------------------------------------------------------------------- */
@@ -118,7 +119,7 @@ static void reply_error(struct v2_exchange *x, int status, struct v2_error error
     json_put_int(&w, "index", index);
     json_end_object(&w);
     json_end_line(&w);
-    add_number(x, "X-Etcd-Index", (uint64_t)index, false);
+    add_number(x, "X-Etcd-Index", (uint64_t)index, 10);
     v2__reply_json(x, status != 0 ? status : e->status, &w);
 }
 

@@ -4,7 +4,11 @@
  * conditions are the facts that the decision rests on. If one no longer holds, it starts again. The
  * conditions are as weak as possible: a set only requires that the key is still a file, so
  * concurrent sets of one key do not conflict. An error is reported only after a linearizable read,
- * since the local store may be behind. */
+ * since the local store may be behind.
+ *
+ * The read takes a quarter of a set's time. So after a run of sets that all replaced a file, or all
+ * added one to an existing directory, a thread assumes the same of the next set and skips the read.
+ * The txn's conditions check that assumption like any other. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -14,6 +18,8 @@
 /* After a conflict a POST skips numbers, more each time, so that it overtakes the requests that
  * other members have in flight. */
 enum { SEQUENCE_STEP = 16, SEQUENCE_CONFLICTS_MAX = 64 };
+
+enum { RUN_SETS_MIN = 16 }; /* so that at most one set in 17 costs a second raft entry */
 
 static bool compares(const struct v2_request *q)
 {
@@ -128,7 +134,12 @@ static struct v2_record record_of(const struct v2_exchange *x, const struct v2_n
 static void require_kind(struct v2_txn *t, const struct v2_node *n)
 {
     struct v2_key key;
-    v2_if_value_starts(t, v2_key(&key, V2_KEY_NODE, n->path), bytes_str(n->record.dir ? "d" : "f"));
+    const struct bytes row = v2_key(&key, V2_KEY_NODE, n->path);
+    if (n->record.dir) {
+        v2_if_value_starts(t, row, bytes_str("d"));
+    } else {
+        v2_if_value_above(t, row, bytes_str("f"));
+    }
 }
 
 static void require_node(struct v2_txn *t, const struct v2_exchange *x, const struct v2_node *n)
@@ -211,10 +222,31 @@ static struct bytes name_child(struct v2_txn *t, struct v2_exchange *x,
 
 /* --- steps ------------------------------------------------------------------------------------ */
 
+static bool is_plain_set(const struct v2_exchange *x)
+{
+    return x->action == V2_SET && !x->q.refresh && !x->q.dir && x->q.path.len > 0;
+}
+
+static void note_set(struct v2 *v, enum v2_set_kind kind)
+{
+    v->run_length = kind == v->run_kind ? v->run_length + 1 : 1;
+    v->run_kind = kind;
+}
+
+static enum v2_set_kind kind_of_set(const struct v2_exchange *x, const struct v2_walk *walk)
+{
+    const struct v2_node *n = &walk->last;
+    if (walk->missing.code == V2_OK) {
+        return n->record.expires_ns == 0 && !n->foreign ? V2_SET_REPLACES : V2_SET_OTHER;
+    }
+    return walk->missing.cause.len == x->q.path.len ? V2_SET_ADDS : V2_SET_OTHER;
+}
+
 static void on_written(struct v2_exchange *x, const void *response)
 {
     const Etcdserverpb__TxnResponse *r = response;
     if (!r->succeeded) {
+        if (is_plain_set(x)) note_set(x->v, V2_SET_OTHER);
         x->conflicts++;
         v2__retry(x);
         return;
@@ -228,6 +260,7 @@ static void on_written(struct v2_exchange *x, const void *response)
                          .now_ns = x->arrived_ns,
                          .node = {.path = x->path, .record = x->record},
                          .previous = v2__node(x->path, old)};
+    if (is_plain_set(x) && e.previous.record.expires_ns != 0) note_set(x->v, V2_SET_OTHER);
     if (e.node.record.created == 0) e.node.record.created = e.index;
     /* The value that on_read() borrowed for a refresh is gone. */
     if (x->record.refresh) e.node.record.value = e.previous.record.value;
@@ -265,6 +298,7 @@ static void on_read(struct v2_exchange *x, const void *response)
     }
     const bool posts = x->q.method == V2_METHOD_POST;
     const bool exists = !posts && walk.missing.code == V2_OK;
+    if (is_plain_set(x)) note_set(x->v, kind_of_set(x, &walk));
     x->path = x->q.path;
     x->record = record_of(x, exists ? &walk.last : NULL);
     if (!permitted(x, x->record.dir)) {
@@ -278,6 +312,20 @@ static void on_read(struct v2_exchange *x, const void *response)
     v2__send(x, V2_RPC_TXN, t.rc, on_written);
 }
 
+static void set_without_reading(struct v2_exchange *x)
+{
+    struct v2_txn t = v2_txn_begin(&x->v->message);
+    x->path = x->q.path;
+    x->record = record_of(x, NULL);
+    if (x->v->run_kind == V2_SET_REPLACES) {
+        change_node(&t, x, &(struct v2_node){.path = x->path});
+    } else {
+        const struct bytes parent = v2_path_prefix(x->path, v2_path_depth(x->path) - 1);
+        create_node(&t, x, &(struct v2_node){.path = parent, .record = {.dir = true}});
+    }
+    v2__send(x, V2_RPC_TXN, t.rc, on_written);
+}
+
 void v2__serve_write(struct v2_exchange *x)
 {
     const struct v2_request *q = &x->q;
@@ -285,6 +333,11 @@ void v2__serve_write(struct v2_exchange *x)
     x->on_failure = on_failure;
     if (!permitted(x, false)) {
         v2__reply_failure(x, E_PERMISSION_DENIED);
+        return;
+    }
+    const bool in_run = x->v->run_kind != V2_SET_OTHER && x->v->run_length >= RUN_SETS_MIN;
+    if (in_run && is_plain_set(x) && x->conflicts == 0 && !x->linearizable) {
+        set_without_reading(x);
         return;
     }
     struct v2_key key;

@@ -148,8 +148,6 @@ def put_and_get_are_twice_as_fast_as_in_etcd_34(folder):
 
 
 def add(tap):
-    add_cases(
-        tap.long_case,
-        random_requests_get_the_responses_of_etcd_34,
-        put_and_get_are_twice_as_fast_as_in_etcd_34,
-    )
+    add_cases(tap.long_case, random_requests_get_the_responses_of_etcd_34)
+    if os.environ.get("SPEED"):  # it needs an idle machine
+        add_cases(tap.case, put_and_get_are_twice_as_fast_as_in_etcd_34)

@@ -156,6 +156,22 @@ def concurrent_writes_of_one_key_form_one_chain(folder):
         expect(e["node"]["createdIndex"], kept or e["node"]["modifiedIndex"])
 
 
+def a_set_after_a_run_of_similar_ones_is_still_checked(folder):
+    client = Client(start(folder, "--unsafe-no-fsync"))
+    client.put("/dir/file", "1")
+    for name in ("/same", "/new/{}"):
+        for n, (path, code) in enumerate(
+            (("/dir", 102), ("/dir/file/x", 104), ("/dir/file", None))
+        ):
+            for i in range(20):
+                client.put(name.format(f"{n}.{i}"))
+            expect(client.code("PUT", path, value="2"), code, path)
+    for i in range(20):
+        client.put(f"/new/{i}")
+    client.put("/absent/parent/k", "3")
+    expect(client.tree("/absent"), {"/absent/parent": None, "/absent/parent/k": "3"})
+
+
 def a_full_store_still_deletes_and_expires(folder):
     member = start(folder)
     client = Client(member)
@@ -245,6 +261,7 @@ def add(tap):
         nodes_expire_oldest_first_and_leave_no_rows,
         many_nodes_expire_and_a_restart_keeps_the_time,
         concurrent_writes_of_one_key_form_one_chain,
+        a_set_after_a_run_of_similar_ones_is_still_checked,
         a_full_store_still_deletes_and_expires,
         rows_of_a_v3_client_do_no_harm,
         a_backup_holds_the_tree_and_the_log_only_txns,
