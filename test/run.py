@@ -8,6 +8,7 @@ is done, runs no case or exceeds the timeout, and a skip that test/skips does no
 """
 import argparse
 import concurrent.futures
+import fcntl
 import functools
 import glob
 import os
@@ -29,7 +30,9 @@ TIMEOUT_S, LONG_TIMEOUT_S = 1800, 4 * 3600
 SHOWN_LINES, TOLD_LINES = 80, 12
 # Variables that select cases, sizes, seeds or other programs. The gate does not inherit them.
 SETTINGS = re.compile(r"ETCD.*|UPSTREAM.*|LONG|CASES?|.*SEEDS?|N|EVENTS|LEASES|SCRIPTS|FAULT_.*"
-                      r"|GODEBUG|[A-Z]+SAN_OPTIONS|MAKE(FLAGS|LEVEL)|MFLAGS")
+                      r"|GODEBUG|[A-Z]+SAN_OPTIONS|MAKE(FLAGS|LEVEL)|MFLAGS|PLANT|WATCH_EVENTS"
+                      r"|SANITIZED|GOFAIL_.*|NOTIFY_SOCKET|AUTH|BENCH_.*")
+TMPDIR_LENGTH_MAX = 32  # the path of a unix socket below it must fit in 108 bytes
 
 LOCK = threading.Lock()  # guards the totals and the output
 RUNNING = set()  # the process groups of the commands
@@ -48,6 +51,14 @@ def go_is_old():
         return go_version(said, r"\bgo") < go_version(module.read(), r"\ngo ")
 
 
+def has_file_leases():
+    with tempfile.NamedTemporaryFile() as file:
+        try:
+            return fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_WRLCK) == 0
+        except OSError:
+            return False
+
+
 # Each takes the text that the pattern matched and the environment of the suites.
 CONDITIONS = {
     "no-shared": lambda *_: shared() is None,
@@ -55,6 +66,10 @@ CONDITIONS = {
     "old-go": lambda *_: go_is_old(),
     "no-mount": lambda *_: not succeeds("unshare --mount mount -t tmpfs none /tmp"),
     "no-ptrace": lambda *_: not succeeds("strace -o /dev/null true"),
+    "no-ipv6": lambda *_: not succeeds("grep -q ' lo$' /proc/net/if_inet6"),
+    "no-dev-full": lambda *_: not os.access("/dev/full", os.W_OK),
+    "no-policies": lambda *_: not succeeds("chrt --idle 0 true"),
+    "no-leases": lambda *_: not has_file_leases(),
     "unimplemented": lambda *_: True,
     "unnamed": lambda variable, environment: not environment.get(variable),
 }
@@ -124,7 +139,7 @@ def read_tap(suite, lines, options):
             bad, _, name, directive, why = case.groups()
             if directive and directive.upper() == "SKIP":
                 suite.skip(name or why, reason or why or "no reason given", options)
-            elif bad:
+            elif bad or directive:
                 failed = (name, noise)
             else:
                 suite.passed += 1
@@ -199,7 +214,9 @@ def run(suite, command, options):
 def environment_for(options):
     found = {name: value for name, value in os.environ.items()
              if not (options.gate and SETTINGS.fullmatch(name))}
-    found["CMOCKA_MESSAGE_OUTPUT"] = "TAP"
+    found.update(CMOCKA_MESSAGE_OUTPUT="TAP", TZ="UTC")
+    if len(found.get("TMPDIR", "")) > TMPDIR_LENGTH_MAX:
+        del found["TMPDIR"]
     for name in ("no_proxy", "NO_PROXY"):
         found[name] = ",".join(filter(None, (found.get(name), "127.0.0.1", "localhost")))
     if options.long:

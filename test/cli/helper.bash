@@ -36,7 +36,7 @@ stop_member() {
 
 # Runs etcd-ctl against the file's member.
 ctl() {
-    "$BIN/etcd-ctl" --endpoints="$ENDPOINT" "$@"
+    "$BIN/etcd-ctl" --endpoints="$ENDPOINT" --dial-timeout=60s --command-timeout=60s "$@"
 }
 
 # Opens a way to the member that does harm (way.py); sets WAY, its address. no_way ends it.

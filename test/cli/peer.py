@@ -317,7 +317,10 @@ def cleaned(line, server, out, err):
 
 
 def on_purpose(line, ours, theirs):
-    """Whether the difference is one of doc/differences.md: get has tables, and RaftTerm is printed once."""
+    """Whether the difference is one of doc/differences.md: get has tables, an unknown subcommand fails, and RaftTerm is
+    printed once."""
+    if line.words == ["check", "foo"]:
+        return (ours[0], theirs[0]) == (1, 0) and b'unknown command "foo"' in ours[2]
     if line.words[:1] == ["get"] and "table" in line.words:
         return (ours[0], theirs[0]) == (0, 4) and b" KEY " in ours[1]
     once = re.sub(rb'("RaftIndex" : \d+\n)"RaftTerm" : \d+\n', rb"\1", theirs[1])

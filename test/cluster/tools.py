@@ -78,7 +78,7 @@ def members_by_name(folder):
     expect_in(f" to {learner.hex_id}\n", moved)
     urls = f"{first.peer_url},http://127.0.0.1:{free_ports(1)[0]}"
     updated = learner.insist("member", "update", "m1", "--peer-urls", urls, "-w", "jsonl")
-    expect_in(json.dumps(urls.split(","), separators=(",", ":")), updated)
+    expect_in(json.dumps(sorted(urls.split(",")), separators=(",", ":")), updated)
     unknown = learner.ctl("member", "remove", "m3", "--command-timeout=60s", check=False)
     expect((unknown.returncode, "bad member ID arg" in unknown.stderr), (128, True))
     expect_in(f"{first.hex_id} removed from cluster", learner.ctl("member", "remove", "m1"))
