@@ -22,8 +22,7 @@ from harness import GO_ENV, ROOT, Skip, needs_go
 
 BASE_COMMIT = "e2fd876"
 COLUMNS_MAX = 100
-FOLDERS = (".ci", "cmd", "completion", "doc", "libcore", "proto", "test")
-DATA_FOLDERS = {"corpus", "fixtures", "node_modules", "__pycache__"}
+NOT_SOURCE = {".git", "build", "corpus", "node_modules", "__pycache__"}
 LANGUAGES = {".c": "c", ".h": "c", ".py": "python", ".go": "go",
              ".sh": "shell", ".bash": "shell", ".bats": "shell"}
 TELLING_LINE_LENGTH = 16  # shorter lines are too common to show where code came from
@@ -48,10 +47,9 @@ def language(path):
 
 def sources():
     """Every file in a language that has a linter."""
-    for folder in FOLDERS:
-        for base, folders, names in os.walk(folder):
-            folders[:] = sorted(set(folders) - DATA_FOLDERS)
-            yield from filter(language, (os.path.join(base, name) for name in sorted(names)))
+    for base, folders, names in os.walk("."):
+        folders[:] = sorted(name for name in set(folders) - NOT_SOURCE if ".etcd" not in name)
+        yield from filter(language, (os.path.relpath(f"{base}/{name}") for name in sorted(names)))
 
 
 def rows(name):
@@ -108,9 +106,10 @@ def check_shellcheck(paths):
     # bats sets variables that shellcheck does not know, such as $stderr (SC2154).
     bats = [path for path in paths if path.endswith((".bats", ".bash"))]
     plain = [path for path in paths if path not in bats]
-    command = ["shellcheck", "--norc", "--format=gcc", "--severity=warning"]
-    return ((complaints([*command, *plain]) if plain else [])
-            + (complaints([*command, "--exclude=SC2154", *bats]) if bats else []))
+    command = ["shellcheck", "--norc", "--format=gcc"]
+    return ((complaints([*command, "--severity=info", "--exclude=SC1091", *plain]) if plain else [])
+            + (complaints([*command, "--severity=warning", "--exclude=SC2154", *bats])
+               if bats else []))
 
 
 def check_gofmt(paths):
@@ -201,7 +200,7 @@ def main():
             continue
         failed |= bool(found)
         print(f"{'not ok' if found else 'ok'} {number} - {name}")
-        print("".join(f"# {line}\n" for line in found), end="", flush=True)
+        print("".join(f"# {name}: {line}\n" for line in found), end="", flush=True)
     return 1 if failed else 0
 
 

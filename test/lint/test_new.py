@@ -24,6 +24,8 @@ PLANTED = [
     ("ruff", "test/x/x.py", PYTHON, PYTHON + "import os\n", "`os` imported but unused"),
     ("ruff", "test/x/run", PYTHON, PYTHON + "print(missing)\n", "Undefined name"),
     ("shellcheck", "test/x/run", SHELL, SHELL.replace(" || exit", ""), "SC2164"),
+    ("ruff", "elsewhere/x.py", PYTHON, PYTHON + "import os\n", "`os` imported but unused"),
+    ("shellcheck", "x.sh", SHELL, SHELL.replace('"$1"', "$1"), "SC2086"),
     ("shellcheck", "test/x/x.bats", BATS, BATS.replace("cd", "unused=1; cd"), "SC2034"),
     ("gofmt", "test/x/x.go", GO, GO.replace("\t", "  "), "gofmt -w"),
     ("go-vet", "test/x/x.go", GO, GO.replace("1)", '"one")'), "wrong type"),
