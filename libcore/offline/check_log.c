@@ -42,7 +42,7 @@ static int check_snap_files(struct log_check *l, const char *dir, struct errmsg 
                                why.text[0] != '\0' ? why.text : err_text(read));
         } else if (s.index != list.names[i].index || s.term != list.names[i].term) {
             offline__check_say(l->c, OFFLINE_FAULT, "snap",
-                               "%s contains a different snapshot than its name says",
+                               "%s contains a different snapshot than the one in its name",
                                list.names[i].text);
         } else if (l->c->has_log && !named(l, &list.names[i])) {
             offline__check_say(l->c, OFFLINE_WARNING, "snap", "%s: no WAL record refers to it",
