@@ -9,6 +9,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/assert.h"
 #include "v2/v2_int.h"
 
 enum {
@@ -16,6 +17,7 @@ enum {
     HISTORY_BYTES_MAX = 32 * 1024 * 1024,
     BACKLOG_EVENTS_MAX = 100, /* that wait for a slow client */
     BACKLOG_BYTES_MAX = 32 * 1024 * 1024,
+    ALL_BACKLOGS_BYTES_MAX = 64 * 1024 * 1024, /* of one feed */
     BUCKETS = 1024,
     CAUSE_BYTES_MAX = 96
 };
@@ -35,10 +37,12 @@ struct v2_waiter {
     struct v2_exchange *x;
     uint64_t since;
     int64_t began;
-    bool only_below; /* the user may read the subtree, but not a file at the path itself */
-    bool done;       /* the response ends after the backlog */
-    struct buf backlog;
+    struct v2_feed *feed;
+    bool done;          /* the response ends after the backlog */
+    struct buf backlog; /* one event per line */
+    size_t sent;        /* bytes at the start of the backlog that the connection has taken */
     size_t backlog_events;
+    struct list lag_link; /* in the feed's `lagging` or `evicted`, or alone */
 };
 
 struct v2_feed {
@@ -50,9 +54,22 @@ struct v2_feed {
     int64_t oldest;               /* no event from this index on is missing from the history */
     struct list recent;           /* waiters that may still get history */
     struct list buckets[BUCKETS]; /* the other waiters, by path */
+    struct list lagging;          /* waiters with a backlog */
+    struct list evicted;          /* waiters that lost their backlog, until end_evicted() */
+    size_t backlog_bytes;         /* of all waiters */
 };
 
 /* --- waiters ---------------------------------------------------------------------------------- */
+
+static void clear_backlog(struct v2_waiter *w)
+{
+    ASSERT(w->feed->backlog_bytes >= w->backlog.len);
+    w->feed->backlog_bytes -= w->backlog.len;
+    v2__shrink(&w->backlog);
+    w->sent = 0;
+    w->backlog_events = 0;
+    list_remove(&w->lag_link);
+}
 
 void v2__waiter_free(struct v2_waiter *w)
 {
@@ -60,6 +77,7 @@ void v2__waiter_free(struct v2_waiter *w)
     struct v2 *v = w->x->v;
     v2__count_watchers(v->opts.shared, -1);
     list_remove(&w->link);
+    clear_backlog(w);
     buf_deinit(&w->backlog);
     alloc_free(v->pool, w, sizeof *w);
 }
@@ -70,37 +88,97 @@ void v2__wait_end(struct v2_exchange *x)
     v2__finish(x);
 }
 
+/* Writes one event at a time, so that the rest of a backlog stays where the limits count it. */
+static int send_event(struct v2_waiter *w)
+{
+    const uint8_t *start = w->backlog.data + w->sent;
+    const uint8_t *end = memchr(start, '\n', w->backlog.len - w->sent);
+    ASSERT(end != NULL);
+    const size_t len = (size_t)(end - start) + 1;
+    int rc = http1_write(w->x->conn, bytes_of(start, len));
+    if (rc < 0) return rc;
+    w->sent += len;
+    w->backlog_events--;
+    if (w->sent == w->backlog.len) {
+        clear_backlog(w);
+    } else if (w->sent > w->backlog.len / 2) {
+        buf_consume(&w->backlog, w->sent);
+        w->feed->backlog_bytes -= w->sent;
+        w->sent = 0;
+    }
+    return 0;
+}
+
 void v2__wait_flush(struct v2_exchange *x)
 {
     struct v2_waiter *w = x->waiter;
-    int rc = w->backlog.len == 0 ? 0 : http1_write(x->conn, buf_bytes(&w->backlog));
-    if (rc == E_AGAIN) return;
-    v2__shrink(&w->backlog);
-    w->backlog_events = 0;
-    if (rc < 0 || w->done) {
+    int rc = 0;
+    while (rc == 0 && w->backlog.len > 0)
+        rc = send_event(w);
+    if (rc != E_AGAIN && (rc < 0 || w->done)) {
         v2__wait_end(x);
     } else {
         rpc_http_output(x->v->opts.rpc, x->conn);
     }
 }
 
-static bool may_see(const struct v2_waiter *w, const struct event *e)
+/* Drops the largest backlogs until `bytes` more fit. Their waiters are ended later, because the
+ * callers are iterating over waiters. */
+static void make_room(struct v2_feed *f, size_t bytes)
 {
-    return !w->only_below || !e->has_value || !bytes_eq(e->path, w->x->q.path);
+    while (f->backlog_bytes > 0 && f->backlog_bytes + bytes > ALL_BACKLOGS_BYTES_MAX) {
+        struct v2_waiter *largest = LIST_OBJECT(f->lagging.next, struct v2_waiter, lag_link);
+        for (struct list *at = f->lagging.next; at != &f->lagging; at = at->next) {
+            struct v2_waiter *w = LIST_OBJECT(at, struct v2_waiter, lag_link);
+            if (w->backlog.len > largest->backlog.len) largest = w;
+        }
+        clear_backlog(largest);
+        largest->done = true;
+        list_push_back(&f->evicted, &largest->lag_link);
+    }
 }
 
-/* May free the waiter, but no other. */
+static void end_evicted(struct v2_feed *f)
+{
+    struct list *at = NULL;
+    while ((at = list_pop_front(&f->evicted)) != NULL)
+        v2__wait_end(LIST_OBJECT(at, struct v2_waiter, lag_link)->x);
+}
+
+static bool may_wait(struct v2_exchange *x)
+{
+    return (x->q.recursive ? v2__may_below : v2__may)(x, AUTH_READ, x->q.path);
+}
+
+/* The right to read a subtree does not cover a file at the path itself. */
+static bool may_see(const struct v2_waiter *w, const struct event *e)
+{
+    const struct v2_request *q = &w->x->q;
+    return !q->recursive || !e->has_value || !bytes_eq(e->path, q->path) ||
+           v2__may(w->x, AUTH_READ, q->path);
+}
+
+/* May free the waiter, but no other; end_evicted() must follow. */
 static void deliver(struct v2_waiter *w, const struct event *e)
 {
-    if (!may_see(w, e)) return;
+    if (!may_wait(w->x)) {
+        v2__wait_end(w->x);
+        return;
+    }
+    if (w->done || !may_see(w, e)) return;
+    make_room(w->feed, e->json.len);
+    if (w->done) return; /* it had the largest backlog */
     w->done = !w->x->q.stream;
     if (w->done) list_remove(&w->link);
-    bool full = ++w->backlog_events > BACKLOG_EVENTS_MAX || w->backlog.len > BACKLOG_BYTES_MAX;
+    bool full = ++w->backlog_events > BACKLOG_EVENTS_MAX ||
+                w->backlog.len - w->sent > BACKLOG_BYTES_MAX;
     if (full || buf_put_bytes(&w->backlog, e->json) < 0) {
         v2__wait_end(w->x);
-    } else {
-        v2__wait_flush(w->x);
+        return;
     }
+    w->feed->backlog_bytes += e->json.len;
+    if (w->backlog_events == 1) list_push_back(&w->feed->lagging, &w->lag_link);
+    v2__wait_flush(w->x);
 }
 
 static struct list *bucket_of(struct v2_feed *f, struct bytes path)
@@ -272,6 +350,7 @@ static void on_watch_ready(void *arg)
     int rc = v2__call_read(v, &f->watch, &response);
     if (rc == E_AGAIN) return;
     if (rc == 0) rc = take_response(f, response);
+    end_evicted(f);
     arena_reset(&v->decoded);
     v2__shrink(&v->json);
     v2__shrink(&f->watch.response);
@@ -297,6 +376,8 @@ void v2__feed_stop(struct v2 *v)
     end_waiters(&f->recent);
     for (size_t i = 0; i < BUCKETS; i++)
         end_waiters(&f->buckets[i]);
+    while (f->backlog_bytes > 0) /* waiters that have not sent their last event yet */
+        v2__wait_end(LIST_OBJECT(list_pop_front(&f->lagging), struct v2_waiter, lag_link)->x);
     while (f->event_count > 0)
         forget_oldest(f);
     v2__call_close(&f->watch);
@@ -312,6 +393,8 @@ static int feed_start(struct v2 *v, int64_t revision)
     f->v = v;
     list_init(&f->history);
     list_init(&f->recent);
+    list_init(&f->lagging);
+    list_init(&f->evicted);
     for (size_t i = 0; i < BUCKETS; i++)
         list_init(&f->buckets[i]);
     v2__call_init(v, &f->watch);
@@ -336,8 +419,8 @@ static void begin(struct v2_exchange *x, uint64_t since, int64_t revision)
         v2__reply_failure(x, E_NOMEM);
         return;
     }
-    *w = (struct v2_waiter){.x = x, .since = since, .began = revision};
-    w->only_below = !v2__may(x, AUTH_READ, x->q.path);
+    *w = (struct v2_waiter){.x = x, .since = since, .began = revision, .feed = f};
+    list_init(&w->lag_link);
     buf_init(&w->backlog, v->pool, V2_BUFFER_BYTES_MAX);
     list_push_back(&f->recent, &w->link);
     v2__count_watchers(v->opts.shared, 1);
@@ -354,8 +437,9 @@ static void begin(struct v2_exchange *x, uint64_t since, int64_t revision)
         return;
     }
     for (struct list *at = f->history.next; at != &f->history; at = at->next) {
-        if (offer_history(f, w, LIST_OBJECT(at, struct event, link))) return;
+        if (offer_history(f, w, LIST_OBJECT(at, struct event, link))) break;
     }
+    end_evicted(f);
 }
 
 void v2__serve_wait(struct v2_exchange *x)
@@ -364,8 +448,7 @@ void v2__serve_wait(struct v2_exchange *x)
     const struct v2_request *q = &x->q;
     const int64_t revision = mvcc_revision(v->opts.member->mvcc);
     const uint64_t since = q->wait_index != 0 ? q->wait_index : (uint64_t)revision + 1;
-    int rc = (q->recursive ? v2__may_below : v2__may)(x, AUTH_READ, q->path) ? 0
-                                                                             : E_PERMISSION_DENIED;
+    int rc = may_wait(x) ? 0 : E_PERMISSION_DENIED;
     if (rc == 0 && v->feed == NULL) rc = feed_start(v, revision);
     if (rc < 0) {
         v2__reply_failure(x, rc);

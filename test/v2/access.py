@@ -116,6 +116,23 @@ def a_password_is_hashed_once_until_it_changes(folder):
     app.put("/k")
 
 
+def a_stream_ends_when_its_right_is_gone(folder):
+    everything = "read /_v2/keys/ --prefix"
+    member, root = with_users(folder, kept=everything, revoked=everything, deleted=everything)
+    member.ctl(ROOT, "auth", "disable")
+    anonymous = Client(member).wait("/d/k", stream=True)
+    member.ctl("auth", "enable")
+    kept, revoked, deleted = (
+        Client(member, f"{name}:pw").wait("/d", recursive=True, stream=True)
+        for name in ("kept", "revoked", "deleted")
+    )
+    member.ctl(ROOT, "role", "revoke-permission", "revoked", "/_v2/keys/", "--prefix")
+    member.ctl(ROOT, "user", "delete", "deleted")
+    root.put("/d/k", "secret")
+    expect(kept.summary(), ("set", "/d/k"))
+    expect((anonymous.next(), revoked.next(), deleted.next()), (None, None, None))
+
+
 def cors_and_the_host_whitelist_apply(folder):
     client = Client(start(folder, "--cors=http://ok.example:80", "--host-whitelist=127.0.0.1"))
     for route in ("keys/a", "members", "machines", "stats/self"):
@@ -168,6 +185,7 @@ def add(tap):
         a_prefix_permission_covers_a_subtree,
         reading_and_writing_are_separate_rights,
         a_password_is_hashed_once_until_it_changes,
+        a_stream_ends_when_its_right_is_gone,
         cors_and_the_host_whitelist_apply,
         tls_carries_v2_over_both_versions_of_http,
     )

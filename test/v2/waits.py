@@ -92,6 +92,22 @@ def a_stream_that_is_not_read_ends_without_a_gap(folder):
     expect(indexes, list(range(2, 2 + max(len(indexes), 1))))
 
 
+def the_largest_backlogs_end_when_all_are_too_large(folder):
+    client = Client(start(folder, "--unsafe-no-fsync", "--io-threads=1"))
+    small = client.wait("/small", stream=True)
+    large = [client.wait("/large", stream=True) for _ in range(6)]
+    last = client.wait("/last")
+    # An event has two values, so no stream reaches its own limit of 32 MiB.
+    written = [client.put("/small", "x" * 1000000)["modifiedIndex"] for _ in range(4)]
+    for _ in range(16):
+        client.put("/large", "x" * 1000000)
+    client.put("/last")
+    expect(last.summary(), ("set", "/last"))
+    watchers = client.stats("store")["watchers"]
+    expect(3 <= watchers <= len(large), True, f"{watchers} watchers")
+    expect([small.next()["node"]["modifiedIndex"] for _ in written], written)
+
+
 def add(tap):
     add_cases(
         tap.case,
@@ -101,4 +117,5 @@ def add(tap):
         a_stream_replays_one_event_and_then_follows,
         the_history_survives_a_restart_but_not_a_compaction,
         a_stream_that_is_not_read_ends_without_a_gap,
+        the_largest_backlogs_end_when_all_are_too_large,
     )
