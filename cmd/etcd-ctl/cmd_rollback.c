@@ -276,7 +276,8 @@ static int roll_back(struct rollback *r, struct errmsg *em)
                    "%" PRIu64 " key(s) were rolled back; --rev %" PRId64 " undoes that\n",
                    r->changed, r->present.request.revision);
     }
-    return status;
+    if (status != CLI_OK || r->skipped == 0) return status;
+    return ctl_fail_if_strict(ctl, CLI_NOT_FOUND, "the rollback is incomplete", em);
 }
 
 static int check_arguments(const struct cli_call *call, struct errmsg *em)
@@ -335,7 +336,7 @@ const struct cli_command ctl_rollback_command = {
         "The changes are new writes, so watchers see them and another rollback can undo them. They "
         "are made in batches. If another client writes a key that is about to be changed, the "
         "rollback stops with exit code 9 and can be run again. A key whose lease has ended is "
-        "skipped.\n\n"
+        "skipped; with --strict-exit, the exit code is then 6.\n\n"
         "Examples:\n"
         "  etcd-ctl rollback --prefix /app/ --rev 1200 --dry-run\n"
         "  etcd-ctl rollback --prefix /app/ --rev 1200",

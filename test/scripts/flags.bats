@@ -149,7 +149,9 @@ load helper
     run -0 etcd-ctl rollback --prefix l/ --rev "$before"
     assert_output --partial "skipped 1 key(s)"
     assert_equal "$(etcd-ctl get l/ --prefix --format '%k %l')" "l/alive $alive"
-    etcd-ctl rollback --prefix l/ --rev "$before" --no-leases
+    run -6 etcd-ctl rollback --prefix l/ --rev "$before" --strict-exit
+    assert_output --partial "the rollback is incomplete"
+    etcd-ctl rollback --prefix l/ --rev "$before" --no-leases --strict-exit
     assert_equal "$(etcd-ctl get l/ --prefix --format '%k %l')" $'l/alive 0\nl/ended 0'
 }
 
