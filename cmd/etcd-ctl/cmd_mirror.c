@@ -20,8 +20,7 @@ static bool compares(const struct mirror_values *v)
 
 /* --- before the first write ------------------------------------------------------------------- */
 
-static int check_flags(const struct mirror_values *v, const struct cli_call *call,
-                       struct errmsg *em)
+static int check_flags(const struct mirror_values *v, struct cli_call *call, struct errmsg *em)
 {
     if (call->args.count != 1)
         return cli_fail(em, CLI_BAD_ARGS, "make-mirror takes one destination argument");
@@ -32,6 +31,9 @@ static int check_flags(const struct mirror_values *v, const struct cli_call *cal
     if (v->max_txn_ops < 0) return cli_fail(em, CLI_ERROR, "`--max-txn-ops` must not be negative");
     if (v->delete_extra && only_follows(v))
         return cli_fail(em, CLI_BAD_ARGS, "`--delete-extra` needs the copy that `--rev` skips");
+    if (v->delete_extra && v->prefix.len == 0 && ctl_flag_given(call, "prefix"))
+        return cli_fail(em, CLI_BAD_ARGS,
+                        "`--delete-extra` refuses an empty `--prefix`; omit it to mirror all keys");
     return CLI_OK;
 }
 
@@ -96,9 +98,20 @@ static int check_overlap(const struct mirror *m)
     return E_INVAL;
 }
 
+/* Starting in the future would count the revisions before it as mirrored. */
+static int check_start(const struct mirror *m, int64_t current)
+{
+    if (!compares(m->v) || m->v->revision <= current + 1) return 0;
+    errmsg_set(m->em,
+               "`--rev` is in the future; with `--once` or `--checkpoint-file` it can be at most "
+               "%" PRId64,
+               current + 1);
+    return E_INVAL;
+}
+
 static int check_checkpoint(const struct mirror *m, int64_t current)
 {
-    if (m->v->delete_extra || m->saved <= current || m->saved < m->v->revision) return 0;
+    if (m->v->delete_extra || m->saved <= current) return 0;
     errmsg_set(m->em,
                "%s is at revision %" PRId64 ", but the source is only at %" PRId64
                "; if it was restored, --delete-extra copies it again",
@@ -128,7 +141,8 @@ static int finish_once(struct mirror *m, int64_t current)
 static int follow_for_ever(struct mirror *m)
 {
     int rc = mirror_follow(m, INT64_MAX);
-    while (rc == E_COMPACTED && m->v->delete_extra) {
+    while ((rc == E_COMPACTED || rc == E_FUTURE_REV) && m->v->delete_extra) {
+        m->em->text[0] = '\0';
         m->revision = 0;
         rc = mirror_copy(m, true);
         if (rc < 0) break;
@@ -142,6 +156,7 @@ static int run(struct mirror *m)
     int64_t current = 0;
     int rc = compares(m->v) ? probe(m, &current) : 0;
     if (rc == 0) rc = check_overlap(m);
+    if (rc == 0) rc = check_start(m, current);
     if (rc == 0) rc = mirror_load(m);
     if (rc == 0) rc = check_checkpoint(m, current);
     if (rc == 0) rc = begin(m, current);

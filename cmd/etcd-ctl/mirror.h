@@ -53,7 +53,7 @@ int mirror_verify(struct mirror *m);
 /* --- mirror_follow.c --- */
 
 /* Applies the changes after `m->revision`, up to revision `until` or, with INT64_MAX, until an
- * error. Errors: E_COMPACTED among others. */
+ * error. Errors: E_COMPACTED; E_FUTURE_REV the source went back behind `m->revision`; others. */
 int mirror_follow(struct mirror *m, int64_t until);
 
 /* --- mirror_checkpoint.c; both do nothing without --checkpoint-file --- */

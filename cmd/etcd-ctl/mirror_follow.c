@@ -2,6 +2,7 @@
  *
  * Progress requests move the revision on while the prefix is quiet, so that a checkpoint does not
  * fall behind the source's compaction, and --once learns when it has seen everything. */
+#include <inttypes.h>
 #include <time.h>
 
 #include "key_pager.h"
@@ -124,6 +125,25 @@ static int on_canceled(struct following *f, const Etcdserverpb__WatchResponse *r
     return E_WATCH_CANCELED;
 }
 
+/* A member that is behind the mirror either lags or was restored; a linearizable read tells. */
+static int check_source_revision(struct mirror *m, int64_t of_member)
+{
+    const bool awaits_rev = m->saved == 0 && m->revision < m->v->revision;
+    if (of_member >= m->revision || awaits_rev) return 0;
+    struct key_pager source = {.ctl = m->ctl, .client = m->ctl->client, .prefix = m->v->prefix};
+    struct errmsg ignored = {0};
+    int rc = key_pager_open(&source, &ignored);
+    const int64_t current = source.revision;
+    key_pager_close(&source);
+    if (rc < 0) return rc == E_NOMEM ? rc : RECONNECT;
+    if (current >= m->revision) return 0;
+    errmsg_set(m->em,
+               "the mirror is at revision %" PRId64 ", but the source went back to %" PRId64
+               "; if it was restored, --delete-extra copies it again",
+               m->revision, current);
+    return E_FUTURE_REV;
+}
+
 static int on_response(struct following *f)
 {
     const struct pb_unpack_opts opts = {.bounds = &pb_bounds_own, .alias = true};
@@ -136,6 +156,8 @@ static int on_response(struct following *f)
     const Etcdserverpb__WatchResponse *r = (const void *)message;
     if (r->canceled || r->compact_revision != 0) return on_canceled(f, r);
     if (r->created) {
+        rc = r->header != NULL ? check_source_revision(m, r->header->revision) : 0;
+        if (rc != 0) return rc;
         f->created = true;
         f->logins = 0;
     } else if (r->n_events > 0) {

@@ -1,6 +1,7 @@
 """etcd-ctl make-mirror, beyond the recorded transcripts."""
 import json
 import os
+import shutil
 
 from cluster import upstream
 from harness import DEADLINE_S, expect, expect_in, until
@@ -128,6 +129,37 @@ def delete_extra_recovers_from_a_compaction(folder):
     expect(mirror.stop()[0], -15)
 
 
+def a_restored_source_is_noticed(folder):
+    """The mirror fails, or with --delete-extra copies again."""
+    p = Pair(folder)
+    put(p.source, "old")
+    p.source.stop()
+    shutil.copytree(p.source.data, f"{folder}/backup")
+    p.source.start()
+
+    def restore_under(*flags):
+        put(p.source, "lost")
+        put(p.source, "lost", "again")
+        mirror = Background(*p.command(*flags))
+        p.wait_for({"old": "v", "lost": "again"})
+        put(p.source, "lost", "last")
+        p.wait_for({"old": "v", "lost": "last"})
+        p.source.kill()
+        shutil.rmtree(p.source.data)
+        shutil.copytree(f"{folder}/backup", p.source.data)
+        p.source.start()
+        return mirror
+
+    status, errors = restore_under().wait()
+    expect(status, 1)
+    expect_in("the source went back to 2", errors)
+    mirror = restore_under("--delete-extra")
+    p.wait_for({"old": "v"})
+    put(p.source, "new")
+    p.wait_for({"old": "v", "new": "v"})
+    expect(mirror.stop()[0], -15)
+
+
 def refusals_write_nothing(folder):
     p = Pair(folder)
     put(p.source, "p/a")
@@ -140,6 +172,11 @@ def refusals_write_nothing(folder):
     refused(1, "is not a checkpoint", *p.command("--prefix=p/", p.checkpoint))
     refused(1, "no such file", *p.command(f"--checkpoint-file={folder}/none/checkpoint"))
     refused(128, "needs the copy", *p.command("--rev=2", "--delete-extra"))
+    refused(128, "an empty `--prefix`", *p.command("--prefix", "", "--once", "--delete-extra"))
+    for flag in ("--once", f"--checkpoint-file={folder}/future"):
+        refused(1, "at most 4", *p.command("--rev=5", flag))
+    expect(os.path.exists(f"{folder}/future"), False)
+    expect(p.once("--rev=4"), 0)
     expect(values(p.dest), {"p/a": "v"})
     p.dest = p.source
     refused(1, "would delete keys of the source",
@@ -163,7 +200,7 @@ def logs_in_at_the_destination(folder):
 def add(tap):
     for case in (follows_revision_by_revision, once_writes_only_what_differs, a_checkpoint_resumes,
                  an_interrupted_copy_sees_later_deletions, delete_extra_recovers_from_a_compaction,
-                 refusals_write_nothing, logs_in_at_the_destination):
+                 a_restored_source_is_noticed, refusals_write_nothing, logs_in_at_the_destination):
         tap.case("mirror: " + case.__name__.replace("_", " "), case)
     for case in (once_writes_only_what_differs, a_checkpoint_resumes):
         tap.long_case(f"mirror: upstream: {case.__name__.replace('_', ' ')}", case, "ETCD_PEER")
