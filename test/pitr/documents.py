@@ -23,6 +23,13 @@ def the_walkthrough_undoes_a_deletion(folder):
     examples.run_blocks(folder, f'```sh\nPATH="$BIN:$PATH"\n```\n\n{section()}')
 
 
+def the_walkthrough_finds_a_deletion_in_a_txn(folder):
+    deletion = "etcd-ctl del --prefix /app/\n"
+    expect(section().count(deletion), 1)
+    text = section().replace(deletion, "etcd-ctl del --prefix /app/ --expect 2\n")
+    examples.run_blocks(folder, f'```sh\nPATH="$BIN:$PATH"\n```\n\n{text}')
+
+
 def the_units_make_a_backup_that_restores(folder):
     server, backups, commands = member(folder), f"{folder}/backups", {}
     for name, text in re.findall(r"```ini\n# /etc/systemd/system/(\S+)\n(.*?)```", section(), re.S):
@@ -51,5 +58,6 @@ def the_units_make_a_backup_that_restores(folder):
 
 
 def add(tap):
-    for case in (the_walkthrough_undoes_a_deletion, the_units_make_a_backup_that_restores):
+    for case in (the_walkthrough_undoes_a_deletion, the_walkthrough_finds_a_deletion_in_a_txn,
+                 the_units_make_a_backup_that_restores):
         tap.case("documents: " + case.__name__.replace("_", " "), case)
