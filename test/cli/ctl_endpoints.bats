@@ -100,7 +100,7 @@ signal.pause()' >"$BATS_TEST_TMPDIR/port" 3>&- &
 }
 
 @test "debug: settings are shown, the password is not" {
-    run ctl --debug --password=hidden --user=a get a
+    run "$BIN/etcd-ctl" --endpoints="$ENDPOINT" --debug --password=hidden --user=a get a
     assert_output --partial "ETCDCTL_COMMAND_TIMEOUT=5s"
     assert_output --partial "ETCDCTL_DIAL_TIMEOUT=2s"
     refute_output --partial hidden
