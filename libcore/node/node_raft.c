@@ -196,6 +196,8 @@ static void campaign_alone(struct node_raft *n)
     struct raft_status st;
     raft_status(n->core, &st);
     ASSERT(st.applied <= st.hard_state.commit);
+    /* A member that joins is sent the log from its start, where it may be the only voter yet. */
+    if (st.lead != 0) n->campaign_wanted = false;
     if (!n->campaign_wanted || !raft_is_sole_voter(n->core)) return;
     if (st.applied < st.hard_state.commit) return;
     if (st.state == RAFT_FOLLOWER && raft_campaign(n->core) < 0) return;

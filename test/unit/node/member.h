@@ -97,6 +97,7 @@ struct member_world {
     /* Of a member of a cluster (cluster.h). A hook returns true if it has taken the output. */
     raft_id id;
     size_t first_count; /* the first members have the IDs 1 to this; 0: it is alone */
+    bool joins;         /* it begins with an empty log */
     bool (*raft_hook)(struct member_world *w, struct node_raft_output *o);
     bool (*apply_hook)(struct member_world *w, struct node_apply_output *o);
 
@@ -578,7 +579,7 @@ static inline int member_make_raft(struct member_world *w, struct node_disk_stat
     struct raft_entry *first = NULL;
     size_t first_count = 0;
     int rc = 0;
-    if (fresh) {
+    if (fresh && !w->joins) {
         static const char *const urls[] = {"http://localhost:2380", "http://b:1", "http://c:1"};
         struct bytes url[3];
         struct member m[3];
@@ -593,7 +594,7 @@ static inline int member_make_raft(struct member_world *w, struct node_disk_stat
         rc = node_first_entries(&w->heap.alloc, m, first_count, &first);
         restored.snapshot.conf.voters[0] = MEMBER_ID;
         restored.snapshot.conf.voter_count = w->first_count == 0;
-    } else {
+    } else if (!fresh) {
         rc = node_restore(d, &restored, em);
     }
     if (rc < 0) return rc;

@@ -73,6 +73,33 @@ static void a_torn_bootstrap_makes_no_cluster_of_one(void **state)
     cluster_end();
 }
 
+static void a_joiner_that_has_only_the_entry_adding_itself_does_not_campaign(void **state)
+{
+    struct errmsg em = {""};
+    struct raft_status st;
+    struct peer *joiner = &peers[0];
+    cluster_init();
+    joiner->w.joins = true;
+    for (size_t i = 0; i < CLUSTER_SIZE; i++)
+        assert_int_equal(member_up(&peers[i].w, &em), 0);
+    settle();
+    assert_int_equal(peers[1].w.recs[0].kind, REC_ENTRY);
+    struct raft_message first = {.type = RAFT_MSG_APP,
+                                 .from = 2,
+                                 .to = 1,
+                                 .term = 2,
+                                 .commit = 1,
+                                 .entries = &peers[1].w.recs[0].e,
+                                 .entry_count = 1};
+    deliver(&peers[1], &first);
+    settle();
+    raft_status(node_raft_core(joiner->w.raft), &st);
+    assert_int_equal(st.applied, 1);
+    assert_int_equal(st.state, RAFT_FOLLOWER);
+    assert_int_equal(st.hard_state.term, 2);
+    cluster_end();
+}
+
 static void entries_that_left_memory_are_read_from_the_wal(void **state)
 {
     struct peer *first = begin(10000, 5000);
@@ -286,6 +313,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_follower_that_cannot_apply_stops_taking_entries),
         cmocka_unit_test(a_torn_bootstrap_makes_no_cluster_of_one),
+        cmocka_unit_test(a_joiner_that_has_only_the_entry_adding_itself_does_not_campaign),
         cmocka_unit_test(entries_that_left_memory_are_read_from_the_wal),
         cmocka_unit_test(within_the_catch_up_entries_no_snapshot_is_sent),
         cmocka_unit_test(below_them_a_snapshot_is_installed_beside_a_reader),
