@@ -159,8 +159,10 @@ void peer__members_free(struct peer_transport *t);
 
 /* --- peer_receive.c: the inbox and the stream readers ----------------------------------------- */
 
-/* Returns why the message must be refused with status 403, or NULL. */
+/* Returns why the message must be refused, or NULL. */
 const char *peer__forbidden(struct peer_transport *t, const struct raft_message *m);
+/* Returns the status for that. A sender stops itself at a 403, so only a removed one gets it. */
+int peer__forbidden_status(struct peer_transport *t, const struct raft_message *m);
 /* Returns the memory that a message holds. Any thread. */
 size_t peer__message_bytes(const struct raft_message *m);
 /* Takes a message, and adds it to the inbox unless its type is not for the network. */

@@ -100,6 +100,9 @@ void peer__refusal(struct peer_member *m, const struct peer_response *resp, int 
                (int)(text.len < REFUSAL_BYTES_MAX ? text.len : REFUSAL_BYTES_MAX),
                (const char *)text.data);
     if (resp->status != gone_status || t->removal_reported) return;
+    /* Upstream also gives a 403 when the message has reached the wrong member. */
+    static const char MISMATCH[] = "to mismatch member";
+    if (memmem(text.data, text.len, MISMATCH, sizeof MISMATCH - 1) != NULL) return;
     t->removal_reported = true;
     t->opts.handler.on_removed(t->opts.handler.arg);
 }

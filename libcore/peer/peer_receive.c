@@ -62,6 +62,11 @@ const char *peer__forbidden(struct peer_transport *t, const struct raft_message 
     return m->to != t->opts.id ? "cannot process message to mismatch member" : NULL;
 }
 
+int peer__forbidden_status(struct peer_transport *t, const struct raft_message *m)
+{
+    return peer__is_removed(t, m->from) ? 403 : 412;
+}
+
 size_t peer__message_bytes(const struct raft_message *m)
 {
     size_t bytes = sizeof *m + m->entry_count * sizeof *m->entries;

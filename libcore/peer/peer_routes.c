@@ -174,12 +174,9 @@ static void serve_pipeline(struct peer_conn *c)
         peer__respond(c, 204, NULL);
         return;
     }
+    int status = forbidden != NULL ? peer__forbidden_status(t, &m) : 500;
     raft_message_deinit(&m, t->opts.alloc);
-    if (forbidden != NULL) {
-        peer__respond(c, 403, forbidden);
-    } else {
-        peer__respond(c, 500, "error processing raft message");
-    }
+    peer__respond(c, status, forbidden != NULL ? forbidden : "error processing raft message");
 }
 
 static void begin_stream(struct peer_conn *c, struct peer_member *m, enum peer_stream kind)

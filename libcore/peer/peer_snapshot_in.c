@@ -148,7 +148,7 @@ static bool read_message(struct peer_snapshot_in *in, struct bytes *piece)
     if (in->message.type != RAFT_MSG_SNAP || in->message.snapshot == NULL) {
         conclude(in, 400, "wrong raft message type");
     } else if (forbidden != NULL) {
-        conclude(in, 403, forbidden);
+        conclude(in, peer__forbidden_status(in->window.t, &in->message), forbidden);
     } else {
         announce(in);
         return true;

@@ -174,7 +174,7 @@ void server__foreign_tick(struct server *s)
         foreign += !m->is_learner && is_foreign(s, m);
     }
     membership_unref(members);
-    if (foreign == 0 || voters - foreign > voters / 2) return;
+    if (foreign <= voters / 2) return; /* on a tie, the others may be the wrong ones */
     struct errmsg em = {""};
     errmsg_set(
         &em,

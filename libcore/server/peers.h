@@ -34,8 +34,8 @@ void server__peers_send(struct server *s, const struct raft_message *m);
 void server__peers_flush(struct server *s);
 /* --initial-election-tick-advance. Raft actor, at each tick. */
 void server__peers_tick(struct server *s);
-/* Ends a start that cannot reach a quorum because the peers belong to another cluster. Control
- * thread, at each tick. */
+/* Ends a start when a majority of the voters belong to another cluster. Control thread,
+ * at each tick. */
 void server__foreign_tick(struct server *s);
 
 /* Updates the transport after one change of members, or after all were replaced. Apply actor. */

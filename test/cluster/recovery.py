@@ -6,7 +6,7 @@ import shutil
 import socket
 import subprocess
 
-from cluster import EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster
+from cluster import EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster, upstream
 from harness import BIN, DEADLINE_S, expect, expect_in, tree, until
 
 LAX = "--strict-reconfig-check=false"  # the strict check refuses changes during the first 5 s
@@ -108,6 +108,18 @@ def a_wrong_token_harms_nobody(folder):
     cluster.expect_equal_hashes()
 
 
+def the_other_of_two_outlasts_a_wrong_token(folder):
+    cluster = Cluster(folder, "--heartbeat-interval=10", "--election-timeout=50", size=2)
+    right, wrong = cluster.members
+    wrong.flags += ("--initial-cluster-token=other",)
+    for member in cluster.members:
+        member.spawn()
+    until(lambda: "cluster ID mismatch" in right.log(), "the warning")
+    elections = right.log().count("is starting a new election")
+    until(lambda: right.log().count("is starting a new election") > elections + 40, "40 timeouts")
+    expect(right.child.poll(), None)
+
+
 def data_of_another_cluster_is_refused(folder):
     cluster = Cluster(folder, *QUICK_ELECTIONS).start()
     for member in cluster.members:
@@ -146,6 +158,20 @@ def a_removed_member_stops_and_stays_out(folder):
     removed.kill()
     expect_in("data-dir used by this member must be removed", refusal(removed))
     cluster.leader().insist("put", "a", "1")
+
+
+def old_data_at_a_successors_url_stops_nobody(folder, program=None):
+    """The others send the new member's messages to the removed one, which has the same URL."""
+    cluster = Cluster(folder, LAX, programs=[None, None, program]).start()
+    old = cluster[2]
+    old_id = old.hex_id
+    old.stop()
+    cluster[0].insist("member", "remove", old_id)
+    cluster[0].insist("member", "add", old.name, "--learner", "--peer-urls", old.peer_url)
+    old.spawn().child.wait(DEADLINE_S)
+    for member in cluster[:2]:
+        member.insist("put", "a", "1")
+        expect("permanently removed" in member.log(), False)
 
 
 def force_new_cluster(folder):
@@ -303,6 +329,12 @@ def register(tap):
     tap.long_case("start: election ticks are advanced",
                   election_ticks_are_advanced_unless_turned_off)
     tap.case("recovery: a wrong token harms nobody", a_wrong_token_harms_nobody)
+    tap.long_case("recovery: a wrong token does not stop the other of two members",
+                  the_other_of_two_outlasts_a_wrong_token)
+    tap.long_case("recovery: old data at a successor's URL stops nobody",
+                  old_data_at_a_successors_url_stops_nobody)
+    tap.long_case("recovery: the same with upstream on the old data",
+                  lambda folder: old_data_at_a_successors_url_stops_nobody(folder, upstream()))
     tap.long_case("recovery: data of another cluster is refused",
                   data_of_another_cluster_is_refused)
     tap.case("recovery: repeated names and URLs are refused", repeated_names_and_urls_are_refused)
