@@ -219,6 +219,7 @@ def fill(m, count, length, prefix="k", concurrent=4):
 def a_refusal_comes_after_its_alarm(folder):
     """Over the quota from the start: each refusal has its alarm logged and applied before it is told."""
     m = Member(folder, "--quota-backend-bytes", "1").start()
+    until(lambda: '"etcdcluster":"3.7.0"' in m.http("/version")[2], "the last entry of the start")
     with Raw(m.endpoint) as raw:
         said = lambda: dict(fields(raw.call(MAINTENANCE + "Status").body))
         before = said()[5]
