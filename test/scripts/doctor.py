@@ -1,4 +1,5 @@
 """Provokes each finding of `etcd-ctl doctor`; in the long form also on upstream's members."""
+import itertools
 import json
 import os
 import subprocess
@@ -32,16 +33,17 @@ def doctor(endpoints, *flags, timeout=f"{DEADLINE_S}s"):
     return report["findings"]
 
 
-def expect_problems(endpoints, expected, *flags, waits=False):
+def expect_problems(endpoints, expected, *flags, waits=False, saying=""):
     """Waits until the problems are `expected`, each as "SEVERITY CHECK [MEMBER]"; returns their
-    messages. With `waits`, doctor has to run into its timeout, so that is short."""
-    seen = []
+    messages, which must contain `saying`. With `waits`, doctor has to run into its timeout, so that
+    begins short and doubles."""
+    seen, timeouts = [], (f"{250 << min(n, 5)}ms" for n in itertools.count(1))
 
     def as_expected():
-        findings = doctor(endpoints, *flags, **({"timeout": "500ms"} if waits else {}))
+        findings = doctor(endpoints, *flags, **({"timeout": next(timeouts)} if waits else {}))
         seen[:] = [f for f in findings if f["severity"] in ("warning", "broken")]
         names = [f"{f['severity']} {f['check']} {f.get('member', '')}".strip() for f in seen]
-        return sorted(names) == sorted(expected)
+        return sorted(names) == sorted(expected) and saying in str([f["message"] for f in seen])
     try:
         until(as_expected, f"doctor finds {expected}")
     except AssertionError as error:
@@ -67,8 +69,8 @@ def members_and_their_data(folder, variable):
     first.insist("member", "remove", learner.hex_id)
 
     third.stop()
-    said = expect_problems(first.endpoint, ["warning reachability m3"], waits=True)
-    expect_in("connection refused", said)
+    expect_problems(first.endpoint, ["warning reachability m3"], waits=True,
+                    saying="connection refused")
     with open(os.path.join(third.data, "member/snap/db"), "r+b") as store:
         data = store.read()
         store.seek(0)
@@ -181,8 +183,8 @@ def certificates_and_credentials(folder, variable):
     expired = ca.issue("expired", days=(-9, -2))
     expect_problems(url, ["broken certificates"], trust, "--min-cert-validity=0s",
                     f"--cert={expired.cert}", f"--key={expired.key}")
-    said = expect_problems(url, ["broken reachability"], "--user=root:secret", waits=True)
-    expect_in("unknown authority", said)
+    expect_problems(url, ["broken reachability"], "--user=root:secret", waits=True,
+                    saying="unknown authority")
 
     m.ctl(trust, "user", "add", "root:secret")
     m.ctl(trust, "auth", "enable")
