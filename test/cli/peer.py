@@ -317,8 +317,10 @@ def cleaned(line, server, out, err):
 
 
 def on_purpose(line, ours, theirs):
-    """Whether the difference is one of doc/differences.md: get has tables, an unknown subcommand fails, and RaftTerm is
-    printed once."""
+    """Whether the difference is one of doc/differences.md: get has tables, an unknown subcommand fails, a watch's
+    command has more variables, and RaftTerm is printed once."""
+    if line.words[:1] == ["watch"]:
+        return (ours[0], re.sub(rb"ETCD_WATCH_(KEY_RAW|VALUE_RAW|MOD_REVISION)=.*\n", b"", ours[1]), ours[2]) == theirs
     if line.words == ["check", "foo"]:
         return (ours[0], theirs[0]) == (1, 0) and b'unknown command "foo"' in ours[2]
     if line.words[:1] == ["get"] and "table" in line.words:
