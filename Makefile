@@ -66,7 +66,7 @@ B   := build/$(FLAVOUR)
 GEN := build/gen
 
 # ---- flags --------------------------------------------------------------------------------------
-PKGS := libprotobuf-c lmdb libsodium libnghttp2 libssl libcrypto libuv yaml-0.1 libcrypt zlib
+PKGS := libprotobuf-c lmdb libsodium libnghttp2 libssl libcrypto libuv yaml-0.1 libcrypt zlib libcares
 PKG_CFLAGS := $(shell pkg-config --cflags $(PKGS) 2>/dev/null)
 PKG_LIBS   := $(shell pkg-config --libs $(PKGS) 2>/dev/null) -lhttp_parser -lm
 
@@ -181,7 +181,7 @@ uninstall:
 # ---- packages -----------------------------------------------------------------------------------
 # `make run` installs these; `make deps` also installs the TEST_PACKAGES of test/rules.mk.
 BUILD_PACKAGES := gcc libc6-dev pkg-config protobuf-c-compiler libprotobuf-c-dev liblmdb-dev libsodium-dev \
-    libnghttp2-dev libssl-dev libuv1-dev libhttp-parser-dev libyaml-dev libcrypt-dev zlib1g-dev scdoc
+    libnghttp2-dev libssl-dev libuv1-dev libhttp-parser-dev libyaml-dev libcrypt-dev zlib1g-dev libc-ares-dev scdoc
 
 .PHONY: deps deps-build deps-test
 deps: deps-build deps-test
