@@ -29,6 +29,7 @@ struct tls_opts {
     const char *crl_file;  /* DER or PEM: serial numbers that are refused */
     bool verify;           /* demand and verify the other side's certificate */
     /* With `verify`: */
+    const char *server_name;       /* client: the name to verify instead of the dialled host */
     bool check_address;            /* server: the certificate must name the client's address */
     struct tls_list allowed_names; /* if any, the CommonName must be one of them */
     struct tls_list allowed_hosts; /* if any, the certificate must be valid for one of them */

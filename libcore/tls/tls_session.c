@@ -147,7 +147,12 @@ int tls_session_new(struct tls_context *t, const struct tls_session_opts *opts,
     struct tls_session *s = alloc_new(&os_heap, sizeof *s);
     if (s == NULL) return E_NOMEM;
     *s = (struct tls_session){.opts = &t->opts, .io = *opts};
-    (void)snprintf(s->host, sizeof s->host, "%s", opts->host);
+    const char *name = t->opts.server_name;
+    if (name == NULL || name[0] == '\0') name = opts->host;
+    /* RFC 6066, section 3: the name is sent without a final dot. */
+    size_t len = strlen(name);
+    if (len > 1 && name[len - 1] == '.') len--;
+    (void)snprintf(s->host, sizeof s->host, "%.*s", (int)len, name);
     int rc = tls__files_get(t, &s->files, em);
     if (rc == 0 && !make_ssl(s)) rc = E_NOMEM;
     if (rc < 0) {
