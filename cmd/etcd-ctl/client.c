@@ -9,6 +9,7 @@
 #include "base/text.h"
 #include "cli/env.h"
 #include "ctl.h"
+#include "discovery/endpoints.h"
 #include "os/file_util.h"
 #include "os/heap.h"
 #include "pb/pack.h"
@@ -106,6 +107,29 @@ static int trim_endpoints(struct ctl *ctl, struct errmsg *em)
     return CLI_OK;
 }
 
+/* Replaces --endpoints by those of the SRV records, unless none of them is accepted. */
+static int discover_endpoints(struct ctl *ctl, struct errmsg *em)
+{
+    struct ctl_globals *g = &ctl->globals;
+    struct discovery_endpoints found;
+    if (discovery_endpoints_lookup(cli_text(g->discovery_srv), cli_text(g->discovery_srv_name),
+                                   &ctl->arena, &found, em) < 0)
+        return CLI_ERROR;
+    struct cli_words kept = {arena_new(&ctl->arena, found.count * sizeof *kept.items), 0};
+    if (kept.items == NULL) return fail_rc(em, E_NOMEM);
+    for (size_t i = 0; i < found.count; i++) {
+        const char *url = found.items[i].url;
+        if (found.items[i].tls || g->insecure_discovery) {
+            kept.items[kept.count++] = bytes_str(url);
+        } else {
+            cli_printf(&ctl->err, "ignoring discovered insecure endpoint \"%s\"\n", url);
+        }
+    }
+    (void)cli_out_flush(&ctl->err);
+    if (kept.count > 0) g->endpoints = kept;
+    return CLI_OK;
+}
+
 /* --- TLS --------------------------------------------------------------------------------------------- */
 
 static int refuse_empty(struct cli_call *call, const char *name, struct bytes value,
@@ -135,6 +159,11 @@ const struct tls_opts *ctl_tls_settings(const struct ctl_globals *g, struct tls_
                              .key_file = path_or_null(g->key),
                              .ca_file = path_or_null(g->cacert),
                              .verify = !g->insecure_skip_verify};
+    /* DNS is not trusted then, so the certificate must have the name that the user gave. */
+    if (!g->insecure_discovery && g->discovery_srv.len > 0) {
+        out->server_name = cli_text(g->discovery_srv);
+        return out;
+    }
     bool has_files = g->cert.len > 0 || g->key.len > 0 || g->cacert.len > 0;
     return has_files || g->insecure_skip_verify || !g->insecure_transport ? out : NULL;
 }
@@ -188,10 +217,8 @@ int ctl_settings(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
     if (status != CLI_OK) return status;
     ctl->timeout_given = ctl_flag_given(call, "command-timeout");
     if (g->debug) show_settings(ctl, call);
-    if (g->discovery_srv.len > 0)
-        return cli_fail(em, CLI_ERROR,
-                        "discovery of endpoints by DNS is not available in this version");
-    status = trim_endpoints(ctl, em);
+    status = g->discovery_srv.len > 0 ? discover_endpoints(ctl, em) : CLI_OK;
+    if (status == CLI_OK) status = trim_endpoints(ctl, em);
     if (status == CLI_OK) status = check_tls_flags(ctl, call, em);
     if (status == CLI_OK) status = ctl_credentials(ctl, em);
     return status == CLI_OK ? set_formats(ctl, em) : status;

@@ -15,6 +15,7 @@
 #include "os/proc.h"
 #include "server/failpoint_http.h"
 #include "server/server.h"
+#include "subcommands.h"
 
 enum { USAGE_BYTES_MAX = 1024 * 1024, EXIT_SYNTAX = 2 };
 
@@ -117,6 +118,11 @@ int main(int argc, char **argv)
     enum config_result result = CONFIG_RUN;
     int status = 0;
     if (proc_hold_std_fds() < 0) return 1;
+    if (argc > 1 && subcommand_exists(argv[1])) {
+        int stop_signal = 0;
+        status = subcommand_run(argc, argv, &stop_signal);
+        return status != 0 ? status : end_by_signal(stop_signal);
+    }
     int rc = config_parse(&c, &os_heap, argc, argv, environ, &result, &em);
     if (rc == E_INVAL || rc == E_NOTFOUND) {
         print_error("", &em, rc);

@@ -218,7 +218,7 @@ void cli_help(const struct cli_program *p, const struct cli_command *group,
         put_name(p, group, command, to);
         cli_put(to, " [command] --help\" for more information about a command.\n");
     }
-    cli_printf(to, "Use \"%s options\" for a list of global flags.\n", p->name);
+    if (p->row_count > 0) cli_printf(to, "Use \"%s options\" for a list of global flags.\n", p->name);
 }
 
 void cli_options(const struct cli_program *p, struct cli_out *to)
@@ -303,6 +303,7 @@ void cli_manual(const struct cli_program *p, struct cli_out *to)
         for (size_t k = 0; k < subs[i]->sub_count; k++)
             manual_command(subs[i], &subs[i]->subs[k], to);
     }
+    if (p->row_count == 0) return;
     cli_put(to, "\n"
                 "# GLOBAL FLAGS\n");
     manual_flags(p->rows, p->row_count, to);

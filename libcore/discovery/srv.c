@@ -1,0 +1,175 @@
+/* SRV lookups. They happen once, while a program starts, so each has a channel of its own and
+ * waits in poll(). */
+#include "discovery/srv.h"
+
+#define CARES_NO_DEPRECATED /* the replacements are missing in c-ares 1.18 */
+#include <ares.h>
+#include <arpa/nameser.h>
+#include <poll.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <strings.h>
+
+#include "base/err.h"
+
+enum {
+    FIRST_TRY_MS = 3000, /* c-ares doubles it for the second try */
+    TRIES = 2,
+    NAME_BYTES_MAX = 254,
+    RESPONSE_BYTES_MAX = 65535
+};
+
+/* --- responses -------------------------------------------------------------------------------- */
+
+/* Targets become parts of URLs and of member lists, so they must not hold separators. */
+static bool is_host_name(const char *host)
+{
+    static const char ALLOWED[] =
+        "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.";
+    size_t len = strlen(host);
+    return len > 0 && len < NAME_BYTES_MAX && host[0] != '.' && strspn(host, ALLOWED) == len;
+}
+
+static int by_preference(const void *left, const void *right)
+{
+    const struct discovery_record *a = left;
+    const struct discovery_record *b = right;
+    if (a->priority != b->priority) return a->priority - b->priority;
+    if (a->weight != b->weight) return b->weight - a->weight;
+    int order = strcmp(a->host, b->host);
+    return order != 0 ? order : a->port - b->port;
+}
+
+static int copy_records(const struct ares_srv_reply *reply, struct arena *arena,
+                        struct discovery_records *out)
+{
+    struct discovery_record *items = arena_new(arena, DISCOVERY_RECORDS_MAX * sizeof *items);
+    size_t count = 0;
+    if (items == NULL) return E_NOMEM;
+    for (; reply != NULL; reply = reply->next) {
+        if (!is_host_name(reply->host)) continue;
+        if (count == DISCOVERY_RECORDS_MAX) return E_TOOBIG;
+        const char *host = (const char *)arena_copy(arena, bytes_str(reply->host)).data;
+        if (host == NULL) return E_NOMEM;
+        items[count++] =
+            (struct discovery_record){host, reply->port, reply->priority, reply->weight};
+    }
+    if (count == 0) return E_NOTFOUND;
+    qsort(items, count, sizeof *items, by_preference);
+    *out = (struct discovery_records){items, count};
+    return 0;
+}
+
+static int error_of(int status)
+{
+    switch (status) {
+    case ARES_SUCCESS: return 0;
+    case ARES_ENODATA:
+    case ARES_ENOTFOUND: return E_NOTFOUND;
+    case ARES_ENOMEM: return E_NOMEM;
+    case ARES_EBADNAME: return E_INVAL;
+    case ARES_EBADRESP: return E_PROTO;
+    default: return E_AGAIN;
+    }
+}
+
+int discovery_srv_parse(struct bytes response, struct arena *arena, struct discovery_records *out)
+{
+    struct ares_srv_reply *reply = NULL;
+    if (response.len == 0 || response.len > RESPONSE_BYTES_MAX) return E_PROTO;
+    int rc = error_of(ares_parse_srv_reply(response.data, (int)response.len, &reply));
+    if (rc == E_INVAL || rc == E_AGAIN) rc = E_PROTO;
+    if (rc == 0) rc = copy_records(reply, arena, out);
+    ares_free_data(reply);
+    return rc;
+}
+
+/* --- queries ---------------------------------------------------------------------------------- */
+
+struct lookup {
+    struct arena *arena;
+    struct discovery_records *out;
+    bool done;
+    int status; /* of c-ares */
+    int rc;
+};
+
+static void on_response(void *arg, int status, int timeouts, unsigned char *response, int len)
+{
+    struct lookup *l = arg;
+    l->done = true;
+    l->status = status;
+    l->rc = error_of(status);
+    if (l->rc == 0) l->rc = discovery_srv_parse(bytes_of(response, (size_t)len), l->arena, l->out);
+}
+
+/* Waits for the channel's sockets or its next timeout, and lets it proceed. */
+static void process_once(ares_channel channel)
+{
+    ares_socket_t sockets[ARES_GETSOCK_MAXNUM];
+    struct pollfd fds[ARES_GETSOCK_MAXNUM];
+    struct timeval longest = {.tv_sec = 1};
+    struct timeval shortest;
+    unsigned wanted = (unsigned)ares_getsock(channel, sockets, ARES_GETSOCK_MAXNUM);
+    for (unsigned i = 0; i < ARES_GETSOCK_MAXNUM; i++) {
+        int events = ((wanted >> i & 1U) != 0 ? POLLIN : 0) |
+                     ((wanted >> (i + ARES_GETSOCK_MAXNUM) & 1U) != 0 ? POLLOUT : 0);
+        fds[i] = (struct pollfd){.fd = events != 0 ? sockets[i] : -1, .events = (short)events};
+    }
+    const struct timeval *wait = ares_timeout(channel, &longest, &shortest);
+    (void)poll(fds, ARES_GETSOCK_MAXNUM, (int)(wait->tv_sec * 1000 + wait->tv_usec / 1000 + 1));
+    for (unsigned i = 0; i < ARES_GETSOCK_MAXNUM; i++) {
+        if (fds[i].revents == 0) continue;
+        ares_process_fd(channel, (fds[i].revents & ~POLLOUT) != 0 ? fds[i].fd : ARES_SOCKET_BAD,
+                        (fds[i].revents & POLLOUT) != 0 ? fds[i].fd : ARES_SOCKET_BAD);
+    }
+    ares_process_fd(channel, ARES_SOCKET_BAD, ARES_SOCKET_BAD);
+}
+
+static void search(const char *name, struct lookup *l)
+{
+    struct ares_options options = {.timeout = FIRST_TRY_MS, .tries = TRIES};
+    ares_channel channel = NULL;
+    l->status = ares_init_options(&channel, &options, ARES_OPT_TIMEOUTMS | ARES_OPT_TRIES);
+    l->rc = error_of(l->status);
+    if (l->rc < 0) return;
+    ares_search(channel, name, ns_c_in, ns_t_srv, on_response, l);
+    while (!l->done)
+        process_once(channel);
+    ares_destroy(channel);
+}
+
+/* RFC 6761, section 6.4: names under "invalid" do not exist, and are not sent to a name server. */
+static bool is_reserved_invalid(const char *name, size_t len)
+{
+    static const char ENDING[] = ".invalid";
+    size_t ending_len = sizeof ENDING - 1;
+    if (name[len - 1] == '.') len--;
+    return len >= ending_len && strncasecmp(name + len - ending_len, ENDING, ending_len) == 0;
+}
+
+static const char *cause_of(const struct lookup *l)
+{
+    if (l->rc == E_NOTFOUND) return "no such host";
+    if (l->rc == E_INVAL) return "not a valid DNS name";
+    if (l->rc == E_TOOBIG) return "too many SRV records";
+    return l->status != ARES_SUCCESS ? ares_strerror(l->status) : err_text(l->rc);
+}
+
+int discovery_srv_lookup(const struct discovery_query *q, struct arena *arena,
+                         struct discovery_records *out, struct errmsg *em)
+{
+    char name[NAME_BYTES_MAX + 1];
+    struct lookup l = {.arena = arena, .out = out};
+    int len = snprintf(name, sizeof name, "_%s%s%s%s._tcp.%s", q->service, q->tls ? "-ssl" : "",
+                       q->suffix[0] != '\0' ? "-" : "", q->suffix, q->domain);
+    if (len < 0 || (size_t)len >= sizeof name || !is_host_name(name)) {
+        l.rc = E_INVAL;
+    } else if (is_reserved_invalid(name, (size_t)len)) {
+        l.rc = E_NOTFOUND;
+    } else {
+        search(name, &l);
+    }
+    if (l.rc < 0) errmsg_set(em, "lookup %s: %s", name, cause_of(&l));
+    return l.rc;
+}

@@ -1,0 +1,44 @@
+/* DNS SRV records (RFC 2782), looked up with c-ares at the name servers of /etc/resolv.conf.
+ * Any thread. */
+#ifndef DISCOVERY_SRV_H
+#define DISCOVERY_SRV_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/arena.h"
+#include "base/errmsg.h"
+
+enum { DISCOVERY_RECORDS_MAX = 128 }; /* per name; far above the size of any cluster */
+
+struct discovery_record {
+    const char *host; /* without the final dot; only letters, digits and "-_." */
+    uint16_t port;
+    uint16_t priority; /* lower is preferred */
+    uint16_t weight;
+};
+
+struct discovery_records {
+    struct discovery_record *items; /* by priority, then by falling weight, host and port */
+    size_t count;
+};
+
+struct discovery_query {
+    const char *service; /* "etcd-client" or "etcd-server" */
+    bool tls;            /* appends "-ssl" to the service */
+    const char *suffix;  /* --discovery-srv-name; appends "-SUFFIX" unless it is empty */
+    const char *domain;  /* --discovery-srv */
+};
+
+/* Looks up _SERVICE._tcp.DOMAIN, and blocks for at most about ten seconds per name server. Gives
+ * at least one record, in `arena`.
+ * Errors, with "lookup NAME: CAUSE" in `em`: E_NOTFOUND there is no such record; E_AGAIN no name
+ * server gave a result; E_INVAL the name is not valid; and those of discovery_srv_parse(). */
+int discovery_srv_lookup(const struct discovery_query *q, struct arena *arena,
+                         struct discovery_records *out, struct errmsg *em);
+
+/* Gives the records of a DNS response, in `arena`. Skips those whose target is "." or is not a
+ * host name. Errors: E_NOTFOUND no record is left; E_PROTO; E_TOOBIG; E_NOMEM. */
+int discovery_srv_parse(struct bytes response, struct arena *arena, struct discovery_records *out);
+
+#endif
