@@ -70,7 +70,6 @@ CONDITIONS = {
     "no-dev-full": lambda *_: not os.access("/dev/full", os.W_OK),
     "no-policies": lambda *_: not succeeds("chrt --idle 0 true"),
     "no-leases": lambda *_: not has_file_leases(),
-    "unimplemented": lambda *_: True,
     "unnamed": lambda variable, environment: not environment.get(variable),
 }
 

@@ -31,7 +31,7 @@ ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)
 BIN = os.path.abspath(os.environ.get("BIN", os.path.join(ROOT, "build/gcc/bin")))
 CASES = os.path.join(os.environ.get("SHARED", os.path.join(ROOT, "../shared")), "golden/cli/etcdctl")
 # Folders beside CASES that are replayed, too.
-MORE = ["etcd-dump-logs", "etcdutl"]
+MORE = ["etcd-dump-logs", "etcdutl", "etcd/gateway"]
 TOOLS = {"ctl": "etcd-ctl", "server": "etcd-server", "dump-logs": "etcd-wal", "utl": "etcd-utl"}
 # What a program is called when it stands in for upstream's.
 CALLED = {"dump-logs": "etcd-dump-logs"}
@@ -59,7 +59,7 @@ class Mismatch(Exception):
 
 
 class Lacking(Exception):
-    """Our server says itself that a flag of the case is for later."""
+    """Our server lacks an RPC that the case calls."""
 
 
 # --- case files ----------------------------------------------------------------------------------------------------
@@ -166,9 +166,6 @@ class Commands:
 
     def needs(self, case):
         """Why a case cannot be replayed yet; None when it can."""
-        texts = " ".join([*case.server, *(block.command for block in case.blocks)])
-        if "--discovery-srv" in texts:
-            return "discovery by DNS"
         for block in case.blocks:
             if block.tool == "ctl":
                 lacking = self.missing(block.arguments())
@@ -274,9 +271,6 @@ class World:
             time.sleep(0.005)
         with open(os.path.join(self.dir, f"log{key}")) as log:
             said = log.read()
-        flag = re.search(r"(--[a-z-]+): this server cannot do that yet", said)
-        if flag:
-            raise Lacking(f"server flag {flag.group(1)}")
         raise Mismatch(f"server {key} does not serve:\n{said[-2000:]}")
 
     def stop(self, key):
