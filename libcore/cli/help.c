@@ -218,7 +218,8 @@ void cli_help(const struct cli_program *p, const struct cli_command *group,
         put_name(p, group, command, to);
         cli_put(to, " [command] --help\" for more information about a command.\n");
     }
-    if (p->row_count > 0) cli_printf(to, "Use \"%s options\" for a list of global flags.\n", p->name);
+    if (p->row_count > 0)
+        cli_printf(to, "Use \"%s options\" for a list of global flags.\n", p->name);
 }
 
 void cli_options(const struct cli_program *p, struct cli_out *to)
