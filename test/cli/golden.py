@@ -171,7 +171,7 @@ class Commands:
                 lacking = self.missing(block.arguments())
                 if lacking:
                     return f"command {lacking}"
-            elif block.tool not in TOOLS and block.tool not in ("sh", "sleep", "stopserver", "startserver"):
+            elif block.kind != "bg" and block.tool not in TOOLS and block.tool not in ("sh", "sleep", "stopserver", "startserver"):
                 return f"program {block.tool}"
             for text, _ in block.err:
                 suggested = text[2:] if text.startswith("\\t") else None
