@@ -56,6 +56,6 @@ endef
 $(foreach s,$(SHELLS),$(foreach p,$(TABLED),$(eval $(call tabled_completion_rule,$(s),$(p)))))
 # Rebuilt each time: PREFIX may have changed.
 .PHONY: FORCE
-$(SHARE)/etcd.service: doc/systemd/etcd.service.in FORCE
+$(SHARE)/etcd.service: doc/packaging/etcd.service.in FORCE
 	@mkdir -p $(@D)
 	@sed 's,@BINDIR@,$(PREFIX)/bin,' $< >$@
