@@ -1,5 +1,5 @@
-# etcd in C. This file is the build; doc/rules.mk and test/rules.mk have the rules for documents and
-# tests. Sources and tests are found by directory.
+# etcd in C. This file is the build; doc/rules.mk, doc/packaging/rules.mk and test/rules.mk have the
+# rules for documents, packages and tests. Sources and tests are found by directory.
 #
 ## make run          install what a build needs, build, start a member in ./default.etcd
 ## make run-cluster  the same with three members in ./cluster.etcd
@@ -8,6 +8,9 @@
 ## make docs         man pages and completion scripts, in build/FLAVOUR/share
 ## make install      programs, links, man pages, completion, systemd unit; STRIP=1 without symbols
 ## make uninstall    remove what install put there
+## make deb          Debian packages of the server and the tools, in build/
+## make image        an OCI image archive, in build/
+## make dist         a source archive of the last commit, in build/
 ## make clean        remove build/
 ##
 ## make quick        lint and unit tests for what you changed: before every commit
@@ -35,7 +38,7 @@
 ## make bench-plots  how cost grows, as CSV and SVG: PLOTS_OUT=build/FLAVOUR/plots PLOTS_CAP=1000000
 ## make bench-smoke  all benchmarks at tiny sizes, to show that they still work
 ##
-## Variables: PREFIX=/usr/local DESTDIR= CC=gcc|clang CFLAGS= LDFLAGS= JOBS=2
+## Variables: PREFIX=/usr/local DESTDIR= CC=gcc|clang|aarch64-linux-gnu-gcc CFLAGS= LDFLAGS= JOBS=2
 ##            WERROR= lets a build with warnings succeed
 ##            SANITIZE=address,undefined | thread and FAILPOINTS=1 each build into their own directory
 
@@ -52,6 +55,18 @@ CC      ?= gcc
 ifeq ($(origin CC),default)
 CC := gcc
 endif
+# A cross compiler's prefix, such as aarch64-linux-gnu-, also selects the other tools.
+CROSS := $(patsubst %gcc,%,$(filter %-linux-gnu-gcc,$(notdir $(CC))))
+PKG_CONFIG ?= $(CROSS)pkg-config
+
+# ---- version ------------------------------------------------------------------------------------
+VERSION := 0.1.0
+# The commit and its time. In a source archive, git has written them into doc/packaging/commit.
+COMMIT_INFO := $(shell grep -sv Format doc/packaging/commit || \
+    { test -e .git && git log -1 --format='%H %ct' 2>/dev/null; } || echo unknown 0)
+COMMIT := $(shell printf %.7s $(firstword $(COMMIT_INFO)))
+# Dates in man pages and archives are that of the commit, so that equal sources make equal files.
+export SOURCE_DATE_EPOCH ?= $(lastword $(COMMIT_INFO))
 
 # ---- flavour: one directory of objects for each kind of build ------------------------------------
 comma := ,
@@ -67,8 +82,8 @@ GEN := build/gen
 
 # ---- flags --------------------------------------------------------------------------------------
 PKGS := libprotobuf-c lmdb libsodium libnghttp2 libssl libcrypto libuv yaml-0.1 libcrypt zlib libcares
-PKG_CFLAGS := $(shell pkg-config --cflags $(PKGS) 2>/dev/null)
-PKG_LIBS   := $(shell pkg-config --libs $(PKGS) 2>/dev/null) -lhttp_parser -lm
+PKG_CFLAGS := $(shell $(PKG_CONFIG) --cflags $(PKGS) 2>/dev/null)
+PKG_LIBS   := $(shell $(PKG_CONFIG) --libs $(PKGS) 2>/dev/null) -lhttp_parser -lm
 
 WARN := -Wall -Wextra -Wpedantic -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wold-style-definition \
         -Wpointer-arith -Wwrite-strings -Wundef -Wvla -Wformat=2 -Wimplicit-fallthrough -Wswitch-enum \
@@ -118,32 +133,44 @@ mod_objs  = $(patsubst %.c,$(B)/%.o,$(sort $(wildcard libcore/$(1)/*.c))) $(if $
 all: $(B)/libcore.a $(BINS)
 
 # ---- rules --------------------------------------------------------------------------------------
-$(GEN)/%.pb-c.c $(GEN)/%.pb-c.h: proto/%.proto $(PROTOS:%=proto/%)
+.PHONY: FORCE
+CHECK_LIBRARIES = CC='$(CC) $(CFLAGS)' PKG_CONFIG='$(PKG_CONFIG)' .ci/libraries $(PKGS)
+$(B)/libraries-found: Makefile
+	@$(CHECK_LIBRARIES)
+	@mkdir -p $(@D) && touch $@
+
+$(GEN)/%.pb-c.c $(GEN)/%.pb-c.h: proto/%.proto $(PROTOS:%=proto/%) | $(B)/libraries-found
 	@mkdir -p $(GEN)
 	@protoc-c -Iproto --c_out=$(GEN) proto/$*.proto
 .PRECIOUS: $(GEN)/%.pb-c.c $(GEN)/%.pb-c.h
 
-$(B)/gen/%.pb-c.o: $(GEN)/%.pb-c.c $(GEN_H)
+$(B)/gen/%.pb-c.o: $(GEN)/%.pb-c.c $(GEN_H) | $(B)/libraries-found
 	@mkdir -p $(@D)
 	@$(CC) $(GENFLAGS) -c -o $@ $<
 
 # Generated headers count as the system's, which -MMD leaves out; all depends on them.
-$(B)/%.o: %.c $(GEN_H)
+$(B)/%.o: %.c $(GEN_H) | $(B)/libraries-found
 	@mkdir -p $(@D)
 	@$(CC) $(CFLAGS_ALL) $(if $(filter libcore/%,$<),-include libcore/base/banned.h) -MMD -MP -c -o $@ $<
+
+# The stamp is rewritten only when the version or the commit has changed.
+$(B)/version-stamp: $(if $(filter $(VERSION)-$(COMMIT),$(file <$(B)/version-stamp)),,FORCE)
+	@mkdir -p $(@D) && echo $(VERSION)-$(COMMIT) >$@
+$(B)/cmd/version.o: $(B)/version-stamp
+$(B)/cmd/version.o: CFLAGS_ALL += -DBUILD_VERSION='"$(VERSION)"' -DBUILD_COMMIT='"$(COMMIT)"'
 
 define module_rule
 $(B)/lib/$(1).a: $(call mod_objs,$(1))
 	@mkdir -p $$(@D)
-	@rm -f $$@; ar rcs $$@ $$^
+	@rm -f $$@; $(CROSS)ar rcs $$@ $$^
 endef
 $(foreach m,$(MODULES),$(eval $(call module_rule,$(m))))
 
 $(B)/libcore.a: $(LIB_C:%.c=$(B)/%.o) $(GEN_O)
-	@rm -f $@; ar rcs $@ $^
+	@rm -f $@; $(CROSS)ar rcs $@ $^
 
 define program_rule
-$(B)/bin/$(1): $(patsubst %.c,$(B)/%.o,$(wildcard cmd/$(1)/*.c)) $(B)/libcore.a
+$(B)/bin/$(1): $(patsubst %.c,$(B)/%.o,$(wildcard cmd/$(1)/*.c) cmd/version.c) $(B)/libcore.a
 	@mkdir -p $$(@D)
 	@$(CC) $(LDFLAGS_ALL) -o $$@ $$^ $(PKG_LIBS)
 endef
@@ -151,6 +178,7 @@ $(foreach p,$(PROGRAMS),$(eval $(call program_rule,$(p))))
 
 include doc/rules.mk
 include test/rules.mk
+TIDY_FLAGS += -DBUILD_VERSION="0" -DBUILD_COMMIT="0"
 
 # ---- installing ---------------------------------------------------------------------------------
 # SOURCE:TARGET:MODE below PREFIX, and NAME:LINK; uninstalling removes exactly these.
@@ -161,6 +189,7 @@ INSTALL_FILES := $(foreach p,$(PROGRAMS),$(B)/bin/$(p):bin/$(p):755) \
     $(foreach n,etcd-server $(TABLED_NAMES),$(SHARE)/bash/$(n):share/bash-completion/completions/$(n):644 \
         $(SHARE)/zsh/$(n):share/zsh/site-functions/_$(n):644 \
         $(SHARE)/fish/$(n):share/fish/vendor_completions.d/$(n).fish:644) \
+    $(foreach f,alerts.yml dashboard.json,doc/packaging/$(f):share/etcd-c/$(f):644) \
     $(SHARE)/etcd.service:$(UNIT_FOLDER)/etcd.service:644
 part = $(word $(1),$(subst :, ,$(2)))
 INSTALL_LINKS := etcd-server:bin/etcd etcd-server.8:share/man/man8/etcd.8 \
@@ -186,9 +215,11 @@ BUILD_PACKAGES := gcc libc6-dev pkg-config protobuf-c-compiler libprotobuf-c-dev
 .PHONY: deps deps-build deps-test
 deps: deps-build deps-test
 deps-build:
-	@.ci/packages $(BUILD_PACKAGES)
+	@if command -v apt-get >/dev/null; then .ci/packages $(BUILD_PACKAGES); else $(CHECK_LIBRARIES); fi
 deps-test:
 	@.ci/packages $(TEST_PACKAGES)
+
+include doc/packaging/rules.mk
 
 # ---- use ----------------------------------------------------------------------------------------
 .PHONY: run

@@ -14,8 +14,6 @@ TABLED_NAMES := $(foreach p,$(TABLED),$(call names_of,$(p)))
 PAGED := $(filter $(TABLED),$(patsubst doc/man/%.1.scd.in,%,$(wildcard doc/man/*.1.scd.in)))
 PAGES := $(SHARE)/man/man8/etcd-server.8 $(PAGED:%=$(SHARE)/man/man1/%.1)
 COMPLETIONS := $(SHELLS:%=$(SHARE)/%/etcd-server) $(foreach s,$(SHELLS),$(TABLED_NAMES:%=$(SHARE)/$(s)/%))
-# The date in a page is that of the last commit, so that equal sources make equal pages.
-export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 0)
 
 .PHONY: docs
 docs: $(PAGES) $(COMPLETIONS) $(SHARE)/etcd.service
@@ -30,7 +28,7 @@ $(SHARE)/etcd-server.8.scd: doc/man/etcd-server.8.scd.in $(ROWS).man
 define page_rule
 $(SHARE)/man/man$(2)/$(1).$(2): $(SHARE)/$(1).$(2).scd
 	@mkdir -p $$(@D)
-	@command -v scdoc >/dev/null || { echo "scdoc is not installed: make deps" >&2; exit 1; }
+	@command -v scdoc >/dev/null || { echo "the man pages need scdoc; install it, or run make deps-build" >&2; exit 1; }
 	@scdoc <$$< >$$@
 endef
 $(eval $(call page_rule,etcd-server,8))
@@ -54,8 +52,7 @@ $(foreach n,$(call names_of,$(2)),$(SHARE)/$(1)/$(n)): $(B)/bin/$(2)
 	@(exec -a $$(@F) $(B)/bin/$(2) completion $(1)) >$$@
 endef
 $(foreach s,$(SHELLS),$(foreach p,$(TABLED),$(eval $(call tabled_completion_rule,$(s),$(p)))))
-# Rebuilt each time: PREFIX may have changed.
-.PHONY: FORCE
+# Rebuilt each time: PREFIX may have changed. Without SERVICE_USER, systemd allocates a user.
 $(SHARE)/etcd.service: doc/packaging/etcd.service.in FORCE
 	@mkdir -p $(@D)
-	@sed 's,@BINDIR@,$(PREFIX)/bin,' $< >$@
+	@sed 's,@BINDIR@,$(PREFIX)/bin,; s,@USER@,$(if $(SERVICE_USER),User=$(SERVICE_USER),DynamicUser=yes),' $< >$@

@@ -15,11 +15,11 @@
 #   OWN_LINK += PROGRAM          suite.mk has the rule that links it
 #   OWN_TARGET += NAME           suite.mk has the rule for `make NAME`
 
-TEST_PACKAGES := libcmocka-dev libjson-c-dev bats bats-support bats-assert bats-file clang clang-format clang-tidy llvm libclang-rt-14-dev \
+TEST_PACKAGES := libcmocka-dev libjson-c-dev bats bats-support bats-assert bats-file clang clang-format clang-tidy llvm libclang-rt-dev \
     python3 python3-venv protobuf-compiler etcd-client jq $(if $(shell command -v go),,golang-go) xz-utils procps binutils curl ca-certificates man-db \
     zsh fish systemd strace gnuplot-nox shellcheck git
 
-TEST_LIBS := $(shell pkg-config --libs cmocka json-c 2>/dev/null)
+TEST_LIBS := $(shell $(PKG_CONFIG) --libs cmocka json-c 2>/dev/null)
 SUBMAKE = $(MAKE) --no-print-directory
 SUITE_ENV = BIN=$(CURDIR)/$(B)/bin BUILD=$(CURDIR)/$(B)
 ASAN := address,undefined

@@ -7,12 +7,13 @@
 
 #include "base/arena.h"
 #include "base/errmsg.h"
+#include "base/upstream.h"
 #include "cli/command.h"
 #include "cli/out.h"
 #include "client/client.h"
 #include "print/print.h"
 
-#define CTL_VERSION     "3.7.1"
+#define CTL_VERSION     UPSTREAM_VERSION
 #define CTL_API_VERSION "3.7"
 
 /* Values of the flags that every command takes (globals.c). */

@@ -2,6 +2,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "../version.h"
 #include "ctl.h"
 #include "os/heap.h"
 
@@ -18,6 +19,7 @@ static const char *name_of(const char *path)
 int main(int argc, char **argv)
 {
     static struct ctl ctl;
+    if (version_requested(argc, argv)) return version_print(name_of(argv[0]), "version");
     struct errmsg failure = {""};
     ctl.environ = environ;
     arena_init(&ctl.arena, &os_heap, SIZE_MAX / 2);

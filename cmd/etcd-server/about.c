@@ -4,11 +4,11 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "../version.h"
 #include "base/buf.h"
 #include "config/config.h"
 #include "config/config_summary.h"
 #include "os/heap.h"
-#include "rpc/rpc.h"
 
 enum { HELP_BYTES_MAX = 1024 * 1024 };
 
@@ -25,6 +25,5 @@ int show_help(void)
 
 int show_version(void)
 {
-    printf("etcd Version: %s\netcd in C: %s\n", RPC_SERVER_VERSION, ETCD_C_VERSION);
-    return 0;
+    return version_print("etcd", "Version");
 }

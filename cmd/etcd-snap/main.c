@@ -2,6 +2,7 @@
  * commands.c. */
 #include <unistd.h>
 
+#include "../version.h"
 #include "os/disk.h"
 #include "os/heap.h"
 #include "os/rand.h"
@@ -11,6 +12,7 @@
 int main(int argc, char **argv)
 {
     static struct snap_tool t;
+    if (version_requested(argc, argv)) return version_print("etcd-snap", "version");
     signals_ignore_pipe();
     if (os_rand_init() < 0) return CLI_ERROR;
     arena_init(&t.arena, &os_heap, SIZE_MAX / 2);

@@ -6,13 +6,14 @@
 #include <stdint.h>
 
 #include "base/arena.h"
+#include "base/upstream.h"
 #include "cli/bar.h"
 #include "cli/command.h"
 #include "offline/db_tool.h"
 #include "offline/snap_look.h"
 #include "print/rows.h"
 
-#define SNAP_TOOL_VERSION "3.7.1"
+#define SNAP_TOOL_VERSION UPSTREAM_VERSION
 
 /* Exit codes beside those of cli/cli.h. */
 enum { SNAP_EXIT_TROUBLE = 2, SNAP_EXIT_CORRUPT = 3 };

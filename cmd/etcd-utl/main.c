@@ -2,6 +2,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "../version.h"
 #include "os/disk.h"
 #include "os/heap.h"
 #include "os/interrupt.h"
@@ -20,6 +21,7 @@ static const char *name_of(const char *path)
 int main(int argc, char **argv)
 {
     static struct utl utl;
+    if (version_requested(argc, argv)) return version_print(name_of(argv[0]), "version");
     signals_ignore_pipe();
     if (os_rand_init() < 0) return CLI_ERROR;
     arena_init(&utl.arena, &os_heap, SIZE_MAX / 2);

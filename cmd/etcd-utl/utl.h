@@ -7,6 +7,7 @@
 
 #include "base/arena.h"
 #include "base/errmsg.h"
+#include "base/upstream.h"
 #include "cli/bar.h"
 #include "cli/command.h"
 #include "cli/out.h"
@@ -14,7 +15,7 @@
 #include "offline/du.h"
 #include "os/log.h"
 
-#define UTL_VERSION     "3.7.1"
+#define UTL_VERSION     UPSTREAM_VERSION
 #define UTL_API_VERSION "3.7"
 
 /* Exit codes beside those of cli/cli.h and offline/db_tool.h: `check` found faults. */

@@ -6,10 +6,11 @@
 #include <stdint.h>
 
 #include "base/arena.h"
+#include "base/upstream.h"
 #include "cli/command.h"
 #include "wal/wal_fs.h"
 
-#define WAL_TOOL_VERSION "3.7.1"
+#define WAL_TOOL_VERSION UPSTREAM_VERSION
 
 /* Exit codes beside those of cli/cli.h, told by verify, stat and repair. */
 enum { WAL_EXIT_TORN = 1, WAL_EXIT_TROUBLE = 2, WAL_EXIT_CORRUPT = 3 };

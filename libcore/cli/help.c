@@ -296,7 +296,8 @@ void cli_manual(const struct cli_program *p, struct cli_out *to)
 {
     cli_printf(to, "%s(1)\n\n# NAME\n\n%s - %s\n\n# SYNOPSIS\n\n", p->name, p->name,
                p->root->brief);
-    cli_printf(to, "*%s* [flags] _command_ [flags] [arguments]\n\n# COMMANDS\n", p->name);
+    cli_printf(to, "*%s* [flags] _command_ [flags] [arguments]++\n", p->name);
+    cli_printf(to, "*%s* --version\n\n# COMMANDS\n", p->name);
     const struct cli_command *subs[COMMANDS_MAX];
     size_t n = sorted_subs(p->root, subs);
     for (size_t i = 0; i < n; i++) {

@@ -15,6 +15,7 @@
 #include "apply/result.h"
 #include "base/histogram.h"
 #include "base/log.h"
+#include "base/upstream.h"
 #include "env/backend.h"
 #include "env/clock.h"
 #include "grpc/grpc.h"
@@ -26,9 +27,7 @@
 #include "os/loop.h"
 
 /* The version of upstream that we speak as. */
-#define RPC_SERVER_VERSION "3.7.1"
-/* Our own. */
-#define ETCD_C_VERSION "0.1.0"
+#define RPC_SERVER_VERSION UPSTREAM_VERSION
 
 /* An input of one of the member's actors: `kind` is the member's own numbering, but for waits. */
 struct rpc_input {

@@ -1,6 +1,7 @@
 """Programs that reach etcd only through the gateway: Patroni and etcd3gw, installed from PyPI."""
 
 import contextlib
+import glob
 import json
 import os
 import pwd
@@ -14,7 +15,7 @@ from harness import DEADLINE_S, Member, expect, until
 from ports import free_ports
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-POSTGRES_BIN = "/usr/lib/postgresql/15/bin"
+POSTGRES_BIN = max(glob.glob("/usr/lib/postgresql/*/bin"), default="")
 TTL_S = 20  # of Patroni's leader key; its minimum
 # PostgreSQL refuses to run as root.
 USER = pwd.getpwnam("nobody") if os.getuid() == 0 else None

@@ -1,2 +1,2 @@
 # Patroni runs Debian's PostgreSQL in the long form.
-TEST_PACKAGES += postgresql-15
+TEST_PACKAGES += postgresql

@@ -1,0 +1,21 @@
+/* The output of --version. BUILD_VERSION and BUILD_COMMIT come from the Makefile. */
+#include "version.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "base/upstream.h"
+
+bool version_requested(int argc, char *const *argv)
+{
+    return argc == 2 && strcmp(argv[1], "--version") == 0;
+}
+
+int version_print(const char *name, const char *label)
+{
+    printf("%s %s: %s\netcd in C: %s\nGit SHA: %s\n", name, label, UPSTREAM_VERSION, BUILD_VERSION,
+           BUILD_COMMIT);
+    if (fflush(stdout) == 0) return 0;
+    perror("cannot write the output");
+    return 1;
+}

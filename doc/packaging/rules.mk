@@ -1,0 +1,39 @@
+# Debian packages, the OCI image and the source archive. Included by the top-level Makefile.
+#
+# The packages and the image hold the programs of the normal build, stripped.
+
+# The commit's time makes a package of a later commit an upgrade.
+DEB_VERSION = $(VERSION)+git$(shell date -u -d @$(SOURCE_DATE_EPOCH) +%Y%m%d%H%M%S).$(COMMIT)
+MAINTAINER ?= Local build <nobody@example.org>
+DEB := build/deb/etcd-c
+native_only = $(if $(CROSS),$(error make $@ runs the programs, so it needs a native compiler))
+
+.PHONY: deb image dist
+# The packaged unit names the member after the host, as that of Debian's etcd-server does.
+deb: deps-build
+	$(native_only)
+	@.ci/packages debhelper dpkg-dev
+	@rm -rf $(dir $(DEB)) build/etcd-c-*.deb
+	@mkdir -p $(DEB) && cp -r doc/packaging/debian $(DEB)/
+	+@$(SUBMAKE) -j$(JOBS) install DESTDIR=$(DEB)/staged PREFIX=/usr SERVICE_USER=etcd
+	@sed '/^EnvironmentFile/i Environment=ETCD_NAME=%H' $(DEB)/staged/usr/$(UNIT_FOLDER)/etcd.service \
+	    >$(DEB)/debian/etcd-c-server.etcd.service
+	@sed -i 's|@VERSION@|$(DEB_VERSION)|; s|@COMMIT@|$(COMMIT)|; s|@MAINTAINER@|$(MAINTAINER)|' \
+	    -- $(DEB)/debian/{changelog,control}
+	@sed -i "s|@DATE@|$$(date -uR -d @$$SOURCE_DATE_EPOCH)|" $(DEB)/debian/changelog
+	@cd $(DEB) && MAKEFLAGS= dpkg-buildpackage --build=binary --no-sign --no-pre-clean \
+	    --no-check-builddeps >../log 2>&1 || { cat ../log; exit 1; }
+	@mv $(dir $(DEB))*.deb build/ && ls build/etcd-c-*.deb
+
+image: deps-build
+	$(native_only)
+	@.ci/packages umoci ca-certificates
+	+@$(SUBMAKE) -j$(JOBS) all
+	@doc/packaging/image build/etcd-c-$(VERSION).oci.tar $(VERSION) $(COMMIT) $(BINS)
+
+dist:
+	@test -e .git || { echo "make dist archives the last commit; run it in a git clone" >&2; exit 1; }
+	@git diff --quiet HEAD || echo "warning: uncommitted changes are not in the archive" >&2
+	@mkdir -p build
+	@git archive --prefix=etcd-c-$(VERSION)/ -o build/etcd-c-$(VERSION).tar.gz HEAD
+	@echo build/etcd-c-$(VERSION).tar.gz

@@ -1,0 +1,84 @@
+"""The Debian packages, installed on bare systems."""
+import re
+
+from commands import call, product
+from harness import expect, expect_in
+from machine import Machine
+from ports import free_ports
+from sources import head, session
+
+# Names, owners, modes, times and contents of the data.
+DATA = ("find /var/lib/etcd -printf '%p %u %m %T@\\n' | sort\n"
+        "find /var/lib/etcd -type f | sort | xargs sha256sum")
+
+
+def packages():
+    return [product("deb", f"etcd-c-{name}_*.deb") for name in ("server", "tools")]
+
+
+def later_server(folder):
+    """Returns the server's package with a higher version."""
+    call("dpkg-deb", "--raw-extract", packages()[0], f"{folder}/later")
+    call("sed", "-i", "/^Version:/s/$/.1/", f"{folder}/later/DEBIAN/control")
+    call("dpkg-deb", "-Znone", "--build", f"{folder}/later", f"{folder}/later.deb")
+    return f"{folder}/later.deb"
+
+
+def serve(machine, *commands):
+    """Runs etcdctl commands against a server on /var/lib/etcd/default; returns their output."""
+    client, peer = (f"http://127.0.0.1:{port}" for port in free_ports(2))
+    return machine.run(
+        "setpriv --reuid etcd --regid etcd --clear-groups etcd --data-dir /var/lib/etcd/default "
+        f"--listen-client-urls {client} --advertise-client-urls {client} "
+        f"--listen-peer-urls {peer} &\n"
+        + "".join(f"etcdctl --endpoints {client} {command}\n" for command in commands)
+        + "kill $!; wait")
+
+
+def lintian(_folder):
+    seen = call("lintian", "--fail-on=error", *packages())
+    expect(re.findall(r"^E: .*", seen, re.M), [])
+    for package in packages():
+        expect_in("libssl3", call("dpkg-deb", "--field", package, "Depends"), package)
+
+
+def install(folder):
+    machine = Machine(folder)
+    machine.put(*packages(), later_server(folder))
+    machine.install("./etcd-c-tools_*.deb")
+    machine.run("etcdctl version; etcdutl version")
+    machine.run("command -v etcd || getent passwd etcd || test -e /var/lib/etcd", code=1)
+    machine.install("./etcd-c-server_*.deb")
+    expect(machine.run("stat -c '%U %G %a' /var/lib/etcd"), "etcd etcd 700\n")
+    machine.run("ls /usr/share/etcd-c/{alerts.yml,dashboard.json} /etc/default/etcd")
+    expect(session(machine), {head()})
+
+    serve(machine, "put kept yes")
+    machine.run("echo ETCD_NAME=edited >>/etc/default/etcd")
+    data = machine.run(DATA)
+    for step in ("install ./later.deb", "remove etcd-c-server"):
+        machine.run(f"apt-get -qy {step}; grep -x ETCD_NAME=edited /etc/default/etcd")
+        expect(machine.run(DATA), data, step)
+    machine.run("apt-get -qy purge etcd-c-server; test ! -e /etc/default/etcd")
+    expect(machine.run(DATA), data, "purge")
+    machine.install("./etcd-c-server_*.deb")
+    expect(serve(machine, "get kept"), "kept\nyes\n")
+
+
+def replace_debians(folder):
+    machine = Machine(folder)
+    machine.install("etcd-server etcd-client")
+    serve(machine, "put kept yes")
+    data = machine.run(DATA)
+    machine.put(*packages())
+    machine.install("./etcd-c-*.deb")
+    expect_in("etcd in C", machine.run("etcd --version"))
+    machine.run("dpkg --purge etcd-server etcd-client; test -e /etc/default/etcd")
+    expect(machine.run(DATA), data, "after purging Debian's packages")
+    expect(serve(machine, "get kept"), "kept\nyes\n")
+
+
+def add(tap):
+    tap.long_case("deb: lintian finds no error", lintian)
+    tap.long_case("deb: install and use; upgrade, removal and purge keep the data", install)
+    tap.long_case("deb: Debian's packages are replaced, and their data is kept", replace_debians)

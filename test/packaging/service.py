@@ -1,0 +1,119 @@
+"""The unit under a real systemd, with the commands and units of doc/operations.md."""
+import re
+
+from commands import make, read
+from debs import later_server, packages
+from harness import ROOT, expect, expect_in, until
+from machine import DOMAIN, Machine, serve_names
+from pki import Authority
+
+OPERATIONS = read(f"{ROOT}/doc/operations.md")
+
+
+def packaged(folder):
+    machine = Machine(folder)
+    machine.put(*packages(), later_server(folder))
+    machine.install("systemd ./etcd-c-*.deb")
+    return machine
+
+
+def from_source(folder):
+    """`make install`, with the libraries that the packages have pulled in."""
+    machine = packaged(folder)
+    machine.run("dpkg --purge etcd-c-server etcd-c-tools; rmdir /var/lib/etcd; userdel etcd")
+    make("install", f"DESTDIR={machine.root}")
+    return machine
+
+
+def run(machine, script):
+    """Runs commands as the manual shows them; a failure comes with the journal."""
+    try:
+        return machine.run('sudo() { "$@"; }\n' + script)
+    except AssertionError as error:
+        raise AssertionError(f"{error}\n{machine.run('journalctl -n 30 -o cat | cut -c -400')}")
+
+
+def main_pid(machine):
+    return int(machine.run("systemctl show --value -p MainPID etcd"))
+
+
+def restore(folder, prepare):
+    machine = prepare(folder)
+    machine.boot()
+    expect(machine.run("systemd-analyze verify --man=no etcd.service 2>&1"), "")
+    expect(main_pid(machine), 0, "the server runs before it was enabled")
+    run(machine, "systemctl enable --now etcd; etcdctl put key saved\n"
+                 "etcdctl snapshot save backup.db; etcdctl put key later")
+    expect(machine.run(f"stat -c %u /proc/{main_pid(machine)}") == "0\n", False, "it runs as root")
+    run(machine, re.search(r"```sh\n(sudo systemctl stop etcd\n.*?)```", OPERATIONS, re.S)[1])
+    expect(run(machine, "etcdctl get key"), "key\nsaved\n")
+
+    units = re.findall(r"```ini\n# (/etc/systemd/\S+)\n(.*?)```", OPERATIONS, re.S)
+    expect(len(units), 3, "backup units in the manual")
+    for path, text in units:
+        machine.write(path, text)
+    run(machine, "systemctl enable --now etcd-archive.service etcd-backup.timer\n"
+                 "systemctl start etcd-backup.service; etcdctl put key archived")
+    replay = ("rm -rf out; etcdutl snapshot restore $(ls /var/backups/etcd/*.db | tail -n 1) "
+              "--data-dir out --replay /var/backups/etcd/wal; etcdutl get out key")
+    until(lambda: machine.run(replay, code=None) == "key\narchived\n", "the archived write")
+
+
+def upgrade(folder):
+    machine = packaged(folder)
+    machine.boot()
+    run(machine, "systemctl enable --now etcd; etcdctl put key value")
+    before = main_pid(machine)
+    run(machine, "dpkg -i later.deb")
+    expect(main_pid(machine) in (0, before), False, "the upgrade did not restart the server")
+    expect(run(machine, "etcdctl get key"), "key\nvalue\n")
+    run(machine, "dpkg -r etcd-c-server")
+    expect(main_pid(machine), 0, "the server runs after its removal")
+
+
+def sandbox(folder):
+    """The service is m1 of three members, which use mutual TLS and find each other by name."""
+    machine = packaged(folder)
+    ca = Authority(f"{machine.root}/etc", "pki")
+    ca.issue("member", names=[f"m{n}.{DOMAIN}" for n in (1, 2, 3)] + ["127.0.0.1"])
+    machine.run("chown -R root:etcd /etc/pki; chmod 640 /etc/pki/*.key")
+    for n in (1, 2, 3):
+        settings = {
+            "NAME": f"m{n}", "MEMORY_MLOCK": "true",
+            "LISTEN_CLIENT_URLS": f"https://127.0.0.1:{n}2379",
+            "ADVERTISE_CLIENT_URLS": f"https://m{n}.{DOMAIN}:{n}2379",
+            "LISTEN_PEER_URLS": f"https://127.0.0.1:{n}2380",
+            "INITIAL_ADVERTISE_PEER_URLS": f"https://m{n}.{DOMAIN}:{n}2380",
+            "INITIAL_CLUSTER": ",".join(f"m{k}=https://m{k}.{DOMAIN}:{k}2380" for k in (1, 2, 3))}
+        for side in ("", "PEER_"):
+            settings |= {f"{side}CERT_FILE": "/etc/pki/member.crt",
+                         f"{side}KEY_FILE": "/etc/pki/member.key",
+                         f"{side}TRUSTED_CA_FILE": "/etc/pki/pki.crt"}
+        machine.write("/etc/default/etcd" if n == 1 else f"/etc/default/m{n}",
+                      "".join(f"ETCD_{name}={value}\n" for name, value in settings.items()))
+    # A forbidden system call now ends the server, instead of failing unnoticed.
+    machine.write("/etc/systemd/system/etcd.service.d/strict.conf",
+                  "[Service]\nSystemCallErrorNumber=\nRestart=no\n")
+    machine.boot()
+    serve_names(folder, machine.init)
+    for name in ("m2", "m3"):
+        run(machine, f"systemd-run -u {name} -p EnvironmentFile=/etc/default/{name} etcd")
+    ctl = (f"etcdctl --endpoints https://m1.{DOMAIN}:12379 --cacert /etc/pki/pki.crt "
+           "--cert /etc/pki/member.crt --key /etc/pki/member.key")
+    run(machine, f"systemctl start etcd; {ctl} put key value; {ctl} endpoint health --cluster\n"
+                 f"{ctl} user add root:secret; {ctl} defrag; {ctl} snapshot save backup.db\n"
+                 "systemctl reload etcd")
+    until(lambda: "reloaded files" in machine.run("journalctl -u etcd"), "the reload", pause_s=0.2)
+    status = machine.run(f"cat /proc/{main_pid(machine)}/status")
+    expect_in("Seccomp:\t2", status)
+    expect(int(re.search(r"VmLck:\s*(\d+)", status)[1]) > 0, True, "locked memory")
+    expect(machine.run("systemctl show --value -p LimitMEMLOCK etcd"), "infinity\n")
+    run(machine, "systemctl stop etcd")
+    expect(machine.run("systemctl show --value -p Result etcd"), "success\n")
+
+
+def add(tap):
+    tap.long_case("systemd: the manual's restore and backups, packaged", restore, packaged)
+    tap.long_case("systemd: the manual's restore and backups, from source", restore, from_source)
+    tap.long_case("systemd: an upgrade restarts the server, and removal stops it", upgrade)
+    tap.long_case("systemd: the sandbox allows a cluster, TLS, DNS and locked memory", sandbox)

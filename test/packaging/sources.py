@@ -1,0 +1,177 @@
+"""Builds from source: the version, missing libraries, bare systems, arm64 and the last release."""
+import json
+import os
+import re
+import shutil
+
+from commands import BUILD, MAKE, Background, call, make, product, variable
+from harness import BIN, ROOT, Member, expect, expect_in
+from machine import Machine
+from ports import free_ports
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+RELEASED = "e2fd876"
+BUILD_DEADLINE_S = 3600
+TOOLS = ("etcd-ctl", "etcd-utl", "etcd-wal", "etcd-snap")
+
+
+def head():
+    return call("git", "rev-parse", "HEAD")[:7]
+
+
+def versions(_folder):
+    ours = f"etcd in C: {variable('VERSION')}\nGit SHA: "
+    for program, first in (("etcd-server", "etcd Version"), *((t, f"{t} version") for t in TOOLS)):
+        seen = call(f"{BIN}/{program}", "--version")
+        pattern = re.escape(f"{first}: 3.7.1\n{ours}") + r"([0-9a-f]{7}|unknown)\n"
+        expect(bool(re.fullmatch(pattern, seen)), True, seen)
+    expect(call(f"{BIN}/etcd-ctl", "version"), "etcd-ctl version: 3.7.1\nAPI version: 3.7\n")
+
+
+def new_commit(_folder):
+    make("all")
+    for change in ("COMMIT=0123abc", "VERSION=9.9.9"):
+        commands = make("-n", change, "all")
+        expect(re.findall(r"-c -o \S+ (\S+\.c)\b", commands), ["cmd/version.c"], change)
+        expect(" rcs " in commands, False, "a library is rebuilt, which relinks every test")
+
+
+def only_linked_libraries(_folder):
+    needed = call("readelf", "--dynamic", *(f"{BIN}/{p}" for p in ("etcd-server", *TOOLS)))
+    linked = set(re.findall(r"\[lib([\w-]+?)(?:-\d+)?\.so", needed))
+    named = {word[2:] for word in variable("PKG_LIBS").split() if word.startswith("-l")}
+    named -= {"pthread", "dl", "rt"}  # part of libc
+    expect(sorted(named - linked), [], "libraries that no program needs")
+    files = [call("gcc", f"-print-file-name=lib{name}.so").strip() for name in named]
+    files = [f"*/{'/'.join(os.path.normpath(path).split('/')[-2:])}" for path in files]
+    owners = {line.split(":")[0] for line in call("dpkg-query", "--search", *files).splitlines()}
+    installed = {name for name in variable("BUILD_PACKAGES").split() if name.endswith("-dev")}
+    expect(sorted(installed), sorted(owners), "the -dev packages of the build")
+
+
+def without_apt(folder):
+    os.mkdir(f"{folder}/bin")
+    for tool in "env make bash sh awk find sed sort grep mkdir touch pkg-config".split():
+        os.symlink(shutil.which(tool), f"{folder}/bin/{tool}")
+    env = {"PATH": f"{folder}/bin", "PKG_CONFIG_LIBDIR": folder, "PKG_CONFIG_PATH": ""}
+    for target in ("all", "run"):
+        seen = call("sh", "-c", '"$@" 2>&1', "-", *MAKE, f"B={folder}/b", f"GEN={folder}/gen",
+                    target, env=env, code=2)
+        for name in ("library lmdb\n", "library libuv\n", "protoc-c", "C compiler gcc"):
+            expect_in(name, seen)
+        expect(re.findall(r"dpkg|apt|not found", seen), [], seen)
+
+
+def session(machine):
+    """Runs session.sh; returns the commits that the programs report."""
+    machine.install("man-db")
+    machine.put(f"{HERE}/session.sh")
+    seen = machine.run("./session.sh {} {}".format(*free_ports(2)))
+    return set(re.findall(r"^Git SHA: (.*)", seen, re.M))
+
+
+def quick_start(machine):
+    """Runs the README's first commands in ~/etcd-c, with free ports, and then installs."""
+    client, peer = (f"http://127.0.0.1:{port}" for port in free_ports(2))
+    server = Background(f"{machine.folder}/run.log", *machine.command(
+        f"cd etcd-c; ETCD_LISTEN_CLIENT_URLS={client} ETCD_ADVERTISE_CLIENT_URLS={client} "
+        f"ETCD_LISTEN_PEER_URLS={peer} make run"))
+    server.wait_for("ready to serve client requests", BUILD_DEADLINE_S)
+    seen = machine.run(f"cd etcd-c; export ETCDCTL_ENDPOINTS={client}\n"
+                       "build/gcc/bin/etcd-ctl put greeting hello\n"
+                       "build/gcc/bin/etcd-ctl get greeting")
+    expect(seen, "OK\ngreeting\nhello\n")
+    server.kill()
+    with open(server.log) as log:
+        expect([line for line in log if "warning:" in line], [], "compiler warnings")
+    machine.run("cd etcd-c; make install")
+    machine.run("cd etcd-c; apt-get install --simulate "
+                "$(make --eval='names:;@echo $(TEST_PACKAGES)' names)")
+
+
+def clone_on_debian_12(folder):
+    commit, machine = head(), Machine(folder, "bookworm")
+    call("git", "clone", "--bare", f"file://{ROOT}", f"{machine.root}/srv/etcd-c.git")
+    machine.install("make git")
+    machine.run("git clone file:///srv/etcd-c.git")
+    quick_start(machine)
+    expect(session(machine), {commit})
+
+
+def archive_on_debian_13(folder):
+    commit, archive = head(), product("dist", f"etcd-c-{variable('VERSION')}.tar.gz")
+    machine = Machine(folder, "trixie")
+    machine.put(archive)
+    machine.install("make")
+    machine.run("tar -xf etcd-c-*.tar.gz; mv etcd-c-*/ etcd-c")
+    quick_start(machine)
+    expect(session(machine), {commit})
+    machine.run("cd etcd-c; make uninstall; make deb image")
+    machine.install("./etcd-c/build/*.deb")
+    expect(session(machine), {commit})
+    machine.run("command -v git", code=1)
+
+
+def arm64(folder):
+    machine = Machine(folder, "bookworm")
+    machine.put(product("dist", f"etcd-c-{variable('VERSION')}.tar.gz"))
+    libraries = [name for name in variable("BUILD_PACKAGES").split() if name.endswith("-dev")]
+    machine.run("dpkg --add-architecture arm64; apt-get update")
+    machine.install("make gcc-aarch64-linux-gnu protobuf-c-compiler qemu-user " + " ".join(
+        f"{name}:arm64" for name in (*libraries, "pkgconf", "libcmocka-dev", "libjson-c-dev")))
+    machine.run("tar -xf etcd-c-*.tar.gz; mv etcd-c-*/ etcd-c; cd etcd-c\n"
+                "make -j2 CC=aarch64-linux-gnu-gcc all units M='base wal backend mvcc'")
+    build = "etcd-c/build/aarch64-linux-gnu-gcc"
+    for program in ("etcd-server", *TOOLS):
+        expect_in("etcd in C:", machine.run(f"qemu-aarch64 {build}/bin/{program} --version"))
+    tests = machine.run(f"find {build}/test/unit -type f -executable").split()
+    expect({test.split("/")[-2] for test in tests}, {"base", "wal", "backend", "mvcc"})
+    for test in sorted(tests):
+        seen = machine.run(f"cd etcd-c; qemu-aarch64 ../{test} 2>&1")
+        expect(bool(re.search(r"PASSED  \] [1-9]", seen)), True, f"{test}\n{seen}")
+
+
+def contents(member):
+    """Returns the keys at the latest and at an early revision, and the leases."""
+    gets = [json.loads(member.ctl("get", "", "--prefix", "-w", "json", f"--rev={revision}"))
+            for revision in (0, 20)]
+    return [get["kvs"] for get in gets], gets[0]["header"]["revision"], member.ctl("lease", "list")
+
+
+def released_data(folder):
+    call("sh", "-c", f"git archive --prefix=old/ {RELEASED} | tar -xC {folder}")
+    old = f"{folder}/old/build/gcc/bin"
+    call(*MAKE, "-j2", "-C", f"{folder}/old", "CFLAGS=-O0 -g0", "WERROR=", "all")
+    member = Member(folder, "--snapshot-count=50", program=f"{old}/etcd-server").start()
+    lease = member.ctl("lease", "grant", "100000").split()[1]
+    for number in range(120):
+        member.ctl("put", f"key{number % 90}", f"{number} " * number * 20 + "end")
+    member.ctl("put", "leased", "value", f"--lease={lease}")
+    member.ctl("del", "key7", "--prefix")
+    member.ctl("compaction", "10")
+    call(f"{old}/etcd-ctl", f"--endpoints={member.endpoint}", "snapshot", "save", "backup",
+         cwd=folder)
+    saved = contents(member)
+    expect(len(saved[0][0]), 80, "keys")
+    member.ctl("put", "last", "write")
+    written = contents(member), member.hash_kv()
+    member.kill()
+
+    member.program = f"{BUILD}/bin/etcd-server"
+    expect((contents(member.start()), member.hash_kv()), written, "the data directory")
+    member.stop()
+    member.data = f"{folder}/restored"
+    call(f"{BIN}/etcd-utl", "snapshot", "restore", f"{folder}/backup", f"--data-dir={member.data}")
+    expect(contents(member.start()), saved, "the backup")
+
+
+def add(tap):
+    tap.case("--version prints upstream's version, ours and the commit", versions)
+    tap.case("a new commit or version compiles one file", new_commit)
+    tap.case("the build needs only the libraries that it links", only_linked_libraries)
+    tap.case("without apt, make names what is missing", without_apt)
+    tap.long_case("a clone builds, runs and installs on bare Debian 12", clone_on_debian_12)
+    tap.long_case("the source archive builds, runs and installs on bare Debian 13 without git",
+                  archive_on_debian_13)
+    tap.long_case("the programs cross-compile for arm64, and unit tests pass under qemu", arm64)
+    tap.long_case("a data directory and a backup of the last release open", released_data)
