@@ -7,6 +7,7 @@
 
 #include "base/assert.h"
 #include "base/crc32c.h"
+#include "client/endpoint.h"
 #include "os/clock.h"
 #include "tls/tls.h"
 
@@ -133,11 +134,10 @@ static void endpoint_lost(struct endpoint *e, const char *reason)
     client__wake(e->c);
 }
 
-/* As upstream's client: host and port, or the last part of a socket's path. */
-static const char *authority_of(const struct endpoint *e)
+const char *client_endpoint_authority(const struct net_address *a)
 {
-    const char *slash = e->address.unix_socket ? strrchr(e->address.place, '/') : NULL;
-    return slash != NULL ? slash + 1 : e->address.place;
+    const char *slash = a->unix_socket ? strrchr(a->place, '/') : NULL;
+    return slash != NULL ? slash + 1 : a->place;
 }
 
 static void on_opened(void *arg)
@@ -146,7 +146,7 @@ static void on_opened(void *arg)
     struct grpc_client_opts o = grpc_client_opts_default();
     const struct client_opts *co = &e->c->opts;
     o.pool = e->c->pool;
-    o.authority = authority_of(e);
+    o.authority = client_endpoint_authority(&e->address);
     o.user_agent = co->user_agent;
     o.scheme = e->address.tls ? "https" : "http";
     o.recv_bytes_max = co->recv_bytes_max;
@@ -294,23 +294,30 @@ bool client_server_certificate(const struct client *c, struct tls_certificate *o
     return e->state == ENDPOINT_READY && net_server_certificate(e->socket, out);
 }
 
-int client__endpoint_init(struct client *c, struct endpoint *e, const char *text, struct errmsg *em)
+int client_endpoint_parse(struct net_address *out, const char *text, bool tls, struct errmsg *em)
 {
     const char *rest = text;
-    *e = (struct endpoint){.c = c};
-    e->address.tls = e == c->endpoints ? c->opts.tls != NULL : c->endpoints[0].address.tls;
-    cut_scheme(&rest, &e->address);
+    struct net_address a = {.tls = tls};
+    cut_scheme(&rest, &a);
     /* Of a URL only the host counts. */
-    size_t len = e->address.unix_socket ? strlen(rest) : strcspn(rest, "/?#");
-    for (size_t at; !e->address.unix_socket && (at = strcspn(rest, "@")) < len; len -= at + 1)
+    size_t len = a.unix_socket ? strlen(rest) : strcspn(rest, "/?#");
+    for (size_t at; !a.unix_socket && (at = strcspn(rest, "@")) < len; len -= at + 1)
         rest += at + 1;
-    if (len >= sizeof e->address.place) {
+    if (len >= sizeof a.place) {
         errmsg_set(em, "endpoint \"%.32s...\" is too long", text);
         return E_INVAL;
     }
-    memcpy(e->address.place, rest, len);
-    e->address.place[len] = '\0';
-    return loop_timer_open(c->loop, on_timer, e, &e->timer);
+    memcpy(a.place, rest, len);
+    *out = a;
+    return 0;
+}
+
+int client__endpoint_init(struct client *c, struct endpoint *e, const char *text, struct errmsg *em)
+{
+    *e = (struct endpoint){.c = c};
+    bool tls = e == c->endpoints ? c->opts.tls != NULL : c->endpoints[0].address.tls;
+    int rc = client_endpoint_parse(&e->address, text, tls, em);
+    return rc < 0 ? rc : loop_timer_open(c->loop, on_timer, e, &e->timer);
 }
 
 void client__endpoint_deinit(struct endpoint *e)

@@ -1,0 +1,15 @@
+/* The syntax of a client's endpoints, which is more lenient than that of URLs. Any thread. */
+#ifndef CLIENT_ENDPOINT_H
+#define CLIENT_ENDPOINT_H
+
+#include "net/net.h"
+
+/* Parses host:port, http(s)://host:port or unix(s):path. `tls` applies to an endpoint without a
+ * scheme, and to "unix". Errors: E_INVAL the endpoint is too long. */
+int client_endpoint_parse(struct net_address *out, const char *text, bool tls, struct errmsg *em);
+
+/* Returns the HTTP/2 authority, as upstream's client does: host and port, or the last part of a
+ * socket's path. The result points into `a`. */
+const char *client_endpoint_authority(const struct net_address *a);
+
+#endif
