@@ -34,6 +34,7 @@ struct tls_opts {
     struct tls_list allowed_names; /* if any, the CommonName must be one of them */
     struct tls_list allowed_hosts; /* if any, the certificate must be valid for one of them */
 
+    bool without_common_name;      /* a `cert_file` that has a CommonName is not loaded */
     bool http2;                    /* offer "h2" by ALPN */
     const char *min_version;       /* "TLS1.2", the default, or "TLS1.3" */
     const char *max_version;       /* likewise; the default is the highest */

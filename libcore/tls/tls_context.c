@@ -115,6 +115,14 @@ static int use_identity(struct tls_files *f, const struct tls_opts *o, EVP_PKEY 
                    o->key_file, o->cert_file);
         return E_CONFIG;
     }
+    if (o->without_common_name &&
+        X509_NAME_get_index_by_NID(X509_get_subject_name(leaf), NID_commonName, -1) >= 0) {
+        errmsg_set(em,
+                   "cert has non empty Common Name: %s; a member would take it for the user of "
+                   "every request, so issue a certificate without one",
+                   o->cert_file);
+        return E_CONFIG;
+    }
     bool ok = SSL_CTX_use_cert_and_key(f->ssl, leaf, key, NULL, 1) == 1;
     for (int i = 1; ok && i < sk_X509_num(f->chain); i++)
         ok = SSL_CTX_add1_chain_cert(f->ssl, sk_X509_value(f->chain, i)) == 1;
