@@ -1,6 +1,7 @@
 /* Checks the TLS flags as far as that is possible without reading their files. */
 #include "base/err.h"
 #include "config/config.h"
+#include "config/suites.h"
 
 /* Go's names, and two older ones that upstream knows. */
 static const char *const SUITES[] = {"TLS_AES_128_GCM_SHA256",
@@ -31,7 +32,7 @@ static const char *const SUITES[] = {"TLS_AES_128_GCM_SHA256",
                                      "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305",
                                      "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305"};
 
-static bool known_suite(const char *name)
+bool config_knows_suite(const char *name)
 {
     for (size_t i = 0; i < sizeof SUITES / sizeof *SUITES; i++) {
         if (strcmp(SUITES[i], name) == 0) return true;
@@ -46,7 +47,7 @@ static int check_suites(const struct config *c, struct errmsg *em)
         return E_CONFIG;
     }
     for (size_t i = 0; i < c->cipher_suites.count; i++) {
-        if (known_suite(c->cipher_suites.items[i])) continue;
+        if (config_knows_suite(c->cipher_suites.items[i])) continue;
         errmsg_set(em, "unexpected TLS cipher suite \"%s\"", c->cipher_suites.items[i]);
         return E_CONFIG;
     }
