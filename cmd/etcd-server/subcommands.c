@@ -18,7 +18,8 @@ static const struct cli_command MANUAL = {
     .name = "__manual", .hidden = true, .run = cli_run_manual};
 
 /* A row here gives a subcommand its help, its part of the man page and its completion. */
-static const struct cli_command *const COMMANDS[] = {&gateway_command, &COMPLETE, &MANUAL};
+static const struct cli_command *const COMMANDS[] = {&gateway_command, &grpc_proxy_command,
+                                                     &COMPLETE, &MANUAL};
 enum { COMMAND_COUNT = sizeof COMMANDS / sizeof COMMANDS[0] };
 
 bool subcommand_exists(const char *word)

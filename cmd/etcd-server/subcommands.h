@@ -14,6 +14,7 @@ struct subcommand {
 };
 
 extern const struct cli_command gateway_command;
+extern const struct cli_command grpc_proxy_command;
 
 /* Returns whether `word`, the program's first argument, names a subcommand. */
 bool subcommand_exists(const char *word);

@@ -26,6 +26,12 @@ ROWS = [
     ),
     ("etcdctl/txn/eof-compares", TXN, 3, ["Error: EOF after line 1, {ANY} add 3 more"]),
     ("etcdctl/txn/eof-failure-section", TXN, 3, ["Error: EOF after line 3, {ANY} add 1 more"]),
+    (
+        "etcd/grpc-proxy/member-promote",
+        "ctl --endpoints={PROXY} member promote 1234",
+        1,
+        ["{LOG}", "Error: etcdserver: member not found"],
+    ),
 ]
 
 
@@ -45,7 +51,13 @@ def export_is_suggested(blocks):
     block.err.insert(-2, ("\\texport", False))
 
 
+def range_stream_passes(blocks):
+    block = blocks[-1]
+    block.exit, block.err, block.out = "0", [], [("k", False), ("v", False)]
+
+
 EDITS = {
+    "etcd/grpc-proxy/stream": range_stream_passes,
     "etcdctl/endpoint/status-fields": raft_term_once,
     "etcdctl/endpoint/status-fields-hex": raft_term_once,
     "etcdctl/get/one-table": get_has_tables,

@@ -31,7 +31,7 @@ ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)
 BIN = os.path.abspath(os.environ.get("BIN", os.path.join(ROOT, "build/gcc/bin")))
 CASES = os.path.join(os.environ.get("SHARED", os.path.join(ROOT, "../shared")), "golden/cli/etcdctl")
 # Folders beside CASES that are replayed, too.
-MORE = ["etcd-dump-logs", "etcdutl", "etcd/gateway"]
+MORE = ["etcd-dump-logs", "etcdutl", "etcd/gateway", "etcd/grpc-proxy"]
 TOOLS = {"ctl": "etcd-ctl", "server": "etcd-server", "dump-logs": "etcd-wal", "utl": "etcd-utl"}
 # What a program is called when it stands in for upstream's.
 CALLED = {"dump-logs": "etcd-dump-logs"}

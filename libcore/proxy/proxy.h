@@ -1,0 +1,80 @@
+/* The gRPC proxy: serves etcd's gRPC API by forwarding it to a cluster (doc/proxy.md).
+ *
+ * Messages are forwarded as bytes. They are decoded only as far as the cache, shared watches,
+ * merged keep-alives, a namespace or leasing need it.
+ *
+ * Thread: all functions belong to the thread of the loop that proxy_open() is given. */
+#ifndef PROXY_PROXY_H
+#define PROXY_PROXY_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/alloc.h"
+#include "base/bytes.h"
+#include "base/errmsg.h"
+#include "base/log.h"
+#include "os/loop.h"
+#include "tls/tls.h"
+
+enum { PROXY_ENDPOINTS_MAX = 128 }; /* far above the size of any cluster */
+
+struct proxy;
+
+/* No text is NULL, except inside the TLS options; "" means that it is not set. A duration of 0
+ * turns its feature off. */
+struct proxy_opts {
+    const struct alloc *alloc;
+    const struct log *log;
+
+    /* Towards clients. */
+    const char *listen;      /* "host:port" */
+    const char *metrics_url; /* a second listener, for HTTP only */
+    struct tls_opts listen_tls;
+    bool auto_tls; /* without a certificate: generate one below `data_dir` */
+    const char *data_dir;
+    uint64_t auto_tls_years;
+    uint64_t ping_interval_ns;
+    uint64_t ping_timeout_ns;
+    uint64_t client_ping_min_ns;
+    uint32_t streams_max;   /* per connection */
+    size_t connections_max; /* further clients wait in the listener's backlog */
+
+    /* Towards the cluster. */
+    const char *const *endpoints;
+    size_t endpoint_count;
+    struct tls_opts dial_tls;
+    uint64_t sync_interval_ns;
+    uint64_t dial_ping_interval_ns;
+    uint64_t dial_ping_timeout_ns;
+    bool dial_ping_without_calls;
+    uint32_t send_bytes_max;
+    uint32_t recv_bytes_max;
+
+    const char *advertise_url;
+    const char *resolver_prefix;
+    int64_t resolver_ttl_s;
+    struct bytes key_prefix; /* the namespace */
+    struct bytes leasing_prefix;
+    bool ordering;
+    bool log_calls;
+    bool pprof; /* /debug/pprof/ responds with 501 instead of 404 */
+};
+
+/* Gives a proxy that listens, and serves once `loop` runs; proxy_close() frees it. It needs no
+ * reachable endpoint. Copies `opts`, and borrows the loop and all that `opts` points to for its
+ * life. Errors, named in `em`: E_CONFIG, E_INVAL, E_NOMEM, and those of net_listen(). */
+int proxy_open(const struct proxy_opts *opts, struct loop *loop, struct proxy **out,
+               struct errmsg *em);
+
+/* Has the certificate files read again soon. */
+void proxy_reload(struct proxy *p);
+
+/* Stops listening and revokes the proxy's leases. Stops the loop when no unary call is in flight,
+ * or after a second. */
+void proxy_stop(struct proxy *p);
+
+/* Closes all connections and frees `p`. The loop must not run again. NULL is allowed. */
+void proxy_close(struct proxy *p);
+
+#endif

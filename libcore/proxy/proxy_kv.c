@@ -1,0 +1,253 @@
+/* The KV service: the cache, who may be served from it, and ordering.
+ *
+ * The proxy cannot know a cluster's permissions, so it asks before it serves a stored response. The
+ * exception is a cluster without authentication, where that would defeat the cache: a read without
+ * a token that succeeded shows that authentication is off, and is trusted for a second. Even then,
+ * only responses that were already given to a caller without a token are served. */
+#include "proxy/endpoint.h"
+
+#define ANONYMOUS_TRUST_NS PROXY_SECOND_NS
+
+static bool is_anonymous(const struct call *c)
+{
+    return c->origin.token.len == 0;
+}
+
+/* Learns from the result of a read whether authentication is off. */
+static void note_read(const struct call *c, const struct outcome *o)
+{
+    if (!is_anonymous(c)) return;
+    if (o->code == GRPC_OK) {
+        c->p->anonymous_ns = loop_now_ns(c->p->loop);
+    } else if (o->code == GRPC_PERMISSION_DENIED || proxy__failed_with(o, E_USER_EMPTY)) {
+        c->p->anonymous_ns = 0;
+    }
+}
+
+static void note_revision(struct proxy *p, const struct outcome *o)
+{
+    int64_t revision = p->opts.ordering ? proxy__revision(o->response) : 0;
+    if (revision > p->highest_revision) p->highest_revision = revision;
+}
+
+/* --- permissions ------------------------------------------------------------------------------ */
+
+/* A server checks the permissions of both branches of a transaction. The range is in the branch
+ * that is never taken, so the cost does not depend on the number of keys. */
+int proxy__probe(struct proxy *p, struct key_range range, struct forward_opts *opts,
+                 struct forward **slot)
+{
+    struct writer w = proxy__writer(p->alloc);
+    size_t branch = proxy__begin(&w, TXN_FAILURE);
+    size_t op = proxy__begin(&w, OP_RANGE);
+    proxy__put_range(&w, range);
+    proxy__put_number(&w, RANGE_SERIALIZABLE, 1);
+    proxy__end(&w, op);
+    proxy__end(&w, branch);
+    opts->path = PATH_TXN;
+    opts->kind = GRPC_UNARY;
+    opts->request = buf_bytes(&w.buf);
+    opts->read = true;
+    int rc = w.rc < 0 ? w.rc : proxy__forward(p, opts, slot);
+    buf_deinit(&w.buf);
+    return rc;
+}
+
+static void on_probed(void *arg, const struct outcome *o)
+{
+    struct call *c = arg;
+    note_read(c, o);
+    if (o->code != GRPC_OK) {
+        proxy__finish(c, o->code, o->text);
+        return;
+    }
+    c->permitted = true;
+    c->method->handler->message(c, buf_bytes(&c->request));
+}
+
+static bool anonymous_is_trusted(const struct proxy *p)
+{
+    if (p->anonymous_ns == 0) return false;
+    return loop_now_ns(p->loop) - p->anonymous_ns < ANONYMOUS_TRUST_NS || !proxy__connected(p);
+}
+
+bool proxy__may_serve(struct call *c, struct key_range range, bool anonymous)
+{
+    static const struct forward_events EVENTS = {.end = on_probed};
+    if (c->permitted || (anonymous && is_anonymous(c) && anonymous_is_trusted(c->p))) return true;
+    struct forward_opts opts = proxy__forward_opts(c, BYTES_EMPTY, &EVENTS);
+    int rc = proxy__probe(c->p, range, &opts, &c->forward);
+    if (rc < 0) proxy__fail(c, rc);
+    return false;
+}
+
+/* --- reads ------------------------------------------------------------------------------------ */
+
+static void store(const struct call *c, struct bytes request, struct bytes response)
+{
+    struct range_request q;
+    if (!proxy__range_parse(request, &q)) return;
+    struct cache_entry *e = proxy__cache_put(&c->p->cache, &q, response);
+    if (e != NULL) e->anonymous = is_anonymous(c);
+}
+
+void proxy__range_done(void *call, const struct outcome *o)
+{
+    struct call *c = call;
+    note_read(c, o);
+    note_revision(c->p, o);
+    if (o->code == GRPC_OK) store(c, buf_bytes(&c->request), o->response);
+    proxy__complete(c, o);
+}
+
+void proxy__range_forward(struct call *c)
+{
+    static const struct forward_events WHOLE = {.end = proxy__range_done};
+    static const struct forward_events PIPED = {.end = proxy__range_done,
+                                                .piece = proxy__pipe_piece};
+    bool decodes = c->p->opts.key_prefix.len > 0 || c->p->opts.ordering;
+    struct forward_opts opts =
+        proxy__forward_opts(c, buf_bytes(&c->request), decodes ? &WHOLE : &PIPED);
+    opts.revision_min = c->p->highest_revision;
+    proxy__forward_call(c, &opts);
+}
+
+static bool read_cache(struct call *c, const struct range_request *q)
+{
+    struct proxy *p = c->p;
+    struct cache_entry *e = proxy__cache_get(&p->cache, q);
+    if (e == NULL || (p->opts.ordering && proxy__revision(e->response) < p->highest_revision)) {
+        p->cache_misses++;
+        return false;
+    }
+    if (!proxy__may_serve(c, q->range, e->anonymous)) return true;
+    p->cache_hits++;
+    e->anonymous = e->anonymous || is_anonymous(c);
+    proxy__complete(c, &(struct outcome){.response = e->response});
+    return true;
+}
+
+static void on_range(struct call *c, struct bytes msg)
+{
+    struct range_request q;
+    bool known = proxy__range_parse(msg, &q);
+    bool serializable = known && q.numbers[RANGE_SERIALIZABLE] != 0;
+    if (serializable && read_cache(c, &q)) return;
+    if (known && !serializable && c->p->leasing != NULL && proxy__leasing_read(c, &q)) return;
+    proxy__range_forward(c);
+}
+
+const struct handler proxy__range_handler = {.message = on_range, .drop = proxy__leasing_read_drop};
+
+/* --- writes ----------------------------------------------------------------------------------- */
+
+struct invalidation {
+    struct cache *cache;
+    bool compares; /* a compare that is decided at the server may show that an entry is stale */
+    bool writes;   /* result: the request has a put or a delete */
+};
+
+static void invalidate_range(void *arg, enum shape shape, struct key_range range)
+{
+    struct invalidation *v = arg;
+    v->writes = v->writes || proxy__writes(shape);
+    if (proxy__writes(shape) || (shape == SHAPE_COMPARE && v->compares))
+        proxy__cache_invalidate(v->cache, range);
+}
+
+/* Removes from the cache what the request may change. Returns whether it may change anything. */
+static bool invalidate(const struct call *c, bool compares)
+{
+    struct invalidation v = {.cache = &c->p->cache, .compares = compares};
+    if (proxy__each_range(c->method->request, buf_bytes(&c->request), invalidate_range, &v) == 0)
+        return v.writes;
+    proxy__cache_clear(v.cache);
+    return true;
+}
+
+/* Stores the ranges of the executed branch of a transaction, under the transaction's header. */
+static void store_ranges(const struct call *c, struct bytes response)
+{
+    uint32_t branch = proxy__number(response, TXN_SUCCEEDED) != 0 ? TXN_SUCCESS : TXN_FAILURE;
+    struct pb_reader ops = pb_reader_of(buf_bytes(&c->request));
+    struct pb_reader results = pb_reader_of(response);
+    struct bytes op;
+    struct bytes result;
+    while (proxy__next(&ops, branch, &op) && proxy__next(&results, TXN_RESPONSES, &result)) {
+        struct bytes request = proxy__field(op, OP_RANGE);
+        struct bytes found = proxy__field(result, OP_RANGE);
+        /* The server would merge a second field of the operation into the first. */
+        if (found.data == NULL || op.len != pb_len_size(OP_RANGE, request.len)) continue;
+        struct writer w = proxy__writer(c->p->alloc);
+        proxy__put_unwrapped(&w, response, found);
+        store(c, request, w.rc == 0 ? buf_bytes(&w.buf) : BYTES_EMPTY);
+        buf_deinit(&w.buf);
+    }
+}
+
+void proxy__write_done(void *call, const struct outcome *o)
+{
+    struct call *c = call;
+    struct cache *cache = &c->p->cache;
+    if (o->code == GRPC_OK && c->method->request == SHAPE_TXN) {
+        note_revision(c->p, o);
+        (void)invalidate(c, true);
+        store_ranges(c, o->response);
+    }
+    int64_t revision = proxy__revision(o->response);
+    if (revision > cache->written_revision) cache->written_revision = revision;
+    proxy__complete(c, o);
+}
+
+static void on_write(struct call *c, struct bytes msg)
+{
+    static const struct forward_events EVENTS = {.end = proxy__write_done};
+    bool writes = invalidate(c, false);
+    if (writes && c->p->leasing != NULL) {
+        proxy__leasing_write(c);
+        return;
+    }
+    struct forward_opts opts = proxy__forward_opts(c, msg, &EVENTS);
+    opts.read = !writes;
+    opts.revision_min = writes ? 0 : c->p->highest_revision;
+    proxy__forward_call(c, &opts);
+}
+
+/* Reads that ran beside the write may have stored the old value, however the write ended. */
+static void on_write_drop(struct call *c)
+{
+    if (c->request.len > 0) (void)invalidate(c, false);
+    proxy__leasing_write_drop(c);
+}
+
+const struct handler proxy__write_handler = {.message = on_write, .drop = on_write_drop};
+
+/* --- other calls that affect the cache -------------------------------------------------------- */
+
+static void on_compacted(void *arg, const struct outcome *o)
+{
+    struct call *c = arg;
+    if (o->code == GRPC_OK)
+        proxy__cache_compact(&c->p->cache, proxy__number(buf_bytes(&c->request), 1));
+    proxy__complete(c, o);
+}
+
+static void on_compact(struct call *c, struct bytes msg)
+{
+    static const struct forward_events EVENTS = {.end = on_compacted};
+    const struct forward_opts opts = proxy__forward_opts(c, msg, &EVENTS);
+    if (buf_put_bytes(&c->request, msg) < 0) {
+        proxy__fail(c, E_NOMEM);
+    } else {
+        proxy__forward_call(c, &opts);
+    }
+}
+
+const struct handler proxy__compact_handler = {.message = on_compact};
+
+static void on_auth_enabled(struct call *c)
+{
+    c->p->anonymous_ns = 0;
+}
+
+const struct handler proxy__auth_handler = {.message = proxy__relay, .drop = on_auth_enabled};

@@ -1,0 +1,114 @@
+/* Grants a lease, and renews it after each third of its time to live. */
+#include "proxy/session.h"
+
+#include "proxy/endpoint.h"
+
+enum { RETRY_MS = 1000, RENEWAL_RETRY_MS = 500, TIMEOUT_S = 5 };
+
+/* Starts a call whose request has one number. */
+static int ask(struct session *s, struct forward_opts opts, int64_t number, struct forward **slot)
+{
+    uint8_t request[1 + PB_VARINT_BYTES_MAX];
+    const uint8_t *end = pb_write_uint(request, 1, (uint64_t)number);
+    opts.request = bytes_of(request, (size_t)(end - request));
+    opts.deadline_ns = proxy__now() + TIMEOUT_S * PROXY_SECOND_NS;
+    opts.arg = s;
+    return proxy__forward(s->p, &opts, slot);
+}
+
+static void on_revoked(void *arg, const struct outcome *o)
+{
+    /* After a failure the lease expires. */
+}
+
+void proxy__session_drop(struct session *s)
+{
+    static const struct forward_events EVENTS = {.end = on_revoked};
+    const struct forward_opts opts = {.path = "/etcdserverpb.Lease/LeaseRevoke", .events = &EVENTS};
+    if (s->timer == NULL) return;
+    proxy__forward_cancel(&s->call);
+    loop_timer_stop(s->timer);
+    if (s->p->stop_ns == 0) loop_timer_start(s->timer, RETRY_MS, 0);
+    if (s->lease == 0) return;
+    proxy__forward_cancel(&s->revocation);
+    if (proxy__connected(s->p)) (void)ask(s, opts, s->lease, &s->revocation);
+    s->lease = 0;
+    s->changed(s);
+}
+
+static void lose(struct session *s)
+{
+    LOG(s->p->opts.log, LOG_WARN, "session expired; possible network partition or server restart");
+    proxy__session_drop(s);
+}
+
+static void extend(struct session *s, int64_t ttl_s)
+{
+    enum { TTL_S_MAX = INT32_MAX }; /* so that nanoseconds do not overflow */
+    uint64_t seconds = ttl_s < TTL_S_MAX ? (uint64_t)ttl_s : TTL_S_MAX;
+    s->expires_ns = s->asked_ns + seconds * PROXY_SECOND_NS;
+    loop_timer_start(s->timer, seconds * 1000 / 3, 0);
+}
+
+static void on_granted(void *arg, const struct outcome *o)
+{
+    struct session *s = arg;
+    int64_t ttl_s = proxy__number(o->response, LEASE_TTL);
+    if (ttl_s <= 0) {
+        proxy__warn(s->p, "failed to create a session", o);
+        loop_timer_start(s->timer, RETRY_MS, 0);
+        return;
+    }
+    s->lease = proxy__number(o->response, LEASE_ID);
+    extend(s, ttl_s);
+    s->changed(s);
+}
+
+static void on_renewed(void *arg, const struct outcome *o)
+{
+    struct session *s = arg;
+    int64_t ttl_s = proxy__number(o->response, LEASE_TTL);
+    if (ttl_s > 0) {
+        extend(s, ttl_s);
+    } else if (o->code == GRPC_OK) {
+        lose(s);
+    } else {
+        loop_timer_start(s->timer, RENEWAL_RETRY_MS, 0);
+    }
+}
+
+/* A keep-alive stream with one request looks like a unary call. */
+static void on_timer(void *arg)
+{
+    static const struct forward_events GRANT = {.end = on_granted};
+    static const struct forward_events RENEWAL = {.end = on_renewed};
+    const struct forward_opts grant = {.path = "/etcdserverpb.Lease/LeaseGrant", .events = &GRANT};
+    const struct forward_opts renew = {.path = PATH_KEEP_ALIVE, .read = true, .events = &RENEWAL};
+    struct session *s = arg;
+    if (s->lease != 0 && !proxy__session_valid(s)) {
+        lose(s);
+        return;
+    }
+    s->asked_ns = proxy__now();
+    int rc = s->lease == 0 ? ask(s, grant, s->ttl_s, &s->call) : ask(s, renew, s->lease, &s->call);
+    if (rc < 0) loop_timer_start(s->timer, RETRY_MS, 0);
+}
+
+int proxy__session_open(struct session *s)
+{
+    int rc = loop_timer_open(s->p->loop, on_timer, s, &s->timer);
+    if (rc == 0) loop_timer_start(s->timer, 0, 0);
+    return rc;
+}
+
+bool proxy__session_valid(const struct session *s)
+{
+    return s->lease != 0 && proxy__now() < s->expires_ns;
+}
+
+void proxy__session_close(struct session *s)
+{
+    proxy__forward_cancel(&s->call);
+    proxy__forward_cancel(&s->revocation);
+    if (s->timer != NULL) loop_timer_close(s->timer);
+}

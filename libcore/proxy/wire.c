@@ -1,0 +1,204 @@
+/* Field access on encoded messages, and a writer for nested ones. */
+#include "proxy/wire.h"
+
+bool proxy__is_open_end(struct bytes end)
+{
+    return end.len == 1 && end.data[0] == 0;
+}
+
+static bool is_before_end(struct bytes key, struct key_range r)
+{
+    if (r.end.len == 0) return bytes_cmp(key, r.key) <= 0;
+    return proxy__is_open_end(r.end) || bytes_cmp(key, r.end) < 0;
+}
+
+bool proxy__overlap(struct key_range a, struct key_range b)
+{
+    return is_before_end(a.key, b) && is_before_end(b.key, a);
+}
+
+/* --- reading ---------------------------------------------------------------------------------- */
+
+bool proxy__next(struct pb_reader *r, uint32_t number, struct bytes *out)
+{
+    struct pb_field f;
+    while (pb_next(r, &f) > 0) {
+        if (f.number != number || f.wire != PB_WIRE_LEN) continue;
+        *out = f.data;
+        return true;
+    }
+    return false;
+}
+
+struct bytes proxy__field(struct bytes msg, uint32_t number)
+{
+    struct pb_reader r = pb_reader_of(msg);
+    struct bytes found = BYTES_EMPTY;
+    (void)proxy__next(&r, number, &found);
+    return found;
+}
+
+int64_t proxy__number(struct bytes msg, uint32_t number)
+{
+    struct pb_reader r = pb_reader_of(msg);
+    struct pb_field f;
+    while (pb_next(&r, &f) > 0) {
+        if (f.number == number && f.wire == PB_WIRE_VARINT) return (int64_t)f.value;
+    }
+    return 0;
+}
+
+int64_t proxy__revision(struct bytes response)
+{
+    return proxy__number(proxy__field(response, HEADER_FIELD), HEADER_REVISION);
+}
+
+static bool take_range_field(const struct pb_field *f, struct key_range *range)
+{
+    if (f->wire != PB_WIRE_LEN || f->number > END_FIELD) return false;
+    *(f->number == KEY_FIELD ? &range->key : &range->end) = f->data;
+    return true;
+}
+
+bool proxy__range_parse(struct bytes msg, struct range_request *out)
+{
+    struct pb_reader r = pb_reader_of(msg);
+    struct pb_field f;
+    int rc = 0;
+    *out = (struct range_request){0};
+    while ((rc = pb_next(&r, &f)) > 0) {
+        if (take_range_field(&f, &out->range)) continue;
+        if (f.wire != PB_WIRE_VARINT || f.number <= END_FIELD || f.number >= RANGE_FIELDS)
+            return false;
+        out->numbers[f.number] = f.value;
+    }
+    return rc == 0;
+}
+
+static void take_filter(struct watch_request *q, uint64_t type)
+{
+    if (type <= EVENT_TYPE_DELETE) q->filters |= (uint8_t)(1U << type);
+}
+
+static int take_packed_filters(struct watch_request *q, struct bytes packed)
+{
+    struct pb_reader r = pb_reader_of(packed);
+    while (r.at != r.end) {
+        uint64_t type = 0;
+        if (pb_read_varint(&r, &type) < 0) return E_PROTO;
+        take_filter(q, type);
+    }
+    return 0;
+}
+
+static int take_create_field(struct watch_request *q, const struct pb_field *f)
+{
+    if (take_range_field(f, &q->range)) return 0;
+    if (f->number == CREATE_FILTERS && f->wire == PB_WIRE_LEN)
+        return take_packed_filters(q, f->data);
+    if (f->wire != PB_WIRE_VARINT) return 0;
+    switch (f->number) {
+    case CREATE_START: q->start = (int64_t)f->value; break;
+    case CREATE_PROGRESS: q->progress = f->value != 0; break;
+    case CREATE_FILTERS: take_filter(q, f->value); break;
+    case CREATE_PREV_KV: q->prev_kv = f->value != 0; break;
+    case CREATE_ID: q->id = (int64_t)f->value; break;
+    case CREATE_FRAGMENT: q->fragment = f->value != 0; break;
+    default: break;
+    }
+    return 0;
+}
+
+static int take_watch_body(struct watch_request *q, struct bytes body)
+{
+    struct pb_reader r = pb_reader_of(body);
+    struct pb_field f;
+    int rc = 0;
+    while ((rc = pb_next(&r, &f)) > 0) {
+        if (q->kind == WATCH_CREATE && take_create_field(q, &f) < 0) return E_PROTO;
+        if (q->kind == WATCH_CANCEL && f.number == 1 && f.wire == PB_WIRE_VARINT)
+            q->id = (int64_t)f.value;
+    }
+    return rc;
+}
+
+int proxy__watch_parse(struct bytes msg, struct watch_request *out)
+{
+    struct pb_reader r = pb_reader_of(msg);
+    struct pb_field f;
+    int rc = 0;
+    *out = (struct watch_request){0};
+    while ((rc = pb_next(&r, &f)) > 0) {
+        if (f.number > WATCH_PROGRESS || f.wire != PB_WIRE_LEN) continue;
+        /* In a oneof the last member wins, and repetitions of one member are merged. */
+        if (f.number != out->kind) *out = (struct watch_request){.kind = f.number};
+        if (take_watch_body(out, f.data) < 0) return E_PROTO;
+    }
+    return rc;
+}
+
+/* --- writing ---------------------------------------------------------------------------------- */
+
+struct writer proxy__writer(const struct alloc *alloc)
+{
+    struct writer w = {0};
+    buf_init(&w.buf, alloc, UINT32_MAX); /* the largest message that gRPC can frame */
+    return w;
+}
+
+void proxy__put_raw(struct writer *w, struct bytes raw)
+{
+    if (w->rc == 0) w->rc = buf_put_bytes(&w->buf, raw);
+}
+
+void proxy__put_number(struct writer *w, uint32_t number, int64_t value)
+{
+    if (w->rc == 0) w->rc = pb_put_uint(&w->buf, number, (uint64_t)value);
+}
+
+void proxy__put_bytes(struct writer *w, uint32_t number, struct bytes value)
+{
+    if (w->rc == 0) w->rc = pb_put_bytes(&w->buf, number, value);
+}
+
+void proxy__put_range(struct writer *w, struct key_range range)
+{
+    proxy__put_bytes(w, KEY_FIELD, range.key);
+    if (range.end.len > 0) proxy__put_bytes(w, END_FIELD, range.end);
+}
+
+/* One byte is set aside for the length; a longer one moves the content. */
+size_t proxy__begin(struct writer *w, uint32_t number)
+{
+    if (w->rc == 0) w->rc = pb_put_len(&w->buf, number, 0);
+    return w->buf.len;
+}
+
+void proxy__end(struct writer *w, size_t mark)
+{
+    if (w->rc < 0) return;
+    size_t len = w->buf.len - mark;
+    size_t more = pb_varint_size(len) - 1;
+    w->rc = buf_reserve(&w->buf, more);
+    if (w->rc < 0) return;
+    if (more > 0) memmove(w->buf.data + mark + more, w->buf.data + mark, len);
+    (void)pb_write_varint(w->buf.data + mark - 1, len);
+    w->buf.len += more;
+}
+
+void proxy__put_op(struct writer *w, uint32_t branch, uint32_t op, struct bytes request)
+{
+    size_t mark = proxy__begin(w, branch);
+    proxy__put_bytes(w, op, request);
+    proxy__end(w, mark);
+}
+
+void proxy__put_unwrapped(struct writer *w, struct bytes txn, struct bytes result)
+{
+    struct pb_reader r = pb_reader_of(result);
+    struct pb_field f;
+    proxy__put_bytes(w, HEADER_FIELD, proxy__field(txn, HEADER_FIELD));
+    for (const uint8_t *from = r.at; pb_next(&r, &f) > 0; from = r.at) {
+        if (f.number != HEADER_FIELD) proxy__put_raw(w, bytes_of(from, (size_t)(r.at - from)));
+    }
+}

@@ -1,0 +1,286 @@
+"""Calls that pass through, namespaces, endpoints, registration, flags and the HTTP routes."""
+import json
+import os
+import signal
+import socket
+
+from cluster import Cluster
+from common import (
+    DELETE,
+    Proxy,
+    Stream,
+    Watch,
+    cached,
+    client,
+    member,
+    pairs,
+    setup,
+    three,
+)
+from harness import DEADLINE_S, expect, expect_in, free_ports, until
+from raw import CLUSTER, KV, all_of, kvs, message, one, op_delete, op_put, op_range, op_txn, txn
+
+
+def errors_keep_their_code_and_text(folder):
+    _, _, direct, through = setup(folder)
+    for path, body in ((KV + "Put", b""), (KV + "Range", message((1, "k"), (4, 99))),
+                       (KV + "Range", b"\x0a\x7f"), (KV + "Nothing", b""), ("/no.Such/Thing", b""),
+                       ("/etcdserverpb.Lease/LeaseRevoke", message((1, 7))),
+                       (CLUSTER + "MemberPromote", message((1, 7)))):
+        status = direct.call(path, body).status
+        expect(status[0] != 0, True, path)
+        expect(through.call(path, body).status, status, path)
+
+
+def range_stream_passes_through(folder):
+    _, _, direct, through = setup(folder, "--namespace=ns/")
+    for key in ("a", "ns/a", "ns/b", "z"):
+        direct.put(key, "v")
+    answer = through.call(KV + "RangeStream", message((1, b"\0"), (2, b"\0")))
+    expect([kv[0] for chunk in answer.messages for kv in kvs(one(chunk, 1))], ["a", "b"])
+
+
+def a_learner_is_promoted_through_the_proxy(folder):
+    group = Cluster(folder, size=1).start()
+    learner = group.add(learner=True).start()
+    proxy = Proxy(folder, [learner, group[0]]).start().wait_for("connected to an endpoint", 2)
+    through = client(proxy)
+    for i in range(4):  # a learner rejects these, so they go to the other endpoint
+        expect(through.put("k", str(i)).status, (0, ""))
+    until(lambda: proxy.ctl("member", "promote", learner.hex_id, check=False).returncode == 0,
+          "the promotion")
+    expect(learner.status().get("isLearner", False), False)
+
+
+def locks_and_elections_pass_through(folder):
+    m, proxy, _, through = setup(folder)
+    lease = one(through.lease("Grant", (1, 600)).body, 2)
+    observer = Stream(proxy, "/v3electionpb.Election/Observe")
+    observer.send(message((1, "e")))
+    observer.child.stdin.close()
+    through.call("/v3electionpb.Election/Campaign", message((1, "e"), (2, lease), (3, "me")))
+    expect(one(one(observer.receive(), 2), 5), b"me")
+    key = one(through.call("/v3lockpb.Lock/Lock", message((1, "l"), (2, lease))).body, 2)
+    waiter = Stream(proxy, "/v3lockpb.Lock/Lock")
+    waiter.send(message((1, "l"), (2, one(through.lease("Grant", (1, 600)).body, 2))))
+    until(lambda: len(pairs(through.range("l/", "l0"))) == 2, "the second contender")
+    waiter.close()
+    until(lambda: pairs(through.range("l/", "l0")) == [(key.decode(), "")],
+          "the cancellation reaches the member")
+
+
+def a_namespace_covers_every_key(folder):
+    _, proxy, direct, through = setup(folder, "--namespace=ns/")
+    lease = one(direct.lease("Grant", (1, 600)).body, 2)
+    for key in ("ns", "ns0", "ns/a"):
+        direct.put(key, "old", (3, lease))
+    watch = Watch(proxy).create("", end=b"\0", prev_kv=True)
+    expect(all_of(through.lease("TimeToLive", (1, lease), (2, True)).body, 5), [b"a"])
+    expect(one(one(through.put("a", "new", (4, True)).body, 2), 1), b"a")
+    everything_is_new = message((2, 3), (3, b"\0"), (7, "new"), (64, b"\0"))
+    nested = op_txn([everything_is_new], [op_range(b"\0", b"\0")], [op_put("wrong")])
+    inner = one(one(through.txn([], [nested]).body, 3), 4)
+    expect([kv[:2] for kv in kvs(one(one(inner, 3), 1))], [("a", "new")])
+    deleted = through.txn([], [op_delete(b"\0", b"\0", (3, True))]).body
+    expect([one(kv, 1) for kv in all_of(one(one(deleted, 3), 3), 3)], [b"a"])
+    expect(pairs(direct.range(b"\0", b"\0")), [("ns", "old"), ("ns0", "old")])
+    expect([(e.type, e.key, e.previous) for e in watch.events(2)[0]],
+           [(0, "a", (b"a", b"old")), (DELETE, "a", (b"a", b"new"))])
+    expect(through.put("", "v").status, (3, "etcdserver: key is not provided"))
+    deep = txn()
+    for _ in range(200):
+        deep = message((2, message((4, deep))))
+    expect_in("nested too deeply", through.call(KV + "Txn", deep).text)
+
+
+def message_limits_apply(folder):
+    _, proxy, direct, through = setup(folder, "--max-send-bytes=1000", "--max-recv-bytes=2000")
+    expect(through.put("k", "v" * 1000).status,
+           (8, "trying to send message larger than max (1006 vs. 1000)"))
+    watch = Watch(proxy).create("large").create("small")
+    direct.put("large", "v" * 3000)
+    expect(through.range("large").code, 8)
+    canceled = watch.next()
+    expect((canceled.id, canceled.canceled), (0, True))
+    expect_in("larger than max", canceled.reason)
+    direct.put("small", "1")
+    expect(watch.values(1), ["1"], "the other watcher continues")
+
+
+def large_responses_wait_for_a_slow_client(folder):
+    m, proxy, direct, through = setup(folder)
+    for i in range(40):
+        direct.put(f"k{i:02}", "v" * 1000000)
+    before = proxy.memory_mib()
+    saved = os.path.join(folder, "saved.db")
+    snapshot = Stream(proxy, "/etcdserverpb.Maintenance/Snapshot")
+    snapshot.send(b"")
+    snapshot.child.stdin.close()
+    snapshot.receive()  # and no more
+    expect(proxy.ctl("get", "--prefix", "k") == m.ctl("get", "--prefix", "k"), True)
+    expect(len(pairs(through.range("k", "l"))), 40)
+    proxy.ctl("snapshot", "save", saved)
+    expect(os.path.getsize(saved) > 40000000, True)
+    if "address" not in proxy.program:  # ASan keeps freed memory
+        expect(proxy.memory_mib() - before < 20, True, f"{before} to {proxy.memory_mib()} MiB")
+
+
+def calls_wait_for_an_endpoint(folder):
+    m = member(folder)
+    m.stop()
+    proxy = Proxy(folder, [f"127.0.0.1:{free_ports(1)[0]}", m]).start()
+    status, _, body = proxy.http("/health")
+    expect((status, json.loads(body)["health"]), (503, "false"))
+    expect(proxy.http("/metrics")[0], 500)
+    put = Stream(proxy, KV + "Put")
+    put.send(message((1, "k"), (2, "v")))
+    until(lambda: proxy.metric('grpc_server_msg_received_total{grpc_method="Put"'), "the put")
+    m.start()
+    put.receive()
+    expect(put.end(), (0, ""))
+    expect(m.ctl("get", "k"), "k\nv\n")
+
+
+def endpoints_follow_the_members(folder):
+    group = three(folder)
+    proxy = Proxy(folder, [group[0]], "--endpoints-auto-sync-interval=50ms").start()
+    proxy.wait_for("connected to an endpoint", 3)
+    group[0].stop()
+    group.leader()
+    until(lambda: proxy.ctl("put", "k", "v", check=False).returncode == 0, "a put")
+
+
+def listed(proxy):
+    members = all_of(client(proxy).call(CLUSTER + "MemberList").body, 2)
+    return sorted((one(m, 2).decode(), one(m, 4).decode()) for m in members)
+
+
+def proxies_register_and_list_each_other(folder):
+    m = member(folder)
+    direct, host = client(m), socket.gethostname()
+    expect(listed(Proxy(folder, [m], "--advertise-client-url=").start()),
+           [("default", f"http://{m.endpoint}")])
+    flags = ("--resolver-prefix=proxies", "--resolver-ttl=600")
+    a, b = (Proxy(folder, [m], *flags).start().wait_for("registered session") for _ in range(2))
+    direct.put("proxies/other", "not JSON")
+    expect(listed(a), sorted([(host, a.endpoint), (host, b.endpoint)]))
+    expect(json.loads(pairs(direct.range(f"proxies/{a.endpoint}"))[0][1]),
+           {"Op": 0, "Addr": a.endpoint, "Metadata": f'{{"name":"{host}"}}'})
+    expect(b.stop(), -signal.SIGTERM)
+    until(lambda: listed(a) == [(host, a.endpoint)], "a proxy that stops is not listed")
+
+
+def a_lost_registration_is_made_again(folder):
+    _, proxy, direct, _ = setup(folder, "--resolver-prefix=proxies", "--resolver-ttl=3")
+
+    def leases():
+        return [kv[5] for kv in kvs(direct.range("proxies/", "proxies0").body)]
+
+    (first,) = until(leases, "the registration")
+    direct.lease("Revoke", (1, first))
+    until(lambda: leases() not in ([], [first]), "another registration")
+
+
+def both_listeners_serve_health_and_metrics(folder):
+    (port,) = free_ports(1)
+    _, proxy, _, through = setup(folder, f"--metrics-addr=http://127.0.0.1:{port}",
+                                 "--enable-pprof")
+    through.put("k", "v")
+    for _ in range(3):
+        cached(through, "k")
+    for at in (proxy.port, port):
+        for path in ("/health", "/proxy/health"):
+            until(lambda p=path, n=at: proxy.http(p, port=n)[::2]
+                  == (200, '{"health":"true","reason":""}'), path)
+        expect_in("etcd_mvcc_put_total 1\n", proxy.http("/metrics", port=at)[2])
+        own = proxy.http("/proxy/metrics", port=at)[2]
+        for line in ("etcd_grpc_proxy_cache_hits_total 2", "etcd_grpc_proxy_cache_misses_total 1",
+                     "etcd_grpc_proxy_cache_keys_total 1",
+                     'grpc_server_handled_total{grpc_code="OK",grpc_method="Range",'
+                     'grpc_service="etcdserverpb.KV",grpc_type="unary"} 3'):
+            expect_in(f"\n{line}\n", own)
+    expect([proxy.http(path)[0] for path in ("/version", "/debug/pprof/")], [404, 501])
+    expect(proxy.http("/health", "POST")[0], 405)
+
+
+def logged_calls_show_no_secrets(folder):
+    _, proxy, _, through = setup(folder, "--experimental-enable-grpc-logging")
+    through.put("public", "hidden-value")
+    through.add_user("u")
+    proxy.wait_for('"msg":"finished call","method":"/etcdserverpb.Auth/UserAdd","code":"OK"')
+    expect_in('key:\\"public\\" value_size:12', proxy.log())
+    expect([word for word in ("hidden-value", "u-secret") if word in proxy.log()], [])
+
+
+def wrong_flags_are_refused(folder):
+    nowhere = f"127.0.0.1:{free_ports(1)[0]}"
+    taken = Proxy(folder, [nowhere]).start()
+    for flags, text in (
+            (["--resolver-prefix=p", "--resolver-ttl=1", "--advertise-client-url="],
+             'invalid advertise-client-url ""'),
+            (["--auto-tls", "--self-signed-cert-validity=0"], "selfSignedCertValidity is invalid"),
+            (["--listen-cipher-suites=ROT13"], 'unexpected TLS cipher suite "ROT13"'),
+            (["--trusted-ca-file=ca.crt"], "needs both --cert-file and --key-file"),
+            ([f"--cacert={folder}/absent"], "absent"),
+            ([f"--metrics-addr=https://{nowhere}"], "needs TLS"),
+            (["--endpoints=" + ",".join([nowhere] * 200)], "give 1 to 128"),
+            ([f"--listen-addr={taken.endpoint}"], "in use")):
+        status, last = Proxy(folder, [nowhere], *flags).refusal()
+        expect(status, 1, last)
+        expect_in(text, last)
+
+
+def frame(kind, payload=b""):
+    return len(payload).to_bytes(3, "big") + bytes([kind, 0, 0, 0, 0, 0]) + payload
+
+
+def read_to_end(proxy, frames):
+    with socket.create_connection(("127.0.0.1", proxy.port), DEADLINE_S) as raw:
+        raw.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(4) + frames)
+        return raw.makefile("rb").read()
+
+
+def connection_flags_reach_http2(folder):
+    nowhere = f"127.0.0.1:{free_ports(1)[0]}"
+    proxy = Proxy(folder, [nowhere], "--max-concurrent-streams=77", "--grpc-keepalive-interval=1s",
+                  "--grpc-keepalive-timeout=10ms").start()
+    received = read_to_end(proxy, b"")  # the proxy closes it when its ping gets no response
+    expect_in(b"\0\x03" + (77).to_bytes(4, "big"), received, "SETTINGS_MAX_CONCURRENT_STREAMS")
+    expect_in(frame(6, bytes(8))[:9], received, "a ping")
+    expect_in(b"too_many_pings", read_to_end(proxy, frame(6, bytes(8)) * 5))
+
+
+def a_member_that_hangs_is_given_up(folder):
+    group = three(folder)
+    first, second = group.followers()
+    second.stop()
+    proxy = Proxy(folder, [first, second], "--dial-keepalive-time=10s",
+                  "--dial-keepalive-timeout=1s").start()
+    watch = Watch(proxy).create("k")
+    second.start()
+    first.pause()
+    second.insist("put", "k", "v")
+    expect(watch.values(1), ["v"])
+
+
+def many_cancellations_do_not_cost_the_shared_connection(folder):
+    m, proxy, _, through = setup(folder)
+    watch = Watch(proxy).create("k")
+    lease = one(through.lease("Grant", (1, 600)).body, 2)
+    through.call("/v3lockpb.Lock/Lock", message((1, "l"), (2, lease)))
+    contend = message((1, "l"), (2, one(through.lease("Grant", (1, 600)).body, 2)))
+    for _ in range(2500):
+        through.call("/v3lockpb.Lock/Lock", contend, grpc_timeout="1m")
+    through.put("k", "v")
+    expect(watch.values(1), ["v"])
+    expect("lost the connection" in proxy.log(), False, proxy.log())
+
+
+SHORT = [errors_keep_their_code_and_text, range_stream_passes_through,
+         a_learner_is_promoted_through_the_proxy, locks_and_elections_pass_through,
+         a_namespace_covers_every_key, message_limits_apply, calls_wait_for_an_endpoint,
+         endpoints_follow_the_members, proxies_register_and_list_each_other,
+         both_listeners_serve_health_and_metrics, logged_calls_show_no_secrets,
+         wrong_flags_are_refused, connection_flags_reach_http2]
+LONG = [large_responses_wait_for_a_slow_client, a_lost_registration_is_made_again,
+        a_member_that_hangs_is_given_up, many_cancellations_do_not_cost_the_shared_connection]

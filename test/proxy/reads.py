@@ -1,0 +1,98 @@
+"""The cache of serializable reads, and ordering."""
+from common import Proxy, cached, client, member, pairs, revision, setup
+from harness import expect
+from raw import message, op_put, op_range, op_txn
+
+
+def writes_through_the_proxy_invalidate_what_they_touch(folder):
+    _, _, direct, through = setup(folder)
+    reads = (("a", ""), ("b", ""), ("a", "c"), ("b", b"\0"))
+    value_of_b = message((2, 3), (3, "b"), (7, "x"))
+    for write, stale in ((lambda: through.put("a", "x"), [False, True, False, True]),
+                         (lambda: through.put("z", "x"), [True, True, True, False]),
+                         (lambda: through.delete("b", b"\0"), [True, False, False, False]),
+                         (lambda: through.txn([], [op_txn([], [op_put("a")])]),
+                          [False, True, False, True]),
+                         (lambda: through.txn([value_of_b]), [True, False, False, False])):
+        (filled,) = {revision(through.range(*read)) for read in reads}
+        direct.put("0", "elsewhere")
+        expect(write().status, (0, ""))
+        expect([revision(cached(through, *read)) == filled for read in reads], stale)
+
+
+def requests_that_differ_have_their_own_entries(folder):
+    _, _, direct, through = setup(folder)
+    for key in "abc":
+        direct.put(key, key)
+    options = ((), ((3, 1),), ((4, 2),), ((5, 2),), ((8, True),), ((9, True),), ((10, 3),))
+    for _ in range(2):
+        for more in options:
+            expect(cached(through, "a", "z", *more).body, direct.range("a", "z", *more).body)
+
+
+def the_reads_of_a_transaction_are_cached(folder):
+    _, _, direct, through = setup(folder)
+    direct.put("k", "old")
+    expected = direct.range("k").body
+    through.txn([], [op_range("k")])
+    direct.put("k", "new")
+    expect(cached(through, "k").body, expected)
+    through.txn([], [op_range("j"), op_put("j", "written")])
+    expect(pairs(cached(through, "j")), [("j", "written")])
+
+
+def compaction_ends_cached_reads_of_old_revisions(folder):
+    _, proxy, _, through = setup(folder)
+    old = revision(through.put("k", "old"))
+    cached(through, "k", b"", (4, old))
+    new = revision(through.put("k", "new"))
+    expect(pairs(cached(through, "k", b"", (4, old))), [("k", "old")])
+    expect(proxy.metric("etcd_grpc_proxy_cache_hits_total"), 1)
+    through.compact(new)
+    expect(cached(through, "k", b"", (4, old)).status,
+           (11, "etcdserver: mvcc: required revision has been compacted"))
+
+
+def the_cache_serves_while_the_cluster_is_down(folder):
+    m, proxy, _, through = setup(folder)
+    through.put("k", "v")
+    through.range("k")
+    m.kill()
+    proxy.wait_for("lost the connection")
+    expect(proxy.http("/health")[0], 503)  # this takes longer than a permission is trusted
+    expect(pairs(cached(through, "k")), [("k", "v")])
+
+
+def ordering_never_returns_a_lower_revision(folder):
+    """Two unrelated members stand for a current one and one that lags."""
+    ahead, behind = member(folder, name="ahead"), member(folder, name="behind")
+    highest = revision(client(ahead).put("k", "v"))
+    proxy = Proxy(folder, [ahead, behind], "--experimental-serializable-ordering").start()
+    through = client(proxy.wait_for("connected to an endpoint", 2))
+    seen = [revision(cached(through, f"k{i}")) for i in range(40)]
+    expect(seen, sorted(seen))
+    expect(seen[-1], highest)
+    expect([revision(cached(through, f"k{i}")) for i in range(40)], [highest] * 40, "the cache")
+    expect(revision(through.txn([], [op_range("k")])), highest)
+    ahead.kill()
+    proxy.wait_for("lost the connection")
+    expect(cached(through, "other").status,
+           (2, "etcdclient: no cluster members have a revision higher than the previously "
+               "received revision"))
+
+
+def ordering_waits_for_the_cluster(folder):
+    m = member(folder)
+    m.stop()
+    proxy = Proxy(folder, [m], "--experimental-serializable-ordering").spawn()
+    proxy.wait_for("ordering recovery failed")
+    expect("started gRPC proxy" in proxy.log(), False)
+    m.start()
+    proxy.wait_for("started gRPC proxy")
+
+
+SHORT = [writes_through_the_proxy_invalidate_what_they_touch,
+         requests_that_differ_have_their_own_entries, the_reads_of_a_transaction_are_cached,
+         compaction_ends_cached_reads_of_old_revisions, the_cache_serves_while_the_cluster_is_down,
+         ordering_never_returns_a_lower_revision]
+LONG = [ordering_waits_for_the_cluster]

@@ -1,0 +1,2 @@
+# The long form repeats the cases with the proxy under ASan and UBSan.
+proxy_LONG_NEEDS = asan-server

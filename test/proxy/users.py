@@ -1,0 +1,125 @@
+"""With authentication, no user gets from the proxy what only another may read."""
+from api import BAD_TOKEN, DENIED, NO_USER, READ, READWRITE
+from common import Watch, cached, client, pairs, paused, setup, watches_at
+from harness import expect, until
+from keep_alives import RECEIVED, KeepAlive, grant
+from raw import KV, op_range, txn
+
+REFUSED = "rpc error: code = PermissionDenied desc = etcdserver: permission denied"
+
+
+def with_users(folder, *flags):
+    """Alice and Carol may read "secret", and Bob may write "public". Also returns their tokens."""
+    m, proxy, root, through = setup(folder, *flags)
+    root.add_user("alice", (READ, "secret", ""), (READ, "large", ""))
+    root.add_user("carol", (READ, "secret", ""))
+    root.add_user("bob", (READWRITE, "public", ""))
+    root.enable().put("secret", "1")
+    return m, proxy, root, through, [through.login(user) for user in ("alice", "bob", "carol")]
+
+
+def revoke(root, user):
+    root.must("UserRevokeRole", (1, user), (2, user))
+
+
+def the_cache_checks_every_reader(folder):
+    _, proxy, root, through, (alice, bob, carol) = with_users(folder)
+    for fill in (lambda: through.range("secret", token=alice),
+                 lambda: through.call(KV + "Txn", txn([], [op_range("secret")]), token=alice)):
+        expect(fill().status, (0, ""))
+        expect(cached(through, "secret", token=bob).status, DENIED)
+        expect(cached(through, "secret", token="forged.1").status, BAD_TOKEN)
+        expect(cached(through, "secret").status, NO_USER)
+    expect(pairs(cached(through, "secret", token=carol)), [("secret", "1")])
+    expect(proxy.metric("etcd_grpc_proxy_cache_hits_total"), 1)
+    revoke(root, "alice")
+    expect(cached(through, "secret", token=alice).status, DENIED)
+
+
+def enabling_authentication_closes_the_cache(folder):
+    _, _, direct, through = setup(folder)
+    through.range("old")
+    token = direct.enable().token
+    direct.put("new", "secret")
+    through.range("new", token=token)
+    expect(cached(through, "new").status, NO_USER, "what only a user has read, at once")
+    until(lambda: cached(through, "old").status == NO_USER, "what was public before")
+    direct.must("AuthDisable")
+    through.range("old")
+    through.must("AuthEnable")
+    expect(cached(through, "old").status, NO_USER, "at once if the proxy sees the change")
+
+
+def a_shared_watch_checks_every_watcher(folder):
+    m, proxy, root, _, (alice, bob, carol) = with_users(folder)
+    allowed = [Watch(proxy, token=token).create("secret") for token in (alice, carol)]
+    expect(watches_at(m), 1, "users share a watch")
+    denied = Watch(proxy, token=bob)
+    for options in ({}, {"start": 1}):
+        refusal = denied.request("secret", **options).next()
+        expect((refusal.id, refusal.created, refusal.canceled, refusal.reason),
+               (-1, True, True, REFUSED))
+    expect(Watch(proxy).request("secret").next().canceled, True, "without a token")
+    denied.create("public")
+    root.put("secret", "2")
+    root.put("public", "3")
+    expect([watch.values(1) for watch in (*allowed, denied)], [["2"], ["2"], ["3"]])
+    revoke(root, "alice")
+    expect(allowed[0].request("secret").next().reason, REFUSED, "also the first watcher's token")
+
+
+def watchers_resume_each_with_its_own_permission(folder):
+    """An event above --max-recv-bytes breaks the proxy's stream, and leaves the tokens valid."""
+    _, proxy, root, _, (alice, bob, carol) = with_users(folder, "--max-recv-bytes=1000")
+    root.must("UserGrantRole", (1, "bob"), (2, "carol"))
+    Watch(proxy, token=alice).create("large")
+    revoked, allowed = (Watch(proxy, token=token).create("secret") for token in (alice, carol))
+    deleted = Watch(proxy, token=bob).create("secret")
+    revoke(root, "alice")
+    root.must("UserDelete", (1, "bob"))
+    root.put("large", "v" * 2000)
+    response = revoked.next()
+    expect((response.id, response.canceled, response.reason), (0, True, REFUSED))
+    expect(deleted.end()[0], 14, "a client gets a new token when its stream is Unavailable")
+    root.put("secret", "2")
+    expect(allowed.values(1), ["2"])
+
+
+def a_denied_keep_alive_ends_only_its_stream(folder):
+    m, proxy, root, _, (_, bob, _) = with_users(folder)
+    grant(root, 1, 2, 3)
+    root.put("secret", "", (3, 2))
+    streams = [KeepAlive(proxy, token=bob) for _ in range(3)]
+    with paused(m):
+        for lease, stream in enumerate(streams, 1):
+            stream.ask(lease)
+            until(lambda n=lease: proxy.metric(RECEIVED) == n, "the request")
+    expect((streams[0].next(), streams[1].end(), streams[2].next()), ((1, 600), DENIED, (3, 600)))
+
+
+def health_and_ordering_work_with_authentication(folder):
+    _, proxy, _, _, (alice, _, _) = with_users(folder, "--experimental-serializable-ordering")
+    proxy.stop()
+    proxy.start()
+    until(lambda: proxy.http("/proxy/health")[0] == 200, "health")
+    expect(pairs(cached(client(proxy), "secret", token=alice)), [("secret", "1")])
+
+
+def leasing_serves_no_user_from_its_keys(folder):
+    _, _, direct, through = setup(folder, "--experimental-leasing-prefix=owner/")
+    through.put("secret", "1")
+    through.range("secret")
+    direct.add_user("bob", (READWRITE, "public", ""))
+    direct.enable()
+    bob = through.login("bob")
+    expect(through.range("secret", token=bob).status, DENIED)
+    until(lambda: through.range("secret").status == NO_USER, "a refusal without a token")
+    expect(through.put("public", "2", token=bob).status, (0, ""), "without access to owner/")
+    expect(through.put("secret", "2", token=bob).status, DENIED)
+
+
+SHORT = [the_cache_checks_every_reader, enabling_authentication_closes_the_cache,
+         a_shared_watch_checks_every_watcher, watchers_resume_each_with_its_own_permission,
+         a_denied_keep_alive_ends_only_its_stream, health_and_ordering_work_with_authentication,
+         leasing_serves_no_user_from_its_keys]
+LONG = []

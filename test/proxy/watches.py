@@ -1,0 +1,246 @@
+"""Shared watches: what each watcher gets, how many watches the cluster has, and failures."""
+import os
+import random
+
+from common import (
+    DELETE,
+    NO_LEADER,
+    PUT,
+    Proxy,
+    Watch,
+    client,
+    paused,
+    revision,
+    setup,
+    three,
+    watches_at,
+)
+from harness import expect, expect_in, until
+from raw import op_put
+
+
+def watchers_of_one_key_share_one_watch(folder):
+    m, proxy, direct, _ = setup(folder)
+    direct.put("k", "before")
+    streams = [Watch(proxy).create("k").create("k") for _ in range(3)]
+    expect(watches_at(m), 1)
+    direct.put("k", "v")
+    for stream in streams:
+        expect({i: [e.value for e in got] for i, got in stream.events(2).items()},
+               {0: ["v"], 1: ["v"]})
+    expect([proxy.metric(f"etcd_grpc_proxy_{n}_coalescing_total") for n in ("watchers", "events")],
+           [5, 5])
+    for stream in streams:
+        stream.close()
+    until(lambda: watches_at(m) == 0, "the shared watch ends with its last watcher")
+
+
+def a_watcher_from_the_past_catches_up_and_then_shares(folder):
+    m, proxy, direct, _ = setup(folder)
+    live = Watch(proxy).create("k")
+    revisions = [revision(direct.put("k", str(i))) for i in range(4)]
+    expect(live.values(4), list("0123"))
+    past = Watch(proxy).create("k", start=revisions[1])
+    future = Watch(proxy).create("k", start=revisions[-1] + 2)
+    expect(past.values(3), list("123"))
+    until(lambda: watches_at(m) == 1, "one watch at the cluster")
+    for value in "45":
+        direct.put("k", value)
+    expect([past.values(2), live.values(2), future.values(1)], [list("45"), list("45"), ["5"]])
+
+
+def each_watcher_has_its_own_options(folder):
+    _, proxy, direct, _ = setup(folder)
+    watch = Watch(proxy).create("k", id=1).create("k", prev_kv=True).create("k", filter=PUT)
+    watch.create("k", filter=bytes([DELETE]))
+    direct.put("k", "v")
+    direct.delete("k")
+    expect({i: [(e.type, e.previous) for e in got] for i, got in watch.events(6).items()},
+           {1: [(PUT, None), (DELETE, None)], 0: [(PUT, None), (DELETE, (b"k", b"v"))],
+            2: [(DELETE, None)], 3: [(PUT, None)]})
+
+
+def control_responses_equal_the_members(folder):
+    m, proxy, direct, _ = setup(folder)
+    direct.put("k", "1")
+    direct.compact(revision(direct.put("k", "2")), physical=True)
+
+    def transcript(server):
+        watch, seen = Watch(server), []
+        for key, options in (("k", {"id": 5}), ("k", {"id": 5}), ("b", {"end": "a"}),
+                             ("k", {"start": -1}), ("", {}), ("k", {"start": 2})):
+            seen.append(watch.request(key, **options).next())
+        seen.append(watch.next())
+        watch.cancel(99)
+        watch.cancel(5)
+        seen.append(watch.next())
+        return [(r.id, r.created, r.canceled, r.compacted, r.reason) for r in seen]
+
+    expect(transcript(proxy), transcript(m))
+
+
+def progress_requests_pass_through(folder):
+    _, proxy, direct, _ = setup(folder)
+    first = revision(direct.put("a", "1"))
+    watch = Watch(proxy).create("b")
+    for _ in range(2):
+        latest = revision(direct.put("unwatched"))
+        response = watch.progress().next()
+        expect((response.id, response.revision, response.events), (-1, latest, []))
+    watch.request("a", start=first).progress()
+    expect(watch.next().created, True)
+    expect(watch.values(1), ["1"], "progress is reported only after the events before it")
+    expect(watch.next().revision, latest)
+
+
+def periodic_progress_goes_only_to_watchers_that_ask(folder):
+    _, proxy, direct, _ = setup(folder, member_flags=["--watch-progress-notify-interval=100ms"])
+    watch = Watch(proxy).create("k").create("k", progress=True)
+    latest = revision(direct.put("other"))
+    while (response := watch.next()).revision < latest:
+        expect((response.id, response.events), (1, []))
+    expect((response.id, response.events), (1, []))
+
+
+def large_responses_are_fragmented_on_request(folder):
+    _, proxy, direct, _ = setup(folder)
+    for i in range(3):
+        direct.put(f"k{i}", "v" * 900000)
+    whole, parts = (Watch(proxy).create("k", end="l", prev_kv=True, fragment=f) for f in (0, 1))
+    direct.delete("k", "l")
+    expect(len(whole.next().events), 3)
+    expect([(len(r.events), r.fragment) for r in (parts.next(), parts.next())],
+           [(2, True), (1, False)])
+
+
+def watchers_resume_when_the_member_restarts(folder):
+    m, proxy, direct, _ = setup(folder)
+    watches = [Watch(proxy).create("k") for _ in range(2)]
+    direct.put("k", "0")
+    expect([watch.values(1) for watch in watches], [["0"]] * 2)
+    with paused(proxy):  # so that it misses the next events
+        m.kill()
+        direct = client(m.start())
+        direct.put("k", "1")
+        direct.put("k", "2")
+    direct.put("k", "3")
+    expect([watch.values(3) for watch in watches], [list("123")] * 2)
+    until(lambda: watches_at(m) == 1, "one watch at the cluster")
+
+
+def watchers_that_cannot_resume_are_canceled(folder):
+    m, proxy, direct, _ = setup(folder)
+    watches = [Watch(proxy).create("k") for _ in range(2)]
+    with paused(proxy):
+        m.kill()
+        direct = client(m.start())
+        direct.put("k", "1")
+        compacted = revision(direct.put("k", "2"))
+        direct.compact(compacted, physical=True)
+    expect([(r.id, r.canceled, r.compacted) for r in (watch.next() for watch in watches)],
+           [(0, True, compacted)] * 2)
+
+
+def streams_end_when_the_cluster_stays_away(folder):
+    m, proxy, _, _ = setup(folder)
+    watch, led = Watch(proxy).create("k"), Watch(proxy, hasleader="true").create("k")
+    m.kill()
+    expect(watch.end(), (14, "grpc-proxy: no endpoint of the cluster is reachable"))
+    expect(led.end(), NO_LEADER)
+
+
+def only_streams_that_require_a_leader_end_without_one(folder):
+    group = three(folder)
+    proxy = Proxy(folder, [group[0]]).start()
+    watch, led = Watch(proxy).create("k"), Watch(proxy, hasleader="true").create("k")
+    for other in group.others(group[0]):
+        other.kill()
+    expect(led.end(), NO_LEADER)
+    expect(Watch(proxy, hasleader="true").request("k").end(), NO_LEADER)
+    group.start()[0].insist("put", "k", "v")
+    expect(watch.values(1), ["v"])
+
+
+def check_slow_watcher(folder, count):
+    m, proxy, direct, _ = setup(folder)
+    slow, fast = Watch(proxy).create("k"), Watch(proxy).create("k")
+    before = proxy.memory_mib()
+    for i in range(count):
+        direct.put("k", f"{i:<500000}")
+        expect(int(fast.values(1)[0]), i, "a slow watcher delays no other")
+    expect([int(value) for value in slow.values(count)], list(range(count)))
+    until(lambda: watches_at(m) == 1, "one watch at the cluster")
+    return proxy, proxy.memory_mib() - before
+
+
+def a_slow_watcher_loses_nothing(folder):
+    check_slow_watcher(folder, 30)
+
+
+def a_slow_watcher_costs_bounded_memory(folder):
+    proxy, growth = check_slow_watcher(folder, 200)
+    if "address" not in proxy.program:  # ASan keeps freed memory
+        expect(growth < 80, True, f"{growth} MiB for 100 MB of events")
+
+
+def many_watchers_on_one_stream_get_every_event(folder):
+    _, proxy, direct, _ = setup(folder)
+    watch = Watch(proxy)
+    for _ in range(300):
+        watch.request("k")
+    expect([watch.next().id for _ in range(300)], list(range(300)))
+    for i in range(10):
+        direct.put("k", f"{i:<2000}")
+    expect({i: [int(e.value) for e in got] for i, got in watch.events(3000).items()},
+           {i: list(range(10)) for i in range(300)})
+
+
+def random_watchers_get_the_exact_history_across_kills(folder):
+    """Watchers begin at random revisions while members die. Each must get what one watcher at a
+    member gets afterwards."""
+    rng = random.Random(os.environ.get("SEED", "1"))
+    group = three(folder)
+    proxy = Proxy(folder, group.members).start()
+    through, streams, latest = client(proxy), [], 1
+    for step in range(300):
+        ops = [op_put(key, str(step)) for key in rng.sample("abcd", rng.randint(1, 3))]
+        answer = through.txn([], ops)
+        latest = revision(answer) if answer.code == 0 else latest
+        if step % 10 == 0:
+            key, end = rng.choice((("a", ""), ("b", ""), ("a", "e"), ("a", "c")))
+            start = rng.randint(max(1, latest - 50), latest + 3)
+            streams.append((Watch(proxy).request(key, end=end, start=start), key, end, start))
+        if step % 60 == 30:
+            rng.choice(group.members).kill()
+            group.leader()
+        if step % 60 == 59:
+            group.start()
+    last = revision(until(lambda: (a := through.txn([], [op_put(k, "last") for k in "abcd"])).code
+                          == 0 and a, "the last write"))
+    history, reference = [], Watch(group[0]).create("a", end="e", start=1)
+    while not history or history[-1].revision < last:
+        history += reference.next().events
+    for watch, key, end, start in streams:
+        wanted = [e for e in history if e.revision >= start and key <= e.key < (end or key + "\0")]
+        expect(watch.next().created, True)
+        expect(watch.events(len(wanted)), {0: wanted}, f"{key} {end} from {start}")
+
+
+def a_malformed_request_ends_only_its_stream(folder):
+    _, proxy, direct, _ = setup(folder)
+    good, bad = Watch(proxy).create("k"), Watch(proxy).create("k")
+    bad.send(b"\x0a\x7f")
+    expect_in("not valid protobuf", bad.end()[1])
+    good.child.stdin.close()  # a watch continues without the client's side
+    direct.put("k", "v")
+    expect(good.values(1), ["v"])
+
+
+SHORT = [watchers_of_one_key_share_one_watch, a_watcher_from_the_past_catches_up_and_then_shares,
+         each_watcher_has_its_own_options, control_responses_equal_the_members,
+         progress_requests_pass_through, periodic_progress_goes_only_to_watchers_that_ask,
+         large_responses_are_fragmented_on_request, watchers_resume_when_the_member_restarts,
+         watchers_that_cannot_resume_are_canceled, a_slow_watcher_loses_nothing,
+         many_watchers_on_one_stream_get_every_event, a_malformed_request_ends_only_its_stream]
+LONG = [streams_end_when_the_cluster_stays_away, only_streams_that_require_a_leader_end_without_one,
+        a_slow_watcher_costs_bounded_memory, random_watchers_get_the_exact_history_across_kills]

@@ -1,0 +1,149 @@
+/* Ranges, and the namespace inside encoded messages. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "proxy/keys.h"
+#include "proxy/registry.h"
+#include "test_heap.h"
+
+#define BYTES(literal)  bytes_of(literal, sizeof(literal) - 1)
+#define RANGE(key, end) ((struct key_range){BYTES(key), BYTES(end)})
+
+static void expect_rewrite(enum shape shape, struct bytes prefix, struct bytes in, struct bytes out)
+{
+    struct test_heap heap;
+    test_heap_init(&heap);
+    struct writer w = proxy__writer(&heap.alloc);
+    proxy__rewrite(&w, shape, in, prefix);
+    assert_int_equal(w.rc, 0);
+    assert_int_equal(w.buf.len, out.len);
+    assert_true(bytes_eq(buf_bytes(&w.buf), out));
+    buf_deinit(&w.buf);
+}
+
+static void test_ranges_overlap_only_where_they_share_a_key(void **state)
+{
+    assert_true(proxy__overlap(RANGE("b", ""), RANGE("b", "")));
+    assert_true(proxy__overlap(RANGE("b", ""), RANGE("b", "c")));
+    assert_true(proxy__overlap(RANGE("a", "\0"), RANGE("z", "")));
+    assert_true(proxy__overlap(RANGE("a", "c"), RANGE("b", "\0")));
+    assert_false(proxy__overlap(RANGE("b", ""), RANGE("b\0", "")));
+    assert_false(proxy__overlap(RANGE("c", ""), RANGE("b", "c")));
+    assert_false(proxy__overlap(RANGE("a", "b"), RANGE("b", "\0")));
+}
+
+static void test_an_open_end_becomes_the_end_of_the_namespace(void **state)
+{
+    const struct bytes all = BYTES("\x12\1\0");
+    expect_rewrite(SHAPE_RANGE, BYTES("n"), all, BYTES("\n\1n\x12\1o"));
+    expect_rewrite(SHAPE_RANGE, BYTES("n\xff"), all, BYTES("\n\2n\xff\x12\1o"));
+    expect_rewrite(SHAPE_RANGE, BYTES("\xff"), all, BYTES("\n\1\xff\x12\1\0"));
+}
+
+static void test_a_repeated_key_does_not_escape(void **state)
+{
+    expect_rewrite(SHAPE_PUT, BYTES("n"), BYTES("\n\1x\x12\1v\n\1y"), BYTES("\n\2ny\x12\1v"));
+    expect_rewrite(SHAPE_PUT, BYTES("n"), BYTES("\n\1x\n\0"), BYTES(""));
+}
+
+static void test_unknown_fields_are_kept(void **state)
+{
+    expect_rewrite(SHAPE_RANGE_RESPONSE, BYTES("n"), BYTES("\x12\7\n\2nk\xf8\1\7\x78\1"),
+                   BYTES("\x12\6\n\1k\xf8\1\7\x78\1"));
+}
+
+/* Writes a put of `key` inside `depth` transactions. */
+static void put_nested(struct writer *w, size_t depth, const char *key)
+{
+    size_t marks[2 * KEYS_DEPTH_MAX];
+    for (size_t i = 0; i < depth; i++) {
+        marks[2 * i] = proxy__begin(w, TXN_SUCCESS);
+        marks[2 * i + 1] = proxy__begin(w, i + 1 < depth ? OP_TXN : OP_PUT);
+    }
+    proxy__put_bytes(w, KEY_FIELD, bytes_str(key));
+    for (size_t i = 2 * depth; i-- > 0;)
+        proxy__end(w, marks[i]);
+}
+
+static void rewrite_nested(struct test_heap *heap, void *arg)
+{
+    struct writer in = proxy__writer(&heap->alloc);
+    struct writer expected = proxy__writer(&heap->alloc);
+    struct writer out = proxy__writer(&heap->alloc);
+    put_nested(&in, 100, "k");
+    put_nested(&expected, 100, "namespace/k");
+    if (in.rc == 0) proxy__rewrite(&out, SHAPE_TXN, buf_bytes(&in.buf), BYTES("namespace/"));
+    if (heap->failure_count == 0) {
+        assert_true(bytes_eq(buf_bytes(&out.buf), buf_bytes(&expected.buf)));
+    } else {
+        assert_true(in.rc == E_NOMEM || expected.rc == E_NOMEM || out.rc == E_NOMEM);
+    }
+    buf_deinit(&in.buf);
+    buf_deinit(&expected.buf);
+    buf_deinit(&out.buf);
+}
+
+static void test_nested_lengths_grow_with_their_keys(void **state)
+{
+    assert_true(test_heap_every_failure(rewrite_nested, NULL) > 3);
+}
+
+static void count_range(void *arg, enum shape shape, struct key_range range)
+{
+    ++*(int *)arg;
+}
+
+static void test_nesting_is_limited(void **state)
+{
+    struct test_heap heap;
+    int count = 0;
+    test_heap_init(&heap);
+    struct writer in = proxy__writer(&heap.alloc);
+    struct writer out = proxy__writer(&heap.alloc);
+    put_nested(&in, KEYS_DEPTH_MAX, "k");
+    proxy__rewrite(&out, SHAPE_TXN, buf_bytes(&in.buf), BYTES("n"));
+    assert_int_equal(out.rc, E_TOOBIG);
+    assert_int_equal(proxy__each_range(SHAPE_TXN, buf_bytes(&in.buf), count_range, &count),
+                     E_TOOBIG);
+    assert_int_equal(count, 0);
+    buf_deinit(&in.buf);
+    buf_deinit(&out.buf);
+}
+
+static void register_and_list(struct test_heap *heap, void *arg)
+{
+    struct writer value = proxy__writer(&heap->alloc);
+    struct writer list = proxy__writer(&heap->alloc);
+    proxy__put_registration(&value, "h:1", "a\"b");
+    if (value.rc == 0) proxy__put_registered(&list, buf_bytes(&value.buf));
+    if (heap->failure_count == 0) {
+        assert_true(bytes_eq(buf_bytes(&list.buf), BYTES("\x12\n\x12\3a\"b\x22\3h:1")));
+    } else {
+        assert_true(value.rc == E_NOMEM || list.rc == E_NOMEM);
+    }
+    buf_deinit(&value.buf);
+    buf_deinit(&list.buf);
+}
+
+static void test_a_registration_becomes_a_member(void **state)
+{
+    assert_true(test_heap_every_failure(register_and_list, NULL) > 3);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_ranges_overlap_only_where_they_share_a_key),
+        cmocka_unit_test(test_an_open_end_becomes_the_end_of_the_namespace),
+        cmocka_unit_test(test_a_repeated_key_does_not_escape),
+        cmocka_unit_test(test_unknown_fields_are_kept),
+        cmocka_unit_test(test_nested_lengths_grow_with_their_keys),
+        cmocka_unit_test(test_nesting_is_limited),
+        cmocka_unit_test(test_a_registration_becomes_a_member),
+    };
+    return cmocka_run_group_tests_name("proxy: keys", tests, NULL, NULL);
+}
