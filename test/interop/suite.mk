@@ -1,7 +1,8 @@
 # The long form of the watch model, the request-by-request comparison with upstream, and upstream's
 # own tests.
-LONG_PARTS += lockstep upstream
+LONG_PARTS += lockstep upstream upstream-proxy
 upstream_COMMAND = test/interop/upstream_part.py
+upstream-proxy_COMMAND = test/interop/upstream_proxy.py
 lockstep_COMMAND = test/interop/lockstep/run
 
 .PHONY: watch-model lockstep
