@@ -16,8 +16,8 @@ deb: deps-build
 	@rm -rf $(dir $(DEB)) build/etcd-c-*.deb
 	@mkdir -p $(DEB) && cp -r doc/packaging/debian $(DEB)/
 	+@$(SUBMAKE) -j$(JOBS) install DESTDIR=$(DEB)/staged PREFIX=/usr SERVICE_USER=etcd
-	@sed '/^EnvironmentFile/i Environment=ETCD_NAME=%H' $(DEB)/staged/usr/$(UNIT_FOLDER)/etcd.service \
-	    >$(DEB)/debian/etcd-c-server.etcd.service
+	@mv $(DEB)/staged/usr/$(UNIT_FOLDER)/etcd.service $(DEB)/debian/etcd-c-server.etcd.service
+	@sed -i '/^EnvironmentFile/i Environment=ETCD_NAME=%H' $(DEB)/debian/*.service
 	@sed -i 's|@VERSION@|$(DEB_VERSION)|; s|@COMMIT@|$(COMMIT)|; s|@MAINTAINER@|$(MAINTAINER)|' \
 	    -- $(DEB)/debian/{changelog,control}
 	@sed -i "s|@DATE@|$$(date -uR -d @$$SOURCE_DATE_EPOCH)|" $(DEB)/debian/changelog
