@@ -126,10 +126,12 @@ int mvcc_write_put(struct mvcc *m, struct bytes key, struct bytes value, int64_t
     mvcc__tree_seek(&m->tree, key, &p);
     struct mvcc_item *it = path_item(&p, key);
     bool lives = it != NULL && !it->tomb;
-    struct mvcc_row row = {.mod = m->main,
-                           .create = lives ? it->create : m->main,
-                           .version = lives ? it->version + 1 : 1,
-                           .sub = m->sub};
+    struct mvcc_row row = {.mod = m->main, .create = m->main, .version = 1, .sub = m->sub};
+    /* gcc 14.2 miscompiles `lives ? it->version + 1 : 1`: it reads `it` even if that is NULL. */
+    if (lives) {
+        row.create = it->create;
+        row.version = it->version + 1;
+    }
     struct pb_kv kv = {.key = key,
                        .create_revision = row.create,
                        .mod_revision = row.mod,
