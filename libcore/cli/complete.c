@@ -11,6 +11,7 @@ struct search {
     struct bytes word;  /* what is being completed */
     const char *before; /* goes in front of every candidate: "--write-out=" */
     bool with_help;
+    char prefix[PREFIX_BYTES_MAX]; /* storage for `before` */
 };
 
 static void offer(const struct search *s, const char *before, struct bytes text, const char *help)
@@ -93,13 +94,12 @@ static bool has_separator(const struct cli_words *words)
 /* Prints the candidates; false when file names are as good. */
 static bool search(struct search *s, struct cli_call *call, const struct cli_words *before)
 {
-    char prefix[PREFIX_BYTES_MAX];
     struct cli_flags *f = &call->flags;
     bool plain = has_separator(before);
     const struct cli_flag *flag = plain ? NULL : open_flag(f, before);
     if (flag == NULL && !plain) {
-        flag = typed_flag(f, &s->word, prefix);
-        if (flag != NULL) s->before = prefix;
+        flag = typed_flag(f, &s->word, s->prefix);
+        if (flag != NULL) s->before = s->prefix;
     }
     if (flag != NULL) {
         if (flag->choices != NULL) offer_choices(s, flag->choices);
