@@ -4,7 +4,7 @@ import os
 import re
 import shutil
 
-from commands import BUILD, MAKE, Background, call, make, product, variable
+from commands import BUILD, MAKE, Background, call, make, product, read, variable
 from harness import BIN, ROOT, Member, expect, expect_in
 from machine import Machine
 from ports import free_ports
@@ -82,11 +82,13 @@ def quick_start(machine):
                        "build/gcc/bin/etcd-ctl get greeting")
     expect(seen, "OK\ngreeting\nhello\n")
     server.kill()
-    with open(server.log) as log:
-        expect([line for line in log if "warning:" in line], [], "compiler warnings")
     machine.run("cd etcd-c; make install")
     machine.run("cd etcd-c; apt-get install --simulate "
                 "$(make --eval='names:;@echo $(TEST_PACKAGES)' names)")
+
+
+def expect_no_warnings(machine):
+    expect(re.findall(r".*: warning: .*", read(f"{machine.folder}/run.log")), [])
 
 
 def clone_on_debian_12(folder):
@@ -96,6 +98,7 @@ def clone_on_debian_12(folder):
     machine.run("git clone file:///srv/etcd-c.git")
     quick_start(machine)
     expect(session(machine), {commit})
+    expect_no_warnings(machine)
 
 
 def archive_on_debian_13(folder):
@@ -110,6 +113,7 @@ def archive_on_debian_13(folder):
     machine.install("./etcd-c/build/*.deb")
     expect(session(machine), {commit})
     machine.run("command -v git", code=1)
+    expect_no_warnings(machine)
 
 
 def arm64(folder):
