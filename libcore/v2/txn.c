@@ -7,6 +7,7 @@
 
 /* Field numbers and enumerations of proto/etcdserverpb.proto. */
 enum { KEY = 1, RANGE_END = 2, TXN_COMPARE = 1, OP_RANGE = 1, OP_PUT = 2, OP_DELETE = 3 };
+enum { OP_TXN = 4 };
 enum { RANGE_LIMIT = 3, RANGE_SERIALIZABLE = 7, PUT_VALUE = 2, PUT_PREV_KV = 4 };
 enum { DELETE_PREV_KV = 3, WATCH_CREATE = 1, WATCH_START = 3, WATCH_PREV_KV = 6 };
 enum { COMPARE_RESULT = 1, COMPARE_TARGET = 2, COMPARE_KEY = 3, COMPARE_END = 64 };
@@ -136,6 +137,13 @@ void v2_do_put(struct v2_txn *t, struct bytes key, struct bytes value)
 void v2_do_delete(struct v2_txn *t, struct bytes key, struct bytes end)
 {
     operate(t, OP_DELETE, &(struct message){{{KEY, .bytes = key}, {RANGE_END, .bytes = end}}});
+}
+
+void v2_do_txn(struct v2_txn *t, const struct v2_txn *inner)
+{
+    const struct message m = {{{OP_TXN, .bytes = buf_bytes(inner->out)}}};
+    if (t->rc == 0) t->rc = inner->rc;
+    if (t->rc == 0) t->rc = put_message(t->out, 0, t->branch, &m);
 }
 
 void v2_do_put_node(struct v2_txn *t, struct bytes path, const struct v2_record *r)

@@ -37,6 +37,8 @@ void v2_if_value_starts(struct v2_txn *t, struct bytes key, struct bytes start);
 void v2_do_range(struct v2_txn *t, const struct v2_range *r);
 void v2_do_put(struct v2_txn *t, struct bytes key, struct bytes value);
 void v2_do_delete(struct v2_txn *t, struct bytes key, struct bytes end);
+/* Copies `inner`, which has a buffer of its own; its error becomes that of `t`. */
+void v2_do_txn(struct v2_txn *t, const struct v2_txn *inner);
 
 /* Writes a node, and its row in the TTL index if it expires. The first of these operations returns
  * the previous row. */

@@ -234,6 +234,7 @@ int v2_new(const struct v2_opts *opts, struct v2 **out)
     randombytes_buf(v->login_key, sizeof v->login_key);
     map_u64_init(&v->exchanges, alloc, 0);
     buf_init(&v->message, alloc, V2_BUFFER_BYTES_MAX);
+    buf_init(&v->inner, alloc, V2_BUFFER_BYTES_MAX);
     buf_init(&v->json, alloc, V2_BUFFER_BYTES_MAX);
     arena_init(&v->decoded, alloc, SIZE_MAX / 2);
     int rc = v2__claim_sweeper(opts->shared) ? v2__sweeper_start(v) : 0;
@@ -266,6 +267,7 @@ void v2_free(struct v2 *v)
     auth_unref(v->auth);
     map_u64_deinit(&v->exchanges);
     buf_deinit(&v->message);
+    buf_deinit(&v->inner);
     buf_deinit(&v->json);
     arena_deinit(&v->decoded);
     alloc_free(v->alloc, v, sizeof *v);

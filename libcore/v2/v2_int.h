@@ -35,9 +35,6 @@ enum v2_rpc {
     V2_RPCS
 };
 
-/* What a set found: a file without a TTL, no node in an existing directory, or another state. */
-enum v2_set_kind { V2_SET_OTHER, V2_SET_REPLACES, V2_SET_ADDS };
-
 struct v2 {
     struct v2_opts opts;
     const struct alloc *alloc;
@@ -46,8 +43,6 @@ struct v2 {
     struct map_u64 exchanges; /* by the address of their connection */
     size_t methods[V2_RPCS];
     bool draining;
-    enum v2_set_kind run_kind; /* of the last `run_length` sets */
-    uint64_t run_length;
     struct v2_feed *feed;       /* NULL until the first wait */
     struct v2_sweeper *sweeper; /* NULL on all threads but one */
 
@@ -57,6 +52,7 @@ struct v2 {
 
     /* Working memory of whichever step runs. */
     struct buf message;
+    struct buf inner; /* a txn inside `message` */
     struct buf json;
     struct arena decoded;
 };

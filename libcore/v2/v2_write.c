@@ -6,9 +6,8 @@
  * concurrent sets of one key do not conflict. An error is reported only after a linearizable read,
  * since the local store may be behind.
  *
- * The read takes a quarter of a set's time. So after a run of sets that all replaced a file, or all
- * added one to an existing directory, a thread assumes the same of the next set and skips the read.
- * The txn's conditions check that assumption like any other. */
+ * A set of a file without a TTL, the commonest write, first tries without the read: the txn
+ * itself checks that the parent is a directory and the key is not. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -18,8 +17,6 @@
 /* After a conflict a POST skips numbers, more each time, so that it overtakes the requests that
  * other members have in flight. */
 enum { SEQUENCE_STEP = 16, SEQUENCE_CONFLICTS_MAX = 64 };
-
-enum { RUN_SETS_MIN = 16 }; /* so that at most one set in 17 costs a second raft entry */
 
 static bool compares(const struct v2_request *q)
 {
@@ -222,45 +219,23 @@ static struct bytes name_child(struct v2_txn *t, struct v2_exchange *x,
 
 /* --- steps ------------------------------------------------------------------------------------ */
 
-static bool is_plain_set(const struct v2_exchange *x)
+static void after_conflict(struct v2_exchange *x)
 {
-    return x->action == V2_SET && !x->q.refresh && !x->q.dir && x->q.path.len > 0;
+    x->conflicts++;
+    v2__retry(x);
 }
 
-static void note_set(struct v2 *v, enum v2_set_kind kind)
+/* `op` is the response to the operation on the node's own row. */
+static void reply_written(struct v2_exchange *x, const Etcdserverpb__ResponseOp *op, int64_t index)
 {
-    v->run_length = kind == v->run_kind ? v->run_length + 1 : 1;
-    v->run_kind = kind;
-}
-
-static enum v2_set_kind kind_of_set(const struct v2_exchange *x, const struct v2_walk *walk)
-{
-    const struct v2_node *n = &walk->last;
-    if (walk->missing.code == V2_OK) {
-        return n->record.expires_ns == 0 && !n->foreign ? V2_SET_REPLACES : V2_SET_OTHER;
-    }
-    return walk->missing.cause.len == x->q.path.len ? V2_SET_ADDS : V2_SET_OTHER;
-}
-
-static void on_written(struct v2_exchange *x, const void *response)
-{
-    const Etcdserverpb__TxnResponse *r = response;
-    if (!r->succeeded) {
-        if (is_plain_set(x)) note_set(x->v, V2_SET_OTHER);
-        x->conflicts++;
-        v2__retry(x);
-        return;
-    }
-    const Etcdserverpb__ResponseOp *op = r->responses[0];
     const bool deletes = x->q.method == V2_METHOD_DELETE;
     const Mvccpb__KeyValue *old = deletes ? op->response_delete_range->prev_kvs[0]
                                           : op->response_put->prev_kv;
     struct v2_event e = {.action = x->action,
-                         .index = r->header->revision,
+                         .index = index,
                          .now_ns = x->arrived_ns,
                          .node = {.path = x->path, .record = x->record},
                          .previous = v2__node(x->path, old)};
-    if (is_plain_set(x) && e.previous.record.expires_ns != 0) note_set(x->v, V2_SET_OTHER);
     if (e.node.record.created == 0) e.node.record.created = e.index;
     /* The value that on_read() borrowed for a refresh is gone. */
     if (x->record.refresh) e.node.record.value = e.previous.record.value;
@@ -268,6 +243,16 @@ static void on_written(struct v2_exchange *x, const void *response)
     struct json_writer w = v2__json(x->v);
     v2__put_event(&w, &e, deletes || !x->q.no_value_on_success);
     v2__reply_keys(x, old == NULL ? 201 : 200, e.index, &w);
+}
+
+static void on_written(struct v2_exchange *x, const void *response)
+{
+    const Etcdserverpb__TxnResponse *r = response;
+    if (r->succeeded) {
+        reply_written(x, r->responses[0], r->header->revision);
+    } else {
+        after_conflict(x);
+    }
 }
 
 /* A full store takes no put, but must still take deletions. */
@@ -298,7 +283,6 @@ static void on_read(struct v2_exchange *x, const void *response)
     }
     const bool posts = x->q.method == V2_METHOD_POST;
     const bool exists = !posts && walk.missing.code == V2_OK;
-    if (is_plain_set(x)) note_set(x->v, kind_of_set(x, &walk));
     x->path = x->q.path;
     x->record = record_of(x, exists ? &walk.last : NULL);
     if (!permitted(x, x->record.dir)) {
@@ -312,18 +296,42 @@ static void on_read(struct v2_exchange *x, const void *response)
     v2__send(x, V2_RPC_TXN, t.rc, on_written);
 }
 
+static void on_set(struct v2_exchange *x, const void *response)
+{
+    const Etcdserverpb__TxnResponse *r = response;
+    const Etcdserverpb__TxnResponse *inner = r->succeeded ? r->responses[0]->response_txn : NULL;
+    if (inner != NULL && !inner->succeeded) {
+        reply_written(x, inner->responses[0], r->header->revision);
+    } else {
+        after_conflict(x);
+    }
+}
+
+/* A set with a TTL reads first, to remove the old row of the TTL index. Otherwise a client that
+ * keeps renewing its key would leave one row behind each time. */
+static bool is_plain_set(const struct v2_exchange *x)
+{
+    const struct v2_request *q = &x->q;
+    return x->action == V2_SET && !q->refresh && !q->dir && !q->has_ttl && q->path.len > 0;
+}
+
+/* A condition on the value of an absent key is false, so the inner txn's else branch covers both
+ * a new file and an existing one. */
 static void set_without_reading(struct v2_exchange *x)
 {
-    struct v2_txn t = v2_txn_begin(&x->v->message);
+    struct v2_key key;
+    struct v2_txn outer = v2_txn_begin(&x->v->message);
+    struct v2_txn inner = v2_txn_begin(&x->v->inner);
     x->path = x->q.path;
     x->record = record_of(x, NULL);
-    if (x->v->run_kind == V2_SET_REPLACES) {
-        change_node(&t, x, &(struct v2_node){.path = x->path});
-    } else {
-        const struct bytes parent = v2_path_prefix(x->path, v2_path_depth(x->path) - 1);
-        create_node(&t, x, &(struct v2_node){.path = parent, .record = {.dir = true}});
-    }
-    v2__send(x, V2_RPC_TXN, t.rc, on_written);
+    const struct bytes parent = v2_path_prefix(x->path, v2_path_depth(x->path) - 1);
+    if (parent.len > 0) require_kind(&outer, &(struct v2_node){parent, .record = {.dir = true}});
+    v2_if_value_below(&inner, v2_key(&key, V2_KEY_NODE, x->path), bytes_str("f"));
+    inner.branch = V2_ELSE;
+    v2_do_put_node(&inner, x->path, &x->record);
+    v2_do_txn(&outer, &inner);
+    v2__shrink(&x->v->inner);
+    v2__send(x, V2_RPC_TXN, outer.rc, on_set);
 }
 
 void v2__serve_write(struct v2_exchange *x)
@@ -335,8 +343,7 @@ void v2__serve_write(struct v2_exchange *x)
         v2__reply_failure(x, E_PERMISSION_DENIED);
         return;
     }
-    const bool in_run = x->v->run_kind != V2_SET_OTHER && x->v->run_length >= RUN_SETS_MIN;
-    if (in_run && is_plain_set(x) && x->conflicts == 0 && !x->linearizable) {
+    if (is_plain_set(x) && x->conflicts == 0 && !x->linearizable) {
         set_without_reading(x);
         return;
     }

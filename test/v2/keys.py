@@ -156,18 +156,23 @@ def concurrent_writes_of_one_key_form_one_chain(folder):
         expect(e["node"]["createdIndex"], kept or e["node"]["modifiedIndex"])
 
 
-def a_set_after_a_run_of_similar_ones_is_still_checked(folder):
-    client = Client(start(folder, "--unsafe-no-fsync"))
-    client.put("/dir/file", "1")
-    for name in ("/same", "/new/{}"):
-        for n, (path, code) in enumerate(
-            (("/dir", 102), ("/dir/file/x", 104), ("/dir/file", None))
-        ):
-            for i in range(20):
-                client.put(name.format(f"{n}.{i}"))
-            expect(client.code("PUT", path, value="2"), code, path)
-    for i in range(20):
-        client.put(f"/new/{i}")
+def a_plain_set_is_one_txn_that_checks_the_path(folder):
+    member = start(folder, "--unsafe-no-fsync")
+    client = Client(member)
+
+    def txns():
+        lines = member.http("/metrics")[2].splitlines()
+        return sum(int(float(t.split()[-1])) for t in lines
+                   if t.startswith("grpc_server_started_total") and '"Txn"' in t)  # fmt: skip
+
+    client.put("/dir/file", "1", ttl=100000)
+    before = txns()
+    for path, status in (("/dir/file", 200), ("/dir/new", 201), ("/top", 201), ("/top", 200)):
+        expect(client.keys("PUT", path, value="2").status, status, path)
+    expect(txns() - before, 4)
+    expect("ttl" in client.get("/dir/file"), False)
+    for path, code in (("/dir", 102), ("/dir/file/x", 104), ("/top/x/y", 104)):
+        expect(client.code("PUT", path, value="3"), code, path)
     client.put("/absent/parent/k", "3")
     expect(client.tree("/absent"), {"/absent/parent": None, "/absent/parent/k": "3"})
 
@@ -261,7 +266,7 @@ def add(tap):
         nodes_expire_oldest_first_and_leave_no_rows,
         many_nodes_expire_and_a_restart_keeps_the_time,
         concurrent_writes_of_one_key_form_one_chain,
-        a_set_after_a_run_of_similar_ones_is_still_checked,
+        a_plain_set_is_one_txn_that_checks_the_path,
         a_full_store_still_deletes_and_expires,
         rows_of_a_v3_client_do_no_harm,
         a_backup_holds_the_tree_and_the_log_only_txns,
