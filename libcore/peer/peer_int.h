@@ -115,8 +115,9 @@ struct peer_transport {
     struct peer_acceptor acceptors[PEER_LISTENERS_MAX];
     struct list members; /* removed ones last */
     size_t remote_count;
-    struct list conns;
+    struct list conns; /* by the time of their last input */
     size_t conn_count;
+    size_t body_bytes; /* of their unfinished requests */
     struct list snapshots_out;
     size_t snapshot_in_count;
     struct peer_pool pipeline, requests;

@@ -20,7 +20,7 @@ static void serve_stream(struct peer_conn *c);
 static void serve_probe(struct peer_conn *c);
 static void serve_other(struct peer_conn *c);
 
-static const struct peer_route PIPELINE = {"POST", PEER_MESSAGE_BYTES_MAX, serve_pipeline};
+static const struct peer_route PIPELINE = {"POST", PEER_BODIES_BYTES_MAX, serve_pipeline};
 static const struct peer_route STREAM = {"GET", PEER_REQUEST_BODY_BYTES_MAX, serve_stream};
 static const struct peer_route SNAPSHOT = {"POST", 0, peer__snapshot_end};
 static const struct peer_route PROBE = {NULL, PEER_REQUEST_BODY_BYTES_MAX, serve_probe};

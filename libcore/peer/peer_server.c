@@ -11,6 +11,8 @@ enum {
 
 #define MS_NS   1000000ULL
 #define IDLE_NS (5ULL * 60 * 1000 * MS_NS) /* upstream's read timeout */
+/* A connection that was silent for this long gives its place to a new one. */
+#define SILENT_NS (1000 * MS_NS)
 
 static struct peer_conn *conn_at(struct list *link)
 {
@@ -23,10 +25,25 @@ static void conn_free(struct peer_conn *c, const char *why)
     http1_conn_free(c->http);
     net_close(c->net);
     if (c->timer != NULL) loop_timer_close(c->timer);
+    c->t->body_bytes -= c->body.len;
     buf_deinit(&c->body);
     list_remove(&c->link);
     c->t->conn_count--;
     alloc_free(c->t->opts.alloc, c, sizeof *c);
+}
+
+/* Returns the connection that has been silent longest, of those that carry no raft stream and
+ * that the owner is not serving; with `holding`, of those that also hold a part of a body. */
+static struct peer_conn *most_silent(struct peer_transport *t, bool holding)
+{
+    struct list *at;
+    LIST_EACH(&t->conns, at)
+    {
+        struct peer_conn *c = conn_at(at);
+        bool in_use = c->writer != NULL || c->exchange != NULL || c->snapshot != NULL;
+        if (!in_use && (!holding || c->body.len > 0)) return c;
+    }
+    return NULL;
 }
 
 /* Closing with unread input would reset the connection, and the client could lose the response.
@@ -89,7 +106,10 @@ static void on_head(void *arg, struct http1_conn *http, const struct http1_reque
 
 static void on_body(void *arg, struct http1_conn *http, struct bytes piece)
 {
-    peer__route_body(http1_conn_data(http), piece);
+    struct peer_conn *c = http1_conn_data(http);
+    size_t before = c->body.len;
+    peer__route_body(c, piece);
+    c->t->body_bytes += c->body.len - before;
 }
 
 static void on_body_end(void *arg, struct http1_conn *http)
@@ -97,6 +117,7 @@ static void on_body_end(void *arg, struct http1_conn *http)
     struct peer_conn *c = http1_conn_data(http);
     c->in_body = false;
     peer__route_end(c);
+    c->t->body_bytes -= c->body.len;
     if (c->body.cap > BODY_KEPT_BYTES_MAX) {
         buf_deinit(&c->body);
         buf_init(&c->body, c->t->opts.alloc, PEER_MESSAGE_BYTES_MAX);
@@ -118,8 +139,15 @@ static void on_received(void *arg, struct bytes data)
     struct peer_conn *c = arg;
     if (c->closing || c->writer != NULL) return;
     c->read_ns = peer__mono_ns();
+    list_remove(&c->link);
+    list_push_back(&c->t->conns, &c->link);
     (void)http1_conn_feed(c->http, data.data, data.len, c->read_ns);
     peer__conn_pump(c);
+    for (struct peer_transport *t = c->t; t->body_bytes > PEER_BODIES_BYTES_MAX;) {
+        struct peer_conn *holder = most_silent(t, true);
+        ASSERT(holder != NULL);
+        conn_free(holder, "");
+    }
 }
 
 static void on_drained(void *arg)
@@ -190,6 +218,7 @@ static void on_accepted(void *arg, int fd)
         return;
     }
     c->t = t;
+    c->read_ns = peer__mono_ns();
     buf_init(&c->body, t->opts.alloc, PEER_MESSAGE_BYTES_MAX);
     list_push_back(&t->conns, &c->link);
     t->conn_count++;
@@ -200,12 +229,21 @@ static void on_accepted(void *arg, int fd)
     }
 }
 
+static bool at_limit(const struct peer_transport *t)
+{
+    const struct peer_opts *o = &t->opts;
+    if (t->conn_count >= CONNS_MAX) return true;
+    return o->connections_max != NULL && t->conn_count >= o->connections_max(o->handler.arg);
+}
+
+/* Idle connections must not keep out a member that has restarted. */
 static bool is_full(void *arg)
 {
     const struct peer_acceptor *a = arg;
-    const struct peer_opts *o = &a->t->opts;
-    if (a->t->conn_count >= CONNS_MAX) return true;
-    return o->connections_max != NULL && a->t->conn_count >= o->connections_max(o->handler.arg);
+    if (!at_limit(a->t)) return false;
+    struct peer_conn *c = most_silent(a->t, false);
+    if (c != NULL && peer__mono_ns() - c->read_ns >= SILENT_NS) conn_free(c, "");
+    return at_limit(a->t);
 }
 
 int peer__server_start(struct peer_transport *t)

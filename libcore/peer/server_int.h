@@ -4,6 +4,9 @@
 
 #include "peer/peer_int.h"
 
+/* Of all unfinished requests together: twice the largest entry. */
+enum { PEER_BODIES_BYTES_MAX = 128 * 1024 * 1024 };
+
 struct peer_route;
 
 struct peer_conn {
