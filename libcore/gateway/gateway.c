@@ -3,6 +3,7 @@
 
 #include "base/text.h"
 #include "gateway/gateway_int.h"
+#include "http1/cut_short.h"
 
 enum {
     /* Upstream's limit for a response; one in pieces needs far less at a time. */
@@ -244,6 +245,8 @@ static void on_body(void *arg, struct http1_conn *conn, struct bytes piece)
     struct gateway_exchange *x = http1_conn_data(conn);
     gateway__take_piece(x, piece);
     gateway__advance(x);
+    x = http1_conn_data(conn); /* NULL if it has ended */
+    http1_keep_unfinished(conn, x != NULL ? x->input.len - x->input_at : 0);
 }
 
 static void on_body_end(void *arg, struct http1_conn *conn)

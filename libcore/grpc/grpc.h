@@ -142,6 +142,10 @@ size_t grpc_conn_queued_bytes(const struct grpc_conn *c);
 /* Resets (ENHANCE_YOUR_CALM, which clients call ResourceExhausted) each call with a source or a full queue of which nothing has
  * left since a call of this at least `patience_ns` ago, and lets go of what it had to send. Returns how many; then there is something to pull. */
 size_t grpc_conn_reset_stalled(struct grpc_conn *c, uint64_t now_ns, uint64_t patience_ns);
+/* Ends with ResourceExhausted and `text` each call that is receiving a message of more than
+ * `bytes`, or waits for its turn to receive one, and frees what has arrived. Returns how many; then
+ * there is something to pull. Not from a handler. */
+size_t grpc_conn_refuse_unfinished(struct grpc_conn *c, size_t bytes, struct bytes text);
 /* Whatever the owner wants to hang on a connection; NULL at first. */
 void grpc_conn_set_data(struct grpc_conn *c, void *data);
 void *grpc_conn_data(const struct grpc_conn *c);

@@ -1,4 +1,4 @@
-/* For the owner of a socket, who decides how to close it. */
+/* For the owner of a socket, who decides when and how to close it. */
 #ifndef HTTP1_CUT_SHORT_H
 #define HTTP1_CUT_SHORT_H
 
@@ -7,5 +7,11 @@
 /* Returns whether the connection ended with a complete response before the end of the request's
  * body, so that the client may still be sending. On the connection's thread. */
 bool http1_conn_cut_short(const struct http1_conn *c);
+
+/* Returns how much of the body of an unfinished request is in memory. */
+size_t http1_conn_unfinished_bytes(const struct http1_conn *c);
+
+/* For the handler of a streamed body: says how much of it the handler is keeping. */
+void http1_keep_unfinished(struct http1_conn *c, size_t bytes);
 
 #endif

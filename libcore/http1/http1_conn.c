@@ -304,6 +304,17 @@ bool http1_conn_cut_short(const struct http1_conn *c)
     return c->cut_short;
 }
 
+size_t http1_conn_unfinished_bytes(const struct http1_conn *c)
+{
+    if (c->body_open) return c->kept_bytes;
+    return c->state == HTTP1__BODY ? c->body.len : 0;
+}
+
+void http1_keep_unfinished(struct http1_conn *c, size_t bytes)
+{
+    c->kept_bytes = bytes;
+}
+
 void http1_conn_drain(struct http1_conn *c)
 {
     c->draining = true;

@@ -67,6 +67,7 @@ struct http1_conn {
     size_t span_count;
     size_t span_cap;
     struct buf body;
+    size_t kept_bytes;          /* see http1_keep_unfinished() */
     struct http1_field *fields; /* of req, span_cap of them */
     struct http1_request req;
 

@@ -10,6 +10,8 @@
 #include "base/assert.h"
 #include "http1/client.h"
 
+enum { BODY_KEPT_BYTES_MAX = 64 * 1024 }; /* by an idle connection */
+
 static int refuse(http_parser *p, int status)
 {
     struct http1_conn *c = p->data;
@@ -201,8 +203,14 @@ void http1__parse_reset(struct http1_conn *c)
     c->in_trailer = false;
     c->body_open = false;
     c->held = false;
+    c->kept_bytes = 0;
     buf_reset(&c->head);
     buf_reset(&c->body);
+    if (c->body.cap > BODY_KEPT_BYTES_MAX) {
+        const size_t bytes_max = c->body.bytes_max;
+        buf_deinit(&c->body);
+        buf_init(&c->body, c->alloc, bytes_max);
+    }
 }
 
 size_t http1__parse(struct http1_conn *c, struct bytes input)

@@ -14,6 +14,7 @@ enum {
     REQUEST_FIELDS_MAX = 256,
     HEAD_BYTES_MAX = 256 * 1024,
     SLICE_BYTES = 64 * 1024,
+    UNFINISHED_BYTES_MAX = 32 * 1024 * 1024, /* of several requests together, as for gRPC */
     /* RFC 9113, section 7 */
     H2_PROTOCOL_ERROR = 1,
     H2_INTERNAL_ERROR = 2,
@@ -29,6 +30,7 @@ struct bridge {
     struct grpc_http_handler handler;
     struct list streams;
     size_t stream_count;
+    size_t unfinished_bytes; /* of all streams */
     uint64_t now_ns;
 };
 
@@ -38,6 +40,7 @@ struct stream {
     struct http1_conn *http;
     struct http1_reader *response;
     uint64_t linger_ns; /* not 0: the response is complete, and the stream ends by then */
+    size_t unfinished_bytes;
     bool has_body;
     bool body_ended;
     bool refused; /* the status is an error */
@@ -65,6 +68,7 @@ static void stream_free(struct bridge *b, struct stream *s)
     if (s->response != NULL) http1_reader_free(s->response);
     list_remove(&s->link);
     b->stream_count--;
+    b->unfinished_bytes -= s->unfinished_bytes;
     alloc_free(b->opts.alloc, s, sizeof *s);
 }
 
@@ -138,19 +142,29 @@ static void on_request(void *arg, struct grpc_call *call, const struct grpc_http
     buf_deinit(&request);
 }
 
-static void feed_chunk(const struct bridge *b, struct stream *s, struct bytes piece)
+static void feed_chunk(struct bridge *b, struct stream *s, struct bytes piece)
 {
     char line[HTTP1_CHUNK_HEAD_BYTES_MAX];
     feed(b, s, http1_chunk_head(piece.len, line));
     feed(b, s, piece);
     feed(b, s, bytes_str("\r\n"));
+    b->unfinished_bytes -= s->unfinished_bytes;
+    s->unfinished_bytes = http1_conn_unfinished_bytes(s->http);
+    b->unfinished_bytes += s->unfinished_bytes;
 }
 
 static void on_body(void *arg, struct grpc_call *call, void *data, struct bytes piece)
 {
+    struct bridge *b = arg;
     struct stream *s = data;
     if (s->linger_ns != 0) return;
-    feed_chunk(arg, s, piece);
+    feed_chunk(b, s, piece);
+    if (s->unfinished_bytes > 0 &&
+        b->unfinished_bytes - s->unfinished_bytes > UNFINISHED_BYTES_MAX) {
+        grpc_call_reset(call, H2_REFUSED_STREAM);
+        stream_free(b, s);
+        return;
+    }
     s->held = !http1_conn_want_read(s->http);
     if (s->held) grpc_call_hold(call);
 }
@@ -248,6 +262,11 @@ static uint64_t pump(struct bridge *b, struct stream *s)
     }
     stream_free(b, s);
     return GRPC_NEVER;
+}
+
+size_t bridge_unfinished_bytes(const struct bridge *b)
+{
+    return b->unfinished_bytes;
 }
 
 uint64_t bridge_pump(struct bridge *b, uint64_t now_ns)

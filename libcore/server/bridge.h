@@ -39,4 +39,7 @@ void bridge_set_time(struct bridge *b, uint64_t now_ns);
  * pulled. Returns the time of the next call, or GRPC_NEVER. */
 uint64_t bridge_pump(struct bridge *b, uint64_t now_ns);
 
+/* Returns how much of the bodies of unfinished requests is in memory. */
+size_t bridge_unfinished_bytes(const struct bridge *b);
+
 #endif

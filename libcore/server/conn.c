@@ -18,9 +18,10 @@
 #include "v2/v2.h"
 
 enum {
-    BULK_PER_ROUND = 4,           /* connections with more than a buffer to send */
-    STALLED_MS = 2000,            /* that an answer may lie unread while memory is at its limit */
-    SNIFF_TIMEOUT_MS = 10 * 1000, /* for the bytes that tell the protocol */
+    BULK_PER_ROUND = 4, /* connections with more than a buffer to send */
+    STALLED_MS = 2000,  /* that an answer may lie unread while memory is at its limit */
+    UNFINISHED_BYTES_MAX = 64 * 1024, /* of a request while memory is at its limit */
+    SNIFF_TIMEOUT_MS = 10 * 1000,     /* for the bytes that tell the protocol */
     LINGER_MS = 10 * 1000 /* for a client to take the last bytes of a connection that is over */
 };
 
@@ -54,6 +55,7 @@ struct conn_set {
     const struct alloc *alloc;
     const struct clock *clock;
     struct conn_limits limits;
+    const _Atomic int *shed; /* enum rpc_shed; NULL: no memory limit */
     struct rpc_thread *rpc;
     struct gateway *gateway; /* NULL: turned off */
     struct v2 *v2;           /* NULL: turned off */
@@ -461,12 +463,24 @@ static void after_input(struct conn *c, bool broken)
     rpc_thread_submit(rpc);
 }
 
+/* Unfinished requests are limited per connection, so many connections could exhaust memory with
+ * them. Returns whether the connection must close, which is how plain HTTP drops them. */
+static bool shed_unfinished(struct conn *c)
+{
+    if (c->set->shed == NULL || atomic_load(c->set->shed) != RPC_SHED_GROWTH) return false;
+    const struct bytes why = bytes_str(err_text(E_MEMORY_LIMIT));
+    if (c->grpc != NULL && grpc_conn_refuse_unfinished(c->grpc, UNFINISHED_BYTES_MAX, why) > 0)
+        mark_dirty(c);
+    if (c->bridge != NULL) return bridge_unfinished_bytes(c->bridge) > UNFINISHED_BYTES_MAX;
+    return c->http != NULL && http1_conn_unfinished_bytes(c->http) > UNFINISHED_BYTES_MAX;
+}
+
 static void on_received(void *arg, struct bytes data)
 {
     struct conn *c = arg;
     if (c->discards) return;
     c->in_event = true;
-    after_input(c, feed(c, data) < 0);
+    after_input(c, feed(c, data) < 0 || shed_unfinished(c));
 }
 
 /* Only an HTTP/1 client may end its side and still wait for a response. */
@@ -549,6 +563,7 @@ int conn_set_new(struct loop *loop, const struct alloc *alloc, const struct cloc
     s->alloc = alloc;
     s->clock = clock;
     s->limits = *limits;
+    s->shed = member->shed;
     s->flush.run = on_flush;
     list_init(&s->conns);
     list_init(&s->dirty);
@@ -595,10 +610,13 @@ void conn_set_health_changed(struct conn_set *s)
 void conn_set_shed_stalled(struct conn_set *s)
 {
     uint64_t now = s->clock->mono_ns(s->clock->arg);
-    for (struct list *at = s->conns.next; at != &s->conns; at = at->next) {
+    struct list *next = NULL;
+    for (struct list *at = s->conns.next; at != &s->conns; at = next) {
+        next = at->next;
         struct conn *c = (struct conn *)(void *)at;
         if (c->grpc != NULL && grpc_conn_reset_stalled(c->grpc, now, STALLED_MS * 1000000ULL) > 0)
             mark_dirty(c);
+        if (shed_unfinished(c)) conn_close(c);
     }
 }
 
