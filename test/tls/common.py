@@ -199,8 +199,8 @@ def field(number, value):
 class Http2:
     """Frames of HTTP/2 on one TLS connection, with windows that never close."""
 
-    def __init__(self, port):
-        self.connection = connect(port, client_context(identity(), alpn=["h2"]))
+    def __init__(self, port, context=None):
+        self.connection = connect(port, context or client_context(identity(), alpn=["h2"]))
         harness.expect(self.connection.selected_alpn_protocol(), "h2")
         self.input = self.connection.makefile("rb")
         window = (1 << 30).to_bytes(4, "big")

@@ -1,0 +1,2 @@
+# Overload and malformed traffic against a cluster of this suite's own.
+LONG_ONLY += hostile
