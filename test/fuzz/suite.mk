@@ -21,10 +21,11 @@ $(FB)/gen/%.o: $(GEN)/%.c $(GEN_H)
 $(FB)/libcore.a: $(FUZZ_O)
 	@rm -f $@; ar rcs $@ $^
 $(FB)/fuzz_%: test/fuzz/fuzz_%.c $(FB)/libcore.a
-	@clang $(FUZZ_FLAGS) -fsanitize=fuzzer,address,undefined -w -o $@ $< $(FB)/libcore.a $(PKG_LIBS) $(TEST_LIBS) -pthread
+	@clang $(FUZZ_FLAGS) -fsanitize=fuzzer,address,undefined -w -o $@ $(filter %.c %.o,$^) $(FB)/libcore.a $(PKG_LIBS) $(TEST_LIBS) -pthread
 # The same with its planted bug, to prove that it would be found.
 $(FB)/planted_%: test/fuzz/fuzz_%.c $(FB)/libcore.a
-	@clang $(FUZZ_FLAGS) -DPLANT_OVERFLOW -fsanitize=fuzzer,address,undefined -w -o $@ $< $(FB)/libcore.a $(PKG_LIBS) $(TEST_LIBS) -pthread
+	@clang $(FUZZ_FLAGS) -DPLANT_OVERFLOW -fsanitize=fuzzer,address,undefined -w -o $@ $(filter %.c %.o,$^) $(FB)/libcore.a $(PKG_LIBS) $(TEST_LIBS) -pthread
+$(FB)/fuzz_import $(FB)/planted_import: $(FB)/cmd/etcd-ctl/bulk_in.o $(FB)/cmd/etcd-ctl/input.o
 .PHONY: fuzzers fuzz
 fuzzers: $(FUZZERS)
 fuzz: $(fuzz_NEEDS)
