@@ -1,14 +1,13 @@
-"""The same random requests to Debian's etcd 3.4 and to this server, and the speed of both."""
+"""The same random requests to Debian's etcd 3.4 and to this server."""
 
 import collections
 import itertools
 import os
 import random
 import re
-import subprocess
 
 from api import Client, add_cases, start, start_34
-from harness import BIN, expect
+from harness import expect
 from random_requests import random_request
 
 REQUESTS = int(os.environ.get("N", "50000"))
@@ -133,21 +132,5 @@ def drain(side, streams, watched):
     return events
 
 
-def put_and_get_are_twice_as_fast_as_in_etcd_34(folder):
-    """Compares the best of three rounds, so that a busy moment does not decide."""
-    load = os.path.join(os.path.dirname(BIN), "test/v2/load")
-    members = start_34(folder), start(folder)
-    for method in ("PUT", "GET"):
-        rounds = [
-            [float(subprocess.check_output([load, str(m.port), method])) for m in members]
-            for _ in range(3)
-        ]
-        theirs, ours = map(max, zip(*rounds, strict=True))
-        print(f"# {method}: {ours:.0f}/s, etcd 3.4 {theirs:.0f}/s: {ours / theirs:.1f} times")
-        expect(ours >= 2 * theirs, True, method)
-
-
 def add(tap):
     add_cases(tap.long_case, random_requests_get_the_responses_of_etcd_34)
-    if os.environ.get("SPEED"):  # it needs an idle machine
-        add_cases(tap.case, put_and_get_are_twice_as_fast_as_in_etcd_34)

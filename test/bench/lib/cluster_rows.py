@@ -6,8 +6,8 @@ import subprocess
 import time
 
 from lib.figures import at_least, at_most, below, line
-from lib.server import (BUILD, START_S, Fault, MemoryWatch, Server, cpu_seconds, end_all, memory,
-                        until)
+from lib.server import (BUILD, RUNNING, START_S, Fault, MemoryWatch, Server, cpu_seconds, end_all,
+                        free_ports, memory, tool, until)
 
 WIDE = "--conns 100 --inflight 10"
 GET = f"--op get {WIDE} --keys 100000 --shuffled"
@@ -28,17 +28,34 @@ FAILOVERS = [("3 members: leader killed", signal.SIGKILL, 1 / 5),
 IDLE = "3 members: idle"
 CATCH_UP = "3 members: a new member catches up"
 IDLE_S = 10
+CATCH_UP_S = 1800
 
 
 def peer_entry(member):
-    return f"{member.name}=http://127.0.0.1:{member.peer_port}"
+    return f"{member.name}=http://127.0.0.1:{member.advertised_port}"
+
+
+class Delay:
+    """A proxy that adds a round trip in front of a port, and ends with the members."""
+
+    def __init__(self, target_port, round_trip_ms):
+        self.port = free_ports(1)[0]
+        self.child = subprocess.Popen(
+            [tool("delay"), str(self.port), str(target_port), str(int(round_trip_ms * 500))])
+        RUNNING.append(self)
+
+    def kill(self):
+        self.child.kill()
+        self.child.wait()
+        RUNNING.remove(self)
 
 
 class Group:
-    """The members of one side."""
+    """The members of one side. With `round_trip_ms`, their peer traffic goes through a proxy."""
 
-    def __init__(self, side, program, folder, size):
+    def __init__(self, side, program, folder, size, round_trip_ms=0):
         self.side, self.program, self.folder, self.members = side, program, folder, []
+        self.round_trip_ms = round_trip_ms
         for _ in range(size):
             self.new_member()
         self.start(self.members, "new")
@@ -46,8 +63,12 @@ class Group:
     def new_member(self):
         name = f"m{len(self.members)}"
         self.members.append(Server(self.side, self.program, os.path.join(self.folder, name)))
-        self.members[-1].name = name
-        return self.members[-1]
+        member = self.members[-1]
+        member.name, member.advertised_port = name, member.peer_port
+        if self.round_trip_ms:
+            member.advertised_port = Delay(member.peer_port, self.round_trip_ms).port
+            member.flags += ("--initial-advertise-peer-urls", peer_entry(member).partition("=")[2])
+        return member
 
     def start(self, members, state):
         for member in members:
@@ -55,7 +76,8 @@ class Group:
                              "--initial-cluster-state", state)
             member.spawn()
         for member in members:
-            until(lambda m=member: "ready to serve" in m.log(), "a member that serves", START_S)
+            until(lambda m=member: "ready to serve" in m.log(), "a member that serves",
+                  CATCH_UP_S if state == "existing" else START_S)
 
     def find(self, role):
         def found():
@@ -69,6 +91,30 @@ class Group:
 
     def cpu_seconds(self):
         return sum(cpu_seconds(m.pid) for m in self.members)
+
+    def term(self):
+        status = self.find("leader").ctl("endpoint", "status", "-w", "json")
+        return json.loads(status)[0]["Status"]["raftTerm"]
+
+    def add_learner(self):
+        """Returns a new member that the others know, and that has not been started."""
+        leader, new = self.find("leader"), self.new_member()
+
+        def added():  # refused until the members have been connected for some seconds
+            try:
+                return leader.ctl("member", "add", new.name, "--learner",
+                                  "--peer-urls", peer_entry(new).partition("=")[2])
+            except Fault:
+                return None
+        until(added, "a learner is added", pause_s=0.1)
+        return new
+
+    def catch_up(self, new, revision):
+        def caught_up():
+            read = new.ctl("get", "absent", "--consistency=s", "-w", "json")
+            return json.loads(read)["header"]["revision"] >= revision
+        self.start([new], "existing")
+        until(caught_up, "the learner has caught up", CATCH_UP_S)
 
 
 def measure_loads(groups, loads, scaled, figures):
@@ -91,8 +137,9 @@ def measure_idle(group, seconds, figures):
     figures.add(IDLE, "anon_mib", group.side, max(memory(m.pid, "RssAnon") for m in group.members))
 
 
-def measure_failover(group, row, signum, figures):
-    """Writes to the two followers. A lost proposal is given up after 250 ms at the earliest."""
+def fail_over(group, signum, writes_around=200):
+    """Writes to the two followers, and returns the times of the acknowledgements in ns. A lost
+    proposal is given up after 250 ms at the earliest."""
     leader, journal = group.find("leader"), os.path.join(group.folder, "journal")
     command = [os.path.join(BUILD, "test/cluster/load"), journal, "1", "1000",
                *(m.endpoint for m in group.members if m is not leader)]
@@ -102,9 +149,9 @@ def measure_failover(group, row, signum, figures):
             load.stdin.flush()
             return sum(map(int, load.stdout.readline().split()[::2]))
         try:
-            until(lambda: writes() > 200, "writes before the failover")
+            until(lambda: writes() > writes_around, "writes before the failover")
             leader.end(signum)
-            enough = writes() + 200
+            enough = writes() + writes_around
             until(lambda: writes() > enough, "writes after the failover")
             load.stdin.close()
             load.wait(START_S)
@@ -112,8 +159,13 @@ def measure_failover(group, row, signum, figures):
             load.kill()
     with open(journal) as lines:
         ends = sorted(int(w[3]) for w in map(str.split, lines) if w[0] == "put" and w[6] != "0")
-    figures.add(row, "gap_ms", group.side, max(b - a for a, b in zip(ends, ends[1:])) / 1e6)
     leader.start()
+    return ends
+
+
+def measure_failover(group, row, signum, figures):
+    ends = fail_over(group, signum)
+    figures.add(row, "gap_ms", group.side, max(b - a for a, b in zip(ends, ends[1:])) / 1e6)
 
 
 def measure_catch_up(group, keys, figures):
@@ -121,25 +173,12 @@ def measure_catch_up(group, keys, figures):
     leader.load("--op put --conns 10 --inflight 100 --shuffled", keys, keys=keys)
     puts, revision = "--op put --conns 10 --inflight 10 --rate 1000 --prefix p", leader.revision()
     before = leader.load(puts, max(keys // 300, 100))
-    new = group.new_member()
-
-    def added():  # refused until the members have been connected for some seconds
-        try:
-            return leader.ctl("member", "add", new.name, "--learner",
-                              "--peer-urls", peer_entry(new).partition("=")[2])
-        except Fault:
-            return None
-
-    def caught_up():
-        read = new.ctl("get", "absent", "--consistency=s", "-w", "json")
-        return json.loads(read)["header"]["revision"] >= revision
-    until(added, "a learner is added", pause_s=0.1)
+    new = group.add_learner()
     load, watch = leader.begin("load", puts, count=10**9), MemoryWatch(leader.pid)
     try:
         began = time.monotonic()
         until(lambda: leader.revision() > revision + before["requests"], "the load has begun")
-        group.start([new], "existing")
-        until(caught_up, "the learner has caught up", START_S)
+        group.catch_up(new, revision)
         figures.add(CATCH_UP, "seconds", group.side, time.monotonic() - began)
     finally:
         growth, during = watch.growth()[0], load.finish()

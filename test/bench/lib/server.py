@@ -13,7 +13,7 @@ ENV = os.environ.get
 TOP = os.path.dirname(os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)))))
 BUILD = ENV("BUILD") or os.path.join(TOP, "build/gcc")
 sys.path.insert(0, os.path.join(TOP, "test/lib"))
-from harness import Member, end_all, free_ports, until  # noqa: E402,F401
+from harness import RUNNING, Member, end_all, free_ports, until  # noqa: E402,F401
 
 OURS = os.path.join(ENV("BIN") or os.path.join(BUILD, "bin"), "etcd-server")
 PEER = ENV("ETCD_PEER")

@@ -1,7 +1,8 @@
-/* Load for the v2 API: `load PORT PUT|GET` prints the successful requests per second.
+/* Load for the v2 API: `v2_load PORT PUT|GET KEYS QUERY SECONDS` prints how many requests
+ * succeeded, and in how many seconds.
  *
- * Each of 64 connections to the loopback address has one request in flight, for 1,000 keys with
- * values of 256 bytes. GET needs the keys of an earlier PUT. */
+ * Each of 64 connections to the loopback address has one request in flight, with values
+ * of 256 bytes. GET needs the keys of an earlier PUT. */
 #include <arpa/inet.h>
 #include <poll.h>
 #include <stdio.h>
@@ -10,7 +11,13 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { CONNECTIONS = 64, KEYS = 1000, VALUE_BYTES = 256, TEXT_BYTES_MAX = 4096, SECONDS = 2 };
+enum { CONNECTIONS = 64, VALUE_BYTES = 256, TEXT_BYTES_MAX = 4096 };
+
+struct workload {
+    const char *method;
+    unsigned keys;
+    const char *query;
+};
 
 struct client {
     size_t len;
@@ -31,14 +38,15 @@ static double now_s(void)
     return (double)t.tv_sec + (double)t.tv_nsec / 1e9;
 }
 
-static void send_request(int fd, const char *method, unsigned number)
+static void send_request(int fd, const struct workload *w, unsigned number)
 {
     char text[TEXT_BYTES_MAX];
-    int body_bytes = strcmp(method, "PUT") == 0 ? (int)strlen("value=") + VALUE_BYTES : 0;
+    int body_bytes = strcmp(w->method, "PUT") == 0 ? (int)strlen("value=") + VALUE_BYTES : 0;
     int len = snprintf(text, sizeof text,
-                       "%s /v2/keys/load/%u HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: %d\r\n"
+                       "%s /v2/keys/load/%u%s HTTP/1.1\r\nHost: 127.0.0.1\r\n"
+                       "Content-Length: %d\r\n"
                        "Content-Type: application/x-www-form-urlencoded\r\n\r\n",
-                       method, number % KEYS, body_bytes);
+                       w->method, number % w->keys, w->query, body_bytes);
     (void)snprintf(text + len, sizeof text - (size_t)len, "value=%0*u", VALUE_BYTES, number);
     len += body_bytes;
     require(write(fd, text, (size_t)len) == len, "cannot send");
@@ -61,7 +69,10 @@ int main(int argc, char **argv)
 {
     static struct client clients[CONNECTIONS];
     struct pollfd fds[CONNECTIONS];
-    require(argc == 3, "usage: load PORT PUT|GET");
+    require(argc == 6, "usage: v2_load PORT PUT|GET KEYS QUERY SECONDS");
+    const struct workload w = {argv[2], (unsigned)strtoul(argv[3], NULL, 10), argv[4]};
+    const double seconds = strtod(argv[5], NULL);
+    require(w.keys > 0, "KEYS must be a positive number");
     const struct sockaddr_in to = {.sin_family = AF_INET,
                                    .sin_port = htons((uint16_t)strtoul(argv[1], NULL, 10)),
                                    .sin_addr = {htonl(INADDR_LOOPBACK)}};
@@ -70,16 +81,16 @@ int main(int argc, char **argv)
     for (size_t i = 0; i < CONNECTIONS; i++) {
         fds[i] = (struct pollfd){.fd = socket(AF_INET, SOCK_STREAM, 0), .events = POLLIN};
         require(connect(fds[i].fd, (const struct sockaddr *)&to, sizeof to) == 0, "cannot connect");
-        send_request(fds[i].fd, argv[2], sent++);
+        send_request(fds[i].fd, &w, sent++);
     }
-    while (now_s() < start_s + SECONDS || sent < 2 * KEYS) {
+    while (now_s() < start_s + seconds) {
         require(poll(fds, CONNECTIONS, 60000) > 0, "no response");
         for (size_t i = 0; i < CONNECTIONS; i++) {
             if (fds[i].revents != 0 && receive(fds[i].fd, &clients[i])) {
-                send_request(fds[i].fd, argv[2], sent++);
+                send_request(fds[i].fd, &w, sent++);
             }
         }
     }
-    printf("%.0f\n", (sent - CONNECTIONS) / (now_s() - start_s));
+    printf("%u %f\n", sent - CONNECTIONS, now_s() - start_s);
     return 0;
 }
