@@ -33,6 +33,9 @@
 ## make bench-files  the file tools beside those of the etcd that ETCD_PEER names
 ## make bench-costs  the memory that a key, a lease, a watcher and a connection take
 ## make bench-json   puts and gets through the JSON gateway
+## make bench-v2     the v2 API beside Debian's etcd 3.4
+## make bench-cluster       network delay, background jobs, plots and 10 million keys on a cluster
+## make bench-cluster-soak  an hour of writes, compactions and leader changes on three members
 ## make bench-replay point-in-time recovery against the rate at which a cluster wrote
 ## make bench-soak   SOAK_S=3600 seconds of writes and compaction beside clients that do not read
 ## make bench-plots  how cost grows, as CSV and SVG: PLOTS_OUT=build/FLAVOUR/plots PLOTS_CAP=1000000
