@@ -138,7 +138,9 @@ static void call_free(struct call *c, enum grpc_code code)
     if (c->method->handler->drop != NULL) c->method->handler->drop(c);
     proxy__forward_cancel(&c->forward);
     proxy__pipe_detach(c);
+    proxy__dismiss(c);
     buf_deinit(&c->request);
+    c->p->held_bytes -= c->request_bytes;
     proxy__release(c->p, c, c->bytes);
 }
 
@@ -276,6 +278,7 @@ static enum grpc_kind on_call(void *arg, struct grpc_call *call, const struct gr
     *c = (struct call){.p = p, .method = m, .grpc = call, .bytes = bytes};
     c->origin = proxy__origin_copy(&origin, (uint8_t *)(c + 1));
     buf_init(&c->request, p->alloc, UINT32_MAX);
+    list_init(&c->turn);
     if (p->opts.log_calls) c->began_ns = proxy__now();
     m->started++;
     grpc_call_set_data(call, c);
@@ -286,11 +289,18 @@ static enum grpc_kind on_call(void *arg, struct grpc_call *call, const struct gr
 static int keep_request(struct call *c, struct bytes msg)
 {
     struct bytes prefix = c->p->opts.key_prefix;
-    if (prefix.len == 0) return buf_put_bytes(&c->request, msg);
     struct writer w = proxy__writer(c->p->alloc);
-    proxy__rewrite(&w, c->method->request, msg, prefix);
+    if (prefix.len == 0) {
+        proxy__put_raw(&w, msg);
+    } else {
+        proxy__rewrite(&w, c->method->request, msg, prefix);
+    }
     c->request = w.buf;
-    return w.rc;
+    if (w.rc < 0) return w.rc;
+    if (w.buf.len > PROXY_HELD_BYTES_MAX - c->p->held_bytes) return E_BUSY;
+    c->request_bytes = w.buf.len;
+    c->p->held_bytes += c->request_bytes;
+    return 0;
 }
 
 static void on_message(void *arg, struct grpc_call *call, void *data, struct bytes msg)
@@ -302,6 +312,8 @@ static void on_message(void *arg, struct grpc_call *call, void *data, struct byt
     int rc = has_keys ? keep_request(c, msg) : 0;
     if (rc < 0) {
         proxy__fail(c, rc);
+    } else if (c->method->request == SHAPE_RANGE || c->method->request == SHAPE_TXN) {
+        proxy__admit(c);
     } else {
         c->method->handler->message(c, has_keys ? buf_bytes(&c->request) : msg);
     }

@@ -12,6 +12,10 @@ enum {
     LINGER_S = 10,                       /* for a client to take the last bytes */
     REQUEST_BYTES_MIN = 4 * 1024 * 1024, /* accepted whatever --max-send-bytes is, as upstream */
     HTTP_BODY_BYTES_MAX = 4096,          /* no route reads a body */
+    /* Ranges and transactions of one connection: in flight, and no more begin while so many bytes
+     * wait for the client. This bounds the responses that pile up for one that does not read. */
+    ADMITTED_MAX = 128,
+    UNREAD_BYTES_MAX = 16 * 1024 * 1024,
     H2_INTERNAL_ERROR = 2
 };
 
@@ -22,6 +26,8 @@ struct conn {
     struct grpc_conn *grpc;
     struct http1_conn *http;
     struct exchange *exchange; /* of `http` */
+    struct list waiting;       /* calls that are not admitted yet */
+    size_t admitted_count;
     struct job flush;
     struct loop_timer *timer;
     uint64_t armed_ns;
@@ -60,6 +66,34 @@ static void conn_close(struct conn *c)
     list_remove(&c->link);
     p->conn_count--;
     alloc_free(p->alloc, c, sizeof *c);
+}
+
+/* --- back-pressure ---------------------------------------------------------------------------- */
+
+static void admit_waiting(struct conn *c)
+{
+    while (!list_empty(&c->waiting) && c->admitted_count < ADMITTED_MAX &&
+           grpc_conn_queued_bytes(c->grpc) < UNREAD_BYTES_MAX) {
+        struct call *call = LIST_OBJECT(list_pop_front(&c->waiting), struct call, turn);
+        call->admitted = true;
+        c->admitted_count++;
+        call->method->handler->message(call, buf_bytes(&call->request));
+    }
+}
+
+void proxy__admit(struct call *call)
+{
+    struct conn *c = grpc_conn_data(grpc_call_conn(call->grpc));
+    list_push_back(&c->waiting, &call->turn);
+    admit_waiting(c);
+}
+
+/* The connection is written after any call has ended, and admits others then. */
+void proxy__dismiss(struct call *call)
+{
+    struct conn *c = grpc_conn_data(grpc_call_conn(call->grpc));
+    list_remove(&call->turn);
+    c->admitted_count -= call->admitted;
 }
 
 /* --- plain HTTP requests ---------------------------------------------------------------------- */
@@ -172,6 +206,7 @@ static void on_flush(struct job *job)
         (void)grpc_conn_tick(c->grpc, now);
         all = write_grpc(c, now);
         due_ns = grpc_conn_tick(c->grpc, now);
+        admit_waiting(c);
         c->over = c->over || grpc_conn_done(c->grpc);
         reads = grpc_conn_want_read(c->grpc);
     } else if (c->http != NULL) {
@@ -305,6 +340,7 @@ static void on_accepted(void *arg, int fd)
                        .armed_ns = GRPC_NEVER,
                        .close_ns = proxy__now() + SNIFF_TIMEOUT_S * PROXY_SECOND_NS};
     proxy__job_init(&c->flush, on_flush);
+    list_init(&c->waiting);
     list_push_back(&p->conns, &c->link);
     p->conn_count++;
     int rc = net_accept(p->net, fd, &(struct net_accept_opts){.tls = l->tls}, &HANDLER, c, &c->net);

@@ -106,6 +106,7 @@ static void on_received(void *arg, struct bytes data)
     if (l->ready || l->endpoint == NULL || !grpc_client_conn_ready(l->grpc)) return;
     l->ready = true;
     l->endpoint->failures = 0;
+    l->p->cache.written_revision = 0; /* the cluster may have been restored from a snapshot */
     LOG(l->p->opts.log, LOG_INFO, "connected to an endpoint",
         LOGF_STR("endpoint", l->endpoint->address.place));
     proxy__forwards_wake(l->p);

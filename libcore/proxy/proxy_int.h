@@ -70,6 +70,9 @@ struct call {
     struct origin origin;
     struct forward *forward; /* cancelled when the call ends */
     struct buf request;      /* of a KV call, with the namespace added */
+    size_t request_bytes;    /* counted in the proxy's `held_bytes` */
+    struct list turn;        /* in its connection's list, while it waits to be admitted */
+    bool admitted;
     struct pipe *pipe;
     void *state; /* the handler's */
     size_t bytes;
@@ -162,6 +165,10 @@ void proxy__conns_drain(struct proxy *p);
 void proxy__conns_close(struct proxy *p);
 /* Has the connection of a call written at the end of the round. */
 void proxy__flush_call(struct grpc_call *call);
+/* Handles a call whose response may be large, now or when its connection has capacity. */
+void proxy__admit(struct call *c);
+/* The call ends. */
+void proxy__dismiss(struct call *c);
 void proxy__remote_text(struct grpc_call *call, char out[SOCK_TEXT_BYTES_MAX]);
 
 /* --- proxy_call.c ----------------------------------------------------------------------------- */
@@ -205,7 +212,7 @@ void proxy__range_forward(struct call *c);
 void proxy__range_done(void *call, const struct outcome *o);
 void proxy__write_done(void *call, const struct outcome *o);
 /* Returns true if the caller may be given a response that the proxy has stored. Otherwise asks the
- * cluster, and then rejects the call or handles it again from the start. `anonymous`: the response
+ * cluster, and then forwards the call or handles it again from the start. `anonymous`: the response
  * was read without a token. */
 bool proxy__may_serve(struct call *c, struct key_range range, bool anonymous);
 

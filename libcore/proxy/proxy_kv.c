@@ -57,8 +57,8 @@ static void on_probed(void *arg, const struct outcome *o)
 {
     struct call *c = arg;
     note_read(c, o);
-    if (o->code != GRPC_OK) {
-        proxy__finish(c, o->code, o->text);
+    if (o->code != GRPC_OK) { /* the read itself decides: a learner serves it, but no probe */
+        proxy__range_forward(c);
         return;
     }
     c->permitted = true;

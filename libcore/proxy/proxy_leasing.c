@@ -409,6 +409,10 @@ static void on_session(struct session *s)
     void *k = NULL;
     while (map_bytes_next(&l->keys, &at, &key, &k))
         leased_free(k);
+    if (s->lease == 0) { /* the next session has no use for older events */
+        proxy__forward_cancel(&l->watch);
+        l->watch_next = 0;
+    }
     map_bytes_deinit(&l->keys);
     map_bytes_init(&l->keys, s->p->alloc, s->p->seed);
 }

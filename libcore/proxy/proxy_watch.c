@@ -6,7 +6,7 @@
 #include "base/assert.h"
 #include "client/client.h"
 
-enum { REASON_BYTES_MAX = 1024 };
+enum { REASON_BYTES_MAX = 1024, REFRESH_MS = 5000 };
 
 void proxy__watch_tick(struct watches *hub)
 {
@@ -132,8 +132,7 @@ static void on_probed(void *arg, const struct outcome *o)
         return;
     }
     struct stream *s = w->stream;
-    const struct header header = proxy__header_parse(o->response);
-    if (header.revision >= s->header.revision) s->header = header;
+    s->header = proxy__header_parse(o->response);
     const char *reason = w == s->creating ? objection(w) : NULL;
     if (reason != NULL) {
         proxy__watcher_refuse(w, bytes_str(reason));
@@ -261,6 +260,17 @@ static void on_tick(void *arg)
     check_all_progress(hub, true);
 }
 
+/* Keeps the revisions of idle watchers recent, so that they can resume after a compaction. */
+static void on_refresh(void *arg)
+{
+    const struct watches *hub = arg;
+    size_t at = 0;
+    struct bytes name;
+    void *trunk = NULL;
+    while (map_bytes_next(&hub->trunks, &at, &name, &trunk))
+        proxy__trunk_ask(trunk, true);
+}
+
 /* --- streams ---------------------------------------------------------------------------------- */
 
 static bool takes_requests(struct stream *s)
@@ -366,7 +376,9 @@ int proxy__watches_open(struct proxy *p)
     list_init(&hub->catching_up);
     list_init(&hub->asking);
     proxy__job_init(&hub->progress, on_progress_job);
-    return loop_timer_open(p->loop, on_tick, hub, &hub->tick);
+    int rc = loop_timer_open(p->loop, on_refresh, hub, &hub->refresh);
+    if (rc == 0) loop_timer_start(hub->refresh, REFRESH_MS, REFRESH_MS);
+    return rc < 0 ? rc : loop_timer_open(p->loop, on_tick, hub, &hub->tick);
 }
 
 void proxy__watches_close(struct proxy *p)
@@ -376,6 +388,7 @@ void proxy__watches_close(struct proxy *p)
     ASSERT(hub->groups.count == 0);
     ASSERT(hub->trunks.count == 0);
     list_remove(&hub->progress.link);
+    if (hub->refresh != NULL) loop_timer_close(hub->refresh);
     if (hub->tick != NULL) loop_timer_close(hub->tick);
     map_bytes_deinit(&hub->groups);
     map_bytes_deinit(&hub->trunks);

@@ -91,6 +91,7 @@ static int add_batch(struct feed *f, struct bytes response)
     while (hub->history_bytes > WATCH_HISTORY_BYTES_MAX && hub->batches.next != &b->link) {
         struct feed *oldest = LIST_OBJECT(hub->batches.next, struct batch, link)->feed;
         drop_oldest(oldest);
+        if (oldest->start != 0) defer_group(oldest->group);
     }
     return 0;
 }
@@ -148,7 +149,7 @@ void proxy__watcher_serve(struct watcher *w)
 {
     struct feed *f = w->feed;
     struct stream *s = w->stream;
-    if (w->next < f->floor) {
+    if (f == NULL || w->next < f->floor) {
         proxy__watcher_place(w);
         return;
     }
@@ -369,12 +370,28 @@ static void place_waiting(struct group *g)
     }
 }
 
+/* Takes watchers off the feed whose next events it has dropped, so that clients that do not read
+ * keep no stream to the cluster. Each gets a feed again when its client has read. */
+static void park_overtaken(struct feed *f)
+{
+    struct list *at = NULL;
+    struct list *next = NULL;
+    LIST_EACH_SAFE(&f->behind, at, next)
+    {
+        struct watcher *w = watcher_at(at);
+        if (w->next >= f->floor) continue;
+        proxy__watcher_detach(w);
+        list_push_back(&w->stream->behind, &w->behind);
+    }
+}
+
 /* Moves the watchers on that have reached the live feed, and pauses while none can take more. */
 static void tend_catch_up(struct group *g, struct feed *f)
 {
     bool reached = g->live == NULL || (g->live->state == FEED_CREATED && f->next >= g->live->floor);
     while (reached && !list_empty(&f->current))
         proxy__watcher_place(watcher_at(f->current.next));
+    park_overtaken(f);
     if (f->watcher_count == 0) {
         feed_drop(f);
         return;

@@ -39,6 +39,7 @@ struct watches {
     struct list catching_up; /* catch-up feeds, which are asked for progress at each tick */
     struct list asking;      /* streams that wait for a progress response */
     struct job progress;     /* checks those streams */
+    struct loop_timer *refresh;
     struct loop_timer *tick;
     uint64_t armed_ns;
     uint64_t progress_serial; /* counts the clients' progress requests */

@@ -13,7 +13,8 @@ import harness
 from harness import BIN, DEADLINE_S, Member, expect, until
 from raw import all_of, kvs, message, one
 
-STREAM = os.path.join(os.environ.get("BUILD", os.path.dirname(BIN)), "test/proxy/stream")
+BUILD = os.environ.get("BUILD", os.path.dirname(BIN))
+STREAM = os.path.join(BUILD, "test/proxy/stream")
 SERIALIZABLE = (7, True)
 NO_LEADER = (14, "etcdserver: no leader")
 PUT, DELETE = 0, 1

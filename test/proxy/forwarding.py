@@ -3,9 +3,12 @@ import json
 import os
 import signal
 import socket
+import subprocess
 
 from cluster import Cluster
 from common import (
+    BUILD,
+    CLIENTS,
     DELETE,
     Proxy,
     Stream,
@@ -13,12 +16,16 @@ from common import (
     cached,
     client,
     member,
+    metric,
     pairs,
+    paused,
     setup,
     three,
 )
 from harness import DEADLINE_S, expect, expect_in, free_ports, until
 from raw import CLUSTER, KV, all_of, kvs, message, one, op_delete, op_put, op_range, op_txn, txn
+
+LOAD = os.path.join(BUILD, "test/bench/load")
 
 
 def errors_keep_their_code_and_text(folder):
@@ -47,6 +54,9 @@ def a_learner_is_promoted_through_the_proxy(folder):
     through = client(proxy)
     for i in range(4):  # a learner rejects these, so they go to the other endpoint
         expect(through.put("k", str(i)).status, (0, ""))
+    reader = client(Proxy(folder, [learner]).start())
+    for _ in range(2):  # a learner cannot check the permission for a hit, but it can read
+        expect(cached(reader, "k", token="ignored").status, (0, ""))
     until(lambda: proxy.ctl("member", "promote", learner.hex_id, check=False).returncode == 0,
           "the promotion")
     expect(learner.status().get("isLearner", False), False)
@@ -108,9 +118,9 @@ def message_limits_apply(folder):
 
 
 def large_responses_wait_for_a_slow_client(folder):
-    m, proxy, direct, through = setup(folder)
+    m, proxy, _, _ = setup(folder)
     for i in range(40):
-        direct.put(f"k{i:02}", "v" * 1000000)
+        m.ctl("put", f"k{i:02}", input="v" * 1000000)
     before = proxy.memory_mib()
     saved = os.path.join(folder, "saved.db")
     snapshot = Stream(proxy, "/etcdserverpb.Maintenance/Snapshot")
@@ -118,11 +128,31 @@ def large_responses_wait_for_a_slow_client(folder):
     snapshot.child.stdin.close()
     snapshot.receive()  # and no more
     expect(proxy.ctl("get", "--prefix", "k") == m.ctl("get", "--prefix", "k"), True)
-    expect(len(pairs(through.range("k", "l"))), 40)
+    unary = Stream(proxy, KV + "Range")
+    unary.send(message((1, "k"), (2, "l")))
+    expect([len(kv[1]) for kv in kvs(unary.receive())], [1000000] * 40)
     proxy.ctl("snapshot", "save", saved)
     expect(os.path.getsize(saved) > 40000000, True)
     if "address" not in proxy.program:  # ASan keeps freed memory
         expect(proxy.memory_mib() - before < 20, True, f"{before} to {proxy.memory_mib()} MiB")
+
+
+def reads_wait_for_a_client_that_does_not_read(folder):
+    m, proxy, _, through = setup(folder)
+    m.ctl("put", "00000000", input="v" * 200000)
+    with paused(m):
+        load = subprocess.Popen([LOAD, "--op=get", f"--port={proxy.port}", "--conns=1", "--keys=1",
+                                 "--inflight=2000", "--count=2000", "--stalled"],
+                                stdout=subprocess.DEVNULL)
+        CLIENTS.callback(load.wait)
+        CLIENTS.callback(load.kill)
+        until(lambda: proxy.metric('grpc_server_msg_received_total{grpc_method="Range"') == 2000,
+              "the requests")
+    until(lambda: proxy.metric('grpc_server_msg_sent_total{grpc_method="Range"') > 80,
+          "responses that fill the queue")
+    for _ in range(20):
+        expect(through.range("other").status, (0, ""), "other clients are served")
+    expect(metric(m, "etcd_mvcc_range_total") < 1000, True, "most reads have not begun")
 
 
 def calls_wait_for_an_endpoint(folder):
@@ -281,6 +311,7 @@ SHORT = [errors_keep_their_code_and_text, range_stream_passes_through,
          a_namespace_covers_every_key, message_limits_apply, calls_wait_for_an_endpoint,
          endpoints_follow_the_members, proxies_register_and_list_each_other,
          both_listeners_serve_health_and_metrics, logged_calls_show_no_secrets,
-         wrong_flags_are_refused, connection_flags_reach_http2]
+         wrong_flags_are_refused, connection_flags_reach_http2,
+         reads_wait_for_a_client_that_does_not_read]
 LONG = [large_responses_wait_for_a_slow_client, a_lost_registration_is_made_again,
         a_member_that_hangs_is_given_up, many_cancellations_do_not_cost_the_shared_connection]

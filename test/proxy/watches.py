@@ -9,6 +9,7 @@ from common import (
     Proxy,
     Watch,
     client,
+    metric,
     paused,
     revision,
     setup,
@@ -141,6 +142,31 @@ def watchers_that_cannot_resume_are_canceled(folder):
            [(0, True, compacted)] * 2)
 
 
+def an_idle_watcher_resumes_after_a_compaction(folder):
+    m, proxy, direct, _ = setup(folder)
+    watch = Watch(proxy).create("k")
+    direct.put("other")
+    direct.compact(revision(direct.put("other")), physical=True)
+    sent = 'grpc_server_msg_sent_total{grpc_method="Watch"'
+    target = metric(m, sent) + 1
+    until(lambda: metric(m, sent) >= target, "a progress response", pause_s=0.2)
+    until(lambda: proxy.http("/health")[0] == 200, "a response that follows it")
+    with paused(proxy):
+        m.kill()
+        client(m.start()).put("k", "v")
+    expect(watch.values(1), ["v"])
+
+
+def clients_that_do_not_read_keep_few_watches(folder):
+    m, proxy, _, _ = setup(folder)
+    for i in range(30):
+        m.ctl("put", "k", input=f"{i:<300000}")
+    stalled = [Watch(proxy).create("k", start=2 + i % 2, end=f"l{i}") for i in range(16)]
+    until(lambda: watches_at(m) <= 16 + 8, "few watches that catch up")
+    for i in (0, 15):
+        expect([int(v) for v in stalled[i].values(30 - i % 2)], list(range(i % 2, 30)))
+
+
 def streams_end_when_the_cluster_stays_away(folder):
     m, proxy, _, _ = setup(folder)
     watch, led = Watch(proxy).create("k"), Watch(proxy, hasleader="true").create("k")
@@ -243,4 +269,5 @@ SHORT = [watchers_of_one_key_share_one_watch, a_watcher_from_the_past_catches_up
          watchers_that_cannot_resume_are_canceled, a_slow_watcher_loses_nothing,
          many_watchers_on_one_stream_get_every_event, a_malformed_request_ends_only_its_stream]
 LONG = [streams_end_when_the_cluster_stays_away, only_streams_that_require_a_leader_end_without_one,
-        a_slow_watcher_costs_bounded_memory, random_watchers_get_the_exact_history_across_kills]
+        a_slow_watcher_costs_bounded_memory, random_watchers_get_the_exact_history_across_kills,
+        an_idle_watcher_resumes_after_a_compaction, clients_that_do_not_read_keep_few_watches]
