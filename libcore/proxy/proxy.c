@@ -15,7 +15,7 @@ enum {
     POOL_IDLE_BYTES = 4 * 1024 * 1024,
     TEXTS_BYTES_MAX = 16 * 1024 * 1024, /* far above any command line */
     FIRST_READ_MS = 1000,               /* its timeout, and the pause after a failure */
-    LEASING_WAIT_MS = 1000,             /* for the session, before clients are served without */
+    LEASING_WAIT_MS = 10 * 1000,        /* for the session, before clients are served without */
     POLL_MS = 2,                        /* for that session, and for the end of a stop */
     STOP_MS = 1000
 };
@@ -156,11 +156,11 @@ static void on_timer(void *arg)
     struct proxy *p = arg;
     uint64_t now = proxy__now();
     if (p->stop_ns != 0) {
-        if (proxy__forwards_unary(p) == 0 || now >= p->stop_ns) loop_stop(p->loop);
+        bool done = proxy__forwards_unary(p) == 0 || now >= p->stop_ns;
+        if (done && p->revocation_count == 0) loop_stop(p->loop);
     } else if (p->opts.ordering && !p->ordered) {
         start_first_read(p);
-    } else if (p->leasing != NULL && !proxy__leasing_ready(p) &&
-               now < p->opened_ns + LEASING_WAIT_MS * PROXY_MS_NS) {
+    } else if (proxy__leasing_starting(p) && now < p->opened_ns + LEASING_WAIT_MS * PROXY_MS_NS) {
         loop_timer_start(p->timer, POLL_MS, 0);
     } else {
         begin_serving(p);

@@ -70,8 +70,8 @@ int proxy_open(const struct proxy_opts *opts, struct loop *loop, struct proxy **
 /* Has the certificate files read again soon. */
 void proxy_reload(struct proxy *p);
 
-/* Stops listening and revokes the proxy's leases. Stops the loop when no unary call is in flight,
- * or after a second. */
+/* Stops listening and revokes the proxy's leases. Stops the loop when that is done, which may
+ * take five seconds, and the unary calls in flight have ended or have had a second. */
 void proxy_stop(struct proxy *p);
 
 /* Closes all connections and frees `p`. The loop must not run again. NULL is allowed. */

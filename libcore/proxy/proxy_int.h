@@ -105,7 +105,8 @@ struct proxy {
     uint64_t opened_ns;
     bool ordered; /* with ordering: the first read is done */
     struct forward *first_read;
-    uint64_t stop_ns; /* not 0: stopping, and done by then at the latest */
+    unsigned revocation_count; /* of the proxy's own leases, in flight */
+    uint64_t stop_ns;          /* not 0: stopping; clients' calls have until then */
 
     struct reloader *reloader;
     struct tls_context *listen_tls; /* NULL: plain text */
@@ -232,8 +233,8 @@ void proxy__members_stop(struct proxy *p);
 void proxy__members_close(struct proxy *p);
 
 int proxy__leasing_open(struct proxy *p);
-/* Returns whether reads can take keys. */
-bool proxy__leasing_ready(const struct proxy *p);
+/* Returns whether the first attempt to get a session and a watch is still in flight. */
+bool proxy__leasing_starting(const struct proxy *p);
 void proxy__leasing_stop(struct proxy *p);
 void proxy__leasing_close(struct proxy *p);
 /* Handles a linearizable Range call. Returns false if it has to be forwarded as it is. */

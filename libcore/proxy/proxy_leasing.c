@@ -417,9 +417,10 @@ static void on_session(struct session *s)
     map_bytes_init(&l->keys, s->p->alloc, s->p->seed);
 }
 
-bool proxy__leasing_ready(const struct proxy *p)
+bool proxy__leasing_starting(const struct proxy *p)
 {
-    return p->leasing->watch_next != 0 && p->leasing->session.lease != 0;
+    const struct leasing *l = p->leasing;
+    return l != NULL && !l->session.refused && (l->watch_next == 0 || l->session.lease == 0);
 }
 
 int proxy__leasing_open(struct proxy *p)

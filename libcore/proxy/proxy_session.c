@@ -18,7 +18,8 @@ static int ask(struct session *s, struct forward_opts opts, int64_t number, stru
 
 static void on_revoked(void *arg, const struct outcome *o)
 {
-    /* After a failure the lease expires. */
+    const struct session *s = arg;
+    s->p->revocation_count--; /* after a failure, the lease expires */
 }
 
 void proxy__session_drop(struct session *s)
@@ -30,8 +31,9 @@ void proxy__session_drop(struct session *s)
     loop_timer_stop(s->timer);
     if (s->p->stop_ns == 0) loop_timer_start(s->timer, RETRY_MS, 0);
     if (s->lease == 0) return;
-    proxy__forward_cancel(&s->revocation);
-    if (proxy__connected(s->p)) (void)ask(s, opts, s->lease, &s->revocation);
+    if (s->revocation == NULL && proxy__connected(s->p) &&
+        ask(s, opts, s->lease, &s->revocation) == 0)
+        s->p->revocation_count++;
     s->lease = 0;
     s->changed(s);
 }
@@ -54,7 +56,8 @@ static void on_granted(void *arg, const struct outcome *o)
 {
     struct session *s = arg;
     int64_t ttl_s = proxy__number(o->response, LEASE_TTL);
-    if (ttl_s <= 0) {
+    s->refused = ttl_s <= 0;
+    if (s->refused) {
         proxy__warn(s->p, "failed to create a session", o);
         loop_timer_start(s->timer, RETRY_MS, 0);
         return;

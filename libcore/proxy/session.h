@@ -11,6 +11,7 @@ struct session {
     void (*changed)(struct session *s);
     int64_t lease; /* 0: there is none now */
 
+    bool refused;        /* the last request for a lease has failed */
     uint64_t expires_ns; /* at the cluster, it does not expire before this time */
     uint64_t asked_ns;
     struct forward *call;

@@ -113,7 +113,7 @@ def client(server):
 def setup(folder, *flags, member_flags=()):
     """Returns a member, a proxy for it, and a client of each."""
     m = member(folder, *member_flags)
-    proxy = Proxy(folder, [m], *flags).start()
+    proxy = Proxy(folder, [m], *flags).start().wait_for("connected to an endpoint")
     return m, proxy, client(m), client(proxy)
 
 

@@ -158,7 +158,8 @@ def reads_wait_for_a_client_that_does_not_read(folder):
 def calls_wait_for_an_endpoint(folder):
     m = member(folder)
     m.stop()
-    proxy = Proxy(folder, [f"127.0.0.1:{free_ports(1)[0]}", m]).start()
+    proxy = Proxy(folder, [f"127.0.0.1:{free_ports(1)[0]}", m], "--debug").start()
+    proxy.wait_for('"level":"debug"')  # further attempts to connect
     status, _, body = proxy.http("/health")
     expect((status, json.loads(body)["health"]), (503, "false"))
     expect(proxy.http("/metrics")[0], 500)
@@ -193,7 +194,7 @@ def proxies_register_and_list_each_other(folder):
     flags = ("--resolver-prefix=proxies", "--resolver-ttl=600")
     a, b = (Proxy(folder, [m], *flags).start().wait_for("registered session") for _ in range(2))
     direct.put("proxies/other", "not JSON")
-    expect(listed(a), sorted([(host, a.endpoint), (host, b.endpoint)]))
+    until(lambda: listed(a) == sorted([(host, a.endpoint), (host, b.endpoint)]), "both proxies")
     expect(json.loads(pairs(direct.range(f"proxies/{a.endpoint}"))[0][1]),
            {"Op": 0, "Addr": a.endpoint, "Metadata": f'{{"name":"{host}"}}'})
     expect(b.stop(), -signal.SIGTERM)
@@ -293,6 +294,13 @@ def a_member_that_hangs_is_given_up(folder):
     expect(watch.values(1), ["v"])
 
 
+def an_idle_connection_is_pinged_on_request(folder):
+    m, proxy, _, _ = setup(folder, "--dial-keepalive-time=10s", "--dial-keepalive-timeout=1s",
+                           "--permit-without-stream")
+    with paused(m):
+        proxy.wait_for("lost the connection")
+
+
 def many_cancellations_do_not_cost_the_shared_connection(folder):
     m, proxy, _, through = setup(folder)
     watch = Watch(proxy).create("k")
@@ -314,4 +322,5 @@ SHORT = [errors_keep_their_code_and_text, range_stream_passes_through,
          wrong_flags_are_refused, connection_flags_reach_http2,
          reads_wait_for_a_client_that_does_not_read]
 LONG = [large_responses_wait_for_a_slow_client, a_lost_registration_is_made_again,
-        a_member_that_hangs_is_given_up, many_cancellations_do_not_cost_the_shared_connection]
+        a_member_that_hangs_is_given_up, many_cancellations_do_not_cost_the_shared_connection,
+        an_idle_connection_is_pinged_on_request]

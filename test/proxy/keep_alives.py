@@ -56,10 +56,9 @@ def keep_alives_survive_a_restart_of_the_member(folder):
     with paused(m):
         stream.ask(1)
         until(lambda: proxy.metric(RECEIVED) == 2, "the request")
-        m.child.kill()
-    with paused(proxy):
-        m.kill()
-        m.start()
+        with paused(proxy):
+            m.kill()
+            m.start()
     expect(stream.next(), (1, 600))
 
 
