@@ -12,7 +12,6 @@
 #include "os/heap.h"
 #include "pb/raftpb.h"
 #include "server/boot.h"
-#include "server/convert_check.h"
 #include "wal/wal_read.h"
 
 /* --- the log ---------------------------------------------------------------------------------------- */
@@ -56,65 +55,6 @@ static int log_is_whole(struct server *s, struct arena *arena, bool *whole, stru
     return rc == E_NOTFOUND || rc == E_EOF || !good ? 0 : rc;
 }
 
-/* A snapshot's file is written just before its record, so the newest file nearly always names where the log begins. */
-static struct wal_snapshot guess_snapshot(const struct server *s)
-{
-    const struct snap_opts o = {.disk = s->disk, .alloc = s->alloc};
-    struct wal_snapshot guess = {0, 0};
-    struct snap_list files;
-    if (snap_list(&o, s->dir.snap, &files, NULL) < 0) return guess;
-    if (files.count > 0) guess = (struct wal_snapshot){files.names[0].index, files.names[0].term};
-    snap_list_deinit(&files);
-    return guess;
-}
-
-/* The newest snapshot record that is committed; (0,0) stands in every log. */
-static int find_snapshot(struct server *s, struct start *st, struct errmsg *em)
-{
-    const struct wal_snapshot guess = guess_snapshot(s);
-    struct wal_opts opts = s->wal.opts;
-    opts.applied = st->rebuild ? 0 : st->store.consistent_index;
-    int rc = wal_survey(&opts, s->dir.wal, &guess, &st->log, em);
-    if (rc < 0) {
-        errmsg_prefix(em, "cannot read the WAL in %s", s->dir.wal);
-        return rc;
-    }
-    if (st->log.snapshot_count > 0) st->snapshot = st->log.snapshots[st->log.snapshot_count - 1];
-    st->newest_snapshot = st->snapshot.index;
-    return 0;
-}
-
-static int open_log(struct server *s, struct start *st, struct errmsg *em)
-{
-    int rc = wal_survey_open(&st->log, st->snapshot, &st->contents, &s->wal.files, em);
-    if (rc == E_LOCKED) {
-        errmsg_set(em, "%s is in use by another process; stop it, or use another --data-dir",
-                   s->dir.wal);
-    }
-    if (rc < 0) return rc;
-    if (st->log.repaired) LOG(s->log, LOG_INFO, "repaired WAL", LOGF_STR("path", s->dir.wal));
-    st->floor = st->snapshot.index;
-    if (st->contents.skipped.index != 0) st->snapshot = st->contents.skipped;
-    struct pb_metadata meta;
-    if (pb_metadata_decode(bytes_of(st->contents.metadata, st->contents.metadata_len), &meta) < 0) {
-        errmsg_set(em, "the WAL in %s has no readable metadata", s->dir.wal);
-        return E_CORRUPT;
-    }
-    s->member_id = meta.node_id;
-    s->cluster_id = meta.cluster_id;
-    return 0;
-}
-
-static int create_log(struct server *s, struct start *st, struct errmsg *em)
-{
-    s->member_id = st->first.own_id;
-    s->cluster_id = st->first.cluster_id;
-    struct pb_metadata meta = {.node_id = s->member_id, .cluster_id = s->cluster_id};
-    uint8_t bytes[64];
-    struct bytes data = bytes_of(bytes, (size_t)(pb_metadata_write(&meta, bytes) - bytes));
-    return wal_create(&s->wal.opts, s->dir.wal, data, &s->wal.files, em);
-}
-
 /* --- the store -------------------------------------------------------------------------------------- */
 
 static int set_aside(struct server *s, struct errmsg *em)
@@ -145,12 +85,10 @@ static int rebuild_store(struct server *s, struct start *st, struct errmsg *em)
     if (rc < 0) return rc;
     LOG(s->log, LOG_WARN, "the store is missing or damaged; rebuilding it from the WAL",
         LOGF_STR("path", s->dir.db), LOGF_STR("reason", why.text));
-    st->rebuild = true;
+    st->files.rebuilds = true;
     /* The first reading may have left out the entries that the damaged store claimed to hold. */
-    wal_survey_deinit(&st->log);
-    rc = find_snapshot(s, st, em);
+    rc = storage_survey(&st->files, 0, em);
     if (rc < 0) return rc;
-    st->snapshot = (struct wal_snapshot){0, 0};
     return server__store_open(s, true, &st->store, NULL, NULL, em);
 }
 
@@ -160,8 +98,8 @@ static int open_new_store(struct server *s, struct start *st, struct errmsg *em)
 {
     int rc = server__store_open(s, true, &st->store, NULL, NULL, em);
     if (rc < 0) return rc;
-    bool used = st->store.consistent_index > 0 || mvcc_revision(s->mvcc) > 1 ||
-                membership_count(st->store.members) > 0;
+    bool used = st->store.state.consistent_index > 0 || mvcc_revision(s->mvcc) > 1 ||
+                membership_count(st->store.state.members) > 0;
     if (!used) return 0;
     errmsg_set(
         em,
@@ -172,7 +110,6 @@ static int open_new_store(struct server *s, struct start *st, struct errmsg *em)
 
 /* The reading of the log, which is done once whatever becomes of the store. */
 struct scan {
-    struct server *s;
     struct start *st;
     bool done;
     int rc;
@@ -182,7 +119,8 @@ struct scan {
 static int scan_log(void *arg)
 {
     struct scan *scan = arg;
-    if (!scan->done) scan->rc = find_snapshot(scan->s, scan->st, &scan->em);
+    raft_index applied = scan->st->store.state.consistent_index;
+    if (!scan->done) scan->rc = storage_survey(&scan->st->files, applied, &scan->em);
     scan->done = true;
     return scan->rc;
 }
@@ -192,7 +130,7 @@ static int scan_log(void *arg)
 static int open_old_store(struct server *s, struct start *st, const struct snap_opts *so,
                           struct errmsg *em)
 {
-    struct scan scan = {.s = s, .st = st};
+    struct scan scan = {.st = st};
     int store_rc = server__store_open(s, false, &st->store, scan_log, &scan, em);
     int rc = scan_log(&scan);
     if (rc < 0) {
@@ -216,11 +154,16 @@ static int open_store(struct server *s, struct start *st, struct errmsg *em)
     return rc < 0 ? rc : open_new_store(s, st, em);
 }
 
-static int check_index(const struct server *s, const struct start *st, struct errmsg *em)
+static int open_log(struct server *s, struct start *st, struct errmsg *em)
 {
-    if (st->rebuild) return 0;
-    return server__check_reach(s->dir.db, st->store.consistent_index, st->log.last_index,
-                               st->snapshot.index, em);
+    struct storage_start *files = &st->files;
+    int rc = st->wal_exists ? storage_open_wal(files, st->store.state.consistent_index, em)
+                            : storage_create_wal(files, st->first.own_id, st->first.cluster_id, em);
+    s->wal.writer.wal = files->wal;
+    if (rc < 0) return rc;
+    s->member_id = files->member_id;
+    s->cluster_id = files->cluster_id;
+    return 0;
 }
 
 /* --- in order ---------------------------------------------------------------------------------------- */
@@ -243,10 +186,8 @@ static int open_files(struct server *s, struct start *st, struct errmsg *em)
 {
     server__undo_note(s, &st->undo);
     int rc = open_store(s, st, em);
-    if (rc == 0) rc = server__check_versions(&st->store, em);
-    if (rc == 0 && st->wal_exists) rc = check_index(s, st, em);
-    if (rc == 0) rc = st->wal_exists ? open_log(s, st, em) : create_log(s, st, em);
-    return rc;
+    if (rc == 0) rc = storage_state_check(&st->store.state, em);
+    return rc < 0 ? rc : open_log(s, st, em);
 }
 
 static int boot(struct server *s, struct start *st, struct errmsg *em)
@@ -267,11 +208,10 @@ static int boot(struct server *s, struct start *st, struct errmsg *em)
 
 int server__boot(struct server *s, struct errmsg *em)
 {
-    struct start st = {.wal_exists = false};
+    struct start st = {.files = {.storage = server__storage(s)}};
     arena_init(&st.arena, s->alloc, 16 * 1024 * 1024);
     int rc = boot(s, &st, em);
-    wal_survey_deinit(&st.log);
-    wal_contents_deinit(&st.contents);
+    storage_start_deinit(&st.files);
     server__store_start_deinit(&st.store);
     arena_deinit(&st.arena);
     return rc;
@@ -283,7 +223,7 @@ void server__unboot(struct server *s)
     if (s->apply.node != NULL) node_apply_free(s->apply.node);
     /* Whatever was acknowledged was synced before; a failure here is worth a line, and no more. */
     struct errmsg em = {""};
-    if (wal_close(s->wal.files, &em) < 0)
+    if (wal_close(s->wal.writer.wal, &em) < 0)
         LOG(s->log, LOG_ERROR, "cannot close the WAL", LOGF_STR("error", em.text));
     server__store_start_deinit(&s->install.store);
     server__store_close(s);

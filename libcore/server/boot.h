@@ -3,19 +3,13 @@
 #define SERVER_BOOT_H
 
 #include "server/server_int.h"
-#include "wal/wal_read.h"
+#include "storage/start.h"
 
 /* What is known about the directory while starting. */
 struct start {
     bool wal_exists;
-    bool rebuild;                 /* the store is made anew from the whole log */
-    struct wal_snapshot snapshot; /* where reading the log begins */
-    raft_index floor; /* its index, before it moved past entries that the store has applied */
-    raft_index newest_snapshot; /* of any usable record */
-    struct wal_survey log;
-    struct wal_contents contents;
+    struct storage_start files;
     struct store_start store;
-    struct raft_conf_state conf;
     struct first_cluster first;
     struct boot_undo undo;
     struct arena arena;

@@ -14,7 +14,6 @@
 #include "os/filelock.h"
 #include "server/convert_check.h"
 #include "server/server_int.h"
-#include "snap/snap.h"
 #include "v2/legacy.h"
 
 #define PROGRESS_NS (5 * UINT64_C(1000000000))
@@ -93,66 +92,19 @@ static int convert(struct server *s, bool fresh, struct errmsg *em)
 
 /* --- a store that a leader has sent ---------------------------------------------------------------------- */
 
-static int found_one(void *arg, raft_index index, const char *name)
+static int convert_received(void *arg, const char *from, const char *to, struct errmsg *em)
 {
-    (void)index;
-    (void)name;
-    *(bool *)arg = true;
-    return 1;
-}
-
-/* Its rows go into a new file, which is synced and renamed over the old store; only then it goes itself. */
-static int put_in_place(struct server *s, const char *from, struct errmsg *em)
-{
-    char temp[DATADIR_PATH_BYTES_MAX + 16];
+    struct server *s = arg;
     const struct convert_opts o = {.disk = s->disk, .alloc = s->alloc};
-    const struct disk *d = s->disk;
-    snprintf(temp, sizeof temp, "%s.tmp.received", s->dir.db);
-    int rc = d->unlink(d->arg, temp);
-    if (rc == 0 || rc == E_NOENT) rc = convert_to_lmdb(&o, from, temp, NULL, em);
-    if (rc < 0) return rc;
-    rc = d->rename(d->arg, temp, s->dir.db);
-    if (rc == 0) rc = d->sync_dir(d->arg, s->dir.snap);
-    if (rc < 0) {
-        errmsg_set(em, "cannot rename %s to %s: %s", temp, s->dir.db, err_text(rc));
-        return rc;
-    }
-    LOG(s->log, LOG_INFO, "installed the store received from the leader", LOGF_STR("from", from),
-        LOGF_STR("path", s->dir.db));
-    (void)d->unlink(
-        d->arg, from); /* one that stays is behind the store now, and so never looked at again */
-    return 0;
-}
-
-static int any_received(struct server *s, bool *any)
-{
-    const struct snap_opts so = {.disk = s->disk, .alloc = s->alloc, .log = s->log};
-    *any = false;
-    int rc = snap_db_each(&so, s->dir.snap, found_one, any);
-    return *any || rc == E_NOENT ? 0 : rc;
+    int rc = server__convert_check(s, from, em);
+    return rc < 0 ? rc : convert_to_lmdb(&o, from, to, NULL, em);
 }
 
 static int adopt(struct server *s, struct errmsg *em)
 {
-    char path[DATADIR_PATH_BYTES_MAX + 32];
-    struct disk_stat st;
-    raft_index wanted = 0;
-    bool any = false;
-    int rc = any_received(s, &any);
-    if (!any) return rc;
-    rc = server__convert_wanted(s, &wanted, em);
-    if (rc < 0 || wanted == 0) return rc;
-    rc = snap_db_path(s->dir.snap, wanted, path, sizeof path);
-    if (rc == 0) rc = s->disk->stat(s->disk->arg, path, &st);
-    if (rc == E_NOENT) return 0; /* then the start is refused for what it lacks */
-    if (rc == 0) rc = server__convert_check(s, path, em);
-    if (rc == 0) {
-        LOG(s->log, LOG_INFO, "Recovering from snapshot backend",
-            LOGF_UINT("snapshot-index", wanted));
-        rc = put_in_place(s, path, em);
-    }
-    if (rc < 0) errmsg_prefix(em, "cannot use the store received from the leader, %s", path);
-    return rc;
+    const struct storage storage = server__storage(s);
+    const struct storage_format format = {server__convert_applied, convert_received, s};
+    return storage_finish_install(&storage, &format, em);
 }
 
 /* --- in order ---------------------------------------------------------------------------------------------- */
@@ -175,11 +127,12 @@ static int convert_if_needed(struct server *s, struct errmsg *em)
     char upstream[DATADIR_PATH_BYTES_MAX + 16];
     enum convert_kind db = CONVERT_OTHER, left = CONVERT_OTHER;
     struct filelock lock = FILELOCK_NONE;
+    const struct storage storage = server__storage(s);
     bool any = false;
     snprintf(upstream, sizeof upstream, "%s.upstream", s->dir.db);
     int rc = convert_kind(s->disk, s->dir.db, &db, em);
     if (rc == 0) rc = convert_kind(s->disk, upstream, &left, em);
-    if (rc == 0) rc = any_received(s, &any);
+    if (rc == 0) rc = storage_has_received(&storage, &any);
     if (rc < 0 || (db != CONVERT_BBOLT && left != CONVERT_BBOLT && !any)) return rc;
     rc = filelock_take(s->dir.db, &lock);
     if (rc == E_LOCKED)

@@ -2,14 +2,13 @@
  * server cannot serve, and that it and the log fit. */
 #include "server/convert_check.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 
 #include "base/err.h"
 #include "convert/convert.h"
 #include "pb/raftpb.h"
 #include "server/server_int.h"
-#include "wal/wal_read.h"
+#include "storage/start.h"
 
 enum { SNAP_RECORD_BYTES_MAX = 1024 * 1024 }; /* of its conf state */
 
@@ -72,27 +71,6 @@ static int survey(struct server *s, struct reach *out, struct errmsg *em)
     return 0;
 }
 
-int server__check_reach(const char *store, uint64_t consistent_index, raft_index log_last,
-                        raft_index snapshot, struct errmsg *em)
-{
-    if (log_last < consistent_index) {
-        errmsg_set(em,
-                   "the write-ahead log ends at index %" PRIu64
-                   " but the store has applied index %" PRIu64
-                   ": the end of the WAL is missing; restore the member from a backup, or remove "
-                   "it and add it again",
-                   log_last, consistent_index);
-        return E_CORRUPT;
-    }
-    if (snapshot <= consistent_index) return 0;
-    errmsg_set(em,
-               "failed to find database snapshot file (snap: snapshot file doesn't exist): %s is "
-               "at index %" PRIu64 " but the WAL starts at the snapshot at index %" PRIu64
-               "; restore the member from a backup, or remove it and add it again",
-               store, consistent_index, snapshot);
-    return E_NOENT;
-}
-
 /* A log that starts with a snapshot at the store's own index may hold no entry yet. */
 static int check_log(struct server *s, const char *path, uint64_t consistent_index,
                      struct errmsg *em)
@@ -103,7 +81,7 @@ static int check_log(struct server *s, const char *path, uint64_t consistent_ind
     if (reach.last >= consistent_index && reach.snapshot <= consistent_index) return 0;
     rc = survey(s, &reach, em);
     if (rc < 0) return rc;
-    return server__check_reach(path, consistent_index, reach.last, reach.snapshot, em);
+    return storage_check_reach(path, consistent_index, reach.last, reach.snapshot, em);
 }
 
 /* --- the store ----------------------------------------------------------------------------------------- */
@@ -133,8 +111,9 @@ int server__convert_check(struct server *s, const char *path, struct errmsg *em)
 }
 
 /* A store that is absent has applied nothing. One that is damaged is left to the start, which tells what to do. */
-static int applied(struct server *s, uint64_t *out, struct errmsg *em)
+int server__convert_applied(void *server, raft_index *out, struct errmsg *em)
 {
+    struct server *s = server;
     const struct convert_opts o = {.disk = s->disk, .alloc = s->alloc};
     enum convert_kind kind = CONVERT_OTHER;
     struct convert_peek peek = {.consistent_index = 0};
@@ -147,16 +126,5 @@ static int applied(struct server *s, uint64_t *out, struct errmsg *em)
         return 0;
     }
     *out = peek.consistent_index;
-    return rc;
-}
-
-int server__convert_wanted(struct server *s, raft_index *out, struct errmsg *em)
-{
-    struct reach reach = {0, 0};
-    uint64_t have = 0;
-    *out = 0;
-    int rc = applied(s, &have, em);
-    if (rc == 0) rc = survey(s, &reach, em);
-    if (rc == 0 && reach.snapshot > have) *out = reach.snapshot;
     return rc;
 }

@@ -13,11 +13,7 @@ struct server;
  * E_CORRUPT, E_NOENT, those of the reader. */
 int server__convert_check(struct server *s, const char *path, struct errmsg *em);
 
-/* The index of the committed snapshot that the log begins at, when the store is behind it; else 0. */
-int server__convert_wanted(struct server *s, raft_index *out, struct errmsg *em);
-
-/* A log that ends before the store (E_CORRUPT), or begins behind it (E_NOENT): told in words. `snapshot` is the newest usable one. */
-int server__check_reach(const char *store, uint64_t consistent_index, raft_index log_last,
-                        raft_index snapshot, struct errmsg *em);
+/* Reads the consistent index of the server's store, as struct storage_format describes. */
+int server__convert_applied(void *server, raft_index *out, struct errmsg *em);
 
 #endif

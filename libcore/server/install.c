@@ -5,7 +5,6 @@
 #include "base/err.h"
 #include "mvcc/replace.h"
 #include "server/server_int.h"
-#include "snap/snap.h"
 
 void server__install_resume(struct server *s)
 {
@@ -21,7 +20,7 @@ void server__install_begin(struct server *s)
     ASSERT(s->install.store.tables != NULL);
     LOG(s->log, LOG_INFO, "applying snapshot",
         LOGF_UINT("current-applied-index", atomic_load(&s->status.applied)),
-        LOGF_UINT("incoming-leader-snapshot-index", s->install.store.consistent_index));
+        LOGF_UINT("incoming-leader-snapshot-index", s->install.store.state.consistent_index));
     atomic_store(&s->install.switching, true);
     s->install.waits_for_defrag = true;
     server__install_resume(s);
@@ -30,7 +29,6 @@ void server__install_begin(struct server *s)
 enum store_next server__install_step(struct server *s, struct store_item *item,
                                      struct old_store *old)
 {
-    const struct snap_opts files = {.disk = s->disk, .alloc = s->alloc, .log = s->log};
     const struct store_start *store = &s->install.store;
     FAILPOINT("applyBeforeOpenSnapshot");
     server__old_store_drop(s, old);
@@ -43,8 +41,7 @@ enum store_next server__install_step(struct server *s, struct store_item *item,
     FAILPOINT("applyAfterOpenSnapshot");
     server__store_use(s, store);
     server__note_size(s, item);
-    if (snap_db_release(&files, s->dir.snap, store->consistent_index + 1, &item->em) < 0)
-        LOG(s->log, LOG_WARN, "failed to remove a .snap.db file", LOGF_STR("error", item->em.text));
+    storage_incoming_placed(&s->install.files, store->state.consistent_index);
     return STORE_GIVES;
 }
 
@@ -53,21 +50,21 @@ void server__installed(struct server *s, struct store_item *item)
     struct store_start *store = &s->install.store;
     const struct node_store tables = {.mvcc = store->tables->mvcc,
                                       .leases = store->tables->leases,
-                                      .start = server__apply_start(store),
-                                      .storage_version = server__storage_version(store)};
+                                      .start = storage_apply_start(&store->state),
+                                      .storage_version = storage_version(&store->state)};
     if (node_apply_installed(s->apply.node, &tables) < 0) (void)server__need(s, SIZE_MAX);
     apply_set_store_bytes(node_apply_core(s->apply.node), item->store_bytes);
-    server__peers_reload(s, store->members);
+    server__peers_reload(s, store->state.members);
     LOG(s->log, LOG_INFO, "applied snapshot",
-        LOGF_UINT("incoming-leader-snapshot-index", store->consistent_index),
-        LOGF_UINT("incoming-leader-snapshot-term", store->consistent_term));
+        LOGF_UINT("incoming-leader-snapshot-index", store->state.consistent_index),
+        LOGF_UINT("incoming-leader-snapshot-term", store->state.consistent_term));
     store->tables->older = s->apply.tables;
     s->apply.tables = store->tables;
     store->tables = NULL;
     server__store_start_deinit(store);
     alloc_free(s->alloc, item, sizeof *item);
     atomic_store(&s->install.switching, false);
-    atomic_store(&s->install.busy, false);
+    storage_incoming_end(&s->install.files);
 }
 
 static void release_tables(struct work *w)

@@ -8,16 +8,16 @@
  *   6. apply actor   switches to the new tables
  *   7. worker        frees the old ones when their last reader has finished
  *
- * After a crash before step 3 the old state is intact. After one between steps 3 and 5 the next
- * start converts INDEX.snap.db again (convert.c). */
+ * storage/transfer.h describes the files, and what a crash leaves. */
 #ifndef SERVER_INSTALL_H
 #define SERVER_INSTALL_H
 
 #include "server/defragment.h"
 #include "server/store_open.h"
+#include "storage/transfer.h"
 
 struct install {
-    atomic_bool busy;         /* from step 1 to step 6: one snapshot at a time */
+    struct storage_incoming files;
     struct store_start store; /* of whichever thread has the step */
     atomic_bool switching;    /* steps 4 to 6 */
     bool waits_for_defrag;    /* apply actor */

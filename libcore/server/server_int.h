@@ -74,6 +74,11 @@ struct server {
     struct corrupt_checks corrupt;
 };
 
+static inline struct storage server__storage(const struct server *s)
+{
+    return (struct storage){&s->dir, &s->wal.opts};
+}
+
 /* --- boot.c --- */
 
 /* Opens or makes the data directory and everything that lives on it, up to node halves that have run nothing yet. */

@@ -1,10 +1,8 @@
 /* Sending a snapshot to a follower, as an errand. raft only asks for one; its index, term and
  * members are read from the same transaction as the rows. The outcome always reaches raft. */
-#include "base/endian.h"
 #include "base/err.h"
 #include "rpc/store_image.h"
 #include "server/server_int.h"
-#include "snap/snap_v2.h"
 
 enum { PLAN_ROWS = 65536, PIECE_BYTES = 128 * 1024 };
 
@@ -37,31 +35,6 @@ static void report(void *arg, raft_id to, int rc)
     server__raft_call(s, &o->call, step_outcome);
 }
 
-static uint64_t meta_number(const struct store_image *image, const char *name)
-{
-    struct bytes value = store_image_meta(image, name);
-    return value.len == 8 ? endian_load_be64(value.data) : 0;
-}
-
-static int describe_members(struct sender *x, struct raft_snapshot *snapshot)
-{
-    const struct alloc *alloc = x->s->alloc;
-    struct membership *members = NULL;
-    struct buf json;
-    buf_init(&json, alloc, SNAP_JSON_BYTES_MAX);
-    int rc = membership_load(alloc, x->image.hold.backend, x->image.read, &members, &x->em);
-    if (rc == 0) rc = node_conf_of_members(members, &snapshot->meta.conf);
-    if (rc == 0) rc = snap_v2_encode_membership(members, &json);
-    if (rc == 0) {
-        rcbuf_unref(snapshot->data);
-        snapshot->data = rcbuf_copy(alloc, buf_bytes(&json));
-        if (snapshot->data == NULL) rc = E_NOMEM;
-    }
-    membership_unref(members);
-    buf_deinit(&json);
-    return rc;
-}
-
 static int prepare(struct sender *x)
 {
     struct server *s = x->s;
@@ -69,12 +42,7 @@ static int prepare(struct sender *x)
     int rc = server__await(s, RPC_ASK_COMMIT, NULL, 0);
     if (rc == 0) rc = store_image_open(&x->image, s->mvcc, s->alloc, &x->em);
     if (rc < 0) return rc;
-    raft_index index = meta_number(&x->image, "consistent_index");
-    /* This member was elected while it still installs a snapshot itself. */
-    if (index < snapshot->meta.index) return E_AGAIN;
-    snapshot->meta.index = index;
-    snapshot->meta.term = meta_number(&x->image, "term");
-    rc = describe_members(x, snapshot);
+    rc = storage_describe(x->image.hold.backend, x->image.read, s->alloc, snapshot, &x->em);
     for (rc = rc < 0 ? rc : 1; rc > 0;) {
         bool stopping = atomic_load(&s->phase) >= SERVER_STOPPING;
         rc = stopping ? E_STOPPED : bbolt_writer_plan(x->image.writer, PLAN_ROWS, &x->em);

@@ -55,7 +55,7 @@ static bool release_ballast(struct server *s, int64_t bytes)
 
 static void note_wal_room(struct server *s)
 {
-    atomic_store(&s->space.wal_room, wal_room(s->wal.files));
+    atomic_store(&s->space.wal_room, wal_room(s->wal.writer.wal));
 }
 
 /* --max-wals 0 asks for every segment to be kept. */
@@ -69,11 +69,11 @@ static size_t purge_wal(struct server *s)
 /* Frees what the WAL can spare at once. Returns false when that is nothing. */
 static bool release_wal(struct server *s)
 {
-    uint64_t before = wal_room(s->wal.files);
+    uint64_t before = wal_room(s->wal.writer.wal);
     atomic_store(&s->space.refused, true);
-    wal_shrink(s->wal.files, SPACE_WAL_FLOOR_BYTES);
+    wal_shrink(s->wal.writer.wal, SPACE_WAL_FLOOR_BYTES);
     note_wal_room(s);
-    return purge_wal(s) > 0 || wal_room(s->wal.files) < before;
+    return purge_wal(s) > 0 || wal_room(s->wal.writer.wal) < before;
 }
 
 /* --- messages to the actors ------------------------------------------------------------------- */
@@ -126,14 +126,14 @@ void server__space_stall(struct server *s, bool stalled)
 
 static int reserve_wal(struct server *s, uint64_t bytes, size_t count, struct errmsg *em)
 {
-    int rc = wal_reserve(s->wal.files, bytes, count, em);
+    int rc = wal_reserve(s->wal.writer.wal, bytes, count, em);
     if (err_kind(rc) == E_NOSPACE && release_wal(s))
-        rc = wal_reserve(s->wal.files, bytes, count, em);
+        rc = wal_reserve(s->wal.writer.wal, bytes, count, em);
     /* The ballast may give what the store does not need for entries that are already written. */
     int64_t wanted = (int64_t)bytes + SPACE_MIB;
     if (err_kind(rc) == E_NOSPACE && s->space.same_disk &&
         ballast_bytes(s) - backlog_bytes(s) >= wanted && release_ballast(s, wanted))
-        rc = wal_reserve(s->wal.files, bytes, count, em);
+        rc = wal_reserve(s->wal.writer.wal, bytes, count, em);
     return rc;
 }
 
@@ -192,7 +192,7 @@ static int set_frugal(struct server *s, bool frugal, struct errmsg *em)
         frugal ? "disk space is short; keeping only the newest WAL segment"
                : "disk space is plentiful again; keeping --max-wals segments");
     if (frugal) (void)purge_wal(s);
-    return wal_set_segment_bytes(s->wal.files, frugal ? FRUGAL_SEGMENT_BYTES : 0, em);
+    return wal_set_segment_bytes(s->wal.writer.wal, frugal ? FRUGAL_SEGMENT_BYTES : 0, em);
 }
 
 /* A whole segment is worth having only while it leaves room for the store to grow. */
@@ -204,7 +204,7 @@ static bool affords_segment(const struct server *s, const struct space_view *v)
 static int choose_mode(struct server *s, const struct space_view *v, struct errmsg *em)
 {
     bool refused = atomic_exchange(&s->space.refused, false);
-    bool wal_ends = wal_room(s->wal.files) < FRUGAL_SEGMENT_BYTES && !affords_segment(s, v);
+    bool wal_ends = wal_room(s->wal.writer.wal) < FRUGAL_SEGMENT_BYTES && !affords_segment(s, v);
     if (v->room >= PLENTY_BYTES) return set_frugal(s, false, em);
     return refused || wal_ends || v->room <= 0 ? set_frugal(s, true, em) : 0;
 }
@@ -225,7 +225,7 @@ static void tend_ballast(struct server *s, const struct space_view *v)
 
 static void tend_wal(struct server *s, const struct space_view *v)
 {
-    struct wal *w = s->wal.files;
+    struct wal *w = s->wal.writer.wal;
     if (wal_has_next(w)) return;
     bool wanted = atomic_load(&s->space.frugal) ? wal_room(w) < FRUGAL_SEGMENT_BYTES
                                                 : affords_segment(s, v);
@@ -237,8 +237,8 @@ static void tend_wal(struct server *s, const struct space_view *v)
 static void ask_for_snapshot(struct server *s)
 {
     struct space *sp = &s->space;
-    raft_index index = wal_release_index(s->wal.files);
-    raft_index last = wal_last_index(s->wal.files);
+    raft_index index = wal_release_index(s->wal.writer.wal);
+    raft_index last = wal_last_index(s->wal.writer.wal);
     if (index == 0 || last < index) {
         sp->snapshot_asked_ns = 0;
         return;

@@ -2,13 +2,9 @@
 #ifndef SERVER_STORE_OPEN_H
 #define SERVER_STORE_OPEN_H
 
-#include "apply/apply.h"
-#include "auth/auth.h"
 #include "backend/backend.h"
-#include "lease/lease.h"
-#include "mvcc/mvcc.h"
-#include "node/node_version.h"
 #include "server/worker.h"
+#include "storage/tables.h"
 
 struct server;
 
@@ -26,13 +22,7 @@ struct store_tables {
 /* What the store said at start. */
 struct store_start {
     struct store_tables *tables; /* owned until the server takes them */
-    uint64_t consistent_index;
-    uint64_t consistent_term;
-    struct membership *members;
-    struct alarms *alarms;
-    struct auth *auth;
-    struct buf conf_state;
-    char storage_version[16];
+    struct storage_state state;
 };
 void server__store_start_deinit(struct store_start *st);
 /* Opens or creates the store, and loads every table. `walked(arg)`, unless NULL, is called after an
@@ -50,12 +40,5 @@ int server__store_load(struct server *s, const char *path, struct store_start *o
 void server__store_use(struct server *s, const struct store_start *store);
 /* Returns the number of open read transactions. Any thread. */
 unsigned server__store_open_reads(struct server *s);
-
-/* Checks that this server can use the store. Errors: E_UNSUPPORTED. */
-int server__check_versions(const struct store_start *store, struct errmsg *em);
-
-/* Return parts of `store` as node takes them; they borrow from it. */
-struct apply_start server__apply_start(const struct store_start *store);
-node_version server__storage_version(const struct store_start *store);
 
 #endif

@@ -10,7 +10,6 @@
 #include "base/err.h"
 #include "base/err_kind.h"
 #include "snap/snap.h"
-#include "snap/snap_v2.h"
 
 enum { RETRY_MS = 50 }; /* between two tries while the disk is full */
 
@@ -18,48 +17,16 @@ enum { RETRY_MS = 50 }; /* between two tries while the disk is full */
 #define STALL_NS UINT64_C(500000000)
 
 static void work_purge(struct work *w);
-static int write_snap_file(struct server *s, const struct snap_content *content, struct errmsg *em);
+static int write_snap_file(void *arg, const struct snap_content *content, struct errmsg *em);
 
 static struct wal_item *item_of(struct list *link)
 {
     return (struct wal_item *)(void *)((char *)link - offsetof(struct wal_item, link));
 }
 
-static int write_snapshot_record(struct server *s, const struct snapshot_item *item,
-                                 struct errmsg *em)
+static struct storage_snapshot described(const struct snapshot_item *item)
 {
-    /* A start takes the last record for the newest one. */
-    if (item->index <= s->wal.received_index) return 0;
-    FAILPOINT("raftBeforeWALSaveSnaphot");
-    struct wal_snapshot snap = {item->index, item->term};
-    int rc = wal_save_commit(s->wal.files, item->index, em);
-    return rc < 0 ? rc : wal_save_snapshot(s->wal.files, snap, item->conf, em);
-}
-
-/* The record only counts once a hard state commits its index. That state comes before any entry,
- * since a crash must not leave entries after a snapshot that does not count. */
-static int write_received(struct server *s, const struct node_persist *p, struct errmsg *em)
-{
-    const struct raft_snapshot_meta *meta = &p->snapshot->meta;
-    const struct snap_content content = {.index = meta->index,
-                                         .term = meta->term,
-                                         .conf = &meta->conf,
-                                         .data = rcbuf_bytes(p->snapshot->data)};
-    const struct raft_hard_state state = {p->hard_state.term, p->hard_state.vote, meta->index};
-    ASSERT(p->hard_state.commit >= meta->index);
-    int rc = write_snap_file(s, &content, em);
-    if (rc < 0) return err_kind(rc) == E_NOSPACE ? E_AGAIN : rc;
-    FAILPOINT("raftBeforeWALSaveSnaphot");
-    s->wal.received_index = meta->index;
-    rc = wal_save_snapshot(s->wal.files, (struct wal_snapshot){meta->index, meta->term},
-                           &meta->conf, em);
-    return rc < 0 ? rc : wal_save(s->wal.files, &state, NULL, 0, em);
-}
-
-static int write_persist(struct server *s, const struct node_persist *p, struct errmsg *em)
-{
-    int rc = p->snapshot != NULL ? write_received(s, p, em) : 0;
-    return rc < 0 ? rc : wal_save(s->wal.files, &p->hard_state, p->entries, p->entry_count, em);
+    return (struct storage_snapshot){item->index, item->term, item->conf, item->members};
 }
 
 /* Errors: E_AGAIN the disk has no space for the item, and the WAL is as before. */
@@ -67,19 +34,19 @@ static int write_item(struct server *s, const struct wal_item *item, struct errm
 {
     int rc = server__space_reserve(s, item->snapshot != NULL ? NULL : &item->persist, em);
     if (rc < 0) return err_kind(rc) == E_NOSPACE ? E_AGAIN : rc;
-    return item->snapshot != NULL ? write_snapshot_record(s, item->snapshot, em)
-                                  : write_persist(s, &item->persist, em);
+    if (item->snapshot == NULL) return storage_write(&s->wal.writer, &item->persist, em);
+    const struct storage_snapshot snap = described(item->snapshot);
+    return storage_write_snap_record(&s->wal.writer, &snap, em);
 }
 
 /* Moves the items that it writes from `waiting` to `batch`, as far as there is space. */
-static int write_items(struct server *s, struct list *waiting, struct list *batch, bool *sync,
+static int write_items(struct server *s, struct list *waiting, struct list *batch,
                        struct errmsg *em)
 {
     while (!list_empty(waiting)) {
         const struct wal_item *item = item_of(waiting->next);
         int rc = write_item(s, item, em);
         if (rc < 0) return rc == E_AGAIN ? 0 : rc;
-        if (item->snapshot != NULL || item->persist.must_sync) *sync = true;
         list_push_back(batch, list_pop_front(waiting));
     }
     return 0;
@@ -88,30 +55,27 @@ static int write_items(struct server *s, struct list *waiting, struct list *batc
 static int write_batch(struct server *s, struct list *waiting, struct list *batch,
                        struct errmsg *em)
 {
-    bool sync = false;
     FAILPOINT("raftBeforeSave");
     uint64_t start_ns = s->clock.mono_ns(s->clock.arg);
-    int rc = write_items(s, waiting, batch, &sync, em);
+    int rc = write_items(s, waiting, batch, em);
     uint64_t written_ns = s->clock.mono_ns(s->clock.arg);
     histogram_add_own(&s->counts.wal_write, &HISTOGRAM_1MS_14, written_ns - start_ns);
-    if (rc < 0 || list_empty(batch) || (!sync && !wal_sync_due(s->wal.files))) return rc;
+    if (rc < 0 || list_empty(batch) || !storage_sync_due(&s->wal.writer)) return rc;
     FAILPOINT("walBeforeSync");
-    rc = wal_sync(s->wal.files, em);
+    rc = storage_sync(&s->wal.writer, em);
     histogram_add_own(&s->counts.wal_fsync, &HISTOGRAM_1MS_14,
                       s->clock.mono_ns(s->clock.arg) - written_ns);
-    atomic_store_explicit(&s->counts.wal_bytes, wal_written_bytes(s->wal.files),
+    atomic_store_explicit(&s->counts.wal_bytes, wal_written_bytes(s->wal.writer.wal),
                           memory_order_relaxed);
     FAILPOINT("walAfterSync");
     FAILPOINT("raftAfterSave");
     return rc;
 }
 
-/* A start needs no segment before the one that begins at the snapshot's index. Upstream keeps one
- * more then, and so do we unless space is short. */
 static void release(struct server *s, raft_index index)
 {
     mutex_lock(&s->space.mutex);
-    wal_release(s->wal.files, atomic_load(&s->space.frugal) ? index + 1 : index);
+    storage_release(&s->wal.writer, index, atomic_load(&s->space.frugal));
     mutex_unlock(&s->space.mutex);
 }
 
@@ -219,6 +183,8 @@ static void run(void *arg)
 
 int server__wal_start(struct server *s, struct errmsg *em)
 {
+    s->wal.writer.write_snap = write_snap_file;
+    s->wal.writer.arg = s;
     int rc = thread_start(&s->wal.thread, "wal", run, s, em);
     s->wal.started = rc == 0;
     return rc;
@@ -234,8 +200,9 @@ void server__wal_stop(struct server *s)
 
 /* --- local snapshots: the .snap file on a worker, its record here, old files on a worker again --------- */
 
-static int write_snap_file(struct server *s, const struct snap_content *content, struct errmsg *em)
+static int write_snap_file(void *arg, const struct snap_content *content, struct errmsg *em)
 {
+    struct server *s = arg;
     struct snap_times times = {0, 0};
     struct snap_opts o = {s->disk, s->alloc, s->log, &s->clock, &times};
     FAILPOINT("raftBeforeSaveSnap");
@@ -251,36 +218,19 @@ static int write_snap_file(struct server *s, const struct snap_content *content,
     return rc;
 }
 
-static int write_local_snap(struct server *s, const struct snapshot_item *item, struct errmsg *em)
-{
-    struct buf json;
-    buf_init(&json, s->alloc, SNAP_JSON_BYTES_MAX);
-    int rc = snap_v2_encode_membership(item->members, &json);
-    const struct snap_content content = {
-        .index = item->index, .term = item->term, .conf = item->conf, .data = buf_bytes(&json)};
-    if (rc == 0) rc = write_snap_file(s, &content, em);
-    buf_deinit(&json);
-    return rc;
-}
-
 static struct snapshot_item *snapshot_of(struct work *w)
 {
     return (struct snapshot_item *)(void *)((char *)w - offsetof(struct snapshot_item, work));
 }
 
-/* Old files that cannot be removed cost space, and nothing else. */
 static void work_purge(struct work *w)
 {
     struct snapshot_item *item = snapshot_of(w);
     struct server *s = item->s;
-    struct snap_opts o = {.disk = s->disk, .alloc = s->alloc, .log = s->log};
-    struct errmsg em = {""};
-    if (snap_purge(&o, s->dir.snap, ".snap", s->config->max_snapshots, NULL, &em) < 0)
-        LOG(s->log, LOG_WARN, "failed to remove old snapshot files", LOGF_STR("error", em.text));
+    const struct storage storage = server__storage(s);
     size_t keep = s->config->max_wals;
     if (keep > 0 && atomic_load(&s->space.frugal)) keep = 1;
-    if (wal_purge(&s->wal.opts, s->dir.wal, keep, NULL, &em) < 0)
-        LOG(s->log, LOG_WARN, "failed to remove old WAL files", LOGF_STR("error", em.text));
+    storage_purge(&storage, s->config->max_snapshots, keep);
     server__apply_post(s, &item->input, APPLY_IN_SNAPSHOT, false);
 }
 
@@ -289,7 +239,8 @@ static void work_snapshot(struct work *w)
     struct snapshot_item *item = snapshot_of(w);
     struct server *s = item->s;
     struct errmsg em = {""};
-    int rc = write_local_snap(s, item, &em);
+    const struct storage_snapshot snap = described(item);
+    int rc = storage_write_snap_file(&s->wal.writer, &snap, s->alloc, &em);
     if (rc < 0) {
         LOG(s->log, LOG_WARN, "failed to save snapshot", LOGF_STR("error", em.text));
         server__apply_post(s, &item->input, APPLY_IN_SNAPSHOT, false);

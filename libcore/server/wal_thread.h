@@ -3,18 +3,17 @@
 #define SERVER_WAL_THREAD_H
 
 #include "os/thread.h"
-#include "wal/wal.h"
+#include "storage/storage.h"
 
 struct server;
 
 struct wal_thread {
-    struct wal *files;
+    struct storage_writer writer;
     struct wal_opts opts;
     struct thread thread;
     struct thread_queue queue;
     bool started;
-    raft_index received_index; /* of the last snapshot from a leader */
-    struct mutex snap_mutex;   /* .snap files are written one at a time */
+    struct mutex snap_mutex; /* .snap files are written one at a time */
 };
 
 int server__wal_start(struct server *s, struct errmsg *em);

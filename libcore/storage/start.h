@@ -1,0 +1,71 @@
+/* A start: from the WAL and a loaded store to both halves of the node.
+ *
+ *      storage_finish_install()  (storage/transfer.h)
+ *      load the store            (storage/tables.h)
+ *      storage_survey() and storage_open_wal(), or storage_create_wal()
+ *      storage_new_raft(), storage_new_apply()
+ *      storage_start_deinit()
+ *
+ * Thread: the one that starts the member. */
+#ifndef STORAGE_START_H
+#define STORAGE_START_H
+
+#include "storage/storage.h"
+#include "storage/tables.h"
+#include "wal/wal_read.h"
+
+/* What is known about the WAL during a start. Begins zeroed, but for `storage`. */
+struct storage_start {
+    struct storage storage;
+    bool rebuilds; /* set by the caller: the store is empty, and is rebuilt from the whole WAL */
+    uint64_t member_id;
+    uint64_t cluster_id;
+    struct wal *wal;              /* once it is open; the caller closes it */
+    struct wal_snapshot snapshot; /* after which the entries in `contents` begin */
+    raft_index floor;             /* the snapshot's index before applied entries were skipped */
+    raft_index newest_snapshot;
+    struct wal_survey survey;
+    struct wal_contents contents;
+};
+
+void storage_start_deinit(struct storage_start *st);
+
+/* Reads an existing WAL, changing nothing, and picks the newest committed snapshot record. May be
+ * repeated. Errors: as wal_survey(). */
+int storage_survey(struct storage_start *st, raft_index consistent_index, struct errmsg *em);
+
+/* Checks that a WAL which spans `snapshot` to `last` continues the store at `path`.
+ * Errors: E_CORRUPT the WAL ends before the store; E_NOENT it begins after the store. */
+int storage_check_reach(const char *path, raft_index consistent_index, raft_index last,
+                        raft_index snapshot, struct errmsg *em);
+
+/* Opens the surveyed WAL for writing if it continues the store, and repairs a torn end.
+ * Errors: as storage_check_reach() and wal_survey_open(). */
+int storage_open_wal(struct storage_start *st, raft_index consistent_index, struct errmsg *em);
+
+/* Creates the WAL of a new member. Errors: as wal_create(). */
+int storage_create_wal(struct storage_start *st, uint64_t member_id, uint64_t cluster_id,
+                       struct errmsg *em);
+
+/* Returns true if the member has no state yet, and so bootstraps or joins. */
+bool storage_is_fresh(const struct storage_start *st, const struct storage_state *state);
+
+struct storage_raft_opts {
+    struct node_raft_opts node;
+    const struct member *first; /* of a fresh member: those of its new cluster; none if it joins */
+    size_t first_count;
+    bool force_new_cluster;
+};
+
+/* Gives the raft half. Errors: E_NOMEM, E_CORRUPT, E_CONFIG, E_TOOBIG, those of the WAL. */
+int storage_new_raft(const struct storage_start *st, const struct storage_state *state,
+                     const struct storage_raft_opts *opts, struct node_raft **out,
+                     struct errmsg *em);
+
+/* Gives the apply half. The indexes and the storage version of `opts` are set here.
+ * Errors: as node_apply_new(). */
+int storage_new_apply(const struct storage_start *st, const struct storage_state *state,
+                      const struct node_apply_opts *opts, struct node_apply **out,
+                      struct errmsg *em);
+
+#endif

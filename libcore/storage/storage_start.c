@@ -1,0 +1,192 @@
+/* From the files of a member to its node (storage/start.h; doc/spec/walkthroughs.md, 1 and 3). */
+#include "storage/start.h"
+
+#include <inttypes.h>
+
+#include "base/err.h"
+#include "pb/raftpb.h"
+
+enum { METADATA_BYTES_MAX = 64 };
+
+void storage_start_deinit(struct storage_start *st)
+{
+    wal_survey_deinit(&st->survey);
+    wal_contents_deinit(&st->contents);
+}
+
+/* --- the WAL ---------------------------------------------------------------------------------- */
+
+/* A snapshot's file is written just before its record, so the newest file nearly always names where
+ * the raft log begins. */
+static struct wal_snapshot guess_snapshot(const struct storage *s)
+{
+    const struct snap_opts o = {.disk = s->opts->disk, .alloc = s->opts->alloc};
+    struct wal_snapshot guess = {0, 0};
+    struct snap_list files;
+    if (snap_list(&o, s->dir->snap, &files, NULL) < 0) return guess;
+    if (files.count > 0) guess = (struct wal_snapshot){files.names[0].index, files.names[0].term};
+    snap_list_deinit(&files);
+    return guess;
+}
+
+int storage_survey(struct storage_start *st, raft_index consistent_index, struct errmsg *em)
+{
+    const struct storage *s = &st->storage;
+    const struct wal_snapshot guess = guess_snapshot(s);
+    struct wal_survey *survey = &st->survey;
+    struct wal_opts opts = *s->opts;
+    opts.applied = st->rebuilds ? 0 : consistent_index;
+    wal_survey_deinit(survey);
+    int rc = wal_survey(&opts, s->dir->wal, &guess, survey, em);
+    if (rc < 0) {
+        errmsg_prefix(em, "cannot read the WAL in %s", s->dir->wal);
+        return rc;
+    }
+    if (survey->snapshot_count > 0) st->snapshot = survey->snapshots[survey->snapshot_count - 1];
+    st->newest_snapshot = st->snapshot.index;
+    if (st->rebuilds) st->snapshot = (struct wal_snapshot){0, 0};
+    return 0;
+}
+
+int storage_check_reach(const char *path, raft_index consistent_index, raft_index last,
+                        raft_index snapshot, struct errmsg *em)
+{
+    if (last < consistent_index) {
+        errmsg_set(em,
+                   "the write-ahead log ends at index %" PRIu64
+                   " but the store has applied index %" PRIu64
+                   ": the end of the WAL is missing; restore the member from a backup, or remove "
+                   "it and add it again",
+                   last, consistent_index);
+        return E_CORRUPT;
+    }
+    if (snapshot <= consistent_index) return 0;
+    errmsg_set(em,
+               "failed to find database snapshot file (snap: snapshot file doesn't exist): %s is "
+               "at index %" PRIu64 " but the WAL starts at the snapshot at index %" PRIu64
+               "; restore the member from a backup, or remove it and add it again",
+               path, consistent_index, snapshot);
+    return E_NOENT;
+}
+
+static int read_ids(struct storage_start *st, struct errmsg *em)
+{
+    struct pb_metadata meta;
+    if (pb_metadata_decode(bytes_of(st->contents.metadata, st->contents.metadata_len), &meta) < 0) {
+        errmsg_set(em, "the WAL in %s has no readable metadata", st->storage.dir->wal);
+        return E_CORRUPT;
+    }
+    st->member_id = meta.node_id;
+    st->cluster_id = meta.cluster_id;
+    return 0;
+}
+
+int storage_open_wal(struct storage_start *st, raft_index consistent_index, struct errmsg *em)
+{
+    const struct datadir *dir = st->storage.dir;
+    int rc = storage_check_reach(dir->db, consistent_index, st->survey.last_index,
+                                 st->snapshot.index, em);
+    if (rc == 0) rc = wal_survey_open(&st->survey, st->snapshot, &st->contents, &st->wal, em);
+    if (rc == E_LOCKED) {
+        errmsg_set(em, "%s is in use by another process; stop it, or use another --data-dir",
+                   dir->wal);
+    }
+    if (rc < 0) return rc;
+    if (st->survey.repaired)
+        LOG(st->storage.opts->log, LOG_INFO, "repaired WAL", LOGF_STR("path", dir->wal));
+    st->floor = st->snapshot.index;
+    if (st->contents.skipped.index != 0) st->snapshot = st->contents.skipped;
+    return read_ids(st, em);
+}
+
+int storage_create_wal(struct storage_start *st, uint64_t member_id, uint64_t cluster_id,
+                       struct errmsg *em)
+{
+    const struct pb_metadata meta = {.node_id = member_id, .cluster_id = cluster_id};
+    uint8_t bytes[METADATA_BYTES_MAX];
+    struct bytes data = bytes_of(bytes, (size_t)(pb_metadata_write(&meta, bytes) - bytes));
+    st->member_id = member_id;
+    st->cluster_id = cluster_id;
+    return wal_create(st->storage.opts, st->storage.dir->wal, data, &st->wal, em);
+}
+
+/* --- the node --------------------------------------------------------------------------------- */
+
+static struct node_disk_state disk_state(const struct storage_start *st,
+                                         const struct storage_state *state)
+{
+    return (struct node_disk_state){.hard_state = st->contents.hard_state,
+                                    .snapshot_index = st->snapshot.index,
+                                    .snapshot_term = st->snapshot.term,
+                                    .entries = st->contents.entries,
+                                    .entry_count = st->contents.entry_count,
+                                    .consistent_index = state->consistent_index};
+}
+
+bool storage_is_fresh(const struct storage_start *st, const struct storage_state *state)
+{
+    const struct node_disk_state disk = disk_state(st, state);
+    return node_never_started(&disk);
+}
+
+/* A member that joins has no first entries: it gets the whole raft log, or a snapshot. */
+static int bootstrap(const struct storage_raft_opts *o, struct node_raft **out, struct errmsg *em)
+{
+    const struct raft_restored empty = {.entry_count = 0};
+    struct raft_entry *first = NULL;
+    size_t count = o->first_count;
+    int rc = count > 0 ? node_first_entries(o->node.alloc, o->first, count, &first) : 0;
+    if (rc < 0) return rc;
+    rc = node_raft_new(&o->node, &empty, first, count, out, em);
+    raft_entries_free(o->node.alloc, first, count);
+    return rc;
+}
+
+/* Removes the other members. `*entries` is given as by node_force_new_cluster(). */
+static int force_new_cluster(const struct storage_start *st, const struct node_disk_state *disk,
+                             struct raft_restored *restored, struct raft_entry **entries,
+                             struct errmsg *em)
+{
+    const struct wal_opts *o = st->storage.opts;
+    int removed = node_force_new_cluster(o->alloc, st->member_id, disk, restored, entries, em);
+    if (removed <= 0) return removed;
+    LOG(o->log, LOG_WARN, "forcing restart member", LOGF_HEX("cluster-id", st->cluster_id),
+        LOGF_HEX("local-member-id", st->member_id), LOGF_INT("removed-members", removed),
+        LOGF_UINT("commit-index", restored->hard_state.commit));
+    size_t kept = restored->entry_count - (size_t)removed;
+    int rc = wal_save(st->wal, &restored->hard_state, *entries + kept, (size_t)removed, em);
+    return rc < 0 ? rc : wal_sync(st->wal, em);
+}
+
+int storage_new_raft(const struct storage_start *st, const struct storage_state *state,
+                     const struct storage_raft_opts *opts, struct node_raft **out,
+                     struct errmsg *em)
+{
+    if (storage_is_fresh(st, state)) return bootstrap(opts, out, em);
+    struct raft_conf_state conf;
+    struct raft_restored restored;
+    struct raft_entry *forced = NULL;
+    struct node_disk_state disk = disk_state(st, state);
+    disk.conf = &conf;
+    int rc = node_conf_of_members(state->members, &conf);
+    if (rc == 0) rc = node_restore(&disk, &restored, em);
+    if (rc < 0) return rc;
+    restored.loadable = true;
+    restored.floor = st->floor;
+    if (opts->force_new_cluster) rc = force_new_cluster(st, &disk, &restored, &forced, em);
+    if (rc == 0) rc = node_raft_new(&opts->node, &restored, NULL, 0, out, em);
+    if (forced != NULL) raft_entries_free(st->storage.opts->alloc, forced, restored.entry_count);
+    return rc;
+}
+
+int storage_new_apply(const struct storage_start *st, const struct storage_state *state,
+                      const struct node_apply_opts *opts, struct node_apply **out,
+                      struct errmsg *em)
+{
+    const struct apply_start start = storage_apply_start(state);
+    struct node_apply_opts o = *opts;
+    o.snapshot_index = st->newest_snapshot;
+    o.replay_index = st->snapshot.index;
+    o.storage_version = storage_version(state);
+    return node_apply_new(&o, &start, out, em);
+}

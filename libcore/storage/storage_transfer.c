@@ -1,0 +1,211 @@
+/* Sending and receiving snapshots (storage/transfer.h). A start removes the temporary files, since
+ * their names begin with "db.tmp". */
+#include "storage/transfer.h"
+
+#include <stdio.h>
+
+#include "base/endian.h"
+#include "base/err.h"
+#include "snap/snap_v2.h"
+#include "wal/wal_read.h"
+
+enum { FILE_MODE = 0600 };
+
+/* --- sending ---------------------------------------------------------------------------------- */
+
+static uint64_t meta_number(const struct backend *b, struct backend_read *read, const char *name)
+{
+    struct bytes value;
+    int rc = b->get(read, TABLE_META, bytes_str(name), &value);
+    return rc == 0 && value.len == 8 ? endian_load_be64(value.data) : 0;
+}
+
+int storage_describe(const struct backend *b, struct backend_read *read, const struct alloc *alloc,
+                     struct raft_snapshot *snapshot, struct errmsg *em)
+{
+    raft_index index = meta_number(b, read, "consistent_index");
+    /* This member was elected while it still installs a snapshot itself. */
+    if (index < snapshot->meta.index) return E_AGAIN;
+    snapshot->meta.index = index;
+    snapshot->meta.term = meta_number(b, read, "term");
+    struct membership *members = NULL;
+    struct buf json;
+    buf_init(&json, alloc, SNAP_JSON_BYTES_MAX);
+    int rc = membership_load(alloc, b, read, &members, em);
+    if (rc == 0) rc = node_conf_of_members(members, &snapshot->meta.conf);
+    if (rc == 0) rc = snap_v2_encode_membership(members, &json);
+    if (rc == 0) {
+        rcbuf_unref(snapshot->data);
+        snapshot->data = rcbuf_copy(alloc, buf_bytes(&json));
+        if (snapshot->data == NULL) rc = E_NOMEM;
+    }
+    membership_unref(members);
+    buf_deinit(&json);
+    return rc;
+}
+
+/* --- receiving -------------------------------------------------------------------------------- */
+
+static void converted_path(const struct storage *s, char out[STORAGE_PATH_BYTES_MAX])
+{
+    (void)snprintf(out, STORAGE_PATH_BYTES_MAX, "%s.tmp.received", s->dir->db);
+}
+
+bool storage_incoming_begin(struct storage_incoming *in, const struct storage *s)
+{
+    if (atomic_exchange(&in->busy, true)) return false;
+    in->storage = *s;
+    (void)snprintf(in->body, sizeof in->body, "%s.tmp.incoming", s->dir->db);
+    converted_path(s, in->store);
+    return true;
+}
+
+static int copy_body(const struct disk *d, struct disk_file *file, storage_piece_fn next, void *arg)
+{
+    struct bytes piece;
+    uint64_t offset = 0;
+    int rc;
+    while ((rc = next(arg, offset, &piece)) == 0 && piece.len > 0) {
+        rc = d->write(d->arg, file, offset, piece);
+        if (rc < 0) return rc;
+        offset += piece.len;
+    }
+    return rc < 0 ? rc : d->datasync(d->arg, file);
+}
+
+int storage_incoming_save(struct storage_incoming *in, storage_piece_fn next, void *arg,
+                          struct errmsg *em)
+{
+    const struct disk *d = in->storage.opts->disk;
+    struct disk_file *file = NULL;
+    unsigned flags = DISK_WRITE | DISK_CREATE | DISK_TRUNCATE | DISK_STREAM;
+    int rc = d->open(d->arg, in->body, flags, FILE_MODE, &file);
+    if (rc == 0) {
+        rc = copy_body(d, file, next, arg);
+        d->close(d->arg, file);
+    }
+    if (rc < 0) errmsg_set(em, "%s: %s", in->body, err_text(rc));
+    return rc;
+}
+
+int storage_incoming_keep(struct storage_incoming *in, const struct storage_state *state,
+                          struct raft_message *m, struct errmsg *em)
+{
+    const struct disk *d = in->storage.opts->disk;
+    const char *dir = in->storage.dir->snap;
+    const struct apply_start start = storage_apply_start(state);
+    char path[STORAGE_PATH_BYTES_MAX];
+    int rc = storage_state_check(state, em);
+    if (rc == 0) rc = node_snapshot_check(&m->snapshot->meta, m->term, &start, em);
+    if (rc < 0) return rc;
+    rc = snap_db_path(dir, state->consistent_index, path, sizeof path);
+    if (rc == 0) rc = d->rename(d->arg, in->body, path);
+    if (rc == 0) memcpy(in->body, path, sizeof path);
+    if (rc == 0) rc = d->sync_dir(d->arg, dir);
+    if (rc < 0) errmsg_set(em, "%s: %s", in->body, err_text(rc));
+    return rc;
+}
+
+void storage_incoming_discard(struct storage_incoming *in)
+{
+    const struct disk *d = in->storage.opts->disk;
+    char lock[STORAGE_PATH_BYTES_MAX + 8];
+    (void)snprintf(lock, sizeof lock, "%s-lock", in->store);
+    (void)d->unlink(d->arg, in->body);
+    (void)d->unlink(d->arg, in->store);
+    (void)d->unlink(d->arg, lock);
+    storage_incoming_end(in);
+}
+
+void storage_incoming_placed(const struct storage_incoming *in, raft_index index)
+{
+    const struct snap_opts o = storage_snap_opts(&in->storage);
+    struct errmsg em = {""};
+    if (snap_db_release(&o, in->storage.dir->snap, index + 1, &em) < 0)
+        LOG(o.log, LOG_WARN, "failed to remove a .snap.db file", LOGF_STR("error", em.text));
+}
+
+void storage_incoming_end(struct storage_incoming *in)
+{
+    atomic_store(&in->busy, false);
+}
+
+/* --- after a crash ---------------------------------------------------------------------------- */
+
+static int found_one(void *arg, raft_index index, const char *name)
+{
+    *(bool *)arg = true;
+    return 1;
+}
+
+int storage_has_received(const struct storage *s, bool *out)
+{
+    const struct snap_opts o = storage_snap_opts(s);
+    *out = false;
+    int rc = snap_db_each(&o, s->dir->snap, found_one, out);
+    return *out || rc == E_NOENT ? 0 : rc;
+}
+
+static int newest_snapshot(const struct storage *s, raft_index *out, struct errmsg *em)
+{
+    struct wal_survey survey;
+    int rc = wal_survey(s->opts, s->dir->wal, NULL, &survey, em);
+    if (rc < 0) {
+        errmsg_prefix(em, "cannot read the WAL in %s", s->dir->wal);
+        return rc;
+    }
+    *out = 0;
+    for (size_t i = 0; i < survey.snapshot_count; i++) {
+        if (survey.snapshots[i].index > *out) *out = survey.snapshots[i].index;
+    }
+    wal_survey_deinit(&survey);
+    return 0;
+}
+
+/* The body is deleted last. If that fails it is not newer than the store, and never used again. */
+static int put_in_place(const struct storage *s, const struct storage_format *format,
+                        const char *body, struct errmsg *em)
+{
+    const struct disk *d = s->opts->disk;
+    char temp[STORAGE_PATH_BYTES_MAX];
+    converted_path(s, temp);
+    int rc = d->unlink(d->arg, temp);
+    if (rc == 0 || rc == E_NOENT) rc = format->convert(format->arg, body, temp, em);
+    if (rc < 0) return rc;
+    rc = d->rename(d->arg, temp, s->dir->db);
+    if (rc == 0) rc = d->sync_dir(d->arg, s->dir->snap);
+    if (rc < 0) {
+        errmsg_set(em, "cannot rename %s to %s: %s", temp, s->dir->db, err_text(rc));
+        return rc;
+    }
+    LOG(s->opts->log, LOG_INFO, "installed the store received from the leader",
+        LOGF_STR("from", body), LOGF_STR("path", s->dir->db));
+    (void)d->unlink(d->arg, body);
+    return 0;
+}
+
+int storage_finish_install(const struct storage *s, const struct storage_format *format,
+                           struct errmsg *em)
+{
+    const struct disk *d = s->opts->disk;
+    char body[STORAGE_PATH_BYTES_MAX];
+    struct disk_stat st;
+    raft_index applied = 0;
+    raft_index wanted = 0;
+    bool any = false;
+    int rc = storage_has_received(s, &any);
+    if (!any) return rc;
+    rc = format->applied(format->arg, &applied, em);
+    if (rc == 0) rc = newest_snapshot(s, &wanted, em);
+    if (rc < 0 || wanted <= applied) return rc;
+    rc = snap_db_path(s->dir->snap, wanted, body, sizeof body);
+    if (rc == 0) rc = d->stat(d->arg, body, &st);
+    if (rc == E_NOENT) return 0; /* storage_open_wal() then refuses the start */
+    if (rc == 0) {
+        LOG(s->opts->log, LOG_INFO, "Recovering from snapshot backend",
+            LOGF_UINT("snapshot-index", wanted));
+        rc = put_in_place(s, format, body, em);
+    }
+    if (rc < 0) errmsg_prefix(em, "cannot use the store received from the leader, %s", body);
+    return rc;
+}

@@ -1,0 +1,86 @@
+/* Writing node's outputs to the WAL and to .snap files (storage/storage.h). */
+#include "storage/storage.h"
+
+#include "base/assert.h"
+#include "base/err.h"
+#include "base/err_kind.h"
+#include "env/failpoint.h"
+#include "snap/snap_v2.h"
+
+/* The record only counts once a hard state commits its index. That state comes before any entry,
+ * since a crash must not leave entries after a snapshot that does not count. */
+static int write_received(struct storage_writer *w, const struct node_persist *p, struct errmsg *em)
+{
+    const struct raft_snapshot_meta *meta = &p->snapshot->meta;
+    const struct snap_content content = {.index = meta->index,
+                                         .term = meta->term,
+                                         .conf = &meta->conf,
+                                         .data = rcbuf_bytes(p->snapshot->data)};
+    const struct raft_hard_state state = {p->hard_state.term, p->hard_state.vote, meta->index};
+    ASSERT(p->hard_state.commit >= meta->index);
+    int rc = w->write_snap(w->arg, &content, em);
+    if (rc < 0) return err_kind(rc) == E_NOSPACE ? E_AGAIN : rc;
+    FAILPOINT("raftBeforeWALSaveSnaphot");
+    w->received_index = meta->index;
+    rc = wal_save_snapshot(w->wal, (struct wal_snapshot){meta->index, meta->term}, &meta->conf, em);
+    return rc < 0 ? rc : wal_save(w->wal, &state, NULL, 0, em);
+}
+
+int storage_write(struct storage_writer *w, const struct node_persist *p, struct errmsg *em)
+{
+    int rc = p->snapshot != NULL ? write_received(w, p, em) : 0;
+    if (rc < 0) return rc;
+    w->sync_asked |= p->must_sync;
+    return wal_save(w->wal, &p->hard_state, p->entries, p->entry_count, em);
+}
+
+int storage_write_snap_file(const struct storage_writer *w, const struct storage_snapshot *snap,
+                            const struct alloc *alloc, struct errmsg *em)
+{
+    struct buf json;
+    buf_init(&json, alloc, SNAP_JSON_BYTES_MAX);
+    int rc = snap_v2_encode_membership(snap->members, &json);
+    const struct snap_content content = {
+        .index = snap->index, .term = snap->term, .conf = snap->conf, .data = buf_bytes(&json)};
+    if (rc == 0) rc = w->write_snap(w->arg, &content, em);
+    buf_deinit(&json);
+    return rc;
+}
+
+int storage_write_snap_record(struct storage_writer *w, const struct storage_snapshot *snap,
+                              struct errmsg *em)
+{
+    w->sync_asked = true;
+    /* A start takes the last record for the newest one. */
+    if (snap->index <= w->received_index) return 0;
+    FAILPOINT("raftBeforeWALSaveSnaphot");
+    const struct wal_snapshot record = {snap->index, snap->term};
+    int rc = wal_save_commit(w->wal, snap->index, em);
+    return rc < 0 ? rc : wal_save_snapshot(w->wal, record, snap->conf, em);
+}
+
+bool storage_sync_due(const struct storage_writer *w)
+{
+    return w->sync_asked || wal_sync_due(w->wal);
+}
+
+int storage_sync(struct storage_writer *w, struct errmsg *em)
+{
+    w->sync_asked = false;
+    return wal_sync(w->wal, em);
+}
+
+void storage_release(struct storage_writer *w, raft_index index, bool frugal)
+{
+    wal_release(w->wal, frugal ? index + 1 : index);
+}
+
+void storage_purge(const struct storage *s, size_t snap_count, size_t segment_count)
+{
+    const struct snap_opts o = storage_snap_opts(s);
+    struct errmsg em = {""};
+    if (snap_purge(&o, s->dir->snap, ".snap", snap_count, NULL, &em) < 0)
+        LOG(o.log, LOG_WARN, "failed to remove old snapshot files", LOGF_STR("error", em.text));
+    if (wal_purge(s->opts, s->dir->wal, segment_count, NULL, &em) < 0)
+        LOG(o.log, LOG_WARN, "failed to remove old WAL files", LOGF_STR("error", em.text));
+}

@@ -1,0 +1,81 @@
+/* Snapshots between members: describing one that is sent, and the files of one that is received.
+ *
+ * The steps of a receiver are:
+ *
+ *   1. storage_incoming_begin(), storage_incoming_save(): the body goes into a temporary file.
+ *   2. The caller converts the body into a store and loads its tables.
+ *   3. storage_incoming_keep(): the body becomes INDEX.snap.db.
+ *   4. node_raft_snapshot(). If it refuses, or after an error: storage_incoming_discard().
+ *   5. storage_write() of the PERSIST that follows.
+ *   6. At NODE_APPLY_INSTALL the caller renames the converted store into place, durably, and calls
+ *      storage_incoming_placed().
+ *   7. node_apply_installed(), storage_incoming_end().
+ *
+ * After a crash before step 5 the old state is intact. After one between steps 5 and 6,
+ * storage_finish_install() converts INDEX.snap.db again. */
+#ifndef STORAGE_TRANSFER_H
+#define STORAGE_TRANSFER_H
+
+#include <stdatomic.h>
+
+#include "storage/storage.h"
+#include "storage/tables.h"
+
+enum { STORAGE_PATH_BYTES_MAX = DATADIR_PATH_BYTES_MAX + 32 };
+
+/* Makes the snapshot of a SEND_SNAPSHOT describe the store as `read` sees it, which is what the
+ * caller then sends. Any thread. Errors: E_AGAIN the store is older than the snapshot that raft
+ * asks for; E_NOMEM, E_CORRUPT, E_TOOBIG, those of the backend. */
+int storage_describe(const struct backend *b, struct backend_read *read, const struct alloc *alloc,
+                     struct raft_snapshot *snapshot, struct errmsg *em);
+
+/* The one snapshot that is being received. Begins zeroed, and belongs to the thread that has the
+ * current step. */
+struct storage_incoming {
+    atomic_bool busy;
+    struct storage storage;
+    char body[STORAGE_PATH_BYTES_MAX];  /* under its temporary and then its final name */
+    char store[STORAGE_PATH_BYTES_MAX]; /* the converted copy */
+};
+
+/* Returns false while another snapshot is between steps 1 and 7. Any thread. */
+bool storage_incoming_begin(struct storage_incoming *in, const struct storage *s);
+
+/* Yields the piece of the body that begins at `offset`, empty at the end, or returns an error. */
+typedef int (*storage_piece_fn)(void *arg, uint64_t offset, struct bytes *piece);
+
+/* Writes the body and syncs it. Errors: those of `next` and of the disk. */
+int storage_incoming_save(struct storage_incoming *in, storage_piece_fn next, void *arg,
+                          struct errmsg *em);
+
+/* Checks the loaded `state` against the message, whose snapshot it may advance, and gives the body
+ * its final name. Errors: as storage_state_check() and node_snapshot_check(); of the disk. */
+int storage_incoming_keep(struct storage_incoming *in, const struct storage_state *state,
+                          struct raft_message *m, struct errmsg *em);
+
+/* Deletes the files, and ends. The converted store must be closed. */
+void storage_incoming_discard(struct storage_incoming *in);
+
+/* Deletes the bodies that the store at `index` has made useless. A failure is only logged. */
+void storage_incoming_placed(const struct storage_incoming *in, raft_index index);
+
+void storage_incoming_end(struct storage_incoming *in);
+
+/* What storage_finish_install() needs to know about the store's file format. */
+struct storage_format {
+    /* Reads the store's consistent index: 0 if there is no store, UINT64_MAX if it is damaged. */
+    int (*applied)(void *arg, raft_index *out, struct errmsg *em);
+    /* Converts the body `from` into the new, synced store `to`. */
+    int (*convert)(void *arg, const char *from, const char *to, struct errmsg *em);
+    void *arg;
+};
+
+/* Finds out whether there is any INDEX.snap.db. Errors: of the disk. */
+int storage_has_received(const struct storage *s, bool *out);
+
+/* Before the store is opened: replaces it by INDEX.snap.db if the WAL begins after it.
+ * Errors: those of `format`, of the disk and of wal_survey(). */
+int storage_finish_install(const struct storage *s, const struct storage_format *format,
+                           struct errmsg *em);
+
+#endif
