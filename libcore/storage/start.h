@@ -39,8 +39,8 @@ int storage_survey(struct storage_start *st, raft_index consistent_index, struct
 int storage_check_reach(const char *path, raft_index consistent_index, raft_index last,
                         raft_index snapshot, struct errmsg *em);
 
-/* Opens the surveyed WAL for writing if it continues the store, and repairs a torn end.
- * Errors: as storage_check_reach() and wal_survey_open(). */
+/* Opens the surveyed WAL for writing if it continues the store, repairs a torn end, and makes what
+ * it has found durable. Errors: as storage_check_reach(), wal_survey_open() and wal_sync(). */
 int storage_open_wal(struct storage_start *st, raft_index consistent_index, struct errmsg *em);
 
 /* Creates the WAL of a new member. Errors: as wal_create(). */

@@ -5,6 +5,7 @@
 
 #include "base/err.h"
 #include "pb/raftpb.h"
+#include "wal/wal_fs.h"
 
 enum { METADATA_BYTES_MAX = 64 };
 
@@ -69,6 +70,33 @@ int storage_check_reach(const char *path, raft_index consistent_index, raft_inde
     return E_NOENT;
 }
 
+/* Syncs `dir` and up to `above` of its ancestors. One that cannot be opened or synced at all was not
+ * created by this member. */
+static int sync_dirs(const struct disk *d, const char *dir, size_t above, struct errmsg *em)
+{
+    struct wal_path at;
+    struct wal_path next;
+    int rc = wal_fs_join(dir, ".", &at, em);
+    for (size_t i = 0; rc == 0 && i <= above; i++) {
+        rc = wal_fs_parent(at.text, &next, em);
+        if (rc < 0 || strcmp(at.text, next.text) == 0) break;
+        at = next;
+        if (d->sync_dir(d->arg, at.text) == E_IO)
+            rc = wal_fs_fail(em, E_IO, "sync directory", at.text);
+    }
+    return rc;
+}
+
+/* A process that was killed before a sync leaves records and names in the page cache only. raft
+ * takes them for stable, and the store may commit them. */
+static int sync_found(const struct storage_start *st, struct errmsg *em)
+{
+    const struct storage *s = &st->storage;
+    int rc = wal_sync(st->wal, em);
+    if (rc == 0) rc = sync_dirs(s->opts->disk, s->dir->wal, 1, em);
+    return rc < 0 ? rc : sync_dirs(s->opts->disk, s->dir->snap, 0, em);
+}
+
 static int read_ids(struct storage_start *st, struct errmsg *em)
 {
     struct pb_metadata meta;
@@ -96,7 +124,8 @@ int storage_open_wal(struct storage_start *st, raft_index consistent_index, stru
         LOG(st->storage.opts->log, LOG_INFO, "repaired WAL", LOGF_STR("path", dir->wal));
     st->floor = st->snapshot.index;
     if (st->contents.skipped.index != 0) st->snapshot = st->contents.skipped;
-    return read_ids(st, em);
+    rc = read_ids(st, em);
+    return rc < 0 ? rc : sync_found(st, em);
 }
 
 int storage_create_wal(struct storage_start *st, uint64_t member_id, uint64_t cluster_id,
@@ -107,7 +136,10 @@ int storage_create_wal(struct storage_start *st, uint64_t member_id, uint64_t cl
     struct bytes data = bytes_of(bytes, (size_t)(pb_metadata_write(&meta, bytes) - bytes));
     st->member_id = member_id;
     st->cluster_id = cluster_id;
-    return wal_create(st->storage.opts, st->storage.dir->wal, data, &st->wal, em);
+    const struct storage *s = &st->storage;
+    /* The start may have created any directory on the way. */
+    int rc = sync_dirs(s->opts->disk, s->dir->snap, SIZE_MAX, em);
+    return rc < 0 ? rc : wal_create(s->opts, s->dir->wal, data, &st->wal, em);
 }
 
 /* --- the node --------------------------------------------------------------------------------- */

@@ -125,6 +125,7 @@ struct wal {
 struct wal__end {
     uint64_t offset;
     uint32_t crc;
+    raft_index start; /* of the snapshot that reading began at */
 };
 
 /* Opens and locks the segments from the one that has `from` on, without waiting. Close and deinit `*segs` in any case. */

@@ -115,7 +115,7 @@ static int stand_at_end(struct wal *w, struct wal__end end, raft_index last_inde
 {
     w->offset = end.offset;
     w->crc = end.crc;
-    w->last_index = last_index;
+    w->last_index = last_index > end.start ? last_index : end.start;
     wal__remove_prepared(&w->o, w->dir.text);
     int rc = wal__zero_tail(w, em);
     if (rc < 0 || w->offset > 0) return rc;
@@ -153,7 +153,7 @@ static int read_for_writing(const struct wal_opts *o, const char *dir, struct wa
     int rc = wal__reader_over(o, dir, segs, &r);
     if (rc < 0) return rc;
     rc = wal__collect(r, start, true, c, em);
-    const struct wal__end end = {wal_reader_offset(r), wal_reader_crc(r)};
+    const struct wal__end end = {wal_reader_offset(r), wal_reader_crc(r), start.index};
     wal_reader_close(r);
     return rc < 0 ? rc : wal__resume(o, dir, segs, c, end, out, em);
 }

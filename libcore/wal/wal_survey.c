@@ -51,7 +51,7 @@ static void gather_end(struct wal_survey *s, const struct wal_reader *r, bool to
     struct wal_gathered *g = s->gathered;
     if (g == NULL) return;
     ASSERT(g->segs.count > 0);
-    g->end = (struct wal__end){wal_reader_offset(r), wal_reader_crc(r)};
+    g->end = (struct wal__end){wal_reader_offset(r), wal_reader_crc(r), g->start.index};
     if (torn || wal_reader_seq(r) != g->segs.v[g->segs.count - 1].seq) gathered_drop(s);
 }
 

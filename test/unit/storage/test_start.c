@@ -1,0 +1,124 @@
+/* What a start must make durable before the member relies on it. The simulator covers the rest of
+ * the module (doc/simulation.md). */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+/* cmocka needs those first. */
+#include <cmocka.h>
+
+#include "base/err.h"
+#include "simdisk.h"
+#include "storage/start.h"
+#include "test_heap.h"
+
+struct rig {
+    struct test_heap heap;
+    struct simdisk *disk;
+    struct datadir dir;
+    struct wal_opts opts;
+    struct storage_start start;
+};
+
+static void use_disk(struct rig *r, struct simdisk *disk)
+{
+    r->disk = disk;
+    r->opts = (struct wal_opts){
+        .disk = simdisk_face(disk), .alloc = &r->heap.alloc, .segment_bytes = 8192};
+    r->start = (struct storage_start){.storage = {&r->dir, &r->opts}};
+}
+
+static void create(struct rig *r)
+{
+    test_heap_init(&r->heap);
+    use_disk(r, simdisk_new());
+    const struct snap_opts o = storage_snap_opts(&r->start.storage);
+    assert_int_equal(datadir_init(&r->dir, "var/lib/etcd", NULL), 0);
+    assert_int_equal(datadir_prepare(&r->dir, &o, NULL), 0);
+    assert_int_equal(storage_create_wal(&r->start, 7, 9, NULL), 0);
+}
+
+static void kill_process(struct rig *r)
+{
+    wal_abandon(r->start.wal);
+    storage_start_deinit(&r->start);
+    use_disk(r, r->disk);
+}
+
+static void lose_power(struct rig *r)
+{
+    struct simdisk *old = r->disk;
+    kill_process(r);
+    use_disk(r, simdisk_crash(old, simdisk_op_count(old), SIMDISK_LOST, 0));
+    simdisk_free(old);
+}
+
+static void restart(struct rig *r)
+{
+    assert_int_equal(storage_survey(&r->start, 0, NULL), 0);
+    assert_int_equal(storage_open_wal(&r->start, 0, NULL), 0);
+    assert_int_equal(r->start.member_id, 7);
+}
+
+static void end(struct rig *r)
+{
+    kill_process(r);
+    simdisk_free(r->disk);
+    test_heap_check_empty(&r->heap);
+}
+
+static void a_new_data_directory_survives_a_power_loss(void **state)
+{
+    struct rig r;
+    create(&r);
+    lose_power(&r);
+    assert_true(simdisk_exists(r.disk, r.dir.snap));
+    restart(&r);
+    end(&r);
+}
+
+/* The process dies between its write and the sync, so the next one reads the page cache. */
+static void what_a_start_has_read_survives_a_power_loss(void **state)
+{
+    const struct raft_entry entry = {.term = 1, .index = 1};
+    const struct raft_hard_state hard_state = {.term = 1, .commit = 1};
+    struct rig r;
+    create(&r);
+    assert_int_equal(wal_save(r.start.wal, &hard_state, &entry, 1, NULL), 0);
+    simdisk_set_fault(r.disk, (struct simdisk_fault){1, E_IO, .kinds = 1U << SIMDISK_SYNC});
+    assert_int_equal(wal_sync(r.start.wal, NULL), E_IO);
+    kill_process(&r);
+    restart(&r);
+    assert_int_equal(r.start.contents.entry_count, 1);
+    lose_power(&r);
+    restart(&r);
+    assert_int_equal(r.start.contents.entry_count, 1);
+    end(&r);
+}
+
+/* The next segment is named after this index. */
+static void a_wal_that_ends_with_a_snapshot_continues_after_it(void **state)
+{
+    const struct raft_conf_state conf = {.voters = {7}, .voter_count = 1};
+    const struct raft_hard_state hard_state = {.term = 2, .commit = 40};
+    struct rig r;
+    create(&r);
+    assert_int_equal(wal_save_snapshot(r.start.wal, (struct wal_snapshot){40, 2}, &conf, NULL), 0);
+    assert_int_equal(wal_save(r.start.wal, &hard_state, NULL, 0, NULL), 0);
+    assert_int_equal(wal_sync(r.start.wal, NULL), 0);
+    lose_power(&r);
+    assert_int_equal(storage_survey(&r.start, 40, NULL), 0);
+    assert_int_equal(storage_open_wal(&r.start, 40, NULL), 0);
+    assert_int_equal(wal_last_index(r.start.wal), 40);
+    end(&r);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_new_data_directory_survives_a_power_loss),
+        cmocka_unit_test(what_a_start_has_read_survives_a_power_loss),
+        cmocka_unit_test(a_wal_that_ends_with_a_snapshot_continues_after_it),
+    };
+    return cmocka_run_group_tests_name("storage start", tests, NULL, NULL);
+}
