@@ -196,7 +196,7 @@ static void campaign_alone(struct node_raft *n)
     struct raft_status st;
     raft_status(n->core, &st);
     ASSERT(st.applied <= st.hard_state.commit);
-    /* A member that joins is sent the log from its start, where it may be the only voter yet. */
+    /* A member that joins replays old configurations, and must not act on them. */
     if (st.lead != 0) n->campaign_wanted = false;
     if (!n->campaign_wanted || !raft_is_sole_voter(n->core)) return;
     if (st.applied < st.hard_state.commit) return;
@@ -290,6 +290,21 @@ static bool needs_disk(const struct raft_message *m)
            m->type == RAFT_MSG_PRE_VOTE || m->type == RAFT_MSG_TIMEOUT_NOW;
 }
 
+/* Returns true if `m` would make a member that joins commit only entries of term 1. Those add the
+ * first members one by one, and a part of them is a configuration that the cluster never had: the
+ * member could elect itself in it. Any later entry follows all of them. */
+static bool commits_part_of_bootstrap(const struct node_raft *n, const struct raft_message *m)
+{
+    ASSERT(m != NULL);
+    if (m->type != RAFT_MSG_APP && m->type != RAFT_MSG_HEARTBEAT) return false;
+    if (atomic_load_explicit(&n->opts.status->commit, memory_order_relaxed) != 0) return false;
+    raft_index index = m->commit;
+    if (m->type == RAFT_MSG_APP && index > m->index + m->entry_count)
+        index = m->index + m->entry_count;
+    if (m->entry_count > 0 && index > m->index) return m->entries[index - m->index - 1].term == 1;
+    return raft_term_of(n->core, index) == 1;
+}
+
 int node_raft_message(struct node_raft *n, const struct raft_message *m)
 {
     ASSERT(m != NULL);
@@ -299,6 +314,11 @@ int node_raft_message(struct node_raft *n, const struct raft_message *m)
     if (m->type == RAFT_MSG_APP && !node__log_admits(n, m)) return 0;
     if (m->type == RAFT_MSG_PROP) return node__forwarded_proposal(n, m);
     if (m->type == RAFT_MSG_TIMEOUT_NOW && n->leaving) return 0;
+    if (commits_part_of_bootstrap(n, m)) {
+        struct raft_message uncommitted = *m;
+        uncommitted.commit = 0;
+        return raft_step(n->core, &uncommitted);
+    }
     int rc = raft_step(n->core, m);
     if (rc == E_INVAL && m->type == RAFT_MSG_HEARTBEAT) check_heartbeat(n, m);
     return rc;

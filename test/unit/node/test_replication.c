@@ -91,12 +91,24 @@ static void a_joiner_that_has_only_the_entry_adding_itself_does_not_campaign(voi
                                  .commit = 1,
                                  .entries = &peers[1].w.recs[0].e,
                                  .entry_count = 1};
+    struct raft_message beat = {
+        .type = RAFT_MSG_HEARTBEAT, .from = 2, .to = 1, .term = 2, .commit = 1};
     deliver(&peers[1], &first);
-    settle();
-    raft_status(node_raft_core(joiner->w.raft), &st);
-    assert_int_equal(st.applied, 1);
-    assert_int_equal(st.state, RAFT_FOLLOWER);
-    assert_int_equal(st.hard_state.term, 2);
+    deliver(&peers[1], &beat);
+    joiner->cut = true;
+    /* Neither when its leader falls silent, nor after a restart. */
+    for (int life = 0; life < 2; life++) {
+        ticks(3 * ELECTION_TICKS);
+        raft_status(node_raft_core(joiner->w.raft), &st);
+        assert_int_equal(st.last, 1);
+        assert_int_equal(st.state, RAFT_FOLLOWER);
+        assert_int_equal(st.hard_state.term, 2);
+        member_crash(&joiner->w, 0);
+        assert_int_equal(member_up(&joiner->w, &em), 0);
+    }
+    joiner->cut = false;
+    ticks(3 * ELECTION_TICKS);
+    assert_true(joiner->w.ready);
     cluster_end();
 }
 
