@@ -97,10 +97,7 @@ static void on_conf_done(struct node_apply *n, const struct raft_conf_state *cs)
 static void on_read_ok(struct node_apply *n, const struct node_to_apply *note)
 {
     ASSERT(note->kind == NODE_READ_OK);
-    if (note->confirm) {
-        n->unconfirmed = false;
-        n->confirmed_ns = n->now_ns;
-    }
+    if (note->confirm) node__lease_confirmed(n);
     node__reads_wait(n, note->waiter, note->index);
 }
 

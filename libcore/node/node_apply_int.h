@@ -58,7 +58,7 @@ struct node__revokes {
 /* What questions about leases wait for, as it was when they were last looked at. */
 struct node__lease_sight {
     raft_index applied;
-    int64_t tick_ns;
+    int64_t tick_ns, confirmed_ns;
     raft_id lead;
     bool primary, unconfirmed, stopping;
 };
@@ -103,7 +103,10 @@ struct node_apply {
     bool primary;        /* leases are promoted or being promoted */
     bool promoting;
     bool unconfirmed;     /* it may have lost the lead while it did not tick */
-    int64_t confirmed_ns; /* when it last heard that it has not */
+    int64_t doubted_ns;   /* when that was noticed */
+    bool confirming;      /* a NODE_CONFIRM is in flight */
+    int64_t asked_ns;     /* when it was sent */
+    int64_t confirmed_ns; /* a quorum has followed this member at some time after this; 0: never */
     int64_t lead_elected_ns;
     raft_id lead;
     bool elected_early;    /* as node_to_apply.early, of the present leader */
@@ -154,8 +157,10 @@ struct node_apply {
 
     /* Leases. */
     struct node__revokes revokes;
-    struct list questions; /* to be looked at */
-    struct list waiting;   /* until `sight` changes */
+    uint64_t checkpoint_id;    /* of the last checkpoint, until it is applied */
+    int64_t checkpoint_due_ns; /* its proposal counts as lost from then */
+    struct list questions;     /* to be looked at */
+    struct list waiting;       /* until `sight` changes */
     struct list answers;
     struct node__lease_sight sight;
 
@@ -217,6 +222,7 @@ uint64_t node__raise_nospace(struct node_apply *n);
 /* Leases. The first two on a leader only. */
 void node__lease_tick(struct node_apply *n, int64_t gap_ns);
 void node__lease_applied(struct node_apply *n, uint64_t request_id);
+void node__lease_confirmed(struct node_apply *n);
 void node__lease_lost(struct node_apply *n);
 bool node__lease_answer(struct node_apply *n); /* true: more to do now */
 

@@ -31,21 +31,51 @@ static bool stalled(const struct node_apply *n)
     return n->now_ns - sure_ns > 3 * n->opts.tick_ns;
 }
 
-/* A leader that has not ticked for three heartbeats may have been replaced without knowing it: it asks first. */
+/* The raft half repeats the round until it succeeds. */
 static void ask_confirmation(struct node_apply *n)
 {
     ASSERT(n->lead_term != 0);
-    if (n->unconfirmed || node__apply_reserve(n, 1) < 0) return;
-    n->unconfirmed = true;
+    if (n->confirming || node__apply_reserve(n, 1) < 0) return;
+    n->confirming = true;
+    n->asked_ns = n->now_ns;
     node__apply_note(n, (struct node_to_raft){.kind = NODE_CONFIRM});
+}
+
+void node__lease_confirmed(struct node_apply *n)
+{
+    ASSERT(n->confirming);
+    n->confirming = false;
+    n->confirmed_ns = n->asked_ns;
+    if (n->confirmed_ns >= n->doubted_ns) n->unconfirmed = false;
+}
+
+/* A leader that has not ticked for three heartbeats may have been replaced without knowing it. */
+static void doubt(struct node_apply *n)
+{
+    ASSERT(n->lead_term != 0);
+    if (!n->unconfirmed) n->doubted_ns = n->now_ns;
+    n->unconfirmed = true;
 }
 
 static bool surely_primary(struct node_apply *n)
 {
     ASSERT(n->leases != NULL);
     if (n->lead_term == 0 || n->promoting || !lease_is_primary(n->leases)) return false;
-    if (stalled(n)) ask_confirmation(n);
+    if (stalled(n)) doubt(n);
+    if (n->unconfirmed) ask_confirmation(n);
     return !n->unconfirmed;
+}
+
+/* The next leader extends every lease by an election timeout, and is elected after the last round
+ * that confirmed this one. Renewals are therefore safe for that long after the round began, however
+ * soon the election comes. The next round begins half way, so steady renewals do not wait. */
+static bool may_renew(struct node_apply *n)
+{
+    ASSERT(n->confirmed_ns <= n->now_ns);
+    if (atomic_load(&n->opts.status->reads_alone)) return true;
+    int64_t age_ns = n->confirmed_ns == 0 ? INT64_MAX : n->now_ns - n->confirmed_ns;
+    if (age_ns >= node__election_ns(n) / 2) ask_confirmation(n);
+    return age_ns < node__election_ns(n);
 }
 
 /* --- proposals ------------------------------------------------------------------------------------- */
@@ -77,9 +107,9 @@ static int pack_checkpoints(struct arena *a, const struct lease_checkpoint *list
     return 0;
 }
 
-/* One that is lost comes again with the next checkpoint, or renewal. */
-static void propose_checkpoints(struct node_apply *n, const struct lease_checkpoint *list,
-                                size_t count)
+/* Returns the request's ID, or 0. One that is lost comes again with the next checkpoint, or renewal. */
+static uint64_t propose_checkpoints(struct node_apply *n, const struct lease_checkpoint *list,
+                                    size_t count)
 {
     ASSERT(list != NULL);
     struct arena a;
@@ -87,8 +117,22 @@ static void propose_checkpoints(struct node_apply *n, const struct lease_checkpo
     Etcdserverpb__LeaseCheckpointRequest msg = ETCDSERVERPB__LEASE_CHECKPOINT_REQUEST__INIT;
     request_msg req = ETCDSERVERPB__INTERNAL_RAFT_REQUEST__INIT;
     req.lease_checkpoint = &msg;
-    if (pack_checkpoints(&a, list, count, &msg) == 0) (void)node__propose_as_leader(n, &req);
+    bool packed = pack_checkpoints(&a, list, count, &msg) == 0;
+    uint64_t id = packed ? node__propose_as_leader(n, &req) : 0;
     arena_deinit(&a);
+    return id;
+}
+
+/* Renewals wait until the entry is applied. One that came before could not take it back, and the
+ * next leader would continue from the older, shorter TTL. */
+static void await_checkpoints(struct node_apply *n, const struct lease_checkpoint *list,
+                              size_t count)
+{
+    ASSERT(count > 0);
+    uint64_t id = propose_checkpoints(n, list, count);
+    if (id == 0) return;
+    n->checkpoint_id = id;
+    n->checkpoint_due_ns = n->now_ns + node__election_ns(n);
 }
 
 /* --- the end of leases ------------------------------------------------------------------------------ */
@@ -132,14 +176,17 @@ static void checkpoint(struct node_apply *n)
     ASSERT(lease_is_primary(n->leases));
     for (int i = 0; i < CHECKPOINT_ENTRIES_MAX && count == LEASE_CHECKPOINTS_PER_ENTRY_MAX; i++) {
         count = lease_checkpoints_due(n->leases, n->now_ns, due, LEASE_CHECKPOINTS_PER_ENTRY_MAX);
-        if (count > 0) propose_checkpoints(n, due, count);
+        if (count > 0) await_checkpoints(n, due, count);
     }
+    /* An entry without effect takes the place of one that may have been lost. */
+    if (n->checkpoint_id != 0 && n->now_ns >= n->checkpoint_due_ns)
+        await_checkpoints(n, &(struct lease_checkpoint){LEASE_NONE, 0}, 1);
 }
 
 void node__lease_tick(struct node_apply *n, int64_t gap_ns)
 {
     ASSERT(n->lead_term != 0);
-    if (gap_ns > 3 * n->opts.tick_ns) ask_confirmation(n);
+    if (gap_ns > 3 * n->opts.tick_ns) doubt(n);
     drop_overdue(n);
     if (!surely_primary(n) || n->now_ns < n->lease_due_ns) return;
     n->lease_due_ns = n->now_ns + NODE__LEASE_SCAN_NS;
@@ -151,6 +198,7 @@ void node__lease_tick(struct node_apply *n, int64_t gap_ns)
 void node__lease_applied(struct node_apply *n, uint64_t request_id)
 {
     struct node__revokes *r = &n->revokes;
+    if (request_id == n->checkpoint_id) n->checkpoint_id = 0;
     if (r->flying == 0 || request_id == 0) return;
     for (size_t i = 0; i < r->flying; i++) {
         if (r->flight[i].request_id != request_id) continue;
@@ -166,6 +214,7 @@ void node__lease_lost(struct node_apply *n)
 {
     ASSERT(n->leases != NULL);
     n->revokes.at = n->revokes.count = n->revokes.flying = 0;
+    n->checkpoint_id = 0;
     lease_demote(n->leases);
 }
 
@@ -228,13 +277,14 @@ static void reset_remaining(struct node_apply *n, struct node_lease_question *q)
         list[count++] = (struct lease_checkpoint){info.id, 0};
     }
     q->place.reset_asked = true;
-    if (count > 0) propose_checkpoints(n, list, count);
+    if (count > 0) (void)propose_checkpoints(n, list, count);
 }
 
 static enum step renew_one(struct node_apply *n, struct node_lease_question *q)
 {
     struct node_renewal *r = &q->renewals[q->done];
     if (!surely_primary(n)) return wait_for_leader(n, q);
+    if (!may_renew(n) || n->checkpoint_id != 0) return wait_or(n, q, n->timeout_ns, E_TIMEOUT);
     int rc = lease_renew(n->leases, r->id, n->now_ns, &r->ttl_s);
     if (rc == 0) return STEP_DONE;
     r->ttl_s = 0;
@@ -353,6 +403,7 @@ static bool moved(struct node_apply *n)
 {
     const struct node__lease_sight now = {.applied = n->applied,
                                           .tick_ns = n->tick_last_ns,
+                                          .confirmed_ns = n->confirmed_ns,
                                           .lead = n->lead,
                                           .primary = lease_is_primary(n->leases),
                                           .unconfirmed = n->unconfirmed,
@@ -360,8 +411,9 @@ static bool moved(struct node_apply *n)
     struct node__lease_sight *last = &n->sight;
     ASSERT(now.applied >= last->applied);
     bool same = now.applied == last->applied && now.tick_ns == last->tick_ns &&
-                now.lead == last->lead && now.primary == last->primary &&
-                now.unconfirmed == last->unconfirmed && now.stopping == last->stopping;
+                now.confirmed_ns == last->confirmed_ns && now.lead == last->lead &&
+                now.primary == last->primary && now.unconfirmed == last->unconfirmed &&
+                now.stopping == last->stopping;
     *last = now;
     return !same;
 }

@@ -199,7 +199,7 @@ void node__own_applied(struct node_apply *n, const struct apply_output *out)
     n->promoting = true;
     n->unconfirmed = false;
     n->version_due_ns = n->now_ns;
-    /* A leader that was given up early may be alive, and renew leases for two election timeouts. */
+    /* A leader that was given up early may be alive; upstream's renews for two election timeouts. */
     lease_promote(n->leases, node__election_ns(n) * (n->elected_early ? 2 : 1), n->now_ns);
     node__upkeep_step(n);
 }

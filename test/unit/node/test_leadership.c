@@ -275,6 +275,33 @@ static void a_follower_sends_a_renewal_to_the_leader_until_its_time_is_over(void
     cluster_end();
 }
 
+/* Returns true if the member answers a renewal at once. Otherwise it keeps the question. */
+static bool renews(struct peer *p)
+{
+    static struct node_renewal renewal;
+    static struct node_lease_question q;
+    renewal = (struct node_renewal){.id = LEASE};
+    q = (struct node_lease_question){.ask = NODE_LEASE_RENEW, .renewals = &renewal, .count = 1};
+    node_apply_ask(p->w.apply, &q);
+    settle();
+    return node_apply_answered(p->w.apply) == &q && renewal.ttl_s == TTL_S;
+}
+
+/* The next leader may be elected at once, after a transfer, and adds only one election timeout. */
+static void a_cut_off_leader_renews_for_less_than_an_election_timeout(void **state)
+{
+    struct peer *old = begin();
+    grant(old);
+    assert_true(renews(old));
+    old->cut = true;
+    ticks(ELECTION_TICKS - 1);
+    assert_true(renews(old));
+    ticks(1);
+    assert_true(atomic_load(&old->w.status.leader));
+    assert_false(renews(old));
+    cluster_end();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -291,6 +318,7 @@ int main(void)
         cmocka_unit_test(without_followers_the_handover_ends_at_once),
         cmocka_unit_test(a_leader_with_a_stuck_disk_hands_over_after_an_election_timeout),
         cmocka_unit_test(a_revocation_of_a_past_term_is_not_forwarded),
+        cmocka_unit_test(a_cut_off_leader_renews_for_less_than_an_election_timeout),
         cmocka_unit_test(a_paused_leader_revokes_nothing_when_it_wakes),
         cmocka_unit_test(a_follower_sends_a_renewal_to_the_leader_until_its_time_is_over),
     };

@@ -417,6 +417,24 @@ static void checkpoints_are_replicated_and_a_renewal_takes_them_back(void **stat
     end();
 }
 
+static void a_renewal_does_not_overtake_a_checkpoint(void **state)
+{
+    struct lease_info info;
+    member_world_init(&w, 15);
+    w.checkpoint_interval_ns = 10 * SECOND_NS;
+    up();
+    member_recover(&w);
+    (void)grant(1, 100);
+    member_settle(&w);
+    pass(9 * SECOND_NS);
+    for (int i = 0; i < 20; i++)
+        member_tick(&w, MEMBER_TICK_NS); /* proposes the checkpoint, which is not written yet */
+    assert_int_equal(renew(1), 100);
+    assert_true(lease_find(w.leases, 1, &info));
+    assert_int_equal(info.remaining_s, 0);
+    end();
+}
+
 /* Between the question and the entry that takes the checkpoint back: with nothing of that entry on disk, or all. */
 static void a_crash_may_come_while_a_checkpoint_is_taken_back(void **state)
 {
@@ -466,6 +484,7 @@ int main(void)
         cmocka_unit_test(without_leader_questions_end_after_t),
         cmocka_unit_test(a_stop_answers_questions),
         cmocka_unit_test(checkpoints_are_replicated_and_a_renewal_takes_them_back),
+        cmocka_unit_test(a_renewal_does_not_overtake_a_checkpoint),
         cmocka_unit_test(a_crash_may_come_while_a_checkpoint_is_taken_back),
     };
     return cmocka_run_group_tests_name("node/lease", tests, NULL, NULL);
