@@ -238,6 +238,7 @@ int watch_add(struct watch_watcher *w, struct watch_stream *st, int64_t *current
     st->watcher_count++;
     w->next = w->start > 0 ? w->start : now + 1;
     *current = now;
+    st->asked_rev = now; /* an answer that is still owed must not be below this watcher's start */
     if (w->start > 0 && w->start < mvcc_compacted(s->mvcc)) { /* also when the ring still has it */
         watch__set_place(w, WATCH_OVERTAKEN);
         list_push_back(&s->pending, &w->link);
@@ -280,5 +281,6 @@ void watch_remove(struct watch_watcher *w)
 
 bool watch_is_current(const struct watch_watcher *w)
 {
-    return w->place == WATCH_LIVE && !heap_item_queued(&w->timer);
+    if (w->place != WATCH_LIVE || heap_item_queued(&w->timer)) return false;
+    return w->next <= w->stream->shard->live.pos;
 }

@@ -47,6 +47,26 @@ static void test_now_is_what_is_published(void **state)
     rig_deinit(&r);
 }
 
+/* A client resumes after a progress notice, and would get events from before its watch. */
+static void test_no_progress_below_now(void **state)
+{
+    struct rig r;
+    rig_init(&r, NULL);
+    struct rig_watcher first = rig_watcher(1, "z", "", 0);
+    struct rig_watcher second = rig_watcher(2, "a", "", 0);
+    rig_add(&r, &first);
+    watch_stream_progress(&r.st);
+    three_puts(&r);
+    rig_add(&r, &second);
+    assert_false(watch_is_current(&second.w));
+    assert_int_equal(watch_shard_step(r.shard), 0);
+    rig_expect(&r, "progress 4; ");
+    assert_true(watch_is_current(&second.w));
+    watch_remove(&first.w);
+    watch_remove(&second.w);
+    rig_deinit(&r);
+}
+
 /* A history is one response with the current revision in its header. */
 static void test_from_the_past(void **state)
 {
@@ -415,6 +435,7 @@ int main(void)
         cmocka_unit_test(test_who_comes_while_a_huge_revision_is_read_misses_nothing),
         cmocka_unit_test(test_from_now),
         cmocka_unit_test(test_now_is_what_is_published),
+        cmocka_unit_test(test_no_progress_below_now),
         cmocka_unit_test(test_from_the_past),
         cmocka_unit_test(test_from_the_ring),
         cmocka_unit_test(test_from_the_future),
