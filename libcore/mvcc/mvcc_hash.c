@@ -127,11 +127,12 @@ static int hash_batch(struct mvcc_hash *h, struct errmsg *em, size_t *done)
     }
     if (rc < 0 && rc != E_NOTFOUND) return rc;
     bool need = b.count > 0 && b.rows[0].rev.main <= h->answer.compact_rev;
-    if (need) mvcc__batch_look_up(h->v.m, &b, h->v.rev, h->answer.compact_rev);
-    for (size_t i = 0; i < b.count; i++) {
-        h->crc = mvcc__hash_row(h->crc, &b.rows[i], h->answer.compact_rev,
-                                b.rows[i].kept || h->keep.empty);
-    }
+    /* With an empty keep set every row counts, but not those that an unfinished compaction has yet
+     * to delete: the hash must not depend on how far this member has got with it. */
+    int64_t kept_at = h->keep.empty ? h->answer.compact_rev : h->v.rev;
+    if (need) mvcc__batch_look_up(h->v.m, &b, kept_at, h->answer.compact_rev);
+    for (size_t i = 0; i < b.count; i++)
+        h->crc = mvcc__hash_row(h->crc, &b.rows[i], h->answer.compact_rev, b.rows[i].kept);
     *done += b.count;
     return rc;
 }

@@ -190,6 +190,11 @@ UNUSED_FN static uint32_t model_hash(const struct model *m, int64_t rev, int64_t
         keep[k] = model_keep(m, k, rev, compaction);
         any = any || keep[k] != NULL;
     }
+    if (!any && !compaction) { /* as if the compaction had finished */
+        for (int k = 0; k < MODEL_KEYS; k++)
+            keep[k] = model_keep(m, k, c, false);
+        any = true;
+    }
     uint32_t crc = crc32c(bytes_str("key"));
     for (size_t i = 0; i < m->count; i++) {
         const struct model_row *r = &m->rows[i];

@@ -37,6 +37,23 @@ static void compaction_waits_for_its_mark(void **state)
     assert_int_equal(fake_backend_count(&k->backend, TABLE_KEY), 1);
 }
 
+/* Members compact at their own pace, and compare their hashes meanwhile. */
+static void the_hash_of_an_empty_store_ignores_the_progress_of_a_compaction(void **state)
+{
+    struct kit *k = *state;
+    struct mvcc_hash_answer before;
+    struct mvcc_hash_answer after;
+    kit_put(k, "a", "1");
+    kit_put(k, "a", "2");
+    kit_del(k, "a");
+    kit_compact(k, 3);
+    kit_commit(k);
+    assert_int_equal(kit_hash(k, 0, &before), 0);
+    assert_true(kit_work(k));
+    assert_int_equal(kit_hash(k, 0, &after), 0);
+    assert_int_equal(before.hash, after.hash);
+}
+
 static void compaction_keeps_a_tombstone_at_its_revision_only(void **state)
 {
     struct kit *k = *state;
@@ -281,6 +298,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         T(compaction_answers),
         T(compaction_waits_for_its_mark),
+        T(the_hash_of_an_empty_store_ignores_the_progress_of_a_compaction),
         T(compaction_keeps_a_tombstone_at_its_revision_only),
         T(a_put_behind_a_delete_of_the_same_txn_survives),
         T(an_interrupted_compaction_is_resumed),
