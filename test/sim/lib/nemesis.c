@@ -148,13 +148,6 @@ static void heal_later(struct nemesis *n, struct world *w)
     world_at(w, a_while(n), (struct world_event){.fn = heal_net, .arg = n});
 }
 
-static void cut_sides(struct net *net, uint32_t side)
-{
-    for (raft_id a = 1; a < NET_HOSTS; a++)
-        for (raft_id b = 1; b < NET_HOSTS; b++)
-            net->cut[a][b] = (side >> a & 1) != (side >> b & 1);
-}
-
 static void partition(struct nemesis *n, struct world *w)
 {
     struct member *alone = cluster_any_up(n->c);
@@ -164,7 +157,7 @@ static void partition(struct nemesis *n, struct world *w)
     /* With one other, the old leader is a minority that still has somebody to talk to. */
     struct member *other = cluster_any_up(n->c);
     if (other != NULL && world_chance(w, 40)) side |= model_bit(other->id);
-    cut_sides(&n->c->net, side);
+    net_partition(&n->c->net, side);
     heal_later(n, w);
 }
 
@@ -172,31 +165,19 @@ static void one_way(struct nemesis *n, struct world *w)
 {
     struct member *m = cluster_any_up(n->c);
     if (m == NULL) return;
-    bool out = world_chance(w, 50);
-    for (raft_id id = 1; id < NET_HOSTS; id++) {
-        if (id == m->id || world_chance(w, 30)) continue;
-        n->c->net.cut[out ? m->id : id][out ? id : m->id] = true;
-    }
+    net_one_way(&n->c->net, m->id);
     heal_later(n, w);
 }
 
 static void weather(struct nemesis *n, struct world *w)
 {
-    n->c->net.weather = (struct net_weather){
-        .delay_low_us = 0,
-        .delay_high_us = world_scale(w, WORLD_MS, 2 * WORLD_S),
-        .loss_percent = world_chance(w, 60) ? (uint32_t)world_below(w, 50) : 0,
-        .repeat_percent = world_chance(w, 60) ? (uint32_t)world_below(w, 30) : 0,
-        .reorders = world_chance(w, 70),
-    };
+    net_draw_weather(&n->c->net);
     heal_later(n, w);
 }
 
 static void slow_link(struct nemesis *n, struct world *w)
 {
-    raft_id from = 1 + world_below(w, NET_HOSTS - 1);
-    raft_id to = 1 + world_below(w, NET_HOSTS - 1);
-    n->c->net.slow_us[from][to] = world_scale(w, 5 * WORLD_MS, 3 * WORLD_S);
+    net_slow_link(&n->c->net, NET_HOSTS - 1);
     heal_later(n, w);
 }
 

@@ -114,7 +114,8 @@ void net_send(struct net *n, struct raft_message *m)
         raft_message_deinit(m, n->alloc);
         return;
     }
-    if (world_chance(n->w, n->weather.repeat_percent)) {
+    bool once = n->proposals_once && m->type == RAFT_MSG_PROP;
+    if (!once && world_chance(n->w, n->weather.repeat_percent)) {
         struct raft_message again = copy_message(n, m);
         launch(n, &again);
     }
@@ -126,4 +127,39 @@ void net_heal(struct net *n)
     memset(n->cut, 0, sizeof n->cut);
     memset(n->slow_us, 0, sizeof n->slow_us);
     n->weather = (struct net_weather){.delay_low_us = WORLD_MS, .delay_high_us = 5 * WORLD_MS};
+}
+
+void net_partition(struct net *n, uint32_t side)
+{
+    for (raft_id a = 1; a < NET_HOSTS; a++)
+        for (raft_id b = 1; b < NET_HOSTS; b++)
+            n->cut[a][b] = (side >> a & 1) != (side >> b & 1);
+}
+
+void net_one_way(struct net *n, raft_id id)
+{
+    bool out = world_chance(n->w, 50);
+    for (raft_id other = 1; other < NET_HOSTS; other++) {
+        if (other == id || world_chance(n->w, 30)) continue;
+        n->cut[out ? id : other][out ? other : id] = true;
+    }
+}
+
+void net_draw_weather(struct net *n)
+{
+    struct world *w = n->w;
+    n->weather = (struct net_weather){
+        .delay_low_us = 0,
+        .delay_high_us = world_scale(w, WORLD_MS, 2 * WORLD_S),
+        .loss_percent = world_chance(w, 60) ? (uint32_t)world_below(w, 50) : 0,
+        .repeat_percent = world_chance(w, 60) ? (uint32_t)world_below(w, 30) : 0,
+        .reorders = world_chance(w, 70),
+    };
+}
+
+void net_slow_link(struct net *n, raft_id host_count)
+{
+    raft_id from = 1 + world_below(n->w, host_count);
+    raft_id to = 1 + world_below(n->w, host_count);
+    n->slow_us[from][to] = world_scale(n->w, 5 * WORLD_MS, 3 * WORLD_S);
 }

@@ -29,10 +29,20 @@ struct net {
     bool (*snapshot_done)(void *arg, raft_id from, raft_id to, bool ok); /* false: tell it later */
     void *arg;
     uint64_t sent;
+    bool proposals_once; /* never duplicates MsgProp: a server would apply it twice */
 };
 
 /* Takes the content of `m`. */
 void net_send(struct net *n, struct raft_message *m);
 void net_heal(struct net *n);
+
+/* Partitions the hosts whose bits are set in `side` from the others. */
+void net_partition(struct net *n, uint32_t side);
+/* Blocks most of the links to `id`, or most of those from it. */
+void net_one_way(struct net *n, raft_id id);
+/* Draws new delays, loss, duplication and reordering for all links. */
+void net_draw_weather(struct net *n);
+/* Slows one of the links between the hosts 1 to `host_count`. */
+void net_slow_link(struct net *n, raft_id host_count);
 
 #endif
