@@ -1,0 +1,344 @@
+/* A client's call on its way through a host, and the check of its response against the model. */
+#include <inttypes.h>
+
+#include "apply/permit.h"
+#include "apply/txn.h"
+#include "base/assert.h"
+#include "pb/raftpb.h"
+#include "pb/unpack.h"
+#include "pb/wire.h"
+#include "sim.h"
+
+enum { MESSAGE_BYTES_MAX = 1 << 20 };
+
+/* Lives in the host's region. */
+struct call {
+    struct node_waiter waiter; /* first */
+    struct client *client;     /* NULL: a leadership transfer */
+    uint64_t id;
+    raft_index floor; /* the highest index that any client had seen when the call began */
+    int64_t sent_us;
+    struct node_request request;
+
+    /* Of a read. */
+    struct arena arena;
+    const Etcdserverpb__TxnRequest *txn;
+    bool serializable;
+    struct apply_read *read;
+    struct ref_answer expected;
+
+    /* Of a renewal. */
+    struct node_lease_question question;
+    struct node_renewal renewal;
+};
+
+static struct call *call_new(struct host *h, struct client *c, client_done_fn done)
+{
+    struct call *call = alloc_zero(&h->region.alloc, sizeof *call);
+    call->client = c;
+    call->id = call->waiter.request_id = node_ids_next(&h->p->ids);
+    call->floor = h->sim->check.floor;
+    call->sent_us = h->sim->world.now_us;
+    arena_init(&call->arena, &h->region.alloc, MESSAGE_BYTES_MAX);
+    if (c == NULL) return call;
+    c->request_id = call->id;
+    c->sent_us = call->sent_us;
+    c->done = done;
+    return call;
+}
+
+static void call_end(struct host *h, struct call *call, int error, struct apply_result *result)
+{
+    struct client *c = call->client;
+    world_note(&h->sim->world, "responds", h->id, call->id & UINT32_MAX, (uint64_t)-error);
+    if (c != NULL && c->request_id == call->id) {
+        c->request_id = 0;
+        if (c->done != NULL) c->done(c, error, error == 0 ? result : NULL);
+    }
+    apply_result_free(result);
+    arena_deinit(&call->arena);
+    alloc_free(&h->region.alloc, call, sizeof *call);
+}
+
+static uint64_t number_of(const struct client *c)
+{
+    return (uint64_t)(c - c->sim->clients);
+}
+
+struct auth_caller call_identify(const struct client *c)
+{
+    struct auth *auth = auth_live_get(c->host->p->auth);
+    struct auth_caller who = {.revision = 0};
+    if (auth_enabled(auth)) who = (struct auth_caller){c->user, auth_revision(auth)};
+    auth_unref(auth);
+    return who;
+}
+
+/* --- the check -------------------------------------------------------------------------------- */
+
+static bool is_denial(int error)
+{
+    return error == E_PERMISSION_DENIED || error == E_AUTH_OLD_REVISION || error == E_USER_EMPTY;
+}
+
+static void check_response(struct host *h, const struct ref_answer *expected, int error,
+                           const struct apply_result *result)
+{
+    struct sim *s = h->sim;
+    if (is_denial(error)) error = E_PERMISSION_DENIED;
+    s->counts[COUNT_DENIALS] += error == E_PERMISSION_DENIED;
+    /* A request over the member's quota takes effect and fails all the same. */
+    if (error == E_QUOTA && expected->error == 0) return;
+    if (error < 0 && expected->error == E_INVAL) return;
+    if (error == expected->error && (error < 0 || ref_digest(result) == expected->digest)) return;
+    bool permission = error == E_PERMISSION_DENIED || expected->error == E_PERMISSION_DENIED;
+    world_fail(&s->world, "%s: member %" PRIu64 " responds with %s at entry %" PRIu64 ", not %s",
+               permission ? "permission" : "linearizability", h->id,
+               error < 0 ? err_symbol(error) : "a result", expected->index,
+               expected->error < 0 ? err_symbol(expected->error) : "the model's result");
+}
+
+static void check_proposal(struct host *h, const struct call *call, struct apply_result *result)
+{
+    struct sim *s = h->sim;
+    const struct ref_answer *expected = map_u64_get(&s->ref.answers, call->id);
+    if (expected == NULL) {
+        world_fail(&s->world, "linearizability: member %" PRIu64 " responds before a commit",
+                   h->id);
+        return;
+    }
+    check_response(h, expected, result->error, result);
+    check_write(&s->check, number_of(call->client), expected->index, call->floor);
+    s->counts[COUNT_WRITES] += result->error == 0;
+    call->client->served |= s->healing;
+}
+
+/* --- proposals -------------------------------------------------------------------------------- */
+
+static void step_propose(struct host *h, struct job *job)
+{
+    struct call *call = job->u.object;
+    call->request.waiter = &call->waiter;
+    int rc = node_raft_propose(h->p->raft, &call->request);
+    rcbuf_unref(call->request.data);
+    if (rc < 0) call_end(h, call, rc, NULL);
+}
+
+static void propose(struct host *h, struct call *call, struct buf *entry)
+{
+    call->request.data = rcbuf_copy(&h->region.alloc, buf_bytes(entry));
+    buf_deinit(entry);
+    host_post(h, LANE_RAFT, step_propose)->u.object = call;
+}
+
+void call_propose(struct client *c, uint32_t field, struct bytes message, client_done_fn done)
+{
+    struct host *h = c->host;
+    struct call *call = call_new(h, c, done);
+    const struct auth_caller who = call_identify(c);
+    struct buf entry;
+    buf_init(&entry, &h->region.alloc, MESSAGE_BYTES_MAX);
+    (void)pb_put_len(&entry, field, message.len);
+    (void)buf_put_bytes(&entry, message);
+    Etcdserverpb__RequestHeader header = ETCDSERVERPB__REQUEST_HEADER__INIT;
+    header.id = call->id;
+    header.auth_revision = who.revision;
+    if (who.user.len > 0) header.username = (char *)(uintptr_t)who.user.data;
+    (void)pb_put_bytes(&entry, FIELD_HEADER, client_encode(c, &header.base));
+    world_note(&c->sim->world, "proposes", h->id, call->id & UINT32_MAX, field);
+    propose(h, call, &entry);
+}
+
+void call_change_members(struct client *c, enum pb_conf_change_type type, raft_id id, bool promotes)
+{
+    struct host *h = c->host;
+    struct call *call = call_new(h, c, NULL);
+    const struct bytes url = sim_peer_url(id);
+    const struct member_context context = {{.id = id,
+                                            .peer_urls = &url,
+                                            .peer_url_count = 1,
+                                            .is_learner = type == PB_ADD_LEARNER_NODE},
+                                           promotes};
+    struct buf *json = &c->sim->scratch;
+    struct buf entry;
+    buf_reset(json);
+    if (type != PB_REMOVE_NODE) (void)member_put_context(&context, json);
+    const struct pb_conf_change cc = {
+        .id = call->id, .type = type, .node_id = id, .context = buf_bytes(json)};
+    buf_init(&entry, &h->region.alloc, MESSAGE_BYTES_MAX);
+    (void)pb_conf_change_put(&cc, &entry);
+    call->request.kind = promotes ? NODE_REQUEST_PROMOTE : NODE_REQUEST_CONF_CHANGE;
+    call->request.learner = id;
+    call->waiter.no_limit = true;
+    world_note(&c->sim->world, "changes members", h->id, id, type);
+    propose(h, call, &entry);
+}
+
+static void step_cancel(struct host *h, struct job *job)
+{
+    (void)node_raft_cancel(h->p->raft, job->u.number, E_CANCELED);
+}
+
+void call_cancel(struct client *c)
+{
+    if (client_is_connected(c))
+        host_post(c->host, LANE_RAFT, step_cancel)->u.number = c->request_id;
+    c->request_id = 0;
+    if (c->done != NULL) c->done(c, E_CANCELED, NULL);
+}
+
+static void step_move_leader(struct host *h, struct job *job)
+{
+    struct call *call = call_new(h, NULL, NULL);
+    int rc = node_raft_move_leader(h->p->raft, job->u.number, &call->waiter);
+    if (rc < 0) call_end(h, call, rc, NULL);
+}
+
+void call_move_leader(struct host *h, raft_id to)
+{
+    host_post(h, LANE_RAFT, step_move_leader)->u.number = to;
+}
+
+/* --- reads ------------------------------------------------------------------------------------ */
+
+static void end_read(struct host *h, struct call *call, int error)
+{
+    struct sim *s = h->sim;
+    struct apply_result *result = error == 0 ? apply_read_take(call->read) : NULL;
+    /* A range at an old revision opens its view later, when a compaction may have passed it. */
+    bool overtaken = error == E_COMPACTED &&
+                     mvcc_compacted(h->p->mvcc) > s->ref.states[call->expected.index].compacted;
+    if (!overtaken) check_response(h, &call->expected, error, result);
+    if (!call->serializable)
+        check_read(&s->check, number_of(call->client), call->expected.index, call->floor);
+    s->counts[COUNT_READS] += error == 0;
+    s->counts[COUNT_COMPACTED_READS] += error == E_COMPACTED;
+    apply_read_free(call->read);
+    call_end(h, call, error, result);
+}
+
+/* A read takes several turns of its thread, while the store changes under it. */
+static void step_read(struct host *h, struct job *job)
+{
+    struct call *call = job->u.object;
+    uint32_t budget = 1 + (uint32_t)world_below(&h->sim->world, 48);
+    int rc = apply_read_step(call->read, &budget, NULL);
+    if (rc > 0)
+        host_post(h, LANE_IO, step_read)->u.object = call;
+    else
+        end_read(h, call, rc);
+}
+
+static void open_read(struct host *h, struct job *job)
+{
+    struct ref *ref = &h->sim->ref;
+    struct call *call = job->u.object;
+    struct auth *auth = auth_live_get(h->p->auth);
+    const struct auth_caller who = {call->client->user, auth_revision(auth)};
+    const struct apply_permit permit = {.auth = auth, .who = &who};
+    int rc = apply_read_new(&h->region.alloc, h->p->mvcc, call->txn, &call->read);
+    if (rc == 0) rc = apply_permit_txn(&permit, call->txn, &h->region.alloc);
+    auth_unref(auth);
+    call->expected = ref_read(ref, host_index(h), call->txn);
+    if (!ref_may_txn(ref, &ref->states[host_index(h)].auth, &who, call->txn))
+        call->expected.error = E_PERMISSION_DENIED;
+    if (rc < 0)
+        end_read(h, call, rc);
+    else
+        step_read(h, job);
+}
+
+static void step_read_index(struct host *h, struct job *job)
+{
+    struct call *call = job->u.object;
+    int rc = node_raft_read(h->p->raft, &call->waiter);
+    if (rc < 0) call_end(h, call, rc, NULL);
+}
+
+static void begin_read(struct host *h, struct job *job)
+{
+    const struct call *call = job->u.object;
+    bool alone = !call->serializable && atomic_load(&h->p->status.reads_alone);
+    h->sim->counts[COUNT_READS_ALONE] += alone;
+    if (call->serializable || alone)
+        open_read(h, job);
+    else
+        host_post(h, LANE_RAFT, step_read_index)->u = job->u;
+}
+
+void call_read(struct client *c, struct bytes txn, bool serializable, client_done_fn done)
+{
+    struct host *h = c->host;
+    struct call *call = call_new(h, c, done);
+    ProtobufCMessage *message = NULL;
+    int rc = pb_unpack(&etcdserverpb__txn_request__descriptor, txn, &call->arena, &message, NULL);
+    ASSERT(rc == 0);
+    call->txn = (const Etcdserverpb__TxnRequest *)message;
+    call->serializable = serializable;
+    world_note(&c->sim->world, "reads", h->id, call->id & UINT32_MAX, serializable);
+    host_post(h, LANE_IO, begin_read)->u.object = call;
+}
+
+void call_replied(struct host *h, const struct node_reply *reply)
+{
+    struct call *call = (struct call *)reply->waiter;
+    if (call->txn != NULL && reply->error == 0) {
+        host_post(h, LANE_IO, open_read)->u.object = call;
+        return;
+    }
+    if (call->client == NULL) h->sim->counts[COUNT_TRANSFERS] += reply->error == 0;
+    if (call->client != NULL && reply->result != NULL) check_proposal(h, call, reply->result);
+    call_end(h, call, reply->error, reply->result);
+}
+
+/* --- renewals --------------------------------------------------------------------------------- */
+
+static void step_ask(struct host *h, struct job *job)
+{
+    struct call *call = job->u.object;
+    call->question.arg = call;
+    call->question.renewals = &call->renewal;
+    node_apply_ask(h->p->apply, &call->question);
+}
+
+void call_renew(struct client *c, client_done_fn done)
+{
+    struct call *call = call_new(c->host, c, done);
+    call->renewal.id = c->lease;
+    call->question = (struct node_lease_question){.ask = NODE_LEASE_RENEW, .count = 1};
+    world_note(&c->sim->world, "renews", c->host->id, call->id & UINT32_MAX, (uint64_t)c->lease);
+    host_post(c->host, LANE_APPLY, step_ask)->u.object = call;
+}
+
+/* The call moves to the leader, which responds to the client directly. */
+static void forward(struct host *h, struct call *call)
+{
+    struct host *leader = &h->sim->hosts[call->question.leader];
+    if (!sim_connected(h->sim, h->id, leader->id)) {
+        node_apply_ask_again(h->p->apply, &call->question);
+        host_wake(h, LANE_APPLY);
+        return;
+    }
+    struct call *moved = alloc_new(&leader->region.alloc, sizeof *moved);
+    *moved = *call;
+    moved->question.from_peer = true;
+    host_post(leader, LANE_APPLY, step_ask)->u.object = moved;
+    h->sim->counts[COUNT_FORWARDED_RENEWALS]++;
+}
+
+void call_renewed(struct host *h, struct node_lease_question *q)
+{
+    struct sim *s = h->sim;
+    struct call *call = q->arg;
+    if (q->leader != 0) {
+        forward(h, call);
+        return;
+    }
+    int error = q->error == 0 && call->renewal.ttl_s == 0 ? E_LEASE_NOT_FOUND : q->error;
+    if (error == 0) {
+        ref_promise(&s->ref, call->renewal.id, call->sent_us + call->renewal.ttl_s * WORLD_S);
+        s->counts[COUNT_RENEWALS]++;
+        s->counts[COUNT_CUT_OFF_RENEWALS] += sim_leader(s) != h;
+    }
+    call_end(h, call, error, NULL);
+}

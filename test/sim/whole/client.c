@@ -1,0 +1,98 @@
+/* What all clients share: their rhythm, their connection and their keys. */
+#include "pb/pack.h"
+#include "sim.h"
+
+enum { KEYS_PER_AREA = 6 };
+
+bool client_is_connected(const struct client *c)
+{
+    return c->host != NULL && c->host->p != NULL && c->host->life == c->life;
+}
+
+static bool serves(const struct host *h)
+{
+    return h != NULL && h->p != NULL && h->p->ready && !atomic_load(&h->p->status.learner);
+}
+
+bool client_connect(struct client *c)
+{
+    struct host *h = sim_any_host(c->sim);
+    if (world_chance(&c->sim->world, 25)) h = sim_leader(c->sim);
+    c->host = serves(h) ? h : NULL;
+    if (c->host != NULL) c->life = h->life;
+    return c->host != NULL;
+}
+
+struct bytes client_key(struct world *w, int area)
+{
+    static const char names[] = "a0a1a2a3a4a5b0b1b2b3b4b5";
+    return bytes_of(names + 2 * ((uint64_t)area * KEYS_PER_AREA + world_below(w, KEYS_PER_AREA)),
+                    2);
+}
+
+void client_range(struct world *w, struct bytes *key, struct bytes *end)
+{
+    static const char *const ranges[][2] = {
+        {"a", "b"}, {"b", "c"}, {"a", "c"}, {"a2", "a5"}, {"a4", "b2"}};
+    size_t pick = world_below(w, 8);
+    *key = pick < 5 ? bytes_str(ranges[pick][0]) : client_key(w, (int)world_below(w, 2));
+    *end = pick < 5 ? bytes_str(ranges[pick][1]) : BYTES_EMPTY;
+}
+
+int64_t client_revision(struct sim *s)
+{
+    struct world *w = &s->world;
+    int64_t revision = world_chance(w, 30) ? s->ref.now.compacted + world_between(w, -1, 1)
+                                           : s->ref.now.revision + 2 - world_scale(w, 1, 32);
+    return revision < 1 ? 1 : revision;
+}
+
+ProtobufCBinaryData client_binary(struct bytes s)
+{
+    return (ProtobufCBinaryData){s.len, (uint8_t *)(uintptr_t)s.data};
+}
+
+struct bytes client_encode(struct client *c, const ProtobufCMessage *message)
+{
+    buf_reset(&c->sim->scratch);
+    (void)pb_pack(message, &c->sim->scratch);
+    return buf_bytes(&c->sim->scratch);
+}
+
+static void wake(void *arg, uint64_t life, void *payload)
+{
+    struct client *c = arg;
+    struct world *w = &c->sim->world;
+    bool impatient = w->now_us - c->sent_us > WORLD_S && world_chance(w, 20);
+    if (c->request_id != 0 && (impatient || !client_is_connected(c))) {
+        call_cancel(c);
+        c->host = NULL;
+    }
+    if (c->request_id == 0) c->step(c);
+    int64_t think_us = c->request_id != 0 && w->now_us - c->sent_us > 100 * WORLD_MS
+                           ? 200 * WORLD_MS
+                           : c->think_us;
+    world_at(w, world_between(w, 1, think_us), (struct world_event){.fn = wake, .arg = c});
+}
+
+static void add(struct sim *s, uint32_t count, void (*step)(struct client *c), int64_t think_us)
+{
+    for (; count > 0; count--) {
+        struct client *c = &s->clients[s->client_count++];
+        bool root = step == operator_step || world_chance(&s->world, 40);
+        *c = (struct client){.sim = s,
+                             .step = step,
+                             .think_us = think_us,
+                             .user = root ? AUTH_ROOT : bytes_str(REF_USER)};
+        world_at(&s->world, think_us, (struct world_event){.fn = wake, .arg = c});
+    }
+}
+
+void clients_begin(struct sim *s)
+{
+    const struct plan *plan = &s->plan;
+    add(s, plan->writers, writer_step, plan->think_us);
+    add(s, plan->watchers, watcher_step, 300 * WORLD_MS);
+    add(s, plan->lessees, lessee_step, 400 * WORLD_MS);
+    add(s, 1, operator_step, 400 * WORLD_MS);
+}

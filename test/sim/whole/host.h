@@ -1,0 +1,194 @@
+/* One simulated machine and the member that runs on it.
+ *
+ * The member is the real node, storage and watch modules. This code takes the place of the server's
+ * threads: each thread or actor is a lane, a queue of jobs that runs after a random delay. It
+ * carries out node's outputs and decides nothing about replication. */
+#ifndef TEST_SIM_HOST_H
+#define TEST_SIM_HOST_H
+
+#include "auth/live.h"
+#include "backend/memory.h"
+#include "node/node_lease.h"
+#include "region.h"
+#include "simdisk.h"
+#include "storage/start.h"
+#include "storage/transfer.h"
+#include "watch/watch.h"
+
+struct sim;
+struct host;
+
+enum lane_id { LANE_RAFT, LANE_APPLY, LANE_IO, LANE_WAL, LANE_STORE, LANE_WORKER, LANE_COUNT };
+
+struct job {
+    struct list link;
+    void (*run)(struct host *h, struct job *job);
+    union {
+        void *object;
+        uint64_t number;
+        struct node_to_apply to_apply;
+        struct node_to_raft to_raft;
+        struct node_apply_output output;
+        struct node_persist persist;
+        struct raft_message message;
+        struct {
+            struct raft_load request;
+            int rc;
+            struct raft_entry *entries;
+            size_t count;
+        } load;
+        struct {
+            int64_t revision;
+            struct watch_batch *batch;
+        } news;
+    } u;
+    bool is_record; /* of the WAL lane: `output` is a local snapshot, and there is no `persist` */
+    bool ok;
+};
+
+struct lane {
+    struct list jobs;
+    bool scheduled;
+};
+
+/* A store in memory with its loaded tables. */
+struct tables {
+    struct backend_memory *store;
+    struct backend backend;
+    struct mvcc *mvcc;
+    struct lease_table *leases;
+    struct storage_state state;
+    struct tables *older; /* replaced, and not released yet */
+};
+
+/* What a crash loses. It lives in the host's region. */
+struct process {
+    struct lane lanes[LANE_COUNT];
+    struct wal_opts wal_opts;
+    struct storage storage;
+    struct storage_writer writer;
+    struct list unwritten; /* jobs of the WAL lane */
+    struct list unsynced;
+    bool stalled; /* raft was told that the disk is full */
+    struct storage_incoming incoming;
+    struct tables *received;
+    struct tables *tables;
+    struct mvcc *mvcc;   /* the readers' handle */
+    struct list senders; /* snapshots that wait for a commit */
+    bool defragmenting;
+
+    struct node_ids ids;
+    struct node_status status;
+    struct node_raft *raft;
+    struct node_apply *apply;
+    struct auth_live *auth;
+    struct clock clock;
+    struct node_apply_observer observer;
+    struct watch_shard *shard;
+    int64_t published;
+    bool raft_tick_queued, apply_tick_queued;
+    bool ready;
+    bool leaving;
+};
+
+struct host {
+    struct sim *sim;
+    raft_id id;
+    bool used;       /* it has been started at least once */
+    bool joins;      /* with an empty WAL it waits for a leader, instead of bootstrapping */
+    bool retired;    /* it was removed, and is switched off for good */
+    bool lost_power; /* at its last crash, so all that is on its disk is durable */
+    struct simdisk *disk;
+    struct datadir dir;
+    struct region region;
+    struct process *p;  /* NULL: down */
+    uint64_t life;      /* counts starts; events of an earlier life are ignored */
+    raft_index synced;  /* the highest index that a sync has covered */
+    raft_index applied; /* the highest that it has ever applied */
+
+    /* Faults. */
+    int64_t tick_us;
+    int64_t delay_us[LANE_COUNT]; /* at most, before a lane runs */
+    uint32_t budget;              /* of one run of the apply actor */
+    bool paused;
+    bool dying;         /* it exits when the running job returns */
+    bool disk_fault;    /* a fault is set on `disk` */
+    bool dies_at_fault; /* and stands for a crash in the middle of a job */
+    bool wal_full, store_full, over_quota;
+};
+
+/* The simulator has one thread, so this lock does nothing. */
+extern const struct rwlock host_lock;
+
+/* --- life and lanes (host.c, host_start.c) --- */
+
+void host_init(struct host *h, struct sim *sim, raft_id id);
+void host_deinit(struct host *h);
+/* Starts the member from its disk, unless it runs or is retired. Retries after a disk fault. */
+void host_start(struct host *h);
+void host_start_in(struct host *h, int64_t delay_us);
+/* Ends the process, and restarts it later. A power loss also drops or tears unsynced writes. */
+void host_crash(struct host *h, bool power_loss);
+void host_pause(struct host *h, bool paused);
+/* Restores the plan's speeds and ends every fault of the host. */
+void host_recover(struct host *h);
+int64_t host_now_ns(const struct host *h);
+
+/* Queues a job and returns it, for the caller to fill in. It is freed after it has run. */
+struct job *host_post(struct host *h, enum lane_id lane, void (*run)(struct host *, struct job *));
+/* Makes the lane run, with or without jobs. */
+void host_wake(struct host *h, enum lane_id lane);
+/* Makes the lane run after a pause, as a thread that waits for disk space. */
+void host_retry(struct host *h, enum lane_id lane);
+/* Exits the process because of `rc`, which is a violation unless a disk fault explains it. */
+void host_fail(struct host *h, const char *what, int rc, const struct errmsg *em);
+void host_begin_ticks(struct host *h);
+
+/* --- the actors (host_raft.c, host_apply.c) --- */
+
+/* Takes the content of a message that has arrived. */
+void host_receive(struct host *h, struct raft_message *m);
+void host_send(struct host *h, const struct raft_message *m);
+/* Reports a broken connection to `peer`; `refused` if a new one was refused too. */
+void host_lose_peer(struct host *h, raft_id peer, bool refused);
+void host_stop(struct host *h);
+void host_raft_flush(struct host *h);
+void host_apply_flush(struct host *h);
+void host_io_flush(struct host *h);
+
+/* --- files (host_wal.c, host_store.c, host_snapshot.c) --- */
+
+void host_persist(struct host *h, const struct node_persist *p);
+void host_read_back(struct host *h, const struct raft_load *load);
+void host_save_snapshot(struct host *h, const struct node_apply_output *o);
+void host_wal_flush(struct host *h);
+
+/* A store file holds the number of a store in memory, so that renames and crashes act on it. */
+int store_create(struct host *h, const char *path, struct backend_memory *copy_of);
+int store_find(struct host *h, const char *path, struct backend_memory **out);
+/* Replaces the member's store file by `from`, durably. */
+int store_place(struct host *h, const char *from);
+/* Returns the number of a new store, empty or a copy. */
+uint64_t store_new(struct sim *s, struct backend_memory *copy_of);
+int store_load(struct host *h, const char *path, struct tables **out, struct errmsg *em);
+uint64_t store_bytes(const struct host *h);
+void host_commit(struct host *h, const struct node_apply_output *o);
+void host_compact(struct host *h, struct mvcc_compact *job);
+void host_defragment(struct host *h);
+
+void host_send_snapshot(struct host *h, const struct raft_message *m);
+/* Sends the snapshots whose commit is done. */
+void host_resume_senders(struct host *h);
+void host_receive_snapshot(struct host *h, const struct raft_message *m);
+void host_install(struct host *h);
+int host_finish_install(struct host *h, struct errmsg *em);
+
+/* --- checks (audit.c); between two entries --- */
+
+raft_index host_index(const struct host *h);
+/* Compares the member's revisions with the model's, and now and then everything. */
+void audit_entry(struct host *h);
+/* Compares keys, leases, members and alarms with the model's, and hashes with other members'. */
+void audit_all(struct host *h);
+
+#endif

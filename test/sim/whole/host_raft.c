@@ -1,0 +1,154 @@
+/* The raft actor of a host and its transport. The checker of the raft rules listens here. */
+#include <inttypes.h>
+
+#include "sim.h"
+
+/* --- the transport ---------------------------------------------------------------------------- */
+
+static bool is_removed(const struct host *h, raft_id id)
+{
+    return membership_is_removed(apply_members(node_apply_core(h->p->apply)), id);
+}
+
+static struct rcbuf *copy_data(const struct alloc *alloc, const struct rcbuf *data)
+{
+    return data == NULL ? NULL : rcbuf_copy(alloc, rcbuf_bytes(data));
+}
+
+/* A message outlives its sender's memory. */
+void host_send(struct host *h, const struct raft_message *m)
+{
+    struct sim *s = h->sim;
+    const struct alloc *alloc = &s->region.alloc;
+    struct raft_message copy = *m;
+    if (m->entry_count > 0) copy.entries = alloc_new(alloc, m->entry_count * sizeof *m->entries);
+    for (size_t i = 0; i < m->entry_count; i++) {
+        copy.entries[i] = m->entries[i];
+        copy.entries[i].data = copy_data(alloc, m->entries[i].data);
+    }
+    if (m->snapshot != NULL) {
+        copy.snapshot = alloc_new(alloc, sizeof *copy.snapshot);
+        *copy.snapshot = *m->snapshot;
+        copy.snapshot->data = copy_data(alloc, m->snapshot->data);
+    }
+    net_send(&s->net, &copy);
+}
+
+static void step_message(struct host *h, struct job *job)
+{
+    (void)node_raft_message(h->p->raft, &job->u.message);
+    raft_message_deinit(&job->u.message, &h->sim->region.alloc);
+}
+
+void host_receive(struct host *h, struct raft_message *m)
+{
+    if (h->p == NULL || is_removed(h, m->from))
+        raft_message_deinit(m, &h->sim->region.alloc);
+    else if (m->type == RAFT_MSG_SNAP)
+        host_receive_snapshot(h, m);
+    else
+        host_post(h, LANE_RAFT, step_message)->u.message = *m;
+}
+
+static void step_lost_peer(struct host *h, struct job *job)
+{
+    node_raft_unreachable(h->p->raft, job->u.number);
+    if (!job->ok) node_raft_peer_gone(h->p->raft, job->u.number);
+}
+
+void host_lose_peer(struct host *h, raft_id peer, bool refused)
+{
+    if (h->p == NULL) return;
+    struct job *job = host_post(h, LANE_RAFT, step_lost_peer);
+    job->u.number = peer;
+    job->ok = !refused;
+}
+
+/* --- the operator ----------------------------------------------------------------------------- */
+
+static void step_stop(struct host *h, struct job *job)
+{
+    if (!h->p->leaving) node_raft_hand_over(h->p->raft);
+    h->p->leaving = true;
+}
+
+void host_stop(struct host *h)
+{
+    (void)host_post(h, LANE_RAFT, step_stop);
+}
+
+/* --- outputs ---------------------------------------------------------------------------------- */
+
+static void check_unsynced(struct host *h, const char *act, raft_index index)
+{
+    if (index <= h->synced) return;
+    world_fail(&h->sim->world,
+               "durability: member %" PRIu64 " %s entry %" PRIu64 " before its sync", h->id, act,
+               index);
+}
+
+static void send_message(struct host *h, struct raft_message *m)
+{
+    if (m->type == RAFT_MSG_VOTE_RESP && !m->reject)
+        check_voted(&h->sim->check, h->id, m->to, m->term);
+    if (m->type == RAFT_MSG_APP_RESP && !m->reject) check_unsynced(h, "acknowledges", m->index);
+    if (!is_removed(h, m->to)) host_send(h, m);
+    raft_message_deinit(m, &h->region.alloc);
+}
+
+static void check_span(struct host *h, const struct node_to_apply *span)
+{
+    struct sim *s = h->sim;
+    raft_term term = atomic_load(&h->p->status.term);
+    for (size_t i = 0; i < span->entry_count && !s->world.failed; i++) {
+        const struct raft_entry *e = &span->entries[i];
+        check_unsynced(h, "applies", e->index);
+        check_saw(&s->check, h->id, e, 0);
+        bool first = check_committed(&s->check, h->id, term, e->index, e->term);
+        if (first && !s->world.failed) ref_apply(&s->ref, e);
+    }
+}
+
+static void check_leader(struct host *h, raft_term term)
+{
+    struct sim *s = h->sim;
+    const struct raft *core = node_raft_core(h->p->raft);
+    raft_index must = check_must_have(&s->check, term);
+    raft_term has = must > atomic_load(&h->p->status.last) ? UINT64_MAX : raft_term_of(core, must);
+    world_note(&s->world, "leads", h->id, term, 0);
+    s->counts[COUNT_ELECTIONS]++;
+    check_voted(&s->check, h->id, h->id, term);
+    check_leads(&s->check, h->id, term, model_of(raft_conf(core)), has);
+    if (s->steady_term != 0 && term > s->steady_term)
+        world_fail(&s->world, "failover: resets deposed a leader that a majority could reach");
+}
+
+static void step_note(struct host *h, struct job *job)
+{
+    (void)node_apply_note(h->p->apply, &job->u.to_apply);
+}
+
+static void give_note(struct host *h, const struct node_to_apply *note)
+{
+    if (note->kind == NODE_SPAN) check_span(h, note);
+    if (note->kind == NODE_LEADER) check_leader(h, note->term);
+    if (note->kind == NODE_LEAD && note->id == h->id)
+        h->sim->counts[COUNT_EARLY_ELECTIONS] += note->early;
+    host_post(h, LANE_APPLY, step_note)->u.to_apply = *note;
+}
+
+void host_raft_flush(struct host *h)
+{
+    struct node_raft_output o;
+    while (node_raft_take(h->p->raft, &o) > 0) {
+        switch (o.kind) {
+        case NODE_RAFT_PERSIST: host_persist(h, &o.u.persist); break;
+        case NODE_RAFT_SEND: send_message(h, &o.u.message); break;
+        case NODE_RAFT_SEND_SNAPSHOT: host_send_snapshot(h, &o.u.message); break;
+        case NODE_RAFT_LOAD: host_read_back(h, &o.u.load); break;
+        case NODE_RAFT_NOTE: give_note(h, &o.u.note); break;
+        case NODE_RAFT_REPLY: call_replied(h, &o.u.reply); break;
+        case NODE_RAFT_FATAL: host_fail(h, "run raft", E_CORRUPT, o.u.fatal); return;
+        }
+    }
+}

@@ -1,0 +1,196 @@
+/* Starting a member: the plan's settings, passed through the steps of storage/start.h. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "sim.h"
+
+enum { SEGMENT_BYTES = 8 * 1024, CLUSTER_ID = 1 };
+
+static void no_lock(void *arg)
+{
+}
+
+const struct rwlock host_lock = {no_lock, no_lock, no_lock, no_lock, NULL};
+
+static int write_snap(void *arg, const struct snap_content *content, struct errmsg *em)
+{
+    struct host *h = arg;
+    const struct snap_opts o = storage_snap_opts(&h->p->storage);
+    return snap_write(&o, h->dir.snap, content, em);
+}
+
+static uint64_t read_clock(void *arg)
+{
+    return (uint64_t)host_now_ns(arg);
+}
+
+static void on_entry(void *arg, const struct node_apply_seen *seen)
+{
+    struct host *h = arg;
+    const struct plan *plan = &h->sim->plan;
+    if (seen->took_ns > plan->election_ticks * plan->tick_us * 1000)
+        h->sim->counts[COUNT_LONG_TXNS] += strcmp(apply_kind_name((size_t)seen->kind), "txn") == 0;
+    audit_entry(h);
+}
+
+static void on_pruned(void *arg, int64_t longest_ns)
+{
+}
+
+static void process_new(struct host *h)
+{
+    struct world *w = &h->sim->world;
+    struct process *p = alloc_zero(&h->region.alloc, sizeof *p);
+    for (size_t i = 0; i < LANE_COUNT; i++)
+        list_init(&p->lanes[i].jobs);
+    list_init(&p->unwritten);
+    list_init(&p->unsynced);
+    list_init(&p->senders);
+    p->wal_opts = (struct wal_opts){.disk = simdisk_face(h->disk),
+                                    .alloc = &h->region.alloc,
+                                    .log = w->tracing ? &w->log : NULL,
+                                    .segment_bytes = SEGMENT_BYTES};
+    p->storage = (struct storage){&h->dir, &p->wal_opts};
+    p->writer = (struct storage_writer){.write_snap = write_snap, .arg = h};
+    p->clock = (struct clock){.mono_ns = read_clock, .arg = h};
+    p->observer = (struct node_apply_observer){&p->clock, on_entry, on_pruned, h};
+    node_ids_init(&p->ids, h->id, (uint64_t)w->now_us / WORLD_MS);
+    h->p = p;
+}
+
+static int create_store(struct host *h)
+{
+    char temp[STORAGE_PATH_BYTES_MAX];
+    if (simdisk_exists(h->disk, h->dir.db)) return 0;
+    (void)snprintf(temp, sizeof temp, "%s.tmp.new", h->dir.db);
+    int rc = store_create(h, temp, NULL);
+    return rc < 0 ? rc : store_place(h, temp);
+}
+
+static int open_files(struct host *h, struct storage_start *st, struct errmsg *em)
+{
+    struct process *p = h->p;
+    const struct snap_opts so = storage_snap_opts(&p->storage);
+    bool exists = false;
+    int rc = wal_exists(&p->wal_opts, h->dir.wal, &exists, em);
+    if (rc == 0 && exists) rc = host_finish_install(h, em);
+    if (rc == 0) rc = datadir_prepare(&h->dir, &so, em);
+    if (rc == 0 && !exists) rc = create_store(h);
+    if (rc == 0) rc = store_load(h, h->dir.db, &p->tables, em);
+    if (rc < 0) return rc;
+    p->mvcc = p->tables->mvcc;
+    if (!exists) return storage_create_wal(st, h->id, CLUSTER_ID, em);
+    rc = storage_survey(st, p->tables->state.consistent_index, em);
+    return rc < 0 ? rc : storage_open_wal(st, p->tables->state.consistent_index, em);
+}
+
+static int new_raft(struct host *h, const struct storage_start *st, struct errmsg *em)
+{
+    const struct plan *plan = &h->sim->plan;
+    struct process *p = h->p;
+    struct member first[SIM_MEMBERS_MAX];
+    struct bytes urls[SIM_MEMBERS_MAX];
+    for (size_t i = 0; i < plan->founders; i++) {
+        urls[i] = sim_peer_url(i + 1);
+        first[i] = (struct member){.id = i + 1, .peer_urls = &urls[i], .peer_url_count = 1};
+    }
+    const struct storage_raft_opts o = {.node = {.id = h->id,
+                                                 .election_ticks = plan->election_ticks,
+                                                 .tick_ns = plan->tick_us * 1000,
+                                                 .pre_vote = plan->pre_vote,
+                                                 .seed = prng_next(&h->sim->world.prng),
+                                                 .ids = &p->ids,
+                                                 .status = &p->status,
+                                                 .alloc = &h->region.alloc,
+                                                 .log = p->wal_opts.log},
+                                        .first = first,
+                                        .first_count = h->joins ? 0 : plan->founders};
+    return storage_new_raft(st, &p->tables->state, &o, &p->raft, em);
+}
+
+static int new_apply(struct host *h, const struct storage_start *st, struct errmsg *em)
+{
+    const struct plan *plan = &h->sim->plan;
+    struct process *p = h->p;
+    const struct auth_live_opts live = {.alloc = &h->region.alloc, .lock = &host_lock};
+    int rc = auth_live_new(&live, &p->auth);
+    const struct node_apply_opts o = {.apply = {.member_id = h->id,
+                                                .mvcc = p->mvcc,
+                                                .leases = p->tables->leases,
+                                                .learners_max = REF_LEARNERS_MAX,
+                                                .server_version = "3.7.0",
+                                                .auth_live = p->auth,
+                                                .alloc = &h->region.alloc},
+                                      .tick_ns = plan->tick_us * 1000,
+                                      .election_ticks = plan->election_ticks,
+                                      .commit_interval_ns = plan->commit_interval_us * 1000,
+                                      .run_bytes_max = plan->run_bytes_max,
+                                      .snapshot_count = plan->snapshot_count,
+                                      .catchup_entries = plan->catchup_entries,
+                                      .name = bytes_str("m"),
+                                      .ids = &p->ids,
+                                      .status = &p->status,
+                                      .observer = &p->observer};
+    return rc < 0 ? rc : storage_new_apply(st, &p->tables->state, &o, &p->apply, em);
+}
+
+static int new_shard(struct host *h)
+{
+    const struct watch_opts o = {.mvcc = h->p->mvcc,
+                                 .alloc = &h->region.alloc,
+                                 .sink = watcher_sink(h->sim),
+                                 .ring_bytes_max = h->sim->plan.ring_bytes_max};
+    h->p->published = mvcc_revision(h->p->mvcc);
+    return watch_shard_new(&o, &h->p->shard);
+}
+
+static void come_up(struct host *h, const struct storage_start *st)
+{
+    struct sim *s = h->sim;
+    world_note(&s->world, "starts", h->id, host_index(h), wal_last_index(st->wal));
+    s->counts[COUNT_TORN_WALS] += st->survey.repaired;
+    s->counts[COUNT_RESUMED_COMPACTIONS] += mvcc_compact_pending(h->p->mvcc);
+    bool durable = h->lost_power || !wal_sync_due(st->wal);
+    if (durable && wal_last_index(st->wal) > h->synced) h->synced = wal_last_index(st->wal);
+    audit_all(h);
+    if (world_chance(&s->world, 50)) node_raft_advance(h->p->raft, s->plan.election_ticks - 2);
+    host_begin_ticks(h);
+    host_wake(h, LANE_RAFT);
+    host_wake(h, LANE_APPLY);
+}
+
+/* Some starts crash too, in the middle of their own repairs. */
+static void arm_crash(struct host *h)
+{
+    struct world *w = &h->sim->world;
+    bool planned = (h->sim->plan.faults & 1U << FAULT_CRASH_IN_IO) != 0 && !h->sim->healing;
+    if (!planned || !world_chance(w, 20)) return;
+    h->disk_fault = h->dies_at_fault = true;
+    simdisk_set_fault(h->disk,
+                      (struct simdisk_fault){1 + world_below(w, 24), E_IO, .forever = true});
+}
+
+void host_start(struct host *h)
+{
+    struct errmsg em = {""};
+    if (h->p != NULL || h->retired) return;
+    if (!h->used) {
+        h->used = true;
+        h->disk = simdisk_new();
+        h->sim->counts[COUNT_JOINS] += h->joins;
+        (void)datadir_init(&h->dir, "d", NULL);
+    }
+    arm_crash(h);
+    process_new(h);
+    struct storage_start st = {.storage = h->p->storage};
+    int rc = open_files(h, &st, &em);
+    h->p->writer.wal = st.wal;
+    if (rc == 0) rc = new_raft(h, &st, &em);
+    if (rc == 0) rc = new_apply(h, &st, &em);
+    if (rc == 0) rc = new_shard(h);
+    if (rc == 0) come_up(h, &st);
+    storage_start_deinit(&st);
+    if (rc == 0) return;
+    host_fail(h, "start", rc, &em);
+    host_crash(h, world_chance(&h->sim->world, 50));
+}

@@ -1,0 +1,264 @@
+/* The store of a host: its file, commits, compaction and defragmentation. */
+#include <stdio.h>
+
+#include "base/assert.h"
+#include "sim.h"
+
+enum { COMPACT_LIST_ROWS = 16 };
+
+/* --- stores and their files ------------------------------------------------------------------- */
+
+typedef int (*row_fn)(void *arg, enum table t, struct bytes key, struct bytes value,
+                      struct errmsg *em);
+
+static int each_row(struct backend_memory *store, row_fn fn, void *arg, struct errmsg *em)
+{
+    const struct backend b = backend_memory_face(store);
+    struct backend_read *read = NULL;
+    int rc = b.read_begin(b.arg, &read, em);
+    ASSERT(rc == 0);
+    for (enum table t = 0; t < TABLE_COUNT && rc == 0; t++) {
+        struct backend_cursor *c = NULL;
+        struct bytes key;
+        struct bytes value;
+        (void)b.cursor_open(read, t, &c);
+        int at = b.seek(c, BYTES_EMPTY, &key, &value);
+        for (; at == 0 && rc == 0; at = b.next(c, &key, &value))
+            rc = fn(arg, t, key, value, em);
+        b.cursor_close(c);
+    }
+    b.read_end(read);
+    return rc;
+}
+
+struct copy {
+    struct backend to;
+    struct backend_tx *tx;
+};
+
+static int copy_row(void *arg, enum table t, struct bytes key, struct bytes value,
+                    struct errmsg *em)
+{
+    const struct copy *c = arg;
+    return c->to.put(c->tx, t, key, value, em);
+}
+
+uint64_t store_new(struct sim *s, struct backend_memory *copy_of)
+{
+    const struct alloc *alloc = &s->region.alloc;
+    size_t bytes = s->store_count * sizeof *s->stores;
+    s->stores = alloc->resize(alloc->arg, s->stores, bytes, bytes + sizeof *s->stores);
+    s->stores[s->store_count] = backend_memory_new(alloc);
+    struct copy c = {.to = backend_memory_face(s->stores[s->store_count])};
+    int rc = c.to.begin(c.to.arg, &c.tx, NULL);
+    if (rc == 0 && copy_of != NULL) rc = each_row(copy_of, copy_row, &c, NULL);
+    if (rc == 0) rc = c.to.commit(c.tx, NULL);
+    ASSERT(rc == 0);
+    return s->store_count++;
+}
+
+int store_create(struct host *h, const char *path, struct backend_memory *copy_of)
+{
+    const struct disk *d = simdisk_face(h->disk);
+    struct disk_file *file = NULL;
+    uint64_t number = store_new(h->sim, copy_of);
+    int rc = d->open(d->arg, path, DISK_WRITE | DISK_CREATE | DISK_TRUNCATE, 0600, &file);
+    if (rc < 0) return rc;
+    rc = d->write(d->arg, file, 0, bytes_of(&number, sizeof number));
+    if (rc == 0) rc = d->datasync(d->arg, file);
+    d->close(d->arg, file);
+    return rc;
+}
+
+int store_find(struct host *h, const char *path, struct backend_memory **out)
+{
+    const struct disk *d = simdisk_face(h->disk);
+    struct disk_file *file = NULL;
+    uint64_t number = 0;
+    size_t got = 0;
+    int rc = d->open(d->arg, path, DISK_READ, 0, &file);
+    if (rc < 0) return rc;
+    rc = d->read(d->arg, file, 0, &number, sizeof number, &got);
+    d->close(d->arg, file);
+    if (rc < 0 || got < sizeof number) return rc < 0 ? rc : E_CORRUPT;
+    *out = h->sim->stores[number];
+    return 0;
+}
+
+int store_place(struct host *h, const char *from)
+{
+    const struct disk *d = simdisk_face(h->disk);
+    int rc = d->rename(d->arg, from, h->dir.db);
+    return rc < 0 ? rc : d->sync_dir(d->arg, h->dir.snap);
+}
+
+static int load_row(void *arg, enum table t, struct bytes key, struct bytes value,
+                    struct errmsg *em)
+{
+    return storage_load_row(arg, t, key, value, em);
+}
+
+int store_load(struct host *h, const char *path, struct tables **out, struct errmsg *em)
+{
+    const struct plan *plan = &h->sim->plan;
+    struct tables *t = alloc_zero(&h->region.alloc, sizeof *t);
+    struct storage_load load;
+    int rc = store_find(h, path, &t->store);
+    if (rc < 0) return rc;
+    t->backend = backend_memory_face(t->store);
+    uint64_t tick_ms = (uint64_t)plan->tick_us / WORLD_MS;
+    const struct storage_load_opts o = {
+        .mvcc = {.alloc = &h->region.alloc,
+                 .index_lock = &host_lock,
+                 .backend = &t->backend,
+                 .run_bytes_max = plan->run_bytes_max,
+                 .portion_rows = plan->portion_rows},
+        .leases = {.checkpoint_interval_ns = plan->checkpoint_us * 1000},
+        .heartbeat_ms = tick_ms,
+        .election_ms = tick_ms * plan->election_ticks};
+    rc = storage_load_begin(&load, &o, &t->state);
+    if (rc == 0) rc = each_row(t->store, load_row, &load, em);
+    if (rc == 0) rc = storage_load_end(&load, em);
+    storage_load_deinit(&load);
+    t->mvcc = load.mvcc;
+    t->leases = load.leases;
+    *out = t;
+    return rc;
+}
+
+uint64_t store_bytes(const struct host *h)
+{
+    return h->over_quota ? APPLY_QUOTA_BYTES_DEFAULT : 4096;
+}
+
+/* --- commits ---------------------------------------------------------------------------------- */
+
+static void step_committed(struct host *h, struct job *job)
+{
+    const struct node_apply_output *o = &job->u.output;
+    node_apply_committed(h->p->apply, o->u.commit.run, o->u.commit.portion, store_bytes(h));
+}
+
+static void step_no_space(struct host *h, struct job *job)
+{
+    node_apply_no_space(h->p->apply);
+}
+
+static int write_output(const struct node_apply_output *o, const struct backend *b,
+                        struct backend_tx *tx, struct errmsg *em)
+{
+    if (o->kind == NODE_APPLY_STORAGE_VERSION) {
+        char text[NODE_VERSION_TEXT_BYTES];
+        node_version_text(o->u.version, text);
+        return b->put(tx, TABLE_META, bytes_str("storageVersion"), bytes_str(text), em);
+    }
+    int rc = o->u.commit.run != NULL ? mvcc_run_write(o->u.commit.run, b, tx, em) : 0;
+    if (rc < 0 || o->u.commit.portion == NULL) return rc;
+    return mvcc_portion_write(o->u.commit.portion, b, tx, em);
+}
+
+static void commit(struct host *h, struct job *job);
+
+/* The job returns to the front of its lane. */
+static void commit_later(struct host *h, const struct job *job)
+{
+    host_retry(h, LANE_STORE);
+    struct job *again = host_post(h, LANE_STORE, commit);
+    again->u = job->u;
+    again->ok = true;
+    list_remove(&again->link);
+    list_push_front(&h->p->lanes[LANE_STORE].jobs, &again->link);
+    if (job->ok) return;
+    h->sim->counts[COUNT_FULL_STORES]++;
+    (void)host_post(h, LANE_APPLY, step_no_space);
+}
+
+static void commit(struct host *h, struct job *job)
+{
+    const struct backend *b = &h->p->tables->backend;
+    struct backend_tx *tx = NULL;
+    struct errmsg em = {""};
+    int rc = b->begin(b->arg, &tx, &em);
+    if (rc == 0) rc = write_output(&job->u.output, b, tx, &em);
+    if (rc == 0 && h->store_full) {
+        b->abort(tx);
+        commit_later(h, job);
+        return;
+    }
+    if (rc == 0) rc = b->commit(tx, &em);
+    if (rc < 0)
+        host_fail(h, "commit the store", rc, &em);
+    else if (job->u.output.kind == NODE_APPLY_COMMIT)
+        host_post(h, LANE_APPLY, step_committed)->u = job->u;
+}
+
+void host_commit(struct host *h, const struct node_apply_output *o)
+{
+    host_post(h, LANE_STORE, commit)->u.output = *o;
+}
+
+/* --- compaction ------------------------------------------------------------------------------- */
+
+static void step_portion(struct host *h, struct job *job)
+{
+    node_apply_portion(h->p->apply, job->u.object);
+}
+
+static void list_portion(struct host *h, struct job *job)
+{
+    struct mvcc_portion *portion = NULL;
+    struct errmsg em = {""};
+    int rc = mvcc_compact_list(job->u.object, COMPACT_LIST_ROWS, &portion, &em);
+    if (rc < 0)
+        host_fail(h, "compact", rc, &em);
+    else if (portion == NULL)
+        host_compact(h, job->u.object);
+    else
+        host_post(h, LANE_APPLY, step_portion)->u.object = portion;
+}
+
+void host_compact(struct host *h, struct mvcc_compact *job)
+{
+    host_post(h, LANE_WORKER, list_portion)->u.object = job;
+}
+
+/* --- defragmentation -------------------------------------------------------------------------- */
+
+static void step_defragmented(struct host *h, struct job *job)
+{
+    h->p->defragmenting = false;
+    node_apply_hold_portions(h->p->apply, false);
+}
+
+/* Open read transactions go on with the old store, as they do with the old file. */
+static void swap_store(struct host *h, struct job *job)
+{
+    struct tables *t = h->p->tables;
+    char temp[STORAGE_PATH_BYTES_MAX];
+    (void)snprintf(temp, sizeof temp, "%s.tmp.defrag", h->dir.db);
+    (void)host_post(h, LANE_APPLY, step_defragmented);
+    if (atomic_load(&h->p->incoming.busy) || store_create(h, temp, t->store) < 0) return;
+    int rc = store_place(h, temp);
+    if (rc == 0) rc = store_find(h, h->dir.db, &t->store);
+    if (rc < 0) host_fail(h, "defragment", rc, NULL);
+    t->backend = backend_memory_face(t->store);
+    h->sim->counts[COUNT_DEFRAGMENTATIONS]++;
+}
+
+static void copy_store(struct host *h, struct job *job)
+{
+    (void)host_post(h, LANE_STORE, swap_store);
+}
+
+static void step_defragment(struct host *h, struct job *job)
+{
+    if (h->p->defragmenting) return;
+    h->p->defragmenting = true;
+    node_apply_hold_portions(h->p->apply, true);
+    (void)host_post(h, LANE_WORKER, copy_store);
+}
+
+void host_defragment(struct host *h)
+{
+    (void)host_post(h, LANE_APPLY, step_defragment);
+}

@@ -1,0 +1,163 @@
+/* The WAL thread of a host, with the workers' part of local snapshots. A batch is written in one
+ * run of the lane and synced in the next, so that time passes, and a crash can come, in between. */
+#include "sim.h"
+
+static struct storage_snapshot snapshot_of(const struct job *job)
+{
+    const struct node_apply_output *o = &job->u.output;
+    return (struct storage_snapshot){o->u.snapshot.index, o->u.snapshot.term, o->u.snapshot.conf,
+                                     o->u.snapshot.members};
+}
+
+static struct job *enqueue(struct host *h)
+{
+    struct job *job = alloc_zero(&h->region.alloc, sizeof *job);
+    list_push_back(&h->p->unwritten, &job->link);
+    host_wake(h, LANE_WAL);
+    return job;
+}
+
+void host_persist(struct host *h, const struct node_persist *p)
+{
+    enqueue(h)->u.persist = *p;
+}
+
+/* --- local snapshots -------------------------------------------------------------------------- */
+
+static void step_snapshot_done(struct host *h, struct job *job)
+{
+    node_apply_snapshot_done(h->p->apply, job->u.output.u.snapshot.index, job->ok);
+    node_conf_free(job->u.output.u.snapshot.conf, &h->region.alloc);
+    membership_unref(job->u.output.u.snapshot.members);
+}
+
+static void purge(struct host *h, struct job *job)
+{
+    storage_purge(&h->p->storage, 2, 1 + world_below(&h->sim->world, 2));
+    h->sim->counts[COUNT_SNAPSHOTS]++;
+    struct job *done = host_post(h, LANE_APPLY, step_snapshot_done);
+    done->u = job->u;
+    done->ok = true;
+}
+
+static void write_snap_file(struct host *h, struct job *job)
+{
+    const struct storage_snapshot snap = snapshot_of(job);
+    int rc = storage_write_snap_file(&h->p->writer, &snap, &h->region.alloc, NULL);
+    struct job *next = rc < 0 ? host_post(h, LANE_APPLY, step_snapshot_done) : enqueue(h);
+    next->u = job->u;
+    next->is_record = true;
+}
+
+void host_save_snapshot(struct host *h, const struct node_apply_output *o)
+{
+    host_post(h, LANE_WORKER, write_snap_file)->u.output = *o;
+}
+
+/* --- batches ---------------------------------------------------------------------------------- */
+
+static void step_persisted(struct host *h, struct job *job)
+{
+    (void)node_raft_persisted(h->p->raft, job->u.number);
+}
+
+static void finish(struct host *h, struct job *job)
+{
+    struct storage_writer *writer = &h->p->writer;
+    struct node_persist *p = &job->u.persist;
+    bool frugal = world_chance(&h->sim->world, 50);
+    if (job->is_record) {
+        storage_release(writer, job->u.output.u.snapshot.index, frugal);
+        host_post(h, LANE_WORKER, purge)->u = job->u;
+    } else {
+        if (p->snapshot != NULL) storage_release(writer, p->snapshot->meta.index, frugal);
+        host_post(h, LANE_RAFT, step_persisted)->u.number = p->seq;
+        node_persist_deinit(p, &h->region.alloc);
+    }
+    alloc_free(&h->region.alloc, job, sizeof *job);
+}
+
+static void sync_batch(struct host *h)
+{
+    struct process *p = h->p;
+    struct errmsg em = {""};
+    if (storage_sync_due(&p->writer)) {
+        int rc = storage_sync(&p->writer, &em);
+        if (rc < 0) {
+            host_fail(h, "sync the WAL", rc, &em);
+            return;
+        }
+        if (wal_last_index(p->writer.wal) > h->synced) h->synced = wal_last_index(p->writer.wal);
+        world_note(&h->sim->world, "synced", h->id, wal_last_index(p->writer.wal), 0);
+    }
+    while (!list_empty(&p->unsynced))
+        finish(h, (struct job *)list_pop_front(&p->unsynced));
+}
+
+static void write_batch(struct host *h)
+{
+    struct process *p = h->p;
+    struct errmsg em = {""};
+    while (!list_empty(&p->unwritten)) {
+        struct job *job = (struct job *)p->unwritten.next;
+        const struct storage_snapshot snap = snapshot_of(job);
+        int rc = job->is_record ? storage_write_snap_record(&p->writer, &snap, &em)
+                                : storage_write(&p->writer, &job->u.persist, &em);
+        if (rc == E_AGAIN) return;
+        if (rc < 0) {
+            host_fail(h, "write the WAL", rc, &em);
+            return;
+        }
+        list_push_back(&p->unsynced, list_pop_front(&p->unwritten));
+    }
+}
+
+static void step_stalled(struct host *h, struct job *job)
+{
+    node_raft_disk_full(h->p->raft, job->ok);
+}
+
+void host_wal_flush(struct host *h)
+{
+    struct process *p = h->p;
+    struct world *w = &h->sim->world;
+    if (!list_empty(&p->unsynced)) sync_batch(h);
+    if (!h->dying && !h->wal_full) write_batch(h);
+    bool stalled = !list_empty(&p->unwritten);
+    /* The server reports a stall after a delay; any delay is tried here. */
+    if (stalled != p->stalled && (!stalled || world_chance(w, 30))) {
+        p->stalled = stalled;
+        h->sim->counts[COUNT_FULL_WALS] += stalled;
+        host_post(h, LANE_RAFT, step_stalled)->ok = stalled;
+    }
+    if (!list_empty(&p->unsynced))
+        host_wake(h, LANE_WAL);
+    else if (stalled)
+        host_retry(h, LANE_WAL);
+}
+
+/* --- reading back ----------------------------------------------------------------------------- */
+
+static void step_loaded(struct host *h, struct job *job)
+{
+    (void)node_raft_loaded(h->p->raft, &job->u.load.request, job->u.load.rc, job->u.load.entries,
+                           job->u.load.count);
+}
+
+static void read_entries(struct host *h, struct job *job)
+{
+    const struct raft_load *load = &job->u.load.request;
+    struct job *done = host_post(h, LANE_RAFT, step_loaded);
+    done->u.load.request = *load;
+    done->u.load.entries = NULL;
+    done->u.load.count = 0;
+    done->u.load.rc = wal_read_entries(&h->p->wal_opts, h->dir.wal, load->lo, load->hi,
+                                       load->bytes_max, &done->u.load.entries, &done->u.load.count,
+                                       NULL);
+    h->sim->counts[COUNT_READ_BACKS] += done->u.load.rc == 0;
+}
+
+void host_read_back(struct host *h, const struct raft_load *load)
+{
+    host_post(h, LANE_WORKER, read_entries)->u.load.request = *load;
+}

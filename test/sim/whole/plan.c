@@ -1,0 +1,126 @@
+/* Draws the settings, clients and faults of a run. Small buffers and frequent snapshots bring rare
+ * paths near; few kinds of faults at a time go deeper than many. */
+#include "sim.h"
+
+#define BIT(kind) (1U << FAULT_##kind)
+
+static void draw_settings(struct plan *p, struct world *w)
+{
+    static const size_t run_bytes[] = {0, 0, 256, 2048};
+    p->tick_us = world_chance(w, 30) ? 100 * WORLD_MS : 200 * WORLD_MS;
+    p->election_ticks = p->tick_us == 100 * WORLD_MS ? 5 + (uint32_t)world_below(w, 6) : 5;
+    p->pre_vote = world_chance(w, 85);
+    p->snapshot_count = (uint64_t)world_scale(w, 4, 256);
+    p->catchup_entries = (uint64_t)world_scale(w, 1, 32) - 1;
+    p->commit_interval_us = world_scale(w, 20 * WORLD_MS, 2 * WORLD_S);
+    p->checkpoint_us = world_chance(w, 20) ? WORLD_S : 0;
+    p->run_bytes_max = run_bytes[world_below(w, 4)];
+    p->portion_rows = (size_t)world_scale(w, 2, 64);
+    p->ring_bytes_max = world_chance(w, 50) ? 0 : 1;
+}
+
+static void draw_speeds(struct plan *p, struct world *w)
+{
+    p->delay_us[LANE_RAFT] = world_scale(w, 10, 2 * WORLD_MS);
+    p->delay_us[LANE_APPLY] = world_scale(w, 10, 4 * WORLD_MS);
+    p->delay_us[LANE_IO] = world_scale(w, 10, 10 * WORLD_MS);
+    p->delay_us[LANE_WAL] = world_scale(w, 200, 15 * WORLD_MS);
+    p->delay_us[LANE_STORE] = world_scale(w, WORLD_MS, 100 * WORLD_MS);
+    p->delay_us[LANE_WORKER] = world_scale(w, WORLD_MS, 60 * WORLD_MS);
+    p->budget = (uint32_t)world_scale(w, 4, 256);
+    p->weather = (struct net_weather){.delay_low_us = 100,
+                                      .delay_high_us = world_scale(w, 200, 20 * WORLD_MS)};
+}
+
+static void draw_load(struct plan *p, struct world *w)
+{
+    p->writers = 1 + (uint32_t)world_below(w, 4);
+    p->think_us = p->writers * world_scale(w, 30 * WORLD_MS, 200 * WORLD_MS);
+    p->watchers = (uint32_t)world_below(w, 3);
+    p->lessees = (uint32_t)world_below(w, 4);
+    p->locks = world_chance(w, 60);
+    p->auth = world_chance(w, 35);
+    p->compacts = world_chance(w, 70);
+    p->reconfigures = world_chance(w, 35);
+}
+
+/* --- themes: what chance alone brings about too seldom ---------------------------------------- */
+
+static void focus_on_resets(struct plan *p, struct world *w)
+{
+    p->founders = 2 + (uint32_t)world_below(w, SIM_MEMBERS_MAX - 1);
+    p->faults = BIT(RESETS);
+    p->fault_every_us = 400 * WORLD_MS;
+    p->pre_vote = true;
+    p->reconfigures = false;
+    p->writers = 1;
+}
+
+static void focus_on_leases(struct plan *p, struct world *w)
+{
+    p->founders = world_chance(w, 70) ? 3 : 5;
+    p->faults &= BIT(PAUSE) | BIT(SKEW) | BIT(SLOW_LINK) | BIT(RUMOUR);
+    p->faults |= BIT(PARTITION) | BIT(REJECT) | BIT(TRANSFER);
+    if (world_chance(w, 30)) p->checkpoint_us = WORLD_S;
+    p->fault_every_us = 3000 * WORLD_MS;
+    p->fault_lasts_us = 16 * WORLD_S;
+    p->tick_us = 250 * WORLD_MS;
+    p->election_ticks = 8;
+    p->duration_us += 4 * WORLD_S;
+    p->lessees = 5;
+    p->writers = 1;
+    p->think_us = WORLD_S;
+    p->watchers = 0;
+    p->locks = p->auth = p->compacts = p->reconfigures = false;
+}
+
+static void focus_on_snapshots(struct plan *p, struct world *w)
+{
+    p->founders = 3;
+    p->snapshot_count = 4 + world_below(w, 8);
+    p->catchup_entries = 0;
+    p->delay_us[LANE_STORE] = world_scale(w, 20 * WORLD_MS, 400 * WORLD_MS);
+    p->faults &= BIT(WEATHER) | BIT(SLOW_LANE) | BIT(TRANSFER) | BIT(SLOW_APPLY) | BIT(CRASH);
+    p->faults |= BIT(PARTITION) | BIT(CRASH_IN_IO);
+    p->fault_every_us = 400 * WORLD_MS;
+    p->fault_lasts_us = 2 * WORLD_S;
+}
+
+/* The faults come while the cluster forms, and some of its first members join it. */
+static void focus_on_birth(struct plan *p, struct world *w)
+{
+    p->founders = world_chance(w, 60) ? 3 : 5;
+    p->joiners = 1 + (uint32_t)world_below(w, p->founders / 2);
+    p->duration_us = 4 * WORLD_S;
+    p->delay_us[LANE_WORKER] = 100 * WORLD_MS;
+    p->faults = BIT(CRASH) | BIT(CRASH_IN_IO) | BIT(PARTITION) | BIT(WEATHER);
+    p->fault_every_us = 200 * WORLD_MS;
+}
+
+/* Small clusters grow and shrink, across the point where a leader is the only voter. */
+static void focus_on_members(struct plan *p, struct world *w)
+{
+    p->founders = 1 + (uint32_t)world_below(w, 3);
+    p->reconfigures = true;
+    p->faults |= BIT(SLOW_LANE) | BIT(SLOW_APPLY);
+}
+
+void plan_draw(struct plan *p, struct world *w)
+{
+    static const uint32_t sizes[] = {1, 1, 2, 3, 3, 3, 3, 3, 3, 4, 5, 5, 6, 7};
+    static void (*const themes[])(struct plan *, struct world *) = {
+        focus_on_resets,    focus_on_leases, focus_on_leases, focus_on_snapshots,
+        focus_on_snapshots, focus_on_birth,  focus_on_members};
+    *p = (struct plan){.founders = sizes[world_below(w, sizeof sizes / sizeof *sizes)]};
+    p->duration_us = world_chance(w, 2) ? world_between(w, 30 * WORLD_S, 120 * WORLD_S)
+                                        : world_between(w, 5 * WORLD_S, 12 * WORLD_S);
+    draw_settings(p, w);
+    draw_speeds(p, w);
+    draw_load(p, w);
+    p->faults = (uint32_t)prng_next(&w->prng) & (BIT(RESETS) - 1);
+    if (world_chance(w, 50)) p->faults &= (uint32_t)prng_next(&w->prng);
+    p->fault_every_us = world_scale(w, 150 * WORLD_MS, 2 * WORLD_S);
+    p->fault_lasts_us = world_scale(w, 500 * WORLD_MS, 6 * WORLD_S);
+    uint64_t theme = world_below(w, 16);
+    if (theme < sizeof themes / sizeof *themes) themes[theme](p, w);
+}

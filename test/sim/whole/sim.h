@@ -1,0 +1,111 @@
+/* One run of the whole-member simulator: a plan drawn from the seed, hosts, clients and faults. */
+#ifndef TEST_SIM_SIM_H
+#define TEST_SIM_SIM_H
+
+#include "check.h"
+#include "clients.h"
+#include "host.h"
+#include "ref.h"
+#include "runner.h"
+
+enum counter_id {
+#define COUNTER(id, name) COUNT_##id,
+#include "counters.def"
+#undef COUNTER
+    COUNTER_COUNT
+};
+
+enum fault_kind {
+    FAULT_CRASH,
+    FAULT_CRASH_IN_IO, /* between two operations on the disk */
+    FAULT_STOP,
+    FAULT_PAUSE,
+    FAULT_SKEW,
+    FAULT_PARTITION,
+    FAULT_ONE_WAY,
+    FAULT_WEATHER,
+    FAULT_SLOW_LINK,
+    FAULT_REJECT, /* a firewall refuses the leader's connections */
+    FAULT_RUMOUR, /* a member is told that a live one is gone */
+    FAULT_TRANSFER,
+    FAULT_SLOW_LANE,
+    FAULT_SLOW_APPLY,
+    FAULT_BAD_DISK,
+    FAULT_FULL_DISK,
+    FAULT_DEFRAGMENT,
+    FAULT_RESETS, /* used alone: the leader must survive them */
+    FAULT_KINDS
+};
+
+enum { SIM_MEMBERS_MAX = 7, SIM_CLIENTS_MAX = 12 };
+
+struct plan {
+    int64_t duration_us; /* of the phase with faults */
+    uint32_t founders;   /* the first members have the IDs 1 to this */
+    uint32_t joiners;    /* so many of them, from ID 1 on, join instead of bootstrapping */
+
+    /* Settings of the members. */
+    int64_t tick_us;
+    uint32_t election_ticks;
+    bool pre_vote;
+    uint64_t snapshot_count;
+    uint64_t catchup_entries;
+    int64_t commit_interval_us;
+    int64_t checkpoint_us; /* 0: no lease checkpoints */
+    size_t run_bytes_max;
+    size_t portion_rows;
+    size_t ring_bytes_max;
+
+    /* Their speed. */
+    int64_t delay_us[LANE_COUNT];
+    uint32_t budget;
+    struct net_weather weather;
+
+    /* Clients. */
+    uint32_t writers, watchers, lessees;
+    int64_t think_us; /* at most, between two steps of a writer */
+    bool locks, auth, compacts, reconfigures;
+
+    /* Faults. */
+    uint32_t faults;        /* a set of 1 << enum fault_kind */
+    int64_t fault_every_us; /* on average */
+    int64_t fault_lasts_us; /* at most */
+};
+
+struct sim {
+    struct world world;
+    struct plan plan;
+    struct net net;
+    struct check check;
+    struct ref ref;
+    struct region region; /* of all that outlives a crash */
+    uint64_t *counts;
+    struct host hosts[NET_HOSTS]; /* by member ID */
+    struct client clients[SIM_CLIENTS_MAX];
+    size_t client_count;
+    struct backend_memory **stores;
+    size_t store_count;
+    struct map_u64 hashes; /* by compacted revision and revision */
+    struct buf scratch;    /* for encoding a request */
+    struct arena arena;
+    int64_t last_lease;
+    raft_term steady_term; /* not 0: no leader of a later term may appear */
+    bool healing;          /* the faults have stopped */
+};
+
+void sim_run(const struct runner_seed *seed, uint64_t *counts, struct runner_outcome *out);
+const char *sim_counter_name(size_t i);
+
+/* Returns a random host that runs, or NULL. */
+struct host *sim_any_host(struct sim *s);
+/* Returns the host that considers itself the leader of the highest term, or NULL. */
+struct host *sim_leader(struct sim *s);
+/* Returns true if the two hosts can exchange messages now. */
+bool sim_connected(const struct sim *s, raft_id a, raft_id b);
+
+struct bytes sim_peer_url(raft_id id);
+
+void plan_draw(struct plan *p, struct world *w);
+void faults_begin(struct sim *s);
+
+#endif
