@@ -1,6 +1,8 @@
 /* One whole member: first boot, requests, restarts, power cuts at every step, planted bugs. */
 #include "member.h"
 
+#include "base/limits.h"
+
 static struct member_world w; /* large */
 
 static void up(void)
@@ -322,6 +324,27 @@ static void no_space_raises_an_alarm_with_no_commit_open(void **state)
     member_world_deinit(&w);
 }
 
+static void a_read_from_before_the_first_tick_holds_a_compaction_back(void **state)
+{
+    struct mvcc_view view;
+    struct mvcc_row row;
+    member_world_init(&w, 8);
+    w.now_ns = INT64_C(1000000) * 2 * READ_PIN_MAX_MS; /* the machine's uptime */
+    up();
+    (void)member_put(&w, 0);
+    member_settle(&w);
+    assert_int_equal(mvcc_view_open(w.mvcc, 0, &view), 0);
+    (void)member_put(&w, 0);
+    (void)member_compaction(&w, 3);
+    member_settle(&w);
+    member_tick(&w, MEMBER_TICK_NS);
+    member_settle(&w);
+    assert_int_equal(mvcc_view_get(&view, bytes_str("a"), &row), 0);
+    mvcc_view_close(&view);
+    member_stop(&w);
+    member_world_deinit(&w);
+}
+
 static void a_log_shorter_than_the_store_is_refused(void **state)
 {
     (void)state;
@@ -543,6 +566,7 @@ int main(void)
         cmocka_unit_test(a_stop_does_not_wait_for_held_portions),
         cmocka_unit_test(snapshots_come_by_count_and_after_the_store),
         cmocka_unit_test(no_space_raises_an_alarm_with_no_commit_open),
+        cmocka_unit_test(a_read_from_before_the_first_tick_holds_a_compaction_back),
         cmocka_unit_test(a_log_shorter_than_the_store_is_refused),
         cmocka_unit_test(without_progress_requests_end_after_t),
         cmocka_unit_test(without_leader_requests_end_with_deadline_exceeded),
