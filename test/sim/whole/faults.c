@@ -27,9 +27,7 @@ static void crash(struct sim *s, struct host *h)
 
 static void crash_in_io(struct sim *s, struct host *h)
 {
-    size_t nth = (size_t)world_scale(&s->world, 1, 60);
-    h->disk_fault = h->dies_at_fault = true;
-    simdisk_set_fault(h->disk, (struct simdisk_fault){.nth = nth, .rc = E_IO, .forever = true});
+    host_crash_soon(h, 100, world_scale(&s->world, 2, 100));
 }
 
 static void stop(struct sim *s, struct host *h)

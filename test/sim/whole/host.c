@@ -132,6 +132,17 @@ static void end_disk_fault(struct host *h)
     if (h->disk != NULL) simdisk_set_fault(h->disk, (struct simdisk_fault){0});
 }
 
+void host_crash_soon(struct host *h, uint64_t percent, int64_t operations_max)
+{
+    struct sim *s = h->sim;
+    struct world *w = &s->world;
+    bool planned = (s->plan.faults & 1U << FAULT_CRASH_IN_IO) != 0 && !s->healing;
+    if (!planned || !world_chance(w, percent)) return;
+    size_t nth = (size_t)world_between(w, 1, operations_max);
+    h->disk_fault = h->dies_at_fault = true;
+    simdisk_set_fault(h->disk, (struct simdisk_fault){.nth = nth, .rc = E_IO, .forever = true});
+}
+
 void host_recover(struct host *h)
 {
     const struct plan *plan = &h->sim->plan;
@@ -204,7 +215,8 @@ void host_crash(struct host *h, bool power_loss)
     h->dying = h->paused = false;
     end_disk_fault(h);
     if (power_loss) {
-        enum simdisk_loss loss = (enum simdisk_loss)world_below(w, 3);
+        enum simdisk_loss loss = world_chance(w, 40) ? SIMDISK_TORN
+                                                     : (enum simdisk_loss)world_below(w, 3);
         struct simdisk *left =
             simdisk_crash(h->disk, simdisk_op_count(h->disk), loss, prng_next(&w->prng));
         simdisk_free(h->disk);

@@ -82,6 +82,7 @@ static void step_offer(struct host *h, struct job *job)
     bool accepted = node_raft_snapshot(h->p->raft, &job->u.message);
     world_note(&h->sim->world, "offered", h->id, job->u.message.snapshot->meta.index, accepted);
     if (!accepted) (void)host_post(h, LANE_WORKER, discard);
+    host_crash_soon(h, 30, 12);
 }
 
 static void receive(struct host *h, struct job *job)

@@ -159,17 +159,6 @@ static void come_up(struct host *h, const struct storage_start *st)
     host_wake(h, LANE_APPLY);
 }
 
-/* Some starts crash too, in the middle of their own repairs. */
-static void arm_crash(struct host *h)
-{
-    struct world *w = &h->sim->world;
-    bool planned = (h->sim->plan.faults & 1U << FAULT_CRASH_IN_IO) != 0 && !h->sim->healing;
-    if (!planned || !world_chance(w, 20)) return;
-    h->disk_fault = h->dies_at_fault = true;
-    simdisk_set_fault(h->disk,
-                      (struct simdisk_fault){1 + world_below(w, 24), E_IO, .forever = true});
-}
-
 void host_start(struct host *h)
 {
     struct errmsg em = {""};
@@ -180,7 +169,7 @@ void host_start(struct host *h)
         h->sim->counts[COUNT_JOINS] += h->joins;
         (void)datadir_init(&h->dir, "d", NULL);
     }
-    arm_crash(h);
+    host_crash_soon(h, 20, 24);
     process_new(h);
     struct storage_start st = {.storage = h->p->storage};
     int rc = open_files(h, &st, &em);

@@ -94,6 +94,12 @@ static void sync_batch(struct host *h)
         finish(h, (struct job *)list_pop_front(&p->unsynced));
 }
 
+/* Only such a write can be torn. */
+static bool spans_sectors(const struct node_persist *p)
+{
+    return p->entry_count > 0 && rcbuf_bytes(p->entries[0].data).len > SIMDISK_SECTOR_BYTES;
+}
+
 static void write_batch(struct host *h)
 {
     struct process *p = h->p;
@@ -103,6 +109,7 @@ static void write_batch(struct host *h)
         const struct storage_snapshot snap = snapshot_of(job);
         int rc = job->is_record ? storage_write_snap_record(&p->writer, &snap, &em)
                                 : storage_write(&p->writer, &job->u.persist, &em);
+        if (!job->is_record && spans_sectors(&job->u.persist)) host_crash_soon(h, 4, 2);
         if (rc == E_AGAIN) return;
         if (rc < 0) {
             host_fail(h, "write the WAL", rc, &em);

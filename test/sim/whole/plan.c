@@ -82,6 +82,7 @@ static void focus_on_snapshots(struct plan *p, struct world *w)
     p->delay_us[LANE_STORE] = world_scale(w, 20 * WORLD_MS, 400 * WORLD_MS);
     p->faults &= BIT(WEATHER) | BIT(SLOW_LANE) | BIT(TRANSFER) | BIT(SLOW_APPLY) | BIT(CRASH);
     p->faults |= BIT(PARTITION) | BIT(CRASH_IN_IO);
+    if (world_chance(w, 50)) p->weather.repeat_percent = 15;
     p->fault_every_us = 400 * WORLD_MS;
     p->fault_lasts_us = 2 * WORLD_S;
 }
