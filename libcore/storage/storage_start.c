@@ -70,7 +70,7 @@ int storage_check_reach(const char *path, raft_index consistent_index, raft_inde
     return E_NOENT;
 }
 
-/* Syncs `dir` and up to `above` of its ancestors. One that cannot be opened or synced at all was not
+/* Syncs `dir` and up to `above` of its ancestors. One that cannot be opened or synced was not
  * created by this member. */
 static int sync_dirs(const struct disk *d, const char *dir, size_t above, struct errmsg *em)
 {

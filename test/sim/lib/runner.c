@@ -1,4 +1,4 @@
-/* Runs seeds of a simulator. Prints a line for each one that fails or ends cornered, then totals. */
+/* Runs seeds of a simulator. Prints each one that fails or ends cornered, then totals. */
 #include "runner.h"
 
 #include <errno.h>

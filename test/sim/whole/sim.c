@@ -142,8 +142,8 @@ static const char *missing(struct sim *s)
     return NULL;
 }
 
-/* Returns a removed member that refuses its vote although the others still need it, or 0. It cannot
- * campaign, and the others cannot learn of its removal without a leader. Upstream has this limit. */
+/* Returns a removed member that refuses a vote which the others still need, or 0. It cannot
+ * campaign, and the others cannot learn of its removal without a leader, as in upstream. */
 static raft_id cornering(struct sim *s)
 {
     for (raft_id id = 1; id < NET_HOSTS && sim_leader(s) == NULL; id++) {
