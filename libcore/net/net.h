@@ -99,6 +99,7 @@ int net_dial(struct net *n, const struct net_dial_opts *opts, const struct net_h
 struct net_accept_opts {
     struct tls_context *tls; /* NULL: plain text; must outlive the connection */
     bool plain_too;          /* with `tls`: a client that does not begin with TLS is let in too */
+    bool opaque;             /* without `tls`: a client's TLS is passed on instead of refused */
 };
 
 /* Makes a connection of a socket that a listener has accepted, on any loop. Takes `fd`, also on

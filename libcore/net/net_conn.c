@@ -226,6 +226,7 @@ int net_accept(struct net *n, int fd, const struct net_accept_opts *opts,
         sock_close(fd);
     } else {
         c->accepted = true;
+        c->has_input = opts != NULL && opts->opaque; /* the first bytes are then not inspected */
         rc = net__attach(c, fd);
     }
     if (rc < 0) {

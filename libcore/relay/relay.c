@@ -205,7 +205,8 @@ static void on_accepted(void *arg, int fd)
     l->member = (struct side){.link = l, .other = &l->client};
     list_push_back(&r->links, &l->in_relay);
     r->link_count++;
-    if (net_accept(r->net, fd, NULL, &FORWARD, &l->client, &l->client.conn) < 0) {
+    const struct net_accept_opts opts = {.opaque = true};
+    if (net_accept(r->net, fd, &opts, &FORWARD, &l->client, &l->client.conn) < 0) {
         link_free(l);
         return;
     }
