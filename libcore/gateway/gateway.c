@@ -53,7 +53,10 @@ static struct rpc_metadata read_metadata(const struct http1_request *req)
     if (token.data == NULL) token = http1_request_get(req, "Grpc-Metadata-Authorization");
     if (token.data == NULL) token = subprotocol_token(req);
     struct bytes has_leader = http1_request_get(req, "Grpc-Metadata-Hasleader");
+    struct bytes traceparent = http1_request_get(req, "Grpc-Metadata-Traceparent");
+    if (traceparent.data == NULL) traceparent = http1_request_get(req, "Traceparent");
     return (struct rpc_metadata){
+        .traceparent = traceparent,
         .token = token,
         .api_version = http1_request_get(req, "Grpc-Metadata-Client-Api-Version"),
         .wants_leader = bytes_eq(has_leader, bytes_str("true")),

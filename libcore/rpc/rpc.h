@@ -139,6 +139,7 @@ struct rpc_member {
     bool times_methods;          /* --metrics=extensive */
     struct rpc_job_times *times; /* of work on workers; written by all of them */
     struct rpc_auth *auth;       /* rpc/rpc_auth.h; NULL in tests that need no users */
+    struct tracer *tracer;       /* trace/trace.h; NULL: tracing is off */
     struct rpc_hub *hub;         /* tells threads what is published (rpc/rpc_hub.h) */
     /* Told of each call's :authority; NULL: nobody listens. */
     void (*see_authority)(void *arg, struct bytes authority);
@@ -183,6 +184,7 @@ struct rpc_member {
 struct rpc_metadata {
     struct bytes token; /* "token", or else "authorization"; as sent, any "Bearer " included */
     struct bytes api_version; /* "client-api-version" */
+    struct bytes traceparent; /* W3C Trace Context */
     bool wants_leader;        /* "hasleader" is "true" */
 };
 

@@ -2,6 +2,7 @@
 #include "rpc/rpc_errand.h"
 
 #include "pb/unpack.h"
+#include "rpc/rpc_trace.h"
 
 enum {
     /* A few copies of one request or response, whose size was limited when it arrived. */
@@ -40,7 +41,8 @@ struct rpc_errand *rpc__errand_new(struct rpc_call *c, ProtobufCBinaryData name,
     }
     e->t = c->t;
     e->c = c;
-    e->metadata = (struct rpc_metadata){.token = c->token, .wants_leader = c->wants_leader};
+    e->metadata = (struct rpc_metadata){
+        .token = c->token, .traceparent = rpc__trace_parent(c), .wants_leader = c->wants_leader};
     e->common_name = rpc__common_name(c);
     e->name = bytes_of(name.data, name.len);
     e->value = bytes_of(value.data, value.len);
@@ -49,8 +51,9 @@ struct rpc_errand *rpc__errand_new(struct rpc_call *c, ProtobufCBinaryData name,
     buf_init(&e->request, alloc, MEMORY_BYTES_MAX);
     buf_init(&e->response, alloc, MEMORY_BYTES_MAX);
     buf_init(&e->leader_key, alloc, MEMORY_BYTES_MAX);
-    if (keep(e, &e->metadata.token) && keep(e, &e->common_name) && keep(e, &e->name) &&
-        keep(e, &e->value) && lock_claim_init(&e->claim, e->name, lease, &e->arena) == 0) {
+    if (keep(e, &e->metadata.token) && keep(e, &e->metadata.traceparent) &&
+        keep(e, &e->common_name) && keep(e, &e->name) && keep(e, &e->value) &&
+        lock_claim_init(&e->claim, e->name, lease, &e->arena) == 0) {
         c->state = e;
         return e;
     }

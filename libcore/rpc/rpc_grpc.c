@@ -97,7 +97,8 @@ static enum grpc_kind on_call(void *arg, struct grpc_call *call, const struct gr
         grpc_call_finish_unknown(call, head, service_known);
         return GRPC_UNARY;
     }
-    const struct rpc_metadata metadata = read_metadata(head);
+    struct rpc_metadata metadata = read_metadata(head);
+    if (t->member->tracer != NULL) metadata.traceparent = grpc_head_get(head, "traceparent");
     struct rpc_call *c = NULL;
     int rc = rpc__call_begin(t, method, &metadata, &c);
     if (rc < 0) {

@@ -15,7 +15,6 @@
 #include "rpc/rpc_count_int.h"
 #include "rpc/rpc_transport.h"
 
-struct rpc_answer; /* rpc_result.c */
 struct rpc_call;
 
 struct rpc_method {
@@ -54,6 +53,7 @@ struct rpc_call {
         struct rcbuf *entry;           /* what was proposed */
         const struct rpc_range *range; /* what is read; of the method's state */
     } timed;
+    struct rpc_trace *trace; /* rpc_trace.c; NULL unless the call is sampled */
     struct rpc_identity id;
     struct rcbuf *parked;                    /* a request message that is handled later */
     struct node_lease_question *kept_leases; /* rpc_kept_lease.c */

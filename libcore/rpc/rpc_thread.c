@@ -9,6 +9,7 @@
 #include "etcdserverpb.pb-c.h"
 #include "pb/pack.h"
 #include "pb/unpack.h"
+#include "rpc/rpc_trace.h"
 
 enum {
     SCRATCH_BYTES_MAX = 64 * 1024 * 1024, /* a decoded request; the wire size is bounded before */
@@ -51,8 +52,9 @@ static void release(struct rpc_call *c)
     grpc_pool_put(c->t->pool, c, sizeof *c + c->token.len);
 }
 
-static void end(struct rpc_call *c, enum grpc_code code)
+static void end(struct rpc_call *c, enum grpc_code code, const char *text)
 {
+    if (c->trace != NULL) rpc__trace_end(c, code, text);
     rpc__count_handled(c, code);
     c->call = NULL;
     release(c);
@@ -81,7 +83,7 @@ void rpc__finish(struct rpc_call *c, int rc)
     } else {
         c->transport->finish(c, err_grpc_code(rc), rc == 0 ? BYTES_EMPTY : bytes_str(err_text(rc)));
     }
-    end(c, err_grpc_code(rc));
+    end(c, err_grpc_code(rc), rc == 0 ? "" : err_text(rc));
 }
 
 static void on_wait_done(struct task *task)
@@ -95,6 +97,7 @@ static void on_wait_done(struct task *task)
         release(c);
     } else {
         struct rpc_thread *t = c->t;
+        if (c->trace != NULL) rpc__trace_resume(c);
         resume(c);
         arena_reset(&t->scratch);
         rpc_thread_submit(t);
@@ -123,6 +126,7 @@ void rpc__ask(struct rpc_call *c, enum rpc_ask ask, struct rcbuf *entry, uint64_
 {
     struct rpc_wait *w = &c->job.wait;
     rpc__wait(c, resume);
+    if (c->trace != NULL) rpc__trace_ask(c, ask);
     w->ask = ask;
     w->entry = entry;
     memset(&w->waiter, 0, sizeof w->waiter);
@@ -187,7 +191,7 @@ void rpc__fail_text(struct rpc_call *c, enum grpc_code code, const char *text)
     count_unsent(c);
     rpc__timed_end(c, code);
     c->transport->finish(c, code, bytes_str(text));
-    end(c, code);
+    end(c, code, text);
 }
 
 void rpc__reply(struct rpc_call *c, struct bytes msg)
@@ -347,6 +351,7 @@ int rpc__call_begin(struct rpc_thread *t, const struct rpc_method *method,
     c->wants_leader = metadata->wants_leader;
     c->timed.start_ns = rpc__now(t);
     rpc__count_started(t, method, metadata->api_version);
+    if (t->member->tracer != NULL) rpc__trace_begin(c, metadata->traceparent);
     *out = c;
     return 0;
 }
@@ -355,6 +360,7 @@ void rpc__call_message(struct rpc_call *c, struct bytes msg)
 {
     struct rpc_thread *t = c->t;
     rpc__count_received(c, msg.len);
+    if (c->trace != NULL) rpc__trace_message(c, msg);
     t->handling = c;
     t->message = msg;
     if (c->id.gated || rpc__gate(c, msg)) c->method->handle(c, msg);
@@ -400,7 +406,7 @@ void rpc__call_cancel(struct rpc_call *c, enum grpc_code code)
     count_unsent(c);
     count_end(c);
     rpc__timed_end(c, code);
-    end(c, code);
+    end(c, code, "");
 }
 
 void rpc__call_writable(struct rpc_call *c)

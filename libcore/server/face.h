@@ -9,6 +9,7 @@ struct server;
 
 struct face {
     struct rpc_member member;
+    struct otlp *exporter; /* of spans; NULL without tracing */
     struct rpc_health_counts health;
     struct rpc_job_times job_times;
     bool health_tells; /* gate StopGRPCServiceOnDefrag */

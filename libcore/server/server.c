@@ -16,6 +16,7 @@
 #include "os/proc.h"
 #include "os/sdnotify.h"
 #include "server/server_int.h"
+#include "server/tracing.h"
 
 /* --- the end of everything ----------------------------------------------------------------------------- */
 
@@ -181,8 +182,10 @@ static int start_control(struct server *s, struct errmsg *em)
 
 static int start_threads(struct server *s, struct errmsg *em)
 {
-    int rc = server__peers_init(s, em);
-    if (rc == 0) rc = start_control(s, em);
+    /* First, because taking the actors down after a failure needs the control tasks. */
+    int rc = start_control(s, em);
+    if (rc == 0) rc = server__peers_init(s, em);
+    if (rc == 0) rc = server__tracing_start(s, em);
     if (rc == 0) rc = server__auto_compact_start(s, em);
     if (rc == 0) rc = workers_start(s->alloc, WORKER_COUNT, &s->workers, em);
     if (rc == 0) rc = server__pressure_start(s, em);
@@ -250,6 +253,7 @@ static int init(struct server *s, const struct config *config, const struct log 
 
 static void deinit(struct server *s)
 {
+    server__tracing_stop(s);
     server__tls_stop(s);
     server__auth_stop(s);
     if (s->control.loop != NULL) loop_free(s->control.loop);

@@ -1,0 +1,197 @@
+/* The export request is built by hand around the encoded spans:
+ *
+ *   1: ResourceSpans { 1: Resource, 2: ScopeSpans { 1: InstrumentationScope, 2: Span ... } }
+ */
+#include "otlp/otlp.h"
+
+#include <stdatomic.h>
+
+#include "base/err.h"
+#include "client/client.h"
+#include "os/clock.h"
+#include "os/heap.h"
+#include "os/rand.h"
+#include "os/thread.h"
+#include "pb/wire.h"
+
+static const char EXPORT_PATH[] = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
+static const char SCOPE[] = "go.etcd.io/etcd"; /* as upstream, for queries that name it */
+static const uint64_t MS = 1000000;
+
+enum {
+    BATCH_DELAY_MS = 1000,
+    EXPORT_TIMEOUT_MS = 5000,
+    STOP_TIMEOUT_MS = 2000,
+    RESOURCE_BYTES_MAX = 64 * 1024,
+    RESPONSE_BYTES_MAX = 64 * 1024,
+    REQUEST_BYTES_MAX = TRACE_QUEUE_BYTES_MAX + 2 * RESOURCE_BYTES_MAX
+};
+
+struct otlp {
+    struct otlp_opts opts;
+    struct tracer *tracer;
+    struct client *client;
+    struct buf resource;
+    struct thread thread;
+    struct latch finished;
+    atomic_bool failing;   /* the last export failed */
+    atomic_bool abandoned; /* the stop no longer waits */
+    /* The thread's own: */
+    struct buf spans;
+    struct buf request;
+    struct buf response;
+};
+
+/* --- messages --------------------------------------------------------------------------------- */
+
+/* Appends a KeyValue with a string to a Resource. */
+static int put_attribute(struct buf *resource, const char *key, const char *value)
+{
+    size_t any_len = pb_len_size(1, strlen(value));
+    if (!pb_utf8_valid(bytes_str(value))) return E_CONFIG;
+    int rc = pb_put_len(resource, 1, pb_len_size(1, strlen(key)) + pb_len_size(2, any_len));
+    if (rc == 0) rc = pb_put_bytes(resource, 1, bytes_str(key));
+    if (rc == 0) rc = pb_put_len(resource, 2, any_len);
+    return rc < 0 ? rc : pb_put_bytes(resource, 1, bytes_str(value));
+}
+
+static int make_resource(struct otlp *o, struct errmsg *em)
+{
+    int rc = put_attribute(&o->resource, "service.name", o->opts.service_name);
+    if (rc == 0 && o->opts.instance_id[0] != '\0')
+        rc = put_attribute(&o->resource, "service.instance.id", o->opts.instance_id);
+    if (rc == 0 || rc == E_NOMEM) return rc;
+    errmsg_set(em, "the service name and instance ID for tracing must be short and valid UTF-8");
+    return E_CONFIG;
+}
+
+static int make_request(struct otlp *o)
+{
+    size_t scope_len = pb_len_size(1, strlen(SCOPE));
+    size_t scope_spans_len = pb_len_size(1, scope_len) + o->spans.len;
+    struct buf *out = &o->request;
+    buf_reset(out);
+    int rc = pb_put_len(out, 1, pb_len_size(1, o->resource.len) + pb_len_size(2, scope_spans_len));
+    if (rc == 0) rc = pb_put_bytes(out, 1, buf_bytes(&o->resource));
+    if (rc == 0) rc = pb_put_len(out, 2, scope_spans_len);
+    if (rc == 0) rc = pb_put_len(out, 1, scope_len);
+    if (rc == 0) rc = pb_put_bytes(out, 1, bytes_str(SCOPE));
+    return rc < 0 ? rc : buf_put_bytes(out, buf_bytes(&o->spans));
+}
+
+/* Returns field 1 of `message`, or an empty field. */
+static struct pb_field first_field(struct bytes message)
+{
+    struct pb_reader r = pb_reader_of(message);
+    struct pb_field f;
+    while (pb_next(&r, &f) > 0) {
+        if (f.number == 1) return f;
+    }
+    return (struct pb_field){0};
+}
+
+/* --- the thread ------------------------------------------------------------------------------- */
+
+/* Logs only changes, so that a dead collector does not fill the log. */
+static void log_change(struct otlp *o, int rc, const struct client_status *st)
+{
+    if (atomic_exchange(&o->failing, rc < 0) == (rc < 0)) return;
+    if (rc == 0) {
+        LOG(o->opts.log, LOG_INFO, "exporting spans again", LOGF_STR("address", o->opts.address));
+        return;
+    }
+    const char *why = client_connect_failure(o->client);
+    if (why[0] == '\0') why = st->code != GRPC_OK ? st->text : err_text(rc);
+    LOG(o->opts.log, LOG_WARN, "cannot export spans; dropping them until the collector is back",
+        LOGF_STR("address", o->opts.address), LOGF_STR("error", why));
+}
+
+static void export_batch(struct otlp *o, size_t count)
+{
+    struct client_status st = {GRPC_OK, ""};
+    int rc = make_request(o);
+    const struct client_request req = {.path = EXPORT_PATH,
+                                       .body = buf_bytes(&o->request),
+                                       .timeout_ns = EXPORT_TIMEOUT_MS * MS,
+                                       .read = true};
+    buf_reset(&o->response);
+    if (rc == 0) rc = client_unary(o->client, &req, &o->response, &st);
+    /* The response's partial_success.rejected_spans. */
+    uint64_t lost = rc < 0 ? count : first_field(first_field(buf_bytes(&o->response)).data).value;
+    if (lost > count) lost = count;
+    if (rc != E_INTR) log_change(o, rc, &st);
+    tracer_count(o->tracer, (struct tracer_counts){.exported = count - lost, .dropped = lost});
+}
+
+static void run(void *arg)
+{
+    struct otlp *o = arg;
+    bool closed = false;
+    while (!closed) {
+        size_t count = tracer_take(o->tracer, BATCH_DELAY_MS * MS, &o->spans, &closed);
+        if (count > 0 && !atomic_load(&o->abandoned)) export_batch(o, count);
+    }
+    latch_open(&o->finished);
+}
+
+/* --- life ------------------------------------------------------------------------------------- */
+
+static void otlp_free(struct otlp *o)
+{
+    client_free(o->client);
+    tracer_free(o->tracer);
+    buf_deinit(&o->resource);
+    buf_deinit(&o->spans);
+    buf_deinit(&o->request);
+    buf_deinit(&o->response);
+    latch_deinit(&o->finished);
+    alloc_free(&os_heap, o, sizeof *o);
+}
+
+int otlp_start(const struct otlp_opts *opts, struct otlp **out, struct errmsg *em)
+{
+    struct otlp *o = alloc_zero(&os_heap, sizeof *o);
+    if (o == NULL) return E_NOMEM;
+    o->opts = *opts;
+    latch_init(&o->finished);
+    buf_init(&o->resource, &os_heap, RESOURCE_BYTES_MAX);
+    buf_init(&o->spans, &os_heap, TRACE_QUEUE_BYTES_MAX);
+    buf_init(&o->request, &os_heap, REQUEST_BYTES_MAX);
+    buf_init(&o->response, &os_heap, RESPONSE_BYTES_MAX);
+    struct tracer_opts tracer = {
+        .rate_per_million = opts->rate_per_million, .clock = &os_clock, .alloc = &os_heap};
+    os_rand.fill(os_rand.arg, tracer.seed, sizeof tracer.seed);
+    const struct client_opts client = {.endpoints = &o->opts.address,
+                                       .endpoint_count = 1,
+                                       .user_agent = "etcd-server",
+                                       .send_bytes_max = REQUEST_BYTES_MAX,
+                                       .recv_bytes_max = RESPONSE_BYTES_MAX,
+                                       .alloc = &os_heap};
+    int rc = make_resource(o, em);
+    if (rc == 0) rc = tracer_new(&tracer, &o->tracer);
+    if (rc == 0) rc = client_new(&client, &o->client, em);
+    if (rc == 0) rc = thread_start(&o->thread, "otlp", run, o, em);
+    if (rc < 0) {
+        otlp_free(o);
+        return rc;
+    }
+    *out = o;
+    return 0;
+}
+
+struct tracer *otlp_tracer(const struct otlp *o)
+{
+    return o == NULL ? NULL : o->tracer;
+}
+
+void otlp_stop(struct otlp *o)
+{
+    if (o == NULL) return;
+    tracer_close(o->tracer);
+    if (atomic_load(&o->failing) || !latch_wait_for(&o->finished, STOP_TIMEOUT_MS * MS)) {
+        atomic_store(&o->abandoned, true);
+        client_interrupt(o->client);
+    }
+    thread_join(&o->thread);
+    otlp_free(o);
+}
