@@ -22,9 +22,10 @@ $(B)/doc/gen/etcd-server: $(B)/doc/gen/etcd-server.o $(B)/libcore.a
 	@$(CC) $(LDFLAGS_ALL) -o $@ $^ $(PKG_LIBS)
 $(ROWS).%: $(B)/doc/gen/etcd-server
 	@$< $* >$@
-$(SHARE)/etcd-server.8.scd: doc/man/etcd-server.8.scd.in $(ROWS).man
+$(SHARE)/etcd-server.8.scd: doc/man/etcd-server.8.scd.in $(ROWS).man $(B)/bin/etcd-server
 	@mkdir -p $(@D)
-	@$(call fill,$(ROWS).man,$<)
+	@$(B)/bin/etcd-server __manual | sed '1,/^# COMMANDS/d' >$@.rows
+	@$(call fill,$(ROWS).man,-e '/^@commands@$$/{r $@.rows' -e 'd}' $<)
 define page_rule
 $(SHARE)/man/man$(2)/$(1).$(2): $(SHARE)/$(1).$(2).scd
 	@mkdir -p $$(@D)

@@ -9,6 +9,7 @@
 #include "base/buf.h"
 #include "base/err.h"
 #include "base/text.h"
+#include "discover.h"
 #include "os/failpoint.h"
 #include "os/heap.h"
 #include "os/log.h"
@@ -72,11 +73,11 @@ static int end_by_signal(int signum)
     return 128 + signum;
 }
 
-static int run(const struct config *c)
+static int run(struct config *c)
 {
     struct os_log *log = NULL;
     struct errmsg em = {""};
-    struct server_end end;
+    struct server_end end = {0, false};
     int rc = open_log(c, &log, &em);
     if (rc < 0) {
         print_error("etcd-server: failed to verify flags: ", &em, rc);
@@ -94,7 +95,8 @@ static int run(const struct config *c)
     if (address != NULL && failpoint_http_start(address, &failpoints, &em) < 0)
         LOG(face, LOG_WARN, "cannot serve failpoints", LOGF_STR("error", em.text));
 #endif
-    rc = server_run(c, face, &end, &em);
+    rc = discover_cluster(c, face, &em);
+    if (rc == 0) rc = server_run(c, face, &end, &em);
     if (rc < 0) {
         LOG(face, LOG_FATAL, "fatal error",
             LOGF_STR("error", em.text[0] != '\0' ? em.text : err_text(rc)));

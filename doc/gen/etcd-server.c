@@ -101,7 +101,6 @@ static void man_flag(const struct config_flag *f)
     if (f->kind != CONFIG_BOOL) printf(" _%s_", kind_name(f->kind));
     fputs("\n\t", stdout);
     put_marked(f->help, "_*\\#`", "\\");
-    if (f->default_only) fputs(" Not implemented: only the default is accepted.", stdout);
     fputs("++\nDefault: ", stdout);
     if (f->default_text[0] == '\0') fputs("empty", stdout);
     put_marked(f->default_text, "_*\\#`", "\\");
@@ -177,7 +176,7 @@ static void print_fish(void)
     for (int i = 0; i < CONFIG_COUNT; i++) {
         const struct config_flag *f = &config_flags()[i];
         const char *values = choices(f);
-        printf("    complete -c $program -l %s -d '", f->name);
+        printf("    complete -c $program -n __etcd_server_is_member -l %s -d '", f->name);
         put_shell(f->help, "\\");
         putchar('\'');
         if (f->kind != CONFIG_BOOL) fputs(" -r", stdout);
@@ -193,14 +192,14 @@ static void print_fish(void)
     }
 }
 
-/* name, kind, default, variable, path in a file, section, live or later. */
+/* name, kind, default, variable, path in a file, section. */
 static void print_table(void)
 {
     for (int i = 0; i < CONFIG_COUNT; i++) {
         const struct config_flag *f = &config_flags()[i];
         printf("%s\t%s\t%s\t", f->name, kind_name(f->kind), f->default_text);
         put_variable(f->name);
-        printf("\t%s\t%s\t%s\n", f->yaml, f->section, f->default_only ? "later" : "live");
+        printf("\t%s\t%s\n", f->yaml, f->section);
     }
 }
 

@@ -17,12 +17,9 @@ enum {
     CONFIG_LIST_MAX = 1024                     /* URLs, origins, names in one value */
 };
 
-#define SUPPORT_LIVE  false
-#define SUPPORT_LATER true
 static const struct config_flag FLAGS[CONFIG_COUNT] = {
-#define FLAG(field, name, kind, def, yaml, section, support, help)                                 \
-    {name,    CONFIG_##kind,     def,  yaml,                                                       \
-     section, SUPPORT_##support, help, offsetof(struct config, field)},
+#define FLAG(field, name, kind, def, yaml, section, help)                                          \
+    {name, CONFIG_##kind, def, yaml, section, help, offsetof(struct config, field)},
 #include "base/buf.h"
 #include "config/config.def"
 #undef FLAG

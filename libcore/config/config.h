@@ -48,18 +48,19 @@ typedef struct config_list config_type_LIST;
 typedef struct config_list config_type_URLS;
 
 enum config_id {
-#define FLAG(field, name, kind, def, yaml, section, support, help) CONFIG_##field,
+#define FLAG(field, name, kind, def, yaml, section, help) CONFIG_##field,
 #include "config/config.def"
 #undef FLAG
     CONFIG_COUNT
 };
 
 struct config {
-#define FLAG(field, name, kind, def, yaml, section, support, help) config_type_##kind field;
+#define FLAG(field, name, kind, def, yaml, section, help) config_type_##kind field;
 #include "config/config.def"
 #undef FLAG
     enum config_origin origin[CONFIG_COUNT];
-    struct config_list warnings; /* what to log once the log is there */
+    const char *peer_server_name; /* set by SRV discovery: the name in peers' certificates */
+    struct config_list warnings;  /* what to log once the log is there */
     bool
         tells_authority; /* $GODEBUG has http2debug=2: :authority of each call, on standard error */
     struct arena arena;  /* holds every string above */
@@ -72,7 +73,6 @@ struct config_flag {
     const char *default_text;
     const char *yaml; /* path with ": " between levels; "" for none */
     const char *section;
-    bool default_only; /* any other value is refused for now */
     const char *help;
     size_t offset; /* of the field in struct config */
 };

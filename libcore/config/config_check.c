@@ -17,6 +17,7 @@ enum {
     ELECTION_MS_MAX = 50000,
     REQUEST_BYTES_MAX = WAL_RECORD_BYTES_MAX - 1024 * 1024, /* with room for the entry's own head */
     IO_THREADS_FLAG_MAX = 64,
+    SAMPLING_RATE_MAX = 1000000,
     MEMORY_LIMIT_BYTES_MIN = 64 * 1024 * 1024
 };
 
@@ -203,41 +204,6 @@ static int check_fallback(const struct config *c, struct errmsg *em)
     return E_CONFIG;
 }
 
-/* Empty words that were given: they name nothing, and nothing is what there is. */
-static bool is_nothing(const struct config_flag *f, const void *field)
-{
-    if (f->kind != CONFIG_LIST) return false;
-    const struct config_list *list = field;
-    return list->count == 1 && list->items[0][0] == '\0';
-}
-
-static bool is_default(const struct config *c, const struct config_flag *f)
-{
-    const void *field = (const char *)c + f->offset;
-    if (is_nothing(f, field)) return true;
-    switch (f->kind) {
-    case CONFIG_BOOL: return *(const bool *)field == (strcmp(f->default_text, "true") == 0);
-    case CONFIG_STRING: return strcmp(*(const char *const *)field, f->default_text) == 0;
-    case CONFIG_LIST:
-    case CONFIG_URLS:
-        return ((const struct config_list *)field)->count == 0 && f->default_text[0] == '\0';
-    case CONFIG_UINT:
-    case CONFIG_UINT32:
-    case CONFIG_SIZE:
-    case CONFIG_INT: {
-        int64_t value = 0;
-        return text_parse_int(bytes_str(f->default_text), 10, &value, NULL) == 0 &&
-               value == *(const int64_t *)field;
-    }
-    case CONFIG_DURATION: {
-        int64_t value = 0;
-        return text_parse_duration(bytes_str(f->default_text), &value, NULL) == 0 &&
-               value == *(const int64_t *)field;
-    }
-    }
-    return false;
-}
-
 static int check_compaction(const struct config *c, struct errmsg *em)
 {
     enum auto_compact_mode mode;
@@ -246,31 +212,48 @@ static int check_compaction(const struct config *c, struct errmsg *em)
                               &retention, em);
 }
 
-/* To name no endpoint is to name the way to begin, once more or without a token. */
+/* A file may spell out the default of --initial-cluster beside discovery, as in upstream. */
+static bool names_initial_cluster(const struct config *c)
+{
+    const char *usual = config_flags()[CONFIG_initial_cluster].default_text;
+    if (!is_set(c, CONFIG_initial_cluster) || c->initial_cluster[0] == '\0') return false;
+    return c->origin[CONFIG_initial_cluster] != CONFIG_FROM_FILE ||
+           strcmp(c->initial_cluster, usual) != 0;
+}
+
+static bool has_blank_item(const struct config_list *list)
+{
+    for (size_t i = 0; i < list->count; i++) {
+        if (text_trim(bytes_str(list->items[i])).len == 0) return true;
+    }
+    return false;
+}
+
 static int check_discovery(const struct config *c, struct errmsg *em)
 {
-    const struct config_list *list = &c->discovery_endpoints;
-    if (list->count != 1 || list->items[0][0] != '\0') return 0;
-    if (is_set(c, CONFIG_initial_cluster)) {
+    bool has_endpoints = c->discovery_endpoints.count > 0;
+    if (names_initial_cluster(c) + has_endpoints + (c->discovery_srv[0] != '\0') > 1) {
         errmsg_set(em, "multiple discovery or bootstrap flags are set. Choose one of "
                        "\"initial-cluster\", \"discovery-endpoints\" or \"discovery-srv\"");
-    } else {
+    } else if (has_endpoints != (c->discovery_token[0] != '\0')) {
         errmsg_set(em, "both --discovery-token and --discovery-endpoints must be set");
+    } else if (has_blank_item(&c->discovery_endpoints)) {
+        errmsg_set(em, "--discovery-endpoints must not contain empty endpoints");
+    } else {
+        return 0;
     }
     return E_CONFIG;
 }
 
-/* A flag whose capability is not there is refused by name, never ignored. */
-static int check_default_only(const struct config *c, struct errmsg *em)
+static int check_tracing(const struct config *c, struct errmsg *em)
 {
-    for (int i = 0; i < CONFIG_COUNT; i++) {
-        const struct config_flag *f = &config_flags()[i];
-        if (!f->default_only || !is_set(c, (enum config_id)i) || is_default(c, f)) continue;
-        errmsg_set(em, "--%s: this server cannot do that yet; leave it at its default '%s'",
-                   f->name, f->default_text);
-        return E_CONFIG;
-    }
-    return 0;
+    int64_t rate = c->distributed_tracing_sampling_rate;
+    if (!c->enable_distributed_tracing || (rate >= 0 && rate <= SAMPLING_RATE_MAX)) return 0;
+    /* The spelling is upstream's. */
+    errmsg_set(em,
+               "distributed tracing configurition is not valid: (tracing sampling rate must be %s)",
+               rate < 0 ? "positive" : "less than 1000000");
+    return E_CONFIG;
 }
 
 /* A first member is no learner, but a limit below 0 refuses it, too. */
@@ -398,7 +381,7 @@ static int check_all(const struct config *c, struct errmsg *em)
     static int (*const CHECKS[])(const struct config *c, struct errmsg *em) = {
         check_phases,      check_all_urls,     check_cors,       check_fallback,
         config__check_log, check_times,        check_advertised, config__check_gates,
-        check_compaction,  config__check_tls,  check_discovery,  check_default_only,
+        check_compaction,  config__check_tls,  check_discovery,  check_tracing,
         check_io_threads,  check_memory_limit, check_learners};
     int rc = 0;
     for (size_t i = 0; i < sizeof CHECKS / sizeof *CHECKS && rc == 0; i++)

@@ -19,7 +19,7 @@
 #include "config/yaml_int.h"
 
 enum {
-    FILE_SECTION_DEPTH_MAX = 3, /* "discovery-config: secure: cert" */
+    FILE_SECTION_DEPTH_MAX = 4, /* "discovery-config: client: secure: cert" */
     FILE_PATH_BYTES_MAX = 256,
     FILE_NUMBER_BYTES_MAX = 80,
     FILE_TREE_BYTES_MAX = 128 * 1024 * 1024
@@ -148,12 +148,29 @@ static int set_node(struct reader *r, enum config_id id, const char *key, const 
 
 /* --- keys ------------------------------------------------------------------------------------- */
 
+/* Returns whether `path` is the beginning of `key`, and sets `*rest` to what follows in the key.
+ * The level "client" of "discovery-config" may be left out. */
+static bool key_begins(const char *key, const char *path, const char **rest)
+{
+    static const char OUTER[] = "discovery-config: ";
+    static const char INNER[] = "discovery-config: client: ";
+    if (strncasecmp(key, path, strlen(path)) != 0 && strncmp(key, INNER, strlen(INNER)) == 0 &&
+        strncasecmp(path, OUTER, strlen(OUTER)) == 0) {
+        key += strlen(INNER);
+        path += strlen(OUTER);
+    }
+    if (strncasecmp(key, path, strlen(path)) != 0) return false;
+    *rest = key + strlen(path);
+    return true;
+}
+
 static enum config_id find_key(const char *path, bool *by_key)
 {
     enum config_id found = CONFIG_COUNT;
     for (int i = 0; i < CONFIG_COUNT; i++) {
         const struct config_flag *f = &config_flags()[i];
-        *by_key = f->yaml[0] != '\0' && strcasecmp(f->yaml, path) == 0;
+        const char *rest = "";
+        *by_key = f->yaml[0] != '\0' && key_begins(f->yaml, path, &rest) && *rest == '\0';
         if (*by_key) return (enum config_id)i;
         if (strcasecmp(f->name, path) == 0) found = (enum config_id)i;
     }
@@ -162,10 +179,9 @@ static enum config_id find_key(const char *path, bool *by_key)
 
 static bool is_section(const char *path)
 {
-    size_t len = strlen(path);
     for (int i = 0; i < CONFIG_COUNT; i++) {
-        const char *yaml = config_flags()[i].yaml;
-        if (strncasecmp(yaml, path, len) == 0 && yaml[len] == ':') return true;
+        const char *rest = "";
+        if (key_begins(config_flags()[i].yaml, path, &rest) && *rest == ':') return true;
     }
     return false;
 }

@@ -8,7 +8,7 @@
 
 enum { GATE_NAME_BYTES_MAX = 64 };
 
-/* Some have no effect that could be seen: a member alone has nobody to compare hashes with, and dials no peer. */
+/* The help of --feature-gates names those that are ignored. */
 static const struct config_gate_row GATES[] = {{"AllAlpha", "ALPHA", false},
                                                {"AllBeta", "BETA", false},
                                                {"CompactHashCheck", "ALPHA", false},

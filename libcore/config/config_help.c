@@ -21,8 +21,7 @@ static int put_flag(struct buf *out, const struct config_flag *f)
     int rc = quoted ? buf_printf(out, "  --%s '%s'\n", f->name, f->default_text)
                     : buf_printf(out, "  --%s %s\n", f->name, f->default_text);
     if (rc < 0) return rc;
-    return buf_printf(out, "    %s%s\n", f->help,
-                      f->default_only ? " Not implemented: only the default is accepted." : "");
+    return buf_printf(out, "    %s\n", f->help);
 }
 
 const char *config_usage_brief(void)
@@ -36,6 +35,8 @@ const char *config_usage_brief(void)
            "    List the flags.\n\n"
            "  etcd-server --config-file FILE\n"
            "    Start with only the settings in FILE.\n\n"
+           "  etcd-server gateway start | grpc-proxy start\n"
+           "    Run a TCP gateway or a gRPC proxy; each has its own --help.\n\n"
            "Every flag can also be set in the environment: --log-level is ETCD_LOG_LEVEL.\n";
 }
 

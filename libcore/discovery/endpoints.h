@@ -24,7 +24,7 @@ struct discovery_endpoints {
 
 /* Looks up _etcd-client-ssl[-SUFFIX]._tcp.DOMAIN and _etcd-client[-SUFFIX]._tcp.DOMAIN. `suffix`
  * may be empty. Gives at least one endpoint, in `arena`.
- * Errors: as discovery_srv_lookup(), only if both lookups fail. */
+ * Errors: as discovery_srv_lookup(). */
 int discovery_endpoints_lookup(const char *domain, const char *suffix, struct arena *arena,
                                struct discovery_endpoints *out, struct errmsg *em);
 

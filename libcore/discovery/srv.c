@@ -6,6 +6,7 @@
 #include <ares.h>
 #include <arpa/nameser.h>
 #include <poll.h>
+#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <strings.h>
@@ -156,12 +157,13 @@ static const char *cause_of(const struct lookup *l)
     return l->status != ARES_SUCCESS ? ares_strerror(l->status) : err_text(l->rc);
 }
 
-int discovery_srv_lookup(const struct discovery_query *q, struct arena *arena,
-                         struct discovery_records *out, struct errmsg *em)
+static int lookup_one(const struct discovery_query *q, const char *variant, struct arena *arena,
+                      struct discovery_records *out, struct errmsg *em)
 {
     char name[NAME_BYTES_MAX + 1];
     struct lookup l = {.arena = arena, .out = out};
-    int len = snprintf(name, sizeof name, "_%s%s%s%s._tcp.%s", q->service, q->tls ? "-ssl" : "",
+    *out = (struct discovery_records){NULL, 0};
+    int len = snprintf(name, sizeof name, "_%s%s%s%s._tcp.%s", q->service, variant,
                        q->suffix[0] != '\0' ? "-" : "", q->suffix, q->domain);
     if (len < 0 || (size_t)len >= sizeof name || !is_host_name(name)) {
         l.rc = E_INVAL;
@@ -172,4 +174,21 @@ int discovery_srv_lookup(const struct discovery_query *q, struct arena *arena,
     }
     if (l.rc < 0) errmsg_set(em, "lookup %s: %s", name, cause_of(&l));
     return l.rc;
+}
+
+int discovery_srv_lookup(const struct discovery_query *q, struct arena *arena,
+                         struct discovery_records out[DISCOVERY_SCHEMES], struct errmsg *em)
+{
+    struct errmsg tls_em = {""};
+    struct errmsg plain_em = {""};
+    int tls_rc = lookup_one(q, "-ssl", arena, &out[DISCOVERY_TLS], &tls_em);
+    int plain_rc = lookup_one(q, "", arena, &out[DISCOVERY_PLAIN], &plain_em);
+    if (tls_rc == E_NOMEM || plain_rc == E_NOMEM) {
+        errmsg_set(em, "%s", err_text(E_NOMEM));
+        return E_NOMEM;
+    }
+    if (tls_rc == 0 || plain_rc == 0) return 0;
+    errmsg_set(em, "dns lookup errors: %s and %s; check --discovery-srv and its SRV records",
+               tls_em.text, plain_em.text);
+    return plain_rc;
 }

@@ -3,7 +3,6 @@
 #ifndef DISCOVERY_SRV_H
 #define DISCOVERY_SRV_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/arena.h"
@@ -23,19 +22,20 @@ struct discovery_records {
     size_t count;
 };
 
+enum { DISCOVERY_TLS, DISCOVERY_PLAIN, DISCOVERY_SCHEMES };
+
 struct discovery_query {
     const char *service; /* "etcd-client" or "etcd-server" */
-    bool tls;            /* appends "-ssl" to the service */
-    const char *suffix;  /* --discovery-srv-name; appends "-SUFFIX" unless it is empty */
+    const char *suffix;  /* --discovery-srv-name, or empty */
     const char *domain;  /* --discovery-srv */
 };
 
-/* Looks up _SERVICE._tcp.DOMAIN, and blocks for at most about ten seconds per name server. Gives
- * at least one record, in `arena`.
- * Errors, with "lookup NAME: CAUSE" in `em`: E_NOTFOUND there is no such record; E_AGAIN no name
- * server gave a result; E_INVAL the name is not valid; and those of discovery_srv_parse(). */
+/* Looks up _SERVICE-ssl[-SUFFIX]._tcp.DOMAIN and _SERVICE[-SUFFIX]._tcp.DOMAIN. Each may block for
+ * about ten seconds per name server. Gives the records of both, at least one in all, in `arena`.
+ * Errors, if both lookups fail: E_NOTFOUND there is no such record; E_AGAIN no name server gave a
+ * result; E_INVAL the name is not valid; and those of discovery_srv_parse(). */
 int discovery_srv_lookup(const struct discovery_query *q, struct arena *arena,
-                         struct discovery_records *out, struct errmsg *em);
+                         struct discovery_records out[DISCOVERY_SCHEMES], struct errmsg *em);
 
 /* Gives the records of a DNS response, in `arena`. Skips those whose target is "." or is not a
  * host name. Errors: E_NOTFOUND no record is left; E_PROTO; E_TOOBIG; E_NOMEM. */

@@ -345,6 +345,7 @@ static int start_peers(struct server *s, struct errmsg *em)
         rc = open_context(s, "peer TLS", o, &s->net.tls.peer, em);
     o->server = false;
     o->verify = !side.self_signed;
+    o->server_name = c->peer_server_name;
     if (is_set(c->peer_client_cert_file) && !side.self_signed) {
         o->cert_file = c->peer_client_cert_file;
         o->key_file = c->peer_client_key_file;

@@ -186,46 +186,6 @@ static void each_default_may_stand_in_the_file(void **state)
     each_row(check_key);
 }
 
-/* --- what is not there yet ---------------------------------------------------------------------- */
-
-static const char *other_value(const struct config_flag *f)
-{
-    switch (f->kind) {
-    case CONFIG_BOOL: return strcmp(f->default_text, "true") == 0 ? "false" : "true";
-    case CONFIG_UINT:
-    case CONFIG_UINT32:
-    case CONFIG_SIZE:
-    case CONFIG_INT: return "7";
-    case CONFIG_DURATION: return "7s";
-    case CONFIG_STRING:
-    case CONFIG_LIST: return "other";
-    case CONFIG_URLS: return "http://127.0.0.1:1";
-    }
-    return "";
-}
-
-static void check_other(const struct row *r)
-{
-    const struct config_flag *f = flag_of(r);
-    char flag[LINE_BYTES_MAX];
-    char wanted[LINE_BYTES_MAX];
-    struct config c;
-    struct errmsg em;
-    if (!f->default_only) return;
-    snprintf(flag, sizeof flag, "--%s=%s", f->name, other_value(f));
-    snprintf(wanted, sizeof wanted, "--%s: this server cannot do that yet", f->name);
-    int rc = parse(&c, flag, NULL, &em);
-    if (rc != E_CONFIG || !starts_with(em.text, wanted))
-        fail_msg("%s was answered with '%s'", flag, em.text);
-    config_deinit(&c);
-}
-
-static void what_is_not_there_yet_is_refused_by_name(void **state)
-{
-    (void)state;
-    each_row(check_other);
-}
-
 /* --- texts -------------------------------------------------------------------------------------- */
 
 static void refusals_have_upstreams_words(void **state)
@@ -306,7 +266,6 @@ int main(void)
         cmocka_unit_test(each_flag_has_upstreams_default_and_key),
         cmocka_unit_test(each_default_may_be_given_as_flag_and_variable),
         cmocka_unit_test(each_default_may_stand_in_the_file),
-        cmocka_unit_test(what_is_not_there_yet_is_refused_by_name),
         cmocka_unit_test(refusals_have_upstreams_words),
     };
     return cmocka_run_group_tests_name("server: flag table", tests, NULL, NULL);

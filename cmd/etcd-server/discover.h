@@ -1,0 +1,13 @@
+/* Discovery of a new member's cluster, before the server starts. Main thread only. */
+#ifndef ETCD_SERVER_DISCOVER_H
+#define ETCD_SERVER_DISCOVER_H
+
+#include "base/log.h"
+#include "config/config.h"
+
+/* If `c` asks for discovery and the member has no WAL, finds the first members and sets
+ * --initial-cluster and the settings that go with it. May block until the other members start.
+ * Errors: those of discovery_peers_find() and discovery_registry_join(). */
+int discover_cluster(struct config *c, const struct log *log, struct errmsg *em);
+
+#endif

@@ -1,0 +1,228 @@
+"""--discovery-srv, against dnsmasq. Queries cannot leave the suite's network namespace."""
+import functools
+import os
+import shutil
+import subprocess
+import tempfile
+
+import namespace
+from backend import Backend, reached
+from cluster import upstream
+from harness import Member, expect, expect_in, until
+from members import Seeker, expect_one_cluster
+from pki import Authority, write
+from ports import free_port
+from process import Process, gateway, run
+
+DOMAIN = "etcd.test"
+BY_DNS = f"--discovery-srv={DOMAIN}"
+PATIENT = ("--command-timeout=60s", "--dial-timeout=60s")
+
+
+def mount(*arguments):
+    subprocess.run(["mount", *arguments], check=True)
+
+
+@functools.cache
+def redirect_resolver():
+    """Also hides the local daemons to which the C library could pass a query over a unix socket."""
+    namespace.require()
+    with tempfile.TemporaryDirectory() as folder:
+        for name, text in (("resolv.conf", f"nameserver 127.0.0.1\nsearch {DOMAIN}\n"),
+                           ("nsswitch.conf", "passwd: files\ngroup: files\nhosts: files dns\n")):
+            if os.path.exists(f"/etc/{name}"):
+                mount("--bind", write(f"{folder}/{name}", text.encode()), f"/etc/{name}")
+    if os.path.isdir("/var/run/nscd"):
+        mount("-t", "tmpfs", "none", "/var/run/nscd")
+
+
+def record(service, host, port, priority=0, weight=0, domain=DOMAIN):
+    return f"--srv-host=_{service}._tcp.{domain},{host}.{DOMAIN},{port},{priority},{weight}"
+
+
+def name_server(folder, *records):
+    """Serves the records. m0 to m2 are loopback; other hosts of the domain do not exist."""
+    redirect_resolver()
+    program = shutil.which("dnsmasq", path=os.environ["PATH"] + ":/usr/sbin") or "dnsmasq"
+    hosts = [f"--host-record=m{i}.{DOMAIN},127.0.0.1" for i in range(3)]
+    return Process(folder, "dnsmasq", [
+        program, "--no-daemon", "--conf-file=/dev/null", "--no-resolv", "--no-hosts",
+        "--listen-address=127.0.0.1", "--bind-interfaces", f"--local=/{DOMAIN}/short/", *hosts,
+        *records]).start("started")
+
+
+def secure_member(folder, ca, name, names):
+    """Returns the https port of a new member whose certificate has `names`."""
+    own, port = ca.issue(name, names), free_port()
+    os.mkdir(f"{folder}/{name}")
+    Member(f"{folder}/{name}", f"--listen-client-urls=https://127.0.0.1:{port}",
+           f"--cert-file={own.cert}", f"--key-file={own.key}").start()
+    return port
+
+
+# --- members --------------------------------------------------------------------------------------
+
+def seekers(folder, scheme, *flags, programs=(None, None, None)):
+    members = [Seeker(folder, f"m{i}", BY_DNS, *flags, program=p) for i, p in enumerate(programs)]
+    for m in members:
+        m.flags += (f"--listen-peer-urls={scheme}://127.0.0.1:{m.peer_port}",
+                    f"--initial-advertise-peer-urls={scheme}://{m.name}.{DOMAIN}:{m.peer_port}")
+    return members
+
+
+def three_members(folder, programs=(None, None, None)):
+    members = seekers(folder, "http", programs=programs)
+    dns = name_server(folder, *(record("etcd-server", m.name, m.peer_port) for m in members),
+                      record("etcd-server", "gone", free_port()))
+    expect_one_cluster([m.spawn() for m in members])
+    expect_in(f"lookup gone.{DOMAIN}: no such host", members[0].log())
+    dns.kill()
+    name_server(folder)
+    members[0].kill()
+    expect_one_cluster([members[0].spawn(), *members[1:]])
+
+
+def with_tls_and_a_name(folder):
+    ca = Authority(folder, "ca")
+    own = ca.issue("peer", [f"*.{DOMAIN}", "127.0.0.1"])
+    members = seekers(folder, "https", "--discovery-srv-name=blue", f"--peer-cert-file={own.cert}",
+                      f"--peer-key-file={own.key}", f"--peer-trusted-ca-file={ca.cert}",
+                      programs=(None, None))
+    name_server(folder, *(record("etcd-server-ssl-blue", m.name, m.peer_port) for m in members),
+                record("etcd-server-ssl", "m2", free_port()))
+    expect_one_cluster([m.spawn() for m in members])
+
+
+def system_ca_needs_the_domain(folder):
+    ca = Authority(folder, "ca")
+    own = ca.issue("peer", [DOMAIN])
+    members = seekers(folder, "https", f"--peer-cert-file={own.cert}",
+                      f"--peer-key-file={own.key}", programs=(None, None))
+    name_server(folder, *(record("etcd-server-ssl", m.name, m.peer_port) for m in members))
+    for m in members:
+        m.env = {"SSL_CERT_FILE": ca.cert}
+    expect_one_cluster([m.spawn() for m in members])
+
+
+def member_refusals(folder):
+    m = Seeker(folder, "m", BY_DNS)
+    own = record("etcd-server", "m0", m.peer_port)
+    for records, message in (
+            ([], f"lookup _etcd-server._tcp.{DOMAIN}: no such host"),
+            ([f"--srv-host=_etcd-server._tcp.{DOMAIN}"], "no such host"),
+            ([record("etcd-server", "m0", free_port())], "cannot find local etcd member"),
+            ([record("etcd-server-ssl", "m0", m.peer_port)], "its scheme differs"),
+            ([own, f"--srv-host=_etcd-server._tcp.{DOMAIN},refused.test,1"], "all SRV targets")):
+        dns = name_server(folder, *records)
+        m.expect_refusal(message)
+        dns.kill()
+    m.expect_refusal("Could not contact DNS servers")
+
+
+# --- etcd-ctl -------------------------------------------------------------------------------------
+
+def ctl_finds_endpoints(folder):
+    m = Member(folder).start()
+    name_server(folder, record("etcd-client", "m0", m.port),
+                record("etcd-client-blue", "m1", m.port),
+                record("etcd-client", "m2", m.port, domain=f"short.{DOMAIN}"))
+    for flags, host in (([BY_DNS], "m0"), ([BY_DNS, "--discovery-srv-name=blue"], "m1"),
+                        (["-d", "short"], "m2")):
+        done = run("etcd-ctl", *flags, *PATIENT, "endpoint", "health")
+        expect_in(f"http://{host}.{DOMAIN}.:{m.port} is healthy", done.stdout + done.stderr)
+    done = run("etcd-ctl", BY_DNS, "--discovery-srv-name=red", "get", "a")
+    expect(done.returncode, 1)
+    expect_in(f"Error: dns lookup errors: lookup _etcd-client-ssl-red._tcp.{DOMAIN}: no such host "
+              f"and lookup _etcd-client-red._tcp.{DOMAIN}: no such host", done.stderr)
+
+
+def ctl_distrusts_dns(folder):
+    ca = Authority(folder, "ca")
+    name_server(folder, record("etcd-client-good", "m0", 1),
+                record("etcd-client-ssl-good", "m0", secure_member(folder, ca, "a", [DOMAIN])),
+                record("etcd-client-ssl", "m1", secure_member(folder, ca, "b", [f"m1.{DOMAIN}"])))
+    flags = (BY_DNS, f"--cacert={ca.cert}", "put", "a", "1")
+    done = run("etcd-ctl", *flags, *PATIENT, "--insecure-discovery=false",
+               "--discovery-srv-name=good")
+    expect((done.stdout, done.stderr),
+           ("OK\n", f'ignoring discovered insecure endpoint "http://m0.{DOMAIN}.:1"\n'))
+    expect(run("etcd-ctl", *flags, *PATIENT).stdout, "OK\n", "the host's own name is enough")
+    strict = (*flags, "--insecure-discovery=false", "--command-timeout=300ms")
+    until(lambda: f"not {DOMAIN}" in run("etcd-ctl", *strict).stderr, "a refused certificate")
+
+
+def many_records(folder):
+    """The response is too large for UDP."""
+    a = Backend("a").start()
+    others = [record("etcd-client", "m1", 1 + i, priority=9) for i in range(127)]
+    name_server(folder, *others, record("etcd-client", "m0", a.port),
+                *(record("etcd-client-more", "m1", 1 + i) for i in range(129)))
+    g = gateway(folder, BY_DNS, "--insecure-discovery")
+    expect((reached(g.port), g.log().count(f"m1.{DOMAIN}")), ("a", 127))
+    expect_in("too many SRV records",
+              run("etcd-ctl", BY_DNS, "--discovery-srv-name=more", "get", "a").stderr)
+
+
+# --- the gateway and proxy ------------------------------------------------------------------------
+
+def priorities_and_weights(folder):
+    a, b, c = (Backend(name).start() for name in "abc")
+    name_server(folder, record("etcd-client", "m0", a.port, 1, 60000),
+                record("etcd-client", "m1", b.port, 1, 1), record("etcd-client", "m2", c.port, 2))
+    g = gateway(folder, BY_DNS, "--insecure-discovery")
+    names = reached(g.port, 20)
+    expect((names.count("a") > 15, "c" in names), (True, False), names)
+    a.stop()
+    expect(reached(g.port, 3), "bbb")
+    b.stop()
+    expect(reached(g.port, 3), "ccc")
+
+
+def gateway_checks_endpoints(folder):
+    ca, other = Authority(folder, "ca"), Authority(folder, "other")
+    plain = Backend("p").start()
+    good = [secure_member(folder, ca, "a", [DOMAIN]),
+            secure_member(folder, ca, "b", [f"m0.{DOMAIN}"])]
+    bad = [secure_member(folder, ca, "c", ["elsewhere.test"]),
+           secure_member(folder, other, "d", [DOMAIN])]
+    name_server(folder, *(record("etcd-client-ssl", "m0", p) for p in (*good, *bad, free_port())),
+                record("etcd-client", "m0", plain.port), record("etcd-client-x", "m0", plain.port))
+    for flags, ports in (([f"--trusted-ca-file={ca.cert}"], good), ([], good + bad)):
+        listed = ",".join(f'"m0.{DOMAIN}.:{port}"' for port in sorted(ports))
+        expect_in(f'"endpoints":[{listed}]', gateway(folder, BY_DNS, *flags).log())
+    fallback = Backend("f").start()
+    g = gateway(folder, BY_DNS, "--discovery-srv-name=x", f"--endpoints={fallback.address}")
+    expect(reached(g.port), "f")
+    expect_in("pass --insecure-discovery", g.log())
+    for flags, message in (([BY_DNS, "--discovery-srv-name=none"], "dns lookup errors"),
+                           ([f"--endpoints=gone.{DOMAIN}:1"], "failed to resolve endpoint host")):
+        done = run("etcd-server", "gateway", "start", f"--listen-addr=127.0.0.1:{free_port()}",
+                   *flags)
+        expect(done.returncode, 1)
+        expect_in(message, done.stdout + done.stderr)
+
+
+def proxy_finds_endpoints(folder):
+    m, port = Member(folder).start(), free_port()
+    name_server(folder, record("etcd-client-blue", "m0", m.port))
+    proxy = Process(folder, "proxy", [
+        m.program, "grpc-proxy", "start", f"--listen-addr=127.0.0.1:{port}", BY_DNS,
+        "--discovery-srv-name=blue", "--insecure-discovery", f"--data-dir={folder}/proxy"])
+    proxy.port = port
+    proxy.start("discovered cluster from SRV").ctl("put", "a", "1")
+    expect(m.ctl("get", "a"), "a\n1\n")
+
+
+def add(tap):
+    tap.case("SRV: three members form a cluster, and restart without records", three_members)
+    tap.case("SRV: members use TLS and a service name", with_tls_and_a_name)
+    tap.case("SRV: without a CA file, peers must prove the domain", system_ca_needs_the_domain)
+    tap.case("SRV: missing and wrong records are refused", member_refusals)
+    tap.case("SRV: etcd-ctl finds its endpoints", ctl_finds_endpoints)
+    tap.case("SRV: etcd-ctl --insecure-discovery=false", ctl_distrusts_dns)
+    tap.case("SRV: many records", many_records)
+    tap.case("SRV: the gateway follows priorities and weights", priorities_and_weights)
+    tap.case("SRV: the gateway checks its endpoints", gateway_checks_endpoints)
+    tap.case("SRV: the gRPC proxy finds its endpoints", proxy_finds_endpoints)
+    tap.long_case("SRV: upstream is one of the members",
+                  lambda f: three_members(f, (None, upstream(), None)))

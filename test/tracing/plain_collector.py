@@ -1,0 +1,83 @@
+"""An OTLP receiver that needs no download. Usage: plain_collector.py PORT
+
+It prints the spans of each export as one line of JSON, and rejects those whose key is "rejected".
+"""
+import collections
+import contextlib
+import json
+import os
+import socket
+import sys
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
+import h2
+
+
+def decode(data):
+    """Returns a protobuf message as {field number: [values]}."""
+    fields, at = collections.defaultdict(list), 0
+
+    def take(count):
+        nonlocal at
+        at += count
+        return data[at - count:at]
+
+    def varint():
+        value = shift = 0
+        while (byte := take(1)[0]) & 0x80:
+            value, shift = value | (byte & 0x7F) << shift, shift + 7
+        return value | byte << shift
+
+    readers = {0: varint, 1: lambda: int.from_bytes(take(8), "little"), 2: lambda: take(varint())}
+    while at < len(data):
+        tag = varint()
+        fields[tag >> 3].append(readers[tag & 7]())
+    return fields
+
+
+def attributes(pairs):
+    types = {1: bytes.decode, 2: bool, 3: lambda n: n - (n >> 63 << 64)}
+    return {pair[1][0].decode(): types[kind](values[0])
+            for pair in map(decode, pairs) for kind, values in decode(pair[2][0]).items()}
+
+
+def describe(span, resource):
+    status = decode(b"".join(span[15]))
+    return {"trace": span[1][0].hex(), "id": span[2][0].hex(), "parent": b"".join(span[4]).hex(),
+            "name": span[5][0].decode(), "kind": span[6][0], "start": span[7][0], "end": span[8][0],
+            "attributes": attributes(span[9]), "resource": attributes(resource[1]),
+            "events": [[e[2][0].decode(), e[1][0]] for e in map(decode, span[11])],
+            "status": [sum(status[3]), b"".join(status[2]).decode()]}
+
+
+def export(stream, request):
+    """Returns the frames of the response."""
+    spans = [describe(decode(span), decode(group[1][0])) for group in map(decode, request[1])
+             for scope in map(decode, group[2]) for span in scope[2]]
+    print(json.dumps(spans), flush=True)
+    rejected = sum(s["attributes"].get("key") == "rejected" for s in spans)
+    return (h2.headers(stream, {":status": "200", "content-type": "application/grpc"})
+            + h2.frame(h2.DATA, 0, stream, bytes([0, 0, 0, 0, 4, 10, 2, 8, rejected]))
+            + h2.headers(stream, {"grpc-status": "0"}, h2.END_STREAM))
+
+
+def serve(connection):
+    reader, bodies = connection.makefile("rb"), collections.defaultdict(bytearray)
+    reader.read(len(h2.PREFACE))
+    window = (1 << 30).to_bytes(4, "big")
+    connection.sendall(h2.frame(h2.SETTINGS, payload=b"\0\4" + window)
+                       + h2.frame(h2.WINDOW_UPDATE, payload=window))
+    for kind, flags, stream, payload in h2.frames(reader):
+        if kind in (h2.SETTINGS, h2.PING) and not flags & h2.ACK:
+            connection.sendall(h2.frame(kind, h2.ACK, 0, payload if kind == h2.PING else b""))
+        elif kind == h2.DATA:
+            bodies[stream] += payload
+            if flags & h2.END_STREAM:
+                connection.sendall(export(stream, decode(bytes(bodies.pop(stream)[5:]))))
+
+
+with socket.create_server(("127.0.0.1", int(sys.argv[1]))) as listener:
+    print("listening", flush=True)
+    while True:
+        with listener.accept()[0] as accepted, contextlib.suppress(ConnectionError):
+            serve(accepted)

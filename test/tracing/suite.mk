@@ -1,0 +1,1 @@
+tracing_NEEDS = asan-server
