@@ -3,8 +3,10 @@
 
 #include "base/err.h"
 #include "net/net_int.h"
+#include "net/source.h"
 #include "os/clock.h"
 #include "os/sock_lookup.h"
+#include "os/sock_source.h"
 
 enum { ADDRESS_MS_MIN = 2000 }; /* an address gets this long if the timeout allows, as in Go */
 
@@ -82,7 +84,7 @@ static int start_attempt(struct net_dial *d, struct errmsg *em)
     uint64_t left_ms = d->deadline_ms > now ? d->deadline_ms - now : 1;
     uint64_t share_ms = left_ms / (d->found.count - d->next);
     if (share_ms < ADDRESS_MS_MIN) share_ms = left_ms < ADDRESS_MS_MIN ? left_ms : ADDRESS_MS_MIN;
-    int rc = sock_connect(&d->found.addrs[d->next++], &d->fd, em);
+    int rc = sock_connect_from(&d->found.addrs[d->next++], d->conn->net->source, &d->fd, em);
     if (rc < 0 && rc != E_AGAIN) return rc;
     rc = loop_watch_open(d->conn->net->loop, d->fd, on_writable, d, &d->watch);
     if (rc < 0) {
@@ -186,6 +188,11 @@ static struct bytes host_of(const struct net_address *a)
     struct bytes port;
     (void)sock_split_host_port(host, &host, &port, NULL);
     return host;
+}
+
+void net_set_source(struct net *n, const struct sock_addr *source)
+{
+    n->source = source;
 }
 
 int net_dial(struct net *n, const struct net_dial_opts *opts, const struct net_handler *handler,

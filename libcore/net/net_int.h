@@ -66,9 +66,10 @@ struct net {
     struct task round_end;
     bool round_end_posted;
     size_t conn_count;
-    uint8_t *read_buffer;  /* NET_READ_BYTES */
-    uint8_t *tls_scratch;  /* NET_READ_BYTES, from the first TLS connection on */
-    struct buf tls_output; /* records of the session being called; empty in between */
+    const struct sock_addr *source; /* of dials; NULL: any */
+    uint8_t *read_buffer;           /* NET_READ_BYTES */
+    uint8_t *tls_scratch;           /* NET_READ_BYTES, from the first TLS connection on */
+    struct buf tls_output;          /* records of the session being called; empty in between */
     struct net_handshakes handshakes;
     struct net_refusals refusals;
 };

@@ -13,6 +13,7 @@
 
 #include "base/assert.h"
 #include "base/err.h"
+#include "os/sock_source.h"
 
 enum {
     ACCEPT_TRIES_MAX = 16
@@ -182,12 +183,19 @@ int sock_accept(int fd, int *out, struct sock_addr *peer)
 
 /* --- connecting ------------------------------------------------------------------------------- */
 
-static int connect_to(const struct sock_addr *a, const char *what, const char *text, int *out,
-                      struct errmsg *em)
+static int connect_to(const struct sock_addr *a, const struct sock_addr *source, const char *text,
+                      int *out, struct errmsg *em)
 {
+    const char *what = a->storage.ss_family == AF_UNIX ? "dial unix" : "dial tcp";
     int fd = socket(a->storage.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd < 0) return fail(what, text, "socket", errno, em);
     if (a->storage.ss_family != AF_UNIX) set_int(fd, IPPROTO_TCP, TCP_NODELAY, 1);
+    if (source != NULL && source->storage.ss_family == a->storage.ss_family &&
+        bind(fd, (const struct sockaddr *)&source->storage, source->len) != 0) {
+        int bind_errno = errno;
+        (void)close(fd);
+        return fail(what, text, "bind", bind_errno, em);
+    }
     int rc = 0;
     do {
         rc = connect(fd, (const struct sockaddr *)&a->storage, a->len);
@@ -201,19 +209,24 @@ static int connect_to(const struct sock_addr *a, const char *what, const char *t
     return errno_value == 0 ? 0 : E_AGAIN;
 }
 
-int sock_connect(const struct sock_addr *addr, int *out, struct errmsg *em)
+int sock_connect_from(const struct sock_addr *addr, const struct sock_addr *source, int *out,
+                      struct errmsg *em)
 {
     char text[SOCK_TEXT_BYTES_MAX];
     sock_addr_text(addr, text);
-    return connect_to(addr, addr->storage.ss_family == AF_UNIX ? "dial unix" : "dial tcp", text,
-                      out, em);
+    return connect_to(addr, source, text, out, em);
+}
+
+int sock_connect(const struct sock_addr *addr, int *out, struct errmsg *em)
+{
+    return sock_connect_from(addr, NULL, out, em);
 }
 
 int sock_connect_unix(const char *path, int *out, struct errmsg *em)
 {
     struct sock_addr a;
     if (sock_unix_addr(path, &a) < 0) return bad_unix_path("dial", path, em);
-    return connect_to(&a, "dial unix", path, out, em);
+    return connect_to(&a, NULL, path, out, em);
 }
 
 static int pending_errno(int fd)

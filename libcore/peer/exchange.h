@@ -32,7 +32,8 @@ struct peer_request {
     const struct http1_field *fields; /* without Host and Content-Length */
     size_t field_count;
     struct bytes body;
-    uint64_t timeout_ms; /* for everything, from the call to the end of the response */
+    uint64_t timeout_ms;            /* for everything, from the call to the end of the response */
+    const struct sock_addr *source; /* for peer_request_blocking(): as in struct peer_opts */
 };
 
 struct peer_response {

@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "net/source.h"
 #include "os/clock.h"
 #include "peer/server_int.h"
 
@@ -173,6 +174,7 @@ int peer_transport_new(const struct peer_opts *opts, struct peer_transport **out
     int rc = peer__urls_join(&t->urls, opts->alloc, opts->urls, opts->url_count);
     if (rc == 0) rc = loop_new(opts->alloc, &t->dialer.loop, em);
     if (rc == 0) rc = net_new(t->dialer.loop, opts->alloc, &t->dialer.net);
+    if (rc == 0) net_set_source(t->dialer.net, opts->source);
     if (rc == 0) net_log_refusals(t->dialer.net, opts->log, "rejected connection on peer endpoint");
     if (rc == 0) rc = loop_timer_open(t->dialer.loop, on_stop_timer, t, &t->stop_timer);
     if (rc == 0) {

@@ -81,7 +81,8 @@ struct peer_opts {
     uint64_t write_timeout_ms; /* --raft-write-timeout; 0: 5 s */
     const struct peer_listener *listeners;
     size_t listener_count;
-    struct tls_context *dial_tls; /* for https and unixs URLs; may be NULL */
+    struct tls_context *dial_tls;   /* for https and unixs URLs; may be NULL */
+    const struct sock_addr *source; /* the local address of dials; NULL: any */
     /* Returns how many incoming connections may be open; called with the handler's `arg` on the
      * transport's thread. May be NULL. */
     size_t (*connections_max)(void *arg);

@@ -2,6 +2,7 @@
  * its connection has gone. */
 #include <stdio.h>
 
+#include "net/source.h"
 #include "peer/server_int.h"
 
 /* --- serving ---------------------------------------------------------------------------------- */
@@ -175,6 +176,7 @@ int peer_request_blocking(const struct alloc *alloc, struct tls_context *tls,
                          .arg = arg};
     int rc = loop_new(alloc, &b.dialer.loop, NULL);
     if (rc == 0) rc = net_new(b.dialer.loop, alloc, &b.dialer.net);
+    if (rc == 0) net_set_source(b.dialer.net, req->source);
     struct peer_call *c = rc < 0 ? NULL : peer__call_new(alloc, req, on_blocking_done, &b);
     if (c == NULL) {
         b.rc = rc < 0 ? rc : E_NOMEM;

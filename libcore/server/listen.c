@@ -78,6 +78,7 @@ int server__listen(struct server *s, struct errmsg *em)
     struct conn_face client = {.grpc = true, .http = !http_apart, .http_kind = RPC_HTTP_CLIENT};
     struct conn_face http = {.http = true, .http_kind = RPC_HTTP_CLIENT};
     struct conn_face metrics = {.http = true, .http_kind = RPC_HTTP_METRICS};
+    server__choose_source(s);
     int rc = server__tls_start(s, em);
     /* Before binding, or members that start together would wait for each other's response. */
     if (rc == 0) rc = server__ask_cluster(s, em);

@@ -49,6 +49,7 @@ struct peer_reply server__peer_call(struct server *s, const struct member *to,
     buf_init(&reply.body, s->alloc, REPLY_BYTES_MAX);
     if (req.timeout_ms == 0) req.timeout_ms = server__timeout_ms(s);
     req.url = url;
+    req.source = s->peers.source;
     for (size_t i = 0; i < to->peer_url_count && reply.status == 0; i++) {
         server__url_text(to->peer_urls[i], url);
         call_url(s, &req, &reply);

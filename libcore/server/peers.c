@@ -255,6 +255,7 @@ static int new_transport(struct server *s, const struct peer_listener *listeners
         .listeners = listeners,
         .listener_count = count,
         .dial_tls = s->net.tls.peer_dial,
+        .source = s->peers.source,
         .connections_max = server__descriptors_for_peers,
         .handler = {.arg = s,
                     .on_messages = on_messages,

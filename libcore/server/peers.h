@@ -4,6 +4,7 @@
 
 #include "membership/membership.h"
 #include "node/node_reconfig.h"
+#include "os/sock.h"
 #include "peer/exchange.h"
 #include "peer/snapshot.h"
 #include "server/item.h"
@@ -20,7 +21,14 @@ struct peers {
     struct raft_message outbox[PEERS_OUTBOX_MESSAGES];
     size_t outbox_count;
     bool ticks_advanced;
+    const struct sock_addr *source; /* the local address of dials: NULL, or `source_storage` */
+    struct sock_addr source_storage;
 };
+
+/* --- source.c --- */
+
+/* Sets `peers.source` if the gate SetMemberLocalAddr is on. Control thread, before any dial. */
+void server__choose_source(struct server *s);
 
 /* --- peers.c --- */
 
