@@ -606,10 +606,14 @@ static size_t clean_path(struct bytes path, char *out)
     return len;
 }
 
-static bool is_pprof(const struct answer *a, struct bytes path)
+/* Returns whether upstream shows a part of Go's runtime at `path`. */
+static bool is_go_debug(const struct answer *a, struct bytes path)
 {
     struct bytes root = bytes_str("/debug/pprof");
-    if (a->face->kind != RPC_HTTP_CLIENT || !a->face->t->member->pprof) return false;
+    if (a->face->kind != RPC_HTTP_CLIENT) return false;
+    if (bytes_eq(path, bytes_str("/debug/requests")) || bytes_eq(path, bytes_str("/debug/events")))
+        return true;
+    if (!a->face->t->member->pprof) return false;
     return path.len >= root.len && bytes_eq(bytes_of(path.data, root.len), root);
 }
 
@@ -617,7 +621,7 @@ static bool is_pprof(const struct answer *a, struct bytes path)
 static void serve_none(struct answer *a, const struct http1_request *req)
 {
     char clean[TARGET_BYTES_MAX + 2];
-    if (is_pprof(a, req->path)) {
+    if (is_go_debug(a, req->path)) {
         send_text(a, 501,
                   "this server has no Go runtime; profile it with `perf record -g -p PID`\n");
         return;

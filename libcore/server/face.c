@@ -150,6 +150,7 @@ static void see_authority(void *arg, struct bytes authority)
 void server__face_init(struct server *s)
 {
     const struct config *c = s->config;
+    bool serves_pprof = c->enable_pprof || strcmp(c->log_level, "debug") == 0; /* as upstream */
     s->face.health_tells = config_gate(c, "StopGRPCServiceOnDefrag");
     s->face.member = (struct rpc_member){.arg = s,
                                          .cluster_id = s->cluster_id,
@@ -170,7 +171,7 @@ void server__face_init(struct server *s)
                                          .sheds = &s->pressure.refused,
                                          .request_bytes_max = (uint32_t)c->max_request_bytes,
                                          .txn_ops_max = (uint32_t)c->max_txn_ops,
-                                         .pprof = c->enable_pprof,
+                                         .pprof = serves_pprof,
                                          .cors = c->cors.items,
                                          .cors_count = c->cors.count,
                                          .hosts = c->host_whitelist.items,
