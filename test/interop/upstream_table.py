@@ -17,10 +17,6 @@ RULES = (
     ("expects metrics of the Go runtime", r"TestNoMetricsMissing", r"Should be empty, but was \[(?:go_\w+ ?)+\]"),
     ("opens the live store with bbolt", r"", r"storage/backend\.newBackend|(?m:^\s+invalid database$)"),
     ("needs an outside address", r"TestEtcdPeerLocalAddr", r"network is unreachable"),
-    ("not implemented: discovery", r"Test\w+UsingV3Discovery", r"--discovery-[a-z-]+: "),
-    ("not implemented: gateway", r"TestGateway", r'"gateway" is not a valid flag'),
-    ("not implemented: grpc-proxy", r"TestGrpcProxy",
-     r"grpc-proxy\W+is not a valid flag|127.0.0.1:32379: connect: connection refused"),
 )
 
 
