@@ -7,6 +7,7 @@
 #include "base/text.h"
 #include "os/heap.h"
 #include "os/log.h"
+#include "otlp/otlp.h"
 #include "rpc/rpc_hub.h"
 
 #define WARN_UNARY_NS_DEFAULT (300 * INT64_C(1000000))
@@ -165,6 +166,7 @@ void server__face_init(struct server *s)
                                                               : WARN_UNARY_NS_DEFAULT,
                                          .times_methods = strcmp(c->metrics, "extensive") == 0,
                                          .times = &s->face.job_times,
+                                         .tracer = otlp_tracer(s->face.exporter),
                                          .auth = &s->auth.shared,
                                          .health = &s->face.health,
                                          .shed = &s->pressure.shed,

@@ -182,10 +182,8 @@ static int start_control(struct server *s, struct errmsg *em)
 
 static int start_threads(struct server *s, struct errmsg *em)
 {
-    /* First, because taking the actors down after a failure needs the control tasks. */
-    int rc = start_control(s, em);
-    if (rc == 0) rc = server__peers_init(s, em);
-    if (rc == 0) rc = server__tracing_start(s, em);
+    int rc = server__peers_init(s, em);
+    if (rc == 0) rc = start_control(s, em);
     if (rc == 0) rc = server__auto_compact_start(s, em);
     if (rc == 0) rc = workers_start(s->alloc, WORKER_COUNT, &s->workers, em);
     if (rc == 0) rc = server__pressure_start(s, em);
@@ -198,7 +196,8 @@ static int start_threads(struct server *s, struct errmsg *em)
 
 static int start(struct server *s, struct errmsg *em)
 {
-    int rc = server__listen(s, em);
+    int rc = server__tracing_start(s, em);
+    if (rc == 0) rc = server__listen(s, em);
     if (rc == 0) rc = server__auth_start(s, em);
     if (rc == 0) rc = make_loops(s, em);
     if (rc == 0) rc = server__boot(s, em);

@@ -18,7 +18,6 @@ int server__tracing_start(struct server *s, struct errmsg *em)
         .log = s->log};
     int rc = otlp_start(&opts, &s->face.exporter, em);
     if (rc < 0) return rc;
-    s->face.member.tracer = otlp_tracer(s->face.exporter);
     LOG(s->log, LOG_INFO, "distributed tracing setup enabled", LOGF_STR("address", opts.address),
         LOGF_UINT("sampling-rate", opts.rate_per_million));
     return 0;

@@ -6,8 +6,8 @@
 
 struct server;
 
-/* Starts the exporter if tracing is enabled, and gives its tracer to requests. Call it after
- * server__face_init() and before the io threads start. Errors: those of otlp_start(). */
+/* Starts the exporter if tracing is enabled. Call it before server__face_init(), which gives its
+ * tracer to requests. Errors: those of otlp_start(). */
 int server__tracing_start(struct server *s, struct errmsg *em);
 
 /* Sends the last spans and ends the exporter, after all calls have ended. */
