@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "os/proc.h"
+#include "peer/peer.h"
 
 /* A socket on its way to its io thread. */
 struct handover {
@@ -71,6 +72,10 @@ static int add_listeners(struct server *s, const struct config_list *urls, struc
 int server__listen(struct server *s, struct errmsg *em)
 {
     const struct config *c = s->config;
+    if (c->listen_peer_urls.count > PEER_LISTENERS_MAX) {
+        errmsg_set(em, "--listen-peer-urls has more than %d URLs", (int)PEER_LISTENERS_MAX);
+        return E_CONFIG;
+    }
     (void)proc_raise_fd_limit();
     s->net.limits.client_cert_auth = c->client_cert_auth;
     bool http_apart = c->listen_client_http_urls.count > 0;

@@ -272,10 +272,7 @@ int server__peers_init(struct server *s, struct errmsg *em)
     struct listener *bound = s->net.listeners; /* the peers' come first */
     struct peer_listener listeners[PEER_LISTENERS_MAX];
     size_t count = s->config->listen_peer_urls.count;
-    if (count > PEER_LISTENERS_MAX) {
-        errmsg_set(em, "--listen-peer-urls has more than %d URLs", (int)PEER_LISTENERS_MAX);
-        return E_CONFIG;
-    }
+    ASSERT(count <= PEER_LISTENERS_MAX);
     for (size_t i = 0; i < count; i++)
         listeners[i] = (struct peer_listener){bound[i].socket, bound[i].face.accept.tls};
     int rc = new_transport(s, listeners, count, em);
