@@ -64,18 +64,19 @@ def runs(folder, user):
     inside = [*network.enter, "env", "-i", *process["env"], "/usr/bin/unshare", "--mount-proc",
               f"--root={root}", f"--wd={process['cwd']}", f"--setuid={user}", f"--setgid={user}"]
 
-    Authority(os.path.dirname(root + PKI), "etcd").issue("server", names=[f"node.{DOMAIN}"])
+    Authority(os.path.dirname(root + PKI), "etcd").issue("server", names=[DOMAIN, f"node.{DOMAIN}"])
     call("chown", "-R", str(user), root + PKI)
     write(f"{root}/etc/resolv.conf", "nameserver 127.0.0.1\n")
-    serve_names(folder, network.pid)
+    serve_names(folder, network.pid,
+                f"--srv-host=_etcd-client-ssl._tcp.{DOMAIN},node.{DOMAIN},2379")
     Background(f"{folder}/server.log", *inside, *KUBEADM).wait_for(READY)
     for probe in ("livez", "readyz"):
         url = f"http://127.0.0.1:2381/{probe}"
         expect(call(*network.enter, "curl", "-fsS", "--noproxy", "*", url), "ok\n")
-    ctl = [*inside, "etcdctl", *PATIENCE, f"--endpoints=https://node.{DOMAIN}:2379",
+    ctl = [*inside, "etcdctl", *PATIENCE,
            f"--cacert={PKI}/etcd.crt", f"--cert={PKI}/server.crt", f"--key={PKI}/server.key"]
-    expect(call(*ctl, "put", "key", "value"), "OK\n")
-    call(*ctl, "snapshot", "save", "/tmp/backup.db")
+    expect(call(*ctl, f"--discovery-srv={DOMAIN}", "put", "key", "value"), "OK\n")
+    call(*ctl, f"--endpoints=https://node.{DOMAIN}:2379", "snapshot", "save", "/tmp/backup.db")
     call(*inside, "etcdutl", "snapshot", "restore", "/tmp/backup.db", "--data-dir=/tmp/restored")
     expect(call(*inside, "etcdutl", "get", "/tmp/restored", "key"), "key\nvalue\n")
     expect(os.stat(f"{root}/var/lib/etcd/member").st_uid, user)

@@ -130,7 +130,8 @@ class Container:
             f"{folder}/boot.log", "unshare", "--mount", "sh", "-ec",
             join + 'mount -t tmpfs none /run; exec "$@"', "-", "systemd-nspawn", "--register=no",
             "--keep-unit", "--private-network", "--resolv-conf=off", "--link-journal=no",
-            "--console=read-only", "--machine=etcd-test", f"--directory={root}", "--boot")
+            "--console=read-only", "--machine=etcd-test", f"--directory={root}", "--boot",
+            "--system-call-filter=@memlock")
         harness.RUNNING.remove(self.nspawn)
         self.init = child_of(self.nspawn.wait_for("Welcome to").child.pid)
 
