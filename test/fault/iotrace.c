@@ -617,7 +617,7 @@ static int named(const char *kind, int from_fd, const char *from, int to_fd, con
 int rename(const char *from, const char *to)
 {
     enter();
-    long rc = syscall(SYS_rename, from, to);
+    long rc = syscall(SYS_renameat, AT_FDCWD, from, AT_FDCWD, to);
     return named("RENAME", AT_FDCWD, from, AT_FDCWD, to, rc);
 }
 
@@ -638,14 +638,14 @@ int renameat2(int from_fd, const char *from, int to_fd, const char *to, unsigned
 int link(const char *from, const char *to)
 {
     enter();
-    long rc = syscall(SYS_link, from, to);
+    long rc = syscall(SYS_linkat, AT_FDCWD, from, AT_FDCWD, to, 0);
     return named("LINK", AT_FDCWD, from, AT_FDCWD, to, rc);
 }
 
 int unlink(const char *path)
 {
     enter();
-    long rc = syscall(SYS_unlink, path);
+    long rc = syscall(SYS_unlinkat, AT_FDCWD, path, 0);
     return named("UNLINK", AT_FDCWD, path, 0, NULL, rc);
 }
 
@@ -659,7 +659,7 @@ int unlinkat(int dirfd, const char *path, int flags)
 int mkdir(const char *path, mode_t mode)
 {
     enter();
-    long rc = syscall(SYS_mkdir, path, mode);
+    long rc = syscall(SYS_mkdirat, AT_FDCWD, path, mode);
     return named("MKDIR", AT_FDCWD, path, 0, NULL, rc);
 }
 
@@ -673,6 +673,6 @@ int mkdirat(int dirfd, const char *path, mode_t mode)
 int rmdir(const char *path)
 {
     enter();
-    long rc = syscall(SYS_rmdir, path);
+    long rc = syscall(SYS_unlinkat, AT_FDCWD, path, AT_REMOVEDIR);
     return named("RMDIR", AT_FDCWD, path, 0, NULL, rc);
 }

@@ -173,7 +173,7 @@ int rename(const char *from, const char *to)
             return -1;
         }
     }
-    return (int)syscall(SYS_rename, from, to);
+    return (int)syscall(SYS_renameat, AT_FDCWD, from, AT_FDCWD, to);
 }
 
 int fallocate(int fd, int mode, off_t at, off_t len)
