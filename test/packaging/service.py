@@ -72,10 +72,10 @@ def upgrade(folder):
 
 
 def sandbox(folder):
-    """The service is m1 of three members, which use mutual TLS and find each other by name."""
+    """The service is m1 of three members, with mutual TLS and discovery by SRV records."""
     machine = packaged(folder)
     ca = Authority(f"{machine.root}/etc", "pki")
-    ca.issue("member", names=[f"m{n}.{DOMAIN}" for n in (1, 2, 3)] + ["127.0.0.1"])
+    ca.issue("member", names=[f"m{n}.{DOMAIN}" for n in (1, 2, 3)] + [DOMAIN, "127.0.0.1"])
     machine.run("chown -R root:etcd /etc/pki; chmod 640 /etc/pki/*.key")
     for n in (1, 2, 3):
         settings = {
@@ -84,7 +84,7 @@ def sandbox(folder):
             "ADVERTISE_CLIENT_URLS": f"https://m{n}.{DOMAIN}:{n}2379",
             "LISTEN_PEER_URLS": f"https://127.0.0.1:{n}2380",
             "INITIAL_ADVERTISE_PEER_URLS": f"https://m{n}.{DOMAIN}:{n}2380",
-            "INITIAL_CLUSTER": ",".join(f"m{k}=https://m{k}.{DOMAIN}:{k}2380" for k in (1, 2, 3))}
+            "DISCOVERY_SRV": DOMAIN}
         for side in ("", "PEER_"):
             settings |= {f"{side}CERT_FILE": "/etc/pki/member.crt",
                          f"{side}KEY_FILE": "/etc/pki/member.key",
@@ -95,7 +95,8 @@ def sandbox(folder):
     machine.write("/etc/systemd/system/etcd.service.d/strict.conf",
                   "[Service]\nSystemCallErrorNumber=\nRestart=no\n")
     machine.boot()
-    serve_names(folder, machine.init)
+    serve_names(folder, machine.init, *(
+        f"--srv-host=_etcd-server-ssl._tcp.{DOMAIN},m{n}.{DOMAIN},{n}2380" for n in (1, 2, 3)))
     for name in ("m2", "m3"):
         run(machine, f"systemd-run -u {name} -p EnvironmentFile=/etc/default/{name} etcd")
     ctl = (f"etcdctl --endpoints https://m1.{DOMAIN}:12379 --cacert /etc/pki/pki.crt "

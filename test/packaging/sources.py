@@ -130,9 +130,13 @@ def arm64(folder):
         expect_in("etcd in C:", machine.run(f"qemu-aarch64 {build}/bin/{program} --version"))
     tests = machine.run(f"find {build}/test/unit -type f -executable").split()
     expect({test.split("/")[-2] for test in tests}, {"base", "wal", "backend", "mvcc"})
+    failures = []
     for test in sorted(tests):
-        seen = machine.run(f"cd etcd-c; qemu-aarch64 ../{test} 2>&1")
-        expect(bool(re.search(r"PASSED  \] [1-9]", seen)), True, f"{test}\n{seen}")
+        seen = machine.run(f"cd etcd-c; qemu-aarch64 ../{test} 2>&1 && echo done", code=None)
+        print("#", test, *re.findall(r"\[ +(\w+) +\] (\d+) test", seen), flush=True)
+        if not seen.endswith("done\n"):
+            failures.append(f"{test}\n{seen[-1500:]}")
+    expect(len(failures), 0, "\n".join(failures))
 
 
 def contents(member):
