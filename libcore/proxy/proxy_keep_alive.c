@@ -11,12 +11,13 @@ struct keeper {
     struct bytes name; /* in the proxy's map */
     struct origin origin;
     struct forward *forward;
+    struct forward *sentinel; /* ends when the cluster has no leader, if the clients need one */
     struct list clients;
     struct map_u64 renewals; /* by lease ID */
     struct list unsent;
     struct list sent;
     struct job job;
-    struct loop_timer *pause; /* before the stream is opened again */
+    struct loop_timer *pause; /* before a stream is opened again */
     bool singly;              /* one renewal at a time, to find the one that the server rejects */
     size_t bytes;
 };
@@ -76,6 +77,7 @@ static void renewal_free(struct keeper *k, struct renewal *r)
 static void keeper_free(struct keeper *k)
 {
     proxy__forward_cancel(&k->forward);
+    proxy__forward_cancel(&k->sentinel);
     list_splice_back(&k->unsent, &k->sent);
     while (!list_empty(&k->unsent))
         renewal_free(k, first_of(&k->unsent));
@@ -161,18 +163,54 @@ static void on_keeper_end(void *arg, const struct outcome *o)
     loop_timer_start(k->pause, broke ? PROXY_RETRY_MS : 0, 0);
 }
 
-static void keeper_connect(void *arg)
+static void on_sentinel_message(void *arg, struct bytes msg)
+{
+    /* It has no watchers. */
+}
+
+static void on_sentinel_end(void *arg, const struct outcome *o)
+{
+    struct keeper *k = arg;
+    if (proxy__failed_with(o, E_NO_LEADER)) fail_clients(k, o);
+    loop_timer_start(k->pause, PROXY_RETRY_MS, 0);
+}
+
+/* Not every server ends an idle keep-alive stream when it loses its leader, but each ends a watch
+ * stream. One with only a progress request needs no permission. */
+static int open_sentinel(struct keeper *k)
+{
+    static const struct forward_events EVENTS = {.end = on_sentinel_end,
+                                                 .message = on_sentinel_message};
+    static const uint8_t REQUEST[] = {WATCH_PROGRESS << 3 | PB_WIRE_LEN, 0};
+    const struct forward_opts opts = {.path = PATH_WATCH,
+                                      .kind = GRPC_SERVER_STREAM,
+                                      .origin = &k->origin,
+                                      .request = bytes_of(REQUEST, sizeof REQUEST),
+                                      .read = true,
+                                      .events = &EVENTS,
+                                      .arg = k};
+    return proxy__forward(k->p, &opts, &k->sentinel);
+}
+
+static int open_stream(struct keeper *k)
 {
     static const struct forward_events EVENTS = {
         .end = on_keeper_end, .message = on_renewed, .writable = on_keeper_writable};
-    struct keeper *k = arg;
     const struct forward_opts opts = {.path = PATH_KEEP_ALIVE,
                                       .kind = GRPC_BIDI,
                                       .origin = &k->origin,
                                       .impatient = true,
                                       .events = &EVENTS,
                                       .arg = k};
-    if (proxy__forward(k->p, &opts, &k->forward) < 0) loop_timer_start(k->pause, PROXY_RETRY_MS, 0);
+    return proxy__forward(k->p, &opts, &k->forward);
+}
+
+static void on_pause(void *arg)
+{
+    struct keeper *k = arg;
+    int rc = k->forward == NULL ? open_stream(k) : 0;
+    if (rc == 0 && k->origin.needs_leader && k->sentinel == NULL) rc = open_sentinel(k);
+    if (rc < 0) loop_timer_start(k->pause, PROXY_RETRY_MS, 0);
 }
 
 static struct keeper *keeper_new(struct proxy *p, struct bytes name, const struct origin *origin)
@@ -194,11 +232,11 @@ static struct keeper *keeper_new(struct proxy *p, struct bytes name, const struc
     map_u64_init(&k->renewals, p->alloc, p->seed);
     proxy__job_init(&k->job, on_keeper_job);
     (void)map_bytes_put(&p->keepers, k->name, k);
-    if (loop_timer_open(p->loop, keeper_connect, k, &k->pause) < 0) {
+    if (loop_timer_open(p->loop, on_pause, k, &k->pause) < 0 || open_stream(k) < 0) {
         keeper_free(k);
         return NULL;
     }
-    keeper_connect(k);
+    loop_timer_start(k->pause, PROXY_RETRY_MS, 0); /* a single renewal needs no sentinel */
     return k;
 }
 
