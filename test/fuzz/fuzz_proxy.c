@@ -47,9 +47,8 @@ static void check_nested(void *arg, enum shape shape, struct key_range range)
 {
     ASSERT(range.key.len == 0 || range.key.data[0] == 'n');
 #ifdef PLANT_OVERFLOW
-    uint8_t space[16];
-    if (range.key.len > 0) memcpy(space, range.key.data, range.key.len);
-    ASSERT(range.key.len == 0 || space[0] == 'n');
+    volatile uint8_t lengths[4];
+    lengths[range.key.len] = 1;
 #endif
 }
 
