@@ -106,7 +106,9 @@ $(foreach s,$(SUITES),$(eval $(call suite_rule,$(s))))
 
 # ---- lint ---------------------------------------------------------------------------------------
 RUFF := build/tools/bin/ruff
-TIDY_FLAGS := -std=c17 $(DEFS) -Ilibcore -isystem $(GEN) $(PKG_CFLAGS)
+# PyPI's clang-tidy lacks the compiler's own headers.
+TIDY_FLAGS := -std=c17 $(DEFS) -Ilibcore -isystem $(GEN) $(PKG_CFLAGS) \
+    $(addprefix -idirafter,$(lastword $(wildcard /usr/lib/llvm-*/lib/clang/*/include)))
 LINT_ENV = RUFF=$(CURDIR)/$(RUFF) TIDY_FLAGS='$(TIDY_FLAGS)'
 LINT_NEEDS = $(MODULES:%=$(B)/lib/%.a) $(RUFF)
 LINT_JOBS = lint="$(LINT_ENV) test/lint/new.py" lint="test/lint/lint.py --objects $(B)" \
@@ -116,9 +118,15 @@ CHANGED = $(wildcard $(shell base=$$(git merge-base HEAD '@{upstream}' 2>/dev/nu
     git diff --name-only $$base; git ls-files -o --exclude-standard))
 F ?= $(CHANGED)
 
-# Debian 12 does not package ruff.
+# Debian 12 does not package ruff. Each release of clang-format and clang-tidy has other findings,
+# so a system with another release than 14 gets these from PyPI too.
+LLVM_14 := $(CURDIR)/build/tools/llvm
+export PATH := $(LLVM_14)/clang_format/data/bin:$(LLVM_14)/clang_tidy/data/bin:$(PATH)
 $(RUFF): test/lint/requirements.txt
-	@python3 -m venv build/tools && build/tools/bin/pip install -q --retries 10 -r $< && touch $@
+	@python3 -m venv build/tools && build/tools/bin/pip install -q --retries 10 -r $<
+	@[[ $$(clang-format --version) = *'version 14.'* ]] || build/tools/bin/pip install -q --retries 10 \
+	    --target $(LLVM_14) clang-format==14.0.6 clang-tidy==14.0.6
+	@touch $@
 
 .PHONY: lint lint-changed tidy format
 lint: $(LINT_NEEDS)
@@ -126,9 +134,9 @@ lint: $(LINT_NEEDS)
 lint-changed: $(GEN_H) $(RUFF)
 	@$(RUN) lint="$(LINT_ENV) test/lint/new.py --only $(F)" \
 	    lint="test/lint/lint.py layers banned headers size format text --only $(F)"
-tidy: $(GEN_H)
+tidy: $(GEN_H) $(RUFF)
 	@clang-tidy --quiet $(filter libcore/$(if $(M),$(M)/)%,$(LIB_C)) -- $(TIDY_FLAGS)
-format:
+format: $(RUFF)
 	clang-format -i $$(git ls-files -co --exclude-standard '*.c' '*.h')
 
 QUICK_MODULES = $(sort $(foreach f,$(filter libcore/% test/unit/%,$(F)),\
