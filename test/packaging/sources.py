@@ -5,7 +5,7 @@ import re
 import shutil
 
 from commands import BUILD, MAKE, Background, call, make, product, read, variable
-from harness import BIN, ROOT, Member, expect, expect_in
+from harness import BIN, ROOT, Member, expect, expect_in, shared
 from machine import Machine
 from ports import free_ports
 
@@ -130,6 +130,10 @@ def arm64(folder):
         expect_in("etcd in C:", machine.run(f"qemu-aarch64 {build}/bin/{program} --version"))
     tests = machine.run(f"find {build}/test/unit -type f -executable").split()
     expect({test.split("/")[-2] for test in tests}, {"base", "wal", "backend", "mvcc"})
+    if shared("golden"):
+        machine.install("xz-utils")
+        machine.run("mkdir shared")
+        call("cp", "-r", shared("golden"), f"{machine.root}/root/shared/")
     failures = []
     for test in sorted(tests):
         seen = machine.run(f"cd etcd-c; qemu-aarch64 ../{test} 2>&1 && echo done", code=None)
