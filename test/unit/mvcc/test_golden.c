@@ -72,7 +72,7 @@ static int64_t number(struct json_object *o, const char *name)
 
 static void check_answer(struct kit *k, const char *folder, struct json_object *want)
 {
-    struct mvcc_hash_answer a;
+    struct mvcc_hash_answer a = {0};
     struct json_object *error = NULL;
     int64_t rev = number(want, "rev");
     int rc = kit_hash(k, rev, &a);

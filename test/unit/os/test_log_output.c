@@ -91,7 +91,7 @@ static void names(char *out, size_t size)
     out[0] = '\0';
     for (size_t i = 0; i < count; i++) {
         size_t len = strlen(out);
-        snprintf(out + len, size - len, "%s%s", i > 0 ? " " : "", all[i]);
+        snprintf(out + len, size - len, "%s%.255s", i > 0 ? " " : "", all[i]);
     }
 }
 
