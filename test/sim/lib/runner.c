@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -42,6 +43,13 @@ void runner_assert_failed(const char *file, int line, const char *condition)
                  running_seed, file, line, condition, running_name, running_seed);
     (void)fflush(stdout);
     _Exit(1);
+}
+
+/* Not safe in a signal handler, but the process ends either way. */
+static void on_fault(int signum)
+{
+    (void)signal(signum, SIG_DFL);
+    runner_assert_failed("signal", signum, "no invalid memory access");
 }
 
 static uint64_t run_seed(uint64_t seed, const struct args *a, struct totals *t)
@@ -191,6 +199,9 @@ int runner_main(const struct runner_sim *sim, int argc, char **argv)
     struct totals t = {0};
     int at = 1;
     running_name = sim->name;
+    struct sigaction old; /* a sanitizer's handler reports more */
+    if (sigaction(SIGSEGV, NULL, &old) == 0 && old.sa_handler == SIG_DFL)
+        (void)signal(SIGSEGV, on_fault);
     ASSERT(sim->counter_count <= RUNNER_COUNTERS_MAX);
     while (at < argc && strncmp(argv[at], "--", 2) == 0)
         at += parse_option(argv[at], at + 1 < argc ? argv[at + 1] : "", &a);

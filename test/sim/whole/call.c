@@ -229,6 +229,21 @@ static void step_read(struct host *h, struct job *job)
         end_read(h, call, rc);
 }
 
+static void resume_read(void *arg, uint64_t life, void *payload)
+{
+    struct host *h = arg;
+    if (h->life == life) host_post(h, LANE_IO, step_read)->u.object = payload;
+}
+
+/* The view stays open for long, as for a client that reads slowly and makes other calls. */
+static void delay_read(struct host *h, struct call *call)
+{
+    struct world *w = &h->sim->world;
+    if (call->client->request_id == call->id) call->client->request_id = 0;
+    world_at(w, world_between(w, 0, 3 * WORLD_S),
+             (struct world_event){.fn = resume_read, .arg = h, .life = h->life, .payload = call});
+}
+
 static void open_read(struct host *h, struct job *job)
 {
     struct ref *ref = &h->sim->ref;
@@ -244,6 +259,8 @@ static void open_read(struct host *h, struct job *job)
         call->expected.error = E_PERMISSION_DENIED;
     if (rc < 0)
         end_read(h, call, rc);
+    else if (call->serializable && world_chance(&h->sim->world, 40))
+        delay_read(h, call);
     else
         step_read(h, job);
 }

@@ -127,13 +127,15 @@ static void give_up(struct client *c)
     call_propose(c, FIELD_LEASE_REVOKE, client_encode(c, &q.base), NULL);
 }
 
-/* After a failure the client often leaves the lease to expire, as if it were cut off too. It does
- * so as well after a renewal by a leader that has been replaced, which is the worst case. */
+static bool is_at_replaced_leader(struct client *c)
+{
+    return client_is_connected(c) && atomic_load(&c->host->p->status.leader) &&
+           sim_leader(c->sim) != c->host;
+}
+
+/* After a failure the client often leaves the lease to expire, as if it were cut off too. */
 static void renewed(struct client *c, int error, const struct apply_result *result)
 {
-    bool replaced = error == 0 && client_is_connected(c) &&
-                    atomic_load(&c->host->p->status.leader) && sim_leader(c->sim) != c->host;
-    if (replaced && world_chance(&c->sim->world, 10)) c->lease = 0;
     if (error == 0) return;
     if (error == E_LEASE_NOT_FOUND || world_chance(&c->sim->world, 70)) c->lease = 0;
     c->host = NULL;
@@ -144,6 +146,11 @@ void lessee_step(struct client *c)
     struct world *w = &c->sim->world;
     if (c->sim->healing || (!client_is_connected(c) && !client_connect(c))) return;
     uint64_t pick = world_below(w, 100);
+    /* The worst case: it renews at a replaced leader for as long as it can, and never again. */
+    bool was_misled = c->misled;
+    c->misled = is_at_replaced_leader(c);
+    if (was_misled && !c->misled) c->lease = 0;
+    if (c->misled) pick = 99;
     if (c->lease == 0)
         grant(c);
     else if (pick < 2)

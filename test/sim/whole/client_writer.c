@@ -102,6 +102,15 @@ static struct bytes encode_txn(struct client *c, bool writes)
     return client_encode(c, &txn.base);
 }
 
+/* A compaction at a deletion has a row to keep that no range can show. */
+static void deleted(struct client *c, int error, const struct apply_result *result)
+{
+    if (error < 0 || !c->sim->plan.compacts || !world_chance(&c->sim->world, 20)) return;
+    Etcdserverpb__CompactionRequest q = ETCDSERVERPB__COMPACTION_REQUEST__INIT;
+    q.revision = result->revision;
+    call_propose(c, FIELD_COMPACTION, client_encode(c, &q.base), NULL);
+}
+
 void writer_step(struct client *c)
 {
     struct sim *s = c->sim;
@@ -118,7 +127,7 @@ void writer_step(struct client *c)
         struct bytes end;
         client_range(w, &key, &end);
         make_delete(s, &op, key, end);
-        call_propose(c, FIELD_DELETE_RANGE, client_encode(c, &op.del.base), NULL);
+        call_propose(c, FIELD_DELETE_RANGE, client_encode(c, &op.del.base), deleted);
     } else if (pick < 60) {
         call_propose(c, FIELD_TXN, encode_txn(c, true), NULL);
     } else {

@@ -58,6 +58,7 @@ struct client {
 
     /* Of a lessee. */
     int64_t lease; /* 0: none */
+    bool misled;   /* its member leads a past term */
     struct lock_claim claim;
     enum { LESSEE_IDLE, LESSEE_QUEUED, LESSEE_OWNS } lock;
 

@@ -158,7 +158,7 @@ static void transfer(struct sim *s, struct host *h)
     struct host *leader = sim_leader(s);
     if (leader == NULL) return;
     call_move_leader(leader, h != leader ? h->id : sim_any_host(s)->id);
-    if ((s->plan.faults & 1U << FAULT_PARTITION) == 0 || world_chance(&s->world, 50)) return;
+    if ((s->plan.faults & 1U << FAULT_PARTITION) == 0 || world_chance(&s->world, 35)) return;
     for (raft_id id = 1; id < NET_HOSTS; id++)
         s->net.cut[id][leader->id] = true;
     after_a_while(s, heal_net, s);

@@ -138,6 +138,10 @@ void host_crash_soon(struct host *h, uint64_t percent, int64_t operations_max)
     struct world *w = &s->world;
     bool planned = (s->plan.faults & 1U << FAULT_CRASH_IN_IO) != 0 && !s->healing;
     if (!planned || !world_chance(w, percent)) return;
+    if (operations_max == 0) {
+        h->dying = true;
+        return;
+    }
     size_t nth = (size_t)world_between(w, 1, operations_max);
     h->disk_fault = h->dies_at_fault = true;
     simdisk_set_fault(h->disk, (struct simdisk_fault){.nth = nth, .rc = E_IO, .forever = true});

@@ -130,7 +130,7 @@ void host_start_in(struct host *h, int64_t delay_us);
 /* Ends the process, and restarts it later. A power loss also drops or tears unsynced writes. */
 void host_crash(struct host *h, bool power_loss);
 /* If the plan has such crashes, with this chance: ends the process at one of its next operations
- * on the disk. */
+ * on the disk, or with 0 after the running job. */
 void host_crash_soon(struct host *h, uint64_t percent, int64_t operations_max);
 void host_pause(struct host *h, bool paused);
 /* Restores the plan's speeds and ends every fault of the host. */

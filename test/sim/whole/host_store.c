@@ -186,10 +186,11 @@ static void commit(struct host *h, struct job *job)
         return;
     }
     if (rc == 0) rc = b->commit(tx, &em);
-    if (rc < 0)
-        host_fail(h, "commit the store", rc, &em);
-    else if (job->u.output.kind == NODE_APPLY_COMMIT)
-        host_post(h, LANE_APPLY, step_committed)->u = job->u;
+    if (rc < 0) host_fail(h, "commit the store", rc, &em);
+    if (job->u.output.kind != NODE_APPLY_COMMIT) return;
+    host_post(h, LANE_APPLY, step_committed)->u = job->u;
+    if (h->p->defragmenting) host_crash_soon(h, 30, 0);
+    if (job->u.output.u.commit.portion != NULL) host_crash_soon(h, 3, 0);
 }
 
 void host_commit(struct host *h, const struct node_apply_output *o)
@@ -245,9 +246,11 @@ static void swap_store(struct host *h, struct job *job)
     h->sim->counts[COUNT_DEFRAGMENTATIONS]++;
 }
 
+/* The copy takes several turns of a worker, while commits continue. */
 static void copy_store(struct host *h, struct job *job)
 {
-    (void)host_post(h, LANE_STORE, swap_store);
+    bool done = world_chance(&h->sim->world, 15);
+    (void)host_post(h, done ? LANE_STORE : LANE_WORKER, done ? swap_store : copy_store);
 }
 
 static void step_defragment(struct host *h, struct job *job)

@@ -59,7 +59,7 @@ static void focus_on_resets(struct plan *p, struct world *w)
 static void focus_on_leases(struct plan *p, struct world *w)
 {
     p->founders = world_chance(w, 70) ? 3 : 5;
-    p->faults &= BIT(PAUSE) | BIT(SKEW) | BIT(SLOW_LINK) | BIT(RUMOUR);
+    p->faults &= BIT(PAUSE) | BIT(SKEW) | BIT(SLOW_LINK);
     p->faults |= BIT(PARTITION) | BIT(REJECT) | BIT(TRANSFER);
     if (world_chance(w, 30)) p->checkpoint_us = WORLD_S;
     p->fault_every_us = 3000 * WORLD_MS;
@@ -87,6 +87,19 @@ static void focus_on_snapshots(struct plan *p, struct world *w)
     p->fault_lasts_us = 2 * WORLD_S;
 }
 
+/* Responses to rounds of reads come late, twice and out of order. */
+static void focus_on_reads(struct plan *p, struct world *w)
+{
+    p->founders = 3;
+    p->writers = 4;
+    p->think_us = 30 * WORLD_MS;
+    p->duration_us = 5 * WORLD_S;
+    p->weather.delay_high_us = 80 * WORLD_MS;
+    p->weather.repeat_percent = 30;
+    p->weather.reorders = true;
+    p->faults &= BIT(PAUSE) | BIT(SLOW_LINK) | BIT(TRANSFER) | BIT(PARTITION);
+}
+
 /* The faults come while the cluster forms, and some of its first members join it. */
 static void focus_on_birth(struct plan *p, struct world *w)
 {
@@ -110,8 +123,8 @@ void plan_draw(struct plan *p, struct world *w)
 {
     static const uint32_t sizes[] = {1, 1, 2, 3, 3, 3, 3, 3, 3, 4, 5, 5, 6, 7};
     static void (*const themes[])(struct plan *, struct world *) = {
-        focus_on_resets,    focus_on_leases, focus_on_leases, focus_on_snapshots,
-        focus_on_snapshots, focus_on_birth,  focus_on_members};
+        focus_on_resets,    focus_on_leases, focus_on_leases,  focus_on_snapshots,
+        focus_on_snapshots, focus_on_birth,  focus_on_members, focus_on_reads};
     *p = (struct plan){.founders = sizes[world_below(w, sizeof sizes / sizeof *sizes)]};
     p->duration_us = world_chance(w, 2) ? world_between(w, 30 * WORLD_S, 120 * WORLD_S)
                                         : world_between(w, 5 * WORLD_S, 12 * WORLD_S);
@@ -122,6 +135,6 @@ void plan_draw(struct plan *p, struct world *w)
     if (world_chance(w, 50)) p->faults &= (uint32_t)prng_next(&w->prng);
     p->fault_every_us = world_scale(w, 150 * WORLD_MS, 2 * WORLD_S);
     p->fault_lasts_us = world_scale(w, 500 * WORLD_MS, 6 * WORLD_S);
-    uint64_t theme = world_below(w, 16);
+    uint64_t theme = world_below(w, 17);
     if (theme < sizeof themes / sizeof *themes) themes[theme](p, w);
 }

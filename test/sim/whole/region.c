@@ -2,6 +2,10 @@
 #include "region.h"
 
 #include <stdlib.h>
+#include <string.h>
+
+/* Freed blocks up to this size are wiped, so that a later use shows without a sanitizer. */
+enum { POISONED_BYTES_MAX = 4096 };
 
 static void *resize(void *arg, void *old, size_t old_bytes, size_t new_bytes)
 {
@@ -9,6 +13,7 @@ static void *resize(void *arg, void *old, size_t old_bytes, size_t new_bytes)
     struct list *block = old == NULL ? NULL : (struct list *)old - 1;
     if (block != NULL) list_remove(block);
     if (new_bytes == 0) {
+        if (old != NULL && old_bytes <= POISONED_BYTES_MAX) explicit_bzero(old, old_bytes);
         free(block);
         return NULL;
     }
