@@ -102,6 +102,13 @@ static struct bytes encode_txn(struct client *c, bool writes)
     return client_encode(c, &txn.base);
 }
 
+void writer_read_at(struct host *h)
+{
+    struct client *c = &h->sim->clients[SIM_CLIENTS_MAX - 1]; /* no plan has so many */
+    *c = (struct client){.sim = h->sim, .user = AUTH_ROOT, .host = h, .life = h->life};
+    call_read(c, encode_txn(c, false), true, NULL);
+}
+
 /* A compaction at a deletion has a row to keep that no range can show. */
 static void deleted(struct client *c, int error, const struct apply_result *result)
 {

@@ -109,6 +109,8 @@ void call_renewed(struct host *h, struct node_lease_question *q);
 /* --- the kinds of clients --- */
 
 void writer_step(struct client *c);
+/* Begins a serializable read at the host, by a client of its own. */
+void writer_read_at(struct host *h);
 void lessee_step(struct client *c);
 void operator_step(struct client *c);
 void watcher_step(struct client *c);

@@ -142,6 +142,7 @@ static void place(struct host *h, struct job *job)
 
 void host_install(struct host *h)
 {
+    writer_read_at(h); /* which may outlast the old store */
     (void)host_post(h, LANE_STORE, place);
 }
 
