@@ -289,7 +289,8 @@ int lease_renew(struct lease_table *t, lease_id id, int64_t now_ns, int64_t *ttl
     if (l == NULL) return E_LEASE_NOT_FOUND;
     if (l->expiry_ns <= now_ns) return E_AGAIN;
     if (t->config.checkpoint_interval_ns > 0 && l->remaining_s > 0) return E_BUSY;
-    lease_refresh(l, now_ns, 0, l->ttl_s);
+    /* A promotion's extension stays: it covers renewals that the former leader may still answer. */
+    if (expiry_at(now_ns, 0, l->ttl_s) > l->expiry_ns) lease_refresh(l, now_ns, 0, l->ttl_s);
     heap_fix(t, &t->expiries, l->heap_pos);
     t->stats.renewed_total++;
     *ttl_s = l->ttl_s;

@@ -195,6 +195,9 @@ void node__own_applied(struct node_apply *n, const struct apply_output *out)
     /* Leases begin to run when all of earlier terms is applied, if nobody took over since (design, "Between the
      * two actors"). */
     if (!out->empty || out->replayed || n->lead_term == 0 || out->term != n->lead_term) return;
+    /* raft also replaces a refused change of members by an empty entry. A second promotion would
+     * revive leases whose revocation is in flight. */
+    if (n->primary) return;
     n->primary = true;
     n->promoting = true;
     n->unconfirmed = false;

@@ -302,6 +302,37 @@ static void a_cut_off_leader_renews_for_less_than_an_election_timeout(void **sta
     cluster_end();
 }
 
+/* The former leader may still answer a later renewal. */
+static void a_renewal_keeps_the_extension_of_a_new_leader(void **state)
+{
+    struct peer *old = begin();
+    grant(old);
+    crash(old);
+    assert_true(renews(leader()));
+    assert_int_equal(ticks_left(leader()), TTL_S * 10 + 2 * ELECTION_TICKS);
+    cluster_end();
+}
+
+/* raft puts one in the place of a change of members that it refuses. */
+static void a_later_empty_entry_extends_no_lease(void **state)
+{
+    struct peer *first = begin();
+    struct raft_entry empty = {.type = RAFT_ENTRY_NORMAL};
+    const struct raft_message proposal = {.type = RAFT_MSG_PROP,
+                                          .from = other(first, 0)->w.id,
+                                          .to = first->w.id,
+                                          .entries = &empty,
+                                          .entry_count = 1};
+    grant(first);
+    ticks(10);
+    uint64_t applied = atomic_load(&first->w.status.applied);
+    assert_int_equal(node_raft_message(first->w.raft, &proposal), 0);
+    settle();
+    assert_int_equal(atomic_load(&first->w.status.applied), applied + 1);
+    assert_int_equal(ticks_left(first), TTL_S * 10 - 10);
+    cluster_end();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -319,6 +350,8 @@ int main(void)
         cmocka_unit_test(a_leader_with_a_stuck_disk_hands_over_after_an_election_timeout),
         cmocka_unit_test(a_revocation_of_a_past_term_is_not_forwarded),
         cmocka_unit_test(a_cut_off_leader_renews_for_less_than_an_election_timeout),
+        cmocka_unit_test(a_renewal_keeps_the_extension_of_a_new_leader),
+        cmocka_unit_test(a_later_empty_entry_extends_no_lease),
         cmocka_unit_test(a_paused_leader_revokes_nothing_when_it_wakes),
         cmocka_unit_test(a_follower_sends_a_renewal_to_the_leader_until_its_time_is_over),
     };
