@@ -49,8 +49,10 @@ static void publish(struct node_raft *n)
     raft_status(n->core, &st);
     ASSERT(st.applied <= st.hard_state.commit);
     struct node_status *s = n->opts.status;
+    /* A voter that was just removed may have answered entries that are not applied here yet. */
+    bool alone = raft_reads_alone(n->core) && st.applied >= n->shared_index;
     /* First what forbids, last what allows. */
-    if (!raft_reads_alone(n->core)) atomic_store(&s->reads_alone, false);
+    if (!alone) atomic_store(&s->reads_alone, false);
     atomic_store(&s->term, st.hard_state.term);
     atomic_store(&s->lead, st.lead);
     atomic_store(&s->commit, st.hard_state.commit);
@@ -63,7 +65,7 @@ static void publish(struct node_raft *n)
     for (uint32_t i = 0; i < cs->learner_count; i++)
         learner |= cs->learners[i] == n->opts.id;
     atomic_store(&s->learner, learner);
-    if (raft_reads_alone(n->core)) atomic_store(&s->reads_alone, true);
+    if (alone) atomic_store(&s->reads_alone, true);
 }
 
 /* Changes of leadership go to the apply half before anything that was committed under them. */
@@ -339,6 +341,7 @@ static int switch_conf(struct node_raft *n, const struct node__ticket *t,
     struct raft_status st;
     raft_status(n->core, &st);
     cc.changes[0] = t->conf;
+    if (t->conf.type == RAFT_CONF_REMOVE_NODE) n->shared_index = st.hard_state.commit;
     if (t->conf_index >= st.first) return raft_apply_conf_change(n->core, &cc, now, em);
     /* A snapshot was received since the entry was handed out, and its configuration has this change and later ones. */
     *now = *raft_conf(n->core);

@@ -87,6 +87,7 @@ struct node_raft {
     bool round_confirm; /* the round also answers the apply half */
     bool confirm_wanted;
     bool round_resend;
+    raft_index shared_index; /* committed when a member was last removed */
 
     bool campaign_wanted; /* a sole voter does not wait for its timeout */
     bool leading;         /* as told to the apply half */

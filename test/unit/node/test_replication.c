@@ -112,6 +112,44 @@ static void a_joiner_that_has_only_the_entry_adding_itself_does_not_campaign(voi
     cluster_end();
 }
 
+static void propose_removal(struct peer *at, const struct peer *removed)
+{
+    struct member_client *c = client_free(&at->w);
+    const struct pb_conf_change cc = {
+        .id = c->waiter.request_id, .type = PB_REMOVE_NODE, .node_id = removed->w.id};
+    struct rcbuf *data = rcbuf_new(&at->w.heap.alloc, pb_conf_change_size(&cc));
+    const struct node_request req = {NODE_REQUEST_CONF_CHANGE, data, &c->waiter, 0};
+    c->compaction = true; /* there is no value to compare */
+    (void)pb_conf_change_write(&cc, data->data);
+    assert_int_equal(node_raft_propose(at->w.raft, &req), 0);
+    rcbuf_unref(data);
+}
+
+static void a_leader_that_is_left_alone_reads_what_the_removed_voter_has_answered(void **state)
+{
+    struct peer *first = begin(10000, 5000);
+    struct peer *last = other(first, 1);
+    struct member_world *w = &first->w;
+    struct node_apply_output o;
+    propose_removal(first, other(first, 0));
+    settle();
+    propose_removal(first, last);
+    (void)member_put(w, 0);
+    first->apply_stuck = true;
+    settle();
+    assert_true(mvcc_revision(last->w.mvcc) > mvcc_revision(w->mvcc));
+    for (int i = 0; i < 20 && !atomic_load(&w->status.reads_alone); i++) {
+        (void)node_apply_run(w->apply, w->now_ns, 1);
+        while (node_apply_take(w->apply, &o) > 0)
+            member_apply_output(w, &o);
+        settle();
+    }
+    assert_true(atomic_load(&w->status.reads_alone));
+    assert_int_equal(mvcc_revision(w->mvcc), mvcc_revision(last->w.mvcc));
+    first->apply_stuck = false;
+    cluster_end();
+}
+
 static void entries_that_left_memory_are_read_from_the_wal(void **state)
 {
     struct peer *first = begin(10000, 5000);
@@ -326,6 +364,7 @@ int main(void)
         cmocka_unit_test(a_follower_that_cannot_apply_stops_taking_entries),
         cmocka_unit_test(a_torn_bootstrap_makes_no_cluster_of_one),
         cmocka_unit_test(a_joiner_that_has_only_the_entry_adding_itself_does_not_campaign),
+        cmocka_unit_test(a_leader_that_is_left_alone_reads_what_the_removed_voter_has_answered),
         cmocka_unit_test(entries_that_left_memory_are_read_from_the_wal),
         cmocka_unit_test(within_the_catch_up_entries_no_snapshot_is_sent),
         cmocka_unit_test(below_them_a_snapshot_is_installed_beside_a_reader),
