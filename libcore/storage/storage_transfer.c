@@ -7,6 +7,7 @@
 #include "base/endian.h"
 #include "base/err.h"
 #include "snap/snap_v2.h"
+#include "wal/wal_fs.h"
 #include "wal/wal_read.h"
 
 enum { FILE_MODE = 0600 };
@@ -162,6 +163,37 @@ static int newest_snapshot(const struct storage *s, raft_index *out, struct errm
     return 0;
 }
 
+static int sync_segment(const struct storage *s, const char *name, struct errmsg *em)
+{
+    const struct disk *d = s->opts->disk;
+    struct disk_file *file = NULL;
+    struct wal_path path;
+    int rc = wal_fs_join(s->dir->wal, name, &path, em);
+    if (rc < 0) return rc;
+    rc = d->open(d->arg, path.text, DISK_WRITE, FILE_MODE, &file);
+    if (rc == 0) {
+        rc = d->datasync(d->arg, file);
+        d->close(d->arg, file);
+    }
+    return rc < 0 ? wal_fs_fail(em, rc, "sync", path.text) : 0;
+}
+
+/* If the process was killed, the snapshot's record may be in the page cache only. A power loss must
+ * not leave the new store without it. */
+static int sync_wal(const struct storage *s, struct errmsg *em)
+{
+    const struct disk *d = s->opts->disk;
+    struct wal_fs_names names = {0};
+    int rc = wal_fs_list(d, s->opts->alloc, s->dir->wal, &names, em);
+    for (size_t i = 0; i < names.count && rc == 0; i++) {
+        if (wal_fs_has_suffix(names.v[i], ".wal")) rc = sync_segment(s, names.v[i], em);
+    }
+    wal_fs_names_deinit(&names);
+    if (rc < 0) return rc;
+    rc = d->sync_dir(d->arg, s->dir->wal);
+    return rc < 0 ? wal_fs_fail(em, rc, "sync directory", s->dir->wal) : 0;
+}
+
 /* The body is deleted last. If that fails it is not newer than the store, and never used again. */
 static int put_in_place(const struct storage *s, const struct storage_format *format,
                         const char *body, struct errmsg *em)
@@ -201,6 +233,7 @@ int storage_finish_install(const struct storage *s, const struct storage_format 
     rc = snap_db_path(s->dir->snap, wanted, body, sizeof body);
     if (rc == 0) rc = d->stat(d->arg, body, &st);
     if (rc == E_NOENT) return 0; /* storage_open_wal() then refuses the start */
+    if (rc == 0) rc = sync_wal(s, em);
     if (rc == 0) {
         LOG(s->opts->log, LOG_INFO, "Recovering from snapshot backend",
             LOGF_UINT("snapshot-index", wanted));

@@ -10,6 +10,7 @@
 #include "base/err.h"
 #include "simdisk.h"
 #include "storage/start.h"
+#include "storage/transfer.h"
 #include "test_heap.h"
 
 struct rig {
@@ -113,12 +114,48 @@ static void a_wal_that_ends_with_a_snapshot_continues_after_it(void **state)
     end(&r);
 }
 
+static int nothing_applied(void *arg, raft_index *out, struct errmsg *em)
+{
+    *out = 0;
+    return 0;
+}
+
+static int convert(void *arg, const char *from, const char *to, struct errmsg *em)
+{
+    simdisk_put_file(arg, to, bytes_str("store"));
+    return 0;
+}
+
+static void a_start_syncs_a_snapshots_record_before_it_installs_the_store(void **state)
+{
+    const struct raft_conf_state conf = {.voters = {7}, .voter_count = 1};
+    const struct raft_hard_state hard_state = {.term = 2, .commit = 40};
+    char body[STORAGE_PATH_BYTES_MAX];
+    struct rig r;
+    create(&r);
+    assert_int_equal(snap_db_path(r.dir.snap, 40, body, sizeof body), 0);
+    simdisk_put_file(r.disk, body, bytes_str("body"));
+    assert_int_equal(wal_save_snapshot(r.start.wal, (struct wal_snapshot){40, 2}, &conf, NULL), 0);
+    assert_int_equal(wal_save(r.start.wal, &hard_state, NULL, 0, NULL), 0);
+    simdisk_set_fault(r.disk, (struct simdisk_fault){1, E_IO, .kinds = 1U << SIMDISK_SYNC});
+    assert_int_equal(wal_sync(r.start.wal, NULL), E_IO);
+    kill_process(&r);
+    const struct storage_format format = {nothing_applied, convert, r.disk};
+    assert_int_equal(storage_finish_install(&r.start.storage, &format, NULL), 0);
+    lose_power(&r);
+    assert_true(simdisk_exists(r.disk, r.dir.db));
+    assert_int_equal(storage_survey(&r.start, 40, NULL), 0);
+    assert_int_equal(storage_open_wal(&r.start, 40, NULL), 0);
+    end(&r);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_new_data_directory_survives_a_power_loss),
         cmocka_unit_test(what_a_start_has_read_survives_a_power_loss),
         cmocka_unit_test(a_wal_that_ends_with_a_snapshot_continues_after_it),
+        cmocka_unit_test(a_start_syncs_a_snapshots_record_before_it_installs_the_store),
     };
     return cmocka_run_group_tests_name("storage start", tests, NULL, NULL);
 }
