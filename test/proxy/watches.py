@@ -6,6 +6,7 @@ from common import (
     DELETE,
     NO_LEADER,
     PUT,
+    SETTINGS,
     Proxy,
     Watch,
     client,
@@ -196,7 +197,7 @@ def check_slow_watcher(folder, count):
         expect(int(fast.values(1)[0]), i, "a slow watcher delays no other")
     expect([int(value) for value in slow.values(count)], list(range(count)))
     until(lambda: watches_at(m) == 1, "one watch at the cluster")
-    return proxy, proxy.memory_mib() - before
+    return proxy.memory_mib() - before
 
 
 def a_slow_watcher_loses_nothing(folder):
@@ -204,8 +205,9 @@ def a_slow_watcher_loses_nothing(folder):
 
 
 def a_slow_watcher_costs_bounded_memory(folder):
-    proxy, growth = check_slow_watcher(folder, 200)
-    if "address" not in proxy.program:  # ASan keeps freed memory
+    growth = check_slow_watcher(folder, 200)
+    # ASan keeps freed memory, and upstream's server sends the whole history as one response.
+    if SETTINGS == {"proxy": None, "member": None}:
         expect(growth < 80, True, f"{growth} MiB for 100 MB of events")
 
 
