@@ -127,7 +127,6 @@ def large_responses_wait_for_a_slow_client(folder):
     snapshot.send(b"")
     snapshot.child.stdin.close()
     snapshot.receive()  # and no more
-    expect(proxy.ctl("get", "--prefix", "k") == m.ctl("get", "--prefix", "k"), True)
     unary = Stream(proxy, KV + "Range")
     unary.send(message((1, "k"), (2, "l")))
     expect([len(kv[1]) for kv in kvs(unary.receive())], [1000000] * 40)
@@ -135,6 +134,7 @@ def large_responses_wait_for_a_slow_client(folder):
     expect(os.path.getsize(saved) > 40000000, True)
     if "address" not in proxy.program:  # ASan keeps freed memory
         expect(proxy.memory_mib() - before < 20, True, f"{before} to {proxy.memory_mib()} MiB")
+    expect(proxy.ctl("get", "--prefix", "k") == m.ctl("get", "--prefix", "k"), True)
 
 
 def reads_wait_for_a_client_that_does_not_read(folder):
