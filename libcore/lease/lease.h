@@ -136,7 +136,7 @@ bool lease_promote_step(struct lease_table *t, size_t steps);
 void lease_demote(struct lease_table *t);
 bool lease_is_primary(const struct lease_table *t);
 
-/* Renews: a full TTL from now; `*ttl_s` is the granted TTL.
+/* Renews: at least a full TTL from now; `*ttl_s` is the granted TTL.
  * Errors: E_NOT_PRIMARY; E_LEASE_NOT_FOUND; E_AGAIN the lease has run out and its revocation is
  * under way: answer when it is gone (then with TTL 0); E_BUSY a checkpoint {id, 0} must be
  * replicated first, then call again. */
