@@ -69,7 +69,8 @@ struct process {
     struct storage_writer writer;
     struct list unwritten; /* jobs of the WAL lane */
     struct list unsynced;
-    bool stalled; /* raft was told that the disk is full */
+    raft_index written; /* the highest index, though a later write may have replaced it */
+    bool stalled;       /* raft was told that the disk is full */
     struct storage_incoming incoming;
     struct tables *received;
     struct tables *tables;

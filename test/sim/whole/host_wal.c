@@ -87,7 +87,7 @@ static void sync_batch(struct host *h)
             host_fail(h, "sync the WAL", rc, &em);
             return;
         }
-        if (wal_last_index(p->writer.wal) > h->synced) h->synced = wal_last_index(p->writer.wal);
+        if (p->written > h->synced) h->synced = p->written;
         world_note(&h->sim->world, "synced", h->id, wal_last_index(p->writer.wal), 0);
     }
     while (!list_empty(&p->unsynced))
@@ -115,6 +115,7 @@ static void write_batch(struct host *h)
             host_fail(h, "write the WAL", rc, &em);
             return;
         }
+        if (wal_last_index(p->writer.wal) > p->written) p->written = wal_last_index(p->writer.wal);
         list_push_back(&p->unsynced, list_pop_front(&p->unwritten));
     }
 }
