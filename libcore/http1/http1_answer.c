@@ -81,10 +81,26 @@ static bool status_bodyless(int status)
     return status < 200 || status == 204 || status == 304;
 }
 
+/* Every response needs two numbers, and printf would take a thirtieth of a small one's time. */
+static int put_decimal(struct buf *out, const char *before, size_t number, const char *after)
+{
+    char digits[sizeof "18446744073709551615"];
+    size_t at = sizeof digits;
+    do {
+        digits[--at] = (char)('0' + number % 10);
+        number /= 10;
+    } while (number > 0);
+    int rc = buf_put_str(out, before);
+    if (rc == 0) rc = buf_put(out, digits + at, sizeof digits - at);
+    return rc < 0 ? rc : buf_put_str(out, after);
+}
+
 /* Status line and the fields of the answer, without what frames the body. */
 static int put_head(struct http1_conn *c, const struct http1_response *r)
 {
-    int rc = buf_printf(&c->out, "HTTP/1.1 %03d %s\r\n", r->status, http1_status_text(r->status));
+    int rc = put_decimal(&c->out, "HTTP/1.1 ", (size_t)r->status, " ");
+    if (rc == 0) rc = buf_put_str(&c->out, http1_status_text(r->status));
+    if (rc == 0) rc = buf_put_str(&c->out, "\r\n");
     for (size_t i = 0; i < r->field_count && rc == 0; i++) {
         rc = http1__put_field(&c->out, r->fields[i].name, r->fields[i].value);
     }
@@ -121,7 +137,7 @@ int http1_respond(struct http1_conn *c, const struct http1_response *r)
     if (c->body_open) c->close = true;
     int rc = put_head(c, r);
     if (rc == 0 && !status_bodyless(r->status)) {
-        rc = buf_printf(&c->out, "Content-Length: %zu\r\n", r->body.len);
+        rc = put_decimal(&c->out, "Content-Length: ", r->body.len, "\r\n");
     }
     if (rc == 0) rc = buf_put_str(&c->out, "\r\n");
     if (rc == 0 && !c->bodyless) rc = buf_put_bytes(&c->out, r->body);
