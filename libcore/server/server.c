@@ -208,6 +208,9 @@ static int start(struct server *s, struct errmsg *em)
     server__face_init(s);
     set_limits(s);
     rc = start_threads(s, em);
+    /* An orderly stop runs the actors, which need all of those threads. */
+    if (rc < 0) s->control.abandoned = true;
+    if (rc < 0) server__unlisten(s);
     if (rc == 0) rc = server__corrupt_start(s);
     if (rc == 0) rc = server__peers_start(s, em);
     if (rc == 0) rc = server__descriptors_start(s, em);

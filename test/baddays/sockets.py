@@ -51,6 +51,16 @@ def io_threads(member):
     return sum(subprocess.check_output(["cat", name]) == b"io\n" for name in names)
 
 
+def a_start_that_runs_out_of_descriptors_anywhere_exits_cleanly(folder):
+    member = Member(folder, "--io-threads=1", "--unsafe-no-fsync")
+    for limit in range(12, 36):
+        member.wrap = ["prlimit", f"--nofile={limit}"]
+        status, log = member.fails()
+        expect(status, 1, f"with {limit} descriptors: {log[-1000:]}")
+    member.wrap = []
+    member.start().ctl("put", "a", "b")
+
+
 def threads_follow_the_affinity_mask(folder):
     cpu = str(min(os.sched_getaffinity(0)))
     expect(io_threads(Member(folder, wrap=("taskset", "-c", cpu)).start()), 1)
@@ -147,6 +157,7 @@ def dropped_log_lines_are_counted(folder):
 CASES = [
     (idle_connections_leave_descriptors_for_files, 48, 1024),
     a_limit_that_is_too_low_is_named,
+    a_start_that_runs_out_of_descriptors_anywhere_exits_cleanly,
     threads_follow_the_affinity_mask,
     threads_are_at_most_eight_by_default,
     (a_large_request_with_padding_is_served, 1000000),

@@ -163,7 +163,7 @@ def a_plain_set_is_one_txn_that_checks_the_path(folder):
     def txns():
         lines = member.http("/metrics")[2].splitlines()
         return sum(int(float(t.split()[-1])) for t in lines
-                   if t.startswith("grpc_server_started_total") and '"Txn"' in t)  # fmt: skip
+                   if t.startswith("grpc_server_started_total") and '"Txn"' in t)
 
     client.put("/dir/file", "1", ttl=100000)
     before = txns()
