@@ -92,15 +92,32 @@ static int put_quoted_rune(struct buf *b, uint32_t rune, struct bytes raw)
 
 typedef int (*put_rune_fn)(struct buf *b, uint32_t rune, struct bytes raw);
 
+/* For one byte, or for a vector of them. */
+#define IS_SPECIAL(c)                                                                              \
+    (((c) < ' ') | ((c) >= 0x7F) | ((c) == '"') | ((c) == '\\') | ((c) == '<') | ((c) == '>') |    \
+     ((c) == '&'))
+
+enum { BLOCK_BYTES = 16 };
+
+static bool block_is_plain(const uint8_t *at)
+{
+    uint8_t block __attribute__((vector_size(BLOCK_BYTES)));
+    uint64_t halves[2];
+    memcpy(&block, at, sizeof block);
+    block = (__typeof__(block))IS_SPECIAL(block);
+    memcpy(halves, &block, sizeof halves);
+    return (halves[0] | halves[1]) == 0;
+}
+
 /* Bytes at the start of `s` that every writer here leaves as they are: printable ASCII that no quoting knows. Most
  * of most strings is that, and is copied at once. */
 static size_t plain_run(struct bytes s)
 {
     size_t n = 0;
-    while (n < s.len && s.data[n] >= ' ' && s.data[n] < 0x7F && s.data[n] != '"' &&
-           s.data[n] != '\\' && s.data[n] != '<' && s.data[n] != '>' && s.data[n] != '&') {
+    while (s.len - n >= BLOCK_BYTES && block_is_plain(s.data + n))
+        n += BLOCK_BYTES;
+    while (n < s.len && !IS_SPECIAL(s.data[n]))
         n++;
-    }
     return n;
 }
 

@@ -68,4 +68,14 @@ static inline size_t pb__array_next(size_t count)
     return count == 0 ? PB__ARRAY_MIN : 2 * count;
 }
 
+/* Returns the field with this number, or NULL. Most messages number their fields from 1 without a
+ * gap, which saves the library's search. */
+static inline const ProtobufCFieldDescriptor *pb__field(const ProtobufCMessageDescriptor *desc,
+                                                        uint32_t number)
+{
+    const uint32_t at = number - 1;
+    if (at < desc->n_fields && desc->fields[at].id == number) return &desc->fields[at];
+    return protobuf_c_message_descriptor_get_field(desc, number);
+}
+
 #endif

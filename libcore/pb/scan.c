@@ -137,7 +137,7 @@ static int scan_step(struct scan *s)
         s->open.count--;
         return 0;
     }
-    return scan_field(s, protobuf_c_message_descriptor_get_field(top->desc, f.number), &f);
+    return scan_field(s, pb__field(top->desc, f.number), &f);
 }
 
 int pb__scan(const ProtobufCMessageDescriptor *desc, struct bytes in,

@@ -175,8 +175,7 @@ static int unpack_step(struct unpack *u)
         u->open.count--;
         return 0;
     }
-    const ProtobufCFieldDescriptor *fd =
-        protobuf_c_message_descriptor_get_field(top->msg->descriptor, f.number);
+    const ProtobufCFieldDescriptor *fd = pb__field(top->msg->descriptor, f.number);
     return unpack_field(u, top->msg, fd, &f);
 }
 

@@ -98,6 +98,10 @@ static void refuse_escape(struct parser *p, struct bytes rest)
 static struct bytes unescape(struct parser *p, struct bytes text, uint8_t plus, uint8_t *out)
 {
     size_t len = 0;
+    if (text.len > 0 && memchr(text.data, '%', text.len) == NULL &&
+        memchr(text.data, '+', text.len) == NULL) {
+        return bytes_of(memcpy(out, text.data, text.len), text.len);
+    }
     for (size_t at = 0; at < text.len; at++) {
         uint8_t c = text.data[at] == '+' ? plus : text.data[at];
         if (c == '%') {
