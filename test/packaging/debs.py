@@ -65,15 +65,27 @@ def install(folder):
     expect(serve(machine, "get kept"), "kept\nyes\n")
 
 
-def replace_debians(folder):
+def interrupted_apt(machine):
+    """apt stops at the question about the edited settings, and the user tries a purge."""
+    machine.run("apt-get install -qy ./etcd-c-*.deb", code=100)
+    machine.run("dpkg --purge etcd-server")
+
+
+def unpack_without_apt(machine):
+    machine.run("dpkg --unpack etcd-c-*.deb")
+
+
+def replace_debians(folder, begin):
     machine = Machine(folder)
     machine.install("etcd-server etcd-client")
     serve(machine, "put kept yes")
     data = machine.run(DATA)
     machine.put(*packages())
-    machine.install("./etcd-c-*.deb")
+    machine.run("echo ETCD_NAME=edited >>/etc/default/etcd")
+    begin(machine)
+    machine.install("--fix-broken -o Dpkg::Options::=--force-confold")
     expect_in("etcd in C", machine.run("etcd --version"))
-    machine.run("dpkg --purge etcd-server etcd-client; test -e /etc/default/etcd")
+    machine.run("dpkg --purge etcd-server etcd-client; grep -x ETCD_NAME=edited /etc/default/etcd")
     expect(machine.run(DATA), data, "after purging Debian's packages")
     expect(serve(machine, "get kept"), "kept\nyes\n")
 
@@ -81,4 +93,6 @@ def replace_debians(folder):
 def add(tap):
     tap.long_case("deb: lintian finds no error", lintian)
     tap.long_case("deb: install and use; upgrade, removal and purge keep the data", install)
-    tap.long_case("deb: Debian's packages are replaced, and their data is kept", replace_debians)
+    for how, begin in (("an interrupted apt", interrupted_apt), ("dpkg", unpack_without_apt)):
+        tap.long_case(f"deb: {how} replaces Debian's packages, and their data is kept",
+                      replace_debians, begin)
