@@ -59,7 +59,7 @@ def without_apt(folder):
                     target, env=env, code=2)
         for name in ("library lmdb\n", "library libuv\n", "protoc-c", "C compiler gcc"):
             expect_in(name, seen)
-        expect(re.findall(r"dpkg|apt|not found", seen), [], seen)
+        expect(re.findall(r"dpkg|apt|not found", seen.replace(folder, "")), [], seen)
 
 
 def session(machine):
