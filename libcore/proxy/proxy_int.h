@@ -78,6 +78,7 @@ struct call {
     size_t bytes;
     uint64_t began_ns;
     bool permitted; /* the cluster has confirmed that the caller may read the requested keys */
+    int64_t permitted_revision; /* of the member that has confirmed it */
 };
 
 struct listener {
@@ -215,7 +216,8 @@ void proxy__write_done(void *call, const struct outcome *o);
 /* Returns true if the caller may be given a response that the proxy has stored. Otherwise asks the
  * cluster, and then forwards the call or handles it again from the start. `anonymous`: the response
  * was read without a token. */
-bool proxy__may_serve(struct call *c, struct key_range range, bool anonymous);
+bool proxy__may_serve(struct call *c, struct key_range range, struct bytes response,
+                      bool anonymous);
 
 /* --- services --------------------------------------------------------------------------------- */
 

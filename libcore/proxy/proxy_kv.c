@@ -62,6 +62,7 @@ static void on_probed(void *arg, const struct outcome *o)
         return;
     }
     c->permitted = true;
+    c->permitted_revision = proxy__revision(o->response);
     c->method->handler->message(c, buf_bytes(&c->request));
 }
 
@@ -71,10 +72,15 @@ static bool anonymous_is_trusted(const struct proxy *p)
     return loop_now_ns(p->loop) - p->anonymous_ns < ANONYMOUS_TRUST_NS || !proxy__connected(p);
 }
 
-bool proxy__may_serve(struct call *c, struct key_range range, bool anonymous)
+bool proxy__may_serve(struct call *c, struct key_range range, struct bytes response, bool anonymous)
 {
     static const struct forward_events EVENTS = {.end = on_probed};
-    if (c->permitted || (anonymous && is_anonymous(c) && anonymous_is_trusted(c->p))) return true;
+    if (anonymous && is_anonymous(c) && anonymous_is_trusted(c->p)) return true;
+    if (c->permitted) {
+        if (proxy__revision(response) <= c->permitted_revision) return true;
+        proxy__range_forward(c); /* that member lags, and may have missed a change of permissions */
+        return false;
+    }
     struct forward_opts opts = proxy__forward_opts(c, BYTES_EMPTY, &EVENTS);
     int rc = proxy__probe(c->p, range, &opts, &c->forward);
     if (rc < 0) proxy__fail(c, rc);
@@ -120,7 +126,7 @@ static bool read_cache(struct call *c, const struct range_request *q)
         p->cache_misses++;
         return false;
     }
-    if (!proxy__may_serve(c, q->range, e->anonymous)) return true;
+    if (!proxy__may_serve(c, q->range, e->response, e->anonymous)) return true;
     p->cache_hits++;
     e->anonymous = e->anonymous || is_anonymous(c);
     proxy__complete(c, &(struct outcome){.response = e->response});

@@ -291,7 +291,7 @@ bool proxy__leasing_read(struct call *c, const struct range_request *q)
     struct bytes key = proxy__leasing_range(c->p, q->range).key;
     struct leased *k = map_bytes_get(&l->keys, key);
     if (k != NULL && k->value.len > 0) {
-        if (proxy__may_serve(c, q->range, true))
+        if (proxy__may_serve(c, q->range, buf_bytes(&k->value), true))
             proxy__complete(c, &(struct outcome){.response = buf_bytes(&k->value)});
         return true;
     }

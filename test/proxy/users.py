@@ -1,6 +1,6 @@
 """With authentication, no user gets from the proxy what only another may read."""
 from api import BAD_TOKEN, DENIED, NO_USER, READ, READWRITE
-from common import Watch, cached, client, pairs, paused, setup, watches_at
+from common import Proxy, Watch, cached, client, member, pairs, paused, setup, watches_at
 from harness import expect, until
 from keep_alives import RECEIVED, KeepAlive, grant
 from raw import KV, op_range, txn
@@ -34,6 +34,18 @@ def the_cache_checks_every_reader(folder):
     expect(proxy.metric("etcd_grpc_proxy_cache_hits_total"), 1)
     revoke(root, "alice")
     expect(cached(through, "secret", token=alice).status, DENIED)
+
+
+def a_lagging_member_does_not_open_newer_entries(folder):
+    """An unrelated member stands for one that has not yet applied the change of permissions."""
+    current, lagging = member(folder, name="current"), member(folder, name="lagging")
+    root = client(current).enable()
+    root.put("secret", "1")
+    proxy = Proxy(folder, [current, lagging]).start().wait_for("connected to an endpoint", 2)
+    through = client(proxy)
+    until(lambda: pairs(through.range("secret", token=root.token)), "a read at the current member")
+    answer = cached(through, "secret")  # in turn, its check goes to the lagging member
+    expect((answer.status, answer.messages), (NO_USER, []))
 
 
 def enabling_authentication_closes_the_cache(folder):
@@ -121,5 +133,5 @@ def leasing_serves_no_user_from_its_keys(folder):
 SHORT = [the_cache_checks_every_reader, enabling_authentication_closes_the_cache,
          a_shared_watch_checks_every_watcher, watchers_resume_each_with_its_own_permission,
          a_denied_keep_alive_ends_only_its_stream, health_and_ordering_work_with_authentication,
-         leasing_serves_no_user_from_its_keys]
+         leasing_serves_no_user_from_its_keys, a_lagging_member_does_not_open_newer_entries]
 LONG = []
