@@ -303,6 +303,14 @@ static int keep_request(struct call *c, struct bytes msg)
     return 0;
 }
 
+/* Returns whether the response to a request may be large. */
+static bool returns_values(enum shape request, struct bytes msg)
+{
+    if (request == SHAPE_PUT) return proxy__number(msg, PUT_PREV_KV) != 0;
+    if (request == SHAPE_DELETE) return proxy__number(msg, DELETE_PREV_KV) != 0;
+    return request == SHAPE_RANGE || request == SHAPE_TXN;
+}
+
 static void on_message(void *arg, struct grpc_call *call, void *data, struct bytes msg)
 {
     struct call *c = data;
@@ -312,7 +320,7 @@ static void on_message(void *arg, struct grpc_call *call, void *data, struct byt
     int rc = has_keys ? keep_request(c, msg) : 0;
     if (rc < 0) {
         proxy__fail(c, rc);
-    } else if (c->method->request == SHAPE_RANGE || c->method->request == SHAPE_TXN) {
+    } else if (returns_values(c->method->request, msg)) {
         proxy__admit(c);
     } else {
         c->method->handler->message(c, has_keys ? buf_bytes(&c->request) : msg);

@@ -12,7 +12,7 @@ enum {
     LINGER_S = 10,                       /* for a client to take the last bytes */
     REQUEST_BYTES_MIN = 4 * 1024 * 1024, /* accepted whatever --max-send-bytes is, as upstream */
     HTTP_BODY_BYTES_MAX = 4096,          /* no route reads a body */
-    /* Ranges and transactions of one connection: in flight, and no more begin while so many bytes
+    /* Calls of one connection that return values: in flight, and no more begin while so many bytes
      * wait for the client. This bounds the responses that pile up for one that does not read. */
     ADMITTED_MAX = 128,
     UNREAD_BYTES_MAX = 16 * 1024 * 1024,

@@ -10,7 +10,8 @@ enum { HEADER_FIELD = 1, HEADER_REVISION = 3 }; /* of every response */
 enum { KEY_FIELD = 1, END_FIELD = 2 };          /* of Range, DeleteRange and WatchCreate */
 enum { RANGE_REVISION = 4, RANGE_SERIALIZABLE = 7, RANGE_KEYS_ONLY = 8, RANGE_FIELDS = 14 };
 enum { RANGE_KVS = 2 }; /* of the response */
-enum { PUT_VALUE = 2, PUT_LEASE = 3, PUT_IGNORE_LEASE = 6 };
+enum { PUT_VALUE = 2, PUT_LEASE = 3, PUT_PREV_KV = 4, PUT_IGNORE_LEASE = 6 };
+enum { DELETE_PREV_KV = 3 };
 enum { TXN_COMPARE = 1, TXN_SUCCESS = 2, TXN_FAILURE = 3 };
 enum { TXN_SUCCEEDED = 2, TXN_RESPONSES = 3 }; /* of the response */
 enum { OP_RANGE = 1, OP_PUT = 2, OP_DELETE = 3, OP_TXN = 4 };

@@ -26,6 +26,7 @@ from harness import DEADLINE_S, expect, expect_in, free_ports, until
 from raw import CLUSTER, KV, all_of, kvs, message, one, op_delete, op_put, op_range, op_txn, txn
 
 LOAD = os.path.join(BUILD, "test/bench/load")
+PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0"  # with empty SETTINGS
 
 
 def errors_keep_their_code_and_text(folder):
@@ -261,13 +262,37 @@ def wrong_flags_are_refused(folder):
         expect_in(text, last)
 
 
-def frame(kind, payload=b""):
-    return len(payload).to_bytes(3, "big") + bytes([kind, 0, 0, 0, 0, 0]) + payload
+def frame(kind, payload=b"", flags=0, stream=0):
+    return (len(payload).to_bytes(3, "big") + bytes([kind, flags]) + stream.to_bytes(4, "big")
+            + payload)
+
+
+def unary_call(stream, path, body):
+    """Returns the HEADERS and DATA frames of a call."""
+    fields = {":method": "POST", ":scheme": "http", ":path": path, ":authority": "proxy",
+              "content-type": "application/grpc", "te": "trailers"}
+    head = "".join(f"\0{len(name):c}{name}{len(value):c}{value}" for name, value in fields.items())
+    return (frame(1, head.encode(), 4, stream)
+            + frame(0, len(body).to_bytes(5, "big") + body, 1, stream))
+
+
+def puts_with_previous_values_wait_for_a_client_that_does_not_read(folder):
+    m, proxy, _, through = setup(folder)
+    m.ctl("put", "k", input="v" * 200000)
+    put = message((1, "k"), (4, True), (5, True))  # prev_kv and ignore_value
+    raw = CLIENTS.enter_context(socket.create_connection(("127.0.0.1", proxy.port), DEADLINE_S))
+    raw.sendall(PREFACE + b"".join(unary_call(2 * i + 1, KV + "Put", put) for i in range(400)))
+    until(lambda: proxy.metric('grpc_server_msg_received_total{grpc_method="Put"') == 400,
+          "the requests")
+    until(lambda: proxy.metric('grpc_server_msg_sent_total{grpc_method="Put"') > 80,
+          "responses that fill the queue")
+    until(lambda: through.put("other").code == 0, "another client's put")
+    expect(metric(m, "etcd_mvcc_put_total") < 300, True, "the last puts have not begun")
 
 
 def read_to_end(proxy, frames):
     with socket.create_connection(("127.0.0.1", proxy.port), DEADLINE_S) as raw:
-        raw.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(4) + frames)
+        raw.sendall(PREFACE + frames)
         return raw.makefile("rb").read()
 
 
@@ -320,7 +345,8 @@ SHORT = [errors_keep_their_code_and_text, range_stream_passes_through,
          endpoints_follow_the_members, proxies_register_and_list_each_other,
          both_listeners_serve_health_and_metrics, logged_calls_show_no_secrets,
          wrong_flags_are_refused, connection_flags_reach_http2,
-         reads_wait_for_a_client_that_does_not_read]
+         reads_wait_for_a_client_that_does_not_read,
+         puts_with_previous_values_wait_for_a_client_that_does_not_read]
 LONG = [large_responses_wait_for_a_slow_client, a_lost_registration_is_made_again,
         a_member_that_hangs_is_given_up, many_cancellations_do_not_cost_the_shared_connection,
         an_idle_connection_is_pinged_on_request]
