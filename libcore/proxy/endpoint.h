@@ -18,7 +18,8 @@ struct link {
     bool ready;
 };
 
-/* Errors: E_NOMEM; E_INVAL an endpoint is too long, or there are none or too many. */
+/* Errors: E_NOMEM; E_INVAL an endpoint is too long, or there are none or too many; E_CONFIG an
+ * endpoint is the listen address. */
 int proxy__endpoints_open(struct proxy *p, struct errmsg *em);
 void proxy__endpoints_close(struct proxy *p);
 

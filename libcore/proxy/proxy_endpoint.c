@@ -223,6 +223,11 @@ static int add_endpoint(struct proxy *p, struct endpoints *to, const char *url, 
     struct net_address address;
     int rc = client_endpoint_parse(&address, url, tls, em);
     if (rc < 0 || find(to->items, to->count, &address) != NULL) return rc;
+    if (strcmp(address.place, p->opts.listen) == 0) {
+        errmsg_set(em, "the endpoint %s is the proxy's own address; give a member's client URL",
+                   url);
+        return E_CONFIG;
+    }
     struct endpoint *e = find(p->endpoints->items, p->endpoints->count, &address);
     if (e == NULL) e = endpoint_new(p, &address);
     if (e == NULL) return E_NOMEM;

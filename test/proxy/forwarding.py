@@ -256,10 +256,16 @@ def wrong_flags_are_refused(folder):
             ([f"--cacert={folder}/absent"], "absent"),
             ([f"--metrics-addr=https://{nowhere}"], "needs TLS"),
             (["--endpoints=" + ",".join([nowhere] * 200)], "give 1 to 128"),
+            ([f"--listen-addr={nowhere}"], f"the endpoint {nowhere} is the proxy's own address"),
             ([f"--listen-addr={taken.endpoint}"], "in use")):
         status, last = Proxy(folder, [nowhere], *flags).refusal()
         expect(status, 1, last)
         expect_in(text, last)
+
+
+def a_revocation_list_without_a_ca_is_reported(folder):
+    proxy = Proxy(folder, [f"127.0.0.1:{free_ports(1)[0]}"], "--client-crl-file=ca.crl").start()
+    expect_in("--client-crl-file has no effect without --trusted-ca-file", proxy.log())
 
 
 def frame(kind, payload=b"", flags=0, stream=0):
@@ -345,7 +351,7 @@ SHORT = [errors_keep_their_code_and_text, range_stream_passes_through,
          endpoints_follow_the_members, proxies_register_and_list_each_other,
          both_listeners_serve_health_and_metrics, logged_calls_show_no_secrets,
          wrong_flags_are_refused, connection_flags_reach_http2,
-         reads_wait_for_a_client_that_does_not_read,
+         reads_wait_for_a_client_that_does_not_read, a_revocation_list_without_a_ca_is_reported,
          puts_with_previous_values_wait_for_a_client_that_does_not_read]
 LONG = [large_responses_wait_for_a_slow_client, a_lost_registration_is_made_again,
         a_member_that_hangs_is_given_up, many_cancellations_do_not_cost_the_shared_connection,
