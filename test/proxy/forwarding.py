@@ -283,7 +283,7 @@ def unary_call(stream, path, body):
 
 
 def puts_with_previous_values_wait_for_a_client_that_does_not_read(folder):
-    m, proxy, _, through = setup(folder)
+    m, proxy, _, through = setup(folder, member_flags=["--unsafe-no-fsync"])
     m.ctl("put", "k", input="v" * 200000)
     put = message((1, "k"), (4, True), (5, True))  # prev_kv and ignore_value
     raw = CLIENTS.enter_context(socket.create_connection(("127.0.0.1", proxy.port), DEADLINE_S))
