@@ -33,7 +33,7 @@ def the_walkthrough_finds_a_deletion_in_a_txn(folder):
 def the_units_make_a_backup_that_restores(folder):
     server, backups, commands = member(folder), f"{folder}/backups", {}
     for name, text in re.findall(r"```ini\n# /etc/systemd/system/(\S+)\n(.*?)```", section(), re.S):
-        text = text.replace("/usr/local/bin", BIN).replace("/var/backups/etcd", backups)
+        text = text.replace("=etcd-wal", f"={BIN}/etcd-wal").replace("/var/backups/etcd", backups)
         text = text.replace("/var/lib/etcd/default", server.data)
         with open(f"{folder}/{name}", "w") as unit:
             unit.write(text)
@@ -46,7 +46,8 @@ def the_units_make_a_backup_that_restores(folder):
     archiver = Background("etcd-wal", *commands["etcd-archive.service"][0][1:])
     for command in commands["etcd-backup.service"]:
         subprocess.run(command, check=True, capture_output=True,
-                       env={"PATH": os.environ["PATH"], "ETCDCTL_ENDPOINTS": server.endpoint,
+                       env={"PATH": f"{BIN}:{os.environ['PATH']}",
+                            "ETCDCTL_ENDPOINTS": server.endpoint,
                             "ETCDCTL_DIAL_TIMEOUT": f"{DEADLINE_S}s"})
     put(server, "later")
     until(lambda: segments(f"{backups}/wal"), "the archiver has started")
