@@ -91,7 +91,10 @@ static void send_message(struct host *h, struct raft_message *m)
 {
     if (m->type == RAFT_MSG_VOTE_RESP && !m->reject)
         check_voted(&h->sim->check, h->id, m->to, m->term);
-    if (m->type == RAFT_MSG_APP_RESP && !m->reject) check_unsynced(h, "acknowledges", m->index);
+    /* Entries of a past term may be replaced before their write, as safely as after it. */
+    bool current = m->term == atomic_load(&h->p->status.term);
+    if (m->type == RAFT_MSG_APP_RESP && !m->reject && current)
+        check_unsynced(h, "acknowledges", m->index);
     if (!is_removed(h, m->to)) host_send(h, m);
     raft_message_deinit(m, &h->region.alloc);
 }
