@@ -104,7 +104,7 @@ def nodes_expire_oldest_first_and_leave_no_rows(folder):
     events = client.wait("/", recursive=True, stream=True)
     client.put("/dir/child", "x", ttl=1000)
     client.put("/kept", "x", ttl=1000)
-    client.put("/kept", "y")
+    client.put("/kept", "y", prevExist=True)
     client.put("/dir", prevExist=True, ttl=0)
     client.put("/file", "v", ttl=0)
     expired = []
@@ -116,6 +116,15 @@ def nodes_expire_oldest_first_and_leave_no_rows(folder):
     # The row of /dir/child goes when it is due.
     expect((rows(member, "/_v2/keys"), rows(member, "/_v2/ttl/")), (1, 1))
     until(lambda: client.stats("store")["expireCount"] == 2, "two counted expiries")
+
+
+def the_ttl_row_of_a_replaced_file_goes_without_the_file(folder):
+    member = start(folder)
+    client = Client(member)
+    client.put("/kept", "x", ttl=1)
+    client.put("/kept", "y")
+    until(lambda: rows(member, "/_v2/ttl/") == 0, "the row is due")
+    expect(client.tree(), {"/kept": "y"})
 
 
 def many_nodes_expire_and_a_restart_keeps_the_time(folder):
@@ -264,6 +273,7 @@ def add(tap):
         a_listing_reads_only_the_children,
         siblings_with_a_common_prefix_stay_apart,
         nodes_expire_oldest_first_and_leave_no_rows,
+        the_ttl_row_of_a_replaced_file_goes_without_the_file,
         many_nodes_expire_and_a_restart_keeps_the_time,
         concurrent_writes_of_one_key_form_one_chain,
         a_plain_set_is_one_txn_that_checks_the_path,
