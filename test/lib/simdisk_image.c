@@ -179,12 +179,13 @@ void sim_image_deinit(struct sim_image *im)
 static void node_copy(struct sim_node *to, const struct sim_node *from)
 {
     *to = *from;
-    to->pages = sim_alloc(from->page_count * sizeof *to->pages);
+    to->pages = from->page_count == 0 ? NULL : sim_alloc(from->page_count * sizeof *to->pages);
     for (size_t i = 0; i < from->page_count; i++) {
         to->pages[i] = from->pages[i];
         if (to->pages[i] != NULL) atomic_fetch_add(&to->pages[i]->refs, 1);
     }
-    to->entries = sim_alloc(from->entry_count * sizeof *to->entries);
+    to->entries = from->entry_count == 0 ? NULL
+                                         : sim_alloc(from->entry_count * sizeof *to->entries);
     for (size_t i = 0; i < from->entry_count; i++) {
         to->entries[i].name = sim_strdup(from->entries[i].name);
         to->entries[i].node = from->entries[i].node;
