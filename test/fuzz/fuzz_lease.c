@@ -242,7 +242,9 @@ static void renew(struct world *w, struct input *in)
     lease_id id = pick(w, in);
     int64_t ttl_s = -1;
     int64_t left_s = 0;
+    int64_t before_s = 0; /* a promotion's extension outlasts a renewal */
     struct known *k = find(w, id);
+    (void)lease_time_to_live(w->t, id, w->now_ns, &before_s);
     int rc = lease_renew(w->t, id, w->now_ns, &ttl_s);
     if (!lease_is_primary(w->t)) {
         ASSERT(rc == E_NOT_PRIMARY);
@@ -253,7 +255,8 @@ static void renew(struct world *w, struct input *in)
     ASSERT(ttl_s == k->ttl_s);
     rc = lease_time_to_live(w->t, id, w->now_ns, &left_s);
     ASSERT(rc == 0);
-    ASSERT(left_s <= ttl_s);
+    ASSERT(left_s >= before_s);
+    ASSERT(left_s <= ttl_s || left_s == before_s);
 }
 
 static void expire(struct world *w)
