@@ -285,6 +285,8 @@ static enum step renew_one(struct node_apply *n, struct node_lease_question *q)
     struct node_renewal *r = &q->renewals[q->done];
     if (!surely_primary(n)) return wait_for_leader(n, q);
     if (!may_renew(n) || n->checkpoint_id != 0) return wait_or(n, q, n->timeout_ns, E_TIMEOUT);
+    if (FAILPOINT_DELAYS("beforeCheckpointInLeaseRenew", n->now_ns, &q->place.pause_ns))
+        return STEP_WAIT;
     int rc = lease_renew(n->leases, r->id, n->now_ns, &r->ttl_s);
     if (rc == 0) return STEP_DONE;
     r->ttl_s = 0;
@@ -293,10 +295,7 @@ static enum step renew_one(struct node_apply *n, struct node_lease_question *q)
         return wait_or(n, q, APPLIED_WAIT_NS, E_TIMEOUT_WAIT_APPLIED_INDEX);
     }
     ASSERT(rc == E_AGAIN || rc == E_BUSY);
-    if (rc == E_BUSY) {
-        FAILPOINT("beforeCheckpointInLeaseRenew");
-        reset_remaining(n, q);
-    }
+    if (rc == E_BUSY) reset_remaining(n, q);
     return wait_or(n, q, n->timeout_ns, E_TIMEOUT);
 }
 

@@ -56,6 +56,7 @@ struct node_lease_place {
     raft_index commit;  /* what had been committed then; 0: not asked yet */
     size_t cursor;      /* LIST */
     int64_t forward_ns; /* it is not forwarded again before this time */
+    int64_t pause_ns;   /* RENEW: the end of a failpoint's sleep */
     bool reset_asked;   /* RENEW: the remaining TTL is on its way to 0 */
 };
 

@@ -335,19 +335,39 @@ static const char *perform(const struct fp_term *t, const char *name)
     return NULL;
 }
 
-const char *failpoint_hit(const char *name)
+/* Counts the hit, and copies the term that applies; returns false if none does. */
+static bool choose(const char *name, struct fp_term *chosen)
 {
-    struct fp_term chosen;
     bool hit = false;
     registry_lock();
     struct fp *p = lookup_or_add(name);
     if (p != NULL && p->terms != NULL) p->met++;
     for (size_t i = 0; p != NULL && p->terms != NULL && i < p->term_count && !hit; i++) {
         hit = allows(&p->terms[i]);
-        if (hit) chosen = p->terms[i];
+        if (hit) *chosen = p->terms[i];
     }
     registry_unlock();
-    return hit ? perform(&chosen, name) : NULL;
+    return hit;
+}
+
+const char *failpoint_hit(const char *name)
+{
+    struct fp_term chosen;
+    return choose(name, &chosen) ? perform(&chosen, name) : NULL;
+}
+
+bool failpoint_delays(const char *name, int64_t now_ns, int64_t *until_ns)
+{
+    struct fp_term chosen;
+    if (*until_ns == 0 && choose(name, &chosen)) {
+        if (chosen.action == FP_SLEEP) {
+            *until_ns = now_ns + chosen.sleep_ns;
+        } else {
+            (void)perform(&chosen, name);
+        }
+    }
+    if (now_ns >= *until_ns) *until_ns = 0;
+    return *until_ns != 0;
 }
 
 #else

@@ -71,6 +71,7 @@ struct watch_call {
     uint64_t progress_due_ns;
     uint64_t progress_period_ns;
     uint64_t leader_due_ns; /* GRPC_NEVER: it did not ask for a leader */
+    int64_t pause_ns;       /* the end of a failpoint's sleep */
     unsigned leaderless;    /* checks in a row that saw no leader */
 };
 

@@ -250,7 +250,8 @@ static int sink_events(void *arg, struct watch_watcher *watcher, const struct wa
     size_t max = (size_t)rw->t->member->request_bytes_max + GRPC_OVERHEAD_BYTES;
     int64_t start_ns = rpc__now(rw->t);
     int rc = 0;
-    FAILPOINT("beforeSendWatchResponse");
+    /* E_NOMEM leaves the watcher behind, and has the shard try again soon. */
+    if (FAILPOINT_DELAYS("beforeSendWatchResponse", start_ns, &s->pause_ns)) return E_NOMEM;
     rpc__output(s->c);
     if (w->fragment && out->count > 1 && head.len + pieces_bytes(out) >= max) {
         rc = send_fragments(s, &h, out, max);

@@ -113,8 +113,6 @@ static void handle(void *arg, struct actor_input *link)
 
 static void give_persist(struct server *s, struct node_persist *p)
 {
-    /* Where messages would leave: a leader's before it saves, a follower's behind. */
-    if (atomic_load(&s->status.leader)) FAILPOINT("raftBeforeLeaderSend");
     struct wal_item *item = server__need(s, sizeof *item);
     *item = (struct wal_item){.persist = *p};
     if (thread_queue_put(&s->wal.queue, &item->link)) return;
@@ -143,7 +141,8 @@ static void flush(void *arg)
     struct node_raft_output o;
     if (atomic_load(&s->fatal_set)) return;
     count_leaders(s);
-    while (node_raft_take(s->raft.node, &o) > 0) {
+    for (bool first = true; node_raft_take(s->raft.node, &o) > 0; first = false) {
+        if (first && atomic_load(&s->status.leader)) FAILPOINT("raftBeforeLeaderSend");
         /* Messages leave before the WAL or apply gets its turn, which may be in this thread. */
         if (o.kind != NODE_RAFT_SEND) server__peers_flush(s);
         switch (o.kind) {

@@ -68,7 +68,6 @@ static int write_batch(struct server *s, struct list *waiting, struct list *batc
     atomic_store_explicit(&s->counts.wal_bytes, wal_written_bytes(s->wal.writer.wal),
                           memory_order_relaxed);
     FAILPOINT("walAfterSync");
-    FAILPOINT("raftAfterSave");
     return rc;
 }
 
@@ -139,6 +138,7 @@ static int serve(struct server *s, struct list *waiting, struct list *batch, str
     int rc = list_empty(waiting) ? 0 : write_batch(s, waiting, batch, em);
     mutex_unlock(&s->space.mutex);
     if (rc < 0) return rc;
+    if (!list_empty(batch)) FAILPOINT("raftAfterSave");
     give_back(s, batch);
     bool idle = list_empty(waiting) && thread_queue_count(&s->wal.queue) == 0;
     mutex_lock(&s->space.mutex);
@@ -205,7 +205,6 @@ static int write_snap_file(void *arg, const struct snap_content *content, struct
     struct server *s = arg;
     struct snap_times times = {0, 0};
     struct snap_opts o = {s->disk, s->alloc, s->log, &s->clock, &times};
-    FAILPOINT("raftBeforeSaveSnap");
     uint64_t start_ns = s->clock.mono_ns(s->clock.arg);
     mutex_lock(&s->wal.snap_mutex);
     int rc = snap_write(&o, s->dir.snap, content, em);
@@ -214,7 +213,6 @@ static int write_snap_file(void *arg, const struct snap_content *content, struct
                   s->clock.mono_ns(s->clock.arg) - start_ns);
     histogram_add(&s->counts.snap_encode, &HISTOGRAM_1MS_14, times.encode_ns);
     histogram_add(&s->counts.snap_fsync, &HISTOGRAM_1MS_14, times.sync_ns);
-    FAILPOINT("raftAfterSaveSnap");
     return rc;
 }
 

@@ -18,11 +18,13 @@ static int write_received(struct storage_writer *w, const struct node_persist *p
                                          .data = rcbuf_bytes(p->snapshot->data)};
     const struct raft_hard_state state = {p->hard_state.term, p->hard_state.vote, meta->index};
     ASSERT(p->hard_state.commit >= meta->index);
+    FAILPOINT("raftBeforeSaveSnap");
     int rc = w->write_snap(w->arg, &content, em);
     if (rc < 0) return err_kind(rc) == E_NOSPACE ? E_AGAIN : rc;
     FAILPOINT("raftBeforeWALSaveSnaphot");
     w->received_index = meta->index;
     rc = wal_save_snapshot(w->wal, (struct wal_snapshot){meta->index, meta->term}, &meta->conf, em);
+    FAILPOINT("raftAfterSaveSnap");
     return rc < 0 ? rc : wal_save(w->wal, &state, NULL, 0, em);
 }
 

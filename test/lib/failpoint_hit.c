@@ -10,4 +10,12 @@ __attribute__((weak)) const char *failpoint_hit(const char *name)
     (void)name;
     return NULL;
 }
+
+__attribute__((weak)) bool failpoint_delays(const char *name, int64_t now_ns, int64_t *until_ns)
+{
+    (void)name;
+    (void)now_ns;
+    *until_ns = 0;
+    return false;
+}
 #endif
