@@ -109,20 +109,35 @@ static int ticket_reserve(struct node_raft *n)
     return rc;
 }
 
+/* Hands out the next write, with the hard state that has been waiting for one. */
+static void out_write(struct node_raft *n, struct node_persist write)
+{
+    ASSERT(raft_hard_state_empty(write.hard_state));
+    write.seq = n->seq_next++;
+    write.hard_state = n->unwritten;
+    n->unwritten = (struct raft_hard_state){0};
+    node__out(n, (struct node_raft_output){.kind = NODE_RAFT_PERSIST, .u.persist = write});
+}
+
+/* A new commit index needs no sync, and so no write of its own: that would wake the WAL's thread
+ * twice for each entry. Acknowledgements wait for the latest write, whichever that is. */
 static void on_persist(struct node_raft *n, struct raft_persist *p)
 {
     ASSERT(n->ticket_at.end < n->ticket_at.cap);
-    uint64_t seq = n->seq_next++;
-    if (p->ack_count > 0) {
-        n->tickets[n->ticket_at.end++] =
-            (struct node__ticket){.seq = seq,
-                                  .acks = p->acks,
-                                  .ack_count = p->ack_count,
-                                  .snapshot_index = p->snapshot ? p->snapshot->meta.index : 0};
+    ASSERT(p->must_sync || (p->entry_count == 0 && p->snapshot == NULL));
+    if (!raft_hard_state_empty(p->hard_state)) n->unwritten = p->hard_state;
+    if (p->must_sync || n->stopping) {
+        out_write(n, (struct node_persist){.entries = p->entries,
+                                           .entry_count = p->entry_count,
+                                           .snapshot = p->snapshot,
+                                           .must_sync = p->must_sync});
     }
-    const struct node_persist out = {seq,           p->entries,  p->entry_count,
-                                     p->hard_state, p->snapshot, p->must_sync};
-    node__out(n, (struct node_raft_output){.kind = NODE_RAFT_PERSIST, .u.persist = out});
+    if (p->ack_count == 0) return;
+    n->tickets[n->ticket_at.end++] =
+        (struct node__ticket){.seq = n->seq_next - 1,
+                              .acks = p->acks,
+                              .ack_count = p->ack_count,
+                              .snapshot_index = p->snapshot ? p->snapshot->meta.index : 0};
 }
 
 static void on_apply(struct node_raft *n, struct raft_apply *a)
@@ -149,9 +164,23 @@ static bool supersedes(const struct raft_message *next, const struct raft_messag
            next->index >= last->index;
 }
 
+/* Returns true if `m` only answers the news of a commit, by repeating the last acknowledgement. A
+ * leader that has missed that one asks again after a heartbeat, and then has no news. */
+static bool repeats_ack(struct node_raft *n, const struct raft_message *m)
+{
+    if (m->type != RAFT_MSG_APP_RESP || m->reject) return false;
+    struct raft_status st;
+    raft_status(n->core, &st);
+    const struct node__acked last = n->acked;
+    ASSERT(last.commit <= st.hard_state.commit);
+    n->acked = (struct node__acked){m->term, m->index, st.hard_state.commit};
+    return m->term == last.term && m->index == last.index && st.hard_state.commit > last.commit;
+}
+
 static void on_send(struct node_raft *n, const struct raft_message *m)
 {
     ASSERT(m->to != n->opts.id);
+    if (repeats_ack(n, m)) return;
     struct node_raft_output *last = n->out_at.end > n->out_at.head ? &n->out[n->out_at.end - 1]
                                                                    : NULL;
     if (last != NULL && last->kind == NODE_RAFT_SEND && supersedes(m, &last->u.message)) {
@@ -206,7 +235,7 @@ static void campaign_alone(struct node_raft *n)
     n->campaign_wanted = false;
 }
 
-static void pump(struct node_raft *n)
+static void pump_once(struct node_raft *n)
 {
     ASSERT(n->core != NULL);
     if (n->fatal.text[0] != '\0') return;
@@ -218,6 +247,23 @@ static void pump(struct node_raft *n)
     node__lead_pump(n);
     node__reads_pump(n);
     while (drain_one(n)) {}
+}
+
+/* Returns true if acknowledgements were waiting for a write that had already completed. */
+static bool release_acks(struct node_raft *n)
+{
+    ASSERT(n->seq_done < n->seq_next);
+    bool any = n->ticket_at.head < n->ticket_at.end;
+    return any && n->tickets[n->ticket_at.head].seq <= n->seq_done &&
+           node_raft_persisted(n, n->seq_done) == 0;
+}
+
+static void pump(struct node_raft *n)
+{
+    ASSERT(n->core != NULL);
+    do {
+        pump_once(n);
+    } while (release_acks(n));
 }
 
 static int take_fatal(struct node_raft *n, struct node_raft_output *out)
@@ -375,11 +421,9 @@ static int on_conf_change(struct node_raft *n, const struct node_to_raft *note)
     ASSERT(note->index > 0);
     int rc = ticket_reserve(n);
     if (rc < 0) return rc;
-    uint64_t seq = n->seq_next++;
     n->tickets[n->ticket_at.end++] =
-        (struct node__ticket){.seq = seq, .conf_index = note->index, .conf = note->conf};
-    node__out(n, (struct node_raft_output){.kind = NODE_RAFT_PERSIST,
-                                           .u.persist = {.seq = seq, .must_sync = true}});
+        (struct node__ticket){.seq = n->seq_next, .conf_index = note->index, .conf = note->conf};
+    out_write(n, (struct node_persist){.must_sync = true});
     return 0;
 }
 
@@ -439,9 +483,10 @@ int node_raft_stop(struct node_raft *n)
 {
     ASSERT(n->core != NULL);
     if (n->stopping) return 0;
-    int rc = node__out_reserve(n, n->waiting_at.end - n->waiting_at.head + n->read_count + 1);
+    int rc = node__out_reserve(n, n->waiting_at.end - n->waiting_at.head + n->read_count + 2);
     if (rc < 0) return rc;
     n->stopping = true;
+    if (!raft_hard_state_empty(n->unwritten)) out_write(n, (struct node_persist){0});
     node__fail_waiting(n, E_STOPPED);
     node__reads_fail_list(n, &n->round, E_STOPPED);
     node__reads_fail_list(n, &n->next_round, E_STOPPED);

@@ -39,6 +39,13 @@ struct node__ticket {
     struct raft_conf_single conf;
 };
 
+/* The last acknowledgement of entries, and this member's commit index at that time. */
+struct node__acked {
+    raft_term term;
+    raft_index index;
+    raft_index commit;
+};
+
 struct node_raft {
     struct node_raft_opts opts;
     const struct alloc *alloc;
@@ -55,7 +62,9 @@ struct node_raft {
     struct node__ticket *tickets;
     struct node__window ticket_at;
     uint64_t seq_next;
-    uint64_t seq_done; /* the last write that has completed */
+    uint64_t seq_done;                /* the last write that has completed */
+    struct raft_hard_state unwritten; /* not all zero: it goes with the next write */
+    struct node__acked acked;
 
     /* The log (node_raft_log.c). */
     raft_index kept_index; /* applied entries in memory up to here are counted in `kept_bytes` */

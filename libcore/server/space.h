@@ -26,8 +26,9 @@
 struct server;
 
 enum {
-    SPACE_POLL_MS = 200, /* between two measurements of an idle member */
-    SPACE_MARKS_MAX = 64 /* positions in the WAL that are remembered; later ones are merged */
+    SPACE_POLL_MS = 200,       /* between two measurements of an idle member */
+    SPACE_POLL_RARE_MS = 1000, /* the same while there is plenty of room */
+    SPACE_MARKS_MAX = 64       /* positions in the WAL that are remembered; later ones are merged */
 };
 
 /* Entries in the WAL that the store has not committed, by what they may take there. */
@@ -92,6 +93,8 @@ int server__space_reserve(struct server *s, const struct node_persist *p, struct
 /* Measures if that is due, and maintains the reserves. `idle`: no write is waiting.
  * Errors: as wal_save(). */
 int server__space_tend(struct server *s, bool idle, struct errmsg *em);
+/* Returns how long an idle member may go without server__space_tend(). Any thread. */
+uint64_t server__space_poll_ms(const struct server *s);
 /* Reports the beginning or the end of step 3. Call it without the mutex. */
 void server__space_stall(struct server *s, bool stalled);
 

@@ -264,6 +264,11 @@ static void report_low(struct server *s, const struct space_view *v, bool wrote)
     sp->low = low;
 }
 
+uint64_t server__space_poll_ms(const struct server *s)
+{
+    return atomic_load(&s->space.room) >= PLENTY_BYTES ? SPACE_POLL_RARE_MS : SPACE_POLL_MS;
+}
+
 int server__space_tend(struct server *s, bool idle, struct errmsg *em)
 {
     struct space *sp = &s->space;

@@ -159,7 +159,7 @@ static void run(void *arg)
     list_init(&batch);
     while (!closed || thread_queue_count(&s->wal.queue) > 0) {
         struct errmsg em = {""};
-        uint64_t wait_ms = list_empty(&waiting) ? SPACE_POLL_MS : RETRY_MS;
+        uint64_t wait_ms = list_empty(&waiting) ? server__space_poll_ms(s) : RETRY_MS;
         (void)thread_queue_take_for(&s->wal.queue, wait_ms * 1000000, &waiting, &closed);
         const struct list *first = waiting.next;
         if (!failed && serve(s, &waiting, &batch, &em) < 0) {

@@ -358,6 +358,53 @@ static void the_commit_of_a_change_is_synced_before_it_takes_effect(void **state
     cluster_end();
 }
 
+static void an_entry_costs_each_member_one_write_and_one_acknowledgement(void **state)
+{
+    struct peer *first = begin(10000, 5000);
+    struct peer *follower = other(first, 0);
+    uint64_t first_writes = first->w.written_seq;
+    uint64_t follower_writes = follower->w.written_seq;
+    follower->acks_sent = 0;
+    put_many(first, 10);
+    assert_int_equal(mvcc_revision(follower->w.mvcc), mvcc_revision(first->w.mvcc));
+    assert_int_equal(first->w.written_seq - first_writes, 10);
+    assert_int_equal(follower->w.written_seq - follower_writes, 10);
+    assert_int_equal(follower->acks_sent, 10);
+    cluster_end();
+}
+
+static void a_lost_acknowledgement_is_repeated_after_a_heartbeat(void **state)
+{
+    struct peer *first = begin(10000, 5000);
+    struct peer *follower = other(first, 0);
+    struct raft_progress_status progress;
+    follower->disk_stuck = true;
+    put_many(first, 1);
+    follower->disk_stuck = false;
+    follower->cut = true;
+    settle();
+    follower->cut = false;
+    assert_int_equal(raft_progress(node_raft_core(first->w.raft), follower->w.id, &progress), 0);
+    assert_int_equal(progress.match, last_written(first) - 1);
+    ticks(1);
+    assert_int_equal(raft_progress(node_raft_core(first->w.raft), follower->w.id, &progress), 0);
+    assert_int_equal(progress.match, last_written(first));
+    cluster_end();
+}
+
+static void a_stop_writes_the_last_commit_index(void **state)
+{
+    static struct raft_entry log[MEMBER_RECS_MAX + 1];
+    struct node_disk_state disk = {.snapshot_index = 0};
+    struct peer *first = begin(10000, 5000);
+    put_many(first, 1);
+    assert_int_equal(node_raft_stop(first->w.raft), 0);
+    settle();
+    (void)member_read_log(&first->w, &disk, log);
+    assert_int_equal(disk.hard_state.commit, last_written(first));
+    cluster_end();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -375,6 +422,9 @@ int main(void)
         cmocka_unit_test(a_downgrade_lowers_the_version_after_a_snapshot),
         cmocka_unit_test(the_leader_clears_only_the_alarms_of_removed_members),
         cmocka_unit_test(the_commit_of_a_change_is_synced_before_it_takes_effect),
+        cmocka_unit_test(an_entry_costs_each_member_one_write_and_one_acknowledgement),
+        cmocka_unit_test(a_lost_acknowledgement_is_repeated_after_a_heartbeat),
+        cmocka_unit_test(a_stop_writes_the_last_commit_index),
     };
     return cmocka_run_group_tests_name("node replication", tests, NULL, NULL);
 }
