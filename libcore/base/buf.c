@@ -40,7 +40,7 @@ int buf_reserve(struct buf *b, size_t more)
 
 int buf_put(struct buf *b, const void *data, size_t len)
 {
-    int rc = buf_reserve(b, len);
+    int rc = len <= b->cap - b->len ? 0 : buf_reserve(b, len);
     if (rc < 0) return rc;
     if (len > 0) memcpy(b->data + b->len, data, len);
     b->len += len;
@@ -54,7 +54,9 @@ int buf_put_bytes(struct buf *b, struct bytes s)
 
 int buf_put_u8(struct buf *b, uint8_t v)
 {
-    return buf_put(b, &v, 1);
+    if (b->len == b->cap) return buf_put(b, &v, 1);
+    b->data[b->len++] = v;
+    return 0;
 }
 
 int buf_put_str(struct buf *b, const char *text)

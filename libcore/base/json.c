@@ -61,10 +61,24 @@ static int take_escape(struct json_reader *r)
     return 0;
 }
 
+/* Passes over whole blocks of a string that have no quote, escape or control character. */
+static void skip_plain_blocks(struct json_reader *r)
+{
+    uint8_t block __attribute__((vector_size(16)));
+    uint64_t halves[2];
+    for (; (size_t)(r->end - r->at) >= sizeof block; r->at += sizeof block) {
+        memcpy(&block, r->at, sizeof block);
+        block = (__typeof__(block))((block < ' ') | (block == '"') | (block == '\\'));
+        memcpy(halves, &block, sizeof halves);
+        if ((halves[0] | halves[1]) != 0) return;
+    }
+}
+
 static int take_string(struct json_reader *r, struct bytes *out)
 {
     if (peek(r) != '"') return E_INVAL;
     const uint8_t *first = ++r->at;
+    skip_plain_blocks(r);
     while (r->at < r->end && *r->at != '"') {
         uint8_t c = *r->at++;
         if (c < 0x20) return E_INVAL;

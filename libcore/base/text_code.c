@@ -44,31 +44,64 @@ int text_get_hex(struct buf *b, struct bytes text)
     return 0;
 }
 
+static uint8_t *base64_write(uint8_t *out, uint32_t group)
+{
+    out[0] = (uint8_t)base64_digits[group >> 18];
+    out[1] = (uint8_t)base64_digits[group >> 12 & 63];
+    out[2] = (uint8_t)base64_digits[group >> 6 & 63];
+    out[3] = (uint8_t)base64_digits[group & 63];
+    return out + 4;
+}
+
 int text_put_base64(struct buf *b, struct bytes s)
 {
     if (s.len > SIZE_MAX / 4) return E_TOOBIG;
     int rc = buf_reserve(b, (s.len + 2) / 3 * 4);
     if (rc < 0) return rc;
-    for (size_t i = 0; i < s.len; i += 3) {
-        size_t n = s.len - i < 3 ? s.len - i : 3;
-        uint32_t v = (uint32_t)s.data[i] << 16;
-        if (n > 1) v |= (uint32_t)s.data[i + 1] << 8;
-        if (n > 2) v |= s.data[i + 2];
-        b->data[b->len++] = (uint8_t)base64_digits[v >> 18];
-        b->data[b->len++] = (uint8_t)base64_digits[v >> 12 & 63];
-        b->data[b->len++] = (uint8_t)(n > 1 ? base64_digits[v >> 6 & 63] : '=');
-        b->data[b->len++] = (uint8_t)(n > 2 ? base64_digits[v & 63] : '=');
+    if (s.len == 0) return 0;
+    uint8_t *out = b->data + b->len;
+    size_t i = 0;
+    for (; s.len - i >= 3; i += 3)
+        out = base64_write(out, (uint32_t)s.data[i] << 16 | s.data[i + 1] << 8 | s.data[i + 2]);
+    if (i < s.len) {
+        bool two = s.len - i == 2;
+        out = base64_write(out, (uint32_t)s.data[i] << 16 | (two ? s.data[i + 1] << 8 : 0));
+        out[-1] = '=';
+        if (!two) out[-2] = '=';
     }
+    b->len = (size_t)(out - b->data);
     return 0;
 }
 
+/* Returns -1 for a byte that is no digit. A table, since the branches could not be predicted. */
 static int base64_value(uint8_t c)
 {
-    if (c >= 'A' && c <= 'Z') return c - 'A';
-    if (c >= 'a' && c <= 'z') return c - 'a' + 26;
-    if (c >= '0' && c <= '9') return c - '0' + 52;
-    if (c == '+') return 62;
-    return c == '/' ? 63 : -1;
+    /* clang-format off */
+    static const uint8_t values_plus_1[256] = {
+        ['A'] = 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13,
+                14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26,
+        ['a'] = 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39,
+                40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52,
+        ['0'] = 53, 54, 55, 56, 57, 58, 59, 60, 61, 62,
+        ['+'] = 63, ['/'] = 64};
+    /* clang-format on */
+    return values_plus_1[c] - 1;
+}
+
+/* Decodes groups of four digits up to the first that has anything else; returns the digits used. */
+static size_t base64_plain_groups(struct bytes text, uint8_t *out)
+{
+    size_t at = 0;
+    for (; text.len - at >= 4; at += 4, out += 3) {
+        const uint8_t *in = text.data + at;
+        uint32_t v = (uint32_t)base64_value(in[0]) << 18 | (uint32_t)base64_value(in[1]) << 12 |
+                     (uint32_t)base64_value(in[2]) << 6 | (uint32_t)base64_value(in[3]);
+        if (v >> 24 != 0) break;
+        out[0] = (uint8_t)(v >> 16);
+        out[1] = (uint8_t)(v >> 8);
+        out[2] = (uint8_t)v;
+    }
+    return at;
 }
 
 /* Takes one group of four digits that start at text[*at], line ends left out; `digits` gets how
@@ -101,7 +134,9 @@ int text_get_base64(struct buf *b, struct bytes text)
     if (rc < 0) return rc;
     size_t start = b->len;
     bool ended = false; /* a padded group is the last */
-    for (size_t at = 0; at < text.len;) {
+    size_t at = text.len < 4 ? 0 : base64_plain_groups(text, b->data + b->len);
+    b->len += at / 4 * 3;
+    while (at < text.len) {
         uint32_t v = 0;
         size_t digits = 0;
         rc = base64_group(text, &at, &v, &digits);

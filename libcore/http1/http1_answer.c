@@ -62,8 +62,10 @@ static int put_value(struct buf *b, struct bytes value)
 {
     int rc = buf_put_bytes(b, value);
     if (rc < 0) return rc;
-    for (size_t i = b->len - value.len; i < b->len; i++) {
-        if (b->data[i] == '\r' || b->data[i] == '\n' || b->data[i] == 0) b->data[i] = ' ';
+    for (size_t i = 0; i < value.len; i++) {
+        uint8_t c = value.data[i];
+        if (c > '\r') continue;
+        if (c == '\r' || c == '\n' || c == 0) b->data[b->len - value.len + i] = ' ';
     }
     return 0;
 }
@@ -71,9 +73,9 @@ static int put_value(struct buf *b, struct bytes value)
 int http1__put_field(struct buf *b, struct bytes name, struct bytes value)
 {
     int rc = buf_put_bytes(b, name);
-    if (rc == 0) rc = buf_put_str(b, ": ");
+    if (rc == 0) rc = buf_put(b, ": ", 2);
     if (rc == 0) rc = put_value(b, value);
-    return rc < 0 ? rc : buf_put_str(b, "\r\n");
+    return rc < 0 ? rc : buf_put(b, "\r\n", 2);
 }
 
 static bool status_bodyless(int status)

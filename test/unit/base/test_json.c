@@ -59,6 +59,21 @@ static void test_what_is_no_json_is_refused(void **state)
     }
 }
 
+static void test_a_long_string_is_checked_at_every_place(void **state)
+{
+    for (size_t at = 1; at < 40; at++) {
+        char text[] = "\"0123456789012345678901234567890123456789012345678901234567\"";
+        text[at] = '\xc3';
+        assert_string_equal(kinds(text), "s.");
+        text[at] = '\x1f';
+        assert_string_equal(kinds(text), "!");
+        text[at] = '\\';
+        assert_string_equal(kinds(text), "!");
+        text[at + 1] = '"';
+        assert_string_equal(kinds(text), "s.");
+    }
+}
+
 static void test_depth_is_bounded(void **state)
 {
     (void)state;
@@ -184,6 +199,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_values_come_as_tokens),
         cmocka_unit_test(test_what_is_no_json_is_refused),
+        cmocka_unit_test(test_a_long_string_is_checked_at_every_place),
         cmocka_unit_test(test_depth_is_bounded),
         cmocka_unit_test(test_strings_are_resolved_as_go_does),
         cmocka_unit_test(test_numbers_keep_64_bits),

@@ -75,6 +75,29 @@ static void base64_there_and_back(void **state)
     }
 }
 
+static void base64_takes_exactly_its_digits_at_every_place(void **state)
+{
+    static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+    struct test_heap h;
+    struct buf plain;
+    test_heap_init(&h);
+    buf_init(&plain, &h.alloc, SIZE_MAX);
+    for (int c = 1; c < 256; c++) {
+        for (size_t at = 0; at < 8; at++) {
+            char text[] = "Zm9vYmFyZm9v";
+            text[at] = (char)c;
+            buf_reset(&plain);
+            if (strchr(digits, c) == NULL) {
+                expect_refused(text_get_base64, text);
+            } else {
+                assert_int_equal(text_get_base64(&plain, bytes_str(text)), 0);
+                expect_put(text_put_base64, buf_bytes(&plain), text);
+            }
+        }
+    }
+    buf_deinit(&plain);
+}
+
 /* --- quoting ---------------------------------------------------------------------------------- */
 
 static void quoting_is_strconvs(void **state)
@@ -356,6 +379,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(hex_there_and_back),
         cmocka_unit_test(base64_there_and_back),
+        cmocka_unit_test(base64_takes_exactly_its_digits_at_every_place),
         cmocka_unit_test(quoting_is_strconvs),
         cmocka_unit_test(json_is_gos_encoder),
         cmocka_unit_test(plain_json_is_zaps),
