@@ -10,7 +10,7 @@
 
 enum { SOURCES_QUEUED_MAX = 2 };
 
-static nghttp2_nv nv_static(const char *name, struct bytes value)
+static inline nghttp2_nv nv_static(const char *name, struct bytes value)
 {
     nghttp2_nv nv = grpc__nv(name, value);
     nv.flags |= NGHTTP2_NV_FLAG_NO_COPY_VALUE;

@@ -65,11 +65,26 @@ static bool field_transport(struct grpc__request *r, struct bytes name, struct b
     }
 }
 
+/* Returns true if `s` has eight bytes or more, and none is a control character. It looks at eight
+ * at a time: nghttp2's check of each byte takes a thirtieth of a small request's instructions. */
+static bool is_long_text(struct bytes s)
+{
+    const uint64_t ones = UINT64_MAX / 0xff;
+    uint64_t bad = 0;
+    if (s.len < sizeof bad) return false;
+    for (size_t at = 0; at < s.len; at += sizeof bad) {
+        uint64_t word;
+        memcpy(&word, s.data + (s.len - at < sizeof word ? s.len - sizeof word : at), sizeof word);
+        bad |= ((word - ' ' * ones) | ((word ^ 0x7f * ones) - ones)) & ~word;
+    }
+    return (bad & 0x80 * ones) == 0;
+}
+
 /* A name that is known needs no check of its letters. */
 static bool field_valid(struct bytes name, struct bytes value, bool known)
 {
     if (!known && nghttp2_check_header_name(name.data, name.len) == 0) return false;
-    return nghttp2_check_header_value(value.data, value.len) != 0;
+    return is_long_text(value) || nghttp2_check_header_value(value.data, value.len) != 0;
 }
 
 void grpc__request_field(struct grpc_conn *c, nghttp2_rcbuf *name_buf, nghttp2_rcbuf *value_buf)
@@ -83,7 +98,7 @@ void grpc__request_field(struct grpc_conn *c, nghttp2_rcbuf *name_buf, nghttp2_r
     if (!pseudo) r->regular = true;
     if ((pseudo && !known) || !field_valid(name, value, known)) r->failed = E_PROTO;
     if (r->failed != 0) return;
-    int rc = known ? grpc__heads_add_own(&r->heads, name_buf, value_buf)
+    int rc = known ? grpc__heads_add_own(&r->heads, (struct grpc_field){name, value}, value_buf)
                    : grpc__heads_add(&r->heads, name_buf, value_buf);
     if (rc < 0) r->failed = rc;
 }
@@ -273,7 +288,7 @@ static int request_judge(struct grpc_conn *c, int32_t id, bool end_stream)
     const struct grpc__request *r = &c->req;
     struct bytes suffix = BYTES_EMPTY;
     uint64_t timeout_ns = GRPC_NEVER;
-    struct errmsg em = {{0}};
+    struct errmsg em;
     int rc = 0;
     if (r->failed != E_PROTO && (r->authority_count > 1 || r->host_count > 1)) {
         return abort_hosts(c, id);

@@ -46,7 +46,7 @@ static int grow(struct grpc_pool *pool, void **array, size_t *cap, size_t item_b
     return 0;
 }
 
-static int heads_ref(struct grpc__heads *h, nghttp2_rcbuf *b)
+static inline int heads_ref(struct grpc__heads *h, nghttp2_rcbuf *b)
 {
     if (h->ref_count == h->ref_cap) {
         void *refs = h->refs;
@@ -67,9 +67,9 @@ static int heads_count(struct grpc__heads *h, size_t name_bytes, size_t value_by
     return 0;
 }
 
-int grpc__heads_add_own(struct grpc__heads *h, nghttp2_rcbuf *name, nghttp2_rcbuf *value)
+int grpc__heads_add_own(struct grpc__heads *h, struct grpc_field field, nghttp2_rcbuf *value)
 {
-    int rc = heads_count(h, grpc__rcbuf_bytes(name).len, grpc__rcbuf_bytes(value).len);
+    int rc = heads_count(h, field.name.len, field.value.len);
     return rc < 0 ? rc : heads_ref(h, value);
 }
 

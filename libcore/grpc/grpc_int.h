@@ -58,7 +58,7 @@ void grpc__heads_reset(struct grpc__heads *h);
 /* Keeps a field, with a reference to both buffers. Errors: E_TOOBIG, E_NOMEM. */
 int grpc__heads_add(struct grpc__heads *h, nghttp2_rcbuf *name, nghttp2_rcbuf *value);
 /* Keeps only the value alive: of a field that the transport itself reads. Errors: E_TOOBIG, E_NOMEM. */
-int grpc__heads_add_own(struct grpc__heads *h, nghttp2_rcbuf *name, nghttp2_rcbuf *value);
+int grpc__heads_add_own(struct grpc__heads *h, struct grpc_field field, nghttp2_rcbuf *value);
 struct bytes grpc__rcbuf_bytes(nghttp2_rcbuf *b);
 /* Whether a span equals a C string; inline, so that a literal's length and comparison cost no call. */
 static inline bool grpc__is(struct bytes s, const char *text)
@@ -150,8 +150,17 @@ bool grpc__message_plain(struct bytes text);
 int grpc__message_decode(struct buf *b, struct bytes wire);
 /* Whether a content-type is gRPC's; `*suffix` is what stands behind '+' or ';'. */
 bool grpc__content_type(struct bytes value, struct bytes *suffix);
-/* A header field of constants, not copied by nghttp2. */
-nghttp2_nv grpc__nv(const char *name, struct bytes value);
+/* A header field of constants, not copied by nghttp2. Inline, so that its lengths are constants too. */
+static inline nghttp2_nv grpc__nv(const char *name, struct bytes value)
+{
+    /* nghttp2 takes pointers to bytes it does not change. */
+    return (nghttp2_nv){
+        .name = (uint8_t *)(uintptr_t)name,
+        .value = (uint8_t *)(uintptr_t)(value.len == 0 ? "" : (const char *)value.data),
+        .namelen = strlen(name),
+        .valuelen = value.len,
+        .flags = NGHTTP2_NV_FLAG_NO_COPY_NAME};
+}
 /* "13" for GRPC_INTERNAL; static. */
 const char *grpc__code_text(enum grpc_code code);
 

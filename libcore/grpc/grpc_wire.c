@@ -168,17 +168,6 @@ bool grpc__content_type(struct bytes value, struct bytes *suffix)
     return true;
 }
 
-nghttp2_nv grpc__nv(const char *name, struct bytes value)
-{
-    /* nghttp2 takes pointers to bytes it does not change. */
-    return (nghttp2_nv){
-        .name = (uint8_t *)(uintptr_t)name,
-        .value = (uint8_t *)(uintptr_t)(value.len == 0 ? "" : (const char *)value.data),
-        .namelen = strlen(name),
-        .valuelen = value.len,
-        .flags = NGHTTP2_NV_FLAG_NO_COPY_NAME};
-}
-
 const char *grpc__code_text(enum grpc_code code)
 {
     static const char texts[][3] = {"0", "1",  "2",  "3",  "4",  "5",  "6",  "7", "8",

@@ -241,7 +241,8 @@ void *rpc__unpack_in(struct rpc_call *c, const ProtobufCMessageDescriptor *d, st
     const struct pb_unpack_opts opts = {.bounds = is_txn ? &pb_bounds_txn : NULL,
                                         .alias = arena == &c->t->scratch};
     ProtobufCMessage *out = NULL;
-    struct errmsg em = {""};
+    struct errmsg em;
+    em.text[0] = '\0'; /* an initializer would clear all of it, for every request */
     int rc = pb_unpack_opts(d, msg, &opts, arena, &out, &em);
     if (rc == 0) return out;
     if (rc == E_PROTO || rc == E_TOOBIG) {

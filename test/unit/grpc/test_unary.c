@@ -152,6 +152,10 @@ static const struct refusal REFUSALS[] = {
      ""},
     {"a connection header", "/t.S/Echo", "connection", "close", B("\0\0\0\0\0"), "RST 1 1\n", ""},
     {"a name with a blank", "/t.S/Echo", "to ken", "x", B("\0\0\0\0\0"), "RST 1 1\n", ""},
+    {"a short value with a line end", "/t.S/Echo", "x", "a\nb", B("\0\0\0\0\0"), "RST 1 1\n", ""},
+    {"a long one with DEL", "/t.S/Echo", "x", "a\1770123456789", B("\0\0\0\0\0"), "RST 1 1\n", ""},
+    {"a control byte at the end", "/t.S/Echo", "x", "012345678\37", B("\0\0\0\0\0"), "RST 1 1\n",
+     ""},
 };
 
 static void refuses_what_is_wrong(void **state)
