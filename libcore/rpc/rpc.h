@@ -23,6 +23,7 @@
 #include "mvcc/compact.h"
 #include "node/node.h"
 #include "node/node_lease.h"
+#include "node/node_read.h"
 #include "os/actor.h"
 #include "os/loop.h"
 
@@ -164,8 +165,7 @@ struct rpc_member {
     void (*submit)(void *arg, struct rpc_wait *chain);
     /* Asked for each request with a `cost` (apply/check.h). NULL: always RPC_SPACE_OK. */
     enum rpc_space (*space)(void *arg, uint64_t cost);
-    /* True when it may be served at once; asked after the view was opened. */
-    bool (*reads_alone)(void *arg);
+    const struct node_status *node; /* decides whether a read needs a round */
     void (*status)(void *arg, struct rpc_status *out);
     uint64_t (*term)(void *arg); /* of the status, for headers */
     /* One reference of the present versions. */

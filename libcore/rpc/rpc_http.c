@@ -453,7 +453,7 @@ static void serve_page(struct answer *a, enum page page, const struct http1_requ
     const char *reason = page == PAGE_HEALTH ? health_reason(m, q.query, !read) : "";
     if (reason[0] != '\0') {
         send_health(a, reason);
-    } else if (read && !m->reads_alone(m->arg)) {
+    } else if (read && !node_reads_alone(m->node)) {
         /* A member that cannot write would only let the read time out. */
         if (disk_fault(m, &q) != NULL)
             finish_page(a, &q, E_NOSPACE);

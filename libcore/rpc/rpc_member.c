@@ -88,7 +88,7 @@ void rpc__member_list(struct rpc_call *c, struct bytes msg)
     Etcdserverpb__MemberListRequest *q =
         rpc__unpack(c, &etcdserverpb__member_list_request__descriptor, msg);
     if (q == NULL) return;
-    if (!q->linearizable || m->reads_alone(m->arg)) {
+    if (!q->linearizable || node_reads_alone(m->node)) {
         rpc__answer_members(c);
         return;
     }

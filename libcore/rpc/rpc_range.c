@@ -151,15 +151,15 @@ static void after_round(struct rpc_call *c)
 void rpc__open_view(struct rpc_call *c, struct rpc_range *r, void (*go)(struct rpc_call *c))
 {
     const struct rpc_member *m = c->t->member;
-    int rc = mvcc_view_open(m->mvcc, r->revision, &r->view);
+    int rc = r->serializable ? mvcc_view_open(m->mvcc, r->revision, &r->view)
+                             : node_read_view(m->node, m->mvcc, r->revision, &r->view);
     c->read.range = r;
     c->read.go = go;
-    if (r->serializable || m->reads_alone(m->arg)) {
+    if (rc == NODE_READ_ROUND) {
+        rpc__ask(c, RPC_ASK_READ, NULL, m->next_request_id(m->arg), after_round);
+    } else {
         view_opened(c, rc);
-        return;
     }
-    if (rc == 0) mvcc_view_close(&r->view);
-    rpc__ask(c, RPC_ASK_READ, NULL, m->next_request_id(m->arg), after_round);
 }
 
 struct bytes rpc__kv_shown(struct bytes kv, bool keys_only, enum mvcc_sort_target target,

@@ -300,24 +300,18 @@ static void begin_read(struct rpc_call *c)
     }
 }
 
-/* The flag is asked after the state is pinned: apply_read_new() pins, so it comes first. */
 static void read_txn(struct rpc_call *c)
 {
     const struct rpc_member *m = c->t->member;
     struct txn *x = c->state;
-    if (!apply_txn_is_serializable(x->request)) {
-        int rc = apply_read_new(c->t->alloc, m->mvcc, x->request, &x->read);
-        if (rc == 0 && m->reads_alone(m->arg)) {
-            rpc__timed_look(c);
-            permit_read(c);
-            return;
-        }
-        apply_read_free(x->read);
-        x->read = NULL;
+    if (apply_txn_is_serializable(x->request)) {
+        begin_read(c);
+    } else if (node_read_txn(m->node, c->t->alloc, m->mvcc, x->request, &x->read) == 0) {
+        rpc__timed_look(c);
+        permit_read(c);
+    } else {
         rpc__ask(c, RPC_ASK_READ, NULL, m->next_request_id(m->arg), begin_read);
-        return;
     }
-    begin_read(c);
 }
 
 static void keep_request(struct rpc_call *c, struct bytes msg)

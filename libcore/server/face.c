@@ -47,12 +47,6 @@ static void submit(void *arg, struct rpc_wait *chain)
     if (raft != NULL) server__raft_post(s, &raft->input, RAFT_IN_CHAIN, true);
 }
 
-static bool reads_alone(void *arg)
-{
-    struct server *s = arg;
-    return atomic_load(&s->status.reads_alone);
-}
-
 static void status(void *arg, struct rpc_status *out)
 {
     struct server *s = arg;
@@ -184,7 +178,7 @@ void server__face_init(struct server *s)
                                          .next_request_id = next_request_id,
                                          .submit = submit,
                                          .space = server__space_admit,
-                                         .reads_alone = reads_alone,
+                                         .node = &s->status,
                                          .status = status,
                                          .term = term,
                                          .members = members,

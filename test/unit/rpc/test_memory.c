@@ -62,6 +62,7 @@ struct world {
     struct lease_table *leases;
     struct apply *apply;
     uint64_t index;
+    struct node_status status;
     struct rpc_member member;
     struct rpc_job_times times;
     struct rpc_health_counts health;
@@ -112,12 +113,6 @@ static void submit(void *arg, struct rpc_wait *chain)
         loop_post(chain->loop, &chain->task);
         chain = next;
     }
-}
-
-static bool reads_alone(void *arg)
-{
-    (void)arg;
-    return false;
 }
 
 static struct membership *members(void *arg)
@@ -233,7 +228,7 @@ static void make_member(struct world *w)
                                     .txn_ops_max = 128,
                                     .next_request_id = next_request_id,
                                     .submit = submit,
-                                    .reads_alone = reads_alone,
+                                    .node = &w->status,
                                     .status = wire_status,
                                     .term = wire_term,
                                     .members = members,
