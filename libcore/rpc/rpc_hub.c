@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "rpc/rpc_watch_int.h"
+#include "watch/publish.h"
 
 enum {
     HUB_THREADS_MAX = 64, /* as many as there may be io threads */
@@ -11,20 +12,38 @@ enum {
 };
 
 struct rpc_hub {
-    const struct alloc *alloc;
-    struct mvcc *mvcc;
-    int64_t told;
+    struct watch_publisher publisher;
     atomic_size_t count;
     _Atomic(struct rpc_watch *) threads[HUB_THREADS_MAX];
 };
+
+/* A new watcher sets `active` before it reads the revision, as watch_publish() requires. */
+static void *next_active(void *arg, size_t *at)
+{
+    struct rpc_hub *h = arg;
+    while (*at < atomic_load(&h->count)) {
+        struct rpc_watch *rw = atomic_load(&h->threads[(*at)++]);
+        if (rw != NULL && atomic_load(&rw->active)) return rw;
+    }
+    return NULL;
+}
+
+static void feed(void *owner, int64_t to, struct watch_batch *batch)
+{
+    rpc__watch_feed(owner, to, batch);
+}
 
 int rpc_hub_new(struct mvcc *mvcc, const struct alloc *alloc, struct rpc_hub **out)
 {
     struct rpc_hub *h = alloc_zero(alloc, sizeof *h);
     if (h == NULL) return E_NOMEM;
-    h->alloc = alloc;
-    h->mvcc = mvcc;
-    h->told = mvcc_revision(mvcc);
+    h->publisher = (struct watch_publisher){.mvcc = mvcc,
+                                            .alloc = alloc,
+                                            .events_max = HUB_EVENTS_MAX,
+                                            .published = mvcc_revision(mvcc),
+                                            .next = next_active,
+                                            .arg = h,
+                                            .feed = feed};
     *out = h;
     return 0;
 }
@@ -34,7 +53,7 @@ void rpc_hub_free(struct rpc_hub *h)
     if (h == NULL) return;
     for (size_t i = 0; i < atomic_load(&h->count); i++)
         ASSERT(atomic_load(&h->threads[i]) == NULL);
-    alloc_free(h->alloc, h, sizeof *h);
+    alloc_free(h->publisher.alloc, h, sizeof *h);
 }
 
 int rpc__hub_join(struct rpc_hub *h, struct rpc_watch *rw)
@@ -53,28 +72,7 @@ void rpc__hub_leave(struct rpc_hub *h, struct rpc_watch *rw)
     }
 }
 
-static struct rpc_watch *active_at(struct rpc_hub *h, size_t i)
-{
-    struct rpc_watch *rw = atomic_load(&h->threads[i]);
-    return rw != NULL && atomic_load(&rw->active) ? rw : NULL;
-}
-
-/* The revision is published before `active` is read, and a new watcher sets `active` before it reads the revision: so either
- * it is told here, or it starts behind this publication. */
 void rpc_hub_publish(struct rpc_hub *h)
 {
-    int64_t now = mvcc_revision(h->mvcc);
-    if (now == h->told) return;
-    int64_t from = h->told + 1;
-    h->told = now;
-    struct watch_batch *batch = NULL;
-    bool made = false;
-    for (size_t i = 0; i < atomic_load(&h->count); i++) {
-        struct rpc_watch *rw = active_at(h, i);
-        if (rw == NULL) continue;
-        if (!made) batch = watch_batch_read(h->mvcc, h->alloc, from, now, HUB_EVENTS_MAX);
-        made = true;
-        rpc__watch_feed(rw, now, watch_batch_ref(batch));
-    }
-    watch_batch_unref(batch);
+    watch_publish(&h->publisher);
 }
