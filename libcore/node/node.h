@@ -13,6 +13,7 @@
  *      raft half  -> apply half:  NOTE;      back: NOTE
  *      apply half -> backend:     COMMIT;    back: node_apply_committed()
  *      apply half -> backend:     INSTALL;   back: node_apply_installed()
+ *      apply half -> backend:     DEFRAGMENT;   back: node_apply_defragmented()
  *      apply half -> peers:       ASK_VERSIONS;   back: node_apply_versions()
  *      apply half -> worker:      COMPACT, SNAPSHOT;   back: ..._portion(), ..._snapshot_done()
  *      either     -> io threads:  REPLY
@@ -135,7 +136,7 @@ struct node_status {
     /* Of raft, for people to look at. */
     _Atomic uint64_t vote, last;
     _Atomic int state; /* enum raft_state */
-    /* A linearizable read needs no round. To be read after the view was taken (design: linearizable reads). */
+    /* A linearizable read needs no round; see node/node_read.h. */
     _Atomic bool reads_alone;
     _Atomic bool stopped;
     _Atomic bool handed_over; /* node_raft_hand_over() has ended, with or without success */

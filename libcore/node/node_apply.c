@@ -363,7 +363,8 @@ static bool nobody_waits(const struct node_apply *n)
 {
     ASSERT(n->stopping);
     return list_empty(&n->limited) && list_empty(&n->unlimited) && list_empty(&n->reads) &&
-           list_empty(&n->noted) && list_empty(&n->compacting);
+           list_empty(&n->noted) && list_empty(&n->compacting) && list_empty(&n->committing) &&
+           list_empty(&n->defrag.waiting);
 }
 
 /* Everybody is answered, what is applied is committed, nothing is lent out: the end. */
@@ -395,6 +396,7 @@ bool node_apply_run(struct node_apply *n, int64_t now_ns, uint32_t budget)
     if (n->installing) node__install_step(n);
     more |= node__background_step(n);
     node__snapshot_step(n);
+    node__store_waits_step(n);
     node__commit_step(n);
     node__storage_version_step(n);
     tell_applied(n);
@@ -463,6 +465,8 @@ static void init_lists(struct node_apply *n)
     list_init(&n->reads);
     list_init(&n->noted);
     list_init(&n->compacting);
+    list_init(&n->committing);
+    list_init(&n->defrag.waiting);
     list_init(&n->questions);
     list_init(&n->waiting);
     list_init(&n->answers);
@@ -517,6 +521,8 @@ static void free_output(struct node_apply *n, struct node_apply_output *o)
     case NODE_APPLY_COMPACT:
     case NODE_APPLY_PEER:
     case NODE_APPLY_INSTALL:
+    case NODE_APPLY_DEFRAGMENT:
+    case NODE_APPLY_CANCEL_DEFRAGMENT:
     case NODE_APPLY_STORAGE_VERSION:
     case NODE_APPLY_READY:
     case NODE_APPLY_STOPPED:

@@ -87,12 +87,22 @@ void node_apply_no_space(struct node_apply *n);
 
 /* Takes a local snapshot as soon as `index` is applied, unless there is one of that index. */
 void node_apply_snapshot_soon(struct node_apply *n, raft_index index);
-/* True while such a snapshot, or any other, is on its way. */
-bool node_apply_snapshotting(const struct node_apply *n);
 
-/* While it is on, commits take no portion of a compaction along; they wait (for a defragmentation, whose copy would have
- * to remove them again). A stop does not wait for them: the next start resumes the compaction. */
-void node_apply_hold_portions(struct node_apply *n, bool on);
+/* Queues a defragmentation: a DEFRAGMENT follows in its turn, and the REPLY has its outcome, or
+ * E_STOPPED if it has not begun at a stop. `waiter` is lent until then. */
+void node_apply_defragment(struct node_apply *n, struct node_waiter *waiter);
+
+/* Completes a DEFRAGMENT with 0 or an error, also a canceled one. */
+void node_apply_defragmented(struct node_apply *n, int error);
+
+enum node_space {
+    NODE_SPACE_OK,
+    NODE_SPACE_LOW, /* old WAL segments are being given up */
+    NODE_SPACE_NONE /* the WAL or the store waits for space */
+};
+
+/* Reports the state of the disk, which decides what a defragmentation waits for. */
+void node_apply_space(struct node_apply *n, enum node_space space);
 
 /* What a COMPACT job listed; takes the portion. */
 void node_apply_portion(struct node_apply *n, struct mvcc_portion *portion);
@@ -100,9 +110,12 @@ void node_apply_portion(struct node_apply *n, struct mvcc_portion *portion);
 /* The .snap file and its WAL record for `index` are durable (or could not be made: false). */
 void node_apply_snapshot_done(struct node_apply *n, raft_index index, bool ok);
 
-/* Commit all that is applied now, with or without changes (before a hash, a snapshot stream, a defragmentation);
- * status of node_apply_durable() tells when. */
+/* Commits all that is applied now, with or without changes. */
 void node_apply_flush(struct node_apply *n);
+
+/* Likewise, before the store is hashed or sent. The REPLY comes when all that is durable, or with
+ * E_STOPPED. `waiter` is lent until then. */
+void node_apply_await_commit(struct node_apply *n, struct node_waiter *waiter);
 
 /* Completes an ASK_VERSIONS: `versions[i]` is the server version of member i of `asked`, or 0 if
  * it did not respond. The own member's item is not read. Borrows both. */
@@ -132,25 +145,28 @@ int node_apply_installed(struct node_apply *n, const struct node_store *store);
 enum node_apply_output_kind {
     NODE_APPLY_REPLY,
     NODE_APPLY_NOTE,
-    NODE_APPLY_COMMIT,   /* one transaction: `run` (may be NULL), then `portion` (may be NULL) */
-    NODE_APPLY_COMPACT,  /* list the next portion of `job` on a worker */
-    NODE_APPLY_SNAPSHOT, /* write .snap and WAL record, release WAL segments below */
-    NODE_APPLY_MEMBERS,  /* a new version; a reference is given */
-    NODE_APPLY_ALARMS,   /* likewise */
-    NODE_APPLY_PEER,     /* the transport has to add, update or remove a peer */
-    NODE_APPLY_INSTALL,  /* put the received store in place; no other work on the store is open */
-    NODE_APPLY_ASK_VERSIONS,    /* get /version from `members`; a reference is given */
-    NODE_APPLY_STORAGE_VERSION, /* write `version` to the store, outside raft */
-    NODE_APPLY_READY,           /* published: serve clients now */
-    NODE_APPLY_STOPPED,         /* after NODE_STOPPING: all is answered and committed */
-    NODE_APPLY_REMOVED,         /* this member was removed from the cluster: stop */
-    NODE_APPLY_FATAL            /* end the process with this line */
+    NODE_APPLY_COMMIT,     /* one transaction: `run` (may be NULL), then `portion` (may be NULL) */
+    NODE_APPLY_COMPACT,    /* list the next portion of `job` on a worker */
+    NODE_APPLY_SNAPSHOT,   /* write .snap and WAL record, release WAL segments below */
+    NODE_APPLY_MEMBERS,    /* a new version; a reference is given */
+    NODE_APPLY_ALARMS,     /* likewise */
+    NODE_APPLY_PEER,       /* a peer has changed: node_peers_change() */
+    NODE_APPLY_INSTALL,    /* put the received store in place; no other work on the store is open */
+    NODE_APPLY_DEFRAGMENT, /* copy the store into a new file, for `waiter`; commits continue */
+    NODE_APPLY_CANCEL_DEFRAGMENT, /* give that copy up, since an INSTALL waits for its end */
+    NODE_APPLY_ASK_VERSIONS,      /* get /version from `members`; a reference is given */
+    NODE_APPLY_STORAGE_VERSION,   /* write `version` to the store, outside raft */
+    NODE_APPLY_READY,             /* published: serve clients now */
+    NODE_APPLY_STOPPED,           /* after NODE_STOPPING: all is answered and committed */
+    NODE_APPLY_REMOVED,           /* this member was removed from the cluster: stop */
+    NODE_APPLY_FATAL              /* end the process with this line */
 };
 
 struct node_apply_output {
     enum node_apply_output_kind kind;
     union {
         struct node_reply reply;
+        struct node_waiter *waiter;
         struct node_to_raft note; /* given */
         struct {
             struct mvcc_run *run;

@@ -36,7 +36,7 @@ void node__sealed(struct node_apply *n, const struct apply_output *out, size_t e
 static struct mvcc_portion *portion_due(const struct node_apply *n)
 {
     ASSERT(!n->portion_open);
-    return n->portions_held ? NULL : n->portion;
+    return n->defrag.running != NULL ? NULL : n->portion;
 }
 
 static bool commit_due(const struct node_apply *n)
@@ -136,13 +136,6 @@ bool node__background_step(struct node_apply *n)
     if (n->job_listed && !n->job_pruned && !n->entry_open) more |= prune(n);
     if (n->job_pruned && n->job_durable) end_job(n);
     return more;
-}
-
-void node_apply_hold_portions(struct node_apply *n, bool on)
-{
-    ASSERT(n->mvcc != NULL);
-    n->portions_held = on;
-    node__commit_step(n);
 }
 
 void node_apply_portion(struct node_apply *n, struct mvcc_portion *portion)
@@ -254,12 +247,6 @@ void node_apply_snapshot_soon(struct node_apply *n, raft_index index)
 {
     ASSERT(index > 0);
     if (n->snapshot_wanted <= n->snapshot_last) n->snapshot_wanted = index;
-}
-
-bool node_apply_snapshotting(const struct node_apply *n)
-{
-    ASSERT(n->core != NULL);
-    return n->snapshot.index != 0;
 }
 
 void node_apply_snapshot_done(struct node_apply *n, raft_index index, bool ok)

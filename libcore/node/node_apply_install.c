@@ -49,7 +49,7 @@ void node__install_step(struct node_apply *n)
     ASSERT(n->installing);
     ASSERT(!n->entry_open);
     if (n->install_handed_out || n->commit_open || n->job_listing || n->snapshot.handed_out) return;
-    if (node__apply_reserve(n, 1) < 0) return;
+    if (!node__defragment_gives_way(n) || node__apply_reserve(n, 1) < 0) return;
     drop_old_work(n);
     n->install_handed_out = true;
     node__apply_out(n, (struct node_apply_output){.kind = NODE_APPLY_INSTALL});

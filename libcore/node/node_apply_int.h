@@ -40,6 +40,15 @@ struct node__snapshot {
     bool handed_out;
 };
 
+struct node__defrag {
+    struct list waiting;         /* `read_index` was committed when each came */
+    int64_t revision;            /* compacted once the first one's index was applied; 0: unknown */
+    struct node_waiter *running; /* NULL: none */
+    bool canceled;
+    bool ended; /* with `error`; the reply is due */
+    int error;
+};
+
 /* A revocation that was proposed. */
 struct node__revoke {
     uint64_t request_id;
@@ -97,6 +106,7 @@ struct node_apply {
     struct list reads;      /* ascending `read_index` */
     struct list noted;      /* conf changes, until raft has noted them */
     struct list compacting; /* physical compactions, until they have run */
+    struct list committing; /* until `read_index` is durable */
 
     /* Leadership. */
     raft_term lead_term; /* 0: this member does not lead */
@@ -130,7 +140,9 @@ struct node_apply {
     bool job_durable;
     struct mvcc_portion *portion; /* listed, not committed yet */
     bool portion_open;            /* in the open commit */
-    bool portions_held;
+
+    struct node__defrag defrag;
+    enum node_space space;
 
     /* Snapshots. */
     raft_index snapshot_last;
@@ -203,6 +215,9 @@ bool node__background_step(struct node_apply *n); /* true: more to do now */
 void node__snapshot_step(struct node_apply *n);
 void node__compact_log_step(struct node_apply *n);
 void node__install_step(struct node_apply *n);
+void node__store_waits_step(struct node_apply *n);
+/* Cancels a running defragmentation for an install. Returns true once none runs. */
+bool node__defragment_gives_way(struct node_apply *n);
 /* Outputs the present version of every table; the outputs must be reserved. */
 void node__tell_tables(struct node_apply *n);
 

@@ -178,4 +178,6 @@ void node__answer_all(struct node_apply *n, int error)
     answer_waiting(n, &n->reads, error);
     answer_waiting(n, &n->noted, error);
     answer_waiting(n, &n->compacting, error);
+    answer_waiting(n, &n->committing, error);
+    answer_waiting(n, &n->defrag.waiting, error);
 }

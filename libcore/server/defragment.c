@@ -1,11 +1,11 @@
 /* Defragmentation that nobody waits for.
  *
- * Three threads take turns with the one item: the apply actor lets portions of compactions wait and sends it off; the store
+ * Three threads take turns with the one item: the apply actor sends it off when node says so; the store
  * thread, between two commits, holds what is committed; a worker copies that, and the store thread looks again what came
  * since (backend/defrag.h), until little is left, which it does itself. Then the apply actor hears of the new size, before the
  * caller does. The old file's space goes back between later commits.
  *
- * One at a time; others wait in a chain, as upstream's wait for its lock. A member that ends gives up the copy. */
+ * node decides when one begins (node/node_apply_store.c). A member that ends gives up the copy. */
 #include "server/defragment.h"
 
 #include "apply/apply.h"
@@ -30,72 +30,23 @@ static uint64_t now_ns(const struct server *s)
 
 /* --- apply actor ------------------------------------------------------------------------------------------- */
 
-static bool send_off(struct server *s)
-{
-    struct store_item *item = server__need(s, sizeof *item);
-    *item = (struct store_item){.defragments = true, .s = s};
-    if (thread_queue_put(&s->store.queue, &item->link)) return true;
-    alloc_free(s->alloc, item, sizeof *item);
-    return false;
-}
-
-static void answer_first(struct server *s, int rc)
-{
-    struct rpc_wait *w = s->apply.defrags;
-    s->apply.defrags = w->next;
-    server__answer(s, w, rc, NULL);
-}
-
-/* A compaction that was acknowledged before the request has to be done first, or the copy would
- * keep its rows. On a follower it may not even be applied yet. A snapshot that is on its way may
- * free the space for the copy. */
-static bool may_begin(struct server *s)
-{
-    struct defrag_wait *wait = &s->apply.defrag_wait;
-    if (atomic_load(&s->phase) >= SERVER_STOPPING || atomic_load(&s->install.switching) ||
-        server__space_fault(s) != NULL)
-        return true;
-    if (atomic_load(&s->status.applied) < wait->index) return false;
-    const struct mvcc *mvcc = s->apply.tables->mvcc;
-    if (wait->revision == 0) wait->revision = mvcc_compacted(mvcc);
-    if (mvcc_compact_pending(mvcc) && mvcc_compact_finished(mvcc) < wait->revision) return false;
-    return !atomic_load(&s->space.frugal) || !node_apply_snapshotting(s->apply.node);
-}
-
-void server__defragment_resume(struct server *s)
-{
-    if (!s->apply.defrag_wait.waits || !may_begin(s)) return;
-    s->apply.defrag_wait.waits = false;
-    while (s->apply.defrags != NULL && !send_off(s))
-        answer_first(s, E_STOPPED);
-    node_apply_hold_portions(s->apply.node, s->apply.defrags != NULL);
-}
-
-/* Lets portions go on until the first request may begin. */
-static void send_first(struct server *s)
-{
-    s->apply.defrag_wait = (struct defrag_wait){.waits = s->apply.defrags != NULL,
-                                                .index = atomic_load(&s->status.commit)};
-    node_apply_hold_portions(s->apply.node, false);
-}
-
 void server__defragment(struct server *s, struct rpc_wait *w)
 {
-    struct rpc_wait **end = &s->apply.defrags;
-    while (*end != NULL)
-        end = &(*end)->next;
-    w->next = NULL;
-    *end = w;
-    if (s->apply.defrags == w) send_first(s);
+    struct store_item *item = server__need(s, sizeof *item);
+    *item = (struct store_item){.defragments = true, .s = s, .rc = E_STOPPED};
+    s->apply.defrag = w;
+    if (thread_queue_put(&s->store.queue, &item->link)) return;
+    server__defragmented(s, item);
+    server__lone_post(s, &s->apply.resume, false, APPLY_IN_CONTINUE, false);
 }
 
 void server__defragmented(struct server *s, struct store_item *item)
 {
     if (item->rc == 0) apply_set_store_bytes(node_apply_core(s->apply.node), item->store_bytes);
-    if (item->rc < 0 && s->apply.defrags->why != NULL) *s->apply.defrags->why = item->em;
-    answer_first(s, item->rc);
+    if (item->rc < 0 && s->apply.defrag->why != NULL) *s->apply.defrag->why = item->em;
+    s->apply.defrag = NULL;
+    node_apply_defragmented(s->apply.node, item->rc);
     alloc_free(s->alloc, item, sizeof *item);
-    send_first(s);
 }
 
 /* --- a worker ---------------------------------------------------------------------------------------------- */

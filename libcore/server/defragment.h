@@ -6,11 +6,9 @@
 
 struct server;
 
-/* Copies the store into a new file, after those that were asked for before; answers `w`. Apply actor. */
+/* Carries out a DEFRAGMENT, whose waiter is that of `w`. Apply actor. */
 void server__defragment(struct server *s, struct rpc_wait *w);
-/* One is done: answers its caller, takes `item`, begins the next. Apply actor. */
-/* Starts a request that has been waiting for a compaction, when that is done. */
-void server__defragment_resume(struct server *s);
+/* Reports its end to node; takes `item`. Apply actor. */
 void server__defragmented(struct server *s, struct store_item *item);
 
 /* The file whose place a copy has taken, while its space goes back piece by piece. Of the store thread; zero is none. */

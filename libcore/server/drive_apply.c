@@ -52,38 +52,6 @@ void server__answer(struct server *s, struct rpc_wait *w, int rc, struct apply_r
 
 /* --- inputs --------------------------------------------------------------------------------------- */
 
-/* A commit is asked for; the wait stays in the list until everything of this moment is durable. */
-static void take_commit_wait(struct server *s, struct rpc_wait *w)
-{
-    w->waiter.request_id = atomic_load(&s->status.applied);
-    w->next = s->apply.commit_waits;
-    s->apply.commit_waits = w;
-    node_apply_flush(s->apply.node);
-}
-
-static void answer_commit_waits(struct server *s)
-{
-    struct rpc_wait **at = &s->apply.commit_waits;
-    while (*at != NULL) {
-        struct rpc_wait *w = *at;
-        if (node_apply_durable(s->apply.node) < w->waiter.request_id) {
-            at = &w->next;
-            continue;
-        }
-        *at = w->next;
-        server__answer(s, w, 0, NULL);
-    }
-}
-
-void server__fail_commit_waits(struct server *s)
-{
-    while (s->apply.commit_waits != NULL) {
-        struct rpc_wait *w = s->apply.commit_waits;
-        s->apply.commit_waits = w->next;
-        server__answer(s, w, E_STOPPED, NULL);
-    }
-}
-
 static void release_run(struct work *w)
 {
     struct store_item *item = LIST_OBJECT(w, struct store_item, release);
@@ -96,7 +64,6 @@ static void take_committed(struct server *s, struct store_item *item)
 {
     if (item->defragments) {
         server__defragmented(s, item);
-        server__install_resume(s);
         return;
     }
     if (item->installs) {
@@ -189,12 +156,10 @@ static void handle(void *arg, struct actor_input *link)
     case APPLY_IN_PORTION: take_portion(s, (struct compact_item *)(void *)in); break;
     case APPLY_IN_SNAPSHOT: take_snapshot_done(s, (struct snapshot_item *)(void *)in); break;
     case APPLY_IN_COMMIT:
-        take_commit_wait(
-            s, (struct rpc_wait *)(void *)((char *)in - offsetof(struct rpc_wait, input)));
+        node_apply_await_commit(s->apply.node, &LIST_OBJECT(in, struct rpc_wait, input)->waiter);
         break;
     case APPLY_IN_DEFRAGMENT:
-        server__defragment(
-            s, (struct rpc_wait *)(void *)((char *)in - offsetof(struct rpc_wait, input)));
+        node_apply_defragment(s->apply.node, &LIST_OBJECT(in, struct rpc_wait, input)->waiter);
         break;
     case APPLY_IN_CALL:
         ((struct call_item *)(void *)in)->run(s, (struct call_item *)(void *)in);
@@ -301,6 +266,13 @@ static void give_snapshot(struct server *s, const struct node_apply_output *o)
     server__snapshot_begin(s, item);
 }
 
+static void give_peer(struct server *s, const struct node_apply_output *o)
+{
+    const struct node_peers peers = server__peers(s);
+    node_peers_change(&peers, apply_members(node_apply_core(s->apply.node)), o->u.peer.action,
+                      o->u.peer.id);
+}
+
 /* True when the actor must not go on. */
 static bool give(struct server *s, struct node_apply_output *o)
 {
@@ -319,8 +291,12 @@ static bool give(struct server *s, struct node_apply_output *o)
     case NODE_APPLY_SNAPSHOT: give_snapshot(s, o); break;
     case NODE_APPLY_MEMBERS: server__publish_members(s, o->u.members); break;
     case NODE_APPLY_ALARMS: server__publish_alarms(s, o->u.alarms); break;
-    case NODE_APPLY_PEER: server__peer_changed(s, o->u.peer.action, o->u.peer.id); break;
+    case NODE_APPLY_PEER: give_peer(s, o); break;
     case NODE_APPLY_INSTALL: server__install_begin(s); break;
+    case NODE_APPLY_DEFRAGMENT:
+        server__defragment(s, LIST_OBJECT(o->u.waiter, struct rpc_wait, waiter));
+        break;
+    case NODE_APPLY_CANCEL_DEFRAGMENT: atomic_store(&s->install.switching, true); break;
     case NODE_APPLY_ASK_VERSIONS: server__ask_versions(s, o->u.members); break;
     case NODE_APPLY_STORAGE_VERSION: give_storage_version(s, o->u.version); break;
     case NODE_APPLY_READY: loop_post(s->control.loop, &s->control.ready_task); break;
@@ -342,18 +318,23 @@ static void arm_deadline(struct server *s)
     }
 }
 
+static enum node_space disk_space(const struct server *s)
+{
+    if (server__space_fault(s) != NULL) return NODE_SPACE_NONE;
+    return atomic_load(&s->space.frugal) ? NODE_SPACE_LOW : NODE_SPACE_OK;
+}
+
 static void flush(void *arg)
 {
     struct server *s = arg;
     struct node_apply_output o;
     if (atomic_load(&s->fatal_set)) return;
+    node_apply_space(s->apply.node, disk_space(s));
     bool more = node_apply_run(s->apply.node, now_ns(s), STEPS_PER_RUN);
-    server__defragment_resume(s);
     while (node_apply_take(s->apply.node, &o) > 0) {
         if (give(s, &o)) return;
     }
     rpc_hub_publish(s->face.member.hub);
-    answer_commit_waits(s);
     answer_lease_questions(s);
     publish_lease_stats(s);
     arm_deadline(s);

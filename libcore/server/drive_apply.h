@@ -24,13 +24,6 @@ enum apply_input {
     APPLY_IN_LEASES      /* the input of the first rpc_wait of a chain that asks about leases */
 };
 
-/* What the first defragmentation in line waits for (defragment.c). */
-struct defrag_wait {
-    bool waits;
-    raft_index index; /* that was committed when it came */
-    int64_t revision; /* that was compacted once `index` was applied; 0: not known yet */
-};
-
 struct apply_driver {
     struct node_apply *node;
     struct store_tables *tables; /* in use; the replaced ones hang on it */
@@ -38,9 +31,7 @@ struct apply_driver {
     struct actor actor;
     struct lone_input tick, resume, no_space;
     struct server_compaction compaction; /* the one that runs */
-    struct rpc_wait *commit_waits;       /* RPC_ASK_COMMIT, by `next` */
-    struct defrag_wait defrag_wait;
-    struct rpc_wait *defrags; /* the one under way, and behind it */
+    struct rpc_wait *defrag;             /* of the defragmentation that runs */
     struct node_apply_observer observer;
 };
 
@@ -54,7 +45,5 @@ void server__lone_post(struct server *s, struct lone_input *in, bool raft, int k
 void server__observe(struct server *s);
 /* Lets a wait go back to its requester, at once if it names no loop; after a fatal error nothing leaves any more. */
 void server__answer(struct server *s, struct rpc_wait *w, int rc, struct apply_result *result);
-/* All threads have ended: answers the commits that nobody will make. */
-void server__fail_commit_waits(struct server *s);
 
 #endif

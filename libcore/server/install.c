@@ -6,15 +6,6 @@
 #include "mvcc/replace.h"
 #include "server/server_int.h"
 
-void server__install_resume(struct server *s)
-{
-    if (!s->install.waits_for_defrag || s->apply.defrags != NULL) return;
-    s->install.waits_for_defrag = false;
-    struct store_item *item = server__need(s, sizeof *item);
-    *item = (struct store_item){.installs = true, .s = s};
-    if (!thread_queue_put(&s->store.queue, &item->link)) alloc_free(s->alloc, item, sizeof *item);
-}
-
 void server__install_begin(struct server *s)
 {
     ASSERT(s->install.store.tables != NULL);
@@ -22,8 +13,9 @@ void server__install_begin(struct server *s)
         LOGF_UINT("current-applied-index", atomic_load(&s->status.applied)),
         LOGF_UINT("incoming-leader-snapshot-index", s->install.store.state.consistent_index));
     atomic_store(&s->install.switching, true);
-    s->install.waits_for_defrag = true;
-    server__install_resume(s);
+    struct store_item *item = server__need(s, sizeof *item);
+    *item = (struct store_item){.installs = true, .s = s};
+    if (!thread_queue_put(&s->store.queue, &item->link)) alloc_free(s->alloc, item, sizeof *item);
 }
 
 enum store_next server__install_step(struct server *s, struct store_item *item,
@@ -54,7 +46,8 @@ void server__installed(struct server *s, struct store_item *item)
                                       .storage_version = storage_version(&store->state)};
     if (node_apply_installed(s->apply.node, &tables) < 0) (void)server__need(s, SIZE_MAX);
     apply_set_store_bytes(node_apply_core(s->apply.node), item->store_bytes);
-    server__peers_reload(s, store->state.members);
+    const struct node_peers peers = server__peers(s);
+    node_peers_reload(&peers, store->state.members);
     LOG(s->log, LOG_INFO, "applied snapshot",
         LOGF_UINT("incoming-leader-snapshot-index", store->state.consistent_index),
         LOGF_UINT("incoming-leader-snapshot-term", store->state.consistent_term));

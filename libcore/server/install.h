@@ -20,13 +20,10 @@ struct install {
     struct storage_incoming files;
     struct store_start store; /* of whichever thread has the step */
     atomic_bool switching;    /* steps 4 to 6 */
-    bool waits_for_defrag;    /* apply actor */
 };
 
-/* Starts step 5, after a running defragmentation has been given up. Apply actor. */
+/* Starts step 5. Apply actor. */
 void server__install_begin(struct server *s);
-/* A defragmentation has ended. Apply actor. */
-void server__install_resume(struct server *s);
 /* Step 5. Store thread. */
 enum store_next server__install_step(struct server *s, struct store_item *item,
                                      struct old_store *old);

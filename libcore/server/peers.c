@@ -193,8 +193,9 @@ static void must(struct server *s, int rc)
     if (rc == E_NOMEM) (void)server__need(s, SIZE_MAX);
 }
 
-static void set_peer(struct server *s, const struct member *m)
+static void set_peer(void *arg, const struct member *m)
 {
+    struct server *s = arg;
     char texts[PEER_URLS_MAX][PEERS_URL_BYTES_MAX];
     const char *urls[PEER_URLS_MAX];
     size_t count = m->peer_url_count < PEER_URLS_MAX ? m->peer_url_count : PEER_URLS_MAX;
@@ -205,23 +206,15 @@ static void set_peer(struct server *s, const struct member *m)
     must(s, peer_set(s->peers.transport, m->id, urls, count));
 }
 
-void server__peer_changed(struct server *s, enum apply_peer_action action, uint64_t id)
+static void remove_peer(void *arg, uint64_t id)
 {
-    const struct member *m = membership_find(apply_members(node_apply_core(s->apply.node)), id);
-    const struct membership *joined = s->peers.joined;
-    ASSERT(action != APPLY_PEER_NONE);
-    if (action == APPLY_PEER_REMOVE) must(s, peer_remove(s->peers.transport, id));
-    /* A member that joins replays old additions, whose URLs may be out of date. */
-    bool known = action == APPLY_PEER_ADD && joined != NULL && membership_find(joined, id) != NULL;
-    if (m != NULL && !known) set_peer(s, m);
+    struct server *s = arg;
+    must(s, peer_remove(s->peers.transport, id));
 }
 
-void server__peers_reload(struct server *s, const struct membership *members)
+struct node_peers server__peers(struct server *s)
 {
-    for (size_t i = 0; i < membership_count(members); i++)
-        set_peer(s, membership_at(members, i));
-    for (size_t i = 0; i < membership_removed_count(members); i++)
-        must(s, peer_remove(s->peers.transport, membership_removed_at(members, i)));
+    return (struct node_peers){set_peer, remove_peer, s, s->peers.joined};
 }
 
 /* --- start ------------------------------------------------------------------------------------ */
@@ -279,8 +272,8 @@ int server__peers_init(struct server *s, struct errmsg *em)
     if (rc < 0) return rc;
     for (size_t i = 0; i < count; i++)
         bound[i].socket = NULL;
-    if (s->peers.joined != NULL) server__peers_reload(s, s->peers.joined);
-    server__peers_reload(s, s->face.members);
+    const struct node_peers peers = server__peers(s);
+    node_peers_start(&peers, s->face.members);
     return 0;
 }
 

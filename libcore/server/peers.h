@@ -3,6 +3,7 @@
 #define SERVER_PEERS_H
 
 #include "membership/membership.h"
+#include "node/node_peers.h"
 #include "node/node_reconfig.h"
 #include "os/sock.h"
 #include "peer/exchange.h"
@@ -46,9 +47,8 @@ void server__peers_tick(struct server *s);
  * at each tick. */
 void server__foreign_tick(struct server *s);
 
-/* Updates the transport after one change of members, or after all were replaced. Apply actor. */
-void server__peer_changed(struct server *s, enum apply_peer_action action, uint64_t id);
-void server__peers_reload(struct server *s, const struct membership *members);
+/* Returns the transport as node/node_peers.h updates it. Apply actor. */
+struct node_peers server__peers(struct server *s);
 
 /* Returns for how long a peer has been connected, or -1. `arg` is the server. Any thread. */
 int64_t server__connected_ns(void *arg, uint64_t id);

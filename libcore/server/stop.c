@@ -234,7 +234,6 @@ static bool run_rest(struct server *s)
         for (unsigned i = 0; i < s->net.io_count; i++)
             loop_run_once(s->net.io[i].loop);
         if (s->control.loop != NULL) loop_run_once(s->control.loop);
-        if (s->actors_ready) server__fail_commit_waits(s);
     } while (!is_quiet(s) && ++round < QUIET_ROUNDS_MAX);
     for (unsigned i = 0; i < s->net.io_count; i++)
         loop_run_once(s->net.io[i].loop); /* answers to nobody: freed there */

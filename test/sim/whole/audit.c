@@ -100,6 +100,7 @@ static void audit_hashes(struct host *h)
     for (size_t n = mvcc_hash_remembered(h->p->mvcc, remembered); n > 0; n--)
         compare_hash(h, &remembered[n - 1], true);
     int rc = mvcc_hash_open(h->p->mvcc, 0, &hash);
+    if (rc < 0 && rc != E_COMPACTED) differs(h, "view for a hash");
     if (rc < 0) return;
     while ((rc = mvcc_hash_step(&hash, 1000, NULL)) > 0) {}
     if (rc < 0)

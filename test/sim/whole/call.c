@@ -4,6 +4,7 @@
 #include "apply/permit.h"
 #include "apply/txn.h"
 #include "base/assert.h"
+#include "node/node_read.h"
 #include "pb/raftpb.h"
 #include "pb/unpack.h"
 #include "pb/wire.h"
@@ -13,8 +14,8 @@ enum { MESSAGE_BYTES_MAX = 1 << 20 };
 
 /* Lives in the host's region. */
 struct call {
-    struct node_waiter waiter; /* first */
-    struct client *client;     /* NULL: a leadership transfer */
+    struct host_wait wait; /* first */
+    struct client *client; /* NULL: a leadership transfer */
     uint64_t id;
     raft_index floor; /* the highest index that any client had seen when the call began */
     int64_t sent_us;
@@ -32,11 +33,13 @@ struct call {
     struct node_renewal renewal;
 };
 
+static void call_replied(struct host *h, const struct node_reply *reply);
+
 static struct call *call_new(struct host *h, struct client *c, client_done_fn done)
 {
-    struct call *call = alloc_zero(&h->region.alloc, sizeof *call);
+    struct call *call = host_wait_new(h, sizeof *call, call_replied);
     call->client = c;
-    call->id = call->waiter.request_id = node_ids_next(&h->p->ids);
+    call->id = call->wait.waiter.request_id = node_ids_next(&h->p->ids);
     call->floor = h->sim->check.floor;
     call->sent_us = h->sim->world.now_us;
     arena_init(&call->arena, &h->region.alloc, MESSAGE_BYTES_MAX);
@@ -57,7 +60,7 @@ static void call_end(struct host *h, struct call *call, int error, struct apply_
     }
     apply_result_free(result);
     arena_deinit(&call->arena);
-    alloc_free(&h->region.alloc, call, sizeof *call);
+    host_wait_free(h, call, sizeof *call);
 }
 
 static uint64_t number_of(const struct client *c)
@@ -88,7 +91,7 @@ static void check_response(struct host *h, const struct ref_answer *expected, in
     if (is_denial(error)) error = E_PERMISSION_DENIED;
     s->counts[COUNT_DENIALS] += error == E_PERMISSION_DENIED;
     /* A request over the member's quota takes effect and fails all the same. */
-    if (error == E_QUOTA && expected->error == 0) return;
+    if (error == E_QUOTA && expected->error == 0 && h->was_over_quota) return;
     if (error < 0 && expected->error == E_INVAL) return;
     if (error == expected->error && (error < 0 || ref_digest(result) == expected->digest)) return;
     bool permission = error == E_PERMISSION_DENIED || expected->error == E_PERMISSION_DENIED;
@@ -110,7 +113,7 @@ static void check_proposal(struct host *h, const struct call *call, struct apply
     check_response(h, expected, result->error, result);
     check_write(&s->check, number_of(call->client), expected->index, call->floor);
     s->counts[COUNT_WRITES] += result->error == 0;
-    call->client->served |= s->healing;
+    call->client->wrote |= s->healing && result->error != E_QUOTA;
 }
 
 /* --- proposals -------------------------------------------------------------------------------- */
@@ -118,7 +121,7 @@ static void check_proposal(struct host *h, const struct call *call, struct apply
 static void step_propose(struct host *h, struct job *job)
 {
     struct call *call = job->u.object;
-    call->request.waiter = &call->waiter;
+    call->request.waiter = &call->wait.waiter;
     int rc = node_raft_propose(h->p->raft, &call->request);
     rcbuf_unref(call->request.data);
     if (rc < 0) call_end(h, call, rc, NULL);
@@ -169,7 +172,7 @@ void call_change_members(struct client *c, enum pb_conf_change_type type, raft_i
     (void)pb_conf_change_put(&cc, &entry);
     call->request.kind = promotes ? NODE_REQUEST_PROMOTE : NODE_REQUEST_CONF_CHANGE;
     call->request.learner = id;
-    call->waiter.no_limit = true;
+    call->wait.waiter.no_limit = true;
     world_note(&c->sim->world, "changes members", h->id, id, type);
     propose(h, call, &entry);
 }
@@ -190,7 +193,7 @@ void call_cancel(struct client *c)
 static void step_move_leader(struct host *h, struct job *job)
 {
     struct call *call = call_new(h, NULL, NULL);
-    int rc = node_raft_move_leader(h->p->raft, job->u.number, &call->waiter);
+    int rc = node_raft_move_leader(h->p->raft, job->u.number, &call->wait.waiter);
     if (rc < 0) call_end(h, call, rc, NULL);
 }
 
@@ -211,6 +214,7 @@ static void end_read(struct host *h, struct call *call, int error)
     if (!overtaken) check_response(h, &call->expected, error, result);
     if (!call->serializable)
         check_read(&s->check, number_of(call->client), call->expected.index, call->floor);
+    call->client->served |= call->client->wrote && !call->serializable;
     s->counts[COUNT_READS] += error == 0;
     s->counts[COUNT_COMPACTED_READS] += error == E_COMPACTED;
     apply_read_free(call->read);
@@ -251,7 +255,9 @@ static void open_read(struct host *h, struct job *job)
     struct auth *auth = auth_live_get(h->p->auth);
     const struct auth_caller who = {call->client->user, auth_revision(auth)};
     const struct apply_permit permit = {.auth = auth, .who = &who};
-    int rc = apply_read_new(&h->region.alloc, h->p->mvcc, call->txn, &call->read);
+    int rc = 0;
+    if (call->read == NULL)
+        rc = apply_read_new(&h->region.alloc, h->p->mvcc, call->txn, &call->read);
     if (rc == 0) rc = apply_permit_txn(&permit, call->txn, &h->region.alloc);
     auth_unref(auth);
     call->expected = ref_read(ref, host_index(h), call->txn);
@@ -268,14 +274,16 @@ static void open_read(struct host *h, struct job *job)
 static void step_read_index(struct host *h, struct job *job)
 {
     struct call *call = job->u.object;
-    int rc = node_raft_read(h->p->raft, &call->waiter);
+    int rc = node_raft_read(h->p->raft, &call->wait.waiter);
     if (rc < 0) call_end(h, call, rc, NULL);
 }
 
 static void begin_read(struct host *h, struct job *job)
 {
-    const struct call *call = job->u.object;
-    bool alone = !call->serializable && atomic_load(&h->p->status.reads_alone);
+    struct call *call = job->u.object;
+    struct process *p = h->p;
+    bool alone = !call->serializable &&
+                 node_read_txn(&p->status, &h->region.alloc, p->mvcc, call->txn, &call->read) == 0;
     h->sim->counts[COUNT_READS_ALONE] += alone;
     if (call->serializable || alone)
         open_read(h, job);
@@ -296,7 +304,7 @@ void call_read(struct client *c, struct bytes txn, bool serializable, client_don
     host_post(h, LANE_IO, begin_read)->u.object = call;
 }
 
-void call_replied(struct host *h, const struct node_reply *reply)
+static void call_replied(struct host *h, const struct node_reply *reply)
 {
     struct call *call = (struct call *)reply->waiter;
     if (call->txn != NULL && reply->error == 0) {
@@ -336,8 +344,9 @@ static void forward(struct host *h, struct call *call)
         host_wake(h, LANE_APPLY);
         return;
     }
-    struct call *moved = alloc_new(&leader->region.alloc, sizeof *moved);
+    struct call *moved = host_wait_new(leader, sizeof *moved, call_replied);
     *moved = *call;
+    host_wait_free(h, call, sizeof *call);
     moved->question.from_peer = true;
     host_post(leader, LANE_APPLY, step_ask)->u.object = moved;
     h->sim->counts[COUNT_FORWARDED_RENEWALS]++;
@@ -352,6 +361,10 @@ void call_renewed(struct host *h, struct node_lease_question *q)
         return;
     }
     int error = q->error == 0 && call->renewal.ttl_s == 0 ? E_LEASE_NOT_FOUND : q->error;
+    if (error == E_LEASE_NOT_FOUND && ref_lease_exists(&s->ref, call->renewal.id, s->ref.index)) {
+        world_fail(&s->world, "lease: member %" PRIu64 " reports lease %" PRId64 " as gone", h->id,
+                   call->renewal.id);
+    }
     if (error == 0) {
         ref_promise(&s->ref, call->renewal.id, call->sent_us + call->renewal.ttl_s * WORLD_S);
         s->counts[COUNT_RENEWALS]++;

@@ -122,8 +122,8 @@ void operator_step(struct client *c)
 {
     struct sim *s = c->sim;
     uint64_t pick = world_below(&s->world, 100);
-    if (s->healing || !client_connect(c)) return;
-    if (s->ref.now.nospace != 0 && pick >= 50)
+    if ((s->healing && s->ref.now.nospace == 0) || !client_connect(c)) return;
+    if (s->ref.now.nospace != 0 && (pick >= 50 || s->healing))
         disarm(c);
     else if (s->plan.compacts && pick < 25)
         compact(c);

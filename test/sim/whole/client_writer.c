@@ -126,6 +126,7 @@ void writer_step(struct client *c)
     if (c->served) return;
     if ((!client_is_connected(c) || world_chance(w, 30)) && !client_connect(c)) return;
     uint64_t pick = world_below(w, 100);
+    if (s->healing) pick = c->wrote ? 60 : 0;
     if (pick < 30) {
         make_put(s, &op, client_key(w, (int)world_below(w, 2)));
         call_propose(c, FIELD_PUT, client_encode(c, &op.put.base), NULL);

@@ -54,7 +54,8 @@ struct client {
     uint64_t request_id; /* 0: none */
     client_done_fn done; /* may be NULL */
     int64_t sent_us;
-    bool served; /* a write was applied and answered since the faults stopped */
+    bool wrote;  /* since the faults stopped, and not refused for lack of space */
+    bool served; /* and a linearizable read was answered after that */
 
     /* Of a lessee. */
     int64_t lease; /* 0: none */
@@ -102,8 +103,7 @@ void call_renew(struct client *c, client_done_fn done);
 /* Gives the call up; it may still take effect. */
 void call_cancel(struct client *c);
 void call_move_leader(struct host *h, raft_id to);
-/* Take the outputs of a host's node. */
-void call_replied(struct host *h, const struct node_reply *reply);
+/* Takes a question that the host's node has answered. */
 void call_renewed(struct host *h, struct node_lease_question *q);
 
 /* --- the kinds of clients --- */

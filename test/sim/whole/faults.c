@@ -83,12 +83,13 @@ static void full_disk(struct sim *s, struct host *h)
     h->wal_full = which & 1;
     h->store_full = which & 2;
     h->over_quota = which == 4;
+    h->was_over_quota |= h->over_quota;
     after_a_while(s, recover, h);
 }
 
 static void defragment(struct sim *s, struct host *h)
 {
-    host_defragment(h);
+    host_request_defragment(h);
 }
 
 /* --- the network ------------------------------------------------------------------------------ */

@@ -81,6 +81,28 @@ void host_pause(struct host *h, bool paused)
         host_wake(h, id);
 }
 
+/* --- waits ------------------------------------------------------------------------------------ */
+
+void *host_wait_new(struct host *h, size_t bytes,
+                    void (*replied)(struct host *h, const struct node_reply *reply))
+{
+    struct host_wait *wait = alloc_zero(&h->region.alloc, bytes);
+    wait->replied = replied;
+    h->p->open_waits++;
+    return wait;
+}
+
+void host_wait_free(struct host *h, void *wait, size_t bytes)
+{
+    h->p->open_waits--;
+    alloc_free(&h->region.alloc, wait, bytes);
+}
+
+void host_replied(struct host *h, const struct node_reply *reply)
+{
+    ((const struct host_wait *)reply->waiter)->replied(h, reply);
+}
+
 /* --- ticks ------------------------------------------------------------------------------------ */
 
 static void tick_raft(struct host *h, struct job *job)

@@ -9,10 +9,12 @@
 #include "auth/live.h"
 #include "backend/memory.h"
 #include "node/node_lease.h"
+#include "node/node_peers.h"
 #include "region.h"
 #include "simdisk.h"
 #include "storage/start.h"
 #include "storage/transfer.h"
+#include "watch/publish.h"
 #include "watch/watch.h"
 
 struct sim;
@@ -51,6 +53,12 @@ struct lane {
     bool scheduled;
 };
 
+/* A request that node must reply to. It is the first member of its owner. */
+struct host_wait {
+    struct node_waiter waiter; /* first */
+    void (*replied)(struct host *h, const struct node_reply *reply);
+};
+
 /* A store in memory with its loaded tables. */
 struct tables {
     struct backend_memory *store;
@@ -74,9 +82,9 @@ struct process {
     struct storage_incoming incoming;
     struct tables *received;
     struct tables *tables;
-    struct mvcc *mvcc;   /* the readers' handle */
-    struct list senders; /* snapshots that wait for a commit */
-    bool defragmenting;
+    struct mvcc *mvcc;  /* the readers' handle */
+    bool defragmenting; /* from the store thread's first step to its last */
+    bool defragment_canceled;
 
     struct node_ids ids;
     struct node_status status;
@@ -86,7 +94,10 @@ struct process {
     struct clock clock;
     struct node_apply_observer observer;
     struct watch_shard *shard;
-    int64_t published;
+    struct watch_publisher publisher;
+    uint32_t peers;   /* that the transport can send to */
+    uint32_t removed; /* that it refuses */
+    size_t open_waits;
     bool raft_tick_queued, apply_tick_queued;
     bool ready;
     bool leaving;
@@ -115,7 +126,7 @@ struct host {
     bool dying;         /* it exits when the running job returns */
     bool disk_fault;    /* a fault is set on `disk` */
     bool dies_at_fault; /* and stands for a crash in the middle of a job */
-    bool wal_full, store_full, over_quota;
+    bool wal_full, store_full, over_quota, was_over_quota;
 };
 
 /* The simulator has one thread, so this lock does nothing. */
@@ -147,6 +158,11 @@ void host_retry(struct host *h, enum lane_id lane);
 /* Exits the process because of `rc`, which is a violation unless a disk fault explains it. */
 void host_fail(struct host *h, const char *what, int rc, const struct errmsg *em);
 void host_begin_ticks(struct host *h);
+/* Gives `bytes` zeroed bytes that begin with a host_wait. A run ends only when all are freed. */
+void *host_wait_new(struct host *h, size_t bytes,
+                    void (*replied)(struct host *h, const struct node_reply *reply));
+void host_wait_free(struct host *h, void *wait, size_t bytes);
+void host_replied(struct host *h, const struct node_reply *reply);
 
 /* --- the actors (host_raft.c, host_apply.c) --- */
 
@@ -155,6 +171,8 @@ void host_receive(struct host *h, struct raft_message *m);
 void host_send(struct host *h, const struct raft_message *m);
 /* Reports a broken connection to `peer`; `refused` if a new one was refused too. */
 void host_lose_peer(struct host *h, raft_id peer, bool refused);
+struct node_peers host_peers(struct host *h);
+struct watch_publisher host_publisher(struct host *h);
 void host_stop(struct host *h);
 void host_raft_flush(struct host *h);
 void host_apply_flush(struct host *h);
@@ -178,11 +196,10 @@ int store_load(struct host *h, const char *path, struct tables **out, struct err
 uint64_t store_bytes(const struct host *h);
 void host_commit(struct host *h, const struct node_apply_output *o);
 void host_compact(struct host *h, struct mvcc_compact *job);
+void host_request_defragment(struct host *h);
 void host_defragment(struct host *h);
 
 void host_send_snapshot(struct host *h, const struct raft_message *m);
-/* Sends the snapshots whose commit is done. */
-void host_resume_senders(struct host *h);
 void host_receive_snapshot(struct host *h, const struct raft_message *m);
 void host_install(struct host *h);
 int host_finish_install(struct host *h, struct errmsg *em);

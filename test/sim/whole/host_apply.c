@@ -31,10 +31,17 @@ static void close_files(struct host *h)
     h->dying = true;
 }
 
+static void change_peer(struct host *h, const struct node_apply_output *o)
+{
+    const struct node_peers peers = host_peers(h);
+    node_peers_change(&peers, apply_members(node_apply_core(h->p->apply)), o->u.peer.action,
+                      o->u.peer.id);
+}
+
 static void carry_out(struct host *h, struct node_apply_output *o)
 {
     switch (o->kind) {
-    case NODE_APPLY_REPLY: call_replied(h, &o->u.reply); break;
+    case NODE_APPLY_REPLY: host_replied(h, &o->u.reply); break;
     case NODE_APPLY_NOTE: host_post(h, LANE_RAFT, step_note)->u.to_raft = o->u.note; break;
     case NODE_APPLY_STORAGE_VERSION:
     case NODE_APPLY_COMMIT: host_commit(h, o); break;
@@ -49,7 +56,9 @@ static void carry_out(struct host *h, struct node_apply_output *o)
     case NODE_APPLY_READY: h->p->ready = true; break;
     case NODE_APPLY_STOPPED: close_files(h); break;
     case NODE_APPLY_FATAL: host_fail(h, "apply", E_CORRUPT, o->u.fatal); break;
-    case NODE_APPLY_PEER:
+    case NODE_APPLY_DEFRAGMENT: host_defragment(h); break;
+    case NODE_APPLY_CANCEL_DEFRAGMENT: h->p->defragment_canceled = true; break;
+    case NODE_APPLY_PEER: change_peer(h, o); break;
     case NODE_APPLY_REMOVED: break; /* the operator switches a removed member off (sim.c) */
     }
 }
@@ -59,16 +68,34 @@ static void step_news(struct host *h, struct job *job)
     watch_shard_publish(h->p->shard, job->u.news.revision, job->u.news.batch);
 }
 
-static void publish(struct host *h)
+static void *next_shard(void *arg, size_t *at)
 {
-    struct process *p = h->p;
-    int64_t from = p->published + 1;
-    p->published = mvcc_revision(p->mvcc);
-    if (p->published < from || watch_shard_watchers(p->shard) == 0) return;
-    struct job *job = host_post(h, LANE_IO, step_news);
-    job->u.news.revision = p->published;
-    job->u.news.batch =
-        watch_batch_read(p->mvcc, &h->region.alloc, from, p->published, BATCH_EVENTS_MAX);
+    struct host *h = arg;
+    return (*at)++ == 0 && watch_shard_watchers(h->p->shard) > 0 ? h : NULL;
+}
+
+static void feed_shard(void *owner, int64_t to, struct watch_batch *batch)
+{
+    struct job *job = host_post(owner, LANE_IO, step_news);
+    job->u.news.revision = to;
+    job->u.news.batch = batch;
+}
+
+struct watch_publisher host_publisher(struct host *h)
+{
+    return (struct watch_publisher){.mvcc = h->p->mvcc,
+                                    .alloc = &h->region.alloc,
+                                    .events_max = BATCH_EVENTS_MAX,
+                                    .published = mvcc_revision(h->p->mvcc),
+                                    .next = next_shard,
+                                    .arg = h,
+                                    .feed = feed_shard};
+}
+
+static enum node_space disk_space(const struct host *h)
+{
+    if (h->wal_full || h->store_full) return NODE_SPACE_NONE;
+    return h->over_quota ? NODE_SPACE_LOW : NODE_SPACE_OK;
 }
 
 void host_apply_flush(struct host *h)
@@ -76,11 +103,11 @@ void host_apply_flush(struct host *h)
     struct node_apply *apply = h->p->apply;
     struct node_apply_output o;
     struct node_lease_question *q;
+    node_apply_space(apply, disk_space(h));
     if (node_apply_run(apply, host_now_ns(h), h->budget)) host_wake(h, LANE_APPLY);
     while (!h->dying && node_apply_take(apply, &o) > 0)
         carry_out(h, &o);
-    publish(h);
-    host_resume_senders(h);
+    watch_publish(&h->p->publisher);
     while ((q = node_apply_answered(apply)) != NULL)
         call_renewed(h, q);
     if (host_index(h) > h->applied) h->applied = host_index(h);

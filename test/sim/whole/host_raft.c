@@ -5,9 +5,19 @@
 
 /* --- the transport ---------------------------------------------------------------------------- */
 
-static bool is_removed(const struct host *h, raft_id id)
+static void set_peer(void *arg, const struct member *m)
 {
-    return membership_is_removed(apply_members(node_apply_core(h->p->apply)), id);
+    ((struct host *)arg)->p->peers |= model_bit(m->id);
+}
+
+static void remove_peer(void *arg, uint64_t id)
+{
+    ((struct host *)arg)->p->removed |= model_bit(id);
+}
+
+struct node_peers host_peers(struct host *h)
+{
+    return (struct node_peers){.set = set_peer, .remove = remove_peer, .arg = h};
 }
 
 static struct rcbuf *copy_data(const struct alloc *alloc, const struct rcbuf *data)
@@ -42,9 +52,12 @@ static void step_message(struct host *h, struct job *job)
 
 void host_receive(struct host *h, struct raft_message *m)
 {
-    if (h->p == NULL || is_removed(h, m->from))
+    if (h->p == NULL || (h->p->removed & model_bit(m->from)) != 0) {
         raft_message_deinit(m, &h->sim->region.alloc);
-    else if (m->type == RAFT_MSG_SNAP)
+        return;
+    }
+    h->p->peers |= model_bit(m->from); /* a request names its sender's URLs */
+    if (m->type == RAFT_MSG_SNAP)
         host_receive_snapshot(h, m);
     else
         host_post(h, LANE_RAFT, step_message)->u.message = *m;
@@ -95,7 +108,7 @@ static void send_message(struct host *h, struct raft_message *m)
     bool current = m->term == atomic_load(&h->p->status.term);
     if (m->type == RAFT_MSG_APP_RESP && !m->reject && current)
         check_unsynced(h, "acknowledges", m->index);
-    if (!is_removed(h, m->to)) host_send(h, m);
+    if ((h->p->peers & ~h->p->removed & model_bit(m->to)) != 0) host_send(h, m);
     raft_message_deinit(m, &h->region.alloc);
 }
 
@@ -150,7 +163,7 @@ void host_raft_flush(struct host *h)
         case NODE_RAFT_SEND_SNAPSHOT: host_send_snapshot(h, &o.u.message); break;
         case NODE_RAFT_LOAD: host_read_back(h, &o.u.load); break;
         case NODE_RAFT_NOTE: give_note(h, &o.u.note); break;
-        case NODE_RAFT_REPLY: call_replied(h, &o.u.reply); break;
+        case NODE_RAFT_REPLY: host_replied(h, &o.u.reply); break;
         case NODE_RAFT_FATAL: host_fail(h, "run raft", E_CORRUPT, o.u.fatal); return;
         }
     }

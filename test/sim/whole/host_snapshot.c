@@ -28,27 +28,25 @@ static void send_store(struct host *h, struct job *job)
 }
 
 struct sender {
-    struct list link; /* first */
-    raft_index index; /* that the store must commit first */
+    struct host_wait wait; /* first */
     struct raft_message message;
 };
 
-void host_resume_senders(struct host *h)
+static void committed(struct host *h, const struct node_reply *reply)
 {
-    while (!list_empty(&h->p->senders)) {
-        struct sender *x = (struct sender *)h->p->senders.next;
-        if (node_apply_durable(h->p->apply) < x->index) return;
+    struct sender *x = (struct sender *)reply->waiter;
+    if (reply->error == 0)
         host_post(h, LANE_WORKER, send_store)->u.message = x->message;
-        list_remove(&x->link);
-    }
+    else
+        host_post(h, LANE_RAFT, step_not_sent)->u.number = x->message.to;
+    host_wait_free(h, x, sizeof *x);
 }
 
 static void step_flush(struct host *h, struct job *job)
 {
-    struct sender *x = alloc_new(&h->region.alloc, sizeof *x);
-    *x = (struct sender){.index = atomic_load(&h->p->status.applied), .message = job->u.message};
-    list_push_back(&h->p->senders, &x->link);
-    node_apply_flush(h->p->apply);
+    struct sender *x = host_wait_new(h, sizeof *x, committed);
+    x->message = job->u.message;
+    node_apply_await_commit(h->p->apply, &x->wait.waiter);
 }
 
 void host_send_snapshot(struct host *h, const struct raft_message *m)
@@ -108,6 +106,8 @@ static void receive(struct host *h, struct job *job)
 
 void host_receive_snapshot(struct host *h, const struct raft_message *m)
 {
+    bool defragments = (h->sim->plan.faults & 1U << FAULT_DEFRAGMENT) != 0 && !h->sim->healing;
+    if (defragments && world_chance(&h->sim->world, 50)) host_request_defragment(h);
     host_post(h, LANE_WORKER, receive)->u.message = *m;
 }
 
@@ -119,7 +119,9 @@ static void step_installed(struct host *h, struct job *job)
     struct tables *t = p->received;
     const struct node_store store = {t->mvcc, t->leases, storage_apply_start(&t->state),
                                      storage_version(&t->state)};
+    const struct node_peers peers = host_peers(h);
     (void)node_apply_installed(p->apply, &store);
+    node_peers_reload(&peers, t->state.members);
     t->older = p->tables;
     p->tables = t;
     storage_incoming_end(&p->incoming);
@@ -131,6 +133,7 @@ static void step_installed(struct host *h, struct job *job)
 static void place(struct host *h, struct job *job)
 {
     struct process *p = h->p;
+    if (p->defragmenting) world_fail(&h->sim->world, "defragmentation: a snapshot is installed");
     int rc = store_place(h, p->incoming.store);
     if (rc < 0) {
         host_fail(h, "install a snapshot", rc, NULL);

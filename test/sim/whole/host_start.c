@@ -45,7 +45,6 @@ static void process_new(struct host *h)
         list_init(&p->lanes[i].jobs);
     list_init(&p->unwritten);
     list_init(&p->unsynced);
-    list_init(&p->senders);
     p->wal_opts = (struct wal_opts){.disk = simdisk_face(h->disk),
                                     .alloc = &h->region.alloc,
                                     .log = w->tracing ? &w->log : NULL,
@@ -77,6 +76,7 @@ static int open_files(struct host *h, struct storage_start *st, struct errmsg *e
     if (rc == 0) rc = datadir_prepare(&h->dir, &so, em);
     if (rc == 0 && !exists) rc = create_store(h);
     if (rc == 0) rc = store_load(h, h->dir.db, &p->tables, em);
+    if (rc == 0) rc = storage_state_check(&p->tables->state, em);
     if (rc < 0) return rc;
     p->mvcc = p->tables->mvcc;
     if (!exists) return storage_create_wal(st, h->id, CLUSTER_ID, em);
@@ -140,13 +140,15 @@ static int new_shard(struct host *h)
                                  .alloc = &h->region.alloc,
                                  .sink = watcher_sink(h->sim),
                                  .ring_bytes_max = h->sim->plan.ring_bytes_max};
-    h->p->published = mvcc_revision(h->p->mvcc);
+    h->p->publisher = host_publisher(h);
     return watch_shard_new(&o, &h->p->shard);
 }
 
 static void come_up(struct host *h, const struct storage_start *st)
 {
     struct sim *s = h->sim;
+    const struct node_peers peers = host_peers(h);
+    node_peers_start(&peers, h->p->tables->state.members);
     world_note(&s->world, "starts", h->id, host_index(h), wal_last_index(st->wal));
     s->counts[COUNT_TORN_WALS] += st->survey.repaired;
     s->counts[COUNT_RESUMED_COMPACTIONS] += mvcc_compact_pending(h->p->mvcc);

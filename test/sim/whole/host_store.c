@@ -189,6 +189,8 @@ static void commit(struct host *h, struct job *job)
     if (rc < 0) host_fail(h, "commit the store", rc, &em);
     if (job->u.output.kind != NODE_APPLY_COMMIT) return;
     host_post(h, LANE_APPLY, step_committed)->u = job->u;
+    if (h->p->defragmenting && job->u.output.u.commit.portion != NULL)
+        world_fail(&h->sim->world, "defragmentation: a compaction removes rows during the copy");
     if (h->p->defragmenting) host_crash_soon(h, 30, 0);
     if (job->u.output.u.commit.portion != NULL) host_crash_soon(h, 3, 0);
 }
@@ -227,41 +229,59 @@ void host_compact(struct host *h, struct mvcc_compact *job)
 
 static void step_defragmented(struct host *h, struct job *job)
 {
-    h->p->defragmenting = false;
-    node_apply_hold_portions(h->p->apply, false);
+    h->p->defragment_canceled = false;
+    node_apply_defragmented(h->p->apply, job->ok ? 0 : E_CANCELED);
 }
 
 /* Open read transactions go on with the old store, as they do with the old file. */
 static void swap_store(struct host *h, struct job *job)
 {
     struct tables *t = h->p->tables;
+    struct job *done = host_post(h, LANE_APPLY, step_defragmented);
     char temp[STORAGE_PATH_BYTES_MAX];
     (void)snprintf(temp, sizeof temp, "%s.tmp.defrag", h->dir.db);
-    (void)host_post(h, LANE_APPLY, step_defragmented);
-    if (atomic_load(&h->p->incoming.busy) || store_create(h, temp, t->store) < 0) return;
+    h->p->defragmenting = false;
+    h->sim->counts[COUNT_CANCELED_DEFRAGMENTATIONS] += h->p->defragment_canceled;
+    if (h->p->defragment_canceled || h->store_full || store_create(h, temp, t->store) < 0) return;
     int rc = store_place(h, temp);
     if (rc == 0) rc = store_find(h, h->dir.db, &t->store);
     if (rc < 0) host_fail(h, "defragment", rc, NULL);
     t->backend = backend_memory_face(t->store);
+    done->ok = true;
     h->sim->counts[COUNT_DEFRAGMENTATIONS]++;
 }
 
 /* The copy takes several turns of a worker, while commits continue. */
 static void copy_store(struct host *h, struct job *job)
 {
-    bool done = world_chance(&h->sim->world, 15);
+    bool done = h->p->defragment_canceled || world_chance(&h->sim->world, 15);
     (void)host_post(h, done ? LANE_STORE : LANE_WORKER, done ? swap_store : copy_store);
+}
+
+static void begin_copy(struct host *h, struct job *job)
+{
+    if (h->p->defragmenting) world_fail(&h->sim->world, "defragmentation: a second one begins");
+    h->p->defragmenting = true;
+    copy_store(h, job);
+}
+
+void host_defragment(struct host *h)
+{
+    (void)host_post(h, LANE_STORE, begin_copy);
+}
+
+static void defragmented(struct host *h, const struct node_reply *reply)
+{
+    host_wait_free(h, reply->waiter, sizeof(struct host_wait));
 }
 
 static void step_defragment(struct host *h, struct job *job)
 {
-    if (h->p->defragmenting) return;
-    h->p->defragmenting = true;
-    node_apply_hold_portions(h->p->apply, true);
-    (void)host_post(h, LANE_WORKER, copy_store);
+    struct host_wait *wait = host_wait_new(h, sizeof *wait, defragmented);
+    node_apply_defragment(h->p->apply, &wait->waiter);
 }
 
-void host_defragment(struct host *h)
+void host_request_defragment(struct host *h)
 {
     (void)host_post(h, LANE_APPLY, step_defragment);
 }

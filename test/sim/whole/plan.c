@@ -80,7 +80,8 @@ static void focus_on_snapshots(struct plan *p, struct world *w)
     p->snapshot_count = 4 + world_below(w, 8);
     p->catchup_entries = 0;
     p->delay_us[LANE_STORE] = world_scale(w, 20 * WORLD_MS, 400 * WORLD_MS);
-    p->faults &= BIT(WEATHER) | BIT(SLOW_LANE) | BIT(TRANSFER) | BIT(SLOW_APPLY) | BIT(CRASH);
+    p->faults &= BIT(WEATHER) | BIT(SLOW_LANE) | BIT(TRANSFER) | BIT(SLOW_APPLY) | BIT(CRASH) |
+                 BIT(DEFRAGMENT);
     p->faults |= BIT(PARTITION) | BIT(CRASH_IN_IO);
     if (world_chance(w, 50)) p->weather.repeat_percent = 15;
     p->fault_every_us = 400 * WORLD_MS;

@@ -120,6 +120,7 @@ static const char *host_lacks(const struct sim *s, const struct host *h)
     if (h->p == NULL || h->p->leaving) return "a member does not run";
     if (!h->p->ready) return "a member is not ready";
     if (atomic_load(&h->p->status.applied) < s->ref.index) return "a member lags";
+    if (h->p->open_waits > 0) return "a request gets no response";
     return mvcc_compact_pending(h->p->tables->mvcc) ? "a compaction does not end" : NULL;
 }
 
@@ -128,7 +129,8 @@ static const char *missing(struct sim *s)
 {
     if (sim_leader(s) == NULL) return "there is no leader";
     for (size_t i = 0; i < s->client_count; i++) {
-        if (s->clients[i].step == writer_step && !s->clients[i].served) return "no write succeeds";
+        if (s->clients[i].step == writer_step && !s->clients[i].served)
+            return s->clients[i].wrote ? "no read succeeds" : "no write succeeds";
     }
     if (s->ref.lease_count > 0) return "a lease does not expire";
     for (raft_id id = 1; id < NET_HOSTS; id++) {
@@ -189,6 +191,8 @@ static void begin(struct sim *s, const struct runner_seed *seed)
     world_init(w, seed->seed, seed->trace);
     region_init(&s->region);
     plan_draw(&s->plan, w);
+    s->counts[COUNT_SOLE_MEMBERS] += s->plan.founders == 1;
+    s->counts[COUNT_LARGEST_CLUSTERS] += s->plan.founders == SIM_MEMBERS_MAX;
     if (seed->time_us != 0) s->plan.duration_us = seed->time_us;
     s->net = (struct net){.w = w,
                           .alloc = alloc,

@@ -276,7 +276,7 @@ static inline void cluster_end(void)
 static inline struct member_client *propose(struct peer *p, Etcdserverpb__InternalRaftRequest *req)
 {
     struct member_client *c = client_free(&p->w);
-    c->compaction = true;
+    c->maintenance = true;
     return member_propose(&p->w, c, member_pack(&p->w, req, c->waiter.request_id));
 }
 

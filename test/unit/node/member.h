@@ -45,7 +45,7 @@ struct member_client {
     struct node_waiter waiter; /* first */
     enum client_state state;
     bool read;
-    bool compaction;
+    bool maintenance; /* neither a read nor a put */
     int error;
     unsigned key;
     uint64_t value; /* put: what was sent; read: what was acknowledged when it began */
@@ -72,6 +72,8 @@ struct member_world {
     struct mvcc_portion *portion;
     bool commit_waits;
     struct mvcc_compact *job;
+    struct node_waiter *defragmenting;
+    unsigned defragment_cancels;
     bool snapshot_waits;
     raft_index snapshot_index;
     raft_term snapshot_term;
@@ -121,8 +123,8 @@ static inline void member_no_lock(void *arg)
     (void)arg;
 }
 
-static const struct rwlock member_lock = {member_no_lock, member_no_lock, member_no_lock,
-                                          member_no_lock, NULL};
+static struct rwlock member_lock = {member_no_lock, member_no_lock, member_no_lock, member_no_lock,
+                                    NULL};
 
 #define MEMBER_MUST(cond)                                                                          \
     do {                                                                                           \
@@ -277,7 +279,7 @@ static inline struct member_client *member_compaction(struct member_world *w, in
 {
     struct member_client *c = client_free(w);
     if (c == NULL) return NULL;
-    c->compaction = true;
+    c->maintenance = true;
     Etcdserverpb__CompactionRequest compaction;
     etcdserverpb__compaction_request__init(&compaction);
     compaction.revision = rev;
@@ -286,6 +288,23 @@ static inline struct member_client *member_compaction(struct member_world *w, in
     etcdserverpb__internal_raft_request__init(&req);
     req.compaction = &compaction;
     return member_propose(w, c, member_pack(w, &req, c->waiter.request_id));
+}
+
+/* Calls node_apply_defragment() or node_apply_await_commit(). */
+static inline struct member_client *member_maintain(struct member_world *w,
+                                                    void (*ask)(struct node_apply *n,
+                                                                struct node_waiter *waiter))
+{
+    struct member_client *c = client_free(w);
+    c->maintenance = true;
+    ask(w->apply, &c->waiter);
+    return c;
+}
+
+static inline void member_defragmented(struct member_world *w, int error)
+{
+    w->defragmenting = NULL;
+    node_apply_defragmented(w->apply, error);
 }
 
 /* The value of a key that readers see now; 0: none. */
@@ -349,7 +368,7 @@ static inline void member_reply(struct member_world *w, const struct node_reply 
     } else if (c->read) {
         /* A read sees everything that was acknowledged before it began. */
         if (member_get(w, c->key) < c->value) member_violation(w, "stale read");
-    } else if (!c->compaction) {
+    } else if (!c->maintenance) {
         /* Rule 1: a reply leaves only after the sync that covers it. */
         if (!synced_has(w, c->value)) member_violation(w, "reply before its sync");
         if (member_get(w, c->key) < c->value) member_violation(w, "reply before publication");
@@ -412,6 +431,8 @@ static inline void member_apply_output(struct member_world *w, struct node_apply
     case NODE_APPLY_ALARMS: alarm_unref(o->u.alarms); break;
     case NODE_APPLY_READY: w->ready = true; break;
     case NODE_APPLY_STOPPED: w->stopped = true; break;
+    case NODE_APPLY_DEFRAGMENT: w->defragmenting = o->u.waiter; break;
+    case NODE_APPLY_CANCEL_DEFRAGMENT: w->defragment_cancels++; break;
     case NODE_APPLY_PEER:
     case NODE_APPLY_INSTALL:
     case NODE_APPLY_STORAGE_VERSION:
@@ -737,6 +758,7 @@ static inline void member_crash(struct member_world *w, size_t keep)
         memcpy(w->acked, acked, sizeof acked);
         w->violations = violations;
         if (w->portion != NULL) mvcc_portion_free(w->portion);
+        w->defragmenting = NULL;
         member_down(w);
     }
     recs_cut(w, w->rec_synced + (keep < unsynced ? keep : unsynced));

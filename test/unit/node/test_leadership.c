@@ -144,7 +144,7 @@ static void a_transfer_loses_no_forwarded_proposal(void **state)
     struct peer *old = begin();
     struct peer *target = other(old, 0);
     struct member_client *move = client_free(&old->w);
-    move->compaction = true;
+    move->maintenance = true;
     assert_int_equal(node_raft_move_leader(old->w.raft, target->w.id, &move->waiter), 0);
     struct member_client *put = member_put(&other(old, 1)->w, 0);
     member_raft_outputs(&other(old, 1)->w); /* it arrives during the transfer */

@@ -32,7 +32,7 @@ static struct member_client *propose(Etcdserverpb__InternalRaftRequest *req)
 {
     struct member_client *c = client_free(&w);
     assert_non_null(c);
-    c->compaction = true; /* its value is not looked at */
+    c->maintenance = true; /* its value is not looked at */
     return member_propose(&w, c, member_pack(&w, req, c->waiter.request_id));
 }
 

@@ -229,7 +229,8 @@ static struct member_client *compaction_while_held(void)
     for (unsigned i = 0; i < 30; i++)
         (void)member_put(&w, 0);
     member_settle(&w);
-    node_apply_hold_portions(w.apply, true);
+    (void)member_maintain(&w, node_apply_defragment);
+    member_settle(&w);
     struct member_client *c = member_compaction(&w, mvcc_revision(w.mvcc));
     member_settle(&w);
     assert_int_equal(c->state, CLIENT_WAITS);
@@ -249,7 +250,7 @@ static void held_portions_wait_and_nothing_else(void **state)
     assert_int_equal(node_apply_durable(w.apply), atomic_load(&w.status.applied));
     assert_int_equal(c->state, CLIENT_WAITS);
     assert_int_equal(fake_backend_count(&w.store, TABLE_KEY), 31);
-    node_apply_hold_portions(w.apply, false);
+    member_defragmented(&w, 0);
     member_settle(&w);
     assert_int_equal(c->state, CLIENT_DONE);
     assert_int_equal(fake_backend_count(&w.store, TABLE_KEY), 2);
@@ -262,6 +263,9 @@ static void a_stop_does_not_wait_for_held_portions(void **state)
     (void)state;
     member_world_init(&w, 8);
     (void)compaction_while_held();
+    for (size_t i = 0; i < MEMBER_CLIENTS_MAX; i++) { /* nor for the copy */
+        if (&w.clients[i].waiter == w.defragmenting) w.clients[i].state = CLIENT_DONE;
+    }
     member_stop(&w);
     assert_int_equal(fake_backend_count(&w.store, TABLE_KEY), 30);
     up(); /* and resumes */
@@ -485,7 +489,8 @@ static void scripted_step(unsigned s)
     if (s % 9 == 0) (void)member_put(&w, (s / 9) % MEMBER_KEYS);
     if (s % 31 == 5) (void)member_read(&w, (s / 31) % MEMBER_KEYS);
     if (s % 150 == 100) (void)member_compaction(&w, mvcc_revision(w.mvcc) / 2 + 1);
-    if (s % 41 == 7) node_apply_hold_portions(w.apply, s / 41 % 2 == 0);
+    if (s % 82 == 7) (void)member_maintain(&w, node_apply_defragment);
+    if (s % 82 == 48 && w.defragmenting != NULL) member_defragmented(&w, 0);
     switch (s % 7) {
     case 0: member_raft_outputs(&w); break;
     case 1: member_apply_outputs(&w); break;

@@ -119,7 +119,7 @@ static void propose_removal(struct peer *at, const struct peer *removed)
         .id = c->waiter.request_id, .type = PB_REMOVE_NODE, .node_id = removed->w.id};
     struct rcbuf *data = rcbuf_new(&at->w.heap.alloc, pb_conf_change_size(&cc));
     const struct node_request req = {NODE_REQUEST_CONF_CHANGE, data, &c->waiter, 0};
-    c->compaction = true; /* there is no value to compare */
+    c->maintenance = true; /* there is no value to compare */
     (void)pb_conf_change_write(&cc, data->data);
     assert_int_equal(node_raft_propose(at->w.raft, &req), 0);
     rcbuf_unref(data);
@@ -197,6 +197,31 @@ static void below_them_a_snapshot_is_installed_beside_a_reader(void **state)
     assert_int_equal(mvcc_view_open(lagging->replaced, 0, &view), 0);
     assert_int_equal(view.rev, 48);
     mvcc_view_close(&view);
+    cluster_end();
+}
+
+static void an_install_cancels_a_defragmentation_and_waits_for_its_end(void **state)
+{
+    struct peer *first = begin(20, 5);
+    struct peer *lagging = other(first, 0);
+    struct member_world *w = &lagging->w;
+    struct member_client *running = member_maintain(w, node_apply_defragment);
+    struct member_client *queued = member_maintain(w, node_apply_defragment);
+    settle();
+    lagging->frozen = true;
+    put_many(first, 45);
+    lagging->frozen = false;
+    ticks(3);
+    assert_int_equal(w->defragment_cancels, 1);
+    assert_int_equal(lagging->installs, 0);
+    member_defragmented(w, E_CANCELED);
+    settle();
+    assert_int_equal(running->error, E_CANCELED);
+    assert_int_equal(lagging->installs, 1);
+    assert_ptr_equal(w->defragmenting, &queued->waiter);
+    member_defragmented(w, 0);
+    rejoin(lagging, first);
+    assert_int_equal(w->defragment_cancels, 1);
     cluster_end();
 }
 
@@ -311,7 +336,7 @@ static void raise_alarm(struct peer *p, uint64_t member_id)
 {
     struct member_client *c = client_free(&p->w);
     const struct pb_alarm alarm = {.member_id = member_id, .type = ALARM_NOSPACE};
-    c->compaction = true;
+    c->maintenance = true;
     (void)member_propose(&p->w, c, node_alarm_entry(&p->w.heap.alloc, alarm, c->waiter.request_id));
     settle();
 }
@@ -322,7 +347,7 @@ static void remove_member(struct peer *p, raft_id id)
     const struct pb_conf_change cc = {c->waiter.request_id, PB_REMOVE_NODE, id, BYTES_EMPTY};
     struct rcbuf *data = rcbuf_new(&p->w.heap.alloc, pb_conf_change_size(&cc));
     const struct node_request req = {NODE_REQUEST_CONF_CHANGE, data, &c->waiter, 0};
-    c->compaction = true;
+    c->maintenance = true;
     (void)pb_conf_change_write(&cc, data->data);
     assert_int_equal(node_raft_propose(p->w.raft, &req), 0);
     rcbuf_unref(data);
@@ -415,6 +440,7 @@ int main(void)
         cmocka_unit_test(entries_that_left_memory_are_read_from_the_wal),
         cmocka_unit_test(within_the_catch_up_entries_no_snapshot_is_sent),
         cmocka_unit_test(below_them_a_snapshot_is_installed_beside_a_reader),
+        cmocka_unit_test(an_install_cancels_a_defragmentation_and_waits_for_its_end),
         cmocka_unit_test(an_installed_snapshot_is_passed_on_instead_of_older_entries),
         cmocka_unit_test(a_snapshots_database_must_not_be_older_than_its_message),
         cmocka_unit_test(a_member_that_has_lost_entries_stops),

@@ -1,0 +1,108 @@
+/* Requests that wait for the store: for a commit, or for a defragmentation.
+ *
+ * Defragmentations run one at a time, as upstream's do. While one runs, commits take no portion of
+ * a compaction along, since the copy would have to remove those rows again. A stop does not wait
+ * for the portions: the next start resumes the compaction. */
+#include "node/node_apply_int.h"
+
+/* --- commits ---------------------------------------------------------------------------------- */
+
+void node_apply_await_commit(struct node_apply *n, struct node_waiter *waiter)
+{
+    ASSERT(waiter != NULL);
+    waiter->read_index = n->applied;
+    waiter->held = NULL;
+    list_push_back(&n->committing, &waiter->link);
+    node_apply_flush(n);
+}
+
+static void answer_commits(struct node_apply *n)
+{
+    ASSERT(n->mvcc != NULL);
+    while (!list_empty(&n->committing)) {
+        struct node_waiter *w = node__waiter_of(n->committing.next);
+        if (w->read_index > n->durable || node__apply_reserve(n, 1) < 0) return;
+        list_remove(&w->link);
+        node__apply_reply(n, w, 0, NULL);
+    }
+}
+
+/* --- defragmentation -------------------------------------------------------------------------- */
+
+void node_apply_defragment(struct node_apply *n, struct node_waiter *waiter)
+{
+    ASSERT(waiter != NULL);
+    waiter->read_index = atomic_load(&n->opts.status->commit);
+    waiter->held = NULL;
+    list_push_back(&n->defrag.waiting, &waiter->link);
+}
+
+void node_apply_defragmented(struct node_apply *n, int error)
+{
+    ASSERT(n->defrag.running != NULL && !n->defrag.ended);
+    n->defrag.ended = true;
+    n->defrag.error = error;
+}
+
+void node_apply_space(struct node_apply *n, enum node_space space)
+{
+    ASSERT(n != NULL);
+    n->space = space;
+}
+
+/* A compaction that was acknowledged before the request has to finish first, or the copy would keep
+ * its rows. On a follower it may not even be applied yet. A local snapshot in flight may free the
+ * space for the copy. On a full disk none of these can finish. */
+static bool may_defragment(struct node_apply *n, const struct node_waiter *w)
+{
+    struct node__defrag *d = &n->defrag;
+    ASSERT(d->running == NULL);
+    if (n->stopping || n->installing) return false;
+    if (n->space == NODE_SPACE_NONE) return true;
+    if (n->applied < w->read_index) return false;
+    if (d->revision == 0) d->revision = mvcc_compacted(n->mvcc);
+    if (mvcc_compact_pending(n->mvcc) && mvcc_compact_finished(n->mvcc) < d->revision) return false;
+    return n->space != NODE_SPACE_LOW || n->snapshot.index == 0;
+}
+
+static void end_defragment(struct node_apply *n)
+{
+    struct node__defrag *d = &n->defrag;
+    ASSERT(d->running != NULL);
+    if (node__apply_reserve(n, 1) < 0) return;
+    node__apply_reply(n, d->running, d->error, NULL);
+    d->running = NULL;
+    d->ended = d->canceled = false;
+}
+
+static void begin_defragment(struct node_apply *n)
+{
+    struct node__defrag *d = &n->defrag;
+    struct node_waiter *w = node__waiter_of(d->waiting.next);
+    ASSERT(!d->ended);
+    if (!may_defragment(n, w) || node__apply_reserve(n, 1) < 0) return;
+    list_remove(&w->link);
+    d->running = w;
+    d->revision = 0;
+    node__apply_out(n, (struct node_apply_output){.kind = NODE_APPLY_DEFRAGMENT, .u.waiter = w});
+}
+
+bool node__defragment_gives_way(struct node_apply *n)
+{
+    struct node__defrag *d = &n->defrag;
+    ASSERT(n->installing);
+    if (d->running == NULL || d->ended) return true;
+    if (d->canceled || node__apply_reserve(n, 1) < 0) return false;
+    d->canceled = true;
+    node__apply_out(n, (struct node_apply_output){.kind = NODE_APPLY_CANCEL_DEFRAGMENT});
+    return false;
+}
+
+void node__store_waits_step(struct node_apply *n)
+{
+    struct node__defrag *d = &n->defrag;
+    ASSERT(d->running != NULL || !d->ended);
+    answer_commits(n);
+    if (d->ended) end_defragment(n);
+    if (d->running == NULL && !list_empty(&d->waiting)) begin_defragment(n);
+}
