@@ -194,6 +194,8 @@ int peer__probe_start(struct peer_member *m);
 void peer__probe_stop(struct peer_member *m);
 /* Writes the body of a response to /raft/probing. */
 struct bytes peer__probe_body(char out[PEER_PROBE_BYTES_MAX]);
+/* Reads the RFC 3339 time of such a body, to the millisecond. Returns false if it has none. */
+bool peer__probe_time_ms(struct bytes body, int64_t *out_ms);
 
 /* --- peer_snapshot_out.c ---------------------------------------------------------------------- */
 

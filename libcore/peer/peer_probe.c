@@ -27,8 +27,7 @@ struct bytes peer__probe_body(char out[PEER_PROBE_BYTES_MAX])
     return bytes_str(out);
 }
 
-/* Reads the RFC 3339 time of a probe's response, to the millisecond. */
-static bool parse_now_ms(struct bytes body, int64_t *out_ms)
+bool peer__probe_time_ms(struct bytes body, int64_t *out_ms)
 {
     char text[2 * PEER_PROBE_BYTES_MAX] = "";
     if (body.len == 0 || body.len >= sizeof text) return false;
@@ -58,7 +57,7 @@ static bool may_log(struct peer_member *m, uint64_t now_ns)
 static void check_clock(struct peer_member *m, struct bytes body, uint64_t rtt_ns)
 {
     int64_t remote_ms = 0;
-    if (!parse_now_ms(body, &remote_ms)) return;
+    if (!peer__probe_time_ms(body, &remote_ms)) return;
     int64_t drift_ms = os_clock.wall_ns(os_clock.arg) / 1000000 - remote_ms;
     /* The peer read its clock at some moment of the round trip. */
     if (drift_ms >= -1000 && drift_ms <= 1000 + (int64_t)(rtt_ns / 1000000)) return;

@@ -22,31 +22,14 @@ struct joiner {
     uint64_t cluster_id;
 };
 
-static int parse_members(struct joiner *j, struct bytes json, struct errmsg *em)
-{
-    struct json_reader r;
-    struct json_token token;
-    json_init(&r, json);
-    j->remote_count = 0;
-    if (json_next(&r, &token) < 0 || token.kind != JSON_ARRAY) return E_PROTO;
-    while (json_next(&r, &token) == 0 && token.kind == JSON_OBJECT) {
-        size_t start = json_offset(&r) - 1;
-        struct member_context context;
-        if (json_skip(&r, &token) < 0 || j->remote_count == RAFT_MEMBERS_MAX) return E_PROTO;
-        struct bytes object = bytes_of(json.data + start, json_offset(&r) - start);
-        if (member_decode(object, &j->arena, &context, em) < 0) return E_PROTO;
-        j->remote[j->remote_count++] = context.member;
-    }
-    return token.kind == JSON_ARRAY_END && j->remote_count > 0 ? 0 : E_PROTO;
-}
-
 static int fetch_members(struct joiner *j, const struct member *from, uint64_t timeout_ms,
                          struct errmsg *em)
 {
     const struct peer_request req = {.method = "GET", .path = "/members", .timeout_ms = timeout_ms};
     struct peer_reply reply = server__peer_call(j->s, from, req);
     int rc = reply.status == 200 && reply.cluster_id != 0 ? 0 : E_PROTO;
-    if (rc == 0) rc = parse_members(j, buf_bytes(&reply.body), em);
+    if (rc == 0)
+        rc = server__parse_members(buf_bytes(&reply.body), &j->arena, j->remote, &j->remote_count);
     j->cluster_id = reply.cluster_id;
     *em = reply.em;
     if (rc < 0 && reply.status != 0) {

@@ -70,6 +70,25 @@ struct json_token server__json_field(struct bytes json, const char *name)
     return (struct json_token){.kind = JSON_END};
 }
 
+int server__parse_members(struct bytes json, struct arena *arena,
+                          struct member out[RAFT_MEMBERS_MAX], size_t *count)
+{
+    struct json_reader r;
+    struct json_token token;
+    json_init(&r, json);
+    *count = 0;
+    if (json_next(&r, &token) < 0 || token.kind != JSON_ARRAY) return E_PROTO;
+    while (json_next(&r, &token) == 0 && token.kind == JSON_OBJECT) {
+        size_t start = json_offset(&r) - 1;
+        struct member_context context;
+        if (json_skip(&r, &token) < 0 || *count == RAFT_MEMBERS_MAX) return E_PROTO;
+        struct bytes object = bytes_of(json.data + start, json_offset(&r) - start);
+        if (member_decode(object, arena, &context, NULL) < 0) return E_PROTO;
+        out[(*count)++] = context.member;
+    }
+    return token.kind == JSON_ARRAY_END && *count > 0 ? 0 : E_PROTO;
+}
+
 /* --- versions --------------------------------------------------------------------------------- */
 
 node_version server__peer_version(struct server *s, const struct member *m, const char *field)

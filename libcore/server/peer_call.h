@@ -6,6 +6,7 @@
 #include "membership/membership.h"
 #include "node/node_version.h"
 #include "peer/exchange.h"
+#include "raft/raft_types.h"
 
 struct server;
 
@@ -23,6 +24,10 @@ struct peer_reply server__peer_call(struct server *s, const struct member *to,
 
 /* Returns the first value called `name` at any depth of a JSON document, or a JSON_END token. */
 struct json_token server__json_field(struct bytes json, const char *name);
+
+/* Reads the body of a member's /members. The texts in `out` live in `arena`. Errors: E_PROTO. */
+int server__parse_members(struct bytes json, struct arena *arena,
+                          struct member out[RAFT_MEMBERS_MAX], size_t *count);
 
 /* Returns the field "etcdserver" or "etcdcluster" of a member's /version, or 0. */
 node_version server__peer_version(struct server *s, const struct member *m, const char *field);

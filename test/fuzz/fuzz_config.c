@@ -1,4 +1,5 @@
 /* Fuzzes the server's YAML settings: any file is either taken or refused with a line, never a crash.
+ * The input is also taken as the value of each flag that has a syntax of its own.
  *
  * Built with PLANT_OVERFLOW it holds a bug to be found. */
 #include <stdio.h>
@@ -8,8 +9,14 @@
 #include <unistd.h>
 
 #include "base/err.h"
+#include "base/text.h"
+#include "client/endpoint.h"
+#include "config/cluster.h"
+#include "config/compaction.h"
 #include "config/config.h"
+#include "login/options.h"
 #include "os/heap.h"
+#include "os/log_rotate.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -24,6 +31,27 @@ static void planted(const struct config *c)
 #else
     (void)c;
 #endif
+}
+
+static void check_value(const char *text)
+{
+    struct errmsg em;
+    struct arena arena;
+    struct net_address address;
+    struct config_cluster cluster;
+    struct login_options login;
+    struct log_rotation rotation;
+    enum auto_compact_mode mode;
+    int64_t number;
+    arena_init(&arena, &os_heap, 1 << 24);
+    (void)config_cluster_parse(text, "token", &arena, &cluster, &em);
+    arena_deinit(&arena);
+    (void)net_address_parse(&address, text, &em);
+    (void)client_endpoint_parse(&address, text, false, &em);
+    (void)login_options_parse(text, &login, &em);
+    (void)config_log_rotation(&(struct config){.log_rotation_config_json = text}, &rotation, &em);
+    (void)auto_compact_parse("periodic", text, &mode, &number, &em);
+    (void)text_parse_duration(bytes_str(text), &number, &em);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
@@ -47,5 +75,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         config_deinit(&c);
     }
     close(fd);
+    char *text = strndup((const char *)data, size);
+    check_value(text);
+    free(text);
     return 0;
 }

@@ -1,19 +1,26 @@
 /* Standard input of `etcd-ctl import`, `put` and `del` in each bulk form, through their reader.
+ * With OTHER_INPUT, the rest of what etcd-ctl reads: an export for `diff`, the file of
+ * `auth apply`, the checkpoint of `make-mirror`, and a member's /metrics.
  *
  * The first byte chooses the form and the options. An error must have a message, and a record its
  * value. Built with PLANT_OVERFLOW it holds a bug to be found. */
 #include <fcntl.h>
+#include <stdio.h>
 #include <sys/mman.h>
 #include <unistd.h>
 
+#include "../../cmd/etcd-ctl/auth.h"
 #include "../../cmd/etcd-ctl/bulk.h"
+#include "../../cmd/etcd-ctl/export_reader.h"
+#include "../../cmd/etcd-ctl/metrics.h"
+#include "../../cmd/etcd-ctl/mirror.h"
 #include "base/assert.h"
 #include "base/crc32c.h"
 #include "os/heap.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-enum { FORM_MASK = 3, KEYS_ONLY = 4, BASE64 = 8, MAPS = 16, SKIP_SHIFT = 6 };
+enum { FORM_MASK = 3, KEYS_ONLY = 4, BASE64 = 8, MAPS = 16, OTHER_INPUT = 32, SKIP_SHIFT = 6 };
 
 static void check(const struct bulk_opts *opts, const struct cli_pair *pair, size_t input_bytes)
 {
@@ -46,6 +53,52 @@ static void read_all(const struct bulk_opts *opts, int fd, size_t input_bytes)
     cli_out_deinit(&warnings);
 }
 
+static void read_export(int fd)
+{
+    struct export_reader reader = {.path = "-"};
+    struct pb_kv kv;
+    struct errmsg em = {""};
+    int rc = export_reader_open(&reader, &em);
+    reader.input.fd = dup(fd);
+    while (rc == 0)
+        rc = export_reader_next(&reader, &kv, &em);
+    ASSERT(rc == E_NOTFOUND || em.text[0] != '\0');
+    export_reader_close(&reader);
+}
+
+static void read_checkpoint(int fd)
+{
+    char path[32];
+    struct errmsg em = {""};
+    (void)snprintf(path, sizeof path, "/proc/self/fd/%d", fd);
+    const struct mirror_values values = {.checkpoint_file = bytes_str(path)};
+    struct mirror mirror = {.v = &values, .em = &em};
+    int rc = mirror_load(&mirror);
+    ASSERT(rc == 0 ? mirror.revision > 0 : em.text[0] != '\0');
+}
+
+static void read_auth_file(struct bytes text)
+{
+    struct arena arena;
+    struct buf lines;
+    struct errmsg em = {""};
+    arena_init(&arena, &os_heap, 1 << 28);
+    const struct alloc alloc = arena_alloc(&arena);
+    buf_init(&lines, &alloc, SIZE_MAX);
+    int rc = auth_file_parse(text, &lines, &em);
+    ASSERT(rc == CLI_OK || em.text[0] != '\0');
+    arena_deinit(&arena);
+}
+
+static void read_metrics(struct bytes text)
+{
+    struct metrics metrics;
+    metrics_init(&metrics);
+    if (buf_put_bytes(&metrics.text, text) == 0 && buf_put_u8(&metrics.text, 0) == 0)
+        (void)metrics_at_rank(&metrics, "a_bucket", metrics_sum(&metrics, "a_count", "") / 2);
+    metrics_deinit(&metrics);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     if (size == 0) return 0;
@@ -58,7 +111,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     int fd = memfd_create("input", MFD_CLOEXEC);
     ssize_t written = pwrite(fd, data + 1, size - 1, 0);
     ASSERT(written == (ssize_t)size - 1);
-    read_all(&opts, fd, size - 1);
+    if ((data[0] & OTHER_INPUT) == 0) {
+        read_all(&opts, fd, size - 1);
+    } else {
+        read_export(fd);
+        read_checkpoint(fd);
+        read_auth_file(bytes_of(data + 1, size - 1));
+        read_metrics(bytes_of(data + 1, size - 1));
+    }
     (void)close(fd);
     return 0;
 }

@@ -1,4 +1,5 @@
 /* The JSON of members and conf states: any bytes are refused, or read, written and read again to the same.
+ * The input is also taken as each JSON response of another member.
  *
  * Built with PLANT_OVERFLOW it holds a bug to be found. */
 #include <stdint.h>
@@ -7,6 +8,8 @@
 #include "base/json.h"
 #include "membership/membership.h"
 #include "os/heap.h"
+#include "peer/peer_int.h"
+#include "server/peer_call.h"
 
 struct pair {
     struct arena arena;
@@ -96,6 +99,21 @@ static void check_tokens(struct bytes in)
     buf_deinit(&text);
 }
 
+static void check_peer_responses(struct bytes in)
+{
+    struct arena arena;
+    struct member members[RAFT_MEMBERS_MAX];
+    size_t count = 0;
+    int64_t now_ms = 0;
+    arena_init(&arena, &os_heap, 1u << 28);
+    int rc = server__parse_members(in, &arena, members, &count);
+    ASSERT(rc < 0 || (count > 0 && count <= RAFT_MEMBERS_MAX));
+    arena_deinit(&arena);
+    struct json_token version = server__json_field(in, "etcdserver");
+    if (version.kind == JSON_STRING) (void)node_version_parse(version.text);
+    (void)peer__probe_time_ms(in, &now_ms);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
@@ -103,5 +121,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     check_tokens(bytes_of(data, len));
     check_member(bytes_of(data, len));
     check_conf_state(bytes_of(data, len));
+    check_peer_responses(bytes_of(data, len));
     return 0;
 }

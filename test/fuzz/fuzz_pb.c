@@ -1,13 +1,15 @@
 /* Protobuf decoding: any bytes are refused or unpack within their bounds, and pack, unpack, pack is the same.
  *
  * The first byte chooses the message type, the rest is the message. What we packed is also given to protobuf-c's
- * own decoder, which must see the same message. Built with PLANT_OVERFLOW it holds a bug to be found. */
+ * own decoder, which must see the same message. A request is also applied as a committed entry (entries.h).
+ * Built with PLANT_OVERFLOW it holds a bug to be found. */
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "authpb.pb-c.h"
 #include "base/assert.h"
+#include "entries.h"
 #include "etcdserverpb.pb-c.h"
 #include "etcdserverpb_v2.pb-c.h"
 #include "grpc_health_v1.pb-c.h"
@@ -138,7 +140,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 {
     if (len == 0) return 0;
     struct bytes in = bytes_of(data + 1, len - 1);
-    check_message(types[data[0] % (sizeof types / sizeof *types)], in);
+    const ProtobufCMessageDescriptor *type = types[data[0] % (sizeof types / sizeof *types)];
+    check_message(type, in);
+    if (type == &etcdserverpb__internal_raft_request__descriptor) check_entries(in);
     check_rows(in);
     return 0;
 }

@@ -51,7 +51,8 @@ def a_flood_of_stream_resets(target):
                 client.call(stream, PUT, field(1, b"k") + field(2, b"v"))
                 client.send(RST_STREAM, (8).to_bytes(4, "big"), stream)
             client.send(PING, bytes(8))
-        wait_for(client, GOAWAY, PING)
+        last = wait_for(client, GOAWAY, PING)
+        expect(last is None or last[0] == GOAWAY, True, "the server ends the connection")
     in_parallel(flood, 24)
 
 

@@ -106,6 +106,7 @@ def debug_vars_are_upstreams(folder):
 
 def metrics_are_compressed_on_request(folder):
     m = Member(folder).start()
+    until(lambda: "etcd_cluster_version" in m.http("/metrics")[2], "the last metric of the start")
     plain = m.http("/metrics")[2]
     for accepts, zipped in (("gzip", True), ("deflate, GZIP;q=0.5", True), ("br ,gzip", True), ("gzip;q=0", False),
                             ("gzip;q=0.0,deflate", False), ("identity", False), ("xgzip", False), ("gzipx", False)):
