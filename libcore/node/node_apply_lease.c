@@ -280,7 +280,21 @@ static void reset_remaining(struct node_apply *n, struct node_lease_question *q)
     if (count > 0) (void)propose_checkpoints(n, list, count);
 }
 
-static enum step renew_one(struct node_apply *n, struct node_lease_question *q)
+/* A successor may have granted the lease, and a client gives its lease up when it hears that it is
+ * gone. So this member must have led after `asked_ns`, and applied what it had committed. */
+static enum step report_unknown(struct node_apply *n, struct node_lease_question *q,
+                                int64_t asked_ns)
+{
+    ASSERT(asked_ns <= n->now_ns);
+    if (n->confirmed_ns <= asked_ns && !atomic_load(&n->opts.status->reads_alone)) {
+        ask_confirmation(n);
+        return wait_or(n, q, n->timeout_ns, E_TIMEOUT);
+    }
+    if (caught_up(n, q)) return STEP_DONE;
+    return wait_or(n, q, APPLIED_WAIT_NS, E_TIMEOUT_WAIT_APPLIED_INDEX);
+}
+
+static enum step renew_one(struct node_apply *n, struct node_lease_question *q, int64_t asked_ns)
 {
     struct node_renewal *r = &q->renewals[q->done];
     if (!surely_primary(n)) return wait_for_leader(n, q);
@@ -290,10 +304,7 @@ static enum step renew_one(struct node_apply *n, struct node_lease_question *q)
     int rc = lease_renew(n->leases, r->id, n->now_ns, &r->ttl_s);
     if (rc == 0) return STEP_DONE;
     r->ttl_s = 0;
-    if (rc == E_LEASE_NOT_FOUND) {
-        if (caught_up(n, q)) return STEP_DONE;
-        return wait_or(n, q, APPLIED_WAIT_NS, E_TIMEOUT_WAIT_APPLIED_INDEX);
-    }
+    if (rc == E_LEASE_NOT_FOUND) return report_unknown(n, q, asked_ns);
     ASSERT(rc == E_AGAIN || rc == E_BUSY);
     if (rc == E_BUSY) reset_remaining(n, q);
     return wait_or(n, q, n->timeout_ns, E_TIMEOUT);
@@ -301,10 +312,11 @@ static enum step renew_one(struct node_apply *n, struct node_lease_question *q)
 
 static enum step renew(struct node_apply *n, struct node_lease_question *q, size_t *budget)
 {
+    int64_t asked_ns = q->place.start_ns; /* one round serves the whole batch */
     ASSERT(q->done < q->count);
     while (*budget > 0) {
         (*budget)--;
-        enum step s = renew_one(n, q);
+        enum step s = renew_one(n, q, asked_ns);
         if (s == STEP_WAIT && q->done > 0) return STEP_DONE;
         if (s == STEP_WAIT || q->error < 0 || q->leader != 0) return s;
         q->place = (struct node_lease_place){.start_ns = n->now_ns};

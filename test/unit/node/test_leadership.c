@@ -302,6 +302,25 @@ static void a_cut_off_leader_renews_for_less_than_an_election_timeout(void **sta
     cluster_end();
 }
 
+static void only_a_confirmed_leader_reports_that_a_lease_is_gone(void **state)
+{
+    struct peer *old = begin();
+    struct node_renewal unknown[] = {{.id = LEASE + 1}, {.id = LEASE + 2}};
+    struct node_lease_question q = {.ask = NODE_LEASE_RENEW, .renewals = unknown, .count = 2};
+    grant(old);
+    assert_true(renews(old));
+    old->cut = true;
+    node_apply_ask(old->w.apply, &q);
+    ticks(1);
+    assert_null(node_apply_answered(old->w.apply));
+    old->cut = false;
+    ticks(ELECTION_TICKS);
+    assert_ptr_equal(node_apply_answered(old->w.apply), &q);
+    assert_int_equal(q.error, 0);
+    assert_int_equal(q.done, 2);
+    cluster_end();
+}
+
 /* The former leader may still answer a later renewal. */
 static void a_renewal_keeps_the_extension_of_a_new_leader(void **state)
 {
@@ -350,6 +369,7 @@ int main(void)
         cmocka_unit_test(a_leader_with_a_stuck_disk_hands_over_after_an_election_timeout),
         cmocka_unit_test(a_revocation_of_a_past_term_is_not_forwarded),
         cmocka_unit_test(a_cut_off_leader_renews_for_less_than_an_election_timeout),
+        cmocka_unit_test(only_a_confirmed_leader_reports_that_a_lease_is_gone),
         cmocka_unit_test(a_renewal_keeps_the_extension_of_a_new_leader),
         cmocka_unit_test(a_later_empty_entry_extends_no_lease),
         cmocka_unit_test(a_paused_leader_revokes_nothing_when_it_wakes),
