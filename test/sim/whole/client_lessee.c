@@ -98,12 +98,25 @@ static void lock_step(struct client *c)
 
 /* --- the lease -------------------------------------------------------------------------------- */
 
+static bool is_replaced_leader(struct host *h)
+{
+    return h->p != NULL && atomic_load(&h->p->status.leader) && sim_leader(h->sim) != h;
+}
+
+/* The client may then turn to a replaced leader, which has never heard of the lease. */
 static void granted(struct client *c, int error, const struct apply_result *result)
 {
-    if (error == 0)
-        ref_promise(&c->sim->ref, c->lease, c->sent_us + result->ops[0].ttl_s * WORLD_S);
-    else
+    struct sim *s = c->sim;
+    if (error < 0) {
         c->lease = 0;
+        return;
+    }
+    ref_promise(&s->ref, c->lease, c->sent_us + result->ops[0].ttl_s * WORLD_S);
+    for (struct host *h = s->hosts; h < s->hosts + NET_HOSTS; h++) {
+        if (!is_replaced_leader(h) || !h->p->ready) continue;
+        c->host = h;
+        c->life = h->life;
+    }
 }
 
 static void grant(struct client *c)
@@ -127,12 +140,6 @@ static void give_up(struct client *c)
     call_propose(c, FIELD_LEASE_REVOKE, client_encode(c, &q.base), NULL);
 }
 
-static bool is_at_replaced_leader(struct client *c)
-{
-    return client_is_connected(c) && atomic_load(&c->host->p->status.leader) &&
-           sim_leader(c->sim) != c->host;
-}
-
 /* After a failure the client often leaves the lease to expire, as if it were cut off too. */
 static void renewed(struct client *c, int error, const struct apply_result *result)
 {
@@ -148,7 +155,7 @@ void lessee_step(struct client *c)
     uint64_t pick = world_below(w, 100);
     /* The worst case: it renews at a replaced leader for as long as it can, and never again. */
     bool was_misled = c->misled;
-    c->misled = is_at_replaced_leader(c);
+    c->misled = is_replaced_leader(c->host);
     if (was_misled && !c->misled) c->lease = 0;
     if (c->misled) pick = 99;
     if (c->lease == 0)

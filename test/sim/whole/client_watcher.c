@@ -203,9 +203,10 @@ static void tend_watch(struct client *c, struct client_watch *cw)
     bool replaces = cw->watcher.key.len == 0 || (!c->sim->healing && world_chance(w, 8));
     if (replaces || cw->canceled) remove_watch(c, cw);
     if (replaces) draw_watch(c->sim, cw);
-    if (!cw->added) add_watch(c, cw);
-    /* The periodic notice of a single watch. */
-    if (cw->added && watch_is_current(&cw->watcher) && world_chance(w, 20))
+    bool adds = !cw->added;
+    if (adds) add_watch(c, cw);
+    /* The periodic notice of a single watch, which may be due as soon as it is added. */
+    if (cw->added && watch_is_current(&cw->watcher) && world_chance(w, adds ? 80 : 20))
         take_progress(c, cw, watch_shard_position(c->host->p->shard));
 }
 

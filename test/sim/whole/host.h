@@ -78,7 +78,8 @@ struct process {
     struct list unwritten; /* jobs of the WAL lane */
     struct list unsynced;
     raft_index written; /* the highest index, though a later write may have replaced it */
-    bool stalled;       /* raft was told that the disk is full */
+    raft_index written_commit, synced_commit;
+    bool stalled; /* raft was told that the disk is full */
     struct storage_incoming incoming;
     struct tables *received;
     struct tables *tables;

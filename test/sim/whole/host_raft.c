@@ -147,6 +147,12 @@ static void step_note(struct host *h, struct job *job)
 static void give_note(struct host *h, const struct node_to_apply *note)
 {
     if (note->kind == NODE_SPAN) check_span(h, note);
+    if (note->kind == NODE_CONF_DONE && note->index > h->p->synced_commit) {
+        world_fail(&h->sim->world,
+                   "durability: member %" PRIu64 " changes members at entry %" PRIu64
+                   " before the sync of its commit",
+                   h->id, note->index);
+    }
     if (note->kind == NODE_LEADER) check_leader(h, note->term);
     if (note->kind == NODE_LEAD && note->id == h->id)
         h->sim->counts[COUNT_EARLY_ELECTIONS] += note->early;

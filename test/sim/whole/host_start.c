@@ -154,6 +154,8 @@ static void come_up(struct host *h, const struct storage_start *st)
     s->counts[COUNT_RESUMED_COMPACTIONS] += mvcc_compact_pending(h->p->mvcc);
     bool durable = h->lost_power || !wal_sync_due(st->wal);
     if (durable && wal_last_index(st->wal) > h->synced) h->synced = wal_last_index(st->wal);
+    h->p->written_commit = h->p->synced_commit = atomic_load(&h->p->status.commit);
+    if (storage_is_fresh(st, &h->p->tables->state)) h->p->synced_commit = 0;
     audit_all(h);
     if (world_chance(&s->world, 50)) node_raft_advance(h->p->raft, s->plan.election_ticks - 2);
     host_begin_ticks(h);

@@ -87,6 +87,7 @@ static void sync_batch(struct host *h)
             host_fail(h, "sync the WAL", rc, &em);
             return;
         }
+        p->synced_commit = p->written_commit;
         if (p->written > h->synced) h->synced = p->written;
         world_note(&h->sim->world, "synced", h->id, wal_last_index(p->writer.wal), 0);
     }
@@ -109,12 +110,14 @@ static void write_batch(struct host *h)
         const struct storage_snapshot snap = snapshot_of(job);
         int rc = job->is_record ? storage_write_snap_record(&p->writer, &snap, &em)
                                 : storage_write(&p->writer, &job->u.persist, &em);
-        if (!job->is_record && spans_sectors(&job->u.persist)) host_crash_soon(h, 4, 2);
         if (rc == E_AGAIN) return;
         if (rc < 0) {
             host_fail(h, "write the WAL", rc, &em);
             return;
         }
+        if (!job->is_record && spans_sectors(&job->u.persist)) host_crash_soon(h, 4, 2);
+        if (!job->is_record && job->u.persist.hard_state.commit > p->written_commit)
+            p->written_commit = job->u.persist.hard_state.commit;
         if (wal_last_index(p->writer.wal) > p->written) p->written = wal_last_index(p->writer.wal);
         list_push_back(&p->unsynced, list_pop_front(&p->unwritten));
     }
