@@ -94,13 +94,20 @@ static void date_text(const struct clock *clock, char out[RPC_HTTP_DATE_BYTES_MA
     static const char MONTHS[][4] = {"Jan", "Feb", "Mar", "Apr", "May", "Jun",
                                      "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"};
     time_t seconds = (time_t)(clock->wall_ns(clock->arg) / NS_PER_S);
+    /* Formatting takes a twentieth of a small request's time, so each thread keeps its last. */
+    static _Thread_local struct {
+        time_t seconds;
+        char text[RPC_HTTP_DATE_BYTES_MAX];
+    } last;
     struct tm tm;
-    out[0] = '\0';
-    if (gmtime_r(&seconds, &tm) == NULL) return;
+    memcpy(out, last.text, sizeof last.text);
+    if (seconds == last.seconds || gmtime_r(&seconds, &tm) == NULL) return;
     snprintf(out, RPC_HTTP_DATE_BYTES_MAX, "%s, %02u %s %04u %02u:%02u:%02u GMT",
              DAYS[tm.tm_wday % 7], (unsigned)tm.tm_mday % 100, MONTHS[tm.tm_mon % 12],
              ((unsigned)tm.tm_year + 1900) % 10000, (unsigned)tm.tm_hour % 100,
              (unsigned)tm.tm_min % 100, (unsigned)tm.tm_sec % 100);
+    last.seconds = seconds;
+    memcpy(last.text, out, sizeof last.text);
 }
 
 struct http1_response rpc_http_response(const struct rpc_thread *t, struct rpc_http_head *head,
@@ -149,12 +156,11 @@ static void find_origin(struct answer *a, const struct http1_request *req)
     struct bytes origin = http1_request_get(req, "Origin");
     bool all = m->cors_count == 0 || list_has(m->cors, m->cors_count, bytes_str("*"));
     if (all) {
-        origin = bytes_str("*");
-    } else if (origin.data == NULL || !list_has(m->cors, m->cors_count, origin)) {
-        return;
+        memcpy(a->head->origin, "*", sizeof "*");
+    } else if (origin.data != NULL && list_has(m->cors, m->cors_count, origin)) {
+        snprintf(a->head->origin, sizeof a->head->origin, "%.*s", (int)origin.len,
+                 (const char *)origin.data);
     }
-    snprintf(a->head->origin, sizeof a->head->origin, "%.*s", (int)origin.len,
-             (const char *)origin.data);
 }
 
 static void add_cors(struct answer *a)
