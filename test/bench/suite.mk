@@ -13,4 +13,4 @@ $(BENCHES:%=bench-%): bench-%: all test-programs
 	@$(SUITE_ENV) test/bench/$*
 bench-smoke: all test-programs
 	@$(RUN_LONG) $(call job,bench)
-TEST_PACKAGES += nghttp2-client
+TEST_PACKAGES += nghttp2-client nghttp2-server linux-perf

@@ -10,7 +10,8 @@ from lib.server import BUILD, ENV
 OUT = ENV("PLOTS_OUT") or os.path.join(BUILD, "plots")
 RATES = (500, 1000, 2000, 4000, 6000, 8000, 12000, 16000, 24000, 32000, 48000, 64000, 96000)
 WINDOW_MS = 20
-STYLES = {"ours": ("ours", "#1f6fb2"), "peer": ("upstream", "#808690")}
+STYLES = {"ours": ("ours", "#1f6fb2"), "peer": ("upstream", "#808690"),
+          "older": ("upstream, previous release", "#b9bec6")}
 
 
 def latency_by_load(bench):

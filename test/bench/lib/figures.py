@@ -13,7 +13,12 @@ class Figures:
         self.values.setdefault(row, {}).setdefault(figure, {}).setdefault(side, []).append(value)
 
     def get(self, row, figure, side):
-        return self.values.get(row, {}).get(figure, {}).get(side, [])
+        """If an older release of the peer was measured too, the peer is the better of the two."""
+        sides = self.values.get(row, {}).get(figure, {})
+        if side == "peer" and "older" in sides:
+            better = max if figure.startswith("rate") else min
+            return better(sides["peer"], sides["older"], key=statistics.median)
+        return sides.get(side, [])
 
     def middle(self, row, figure, side):
         values = self.get(row, figure, side)

@@ -17,10 +17,17 @@ from harness import RUNNING, Member, end_all, free_ports, until  # noqa: E402,F4
 
 OURS = os.path.join(ENV("BIN") or os.path.join(BUILD, "bin"), "etcd-server")
 PEER = ENV("ETCD_PEER")
+PROGRAMS = {side: program for side, program in (("ours", OURS), ("peer", PEER), ("older", PEER and ENV("ETCD_36")))
+            if program}
 CTL = os.path.join(ENV("BIN") or os.path.join(BUILD, "bin"), "etcd-ctl")
 QUOTA = 16 << 30
 START_S = 180
 MIB = 1 << 20
+
+
+def in_turn(turn):
+    """The sides of PROGRAMS, in the order of one round."""
+    return list(PROGRAMS)[::-1 if turn % 2 else 1]
 
 
 def tool(name):
