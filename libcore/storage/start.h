@@ -1,8 +1,7 @@
 /* A start: from the WAL and a loaded store to both halves of the node.
  *
- *      storage_finish_install()  (storage/transfer.h)
- *      load the store            (storage/tables.h)
- *      storage_survey() and storage_open_wal(), or storage_create_wal()
+ *      storage_finish_install(), if there is a WAL (storage/transfer.h)
+ *      storage_open()
  *      storage_new_raft(), storage_new_apply()
  *      storage_start_deinit()
  *
@@ -17,7 +16,7 @@
 /* What is known about the WAL during a start. Begins zeroed, but for `storage`. */
 struct storage_start {
     struct storage storage;
-    bool rebuilds; /* set by the caller: the store is empty, and is rebuilt from the whole WAL */
+    bool rebuilds; /* the store was lost, and is rebuilt from the whole WAL */
     uint64_t member_id;
     uint64_t cluster_id;
     struct wal *wal;              /* once it is open; the caller closes it */
@@ -29,6 +28,26 @@ struct storage_start {
 };
 
 void storage_start_deinit(struct storage_start *st);
+
+struct storage_open_opts {
+    bool wal_exists;
+    uint64_t member_id; /* for a new WAL */
+    uint64_t cluster_id;
+    /* Opens and loads the store (storage/tables.h), which sets `*state` and `*mvcc`. With `create`
+     * it makes an empty one if there is none. It may call `walked`, unless that is NULL, once the
+     * consistent index is loaded, so that the WAL is read while another thread builds the index.
+     * Errors: E_NOENT, E_EOF or E_CORRUPT the store is lost; any other ends the start. */
+    int (*open_store)(void *arg, bool create, int (*walked)(void *walked_arg), void *walked_arg,
+                      struct errmsg *em);
+    void *arg;
+    const struct storage_state *state;
+    struct mvcc *const *mvcc;
+};
+
+/* Prepares the directory, and opens or creates the store and the WAL. `em` is required.
+ * Errors: E_EXIST a store with data has no WAL; E_CORRUPT a lost store cannot be rebuilt; those of
+ * `open_store`, of storage_state_check(), and of the steps below, which this function calls. */
+int storage_open(struct storage_start *st, const struct storage_open_opts *o, struct errmsg *em);
 
 /* Reads an existing WAL, changing nothing, and picks the newest committed snapshot record. May be
  * repeated. Errors: as wal_survey(). */

@@ -66,22 +66,38 @@ static int create_store(struct host *h)
     return rc < 0 ? rc : store_place(h, temp);
 }
 
+struct opener {
+    struct host *host;
+    struct storage_state state;
+};
+
+static int open_store(void *arg, bool create, int (*walked)(void *walked_arg), void *walked_arg,
+                      struct errmsg *em)
+{
+    struct opener *o = arg;
+    struct host *h = o->host;
+    int rc = create ? create_store(h) : 0;
+    if (rc == 0) rc = store_load(h, h->dir.db, &h->p->tables, em);
+    if (rc < 0) return rc;
+    o->state = h->p->tables->state;
+    h->p->mvcc = h->p->tables->mvcc;
+    return 0;
+}
+
 static int open_files(struct host *h, struct storage_start *st, struct errmsg *em)
 {
-    struct process *p = h->p;
-    const struct snap_opts so = storage_snap_opts(&p->storage);
-    bool exists = false;
-    int rc = wal_exists(&p->wal_opts, h->dir.wal, &exists, em);
-    if (rc == 0 && exists) rc = host_finish_install(h, em);
-    if (rc == 0) rc = datadir_prepare(&h->dir, &so, em);
-    if (rc == 0 && !exists) rc = create_store(h);
-    if (rc == 0) rc = store_load(h, h->dir.db, &p->tables, em);
-    if (rc == 0) rc = storage_state_check(&p->tables->state, em);
-    if (rc < 0) return rc;
-    p->mvcc = p->tables->mvcc;
-    if (!exists) return storage_create_wal(st, h->id, CLUSTER_ID, em);
-    rc = storage_survey(st, p->tables->state.consistent_index, em);
-    return rc < 0 ? rc : storage_open_wal(st, p->tables->state.consistent_index, em);
+    struct opener opener = {.host = h};
+    struct storage_open_opts o = {.member_id = h->id,
+                                  .cluster_id = CLUSTER_ID,
+                                  .open_store = open_store,
+                                  .arg = &opener,
+                                  .state = &opener.state,
+                                  .mvcc = &h->p->mvcc};
+    int rc = wal_exists(&h->p->wal_opts, h->dir.wal, &o.wal_exists, em);
+    if (rc == 0 && o.wal_exists) rc = host_finish_install(h, em);
+    if (rc == 0) rc = storage_open(st, &o, em);
+    if (st->rebuilds) world_fail(&h->sim->world, "exit: member %" PRIu64 " lost its store", h->id);
+    return rc;
 }
 
 static int new_raft(struct host *h, const struct storage_start *st, struct errmsg *em)

@@ -1,0 +1,157 @@
+/* Opening the store and the WAL in the right order (storage/start.h).
+ *
+ * Everything that can refuse a start is checked before anything is changed. A lost or damaged store
+ * is rebuilt if the WAL provably holds all of it: every entry from index 1 on, and no snapshot
+ * before the first normal entry. A restored or joined directory has such a snapshot. */
+#include <stdio.h>
+
+#include "base/arena.h"
+#include "base/err.h"
+#include "pb/raftpb.h"
+#include "storage/start.h"
+
+enum { SNAPSHOT_RECORDS_BYTES_MAX = 16 * 1024 * 1024 };
+
+/* --- rebuilding a lost store ------------------------------------------------------------------ */
+
+struct whole {
+    struct arena arena;
+    uint64_t next; /* the highest index that the next entry may have */
+    bool normal;   /* a normal entry was met */
+};
+
+/* Returns false if the record shows that the WAL lacks a part of the history. */
+static bool whole_takes(struct whole *w, const struct wal_view *v)
+{
+    struct pb_wal_snapshot snap;
+    struct pb_entry e;
+    if (v->type == WAL_SNAPSHOT && !w->normal)
+        return pb_wal_snapshot_decode(v->data, &w->arena, &snap) == 0 && snap.index == 0;
+    if (v->type != WAL_ENTRY) return true;
+    if (pb_entry_decode(v->data, &e) < 0 || e.index == 0 || e.index > w->next) return false;
+    w->next = e.index + 1;
+    w->normal |= e.type == PB_ENTRY_NORMAL && e.data.len > 0;
+    return true;
+}
+
+/* A WAL without any entry counts as whole, since there is nothing to lose. */
+static int wal_is_whole(const struct storage *s, bool *whole, struct errmsg *em)
+{
+    struct wal_reader *r = NULL;
+    struct whole w = {.next = 1};
+    struct wal_view v;
+    bool good = true;
+    int rc = wal_reader_open_all(s->opts, s->dir->wal, &r, em);
+    if (rc < 0) return rc;
+    arena_init(&w.arena, s->opts->alloc, SNAPSHOT_RECORDS_BYTES_MAX);
+    while (good && (rc = wal_reader_next(r, &v, em)) == 0)
+        good = whole_takes(&w, &v);
+    arena_deinit(&w.arena);
+    wal_reader_close(r);
+    *whole = good;
+    return rc == E_NOTFOUND || rc == E_EOF || !good ? 0 : rc;
+}
+
+static int set_aside(const struct storage *s, struct errmsg *em)
+{
+    const struct disk *d = s->opts->disk;
+    char to[DATADIR_PATH_BYTES_MAX + 16];
+    (void)snprintf(to, sizeof to, "%s.broken", s->dir->db);
+    int rc = d->rename(d->arg, s->dir->db, to);
+    if (rc < 0 && rc != E_NOENT)
+        errmsg_set(em, "cannot rename %s to %s: %s", s->dir->db, to, err_text(rc));
+    return rc == E_NOENT ? 0 : rc;
+}
+
+static int rebuild_store(struct storage_start *st, const struct storage_open_opts *o,
+                         const char *why, struct errmsg *em)
+{
+    const struct storage *s = &st->storage;
+    bool whole = false;
+    int rc = wal_is_whole(s, &whole, em);
+    if (rc < 0) return rc;
+    if (!whole) {
+        errmsg_set(em,
+                   "the store %s is missing or damaged (%s) and the WAL in %s is not complete "
+                   "enough to rebuild it; restore a snapshot with etcd-utl snapshot restore",
+                   s->dir->db, why[0] != '\0' ? why : "no such file", s->dir->wal);
+        return E_CORRUPT;
+    }
+    rc = set_aside(s, em);
+    if (rc < 0) return rc;
+    LOG(s->opts->log, LOG_WARN, "the store is missing or damaged; rebuilding it from the WAL",
+        LOGF_STR("path", s->dir->db), LOGF_STR("reason", why));
+    st->rebuilds = true;
+    /* The first survey may have left out the entries that the damaged store claimed to hold. */
+    rc = storage_survey(st, 0, em);
+    return rc < 0 ? rc : o->open_store(o->arg, true, NULL, NULL, em);
+}
+
+/* --- the store -------------------------------------------------------------------------------- */
+
+static int prepare_directory(const struct storage *s, struct errmsg *em)
+{
+    const struct snap_opts o = storage_snap_opts(s);
+    return datadir_prepare(s->dir, &o, em);
+}
+
+/* A store without a WAL may be used only if it is empty, as after a crash in the first start. */
+static int open_new_store(const struct storage *s, const struct storage_open_opts *o,
+                          struct errmsg *em)
+{
+    int rc = prepare_directory(s, em);
+    if (rc == 0) rc = o->open_store(o->arg, true, NULL, NULL, em);
+    if (rc < 0) return rc;
+    bool used = o->state->consistent_index > 0 || mvcc_revision(*o->mvcc) > 1 ||
+                membership_count(o->state->members) > 0;
+    if (!used) return 0;
+    errmsg_set(
+        em,
+        "%s contains data, but there is no WAL in %s; move the data directory away, or restore it",
+        s->dir->db, s->dir->wal);
+    return E_EXIST;
+}
+
+/* The survey of the WAL, which is done once whatever becomes of the store. */
+struct scan {
+    struct storage_start *st;
+    const struct storage_state *state;
+    bool done;
+    int rc;
+    struct errmsg em;
+};
+
+static int scan_wal(void *arg)
+{
+    struct scan *scan = arg;
+    if (!scan->done) scan->rc = storage_survey(scan->st, scan->state->consistent_index, &scan->em);
+    scan->done = true;
+    return scan->rc;
+}
+
+/* Damage to the WAL is reported before damage to the store. */
+static int open_old_store(struct storage_start *st, const struct storage_open_opts *o,
+                          struct errmsg *em)
+{
+    struct scan scan = {.st = st, .state = o->state};
+    int store_rc = o->open_store(o->arg, false, scan_wal, &scan, em);
+    int rc = scan_wal(&scan);
+    if (rc < 0) {
+        *em = scan.em;
+        return rc;
+    }
+    bool lost = store_rc == E_NOENT || store_rc == E_EOF || store_rc == E_CORRUPT;
+    if (store_rc < 0 && !lost) return store_rc;
+    const struct errmsg why = *em;
+    rc = prepare_directory(&st->storage, em);
+    return rc < 0 || !lost ? rc : rebuild_store(st, o, why.text, em);
+}
+
+int storage_open(struct storage_start *st, const struct storage_open_opts *o, struct errmsg *em)
+{
+    int rc = o->wal_exists ? open_old_store(st, o, em) : open_new_store(&st->storage, o, em);
+    if (rc == 0) rc = storage_state_check(o->state, em);
+    if (rc < 0) return rc;
+    return o->wal_exists ? storage_open_wal(st, o->state->consistent_index, em)
+                         : storage_create_wal(st, o->member_id, o->cluster_id, em);
+}
