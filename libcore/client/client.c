@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/crc32c.h"
 #include "client/client_int.h"
 #include "etcdserverpb.pb-c.h"
 #include "pb/pack.h"
@@ -38,6 +39,14 @@ static void on_wait_timer(void *arg)
     loop_stop(c->loop);
 }
 
+/* Returns an arbitrary start for the round robin. The endpoint that is dialled first usually gets
+ * the first call, so with a fixed start all short-lived clients would use the same member. */
+static size_t first_turn(const struct client *c)
+{
+    uint64_t now_ns = client__now(c);
+    return crc32c(bytes_of(&now_ns, sizeof now_ns));
+}
+
 int client_new(const struct client_opts *opts, struct client **out, struct errmsg *em)
 {
     struct client *c = alloc_zero(opts->alloc, sizeof *c);
@@ -45,6 +54,7 @@ int client_new(const struct client_opts *opts, struct client **out, struct errms
     list_init(&c->pending);
     list_init(&c->ended);
     c->opts = *opts;
+    c->next = first_turn(c);
     if (c->opts.send_bytes_max == 0) c->opts.send_bytes_max = SEND_BYTES_MAX;
     if (c->opts.recv_bytes_max == 0) c->opts.recv_bytes_max = INT32_MAX;
     int rc = loop_new(opts->alloc, &c->loop, em);

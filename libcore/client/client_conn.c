@@ -202,7 +202,7 @@ static void on_timer(void *arg)
 void client__connect_all(struct client *c)
 {
     for (size_t i = 0; i < c->endpoint_count; i++) {
-        struct endpoint *e = &c->endpoints[i];
+        struct endpoint *e = &c->endpoints[(c->next + i) % c->endpoint_count];
         if (e->state == ENDPOINT_IDLE) begin_connect(e);
     }
 }

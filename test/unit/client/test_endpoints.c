@@ -1,6 +1,7 @@
 /* More than one endpoint, and endpoints in trouble: balancing, retries, reconnecting. */
 #include <unistd.h>
 
+#include "client/client_int.h"
 #include "kit.h"
 #include "test_heap.h"
 
@@ -67,6 +68,23 @@ static void live_endpoints_are_used_in_turn(void **state)
     kit_free(k);
     fake_stop(a);
     fake_stop(b);
+}
+
+/* The one server responds to its connections in the order in which they were made. */
+static void new_clients_begin_at_every_endpoint(void **state)
+{
+    struct fake *f = fake_start("127.0.0.1:0");
+    unsigned chosen = 0;
+    for (int i = 0; chosen != 7; i++) {
+        assert_true(i < 200);
+        struct kit *k = kit_new(f->address, f->address, f->address);
+        struct endpoint *e = NULL;
+        kit_open(k);
+        assert_int_equal(client__find_endpoint(k->c, GRPC_NEVER, &e, &k->st), 0);
+        chosen |= 1U << (e - k->c->endpoints);
+        kit_free(k);
+    }
+    fake_stop(f);
 }
 
 static void reads_are_tried_again_when_the_connection_breaks(void **state)
@@ -222,6 +240,7 @@ int main(void)
         cmocka_unit_test(without_endpoints_nothing_is_available),
         cmocka_unit_test(a_dead_endpoint_takes_all_the_time_there_is),
         cmocka_unit_test(live_endpoints_are_used_in_turn),
+        cmocka_unit_test(new_clients_begin_at_every_endpoint),
         cmocka_unit_test(reads_are_tried_again_when_the_connection_breaks),
         cmocka_unit_test(writes_are_not),
         cmocka_unit_test(reads_wait_for_a_member_in_trouble),
