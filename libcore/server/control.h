@@ -9,6 +9,7 @@
 #include "server/auto_compact.h"
 #include "server/conn.h"
 #include "server/item.h"
+#include "server/worker.h"
 
 struct server;
 
@@ -31,6 +32,9 @@ struct control {
     struct loop_timer *compact_timer;    /* NULL: history is compacted on request only */
     struct auto_compact auto_compact;
     bool auto_compacting; /* one is under way */
+    struct work purge;    /* of old .snap files */
+    atomic_bool purging;  /* a worker has `purge` */
+    uint64_t purge_due_ns;
     struct signals *signals;
     struct task ready_task, stopped_task, fatal_task;
     bool published;      /* clients are served once the initial corruption check has passed, too */
@@ -49,6 +53,8 @@ int server__stop_init(struct server *s);
 void server__on_signal(void *arg, int signum);
 /* Stops a member that was removed from the cluster. At each tick. */
 void server__removal_tick(struct server *s);
+/* Removes old .snap files when that is due. At each tick. */
+void server__purge_tick(struct server *s);
 /* Ends all threads and frees everything that start() made, from whatever point it reached. False when something did not
  * come home: all threads have ended, and the memory is left as it is. */
 bool server__take_down(struct server *s);

@@ -94,6 +94,9 @@ def limits(folder):
 def snapshots(folder):
     m = Member(folder, "--snapshot-count=2", "--max-snapshots=1").start()
     until(lambda: m.ctl("put", "a", "1") and m.log().count("saved snapshot") >= 3, "snapshots")
+    m.stop()
+    m.flags = ("--max-snapshots=1",)
+    m.start()
     until(lambda: len(glob.glob(f"{m.data}/member/snap/*.snap")) == 1, "one snapshot file")
 
 

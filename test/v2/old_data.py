@@ -1,5 +1,6 @@
 """Data directories of etcd 3.4 with v2 keys: the take-over and `etcd-utl import-v2`."""
 
+import glob
 import os
 import random
 import subprocess
@@ -86,6 +87,7 @@ def applied_keys_are_saved_and_each_start_warns(folder):
         Client(member).put("/both", "new")
     member.stop()
     expect_in(WARNING, member.start().log())
+    until(lambda: len(glob.glob(f"{member.data}/member/snap/*.snap")) <= 1, "a purge")
     member.stop()
     expect_in("Imported 2 of 3", utl("import-v2", "--data-dir", member.data))
     expect_in("Imported 0 of 0", utl("import-v2", "--data-dir", member.data))
