@@ -36,6 +36,7 @@ struct mvcc_compact {
     struct mvcc_keep keep;
     struct mvcc_rev next; /* where to read on */
     struct mvcc_portion *open;
+    uint32_t charged; /* rows that count against the limit of the open portion */
     uint64_t gone_count;
     uint32_t crc;
     bool listed;
@@ -93,6 +94,7 @@ static int portion_need(struct mvcc_compact *c)
     c->open->alloc = c->m->alloc;
     c->open->finished = -1;
     c->open->count = 0;
+    c->charged = 0;
     return 0;
 }
 
@@ -112,7 +114,7 @@ static uint32_t portion_max(const struct mvcc_compact *c)
 /* Rows that may still be looked at for the open portion: each may have to go. */
 static size_t portion_room(const struct mvcc_compact *c)
 {
-    size_t room = portion_max(c) - c->open->count;
+    size_t room = portion_max(c) - c->charged;
     return room < MVCC_BATCH_ROWS ? room : MVCC_BATCH_ROWS;
 }
 
@@ -127,6 +129,8 @@ static void list_batch(struct mvcc_compact *c, const struct mvcc_batch *b)
                 .main = row->rev.main, .sub = row->rev.sub & SUB_MAX, .tomb = row->tomb};
             c->gone_count++;
         }
+        /* A configured limit paces the reading too, so it counts the rows that stay. */
+        c->charged += !kept || c->m->portion_rows != 0;
         c->crc = mvcc__hash_row(c->crc, row, c->prev, kept || c->keep.empty);
         c->next = (struct mvcc_rev){row->rev.main, row->rev.sub + 1};
     }
@@ -140,7 +144,7 @@ static int list_rows(struct mvcc_compact *c, struct backend_cursor *cur, size_t 
     struct bytes k, v;
     int rc = c->m->backend->seek(cur, mvcc__rev_key(c->next.main, c->next.sub, false, key), &k, &v);
     size_t done = 0;
-    while (rc == 0 && done < rows_max && c->open->count < portion_max(c)) {
+    while (rc == 0 && done < rows_max && c->charged < portion_max(c)) {
         size_t room = portion_room(c);
         b.count = 0;
         while (rc == 0 && b.count < room) {
@@ -152,7 +156,9 @@ static int list_rows(struct mvcc_compact *c, struct backend_cursor *cur, size_t 
         list_batch(c, &b);
         done += b.count;
     }
-    return rc == E_NOTFOUND ? 0 : rc < 0 ? rc : 1;
+    /* As upstream, the last portion is the first one that is not full. */
+    if (rc == E_NOTFOUND) return c->charged == portion_max(c);
+    return rc < 0 ? rc : 1;
 }
 
 static int list_through(struct mvcc_compact *c, size_t rows_max, struct errmsg *em)
@@ -188,7 +194,7 @@ int mvcc_compact_list(struct mvcc_compact *c, size_t rows_max, struct mvcc_porti
         c->open->sum = (struct mvcc_compact_sum){.rows = c->gone_count, .hash = c->crc};
         c->listed = true;
     }
-    if (rc == 0 || c->open->count == portion_max(c)) portion_give(c, portion);
+    if (rc == 0 || c->charged == portion_max(c)) portion_give(c, portion);
     return rc;
 }
 

@@ -1,5 +1,6 @@
 """Settings that are seen from outside: what each does to a running member."""
 import email.utils
+import glob
 import gzip
 import json
 import os
@@ -50,6 +51,43 @@ def a_compaction_goes_by_batches_with_pauses(folder):
     m.start()
     until(lambda: '"msg":"finished scheduled compaction"' in m.whole_log(), "the end of the compaction")
     expect((m.hash_kv()[1], m.ctl("get", "k")), (101, "k\n100\n"))
+
+
+def a_batch_counts_the_revisions_that_stay(folder):
+    m = Member(folder, "--compaction-batch-limit", "5").start()
+    with Raw(m.endpoint) as raw:
+        for i in range(20):
+            raw.put(f"k{i}", "v")
+        raw.compact(21, True)
+    seen = samples(m)
+    expect(seen["etcd_debugging_mvcc_db_compaction_keys_total"], 0)
+    expect(seen["etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds_count"], 5,
+           "four full batches and the last one")
+
+
+def snap_files(m):
+    return len(glob.glob(os.path.join(m.data, "member/snap/*.snap")))
+
+
+def take_snapshots(m):
+    with Raw(m.endpoint) as raw:
+        until(lambda: raw.put("k", "v") and snap_files(m) >= 3, "three .snap files at once")
+
+
+def snap_files_are_purged_at_the_start(folder):
+    m = Member(folder, "--snapshot-count", "2", "--max-snapshots", "1").start()
+    take_snapshots(m)
+    m.stop()
+    m.flags = ("--max-snapshots", "1")
+    m.start()
+    until(lambda: snap_files(m) == 1, "one .snap file")
+
+
+def snap_files_are_purged_periodically(folder):
+    m = Member(folder, "--snapshot-count", "2", "--max-snapshots", "1").start()
+    for _ in range(2):  # the first round may meet the purge at the start
+        take_snapshots(m)
+        until(lambda: snap_files(m) <= 2, "a purge", pause_s=0.2)
 
 
 def a_start_defragments_when_it_is_worth_it(folder):
@@ -237,6 +275,8 @@ def a_load_of_puts_logs_nothing_of_raft(folder):
 def add(tap):
     for name, run in (("history is compacted by itself", history_is_compacted_by_itself),
                       ("nothing is compacted by default", nothing_is_compacted_by_default),
+                      ("a batch counts the revisions that stay", a_batch_counts_the_revisions_that_stay),
+                      (".snap files are purged at the start", snap_files_are_purged_at_the_start),
                       ("a start defragments when it is worth it", a_start_defragments_when_it_is_worth_it),
                       ("the level changes while it runs", the_level_changes_while_it_runs),
                       ("/debug/vars is upstream's", debug_vars_are_upstreams),
@@ -252,4 +292,5 @@ def add(tap):
                       ("an unclean path leads to the clean one", an_unclean_path_leads_to_the_clean_one)):
         tap.case(f"settings: {name}", run)
     tap.long_case("settings: a compaction goes by batches, with pauses", a_compaction_goes_by_batches_with_pauses)
+    tap.long_case("settings: .snap files are purged periodically", snap_files_are_purged_periodically)
     tap.long_case("settings: half a header is dropped in seconds", half_a_header_is_dropped)
