@@ -352,6 +352,19 @@ static void forward(struct host *h, struct call *call)
     h->sim->counts[COUNT_FORWARDED_RENEWALS]++;
 }
 
+/* The newest leader must keep the promise even if no further renewal or election extends it. */
+static void check_expiry(struct sim *s, int64_t lease, int64_t promised_us)
+{
+    const struct host *leader = sim_leader(s);
+    struct lease_info info;
+    if (leader == NULL || !lease_find(leader->p->tables->leases, lease, &info)) return;
+    if (apply_term(node_apply_core(leader->p->apply)) != atomic_load(&leader->p->status.term))
+        return;
+    if (info.expiry_ns >= host_now_ns(leader) + (promised_us - s->world.now_us) * 1000) return;
+    world_fail(&s->world, "lease: leader %" PRIu64 " would let lease %" PRId64 " expire early",
+               leader->id, lease);
+}
+
 void call_renewed(struct host *h, struct node_lease_question *q)
 {
     struct sim *s = h->sim;
@@ -366,7 +379,9 @@ void call_renewed(struct host *h, struct node_lease_question *q)
                    call->renewal.id);
     }
     if (error == 0) {
-        ref_promise(&s->ref, call->renewal.id, call->sent_us + call->renewal.ttl_s * WORLD_S);
+        int64_t promised_us = call->sent_us + call->renewal.ttl_s * WORLD_S;
+        ref_promise(&s->ref, call->renewal.id, promised_us);
+        check_expiry(s, call->renewal.id, promised_us);
         s->counts[COUNT_RENEWALS]++;
         s->counts[COUNT_CUT_OFF_RENEWALS] += sim_leader(s) != h;
     }

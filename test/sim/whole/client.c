@@ -14,13 +14,17 @@ static bool serves(const struct host *h)
     return h != NULL && h->p != NULL && h->p->ready && !atomic_load(&h->p->status.learner);
 }
 
-bool client_connect(struct client *c)
+bool client_connect_to(struct client *c, struct host *h)
 {
-    struct host *h = sim_any_host(c->sim);
-    if (world_chance(&c->sim->world, 25)) h = sim_leader(c->sim);
     c->host = serves(h) ? h : NULL;
     if (c->host != NULL) c->life = h->life;
     return c->host != NULL;
+}
+
+bool client_connect(struct client *c)
+{
+    struct host *h = sim_any_host(c->sim);
+    return client_connect_to(c, world_chance(&c->sim->world, 25) ? sim_leader(c->sim) : h);
 }
 
 struct bytes client_key(struct world *w, int area)

@@ -113,9 +113,7 @@ static void granted(struct client *c, int error, const struct apply_result *resu
     }
     ref_promise(&s->ref, c->lease, c->sent_us + result->ops[0].ttl_s * WORLD_S);
     for (struct host *h = s->hosts; h < s->hosts + NET_HOSTS; h++) {
-        if (!is_replaced_leader(h) || !h->p->ready) continue;
-        c->host = h;
-        c->life = h->life;
+        if (is_replaced_leader(h)) (void)client_connect_to(c, h);
     }
 }
 

@@ -187,13 +187,14 @@ static void remove_watch(struct client *c, struct client_watch *cw)
     cw->added = cw->canceled = false;
 }
 
-static void reconnect(struct client *c)
+/* Moves the stream to `h`, or to any host if that is NULL. */
+static void reconnect(struct client *c, struct host *h)
 {
     for (size_t i = 0; i < CLIENT_WATCHES; i++)
         remove_watch(c, &c->watches[i]);
     if (c->streaming && client_is_connected(c)) watch_stream_close(&c->stream);
     c->blocked = false;
-    c->streaming = client_connect(c);
+    c->streaming = h != NULL ? client_connect_to(c, h) : client_connect(c);
     if (c->streaming) watch_stream_open(&c->stream, c->host->p->shard);
 }
 
@@ -210,11 +211,23 @@ static void tend_watch(struct client *c, struct client_watch *cw)
         take_progress(c, cw, watch_shard_position(c->host->p->shard));
 }
 
+void watchers_move_to(struct host *h)
+{
+    struct sim *s = h->sim;
+    for (struct client *c = s->clients; c < s->clients + s->client_count; c++) {
+        if (c->step != watcher_step || h->paused || !world_chance(&s->world, 50)) continue;
+        reconnect(c, h);
+        for (size_t i = 0; c->streaming && i < CLIENT_WATCHES; i++)
+            tend_watch(c, &c->watches[i]);
+    }
+    host_wake(h, LANE_IO);
+}
+
 void watcher_step(struct client *c)
 {
     struct world *w = &c->sim->world;
     bool moves = !c->sim->healing && world_chance(w, 10);
-    if (!c->streaming || !client_is_connected(c) || moves) reconnect(c);
+    if (!c->streaming || !client_is_connected(c) || moves) reconnect(c, NULL);
     if (!c->streaming || c->host->paused) return;
     for (size_t i = 0; i < CLIENT_WATCHES; i++)
         tend_watch(c, &c->watches[i]);

@@ -78,6 +78,8 @@ struct client {
 void clients_begin(struct sim *s);
 /* Picks any host that serves clients. Returns false if there is none now. */
 bool client_connect(struct client *c);
+/* Returns false if `h` does not serve clients. */
+bool client_connect_to(struct client *c, struct host *h);
 bool client_is_connected(const struct client *c);
 /* Returns a random key, in static storage. */
 struct bytes client_key(struct world *w, int area);
@@ -114,6 +116,8 @@ void writer_read_at(struct host *h);
 void lessee_step(struct client *c);
 void operator_step(struct client *c);
 void watcher_step(struct client *c);
+/* Has some watchers resume at the host. */
+void watchers_move_to(struct host *h);
 struct watch_sink watcher_sink(struct sim *s);
 /* Returns true if the watcher has received every event of the model. */
 bool watcher_is_current(const struct client *c);

@@ -267,6 +267,15 @@ static void strike(void *arg, uint64_t life, void *payload)
              (struct world_event){.fn = strike, .arg = s});
 }
 
+void faults_aim(struct host *h, enum fault_kind kind, uint64_t percent)
+{
+    struct sim *s = h->sim;
+    if (s->healing || (s->plan.faults >> kind & 1) == 0 || !world_chance(&s->world, percent))
+        return;
+    world_note(&s->world, kinds[kind].name, h->id, 0, 0);
+    kinds[kind].strike(s, h);
+}
+
 void faults_begin(struct sim *s)
 {
     if (s->plan.faults == 0) return;

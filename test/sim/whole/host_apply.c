@@ -9,6 +9,16 @@ static void step_note(struct host *h, struct job *job)
     (void)node_raft_note(h->p->raft, &job->u.to_raft);
 }
 
+/* A transfer holds a replaced leader's own proposal back until it knows its successor. */
+static void give_note(struct host *h, const struct node_to_raft *note)
+{
+    struct sim *s = h->sim;
+    bool held = note->kind == NODE_PROPOSE && note->term != 0 && sim_leader(s) != h;
+    if (held && !s->healing && (s->plan.faults & 1U << FAULT_TRANSFER) != 0)
+        call_move_leader(h, sim_any_host(s)->id);
+    host_post(h, LANE_RAFT, step_note)->u.to_raft = *note;
+}
+
 static void step_versions(struct host *h, struct job *job)
 {
     struct membership *members = job->u.object;
@@ -42,7 +52,7 @@ static void carry_out(struct host *h, struct node_apply_output *o)
 {
     switch (o->kind) {
     case NODE_APPLY_REPLY: host_replied(h, &o->u.reply); break;
-    case NODE_APPLY_NOTE: host_post(h, LANE_RAFT, step_note)->u.to_raft = o->u.note; break;
+    case NODE_APPLY_NOTE: give_note(h, &o->u.note); break;
     case NODE_APPLY_STORAGE_VERSION:
     case NODE_APPLY_COMMIT: host_commit(h, o); break;
     case NODE_APPLY_COMPACT: host_compact(h, o->u.job); break;

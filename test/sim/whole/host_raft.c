@@ -31,8 +31,11 @@ void host_send(struct host *h, const struct raft_message *m)
     struct sim *s = h->sim;
     const struct alloc *alloc = &s->region.alloc;
     struct raft_message copy = *m;
-    if (m->entry_count > 0) copy.entries = alloc_new(alloc, m->entry_count * sizeof *m->entries);
-    for (size_t i = 0; i < m->entry_count; i++) {
+    /* As if the first entries had filled the message, and the next message were lost. */
+    if (m->type == RAFT_MSG_APP && m->index == 0 && m->entry_count > 1 && !s->healing)
+        copy.entry_count = (size_t)world_scale(&s->world, 1, (int64_t)m->entry_count);
+    if (m->entry_count > 0) copy.entries = alloc_new(alloc, copy.entry_count * sizeof *m->entries);
+    for (size_t i = 0; i < copy.entry_count; i++) {
         copy.entries[i] = m->entries[i];
         copy.entries[i].data = copy_data(alloc, m->entries[i].data);
     }
@@ -147,6 +150,8 @@ static void step_note(struct host *h, struct job *job)
 static void give_note(struct host *h, const struct node_to_apply *note)
 {
     if (note->kind == NODE_SPAN) check_span(h, note);
+    /* A member that joins restarts with the first entries that it has got. */
+    if (note->kind == NODE_CONF_DONE && note->index == 1 && h->joins) host_crash_soon(h, 80, 0);
     if (note->kind == NODE_CONF_DONE && note->index > h->p->synced_commit) {
         world_fail(&h->sim->world,
                    "durability: member %" PRIu64 " changes members at entry %" PRIu64

@@ -104,10 +104,11 @@ static void receive(struct host *h, struct job *job)
         host_post(h, LANE_RAFT, step_offer)->u.message = *m;
 }
 
+/* A defragmentation, or a watcher that is ahead of the member, seldom meets an install by chance. */
 void host_receive_snapshot(struct host *h, const struct raft_message *m)
 {
-    bool defragments = (h->sim->plan.faults & 1U << FAULT_DEFRAGMENT) != 0 && !h->sim->healing;
-    if (defragments && world_chance(&h->sim->world, 50)) host_request_defragment(h);
+    faults_aim(h, FAULT_DEFRAGMENT, 50);
+    if (!h->sim->healing) watchers_move_to(h);
     host_post(h, LANE_WORKER, receive)->u.message = *m;
 }
 

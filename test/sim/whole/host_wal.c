@@ -159,12 +159,13 @@ static void read_entries(struct host *h, struct job *job)
 {
     const struct raft_load *load = &job->u.load.request;
     struct job *done = host_post(h, LANE_RAFT, step_loaded);
+    /* As if the first entry filled a message. */
+    size_t bytes_max = world_chance(&h->sim->world, 50) ? 1 : load->bytes_max;
     done->u.load.request = *load;
     done->u.load.entries = NULL;
     done->u.load.count = 0;
-    done->u.load.rc = wal_read_entries(&h->p->wal_opts, h->dir.wal, load->lo, load->hi,
-                                       load->bytes_max, &done->u.load.entries, &done->u.load.count,
-                                       NULL);
+    done->u.load.rc = wal_read_entries(&h->p->wal_opts, h->dir.wal, load->lo, load->hi, bytes_max,
+                                       &done->u.load.entries, &done->u.load.count, NULL);
     h->sim->counts[COUNT_READ_BACKS] += done->u.load.rc == 0;
 }
 

@@ -107,5 +107,7 @@ struct bytes sim_peer_url(raft_id id);
 
 void plan_draw(struct plan *p, struct world *w);
 void faults_begin(struct sim *s);
+/* If the plan has that kind of fault, with this chance: strikes the host now. */
+void faults_aim(struct host *h, enum fault_kind kind, uint64_t percent);
 
 #endif
