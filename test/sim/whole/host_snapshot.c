@@ -104,7 +104,7 @@ static void receive(struct host *h, struct job *job)
         host_post(h, LANE_RAFT, step_offer)->u.message = *m;
 }
 
-/* A defragmentation, or a watcher that is ahead of the member, seldom meets an install by chance. */
+/* A defragmentation, or a watcher that is ahead, seldom meets an install by chance. */
 void host_receive_snapshot(struct host *h, const struct raft_message *m)
 {
     faults_aim(h, FAULT_DEFRAGMENT, 50);
