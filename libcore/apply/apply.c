@@ -351,11 +351,11 @@ static void entry_seal(struct apply *a)
     judge_quota(a);
     out->error = a->answer;
     result_end(a);
-    FAILPOINT("beforeWritebackBuf");
+    if (mvcc_entry_revision(a->config.mvcc) != a->revision_before) FAILPOINT("beforeWritebackBuf");
     mvcc_entry_seal(a->config.mvcc, a->entry.index, a->entry.term);
-    FAILPOINT("afterWritebackBuf");
     int64_t revision = mvcc_revision(a->config.mvcc);
     if (revision != a->revision_before) {
+        FAILPOINT("afterWritebackBuf");
         ASSERT(revision == a->revision_before + 1);
         out->published_from = out->published_to = revision;
     }
