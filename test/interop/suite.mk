@@ -1,8 +1,10 @@
 # The long form of the watch model, the request-by-request comparison with upstream, and upstream's
 # own tests.
-LONG_PARTS += lockstep upstream upstream-proxy upstream-robustness
-upstream_COMMAND = test/interop/upstream_part.py
-upstream-proxy_COMMAND = test/interop/upstream_proxy.py
+LONG_PARTS += lockstep upstream upstream-failpoints upstream-proxy upstream-robustness
+upstream_COMMAND = test/interop/upstream_part.py upstream
+upstream-failpoints_COMMAND = test/interop/upstream_part.py upstream-failpoints
+upstream-failpoints_NEEDS = failpoints-server
+upstream-proxy_COMMAND = test/interop/upstream_part.py upstream-proxy
 upstream-robustness_COMMAND = test/interop/robustness.py
 upstream-robustness_NEEDS = failpoints-server
 lockstep_COMMAND = test/interop/lockstep/run

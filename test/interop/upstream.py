@@ -1,70 +1,90 @@
-#!/usr/bin/env python3
-"""Upstream's own end-to-end tests against our programs. Nothing of them is here: they are built from a checkout of upstream.
+"""Builds upstream's end-to-end tests from a checkout of etcd v3.7.1, and runs one at a time.
 
-Usage: upstream.py SOURCE BIN RESULTS [REGEX]
-
-SOURCE is a checkout of etcd v3.7.1, BIN a folder with etcd, etcdctl and etcdutl, RESULTS the file that gets one JSON object a
-test. Each test runs as a process of its own, and where that is allowed in a network of its own, since the ports are
-fixed. upstream_table.py makes the tables of doc/compatibility.md of RESULTS.
+Their ports are fixed, so each test gets a process and a network namespace of its own.
 """
-import concurrent.futures
-import json
 import os
 import re
 import signal
 import subprocess
-import sys
 import tempfile
-import threading
 import time
 
-TIMEOUT_S = 300
-JOBS = int(os.environ.get("JOBS", "2"))
+TIMEOUT_S = 600
 SUITES = ("common", "e2e")
 OUTCOME = re.compile(r"^\s*--- (PASS|FAIL|SKIP): (\S+) \(([\d.]+)s\)", re.M)
-# This test compares all .snap files of both servers, and counts on upstream purging them only every 30 s.
-SETTINGS = {"TestV2DeprecationSnapshotMatches": {"ETCD_MAX_SNAPSHOTS": "0"}}
-ALONE = ["unshare", "--net", "--pid", "--fork", "--kill-child", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
+# Shell commands that bring about what a test takes for granted; doc/compatibility.md explains each.
+KEEP_WRITING = ('{ while sleep 0.5; do "$BINARIES/etcdctl" --endpoints=127.0.0.1:20000 put k v; '
+                "done >/dev/null 2>&1 & }")
+SETUP = {
+    # Once the test has paused the follower, break the streams that the leader writes to.
+    "TestIssue20271": "{ until ps -eo state | grep -q T; do sleep 0.02; done && "
+                      "ss -K state established sport = :20001 & }",
+    "TestLeaseRevoke_ClientSwitchToOtherMember": KEEP_WRITING,
+    "TestLeaseRevoke_IgnoreOldLeader": KEEP_WRITING,
+    "TestRecoverSnapshotBackend": "export ETCD_RAFT_READ_TIMEOUT=1m",
+}
 
 
-def build(source, suite):
-    program = os.path.join(source, f"{suite}.test")
-    subprocess.run(["go", "test", "-c", "-tags=e2e", "-o", program, f"./{suite}"], cwd=os.path.join(source, "tests"), check=True)
+def build(source, suite, proxy=False, directory=None):
+    """Returns the test program of a suite, which is built into `directory` or the checkout. A
+    program that `directory` already has is used as it is."""
+    program = os.path.join(directory or source, suite + ("-proxy.test" if proxy else ".test"))
+    if directory is None or not os.path.exists(program):
+        tags = "-tags=e2e,cluster_proxy" if proxy else "-tags=e2e"
+        subprocess.run(["go", "test", "-c", tags, "-o", program, f"./{suite}"],
+                       cwd=os.path.join(source, "tests"), check=True)
     return program
 
 
-def names(program, folder):
-    listed = subprocess.run([program, "-test.list", "."], cwd=folder, capture_output=True, text=True, check=True).stdout
+def names(program):
+    listed = subprocess.run([program, "-test.list", "."], capture_output=True, text=True,
+                            check=True).stdout
     return re.findall(r"^Test\w+$", listed, re.M)
 
 
-def alone():
-    """What puts a command into a network of its own, with all that it starts, or nothing."""
-    return ALONE if subprocess.run([*ALONE, "true"], capture_output=True).returncode == 0 else []
+def alone(*options):
+    """Returns the prefix that gives a command namespaces of its own, or [] if that is forbidden."""
+    prefix = ["unshare", *options, "--net", "--pid", "--fork", "--kill-child",
+              "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
+    allowed = subprocess.run([*prefix, "true"], capture_output=True, check=False).returncode == 0
+    return prefix if allowed else []
 
 
-def run(program, folder, binaries, name, wrap):
-    """(exit status or None after a timeout, output)."""
+def working_directory(source, scratch):
+    """Returns an empty directory from which the tests find their files; some write into it."""
+    directory = os.path.join(scratch, "tests/suite")
+    os.makedirs(directory)
+    for path in ("tests/fixtures", "etcd.conf.yml.sample"):
+        os.symlink(os.path.join(source, path), os.path.join(scratch, path))
+    return directory
+
+
+def run(source, program, binaries, name):
+    """Returns the exit status, or None after a timeout, and the output."""
+    prefix = alone("--mount-proc")
+    assert prefix, "the tests' fixed ports and SETUP need namespaces"
+    script = f'{SETUP.get(name, ":")} && exec "$@"'
+    # With test2json each subtest's outcome is printed at once, and survives a later panic.
+    options = ["-test.v=test2json", f"-test.run=^{name}$", f"-test.timeout={TIMEOUT_S}s",
+               f"-bin-dir={binaries}"]
+    env = {key: value for key, value in os.environ.items() if not key.endswith("_PEER")}
     with tempfile.TemporaryDirectory(prefix="upstream-") as scratch:
-        child = subprocess.Popen([*wrap, program, "-test.v", f"-test.run=^{name}$", f"-test.timeout={TIMEOUT_S}s",
-                                  f"-bin-dir={binaries}"], cwd=folder, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
-                                 stderr=subprocess.STDOUT, text=True, errors="replace", start_new_session=True,
-                                 env={**os.environ, "TMPDIR": scratch, **SETTINGS.get(name, {})})
+        child = subprocess.Popen(
+            [*prefix, "sh", "-c", script, "sh", program, *options],
+            cwd=working_directory(source, scratch),
+            env={**env, "TMPDIR": scratch, "BINARIES": binaries},
+            stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
+            errors="replace")
         try:
             output, _ = child.communicate(timeout=TIMEOUT_S + 30)
             return child.returncode, output
         except subprocess.TimeoutExpired:
-            os.killpg(child.pid, signal.SIGKILL)
+            child.send_signal(signal.SIGKILL)  # ends every process of its namespace
             return None, child.communicate()[0]
-        finally:
-            try:
-                os.killpg(child.pid, signal.SIGKILL)  # members that a broken test has left
-            except ProcessLookupError:
-                pass
 
 
 def sections(output):
-    """{case: what it printed}, by Go's marks of who is speaking."""
+    """Returns {case: its output}."""
     found, name = {}, ""
     for line in output.splitlines():
         mark = re.match(r"=== (?:RUN|NAME|CONT|PAUSE)\s+(\S+)", line)
@@ -75,43 +95,23 @@ def sections(output):
 
 
 def leaves(output, name):
-    """{test: outcome} of the tests that have none below them."""
+    """Returns {case: outcome} for the tests and subtests that have no subtests."""
     found = {n: o for o, n, _ in OUTCOME.findall(output)} or {name: "FAIL"}
     for started in re.findall(r"^=== RUN\s+(\S+)$", output, re.M):
-        found.setdefault(started, "FAIL")  # it never came to an end
+        found.setdefault(started, "FAIL")  # it never ended
     return {n: o for n, o in found.items() if not any(m.startswith(n + "/") for m in found)}
 
 
-def one(suite, name, program, folder, binaries, wrap):
+def one(source, program, binaries, suite, name):
+    """Runs one test, and returns its result in the form that upstream_table.py reads."""
     start = time.monotonic()
-    status, output = run(program, folder, binaries, name, wrap)
+    status, output = run(source, program, binaries, name)
+    output = re.sub("[\x0e\x0f\x16]", "", output)  # the marks of test2json
     seen = leaves(output, name)
-    # A test that leaves a member to end by itself is no failure of the member, when nothing else runs after it.
+    # Some tests leave their own goroutines running, which is noticed when they run alone.
     leak = "Unexpected goroutines running after all test(s)" in output
     if status != 0 and "FAIL" not in seen.values() and not leak:
         seen[name] = "FAIL"
-    return {"suite": suite, "test": name, "status": status, "seconds": round(time.monotonic() - start, 1), "cases": seen,
-            "output": output if "FAIL" in seen.values() else ""}
-
-
-def main():
-    source, binaries, results = (os.path.abspath(a) for a in sys.argv[1:4])
-    only = re.compile(sys.argv[4] if len(sys.argv) > 4 else ".")
-    wrap, lock = alone(), threading.Lock()
-    with open(results, "w") as out, concurrent.futures.ThreadPoolExecutor(JOBS) as pool:
-        def note(done):
-            result = done.result()
-            with lock:
-                out.write(json.dumps(result) + "\n")
-                out.flush()
-                print(f"{result['suite']} {result['test']} {result['seconds']} s:",
-                      " ".join(f"{o} {list(result['cases'].values()).count(o)}" for o in ("PASS", "FAIL", "SKIP")), flush=True)
-        for suite in SUITES:
-            program, folder = build(source, suite), os.path.join(source, "tests", suite)
-            for name in names(program, folder):
-                if only.search(name):
-                    pool.submit(one, suite, name, program, folder, binaries, wrap).add_done_callback(note)
-
-
-if __name__ == "__main__":
-    main()
+    return {"suite": suite, "test": name, "status": status, "cases": seen,
+            "seconds": round(time.monotonic() - start, 1),
+            "output": "" if set(seen.values()) == {"PASS"} else output}

@@ -1,55 +1,90 @@
 #!/usr/bin/env python3
-"""Runs upstream's end-to-end tests (upstream.py) as a part of `make check-long`, and prints TAP.
+"""Runs upstream's tests/common and tests/e2e in one configuration, and prints TAP.
 
-UPSTREAM_SOURCE names a checkout of upstream, and CASE is a regular expression that selects tests.
-The cases with mixed versions also need ETCD_36.
-A case fails unless it passed or upstream_table.py can explain its failure. Explained failures and
-the tests' own skips are printed as comments, and count as nothing.
+Usage: upstream_part.py upstream | upstream-failpoints | upstream-proxy
+
+UPSTREAM_SOURCE names a checkout of upstream, and ETCD_36 the previous release. CASE is a regular
+expression that selects tests, and JOBS the number that run at once. UPSTREAM_TESTS may name a
+directory that keeps the built test programs. The failures and skips that upstream_table.py lists
+are printed as comments, and count as nothing. The results are kept in build/CONFIGURATION.jsonl.
 """
+import concurrent.futures
 import json
 import os
-import subprocess
+import re
 import sys
 import tempfile
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "../lib"))
+import upstream
 from harness import BIN, ROOT
-from upstream_table import sort
+from upstream_table import PASSED, WRONG, judge
 
-NAMES = {"etcd": "etcd-server", "etcdctl": "etcd-ctl", "etcdutl": "etcd-utl"}
-RESULTS = os.path.join(ROOT, "build/upstream-results.jsonl")
+CONFIGURATIONS = ("upstream", "upstream-failpoints", "upstream-proxy")
+# It expects a member to see the address that the client dialled, which no proxy allows.
+NOT_THROUGH_A_PROXY = {"TestAuthority"}
 
 
-def run_tests(source):
-    with tempfile.TemporaryDirectory() as links:
-        for theirs, ours in NAMES.items():
-            os.symlink(os.path.abspath(os.path.join(BIN, ours)), os.path.join(links, theirs))
-        if os.environ.get("ETCD_36"):
-            os.symlink(os.path.join(HERE, "last_release"), os.path.join(links, "etcd-last-release"))
-        subprocess.run([os.path.join(HERE, "upstream.py"), source, links, RESULTS,
-                        os.environ.get("CASE", ".")], check=True)
-    with open(RESULTS) as lines:
-        return [json.loads(line) for line in lines]
+def link_programs(configuration, directory):
+    """Gives our programs the names under which upstream's tests look for them."""
+    ours = os.path.abspath(BIN)
+    links = {"etcd": f"{ours}/etcd-server", "etcdctl": f"{ours}/etcd-ctl",
+             "etcdutl": f"{ours}/etcd-utl"}
+    if configuration == "upstream-failpoints":
+        links["etcd"] = os.path.dirname(ours) + "-failpoints/bin/etcd-server"
+    if configuration != "upstream-proxy":
+        links["etcd-last-release"] = os.path.join(HERE, "last_release")
+    for name, program in links.items():
+        os.symlink(program, os.path.join(directory, name))
+
+
+def run_tests(configuration, directory):
+    """Yields the result of each selected test."""
+    source = os.path.abspath(os.environ["UPSTREAM_SOURCE"])
+    built = os.path.abspath(os.environ.get("UPSTREAM_TESTS", directory))
+    proxy = configuration == "upstream-proxy"
+    link_programs(configuration, directory)
+    tests = []
+    for suite in upstream.SUITES:
+        program = upstream.build(source, suite, proxy, built)
+        tests += [(source, program, directory, suite, name) for name in upstream.names(program)
+                  if re.search(os.environ.get("CASE", "."), name)
+                  and not (proxy and name in NOT_THROUGH_A_PROXY)]
+    with concurrent.futures.ThreadPoolExecutor(int(os.environ.get("JOBS", "2"))) as pool:
+        for result in pool.map(lambda test: upstream.one(*test), tests):
+            yield {**result, "configuration": configuration}
+
+
+def missing(configuration):
+    """Returns what the configuration needs and does not have, or None."""
+    if not os.environ.get("UPSTREAM_SOURCE"):
+        return "a checkout, named by UPSTREAM_SOURCE"
+    if configuration != "upstream-proxy" and not os.environ.get("ETCD_36"):
+        return "the previous release, named by ETCD_36"
+    return None if upstream.alone("--mount-proc") else "root that may mount"
 
 
 def main():
-    source = os.environ.get("UPSTREAM_SOURCE")
-    if not source:
-        print("1..1\nok 1 - upstream's tests # SKIP needs a checkout, named by UPSTREAM_SOURCE")
+    if len(sys.argv) != 2 or sys.argv[1] not in CONFIGURATIONS:
+        sys.exit(__doc__)
+    configuration, count = sys.argv[1], 0
+    if needed := missing(configuration):
+        print(f"1..1\nok 1 - upstream's tests # SKIP needs {needed}")
         return
-    count = 0
-    for (suite, group), cases in sorted(sort(run_tests(source)).items()):
-        for case in cases:
-            if group == "failed":
+    with (tempfile.TemporaryDirectory() as directory,
+          open(os.path.join(ROOT, f"build/{configuration}.jsonl"), "w") as kept):
+        for result in run_tests(configuration, directory):
+            print(json.dumps(result), file=kept, flush=True)
+            for case, group, why in judge(result):
+                name = f"{result['suite']}: {case}"
+                if group not in (PASSED, WRONG):
+                    print(f"# {name}: {group}")
+                    continue
                 count += 1
-                print(f"not ok {count} - {suite}: {case}")
-                print(f"# details: test/interop/upstream_table.py {RESULTS} explain")
-            elif group.startswith("passed"):
-                count += 1
-                print(f"ok {count} - {suite}: {case}")
-            else:
-                print(f"# {suite}: {case}: {group}")
+                for line in why:
+                    print(f"# {line}")
+                print(f"{'ok' if group == PASSED else 'not ok'} {count} - {name}", flush=True)
     print(f"1..{count}")
 
 

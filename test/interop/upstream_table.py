@@ -1,82 +1,93 @@
 #!/usr/bin/env python3
-"""Makes the counts and tables of doc/compatibility.md of what upstream.py has found. Usage: upstream_table.py RESULTS... [explain]
+"""Judges the results of upstream's tests, and prints the counts of doc/compatibility.md.
 
-A failure is explained only when its own output shows what it needs and is not there, by one of the
-rules below; whatever no rule explains has failed. With `explain` the ends of those outputs are printed. Of a test that several
-files have, the last one counts.
+Usage: upstream_table.py RESULTS [explain]
+
+A case that does not pass must be listed below, and its own output must show the listed cause. A
+listed failure that passes is an error too. `explain` prints the end of each wrong case's output.
+If RESULTS has a test more than once, the last run counts.
 """
 import collections
 import json
 import re
 import sys
 
-from upstream import sections
+from upstream import SUITES, sections
 
-# The reason, the cases that it may explain, and the output by which a case shows it. The first that fits counts.
-RULES = (
-    ("expects metrics of the Go runtime", r"TestNoMetricsMissing", r"Should be empty, but was \[(?:go_\w+ ?)+\]"),
-    ("opens the live store with bbolt", r"", r"storage/backend\.newBackend|(?m:^\s+invalid database$)"),
-    ("needs an outside address", r"TestEtcdPeerLocalAddr", r"network is unreachable"),
+PASSED, WRONG = "passed", "wrong"
+BBOLT = "opens the live store with bbolt"
+BLOCKING = "asserts blocking that we removed"
+NO_BBOLT_FILE = r"(?m)^\s+invalid database$|meta0: invalid database"
+
+# `cases` matches whole names, `output` is searched for, and `configurations` matches whole names.
+Rule = collections.namedtuple("Rule", "reason cases output configurations", defaults=[".*"])
+
+FAILURES = (
+    Rule("inspects Go's runtime", r"TestNoMetricsMissing/.*",
+         r"Should be empty, but was \[(?:go_\w+ ?)+\]"),
+    Rule(BBOLT, r"TestEtcdCorruptHash|TestPeriodicCheckDetectsCorruption", NO_BBOLT_FILE),
+    Rule(BBOLT, r"TestCompactHashCheckDetectCorruption(WithFeatureGate)?", NO_BBOLT_FILE),
+    Rule(BBOLT, r"TestForceNewCluster_MemberCount|TestEtctlutlMigrate/.*", NO_BBOLT_FILE),
+    Rule(BBOLT, r"TestHTTPLivezReadyzHandler/corrupt", NO_BBOLT_FILE),
+    Rule("needs an outside address", r"TestEtcdPeerLocalAddr", r"network is unreachable"),
+    Rule(BLOCKING, r"TestFailoverOnDefrag/defrag_blocks_.*",
+         r'is not greater than or equal to "0.25"'),
+    Rule(BLOCKING, r"TestHTTP(Health|LivezReadyz)Handler/(raft_loop_deadlock|slow_buffer_.*)",
+         r"actual  : 200"),
+    Rule("fails through upstream's proxy too", r"TestV3Metrics(Secure|Insecure)",
+         r'expected "grpc_server_handled_total\{grpc_code=\\"Canceled', "upstream-proxy"),
+)
+SKIPS = (
+    Rule("skipped: an empty test", r"Test(Downgrade|MoveLeader|Snapshot)With\w*Auth",
+         r"maintenance_auth_test.go:\d+: *\n"),
+    Rule("skipped: compares members, and has one", r"TestVerifyHashKV.*",
+         r"Skipping test for single-member cluster"),
+    Rule("skipped: options that RangeStream does not have", r"TestKVGetStream/.*",
+         r"options not supported by RangeStream"),
+    Rule("skipped: 3.6 has no RangeStream", r"TestKVGetStream/\w+LastVersion",
+         r"RangeStream is not supported by this cluster"),
+    Rule("skipped: needs failpoints", r".*", r"make gofail-enable", "upstream|upstream-proxy"),
+    Rule("skipped: needs the last release", r".*", r'etcd-last-release" does not exist',
+         "upstream-proxy"),
 )
 
 
-def reason(case, text):
-    return next((name for name, cases, words in RULES if re.match(cases, case) and re.search(words, text)), None)
+def group_of(result, case, output):
+    """Returns PASSED, WRONG or the reason of the rule that allows the case's outcome."""
+    outcome = result["cases"][case]
+    rules = [rule for rule in (SKIPS if outcome == "SKIP" else FAILURES)
+             if re.fullmatch(rule.cases, case)
+             and re.fullmatch(rule.configurations, result["configuration"])]
+    if outcome == "PASS":
+        return WRONG if rules else PASSED
+    return next((rule.reason for rule in rules if re.search(rule.output, output)), WRONG)
 
 
-def sort(results):
-    """{(suite, group): [case]}; the groups are passed, skipped, failed, and one for each thing that is missing."""
-    groups = {}
-    for result in results:
-        said = sections(result["output"])
-        for case, outcome in sorted(result["cases"].items()):
-            group = {"PASS": "passed", "SKIP": "skipped by the test itself"}.get(outcome)
-            if group is None:
-                missing = reason(case, said.get(case, result["output"]))
-                group = missing or "failed"
-            groups.setdefault((result["suite"], group), []).append(case)
-    return groups
-
-
-def wrapped(cases, width=128):
-    """Tests by name, with the number of their cases that are meant."""
-    line, lines = "", []
-    counts = collections.Counter(c.split("/")[0] for c in cases)
-    for word in (f"`{name}`" + (f" {count}" if count > 1 else "") for name, count in sorted(counts.items())):
-        if line and len(line) + len(word) + 2 > width:
-            lines.append(line + ",")
-            line = word
-        else:
-            line += (", " if line else "") + word
-    return "\n".join([*lines, line])
+def judge(result):
+    """Yields (case, group, lines that explain a wrong outcome) for each case of one test."""
+    printed = sections(result["output"])
+    for case, outcome in sorted(result["cases"].items()):
+        output = printed.get(case, result["output"])
+        group = group_of(result, case, output)
+        lines = [line.strip()[-300:] for line in output.splitlines() if "logger.go" not in line]
+        why = lines[-20:] if outcome != "PASS" else ["passes, but is listed as a failure"]
+        yield case, group, why if group == WRONG else []
 
 
 def main():
-    files, newest = [a for a in sys.argv[1:] if a != "explain"], {}
-    for path in files:
-        with open(path) as text:
-            for result in map(json.loads, text):
-                newest[result["suite"], result["test"]] = result
-    results = list(newest.values())
-    groups = sort(results)
-    if "explain" in sys.argv:
-        failed = {c for (_, g), cases in groups.items() if g == "failed" for c in cases}
-        for result in results:
-            said = sections(result["output"])
-            for case in failed & set(result["cases"]):
-                lines = [x.strip() for x in said.get(case, result["output"]).splitlines() if "logger.go" not in x]
-                print(f"## {result['suite']} {case} ({result['seconds']} s, {result['status']})")
-                print("\n".join("    " + x[-300:] for x in lines[-14:] if x))
-        return
-    order = sorted({g for _, g in groups}, key=lambda g: (not g.startswith("passed"), not g.startswith("failed"), g))
-    print("| outcome | tests/common | tests/e2e |\n|---|---|---|")
-    for group in order:
-        print(f"| {group} | {len(groups.get(('common', group), []))} | {len(groups.get(('e2e', group), []))} |")
-    for group in order:
-        for suite in ("common", "e2e"):
-            cases = groups.get((suite, group), [])
-            if cases:
-                print(f"\n**tests/{suite}, {group}** ({len(cases)}):\n{wrapped(cases)}")
+    with open(sys.argv[1]) as lines:
+        results = {(r["suite"], r["test"]): r for r in map(json.loads, lines)}
+    counts, tests = collections.Counter(), collections.defaultdict(set)
+    for (suite, test), result in sorted(results.items()):
+        for case, group, why in judge(result):
+            counts[group, suite] += 1
+            tests[group].add(test)
+            if why and "explain" in sys.argv:
+                print(f"## {suite} {case}", *why, sep="\n    ")
+    print("| outcome | tests/common | tests/e2e | tests |\n|---|---:|---:|---|")
+    for group in sorted(tests, key=lambda name: (name != PASSED, name.startswith("skip"), name)):
+        named = "" if group == PASSED else ", ".join(sorted(tests[group]))
+        print(f"| {group}", *(counts[group, suite] for suite in SUITES), f"{named} |", sep=" | ")
 
 
 if __name__ == "__main__":
