@@ -10,9 +10,11 @@
  *             [--threads T] [--count N] [--rate R] [--first N] [--keys K] [--prefix P] [--key-bytes B] [--value-bytes B]
  *             [--shuffled] [--range-keys K] [--all] [--limit N] [--count-only] [--keys-only] [--serializable]
  *             [--txn-puts K] [--mix P:G:R:T] [--lease-first ID] [--leases N] [--ttl S] [--path /FILE] [--stalled]
+ *             [--burst N]
  *
  * Keys are a prefix and a number of K; --leases gives each put one of N leases, for grant and keepalive they are those. A
- * mix is the weights of put, get, range and txn. With --stalled no answer is read: requests are sent, and stay until SIGTERM. */
+ * mix is the weights of put, get, range and txn. With --stalled no answer is read: requests are sent, and stay until SIGTERM.
+ * With --burst, that many requests of an open loop are due together. */
 #include <errno.h>
 #include <getopt.h>
 #include <poll.h>
@@ -38,7 +40,7 @@ struct options {
     struct requests requests;
     const char *host;
     bool stalled;
-    uint64_t port, pid, conns, inflight, threads, count, rate, first;
+    uint64_t port, pid, conns, inflight, threads, count, rate, burst, first;
 };
 
 /* One thread's share. Request i of thread t is number first + i * threads + t of the whole run. */
@@ -120,7 +122,9 @@ static void fill(struct worker *w, size_t i)
 
 static uint64_t due_ns(const struct worker *w)
 {
-    double seconds = (double)(w->started * w->o->threads + w->index) / (double)w->o->rate;
+    uint64_t number = w->started * w->o->threads + w->index;
+    if (w->o->burst > 1) number -= number % w->o->burst;
+    double seconds = (double)number / (double)w->o->rate;
     return w->start_ns + (uint64_t)(seconds * 1e9);
 }
 
@@ -331,6 +335,7 @@ static const struct {
                {"threads", offsetof(struct options, threads)},
                {"count", offsetof(struct options, count)},
                {"rate", offsetof(struct options, rate)},
+               {"burst", offsetof(struct options, burst)},
                {"first", offsetof(struct options, first)},
                {"keys", offsetof(struct options, requests.key_space)},
                {"key-bytes", offsetof(struct options, requests.key_bytes)},
