@@ -57,8 +57,11 @@ def panics(names):
     return [f"{name}=panic" for name in names.split()]
 
 
-OF_ANY_MEMBER = ["Kill", "raftBeforeSave=sleep", "raftAfterSave=sleep",
-                 "beforeSendWatchResponse=sleep", *panics("""
+# After a failed write, a client waits for a read to succeed. A single member of ours serves reads
+# while its WAL stalls, so 40 or more writes time out instead of 8, and the suite's checker cannot
+# search their possible orders in time. These therefore run only in clusters.
+WAL_STALLS = ("raftBeforeSave=sleep", "raftAfterSave=sleep")
+OF_ANY_MEMBER = ["Kill", "beforeSendWatchResponse=sleep", *panics("""
     beforeCommit afterCommit raftBeforeSave raftAfterSave raftBeforeLeaderSend defragBeforeCopy
     defragBeforeRename commitBeforePreCommitHook commitAfterPreCommitHook beforeStartDBTxn
     afterStartDBTxn beforeWritebackBuf afterWritebackBuf""")]
@@ -66,7 +69,8 @@ OF_SNAPSHOTS = panics("""
     raftBeforeSaveSnap raftAfterSaveSnap raftBeforeApplySnap raftAfterApplySnap raftAfterWALRelease
     applyBeforeOpenSnapshot""")
 OF_CLUSTERS = ["blackholePeerNetwork", "delayPeerNetwork", "dropPeerNetwork", "MemberReplace",
-               "beforeApplyOneConfChange=sleep", "raftBeforeFollowerSend=panic", *OF_SNAPSHOTS]
+               "beforeApplyOneConfChange=sleep", "raftBeforeFollowerSend=panic", *WAL_STALLS,
+               *OF_SNAPSHOTS]
 # The suite draws these only for traffic without compactions, which only LazyFS scenarios have.
 OF_COMPACTIONS = panics("""
     compactBeforeCommitScheduledCompact compactAfterCommitScheduledCompact compactBeforeCommitBatch
@@ -84,9 +88,9 @@ class Setup:
     impossible: tuple = ()  # failpoints that must not run
 
 
-SETUPS = [Setup("one", ONE, OF_ANY_MEMBER),
+SETUPS = [Setup("one", ONE, OF_ANY_MEMBER, impossible=WAL_STALLS),
           Setup("three", THREE, OF_CLUSTERS),
-          Setup("lazyfs", LAZY, OF_COMPACTIONS, "LAZYFS", "lazyfs"),
+          Setup("lazyfs", LAZY, OF_COMPACTIONS, "LAZYFS", "lazyfs", WAL_STALLS),
           Setup("3.6", THREE, DOWNGRADES, "GOFAIL_36", "etcd-last-release"),
           Setup("3.7", THREE, [], "GOFAIL_37", "etcd-last-release", tuple(DOWNGRADES))]
 
