@@ -166,7 +166,8 @@ class Run:
 class Suite:
     def __init__(self, source, scratch):
         self.folder, self.scratch = os.path.join(source, "tests/robustness"), scratch
-        self.program = os.environ.get("ROBUSTNESS_TESTS") or upstream.build(source, "robustness")
+        self.program = (os.environ.get("ROBUSTNESS_TESTS") or
+                        upstream.build(source, "robustness", directory=scratch))
         alone = upstream.alone()
         self.wrap = alone and ["unshare", "--mount", *alone]  # LazyFS's mounts end with the run
         self.links, self.env = None, {}
