@@ -1,7 +1,9 @@
 # Planted bugs. Each patch of mutants/ makes a copy of raft and a cluster simulator with it, in
 # build/FLAVOUR/mutants/NAME/cluster. Each one of mutants/members/ makes NAME/members, in which the
 # patched files replace those of libcore. `make check` looks for one of each, `make mutants` for all.
-mutant_names = $(basename $(notdir $(sort $(wildcard test/sim/mutants/$(1)*.patch))))
+# MUTANTS selects some by name.
+mutant_names = $(filter $(or $(MUTANTS),%),\
+    $(basename $(notdir $(sort $(wildcard test/sim/mutants/$(1)*.patch)))))
 sim_NEEDS = $(B)/mutants/early-ack/cluster $(B)/mutants/read-before-apply/members
 LONG_PARTS += mutants
 mutants_NEEDS = $(patsubst %,$(B)/mutants/%/cluster,$(call mutant_names,)) \
