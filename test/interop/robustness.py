@@ -247,6 +247,8 @@ def selected(setup, scenarios):
 def regressions(suite):
     with open(os.path.join(suite.folder, "scenarios/scenarios.go")) as source:
         scenarios = re.findall(r'Name:\s+"(Issue\d+)"', source.read())
+    if not scenarios:
+        suite.tap(False, "regression: scenarios.go names no scenario")
     setup = Setup("regression", scenarios, [])
     suite.use(setup)
     for scenario in selected(setup, scenarios):
