@@ -80,9 +80,7 @@ void peer__respond(struct peer_conn *c, int status, const char *text)
 
 /* --- the sender's headers --------------------------------------------------------------------- */
 
-/* Returns major and minor of a version as one ordered number; a missing header counts as 2.0, and
- * a malformed one gives -1. */
-static int64_t version_of(struct bytes text)
+int64_t peer__version_of(struct bytes text)
 {
     if (text.len == 0) text = bytes_str("2.0.0");
     int64_t version = 0;
@@ -100,10 +98,10 @@ static int64_t version_of(struct bytes text)
 
 static bool version_compatible(const struct peer_conn *c)
 {
-    int64_t server = version_of(http1_request_get(c->req, "X-Server-Version"));
-    int64_t minimum = version_of(http1_request_get(c->req, "X-Min-Cluster-Version"));
-    return server >= version_of(bytes_str("3.0.0")) && minimum >= 0 &&
-           minimum <= version_of(bytes_str(c->t->version));
+    int64_t server = peer__version_of(http1_request_get(c->req, "X-Server-Version"));
+    int64_t minimum = peer__version_of(http1_request_get(c->req, "X-Min-Cluster-Version"));
+    return server >= peer__version_of(bytes_str("3.0.0")) && minimum >= 0 &&
+           minimum <= peer__version_of(bytes_str(c->t->version));
 }
 
 /* A refused peer dials ten times a second, so this logs at most once a second. */

@@ -1,7 +1,8 @@
 /* The table of alarms: any rows of table alarm, then any raises and clears, against a plain list.
  *
  * The input: a number of rows, each its length and its bytes, then operations of ten bytes: what, member id, type. A version is
- * ordered, never changes, and a store with the rows of its changes gives it back.
+ * ordered, never changes, and a store with the rows of its changes gives it back. The input is also taken as the rows of a
+ * whole store (store_rows.h).
  *
  * Built with PLANT_OVERFLOW it holds a bug to be found. */
 #include <stdint.h>
@@ -12,6 +13,7 @@
 #include "base/endian.h"
 #include "base/err.h"
 #include "fake_backend.h"
+#include "store_rows.h"
 #include "test_heap.h"
 
 enum { ROWS_MAX = 15, ROW_BYTES_MAX = 40, UP_MAX = 256 };
@@ -167,5 +169,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     alarm_unref(w.now);
     fake_backend_deinit(&w.store);
     ASSERT(w.heap.live_blocks == 0);
+    check_store_rows(bytes_of(data, size));
     return 0;
 }

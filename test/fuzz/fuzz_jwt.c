@@ -1,6 +1,7 @@
 /* JSON Web Tokens. No input is a valid token by itself. To get past the signature, the input is
  * also split at its first newline into header and claims, and signed with the right key; what is
- * then accepted must survive being signed and verified again.
+ * then accepted must survive being signed and verified again. The input is also taken as the
+ * password hash that a client sends.
  *
  * Built with PLANT_OVERFLOW it holds a bug to be found. */
 #include <sodium.h>
@@ -8,6 +9,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "login/jwt.h"
+#include "login/password.h"
 #include "os/heap.h"
 
 #define BASE64URL sodium_base64_VARIANT_URLSAFE_NO_PADDING
@@ -82,6 +84,18 @@ static void check_round_trip(struct bytes user, const struct login_claims *claim
     buf_deinit(&again);
 }
 
+/* A hash that asks for more than the least work is left out, since it may take hours. */
+static void check_hash(struct bytes hash)
+{
+    static const char CHEAP_ARGON2[] = "$argon2id$v=19$m=8,t=1,";
+    char text[LOGIN_HASH_BYTES_MAX] = "";
+    if (hash.len > 0) memcpy(text, hash.data, hash.len < sizeof text ? hash.len : sizeof text - 1);
+    if (strncmp(text, "$2", 2) == 0 && strncmp(text + 4, "04", 2) > 0) return;
+    if (strstr(text, ",t=") != NULL && strncmp(text, CHEAP_ARGON2, strlen(CHEAP_ARGON2)) != 0)
+        return;
+    ASSERT(login_verify(hash, bytes_str("no hash is of this")) == E_AUTH_FAILED);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
@@ -105,5 +119,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     }
     buf_deinit(&token);
     buf_deinit(&user);
+    check_hash(bytes_of(data, size));
     return 0;
 }

@@ -1,9 +1,13 @@
 /* Bytes of a peer into both stream decoders, whole and byte by byte.
  *
  * Both ways must give the same messages, and those must survive another encoding and decoding.
+ * The input is also taken as each version, ID and list of URLs in the head of a peer's request.
  * Built with PLANT_OVERFLOW it holds a bug to be found. */
 #include "base/assert.h"
+#include "base/text.h"
+#include "membership/membership.h"
 #include "peer/codec.h"
+#include "peer/server_int.h"
 #include "test_heap.h"
 
 enum { OUTPUT_BYTES_MAX = 64 << 20 };
@@ -63,6 +67,23 @@ static void compare(const struct alloc *alloc, enum peer_stream kind, struct byt
     }
 }
 
+static void check_head_value(const struct alloc *alloc, struct bytes value)
+{
+    struct peer_member member = {0};
+    struct net_address address;
+    char url[PEER_URL_BYTES_MAX];
+    uint64_t id = 0;
+    ASSERT(peer__version_of(value) >= -1);
+    (void)member_id_parse(value, &id);
+    (void)text_parse_uint(value, 10, &id, NULL);
+    buf_init(&member.urls, alloc, OUTPUT_BYTES_MAX);
+    if (buf_put_bytes(&member.urls, value) == 0 && buf_put_u8(&member.urls, 0) == 0) {
+        peer__member_url(&member, value.len, url);
+        (void)net_address_parse(&address, url, NULL);
+    }
+    buf_deinit(&member.urls);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
@@ -70,6 +91,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     test_heap_init(&heap);
     compare(&heap.alloc, PEER_STREAM_MESSAGE, bytes_of(data, size));
     compare(&heap.alloc, PEER_STREAM_MSGAPP, bytes_of(data, size));
+    check_head_value(&heap.alloc, bytes_of(data, size));
     ASSERT(heap.live_blocks == 0);
     return 0;
 }

@@ -1,12 +1,15 @@
 /* The grammar of etcd-ctl's txn: any lines are refused with words, or make a request that packs, unpacks and still says
- * the same; and a key that was read can be quoted and read again.
+ * the same; and a key that was read can be quoted and read again. The lines are also taken as the words of
+ * etcd-ctl's command line, which is parsed and not run.
  *
  * Built with PLANT_OVERFLOW it holds a bug to be found. */
 #include <stdint.h>
 #include <string.h>
 
+#include "../../cmd/etcd-ctl/ctl.h"
 #include "base/assert.h"
 #include "base/text.h"
+#include "cli/command.h"
 #include "cli/txn.h"
 #include "os/heap.h"
 #include "pb/pack.h"
@@ -69,6 +72,33 @@ static void check_request(const Etcdserverpb__TxnRequest *r, struct arena *arena
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+static void check_command_line(struct bytes in, struct arena *arena)
+{
+    enum { WORDS_MAX = 32 };
+    struct bytes items[WORDS_MAX];
+    struct cli_words words = {items, 0};
+    char *text = arena_new(arena, in.len + 1);
+    if (in.len > 0) memcpy(text, in.data, in.len);
+    text[in.len] = '\0';
+    while (text != NULL && words.count < WORDS_MAX)
+        items[words.count++] = bytes_str(strsep(&text, "\n"));
+    struct ctl ctl = {0};
+    const struct cli_program program = {.name = "etcd-ctl",
+                                        .root = ctl_root(),
+                                        .rows = ctl_global_rows,
+                                        .row_count = CTL_GLOBAL_ROWS,
+                                        .values = &ctl.globals,
+                                        .arena = arena};
+    const struct cli_command *group = NULL;
+    const struct cli_command *command = NULL;
+    struct cli_call call;
+    struct errmsg em = {""};
+    cli_command_resolve(&program, &words, &group, &command);
+    int rc = cli_call_init(&call, &program, group, command);
+    if (rc == 0) rc = cli_flags_parse(&call.flags, &words, &em);
+    ASSERT(rc == 0 || em.text[0] != '\0');
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct arena arena;
@@ -76,6 +106,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct errmsg em = {""};
     int status = CLI_OK;
     arena_init(&arena, &os_heap, BYTES_MAX);
+    check_command_line(bytes_of(data, size), &arena);
     cli_txn_init(&t, &arena);
     while (size > 0 && status == CLI_OK && t.part != CLI_TXN_DONE) {
         const uint8_t *end = memchr(data, '\n', size);

@@ -25,7 +25,7 @@ $(FB)/fuzz_%: test/fuzz/fuzz_%.c $(FB)/libcore.a
 # The same with its planted bug, to prove that it would be found.
 $(FB)/planted_%: test/fuzz/fuzz_%.c $(FB)/libcore.a
 	@clang $(FUZZ_FLAGS) -DPLANT_OVERFLOW -fsanitize=fuzzer,address,undefined -w -o $@ $(filter %.c %.o,$^) $(FB)/libcore.a $(PKG_LIBS) $(TEST_LIBS) -pthread
-$(FB)/fuzz_import $(FB)/planted_import: $(patsubst %.c,$(FB)/%.o,\
+$(foreach t,import txn,$(FB)/fuzz_$(t) $(FB)/planted_$(t)): $(patsubst %.c,$(FB)/%.o,\
     $(filter-out %/main.c,$(wildcard cmd/etcd-ctl/*.c)) cmd/version.c)
 $(FB)/cmd/version.o: FUZZ_FLAGS += -DBUILD_VERSION='"0"' -DBUILD_COMMIT='"0"'
 .PHONY: fuzzers fuzz

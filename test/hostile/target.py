@@ -41,15 +41,22 @@ class Target:
         return self.keep(connect(port, self.context))
 
     def memory_mib(self):
-        with open(f"/proc/{self.leader.child.pid}/status") as status:
-            return int(re.search(r"RssAnon:\s+(\d+)", status.read())[1]) // 1024
+        """Returns the most that any running member has."""
+        most = 0
+        for child in [member.child for member in self.cluster.members]:
+            # A case may kill a member at any moment.
+            with contextlib.suppress(OSError, AttributeError, TypeError), \
+                    open(f"/proc/{child.pid}/status") as status:
+                most = max(most, int(re.search(r"RssAnon:\s+(\d+)", status.read())[1]) // 1024)
+        expect(most > 0, True, "a member runs")
+        return most
 
     def terms(self):
         return [until(member.status, "a status")["raftTerm"] for member in self.cluster.members]
 
 
 class Observer:
-    """Notes the leader's peak memory, and sends requests to it without any retry."""
+    """Notes the members' peak memory, and sends requests to the leader without any retry."""
 
     def __init__(self, target, writes):
         self.target, self.over = target, threading.Event()
