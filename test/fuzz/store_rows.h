@@ -1,6 +1,6 @@
-/* Any rows in any table, loaded as a start loads them. They may be refused, but nothing may crash or
- * leak. The input is a list of rows: the table, the key and the value, the last two each after a
- * byte with its length. */
+/* Any rows in any table, loaded as a start loads them. They may be refused, but nothing may crash
+ * or leak. The input is a list of rows: the table, the key and the value, the last two each after
+ * a byte with its length. */
 #ifndef TEST_FUZZ_STORE_ROWS_H
 #define TEST_FUZZ_STORE_ROWS_H
 
