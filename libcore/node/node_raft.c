@@ -177,10 +177,11 @@ static bool repeats_ack(struct node_raft *n, const struct raft_message *m)
     return m->term == last.term && m->index == last.index && st.hard_state.commit > last.commit;
 }
 
-static void on_send(struct node_raft *n, const struct raft_message *m)
+static void on_send(struct node_raft *n, struct raft_message *m)
 {
     ASSERT(m->to != n->opts.id);
     if (repeats_ack(n, m)) return;
+    node__removal_tell(n, m);
     struct node_raft_output *last = n->out_at.end > n->out_at.head ? &n->out[n->out_at.end - 1]
                                                                    : NULL;
     if (last != NULL && last->kind == NODE_RAFT_SEND && supersedes(m, &last->u.message)) {
@@ -362,6 +363,7 @@ int node_raft_message(struct node_raft *n, const struct raft_message *m)
     if (m->type == RAFT_MSG_APP && !node__log_admits(n, m)) return 0;
     if (m->type == RAFT_MSG_PROP) return node__forwarded_proposal(n, m);
     if (m->type == RAFT_MSG_TIMEOUT_NOW && n->leaving) return 0;
+    node__removal_hear(n, m);
     if (commits_part_of_bootstrap(n, m)) {
         struct raft_message uncommitted = *m;
         uncommitted.commit = 0;

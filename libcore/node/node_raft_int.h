@@ -130,11 +130,16 @@ bool node__log_admits(struct node_raft *n, const struct raft_message *m);
 void node__log_step(struct node_raft *n);
 
 /* Leadership. `out` holds NODE__FOLLOWERS_MAX items. */
+bool node__is_voter(const struct node_raft *n, raft_id id);
 size_t node__follower_count(const struct node_raft *n);
 size_t node__followers(const struct node_raft *n, struct raft_progress_status *out);
 int node__may_promote(const struct node_raft *n, raft_id id);
 void node__lead_tick(struct node_raft *n);
 void node__lead_pump(struct node_raft *n);
+
+/* Removal: put the commit index into a removed member's refusal of a vote, and read it there. */
+void node__removal_tell(const struct node_raft *n, struct raft_message *m);
+void node__removal_hear(struct node_raft *n, const struct raft_message *m);
 
 /* Reads. */
 void node__reads_tick(struct node_raft *n);

@@ -42,7 +42,7 @@ int node__may_promote(const struct node_raft *n, raft_id id)
 
 /* --- MoveLeader ------------------------------------------------------------------------------- */
 
-static bool is_voter(const struct node_raft *n, raft_id id)
+bool node__is_voter(const struct node_raft *n, raft_id id)
 {
     const struct raft_conf_state *conf = raft_conf(n->core);
     ASSERT(conf->voter_count <= RAFT_MEMBERS_MAX);
@@ -59,7 +59,7 @@ int node_raft_move_leader(struct node_raft *n, raft_id to, struct node_waiter *w
     ASSERT(waiter != NULL);
     if (n->stopping) return E_STOPPED;
     if (st.state != RAFT_LEADER) return E_NOT_LEADER;
-    if (!is_voter(n, to)) return E_BAD_LEADER_TRANSFEREE;
+    if (!node__is_voter(n, to)) return E_BAD_LEADER_TRANSFEREE;
     if (n->move_count >= NODE_WAITING_MAX) return E_TOO_MANY_REQUESTS;
     int rc = raft_transfer_leader(n->core, to);
     if (rc < 0) return rc;
@@ -166,7 +166,8 @@ static void failover_turn(struct node_raft *n)
     }
     uint32_t turn = n->opts.election_ticks - n->failover_ticks--;
     if (n->disk_full) return;
-    if (is_voter(n, n->opts.id) && count > 0 && turn % count == rank) (void)raft_campaign(n->core);
+    if (node__is_voter(n, n->opts.id) && count > 0 && turn % count == rank)
+        (void)raft_campaign(n->core);
 }
 
 void node_raft_peer_gone(struct node_raft *n, raft_id id)

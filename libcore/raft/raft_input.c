@@ -238,6 +238,15 @@ int raft_forget_leader(struct raft *r)
     return rc < 0 ? rc : step_local(r, RAFT_MSG_FORGET_LEADER, r->opts.id);
 }
 
+void raft_learn_commit(struct raft *r, raft_index index, raft_term term)
+{
+    ASSERT(term > 0);
+    if (r->state == RAFT_LEADER || index <= r->log.committed) return;
+    if (!raft__log_match(&r->log, index, term)) return;
+    if (r->state != RAFT_FOLLOWER) raft__become_follower(r, r->term, 0);
+    raft__log_commit_to(&r->log, index);
+}
+
 void raft_report_unreachable(struct raft *r, raft_id id)
 {
     ASSERT(id != 0);

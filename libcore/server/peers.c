@@ -95,6 +95,7 @@ static void on_refused(void *arg, raft_id id)
 static void on_removed(void *arg)
 {
     struct server *s = arg;
+    atomic_store(&s->peers.refused, true);
     atomic_store(&s->peers.removed, true);
 }
 

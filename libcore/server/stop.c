@@ -10,6 +10,7 @@
 
 #include "base/assert.h"
 #include "base/err.h"
+#include "node/node_removal.h"
 #include "os/log.h"
 #include "os/sdnotify.h"
 #include "rpc/rpc_hub.h"
@@ -18,7 +19,6 @@
 
 enum {
     POLL_MS = 20,
-    REMOVAL_GRACE_MS = 1000,
     IDLE_GRACE_MS = 1000,   /* for clients without a call to see the GOAWAY and leave */
     QUIET_ROUNDS_MAX = 1000 /* each lets every loop run what it has; a stop takes a handful */
 };
@@ -153,7 +153,6 @@ void server__on_signal(void *arg, int signum)
     }
 }
 
-/* A serving member keeps running for a second, so that the others learn of the commit from it. */
 void server__removal_tick(struct server *s)
 {
     static const char *const removed = "the member has been permanently removed from the cluster";
@@ -167,7 +166,9 @@ void server__removal_tick(struct server *s)
         errmsg_set(&em, "%s; the %s (%s) before `etcd-ctl member add` can bring it back", removed,
                    advice, s->config->data_dir);
         server__fatal(s, &em);
-    } else if (now_ns - s->control.removed_ns >= REMOVAL_GRACE_MS * 1000000ULL) {
+    } else if (node_removal_ends((int64_t)(now_ns - s->control.removed_ns),
+                                 atomic_load(&s->peers.refused),
+                                 (int64_t)s->config->election_timeout * 1000000)) {
         LOG(s->log, LOG_WARN, "server error", LOGF_STR("error", removed));
         LOG(s->log, LOG_WARN, advice, LOGF_STR("data-dir", s->config->data_dir));
         begin_drain(s);

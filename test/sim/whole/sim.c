@@ -144,19 +144,7 @@ static const char *missing(struct sim *s)
     return NULL;
 }
 
-/* Returns a removed member that refuses a vote which the others still need, or 0. It cannot
- * campaign, and the others cannot learn of its removal without a leader, as in upstream. */
-static raft_id cornering(struct sim *s)
-{
-    for (raft_id id = 1; id < NET_HOSTS && sim_leader(s) == NULL; id++) {
-        const struct host *h = &s->hosts[id];
-        if (s->ref.removed_at[id] != 0 && h->applied >= s->ref.removed_at[id] && !h->retired)
-            return id;
-    }
-    return 0;
-}
-
-static void heal(struct sim *s, struct runner_outcome *out)
+static void heal(struct sim *s)
 {
     int64_t limit_us = s->world.now_us + HEAL_US;
     s->healing = true;
@@ -172,10 +160,6 @@ static void heal(struct sim *s, struct runner_outcome *out)
         for (raft_id id = 1; id < NET_HOSTS; id++) {
             if ((model_members(s->ref.now.conf) & model_bit(id)) != 0) audit_all(&s->hosts[id]);
         }
-    } else if (cornering(s) != 0) {
-        (void)snprintf(out->corner, sizeof out->corner,
-                       "the others need the vote of member %" PRIu64 ", which is removed",
-                       cornering(s));
     } else {
         world_fail(&s->world, "progress: %d s after the last fault, %s", HEAL_US / WORLD_S,
                    missing(s));
@@ -221,7 +205,7 @@ void sim_run(const struct runner_seed *seed, uint64_t *counts, struct runner_out
     s->counts = counts;
     begin(s, seed);
     while (s->world.now_us < s->plan.duration_us && run_for(s, POLL_US)) {}
-    if (!s->world.failed) heal(s, out);
+    if (!s->world.failed) heal(s);
     world_deinit(&s->world);
     check_deinit(&s->check);
     for (raft_id id = 1; id < NET_HOSTS; id++)

@@ -1,6 +1,7 @@
 /* Followers that lag, snapshots, versions and alarms in a cluster. */
 #include "cluster.h"
 #include "mvcc/replace.h"
+#include "node/node_removal.h"
 
 static struct peer *begin(uint64_t snapshot_count, uint64_t catchup_entries)
 {
@@ -148,6 +149,37 @@ static void a_leader_that_is_left_alone_reads_what_the_removed_voter_has_answere
     assert_int_equal(mvcc_revision(w->mvcc), mvcc_revision(last->w.mvcc));
     first->apply_stuck = false;
     cluster_end();
+}
+
+static void a_removed_member_with_the_longer_log_tells_of_its_removal(void **state)
+{
+    struct peer *first = begin(10000, 5000);
+    struct peer *last = other(first, 1);
+    propose_removal(first, other(first, 0));
+    settle();
+    other(first, 0)->frozen = true;
+    propose_removal(first, first);
+    peer_step(first);
+    peer_step(last);
+    member_raft_outputs(&last->w); /* its acknowledgement commits the removal */
+    last->cut = true;
+    (void)member_put(&first->w, 0);
+    ticks(3 * ELECTION_TICKS);
+    assert_true(last_written(first) > last_written(last));
+    assert_true(atomic_load(&last->w.status.commit) < last_written(last));
+    last->cut = false;
+    ticks(6 * ELECTION_TICKS);
+    assert_true(atomic_load(&last->w.status.leader));
+    cluster_end();
+}
+
+static void a_removed_member_runs_until_a_peer_refuses_it(void **state)
+{
+    const int64_t second = 1000000000;
+    assert_false(node_removal_ends(second - 1, true, second));
+    assert_true(node_removal_ends(second, true, second));
+    assert_false(node_removal_ends(30 * second - 1, false, second));
+    assert_true(node_removal_ends(30 * second, false, second));
 }
 
 static void entries_that_left_memory_are_read_from_the_wal(void **state)
@@ -437,6 +469,8 @@ int main(void)
         cmocka_unit_test(a_torn_bootstrap_makes_no_cluster_of_one),
         cmocka_unit_test(a_joiner_that_has_only_the_entry_adding_itself_does_not_campaign),
         cmocka_unit_test(a_leader_that_is_left_alone_reads_what_the_removed_voter_has_answered),
+        cmocka_unit_test(a_removed_member_with_the_longer_log_tells_of_its_removal),
+        cmocka_unit_test(a_removed_member_runs_until_a_peer_refuses_it),
         cmocka_unit_test(entries_that_left_memory_are_read_from_the_wal),
         cmocka_unit_test(within_the_catch_up_entries_no_snapshot_is_sent),
         cmocka_unit_test(below_them_a_snapshot_is_installed_beside_a_reader),

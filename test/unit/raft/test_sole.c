@@ -234,6 +234,28 @@ static void the_log_in_memory_is_cut(void **state)
     net_deinit(&n);
 }
 
+static void a_learned_commit_must_be_in_the_log_and_ends_a_campaign(void **state)
+{
+    net_init(&n, 3, 0, 1);
+    net_start_all(&n);
+    net_elect(&n, 0);
+    net_propose(&n, 0);
+    while (n.queued > 0)
+        net_deliver(&n, 0); /* no write completes, so nothing is committed */
+    net_campaign(&n, 1);
+    const struct raft_status before = net_status(&n, 1);
+    raft_term term = raft_term_of(n.peers[1].r, before.last);
+    assert_true(before.hard_state.commit < before.last);
+    raft_learn_commit(n.peers[1].r, before.last, term + 1);
+    raft_learn_commit(n.peers[1].r, before.last + 1, term);
+    assert_int_equal(net_status(&n, 1).hard_state.commit, before.hard_state.commit);
+    assert_int_not_equal(net_status(&n, 1).state, RAFT_FOLLOWER);
+    raft_learn_commit(n.peers[1].r, before.last, term);
+    assert_int_equal(net_status(&n, 1).hard_state.commit, before.last);
+    assert_int_equal(net_status(&n, 1).state, RAFT_FOLLOWER);
+    net_deinit(&n);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -244,6 +266,7 @@ int main(void)
         cmocka_unit_test(a_removed_leader_reads_by_a_round),
         cmocka_unit_test(restored_contradictions_are_refused),
         cmocka_unit_test(the_log_in_memory_is_cut),
+        cmocka_unit_test(a_learned_commit_must_be_in_the_log_and_ends_a_campaign),
     };
     return cmocka_run_group_tests_name("raft sole voter", tests, NULL, NULL);
 }
