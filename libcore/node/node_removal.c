@@ -22,7 +22,7 @@ static bool refuses_vote(const struct raft_message *m)
 
 void node__removal_tell(const struct node_raft *n, struct raft_message *m)
 {
-    ASSERT(m->from == n->opts.id);
+    ASSERT(m->to != n->opts.id);
     if (!refuses_vote(m) || node__is_voter(n, n->opts.id)) return;
     struct raft_status st;
     raft_status(n->core, &st);
