@@ -363,13 +363,13 @@ int node_raft_message(struct node_raft *n, const struct raft_message *m)
     if (m->type == RAFT_MSG_APP && !node__log_admits(n, m)) return 0;
     if (m->type == RAFT_MSG_PROP) return node__forwarded_proposal(n, m);
     if (m->type == RAFT_MSG_TIMEOUT_NOW && n->leaving) return 0;
-    node__removal_hear(n, m);
     if (commits_part_of_bootstrap(n, m)) {
         struct raft_message uncommitted = *m;
         uncommitted.commit = 0;
         return raft_step(n->core, &uncommitted);
     }
     int rc = raft_step(n->core, m);
+    if (rc == 0) node__removal_hear(n, m);
     if (rc == E_INVAL && m->type == RAFT_MSG_HEARTBEAT) check_heartbeat(n, m);
     return rc;
 }

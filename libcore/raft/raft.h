@@ -187,8 +187,11 @@ int raft_read_index(struct raft *r, struct rcbuf *context);
 
 int raft_transfer_leader(struct raft *r, raft_id to);
 int raft_forget_leader(struct raft *r);
-/* Another member knows the entry with this index and term to be committed. Commits up to it if it is in the log and this member
- * does not lead. A campaign then ends, since the configuration that it counts by may have changed more than once. */
+/* Another member knows the entry with this index and term to be committed. Commits up to it if it
+ * is in the log and this member does not lead. A campaign then ends, since the configuration that
+ * it counts by may have changed more than once. raft_step() must have accepted the message that
+ * named the entry: a member that is still in an earlier term would acknowledge its new commit index
+ * to that term's leader, whose entries may differ. */
 void raft_learn_commit(struct raft *r, raft_index index, raft_term term);
 void raft_report_unreachable(struct raft *r, raft_id id);
 void raft_report_snapshot(struct raft *r, raft_id id, bool ok);

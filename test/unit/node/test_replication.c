@@ -173,6 +173,36 @@ static void a_removed_member_with_the_longer_log_tells_of_its_removal(void **sta
     cluster_end();
 }
 
+/* With the commit but not the term, the member would acknowledge the committed entries to an
+ * earlier leader that has different ones. */
+static void a_commit_is_not_learned_from_a_message_that_raft_rejects(void **state)
+{
+    struct peer *first = begin(10000, 5000);
+    struct peer *last = other(first, 1);
+    struct raft_status st;
+    (void)member_put(&first->w, 0);
+    peer_step(first);
+    raft_status(node_raft_core(last->w.raft), &st);
+    const raft_index commit = st.hard_state.commit;
+    assert_true(commit < st.last);
+    struct raft_message refusal = {.type = RAFT_MSG_PRE_VOTE_RESP,
+                                   .from = CLUSTER_SIZE + 1,
+                                   .to = last->w.id,
+                                   .term = st.hard_state.term + 1,
+                                   .reject = true,
+                                   .commit = st.last,
+                                   .log_term = st.hard_state.term};
+    assert_int_equal(node_raft_message(last->w.raft, &refusal), E_NOTFOUND);
+    raft_status(node_raft_core(last->w.raft), &st);
+    assert_int_equal(st.hard_state.commit, commit);
+    refusal.from = other(first, 0)->w.id;
+    assert_int_equal(node_raft_message(last->w.raft, &refusal), 0);
+    raft_status(node_raft_core(last->w.raft), &st);
+    assert_int_equal(st.hard_state.commit, refusal.commit);
+    assert_int_equal(st.hard_state.term, refusal.term);
+    cluster_end();
+}
+
 static void a_removed_member_runs_until_a_peer_refuses_it(void **state)
 {
     const int64_t second = 1000000000;
@@ -470,6 +500,7 @@ int main(void)
         cmocka_unit_test(a_joiner_that_has_only_the_entry_adding_itself_does_not_campaign),
         cmocka_unit_test(a_leader_that_is_left_alone_reads_what_the_removed_voter_has_answered),
         cmocka_unit_test(a_removed_member_with_the_longer_log_tells_of_its_removal),
+        cmocka_unit_test(a_commit_is_not_learned_from_a_message_that_raft_rejects),
         cmocka_unit_test(a_removed_member_runs_until_a_peer_refuses_it),
         cmocka_unit_test(entries_that_left_memory_are_read_from_the_wal),
         cmocka_unit_test(within_the_catch_up_entries_no_snapshot_is_sent),
