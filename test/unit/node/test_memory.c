@@ -1,5 +1,6 @@
 /* The n-th allocation fails, for every n: no request is lost or answered twice, and nothing leaks. */
-#include "member.h"
+#include "cluster.h"
+#include "node/node_raft_int.h"
 
 #define INSIST(call)                                                                               \
     for (int tries_ = 0; (call) < 0; tries_++) {                                                   \
@@ -184,11 +185,52 @@ static void the_whole_member_survives_every_failure(void **state)
     assert_true(n > 300);
 }
 
+/* Takes all outputs, which must be messages; returns their number. */
+static size_t take_messages(struct member_world *w)
+{
+    struct node_raft_output o;
+    size_t count = 0;
+    for (; node_raft_take(w->raft, &o) > 0; count++) {
+        assert_int_equal(o.kind, NODE_RAFT_SEND);
+        raft_message_deinit(&o.u.message, &w->heap.alloc);
+    }
+    return count;
+}
+
+/* A refused pre-vote changes nothing on disk, so its response waits for a write that is already
+ * complete, and no later node_raft_persisted() releases it. */
+static void responses_that_need_no_write_are_sent_when_memory_returns(void **state)
+{
+    enum { REQUESTS = 100 }; /* enough that raft must grow its queues to release them */
+    bool held_back = false;
+    bool failed = true;
+    for (size_t n = 1; failed; n++) {
+        cluster_init();
+        struct peer *first = cluster_start();
+        struct member_world *w = &other(first, 0)->w;
+        const struct raft_message stale = {
+            .type = RAFT_MSG_PRE_VOTE, .from = first->w.id, .to = w->id, .term = 1};
+        for (int i = 0; i < REQUESTS; i++)
+            assert_int_equal(node_raft_message(w->raft, &stale), 0);
+        w->heap.fail_at = w->heap.allocation_count + n;
+        w->heap.fail_on = true;
+        size_t sent = take_messages(w);
+        failed = w->heap.failure_count > 0;
+        held_back |= w->raft->ticket_at.head < w->raft->ticket_at.end;
+        w->heap.fail_at = 0;
+        w->heap.fail_on = false;
+        assert_int_equal(sent + take_messages(w), REQUESTS);
+        cluster_end();
+    }
+    assert_true(held_back);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_raft_half_survives_every_failure),
         cmocka_unit_test(the_whole_member_survives_every_failure),
+        cmocka_unit_test(responses_that_need_no_write_are_sent_when_memory_returns),
     };
     return cmocka_run_group_tests_name("node memory", tests, NULL, NULL);
 }
