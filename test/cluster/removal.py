@@ -1,0 +1,79 @@
+"""When a member that was removed from the cluster stops."""
+import glob
+import os
+import subprocess
+
+from cluster import Cluster, upstream
+from harness import BIN, DEADLINE_S, expect, expect_in, until
+
+REMOVED = "the member has been permanently removed from the cluster"
+# Without a refusal, a removed member runs for 30 election timeouts: with this flag 25 minutes.
+SLOW_ELECTIONS = "--election-timeout=50000"
+LAX = "--strict-reconfig-check=false"  # the strict check refuses changes during the first 5 s
+# Streams must outlast a partition, so that the messages in them arrive when it ends.
+PATIENT_STREAMS = {"ETCD_RAFT_READ_TIMEOUT": "10m", "ETCD_RAFT_WRITE_TIMEOUT": "10m"}
+
+
+def expect_stop(member):
+    until(lambda: not member.running, f"{member} stops after its removal")
+    expect(member.child.returncode, 0)
+    expect_in(REMOVED, member.log())
+
+
+def a_refusal_stops_the_member(folder, variable=None):
+    cluster = Cluster(folder, LAX, programs=[variable and upstream(variable)]).start()
+    removed = cluster.add(SLOW_ELECTIONS, learner=True).start()
+    cluster[0].insist("member", "remove", removed.hex_id)
+    expect_stop(removed)
+
+
+def wal_holds(member, data):
+    for path in glob.glob(os.path.join(member.data, "member/wal/*.wal")):
+        with open(path, "rb") as segment:
+            if data in segment.read(1 << 20):
+                return True
+    return False
+
+
+def varint(number):
+    groups = [number >> shift & 0x7f for shift in range(0, number.bit_length(), 7)]
+    return bytes([group | 0x80 for group in groups[:-1]] + groups[-1:])
+
+
+def remove_leader_unnoticed(cluster):
+    """The leader of two applies its own removal; the follower does not hear of the commit."""
+    leader, follower = cluster.members
+    # The fields type = ConfChangeRemoveNode and node_id of a raftpb.ConfChange.
+    entry = b"\x10\x01\x18" + varint(leader.id)
+    cluster.isolate(follower, receiving=False)
+    remove = [os.path.join(BIN, "etcd-ctl"), f"--endpoints={leader.endpoint}",
+              f"--command-timeout={DEADLINE_S}s", f"--dial-timeout={DEADLINE_S}s",
+              "member", "remove", leader.hex_id]
+    with subprocess.Popen(remove, stdout=subprocess.DEVNULL) as command:
+        until(lambda: wal_holds(follower, entry), f"{follower} has written the removal")
+        cluster.isolate(follower, sending=False)
+        expect(command.wait(DEADLINE_S), 0, "the status of member remove")
+
+
+def the_member_runs_until_a_refusal(folder):
+    # A sole member elects itself at once, and no election timer fires before the case ends.
+    cluster = Cluster(folder, SLOW_ELECTIONS, LAX, size=1, env=PATIENT_STREAMS, proxied=True)
+    leader = cluster.start()[0]
+    follower = cluster.add().start()
+    follower.insist("put", "a", "1")
+    remove_leader_unnoticed(cluster)
+    # The read cannot reach a quorum, and so outlasts the second that a removed member always runs.
+    read = leader.ctl("--command-timeout=2s", "get", "a", check=False)
+    expect(REMOVED in leader.log(), False, "the member has stopped without a refusal")
+    expect_in("deadline exceeded", read.stderr)
+    cluster.heal()
+    expect_stop(leader)
+    follower.insist("put", "a", "2")
+
+
+def register(tap):
+    tap.case("removal: a peer's refusal stops the member", a_refusal_stops_the_member)
+    for variable in ("ETCD_PEER", "ETCD_36"):
+        tap.long_case(f"removal: a refusal by {variable} stops the member",
+                      a_refusal_stops_the_member, variable)
+    tap.case("removal: the member runs until a peer refuses it", the_member_runs_until_a_refusal)
