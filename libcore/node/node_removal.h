@@ -2,7 +2,9 @@
  *
  * A removal takes effect on each member when that member applies it. Until then the others may need
  * the removed one for a quorum, and it may be the only one that knows of the commit. So it keeps
- * running until a peer refuses it, which shows that this peer has applied the removal.
+ * running until a peer refuses it, which shows that this peer has applied the removal. With
+ * four or more voters, of which another one is down, a peer that has not applied it may still need
+ * the removed member after that.
  *
  * Thread: any. */
 #ifndef NODE_NODE_REMOVAL_H
@@ -11,7 +13,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-/* It always runs for this long, as upstream does, so that its last responses can leave. */
+/* It always runs for this long, so that its last responses can leave. */
 #define NODE_REMOVAL_GRACE_NS INT64_C(1000000000)
 /* After this many election timeouts it stops although no peer has refused it. */
 enum { NODE_REMOVAL_ELECTIONS_MAX = 30 };
