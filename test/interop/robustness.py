@@ -35,8 +35,9 @@ SLOW_RUNS_MAX = 3  # of one scenario in a row
 DRAWS_MAX = 1500  # the rarest failpoint is drawn once in about a hundred times
 # Go marks errors and log lines alike; these files only log.
 ERROR = re.compile(r"^\s+(?!logger|network|testing|downgrade)\w+\.go:\d+: (.*)", re.M)
-# Upstream's member does not name the failpoint, and may die of a second panic while it unwinds.
-GO_PANIC = r"failpoint panic: \{\}|goroutine \d+ \["
+# gofail does not name the failpoint. If a fatal error while unwinding replaces its text, the stack
+# trace still has its function.
+GOFAIL_PANIC = r"failpoint panic: \{\}|gofail/runtime\.actPanic\("
 # Patterns in the members' command lines, which show the configuration that the suite has drawn.
 SPAWNED = '"--name='
 MIXED = r'etcd-last-release", "--name='
@@ -158,7 +159,8 @@ class Run:
             return "the history was not validated"
         # The suite accepts any exit of the member for the panic that it has asked for.
         name, _, action = self.failpoint.partition("=")
-        if action == "panic" and not re.search(f"failpoint panic: {name} |{GO_PANIC}", self.output):
+        reached = re.search(f"failpoint panic: {name} |{GOFAIL_PANIC}", self.output)
+        if action == "panic" and not reached:
             return f"the member did not end at {name}"
         return "passed"
 
