@@ -109,6 +109,12 @@ class Group:
         until(added, "a learner is added", pause_s=0.1)
         return new
 
+    def remove_learner(self):
+        learner = self.members.pop()
+        status = json.loads(learner.ctl("endpoint", "status", "-w", "json"))[0]["Status"]
+        learner.end()
+        self.find("leader").ctl("member", "remove", f"{status['header']['member_id']:x}")
+
     def catch_up(self, new, revision):
         def caught_up():
             read = new.ctl("get", "absent", "--consistency=s", "-w", "json")

@@ -1,4 +1,9 @@
-"""Heavy jobs on three members, under the puts and watchers of steadiness.py at the leader."""
+"""Heavy jobs on three members, under the puts and watchers of steadiness.py at the leader.
+
+The jobs follow each other on one store, because loading it takes upstream minutes.
+"""
+import os
+
 from lib import steadiness
 from lib.figures import below, line
 from lib.server import Fault
@@ -6,16 +11,30 @@ from lib.server import Fault
 BULK = "--op put --conns 10 --inflight 100 --key-bytes 7"
 
 
-class EachDefragmentation(steadiness.Defragmentation):
+class Job(steadiness.Scenario):
+    def __init__(self, scale, group):
+        super().__init__(scale)
+        self.group, self.keys = group, self.count(1000000)
+
+
+class Backup(Job):
+    def prepare(self, leader):
+        leader.load(f"{BULK} --prefix x --shuffled", self.keys, keys=self.keys)
+
+    def work(self, leader):
+        leader.ctl("snapshot", "save", os.path.join(leader.folder, "saved.db"))
+        return {}
+
+
+class Defragmentation(Job):
     def work(self, leader):
         for member in self.group.members:
             member.ctl("defrag")
         return {}
 
 
-class NewMember(steadiness.Scenario):
+class NewMember(Job):
     def prepare(self, leader):
-        leader.load(f"{BULK} --prefix n --shuffled", self.count(1000000), keys=self.count(1000000))
         self.new = self.group.add_learner()
 
     def work(self, leader):
@@ -23,11 +42,22 @@ class NewMember(steadiness.Scenario):
         return {}
 
 
-class Revocation(steadiness.Scenario):
+class Deletion(Job):
+    work = steadiness.Deletion.work
+
+    def prepare(self, leader):
+        self.group.remove_learner()
+
+
+class Compaction(Job):
+    work = steadiness.Compaction.work
+
+
+class Revocation(Job):
     def prepare(self, leader):
         leader.load("--op grant --leases 1 --lease-first 1 --ttl 100000", 1)
-        self.keys = self.count(300000)
-        leader.load(f"{BULK} --prefix r --leases 1 --lease-first 1", self.keys, keys=self.keys)
+        keys = self.count(300000)
+        leader.load(f"{BULK} --prefix r --leases 1 --lease-first 1", keys, keys=keys)
 
     def work(self, leader):
         leader.ctl("lease", "revoke", "1")
@@ -36,20 +66,19 @@ class Revocation(steadiness.Scenario):
         return {}
 
 
-SCENARIOS = {"compaction": steadiness.Compaction,
-             "defragmentation of each member": EachDefragmentation,
-             "backup": steadiness.Snapshot,
-             "a new member catches up": NewMember,
-             "deletion of a million keys": steadiness.Deletion,
-             "revocation of 300,000 keys": Revocation}
+JOBS = {"backup": Backup,
+        "defragmentation of each member": Defragmentation,
+        "a new member catches up": NewMember,
+        "deletion of a million keys": Deletion,
+        "compaction": Compaction,
+        "revocation of 300,000 keys": Revocation}
 
 
 def measure(bench, figures):
-    for row, kind in SCENARIOS.items():
-        scenario = kind(bench.scale)
-        group = scenario.group = bench.group(3)
+    group = bench.group(3)
+    for row, kind in JOBS.items():
         term = group.term()
-        seen = steadiness.measure(group.find("leader"), row, bench.scale, scenario)
+        seen = steadiness.measure(group.find("leader"), row, bench.scale, kind(bench.scale, group))
         seen["elections"] = group.term() - term
         for figure in ("work_s", "p99_before_ms", "p99_ms", "longest_ms", "failed", "elections"):
             figures.add(row, figure, bench.side, seen[figure])
