@@ -11,7 +11,8 @@ void server__defragment(struct server *s, struct rpc_wait *w);
 /* Reports its end to node; takes `item`. Apply actor. */
 void server__defragmented(struct server *s, struct store_item *item);
 
-/* The file whose place a copy has taken, while its space goes back piece by piece. Of the store thread; zero is none. */
+/* A replaced store or an installed snapshot's file, while its space is freed piece by piece. Of the
+ * store thread; zero is none. */
 struct old_store {
     struct disk_file *file;
     uint64_t due_ns; /* of the next piece */

@@ -3,11 +3,12 @@ import base64
 import http.client
 import json
 import os
+import pathlib
 import re
 import subprocess
 
 from cluster import EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster, flavour
-from harness import BIN, DEADLINE_S, expect, expect_in, until
+from harness import BIN, DEADLINE_S, Skip, expect, expect_in, until
 from tools import watch_key
 
 RECEIVED = "etcd_network_snapshot_receive_success"
@@ -80,6 +81,19 @@ def while_serving(folder):
     cluster.expect_equal_hashes()
 
 
+def the_file_goes_in_steps(folder):
+    """Freeing it at once would stall the syncs of the WAL."""
+    if subprocess.run(["strace", "-o", os.devnull, "true"], check=False).returncode != 0:
+        raise Skip("strace may not trace")
+    cluster, calls = Cluster(folder, *EARLY_SNAPSHOTS).start(), pathlib.Path(folder, "calls")
+    behind = cluster.others(cluster.leader())[0]
+    behind.kill()
+    outrun(cluster.others(behind))
+    behind.wrap = ("strace", "-Dfy", "-e", "trace=ftruncate", "-o", str(calls))
+    behind.start()
+    until(lambda: re.search(r"\.snap\.db\W+deleted\W+0\b", calls.read_text()), "an empty file")
+
+
 def after_a_restore(folder):
     """A restored WAL starts at entry 1 but holds none of the keys."""
     source = Cluster(os.path.join(folder, "source"), size=1).start()[0]
@@ -139,6 +153,7 @@ def crash_during_the_transfer(folder, who):
 def register(tap):
     tap.case("catch-up: from the WAL", from_the_wal)
     tap.case("catch-up: by a snapshot, while serving reads and a watch", while_serving)
+    tap.case("catch-up: the received file is freed in steps", the_file_goes_in_steps)
     tap.case("catch-up: a member that joins a restored cluster gets a snapshot", after_a_restore)
     for failpoint in FAILPOINTS:
         tap.long_case(f"catch-up: a crash at {failpoint}", crash_while_receiving, failpoint)
