@@ -50,6 +50,7 @@ void *grpc_pool_get(struct grpc_pool *p, size_t bytes)
     if (class < POOL_CLASSES && p->idle[class] != NULL) {
         block = p->idle[class];
         p->idle[class] = p->idle[class]->next;
+        __builtin_prefetch(p->idle[class], 1); /* with many calls in flight, idle blocks are cold */
         p->idle_bytes -= room;
     } else {
         block = alloc_new(p->alloc, room);

@@ -147,6 +147,7 @@ static void *cache_take(struct cache *c, size_t size)
     }
     struct block *b = m->chain;
     m->chain = b->next;
+    __builtin_prefetch(m->chain, 1); /* often freed by another thread, and in its cache */
     m->count--;
     return b;
 }
