@@ -1,4 +1,4 @@
-/* libuv's loop with one async handle as the door for other threads.
+/* libuv's loop with an eventfd as the door for other threads.
  *
  * A round is: timers, the tasks that end it, the wait for sockets, their callbacks, posted tasks. Tasks posted while
  * others run wait for the next round, so sockets and timers get their turn.
@@ -6,11 +6,17 @@
  * A ring of the door costs a write here and a read and a round there, so it is left out where it can be. The loop says
  * that it will wait (`waits`) and then looks at its queue; who posts puts the task in and then looks whether the loop waits.
  * One of the two sees the other, so a task is never left lying, and a loop that is awake is not rung. Of those who
- * post to a loop that waits, only the one whose task is the first in the queue rings. */
+ * post to a loop that waits, only the one whose task is the first in the queue rings.
+ *
+ * Rejected: libuv's async handle. Before libuv 1.45 the woken thread spins until the sender has
+ * returned from its write, which on a busy machine is often the thread that it has just preempted. */
 #include "os/loop.h"
 
+#include <errno.h>
 #include <pthread.h>
 #include <stdatomic.h>
+#include <sys/eventfd.h>
+#include <unistd.h>
 #include <uv.h>
 
 #include "base/assert.h"
@@ -20,7 +26,8 @@
 struct loop {
     const struct alloc *alloc;
     uv_loop_t uv;
-    uv_async_t door;
+    int door_fd;
+    uv_poll_t door;
     uv_prepare_t before; /* before each wait */
     uv_check_t behind;   /* behind it, and behind the callbacks of sockets */
     uv_idle_t hurry;     /* active: the wait ends at once */
@@ -66,9 +73,17 @@ static void run_tasks(struct mpsc *queue)
     }
 }
 
-static void on_door(uv_async_t *door)
+/* The write fails only if the counter is full, and then the loop is woken already. */
+static void wake(const struct loop *l)
+{
+    (void)eventfd_write(l->door_fd, 1);
+}
+
+static void on_door(uv_poll_t *door, int status, int uv_events)
 {
     struct loop *l = door->data;
+    eventfd_t count;
+    (void)eventfd_read(l->door_fd, &count);
     if (atomic_load(&l->stop)) uv_stop(&l->uv);
 }
 
@@ -103,10 +118,21 @@ static void start_round(struct loop *l)
     if (rc == 0) rc = uv_idle_init(&l->uv, &l->hurry);
     if (rc == 0) rc = uv_prepare_start(&l->before, on_before);
     if (rc == 0) rc = uv_check_start(&l->behind, on_behind);
+    if (rc == 0) rc = uv_poll_start(&l->door, UV_READABLE, on_door);
     ASSERT(rc == 0);
     l->before.data = l;
     l->behind.data = l;
     l->hurry.data = l;
+}
+
+/* Returns 0 or an error of libuv. */
+static int open_door(struct loop *l)
+{
+    l->door_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+    if (l->door_fd < 0) return -errno;
+    int uv_rc = uv_poll_init(&l->uv, &l->door, l->door_fd);
+    if (uv_rc < 0) (void)close(l->door_fd);
+    return uv_rc;
 }
 
 int loop_new(const struct alloc *alloc, struct loop **out, struct errmsg *em)
@@ -118,7 +144,7 @@ int loop_new(const struct alloc *alloc, struct loop **out, struct errmsg *em)
     mpsc_init(&l->ends);
     int uv_rc = uv_loop_init(&l->uv);
     if (uv_rc == 0) {
-        uv_rc = uv_async_init(&l->uv, &l->door, on_door);
+        uv_rc = open_door(l);
         if (uv_rc < 0) (void)uv_loop_close(&l->uv);
     }
     if (uv_rc < 0) {
@@ -141,6 +167,7 @@ void loop_free(struct loop *l)
     uv_close((uv_handle_t *)&l->hurry, NULL);
     (void)uv_run(&l->uv, UV_RUN_DEFAULT); /* lets what was closed call back */
     ASSERT(l->open_count == 0);
+    (void)close(l->door_fd);
     int uv_rc = uv_loop_close(&l->uv);
     ASSERT(uv_rc == 0);
     alloc_free(l->alloc, l, sizeof *l);
@@ -168,7 +195,7 @@ void loop_run_once(struct loop *l)
 void loop_stop(struct loop *l)
 {
     atomic_store(&l->stop, true);
-    (void)uv_async_send(&l->door);
+    wake(l);
 }
 
 uint64_t loop_now_ns(const struct loop *l)
@@ -184,7 +211,26 @@ bool loop_is_current(const struct loop *l)
 void loop_post(struct loop *l, struct task *t)
 {
     bool first = mpsc_push(&l->tasks, &t->link);
-    if (first && atomic_load(&l->waits)) (void)uv_async_send(&l->door);
+    if (first && atomic_load(&l->waits)) wake(l);
+}
+
+void loop_batch_add(struct loop_batch *b, struct loop *l, struct task *t)
+{
+    if (b->loop != l) {
+        loop_batch_post(b);
+        *b = (struct loop_batch){.loop = l, .oldest = &t->link};
+    }
+    t->link.next = b->newest;
+    b->newest = &t->link;
+}
+
+void loop_batch_post(struct loop_batch *b)
+{
+    struct loop *l = b->loop;
+    if (l == NULL) return;
+    bool first = mpsc_push_chain(&l->tasks, b->oldest, b->newest);
+    if (first && atomic_load(&l->waits)) wake(l);
+    *b = (struct loop_batch){0};
 }
 
 void loop_post_end(struct loop *l, struct task *t)

@@ -52,7 +52,20 @@ struct task {
  * fails. */
 void loop_post(struct loop *l, struct task *t);
 
-/* Likewise, but at the end of the present round: behind the callbacks of sockets and timers and behind posted tasks, before
+/* Tasks for one loop that are posted together. All zero is an empty batch. */
+struct loop_batch {
+    struct loop *loop;
+    struct mpsc_link *oldest, *newest;
+};
+
+/* As loop_post(), but `t` stays in `b` until loop_batch_post(), or until a task for another loop is
+ * added. A loop that is woken for the first of many tasks would run and wait again for each. */
+void loop_batch_add(struct loop_batch *b, struct loop *l, struct task *t);
+
+/* Posts the tasks of `b` in the order in which they were added, and leaves it empty. Any thread. */
+void loop_batch_post(struct loop_batch *b);
+
+/* As loop_post(), but at the end of the present round: behind the callbacks of sockets and timers and behind posted tasks, before
  * the loop waits again. Posted by such a task, it has its turn at the end of the next round, which does not wait.
  * The loop's own thread only. */
 void loop_post_end(struct loop *l, struct task *t);

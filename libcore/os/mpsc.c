@@ -6,13 +6,18 @@ void mpsc_init(struct mpsc *q)
     atomic_init(&q->newest, NULL);
 }
 
-bool mpsc_push(struct mpsc *q, struct mpsc_link *link)
+bool mpsc_push_chain(struct mpsc *q, struct mpsc_link *oldest, struct mpsc_link *newest)
 {
     struct mpsc_link *older = atomic_load_explicit(&q->newest, memory_order_relaxed);
     do {
-        link->next = older;
-    } while (!atomic_compare_exchange_weak(&q->newest, &older, link));
+        oldest->next = older;
+    } while (!atomic_compare_exchange_weak(&q->newest, &older, newest));
     return older == NULL;
+}
+
+bool mpsc_push(struct mpsc *q, struct mpsc_link *link)
+{
+    return mpsc_push_chain(q, link, link);
 }
 
 struct mpsc_link *mpsc_take(struct mpsc *q)

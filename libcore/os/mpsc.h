@@ -25,6 +25,9 @@ void mpsc_init(struct mpsc *q);
  * the consumer may have to be woken. Any thread; sequentially consistent. */
 bool mpsc_push(struct mpsc *q, struct mpsc_link *link);
 
+/* As mpsc_push(), for a chain in which `next` leads from `newest` to `oldest`. */
+bool mpsc_push_chain(struct mpsc *q, struct mpsc_link *oldest, struct mpsc_link *newest);
+
 /* Takes all: the oldest link, from which `next` leads to newer ones and at last to NULL. One
  * consumer at a time. */
 struct mpsc_link *mpsc_take(struct mpsc *q);

@@ -25,7 +25,8 @@ static int64_t now_ns(const struct server *s)
     return (int64_t)s->clock.mono_ns(s->clock.arg);
 }
 
-void server__answer(struct server *s, struct rpc_wait *w, int rc, struct apply_result *result)
+void server__answer_in(struct server *s, struct loop_batch *batch, struct rpc_wait *w, int rc,
+                       struct apply_result *result)
 {
     if (atomic_load(&s->fatal_set)) return; /* the process ends; the wait goes with it */
     if (w->ask == RPC_ASK_PROPOSE || w->ask == RPC_ASK_PROPOSE_REVOKE) {
@@ -44,10 +45,18 @@ void server__answer(struct server *s, struct rpc_wait *w, int rc, struct apply_r
     w->rc = rc;
     w->result = result;
     if (w->loop != NULL) {
-        loop_post(w->loop, &w->task);
+        loop_batch_add(batch, w->loop, &w->task);
     } else {
+        loop_batch_post(batch);
         w->task.run(&w->task);
     }
+}
+
+void server__answer(struct server *s, struct rpc_wait *w, int rc, struct apply_result *result)
+{
+    struct loop_batch batch = {0};
+    server__answer_in(s, &batch, w, rc, result);
+    loop_batch_post(&batch);
 }
 
 /* --- inputs --------------------------------------------------------------------------------------- */
@@ -106,13 +115,15 @@ static void publish_lease_stats(struct server *s)
 static void answer_lease_questions(struct server *s)
 {
     struct node_lease_question *q;
+    struct loop_batch replies = {0};
     while ((q = node_apply_answered(s->apply.node)) != NULL) {
         if (q->leader != 0) {
             server__forward_lease(s, q->arg);
         } else {
-            server__answer(s, q->arg, q->error, NULL);
+            server__answer_in(s, &replies, q->arg, q->error, NULL);
         }
     }
+    loop_batch_post(&replies);
 }
 
 static void take_note(struct server *s, struct note_item *item)
@@ -274,14 +285,13 @@ static void give_peer(struct server *s, const struct node_apply_output *o)
 }
 
 /* True when the actor must not go on. */
-static bool give(struct server *s, struct node_apply_output *o)
+static bool give(struct server *s, struct node_apply_output *o, struct loop_batch *replies)
 {
+    if (o->kind != NODE_APPLY_REPLY) loop_batch_post(replies);
     switch (o->kind) {
     case NODE_APPLY_REPLY:
-        server__answer(s,
-                       (struct rpc_wait *)(void *)((char *)o->u.reply.waiter -
-                                                   offsetof(struct rpc_wait, waiter)),
-                       o->u.reply.error, o->u.reply.result);
+        server__answer_in(s, replies, LIST_OBJECT(o->u.reply.waiter, struct rpc_wait, waiter),
+                          o->u.reply.error, o->u.reply.result);
         break;
     case NODE_APPLY_NOTE: give_note(s, &o->u.note); break;
     case NODE_APPLY_COMMIT: give_commit(s, o->u.commit.run, o->u.commit.portion); break;
@@ -331,9 +341,11 @@ static void flush(void *arg)
     if (atomic_load(&s->fatal_set)) return;
     node_apply_space(s->apply.node, disk_space(s));
     bool more = node_apply_run(s->apply.node, now_ns(s), STEPS_PER_RUN);
+    struct loop_batch replies = {0};
     while (node_apply_take(s->apply.node, &o) > 0) {
-        if (give(s, &o)) return;
+        if (give(s, &o, &replies)) return;
     }
+    loop_batch_post(&replies);
     rpc_hub_publish(s->face.member.hub);
     answer_lease_questions(s);
     publish_lease_stats(s);

@@ -140,11 +140,13 @@ static void flush(void *arg)
     struct server *s = arg;
     struct node_raft_output o;
     if (atomic_load(&s->fatal_set)) return;
+    struct loop_batch replies = {0};
     count_leaders(s);
     for (bool first = true; node_raft_take(s->raft.node, &o) > 0; first = false) {
         if (first && atomic_load(&s->status.leader)) FAILPOINT("raftBeforeLeaderSend");
         /* Messages leave before the WAL or apply gets its turn, which may be in this thread. */
         if (o.kind != NODE_RAFT_SEND) server__peers_flush(s);
+        if (o.kind != NODE_RAFT_REPLY) loop_batch_post(&replies);
         switch (o.kind) {
         case NODE_RAFT_PERSIST: give_persist(s, &o.u.persist); break;
         case NODE_RAFT_LOAD: server__read_back(s, &o.u.load); break;
@@ -152,15 +154,14 @@ static void flush(void *arg)
         case NODE_RAFT_SEND: server__peers_send(s, &o.u.message); break;
         case NODE_RAFT_NOTE: give_note(s, &o.u.note); break;
         case NODE_RAFT_REPLY:
-            server__answer(s,
-                           (struct rpc_wait *)(void *)((char *)o.u.reply.waiter -
-                                                       offsetof(struct rpc_wait, waiter)),
-                           o.u.reply.error, o.u.reply.result);
+            server__answer_in(s, &replies, LIST_OBJECT(o.u.reply.waiter, struct rpc_wait, waiter),
+                              o.u.reply.error, o.u.reply.result);
             break;
         case NODE_RAFT_FATAL: server__fatal(s, o.u.fatal); return;
         }
     }
     server__peers_flush(s);
+    loop_batch_post(&replies);
 }
 
 void server__raft_init(struct server *s)

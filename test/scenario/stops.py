@@ -171,7 +171,7 @@ def is_asleep(m):
 
 
 def no_descriptors_left_is_survived(folder):
-    m = Member(folder, wrap=("prlimit", "--nofile=48:48")).start()
+    m = Member(folder, "--io-threads=2", wrap=("prlimit", "--nofile=56:56")).start()
     sockets = [connect(m) for _ in range(80)]
     until(lambda: is_asleep(m), "it sleeps while connections wait for descriptors")
     for s in sockets:

@@ -56,6 +56,35 @@ static void tasks_run_in_order(void **state)
     loop_free(o.loop);
 }
 
+static void a_batch_arrives_whole_and_in_order(void **state)
+{
+    (void)state;
+    struct order o = {.loop = loop_ok()};
+    struct loop *other = loop_ok();
+    struct loop_batch batch = {0};
+    struct numbered n[5];
+    for (int i = 0; i < 5; i++)
+        n[i] = (struct numbered){.task.run = note, .order = &o, .number = i};
+    loop_batch_add(&batch, o.loop, &n[1].task);
+    loop_batch_add(&batch, o.loop, &n[2].task);
+    loop_run_once(o.loop);
+    assert_int_equal(o.count, 0);
+    loop_post(o.loop, &n[0].task);
+    loop_batch_add(&batch, o.loop, &n[3].task);
+    loop_batch_add(&batch, other, &n[4].task);
+    loop_run_once(other);
+    loop_run_once(o.loop);
+    assert_int_equal(o.count, 4);
+    loop_batch_post(&batch);
+    loop_batch_post(&batch);
+    loop_run_once(other);
+    assert_int_equal(o.count, 5);
+    for (int i = 0; i < 5; i++)
+        assert_int_equal(o.seen[i], i);
+    loop_free(other);
+    loop_free(o.loop);
+}
+
 static void post_again(struct task *t)
 {
     struct numbered *n = LIST_OBJECT(t, struct numbered, task);
@@ -344,6 +373,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(tasks_run_in_order),
+        cmocka_unit_test(a_batch_arrives_whole_and_in_order),
         cmocka_unit_test(a_task_posted_by_a_task_waits_for_the_next_round),
         cmocka_unit_test(the_end_of_a_round_is_behind_its_tasks),
         cmocka_unit_test(a_loop_does_not_wait_with_something_left),
