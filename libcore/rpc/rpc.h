@@ -198,7 +198,11 @@ int rpc_thread_new(const struct rpc_member *member, struct loop *loop, const str
                    struct rpc_thread **out);
 void rpc_thread_free(struct rpc_thread *t);
 
-/* Submits what requests have asked for since; to be called after each feed of a connection. */
+/* Ends a feed of a connection. Returns whether requests wait for rpc_thread_submit(), which the
+ * caller may put off for further feeds, but not beyond the loop's round. */
+bool rpc_thread_fed(struct rpc_thread *t);
+
+/* Submits what requests have asked for since, as one batch. */
 void rpc_thread_submit(struct rpc_thread *t);
 
 /* Requests that still wait for the member; 0 before the thread may be freed. Any thread. */

@@ -134,6 +134,12 @@ void rpc__ask(struct rpc_call *c, enum rpc_ask ask, struct rcbuf *entry, uint64_
     rpc__chain(c->t, w);
 }
 
+bool rpc_thread_fed(struct rpc_thread *t)
+{
+    t->now_ns = 0;
+    return t->chain != NULL || !list_empty(&t->keepalives);
+}
+
 void rpc_thread_submit(struct rpc_thread *t)
 {
     rpc__keepalives_ask(t);

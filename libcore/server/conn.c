@@ -19,7 +19,9 @@
 
 enum {
     BULK_PER_ROUND = 4, /* connections with more than a buffer to send */
-    STALLED_MS = 2000,  /* that an answer may lie unread while memory is at its limit */
+    FEEDS_PER_SUBMIT =
+        32,            /* at most; bounds how long a request waits for the others of its round */
+    STALLED_MS = 2000, /* that an answer may lie unread while memory is at its limit */
     UNFINISHED_BYTES_MAX = 64 * 1024, /* of a request while memory is at its limit */
     SNIFF_TIMEOUT_MS = 10 * 1000,     /* for the bytes that tell the protocol */
     LINGER_MS = 10 * 1000 /* for a client to take the last bytes of a connection that is over */
@@ -65,6 +67,7 @@ struct conn_set {
         bulk; /* have more than one buffer to send, and sockets that may take it: served in turn */
     struct task flush;
     bool flush_posted;
+    unsigned feeds_held; /* since the last submit */
     bool draining;
     size_t count;
     atomic_size_t open; /* the same as count, for other threads */
@@ -274,10 +277,29 @@ static void conn_write(struct conn *c)
     set_due(c, due_ns < bridge_ns ? due_ns : bridge_ns);
 }
 
+static void submit(struct conn_set *s)
+{
+    s->feeds_held = 0;
+    rpc_thread_submit(s->rpc);
+}
+
+/* The requests of all connections that are ready go to raft together: each batch costs a message
+ * to every follower and wakes two threads. */
+static void submit_in_this_round(struct conn_set *s)
+{
+    if (!rpc_thread_fed(s->rpc)) return;
+    if (++s->feeds_held < FEEDS_PER_SUBMIT) {
+        post_flush(s);
+    } else {
+        submit(s);
+    }
+}
+
 static void on_flush(struct task *task)
 {
     struct conn_set *s =
         (struct conn_set *)(void *)((char *)task - offsetof(struct conn_set, flush));
+    submit(s); /* first, so that the responses that it yields at once are written below */
     s->flush_posted = false;
     while (!list_empty(&s->dirty)) {
         struct list *at = list_pop_front(&s->dirty);
@@ -448,19 +470,18 @@ static int feed(struct conn *c, struct bytes data)
     return 0;
 }
 
-/* Ends an input event: submits the new requests together and sends what is ready. */
+/* Ends an input event: sends what is ready, and sees to it that the new requests are submitted. */
 static void after_input(struct conn *c, bool broken)
 {
-    struct rpc_thread *rpc = c->set->rpc;
-    rpc_thread_submit(rpc);
+    struct conn_set *s = c->set;
     if (broken) {
         conn_close(c);
-        return;
+    } else {
+        if (c->http != NULL) conn_tick(c, s->clock->mono_ns(s->clock->arg));
+        c->in_event = false; /* what comes up while writing needs another round */
+        conn_write(c);
     }
-    if (c->http != NULL) conn_tick(c, c->set->clock->mono_ns(c->set->clock->arg));
-    c->in_event = false; /* what comes up while writing needs another round */
-    conn_write(c);
-    rpc_thread_submit(rpc);
+    submit_in_this_round(s);
 }
 
 /* Unfinished requests are limited per connection, so many connections could exhaust memory with

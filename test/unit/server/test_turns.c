@@ -41,6 +41,7 @@ struct world {
     struct grpc_client_conn *client;
     int fd; /* the client's */
     size_t ended, ended_well, answer_bytes;
+    size_t submits, submitted;
 };
 
 static void no_lock(void *arg)
@@ -254,9 +255,58 @@ static void long_walks_take_turns(void **state)
     end(&w);
 }
 
+/* Counts the batch and fails its requests. */
+static void submit(void *arg, struct rpc_wait *chain)
+{
+    struct world *w = arg;
+    w->submits++;
+    for (; chain != NULL; chain = chain->next) {
+        w->submitted++;
+        chain->rc = E_TIMEOUT;
+        loop_post(chain->loop, &chain->task);
+    }
+}
+
+static void connections_share_batches(void **state)
+{
+    enum { CONNS = 40 }; /* more than one batch may have */
+    (void)state;
+    struct world w;
+    int fds[CONNS][2];
+    uint8_t bytes[BUFFER_BYTES];
+    struct grpc_client_call *call = NULL;
+    const struct grpc_client_call_opts o = {.path = "/etcdserverpb.KV/Range",
+                                            .deadline_ns = GRPC_NEVER,
+                                            .kind = GRPC_UNARY,
+                                            .events = &EVENTS,
+                                            .arg = &w};
+    begin(&w);
+    static struct node_status follower; /* its reads need a round */
+    w.member.node = &follower;
+    w.member.submit = submit;
+    w.member.next_request_id = term;
+    assert_int_equal(grpc_client_start(w.client, &o, 1, &call), 0);
+    assert_int_equal(grpc_client_send(call, bytes_str("\x0a\x01k")), 0);
+    grpc_client_half_close(call);
+    size_t len = grpc_client_conn_pull(w.client, bytes, sizeof bytes, 1);
+    for (int i = 0; i < CONNS; i++) {
+        assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, fds[i]), 0);
+        assert_int_equal(send(fds[i][0], bytes, len, 0), len);
+        conn_set_add(w.set, fds[i][1], (struct conn_face){true, true, RPC_HTTP_METRICS, {0}});
+    }
+    for (int i = 0; i < 8; i++)
+        loop_run_once(w.loop);
+    assert_int_equal(w.submitted, CONNS);
+    assert_int_equal(w.submits, 2);
+    for (int i = 0; i < CONNS; i++)
+        close(fds[i][0]);
+    end(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(a_long_answer_leaves_a_few_buffers_a_round),
+                                       cmocka_unit_test(connections_share_batches),
                                        cmocka_unit_test(long_walks_take_turns)};
     return cmocka_run_group_tests_name("turns", tests, NULL, NULL);
 }
