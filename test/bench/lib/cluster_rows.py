@@ -1,4 +1,5 @@
 """The rows of `run` about clusters. CPU is that of all members together."""
+import contextlib
 import json
 import os
 import signal
@@ -95,6 +96,15 @@ class Group:
     def term(self):
         status = self.find("leader").ctl("endpoint", "status", "-w", "json")
         return json.loads(status)[0]["Status"]["raftTerm"]
+
+    def settle(self):
+        """Waits until every member has applied what is committed."""
+        def reads(member):
+            with contextlib.suppress(Fault):
+                return member.revision()
+            return None
+        for member in self.members:
+            until(lambda m=member: reads(m), "a linearizable read", CATCH_UP_S)
 
     def add_learner(self):
         """Returns a new member that the others know, and that has not been started."""

@@ -3,6 +3,7 @@
 The jobs follow each other on one store, because loading it takes upstream minutes.
 """
 import os
+import sys
 
 from lib import steadiness
 from lib.figures import below, line
@@ -16,41 +17,47 @@ class Job(steadiness.Scenario):
         super().__init__(scale)
         self.group, self.keys = group, self.count(1000000)
 
+    def work(self, leader):
+        """Another etcd may report a timeout and still do the job, which then lasts until every
+        member serves a linearizable read."""
+        try:
+            self.run(leader)
+        except Fault as fault:
+            if leader.side == "ours":
+                raise
+            print(fault, file=sys.stderr)
+            self.group.settle()
+        return {}
+
 
 class Backup(Job):
     def prepare(self, leader):
         leader.load(f"{BULK} --prefix x --shuffled", self.keys, keys=self.keys)
 
-    def work(self, leader):
+    def run(self, leader):
         leader.ctl("snapshot", "save", os.path.join(leader.folder, "saved.db"))
-        return {}
 
 
 class Defragmentation(Job):
-    def work(self, leader):
+    def run(self, leader):
         for member in self.group.members:
             member.ctl("defrag")
-        return {}
 
 
 class NewMember(Job):
     def prepare(self, leader):
         self.new = self.group.add_learner()
 
-    def work(self, leader):
+    def run(self, leader):
         self.group.catch_up(self.new, leader.revision())
-        return {}
 
 
 class Deletion(Job):
-    work = steadiness.Deletion.work
-
-    def prepare(self, leader):
-        self.group.remove_learner()
+    run = steadiness.Deletion.work
 
 
 class Compaction(Job):
-    work = steadiness.Compaction.work
+    run = steadiness.Compaction.work
 
 
 class Revocation(Job):
@@ -59,11 +66,10 @@ class Revocation(Job):
         keys = self.count(300000)
         leader.load(f"{BULK} --prefix r --leases 1 --lease-first 1", keys, keys=keys)
 
-    def work(self, leader):
+    def run(self, leader):
         leader.ctl("lease", "revoke", "1")
         if leader.ctl("get", "--prefix", "r", "--limit=1", "--keys-only"):
             raise Fault("the keys of the lease are still there")
-        return {}
 
 
 JOBS = {"backup": Backup,
@@ -77,9 +83,12 @@ JOBS = {"backup": Backup,
 def measure(bench, figures):
     group = bench.group(3)
     for row, kind in JOBS.items():
+        group.settle()
         term = group.term()
         seen = steadiness.measure(group.find("leader"), row, bench.scale, kind(bench.scale, group))
         seen["elections"] = group.term() - term
+        if kind is NewMember:
+            group.remove_learner()
         for figure in ("work_s", "p99_before_ms", "p99_ms", "longest_ms", "failed", "elections"):
             figures.add(row, figure, bench.side, seen[figure])
 

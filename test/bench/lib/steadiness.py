@@ -221,20 +221,22 @@ def during(m, scenario, seconds):
 
 
 def measure(m, name, scale, scenario=None):
-    """All figures of one scenario on a server that runs. Another etcd may refuse puts meanwhile, as it does when it
-    defragments; ours may not."""
+    """All figures of one scenario on a server that runs. Another etcd may refuse puts and cancel watchers, as it
+    does when it is overloaded or defragments; ours may not."""
     scenario = scenario or SCENARIOS[name](scale)
     seconds = max(BEFORE_S * min(scale, 1), 0.5)
     scenario.prepare(m)
     watchers = m.watchers(f"--watchers {WATCHERS} --conns 10 --streams 10 --prefix w --keys 1000 --key-bytes 7")
     # The better of two: what the preparation has left to the disk would flatter the ratio.
-    quiet = min((m.load(PUTS, max(int(RATE * seconds), 100), rate=RATE) for _ in range(2 if scale >= 1 else 1)),
-                key=lambda result: result["p99_us"])
+    quiet_runs = [m.begin("load", PUTS, count=max(int(RATE * seconds), 100), rate=RATE).result()
+                  for _ in range(2 if scale >= 1 else 1)]
+    quiet = min(quiet_runs, key=lambda result: result["p99_us"])
     scenario.wait(m)
     seen = during(m, scenario, max(DURING_S * min(scale, 1), 0.5))
     watched = watchers.finish()
-    if (seen["failed"] and m.side == "ours") or watched["cancelled"] or watched["streams_ended"]:
-        raise Fault(f"{m.side}: {name}: {seen['failed']} puts failed, watchers: {watched}")
+    failed = seen["failed"] + sum(result["failed"] for result in quiet_runs)
+    if m.side == "ours" and (failed or watched["cancelled"] or watched["streams_ended"]):
+        raise Fault(f"{m.side}: {name}: {failed} puts failed, watchers: {watched}")
     before = milliseconds(quiet, "p99_us")
     return {"p50_before_ms": milliseconds(quiet, "p50_us"), "p99_before_ms": before,
             "longest_before_ms": milliseconds(quiet, "max_us"), **seen,
