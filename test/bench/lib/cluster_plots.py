@@ -34,10 +34,8 @@ def cost_by_members(bench):
 
 
 def writes_through_failover(bench):
-    """Time 0 is the last acknowledgement before the longest gap."""
-    ends = fail_over(bench.group(3), signal.SIGKILL, bench.scaled(4000))
-    zero = max(zip(ends, ends[1:]), key=lambda pair: pair[1] - pair[0])[0]
-    windows = collections.Counter((end - zero - 1) // (WINDOW_MS * 10**6) for end in ends)
+    ends = fail_over(bench.group(3), signal.SIGKILL, bench.scaled(1500), 3 * bench.scale)
+    windows = collections.Counter(end // (WINDOW_MS * 10**6) for end in ends)
     for window in range(max(min(windows) + 1, -500 // WINDOW_MS), max(windows)):
         yield window * WINDOW_MS / 1000, windows[window] * 1000 / WINDOW_MS
 

@@ -153,9 +153,9 @@ def measure_idle(group, seconds, figures):
     figures.add(IDLE, "anon_mib", group.side, max(memory(m.pid, "RssAnon") for m in group.members))
 
 
-def fail_over(group, signum, writes_around=200):
-    """Writes to the two followers, and returns the times of the acknowledgements in ns. A lost
-    proposal is given up after 250 ms at the earliest."""
+def fail_over(group, signum, writes_around=200, seconds_after=0):
+    """Writes to the two followers, and returns the times of the acknowledgements in ns after the
+    signal. A lost proposal is given up after 250 ms at the earliest."""
     leader, journal = group.find("leader"), os.path.join(group.folder, "journal")
     command = [os.path.join(BUILD, "test/cluster/load"), journal, "1", "1000",
                *(m.endpoint for m in group.members if m is not leader)]
@@ -166,9 +166,12 @@ def fail_over(group, signum, writes_around=200):
             return sum(map(int, load.stdout.readline().split()[::2]))
         try:
             until(lambda: writes() > writes_around, "writes before the failover")
+            signalled_ns = time.monotonic_ns()
             leader.end(signum)
             enough = writes() + writes_around
-            until(lambda: writes() > enough, "writes after the failover")
+            end_ns = signalled_ns + seconds_after * 10**9
+            until(lambda: writes() > enough and time.monotonic_ns() > end_ns,
+                  "writes after the failover")
             load.stdin.close()
             load.wait(START_S)
         finally:
@@ -176,7 +179,7 @@ def fail_over(group, signum, writes_around=200):
     with open(journal) as lines:
         ends = sorted(int(w[3]) for w in map(str.split, lines) if w[0] == "put" and w[6] != "0")
     leader.start()
-    return ends
+    return [end - signalled_ns for end in ends]
 
 
 def measure_failover(group, row, signum, figures):
