@@ -33,8 +33,10 @@ enum store_next server__install_step(struct server *s, struct store_item *item,
     FAILPOINT("applyAfterOpenSnapshot");
     server__store_use(s, store);
     server__note_size(s, item);
-    /* Freeing a large file at once stalls every sync on its file system, so it shrinks in steps. */
-    (void)s->disk->open(s->disk->arg, s->install.files.body, DISK_WRITE, 0, &old->file);
+    /* Freeing a large file at once stalls every sync on its file system, so it shrinks in steps,
+     * unless its space may soon be needed. */
+    if (atomic_load(&s->space.room) > (int64_t)item->store_bytes)
+        (void)s->disk->open(s->disk->arg, s->install.files.body, DISK_WRITE, 0, &old->file);
     storage_incoming_placed(&s->install.files, store->state.consistent_index);
     return STORE_GIVES;
 }
