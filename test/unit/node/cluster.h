@@ -16,7 +16,7 @@ struct peer {
     bool disk_stuck;
     bool apply_stuck; /* raft is not told what has been applied */
     node_version version;
-    unsigned loads, snapshots_sent, installs, proposals_forwarded, acks_sent;
+    unsigned loads, snapshots_sent, installs, proposals_forwarded, reads_forwarded, acks_sent;
     node_version storage_version;
     struct fake_backend received; /* the store of a snapshot, until it is installed */
     bool has_received;
@@ -77,6 +77,7 @@ static inline void deliver(struct peer *from, struct raft_message *m)
     const struct alloc *alloc = &to->w.heap.alloc;
     struct raft_message copy = *m;
     from->proposals_forwarded += m->type == RAFT_MSG_PROP;
+    from->reads_forwarded += m->type == RAFT_MSG_READ_INDEX;
     from->acks_sent += m->type == RAFT_MSG_APP_RESP;
     if (!reaches(from, to)) {
         node_raft_unreachable(from->w.raft, m->to);

@@ -55,6 +55,34 @@ static void a_follower_forwards_its_proposals_in_one_message(void **state)
     cluster_end();
 }
 
+static void a_follower_asks_once_for_the_reads_that_wait_together(void **state)
+{
+    struct peer *follower = other(begin(), 0);
+    unsigned before = follower->reads_forwarded;
+    struct member_client *last = NULL;
+    for (int i = 0; i < 20; i++)
+        last = member_read(&follower->w, 0);
+    settle();
+    assert_in_range(follower->reads_forwarded - before, 1, 2); /* the first may leave alone */
+    assert_int_equal(last->state, CLIENT_DONE);
+    assert_int_equal(last->error, 0);
+    cluster_end();
+}
+
+static void a_follower_acknowledges_the_appends_of_one_sync_once(void **state)
+{
+    struct peer *first = begin();
+    struct peer *follower = other(first, 0);
+    follower->disk_stuck = true;
+    put_many(first, 10);
+    follower->acks_sent = 0;
+    follower->disk_stuck = false;
+    settle();
+    assert_int_equal(follower->acks_sent, 1);
+    assert_int_equal(mvcc_revision(follower->w.mvcc), mvcc_revision(first->w.mvcc));
+    cluster_end();
+}
+
 static void a_crashed_leader_is_replaced_without_a_tick(void **state)
 {
     struct peer *old = begin();
@@ -202,6 +230,7 @@ static void a_leader_with_a_stuck_disk_hands_over_after_an_election_timeout(void
     old->disk_stuck = true;
     struct member_client *c = member_put(&old->w, 0);
     settle();
+    assert_int_equal(member_get(&other(old, 0)->w, 0), c->value); /* committed without its disk */
     ticks(ELECTION_TICKS - 1);
     assert_ptr_equal(leader(), old);
     ticks(4);
@@ -356,6 +385,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_follower_forwards_its_proposals_in_one_message),
+        cmocka_unit_test(a_follower_asks_once_for_the_reads_that_wait_together),
+        cmocka_unit_test(a_follower_acknowledges_the_appends_of_one_sync_once),
         cmocka_unit_test(a_crashed_leader_is_replaced_without_a_tick),
         cmocka_unit_test(lease_entries_wait_for_the_promotion_of_the_table),
         cmocka_unit_test(after_silence_leases_gain_one_election_timeout),
