@@ -8,7 +8,7 @@
  * One of the two sees the other, so a task is never left lying, and a loop that is awake is not rung. Of those who
  * post to a loop that waits, only the one whose task is the first in the queue rings.
  *
- * Rejected: libuv's async handle. Before libuv 1.45 the woken thread spins until the sender has
+ * Rejected: libuv's async handle. In libuv 1.44 the woken thread spins until the sender has
  * returned from its write, which on a busy machine is often the thread that it has just preempted. */
 #include "os/loop.h"
 
