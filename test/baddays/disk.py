@@ -61,8 +61,8 @@ def expect_holds(source, keys, size):
 
 
 def run_documented_steps(member, heading):
-    """Runs the first shell block under a heading of doc/operations.md as it is written."""
-    with open(os.path.join(ROOT, "doc/operations.md")) as page:
+    """Runs the first shell block under a heading of doc/troubleshooting.md as it is written."""
+    with open(os.path.join(ROOT, "doc/troubleshooting.md")) as page:
         steps = re.search(rf"### {heading}\n.*?```sh\n(.*?)```", page.read(), re.S).group(1)
     env = {**os.environ, "PATH": f"{BIN}:{os.environ['PATH']}"}
     env.update(ETCDCTL_ENDPOINTS=member.endpoint)

@@ -1,4 +1,4 @@
-"""The unit under a real systemd, with the commands and units of doc/operations.md."""
+"""The unit under a real systemd, with the commands and units of doc/backup.md."""
 import re
 
 from commands import make, read
@@ -7,7 +7,7 @@ from harness import ROOT, expect, expect_in, until
 from machine import DOMAIN, Machine, serve_names
 from pki import Authority
 
-OPERATIONS = read(f"{ROOT}/doc/operations.md")
+MANUAL = read(f"{ROOT}/doc/backup.md")
 
 
 def packaged(folder):
@@ -45,10 +45,10 @@ def restore(folder, prepare):
     run(machine, "systemctl enable --now etcd; etcdctl put key saved\n"
                  "etcdctl snapshot save backup.db; etcdctl put key later")
     expect(machine.run(f"stat -c %u /proc/{main_pid(machine)}") == "0\n", False, "it runs as root")
-    run(machine, re.search(r"```sh\n(sudo systemctl stop etcd\n.*?)```", OPERATIONS, re.S)[1])
+    run(machine, re.search(r"```sh\n(sudo systemctl stop etcd\n.*?)```", MANUAL, re.S)[1])
     expect(run(machine, "etcdctl get key"), "key\nsaved\n")
 
-    units = re.findall(r"```ini\n# (/etc/systemd/\S+)\n(.*?)```", OPERATIONS, re.S)
+    units = re.findall(r"```ini\n# (/etc/systemd/\S+)\n(.*?)```", MANUAL, re.S)
     expect(len(units), 3, "backup units in the manual")
     for path, text in units:
         machine.write(path, text)

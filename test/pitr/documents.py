@@ -1,4 +1,4 @@
-"""The recovery walkthrough and the systemd units of doc/operations.md, as they are written."""
+"""The recovery walkthrough and the systemd units of doc/backup.md, as they are written."""
 import glob
 import importlib
 import os
@@ -15,7 +15,7 @@ examples = importlib.import_module("examples")
 
 
 def section():
-    page = examples.read(f"{ROOT}/doc/operations.md")
+    page = examples.read(f"{ROOT}/doc/backup.md")
     return page.split("\n## Point-in-time recovery\n")[1].split("\n## ")[0]
 
 

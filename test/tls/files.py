@@ -170,7 +170,7 @@ def expiry_is_a_metric_and_a_warning(folder):
 
 
 def the_documented_certificates_work(folder):
-    manual = read(os.path.join(ROOT, "doc/operations.md")).decode()
+    manual = read(os.path.join(ROOT, "doc/security.md")).decode()
     commands = re.search(r"### Making certificates.*?```sh\n(.*?)```", manual, re.S)[1]
     done = run(["bash", "-ec", commands], cwd=folder)
     expect(done.returncode, 0, done.stderr)

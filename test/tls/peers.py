@@ -210,7 +210,7 @@ class Load:
 
 
 def rotate(cluster, load, both):
-    """The three steps of doc/operations.md."""
+    """The three steps of doc/security.md."""
     for member in cluster.members:
         write(member.ca, read(both))
         member.reload()
@@ -247,7 +247,7 @@ def a_ca_is_rotated_under_load(folder, programs=(None, None, None)):
 
 
 def peer_tls_is_turned_on_in_a_running_cluster(folder):
-    """The steps of doc/operations.md."""
+    """The steps of doc/security.md."""
     cluster = SecureCluster(folder)
     for member in cluster.members:
         member.peer_scheme = "http"
