@@ -313,7 +313,7 @@ int ctl_call(const struct ctl *ctl, struct client *c, const struct ctl_rpc *rpc,
         *rc = E_DEADLINE_EXCEEDED;
         return cli_fail(em, CLI_ERROR, "context deadline exceeded");
     }
-    buf_init(&body, &alloc, SIZE_MAX / 2);
+    buf_init(&body, &os_heap, SIZE_MAX / 2); /* so that a failed call takes nothing of `arena` */
     buf_init(&in, &alloc, SIZE_MAX / 2);
     *rc = pb_pack(request, &body);
     struct client_request req = {.path = rpc->path,
@@ -321,6 +321,7 @@ int ctl_call(const struct ctl *ctl, struct client *c, const struct ctl_rpc *rpc,
                                  .timeout_ns = (uint64_t)timeout,
                                  .read = rpc->read};
     if (*rc == 0) *rc = client_unary(c, &req, &in, &st);
+    buf_deinit(&body);
     if (*rc < 0 && st.code != GRPC_OK) {
         client_status_text(&st, em->text, sizeof em->text);
         return CLI_ERROR;

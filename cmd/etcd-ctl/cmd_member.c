@@ -46,7 +46,9 @@ static const struct cli_flag MEMBER_URL_ROWS[] = {
     {"peer-urls", CLI_STRING, 0, offsetof(struct ctl_member_values, peer_urls), NULL,
      "the member's peer URLs, separated by commas", NULL},
     {"learner", CLI_BOOL, 0, offsetof(struct ctl_member_values, learner), NULL,
-     "add a learner, which does not vote until it is promoted", NULL}};
+     "add a learner, which does not vote until it is promoted", NULL},
+    {"wait", CLI_BOOL, 0, offsetof(struct ctl_member_values, wait), NULL,
+     "wait while the cluster is unhealthy; bounded only by an explicit --command-timeout", NULL}};
 
 static const struct cli_flag MEMBER_PROMOTE_ROWS[] = {
     {"wait", CLI_BOOL, 0, offsetof(struct ctl_member_values, wait), NULL,
@@ -54,7 +56,7 @@ static const struct cli_flag MEMBER_PROMOTE_ROWS[] = {
 
 static const struct cli_command MEMBER_SUBS[] = {
     {.name = "add",
-     .usage = "<name> --peer-urls=<urls> [--learner]",
+     .usage = "<name> --peer-urls=<urls> [--learner] [--wait]",
      .brief = "Add a member to the cluster",
      .details = "Add a member to the cluster, and print the variables to start it with.\n\n"
                 "A voter counts for the quorum at once, before it has started. It is safer to add "
@@ -62,17 +64,21 @@ static const struct cli_command MEMBER_SUBS[] = {
                 "Examples:\n"
                 "  etcd-ctl member add m4 --learner --peer-urls=http://10.0.0.4:2380",
      .rows = MEMBER_URL_ROWS,
-     .row_count = 2,
+     .row_count = 3,
      .values_bytes = sizeof(struct ctl_member_values),
      .run = ctl_member_add},
     {.name = "remove",
-     .usage = "<member>",
+     .usage = "<member> [--wait]",
      .brief = "Remove a member from the cluster",
      .details = "Remove a member, given by its ID or its name.\n\n"
-                "The member stops, and its data directory cannot be used again.\n\n"
+                "The member stops, and its data directory cannot be used again. A change is "
+                "refused for 5 seconds after a member has reconnected; --wait waits for that.\n\n"
                 "Examples:\n"
-                "  etcd-ctl member remove m4\n"
+                "  etcd-ctl member remove --wait m4\n"
                 "  etcd-ctl member remove 8e9e05c52164694d",
+     .rows = &MEMBER_URL_ROWS[2],
+     .row_count = 1,
+     .values_bytes = sizeof(struct ctl_member_values),
      .run = ctl_member_remove},
     {.name = "update",
      .usage = "<member> --peer-urls=<urls>",

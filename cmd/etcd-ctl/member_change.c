@@ -1,5 +1,6 @@
 /* member add, remove, update and promote. */
 #include <inttypes.h>
+#include <stdio.h>
 
 #include "base/text.h"
 #include "base/url.h"
@@ -11,7 +12,7 @@
 enum {
     /* A longer hexadecimal word is an ID. A shorter one, such as "e1", is more likely a name. */
     HEX_NAME_BYTES_MAX = 8,
-    PROMOTE_RETRY_NS = 200 * 1000 * 1000
+    POLL_NS = 200 * 1000 * 1000
 };
 
 #define CLUSTER "/etcdserverpb.Cluster/"
@@ -110,6 +111,45 @@ static int too_many_arguments(const struct cli_call *call, struct errmsg *em)
     return CLI_BAD_ARGS;
 }
 
+/* --- --wait ----------------------------------------------------------------------------------- */
+
+static bool is_late(const struct ctl *ctl, uint64_t began_ns)
+{
+    uint64_t waited_ns = os_clock.mono_ns(os_clock.arg) - began_ns;
+    return ctl->timeout_given && waited_ns >= (uint64_t)ctl->globals.command_timeout_ns;
+}
+
+/* Returns whether a change was refused, before it was proposed, for a reason that can pass. */
+static bool is_early(int rc)
+{
+    return rc == E_LEARNER_NOT_READY || rc == E_UNHEALTHY || rc == E_MEMBER_NOT_ENOUGH_STARTED;
+}
+
+struct change {
+    const struct ctl_rpc *rpc;
+    const ProtobufCMessage *request;
+    bool wait;
+    uint64_t began_ns;
+    const char *awaited; /* for the notice; NULL: the health of the cluster */
+};
+
+/* Requests a change, with --wait until it is not early. `*response` lives in the run's arena. */
+static int request_change(struct ctl *ctl, const struct change *c, ProtobufCMessage **response,
+                          struct errmsg *em)
+{
+    for (bool first = true;; first = false) {
+        int rc = 0;
+        int status = ctl_call(ctl, ctl->client, c->rpc, c->request, &ctl->arena, response, em, &rc);
+        if (!c->wait || !is_early(rc) || is_late(ctl, c->began_ns)) return status;
+        if (first && c->awaited != NULL) cli_printf(&ctl->err, "Waiting for %s\n", c->awaited);
+        if (first && c->awaited == NULL)
+            cli_printf(&ctl->err, "Waiting for the cluster to accept the change (%s)\n", em->text);
+        (void)cli_out_flush(&ctl->err);
+        *em = (struct errmsg){0};
+        thread_pause(POLL_NS);
+    }
+}
+
 /* --- commands --------------------------------------------------------------------------------- */
 
 int ctl_member_add(void *arg, struct cli_call *call, struct errmsg *em)
@@ -123,9 +163,8 @@ int ctl_member_add(void *arg, struct cli_call *call, struct errmsg *em)
     ProtobufCMessage *response = NULL;
     int status = split_urls(ctl, v->peer_urls, &request.peerurls, &request.n_peerurls, em);
     if (status == CLI_OK) status = ctl_connect(ctl, call, em);
-    if (status == CLI_OK) {
-        status = ctl_call(ctl, ctl->client, &ADD, &request.base, &ctl->arena, &response, em, NULL);
-    }
+    const struct change c = {&ADD, &request.base, v->wait, os_clock.mono_ns(os_clock.arg), NULL};
+    if (status == CLI_OK) status = request_change(ctl, &c, &response, em);
     if (status != CLI_OK) return status;
     return cli_print_member_added(&ctl->printer, (const void *)response,
                                   cli_text(call->args.items[0]), cli_text(v->peer_urls), em);
@@ -142,12 +181,14 @@ static int print_change(struct ctl *ctl, const char *phrase, uint64_t id,
 int ctl_member_remove(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
+    const struct ctl_member_values *v = call->values;
     Etcdserverpb__MemberRemoveRequest request = ETCDSERVERPB__MEMBER_REMOVE_REQUEST__INIT;
     ProtobufCMessage *response = NULL;
     int status = need_id(call, em);
     if (status == CLI_OK) status = connect_for_member(ctl, call, &request.id, em);
     if (status != CLI_OK) return status;
-    status = ctl_call(ctl, ctl->client, &REMOVE, &request.base, &ctl->arena, &response, em, NULL);
+    const struct change c = {&REMOVE, &request.base, v->wait, os_clock.mono_ns(os_clock.arg), NULL};
+    status = request_change(ctl, &c, &response, em);
     return status == CLI_OK ? print_change(ctl, "removed from", request.id, response, em) : status;
 }
 
@@ -165,34 +206,6 @@ int ctl_member_update(void *arg, struct cli_call *call, struct errmsg *em)
     if (status != CLI_OK) return status;
     status = ctl_call(ctl, ctl->client, &UPDATE, &request.base, &ctl->arena, &response, em, NULL);
     return status == CLI_OK ? print_change(ctl, "updated in", request.id, response, em) : status;
-}
-
-/* Returns whether a refused promotion may succeed once the learner has caught up. */
-static bool is_early(int rc)
-{
-    return rc == E_LEARNER_NOT_READY || rc == E_UNHEALTHY || rc == E_MEMBER_NOT_ENOUGH_STARTED;
-}
-
-/* Tries once. Sets `*early` if waiting may help; memory is freed because the wait has no bound. */
-static int promote_once(struct ctl *ctl, const Etcdserverpb__MemberPromoteRequest *request,
-                        bool *early, struct errmsg *em)
-{
-    struct arena arena;
-    arena_init(&arena, ctl->arena.alloc, SIZE_MAX / 2);
-    ProtobufCMessage *response = NULL;
-    int rc = 0;
-    em->text[0] = '\0';
-    int status = ctl_call(ctl, ctl->client, &PROMOTE, &request->base, &arena, &response, em, &rc);
-    if (status == CLI_OK) status = print_change(ctl, "promoted in", request->id, response, em);
-    arena_deinit(&arena);
-    *early = is_early(rc);
-    return status;
-}
-
-static bool is_late(const struct ctl *ctl, uint64_t began_ns)
-{
-    uint64_t waited_ns = os_clock.mono_ns(os_clock.arg) - began_ns;
-    return ctl->timeout_given && waited_ns >= (uint64_t)ctl->globals.command_timeout_ns;
 }
 
 /* Sets `*may` if no member is known as `word`, but a learner has yet to publish its name. */
@@ -228,7 +241,7 @@ static int wait_for_name(struct ctl *ctl, struct bytes word, uint64_t began_ns, 
             cli_printf(&ctl->err, "Waiting for a learner named %s to start\n", cli_text(word));
             (void)cli_out_flush(&ctl->err);
         }
-        thread_pause(PROMOTE_RETRY_NS);
+        thread_pause(POLL_NS);
     }
 }
 
@@ -243,13 +256,10 @@ int ctl_member_promote(void *arg, struct cli_call *call, struct errmsg *em)
     if (status == CLI_OK && v->wait) status = wait_for_name(ctl, call->args.items[0], began_ns, em);
     if (status == CLI_OK) status = find_member(ctl, call, &request.id, em);
     if (status != CLI_OK) return status;
-    for (bool first = true, early = false;; first = false) {
-        status = promote_once(ctl, &request, &early, em);
-        if (!v->wait || !early || is_late(ctl, began_ns)) return status;
-        if (first) {
-            cli_printf(&ctl->err, "Waiting for member %" PRIx64 " to catch up\n", request.id);
-            (void)cli_out_flush(&ctl->err);
-        }
-        thread_pause(PROMOTE_RETRY_NS);
-    }
+    char awaited[64];
+    (void)snprintf(awaited, sizeof awaited, "member %" PRIx64 " to catch up", request.id);
+    const struct change c = {&PROMOTE, &request.base, v->wait, began_ns, awaited};
+    ProtobufCMessage *response = NULL;
+    status = request_change(ctl, &c, &response, em);
+    return status == CLI_OK ? print_change(ctl, "promoted in", request.id, response, em) : status;
 }

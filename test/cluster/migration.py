@@ -47,14 +47,14 @@ class Host:
                "ETCDCTL_USER": f"root:{PASSWORD}"}
         done = subprocess.run(["bash", "-c", line], env=env, capture_output=True, text=True,
                               timeout=2 * DEADLINE_S, check=False)
-        # An operator repeats what a cluster refuses just after a change.
-        if not line.startswith("etcd-ctl"):
+        # An operator repeats a check, or a downgrade that is refused just after a change.
+        if not line.startswith(("etcd-ctl endpoint", "etcd-ctl downgrade")):
             expect(done.returncode, 0, f"{line}: {done.stderr}")
         return done.returncode == 0
 
     def run(self, block):
         member = self.member
-        for line in block.splitlines():
+        for line in block.replace(" &&\n", "\n").splitlines():
             words = shlex.split(line)
             if words == ["systemctl", "stop", "etcd"]:
                 member.stop()

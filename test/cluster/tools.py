@@ -95,6 +95,28 @@ def promote_waits_for_a_name(folder):
     promote.wait_for(f"{learner.hex_id} promoted in cluster")
 
 
+def changes_wait_for_health(folder):
+    """With m3 down, removing m2 would cost the quorum, and no member can be added."""
+    cluster = Cluster(folder).start()
+    first, second, third = cluster.members
+    cluster.make_leader(first)
+    removed = second.hex_id
+    third.kill()
+    ctl = [os.path.join(BIN, "etcd-ctl"), "--endpoints", first.endpoint, "member"]
+    url = f"--peer-urls=http://127.0.0.1:{free_ports(1)[0]}"
+    late = first.ctl("member", "add", "--wait", "m4", url, "--command-timeout=1s", check=False)
+    expect((late.returncode, late.stdout), (1, ""))
+    add = Background(folder, [*ctl, "add", "--wait", "m4", "--learner", url])
+    add.wait_for("Waiting for the cluster to accept the change (etcdserver: unhealthy cluster)")
+    add.kill()
+    remove = Background(folder, [*ctl, "remove", "--wait", "m2"])
+    remove.wait_for("Waiting for the cluster")
+    third.start()
+    remove.wait_for(f"{removed} removed from cluster")
+    expect(remove.child.wait(DEADLINE_S), 0)
+    expect_in("added as learner", first.ctl("member", "add", "--wait", "m4", "--learner", url))
+
+
 def run_cluster_shows_a_failover(folder):
     """Runs the commands that the script prints, and then presses Ctrl-C."""
     ports = {"CLUSTER_PORTS": " ".join(map(str, free_ports(6)))}
@@ -121,4 +143,5 @@ def register(tap):
     tap.case("tools: put, get and watch follow failovers", watch_follows_failovers)
     tap.case("tools: promote --wait, and members by name", members_by_name)
     tap.case("tools: promote --wait waits for a name", promote_waits_for_a_name)
+    tap.case("tools: add --wait and remove --wait wait for health", changes_wait_for_health)
     tap.case("tools: run-cluster shows a failover and stops", run_cluster_shows_a_failover)
