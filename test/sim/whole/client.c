@@ -79,6 +79,20 @@ static void wake(void *arg, uint64_t life, void *payload)
     world_at(w, world_between(w, 1, think_us), (struct world_event){.fn = wake, .arg = c});
 }
 
+/* The probe also steps while it waits for a response, to check how long that takes. */
+static void wake_probe(void *arg, uint64_t life, void *payload)
+{
+    struct client *c = arg;
+    struct world *w = &c->sim->world;
+    if (c->sim->healing) {
+        if (c->request_id != 0) call_cancel(c);
+        return;
+    }
+    lasting_probe_step(c);
+    world_at(w, world_between(w, 1, 300 * WORLD_MS),
+             (struct world_event){.fn = wake_probe, .arg = c});
+}
+
 static void add(struct sim *s, uint32_t count, void (*step)(struct client *c), int64_t think_us)
 {
     for (; count > 0; count--) {
@@ -99,4 +113,8 @@ void clients_begin(struct sim *s)
     add(s, plan->watchers, watcher_step, 300 * WORLD_MS);
     add(s, plan->lessees, lessee_step, 400 * WORLD_MS);
     add(s, 1, operator_step, 400 * WORLD_MS);
+    if (plan->lasting == NULL) return;
+    struct client *probe = &s->clients[s->client_count++];
+    *probe = (struct client){.sim = s, .user = AUTH_ROOT};
+    wake_probe(probe, 0, NULL);
 }

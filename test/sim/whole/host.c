@@ -176,6 +176,7 @@ void host_recover(struct host *h)
     h->budget = plan->budget;
     memcpy(h->delay_us, plan->delay_us, sizeof h->delay_us);
     h->wal_full = h->store_full = h->over_quota = false;
+    h->stays_down = false;
     end_disk_fault(h);
     host_pause(h, false);
 }

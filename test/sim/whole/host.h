@@ -124,6 +124,7 @@ struct host {
     int64_t delay_us[LANE_COUNT]; /* at most, before a lane runs */
     uint32_t budget;              /* of one run of the apply actor */
     bool paused;
+    bool stays_down;
     bool dying;         /* it exits when the running job returns */
     bool disk_fault;    /* a fault is set on `disk` */
     bool dies_at_fault; /* and stands for a crash in the middle of a job */

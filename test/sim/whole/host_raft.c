@@ -112,6 +112,8 @@ static void send_message(struct host *h, struct raft_message *m)
     if (m->type == RAFT_MSG_APP_RESP && !m->reject && current)
         check_unsynced(h, "acknowledges", m->index);
     if ((h->p->peers & ~h->p->removed & model_bit(m->to)) != 0) host_send(h, m);
+    if (m->type == RAFT_MSG_APP || m->type == RAFT_MSG_APP_RESP)
+        lasting_step(h->sim, LASTING_IN_CHANGE);
     raft_message_deinit(m, &h->region.alloc);
 }
 

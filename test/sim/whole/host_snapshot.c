@@ -11,6 +11,7 @@ static void step_not_sent(struct host *h, struct job *job)
 
 static void send_store(struct host *h, struct job *job)
 {
+    lasting_step(h->sim, LASTING_IN_TRANSFER);
     struct raft_message *m = &job->u.message;
     const struct tables *t = h->p->tables;
     struct backend_read *read = NULL;
@@ -51,6 +52,7 @@ static void step_flush(struct host *h, struct job *job)
 
 void host_send_snapshot(struct host *h, const struct raft_message *m)
 {
+    lasting_step(h->sim, LASTING_IN_TRANSFER);
     host_post(h, LANE_APPLY, step_flush)->u.message = *m;
 }
 
@@ -77,6 +79,7 @@ static void discard(struct host *h, struct job *job)
 
 static void step_offer(struct host *h, struct job *job)
 {
+    lasting_step(h->sim, LASTING_IN_TRANSFER);
     bool accepted = node_raft_snapshot(h->p->raft, &job->u.message);
     world_note(&h->sim->world, "offered", h->id, job->u.message.snapshot->meta.index, accepted);
     if (!accepted) (void)host_post(h, LANE_WORKER, discard);
@@ -85,6 +88,7 @@ static void step_offer(struct host *h, struct job *job)
 
 static void receive(struct host *h, struct job *job)
 {
+    lasting_step(h->sim, LASTING_IN_TRANSFER);
     struct process *p = h->p;
     struct storage_incoming *in = &p->incoming;
     struct raft_message *m = &job->u.message;
@@ -116,6 +120,7 @@ void host_receive_snapshot(struct host *h, const struct raft_message *m)
 
 static void step_installed(struct host *h, struct job *job)
 {
+    lasting_step(h->sim, LASTING_IN_TRANSFER);
     struct process *p = h->p;
     struct tables *t = p->received;
     const struct node_store store = {t->mvcc, t->leases, storage_apply_start(&t->state),
@@ -133,6 +138,7 @@ static void step_installed(struct host *h, struct job *job)
 
 static void place(struct host *h, struct job *job)
 {
+    lasting_step(h->sim, LASTING_IN_TRANSFER);
     struct process *p = h->p;
     if (p->defragmenting) world_fail(&h->sim->world, "defragmentation: a snapshot is installed");
     int rc = store_place(h, p->incoming.store);

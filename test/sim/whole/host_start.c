@@ -182,7 +182,7 @@ static void come_up(struct host *h, const struct storage_start *st)
 void host_start(struct host *h)
 {
     struct errmsg em = {""};
-    if (h->p != NULL || h->retired) return;
+    if (h->p != NULL || h->retired || h->stays_down) return;
     if (!h->used) {
         h->used = true;
         h->disk = simdisk_new();

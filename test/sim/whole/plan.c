@@ -125,7 +125,8 @@ void plan_draw(struct plan *p, struct world *w)
     static const uint32_t sizes[] = {1, 1, 2, 3, 3, 3, 3, 3, 3, 4, 5, 5, 6, 7};
     static void (*const themes[])(struct plan *, struct world *) = {
         focus_on_resets,    focus_on_leases, focus_on_leases,  focus_on_snapshots,
-        focus_on_snapshots, focus_on_birth,  focus_on_members, focus_on_reads};
+        focus_on_snapshots, focus_on_birth,  focus_on_members, focus_on_reads,
+        lasting_plan,       lasting_plan,    lasting_plan,     lasting_plan};
     *p = (struct plan){.founders = sizes[world_below(w, sizeof sizes / sizeof *sizes)]};
     p->duration_us = world_chance(w, 2) ? world_between(w, 30 * WORLD_S, 120 * WORLD_S)
                                         : world_between(w, 5 * WORLD_S, 12 * WORLD_S);
@@ -136,6 +137,6 @@ void plan_draw(struct plan *p, struct world *w)
     if (world_chance(w, 50)) p->faults &= (uint32_t)prng_next(&w->prng);
     p->fault_every_us = world_scale(w, 150 * WORLD_MS, 2 * WORLD_S);
     p->fault_lasts_us = world_scale(w, 500 * WORLD_MS, 6 * WORLD_S);
-    uint64_t theme = world_below(w, 17);
+    uint64_t theme = world_below(w, 19);
     if (theme < sizeof themes / sizeof *themes) themes[theme](p, w);
 }

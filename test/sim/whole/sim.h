@@ -5,6 +5,7 @@
 #include "check.h"
 #include "clients.h"
 #include "host.h"
+#include "lasting.h"
 #include "ref.h"
 #include "runner.h"
 
@@ -70,6 +71,9 @@ struct plan {
     uint32_t faults;        /* a set of 1 << enum fault_kind */
     int64_t fault_every_us; /* on average */
     int64_t fault_lasts_us; /* at most */
+
+    const struct lasting_kind *lasting; /* NULL: the run has no lasting fault */
+    enum lasting_occasion occasion;
 };
 
 struct sim {
@@ -88,6 +92,7 @@ struct sim {
     struct map_u64 hashes; /* by compacted revision and revision */
     struct buf scratch;    /* for encoding a request */
     struct arena arena;
+    struct lasting lasting;
     int64_t last_lease;
     raft_term steady_term; /* not 0: no leader of a later term may appear */
     bool healing;          /* the faults have stopped */
