@@ -36,7 +36,8 @@ static int ask_dns(struct config *c, const struct log *log, struct buf *cluster,
                                               .own_url_count = c->initial_advertise_peer_urls.count,
                                               .log = log};
     /* Anyone can get a certificate of a public CA for a host that a forged record names. */
-    if (c->peer_trusted_ca_file[0] == '\0') c->peer_server_name = c->discovery_srv;
+    if (c->peer_trusted_ca_file[0] == '\0' && c->peer_server_name[0] == '\0')
+        c->peer_server_name = c->discovery_srv;
     return discovery_peers_find(&opts, cluster, em);
 }
 
@@ -66,6 +67,7 @@ static int describe_self(struct config *c, struct buf *scratch, struct discovery
 static int set_login(struct config *c, struct client_opts *o)
 {
     const char *colon = strchr(c->discovery_user, ':');
+    if (c->discovery_auth_token[0] != '\0') o->token = c->discovery_auth_token;
     o->user = c->discovery_user;
     o->password = c->discovery_password;
     if (colon == NULL || c->discovery_password[0] != '\0') return 0;
@@ -79,9 +81,11 @@ static int ask_registry(struct config *c, const struct log *log, struct buf *clu
     const struct tls_opts tls = {.cert_file = c->discovery_cert,
                                  .key_file = c->discovery_key,
                                  .ca_file = c->discovery_cacert,
+                                 .server_name = c->discovery_server_name,
                                  .verify = !c->discovery_insecure_skip_tls_verify};
     bool has_files = tls.cert_file[0] != '\0' || tls.key_file[0] != '\0' || tls.ca_file[0] != '\0';
-    bool wants_tls = has_files || !tls.verify || !c->discovery_insecure_transport;
+    bool wants_tls = has_files || tls.server_name[0] != '\0' || !tls.verify ||
+                     !c->discovery_insecure_transport;
     struct discovery_registry_opts opts = {
         .client = {.endpoints = c->discovery_endpoints.items,
                    .endpoint_count = c->discovery_endpoints.count,
@@ -89,6 +93,8 @@ static int ask_registry(struct config *c, const struct log *log, struct buf *clu
                    .keepalive_time_ns = at_least_zero(c->discovery_keepalive_time),
                    .keepalive_timeout_ns = at_least_zero(c->discovery_keepalive_timeout),
                    .dial_timeout_ns = at_least_zero(c->discovery_dial_timeout),
+                   .send_bytes_max = (uint32_t)c->discovery_max_request_bytes,
+                   .recv_bytes_max = (uint32_t)c->discovery_max_recv_bytes,
                    .alloc = &os_heap,
                    .tls = wants_tls ? &tls : NULL},
         .request_timeout_ns = at_least_zero(c->discovery_request_timeout),

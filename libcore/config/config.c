@@ -9,10 +9,11 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/text.h"
+#include "config/former.h"
 
 enum {
     CONFIG_ARENA_BYTES_MAX = 64 * 1024 * 1024, /* far above any sane command line or file */
-    CONFIG_VARIABLE_BYTES_MAX = 128,           /* the longest flag name has 44 */
+    CONFIG_VARIABLE_BYTES_MAX = 128,           /* the longest flag name has 49 */
     CONFIG_WARNINGS_MAX = 100,                 /* more are not logged */
     CONFIG_LIST_MAX = 1024                     /* URLs, origins, names in one value */
 };
@@ -58,6 +59,15 @@ enum config_id config__find(const char *name, size_t len)
         if (name_is(FLAGS[i].name, name, len)) return (enum config_id)i;
     }
     return CONFIG_COUNT;
+}
+
+static const struct config_former *former_flag(const char *name, size_t len)
+{
+    const struct config_former *f;
+    for (size_t i = 0; (f = config__former_at(i)) != NULL; i++) {
+        if (config__former_is_flag(f) && name_is(f->name, name, len)) break;
+    }
+    return f;
 }
 
 static bool is_ignored(const char *name, size_t len)
@@ -289,8 +299,17 @@ static int take_flag(struct config *c, enum config_id id, struct bytes name, con
         return E_INVAL;
     }
     if (id != CONFIG_COUNT) return config__set(c, id, value, CONFIG_FROM_FLAG, em);
+    const struct config_former *former = former_flag((const char *)name.data, name.len);
+    if (former != NULL) return config__former_note(c, former, value, CONFIG_FROM_FLAG, em);
     return config__warn(c, "flag -%.*s is no longer used and has no effect", (int)name.len,
                         (const char *)name.data);
+}
+
+/* Flags that are no longer used take no word, whatever they were. */
+static bool takes_word(enum config_id id, const struct config_former *former)
+{
+    if (former != NULL) return config__former_kind(former) != CONFIG_BOOL;
+    return id != CONFIG_COUNT && FLAGS[id].kind != CONFIG_BOOL;
 }
 
 /* One "-name", "-name=value" or "-name value"; `*at` moves behind what was used. */
@@ -311,12 +330,12 @@ static int parse_flag(struct config *c, int argc, char *const *argv, int *at, bo
         return 0;
     }
     enum config_id id = config__find(name, len);
-    if (id == CONFIG_COUNT && !is_ignored(name, len)) {
+    const struct config_former *former = former_flag(name, len);
+    if (id == CONFIG_COUNT && former == NULL && !is_ignored(name, len)) {
         errmsg_set(em, "flag provided but not defined: -%.*s", (int)len, name);
         return E_NOTFOUND;
     }
-    /* Old ones take no word, whatever they were. */
-    if (value == NULL && (id == CONFIG_COUNT || FLAGS[id].kind == CONFIG_BOOL)) value = "true";
+    if (value == NULL && !takes_word(id, former)) value = "true";
     return take_flag(c, id, bytes_of(name, len), value != NULL ? value : argv_next(argc, argv, at),
                      em);
 }
@@ -347,19 +366,47 @@ static enum config_id variable_find(const char *entry, size_t len)
     return CONFIG_COUNT;
 }
 
-static int take_variable(struct config *c, enum config_id id, const char *value, struct errmsg *em)
+static const struct config_former *former_variable(const char *entry, size_t len)
 {
     char name[CONFIG_VARIABLE_BYTES_MAX];
-    variable_name(FLAGS[id].name, name);
-    if (c->origin[id] == CONFIG_FROM_FLAG) {
-        errmsg_set(em,
-                   "conflicting environment variable is shadowed by corresponding command-line "
-                   "flag (either "
-                   "unset environment variable or disable flag)): %s",
-                   name);
-        return E_CONFIG;
+    const struct config_former *f;
+    for (size_t i = 0; (f = config__former_at(i)) != NULL; i++) {
+        variable_name(f->name, name);
+        if (config__former_is_flag(f) && name_is(name, entry, len)) break;
     }
+    return f;
+}
+
+int config__shadowed(const char *flag, struct errmsg *em)
+{
+    char name[CONFIG_VARIABLE_BYTES_MAX];
+    variable_name(flag, name);
+    errmsg_set(em,
+               "conflicting environment variable is shadowed by corresponding command-line flag "
+               "(either unset environment variable or disable flag)): %s",
+               name);
+    return E_CONFIG;
+}
+
+static int take_variable(struct config *c, enum config_id id, const char *value, struct errmsg *em)
+{
+    if (c->origin[id] == CONFIG_FROM_FLAG) return config__shadowed(FLAGS[id].name, em);
     return config__set(c, id, value, CONFIG_FROM_VARIABLE, em);
+}
+
+/* `entry` is "NAME=value", and `len` the length of its name. */
+static int parse_variable(struct config *c, const char *entry, size_t len, struct errmsg *em)
+{
+    const char *value = entry + len + 1;
+    enum config_id id = variable_find(entry, len);
+    const struct config_former *former = former_variable(entry, len);
+    /* An empty one sets nothing and is as one that nobody knows, but beside a flag it is refused as any other. */
+    if (id != CONFIG_COUNT && (*value != '\0' || c->origin[id] == CONFIG_FROM_FLAG))
+        return take_variable(c, id, value, em);
+    if (former != NULL && *value != '\0')
+        return config__former_note(c, former, value, CONFIG_FROM_VARIABLE, em);
+    /* The value is never logged: it may be a password meant for another program. */
+    return config__warn(c, "unrecognized environment variable: %.*s", (int)len, entry);
 }
 
 static int parse_variables(struct config *c, char *const *envp, struct errmsg *em)
@@ -369,13 +416,7 @@ static int parse_variables(struct config *c, char *const *envp, struct errmsg *e
         size_t len = strcspn(entry, "=");
         if (strncmp(entry, "ETCD_", 5) != 0 || entry[len] != '=') continue;
         if (name_is("ETCD_UNSUPPORTED_ARCH", entry, len)) continue;
-        enum config_id id = variable_find(entry, len);
-        /* An empty one sets nothing and is as one that nobody knows, but beside a flag it is refused as any other. */
-        bool beside_flag = id != CONFIG_COUNT && c->origin[id] == CONFIG_FROM_FLAG;
-        bool sets = id != CONFIG_COUNT && (entry[len + 1] != '\0' || beside_flag);
-        /* The value is never logged: it may be a password meant for another program. */
-        int rc = !sets ? config__warn(c, "unrecognized environment variable: %.*s", (int)len, entry)
-                       : take_variable(c, id, entry + len + 1, em);
+        int rc = parse_variable(c, entry, len, em);
         if (rc < 0) return rc;
     }
     return 0;
@@ -411,7 +452,7 @@ static int warn_replaced(struct config *c, const char *path, char *const *envp)
     for (; *envp != NULL && rc == 0; envp++) {
         size_t len = strcspn(*envp, "=");
         enum config_id id = variable_find(*envp, len);
-        if (id != CONFIG_COUNT && id != CONFIG_config_file)
+        if ((id != CONFIG_COUNT && id != CONFIG_config_file) || former_variable(*envp, len) != NULL)
             rc = buf_printf(&names, " %.*s", (int)len, *envp);
     }
     if (rc == 0 && names.len > 0) {
@@ -425,8 +466,10 @@ static int warn_replaced(struct config *c, const char *path, char *const *envp)
 /* Starts over from the defaults, so that nothing of the command line stays. */
 static int load_file_only(struct config *c, const char *path, char *const *envp, struct errmsg *em)
 {
-    int rc = warn_replaced(c, path, envp);
+    int rc = config__former_apply(c, em);
+    if (rc == 0) rc = warn_replaced(c, path, envp);
     memset(c->origin, 0, sizeof c->origin);
+    c->former = NULL;
     if (rc == 0) rc = set_defaults(c);
     return rc < 0 ? rc : config__load_file(c, path, em);
 }
@@ -444,6 +487,7 @@ int config_parse(struct config *c, const struct alloc *alloc, int argc, char *co
     if (*result != CONFIG_RUN) return 0;
     const char *file = c->config_file[0] != '\0' ? c->config_file : file_variable(envp);
     rc = file != NULL ? load_file_only(c, file, envp, em) : parse_variables(c, envp, em);
+    if (rc == 0) rc = config__former_apply(c, em);
     c->tells_authority = debugs_http2(envp);
     return rc < 0 ? rc : config__check(c, em);
 }

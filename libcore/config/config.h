@@ -59,8 +59,8 @@ struct config {
 #include "config/config.def"
 #undef FLAG
     enum config_origin origin[CONFIG_COUNT];
-    const char *peer_server_name; /* set by SRV discovery: the name in peers' certificates */
-    struct config_list warnings;  /* what to log once the log is there */
+    struct config_former_value *former; /* given under other names: config/former.h */
+    struct config_list warnings;        /* what to log once the log is there */
     bool
         tells_authority; /* $GODEBUG has http2debug=2: :authority of each call, on standard error */
     struct arena arena;  /* holds every string above */
@@ -131,6 +131,10 @@ void config__sort_urls(struct config *c);
  * else E_CONFIG. */
 int config__bad_value(enum config_id id, enum config_origin origin, const char *value,
                       const char *why, struct errmsg *em);
+/* Reports that the variable of `flag` is set beside the flag. Returns E_CONFIG. */
+int config__shadowed(const char *flag, struct errmsg *em);
+/* Returns whether --feature-gates has a word on the gate `name` itself. */
+bool config__gate_is_named(const struct config *c, const char *name);
 /* The flag called `name`, or CONFIG_COUNT. */
 enum config_id config__find(const char *name, size_t len);
 int config__warn(struct config *c, const char *format, ...) __attribute__((format(printf, 2, 3)));

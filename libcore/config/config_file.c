@@ -16,6 +16,7 @@
 #include "base/buf.h"
 #include "base/err.h"
 #include "base/text.h"
+#include "config/former.h"
 #include "config/yaml_int.h"
 
 enum {
@@ -177,13 +178,32 @@ static enum config_id find_key(const char *path, bool *by_key)
     return found;
 }
 
+/* Returns a former key that consists of `path` and continues with `next`, or NULL. */
+static const struct config_former *find_former(const char *path, char next)
+{
+    const struct config_former *f;
+    for (size_t i = 0; (f = config__former_at(i)) != NULL; i++) {
+        const char *rest = "";
+        if (key_begins(f->name, path, &rest) && *rest == next) break;
+    }
+    return f;
+}
+
 static bool is_section(const char *path)
 {
     for (int i = 0; i < CONFIG_COUNT; i++) {
         const char *rest = "";
         if (key_begins(config_flags()[i].yaml, path, &rest) && *rest == ':') return true;
     }
-    return false;
+    return find_former(path, ':') != NULL;
+}
+
+static int take_former(struct reader *r, const struct config_former *f, const struct node *value)
+{
+    char text[FILE_NUMBER_BYTES_MAX];
+    if (value->kind != NODE_SCALAR) return refuse(r, value, f->name, "takes one value");
+    return config__former_note(r->c, f, as_flag(config__former_kind(f), value->text, text),
+                               CONFIG_FROM_FILE, r->em);
 }
 
 static int warn_overridden(struct reader *r, const char *path, size_t line, size_t by_line)
@@ -218,6 +238,8 @@ static int take_entry(struct reader *r, const char *path, const struct node_entr
         if (e->value->kind == NODE_SCALAR && e->value->text[0] == '\0') return 0;
         return refuse(r, e->value, path, "takes indented keys, each as `key: value`");
     }
+    const struct config_former *former = find_former(path, '\0');
+    if (former != NULL) return take_former(r, former, e->value);
     enum config_id id = find_key(path, &by_key);
     if (id == CONFIG_COUNT) {
         return config__warn(r->c, "%s:%zu: unknown key \"%s\" is ignored", r->path, e->key->line,

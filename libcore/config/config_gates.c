@@ -95,6 +95,17 @@ int config__check_gates(const struct config *c, struct errmsg *em)
     return rc;
 }
 
+bool config__gate_is_named(const struct config *c, const char *name)
+{
+    const char *at = c->feature_gates;
+    const struct config_gate_row *gate = NULL;
+    bool value = false;
+    while (next_gate(&at, &gate, &value, NULL) > 0) {
+        if (strcmp(gate->name, name) == 0) return true;
+    }
+    return false;
+}
+
 bool config_gate(const struct config *c, const char *name)
 {
     const char *at = c->feature_gates;

@@ -127,6 +127,12 @@ static int check_certificates(const struct config *c, struct errmsg *em)
                        "--peer-cert-allowed-cn or --peer-cert-allowed-hostname");
         return E_CONFIG;
     }
+    if (c->cert_file[0] != '\0' && c->client_cert_allowed_cn.count > 0 &&
+        c->client_cert_allowed_hostname.count > 0) {
+        errmsg_set(em, "AllowedCNs and AllowedHostnames are mutually exclusive; set either "
+                       "--client-cert-allowed-cn or --client-cert-allowed-hostname");
+        return E_CONFIG;
+    }
     if ((c->auto_tls || c->peer_auto_tls) && c->self_signed_cert_validity == 0) {
         errmsg_set(em, "--self-signed-cert-validity must be at least 1 (year)");
         return E_CONFIG;

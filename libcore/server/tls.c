@@ -309,6 +309,7 @@ static int start_clients(struct server *s, struct errmsg *em)
     o->ca_file = c->trusted_ca_file;
     o->crl_file = c->client_crl_file;
     o->verify = c->client_cert_auth || is_set(o->ca_file);
+    o->allowed_names = list_of(c->client_cert_allowed_cn);
     o->allowed_hosts = list_of(c->client_cert_allowed_hostname);
     o->http2 = true;
     int rc = apply_auto_tls(s, &side, em);
@@ -317,7 +318,8 @@ static int start_clients(struct server *s, struct errmsg *em)
     if (find_listener(&side, true) != NULL)
         rc = open_context(s, "client TLS", o, &s->net.tls.client, em);
     if (rc < 0 || find_url(&c->listen_metrics_urls, true) == NULL) return rc;
-    o->check_address = true; /* upstream's metrics listeners do, unlike its client listeners */
+    /* Upstream's metrics listeners check it, unlike its client listeners. */
+    o->check_address = !c->client_skip_client_san_verification;
     return open_context(s, "metrics TLS", o, &s->net.tls.metrics, em);
 }
 
@@ -344,7 +346,7 @@ static int start_peers(struct server *s, struct errmsg *em)
     if (find_listener(&side, true) != NULL)
         rc = open_context(s, "peer TLS", o, &s->net.tls.peer, em);
     o->server = false;
-    o->verify = !side.self_signed;
+    o->verify = !side.self_signed && !c->peer_insecure_skip_tls_verify;
     o->server_name = c->peer_server_name;
     if (is_set(c->peer_client_cert_file) && !side.self_signed) {
         o->cert_file = c->peer_client_cert_file;

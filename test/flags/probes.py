@@ -223,14 +223,14 @@ def validity(folder):
     expect(valid, [True, False])
 
 
-def admits(port, ca, who):
+def admits(port, ca, who, path="/version"):
     context = ssl.create_default_context(cafile=ca.cert)
     if who:
         context.load_cert_chain(who.cert, who.key)
     with contextlib.suppress(ssl.SSLError, ConnectionError), \
             socket.create_connection(("127.0.0.1", port), DEADLINE_S) as plain, \
             context.wrap_socket(plain, server_hostname="127.0.0.1") as connection:
-        connection.sendall(b"GET /version HTTP/1.1\r\nHost: a\r\n\r\n")
+        connection.sendall(f"GET {path} HTTP/1.1\r\nHost: a\r\n\r\n".encode())
         return connection.recv(100).startswith(b"HTTP/1.1 200")
     return False
 
