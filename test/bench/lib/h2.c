@@ -57,6 +57,7 @@ struct stream {
 
 struct h2 {
     struct h2_opts opts;
+    char authority[PATH_BYTES_MAX]; /* the first request uses it, after h2_open() has returned */
     struct transport transport;
     const char *token; /* $BENCH_TOKEN, sent with every request; NULL */
     nghttp2_hd_inflater *inflater;
@@ -586,6 +587,8 @@ struct h2 *h2_connect(const char *address, uint16_t port, const struct h2_opts *
     if (c->streams == NULL) die("memory");
     c->stream_mask = slots - 1;
     c->opts = *opts;
+    snprintf(c->authority, sizeof c->authority, "%s", opts->authority);
+    c->opts.authority = c->authority;
     c->streams_max = UINT32_MAX;
     c->send_window = c->stream_window = 65535;
     c->id_next = 1;
