@@ -36,6 +36,7 @@
 ## make bench-v2     the v2 API beside Debian's etcd 3.4
 ## make bench-cluster       network delay, background jobs, plots and 10 million keys on a cluster
 ## make bench-cluster-soak  an hour of writes, compactions and leader changes on three members
+## make bench-faults        failed writes, gaps and elections while one member is bad
 ## make bench-proxy  the CPU time and memory of grpc-proxy
 ## make bench-replay point-in-time recovery against the rate at which a cluster wrote
 ## make bench-soak   SOAK_S=3600 seconds of writes and compaction beside clients that do not read

@@ -68,9 +68,10 @@ class Network:
         """Blocks exactly these (sender, receiver) directions."""
         self.call(self._block(set(pairs)))
 
-    def reset(self, member):
-        """Resets every connection from or to the member; bytes that wait are lost."""
-        tasks = [task for task, ends in self.connections.copy().items() if member in ends]
+    def reset(self, member, dialled_by_it=True):
+        """Resets the connections to the member, and those from it; bytes that wait are lost."""
+        tasks = [task for task, ends in self.connections.copy().items()
+                 if member in (ends if dialled_by_it else ends[:1])]
         self.call(self._cancel(tasks))
 
     def close(self):
