@@ -9,6 +9,7 @@
  *      io threads -> raft half:   propose, read, cancel, message, tick
  *      raft half  -> WAL thread:  PERSIST;   back: node_raft_persisted(seq), in order
  *      raft half  -> peers:       SEND, SEND_SNAPSHOT;   back: node_raft_snapshot_sent()
+ *      raft half  -> peers:       TRANSFER;  see node/node_transfer.h
  *      raft half  -> worker:      LOAD;      back: node_raft_loaded()
  *      raft half  -> apply half:  NOTE;      back: NOTE
  *      apply half -> backend:     COMMIT;    back: node_apply_committed()

@@ -181,6 +181,10 @@ static void on_send(struct node_raft *n, struct raft_message *m)
 {
     ASSERT(m->to != n->opts.id);
     if (repeats_ack(n, m)) return;
+    if (m->type == RAFT_MSG_SNAP && !node__transfer_begins(n, m->to)) {
+        raft_message_deinit(m, n->alloc);
+        return;
+    }
     node__removal_tell(n, m);
     struct node_raft_output *last = n->out_at.end > n->out_at.head ? &n->out[n->out_at.end - 1]
                                                                    : NULL;
@@ -280,7 +284,10 @@ int node_raft_take(struct node_raft *n, struct node_raft_output *out)
 {
     ASSERT(out != NULL);
     if (n->out_at.head == n->out_at.end) pump(n);
-    if (n->out_at.head == n->out_at.end) return take_fatal(n, out);
+    if (n->out_at.head == n->out_at.end) {
+        out->kind = NODE_RAFT_TRANSFER;
+        return node__transfers_take(n, &out->u.transfer) ? 1 : take_fatal(n, out);
+    }
     *out = n->out[n->out_at.head];
     node__drop_first(&n->out_at);
     return 1;
@@ -296,6 +303,7 @@ int node_raft_tick(struct node_raft *n, int64_t now_ns)
     n->now_ns = now_ns;
     int rc = n->disk_full && !n->leading ? 0 : raft_tick(n->core);
     node__lead_tick(n);
+    node__transfers_tick(n);
     node__log_step(n);
     node__waiting_tick(n, first);
     node__reads_tick(n);
@@ -538,6 +546,7 @@ int node_raft_new(const struct node_raft_opts *opts, const struct raft_restored 
     list_init(&n->round);
     list_init(&n->next_round);
     list_init(&n->moves);
+    list_init(&n->transfers.arrivals);
     n->kept_index = restored->snapshot.index;
     int rc = make_core(n, restored, first, first_count, em);
     if (rc < 0) {
@@ -557,6 +566,7 @@ static void free_output(struct node_raft *n, struct node_raft_output *o)
     case NODE_RAFT_SEND:
     case NODE_RAFT_SEND_SNAPSHOT: raft_message_deinit(&o->u.message, n->alloc); break;
     case NODE_RAFT_NOTE: node_to_apply_deinit(&o->u.note, n->alloc); break;
+    case NODE_RAFT_TRANSFER:
     case NODE_RAFT_LOAD:
     case NODE_RAFT_REPLY:
     case NODE_RAFT_FATAL: break;

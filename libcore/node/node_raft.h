@@ -9,6 +9,7 @@
 #define NODE_NODE_RAFT_H
 
 #include "node/node.h"
+#include "node/node_transfer.h"
 
 struct node_raft;
 
@@ -76,7 +77,7 @@ void node_raft_peer_gone(struct node_raft *n, raft_id id);
 
 /* Steps a borrowed MsgSnap whose database is on disk and has passed node_snapshot_check(). Returns
  * true if raft accepts it: a PERSIST with the snapshot follows, and later NODE_APPLY_INSTALL. The
- * driver offers no other snapshot until it has installed this one. */
+ * snapshot must hold the receive slot (node/node_transfer.h). */
 bool node_raft_snapshot(struct node_raft *n, const struct raft_message *m);
 
 /* Reports the outcome of a SEND_SNAPSHOT; required once for each. */
@@ -113,6 +114,7 @@ enum node_raft_output_kind {
     NODE_RAFT_PERSIST,
     NODE_RAFT_SEND,
     NODE_RAFT_SEND_SNAPSHOT, /* `message`, with the store at its snapshot index or later */
+    NODE_RAFT_TRANSFER,      /* a snapshot transfer begins or is given up */
     NODE_RAFT_LOAD,          /* read entries back from the WAL */
     NODE_RAFT_NOTE,
     NODE_RAFT_REPLY,
@@ -135,6 +137,7 @@ struct node_raft_output {
     union {
         struct node_persist persist;
         struct raft_message message; /* SEND, SEND_SNAPSHOT: given */
+        struct node_transfer transfer;
         struct raft_load load;
         struct node_to_apply note; /* given */
         struct node_reply reply;

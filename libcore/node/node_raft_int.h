@@ -4,6 +4,7 @@
 
 #include "node/node_int.h"
 #include "node/node_raft.h"
+#include "node/node_transfer_int.h"
 
 /* How long a round of reads waits before it asks again (server-behaviour.md 12). */
 #define NODE__READ_RESEND_NS INT64_C(500000000)
@@ -73,6 +74,7 @@ struct node_raft {
     raft_index floor_wanted;
     raft_index offered_index; /* of the snapshot that raft knows of */
     int64_t catch_up_until_ns;
+    struct node__transfers transfers;
 
     /* Leadership (node_raft_lead.c). */
     struct list moves; /* waiters of MoveLeader */

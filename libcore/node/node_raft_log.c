@@ -38,6 +38,7 @@ static void evict(struct node_raft *n, raft_index index)
 void node__log_applied(struct node_raft *n, raft_index index)
 {
     ASSERT(index > 0);
+    if (index >= n->transfers.installing) n->transfers.installing = 0;
     while (n->kept_index < index)
         n->kept_bytes += kept_bytes_of(n, ++n->kept_index);
     evict(n, node__follower_count(n) == 0 ? index : 0);
@@ -70,7 +71,7 @@ static bool floor_held(struct node_raft *n, raft_index index)
     bool lagging = false;
     ASSERT(index > 0);
     for (size_t i = 0; i < count; i++) {
-        if (followers[i].state == RAFT_SNAPSHOT) return true;
+        if (node__transfer_runs(n, followers[i].id)) return true;
         lagging |= followers[i].match < index;
     }
     return lagging && n->now_ns < n->catch_up_until_ns;
@@ -103,7 +104,7 @@ void node_raft_snapshot_sent(struct node_raft *n, raft_id id, bool ok)
 {
     ASSERT(id != 0);
     if (ok) n->catch_up_until_ns = n->now_ns + CATCH_UP_NS;
-    raft_report_snapshot(n->core, id, ok);
+    node__transfer_ended(n, id, ok);
 }
 
 bool node_raft_snapshot(struct node_raft *n, const struct raft_message *m)
@@ -115,7 +116,7 @@ bool node_raft_snapshot(struct node_raft *n, const struct raft_message *m)
     if (n->stopping || n->disk_full || raft_step(n->core, m) < 0) return false;
     raft_status(n->core, &after);
     if (after.first == before.first) return false;
-    n->kept_index = after.first - 1;
+    n->kept_index = n->transfers.installing = after.first - 1;
     n->kept_bytes = 0;
     return true;
 }

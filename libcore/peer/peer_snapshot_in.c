@@ -217,6 +217,11 @@ int peer_snapshot_read(struct peer_snapshot_in *in, struct bytes *piece)
     return rc;
 }
 
+void peer_snapshot_in_abort(struct peer_snapshot_in *in)
+{
+    peer__window_fail(&in->window);
+}
+
 void peer_snapshot_in_finish(struct peer_snapshot_in *in, int status, const char *text)
 {
     ASSERT(status >= 200);

@@ -155,15 +155,34 @@ static void on_free(struct peer_window *w)
     alloc_free(w->t->opts.alloc, s, sizeof *s);
 }
 
-void peer__snapshots_cancel(struct peer_transport *t, raft_id id)
+static void cancel_all(struct peer_transport *t, raft_id id, const char *why)
 {
     struct list *at;
     struct list *spare;
     LIST_EACH_SAFE(&t->snapshots_out, at, spare)
     {
         struct peer_snapshot_out *s = LIST_OBJECT(at, struct peer_snapshot_out, link);
-        if (s->to == id) conclude(s, E_CLOSED, "the connections to the member were closed");
+        if (s->to == id) conclude(s, E_CLOSED, why);
     }
+}
+
+void peer__snapshots_cancel(struct peer_transport *t, raft_id id)
+{
+    cancel_all(t, id, "the connections to the member were closed");
+}
+
+struct cancel {
+    struct task task;
+    struct peer_transport *t;
+    raft_id to;
+    const char *why;
+};
+
+static void on_cancel(struct task *task)
+{
+    struct cancel *c = LIST_OBJECT(task, struct cancel, task);
+    cancel_all(c->t, c->to, c->why);
+    alloc_free(c->t->opts.alloc, c, sizeof *c);
 }
 
 /* --- the owner's side ------------------------------------------------------------------------- */
@@ -192,6 +211,15 @@ int peer_snapshot_send(struct peer_transport *t, const struct raft_message *m,
     mutex_unlock(&w->lock);
     if (rc < 0) peer__window_unref(w);
     return rc;
+}
+
+int peer_snapshot_cancel(struct peer_transport *t, raft_id to, const char *why)
+{
+    struct cancel *c = alloc_new(t->opts.alloc, sizeof *c);
+    if (c == NULL) return E_NOMEM;
+    *c = (struct cancel){.task.run = on_cancel, .t = t, .to = to, .why = why};
+    if (!peer__post(t, &c->task)) alloc_free(t->opts.alloc, c, sizeof *c);
+    return 0;
 }
 
 int peer_snapshot_write(struct peer_snapshot_out *s, struct bytes data)

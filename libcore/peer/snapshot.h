@@ -3,7 +3,7 @@
  * The file passes through a window of PEER_SNAPSHOT_WINDOW_BYTES between the peer thread and one
  * thread of the owner, which blocks in write or read. Neither blocks for ever: a transfer fails
  * when its receiver takes no window for PEER_SNAPSHOT_STALL_MS, when its sender is silent for five
- * minutes, and at a stop. */
+ * minutes, at a stop, and when the owner gives it up. */
 #ifndef PEER_SNAPSHOT_H
 #define PEER_SNAPSHOT_H
 
@@ -39,6 +39,10 @@ int peer_snapshot_write(struct peer_snapshot_out *s, struct bytes data);
  * block. Any thread. */
 void peer_snapshot_out_finish(struct peer_snapshot_out *s, int rc);
 
+/* Fails the transfers to `to` that were started before, with E_CLOSED; `why` is a static text for
+ * the log. Any thread. Errors: E_NOMEM. */
+int peer_snapshot_cancel(struct peer_transport *t, raft_id to, const char *why);
+
 /* --- receiving -------------------------------------------------------------------------------- */
 
 /* Returns the MsgSnap: it has a snapshot, is addressed to this member, and its sender is not
@@ -49,6 +53,9 @@ struct raft_message *peer_snapshot_message(struct peer_snapshot_in *in);
  * empty piece is the end of a complete body. Not on the peer thread.
  * Errors: E_CLOSED the transfer was aborted. */
 int peer_snapshot_read(struct peer_snapshot_in *in, struct bytes *piece);
+
+/* Makes peer_snapshot_read() fail, also one that blocks. Any thread, before the finish. */
+void peer_snapshot_in_abort(struct peer_snapshot_in *in);
 
 /* Responds and releases `in`: 204 with NULL for success, else a status and its text without a
  * newline, such as 500 and "failed to save KV snapshot (...)". May be called before the end of the

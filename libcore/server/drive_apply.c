@@ -340,6 +340,7 @@ static void flush(void *arg)
     struct node_apply_output o;
     if (atomic_load(&s->fatal_set)) return;
     node_apply_space(s->apply.node, disk_space(s));
+    server__recall_leases(s);
     bool more = node_apply_run(s->apply.node, now_ns(s), STEPS_PER_RUN);
     struct loop_batch replies = {0};
     while (node_apply_take(s->apply.node, &o) > 0) {
@@ -355,6 +356,7 @@ static void flush(void *arg)
 
 void server__apply_init(struct server *s)
 {
+    list_init(&s->apply.forwards);
     actor_init(&s->apply.actor, &(struct actor_opts){.handle = handle,
                                                      .flush = flush,
                                                      .arg = s,

@@ -32,6 +32,7 @@ struct apply_driver {
     struct lone_input tick, resume, no_space;
     struct server_compaction compaction; /* the one that runs */
     struct rpc_wait *defrag;             /* of the defragmentation that runs */
+    struct list forwards;                /* of lease_forward.c */
     struct node_apply_observer observer;
 };
 

@@ -151,6 +151,7 @@ static void flush(void *arg)
         case NODE_RAFT_PERSIST: give_persist(s, &o.u.persist); break;
         case NODE_RAFT_LOAD: server__read_back(s, &o.u.load); break;
         case NODE_RAFT_SEND_SNAPSHOT: server__send_snapshot(s, &o.u.message); break;
+        case NODE_RAFT_TRANSFER: server__transfer(s, &o.u.transfer); break;
         case NODE_RAFT_SEND: server__peers_send(s, &o.u.message); break;
         case NODE_RAFT_NOTE: give_note(s, &o.u.note); break;
         case NODE_RAFT_REPLY:

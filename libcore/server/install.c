@@ -37,7 +37,7 @@ enum store_next server__install_step(struct server *s, struct store_item *item,
      * unless its space may soon be needed. */
     if (atomic_load(&s->space.room) > (int64_t)item->store_bytes)
         (void)s->disk->open(s->disk->arg, s->install.files.body, DISK_WRITE, 0, &old->file);
-    storage_incoming_placed(&s->install.files, store->state.consistent_index);
+    storage_drop_received(&s->install.files.storage, store->state.consistent_index);
     return STORE_GIVES;
 }
 

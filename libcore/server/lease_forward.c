@@ -37,34 +37,69 @@ static int field_of(struct bytes message, uint32_t number, struct pb_field *out)
 
 /* --- the follower ----------------------------------------------------------------------------- */
 
+/* The responses go here and not into the question, which may be recalled before they come. */
 struct forward {
     struct call_item done; /* first */
+    struct list link;      /* in `apply.forwards` until the question goes back */
     struct server *s;
-    struct rpc_wait *wait;
-    atomic_size_t open; /* requests in flight, and one for the sender */
+    struct rpc_wait *wait; /* NULL: recalled */
+    atomic_size_t open;    /* requests in flight, and one for the sender */
     struct request {
         struct forward *forward;
         bool answered;
+        int64_t ttl_s;
     } requests[RENEWALS_MAX];
     size_t count;
+    int64_t granted_s;
+    struct buf keys;
 };
 
+static struct rpc_wait *take_wait(struct forward *f)
+{
+    struct rpc_wait *w = f->wait;
+    list_remove(&f->link);
+    f->wait = NULL;
+    return w;
+}
+
+/* A leader that is frozen or cut off would keep its requests until they time out. */
+void server__recall_leases(struct server *s)
+{
+    struct list *at;
+    struct list *spare;
+    LIST_EACH_SAFE(&s->apply.forwards, at, spare)
+    {
+        struct forward *f = LIST_OBJECT(at, struct forward, link);
+        uint64_t lead = atomic_load(&s->status.lead);
+        bool replaced = lead != 0 && lead != f->wait->lease->leader;
+        if (replaced || atomic_load(&s->status.stopped))
+            node_apply_ask_again(s->apply.node, take_wait(f)->lease);
+    }
+}
+
 /* Renewals count as done up to the first one that failed; the stream asks again for the rest. */
+static void answer(struct server *s, const struct forward *f, struct rpc_wait *w)
+{
+    struct node_lease_question *q = w->lease;
+    if (!f->requests[0].answered) {
+        atomic_fetch_add(&s->peers.url_turn, 1);
+        node_apply_ask_again(s->apply.node, q);
+    } else if (q->ask == NODE_LEASE_RENEW) {
+        for (; q->done < f->count && f->requests[q->done].answered; q->done++)
+            q->renewals[q->done].ttl_s = f->requests[q->done].ttl_s;
+        server__answer(s, w, 0, NULL);
+    } else {
+        q->left_s = f->requests[0].ttl_s;
+        q->granted_s = f->granted_s;
+        server__answer(s, w, buf_put_bytes(&q->list, buf_bytes(&f->keys)), NULL);
+    }
+}
+
 static void on_forwarded(struct server *s, struct call_item *call)
 {
     struct forward *f = (struct forward *)(void *)call;
-    struct node_lease_question *q = f->wait->lease;
-    size_t answered = 0;
-    while (answered < f->count && f->requests[answered].answered)
-        answered++;
-    if (answered == 0) {
-        atomic_fetch_add(&s->peers.url_turn, 1);
-        buf_reset(&q->list);
-        node_apply_ask_again(s->apply.node, q);
-    } else {
-        if (q->ask == NODE_LEASE_RENEW) q->done = answered;
-        server__answer(s, f->wait, 0, NULL);
-    }
+    if (f->wait != NULL) answer(s, f, take_wait(f));
+    buf_deinit(&f->keys);
     alloc_free(s->alloc, f, sizeof *f);
 }
 
@@ -76,28 +111,26 @@ static void request_ended(struct forward *f)
 static void on_renewed(void *arg, const struct peer_response *resp)
 {
     struct request *r = arg;
-    struct forward *f = r->forward;
     struct pb_field ttl = {.value = 0};
     r->answered = resp->rc == 0 &&
                   (resp->status == 404 ||
                    (resp->status == 200 && field_of(resp->body, RESPONSE_TTL, &ttl) == 0));
-    f->wait->lease->renewals[r - f->requests].ttl_s = (int64_t)ttl.value;
-    request_ended(f);
+    r->ttl_s = (int64_t)ttl.value;
+    request_ended(r->forward);
 }
 
-static int read_time_to_live(struct node_lease_question *q, struct bytes body)
+static int read_time_to_live(struct forward *to, struct bytes body)
 {
     struct pb_field message;
     struct pb_field f;
     int rc = field_of(body, INTERNAL_MESSAGE, &message);
     struct pb_reader r = pb_reader_of(message.data);
-    q->left_s = q->granted_s = 0;
     while (rc == 0 && (rc = pb_next(&r, &f)) > 0) {
         bool number = f.wire == PB_WIRE_VARINT;
-        if (number && f.number == RESPONSE_TTL) q->left_s = (int64_t)f.value;
-        if (number && f.number == RESPONSE_GRANTED) q->granted_s = (int64_t)f.value;
+        if (number && f.number == RESPONSE_TTL) to->requests[0].ttl_s = (int64_t)f.value;
+        if (number && f.number == RESPONSE_GRANTED) to->granted_s = (int64_t)f.value;
         bool key = f.wire == PB_WIRE_LEN && f.number == RESPONSE_KEYS;
-        rc = key ? pb_put_bytes(&q->list, RESPONSE_KEYS, f.data) : 0;
+        rc = key ? pb_put_bytes(&to->keys, RESPONSE_KEYS, f.data) : 0;
     }
     return rc;
 }
@@ -105,17 +138,23 @@ static int read_time_to_live(struct node_lease_question *q, struct bytes body)
 static void on_time_to_live(void *arg, const struct peer_response *resp)
 {
     struct request *r = arg;
-    struct node_lease_question *q = r->forward->wait->lease;
     bool unknown = resp->rc == 0 && resp->status == 404;
-    if (unknown) q->left_s = -1;
-    if (unknown) q->granted_s = 0;
-    r->answered = unknown ||
-                  (resp->rc == 0 && resp->status == 200 && read_time_to_live(q, resp->body) == 0);
+    if (unknown) r->ttl_s = -1;
+    r->answered = unknown || (resp->rc == 0 && resp->status == 200 &&
+                              read_time_to_live(r->forward, resp->body) == 0);
     request_ended(r->forward);
 }
 
-/* A leader that has stalled is given up after an election timeout: another one is due by then. */
-static void send_request(struct forward *f, const char *url, size_t i)
+/* The leader's URLs share what is left of the question's time. */
+static uint64_t attempt_ms(struct server *s, const struct node_lease_question *q, size_t url_count)
+{
+    int64_t spent_ms = ((int64_t)s->clock.mono_ns(s->clock.arg) - q->place.start_ns) / 1000000;
+    int64_t ms = ((int64_t)server__timeout_ms(s) - spent_ms) / (int64_t)url_count;
+    int64_t least_ms = (int64_t)s->config->election_timeout;
+    return (uint64_t)(ms > least_ms ? ms : least_ms);
+}
+
+static void send_request(struct forward *f, const char *url, uint64_t timeout_ms, size_t i)
 {
     const struct node_lease_question *q = f->wait->lease;
     const struct http1_field type = {bytes_str("Content-Type"), bytes_str(PROTOBUF_TYPE)};
@@ -135,9 +174,7 @@ static void send_request(struct forward *f, const char *url, size_t i)
                                      .fields = &type,
                                      .field_count = 1,
                                      .body = bytes_of(body, (size_t)(at - body)),
-                                     .timeout_ms = !renews && q->keys
-                                                       ? server__timeout_ms(f->s)
-                                                       : f->s->config->election_timeout};
+                                     .timeout_ms = timeout_ms};
     f->requests[i].forward = f;
     atomic_fetch_add(&f->open, 1);
     if (peer_request(f->s->peers.transport, &req, renews ? on_renewed : on_time_to_live,
@@ -155,15 +192,17 @@ void server__forward_lease(struct server *s, struct rpc_wait *w)
     ASSERT(q->ask != NODE_LEASE_LIST);
     f->s = s;
     f->wait = w;
+    buf_init(&f->keys, s->alloc, PEER_RESPONSE_BODY_BYTES_MAX);
+    list_push_back(&s->apply.forwards, &f->link);
     atomic_init(&f->open, 1);
     if (leader != NULL && leader->peer_url_count > 0) {
         size_t turn = atomic_load(&s->peers.url_turn) % leader->peer_url_count;
         server__url_text(leader->peer_urls[turn], url);
         f->count = q->ask != NODE_LEASE_RENEW ? 1 : q->count;
         if (f->count > RENEWALS_MAX) f->count = RENEWALS_MAX;
+        for (size_t i = 0; i < f->count; i++)
+            send_request(f, url, attempt_ms(s, q, leader->peer_url_count), i);
     }
-    for (size_t i = 0; i < f->count; i++)
-        send_request(f, url, i);
     request_ended(f);
 }
 

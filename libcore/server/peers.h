@@ -70,11 +70,19 @@ void server__on_peer_request(void *arg, struct peer_exchange *x, const struct ht
 void server__on_snapshot(void *arg, struct peer_snapshot_in *in);
 /* Carries out a SEND_SNAPSHOT; takes the message. Raft actor. */
 void server__send_snapshot(struct server *s, struct raft_message *m);
+/* Carries out a TRANSFER. Raft actor. */
+void server__transfer(struct server *s, const struct node_transfer *t);
+/* Begin the work of one end of a transfer on the calling errand, and pause it between two pieces
+ * as far as node/node_transfer.h says. */
+void server__pace_init(struct server *s, struct node_pace *pace);
+void server__pace(struct server *s, struct node_pace *pace);
 
 /* --- lease_forward.c --- */
 
 /* Asks the leader that `w->lease` names, then answers `w` or gives it back to node. Apply actor. */
 void server__forward_lease(struct server *s, struct rpc_wait *w);
+/* Gives node the questions back whose leader has been replaced. Apply actor. */
+void server__recall_leases(struct server *s);
 /* Serve POST /leases and POST /leases/internal. Peer thread. */
 void server__serve_renewal(struct server *s, struct peer_exchange *x,
                            const struct http1_request *req);

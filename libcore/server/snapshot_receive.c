@@ -1,16 +1,24 @@
 /* Receiving a snapshot: steps 1 and 2 of server/install.h, as an errand. Everything that can fail
- * is done before raft sees the message. */
+ * is done before raft sees the message. The raft actor owns the transfer, and lends it to the
+ * errand. */
 #include "base/err.h"
 #include "convert/convert.h"
+#include "os/disk.h"
 #include "server/server_int.h"
 
+enum { SHRINK_BYTES = 4 << 20 /* of a discarded file, in one step */ };
+
 struct receiver {
-    struct call_item offer; /* first */
+    struct call_item call; /* first */
+    struct node_arrival arrival;
     struct server *s;
     struct peer_snapshot_in *in;
     uint64_t written_ns; /* when the last piece was written, and the sync began */
     struct latch offered;
     bool accepted;
+    _Atomic(const char *) aborted; /* why, or NULL */
+    struct node_pace pace;
+    int rc;
     struct errmsg em;
 };
 
@@ -22,9 +30,13 @@ static uint64_t now_ns(const struct server *s)
 static int next_piece(void *arg, uint64_t offset, struct bytes *piece)
 {
     struct receiver *r = arg;
+    server__pace(r->s, &r->pace);
     int rc = peer_snapshot_read(r->in, piece);
     r->written_ns = now_ns(r->s);
-    if (rc < 0 || piece->len == 0) return rc;
+    if (rc < 0) return rc;
+    atomic_store(&r->arrival.received_bytes, offset + piece->len);
+    atomic_store(&r->arrival.whole, piece->len == 0);
+    if (piece->len == 0) return 0;
     /* The piece, and the converted copy of the body up to its end. */
     return server__space_takes_snapshot(r->s, offset + 2 * piece->len) ? 0 : E_NOSPACE;
 }
@@ -38,10 +50,11 @@ static int save_body(struct receiver *r)
     return rc;
 }
 
-static int give_up_at_stop(void *arg, uint64_t done_bytes, uint64_t total_bytes)
+static int on_converted(void *arg, uint64_t done_bytes, uint64_t total_bytes)
 {
-    const struct server *s = arg;
-    return atomic_load(&s->phase) >= SERVER_STOPPING ? E_STOPPED : 0;
+    struct receiver *r = arg;
+    server__pace(r->s, &r->pace);
+    return atomic_load(&r->aborted) != NULL ? E_CANCELED : 0;
 }
 
 static int load_store(struct receiver *r)
@@ -49,7 +62,7 @@ static int load_store(struct receiver *r)
     struct server *s = r->s;
     struct raft_message *m = peer_snapshot_message(r->in);
     const struct convert_opts o = {
-        .disk = s->disk, .alloc = s->alloc, .progress = give_up_at_stop, .arg = s};
+        .disk = s->disk, .alloc = s->alloc, .progress = on_converted, .arg = r};
     struct storage_incoming *files = &s->install.files;
     int rc = convert_to_lmdb(&o, files->body, files->store, NULL, &r->em);
     if (rc == 0) rc = server__store_load(s, files->store, &s->install.store, &r->em);
@@ -63,58 +76,109 @@ static void step_snapshot(struct server *s, struct call_item *call)
     latch_open(&r->offered);
 }
 
-static void discard(struct server *s)
+/* Freeing a large file at once stalls every sync on its file system. */
+static void delete_in_steps(struct receiver *r, const char *path)
 {
-    server__store_start_deinit(&s->install.store);
-    storage_incoming_discard(&s->install.files);
+    const struct disk *d = r->s->disk;
+    struct disk_file *file = NULL;
+    if (d->open(d->arg, path, DISK_WRITE, 0, &file) < 0) return;
+    (void)d->unlink(d->arg, path);
+    while (os_disk_shrink_orphan(file, SHRINK_BYTES) == 1)
+        server__pace(r->s, &r->pace);
+    d->close(d->arg, file);
 }
 
-static void refuse(struct server *s, struct peer_snapshot_in *in, const char *why)
+static void discard(struct receiver *r)
+{
+    struct install *install = &r->s->install;
+    server__store_start_deinit(&install->store);
+    delete_in_steps(r, install->files.body);
+    delete_in_steps(r, install->files.store);
+    storage_incoming_discard(&install->files);
+}
+
+/* Responds, with a refusal unless `why` is NULL, and frees `r`. */
+static void finish(struct receiver *r, const char *why)
 {
     struct errmsg em = {""};
-    errmsg_set(&em, "failed to save KV snapshot (%s)", why);
-    LOG(s->log, LOG_WARN, "failed to save incoming database snapshot",
-        LOGF_HEX("remote-snapshot-sender-id", peer_snapshot_message(in)->from),
-        LOGF_STR("error", why));
-    peer_snapshot_in_finish(in, 500, em.text);
+    if (why != NULL) {
+        errmsg_set(&em, "failed to save KV snapshot (%s)", why);
+        LOG(r->s->log, LOG_WARN, "failed to save incoming database snapshot",
+            LOGF_HEX("remote-snapshot-sender-id", peer_snapshot_message(r->in)->from),
+            LOGF_STR("error", why));
+    }
+    peer_snapshot_in_finish(r->in, why == NULL ? 204 : 500, em.text);
+    alloc_free(r->s->alloc, r, sizeof *r);
+}
+
+static void step_end(struct server *s, struct call_item *call)
+{
+    struct receiver *r = (struct receiver *)(void *)call;
+    const char *why = atomic_load(&r->aborted);
+    if (why == NULL) why = r->em.text[0] != '\0' ? r->em.text : err_text(r->rc);
+    node_raft_arrival_end(s->raft.node, &r->arrival);
+    finish(r, r->rc < 0 ? why : NULL);
 }
 
 static void receive(void *arg)
 {
     struct receiver *r = arg;
     struct server *s = r->s;
+    const struct storage storage = server__storage(s);
     uint64_t start_ns = now_ns(s);
-    int rc = save_body(r);
-    if (rc == 0) rc = load_store(r);
-    if (rc == 0) {
+    server__pace_init(s, &r->pace);
+    storage_incoming_begin(&s->install.files, &storage);
+    r->rc = save_body(r);
+    if (r->rc == 0) r->rc = load_store(r);
+    if (r->rc == 0) {
         histogram_add(&s->counts.snap_db_save, &HISTOGRAM_100MS_10, now_ns(s) - start_ns);
         LOG(s->log, LOG_INFO, "saved database snapshot to disk",
             LOGF_STR("path", s->install.files.body));
         latch_init(&r->offered);
-        server__raft_call(s, &r->offer, step_snapshot);
+        server__raft_call(s, &r->call, step_snapshot);
         latch_wait(&r->offered);
         latch_deinit(&r->offered);
     }
-    if (!r->accepted) discard(s);
-    if (rc < 0) refuse(s, r->in, r->em.text[0] != '\0' ? r->em.text : err_text(rc));
-    if (rc == 0) peer_snapshot_in_finish(r->in, 204, NULL);
-    alloc_free(s->alloc, r, sizeof *r);
+    if (!r->accepted) discard(r);
+    server__raft_call(s, &r->call, step_end);
+}
+
+static void begin(struct receiver *r)
+{
+    int rc = errands_start(&r->s->errands, "snapshot-in", receive, r);
+    if (rc == 0) return;
+    r->rc = rc;
+    step_end(r->s, &r->call);
+}
+
+static void abort_receiver(struct receiver *r, const char *why)
+{
+    atomic_store(&r->aborted, why);
+    peer_snapshot_in_abort(r->in);
+}
+
+void server__transfer(struct server *s, const struct node_transfer *t)
+{
+    struct receiver *r = LIST_OBJECT(t->arrival, struct receiver, arrival);
+    switch (t->kind) {
+    case NODE_TRANSFER_RECEIVE: begin(r); break;
+    case NODE_TRANSFER_REFUSE: finish(r, t->why); break;
+    case NODE_TRANSFER_ABORT: abort_receiver(r, t->why); break;
+    case NODE_TRANSFER_CANCEL: (void)peer_snapshot_cancel(s->peers.transport, t->to, t->why); break;
+    }
+}
+
+static void step_arrival(struct server *s, struct call_item *call)
+{
+    node_raft_arrival(s->raft.node, &((struct receiver *)(void *)call)->arrival);
 }
 
 void server__on_snapshot(void *arg, struct peer_snapshot_in *in)
 {
     struct server *s = arg;
-    const struct storage storage = server__storage(s);
-    if (!storage_incoming_begin(&s->install.files, &storage)) {
-        refuse(s, in, "another snapshot is being installed");
-        return;
-    }
     struct receiver *r = server__need(s, sizeof *r);
     r->s = s;
     r->in = in;
-    int rc = errands_start(&s->errands, "snapshot-in", receive, r);
-    if (rc == 0) return;
-    alloc_free(s->alloc, r, sizeof *r);
-    storage_incoming_end(&s->install.files);
-    refuse(s, in, err_text(rc));
+    r->arrival.term = peer_snapshot_message(in)->term;
+    server__raft_call(s, &r->call, step_arrival);
 }

@@ -4,12 +4,13 @@
 #include "rpc/store_image.h"
 #include "server/server_int.h"
 
-enum { PLAN_ROWS = 65536, PIECE_BYTES = 128 * 1024 };
+enum { PLAN_ROWS = 16384, PIECE_BYTES = 128 * 1024 };
 
 struct sender {
     struct server *s;
     struct raft_message message;
     struct store_image image;
+    struct node_pace pace;
     struct errmsg em;
     uint8_t piece[PIECE_BYTES];
 };
@@ -19,6 +20,27 @@ struct outcome {
     raft_id to;
     bool ok;
 };
+
+static struct node_syncs syncs_of(struct server *s)
+{
+    struct histogram *h = &s->counts.wal_fsync;
+    struct node_syncs syncs = {.total_ns = atomic_load(&h->sum)};
+    for (size_t i = 0; i <= HISTOGRAM_BUCKETS_MAX; i++)
+        syncs.count += atomic_load(&h->bucket[i]);
+    return syncs;
+}
+
+void server__pace_init(struct server *s, struct node_pace *pace)
+{
+    thread_give_way();
+    node_pace_init(pace, s->clock.mono_ns(s->clock.arg), syncs_of(s));
+}
+
+void server__pace(struct server *s, struct node_pace *pace)
+{
+    uint64_t pause_ns = node_pace_pause_ns(pace, s->clock.mono_ns(s->clock.arg), syncs_of(s));
+    if (pause_ns > 0) thread_pause(pause_ns);
+}
 
 static void step_outcome(struct server *s, struct call_item *call)
 {
@@ -44,6 +66,7 @@ static int prepare(struct sender *x)
     if (rc < 0) return rc;
     rc = storage_describe(x->image.hold.backend, x->image.read, s->alloc, snapshot, &x->em);
     for (rc = rc < 0 ? rc : 1; rc > 0;) {
+        server__pace(s, &x->pace);
         bool stopping = atomic_load(&s->phase) >= SERVER_STOPPING;
         rc = stopping ? E_STOPPED : bbolt_writer_plan(x->image.writer, PLAN_ROWS, &x->em);
     }
@@ -58,6 +81,7 @@ static int write_file(struct sender *x, struct peer_snapshot_out *out)
         if (rc < 0 || got == 0) return rc;
         rc = peer_snapshot_write(out, bytes_of(x->piece, got));
         if (rc < 0) return rc;
+        server__pace(x->s, &x->pace);
     }
 }
 
@@ -80,6 +104,7 @@ static void send_snapshot(void *arg)
     struct sender *x = arg;
     struct server *s = x->s;
     struct peer_snapshot_out *out = NULL;
+    server__pace_init(s, &x->pace);
     int rc = prepare(x);
     if (rc == 0) rc = peer_snapshot_send(s->peers.transport, &x->message, &out, report, s);
     if (rc < 0) {

@@ -231,6 +231,7 @@ static void work_purge(struct work *w)
     if (keep > 0 && frugal) keep = 1;
     /* While there is space, the .snap files are left to purge.c. */
     storage_purge(&storage, frugal ? s->config->max_snapshots : 0, keep);
+    storage_drop_received(&storage, item->index);
     server__apply_post(s, &item->input, APPLY_IN_SNAPSHOT, false);
 }
 

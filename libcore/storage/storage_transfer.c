@@ -4,6 +4,7 @@
 
 #include <stdio.h>
 
+#include "base/assert.h"
 #include "base/endian.h"
 #include "base/err.h"
 #include "snap/snap_v2.h"
@@ -52,13 +53,13 @@ static void converted_path(const struct storage *s, char out[STORAGE_PATH_BYTES_
     (void)snprintf(out, STORAGE_PATH_BYTES_MAX, "%s.tmp.received", s->dir->db);
 }
 
-bool storage_incoming_begin(struct storage_incoming *in, const struct storage *s)
+void storage_incoming_begin(struct storage_incoming *in, const struct storage *s)
 {
-    if (atomic_exchange(&in->busy, true)) return false;
+    bool busy = atomic_exchange(&in->busy, true);
+    ASSERT(!busy);
     in->storage = *s;
     (void)snprintf(in->body, sizeof in->body, "%s.tmp.incoming", s->dir->db);
     converted_path(s, in->store);
-    return true;
 }
 
 static int copy_body(const struct disk *d, struct disk_file *file, storage_piece_fn next, void *arg)
@@ -118,11 +119,11 @@ void storage_incoming_discard(struct storage_incoming *in)
     storage_incoming_end(in);
 }
 
-void storage_incoming_placed(const struct storage_incoming *in, raft_index index)
+void storage_drop_received(const struct storage *s, raft_index index)
 {
-    const struct snap_opts o = storage_snap_opts(&in->storage);
+    const struct snap_opts o = storage_snap_opts(s);
     struct errmsg em = {""};
-    if (snap_db_release(&o, in->storage.dir->snap, index + 1, &em) < 0)
+    if (snap_db_release(&o, s->dir->snap, index + 1, &em) < 0)
         LOG(o.log, LOG_WARN, "failed to remove a .snap.db file", LOGF_STR("error", em.text));
 }
 
@@ -216,6 +217,15 @@ static int put_in_place(const struct storage *s, const struct storage_format *fo
     return 0;
 }
 
+/* The rename that put the store in place may not be durable yet. A newer body stays: its record may
+ * be in the WAL, and count once a later commit index covers it. */
+static void drop_left_over(const struct storage *s, raft_index applied)
+{
+    const struct disk *d = s->opts->disk;
+    bool damaged = applied == UINT64_MAX;
+    if (!damaged && d->sync_dir(d->arg, s->dir->snap) == 0) storage_drop_received(s, applied);
+}
+
 int storage_finish_install(const struct storage *s, const struct storage_format *format,
                            struct errmsg *em)
 {
@@ -229,7 +239,11 @@ int storage_finish_install(const struct storage *s, const struct storage_format 
     if (!any) return rc;
     rc = format->applied(format->arg, &applied, em);
     if (rc == 0) rc = newest_snapshot(s, &wanted, em);
-    if (rc < 0 || wanted <= applied) return rc;
+    if (rc < 0) return rc;
+    if (wanted <= applied) {
+        drop_left_over(s, applied);
+        return 0;
+    }
     rc = snap_db_path(s->dir->snap, wanted, body, sizeof body);
     if (rc == 0) rc = d->stat(d->arg, body, &st);
     if (rc == E_NOENT) return 0; /* storage_open_wal() then refuses the start */

@@ -2,13 +2,14 @@
  *
  * The steps of a receiver are:
  *
- *   1. storage_incoming_begin(), storage_incoming_save(): the body goes into a temporary file.
+ *   1. With the receive slot (node/node_transfer.h), storage_incoming_begin() and
+ *      storage_incoming_save(): the body goes into a temporary file.
  *   2. The caller converts the body into a store and loads its tables.
  *   3. storage_incoming_keep(): the body becomes INDEX.snap.db.
  *   4. node_raft_snapshot(). If it refuses, or after an error: storage_incoming_discard().
  *   5. storage_write() of the PERSIST that follows.
  *   6. At NODE_APPLY_INSTALL the caller renames the converted store into place, durably, and calls
- *      storage_incoming_placed().
+ *      storage_drop_received().
  *   7. node_apply_installed(), storage_incoming_end().
  *
  * After a crash before step 5 the old state is intact. After one between steps 5 and 6,
@@ -38,8 +39,8 @@ struct storage_incoming {
     char store[STORAGE_PATH_BYTES_MAX]; /* the converted copy */
 };
 
-/* Returns false while another snapshot is between steps 1 and 7. Any thread. */
-bool storage_incoming_begin(struct storage_incoming *in, const struct storage *s);
+/* No other snapshot may be between steps 1 and 7. Any thread. */
+void storage_incoming_begin(struct storage_incoming *in, const struct storage *s);
 
 /* Yields the piece of the body that begins at `offset`, empty at the end, or returns an error. */
 typedef int (*storage_piece_fn)(void *arg, uint64_t offset, struct bytes *piece);
@@ -56,8 +57,9 @@ int storage_incoming_keep(struct storage_incoming *in, const struct storage_stat
 /* Deletes the files, and ends. The converted store must be closed. */
 void storage_incoming_discard(struct storage_incoming *in);
 
-/* Deletes the bodies that the store at `index` has made useless. A failure is only logged. */
-void storage_incoming_placed(const struct storage_incoming *in, raft_index index);
+/* Deletes the bodies that the store, durably at `index`, has made useless. A failure is only
+ * logged. Any thread. */
+void storage_drop_received(const struct storage *s, raft_index index);
 
 void storage_incoming_end(struct storage_incoming *in);
 
@@ -73,7 +75,8 @@ struct storage_format {
 /* Finds out whether there is any INDEX.snap.db. Errors: of the disk. */
 int storage_has_received(const struct storage *s, bool *out);
 
-/* Before the store is opened: replaces it by INDEX.snap.db if the WAL begins after it.
+/* Before the store is opened: replaces it by INDEX.snap.db if the WAL begins after it, and
+ * deletes the bodies that are not newer than the store.
  * Errors: those of `format`, of the disk and of wal_survey(). */
 int storage_finish_install(const struct storage *s, const struct storage_format *format,
                            struct errmsg *em);

@@ -109,6 +109,7 @@ static void tick_raft(struct host *h, struct job *job)
 {
     struct process *p = h->p;
     p->raft_tick_queued = false;
+    p->ticks++;
     (void)node_raft_tick(p->raft, host_now_ns(h));
     if (p->leaving && atomic_load(&p->status.handed_over)) (void)node_raft_stop(p->raft);
 }

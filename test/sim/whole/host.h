@@ -8,6 +8,7 @@
 
 #include "auth/live.h"
 #include "backend/memory.h"
+#include "net.h"
 #include "node/node_lease.h"
 #include "node/node_peers.h"
 #include "region.h"
@@ -19,6 +20,7 @@
 
 struct sim;
 struct host;
+struct transfer;
 
 enum lane_id { LANE_RAFT, LANE_APPLY, LANE_IO, LANE_WAL, LANE_STORE, LANE_WORKER, LANE_COUNT };
 
@@ -80,6 +82,13 @@ struct process {
     raft_index written; /* the highest index, though a later write may have replaced it */
     raft_index written_commit, synced_commit;
     bool stalled; /* raft was told that the disk is full */
+    struct sending {
+        struct transfer *transfer; /* NULL: none is on the wire */
+        raft_index match;          /* when the last one began */
+        raft_term failed_term;     /* not 0: the last one failed, */
+        uint64_t failed_tick;      /* when `ticks` had this value */
+    } sending[NET_HOSTS];
+    uint64_t ticks; /* of the raft actor */
     struct storage_incoming incoming;
     struct tables *received;
     struct tables *tables;
@@ -202,7 +211,7 @@ void host_request_defragment(struct host *h);
 void host_defragment(struct host *h);
 
 void host_send_snapshot(struct host *h, const struct raft_message *m);
-void host_receive_snapshot(struct host *h, const struct raft_message *m);
+void host_transfer(struct host *h, const struct node_transfer *t);
 void host_install(struct host *h);
 int host_finish_install(struct host *h, struct errmsg *em);
 

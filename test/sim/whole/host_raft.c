@@ -39,11 +39,6 @@ void host_send(struct host *h, const struct raft_message *m)
         copy.entries[i] = m->entries[i];
         copy.entries[i].data = copy_data(alloc, m->entries[i].data);
     }
-    if (m->snapshot != NULL) {
-        copy.snapshot = alloc_new(alloc, sizeof *copy.snapshot);
-        *copy.snapshot = *m->snapshot;
-        copy.snapshot->data = copy_data(alloc, m->snapshot->data);
-    }
     net_send(&s->net, &copy);
 }
 
@@ -60,10 +55,7 @@ void host_receive(struct host *h, struct raft_message *m)
         return;
     }
     h->p->peers |= model_bit(m->from); /* a request names its sender's URLs */
-    if (m->type == RAFT_MSG_SNAP)
-        host_receive_snapshot(h, m);
-    else
-        host_post(h, LANE_RAFT, step_message)->u.message = *m;
+    host_post(h, LANE_RAFT, step_message)->u.message = *m;
 }
 
 static void step_lost_peer(struct host *h, struct job *job)
@@ -174,6 +166,7 @@ void host_raft_flush(struct host *h)
         case NODE_RAFT_PERSIST: host_persist(h, &o.u.persist); break;
         case NODE_RAFT_SEND: send_message(h, &o.u.message); break;
         case NODE_RAFT_SEND_SNAPSHOT: host_send_snapshot(h, &o.u.message); break;
+        case NODE_RAFT_TRANSFER: host_transfer(h, &o.u.transfer); break;
         case NODE_RAFT_LOAD: host_read_back(h, &o.u.load); break;
         case NODE_RAFT_NOTE: give_note(h, &o.u.note); break;
         case NODE_RAFT_REPLY: host_replied(h, &o.u.reply); break;

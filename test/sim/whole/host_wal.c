@@ -34,6 +34,7 @@ static void step_snapshot_done(struct host *h, struct job *job)
 static void purge(struct host *h, struct job *job)
 {
     storage_purge(&h->p->storage, 2, 1 + world_below(&h->sim->world, 2));
+    storage_drop_received(&h->p->storage, job->u.output.u.snapshot.index);
     h->sim->counts[COUNT_SNAPSHOTS]++;
     struct job *done = host_post(h, LANE_APPLY, step_snapshot_done);
     done->u = job->u;

@@ -8,7 +8,7 @@ enum {
     CALM_US_MAX = 60 * WORLD_S,
     LAG_US_MAX = 5 * WORLD_S,   /* of a follower that is to need a snapshot */
     ARMED_US_MAX = 3 * WORLD_S, /* an occasion with fewer steps than were drawn ends the wait */
-    TRANSFER_STEPS_MAX = 12,
+    TRANSFER_STEPS_MAX = 16,
     CHANGE_STEPS_MAX = 48,
     LEASE_TTL_S = 2
 };

@@ -61,21 +61,6 @@ static void arrive(void *arg, struct raft_message *m)
     host_receive(&s->hosts[m->to], m);
 }
 
-static void step_snapshot_sent(struct host *h, struct job *job)
-{
-    node_raft_snapshot_sent(h->p->raft, job->u.number, job->ok);
-}
-
-static bool snapshot_sent(void *arg, raft_id from, raft_id to, bool ok)
-{
-    struct sim *s = arg;
-    if (s->hosts[from].p == NULL) return true;
-    struct job *job = host_post(&s->hosts[from], LANE_RAFT, step_snapshot_sent);
-    job->u.number = to;
-    job->ok = ok;
-    return true;
-}
-
 /* --- members come and go ---------------------------------------------------------------------- */
 
 /* Returns true once a quorum has applied the removal, and so can never need the member again. */
@@ -182,7 +167,6 @@ static void begin(struct sim *s, const struct runner_seed *seed)
                           .alloc = alloc,
                           .weather = s->plan.weather,
                           .arrive = arrive,
-                          .snapshot_done = snapshot_sent,
                           .arg = s,
                           .proposals_once = true};
     check_init(&s->check, w, (struct model_conf){0});

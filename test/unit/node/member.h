@@ -395,6 +395,7 @@ static inline void member_raft_outputs(struct member_world *w)
         case NODE_RAFT_LOAD:
             MEMBER_INSIST(node_raft_loaded(w->raft, &o.u.load, E_NOTFOUND, NULL, 0));
             break;
+        case NODE_RAFT_TRANSFER: break;
         case NODE_RAFT_SEND_SNAPSHOT:
         case NODE_RAFT_SEND: raft_message_deinit(&o.u.message, &w->heap.alloc); break;
         case NODE_RAFT_NOTE: MEMBER_INSIST(node_apply_note(w->apply, &o.u.note)); break;

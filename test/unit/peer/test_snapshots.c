@@ -112,6 +112,32 @@ static void a_failed_source_never_looks_like_a_complete_file(void **state)
     assert_int_equal(sender_result(&s), E_INTR);
 }
 
+static void a_cancel_unblocks_the_writer_and_ends_the_receiver(void **state)
+{
+    struct pair *p = *state;
+    pair_connect(p);
+    struct sender s = {.bytes = ENDLESS};
+    sender_start(&s, &p->a, 2);
+    EVENTUALLY(p->b.snapshot != NULL);
+    assert_int_equal(peer_snapshot_cancel(p->a.t, 2, "given up"), 0);
+    assert_int_equal(sender_result(&s), E_CLOSED);
+    assert_int_equal(read_file(&p->b), E_CLOSED);
+    peer_snapshot_in_finish(p->b.snapshot, 500, "aborted");
+}
+
+static void an_abort_fails_the_reader(void **state)
+{
+    struct pair *p = *state;
+    pair_connect(p);
+    struct sender s = {.bytes = ENDLESS};
+    sender_start(&s, &p->a, 2);
+    EVENTUALLY(p->b.snapshot != NULL);
+    peer_snapshot_in_abort(p->b.snapshot);
+    assert_int_equal(read_file(&p->b), E_CLOSED);
+    peer_snapshot_in_finish(p->b.snapshot, 500, "aborted");
+    assert_int_equal(sender_result(&s), E_PROTO);
+}
+
 static void stop_in_the_middle(struct pair *p, struct member *stopped)
 {
     pair_connect(p);
@@ -150,6 +176,8 @@ int main(void)
         PAIR_CASE(a_large_file_arrives_whole_in_bounded_pieces),
         PAIR_CASE(an_early_refusal_unblocks_the_writer),
         PAIR_CASE(a_failed_source_never_looks_like_a_complete_file),
+        PAIR_CASE(a_cancel_unblocks_the_writer_and_ends_the_receiver),
+        PAIR_CASE(an_abort_fails_the_reader),
         PAIR_CASE(a_stop_of_the_sender_ends_both_sides),
         PAIR_CASE(a_stop_of_the_receiver_ends_both_sides),
         PAIR_CASE(a_snapshot_for_an_unknown_member_completes_with_an_error),

@@ -1,0 +1,34 @@
+/* Pacing a transfer by what it does to the WAL's syncs (node/node_transfer.h).
+ *
+ * A fixed rate was rejected: it is too slow for one disk and too fast for another. */
+#include "base/assert.h"
+#include "node/node_transfer.h"
+
+enum {
+    SLICE_NS = 10 * 1000 * 1000, /* of work between two decisions */
+    NOISE_NS = 1000 * 1000,      /* by which a sync may be late for other reasons */
+    PAUSE_PER_WORK = 3,          /* so a transfer keeps a quarter of its speed */
+    PAUSE_NS_MAX = 100 * 1000 * 1000
+};
+
+void node_pace_init(struct node_pace *p, uint64_t now_ns, struct node_syncs syncs)
+{
+    ASSERT(p != NULL);
+    *p = (struct node_pace){.usual_ns = syncs.count == 0 ? 0 : syncs.total_ns / syncs.count,
+                            .seen = syncs,
+                            .resumed_ns = now_ns};
+}
+
+uint64_t node_pace_pause_ns(struct node_pace *p, uint64_t now_ns, struct node_syncs syncs)
+{
+    ASSERT(syncs.count >= p->seen.count);
+    if (now_ns < p->resumed_ns + SLICE_NS) return 0;
+    uint64_t count = syncs.count - p->seen.count;
+    uint64_t mean_ns = count == 0 ? 0 : (syncs.total_ns - p->seen.total_ns) / count;
+    bool delays = p->usual_ns != 0 && mean_ns > 2 * p->usual_ns + NOISE_NS;
+    uint64_t pause_ns = delays ? PAUSE_PER_WORK * (now_ns - p->resumed_ns) : 0;
+    if (pause_ns > PAUSE_NS_MAX) pause_ns = PAUSE_NS_MAX;
+    p->seen = syncs;
+    p->resumed_ns = now_ns + pause_ns;
+    return pause_ns;
+}
