@@ -1,4 +1,6 @@
 /* doctor: runs the checks once, and prints their findings. */
+#include <string.h>
+
 #include "base/err.h"
 #include "doctor.h"
 #include "os/heap.h"
@@ -14,6 +16,31 @@ static const struct {
                   [DOCTOR_WARNING] = {"warning", "warnings", EXIT_WARNINGS},
                   [DOCTOR_BROKEN] = {"broken", "broken", EXIT_BROKEN}};
 
+/* The entry of doc/troubleshooting.md for the problems that each check finds. */
+static const struct {
+    const char *check;
+    const char *entry;
+} ENTRIES[] = {
+    {"reachability", "a-member-is-down"},
+    {"leader", "there-is-no-leader"},
+    {"versions", "members-run-different-versions"},
+    {"raft-lag", "a-member-lags-behind"},
+    {"hashes", "the-members-data-differs"},
+    {"alarms", "an-alarm-is-active"},
+    {"quota", "the-quota-is-full"},
+    {"reclaimable", "the-store-is-mostly-free-pages"},
+    {"sync-latency", "requests-are-slow-or-the-leader-keeps-changing"},
+    {"certificates", "a-certificate-expires"},
+};
+
+static void print_entry(struct cli_out *out, const char *check)
+{
+    for (size_t i = 0; i < sizeof ENTRIES / sizeof *ENTRIES; i++) {
+        if (strcmp(ENTRIES[i].check, check) == 0)
+            cli_printf(out, "%-8s see: troubleshooting.md#%s\n", "", ENTRIES[i].entry);
+    }
+}
+
 static void print_text(struct cli_out *out, const struct doctor_finding *f)
 {
     const struct probe *p = f->probe;
@@ -24,6 +51,7 @@ static void print_text(struct cli_out *out, const struct doctor_finding *f)
     }
     cli_printf_visible(out, "%s\n", f->message.text);
     if (f->next_step != NULL) cli_printf(out, "%-8s next step: %s\n", "", f->next_step);
+    if (f->severity >= DOCTOR_WARNING) print_entry(out, f->check);
 }
 
 static void put_json(struct json_writer *w, const struct doctor_finding *f)
@@ -125,15 +153,15 @@ static const struct cli_flag DOCTOR_ROWS[] = {
 const struct cli_command ctl_doctor_command = {
     .name = "doctor",
     .brief = "Check a cluster and suggest the next steps",
-    .details =
-        "Check all members of a cluster: reachability, leader, versions, raft lag, hashes, "
-        "alarms, quota, reclaimable space, WAL sync latency and certificates. Each problem "
-        "comes with its next step. Nothing is written, but hashing reads each store once.\n\n"
-        "The exit code is 0 if the cluster is healthy, 1 with warnings, and 2 if it is "
-        "broken or unreachable. The formats are simple, json and jsonl.\n\n"
-        "Examples:\n"
-        "  etcd-ctl doctor\n"
-        "  etcd-ctl doctor -w json | jq '.findings[] | select(.severity != \"ok\")'",
+    .details = "Check all members of a cluster: reachability, leader, versions, raft lag, hashes, "
+               "alarms, quota, reclaimable space, WAL sync latency and certificates. Each problem "
+               "comes with its next step, and its entry in the manual, which is installed in "
+               "share/doc/etcd-c. Nothing is written, but hashing reads each store once.\n\n"
+               "The exit code is 0 if the cluster is healthy, 1 with warnings, and 2 if it is "
+               "broken or unreachable. The formats are simple, json and jsonl.\n\n"
+               "Examples:\n"
+               "  etcd-ctl doctor\n"
+               "  etcd-ctl doctor -w json | jq '.findings[] | select(.severity != \"ok\")'",
     .group = CTL_GROUP_CLUSTER,
     .rows = DOCTOR_ROWS,
     .row_count = sizeof DOCTOR_ROWS / sizeof *DOCTOR_ROWS,

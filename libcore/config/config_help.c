@@ -35,7 +35,7 @@ const char *config_usage_brief(void)
            "    Start with only the settings in FILE.\n\n"
            "  etcd-server gateway start | grpc-proxy start\n"
            "    Run a TCP gateway or a gRPC proxy; each has its own --help.\n\n"
-           "Every flag can also be set in the environment: --log-level is ETCD_LOG_LEVEL.\n";
+           "A member's settings are also variables: --log-level is ETCD_LOG_LEVEL.\n";
 }
 
 static const char EXAMPLES[] =

@@ -63,7 +63,7 @@ def expect_holds(source, keys, size):
 def run_documented_steps(member, heading):
     """Runs the first shell block under a heading of doc/troubleshooting.md as it is written."""
     with open(os.path.join(ROOT, "doc/troubleshooting.md")) as page:
-        steps = re.search(rf"### {heading}\n.*?```sh\n(.*?)```", page.read(), re.S).group(1)
+        steps = re.search(rf"## {heading}\n.*?```sh\n(.*?)```", page.read(), re.S).group(1)
     env = {**os.environ, "PATH": f"{BIN}:{os.environ['PATH']}"}
     env.update(ETCDCTL_ENDPOINTS=member.endpoint)
     done = subprocess.run(["sh", "-ec", steps], env=env, capture_output=True, text=True)
@@ -78,7 +78,7 @@ def a_full_quota_is_recovered_by_the_documented_steps(folder):
     for _ in range(3):
         with Raw(member.endpoint) as raw:
             until(lambda r=raw: r.put("k", "v" * 50000).status == REFUSED, "a full quota", 60, 0)
-        run_documented_steps(member, "A full quota")
+        run_documented_steps(member, "The quota is full")
         expect(status(member)["dbSize"] < MB, True, "the file has shrunk")
         member.ctl("put", "k", "again")
 
@@ -104,7 +104,7 @@ def back_up_and_recover(folder, member, keys, size):
     expect_holds(member.start(), keys, size)
     kept = keys[: len(keys) // 10]
     member.ctl("del", keys[len(kept)], "--from-key")
-    run_documented_steps(member, "A full disk")
+    run_documented_steps(member, "The disk is full")
     member.ctl("put", "after", "recovery")
     held = content(member)
     expect(len(held[1]), len(kept) + 1)

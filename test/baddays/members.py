@@ -51,7 +51,7 @@ def writes_fill(folder, which):
         cluster.start()
         kept = keys[:10]
         cluster.leader().insist("del", keys[10], "--from-key")
-        run_documented_steps(cluster.leader(), "A full disk")
+        run_documented_steps(cluster.leader(), "The disk is full")
         for member in cluster.members:
             member.ctl("put", member.name, "recovered")
             expect_holds(member, kept, SIZE)

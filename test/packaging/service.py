@@ -45,7 +45,7 @@ def restore(folder, prepare):
     run(machine, "systemctl enable --now etcd; etcdctl put key saved\n"
                  "etcdctl snapshot save backup.db; etcdctl put key later")
     expect(machine.run(f"stat -c %u /proc/{main_pid(machine)}") == "0\n", False, "it runs as root")
-    run(machine, re.search(r"```sh\n(sudo systemctl stop etcd\n.*?)```", MANUAL, re.S)[1])
+    run(machine, re.search(r"```sh\n(sudo etcd-utl snapshot restore .*?)```", MANUAL, re.S)[1])
     expect(run(machine, "etcdctl get key"), "key\nsaved\n")
 
     units = re.findall(r"```ini\n# (/etc/systemd/\S+)\n(.*?)```", MANUAL, re.S)

@@ -14,9 +14,9 @@ sys.path.append(f"{ROOT}/test/docs")
 examples = importlib.import_module("examples")
 
 
-def section():
+def section(heading="Point-in-time recovery"):
     page = examples.read(f"{ROOT}/doc/backup.md")
-    return page.split("\n## Point-in-time recovery\n")[1].split("\n## ")[0]
+    return page.split(f"\n## {heading}\n")[1].split("\n## ")[0]
 
 
 def the_walkthrough_undoes_a_deletion(folder):
@@ -24,15 +24,16 @@ def the_walkthrough_undoes_a_deletion(folder):
 
 
 def the_walkthrough_finds_a_deletion_in_a_txn(folder):
-    deletion = "etcd-ctl del --prefix /app/\n"
+    deletion = "etcd-ctl del --prefix /app/ &&\n"
     expect(section().count(deletion), 1)
-    text = section().replace(deletion, "etcd-ctl del --prefix /app/ --expect 2\n")
+    text = section().replace(deletion, "etcd-ctl del --prefix /app/ --expect 2 &&\n")
     examples.run_blocks(folder, f'```sh\nPATH="$BIN:$PATH"\n```\n\n{text}')
 
 
 def the_units_make_a_backup_that_restores(folder):
     server, backups, commands = member(folder), f"{folder}/backups", {}
-    for name, text in re.findall(r"```ini\n# /etc/systemd/system/(\S+)\n(.*?)```", section(), re.S):
+    units = section("Backups under systemd")
+    for name, text in re.findall(r"```ini\n# /etc/systemd/system/(\S+)\n(.*?)```", units, re.S):
         text = text.replace("=etcd-wal", f"={BIN}/etcd-wal").replace("/var/backups/etcd", backups)
         text = text.replace("/var/lib/etcd/default", server.data)
         with open(f"{folder}/{name}", "w") as unit:

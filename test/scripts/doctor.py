@@ -197,10 +197,15 @@ def the_report_as_text(folder):
     text = m.ctl("doctor", ANY_DISK)
     expect_in("ok       leader        default leads\n", text)
     expect_in("\n         next step: ", text)
+    expect("see: " in text, False, "a link without a problem")
     expect(text.splitlines()[-1], "status: healthy")
     lines = m.ctl("doctor", ANY_DISK, "-w", "jsonl").splitlines()
     expect([json.loads(line)["check"] for line in lines], CHECKS)
     expect(m.ctl("doctor", "--max-lag=-1", check=False).returncode, 128)
+    m.stop()
+    text = m.ctl("doctor", "--command-timeout=100ms", check=False).stdout
+    expect_in("\n         see: troubleshooting.md#a-member-is-down\n", text)
+    expect(text.splitlines()[-1], "status: broken")
 
 
 def add(tap):

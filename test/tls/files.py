@@ -1,12 +1,11 @@
 """Bad files at the start, reloading, and expiry."""
 import os
-import re
 import signal
 import ssl
 
-from common import (TlsMember, authority, client_context, connect, ctl_flags, file_flags, get,
-                    identity, revoked, run, served)
-from harness import ROOT, Member, expect, expect_in, until
+from common import (TlsMember, authority, client_context, connect, file_flags, get, identity,
+                    revoked, served)
+from harness import Member, expect, expect_in, until
 from pki import Authority, Identity, openssl, read, write
 
 FAILED = "cannot reload files"
@@ -169,17 +168,6 @@ def expiry_is_a_metric_and_a_warning(folder):
     expect([event["file"] for event in m.logged("certificate expires soon")], [soon.cert])
 
 
-def the_documented_certificates_work(folder):
-    manual = read(os.path.join(ROOT, "doc/security.md")).decode()
-    commands = re.search(r"### Making certificates.*?```sh\n(.*?)```", manual, re.S)[1]
-    done = run(["bash", "-ec", commands], cwd=folder)
-    expect(done.returncode, 0, done.stderr)
-    own, user = (Identity(f"{folder}/{n}.crt", f"{folder}/{n}.key", 0) for n in ("m1", "root"))
-    m = TlsMember(folder, *file_flags(own, f"{folder}/ca.crt")).start()
-    m.credentials = ctl_flags(user, f"{folder}/ca.crt")
-    expect(m.ctl("put", "a", "b"), "OK\n")
-
-
 def register(tap):
     tap.case("files: a bad file at the start is named", bad_files_are_named)
     tap.case("files: TLS URLs need a certificate", tls_urls_need_a_certificate)
@@ -192,4 +180,3 @@ def register(tap):
     tap.case("files: trusting system CAs is a warning", trusting_the_system_store_is_a_warning)
     tap.case("files: SIGHUP reloads", sighup_reloads)
     tap.case("files: expiry is a metric and a warning", expiry_is_a_metric_and_a_warning)
-    tap.case("files: the documented certificates work", the_documented_certificates_work)

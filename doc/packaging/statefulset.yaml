@@ -1,0 +1,101 @@
+# Three members with mutual TLS. doc/kubernetes.md makes the Secret etcd-tls and the ConfigMap etcd.
+apiVersion: v1
+kind: Service
+metadata:
+  name: etcd
+spec:
+  clusterIP: None
+  # No member is ready before it has found the others.
+  publishNotReadyAddresses: true
+  selector: {app: etcd}
+  ports:
+    - {name: client, port: 2379}
+    - {name: peer, port: 2380}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: etcd
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app: etcd}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: etcd
+spec:
+  serviceName: etcd
+  replicas: 3
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels: {app: etcd}
+  template:
+    metadata:
+      labels: {app: etcd}
+    spec:
+      # Kubernetes would otherwise set ETCD_ variables for a Service whose name begins with etcd.
+      enableServiceLinks: false
+      securityContext: {runAsNonRoot: true, runAsUser: 65534, runAsGroup: 65534, fsGroup: 65534}
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {app: etcd}
+      containers:
+        - name: etcd
+          image: registry.example.org/etcd-c/etcd:3.7.1
+          envFrom:
+            - configMapRef: {name: etcd, optional: true}
+          env:
+            - name: POD
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: NAMESPACE
+              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            - name: DOMAIN
+              value: etcd.$(NAMESPACE).svc.cluster.local
+          command:
+            - etcd
+            - --name=$(POD)
+            - --data-dir=/var/lib/etcd/default
+            - --initial-cluster=etcd-0=https://etcd-0.$(DOMAIN):2380,etcd-1=https://etcd-1.$(DOMAIN):2380,etcd-2=https://etcd-2.$(DOMAIN):2380
+            - --listen-client-urls=https://0.0.0.0:2379
+            - --advertise-client-urls=https://$(POD).$(DOMAIN):2379
+            - --cert-file=/etc/etcd/etcd.crt
+            - --key-file=/etc/etcd/etcd.key
+            - --trusted-ca-file=/etc/etcd/ca.crt
+            - --client-cert-auth
+            - --listen-peer-urls=https://0.0.0.0:2380
+            - --initial-advertise-peer-urls=https://$(POD).$(DOMAIN):2380
+            - --peer-cert-file=/etc/etcd/etcd.crt
+            - --peer-key-file=/etc/etcd/etcd.key
+            - --peer-trusted-ca-file=/etc/etcd/ca.crt
+            # Clients have certificates of the same CA.
+            - --peer-cert-allowed-cn=etcd
+            - --listen-metrics-urls=http://0.0.0.0:2381
+            - --auto-compaction-retention=1h
+          startupProbe:
+            httpGet: {path: /livez, port: 2381}
+            periodSeconds: 5
+            failureThreshold: 120
+          livenessProbe:
+            httpGet: {path: /livez, port: 2381}
+            timeoutSeconds: 10
+          readinessProbe:
+            httpGet: {path: /readyz, port: 2381}
+            timeoutSeconds: 10
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/etcd}
+            - {name: tls, mountPath: /etc/etcd, readOnly: true}
+      volumes:
+        - name: tls
+          secret: {secretName: etcd-tls}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: {storage: 8Gi}
