@@ -3,3 +3,5 @@ OWN_TARGET += docs
 .PHONY: docs-check
 docs-check: all
 	@$(RUN) $(call job,docs)
+TEST_PACKAGES += iproute2 util-linux mount openssl
+docs_LONG_NEEDS = deps-packaging

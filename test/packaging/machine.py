@@ -118,7 +118,7 @@ class Container:
     """systemd-nspawn in a cgroup of its own, which also works where the host has no systemd."""
 
     def __init__(self, folder, root):
-        self.cgroups = [f"/sys/fs/cgroup/{tree}/etcd-test-{os.getpid()}"
+        self.cgroups = [f"/sys/fs/cgroup/{tree}/etcd-test-{os.getpid()}-{id(self)}"
                         for tree in (".", "systemd", "unified")
                         if os.path.exists(f"/sys/fs/cgroup/{tree}/cgroup.procs")]
         harness.RUNNING.append(self)

@@ -1,0 +1,48 @@
+"""The operator's pages, and their blocks of commands."""
+import re
+
+from examples import BLOCK, matches, read
+from harness import ROOT, expect
+
+PAGES = ("running", "kubernetes", "security", "backup", "monitoring", "troubleshooting",
+         "upgrading", "reference")
+
+
+def text_of(name):
+    return read(f"{ROOT}/doc/{name}.md")
+
+
+class Page:
+    """Hands out the blocks of a page by their heading. As a context, it requires that all were."""
+
+    def __init__(self, name):
+        self.name, self.blocks, self.taken = name, {}, set()
+        heading = None
+        for piece in re.finditer(rf"^#+ (?P<heading>[^\n]*)|{BLOCK.pattern}|```.*?```",
+                                 text_of(name), re.M | re.S):
+            heading = piece["heading"] or heading
+            if piece[3]:
+                self.blocks.setdefault(heading, []).append(piece)
+
+    def block(self, heading, number=0):
+        """Returns the commands of a block."""
+        self.taken.add((heading, number))
+        return self.blocks[heading][number][3]
+
+    def section(self, heading):
+        """Returns all blocks under a heading, in the form that examples.run_blocks() takes."""
+        self.taken |= {(heading, number) for number in range(len(self.blocks[heading]))}
+        return "\n".join(piece[0] for piece in self.blocks[heading])
+
+    def expect_output(self, heading, seen):
+        expected = self.blocks[heading][0][4]
+        expect(matches(expected, seen), True, f"{expected}is not\n{seen}")
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, kind, *_):
+        left = [f"{heading} ({number + 1})" for heading, blocks in self.blocks.items()
+                for number in range(len(blocks)) if (heading, number) not in self.taken]
+        if kind is None:
+            expect(left, [], f"blocks of doc/{self.name}.md that no case in test/docs runs")

@@ -1,0 +1,170 @@
+"""Follows each of the operator's pages on the example cluster, and checks what its blocks achieve.
+
+A new block needs a step here. The gate runs the pages with a stand-in for systemd, and the long
+form runs them again with the packages under a real one.
+"""
+import json
+
+from examples import run_blocks
+from harness import expect, expect_in, until
+from hosts import A, B, C, Site, SystemdSite
+from manual import PAGES, Page
+
+EXAMPLE = "Three members with TLS"
+
+
+def paste(site, script):
+    """Runs commands where the manual says that its examples run."""
+    return site.run(f"cd cluster; . ./env\n{script}")
+
+
+def at(host):
+    return f"export ETCDCTL_ENDPOINTS=https://{host}:2379\n"
+
+
+def prepare(site, page):
+    for host in site.hosts:
+        site.run("systemctl stop etcd; rm -rf /var/lib/etcd/* /etc/etcd", host)
+    site.run("rm -rf cluster\n" + page.block(EXAMPLE))
+
+
+def start(site, page=None):
+    page = page or Page("running")
+    prepare(site, page)
+    paste(site, page.block(EXAMPLE, 1) + "etcd-ctl put greeting hello")
+
+
+def voters(site):
+    members = json.loads(paste(site, at(A) + "etcd-ctl member list -w json"))["members"]
+    return {member["name"]: member["ID"] for member in members if not member.get("isLearner")}
+
+
+def expect_greeting(site, *hosts):
+    for host in hosts:
+        expect(paste(site, at(host) + "etcd-ctl get greeting"), "greeting\nhello\n", host)
+
+
+def on_one_server(site, text):
+    folder = site.run("mktemp -dp $PWD").strip()
+    run_blocks(folder, f'```sh\nPATH="$BIN:$PATH"\n```\n\n{text}')
+
+
+def running(site, page):
+    start(site, page)
+    before = voters(site)
+    paste(site, page.block("Replacing a member") + page.block("Adding a member"))
+    after = voters(site)
+    expect([after[name] == before[name] for name in "abc"], [True, True, False], "kept IDs")
+    expect_greeting(site, C)
+    expect(site.run(f"curl -s http://{C}:2381/livez"), "ok\n")
+    for port, who in ((2379, ""), (2380, "--cert root.crt --key root.key")):
+        stranger = f"cd cluster; curl -sSk {who} https://{A}:{port}/version"
+        expect_in(site.attempt(stranger).returncode, (35, 52, 55, 56), f"a refusal at port {port}")
+
+    prepare(site, page)
+    add_c = page.block("Adding a member")
+    paste(site, page.block("Growing one member into three") + add_c.replace("$c", "$b")
+          .replace(" c", " b") + add_c)
+    expect(sorted(voters(site)), ["a", "b", "c"])
+    expect_greeting(site, A, B, C)
+
+
+def security(site, page):
+    start(site)
+    served = (f"openssl s_client -connect {A}:2379 -cert root.crt -key root.key | openssl x509"
+              " || true")
+    paste(site, page.block("Rotating certificates"))
+    until(lambda: paste(site, served) == paste(site, "cat a/server.crt"), "the new certificate")
+    paste(site, page.block("Authentication"))
+    alice = "cd cluster; . ./env; etcd-ctl --user alice --password-file alice.txt"
+    expect(site.run(f"{alice} get /app/greeting"), "/app/greeting\nhello\n")
+    expect_in("permission denied", site.attempt(f"{alice} get greeting").stderr)
+
+
+def backup(site, page):
+    on_one_server(site, page.section("Undoing a `del --prefix`"))
+    start(site)
+    paste(site, page.block("Backup and restore") + "etcd-ctl put greeting later")
+    before = voters(site)
+    paste(site, page.block("Restoring a cluster"))
+    expect_greeting(site, A, B, C)
+    expect(set(voters(site).values()) & set(before.values()), set(), "IDs of the old cluster")
+
+    for host in (B, C):
+        site.run("systemctl stop etcd", host)
+    site.run(page.block("A damaged WAL or store"), B)
+    paste(site, page.block("Losing the majority") + at(A) + "etcd-ctl put greeting alone")
+    expect(list(voters(site)), ["a"])
+    expect("FORCE" in site.run("cat /etc/default/etcd", A), False, "the flag has stayed")
+
+    site.run(f"ssh root@{A} 'cat >backup.db' <cluster/backup.db")
+    site.run(page.block("Restoring a single member"), A)
+    expect_greeting(site, A)
+
+
+def troubleshooting(site, page):
+    """test/baddays runs the blocks about space with a quota and disks that are really full."""
+    start(site)
+    for heading in ("The quota is full", "The disk is full"):
+        paste(site, "etcd-ctl put a old; etcd-ctl put a new\n" + page.block(heading))
+        stale = site.attempt("cd cluster; . ./env; etcd-ctl get a --rev 2")
+        expect_in("has been compacted", stale.stderr)
+
+
+def reference(site, page):
+    job = ("```sh\nprintf '#!/bin/sh\\necho $ETCD_LOCK_KEY >ran' >backup.sh\n"
+           "chmod +x backup.sh\n```\n\n")
+    on_one_server(site, f"<!-- server -->\n```sh\netcd-server\n```\n\n{job}"
+                  + page.section("Locks and elections") + "\n```sh\ngrep ^backup/ ran\n```\n\n"
+                  + page.section("JSON gateway"))
+
+
+def monitoring(_site, _page):
+    """The page has no block; a new one fails the case until it has a step here."""
+
+
+def upgrading(site, page):
+    def processes():
+        return {site.run("systemctl show -p InvocationID etcd", host) for host in site.hosts}
+
+    start(site)
+    before = processes()
+    paste(site, page.block("Rolling forward"))
+    expect(processes() & before, set(), "members that were not restarted")
+    expect_greeting(site, A, B, C)
+
+
+WALKS = (running, security, backup, troubleshooting, reference, monitoring)
+
+
+def follow(site, walk):
+    with Page(walk.__name__) as page:
+        walk(site, page)
+
+
+def with_stand_in(folder, walk):
+    follow(Site(folder), walk)
+
+
+def under_systemd(folder):
+    site = SystemdSite(folder)
+    for walk in (*WALKS, upgrading):
+        follow(site, walk)
+
+
+def a_forgotten_block_fails(_folder):
+    expect({walk.__name__ for walk in WALKS} | {"upgrading", "kubernetes"}, set(PAGES))
+    try:
+        with Page("security") as page:
+            page.block("Authentication")
+    except AssertionError as error:
+        expect_in("Rotating certificates (1)", str(error))
+    else:
+        raise AssertionError("the page passed")
+
+
+def add(tap):
+    for walk in WALKS:
+        tap.case(f"every block of {walk.__name__}.md works", with_stand_in, walk)
+    tap.case("a block that no case runs is noticed", a_forgotten_block_fails)
+    tap.long_case("systemd: the pages work on three machines with the packages", under_systemd)
