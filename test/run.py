@@ -216,8 +216,11 @@ def environment_for(options):
     found.update(CMOCKA_MESSAGE_OUTPUT="TAP", TZ="UTC")
     if len(found.get("TMPDIR", "")) > TMPDIR_LENGTH_MAX:
         del found["TMPDIR"]
-    for name in ("no_proxy", "NO_PROXY"):
-        found[name] = ",".join(filter(None, (found.get(name), "127.0.0.1", "localhost")))
+    # No program under test may use this machine's proxy. They prefer NO_PROXY, while pip, curl and
+    # apt, which may need the proxy for downloads, prefer no_proxy.
+    exceptions = found.get("no_proxy") or found.get("NO_PROXY")
+    found["no_proxy"] = ",".join(filter(None, (exceptions, "127.0.0.1", "localhost")))
+    found["NO_PROXY"] = "*"
     if options.long:
         found["LONG"] = "1"
         found["SEED"] = found.get("SEED") or str(random.randrange(1, 2**31))

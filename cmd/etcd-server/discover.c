@@ -1,9 +1,6 @@
 /* Turns the discovery flags into --initial-cluster, so that the server has one way to bootstrap. */
 #include "discover.h"
 
-#include <signal.h>
-#include <unistd.h>
-
 #include "base/err.h"
 #include "config/cluster.h"
 #include "discovery/peers.h"
@@ -96,6 +93,7 @@ static int ask_registry(struct config *c, const struct log *log, struct buf *clu
                    .send_bytes_max = (uint32_t)c->discovery_max_request_bytes,
                    .recv_bytes_max = (uint32_t)c->discovery_max_recv_bytes,
                    .alloc = &os_heap,
+                   .log = log,
                    .tls = wants_tls ? &tls : NULL},
         .request_timeout_ns = at_least_zero(c->discovery_request_timeout),
         .token = c->discovery_token,
@@ -123,19 +121,6 @@ static bool is_new_member(const struct config *c)
     return wal_exists(&opts, dir.wal, &has_wal, NULL) == 0 && !has_wal;
 }
 
-static void exit_now(int signum)
-{
-    _exit(0);
-}
-
-/* Process 1, as in a container, ignores the signals that it does not handle. */
-static void handle_stop_signals(void (*handler)(int))
-{
-    if (getpid() != 1) return;
-    (void)signal(SIGTERM, handler);
-    (void)signal(SIGINT, handler);
-}
-
 int discover_cluster(struct config *c, const struct log *log, struct errmsg *em)
 {
     bool by_dns = c->discovery_srv[0] != '\0';
@@ -147,13 +132,11 @@ int discover_cluster(struct config *c, const struct log *log, struct errmsg *em)
     struct buf cluster;
     buf_init(&cluster, &os_heap, CLUSTER_BYTES_MAX);
     signals_ignore_pipe();
-    handle_stop_signals(exit_now);
     int rc = os_rand_init();
     if (rc == 0) rc = by_dns ? ask_dns(c, log, &cluster, em) : ask_registry(c, log, &cluster, em);
     if (rc == 0) rc = keep(c, buf_bytes(&cluster), &c->initial_cluster);
     if (rc == 0)
         LOG(log, LOG_INFO, "discovered the cluster", LOGF_STR("cluster", c->initial_cluster));
-    handle_stop_signals(SIG_DFL);
     buf_deinit(&cluster);
     return rc;
 }

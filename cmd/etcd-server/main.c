@@ -10,6 +10,7 @@
 #include "base/err.h"
 #include "base/text.h"
 #include "discover.h"
+#include "early_signals.h"
 #include "os/failpoint.h"
 #include "os/heap.h"
 #include "os/log.h"
@@ -95,6 +96,7 @@ static int run(struct config *c)
     if (address != NULL && failpoint_http_start(address, &failpoints, &em) < 0)
         LOG(face, LOG_WARN, "cannot serve failpoints", LOGF_STR("error", em.text));
 #endif
+    handle_early_signals();
     rc = discover_cluster(c, face, &em);
     if (rc == 0) rc = server_run(c, face, &end, &em);
     if (rc < 0) {

@@ -123,8 +123,8 @@ static int target_one(struct utl *u, const struct utl_restore_values *v,
                    cli_text(v->name));
         return E_CONFIG;
     }
-    int rc = config_cluster_check_urls(own, v->peer_urls.items, v->peer_urls.count, em);
-    if (rc < 0) return rc;
+    int rc = config_cluster_await_urls(own, v->peer_urls.items, v->peer_urls.count, utl_log(u), em);
+    if (rc < 0) return rc == E_AGAIN ? E_CONFIG : rc;
     t->member = own;
     t->wal_dir = cli_text(v->wal_dir);
     t->data_dir = v->data_dir.len > 0 ? cli_text(v->data_dir)

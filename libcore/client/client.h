@@ -18,6 +18,7 @@
 #include "base/errmsg.h"
 
 struct client;
+struct log;
 struct net_dial_opts;
 struct tls_certificate;
 struct tls_opts;
@@ -44,6 +45,7 @@ struct client_opts {
     /* Reports why an endpoint cannot be reached, once per reason: at once for TLS, otherwise when a
      * call has waited in vain for any endpoint. Optional. */
     void (*on_failure)(const char *endpoint, const char *why);
+    const struct log *log; /* for the failure of a proxy, which on_failure gets too; may be NULL */
 };
 
 /* How a call ended. */

@@ -172,10 +172,22 @@ static void on_closed(void *arg, int rc, const char *why)
     endpoint_lost(e, reason);
 }
 
+static void on_proxy_failed(void *arg, const char *proxy, const char *why)
+{
+    const struct endpoint *e = arg;
+    struct errmsg em;
+    errmsg_set(&em, "proxy: %s; connected to %s directly", why, e->address.place);
+    if (e->c->opts.on_failure != NULL) e->c->opts.on_failure(proxy, em.text);
+    net_log_proxy_failure(e->c->opts.log, proxy, why);
+}
+
 static void begin_connect(struct endpoint *e)
 {
-    static const struct net_handler handler = {
-        .opened = on_opened, .received = on_received, .drained = on_drained, .closed = on_closed};
+    static const struct net_handler handler = {.opened = on_opened,
+                                               .received = on_received,
+                                               .drained = on_drained,
+                                               .closed = on_closed,
+                                               .proxy_failed = on_proxy_failed};
     const struct net_dial_opts opts = {.address = &e->address, .tls = e->c->tls};
     /* A client that runs for long picks up renewed files; bad ones leave the old in force. */
     if (e->dialled && e->address.tls && e->c->tls_has_files)
@@ -254,10 +266,24 @@ static void cut_scheme(const char **text, struct net_address *a)
         a->tls = false;
     } else if (cut_prefix(text, "unixs:")) {
         a->tls = a->unix_socket = true;
+    } else if (cut_prefix(text, "unix-abstract:")) {
+        a->unix_socket = true;
+        a->place[0] = '@';
     } else if (cut_prefix(text, "unix:")) {
         a->unix_socket = true;
     }
     if (a->unix_socket) (void)cut_prefix(text, "//");
+}
+
+/* Takes the scheme of one of gRPC's resolvers off `*text`, with its authority. Returns the port of
+ * an endpoint without one. */
+static const char *cut_resolver(const char **text)
+{
+    bool dns = cut_prefix(text, "dns://");
+    if (!dns && !cut_prefix(text, "passthrough://")) return "";
+    *text += strcspn(*text, "/");
+    (void)cut_prefix(text, "/");
+    return dns ? ":443" : "";
 }
 
 int client__tls_init(struct client *c, struct errmsg *em)
@@ -297,17 +323,23 @@ bool client_server_certificate(const struct client *c, struct tls_certificate *o
 int client_endpoint_parse(struct net_address *out, const char *text, bool tls, struct errmsg *em)
 {
     const char *rest = text;
-    struct net_address a = {.tls = tls};
+    struct net_address a = {.tls = tls, .proxy = NET_PROXY_GRPC};
+    struct bytes host;
+    struct bytes port;
+    const char *default_port = cut_resolver(&rest);
     cut_scheme(&rest, &a);
     /* Of a URL only the host counts. */
     size_t len = a.unix_socket ? strlen(rest) : strcspn(rest, "/?#");
     for (size_t at; !a.unix_socket && (at = strcspn(rest, "@")) < len; len -= at + 1)
         rest += at + 1;
-    if (len >= sizeof a.place) {
+    if (len + strlen(default_port) + 1 >= sizeof a.place) {
         errmsg_set(em, "endpoint \"%.32s...\" is too long", text);
         return E_INVAL;
     }
-    memcpy(a.place, rest, len);
+    if (a.unix_socket || sock_split_host_port(bytes_of(rest, len), &host, &port, NULL) == 0)
+        default_port = "";
+    (void)snprintf(a.place + strlen(a.place), sizeof a.place - 1, "%.*s%s", (int)len, rest,
+                   default_port);
     *out = a;
     return 0;
 }

@@ -4,8 +4,9 @@
 
 #include "net/net.h"
 
-/* Parses host:port, http(s)://host:port or unix(s):path. `tls` applies to an endpoint without a
- * scheme, and to "unix". Errors: E_INVAL the endpoint is too long. */
+/* Parses host:port, http(s)://host:port, unix(s):path, or gRPC's dns:///host:port,
+ * passthrough:///host:port and unix-abstract:name. `tls` applies unless the scheme is http, https
+ * or unixs. Errors: E_INVAL the endpoint is too long. */
 int client_endpoint_parse(struct net_address *out, const char *text, bool tls, struct errmsg *em);
 
 /* Returns the HTTP/2 authority, as upstream's client does: host and port, or the last part of a

@@ -3,7 +3,9 @@
 #define CONFIG_CLUSTER_H
 
 #include "base/arena.h"
+#include "base/backoff.h"
 #include "base/errmsg.h"
+#include "base/log.h"
 #include "membership/member.h"
 
 struct config_cluster {
@@ -23,8 +25,24 @@ int config_cluster_parse(const char *text, const char *token, struct arena *aren
 const struct member *config_cluster_named(const struct config_cluster *c, struct bytes name);
 
 /* Checks that `urls`, which a member advertises, are its peer URLs in the cluster. URLs that differ
- * as text are compared by address, so this may block on DNS. Errors: E_CONFIG. */
+ * as text are compared by address, so this may block on DNS.
+ * Errors: E_CONFIG; E_AGAIN they differ as text, and a name does not resolve now. */
 int config_cluster_check_urls(const struct member *m, const struct bytes *urls, size_t count,
                               struct errmsg *em);
+
+/* The wait for a name that is about to appear, as a pod's does. Starts zeroed but for `log`. */
+struct config_name_wait {
+    const struct log *log; /* may be NULL */
+    uint64_t end_ns;
+    struct backoff pauses;
+};
+
+/* After an E_AGAIN with the message in `em`: logs it, pauses and returns true. After 30 s, as in
+ * upstream, it adds the next step to `em` and returns false. */
+bool config_name_wait(struct config_name_wait *w, struct errmsg *em);
+
+/* Repeats config_cluster_check_urls() with config_name_wait(). Errors: the same. */
+int config_cluster_await_urls(const struct member *m, const struct bytes *urls, size_t count,
+                              const struct log *log, struct errmsg *em);
 
 #endif

@@ -48,10 +48,18 @@ void net_log_refusals(struct net *n, const struct log *log, const char *message)
 
 /* --- addresses -------------------------------------------------------------------------------- */
 
+/* Which variable names the proxy for an address, unless NO_PROXY covers it or it is loopback. */
+enum net_proxy_rule {
+    NET_PROXY_NONE,
+    NET_PROXY_GRPC, /* HTTPS_PROXY, with or without TLS */
+    NET_PROXY_HTTP  /* HTTPS_PROXY with TLS, else HTTP_PROXY */
+};
+
 struct net_address {
     char place[NET_PLACE_BYTES_MAX]; /* "host:port", or the path of a unix socket */
     bool unix_socket;
     bool tls; /* the scheme is https or unixs */
+    enum net_proxy_rule proxy;
 };
 
 /* Parses a URL with the scheme http, https, unix or unixs, as url_parse() does. Any thread.
@@ -81,20 +89,30 @@ struct net_handler {
      *   E_PROTO              TLS failed, or a certificate was refused by either side
      * or another error of the system (E_IO for an unreachable host, E_FILES, E_NOMEM). */
     void (*closed)(void *arg, int rc, const char *why);
+    /* The dial has connected directly, because the proxy at "host:port" has failed. Only for a
+     * report: it must not close the connection. At most once a minute per net. Optional. */
+    void (*proxy_failed)(void *arg, const char *proxy, const char *why);
 };
+
+/* Logs what proxy_failed() reports. Any thread. */
+void net_log_proxy_failure(const struct log *log, const char *proxy, const char *why);
 
 struct net_dial_opts {
     const struct net_address *address; /* copied */
     struct tls_context *tls;           /* used only if address->tls; must outlive the connection */
-    uint64_t timeout_ms;               /* for resolving and connecting; 0: NET_DIAL_TIMEOUT_MS */
+    uint64_t timeout_ms;               /* from the end of the lookup; 0: NET_DIAL_TIMEOUT_MS */
 };
 
 /* Starts to connect. A name is resolved again for each dial, outside the loop, and its addresses
- * are tried in turn. The outcome is opened() or closed(). Gives `*out`, which net_close() ends;
- * borrows `handler` until then. Bytes may be queued at once.
+ * are tried 300 ms apart. The outcome is opened() or closed(). Gives `*out`, which net_close()
+ * ends; borrows `handler` until then. Bytes may be queued at once.
  * Errors: E_NOMEM; then no handler is called. */
 int net_dial(struct net *n, const struct net_dial_opts *opts, const struct net_handler *handler,
              void *arg, struct net_conn **out);
+
+/* Returns how long the dial has waited for name lookups so far, for a caller whose own deadline
+ * must not count them. */
+uint64_t net_lookup_ms(const struct net_conn *c);
 
 struct net_accept_opts {
     struct tls_context *tls; /* NULL: plain text; must outlive the connection */

@@ -1,183 +1,152 @@
-/* Dialling: resolve the name, then try its addresses in turn, each with a share of the time. */
+/* Dialling. Where the environment names a proxy, the tunnel has a head start; the direct route
+ * begins when the tunnel has failed or is slow, and the first route to connect wins. */
 #include <string.h>
 
 #include "base/err.h"
-#include "net/net_int.h"
+#include "net/route_int.h"
 #include "net/source.h"
-#include "os/clock.h"
-#include "os/sock_lookup.h"
-#include "os/sock_source.h"
 
-enum { ADDRESS_MS_MIN = 2000 }; /* an address gets this long if the timeout allows, as in Go */
+enum { HEAD_START_MS = 1000 }; /* well below the deadlines of commands and of peers' requests */
 
-/* A name and its addresses; self-contained, because another thread works on a copy. */
-struct resolution {
-    struct net_address address;
-    struct sock_addr addrs[SOCK_ADDRS_MAX];
-    size_t count;
-    int rc;
-    struct errmsg em;
-};
+static const uint64_t PROXY_REPORT_NS = 60ULL * 1000 * 1000 * 1000; /* between two reports */
 
-/* How much a failed attempt says about the other side; the dial reports the highest. "Refused"
- * must not hide that another address of the name stayed silent. */
-enum weight { WEIGHT_NONE, WEIGHT_LOCAL, WEIGHT_REFUSED, WEIGHT_SILENT };
+enum route_state { ROUTE_UNUSED, ROUTE_RUNNING, ROUTE_FAILED };
 
 struct net_dial {
     struct net_conn *conn;
-    struct resolution found; /* its rc and em hold the failure to report */
-    enum weight weight;
-    size_t next; /* index of the next address to try */
-    uint64_t deadline_ms;
-    struct sock_lookup *lookup;
-    struct loop_timer *timer;
-    struct loop_watch *watch;
-    int fd;
+    struct net_address address;
+    struct net_connector direct;
+    enum route_state direct_state, tunnel_state;
+    int direct_rc;
+    struct net_tunnel *tunnel; /* NULL without a proxy */
+    struct errmsg tunnel_failure;
+    struct loop_timer *head_start;
 };
 
-static uint64_t now_ms(void)
+uint64_t net_lookup_ms(const struct net_conn *c)
 {
-    return os_clock.mono_ns(os_clock.arg) / 1000000;
-}
-
-static void close_attempt(struct net_dial *d)
-{
-    loop_watch_close(d->watch);
-    sock_close(d->fd);
-    d->watch = NULL;
-    d->fd = -1;
+    const struct net_dial *d = c->dial;
+    if (d == NULL) return c->lookup_ms;
+    uint64_t direct_ms = net__connector_lookup_ms(&d->direct);
+    uint64_t proxy_ms = d->tunnel != NULL ? net__connector_lookup_ms(&d->tunnel->connector) : 0;
+    return direct_ms > proxy_ms ? direct_ms : proxy_ms;
 }
 
 void net__dial_free(struct net_conn *c)
 {
     struct net_dial *d = c->dial;
     if (d == NULL) return;
-    close_attempt(d);
-    sock_lookup_close(d->lookup);
-    loop_timer_close(d->timer);
+    c->lookup_ms = (uint32_t)net_lookup_ms(c);
+    net__connector_close(&d->direct);
+    if (d->tunnel != NULL) net__tunnel_close(d->tunnel);
+    loop_timer_close(d->head_start);
+    alloc_free(c->net->alloc, d->tunnel, sizeof *d->tunnel);
     alloc_free(c->net->alloc, d, sizeof *d);
     c->dial = NULL;
 }
 
-static void give_up(struct net_dial *d)
+static void succeed(struct net_dial *d, int fd)
 {
-    (void)net__fail(d->conn, d->found.rc, d->found.em.text);
-    net__dial_free(d->conn);
-}
-
-static void attempt_failed(struct net_dial *d, int rc, enum weight weight, const struct errmsg *em)
-{
-    close_attempt(d);
-    if (rc == E_NOENT) rc = E_CONNREFUSED; /* a unix socket's file goes with its server */
-    if (rc == E_CONNREFUSED) weight = WEIGHT_REFUSED;
-    if (weight <= d->weight) return;
-    d->weight = weight;
-    d->found.rc = rc;
-    d->found.em = *em;
-}
-
-static void on_writable(void *arg, unsigned events);
-
-static int start_attempt(struct net_dial *d, struct errmsg *em)
-{
-    uint64_t now = now_ms();
-    uint64_t left_ms = d->deadline_ms > now ? d->deadline_ms - now : 1;
-    uint64_t share_ms = left_ms / (d->found.count - d->next);
-    if (share_ms < ADDRESS_MS_MIN) share_ms = left_ms < ADDRESS_MS_MIN ? left_ms : ADDRESS_MS_MIN;
-    int rc = sock_connect_from(&d->found.addrs[d->next++], d->conn->net->source, &d->fd, em);
-    if (rc < 0 && rc != E_AGAIN) return rc;
-    rc = loop_watch_open(d->conn->net->loop, d->fd, on_writable, d, &d->watch);
-    if (rc < 0) {
-        errmsg_set(em, "dial %s: %s", d->found.address.place, err_text(rc));
-        return rc;
-    }
-    loop_watch_set(d->watch, LOOP_WRITABLE);
-    loop_timer_start(d->timer, share_ms, 0);
-    return 0;
-}
-
-static void try_next(struct net_dial *d)
-{
-    struct errmsg em;
-    while (d->next < d->found.count) {
-        int rc = start_attempt(d, &em);
-        if (rc == 0) return;
-        attempt_failed(d, rc, WEIGHT_LOCAL, &em);
-    }
-    give_up(d);
-}
-
-static void on_writable(void *arg, unsigned events)
-{
-    struct net_dial *d = arg;
     struct net_conn *c = d->conn;
-    struct errmsg em;
-    int rc = sock_connect_finish(d->fd, &d->found.addrs[d->next - 1], &em);
-    if (rc < 0) {
-        attempt_failed(d, rc, WEIGHT_SILENT, &em);
-        try_next(d);
-        return;
-    }
-    int fd = d->fd;
-    d->fd = -1;
-    if (!d->found.address.unix_socket) sock_keepalive(fd, NET_KEEPALIVE_S, NET_KEEPALIVE_S);
     net__dial_free(c);
-    rc = net__attach(c, fd);
+    int rc = net__attach(c, fd);
     if (rc < 0) (void)net__fail(c, rc, NULL);
 }
 
-static void on_timeout(void *arg)
+static void give_up_if_all_failed(struct net_dial *d)
 {
-    struct net_dial *d = arg;
     struct errmsg em;
-    errmsg_set(&em, "dial tcp %s: %si/o timeout", d->found.address.place,
-               d->lookup != NULL ? "name lookup: " : "");
-    attempt_failed(d, E_DEADLINE_EXCEEDED, WEIGHT_SILENT, &em);
-    try_next(d);
+    if (d->direct_state != ROUTE_FAILED || d->tunnel_state == ROUTE_RUNNING) return;
+    em = d->direct.found.em;
+    if (d->tunnel != NULL)
+        errmsg_set(&em, "%s (proxy: %s)", d->direct.found.em.text, d->tunnel_failure.text);
+    (void)net__fail(d->conn, d->direct_rc, em.text);
+    net__dial_free(d->conn);
 }
 
-/* --- resolving -------------------------------------------------------------------------------- */
+/* --- the direct route ------------------------------------------------------------------------- */
 
-static void resolve(void *job)
+void net_log_proxy_failure(const struct log *log, const char *proxy, const char *why)
 {
-    struct resolution *r = job;
-    if (r->address.unix_socket) {
-        r->rc = sock_unix_addr(r->address.place, &r->addrs[0]);
-        r->count = r->rc == 0 ? 1 : 0;
-        errmsg_set(&r->em, "dial unix %s: the path is empty or too long", r->address.place);
-        return;
-    }
-    r->rc = sock_resolve(r->address.place, r->addrs, &r->count, &r->em);
-    if (r->rc == E_AGAIN) r->rc = E_NOTFOUND;
-    if (r->rc < 0) errmsg_prefix(&r->em, "dial tcp");
+    LOG(log, LOG_WARN, "the proxy has failed; connected directly", LOGF_STR("proxy", proxy),
+        LOGF_STR("error", why),
+        LOGF_STR("advice", "list the host in NO_PROXY, or correct HTTPS_PROXY or HTTP_PROXY"));
 }
 
-static void on_resolved(void *arg, const void *job)
+static void report_proxy(const struct net_dial *d)
+{
+    const struct net_conn *c = d->conn;
+    uint64_t now_ns = loop_now_ns(c->net->loop);
+    if (c->handler->proxy_failed == NULL || now_ns < c->net->proxy_report_ns) return;
+    c->net->proxy_report_ns = now_ns + PROXY_REPORT_NS;
+    c->handler->proxy_failed(c->arg, d->tunnel->proxy.address.place,
+                             d->tunnel_state == ROUTE_FAILED ? d->tunnel_failure.text
+                                                             : "no response in time");
+}
+
+static void on_direct(void *arg, int result, const char *why)
 {
     struct net_dial *d = arg;
-    d->found = *(const struct resolution *)job;
-    sock_lookup_close(d->lookup);
-    d->lookup = NULL;
-    try_next(d);
-}
-
-static void start(struct net_dial *d, uint64_t timeout_ms)
-{
-    struct resolution *r = &d->found;
-    d->deadline_ms = now_ms() + timeout_ms;
-    if (r->address.unix_socket || !sock_needs_lookup(r->address.place)) {
-        resolve(r);
-        try_next(d);
+    if (result < 0) {
+        d->direct_state = ROUTE_FAILED;
+        d->direct_rc = result;
+        give_up_if_all_failed(d);
         return;
     }
-    const struct sock_lookup_opts opts = {r, sizeof *r, resolve, on_resolved, d};
-    loop_timer_start(d->timer, timeout_ms, 0);
-    r->rc = sock_lookup_start(d->conn->net->loop, &opts, &d->lookup);
-    if (r->rc == 0) return;
-    errmsg_set(&r->em, "dial tcp %s: cannot start a name lookup: %s", r->address.place,
-               err_text(r->rc));
-    give_up(d);
+    if (d->tunnel != NULL) report_proxy(d);
+    succeed(d, result);
 }
+
+static void start_direct(void *arg)
+{
+    struct net_dial *d = arg;
+    if (d->direct_state != ROUTE_UNUSED) {
+        give_up_if_all_failed(d);
+        return;
+    }
+    d->direct_state = ROUTE_RUNNING;
+    int rc = net__connector_start(&d->direct, &d->address);
+    if (rc == 0) return;
+    net__connector_close(&d->direct);
+    on_direct(d, rc, NULL);
+}
+
+/* --- the tunnel ------------------------------------------------------------------------------- */
+
+static void on_tunnel(void *arg, int result, const char *why)
+{
+    struct net_dial *d = arg;
+    if (result >= 0) {
+        succeed(d, result);
+        return;
+    }
+    d->tunnel_state = ROUTE_FAILED;
+    errmsg_set(&d->tunnel_failure, "%s", why);
+    start_direct(d);
+}
+
+static int make_tunnel(struct net_dial *d)
+{
+    struct net *n = d->conn->net;
+    d->tunnel = alloc_new(n->alloc, sizeof *d->tunnel);
+    if (d->tunnel == NULL) return E_NOMEM;
+    *d->tunnel = (struct net_tunnel){
+        .net = n, .timeout_ms = NET_DIAL_TIMEOUT_MS, .done = on_tunnel, .arg = d};
+    return loop_timer_open(n->loop, start_direct, d, &d->head_start);
+}
+
+static void start_tunnel(struct net_dial *d, const char *url)
+{
+    struct errmsg em;
+    d->tunnel_state = ROUTE_RUNNING;
+    loop_timer_start(d->head_start, HEAD_START_MS, 0);
+    int rc = net__tunnel_start(d->tunnel, url, &d->address, &em);
+    if (rc == 0) return;
+    net__tunnel_close(d->tunnel);
+    on_tunnel(d, rc, em.text);
+}
+
+/* --- the dial --------------------------------------------------------------------------------- */
 
 /* The name that the server's certificate must have. As in upstream, that of a unix socket is its
  * file's name without a port. */
@@ -195,19 +164,28 @@ void net_set_source(struct net *n, const struct sock_addr *source)
     n->source = source;
 }
 
+static int dial_new(struct net_conn *c, const struct net_dial_opts *opts)
+{
+    struct net_dial *d = alloc_zero(c->net->alloc, sizeof *d);
+    if (d == NULL) return E_NOMEM;
+    d->conn = c;
+    d->address = *opts->address;
+    d->direct.net = c->net;
+    d->direct.timeout_ms = opts->timeout_ms != 0 ? opts->timeout_ms : NET_DIAL_TIMEOUT_MS;
+    d->direct.done = on_direct;
+    d->direct.arg = d;
+    c->dial = d;
+    return 0;
+}
+
 int net_dial(struct net *n, const struct net_dial_opts *opts, const struct net_handler *handler,
              void *arg, struct net_conn **out)
 {
+    const char *proxy = net__proxy_choose(net__proxy_variables(), opts->address);
     struct net_conn *c = net__conn_new(n, handler, arg);
     if (c == NULL) return E_NOMEM;
-    struct net_dial *d = alloc_zero(n->alloc, sizeof *d);
-    if (d != NULL) {
-        d->conn = c;
-        d->fd = -1;
-        d->found.address = *opts->address;
-        c->dial = d;
-    }
-    int rc = d == NULL ? E_NOMEM : loop_timer_open(n->loop, on_timeout, d, &d->timer);
+    int rc = dial_new(c, opts);
+    if (rc == 0 && proxy != NULL) rc = make_tunnel(c->dial);
     if (rc == 0 && opts->address->tls && opts->tls != NULL)
         rc = net__handshake_new(c, opts->tls, host_of(opts->address), false);
     if (rc < 0) {
@@ -217,8 +195,10 @@ int net_dial(struct net *n, const struct net_dial_opts *opts, const struct net_h
     *out = c;
     if (opts->address->tls && opts->tls == NULL) {
         (void)net__fail(c, E_PROTO, "the address needs TLS, which is not configured");
-        return 0;
+    } else if (proxy != NULL) {
+        start_tunnel(c->dial, proxy);
+    } else {
+        start_direct(c->dial);
     }
-    start(d, opts->timeout_ms != 0 ? opts->timeout_ms : NET_DIAL_TIMEOUT_MS);
     return 0;
 }

@@ -81,10 +81,11 @@ static void fail(struct net_conn *c, int rc, const char *why)
 
 /* --- the client's address --------------------------------------------------------------------- */
 
-static void check_names(void *job)
+static bool check_names(void *job)
 {
     struct name_check *check = job;
     check->confirmed = tls_names_resolve_to(&check->names, check->ip, &check->em);
+    return check->confirmed;
 }
 
 static void on_names_checked(void *arg, const void *job)
@@ -105,10 +106,14 @@ static void finish(struct net_handshake *h)
         succeed(h->conn);
         return;
     }
-    struct name_check check = {.names = *names};
-    memcpy(check.ip, h->host, sizeof check.ip);
-    const struct sock_lookup_opts opts = {&check, sizeof check, check_names, on_names_checked,
-                                          h->conn};
+    struct name_check check;
+    memset(&check, 0, sizeof check); /* all bytes of the query are compared, even padding */
+    check.names.len = names->len;
+    memcpy(check.names.text, names->text, names->len);
+    memcpy(check.ip, h->host, strlen(h->host));
+    const struct sock_lookup_opts opts = {
+        &check,      sizeof check,     offsetof(struct name_check, confirmed),
+        check_names, on_names_checked, h->conn};
     int rc = sock_lookup_start(h->conn->net->loop, &opts, &h->lookup);
     if (rc < 0) fail(h->conn, rc, "cannot start a lookup of the certificate's DNS names");
 }

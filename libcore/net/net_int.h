@@ -72,6 +72,7 @@ struct net {
     struct buf tls_output;          /* records of the session being called; empty in between */
     struct net_handshakes handshakes;
     struct net_refusals refusals;
+    uint64_t proxy_report_ns; /* no failure of a proxy is reported before */
 };
 
 /* Bytes that wait for the socket, as a list of copied or shared pieces. */
@@ -108,10 +109,11 @@ struct net_conn {
     struct net_handshake *handshake; /* until the TLS handshake has ended */
     struct net_tls *tls;             /* NULL: plain text */
     struct net_queue queue;
-    int error;      /* the first failure, which closed() reports */
-    char *why;      /* its message, or NULL for the error's own text */
-    bool accepted;  /* not dialled */
-    bool has_input; /* something has been received */
+    int error;          /* the first failure, which closed() reports */
+    char *why;          /* its message, or NULL for the error's own text */
+    uint32_t lookup_ms; /* of the dial, once that has ended */
+    bool accepted;      /* not dialled */
+    bool has_input;     /* something has been received */
     bool output_ended;
     bool reading;  /* the owner wants received() */
     bool eof;      /* the input has ended */

@@ -152,6 +152,9 @@ int sock_resolve(const char *host_port, struct sock_addr out[SOCK_ADDRS_MAX], si
     /* As Go: an empty host is the dual-stack wildcard, a name prefers IPv4. */
     int first = h.len == 0 ? AF_INET6 : AF_INET;
     size_t n = addrs_of_family(list, first, out, 0);
+    struct sock_addr other[SOCK_ADDRS_MAX];
+    /* A long list of one family leaves a place for the other. */
+    if (n == SOCK_ADDRS_MAX && addrs_of_family(list, AF_INET6, other, 0) > 0) n--;
     n = addrs_of_family(list, first == AF_INET ? AF_INET6 : AF_INET, out, n);
     freeaddrinfo(list);
     if (n == 0) return lookup_failed(EAI_NONAME, host, port, em);

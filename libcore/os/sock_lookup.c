@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "base/err.h"
+#include "os/clock.h"
 #include "os/heap.h"
 #include "os/thread.h"
 
@@ -25,6 +26,69 @@ struct sock_lookup {
 /* Process-wide, because abandoned threads outlive every handle. */
 static atomic_uint lookup_count;
 
+/* --- slow results ----------------------------------------------------------------------------- */
+
+enum { MEMORIES_MAX = 64 }; /* then the oldest is replaced */
+
+struct memory {
+    struct sock_lookup_opts opts; /* `job` is owned, and NULL in an unused slot */
+    uint64_t until_ms;
+};
+
+static struct mutex memory_lock = {PTHREAD_MUTEX_INITIALIZER};
+static struct memory memories[MEMORIES_MAX];
+
+static uint64_t now_ms(void)
+{
+    return os_clock.mono_ns(os_clock.arg) / 1000000;
+}
+
+/* Returns the slot of the same query, or NULL. Needs the lock. */
+static struct memory *memory_of(const struct sock_lookup *l)
+{
+    for (struct memory *m = memories; m < memories + MEMORIES_MAX; m++) {
+        if (m->opts.work == l->opts.work && m->opts.job_bytes == l->opts.job_bytes &&
+            memcmp(m->opts.job, l->job, l->opts.query_bytes) == 0)
+            return m;
+    }
+    return NULL;
+}
+
+static struct memory *oldest_memory(void)
+{
+    struct memory *oldest = memories;
+    for (struct memory *m = memories; m < memories + MEMORIES_MAX; m++) {
+        if (m->until_ms < oldest->until_ms) oldest = m;
+    }
+    return oldest;
+}
+
+static void remember(const struct sock_lookup *l)
+{
+    void *job = alloc_new(&os_heap, l->opts.job_bytes);
+    if (job == NULL) return;
+    memcpy(job, l->job, l->opts.job_bytes);
+    mutex_lock(&memory_lock);
+    struct memory *m = memory_of(l);
+    if (m == NULL) m = oldest_memory();
+    alloc_free(&os_heap, (void *)(uintptr_t)m->opts.job, m->opts.job_bytes);
+    *m = (struct memory){l->opts, now_ms() + SOCK_LOOKUP_KEPT_MS};
+    m->opts.job = job;
+    mutex_unlock(&memory_lock);
+}
+
+static bool recall(struct sock_lookup *l)
+{
+    mutex_lock(&memory_lock);
+    const struct memory *m = memory_of(l);
+    bool found = m != NULL && now_ms() < m->until_ms;
+    if (found) memcpy(l->job, m->opts.job, l->opts.job_bytes);
+    mutex_unlock(&memory_lock);
+    return found;
+}
+
+/* --- lookups ---------------------------------------------------------------------------------- */
+
 static void lookup_unref(struct sock_lookup *l)
 {
     if (atomic_fetch_sub(&l->refs, 1) != 1) return;
@@ -36,7 +100,9 @@ static void lookup_unref(struct sock_lookup *l)
 static void lookup_run(void *arg)
 {
     struct sock_lookup *l = arg;
-    l->opts.work(l->job);
+    uint64_t began_ms = now_ms();
+    if (!recall(l) && l->opts.work(l->job) && now_ms() - began_ms >= SOCK_LOOKUP_SLOW_MS)
+        remember(l);
     atomic_store(&l->finished, true);
     (void)eventfd_write(l->event_fd, 1);
     lookup_unref(l);

@@ -1,14 +1,22 @@
 /* Name lookups that do not block an event loop.
  *
  * getaddrinfo() cannot be cancelled, so each lookup runs on a short-lived thread of its own that
- * nobody joins: a name server that hangs delays neither other lookups nor the process's exit. */
+ * nobody joins: a name server that hangs delays neither other lookups nor the process's exit.
+ *
+ * A lookup that succeeds slowly is remembered for a few seconds, even if its caller has given up.
+ * So the next attempt of a caller whose deadline is shorter than the name server's delay succeeds.
+ * Quick lookups are never remembered. */
 #ifndef OS_SOCK_LOOKUP_H
 #define OS_SOCK_LOOKUP_H
 
 #include "os/loop.h"
 #include "os/sock.h"
 
-enum { SOCK_LOOKUPS_MAX = 256 }; /* in flight in the process, abandoned ones included */
+enum {
+    SOCK_LOOKUPS_MAX = 256, /* in flight in the process, abandoned ones included */
+    SOCK_LOOKUP_SLOW_MS = 500,
+    SOCK_LOOKUP_KEPT_MS = 15 * 1000 /* longer than the pauses of callers that retry */
+};
 
 struct sock_lookup;
 
@@ -19,7 +27,8 @@ struct sock_lookup;
 struct sock_lookup_opts {
     const void *job;
     size_t job_bytes;
-    void (*work)(void *copy);
+    size_t query_bytes; /* these first bytes of the job decide its result, and stay unchanged */
+    bool (*work)(void *copy); /* returns whether it has succeeded */
     void (*done)(void *arg, const void *copy);
     void *arg;
 };

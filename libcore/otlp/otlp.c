@@ -166,7 +166,8 @@ int otlp_start(const struct otlp_opts *opts, struct otlp **out, struct errmsg *e
                                        .user_agent = "etcd-server",
                                        .send_bytes_max = REQUEST_BYTES_MAX,
                                        .recv_bytes_max = RESPONSE_BYTES_MAX,
-                                       .alloc = &os_heap};
+                                       .alloc = &os_heap,
+                                       .log = opts->log};
     int rc = make_resource(o, em);
     if (rc == 0) rc = tracer_new(&tracer, &o->tracer);
     if (rc == 0) rc = client_new(&client, &o->client, em);

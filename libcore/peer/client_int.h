@@ -18,6 +18,7 @@ struct peer_dialer {
     struct net *net;
     struct tls_context *tls;
     uint64_t timeout_ms;
+    const struct log *log; /* may be NULL */
 };
 
 /* --- peer_link.c ------------------------------------------------------------------------------ */
@@ -64,6 +65,7 @@ struct peer_pool {
     /* Repeat a request whose reused connection closed without a response. Not for raft messages:
      * a proposal that was delivered twice would be applied twice. */
     bool repeats;
+    bool patient; /* name lookups do not count against the timeout of a call */
     bool closed;
     size_t call_count;
     struct list hosts;
@@ -81,6 +83,7 @@ struct peer_call {
     struct peer_host *host;
     struct peer_slot *slot; /* NULL while it waits for a connection */
     struct loop_timer *timer;
+    uint64_t extended_ms; /* of its timeout, for name lookups */
 };
 
 /* Copy into an arena; a lack of memory sets `*failed`. Any thread. */

@@ -61,7 +61,8 @@ int peer_request(struct peer_transport *t, const struct peer_request *req, peer_
                  void *arg);
 
 /* Sends a request without a transport and blocks until it ends. Calls `done` exactly once, on the
- * calling thread, also for failures. `tls` may be NULL. Returns the response's `rc`. */
+ * calling thread, also for failures. Name lookups extend the timeout. `tls` may be NULL.
+ * Returns the response's `rc`. */
 int peer_request_blocking(const struct alloc *alloc, struct tls_context *tls,
                           const struct peer_request *req, peer_response_fn done, void *arg);
 

@@ -145,8 +145,10 @@ static void configure(struct peer_transport *t, const struct peer_opts *opts)
     if (opts->read_timeout_ms == 0) t->opts.read_timeout_ms = TIMEOUT_DEFAULT_MS;
     if (opts->write_timeout_ms == 0) t->opts.write_timeout_ms = TIMEOUT_DEFAULT_MS;
     if (opts->dial_timeout_ms == 0) t->opts.dial_timeout_ms = TIMEOUT_DEFAULT_MS;
-    t->dialer = (struct peer_dialer){
-        .alloc = opts->alloc, .tls = opts->dial_tls, .timeout_ms = t->opts.dial_timeout_ms};
+    t->dialer = (struct peer_dialer){.alloc = opts->alloc,
+                                     .tls = opts->dial_tls,
+                                     .timeout_ms = t->opts.dial_timeout_ms,
+                                     .log = opts->log};
     peer__id_text(opts->id, t->id_text);
     peer__id_text(opts->cluster_id, t->cluster_text);
     (void)snprintf(t->version, sizeof t->version, "%s", opts->version);

@@ -183,6 +183,7 @@ int peer_request_blocking(const struct alloc *alloc, struct tls_context *tls,
         done(arg, &(struct peer_response){.rc = b.rc, .error = err_text(b.rc)});
     } else {
         peer__pool_init(&b.pool, &b.dialer, 1, false);
+        b.pool.patient = true; /* the caller has no second attempt */
         peer__pool_start(&b.pool, c);
         loop_run(b.dialer.loop);
         peer__pool_close(&b.pool);

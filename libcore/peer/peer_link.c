@@ -8,6 +8,7 @@ enum { BODY_KEPT_BYTES_MAX = 64 * 1024 /* a larger buffer is freed after its res
 
 struct peer_link {
     const struct alloc *alloc;
+    const struct log *log;
     const struct peer_link_handler *handler;
     void *arg;
     struct net_address address;
@@ -114,6 +115,11 @@ static void on_closed(void *arg, int rc, const char *why)
     }
 }
 
+static void on_proxy_failed(void *arg, const char *proxy, const char *why)
+{
+    net_log_proxy_failure(((const struct peer_link *)arg)->log, proxy, why);
+}
+
 static void on_timer(void *arg)
 {
     fail(arg, E_DEADLINE_EXCEEDED, "i/o timeout");
@@ -123,17 +129,20 @@ int peer__link_open(const struct peer_dialer *d, const char *url,
                     const struct peer_link_handler *handler, void *arg, struct peer_link **out,
                     struct errmsg *em)
 {
-    static const struct net_handler EVENTS = {
-        .received = on_received, .drained = on_drained, .closed = on_closed};
+    static const struct net_handler EVENTS = {.received = on_received,
+                                              .drained = on_drained,
+                                              .closed = on_closed,
+                                              .proxy_failed = on_proxy_failed};
     errmsg_set(em, "%s", err_text(E_NOMEM));
     struct peer_link *l = alloc_new(d->alloc, sizeof *l);
     if (l == NULL) return E_NOMEM;
-    *l = (struct peer_link){.alloc = d->alloc, .handler = handler, .arg = arg};
+    *l = (struct peer_link){.alloc = d->alloc, .log = d->log, .handler = handler, .arg = arg};
     buf_init(&l->body, d->alloc, PEER_RESPONSE_BODY_BYTES_MAX);
     l->reader = http1_reader_new(d->alloc);
     const struct net_dial_opts opts = {
         .address = &l->address, .tls = d->tls, .timeout_ms = d->timeout_ms};
     int rc = l->reader == NULL ? E_NOMEM : net_address_parse(&l->address, url, em);
+    l->address.proxy = NET_PROXY_HTTP;
     if (rc == 0) rc = loop_timer_open(d->loop, on_timer, l, &l->timer);
     if (rc == 0) rc = net_dial(d->net, &opts, &EVENTS, l, &l->net);
     if (rc == 0) {

@@ -232,6 +232,12 @@ static void on_call_timer(void *arg)
 {
     struct peer_call *c = arg;
     struct peer_host *h = c->host;
+    uint64_t lookup_ms = c->slot != NULL ? net_lookup_ms(peer__link_net(c->slot->conn)) : 0;
+    if (h->pool->patient && lookup_ms > c->extended_ms) {
+        loop_timer_start(c->timer, lookup_ms - c->extended_ms, 0);
+        c->extended_ms = lookup_ms;
+        return;
+    }
     if (c->slot != NULL) slot_close(c->slot);
     call_fail(h->pool, c, E_DEADLINE_EXCEEDED, err_text(E_DEADLINE_EXCEEDED));
     dispatch(h);

@@ -140,10 +140,18 @@ static void on_closed(void *arg, int rc, const char *why)
     link_close(arg, why);
 }
 
+static void on_proxy_failed(void *arg, const char *proxy, const char *why)
+{
+    net_log_proxy_failure(((const struct link *)arg)->p->opts.log, proxy, why);
+}
+
 static void dial(void *arg)
 {
-    static const struct net_handler HANDLER = {
-        .opened = on_opened, .received = on_received, .drained = on_drained, .closed = on_closed};
+    static const struct net_handler HANDLER = {.opened = on_opened,
+                                               .received = on_received,
+                                               .drained = on_drained,
+                                               .closed = on_closed,
+                                               .proxy_failed = on_proxy_failed};
     struct endpoint *e = arg;
     struct proxy *p = e->p;
     struct link *l = alloc_new(p->alloc, sizeof *l);

@@ -18,7 +18,7 @@ static int look(struct server *s, struct start *st, struct errmsg *em)
         st->first = (struct first_cluster){.own_id = s->member_id, .cluster_id = s->cluster_id};
         return 0;
     }
-    return server__first_cluster(s->config, &st->arena, &st->first, em);
+    return server__first_cluster(s, &st->arena, &st->first, em);
 }
 
 struct opener {

@@ -7,7 +7,7 @@
 
 static int check_same_member(const struct server *s, struct start *st, struct errmsg *em)
 {
-    int rc = server__first_cluster(s->config, &st->arena, &st->first, em);
+    int rc = server__first_cluster(s, &st->arena, &st->first, em);
     if (rc < 0) return rc;
     if (st->first.own_id == s->member_id && st->first.cluster_id == s->cluster_id) return 0;
     errmsg_set(em,

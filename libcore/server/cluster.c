@@ -5,22 +5,28 @@
 #include "config/cluster.h"
 
 /* The own entry must be what this member advertises. */
-static int check_own(const struct config *c, const struct member *own, struct arena *arena,
+static int check_own(const struct server *s, const struct member *own, struct arena *arena,
                      struct errmsg *em)
 {
+    const struct config *c = s->config;
     const struct config_list *mine = &c->initial_advertise_peer_urls;
     if (own == NULL) {
         errmsg_set(em, "couldn't find local name \"%s\" in the initial cluster configuration",
                    c->name);
         return E_CONFIG;
     }
+    if (server__joins(c)) return 0; /* it has the URLs with which it was added */
     struct bytes *urls = arena_new(arena, mine->count * sizeof *urls);
     if (urls == NULL) return E_NOMEM;
     for (size_t i = 0; i < mine->count; i++)
         urls[i] = bytes_str(mine->items[i]);
     struct errmsg why = {""};
-    int rc = config_cluster_check_urls(own, urls, mine->count, &why);
+    int rc = config_cluster_await_urls(own, urls, mine->count, s->log, &why);
     if (rc == 0) return 0;
+    if (rc == E_AGAIN) {
+        errmsg_set(em, "%s", why.text);
+        return E_CONFIG;
+    }
     /* A name that is repeated in --initial-cluster means one member with several URLs. */
     if (own->peer_url_count > mine->count) {
         errmsg_set(em,
@@ -33,9 +39,10 @@ static int check_own(const struct config *c, const struct member *own, struct ar
     return rc;
 }
 
-int server__first_cluster(const struct config *c, struct arena *arena, struct first_cluster *out,
+int server__first_cluster(const struct server *s, struct arena *arena, struct first_cluster *out,
                           struct errmsg *em)
 {
+    const struct config *c = s->config;
     struct config_cluster all;
     int rc = config_cluster_parse(c->initial_cluster, c->initial_cluster_token, arena, &all, em);
     if (rc < 0) {
@@ -43,7 +50,7 @@ int server__first_cluster(const struct config *c, struct arena *arena, struct fi
         return rc;
     }
     const struct member *own = config_cluster_named(&all, bytes_str(c->name));
-    rc = check_own(c, own, arena, em);
+    rc = check_own(s, own, arena, em);
     if (rc < 0) return rc;
     *out = (struct first_cluster){
         .members = all.members, .count = all.count, .own_id = own->id, .cluster_id = all.id};

@@ -20,6 +20,7 @@ struct joiner {
     struct member remote[RAFT_MEMBERS_MAX];
     size_t remote_count;
     uint64_t cluster_id;
+    struct config_name_wait wait;
 };
 
 static int fetch_members(struct joiner *j, const struct member *from, uint64_t timeout_ms,
@@ -98,7 +99,9 @@ static int check_not_bootstrapped(struct joiner *j, struct errmsg *em)
 
 /* --- an existing cluster ---------------------------------------------------------------------- */
 
-static const struct member *local_with_urls(const struct joiner *j, const struct member *remote)
+/* `unresolved` gets the reason if a name that does not resolve now may be the match. */
+static const struct member *local_with_urls(const struct joiner *j, const struct member *remote,
+                                            struct errmsg *unresolved)
 {
     for (size_t i = 0; i < j->local.count; i++) {
         const struct member *m = &j->local.members[i];
@@ -107,10 +110,22 @@ static const struct member *local_with_urls(const struct joiner *j, const struct
     /* Names are only resolved when no text matches, since they may not resolve yet. */
     for (size_t i = 0; i < j->local.count; i++) {
         const struct member *m = &j->local.members[i];
-        if (config_cluster_check_urls(m, remote->peer_urls, remote->peer_url_count, NULL) == 0)
-            return m;
+        struct errmsg why;
+        int rc = config_cluster_check_urls(m, remote->peer_urls, remote->peer_url_count, &why);
+        if (rc == 0) return m;
+        if (rc == E_AGAIN) *unresolved = why;
     }
     return NULL;
+}
+
+static const struct member *await_local(struct joiner *j, const struct member *remote)
+{
+    for (;;) {
+        struct errmsg unresolved = {""};
+        const struct member *m = local_with_urls(j, remote, &unresolved);
+        if (m != NULL || unresolved.text[0] == '\0' || !config_name_wait(&j->wait, &unresolved))
+            return m;
+    }
 }
 
 /* Pairs the cluster's members with those of --initial-cluster, and so finds this member's ID. */
@@ -127,7 +142,7 @@ static int match_members(struct joiner *j, struct errmsg *em)
     j->s->member_id = 0;
     for (size_t i = 0; i < j->remote_count; i++) {
         const struct member *remote = &j->remote[i];
-        const struct member *local = local_with_urls(j, remote);
+        const struct member *local = await_local(j, remote);
         if (local != NULL && local->id == j->local.own_id) j->s->member_id = remote->id;
         if (local != NULL) continue;
         struct bytes url = remote->peer_url_count > 0 ? remote->peer_urls[0] : bytes_str("");
@@ -230,12 +245,12 @@ bool server__joins(const struct config *c)
 
 int server__ask_cluster(struct server *s, struct errmsg *em)
 {
-    struct joiner j = {.s = s};
+    struct joiner j = {.s = s, .wait.log = s->log};
     bool has_wal = false;
     /* The start itself reports a directory that cannot be read. */
     if (wal_exists(&s->wal.opts, s->dir.wal, &has_wal, NULL) < 0 || has_wal) return 0;
     arena_init(&j.arena, s->alloc, ARENA_BYTES_MAX);
-    int rc = server__first_cluster(s->config, &j.arena, &j.local, em);
+    int rc = server__first_cluster(s, &j.arena, &j.local, em);
     if (rc == 0)
         rc = server__joins(s->config) ? join_existing(&j, em) : check_not_bootstrapped(&j, em);
     arena_deinit(&j.arena);

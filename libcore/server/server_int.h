@@ -98,7 +98,7 @@ struct first_cluster {
     uint64_t own_id;
     uint64_t cluster_id;
 };
-int server__first_cluster(const struct config *c, struct arena *arena, struct first_cluster *out,
+int server__first_cluster(const struct server *s, struct arena *arena, struct first_cluster *out,
                           struct errmsg *em);
 
 /* --- join.c --- */

@@ -26,8 +26,9 @@ bool tls_names_match(const struct tls_names *names, const char *host);
 /* Writes "a, b, c", truncated to fit. */
 void tls_names_text(const struct tls_names *names, char *out, size_t cap);
 
-/* Returns whether a DNS name belongs to the address `ip`: it resolves to it, or matches its
- * reverse name, for which "*." stands for any number of labels. Blocks. If not, `em` says why. */
+/* Returns whether a DNS name belongs to the address `ip`: it resolves to it, or matches one of
+ * its reverse names, for which "*." stands for any number of labels. Blocks. If not, `em` says
+ * why. */
 bool tls_names_resolve_to(const struct tls_names *names, const char *ip, struct errmsg *em);
 
 #endif

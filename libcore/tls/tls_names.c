@@ -4,7 +4,7 @@
 #include <string.h>
 #include <strings.h>
 
-#include "os/sock.h"
+#include "os/sock_names.h"
 #include "tls/tls_int.h"
 
 enum { KIND_DNS = 'D', KIND_IP = 'I' };
@@ -126,37 +126,36 @@ static bool matches_reverse(const char *name, const char *reverse)
     return len > suffix && strcasecmp(reverse + len - suffix, name + 1) == 0;
 }
 
-static bool resolves_to(const char *name, const char *ip)
+struct reverse_search {
+    const struct tls_names *names;
+    char seen[ERRMSG_BYTES_MAX / 4]; /* for the message */
+};
+
+static bool is_certified(void *arg, const char *reverse)
 {
-    struct sock_addr addrs[SOCK_ADDRS_MAX];
-    char host_port[TLS_HOST_BYTES_MAX + 2];
-    size_t count = 0;
-    (void)snprintf(host_port, sizeof host_port, "%s:0", name);
-    if (sock_resolve(host_port, addrs, &count, NULL) < 0) return false;
-    for (size_t i = 0; i < count; i++) {
-        char found[SOCK_TEXT_BYTES_MAX];
-        sock_addr_ip_text(&addrs[i], found);
-        if (strcmp(found, ip) == 0) return true;
+    struct reverse_search *s = arg;
+    size_t len = strlen(s->seen);
+    if (strstr(s->seen, reverse) == NULL)
+        (void)snprintf(s->seen + len, sizeof s->seen - len, "%s%s", len > 0 ? ", " : "", reverse);
+    EACH_NAME(s->names, entry)
+    {
+        if (entry[0] == KIND_DNS && matches_reverse(entry + 1, reverse)) return true;
     }
     return false;
 }
 
 bool tls_names_resolve_to(const struct tls_names *names, const char *ip, struct errmsg *em)
 {
-    char reverse[TLS_HOST_BYTES_MAX];
+    struct reverse_search search = {.names = names};
     char list[ERRMSG_BYTES_MAX / 2];
-    bool has_reverse = sock_reverse_name(ip, reverse, sizeof reverse) == 0;
+    if (sock_any_reverse_name(ip, is_certified, &search)) return true;
     EACH_NAME(names, entry)
     {
-        if (has_reverse && entry[0] == KIND_DNS && matches_reverse(entry + 1, reverse)) return true;
-    }
-    EACH_NAME(names, entry)
-    {
-        if (entry[0] == KIND_DNS && !is_wildcard(entry + 1) && resolves_to(entry + 1, ip))
+        if (entry[0] == KIND_DNS && !is_wildcard(entry + 1) && sock_name_has_ip(entry + 1, ip))
             return true;
     }
     tls_names_text(names, list, sizeof list);
     errmsg_set(em, "tls: \"%s\" does not match any of DNSNames [%s] (its reverse name is %s)", ip,
-               list, has_reverse ? reverse : "unknown");
+               list, search.seen[0] != '\0' ? search.seen : "unknown");
     return false;
 }

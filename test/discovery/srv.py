@@ -1,54 +1,21 @@
 """--discovery-srv, against dnsmasq. Queries cannot leave the suite's network namespace."""
-import functools
 import os
-import shutil
-import subprocess
-import tempfile
 
-import namespace
 from backend import Backend, reached
 from cluster import upstream
+from resolver import DOMAIN, name_server
 from harness import Member, expect, expect_in, until
 from members import Seeker, expect_one_cluster
-from pki import Authority, write
+from pki import Authority
 from ports import free_port
 from process import Process, gateway, run
 
-DOMAIN = "etcd.test"
 BY_DNS = f"--discovery-srv={DOMAIN}"
 PATIENT = ("--command-timeout=60s", "--dial-timeout=60s")
 
 
-def mount(*arguments):
-    subprocess.run(["mount", *arguments], check=True)
-
-
-@functools.cache
-def redirect_resolver():
-    """Also hides the local daemons to which the C library could pass a query over a unix socket."""
-    namespace.require()
-    with tempfile.TemporaryDirectory() as folder:
-        for name, text in (("resolv.conf", f"nameserver 127.0.0.1\nsearch {DOMAIN}\n"),
-                           ("nsswitch.conf", "passwd: files\ngroup: files\nhosts: files dns\n")):
-            if os.path.exists(f"/etc/{name}"):
-                mount("--bind", write(f"{folder}/{name}", text.encode()), f"/etc/{name}")
-    if os.path.isdir("/var/run/nscd"):
-        mount("-t", "tmpfs", "none", "/var/run/nscd")
-
-
 def record(service, host, port, priority=0, weight=0, domain=DOMAIN):
     return f"--srv-host=_{service}._tcp.{domain},{host}.{DOMAIN},{port},{priority},{weight}"
-
-
-def name_server(folder, *records):
-    """Serves the records. m0 to m2 are loopback; other hosts of the domain do not exist."""
-    redirect_resolver()
-    program = shutil.which("dnsmasq", path=os.environ["PATH"] + ":/usr/sbin") or "dnsmasq"
-    hosts = [f"--host-record=m{i}.{DOMAIN},127.0.0.1" for i in range(3)]
-    return Process(folder, "dnsmasq", [
-        program, "--no-daemon", "--conf-file=/dev/null", "--no-resolv", "--no-hosts",
-        "--listen-address=127.0.0.1", "--bind-interfaces", f"--local=/{DOMAIN}/short/", *hosts,
-        *records]).start("started")
 
 
 def secure_member(folder, ca, name, names):

@@ -32,7 +32,8 @@ def build(source, suite, proxy=False, directory=None):
     if directory is None or not os.path.exists(program):
         tags = "-tags=e2e,cluster_proxy" if proxy else "-tags=e2e"
         subprocess.run(["go", "test", "-c", tags, "-o", program, f"./{suite}"],
-                       cwd=os.path.join(source, "tests"), check=True)
+                       cwd=os.path.join(source, "tests"), check=True,
+                       env={**os.environ, "NO_PROXY": os.environ.get("no_proxy", "")})
     return program
 
 

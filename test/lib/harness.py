@@ -109,7 +109,10 @@ class Tap:
         return 1 if failed else 0
 
 
-GO_ENV = {**os.environ, "GOFLAGS": "-mod=readonly -buildvcs=false", "GOTOOLCHAIN": "local"}
+# Programs under test use no proxy, as in test/run.py; Go's downloads keep the machine's exceptions.
+os.environ.setdefault("no_proxy", os.environ.get("NO_PROXY") or "127.0.0.1,localhost")
+os.environ["NO_PROXY"] = "*"
+GO_ENV = {**os.environ, "NO_PROXY": os.environ["no_proxy"], "GOFLAGS": "-mod=readonly -buildvcs=false", "GOTOOLCHAIN": "local"}
 
 
 def go_version(text, before):

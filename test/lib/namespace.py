@@ -26,6 +26,8 @@ def enter():
     if OUTSIDE in os.environ:
         return
     os.environ[OUTSIDE] = current()
+    for name in [name for name in os.environ if name.lower().endswith("_proxy")]:
+        del os.environ[name]
     unshare = ["unshare", "--net", "--mount", *(["--map-root-user"] if os.geteuid() else [])]
     trial = "ip link set lo up && mount -t tmpfs none /tmp"
     if subprocess.run([*unshare, "sh", "-c", trial], capture_output=True, check=False).returncode:

@@ -6,6 +6,7 @@
 #include <arpa/inet.h>
 #include <dlfcn.h>
 #include <netdb.h>
+#include <resolv.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -42,6 +43,13 @@ int getaddrinfo(const char *name, const char *service, const struct addrinfo *re
         (void)usleep(POLL_US);
     }
     return real(name, service, &numeric, pai);
+}
+
+/* The query for further reverse names. */
+int res_nquery(res_state state, const char *name, int class, int type, unsigned char *answer,
+               int cap)
+{
+    return -1;
 }
 
 int getnameinfo(const struct sockaddr *sa, socklen_t salen, char *host, socklen_t hostlen,

@@ -170,7 +170,7 @@ static void a_handler_may_close_and_the_other_side_sees_eof(void **state)
 
 static void a_half_closed_connection_can_still_respond(void **state)
 {
-    static const struct net_handler half = {on_opened, on_received, NULL, on_eof, on_closed};
+    static const struct net_handler half = {on_opened, on_received, NULL, on_eof, on_closed, NULL};
     struct world *w = *state;
     char response[2];
     listen_at(w, "http://127.0.0.1:0", "127.0.0.1");
@@ -201,11 +201,12 @@ static void a_failed_allocation_fails_the_connection(void **state)
 }
 
 /* Stands for a name server that does not respond: reads one byte from the pipe in `job`. */
-static void wait_for_pipe(void *job)
+static bool wait_for_pipe(void *job)
 {
     char byte = 0;
     (void)!read(*(int *)job, &byte, 1);
     (void)close(*(int *)job);
+    return false;
 }
 
 static void never_done(void *arg, const void *job)
@@ -219,7 +220,8 @@ static void a_hanging_lookup_blocks_neither_the_loop_nor_other_names(void **stat
     struct sock_lookup *lookup = NULL;
     int fds[2];
     assert_int_equal(pipe(fds), 0);
-    const struct sock_lookup_opts opts = {&fds[0], sizeof fds[0], wait_for_pipe, never_done, NULL};
+    const struct sock_lookup_opts opts = {&fds[0],       sizeof fds[0], sizeof fds[0],
+                                          wait_for_pipe, never_done,    NULL};
     assert_int_equal(sock_lookup_start(w->loop, &opts, &lookup), 0);
     listen_at(w, "http://127.0.0.1:0", "localhost");
     exchange(w);

@@ -84,7 +84,8 @@ static inline void on_closed(void *arg, int rc, const char *why)
     (void)snprintf(e->why, sizeof e->why, "%s", why);
 }
 
-static const struct net_handler handler = {on_opened, on_received, on_drained, NULL, on_closed};
+static const struct net_handler handler = {on_opened, on_received, on_drained,
+                                           NULL,      on_closed,   NULL};
 
 static inline void on_accepted(void *arg, int fd)
 {

@@ -1,0 +1,17 @@
+/* Process 1, as in a container, ignores the signals that it does not handle. */
+#include "early_signals.h"
+
+#include <signal.h>
+#include <unistd.h>
+
+static void exit_now(int signum)
+{
+    _exit(0);
+}
+
+void handle_early_signals(void)
+{
+    if (getpid() != 1) return;
+    (void)signal(SIGTERM, exit_now);
+    (void)signal(SIGINT, exit_now);
+}

@@ -1,0 +1,1 @@
+TEST_PACKAGES += dnsmasq-base iproute2 util-linux mount
