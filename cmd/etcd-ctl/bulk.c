@@ -17,7 +17,6 @@
 
 #include <stdio.h>
 #include <string.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "base/assert.h"
@@ -32,8 +31,6 @@ enum {
     BATCH_BYTES = 512 * 1024,    /* of a batch of more than one key; servers take 1.5 MiB */
     BATCH_KEYS_MAX = 100 * 1000, /* --batch; servers take 128 unless told otherwise */
     BODY_BYTES_MAX = INT32_MAX,
-    TRIES_MAX = 100, /* of a batch that no server has begun */
-    PAUSE_NS = 25 * 1000 * 1000,
     PAUSE_MS = 10,             /* of the producer, after which a batch goes out that is not full */
     LOOK_NS = 5 * 1000 * 1000, /* between two looks at the input, while answers are to come */
     SIGNAL_POLL_MS = 100,      /* longest wait for input without a check for signals */
@@ -82,7 +79,7 @@ struct batch {
     bool partly;      /* a part has been applied */
     bool under_way, answered;
     bool unsent; /* could not even be started */
-    unsigned tries;
+    struct client_retry retry;
     int rc;
     struct client_status st;
     bool unprocessed;
@@ -134,6 +131,17 @@ static void fail_at(struct bulk *b, uint64_t line, int status, const char *text)
     errmsg_set(b->em, "%s %llu: %s", record(b), (unsigned long long)line, text);
 }
 
+/* As fail_at(), for a request that has failed with `st`; `remark` follows its text. */
+static void fail_request(struct bulk *b, uint64_t line, int rc, const struct client_status *st,
+                         const char *remark)
+{
+    struct errmsg later = {""};
+    struct errmsg *em = b->failed ? &later : b->em;
+    (void)ctl_fail(b->ctl, rc, st, em);
+    errmsg_set(em, "%.512s%s", em->text, remark);
+    fail_at(b, line, CLI_ERROR, em->text);
+}
+
 /* --- batches ------------------------------------------------------------------------------------------- */
 
 /* Returns whether `op`, an operation of a batch, is the last put of its key so far. */
@@ -178,7 +186,7 @@ static void batch_reset(struct batch *k)
     buf_reset(&k->body);
     buf_reset(&k->lines);
     k->count = 0;
-    k->tries = 0;
+    k->retry = (struct client_retry){.repeat = CLIENT_REPEAT_REFUSED};
     k->under_way = k->answered = false;
 }
 
@@ -420,7 +428,6 @@ static void one_by_one(struct batch *k)
     struct pb_reader r = pb_reader_of(buf_bytes(&k->body));
     struct pb_field op;
     struct buf answer;
-    char text[ERRMSG_BYTES_MAX];
     buf_init(&answer, &os_heap, BODY_BYTES_MAX);
     for (size_t i = 0; i < k->count && pb_next(&r, &op) > 0; i++) {
         const struct client_request req = single(b, op.data);
@@ -432,8 +439,7 @@ static void one_by_one(struct batch *k)
         buf_reset(&answer);
         int rc = client_unary(b->ctl->client, &req, &answer, &st);
         if (rc < 0) {
-            client_status_text(&st, text, sizeof text);
-            fail_at(b, line_of(k, i), CLI_ERROR, text);
+            fail_request(b, line_of(k, i), rc, &st, "");
             break;
         }
         take_answer(b, buf_bytes(&answer), false);
@@ -444,22 +450,22 @@ static void one_by_one(struct batch *k)
 
 static void failed(struct batch *k)
 {
-    char text[ERRMSG_BYTES_MAX / 2];
-    char more[ERRMSG_BYTES_MAX];
-    client_status_text(&k->st, text, sizeof text);
-    snprintf(more, sizeof more, "%s (records up to %s %llu may or may not have been written)", text,
+    char doubt[128];
+    snprintf(doubt, sizeof doubt, " (records up to %s %llu may or may not have been written)",
              record(k->b), (unsigned long long)line_of(k, k->count - 1));
     bool sure = !k->partly && (k->unsent || k->unprocessed || refused(&k->st));
-    fail_at(k->b, line_of(k, 0), CLI_ERROR, sure ? text : more);
+    fail_request(k->b, line_of(k, 0), k->rc, &k->st, sure ? "" : doubt);
 }
 
-/* Returns whether the batch was refused for its token, and there is a newer token now. */
-static bool has_new_token(struct batch *k)
+/* Returns whether the batch should be sent again. One login serves all batches in flight. */
+static bool may_send_again(struct batch *k)
 {
     struct client *c = k->b->ctl->client;
-    if (k->b->failed || !client_needs_login(c, k->st.text) || ++k->tries >= TRIES_MAX) return false;
-    return k->login != client_login_count(c) ||
-           client_login(c, &(struct client_status){GRPC_OK, ""}) == 0;
+    struct client_status st = k->st;
+    if (k->b->failed) return false;
+    if (client_needs_login(c, k->rc) && k->login != client_login_count(c)) return true;
+    k->retry.unprocessed = k->unprocessed;
+    return client_retry(c, &k->retry, k->rc, &st) == 0;
 }
 
 static void judge(struct batch *k)
@@ -468,12 +474,7 @@ static void judge(struct batch *k)
     b->under_way--;
     if (k->rc == 0) {
         b->written += k->count;
-    } else if (has_new_token(k)) {
-        send(k);
-        return;
-    } else if (k->unprocessed && ++k->tries < TRIES_MAX && !b->failed) {
-        const struct timespec pause = {.tv_nsec = PAUSE_NS};
-        (void)nanosleep(&pause, NULL);
+    } else if (may_send_again(k)) {
         send(k);
         return;
     } else if (k->count > 1 && refused(&k->st)) {
@@ -736,7 +737,7 @@ int bulk_run(struct ctl *ctl, struct cli_call *call, const struct bulk_opts *o, 
                         "this output format is not supported with keys from stdin");
     if (ctl->globals.command_timeout_ns <= 0) {
         tell_failure(ctl, &(struct bulk_in){.o = o}, 0, 1);
-        return cli_fail(em, CLI_ERROR, "context deadline exceeded");
+        return ctl_fail_as(ctl, CLI_ERROR, E_DEADLINE_EXCEEDED, em);
     }
     struct bulk *b = arena_zero(&ctl->arena, sizeof *b);
     if (b == NULL) return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
@@ -770,9 +771,8 @@ int bulk_opts_of(const struct cli_bulk_values *v, const struct cli_words *args, 
         return cli_fail(em, CLI_BAD_ARGS, "%s takes no arguments when keys come from stdin", name);
     if (other)
         return cli_fail(em, CLI_BAD_ARGS,
-                        "with keys from stdin, %s accepts only `--lease`, `--ignore-lease`, "
-                        "`--no-leases`, `--batch` and `--skip`",
-                        name);
+                        "with keys from stdin, %s accepts only %s`--batch` and `--skip`", name,
+                        out->keys_only ? "" : "`--lease`, `--ignore-lease`, `--no-leases`, ");
     if (v->batch < 1 || v->batch > BATCH_KEYS_MAX)
         return cli_fail(em, CLI_BAD_ARGS, "`--batch` must be from 1 to %d", (int)BATCH_KEYS_MAX);
     if (v->skip < 0) return cli_fail(em, CLI_BAD_ARGS, "`--skip` must not be negative");

@@ -213,6 +213,7 @@ static int set_formats(struct ctl *ctl, struct errmsg *em)
 int ctl_settings(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
 {
     const struct ctl_globals *g = &ctl->globals;
+    ctl->error->em = em;
     int status = apply_environment(ctl, call, em);
     if (status != CLI_OK) return status;
     ctl->timeout_given = ctl_flag_given(call, "command-timeout");
@@ -235,7 +236,7 @@ static uint32_t size_limit(int64_t v)
 }
 
 int ctl_dial(const struct ctl *ctl, const struct cli_words *endpoints, struct client **out,
-             struct errmsg *em)
+             struct errmsg *em, int *login_rc)
 {
     const struct ctl_globals *g = &ctl->globals;
     const char **texts =
@@ -266,8 +267,9 @@ int ctl_dial(const struct ctl *ctl, const struct cli_words *endpoints, struct cl
     } else if (rc < 0) {
         if (em->text[0] == '\0') errmsg_set(em, "%s", err_text(rc));
         status = rc == E_CONFIG ? CLI_BAD_ARGS : CLI_BAD_CONNECTION;
-    } else if (client_login(*out, &st) < 0) {
-        client_status_text(&st, em->text, sizeof em->text);
+    } else if ((rc = client_login(*out, &st)) < 0) {
+        if (login_rc != NULL) *login_rc = rc;
+        (void)ctl_fail(ctl, rc, &st, em);
         const char *failure = client_connect_failure(*out);
         if (ctl->quiet_connects && *failure != '\0') errmsg_set(em, "%s", failure);
         client_free(*out);
@@ -282,7 +284,8 @@ out:
 int ctl_connect(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
 {
     int status = ctl_settings(ctl, call, em);
-    return status == CLI_OK ? ctl_dial(ctl, &ctl->globals.endpoints, &ctl->client, em) : status;
+    return status == CLI_OK ? ctl_dial(ctl, &ctl->globals.endpoints, &ctl->client, em, NULL)
+                            : status;
 }
 
 /* --- calls ------------------------------------------------------------------------------------------------ */
@@ -290,44 +293,45 @@ int ctl_connect(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
 const struct ctl_rpc ctl_rpc_txn = {.path = "/etcdserverpb.KV/Txn",
                                     .answer = &etcdserverpb__txn_response__descriptor};
 
-static int unpack(const struct ctl_rpc *rpc, struct bytes in, struct arena *arena,
-                  ProtobufCMessage **answer, struct errmsg *em)
+int ctl_call_packed(const struct ctl *ctl, struct client *c, const struct ctl_rpc *rpc,
+                    struct bytes request, struct arena *arena, ProtobufCMessage **answer,
+                    struct errmsg *em, int *rc)
 {
     const struct pb_unpack_opts opts = {.bounds = &pb_bounds_own, .alias = true};
-    return pb_unpack_opts(rpc->answer, in, &opts, arena, answer, em);
+    struct alloc alloc = arena_alloc(arena);
+    struct client_status st = {GRPC_OK, ""};
+    struct client_retry retry = {.repeat = CLIENT_REPEAT_ALWAYS};
+    struct buf in;
+    bool timed = !rpc->no_timeout || ctl->timeout_given;
+    const struct client_request req = {
+        .path = rpc->path,
+        .body = request,
+        .timeout_ns = timed ? at_least_zero(ctl->globals.command_timeout_ns) : 0,
+        .read = rpc->read,
+        .retry = rpc->persists ? &retry : NULL,
+        .require_leader = rpc->needs_leader};
+    buf_init(&in, &alloc, SIZE_MAX / 2);
+    int result = timed && req.timeout_ns == 0 ? client_status_set(&st, E_DEADLINE_EXCEEDED)
+                                              : client_unary(c, &req, &in, &st);
+    if (result == 0) result = pb_unpack_opts(rpc->answer, buf_bytes(&in), &opts, arena, answer, em);
+    if (rc != NULL) *rc = result;
+    if (result < 0) return ctl_fail(ctl, result, &st, em);
+    if (em == ctl->error->em) ctl->error->code = GRPC_OK;
+    return CLI_OK;
 }
 
 int ctl_call(const struct ctl *ctl, struct client *c, const struct ctl_rpc *rpc,
              const ProtobufCMessage *request, struct arena *arena, ProtobufCMessage **answer,
              struct errmsg *em, int *rc)
 {
-    struct alloc alloc = arena_alloc(arena);
-    struct client_status st = {GRPC_OK, ""};
     struct buf body;
-    struct buf in;
-    int result = 0;
-    if (rc == NULL) rc = &result;
-    bool timed = !rpc->no_timeout || ctl->timeout_given;
-    int64_t timeout = timed ? ctl->globals.command_timeout_ns : 0;
-    if (timed && timeout <= 0) {
-        *rc = E_DEADLINE_EXCEEDED;
-        return cli_fail(em, CLI_ERROR, "context deadline exceeded");
-    }
-    buf_init(&body, &os_heap, SIZE_MAX / 2); /* so that a failed call takes nothing of `arena` */
-    buf_init(&in, &alloc, SIZE_MAX / 2);
-    *rc = pb_pack(request, &body);
-    struct client_request req = {.path = rpc->path,
-                                 .body = buf_bytes(&body),
-                                 .timeout_ns = (uint64_t)timeout,
-                                 .read = rpc->read};
-    if (*rc == 0) *rc = client_unary(c, &req, &in, &st);
+    buf_init(&body, &os_heap, SIZE_MAX / 2);
+    int packed = pb_pack(request, &body);
+    if (rc != NULL) *rc = packed;
+    int status = packed < 0 ? fail_rc(em, packed)
+                            : ctl_call_packed(ctl, c, rpc, buf_bytes(&body), arena, answer, em, rc);
     buf_deinit(&body);
-    if (*rc < 0 && st.code != GRPC_OK) {
-        client_status_text(&st, em->text, sizeof em->text);
-        return CLI_ERROR;
-    }
-    if (*rc == 0) *rc = unpack(rpc, buf_bytes(&in), arena, answer, em);
-    return *rc < 0 ? fail_rc(em, *rc) : CLI_OK;
+    return status;
 }
 
 /* --- input ------------------------------------------------------------------------------------------------ */

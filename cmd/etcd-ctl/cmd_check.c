@@ -127,7 +127,7 @@ static int defragment(struct ctl *ctl, struct bytes *endpoint, struct errmsg *em
     ProtobufCMessage *m = NULL;
     cli_printf(&ctl->out, "Defragmenting \"%s\"\n", cli_text(*endpoint));
     (void)cli_out_flush(&ctl->out);
-    int status = ctl_dial(ctl, &one, &c, em);
+    int status = ctl_dial(ctl, &one, &c, em, NULL);
     if (status == CLI_OK) status = ctl_call(&p, c, &RPC, &request.base, &ctl->arena, &m, em, NULL);
     client_free(c);
     if (status == CLI_OK) cli_printf(&ctl->out, "Defragmented \"%s\"\n", cli_text(*endpoint));
@@ -155,7 +155,7 @@ static int dial_many(struct ctl *ctl, size_t clients, struct client **out, struc
     for (size_t i = 0; i < clients; i++)
         many.items[i] = endpoints->items[i % endpoints->count];
     (void)proc_raise_fd_limit();
-    return ctl_dial(ctl, &many, out, em);
+    return ctl_dial(ctl, &many, out, em, NULL);
 }
 
 static int put_keys(struct ctl *ctl, const struct check_load *load, struct check_report *report,

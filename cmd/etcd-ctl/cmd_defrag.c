@@ -34,11 +34,11 @@ static void tell(struct ctl *ctl, struct bytes endpoint, int64_t took_ns, const 
 
 /* Sets `*skip`, and prints so, if less than `percent` of the store is free. Returns an exit code. */
 static int check_free(struct ctl *ctl, struct client *c, struct bytes endpoint, int64_t percent,
-                      bool *skip, struct errmsg *em)
+                      bool *skip, struct errmsg *em, int *rc)
 {
     const Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
     ProtobufCMessage *answer = NULL;
-    int status = ctl_call(ctl, c, &ctl_rpc_status, &request.base, &ctl->arena, &answer, em, NULL);
+    int status = ctl_call(ctl, c, &ctl_rpc_status, &request.base, &ctl->arena, &answer, em, rc);
     if (status != CLI_OK) return status;
     const Etcdserverpb__StatusResponse *s = (const void *)answer;
     double free_bytes = (double)s->dbsize - (double)s->dbsizeinuse;
@@ -52,26 +52,30 @@ static int check_free(struct ctl *ctl, struct client *c, struct bytes endpoint, 
     return CLI_OK;
 }
 
-/* Returns an exit code: one of ctl_dial()'s ends the command; `*failed`: this endpoint's part went wrong. */
-static int defragment(struct ctl *ctl, struct bytes *endpoint, int64_t min_free_percent,
-                      bool *failed, struct errmsg *em)
+/* Returns an exit code other than CLI_OK only if the command must end. */
+static int defragment(struct ctl *ctl, const struct ctl_defrag_values *v, struct bytes *endpoint,
+                      struct errmsg *em)
 {
     const Etcdserverpb__DefragmentRequest request = ETCDSERVERPB__DEFRAGMENT_REQUEST__INIT;
     const struct cli_words one = {endpoint, 1};
     struct client *c = NULL;
     ProtobufCMessage *answer = NULL;
     struct errmsg why = {""};
-    int status = ctl_dial(ctl, &one, &c, em);
-    if (status != CLI_OK) return status;
+    int rc = 0;
+    int status = ctl_dial(ctl, &one, &c, em, &rc);
+    if (status != CLI_OK && !ctl_skips_learner(ctl, v->cluster, *endpoint, rc)) return status;
+    ctl_forget_error(ctl, em);
     uint64_t start_ns = os_clock.mono_ns(os_clock.arg);
-    bool skip = false;
-    if (min_free_percent > 0) status = check_free(ctl, c, *endpoint, min_free_percent, &skip, &why);
-    if (status == CLI_OK && !skip)
-        status = ctl_call(ctl, c, &DEFRAGMENT, &request.base, &ctl->arena, &answer, &why, NULL);
-    *failed = status != CLI_OK;
-    if (!skip)
+    bool skip = status != CLI_OK;
+    if (!skip && v->min_free_percent > 0)
+        (void)check_free(ctl, c, *endpoint, v->min_free_percent, &skip, &why, &rc);
+    if (!skip && rc == 0)
+        (void)ctl_call(ctl, c, &DEFRAGMENT, &request.base, &ctl->arena, &answer, &why, &rc);
+    if (!skip && !ctl_skips_learner(ctl, v->cluster, *endpoint, rc)) {
+        if (rc < 0) ctl->cause_rc = rc;
         tell(ctl, *endpoint, (int64_t)(os_clock.mono_ns(os_clock.arg) - start_ns),
-             *failed ? why.text : NULL);
+             rc < 0 ? why.text : NULL);
+    }
     client_free(c);
     return CLI_OK;
 }
@@ -81,17 +85,13 @@ static int ctl_defrag(void *arg, struct cli_call *call, struct errmsg *em)
     struct ctl *ctl = arg;
     const struct ctl_defrag_values *v = call->values;
     struct cli_words endpoints;
-    bool any_failed = false;
     if (v->min_free_percent < 0 || v->min_free_percent > 100)
         return cli_fail(em, CLI_BAD_ARGS, "`--min-free-percent` must be from 0 to 100");
     int status = ctl_endpoints(ctl, call, &v->cluster, &endpoints, em);
-    for (size_t i = 0; i < endpoints.count && status == CLI_OK; i++) {
-        bool failed = false;
-        status = defragment(ctl, &endpoints.items[i], v->min_free_percent, &failed, em);
-        any_failed = any_failed || failed;
-    }
+    for (size_t i = 0; i < endpoints.count && status == CLI_OK; i++)
+        status = defragment(ctl, v, &endpoints.items[i], em);
     /* What went wrong was said above, so nothing more is. */
-    return status == CLI_OK && any_failed ? (int)CLI_ERROR : status;
+    return status == CLI_OK && ctl->cause_rc < 0 ? (int)CLI_ERROR : status;
 }
 
 /* --- command table ---------------------------------------------------------------------------- */

@@ -1,6 +1,7 @@
 /* elect: campaigns in an election, or follows its leader. */
 #include "contend.h"
 #include "pb/pack.h"
+#include "pb/wire.h"
 #include "v3electionpb.pb-c.h"
 
 struct elect_values {
@@ -9,12 +10,14 @@ struct elect_values {
 };
 
 enum {
-    TTL_S = 60, /* as upstream */
+    RANGE_KEY = 1, /* the number of the field */
+    TTL_S = 60,    /* as upstream */
     MEMORY_BYTES_MAX = INT32_MAX
 };
 
 struct observer {
     struct ctl *ctl;
+    struct bytes name;
     struct buf request;
     int64_t shown_revision; /* the mod revision of the key that was printed last */
 };
@@ -36,50 +39,58 @@ static int show(struct observer *o, V3electionpb__LeaderResponse *leader, bool f
     return status == CLI_OK && rc < 0 ? cli_fail(em, CLI_ERROR, "%s", err_text(rc)) : status;
 }
 
-/* Follows one stream to its end, which `st` then describes. Returns an exit code. */
-static int follow(struct observer *o, struct client_status *st, struct errmsg *em)
+/* Upstream ends the stream without an error whether it stops or refuses the caller. A read of the
+ * key NAME/ finds out which, and logs in again if need be. */
+static int why_ended(struct observer *o, struct client_status *st)
 {
-    const struct client_request req = {.path = "/v3electionpb.Election/Observe",
-                                       .body = buf_bytes(&o->request),
-                                       .require_leader = true};
-    struct client_stream *stream = NULL;
-    ProtobufCMessage *message = NULL;
-    struct arena arena;
-    int status = CLI_OK;
-    if (client_stream_open(o->ctl->client, &req, true, &stream, st) < 0) return CLI_OK;
-    arena_init(&arena, o->ctl->arena.alloc, MEMORY_BYTES_MAX);
-    for (bool first = true; status == CLI_OK; first = false) {
-        arena_reset(&arena);
-        if (session_receive(stream, &v3electionpb__leader_response__descriptor, 0, &arena, &message,
-                            st) <= 0) {
-            break;
-        }
-        status = show(o, (void *)message, first, em);
-    }
-    arena_deinit(&arena);
-    client_stream_close(stream);
-    return status;
+    struct buf body;
+    buf_init(&body, o->ctl->arena.alloc, MEMORY_BYTES_MAX);
+    struct buf ignored = body;
+    int rc = pb_put_len(&body, RANGE_KEY, o->name.len + 1);
+    if (rc == 0) rc = buf_printf(&body, "%s/", cli_text(o->name));
+    const struct client_request req = {.path = ctl_rpc_range.path,
+                                       .body = buf_bytes(&body),
+                                       .timeout_ns = (uint64_t)o->ctl->globals.command_timeout_ns};
+    if (rc == 0) rc = client_unary(o->ctl->client, &req, &ignored, st);
+    buf_deinit(&body);
+    buf_deinit(&ignored);
+    return rc < 0 ? rc : E_EOF;
 }
 
 /* A job: follows the leader, on another member if one fails. */
 static int observe(struct session *s, void *arg, struct errmsg *em)
 {
     struct observer *o = arg;
+    const struct client_request req = {.path = "/v3electionpb.Election/Observe",
+                                       .body = buf_bytes(&o->request),
+                                       .require_leader = true};
+    struct client_retry retry = {.repeat = CLIENT_REPEAT_ALWAYS};
+    struct client_status st = {GRPC_OK, ""};
     int status = session_reach(s, em);
-    while (status == CLI_OK && !s->cancelled) {
-        struct client_status st = {GRPC_OK, ""};
-        status = follow(o, &st, em);
-        if (status != CLI_OK || s->cancelled) break;
-        if (st.code == GRPC_OK) return cli_fail(em, CLI_ERROR, "elect: observer lost");
-        if (session_may_retry(&st)) continue;
-        status = cli_fail(em, CLI_ERROR, "elect: observer lost: %s", st.text);
+    int rc = 0;
+    while (status == CLI_OK && rc == 0) {
+        struct client_stream *stream = NULL;
+        ProtobufCMessage *message = NULL;
+        rc = client_stream_open(o->ctl->client, &req, true, &stream, &st);
+        for (bool first = true; rc == 0 && status == CLI_OK; first = false) {
+            rc = client_stream_receive(stream, &v3electionpb__leader_response__descriptor, 0,
+                                       &message, &st);
+            if (rc == 0) retry = (struct client_retry){.repeat = CLIENT_REPEAT_ALWAYS};
+            if (rc == 0) status = show(o, (void *)message, first, em);
+        }
+        client_stream_close(stream);
+        if (rc == E_EOF) rc = why_ended(o, &st);
+        if (rc < 0) rc = client_retry(o->ctl->client, &retry, rc, &st);
     }
+    if (status != CLI_OK) return status;
+    status = ctl_fail(o->ctl, rc, &st, em);
+    errmsg_prefix(em, "elect: observer lost");
     return status;
 }
 
 static int listen_to(struct session *s, struct bytes name, struct errmsg *em)
 {
-    struct observer o = {.ctl = s->ctl};
+    struct observer o = {.ctl = s->ctl, .name = name};
     struct alloc alloc = arena_alloc(&s->ctl->arena);
     V3electionpb__LeaderRequest request = V3ELECTIONPB__LEADER_REQUEST__INIT;
     request.name = (ProtobufCBinaryData){name.len, (uint8_t *)(uintptr_t)name.data};

@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/text.h"
 #include "ctl.h"
+#include "grpc_health_v1.pb-c.h"
 #include "os/clock.h"
 #include "os/heap.h"
 #include "os/thread.h"
@@ -41,7 +42,8 @@ int ctl_endpoints(struct ctl *ctl, struct cli_call *call, const bool *cluster,
     if (status != CLI_OK || !*cluster) return status;
     Etcdserverpb__MemberListResponse *members = NULL;
     status = ctl_credentials(ctl, em);
-    if (status == CLI_OK && ctl_dial(ctl, &ctl->globals.endpoints, &ctl->client, em) != CLI_OK)
+    if (status == CLI_OK &&
+        ctl_dial(ctl, &ctl->globals.endpoints, &ctl->client, em, NULL) != CLI_OK)
         status = CLI_ERROR;
     if (status != CLI_OK) return status;
     status = ctl_members(ctl, ctl->client, false, &ctl->arena, &members, em);
@@ -61,29 +63,46 @@ static int endpoints_of(struct ctl *ctl, struct cli_call *call, struct cli_words
 
 /* --- one after the other ------------------------------------------------------------------------------ */
 
-/* Asks one endpoint. Returns an exit code: one of ctl_dial()'s ends the command, `*failed` only this endpoint's part. */
-static int ask(struct ctl *ctl, struct bytes *endpoint, const struct ctl_rpc *rpc,
-               const ProtobufCMessage *request, ProtobufCMessage **answer, bool *failed,
-               struct errmsg *em)
+struct query {
+    const char *what;
+    const struct ctl_rpc *rpc;
+    const ProtobufCMessage *request;
+};
+
+bool ctl_skips_learner(struct ctl *ctl, bool cluster, struct bytes endpoint, int rc)
 {
-    const struct cli_words one = {endpoint, 1};
-    struct client *c = NULL;
-    int status = ctl_dial(ctl, &one, &c, em);
-    if (status != CLI_OK) return status;
-    *failed = ctl_call(ctl, c, rpc, request, &ctl->arena, answer, em, NULL) != CLI_OK;
-    client_free(c);
-    return CLI_OK;
+    if (!cluster || rc != E_NOT_SUPPORTED_FOR_LEARNER) return false;
+    cli_printf_visible(&ctl->err, "Skipped %s, a learner that does not serve this request\n",
+                       cli_text(endpoint));
+    return true;
 }
 
-static void complain(struct ctl *ctl, const char *what, struct bytes endpoint,
-                     const struct errmsg *em)
+/* Queries one endpoint and prints a failure. Returns the response, or NULL.
+ * `*status` becomes an exit code other than CLI_OK if the command must end. */
+static void *ask(struct ctl *ctl, const struct cli_call *call, struct bytes *endpoint,
+                 const struct query *q, int *status, struct errmsg *em)
 {
-    ctl->cause = *em;
-    cli_printf(&ctl->err, "Failed to get the %s of endpoint ", what);
-    cli_put_bytes(&ctl->err, endpoint);
-    cli_put(&ctl->err, " (");
-    cli_put_visible(&ctl->err, bytes_str(em->text));
-    cli_put(&ctl->err, ")\n");
+    const struct ctl_endpoint_values *v = call->group_values;
+    ProtobufCMessage *answer = NULL;
+    struct client *c = NULL;
+    struct errmsg why = {""};
+    int rc = 0;
+    *status = ctl_dial(ctl, &(struct cli_words){endpoint, 1}, &c, em, &rc);
+    if (*status == CLI_OK)
+        (void)ctl_call(ctl, c, q->rpc, q->request, &ctl->arena, &answer, &why, &rc);
+    client_free(c);
+    if (ctl_skips_learner(ctl, v->cluster, *endpoint, rc)) {
+        ctl_forget_error(ctl, em);
+        *status = CLI_OK;
+    } else if (*status == CLI_OK && rc < 0) {
+        ctl->cause = why;
+        ctl->cause_rc = rc;
+        cli_printf(&ctl->err, "Failed to get the %s of endpoint %s (", q->what,
+                   cli_text(*endpoint));
+        cli_put_visible(&ctl->err, bytes_str(why.text));
+        cli_put(&ctl->err, ")\n");
+    }
+    return rc < 0 ? NULL : answer;
 }
 
 const struct ctl_rpc ctl_rpc_status = {.path = "/etcdserverpb.Maintenance/Status",
@@ -95,26 +114,20 @@ static int ctl_endpoint_status(void *arg, struct cli_call *call, struct errmsg *
     struct ctl *ctl = arg;
     const Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
     struct cli_words endpoints;
-    bool any_failed = false;
+    const struct query q = {"status", &ctl_rpc_status, &request.base};
     size_t count = 0;
     int status = endpoints_of(ctl, call, &endpoints, em);
     if (status != CLI_OK) return status;
     struct cli_status *rows = arena_new(&ctl->arena, (endpoints.count + 1) * sizeof *rows);
     if (rows == NULL) return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
     for (size_t i = 0; i < endpoints.count; i++) {
-        ProtobufCMessage *answer = NULL;
-        struct errmsg why = {""};
-        bool failed = false;
-        status =
-            ask(ctl, &endpoints.items[i], &ctl_rpc_status, &request.base, &answer, &failed, &why);
-        if (status != CLI_OK) return cli_fail(em, (enum cli_exit)status, "%s", why.text);
-        if (failed) complain(ctl, "status", endpoints.items[i], &why);
-        any_failed = any_failed || failed;
-        if (!failed) rows[count++] = (struct cli_status){endpoints.items[i], (void *)answer};
+        void *answer = ask(ctl, call, &endpoints.items[i], &q, &status, em);
+        if (status != CLI_OK) return status;
+        if (answer != NULL) rows[count++] = (struct cli_status){endpoints.items[i], answer};
     }
     status = cli_print_status(&ctl->printer, rows, count, em);
     /* What went wrong was said above, so nothing more is. */
-    return status == CLI_OK && any_failed ? CLI_ERROR : status;
+    return status == CLI_OK && ctl->cause_rc < 0 ? CLI_ERROR : status;
 }
 
 const struct ctl_rpc ctl_rpc_hashkv = {.path = "/etcdserverpb.Maintenance/HashKV",
@@ -127,7 +140,7 @@ static int ctl_endpoint_hashkv(void *arg, struct cli_call *call, struct errmsg *
     const struct ctl_hashkv_values *v = call->values;
     Etcdserverpb__HashKVRequest request = ETCDSERVERPB__HASH_KVREQUEST__INIT;
     struct cli_words endpoints;
-    struct errmsg last = {""};
+    const struct query q = {"hash", &ctl_rpc_hashkv, &request.base};
     size_t count = 0;
     request.revision = v->revision;
     int status = endpoints_of(ctl, call, &endpoints, em);
@@ -135,22 +148,13 @@ static int ctl_endpoint_hashkv(void *arg, struct cli_call *call, struct errmsg *
     struct cli_hash *rows = arena_new(&ctl->arena, (endpoints.count + 1) * sizeof *rows);
     if (rows == NULL) return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
     for (size_t i = 0; i < endpoints.count; i++) {
-        ProtobufCMessage *answer = NULL;
-        struct errmsg why = {""};
-        bool failed = false;
-        status =
-            ask(ctl, &endpoints.items[i], &ctl_rpc_hashkv, &request.base, &answer, &failed, &why);
-        if (status != CLI_OK) return cli_fail(em, (enum cli_exit)status, "%s", why.text);
-        if (failed) {
-            complain(ctl, "hash", endpoints.items[i], &why);
-            last = why;
-        } else {
-            rows[count++] = (struct cli_hash){endpoints.items[i], (void *)answer};
-        }
+        void *answer = ask(ctl, call, &endpoints.items[i], &q, &status, em);
+        if (status != CLI_OK) return status;
+        if (answer != NULL) rows[count++] = (struct cli_hash){endpoints.items[i], answer};
     }
     status = cli_print_hash(&ctl->printer, rows, count, em);
-    if (status != CLI_OK || last.text[0] == '\0') return status;
-    return cli_fail(em, CLI_ERROR, "%s", last.text);
+    if (status != CLI_OK || ctl->cause_rc == 0) return status;
+    return cli_fail(em, CLI_ERROR, "%s", ctl->cause.text);
 }
 
 /* --- all at once ----------------------------------------------------------------------------------------- */
@@ -163,6 +167,7 @@ struct check {
     bool started;
     bool healthy;
     int64_t took_ns;
+    int rc;            /* of the request that has failed */
     struct errmsg why; /* "" when healthy */
 };
 
@@ -176,6 +181,24 @@ static void name_alarms(struct check *k, const Etcdserverpb__AlarmResponse *r)
                                 v == NULL ? "UNKNOWN" : v->name);
     }
     k->healthy = false;
+}
+
+/* A learner serves no linearizable read. It is healthy if it follows a leader and serves. */
+static bool check_learner(struct check *k, struct client *c, struct arena *arena)
+{
+    static const struct ctl_rpc RPC = {
+        .path = "/grpc.health.v1.Health/Check",
+        .answer = &grpc__health__v1__health_check_response__descriptor,
+        .needs_leader = true};
+    const Grpc__Health__V1__HealthCheckRequest request =
+        GRPC__HEALTH__V1__HEALTH_CHECK_REQUEST__INIT;
+    ProtobufCMessage *answer = NULL;
+    if (ctl_call(k->ctl, c, &RPC, &request.base, arena, &answer, &k->why, &k->rc) != CLI_OK)
+        return false;
+    const Grpc__Health__V1__HealthCheckResponse *r = (const void *)answer;
+    if (r->status == GRPC__HEALTH__V1__HEALTH_CHECK_RESPONSE__SERVING_STATUS__SERVING) return true;
+    errmsg_set(&k->why, "the learner is not serving");
+    return false;
 }
 
 /* A read that needs the whole cluster's consent; being refused it for want of permission is a sign of health as well. */
@@ -192,8 +215,11 @@ static void check_with(struct check *k, struct client *c, struct arena *arena)
     int status = ctl_call(k->ctl, c, &ctl_rpc_range, &request.base, arena, &answer, &em, &rc);
     k->took_ns = (int64_t)(os_clock.mono_ns(os_clock.arg) - start);
     k->healthy = status == CLI_OK || rc == E_PERMISSION_DENIED;
-    if (!k->healthy) {
+    if (rc == E_NOT_SUPPORTED_FOR_LEARNER) {
+        k->healthy = check_learner(k, c, arena);
+    } else if (!k->healthy) {
         k->why = em;
+        k->rc = rc;
     } else if (ctl_alarms(k->ctl, c, arena, &alarms, &em) != CLI_OK) {
         k->healthy = false;
         errmsg_set(&k->why, "Unable to fetch the alarm list");
@@ -209,7 +235,7 @@ static void check_one(void *arg)
     struct client *c = NULL;
     struct arena arena;
     arena_init(&arena, &os_heap, ANSWER_BYTES_MAX);
-    if (ctl_dial(k->ctl, &one, &c, &k->why) == CLI_OK) check_with(k, c, &arena);
+    if (ctl_dial(k->ctl, &one, &c, &k->why, &k->rc) == CLI_OK) check_with(k, c, &arena);
     client_free(c);
     arena_deinit(&arena);
 }
@@ -232,8 +258,9 @@ static void check_all(struct check *checks, size_t count)
 static int ctl_endpoint_health(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
+    const struct ctl_endpoint_values *v = call->group_values;
     struct cli_words endpoints;
-    bool any_failed = false;
+    size_t count = 0;
     int status = endpoints_of(ctl, call, &endpoints, em);
     if (status != CLI_OK) return status;
     struct check *checks = arena_zero(&ctl->arena, (endpoints.count + 1) * sizeof *checks);
@@ -244,12 +271,14 @@ static int ctl_endpoint_health(void *arg, struct cli_call *call, struct errmsg *
     check_all(checks, endpoints.count);
     for (size_t i = 0; i < endpoints.count; i++) {
         const struct check *k = &checks[i];
-        rows[i] = (struct cli_health){k->endpoint, k->healthy, k->took_ns, k->why.text};
-        if (k->why.text[0] != '\0') ctl->cause = k->why;
-        any_failed = any_failed || k->why.text[0] != '\0';
+        if (ctl_skips_learner(ctl, v->cluster, k->endpoint, k->rc)) continue;
+        rows[count++] = (struct cli_health){k->endpoint, k->healthy, k->took_ns, k->why.text};
+        if (k->why.text[0] == '\0') continue;
+        ctl->cause = k->why;
+        ctl->cause_rc = k->rc;
     }
-    status = cli_print_health(&ctl->printer, rows, endpoints.count, &ctl->err, em);
-    if (status != CLI_OK || !any_failed) return status;
+    status = cli_print_health(&ctl->printer, rows, count, &ctl->err, em);
+    if (status != CLI_OK || ctl->cause.text[0] == '\0') return status;
     return cli_fail(em, CLI_ERROR, "unhealthy cluster");
 }
 

@@ -7,7 +7,6 @@
  *
  * Not so for answers in another order and those filtered by revisions, which the server must gather first. */
 #include <string.h>
-#include <time.h>
 
 #include "base/err.h"
 #include "bulk.h"
@@ -25,9 +24,7 @@ enum {
     PAGE_ROWS = 1000, /* of the first page; then as many as fill PAGE_BYTES */
     PAGE_ROWS_MAX = 100 * 1000,
     PAGE_BYTES = 2 * 1024 * 1024,
-    MESSAGE_BYTES_MAX = INT32_MAX,
-    TRIES_MAX = 100, /* in a row that brought nothing */
-    PAUSE_NS = 25 * 1000 * 1000
+    MESSAGE_BYTES_MAX = INT32_MAX
 };
 
 const struct ctl_rpc ctl_rpc_range = {.path = "/etcdserverpb.KV/Range",
@@ -150,16 +147,6 @@ static int pack(struct reading *r, struct buf *body, struct errmsg *em)
     return rc < 0 ? cli_fail(em, CLI_ERROR, "%s", err_text(rc)) : CLI_OK;
 }
 
-static int failed(const struct client_status *st, int rc, struct errmsg *em)
-{
-    if (st->code != GRPC_OK) {
-        client_status_text(st, em->text, sizeof em->text);
-    } else if (em->text[0] == '\0') {
-        errmsg_set(em, "%s", err_text(rc));
-    }
-    return CLI_ERROR;
-}
-
 /* --- the rest as a stream ---------------------------------------------------------------------------------- */
 
 /* Prints what comes. Returns an exit code, CLI_OK also when the stream broke: then `*rc` tells how. */
@@ -169,7 +156,7 @@ static int hear(struct reading *r, struct client_stream *s, int *rc, struct errm
     int status = CLI_OK;
     while (status == CLI_OK) {
         *rc = client_stream_next(s, timeout_ns, &r->in, &r->st);
-        if (*rc == E_AGAIN) return cli_fail(em, CLI_ERROR, "%s", err_text(E_DEADLINE_EXCEEDED));
+        if (*rc == E_AGAIN) return ctl_fail_as(r->ctl, CLI_ERROR, E_DEADLINE_EXCEEDED, em);
         if (*rc <= 0) break;
         status = take_chunk(r, buf_bytes(&r->in), em);
     }
@@ -199,8 +186,7 @@ static int stream_once(struct reading *r, int *rc, struct errmsg *em)
 /* `*paged`: the server cannot do this. */
 static int read_stream(struct reading *r, bool *paged, struct errmsg *em)
 {
-    const struct timespec pause = {.tv_nsec = PAUSE_NS};
-    unsigned tries = 0;
+    struct client_retry retry = {.repeat = CLIENT_REPEAT_READ};
     while (!r->done) {
         uint64_t before = r->pairs;
         int rc = 0;
@@ -210,9 +196,9 @@ static int read_stream(struct reading *r, bool *paged, struct errmsg *em)
             *paged = true;
             return CLI_OK;
         }
-        tries = r->pairs > before ? 0 : tries + 1;
-        if (r->st.code != GRPC_UNAVAILABLE || tries == TRIES_MAX) return failed(&r->st, rc, em);
-        (void)nanosleep(&pause, NULL);
+        if (r->pairs > before) retry = (struct client_retry){.repeat = CLIENT_REPEAT_READ};
+        rc = client_retry(r->ctl->client, &retry, rc, &r->st);
+        if (rc < 0) return ctl_fail(r->ctl, rc, &r->st, em);
     }
     return CLI_OK;
 }
@@ -234,7 +220,7 @@ static int read_page(struct reading *r, int64_t rows, struct errmsg *em)
     buf_reset(&r->in);
     int rc = status == CLI_OK ? client_unary(r->ctl->client, &req, &r->in, &r->st) : 0;
     buf_deinit(&body);
-    if (rc < 0) return failed(&r->st, rc, em);
+    if (rc < 0) return ctl_fail(r->ctl, rc, &r->st, em);
     if (status == CLI_OK) status = take_pairs(r, buf_bytes(&r->in), &more, em);
     if (!more) r->done = true;
     return status;

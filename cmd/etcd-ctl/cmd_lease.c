@@ -1,13 +1,11 @@
 /* lease grant, revoke, timetolive, list, keep-alive. */
 #include <string.h>
-#include <time.h>
 
 #include "base/err.h"
 #include "base/text.h"
+#include "client/lease.h"
 #include "ctl.h"
 #include "os/clock.h"
-#include "pb/pack.h"
-#include "pb/unpack.h"
 
 struct ctl_time_to_live_values {
     bool keys;
@@ -17,9 +15,7 @@ struct ctl_keep_alive_values {
     bool once;
 };
 
-enum { ANSWER_BYTES_MAX = 1024 * 1024 };
 #define NS_PER_S UINT64_C(1000000000)
-#define RETRY_NS (NS_PER_S / 2)
 
 static int one_id(const struct cli_call *call, const char *lacking, int64_t *id, struct errmsg *em)
 {
@@ -122,175 +118,39 @@ static int ctl_lease_list(void *arg, struct cli_call *call, struct errmsg *em)
 
 /* --- keep-alive ------------------------------------------------------------------------------------------- */
 
-/* A stream of renewals of one lease. */
-struct keeper {
-    struct ctl *ctl;
-    int64_t id;
-    bool once;
-    int logins;                   /* since the last renewal */
-    uint64_t dead_ns;             /* unless once: from then on the lease counts as lost */
-    struct client_stream *stream; /* NULL: to be opened (again) */
-    struct client_status st;
-    struct arena arena; /* of one answer */
-    const Etcdserverpb__LeaseKeepAliveResponse *answer;
-};
-
-static bool is_lost(const struct keeper *k)
-{
-    return os_clock.mono_ns(os_clock.arg) >= k->dead_ns;
-}
-
-/* How long the server is waited for; 0: without end. */
-static uint64_t patience_ns(const struct keeper *k)
-{
-    uint64_t now_ns = os_clock.mono_ns(os_clock.arg);
-    if (k->once) return 0;
-    return now_ns < k->dead_ns ? k->dead_ns - now_ns : 1;
-}
-
-static int open_stream(struct keeper *k)
-{
-    const struct client_request req = {.path = "/etcdserverpb.Lease/LeaseKeepAlive",
-                                       .timeout_ns = patience_ns(k),
-                                       .wait_only = true,
-                                       .require_leader = !k->once};
-    return client_stream_open(k->ctl->client, &req, false, &k->stream, &k->st);
-}
-
-static int send_request(struct keeper *k)
-{
-    Etcdserverpb__LeaseKeepAliveRequest request = ETCDSERVERPB__LEASE_KEEP_ALIVE_REQUEST__INIT;
-    struct alloc alloc = arena_alloc(&k->arena);
-    struct buf body;
-    request.id = k->id;
-    buf_init(&body, &alloc, ANSWER_BYTES_MAX);
-    int rc = pb_pack(&request.base, &body);
-    return rc < 0 ? rc : client_stream_send(k->stream, buf_bytes(&body));
-}
-
-static int take_answer(struct keeper *k, struct errmsg *em)
-{
-    struct alloc alloc = arena_alloc(&k->arena);
-    ProtobufCMessage *m = NULL;
-    struct buf in;
-    buf_init(&in, &alloc, ANSWER_BYTES_MAX);
-    int rc = client_stream_next(k->stream, patience_ns(k), &in, &k->st);
-    if (rc <= 0) return rc == 0 ? E_CLOSED : rc;
-    const struct pb_unpack_opts opts = {.bounds = &pb_bounds_own, .alias = true};
-    rc = pb_unpack_opts(&etcdserverpb__lease_keep_alive_response__descriptor, buf_bytes(&in), &opts,
-                        &k->arena, &m, em);
-    k->answer = (const void *)m;
-    return rc;
-}
-
-/* One renewal, on a stream that is opened when there is none. */
-static int renew(struct keeper *k, struct errmsg *em)
-{
-    arena_reset(&k->arena);
-    int rc = k->stream == NULL ? open_stream(k) : 0;
-    if (rc == 0) rc = send_request(k);
-    if (rc == 0) rc = take_answer(k, em);
-    if (rc == 0) k->logins = 0;
-    if (rc == 0) return 0;
-    client_stream_close(k->stream);
-    k->stream = NULL;
-    return rc;
-}
-
-static int tell_failure(struct keeper *k, int rc, struct errmsg *em)
-{
-    if (k->st.code != GRPC_OK) {
-        client_status_text(&k->st, em->text, sizeof em->text);
-    } else if (em->text[0] == '\0') {
-        errmsg_set(em, "%s", err_text(rc));
-    }
-    return CLI_BAD_CONNECTION;
-}
-
-static int keep_once(struct keeper *k, struct errmsg *em)
-{
-    int rc = renew(k, em);
-    if (rc < 0) return tell_failure(k, rc, em);
-    if (k->answer->ttl <= 0)
-        return cli_fail(em, CLI_BAD_CONNECTION, "%s", err_text(E_LEASE_NOT_FOUND));
-    return cli_print_keep_alive(&k->ctl->printer, k->answer, em);
-}
-
-static void rest(uint64_t ns)
-{
-    struct timespec left = {.tv_sec = (time_t)(ns / NS_PER_S), .tv_nsec = (long)(ns % NS_PER_S)};
-    while (nanosleep(&left, &left) != 0)
-        continue;
-}
-
-/* Waits on the stream, so that it is kept up meanwhile. */
-static void wait_on_stream(struct keeper *k, uint64_t ns)
-{
-    struct alloc alloc = arena_alloc(&k->arena);
-    struct buf in;
-    buf_init(&in, &alloc, ANSWER_BYTES_MAX);
-    if (client_stream_next(k->stream, ns, &in, &k->st) == E_AGAIN) return;
-    /* Nothing was asked, so this is its end. */
-    client_stream_close(k->stream);
-    k->stream = NULL;
-}
-
-/* Whether the lease may still live although this try failed. */
-static bool try_again(struct keeper *k, struct errmsg *em)
-{
-    struct client *c = k->ctl->client;
-    if (k->logins < CLIENT_LOGINS_MAX && client_needs_login(c, k->st.text) &&
-        client_login(c, &k->st) == 0) {
-        k->logins++;
-        return true;
-    }
-    bool other = k->st.code != GRPC_OK && k->st.code != GRPC_UNAVAILABLE &&
-                 k->st.code != GRPC_UNKNOWN && k->st.code != GRPC_DEADLINE_EXCEEDED;
-    if (other) return false;
-    k->st = (struct client_status){GRPC_OK, ""};
-    em->text[0] = '\0';
-    rest(patience_ns(k) < RETRY_NS ? patience_ns(k) : RETRY_NS);
-    return true;
-}
-
 /* Ends when the server knows the lease no more, or when nothing was heard of it for its TTL. */
-static int keep(struct keeper *k, struct errmsg *em)
+static int keep(struct ctl *ctl, struct client_keeper *k, bool once, struct errmsg *em)
 {
-    const struct ctl_globals *g = &k->ctl->globals;
-    struct cli_printer *p = &k->ctl->printer;
-    k->dead_ns = os_clock.mono_ns(os_clock.arg) + (uint64_t)g->dial_timeout_ns + NS_PER_S;
-    bool gone = false;
-    while (!is_lost(k)) {
-        int rc = renew(k, em);
-        if (rc < 0 && try_again(k, em)) continue;
-        if (rc < 0) return tell_failure(k, rc, em);
-        gone = k->answer->ttl <= 0;
-        if (gone) break;
-        uint64_t ttl_ns = (uint64_t)k->answer->ttl * NS_PER_S;
-        int status = cli_print_keep_alive(p, k->answer, em);
-        if (status != CLI_OK || cli_out_flush(p->out) < 0) return status;
-        k->dead_ns = os_clock.mono_ns(os_clock.arg) + ttl_ns;
-        wait_on_stream(k, ttl_ns / 3);
+    struct cli_printer *p = &ctl->printer;
+    struct client_status st = {GRPC_OK, ""};
+    int rc = 0;
+    while ((rc = client_keeper_renew(k, &st)) == 0) {
+        int status = cli_print_keep_alive(p, k->response, em);
+        if (once || status != CLI_OK || cli_out_flush(p->out) < 0) return status;
     }
+    if (once || (rc != E_LEASE_NOT_FOUND && rc != E_DEADLINE_EXCEEDED))
+        return as_bad_connection(ctl_fail(ctl, rc, &st, em));
+    if (rc == E_DEADLINE_EXCEEDED)
+        cli_put(&ctl->err, "Warning: the lease could not be renewed in time\n");
     if (p->format == CLI_SIMPLE) {
         cli_printf(p->out, "lease %016llx expired or revoked.\n", (unsigned long long)k->id);
     }
-    return ctl_fail_if_strict(k->ctl, CLI_ERROR,
-                              err_text(gone ? E_LEASE_NOT_FOUND : E_DEADLINE_EXCEEDED), em);
+    return ctl->globals.strict_exit ? ctl_fail(ctl, rc, &st, em) : CLI_OK;
 }
 
 static int ctl_lease_keep_alive(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
     const struct ctl_keep_alive_values *v = call->values;
-    struct keeper k = {.ctl = ctl, .once = v->once};
+    struct client_keeper k = {0};
     int status = one_id(call, "lease keep-alive command needs lease ID as argument", &k.id, em);
     if (status == CLI_OK) status = ctl_connect(ctl, call, em);
     if (status != CLI_OK) return status;
-    arena_init(&k.arena, ctl->arena.alloc, ANSWER_BYTES_MAX);
-    status = v->once ? keep_once(&k, em) : keep(&k, em);
-    client_stream_close(k.stream);
-    arena_deinit(&k.arena);
+    uint64_t first_wait_ns = (uint64_t)ctl->globals.dial_timeout_ns + NS_PER_S; /* as upstream */
+    k.client = ctl->client;
+    k.expiry_ns = v->once ? 0 : os_clock.mono_ns(os_clock.arg) + first_wait_ns;
+    status = keep(ctl, &k, v->once, em);
+    client_keeper_deinit(&k);
     return status;
 }
 

@@ -142,7 +142,7 @@ static int follow_for_ever(struct mirror *m)
 {
     int rc = mirror_follow(m, INT64_MAX);
     while ((rc == E_COMPACTED || rc == E_FUTURE_REV) && m->v->delete_extra) {
-        m->em->text[0] = '\0';
+        ctl_forget_error(m->ctl, m->em);
         m->revision = 0;
         rc = mirror_copy(m, true);
         if (rc < 0) break;

@@ -17,7 +17,7 @@ static int try_endpoint(struct ctl *ctl, struct bytes *endpoint, uint64_t *leade
     ProtobufCMessage *response = NULL;
     client_free(ctl->client);
     ctl->client = NULL;
-    int status = ctl_dial(ctl, &(struct cli_words){endpoint, 1}, &ctl->client, em);
+    int status = ctl_dial(ctl, &(struct cli_words){endpoint, 1}, &ctl->client, em, NULL);
     if (status != CLI_OK) return status;
     status = ctl_call(ctl, ctl->client, &STATUS, &request.base, &ctl->arena, &response, em, NULL);
     if (status != CLI_OK) return status;
@@ -46,7 +46,7 @@ static int find_leader(struct ctl *ctl, uint64_t *leader, struct errmsg *em)
         int status = try_endpoint(ctl, &endpoints->items[i], leader, em);
         if (status != CLI_OK) failure = status;
         if (*leader == 0) continue;
-        em->text[0] = '\0';
+        ctl_forget_error(ctl, em);
         return CLI_OK;
     }
     return failure != CLI_OK ? failure : no_leader(endpoints, em);

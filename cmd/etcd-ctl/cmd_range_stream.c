@@ -69,26 +69,25 @@ int ctl_range_stream(struct ctl *ctl, const Etcdserverpb__RangeRequest *request,
     struct alloc alloc = arena_alloc(&ctl->arena);
     struct joined j = {.arena = &ctl->arena, .answer = arena_new(&ctl->arena, sizeof *j.answer)};
     struct client_status st = {GRPC_OK, ""};
-    struct client_stream *s = NULL;
+    struct client_retry retry = {.repeat = CLIENT_REPEAT_REFUSED};
     struct buf body;
     buf_init(&body, &alloc, SIZE_MAX / 2);
     if (j.answer == NULL || pb_pack(&request->base, &body) < 0)
         return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
     if (ctl->globals.command_timeout_ns <= 0)
-        return cli_fail(em, CLI_ERROR, "%s", err_text(E_DEADLINE_EXCEEDED));
+        return ctl_fail_as(ctl, CLI_ERROR, E_DEADLINE_EXCEEDED, em);
     etcdserverpb__range_response__init(j.answer);
     struct client_request req = {.path = "/etcdserverpb.KV/RangeStream",
                                  .body = buf_bytes(&body),
                                  .timeout_ns = (uint64_t)ctl->globals.command_timeout_ns};
-    int rc = client_stream_open(ctl->client, &req, true, &s, &st);
-    if (rc == 0) rc = read_all(s, &j, &st, em);
-    client_stream_close(s);
     *answer = &j.answer->base;
-    if (rc == 0) return CLI_OK;
-    if (st.code != GRPC_OK) {
-        client_status_text(&st, em->text, sizeof em->text);
-    } else if (em->text[0] == '\0') {
-        errmsg_set(em, "%s", err_text(rc));
+    for (;;) {
+        struct client_stream *s = NULL;
+        int rc = client_stream_open(ctl->client, &req, true, &s, &st);
+        if (rc == 0) rc = read_all(s, &j, &st, em);
+        client_stream_close(s);
+        if (rc == 0) return CLI_OK;
+        if (j.answer->n_kvs == 0) rc = client_retry(ctl->client, &retry, rc, &st);
+        if (rc < 0) return ctl_fail(ctl, rc, &st, em);
     }
-    return CLI_ERROR;
 }

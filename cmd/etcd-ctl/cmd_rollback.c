@@ -6,14 +6,11 @@
 #include <inttypes.h>
 
 #include "base/err.h"
-#include "cli/kv.h"
-#include "ctl.h"
+#include "key_pager.h"
+#include "offline/key_diff.h"
 #include "os/heap.h"
 
 enum {
-    PAGE_ROWS_FIRST = 16,
-    PAGE_ROWS_MAX = 8192,
-    PAGE_BYTES = 2 * 1024 * 1024,
     ARENA_BYTES_MAX = INT32_MAX,
     BATCH_KEYS_MAX = 100,    /* servers accept 128 operations by default */
     BATCH_BYTES = 512 * 1024 /* of a txn with more than one key; servers accept 1.5 MiB */
@@ -23,15 +20,6 @@ struct ctl_rollback_values {
     struct bytes prefix;
     int64_t revision, batch;
     bool dry_run, no_leases;
-};
-
-/* The keys of a range at one revision. */
-struct scan {
-    Etcdserverpb__RangeRequest request; /* of the next page */
-    struct buf next_key;
-    struct arena arena; /* of the page */
-    const Etcdserverpb__RangeResponse *page;
-    size_t at;
 };
 
 struct change {
@@ -44,7 +32,9 @@ struct change {
 struct rollback {
     struct ctl *ctl;
     const struct ctl_rollback_values *v;
-    struct scan past, present;
+    struct key_pager past, present;
+    struct errmsg *em;
+    int status;         /* of the last key */
     struct arena arena; /* of the batch */
     Etcdserverpb__Compare *guards[BATCH_KEYS_MAX];
     Etcdserverpb__RequestOp *ops[BATCH_KEYS_MAX];
@@ -70,54 +60,6 @@ static int no_memory(struct errmsg *em)
 }
 
 /* --- reading ---------------------------------------------------------------------------------- */
-
-static void scan_init(struct scan *s, struct bytes key, struct bytes end, int64_t revision)
-{
-    *s = (struct scan){.request = ETCDSERVERPB__RANGE_REQUEST__INIT};
-    s->request.key = binary(key);
-    s->request.range_end = binary(end);
-    s->request.revision = revision;
-    s->request.limit = PAGE_ROWS_FIRST;
-    buf_init(&s->next_key, &os_heap, ARENA_BYTES_MAX);
-    arena_init(&s->arena, &os_heap, ARENA_BYTES_MAX);
-}
-
-static void scan_deinit(struct scan *s)
-{
-    buf_deinit(&s->next_key);
-    arena_deinit(&s->arena);
-}
-
-static int read_page(struct ctl *ctl, struct scan *s, struct errmsg *em)
-{
-    ProtobufCMessage *answer = NULL;
-    arena_reset(&s->arena);
-    int status =
-        ctl_call(ctl, ctl->client, &ctl_rpc_range, &s->request.base, &s->arena, &answer, em, NULL);
-    if (status != CLI_OK) return status;
-    s->page = (const void *)answer;
-    s->at = 0;
-    if (s->request.revision == 0 && s->page->header != NULL)
-        s->request.revision = s->page->header->revision;
-    if (s->arena.used_bytes < PAGE_BYTES && s->request.limit < PAGE_ROWS_MAX) s->request.limit *= 2;
-    if (s->arena.used_bytes > 4 * PAGE_BYTES && s->request.limit > 1) s->request.limit /= 2;
-    if (s->page->n_kvs == 0) return CLI_OK;
-    buf_reset(&s->next_key);
-    if (buf_put_bytes(&s->next_key, span(s->page->kvs[s->page->n_kvs - 1]->key)) < 0 ||
-        buf_put_u8(&s->next_key, 0) < 0)
-        return no_memory(em);
-    s->request.key = binary(buf_bytes(&s->next_key));
-    return CLI_OK;
-}
-
-/* Sets `*kv` to the scan's current key, or to NULL at its end. Returns an exit code. */
-static int peek(struct ctl *ctl, struct scan *s, const Mvccpb__KeyValue **kv, struct errmsg *em)
-{
-    bool needs_page = s->page == NULL || (s->at == s->page->n_kvs && s->page->more);
-    int status = needs_page ? read_page(ctl, s, em) : CLI_OK;
-    if (status == CLI_OK) *kv = s->at < s->page->n_kvs ? s->page->kvs[s->at] : NULL;
-    return status;
-}
 
 static int look_up_lease(struct rollback *r, int64_t id, struct errmsg *em)
 {
@@ -189,11 +131,11 @@ static int finish_batch(struct rollback *r, struct errmsg *em)
 }
 
 /* Adds the operation that turns `present` into `past`; one of them may be NULL. */
-static int add_change(struct rollback *r, const Mvccpb__KeyValue *past,
-                      const Mvccpb__KeyValue *present, struct errmsg *em)
+static int add_change(struct rollback *r, const struct pb_kv *past, const struct pb_kv *present,
+                      struct errmsg *em)
 {
-    struct bytes key = span(past != NULL ? past->key : present->key);
-    struct bytes value = past != NULL ? span(past->value) : BYTES_EMPTY;
+    struct bytes key = past != NULL ? past->key : present->key;
+    struct bytes value = past != NULL ? past->value : BYTES_EMPTY;
     size_t bytes = 2 * key.len + value.len;
     bool full = r->count == (size_t)r->v->batch || r->bytes + bytes > BATCH_BYTES;
     int status = full ? finish_batch(r, em) : CLI_OK;
@@ -225,13 +167,12 @@ static int add_change(struct rollback *r, const Mvccpb__KeyValue *past,
 
 /* --- merging ---------------------------------------------------------------------------------- */
 
-static int restore_key(struct rollback *r, const Mvccpb__KeyValue *past,
-                       const Mvccpb__KeyValue *present, struct errmsg *em)
+static int restore_key(struct rollback *r, const struct pb_kv *past, const struct pb_kv *present,
+                       struct errmsg *em)
 {
     int64_t lease = r->v->no_leases ? 0 : past->lease;
-    if (present != NULL &&
-        (present->mod_revision == past->mod_revision ||
-         (present->lease == lease && bytes_eq(span(present->value), span(past->value)))))
+    if (present != NULL && (present->mod_revision == past->mod_revision ||
+                            (present->lease == lease && bytes_eq(present->value, past->value))))
         return CLI_OK;
     int status = lease != 0 ? look_up_lease(r, lease, em) : CLI_OK;
     if (status != CLI_OK) return status;
@@ -240,30 +181,23 @@ static int restore_key(struct rollback *r, const Mvccpb__KeyValue *past,
     return CLI_OK;
 }
 
-/* Handles the smallest key of the two scans, or sets `*ended`. */
-static int merge_next(struct rollback *r, bool *ended, struct errmsg *em)
+static int on_difference(void *arg, const struct pb_kv *past, const struct pb_kv *present)
 {
-    const Mvccpb__KeyValue *past = NULL;
-    const Mvccpb__KeyValue *present = NULL;
-    int status = peek(r->ctl, &r->past, &past, em);
-    if (status == CLI_OK) status = peek(r->ctl, &r->present, &present, em);
-    *ended = past == NULL && present == NULL;
-    if (status != CLI_OK || *ended) return status;
-    int order = past == NULL      ? 1
-                : present == NULL ? -1
-                                  : bytes_cmp(span(past->key), span(present->key));
-    r->past.at += order <= 0;
-    r->present.at += order >= 0;
-    if (order > 0) return add_change(r, NULL, present, em);
-    return restore_key(r, past, order == 0 ? present : NULL, em);
+    struct rollback *r = arg;
+    r->status = past == NULL ? add_change(r, NULL, present, r->em)
+                             : restore_key(r, past, present, r->em);
+    return r->status == CLI_OK ? 0 : E_CANCELED;
 }
 
 static int roll_back(struct rollback *r, struct errmsg *em)
 {
     struct ctl *ctl = r->ctl;
-    int status = CLI_OK;
-    for (bool ended = false; !ended && status == CLI_OK;)
-        status = merge_next(r, &ended, em);
+    const struct offline_key_stream sides[2] = {{key_pager_next, &r->past},
+                                                {key_pager_next, &r->present}};
+    int rc = key_pager_open(&r->past, em);
+    if (rc == 0) rc = key_pager_open(&r->present, em);
+    if (rc == 0) rc = offline_diff(sides, false, on_difference, r, em);
+    int status = rc < 0 && r->status == CLI_OK ? CLI_ERROR : r->status;
     if (status == CLI_OK) status = finish_batch(r, em);
     if (r->skipped > 0) {
         cli_printf(&ctl->err,
@@ -274,7 +208,7 @@ static int roll_back(struct rollback *r, struct errmsg *em)
     if (status != CLI_OK && r->changed > 0 && !r->v->dry_run) {
         cli_printf(&ctl->err,
                    "%" PRIu64 " key(s) were rolled back; --rev %" PRId64 " undoes that\n",
-                   r->changed, r->present.request.revision);
+                   r->changed, r->present.revision);
     }
     if (status != CLI_OK || r->skipped == 0) return status;
     return ctl_fail_if_strict(ctl, CLI_NOT_FOUND, "the rollback is incomplete", em);
@@ -296,21 +230,20 @@ static int check_arguments(const struct cli_call *call, struct errmsg *em)
 static int ctl_rollback(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
-    struct rollback r = {.ctl = ctl, .v = call->values};
-    struct bytes end = BYTES_EMPTY;
+    struct rollback r = {.ctl = ctl, .v = call->values, .em = em};
     int status = check_arguments(call, em);
     if (status == CLI_OK) status = ctl_connect(ctl, call, em);
     if (status != CLI_OK) return status;
     if (ctl->printer.format != CLI_SIMPLE && ctl->printer.format != CLI_JSONL)
         return cli_fail(em, CLI_BAD_FEATURE, "rollback supports the formats simple and jsonl");
-    if (cli_prefix_end(r.v->prefix, &ctl->arena, &end) < 0) return no_memory(em);
-    scan_init(&r.past, r.v->prefix, end, r.v->revision);
-    scan_init(&r.present, r.v->prefix, end, 0);
+    r.past = r.present =
+        (struct key_pager){.ctl = ctl, .client = ctl->client, .prefix = r.v->prefix};
+    r.past.revision = r.v->revision;
     arena_init(&r.arena, &os_heap, ARENA_BYTES_MAX);
     status = roll_back(&r, em);
     arena_deinit(&r.arena);
-    scan_deinit(&r.present);
-    scan_deinit(&r.past);
+    key_pager_close(&r.present);
+    key_pager_close(&r.past);
     return status;
 }
 

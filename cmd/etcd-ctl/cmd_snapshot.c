@@ -126,7 +126,7 @@ static int read_stream(struct saving *s, struct client_stream *stream, uint64_t 
     if (status != CLI_OK || rc == 0) return status;
     if (rc == E_AGAIN)
         return cli_fail(em, CLI_INTERRUPTED, "no data received within --stall-timeout");
-    client_status_text(&st, em->text, sizeof em->text);
+    (void)ctl_fail(s->ctl, rc, &st, em);
     return CLI_INTERRUPTED;
 }
 
@@ -137,11 +137,12 @@ static int fetch(struct saving *s, uint64_t stall_ns, struct errmsg *em)
     struct client_status st = {GRPC_OK, ""};
     int64_t timeout_ns = ctl->globals.command_timeout_ns;
     if (ctl->timeout_given && timeout_ns <= 0)
-        return cli_fail(em, CLI_INTERRUPTED, "%s", err_text(E_DEADLINE_EXCEEDED));
+        return ctl_fail_as(ctl, CLI_INTERRUPTED, E_DEADLINE_EXCEEDED, em);
     struct client_request req = {.path = "/etcdserverpb.Maintenance/Snapshot",
                                  .timeout_ns = ctl->timeout_given ? (uint64_t)timeout_ns : 0};
-    if (client_stream_open(ctl->client, &req, true, &stream, &st) < 0) {
-        client_status_text(&st, em->text, sizeof em->text);
+    int rc = client_stream_open(ctl->client, &req, true, &stream, &st);
+    if (rc < 0) {
+        (void)ctl_fail(ctl, rc, &st, em);
         return CLI_INTERRUPTED;
     }
     buf_init(&s->unwritten, &os_heap, PIECE_BYTES_MAX);
@@ -277,7 +278,7 @@ static int ctl_snapshot_save(void *arg, struct cli_call *call, struct errmsg *em
     uint64_t stall_ns = v->stall_timeout_ns > 0 ? (uint64_t)v->stall_timeout_ns : 0;
     int status = ctl_settings(ctl, call, em);
     if (status == CLI_OK) status = one_endpoint(ctl, em);
-    if (status == CLI_OK) status = ctl_dial(ctl, &ctl->globals.endpoints, &ctl->client, em);
+    if (status == CLI_OK) status = ctl_dial(ctl, &ctl->globals.endpoints, &ctl->client, em, NULL);
     /* Upstream takes a refused login for a failed save. */
     if (status == CLI_BAD_CONNECTION) status = CLI_INTERRUPTED;
     if (status != CLI_OK) return status;

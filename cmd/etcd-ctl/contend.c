@@ -5,12 +5,20 @@
 #include "contend.h"
 
 #include "base/text.h"
+#include "client/watch.h"
+#include "os/seed.h"
 #include "pb/pack.h"
 
-enum { MEMORY_BYTES_MAX = INT32_MAX /* of one step; the client limits messages on the wire */ };
+enum {
+    MEMORY_BYTES_MAX = INT32_MAX, /* of one step; the client limits messages on the wire */
+    PAUSE_MS = 100,               /* after a watch that was refused */
+    PAUSE_MS_MAX = 1000
+};
 
 static const struct ctl_rpc TXN = {.path = "/etcdserverpb.KV/Txn",
-                                   .answer = &etcdserverpb__txn_response__descriptor};
+                                   .answer = &etcdserverpb__txn_response__descriptor,
+                                   .needs_leader = true,
+                                   .persists = true};
 
 /* The state of the job that waits. */
 struct wait {
@@ -19,11 +27,13 @@ struct wait {
     struct buf request;
     struct arena arena; /* of one step */
     ProtobufCMessage *response;
+    struct backoff pause;
 };
 
 static void wait_init(struct wait *w, struct session *s, struct contender *c)
 {
     *w = (struct wait){.session = s, .contender = c};
+    backoff_init(&w->pause, PAUSE_MS, PAUSE_MS_MAX, os_seed());
     buf_init(&w->request, s->ctl->arena.alloc, MEMORY_BYTES_MAX);
     arena_init(&w->arena, s->ctl->arena.alloc, MEMORY_BYTES_MAX);
 }
@@ -50,38 +60,31 @@ static int call(struct wait *w, const struct ctl_rpc *rpc, int rc, struct errmsg
 {
     if (rc < 0) return fail_rc(em, rc);
     arena_reset(&w->arena);
-    return session_call(w->session, rpc, buf_bytes(&w->request), &w->arena, &w->response, em);
-}
-
-static int watch_delete(struct wait *w, struct client_stream *stream, struct bytes key,
-                        int64_t revision)
-{
-    int rc = lock_put_watch_delete(key, revision, new_request(w));
-    return rc < 0 ? rc : client_stream_send(stream, buf_bytes(&w->request));
+    const struct ctl *ctl = w->session->ctl;
+    return ctl_call_packed(ctl, ctl->client, rpc, buf_bytes(&w->request), &w->arena, &w->response,
+                           em, NULL);
 }
 
 /* Returns when the predecessor, if any, or the contender's own key is deleted, or when the watch
- * fails. The check that follows finds out which, and reports an error that lasts. */
-static void await_deletion(struct wait *w, struct bytes predecessor, int64_t revision)
+ * fails. The check that follows finds out which, and reports an error that lasts. Returns false if
+ * the job is cancelled. */
+static bool await_deletion(struct wait *w, struct bytes predecessor, int64_t revision)
 {
-    static const struct client_status RETRY = {GRPC_UNAVAILABLE, ""};
-    const struct client_request req = {.path = "/etcdserverpb.Watch/Watch", .require_leader = true};
-    struct client_stream *stream = NULL;
+    struct client_watcher own = {
+        .key = w->contender->claim.key, .next = revision + 1, .deletions_only = true};
+    struct client_watcher other = {.key = predecessor, .next = own.next, .deletions_only = true};
+    struct client_watch watch;
     struct client_status st;
-    int rc = client_stream_open(w->session->ctl->client, &req, false, &stream, &st);
-    if (rc == 0 && predecessor.len > 0) rc = watch_delete(w, stream, predecessor, revision);
-    if (rc == 0) rc = watch_delete(w, stream, w->contender->claim.key, revision);
-    bool deleted = false;
-    while (rc == 0 && !deleted && !w->session->cancelled &&
-           session_receive(stream, &etcdserverpb__watch_response__descriptor, 0, &w->arena,
-                           &w->response, &st) > 0) {
-        const Etcdserverpb__WatchResponse *r = (const void *)w->response;
-        deleted = r->n_events > 0;
-        if (r->canceled) rc = E_WATCH_CANCELED;
-        arena_reset(&w->arena);
-    }
-    client_stream_close(stream);
-    if (!deleted && !w->session->cancelled) (void)session_may_retry(&RETRY);
+    int rc = 0;
+    client_watch_init(&watch, w->session->ctl->client);
+    if (predecessor.len > 0) client_watch_add(&watch, &other);
+    client_watch_add(&watch, &own);
+    do {
+        rc = client_watch_next(&watch, 0, &st);
+    } while (rc == 0 && watch.response->n_events == 0 && !watch.response->canceled);
+    client_watch_deinit(&watch);
+    if (rc != E_INTR && st.code != GRPC_OK) thread_pause(backoff_next_ms(&w->pause) * 1000000);
+    return rc != E_INTR;
 }
 
 static int await_turn(struct wait *w, struct errmsg *em)
@@ -97,7 +100,8 @@ static int await_turn(struct wait *w, struct errmsg *em)
         if (status != CLI_OK) return status;
         r = (const void *)w->response;
         state = lock_read_check(r, &predecessor);
-        if (state == LOCK_WAITING) await_deletion(w, predecessor, r->header->revision);
+        if (state == LOCK_WAITING && !await_deletion(w, predecessor, r->header->revision))
+            return fail_rc(em, E_INTR);
     }
     if (state == LOCK_EXPIRED) w->session->lost = true;
     if (state != LOCK_OWNED) return fail_rc(em, state < 0 ? state : E_LEASE_NOT_FOUND);
@@ -108,7 +112,9 @@ static int await_turn(struct wait *w, struct errmsg *em)
 static int show_key(struct wait *w, struct errmsg *em)
 {
     static const struct ctl_rpc RANGE = {.path = "/etcdserverpb.KV/Range",
-                                         .answer = &etcdserverpb__range_response__descriptor};
+                                         .answer = &etcdserverpb__range_response__descriptor,
+                                         .needs_leader = true,
+                                         .persists = true};
     struct ctl *ctl = w->session->ctl;
     const struct bytes key = w->contender->claim.key;
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
@@ -148,6 +154,7 @@ int contend_acquire(struct session *s, struct contender *c, struct errmsg *em)
     uint64_t deadline_ns = SESSION_NEVER;
     if (c->wait_timeout_ns > 0) deadline_ns = session_now_ns() + (uint64_t)c->wait_timeout_ns;
     enum session_event event = session_run(s, acquire, c, deadline_ns, em);
+    if (s->lost || event != SESSION_DONE) ctl_forget_error(s->ctl, em);
     if (s->lost) return expired(c, em);
     if (event == SESSION_DONE) return s->job_status;
     if (s->job_status == CLI_OK && (event == SESSION_TIMEOUT || c->shows_key)) {
@@ -171,8 +178,8 @@ static int guard(struct session *s, void *arg, struct errmsg *em)
     wait_init(&w, s, c);
     int status = CLI_OK;
     for (int64_t revision = c->revision; status == CLI_OK;) {
-        await_deletion(&w, BYTES_EMPTY, revision);
-        status = call(&w, &TXN, lock_put_check(&c->claim, new_request(&w)), em);
+        int rc = await_deletion(&w, BYTES_EMPTY, revision) ? 0 : E_INTR;
+        status = call(&w, &TXN, rc < 0 ? rc : lock_put_check(&c->claim, new_request(&w)), em);
         const Etcdserverpb__TxnResponse *r = (const void *)w.response;
         if (status != CLI_OK || !r->succeeded || r->header == NULL) break;
         revision = r->header->revision;
@@ -198,9 +205,13 @@ int contend_hold(struct session *s, struct contender *c, struct errmsg *em)
 
 int contend_release(struct session *s, int status, struct errmsg *em)
 {
-    struct errmsg why = {""};
-    int released = session_close(s, &why);
-    if (status != CLI_OK || released == CLI_OK || s->lost) return status;
-    return cli_fail(em, CLI_ERROR, "cannot revoke the lease, which will expire by itself: %s",
-                    why.text);
+    struct errmsg ignored = {""};
+    int released = session_close(s, status == CLI_OK ? em : &ignored);
+    if (status != CLI_OK) return status;
+    if (released == CLI_OK || s->lost) {
+        ctl_forget_error(s->ctl, em);
+        return CLI_OK;
+    }
+    errmsg_prefix(em, "cannot revoke the lease, which will expire by itself");
+    return CLI_ERROR;
 }

@@ -34,6 +34,13 @@ struct ctl_globals {
 enum { CTL_GLOBAL_ROWS = 26 };
 extern const struct cli_flag ctl_global_rows[CTL_GLOBAL_ROWS];
 
+/* The code that goes with the text of a run's error, for --strict-exit and --error-format. */
+struct ctl_error {
+    const struct errmsg *em; /* the run's; set by ctl_settings() */
+    int rc;                  /* of the request that has failed; 0: none has */
+    enum grpc_code code;
+};
+
 /* One run of the program. */
 struct ctl {
     struct ctl_globals globals;
@@ -48,6 +55,8 @@ struct ctl {
     bool quiet_connects;         /* the command reports failures to connect itself */
     /* The reason of a failure that the command has printed itself, for ctl_finish(). */
     struct errmsg cause;
+    int cause_rc;            /* of a request, or 0 */
+    struct ctl_error *error; /* written by whoever has the run's errmsg */
 };
 
 /* The headings of help. */
@@ -76,9 +85,9 @@ const struct cli_command *ctl_root(void);
 int ctl_settings(struct ctl *ctl, struct cli_call *call, struct errmsg *em);
 
 /* Gives a client of some endpoints, logged in where credentials were given. Returns an exit code. Any thread may, since
- * nothing of `ctl` is changed. */
+ * nothing of `ctl` is changed. `*login_rc` (may be NULL) is set if the login fails. */
 int ctl_dial(const struct ctl *ctl, const struct cli_words *endpoints, struct client **out,
-             struct errmsg *em);
+             struct errmsg *em, int *login_rc);
 
 /* ctl_settings(), and a client of all endpoints in `ctl->client`. */
 int ctl_connect(struct ctl *ctl, struct cli_call *call, struct errmsg *em);
@@ -99,6 +108,16 @@ bool ctl_wants_json_errors(const struct ctl *ctl, size_t count, char *const *wor
  * and prints the error if --error-format is json. */
 int ctl_finish(struct ctl *ctl, int status, const char *text);
 
+/* Describes the error `rc` of a request in `em`, by its status unless that is OK, and returns
+ * CLI_ERROR. If `em` is the run's, the code stays with it until the next call. */
+int ctl_fail(const struct ctl *ctl, int rc, const struct client_status *st, struct errmsg *em);
+
+/* Fails with `status`, as if a server had responded with the error `rc`. */
+int ctl_fail_as(const struct ctl *ctl, enum cli_exit status, int rc, struct errmsg *em);
+
+/* Empties `em` and forgets its code, when a command continues after a failure. */
+void ctl_forget_error(const struct ctl *ctl, struct errmsg *em);
+
 /* Returns CLI_OK, or with --strict-exit fails with `status` and the error `text`. */
 int ctl_fail_if_strict(const struct ctl *ctl, enum cli_exit status, const char *text,
                        struct errmsg *em);
@@ -108,9 +127,14 @@ int ctl_fail_if_strict(const struct ctl *ctl, enum cli_exit status, const char *
 /* Sets `ctl->user` and `ctl->password` from the flags, prompting if need be. Returns an exit code. */
 int ctl_credentials(struct ctl *ctl, struct errmsg *em);
 
-/* Prints `prompt`, reads a line of standard input without echo, and gives it trimmed, in the run's
- * arena. Returns an exit code. */
+/* Prints `prompt`, reads a line of standard input without echo, and gives it in the run's arena,
+ * trimmed if there was a prompt. Returns an exit code. */
 int ctl_ask_secret(struct ctl *ctl, struct bytes prompt, struct bytes *out, struct errmsg *em);
+
+/* Gives the first line of the file or pipe `path`, the value of `flag`, in the run's arena. Returns
+ * an exit code. */
+int ctl_read_password(struct ctl *ctl, const char *flag, const char *path, struct bytes *out,
+                      struct errmsg *em);
 
 /* Returns a copy of the program's arguments, or NULL without memory, and overwrites the passwords
  * and tokens in `words`, which the process list shows. */
@@ -131,6 +155,8 @@ struct ctl_rpc {
     const ProtobufCMessageDescriptor *answer;
     bool read;       /* may be tried again */
     bool no_timeout; /* --command-timeout counts only when it was given */
+    bool needs_leader;
+    bool persists; /* it is repeated until the cluster responds; the timeout is that of each try */
 };
 
 /* Calls of several commands. A txn has a timeout here, unlike that of the `txn` command. */
@@ -142,6 +168,11 @@ int ctl_call(const struct ctl *ctl, struct client *c, const struct ctl_rpc *rpc,
              const ProtobufCMessage *request, struct arena *arena, ProtobufCMessage **answer,
              struct errmsg *em, int *rc);
 
+/* As ctl_call(), for an encoded request. */
+int ctl_call_packed(const struct ctl *ctl, struct client *c, const struct ctl_rpc *rpc,
+                    struct bytes request, struct arena *arena, ProtobufCMessage **answer,
+                    struct errmsg *em, int *rc);
+
 /* Calls that more than one command makes; the answer lives in `arena`. Return an exit code. */
 int ctl_members(const struct ctl *ctl, struct client *c, bool serializable, struct arena *arena,
                 Etcdserverpb__MemberListResponse **out, struct errmsg *em);
@@ -152,6 +183,10 @@ int ctl_alarms(const struct ctl *ctl, struct client *c, struct arena *arena,
  * when the settings are complete, since a variable may have set it. Returns an exit code. */
 int ctl_endpoints(struct ctl *ctl, struct cli_call *call, const bool *cluster,
                   struct cli_words *out, struct errmsg *em);
+
+/* Returns whether a command with --cluster skips an endpoint that has failed with `rc`, and prints
+ * so: upstream's learners refuse logins and maintenance. */
+bool ctl_skips_learner(struct ctl *ctl, bool cluster, struct bytes endpoint, int rc);
 
 /* The answer to a range, fetched in chunks; lives in the run's arena. Returns an exit code. */
 int ctl_range_stream(struct ctl *ctl, const Etcdserverpb__RangeRequest *request,

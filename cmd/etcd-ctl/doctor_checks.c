@@ -78,12 +78,8 @@ static double percent(int64_t part, int64_t whole)
 
 static bool is_denied(const struct probe *p)
 {
-    static const int ERRORS[] = {E_PERMISSION_DENIED, E_USER_EMPTY, E_AUTH_FAILED,
-                                 E_INVALID_AUTH_TOKEN};
-    for (size_t i = 0; i < sizeof ERRORS / sizeof *ERRORS; i++) {
-        if (strstr(p->why.text, err_text(ERRORS[i])) != NULL) return true;
-    }
-    return false;
+    return p->rc == E_PERMISSION_DENIED || p->rc == E_USER_EMPTY || p->rc == E_AUTH_FAILED ||
+           p->rc == E_INVALID_AUTH_TOKEN;
 }
 
 static void report_down(struct exam *x, const struct probe *p)
@@ -99,6 +95,8 @@ static void report_down(struct exam *x, const struct probe *p)
              "start it with --initial-cluster-state=existing, or undo the addition with `member "
              "remove`",
              "was added but has never started");
+    } else if (p->rc == E_NOT_SUPPORTED_FOR_LEARNER) {
+        find(x, DOCTOR_OK, p, NULL, "is a learner that accepts no logins, and was skipped");
     } else if (is_denied(p)) {
         find(x, severity, p, "run doctor with --user and the password of a user with the root role",
              "refuses the request: %s", p->why.text);

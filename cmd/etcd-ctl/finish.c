@@ -1,14 +1,8 @@
-/* The end of a run: --strict-exit and --error-format.
- *
- * Commands pass errors on as text, with context in front. The texts of the server and of the client
- * library are a fixed set, so the kind of an error is recovered from its text in this one place. */
+/* The end of a run: the code of its error, --strict-exit and --error-format. */
 #include <string.h>
 
 #include "base/err.h"
 #include "ctl.h"
-
-static const char SERVER_PREFIX[] = "etcdserver: ";
-static const char STATUS_PREFIX[] = "rpc error: code = ";
 
 static const char *variable(const struct ctl *ctl, const char *name_and_equals)
 {
@@ -30,33 +24,29 @@ bool ctl_wants_json_errors(const struct ctl *ctl, size_t count, char *const *wor
     return strcmp(format, "json") == 0;
 }
 
-/* Returns the error of the server or the client library that `text` quotes, or 0. */
-static int quoted_error(const char *text)
+static void keep_code(const struct ctl *ctl, int rc, enum grpc_code code, const struct errmsg *em)
 {
-    int found = 0;
-    size_t found_len = 0;
-    for (int rc = -1; rc > -ERR_ORDINAL_END; rc--) {
-        const char *known = err_text(rc);
-        bool remote = strncmp(known, SERVER_PREFIX, strlen(SERVER_PREFIX)) == 0 ||
-                      rc == E_DEADLINE_EXCEEDED || rc == E_NO_PASSWORD_USER;
-        if (!remote || strlen(known) <= found_len || strstr(text, known) == NULL) continue;
-        found = rc;
-        found_len = strlen(known);
-    }
-    return found;
+    if (em == ctl->error->em) *ctl->error = (struct ctl_error){em, rc, code};
 }
 
-/* Returns the gRPC code of the error that `text` quotes, or GRPC_UNKNOWN. */
-static enum grpc_code quoted_code(const char *text)
+int ctl_fail(const struct ctl *ctl, int rc, const struct client_status *st, struct errmsg *em)
 {
-    const char *status = strstr(text, STATUS_PREFIX);
-    for (enum grpc_code code = GRPC_CANCELED; status != NULL && code <= GRPC_UNAUTHENTICATED;
-         code++) {
-        const char *name = client_code_name(code);
-        if (strncmp(status + strlen(STATUS_PREFIX), name, strlen(name)) == 0) return code;
-    }
-    int rc = quoted_error(text);
-    return rc == 0 ? GRPC_UNKNOWN : err_grpc_code(rc);
+    keep_code(ctl, rc, st->code, em);
+    if (st->code == GRPC_OK) return cli_fail(em, CLI_ERROR, "%s", err_text(rc));
+    client_status_text(st, em->text, sizeof em->text);
+    return CLI_ERROR;
+}
+
+int ctl_fail_as(const struct ctl *ctl, enum cli_exit status, int rc, struct errmsg *em)
+{
+    keep_code(ctl, rc, err_grpc_code(rc), em);
+    return cli_fail(em, status, "%s", err_text(rc));
+}
+
+void ctl_forget_error(const struct ctl *ctl, struct errmsg *em)
+{
+    keep_code(ctl, 0, GRPC_OK, em);
+    em->text[0] = '\0';
 }
 
 static int strict_status(int status, int rc, enum grpc_code code)
@@ -92,10 +82,12 @@ int ctl_finish(struct ctl *ctl, int status, const char *text)
     const char *cause = ctl->cause.text;
     if (status == CLI_OK || (*text == '\0' && *cause == '\0')) return status;
     enum grpc_code code = own_code(status);
-    if (code == GRPC_UNKNOWN) {
-        const char *source = *cause != '\0' && quoted_code(text) == GRPC_UNKNOWN ? cause : text;
-        code = quoted_code(source);
-        if (ctl->globals.strict_exit) status = strict_status(status, quoted_error(source), code);
+    struct ctl_error e = *ctl->error;
+    if (e.code == GRPC_OK && ctl->cause_rc != E_PROTO)
+        e = (struct ctl_error){.rc = ctl->cause_rc, .code = err_grpc_code(ctl->cause_rc)};
+    if (code == GRPC_UNKNOWN && e.code != GRPC_OK) {
+        code = e.code;
+        if (ctl->globals.strict_exit) status = strict_status(status, e.rc, code);
     }
     if (!ctl->err.json_messages) return status;
     struct json_writer w = cli_json_begin(&ctl->err);

@@ -40,7 +40,7 @@ int key_dial_list(const struct ctl *settings, struct bytes list, struct arena *a
         from = i + 1;
     }
     if (failed) return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
-    return ctl_dial(settings, &endpoints, out, em);
+    return ctl_dial(settings, &endpoints, out, em, NULL);
 }
 
 static int fetch(struct key_pager *p, struct errmsg *em)
@@ -48,7 +48,8 @@ static int fetch(struct key_pager *p, struct errmsg *em)
     const struct ctl_rpc rpc = {.path = "/etcdserverpb.KV/Range",
                                 .answer = &etcdserverpb__range_response__descriptor,
                                 .read = true,
-                                .no_timeout = p->no_timeout};
+                                .no_timeout = p->no_timeout,
+                                .persists = p->persists};
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
     ProtobufCMessage *response = NULL;
     int rc = 0;

@@ -14,6 +14,7 @@ struct key_pager {
     int64_t revision;    /* 0: the latest, which key_pager_open() then fills in */
     bool strip;          /* return the keys without the prefix */
     bool no_timeout;     /* --command-timeout counts only if it was given */
+    bool persists;       /* as in struct ctl_rpc */
     struct cli_bar *bar; /* shows the progress if standard error is a terminal; may be NULL */
     /* Set by key_pager_open(): */
     uint64_t cluster_id;

@@ -22,6 +22,7 @@ int main(int argc, char **argv)
     if (version_requested(argc, argv)) return version_print(name_of(argv[0]), "version");
     struct errmsg failure = {""};
     ctl.environ = environ;
+    ctl.error = &(struct ctl_error){0};
     arena_init(&ctl.arena, &os_heap, SIZE_MAX / 2);
     cli_out_init(&ctl.out, &os_heap, STDOUT_FILENO);
     cli_out_init(&ctl.err, &os_heap, STDERR_FILENO);

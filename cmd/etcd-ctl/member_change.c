@@ -59,13 +59,9 @@ int ctl_member_id(struct ctl *ctl, struct bytes word, uint64_t *id, struct errms
 static int find_member(struct ctl *ctl, const struct cli_call *call, uint64_t *id,
                        struct errmsg *em)
 {
-    struct errmsg cause = {""};
-    int status = ctl_member_id(ctl, call->args.items[0], id, &cause);
-    if (status == CLI_BAD_ARGS) {
-        return cli_fail(em, CLI_BAD_ARGS, "bad member ID arg (%s), expecting ID in Hex",
-                        cause.text);
-    }
-    *em = cause;
+    int status = ctl_member_id(ctl, call->args.items[0], id, em);
+    if (status == CLI_BAD_ARGS)
+        errmsg_set(em, "bad member ID arg (%s), expecting ID in Hex", em->text);
     return status;
 }
 
@@ -145,7 +141,7 @@ static int request_change(struct ctl *ctl, const struct change *c, ProtobufCMess
         if (first && c->awaited == NULL)
             cli_printf(&ctl->err, "Waiting for the cluster to accept the change (%s)\n", em->text);
         (void)cli_out_flush(&ctl->err);
-        *em = (struct errmsg){0};
+        ctl_forget_error(ctl, em);
         thread_pause(POLL_NS);
     }
 }

@@ -56,7 +56,7 @@ int mirror_flush(struct mirror *m)
     buf_init(&response, &os_heap, INT32_MAX);
     int rc = client_unary(m->dest, &request, &response, &st);
     buf_deinit(&response);
-    if (rc < 0 && st.code != GRPC_OK) client_status_text(&st, m->em->text, sizeof m->em->text);
+    if (rc < 0) (void)ctl_fail(m->ctl, rc, &st, m->em);
     if (rc < 0) return rc;
     m->written += (uint64_t)m->ops;
     m->ops = 0;

@@ -3,13 +3,12 @@
 #include "session.h"
 
 #include "os/clock.h"
-#include "pb/unpack.h"
+#include "os/seed.h"
 
 #define NS_PER_S    UINT64_C(1000000000)
-#define RETRY_NS    (NS_PER_S / 10)
 #define WAKE_SIGNAL SIGRTMIN
 
-enum { MEMORY_BYTES_MAX = INT32_MAX /* of one response; the client limits it on the wire */ };
+enum { RESPONSE_BYTES_MAX = 64 * 1024, REFUSED_PAUSE_MS = 100, REFUSED_PAUSE_MS_MAX = 1000 };
 
 uint64_t session_now_ns(void)
 {
@@ -66,11 +65,9 @@ int session_open(struct session *s, struct ctl *ctl, struct cli_call *call, stru
 static void finish_job(struct session *s)
 {
     if (!s->job_started) return;
-    if (!s->job_done) {
-        s->cancelled = true;
-        client_interrupt(s->ctl->client);
-    }
+    if (!s->job_done) client_interrupt(s->ctl->client);
     thread_join(&s->job_thread);
+    client_forget_interrupt(s->ctl->client);
     s->job_started = false;
 }
 
@@ -108,7 +105,6 @@ bool session_start(struct session *s, session_job job, void *arg, struct errmsg 
     s->job_arg = arg;
     s->job_error = em;
     s->job_status = CLI_ERROR;
-    s->cancelled = false;
     s->job_done = false;
     s->job_started = thread_start(&s->job_thread, "job", run_job, s, em) == 0;
     return s->job_started;
@@ -125,133 +121,32 @@ enum session_event session_run(struct session *s, session_job job, void *arg, ui
     return event;
 }
 
-/* --- calls ------------------------------------------------------------------------------------ */
-
-bool session_may_retry(const struct client_status *st)
-{
-    /* Unknown is what upstream reports when it drops a proposal during an election. */
-    bool transient = st->code == GRPC_UNAVAILABLE || st->code == GRPC_DEADLINE_EXCEEDED ||
-                     st->code == GRPC_CANCELED || st->code == GRPC_UNKNOWN;
-    if (transient) thread_pause(RETRY_NS);
-    return transient;
-}
-
-static int unpack(const ProtobufCMessageDescriptor *type, const struct buf *in, struct arena *arena,
-                  ProtobufCMessage **message)
-{
-    const struct pb_unpack_opts opts = {.bounds = &pb_bounds_own, .alias = true};
-    return pb_unpack_opts(type, buf_bytes(in), &opts, arena, message, NULL);
-}
-
-static int refuse(const struct client_status *st, int rc, struct errmsg *em)
-{
-    if (st->code == GRPC_OK) return cli_fail(em, CLI_ERROR, "%s", err_text(rc));
-    client_status_text(st, em->text, sizeof em->text);
-    return CLI_ERROR;
-}
-
-int session_call(struct session *s, const struct ctl_rpc *rpc, struct bytes request,
-                 struct arena *arena, ProtobufCMessage **response, struct errmsg *em)
-{
-    const struct client_request req = {.path = rpc->path,
-                                       .body = request,
-                                       .timeout_ns = command_timeout_ns(s),
-                                       .require_leader = true};
-    struct client_status st = {GRPC_OK, ""};
-    struct alloc alloc = arena_alloc(arena);
-    struct buf in;
-    buf_init(&in, &alloc, MEMORY_BYTES_MAX);
-    int rc = E_INTR;
-    while (!s->cancelled) {
-        rc = client_unary(s->ctl->client, &req, &in, &st);
-        if (rc == 0 || s->cancelled || !session_may_retry(&st)) break;
-    }
-    if (rc == 0) rc = unpack(rpc->answer, &in, arena, response);
-    return rc < 0 ? refuse(&st, rc, em) : CLI_OK;
-}
-
-int session_receive(struct client_stream *stream, const ProtobufCMessageDescriptor *type,
-                    uint64_t timeout_ns, struct arena *arena, ProtobufCMessage **message,
-                    struct client_status *st)
-{
-    struct alloc alloc = arena_alloc(arena);
-    struct buf in;
-    buf_init(&in, &alloc, MEMORY_BYTES_MAX);
-    int rc = client_stream_next(stream, timeout_ns, &in, st);
-    if (rc <= 0) return rc;
-    rc = unpack(type, &in, arena, message);
-    return rc < 0 ? rc : 1;
-}
-
-static int open_renewals(struct client *client, uint64_t timeout_ns, struct client_stream **stream,
-                         struct client_status *st)
-{
-    const struct client_request req = {.path = "/etcdserverpb.Lease/LeaseKeepAlive",
-                                       .timeout_ns = timeout_ns,
-                                       .wait_only = true,
-                                       .require_leader = true};
-    return client_stream_open(client, &req, false, stream, st);
-}
-
 int session_reach(struct session *s, struct errmsg *em)
 {
-    struct client_stream *stream = NULL;
     struct client_status st = {GRPC_OK, ""};
-    int rc = open_renewals(s->ctl->client, command_timeout_ns(s), &stream, &st);
-    client_stream_close(stream);
-    return rc < 0 && st.code != GRPC_UNAVAILABLE ? refuse(&st, rc, em) : CLI_OK;
+    int rc = client_connect(s->ctl->client, command_timeout_ns(s), &st);
+    return rc < 0 ? ctl_fail(s->ctl, rc, &st, em) : CLI_OK;
 }
 
 /* --- the lease -------------------------------------------------------------------------------- */
 
-/* Renews the lease once, on a stream that it opens if there is none. Returns false if that has
- * failed. The new expiry counts from before the request, so it is never later than the server's. */
-static bool renew(struct session *s, struct client_stream **stream, struct arena *arena)
-{
-    const uint64_t sent_ns = session_now_ns();
-    const uint64_t deadline_ns = min_ns(sent_ns + s->ttl_ns / 3, s->expiry_ns);
-    Etcdserverpb__LeaseKeepAliveRequest request = ETCDSERVERPB__LEASE_KEEP_ALIVE_REQUEST__INIT;
-    ProtobufCMessage *response = NULL;
-    struct client_status st;
-    uint8_t body[16];
-    request.id = s->lease;
-    size_t len = protobuf_c_message_pack(&request.base, body);
-    if (*stream == NULL && open_renewals(s->renewer, left_ns(deadline_ns), stream, &st) < 0) {
-        return false;
-    }
-    if (client_stream_send(*stream, bytes_of(body, len)) < 0 ||
-        session_receive(*stream, &etcdserverpb__lease_keep_alive_response__descriptor,
-                        left_ns(deadline_ns), arena, &response, &st) <= 0) {
-        return false;
-    }
-    bool alive = ((const Etcdserverpb__LeaseKeepAliveResponse *)(void *)response)->ttl > 0;
-    s->expiry_ns = alive ? sent_ns + s->ttl_ns : 0;
-    return alive;
-}
-
+/* The lock is held until the expiry, so even a refusal, such as of a password, is tried again. */
 static void keep_alive(void *arg)
 {
     struct session *s = arg;
-    struct client_stream *stream = NULL;
-    struct arena arena;
-    arena_init(&arena, s->ctl->arena.alloc, MEMORY_BYTES_MAX);
-    while (!s->closing && session_now_ns() < s->expiry_ns) {
-        struct client_status st;
-        ProtobufCMessage *unasked = NULL;
-        arena_reset(&arena);
-        /* Waiting on the stream keeps its connection served, and notices when it breaks. */
-        if (renew(s, &stream, &arena) &&
-            session_receive(stream, &etcdserverpb__lease_keep_alive_response__descriptor,
-                            left_ns(s->expiry_ns - s->ttl_ns / 3 * 2), &arena, &unasked,
-                            &st) == E_AGAIN) {
-            continue;
-        }
-        client_stream_close(stream);
-        stream = NULL;
-        if (!s->closing) thread_pause(min_ns(RETRY_NS, left_ns(s->expiry_ns)));
+    struct client_status st = {GRPC_OK, ""};
+    struct backoff pause;
+    int rc = 0;
+    backoff_init(&pause, REFUSED_PAUSE_MS, REFUSED_PAUSE_MS_MAX, os_seed());
+    while (!s->closing && rc != E_LEASE_NOT_FOUND && rc != E_DEADLINE_EXCEEDED) {
+        rc = client_keeper_renew(&s->keeper, &st);
+        if (rc == 0 || rc == E_LEASE_NOT_FOUND) s->loss.text[0] = '\0';
+        if (rc == 0 || rc == E_LEASE_NOT_FOUND || rc == E_INTR) continue;
+        if (rc != E_DEADLINE_EXCEEDED || s->loss.text[0] == '\0')
+            (void)ctl_fail(s->ctl, rc, &st, &s->loss);
+        thread_pause(min_ns(backoff_next_ms(&pause) * 1000000, left_ns(s->keeper.expiry_ns)));
     }
-    client_stream_close(stream);
-    arena_deinit(&arena);
+    client_keeper_deinit(&s->keeper);
     if (s->closing) return;
     s->lost = true;
     (void)pthread_kill(s->main, WAKE_SIGNAL);
@@ -259,33 +154,34 @@ static void keep_alive(void *arg)
 
 void session_renew_now(struct session *s)
 {
-    client_interrupt(s->renewer);
+    client_interrupt(s->keeper.client);
 }
 
 int session_grant(struct session *s, int64_t ttl_s, struct errmsg *em)
 {
     static const struct ctl_rpc RPC = {.path = "/etcdserverpb.Lease/LeaseGrant",
-                                       .answer = &etcdserverpb__lease_grant_response__descriptor};
+                                       .answer = &etcdserverpb__lease_grant_response__descriptor,
+                                       .needs_leader = true,
+                                       .persists = true};
     struct ctl *ctl = s->ctl;
     Etcdserverpb__LeaseGrantRequest request = ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
     ProtobufCMessage *response = NULL;
     struct client *renewer = NULL;
-    uint8_t body[16];
     request.ttl = ttl_s;
-    size_t len = protobuf_c_message_pack(&request.base, body);
     int status = session_reach(s, em);
-    if (status == CLI_OK) status = ctl_dial(ctl, &ctl->globals.endpoints, &renewer, em);
-    if (status == CLI_OK) {
-        status = session_call(s, &RPC, bytes_of(body, len), &ctl->arena, &response, em);
-    }
+    if (status == CLI_OK) status = ctl_dial(ctl, &ctl->globals.endpoints, &renewer, em, NULL);
+    if (status == CLI_OK)
+        status = ctl_call(ctl, ctl->client, &RPC, &request.base, &ctl->arena, &response, em, NULL);
     if (status == CLI_OK) {
         const Etcdserverpb__LeaseGrantResponse *granted = (const void *)response;
         s->lease = granted->id;
-        s->ttl_ns = (uint64_t)granted->ttl * NS_PER_S;
-        s->expiry_ns = session_now_ns() + s->ttl_ns; /* the first renewal corrects it */
-        s->renewer = renewer;
+        /* The first renewal, which is made at once, corrects the expiry. */
+        s->keeper = (struct client_keeper){.client = renewer,
+                                           .id = s->lease,
+                                           .expiry_ns = session_now_ns() +
+                                                        (uint64_t)granted->ttl * NS_PER_S};
         if (thread_start(&s->renewer_thread, "keep-alive", keep_alive, s, em) == 0) return CLI_OK;
-        s->renewer = NULL;
+        s->keeper.client = NULL;
         status = CLI_ERROR;
     }
     client_free(renewer);
@@ -297,36 +193,38 @@ static int revoke_lease(struct session *s, void *arg, struct errmsg *em)
 {
     Etcdserverpb__LeaseRevokeRequest request = ETCDSERVERPB__LEASE_REVOKE_REQUEST__INIT;
     struct client_status st = {GRPC_OK, ""};
+    struct client_retry retry = {.repeat = CLIENT_REPEAT_ALWAYS,
+                                 .until_ns = s->lost ? 1 : s->keeper.expiry_ns};
     struct alloc alloc = arena_alloc(&s->ctl->arena);
     struct buf in;
     uint8_t body[16];
     request.id = s->lease;
-    buf_init(&in, &alloc, MEMORY_BYTES_MAX);
+    buf_init(&in, &alloc, RESPONSE_BYTES_MAX);
     const struct client_request req = {
         .path = "/etcdserverpb.Lease/LeaseRevoke",
         .body = bytes_of(body, protobuf_c_message_pack(&request.base, body)),
         .timeout_ns = s->lost ? NS_PER_S : command_timeout_ns(s),
+        .retry = &retry,
         .require_leader = true};
-    for (bool first = true;; first = false) {
-        int rc = client_unary(s->ctl->client, &req, &in, &st);
-        if (rc == E_INTR && !s->cancelled) continue; /* meant for the job before this one */
-        if (rc == E_LEASE_NOT_FOUND && first) s->lost = true;
-        if (rc == 0 || rc == E_LEASE_NOT_FOUND) return CLI_OK;
-        if (s->cancelled || session_now_ns() >= s->expiry_ns || !session_may_retry(&st)) {
-            return refuse(&st, rc, em);
-        }
-    }
+    int rc = client_unary(s->ctl->client, &req, &in, &st);
+    if (rc == E_LEASE_NOT_FOUND && !retry.unsure) s->lost = true;
+    return rc == 0 || rc == E_LEASE_NOT_FOUND ? CLI_OK : ctl_fail(s->ctl, rc, &st, em);
 }
 
 int session_close(struct session *s, struct errmsg *em)
 {
     finish_job(s);
-    if (s->renewer != NULL) {
+    if (s->keeper.client != NULL) {
         s->closing = true;
-        client_interrupt(s->renewer);
+        client_interrupt(s->keeper.client);
         thread_join(&s->renewer_thread);
-        client_free(s->renewer);
-        s->renewer = NULL;
+        client_free(s->keeper.client);
+        s->keeper.client = NULL;
+    }
+    if (s->lost && s->loss.text[0] != '\0') {
+        cli_printf_visible(&s->ctl->err, "Warning: the lease could not be renewed: %s\n",
+                           s->loss.text);
+        (void)cli_out_flush(&s->ctl->err);
     }
     if (s->lease == 0) return CLI_OK;
     /* One signal is ignored: some supervisors send it to the process and to its group. */

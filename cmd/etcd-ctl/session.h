@@ -9,6 +9,7 @@
 #include <signal.h>
 #include <stdatomic.h>
 
+#include "client/lease.h"
 #include "ctl.h"
 #include "os/thread.h"
 
@@ -24,7 +25,8 @@ enum session_event {
 
 struct session;
 
-/* Returns an exit code. It may use `ctl->client`, `ctl->arena` and the printer. */
+/* Returns an exit code. It may use `ctl->client`, `ctl->arena` and the printer, and must return
+ * when the client is interrupted. */
 typedef int (*session_job)(struct session *s, void *arg, struct errmsg *em);
 
 struct session {
@@ -40,12 +42,11 @@ struct session {
     int job_status;
     struct errmsg *job_error;
     atomic_bool job_done;
-    atomic_bool cancelled; /* the job must return */
 
     int64_t lease; /* 0 before it is granted */
-    uint64_t ttl_ns;
-    _Atomic uint64_t expiry_ns; /* until then the lease is alive, unless somebody revokes it */
-    struct client *renewer;     /* NULL while no thread renews */
+    /* Belongs to the renewer's thread, which runs while the keeper has a client. */
+    struct client_keeper keeper;
+    struct errmsg loss; /* once `lost`: why renewals failed; empty if the lease is gone */
     struct thread renewer_thread;
     atomic_bool closing;
     atomic_bool lost;
@@ -84,19 +85,5 @@ void session_renew_now(struct session *s);
 
 /* Fails if no endpoint accepts a connection within --command-timeout. Returns an exit code. */
 int session_reach(struct session *s, struct errmsg *em);
-
-/* Makes a call that is safe to repeat, and repeats it for as long as the cluster is unavailable and
- * the job is not cancelled. `*response` lives in `arena`. Returns an exit code. */
-int session_call(struct session *s, const struct ctl_rpc *rpc, struct bytes request,
-                 struct arena *arena, ProtobufCMessage **response, struct errmsg *em);
-
-/* Waits for the next message of a stream and decodes it into `arena`. Returns 1, or else as
- * client_stream_next(). Any thread. */
-int session_receive(struct client_stream *stream, const ProtobufCMessageDescriptor *type,
-                    uint64_t timeout_ns, struct arena *arena, ProtobufCMessage **message,
-                    struct client_status *st);
-
-/* Returns whether another try may succeed after this status, and if so pauses before it. */
-bool session_may_retry(const struct client_status *st);
 
 #endif

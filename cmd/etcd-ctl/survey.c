@@ -19,7 +19,7 @@ void probe_update_status(struct probe *p)
     const Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
     ProtobufCMessage *answer = NULL;
     if (ctl_call(p->ctl, p->client, &ctl_rpc_status, &request.base, &p->arena, &answer, &p->why,
-                 NULL) != CLI_OK) {
+                 &p->rc) != CLI_OK) {
         const char *failure = client_connect_failure(p->client);
         if (*failure != '\0') errmsg_set(&p->why, "%s", failure);
         return;
@@ -62,7 +62,7 @@ static void query(void *arg, struct probe *p, size_t index)
     Etcdserverpb__MemberListResponse *members = NULL;
     struct errmsg ignored = {""};
     if (p->client == NULL &&
-        ctl_dial(p->ctl, &(struct cli_words){&endpoint, 1}, &p->client, &p->why) != CLI_OK)
+        ctl_dial(p->ctl, &(struct cli_words){&endpoint, 1}, &p->client, &p->why, &p->rc) != CLI_OK)
         return;
     probe_update_status(p);
     if (p->status != NULL && !p->status->islearner &&
@@ -76,6 +76,7 @@ static void forget_responses(struct probe *p)
     p->status = NULL;
     p->members = NULL;
     p->why.text[0] = '\0';
+    p->rc = 0;
     p->serves = p->foreign = false;
 }
 

@@ -24,6 +24,7 @@ struct probe {
     const Etcdserverpb__StatusResponse *status;      /* with a header; NULL: `why` has the reason */
     const Etcdserverpb__MemberListResponse *members; /* or NULL */
     struct errmsg why;
+    int rc;          /* of the login or the status request */
     bool serves;     /* the last probe_read() succeeded; otherwise `why` has the reason */
     int64_t read_ns; /* how long it took */
     struct metrics metrics;

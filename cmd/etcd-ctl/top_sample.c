@@ -91,9 +91,11 @@ int top_sample(struct top *t, struct errmsg *em)
     int status = survey_refresh(s, em);
     if (status != CLI_OK) return status;
     const struct probe *newest = survey_newest(s);
-    if (newest == NULL && f->number == 0)
+    if (newest == NULL && f->number == 0) {
+        if (s->probes[0]->rc < 0) (void)ctl_fail_as(s->ctl, CLI_ERROR, s->probes[0]->rc, em);
         return cli_fail(em, CLI_BAD_CONNECTION, "no member responds: %s: %.512s",
                         s->probes[0]->endpoint, s->probes[0]->why.text);
+    }
     survey_each(s, measure, counters);
     f->up = 0;
     for (size_t i = 0; i < s->count; i++) {

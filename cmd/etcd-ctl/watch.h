@@ -2,6 +2,7 @@
 #ifndef ETCD_CTL_WATCH_H
 #define ETCD_CTL_WATCH_H
 
+#include "client/watch.h"
 #include "ctl.h"
 
 struct ctl_watch_values {
@@ -15,12 +16,9 @@ extern const struct cli_flag ctl_watch_rows[CTL_WATCH_ALL_ROWS];
 
 /* What is to be watched, and the program that is run for each event. */
 struct watch_target {
-    struct bytes key, end; /* end as in a request: empty for one key */
-    int64_t next;          /* revision to go on from; 0: now */
-    bool prev_kv, progress_notify;
+    struct client_watcher watcher; /* first */
+    bool progress_notify;
     struct cli_words command; /* none: count 0 */
-    int64_t id;               /* once created */
-    bool created, ended;
 };
 
 /* From the environment: ETCDCTL_WATCH_KEY and ETCDCTL_WATCH_RANGE_END; data is NULL when unset. */

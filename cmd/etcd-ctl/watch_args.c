@@ -48,18 +48,18 @@ static int set_range(struct ctl *ctl, const struct ctl_watch_values *v,
                      const struct cli_words *words, struct watch_target *out, struct errmsg *em)
 {
     static const uint8_t LEAST[1] = {0};
-    out->key = words->items[0];
+    out->watcher.key = words->items[0];
     if (words->count == 2) {
         if (v->prefix)
             return cli_fail(em, CLI_BAD_ARGS, "`range_end` and `--prefix` are mutually exclusive");
-        out->end = words->items[1];
+        out->watcher.end = words->items[1];
     }
     if (!v->prefix) return CLI_OK;
-    if (out->key.len == 0) {
-        out->key = out->end = bytes_of(LEAST, 1);
+    if (out->watcher.key.len == 0) {
+        out->watcher.key = out->watcher.end = bytes_of(LEAST, 1);
         return CLI_OK;
     }
-    int rc = cli_prefix_end(out->key, &ctl->arena, &out->end);
+    int rc = cli_prefix_end(out->watcher.key, &ctl->arena, &out->watcher.end);
     return rc < 0 ? cli_fail(em, CLI_ERROR, "%s", err_text(rc)) : CLI_OK;
 }
 
@@ -70,8 +70,8 @@ int watch_target_of(struct ctl *ctl, const struct ctl_watch_values *v, const str
     struct bytes own[2] = {env->key, env->end};
     size_t count = dashed ? before : args->count;
     struct cli_words words = {args->items, count};
-    *out = (struct watch_target){.next = v->revision > 0 ? v->revision : 0,
-                                 .prev_kv = v->prev_kv,
+    *out = (struct watch_target){.watcher.next = v->revision > 0 ? v->revision : 0,
+                                 .watcher.prev_kv = v->prev_kv,
                                  .progress_notify = v->progress_notify};
     *range = false;
     if (dashed && args->count == before)

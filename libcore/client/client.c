@@ -1,4 +1,4 @@
-/* Calls: pick a connection, wait for the answer, try again where that is safe. */
+/* Calls: pick a connection, and wait for the answer. */
 #include "client/client.h"
 
 #include <stdio.h>
@@ -7,17 +7,15 @@
 #include "base/assert.h"
 #include "base/crc32c.h"
 #include "client/client_int.h"
-#include "etcdserverpb.pb-c.h"
 #include "pb/pack.h"
-#include "pb/wire.h"
+#include "pb/unpack.h"
 #include "tls/tls.h"
 
 enum {
     SEND_BYTES_MAX = 2 * 1024 * 1024,
     POOL_BYTES_MAX = 1024 * 1024,
-    RETRIES_MAX = 100,
-    RETRY_MS = 25,
-    LOGIN_BYTES_MAX = 64 * 1024,
+    POLL_AFTER_NS = 10 * 1000 * 1000,         /* without running the loop */
+    POLL_ROUNDS = 3,                          /* a ping, a GOAWAY and the end of the connection */
     STREAM_QUEUE_BYTES_MAX = 4 * 1024 * 1024, /* above it a stream's server has to wait */
     STREAM_SPARES_MAX = 4,                    /* buffers that wait to be used again ... */
     STREAM_SPARE_BYTES_MAX = 4 * 1024 * 1024  /* ... of up to this size */
@@ -78,7 +76,7 @@ int client_new(const struct client_opts *opts, struct client **out, struct errms
     return 0;
 }
 
-static void drop_token(struct client *c)
+void client__drop_token(struct client *c)
 {
     alloc_free(c->opts.alloc, c->token, c->token_bytes);
     c->token = NULL;
@@ -98,7 +96,7 @@ void client_free(struct client *c)
     tls_context_free(c->tls);
     if (c->pool != NULL) grpc_pool_free(c->pool);
     if (c->loop != NULL) loop_free(c->loop);
-    drop_token(c);
+    client__drop_token(c);
     alloc_free(a, c, sizeof *c);
 }
 
@@ -114,9 +112,41 @@ bool client__wait(struct client *c, uint64_t deadline_ns)
             loop_timer_start(c->wait_timer, (deadline_ns - now) / 1000000 + 1, 0);
         loop_run(c->loop);
         loop_timer_stop(c->wait_timer);
+        c->ran_ns = client__now(c);
         /* The loop's clock lags behind ours a little, so its timer may be early. */
         if (!c->timed_out) return true;
     }
+}
+
+void client_poll(struct client *c)
+{
+    for (int i = 0; i < POLL_ROUNDS; i++)
+        loop_run_once(c->loop);
+    c->ran_ns = client__now(c);
+}
+
+uint64_t client__deadline(const struct client *c, uint64_t timeout_ns)
+{
+    return timeout_ns == 0 ? GRPC_NEVER : client__now(c) + timeout_ns;
+}
+
+int client__interrupted(struct client *c, struct client_status *st)
+{
+    if (!atomic_exchange(&c->interrupted, false)) return 0;
+    *st = (struct client_status){GRPC_CANCELED, "context canceled"};
+    return E_INTR;
+}
+
+int client__pause(struct client *c, uint64_t until_ns, struct client_status *st)
+{
+    while (!c->interrupted && client__wait(c, until_ns))
+        continue;
+    return client__interrupted(c, st);
+}
+
+void client_forget_interrupt(struct client *c)
+{
+    c->interrupted = false;
 }
 
 void client_interrupt(struct client *c)
@@ -156,12 +186,21 @@ static void set_status(struct client_status *st, enum grpc_code code, struct byt
     snprintf(st->text, sizeof st->text, "%.*s", len, text.len == 0 ? "" : (const char *)text.data);
 }
 
-int client__status_error(const struct client_status *st)
+int client_status_set(struct client_status *st, int rc)
 {
-    for (int i = ERR_ORDINAL_OK + 1; i < ERR_ORDINAL_END; i++) {
-        if (err_grpc_code(-i) == st->code && strcmp(err_text(-i), st->text) == 0) return -i;
+    set_status(st, err_grpc_code(rc), bytes_str(err_text(rc)));
+    return rc;
+}
+
+int client_status_error(const struct client_status *st)
+{
+    if (st->code == GRPC_OK) return 0;
+    for (int rc = -1; rc > -ERR_ORDINAL_END; rc--) {
+        if (rc == E_AGAIN || rc == E_INTR || rc == E_EOF) continue; /* results of a wait */
+        if (err_grpc_code(rc) == st->code && strcmp(err_text(rc), st->text) == 0) return rc;
     }
-    return E_PROTO;
+    if (st->code == GRPC_DEADLINE_EXCEEDED) return E_DEADLINE_EXCEEDED;
+    return st->code == GRPC_UNAVAILABLE ? E_CLOSED : E_PROTO;
 }
 
 /* --- streams: what unary calls are made of, too ------------------------------------------------------------ */
@@ -293,7 +332,7 @@ static size_t put_fields(const struct client *c, const struct client_request *re
     size_t n = 0;
     const char *token = c->token != NULL ? c->token : c->opts.token;
     out[n++] = (struct grpc_field){bytes_str("client-api-version"), bytes_str(CLIENT_API_VERSION)};
-    if (token != NULL && token[0] != '\0')
+    if (token != NULL && token[0] != '\0' && !c->logging_in)
         out[n++] = (struct grpc_field){bytes_str("token"), bytes_str(token)};
     if (req->require_leader)
         out[n++] = (struct grpc_field){bytes_str("hasleader"), bytes_str("true")};
@@ -322,19 +361,22 @@ int client__find_endpoint(struct client *c, uint64_t deadline_ns, struct endpoin
         set_status(st, GRPC_UNAVAILABLE, bytes_str("etcdclient: no available endpoints"));
         return E_NOTFOUND;
     }
+    /* A write on a connection that the server has closed meanwhile could not be repeated. */
+    if (c->was_connected && client__now(c) - c->ran_ns > POLL_AFTER_NS) client_poll(c);
     for (;;) {
         client__connect_all(c);
         *out = client__pick(c);
         if (*out != NULL) return 0;
-        if (!client__wait_for_endpoint(c, deadline_ns)) break;
-        if (c->interrupted) {
-            c->interrupted = false;
-            set_status(st, GRPC_CANCELED, bytes_str("context canceled"));
-            return E_INTR;
-        }
+        if (client__interrupted(c, st) < 0) return E_INTR;
+        if (!client__wait_for_endpoint(c, deadline_ns))
+            return client_status_set(st, E_DEADLINE_EXCEEDED);
     }
-    set_status(st, GRPC_DEADLINE_EXCEEDED, bytes_str("context deadline exceeded"));
-    return E_DEADLINE_EXCEEDED;
+}
+
+int client_connect(struct client *c, uint64_t timeout_ns, struct client_status *st)
+{
+    struct endpoint *e = NULL;
+    return client__find_endpoint(c, client__deadline(c, timeout_ns), &e, st);
 }
 
 void client__stream_init(struct client_stream *s, struct client *c)
@@ -342,6 +384,8 @@ void client__stream_init(struct client_stream *s, struct client *c)
     *s = (struct client_stream){.c = c};
     list_init(&s->messages);
     list_init(&s->spares);
+    buf_init(&s->received, c->opts.alloc, SIZE_MAX / 2);
+    arena_init(&s->arena, c->opts.alloc, SIZE_MAX / 2);
 }
 
 void client__stream_deinit(struct client_stream *s)
@@ -360,6 +404,8 @@ void client__stream_deinit(struct client_stream *s)
     while (!list_empty(&s->spares))
         message_free(s, message_of(list_pop_front(&s->spares)));
     message_free(s, s->filling);
+    buf_deinit(&s->received);
+    arena_deinit(&s->arena);
 }
 
 /* --- unary --------------------------------------------------------------------------------------------------- */
@@ -396,154 +442,32 @@ int client__start_unary(struct client_stream *s, const struct client_request *re
     return 0;
 }
 
-/* One try. `*again`: the server has surely not begun it. */
-static int unary_once(struct client *c, const struct client_request *req, uint64_t deadline_ns,
-                      struct buf *answer, struct client_status *st, bool *again)
+int client__unary_once(struct client *c, const struct client_request *req, uint64_t deadline_ns,
+                       struct buf *answer, struct client_status *st, bool *unprocessed)
 {
     struct client_stream s;
     size_t before = answer->len;
     client__stream_init(&s, c);
     s.answer = answer;
-    *again = false;
+    *unprocessed = false;
     int rc = client__find_endpoint(c, deadline_ns, &s.e, st);
     if (rc < 0) return rc;
     rc = client__start_unary(&s, req, false, deadline_ns, st);
     if (rc < 0) {
-        *again = rc == E_CLOSED;
+        *unprocessed = rc == E_CLOSED;
         return rc;
     }
     while (!s.ended && !c->interrupted)
         (void)client__wait(c, GRPC_NEVER);
     if (s.ended) {
-        *again = s.unprocessed;
+        *unprocessed = s.unprocessed;
         *st = s.status;
-        rc = s.status.code == GRPC_OK ? 0 : client__status_error(&s.status);
-    } else {
-        c->interrupted = false;
-        set_status(st, GRPC_CANCELED, bytes_str("context canceled"));
-        rc = E_INTR;
     }
+    rc = s.ended ? client_status_error(st) : client__interrupted(c, st);
+    if (rc == E_DEADLINE_EXCEEDED) s.e->silent = true;
     client__stream_deinit(&s);
     if (rc < 0) answer->len = before;
     return rc;
-}
-
-static uint64_t deadline_of(const struct client *c, const struct client_request *req)
-{
-    return req->timeout_ns == 0 ? GRPC_NEVER : client__now(c) + req->timeout_ns;
-}
-
-/* Whether to try again: what the server has not begun; reads that met a connection or member in trouble; what a learner
- * refuses, as the next endpoint may be a voter. */
-static bool may_retry(const struct client *c, const struct client_request *req, int rc,
-                      const struct client_status *st, bool again)
-{
-    if (again) return true;
-    /* Users or roles changed meanwhile. Without a token the identity is a certificate's
-     * CommonName, for which the server takes the current revision at each request. */
-    if (rc == E_AUTH_OLD_REVISION) return c->token == NULL && c->opts.token == NULL;
-    if (rc == E_NOT_SUPPORTED_FOR_LEARNER) return c->endpoint_count > 1;
-    return req->read && st->code == GRPC_UNAVAILABLE && c->endpoint_count > 0;
-}
-
-/* Waits a moment before the next try. False when the deadline comes first, or an interrupt. */
-static bool pause_before_retry(struct client *c, uint64_t deadline_ns, struct client_status *st)
-{
-    uint64_t until = client__now(c) + RETRY_MS * 1000000ULL;
-    if (until > deadline_ns) until = deadline_ns;
-    while (!c->interrupted && client__wait(c, until))
-        continue;
-    if (c->interrupted) {
-        c->interrupted = false;
-        set_status(st, GRPC_CANCELED, bytes_str("context canceled"));
-        return false;
-    }
-    if (until < deadline_ns) return true;
-    set_status(st, GRPC_DEADLINE_EXCEEDED, bytes_str("context deadline exceeded"));
-    return false;
-}
-
-int client_unary(struct client *c, const struct client_request *req, struct buf *answer,
-                 struct client_status *st)
-{
-    uint64_t deadline = deadline_of(c, req);
-    int logins = 0;
-    int rc = 0;
-    for (int i = 0; i < RETRIES_MAX; i++) {
-        bool again = false;
-        *st = (struct client_status){GRPC_OK, ""};
-        rc = unary_once(c, req, deadline, answer, st, &again);
-        if (rc < 0 && client_needs_login(c, st->text) && logins++ < CLIENT_LOGINS_MAX) {
-            struct client_status login;
-            if (client_login(c, &login) == 0) continue;
-        }
-        if (rc == 0 || rc == E_INTR || !may_retry(c, req, rc, st, again)) break;
-        if (!pause_before_retry(c, deadline, st))
-            return st->code == GRPC_CANCELED ? E_INTR : E_DEADLINE_EXCEEDED;
-    }
-    return rc;
-}
-
-/* --- login ---------------------------------------------------------------------------------------------------- */
-
-static int take_token(struct client *c, struct bytes answer)
-{
-    struct pb_reader r = pb_reader_of(answer);
-    struct pb_field f;
-    while (pb_next(&r, &f) > 0) {
-        if (f.number != 2 || f.wire != PB_WIRE_LEN) continue;
-        char *token = alloc_new(c->opts.alloc, f.data.len + 1);
-        if (token == NULL) return E_NOMEM;
-        memcpy(token, f.data.data, f.data.len);
-        token[f.data.len] = '\0';
-        drop_token(c);
-        c->token = token;
-        c->token_bytes = f.data.len + 1;
-        c->login_count++;
-    }
-    return 0;
-}
-
-static bool has_password(const struct client_opts *o)
-{
-    return o->token == NULL && o->user != NULL && o->user[0] != '\0' && o->password != NULL &&
-           o->password[0] != '\0';
-}
-
-bool client_needs_login(const struct client *c, const char *refusal)
-{
-    if (!has_password(&c->opts)) return false;
-    return strstr(refusal, err_text(E_INVALID_AUTH_TOKEN)) != NULL ||
-           strstr(refusal, err_text(E_AUTH_OLD_REVISION)) != NULL ||
-           (c->token == NULL && strstr(refusal, err_text(E_USER_EMPTY)) != NULL);
-}
-
-uint64_t client_login_count(const struct client *c)
-{
-    return c->login_count;
-}
-
-int client_login(struct client *c, struct client_status *st)
-{
-    const struct client_opts *o = &c->opts;
-    *st = (struct client_status){GRPC_OK, ""};
-    if (!has_password(o)) return 0;
-    struct buf body;
-    struct buf answer;
-    buf_init(&body, o->alloc, LOGIN_BYTES_MAX);
-    buf_init(&answer, o->alloc, LOGIN_BYTES_MAX);
-    drop_token(c);
-    int rc = pb_put_bytes(&body, 1, bytes_str(o->user));
-    if (rc == 0) rc = pb_put_bytes(&body, 2, bytes_str(o->password));
-    struct client_request req = {.path = "/etcdserverpb.Auth/Authenticate",
-                                 .body = buf_bytes(&body),
-                                 .timeout_ns = o->dial_timeout_ns};
-    bool again = false;
-    if (rc == 0) rc = unary_once(c, &req, deadline_of(c, &req), &answer, st, &again);
-    if (rc == 0) rc = take_token(c, buf_bytes(&answer));
-    buf_deinit(&body);
-    buf_deinit(&answer);
-    return rc == E_AUTH_NOT_ENABLED ? 0 : rc;
 }
 
 /* --- streams of the caller ---------------------------------------------------------------------------------------- */
@@ -554,7 +478,7 @@ int client_stream_open(struct client *c, const struct client_request *req, bool 
     struct client_stream *s = alloc_new(c->opts.alloc, sizeof *s);
     if (s == NULL) return E_NOMEM;
     client__stream_init(s, c);
-    uint64_t deadline = deadline_of(c, req);
+    uint64_t deadline = client__deadline(c, req->timeout_ns);
     *st = (struct client_status){GRPC_OK, ""};
     int rc = client__find_endpoint(c, deadline, &s->e, st);
     if (rc == 0) {
@@ -586,6 +510,16 @@ int client_stream_send(struct client_stream *s, struct bytes msg)
     }
     client__flush(s->e);
     return rc;
+}
+
+int client__stream_send(struct client_stream *s, const ProtobufCMessage *msg)
+{
+    struct buf body;
+    buf_init(&body, s->c->opts.alloc, SIZE_MAX / 2);
+    int rc = pb_pack(msg, &body);
+    if (rc == 0) rc = client_stream_send(s, buf_bytes(&body));
+    buf_deinit(&body);
+    return rc == E_CLOSED ? 0 : rc;
 }
 
 void client_stream_half_close(struct client_stream *s)
@@ -628,20 +562,27 @@ static int take_message(struct client_stream *s, struct buf *msg)
 int client_stream_next(struct client_stream *s, uint64_t timeout_ns, struct buf *msg,
                        struct client_status *st)
 {
-    uint64_t deadline = timeout_ns == 0 ? GRPC_NEVER : client__now(s->c) + timeout_ns;
+    uint64_t deadline = client__deadline(s->c, timeout_ns);
     for (;;) {
         if (!list_empty(&s->messages)) return take_message(s, msg);
         if (s->ended) {
             *st = s->status;
-            return s->status.code == GRPC_OK ? 0 : client__status_error(&s->status);
+            return client_status_error(st);
         }
-        bool in_time = client__wait(s->c, deadline);
-        if (s->c->interrupted) {
-            s->c->interrupted = false;
-            return E_INTR;
-        }
+        bool in_time = s->c->interrupted || client__wait(s->c, deadline);
+        if (client__interrupted(s->c, st) < 0) return E_INTR;
         if (!in_time && list_empty(&s->messages) && !s->ended) return E_AGAIN;
     }
+}
+
+int client_stream_receive(struct client_stream *s, const ProtobufCMessageDescriptor *type,
+                          uint64_t timeout_ns, ProtobufCMessage **msg, struct client_status *st)
+{
+    const struct pb_unpack_opts opts = {.bounds = &pb_bounds_own, .alias = true};
+    int rc = client_stream_next(s, timeout_ns, &s->received, st);
+    if (rc <= 0) return rc == 0 ? E_EOF : rc;
+    arena_reset(&s->arena);
+    return pb_unpack_opts(type, buf_bytes(&s->received), &opts, &s->arena, msg, NULL);
 }
 
 void client_stream_close(struct client_stream *s)

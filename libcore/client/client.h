@@ -4,15 +4,18 @@
  * the loop until their answer is there, so a program reads top to bottom. Connections are made when first needed, to all
  * endpoints at once; calls go round robin over those that are up, and wait (within their deadline) while none is.
  *
- * Reads are tried again when a connection breaks under them, writes only when the server has surely not begun them, as
- * upstream's client does (cli-etcdctl.md 4.5). */
+ * One function, client_retry(), decides what is tried again and logs in again. client/watch.h and client/lease.h build on it. */
 #ifndef CLIENT_CLIENT_H
 #define CLIENT_CLIENT_H
 
 #include <stdbool.h>
 #include <stdint.h>
 
+#include <protobuf-c/protobuf-c.h>
+
 #include "base/alloc.h"
+#include "base/arena.h"
+#include "base/backoff.h"
 #include "base/buf.h"
 #include "base/err.h"
 #include "base/errmsg.h"
@@ -54,6 +57,12 @@ struct client_status {
     char text[1024]; /* the server's words, or the client's own */
 };
 
+/* Returns the row of base/err.def with this code and text, and otherwise E_DEADLINE_EXCEEDED for a timeout, E_CLOSED for
+ * Unavailable, and E_PROTO for the rest. Returns 0 for OK. */
+int client_status_error(const struct client_status *st);
+/* Sets `*st` to the code and text of `rc`, and returns `rc`. */
+int client_status_set(struct client_status *st, int rc);
+
 /* Gives a client, to be freed with client_free(); connects to nothing yet.
  * Errors: E_NOMEM; E_INVAL an endpoint that is too long; E_CONFIG a TLS file cannot be used. */
 int client_new(const struct client_opts *opts, struct client **out, struct errmsg *em);
@@ -71,33 +80,60 @@ const char *client_connect_failure(const struct client *c);
  * is not connected, or does not use TLS. */
 bool client_server_certificate(const struct client *c, struct tls_certificate *out);
 
-/* Gets a token for user and password. Without both, or when the server has no authentication, nothing is done and 0
- * returned. Otherwise `*st` says why not and E_AUTH_FAILED is returned. */
-int client_login(struct client *c, struct client_status *st);
+/* Waits until an endpoint is up. Errors, with `*st`: E_DEADLINE_EXCEEDED, E_INTR. */
+int client_connect(struct client *c, uint64_t timeout_ns, struct client_status *st);
 
-/* Returns whether a new login can cure `refusal`, the text of a status or of a watch's cancel
- * reason: the token has expired or is older than the permissions, or there is none although the
- * client has a password. */
-bool client_needs_login(const struct client *c, const char *refusal);
+/* Reads what has arrived while the program did something else: answers pings, and notices closed connections. Calls do this
+ * themselves after a pause. */
+void client_poll(struct client *c);
+
+/* Gets a token for user and password. Without both, or when the server has no authentication, nothing is done and 0
+ * returned. Errors: as client_unary(). */
+int client_login(struct client *c, struct client_status *st);
 
 /* Returns how many tokens the client has received. */
 uint64_t client_login_count(const struct client *c);
 
-/* How often in a row a request is repeated after a new login. */
-enum { CLIENT_LOGINS_MAX = 5 };
+/* After which failures a request is repeated. Each includes the ones before it. The first two are those of upstream's client
+ * (doc/spec/cli-etcdctl.md 4.5), and end after 100 tries. */
+enum client_repeat {
+    CLIENT_REPEAT_REFUSED, /* the server has surely not begun it */
+    CLIENT_REPEAT_READ,    /* the member or the connection is unavailable */
+    CLIENT_REPEAT_STREAM,  /* the stream was reset or has ended */
+    CLIENT_REPEAT_ALWAYS   /* it has timed out, or failed without a reason */
+};
+
+/* A run of failures. The caller sets the first fields and zeroes the rest, again after each success. */
+struct client_retry {
+    enum client_repeat repeat;
+    uint64_t until_ns; /* of the monotonic clock; 0: no limit */
+    bool unprocessed;  /* of the last try: the server has surely not begun it */
+    /* Set by client_retry(): */
+    bool unsure; /* an earlier try may have been applied */
+    unsigned tries, logins;
+    struct backoff pause;
+};
+
+/* Judges the failure `rc` with the status `*st`. Returns 0 if the request should be made again, after a new login or a pause;
+ * otherwise the error to report, with `*st`. That is E_DEADLINE_EXCEEDED if `until_ns` has come, or E_INTR. */
+int client_retry(struct client *c, struct client_retry *r, int rc, struct client_status *st);
+
+/* Returns whether a new login can cure `rc`: the token has expired or is older than the permissions, or there is none. */
+bool client_needs_login(const struct client *c, int rc);
 
 struct client_request {
     const char *path; /* "/etcdserverpb.KV/Put" */
     struct bytes body;
     uint64_t timeout_ns; /* 0: none */
     bool read;           /* may be tried again */
+    /* Of a unary call: replaces `read`, and makes the timeout that of each try. May be NULL. */
+    struct client_retry *retry;
     bool require_leader;
     bool
         wait_only; /* of a stream: the timeout is for finding a connection, not for the stream's life */
 };
 
-/* Does one unary call. Returns 0 with the message appended to `answer`; or the negative E_... that stands for the
- * status in `*st` (E_UNKNOWN_METHOD's table when the text is one of ours, else E_PROTO). */
+/* Does one unary call. Returns 0 with the message appended to `answer`, or an error with `*st`. */
 int client_unary(struct client *c, const struct client_request *req, struct buf *answer,
                  struct client_status *st);
 
@@ -139,10 +175,16 @@ void client_stream_half_close(struct client_stream *s);
  * `timeout_ns` (0: none) went by; or an error with `*st`. */
 int client_stream_next(struct client_stream *s, uint64_t timeout_ns, struct buf *msg,
                        struct client_status *st);
+/* As client_stream_next(), but decodes the message, which is valid until the stream is used again. Returns 0 for a message,
+ * and E_EOF when the stream has ended well. */
+int client_stream_receive(struct client_stream *s, const ProtobufCMessageDescriptor *type,
+                          uint64_t timeout_ns, ProtobufCMessage **msg, struct client_status *st);
 void client_stream_close(struct client_stream *s);
 
 /* Ends the wait under way, or else the next one, with E_INTR and "context canceled". Any thread. */
 void client_interrupt(struct client *c);
+/* Forgets an interrupt that no wait has seen. */
+void client_forget_interrupt(struct client *c);
 
 /* The words that a user sees: etcd's own texts bare, others as `rpc error: code = C desc = TEXT`, the client's own
  * (deadline, cancel) bare. Writes into `out` of `cap` bytes. */

@@ -9,12 +9,13 @@
 #include "base/crc32c.h"
 #include "client/endpoint.h"
 #include "os/clock.h"
+#include "os/seed.h"
 #include "tls/tls.h"
 
 enum {
     PAUSE_MS_MIN = 100,
-    PAUSE_MS_MAX = 5000,
-    QUIET_FAILURES_MAX = 3 /* about 0.7 s of pauses */
+    PAUSE_MS_MAX = 1000,   /* a lease of a few seconds must survive the restart of its member */
+    QUIET_FAILURES_MAX = 3 /* about 0.5 s of pauses */
 };
 
 static void endpoint_lost(struct endpoint *e, const char *reason);
@@ -77,6 +78,7 @@ static void on_received(void *arg, struct bytes data)
 {
     struct endpoint *e = arg;
     bool was_ready = e->state == ENDPOINT_READY;
+    e->silent = false;
     if (!was_ready && data.len >= 5 && memcmp(data.data, "HTTP/", 5) == 0) {
         report_failure(e, e->address.tls
                               ? "the server responded with HTTP/1, not gRPC; use a client URL, "
@@ -104,11 +106,9 @@ static void on_received(void *arg, struct bytes data)
 
 static void pause_endpoint(struct endpoint *e)
 {
-    unsigned shift = e->failures < 6 ? e->failures : 6;
-    uint64_t ms = (uint64_t)PAUSE_MS_MIN << shift;
-    e->failures++;
+    if (e->failures++ == 0) backoff_init(&e->pause, PAUSE_MS_MIN, PAUSE_MS_MAX, os_seed());
     e->state = ENDPOINT_WAITING;
-    loop_timer_start(e->timer, ms < PAUSE_MS_MAX ? ms : PAUSE_MS_MAX, 0);
+    loop_timer_start(e->timer, backoff_next_ms(&e->pause), 0);
 }
 
 static void close_socket(struct endpoint *e)
@@ -240,8 +240,9 @@ bool client__wait_for_endpoint(struct client *c, uint64_t deadline_ns)
 
 struct endpoint *client__pick(struct client *c)
 {
-    for (size_t i = 0; i < c->endpoint_count; i++) {
+    for (size_t i = 0; i < 2 * c->endpoint_count; i++) {
         struct endpoint *e = &c->endpoints[c->next++ % c->endpoint_count];
+        if (e->silent && i < c->endpoint_count) continue;
         if (e->state == ENDPOINT_READY && !grpc_client_conn_draining(e->conn)) return e;
     }
     return NULL;

@@ -17,11 +17,13 @@ struct endpoint {
     enum endpoint_state state;
     struct net_conn *socket;
     bool dialled;          /* at least once */
+    bool silent;           /* a request timed out, and nothing has arrived since */
     uint32_t reported;     /* checksum of the last failure that was reported */
     struct errmsg failure; /* of the last attempt to connect; empty after a success */
     struct grpc_client_conn *conn;
     struct loop_timer *timer; /* the protocol's next tick, or the end of a pause */
-    unsigned failures;        /* in a row, for the pause */
+    unsigned failures;        /* in a row */
+    struct backoff pause;
 };
 
 struct client {
@@ -41,6 +43,8 @@ struct client {
     struct loop_timer *wait_timer;
     struct list pending; /* of struct pending: started, not ended */
     struct list ended;   /* of struct pending: to be told */
+    uint64_t ran_ns;     /* when the loop last ran */
+    bool logging_in;     /* the old token is not sent */
     bool timed_out;
     bool was_connected;
     atomic_bool interrupted;
@@ -56,6 +60,8 @@ struct client_stream {
     struct message *filling; /* the next one, of which more is to come */
     struct list spares;      /* of struct message: to be used again */
     unsigned spare_count;
+    struct buf received; /* of client_stream_receive(), and decoded into `arena` */
+    struct arena arena;
     bool held; /* the server waits, since too much is queued here */
     bool ended;
     bool unprocessed; /* the server has surely not begun it */
@@ -79,7 +85,18 @@ int client__find_endpoint(struct client *c, uint64_t deadline_ns, struct endpoin
 /* Starts the call and sends its one message. `async`: its end is told by client__on_async_end(). */
 int client__start_unary(struct client_stream *s, const struct client_request *req, bool async,
                         uint64_t deadline_ns, struct client_status *st);
-int client__status_error(const struct client_status *st);
+/* Encodes and queues a message of a stream; the end of the stream is left for the reader to find. */
+int client__stream_send(struct client_stream *s, const ProtobufCMessage *msg);
+/* Consumes an interrupt. Returns E_INTR with `*st` if there was one, and otherwise 0. */
+int client__interrupted(struct client *c, struct client_status *st);
+/* Runs the loop until `until_ns`. Returns as client__interrupted(). */
+int client__pause(struct client *c, uint64_t until_ns, struct client_status *st);
+/* Makes one try of a unary call. */
+int client__unary_once(struct client *c, const struct client_request *req, uint64_t deadline_ns,
+                       struct buf *answer, struct client_status *st, bool *unprocessed);
+/* Returns the time at which a timeout ends; GRPC_NEVER for 0. */
+uint64_t client__deadline(const struct client *c, uint64_t timeout_ns);
+void client__drop_token(struct client *c);
 void client__on_async_end(struct client_stream *s);
 void client__drop_pending(struct client *c);
 
@@ -88,7 +105,7 @@ void client__connect_all(struct client *c);
 /* Waits as client__wait() for a change of the endpoints, and reports why they are down when the
  * deadline passes or, without one, when the first connection takes long. */
 bool client__wait_for_endpoint(struct client *c, uint64_t deadline_ns);
-/* The next endpoint that is up, or NULL. */
+/* The next endpoint that is up, or NULL; a silent one only if there is no other. */
 struct endpoint *client__pick(struct client *c);
 /* Something changed that a waiting call may want to see. */
 void client__wake(struct client *c);

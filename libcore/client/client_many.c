@@ -38,7 +38,7 @@ void client__drop_pending(struct client *c)
 int client_start(struct client *c, const struct client_request *req, client_done_fn done, void *arg,
                  struct client_status *st)
 {
-    uint64_t deadline = req->timeout_ns == 0 ? GRPC_NEVER : client__now(c) + req->timeout_ns;
+    uint64_t deadline = client__deadline(c, req->timeout_ns);
     struct pending *p = alloc_zero(c->opts.alloc, sizeof *p);
     if (p == NULL) return E_NOMEM;
     client__stream_init(&p->s, c);
@@ -61,7 +61,7 @@ static void tell(struct pending *p)
 {
     const struct client_status *st = &p->s.status;
     const struct client_result r = {
-        .rc = st->code == GRPC_OK ? 0 : client__status_error(st),
+        .rc = client_status_error(st),
         .st = *st,
         .unprocessed = p->s.unprocessed,
         .answer = buf_bytes(&p->answer),
@@ -72,7 +72,7 @@ static void tell(struct pending *p)
 
 int client_run(struct client *c, uint64_t timeout_ns)
 {
-    uint64_t deadline = timeout_ns == 0 ? GRPC_NEVER : client__now(c) + timeout_ns;
+    uint64_t deadline = client__deadline(c, timeout_ns);
     int told = 0;
     while (list_empty(&c->ended) && !c->interrupted) {
         if (!client__wait(c, deadline)) break;

@@ -1,5 +1,5 @@
 /* Bootstrap through a discovery cluster. The watch only signals that something has changed; the
- * registrations are then read again, so a broken or compacted watch needs no special case. */
+ * registrations are then read again, so a compacted watch needs no special case. */
 #include "discovery/registry.h"
 
 #include <inttypes.h>
@@ -7,7 +7,7 @@
 
 #include "base/err.h"
 #include "base/text.h"
-#include "etcdserverpb.pb-c.h"
+#include "client/watch.h"
 #include "os/thread.h"
 #include "pb/pack.h"
 #include "pb/unpack.h"
@@ -180,46 +180,25 @@ static int register_self(struct joiner *j)
     return 0;
 }
 
-/* Returns 1 if the last watch response has events, 0 if it has none, or an error. */
-static int has_events(struct joiner *j)
-{
-    Etcdserverpb__WatchResponse *watch = NULL;
-    struct arena arena;
-    arena_init(&arena, j->cluster->alloc, MESSAGE_BYTES_MAX);
-    int rc =
-        unpack(&etcdserverpb__watch_response__descriptor, buf_bytes(&j->response), &arena, &watch);
-    if (rc == 0) rc = watch->canceled ? E_AGAIN : watch->n_events > 0;
-    arena_deinit(&arena);
-    return rc;
-}
-
 static int await_change(struct joiner *j)
 {
-    Etcdserverpb__WatchRequest request = ETCDSERVERPB__WATCH_REQUEST__INIT;
-    Etcdserverpb__WatchCreateRequest create = ETCDSERVERPB__WATCH_CREATE_REQUEST__INIT;
-    const struct client_request req = {.path = "/etcdserverpb.Watch/Watch",
-                                       .timeout_ns = j->opts->request_timeout_ns,
-                                       .require_leader = true,
-                                       .wait_only = true};
-    struct client_stream *stream = NULL;
-    create.key = binary(j->members_key);
-    create.range_end = binary(j->members_end);
-    create.start_revision = j->roster.revision + 1;
-    request.request_union_case = ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST;
-    request.create_request = &create;
+    struct client_watcher members = {.key = bytes_str(j->members_key),
+                                     .end = bytes_str(j->members_end),
+                                     .next = j->roster.revision + 1};
+    struct client_watch watch;
+    int rc = 0;
     LOG(j->opts->log, LOG_INFO, "waiting for peers from discovery service",
         LOGF_UINT("clusterSize", j->size), LOGF_UINT("found-peers", j->roster.count),
         LOGF_UINT("invalid-registrations", j->roster.invalid_count));
-    buf_reset(&j->request);
-    int rc = pb_pack(&request.base, &j->request);
-    if (rc == 0) rc = client_stream_open(j->client, &req, false, &stream, &j->status);
-    if (rc == 0) rc = client_stream_send(stream, buf_bytes(&j->request));
-    while (rc == 0) {
-        rc = client_stream_next(stream, 0, &j->response, &j->status);
-        rc = rc > 0 ? has_events(j) : rc == 0 ? E_CLOSED : rc;
-    }
-    client_stream_close(stream);
-    return rc < 0 ? rc : 0;
+    client_watch_init(&watch, j->client);
+    client_watch_add(&watch, &members);
+    watch.connect_timeout_ns = j->opts->request_timeout_ns;
+    do {
+        rc = client_watch_next(&watch, 0, &j->status);
+        if (rc == 0 && watch.response->canceled) rc = E_WATCH_CANCELED;
+    } while (rc == 0 && watch.response->n_events == 0);
+    client_watch_deinit(&watch);
+    return rc;
 }
 
 /* --- the protocol ----------------------------------------------------------------------------- */
@@ -228,7 +207,7 @@ static int await_change(struct joiner *j)
 static int step(struct joiner *j, struct errmsg *em)
 {
     j->status = (struct client_status){GRPC_OK, ""};
-    int rc = client_login(j->client, &j->status);
+    int rc = client_login_count(j->client) == 0 ? client_login(j->client, &j->status) : 0;
     if (rc == 0) rc = read_size(j, em);
     if (rc == 0) rc = read_roster(j, em);
     if (rc < 0) return rc;

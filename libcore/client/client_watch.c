@@ -1,0 +1,165 @@
+/* One stream for all watchers, which is opened again from where each of them stands. */
+#include <stdio.h>
+
+#include "client/client_int.h"
+#include "client/watch.h"
+
+enum { ALL_WATCHERS = -1 }; /* the ID in the response to a progress request */
+
+void client_watch_init(struct client_watch *w, struct client *client)
+{
+    *w = (struct client_watch){.client = client, .retry.repeat = CLIENT_REPEAT_STREAM};
+    list_init(&w->watchers);
+}
+
+void client_watch_deinit(struct client_watch *w)
+{
+    client_stream_close(w->stream);
+    w->stream = NULL;
+}
+
+void client_watch_add(struct client_watch *w, struct client_watcher *watcher)
+{
+    watcher->sent = watcher->created = false;
+    list_push_back(&w->watchers, &watcher->link);
+}
+
+/* Returns the watcher after `t`, or with NULL the first one; NULL at the end. */
+static struct client_watcher *after(struct client_watch *w, struct client_watcher *t)
+{
+    struct list *link = t == NULL ? w->watchers.next : t->link.next;
+    return link == &w->watchers ? NULL : LIST_OBJECT(link, struct client_watcher, link);
+}
+
+static int send_create(struct client_watch *w, struct client_watcher *t)
+{
+    Etcdserverpb__WatchCreateRequest__FilterType no_put =
+        ETCDSERVERPB__WATCH_CREATE_REQUEST__FILTER_TYPE__NOPUT;
+    Etcdserverpb__WatchRequest request = ETCDSERVERPB__WATCH_REQUEST__INIT;
+    Etcdserverpb__WatchCreateRequest create = ETCDSERVERPB__WATCH_CREATE_REQUEST__INIT;
+    create.key = (ProtobufCBinaryData){t->key.len, (uint8_t *)(uintptr_t)t->key.data};
+    create.range_end = (ProtobufCBinaryData){t->end.len, (uint8_t *)(uintptr_t)t->end.data};
+    create.start_revision = t->next;
+    create.prev_kv = t->prev_kv;
+    create.filters = &no_put;
+    create.n_filters = t->deletions_only;
+    create.progress_notify = true; /* keeps `next` of a quiet key ahead of compactions */
+    request.request_union_case = ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST;
+    request.create_request = &create;
+    t->sent = true;
+    return client__stream_send(w->stream, &request.base);
+}
+
+static int send_progress(struct client_watch *w)
+{
+    Etcdserverpb__WatchRequest request = ETCDSERVERPB__WATCH_REQUEST__INIT;
+    Etcdserverpb__WatchProgressRequest progress = ETCDSERVERPB__WATCH_PROGRESS_REQUEST__INIT;
+    request.request_union_case = ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_PROGRESS_REQUEST;
+    request.progress_request = &progress;
+    w->wants_progress = false;
+    return client__stream_send(w->stream, &request.base);
+}
+
+/* Opens a stream if there is none, and sends the watchers that it lacks. */
+static int subscribe(struct client_watch *w, struct client_status *st)
+{
+    const struct client_request request = {.path = "/etcdserverpb.Watch/Watch",
+                                           .timeout_ns = w->connect_timeout_ns,
+                                           .require_leader = true,
+                                           .wait_only = true};
+    bool fresh = w->stream == NULL;
+    int rc = fresh ? client_stream_open(w->client, &request, false, &w->stream, st) : 0;
+    for (struct client_watcher *t = after(w, NULL); t != NULL && rc == 0; t = after(w, t)) {
+        if (fresh) t->sent = t->created = false;
+        if (!t->sent) rc = send_create(w, t);
+    }
+    return rc == 0 && w->wants_progress ? send_progress(w) : rc;
+}
+
+/* Decodes why a watcher was canceled. The wire has only a text, which may spell out a status. */
+static int cancel_status(const Etcdserverpb__WatchResponse *r, struct client_status *st)
+{
+    if (r->compact_revision != 0) return client_status_set(st, E_COMPACTED);
+    for (int rc = -1; rc > -ERR_ORDINAL_END; rc--) {
+        if (strcmp(r->cancel_reason, err_text(rc)) == 0) return client_status_set(st, rc);
+    }
+    size_t skip = 0;
+    st->code = GRPC_FAILED_PRECONDITION;
+    for (enum grpc_code code = GRPC_CANCELED; code <= GRPC_UNAUTHENTICATED; code++) {
+        int len = snprintf(st->text, sizeof st->text,
+                           "rpc error: code = %s desc = ", client_code_name(code));
+        if (strncmp(r->cancel_reason, st->text, (size_t)len) != 0) continue;
+        st->code = code;
+        skip = (size_t)len;
+    }
+    (void)snprintf(st->text, sizeof st->text, "%s", r->cancel_reason + skip);
+    return client_status_error(st);
+}
+
+/* Reads a response. A stream keeps its first token, so the refusal of that fails the stream. */
+static int receive(struct client_watch *w, uint64_t timeout_ns, struct client_status *st)
+{
+    static Etcdserverpb__ResponseHeader no_header = ETCDSERVERPB__RESPONSE_HEADER__INIT;
+    ProtobufCMessage *message = NULL;
+    int rc = client_stream_receive(w->stream, &etcdserverpb__watch_response__descriptor, timeout_ns,
+                                   &message, st);
+    if (rc < 0) return rc;
+    Etcdserverpb__WatchResponse *r = (void *)message;
+    if (r->header == NULL) r->header = &no_header;
+    for (size_t i = 0; i < r->n_events; i++) {
+        if (r->events[i]->kv == NULL) return E_PROTO;
+    }
+    r->canceled = r->canceled || r->compact_revision != 0;
+    rc = r->canceled ? cancel_status(r, st) : 0;
+    if (client_needs_login(w->client, rc)) return rc;
+    w->response = r;
+    w->retry.logins = 0;
+    /* A member that accepts watches and then fails them is not retried at full speed. */
+    if (!r->created) w->retry.tries = 0;
+    return 0;
+}
+
+static bool is_for(const Etcdserverpb__WatchResponse *r, const struct client_watcher *t)
+{
+    if (r->created) return t->sent && !t->created; /* these come in the order of the requests */
+    return t->created && (t->id == r->watch_id || r->watch_id == ALL_WATCHERS);
+}
+
+/* Gives the response to the next watcher that it is for. Returns false if there is none. */
+static bool deliver(struct client_watch *w)
+{
+    const Etcdserverpb__WatchResponse *r = w->response;
+    struct client_watcher *t = after(w, w->watcher);
+    while (t != NULL && !is_for(r, t))
+        t = after(w, t);
+    w->watcher = t;
+    if (t == NULL) return false;
+    int64_t revision = r->header->revision;
+    if (r->created) t->id = r->watch_id;
+    t->created = true;
+    if (r->n_events > 0) revision = r->events[r->n_events - 1]->kv->mod_revision;
+    bool advances = r->created ? t->next == 0 : t->next <= revision;
+    if (advances && !r->canceled && revision > 0 && revision < INT64_MAX) t->next = revision + 1;
+    if (r->canceled) list_remove(&t->link);
+    return true;
+}
+
+int client_watch_next(struct client_watch *w, uint64_t timeout_ns, struct client_status *st)
+{
+    if (w->watcher != NULL && !w->response->created && !w->response->canceled && deliver(w))
+        return 0;
+    w->watcher = NULL;
+    do {
+        *st = (struct client_status){GRPC_OK, ""};
+        int rc = subscribe(w, st);
+        if (rc == 0) rc = receive(w, timeout_ns, st);
+        if (rc == E_AGAIN || rc == E_INTR) return rc;
+        if (rc == 0 && deliver(w)) return 0;
+        if (rc == 0) continue;
+        client_watch_deinit(w);
+        if (rc == E_NO_LEADER && w->ends_without_leader) return rc;
+        rc = client_retry(w->client, &w->retry, rc, st);
+        if (rc < 0) return rc;
+    } while (timeout_ns == 0);
+    return E_AGAIN;
+}

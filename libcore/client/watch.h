@@ -1,0 +1,46 @@
+/* Watches that outlive their stream: after a failure they continue at any endpoint, with a new
+ * token if need be, and neither lose nor repeat an event. They belong to their client's thread. */
+#ifndef CLIENT_WATCH_H
+#define CLIENT_WATCH_H
+
+#include "base/list.h"
+#include "client/client.h"
+#include "etcdserverpb.pb-c.h"
+
+/* One key or range. The caller sets the fields up to `deletions_only`, and zeroes the rest. */
+struct client_watcher {
+    struct bytes key, end; /* `end` is empty for one key */
+    int64_t next;          /* the first revision that has not been returned; 0: now */
+    bool prev_kv, deletions_only;
+    bool sent, created; /* on the present stream */
+    int64_t id;
+    struct list link; /* in `watchers` until the server cancels it */
+};
+
+struct client_watch {
+    struct client *client;
+    uint64_t connect_timeout_ns; /* how long no endpoint may be up; 0: for ever */
+    bool ends_without_leader;    /* E_NO_LEADER is returned rather than waited out */
+    bool wants_progress; /* the next call requests a progress notice; a server may ignore that */
+    struct list watchers;
+    /* The result of client_watch_next(), valid until the next call: */
+    struct client_watcher *watcher;
+    const Etcdserverpb__WatchResponse *response; /* with a header */
+    /* private */
+    struct client_stream *stream;
+    struct client_retry retry;
+};
+
+/* Borrows `client` until client_watch_deinit(). `w` must not move. */
+void client_watch_init(struct client_watch *w, struct client *client);
+void client_watch_deinit(struct client_watch *w);
+
+/* Borrows `watcher` and its keys until it is canceled or the watch ends. */
+void client_watch_add(struct client_watch *w, struct client_watcher *watcher);
+
+/* Waits for the next response to a watcher, and returns 0. Each new stream brings a `created`
+ * response, and progress notices come unasked. `*st` has the reason of a `canceled` response.
+ * Errors: E_AGAIN `timeout_ns` (0: none) has passed; others with `*st`, unless they are local. */
+int client_watch_next(struct client_watch *w, uint64_t timeout_ns, struct client_status *st);
+
+#endif
