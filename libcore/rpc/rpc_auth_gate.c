@@ -137,7 +137,9 @@ bool rpc__gate(struct rpc_call *c, struct bytes msg)
 {
     ASSERT(!c->id.gated);
     c->id.gated = true;
-    if (rpc__identify(c) < 0 && c->id.token_pending) {
+    /* A learner may be far behind without knowing it, so it catches up before it serves a watch. */
+    bool may_lag = c->method->handle == rpc__watch && rpc__is_learner(c->t);
+    if ((rpc__identify(c) < 0 && c->id.token_pending) || may_lag) {
         park(c, msg);
         return false;
     }

@@ -9,6 +9,7 @@
 #include "etcdserverpb.pb-c.h"
 #include "pb/pack.h"
 #include "pb/unpack.h"
+#include "rpc/rpc_learner.h"
 #include "rpc/rpc_trace.h"
 
 enum {
@@ -330,16 +331,10 @@ static int admit(const struct rpc_thread *t, const struct rpc_method *method,
                  const struct rpc_metadata *metadata)
 {
     FAILPOINT("afterIsMemberExist"); /* upstream looks here whether the member is a learner */
-    bool for_learners = method->handle == rpc__kv_range || method->handle == rpc__status ||
-                        method->handle == rpc__snapshot;
-    if (!for_learners && rpc__is_learner(t)) return E_NOT_SUPPORTED_FOR_LEARNER;
+    if (rpc__is_learner(t) && !rpc__learner_serves(method)) return E_NOT_SUPPORTED_FOR_LEARNER;
     if (sheds_method(t, method)) return E_MEMORY_LIMIT;
     if (!pb_utf8_valid(metadata->api_version)) return E_INVALID_CLIENT_API_VERSION;
-    if (metadata->wants_leader) {
-        struct rpc_status s;
-        t->member->status(t->member->arg, &s);
-        if (s.leader == 0) return E_NO_LEADER;
-    }
+    if (metadata->wants_leader && !rpc__has_leader(t)) return E_NO_LEADER;
     return 0;
 }
 

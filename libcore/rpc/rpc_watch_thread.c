@@ -1,5 +1,6 @@
 /* A thread's part of the Watch service: news in, the shard's steps, timers. */
 #include "base/assert.h"
+#include "rpc/rpc_learner.h"
 #include "rpc/rpc_watch_int.h"
 
 enum {
@@ -191,9 +192,7 @@ static void tick_progress(struct watch_call *s)
 static bool tick_leader(struct watch_call *s, uint64_t now)
 {
     const struct rpc_member *m = s->c->t->member;
-    struct rpc_status status;
-    m->status(m->arg, &status);
-    s->leaderless = status.leader == 0 ? s->leaderless + 1 : 0;
+    s->leaderless = rpc__has_leader(s->c->t) ? 0 : s->leaderless + 1;
     s->leader_due_ns = now + m->election_ns;
     if (s->leaderless < NO_LEADER_CHECKS) return false;
     rpc__fail(s->c, E_NO_LEADER);
