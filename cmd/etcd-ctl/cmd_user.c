@@ -5,7 +5,7 @@ struct user_values {
     bool interactive;
     bool no_password;
     bool detail;
-    struct bytes new_password;
+    struct bytes new_password, new_password_file;
 };
 
 static const char *argument(const struct cli_call *call, size_t i)
@@ -34,32 +34,66 @@ static int ask_twice(struct ctl *ctl, const char *user, struct bytes *out, struc
     return cli_fail(em, CLI_BAD_ARGS, "given passwords are different");
 }
 
-/* Without prompts the password is the first word of standard input. */
-static int read_password(struct ctl *ctl, const struct user_values *v, struct auth_request *q,
+static void warn(struct ctl *ctl, const char *text)
+{
+    cli_printf(&ctl->err, "Warning: %s\n", text);
+    (void)cli_out_flush(&ctl->err);
+}
+
+/* Returns the first word of `line`, which upstream takes for the password. */
+static struct bytes first_word(struct ctl *ctl, struct bytes line)
+{
+    struct bytes text = auth_sentence(ctl, "%s", cli_text(line) + strspn(cli_text(line), " \t\r"));
+    int len = (int)strcspn(cli_text(text), " \t");
+    struct bytes word = ctl_trim(bytes_of(text.data, (size_t)len));
+    if (word.len == 0) {
+        warn(ctl, "the password is empty; check standard input, or use --new-password-file");
+    } else if (word.len < line.len) {
+        warn(ctl, "the password is only the first word of the line, without white space; "
+                  "--new-password-file reads the whole line");
+    }
+    return auth_sentence(ctl, "%.*s", (int)word.len, cli_text(text));
+}
+
+static int read_password(struct ctl *ctl, struct cli_call *call, struct auth_request *q,
                          struct errmsg *em)
 {
+    const struct user_values *v = call->values;
     struct bytes password = BYTES_EMPTY;
-    int status = v->interactive ? ask_twice(ctl, q->user, &password, em)
-                                : ctl_ask_secret(ctl, BYTES_EMPTY, &password, em);
+    int status = CLI_OK;
+    if (ctl_flag_given(call, "new-password-file")) {
+        status = ctl_read_password(ctl, "--new-password-file", cli_text(v->new_password_file),
+                                   &password, em);
+    } else if (v->interactive) {
+        status = ask_twice(ctl, q->user, &password, em);
+    } else {
+        status = ctl_ask_secret(ctl, BYTES_EMPTY, &password, em);
+        if (status == CLI_OK) password = first_word(ctl, password);
+    }
     if (status != CLI_OK) return status;
     q->password = cli_text(password);
-    if (!v->interactive) {
-        int len = (int)strcspn(q->password, " \t");
-        q->password = cli_text(auth_sentence(ctl, "%.*s", len, q->password));
-    }
+    if (strncmp(q->password, "\xef\xbb\xbf", 3) == 0)
+        warn(ctl, "the password starts with a byte order mark (BOM), which becomes a part of it");
     return CLI_OK;
 }
 
-static int choose_password(struct ctl *ctl, const struct user_values *v, struct auth_request *q,
+static int choose_password(struct ctl *ctl, struct cli_call *call, struct auth_request *q,
                            struct errmsg *em)
 {
     const char *colon = strchr(q->user, ':');
+    const struct user_values *v = call->values;
+    if (ctl_flag_given(call, "new-password-file") &&
+        (v->no_password || v->new_password.len > 0 || colon != NULL)) {
+        return cli_fail(em, CLI_BAD_ARGS,
+                        "give only one of --new-password-file, "
+                        "--new-user-password, --no-password and NAME:PASSWORD");
+    }
     if (v->no_password) return CLI_OK;
     if (v->new_password.len > 0) {
         q->password = cli_text(v->new_password);
         return CLI_OK;
     }
-    if (colon == NULL) return read_password(ctl, v, q, em);
+    if (colon == NULL) return read_password(ctl, call, q, em);
     ctl_hide_argument(ctl, q->user);
     if (colon == q->user) return cli_fail(em, CLI_BAD_ARGS, "empty user name is not allowed");
     q->password = colon + 1;
@@ -76,7 +110,7 @@ static int ctl_user_add(void *arg, struct cli_call *call, struct errmsg *em)
     if (status != CLI_OK) return status;
     struct auth_request q = {
         .method = "UserAdd", .user = argument(call, 0), .no_password = v->no_password};
-    status = choose_password(arg, v, &q, em);
+    status = choose_password(arg, call, &q, em);
     if (status != CLI_OK) return status;
     return auth_change(arg, call, &q, auth_sentence(arg, "User %s created", q.user), em);
 }
@@ -86,7 +120,7 @@ static int ctl_user_passwd(void *arg, struct cli_call *call, struct errmsg *em)
     int status = need_name(call, em);
     if (status != CLI_OK) return status;
     struct auth_request q = {.method = "UserChangePassword", .user = argument(call, 0)};
-    status = read_password(arg, call->values, &q, em);
+    status = read_password(arg, call, &q, em);
     if (status != CLI_OK) return status;
     return auth_change(arg, call, &q, bytes_str("Password updated"), em);
 }
@@ -171,10 +205,12 @@ static int ctl_user_revoke_role(void *arg, struct cli_call *call, struct errmsg 
 
 #define VALUE(field) offsetof(struct user_values, field)
 
-/* The first row is also that of `user passwd`. */
+/* The first two rows are also those of `user passwd`. */
 static const struct cli_flag ADD_ROWS[] = {
     {"interactive", CLI_BOOL, 0, VALUE(interactive), "true",
-     "prompt for the password; if false, read it from standard input", NULL},
+     "prompt for the password; if false, read one word from standard input", NULL},
+    {"new-password-file", CLI_STRING, 0, VALUE(new_password_file), NULL,
+     "read the password from the first line of this file, as --password-file does", NULL},
     {"new-user-password", CLI_STRING, 0, VALUE(new_password), NULL, "password of the new user",
      NULL},
     {"no-password", CLI_BOOL, 0, VALUE(no_password), NULL,
@@ -190,9 +226,9 @@ static const struct cli_command SUBS[] = {
      .details = "Create a user. The password is prompted for unless it is given.\n\n"
                 "Examples:\n"
                 "  etcd-ctl user add alice\n"
-                "  etcd-ctl user add alice --interactive=false < password.txt",
+                "  etcd-ctl user add alice --new-password-file password.txt",
      .rows = ADD_ROWS,
-     .row_count = 3,
+     .row_count = 4,
      .values_bytes = sizeof(struct user_values),
      .run = ctl_user_add},
     {.name = "delete",
@@ -222,7 +258,7 @@ static const struct cli_command SUBS[] = {
      .brief = "Change the password of a user",
      .details = "Change the password of a user.\n\nExamples:\n  etcd-ctl user passwd alice",
      .rows = ADD_ROWS,
-     .row_count = 1,
+     .row_count = 2,
      .values_bytes = sizeof(struct user_values),
      .run = ctl_user_passwd},
     {.name = "revoke-role",

@@ -94,7 +94,7 @@ int ctl_ask_secret(struct ctl *ctl, struct bytes prompt, struct bytes *out, stru
     (void)cli_out_flush(&ctl->out);
     int rc = read_line(ctl, STDIN_FILENO, out);
     if (prompt.len > 0) cli_put(&ctl->out, "\n");
-    if (rc == 0) *out = arena_copy(&ctl->arena, ctl_trim(*out));
+    if (rc == 0 && prompt.len > 0) *out = arena_copy(&ctl->arena, ctl_trim(*out));
     if (rc == 0 && out->data == NULL) rc = E_NOMEM;
     if (rc == E_TOOBIG)
         return cli_fail(em, CLI_BAD_ARGS, "the password is longer than %d bytes, the limit",
@@ -129,6 +129,24 @@ static const char *why_no_password(int rc)
     return rc < 0 ? err_text(rc) : "the first line is empty";
 }
 
+static int read_password(struct ctl *ctl, const char *flag, int fd, struct bytes *out,
+                         struct errmsg *em)
+{
+    int rc = read_line(ctl, fd, out);
+    if (rc == 0 && out->len > 0) return CLI_OK;
+    return cli_fail(em, CLI_BAD_ARGS, "%s: %s", flag, why_no_password(rc));
+}
+
+int ctl_read_password(struct ctl *ctl, const char *flag, const char *path, struct bytes *out,
+                      struct errmsg *em)
+{
+    int fd = open_file(path, em);
+    if (fd < 0) return CLI_BAD_ARGS;
+    int status = read_password(ctl, flag, fd, out, em);
+    (void)close(fd);
+    return status;
+}
+
 /* Moves the first line of --password-file or --password-fd into `password`. */
 static int load_password(struct ctl *ctl, struct errmsg *em)
 {
@@ -140,14 +158,10 @@ static int load_password(struct ctl *ctl, struct errmsg *em)
                         "give only one of --password, --password-file and --password-fd");
     }
     if (g->user.len == 0) return cli_fail(em, CLI_BAD_ARGS, "%s needs --user", flag);
-    int fd = named ? open_file(cli_text(g->password_file), em) : -1;
-    if (named && fd < 0) return CLI_BAD_ARGS;
-    if (!named && g->password_fd >= 0 && g->password_fd <= INT_MAX) fd = (int)g->password_fd;
-    int rc = read_line(ctl, fd, &g->password);
-    if (named) (void)close(fd);
-    if (rc < 0 || g->password.len == 0) {
-        return cli_fail(em, CLI_BAD_ARGS, "%s: %s", flag, why_no_password(rc));
-    }
+    int fd = g->password_fd >= 0 && g->password_fd <= INT_MAX ? (int)g->password_fd : -1;
+    int status = named ? ctl_read_password(ctl, flag, cli_text(g->password_file), &g->password, em)
+                       : read_password(ctl, flag, fd, &g->password, em);
+    if (status != CLI_OK) return status;
     g->password_file = BYTES_EMPTY;
     g->password_fd = -1;
     return CLI_OK;

@@ -1,15 +1,21 @@
 /* The program that is run for each event of a watch. */
 #include <errno.h>
 #include <stdio.h>
+#include <sys/mman.h>
 #include <sys/wait.h>
+#include <unistd.h>
 
 #include "base/err.h"
 #include "child.h"
+#include "os/file_util.h"
 #include "watch.h"
 
-enum { TEXT_BYTES_MAX = 128 };
+enum {
+    TEXT_BYTES_MAX = 128,
+    VARIABLE_BYTES_MAX = 128 * 1024 /* Linux's MAX_ARG_STRLEN, with the name and the NUL */
+};
 
-/* NAME="quoted", or with `number` NAME=number. */
+/* Returns NAME=value, or only the name, which unsets it, if no program could be started with it. */
 static char *variable(struct arena *arena, const char *name, struct bytes value, bool quoted)
 {
     struct cli_out text;
@@ -23,7 +29,7 @@ static char *variable(struct arena *arena, const char *name, struct bytes value,
         cli_put_bytes(&text, value);
     }
     if (text.rc < 0 || buf_put_u8(&text.buf, 0) < 0) return NULL;
-    return (char *)text.buf.data;
+    return text.buf.len <= VARIABLE_BYTES_MAX ? (char *)text.buf.data : (char *)(uintptr_t)name;
 }
 
 /* Returns NAME=value, or only the name, which unsets it, if the value contains NUL. */
@@ -34,12 +40,33 @@ static char *raw_variable(struct arena *arena, const char *name, ProtobufCBinary
     return (char *)(uintptr_t)name;
 }
 
+/* Gives a descriptor, which the command inherits, of a file in memory that holds `value`. */
+static int open_value(ProtobufCBinaryData value)
+{
+    int fd = memfd_create("value", 0);
+    if (fd < 0) return err_from_errno(errno);
+    int rc = file_write_fd(fd, bytes_of(value.data, value.len));
+    if (rc < 0) (void)close(fd);
+    return rc < 0 ? rc : fd;
+}
+
+static void warn_if_unset(struct ctl *ctl, const char *text, int64_t revision, const char *advice)
+{
+    if (text == NULL || strchr(text, '=') != NULL) return;
+    cli_printf(&ctl->err,
+               "Warning: %s is too large for the environment at revision %lld, and is unset%s\n",
+               text, (long long)revision, advice);
+    (void)cli_out_flush(&ctl->err);
+}
+
 /* Starts the command with the event in its environment. Returns an exit code. */
 static int start(struct ctl *ctl, const struct cli_words *command, int64_t revision,
                  const Mvccpb__Event *e, pid_t *pid, struct errmsg *em)
 {
-    static const Mvccpb__KeyValue NONE = MVCCPB__KEY_VALUE__INIT;
-    const Mvccpb__KeyValue *kv = e->kv != NULL ? e->kv : &NONE;
+    const Mvccpb__KeyValue *kv = e->kv;
+    int fd = open_value(kv->value);
+    if (fd < 0) return cli_fail(em, CLI_ERROR, "cannot store the value: %s", err_text(fd));
+    char file[TEXT_BYTES_MAX];
     bool deletion = e->type == MVCCPB__EVENT__EVENT_TYPE__DELETE;
     char number[TEXT_BYTES_MAX];
     char modified[TEXT_BYTES_MAX];
@@ -47,11 +74,18 @@ static int start(struct ctl *ctl, const struct cli_words *command, int64_t revis
     arena_init(&arena, ctl->arena.alloc, SIZE_MAX / 2);
     snprintf(number, sizeof number, "%lld", (long long)revision);
     snprintf(modified, sizeof modified, "%lld", (long long)kv->mod_revision);
+    snprintf(file, sizeof file, "/dev/fd/%d", fd);
+    char *key = variable(&arena, "ETCD_WATCH_KEY", bytes_of(kv->key.data, kv->key.len), true);
+    char *value =
+        variable(&arena, "ETCD_WATCH_VALUE", bytes_of(kv->value.data, kv->value.len), true);
+    warn_if_unset(ctl, key, kv->mod_revision, "");
+    warn_if_unset(ctl, value, kv->mod_revision, "; read $ETCD_WATCH_VALUE_FILE");
     char *const own[] = {
         variable(&arena, "ETCD_WATCH_REVISION", bytes_str(number), false),
         variable(&arena, "ETCD_WATCH_EVENT_TYPE", bytes_str(deletion ? "DELETE" : "PUT"), true),
-        variable(&arena, "ETCD_WATCH_KEY", bytes_of(kv->key.data, kv->key.len), true),
-        variable(&arena, "ETCD_WATCH_VALUE", bytes_of(kv->value.data, kv->value.len), true),
+        key,
+        value,
+        variable(&arena, "ETCD_WATCH_VALUE_FILE", bytes_str(file), false),
         variable(&arena, "ETCD_WATCH_MOD_REVISION", bytes_str(modified), false),
         raw_variable(&arena, "ETCD_WATCH_KEY_RAW", kv->key),
         raw_variable(&arena, "ETCD_WATCH_VALUE_RAW", kv->value),
@@ -62,6 +96,7 @@ static int start(struct ctl *ctl, const struct cli_words *command, int64_t revis
     int status = complete ? child_start(ctl, command, own, &arena, pid, em)
                           : cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
     arena_deinit(&arena);
+    (void)close(fd);
     return status;
 }
 

@@ -18,6 +18,7 @@ struct gateway_opts {
     struct rpc_thread *rpc;
     struct loop *loop; /* that of `rpc` */
     const struct alloc *alloc;
+    const struct log *log;      /* NULL: nothing is logged */
     uint32_t message_bytes_max; /* of an encoded request; gRPC's receive limit */
 };
 

@@ -77,6 +77,8 @@ void gateway__fail_too_large(struct gateway_exchange *x)
 
 /* --- requests --------------------------------------------------------------------------------- */
 
+#define IGNORED_LOG_INTERVAL_NS UINT64_C(10000000000)
+
 static size_t leading_space(struct bytes text)
 {
     size_t n = 0;
@@ -85,12 +87,30 @@ static size_t leading_space(struct bytes text)
     return n;
 }
 
+/* A misspelt name changes a request silently. Each io thread logs one line per interval. */
+static void log_ignored(struct gateway_exchange *x, const char *what)
+{
+    struct gateway *g = x->g;
+    uint64_t now_ns = loop_now_ns(g->opts.loop);
+    if (now_ns < g->quiet_until_ns) {
+        g->suppressed++;
+        return;
+    }
+    LOG(g->opts.log, LOG_WARN, "ignored an unknown name in a JSON request",
+        LOGF_STR("request", x->route->request->short_name), LOGF_STR("error", what),
+        LOGF_UINT("suppressed", g->suppressed));
+    g->quiet_until_ns = now_ns + IGNORED_LOG_INTERVAL_NS;
+    g->suppressed = 0;
+}
+
 static void send_request(struct gateway_exchange *x, struct bytes json)
 {
     struct gateway *g = x->g;
     struct errmsg em;
+    em.text[0] = '\0';
     buf_reset(&g->message);
     int rc = transcode_request(x->route->request, json, &g->message, &g->scratch, &em);
+    if (rc == 0 && em.text[0] != '\0') log_ignored(x, em.text);
     if (x->route->kind != GRPC_BIDI) x->requests_ended = true;
     if (rc == E_INVAL) {
         gateway__fail(x, GRPC_INVALID_ARGUMENT, bytes_str(em.text));

@@ -20,6 +20,7 @@ enum { TRANSCODE_DEPTH_MAX = 288 };
 
 /* Appends the encoding of the JSON object at the start of `json` as a message of `type`; ignores
  * what follows the object. `scratch` is working memory of at least the size of `json`.
+ * Unknown fields and enum names are ignored, and the last one is described in `em`.
  *
  * Errors: E_INVAL with line and column in `em`, also for nesting above TRANSCODE_DEPTH_MAX; those
  * of buf_put(). `out` then holds an incomplete message. */

@@ -12,6 +12,8 @@
 #include "pb/wire.h"
 
 /* A JSON object that is open. */
+enum { NAME_BYTES_MAX = 128 }; /* of an unknown name in a message */
+
 struct frame {
     const ProtobufCMessageDescriptor *type;
     const ProtobufCFieldDescriptor *list; /* the repeated field whose array is open, or NULL */
@@ -60,6 +62,11 @@ static int refuse_syntax(const struct parser *p, int rc)
 {
     size_t at = json_offset(&p->reader);
     const char *cause = at == p->json.len ? "unexpected end of input" : "syntax error";
+    if (at == 0 && p->json.len >= 3 && memcmp(p->json.data, "\xef\xbb\xbf", 3) == 0)
+        cause = "it starts with a byte order mark (BOM); save it as UTF-8 without one";
+    if (at == 0 && p->json.len >= 2 &&
+        (memcmp(p->json.data, "\xff\xfe", 2) == 0 || memcmp(p->json.data, "\xfe\xff", 2) == 0))
+        cause = "it starts with the byte order mark (BOM) of UTF-16; save it as UTF-8 without one";
     errmsg_set(p->em, "%s", rc == E_TOOBIG ? "nested too deeply" : cause);
     return refuse_at(p, at);
 }
@@ -153,6 +160,16 @@ static int put_varint(struct parser *p, const ProtobufCFieldDescriptor *field, u
     return value != 0 || keeps_zero(field) ? pb_put_uint(p->out, field->id, value) : 0;
 }
 
+/* Describes a name that `owner` lacks in `p->em`, and fails in strict mode. */
+static int note_unknown(const struct parser *p, const char *owner, const char *kind,
+                        struct bytes name)
+{
+    errmsg_set(p->em, "%s has no %s \"%.*s\"", owner, kind,
+               (int)(name.len < NAME_BYTES_MAX ? name.len : NAME_BYTES_MAX),
+               name.len == 0 ? "" : (const char *)name.data);
+    return p->strict ? refuse_token(p) : 0;
+}
+
 /* An unknown name is dropped, as an unknown field is. */
 static int put_enum_name(struct parser *p, const ProtobufCFieldDescriptor *field, struct bytes name)
 {
@@ -161,6 +178,7 @@ static int put_enum_name(struct parser *p, const ProtobufCFieldDescriptor *field
         if (!bytes_eq(name, bytes_str(type->values[i].name))) continue;
         return put_varint(p, field, (uint64_t)(int64_t)type->values[i].value);
     }
+    if (!p->strict) (void)note_unknown(p, type->short_name, "value", name);
     return 0;
 }
 
@@ -251,13 +269,6 @@ static int skip_value(struct parser *p)
     return rc < 0 ? refuse_syntax(p, rc) : 0;
 }
 
-static int refuse_unknown(const struct parser *p, const struct frame *f, struct bytes name)
-{
-    errmsg_set(p->em, "%s has no field \"%.*s\"", f->type->short_name, (int)name.len,
-               name.len == 0 ? "" : (const char *)name.data);
-    return refuse_token(p);
-}
-
 /* Handles a member of an object; the current token is its name. */
 static int put_member(struct parser *p, struct frame *f)
 {
@@ -265,7 +276,10 @@ static int put_member(struct parser *p, struct frame *f)
     int rc = token_text(p, &key);
     if (rc < 0) return rc;
     const ProtobufCFieldDescriptor *field = find_field(f->type, key);
-    if (field == NULL) return p->strict ? refuse_unknown(p, f, key) : skip_value(p);
+    if (field == NULL) {
+        rc = note_unknown(p, f->type->short_name, "field", key);
+        return rc < 0 ? rc : skip_value(p);
+    }
     uint64_t bit = (uint64_t)1 << (field - f->type->fields);
     if ((f->named & bit) != 0) return refuse_field(p, field, "appears twice", "");
     f->named |= bit;

@@ -4,8 +4,10 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <stdio.h>
 #include <string.h>
+#include <strings.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/uio.h>
@@ -14,6 +16,7 @@
 
 #include "base/endian.h"
 #include "base/err.h"
+#include "base/text.h"
 
 enum { JOURNAL_HEAD_BYTES_MAX = 256 };
 
@@ -73,6 +76,36 @@ static int file_open(const char *name, const struct log_output_opts *opts, struc
     return rc;
 }
 
+/* Opens file:///PATH or file://localhost/PATH, whose path may have %XX escapes. */
+static int file_url_open(const char *url, const struct log_output_opts *opts,
+                         struct log_output *out, struct errmsg *em)
+{
+    char path[PATH_MAX];
+    size_t len = 0;
+    const char *at = url + strlen("file:");
+    if (strncmp(at, "//localhost/", strlen("//localhost/")) == 0) {
+        at += strlen("//localhost");
+    } else if (at[1] == '/') {
+        at += strlen("//");
+    }
+    bool valid = *at == '/' && strpbrk(at, "?#") == NULL && strlen(at) < sizeof path;
+    for (; valid && *at != '\0'; at += *at == '%' ? 3 : 1) {
+        uint64_t byte = (uint8_t)*at;
+        valid = *at != '%' ||
+                (strlen(at) >= 3 && text_parse_uint(bytes_of(at + 1, 2), 16, &byte, NULL) == 0 &&
+                 byte != 0);
+        if (!valid) break;
+        path[len++] = (char)byte;
+    }
+    path[len] = '\0';
+    if (valid) return file_open(path, opts, out, em);
+    errmsg_set(em,
+               "open sink \"%s\": a file URL needs an absolute path, and no host, query or "
+               "fragment; write file:///PATH",
+               url);
+    return E_INVAL;
+}
+
 int log_output_open(const char *name, const struct log_output_opts *opts, struct log_output *out,
                     struct errmsg *em)
 {
@@ -85,6 +118,8 @@ int log_output_open(const char *name, const struct log_output_opts *opts, struct
         out->fd = STDERR_FILENO;
         return 0;
     }
+    if (strncasecmp(name, "file:/", strlen("file:/")) == 0)
+        return file_url_open(name, opts, out, em);
     if (strcmp(name, "systemd/journal") != 0) return file_open(name, opts, out, em);
     return journal_open(opts->journal_socket != NULL ? opts->journal_socket : JOURNAL_SOCKET, out,
                         em);

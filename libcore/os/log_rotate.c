@@ -14,6 +14,8 @@
 #include <zlib.h>
 
 #include "base/err.h"
+#include "os/disk.h"
+#include "os/file_util.h"
 #include "os/heap.h"
 #include "os/thread.h"
 
@@ -324,6 +326,7 @@ int log_rotate_open(const char *path, const struct log_rotation *how, const stru
     mutex_init(&r->mutex);
     cond_init(&r->wanted);
     int rc = split(r, path);
+    if (rc == 0 && r->folder[0] != '\0') rc = file_mkdir_all(os_disk(), r->folder, 0755, NULL);
     if (rc == 0) rc = open_file(path, 0600, &r->fd, &r->size_bytes);
     if (rc < 0) errmsg_set(em, "%s", err_text(rc));
     if (rc == 0) rc = thread_start(&r->thread, "log-copies", run, r, em);

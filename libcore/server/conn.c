@@ -563,6 +563,7 @@ static int set_init(struct conn_set *s, const struct rpc_member *member)
     const struct gateway_opts gateway = {.rpc = s->rpc,
                                          .loop = s->loop,
                                          .alloc = s->alloc,
+                                         .log = member->log,
                                          .message_bytes_max = s->limits.grpc.recv_bytes_max};
     if (s->limits.gateway && gateway_new(&gateway, &s->gateway) < 0) return E_NOMEM;
     const struct v2_opts v2 = {s->limits.v2, member, s->rpc, s->loop, v3_handler(s)};

@@ -123,12 +123,13 @@ def run_cluster_shows_a_failover(folder):
     env = {**ports, "ETCDCTL_ENDPOINTS": f"127.0.0.1:{free_ports(1)[0]}"}  # as after an earlier run
     script = Background(folder, [os.path.join(ROOT, ".ci/cluster"), BIN], env)
     commands = re.findall(r"^    (.*)", script.wait_for("Ctrl-C stops"), re.MULTILINE)
-    expect(len(commands), 4)
+    expect(len(commands), 5)
     expect("conflicting environment variable" in script.output(), False)
     done = subprocess.run(["bash", "-ec", "\n".join(commands)], capture_output=True, text=True,
                           env={**os.environ, "ETCDCTL_COMMAND_TIMEOUT": f"{DEADLINE_S}s"},
                           check=False)
     expect((done.returncode, done.stdout[-15:]), (0, "greeting\nhello\n"), done.stderr)
+    expect(os.path.exists(os.path.join(folder, "cluster.etcd/backup.db")), True)
     os.killpg(script.child.pid, signal.SIGINT)
     expect(script.child.wait(DEADLINE_S), 0)
     try:
