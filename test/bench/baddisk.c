@@ -1,6 +1,6 @@
 /* Runs a program on a disk whose syncs are slow or hang: `baddisk CONTROL PROGRAM [ARGUMENT...]`.
  *
- * While the file CONTROL exists, it holds "MILLISECONDS TEXT". Each fsync() or fdatasync() of a file
+ * While the file CONTROL exists, it holds "MILLISECONDS TEXT". Each sync of a file
  * whose path contains TEXT then waits that long, or until CONTROL is removed. A preloaded library
  * cannot do this to a Go program, so a seccomp filter hands those calls to a supervising process.
  * PROGRAM keeps the process ID, and the supervisor ends with it. Needs Linux 5.19. */
