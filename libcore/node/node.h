@@ -75,7 +75,8 @@ struct node_reply {
 /* --- notes between the halves ---------------------------------------------------------------------- */
 
 enum node_to_apply_kind {
-    NODE_SPAN,      /* committed and stable entries, to be applied in order */
+    NODE_SPAN,      /* committed entries, to be applied in order */
+    NODE_SYNCED,    /* the WAL has the committed entries up to `index`, by index and term */
     NODE_INSTALL,   /* the snapshot at `index` is in the WAL; later spans follow it */
     NODE_REGISTER,  /* who waits for a request; comes before its entry can */
     NODE_CANCEL,    /* nobody waits any more */
@@ -90,10 +91,10 @@ enum node_to_apply_kind {
 
 struct node_to_apply {
     enum node_to_apply_kind kind;
-    raft_index index; /* READ_OK, NOTED; SPAN: the WAL's durable index, >= its last entry */
-    raft_term term;   /* LEADER, LOST */
-    uint64_t id;      /* CANCEL: request id; LEAD: member */
-    int error;        /* CANCEL: what to answer */
+    raft_index index;           /* READ_OK, NOTED, SYNCED; SPAN: as SYNCED */
+    raft_term term;             /* LEADER, LOST */
+    uint64_t id;                /* CANCEL: request id; LEAD: member */
+    int error;                  /* CANCEL: what to answer */
     struct raft_entry *entries; /* SPAN: given */
     size_t entry_count;         /* SPAN */
     struct node_waiter
@@ -165,6 +166,7 @@ struct node_disk_state {
     const struct raft_entry *entries;
     size_t entry_count;
     raft_index consistent_index;        /* of the store */
+    raft_term consistent_term;          /* of that entry; 0: the store does not say */
     const struct raft_conf_state *conf; /* of the store's members */
 };
 
@@ -173,7 +175,8 @@ struct node_disk_state {
 bool node_never_started(const struct node_disk_state *disk);
 
 /* What raft starts from: commit := max(commit, min(consistent index, last)), for commit is not synced.
- * Errors: E_CORRUPT the log ends before the store's consistent index; `em` names both. */
+ * Errors: E_CORRUPT the log ends before the store's consistent index, or has an entry of another
+ * term there; `em` names both. */
 int node_restore(const struct node_disk_state *disk, struct raft_restored *out, struct errmsg *em);
 
 /* For --force-new-cluster (doc/spec/walkthroughs.md, section 10): commits the entries of `restored`,

@@ -39,12 +39,12 @@ void node__apply_reply(struct node_apply *n, struct node_waiter *w, int error,
 
 static int put_span(struct node_apply *n, struct node__span span, raft_index durable)
 {
-    ASSERT(span.count == 0 || span.entries[span.count - 1].index <= durable);
+    ASSERT(span.count > 0 || span.snapshot_index == durable);
     void *v = n->spans;
     int rc = node__reserve(n->alloc, &v, &n->span_at, 1, sizeof *n->spans);
     n->spans = v;
     if (rc < 0) return rc;
-    if (durable > n->wal_durable) n->wal_durable = durable;
+    node__synced(n, durable);
     n->spans[n->span_at.end++] = span;
     return 0;
 }
@@ -114,6 +114,7 @@ static int take_note(struct node_apply *n, struct node_to_apply *note)
     ASSERT(note != NULL);
     switch (note->kind) {
     case NODE_SPAN: return on_span(n, note);
+    case NODE_SYNCED: node__synced(n, note->index); return 0;
     case NODE_INSTALL:
         return put_span(n, (struct node__span){.snapshot_index = note->index}, note->index);
     case NODE_REGISTER: node__register(n, note->waiter); return 0;
@@ -292,6 +293,7 @@ static bool begin_entry(struct node_apply *n)
     }
     const struct node__span *s = &n->spans[n->span_at.head];
     const struct raft_entry *e = &s->entries[s->at];
+    if (!node__admit_unsynced(n, e)) return false;
     const struct apply_entry entry = {e->index, e->term, (int32_t)e->type, rcbuf_bytes(e->data)};
     if (e->type == RAFT_ENTRY_NORMAL) {
         FAILPOINT("beforeApplyOneEntryNormal");
@@ -539,6 +541,13 @@ static void free_spans(struct node_apply *n)
     alloc_free(n->alloc, n->spans, n->span_at.cap * sizeof *n->spans);
 }
 
+static void drop_held_commit(struct node_apply *n)
+{
+    ASSERT(n->commit_open);
+    mvcc_run_retire(n->mvcc, n->held_run);
+    if (n->portion_open) mvcc_portion_free(n->portion);
+}
+
 void node_apply_free(struct node_apply *n)
 {
     if (n == NULL) return;
@@ -549,6 +558,7 @@ void node_apply_free(struct node_apply *n)
     alloc_free(n->alloc, n->out, n->out_at.cap * sizeof *n->out);
     free_spans(n);
     if (n->portion != NULL && !n->portion_open) mvcc_portion_free(n->portion);
+    if (n->held_run != NULL) drop_held_commit(n);
     mvcc_compact_abandon(n->job);
     alloc_free(n->alloc, n->snapshot.conf, sizeof *n->snapshot.conf);
     membership_unref(n->snapshot.members);

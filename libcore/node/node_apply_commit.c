@@ -46,9 +46,23 @@ static bool commit_due(const struct node_apply *n)
     return n->dirty_since_ns >= 0 && n->now_ns - n->dirty_since_ns >= n->opts.commit_interval_ns;
 }
 
+/* Rule 3: the store is never ahead of the WAL. The run is frozen first and waits then, since under
+ * load a slow WAL never has all that is applied. One output must have room. */
+static void hand_out_commit(struct node_apply *n, struct mvcc_run *run)
+{
+    ASSERT(n->commit_open);
+    n->held_run = run != NULL && mvcc_run_index(run) > n->wal_durable ? run : NULL;
+    if (n->held_run != NULL) return;
+    struct node_apply_output o = {.kind = NODE_APPLY_COMMIT};
+    o.u.commit.run = run;
+    o.u.commit.portion = n->portion_open ? n->portion : NULL;
+    node__apply_out(n, o);
+}
+
 void node__commit_step(struct node_apply *n)
 {
     ASSERT(n->mvcc != NULL);
+    if (n->held_run != NULL && node__apply_reserve(n, 1) == 0) hand_out_commit(n, n->held_run);
     if (n->commit_open || n->entry_open || n->installing || !commit_due(n)) return;
     if (node__apply_reserve(n, 1) < 0) return;
     struct mvcc_run *run = NULL;
@@ -59,14 +73,9 @@ void node__commit_step(struct node_apply *n)
     n->bytes_uncommitted = 0;
     struct mvcc_portion *portion = portion_due(n);
     if (run == NULL && portion == NULL) return;
-    /* Rule 3: the store is never ahead of the log. */
-    ASSERT(run == NULL || mvcc_run_index(run) <= n->wal_durable);
     n->commit_open = true;
     n->portion_open = portion != NULL;
-    struct node_apply_output o = {.kind = NODE_APPLY_COMMIT};
-    o.u.commit.run = run;
-    o.u.commit.portion = portion;
-    node__apply_out(n, o);
+    hand_out_commit(n, run);
 }
 
 /* --- compaction ---------------------------------------------------------------------------------- */

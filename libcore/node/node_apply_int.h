@@ -19,6 +19,8 @@
 #define NODE__SNAPSHOT_BYTES (UINT64_C(64) << 20)
 /* Entries that change nothing are committed after this many bytes: disk space is held for them. */
 #define NODE__TRIVIAL_BYTES (UINT64_C(4) << 20)
+/* Entries that are applied before the local WAL has them. */
+#define NODE__UNSYNCED_BYTES_MAX (UINT64_C(16) << 20)
 /* Keys pruned, leases promoted in one go between entries. */
 #define NODE__SLICE_STEPS 256
 /* Outputs that one entry, or one small step, makes at most. */
@@ -47,6 +49,12 @@ struct node__defrag {
     bool canceled;
     bool ended; /* with `error`; the reply is due */
     int error;
+};
+
+/* What is applied but not synced, in two parts: a sync that passes `mark` ends the older one. */
+struct node__unsynced {
+    raft_index mark;
+    uint64_t older_bytes, newer_bytes;
 };
 
 /* A revocation that was proposed. */
@@ -96,8 +104,9 @@ struct node_apply {
     bool paused;            /* both runs are full: nothing until a commit is done */
     raft_index applied;
     raft_index applied_told;
-    bool applied_ack; /* the next APPLIED asks to be noted */
-    raft_index wal_durable;
+    bool applied_ack;       /* the next APPLIED asks to be noted */
+    raft_index wal_durable; /* the WAL has the entries up to here, with their terms */
+    struct node__unsynced unsynced;
 
     /* Who waits. */
     struct map_u64 waiters; /* request id -> waiter */
@@ -126,7 +135,8 @@ struct node_apply {
     /* Commits. */
     bool commit_open;
     bool commit_wanted;
-    int64_t dirty_since_ns; /* -1: nothing but index and term to commit */
+    struct mvcc_run *held_run; /* of the open commit, until the WAL has its last entry */
+    int64_t dirty_since_ns;    /* -1: nothing but index and term to commit */
     uint64_t entries_uncommitted;
     uint64_t bytes_uncommitted;
     raft_index durable;
@@ -207,6 +217,11 @@ void node__answer_all(struct node_apply *n, int error);
 void node__hold(struct list *list, struct node_waiter *w, struct apply_result *result);
 void node__answer_list(struct node_apply *n, struct list *list);
 void node__answer_noted(struct node_apply *n, raft_index index);
+
+/* Applying ahead of the WAL. */
+void node__synced(struct node_apply *n, raft_index index);
+/* Returns false if the committed entry `e` must wait for its sync. Otherwise counts it as begun. */
+bool node__admit_unsynced(struct node_apply *n, const struct raft_entry *e);
 
 /* Commits, compaction, snapshots. */
 void node__sealed(struct node_apply *n, const struct apply_output *out, size_t entry_bytes);

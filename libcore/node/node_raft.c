@@ -49,8 +49,10 @@ static void publish(struct node_raft *n)
     raft_status(n->core, &st);
     ASSERT(st.applied <= st.hard_state.commit);
     struct node_status *s = n->opts.status;
-    /* A voter that was just removed may have answered entries that are not applied here yet. */
-    bool alone = raft_reads_alone(n->core) && st.applied >= n->shared_index;
+    /* A learner, or a member that was just removed, may have shown entries that are not applied
+     * here yet. */
+    bool alone = raft_reads_alone(n->core) && raft_conf(n->core)->learner_count == 0 &&
+                 st.applied >= n->shared_index;
     /* First what forbids, last what allows. */
     if (!alone) atomic_store(&s->reads_alone, false);
     atomic_store(&s->term, st.hard_state.term);
@@ -116,6 +118,7 @@ static void out_write(struct node_raft *n, struct node_persist write)
     write.seq = n->seq_next++;
     write.hard_state = n->unwritten;
     n->unwritten = (struct raft_hard_state){0};
+    node__election_write(n, &write);
     node__out(n, (struct node_raft_output){.kind = NODE_RAFT_PERSIST, .u.persist = write});
 }
 
@@ -140,17 +143,41 @@ static void on_persist(struct node_raft *n, struct raft_persist *p)
                               .snapshot_index = p->snapshot ? p->snapshot->meta.index : 0};
 }
 
-static void on_apply(struct node_raft *n, struct raft_apply *a)
+/* Returns the last committed entry that the WAL has. A new leader may replace later ones, and raft
+ * then lowers `stable`, so only up to here does an index stand for one term. A received snapshot
+ * counts as stable too early, and is reported by NODE_INSTALL instead. */
+static raft_index synced_index(const struct node_raft *n)
 {
     struct raft_status st;
     raft_status(n->core, &st);
-    ASSERT(a->entries[a->entry_count - 1].index <= st.stable);
+    ASSERT(n->synced_told <= st.hard_state.commit);
+    if (st.applied + 1 < st.first) return n->synced_told;
+    return st.stable < st.hard_state.commit ? st.stable : st.hard_state.commit;
+}
+
+/* A sync that precedes its commit is told with the span, and wakes nobody. */
+static void tell_synced(struct node_raft *n)
+{
+    ASSERT(n->core != NULL);
+    if (n->synced_told >= n->handed_index) return;
+    raft_index index = synced_index(n);
+    if (index <= n->synced_told || node__out_reserve(n, 1) < 0) return;
+    n->synced_told = index;
+    node__out_note(n, (struct node_to_apply){.kind = NODE_SYNCED, .index = index});
+    node__log_applied(n);
+}
+
+static void on_apply(struct node_raft *n, struct raft_apply *a)
+{
+    ASSERT(a->entries[0].index > n->handed_index);
+    n->handed_index = a->entries[a->entry_count - 1].index;
+    n->synced_told = synced_index(n);
     /* A leader's first entry is in force: rounds that could not begin before can now. */
     for (size_t i = 0; i < a->entry_count; i++)
         if (a->entries[i].type == RAFT_ENTRY_NORMAL && rcbuf_bytes(a->entries[i].data).len == 0)
             n->round_resend = true;
     node__out_note(n, (struct node_to_apply){.kind = NODE_SPAN,
-                                             .index = st.stable,
+                                             .index = n->synced_told,
                                              .entries = a->entries,
                                              .entry_count = a->entry_count});
 }
@@ -250,6 +277,7 @@ static void pump_once(struct node_raft *n)
     publish(n);
     if (tell_roles(n) < 0) return;
     node__lead_pump(n);
+    tell_synced(n);
     node__reads_pump(n);
     while (drain_one(n)) {}
 }
@@ -301,9 +329,11 @@ int node_raft_tick(struct node_raft *n, int64_t now_ns)
     bool first = n->now_ns == 0;
     if (first) n->round_start_ns = n->round_sent_ns = now_ns;
     n->now_ns = now_ns;
-    int rc = n->disk_full && !n->leading ? 0 : raft_tick(n->core);
+    bool waits = node__election_waits(n);
+    int rc = waits || (n->disk_full && !n->leading) ? 0 : raft_tick(n->core);
     node__lead_tick(n);
     node__transfers_tick(n);
+    node__election_tick(n);
     node__log_step(n);
     node__waiting_tick(n, first);
     node__reads_tick(n);
@@ -367,6 +397,7 @@ int node_raft_message(struct node_raft *n, const struct raft_message *m)
     ASSERT(m != NULL);
     /* A snapshot comes with its database, through node_raft_snapshot(). */
     if (m->type == RAFT_MSG_SNAP) return E_INVAL;
+    node__election_hear(n, m);
     if (n->disk_full && needs_disk(m)) return 0;
     if (m->type == RAFT_MSG_APP && !node__log_admits(n, m)) return 0;
     if (m->type == RAFT_MSG_PROP) return node__forwarded_proposal(n, m);
@@ -420,7 +451,7 @@ static int on_conf_synced(struct node_raft *n, const struct node__ticket *t)
     node__out_note(
         n, (struct node_to_apply){.kind = NODE_CONF_DONE, .index = t->conf_index, .conf = now});
     if (t->conf.type == RAFT_CONF_REMOVE_NODE && t->conf.node_id != 0)
-        node_raft_peer_gone(n, t->conf.node_id);
+        node__give_up_leader(n, t->conf.node_id);
     return 0;
 }
 
@@ -465,7 +496,8 @@ static int on_applied(struct node_raft *n, const struct node_to_raft *note)
 {
     ASSERT(note->index > 0);
     int rc = raft_applied(n->core, note->index);
-    if (rc == 0) node__log_applied(n, note->index);
+    if (rc == 0) node__log_applied(n);
+    if (rc == 0 && note->index >= n->transfers.installing) n->transfers.installing = 0;
     if (rc == 0 && note->ack)
         node__out_note(n, (struct node_to_apply){.kind = NODE_NOTED, .index = note->index});
     return rc;
@@ -519,7 +551,8 @@ static int make_core(struct node_raft *n, const struct raft_restored *restored,
         .check_quorum = true,
         .message_bytes_max = NODE__MESSAGE_BYTES_MAX,
         .inflight_bytes_max = NODE__INFLIGHT_BYTES_MAX,
-        .inflight_count_max = 512,
+        .inflight_count_max = NODE__INFLIGHT_COUNT_MAX,
+        .apply_unstable = true,
         .applying_bytes_max = NODE__APPLYING_BYTES_MAX,
         .seed = n->opts.seed,
         .alloc = n->opts.alloc,

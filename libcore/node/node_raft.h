@@ -72,7 +72,8 @@ void node_raft_advance(struct node_raft *n, uint32_t ticks);
 int node_raft_message(struct node_raft *n, const struct raft_message *m);
 void node_raft_unreachable(struct node_raft *n, raft_id id);
 
-/* The process of member `id` has probably ended. If it was the leader, an election begins early. */
+/* The process of member `id` has probably ended. If it was the leader, an election begins early:
+ * at once, or after half an election timeout of silence if such a report has lately proved false. */
 void node_raft_peer_gone(struct node_raft *n, raft_id id);
 
 /* Steps a borrowed MsgSnap whose database is on disk and has passed node_snapshot_check(). Returns

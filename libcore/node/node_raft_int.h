@@ -15,8 +15,10 @@
 
 /* Entries in one message, as upstream. */
 #define NODE__MESSAGE_BYTES_MAX ((size_t)1024 * 1024)
-/* Entries sent to one follower and not yet acknowledged. */
+/* Entries sent to one follower and not yet acknowledged. The messages must last through a slow sync
+ * there, since the follower's clients wait for what it has not been sent. */
 #define NODE__INFLIGHT_BYTES_MAX ((size_t)32 * 1024 * 1024)
+#define NODE__INFLIGHT_COUNT_MAX 4096
 /* Waiting proposals above which those of other members are dropped. */
 #define NODE__WAITING_BYTES_MAX ((size_t)64 * 1024 * 1024)
 #define NODE__FOLLOWERS_MAX     (2 * RAFT_MEMBERS_MAX)
@@ -47,6 +49,22 @@ struct node__acked {
     raft_index commit;
 };
 
+/* This member's last vote, for itself or for another. */
+struct node__ballot {
+    uint64_t seq; /* of its write */
+    raft_term term;
+    uint64_t count;          /* of votes since there was a leader */
+    uint64_t patience_ticks; /* left before the election timer runs */
+};
+
+/* The last report that the leader's process has ended. */
+struct node__suspicion {
+    raft_id id; /* 0: none, or it has proved false */
+    raft_term term;
+    uint32_t wait_ticks; /* of silence, left before it is believed */
+    uint64_t wary_ticks; /* left in which no report is believed at once */
+};
+
 struct node_raft {
     struct node_raft_opts opts;
     const struct alloc *alloc;
@@ -66,6 +84,8 @@ struct node_raft {
     uint64_t seq_done;                /* the last write that has completed */
     struct raft_hard_state unwritten; /* not all zero: it goes with the next write */
     struct node__acked acked;
+    raft_index handed_index; /* the last entry that the apply half was given */
+    raft_index synced_told;  /* and the last that it knows to be in the WAL */
 
     /* The log (node_raft_log.c). */
     raft_index kept_index; /* applied entries in memory up to here are counted in `kept_bytes` */
@@ -84,6 +104,10 @@ struct node_raft {
     uint64_t seq_done_at_tick;
     uint32_t stuck_ticks;
     bool disk_full;
+
+    /* Elections (node_raft_elect.c). */
+    struct node__ballot ballot;
+    struct node__suspicion suspicion;
     raft_id failed_lead; /* given up early; 0 once there is a leader again */
     raft_term failed_term;
     uint32_t failover_ticks; /* left for the early election */
@@ -126,7 +150,8 @@ int node__forwarded_proposal(struct node_raft *n, const struct raft_message *m);
 void node__fail_waiting(struct node_raft *n, int error);
 
 /* The log. */
-void node__log_applied(struct node_raft *n, raft_index index);
+/* More entries are applied, or more of the applied ones are synced. */
+void node__log_applied(struct node_raft *n);
 /* Counts the entries of the append `m`. False if apply is so far behind that it must be dropped. */
 bool node__log_admits(struct node_raft *n, const struct raft_message *m);
 void node__log_step(struct node_raft *n);
@@ -139,7 +164,16 @@ int node__may_promote(const struct node_raft *n, raft_id id);
 void node__lead_tick(struct node_raft *n);
 void node__lead_pump(struct node_raft *n);
 
-/* Removal: put the commit index into a removed member's refusal of a vote, and read it there. */
+/* Elections. The first two see every write and every message that arrives. */
+void node__election_write(struct node_raft *n, const struct node_persist *write);
+void node__election_hear(struct node_raft *n, const struct raft_message *m);
+/* Once per tick: returns true if raft's election timer must skip it. */
+bool node__election_waits(struct node_raft *n);
+void node__election_tick(struct node_raft *n);
+/* Begins an early election if member `id` is the leader. */
+void node__give_up_leader(struct node_raft *n, raft_id id);
+
+/* Removal: put the commit index into the messages of an election, and read it there. */
 void node__removal_tell(const struct node_raft *n, struct raft_message *m);
 void node__removal_hear(struct node_raft *n, const struct raft_message *m);
 

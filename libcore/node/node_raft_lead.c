@@ -1,5 +1,5 @@
-/* Changes of leadership that the member brings about: transfers, the handover at a stop or from a
- * stuck disk, and the early election after the leader's process has ended. */
+/* Changes of leadership that the leader brings about: transfers, and the handover at a stop or from
+ * a stuck disk. */
 #include <inttypes.h>
 
 #include "node/node_raft_int.h"
@@ -149,41 +149,6 @@ static void stuck_disk_tick(struct node_raft *n, const struct raft_status *st)
     (void)raft_transfer_leader(n->core, to);
 }
 
-/* --- early election --------------------------------------------------------------------------- */
-
-/* The remaining voters take turns, a tick each in the order of their IDs, so that they do not split
- * the vote. A pre-vote fails without effect unless a majority has lost the leader too. */
-static void failover_turn(struct node_raft *n)
-{
-    const struct raft_conf_state *conf = raft_conf(n->core);
-    uint32_t rank = 0;
-    uint32_t count = 0;
-    ASSERT(n->failover_ticks > 0);
-    for (uint32_t i = 0; i < conf->voter_count; i++) {
-        if (conf->voters[i] == n->failed_lead) continue;
-        rank += conf->voters[i] < n->opts.id;
-        count++;
-    }
-    uint32_t turn = n->opts.election_ticks - n->failover_ticks--;
-    if (n->disk_full) return;
-    if (node__is_voter(n, n->opts.id) && count > 0 && turn % count == rank)
-        (void)raft_campaign(n->core);
-}
-
-void node_raft_peer_gone(struct node_raft *n, raft_id id)
-{
-    struct raft_status st;
-    raft_status(n->core, &st);
-    ASSERT(id != 0);
-    if (st.lead != id || st.state != RAFT_FOLLOWER || !n->opts.pre_vote) return;
-    if (raft_forget_leader(n->core) < 0) return;
-    n->failed_lead = id;
-    n->failed_term = st.hard_state.term;
-    if (n->leaving) return;
-    n->failover_ticks = n->opts.election_ticks;
-    failover_turn(n);
-}
-
 /* --- the whole -------------------------------------------------------------------------------- */
 
 void node__lead_tick(struct node_raft *n)
@@ -193,8 +158,6 @@ void node__lead_tick(struct node_raft *n)
     ASSERT(st.id == n->opts.id);
     stuck_disk_tick(n, &st);
     if (n->handover_ticks > 0) n->handover_ticks--;
-    if (st.lead != 0 || st.hard_state.term != n->failed_term) n->failover_ticks = 0;
-    if (n->failover_ticks > 0) failover_turn(n);
 }
 
 void node__lead_pump(struct node_raft *n)

@@ -35,10 +35,19 @@ static void evict(struct node_raft *n, raft_index index)
     if (last >= st.first) raft_evict(n->core, last);
 }
 
-void node__log_applied(struct node_raft *n, raft_index index)
+/* Returns the last entry that may leave memory: it is applied, and can be read from the WAL. */
+static raft_index settled_index(const struct raft_status *st)
 {
-    ASSERT(index > 0);
-    if (index >= n->transfers.installing) n->transfers.installing = 0;
+    ASSERT(st->stable <= st->last);
+    return st->applied < st->stable ? st->applied : st->stable;
+}
+
+void node__log_applied(struct node_raft *n)
+{
+    struct raft_status st;
+    raft_status(n->core, &st);
+    raft_index index = settled_index(&st);
+    ASSERT(index <= st.hard_state.commit);
     while (n->kept_index < index)
         n->kept_bytes += kept_bytes_of(n, ++n->kept_index);
     evict(n, node__follower_count(n) == 0 ? index : 0);
@@ -87,7 +96,7 @@ void node__log_step(struct node_raft *n)
     if (leads && st.applied > n->offered_index &&
         raft_set_snapshot(n->core, st.applied, raft_conf(n->core), NULL) == 0)
         n->offered_index = st.applied;
-    raft_index floor = n->floor_wanted < st.applied ? n->floor_wanted : st.applied;
+    raft_index floor = n->floor_wanted < settled_index(&st) ? n->floor_wanted : settled_index(&st);
     if (floor <= st.floor || (leads && floor_held(n, floor))) return;
     evict(n, floor);
     raft_compact(n->core, floor);

@@ -1,6 +1,6 @@
 /* Whether a linearizable read may skip its ReadIndex round.
  *
- * It may while this member leads as the only voter and has applied everything that a client may
+ * It may while this member leads as the only member and has applied everything that a client may
  * have seen. That must hold both before and after the state is pinned: a state that was pinned
  * earlier may lack writes which a voter acknowledged before its removal.
  *

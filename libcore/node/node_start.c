@@ -84,6 +84,24 @@ bool node_never_started(const struct node_disk_state *disk)
            disk->consistent_index == 0;
 }
 
+/* A store is committed only above synced entries, so another term means that the files do not
+ * belong together. The entry in the WAL would be taken for committed, and sent to others. */
+static int check_term(const struct node_disk_state *disk, struct errmsg *em)
+{
+    raft_index k = disk->consistent_index;
+    if (disk->consistent_term == 0 || k == 0 || k < disk->snapshot_index) return 0;
+    size_t count = (size_t)(k - disk->snapshot_index);
+    ASSERT(count <= disk->entry_count);
+    raft_term term = count == 0 ? disk->snapshot_term : disk->entries[count - 1].term;
+    if (term == disk->consistent_term) return 0;
+    errmsg_set(em,
+               "the store has applied index %" PRIu64 " of term %" PRIu64
+               " but the write-ahead log has term %" PRIu64
+               " there; restore the member from a backup, or remove it and add it again",
+               k, disk->consistent_term, term);
+    return E_CORRUPT;
+}
+
 int node_restore(const struct node_disk_state *disk, struct raft_restored *out, struct errmsg *em)
 {
     ASSERT(disk->conf != NULL);
@@ -99,6 +117,8 @@ int node_restore(const struct node_disk_state *disk, struct raft_restored *out, 
                    last, k);
         return E_CORRUPT;
     }
+    int rc = check_term(disk, em);
+    if (rc < 0) return rc;
     *out = (struct raft_restored){
         .hard_state = disk->hard_state,
         .snapshot = {disk->snapshot_index, disk->snapshot_term, *disk->conf},

@@ -49,11 +49,11 @@ struct peer_handler {
     void (*on_messages)(void *arg, struct peer_batch *batch);
     /* A message to `id` was dropped, or may have been. */
     void (*on_unreachable)(void *arg, raft_id id);
-    /* The streams from `id` were closed by its side and a new dial was refused: its process has
-     * probably ended. Called once per such outage. */
+    /* The streams in both directions were closed by the side of `id`, and a new dial was refused:
+     * its process has probably ended. Called once per such outage. */
     void (*on_refused)(void *arg, raft_id id);
-    /* A peer answered 403 or 410: this member was removed from the cluster. Called once. */
-    void (*on_removed)(void *arg);
+    /* Peer `id` answered 403 or 410: this member was removed from the cluster. Once per peer. */
+    void (*on_removed)(void *arg, raft_id id);
     /* Gives an incoming snapshot (peer/snapshot.h); peer_snapshot_in_finish() must follow. */
     void (*on_snapshot)(void *arg, struct peer_snapshot_in *in);
     /* Gives a request for a path outside /raft (peer/exchange.h), unknown paths included. `req`

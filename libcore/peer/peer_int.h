@@ -70,6 +70,8 @@ struct peer_member {
     _Atomic uint64_t foreign_since_ns; /* see peer_foreign_since_ns() */
     struct peer_reader readers[PEER_STREAM_COUNT];
     struct peer_writer writers[PEER_STREAM_COUNT];
+    bool refuses; /* its streams were reset, dials are refused, and the owner was not told yet */
+    bool removal_reported;
     size_t pipeline_count, pipeline_bytes; /* posts in flight */
     uint64_t drop_logged_ns;
     struct loop_timer *probe_timer;
@@ -110,7 +112,6 @@ struct peer_transport {
     struct loop_timer *stop_timer;
     uint64_t stop_ns; /* when flushing ends; 0: not stopping */
     bool down;        /* everything is closed; remaining tasks only clean up */
-    bool removal_reported;
     uint64_t mismatch_logged_ns;
     struct peer_acceptor acceptors[PEER_LISTENERS_MAX];
     struct list members; /* removed ones last */
@@ -149,6 +150,8 @@ void peer__note_remote(struct peer_transport *t, raft_id id, struct bytes urls);
 void peer__member_url(const struct peer_member *m, size_t index, char out[PEER_URL_BYTES_MAX]);
 void peer__activate(struct peer_member *m);
 void peer__deactivate(struct peer_member *m, const char *action, const char *why);
+/* Calls on_refused if the peer refuses dials and has closed the streams that it had dialled. */
+void peer__check_gone(struct peer_member *m);
 /* Returns whether a post got 204; if not, handles the failure and writes its cause. */
 bool peer__post_succeeded(struct peer_member *m, const struct peer_response *resp,
                           struct errmsg *em);

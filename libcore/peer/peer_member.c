@@ -86,6 +86,18 @@ void peer__deactivate(struct peer_member *m, const char *action, const char *why
         LOGF_HEX("peer-id", m->id), LOGF_STR("action", action), LOGF_STR("error", why));
 }
 
+/* A proxy before the peer's port refuses dials too while it restarts, but the peer's own
+ * connections do not pass through it. */
+void peer__check_gone(struct peer_member *m)
+{
+    if (!m->refuses || m->t->down) return;
+    for (size_t i = 0; i < PEER_STREAM_COUNT; i++) {
+        if (m->writers[i].conn != NULL) return;
+    }
+    m->refuses = false;
+    m->t->opts.handler.on_refused(m->t->opts.handler.arg, m->id);
+}
+
 void peer__refusal(struct peer_member *m, const struct peer_response *resp, int gone_status,
                    struct errmsg *em)
 {
@@ -99,12 +111,12 @@ void peer__refusal(struct peer_member *m, const struct peer_response *resp, int 
     errmsg_set(em, "status %d: %.*s", resp->status,
                (int)(text.len < REFUSAL_BYTES_MAX ? text.len : REFUSAL_BYTES_MAX),
                (const char *)text.data);
-    if (resp->status != gone_status || t->removal_reported) return;
+    if (resp->status != gone_status || m->removal_reported) return;
     /* Upstream also gives a 403 when the message has reached the wrong member. */
     static const char MISMATCH[] = "to mismatch member";
     if (memmem(text.data, text.len, MISMATCH, sizeof MISMATCH - 1) != NULL) return;
-    t->removal_reported = true;
-    t->opts.handler.on_removed(t->opts.handler.arg);
+    m->removal_reported = true;
+    t->opts.handler.on_removed(t->opts.handler.arg, m->id);
 }
 
 bool peer__post_succeeded(struct peer_member *m, const struct peer_response *resp,

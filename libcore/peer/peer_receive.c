@@ -162,7 +162,8 @@ static void check_death(struct peer_reader *r, int rc)
     if (!refused || r->kind != PEER_STREAM_MESSAGE) return;
     if (m->readers[PEER_STREAM_MSGAPP].streaming) return;
     r->reset_dials = 0;
-    m->t->opts.handler.on_refused(m->t->opts.handler.arg, m->id);
+    m->refuses = true;
+    peer__check_gone(m);
 }
 
 static void dial_failed(struct peer_reader *r, int rc, const char *why)
@@ -232,6 +233,7 @@ static void on_streaming(void *arg)
     r->streaming = true;
     r->reset_dials = 0;
     r->logged_status = 0;
+    m->refuses = false;
     note_foreign(m, false);
     peer__activate(m);
     log_reader(r, LOG_INFO, "established TCP streaming connection with remote peer", NULL);

@@ -86,6 +86,7 @@ void peer__writer_lost(struct peer_writer *w, const char *why)
     log_writer(w, LOG_WARN, "lost TCP streaming connection with remote peer");
     peer__deactivate(w->member, "write", why);
     report_unreachable(w->member);
+    peer__check_gone(w->member);
 }
 
 bool peer__writer_tick(struct peer_writer *w)

@@ -40,8 +40,7 @@ struct raft_opts {
     bool upstream_votes;              /* scenario driver only: a candidate asks for votes before its
                                           term and log are on disk, and is not told of a higher term */
     bool tell_repeated_acks;      /* scenario driver only: a line when storage repeats an index */
-    bool apply_unstable;          /* scenario driver only: upstream's synchronous mode may apply
-                                          entries that are committed but not yet stable here */
+    bool apply_unstable;          /* committed entries are handed out before they are stable here */
     size_t message_bytes_max;     /* entries in one append; 0: none but one entry each */
     uint32_t inflight_count_max;  /* appends under way to one follower, > 0 */
     size_t inflight_bytes_max;    /* 0: no limit */
@@ -189,10 +188,10 @@ int raft_transfer_leader(struct raft *r, raft_id to);
 int raft_forget_leader(struct raft *r);
 /* Another member knows the entry with this index and term to be committed. Commits up to it if it
  * is in the log and this member does not lead. A campaign then ends, since the configuration that
- * it counts by may have changed more than once. raft_step() must have accepted the message that
- * named the entry: a member that is still in an earlier term would acknowledge its new commit index
- * to that term's leader, whose entries may differ. */
-void raft_learn_commit(struct raft *r, raft_index index, raft_term term);
+ * it counts by may have changed more than once. `known_in` is at least the other member's term, and
+ * this member enters it: in an earlier term it would acknowledge its new commit index to that
+ * term's leader, whose entries may differ. */
+void raft_learn_commit(struct raft *r, raft_index index, raft_term term, raft_term known_in);
 void raft_report_unreachable(struct raft *r, raft_id id);
 void raft_report_snapshot(struct raft *r, raft_id id, bool ok);
 

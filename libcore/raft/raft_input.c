@@ -238,12 +238,13 @@ int raft_forget_leader(struct raft *r)
     return rc < 0 ? rc : step_local(r, RAFT_MSG_FORGET_LEADER, r->opts.id);
 }
 
-void raft_learn_commit(struct raft *r, raft_index index, raft_term term)
+void raft_learn_commit(struct raft *r, raft_index index, raft_term term, raft_term known_in)
 {
     ASSERT(term > 0);
     if (r->state == RAFT_LEADER || index <= r->log.committed) return;
     if (!raft__log_match(&r->log, index, term)) return;
-    if (r->state != RAFT_FOLLOWER) raft__become_follower(r, r->term, 0);
+    if (r->state != RAFT_FOLLOWER || r->term < known_in)
+        raft__become_follower(r, r->term < known_in ? known_in : r->term, 0);
     raft__log_commit_to(&r->log, index);
 }
 

@@ -5,6 +5,7 @@
 
 #include "base/assert.h"
 #include "base/err.h"
+#include "node/node_removal.h"
 #include "server/server_int.h"
 #include "v2/v2.h"
 
@@ -92,10 +93,12 @@ static void on_refused(void *arg, raft_id id)
     post_event(arg, (struct peer_event){.id = id}, step_gone);
 }
 
-static void on_removed(void *arg)
+static void on_removed(void *arg, raft_id id)
 {
     struct server *s = arg;
-    atomic_store(&s->peers.refused, true);
+    struct membership *members = s->face.member.members(s);
+    if (node_removal_is_safe_with(members, id)) atomic_store(&s->peers.refused, true);
+    membership_unref(members);
     atomic_store(&s->peers.removed, true);
 }
 

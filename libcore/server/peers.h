@@ -16,7 +16,7 @@ struct peers {
     struct peer_transport *transport;
     struct membership *joined; /* the members as the cluster listed them at a join, or NULL */
     atomic_bool removed;       /* from the cluster; the control loop polls it */
-    atomic_bool refused;       /* a peer has said so too */
+    atomic_bool refused;       /* a voter has said so too */
     atomic_uint url_turn;      /* advances when a request to the leader fails */
 
     /* raft actor */

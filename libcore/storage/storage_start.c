@@ -152,7 +152,8 @@ static struct node_disk_state disk_state(const struct storage_start *st,
                                     .snapshot_term = st->snapshot.term,
                                     .entries = st->contents.entries,
                                     .entry_count = st->contents.entry_count,
-                                    .consistent_index = state->consistent_index};
+                                    .consistent_index = state->consistent_index,
+                                    .consistent_term = state->consistent_term};
 }
 
 bool storage_is_fresh(const struct storage_start *st, const struct storage_state *state)

@@ -212,8 +212,9 @@ static void end_read(struct host *h, struct call *call, int error)
     bool overtaken = error == E_COMPACTED &&
                      mvcc_compacted(h->p->mvcc) > s->ref.states[call->expected.index].compacted;
     if (!overtaken) check_response(h, &call->expected, error, result);
-    if (!call->serializable)
-        check_read(&s->check, number_of(call->client), call->expected.index, call->floor);
+    /* A serializable read may be old, but no later linearizable one may be older. */
+    check_read(&s->check, number_of(call->client), call->expected.index,
+               call->serializable ? 0 : call->floor);
     call->client->served |= call->client->wrote && !call->serializable;
     s->counts[COUNT_READS] += error == 0;
     s->counts[COUNT_COMPACTED_READS] += error == E_COMPACTED;

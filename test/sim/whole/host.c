@@ -188,6 +188,7 @@ void host_init(struct host *h, struct sim *sim, raft_id id)
     h->id = id;
     h->joins = id <= sim->plan.joiners || id > sim->plan.founders;
     region_init(&h->region);
+    map_u64_init(&h->synced_entries, &sim->region.alloc, 0);
     host_recover(h);
 }
 

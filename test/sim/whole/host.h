@@ -8,6 +8,7 @@
 
 #include "auth/live.h"
 #include "backend/memory.h"
+#include "base/map.h"
 #include "net.h"
 #include "node/node_lease.h"
 #include "node/node_peers.h"
@@ -123,10 +124,12 @@ struct host {
     struct simdisk *disk;
     struct datadir dir;
     struct region region;
-    struct process *p;  /* NULL: down */
-    uint64_t life;      /* counts starts; events of an earlier life are ignored */
-    raft_index synced;  /* the highest index that a sync has covered */
-    raft_index applied; /* the highest that it has ever applied */
+    struct process *p;             /* NULL: down */
+    uint64_t life;                 /* counts starts; events of an earlier life are ignored */
+    raft_index synced;             /* the highest index that a sync has covered */
+    raft_index applied;            /* the highest that it has ever applied */
+    struct map_u64 synced_entries; /* by index and term, also those that were replaced later */
+    raft_index synced_snapshot;    /* the newest one that was received */
 
     /* Faults. */
     int64_t tick_us;
@@ -214,6 +217,15 @@ void host_send_snapshot(struct host *h, const struct raft_message *m);
 void host_transfer(struct host *h, const struct node_transfer *t);
 void host_install(struct host *h);
 int host_finish_install(struct host *h, struct errmsg *em);
+
+/* --- what is on the disks (durability.c) --- */
+
+void durability_synced(struct host *h, const struct raft_entry *entries, size_t count);
+void durability_snapshot(struct host *h, raft_index index);
+/* Checks that a quorum has synced the entry which `h` is the first to hand to apply. */
+void durability_check_quorum(struct host *h, const struct raft_entry *e);
+/* Checks that the member's WAL has the committed entry at `index`, before it does `act`. */
+void durability_check_own(struct host *h, const char *act, raft_index index);
 
 /* --- checks (audit.c); between two entries --- */
 

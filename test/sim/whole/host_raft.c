@@ -115,9 +115,9 @@ static void check_span(struct host *h, const struct node_to_apply *span)
     raft_term term = atomic_load(&h->p->status.term);
     for (size_t i = 0; i < span->entry_count && !s->world.failed; i++) {
         const struct raft_entry *e = &span->entries[i];
-        check_unsynced(h, "applies", e->index);
         check_saw(&s->check, h->id, e, 0);
         bool first = check_committed(&s->check, h->id, term, e->index, e->term);
+        if (first) durability_check_quorum(h, e);
         if (first && !s->world.failed) ref_apply(&s->ref, e);
     }
 }

@@ -30,6 +30,7 @@ static void on_entry(void *arg, const struct node_apply_seen *seen)
     const struct plan *plan = &h->sim->plan;
     if (seen->took_ns > plan->election_ticks * plan->tick_us * 1000)
         h->sim->counts[COUNT_LONG_TXNS] += strcmp(apply_kind_name((size_t)seen->kind), "txn") == 0;
+    h->sim->counts[COUNT_UNSYNCED_APPLIES] += host_index(h) > h->synced;
     audit_entry(h);
 }
 
@@ -170,6 +171,8 @@ static void come_up(struct host *h, const struct storage_start *st)
     s->counts[COUNT_RESUMED_COMPACTIONS] += mvcc_compact_pending(h->p->mvcc);
     bool durable = h->lost_power || !wal_sync_due(st->wal);
     if (durable && wal_last_index(st->wal) > h->synced) h->synced = wal_last_index(st->wal);
+    if (durable) durability_synced(h, st->contents.entries, st->contents.entry_count);
+    if (durable) durability_snapshot(h, st->snapshot.index);
     h->p->written_commit = h->p->synced_commit = atomic_load(&h->p->status.commit);
     if (storage_is_fresh(st, &h->p->tables->state)) h->p->synced_commit = 0;
     audit_all(h);

@@ -197,6 +197,8 @@ static void commit(struct host *h, struct job *job)
 
 void host_commit(struct host *h, const struct node_apply_output *o)
 {
+    if (o->kind == NODE_APPLY_COMMIT && o->u.commit.run != NULL)
+        durability_check_own(h, "commits the store at", mvcc_run_index(o->u.commit.run));
     host_post(h, LANE_STORE, commit)->u.output = *o;
 }
 

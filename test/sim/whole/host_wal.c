@@ -52,6 +52,7 @@ static void write_snap_file(struct host *h, struct job *job)
 
 void host_save_snapshot(struct host *h, const struct node_apply_output *o)
 {
+    durability_check_own(h, "takes a snapshot at", o->u.snapshot.index);
     host_post(h, LANE_WORKER, write_snap_file)->u.output = *o;
 }
 
@@ -71,6 +72,8 @@ static void finish(struct host *h, struct job *job)
         storage_release(writer, job->u.output.u.snapshot.index, frugal);
         host_post(h, LANE_WORKER, purge)->u = job->u;
     } else {
+        durability_synced(h, p->entries, p->entry_count);
+        if (p->snapshot != NULL) durability_snapshot(h, p->snapshot->meta.index);
         if (p->snapshot != NULL) storage_release(writer, p->snapshot->meta.index, frugal);
         host_post(h, LANE_RAFT, step_persisted)->u.number = p->seq;
         node_persist_deinit(p, &h->region.alloc);

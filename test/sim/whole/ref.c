@@ -181,6 +181,7 @@ static void apply_conf_change(struct ref *r, const struct raft_entry *e)
     ASSERT(rc == 0);
     bool valid = is_valid(r->now.conf, &cc);
     if (valid) {
+        r->previous_conf = r->now.conf;
         r->now.conf = model_apply(r->now.conf, &change);
         if (cc.type == PB_REMOVE_NODE) r->removed_at[cc.node_id] = r->index;
         r->counts[COUNT_MEMBERSHIP_CHANGES] += cc.id != 0;

@@ -91,9 +91,10 @@ struct ref {
     size_t change_count;
     size_t change_cap;
     struct ref_lease leases[REF_LEASES_MAX];
-    size_t lease_count;        /* that exist */
-    struct map_u64 answers;    /* by request ID */
-    raft_index removed_at[32]; /* by member ID */
+    size_t lease_count;              /* that exist */
+    struct map_u64 answers;          /* by request ID */
+    raft_index removed_at[32];       /* by member ID */
+    struct model_conf previous_conf; /* before the last change */
 };
 
 /* Nothing is freed: `alloc` is that of a region. */

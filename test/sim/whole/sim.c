@@ -63,14 +63,14 @@ static void arrive(void *arg, struct raft_message *m)
 
 /* --- members come and go ---------------------------------------------------------------------- */
 
-/* Returns true once a quorum has applied the removal, and so can never need the member again. */
+/* Returns true once a voter has applied the removal, and so refuses the member. */
 static bool removal_is_known(const struct sim *s, raft_id removed)
 {
-    uint32_t know = 0;
     for (raft_id id = 1; id < NET_HOSTS; id++) {
-        if (s->hosts[id].applied >= s->ref.removed_at[removed]) know |= model_bit(id);
+        bool votes = (s->ref.now.conf.voters & model_bit(id)) != 0;
+        if (votes && s->hosts[id].applied >= s->ref.removed_at[removed]) return true;
     }
-    return model_quorum(s->ref.now.conf, know);
+    return false;
 }
 
 static void tend_hosts(struct sim *s)

@@ -68,7 +68,7 @@ static inline void member_on_refused(void *arg, raft_id id)
     ((struct member *)arg)->refused++;
 }
 
-static inline void member_on_removed(void *arg)
+static inline void member_on_removed(void *arg, raft_id id)
 {
     ((struct member *)arg)->removed++;
 }

@@ -246,11 +246,12 @@ static void a_learned_commit_must_be_in_the_log_and_ends_a_campaign(void **state
     const struct raft_status before = net_status(&n, 1);
     raft_term term = raft_term_of(n.peers[1].r, before.last);
     assert_true(before.hard_state.commit < before.last);
-    raft_learn_commit(n.peers[1].r, before.last, term + 1);
-    raft_learn_commit(n.peers[1].r, before.last + 1, term);
+    raft_learn_commit(n.peers[1].r, before.last, term + 1, term + 1);
+    raft_learn_commit(n.peers[1].r, before.last + 1, term, term);
     assert_int_equal(net_status(&n, 1).hard_state.commit, before.hard_state.commit);
     assert_int_not_equal(net_status(&n, 1).state, RAFT_FOLLOWER);
-    raft_learn_commit(n.peers[1].r, before.last, term);
+    raft_learn_commit(n.peers[1].r, before.last, term, term + 5);
+    assert_int_equal(net_status(&n, 1).hard_state.term, term + 5);
     assert_int_equal(net_status(&n, 1).hard_state.commit, before.last);
     assert_int_equal(net_status(&n, 1).state, RAFT_FOLLOWER);
     net_deinit(&n);
