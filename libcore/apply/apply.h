@@ -140,6 +140,9 @@ void apply_begin(struct apply *a, const struct apply_entry *e);
 enum apply_state apply_step(struct apply *a, int64_t now_ns, uint32_t *budget,
                             struct apply_output *out);
 
+/* Replaces apply_config.learners_max for the entries that begin from now on. */
+void apply_set_learners_max(struct apply *a, size_t learners_max);
+
 /* After APPLY_CONF: the configuration that raft holds now (borrowed); then step on. */
 void apply_conf_done(struct apply *a, const struct pb_conf_state *now);
 

@@ -12,6 +12,11 @@ static int conf_decode(struct apply *a)
     return 0;
 }
 
+void apply_set_learners_max(struct apply *a, size_t learners_max)
+{
+    a->config.learners_max = learners_max;
+}
+
 int apply__conf_start(struct apply *a)
 {
     int rc = conf_decode(a);

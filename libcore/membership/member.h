@@ -32,6 +32,10 @@ struct member {
 struct member_context {
     struct member member;
     bool is_promote; /* not a new member but a learner that becomes a voter */
+    /* The --max-learners of the member that proposed a learner, by which all members of ours judge
+     * the entry. Upstream neither writes nor reads it. */
+    bool has_limit;
+    uint64_t learners_max;
 };
 
 /* Bounds of what is read back: more than any real cluster has. */
@@ -43,7 +47,8 @@ int member_put_json(const struct member *m, struct buf *out);
 /* Writes a list of URLs as Go does: an empty one is null. */
 void member_put_urls(struct json_writer *w, const char *name, const struct bytes *urls,
                      size_t count);
-/* Appends the context of a conf change: the same with `"isPromote":true` at the end when it is one. */
+/* Appends the context of a conf change: the same with `"isPromote":true` at the end when it is one,
+ * and `"maxLearners":N` when it has a limit. */
 int member_put_context(const struct member_context *c, struct buf *out);
 
 /* Reads either; unknown names are skipped, names compare without case, a null list is an empty one (all as

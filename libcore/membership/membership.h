@@ -105,6 +105,7 @@ struct membership_change {
 /* All: borrow `m` and their inputs; give `out->next`; E_NOMEM leaves `*out` untouched. */
 
 /* What a committed ConfChange does, validated against `m` as every member must (walkthroughs.md 6).
+ * `learners_max` counts only if the entry names no limit of its own.
  *
  * Errors: E_MEMBER_NOT_FOUND removed before, or promote, update, remove of an unknown one; E_MEMBER_EXIST,
  *         E_PEER_URL_EXIST, E_TOO_MANY_LEARNERS, E_MEMBER_NOT_LEARNER: refused, raft gets node id 0 and the
@@ -112,6 +113,11 @@ struct membership_change {
  *         member must stop. `em` says which. */
 int membership_conf_change(struct membership *m, const struct pb_conf_change *cc,
                            size_t learners_max, struct membership_change *out, struct errmsg *em);
+
+/* Returns the error that membership_conf_change() would, and changes nothing. Sets `*by_limit`,
+ * unless it is NULL, if the outcome depends on `learners_max`. Any thread. */
+int membership_check_change(const struct membership *m, const struct pb_conf_change *cc,
+                            size_t learners_max, bool *by_limit);
 
 /* A member publishes its name and client URLs. Of a removed one: no change. Errors: E_NOTFOUND unknown id (upstream
  * stops there). */

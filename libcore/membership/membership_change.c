@@ -73,7 +73,8 @@ static int validate_add(const struct membership *m, const struct pb_conf_change 
     if (rc < 0) return rc;
     bool learner = context->member.is_learner && cc->type == PB_ADD_LEARNER_NODE;
     size_t learners = membership_count(m) - membership_voter_count(m);
-    return learner && learners + 1 > learners_max ? E_TOO_MANY_LEARNERS : 0;
+    uint64_t limit = context->has_limit ? context->learners_max : learners_max;
+    return learner && learners >= limit ? E_TOO_MANY_LEARNERS : 0;
 }
 
 static int validate(const struct membership *m, const struct pb_conf_change *cc,
@@ -179,6 +180,23 @@ int membership_conf_change(struct membership *m, const struct pb_conf_change *cc
     if (rc == 0) rc = check_id(cc, &context, em);
     if (rc == 0) rc = membership__copy(m, &v);
     if (rc == 0) rc = finish(do_change(v, cc, &context, &c), v, &c, out);
+    arena_deinit(&scratch);
+    return rc;
+}
+
+int membership_check_change(const struct membership *m, const struct pb_conf_change *cc,
+                            size_t learners_max, bool *by_limit)
+{
+    struct arena scratch;
+    struct member_context context = {0};
+    arena_init(&scratch, m->alloc, SIZE_MAX / 2);
+    int rc = membership_is_removed(m, cc->node_id) ? E_MEMBER_NOT_FOUND : 0;
+    if (rc == 0) rc = read_context(cc, &scratch, &context, NULL);
+    if (by_limit != NULL) {
+        *by_limit = rc == 0 && !context.has_limit &&
+                    validate(m, cc, &context, 0) == E_TOO_MANY_LEARNERS;
+    }
+    if (rc == 0) rc = validate(m, cc, &context, learners_max);
     arena_deinit(&scratch);
     return rc;
 }

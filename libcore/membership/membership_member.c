@@ -36,6 +36,7 @@ int member_put_context(const struct member_context *c, struct buf *out)
     if (m->client_url_count > 0)
         member_put_urls(&w, "clientURLs", m->client_urls, m->client_url_count);
     if (c->is_promote) json_put_bool(&w, "isPromote", true);
+    if (c->has_limit) json_put_uint(&w, "maxLearners", c->learners_max);
     json_end_object(&w);
     if (w.rc < 0) out->len = len;
     return w.rc;
@@ -118,6 +119,10 @@ static int take_field(struct decoder *d, const struct json_token *key,
     if (json_key_is(key, "id")) return null ? 0 : json_uint(token, &m->id);
     if (json_key_is(key, "isLearner")) return take_bool(token, &m->is_learner);
     if (json_key_is(key, "isPromote")) return take_bool(token, &d->value.is_promote);
+    if (json_key_is(key, "maxLearners")) {
+        d->value.has_limit = true;
+        return json_uint(token, &d->value.learners_max);
+    }
     if (json_key_is(key, "peerURLs")) {
         return take_urls(d, token, &m->peer_urls, &m->peer_url_count);
     }

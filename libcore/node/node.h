@@ -16,6 +16,7 @@
  *      apply half -> backend:     INSTALL;   back: node_apply_installed()
  *      apply half -> backend:     DEFRAGMENT;   back: node_apply_defragmented()
  *      apply half -> peers:       ASK_VERSIONS;   back: node_apply_versions()
+ *      apply half -> peers:       ASK_LEARNER;    back: node_apply_learner()
  *      apply half -> worker:      COMPACT, SNAPSHOT;   back: ..._portion(), ..._snapshot_done()
  *      either     -> io threads:  REPLY
  */

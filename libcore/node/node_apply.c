@@ -294,6 +294,7 @@ static bool begin_entry(struct node_apply *n)
     const struct node__span *s = &n->spans[n->span_at.head];
     const struct raft_entry *e = &s->entries[s->at];
     if (!node__admit_unsynced(n, e)) return false;
+    if (e->type == RAFT_ENTRY_CONF_CHANGE && !node__admit_conf_change(n, e)) return false;
     const struct apply_entry entry = {e->index, e->term, (int32_t)e->type, rcbuf_bytes(e->data)};
     if (e->type == RAFT_ENTRY_NORMAL) {
         FAILPOINT("beforeApplyOneEntryNormal");
@@ -522,6 +523,7 @@ static void free_output(struct node_apply *n, struct node_apply_output *o)
     case NODE_APPLY_REPLY:
     case NODE_APPLY_COMPACT:
     case NODE_APPLY_PEER:
+    case NODE_APPLY_ASK_LEARNER:
     case NODE_APPLY_INSTALL:
     case NODE_APPLY_DEFRAGMENT:
     case NODE_APPLY_CANCEL_DEFRAGMENT:

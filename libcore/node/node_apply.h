@@ -122,6 +122,15 @@ void node_apply_await_commit(struct node_apply *n, struct node_waiter *waiter);
 void node_apply_versions(struct node_apply *n, const struct membership *asked,
                          const node_version *versions);
 
+enum node_learner {
+    NODE_LEARNER_UNKNOWN,  /* no member has answered */
+    NODE_LEARNER_ACCEPTED, /* it is a member, or a removed one */
+    NODE_LEARNER_REFUSED   /* it is neither */
+};
+
+/* Completes an ASK_LEARNER with what a member says that has applied all committed entries. */
+void node_apply_learner(struct node_apply *n, enum node_learner verdict);
+
 /* Checks the database of a received snapshot against the metadata of its message, which came in
  * `leader_term`. If the database is further, `meta` is changed to describe it. Any thread.
  * Errors: E_CORRUPT the database is older than the snapshot; E_TOOBIG. */
@@ -155,6 +164,7 @@ enum node_apply_output_kind {
     NODE_APPLY_DEFRAGMENT, /* copy the store into a new file, for `waiter`; commits continue */
     NODE_APPLY_CANCEL_DEFRAGMENT, /* give that copy up, since an INSTALL waits for its end */
     NODE_APPLY_ASK_VERSIONS,      /* get /version from `members`; a reference is given */
+    NODE_APPLY_ASK_LEARNER,       /* did the other members accept the learner `peer.id`? */
     NODE_APPLY_STORAGE_VERSION,   /* write `version` to the store, outside raft */
     NODE_APPLY_READY,             /* published: serve clients now */
     NODE_APPLY_STOPPED,           /* after NODE_STOPPING: all is answered and committed */

@@ -57,6 +57,13 @@ struct node__unsynced {
     uint64_t older_bytes, newer_bytes;
 };
 
+/* The question about the next entry, which adds a learner. */
+struct node__learner {
+    enum { NODE__LEARNER_UNASKED, NODE__LEARNER_ASKED, NODE__LEARNER_ANSWERED } state;
+    enum node_learner verdict;
+    int64_t again_ns; /* it is not asked before */
+};
+
 /* A revocation that was proposed. */
 struct node__revoke {
     uint64_t request_id;
@@ -107,6 +114,7 @@ struct node_apply {
     bool applied_ack;       /* the next APPLIED asks to be noted */
     raft_index wal_durable; /* the WAL has the entries up to here, with their terms */
     struct node__unsynced unsynced;
+    struct node__learner learner;
 
     /* Who waits. */
     struct map_u64 waiters; /* request id -> waiter */
@@ -222,6 +230,10 @@ void node__answer_noted(struct node_apply *n, raft_index index);
 void node__synced(struct node_apply *n, raft_index index);
 /* Returns false if the committed entry `e` must wait for its sync. Otherwise counts it as begun. */
 bool node__admit_unsynced(struct node_apply *n, const struct raft_entry *e);
+
+/* Returns false while the conf change `e` waits for other members' verdict on its learner.
+ * Otherwise sets the limit for it. One output must have room. */
+bool node__admit_conf_change(struct node_apply *n, const struct raft_entry *e);
 
 /* Commits, compaction, snapshots. */
 void node__sealed(struct node_apply *n, const struct apply_output *out, size_t entry_bytes);

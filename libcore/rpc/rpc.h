@@ -151,6 +151,7 @@ struct rpc_member {
     const _Atomic int *shed;     /* enum rpc_shed; NULL: nothing, ever */
     _Atomic uint64_t *sheds;     /* counts what is refused; where `shed` is */
     const _Atomic bool *learner; /* NULL: never */
+    uint64_t learners_max;       /* --max-learners */
     bool strict_reconfig;        /* --strict-reconfig-check */
     uint32_t request_bytes_max;  /* --max-request-bytes */
     uint32_t txn_ops_max;        /* --max-txn-ops */

@@ -58,6 +58,32 @@ static void changed(struct rpc_call *c)
     }
 }
 
+void rpc__member_add_drop(struct rpc_call *c)
+{
+    rcbuf_unref(c->state);
+    c->state = NULL;
+}
+
+/* After a linearizable read, so that a promotion through another member has made room here too.
+ * A refused learner in the log would be judged anew by each of upstream's members that joins. */
+static void propose_learner(struct rpc_call *c)
+{
+    struct rcbuf *entry = c->state;
+    struct pb_conf_change cc = {0};
+    struct membership *members = c->t->member->members(c->t->member->arg);
+    int rc = c->job.wait.rc;
+    if (rc == 0) rc = pb_conf_change_decode(rcbuf_bytes(entry), &cc);
+    if (rc == 0) rc = membership_check_change(members, &cc, 0, NULL);
+    membership_unref(members);
+    if (rc < 0) {
+        refuse(c, rc);
+        return;
+    }
+    c->state = NULL;
+    c->job.wait.member = cc.node_id;
+    rpc__ask(c, RPC_ASK_CONF_CHANGE, entry, cc.id, changed);
+}
+
 static void propose_change(struct rpc_call *c, enum pb_conf_change_type type,
                            const struct member_context *context)
 {
@@ -77,6 +103,11 @@ static void propose_change(struct rpc_call *c, enum pb_conf_change_type type,
     (void)pb_conf_change_write(&cc, entry->data);
     c->job.wait.member = cc.node_id;
     c->job.wait.token = c->token;
+    if (type == PB_ADD_LEARNER_NODE) {
+        c->state = entry;
+        rpc__ask(c, RPC_ASK_READ, NULL, m->next_request_id(m->arg), propose_learner);
+        return;
+    }
     rpc__ask(c, context->is_promote ? RPC_ASK_PROMOTE : RPC_ASK_CONF_CHANGE, entry, cc.id, changed);
 }
 
@@ -144,7 +175,9 @@ void rpc__member_add(struct rpc_call *c, struct bytes msg)
     Etcdserverpb__MemberAddRequest *q =
         rpc__unpack(c, &etcdserverpb__member_add_request__descriptor, msg);
     if (q == NULL) return;
-    struct member_context context = {.member = {.is_learner = q->islearner}};
+    struct member_context context = {.member = {.is_learner = q->islearner},
+                                     .has_limit = q->islearner,
+                                     .learners_max = c->t->member->learners_max};
     struct member *m = &context.member;
     int rc = take_urls(c, q->peerurls, q->n_peerurls, m);
     int64_t now_s = (int64_t)(clock->wall_ns(clock->arg) / 1000000000);

@@ -11,4 +11,6 @@ void rpc__reply_members(struct rpc_call *c, const struct membership *members, ui
 /* Ends the call with the present members, or with the error of its wait. */
 void rpc__answer_members(struct rpc_call *c);
 
+void rpc__member_add_drop(struct rpc_call *c);
+
 #endif

@@ -2,6 +2,7 @@
  *
  * The rule that keeps lifetimes simple: a `struct rpc_call` is freed at one place, when it has neither a client nor a
  * wait. A wait always comes back; if the client went first, only the bookkeeping is left to do. */
+#include "rpc/rpc_cluster.h"
 #include "rpc/rpc_int.h"
 
 #include "base/assert.h"

@@ -1,6 +1,7 @@
 /* What a member without a WAL asks the others before it starts (doc/spec/walkthroughs.md, sections
- * 1 and 4). Nothing on disk is changed here. */
+ * 1 and 4), and what it asks them about earlier learners. Nothing on disk is changed here. */
 #include <inttypes.h>
+#include <stdio.h>
 
 #include "base/err.h"
 #include "config/cluster.h"
@@ -255,4 +256,90 @@ int server__ask_cluster(struct server *s, struct errmsg *em)
         rc = server__joins(s->config) ? join_existing(&j, em) : check_not_bootstrapped(&j, em);
     arena_deinit(&j.arena);
     return rc;
+}
+
+/* --- earlier learners ------------------------------------------------------------------------- */
+
+struct learner_query {
+    struct call_item done; /* first */
+    struct joiner j;
+    uint64_t id;
+    enum node_learner verdict;
+};
+
+static int status_of(struct server *s, const struct member *m, struct peer_request req)
+{
+    req.method = "GET";
+    req.timeout_ms = s->config->election_timeout;
+    struct peer_reply reply = server__peer_call(s, m, req);
+    buf_deinit(&reply.body);
+    return reply.status;
+}
+
+/* No route lists the removed members, but a request for the stream of one gets 410, and for that of
+ * a stranger 404. Without X-Raft-To it opens no stream. */
+static enum node_learner verdict_on_unlisted(struct learner_query *q, const struct member *m)
+{
+    char cluster[MEMBER_ID_TEXT_BYTES];
+    char path[64];
+    const struct http1_field fields[] = {
+        {bytes_str("X-Server-Version"), bytes_str(RPC_SERVER_VERSION)},
+        {bytes_str("X-Min-Cluster-Version"), bytes_str("3.0.0")},
+        {bytes_str("X-Etcd-Cluster-ID"),
+         bytes_of(cluster, member_id_text(q->j.s->cluster_id, cluster))}};
+    (void)snprintf(path, sizeof path, "/raft/stream/message/%" PRIx64, q->id);
+    int status = status_of(q->j.s, m,
+                           (struct peer_request){.path = path, .fields = fields, .field_count = 3});
+    if (status == 410) return NODE_LEARNER_ACCEPTED;
+    return status == 404 ? NODE_LEARNER_REFUSED : NODE_LEARNER_UNKNOWN;
+}
+
+/* /downgrade/enabled makes a linearizable read, after which the member has applied the entry. */
+static void ask_about_learner(struct learner_query *q, const struct member *m)
+{
+    struct server *s = q->j.s;
+    struct errmsg em = {""};
+    if (q->verdict != NODE_LEARNER_UNKNOWN || m->id == s->member_id) return;
+    if (status_of(s, m, (struct peer_request){.path = "/downgrade/enabled"}) != 200) return;
+    if (fetch_members(&q->j, m, JOIN_ASK_MS, &em) < 0 || q->j.cluster_id != s->cluster_id) return;
+    for (size_t i = 0; i < q->j.remote_count; i++) {
+        if (q->j.remote[i].id == q->id) q->verdict = NODE_LEARNER_ACCEPTED;
+    }
+    if (q->verdict == NODE_LEARNER_UNKNOWN) q->verdict = verdict_on_unlisted(q, m);
+}
+
+static void on_learner_verdict(struct server *s, struct call_item *call)
+{
+    struct learner_query *q = (struct learner_query *)(void *)call;
+    node_apply_learner(s->apply.node, q->verdict);
+    alloc_free(s->alloc, q, sizeof *q);
+}
+
+/* The table of a member that joins is of the past, so --initial-cluster comes first there. */
+static void query_learner(void *arg)
+{
+    struct learner_query *q = arg;
+    struct server *s = q->j.s;
+    struct first_cluster *local = &q->j.local;
+    struct membership *members = s->face.member.members(s);
+    struct errmsg em = {""};
+    arena_init(&q->j.arena, s->alloc, ARENA_BYTES_MAX);
+    if (membership_find(members, s->member_id) == NULL)
+        (void)server__first_cluster(s->config, &q->j.arena, local, &em);
+    for (size_t i = 0; i < local->count; i++) {
+        if (local->members[i].id != local->own_id) ask_about_learner(q, &local->members[i]);
+    }
+    for (size_t i = 0; i < membership_count(members); i++)
+        ask_about_learner(q, membership_at(members, i));
+    arena_deinit(&q->j.arena);
+    membership_unref(members);
+    server__apply_call(s, &q->done, on_learner_verdict);
+}
+
+void server__ask_learner(struct server *s, uint64_t id)
+{
+    struct learner_query *q = server__need(s, sizeof *q);
+    *q = (struct learner_query){.j.s = s, .id = id};
+    if (errands_start(&s->errands, "learner", query_learner, q) < 0)
+        server__apply_call(s, &q->done, on_learner_verdict);
 }

@@ -106,6 +106,7 @@ struct process {
     struct node_apply_observer observer;
     struct watch_shard *shard;
     struct watch_publisher publisher;
+    size_t learners_max;
     uint32_t peers;   /* that the transport can send to */
     uint32_t removed; /* that it refuses */
     size_t open_waits;

@@ -31,6 +31,15 @@ static void step_versions(struct host *h, struct job *job)
     membership_unref(members);
 }
 
+/* The model stands for a member of upstream's, which never waits and always has the same flag. */
+static void step_learner(struct host *h, struct job *job)
+{
+    const struct model_conf conf = h->sim->ref.now.conf;
+    bool known = ((model_members(conf) | conf.removed) & model_bit(job->u.number)) != 0;
+    h->sim->counts[COUNT_ASKED_LEARNERS]++;
+    node_apply_learner(h->p->apply, known ? NODE_LEARNER_ACCEPTED : NODE_LEARNER_REFUSED);
+}
+
 static void close_files(struct host *h)
 {
     struct errmsg em = {""};
@@ -60,6 +69,9 @@ static void carry_out(struct host *h, struct node_apply_output *o)
     case NODE_APPLY_INSTALL: host_install(h); break;
     case NODE_APPLY_ASK_VERSIONS:
         host_post(h, LANE_APPLY, step_versions)->u.object = o->u.members;
+        break;
+    case NODE_APPLY_ASK_LEARNER:
+        host_post(h, LANE_APPLY, step_learner)->u.number = o->u.peer.id;
         break;
     case NODE_APPLY_MEMBERS: membership_unref(o->u.members); break;
     case NODE_APPLY_ALARMS: alarm_unref(o->u.alarms); break;

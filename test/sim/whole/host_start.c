@@ -54,6 +54,7 @@ static void process_new(struct host *h)
     p->writer = (struct storage_writer){.write_snap = write_snap, .arg = h};
     p->clock = (struct clock){.mono_ns = read_clock, .arg = h};
     p->observer = (struct node_apply_observer){&p->clock, on_entry, on_pruned, h};
+    p->learners_max = world_below(w, 4);
     node_ids_init(&p->ids, h->id, (uint64_t)w->now_us / WORLD_MS);
     h->p = p;
 }
@@ -134,7 +135,7 @@ static int new_apply(struct host *h, const struct storage_start *st, struct errm
     const struct node_apply_opts o = {.apply = {.member_id = h->id,
                                                 .mvcc = p->mvcc,
                                                 .leases = p->tables->leases,
-                                                .learners_max = REF_LEARNERS_MAX,
+                                                .learners_max = p->learners_max,
                                                 .server_version = "3.7.0",
                                                 .auth_live = p->auth,
                                                 .alloc = &h->region.alloc},

@@ -435,6 +435,7 @@ static inline void member_apply_output(struct member_world *w, struct node_apply
     case NODE_APPLY_DEFRAGMENT: w->defragmenting = o->u.waiter; break;
     case NODE_APPLY_CANCEL_DEFRAGMENT: w->defragment_cancels++; break;
     case NODE_APPLY_PEER:
+    case NODE_APPLY_ASK_LEARNER:
     case NODE_APPLY_INSTALL:
     case NODE_APPLY_STORAGE_VERSION:
     case NODE_APPLY_REMOVED: break;
