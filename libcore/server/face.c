@@ -174,7 +174,7 @@ void server__face_init(struct server *s)
                                          .host_count = c->host_whitelist.count,
                                          .learner = &s->status.learner,
                                          .strict_reconfig = c->strict_reconfig_check,
-.learners_max = (uint64_t)c->max_learners,
+                                         .learners_max = (uint64_t)c->max_learners,
                                          .connected_ns = server__connected_ns,
                                          .next_request_id = next_request_id,
                                          .submit = submit,

@@ -14,6 +14,8 @@
  *   IOTRACE_FAIL_STICKY 1: and all that follow
  *   IOTRACE_FAIL_WHILE only while there is a file of this name do operations count and fail: a disk that is full
  *                      for a time
+ *   IOTRACE_SLOW_WAL   while there is a file of this name, each sync of a .wal file first waits the milliseconds
+ *                      that it holds
  *   IOTRACE_SKIP_SYNC  syncs of files whose path has this in it are neither done nor recorded, but called good: a
  *                      planted bug, for proving that the checks of a trace find it
  *
@@ -62,7 +64,7 @@ static struct {
     int fd; /* of the trace */
     uint64_t seq;
     char dir[PATH_MAX_BYTES];
-    const char *fail_path, *fail_while, *skip_sync;
+    const char *fail_path, *fail_while, *skip_sync, *slow_wal;
     uint64_t fail_at, counted;
     bool fail_writes, fail_syncs;
     int fail_errno;  /* 0: half a write */
@@ -96,6 +98,7 @@ static void read_settings(void)
     trace.fail_at = strtoull(setting("IOTRACE_FAIL", "0"), NULL, 10);
     trace.fail_path = setting("IOTRACE_FAIL_PATH", "");
     trace.fail_while = setting("IOTRACE_FAIL_WHILE", NULL);
+    trace.slow_wal = setting("IOTRACE_SLOW_WAL", NULL);
     trace.skip_sync = setting("IOTRACE_SKIP_SYNC", NULL);
     const char *kind = setting("IOTRACE_FAIL_KIND", "any");
     trace.fail_writes = strcmp(kind, "sync") != 0;
@@ -455,6 +458,18 @@ int sendmmsg(int fd, struct mmsghdr *m, unsigned count, int flags)
 
 /* --- syncs and sizes ----------------------------------------------------------------------------------------- */
 
+static void slow_down(const char *path)
+{
+    char text[32] = "";
+    if (trace.slow_wal == NULL || strstr(path, ".wal") == NULL) return;
+    int fd = (int)syscall(SYS_openat, AT_FDCWD, trace.slow_wal, O_RDONLY | O_CLOEXEC);
+    if (fd < 0) return;
+    (void)syscall(SYS_read, fd, text, sizeof text - 1);
+    (void)syscall(SYS_close, fd);
+    for (long ms = strtol(text, NULL, 10); ms > 0 && access(trace.slow_wal, F_OK) == 0; ms -= 10)
+        (void)nanosleep(&(struct timespec){.tv_nsec = 10000000}, NULL);
+}
+
 static int any_sync(int fd, long number, const char *kind)
 {
     char path[PATH_MAX_BYTES];
@@ -475,6 +490,7 @@ static int any_sync(int fd, long number, const char *kind)
         errno = trace.fail_errno != 0 ? trace.fail_errno : EIO;
     } else {
         leave();
+        slow_down(path);
         r.rc = syscall(number, fd);
         enter();
     }

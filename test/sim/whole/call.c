@@ -157,11 +157,13 @@ void call_change_members(struct client *c, enum pb_conf_change_type type, raft_i
     struct host *h = c->host;
     struct call *call = call_new(h, c, NULL);
     const struct bytes url = sim_peer_url(id);
-    const struct member_context context = {{.id = id,
-                                            .peer_urls = &url,
-                                            .peer_url_count = 1,
-                                            .is_learner = type == PB_ADD_LEARNER_NODE},
-                                           promotes};
+    bool learner = type == PB_ADD_LEARNER_NODE;
+    /* An entry without a limit is as upstream's. None is checked first, so refusals are logged. */
+    const struct member_context context = {
+        .member = {.id = id, .peer_urls = &url, .peer_url_count = 1, .is_learner = learner},
+        .is_promote = promotes,
+        .has_limit = learner && world_chance(&c->sim->world, 50),
+        .learners_max = h->p->learners_max};
     struct buf *json = &c->sim->scratch;
     struct buf entry;
     buf_reset(json);

@@ -103,14 +103,15 @@ static void change_members(struct client *c)
     uint32_t staying = conf.voters & ~c->doomed;
     uint32_t removable = conf.learners | (conf.voters & c->doomed) |
                          (__builtin_popcount(staying) > 1 ? staying : 0);
-    raft_id newcomer = (raft_id)(32 - __builtin_clz(model_members(conf) | conf.removed));
+    raft_id newcomer = (raft_id)(32 - __builtin_clz(model_members(conf) | conf.removed | c->tried));
     bool may_add = newcomer < NET_HOSTS &&
                    __builtin_popcount(model_members(conf)) < SIM_MEMBERS_MAX;
     if (conf.learners != 0 && world_chance(w, 50)) {
         call_change_members(c, PB_ADD_NODE, pick_member(w, conf.learners), true);
     } else if (may_add && world_chance(w, 50)) {
-        call_change_members(c, world_chance(w, 50) ? PB_ADD_NODE : PB_ADD_LEARNER_NODE, newcomer,
-                            false);
+        bool learner = world_chance(w, 60);
+        if (learner) c->tried |= model_bit(newcomer);
+        call_change_members(c, learner ? PB_ADD_LEARNER_NODE : PB_ADD_NODE, newcomer, false);
     } else if (removable != 0) {
         raft_id id = pick_member(w, removable);
         c->doomed |= model_bit(id);

@@ -71,6 +71,7 @@ struct client {
 
     /* Of the operator. */
     uint32_t doomed; /* members whose removal has been requested */
+    uint32_t tried;  /* learners whose addition has been; a refused ID is not used again */
 };
 
 /* --- client.c --- */

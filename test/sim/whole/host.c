@@ -58,9 +58,14 @@ void host_wake(struct host *h, enum lane_id id)
     if (!lane->scheduled) schedule(h, lane, world_between(&h->sim->world, 0, h->delay_us[id]));
 }
 
+void host_wake_in(struct host *h, enum lane_id id, int64_t delay_us)
+{
+    if (!h->p->lanes[id].scheduled) schedule(h, &h->p->lanes[id], delay_us);
+}
+
 void host_retry(struct host *h, enum lane_id id)
 {
-    if (!h->p->lanes[id].scheduled) schedule(h, &h->p->lanes[id], 100 * WORLD_MS);
+    host_wake_in(h, id, 100 * WORLD_MS);
 }
 
 struct job *host_post(struct host *h, enum lane_id lane, void (*run)(struct host *, struct job *))
@@ -175,6 +180,7 @@ void host_recover(struct host *h)
     const struct plan *plan = &h->sim->plan;
     h->tick_us = plan->tick_us;
     h->budget = plan->budget;
+    h->wal_sync_us = 0;
     memcpy(h->delay_us, plan->delay_us, sizeof h->delay_us);
     h->wal_full = h->store_full = h->over_quota = false;
     h->stays_down = false;

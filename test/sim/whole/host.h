@@ -136,6 +136,7 @@ struct host {
     int64_t tick_us;
     int64_t delay_us[LANE_COUNT]; /* at most, before a lane runs */
     uint32_t budget;              /* of one run of the apply actor */
+    int64_t wal_sync_us;          /* not 0: exactly what each sync of the WAL takes */
     bool paused;
     bool stays_down;
     bool dying;         /* it exits when the running job returns */
@@ -168,6 +169,8 @@ int64_t host_now_ns(const struct host *h);
 struct job *host_post(struct host *h, enum lane_id lane, void (*run)(struct host *, struct job *));
 /* Makes the lane run, with or without jobs. */
 void host_wake(struct host *h, enum lane_id lane);
+/* Likewise after exactly `delay_us`, unless it is about to run. */
+void host_wake_in(struct host *h, enum lane_id lane, int64_t delay_us);
 /* Makes the lane run after a pause, as a thread that waits for disk space. */
 void host_retry(struct host *h, enum lane_id lane);
 /* Exits the process because of `rc`, which is a violation unless a disk fault explains it. */

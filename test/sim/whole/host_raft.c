@@ -34,7 +34,11 @@ void host_send(struct host *h, const struct raft_message *m)
     /* As if the first entries had filled the message, and the next message were lost. */
     if (m->type == RAFT_MSG_APP && m->index == 0 && m->entry_count > 1 && !s->healing)
         copy.entry_count = (size_t)world_scale(&s->world, 1, (int64_t)m->entry_count);
-    if (m->entry_count > 0) copy.entries = alloc_new(alloc, copy.entry_count * sizeof *m->entries);
+    bool aimed = s->lasting.phase == LASTING_STRUCK && s->plan.lasting->passes != NULL;
+    if (aimed && !s->plan.lasting->passes(s, &copy)) return;
+    copy.entries = NULL;
+    if (copy.entry_count > 0)
+        copy.entries = alloc_new(alloc, copy.entry_count * sizeof *m->entries);
     for (size_t i = 0; i < copy.entry_count; i++) {
         copy.entries[i] = m->entries[i];
         copy.entries[i].data = copy_data(alloc, m->entries[i].data);

@@ -145,6 +145,8 @@ void host_wal_flush(struct host *h)
         h->sim->counts[COUNT_FULL_WALS] += stalled;
         host_post(h, LANE_RAFT, step_stalled)->ok = stalled;
     }
+    if (h->wal_sync_us != 0 && !list_empty(&p->unsynced) && storage_sync_due(&p->writer))
+        host_wake_in(h, LANE_WAL, h->wal_sync_us);
     if (!list_empty(&p->unsynced))
         host_wake(h, LANE_WAL);
     else if (stalled)

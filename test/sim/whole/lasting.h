@@ -31,6 +31,9 @@ struct lasting_kind {
      * and is a suggestion. Healing ends the fault, by host_recover() and net_heal(); a fault that
      * repeats itself must stop when `sim.healing` is set. */
     uint32_t (*begin)(struct sim *s, struct host *victim);
+    /* Once the fault has begun, sees each message that is sent. It may leave out the last entries
+     * or lower the commit index, and returns false to drop it. May be NULL. */
+    bool (*passes)(struct sim *s, struct raft_message *m);
     /* The time in which a write must succeed, retries included. 0: LASTING_TIMEOUTS. */
     uint32_t bound_timeouts;
     /* Once the first bound has passed, no write may take longer than this. 0: no such rule. */
@@ -51,6 +54,10 @@ struct lasting {
     uint32_t unhealthy;  /* a set of members */
     int64_t majority_us; /* since when the healthy voters have been a majority */
     raft_term term;      /* of the leader, once the first bound has passed */
+
+    /* Of a fault that is aimed at the commit of one entry. */
+    raft_id aimed_at;
+    raft_index aimed_index;
 
     /* Of the probe. */
     raft_id through;  /* the voter that it writes through; 0: none */

@@ -161,6 +161,13 @@ static void apply_request(struct ref *r, struct bytes data)
 
 /* --- members ---------------------------------------------------------------------------------- */
 
+static int learner_limit(struct bytes context)
+{
+    static const char name[] = "\"maxLearners\":";
+    const char *at = memmem(context.data, context.len, name, sizeof name - 1);
+    return at == NULL ? REF_LEARNERS_MAX : at[sizeof name - 1] - '0';
+}
+
 static bool is_valid(struct model_conf conf, const struct pb_conf_change *cc)
 {
     static const char promotes[] = "\"isPromote\":true";
@@ -169,7 +176,8 @@ static bool is_valid(struct model_conf conf, const struct pb_conf_change *cc)
     if (memmem(cc->context.data, cc->context.len, promotes, sizeof promotes - 1) != NULL)
         return (conf.learners & bit) != 0;
     if (((model_members(conf) | conf.removed) & bit) != 0) return false;
-    return cc->type == PB_ADD_NODE || __builtin_popcount(conf.learners) < REF_LEARNERS_MAX;
+    return cc->type == PB_ADD_NODE ||
+           __builtin_popcount(conf.learners) < learner_limit(cc->context);
 }
 
 static void apply_conf_change(struct ref *r, const struct raft_entry *e)
@@ -180,6 +188,7 @@ static void apply_conf_change(struct ref *r, const struct raft_entry *e)
     if (rc == 0) rc = raft_conf_change_decode(e, &change);
     ASSERT(rc == 0);
     bool valid = is_valid(r->now.conf, &cc);
+    r->counts[COUNT_REFUSED_LEARNERS] += !valid && cc.type == PB_ADD_LEARNER_NODE;
     if (valid) {
         r->previous_conf = r->now.conf;
         r->now.conf = model_apply(r->now.conf, &change);

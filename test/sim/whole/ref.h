@@ -20,7 +20,7 @@ enum {
     REF_KEY_BYTES_MAX = 8,
     REF_LEASES_MAX = 200, /* IDs are below this */
     REF_AREAS = 3,        /* keys begin with a, b or c; permissions cover whole areas */
-    REF_LEARNERS_MAX = 2
+    REF_LEARNERS_MAX = 2  /* of the entries that name no limit */
 };
 
 /* The user without the role root, and that user's role. */

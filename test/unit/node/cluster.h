@@ -231,6 +231,18 @@ static inline struct peer *elect(void)
     return leader();
 }
 
+static inline bool cluster_majority_has(uint64_t value)
+{
+    size_t count = 0;
+    size_t voters = CLUSTER_SIZE;
+    for (size_t i = 0; i < CLUSTER_SIZE; i++) {
+        count += synced_has(&peers[i].w, value);
+        if (peers[i].w.raft != NULL && atomic_load(&peers[i].w.status.leader))
+            voters = raft_conf(node_raft_core(peers[i].w.raft))->voter_count;
+    }
+    return count > voters / 2;
+}
+
 /* Options may be set between this and cluster_start(). */
 static inline void cluster_init(void)
 {
@@ -244,6 +256,7 @@ static inline void cluster_init(void)
         p->w.first_count = CLUSTER_SIZE;
         p->w.raft_hook = cluster_raft_hook;
         p->w.apply_hook = cluster_apply_hook;
+        p->w.majority_has = cluster_majority_has;
         p->version = NODE_VERSION(3, 7);
     }
 }

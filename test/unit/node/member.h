@@ -102,6 +102,7 @@ struct member_world {
     bool joins;         /* it begins with an empty log */
     bool (*raft_hook)(struct member_world *w, struct node_raft_output *o);
     bool (*apply_hook)(struct member_world *w, struct node_apply_output *o);
+    bool (*majority_has)(uint64_t value);
 
     /* Options. */
     uint64_t snapshot_count;
@@ -369,8 +370,9 @@ static inline void member_reply(struct member_world *w, const struct node_reply 
         /* A read sees everything that was acknowledged before it began. */
         if (member_get(w, c->key) < c->value) member_violation(w, "stale read");
     } else if (!c->maintenance) {
-        /* Rule 1: a reply leaves only after the sync that covers it. */
-        if (!synced_has(w, c->value)) member_violation(w, "reply before its sync");
+        /* Rule 2: a reply leaves only after a majority has synced its entry. */
+        bool synced = w->majority_has != NULL ? w->majority_has(c->value) : synced_has(w, c->value);
+        if (!synced) member_violation(w, "reply before its sync");
         if (member_get(w, c->key) < c->value) member_violation(w, "reply before publication");
         if (c->value > w->acked[c->key]) w->acked[c->key] = c->value;
     }
@@ -680,6 +682,7 @@ static inline int member_up(struct member_world *w, struct errmsg *em)
     if (rc == 0) {
         (void)member_read_log(w, &d, es);
         d.consistent_index = start.consistent_index;
+        d.consistent_term = start.consistent_term;
         d.conf = &conf;
         rc = member_make_raft(w, &d, node_never_started(&d), em);
     }

@@ -236,7 +236,7 @@ static void a_leader_with_a_stuck_disk_hands_over_after_an_election_timeout(void
     ticks(4);
     assert_non_null(leader());
     assert_ptr_not_equal(leader(), old);
-    assert_int_equal(c->state, CLIENT_WAITS); /* its own disk does not have the entry */
+    assert_int_equal(c->state, CLIENT_DONE);
     assert_int_equal(member_get(&leader()->w, 0), c->value);
     old->disk_stuck = false;
     settle();

@@ -180,7 +180,7 @@ static void a_commit_is_not_learned_from_a_message_that_raft_rejects(void **stat
     struct peer *first = begin(10000, 5000);
     struct peer *last = other(first, 1);
     struct raft_status st;
-    (void)member_put(&first->w, 0);
+    propose_removal(first, other(first, 0));
     peer_step(first);
     raft_status(node_raft_core(last->w.raft), &st);
     const raft_index commit = st.hard_state.commit;
@@ -200,6 +200,33 @@ static void a_commit_is_not_learned_from_a_message_that_raft_rejects(void **stat
     raft_status(node_raft_core(last->w.raft), &st);
     assert_int_equal(st.hard_state.commit, refusal.commit);
     assert_int_equal(st.hard_state.term, refusal.term);
+    cluster_end();
+}
+
+static void a_request_for_a_vote_tells_only_of_a_committed_change_of_members(void **state)
+{
+    struct peer *first = begin(10000, 5000);
+    struct peer *last = other(first, 1);
+    struct raft_status st;
+    (void)member_put(&first->w, 0);
+    propose_removal(first, first);
+    peer_step(first);
+    raft_status(node_raft_core(last->w.raft), &st);
+    const struct raft_hard_state before = st.hard_state;
+    struct raft_message ask = {.type = RAFT_MSG_PRE_VOTE,
+                               .from = other(first, 0)->w.id,
+                               .to = last->w.id,
+                               .term = before.term + 2,
+                               .commit = st.last - 1,
+                               .reject_hint = before.term};
+    assert_int_equal(node_raft_message(last->w.raft, &ask), 0);
+    raft_status(node_raft_core(last->w.raft), &st);
+    assert_true(raft_hard_state_eq(st.hard_state, before));
+    ask.commit = st.last;
+    assert_int_equal(node_raft_message(last->w.raft, &ask), 0);
+    raft_status(node_raft_core(last->w.raft), &st);
+    assert_int_equal(st.hard_state.commit, ask.commit);
+    assert_int_equal(st.hard_state.term, before.term + 1); /* the asker's */
     cluster_end();
 }
 
@@ -501,6 +528,7 @@ int main(void)
         cmocka_unit_test(a_leader_that_is_left_alone_reads_what_the_removed_voter_has_answered),
         cmocka_unit_test(a_removed_member_with_the_longer_log_tells_of_its_removal),
         cmocka_unit_test(a_commit_is_not_learned_from_a_message_that_raft_rejects),
+        cmocka_unit_test(a_request_for_a_vote_tells_only_of_a_committed_change_of_members),
         cmocka_unit_test(a_removed_member_runs_until_a_peer_refuses_it),
         cmocka_unit_test(entries_that_left_memory_are_read_from_the_wal),
         cmocka_unit_test(within_the_catch_up_entries_no_snapshot_is_sent),

@@ -1,0 +1,91 @@
+"""Histories of --max-learners, and reads beside a learner."""
+import json
+
+from cluster import Cluster, upstream
+from harness import expect, expect_in, until
+from ports import free_port
+from removal import LAX, wal_holds
+from workload import Workload
+
+TOO_MANY = "too many learner members"
+
+
+def listed(member):
+    rows = json.loads(member.http("/members", port=member.peer_port)[2])
+    return sorted((row["id"], row.get("isLearner", False)) for row in rows)
+
+
+def expect_equal_lists(cluster):
+    members = [m for m in cluster.members if m.running]
+    until(lambda: all(listed(m) == listed(members[0]) for m in members), "equal lists of members")
+    expect([row[0] for row in listed(members[0])], sorted(m.id for m in cluster.members))
+
+
+def restart_all(cluster, limit):
+    for member in cluster.members:
+        member.stop()
+        member.flags = (*cluster.flags, f"--max-learners={limit}")
+    cluster.start()
+
+
+def add_learner(cluster, *flags, port=None):
+    """Returns a learner that is not started, or the error of `member add`."""
+    learner = cluster.new_member(*flags)
+    learner.state = "existing"
+    if port:
+        learner.peer_port = learner.advertised_port = port
+    done = cluster[0].ctl("--command-timeout=60s", "member", "add", learner.name, "--learner",
+                          f"--peer-urls={learner.peer_url}", "-w", "json", check=False)
+    if done.returncode != 0:
+        cluster.members.remove(learner)
+        return done.stderr
+    learner.known_id = json.loads(done.stdout)["member"]["ID"]
+    return learner
+
+
+def refuse_raise_and_add_again(folder, variable=None):
+    cluster = Cluster(folder, LAX, programs=[variable and upstream(variable)]).start()
+    add_learner(cluster).start()
+    port = free_port()
+    expect_in(TOO_MANY, add_learner(cluster, port=port))
+    expect(wal_holds(cluster[0], f":{port}".encode()), bool(variable), "the refusal is in the log")
+    restart_all(cluster, 2)
+    second = add_learner(cluster, "--max-learners=2", port=port).start()
+    cluster[0].insist("member", "promote", "--wait", second.hex_id)
+    expect_equal_lists(cluster)
+
+
+def a_joiner_with_a_lower_limit(folder, variable=None):
+    """Two learners at a time, of which the second is gone when the joiner reads the log."""
+    cluster = Cluster(folder, LAX, programs=[variable and upstream(variable)])
+    cluster[0].flags += ("--max-learners=2",)
+    cluster.start()
+    first = add_learner(cluster).start()
+    second = add_learner(cluster, "--max-learners=2").start()
+    expect_equal_lists(cluster)  # the first has accepted it above its own limit
+    cluster[0].insist("member", "promote", "--wait", first.hex_id)
+    cluster[0].insist("member", "remove", second.hex_id)
+    cluster.members.remove(second)
+    add_learner(cluster).start()
+    expect_equal_lists(cluster)
+
+
+def a_learners_revision_is_never_in_the_voters_future(folder):
+    cluster = Cluster(folder, size=1).start()
+    load = Workload(cluster, pause_us=0)
+    voter, learner = cluster[0], cluster.add(learner=True).start()
+    for _ in range(300):
+        seen = json.loads(learner.ctl("get", "a", "--consistency=s", "-w", "json"))
+        read = voter.ctl("get", "a", f"--rev={seen['header']['revision']}", check=False)
+        expect("future revision" in read.stderr, False, read.stderr)
+    load.kill()
+
+
+def register(tap):
+    for name, case in (("refused, raised and added again", refuse_raise_and_add_again),
+                       ("a joiner with a lower limit", a_joiner_with_a_lower_limit)):
+        tap.case(f"learner limit: {name}", case)
+        for variable in ("ETCD_PEER", "ETCD_36"):
+            tap.long_case(f"learner limit: {name}, led by {variable}", case, variable)
+    tap.long_case("learner: its revision is never in the voter's future",
+                  a_learners_revision_is_never_in_the_voters_future)
