@@ -320,14 +320,17 @@ static void query_learner(void *arg)
 {
     struct learner_query *q = arg;
     struct server *s = q->j.s;
-    struct first_cluster *local = &q->j.local;
+    const struct config *c = s->config;
+    struct config_cluster named = {.count = 0};
     struct membership *members = s->face.member.members(s);
     struct errmsg em = {""};
     arena_init(&q->j.arena, s->alloc, ARENA_BYTES_MAX);
-    if (membership_find(members, s->member_id) == NULL)
-        (void)server__first_cluster(s->config, &q->j.arena, local, &em);
-    for (size_t i = 0; i < local->count; i++) {
-        if (local->members[i].id != local->own_id) ask_about_learner(q, &local->members[i]);
+    if (membership_find(members, s->member_id) != NULL ||
+        config_cluster_parse(c->initial_cluster, "", &q->j.arena, &named, &em) < 0)
+        named.count = 0;
+    for (size_t i = 0; i < named.count; i++) {
+        const struct member *m = &named.members[i];
+        if (!bytes_eq(m->name, bytes_str(c->name))) ask_about_learner(q, m);
     }
     for (size_t i = 0; i < membership_count(members); i++)
         ask_about_learner(q, membership_at(members, i));
