@@ -68,8 +68,8 @@ def mistakes_show_their_texts(folder):
     shown("permanently removed from the cluster", removed.stderr.splitlines()[-1])
 
     site.run("systemctl stop etcd", B)
-    until(lambda: "etcdserver: no leader" in site.attempt(
-        f"cd cluster; . ./env; {AT_A} etcd-ctl endpoint status").stdout, "a member without a leader")
+    status = f"cd cluster; . ./env; {AT_A} etcd-ctl endpoint status"
+    until(lambda: "etcdserver: no leader" in site.attempt(status).stdout, "the loss of the leader")
     shown("context deadline exceeded", ask(site, f"{AT_A} {BRIEF} put a b"))
     expect_in("see: troubleshooting.md#there-is-no-leader",
               site.attempt(f"cd cluster; . ./env; {BRIEF} doctor").stdout)
