@@ -95,7 +95,7 @@ struct http1_conn *http1_conn_new(const struct alloc *alloc, const struct http1_
 void http1_conn_free(struct http1_conn *c);
 
 /* Takes in what was received. What is malformed or too large is answered by the connection itself (400,
- * 413, 414, 431, 417) and ends it.
+ * 413, 414, 431, 417, 501) and ends it.
  * Errors: E_CLOSED it is over, or E_NOMEM: send what is left, then close. */
 int http1_conn_feed(struct http1_conn *c, const uint8_t *data, size_t len, uint64_t now_ns);
 /* The client has ended its side (a half close): what was asked is still answered, then done. */

@@ -5,6 +5,7 @@
  * answer is complete. */
 #include "http1/http1_int.h"
 
+#include <ctype.h>
 #include <strings.h>
 
 #include "base/assert.h"
@@ -77,6 +78,8 @@ static int spans_grow(struct http1_conn *c)
 static int on_header_field(http_parser *p, const char *at, size_t len)
 {
     struct http1_conn *c = p->data;
+    /* The parser lets spaces into a name, and then obeys it (RFC 9112, section 5.1). */
+    if (memchr(at, ' ', len) != NULL) return refuse(p, 400);
     if (c->in_trailer) return 0;
     if (c->span_count == 0 || c->in_value) {
         if (c->span_count == c->opts.header_count_max) return refuse(p, 431);
@@ -141,12 +144,35 @@ static int pause_at(http_parser *p, enum http1__event event)
     return 0;
 }
 
+/* White space after a value is not part of it (RFC 9110, section 5.5). */
+static void trim_values(struct http1_conn *c)
+{
+    for (struct http1__span *s = c->spans; s < c->spans + c->span_count; s++) {
+        while (s->value_len > 0 && isblank(c->head.data[s->value_at + s->value_len - 1]))
+            s->value_len--;
+    }
+}
+
+/* Returns the status that refuses a framing which an intermediary may read differently, or 0 (RFC
+ * 9112, section 6.1). */
+static int framing_fault(const http_parser *p)
+{
+    struct bytes coding;
+    size_t count = head_find(p->data, "transfer-encoding", &coding);
+    if (count == 0) return 0;
+    if (p->http_minor == 0) return 400;
+    return count == 1 && bytes_is_nocase(coding, "chunked") ? 0 : 501;
+}
+
 static int on_headers_complete(http_parser *p)
 {
     struct http1_conn *c = p->data;
     struct bytes host;
     if (p->http_major != 1) return refuse(p, 505);
     if (p->method == HTTP_CONNECT) return refuse(p, 400);
+    if (c->span_count > 0) trim_values(c);
+    int fault = framing_fault(p);
+    if (fault != 0) return refuse(p, fault);
     size_t hosts = head_find(c, "host", &host);
     if (hosts > 1 || (hosts == 0 && p->http_minor > 0)) return refuse(p, 400);
     p->upgrade = 0; /* a request like others; its handler may look at the header */
