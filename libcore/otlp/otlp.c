@@ -6,11 +6,13 @@
 
 #include <stdatomic.h>
 
+#include "base/backoff.h"
 #include "base/err.h"
 #include "client/client.h"
 #include "os/clock.h"
 #include "os/heap.h"
 #include "os/rand.h"
+#include "os/seed.h"
 #include "os/thread.h"
 #include "pb/wire.h"
 
@@ -21,6 +23,9 @@ static const uint64_t MS = 1000000;
 enum {
     BATCH_DELAY_MS = 1000,
     EXPORT_TIMEOUT_MS = 5000,
+    PAUSE_MS_MIN = 4000, /* after the collector has refused an export; about as upstream */
+    PAUSE_MS_MAX = 30000,
+    ATTEMPTS_MAX = 5, /* for one batch */
     STOP_TIMEOUT_MS = 2000,
     RESOURCE_BYTES_MAX = 64 * 1024,
     RESPONSE_BYTES_MAX = 64 * 1024,
@@ -33,10 +38,11 @@ struct otlp {
     struct client *client;
     struct buf resource;
     struct thread thread;
-    struct latch finished;
+    struct latch stopping, finished;
     atomic_bool failing;   /* the last export failed */
     atomic_bool abandoned; /* the stop no longer waits */
     /* The thread's own: */
+    struct backoff pauses;
     struct buf spans;
     struct buf request;
     struct buf response;
@@ -106,20 +112,37 @@ static void log_change(struct otlp *o, int rc, const struct client_status *st)
         LOGF_STR("address", o->opts.address), LOGF_STR("error", why));
 }
 
+/* Returns whether the collector asks for a later attempt (OTLP, "Failures"). */
+static bool is_transient(enum grpc_code code)
+{
+    return code == GRPC_UNAVAILABLE || code == GRPC_RESOURCE_EXHAUSTED || code == GRPC_ABORTED;
+}
+
+/* Sends the request. The client paces its attempts to connect; those of a collector that is
+ * overloaded are paced here, also from one batch to the next. */
+static int send_request(struct otlp *o)
+{
+    const struct client_request req = {
+        .path = EXPORT_PATH, .body = buf_bytes(&o->request), .timeout_ns = EXPORT_TIMEOUT_MS * MS};
+    for (int attempt = 1;; attempt++) {
+        struct client_status st = {GRPC_OK, ""};
+        buf_reset(&o->response);
+        int rc = client_unary(o->client, &req, &o->response, &st);
+        if (rc != E_INTR) log_change(o, rc, &st);
+        if (rc == 0) backoff_reset(&o->pauses);
+        if (rc == 0 || !is_transient(st.code)) return rc;
+        if (latch_wait_for(&o->stopping, backoff_next_ms(&o->pauses) * MS)) return rc;
+        if (attempt == ATTEMPTS_MAX) return rc;
+    }
+}
+
 static void export_batch(struct otlp *o, size_t count)
 {
-    struct client_status st = {GRPC_OK, ""};
     int rc = make_request(o);
-    const struct client_request req = {.path = EXPORT_PATH,
-                                       .body = buf_bytes(&o->request),
-                                       .timeout_ns = EXPORT_TIMEOUT_MS * MS,
-                                       .read = true};
-    buf_reset(&o->response);
-    if (rc == 0) rc = client_unary(o->client, &req, &o->response, &st);
+    if (rc == 0) rc = send_request(o);
     /* The response's partial_success.rejected_spans. */
     uint64_t lost = rc < 0 ? count : first_field(first_field(buf_bytes(&o->response)).data).value;
     if (lost > count) lost = count;
-    if (rc != E_INTR) log_change(o, rc, &st);
     tracer_count(o->tracer, (struct tracer_counts){.exported = count - lost, .dropped = lost});
 }
 
@@ -144,6 +167,7 @@ static void otlp_free(struct otlp *o)
     buf_deinit(&o->spans);
     buf_deinit(&o->request);
     buf_deinit(&o->response);
+    latch_deinit(&o->stopping);
     latch_deinit(&o->finished);
     alloc_free(&os_heap, o, sizeof *o);
 }
@@ -153,7 +177,9 @@ int otlp_start(const struct otlp_opts *opts, struct otlp **out, struct errmsg *e
     struct otlp *o = alloc_zero(&os_heap, sizeof *o);
     if (o == NULL) return E_NOMEM;
     o->opts = *opts;
+    latch_init(&o->stopping);
     latch_init(&o->finished);
+    backoff_init(&o->pauses, PAUSE_MS_MIN, PAUSE_MS_MAX, os_seed());
     buf_init(&o->resource, &os_heap, RESOURCE_BYTES_MAX);
     buf_init(&o->spans, &os_heap, TRACE_QUEUE_BYTES_MAX);
     buf_init(&o->request, &os_heap, REQUEST_BYTES_MAX);
@@ -192,6 +218,7 @@ void otlp_stop(struct otlp *o)
     if (atomic_load(&o->failing) || !latch_wait_for(&o->finished, STOP_TIMEOUT_MS * MS)) {
         atomic_store(&o->abandoned, true);
         client_interrupt(o->client);
+        latch_open(&o->stopping);
     }
     thread_join(&o->thread);
     otlp_free(o);

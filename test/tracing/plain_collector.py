@@ -55,6 +55,9 @@ def export(stream, request):
     spans = [describe(decode(span), decode(group[1][0])) for group in map(decode, request[1])
              for scope in map(decode, group[2]) for span in scope[2]]
     print(json.dumps(spans), flush=True)
+    if any(s["attributes"].get("key") == "overload" for s in spans):
+        return h2.headers(stream, {":status": "200", "content-type": "application/grpc",
+                                   "grpc-status": "14"}, h2.END_STREAM)
     rejected = sum(s["attributes"].get("key") == "rejected" for s in spans)
     return (h2.headers(stream, {":status": "200", "content-type": "application/grpc"})
             + h2.frame(h2.DATA, 0, stream, bytes([0, 0, 0, 0, 4, 10, 2, 8, rejected]))
