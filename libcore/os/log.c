@@ -90,6 +90,19 @@ static int put_value(struct buf *b, const struct log_field *f)
     return E_INVAL;
 }
 
+/* Writes the value of a field. An error message is its cause, and then after "; " the next step.
+ * Scripts match the cause exactly, so the next step gets a field of its own. */
+static int put_field_value(struct buf *b, const struct log_field *f, const char *between,
+                           const char *colon)
+{
+    bool is_error = f->kind == LOG_STR && f->v.str != NULL && strcmp(f->name, "error") == 0;
+    const char *end = is_error ? strstr(f->v.str, "; ") : NULL;
+    if (end == NULL) return put_value(b, f);
+    int rc = text_put_json_plain(b, bytes_of(f->v.str, (size_t)(end - f->v.str)));
+    if (rc == 0) rc = buf_printf(b, "%s\"advice\"%s", between, colon);
+    return rc < 0 ? rc : put_json_str(b, end + 2);
+}
+
 /* "name":value for each, with `between` in front of each but the first. */
 static int put_fields(struct buf *b, const struct log_event *e, const char *between,
                       const char *colon)
@@ -99,7 +112,7 @@ static int put_fields(struct buf *b, const struct log_event *e, const char *betw
         if (i > 0) rc = buf_put_str(b, between);
         if (rc == 0) rc = put_json_str(b, e->fields[i].name);
         if (rc == 0) rc = buf_put_str(b, colon);
-        if (rc == 0) rc = put_value(b, &e->fields[i]);
+        if (rc == 0) rc = put_field_value(b, &e->fields[i], between, colon);
     }
     return rc;
 }

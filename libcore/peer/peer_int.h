@@ -4,6 +4,7 @@
 #define PEER_PEER_INT_H
 
 #include "base/assert.h"
+#include "base/backoff.h"
 #include "base/err.h"
 #include "base/histogram.h"
 #include "os/thread.h"
@@ -30,6 +31,7 @@ struct peer_reader {
     struct loop_timer *timer; /* the next dial, or the next check while reading is paused */
     struct peer_link *link;   /* NULL between dials */
     struct peer_decoder decoder;
+    struct backoff pauses; /* between dials */
     size_t url_index;
     bool streaming;
     unsigned reset_dials; /* dials left in which a refusal means that the peer has died */
@@ -77,6 +79,7 @@ struct peer_member {
     struct loop_timer *probe_timer;
     uint64_t probe_began_ns; /* 0: no probe is in flight */
     uint64_t probe_logged_ns;
+    uint64_t round_trip_ns; /* smoothed; 0 before the first probe */
     struct peer_counts counts;
 };
 
@@ -175,6 +178,8 @@ void peer__inbox_flush(struct peer_transport *t);
 
 /* Errors: E_NOMEM; stop may be called all the same. */
 int peer__reader_start(struct peer_member *m, enum peer_stream kind);
+/* Ends the pause before the next dial, because the peer has shown that it is up. */
+void peer__reader_hurry(struct peer_reader *r);
 void peer__reader_stop(struct peer_reader *r);
 const char *peer__stream_name(enum peer_stream kind);
 

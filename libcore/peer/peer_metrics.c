@@ -28,7 +28,7 @@ static const struct family {
     {"peer_received_failures_total", "counter", "From", AT(received_failures),
      AT(received_failures), NULL, "Failures to receive from the peer."},
     {"peer_round_trip_time_seconds", "histogram", "To", AT(round_trip), AT(round_trip.sum),
-     &peer__round_trip_scale, "Round-trip time of probes to the peer."},
+     &peer__round_trip_scale, "Smoothed round-trip time of probes to the peer."},
     {"peer_sent_bytes_total", "counter", "To", AT(sent_bytes), AT(sent_bytes), NULL,
      "Bytes sent to the peer."},
     {"peer_sent_failures_total", "counter", "To", AT(sent_failures), AT(sent_failures), NULL,

@@ -9,6 +9,7 @@ enum { PROBE_INTERVAL_MS = 4000 };
 
 #define SECOND_NS       1000000000LL
 #define LOG_INTERVAL_NS (30ULL * SECOND_NS)
+#define PROBER          "ROUND_TRIPPER_RAFT_MESSAGE"
 #define NOW_KEY         "\"Now\":\""
 #define TIME_FORMAT     "%Y-%m-%dT%H:%M:%S"
 
@@ -62,8 +63,12 @@ static void check_clock(struct peer_member *m, struct bytes body, uint64_t rtt_n
     /* The peer read its clock at some moment of the round trip. */
     if (drift_ms >= -1000 && drift_ms <= 1000 + (int64_t)(rtt_ns / 1000000)) return;
     if (!may_log(m, peer__mono_ns())) return;
+    int64_t drift_ns = 0;
+    if (__builtin_mul_overflow(drift_ms, 1000000, &drift_ns))
+        drift_ns = drift_ms < 0 ? -INT64_MAX : INT64_MAX;
     LOG(m->t->opts.log, LOG_WARN, "prober found high clock drift",
-        LOGF_HEX("remote-peer-id", m->id), LOGF_INT("clock-drift-ms", drift_ms),
+        LOGF_STR("round-tripper-name", PROBER), LOGF_HEX("remote-peer-id", m->id),
+        LOGF_DURATION("clock-drift", drift_ns), LOGF_INT("clock-drift-ms", drift_ms),
         LOGF_DURATION("rtt", (int64_t)rtt_ns));
 }
 
@@ -75,14 +80,17 @@ static void on_response(void *arg, const struct peer_response *resp)
     m->probe_began_ns = 0;
     if (m->probe_timer == NULL) return;
     if (resp->rc == 0 && resp->status == 200) {
-        histogram_add_own(&m->counts.round_trip, &peer__round_trip_scale, rtt_ns);
+        /* Smoothed as in RFC 6298, like upstream's, for which the usual alert is made. */
+        m->round_trip_ns = m->round_trip_ns == 0 ? rtt_ns : (7 * m->round_trip_ns + rtt_ns) / 8;
+        histogram_add_own(&m->counts.round_trip, &peer__round_trip_scale, m->round_trip_ns);
         check_clock(m, resp->body, rtt_ns);
         return;
     }
     m->url_index++;
     if (!may_log(m, now_ns)) return;
     LOG(m->t->opts.log, LOG_WARN, "prober detected unhealthy status",
-        LOGF_HEX("remote-peer-id", m->id),
+        LOGF_STR("round-tripper-name", PROBER), LOGF_HEX("remote-peer-id", m->id),
+        LOGF_DURATION("rtt", (int64_t)m->round_trip_ns),
         LOGF_STR("error", resp->rc < 0 ? resp->error : http1_status_text(resp->status)));
 }
 

@@ -1,12 +1,15 @@
 /* Incoming messages: the inbox that collects one read into a batch, and the stream readers. */
 #include <stdio.h>
 
+#include "base/text.h"
 #include "env/failpoint.h"
+#include "os/seed.h"
 #include "peer/peer_int.h"
 
 enum {
     INBOX_FIRST_CAP = 4,
-    REDIAL_MS = 100, /* as upstream */
+    REDIAL_MS = 100,     /* at first; upstream stays there */
+    REDIAL_MS_MAX = 500, /* below an election timeout */
     /* A dying process may close its listener a moment after its streams, so that the first dial is
      * accepted and then reset. A few quick dials find the refusal early. */
     RESET_DIALS = 4,
@@ -149,7 +152,7 @@ static void stream_lost(struct peer_reader *r, int rc, const char *why)
     if (rc != E_EOF) peer__deactivate(m, "read", why);
     hang_up(r);
     r->reset_dials = is_reset(rc) ? RESET_DIALS : 0;
-    loop_timer_start(r->timer, is_reset(rc) ? RESET_REDIAL_MS : REDIAL_MS, 0);
+    loop_timer_start(r->timer, is_reset(rc) ? RESET_REDIAL_MS : backoff_next_ms(&r->pauses), 0);
 }
 
 /* Decides after a failed dial whether the peer's process has ended. */
@@ -172,7 +175,8 @@ static void dial_failed(struct peer_reader *r, int rc, const char *why)
     hang_up(r);
     check_death(r, rc);
     if (r->reset_dials == 0) r->url_index++;
-    loop_timer_start(r->timer, r->reset_dials > 0 ? RESET_REDIAL_MS : REDIAL_MS, 0);
+    loop_timer_start(r->timer, r->reset_dials > 0 ? RESET_REDIAL_MS : backoff_next_ms(&r->pauses),
+                     0);
 }
 
 static bool is_foreign(const struct peer_response *resp, const char *why)
@@ -186,6 +190,20 @@ static void note_foreign(struct peer_member *m, bool foreign)
     atomic_store(&m->foreign_since_ns, foreign ? peer__mono_ns() : 0);
 }
 
+/* Scripts match these fields exactly. */
+static void log_foreign(const struct peer_member *m, const struct peer_response *resp)
+{
+    const struct peer_opts *o = &m->t->opts;
+    uint64_t cluster_id = 0;
+    (void)text_parse_uint(peer_response_get(resp, "X-Etcd-Cluster-ID"), 16, &cluster_id, NULL);
+    LOG(o->log, LOG_WARN, "request sent was ignored by remote peer due to cluster ID mismatch",
+        LOGF_HEX("remote-peer-id", m->id), LOGF_HEX("remote-peer-cluster-id", cluster_id),
+        LOGF_HEX("local-member-id", o->id), LOGF_HEX("local-member-cluster-id", o->cluster_id),
+        LOGF_STR("error", "cluster ID mismatch"),
+        LOGF_STR("advice", "compare --initial-cluster and --initial-cluster-token on both members, "
+                           "and restart the one that was wrong with an empty data directory"));
+}
+
 /* Logs a refusal that will not pass by itself, once rather than at every dial. */
 static void log_refusal(struct peer_reader *r, const struct peer_response *resp, const char *why)
 {
@@ -193,17 +211,11 @@ static void log_refusal(struct peer_reader *r, const struct peer_response *resp,
     if (kind == r->logged_status) return;
     r->logged_status = kind;
     if (is_foreign(resp, why)) {
-        struct errmsg em;
-        errmsg_set(&em,
-                   "%s; compare --initial-cluster and --initial-cluster-token on both members, and "
-                   "restart the one that was wrong with an empty data directory",
-                   why);
-        log_reader(r, LOG_WARN,
-                   "request sent was ignored by remote peer due to cluster ID mismatch", em.text);
+        log_foreign(r->member, resp);
     } else if (kind == 412 && strstr(why, "incompatible version") != NULL) {
         log_reader(r, LOG_WARN,
                    "request sent was ignored by remote peer due to server version incompatibility",
-                   why);
+                   "incompatible version");
     } else if (kind == 412 || kind == E_PROTO || kind == E_NOTFOUND) {
         log_reader(r, LOG_WARN, "failed to open a stream with remote peer", why);
     }
@@ -234,6 +246,7 @@ static void on_streaming(void *arg)
     r->reset_dials = 0;
     r->logged_status = 0;
     m->refuses = false;
+    backoff_reset(&r->pauses);
     note_foreign(m, false);
     peer__activate(m);
     log_reader(r, LOG_INFO, "established TCP streaming connection with remote peer", NULL);
@@ -317,9 +330,16 @@ int peer__reader_start(struct peer_member *m, enum peer_stream kind)
 {
     struct peer_reader *r = &m->readers[kind];
     *r = (struct peer_reader){.member = m, .kind = kind};
+    backoff_init(&r->pauses, REDIAL_MS, REDIAL_MS_MAX, os_seed());
     int rc = loop_timer_open(m->t->dialer.loop, on_timer, r, &r->timer);
     if (rc == 0) loop_timer_start(r->timer, 0, 0);
     return rc;
+}
+
+void peer__reader_hurry(struct peer_reader *r)
+{
+    backoff_reset(&r->pauses);
+    if (r->timer != NULL && r->link == NULL) loop_timer_start(r->timer, 0, 0);
 }
 
 void peer__reader_stop(struct peer_reader *r)

@@ -200,7 +200,9 @@ static void serve_stream(struct peer_conn *c)
         peer__respond(c, 404, "invalid from");
     } else if (m != NULL && m->role == PEER_ROLE_REMOVED) {
         LOG(t->opts.log, LOG_WARN, "rejected stream from remote peer because it was removed",
-            LOGF_HEX("local-member-id", t->opts.id), LOGF_HEX("remote-peer-id-from", from));
+            LOGF_HEX("local-member-id", t->opts.id),
+            LOGF_HEX("remote-peer-id-stream-handler", t->opts.id),
+            LOGF_HEX("remote-peer-id-from", from));
         peer__respond(c, 410, "removed member");
     } else if (m == NULL || m->role != PEER_ROLE_PEER) {
         peer__note_remote(t, from, http1_request_get(c->req, "X-PeerURLs"));

@@ -75,6 +75,7 @@ void peer__writer_attach(struct peer_member *m, enum peer_stream kind, struct pe
     *w = (struct peer_writer){
         .member = m, .conn = c, .encoder.kind = kind, .progress_ns = peer__mono_ns()};
     c->writer = w;
+    peer__reader_hurry(&m->readers[kind]);
     peer__activate(m);
     log_writer(w, LOG_INFO, "established TCP streaming connection with remote peer");
 }
@@ -174,7 +175,9 @@ static void dropped(struct peer_member *to, const struct raft_message *m)
     LOG(to->t->opts.log, LOG_WARN,
         "dropped internal Raft message since sending buffer is full (overloaded network)",
         LOGF_STR("message-type", raft_message_name(m->type)),
-        LOGF_HEX("local-member-id", to->t->opts.id), LOGF_HEX("remote-peer-id", to->id));
+        LOGF_HEX("local-member-id", to->t->opts.id), LOGF_HEX("from", m->from),
+        LOGF_HEX("remote-peer-id", to->id),
+        LOGF_BOOL("remote-peer-active", atomic_load(&to->active_since_ns) != 0));
 }
 
 static void route(struct peer_transport *t, const struct raft_message *m)

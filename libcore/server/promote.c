@@ -2,15 +2,17 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/backoff.h"
 #include "base/err.h"
 #include "base/text.h"
+#include "os/seed.h"
 #include "pb/wire.h"
 #include "rpc/rpc_local.h"
 #include "server/peer_call.h"
 #include "server/server_int.h"
 
-#define PATH           "/members/promote/"
-#define RETRY_PAUSE_NS UINT64_C(50000000)
+#define PATH "/members/promote/"
+enum { PAUSE_MS_MIN = 50, PAUSE_MS_MAX = 400 };
 
 /* The refusals that are final. */
 static const struct refusal {
@@ -83,9 +85,11 @@ static void forward_promotion(void *arg)
     struct forward *f = arg;
     struct server *s = f->s;
     uint64_t end_ns = s->clock.mono_ns(s->clock.arg) + server__timeout_ms(s) * 1000000;
+    struct backoff pauses;
+    backoff_init(&pauses, PAUSE_MS_MIN, PAUSE_MS_MAX, os_seed());
     int rc = ask_leader(s, f->wait);
     while ((rc == E_NO_LEADER || rc == E_TIMEOUT) && s->clock.mono_ns(s->clock.arg) < end_ns) {
-        thread_pause(RETRY_PAUSE_NS);
+        thread_pause(backoff_next_ms(&pauses) * 1000000);
         rc = atomic_load(&s->phase) >= SERVER_STOPPING ? E_STOPPED : ask_leader(s, f->wait);
     }
     server__answer(s, f->wait, rc, NULL);

@@ -114,7 +114,7 @@ def the_other_of_two_outlasts_a_wrong_token(folder):
     wrong.flags += ("--initial-cluster-token=other",)
     for member in cluster.members:
         member.spawn()
-    until(lambda: "cluster ID mismatch" in right.log(), "the warning")
+    until(lambda: '"error":"cluster ID mismatch","advice":' in right.log(), "the warning")
     elections = right.log().count("is starting a new election")
     until(lambda: right.log().count("is starting a new election") > elections + 40, "40 timeouts")
     expect(right.child.poll(), None)

@@ -45,7 +45,8 @@ def full(folder):
 def bad_size(folder):
     at = service(folder, None)
     seeker(folder, "m", at).expect_refusal(
-        f"size key not found; check --discovery-token, or run `etcd-ctl put {PREFIX}/_config/size")
+        'size key not found","advice":"check --discovery-token, or run `etcd-ctl put '
+        f"{PREFIX}/_config/size")
     for size in ("three", "0", "-1", "65", ""):
         at.ctl("put", "--", f"{PREFIX}/_config/size", size)
         seeker(folder, "m", at).expect_refusal("discovery: size key is bad")

@@ -80,7 +80,8 @@ class Observed:
 
     def wait_for_refusal(self, reason):
         def found():
-            return any(reason in event["error"] for event in self.logged("rejected connection"))
+            return any(reason in event["error"] + "; " + event.get("advice", "")
+                       for event in self.logged("rejected connection"))
         until(found, f"{self.name} logs a refusal with: {reason}")
 
 

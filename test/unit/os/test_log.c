@@ -193,11 +193,26 @@ static void level_words_are_known(void **state)
     assert_int_equal(os_log_level_parse("WARN", &level), E_INVAL);
 }
 
+static void the_next_step_of_an_error_has_its_own_field(void **state)
+{
+    const struct log_field fields[] = {LOGF_STR("error", "cause; do this; or that"),
+                                       LOGF_STR("path", "a; b")};
+    struct os_log *l = log_ok(LOG_INFO, false);
+    say(l, LOG_WARN, fields, 2);
+    os_log_close(l);
+    expect_log(
+        "{\"level\":\"warn\",\"ts\":\"2006-01-02T15:04:05.12345Z\",\"caller\":\"wal/wal.c:12\","
+        "\"msg\":\"a \\\"message\\\" <1>\",\"error\":\"cause\","
+        "\"advice\":\"do this; or that\",\"path\":\"a; b\"}\n");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(a_json_line_is_zaps, setup, teardown),
         cmocka_unit_test_setup_teardown(a_console_line_is_zaps, setup, teardown),
+        cmocka_unit_test_setup_teardown(the_next_step_of_an_error_has_its_own_field, setup,
+                                        teardown),
         cmocka_unit_test_setup_teardown(times_bear_their_zone, setup, teardown),
         cmocka_unit_test_setup_teardown(levels_filter_and_can_be_changed, setup, teardown),
         cmocka_unit_test_setup_teardown(a_line_too_long_loses_its_fields_only, setup, teardown),
