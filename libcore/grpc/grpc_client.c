@@ -333,9 +333,25 @@ bool grpc_client_conn_want_write(const struct grpc_client_conn *c)
     return !c->lost && nghttp2_session_want_write(c->session) != 0;
 }
 
+static bool awaits_a_call(const struct grpc_client_conn *c)
+{
+    for (const struct list *at = c->calls.next; at != &c->calls; at = at->next) {
+        const void *call = (const char *)at - offsetof(struct grpc_client_call, link);
+        if (c->opts.outlives_ids || ((const struct grpc_client_call *)call)->kind == GRPC_UNARY)
+            return true;
+    }
+    return false;
+}
+
 bool grpc_client_conn_done(const struct grpc_client_conn *c)
 {
+    if (c->spent && !awaits_a_call(c)) return true;
     return c->lost || nghttp2_session_want_read(c->session) == 0;
+}
+
+bool grpc_client_conn_spent(const struct grpc_client_conn *c)
+{
+    return c->spent;
 }
 
 bool grpc_client_conn_ready(const struct grpc_client_conn *c)

@@ -26,6 +26,10 @@ struct grpc_client_opts {
         keepalive_time_ns; /* silence after which we ping; raised to 10 s; GRPC_NEVER: no pings */
     uint64_t keepalive_timeout_ns; /* and then give up */
     bool keepalive_without_calls;
+    /* When the stream IDs are used up, the connection is done after its last unary call, and its
+     * streams end as at a loss. With this, for an owner that can keep two connections to one
+     * endpoint, it waits for the streams too. */
+    bool outlives_ids;
 };
 
 /* The defaults of upstream's client; pool and authority are NULL. */
@@ -90,6 +94,8 @@ bool grpc_client_conn_done(const struct grpc_client_conn *c);
 bool grpc_client_conn_ready(const struct grpc_client_conn *c);
 /* The server said GOAWAY, or ids are used up: start no more here. */
 bool grpc_client_conn_draining(const struct grpc_client_conn *c);
+/* It is draining because its stream IDs are used up; the server is well. */
+bool grpc_client_conn_spent(const struct grpc_client_conn *c);
 /* Whether that GOAWAY said "too_many_pings": double the keepalive time of the next connection. */
 bool grpc_client_conn_pinged_too_often(const struct grpc_client_conn *c);
 size_t grpc_client_conn_call_count(const struct grpc_client_conn *c);

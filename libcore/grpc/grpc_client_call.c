@@ -58,6 +58,7 @@ static int call_submit(struct grpc_client_call *call, const struct grpc_client_c
     }
     const nghttp2_data_provider provider = {.read_callback = grpc__client_read};
     call->stream_id = nghttp2_submit_request(c->session, NULL, nv, n, &provider, call);
+    if (nghttp2_session_get_next_stream_id(c->session) > INT32_MAX) c->draining = c->spent = true;
     if (call->stream_id > 0) return 0;
     return call->stream_id == NGHTTP2_ERR_NOMEM ? E_NOMEM : E_CLOSED;
 }

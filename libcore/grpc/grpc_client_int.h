@@ -66,6 +66,7 @@ struct grpc_client_conn {
     uint64_t ping_sent_ns;
     bool ready;
     bool draining;
+    bool spent; /* the last stream ID has been used */
     bool pinged_too_often;
     bool lost;
 };

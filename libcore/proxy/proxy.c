@@ -14,7 +14,7 @@ enum {
     JOB_PASSES_MAX = 8, /* in one round; jobs that keep deferring others then yield to sockets */
     POOL_IDLE_BYTES = 4 * 1024 * 1024,
     TEXTS_BYTES_MAX = 16 * 1024 * 1024, /* far above any command line */
-    FIRST_READ_MS = 1000,               /* its timeout, and the pause after a failure */
+    FIRST_READ_MS = 1000,               /* its timeout, and the longest pause after a failure */
     LEASING_WAIT_MS = 10 * 1000,        /* for the session, before clients are served without */
     POLL_MS = 2,                        /* for that session, and for the end of a stop */
     STOP_MS = 1000
@@ -133,7 +133,7 @@ static void on_first_read(void *arg, const struct outcome *o)
     p->ordered = o->code == GRPC_OK || proxy__failed_with(o, E_USER_EMPTY);
     p->highest_revision = proxy__revision(o->response);
     if (!p->ordered) proxy__warn(p, "ordering recovery failed, retrying in 1s", o);
-    loop_timer_start(p->timer, p->ordered ? 0 : FIRST_READ_MS, 0);
+    loop_timer_start(p->timer, p->ordered ? 0 : backoff_next_ms(&p->first_read_pauses), 0);
 }
 
 static void start_first_read(struct proxy *p)
@@ -198,6 +198,7 @@ int proxy_open(const struct proxy_opts *opts, struct loop *loop, struct proxy **
     arena_init(&p->texts, opts->alloc, TEXTS_BYTES_MAX);
     list_init(&p->jobs);
     list_init(&p->conns);
+    backoff_init(&p->first_read_pauses, FIRST_READ_MS / 4, FIRST_READ_MS, os_seed());
     map_bytes_init(&p->keepers, p->alloc, p->seed);
     proxy__cache_init(&p->cache, opts->alloc, p->seed);
     proxy__methods_init(p);

@@ -11,7 +11,8 @@ enum {
     SNIFF_TIMEOUT_S = 20,                /* for the TLS handshake and the first bytes */
     LINGER_S = 10,                       /* for a client to take the last bytes */
     REQUEST_BYTES_MIN = 4 * 1024 * 1024, /* accepted whatever --max-send-bytes is, as upstream */
-    HTTP_BODY_BYTES_MAX = 4096,          /* no route reads a body */
+    BODY_TIMEOUT_S = 120,                /* no route reads a body, so any size is dropped */
+    PATH_BYTES_MAX = 64,                 /* more than that of any route */
     /* Calls of one connection that return values: in flight, and no more begin while so many bytes
      * wait for the client. This bounds the responses that pile up for one that does not read. */
     ADMITTED_MAX = 128,
@@ -25,14 +26,16 @@ struct conn {
     struct net_conn *net;
     struct grpc_conn *grpc;
     struct http1_conn *http;
-    struct exchange *exchange; /* of `http` */
-    struct list waiting;       /* calls that are not admitted yet */
+    const struct http1_request *request; /* whose body is being dropped */
+    struct exchange *exchange;           /* of `http` */
+    struct list waiting;                 /* calls that are not admitted yet */
     size_t admitted_count;
     struct job flush;
     struct loop_timer *timer;
     uint64_t armed_ns;
-    uint64_t close_ns; /* it is closed by then, if it has no protocol yet or is over */
-    bool over;         /* what is left is sent, and then it is closed */
+    uint64_t
+        close_ns; /* it is closed by then, if it has no protocol yet, sends a body, or is over */
+    bool over;    /* what is left is sent, and then it is closed */
     bool eof;
     uint8_t first[SNIFF_BYTES_MAX];
     size_t first_len;
@@ -106,10 +109,25 @@ static void respond_http1(void *arg, int status, const char *type, struct bytes 
     defer_flush(c);
 }
 
-static void on_http1_request(void *arg, struct http1_conn *http, const struct http1_request *req)
+/* The response waits for the end of the body: a client that is still sending would be reset. */
+static void on_http1_head(void *arg, struct http1_conn *http, const struct http1_request *req)
 {
     struct conn *c = http1_conn_data(http);
-    proxy__web_request(c->listener->p, req, &c->exchange, respond_http1, c);
+    http1_stream_body(http);
+    c->request = req;
+    c->close_ns = proxy__now() + BODY_TIMEOUT_S * PROXY_SECOND_NS;
+}
+
+static void on_http1_body(void *arg, struct http1_conn *http, struct bytes piece)
+{
+    /* No route reads a body. */
+}
+
+static void on_http1_body_end(void *arg, struct http1_conn *http)
+{
+    struct conn *c = http1_conn_data(http);
+    c->close_ns = GRPC_NEVER;
+    proxy__web_request(c->listener->p, c->request, &c->exchange, respond_http1, c);
 }
 
 static void on_http1_abort(void *arg, struct http1_conn *http)
@@ -124,6 +142,9 @@ struct plain {
     struct grpc_call *call;
     struct exchange *exchange;
     bool head;
+    bool in_body;
+    char method[sizeof "OPTIONS"]; /* both may be truncated */
+    char path[PATH_BYTES_MAX];
 };
 
 static void respond_http2(void *arg, int status, const char *type, struct bytes body)
@@ -141,6 +162,18 @@ static void respond_http2(void *arg, int status, const char *type, struct bytes 
     proxy__release(r->p, r, sizeof *r);
 }
 
+static void serve_http2(struct plain *r)
+{
+    const struct http1_request req = {.method = bytes_str(r->method),
+                                      .path = bytes_of(r->path, strcspn(r->path, "?"))};
+    proxy__web_request(r->p, &req, &r->exchange, respond_http2, r);
+}
+
+static void copy_text(char *out, size_t cap, struct bytes text)
+{
+    if (text.len > 0) memcpy(out, text.data, text.len < cap ? text.len : cap - 1);
+}
+
 static void on_http2_request(void *arg, struct grpc_call *call, const struct grpc_http_head *head)
 {
     const struct conn *c = grpc_conn_data(grpc_call_conn(call));
@@ -149,12 +182,24 @@ static void on_http2_request(void *arg, struct grpc_call *call, const struct grp
         grpc_call_reset(call, H2_INTERNAL_ERROR);
         return;
     }
-    *r = (struct plain){c->listener->p, call, NULL, bytes_eq(head->method, bytes_str("HEAD"))};
-    struct http1_request req = {.method = head->method, .path = head->path};
-    const uint8_t *query = req.path.len > 0 ? memchr(req.path.data, '?', req.path.len) : NULL;
-    if (query != NULL) req.path.len = (size_t)(query - req.path.data);
+    /* A gRPC stream that has reached the metrics listener may never end its body. */
+    const struct bytes grpc = bytes_str("application/grpc");
+    bool is_grpc = head->content_type.len >= grpc.len &&
+                   bytes_eq(bytes_of(head->content_type.data, grpc.len), grpc);
+    *r = (struct plain){.p = c->listener->p,
+                        .call = call,
+                        .head = bytes_eq(head->method, bytes_str("HEAD")),
+                        .in_body = head->has_body && !is_grpc};
+    copy_text(r->method, sizeof r->method, head->method);
+    copy_text(r->path, sizeof r->path, head->path);
     grpc_call_set_data(call, r);
-    proxy__web_request(r->p, &req, &r->exchange, respond_http2, r);
+    if (!r->in_body) serve_http2(r);
+}
+
+static void on_http2_body_end(void *arg, struct grpc_call *call, void *data)
+{
+    struct plain *r = data;
+    if (r->in_body) serve_http2(r);
 }
 
 static void on_http2_body(void *arg, struct grpc_call *call, void *data, struct bytes piece)
@@ -241,9 +286,16 @@ static uint64_t or_never(uint64_t ns)
 
 static void begin_grpc(struct conn *c, uint64_t now)
 {
-    static const struct grpc_http_handler PLAIN[] = {
-        {{.on_message = on_http2_body, .on_cancel = on_http2_cancel}, on_http2_request, false},
-        {{.on_message = on_http2_body, .on_cancel = on_http2_cancel}, on_http2_request, true}};
+    static const struct grpc_http_handler PLAIN[] = {{{.on_message = on_http2_body,
+                                                       .on_cancel = on_http2_cancel,
+                                                       .on_half_close = on_http2_body_end},
+                                                      on_http2_request,
+                                                      false},
+                                                     {{.on_message = on_http2_body,
+                                                       .on_cancel = on_http2_cancel,
+                                                       .on_half_close = on_http2_body_end},
+                                                      on_http2_request,
+                                                      true}};
     struct proxy *p = c->listener->p;
     struct grpc_conn_opts o = grpc_conn_opts_default();
     o.pool = p->pool;
@@ -262,10 +314,11 @@ static void begin_grpc(struct conn *c, uint64_t now)
 
 static void begin_http(struct conn *c, uint64_t now)
 {
-    static const struct http1_handler HANDLER = {.on_request = on_http1_request,
+    static const struct http1_handler HANDLER = {.on_head = on_http1_head,
+                                                 .on_body = on_http1_body,
+                                                 .on_body_end = on_http1_body_end,
                                                  .on_abort = on_http1_abort};
-    struct http1_opts o = http1_opts_default();
-    o.body_bytes_max = HTTP_BODY_BYTES_MAX;
+    const struct http1_opts o = http1_opts_default();
     c->http = http1_conn_new(c->listener->p->opts.alloc, &o, &HANDLER, now);
     if (c->http != NULL) http1_conn_set_data(c->http, c);
 }

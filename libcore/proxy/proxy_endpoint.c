@@ -6,7 +6,7 @@
 
 #include "client/endpoint.h"
 
-enum { PAUSE_MS_MIN = 50, PAUSE_DOUBLINGS_MAX = 5, DIAL_TIMEOUT_MS = 5000 };
+enum { PAUSE_MS_MIN = 50, PAUSE_MS_MAX = 1600, DIAL_TIMEOUT_MS = 5000 };
 
 struct endpoint {
     struct proxy *p;
@@ -14,6 +14,7 @@ struct endpoint {
     struct link *link; /* NULL during the pause */
     struct loop_timer *pause;
     unsigned failures; /* in a row */
+    struct backoff pauses;
 };
 
 struct endpoints {
@@ -26,9 +27,8 @@ struct endpoints {
 
 static void pause_endpoint(struct endpoint *e)
 {
-    unsigned doublings = e->failures < PAUSE_DOUBLINGS_MAX ? e->failures : PAUSE_DOUBLINGS_MAX;
-    e->failures++;
-    loop_timer_start(e->pause, (uint64_t)PAUSE_MS_MIN << doublings, 0);
+    if (e->failures++ == 0) backoff_init(&e->pauses, PAUSE_MS_MIN, PAUSE_MS_MAX, os_seed());
+    loop_timer_start(e->pause, backoff_next_ms(&e->pauses), 0);
 }
 
 /* Takes the connection from its endpoint, which dials again. */
@@ -36,12 +36,18 @@ static void retire(struct link *l, const char *why)
 {
     struct endpoint *e = l->endpoint;
     if (e == NULL) return;
+    l->endpoint = NULL;
+    e->link = NULL;
+    if (l->grpc != NULL && grpc_client_conn_spent(l->grpc)) {
+        LOG(l->p->opts.log, LOG_INFO, "replacing a connection whose stream IDs are used up",
+            LOGF_STR("endpoint", e->address.place));
+        loop_timer_start(e->pause, 0, 0);
+        return;
+    }
     /* The loss and the first failure to dial are logged, but not each further attempt. */
     LOG(l->p->opts.log, e->failures < 2 ? LOG_WARN : LOG_DEBUG,
         l->ready ? "lost the connection to an endpoint" : "cannot connect to an endpoint",
         LOGF_STR("endpoint", e->address.place), LOGF_STR("error", why));
-    l->endpoint = NULL;
-    e->link = NULL;
     pause_endpoint(e);
 }
 
@@ -50,7 +56,9 @@ static void link_close(struct link *l, const char *why)
     char reason[ERRMSG_BYTES_MAX];
     retire(l, why);
     if (l->grpc != NULL) {
-        if (grpc_client_conn_pinged_too_often(l->grpc)) l->p->endpoints->ping_interval_ns *= 2;
+        uint64_t *interval_ns = &l->p->endpoints->ping_interval_ns;
+        if (grpc_client_conn_pinged_too_often(l->grpc) && *interval_ns < GRPC_NEVER / 2)
+            *interval_ns *= 2;
         (void)snprintf(reason, sizeof reason, "grpc-proxy: lost the connection to etcd: %s", why);
         grpc_client_conn_lost(l->grpc, reason);
         grpc_client_conn_free(l->grpc);
@@ -73,6 +81,7 @@ static void on_flush(struct job *job)
         size_t len = grpc_client_conn_pull(l->grpc, p->pull_buffer, GRPC_PULL_BYTES, now);
         if (len == 0 || net_write(l->net, bytes_of(p->pull_buffer, len)) < 0) break;
     }
+    if (grpc_client_conn_spent(l->grpc)) retire(l, "");
     bool idle = grpc_client_conn_call_count(l->grpc) == 0;
     if (grpc_client_conn_done(l->grpc) || (l->endpoint == NULL && idle)) {
         link_close(l, "the server has closed it or does not respond");
@@ -124,6 +133,7 @@ static void on_opened(void *arg)
     o.scheme = address->tls ? "https" : "http";
     o.recv_bytes_max = po->recv_bytes_max;
     o.send_bytes_max = UINT32_MAX; /* proxy__forward() checks it */
+    o.outlives_ids = true;
     o.keepalive_without_calls = po->dial_ping_without_calls;
     if (po->dial_ping_interval_ns > 0) o.keepalive_time_ns = l->p->endpoints->ping_interval_ns;
     if (po->dial_ping_timeout_ns > 0) o.keepalive_timeout_ns = po->dial_ping_timeout_ns;

@@ -6,9 +6,11 @@
 #define PROXY_PROXY_INT_H
 
 #include "base/arena.h"
+#include "base/backoff.h"
 #include "grpc/grpc_client.h"
 #include "http1/http1.h"
 #include "net/net.h"
+#include "os/seed.h"
 #include "proxy/cache.h"
 #include "proxy/forward.h"
 #include "proxy/keys.h"
@@ -27,7 +29,8 @@ enum {
     /* Of all calls, requests in flight, watchers and keep-alives together. */
     PROXY_HELD_BYTES_MAX = 512 * 1024 * 1024,
     PROXY_CALL_QUEUE_BYTES = 256 * 1024, /* responses that wait for one client stream */
-    PROXY_RETRY_MS = 100,                /* before a broken stream is opened again */
+    PROXY_RETRY_MS = 100,                /* before a broken stream is opened again, at first */
+    PROXY_RETRY_MS_MAX = 1000,           /* and when it keeps breaking; below the shortest TTL */
     PROXY_CODES = GRPC_UNAUTHENTICATED + 1,
     PROXY_METHODS_MAX = 64
 };
@@ -95,7 +98,8 @@ struct proxy {
     struct grpc_pool *pool;
     const struct alloc *alloc; /* the pool's */
     struct arena texts;        /* for the life of the proxy */
-    uint64_t seed;             /* of hash maps */
+    struct backoff first_read_pauses;
+    uint64_t seed; /* of hash maps */
     size_t held_bytes;
     uint8_t *pull_buffer; /* lent to the connection that is being written */
 

@@ -18,7 +18,8 @@ struct keeper {
     struct list sent;
     struct job job;
     struct loop_timer *pause; /* before a stream is opened again */
-    bool singly;              /* one renewal at a time, to find the one that the server rejects */
+    struct backoff pauses;
+    bool singly; /* one renewal at a time, to find the one that the server rejects */
     size_t bytes;
 };
 
@@ -120,6 +121,7 @@ static void on_renewed(void *arg, struct bytes msg)
 {
     struct keeper *k = arg;
     struct renewal *r = map_u64_get(&k->renewals, (uint64_t)proxy__number(msg, LEASE_ID));
+    backoff_reset(&k->pauses);
     if (r == NULL) return;
     while (!list_empty(&r->waiters)) {
         struct client *c = first_waiter(r)->client;
@@ -160,7 +162,7 @@ static void on_keeper_end(void *arg, const struct outcome *o)
     }
     list_splice_back(&k->sent, &k->unsent);
     list_splice_back(&k->unsent, &k->sent);
-    loop_timer_start(k->pause, broke ? PROXY_RETRY_MS : 0, 0);
+    loop_timer_start(k->pause, broke ? backoff_next_ms(&k->pauses) : 0, 0);
 }
 
 static void on_sentinel_message(void *arg, struct bytes msg)
@@ -172,7 +174,8 @@ static void on_sentinel_end(void *arg, const struct outcome *o)
 {
     struct keeper *k = arg;
     if (proxy__failed_with(o, E_NO_LEADER)) fail_clients(k, o);
-    loop_timer_start(k->pause, PROXY_RETRY_MS, 0);
+    /* The two streams break together, and share one pause. */
+    if (k->forward != NULL) loop_timer_start(k->pause, backoff_next_ms(&k->pauses), 0);
 }
 
 /* Not every server ends an idle keep-alive stream when it loses its leader, but each ends a watch
@@ -210,7 +213,7 @@ static void on_pause(void *arg)
     struct keeper *k = arg;
     int rc = k->forward == NULL ? open_stream(k) : 0;
     if (rc == 0 && k->origin.needs_leader && k->sentinel == NULL) rc = open_sentinel(k);
-    if (rc < 0) loop_timer_start(k->pause, PROXY_RETRY_MS, 0);
+    if (rc < 0) loop_timer_start(k->pause, backoff_next_ms(&k->pauses), 0);
 }
 
 static struct keeper *keeper_new(struct proxy *p, struct bytes name, const struct origin *origin)
@@ -226,6 +229,7 @@ static struct keeper *keeper_new(struct proxy *p, struct bytes name, const struc
     k->bytes = bytes;
     k->name = proxy__store(name, &space);
     k->origin = proxy__origin_copy(&shared, space);
+    backoff_init(&k->pauses, PROXY_RETRY_MS, PROXY_RETRY_MS_MAX, os_seed());
     list_init(&k->clients);
     list_init(&k->unsent);
     list_init(&k->sent);

@@ -17,7 +17,7 @@ struct write {
     struct buf end;
     int64_t free_revision; /* at which no other proxy owned any of the keys */
     struct loop_timer *pause;
-    uint64_t pause_ms;
+    struct backoff pauses;
     bool uncertain; /* it has been sent, and may have been executed or may still be */
 };
 
@@ -84,8 +84,7 @@ static void send_txn(struct write *w, struct writer *txn, const struct forward_e
 
 static void pause_write(struct write *w)
 {
-    loop_timer_start(w->pause, w->pause_ms, 0);
-    w->pause_ms = 2 * w->pause_ms < PAUSE_MS_MAX ? 2 * w->pause_ms : PAUSE_MS_MAX;
+    loop_timer_start(w->pause, backoff_next_ms(&w->pauses), 0);
 }
 
 static void on_revoked(void *arg, const struct outcome *o)
@@ -97,7 +96,7 @@ static void on_revoked(void *arg, const struct outcome *o)
         proxy__finish(c, o->code, o->text);
         return;
     }
-    if (o->code == GRPC_OK) w->pause_ms = PAUSE_MS_MIN;
+    if (o->code == GRPC_OK) backoff_reset(&w->pauses);
     pause_write(w);
 }
 
@@ -212,7 +211,7 @@ void proxy__leasing_write(struct call *c)
         return;
     }
     w->call = c;
-    w->pause_ms = PAUSE_MS_MIN;
+    backoff_init(&w->pauses, PAUSE_MS_MIN, PAUSE_MS_MAX, proxy__now()); /* no system call */
     buf_init(&w->end, c->p->alloc, UINT32_MAX);
     list_push_back(&c->p->leasing->writes, &w->link);
     int rc = collect_ranges(w);

@@ -3,7 +3,15 @@
 
 #include "proxy/endpoint.h"
 
-enum { RETRY_MS = 1000, RENEWAL_RETRY_MS = 500, TIMEOUT_S = 5 };
+enum { AFTER_DROP_MS = 1000, RETRY_MS_MIN = 500, RETRY_MS_MAX = 4000, TIMEOUT_S = 5 };
+
+/* A renewal must get further attempts before the lease expires. */
+static void retry_later(struct session *s)
+{
+    if (s->lease != 0 && s->expires_ns < proxy__now() + 2 * (RETRY_MS_MAX * PROXY_MS_NS))
+        backoff_reset(&s->pauses);
+    loop_timer_start(s->timer, backoff_next_ms(&s->pauses), 0);
+}
 
 /* Starts a call whose request has one number. */
 static int ask(struct session *s, struct forward_opts opts, int64_t number, struct forward **slot)
@@ -29,7 +37,7 @@ void proxy__session_drop(struct session *s)
     if (s->timer == NULL) return;
     proxy__forward_cancel(&s->call);
     loop_timer_stop(s->timer);
-    if (s->p->stop_ns == 0) loop_timer_start(s->timer, RETRY_MS, 0);
+    if (s->p->stop_ns == 0) loop_timer_start(s->timer, AFTER_DROP_MS, 0);
     if (s->lease == 0) return;
     if (s->revocation == NULL && proxy__connected(s->p) &&
         ask(s, opts, s->lease, &s->revocation) == 0)
@@ -49,6 +57,7 @@ static void extend(struct session *s, int64_t ttl_s)
     enum { TTL_S_MAX = INT32_MAX }; /* so that nanoseconds do not overflow */
     uint64_t seconds = ttl_s < TTL_S_MAX ? (uint64_t)ttl_s : TTL_S_MAX;
     s->expires_ns = s->asked_ns + seconds * PROXY_SECOND_NS;
+    backoff_reset(&s->pauses);
     loop_timer_start(s->timer, seconds * 1000 / 3, 0);
 }
 
@@ -59,7 +68,7 @@ static void on_granted(void *arg, const struct outcome *o)
     s->refused = ttl_s <= 0;
     if (s->refused) {
         proxy__warn(s->p, "failed to create a session", o);
-        loop_timer_start(s->timer, RETRY_MS, 0);
+        retry_later(s);
         return;
     }
     s->lease = proxy__number(o->response, LEASE_ID);
@@ -76,7 +85,7 @@ static void on_renewed(void *arg, const struct outcome *o)
     } else if (o->code == GRPC_OK) {
         lose(s);
     } else {
-        loop_timer_start(s->timer, RENEWAL_RETRY_MS, 0);
+        retry_later(s);
     }
 }
 
@@ -94,11 +103,12 @@ static void on_timer(void *arg)
     }
     s->asked_ns = proxy__now();
     int rc = s->lease == 0 ? ask(s, grant, s->ttl_s, &s->call) : ask(s, renew, s->lease, &s->call);
-    if (rc < 0) loop_timer_start(s->timer, RETRY_MS, 0);
+    if (rc < 0) retry_later(s);
 }
 
 int proxy__session_open(struct session *s)
 {
+    backoff_init(&s->pauses, RETRY_MS_MIN, RETRY_MS_MAX, os_seed());
     int rc = loop_timer_open(s->p->loop, on_timer, s, &s->timer);
     if (rc == 0) loop_timer_start(s->timer, 0, 0);
     return rc;

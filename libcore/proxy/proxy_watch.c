@@ -91,9 +91,15 @@ void proxy__watcher_fail(struct watcher *w, const struct outcome *o)
 
 void proxy__watcher_break(struct watcher *w)
 {
+    struct watches *hub = w->stream->hub;
+    uint64_t now = proxy__now();
     proxy__watcher_detach(w);
-    list_push_back(&w->stream->hub->broken, &w->link);
-    proxy__watch_tick(w->stream->hub);
+    if (list_empty(&hub->broken)) {
+        if (now > hub->resume_ns + PROXY_RETRY_MS_MAX * PROXY_MS_NS) backoff_reset(&hub->pauses);
+        hub->resume_ns = now + backoff_next_ms(&hub->pauses) * PROXY_MS_NS;
+    }
+    list_push_back(&hub->broken, &w->link);
+    proxy__arm(hub->tick, &hub->armed_ns, hub->resume_ns);
 }
 
 void proxy__watcher_announce(struct watcher *w, int64_t live_next)
@@ -378,6 +384,7 @@ int proxy__watches_open(struct proxy *p)
     proxy__job_init(&hub->progress, on_progress_job);
     int rc = loop_timer_open(p->loop, on_refresh, hub, &hub->refresh);
     if (rc == 0) loop_timer_start(hub->refresh, REFRESH_MS, REFRESH_MS);
+    backoff_init(&hub->pauses, PROXY_RETRY_MS, PROXY_RETRY_MS_MAX, os_seed());
     return rc < 0 ? rc : loop_timer_open(p->loop, on_tick, hub, &hub->tick);
 }
 

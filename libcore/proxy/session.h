@@ -17,6 +17,7 @@ struct session {
     struct forward *call;
     struct forward *revocation;
     struct loop_timer *timer;
+    struct backoff pauses; /* after a failed request */
 };
 
 /* Starts to ask for a lease. The first three fields must be set, and the others zero.

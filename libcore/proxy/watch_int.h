@@ -41,6 +41,8 @@ struct watches {
     struct job progress;     /* checks those streams */
     struct loop_timer *refresh;
     struct loop_timer *tick;
+    struct backoff pauses; /* before broken watchers resume */
+    uint64_t resume_ns;    /* the end of the last such pause */
     uint64_t armed_ns;
     uint64_t progress_serial; /* counts the clients' progress requests */
     uint64_t events_shared;

@@ -1,7 +1,7 @@
 /* The client's side, against our server's side and against scripted frames. */
 #include "rig.h"
 
-#include "grpc/grpc_client.h"
+#include "grpc/grpc_client_int.h"
 
 /* A client and the rig's server, and what the client's calls were told. */
 struct pair {
@@ -545,6 +545,27 @@ static void survives_any_failing_allocation(void **state)
     assert_true(test_heap_every_failure(survive, NULL) > 30);
 }
 
+static void is_done_after_the_call_with_the_last_stream_id(void **state)
+{
+    for (int outlives = 0; outlives < 2; outlives++) {
+        struct pair *p = pair_new();
+        p->client->opts.outlives_ids = outlives;
+        assert_int_equal(nghttp2_session_set_next_stream_id(p->client->session, INT32_MAX - 2), 0);
+        struct grpc_client_call *stream = start(p, "/t.S/Bidi", GRPC_BIDI, GRPC_NEVER);
+        assert_false(grpc_client_conn_draining(p->client));
+        unary(p, "/t.S/Echo", "last", GRPC_NEVER);
+        assert_true(grpc_client_conn_draining(p->client));
+        assert_false(grpc_client_conn_done(p->client));
+        run(p);
+        assert_int_equal(grpc_client_conn_call_count(p->client), 1);
+        assert_int_equal(grpc_client_conn_done(p->client), !outlives);
+        grpc_client_cancel(stream);
+        run(p);
+        assert_true(grpc_client_conn_done(p->client));
+        pair_free(p);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -564,6 +585,7 @@ int main(void)
         RIG_TEST(waits_for_room_under_the_limit_of_streams),
         RIG_TEST(a_lost_connection_ends_all_calls),
         RIG_TEST(a_draining_server_gets_no_new_calls),
+        RIG_TEST(is_done_after_the_call_with_the_last_stream_id),
         RIG_TEST(pings_only_with_calls_open),
         RIG_TEST(understands_what_servers_say),
         RIG_TEST(survives_any_failing_allocation),
