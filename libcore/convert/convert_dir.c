@@ -124,11 +124,23 @@ static int finish_to_lmdb(struct job *j)
     return rc == 0 ? remove_file(j, j->upstream) : rc;
 }
 
+/* Upstream has written the WAL, whatever the file says (storage/history.h). */
+static int remove_log_floor(struct job *j)
+{
+    char path[CONVERT_PATH_BYTES_MAX];
+    struct disk_stat st;
+    snprintf(path, sizeof path, "%s/" DATADIR_LOG_FLOOR, j->o->dir->member);
+    if (j->disk->stat(j->disk->arg, path, &st) == E_NOENT) return 0;
+    int rc = remove_file(j, path);
+    return rc < 0 ? rc : convert__sync_folder(j->disk, path, j->em);
+}
+
 /* Makes the new store from `from`, and puts it in the place of whatever is called db. */
 static int make_lmdb(struct job *j, const char *from)
 {
     char broken[CONVERT_PATH_BYTES_MAX];
     int rc = convert_to_lmdb(j->base, from, j->temp, j->result, j->em);
+    if (rc == 0) rc = remove_log_floor(j);
     if (rc < 0) return rc;
     /* In whatever order these reach the disk: the new store is durable under its temporary name. */
     if (from == j->db) {
@@ -262,6 +274,7 @@ static int remove_own(struct job *j)
     char path[CONVERT_PATH_BYTES_MAX];
     snprintf(path, sizeof path, "%s-lock", j->db);
     int rc = remove_file(j, path);
+    if (rc == 0) rc = remove_log_floor(j);
     snprintf(path, sizeof path, "%s/ballast", j->o->dir->member);
     return rc == 0 ? remove_file(j, path) : rc;
 }

@@ -110,7 +110,7 @@ enum node_to_raft_kind {
     NODE_CONF_CHANGE, /* apply stands at `index`: switch, answer CONF_DONE */
     NODE_PROPOSE,     /* a request of the member itself: `data` */
     NODE_CONFIRM,     /* is this member still the leader? answer READ_OK with confirm */
-    NODE_COMPACT_LOG  /* members that need entries up to `index` are sent a snapshot instead */
+    NODE_COMPACT_LOG  /* members that need entries up to `index` may be sent a snapshot instead */
 };
 
 struct node_to_raft {
@@ -141,9 +141,14 @@ struct node_status {
     _Atomic int state; /* enum raft_state */
     /* A linearizable read needs no round; see node/node_read.h. */
     _Atomic bool reads_alone;
+    _Atomic uint64_t needed_from; /* see node_wal_kept_from() */
     _Atomic bool stopped;
     _Atomic bool handed_over; /* node_raft_hand_over() has ended, with or without success */
 };
+
+/* Returns the index from which the WAL should keep its entries for members that are behind, or 0.
+ * `room_bytes` is what the member may still write before its disk is low. Any thread. */
+raft_index node_wal_kept_from(const struct node_status *status, int64_t room_bytes);
 
 /* Gives the entry that raises `alarm`, with `request_id`; NULL without memory. Any thread. */
 struct rcbuf *node_alarm_entry(const struct alloc *alloc, struct pb_alarm alarm,

@@ -89,6 +89,7 @@ static int tell_roles(struct node_raft *n)
         node__out_note(n, (struct node_to_apply){.kind = NODE_LEADER, .term = term});
         n->leading = true;
         n->led_term = term;
+        node__log_step(n);
     }
     if (st.lead != 0) n->failed_lead = 0;
     if (st.lead == n->lead_told) return 0;
@@ -498,6 +499,7 @@ static int on_applied(struct node_raft *n, const struct node_to_raft *note)
     int rc = raft_applied(n->core, note->index);
     if (rc == 0) node__log_applied(n);
     if (rc == 0 && note->index >= n->transfers.installing) n->transfers.installing = 0;
+    if (rc == 0 && note->ack) node__log_step(n); /* the members may have changed */
     if (rc == 0 && note->ack)
         node__out_note(n, (struct node_to_apply){.kind = NODE_NOTED, .index = note->index});
     return rc;
@@ -510,7 +512,7 @@ int node_raft_note(struct node_raft *n, struct node_to_raft *note)
     if (rc < 0) return rc;
     switch (note->kind) {
     case NODE_APPLIED: return on_applied(n, note);
-    case NODE_CONF_CHANGE: return on_conf_change(n, note);
+    case NODE_CONF_CHANGE: node__log_conf_change(n, note); return on_conf_change(n, note);
     case NODE_PROPOSE: return node__own_proposal(n, note);
     case NODE_CONFIRM: n->confirm_wanted = true; return 0;
     case NODE_COMPACT_LOG:
@@ -580,7 +582,7 @@ int node_raft_new(const struct node_raft_opts *opts, const struct raft_restored 
     list_init(&n->next_round);
     list_init(&n->moves);
     list_init(&n->transfers.arrivals);
-    n->kept_index = restored->snapshot.index;
+    node__log_init(n, restored);
     int rc = make_core(n, restored, first, first_count, em);
     if (rc < 0) {
         node_raft_free(n);

@@ -9,6 +9,7 @@
 #define NODE_NODE_RAFT_H
 
 #include "node/node.h"
+#include "node/node_log_sizes.h"
 #include "node/node_transfer.h"
 
 struct node_raft;
@@ -19,6 +20,11 @@ struct node_raft_opts {
     int64_t tick_ns;         /* H */
     int64_t timeout_ns;      /* T; 0: 5 s + 2 E */
     bool pre_vote;
+    /* Entries before a COMPACT_LOG are still sent while they are fewer bytes than the store. */
+    bool floor_by_size;
+    raft_index floor_wanted;            /* as if a COMPACT_LOG had named it */
+    raft_index refused_index;           /* of the last addition of a learner that was refused */
+    const struct node_log_sizes *sizes; /* of the WAL's entries; copied; may be NULL */
     uint64_t seed;
     struct node_ids *ids; /* borrowed for life; shared */
     struct node_status
@@ -83,6 +89,9 @@ bool node_raft_snapshot(struct node_raft *n, const struct raft_message *m);
 
 /* Reports the outcome of a SEND_SNAPSHOT; required once for each. */
 void node_raft_snapshot_sent(struct node_raft *n, raft_id id, bool ok);
+
+/* Reports how many bytes a snapshot would be; until then, no size limits the entries that are sent. */
+void node_raft_store_bytes(struct node_raft *n, uint64_t bytes);
 
 /* Completes a LOAD. Ownership and errors are those of raft_loaded(). */
 int node_raft_loaded(struct node_raft *n, const struct raft_load *load, int rc,

@@ -92,6 +92,9 @@ struct node_raft {
     size_t kept_bytes;
     size_t backlog_bound; /* bytes waiting for apply when last summed, plus all received since */
     raft_index floor_wanted;
+    raft_index refused_index; /* as in the options */
+    uint64_t store_bytes;
+    struct node_log_sizes sizes;
     raft_index offered_index; /* of the snapshot that raft knows of */
     int64_t catch_up_until_ns;
     struct node__transfers transfers;
@@ -150,10 +153,12 @@ int node__forwarded_proposal(struct node_raft *n, const struct raft_message *m);
 void node__fail_waiting(struct node_raft *n, int error);
 
 /* The log. */
+void node__log_init(struct node_raft *n, const struct raft_restored *restored);
 /* More entries are applied, or more of the applied ones are synced. */
 void node__log_applied(struct node_raft *n);
 /* Counts the entries of the append `m`. False if apply is so far behind that it must be dropped. */
 bool node__log_admits(struct node_raft *n, const struct raft_message *m);
+void node__log_conf_change(struct node_raft *n, const struct node_to_raft *note);
 void node__log_step(struct node_raft *n);
 
 /* Leadership. `out` holds NODE__FOLLOWERS_MAX items. */

@@ -3,8 +3,10 @@
  *
  *      floor ...... read from the WAL ...... first .... in memory .... applied .... last
  *
- * The floor starts at the snapshot that the member started from, so entries at or below a restored
- * or installed snapshot are never sent. */
+ * The floor only rises. It is never below a restored, converted or installed snapshot
+ * (storage/history.h), nor below the addition of a learner that was refused. Otherwise it follows
+ * COMPACT_LOG, and with `floor_by_size` only as far as the entries outweigh the store. See
+ * doc/decisions/catch-up.md. */
 #include "node/node_raft_int.h"
 
 enum {
@@ -15,6 +17,20 @@ enum {
 
 /* How long the floor waits for a follower that has just received a snapshot, as upstream. */
 #define CATCH_UP_NS INT64_C(30000000000)
+
+/* With less room on the disk, no segment is kept for another member. */
+#define KEEPING_ROOM_BYTES (INT64_C(512) * 1024 * 1024)
+
+void node__log_init(struct node_raft *n, const struct raft_restored *restored)
+{
+    ASSERT(n->opts.floor_wanted <= restored->snapshot.index);
+    n->kept_index = restored->snapshot.index;
+    n->floor_wanted = n->opts.floor_wanted;
+    n->refused_index = n->opts.refused_index;
+    n->store_bytes = UINT64_MAX;
+    if (n->opts.sizes != NULL) n->sizes = *n->opts.sizes;
+    n->opts.sizes = NULL;
+}
 
 static size_t kept_bytes_of(const struct node_raft *n, raft_index index)
 {
@@ -48,8 +64,11 @@ void node__log_applied(struct node_raft *n)
     raft_status(n->core, &st);
     raft_index index = settled_index(&st);
     ASSERT(index <= st.hard_state.commit);
-    while (n->kept_index < index)
-        n->kept_bytes += kept_bytes_of(n, ++n->kept_index);
+    while (n->kept_index < index) {
+        size_t bytes = kept_bytes_of(n, ++n->kept_index);
+        n->kept_bytes += bytes;
+        node_log_sizes_add(&n->sizes, n->kept_index, bytes - KEPT_ENTRY_OVERHEAD_BYTES);
+    }
     evict(n, node__follower_count(n) == 0 ? index : 0);
 }
 
@@ -86,6 +105,64 @@ static bool floor_held(struct node_raft *n, raft_index index)
     return lagging && n->now_ns < n->catch_up_until_ns;
 }
 
+/* The apply half names no member in a change that it has refused. */
+void node__log_conf_change(struct node_raft *n, const struct node_to_raft *note)
+{
+    ASSERT(note->kind == NODE_CONF_CHANGE);
+    if (note->conf.type == RAFT_CONF_ADD_LEARNER && note->conf.node_id == 0)
+        n->refused_index = note->index;
+}
+
+static raft_index higher(raft_index a, raft_index b)
+{
+    return a > b ? a : b;
+}
+
+static raft_index lower(raft_index a, raft_index b)
+{
+    return a < b ? a : b;
+}
+
+/* A member with an empty log gets the store as soon as upstream would send it: that member would
+ * judge every old change of members by its own flags. */
+static void raise_floor(struct node_raft *n, const struct raft_status *st, raft_index reach)
+{
+    raft_index wanted = lower(n->floor_wanted, n->kept_index);
+    raft_index floor = n->opts.floor_by_size ? lower(wanted, higher(reach, 1)) : wanted;
+    ASSERT(st->floor < st->first);
+    if (floor > st->floor && st->state == RAFT_LEADER && floor_held(n, floor)) wanted = floor = 0;
+    if (n->refused_index <= n->kept_index) floor = higher(floor, n->refused_index);
+    evict(n, higher(wanted, floor));
+    if (floor > st->floor) raft_compact(n->core, floor);
+    node_log_sizes_drop(&n->sizes, floor);
+}
+
+/* Returns the lowest index from `from` on that a follower may still ask for, or 0. */
+static raft_index needed_from(const struct node_raft *n, raft_index from)
+{
+    struct raft_progress_status followers[NODE__FOLLOWERS_MAX];
+    size_t count = node__followers(n, followers);
+    raft_index lowest = 0;
+    ASSERT(from > 0);
+    for (size_t i = 0; i < count; i++) {
+        raft_index index = higher(followers[i].match, from);
+        if (followers[i].next >= from && (lowest == 0 || index < lowest)) lowest = index;
+    }
+    return lowest;
+}
+
+raft_index node_wal_kept_from(const struct node_status *status, int64_t room_bytes)
+{
+    ASSERT(status != NULL);
+    return room_bytes < KEEPING_ROOM_BYTES ? 0 : atomic_load(&status->needed_from);
+}
+
+void node_raft_store_bytes(struct node_raft *n, uint64_t bytes)
+{
+    ASSERT(n->core != NULL);
+    n->store_bytes = bytes;
+}
+
 void node__log_step(struct node_raft *n)
 {
     struct raft_status st;
@@ -96,10 +173,10 @@ void node__log_step(struct node_raft *n)
     if (leads && st.applied > n->offered_index &&
         raft_set_snapshot(n->core, st.applied, raft_conf(n->core), NULL) == 0)
         n->offered_index = st.applied;
-    raft_index floor = n->floor_wanted < settled_index(&st) ? n->floor_wanted : settled_index(&st);
-    if (floor <= st.floor || (leads && floor_held(n, floor))) return;
-    evict(n, floor);
-    raft_compact(n->core, floor);
+    raft_index reach = node_log_sizes_reach(&n->sizes, n->store_bytes);
+    raise_floor(n, &st, reach);
+    raft_index from = higher(higher(reach, st.floor), 1);
+    atomic_store(&n->opts.status->needed_from, leads ? needed_from(n, from) : 0);
 }
 
 int node_raft_loaded(struct node_raft *n, const struct raft_load *load, int rc,
@@ -127,5 +204,6 @@ bool node_raft_snapshot(struct node_raft *n, const struct raft_message *m)
     if (after.first == before.first) return false;
     n->kept_index = n->transfers.installing = after.first - 1;
     n->kept_bytes = 0;
+    node_log_sizes_reset(&n->sizes, n->kept_index);
     return true;
 }

@@ -29,6 +29,7 @@ static int raft_new_half(struct server *s, struct start *st, struct errmsg *em)
                  .election_ticks = (uint32_t)(c->election_timeout / c->heartbeat_interval),
                  .tick_ns = (int64_t)c->heartbeat_interval * 1000000,
                  .pre_vote = c->pre_vote,
+                 .floor_by_size = c->origin[CONFIG_snapshot_catchup_entries] == CONFIG_FROM_DEFAULT,
                  .ids = &s->ids,
                  .status = &s->status,
                  .alloc = s->alloc,

@@ -34,6 +34,7 @@ struct control {
     bool auto_compacting; /* one is under way */
     struct work purge;    /* of old .snap files */
     atomic_bool purging;  /* a worker has `purge` */
+    atomic_bool wal_kept; /* segments beyond --max-wals were kept for a member */
     uint64_t purge_due_ns;
     struct signals *signals;
     struct task ready_task, stopped_task, fatal_task;
@@ -53,8 +54,10 @@ int server__stop_init(struct server *s);
 void server__on_signal(void *arg, int signum);
 /* Stops a member that was removed from the cluster. At each tick. */
 void server__removal_tick(struct server *s);
-/* Removes old .snap files when that is due. At each tick. */
+/* Removes old files when that is due. At each tick. */
 void server__purge_tick(struct server *s);
+/* Removes the WAL segments that neither --max-wals nor a member that is away keeps. A worker. */
+void server__purge_wal(struct server *s);
 /* Ends all threads and frees everything that start() made, from whatever point it reached. False when something did not
  * come home: all threads have ended, and the memory is left as it is. */
 bool server__take_down(struct server *s);

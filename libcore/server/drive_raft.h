@@ -5,6 +5,7 @@
 #include "node/node_raft.h"
 #include "os/actor.h"
 #include "server/item.h"
+#include "wal/wal_read.h"
 
 struct server;
 
@@ -21,6 +22,7 @@ enum raft_input {
 struct raft_driver {
     struct node_raft *node;
     struct actor actor;
+    struct wal_places places; /* of read_back.c */
     struct lone_input tick, hand_over, stop;
 };
 

@@ -226,11 +226,9 @@ static void work_purge(struct work *w)
     struct snapshot_item *item = snapshot_of(w);
     struct server *s = item->s;
     const struct storage storage = server__storage(s);
-    bool frugal = atomic_load(&s->space.frugal);
-    size_t keep = s->config->max_wals;
-    if (keep > 0 && frugal) keep = 1;
     /* While there is space, the .snap files are left to purge.c. */
-    storage_purge(&storage, frugal ? s->config->max_snapshots : 0, keep);
+    if (atomic_load(&s->space.frugal)) storage_purge_snaps(&storage, s->config->max_snapshots);
+    server__purge_wal(s);
     storage_drop_received(&storage, item->index);
     server__apply_post(s, &item->input, APPLY_IN_SNAPSHOT, false);
 }

@@ -9,6 +9,7 @@
 #ifndef STORAGE_START_H
 #define STORAGE_START_H
 
+#include "storage/history.h"
 #include "storage/storage.h"
 #include "storage/tables.h"
 #include "wal/wal_read.h"
@@ -23,6 +24,7 @@ struct storage_start {
     struct wal_snapshot snapshot; /* after which the entries in `contents` begin */
     raft_index floor;             /* the snapshot's index before applied entries were skipped */
     raft_index newest_snapshot;
+    struct storage_history history;
     struct wal_survey survey;
     struct wal_contents contents;
 };

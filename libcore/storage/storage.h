@@ -62,8 +62,10 @@ int storage_sync(struct storage_writer *w, struct errmsg *em);
  * keeps one more when a segment begins exactly there, and so does this unless `frugal`. */
 void storage_release(struct storage_writer *w, raft_index index, bool frugal);
 
-/* Deletes the oldest .snap files and released segments, down to the given counts (0: keep all).
+/* These delete the oldest .snap files, or released segments, down to `count` (0: keep all).
  * Failures are only logged, since they cost nothing but space. Any thread. */
-void storage_purge(const struct storage *s, size_t snap_count, size_t segment_count);
+void storage_purge_snaps(const struct storage *s, size_t count);
+/* The segments with the entries from `from` on (0: none) stay. Returns whether that kept one. */
+bool storage_purge_wal(const struct storage *s, size_t count, raft_index from);
 
 #endif

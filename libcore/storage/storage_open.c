@@ -152,6 +152,9 @@ int storage_open(struct storage_start *st, const struct storage_open_opts *o, st
     int rc = o->wal_exists ? open_old_store(st, o, em) : open_new_store(&st->storage, o, em);
     if (rc == 0) rc = storage_state_check(o->state, em);
     if (rc < 0) return rc;
-    return o->wal_exists ? storage_open_wal(st, o->state->consistent_index, em)
-                         : storage_create_wal(st, o->member_id, o->cluster_id, em);
+    rc = o->wal_exists ? storage_open_wal(st, o->state->consistent_index, em)
+                       : storage_create_wal(st, o->member_id, o->cluster_id, em);
+    if (rc < 0) return rc;
+    storage_history_open(&st->history, &st->storage, st->newest_snapshot, !o->wal_exists);
+    return 0;
 }

@@ -37,6 +37,8 @@ int storage_survey(struct storage_start *st, raft_index consistent_index, struct
     struct wal_survey *survey = &st->survey;
     struct wal_opts opts = *s->opts;
     opts.applied = st->rebuilds ? 0 : consistent_index;
+    const struct wal_observer observer = storage_history_observer(&st->history);
+    opts.observer = &observer;
     wal_survey_deinit(survey);
     int rc = wal_survey(&opts, s->dir->wal, &guess, survey, em);
     if (rc < 0) {
@@ -199,6 +201,7 @@ int storage_new_raft(const struct storage_start *st, const struct storage_state 
     struct raft_conf_state conf;
     struct raft_restored restored;
     struct raft_entry *forced = NULL;
+    struct node_raft_opts node = opts->node;
     struct node_disk_state disk = disk_state(st, state);
     disk.conf = &conf;
     int rc = node_conf_of_members(state->members, &conf);
@@ -206,8 +209,13 @@ int storage_new_raft(const struct storage_start *st, const struct storage_state 
     if (rc < 0) return rc;
     restored.loadable = true;
     restored.floor = st->floor;
+    if (node.floor_by_size && st->history.floor < st->floor) restored.floor = st->history.floor;
+    node.floor_wanted = st->floor;
+    node.refused_index =
+        storage_history_refusal(&st->history, state->members, state->consistent_index);
+    node.sizes = &st->history.sizes;
     if (opts->force_new_cluster) rc = force_new_cluster(st, &disk, &restored, &forced, em);
-    if (rc == 0) rc = node_raft_new(&opts->node, &restored, NULL, 0, out, em);
+    if (rc == 0) rc = node_raft_new(&node, &restored, NULL, 0, out, em);
     if (forced != NULL) raft_entries_free(st->storage.opts->alloc, forced, restored.entry_count);
     return rc;
 }

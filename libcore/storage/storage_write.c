@@ -77,12 +77,19 @@ void storage_release(struct storage_writer *w, raft_index index, bool frugal)
     wal_release(w->wal, frugal ? index + 1 : index);
 }
 
-void storage_purge(const struct storage *s, size_t snap_count, size_t segment_count)
+void storage_purge_snaps(const struct storage *s, size_t count)
 {
     const struct snap_opts o = storage_snap_opts(s);
     struct errmsg em = {""};
-    if (snap_purge(&o, s->dir->snap, ".snap", snap_count, NULL, &em) < 0)
+    if (snap_purge(&o, s->dir->snap, ".snap", count, NULL, &em) < 0)
         LOG(o.log, LOG_WARN, "failed to remove old snapshot files", LOGF_STR("error", em.text));
-    if (wal_purge(s->opts, s->dir->wal, segment_count, NULL, &em) < 0)
-        LOG(o.log, LOG_WARN, "failed to remove old WAL files", LOGF_STR("error", em.text));
+}
+
+bool storage_purge_wal(const struct storage *s, size_t count, raft_index from)
+{
+    struct errmsg em = {""};
+    int rc = wal_purge_before(s->opts, s->dir->wal, count, from, NULL, &em);
+    if (rc < 0)
+        LOG(s->opts->log, LOG_WARN, "failed to remove old WAL files", LOGF_STR("error", em.text));
+    return rc > 0;
 }

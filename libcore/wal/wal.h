@@ -45,6 +45,15 @@ struct wal_snapshot {
     raft_term term;
 };
 
+struct pb_entry;
+
+/* Is shown the entries and snapshot records of a log in their order, overwritten ones included. */
+struct wal_observer {
+    void (*entry)(void *arg, const struct pb_entry *e);
+    void (*snapshot)(void *arg, struct wal_snapshot s);
+    void *arg;
+};
+
 /* Borrowed for the call, its members for the life of the handle. */
 struct wal_opts {
     const struct disk *disk;
@@ -55,6 +64,7 @@ struct wal_opts {
     uint64_t contents_bytes_max; /* 0: WAL_CONTENTS_BYTES_MAX */
     raft_index applied;          /* entries up to it need not be kept in wal_contents; see there */
     bool unsafe_no_sync;         /* --unsafe-no-fsync: wal_sync() only flushes */
+    const struct wal_observer *observer; /* of wal_survey(), during the call; may be NULL */
 };
 
 struct wal;
@@ -184,5 +194,10 @@ int wal_cut_off(const struct wal_opts *o, const char *dir, const char *path, str
  * `*removed` (may be NULL) counts. Any thread; the log may be open. */
 int wal_purge(const struct wal_opts *o, const char *dir, size_t keep, size_t *removed,
               struct errmsg *em);
+
+/* Likewise, but the segments with the entries from `from` on (0: none) stay. Returns 1 if that has
+ * kept one, else 0 or an error. */
+int wal_purge_before(const struct wal_opts *o, const char *dir, size_t keep, raft_index from,
+                     size_t *removed, struct errmsg *em);
 
 #endif

@@ -15,6 +15,7 @@ struct slice {
     uint64_t bytes;
     struct raft_entry *v; /* room for hi - lo of the beginning */
     size_t count;
+    struct wal_place place; /* of the entry that was taken last */
 };
 
 static void drop_from(struct slice *s, size_t keep)
@@ -26,7 +27,7 @@ static void drop_from(struct slice *s, size_t keep)
     }
 }
 
-static int take(struct slice *s, const struct pb_entry *e)
+static int take(struct slice *s, const struct pb_entry *e, struct wal_place place)
 {
     ASSERT(e->index >= s->lo);
     size_t at = (size_t)(e->index - s->lo);
@@ -45,17 +46,19 @@ static int take(struct slice *s, const struct pb_entry *e)
     }
     s->v[s->count++] = (struct raft_entry){e->term, e->index, (enum raft_entry_type)e->type, data};
     s->bytes += e->data.len;
+    s->place = place;
+    s->place.index = e->index;
     return 0;
 }
 
-static int on_entry(struct slice *s, const struct wal_view *v)
+static int on_entry(struct slice *s, const struct wal_view *v, struct wal_place place)
 {
     struct pb_entry e;
     if (pb_entry_decode(v->data, &e) < 0 || e.type < RAFT_ENTRY_NORMAL ||
         e.type > RAFT_ENTRY_CONF_CHANGE_V2)
         return E_CORRUPT;
     if (e.index >= s->hi) return 0;
-    if (e.index >= s->lo) return take(s, &e);
+    if (e.index >= s->lo) return take(s, &e, place);
     drop_from(s, 0); /* what came behind it is void */
     return 0;
 }
@@ -73,7 +76,8 @@ static int collect(struct wal_reader *r, struct slice *s, struct errmsg *em)
     struct wal_view v;
     int rc;
     while ((rc = wal_reader_next(r, &v, em)) == 0) {
-        if (v.type == WAL_ENTRY) rc = on_entry(s, &v);
+        const struct wal_place place = {.seq = v.seq, .offset = v.offset, .crc = r->crc_before};
+        if (v.type == WAL_ENTRY) rc = on_entry(s, &v, place);
         if (rc < 0) return rc;
         if (v.type == WAL_STATE && committed(s, &v)) return 0;
     }
@@ -81,8 +85,35 @@ static int collect(struct wal_reader *r, struct slice *s, struct errmsg *em)
     return rc == E_NOTFOUND || rc == E_EOF ? 0 : rc;
 }
 
+struct wal_place wal_places_find(const struct wal_places *p, raft_index index)
+{
+    struct wal_place best = {0};
+    ASSERT(p->next < WAL_PLACES_MAX);
+    for (size_t i = 0; i < WAL_PLACES_MAX; i++) {
+        if (p->v[i].index <= index && p->v[i].index > best.index) best = p->v[i];
+    }
+    return best;
+}
+
+void wal_places_add(struct wal_places *p, struct wal_place place)
+{
+    ASSERT(p->next < WAL_PLACES_MAX);
+    p->v[p->next] = place;
+    p->next = (p->next + 1) % WAL_PLACES_MAX;
+}
+
+/* The records that count for later entries all follow the one that counts for a committed entry. */
+static void seek_place(struct wal_reader *r, const struct wal_place *place, raft_index lo)
+{
+    ASSERT(place->index <= lo);
+    for (size_t i = 0; place->index != 0 && i < r->segs.count; i++) {
+        if (r->segs.v[i].seq == place->seq) wal_reader_seek(r, i, place->offset, place->crc);
+    }
+}
+
 int wal_read_entries(const struct wal_opts *o, const char *dir, raft_index lo, raft_index hi,
-                     uint64_t bytes_max, struct raft_entry **out, size_t *n, struct errmsg *em)
+                     uint64_t bytes_max, struct wal_place *place, struct raft_entry **out,
+                     size_t *n, struct errmsg *em)
 {
     ASSERT(lo < hi);
     ASSERT(hi - lo <= RAFT_LOAD_ENTRIES_MAX);
@@ -90,6 +121,7 @@ int wal_read_entries(const struct wal_opts *o, const char *dir, raft_index lo, r
     struct slice s = {.alloc = o->alloc, .lo = lo, .hi = hi, .bytes_max = bytes_max};
     int rc = wal_reader_open(o, dir, lo, &r, em);
     if (rc < 0) return rc == E_WAL_FILE_NOT_FOUND ? E_NOTFOUND : rc;
+    if (place != NULL) seek_place(r, place, lo);
     size_t room = (size_t)(hi - lo);
     s.v = alloc_new(o->alloc, room * sizeof *s.v);
     rc = s.v == NULL ? E_NOMEM : collect(r, &s, em);
@@ -97,6 +129,7 @@ int wal_read_entries(const struct wal_opts *o, const char *dir, raft_index lo, r
     if (rc == 0 && s.count < s.hi - s.lo) rc = E_NOTFOUND;
     if (rc == 0) rc = raft_entries_copy(o->alloc, s.v, s.count, out);
     if (rc == 0) *n = s.count;
+    if (rc == 0 && place != NULL && s.place.index == s.hi - 1) *place = s.place;
     drop_from(&s, 0);
     alloc_free(o->alloc, s.v, room * sizeof *s.v);
     return rc;

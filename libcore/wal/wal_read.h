@@ -117,14 +117,36 @@ void wal_contents_deinit(struct wal_contents *c);
 int wal_read(const struct wal_opts *o, const char *dir, struct wal_snapshot start,
              struct wal_contents *out, struct errmsg *em);
 
+/* Where the record of a committed entry is. All zero: nowhere. */
+struct wal_place {
+    raft_index index;
+    uint64_t seq, offset;
+    uint32_t crc; /* before the record */
+};
+
+enum { WAL_PLACES_MAX = 16 };
+
+/* Where the latest slices ended, so that the next one need not read its segment from the start.
+ * Begins zeroed, and belongs to one thread at a time. */
+struct wal_places {
+    struct wal_place v[WAL_PLACES_MAX];
+    size_t next;
+};
+
+/* Returns the place that is nearest to `index` and not after it, or none. */
+struct wal_place wal_places_find(const struct wal_places *p, raft_index index);
+void wal_places_add(struct wal_places *p, struct wal_place place);
+
 /* Reads committed entries lo <= index < hi back, those that raft dropped from memory; a writer may be at work on the log, but what is
  * asked for must be on disk. As many as fit `bytes_max` of data, but two at least when there are two; from the segment
- * that has `lo` up to the state record that commits them.
+ * that has `lo` up to the state record that commits them. Unless `place` is NULL, reading may
+ * begin there, and on success it is moved to the last entry.
  *
  * Owner:   gives `*out`, an array of `*n` > 0 (raft_entries_free() with o->alloc).
  * Errors:  E_NOTFOUND the log does not have them any more, or not all; E_NOMEM, and those of the reader. */
 int wal_read_entries(const struct wal_opts *o, const char *dir, raft_index lo, raft_index hi,
-                     uint64_t bytes_max, struct raft_entry **out, size_t *n, struct errmsg *em);
+                     uint64_t bytes_max, struct wal_place *place, struct raft_entry **out,
+                     size_t *n, struct errmsg *em);
 
 /* Reads everything from `start` on and keeps only the last hard state. Errors as wal_read(), holes are not looked for. */
 int wal_verify(const struct wal_opts *o, const char *dir, struct wal_snapshot start,

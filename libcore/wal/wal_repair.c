@@ -151,14 +151,28 @@ static int purge_names(const struct wal_opts *o, const char *dir, const struct w
         int rc = wal_fs_join(dir, names->v[i], &path, em);
         if (rc == 0) rc = purge_one(o, path.text, em);
         if (rc == E_LOCKED) return 0;
-        if (rc < 0) return rc;
+        if (rc < 0 && rc != E_NOENT) return rc; /* another purge may be running */
         (*removed)++;
     }
     return 0;
 }
 
-int wal_purge(const struct wal_opts *o, const char *dir, size_t keep, size_t *removed,
-              struct errmsg *em)
+/* Returns how many segments precede the one at which a reader of `index` begins. */
+static size_t count_before(const struct wal_fs_names *names, raft_index index)
+{
+    struct wal__segment s;
+    size_t before = 0;
+    size_t count = 0;
+    for (size_t i = 0; i < names->count; i++) {
+        if (!wal__name_parse(names->v[i], &s)) continue;
+        if (s.first <= index) before = count;
+        count++;
+    }
+    return before;
+}
+
+int wal_purge_before(const struct wal_opts *o, const char *dir, size_t keep, raft_index from,
+                     size_t *removed, struct errmsg *em)
 {
     struct wal_fs_names names = {0};
     size_t done = 0;
@@ -167,8 +181,17 @@ int wal_purge(const struct wal_opts *o, const char *dir, size_t keep, size_t *re
     size_t count = 0;
     for (size_t i = 0; i < names.count; i++)
         count += wal_fs_has_suffix(names.v[i], "wal");
-    if (keep > 0 && count > keep) rc = purge_names(o, dir, &names, count - keep, &done, em);
+    size_t excess = count > keep ? count - keep : 0;
+    size_t unneeded = from == 0 ? excess : count_before(&names, from);
+    bool kept = unneeded < excess;
+    rc = purge_names(o, dir, &names, kept ? unneeded : excess, &done, em);
     wal_fs_names_deinit(&names);
     if (removed != NULL) *removed = done;
-    return rc;
+    return rc < 0 ? rc : kept;
+}
+
+int wal_purge(const struct wal_opts *o, const char *dir, size_t keep, size_t *removed,
+              struct errmsg *em)
+{
+    return wal_purge_before(o, dir, keep, 0, removed, em);
 }

@@ -100,14 +100,19 @@ static int snapshot_trim(struct snapshot_list *l, raft_index commit, struct wal_
 static int note_record(struct wal_survey *s, const struct wal_view *v, struct snapshot_list *l,
                        struct raft_hard_state *state, struct errmsg *em)
 {
+    const struct wal_observer *observer = s->opts.observer;
     struct pb_entry e;
     struct wal_snapshot snap;
     if (v->type == WAL_STATE) return wal__state_decode(v, state, em);
-    if (v->type == WAL_ENTRY && pb_entry_decode(v->data, &e) == 0) s->last_index = e.index;
+    if (v->type == WAL_ENTRY && pb_entry_decode(v->data, &e) == 0) {
+        s->last_index = e.index;
+        if (observer != NULL) observer->entry(observer->arg, &e);
+    }
     if (v->type != WAL_SNAPSHOT) return 0;
     int rc = wal__snapshot_decode(v, &snap, em);
     if (rc < 0) return rc;
     if (snap.index > s->last_index) s->last_index = snap.index;
+    if (observer != NULL) observer->snapshot(observer->arg, snap);
     return snapshot_add(l, snap);
 }
 
@@ -162,6 +167,7 @@ int wal_survey(const struct wal_opts *o, const char *dir, const struct wal_snaps
     if (guess != NULL) gather_begin(&s, *guess);
     int rc = wal_reader_open_all(o, dir, &r, em);
     if (rc == 0) rc = scan(&s, r, &l, em);
+    s.opts.observer = NULL;
     wal_reader_close(r);
     alloc_free(o->alloc, l.v, l.cap * sizeof *l.v);
     if (rc < 0) {

@@ -172,7 +172,7 @@ int member__read_log(struct member *m, const struct raft_load *load, struct raft
 {
     struct wal_opts o = log_opts(m);
     struct errmsg em = {""};
-    return wal_read_entries(&o, wal_dir, load->lo, load->hi, load->bytes_max, out, n, &em);
+    return wal_read_entries(&o, wal_dir, load->lo, load->hi, load->bytes_max, NULL, out, n, &em);
 }
 
 void member_purge(struct member *m, raft_index index)

@@ -116,6 +116,7 @@ static void tick_raft(struct host *h, struct job *job)
     p->raft_tick_queued = false;
     p->ticks++;
     (void)node_raft_tick(p->raft, host_now_ns(h));
+    catch_up_check(h);
     if (p->leaving && atomic_load(&p->status.handed_over)) (void)node_raft_stop(p->raft);
 }
 

@@ -89,6 +89,8 @@ struct process {
         raft_term failed_term;     /* not 0: the last one failed, */
         uint64_t failed_tick;      /* when `ticks` had this value */
     } sending[NET_HOSTS];
+    raft_index log_from; /* the WAL's end at the start, or the last snapshot received */
+    struct wal_places places;
     uint64_t ticks; /* of the raft actor */
     struct storage_incoming incoming;
     struct tables *received;
@@ -230,6 +232,15 @@ void durability_snapshot(struct host *h, raft_index index);
 void durability_check_quorum(struct host *h, const struct raft_entry *e);
 /* Checks that the member's WAL has the committed entry at `index`, before it does `act`. */
 void durability_check_own(struct host *h, const char *act, raft_index index);
+
+/* --- the rule of catching up (catch_up.c) --- */
+
+/* Takes note of the next committed entry. */
+void catch_up_committed(struct sim *s, const struct raft_entry *e);
+/* Checks that a leader would send entries to the members that it owes them. */
+void catch_up_check(struct host *h);
+/* Purges the WAL as the server does, and checks that such entries stay. */
+void catch_up_purge(struct host *h);
 
 /* --- checks (audit.c); between two entries --- */
 

@@ -122,6 +122,7 @@ static void check_span(struct host *h, const struct node_to_apply *span)
         check_saw(&s->check, h->id, e, 0);
         bool first = check_committed(&s->check, h->id, term, e->index, e->term);
         if (first) durability_check_quorum(h, e);
+        if (first) catch_up_committed(s, e);
         if (first && !s->world.failed) ref_apply(&s->ref, e);
     }
 }

@@ -286,6 +286,7 @@ static void step_offer(struct host *h, struct job *job)
     bool accepted = node_raft_snapshot(h->p->raft, &t->message);
     world_note(&h->sim->world, "offered", h->id, t->message.snapshot->meta.index, accepted);
     t->saved = true;
+    if (accepted) h->p->log_from = t->message.snapshot->meta.index;
     host_post(h, accepted ? LANE_RAFT : LANE_WORKER, accepted ? step_end : discard)->u = job->u;
     host_crash_soon(h, 30, 12);
     aim_faults(t);

@@ -116,6 +116,7 @@ static int new_raft(struct host *h, const struct storage_start *st, struct errms
                                                  .election_ticks = plan->election_ticks,
                                                  .tick_ns = plan->tick_us * 1000,
                                                  .pre_vote = plan->pre_vote,
+                                                 .floor_by_size = plan->transfer_bytes != 0,
                                                  .seed = prng_next(&h->sim->world.prng),
                                                  .ids = &p->ids,
                                                  .status = &p->status,
@@ -176,6 +177,8 @@ static void come_up(struct host *h, const struct storage_start *st)
     if (durable) durability_snapshot(h, st->snapshot.index);
     h->p->written_commit = h->p->synced_commit = atomic_load(&h->p->status.commit);
     if (storage_is_fresh(st, &h->p->tables->state)) h->p->synced_commit = 0;
+    h->p->log_from = wal_last_index(st->wal);
+    node_raft_store_bytes(h->p->raft, s->plan.transfer_bytes);
     audit_all(h);
     if (world_chance(&s->world, 50)) node_raft_advance(h->p->raft, s->plan.election_ticks - 2);
     host_begin_ticks(h);

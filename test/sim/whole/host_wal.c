@@ -33,7 +33,8 @@ static void step_snapshot_done(struct host *h, struct job *job)
 
 static void purge(struct host *h, struct job *job)
 {
-    storage_purge(&h->p->storage, 2, 1 + world_below(&h->sim->world, 2));
+    storage_purge_snaps(&h->p->storage, 2);
+    catch_up_purge(h);
     storage_drop_received(&h->p->storage, job->u.output.u.snapshot.index);
     h->sim->counts[COUNT_SNAPSHOTS]++;
     struct job *done = host_post(h, LANE_APPLY, step_snapshot_done);
@@ -167,11 +168,13 @@ static void read_entries(struct host *h, struct job *job)
     struct job *done = host_post(h, LANE_RAFT, step_loaded);
     /* As if the first entry filled a message. */
     size_t bytes_max = world_chance(&h->sim->world, 50) ? 1 : load->bytes_max;
+    struct wal_place place = wal_places_find(&h->p->places, load->lo);
     done->u.load.request = *load;
     done->u.load.entries = NULL;
     done->u.load.count = 0;
     done->u.load.rc = wal_read_entries(&h->p->wal_opts, h->dir.wal, load->lo, load->hi, bytes_max,
-                                       &done->u.load.entries, &done->u.load.count, NULL);
+                                       &place, &done->u.load.entries, &done->u.load.count, NULL);
+    wal_places_add(&h->p->places, place);
     h->sim->counts[COUNT_READ_BACKS] += done->u.load.rc == 0;
 }
 

@@ -83,7 +83,7 @@ void lasting_plan(struct plan *p, struct world *w)
     if (p->lasting->plan != NULL) p->lasting->plan(p, w);
     if (p->occasion != LASTING_IN_TRANSFER) return;
     p->snapshot_count = 4;
-    p->catchup_entries = 0;
+    p->catchup_entries = p->transfer_bytes = 0;
 }
 
 /* --- before the fault ------------------------------------------------------------------------- */

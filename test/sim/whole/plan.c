@@ -12,6 +12,7 @@ static void draw_settings(struct plan *p, struct world *w)
     p->pre_vote = world_chance(w, 85);
     p->snapshot_count = (uint64_t)world_scale(w, 4, 256);
     p->catchup_entries = (uint64_t)world_scale(w, 1, 32) - 1;
+    p->transfer_bytes = world_chance(w, 50) ? (uint64_t)world_scale(w, 2 << 10, 256 << 10) : 0;
     p->commit_interval_us = world_scale(w, 20 * WORLD_MS, 2 * WORLD_S);
     p->checkpoint_us = world_chance(w, 20) ? WORLD_S : 0;
     p->run_bytes_max = run_bytes[world_below(w, 4)];
@@ -79,6 +80,7 @@ static void focus_on_snapshots(struct plan *p, struct world *w)
     p->founders = 3;
     p->snapshot_count = 4 + world_below(w, 8);
     p->catchup_entries = 0;
+    p->transfer_bytes = world_chance(w, 35) ? (uint64_t)world_scale(w, 2 << 10, 256 << 10) : 0;
     p->delay_us[LANE_STORE] = world_scale(w, 20 * WORLD_MS, 400 * WORLD_MS);
     p->faults &= BIT(WEATHER) | BIT(SLOW_LANE) | BIT(TRANSFER) | BIT(SLOW_APPLY) | BIT(CRASH) |
                  BIT(DEFRAGMENT);

@@ -51,6 +51,7 @@ struct plan {
     bool pre_vote;
     uint64_t snapshot_count;
     uint64_t catchup_entries;
+    uint64_t transfer_bytes; /* that a snapshot is said to be; 0: `catchup_entries` alone decides */
     int64_t commit_interval_us;
     int64_t checkpoint_us; /* 0: no lease checkpoints */
     size_t run_bytes_max;
@@ -89,6 +90,8 @@ struct sim {
     size_t client_count;
     struct backend_memory **stores;
     size_t store_count;
+    struct buf totals;     /* for each committed entry, a uint64_t: the bytes up to it */
+    raft_index changed_at; /* the last committed entry that changes the members, or tries to */
     struct map_u64 hashes; /* by compacted revision and revision */
     struct buf scratch;    /* for encoding a request */
     struct arena arena;

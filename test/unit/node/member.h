@@ -107,6 +107,7 @@ struct member_world {
     /* Options. */
     uint64_t snapshot_count;
     uint64_t catchup_entries;
+    bool floor_by_size;
     size_t run_bytes_max;
     int64_t checkpoint_interval_ns; /* of leases */
     bool plant_reply_before_sync;
@@ -628,6 +629,7 @@ static inline int member_make_raft(struct member_world *w, struct node_disk_stat
                                       .tick_ns = MEMBER_TICK_NS,
                                       .pre_vote = true,
                                       .seed = w->first_count == 0 ? 7 : w->id,
+                                      .floor_by_size = w->floor_by_size,
                                       .ids = &w->ids,
                                       .status = &w->status,
                                       .alloc = &w->heap.alloc};

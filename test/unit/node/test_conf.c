@@ -117,9 +117,27 @@ static void a_change_that_a_snapshot_overtook_changes_nothing(void **state)
     end();
 }
 
+/* The apply half names no member in a change that it has refused. */
+static void no_entries_are_sent_across_a_refused_learner(void **state)
+{
+    struct node_to_raft refused = {
+        .kind = NODE_CONF_CHANGE, .index = 2, .conf = {.type = RAFT_CONF_ADD_LEARNER}};
+    struct node_to_raft applied = {.kind = NODE_APPLIED, .index = 2, .ack = true};
+    struct raft_status st;
+    begin();
+    receive_change();
+    assert_int_equal(node_raft_note(n, &refused), 0);
+    node_conf_free(drain(), &heap.alloc);
+    assert_int_equal(node_raft_note(n, &applied), 0);
+    raft_status(node_raft_core(n), &st);
+    assert_int_equal(st.floor, 2);
+    end();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(no_entries_are_sent_across_a_refused_learner),
         cmocka_unit_test(a_change_is_made_and_answered),
         cmocka_unit_test(a_change_that_a_snapshot_overtook_changes_nothing),
     };

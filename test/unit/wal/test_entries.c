@@ -178,7 +178,7 @@ static int slice(struct world *w, raft_index lo, raft_index hi, uint64_t bytes_m
                  raft_term *last_term)
 {
     struct raft_entry *es = NULL;
-    int rc = wal_read_entries(&w->o, DIR, lo, hi, bytes_max, &es, n, &w->em);
+    int rc = wal_read_entries(&w->o, DIR, lo, hi, bytes_max, NULL, &es, n, &w->em);
     if (rc < 0) return rc;
     for (size_t i = 0; i < *n; i++) {
         assert_int_equal(es[i].index, lo + i);
@@ -228,6 +228,49 @@ static void entries_before_the_first_segment_are_not_found(void **state)
     end(&w);
 }
 
+static void a_slice_continues_where_the_last_one_ended(void **state)
+{
+    struct world w;
+    struct wal_places places = {0};
+    begin(&w);
+    save(&w, 1, 1, 200, 100);
+    save(&w, 2, 150, 220, 220);
+    for (raft_index lo = 1; lo < 215; lo += 7) {
+        struct wal_place place = wal_places_find(&places, lo);
+        struct raft_entry *es = NULL;
+        size_t n = 0;
+        assert_int_equal(place.index, lo - 1);
+        assert_int_equal(wal_read_entries(&w.o, DIR, lo, lo + 7, 1 << 20, &place, &es, &n, NULL),
+                         0);
+        assert_int_equal(es[6].term, lo + 6 < 150 ? 1 : 2);
+        raft_entries_free(&w.heap.alloc, es, n);
+        wal_places_add(&places, place);
+    }
+    struct wal_place wrong = wal_places_find(&places, 220);
+    struct raft_entry *es = NULL;
+    size_t n = 0;
+    wrong.crc++; /* shows that the place is used */
+    assert_int_equal(wal_read_entries(&w.o, DIR, 217, 219, 1 << 20, &wrong, &es, &n, NULL),
+                     E_WAL_CRC);
+    end(&w);
+}
+
+static void a_purge_keeps_the_entries_that_are_needed(void **state)
+{
+    struct world w;
+    size_t n = 0;
+    raft_term term = 0;
+    begin(&w);
+    save(&w, 1, 1, 200, 200);
+    wal_release(w.w, 190);
+    assert_int_equal(wal_purge_before(&w.o, DIR, 1, 100, NULL, &w.em), 1);
+    assert_int_equal(slice(&w, 1, 11, 1 << 20, &n, &term), E_NOTFOUND);
+    assert_int_equal(slice(&w, 100, 110, 1 << 20, &n, &term), 0);
+    assert_int_equal(wal_purge_before(&w.o, DIR, 1, 200, NULL, &w.em), 0);
+    assert_int_equal(slice(&w, 100, 110, 1 << 20, &n, &term), E_NOTFOUND);
+    end(&w);
+}
+
 static void without_memory(struct test_heap *heap, void *arg)
 {
     struct world *w = arg;
@@ -235,7 +278,7 @@ static void without_memory(struct test_heap *heap, void *arg)
     struct raft_entry *es = NULL;
     size_t n = 0;
     o.alloc = &heap->alloc;
-    int rc = wal_read_entries(&o, DIR, 5, 50, 1 << 20, &es, &n, &w->em);
+    int rc = wal_read_entries(&o, DIR, 5, 50, 1 << 20, NULL, &es, &n, &w->em);
     if (rc == 0)
         raft_entries_free(&heap->alloc, es, n);
     else
@@ -371,6 +414,8 @@ int main(void)
         cmocka_unit_test(a_saved_commit_makes_a_snapshot_usable),
         cmocka_unit_test(a_start_below_a_received_snapshot_finds_nothing_void),
         cmocka_unit_test(entries_are_read_back_by_slices),
+        cmocka_unit_test(a_slice_continues_where_the_last_one_ended),
+        cmocka_unit_test(a_purge_keeps_the_entries_that_are_needed),
         cmocka_unit_test(entries_before_the_first_segment_are_not_found),
         cmocka_unit_test(memory_fails_at_each_allocation),
     };

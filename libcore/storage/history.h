@@ -1,0 +1,51 @@
+/* Which of the WAL's old entries a member may send to others after a start.
+ *
+ * It may not send those at or below a snapshot that did not come from applying them: a restored,
+ * installed or converted one. The first two show in the WAL. A conversion does not, so the file
+ * member/log-floor names the index after which this program has written the WAL; without that file,
+ * nothing below the newest snapshot is sent. See doc/decisions/catch-up.md.
+ *
+ * Thread: the one that starts the member. */
+#ifndef STORAGE_HISTORY_H
+#define STORAGE_HISTORY_H
+
+#include "node/node_log_sizes.h"
+#include "storage/storage.h"
+#include "wal/wal_read.h"
+
+enum { STORAGE_HISTORY_ROWS_MAX = 64 };
+
+/* The newest rows of a list by index; older ones are dropped. */
+struct storage_history_rows {
+    struct {
+        raft_index index;
+        uint64_t value;
+    } v[STORAGE_HISTORY_ROWS_MAX];
+    size_t count;
+    raft_index dropped; /* the index of the last one that was */
+};
+
+/* Begins zeroed, and owns nothing. */
+struct storage_history {
+    raft_index floor; /* entries up to it are never sent */
+    raft_index last;
+    bool has_request;                     /* a normal entry with data was met */
+    struct storage_history_rows terms;    /* where each begins */
+    struct storage_history_rows learners; /* the IDs that entries add */
+    struct node_log_sizes sizes;
+};
+
+/* Empties `h`, and returns what fills it during wal_survey(). */
+struct wal_observer storage_history_observer(struct storage_history *h);
+
+/* With the WAL open: raises `h->floor` to what member/log-floor says. If that file is missing or
+ * damaged, or the WAL is `created`, it is written to say `snapshot`. An error only costs entries
+ * that could have been sent, and is ignored. */
+void storage_history_open(struct storage_history *h, const struct storage *s, raft_index snapshot,
+                          bool created);
+
+/* Returns the last entry up to `applied` that adds a learner whom `members` has never had, or 0. */
+raft_index storage_history_refusal(const struct storage_history *h,
+                                   const struct membership *members, raft_index applied);
+
+#endif

@@ -1,0 +1,135 @@
+/* The old entries that may be sent (storage/history.h). */
+#include "storage/history.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/assert.h"
+#include "base/text.h"
+#include "pb/raftpb.h"
+#include "wal/wal_fs.h"
+
+/* The file holds the index in decimal, padded so that a torn write shows, and a newline. */
+enum { FLOOR_DIGITS = 20, FILE_MODE = 0600 };
+
+static void raise_floor(struct storage_history *h, raft_index index)
+{
+    if (index > h->floor) h->floor = index;
+}
+
+/* --- the WAL ---------------------------------------------------------------------------------- */
+
+static void rows_add(struct storage_history_rows *r, raft_index index, uint64_t value)
+{
+    ASSERT(r->count == 0 || r->v[r->count - 1].index < index);
+    if (r->count == STORAGE_HISTORY_ROWS_MAX) {
+        r->dropped = r->v[0].index;
+        memmove(r->v, r->v + 1, --r->count * sizeof *r->v);
+    }
+    r->v[r->count].index = index;
+    r->v[r->count++].value = value;
+}
+
+static void rows_cut(struct storage_history_rows *r, raft_index from)
+{
+    while (r->count > 0 && r->v[r->count - 1].index >= from)
+        r->count--;
+}
+
+/* Returns 0 if it is not known. */
+static raft_term term_at(const struct storage_history *h, raft_index index)
+{
+    for (size_t i = h->terms.count; i > 0; i--) {
+        if (h->terms.v[i - 1].index <= index) return h->terms.v[i - 1].value;
+    }
+    return 0;
+}
+
+static void on_entry(void *arg, const struct pb_entry *e)
+{
+    struct storage_history *h = arg;
+    struct pb_conf_change cc;
+    if (e->index == 0) return;
+    rows_cut(&h->terms, e->index);
+    rows_cut(&h->learners, e->index);
+    if (term_at(h, e->index) != e->term) rows_add(&h->terms, e->index, e->term);
+    if (e->type == PB_ENTRY_CONF_CHANGE && pb_conf_change_decode(e->data, &cc) == 0 &&
+        cc.type == PB_ADD_LEARNER_NODE)
+        rows_add(&h->learners, e->index, cc.node_id);
+    h->has_request |= e->type == PB_ENTRY_NORMAL && e->data.len > 0;
+    h->last = e->index;
+    node_log_sizes_add(&h->sizes, e->index, e->data.len);
+}
+
+/* A member's own snapshot is of an entry that its WAL has. A restored one is too, but comes before
+ * any request. */
+static void on_snapshot(void *arg, struct wal_snapshot s)
+{
+    struct storage_history *h = arg;
+    raft_term term = term_at(h, s.index);
+    bool installed = s.index > h->last || (term != 0 && term != s.term);
+    if (installed || term == 0 || !h->has_request) raise_floor(h, s.index);
+    if (!installed) return;
+    h->terms.count = 0;
+    h->last = s.index;
+    rows_add(&h->terms, s.index, s.term);
+    node_log_sizes_reset(&h->sizes, s.index);
+}
+
+struct wal_observer storage_history_observer(struct storage_history *h)
+{
+    memset(h, 0, sizeof *h);
+    return (struct wal_observer){.entry = on_entry, .snapshot = on_snapshot, .arg = h};
+}
+
+raft_index storage_history_refusal(const struct storage_history *h,
+                                   const struct membership *members, raft_index applied)
+{
+    const struct storage_history_rows *r = &h->learners;
+    for (size_t i = r->count; i > 0; i--) {
+        raft_id id = r->v[i - 1].value;
+        bool known = membership_find(members, id) != NULL || membership_is_removed(members, id);
+        if (!known && r->v[i - 1].index <= applied) return r->v[i - 1].index;
+    }
+    return r->dropped < applied ? r->dropped : applied;
+}
+
+/* --- the file --------------------------------------------------------------------------------- */
+
+static bool read_floor(const struct disk *d, const char *path, raft_index *out)
+{
+    struct disk_file *file = NULL;
+    char text[FLOOR_DIGITS + 2];
+    size_t got = 0;
+    if (d->open(d->arg, path, DISK_READ, 0, &file) < 0) return false;
+    int rc = d->read(d->arg, file, 0, text, sizeof text, &got);
+    d->close(d->arg, file);
+    return rc == 0 && got == FLOOR_DIGITS + 1 &&
+           text_parse_uint(bytes_of(text, FLOOR_DIGITS), 10, out, NULL) == 0;
+}
+
+static void write_floor(const struct storage *s, const char *path, raft_index index)
+{
+    const struct disk *d = s->opts->disk;
+    struct disk_file *file = NULL;
+    char text[FLOOR_DIGITS + 2];
+    (void)snprintf(text, sizeof text, "%0*" PRIu64 "\n", FLOOR_DIGITS, index);
+    if (d->open(d->arg, path, DISK_WRITE | DISK_CREATE | DISK_TRUNCATE, FILE_MODE, &file) < 0)
+        return;
+    (void)d->own_like(d->arg, file, s->dir->member);
+    (void)d->write(d->arg, file, 0, bytes_str(text));
+    d->close(d->arg, file);
+}
+
+void storage_history_open(struct storage_history *h, const struct storage *s, raft_index snapshot,
+                          bool created)
+{
+    struct wal_path path;
+    raft_index floor = snapshot;
+    if (wal_fs_join(s->dir->member, DATADIR_LOG_FLOOR, &path, NULL) == 0 &&
+        (created || !read_floor(s->opts->disk, path.text, &floor))) {
+        floor = snapshot;
+        write_floor(s, path.text, floor);
+    }
+    raise_floor(h, floor);
+}

@@ -1,0 +1,100 @@
+/* Entries or the store for a follower that is behind, and what the WAL keeps for it. */
+#include "cluster.h"
+
+enum { LARGE_STORE_BYTES = 1 << 20, SMALL_STORE_BYTES = 300 };
+
+static struct peer *begin(uint64_t store_bytes)
+{
+    cluster_init();
+    for (size_t i = 0; i < CLUSTER_SIZE; i++) {
+        peers[i].w.snapshot_count = 20;
+        peers[i].w.catchup_entries = 5;
+        peers[i].w.floor_by_size = true;
+    }
+    struct peer *first = cluster_start();
+    node_raft_store_bytes(first->w.raft, store_bytes);
+    return first;
+}
+
+static struct peer *fall_behind(struct peer *first)
+{
+    struct peer *lagging = other(first, 0);
+    lagging->frozen = true;
+    put_many(first, 45);
+    ticks(1);
+    return lagging;
+}
+
+static void catch_up(struct peer *lagging, const struct peer *first)
+{
+    lagging->frozen = false;
+    ticks(3);
+    assert_int_equal(mvcc_revision(lagging->w.mvcc), mvcc_revision(first->w.mvcc));
+}
+
+static raft_index floor_of(const struct peer *p)
+{
+    struct raft_status st;
+    raft_status(node_raft_core(p->w.raft), &st);
+    return st.floor;
+}
+
+static void entries_are_kept_and_sent_while_they_are_fewer_bytes(void **state)
+{
+    struct peer *first = begin(LARGE_STORE_BYTES);
+    raft_index left_at = atomic_load(&first->w.status.applied);
+    struct peer *lagging = fall_behind(first);
+    assert_int_equal(node_wal_kept_from(&first->w.status, INT64_MAX), left_at);
+    assert_int_equal(node_wal_kept_from(&first->w.status, 100 << 20), 0);
+    assert_int_equal(node_wal_kept_from(&other(first, 1)->w.status, INT64_MAX), 0);
+    catch_up(lagging, first);
+    assert_true(first->loads > 0);
+    assert_int_equal(first->snapshots_sent, 0);
+    assert_true(node_wal_kept_from(&first->w.status, INT64_MAX) >= left_at + 45);
+    cluster_end();
+}
+
+static void otherwise_nothing_is_kept_and_the_store_is_sent(void **state)
+{
+    struct peer *first = begin(SMALL_STORE_BYTES);
+    struct peer *lagging = fall_behind(first);
+    assert_int_equal(node_wal_kept_from(&first->w.status, INT64_MAX),
+                     atomic_load(&first->w.status.applied));
+    catch_up(lagging, first);
+    assert_int_equal(first->snapshots_sent, 1);
+    cluster_end();
+}
+
+static void an_empty_log_gets_the_store_after_the_first_snapshot(void **state)
+{
+    struct peer *first = begin(LARGE_STORE_BYTES);
+    assert_int_equal(floor_of(first), 0);
+    put_many(first, 25);
+    assert_int_equal(floor_of(first), 1);
+    cluster_end();
+}
+
+static void sizes_are_close_and_never_too_small(void **state)
+{
+    static struct node_log_sizes s;
+    for (raft_index i = 1; i <= 100000; i++)
+        node_log_sizes_add(&s, i, 84);
+    for (uint64_t count = 1; count < 100000; count *= 3)
+        assert_in_range(node_log_sizes_reach(&s, count * 100), 100001 - count, 103000 - count);
+    assert_int_equal(node_log_sizes_reach(&s, UINT64_MAX), 0);
+    node_log_sizes_drop(&s, 50000);
+    assert_in_range(node_log_sizes_reach(&s, UINT64_MAX), 47000, 50000);
+    node_log_sizes_add(&s, 200000, 0);
+    assert_int_equal(node_log_sizes_reach(&s, UINT64_MAX), 199999);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(entries_are_kept_and_sent_while_they_are_fewer_bytes),
+        cmocka_unit_test(otherwise_nothing_is_kept_and_the_store_is_sent),
+        cmocka_unit_test(an_empty_log_gets_the_store_after_the_first_snapshot),
+        cmocka_unit_test(sizes_are_close_and_never_too_small),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

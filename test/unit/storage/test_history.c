@@ -1,0 +1,138 @@
+/* Which old entries may be sent after a start. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+/* cmocka needs those first. */
+#include <cmocka.h>
+
+#include "pb/raftpb.h"
+#include "simdisk.h"
+#include "storage/history.h"
+#include "test_heap.h"
+
+static struct storage_history history;
+static struct wal_observer wal;
+
+static int begin(void **state)
+{
+    wal = storage_history_observer(&history);
+    return 0;
+}
+
+static void requests(raft_term term, raft_index from, raft_index to)
+{
+    for (raft_index i = from; i <= to; i++)
+        wal.entry(wal.arg, &(struct pb_entry){PB_ENTRY_NORMAL, term, i, bytes_str("request")});
+}
+
+static void change(raft_index index, int32_t type, raft_id id)
+{
+    const struct pb_conf_change cc = {.type = type, .node_id = id};
+    uint8_t data[64];
+    size_t len = (size_t)(pb_conf_change_write(&cc, data) - data);
+    wal.entry(wal.arg, &(struct pb_entry){PB_ENTRY_CONF_CHANGE, 1, index, bytes_of(data, len)});
+}
+
+static void snapshot(raft_term term, raft_index index)
+{
+    wal.snapshot(wal.arg, (struct wal_snapshot){index, term});
+}
+
+static void the_members_own_snapshots_hide_nothing(void **state)
+{
+    snapshot(0, 0);
+    requests(1, 1, 20);
+    requests(3, 15, 30);
+    snapshot(1, 14);
+    snapshot(3, 15);
+    assert_int_equal(history.floor, 0);
+}
+
+static void a_snapshot_beyond_the_entries_was_installed(void **state)
+{
+    requests(1, 1, 20);
+    snapshot(1, 50);
+    requests(2, 51, 60);
+    snapshot(2, 60);
+    assert_int_equal(history.floor, 50);
+}
+
+static void so_was_one_with_another_term_than_its_entry(void **state)
+{
+    requests(1, 1, 20);
+    snapshot(2, 10);
+    assert_int_equal(history.floor, 10);
+}
+
+static void one_before_any_request_was_restored(void **state)
+{
+    change(1, PB_ADD_NODE, 7);
+    snapshot(1, 1);
+    requests(2, 2, 20);
+    snapshot(2, 20);
+    assert_int_equal(history.floor, 1);
+}
+
+static void a_learner_that_never_was_a_member_was_refused(void **state)
+{
+    struct test_heap heap;
+    struct membership *members = NULL;
+    const struct member learner = {.id = 7, .is_learner = true};
+    const uint64_t removed = 8;
+    const struct membership_content content = {
+        .members = &learner, .member_count = 1, .removed = &removed, .removed_count = 1};
+    test_heap_init(&heap);
+    assert_int_equal(membership_new(&heap.alloc, &content, &members), 0);
+    change(1, PB_ADD_LEARNER_NODE, 9);
+    change(2, PB_ADD_LEARNER_NODE, 8);
+    change(3, PB_ADD_LEARNER_NODE, 7);
+    change(4, PB_ADD_LEARNER_NODE, 10);
+    assert_int_equal(storage_history_refusal(&history, members, 4), 4);
+    assert_int_equal(storage_history_refusal(&history, members, 3), 1);
+    requests(2, 4, 5);
+    assert_int_equal(storage_history_refusal(&history, members, 5), 1);
+    for (raft_index i = 6; i < 6 + STORAGE_HISTORY_ROWS_MAX; i++)
+        change(i, PB_ADD_LEARNER_NODE, 7);
+    assert_int_equal(storage_history_refusal(&history, members, 100), 3); /* it may have been */
+    membership_unref(members);
+    test_heap_check_empty(&heap);
+}
+
+static raft_index floor_at_start(struct simdisk *disk, raft_index newest, bool created)
+{
+    static struct datadir dir;
+    const struct wal_opts opts = {.disk = simdisk_face(disk)};
+    assert_int_equal(datadir_init(&dir, "d", NULL), 0);
+    history.floor = 0;
+    storage_history_open(&history, &(struct storage){&dir, &opts}, newest, created);
+    return history.floor;
+}
+
+static void the_file_keeps_the_snapshot_of_the_first_start(void **state)
+{
+    struct simdisk *disk = simdisk_new();
+    const struct disk *d = simdisk_face(disk);
+    assert_int_equal(d->mkdir(d->arg, "d", 0700), 0);
+    assert_int_equal(d->mkdir(d->arg, "d/member", 0700), 0);
+    assert_int_equal(floor_at_start(disk, 40, false), 40);
+    assert_int_equal(floor_at_start(disk, 80, false), 40);
+    assert_int_equal(floor_at_start(disk, 0, true), 0);
+    assert_int_equal(floor_at_start(disk, 80, false), 0);
+    simdisk_put_file(disk, "d/member/log-floor", bytes_str("000000"));
+    assert_int_equal(floor_at_start(disk, 90, false), 90);
+    simdisk_free(disk);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup(the_members_own_snapshots_hide_nothing, begin),
+        cmocka_unit_test_setup(a_snapshot_beyond_the_entries_was_installed, begin),
+        cmocka_unit_test_setup(so_was_one_with_another_term_than_its_entry, begin),
+        cmocka_unit_test_setup(one_before_any_request_was_restored, begin),
+        cmocka_unit_test_setup(a_learner_that_never_was_a_member_was_refused, begin),
+        cmocka_unit_test_setup(the_file_keeps_the_snapshot_of_the_first_start, begin),
+    };
+    return cmocka_run_group_tests_name("storage history", tests, NULL, NULL);
+}
