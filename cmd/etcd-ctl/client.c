@@ -6,6 +6,7 @@
 
 #include "base/err.h"
 #include "base/json_write.h"
+#include "base/log.h"
 #include "base/text.h"
 #include "cli/env.h"
 #include "ctl.h"
@@ -153,12 +154,34 @@ static const char *path_or_null(struct bytes path)
     return path.len > 0 ? cli_text(path) : NULL;
 }
 
+/* Prints a warning about a TLS file; its fields are texts and counts. */
+static void log_tls_warning(void *arg, const struct log_event *event)
+{
+    struct buf line;
+    buf_init(&line, &os_heap, LINE_BYTES_MAX);
+    struct json_writer w = json_writer_of(&line, JSON_ESCAPE_PLAIN);
+    json_begin_object(&w, NULL);
+    json_put_str(&w, "level", "warn");
+    json_put_str(&w, "msg", event->msg);
+    for (size_t i = 0; i < event->field_count; i++) {
+        const struct log_field *f = &event->fields[i];
+        if (f->kind == LOG_STR) json_put_str(&w, f->name, f->v.str);
+        if (f->kind == LOG_UINT) json_put_uint(&w, f->name, f->v.u);
+    }
+    json_end_object(&w);
+    json_end_line(&w);
+    if (w.rc == 0) (void)file_write_fd(STDERR_FILENO, buf_bytes(&line));
+    buf_deinit(&line);
+}
+
 const struct tls_opts *ctl_tls_settings(const struct ctl_globals *g, struct tls_opts *out)
 {
+    static const struct log WARNINGS = {.emit = log_tls_warning};
     *out = (struct tls_opts){.cert_file = path_or_null(g->cert),
                              .key_file = path_or_null(g->key),
                              .ca_file = path_or_null(g->cacert),
-                             .verify = !g->insecure_skip_verify};
+                             .verify = !g->insecure_skip_verify,
+                             .log = &WARNINGS};
     /* DNS is not trusted then, so the certificate must have the name that the user gave. */
     if (!g->insecure_discovery && g->discovery_srv.len > 0) {
         out->server_name = cli_text(g->discovery_srv);

@@ -45,6 +45,7 @@ static void *find(_Atomic(void *) *slot, const char *name)
 #define PROCEDURE(name, parameters, ...) DEFINE(void, name, parameters, real.function(__VA_ARGS__))
 
 typedef int (*verify_chain_fn)(X509_STORE_CTX *, void *);
+typedef int (*security_fn)(const SSL *, const SSL_CTX *, int, int, int, void *, void *);
 
 /* clang-format off */
 FUNCTION(const char *, OPENSSL_cipher_name, (const char *rfc_name), rfc_name)
@@ -55,15 +56,16 @@ FUNCTION(SSL_CTX *, SSL_CTX_new, (const SSL_METHOD *meth), meth)
 PROCEDURE(SSL_CTX_free, (SSL_CTX *c), c)
 FUNCTION(int, SSL_CTX_add_client_CA, (SSL_CTX *c, X509 *x), c, x)
 FUNCTION(long, SSL_CTX_ctrl, (SSL_CTX *c, int cmd, long n, void *p), c, cmd, n, p)
-FUNCTION(X509_STORE *, SSL_CTX_get_cert_store, (const SSL_CTX *c), c)
+FUNCTION(security_fn, SSL_CTX_get_security_callback, (const SSL_CTX *c), c)
+PROCEDURE(SSL_CTX_set0_security_ex_data, (SSL_CTX *c, void *p), c, p)
 FUNCTION(int, SSL_CTX_set_alpn_protos, (SSL_CTX *c, const unsigned char *p, unsigned n), c, p, n)
 PROCEDURE(SSL_CTX_set_alpn_select_cb, (SSL_CTX *c, SSL_CTX_alpn_select_cb_func f, void *p), c, f, p)
 PROCEDURE(SSL_CTX_set_cert_verify_callback, (SSL_CTX *c, verify_chain_fn f, void *p), c, f, p)
 FUNCTION(int, SSL_CTX_set_cipher_list, (SSL_CTX *c, const char *list), c, list)
 FUNCTION(int, SSL_CTX_set_ciphersuites, (SSL_CTX *c, const char *list), c, list)
-FUNCTION(int, SSL_CTX_set_default_verify_paths, (SSL_CTX *c), c)
 FUNCTION(int, SSL_CTX_set_num_tickets, (SSL_CTX *c, size_t n), c, n)
 FUNCTION(uint64_t, SSL_CTX_set_options, (SSL_CTX *c, uint64_t options), c, options)
+PROCEDURE(SSL_CTX_set_security_callback, (SSL_CTX *c, security_fn f), c, f)
 PROCEDURE(SSL_CTX_set_security_level, (SSL_CTX *c, int level), c, level)
 PROCEDURE(SSL_CTX_set_verify, (SSL_CTX *c, int mode, SSL_verify_cb f), c, mode, f)
 FUNCTION(int, SSL_CTX_use_cert_and_key,

@@ -79,7 +79,8 @@ static int ask_registry(struct config *c, const struct log *log, struct buf *clu
                                  .key_file = c->discovery_key,
                                  .ca_file = c->discovery_cacert,
                                  .server_name = c->discovery_server_name,
-                                 .verify = !c->discovery_insecure_skip_tls_verify};
+                                 .verify = !c->discovery_insecure_skip_tls_verify,
+                                 .log = log};
     bool has_files = tls.cert_file[0] != '\0' || tls.key_file[0] != '\0' || tls.ca_file[0] != '\0';
     bool wants_tls = has_files || tls.server_name[0] != '\0' || !tls.verify ||
                      !c->discovery_insecure_transport;

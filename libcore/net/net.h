@@ -165,8 +165,8 @@ void net_remote_text(const struct net_conn *c, char out[SOCK_TEXT_BYTES_MAX]);
 /* Returns whether the connection uses TLS. Valid from opened() on. */
 bool net_is_tls(const struct net_conn *c);
 
-/* Returns the CommonName of the other side's verified certificate; empty without one. Valid from
- * opened() until net_close(). */
+/* Returns the CommonName of the other side's verified certificate, which may be empty; its `data`
+ * is NULL only without one. Valid from opened() until net_close(). */
 struct bytes net_common_name(const struct net_conn *c);
 
 /* As tls_session_server_certificate(); false without TLS. Valid from opened() on. */

@@ -43,12 +43,6 @@ static const char *fixture_path(struct proxy *p, const char *file)
     return (const char *)arena_copy(&p->texts, bytes_str(path)).data;
 }
 
-static bool exists(const char *path)
-{
-    struct disk_stat st;
-    return os_disk()->stat(os_disk()->arg, path, &st) == 0;
-}
-
 /* Returns the host of "host:port" or "[host]:port", or NULL without memory. */
 static const char *listen_host(struct proxy *p)
 {
@@ -65,7 +59,7 @@ static int use_generated(struct proxy *p, struct tls_opts *o, struct errmsg *em)
     o->cert_file = fixture_path(p, "/cert.pem");
     o->key_file = fixture_path(p, "/key.pem");
     if (dir == NULL || host == NULL || o->cert_file == NULL || o->key_file == NULL) return E_NOMEM;
-    if (exists(o->cert_file) && exists(o->key_file)) return 0;
+    if (tls_self_signed_exists(o->cert_file, o->key_file)) return 0;
     if (host[0] == '\0') host = "localhost";
     const struct tls_self_signed_opts opts = {
         o->cert_file, o->key_file, {&host, 1}, p->opts.auto_tls_years};
@@ -86,6 +80,7 @@ static int open_listening(struct proxy *p, struct errmsg *em)
         return E_CONFIG;
     }
     o.server = o.http2 = true;
+    o.log = p->opts.log;
     o.verify = is_set(o.ca_file);
     return open_context(p, "TLS towards clients", &o, &p->listen_tls, em);
 }
@@ -98,8 +93,10 @@ int proxy__tls_open(struct proxy *p, struct errmsg *em)
     int rc = reloader_new(p->opts.log, &p->reloader);
     if (rc == 0) rc = open_listening(p, em);
     o.http2 = true;
+    o.log = p->opts.log;
     if (rc == 0) rc = open_context(p, "TLS towards the cluster", &o, &p->dial_tls, em);
     o.http2 = false;
+    o.log = NULL; /* the files are the same */
     if (rc == 0) rc = open_context(p, "TLS for /metrics of the cluster", &o, &p->fetch_tls, em);
     return rc < 0 ? rc : reloader_start(p->reloader, em);
 }

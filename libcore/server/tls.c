@@ -103,12 +103,6 @@ static const char *fixture_path(struct server *s, const struct side *side, const
     return (const char *)arena_copy(&s->net.tls.names, bytes_str(path)).data;
 }
 
-static bool exists(const struct server *s, const char *path)
-{
-    struct disk_stat st;
-    return s->disk->stat(s->disk->arg, path, &st) == 0;
-}
-
 /* As in upstream, a generated certificate replaces all of the side's files and checks. */
 static int apply_auto_tls(struct server *s, struct side *side, struct errmsg *em)
 {
@@ -131,7 +125,7 @@ static int apply_auto_tls(struct server *s, struct side *side, struct errmsg *em
     o->verify = false;
     side->self_signed = true;
     if (dir == NULL || o->cert_file == NULL || o->key_file == NULL) return E_NOMEM;
-    return exists(s, o->cert_file) && exists(s, o->key_file) ? 0 : generate(s, side, dir, em);
+    return tls_self_signed_exists(o->cert_file, o->key_file) ? 0 : generate(s, side, dir, em);
 }
 
 /* --- expiry ----------------------------------------------------------------------------------- */
@@ -287,9 +281,11 @@ static void warn_of_gaps(const struct server *s, const struct side *side)
     }
 }
 
-static struct tls_opts listener_opts(const struct config *c)
+static struct tls_opts listener_opts(const struct server *s)
 {
+    const struct config *c = s->config;
     return (struct tls_opts){.server = true,
+                             .log = s->log,
                              .min_version = c->tls_min_version,
                              .max_version = c->tls_max_version,
                              .cipher_suites = list_of(c->cipher_suites)};
@@ -299,7 +295,7 @@ static int start_clients(struct server *s, struct errmsg *em)
 {
     const struct config *c = s->config;
     struct side side = {.name = "client",
-                        .opts = listener_opts(c),
+                        .opts = listener_opts(s),
                         .automatic = c->auto_tls,
                         .lists = {&c->listen_client_urls, &c->listen_client_http_urls},
                         .advertised = &c->advertise_client_urls};
@@ -327,7 +323,7 @@ static int start_peers(struct server *s, struct errmsg *em)
 {
     const struct config *c = s->config;
     struct side side = {.name = "peer",
-                        .opts = listener_opts(c),
+                        .opts = listener_opts(s),
                         .automatic = c->peer_auto_tls,
                         .lists = {&c->listen_peer_urls},
                         .advertised = &c->initial_advertise_peer_urls};

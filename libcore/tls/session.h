@@ -47,7 +47,8 @@ int tls_session_write(struct tls_session *s, struct bytes data, struct errmsg *e
 /* Writes the notice that nothing follows. Only for a session that has not failed. */
 void tls_session_shutdown(struct tls_session *s);
 
-/* Returns the CommonName of the other side's verified certificate, or nothing. */
+/* Returns the CommonName of the other side's verified certificate, which may be empty. Its `data`
+ * is NULL only without such a certificate. */
 struct bytes tls_session_common_name(const struct tls_session *s);
 
 /* Describes the certificate that expires first among those that the server sent; `file` is NULL.

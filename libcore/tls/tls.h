@@ -13,6 +13,7 @@
 
 #include "base/errmsg.h"
 
+struct log;
 struct tls_context;
 
 struct tls_list {
@@ -39,6 +40,7 @@ struct tls_opts {
     const char *min_version;       /* "TLS1.2", the default, or "TLS1.3" */
     const char *max_version;       /* likewise; the default is the highest */
     struct tls_list cipher_suites; /* for TLS 1.2, by their IANA names; empty: Go's defaults */
+    const struct log *log;         /* for warnings about the files; may be NULL */
 };
 
 /* Gives a context, which tls_context_free() frees; reads no file yet. Copies `opts` and borrows
@@ -52,6 +54,11 @@ void tls_context_free(struct tls_context *t);
  * handshake. Blocks. Any thread. On an error the previous files stay in force and `em` names the
  * file and the fault. Errors: E_CONFIG, E_NOENT, E_ACCES, E_NOMEM, ... */
 int tls_context_load(struct tls_context *t, struct errmsg *em);
+
+/* Verifies the certificate of `other` as `t` would in a handshake with it, except for its names.
+ * Returns 0 also if `other` has no certificate, or if `t` verifies nothing. Any thread.
+ * Errors: E_PROTO with the reason; those of tls_context_load(). */
+int tls_context_verify(struct tls_context *t, struct tls_context *other, struct errmsg *em);
 
 enum { TLS_SUBJECT_BYTES_MAX = 256, TLS_TIME_BYTES = 24 };
 
@@ -75,6 +82,9 @@ struct tls_self_signed_opts {
     struct tls_list hosts; /* DNS names and IP addresses */
     uint64_t years;
 };
+
+/* Returns whether both files exist and neither is empty, as one can be after a crash. */
+bool tls_self_signed_exists(const char *cert_file, const char *key_file);
 
 /* Writes a new key and a self-signed certificate for it, each atomically, the certificate last.
  * Errors: E_NOMEM, E_IO, and those of writing a file. */

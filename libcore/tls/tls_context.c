@@ -5,12 +5,13 @@
 
 #include "base/buf.h"
 #include "base/err.h"
+#include "base/log.h"
 #include "os/heap.h"
 #include "tls/tls_int.h"
 
 enum {
     SUITES_BYTES_MAX = 16 * 1024,
-    SECURITY_LEVEL = 1 /* as Go: RSA from 1024 bits, and no SHA-1 in certificates */
+    SECURITY_LEVEL = 1 /* as Go: RSA from 1024 bits, and no SHA-1 in handshakes */
 };
 
 static const char DEFAULT_SUITES[] = "ECDHE+AES128+AESGCM:ECDHE+AESGCM:ECDHE+CHACHA20:"
@@ -104,60 +105,46 @@ static int set_protocol(SSL_CTX *ssl, const struct tls_opts *o, struct errmsg *e
 
 /* --- files ------------------------------------------------------------------------------------ */
 
-static int use_identity(struct tls_files *f, const struct tls_opts *o, EVP_PKEY *key,
-                        struct errmsg *em)
+struct errmsg *tls__warn(struct tls_warnings *w, const char *message, const char *file)
 {
-    X509 *leaf = sk_X509_value(f->chain, 0);
-    if (X509_check_private_key(leaf, key) != 1) {
-        errmsg_set(em,
-                   "tls: private key does not match public key: %s is not the key of %s; "
-                   "use the key that the certificate was issued for",
-                   o->key_file, o->cert_file);
-        return E_CONFIG;
-    }
-    if (o->without_common_name &&
-        X509_NAME_get_index_by_NID(X509_get_subject_name(leaf), NID_commonName, -1) >= 0) {
-        errmsg_set(em,
-                   "cert has non empty Common Name: %s; a member would take it for the user of "
-                   "every request, so issue a certificate without one",
-                   o->cert_file);
-        return E_CONFIG;
-    }
-    bool ok = SSL_CTX_use_cert_and_key(f->ssl, leaf, key, NULL, 1) == 1;
-    for (int i = 1; ok && i < sk_X509_num(f->chain); i++)
-        ok = SSL_CTX_add1_chain_cert(f->ssl, sk_X509_value(f->chain, i)) == 1;
-    if (ok) return 0;
-    errmsg_set(em, "%s cannot be used (%s); issue a new certificate", o->cert_file,
-               tls__take_error());
-    return E_CONFIG;
+    size_t at = w->count++;
+    if (at >= TLS_WARNINGS_MAX) return NULL;
+    w->items[at].message = message;
+    w->items[at].file = file;
+    return &w->items[at].reason;
 }
 
-static int load_identity(struct tls_files *f, const struct tls_opts *o, struct errmsg *em)
+static void log_warnings(const struct log *log, const struct tls_warnings *w)
 {
-    EVP_PKEY *key = NULL;
-    if (!tls__is_set(o->cert_file)) return 0;
-    int rc = tls__read_certificates(o->cert_file, &f->chain, em);
-    if (rc == 0) rc = tls__read_key(o->key_file, &key, em);
-    if (rc == 0) rc = use_identity(f, o, key, em);
-    EVP_PKEY_free(key);
-    return rc;
+    for (size_t i = 0; i < w->count && i < TLS_WARNINGS_MAX; i++) {
+        LOG(log, LOG_WARN, w->items[i].message, LOGF_STR("file", w->items[i].file),
+            LOGF_STR("reason", w->items[i].reason.text));
+    }
+    if (w->count > TLS_WARNINGS_MAX)
+        LOG(log, LOG_WARN, "more warnings about the TLS files",
+            LOGF_UINT("suppressed", w->count - TLS_WARNINGS_MAX));
 }
 
-static int load_trust(struct tls_files *f, const struct tls_opts *o, struct errmsg *em)
+static int add_root(struct tls_files *f, const struct tls_opts *o, X509 *ca)
+{
+    if (tls__position(f->roots, ca) >= 0) return 0;
+    /* Clients with several certificates choose by these names. */
+    if (o->server && SSL_CTX_add_client_CA(f->ssl, ca) != 1) return E_NOMEM;
+    return X509_add_cert(f->roots, ca, X509_ADD_FLAG_UP_REF) == 1 ? 0 : E_NOMEM;
+}
+
+static int load_trust(struct tls_files *f, const struct tls_opts *o, struct tls_warnings *w,
+                      struct errmsg *em)
 {
     if (o->verify) {
         SSL_CTX_set_verify(f->ssl, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
         SSL_CTX_set_cert_verify_callback(f->ssl, tls__on_verify, NULL);
     }
-    if (!tls__is_set(o->ca_file))
-        return !o->verify || SSL_CTX_set_default_verify_paths(f->ssl) == 1 ? 0 : E_NOMEM;
-    int rc = tls__read_certificates(o->ca_file, &f->trusted, em);
-    for (int i = 0; rc == 0 && i < sk_X509_num(f->trusted); i++) {
-        X509 *ca = sk_X509_value(f->trusted, i);
-        if (X509_STORE_add_cert(SSL_CTX_get_cert_store(f->ssl), ca) != 1) rc = E_NOMEM;
-        /* Clients with several certificates choose by these names. */
-        if (o->server && SSL_CTX_add_client_CA(f->ssl, ca) != 1) rc = E_NOMEM;
-    }
+    if (!tls__is_set(o->ca_file)) return o->verify ? tls__read_system_roots(&f->roots, em) : 0;
+    f->roots = sk_X509_new_null();
+    int rc = f->roots == NULL ? E_NOMEM : tls__read_trusted(o->ca_file, &f->trusted, w, em);
+    for (int i = 0; rc == 0 && i < sk_X509_num(f->trusted); i++)
+        rc = add_root(f, o, sk_X509_value(f->trusted, i));
     return rc;
 }
 
@@ -169,10 +156,12 @@ static int load(struct tls_files *f, const struct tls_opts *o, struct errmsg *em
         errmsg_set(em, "cannot initialize OpenSSL: %s", tls__take_error());
         return E_NOMEM;
     }
+    struct tls_warnings w = {.count = 0};
     int rc = set_protocol(f->ssl, o, em);
-    if (rc == 0) rc = load_identity(f, o, em);
-    if (rc == 0) rc = load_trust(f, o, em);
-    if (rc == 0 && tls__is_set(o->crl_file)) rc = tls__read_crls(o->crl_file, &f->crls, em);
+    if (rc == 0) rc = tls__load_identity(f, o, &w, em);
+    if (rc == 0) rc = load_trust(f, o, &w, em);
+    if (rc == 0 && tls__is_set(o->crl_file)) rc = tls__read_crls(o->crl_file, &f->crls, &w, em);
+    if (rc == 0 && o->log != NULL) log_warnings(o->log, &w);
     ERR_clear_error();
     return rc;
 }
@@ -184,6 +173,7 @@ void tls__files_unref(struct tls_files *f)
     BIO_meth_free(f->transport);
     sk_X509_pop_free(f->chain, X509_free);
     sk_X509_pop_free(f->trusted, X509_free);
+    sk_X509_pop_free(f->roots, X509_free);
     sk_X509_CRL_pop_free(f->crls, X509_CRL_free);
     alloc_free(&os_heap, f, sizeof *f);
 }

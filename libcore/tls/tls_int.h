@@ -6,7 +6,9 @@
 #include <openssl/x509v3.h>
 #include <stdatomic.h>
 
+#include "base/pem.h"
 #include "os/thread.h"
+#include "tls/chain_int.h"
 #include "tls/session.h"
 
 /* The result of one load. Immutable; shared by the context and the sessions that began with it. */
@@ -14,8 +16,11 @@ struct tls_files {
     atomic_uint refs;
     SSL_CTX *ssl;
     BIO_METHOD *transport;
+    /* OpenSSL's default security callback. */
+    int (*is_secure)(const SSL *, const SSL_CTX *, int op, int bits, int nid, void *other, void *);
     STACK_OF(X509) * chain;    /* of cert_file; NULL without one */
     STACK_OF(X509) * trusted;  /* of ca_file; NULL without one */
+    STACK_OF(X509) * roots;    /* those, each once, or the system's; NULL if nothing is verified */
     STACK_OF(X509_CRL) * crls; /* of crl_file; NULL without one */
 };
 
@@ -35,6 +40,7 @@ struct tls_session {
     bool alerted;                  /* the current read has sent an alert of TLS 1.2 */
     struct errmsg *refusal;        /* during a handshake step: where verification explains itself */
     struct tls_names *unconfirmed; /* or NULL */
+    bool verified;                 /* the other side's certificate was accepted */
     unsigned char *common_name;    /* OpenSSL's memory, or NULL */
     size_t common_name_len;
 };
@@ -52,11 +58,55 @@ void tls__files_unref(struct tls_files *f); /* NULL is allowed */
 /* Returns the reason of OpenSSL's oldest queued error, and empties the queue. */
 const char *tls__take_error(void);
 
-/* tls_pem.c: each gives what it read, also on an error, and names the file in `em`. */
+/* What a load has noticed. It is logged only if the load succeeds, since one that fails is repeated
+ * every second. */
+enum { TLS_WARNINGS_MAX = 8 };
+#define TLS_UNUSED_PART "ignoring a part of a TLS file"
+struct tls_warnings {
+    struct {
+        const char *message, *file;
+        struct errmsg reason;
+    } items[TLS_WARNINGS_MAX];
+    size_t count; /* may exceed the maximum */
+};
 
-int tls__read_certificates(const char *path, STACK_OF(X509) * *out, struct errmsg *em);
+/* Adds a warning; borrows both texts. Returns where its reason goes, or NULL. */
+struct errmsg *tls__warn(struct tls_warnings *w, const char *message, const char *file);
+
+/* tls_identity.c */
+
+/* Puts `cert_file` and `key_file`, if they are set, into `f`, which must not verify yet. */
+int tls__load_identity(struct tls_files *f, const struct tls_opts *o, struct tls_warnings *w,
+                       struct errmsg *em);
+
+/* tls_pem.c */
+
+struct tls_file {
+    const char *path;
+    struct buf content, decoded;
+    struct pem_reader reader;
+};
+
+/* Reads the whole file. tls__file_close() must follow, also after an error. */
+int tls__file_open(struct tls_file *f, const char *path, struct errmsg *em);
+void tls__file_close(struct tls_file *f);
+/* Gives the certificate that is all of `der`, or NULL. */
+X509 *tls__decode_certificate(struct bytes der);
+/* Takes `cert`, also on an error. Errors: E_NOMEM. */
+int tls__push_certificate(STACK_OF(X509) * list, X509 *cert);
+
+/* Each of these gives what it read, also on an error, and names the file in `em`. */
+int tls__read_chain(const struct tls_opts *o, STACK_OF(X509) * *out, struct tls_warnings *w,
+                    struct errmsg *em);
+int tls__read_trusted(const char *path, STACK_OF(X509) * *out, struct tls_warnings *w,
+                      struct errmsg *em);
 int tls__read_key(const char *path, EVP_PKEY **out, struct errmsg *em);
-int tls__read_crls(const char *path, STACK_OF(X509_CRL) * *out, struct errmsg *em);
+int tls__read_crls(const char *path, STACK_OF(X509_CRL) * *out, struct tls_warnings *w,
+                   struct errmsg *em);
+
+/* tls_system.c: likewise. */
+
+int tls__read_system_roots(STACK_OF(X509) * *out, struct errmsg *em);
 
 /* tls_verify.c */
 

@@ -58,7 +58,7 @@ static void add(struct tls_names *names, char kind, struct bytes name)
 
 void tls__names_of(const X509 *cert, struct tls_names *out)
 {
-    GENERAL_NAMES *all = X509_get_ext_d2i(cert, NID_subject_alt_name, NULL, NULL);
+    GENERAL_NAMES *all = tls__extension(cert, NID_subject_alt_name);
     out->len = 0;
     out->has_dns = false;
     for (int i = 0; i < sk_GENERAL_NAME_num(all); i++) {

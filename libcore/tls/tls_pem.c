@@ -1,24 +1,17 @@
-/* Reads certificates, keys and revocation lists. A file counts only if all of it parses, so one
- * that is still being written is not mistaken for a shorter bundle. */
+/* Reads certificates, keys and revocation lists. Each item of a file is used, or it is reported:
+ * by a warning if the file works without it, and otherwise by an error. Damage is an error, so that
+ * a file that is still being written is not mistaken for a shorter bundle. */
 #include <errno.h>
-#include <openssl/err.h>
-#include <openssl/pem.h>
 
-#include "base/buf.h"
 #include "base/err.h"
+#include "base/pem.h"
 #include "os/heap.h"
 #include "tls/tls_int.h"
 
-enum { FILE_BYTES_MAX = 64 * 1024 * 1024, READ_BYTES = 16 * 1024 };
-
-struct file {
-    const char *path;
-    struct buf content;
-    BIO *bio; /* reads `content` */
-};
+enum { FILE_BYTES_MAX = 64 * 1024 * 1024, READ_BYTES = 16 * 1024, LABEL_SHOWN_BYTES = 40 };
 
 /* Reads through stdio rather than `struct disk`, so that a pipe works too. */
-static int read_content(struct file *f, struct errmsg *em)
+static int read_content(struct tls_file *f, struct errmsg *em)
 {
     FILE *in = fopen(f->path, "re");
     int rc = in == NULL ? err_from_errno(errno) : 0;
@@ -36,118 +29,255 @@ static int read_content(struct file *f, struct errmsg *em)
     return rc;
 }
 
-/* file_close() must follow, also after an error. */
-static int file_open(struct file *f, const char *path, struct errmsg *em)
+int tls__file_open(struct tls_file *f, const char *path, struct errmsg *em)
 {
-    *f = (struct file){.path = path};
+    *f = (struct tls_file){.path = path};
     buf_init(&f->content, &os_heap, FILE_BYTES_MAX);
-    ERR_clear_error();
+    buf_init(&f->decoded, &os_heap, FILE_BYTES_MAX);
     int rc = read_content(f, em);
-    if (rc < 0) return rc;
-    f->bio = BIO_new_mem_buf(f->content.data, (int)f->content.len);
-    return f->bio == NULL ? E_NOMEM : 0;
+    f->reader = pem_reader_of(buf_bytes(&f->content), &f->decoded);
+    return rc < 0 ? rc : buf_reserve(&f->decoded, f->content.len);
 }
 
-static void file_close(struct file *f)
+void tls__file_close(struct tls_file *f)
 {
-    BIO_free(f->bio);
     if (f->content.len > 0) OPENSSL_cleanse(f->content.data, f->content.len);
+    if (f->decoded.data != NULL) OPENSSL_cleanse(f->decoded.data, f->content.len);
     buf_deinit(&f->content);
-    ERR_clear_error();
+    buf_deinit(&f->decoded);
 }
 
-/* Judges why reading PEM blocks has stopped after `count` of them. */
-static int check_end(const struct file *f, int count, const char *what, struct errmsg *em)
+X509 *tls__decode_certificate(struct bytes der)
 {
-    bool at_end = ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE;
-    if (at_end && count > 0) return 0;
-    if (at_end) {
-        errmsg_set(em, "%s contains no %s; check the path and the format", f->path, what);
-    } else {
-        errmsg_set(em, "%s: %s number %d is damaged (%s); replace the file", f->path, what,
-                   count + 1, tls__take_error());
-    }
+    const unsigned char *at = der.data;
+    X509 *cert = der.len == 0 ? NULL : d2i_X509(NULL, &at, (long)der.len);
+    if (cert == NULL || at == der.data + der.len) return cert;
+    X509_free(cert);
+    return NULL;
+}
+
+int tls__push_certificate(STACK_OF(X509) * list, X509 *cert)
+{
+    /* OpenSSL fills in its caches on first use, which should not be in concurrent handshakes. */
+    (void)X509_check_purpose(cert, -1, 0);
+    if (sk_X509_push(list, cert) > 0) return 0;
+    X509_free(cert);
+    return E_NOMEM;
+}
+
+static bool has_label(const struct pem_item *item, const char *label)
+{
+    return bytes_eq(item->label, bytes_str(label));
+}
+
+static int fail_as_damaged(const struct tls_file *f, const struct pem_item *item, const char *what,
+                           int count, struct errmsg *em)
+{
+    errmsg_set(em, "%s: %s number %d is damaged (line %zu: %s); replace the file", f->path, what,
+               count + 1, item->line, item->fault != NULL ? item->fault : "it cannot be decoded");
     return E_CONFIG;
 }
 
-/* Keeps OpenSSL from asking on the terminal, and records that it wanted to. */
-/* NOLINTNEXTLINE(readability-non-const-parameter): the signature is OpenSSL's */
-static int refuse_passphrase(char *out, int cap, int writing, void *asked)
+static int fail_as_lacking(const struct tls_file *f, const char *what, struct errmsg *em)
 {
-    if (asked != NULL) *(bool *)asked = true;
-    return -1;
+    const char *kind = pem_explain(buf_bytes(&f->content));
+    errmsg_set(em, "%s contains no %s%s%s", f->path, what, kind != NULL ? ": it is " : "; ",
+               kind != NULL ? kind : "check the path and the format");
+    return E_CONFIG;
 }
 
-int tls__read_certificates(const char *path, STACK_OF(X509) * *out, struct errmsg *em)
+/* Without a `reason`, the item is of a kind that does not belong into the file. */
+static void warn_unused(const struct tls_file *f, const struct pem_item *item, const char *reason,
+                        struct tls_warnings *w)
 {
-    struct file f;
-    int rc = file_open(&f, path, em);
-    *out = sk_X509_new_null();
-    if (rc == 0 && *out == NULL) rc = E_NOMEM;
-    while (rc == 0) {
-        X509 *cert = PEM_read_bio_X509(f.bio, NULL, refuse_passphrase, NULL);
-        if (cert == NULL) break;
-        if (sk_X509_push(*out, cert) > 0) continue;
-        X509_free(cert);
-        rc = E_NOMEM;
+    int shown = (int)(item->label.len < LABEL_SHOWN_BYTES ? item->label.len : LABEL_SHOWN_BYTES);
+    if (reason == NULL) reason = item->fault;
+    if (reason == NULL && item->form == PEM_FORM_DER) reason = "it is DER, not PEM";
+    struct errmsg *em = tls__warn(w, TLS_UNUSED_PART, f->path);
+    if (reason != NULL) {
+        errmsg_set(em, "line %zu: %s", item->line, reason);
+    } else {
+        errmsg_set(em, "line %zu: a block \"%.*s\" has no use in this file", item->line, shown,
+                   shown > 0 ? (const char *)item->label.data : "");
     }
-    if (rc == 0) rc = check_end(&f, sk_X509_num(*out), "PEM certificate", em);
-    file_close(&f);
+}
+
+/* --- certificates ----------------------------------------------------------------------------- */
+
+struct reading {
+    struct tls_file file;
+    STACK_OF(X509) * list;
+    struct tls_warnings *warnings;
+    bool has_key;          /* it is the key file too */
+    struct errmsg refusal; /* of a certificate that was not used */
+};
+
+static bool is_certificate_label(const struct pem_item *item)
+{
+    return has_label(item, "CERTIFICATE") || has_label(item, "X509 CERTIFICATE");
+}
+
+/* The certificate may be NULL. */
+static int take_own(struct reading *r, const struct pem_item *item, X509 *cert)
+{
+    if (cert != NULL && is_certificate_label(item)) return tls__push_certificate(r->list, cert);
+    if (cert != NULL && item->form != PEM_FORM_DER)
+        errmsg_set(&r->refusal, "line %zu: its label is not CERTIFICATE", item->line);
+    X509_free(cert);
+    if (!r->has_key || !(pem_is_private_key(item) || has_label(item, "EC PARAMETERS")))
+        warn_unused(&r->file, item, NULL, r->warnings);
+    return 0;
+}
+
+/* Upstream takes a CA under any label. One that it would not trust is not trusted here. */
+static int take_trusted(struct reading *r, const struct pem_item *item, X509 *cert)
+{
+    const char *reason = NULL;
+    if (cert != NULL && item->form != PEM_FORM_DER) {
+        reason = item->form == PEM_FORM_BLOCK
+                     ? tls__flaw(cert)
+                     : "its BEGIN or END is indented or not on a line of its own";
+        if (reason == NULL) return tls__push_certificate(r->list, cert);
+        errmsg_set(&r->refusal, "line %zu: %s", item->line, reason);
+    }
+    X509_free(cert);
+    warn_unused(&r->file, item, reason, r->warnings);
+    return 0;
+}
+
+static int read_certificates(struct reading *r, const char *path,
+                             int (*take)(struct reading *, const struct pem_item *, X509 *),
+                             struct errmsg *em)
+{
+    static const char WHAT[] = "PEM certificate";
+    struct pem_item item;
+    int rc = tls__file_open(&r->file, path, em);
+    if (rc == 0 && r->list == NULL) rc = E_NOMEM;
+    while (rc == 0 && (rc = pem_next(&r->file.reader, &item)) == 1) {
+        X509 *cert = tls__decode_certificate(item.der);
+        bool damaged = cert == NULL && item.form == PEM_FORM_BLOCK && is_certificate_label(&item);
+        rc = damaged ? fail_as_damaged(&r->file, &item, WHAT, sk_X509_num(r->list), em)
+                     : take(r, &item, cert);
+        if (item.fault != NULL && (is_certificate_label(&item) || item.form == PEM_FORM_COMMENTED))
+            errmsg_set(&r->refusal, "line %zu: %s", item.line, item.fault);
+    }
+    if (rc == 0 && sk_X509_num(r->list) == 0) {
+        rc = fail_as_lacking(&r->file, WHAT, em);
+        if (r->refusal.text[0] != '\0')
+            errmsg_set(em, "%s contains no usable %s (%s); replace the file", path, WHAT,
+                       r->refusal.text);
+    }
+    tls__file_close(&r->file);
+    return rc;
+}
+
+int tls__read_chain(const struct tls_opts *o, STACK_OF(X509) * *out, struct tls_warnings *w,
+                    struct errmsg *em)
+{
+    struct reading r = {.list = sk_X509_new_null(),
+                        .warnings = w,
+                        .has_key = strcmp(o->cert_file, o->key_file) == 0};
+    *out = r.list;
+    return read_certificates(&r, o->cert_file, take_own, em);
+}
+
+int tls__read_trusted(const char *path, STACK_OF(X509) * *out, struct tls_warnings *w,
+                      struct errmsg *em)
+{
+    struct reading r = {.list = sk_X509_new_null(), .warnings = w};
+    *out = r.list;
+    return read_certificates(&r, path, take_trusted, em);
+}
+
+/* --- keys ------------------------------------------------------------------------------------- */
+
+/* As in Go, the content decides between PKCS#1, PKCS#8 and SEC1, and not the label. */
+static int decode_key(const struct tls_file *f, const struct pem_item *item, EVP_PKEY **out,
+                      struct errmsg *em)
+{
+    const unsigned char *at = item->der.data;
+    *out = item->der.len == 0 ? NULL : d2i_AutoPrivateKey(NULL, &at, (long)item->der.len);
+    if (*out != NULL) return 0;
+    if (has_label(item, "OPENSSH PRIVATE KEY"))
+        return fail_as_lacking(f, "valid PEM private key", em);
+    if (!item->has_headers && !has_label(item, "ENCRYPTED PRIVATE KEY"))
+        return fail_as_damaged(f, item, "private key", 0, em);
+    errmsg_set(em, "%s is encrypted; decrypt it with \"openssl pkey\"", f->path);
+    return E_CONFIG;
+}
+
+/* Finds the first key of this form; returns as pem_next(). */
+static int find_key(struct tls_file *f, enum pem_form form, struct pem_item *item)
+{
+    int rc = 0;
+    f->reader = pem_reader_of(buf_bytes(&f->content), &f->decoded);
+    do {
+        rc = pem_next(&f->reader, item);
+    } while (rc == 1 && !(item->form == form && pem_is_private_key(item)));
     return rc;
 }
 
 int tls__read_key(const char *path, EVP_PKEY **out, struct errmsg *em)
 {
-    struct file f;
-    bool encrypted = false;
-    int rc = file_open(&f, path, em);
-    *out = rc < 0 ? NULL : PEM_read_bio_PrivateKey(f.bio, NULL, refuse_passphrase, &encrypted);
-    if (rc == 0 && *out == NULL) {
-        errmsg_set(em, "%s %s", path,
-                   encrypted ? "is encrypted; decrypt it with \"openssl pkey\""
-                             : "contains no valid PEM private key; check the path and the format");
-        rc = E_CONFIG;
-    }
-    file_close(&f);
+    struct tls_file f;
+    struct pem_item item;
+    *out = NULL;
+    int rc = tls__file_open(&f, path, em);
+    if (rc == 0) rc = find_key(&f, PEM_FORM_BLOCK, &item);
+    if (rc == 0) rc = find_key(&f, PEM_FORM_MISPLACED, &item);
+    if (rc == 0) rc = fail_as_lacking(&f, "valid PEM private key", em);
+    if (rc == 1) rc = decode_key(&f, &item, out, em);
+    tls__file_close(&f);
     return rc;
 }
 
-static int push_crl(STACK_OF(X509_CRL) * crls, X509_CRL *crl)
+/* --- revocation lists ------------------------------------------------------------------------- */
+
+static X509_CRL *decode_crl(struct bytes der)
 {
-    /* A lookup would sort the list on first use, in the middle of other threads' handshakes. */
-    sk_X509_REVOKED_sort(X509_CRL_get_REVOKED(crl));
-    if (sk_X509_CRL_push(crls, crl) > 0) return 0;
+    const unsigned char *at = der.data;
+    X509_CRL *crl = der.len == 0 ? NULL : d2i_X509_CRL(NULL, &at, (long)der.len);
+    if (crl == NULL || at == der.data + der.len) return crl;
     X509_CRL_free(crl);
-    return E_NOMEM;
+    return NULL;
 }
 
-/* The file holds one list or several, all in DER or all in PEM. */
-static int parse_crls(struct file *f, STACK_OF(X509_CRL) * crls, struct errmsg *em)
+/* A list that is skipped lets a revoked client in. So every form is used, and whatever may have
+ * been meant as a list is an error. */
+static int take_crl(struct tls_file *f, const struct pem_item *item, STACK_OF(X509_CRL) * crls,
+                    struct tls_warnings *w, struct errmsg *em)
 {
-    static const char WHAT[] = "revocation list";
-    const unsigned char *der = f->content.data;
-    const unsigned char *end = der + f->content.len;
-    X509_CRL *crl = NULL;
-    while ((crl = d2i_X509_CRL(NULL, &der, end - der)) != NULL) {
-        if (push_crl(crls, crl) < 0) return E_NOMEM;
-        while (der < end && (*der == '\r' || *der == '\n'))
-            der++;
-        if (der == end) return 0;
+    X509_CRL *crl = decode_crl(item->der);
+    if (crl != NULL) {
+        sk_X509_REVOKED_sort(X509_CRL_get_REVOKED(crl)); /* for tls_revoked.c */
+        if (sk_X509_CRL_push(crls, crl) > 0) return 0;
+        X509_CRL_free(crl);
+        return E_NOMEM;
     }
-    if (sk_X509_CRL_num(crls) > 0) return check_end(f, sk_X509_CRL_num(crls), WHAT, em);
-    ERR_clear_error();
-    while ((crl = PEM_read_bio_X509_CRL(f->bio, NULL, refuse_passphrase, NULL)) != NULL) {
-        if (push_crl(crls, crl) < 0) return E_NOMEM;
+    bool other_block = item->fault == NULL && item->form != PEM_FORM_DER &&
+                       !has_label(item, "X509 CRL") && !has_label(item, "CRL");
+    if (other_block || item->form == PEM_FORM_COMMENTED) {
+        warn_unused(f, item, NULL, w);
+        return 0;
     }
-    return check_end(f, sk_X509_CRL_num(crls), WHAT, em);
+    bool wrong_file =
+        sk_X509_CRL_num(crls) == 0 &&
+        (item->form == PEM_FORM_OTHER || (item->form == PEM_FORM_DER && item->fault == NULL));
+    return wrong_file ? fail_as_lacking(f, "revocation list", em)
+                      : fail_as_damaged(f, item, "revocation list", sk_X509_CRL_num(crls), em);
 }
 
-int tls__read_crls(const char *path, STACK_OF(X509_CRL) * *out, struct errmsg *em)
+int tls__read_crls(const char *path, STACK_OF(X509_CRL) * *out, struct tls_warnings *w,
+                   struct errmsg *em)
 {
-    struct file f;
-    int rc = file_open(&f, path, em);
+    struct tls_file f;
+    struct pem_item item;
+    int rc = tls__file_open(&f, path, em);
     *out = sk_X509_CRL_new_null();
-    if (rc == 0) rc = *out == NULL ? E_NOMEM : parse_crls(&f, *out, em);
-    file_close(&f);
+    if (rc == 0 && *out == NULL) rc = E_NOMEM;
+    while (rc == 0 && (rc = pem_next(&f.reader, &item)) == 1)
+        rc = take_crl(&f, &item, *out, w, em);
+    if (rc == 0 && sk_X509_CRL_num(*out) == 0) rc = fail_as_lacking(&f, "revocation list", em);
+    tls__file_close(&f);
     return rc;
 }

@@ -70,6 +70,17 @@ static int write_file(const char *path, BIO *pem, uint32_t mode, struct errmsg *
     return file_write_atomic(os_disk(), path, bytes_of(data, (size_t)len), mode, em);
 }
 
+static bool has_content(const char *path)
+{
+    struct disk_stat st;
+    return os_disk()->stat(os_disk()->arg, path, &st) == 0 && st.size_bytes > 0;
+}
+
+bool tls_self_signed_exists(const char *cert_file, const char *key_file)
+{
+    return has_content(cert_file) && has_content(key_file);
+}
+
 int tls_write_self_signed(const struct tls_self_signed_opts *opts, struct errmsg *em)
 {
     EVP_PKEY *key = EVP_PKEY_Q_keygen(NULL, NULL, "EC", "P-256");

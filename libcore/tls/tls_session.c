@@ -218,6 +218,7 @@ void tls_session_shutdown(struct tls_session *s)
 
 struct bytes tls_session_common_name(const struct tls_session *s)
 {
+    if (s->common_name_len == 0) return s->verified ? bytes_str("") : BYTES_EMPTY;
     return bytes_of(s->common_name, s->common_name_len);
 }
 

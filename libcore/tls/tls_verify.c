@@ -1,126 +1,90 @@
 /* Decides whether the other side's certificate is accepted, and explains a refusal.
  *
- * OpenSSL builds and checks the chain. Key usage, revocation and names are checked here, by Go's
- * rules. Messages begin with Go's texts, for which scripts search. The X509_V_ERR_... of a refusal
- * selects the alert that the other side receives. */
+ * tls_chain.c checks the chain; the key and the names are checked here, by Go's rules. Messages
+ * begin with Go's texts, for which scripts search. The X509_V_ERR_... of a refusal selects the
+ * alert that the other side receives. */
+#include <openssl/err.h>
 #include <string.h>
 #include <time.h>
 
+#include "base/assert.h"
+#include "base/err.h"
 #include "os/heap.h"
 #include "tls/tls_int.h"
 
-static int64_t time_text(const ASN1_TIME *when, char out[TLS_TIME_BYTES])
+int64_t tls__time_text(const ASN1_TIME *when, char *out, size_t cap)
 {
     struct tm tm = {0};
     (void)ASN1_TIME_to_tm(when, &tm);
-    (void)strftime(out, TLS_TIME_BYTES, "%Y-%m-%dT%H:%M:%SZ", &tm);
+    (void)strftime(out, cap, "%Y-%m-%dT%H:%M:%SZ", &tm);
     return timegm(&tm);
 }
 
 /* Writes a name as in RFC 2253, in ASCII. */
-static void name_text(const X509_NAME *name, char out[TLS_SUBJECT_BYTES_MAX])
+void tls__name_text(const X509_NAME *name, char *out, size_t cap)
 {
     BIO *text = BIO_new(BIO_s_mem());
     int len = 0;
     if (text != NULL && X509_NAME_print_ex(text, name, 0, XN_FLAG_RFC2253) > 0)
-        len = BIO_read(text, out, TLS_SUBJECT_BYTES_MAX - 1);
+        len = BIO_read(text, out, (int)cap - 1);
     out[len > 0 ? len : 0] = '\0';
     BIO_free(text);
 }
 
 void tls__describe(const X509 *cert, struct tls_certificate *out)
 {
-    name_text(X509_get_subject_name(cert), out->subject);
-    out->expires_s = time_text(X509_get0_notAfter(cert), out->expires);
+    tls__name_text(X509_get_subject_name(cert), out->subject, sizeof out->subject);
+    out->expires_s = tls__time_text(X509_get0_notAfter(cert), out->expires, sizeof out->expires);
 }
 
 /* --- the chain -------------------------------------------------------------------------------- */
 
-static void explain_chain(const struct tls_session *s, int error, const X509 *cert)
+static void check_chain(const struct tls_files *f, const struct tls_opts *o,
+                        STACK_OF(X509) * presented, struct tls_verdict *out)
 {
-    static const char BAD_TIME[] = "x509: certificate has expired or is not yet valid";
-    char when[TLS_TIME_BYTES];
-    char issuer[TLS_SUBJECT_BYTES_MAX];
-    switch (error) {
-    case X509_V_ERR_CERT_HAS_EXPIRED:
-        (void)time_text(X509_get0_notAfter(cert), when);
-        errmsg_set(s->refusal, "%s: it expired at %s", BAD_TIME, when);
-        break;
-    case X509_V_ERR_CERT_NOT_YET_VALID:
-        (void)time_text(X509_get0_notBefore(cert), when);
-        errmsg_set(s->refusal, "%s: it is valid from %s", BAD_TIME, when);
-        break;
-    case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT:
-    case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY:
-    case X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE:
-    case X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT:
-    case X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN:
-    case X509_V_ERR_CERT_SIGNATURE_FAILURE:
-        name_text(X509_get_issuer_name(cert), issuer);
-        errmsg_set(s->refusal, "x509: certificate signed by unknown authority: \"%s\" is not in %s",
-                   issuer, s->files->trusted != NULL ? s->opts->ca_file : "the system's CA store");
-        break;
-    default: errmsg_set(s->refusal, "x509: %s", X509_verify_cert_error_string(error));
+    const struct tls_chain_opts chain = {.presented = presented,
+                                         .roots = f->roots,
+                                         .roots_name = f->trusted != NULL ? o->ca_file
+                                                                          : "the system's CA store",
+                                         .crls = f->crls,
+                                         .crls_name = o->crl_file,
+                                         .of_client = o->server,
+                                         .now_s = time(NULL)};
+    char key[TLS_KEY_TEXT_BYTES];
+    X509 *leaf = sk_X509_value(presented, 0);
+    /* Candidates that did not fit leave errors, which would be taken for the handshake's. */
+    (void)ERR_set_mark();
+    tls__verify_chain(&chain, out);
+    if (out->error == X509_V_OK && tls__key_support(leaf, key) == TLS_SUPPORT_NONE) {
+        *out = (struct tls_verdict){.error = X509_V_ERR_EE_KEY_TOO_SMALL, .culprit = leaf};
+        errmsg_set(&out->reason, "certificate contains an unsupported public key: %s", key);
     }
+    (void)ERR_pop_to_mark();
 }
 
-static int check_chain(struct tls_session *s, X509_STORE_CTX *store, X509 **culprit)
+static void explain(const char *reason, const X509 *culprit, struct errmsg *em)
 {
-    X509_VERIFY_PARAM *param = X509_STORE_CTX_get0_param(store);
-    /* Every certificate of the CA file is a trust anchor, self-signed or not. */
-    (void)X509_VERIFY_PARAM_set_flags(param, X509_V_FLAG_PARTIAL_CHAIN);
-    (void)X509_VERIFY_PARAM_set_purpose(param, X509_PURPOSE_ANY); /* see check_usage() */
-    if (X509_verify_cert(store) == 1) return X509_V_OK;
-    int error = X509_STORE_CTX_get_error(store);
-    if (X509_STORE_CTX_get_current_cert(store) != NULL)
-        *culprit = X509_STORE_CTX_get_current_cert(store);
-    explain_chain(s, error, *culprit);
-    return error != X509_V_OK ? error : X509_V_ERR_UNSPECIFIED;
+    char subject[TLS_SUBJECT_BYTES_MAX];
+    tls__name_text(X509_get_subject_name(culprit), subject, sizeof subject);
+    errmsg_set(em, "tls: failed to verify certificate: %s (subject \"%s\")", reason, subject);
 }
 
-/* Every certificate of the chain that lists extended key usages must list ours, or "any". */
-static int check_usage(struct tls_session *s, const X509_STORE_CTX *store, X509 **culprit)
+int tls_context_verify(struct tls_context *t, struct tls_context *other, struct errmsg *em)
 {
-    const STACK_OF(X509) *chain = X509_STORE_CTX_get0_chain(store);
-    uint32_t wanted = XKU_ANYEKU | (s->opts->server ? XKU_SSL_CLIENT : XKU_SSL_SERVER);
-    for (int i = 0; i < sk_X509_num(chain); i++) {
-        if ((X509_get_extended_key_usage(sk_X509_value(chain, i)) & wanted) != 0) continue;
-        *culprit = sk_X509_value(chain, i);
-        errmsg_set(s->refusal, "x509: certificate specifies an incompatible key usage: it lacks %s",
-                   s->opts->server ? "clientAuth" : "serverAuth");
-        return X509_V_ERR_INVALID_PURPOSE;
+    struct tls_files *ours = NULL, *theirs = NULL;
+    struct tls_verdict verdict = {.error = X509_V_OK};
+    if (!t->opts.verify || !tls__is_set(other->opts.cert_file)) return 0;
+    int rc = tls__files_get(t, &ours, em);
+    if (rc == 0) rc = tls__files_get(other, &theirs, em);
+    if (rc == 0) check_chain(ours, &t->opts, theirs->chain, &verdict);
+    if (verdict.error != X509_V_OK) {
+        explain(verdict.reason.text, verdict.culprit, em);
+        errmsg_prefix(em, "%s", other->opts.cert_file);
+        rc = E_PROTO;
     }
-    return X509_V_OK;
-}
-
-static bool is_revoked(const struct tls_files *f, const X509 *cert)
-{
-    for (int i = 0; i < sk_X509_CRL_num(f->crls); i++) {
-        X509_CRL *crl = sk_X509_CRL_value(f->crls, i);
-        if (X509_CRL_get0_by_serial(crl, NULL, X509_get0_serialNumber(cert)) == 1) return true;
-    }
-    return false;
-}
-
-/* As in upstream, the CRL file is trusted as it is: neither its issuer nor its dates matter.
- * A root is exempt, because its serial number may equal that of a certificate that it issued. */
-static int check_revoked(struct tls_session *s, const X509_STORE_CTX *store, X509 **culprit)
-{
-    const STACK_OF(X509) *chain = X509_STORE_CTX_get0_chain(store);
-    for (int i = 0; i < sk_X509_num(chain); i++) {
-        X509 *cert = sk_X509_value(chain, i);
-        bool root = i > 0 && (X509_get_extension_flags(cert) & EXFLAG_SS) != 0;
-        if (root || !is_revoked(s->files, cert)) continue;
-        *culprit = cert;
-        const ASN1_INTEGER *serial = X509_get0_serialNumber(*culprit);
-        char hex[64] = "";
-        for (int k = 0; k < ASN1_STRING_length(serial) && 2 * k + 2 < (int)sizeof hex; k++)
-            (void)snprintf(hex + 2 * k, 3, "%02x", ASN1_STRING_get0_data(serial)[k]);
-        errmsg_set(s->refusal, "transport: certificate serial %s revoked by %s", hex,
-                   s->opts->crl_file);
-        return X509_V_ERR_CERT_REVOKED;
-    }
-    return X509_V_OK;
+    tls__files_unref(ours);
+    tls__files_unref(theirs);
+    return rc;
 }
 
 /* --- names ------------------------------------------------------------------------------------ */
@@ -193,18 +157,19 @@ static int check_names(struct tls_session *s, const X509 *leaf)
 bool tls__verify(struct tls_session *s, X509_STORE_CTX *store)
 {
     X509 *leaf = X509_STORE_CTX_get0_cert(store);
-    X509 *culprit = leaf;
-    int error = check_chain(s, store, &culprit);
-    if (error == X509_V_OK) error = check_usage(s, store, &culprit);
-    if (error == X509_V_OK) error = check_revoked(s, store, &culprit);
-    if (error == X509_V_OK) error = take_common_name(s, leaf);
-    if (error == X509_V_OK) error = check_names(s, leaf);
-    X509_STORE_CTX_set_error(store, error);
-    if (error == X509_V_OK) return true;
-    char subject[TLS_SUBJECT_BYTES_MAX];
-    const struct errmsg reason = *s->refusal;
-    name_text(X509_get_subject_name(culprit), subject);
-    errmsg_set(s->refusal, "tls: failed to verify certificate: %s (subject \"%s\")", reason.text,
-               subject);
-    return false;
+    /* In a handshake, the untrusted certificates are all that were received. */
+    STACK_OF(X509) *presented = X509_STORE_CTX_get0_untrusted(store);
+    struct tls_verdict verdict;
+    ASSERT(sk_X509_value(presented, 0) == leaf);
+    check_chain(s->files, s->opts, presented, &verdict);
+    if (verdict.error == X509_V_OK) {
+        verdict.error = take_common_name(s, leaf);
+        if (verdict.error == X509_V_OK) verdict.error = check_names(s, leaf);
+        verdict.culprit = leaf;
+        verdict.reason = *s->refusal;
+    }
+    X509_STORE_CTX_set_error(store, verdict.error);
+    s->verified = verdict.error == X509_V_OK;
+    if (!s->verified) explain(verdict.reason.text, verdict.culprit, s->refusal);
+    return s->verified;
 }

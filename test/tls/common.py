@@ -163,8 +163,8 @@ def curl(who, *arguments, **options):
 class Child:
     """A process whose output is read line by line, and that ends with the case."""
 
-    def __init__(self, command, **options):
-        self.process = subprocess.Popen(["timeout", str(4 * DEADLINE_S), *command], text=True,
+    def __init__(self, command, timeout_s=4 * DEADLINE_S, **options):
+        self.process = subprocess.Popen(["timeout", str(timeout_s), *command], text=True,
                                         stdin=subprocess.PIPE, stdout=subprocess.PIPE,
                                         stderr=subprocess.STDOUT, **options)
         harness.RUNNING.append(self)
