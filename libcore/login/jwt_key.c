@@ -3,11 +3,13 @@
 
 #include <openssl/ec.h>
 #include <openssl/err.h>
-#include <openssl/pem.h>
 #include <openssl/rsa.h>
+#include <openssl/x509.h>
 #include <sodium.h>
 
 #include "base/err.h"
+#include "base/pem.h"
+#include "os/heap.h"
 
 /* Go's crypto/rsa refuses shorter keys, so upstream members could not verify the tokens. */
 enum { RSA_BITS_MIN = 1024 };
@@ -32,32 +34,46 @@ const struct login__method *login__method_find(struct bytes name)
 
 /* ---- keys ---- */
 
-/* Keeps OpenSSL from asking on the terminal for the passphrase of an encrypted key. */
-static int no_passphrase(char *buffer, int size, int writing, void *arg)
+static EVP_PKEY *decode_private(struct bytes der)
 {
-    if (size > 0) buffer[0] = '\0';
-    return -1;
+    return d2i_AutoPrivateKey(NULL, &der.data, (long)der.len);
 }
 
-static EVP_PKEY *read_private(struct bytes pem)
+/* Takes a certificate, a SubjectPublicKeyInfo or an RSA key of PKCS#1. */
+static EVP_PKEY *decode_public(struct bytes der)
 {
-    BIO *in = BIO_new_mem_buf(pem.data, (int)pem.len);
-    EVP_PKEY *key = in == NULL ? NULL : PEM_read_bio_PrivateKey(in, NULL, no_passphrase, NULL);
-    BIO_free(in);
-    return key;
-}
-
-static EVP_PKEY *read_public(struct bytes pem)
-{
-    BIO *in = BIO_new_mem_buf(pem.data, (int)pem.len);
-    if (in == NULL) return NULL;
-    X509 *certificate = PEM_read_bio_X509(in, NULL, no_passphrase, NULL);
-    (void)BIO_reset(in);
+    const uint8_t *starts[] = {der.data, der.data, der.data};
+    X509 *certificate = d2i_X509(NULL, &starts[0], (long)der.len);
     EVP_PKEY *key = certificate != NULL ? X509_get_pubkey(certificate)
-                                        : PEM_read_bio_PUBKEY(in, NULL, no_passphrase, NULL);
+                                        : d2i_PUBKEY(NULL, &starts[1], (long)der.len);
     X509_free(certificate);
-    BIO_free(in);
+    return key != NULL ? key : d2i_PublicKey(EVP_PKEY_RSA, NULL, &starts[2], (long)der.len);
+}
+
+/* Gives the key of the first block that has one, or NULL. As in upstream, labels do not matter. */
+static EVP_PKEY *read_key(struct bytes pem, EVP_PKEY *(*decode)(struct bytes der))
+{
+    struct buf der;
+    struct pem_item item;
+    EVP_PKEY *key = NULL;
+    buf_init(&der, &os_heap, 2 * pem.len);
+    struct pem_reader reader = pem_reader_of(pem, &der);
+    bool reserved = pem.len > 0 && buf_reserve(&der, pem.len) == 0;
+    while (reserved && key == NULL && pem_next(&reader, &item) == 1) {
+        if (item.form != PEM_FORM_DER && item.der.len > 0) key = decode(item.der);
+    }
+    if (reserved) sodium_memzero(der.data, pem.len);
+    buf_deinit(&der);
     return key;
+}
+
+/* Adds what a file is that has no key of the wanted kind. */
+static void explain_file(struct bytes content, const EVP_PKEY *key, struct errmsg *em)
+{
+    const char *kind = key == NULL ? pem_explain(content) : NULL;
+    if (kind == NULL || em == NULL) return;
+    const struct errmsg start = *em;
+    errmsg_set(em, "%s: it is %s", start.text, kind);
 }
 
 static bool suits(const struct login__method *m, const EVP_PKEY *key)
@@ -73,13 +89,15 @@ static int load_pair(const struct login__method *m, const struct login_jwt_keys 
 {
     bool has_private = keys->private_key.len > 0;
     bool has_public = keys->public_key.len > 0;
-    EVP_PKEY *private_key = has_private ? read_private(keys->private_key) : NULL;
-    EVP_PKEY *public_key = has_public ? read_public(keys->public_key) : NULL;
+    EVP_PKEY *private_key = read_key(keys->private_key, decode_private);
+    EVP_PKEY *public_key = read_key(keys->public_key, decode_public);
     int rc = E_CONFIG;
     if (has_private && !suits(m, private_key)) {
         errmsg_set(em, "priv-key is not an unencrypted PEM private key for %s", m->name);
+        explain_file(keys->private_key, private_key, em);
     } else if (has_public && !suits(m, public_key)) {
         errmsg_set(em, "pub-key is not a PEM public key or certificate for %s", m->name);
+        explain_file(keys->public_key, public_key, em);
     } else if (has_private && has_public && EVP_PKEY_eq(private_key, public_key) != 1) {
         errmsg_set(em, "auth: public and private keys don't match");
     } else {

@@ -10,7 +10,7 @@
 #include "base/text.h"
 
 /* "$2a$10$", 22 characters of salt, 31 of digest. */
-enum { BCRYPT_BYTES = 60, BCRYPT_SALT_BYTES = 16, BCRYPT_VARIANT_AT = 2 };
+enum { BCRYPT_BYTES = 60, BCRYPT_SALT_BYTES = 16, BCRYPT_COST_AT = 4, BCRYPT_DIGEST_AT = 29 };
 
 /* OWASP's recommendation; it takes about as long as bcrypt at the default cost. */
 enum { ARGON2_PASSES = 2, ARGON2_KIB = 19 * 1024 };
@@ -51,14 +51,21 @@ int login_hash(const struct login_hash_opts *opts, struct bytes password,
     return bcrypt(password, setting, out) == 0 ? 0 : E_NOMEM;
 }
 
-/* Go computes every variant ($2a$, $2b$, $2y$) in the same way. */
-static int verify_bcrypt(char *hash, struct bytes password)
+/* Go computes every variant ($2$, $2a$, $2b$, $2y$) in the same way. It compares only the digest,
+ * and ignores what follows it, such as the newline of htpasswd's output. */
+static int verify_bcrypt(struct bytes hash, struct bytes password)
 {
+    char text[BCRYPT_BYTES + 1] = "$2b$";
     char computed[LOGIN_HASH_BYTES_MAX];
-    hash[BCRYPT_VARIANT_AT] = 'b';
-    int rc = bcrypt(password, hash, computed);
-    if (rc == 0 && sodium_memcmp(hash, computed, BCRYPT_BYTES) != 0) rc = E_AUTH_FAILED;
+    size_t cost_at = hash.data[2] == '$' ? BCRYPT_COST_AT - 1 : BCRYPT_COST_AT;
+    if (hash.len < cost_at + BCRYPT_BYTES - BCRYPT_COST_AT) return E_AUTH_FAILED;
+    memcpy(text + BCRYPT_COST_AT, hash.data + cost_at, BCRYPT_BYTES - BCRYPT_COST_AT);
+    int rc = bcrypt(password, text, computed);
+    if (rc == 0 && sodium_memcmp(text + BCRYPT_DIGEST_AT, computed + BCRYPT_DIGEST_AT,
+                                 BCRYPT_BYTES - BCRYPT_DIGEST_AT) != 0)
+        rc = E_AUTH_FAILED;
     sodium_memzero(computed, sizeof computed);
+    sodium_memzero(text, sizeof text);
     return rc;
 }
 
@@ -79,14 +86,12 @@ static int verify_argon2(const char *hash, struct bytes password)
 int login_verify(struct bytes hash, struct bytes password)
 {
     char text[LOGIN_HASH_BYTES_MAX] = "";
+    if (hash.len > 2 && memcmp(hash.data, "$2", 2) == 0) return verify_bcrypt(hash, password);
+    hash = text_trim(hash);
     if (hash.len == 0 || hash.len >= sizeof text) return E_AUTH_FAILED;
     memcpy(text, hash.data, hash.len);
-    int rc = E_AUTH_FAILED;
-    if (hash.len == BCRYPT_BYTES && strncmp(text, "$2", 2) == 0) {
-        rc = verify_bcrypt(text, password);
-    } else if (strncmp(text, ARGON2_HEAD, strlen(ARGON2_HEAD)) == 0) {
-        rc = verify_argon2(text, password);
-    }
+    bool argon2id = strncmp(text, ARGON2_HEAD, strlen(ARGON2_HEAD)) == 0;
+    int rc = argon2id ? verify_argon2(text, password) : E_AUTH_FAILED;
     sodium_memzero(text, sizeof text);
     return rc;
 }

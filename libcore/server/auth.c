@@ -36,6 +36,10 @@ static int load_keys(void *arg, struct errmsg *em)
                  ? login_jwt_new(s->alloc, a->options.sign_method, &keys, &a->shared.jwt, em)
                  : login_jwt_set_keys(a->shared.jwt, &keys, em);
     }
+    if (rc == 0 && private_key.len == 0 && a->private_key_path[0] != '\0') {
+        LOG(s->log, LOG_WARN, "the JWT private key is empty, so logins at this member will fail",
+            LOGF_STR("file", a->private_key_path));
+    }
     if (private_key.len > 0) sodium_memzero(private_key.data, private_key.len);
     buf_deinit(&private_key);
     buf_deinit(&public_key);

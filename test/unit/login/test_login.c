@@ -47,6 +47,21 @@ static void test_only_bcrypt_and_affordable_argon2id_verify(void **state)
     }
 }
 
+static void test_bcrypt_hashes_are_read_as_go_reads_them(void **state)
+{
+    const char *const hashes[] = {
+        "$2y$05$CCCCCCCCCCCCCCCCCCCCC.E5YPO9kmyuRGyh0XouQYb4YMJKvyOeW\n",
+        "$2a$05$CCCCCCCCCCCCCCCCCCCCC.E5YPO9kmyuRGyh0XouQYb4YMJKvyOeW \r\n\n",
+        "$2$05$CCCCCCCCCCCCCCCCCCCCC.E5YPO9kmyuRGyh0XouQYb4YMJKvyOeW",
+        "$2a$05$CCCCCCCCCCCCCCCCCCCCC/E5YPO9kmyuRGyh0XouQYb4YMJKvyOeW" /* the salt's spare bits */};
+    for (size_t i = 0; i < sizeof hashes / sizeof *hashes; i++) {
+        assert_int_equal(login_verify(S(hashes[i]), S("U*U")), 0);
+        assert_int_equal(login_verify(S(hashes[i]), S("U*V")), E_AUTH_FAILED);
+    }
+    const char *cut = "$2a$05$CCCCCCCCCCCCCCCCCCCCC.E5YPO9kmyuRGyh0XouQYb4YMJKvyOe\n";
+    assert_int_equal(login_verify(S(cut), S("U*U")), E_AUTH_FAILED);
+}
+
 /* A pool of one thread, which the first job keeps busy until `hold` is unlocked. */
 struct bench {
     struct login_pool *pool;
@@ -129,6 +144,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_hashes_are_salted_and_verify),
         cmocka_unit_test(test_only_bcrypt_and_affordable_argon2id_verify),
+        cmocka_unit_test(test_bcrypt_hashes_are_read_as_go_reads_them),
         cmocka_unit_test(test_a_flood_neither_delays_nor_displaces_another_source),
     };
     return os_rand_init() < 0 ? 1 : cmocka_run_group_tests_name("login", tests, NULL, NULL);
