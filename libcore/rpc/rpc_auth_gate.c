@@ -48,7 +48,8 @@ int rpc__restricted(struct rpc_call *c)
     int rc = rpc__identify(c);
     if (rc < 0 || !enabled(c)) return rc;
     rc = auth_check_root(c->t->auth.version, &c->id.who);
-    return rc == 0 || rc == E_USER_EMPTY ? rc : 1;
+    bool anonymous = rc == E_USER_EMPTY && c->id.who.revision == 0;
+    return rc == 0 || anonymous ? rc : 1;
 }
 
 int rpc__permit_lease_keys(struct rpc_call *c, struct bytes keys)

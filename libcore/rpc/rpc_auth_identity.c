@@ -118,14 +118,15 @@ static int resolve_token(struct rpc_call *c)
     return E_INVALID_AUTH_TOKEN;
 }
 
-/* Tokens are ignored while authentication is disabled; a CommonName is not, as upstream has it. */
+/* Tokens are ignored while authentication is disabled; a CommonName is not, as upstream has it.
+ * A verified certificate without one is a caller that has a revision, and no name or rights. */
 static int resolve(struct rpc_call *c)
 {
     const struct auth *version = c->t->auth.version;
     bool has_token = auth_enabled(version) && c->token.data != NULL;
     struct bytes name = has_token ? BYTES_EMPTY : rpc__common_name(c);
     c->id.who = (struct auth_caller){.revision = 0};
-    if (!has_token && name.len == 0) return 0;
+    if (!has_token && name.data == NULL) return 0;
     if (c->id.name.alloc == NULL) buf_init(&c->id.name, c->t->alloc, NAME_BYTES_MAX);
     buf_reset(&c->id.name);
     c->id.who.revision = auth_revision(version);

@@ -41,6 +41,7 @@ struct rpc_local {
     bool held;
     enum grpc_code code;
     struct buf text;
+    bool has_common_name; /* which may be empty */
     size_t common_name_len;
     size_t address_len;
     uint8_t identity[]; /* the CommonName, then the address */
@@ -225,7 +226,7 @@ static void address(const struct rpc_call *c, char out[RPC_REMOTE_BYTES_MAX])
 static struct bytes common_name(const struct rpc_call *c)
 {
     const struct rpc_local *l = c->call;
-    return l->common_name_len == 0 ? BYTES_EMPTY : bytes_of(l->identity, l->common_name_len);
+    return l->has_common_name ? bytes_of(l->identity, l->common_name_len) : BYTES_EMPTY;
 }
 
 static const struct rpc_transport TRANSPORT = {
@@ -262,12 +263,13 @@ int rpc_local_open(struct rpc_thread *t, const struct rpc_local_opts *opts, stru
                             .on_ready = opts->on_ready,
                             .arg = opts->arg,
                             .queue_bytes_max = QUEUE_BYTES,
+                            .has_common_name = name.data != NULL,
                             .common_name_len = name.len,
                             .address_len = opts->address.len};
     list_init(&l->ready_link);
     list_init(&l->responses);
     buf_init(&l->text, t->alloc, STATUS_BYTES_MAX);
-    if (name.len > 0) memcpy(l->identity, name.data, name.len);
+    if (name.data != NULL) memcpy(l->identity, name.data, name.len);
     if (l->address_len > 0) memcpy(l->identity + name.len, opts->address.data, l->address_len);
     int rc = rpc__call_begin(t, &rpc__methods[opts->method], &opts->metadata, &l->c);
     if (rc < 0) {

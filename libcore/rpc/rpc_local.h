@@ -17,7 +17,7 @@ struct rpc_local;
 struct rpc_local_opts {
     size_t method; /* an index below rpc_method_count(); see rpc_method_find() */
     struct rpc_metadata metadata;
-    struct bytes common_name; /* of a client that is served on its behalf; empty for the gateway */
+    struct bytes common_name; /* of the client, as net_common_name() returns it */
     struct bytes address;     /* of that client, for log lines; may be empty */
     /* There may be a response or the status to read, or the call accepts requests again. It may
      * use and close any call. */
