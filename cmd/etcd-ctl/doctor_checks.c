@@ -8,6 +8,7 @@
 #include "base/err.h"
 #include "base/text.h"
 #include "doctor.h"
+#include "node/node_condition.h"
 #include "os/clock.h"
 #include "tls/tls.h"
 
@@ -289,6 +290,32 @@ static void check_alarms(struct exam *x)
 
 /* --- disk ------------------------------------------------------------------------------------- */
 
+static void judge_reason(struct exam *x, const struct probe *p, const char *name)
+{
+    for (enum node_reason r = 0; r < NODE_REASONS; r++) {
+        const struct node_reason_row *row = node_reason_row(r);
+        if (strcmp(row->name, name) != 0) continue;
+        find(x, row->check != NULL ? DOCTOR_BROKEN : DOCTOR_WARNING, p, row->advice,
+             "has stepped aside: %s", row->text);
+        return;
+    }
+    find(x, DOCTOR_WARNING, p, "read that member's log", "has stepped aside: %s", name);
+}
+
+static void check_condition(struct exam *x)
+{
+    const size_t prefix_len = strlen(NODE_REASON_PREFIX);
+    const struct probe *p = NULL;
+    for (size_t i = 0; (p = next_up(x, &i)) != NULL;) {
+        for (size_t k = 0; k < p->status->n_errors; k++) {
+            const char *text = p->status->errors[k];
+            if (strncmp(text, NODE_REASON_PREFIX, prefix_len) == 0)
+                judge_reason(x, p, text + prefix_len);
+        }
+    }
+    if (found_nothing(x)) find(x, DOCTOR_OK, NULL, NULL, "no member has stepped aside");
+}
+
 static void check_quota(struct exam *x)
 {
     const struct probe *p = NULL;
@@ -465,6 +492,7 @@ void doctor_examine(struct doctor *d)
                   {"raft-lag", check_lag, true},
                   {"hashes", check_hashes, true},
                   {"alarms", check_alarms, true},
+                  {"condition", check_condition, true},
                   {"quota", check_quota, true},
                   {"reclaimable", check_reclaimable, true},
                   {"sync-latency", check_sync_latency, true},

@@ -40,6 +40,15 @@ groups:
           description: Every write waits for a sync. Move the WAL to a faster or less busy disk.
           runbook: troubleshooting.md#requests-are-slow-or-the-leader-keeps-changing
 
+      - alert: EtcdMemberSteppedAside
+        expr: etcd_server_condition == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has stepped aside: {{ $labels.reason }}."
+          description: The other members carry on. Check the disk that its log names.
+          runbook: troubleshooting.md#a-member-has-stepped-aside
+
       - alert: EtcdQuotaNearlyFull
         expr: etcd_server_quota_warning_percent >= 80
         for: 5m

@@ -87,6 +87,7 @@ enum node_to_apply_kind {
     NODE_READ_OK,   /* these may read once `index` is applied */
     NODE_CONF_DONE, /* raft has switched: `conf` */
     NODE_NOTED,     /* raft knows that `index` is applied */
+    NODE_NO_SPACE,  /* raise NOSPACE for this member, unless it is active */
     NODE_STOPPING   /* answer everybody, commit, stop */
 };
 
@@ -142,6 +143,7 @@ struct node_status {
     /* A linearizable read needs no round; see node/node_read.h. */
     _Atomic bool reads_alone;
     _Atomic uint64_t needed_from; /* see node_wal_kept_from() */
+    _Atomic uint64_t condition; /* read it with node_condition() */
     _Atomic bool stopped;
     _Atomic bool handed_over; /* node_raft_hand_over() has ended, with or without success */
 };

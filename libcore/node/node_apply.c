@@ -128,6 +128,7 @@ static int take_note(struct node_apply *n, struct node_to_apply *note)
         node_conf_free(note->conf, n->alloc);
         return 0;
     case NODE_NOTED: node__answer_noted(n, note->index); return 0;
+    case NODE_NO_SPACE: node_apply_no_space(n); return 0;
     case NODE_STOPPING: on_stopping(n); return 0;
     }
     return 0;

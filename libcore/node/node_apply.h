@@ -81,8 +81,7 @@ bool node_apply_run(struct node_apply *n, int64_t now_ns, uint32_t budget);
 void node_apply_committed(struct node_apply *n, struct mvcc_run *run, struct mvcc_portion *portion,
                           uint64_t store_bytes);
 
-/* The backend had no space and tries again: raise NOSPACE, as rule 8 says. It need not be for a COMMIT: the store writes
- * rows of its own too, and may have found space before this is heard. */
+/* Raises NOSPACE for this member, unless it is active; as the note NODE_NO_SPACE. */
 void node_apply_no_space(struct node_apply *n);
 
 /* Takes a local snapshot as soon as `index` is applied, unless there is one of that index. */

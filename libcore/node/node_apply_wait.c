@@ -1,5 +1,6 @@
 /* Who waits in the apply half: for a request's entry, for an index, or for something after the entry. */
 #include "node/node_apply_int.h"
+#include "node/node_condition.h"
 
 bool node__waits(void *arg, uint64_t request_id)
 {
@@ -117,9 +118,15 @@ static bool overtaken(const struct node_apply *n, const struct node_waiter *w)
     return w->term < n->newest_term && n->now_ns >= n->older_due_ns;
 }
 
+static void answer_waiting(struct node_apply *n, struct list *list, int error);
+
 void node__expire(struct node_apply *n)
 {
     ASSERT(n->timeout_ns > 0);
+    if (node_condition(n->opts.status).refuses) {
+        answer_waiting(n, &n->reads, E_STEPPED_ASIDE);
+        answer_waiting(n, &n->limited, E_TIMEOUT); /* they were proposed, and may take effect */
+    }
     while (!list_empty(&n->limited)) {
         struct node_waiter *w = node__waiter_of(n->limited.next);
         bool lost = overtaken(n, w);

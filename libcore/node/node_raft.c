@@ -330,8 +330,9 @@ int node_raft_tick(struct node_raft *n, int64_t now_ns)
     bool first = n->now_ns == 0;
     if (first) n->round_start_ns = n->round_sent_ns = now_ns;
     n->now_ns = now_ns;
+    node__condition_tick(n);
     bool waits = node__election_waits(n);
-    int rc = waits || (n->disk_full && !n->leading) ? 0 : raft_tick(n->core);
+    int rc = waits || node__holds_back(n) ? 0 : raft_tick(n->core);
     node__lead_tick(n);
     node__transfers_tick(n);
     node__election_tick(n);
@@ -364,12 +365,6 @@ static void check_heartbeat(struct node_raft *n, const struct raft_message *m)
     be_fatal(n, "this member has lost data", &why);
 }
 
-void node_raft_disk_full(struct node_raft *n, bool full)
-{
-    ASSERT(n->core != NULL);
-    n->disk_full = full;
-}
-
 /* True for a message that would have to be written before it is answered, or asks for a vote. */
 static bool needs_disk(const struct raft_message *m)
 {
@@ -399,6 +394,7 @@ int node_raft_message(struct node_raft *n, const struct raft_message *m)
     /* A snapshot comes with its database, through node_raft_snapshot(). */
     if (m->type == RAFT_MSG_SNAP) return E_INVAL;
     node__election_hear(n, m);
+    node__condition_hear(n, m);
     if (n->disk_full && needs_disk(m)) return 0;
     if (m->type == RAFT_MSG_APP && !node__log_admits(n, m)) return 0;
     if (m->type == RAFT_MSG_PROP) return node__forwarded_proposal(n, m);

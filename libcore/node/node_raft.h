@@ -31,6 +31,7 @@ struct node_raft_opts {
         *status; /* borrowed for life; written here, and `applied` by the apply half */
     const struct alloc *alloc; /* usable from any thread */
     const struct log *log;
+    const char *wal_path, *store_path; /* for log lines; borrowed for life; may be NULL */
 };
 
 /* A new member (`first` entries, from node_first_entries()) or one that restarts (none). Borrows all but what `opts` says.
@@ -60,11 +61,12 @@ struct node_request {
     raft_id learner;
 };
 
-/* Errors (the waiter is still the caller's): E_TOO_MANY_REQUESTS, E_STOPPED, E_NOMEM; of a promotion
+/* Errors (the waiter is still the caller's): E_TOO_MANY_REQUESTS, E_STOPPED, E_NOMEM;
+ * E_STEPPED_ASIDE or E_QUOTA by the member's condition (node/node_condition.h); of a promotion
  * also E_NOT_LEADER, E_MEMBER_NOT_FOUND, E_MEMBER_NOT_LEARNER, E_LEARNER_NOT_READY. */
 int node_raft_propose(struct node_raft *n, const struct node_request *req);
 
-/* A linearizable read. Errors: E_TOO_MANY_REQUESTS, E_STOPPED. */
+/* A linearizable read. Errors: E_TOO_MANY_REQUESTS, E_STOPPED, E_STEPPED_ASIDE. */
 int node_raft_read(struct node_raft *n, struct node_waiter *waiter);
 
 /* Ends the wait for a request, if it is not answered yet, with `error` (E_CANCELED, E_DEADLINE_EXCEEDED).
@@ -104,10 +106,6 @@ int node_raft_move_leader(struct node_raft *n, raft_id to, struct node_waiter *w
 /* The member is about to stop: it no longer seeks leadership, and hands it over if it has it.
  * node_status.handed_over is set within an election timeout. */
 void node_raft_hand_over(struct node_raft *n);
-
-/* While the disk is `full`, PERSISTs do not complete. The member then refuses proposals with
- * E_QUOTA, takes no entries, and neither votes nor campaigns; a leader hands over if it can. */
-void node_raft_disk_full(struct node_raft *n, bool full);
 
 /* All PERSISTs up to `seq` are done: written, and synced where that was asked for. In order. Errors: E_NOMEM. */
 int node_raft_persisted(struct node_raft *n, uint64_t seq);

@@ -66,7 +66,7 @@ static void failover_turn(struct node_raft *n)
         count++;
     }
     uint32_t turn = n->opts.election_ticks - n->failover_ticks--;
-    if (n->disk_full) return;
+    if (node__holds_back(n)) return;
     if (node__is_voter(n, n->opts.id) && count > 0 && turn % count == rank)
         (void)raft_campaign(n->core);
 }

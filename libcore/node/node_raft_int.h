@@ -2,6 +2,7 @@
 #ifndef NODE_RAFT_INT_H
 #define NODE_RAFT_INT_H
 
+#include "node/node_condition_int.h"
 #include "node/node_int.h"
 #include "node/node_raft.h"
 #include "node/node_transfer_int.h"
@@ -104,9 +105,7 @@ struct node_raft {
     size_t move_count;
     bool leaving;
     uint32_t handover_ticks; /* left for the handover */
-    uint64_t seq_done_at_tick;
-    uint32_t stuck_ticks;
-    bool disk_full;
+    bool disk_full;          /* PERSISTs wait for space */
 
     /* Elections (node_raft_elect.c). */
     struct node__ballot ballot;
@@ -114,6 +113,8 @@ struct node_raft {
     raft_id failed_lead; /* given up early; 0 once there is a leader again */
     raft_term failed_term;
     uint32_t failover_ticks; /* left for the early election */
+
+    struct node__condition condition;
 
     /* Reads: those of the running round, and those of the next. */
     struct list round;
@@ -136,6 +137,11 @@ struct node_raft {
     bool fatal_told;
     struct errmsg fatal; /* "": none */
 };
+
+static inline int64_t node__raft_election_ns(const struct node_raft *n)
+{
+    return (int64_t)n->opts.election_ticks * n->opts.tick_ns;
+}
 
 /* Room for `more` outputs. Errors: E_NOMEM. */
 int node__out_reserve(struct node_raft *n, size_t more);
@@ -166,6 +172,8 @@ bool node__is_voter(const struct node_raft *n, raft_id id);
 size_t node__follower_count(const struct node_raft *n);
 size_t node__followers(const struct node_raft *n, struct raft_progress_status *out);
 int node__may_promote(const struct node_raft *n, raft_id id);
+/* Returns the best voter without a reason to hand over to, or 0. */
+raft_id node__sound_successor(const struct node_raft *n);
 void node__lead_tick(struct node_raft *n);
 void node__lead_pump(struct node_raft *n);
 

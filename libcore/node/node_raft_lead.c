@@ -1,5 +1,4 @@
-/* Changes of leadership that the leader brings about: transfers, and the handover at a stop or from
- * a stuck disk. */
+/* Changes of leadership that the leader brings about: transfers, and the handover at a stop. */
 #include <inttypes.h>
 
 #include "node/node_raft_int.h"
@@ -59,7 +58,8 @@ int node_raft_move_leader(struct node_raft *n, raft_id to, struct node_waiter *w
     ASSERT(waiter != NULL);
     if (n->stopping) return E_STOPPED;
     if (st.state != RAFT_LEADER) return E_NOT_LEADER;
-    if (!node__is_voter(n, to)) return E_BAD_LEADER_TRANSFEREE;
+    const struct node_condition theirs = {.reasons = node__reasons_of(n, to)};
+    if (!node__is_voter(n, to) || !node_is_ready(theirs)) return E_BAD_LEADER_TRANSFEREE;
     if (n->move_count >= NODE_WAITING_MAX) return E_TOO_MANY_REQUESTS;
     int rc = raft_transfer_leader(n->core, to);
     if (rc < 0) return rc;
@@ -90,8 +90,8 @@ static void answer_moves(struct node_raft *n, raft_id lead)
 /* --- handing over ----------------------------------------------------------------------------- */
 
 /* Returns the voter with the longest log among those that replicate and have responded lately, or
- * 0. `*any` is false if no voter replicates at all. */
-static raft_id best_successor(const struct node_raft *n, bool *any)
+ * 0. With `sound`, it must have no reason to step aside. `*any` is false if no voter replicates. */
+static raft_id best_successor(const struct node_raft *n, bool sound, bool *any)
 {
     struct raft_progress_status followers[NODE__FOLLOWERS_MAX];
     size_t count = node__followers(n, followers);
@@ -102,9 +102,16 @@ static raft_id best_successor(const struct node_raft *n, bool *any)
         const struct raft_progress_status *f = &followers[i];
         if (f->learner || f->state != RAFT_REPLICATE) continue;
         *any = true;
+        if (sound && node__reasons_of(n, f->id) != 0) continue;
         if (f->recent_active && (best == NULL || f->match > best->match)) best = f;
     }
     return best == NULL ? 0 : best->id;
+}
+
+raft_id node__sound_successor(const struct node_raft *n)
+{
+    bool any = false;
+    return best_successor(n, true, &any);
 }
 
 void node_raft_hand_over(struct node_raft *n)
@@ -123,30 +130,14 @@ static void handover_step(struct node_raft *n, const struct raft_status *st)
     ASSERT(n->leaving);
     bool any = st->lead == 0 || st->transferee != 0;
     if (n->handover_ticks > 0 && st->state == RAFT_LEADER && st->transferee == 0) {
-        raft_id to = best_successor(n, &any);
+        raft_id to = best_successor(n, true, &any);
+        /* A sound voter may only seem inactive, until its next response. */
+        bool waited = n->handover_ticks + 2 <= n->opts.election_ticks;
+        if (to == 0 && waited) to = best_successor(n, false, &any);
         if (to != 0) (void)raft_transfer_leader(n->core, to);
     }
     if (!any) n->handover_ticks = 0;
     if (n->handover_ticks == 0) atomic_store(&n->opts.status->handed_over, true);
-}
-
-/* A leader with a stuck disk still sends heartbeats, but cannot answer its own clients. */
-static void stuck_disk_tick(struct node_raft *n, const struct raft_status *st)
-{
-    ASSERT(n->seq_done < n->seq_next);
-    bool stuck = n->seq_done + 1 < n->seq_next && n->seq_done == n->seq_done_at_tick;
-    n->seq_done_at_tick = n->seq_done;
-    n->stuck_ticks = stuck ? n->stuck_ticks + 1 : 0;
-    if (n->stuck_ticks <= n->opts.election_ticks) return;
-    if (st->state != RAFT_LEADER || st->transferee != 0) return;
-    bool any = false;
-    raft_id to = best_successor(n, &any);
-    if (to == 0) return;
-    LOG(n->opts.log, LOG_WARN,
-        "the WAL has not been synced for an election timeout; transferring leadership",
-        LOGF_HEX("transferee-member-id", to));
-    n->stuck_ticks = 0;
-    (void)raft_transfer_leader(n->core, to);
 }
 
 /* --- the whole -------------------------------------------------------------------------------- */
@@ -156,7 +147,6 @@ void node__lead_tick(struct node_raft *n)
     struct raft_status st;
     raft_status(n->core, &st);
     ASSERT(st.id == n->opts.id);
-    stuck_disk_tick(n, &st);
     if (n->handover_ticks > 0) n->handover_ticks--;
 }
 

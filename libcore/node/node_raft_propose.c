@@ -8,6 +8,7 @@ static int enqueue(struct node_raft *n, struct node__waiting w)
 {
     ASSERT(w.waiter == NULL || w.data != NULL);
     if (n->waiting_at.end - n->waiting_at.head >= NODE_WAITING_MAX) return E_TOO_MANY_REQUESTS;
+    if (!node__condition_admits(n, rcbuf_bytes(w.data).len)) return E_TOO_MANY_REQUESTS;
     void *v = n->waiting;
     int rc = node__reserve(n->alloc, &v, &n->waiting_at, 1, sizeof *n->waiting);
     n->waiting = v;
@@ -39,6 +40,7 @@ int node_raft_propose(struct node_raft *n, const struct node_request *req)
 {
     ASSERT(req->waiter != NULL && req->waiter->request_id != 0);
     if (n->stopping) return E_STOPPED;
+    if (n->condition.now.refuses) return E_STEPPED_ASIDE;
     if (n->disk_full) return E_QUOTA;
     if (backlog_full(n, req->kind)) return E_TOO_MANY_REQUESTS;
     enum raft_entry_type type = is_conf_change(req->kind) ? RAFT_ENTRY_CONF_CHANGE

@@ -21,6 +21,7 @@ int node_raft_read(struct node_raft *n, struct node_waiter *waiter)
 {
     ASSERT(waiter->request_id != 0);
     if (n->stopping) return E_STOPPED;
+    if (n->condition.now.refuses) return E_STEPPED_ASIDE;
     if (n->read_count >= NODE_WAITING_MAX) return E_TOO_MANY_REQUESTS;
     waiter->start_ns = n->now_ns;
     waiter->read = true;

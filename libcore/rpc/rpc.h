@@ -22,6 +22,7 @@
 #include "http1/http1.h"
 #include "mvcc/compact.h"
 #include "node/node.h"
+#include "node/node_condition.h"
 #include "node/node_lease.h"
 #include "node/node_read.h"
 #include "os/actor.h"
@@ -83,8 +84,8 @@ struct rpc_status {
     uint64_t applied;
     uint64_t db_bytes;
     uint64_t db_in_use_bytes;
-    int64_t quota_bytes;    /* as configured, 0 resolved to its meaning */
-    const char *disk_fault; /* why nothing can be stored now; NULL: it can */
+    int64_t quota_bytes; /* as configured, 0 resolved to its meaning */
+    struct node_condition condition;
     bool is_learner;
     bool stopping;
     bool defragmenting;       /* and the gate says that health has to tell of it */
@@ -146,6 +147,7 @@ struct rpc_member {
     void (*see_authority)(void *arg, struct bytes authority);
     int64_t watch_progress_ns; /* --watch-progress-notify-interval; 0: 10 minutes */
     int64_t election_ns;       /* how often a stream that wants a leader looks for one; 0: never */
+    uint64_t timeout_ms;       /* T: how long a probe waits for its read */
     struct rpc_health_counts *health;
     uint64_t snapshot_window_ms; /* in which a client must take some of its snapshot; 0: 30 s */
     const _Atomic int *shed;     /* enum rpc_shed; NULL: nothing, ever */
@@ -209,7 +211,8 @@ void rpc_thread_submit(struct rpc_thread *t);
 /* Requests that still wait for the member; 0 before the thread may be freed. Any thread. */
 size_t rpc_thread_pending(const struct rpc_thread *t);
 
-/* rpc_status.defragmenting has changed: health watchers are told. */
+/* rpc_status.defragmenting or .condition has changed: health watchers are told, and watch streams
+ * that cannot be fed end. */
 void rpc_thread_health_changed(struct rpc_thread *t);
 
 /* The member begins to stop: health watchers are told. */

@@ -13,13 +13,21 @@ enum {
 struct health_watch {
     struct list link; /* first; in health_watches */
     struct rpc_call *c;
+    uint8_t told;
 };
 
 static uint8_t status_of(const struct rpc_thread *t)
 {
     struct rpc_status s;
     t->member->status(t->member->arg, &s);
-    return s.stopping || s.defragmenting ? NOT_SERVING : SERVING;
+    return s.stopping || s.defragmenting || !node_is_ready(s.condition) ? NOT_SERVING : SERVING;
+}
+
+bool rpc__refuses(const struct rpc_thread *t)
+{
+    struct rpc_status s;
+    t->member->status(t->member->arg, &s);
+    return s.condition.refuses;
 }
 
 /* HealthCheckResponse{status}. */
@@ -68,6 +76,7 @@ void rpc__health_watch(struct rpc_call *c, struct bytes msg)
     int rc = w == NULL ? E_NOMEM : 0;
     if (rc == 0) {
         w->c = c;
+        w->told = status;
         list_push_back(&c->t->health_watches, &w->link);
         c->state = w;
         rpc__output(c);
@@ -89,11 +98,16 @@ void rpc_thread_health_changed(struct rpc_thread *t)
 {
     uint8_t room[2];
     struct list *next = NULL;
+    uint8_t status = status_of(t);
+    if (rpc__refuses(t)) rpc__watch_drain(t, E_STEPPED_ASIDE);
     for (struct list *at = t->health_watches.next; at != &t->health_watches; at = next) {
         next = at->next;
-        struct rpc_call *c = ((struct health_watch *)(void *)at)->c;
+        struct health_watch *w = (struct health_watch *)(void *)at;
+        struct rpc_call *c = w->c;
+        if (w->told == status || w->told == UNKNOWN_SERVICE) continue;
+        w->told = status;
         rpc__output(c);
-        int rc = rpc__send(c, response(status_of(t), room));
+        int rc = rpc__send(c, response(status, room));
         if (rc == 0) rpc__count_sent(c, sizeof room);
         if (rc < 0) rpc__finish(c, rc);
     }
@@ -111,7 +125,7 @@ void rpc_thread_drain(struct rpc_thread *t)
         if (rc == 0) rpc__count_sent(c, sizeof room);
         rpc__finish(c, rc);
     }
-    rpc__watch_drain(t);
+    rpc__watch_drain(t, E_STOPPED);
     rpc__keepalives_drain(t);
     rpc_thread_submit(t);
 }

@@ -62,7 +62,8 @@ struct http_wait {
     struct rpc_wait wait; /* first */
     struct list link;     /* in http_waits */
     struct rpc_http_face *face;
-    struct http1_conn *conn; /* NULL: it has gone */
+    struct http1_conn *conn; /* NULL: it has gone, or has been answered */
+    struct loop_timer *timer;
     struct question q;
     char origin[RPC_HTTP_ORIGIN_BYTES_MAX]; /* as in the answer */
     char text[TARGET_BYTES_MAX];            /* of q */
@@ -231,6 +232,32 @@ static bool query_has(struct bytes query, const char *name, const char *value)
     return false;
 }
 
+/* --- the member's condition ----------------------------------------------------------------------- */
+
+/* A liveness probe leads to a restart, so it fails only for a disk that stays hung. */
+static bool asks_liveness(const struct question *q)
+{
+    return q->page == PAGE_LIVEZ ||
+           (q->page == PAGE_HEALTH && query_has(q->query, "serializable", "true"));
+}
+
+/* Returns the first reason that fails the probe, or NULL. */
+static const struct node_reason_row *failing_reason(const struct rpc_member *m,
+                                                    const struct question *q)
+{
+    struct rpc_status s;
+    m->status(m->arg, &s);
+    for (enum node_reason r = 0; r < NODE_REASONS; r++) {
+        const struct node_reason_row *row = node_reason_row(r);
+        bool hung = r == NODE_WAL_HUNG || r == NODE_STORE_HUNG;
+        if (!node_has_reason(s.condition, r) || row->check == NULL) continue;
+        if (hung ? asks_liveness(q) && !s.condition.stays_hung : q->page == PAGE_LIVEZ) continue;
+        if (row->alarm != NULL && query_has(q->query, "exclude", row->alarm)) continue;
+        if (!query_has(q->query, "exclude", row->check)) return row;
+    }
+    return NULL;
+}
+
 /* --- /health -------------------------------------------------------------------------------------- */
 
 static void send_health(struct answer *a, const char *reason)
@@ -266,11 +293,14 @@ static const char *alarm_reason(const struct rpc_member *m, struct bytes query)
 }
 
 /* Empty: only the read is left to be tried. */
-static const char *health_reason(const struct rpc_member *m, struct bytes query, bool serializable)
+static const char *health_reason(const struct rpc_member *m, const struct question *q,
+                                 bool serializable)
 {
     struct rpc_status s;
     m->status(m->arg, &s);
-    const char *reason = alarm_reason(m, query);
+    const char *reason = alarm_reason(m, q->query);
+    const struct node_reason_row *row = failing_reason(m, q);
+    if (reason[0] == '\0' && row != NULL) reason = row->text;
     if (reason[0] == '\0' && !serializable && s.leader == 0) reason = "RAFT NO LEADER";
     return reason;
 }
@@ -337,15 +367,12 @@ static void count_check(const struct rpc_member *m, enum page page, size_t check
                               1, memory_order_relaxed);
 }
 
-/* Upstream has no such check, so it is listed only when it fails. Returns the reason, or NULL. */
-static const char *disk_fault(const struct rpc_member *m, const struct question *q)
+/* Upstream has no such checks, so they are listed only when they fail, and have no paths. */
+static const struct node_reason_row *disk_fault(const struct rpc_member *m,
+                                                const struct question *q)
 {
-    struct rpc_status s;
-    if (q->page != PAGE_READYZ || q->path.len > strlen(page_path(q->page)) ||
-        query_has(q->query, "exclude", "disk_space"))
-        return NULL;
-    m->status(m->arg, &s);
-    return s.disk_fault;
+    bool whole_page = q->page != PAGE_HEALTH && q->path.len == strlen(page_path(q->page));
+    return whole_page ? failing_reason(m, q) : NULL;
 }
 
 static void checks_done(struct answer *a, const struct question *q, int read_rc)
@@ -364,9 +391,10 @@ static void checks_done(struct answer *a, const struct question *q, int read_rc)
         count_check(a->face->t->member, q->page, i, reason[0] == '\0');
         good = good && reason[0] == '\0';
     }
-    const char *fault = disk_fault(a->face->t->member, q);
+    const struct node_reason_row *fault = disk_fault(a->face->t->member, q);
     if (fault != NULL) {
-        len += (size_t)snprintf(body + len, sizeof body - len, "[-]disk_space failed: %s\n", fault);
+        len += (size_t)snprintf(body + len, sizeof body - len, "[-]%s failed: %s\n", fault->check,
+                                fault->text);
         good = false;
     }
     if (good && !query_has(q->query, "verbose", NULL)) len = 0;
@@ -395,19 +423,31 @@ static void finish_page(struct answer *a, const struct question *q, int read_rc)
     }
 }
 
+static void answer_wait(struct http_wait *w, int read_rc)
+{
+    struct rpc_http_head head = {.field_count = 0};
+    struct answer a = {.face = w->face, .conn = w->conn, .head = &head};
+    if (w->conn == NULL) return;
+    w->conn = NULL;
+    memcpy(head.origin, w->origin, sizeof head.origin);
+    add_cors(&a);
+    finish_page(&a, &w->q, read_rc);
+}
+
+/* The timer is this thread's, so that the probe needs neither an actor nor a disk to answer. */
+static void on_read_late(void *arg)
+{
+    answer_wait(arg, E_TIMEOUT);
+}
+
 static void on_read_done(struct task *task)
 {
     struct http_wait *w = (struct http_wait *)(void *)task;
     struct rpc_thread *t = w->face->t;
     rpc__pending_add(t, -1);
     list_remove(&w->link);
-    if (w->conn != NULL) {
-        struct rpc_http_head head = {.field_count = 0};
-        struct answer a = {.face = w->face, .conn = w->conn, .head = &head};
-        memcpy(head.origin, w->origin, sizeof head.origin);
-        add_cors(&a);
-        finish_page(&a, &w->q, w->wait.rc);
-    }
+    loop_timer_close(w->timer);
+    answer_wait(w, w->wait.rc);
     grpc_pool_put(t->pool, w, sizeof *w);
 }
 
@@ -421,11 +461,15 @@ static void read_then(struct answer *a, const struct question *q)
 {
     struct rpc_thread *t = a->face->t;
     struct http_wait *w = grpc_pool_get(t->pool, sizeof *w);
-    if (w == NULL) {
+    struct loop_timer *timer = NULL;
+    if (w == NULL || loop_timer_open(t->loop, on_read_late, w, &timer) < 0) {
+        if (w != NULL) grpc_pool_put(t->pool, w, sizeof *w);
         send_text(a, 503, "out of memory\n");
         return;
     }
     memset(w, 0, sizeof *w);
+    w->timer = timer;
+    loop_timer_start(timer, t->member->timeout_ms, 0);
     w->face = a->face;
     w->conn = a->conn;
     memcpy(w->origin, a->head->origin, sizeof w->origin);
@@ -456,13 +500,13 @@ static void serve_page(struct answer *a, enum page page, const struct http1_requ
     }
     struct question q = {page, req->path, req->query, rpc__clock(a->face->t)};
     bool read = needs_read(&q);
-    const char *reason = page == PAGE_HEALTH ? health_reason(m, q.query, !read) : "";
+    const char *reason = page == PAGE_HEALTH ? health_reason(m, &q, !read) : "";
     if (reason[0] != '\0') {
         send_health(a, reason);
     } else if (read && !node_reads_alone(m->node)) {
         /* A member that cannot write would only let the read time out. */
         if (disk_fault(m, &q) != NULL)
-            finish_page(a, &q, E_NOSPACE);
+            finish_page(a, &q, E_STEPPED_ASIDE);
         else
             read_then(a, &q);
     } else {

@@ -334,6 +334,7 @@ static int admit(const struct rpc_thread *t, const struct rpc_method *method,
     FAILPOINT("afterIsMemberExist"); /* upstream looks here whether the member is a learner */
     if (rpc__is_learner(t) && !rpc__learner_serves(method)) return E_NOT_SUPPORTED_FOR_LEARNER;
     if (sheds_method(t, method)) return E_MEMORY_LIMIT;
+    if (method->handle == rpc__watch && rpc__refuses(t)) return E_STEPPED_ASIDE;
     if (!pb_utf8_valid(metadata->api_version)) return E_INVALID_CLIENT_API_VERSION;
     if (metadata->wants_leader && !rpc__has_leader(t)) return E_NO_LEADER;
     return 0;

@@ -33,7 +33,9 @@ static int raft_new_half(struct server *s, struct start *st, struct errmsg *em)
                  .ids = &s->ids,
                  .status = &s->status,
                  .alloc = s->alloc,
-                 .log = s->log},
+                 .log = s->log,
+                 .wal_path = s->dir.wal,
+                 .store_path = s->dir.db},
         .first = st->first.members,
         .first_count = st->first.count,
         .force_new_cluster = c->force_new_cluster};

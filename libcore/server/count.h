@@ -11,6 +11,12 @@
 enum { COUNT_KINDS_MAX = 40 }; /* apply_kind_count() */
 enum { COUNT_PROMOTION_REASONS = 4 };
 
+/* The calls of one thread to its disk, for the member's condition. Only that thread writes. */
+struct disk_calls {
+    _Atomic int64_t began_ns;         /* 0: none is running */
+    _Atomic uint64_t count, total_ns; /* of those that have ended with a sync */
+};
+
 struct server_counts {
     /* WAL thread; HISTOGRAM_1MS_14 */
     struct histogram wal_fsync, wal_write;

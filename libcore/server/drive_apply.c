@@ -160,10 +160,6 @@ static void handle(void *arg, struct actor_input *link)
         break;
     case APPLY_IN_CONTINUE: atomic_store(&lone->queued, false); break;
     case APPLY_IN_COMMITTED: take_committed(s, (struct store_item *)(void *)in); break;
-    case APPLY_IN_NO_SPACE:
-        atomic_store(&lone->queued, false);
-        node_apply_no_space(s->apply.node);
-        break;
     case APPLY_IN_PORTION: take_portion(s, (struct compact_item *)(void *)in); break;
     case APPLY_IN_SNAPSHOT: take_snapshot_done(s, (struct snapshot_item *)(void *)in); break;
     case APPLY_IN_COMMIT:
@@ -331,7 +327,8 @@ static void arm_deadline(struct server *s)
 
 static enum node_space disk_space(const struct server *s)
 {
-    if (server__space_fault(s) != NULL) return NODE_SPACE_NONE;
+    if (atomic_load(&s->space.wal_stalled) || atomic_load(&s->space.store_stalled))
+        return NODE_SPACE_NONE;
     return atomic_load(&s->space.frugal) ? NODE_SPACE_LOW : NODE_SPACE_OK;
 }
 

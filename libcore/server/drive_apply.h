@@ -15,7 +15,6 @@ enum apply_input {
     APPLY_IN_TICK,       /* server's own, reused */
     APPLY_IN_CONTINUE,   /* server's own, reused */
     APPLY_IN_COMMITTED,  /* a store_item */
-    APPLY_IN_NO_SPACE,   /* server's own, reused */
     APPLY_IN_PORTION,    /* a compact_item */
     APPLY_IN_SNAPSHOT,   /* a snapshot_item */
     APPLY_IN_COMMIT,     /* the input of an rpc_wait that asks for a commit */
@@ -29,7 +28,7 @@ struct apply_driver {
     struct store_tables *tables; /* in use; the replaced ones hang on it */
     struct bytes *client_urls;   /* lent to the apply half */
     struct actor actor;
-    struct lone_input tick, resume, no_space;
+    struct lone_input tick, resume;
     struct server_compaction compaction; /* the one that runs */
     struct rpc_wait *defrag;             /* of the defragmentation that runs */
     struct list forwards;                /* of lease_forward.c */

@@ -96,7 +96,7 @@ static void handle(void *arg, struct actor_input *link)
         count_tick(s, now_ns(s));
         server__peers_tick(s);
         node_raft_store_bytes(s->raft.node, atomic_load(&s->store.db_in_use_bytes));
-        (void)node_raft_tick(s->raft.node, now_ns(s)); /* without memory, the next tick retries */
+        server__raft_tick(s);
         break;
     case RAFT_IN_PERSISTED: take_persisted(s, (struct wal_item *)(void *)in); break;
     case RAFT_IN_NOTE: take_note(s, (struct note_item *)(void *)in); break;

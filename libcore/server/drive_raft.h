@@ -2,6 +2,7 @@
 #ifndef SERVER_DRIVE_RAFT_H
 #define SERVER_DRIVE_RAFT_H
 
+#include "node/node_condition.h"
 #include "node/node_raft.h"
 #include "os/actor.h"
 #include "server/item.h"
@@ -24,6 +25,8 @@ struct raft_driver {
     struct actor actor;
     struct wal_places places; /* of read_back.c */
     struct lone_input tick, hand_over, stop;
+    struct node_condition condition_told; /* to the I/O threads */
+    unsigned report_turn;                 /* chooses a peer URL; advances when a report is lost */
 };
 
 void server__raft_init(struct server *s);

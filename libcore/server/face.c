@@ -60,7 +60,7 @@ static void status(void *arg, struct rpc_status *out)
                                .stopping = atomic_load(&s->phase) >= SERVER_DRAINING,
                                .defragmenting = s->face.health_tells &&
                                                 atomic_load(&s->counts.defragmenting)};
-    out->disk_fault = server__space_fault(s);
+    out->condition = node_condition(&s->status);
     int64_t quota = s->config->quota_backend_bytes;
     out->quota_bytes = quota == 0 ? APPLY_QUOTA_BYTES_DEFAULT : quota;
     node_version_text(atomic_load(&s->store.storage_version), out->storage_version);
@@ -162,6 +162,7 @@ void server__face_init(struct server *s)
                                          .times = &s->face.job_times,
                                          .tracer = otlp_tracer(s->face.exporter),
                                          .auth = &s->auth.shared,
+                                         .timeout_ms = server__timeout_ms(s),
                                          .health = &s->face.health,
                                          .shed = &s->pressure.shed,
                                          .sheds = &s->pressure.refused,

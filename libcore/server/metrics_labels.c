@@ -26,6 +26,17 @@ int server__put_cluster_version(const struct scrape *c, const char *name, struct
     return put_named(out, name, "cluster_version", text);
 }
 
+int server__put_condition(const struct scrape *c, const char *name, struct buf *out)
+{
+    const struct node_condition condition = node_condition(&c->s->status);
+    int rc = 0;
+    for (enum node_reason r = 0; r < NODE_REASONS && rc == 0; r++) {
+        rc = buf_printf(out, "%s{reason=\"%s\"} %d\n", name, node_reason_row(r)->name,
+                        node_has_reason(condition, r));
+    }
+    return rc;
+}
+
 int server__put_alarms(const struct scrape *c, const char *name, struct buf *out)
 {
     struct alarms *alarms = c->s->face.member.alarms(c->s);

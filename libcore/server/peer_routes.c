@@ -12,7 +12,7 @@ enum { BODY_BYTES_MAX = 16 * 1024 * 1024 };
 
 /* --- responses -------------------------------------------------------------------------------- */
 
-static struct http1_field cluster_field(const struct server *s, char text[MEMBER_ID_TEXT_BYTES])
+struct http1_field server__cluster_field(const struct server *s, char text[MEMBER_ID_TEXT_BYTES])
 {
     return (struct http1_field){bytes_str("X-Etcd-Cluster-ID"),
                                 bytes_of(text, member_id_text(s->cluster_id, text))};
@@ -21,7 +21,7 @@ static struct http1_field cluster_field(const struct server *s, char text[MEMBER
 void server__respond_error(struct server *s, struct peer_exchange *x, int status, const char *text)
 {
     char id[MEMBER_ID_TEXT_BYTES];
-    const struct http1_field field = cluster_field(s, id);
+    const struct http1_field field = server__cluster_field(s, id);
     peer_exchange_fail(x, status, text, &field);
 }
 
@@ -30,7 +30,7 @@ void server__respond(struct server *s, struct peer_exchange *x, int rc, const ch
 {
     char id[MEMBER_ID_TEXT_BYTES];
     const struct http1_field fields[] = {{bytes_str("Content-Type"), bytes_str(type)},
-                                         cluster_field(s, id)};
+                                         server__cluster_field(s, id)};
     if (rc < 0) {
         server__respond_error(s, x, 500, err_text(rc));
         return;
@@ -177,7 +177,7 @@ static void serve_hash(struct server *s, struct peer_exchange *x, const struct h
     char own[MEMBER_ID_TEXT_BYTES];
     struct bytes cluster = http1_request_get(req, "X-Etcd-Cluster-ID");
     int64_t revision = 0;
-    if (cluster.len > 0 && !bytes_eq(cluster, cluster_field(s, own).value)) {
+    if (cluster.len > 0 && !bytes_eq(cluster, server__cluster_field(s, own).value)) {
         peer_exchange_fail(x, 412, "cluster ID mismatch", NULL);
         return;
     }
@@ -206,7 +206,8 @@ static const struct route {
               {"/members", "GET", true, serve_members},
               {"/members/hashkv", "GET", true, serve_hash},
               {"/members/promote/", "POST", true, server__serve_promotion},
-              {"/downgrade/enabled", "GET", true, serve_downgrade}};
+              {"/downgrade/enabled", "GET", true, serve_downgrade},
+              {PEERS_CONDITION_PATH, "POST", true, server__serve_report}};
 
 static const struct route *route_of(struct bytes path)
 {
@@ -218,6 +219,13 @@ static const struct route *route_of(struct bytes path)
     return NULL;
 }
 
+static bool is_from_another_cluster(const struct server *s, const struct http1_request *req)
+{
+    char own[MEMBER_ID_TEXT_BYTES];
+    const struct http1_field field = server__cluster_field(s, own);
+    return !bytes_eq(http1_request_get(req, "X-Etcd-Cluster-ID"), field.value);
+}
+
 void server__on_peer_request(void *arg, struct peer_exchange *x, const struct http1_request *req)
 {
     const struct route *route = route_of(req->path);
@@ -226,6 +234,9 @@ void server__on_peer_request(void *arg, struct peer_exchange *x, const struct ht
     } else if (!bytes_eq(req->method, bytes_str(route->method))) {
         const struct http1_field allow = {bytes_str("Allow"), bytes_str(route->method)};
         peer_exchange_fail(x, 405, "Method Not Allowed", route->allow_header ? &allow : NULL);
+    } else if (strncmp(route->path, PEERS_OWN_PREFIX, strlen(PEERS_OWN_PREFIX)) == 0 &&
+               is_from_another_cluster(arg, req)) {
+        server__respond_error(arg, x, 412, "cluster ID mismatch");
     } else {
         route->serve(arg, x, req);
     }

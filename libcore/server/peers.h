@@ -12,6 +12,10 @@
 
 enum { PEERS_OUTBOX_MESSAGES = 32, PEERS_URL_BYTES_MAX = 1024 };
 
+/* What our members say only to each other is below this prefix. Others respond with 404. */
+#define PEERS_OWN_PREFIX     "/etcd-c/"
+#define PEERS_CONDITION_PATH PEERS_OWN_PREFIX "condition"
+
 struct peers {
     struct peer_transport *transport;
     struct membership *joined; /* the members as the cluster listed them at a join, or NULL */
@@ -103,6 +107,8 @@ void server__serve_promotion(struct server *s, struct peer_exchange *x,
 
 /* --- peer_routes.c: responses. Any thread. --- */
 
+/* Returns the header X-Etcd-Cluster-ID, whose value is in `text`. */
+struct http1_field server__cluster_field(const struct server *s, char text[MEMBER_ID_TEXT_BYTES]);
 /* Responds with 200 and `body`, or with 500 if `rc` is an error. `type` is the Content-Type. */
 void server__respond(struct server *s, struct peer_exchange *x, int rc, const char *type,
                      struct bytes body);

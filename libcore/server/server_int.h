@@ -127,6 +127,22 @@ int server__auto_compact_start(struct server *s, struct errmsg *em);
 /* Before anything runs. Errors: as backend_lmdb_compact(). */
 int server__boot_defragment(struct server *s, struct errmsg *em);
 
+/* --- condition.c --- */
+
+/* The thread that owns `calls` begins to use its disk, has synced, and stops using it. */
+void server__disk_enter(struct server *s, struct disk_calls *calls);
+void server__disk_synced(struct disk_calls *calls, uint64_t took_ns);
+void server__disk_leave(struct disk_calls *calls);
+/* Returns for how long it has been using the disk, or 0. Any thread. */
+int64_t server__disk_running_ns(const struct server *s, const struct disk_calls *calls);
+/* Tells the raft half about the disks without waiting for a tick. Any thread. */
+void server__space_changed(struct server *s);
+/* Ticks the raft half, with the state of the disks, and sends its reports. Raft actor. */
+void server__raft_tick(struct server *s);
+/* Serves POST PEERS_CONDITION_PATH. Peer thread. */
+void server__serve_report(struct server *s, struct peer_exchange *x,
+                          const struct http1_request *req);
+
 /* --- shared --- */
 
 /* Ends the process with this line: no answer leaves from now on. Any thread. */

@@ -12,13 +12,15 @@
  *
  * A member that has been low turns frugal: it uses small WAL segments, takes a snapshot after each
  * and deletes the older ones. That frees space for deletes, compaction and defragmentation.
- * See doc/decisions/full-disk.md. */
+ * node/node_space.h says what fits, and node/node_condition.h whether a low disk raises NOSPACE or
+ * makes the member step aside. See doc/decisions/full-disk.md. */
 #ifndef SERVER_SPACE_H
 #define SERVER_SPACE_H
 
 #include <stdatomic.h>
 
 #include "node/node_raft.h"
+#include "node/node_space.h"
 #include "os/thread.h"
 #include "rpc/rpc.h"
 #include "snap/datadir.h"
@@ -48,7 +50,6 @@ struct space {
     char ballast_path[DATADIR_PATH_BYTES_MAX + sizeof "/ballast"];
     bool same_disk; /* of the WAL and the store */
     bool low;
-    bool lent;              /* to a defragmentation: the reserves are not refilled */
     uint64_t written_bytes; /* since the last measurement */
     uint64_t measured_ns, ballast_needed_ns, snapshot_asked_ns;
     struct space_backlog backlog;
@@ -58,6 +59,8 @@ struct space {
     _Atomic int64_t admitted; /* and what has been admitted but is not in the WAL yet */
     atomic_bool refused;      /* a request was, since the last measurement */
     atomic_bool frugal;
+    atomic_bool ample;
+    atomic_bool lent;          /* to a defragmentation: the reserves are not refilled */
     atomic_bool alarm;         /* NOSPACE is active, and CORRUPT is not */
     atomic_bool wal_stalled;   /* step 3 */
     atomic_bool store_short;   /* a commit has failed for lack of space and is being retried */
@@ -82,14 +85,16 @@ enum rpc_space server__space_admit(void *server, uint64_t cost);
 bool server__space_takes_snapshot(struct server *s, uint64_t bytes);
 /* Notes a new version of the alarms. */
 void server__space_alarms(struct server *s, const struct alarms *alarms);
-/* Returns why the member cannot store anything now, or NULL. */
-const char *server__space_fault(const struct server *s);
+/* Asks the file systems, and publishes `space.room` and `space.ample`. */
+struct node_space_facts server__space_measure(struct server *s);
 
 /* --- the WAL thread, which holds `space.mutex` whenever it uses the WAL --- */
 
 /* Reserves for one write; `p` is NULL for a snapshot record. Returns 0, E_NOSPACE (try again
  * later), or another error of the disk. */
 int server__space_reserve(struct server *s, const struct node_persist *p, struct errmsg *em);
+/* Counts entries up to `index` that will take `bytes` in the store. */
+void server__space_written(struct server *s, raft_index index, uint64_t bytes);
 /* Measures if that is due, and maintains the reserves. `idle`: no write is waiting.
  * Errors: as wal_save(). */
 int server__space_tend(struct server *s, bool idle, struct errmsg *em);

@@ -5,16 +5,12 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/err_kind.h"
-#include "server/space_int.h"
+#include "server/server_int.h"
 
-#define FRUGAL_SEGMENT_BYTES (4 * SPACE_MIB)
-#define PLENTY_BYTES         (512 * SPACE_MIB) /* of room, at which a member stops being frugal */
-#define RELEASE_BYTES        (4 * SPACE_MIB)   /* of ballast for one more try */
-#define UNCOVERED_BYTES      (SPACE_BALLAST_BYTES / 2) /* of ballast that covers no backlog */
-#define LAST_BYTES           (4 * SPACE_MIB)           /* that only small entries may use */
-#define LEFT_FREE_BYTES      (SPACE_MIB / 2)           /* when the ballast is refilled */
-#define MEASURE_BYTES        (SPACE_MIB / 4)           /* written between two measurements */
-#define NS_PER_MS            UINT64_C(1000000)
+#define RELEASE_BYTES (4 * NODE_MIB) /* of ballast for one more try */
+#define LAST_BYTES    (4 * NODE_MIB) /* that only small entries may use */
+#define MEASURE_BYTES (NODE_MIB / 4) /* written between two measurements */
+#define NS_PER_MS     UINT64_C(1000000)
 
 enum {
     SMALL_BYTES = 16 * 1024,  /* in the store, of a write that is never held back for the store */
@@ -47,6 +43,12 @@ static bool resize_ballast(struct server *s, int64_t bytes)
     return true;
 }
 
+/* The ballast is on the store's disk. If the WAL has another, it must not wait for that one. */
+static bool ballast_may_block(const struct server *s)
+{
+    return !s->space.same_disk && server__disk_running_ns(s, &s->store.calls) > 0;
+}
+
 /* Returns false when there was nothing to release. */
 static bool release_ballast(struct server *s, int64_t bytes)
 {
@@ -71,7 +73,7 @@ static bool release_wal(struct server *s)
 {
     uint64_t before = wal_room(s->wal.writer.wal);
     atomic_store(&s->space.refused, true);
-    wal_shrink(s->wal.writer.wal, SPACE_WAL_FLOOR_BYTES);
+    wal_shrink(s->wal.writer.wal, NODE_WAL_FLOOR_BYTES);
     note_wal_room(s);
     return purge_wal(s) > 0 || wal_room(s->wal.writer.wal) < before;
 }
@@ -83,29 +85,11 @@ struct space_call {
     raft_index index;
 };
 
-static struct space_call *call_new(struct server *s, raft_index index)
-{
-    struct space_call *c = server__need(s, sizeof *c);
-    c->index = index;
-    return c;
-}
-
 static void on_snapshot_wanted(struct server *s, struct call_item *call)
 {
     struct space_call *c = (struct space_call *)(void *)call;
     node_apply_snapshot_soon(s->apply.node, c->index);
     alloc_free(s->alloc, c, sizeof *c);
-}
-
-static void on_stall(struct server *s, struct call_item *call)
-{
-    node_raft_disk_full(s->raft.node, atomic_load(&s->space.wal_stalled));
-    alloc_free(s->alloc, call, sizeof(struct space_call));
-}
-
-static void raise_alarm(struct server *s)
-{
-    server__lone_post(s, &s->apply.no_space, false, APPLY_IN_NO_SPACE, false);
 }
 
 void server__space_stall(struct server *s, bool stalled)
@@ -119,7 +103,7 @@ void server__space_stall(struct server *s, bool stalled)
     } else {
         LOG(s->log, LOG_INFO, "the WAL has space again");
     }
-    server__raft_call(s, &call_new(s, 0)->call, on_stall);
+    server__space_changed(s);
 }
 
 /* --- reserving for a write -------------------------------------------------------------------- */
@@ -130,7 +114,7 @@ static int reserve_wal(struct server *s, uint64_t bytes, size_t count, struct er
     if (err_kind(rc) == E_NOSPACE && release_wal(s))
         rc = wal_reserve(s->wal.writer.wal, bytes, count, em);
     /* The ballast may give what the store does not need for entries that are already written. */
-    int64_t wanted = (int64_t)bytes + SPACE_MIB;
+    int64_t wanted = (int64_t)bytes + NODE_MIB;
     if (err_kind(rc) == E_NOSPACE && s->space.same_disk &&
         ballast_bytes(s) - backlog_bytes(s) >= wanted && release_ballast(s, wanted))
         rc = wal_reserve(s->wal.writer.wal, bytes, count, em);
@@ -139,7 +123,7 @@ static int reserve_wal(struct server *s, uint64_t bytes, size_t count, struct er
 
 static bool store_can_take(struct server *s, int64_t bytes)
 {
-    return space__measure(s).store_free + ballast_bytes(s) >= bytes + LAST_BYTES;
+    return server__space_measure(s).store_free + ballast_bytes(s) >= bytes + LAST_BYTES;
 }
 
 /* Makes sure that the store can commit its backlog and `bytes` more. */
@@ -147,13 +131,13 @@ static bool reserve_store(struct server *s, int64_t bytes)
 {
     struct space *sp = &s->space;
     int64_t total = backlog_bytes(s) + bytes;
-    int64_t wanted = total + UNCOVERED_BYTES;
-    if (wanted > SPACE_BALLAST_BYTES) sp->ballast_needed_ns = now_ns(s);
+    int64_t wanted = total + NODE_UNCOVERED_BYTES;
+    if (wanted > NODE_BALLAST_BYTES) sp->ballast_needed_ns = now_ns(s);
     if (wanted <= ballast_bytes(s)) return true;
     /* In steps, and only while the store keeps space to write the backlog beside it. */
-    wanted += SPACE_BALLAST_BYTES - wanted % SPACE_BALLAST_BYTES;
-    bool may_grow = !sp->lent && !atomic_load(&sp->store_short) &&
-                    space__measure(s).store_free >= wanted - ballast_bytes(s) + total;
+    wanted += NODE_BALLAST_BYTES - wanted % NODE_BALLAST_BYTES;
+    bool may_grow = !sp->lent && !ballast_may_block(s) && !atomic_load(&sp->store_short) &&
+                    server__space_measure(s).store_free >= wanted - ballast_bytes(s) + total;
     if ((may_grow && resize_ballast(s, wanted)) || bytes <= SMALL_BYTES) return true;
     return store_can_take(s, total) ||
            (sp->same_disk && release_wal(s) && store_can_take(s, total));
@@ -168,15 +152,16 @@ int server__space_reserve(struct server *s, const struct node_persist *p, struct
     for (size_t i = 0; i < count; i++) {
         size_t len = rcbuf_bytes(p->entries[i].data).len;
         wal_bytes += len;
-        store_bytes += space__store_bytes(len);
+        store_bytes += node_space_entry_bytes(len);
     }
     /* A received snapshot also needs its .snap file. */
-    if (p != NULL && p->snapshot != NULL && space__measure(s).store_free < LEFT_FREE_BYTES)
-        (void)release_ballast(s, SPACE_MIB);
+    if (p != NULL && p->snapshot != NULL &&
+        server__space_measure(s).store_free < NODE_LEFT_FREE_BYTES)
+        (void)release_ballast(s, NODE_MIB);
     if (!reserve_store(s, store_bytes)) return E_NOSPACE;
     int rc = reserve_wal(s, wal_bytes, count, em);
     if (rc < 0 || count == 0) return rc;
-    space__backlog_add(&sp->backlog, p->entries[count - 1].index, (uint64_t)store_bytes);
+    server__space_written(s, p->entries[count - 1].index, (uint64_t)store_bytes);
     sp->written_bytes += (uint64_t)store_bytes;
     atomic_fetch_sub(&sp->room, store_bytes);
     if (atomic_fetch_sub(&sp->admitted, store_bytes) < store_bytes) atomic_store(&sp->admitted, 0);
@@ -192,43 +177,34 @@ static int set_frugal(struct server *s, bool frugal, struct errmsg *em)
         frugal ? "disk space is short; keeping only the newest WAL segment"
                : "disk space is plentiful again; keeping --max-wals segments");
     if (frugal) (void)purge_wal(s);
-    return wal_set_segment_bytes(s->wal.writer.wal, frugal ? FRUGAL_SEGMENT_BYTES : 0, em);
+    return wal_set_segment_bytes(s->wal.writer.wal, frugal ? NODE_FRUGAL_SEGMENT_BYTES : 0, em);
 }
 
-/* A whole segment is worth having only while it leaves room for the store to grow. */
-static bool affords_segment(const struct server *s, const struct space_view *v)
+static int choose_mode(struct server *s, const struct node_space_facts *v, struct errmsg *em)
 {
-    return v->wal_free >= WAL_SEGMENT_BYTES + (s->space.same_disk ? UNCOVERED_BYTES : 0);
+    bool was_short = atomic_exchange(&s->space.refused, false) || atomic_load(&s->space.frugal);
+    return set_frugal(s, node_space_frugal(v, WAL_SEGMENT_BYTES, was_short), em);
 }
 
-static int choose_mode(struct server *s, const struct space_view *v, struct errmsg *em)
-{
-    bool refused = atomic_exchange(&s->space.refused, false);
-    bool wal_ends = wal_room(s->wal.writer.wal) < FRUGAL_SEGMENT_BYTES && !affords_segment(s, v);
-    if (v->room >= PLENTY_BYTES) return set_frugal(s, false, em);
-    return refused || wal_ends || v->room <= 0 ? set_frugal(s, true, em) : 0;
-}
-
-static void tend_ballast(struct server *s, const struct space_view *v)
+static void tend_ballast(struct server *s, const struct node_space_facts *v)
 {
     int64_t held = ballast_bytes(s);
-    if (held > SPACE_BALLAST_BYTES) {
+    if (held > NODE_BALLAST_BYTES) {
         if (now_ns(s) - s->space.ballast_needed_ns > BALLAST_KEPT_MS * NS_PER_MS &&
-            backlog_bytes(s) <= UNCOVERED_BYTES)
-            (void)resize_ballast(s, SPACE_BALLAST_BYTES);
+            backlog_bytes(s) <= NODE_UNCOVERED_BYTES)
+            (void)resize_ballast(s, NODE_BALLAST_BYTES);
         return;
     }
-    int64_t possible = held + v->store_free - backlog_bytes(s) - LEFT_FREE_BYTES;
-    if (possible > SPACE_BALLAST_BYTES) possible = SPACE_BALLAST_BYTES;
+    int64_t possible = node_space_ballast_refill(v);
     if (possible > held) (void)resize_ballast(s, possible);
 }
 
-static void tend_wal(struct server *s, const struct space_view *v)
+static void tend_wal(struct server *s, const struct node_space_facts *v)
 {
     struct wal *w = s->wal.writer.wal;
     if (wal_has_next(w)) return;
-    bool wanted = atomic_load(&s->space.frugal) ? wal_room(w) < FRUGAL_SEGMENT_BYTES
-                                                : affords_segment(s, v);
+    bool wanted = atomic_load(&s->space.frugal) ? wal_room(w) < NODE_FRUGAL_SEGMENT_BYTES
+                                                : node_space_affords_segment(v, WAL_SEGMENT_BYTES);
     if (wanted) (void)wal_prepare_next(w, NULL);
 }
 
@@ -245,28 +221,27 @@ static void ask_for_snapshot(struct server *s)
     }
     if (now_ns(s) - sp->snapshot_asked_ns < SNAPSHOT_AGAIN_MS * NS_PER_MS) return;
     sp->snapshot_asked_ns = now_ns(s);
-    struct space_call *c = call_new(s, last);
+    struct space_call *c = server__need(s, sizeof *c);
+    c->index = last;
     c->call.run = on_snapshot_wanted;
     server__apply_post(s, &c->call.input, APPLY_IN_CALL, false);
 }
 
-/* A sole member raises the alarm when it first refuses a request. In a cluster the others accept
- * requests too, so it has to be raised ahead of them. */
-static void report_low(struct server *s, const struct space_view *v, bool wrote)
+static void report_low(struct server *s, const struct node_space_facts *v)
 {
     struct space *sp = &s->space;
-    bool low = v->room <= 0 && !sp->lent;
+    bool low = node_space_room(v) <= 0 && !sp->lent;
     if (low && !sp->low) {
-        LOG(s->log, LOG_WARN, "the disk is nearly full; refusing requests that need more space",
-            LOGF_INT("free-bytes", v->store_free), LOGF_INT("wal-free-bytes", v->wal_free));
+        LOG(s->log, LOG_WARN, "the disk is nearly full", LOGF_INT("free-bytes", v->store_free),
+            LOGF_INT("wal-free-bytes", v->wal_free));
+        server__space_changed(s);
     }
-    if (low && (wrote || !sp->low) && space__in_cluster(s)) raise_alarm(s);
     sp->low = low;
 }
 
 uint64_t server__space_poll_ms(const struct server *s)
 {
-    return atomic_load(&s->space.room) >= PLENTY_BYTES ? SPACE_POLL_RARE_MS : SPACE_POLL_MS;
+    return atomic_load(&s->space.room) >= NODE_PLENTY_BYTES ? SPACE_POLL_RARE_MS : SPACE_POLL_MS;
 }
 
 int server__space_tend(struct server *s, bool idle, struct errmsg *em)
@@ -278,14 +253,14 @@ int server__space_tend(struct server *s, bool idle, struct errmsg *em)
     bool due = sp->written_bytes >= MEASURE_BYTES || atomic_load(&sp->room) <= 0 ||
                atomic_load(&sp->refused) || now - sp->measured_ns >= SPACE_POLL_MS * NS_PER_MS / 2;
     if (due) {
-        struct space_view v = space__measure(s);
-        report_low(s, &v, sp->written_bytes > 0);
+        struct node_space_facts v = server__space_measure(s);
+        report_low(s, &v);
         sp->measured_ns = now;
         sp->written_bytes = 0;
         int rc = choose_mode(s, &v, em);
         if (rc < 0) return rc;
         if (!sp->lent && !atomic_load(&sp->store_short)) {
-            tend_ballast(s, &v);
+            if (!ballast_may_block(s)) tend_ballast(s, &v);
             if (idle) tend_wal(s, &v);
         }
         note_wal_room(s);
@@ -301,25 +276,24 @@ bool server__space_release(struct server *s)
     struct space *sp = &s->space;
     mutex_lock(&sp->mutex);
     atomic_store(&sp->store_short, true);
-    int64_t grown = ballast_bytes(s) - SPACE_BALLAST_BYTES;
+    int64_t grown = ballast_bytes(s) - NODE_BALLAST_BYTES;
     bool released = release_ballast(s, grown > RELEASE_BYTES ? grown : RELEASE_BYTES) ||
                     (sp->same_disk && release_wal(s));
     mutex_unlock(&sp->mutex);
     atomic_store(&sp->refused, true);
     if (released) return true;
-    atomic_store(&sp->store_stalled, true);
-    raise_alarm(s);
+    if (!atomic_exchange(&sp->store_stalled, true)) server__space_changed(s);
     return false;
 }
 
 int server__space_lend(struct server *s, uint64_t bytes, struct errmsg *em)
 {
     struct space *sp = &s->space;
-    int64_t wanted = (int64_t)bytes + backlog_bytes(s) + LEFT_FREE_BYTES;
+    int64_t wanted = (int64_t)bytes + backlog_bytes(s) + NODE_LEFT_FREE_BYTES;
     mutex_lock(&sp->mutex);
-    int64_t lacking = wanted - space__measure(s).store_free;
+    int64_t lacking = wanted - server__space_measure(s).store_free;
     if (lacking > 0 && sp->same_disk && release_wal(s))
-        lacking = wanted - space__measure(s).store_free;
+        lacking = wanted - server__space_measure(s).store_free;
     int64_t spare = ballast_bytes(s) > LAST_BYTES ? ballast_bytes(s) - LAST_BYTES : 0;
     bool fits = lacking <= 0 || (lacking <= spare && release_ballast(s, lacking));
     sp->lent = fits;
@@ -348,7 +322,7 @@ void server__space_init(struct server *s)
 
 void server__space_deinit(struct server *s)
 {
-    if (ballast_bytes(s) > SPACE_BALLAST_BYTES) (void)resize_ballast(s, SPACE_BALLAST_BYTES);
+    if (ballast_bytes(s) > NODE_BALLAST_BYTES) (void)resize_ballast(s, NODE_BALLAST_BYTES);
     mutex_deinit(&s->space.mutex);
     mutex_deinit(&s->space.backlog.mutex);
 }
@@ -368,8 +342,8 @@ void server__space_before_boot(struct server *s)
     ASSERT(n > 0);
     int64_t held = ballast_on_disk(s);
     if (held > 0 && s->disk->space(s->disk->arg, s->dir.member, &disk) == 0 &&
-        disk.free_bytes < LEFT_FREE_BYTES / 2)
-        (void)resize_ballast(s, held - LEFT_FREE_BYTES);
+        disk.free_bytes < NODE_LEFT_FREE_BYTES / 2)
+        (void)resize_ballast(s, held - NODE_LEFT_FREE_BYTES);
     atomic_store(&sp->ballast_bytes, 0); /* it may belong to a member that is running */
 }
 
@@ -385,8 +359,8 @@ void server__space_start(struct server *s)
     /* An earlier version may have left a ballast without blocks. */
     if (!resize_ballast(s, ballast_on_disk(s))) (void)resize_ballast(s, 0);
     note_wal_room(s);
-    struct space_view v = space__measure(s);
+    struct node_space_facts v = server__space_measure(s);
     tend_ballast(s, &v);
     server__space_alarms(s, s->face.alarms);
-    (void)space__measure(s);
+    (void)server__space_measure(s);
 }

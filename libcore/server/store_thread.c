@@ -154,6 +154,7 @@ static bool find_space(struct server *s, struct list *more, struct old_store *ol
 static void count_commit(struct server *s, uint64_t took_ns, const struct commit_times *times)
 {
     struct server_counts *c = &s->counts;
+    server__disk_synced(&s->store.calls, took_ns);
     histogram_add_own(&c->commit, &HISTOGRAM_1MS_14, took_ns);
     histogram_add_own(&c->commit_rebalance, &HISTOGRAM_1MS_14, times->deleted_ns);
     histogram_add_own(&c->commit_spill, &HISTOGRAM_1MS_14, times->put_ns);
@@ -193,7 +194,9 @@ static bool commit(struct server *s, struct store_item *item, struct list *more,
     struct commit_times times = {0, 0, 0};
     for (uint64_t tries = 0;; tries++) {
         uint64_t start_ns = now_ns(s);
+        server__disk_enter(s, &s->store.calls);
         int rc = commit_once(s, item, &times, &em);
+        server__disk_leave(&s->store.calls);
         count_commit(s, now_ns(s) - start_ns, &times);
         if (rc == 0) break;
         if (err_kind(rc) != E_NOSPACE) {

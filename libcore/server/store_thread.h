@@ -6,6 +6,7 @@
 
 #include "backend/backend.h"
 #include "os/thread.h"
+#include "server/count.h"
 #include "server/item.h"
 
 struct server;
@@ -16,6 +17,7 @@ struct store_thread {
     struct thread thread;
     struct thread_queue queue;
     bool started;
+    struct disk_calls calls;
     bool locks_memory;       /* --memory-mlock under a limit: only the store is locked */
     uint64_t readers_due_ns; /* of the next check for stale readers */
     _Atomic uint64_t db_bytes, db_in_use_bytes;

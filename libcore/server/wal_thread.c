@@ -63,8 +63,9 @@ static int write_batch(struct server *s, struct list *waiting, struct list *batc
     if (rc < 0 || list_empty(batch) || !storage_sync_due(&s->wal.writer)) return rc;
     FAILPOINT("walBeforeSync");
     rc = storage_sync(&s->wal.writer, em);
-    histogram_add_own(&s->counts.wal_fsync, &HISTOGRAM_1MS_14,
-                      s->clock.mono_ns(s->clock.arg) - written_ns);
+    uint64_t sync_ns = s->clock.mono_ns(s->clock.arg) - written_ns;
+    histogram_add_own(&s->counts.wal_fsync, &HISTOGRAM_1MS_14, sync_ns);
+    server__disk_synced(&s->wal.calls, sync_ns);
     atomic_store_explicit(&s->counts.wal_bytes, wal_written_bytes(s->wal.writer.wal),
                           memory_order_relaxed);
     FAILPOINT("walAfterSync");
@@ -135,14 +136,18 @@ static void fail(struct server *s, struct errmsg *em)
 static int serve(struct server *s, struct list *waiting, struct list *batch, struct errmsg *em)
 {
     mutex_lock(&s->space.mutex);
+    server__disk_enter(s, &s->wal.calls);
     int rc = list_empty(waiting) ? 0 : write_batch(s, waiting, batch, em);
+    server__disk_leave(&s->wal.calls);
     mutex_unlock(&s->space.mutex);
     if (rc < 0) return rc;
     if (!list_empty(batch)) FAILPOINT("raftAfterSave");
     give_back(s, batch);
     bool idle = list_empty(waiting) && thread_queue_count(&s->wal.queue) == 0;
     mutex_lock(&s->space.mutex);
+    server__disk_enter(s, &s->wal.calls);
     rc = server__space_tend(s, idle, em);
+    server__disk_leave(&s->wal.calls);
     mutex_unlock(&s->space.mutex);
     return rc;
 }

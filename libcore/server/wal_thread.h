@@ -3,6 +3,7 @@
 #define SERVER_WAL_THREAD_H
 
 #include "os/thread.h"
+#include "server/count.h"
 #include "storage/storage.h"
 
 struct server;
@@ -13,6 +14,7 @@ struct wal_thread {
     struct thread thread;
     struct thread_queue queue;
     bool started;
+    struct disk_calls calls;
     struct mutex snap_mutex; /* .snap files are written one at a time */
 };
 

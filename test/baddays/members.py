@@ -36,7 +36,10 @@ def cluster_on_volumes(folder, small, *flags, megabytes=110):
 
 
 def writes_fill(folder, which):
-    with cluster_on_volumes(folder, 3 if which == "all three" else 1) as cluster:
+    """The others have more space than the first member, but not ample."""
+    with cluster_on_volumes(folder, 3) as cluster:
+        for member in cluster.others(cluster[0]) if which != "all three" else ():
+            subprocess.run(["mount", "-o", "remount,size=125m", member.volume], check=True)
         cluster.make_leader(cluster[1] if which == "a follower" else cluster[0])
         leader = cluster.leader()
         keys = put_until_refused(leader, SIZE, 4)
@@ -58,8 +61,8 @@ def writes_fill(folder, which):
         cluster.expect_equal_hashes()
 
 
-def an_idle_follower_that_runs_low_raises_the_alarm(folder):
-    with cluster_on_volumes(folder, 1) as cluster:
+def an_idle_follower_raises_the_alarm_if_the_others_are_short_too(folder):
+    with cluster_on_volumes(folder, 3) as cluster:
         cluster.make_leader(cluster[1])
         fill_under(cluster[0], cluster[0].volume)
         alarm = f"memberID:{cluster[0].id} alarm:NOSPACE"
@@ -173,7 +176,7 @@ LONG = [
     entries_not_known_to_be_committed_are_a_warning,
     a_restarted_leader_serves_entries_that_it_did_not_load,
     *((writes_fill, which) for which in ("a follower", "the leader", "all three")),
-    an_idle_follower_that_runs_low_raises_the_alarm,
+    an_idle_follower_raises_the_alarm_if_the_others_are_short_too,
     *((the_reserve_is_spent_on, which) for which in ("a follower", "the leader")),
     a_snapshot_that_does_not_fit,
 ]

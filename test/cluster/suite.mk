@@ -1,2 +1,3 @@
 cluster_LONG_NEEDS = asan-server tsan-server failpoints-server
 TEST_PACKAGES += iproute2 util-linux
+SHIM_C += test/cluster/baddisk.c

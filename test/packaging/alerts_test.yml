@@ -18,6 +18,8 @@ tests:
       - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="bad", le="0.008"}', values: 0+90x20}
       - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="bad", le="0.256"}', values: 0+100x20}
       - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="bad", le="+Inf"}', values: 0+100x20}
+      - {series: 'etcd_server_condition{job="good", reason="disk_full"}', values: 0x20}
+      - {series: 'etcd_server_condition{job="bad", reason="disk_full"}', values: 1x20}
       - {series: 'etcd_server_quota_warning_percent{job="good"}', values: 0x20}
       - {series: 'etcd_server_quota_warning_percent{job="bad"}', values: 80x20}
       - {series: 'etcd_debugging_server_alarms{job="good", alarm_type="NOSPACE"}', values: 0x20}
@@ -34,6 +36,7 @@ tests:
           - {labels: '{alertname="EtcdNoLeader", job="bad"}', value: 1}
           - {labels: '{alertname="EtcdFrequentElections", job="bad"}', value: 1}
           - {labels: '{alertname="EtcdSlowSyncs", job="bad"}', value: 1}
+          - {labels: '{alertname="EtcdMemberSteppedAside", job="bad"}', value: 1}
           - {labels: '{alertname="EtcdQuotaNearlyFull", job="bad"}', value: 1}
           - {labels: '{alertname="EtcdAlarm", job="bad"}', value: 1}
           - {labels: '{alertname="EtcdMemoryLimit", job="bad"}', value: 1}

@@ -10,8 +10,8 @@ from pki import Authority
 from ports import free_port
 from relay import Relay
 
-CHECKS = ["reachability", "leader", "versions", "raft-lag", "hashes", "alarms", "quota",
-          "reclaimable", "sync-latency", "certificates"]
+CHECKS = ["reachability", "leader", "versions", "raft-lag", "hashes", "alarms", "condition",
+          "quota", "reclaimable", "sync-latency", "certificates"]
 EXIT_CODES = {"healthy": 0, "warnings": 1, "broken": 2}
 ANY_DISK = "--max-sync-latency=1h"
 LAX = "--strict-reconfig-check=false"

@@ -30,7 +30,8 @@ static void run_lane(void *arg, uint64_t life, void *payload)
     if (h->life != life) return;
     enum lane_id id = (enum lane_id)(lane - h->p->lanes);
     lane->scheduled = false;
-    if (h->paused) return;
+    if (h->paused || (h->hung[id] && (id != LANE_WAL || h->p->wal_calls.began_ns != 0))) return;
+    if (id == LANE_STORE) host_disk_leave(h, &h->p->store_calls);
     const struct list *last = flushes[id] != NULL ? lane->jobs.prev : lane->jobs.next;
     for (bool more = !list_empty(&lane->jobs); more && !must_exit(h);) {
         struct job *job = (struct job *)list_pop_front(&lane->jobs);
@@ -55,7 +56,9 @@ static void schedule(struct host *h, struct lane *lane, int64_t delay_us)
 void host_wake(struct host *h, enum lane_id id)
 {
     struct lane *lane = &h->p->lanes[id];
-    if (!lane->scheduled) schedule(h, lane, world_between(&h->sim->world, 0, h->delay_us[id]));
+    if (lane->scheduled) return;
+    if (id == LANE_STORE && !list_empty(&lane->jobs)) host_disk_enter(h, &h->p->store_calls);
+    schedule(h, lane, world_between(&h->sim->world, 0, h->delay_us[id]));
 }
 
 void host_wake_in(struct host *h, enum lane_id id, int64_t delay_us)
@@ -115,8 +118,10 @@ static void tick_raft(struct host *h, struct job *job)
     struct process *p = h->p;
     p->raft_tick_queued = false;
     p->ticks++;
+    host_tell_disks(h);
     (void)node_raft_tick(p->raft, host_now_ns(h));
     catch_up_check(h);
+    host_send_reports(h);
     if (p->leaving && atomic_load(&p->status.handed_over)) (void)node_raft_stop(p->raft);
 }
 
@@ -184,6 +189,12 @@ void host_recover(struct host *h)
     h->wal_sync_us = 0;
     memcpy(h->delay_us, plan->delay_us, sizeof h->delay_us);
     h->wal_full = h->store_full = h->over_quota = false;
+    h->free_bytes = INT64_C(1) << 40;
+    h->taken_bytes = 0;
+    for (enum lane_id id = 0; id < LANE_COUNT; id++) {
+        if (h->hung[id] && h->p != NULL) host_wake(h, id);
+        h->hung[id] = false;
+    }
     h->stays_down = false;
     end_disk_fault(h);
     host_pause(h, false);

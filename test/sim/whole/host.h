@@ -10,6 +10,7 @@
 #include "backend/memory.h"
 #include "base/map.h"
 #include "net.h"
+#include "node/node_condition.h"
 #include "node/node_lease.h"
 #include "node/node_peers.h"
 #include "region.h"
@@ -36,6 +37,7 @@ struct job {
         struct node_apply_output output;
         struct node_persist persist;
         struct raft_message message;
+        struct node_report report;
         struct {
             struct raft_load request;
             int rc;
@@ -72,6 +74,12 @@ struct tables {
     struct tables *older; /* replaced, and not released yet */
 };
 
+/* The calls of one thread to its disk. */
+struct host_calls {
+    int64_t began_ns; /* 0: none is running */
+    struct node_disk_calls ended;
+};
+
 /* What a crash loses. It lives in the host's region. */
 struct process {
     struct lane lanes[LANE_COUNT];
@@ -82,7 +90,8 @@ struct process {
     struct list unsynced;
     raft_index written; /* the highest index, though a later write may have replaced it */
     raft_index written_commit, synced_commit;
-    bool stalled; /* raft was told that the disk is full */
+    bool stalled, store_stalled; /* for lack of space, as raft is told */
+    struct host_calls wal_calls, store_calls;
     struct sending {
         struct transfer *transfer; /* NULL: none is on the wire */
         raft_index match;          /* when the last one began */
@@ -141,9 +150,12 @@ struct host {
     int64_t wal_sync_us;          /* not 0: exactly what each sync of the WAL takes */
     bool paused;
     bool stays_down;
-    bool dying;         /* it exits when the running job returns */
-    bool disk_fault;    /* a fault is set on `disk` */
-    bool dies_at_fault; /* and stands for a crash in the middle of a job */
+    bool dying;                      /* it exits when the running job returns */
+    bool disk_fault;                 /* a fault is set on `disk` */
+    bool dies_at_fault;              /* and stands for a crash in the middle of a job */
+    bool hung[LANE_COUNT];           /* the thread does not return from its disk */
+    int64_t free_bytes, taken_bytes; /* of each disk: at first, and what has been used since */
+    bool lacks_reports;              /* as upstream's members do */
     bool wal_full, store_full, over_quota, was_over_quota;
 };
 
@@ -241,6 +253,16 @@ void catch_up_committed(struct sim *s, const struct raft_entry *e);
 void catch_up_check(struct host *h);
 /* Purges the WAL as the server does, and checks that such entries stay. */
 void catch_up_purge(struct host *h);
+
+/* --- the member's condition (host_condition.c) --- */
+
+/* A call to the disk begins, unless one is running, and ends. */
+void host_disk_enter(struct host *h, struct host_calls *calls);
+void host_disk_leave(struct host *h, struct host_calls *calls);
+/* Before and after a tick of the raft half. */
+void host_tell_disks(struct host *h);
+void host_send_reports(struct host *h);
+void host_space_changed(struct host *h);
 
 /* --- checks (audit.c); between two entries --- */
 

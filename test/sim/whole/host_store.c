@@ -139,11 +139,6 @@ static void step_committed(struct host *h, struct job *job)
     node_apply_committed(h->p->apply, o->u.commit.run, o->u.commit.portion, store_bytes(h));
 }
 
-static void step_no_space(struct host *h, struct job *job)
-{
-    node_apply_no_space(h->p->apply);
-}
-
 static int write_output(const struct node_apply_output *o, const struct backend *b,
                         struct backend_tx *tx, struct errmsg *em)
 {
@@ -170,7 +165,8 @@ static void commit_later(struct host *h, const struct job *job)
     list_push_front(&h->p->lanes[LANE_STORE].jobs, &again->link);
     if (job->ok) return;
     h->sim->counts[COUNT_FULL_STORES]++;
-    (void)host_post(h, LANE_APPLY, step_no_space);
+    h->p->store_stalled = true;
+    host_space_changed(h);
 }
 
 static void commit(struct host *h, struct job *job)
@@ -185,6 +181,7 @@ static void commit(struct host *h, struct job *job)
         commit_later(h, job);
         return;
     }
+    h->p->store_stalled = false;
     if (rc == 0) rc = b->commit(tx, &em);
     if (rc < 0) host_fail(h, "commit the store", rc, &em);
     if (job->u.output.kind != NODE_APPLY_COMMIT) return;

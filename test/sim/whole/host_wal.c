@@ -128,15 +128,11 @@ static void write_batch(struct host *h)
     }
 }
 
-static void step_stalled(struct host *h, struct job *job)
-{
-    node_raft_disk_full(h->p->raft, job->ok);
-}
-
 void host_wal_flush(struct host *h)
 {
     struct process *p = h->p;
     struct world *w = &h->sim->world;
+    host_disk_leave(h, &p->wal_calls);
     if (!list_empty(&p->unsynced)) sync_batch(h);
     if (!h->dying && !h->wal_full) write_batch(h);
     bool stalled = !list_empty(&p->unwritten);
@@ -144,8 +140,9 @@ void host_wal_flush(struct host *h)
     if (stalled != p->stalled && (!stalled || world_chance(w, 30))) {
         p->stalled = stalled;
         h->sim->counts[COUNT_FULL_WALS] += stalled;
-        host_post(h, LANE_RAFT, step_stalled)->ok = stalled;
+        host_space_changed(h);
     }
+    if (!list_empty(&p->unsynced)) host_disk_enter(h, &p->wal_calls);
     if (h->wal_sync_us != 0 && !list_empty(&p->unsynced) && storage_sync_due(&p->writer))
         host_wake_in(h, LANE_WAL, h->wal_sync_us);
     if (!list_empty(&p->unsynced))

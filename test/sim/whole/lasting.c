@@ -110,6 +110,7 @@ static void strike(void *arg, uint64_t life, void *payload)
     enter(s, LASTING_STRUCK);
     l->majority_us = s->world.now_us;
     l->through = 0;
+    l->victim = victim->id;
     l->unhealthy = s->plan.lasting->begin(s, victim);
 }
 
@@ -269,6 +270,8 @@ static void check_progress(struct client *c, uint32_t voters)
                        ref_lease_exists(&s->ref, l->lease, s->ref.index);
     if (holds_lease && is_overdue(s, l->granted_us, LEASE_TTL_S * WORLD_S + bound_us(s)))
         world_fail(&s->world, "progress: while a member is %s, a lease does not expire", name);
+    if (in_phase_us(s) < bound_us(s) / 2) l->due_index = s->ref.index;
+    if (s->plan.lasting->check != NULL) s->plan.lasting->check(s, has_settled(s, s->world.now_us));
     if (s->plan.lasting->keeps_leader) check_leader_is_kept(s);
 }
 

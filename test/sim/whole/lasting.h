@@ -34,6 +34,9 @@ struct lasting_kind {
     /* Once the fault has begun, sees each message that is sent. It may leave out the last entries
      * or lower the commit index, and returns false to drop it. May be NULL. */
     bool (*passes)(struct sim *s, struct raft_message *m);
+    /* Checks rules of its own while the fault lasts. `settled`: the first bound has passed. May be
+     * NULL. */
+    void (*check)(struct sim *s, bool settled);
     /* The time in which a write must succeed, retries included. 0: LASTING_TIMEOUTS. */
     uint32_t bound_timeouts;
     /* Once the first bound has passed, no write may take longer than this. 0: no such rule. */
@@ -48,12 +51,14 @@ enum { LASTING_TIMEOUTS = 8 };
 
 struct lasting {
     enum { LASTING_CALM, LASTING_PRELUDE, LASTING_ARMED, LASTING_STRUCK, LASTING_OVER } phase;
-    int64_t phase_us;    /* when the phase began */
-    int64_t steps_left;  /* of the occasion, until the fault begins */
-    raft_id subject;     /* that needs the snapshot, or is added or removed; 0: none */
-    uint32_t unhealthy;  /* a set of members */
-    int64_t majority_us; /* since when the healthy voters have been a majority */
-    raft_term term;      /* of the leader, once the first bound has passed */
+    int64_t phase_us;   /* when the phase began */
+    int64_t steps_left; /* of the occasion, until the fault begins */
+    raft_id subject;    /* that needs the snapshot, or is added or removed; 0: none */
+    raft_id victim;
+    raft_index due_index; /* committed half a bound after the fault began */
+    uint32_t unhealthy;   /* a set of members */
+    int64_t majority_us;  /* since when the healthy voters have been a majority */
+    raft_term term;       /* of the leader, once the first bound has passed */
 
     /* Of a fault that is aimed at the commit of one entry. */
     raft_id aimed_at;

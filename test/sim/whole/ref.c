@@ -119,6 +119,7 @@ static int set_alarm(struct ref *r, const Etcdserverpb__AlarmRequest *q)
     r->now.nospace &= ~model_bit(q->memberid);
     if (q->action != ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE) return 0;
     r->now.nospace |= model_bit(q->memberid);
+    r->nospace_raised = true;
     r->counts[COUNT_ALARMS]++;
     return 0;
 }

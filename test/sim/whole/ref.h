@@ -93,6 +93,7 @@ struct ref {
     struct ref_lease leases[REF_LEASES_MAX];
     size_t lease_count;              /* that exist */
     struct map_u64 answers;          /* by request ID */
+    bool nospace_raised;             /* ever */
     raft_index removed_at[32];       /* by member ID */
     struct model_conf previous_conf; /* before the last change */
 };

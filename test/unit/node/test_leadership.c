@@ -224,26 +224,6 @@ static void without_followers_the_handover_ends_at_once(void **state)
     cluster_end();
 }
 
-static void a_leader_with_a_stuck_disk_hands_over_after_an_election_timeout(void **state)
-{
-    struct peer *old = begin();
-    old->disk_stuck = true;
-    struct member_client *c = member_put(&old->w, 0);
-    settle();
-    assert_int_equal(member_get(&other(old, 0)->w, 0), c->value); /* committed without its disk */
-    ticks(ELECTION_TICKS - 1);
-    assert_ptr_equal(leader(), old);
-    ticks(4);
-    assert_non_null(leader());
-    assert_ptr_not_equal(leader(), old);
-    assert_int_equal(c->state, CLIENT_DONE);
-    assert_int_equal(member_get(&leader()->w, 0), c->value);
-    old->disk_stuck = false;
-    settle();
-    assert_int_equal(c->error, 0);
-    cluster_end();
-}
-
 static void a_revocation_of_a_past_term_is_not_forwarded(void **state)
 {
     struct peer *old = begin();
@@ -397,7 +377,6 @@ int main(void)
         cmocka_unit_test(a_transfer_needs_the_leader_a_voter_and_a_response),
         cmocka_unit_test(a_leader_hands_over_to_a_live_member_in_one_term),
         cmocka_unit_test(without_followers_the_handover_ends_at_once),
-        cmocka_unit_test(a_leader_with_a_stuck_disk_hands_over_after_an_election_timeout),
         cmocka_unit_test(a_revocation_of_a_past_term_is_not_forwarded),
         cmocka_unit_test(a_cut_off_leader_renews_for_less_than_an_election_timeout),
         cmocka_unit_test(only_a_confirmed_leader_reports_that_a_lease_is_gone),

@@ -1,0 +1,110 @@
+/* The table of reasons, and a condition in the forms in which it leaves the raft half. */
+#include "node/node_condition.h"
+
+#include "node/node_condition_int.h"
+#include "pb/wire.h"
+
+static const struct node_reason_row REASONS[NODE_REASONS] = {
+    [NODE_DISK_SLOW] = {.name = "disk_slow",
+                        .text = "its WAL syncs take far longer than the other members'",
+                        .advice = "look for other programs that use the disk, or replace it"},
+    [NODE_WAL_HUNG] = {.name = "wal_hung",
+                       .text = "a write to its WAL has not returned",
+                       .advice = "check the disk of the WAL and the kernel's log",
+                       .check = "disk_io"},
+    [NODE_STORE_HUNG] = {.name = "store_hung",
+                         .text = "a write to its store has not returned",
+                         .advice = "check the disk of the data directory and the kernel's log",
+                         .check = "disk_io"},
+    [NODE_DISK_FULL] = {.name = "disk_full",
+                        .text = "its disk is full",
+                        .advice = "free space on that disk; the member then returns by itself",
+                        .check = "disk_space",
+                        .alarm = "NOSPACE"}};
+
+const struct node_reason_row *node_reason_row(enum node_reason reason)
+{
+    ASSERT(reason < NODE_REASONS);
+    return &REASONS[reason];
+}
+
+bool node_is_ready(struct node_condition c)
+{
+    for (enum node_reason r = 0; r < NODE_REASONS; r++) {
+        if (node_has_reason(c, r) && REASONS[r].check != NULL) return false;
+    }
+    return true;
+}
+
+/* --- in node_status: one word, so that a reader sees a whole condition ------------------------- */
+
+enum { REFUSES_BIT = 32, STAYS_HUNG_BIT, CONSENT_BIT };
+
+void node__condition_publish(struct node_status *status, struct node_condition c)
+{
+    ASSERT(c.reasons != 0 || !c.refuses);
+    atomic_store(&status->condition, c.reasons | (uint64_t)c.refuses << REFUSES_BIT |
+                                         (uint64_t)c.stays_hung << STAYS_HUNG_BIT |
+                                         (uint64_t)c.consent << CONSENT_BIT);
+}
+
+struct node_condition node_condition(const struct node_status *status)
+{
+    uint64_t word = atomic_load(&status->condition);
+    return (struct node_condition){.reasons = (uint32_t)word,
+                                   .refuses = (word >> REFUSES_BIT & 1) != 0,
+                                   .stays_hung = (word >> STAYS_HUNG_BIT & 1) != 0,
+                                   .consent = (word >> CONSENT_BIT & 1) != 0};
+}
+
+/* --- on the wire ------------------------------------------------------------------------------- */
+
+enum field { FROM = 1, TO, REASON_BITS, LOW, AMPLE, CONSENT, WAL_NS, STORE_NS, COMMIT, FIELDS };
+
+_Static_assert(FIELDS * 11 <= NODE_REPORT_BYTES_MAX, "a tag and a varint for each field");
+
+struct bytes node_report_encode(const struct node_report *r, uint8_t out[NODE_REPORT_BYTES_MAX])
+{
+    const uint64_t values[FIELDS] = {[FROM] = r->from,
+                                     [TO] = r->to,
+                                     [REASON_BITS] = r->reasons,
+                                     [LOW] = r->low,
+                                     [AMPLE] = r->ample,
+                                     [CONSENT] = r->consent,
+                                     [WAL_NS] = (uint64_t)r->wal_ns,
+                                     [STORE_NS] = (uint64_t)r->store_ns,
+                                     [COMMIT] = r->commit};
+    uint8_t *at = out;
+    for (uint32_t field = FROM; field < FIELDS; field++)
+        at = pb_write_uint(at, field, values[field]);
+    return bytes_of(out, (size_t)(at - out));
+}
+
+/* Bounded, so that a multiple of it cannot overflow. */
+static int64_t duration_of(uint64_t ns)
+{
+    const int64_t hour_ns = INT64_C(3600000000000);
+    return ns < (uint64_t)hour_ns ? (int64_t)ns : hour_ns;
+}
+
+int node_report_decode(struct bytes wire, struct node_report *out)
+{
+    struct pb_reader r = pb_reader_of(wire);
+    struct pb_field f;
+    uint64_t values[FIELDS] = {0};
+    int rc = 0;
+    while ((rc = pb_next(&r, &f)) > 0) {
+        if (f.number < FIELDS && f.wire == PB_WIRE_VARINT) values[f.number] = f.value;
+    }
+    if (rc < 0 || values[FROM] == 0 || values[TO] == 0) return E_PROTO;
+    *out = (struct node_report){.from = values[FROM],
+                                .to = values[TO],
+                                .reasons = (uint32_t)values[REASON_BITS],
+                                .low = values[LOW] != 0,
+                                .ample = values[AMPLE] != 0,
+                                .consent = values[CONSENT] != 0,
+                                .wal_ns = duration_of(values[WAL_NS]),
+                                .store_ns = duration_of(values[STORE_NS]),
+                                .commit = values[COMMIT]};
+    return 0;
+}

@@ -1,0 +1,108 @@
+/* A member's condition: the reasons for which it steps aside (doc/decisions/condition.md).
+ *
+ * The raft half decides, from what the driver sees of the disks and from the reports of the other
+ * members, and publishes the result in node_status. */
+#ifndef NODE_NODE_CONDITION_H
+#define NODE_NODE_CONDITION_H
+
+#include "base/buf.h"
+#include "node/node.h"
+
+struct node_raft;
+
+/* Members exchange these as bit numbers, so new ones go at the end. A member with any reason,
+ * also with one that is unknown here, gives up leadership and is not handed it. */
+enum node_reason { NODE_DISK_SLOW, NODE_WAL_HUNG, NODE_STORE_HUNG, NODE_DISK_FULL, NODE_REASONS };
+
+/* Status lists each reason among its errors, as this prefix and the reason's name. */
+#define NODE_REASON_PREFIX "condition:"
+
+struct node_reason_row {
+    const char *name;   /* in Status and in the metric */
+    const char *text;   /* for people */
+    const char *advice; /* what the operator can do */
+    /* The check of /readyz that fails. NULL: probes pass, and clients are always served. */
+    const char *check;
+    const char *alarm; /* a probe that excludes this alarm excludes the reason too; may be NULL */
+};
+
+/* Any thread. */
+const struct node_reason_row *node_reason_row(enum node_reason reason);
+
+struct node_condition {
+    uint32_t reasons; /* a set of 1 << enum node_reason */
+    bool refuses;     /* it does not keep up, so proposals, linearizable reads and watches fail */
+    bool stays_hung;  /* a disk call has lasted for the request timeout */
+    bool consent;     /* with a low disk it steps aside, instead of raising NOSPACE */
+};
+
+/* Returns the condition that was last published. Any thread. */
+struct node_condition node_condition(const struct node_status *status);
+
+static inline bool node_has_reason(struct node_condition c, enum node_reason reason)
+{
+    return (c.reasons >> reason & 1) != 0;
+}
+
+/* Returns true unless one of the reasons fails a readiness probe. Any thread. */
+bool node_is_ready(struct node_condition c);
+
+/* --- the disks: raft actor --------------------------------------------------------------------- */
+
+/* The calls that one thread makes to its disk. */
+struct node_disk_calls {
+    uint64_t count;     /* that have ended with a sync, since the start */
+    int64_t total_ns;   /* of those */
+    int64_t running_ns; /* of the call that has not returned; 0: there is none */
+};
+
+struct node_disks {
+    struct node_disk_calls wal, store;
+    int64_t room; /* node_space_room() */
+    bool ample;   /* node_space_ample() */
+    bool lent;    /* a defragmentation holds space that it will give back */
+    /* PERSISTs wait for space. The member then refuses proposals, takes no entries, and neither
+     * votes nor campaigns. */
+    bool wal_stalled;
+    bool store_stalled; /* a COMMIT waits for space */
+};
+
+/* Tells the state of the disks: before each tick, and at once when space has run out or returned.
+ * Borrows `disks`. */
+void node_raft_disks(struct node_raft *n, const struct node_disks *disks);
+
+/* --- reports between members: raft actor ------------------------------------------------------- */
+
+struct node_report {
+    raft_id from, to;
+    uint32_t reasons;
+    bool low, ample;          /* the sender's disk */
+    bool consent;             /* for the receiver; it counts if the sender leads */
+    int64_t wal_ns, store_ns; /* how long the sender's recent disk calls took at most */
+    raft_index commit;
+};
+
+enum node_report_outcome {
+    NODE_REPORT_DELIVERED,
+    NODE_REPORT_LOST,
+    NODE_REPORT_UNKNOWN /* the receiver lacks the feature */
+};
+
+/* Returns true and fills `out` if a report is to be sent. To be called after each tick, until it
+ * returns false. node_raft_report_sent() must follow for each. */
+bool node_raft_next_report(struct node_raft *n, struct node_report *out);
+void node_raft_report_sent(struct node_raft *n, raft_id to, enum node_report_outcome outcome);
+
+/* Takes note of a report, unless it is from a stranger or for another member. Borrows it. */
+void node_raft_report(struct node_raft *n, const struct node_report *report);
+
+/* --- a report on the wire: protobuf, with varints only. Any thread. ---------------------------- */
+
+enum { NODE_REPORT_BYTES_MAX = 128 };
+
+/* Writes the report into `out`, and returns the part that it takes. */
+struct bytes node_report_encode(const struct node_report *r, uint8_t out[NODE_REPORT_BYTES_MAX]);
+/* Skips unknown fields. Errors: E_PROTO. */
+int node_report_decode(struct bytes wire, struct node_report *out);
+
+#endif

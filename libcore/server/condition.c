@@ -1,0 +1,160 @@
+/* Carries out node/node_condition.h: tells the raft half about the disks, exchanges its reports
+ * with the other members, and passes its verdict on to the I/O threads. */
+#include "base/err.h"
+#include "server/server_int.h"
+
+static int64_t now_ns(const struct server *s)
+{
+    return (int64_t)s->clock.mono_ns(s->clock.arg);
+}
+
+/* --- the disks -------------------------------------------------------------------------------- */
+
+void server__disk_enter(struct server *s, struct disk_calls *calls)
+{
+    atomic_store_explicit(&calls->began_ns, now_ns(s), memory_order_relaxed);
+}
+
+void server__disk_leave(struct disk_calls *calls)
+{
+    atomic_store_explicit(&calls->began_ns, 0, memory_order_relaxed);
+}
+
+void server__disk_synced(struct disk_calls *calls, uint64_t took_ns)
+{
+    counter_add_own(&calls->total_ns, took_ns);
+    counter_add_own(&calls->count, 1);
+}
+
+int64_t server__disk_running_ns(const struct server *s, const struct disk_calls *calls)
+{
+    int64_t began_ns = atomic_load(&calls->began_ns);
+    return began_ns == 0 ? 0 : now_ns(s) - began_ns;
+}
+
+static struct node_disk_calls calls_of(const struct server *s, const struct disk_calls *calls)
+{
+    struct node_disk_calls seen = {.running_ns = server__disk_running_ns(s, calls)};
+    seen.count = atomic_load(&calls->count);
+    seen.total_ns = (int64_t)atomic_load(&calls->total_ns);
+    return seen;
+}
+
+static void tell_disks(struct server *s)
+{
+    const struct space *sp = &s->space;
+    const struct node_disks disks = {.wal = calls_of(s, &s->wal.calls),
+                                     .store = calls_of(s, &s->store.calls),
+                                     .room = atomic_load(&sp->room),
+                                     .ample = atomic_load(&sp->ample),
+                                     .lent = atomic_load(&sp->lent),
+                                     .wal_stalled = atomic_load(&sp->wal_stalled),
+                                     .store_stalled = atomic_load(&sp->store_stalled)};
+    node_raft_disks(s->raft.node, &disks);
+}
+
+static void on_space_changed(struct server *s, struct call_item *call)
+{
+    tell_disks(s);
+    alloc_free(s->alloc, call, sizeof *call);
+}
+
+void server__space_changed(struct server *s)
+{
+    struct call_item *call = server__need(s, sizeof *call);
+    call->run = on_space_changed;
+    server__raft_post(s, &call->input, RAFT_IN_CALL, false);
+}
+
+/* --- reports ---------------------------------------------------------------------------------- */
+
+struct report_item {
+    struct call_item call; /* first */
+    struct server *s;
+    struct node_report report;
+    enum node_report_outcome outcome;
+};
+
+static void on_report_sent(struct server *s, struct call_item *call)
+{
+    struct report_item *item = (struct report_item *)(void *)call;
+    if (item->outcome == NODE_REPORT_LOST) s->raft.report_turn++;
+    node_raft_report_sent(s->raft.node, item->report.to, item->outcome);
+    alloc_free(s->alloc, item, sizeof *item);
+}
+
+static void on_response(void *arg, const struct peer_response *resp)
+{
+    struct report_item *item = arg;
+    if (resp->rc == 0 && resp->status == 204) item->outcome = NODE_REPORT_DELIVERED;
+    if (resp->rc == 0 && resp->status == 404) item->outcome = NODE_REPORT_UNKNOWN;
+    server__raft_call(item->s, &item->call, on_report_sent);
+}
+
+static int post_report(struct server *s, struct bytes peer_url, struct report_item *item)
+{
+    char url[PEERS_URL_BYTES_MAX];
+    char cluster[MEMBER_ID_TEXT_BYTES];
+    uint8_t body[NODE_REPORT_BYTES_MAX];
+    const struct http1_field field = server__cluster_field(s, cluster);
+    server__url_text(peer_url, url);
+    const struct peer_request req = {.url = url,
+                                     .method = "POST",
+                                     .path = PEERS_CONDITION_PATH,
+                                     .fields = &field,
+                                     .field_count = 1,
+                                     .body = node_report_encode(&item->report, body),
+                                     .timeout_ms = 1000 + 2 * s->config->election_timeout};
+    return peer_request(s->peers.transport, &req, on_response, item);
+}
+
+static void send_report(struct server *s, const struct node_report *report)
+{
+    struct report_item *item = server__need(s, sizeof *item);
+    *item = (struct report_item){.s = s, .report = *report, .outcome = NODE_REPORT_LOST};
+    struct membership *members = s->face.member.members(s);
+    const struct member *to = membership_find(members, report->to);
+    int rc = E_NOTFOUND;
+    if (to != NULL && to->peer_url_count > 0)
+        rc = post_report(s, to->peer_urls[s->raft.report_turn % to->peer_url_count], item);
+    membership_unref(members);
+    if (rc < 0) on_report_sent(s, &item->call);
+}
+
+static void on_report(struct server *s, struct call_item *call)
+{
+    struct report_item *item = (struct report_item *)(void *)call;
+    node_raft_report(s->raft.node, &item->report);
+    alloc_free(s->alloc, item, sizeof *item);
+}
+
+void server__serve_report(struct server *s, struct peer_exchange *x,
+                          const struct http1_request *req)
+{
+    struct node_report report;
+    if (node_report_decode(req->body, &report) < 0) {
+        server__respond_error(s, x, 400, "error unmarshalling request");
+        return;
+    }
+    peer_exchange_respond(x, &(struct http1_response){.status = 204});
+    struct report_item *item = server__need(s, sizeof *item);
+    item->report = report;
+    server__raft_call(s, &item->call, on_report);
+}
+
+/* --- the tick --------------------------------------------------------------------------------- */
+
+void server__raft_tick(struct server *s)
+{
+    struct node_report report;
+    tell_disks(s);
+    (void)node_raft_tick(s->raft.node, now_ns(s)); /* without memory, the next tick retries */
+    while (node_raft_next_report(s->raft.node, &report))
+        send_report(s, &report);
+    const struct node_condition now = node_condition(&s->status);
+    const struct node_condition told = s->raft.condition_told;
+    s->raft.condition_told = now;
+    bool changed = node_is_ready(now) != node_is_ready(told) || now.refuses != told.refuses;
+    if (changed && atomic_load(&s->phase) == SERVER_SERVING)
+        server__call_io(s, conn_set_health_changed);
+}

@@ -1,0 +1,313 @@
+"""A member with a full, hung or slow disk steps aside, says so, and returns by itself."""
+import contextlib
+import json
+import os
+import subprocess
+import sys
+import time
+
+from cluster import QUICK_ELECTIONS, Cluster, upstream
+from harness import BIN, ROOT, expect, expect_in, until
+from peer_port import ask
+
+sys.path[1:1] = [os.path.join(ROOT, "test/scenario"), os.path.join(ROOT, "test")]
+from baddays.common import fill, fill_under, logged, volume  # noqa: E402
+from raw import HEALTH, Raw, message, one  # noqa: E402
+
+SHIM = os.path.join(os.environ.get("BUILD", os.path.dirname(BIN)), "test/cluster/baddisk.so")
+ASIDE = (14, "etcdserver: member has stepped aside; use another endpoint")
+SERVING, NOT_SERVING = 1, 2
+MEGABYTE = "v" * 1000000
+
+
+def with_shim(member):
+    member.env.update(LD_PRELOAD=SHIM, BADDISK=member.folder)
+    return member
+
+
+def start(folder, *flags, **options):
+    cluster = Cluster(folder, *flags, **options)
+    for member in cluster.members:
+        with_shim(member)
+    return cluster.start()
+
+
+@contextlib.contextmanager
+def fault(name, *members):
+    """The members' disks have this fault of baddisk.c."""
+    paths = [os.path.join(member.folder, name) for member in members]
+    for path in paths:
+        open(path, "w").close()
+    yield
+    for path in paths:
+        os.unlink(path)
+
+
+def reasons(member):
+    errors = until(member.status, f"the status of {member}").get("errors", [])
+    return [e.split(":")[1] for e in errors if e.startswith("condition:")]
+
+
+def grpc_health(member):
+    with Raw(member.endpoint) as raw:
+        return one(raw.call(HEALTH + "Check").body, 1)
+
+
+def put(member, key, value="v"):
+    """Repeats a put that an election has cost, but not one that a full disk has."""
+    def attempt():
+        answer = raw.put(key, value)
+        expect(answer.code in (0, 4, 14), True, answer.text)
+        return answer.code == 0
+    with Raw(member.endpoint) as raw:
+        until(attempt, f"a put through {member}")
+
+
+def expect_reported(cluster, member, reason, severity):
+    until(lambda: reason in reasons(member), f"{member} reports {reason}")
+    expect(member.metric(f'etcd_server_condition{{reason="{reason}"}}'), 1)
+    lines = [line for line in logged(member, "this member steps aside") if line["reason"] == reason]
+    expect_in(member.data + ("/member/snap/db" if reason in ("store_hung", "disk_full") else ""),
+              lines[0]["path"])
+    report = json.loads(cluster.others(member)[0].ctl("doctor", "-w", "json", check=False).stdout)
+    expect_in((severity, member.name), [(f["severity"], f.get("member"))
+                                        for f in report["findings"] if f["check"] == "condition"])
+
+
+def expect_returns(cluster, member):
+    until(lambda: member.http("/readyz?exclude=non_learner")[0] == 200, f"{member} is ready")
+    expect(member.metric('etcd_server_condition{reason="disk_full"}'), 0)
+    expect(cluster.leader().insist("alarm", "list"), "")
+
+
+def another_leader(cluster, member):
+    return cluster.leader(among=[m for m in cluster.others(member) if m.running])
+
+
+def victim_of(cluster, role):
+    """Returns the first member as a leader or a follower, or a new learner."""
+    cluster.make_leader(cluster[0 if role == "the leader" else 1])
+    return cluster[0] if role != "a learner" else cluster.add(learner=True)
+
+
+# --- full ---
+
+
+def a_low_disk(folder, role):
+    cluster = start(folder, *QUICK_ELECTIONS, "--strict-reconfig-check=false")
+    low = with_shim(victim_of(cluster, role))
+    cluster.start()
+    with fault("full", low):
+        expect_reported(cluster, low, "disk_full", "broken")
+        leader = another_leader(cluster, low)
+        for i in range(20):
+            put(leader, f"k{i}")
+        expect(leader.insist("alarm", "list"), "")
+        expect_in("[-]disk_space failed: its disk is full", low.http("/readyz")[2])
+        expect([low.http(path)[0] for path in ("/readyz", "/health", "/livez")], [503, 503, 200])
+        if role != "a learner":
+            put(low, "it keeps up")
+            expect(grpc_health(low), NOT_SERVING)
+            for path in ("/readyz", "/health"):
+                until(lambda p=path: low.http(p + "?exclude=NOSPACE")[0] == 200, path + " passes")
+    expect_returns(cluster, low)
+
+
+def two_low_disks_raise_the_alarm(folder):
+    cluster = start(folder, *QUICK_ELECTIONS)
+    with fault("full", cluster[0], cluster[1]):
+        until(lambda: "NOSPACE" in cluster[2].insist("alarm", "list"), "the alarm")
+        cluster[0].insist("del", "a")
+
+
+def a_disk_that_another_program_fills(folder, role, programs=None):
+    cluster = Cluster(folder, "--strict-reconfig-check=false",
+                      programs=programs and [None, upstream(programs), upstream(programs)])
+    with volume(folder, "tmpfs", 200) as path:
+        if role != "a learner":
+            cluster[0].data = path + "/data"
+        full = victim_of(cluster.start(), role)
+        full.data = path + "/data"
+        cluster.start()
+        filler = fill_under(full, path)
+        until(lambda: "disk_full" in reasons(full), "it steps aside")
+        leader = another_leader(cluster, full)
+        with Raw(leader.endpoint) as raw:
+            for i in range(200):
+                expect(raw.put(f"k{i % 10}", MEGABYTE).status, (0, ""))
+                fill(path)
+        until(lambda: ASIDE[1] in full.http("/health?exclude=NOSPACE")[2], "it does not serve")
+        expect(leader.insist("alarm", "list"), "")
+        os.unlink(filler)
+        subprocess.run(["mount", "-o", "remount,size=1g", path], check=True)
+        expect_returns(cluster, full)
+        until(lambda: full.status()["header"]["revision"] == 201, "it has caught up")
+
+
+# --- hung ---
+
+
+@contextlib.contextmanager
+def child(member, *arguments):
+    command = [os.path.join(BIN, "etcd-ctl"), "--endpoints", member.endpoint, *arguments]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+def rss_mb(member):
+    with open(f"/proc/{member.child.pid}/status") as status:
+        return next(int(line.split()[1]) for line in status if line.startswith("RssAnon")) // 1024
+
+
+def expect_leases_work(through, renewing_at):
+    kept, dropped = (through.insist("lease", "grant", ttl).split()[1] for ttl in ("600", "1"))
+    expect_in("keepalived with TTL(600)", renewing_at.insist("lease", "keep-alive", "--once", kept))
+    until(lambda: dropped not in through.insist("lease", "list"), "a lease expires")
+
+
+def the_leaders_store_hangs(folder):
+    cluster = start(folder, *QUICK_ELECTIONS)
+    hung = cluster.leader()
+    with fault("hung-store", hung):
+        put(hung, "a")
+        expect_reported(cluster, hung, "store_hung", "broken")
+        leader = another_leader(cluster, hung)
+        put(hung, "it keeps up")
+        expect_leases_work(leader, hung)
+        expect_in("[-]disk_io failed: a write to its store", hung.http("/readyz")[2])
+        expect((hung.http("/health")[0], grpc_health(hung)), (503, NOT_SERVING))
+    expect_returns(cluster, hung)
+    expect(grpc_health(hung), SERVING)
+
+
+@contextlib.contextmanager
+def frozen(path):
+    subprocess.run(["fsfreeze", "--freeze", path], check=True)
+    try:
+        yield
+    finally:
+        subprocess.run(["fsfreeze", "--unfreeze", path], check=True)
+
+
+def a_frozen_store_under_load(folder):
+    cluster = Cluster(folder)
+    hung, other = cluster[0], cluster[1]
+    with volume(folder, "ext4", 1500) as path:
+        hung.data = path + "/data"
+        hung.flags += ("--wal-dir", hung.folder + "/wal")
+        cluster.start().make_leader(hung)
+        with frozen(path), Raw(hung.endpoint) as watch:
+            watch.child.stdin.write("/etcdserverpb.Watch/Watch " +
+                                    message((1, message((1, "none")))).hex() + "\n")
+            watch.child.stdin.flush()
+            for _ in range(80):
+                put(other, "k", MEGABYTE)
+            expect_reported(cluster, hung, "store_hung", "broken")
+            expect_leases_work(another_leader(cluster, hung), hung)
+            for _ in range(150):
+                put(other, "k", MEGABYTE)
+            before = rss_mb(hung)
+            for _ in range(150):
+                put(other, "k", MEGABYTE)
+            print(f"# anonymous memory of the hung member: {before} MB, then {rss_mb(hung)} MB")
+            expect(rss_mb(hung) < before + 20, True, "its memory is bounded")
+            expect(reasons(hung), ["store_hung"])
+            expect_in(ASIDE[1], watch.child.stdout.readline())
+            with Raw(hung.endpoint) as raw:
+                expect([raw.put("a").status, raw.range("a").status], [ASIDE, ASIDE])
+                expect(raw.range("a", b"", (7, True)).code, 0, "a serializable read")
+            expect(cluster.ctl("put", "a client", "moves on").returncode, 0)
+        expect_returns(cluster, hung)
+        cluster.expect_equal_hashes()
+
+
+def a_followers_wal_hangs(folder):
+    cluster = start(folder, *QUICK_ELECTIONS)
+    hung = cluster.followers()[0]
+    with fault("hung-wal", hung):
+        put(cluster.others(hung)[0], "a")
+        expect_reported(cluster, hung, "wal_hung", "broken")
+        expect_in("a write to its WAL has not returned", hung.http("/health")[2])
+        expect_in("[-]disk_io failed", hung.http("/readyz")[2])
+        until(lambda: hung.http("/livez")[0] == 503, "/livez fails")
+        expect(hung.http("/health?serializable=true")[0], 503)
+    expect_returns(cluster, hung)
+    expect(hung.http("/livez")[0], 200)
+
+
+def a_probe_that_waits_fails_after_the_request_timeout(folder):
+    cluster = start(folder, *QUICK_ELECTIONS)
+    leader = cluster.leader()
+    for member in cluster.others(leader):
+        member.pause()
+    until(lambda: not leader.status().get("leader"), "the leader steps down")
+    with child(leader, "get", "the probe waits for the round after this one"):
+        time.sleep(1)
+        began = time.monotonic()
+        code, _, body = leader.http("/readyz")
+        took_s = time.monotonic() - began
+    expect((code, 5.5 < took_s < 8), (503, True), f"after {took_s} s")
+    expect_in("[-]linearizable_read failed: etcdserver: request timed out", body)
+    expect(leader.http("/livez")[0], 200)
+
+
+# --- slow ---
+
+
+def a_slow_leader(folder):
+    cluster = start(folder, *QUICK_ELECTIONS)
+    slow = cluster.leader()
+
+    def after_a_write():
+        put(cluster.others(slow)[0], "a")
+        return reasons(slow)
+    with fault("slow-wal", slow):
+        until(lambda: "disk_slow" in after_a_write(), "it is slow")
+        another_leader(cluster, slow)
+        expect(logged(slow, "this member steps aside")[0]["reason"], "disk_slow")
+        until(lambda: slow.http("/readyz")[0] == 200, "it stays ready")
+        expect(grpc_health(slow), SERVING)
+    until(lambda: not after_a_write(), "it returns")
+
+
+def all_disks_are_slow(folder):
+    cluster = start(folder)
+    leader = cluster.leader()
+    term = leader.status()["raftTerm"]
+    with fault("slow-wal", *cluster.members):
+        for i in range(25):
+            put(leader, f"k{i}")
+    expect([logged(m, "this member steps aside") for m in cluster.members], [[], [], []])
+    expect(leader.status()["raftTerm"], term)
+
+
+def reports_are_checked(folder):
+    member = Cluster(folder, size=1).start()[0]
+    own = {"X-Etcd-Cluster-ID": f"{member.status()['header']['cluster_id']:x}"}
+    report = message((1, 7), (2, member.id))
+    for headers, body, status in ((own, report, 204), (own, b"\x08", 400), ({}, report, 412),
+                                  ({"X-Etcd-Cluster-ID": "1"}, report, 412)):
+        expect(ask(member, "POST", "/etcd-c/condition", body, headers)[0], status)
+    expect(ask(member, "POST", "/etcd-c/unknown", report, own)[0], 404)
+
+
+def register(tap):
+    tap.case("condition: a report needs the cluster's ID", reports_are_checked)
+    tap.case("condition: the leader's disk is low", a_low_disk, "the leader")
+    tap.case("condition: a learner's disk is low", a_low_disk, "a learner")
+    tap.case("condition: two low disks raise the alarm", two_low_disks_raise_the_alarm)
+    tap.case("condition: the leader's store hangs", the_leaders_store_hangs)
+    tap.long_case("condition: a follower's WAL hangs", a_followers_wal_hangs)
+    tap.long_case("condition: the leader's disk is slow", a_slow_leader)
+    tap.long_case("condition: all disks are slow", all_disks_are_slow)
+    tap.long_case("condition: a probe that waits fails after the request timeout",
+                  a_probe_that_waits_fails_after_the_request_timeout)
+    tap.long_case("condition: the leader's store is frozen under load", a_frozen_store_under_load)
+    for role in ("a follower", "the leader", "a learner"):
+        tap.long_case(f"condition: another program fills the disk of {role}",
+                      a_disk_that_another_program_fills, role)
+    tap.long_case("condition: another program fills our disk, among upstream's members",
+                  a_disk_that_another_program_fills, "a follower", "ETCD_PEER")

@@ -1,0 +1,413 @@
+/* A member's condition in a cluster of three: slow, hung and full disks. */
+#include "alarm/alarm.h"
+#include "cluster.h"
+#include "node/node_condition.h"
+#include "node/node_space.h"
+
+#define MS        INT64_C(1000000)
+#define BIT(name) (1U << NODE_##name)
+
+enum { E = ELECTION_TICKS };
+
+/* What the driver of each member sees. */
+static struct sight {
+    struct node_disks disks;
+    int64_t sync_ns;  /* one sync follows another, and each takes this long */
+    bool store_hangs; /* in a commit */
+    bool mute;        /* it lacks the feature */
+    unsigned reports;
+} sights[CLUSTER_SIZE];
+
+static struct sight *sight(const struct peer *p)
+{
+    return &sights[p - peers];
+}
+
+static struct node_condition condition(const struct peer *p)
+{
+    return node_condition(&p->w.status);
+}
+
+static void advance_disks(struct sight *s)
+{
+    struct node_disk_calls *wal = &s->disks.wal;
+    wal->running_ns += MEMBER_TICK_NS;
+    if (wal->running_ns >= s->sync_ns) {
+        wal->count++;
+        wal->total_ns += s->sync_ns < MEMBER_TICK_NS ? s->sync_ns : wal->running_ns;
+        wal->running_ns = 0;
+    }
+    s->disks.store.running_ns = s->store_hangs ? s->disks.store.running_ns + MEMBER_TICK_NS : 0;
+}
+
+static void send_reports(struct peer *from)
+{
+    struct node_report report;
+    uint8_t wire[NODE_REPORT_BYTES_MAX];
+    while (node_raft_next_report(from->w.raft, &report)) {
+        struct peer *to = peer_of(report.to);
+        enum node_report_outcome outcome = !reaches(from, to) ? NODE_REPORT_LOST
+                                           : sight(to)->mute  ? NODE_REPORT_UNKNOWN
+                                                              : NODE_REPORT_DELIVERED;
+        assert_int_equal(node_report_decode(node_report_encode(&report, wire), &report), 0);
+        if (outcome == NODE_REPORT_DELIVERED) node_raft_report(to->w.raft, &report);
+        node_raft_report_sent(from->w.raft, report.to, outcome);
+        sight(to)->reports++;
+    }
+}
+
+static void pass(int count)
+{
+    for (; count > 0; count--) {
+        for (struct peer *p = peers; p < peers + CLUSTER_SIZE; p++) {
+            advance_disks(sight(p));
+            if (!p->frozen) node_raft_disks(p->w.raft, &sight(p)->disks);
+        }
+        ticks(1);
+        for (struct peer *p = peers; p < peers + CLUSTER_SIZE; p++) {
+            if (!p->frozen && !sight(p)->mute) send_reports(p);
+        }
+    }
+}
+
+static struct peer *begin(void)
+{
+    for (size_t i = 0; i < CLUSTER_SIZE; i++)
+        sights[i] =
+            (struct sight){.disks = {.room = 1024 * NODE_MIB, .ample = true}, .sync_ns = MS};
+    cluster_init();
+    struct peer *first = cluster_start();
+    pass(3);
+    return first;
+}
+
+static void set_room(const struct peer *p, int64_t mib)
+{
+    sight(p)->disks.room = mib * NODE_MIB;
+    sight(p)->disks.ample = mib >= 100;
+}
+
+static bool alarmed(const struct peer *p)
+{
+    return alarm_has(apply_alarms(node_apply_core(p->w.apply)), ALARM_NOSPACE);
+}
+
+/* --- slow ------------------------------------------------------------------------------------- */
+
+static void a_slow_leader_hands_over_and_returns_by_itself(void **state)
+{
+    struct peer *old = begin();
+    sight(old)->sync_ns = 400 * MS;
+    pass(E - 1);
+    assert_ptr_equal(leader(), old);
+    pass(5);
+    assert_int_equal(condition(old).reasons, BIT(DISK_SLOW));
+    assert_true(node_is_ready(condition(old)));
+    assert_ptr_not_equal(elect(), old);
+    sight(old)->sync_ns = MS;
+    pass(4 * E);
+    assert_int_equal(condition(old).reasons, BIT(DISK_SLOW));
+    pass(E + 1);
+    assert_int_equal(condition(old).reasons, 0);
+    cluster_end();
+}
+
+static void single_slow_syncs_are_no_reason(void **state)
+{
+    struct peer *first = begin();
+    for (int i = 0; i < 10; i++) {
+        sight(first)->sync_ns = 500 * MS;
+        pass(5);
+        sight(first)->sync_ns = MS;
+        pass(1);
+        assert_int_equal(condition(first).reasons, 0);
+    }
+    cluster_end();
+}
+
+static void nobody_steps_aside_when_all_disks_are_slow(void **state)
+{
+    struct peer *first = begin();
+    sight(first)->sync_ns = 3000 * MS;
+    sight(other(first, 0))->sync_ns = 2000 * MS;
+    sight(other(first, 1))->sync_ns = 1200 * MS;
+    for (int i = 0; i < 20 * E; i++) {
+        pass(1);
+        for (size_t k = 0; k < CLUSTER_SIZE; k++)
+            assert_int_equal(condition(&peers[k]).reasons, 0);
+    }
+    assert_ptr_equal(leader(), first);
+    cluster_end();
+}
+
+static void a_pause_of_the_process_is_not_the_disks_fault(void **state)
+{
+    struct peer *follower = other(begin(), 0);
+    follower->frozen = true;
+    sight(follower)->sync_ns = 10000 * MS;
+    pass(99);
+    follower->frozen = false;
+    pass(2);
+    assert_int_equal(condition(follower).reasons, 0);
+    cluster_end();
+}
+
+/* --- hung ------------------------------------------------------------------------------------- */
+
+static void a_leader_with_a_hung_wal_hands_over_without_any_report(void **state)
+{
+    struct peer *old = begin();
+    sight(other(old, 0))->mute = sight(other(old, 1))->mute = true;
+    pass(6 * E);
+    old->disk_stuck = true;
+    sight(old)->sync_ns = INT64_MAX;
+    pass(2 * E + 2);
+    assert_int_equal(condition(old).reasons, BIT(WAL_HUNG));
+    assert_false(condition(old).stays_hung);
+    assert_ptr_not_equal(elect(), old);
+    pass(5 * E);
+    assert_true(condition(old).stays_hung);
+    old->disk_stuck = false;
+    sight(old)->sync_ns = MS;
+    pass(1);
+    assert_true(node_is_ready(condition(old)));
+    assert_false(condition(old).stays_hung);
+    cluster_end();
+}
+
+static void leadership_goes_only_to_a_member_without_a_reason(void **state)
+{
+    for (size_t sound = 0; sound < 2; sound++) {
+        struct peer *old = begin();
+        sight(other(old, 1 - sound))->sync_ns = 400 * MS;
+        sight(old)->store_hangs = true;
+        pass(2 * E + 3);
+        assert_int_equal(condition(old).reasons, BIT(STORE_HUNG));
+        assert_ptr_equal(leader(), other(old, sound));
+        cluster_end();
+    }
+}
+
+static void a_leader_stays_if_all_others_have_a_reason(void **state)
+{
+    struct peer *first = begin();
+    sight(other(first, 0))->disks.store_stalled = sight(other(first, 1))->disks.store_stalled =
+        true;
+    sight(first)->store_hangs = true;
+    pass(10 * E);
+    assert_int_equal(condition(first).reasons, BIT(STORE_HUNG));
+    assert_ptr_equal(leader(), first);
+    cluster_end();
+}
+
+static void a_member_with_a_reason_campaigns_only_if_nobody_else_wins(void **state)
+{
+    struct peer *old = begin();
+    struct peer *hung = other(old, 0);
+    struct peer *short_log = other(old, 1);
+    sight(hung)->store_hangs = true;
+    pass(3 * E);
+    short_log->cut = true;
+    put_many(old, 1);
+    old->cut = true;
+    short_log->cut = false;
+    pass(2 * E);
+    assert_null(leader());
+    for (int i = 0; i < 3 * E && leader() == NULL; i++)
+        pass(1);
+    assert_non_null(leader());
+    pass(E);
+    assert_ptr_equal(leader(), short_log);
+    cluster_end();
+}
+
+static void apply_lag_alone_is_no_reason(void **state)
+{
+    struct peer *first = begin();
+    struct peer *late = other(first, 0);
+    late->apply_stuck = true;
+    put_many(first, 2);
+    pass(10 * E);
+    assert_int_equal(condition(late).reasons, 0);
+    assert_false(condition(late).refuses);
+    late->apply_stuck = false;
+    cluster_end();
+}
+
+static void a_hung_member_serves_while_it_keeps_up(void **state)
+{
+    struct peer *first = begin();
+    struct peer *hung = other(first, 0);
+    struct node_waiter read = {.request_id = 1};
+    sight(hung)->store_hangs = true;
+    pass(3 * E);
+    put_many(hung, 1);
+    hung->apply_stuck = true;
+    put_many(first, 1);
+    pass(E + 2);
+    assert_int_equal(node_raft_read(hung->w.raft, &read), E_STEPPED_ASIDE);
+    hung->apply_stuck = false;
+    pass(3);
+    assert_false(condition(hung).refuses);
+    put_many(hung, 1);
+    cluster_end();
+}
+
+static void proposals_do_not_pile_up_at_a_hung_leader(void **state)
+{
+    struct peer *first = begin();
+    sight(other(first, 0))->disks.store_stalled = sight(other(first, 1))->disks.store_stalled =
+        true;
+    sight(first)->store_hangs = true;
+    pass(3 * E);
+    struct raft_entry entry = {.data = rcbuf_new(&first->w.heap.alloc, (size_t)NODE_MIB)};
+    const struct raft_message m = {.type = RAFT_MSG_PROP, .entries = &entry, .entry_count = 1};
+    struct node_waiter waiter = {.request_id = 1};
+    const struct node_request request = {.data = entry.data, .waiter = &waiter};
+    for (int i = 0; i < 64; i++)
+        assert_int_equal(node_raft_message(first->w.raft, &m), 0);
+    assert_int_equal(node_raft_propose(first->w.raft, &request), E_TOO_MANY_REQUESTS);
+    rcbuf_unref(entry.data);
+    cluster_end();
+}
+
+/* --- full ------------------------------------------------------------------------------------- */
+
+static void one_low_disk_steps_aside_without_an_alarm(void **state)
+{
+    struct peer *old = begin();
+    set_room(old, 0);
+    pass(3);
+    assert_int_equal(condition(old).reasons, BIT(DISK_FULL));
+    assert_ptr_not_equal(elect(), old);
+    put_many(old, 3);
+    set_room(old, 4);
+    pass(E);
+    assert_int_equal(condition(old).reasons, BIT(DISK_FULL));
+    set_room(old, 20);
+    pass(1);
+    assert_int_equal(condition(old).reasons, 0);
+    assert_false(alarmed(old));
+    cluster_end();
+}
+
+static void a_low_disk_raises_the_alarm_unless_the_others_are_ample(void **state)
+{
+    struct peer *first = begin();
+    set_room(other(first, 1), 50);
+    pass(2);
+    set_room(other(first, 0), 0);
+    pass(3);
+    assert_true(alarmed(first));
+    assert_int_equal(condition(other(first, 0)).reasons, 0);
+    cluster_end();
+}
+
+static void only_a_minority_gets_consent(void **state)
+{
+    struct peer *first = begin();
+    set_room(other(first, 0), 0);
+    pass(E);
+    assert_false(alarmed(first));
+    set_room(other(first, 1), 0);
+    pass(3);
+    assert_true(alarmed(first));
+    cluster_end();
+}
+
+static void the_leader_can_withhold_its_consent(void **state)
+{
+    struct peer *first = begin();
+    struct peer *follower = other(first, 0);
+    struct node_report report = {
+        .from = other(first, 1)->w.id, .to = follower->w.id, .ample = true};
+    node_raft_report(follower->w.raft, &report);
+    node_raft_disks(follower->w.raft, &sight(follower)->disks);
+    assert_true(condition(follower).consent);
+    report.from = first->w.id;
+    node_raft_report(follower->w.raft, &report);
+    node_raft_disks(follower->w.raft, &sight(follower)->disks);
+    assert_false(condition(follower).consent);
+    cluster_end();
+}
+
+static void members_that_cannot_report_count_as_ample(void **state)
+{
+    struct peer *first = begin();
+    set_room(first, 50);
+    pass(2);
+    sight(first)->mute = true;
+    pass(3 * E);
+    set_room(other(first, 0), 0);
+    sight(first)->reports = 0;
+    pass(10 * E);
+    assert_int_equal(condition(other(first, 0)).reasons, BIT(DISK_FULL));
+    assert_false(alarmed(first));
+    assert_int_equal(sight(first)->reports, 0);
+    cluster_end();
+}
+
+static void a_spent_reserve_sends_clients_away_at_once(void **state)
+{
+    struct peer *first = begin();
+    struct peer *full = other(first, 0);
+    struct node_waiter waiter = {.request_id = 1};
+    sight(full)->disks.wal_stalled = true;
+    pass(2);
+    assert_int_equal(node_raft_propose(full->w.raft, &(struct node_request){.waiter = &waiter}),
+                     E_STEPPED_ASIDE);
+    assert_int_equal(node_raft_move_leader(first->w.raft, full->w.id, &waiter),
+                     E_BAD_LEADER_TRANSFEREE);
+    put_many(first, 3);
+    sight(full)->disks.wal_stalled = false;
+    pass(3);
+    put_many(full, 1);
+    assert_false(alarmed(first));
+    cluster_end();
+}
+
+/* --- reports ---------------------------------------------------------------------------------- */
+
+static void a_calm_cluster_reports_rarely(void **state)
+{
+    struct peer *first = begin();
+    sight(first)->reports = 0;
+    pass(10 * E);
+    assert_int_equal(sight(first)->reports, 2 * 5);
+    cluster_end();
+}
+
+static void a_report_may_have_unknown_fields_but_must_name_both_ends(void **state)
+{
+    struct node_report r = {.from = 0};
+    assert_int_equal(node_report_decode(bytes_str("\x08\x01\x10\x02\x7a\x01x\x70\x01"), &r), 0);
+    assert_int_equal(r.to, 2);
+    assert_int_equal(node_report_decode(bytes_str("\x08\x01"), &r), E_PROTO);
+    assert_int_equal(node_report_decode(bytes_str("\x08\x01\x10\x02\x18"), &r), E_PROTO);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_slow_leader_hands_over_and_returns_by_itself),
+        cmocka_unit_test(single_slow_syncs_are_no_reason),
+        cmocka_unit_test(nobody_steps_aside_when_all_disks_are_slow),
+        cmocka_unit_test(a_pause_of_the_process_is_not_the_disks_fault),
+        cmocka_unit_test(a_leader_with_a_hung_wal_hands_over_without_any_report),
+        cmocka_unit_test(leadership_goes_only_to_a_member_without_a_reason),
+        cmocka_unit_test(a_leader_stays_if_all_others_have_a_reason),
+        cmocka_unit_test(a_member_with_a_reason_campaigns_only_if_nobody_else_wins),
+        cmocka_unit_test(apply_lag_alone_is_no_reason),
+        cmocka_unit_test(a_hung_member_serves_while_it_keeps_up),
+        cmocka_unit_test(proposals_do_not_pile_up_at_a_hung_leader),
+        cmocka_unit_test(one_low_disk_steps_aside_without_an_alarm),
+        cmocka_unit_test(a_low_disk_raises_the_alarm_unless_the_others_are_ample),
+        cmocka_unit_test(only_a_minority_gets_consent),
+        cmocka_unit_test(the_leader_can_withhold_its_consent),
+        cmocka_unit_test(members_that_cannot_report_count_as_ample),
+        cmocka_unit_test(a_spent_reserve_sends_clients_away_at_once),
+        cmocka_unit_test(a_calm_cluster_reports_rarely),
+        cmocka_unit_test(a_report_may_have_unknown_fields_but_must_name_both_ends),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,76 @@
+/* The arithmetic of disk space. */
+#include "member.h"
+#include "node/node_space.h"
+
+enum { SEGMENT = 64000000 };
+
+static struct node_space_facts one_disk(int64_t free_mib, int64_t wal_room_mib)
+{
+    return (struct node_space_facts){.same_disk = true,
+                                     .store_free = free_mib * NODE_MIB,
+                                     .wal_free = free_mib * NODE_MIB,
+                                     .ballast = NODE_BALLAST_BYTES,
+                                     .wal_room = wal_room_mib * NODE_MIB};
+}
+
+static void room_leaves_the_reserves_alone(void **state)
+{
+    struct node_space_facts f = one_disk(11, 60);
+    assert_int_equal(node_space_room(&f), 10 * NODE_MIB);
+    f.backlog = 4 * NODE_MIB;
+    f.ballast -= 6 * NODE_MIB;
+    assert_int_equal(node_space_room(&f), 0);
+}
+
+static void one_disk_pays_twice_beyond_the_allocated_wal(void **state)
+{
+    struct node_space_facts f = one_disk(41, 2);
+    assert_int_equal(node_space_room(&f), 20 * NODE_MIB);
+    f.same_disk = false;
+    assert_int_equal(node_space_room(&f), 40 * NODE_MIB);
+}
+
+static void a_disk_is_not_ample_while_its_twin_is_low(void **state)
+{
+    const struct node_space_facts prepared = one_disk(0, 61 + 61);
+    const struct node_space_facts twin = one_disk(61, 61);
+    const struct node_space_facts larger = one_disk(100, 61);
+    assert_true(node_space_room(&prepared) <= 0);
+    assert_false(node_space_ample(&twin));
+    assert_true(node_space_ample(&larger));
+}
+
+static void a_member_is_frugal_from_a_shortage_until_there_is_plenty(void **state)
+{
+    const struct node_space_facts low = one_disk(0, 60);
+    const struct node_space_facts middling = one_disk(300, 60);
+    const struct node_space_facts plenty = one_disk(2000, 60);
+    assert_true(node_space_frugal(&low, SEGMENT, false));
+    assert_false(node_space_frugal(&middling, SEGMENT, false));
+    assert_true(node_space_frugal(&middling, SEGMENT, true));
+    assert_false(node_space_frugal(&plenty, SEGMENT, true));
+}
+
+static void what_does_not_fit_raises_the_alarm_only_without_consent(void **state)
+{
+    struct node_growth g = {.bytes = 10, .room = 10};
+    assert_int_equal(node_space_admit(&g), NODE_ADMIT);
+    g.room = 9;
+    assert_int_equal(node_space_admit(&g), NODE_ADMIT_RAISE);
+    g.consent = true;
+    assert_int_equal(node_space_admit(&g), NODE_ADMIT);
+    g.alarm = true;
+    assert_int_equal(node_space_admit(&g), NODE_ADMIT_ALARM);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(room_leaves_the_reserves_alone),
+        cmocka_unit_test(one_disk_pays_twice_beyond_the_allocated_wal),
+        cmocka_unit_test(a_disk_is_not_ample_while_its_twin_is_low),
+        cmocka_unit_test(a_member_is_frugal_from_a_shortage_until_there_is_plenty),
+        cmocka_unit_test(what_does_not_fit_raises_the_alarm_only_without_consent),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
