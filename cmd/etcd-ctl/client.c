@@ -278,6 +278,7 @@ int ctl_dial(const struct ctl *ctl, const struct cli_words *endpoints, struct cl
                             .keepalive_time_ns = at_least_zero(g->keepalive_time_ns),
                             .keepalive_timeout_ns = at_least_zero(g->keepalive_timeout_ns),
                             .dial_timeout_ns = at_least_zero(g->dial_timeout_ns),
+                            .lookup_wait_ns = at_least_zero(g->command_timeout_ns),
                             .send_bytes_max = size_limit(g->max_request_bytes),
                             .recv_bytes_max = size_limit(g->max_recv_bytes),
                             .alloc = &os_heap,

@@ -39,6 +39,7 @@ struct client_opts {
     uint64_t keepalive_time_ns;
     uint64_t keepalive_timeout_ns;
     uint64_t dial_timeout_ns;  /* of the login; 0: none */
+    uint64_t lookup_wait_ns;   /* for the endpoints' names, before that timeout starts */
     uint32_t send_bytes_max;   /* 0: 2 MiB */
     uint32_t recv_bytes_max;   /* 0: 2147483647 */
     const struct alloc *alloc; /* outlives the client */

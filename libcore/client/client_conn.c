@@ -219,6 +219,26 @@ void client__connect_all(struct client *c)
     }
 }
 
+static bool only_lookups_run(const struct client *c)
+{
+    bool resolving = false;
+    for (const struct endpoint *e = c->endpoints; e < c->endpoints + c->endpoint_count; e++) {
+        if (e->state == ENDPOINT_READY) return false;
+        resolving = resolving || (e->socket != NULL && net_is_resolving(e->socket));
+    }
+    return resolving;
+}
+
+void client__await_lookups(struct client *c)
+{
+    const uint64_t poll_ns = 20 * UINT64_C(1000000); /* the end of a lookup is not an event */
+    uint64_t began_ns = client__now(c);
+    client__connect_all(c);
+    while (!c->interrupted && only_lookups_run(c) &&
+           client__now(c) - began_ns < c->opts.lookup_wait_ns)
+        (void)client__wait(c, client__now(c) + poll_ns);
+}
+
 bool client__wait_for_endpoint(struct client *c, uint64_t deadline_ns)
 {
     bool in_time = client__wait(c, deadline_ns);

@@ -105,6 +105,8 @@ void client__connect_all(struct client *c);
 /* Waits as client__wait() for a change of the endpoints, and reports why they are down when the
  * deadline passes or, without one, when the first connection takes long. */
 bool client__wait_for_endpoint(struct client *c, uint64_t deadline_ns);
+/* Waits up to `lookup_wait_ns` while no endpoint is up and the name of one is being looked up. */
+void client__await_lookups(struct client *c);
 /* The next endpoint that is up, or NULL; a silent one only if there is no other. */
 struct endpoint *client__pick(struct client *c);
 /* Something changed that a waiting call may want to see. */

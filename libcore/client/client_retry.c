@@ -119,6 +119,7 @@ int client_login(struct client *c, struct client_status *st)
     const struct client_opts *o = &c->opts;
     *st = (struct client_status){GRPC_OK, ""};
     if (!has_password(o)) return 0;
+    client__await_lookups(c);
     struct buf body;
     struct buf answer;
     buf_init(&body, o->alloc, LOGIN_BYTES_MAX);

@@ -113,6 +113,8 @@ int net_dial(struct net *n, const struct net_dial_opts *opts, const struct net_h
 /* Returns how long the dial has waited for name lookups so far, for a caller whose own deadline
  * must not count them. */
 uint64_t net_lookup_ms(const struct net_conn *c);
+/* Returns whether it is waiting for one now. */
+bool net_is_resolving(const struct net_conn *c);
 
 struct net_accept_opts {
     struct tls_context *tls; /* NULL: plain text; must outlive the connection */

@@ -32,6 +32,13 @@ uint64_t net_lookup_ms(const struct net_conn *c)
     return direct_ms > proxy_ms ? direct_ms : proxy_ms;
 }
 
+bool net_is_resolving(const struct net_conn *c)
+{
+    const struct net_dial *d = c->dial;
+    if (d == NULL) return false;
+    return d->direct.lookup != NULL || (d->tunnel != NULL && d->tunnel->connector.lookup != NULL);
+}
+
 void net__dial_free(struct net_conn *c)
 {
     struct net_dial *d = c->dial;

@@ -16,8 +16,8 @@ WAITS = "failed to resolve URL Host"
 
 
 @contextlib.contextmanager
-def silent_first_name_server(folder, delay_s):
-    resolver.name_server(folder)
+def silent_first_name_server(folder, delay_s, *records):
+    resolver.name_server(folder, *records)
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as silent:
         silent.bind(("127.0.0.2", 53))
         resolver.configure("nameserver 127.0.0.2\nnameserver 127.0.0.1\n"
@@ -29,6 +29,21 @@ def slow_names(folder, delay_s, *flags, scheme="http"):
     cluster = members(folder, [f"m0.{DOMAIN}", f"m1.{DOMAIN}"], *flags, scheme=scheme)
     with silent_first_name_server(folder, delay_s):
         await_cluster([m.spawn() for m in cluster], 3 * DEADLINE_S)
+
+
+def slow_login(folder):
+    m = Member(folder).start()
+    with silent_first_name_server(folder, 3):
+        done = ctl(f"m0.{DOMAIN}:{m.port}", PATIENT[0], "--user=u:p", "put", "a", "1")
+    expect(done.stdout, "OK\n", done.stderr)
+
+
+def slow_srv_records(folder):
+    m = Member(folder).start()
+    record = f"--srv-host=_etcd-client._tcp.{DOMAIN},m0.{DOMAIN},{m.port}"
+    with silent_first_name_server(folder, 3, record):
+        done = run("etcd-ctl", f"--discovery-srv={DOMAIN}", *PATIENT, "put", "a", "1")
+    expect(done.stdout, "OK\n", done.stderr)
 
 
 def slow_names_with_tls(folder):
@@ -204,6 +219,8 @@ def add(tap):
     tap.long_case("so does one that is slower than a stream's deadline", slow_names, 9)
     tap.long_case("so does one that peers need for checking certificates", slow_names_with_tls)
     tap.long_case("a silent name server delays a join", slow_join)
+    tap.long_case("a lookup does not count in the dial timeout of a login", slow_login)
+    tap.long_case("a silent name server delays SRV discovery", slow_srv_records)
     tap.case("a client tries both families at once", client_tries_both_families)
     tap.case("peers try both families at once", peers_try_both_families)
     tap.case("every reverse name of a peer counts", reverse_names)
