@@ -5,9 +5,11 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/backoff.h"
 #include "base/err.h"
 #include "base/text.h"
 #include "client/watch.h"
+#include "os/seed.h"
 #include "os/thread.h"
 #include "pb/pack.h"
 #include "pb/unpack.h"
@@ -234,7 +236,8 @@ static void back_off(const struct joiner *j, int rc, uint64_t pause_ms)
 
 static int join(struct joiner *j, struct errmsg *em)
 {
-    uint64_t pause_ms = BACKOFF_MS_MIN;
+    struct backoff pauses;
+    backoff_init(&pauses, BACKOFF_MS_MIN, BACKOFF_MS_MAX, os_seed());
     for (;;) {
         bool was_registered = j->registered;
         int rc = step(j, em);
@@ -249,11 +252,10 @@ static int join(struct joiner *j, struct errmsg *em)
         }
         /* A registration that does not show in the roster must not be repeated without a pause. */
         if (rc == 0 && (j->roster.has_self || !was_registered)) {
-            pause_ms = BACKOFF_MS_MIN;
+            backoff_reset(&pauses);
             continue;
         }
-        back_off(j, rc < 0 ? rc : E_NOTFOUND, pause_ms);
-        if (pause_ms < BACKOFF_MS_MAX) pause_ms *= 2;
+        back_off(j, rc < 0 ? rc : E_NOTFOUND, backoff_next_ms(&pauses));
     }
 }
 

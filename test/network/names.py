@@ -172,9 +172,9 @@ def own_name_appears_late(folder):
     expect(restore.child.wait(DEADLINE_S), 0, restore.log())
 
 
-def joiner_name_appears_late(folder):
+def joiner_name_appears_late(folder, program=None):
     resolver.name_server(folder)
-    first, second = members(folder, ["127.0.0.1", f"late.{DOMAIN}"])
+    first, second = members(folder, ["127.0.0.1", f"late.{DOMAIN}"], program=program)
     first.flags += (f"--initial-cluster=m0=http://127.0.0.1:{first.peer_port}",)
     # As in upstream, a joiner's own URL flag is not compared with anything.
     second.flags += ("--initial-cluster-state=existing",
@@ -227,6 +227,7 @@ def add(tap):
     tap.long_case("every reverse name counts in upstream", lambda f: reverse_names(f, upstream()))
     tap.case("a start and a restore wait for the member's name", own_name_appears_late)
     tap.case("a join waits for the member's name", joiner_name_appears_late)
+    tap.long_case("so does upstream's", lambda f: joiner_name_appears_late(f, upstream()))
     tap.long_case("the wait for a name ends", name_never_appears)
     tap.case("a name with another address is refused at once", wrong_address_is_refused_at_once)
     tap.case("endpoints may have gRPC's schemes", resolver_schemes)
