@@ -93,7 +93,8 @@ static int check_term(const struct node_disk_state *disk, struct errmsg *em)
     size_t count = (size_t)(k - disk->snapshot_index);
     ASSERT(count <= disk->entry_count);
     raft_term term = count == 0 ? disk->snapshot_term : disk->entries[count - 1].term;
-    if (term == disk->consistent_term) return 0;
+    /* Term 1 is that of a restore, and etcd 3.4's leaves the backup's term in the store. */
+    if (term == disk->consistent_term || term == 1) return 0;
     errmsg_set(em,
                "the store has applied index %" PRIu64 " of term %" PRIu64
                " but the write-ahead log has term %" PRIu64
