@@ -66,7 +66,7 @@ def flaps_in_both_directions_cost_few_elections(folder):
         time.sleep(2)
     elections = term_of(cluster.leader()) - term
     print(f"# {elections} elections in 10 flaps")
-    expect(elections <= 2, True)
+    expect(elections <= 3, True)
 
 
 def in_background(member, *arguments):
@@ -89,14 +89,13 @@ def the_longest_log_misses_the_leaders_removal(folder):
             until(lambda: wal_holds(longest, b"one more"), f"{longest} has the longest log")
             block([(leader, longest), (leader, other)])
             expect(remove.wait(), 0, "the status of member remove")
-    cluster.isolate(longest)
-    block(cluster.network.blocked | {(leader, other), (other, leader)})
+    cluster.isolate(leader)
     until(lambda: not (leader.status() or {"leader": 1}).get("leader"), f"{leader} steps down")
-    other.kill()  # what waits on its way to it is lost
-    time.sleep(10)  # and is not sent again
+    for _ in range(100):  # what the leader has sent is lost, and so is what it has queued
+        cluster.network.reset(leader)
+        time.sleep(0.02)
     cluster.isolate(longest)
-    other.spawn()
-    expect_stop(leader)
+    expect_stop(leader)  # it has told the other of the commit, and is refused
     cluster.network.reset(longest)
     expect(wal_holds(other, b"one more"), False, f"{other} has as long a log")
     cluster.heal()

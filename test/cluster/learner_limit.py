@@ -1,11 +1,12 @@
 """Histories of --max-learners, and reads beside a learner."""
+import concurrent.futures
+import http.client
 import json
 
 from cluster import Cluster, upstream
 from harness import expect, expect_in, until
 from ports import free_port
 from removal import LAX, wal_holds
-from workload import Workload
 
 TOO_MANY = "too many learner members"
 
@@ -70,15 +71,25 @@ def a_joiner_with_a_lower_limit(folder, variable=None):
     expect_equal_lists(cluster)
 
 
+def post(link, path, **request):
+    link.request("POST", f"/v3/kv/{path}", json.dumps(request))
+    return json.load(link.getresponse())
+
+
 def a_learners_revision_is_never_in_the_voters_future(folder):
-    cluster = Cluster(folder, size=1).start()
-    load = Workload(cluster, pause_us=0)
+    """Each transaction takes long to apply, and longer at the voter, which must also answer it."""
+    cluster = Cluster(folder, "--max-txn-ops=20000", size=1).start()
     voter, learner = cluster[0], cluster.add(learner=True).start()
-    for _ in range(300):
-        seen = json.loads(learner.ctl("get", "a", "--consistency=s", "-w", "json"))
-        read = voter.ctl("get", "a", f"--rev={seen['header']['revision']}", check=False)
-        expect("future revision" in read.stderr, False, read.stderr)
-    load.kill()
+    writer, at_voter, at_learner = (http.client.HTTPConnection(m.endpoint)
+                                    for m in (voter, voter, learner))
+    puts = [{"request_put": {"key": f"{n:08}", "prev_kv": True}} for n in range(20000)]
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        written = pool.submit(lambda: [post(writer, "txn", success=puts)["succeeded"]
+                                       for _ in range(10)])
+        while not written.done():
+            seen = post(at_learner, "range", key="YQ==", serializable=True)["header"]["revision"]
+            expect(post(at_voter, "range", key="YQ==", revision=seen).get("message"), None)
+    expect(written.result(), [True] * 10)
 
 
 def register(tap):

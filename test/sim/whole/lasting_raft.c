@@ -8,6 +8,15 @@ static void at_rest(struct plan *p, struct world *w)
     p->occasion = LASTING_AT_REST;
 }
 
+/* Returns a client that is connected to `h`, or NULL. */
+static struct client *writer_at(struct sim *s, struct host *h)
+{
+    struct client *c = s->clients;
+    while (c->step != writer_step)
+        c++;
+    return h != NULL && client_connect_to(c, h) ? c : NULL;
+}
+
 /* --- slow syncs ------------------------------------------------------------------------------- */
 
 /* A tiny run would be full, and wait for its commit, during each sync. */
@@ -93,11 +102,9 @@ static void plan_four_voters(struct plan *p, struct world *w)
 
 static uint32_t remove_leader(struct sim *s, struct host *victim)
 {
-    struct client *c = s->clients;
     struct host *leader = sim_leader(s);
-    while (c->step != writer_step)
-        c++;
-    if (leader == NULL || !client_connect_to(c, leader)) return 0;
+    struct client *c = writer_at(s, leader);
+    if (c == NULL) return 0;
     struct host *down = &s->hosts[leader->id % 4 + 1];
     s->lasting.subject = leader->id;
     s->lasting.aimed_at = down->id % 4 + 1;
@@ -132,3 +139,35 @@ const struct lasting_kind lasting_missed_removal = {.name = "REMOVED UNNOTICED",
                                                     .begin = remove_leader,
                                                     .passes = hide_commit,
                                                     .keeps_leader = true};
+
+/* --- a learner that is ahead of the only voter ------------------------------------------------ */
+
+static void plan_sole_voter(struct plan *p, struct world *w)
+{
+    at_rest(p, w);
+    p->founders = 1;
+    p->writers = 3;
+    p->think_us = 200 * WORLD_MS;
+    p->budget = 256;
+}
+
+static void read_at_learner(void *arg, uint64_t life, void *payload)
+{
+    struct host *learner = arg;
+    if (learner->sim->healing) return;
+    if (learner->p != NULL && learner->p->ready) writer_read_at(learner);
+    world_at(&learner->sim->world, 100 * WORLD_MS,
+             (struct world_event){.fn = read_at_learner, .arg = learner});
+}
+
+static uint32_t outrun_voter(struct sim *s, struct host *victim)
+{
+    struct client *c = writer_at(s, victim);
+    if (c != NULL) call_change_members(c, PB_ADD_LEARNER_NODE, 2, false);
+    victim->delay_us[LANE_APPLY] = 150 * WORLD_MS;
+    read_at_learner(&s->hosts[2], 0, NULL);
+    return 0;
+}
+
+const struct lasting_kind lasting_learner_ahead = {
+    .name = "APPLYING SLOWLY", .plan = plan_sole_voter, .begin = outrun_voter};
