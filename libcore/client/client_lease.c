@@ -103,5 +103,7 @@ int client_keeper_renew(struct client_keeper *k, struct client_status *st)
         if (rc == E_AGAIN) patience_ns += patience_ns / 2;
         rc = rc == E_AGAIN ? 0 : client_retry(c, &retry, rc, st);
     }
+    /* The response to an abandoned renewal could be older than what the caller knows. */
+    if (rc < 0) client_keeper_deinit(k);
     return rc;
 }

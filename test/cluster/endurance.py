@@ -22,7 +22,7 @@ from common import authority, identity  # noqa: E402
 from peers import SecureCluster  # noqa: E402
 
 TTL_S = 15 if LONG else 21
-USER = "root:secret"
+ADMIN, USER = "root:secret", "app:secret"
 COMPACTED = "required revision has been compacted"
 # (disturbance, command): the exit code and the message with which the command may end.
 ENDINGS = {
@@ -89,7 +89,9 @@ class Scene:
             self.options = {"cacert": authority().cert, "cert": f"{folder}/client.crt",
                             "key": f"{folder}/client.key"}
         if auth:
-            for command in (f"user add {USER}", "user grant-role root root",
+            for command in (f"user add {ADMIN}", "user grant-role root root", f"user add {USER}",
+                            "role add app", "role grant-permission app readwrite a z",
+                            "user grant-role app app",
                             "user add good --no-password", "user grant-role good root"):
                 self.ctl(*command.split())
             self.ctl("auth", "enable")
@@ -109,8 +111,9 @@ class Scene:
                 *self.flags(), *([] if LONG else [f"--dial-timeout={DEADLINE_S}s"]), *arguments]
 
     def attempt(self, *arguments, **options):
-        return subprocess.run(self.command(*arguments, **options), capture_output=True, text=True,
-                              timeout=2 * DEADLINE_S, check=False)
+        command = self.command(*([f"--user={ADMIN}"] if self.auth else []), *arguments, **options)
+        return subprocess.run(command, capture_output=True, text=True, timeout=2 * DEADLINE_S,
+                              check=False)
 
     def ctl(self, *arguments):
         def succeeds():
@@ -141,6 +144,7 @@ class Scene:
             self.start_holder("elect", "elect", "held/election", "me")
         self.start("listen", "elect", "--listen", "listened")
         lease = self.ctl("lease", "grant", str(TTL_S)).split()[1]
+        self.ctl("put", "leased", "1", f"--lease={lease}")  # or its renewal needs no permission
         self.start("keep_alive", "lease", "keep-alive", lease).lease = lease
         self.start("watch", "watch", "--prefix", "from/", "--rev=1", "-w", "jsonl")
         self.start("watch_command", "watch", "--prefix", "from/", "--rev=1", "--resume-file=rev",
@@ -352,7 +356,7 @@ def holders_say_why_they_end(folder, cause):
             member.kill()
         status, reason = 2, "context deadline exceeded"
     else:
-        scene.ctl("user", "passwd", "root", "--new-password-file", write(f"{folder}/new", b"new"))
+        scene.ctl("user", "passwd", "app", "--new-password-file", write(f"{folder}/new", b"new"))
         status, reason = 7, "authentication failed"
     expect(lock.child.wait(DEADLINE_S), 1)
     expect(bool(re.search(f"could not be renewed: .*{reason}", lock.errors())), True, lock.errors())

@@ -2,11 +2,14 @@
 
 import json
 import os
+import socket
+import threading
 import urllib.error
 import urllib.request
 
-from common import ctl, fails, run, succeeds, write
+from common import PATIENT, ctl, fails, run, succeeds, write
 from harness import DEADLINE_S, Member, expect, expect_in, until
+from ports import free_port
 
 BOM = b"\xef\xbb\xbf"
 
@@ -101,6 +104,33 @@ def an_exit_code_does_not_depend_on_a_name(folder):
         fails(done, plain.returncode, '"code":"Unknown"')
 
 
+def respond_with_status(listener, code, text):
+    """Serves one gRPC call, which fails."""
+    def frame(kind, flags, stream, payload):
+        return len(payload).to_bytes(3, "big") + bytes([kind, flags]) + stream + payload
+
+    fields = (("content-type", "application/grpc"), ("grpc-status", code), ("grpc-message", text))
+    block = b"\x88" + b"".join(f"\0{len(k):c}{k}{len(v):c}{v}".encode() for k, v in fields)
+    with listener.accept()[0] as connection, connection.makefile("rb") as incoming:
+        connection.sendall(frame(4, 0, bytes(4), b""))
+        incoming.read(24)
+        while head := incoming.read(9):
+            incoming.read(int.from_bytes(head[:3], "big"))
+            if head[3] == 1:
+                connection.sendall(frame(1, 5, head[5:], block))
+
+
+def an_exit_code_follows_the_servers_status(_):
+    for code, text, status in (("4", "too slow", 2), ("9", "etcdserver: permission denied", 1)):
+        with socket.create_server(("127.0.0.1", free_port())) as listener:
+            server = threading.Thread(target=respond_with_status, args=(listener, code, text))
+            server.start()
+            done = run("etcd-ctl", f"--endpoints=127.0.0.1:{listener.getsockname()[1]}", *PATIENT,
+                       "--strict-exit", "put", "k", "v")
+            server.join()
+        fails(done, status, text)
+
+
 def del_names_only_its_own_flags(folder):
     done = run("etcd-ctl", "del", "--stdin0", "--prefix")
     fails(done, 128, "del accepts only `--batch` and `--skip`")
@@ -127,6 +157,7 @@ def register(tap):
         the_gateway_names_a_bom_and_logs_unknown_names,
         a_command_gets_a_large_value_in_a_file,
         an_exit_code_does_not_depend_on_a_name,
+        an_exit_code_follows_the_servers_status,
         del_names_only_its_own_flags,
         log_outputs_take_urls_and_rotation_makes_directories,
     ):
