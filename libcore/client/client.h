@@ -119,6 +119,9 @@ struct client_retry {
  * otherwise the error to report, with `*st`. That is E_DEADLINE_EXCEEDED if `until_ns` has come, or E_INTR. */
 int client_retry(struct client *c, struct client_retry *r, int rc, struct client_status *st);
 
+/* Returns whether a member has refused a call, without acting on it, that another one may serve. */
+bool client_try_elsewhere(enum grpc_code code, struct bytes text);
+
 /* Returns whether a new login can cure `rc`: the token has expired or is older than the permissions, or there is none. */
 bool client_needs_login(const struct client *c, int rc);
 

@@ -26,12 +26,23 @@ bool client_needs_login(const struct client *c, int rc)
            (rc == E_USER_EMPTY && c->token == NULL);
 }
 
+static bool is_error(enum grpc_code code, struct bytes text, int rc)
+{
+    return code == err_grpc_code(rc) && bytes_eq(text, bytes_str(err_text(rc)));
+}
+
+bool client_try_elsewhere(enum grpc_code code, struct bytes text)
+{
+    return is_error(code, text, E_NOT_SUPPORTED_FOR_LEARNER) ||
+           is_error(code, text, E_STEPPED_ASIDE);
+}
+
 /* Returns whether a member has refused a request, which it or another one may accept later. */
-static bool is_refused_for_now(const struct client *c, int rc)
+static bool is_refused_for_now(const struct client *c, int rc, const struct client_status *st)
 {
     /* Without a token the identity is a certificate's, which is looked up at each request. */
     if (rc == E_AUTH_OLD_REVISION) return c->token == NULL && c->opts.token == NULL;
-    return rc == E_NOT_SUPPORTED_FOR_LEARNER && c->endpoint_count > 1;
+    return client_try_elsewhere(st->code, bytes_str(st->text)) && c->endpoint_count > 1;
 }
 
 static bool may_pass(enum client_repeat repeat, int rc, enum grpc_code code)
@@ -65,7 +76,7 @@ int client_retry(struct client *c, struct client_retry *r, int rc, struct client
         /* The request itself was refused, so it is safe to repeat whatever became of the login. */
         if (rc == 0 || !may_pass(CLIENT_REPEAT_ALWAYS, rc, st->code)) return rc;
         r->logins--;
-    } else if (!r->unprocessed && !is_refused_for_now(c, rc)) {
+    } else if (!r->unprocessed && !is_refused_for_now(c, rc, st)) {
         if (!may_pass(r->repeat, rc, st->code)) return rc;
         r->unsure = true;
     }

@@ -8,6 +8,7 @@
 #include <stdio.h>
 
 #include "base/assert.h"
+#include "client/client.h"
 
 enum {
     SWEEP_MS = 50,            /* between checks of the calls that wait */
@@ -184,19 +185,14 @@ static void on_writable(void *arg, struct grpc_client_call *call)
     if (f->slot != NULL && f->opts.events->writable != NULL) f->opts.events->writable(f->opts.arg);
 }
 
-/* Returns whether the server has rejected the call without acting on it, and another may not. */
-static bool is_unfit(const struct outcome *o)
-{
-    return proxy__failed_with(o, E_NOT_SUPPORTED_FOR_LEARNER);
-}
-
 static bool may_repeat(struct forward *f, const struct outcome *o, bool unprocessed)
 {
     size_t endpoints = proxy__endpoint_count(f->p);
     if (f->slot == NULL || f->responded || f->opts.kind == GRPC_BIDI) return false;
     if (f->stale) return f->attempts <= ORDERING_ATTEMPTS_PER_ENDPOINT * endpoints;
     if (f->attempts > ATTEMPTS_PER_ENDPOINT * endpoints) return false;
-    return unprocessed || is_unfit(o) || (f->opts.read && o->code == GRPC_UNAVAILABLE);
+    return unprocessed || client_try_elsewhere(o->code, o->text) ||
+           (f->opts.read && o->code == GRPC_UNAVAILABLE);
 }
 
 static void on_end(void *arg, struct grpc_client_call *call, const struct grpc_status *status)
@@ -211,7 +207,8 @@ static void on_end(void *arg, struct grpc_client_call *call, const struct grpc_s
         o.code = GRPC_UNAVAILABLE;
         o.text = bytes_str("grpc-proxy: lost the connection to etcd");
     }
-    if (f->stale || is_unfit(&o) || proxy__failed_with(&o, E_NO_LEADER)) avoid_endpoint(f);
+    if (f->stale || client_try_elsewhere(o.code, o.text) || proxy__failed_with(&o, E_NO_LEADER))
+        avoid_endpoint(f);
     o.uncertain = !status->unprocessed && (!status->from_server || o.code == GRPC_UNAVAILABLE ||
                                            o.code == GRPC_DEADLINE_EXCEEDED ||
                                            o.code == GRPC_CANCELED || o.code == GRPC_UNKNOWN);

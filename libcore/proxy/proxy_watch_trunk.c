@@ -3,6 +3,7 @@
 #include "proxy/watch_int.h"
 
 #include "base/assert.h"
+#include "client/client.h"
 
 struct trunk {
     struct watches *hub;
@@ -179,7 +180,7 @@ static void on_end(void *arg, const struct outcome *o)
 {
     struct trunk *t = arg;
     bool passing = o->code == GRPC_OK || o->code == GRPC_UNAVAILABLE || o->code == GRPC_CANCELED ||
-                   proxy__failed_with(o, E_NOT_SUPPORTED_FOR_LEARNER);
+                   client_try_elsewhere(o->code, o->text);
     bool shared = t->name.len > 0 && t->worked;
     proxy__warn(t->hub->p, "a watch stream to the cluster has ended", o);
     trunk_break(t, passing || shared ? NULL : o);

@@ -163,6 +163,24 @@ static void a_learner_is_passed_over(void **state)
     fake_stop(b);
 }
 
+static void a_write_leaves_a_member_that_has_stepped_aside(void **state)
+{
+    struct fake *a = fake_start("127.0.0.1:0");
+    struct fake *b = fake_start("127.0.0.1:0");
+    struct kit *k = kit_new(a->address, b->address, NULL);
+    char body[128];
+    kit_open(k);
+    (void)snprintf(body, sizeof body, "%c%s", GRPC_UNAVAILABLE, err_text(E_TIMEOUT));
+    assert_int_equal(kit_call(k, "/t.T/Fail", WRITE, bytes_str(body), 0), E_TIMEOUT);
+    assert_int_equal(atomic_load(&a->calls) + atomic_load(&b->calls), 1);
+    (void)snprintf(body, sizeof body, "%c%s", GRPC_UNAVAILABLE, err_text(E_STEPPED_ASIDE));
+    assert_int_equal(kit_call(k, "/t.T/Fail", WRITE, bytes_str(body), 0), E_STEPPED_ASIDE);
+    assert_int_equal(atomic_load(&a->calls) + atomic_load(&b->calls), 1 + 100);
+    kit_free(k);
+    fake_stop(a);
+    fake_stop(b);
+}
+
 static void an_old_auth_revision_is_retried_without_a_token(void **state)
 {
     static const char BODY[] = "\3etcdserver: revision of auth store is old";
@@ -246,6 +264,7 @@ int main(void)
         cmocka_unit_test(reads_wait_for_a_member_in_trouble),
         cmocka_unit_test(the_deadline_holds_between_tries),
         cmocka_unit_test(a_learner_is_passed_over),
+        cmocka_unit_test(a_write_leaves_a_member_that_has_stepped_aside),
         cmocka_unit_test(an_old_auth_revision_is_retried_without_a_token),
         cmocka_unit_test(connects_anew_after_goaway),
         cmocka_unit_test(finds_a_server_that_comes_back),
