@@ -65,6 +65,11 @@ bool tls__name_is_known(const GENERAL_NAME *name);
 /* Returns whether the name constraints of `ca` allow every alternative name of `cert`. */
 bool tls__names_allowed(const X509 *ca, const X509 *cert);
 
+/* tls_policies.c */
+
+/* Returns whether the certificate policies allow a path, which begins with the leaf. */
+bool tls__policies_are_valid(X509 *const *path, int count);
+
 /* tls_revoked.c */
 
 /* Returns the revoked certificate among the presented ones and those of `path`, or NULL. */
@@ -80,6 +85,14 @@ static inline struct bytes tls__bytes(const ASN1_STRING *s)
 {
     return s == NULL ? BYTES_EMPTY
                      : bytes_of(ASN1_STRING_get0_data(s), (size_t)ASN1_STRING_length(s));
+}
+
+/* X509_NAME_cmp() ignores case, spaces and string types; Go compares the bytes. */
+static inline bool tls__same_name(const X509_NAME *a, const X509_NAME *b)
+{
+    struct bytes x, y;
+    return X509_NAME_get0_der(a, &x.data, &x.len) == 1 &&
+           X509_NAME_get0_der(b, &y.data, &y.len) == 1 && bytes_eq(x, y);
 }
 
 /* Returns the position of the first certificate in `list` that equals `cert`, or -1. */

@@ -59,14 +59,6 @@ static bool require(struct search *s, bool holds, enum rank rank, int error, X50
 
 /* --- candidates ------------------------------------------------------------------------------- */
 
-/* X509_NAME_cmp() ignores case, spaces and string types; Go compares the bytes. */
-static bool same_name(const X509_NAME *a, const X509_NAME *b)
-{
-    struct bytes x, y;
-    return X509_NAME_get0_der(a, &x.data, &x.len) == 1 &&
-           X509_NAME_get0_der(b, &y.data, &y.len) == 1 && bytes_eq(x, y);
-}
-
 static enum id_match match_ids(const X509 *cert, const X509 *issuer)
 {
     AUTHORITY_KEYID *authority = tls__extension(cert, NID_authority_key_identifier);
@@ -90,7 +82,7 @@ static X509 *next_candidate(struct search *s, bool *is_root)
         while (c->index < (*is_root ? sk_X509_num(s->o->roots) : s->other_count)) {
             X509 *next = *is_root ? sk_X509_value(s->o->roots, c->index) : s->others[c->index];
             c->index++;
-            if (same_name(X509_get_subject_name(next), X509_get_issuer_name(cert)) &&
+            if (tls__same_name(X509_get_subject_name(next), X509_get_issuer_name(cert)) &&
                 (int)match_ids(cert, next) == c->pass % ID_MATCH_COUNT)
                 return next;
         }
@@ -110,7 +102,7 @@ static bool would_loop(const struct search *s, const X509 *candidate)
 {
     for (int i = 0; i < s->count; i++) {
         const X509 *cert = s->path[i];
-        if (!same_name(X509_get_subject_name(cert), X509_get_subject_name(candidate)) ||
+        if (!tls__same_name(X509_get_subject_name(cert), X509_get_subject_name(candidate)) ||
             !bytes_eq(tls__bytes(X509_get0_pubkey_bitstr(cert)),
                       tls__bytes(X509_get0_pubkey_bitstr(candidate))))
             continue;
@@ -190,7 +182,7 @@ static void explain_no_issuer(struct search *s)
     const X509_NAME *wanted = X509_get_issuer_name(s->path[s->count - 1]);
     for (int i = 0; s->rank < RANK_OTHER_KEY && i < sk_X509_num(s->o->roots); i++) {
         const X509_NAME *name = X509_get_subject_name(sk_X509_value(s->o->roots, i));
-        if (X509_NAME_cmp(name, wanted) == 0 && !same_name(name, wanted))
+        if (X509_NAME_cmp(name, wanted) == 0 && !tls__same_name(name, wanted))
             refuse_as_unknown(s, RANK_OTHER_KEY, "is in",
                               ", but with its name encoded differently");
     }
@@ -261,39 +253,6 @@ static bool check_constraints(struct search *s)
     return true;
 }
 
-/* Policies (RFC 5280, section 6.1) can refuse a path only through constraints or mappings. */
-static bool has_policy_rules(const struct search *s)
-{
-    for (int i = 0; i < s->count - 1; i++) {
-        if (tls__has_extension(s->path[i], NID_policy_constraints) ||
-            tls__has_extension(s->path[i], NID_policy_mappings))
-            return true;
-    }
-    return false;
-}
-
-static bool policies_are_valid(const struct search *s)
-{
-    STACK_OF(X509) *path = sk_X509_new_null();
-    STACK_OF(ASN1_OBJECT) *wanted = sk_ASN1_OBJECT_new_null();
-    X509_POLICY_TREE *tree = NULL;
-    int required = 0;
-    bool valid = path != NULL && wanted != NULL &&
-                 sk_ASN1_OBJECT_push(wanted, OBJ_nid2obj(NID_any_policy)) > 0;
-    for (int i = 0; valid && i < s->count; i++) {
-        X509 *cert = s->path[i];
-        /* OpenSSL would use the policies of an older version, which Go ignores. */
-        bool ignored = i < s->count - 1 && !tls__has_extension(cert, NID_certificate_policies) &&
-                       X509_get_ext_by_NID(cert, NID_certificate_policies, -1) >= 0;
-        valid = !ignored && sk_X509_push(path, cert) > 0;
-    }
-    valid = valid && X509_policy_check(&tree, &required, path, wanted, 0) == X509_PCY_TREE_VALID;
-    X509_policy_tree_free(tree);
-    sk_ASN1_OBJECT_free(wanted);
-    sk_X509_free(path);
-    return valid;
-}
-
 static bool check_revoked(struct search *s)
 {
     X509 *revoked = tls__find_revoked(s->o, s->path, s->count);
@@ -310,7 +269,7 @@ static bool check_revoked(struct search *s)
 static bool check_path(struct search *s)
 {
     return check_usage(s) && check_constraints(s) &&
-           require(s, !has_policy_rules(s) || policies_are_valid(s), RANK_BAD_PATH,
+           require(s, tls__policies_are_valid(s->path, s->count), RANK_BAD_PATH,
                    X509_V_ERR_NO_EXPLICIT_POLICY, s->path[0],
                    "no valid chains built: the certificate policies are invalid") &&
            check_revoked(s);

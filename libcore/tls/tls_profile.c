@@ -225,7 +225,8 @@ static bool extension_is_valid(X509_EXTENSION *extension, const struct known *kn
     int len = content == NULL ? 0 : ASN1_item_i2d(content, &again, item);
     bool canonical = known->nid == NID_key_usage || known->nid == NID_basic_constraints ||
                      (len > 0 && bytes_eq(der, bytes_of(again, (size_t)len)));
-    bool valid = len > 0 && canonical && is_der(der, known->nid == NID_certificate_policies) &&
+    bool large_oids = known->nid != NID_ext_key_usage && known->nid != NID_info_access;
+    bool valid = len > 0 && canonical && is_der(der, large_oids) &&
                  content_is_valid(known->nid, content);
     OPENSSL_free(again);
     ASN1_item_free(content, item);

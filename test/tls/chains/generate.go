@@ -78,18 +78,22 @@ func (g *generator) path() (path []*cert) {
 	return path
 }
 
-// theme gives a whole path what has an effect only in several certificates together.
-func (g *generator) theme(path []*cert) {
+// theme gives a whole path what has an effect only in several certificates together. It returns
+// the chance of a further quirk, which would often hide that effect.
+func (g *generator) theme(path []*cert) (percent int) {
 	switch g.IntN(8) {
 	case 0, 1:
 		kind := g.IntN(len(nameKinds))
 		g.constrain(path[g.IntN(max(len(path)-1, 1))], kind)
 		g.name(path[len(path)-1], kind)
-	case 2:
+	case 2, 3:
 		for _, c := range path {
 			g.givePolicies(c)
 		}
+	default:
+		return 35
 	}
+	return 5
 }
 
 func (g *generator) rival(path []*cert, at int) *cert {
@@ -139,9 +143,9 @@ func generate(r *rand.Rand, keys []*key) *chain {
 	g := &generator{Rand: r, chain: &chain{}, keys: keys}
 	g.usage = pick(g, "client", "server")
 	path := g.path()
-	g.theme(path)
+	percent := g.theme(path)
 	for i, c := range path {
-		g.spoil(c, fmt.Sprint(i, " of ", len(path)), 30)
+		g.spoil(c, fmt.Sprint(i, " of ", len(path)), percent)
 	}
 	leaf := path[len(path)-1].encode()
 	if len(path) == 1 || g.chance(3) {

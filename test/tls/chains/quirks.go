@@ -8,7 +8,6 @@ import (
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"net/netip"
-	"slices"
 	"strings"
 	"time"
 )
@@ -31,10 +30,6 @@ var quirks = []struct {
 		if g.chance(60) {
 			c.extensions = nil
 		}
-		// OpenSSL would use the policies of such a certificate.
-		g.mayRefuse = g.mayRefuse || slices.ContainsFunc(c.extensions, func(e extension) bool {
-			return bytes.Contains(policyExtensions, e.id)
-		})
 	}},
 	{"serial number", func(g *generator, c *cert) {
 		c.serial = pick(g, []byte{0}, []byte{0x80, 1}, []byte{0, 1}, bytes.Repeat([]byte{7}, 30))
@@ -182,9 +177,6 @@ func (g *generator) constrain(c *cert, kind int) {
 	c.set(nameConstraints, g.chance(60), seq(lists))
 }
 
-var policyExtensions = slices.Concat(oid(2, 5, 29, policies), oid(2, 5, 29, policyMappings),
-	oid(2, 5, 29, policyConstraints), oid(2, 5, 29, inhibitAnyPolicy))
-
 func (g *generator) givePolicies(c *cert) {
 	a, b, anyPolicy := oid(1, 2, 3, 1), oid(1, 2, 3, 2), oid(2, 5, 29, 32, 0)
 	count := func(tag byte) []byte { return tlv(tag, []byte{byte(g.IntN(3))}) }
@@ -196,6 +188,6 @@ func (g *generator) givePolicies(c *cert) {
 	}
 	set(85, policies, pick(g, seq(seq(a)), seq(seq(a)), seq(seq(b)), seq(seq(a), seq(b)), seq(seq(anyPolicy))))
 	set(35, policyConstraints, pick(g, seq(count(0x80)), seq(count(0x81)), seq(count(0x80), count(0x81))))
-	set(15, policyMappings, pick(g, seq(seq(a, b)), seq(seq(b, a))))
-	set(15, inhibitAnyPolicy, count(2))
+	set(30, policyMappings, pick(g, seq(seq(a, b)), seq(seq(b, a)), seq(seq(a, a), seq(a, b), seq(b, a))))
+	set(25, inhibitAnyPolicy, count(2))
 }
