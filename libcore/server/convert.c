@@ -12,6 +12,7 @@
 
 #include "base/err.h"
 #include "os/filelock.h"
+#include "preflight/preflight.h"
 #include "server/convert_check.h"
 #include "server/server_int.h"
 #include "v2/legacy.h"
@@ -122,6 +123,19 @@ static int convert_and_adopt(struct server *s, enum convert_kind left, struct er
     return rc == 0 && left == CONVERT_BBOLT ? adopt(s, em) : rc;
 }
 
+/* The later steps of the start that could still refuse it, and the peers. */
+static int check_start(struct server *s, struct errmsg *em)
+{
+    const struct preflight_opts o = {.wal = &s->wal.opts,
+                                     .wal_dir = s->dir.wal,
+                                     .db = s->dir.db,
+                                     .listening = s->net.tls.peer,
+                                     .dialing = s->net.tls.peer_dial,
+                                     .source = s->peers.source};
+    int rc = server__descriptors_start(s, em);
+    return rc < 0 || s->config->force_new_cluster ? rc : preflight_check(&o, em);
+}
+
 static int convert_if_needed(struct server *s, struct errmsg *em)
 {
     char upstream[DATADIR_PATH_BYTES_MAX + 16];
@@ -140,7 +154,9 @@ static int convert_if_needed(struct server *s, struct errmsg *em)
                    s->dir.db);
     else if (rc < 0 && rc != E_NOENT)
         errmsg_set(em, "cannot lock %s: %s", s->dir.db, err_text(rc));
-    if (rc == 0 || rc == E_NOENT) rc = convert_and_adopt(s, left, em);
+    if (rc == E_NOENT) rc = 0;
+    if (rc == 0 && db == CONVERT_BBOLT) rc = check_start(s, em);
+    if (rc == 0) rc = convert_and_adopt(s, left, em);
     filelock_drop(&lock);
     return rc;
 }

@@ -1,0 +1,129 @@
+"""Upstream's data directory is converted only if the member can rejoin its cluster."""
+import json
+import os
+import shutil
+
+from cluster import upstream
+from common import LOOPBACK, authority, ctl_flags, file_flags, identity, run
+from harness import BIN, expect, expect_in, tree
+from peers import SecureCluster, expect_replication
+from pki import Identity, read, write
+
+CONVERTED = "converted the store from bbolt to LMDB"
+
+
+def stop_as_upstream(member):
+    member.stop()
+    run([os.path.join(BIN, "etcd-utl"), "migrate", f"--data-dir={member.data}",
+         "--to-storage=bbolt"]).check_returncode()
+    return member
+
+
+def expect_refusal(member, flags, *parts):
+    before, usual = tree(member.data), member.peer_flags
+    member.peer_flags = usual + flags
+    status, log = member.fails()
+    member.peer_flags = usual
+    expect(status, 1, log)
+    for part in parts:
+        expect_in(part, log)
+    expect(tree(member.data), before, f"the directory after a start with {flags}")
+
+
+def a_member_that_peers_refuse_keeps_its_directory(folder):
+    cluster = SecureCluster(folder).start()
+    member = stop_as_upstream(cluster[0])
+    cluster[1].kill()
+    refused = "TLS fails with every peer that can be reached"
+    expect_refusal(member, file_flags(identity("stranger", by="other"), prefix="peer-"),
+                   refused, f"{cluster[2].peer_port}: remote error: tls: unknown certificate")
+    expect_refusal(member, [f"--peer-trusted-ca-file={authority('other').cert}"],
+                   refused, "unknown authority")
+    expect_refusal(member, ["--auto-compaction-retention=soon"], "soon")
+    expect_refusal(member, ["--auth-token=jwt"], "auth")
+    member.start()
+    expect(len(member.logged(CONVERTED)), 1)
+    member.insist("put", "a", "b")
+
+
+def without_peers_its_own_chain_decides(folder):
+    cluster = SecureCluster(folder, size=2).start()
+    member = stop_as_upstream(cluster[0])
+    cluster[1].kill()
+    alone = "no peer can be reached"
+    for flags, reason in (
+            (file_flags(identity("expired", days=(-9, -2)), prefix="peer-"), "it expired at"),
+            (file_flags(identity("server-only", usage="serverAuth"), prefix="peer-"), "clientAuth"),
+            ([f"--peer-trusted-ca-file={authority('other').cert}"], "unknown authority"),
+            ([f"--listen-peer-urls=http://{LOOPBACK}:{member.peer_port}"], "--listen-peer-urls")):
+        expect_refusal(member, flags, alone, reason)
+    cluster.start()
+    expect(len(member.logged(CONVERTED)), 1)
+
+
+def a_peer_that_accepts_outweighs_its_own_chain(folder):
+    """Each member trusts only the other one's CA."""
+    cluster = SecureCluster(folder, size=2)
+    cluster[0].peer_flags = file_flags(identity(), authority("other").cert, "peer-")
+    cluster[1].peer_flags = file_flags(identity("stranger", by="other"), authority().cert, "peer-")
+    member = stop_as_upstream(cluster.start()[0]).start()
+    expect(len(member.logged("peers with this member's TLS settings would refuse it")), 1)
+    expect_replication(cluster)
+
+
+def a_sole_member_needs_no_peer_certificate(folder):
+    member = stop_as_upstream(SecureCluster(folder, size=1).start()[0])
+    member.peer_flags += file_flags(identity("expired", days=(-9, -2)), prefix="peer-")
+    expect(len(member.start().logged(CONVERTED)), 1)
+
+
+def upstream_drops_a_wrong_address(folder):
+    cluster = SecureCluster(folder, programs=[upstream()] * 2).start()
+    member = cluster[0]
+    member.stop()
+    member.program = os.path.join(BIN, "etcd-server")
+    elsewhere = identity("elsewhere", names=("192.0.2.1",))
+    expect_refusal(member, file_flags(elsewhere, prefix="peer-"), "closed the connection after")
+    member.program = upstream()
+    expect_replication(cluster.start())
+
+
+def cfssl(folder, name, *arguments):
+    """Issues a certificate as the guides do that use one request file for the CA and the members."""
+    request = {"CN": "Kubernetes", "key": {"algo": "rsa", "size": 2048},
+               "names": [{"C": "US", "O": "Kubernetes"}]}
+    done = run(["cfssl", "gencert", *arguments, "-"], input=json.dumps(request), cwd=folder)
+    expect(done.returncode, 0, done.stderr)
+    made = json.loads(done.stdout)
+    return Identity(*(write(f"{folder}/{name}.{part}", made[part].encode())
+                      for part in ("cert", "key")), 0)
+
+
+def upstream_with_cfssl_certificates_moves_to_ours(folder):
+    cluster = SecureCluster(folder, programs=[upstream()] * 3)
+    ca = cfssl(folder, "ca", "-initca")
+    for member in cluster.members:
+        own = cfssl(folder, member.name, f"-ca={ca.cert}", f"-ca-key={ca.key}",
+                    f"-hostname={LOOPBACK}")
+        member.install(own)
+        member.credentials = ctl_flags(own, shutil.copy(ca.cert, member.ca))
+    shown = run(["openssl", "verify", "-CAfile", ca.cert], input=read(own.cert).decode())
+    expect_in("self-signed", shown.stderr, "OpenSSL alone mistakes such a certificate")
+    expect_replication(cluster.start())
+    for member in cluster.members:
+        member.stop()
+        member.program = os.path.join(BIN, "etcd-server")
+        expect(len(member.start().logged(CONVERTED)), 1)
+        expect_replication(cluster)
+
+
+def register(tap):
+    for add, cases in (
+            (tap.case, (a_member_that_peers_refuse_keeps_its_directory,
+                        without_peers_its_own_chain_decides,
+                        a_peer_that_accepts_outweighs_its_own_chain,
+                        a_sole_member_needs_no_peer_certificate)),
+            (tap.long_case, (upstream_drops_a_wrong_address,
+                             upstream_with_cfssl_certificates_moves_to_ours))):
+        for case in cases:
+            add(f"conversion: {case.__name__.replace('_', ' ')}", case)
