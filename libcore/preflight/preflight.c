@@ -11,6 +11,9 @@
 /* A peer also drops a connection when it stops, or while DNS still has our previous address. */
 enum { DROPPED_ROUNDS_MAX = 4, PAUSE_FIRST_MS = 1000, PAUSE_MAX_MS = 4000 };
 
+/* Silence is given longer when it would refuse the start. */
+enum { PATIENCE_S = 5, PATIENCE_BEFORE_REFUSAL_S = 15 };
+
 /* Every segment begins with the metadata, so the last one is read. */
 static int read_own_id(const struct preflight_opts *o, uint64_t *out)
 {
@@ -107,10 +110,12 @@ static int refuse(const char *finding, const struct errmsg *why, struct errmsg *
     return E_CONFIG;
 }
 
-static int conclude(const struct preflight_opts *o, const struct preflight_peers *peers,
+static int conclude(const struct preflight_opts *o, struct preflight_peers *peers,
                     struct errmsg *em)
 {
     struct errmsg theirs = {""}, own = {""};
+    bool own_fails = check_own(o, peers, &own) < 0;
+    peers->patience_s = own_fails ? PATIENCE_BEFORE_REFUSAL_S : PATIENCE_S;
     int outcome = probe(o, peers, &theirs);
     if (outcome < 0) {
         errmsg_set(em, "cannot dial the peers before the conversion: %s", err_text(outcome));
@@ -118,7 +123,6 @@ static int conclude(const struct preflight_opts *o, const struct preflight_peers
     }
     if (outcome == PREFLIGHT_DROPPED || outcome == PREFLIGHT_REFUSED)
         return refuse("TLS fails with every peer that can be reached", &theirs, em);
-    bool own_fails = check_own(o, peers, &own) < 0;
     if (outcome == PREFLIGHT_UNREACHABLE && own_fails)
         return refuse("no peer can be reached, and this member would refuse itself", &own, em);
     if (outcome == PREFLIGHT_UNREACHABLE) {

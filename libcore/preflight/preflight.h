@@ -23,7 +23,7 @@ struct preflight_opts {
  * conversion reports those.
  *
  * Owner:  borrows `o` for the call. Changes no file.
- * Thread: any. Blocks, for at most about half a minute.
+ * Thread: any. Blocks, for at most about a minute.
  * Errors: E_CONFIG, with the reason and the next step in `em`; E_NOMEM, E_FILES. */
 int preflight_check(const struct preflight_opts *o, struct errmsg *em);
 

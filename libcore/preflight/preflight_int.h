@@ -18,8 +18,9 @@ enum { PREFLIGHT_URLS_MAX = 64 }; /* further ones are not tried */
 struct preflight_peers {
     struct net_address addresses[PREFLIGHT_URLS_MAX];
     size_t count;
-    bool any_tls; /* among those */
-    bool own_tls; /* all of the member's own peer URLs have TLS */
+    unsigned patience_s; /* of one round */
+    bool any_tls;        /* among those */
+    bool own_tls;        /* all of the member's own peer URLs have TLS */
 };
 
 /* Dials all addresses at once. Returns the highest outcome, with its peer and reason in `why`.

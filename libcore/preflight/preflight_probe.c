@@ -1,10 +1,8 @@
-/* Requests /version from the peers. A handshake alone proves too little: with TLS 1.3 the other side
- * verifies our certificate after it, and upstream checks our address and the CRL later still. */
+/* Requests /version from the peers. A handshake alone proves too little: with TLS 1.3 the other
+ * side verifies our certificate after it, and upstream checks our address and the CRL later. */
 #include "base/err.h"
 #include "net/source.h"
 #include "preflight/preflight_int.h"
-
-enum { ROUND_MS = 5000 };
 
 struct round {
     struct loop *loop;
@@ -84,7 +82,7 @@ int preflight__probe(const struct preflight_opts *o, const struct preflight_peer
     struct round r = {.outcome = PREFLIGHT_UNREACHABLE, .why = why};
     struct net *net = NULL;
     struct loop_timer *timer = NULL;
-    errmsg_set(why, "no response within %d s", ROUND_MS / 1000);
+    errmsg_set(why, "no response within %u s", peers->patience_s);
     int rc = loop_new(o->wal->alloc, &r.loop, why);
     if (rc == 0) rc = net_new(r.loop, o->wal->alloc, &net);
     if (rc == 0) rc = loop_timer_open(r.loop, on_timeout, &r, &timer);
@@ -92,7 +90,7 @@ int preflight__probe(const struct preflight_opts *o, const struct preflight_peer
     for (size_t i = 0; rc == 0 && i < peers->count; i++)
         rc = dial(&r, net, o, &peers->addresses[i]);
     if (rc == 0) {
-        loop_timer_start(timer, ROUND_MS, 0);
+        loop_timer_start(timer, peers->patience_s * UINT64_C(1000), 0);
         loop_run(r.loop);
     }
     for (size_t i = 0; i < peers->count; i++)

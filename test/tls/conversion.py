@@ -89,7 +89,7 @@ def upstream_drops_a_wrong_address(folder):
 
 
 def cfssl(folder, name, *arguments):
-    """Issues a certificate as the guides do that use one request file for the CA and the members."""
+    """Issues a certificate as the guides do that use one subject for the CA and the members."""
     request = {"CN": "Kubernetes", "key": {"algo": "rsa", "size": 2048},
                "names": [{"C": "US", "O": "Kubernetes"}]}
     done = run(["cfssl", "gencert", *arguments, "-"], input=json.dumps(request), cwd=folder)
