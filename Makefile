@@ -32,6 +32,7 @@
 ## make bench-steady how compaction, defragmentation and other big jobs affect puts and watchers
 ## make bench-files  the file tools beside those of the etcd that ETCD_PEER names
 ## make bench-costs  the memory that a key, a lease, a watcher and a connection take
+## make bench-store  the size of the store with pods, a fragmented free list, a conversion
 ## make bench-json   puts and gets through the JSON gateway
 ## make bench-v2     the v2 API beside Debian's etcd 3.4
 ## make bench-cluster       network delay, background jobs, plots and 10 million keys on a cluster
@@ -86,7 +87,7 @@ B   := build/$(FLAVOUR)
 GEN := build/gen
 
 # ---- flags --------------------------------------------------------------------------------------
-PKGS := libprotobuf-c lmdb libsodium libnghttp2 libssl libcrypto libuv yaml-0.1 libcrypt zlib libcares
+PKGS := libprotobuf-c lmdb libsodium libnghttp2 libssl libcrypto libuv yaml-0.1 libcrypt zlib libzstd libcares
 PKG_CFLAGS := $(shell $(PKG_CONFIG) --cflags $(PKGS) 2>/dev/null)
 PKG_LIBS   := $(shell $(PKG_CONFIG) --libs $(PKGS) 2>/dev/null) -lhttp_parser -lm
 
@@ -216,7 +217,8 @@ uninstall:
 # ---- packages -----------------------------------------------------------------------------------
 # `make run` installs these; `make deps` also installs the TEST_PACKAGES of test/rules.mk.
 BUILD_PACKAGES := gcc libc6-dev pkg-config protobuf-c-compiler libprotobuf-c-dev liblmdb-dev libsodium-dev \
-    libnghttp2-dev libssl-dev libuv1-dev libhttp-parser-dev libyaml-dev libcrypt-dev zlib1g-dev libc-ares-dev scdoc
+    libnghttp2-dev libssl-dev libuv1-dev libhttp-parser-dev libyaml-dev libcrypt-dev zlib1g-dev libc-ares-dev \
+    libzstd-dev scdoc
 
 .PHONY: deps deps-build deps-test
 deps: deps-build deps-test

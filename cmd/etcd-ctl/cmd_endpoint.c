@@ -112,7 +112,8 @@ const struct ctl_rpc ctl_rpc_status = {.path = "/etcdserverpb.Maintenance/Status
 static int ctl_endpoint_status(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
-    const Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
+    Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
+    request.uncompressedsize = true;
     struct cli_words endpoints;
     const struct query q = {"status", &ctl_rpc_status, &request.base};
     size_t count = 0;

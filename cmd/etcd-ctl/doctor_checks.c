@@ -326,6 +326,12 @@ static void check_quota(struct exam *x)
             quota = (int64_t)metrics_sum(&p->metrics, "etcd_server_quota_backend_bytes", "");
         double used = percent(p->status->dbsize, quota);
         if (used > fullest) fullest = used;
+        if (quota > 0 && p->status->dbsizeuncompressed > quota) {
+            find(x, DOCTOR_WARNING, p,
+                 "raise --quota-backend-bytes before you go back to upstream or to store format 1",
+                 "its store takes %s uncompressed, more than the quota of %s",
+                 size_of(p->status->dbsizeuncompressed).text, size_of(quota).text);
+        }
         if (used < QUOTA_WARNING_PERCENT) continue;
         find(x, DOCTOR_WARNING, p,
              "run `compaction` and `defrag`, delete keys, or raise --quota-backend-bytes",

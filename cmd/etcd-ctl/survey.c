@@ -16,7 +16,8 @@ enum { RESPONSES_BYTES_MAX = 16 * 1024 * 1024 };
 
 void probe_update_status(struct probe *p)
 {
-    const Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
+    Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
+    request.uncompressedsize = true;
     ProtobufCMessage *answer = NULL;
     if (ctl_call(p->ctl, p->client, &ctl_rpc_status, &request.base, &p->arena, &answer, &p->why,
                  &p->rc) != CLI_OK) {

@@ -4,6 +4,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "apply/apply.h"
 #include "base/err.h"
 #include "base/text.h"
 #include "convert/convert.h"
@@ -25,6 +26,10 @@
 
 const struct cli_flag utl_defrag_rows[UTL_DEFRAG_ROWS] = {
     {"data-dir", CLI_STRING, 0, DIRS(data_dir), NULL, "data directory (required)", NULL},
+    {"store-format", CLI_INT, 0, DIRS(format), NULL,
+     "convert our store to this format, 1 or 2; by default it keeps its own", "1 2"},
+    {"store-compression", CLI_STRING, 0, DIRS(compression), "zstd",
+     "compression of values in format 2: zstd or none", "zstd none"},
     {"dry-run", CLI_BOOL, 0, DIRS(dry_run), NULL, "run all checks but write nothing", NULL}};
 
 const struct cli_flag utl_migrate_rows[UTL_MIGRATE_ROWS] = {
@@ -35,6 +40,8 @@ const struct cli_flag utl_migrate_rows[UTL_MIGRATE_ROWS] = {
      "storage version to migrate to, X.Y (required without --to-storage)", NULL},
     {"to-storage", CLI_STRING, 0, DIRS(storage), NULL,
      "store format to convert to: bbolt (upstream) or lmdb (etcd-server)", "bbolt lmdb"},
+    {"quota-backend-bytes", CLI_INT, 0, DIRS(quota_bytes), NULL,
+     "with --to-storage bbolt: warn if the result exceeds this quota; 0 means 2 GiB", NULL},
     {"force", CLI_BOOL, 0, DIRS(force), NULL,
      "continue despite newer WAL entries, or passwords that upstream cannot check", NULL},
     {"dry-run", CLI_BOOL, 0, DIRS(dry_run), NULL,
@@ -81,18 +88,36 @@ static void log_defragmented(struct utl *u, const char *path, const struct offli
         LOGF_UINT("current-db-size-bytes", r->after_bytes));
 }
 
+/* Returns an exit code. */
+static int defrag_how(const struct utl_dir_values *v, struct cli_call *call,
+                      struct offline_defrag_how *out, struct errmsg *em)
+{
+    bool none = bytes_eq(v->compression, bytes_str("none"));
+    *out = (struct offline_defrag_how){.encoding = none ? BACKEND_UNCOMPRESSED : BACKEND_ZSTD,
+                                       .converts = utl_given(call, "store-format"),
+                                       .dry_run = v->dry_run};
+    if (v->format == 1) out->encoding = BACKEND_FORMAT_1;
+    if (out->converts && v->format != 1 && v->format != 2)
+        return cli_fail(em, CLI_BAD_ARGS, "--store-format must be 1 or 2");
+    if (none || bytes_eq(v->compression, bytes_str("zstd"))) return CLI_OK;
+    return cli_fail(em, CLI_BAD_ARGS, "--store-compression must be zstd or none, not \"%s\"",
+                    cli_text(v->compression));
+}
+
 int utl_defrag(void *arg, struct cli_call *call, struct errmsg *em)
 {
     static const char *const needed[] = {"data-dir", NULL};
     struct utl *u = arg;
     const struct utl_dir_values *v = call->values;
     struct offline_defrag_result r;
+    struct offline_defrag_how how;
     int status = utl_required(call, needed, em);
+    if (status == CLI_OK) status = defrag_how(v, call, &how, em);
     if (status == CLI_OK) status = check_data_dir(u, cli_text(v->data_dir), em);
     if (status != CLI_OK) return status;
     utl_begin_job(u, call);
     struct errmsg why = {{0}};
-    int rc = offline_defrag(&u->tool.opts, cli_text(v->data_dir), v->dry_run, &r, &why);
+    int rc = offline_defrag(&u->tool.opts, cli_text(v->data_dir), how, &r, &why);
     if (rc == 0 && !v->dry_run) log_defragmented(u, cli_text(v->data_dir), &r);
     if (utl_job_end(u, rc, &why) == CLI_OK) return CLI_OK;
     return cli_fail(em, CLI_ERROR, "Failed to defragment etcd data[%s] (%s)", cli_text(v->data_dir),
@@ -330,14 +355,32 @@ static int keep_v2_keys(struct utl *u, const struct convert_dir_opts *o, struct 
     return 0;
 }
 
+/* The data directory does not record the quota that its member runs with. */
+static void warn_of_quota(struct utl *u, const struct utl_dir_values *v, uint64_t bytes)
+{
+    char size[TEXT_SIZE_BYTES_MAX];
+    char most[TEXT_SIZE_BYTES_MAX];
+    int64_t quota = v->quota_bytes != 0 ? v->quota_bytes : APPLY_QUOTA_BYTES_DEFAULT;
+    if (quota < 0 || bytes <= (uint64_t)quota) return;
+    text_size(bytes, size);
+    text_size((uint64_t)quota, most);
+    cli_printf_visible(&u->err,
+                       "warning: the store takes %s uncompressed, more than a quota of %s; start "
+                       "the member with a --quota-backend-bytes above that size\n",
+                       size, most);
+}
+
 static int to_storage(struct utl *u, const struct utl_dir_values *v,
                       const struct convert_dir_opts *o, struct errmsg *em)
 {
+    struct convert_result result = {.bytes = 0};
     bool changed = false;
     bool bbolt = bytes_eq(v->storage, bytes_str("bbolt"));
-    int rc = bbolt ? convert_dir_to_bbolt(o, &changed, NULL, em) : keep_v2_keys(u, o, em);
+    int rc = bbolt ? convert_dir_to_bbolt(o, &changed, &result, em) : keep_v2_keys(u, o, em);
     if (rc == 0 && !bbolt) rc = convert_dir_to_lmdb(o, &changed, NULL, em);
     utl_progress_end(u);
+    bool trial = o->dry_run && !v->dry_run; /* the real step follows */
+    if (rc == 0 && !trial) warn_of_quota(u, v, result.bytes);
     if (rc == 0 && !changed && !o->dry_run) cli_put(&u->err, "nothing to convert\n");
     return rc;
 }

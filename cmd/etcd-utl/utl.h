@@ -104,9 +104,9 @@ enum { UTL_IMPORT_ROWS = 4 };
 extern const struct cli_flag utl_import_rows[UTL_IMPORT_ROWS];
 
 struct utl_dir_values {
-    struct bytes data_dir, wal_dir, target, storage;
+    struct bytes data_dir, wal_dir, target, storage, compression;
     struct offline_source source; /* of snapshot save */
-    int64_t revision;
+    int64_t revision, format, quota_bytes;
     bool force, dry_run;
 };
 
@@ -118,8 +118,8 @@ struct utl_du_values {
 enum {
     UTL_DU_ROWS = 5,
     UTL_RESTORE_ROWS = 16,
-    UTL_DEFRAG_ROWS = 2,
-    UTL_MIGRATE_ROWS = 6,
+    UTL_DEFRAG_ROWS = 4,
+    UTL_MIGRATE_ROWS = 7,
     UTL_COMPACT_ROWS = 2,
     UTL_CHECK_ROWS = 1,
     UTL_SAVE_ROWS = 3

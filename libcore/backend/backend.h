@@ -13,6 +13,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "backend/encoding.h"
 #include "backend/walk.h"
 #include "base/alloc.h"
 #include "base/errmsg.h"
@@ -38,6 +39,11 @@ struct backend_lmdb_opts {
     bool map_fixed;            /* a full map is E_NOSPACE for good */
     unsigned reader_count_max; /* 0: BACKEND_READERS_DEFAULT */
     struct walk_opts walk;     /* what the start-up walk shall hand out; zero: it only validates */
+    /* Of a new store, and of new rows as far as the store's format allows. */
+    enum backend_encoding encoding;
+    /* Called on the reader's thread whenever a read finds damage. May be NULL. */
+    void (*damaged)(void *arg, const char *what);
+    void *damaged_arg;
 };
 
 /* Checks that the LMDB library is a 0.9.x with data format 1, whose pages we read and write
@@ -65,6 +71,9 @@ void backend_lmdb_close(struct backend_lmdb *b);
  * backend_key.h); callers never see it, and cursors give such keys in their right place. read_begin() costs less
  * than 1 us, takes no lock and makes no system call once as many transactions were open before. */
 struct backend backend_lmdb_face(struct backend_lmdb *b);
+
+/* Returns the store's format, 1 or 2. Thread: the writer's. */
+unsigned backend_lmdb_format(const struct backend_lmdb *b);
 
 /* Renames the store and its lock file to `path`, over any that are there, and syncs the directory.
  * Thread: the writer's. Errors: those of the disk; the rename may have happened. */

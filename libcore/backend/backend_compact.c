@@ -28,7 +28,7 @@ void backend__retired_close(struct backend_lmdb *b)
 /* A read that ended at the very moment of the exchange may lie in the pool and still name the old one. */
 bool backend_defrag_close_old(struct backend_lmdb *b)
 {
-    ASSERT(b->tx.txn == NULL);
+    ASSERT(b->tx.rows.txn == NULL);
     if (b->retired != NULL) backend__readers_refresh(b);
     backend__retired_close(b);
     return b->retired == NULL;
@@ -59,16 +59,18 @@ int backend_lmdb_rename(struct backend_lmdb *b, const char *path, struct errmsg 
     char from[BACKEND_PATH_BYTES_MAX];
     char from_lock[BACKEND_PATH_BYTES_MAX];
     bool unsynced = false;
-    ASSERT(b->tx.txn == NULL);
+    b->shown_path = b->opened_as;
+    ASSERT(b->tx.rows.txn == NULL);
     int rc = backend__path_join(from, b->path, "", em);
     if (rc == 0) rc = backend__path_join(from_lock, b->path, "-lock", em);
     if (rc == 0) rc = backend__path_join(b->path, path, "", em);
+    if (rc == 0) b->shown_path = b->path;
     return rc < 0 ? rc : backend__take_place(b, from, from_lock, &unsynced, em);
 }
 
 void backend__switch_to(struct backend_lmdb *b, MDB_env *env, struct disk_file *file)
 {
-    ASSERT(b->retired == NULL && b->tx.txn == NULL);
+    ASSERT(b->retired == NULL && b->tx.rows.txn == NULL);
     backend__unlock_memory(b);
     b->retired = b->env;
     b->env = env;

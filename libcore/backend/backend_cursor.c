@@ -1,166 +1,152 @@
-/* Cursors of the LMDB store.
- *
- * A cursor mostly gives LMDB's rows as they are. Two kinds of key are stored elsewhere than they sort (see
- * backend_key.h): the empty key is looked for first and skipped where it lies; and keys that share their first
- * KEY_HEAD_BYTES form a group, in which stand-ins sort by hash. A group is given in order by looking through it
- * for the next larger key each time: quadratic, without memory, and groups of more than one key are not seen in
- * practice (two user names equal in 479 bytes). */
+/* Look-ups and cursors of the LMDB store: LMDB's cursors as the source of a row_cursor. */
 #include "backend/backend_int.h"
-#include "backend/backend_key.h"
 #include "base/assert.h"
 #include "base/err.h"
 
-static void give(struct bytes key, struct bytes value, struct bytes *k, struct bytes *v)
+/* --- the source of records -------------------------------------------------------------------- */
+
+static void source_damaged(void *arg, const char *what)
 {
-    if (k != NULL) *k = key;
-    if (v != NULL) *v = value;
+    const struct backend_cursor *c = arg;
+    backend__read_damaged(c->read, what);
+}
+
+static int move(struct backend_cursor *c, struct bytes key, MDB_cursor_op op, struct record *out)
+{
+    MDB_val k = backend__val(key);
+    MDB_val v = {0, NULL};
+    int rc = mdb_cursor_get(c->mdb, &k, &v, op);
+    if (rc == 0) {
+        *out = (struct record){backend__bytes(&k), backend__bytes(&v)};
+        return 0;
+    }
+    struct errmsg em;
+    rc = backend__error(rc, table_name(c->rows.reader.table), &em);
+    if (rc == E_CORRUPT) source_damaged(c, em.text);
+    return rc;
+}
+
+static int source_seek(void *arg, struct bytes key, struct record *out)
+{
+    return move(arg, key, key.len == 0 ? MDB_FIRST : MDB_SET_RANGE, out);
+}
+
+static int source_next(void *arg, struct record *out)
+{
+    return move(arg, BYTES_EMPTY, MDB_NEXT, out);
+}
+
+static int source_tally(void *arg, struct table_tally *out)
+{
+    const struct backend_cursor *c = arg;
+    struct tally tally;
+    int rc = backend__read_tally(c->read, &tally);
+    if (rc == 0) *out = tally.table[c->rows.reader.table];
+    return rc;
+}
+
+static const struct record_source lmdb_source = {source_seek, source_next, source_tally,
+                                                 source_damaged};
+
+/* --- life ------------------------------------------------------------------------------------- */
+
+void backend__cursor_free(struct backend_cursor *c)
+{
+    if (c == NULL) return;
+    if (c->mdb != NULL) mdb_cursor_close(c->mdb);
+    row_cursor_deinit(&c->rows);
+    alloc_free(&c->read->store->alloc, c, sizeof *c);
+}
+
+/* Binds the cursor in `*slot`, or a new one, to the present transaction of `r`. */
+static int bind(struct backend_read *r, enum table t, struct backend_cursor **slot)
+{
+    ASSERT((unsigned)t < TABLE_COUNT);
+    struct backend_cursor *c = *slot;
+    if (c == NULL) {
+        c = alloc_zero(&r->store->alloc, sizeof *c);
+        if (c == NULL) return E_NOMEM;
+        c->read = r;
+        row_cursor_init(&c->rows, &r->store->alloc, &lmdb_source, c);
+    }
+    int rc = c->mdb != NULL ? mdb_cursor_renew(r->txn, c->mdb)
+                            : mdb_cursor_open(r->txn, r->store->dbi[t], &c->mdb);
+    if (rc != 0) {
+        backend__cursor_free(c);
+        *slot = NULL;
+        return backend__error(rc, "backend cursor", NULL);
+    }
+    row_cursor_reset(&c->rows, backend__env_format(mdb_txn_env(r->txn)), t);
+    *slot = c;
+    return 0;
 }
 
 int backend__cursor_open(struct backend_read *r, enum table t, struct backend_cursor **out)
 {
-    ASSERT((unsigned)t < TABLE_COUNT);
-    struct backend_cursor *c = r->spare[t];
-    int rc;
-    if (c != NULL) {
-        rc = mdb_cursor_renew(r->txn, c->mdb);
-        if (rc != 0) return backend__error(rc, "backend cursor", NULL);
-        r->spare[t] = NULL;
-    } else {
-        c = alloc_zero(&r->store->alloc, sizeof *c);
-        if (c == NULL) return E_NOMEM;
-        rc = mdb_cursor_open(r->txn, r->store->dbi[t], &c->mdb);
-        if (rc != 0) {
-            alloc_free(&r->store->alloc, c, sizeof *c);
-            return backend__error(rc, "backend cursor", NULL);
-        }
-    }
-    c->read = r;
-    c->table = t;
-    c->at = AT_START;
+    int rc = bind(r, t, &r->spare[t]);
+    if (rc < 0) return rc;
+    *out = r->spare[t];
+    r->spare[t] = NULL;
     r->cursor_count++;
-    *out = c;
     return 0;
 }
 
 void backend__cursor_close(struct backend_cursor *c)
 {
     struct backend_read *r = c->read;
+    struct backend_cursor **spare = &r->spare[c->rows.reader.table];
     ASSERT(r->cursor_count > 0);
     r->cursor_count--;
-    if (r->spare[c->table] == NULL) {
-        r->spare[c->table] = c;
+    if (*spare != NULL) {
+        backend__cursor_free(c);
         return;
     }
-    mdb_cursor_close(c->mdb);
-    alloc_free(&r->store->alloc, c, sizeof *c);
+    row_reader_trim(&c->rows.reader);
+    *spare = c;
 }
 
-static int end(struct backend_cursor *c, int mdb_rc)
-{
-    c->at = AT_END;
-    return backend__error(mdb_rc, "backend cursor", NULL);
-}
-
-static bool in_group(const MDB_val *k, const uint8_t *head)
-{
-    return k->mv_size >= KEY_HEAD_BYTES && memcmp(k->mv_data, head, KEY_HEAD_BYTES) == 0;
-}
-
-/* Looks through the group of `head` for its least key >= `least`, or > `least` if `beyond`. E_NOTFOUND: none;
- * the LMDB cursor, `sk` and `sv` then stand behind the group, `*mdb_rc` says whether there is a row. */
-static int group_pick(struct backend_cursor *c, const uint8_t *head, struct bytes least,
-                      bool beyond, struct bytes *key, struct bytes *value, MDB_val *sk, MDB_val *sv,
-                      int *mdb_rc)
-{
-    bool found = false;
-    *sk = backend__val(bytes_of(head, KEY_HEAD_BYTES));
-    *mdb_rc = mdb_cursor_get(c->mdb, sk, sv, MDB_SET_RANGE);
-    for (; *mdb_rc == 0 && in_group(sk, head); *mdb_rc = mdb_cursor_get(c->mdb, sk, sv, MDB_NEXT)) {
-        struct bytes k, v;
-        int rc = backend__key_load(backend__bytes(sk), backend__bytes(sv), &k, &v);
-        if (rc < 0) return rc;
-        int order = bytes_cmp(k, least);
-        if (k.len == 0 || order < 0 || (beyond && order == 0)) continue;
-        if (found && bytes_cmp(k, *key) > 0) continue;
-        *key = k;
-        *value = v;
-        found = true;
-    }
-    return found ? 0 : E_NOTFOUND;
-}
-
-/* Gives the row that the LMDB cursor reached, or what comes in its place. */
-static int settle(struct backend_cursor *c, MDB_val *sk, MDB_val *sv, int mdb_rc,
-                  struct bytes least, bool beyond, struct bytes *k, struct bytes *v)
-{
-    while (mdb_rc == 0) {
-        if (sk->mv_size < KEY_HEAD_BYTES) {
-            c->at = AT_ROW;
-            give(backend__bytes(sk), backend__bytes(sv), k, v);
-            return 0;
-        }
-        struct bytes key = BYTES_EMPTY, value = BYTES_EMPTY;
-        const uint8_t *head = sk->mv_data;
-        int rc = group_pick(c, head, least, beyond, &key, &value, sk, sv, &mdb_rc);
-        if (rc == 0) {
-            c->at = AT_GROUP;
-            c->group_head = head;
-            c->group_key = key;
-            give(key, value, k, v);
-            return 0;
-        }
-        if (rc != E_NOTFOUND) {
-            c->at = AT_END;
-            return rc;
-        }
-    }
-    return end(c, mdb_rc);
-}
-
-static int seek_first(struct backend_cursor *c, struct bytes *k, struct bytes *v)
-{
-    struct bytes value;
-    int rc = backend__get(c->read, c->table, BYTES_EMPTY, &value);
-    if (rc == 0) {
-        c->at = AT_EMPTY_KEY;
-        give(BYTES_EMPTY, value, k, v);
-        return 0;
-    }
-    if (rc != E_NOTFOUND) return rc;
-    MDB_val sk, sv;
-    rc = mdb_cursor_get(c->mdb, &sk, &sv, MDB_FIRST);
-    return settle(c, &sk, &sv, rc, BYTES_EMPTY, false, k, v);
-}
+/* --- rows ------------------------------------------------------------------------------------- */
 
 int backend__seek(struct backend_cursor *c, struct bytes key, struct bytes *k, struct bytes *v)
 {
     ASSERT(c->read->cursor_count > 0);
-    if (key.len == 0) return seek_first(c, k, v);
-    struct bytes from = key; /* of a key that may lie in a group: the group's start */
-    if (from.len > KEY_HEAD_BYTES) from.len = KEY_HEAD_BYTES;
-    MDB_val sk = backend__val(from), sv;
-    int rc = mdb_cursor_get(c->mdb, &sk, &sv, MDB_SET_RANGE);
-    return settle(c, &sk, &sv, rc, key, false, k, v);
+    return row_cursor_give(&c->rows, row_cursor_seek(&c->rows, key), k, v);
 }
 
 int backend__next(struct backend_cursor *c, struct bytes *k, struct bytes *v)
 {
-    ASSERT(c->at != AT_START);
-    MDB_val sk, sv;
-    int rc;
-    switch (c->at) {
-    case AT_START:
-    case AT_END: return E_NOTFOUND;
-    case AT_EMPTY_KEY:
-        rc = mdb_cursor_get(c->mdb, &sk, &sv, MDB_FIRST);
-        return settle(c, &sk, &sv, rc, BYTES_EMPTY, false, k, v);
-    case AT_ROW:
-        rc = mdb_cursor_get(c->mdb, &sk, &sv, MDB_NEXT);
-        return settle(c, &sk, &sv, rc, BYTES_EMPTY, false, k, v);
-    case AT_GROUP:
-        sk = backend__val(bytes_of(c->group_head, KEY_HEAD_BYTES));
-        sv = (MDB_val){0};
-        return settle(c, &sk, &sv, 0, c->group_key, true, k, v);
-    }
-    return E_NOTFOUND;
+    return row_cursor_give(&c->rows, row_cursor_next(&c->rows), k, v);
+}
+
+void backend__cursor_brief(struct backend_cursor *c, const struct backend_brief **current)
+{
+    ASSERT(c->rows.at == AT_START);
+    c->rows.reader.want = ROW_WANT_BRIEF;
+    *current = &c->rows.row.value;
+}
+
+static int look_up(struct backend_read *r, enum table t, struct bytes key, enum row_want want,
+                   struct backend_brief *out)
+{
+    int rc = (r->bound & 1U << t) != 0 ? 0 : bind(r, t, &r->getter[t]);
+    if (rc < 0) return rc;
+    r->bound |= 1U << t;
+    struct row_cursor *rows = &r->getter[t]->rows;
+    rows->reader.want = want;
+    rc = row_cursor_get(rows, key);
+    if (rc == 0) *out = rows->row.value;
+    return rc;
+}
+
+int backend__get(struct backend_read *r, enum table t, struct bytes key, struct bytes *value)
+{
+    struct backend_brief whole;
+    int rc = look_up(r, t, key, ROW_WANT_VALUE, &whole);
+    if (rc == 0) *value = whole.bytes;
+    return rc;
+}
+
+int backend__get_brief(struct backend_read *r, struct bytes key, struct backend_brief *out)
+{
+    return look_up(r, TABLE_KEY, key, ROW_WANT_BRIEF, out);
 }

@@ -18,15 +18,13 @@
 #include "base/err.h"
 #include "env/failpoint.h"
 
-/* Pages of a file that hold no rows: the meta pages. */
-enum { FIRST_PAGES = 2 };
-
 enum phase { PHASE_BUILD, PHASE_OPEN, PHASE_CHANGES, PHASE_DONE };
 
 /* A committed state that stays readable. */
 struct state {
     struct backend_read *read;
     struct backend_file *file;
+    struct backend_read *rows; /* of `file` */
 };
 
 struct backend_defrag {
@@ -35,19 +33,21 @@ struct backend_defrag {
     char path[BACKEND_PATH_BYTES_MAX];
     char lock[BACKEND_PATH_BYTES_MAX];
     enum phase phase;
+    enum backend_encoding encoding; /* of the copy */
+    uint64_t expected_bytes;
     struct disk_file *file; /* the copy; holds its lock */
     uint64_t unsynced_bytes;
     struct state now; /* what the copy holds, or will at the end of PHASE_BUILD */
     /* PHASE_BUILD */
     struct backend_build *build;
-    struct backend face; /* of `now.file` */
-    struct backend_read *read;
+    struct backend face;           /* of `now.file` */
     struct backend_cursor *cursor; /* in `table`; NULL: not opened yet */
     unsigned table;
     uint64_t built_bytes; /* at the last sync */
     /* from PHASE_OPEN on */
     MDB_env *env;
     MDB_dbi dbi[TABLE_COUNT];
+    struct row_tx tx;
     /* PHASE_CHANGES */
     struct state next; /* what the copy will hold */
     struct backend_diff *diff;
@@ -73,22 +73,27 @@ static int injected(const char *text, struct errmsg *em)
 
 static void state_drop(struct state *s)
 {
+    if (s->rows != NULL) file__read_end(s->rows);
     backend_file_close(s->file);
     if (s->read != NULL) backend__read_end(s->read);
-    *s = (struct state){NULL, NULL};
+    *s = (struct state){NULL, NULL, NULL};
 }
 
 /* Holds the last committed state. The writer is here, so that the meta page which counts is that of this state. */
 static int state_hold(struct backend_defrag *d, struct state *s, struct errmsg *em)
 {
     struct backend_lmdb *b = d->b;
-    ASSERT(b->tx.txn == NULL && s->read == NULL);
+    ASSERT(b->tx.rows.txn == NULL && s->read == NULL);
     int rc = backend__read_begin(b, &s->read, em);
     if (rc < 0) return rc;
-    const struct backend_file_opts o = {
-        .alloc = &b->alloc, .disk = b->disk, .path = b->path, .file = b->file};
+    const struct backend_file_opts o = {.alloc = &b->alloc,
+                                        .disk = b->disk,
+                                        .path = b->path,
+                                        .file = b->file,
+                                        .scans_itself = true};
     rc = backend_file_open(&o, &s->file, em);
     if (rc == 0) ASSERT(s->file->meta.txn_id == mdb_txn_id(s->read->txn));
+    if (rc == 0) rc = file__read_begin(s->file, &s->rows, em);
     if (rc < 0) state_drop(s);
     return rc;
 }
@@ -103,15 +108,17 @@ static int sync_copy(struct backend_defrag *d, struct errmsg *em)
     return rc < 0 ? failed(em, d->path, rc) : 0;
 }
 
-/* What the rows need now; full pages need no more. */
-static uint64_t pages_bytes(const struct backend_file *f)
+static enum backend_encoding encoding_for(const struct backend_lmdb *b, unsigned format)
 {
-    uint64_t pages = f->meta.main.leaf_pages + FIRST_PAGES;
-    for (unsigned t = 0; t < TABLE_COUNT; t++) {
-        const struct walk_record *r = &f->table[t];
-        pages += r->branch_pages + r->leaf_pages + r->overflow_pages;
-    }
-    return pages * f->meta.page_bytes;
+    return backend_encoding_in(format != 0 ? format : backend_lmdb_format(b), b->encoding);
+}
+
+/* Full pages need no more than the rows take now, unless the copy does not compress them. */
+uint64_t backend_defrag_bytes(struct backend_lmdb *b, unsigned format)
+{
+    struct backend_size size = {0};
+    (void)backend__size(b, &size);
+    return encoding_for(b, format) == BACKEND_ZSTD ? size.in_use_bytes : size.plain_bytes;
 }
 
 /* The space is reserved at once, so that a disk that is too small says so before anything was written, and a sync has no
@@ -127,7 +134,7 @@ static int make_file(struct backend_defrag *d, struct errmsg *em)
     rc = disk->open(disk->arg, d->path, DISK_WRITE | DISK_CREATE | DISK_EXCLUSIVE,
                     BACKEND_FILE_MODE, &d->file);
     if (rc == 0) rc = disk->lock(disk->arg, d->file, false);
-    if (rc == 0) rc = disk->allocate(disk->arg, d->file, pages_bytes(d->now.file));
+    if (rc == 0) rc = disk->allocate(disk->arg, d->file, d->expected_bytes);
     return rc < 0 ? failed(em, d->path, rc) : 0;
 }
 
@@ -136,18 +143,15 @@ static int begin_build(struct backend_defrag *d, struct errmsg *em)
     int rc = make_file(d, em);
     if (rc < 0) return rc;
     d->face = backend_file_face(d->now.file);
-    rc = d->face.read_begin(d->face.arg, &d->read, em);
-    if (rc == 0) rc = backend_build_new(&d->b->alloc, d->b->disk, d->file, &d->build);
+    rc = backend_build_new(&d->b->alloc, d->b->disk, d->file, d->encoding, &d->build);
     return rc < 0 ? failed(em, d->path, rc) : 0;
 }
 
 static void end_build(struct backend_defrag *d)
 {
     if (d->cursor != NULL) d->face.cursor_close(d->cursor);
-    if (d->read != NULL) d->face.read_end(d->read);
     backend_build_free(d->build);
     d->cursor = NULL;
-    d->read = NULL;
     d->build = NULL;
 }
 
@@ -165,7 +169,7 @@ static int read_failed(struct backend_defrag *d, int rc, struct errmsg *em)
 static int next_row(struct backend_defrag *d, struct bytes *key, struct bytes *value)
 {
     if (d->cursor != NULL) return d->face.next(d->cursor, key, value);
-    int rc = d->face.cursor_open(d->read, (enum table)d->table, &d->cursor);
+    int rc = d->face.cursor_open(d->now.rows, (enum table)d->table, &d->cursor);
     return rc < 0 ? rc : d->face.seek(d->cursor, BYTES_EMPTY, key, value);
 }
 
@@ -201,12 +205,14 @@ static int build_on(struct backend_defrag *d, size_t rows_max, struct errmsg *em
 {
     int begun = d->build == NULL ? begin_build(d, em) : 0;
     if (begun < 0) return begun;
-    for (size_t i = 0; i < rows_max; i++) {
-        struct bytes key, value;
+    uint64_t read_bytes = 0;
+    for (size_t i = 0; i < rows_max && read_bytes < DEFRAG_PORTION_BYTES; i++) {
+        struct bytes key = BYTES_EMPTY, value = BYTES_EMPTY;
         int rc = next_of_all(d, &key, &value, em);
         if (rc == E_NOTFOUND) return end_of_rows(d, em);
         if (rc == 0) rc = backend_build_put(d->build, (enum table)d->table, key, value, em);
         if (rc < 0) return rc;
+        read_bytes += value.len;
     }
     uint64_t bytes = backend_build_bytes(d->build);
     if (bytes - d->built_bytes < DEFRAG_SYNC_BYTES) return 1;
@@ -232,14 +238,19 @@ static int open_copy(struct backend_defrag *d, struct errmsg *em)
     MDB_envinfo info;
     struct walk_stats stats;
     size_t map_bytes = 0;
-    const struct walk_opts check = {.row = walked, .arg = d, .tables = 1u << TABLE_KEY};
+    const struct walk_opts check = {
+        .row = walked, .arg = d, .tables = 1u << TABLE_KEY, .brief = true};
     int rc = backend__error(mdb_env_info(d->now.read->env, &info), d->path, em);
     if (rc == 0) rc = backend_walk_file(b->disk, d->file, d->path, &b->alloc, &check, &stats, em);
-    if (rc == 0)
-        rc = backend__map_fit(d->path, stats.page_count * stats.page_bytes, info.me_mapsize,
-                              &map_bytes, em);
+    if (rc == 0) {
+        uint64_t used = stats.page_count * stats.page_bytes;
+        uint64_t wanted = b->map_fixed || used <= info.me_mapsize / 2 ? info.me_mapsize
+                                                                      : backend_map_bytes(used);
+        rc = backend__map_fit(d->path, used, wanted, &map_bytes, em);
+    }
     if (rc == 0)
         rc = backend__env_open(b->disk, d->path, map_bytes, b->reader_count + 1, &d->env, em);
+    if (rc == 0) backend__env_set_format(d->env, stats.format);
     if (rc == 0) rc = backend__tables_open(d->env, d->dbi, d->path, em);
     if (rc == 0) rc = backend__error(mdb_env_set_flags(d->env, MDB_NOSYNC, 1), d->path, em);
     if (rc < 0) return rc;
@@ -251,24 +262,35 @@ static int open_copy(struct backend_defrag *d, struct errmsg *em)
 
 /* --- the copy catches up ------------------------------------------------------------------------------------- */
 
-static int put_change(struct backend_defrag *d, MDB_txn *txn, const struct backend_change *c,
+static int copy_failed(struct backend_defrag *d, int mdb_rc, struct errmsg *em)
+{
+    if (mdb_rc != MDB_CORRUPTED || d->tx.damage.text[0] == '\0')
+        return backend__error(mdb_rc, d->path, em);
+    errmsg_set(em, "%s is damaged: %s", d->path, d->tx.damage.text);
+    return E_CORRUPT;
+}
+
+/* Carries over the row whose first record has changed, and adds its size to `*bytes`. */
+static int put_change(struct backend_defrag *d, const struct backend_change *c, uint64_t *bytes,
                       struct errmsg *em)
 {
-    MDB_val k = backend__val(c->key), v = backend__val(c->value);
+    struct record row = {c->key, BYTES_EMPTY};
+    if (d->next.file->info.format == 2 && row_is_piece(c->table, c->key)) return 0;
     if (c->del && BACKEND_PLANTED(BACKEND_PLANT_LOSE_REMOVALS)) return 0;
-    int rc = c->del ? mdb_del(txn, d->dbi[c->table], &k, NULL)
-                    : mdb_put(txn, d->dbi[c->table], &k, &v, 0);
-    if (c->del && rc == MDB_NOTFOUND) {
-        errmsg_set(em, "%s: a row is missing from the copy", d->path);
-        return E_CORRUPT;
-    }
-    return backend__error(rc, d->path, em);
+    int rc = c->del ? 0 : file__find(d->next.rows, c->table, c->key, &row.bytes);
+    if (rc < 0) return read_failed(d, rc == E_NOTFOUND ? E_CORRUPT : rc, em);
+    *bytes += row.key.len + row.bytes.len;
+    rc = d->tx.txn == NULL ? row_tx_begin(&d->tx, d->env, d->dbi, d->encoding) : 0;
+    if (rc == 0)
+        rc = c->del ? row_tx_del(&d->tx, c->table, c->key) : row_tx_put(&d->tx, c->table, row);
+    if (rc != MDB_NOTFOUND) return copy_failed(d, rc, em);
+    errmsg_set(em, "%s: a row is missing from the copy", d->path);
+    return E_CORRUPT;
 }
 
 /* Puts changes in until there are enough, in one transaction. Returns as backend_diff_next(). */
 static int put_changes(struct backend_defrag *d, size_t rows_max, struct errmsg *em)
 {
-    MDB_txn *txn = NULL;
     struct backend_change c;
     uint64_t bytes = 0;
     int rc = 1;
@@ -276,16 +298,13 @@ static int put_changes(struct backend_defrag *d, size_t rows_max, struct errmsg 
         rc = backend_diff_next(d->diff, &c);
         if (rc < 0) (void)read_failed(d, rc, em);
         if (rc != 1) break;
-        int put = txn == NULL ? backend__error(mdb_txn_begin(d->env, NULL, 0, &txn), d->path, em)
-                              : 0;
-        if (put == 0) put = put_change(d, txn, &c, em);
+        int put = put_change(d, &c, &bytes, em);
         if (put < 0) rc = put;
-        bytes += c.key.len + c.value.len;
     }
-    if (rc < 0 && txn != NULL) {
-        mdb_txn_abort(txn);
-    } else if (txn != NULL) {
-        int done = backend__error(mdb_txn_commit(txn), d->path, em);
+    if (rc < 0 && d->tx.txn != NULL) {
+        row_tx_abort(&d->tx);
+    } else if (d->tx.txn != NULL) {
+        int done = backend__error(row_tx_commit(&d->tx), d->path, em);
         /* LMDB reports a short write as EIO. */
         if (done == E_IO && backend__free_below(d->b->disk, d->path, DEFRAG_PORTION_BYTES))
             done = failed(em, d->path, E_NOSPACE);
@@ -296,22 +315,34 @@ static int put_changes(struct backend_defrag *d, size_t rows_max, struct errmsg 
     return rc;
 }
 
-/* The copy has as many rows in each table as the state that it now holds. */
-static int compare_counts(struct backend_defrag *d, struct errmsg *em)
+/* Checks table `t` of the copy against the state that it now holds: by the digest if both have one,
+ * and otherwise by the number of rows. `d->tx` is open. */
+static int compare_table(struct backend_defrag *d, enum table t, struct errmsg *em)
 {
-    MDB_txn *txn = NULL;
-    if (BACKEND_PLANTED(BACKEND_PLANT_LOSE_REMOVALS)) return 0;
-    int rc = backend__error(mdb_txn_begin(d->env, NULL, MDB_RDONLY, &txn), d->path, em);
-    for (unsigned t = 0; rc == 0 && t < TABLE_COUNT; t++) {
-        MDB_stat st;
-        rc = backend__error(mdb_stat(txn, d->dbi[t], &st), d->path, em);
-        if (rc == 0 && st.ms_entries != d->next.file->table[t].rows) {
-            errmsg_set(em, "%s: the copy has %zu rows of %s, not %llu", d->path, st.ms_entries,
-                       table_name((enum table)t), (unsigned long long)d->next.file->table[t].rows);
-            rc = E_CORRUPT;
-        }
+    const struct backend_file *f = d->next.file;
+    struct table_tally expected = {.rows = f->info.row_count[t]};
+    struct table_tally found = {.rows = d->tx.tally.table[t].rows};
+    if (d->encoding == BACKEND_FORMAT_1) {
+        MDB_stat st = {0};
+        (void)mdb_stat(d->tx.txn, d->dbi[t], &st);
+        found.rows = st.ms_entries;
+    } else if (f->info.format == 2) {
+        expected = f->tally.table[t];
+        found = d->tx.tally.table[t];
     }
-    if (txn != NULL) mdb_txn_abort(txn);
+    int rc = tally_check(t, &expected, &found, em);
+    if (rc < 0) errmsg_prefix(em, "%s differs from the store", d->path);
+    return rc;
+}
+
+static int compare_tables(struct backend_defrag *d, struct errmsg *em)
+{
+    if (BACKEND_PLANTED(BACKEND_PLANT_LOSE_REMOVALS)) return 0;
+    int rc = copy_failed(d, row_tx_begin(&d->tx, d->env, d->dbi, d->encoding), em);
+    if (rc < 0) return rc;
+    for (unsigned t = 0; rc == 0 && t < TABLE_COUNT; t++)
+        rc = compare_table(d, (enum table)t, em);
+    row_tx_abort(&d->tx);
     return rc;
 }
 
@@ -330,14 +361,14 @@ static int begin_round(struct backend_defrag *d, struct errmsg *em)
 
 static int end_round(struct backend_defrag *d, struct errmsg *em)
 {
-    int rc = compare_counts(d, em);
+    int rc = compare_tables(d, em);
     if (rc == 0) rc = sync_copy(d, em);
     if (rc < 0) return rc;
     backend_diff_free(d->diff);
     d->diff = NULL;
     state_drop(&d->now);
     d->now = d->next;
-    d->next = (struct state){NULL, NULL};
+    d->next = (struct state){NULL, NULL, NULL};
     d->phase = PHASE_DONE;
     return 0;
 }
@@ -355,11 +386,14 @@ static int change_on(struct backend_defrag *d, size_t rows_max, struct errmsg *e
 int backend_defrag_begin(struct backend_lmdb *b, const struct backend_defrag_opts *o,
                          struct backend_defrag **out, struct errmsg *em)
 {
-    ASSERT(b->tx.txn == NULL);
+    ASSERT(b->tx.rows.txn == NULL);
     struct backend_defrag *d = alloc_zero(&b->alloc, sizeof *d);
     if (d == NULL) return E_NOMEM;
     d->b = b;
     if (o != NULL) d->opts = *o;
+    d->encoding = encoding_for(b, d->opts.format);
+    d->expected_bytes = backend_defrag_bytes(b, d->opts.format);
+    row_tx_init(&d->tx, &b->alloc);
     int rc = backend__path_join(d->path, b->path, ".tmp.defrag", em);
     if (rc == 0) rc = backend__path_join(d->lock, b->path, ".tmp.defrag-lock", em);
     backend__retired_close(b);
@@ -418,6 +452,7 @@ static void drop_states(struct backend_defrag *d)
     d->diff = NULL;
     state_drop(&d->next);
     state_drop(&d->now);
+    row_tx_deinit(&d->tx);
 }
 
 static void drop_copy(struct backend_defrag *d)
@@ -430,7 +465,7 @@ static void drop_copy(struct backend_defrag *d)
 
 int backend_defrag_swap(struct backend_defrag *d, bool *must_end, struct errmsg *em)
 {
-    ASSERT(d->phase == PHASE_DONE && d->b->tx.txn == NULL);
+    ASSERT(d->phase == PHASE_DONE && d->b->tx.rows.txn == NULL);
     struct backend_lmdb *b = d->b;
     *must_end = false;
     int rc = catch_up(d, em);
@@ -460,6 +495,14 @@ void backend_defrag_drop(struct backend_defrag *d)
     if (made) (void)b->disk->unlink(b->disk->arg, d->path);
     if (made) (void)b->disk->unlink(b->disk->arg, d->lock);
     alloc_free(&b->alloc, d, sizeof *d);
+}
+
+uint64_t backend_defrag_copy_bytes(const struct backend_defrag *d)
+{
+    MDB_envinfo info = {0};
+    ASSERT(d->phase == PHASE_DONE);
+    (void)mdb_env_info(d->env, &info);
+    return ((uint64_t)info.me_last_pgno + 1) * WALK_PAGE_BYTES_MIN;
 }
 
 uint64_t backend_defrag_round_bytes(const struct backend_defrag *d)

@@ -7,6 +7,8 @@
 #include <sys/types.h>
 
 #include "backend/backend.h"
+#include "backend/row_cursor.h"
+#include "backend/row_tx.h"
 
 /* 0.9.90 and later are previews of 1.0, with another data format. */
 #define BACKEND_LMDB_FITS(major, minor, patch) ((major) == 0 && (minor) == 9 && (patch) < 90)
@@ -17,6 +19,9 @@
 /* Paths of the store: what the caller gave plus the longest suffix. */
 enum { BACKEND_PATH_BYTES_MAX = 4096 };
 #define BACKEND_FILE_MODE 0600
+
+/* LMDB's own two tables. */
+enum { BACKEND_FREE_DBI = 0, BACKEND_MAIN_DBI = 1 };
 
 /* Faults that tests plant into their own copy of backend_defrag.c; a normal build has none of it. */
 #ifdef BACKEND_PLANTS
@@ -35,11 +40,7 @@ extern enum backend_plant_kind backend_plant;
 struct backend_cursor {
     struct backend_read *read;
     MDB_cursor *mdb;
-    enum table table;
-    /* Where it stands: see backend_cursor.c. */
-    enum { AT_START, AT_EMPTY_KEY, AT_ROW, AT_GROUP, AT_END } at;
-    const uint8_t *group_head; /* AT_GROUP: the KEY_HEAD_BYTES that all its keys share */
-    struct bytes group_key;    /* AT_GROUP: the key given last */
+    struct row_cursor rows;
 };
 
 /* One read transaction of the pool. It keeps its LMDB transaction (reset) and one cursor per table for the
@@ -53,14 +54,15 @@ struct backend_read {
     unsigned cursor_count;           /* open ones */
     atomic_bool open;                /* between begin and end, for counting */
     struct backend_cursor *spare[TABLE_COUNT];
+    struct backend_cursor *getter[TABLE_COUNT]; /* of get() */
+    uint32_t bound;       /* getters that belong to the present transaction: bits 1 << enum table */
+    struct errmsg *fault; /* the first damage that this transaction has met, or NULL */
 };
 
-/* The one write transaction; `txn` is NULL while there is none. */
+/* The one write transaction; `rows.txn` is NULL while there is none. */
 struct backend_tx {
     struct backend_lmdb *store;
-    MDB_txn *txn;
-    MDB_cursor *
-        append; /* on TABLE_KEY, while only appends went there; LMDB frees it with the transaction */
+    struct row_tx rows;
     uint64_t bytes; /* put so far, for the question whether the disk is full */
     bool failed;    /* an operation failed; only abort is left */
 };
@@ -76,6 +78,12 @@ struct backend_lmdb {
     MDB_dbi dbi[TABLE_COUNT];
     pid_t pid; /* of the opener: LMDB does not survive fork() */
     struct backend_tx tx;
+    enum backend_encoding encoding;
+    void (*damaged)(void *arg, const char *what);
+    void *damaged_arg;
+    /* For messages on other threads: the name at the opening, or `path` after the one rename. */
+    const char *_Atomic shown_path;
+    char opened_as[BACKEND_PATH_BYTES_MAX];
     bool map_fixed;
     bool map_full;         /* the last write transaction has met the end of the map */
     unsigned short_writes; /* in a row, that a full disk could not be proved to have caused */
@@ -101,12 +109,14 @@ int backend__error(int mdb_rc, const char *what, struct errmsg *em);
 
 int backend__env_open(const struct disk *disk, const char *path, size_t map_bytes,
                       unsigned reader_count, MDB_env **out, struct errmsg *em);
+/* The format belongs to the environment: a read from before a conversion goes on in the old one. */
+void backend__env_set_format(MDB_env *env, unsigned format);
+unsigned backend__env_format(MDB_env *env);
 /* Handles of all tables; those that a file lacks are made. Writes nothing when none is lacking. */
 int backend__tables_open(MDB_env *env, MDB_dbi *dbi, const char *path, struct errmsg *em);
 int backend__path_join(char *out, const char *path, const char *suffix, struct errmsg *em);
 /* True when the file system of `path` is known to have less than `bytes` free. */
 bool backend__free_below(const struct disk *disk, const char *path, uint64_t bytes);
-int backend__sync_file(const struct disk *disk, const char *path);
 int backend__sync_folder_of(const struct disk *disk, const char *path, struct errmsg *em);
 
 /* LMDB takes spans as non-const and does not write to them. */
@@ -140,7 +150,15 @@ int backend__without_readers(struct backend_lmdb *b, unsigned wait_ms,
 int backend__read_begin(void *arg, struct backend_read **out, struct errmsg *em);
 void backend__read_end(struct backend_read *r);
 int backend__get(struct backend_read *r, enum table t, struct bytes key, struct bytes *value);
+int backend__get_brief(struct backend_read *r, struct bytes key, struct backend_brief *out);
+const char *backend__fault(struct backend_read *r);
+/* Notes damage in the transaction, and reports it to the store's owner. */
+void backend__read_damaged(struct backend_read *r, const char *what);
+/* Reads the tally of a store in format 2. Errors: E_CORRUPT. */
+int backend__read_tally(struct backend_read *r, struct tally *out);
 
+void backend__cursor_free(struct backend_cursor *c); /* NULL is allowed */
+void backend__cursor_brief(struct backend_cursor *c, const struct backend_brief **current);
 int backend__cursor_open(struct backend_read *r, enum table t, struct backend_cursor **out);
 void backend__cursor_close(struct backend_cursor *c);
 int backend__seek(struct backend_cursor *c, struct bytes key, struct bytes *k, struct bytes *v);

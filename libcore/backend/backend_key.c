@@ -32,6 +32,16 @@ void backend__key_store(struct stored_key *s, struct bytes key)
     s->key = bytes_of(s->stand_in, sizeof s->stand_in);
 }
 
+int backend__key_wrap(struct buf *out, struct bytes key, struct bytes value)
+{
+    uint8_t length[KEY_LENGTH_BYTES];
+    ASSERT(needs_stand_in(key.len));
+    endian_store_le32(length, (uint32_t)key.len);
+    int rc = buf_put(out, length, sizeof length);
+    if (rc == 0) rc = buf_put_bytes(out, key);
+    return rc < 0 ? rc : buf_put_bytes(out, value);
+}
+
 int backend__key_load(struct bytes stored_key, struct bytes stored_value, struct bytes *key,
                       struct bytes *value)
 {

@@ -10,7 +10,7 @@
  *                   ...      the value
  *
  * Stand-ins sort right against all keys but those that share their first 479 bytes; cursors put such a group in
- * order when they give it out (backend_cursor.c). Rejected: the hash alone as key (no order left at all), and a
+ * order when they give it out (row_cursor.c). Rejected: the hash alone as key (no order left at all), and a
  * table of its own for long keys (two tables to merge for every reader). */
 #ifndef BACKEND_BACKEND_KEY_H
 #define BACKEND_BACKEND_KEY_H
@@ -18,6 +18,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "base/buf.h"
 #include "base/bytes.h"
 
 enum {
@@ -36,6 +37,9 @@ struct stored_key {
 
 /* Fills `s`, which borrows `key` as long as it is used and must stay in place. */
 void backend__key_store(struct stored_key *s, struct bytes key);
+
+/* Appends the value that is stored under the stand-in of `key`. Errors: as buf_put(). */
+int backend__key_wrap(struct buf *out, struct bytes key, struct bytes value);
 
 /* The key and value that a stored row stands for: spans into it. E_CORRUPT when a stand-in's row is not
  * what backend__key_store() makes. */

@@ -3,13 +3,12 @@
 #include <unistd.h>
 
 #include "backend/backend_int.h"
+#include "backend/build.h"
 #include "base/assert.h"
 #include "base/endian.h"
 #include "base/err.h"
 
 #define ENV_FLAGS (MDB_NOSUBDIR | MDB_NOTLS)
-/* The map of a store while it is made: ten empty tables. */
-#define NEW_MAP_BYTES ((size_t)1 << 20)
 
 enum { KEY_BYTES_MAX = 511 };
 
@@ -101,6 +100,18 @@ int backend__env_open(const struct disk *disk, const char *path, size_t map_byte
     return 0;
 }
 
+/* Any pointer stands for format 2. */
+void backend__env_set_format(MDB_env *env, unsigned format)
+{
+    ASSERT(format == 1 || format == 2);
+    (void)mdb_env_set_userctx(env, format == 2 ? env : NULL);
+}
+
+unsigned backend__env_format(MDB_env *env)
+{
+    return mdb_env_get_userctx(env) != NULL ? 2 : 1;
+}
+
 /* LMDB's own order, found sooner: two revisions mostly differ in their first eight bytes. */
 static int revisions_cmp(const MDB_val *a, const MDB_val *b)
 {
@@ -159,50 +170,35 @@ bool backend__free_below(const struct disk *disk, const char *path, uint64_t byt
            space.free_bytes < bytes;
 }
 
-/* What LMDB committed is durable; this covers the rest of the file before it gets its name. */
-int backend__sync_file(const struct disk *disk, const char *path)
+static int fill_new(const struct backend_lmdb_opts *o, const char *path, struct errmsg *em)
 {
+    const struct disk *disk = o->disk;
     struct disk_file *f = NULL;
-    int rc = disk->open(disk->arg, path, DISK_WRITE, 0, &f);
+    struct backend_build *b = NULL;
+    int rc = disk->open(disk->arg, path, DISK_WRITE | DISK_CREATE | DISK_EXCLUSIVE,
+                        BACKEND_FILE_MODE, &f);
     if (rc < 0) return rc;
-    rc = disk->datasync(disk->arg, f);
+    rc = backend_build_new(o->alloc, disk, f, o->encoding, &b);
+    if (rc == 0) rc = backend_build_end(b, em);
+    backend_build_free(b);
     disk->close(disk->arg, f);
     return rc;
 }
 
-static int fill_new(const struct disk *disk, const char *path, struct errmsg *em)
-{
-    MDB_env *env = NULL;
-    MDB_dbi dbi[TABLE_COUNT];
-    int rc = backend__env_open(disk, path, NEW_MAP_BYTES, 1, &env, em);
-    if (rc < 0) return rc;
-    rc = backend__tables_open(env, dbi, path, em);
-    mdb_env_close(env);
-    return rc;
-}
-
+/* The builder makes it, so that its pages have 4 KiB on every machine. */
 static int create_store(const struct backend_lmdb_opts *o, struct errmsg *em)
 {
     const struct disk *disk = o->disk;
-    char made[BACKEND_PATH_BYTES_MAX], lock[BACKEND_PATH_BYTES_MAX];
+    char made[BACKEND_PATH_BYTES_MAX];
     int rc = backend__path_join(made, o->path, ".tmp.new", em);
-    if (rc == 0) rc = backend__path_join(lock, o->path, ".tmp.new-lock", em);
     if (rc < 0) return rc;
     (void)disk->unlink(disk->arg, made); /* of a start that was cut short */
-    rc = fill_new(disk, made, em);
-    /* LMDB reports a short write as EIO. */
-    if (rc == E_IO && backend__free_below(disk, made, NEW_MAP_BYTES)) {
-        rc = E_NOSPACE;
-        errmsg_set(em, "%s: %s", made, err_text(rc));
-    }
-    if (rc == 0) {
-        rc = backend__sync_file(disk, made);
-        if (rc == 0) rc = disk->rename(disk->arg, made, o->path);
-        if (rc < 0) errmsg_set(em, "%s: %s", made, err_text(rc));
-    }
-    if (rc < 0) (void)disk->unlink(disk->arg, made);
-    (void)disk->unlink(disk->arg, lock);
-    return rc < 0 ? rc : backend__sync_folder_of(disk, o->path, em);
+    rc = fill_new(o, made, em);
+    if (rc == 0) rc = disk->rename(disk->arg, made, o->path);
+    if (rc == 0) return backend__sync_folder_of(disk, o->path, em);
+    errmsg_set(em, "%s: %s", made, err_text(rc));
+    (void)disk->unlink(disk->arg, made);
+    return rc;
 }
 
 /* --- open and close ------------------------------------------------------------------------------- */
@@ -244,6 +240,7 @@ static int open_env(struct backend_lmdb *b, const struct backend_lmdb_opts *o, s
     rc = backend__env_open(b->disk, o->path, map_bytes / stats.page_bytes * stats.page_bytes,
                            readers + 1, &env, em);
     if (rc < 0) return rc;
+    backend__env_set_format(env, stats.format);
     b->env = env;
     rc = backend__tables_open(env, b->dbi, o->path, em);
     if (rc < 0) return rc;
@@ -263,9 +260,15 @@ int backend_lmdb_open(const struct backend_lmdb_opts *o, struct backend_lmdb **o
     b->pid = getpid();
     b->tx.store = b;
     b->map_fixed = o->map_fixed;
+    b->encoding = o->encoding;
+    b->damaged = o->damaged;
+    b->damaged_arg = o->damaged_arg;
+    b->shown_path = b->opened_as;
+    row_tx_init(&b->tx.rows, &b->alloc);
     atomic_flag_clear(&b->size_busy);
     int rc = backend_check_library(em);
     if (rc == 0) rc = backend__path_join(b->path, o->path, "", em);
+    if (rc == 0) rc = backend__path_join(b->opened_as, o->path, "", em);
     if (rc == 0) rc = open_file(o, &b->file, em);
     if (rc == 0) {
         rc = open_env(b, o, em);
@@ -283,14 +286,20 @@ int backend_lmdb_open(const struct backend_lmdb_opts *o, struct backend_lmdb **o
 void backend_lmdb_close(struct backend_lmdb *b)
 {
     if (b == NULL) return;
-    ASSERT(b->tx.txn == NULL);
+    ASSERT(b->tx.rows.txn == NULL);
     ASSERT(b->pid == getpid());
     backend__readers_deinit(b);
+    row_tx_deinit(&b->tx.rows);
     if (b->retired != NULL) mdb_env_close(b->retired);
     if (b->env != NULL) mdb_env_close(b->env);
     b->disk->close(b->disk->arg, b->file);
     struct alloc a = b->alloc;
     alloc_free(&a, b, sizeof *b);
+}
+
+unsigned backend_lmdb_format(const struct backend_lmdb *b)
+{
+    return backend__env_format(b->env);
 }
 
 struct backend backend_lmdb_face(struct backend_lmdb *b)
@@ -310,6 +319,9 @@ struct backend backend_lmdb_face(struct backend_lmdb *b)
         .seek = backend__seek,
         .next = backend__next,
         .size = backend__size,
+        .get_brief = backend__get_brief,
+        .cursor_brief = backend__cursor_brief,
+        .fault = backend__fault,
         .arg = b,
     };
 }

@@ -13,7 +13,6 @@ enum {
     SHARES = 3,            /* of the address space: the map, a defragmentation's map, the heap */
     FULL_WAIT_MS = 50,     /* that reads wait for a full map to grow */
     HALF_WAIT_MS = 2,      /* and for one that is only half full */
-    MAIN_DBI = 1
 };
 
 uint64_t backend_map_bytes(uint64_t quota_bytes)
@@ -79,7 +78,7 @@ static int remap(struct backend_lmdb *b, void *arg)
 
 int backend__map_grow(struct backend_lmdb *b, struct errmsg *em)
 {
-    ASSERT(b->tx.txn == NULL);
+    ASSERT(b->tx.rows.txn == NULL);
     uint64_t bytes = 0;
     bool full = b->map_full;
     b->map_full = false;
@@ -124,7 +123,7 @@ static int find_map(struct backend_lmdb *b, const uint8_t **out)
     int rc = backend__read_begin(b, &r, NULL);
     if (rc < 0) return rc;
     (void)mdb_env_stat(b->env, &stat);
-    rc = mdb_cursor_open(r->txn, MAIN_DBI, &cursor);
+    rc = mdb_cursor_open(r->txn, BACKEND_MAIN_DBI, &cursor);
     if (rc == 0) rc = mdb_cursor_get(cursor, &key, &value, MDB_FIRST);
     if (rc == 0) {
         const uint8_t *page = (const uint8_t *)key.mv_data - (uintptr_t)key.mv_data % stat.ms_psize;

@@ -9,7 +9,6 @@
 #include <time.h>
 
 #include "backend/backend_int.h"
-#include "backend/backend_key.h"
 #include "base/assert.h"
 #include "base/err.h"
 
@@ -67,10 +66,9 @@ static void reader_reset(struct backend_lmdb *b, struct backend_read *r)
 {
     ASSERT(r->cursor_count == 0);
     for (unsigned t = 0; t < TABLE_COUNT; t++) {
-        if (r->spare[t] == NULL) continue;
-        mdb_cursor_close(r->spare[t]->mdb);
-        alloc_free(&b->alloc, r->spare[t], sizeof *r->spare[t]);
-        r->spare[t] = NULL;
+        backend__cursor_free(r->spare[t]);
+        backend__cursor_free(r->getter[t]);
+        r->spare[t] = r->getter[t] = NULL;
     }
     if (r->txn != NULL) mdb_txn_abort(r->txn);
     r->txn = NULL;
@@ -196,6 +194,10 @@ void backend__read_end(struct backend_read *r)
 {
     ASSERT(r->cursor_count == 0);
     atomic_store_explicit(&r->open, false, memory_order_relaxed);
+    if ((r->bound & 1U << TABLE_KEY) != 0) row_reader_trim(&r->getter[TABLE_KEY]->rows.reader);
+    r->bound = 0;
+    alloc_free(&r->store->alloc, r->fault, sizeof *r->fault);
+    r->fault = NULL;
     if (r->env == r->store->env) {
         mdb_txn_reset(r->txn);
     } else {
@@ -204,18 +206,26 @@ void backend__read_end(struct backend_read *r)
     push(r->store, r);
 }
 
-int backend__get(struct backend_read *r, enum table t, struct bytes key, struct bytes *value)
+void backend__read_damaged(struct backend_read *r, const char *what)
 {
-    ASSERT((unsigned)t < TABLE_COUNT);
-    struct stored_key s;
-    backend__key_store(&s, key);
-    MDB_val k = backend__val(s.key), v;
-    int rc = mdb_get(r->txn, r->store->dbi[t], &k, &v);
-    if (rc != 0) return backend__error(rc, "backend get", NULL);
-    struct bytes full, got;
-    rc = backend__key_load(s.key, backend__bytes(&v), &full, &got);
-    if (rc < 0) return rc;
-    if (s.is_stand_in && !bytes_eq(full, key)) return E_NOTFOUND;
-    *value = got;
-    return 0;
+    struct backend_lmdb *b = r->store;
+    struct errmsg text;
+    errmsg_set(&text, "%s is damaged: %s", b->shown_path, what);
+    if (b->damaged != NULL) b->damaged(b->damaged_arg, text.text);
+    if (r->fault != NULL) return;
+    r->fault = alloc_new(&b->alloc, sizeof *r->fault);
+    if (r->fault != NULL) *r->fault = text;
+}
+
+const char *backend__fault(struct backend_read *r)
+{
+    return r->fault != NULL ? r->fault->text : "";
+}
+
+int backend__read_tally(struct backend_read *r, struct tally *out)
+{
+    struct errmsg damage;
+    if (row_tx_read_tally(r->txn, mdb_txn_id(r->txn), out, &damage) == 0) return 0;
+    backend__read_damaged(r, damage.text);
+    return E_CORRUPT;
 }

@@ -1,31 +1,29 @@
 /* The size of the store, as quotas and status see it.
  *
- * LMDB counts pages up to the last one used; which of them are free stands in its table 0, one row per
- * transaction whose first word is a count. So a look at each row's head is enough; the answer is kept for the
- * transaction it belongs to. */
+ * LMDB counts pages up to the last one used, and those of each table; the rest are free. The free list is not read,
+ * since every commit asks. The answer is kept for the transaction it belongs to. */
 #include "backend/backend_int.h"
 #include "base/assert.h"
 #include "base/err.h"
 
-#define FREE_LIST_DBI 0
+enum { META_PAGES = 2 };
 
-static int count_free(MDB_txn *txn, uint64_t *out)
+static int add_pages(MDB_txn *txn, MDB_dbi dbi, uint64_t *pages)
 {
-    MDB_cursor *c = NULL;
-    int rc = mdb_cursor_open(txn, FREE_LIST_DBI, &c);
-    if (rc != 0) return rc;
-    MDB_val k, v;
-    uint64_t total = 0;
-    for (rc = mdb_cursor_get(c, &k, &v, MDB_FIRST); rc == 0;
-         rc = mdb_cursor_get(c, &k, &v, MDB_NEXT)) {
-        uint64_t count = 0;
-        if (v.mv_size < sizeof count) continue;
-        memcpy(&count, v.mv_data, sizeof count);
-        total += count;
-    }
-    mdb_cursor_close(c);
-    if (rc == MDB_NOTFOUND) *out = total;
-    return rc == MDB_NOTFOUND ? 0 : rc;
+    MDB_stat st;
+    int rc = mdb_stat(txn, dbi, &st);
+    if (rc == 0) *pages += st.ms_branch_pages + st.ms_leaf_pages + st.ms_overflow_pages;
+    return rc;
+}
+
+static int count_used(const struct backend_read *r, uint64_t *pages)
+{
+    *pages = META_PAGES;
+    int rc = add_pages(r->txn, BACKEND_FREE_DBI, pages);
+    if (rc == 0) rc = add_pages(r->txn, BACKEND_MAIN_DBI, pages);
+    for (unsigned t = 0; rc == 0 && t < TABLE_COUNT; t++)
+        rc = add_pages(r->txn, r->store->dbi[t], pages);
+    return rc;
 }
 
 static bool cached(struct backend_lmdb *b, uint64_t txn_id, struct backend_size *out)
@@ -52,17 +50,20 @@ void backend__size_forget(struct backend_lmdb *b)
     atomic_flag_clear_explicit(&b->size_busy, memory_order_release);
 }
 
-static int measure(MDB_env *env, MDB_txn *txn, uint64_t last_page, struct backend_size *out)
+static int measure(struct backend_read *r, uint64_t last_page, struct backend_size *out)
 {
     MDB_stat st;
-    uint64_t free_count = 0;
-    int rc = mdb_env_stat(env, &st);
-    if (rc == 0) rc = count_free(txn, &free_count);
+    struct tally tally = {{{0}}};
+    uint64_t used = 0;
+    int rc = mdb_env_stat(r->env, &st);
+    if (rc == 0) rc = count_used(r, &used);
     if (rc != 0) return backend__error(rc, "backend size", NULL);
-    uint64_t total = last_page + 1;
-    if (free_count > total) return E_CORRUPT;
-    out->total_bytes = total * st.ms_psize;
-    out->in_use_bytes = (total - free_count) * st.ms_psize;
+    if (used > last_page + 1) return E_CORRUPT;
+    if (backend__env_format(r->env) == 2 && backend__read_tally(r, &tally) < 0) return E_CORRUPT;
+    uint64_t plain = tally_plain_bytes(&tally);
+    out->total_bytes = (last_page + 1) * st.ms_psize;
+    out->in_use_bytes = used * st.ms_psize;
+    out->plain_bytes = plain > out->in_use_bytes ? plain : out->in_use_bytes;
     return 0;
 }
 
@@ -77,7 +78,7 @@ static int size_once(struct backend_lmdb *b, struct backend_size *out)
         MDB_envinfo info;
         rc = backend__error(mdb_env_info(r->env, &info), "backend size", NULL);
         if (rc == 0 && info.me_last_txnid != txn_id) rc = E_AGAIN;
-        if (rc == 0) rc = measure(r->env, r->txn, info.me_last_pgno, out);
+        if (rc == 0) rc = measure(r, info.me_last_pgno, out);
         if (rc == 0) keep(b, txn_id, out);
     }
     backend__read_end(r);

@@ -18,7 +18,6 @@
 #include "backend/backend_int.h"
 #include "backend/backend_key.h"
 #include "base/assert.h"
-#include "base/endian.h"
 #include "base/err.h"
 #include "base/err_kind.h"
 
@@ -80,7 +79,10 @@ static int write_failed(struct backend_lmdb *b, uint64_t bytes, int mdb_rc, cons
 static int op_failed(struct backend_tx *tx, int mdb_rc, const char *what, struct errmsg *em)
 {
     tx->failed = true;
-    return write_failed(tx->store, tx->bytes, mdb_rc, what, em);
+    if (mdb_rc != MDB_CORRUPTED || tx->rows.damage.text[0] == '\0')
+        return write_failed(tx->store, tx->bytes, mdb_rc, what, em);
+    errmsg_set(em, "%s is damaged: %s", tx->store->path, tx->rows.damage.text);
+    return E_CORRUPT;
 }
 
 /* --- the contract's functions ---------------------------------------------------------------------- */
@@ -88,103 +90,66 @@ static int op_failed(struct backend_tx *tx, int mdb_rc, const char *what, struct
 int backend__begin(void *arg, struct backend_tx **out, struct errmsg *em)
 {
     struct backend_lmdb *b = arg;
-    ASSERT(b->tx.txn == NULL);
+    ASSERT(b->tx.rows.txn == NULL);
     ASSERT(b->pid == getpid());
     backend__retired_close(b);
     int rc = backend__map_grow(b, em);
     if (rc < 0) return rc;
-    rc = mdb_txn_begin(b->env, NULL, 0, &b->tx.txn);
-    if (rc != 0) {
-        b->tx.txn = NULL;
-        return backend__error(rc, "backend begin", em);
-    }
-    b->tx.append = NULL;
     b->tx.bytes = 0;
+    rc = row_tx_begin(&b->tx.rows, b->env, b->dbi, b->encoding);
+    if (rc == MDB_CORRUPTED) return op_failed(&b->tx, rc, "backend begin", em);
+    if (rc != 0) return backend__error(rc, "backend begin", em);
     b->tx.failed = false;
     *out = &b->tx;
     return 0;
 }
 
-/* Revisions grow, so they go behind the last page, which fills pages to the brim and needs no search. The
- * cursor is dropped as soon as something else happens to the table. */
-static int put_revision(struct backend_tx *tx, MDB_val *k, MDB_val *v)
+static int put_stand_in(struct backend_tx *tx, enum table t, struct bytes stand_in,
+                        struct record row)
 {
-    MDB_dbi dbi = tx->store->dbi[TABLE_KEY];
-    if (tx->append == NULL) {
-        int rc = mdb_cursor_open(tx->txn, dbi, &tx->append);
-        if (rc != 0) return rc;
-    }
-    int rc = mdb_cursor_put(tx->append, k, v, MDB_APPEND);
-    if (rc != MDB_KEYEXIST) return rc;
-    mdb_cursor_close(tx->append);
-    tx->append = NULL;
-    return mdb_put(tx->txn, dbi, k, v, 0);
-}
-
-static int put_stand_in(struct backend_tx *tx, enum table t, MDB_val *k, struct bytes key,
-                        struct bytes value)
-{
-    MDB_val v = {.mv_size = KEY_LENGTH_BYTES + key.len + value.len, .mv_data = NULL};
-    int rc = mdb_put(tx->txn, tx->store->dbi[t], k, &v, MDB_RESERVE);
-    if (rc != 0) return rc;
-    uint8_t *p = v.mv_data;
-    endian_store_le32(p, (uint32_t)key.len);
-    if (key.len != 0) memcpy(p + KEY_LENGTH_BYTES, key.data, key.len);
-    if (value.len != 0) memcpy(p + KEY_LENGTH_BYTES + key.len, value.data, value.len);
-    return 0;
+    struct buf value;
+    buf_init(&value, &tx->store->alloc, SIZE_MAX);
+    int rc = backend__key_wrap(&value, row.key, row.bytes) < 0
+                 ? ENOMEM
+                 : row_tx_put(&tx->rows, t, (struct record){stand_in, buf_bytes(&value)});
+    buf_deinit(&value);
+    return rc;
 }
 
 int backend__put(struct backend_tx *tx, enum table t, struct bytes key, struct bytes value,
                  struct errmsg *em)
 {
-    ASSERT(tx->txn != NULL && !tx->failed);
+    ASSERT(tx->rows.txn != NULL && !tx->failed);
     ASSERT((unsigned)t < TABLE_COUNT);
     struct stored_key s;
+    const struct record row = {key, value};
     if (key.len > INT32_MAX || value.len > INT32_MAX) return E_TOOBIG;
     backend__key_store(&s, key);
-    MDB_val k = backend__val(s.key), v = backend__val(value);
     tx->bytes += key.len + value.len;
-    int rc;
-    if (s.is_stand_in) {
-        rc = put_stand_in(tx, t, &k, key, value);
-    } else if (t == TABLE_KEY) {
-        rc = put_revision(tx, &k, &v);
-    } else {
-        rc = mdb_put(tx->txn, tx->store->dbi[t], &k, &v, 0);
-    }
+    int rc = s.is_stand_in ? put_stand_in(tx, t, s.key, row) : row_tx_put(&tx->rows, t, row);
     return rc == 0 ? 0 : op_failed(tx, rc, "backend put", em);
 }
 
 int backend__del(struct backend_tx *tx, enum table t, struct bytes key, struct errmsg *em)
 {
-    ASSERT(tx->txn != NULL && !tx->failed);
+    ASSERT(tx->rows.txn != NULL && !tx->failed);
     ASSERT((unsigned)t < TABLE_COUNT);
-    if (t == TABLE_KEY && tx->append != NULL) {
-        mdb_cursor_close(tx->append);
-        tx->append = NULL;
-    }
     struct stored_key s;
     backend__key_store(&s, key);
-    MDB_val k = backend__val(s.key);
-    int rc = mdb_del(tx->txn, tx->store->dbi[t], &k, NULL);
+    int rc = row_tx_del(&tx->rows, t, s.key);
     return rc == 0 || rc == MDB_NOTFOUND ? 0 : op_failed(tx, rc, "backend delete", em);
 }
 
 int backend__commit(struct backend_tx *tx, struct errmsg *em)
 {
-    ASSERT(tx->txn != NULL && !tx->failed);
+    ASSERT(tx->rows.txn != NULL && !tx->failed);
     ASSERT(tx->store->pid == getpid());
-    MDB_txn *txn = tx->txn;
-    tx->txn = NULL;
-    int rc = mdb_txn_commit(txn); /* ends the transaction in any case */
+    int rc = row_tx_commit(&tx->rows);
     if (rc == 0) tx->store->short_writes = 0;
     return rc == 0 ? 0 : write_failed(tx->store, tx->bytes, rc, "backend commit", em);
 }
 
 void backend__abort(struct backend_tx *tx)
 {
-    ASSERT(tx->txn != NULL);
-    MDB_txn *txn = tx->txn;
-    tx->txn = NULL;
-    mdb_txn_abort(txn);
+    row_tx_abort(&tx->rows);
 }

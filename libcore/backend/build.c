@@ -11,6 +11,7 @@
 
 #include <stdlib.h>
 
+#include "backend/row.h"
 #include "backend/walk_int.h"
 #include "base/assert.h"
 #include "base/buf.h"
@@ -71,6 +72,8 @@ struct backend_build {
     struct buf last_key;
     struct walk_record record[TABLE_COUNT];
     struct walk_record now; /* of the tree under way */
+    struct row_writer writer;
+    struct tally tally;
 
     /* The open leaf. */
     uint8_t leaf[BUILD_PAGE_BYTES];
@@ -340,6 +343,24 @@ static int leaf_put(struct backend_build *b, struct bytes key, struct bytes valu
     return 0;
 }
 
+static int sink_put(void *arg, struct record r)
+{
+    return leaf_put(arg, r.key, r.bytes, 0);
+}
+
+static size_t sink_room(void *arg)
+{
+    const struct backend_build *b = arg;
+    return b->leaf_upper - WALK_HEAD_BYTES - POINTER_BYTES * b->leaf_count;
+}
+
+static int row_put(struct backend_build *b, struct bytes key, struct bytes value)
+{
+    const struct record_sink sink = {sink_put, sink_room, b};
+    return row_write(&b->writer, b->table, (struct record){key, value}, &sink,
+                     &b->tally.table[b->table]);
+}
+
 static void tree_begin(struct backend_build *b)
 {
     b->now = (struct walk_record){.root = WALK_ROOT_NONE};
@@ -375,17 +396,15 @@ static int group_put(struct backend_build *b, struct bytes key, struct bytes val
     struct stored_key s;
     backend__key_store(&s, key);
     size_t extra = s.is_stand_in ? KEY_LENGTH_BYTES + key.len : 0;
-    uint8_t head[GROUP_HEAD_BYTES], length[KEY_LENGTH_BYTES];
+    uint8_t head[GROUP_HEAD_BYTES];
     int rc = buf_reserve(&b->group, sizeof head + s.key.len + extra + value.len);
     if (rc < 0) return rc;
     endian_store_le16(head, (uint16_t)s.key.len);
     endian_store_le32(head + 2, (uint32_t)(extra + value.len));
-    endian_store_le32(length, (uint32_t)key.len);
     (void)buf_put(&b->group, head, sizeof head);
     (void)buf_put_bytes(&b->group, s.key);
-    if (s.is_stand_in) (void)buf_put(&b->group, length, sizeof length);
-    if (s.is_stand_in) (void)buf_put_bytes(&b->group, key);
-    (void)buf_put_bytes(&b->group, value);
+    (void)(s.is_stand_in ? backend__key_wrap(&b->group, key, value)
+                         : buf_put_bytes(&b->group, value));
     b->group_count++;
     return 0;
 }
@@ -405,7 +424,7 @@ static int group_flush(struct backend_build *b)
     for (size_t i = 0; i < b->group_count && rc == 0; i++) {
         struct bytes key = group_key(items[i]);
         struct bytes value = bytes_of(key.data + key.len, endian_load_le32(items[i] + 2));
-        rc = leaf_put(b, key, value, 0);
+        rc = row_put(b, key, value);
     }
     alloc_free(b->alloc, items, b->group_count * sizeof *items);
     buf_reset(&b->group);
@@ -424,7 +443,7 @@ static bool in_group(const struct backend_build *b, struct bytes key)
 /* --- face --------------------------------------------------------------------------------------------- */
 
 int backend_build_new(const struct alloc *alloc, const struct disk *disk, struct disk_file *file,
-                      struct backend_build **out_build)
+                      enum backend_encoding encoding, struct backend_build **out_build)
 {
     struct backend_build *b = alloc_zero(alloc, sizeof *b);
     if (b == NULL) return E_NOMEM;
@@ -435,6 +454,7 @@ int backend_build_new(const struct alloc *alloc, const struct disk *disk, struct
     b->written = (uint64_t)FIRST_PAGE * BUILD_PAGE_BYTES; /* the meta pages come last */
     buf_init(&b->last_key, alloc, SIZE_MAX);
     buf_init(&b->group, alloc, GROUP_BYTES_MAX);
+    row_writer_init(&b->writer, alloc, encoding);
     b->block = alloc_new(alloc, BLOCK_BYTES);
     if (b->block == NULL) {
         backend_build_free(b);
@@ -456,6 +476,7 @@ void backend_build_free(struct backend_build *b)
     alloc_free(b->alloc, b->block, BLOCK_BYTES);
     buf_deinit(&b->last_key);
     buf_deinit(&b->group);
+    row_writer_deinit(&b->writer);
     alloc_free(b->alloc, b, sizeof *b);
 }
 
@@ -495,6 +516,8 @@ static int check_order(struct backend_build *b, enum table t, struct bytes key, 
 {
     bool same = b->filling && t == b->table;
     if (key.len == 0) return wrong(em, E_CORRUPT, "a key is empty");
+    if (b->writer.encoding != BACKEND_FORMAT_1 && row_is_piece(t, key))
+        return wrong(em, E_CORRUPT, "a key is not a valid revision");
     if (!same && (b->begun & 1U << t) != 0) return wrong(em, E_CORRUPT, "a table appears twice");
     if (same && bytes_cmp(buf_bytes(&b->last_key), key) >= 0)
         return wrong(em, E_CORRUPT, "keys are out of order");
@@ -513,8 +536,7 @@ int backend_build_put(struct backend_build *b, enum table t, struct bytes key, s
     if (rc < 0) return wrong(em, rc, err_text(rc));
     buf_reset(&b->last_key);
     rc = buf_put_bytes(&b->last_key, key);
-    if (rc == 0)
-        rc = key.len >= KEY_HEAD_BYTES ? group_put(b, key, value) : leaf_put(b, key, value, 0);
+    if (rc == 0) rc = key.len >= KEY_HEAD_BYTES ? group_put(b, key, value) : row_put(b, key, value);
     return rc < 0 ? wrong(em, rc, err_text(rc)) : 0;
 }
 
@@ -548,6 +570,15 @@ static void make_meta(const struct backend_build *b, uint8_t *page, unsigned num
     endian_store_le64(page + META_TXN_AT, number);
 }
 
+/* The file's state is that of transaction 1. */
+static int put_tally(struct backend_build *b)
+{
+    uint8_t raw[TALLY_BYTES];
+    if (b->writer.encoding == BACKEND_FORMAT_1) return 0;
+    tally_write(&b->tally, 1, raw);
+    return leaf_put(b, bytes_str(TALLY_KEY), bytes_of(raw, sizeof raw), 0);
+}
+
 static int end_file(struct backend_build *b)
 {
     struct walk_record main;
@@ -558,6 +589,7 @@ static int end_file(struct backend_build *b)
         store_record(record, &b->record[t]);
         rc = leaf_put(b, bytes_str(table_name((enum table)t)), bytes_of(record, sizeof record),
                       WALK_NODE_TABLE);
+        if (rc == 0 && t == TABLE_CLUSTER) rc = put_tally(b); /* where its key sorts */
     }
     if (rc == 0) rc = tree_end(b, &main);
     if (rc == 0) rc = flush(b);

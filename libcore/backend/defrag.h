@@ -13,6 +13,9 @@
  * Memory: two caches of pages, and DEFRAG_PORTION_BYTES of changed pages; whatever the store has, and whatever is committed
  * meanwhile. Pages that are freed meanwhile cannot be used again until the end, so the old file grows by what is committed.
  *
+ * Every row is verified as it is read and encoded again, so the copy may have another format or compression, and a damaged row
+ * ends the defragmentation instead of getting a new checksum.
+ *
  * Until the rename every failure, and every crash, leaves the store as it was; a left-over copy is deleted at the next
  * start. From then on commits go to the new file, so if the rename cannot be made durable the process must end. */
 #ifndef BACKEND_DEFRAG_H
@@ -37,7 +40,11 @@ struct backend_defrag_opts {
     /* Asked now and then in backend_defrag_step(); true ends it with E_INTR. Any thread. May be NULL. */
     bool (*stop)(void *arg);
     void *arg;
+    unsigned format; /* of the copy; 0: that of the store */
 };
+
+/* Returns about how large a copy in `format` (0: that of the store) will be at most. Thread: the writer's. */
+uint64_t backend_defrag_bytes(struct backend_lmdb *b, unsigned format);
 
 /* Holds the last committed state and makes the file for the copy, `<path>.tmp.defrag`.
  *
@@ -71,6 +78,9 @@ bool backend_defrag_close_old(struct backend_lmdb *b);
 
 /* Gives up; no step may be under way. NULL is allowed. Thread: as backend_defrag_begin(). */
 void backend_defrag_drop(struct backend_defrag *d);
+
+/* Returns the size of the copy, after a 0 of step(). */
+uint64_t backend_defrag_copy_bytes(const struct backend_defrag *d);
 
 /* Bytes of rows that the last round has put in, and rounds so far: for logs. */
 uint64_t backend_defrag_round_bytes(const struct backend_defrag *d);

@@ -22,7 +22,6 @@ struct backend_diff {
     unsigned table;
     bool begun;                /* `table` */
     bool from_moves, to_moves; /* the row was given out: go on behind it first */
-    struct buf run;            /* a value that lies in pages of its own */
 };
 
 /* --- one side ------------------------------------------------------------------------------------------- */
@@ -98,10 +97,7 @@ static int give(struct backend_diff *d, struct side *s, bool del, struct backend
     struct walk_node n;
     side_row(s, &n);
     *out = (struct backend_change){.table = (enum table)d->table, .del = del, .key = n.key};
-    if (del) return 1;
-    out->value = bytes_of(n.value, (size_t)n.value_bytes);
-    int rc = (n.flags & WALK_NODE_BIG) != 0 ? file__run(s->f, &n, &d->run, &out->value) : 0;
-    return rc < 0 ? rc : 1;
+    return 1;
 }
 
 /* What the leaf holds of the value: all of it, or the number of the first page, which tells as much. */
@@ -198,7 +194,6 @@ int backend_diff_new(const struct alloc *alloc, struct backend_file *from, struc
     d->alloc = alloc;
     d->from.f = from;
     d->to.f = to;
-    buf_init(&d->run, alloc, FILE_VALUE_BYTES_MAX);
     d->from.leaf = alloc_new(alloc, from->meta.page_bytes);
     d->to.leaf = alloc_new(alloc, to->meta.page_bytes);
     if (d->from.leaf == NULL || d->to.leaf == NULL) {
@@ -212,7 +207,6 @@ int backend_diff_new(const struct alloc *alloc, struct backend_file *from, struc
 void backend_diff_free(struct backend_diff *d)
 {
     if (d == NULL) return;
-    buf_deinit(&d->run);
     alloc_free(d->alloc, d->from.leaf, d->from.f->meta.page_bytes);
     alloc_free(d->alloc, d->to.leaf, d->to.f->meta.page_bytes);
     alloc_free(d->alloc, d, sizeof *d);

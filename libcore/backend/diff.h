@@ -16,11 +16,11 @@
 
 struct backend_diff;
 
-/* Key and value as they are stored (backend_key.h), for the same table of another LMDB file. */
+/* A record that was added, replaced or deleted; see row.h. */
 struct backend_change {
     enum table table;
     bool del;
-    struct bytes key, value; /* valid until the next call */
+    struct bytes key; /* valid until the next call */
 };
 
 /* Compares `from`, which some read transaction held ever since, with `to`, the same file later, likewise held.

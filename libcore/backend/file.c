@@ -12,13 +12,17 @@
 #include "base/endian.h"
 #include "base/err.h"
 
+int file__damaged(struct backend_file *f, const char *what)
+{
+    if (f->fault.text[0] == 0) errmsg_set(&f->fault, "%s is damaged: %s", f->path, what);
+    return E_CORRUPT;
+}
+
 int file__bad(struct backend_file *f, uint64_t page, const char *why)
 {
-    if (f->fault.text[0] == 0) {
-        errmsg_set(&f->fault, "%s is damaged: page %llu: %s", f->path, (unsigned long long)page,
-                   why);
-    }
-    return E_CORRUPT;
+    struct errmsg what;
+    errmsg_set(&what, "page %llu: %s", (unsigned long long)page, why);
+    return file__damaged(f, what.text);
 }
 
 /* --- pages ------------------------------------------------------------------------------------------ */
@@ -70,6 +74,15 @@ int file__page(struct backend_file *f, uint64_t number, uint16_t kind, const uin
     return 0;
 }
 
+/* The pieces of long rows are single pages that mostly follow each other, so they gain from reading ahead. */
+static int copy_page(struct backend_file *f, uint64_t number, uint8_t *to)
+{
+    size_t slot = number % BACKEND_FILE_CACHE_PAGES;
+    int rc = (f->cache_page[slot] & ~UNCHECKED) == number ? 0 : fill_cache(f, number);
+    if (rc == 0) memcpy(to, f->cache + slot * f->meta.page_bytes, f->meta.page_bytes);
+    return rc;
+}
+
 int file__run(struct backend_file *f, const struct walk_node *n, struct buf *run,
               struct bytes *value)
 {
@@ -81,7 +94,8 @@ int file__run(struct backend_file *f, const struct walk_node *n, struct buf *run
     size_t len = (size_t)count * f->meta.page_bytes;
     buf_reset(run);
     int rc = buf_reserve(run, len);
-    if (rc == 0) rc = read_pages(f, first, count, run->data);
+    if (rc == 0)
+        rc = count == 1 ? copy_page(f, first, run->data) : read_pages(f, first, count, run->data);
     if (rc < 0) return rc;
     const uint8_t *head = run->data;
     if (endian_load_le64(head) != first || endian_load_le16(head + 10) != WALK_PAGE_OVERFLOW ||
@@ -207,18 +221,31 @@ int file__tree_row(struct file_tree *t, struct bytes *key, struct bytes *value, 
 
 /* --- opening ---------------------------------------------------------------------------------------- */
 
+static int take_tally(struct backend_file *f, struct bytes value)
+{
+    struct errmsg why;
+    int rc = tally_read(value, f->meta.txn_id, &f->tally, &why);
+    if (rc == E_CORRUPT) return file__damaged(f, why.text);
+    if (rc < 0) errmsg_set(&f->fault, "%s: %s", f->path, why.text);
+    f->info.format = 2;
+    return rc;
+}
+
 static int take_record(struct backend_file *f, struct bytes name, struct bytes value,
                        uint16_t flags)
 {
+    if (flags == 0 && bytes_eq(name, bytes_str(TALLY_KEY))) return take_tally(f, value);
     unsigned i = 0;
     while (i < TABLE_COUNT && !bytes_eq(name, bytes_str(table_name((enum table)i))))
         i++;
     if (i == TABLE_COUNT || flags != WALK_NODE_TABLE) return E_UNSUPPORTED;
-    if (value.len != WALK_RECORD_BYTES) return E_CORRUPT;
+    if (value.len != WALK_RECORD_BYTES)
+        return file__bad(f, f->meta.main.root, "a table's record is damaged");
     struct walk_record r;
     walk__record(value.data, &r);
     bool none = r.root == WALK_ROOT_NONE;
-    if (r.flags != 0 || r.depth > WALK_DEPTH_MAX || none != (r.depth == 0)) return E_CORRUPT;
+    if (r.flags != 0 || r.depth > WALK_DEPTH_MAX || none != (r.depth == 0))
+        return file__bad(f, f->meta.main.root, "a table's record is damaged");
     f->table[i] = r;
     f->info.row_count[i] = r.rows;
     return 0;
@@ -228,8 +255,9 @@ static int read_tables(struct backend_file *f)
 {
     struct file_tree t;
     int rc = file__tree_init(&t, f, &f->meta.main);
+    uint64_t count = 0;
     if (rc == 0) rc = file__tree_seek(&t, BYTES_EMPTY);
-    while (rc == 0) {
+    for (; rc == 0; count++) {
         struct bytes name, value;
         uint16_t flags = 0;
         rc = file__tree_row(&t, &name, &value, &flags);
@@ -237,7 +265,13 @@ static int read_tables(struct backend_file *f)
         if (rc == 0) rc = file__tree_next(&t);
     }
     file__tree_deinit(&t);
-    return rc == E_NOTFOUND ? 0 : rc;
+    if (rc != E_NOTFOUND) return rc;
+    if (count != f->meta.main.rows)
+        return file__bad(f, f->meta.main.root, "the table's row count is wrong");
+    f->info.plain_bytes = tally_plain_bytes(&f->tally);
+    for (unsigned i = 0; f->info.format == 2 && i < TABLE_COUNT; i++)
+        f->info.row_count[i] = f->tally.table[i].rows;
+    return 0;
 }
 
 static int get_cache(struct backend_file *f)
@@ -247,7 +281,7 @@ static int get_cache(struct backend_file *f)
     return f->cache == NULL || f->cache_page == NULL ? E_NOMEM : 0;
 }
 
-static int open_state(struct backend_file *f, struct errmsg *em)
+static int open_state(struct backend_file *f, bool scans, struct errmsg *em)
 {
     struct disk_stat st;
     int rc = f->disk->file_stat(f->disk->arg, f->file, &st);
@@ -258,6 +292,7 @@ static int open_state(struct backend_file *f, struct errmsg *em)
     rc = walk__meta(f->disk, f->file, f->path, st.size_bytes, &f->meta, em);
     if (rc < 0) return rc;
     f->pages_in_file = st.size_bytes / f->meta.page_bytes;
+    f->info.format = 1;
     f->info.page_bytes = f->meta.page_bytes;
     f->info.page_count = f->meta.last_page + 1;
     f->info.txn_id = f->meta.txn_id;
@@ -265,6 +300,7 @@ static int open_state(struct backend_file *f, struct errmsg *em)
         f->table[i].root = WALK_ROOT_NONE;
     rc = get_cache(f);
     if (rc == 0) rc = read_tables(f);
+    if (rc == 0 && scans && f->info.format == 2) rc = file__scan_small_tables(f);
     if (rc == 0) return 0;
     const char *why = rc == E_UNSUPPORTED ? "not an etcd store" : err_text(rc);
     errmsg_set(em, "%s", f->fault.text[0] != 0 ? f->fault.text : "");
@@ -290,7 +326,7 @@ int backend_file_open(const struct backend_file_opts *o, struct backend_file **o
     if (rc < 0)
         errmsg_set(em, "%s: %s", o->path, err_text(rc));
     else
-        rc = open_state(f, em);
+        rc = open_state(f, !o->scans_itself, em);
     if (rc < 0) {
         backend_file_close(f);
         return rc;
@@ -335,6 +371,7 @@ static int size_of(void *arg, struct backend_size *out)
     const struct backend_file *f = arg;
     out->total_bytes = f->info.page_count * f->info.page_bytes;
     out->in_use_bytes = out->total_bytes;
+    out->plain_bytes = f->info.plain_bytes;
     return 0;
 }
 
@@ -349,5 +386,7 @@ struct backend backend_file_face(struct backend_file *f)
                             .seek = file__seek,
                             .next = file__next,
                             .size = size_of,
+                            .cursor_brief = file__cursor_brief,
+                            .fault = file__fault,
                             .arg = f};
 }

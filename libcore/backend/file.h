@@ -3,7 +3,7 @@
  * For tools. LMDB maps the file, so whoever goes through 8 GiB has 8 GiB in memory, and even a reader makes a lock
  * file beside it. This reader takes pages one by one through a small cache: memory is BACKEND_FILE_CACHE_PAGES pages,
  * and for each cursor a page and its longest value; nothing is written or made. Each page is checked by itself when it is
- * read; that the whole is sound only backend_walk() can tell, so run it before where that matters.
+ * read, and each row of format 2; that the whole is sound only backend_walk() can tell, so run it before where that matters.
  *
  * Differs from the contract in env/backend.h in one thing: spans of a cursor are valid until that cursor moves, spans of
  * get() until the next get() of the same transaction. */
@@ -27,16 +27,20 @@ struct backend_file_opts {
     const struct disk *disk;   /* outlives the handle */
     const char *path;          /* to open; for texts only when `file` is given. Copied. */
     struct disk_file *file;    /* an open file that stays the caller's, or NULL */
+    bool scans_itself;         /* the caller compares each table's digest, so opening need not */
 };
 
 struct backend_file_info {
+    unsigned format;
+    uint64_t plain_bytes; /* format 2: about what the rows take without compression */
     uint32_t page_bytes;
     uint64_t page_count; /* last used page + 1 */
     uint64_t txn_id;
     uint64_t row_count[TABLE_COUNT];
 };
 
-/* Opens the newest state of the file after a look at its meta pages and the list of its tables.
+/* Opens the newest state of the file after a look at its meta pages and the list of its tables. In format 2 it also
+ * verifies all tables but TABLE_KEY.
  *
  * Owner:   borrows `o` for the call, its alloc and disk until backend_file_close(); gives `*out`.
  * Thread:  one at a time; the file must not change while it is open.

@@ -3,6 +3,7 @@
 #define BACKEND_FILE_INT_H
 
 #include "backend/file.h"
+#include "backend/row.h"
 #include "backend/walk_int.h"
 #include "base/buf.h"
 
@@ -21,6 +22,7 @@ struct backend_file {
     struct walk_meta meta;
     struct walk_record table[TABLE_COUNT]; /* those that are lacking are empty */
     struct backend_file_info info;
+    struct tally tally; /* format 2 */
     uint64_t pages_in_file;
     uint8_t *cache;       /* page n lies in slot n % BACKEND_FILE_CACHE_PAGES */
     uint64_t read_until;  /* the page behind the last read */
@@ -59,7 +61,8 @@ int file__tree_next(struct file_tree *t);
 /* The row as it is stored; valid until the tree moves. */
 int file__tree_row(struct file_tree *t, struct bytes *key, struct bytes *value, uint16_t *flags);
 
-/* Notes damage and returns E_CORRUPT. */
+/* Both note damage and return E_CORRUPT. */
+int file__damaged(struct backend_file *f, const char *what);
 int file__bad(struct backend_file *f, uint64_t page, const char *why);
 
 /* --- file_cursor.c: the contract's functions -------------------------------------------------------- */
@@ -67,6 +70,13 @@ int file__bad(struct backend_file *f, uint64_t page, const char *why);
 int file__read_begin(void *arg, struct backend_read **out, struct errmsg *em);
 void file__read_end(struct backend_read *r);
 int file__get(struct backend_read *r, enum table t, struct bytes key, struct bytes *value);
+/* Like get(), but key and value are the stored ones of backend_key.h. */
+int file__find(struct backend_read *r, enum table t, struct bytes stored_key, struct bytes *value);
+/* Verifies all tables but TABLE_KEY. A stale page has rows with valid checksums, so a look-up would not notice it. A revision
+ * never changes, and cannot be stale. */
+int file__scan_small_tables(struct backend_file *f);
+const char *file__fault(struct backend_read *r);
+void file__cursor_brief(struct backend_cursor *c, const struct backend_brief **current);
 int file__cursor_open(struct backend_read *r, enum table t, struct backend_cursor **out);
 void file__cursor_close(struct backend_cursor *c);
 int file__seek(struct backend_cursor *c, struct bytes key, struct bytes *k, struct bytes *v);

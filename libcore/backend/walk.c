@@ -8,6 +8,7 @@
  *
  * Rejected: going through the file in page order (reads are sequential, but order and bounds of keys would
  * need a second pass); mmap (a file that gets shorter or a bad sector is then a signal, not an error). */
+#include "backend/row.h"
 #include "backend/walk_int.h"
 #include "base/assert.h"
 #include "base/endian.h"
@@ -34,6 +35,9 @@ struct walk {
 
     struct walk_record table[TABLE_COUNT];
     bool table_met[TABLE_COUNT];
+    struct tally tally;       /* format 2: as committed */
+    struct table_tally seen;  /* of the table at hand */
+    struct row_reader reader; /* has the format */
 
     uint8_t *pages; /* of the levels */
     size_t pages_bytes;
@@ -124,34 +128,54 @@ static int load_overflow(struct walk *w, const struct walk_node *n, uint64_t fir
 
 /* --- rows ------------------------------------------------------------------------------------------ */
 
-/* A row whose key or value is not as it stands in its node. */
-static int long_row(struct walk *w, enum table t, uint64_t page, const struct walk_node *n,
-                    bool wanted)
+/* Puts the file's name before the description of a failed read of rows. */
+static int rows_failed(struct walk *w, int rc, const struct errmsg *why)
 {
-    struct bytes value = bytes_of(n->value, (size_t)n->value_bytes), key = n->key;
-    if ((n->flags & WALK_NODE_BIG) != 0) {
-        int rc = load_overflow(w, n, endian_load_le64(n->value), &value);
-        if (rc < 0) return rc;
-    }
-    if (key.len == KEY_STORED_BYTES_MAX && backend__key_verify(n->key, value, &key, &value) < 0) {
-        return bad(w, page, "a long key does not match its row");
-    }
-    return wanted ? w->opts->row(w->opts->arg, t, key, value) : 0;
+    if (rc == E_NOMEM) return read_failed(w, rc);
+    errmsg_set(w->em, rc == E_CORRUPT ? "%s is damaged: %s" : "%s: %s", w->path, why->text);
+    return rc;
+}
+
+static bool is_wanted(const struct walk *w, enum table t)
+{
+    return w->opts->row != NULL && (w->opts->tables & 1u << t) != 0;
 }
 
 static int table_row(struct walk *w, const struct tree *t, uint64_t page, const struct walk_node *n)
 {
     if ((n->flags & WALK_NODE_TABLE) != 0) return bad(w, page, "a row is marked as a table");
-    bool wanted = w->opts->row != NULL && (w->opts->tables & 1u << t->table) != 0;
-    if (n->key.len == KEY_STORED_BYTES_MAX || (wanted && (n->flags & WALK_NODE_BIG) != 0))
-        return long_row(w, t->table, page, n, wanted);
-    if (!wanted) return 0;
-    return w->opts->row(w->opts->arg, t->table, n->key, bytes_of(n->value, (size_t)n->value_bytes));
+    bool wanted = is_wanted(w, t->table);
+    bool read = wanted || w->reader.format == 2 || n->key.len == KEY_STORED_BYTES_MAX;
+    struct record rec = {n->key, bytes_of(n->value, (size_t)n->value_bytes)};
+    struct errmsg why;
+    struct row row;
+    int rc = 0;
+    if (read && (n->flags & WALK_NODE_BIG) != 0)
+        rc = load_overflow(w, n, endian_load_le64(n->value), &rec.bytes);
+    if (rc < 0) return rc;
+    rc = row_read(&w->reader, rec, &row, &why);
+    if (rc <= 0) return rc < 0 ? rows_failed(w, rc, &why) : 0;
+    tally_add(&w->seen, &row);
+    struct bytes key = row.key, value = row.value.bytes;
+    if (key.len == KEY_STORED_BYTES_MAX && backend__key_verify(key, value, &key, &value) < 0) {
+        return bad(w, page, "a long key does not match its row");
+    }
+    return wanted ? w->opts->row(w->opts->arg, t->table, key, value) : 0;
+}
+
+static int tally_row(struct walk *w, const struct walk_node *n)
+{
+    struct errmsg why;
+    int rc =
+        tally_read(bytes_of(n->value, (size_t)n->value_bytes), w->meta.txn_id, &w->tally, &why);
+    w->reader.format = 2;
+    return rc < 0 ? rows_failed(w, rc, &why) : 0;
 }
 
 static int main_row(struct walk *w, const struct tree *t, uint64_t page, const struct walk_node *n)
 {
     (void)t;
+    if (n->flags == 0 && bytes_eq(n->key, bytes_str(TALLY_KEY))) return tally_row(w, n);
     unsigned i = 0;
     while (i < TABLE_COUNT && !bytes_eq(n->key, bytes_str(table_name((enum table)i))))
         i++;
@@ -334,11 +358,19 @@ static int walk_tree(struct walk *w, struct tree *t, uint64_t from)
 
 static int walk_table(struct walk *w, enum table table)
 {
-    if (!w->table_met[table]) return 0;
+    bool checked = w->reader.format == 2;
+    if (!w->table_met[table]) return checked ? bad(w, w->meta.main.root, "a table is missing") : 0;
     struct tree t = {.record = &w->table[table], .row = table_row, .table = table};
+    struct errmsg why;
+    w->seen = (struct table_tally){0, 0, 0};
+    w->reader.table = table;
+    w->reader.want = is_wanted(w, table) && !w->opts->brief ? ROW_WANT_VALUE : ROW_WANT_VERIFIED;
     int rc = walk_tree(w, &t, w->meta.main.root);
-    w->stats->row_count[table] = t.seen.rows;
-    return rc;
+    w->stats->row_count[table] = w->seen.rows;
+    if (rc != 0 || !checked) return rc;
+    rc = row_read_end(&w->reader, &why);
+    if (rc == 0) rc = tally_check(table, &w->tally.table[table], &w->seen, &why);
+    return rc < 0 ? rows_failed(w, rc, &why) : 0;
 }
 
 /* Name order, but the revisions last: see walk.h. */
@@ -382,6 +414,7 @@ static int get_memory(struct walk *w, uint64_t file_bytes)
 static int report(struct walk *w)
 {
     w->stats->txn_id = w->meta.txn_id;
+    w->stats->format = w->reader.format;
     w->stats->page_bytes = w->meta.page_bytes;
     w->stats->page_count = w->meta.last_page + 1;
     if (w->claimed_count == w->stats->page_count - 2) return 0;
@@ -420,10 +453,12 @@ int backend_walk_file(const struct disk *disk, struct disk_file *file, const cha
     w->opts = opts != NULL ? opts : &only_validate;
     w->stats = &counted;
     w->em = em;
+    row_reader_init(&w->reader, alloc);
     int rc = walk_all(w, disk, file);
     if (rc == 0 && w->opts->end != NULL) rc = w->opts->end(w->opts->arg);
     alloc_free(alloc, w->claimed, w->claimed_bytes);
     alloc_free(alloc, w->pages, w->pages_bytes);
+    row_reader_deinit(&w->reader);
     page_reader_deinit(&w->source);
     alloc_free(alloc, w, sizeof *w);
     if (rc == 0 && stats != NULL) *stats = counted;

@@ -2,13 +2,15 @@
  *
  * LMDB maps its file and believes it: one wrong page number is a crash or worse. So nothing is given to it that
  * this walk has not seen whole: both meta pages, then every page of the newest state exactly once (branches,
- * leaves, overflow runs, the list of free pages), every offset, size, count and the order of all keys.
+ * leaves, overflow runs, the list of free pages), every offset, size, count and the order of all keys. In
+ * format 2 it also verifies the checksum of every record, and each table's count and digest when the table ends.
  *
  * Iterative; memory is one bit per page, one page per tree level, a few read windows, and the largest value that
  * is handed out. Reads go through `struct disk` in windows that double while they are sequential. */
 #ifndef BACKEND_WALK_H
 #define BACKEND_WALK_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/alloc.h"
@@ -28,10 +30,12 @@ struct walk_opts {
     int (*end)(void *arg);
     void *arg;
     uint32_t tables; /* whose rows are handed out: bits 1 << enum table */
+    bool brief;      /* values of TABLE_KEY may lack their field `value`; nothing is decompressed */
 };
 
 struct walk_stats {
     uint64_t txn_id; /* of the state walked */
+    unsigned format;
     uint32_t page_bytes;
     uint64_t page_count; /* last used page + 1 */
     uint64_t free_count; /* pages that the free list names */

@@ -15,8 +15,9 @@ static int tables_rewind(void *arg, size_t bucket, struct errmsg *em)
     while (t->overlay_at < t->overlay_count && t->overlay[t->overlay_at].table < t->table)
         t->overlay_at++;
     int rc = t->backend->cursor_open(t->read, t->table, &t->cursor);
-    if (rc < 0) errmsg_set(em, "cannot read the store: %s", err_text(rc));
-    return rc;
+    if (rc < 0) return backend_read_failed(t->backend, t->read, rc, em);
+    t->brief = t->lengths_only ? backend_cursor_brief(t->backend, t->cursor) : NULL;
+    return 0;
 }
 
 /* Makes the store's next row wait, if there is one. */
@@ -27,6 +28,8 @@ static int hold(struct bbolt_tables *t)
                       : t->backend->seek(t->cursor, BYTES_EMPTY, &t->held_key, &t->held_value);
     t->begun = true;
     t->held = rc == 0;
+    if (t->held && t->brief != NULL && !t->brief->in_place)
+        t->held_value = (struct bytes){.data = NULL, .len = t->brief->whole_bytes};
     return rc == E_NOTFOUND ? 0 : rc;
 }
 
@@ -42,10 +45,7 @@ static int tables_next(void *arg, struct bytes *key, struct bytes *value, struct
     struct bbolt_tables *t = arg;
     for (;;) {
         int rc = hold(t);
-        if (rc < 0) {
-            errmsg_set(em, "cannot read the store: %s", err_text(rc));
-            return rc;
-        }
+        if (rc < 0) return backend_read_failed(t->backend, t->read, rc, em);
         const struct bbolt_overlay *o = laid_over(t);
         int order = o == NULL ? 1 : t->held ? bytes_cmp(o->key, t->held_key) : -1;
         if (order > 0) {
@@ -73,7 +73,8 @@ void bbolt_tables_init(struct bbolt_tables *t, const struct backend *b, struct b
                                       .names = t->names,
                                       .rewind = tables_rewind,
                                       .next = tables_next,
-                                      .arg = t};
+                                      .arg = t,
+                                      .lengths_only = &t->lengths_only};
 }
 
 void bbolt_tables_deinit(struct bbolt_tables *t)

@@ -276,6 +276,7 @@ static int begin_bucket(struct bbolt_writer *w, struct errmsg *em)
     w->rows = 0;
     w->row_bytes = 0;
     w->begun = true;
+    if (w->source->lengths_only != NULL) *w->source->lengths_only = !w->emitting;
     return w->source->rewind(w->source->arg, w->bucket, em);
 }
 

@@ -31,6 +31,8 @@ struct bbolt_source {
     /* The next row of that bucket; E_NOTFOUND behind the last. Spans are valid until the next call. */
     int (*next)(void *arg, struct bytes *key, struct bytes *value, struct errmsg *em);
     void *arg;
+    /* May be NULL. The writer sets it before a rewind when values need only have their length, and no data. */
+    bool *lengths_only;
 };
 
 /* A row in place of (or beside) one of a store. */
@@ -52,7 +54,9 @@ struct bbolt_tables {
     size_t overlay_count;
 
     /* where it stands */
-    struct backend_cursor *cursor; /* NULL: before the first rewind */
+    struct backend_cursor *cursor;     /* NULL: before the first rewind */
+    const struct backend_brief *brief; /* of the cursor, while only lengths are wanted */
+    bool lengths_only;
     enum table table;
     size_t overlay_at;
     bool begun; /* the cursor was sought */

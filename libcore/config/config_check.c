@@ -272,6 +272,19 @@ static int check_io_threads(const struct config *c, struct errmsg *em)
     return E_CONFIG;
 }
 
+static int check_store(const struct config *c, struct errmsg *em)
+{
+    const char *codec = c->store_compression;
+    if (c->store_format != 1 && c->store_format != 2) {
+        errmsg_set(em, "--store-format=%" PRIu64 " is not supported; use 1 or 2", c->store_format);
+    } else if (strcmp(codec, "zstd") != 0 && strcmp(codec, "none") != 0) {
+        errmsg_set(em, "--store-compression=\"%s\" is not supported; use zstd or none", codec);
+    } else {
+        return 0;
+    }
+    return E_CONFIG;
+}
+
 static int limit_size(struct config *c, const char *flag, uint64_t *value, uint64_t max)
 {
     uint64_t given = *value;
@@ -382,7 +395,7 @@ static int check_all(const struct config *c, struct errmsg *em)
         check_phases,      check_all_urls,     check_cors,       check_fallback,
         config__check_log, check_times,        check_advertised, config__check_gates,
         check_compaction,  config__check_tls,  check_discovery,  check_tracing,
-        check_io_threads,  check_memory_limit, check_learners};
+        check_io_threads,  check_memory_limit, check_learners,   check_store};
     int rc = 0;
     for (size_t i = 0; i < sizeof CHECKS / sizeof *CHECKS && rc == 0; i++)
         rc = CHECKS[i](c, em);

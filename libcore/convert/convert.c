@@ -155,7 +155,7 @@ static int fill_lmdb(const struct convert_opts *o, struct convert_source *s, str
                      struct convert_result *result, struct errmsg *em)
 {
     struct pusher p = {.o = o, .result = result, .em = em};
-    int rc = backend_build_new(o->alloc, o->disk, file, &p.build);
+    int rc = backend_build_new(o->alloc, o->disk, file, o->encoding, &p.build);
     if (rc == 0) rc = convert__source_walk(o, s, push, &p, true, NULL, em);
     if (rc == 0) rc = push_rest(&p);
     if (rc == 0) rc = backend_build_end(p.build, em);

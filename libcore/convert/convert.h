@@ -11,6 +11,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "backend/encoding.h"
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "base/errmsg.h"
@@ -29,6 +30,7 @@ struct convert_opts {
      * row out. */
     const struct bbolt_overlay *overlay;
     size_t overlay_count;
+    enum backend_encoding encoding; /* of a new LMDB file */
 };
 
 enum convert_kind {
@@ -48,7 +50,7 @@ int convert_kind(const struct disk *disk, const char *path, enum convert_kind *o
 /* What came over. */
 struct convert_result {
     uint64_t row_count[TABLE_COUNT];
-    uint64_t bytes; /* size of the new file */
+    uint64_t bytes; /* size of the new file; of a dry run, an estimate or 0 */
 };
 
 /* Either kind to LMDB, in one pass. `to` must not exist; on an error it does not. It gets permissions, and

@@ -8,6 +8,7 @@
  * log locked; that lock is taken here for the whole time. */
 #include <stdio.h>
 
+#include "backend/file.h"
 #include "backend/walk.h"
 #include "base/assert.h"
 #include "base/err.h"
@@ -160,6 +161,8 @@ static int try_source(struct job *j, const char *from)
     int rc = convert__source_open(j->base, from, &s, j->em);
     if (rc < 0) return rc;
     rc = convert__source_walk(j->base, &s, NULL, NULL, true, NULL, j->em);
+    if (s.lmdb != NULL && j->result != NULL)
+        j->result->bytes = backend_file_info(s.lmdb)->plain_bytes;
     convert__source_close(&s);
     return rc;
 }

@@ -178,6 +178,8 @@ static int lmdb_rows(struct walking *w)
     int rc = face->read_begin(face->arg, &read, w->em);
     for (unsigned t = 0; t < TABLE_COUNT && rc == 0; t++)
         rc = table_rows(w, read, (enum table)t);
+    if (rc < 0 && backend_file_fault(w->s->lmdb)[0] != '\0')
+        (void)backend_read_failed(face, read, rc, w->em);
     if (read != NULL) face->read_end(read);
     return rc;
 }

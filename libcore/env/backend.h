@@ -34,7 +34,21 @@ struct backend_cursor; /* inside a read transaction */
 struct backend_size {
     uint64_t total_bytes;  /* last used page x page size; what quotas and dbSize compare */
     uint64_t in_use_bytes; /* the same without free pages */
+    uint64_t plain_bytes;  /* about what would be in use without compression; 0: not known */
 };
+
+/* A value of TABLE_KEY as far as it can be had without decompression. */
+struct backend_brief {
+    struct bytes bytes; /* the KeyValue; it may lack its field `value` */
+    size_t whole_bytes; /* with that field */
+    uint32_t whole_crc; /* the CRC-32C of those bytes, unless `in_place` */
+    bool in_place; /* `bytes` lacks nothing, and is valid as long as values of other tables are */
+};
+
+static inline struct backend_brief backend_brief_of(struct bytes whole)
+{
+    return (struct backend_brief){.bytes = whole, .whole_bytes = whole.len, .in_place = true};
+}
 
 struct backend {
     /* --- write side: the backend thread only --- */
@@ -56,19 +70,38 @@ struct backend {
     /* E_BUSY: too many read transactions at once, try later; E_NOMEM. */
     int (*read_begin)(void *arg, struct backend_read **out, struct errmsg *em);
     void (*read_end)(struct backend_read *r);
-    /* E_NOTFOUND when absent. `*value` is valid until read_end(). */
+    /* E_NOTFOUND when absent; E_CORRUPT the row is damaged; E_NOMEM. `*value` is valid until read_end(), but one of
+     * TABLE_KEY, which may have been decompressed, only until the transaction's next get() or get_brief(). */
     int (*get)(struct backend_read *r, enum table t, struct bytes key, struct bytes *value);
     /* Cursors are closed before read_end(). */
     int (*cursor_open)(struct backend_read *r, enum table t, struct backend_cursor **out);
     void (*cursor_close)(struct backend_cursor *c);
     /* To the first key >= `key` (empty: the first of all), then on; E_NOTFOUND behind the last, and again
-     * after that. next() follows a seek(). Either of `k` and `v` may be NULL. Spans are valid until read_end(). */
+     * after that. next() follows a seek(). Either of `k` and `v` may be NULL. Spans are valid until read_end(),
+     * but those of TABLE_KEY only until the cursor moves or is closed. Errors as get(); a scan of a whole table
+     * also ends with E_CORRUPT if its rows are not all those that were committed. */
     int (*seek)(struct backend_cursor *c, struct bytes key, struct bytes *k, struct bytes *v);
     int (*next)(struct backend_cursor *c, struct bytes *k, struct bytes *v);
 
     int (*size)(void *arg, struct backend_size *out); /* any thread; of the last committed state */
+
+    /* --- optional, may be NULL: call them through the functions below --- */
+    int (*get_brief)(struct backend_read *r, struct bytes key, struct backend_brief *out);
+    void (*cursor_brief)(struct backend_cursor *c, const struct backend_brief **current);
+    const char *(*fault)(struct backend_read *r);
     void *arg;
 };
+
+/* Like get() on TABLE_KEY, but decompresses nothing. */
+int backend_get_brief(const struct backend *b, struct backend_read *r, struct bytes key,
+                      struct backend_brief *out);
+
+/* Lets a cursor that has not moved yet give brief values. Returns where it describes the row that it
+ * gave last, valid until it is closed, or NULL if its values are always whole. */
+const struct backend_brief *backend_cursor_brief(const struct backend *b, struct backend_cursor *c);
+
+/* Describes the error `rc` of a read in `r`; for damage, with file, table and row. Returns `rc`. */
+int backend_read_failed(const struct backend *b, struct backend_read *r, int rc, struct errmsg *em);
 
 /* The bucket's name upstream: "alarm", "authRoles", ... Static storage. */
 const char *table_name(enum table t);

@@ -128,7 +128,7 @@ int mvcc_write_put(struct mvcc *m, struct bytes key, struct bytes value, int64_t
 /* The newest row of `key`, the entry's own changes included. Errors: E_NOTFOUND. */
 int mvcc_write_get(const struct mvcc *m, struct bytes key, struct mvcc_row *out);
 
-/* The stored KeyValue of a row from mvcc_write_get(). `*kv` is valid until mvcc_entry_seal(). Errors: of the backend;
+/* The stored KeyValue of a row from mvcc_write_get(). `*kv` is valid until the next call or mvcc_entry_seal(). Errors: of the backend;
  * E_CORRUPT the backend does not have the row. */
 int mvcc_write_kv(struct mvcc *m, const struct mvcc_row *row, struct bytes *kv, struct errmsg *em);
 

@@ -131,30 +131,32 @@ static void list_batch(struct mvcc_compact *c, const struct mvcc_batch *b)
         }
         /* A configured limit paces the reading too, so it counts the rows that stay. */
         c->charged += !kept || c->m->portion_rows != 0;
-        c->crc = mvcc__hash_row(c->crc, row, c->prev, kept || c->keep.empty);
+        c->crc = mvcc__hash_row(c->crc, b, i, c->prev, kept || c->keep.empty);
         c->next = (struct mvcc_rev){row->rev.main, row->rev.sub + 1};
     }
 }
 
-static int list_rows(struct mvcc_compact *c, struct backend_cursor *cur, size_t rows_max,
-                     struct errmsg *em)
+/* Decompresses nothing: a compressed row brings the checksum of its bytes along. */
+static int list_rows(struct mvcc_compact *c, struct backend_cursor *cur, struct mvcc_batch *b,
+                     size_t rows_max, struct errmsg *em)
 {
-    struct mvcc_batch b;
+    const struct backend_brief *brief = backend_cursor_brief(c->m->backend, cur);
     uint8_t key[REV_KEY_TOMB_BYTES];
     struct bytes k, v;
     int rc = c->m->backend->seek(cur, mvcc__rev_key(c->next.main, c->next.sub, false, key), &k, &v);
     size_t done = 0;
     while (rc == 0 && done < rows_max && c->charged < portion_max(c)) {
         size_t room = portion_room(c);
-        b.count = 0;
-        while (rc == 0 && b.count < room) {
-            rc = mvcc__batch_add(&b, k, v, c->rev, em);
+        mvcc__batch_reset(b);
+        while (rc == 0 && mvcc__batch_takes(b, room)) {
+            const struct backend_brief kv = brief != NULL ? *brief : backend_brief_of(v);
+            rc = mvcc__batch_add(b, k, &kv, c->rev, em);
             if (rc == 0) rc = c->m->backend->next(cur, &k, &v);
         }
         if (rc < 0 && rc != E_NOTFOUND) return rc;
-        mvcc__batch_look_up(c->m, &b, c->rev, c->rev);
-        list_batch(c, &b);
-        done += b.count;
+        mvcc__batch_look_up(c->m, b, c->rev, c->rev);
+        list_batch(c, b);
+        done += b->count;
     }
     /* As upstream, the last portion is the first one that is not full. */
     if (rc == E_NOTFOUND) return c->charged == portion_max(c);
@@ -170,8 +172,14 @@ static int list_through(struct mvcc_compact *c, size_t rows_max, struct errmsg *
     if (rc < 0) return rc;
     rc = b->cursor_open(r, TABLE_KEY, &cur);
     if (rc == 0) {
-        rc = list_rows(c, cur, rows_max, em);
+        struct mvcc_batch batch;
+        struct errmsg why = {""}; /* of a row that does not parse */
+        mvcc__batch_init(&batch, c->m->alloc);
+        rc = list_rows(c, cur, &batch, rows_max, &why);
+        mvcc__batch_deinit(&batch);
         b->cursor_close(cur);
+        if (rc < 0) (void)backend_read_failed(b, r, rc, em);
+        if (why.text[0] != '\0') errmsg_set(em, "%s", why.text);
     }
     b->read_end(r);
     return rc;

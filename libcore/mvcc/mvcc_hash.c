@@ -9,8 +9,41 @@
 
 /* --- shared with the lister --- */
 
-int mvcc__batch_add(struct mvcc_batch *b, struct bytes k, struct bytes v, int64_t rev_max,
-                    struct errmsg *em)
+void mvcc__batch_init(struct mvcc_batch *b, const struct alloc *alloc)
+{
+    b->count = 0;
+    buf_init(&b->bytes, alloc, SIZE_MAX);
+}
+
+void mvcc__batch_deinit(struct mvcc_batch *b)
+{
+    buf_deinit(&b->bytes);
+}
+
+void mvcc__batch_reset(struct mvcc_batch *b)
+{
+    b->count = 0;
+    buf_reset(&b->bytes);
+}
+
+/* Joining a checksum to the hash costs as much as hashing some kilobytes, so short rows are copied whole. */
+static int batch_keep(struct mvcc_batch *b, struct mvcc_batch_row *row,
+                      const struct backend_brief *v, struct bytes key)
+{
+    enum { SHORT_BYTES_MAX = 4096 };
+    row->copied = v->in_place && v->bytes.len <= SHORT_BYTES_MAX;
+    row->kv_at = row->key_at = b->bytes.len;
+    row->kv_bytes = v->whole_bytes;
+    row->key_bytes = key.len;
+    if (row->copied && key.len > 0) row->key_at += (size_t)(key.data - v->bytes.data);
+    if (!row->copied) row->kv_crc = v->in_place ? crc32c(v->bytes) : v->whole_crc;
+    /* One byte more, so that even an empty row has an address. */
+    int rc = buf_reserve(&b->bytes, 1);
+    return rc < 0 ? rc : buf_put_bytes(&b->bytes, row->copied ? v->bytes : key);
+}
+
+int mvcc__batch_add(struct mvcc_batch *b, struct bytes k, const struct backend_brief *v,
+                    int64_t rev_max, struct errmsg *em)
 {
     ASSERT(b->count < MVCC_BATCH_ROWS);
     struct mvcc_batch_row *row = &b->rows[b->count];
@@ -20,13 +53,13 @@ int mvcc__batch_add(struct mvcc_batch *b, struct bytes k, struct bytes v, int64_
         return E_CORRUPT;
     }
     if (row->rev.main > rev_max) return E_NOTFOUND;
-    if (pb_kv_decode(v, &kv) < 0) {
+    if (pb_kv_decode(v->bytes, &kv) < 0) {
         errmsg_set(em, "table \"key\": revision %lld,%u is not a valid KeyValue",
                    (long long)row->rev.main, row->rev.sub);
         return E_CORRUPT;
     }
-    row->key = kv.key;
-    row->kv = v;
+    int rc = batch_keep(b, row, v, kv.key);
+    if (rc < 0) return rc;
     row->kept = false;
     b->count++;
     return 0;
@@ -38,21 +71,24 @@ void mvcc__batch_look_up(struct mvcc *m, struct mvcc_batch *b, int64_t rev, int6
     for (size_t i = 0; i < b->count; i++) {
         struct mvcc_batch_row *row = &b->rows[i];
         if (row->tomb || row->rev.main > below) continue;
-        const struct mvcc_item *it = mvcc__tree_get(&m->tree, row->key);
+        const struct mvcc_item *it =
+            mvcc__tree_get(&m->tree, bytes_of(b->bytes.data + row->key_at, row->key_bytes));
         row->kept = it != NULL && mvcc__item_is_newest(it, rev, row->rev.main, row->rev.sub);
     }
     mvcc__read_unlock(m);
 }
 
-uint32_t mvcc__hash_row(uint32_t crc, const struct mvcc_batch_row *row, int64_t compact_rev,
+uint32_t mvcc__hash_row(uint32_t crc, const struct mvcc_batch *b, size_t i, int64_t compact_rev,
                         bool kept)
 {
+    const struct mvcc_batch_row *row = &b->rows[i];
     if (row->rev.main <= compact_rev && !kept) return crc;
     if (row->rev.main == compact_rev && row->tomb) return crc;
     uint8_t key[REV_KEY_TOMB_BYTES];
     struct bytes k = mvcc__rev_key(row->rev.main, row->rev.sub, row->tomb, key);
     crc = crc32c_update(crc, k.data, k.len);
-    return crc32c_update(crc, row->kv.data, row->kv.len);
+    if (!row->copied) return crc32c_combine(crc, row->kv_crc, row->kv_bytes);
+    return crc32c_update(crc, b->bytes.data + row->kv_at, row->kv_bytes);
 }
 
 int mvcc__keep_scan(struct mvcc *m, struct mvcc_keep *k, size_t keys_max)
@@ -113,27 +149,27 @@ int mvcc_hash_open(struct mvcc *m, int64_t rev, struct mvcc_hash *out)
 }
 
 /* One batch of rows; E_NOTFOUND when they are at an end. */
-static int hash_batch(struct mvcc_hash *h, struct errmsg *em, size_t *done)
+static int hash_batch(struct mvcc_hash *h, struct mvcc_batch *b, struct errmsg *em, size_t *done)
 {
-    struct mvcc_batch b;
-    b.count = 0;
     int rc = 0;
-    while (rc == 0 && b.count < MVCC_BATCH_ROWS) {
+    mvcc__batch_reset(b);
+    while (rc == 0 && mvcc__batch_takes(b, MVCC_BATCH_ROWS)) {
         struct mvcc_change c;
         uint8_t key[REV_KEY_TOMB_BYTES];
         rc = mvcc_history_next(&h->h, &c, em);
         if (rc < 0) break;
-        rc = mvcc__batch_add(&b, mvcc__rev_key(c.main, c.sub, c.deletion, key), c.kv, c.main, em);
+        const struct backend_brief kv = backend_brief_of(c.kv);
+        rc = mvcc__batch_add(b, mvcc__rev_key(c.main, c.sub, c.deletion, key), &kv, c.main, em);
     }
     if (rc < 0 && rc != E_NOTFOUND) return rc;
-    bool need = b.count > 0 && b.rows[0].rev.main <= h->answer.compact_rev;
+    bool need = b->count > 0 && b->rows[0].rev.main <= h->answer.compact_rev;
     /* With an empty keep set every row counts, but not those that an unfinished compaction has yet
      * to delete: the hash must not depend on how far this member has got with it. */
     int64_t kept_at = h->keep.empty ? h->answer.compact_rev : h->v.rev;
-    if (need) mvcc__batch_look_up(h->v.m, &b, kept_at, h->answer.compact_rev);
-    for (size_t i = 0; i < b.count; i++)
-        h->crc = mvcc__hash_row(h->crc, &b.rows[i], h->answer.compact_rev, b.rows[i].kept);
-    *done += b.count;
+    if (need) mvcc__batch_look_up(h->v.m, b, kept_at, h->answer.compact_rev);
+    for (size_t i = 0; i < b->count; i++)
+        h->crc = mvcc__hash_row(h->crc, b, i, h->answer.compact_rev, b->rows[i].kept);
+    *done += b->count;
     return rc;
 }
 
@@ -145,9 +181,12 @@ int mvcc_hash_step(struct mvcc_hash *h, size_t rows_max, struct errmsg *em)
         rc = mvcc__keep_scan(h->v.m, &h->keep, rows_max);
         return rc < 0 ? rc : 1;
     }
+    struct mvcc_batch b;
+    mvcc__batch_init(&b, h->v.m->alloc);
     for (size_t done = 0; rc == 0 && done < rows_max;) {
-        rc = hash_batch(h, em, &done);
+        rc = hash_batch(h, &b, em, &done);
     }
+    mvcc__batch_deinit(&b);
     if (rc < 0 && rc != E_NOTFOUND) return rc;
     if (mvcc__pin_broken(h->v.pin)) return E_INTR;
     h->answer.hash = h->crc;

@@ -50,7 +50,18 @@ static int backend_row(struct mvcc_history *h, struct bytes *k, struct bytes *v,
     if (rc < 0) return rc;
     h->positioned = true;
     uint8_t key[REV_KEY_TOMB_BYTES];
-    return b->seek(h->cursor, mvcc__rev_key(h->from, 0, false, key), k, v);
+    return b->seek(h->cursor, h->from == 0 ? BYTES_EMPTY : mvcc__rev_key(h->from, 0, false, key), k,
+                   v);
+}
+
+/* A history from the beginning is a hash's. It reads on to the end of the table, where the backend
+ * finds out whether a row was missing. */
+static int backend_finish(struct mvcc_history *h, int rc, struct errmsg *em)
+{
+    const struct backend *b = h->v->m->backend;
+    while (rc == 0 && h->from == 0)
+        rc = b->next(h->cursor, NULL, NULL);
+    return rc < 0 && rc != E_NOTFOUND ? backend_read_failed(b, h->v->read, rc, em) : 0;
 }
 
 static void backend_done(struct mvcc_history *h)
@@ -71,7 +82,7 @@ static int from_backend(struct mvcc_history *h, struct mvcc_change *out, struct 
     struct mvcc_rev rev;
     bool tomb;
     int rc = backend_row(h, &k, &v, em);
-    if (rc < 0 && rc != E_NOTFOUND) return rc;
+    if (rc < 0 && rc != E_NOTFOUND) return h->positioned ? backend_finish(h, rc, em) : rc;
     if (rc == 0 && mvcc__rev_parse(k, &rev, &tomb) < 0) {
         errmsg_set(em, "table \"key\": a key of %zu bytes is not a valid revision", k.len);
         return E_CORRUPT;
@@ -79,6 +90,8 @@ static int from_backend(struct mvcc_history *h, struct mvcc_change *out, struct 
     bool over = rc == E_NOTFOUND || rev.main > h->to ||
                 (runs && !mvcc__rev_less(rev.main, rev.sub, first.main, first.sub));
     if (over) {
+        rc = backend_finish(h, rc, em);
+        if (rc < 0) return rc;
         backend_done(h);
         return next_stage(h);
     }

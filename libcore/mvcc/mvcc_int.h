@@ -12,6 +12,7 @@
 #include <stdatomic.h>
 
 #include "base/assert.h"
+#include "base/buf.h"
 #include "base/endian.h"
 #include "base/err.h"
 #include "base/limits.h"
@@ -90,7 +91,8 @@ struct mvcc {
     _Atomic int64_t compacted;
     _Atomic int64_t now_ms;
     _Atomic size_t run_bytes;
-    atomic_uint value_sorts; /* under way */
+    atomic_uint value_sorts;     /* under way */
+    _Atomic size_t copied_bytes; /* of the rows that suspended views keep */
     struct mvcc_tree tree;
     struct mvcc_pair *pair;
     struct mvcc_pair *next_pair; /* for the retirement, so that it cannot fail */
@@ -171,31 +173,54 @@ int mvcc__view_open_hash(struct mvcc *m, int64_t rev, struct mvcc_view *out);
 
 /* --- batches of rows, for hashes and the lister (mvcc_hash.c) --- */
 
-enum { MVCC_BATCH_ROWS = 64 };
+enum { MVCC_BATCH_ROWS = 64, MVCC_BATCH_BYTES = 256 * 1024 };
 
 struct mvcc_batch_row {
     struct mvcc_rev rev;
     bool tomb;
-    bool kept; /* set by the look-up: the newest of its key, no deletion */
-    struct bytes key;
-    struct bytes kv;
+    bool kept;   /* set by the look-up: the newest of its key, no deletion */
+    bool copied; /* the KeyValue is at `kv_at`; otherwise `kv_crc` stands for it */
+    uint32_t kv_crc;
+    size_t key_at, key_bytes, kv_at, kv_bytes; /* places in the batch's `bytes` */
 };
 
+/* Rows with copies of what is needed of them, since a cursor's spans end when it moves. */
 struct mvcc_batch {
     size_t count;
+    struct buf bytes;
     struct mvcc_batch_row rows[MVCC_BATCH_ROWS];
 };
 
-/* Errors: E_NOTFOUND the row is above `rev_max` (not added); E_CORRUPT. */
-int mvcc__batch_add(struct mvcc_batch *b, struct bytes k, struct bytes v, int64_t rev_max,
-                    struct errmsg *em);
+void mvcc__batch_init(struct mvcc_batch *b, const struct alloc *alloc);
+void mvcc__batch_deinit(struct mvcc_batch *b);
+void mvcc__batch_reset(struct mvcc_batch *b);
+/* True while it has fewer than `rows_max` rows, and not too many bytes. */
+static inline bool mvcc__batch_takes(const struct mvcc_batch *b, size_t rows_max)
+{
+    return b->count < rows_max && b->bytes.len < MVCC_BATCH_BYTES;
+}
+/* Errors: E_NOTFOUND the row is above `rev_max` (not added); E_CORRUPT; E_NOMEM. */
+int mvcc__batch_add(struct mvcc_batch *b, struct bytes k, const struct backend_brief *v,
+                    int64_t rev_max, struct errmsg *em);
 /* Sets `kept` of the rows at or below `below`, as seen at `rev`, in one hold of the lock. */
 void mvcc__batch_look_up(struct mvcc *m, struct mvcc_batch *b, int64_t rev, int64_t below);
 /* Continues the hash with a row that is not above the hashed revision. */
-uint32_t mvcc__hash_row(uint32_t crc, const struct mvcc_batch_row *row, int64_t compact_rev,
+uint32_t mvcc__hash_row(uint32_t crc, const struct mvcc_batch *b, size_t i, int64_t compact_rev,
                         bool kept);
 /* Looks on for a member of the keep set; `known` when settled. Errors: E_NOMEM. */
 int mvcc__keep_scan(struct mvcc *m, struct mvcc_keep *k, size_t keys_max);
+
+/* --- the values of a sort by value (mvcc_values.c) --- */
+
+/* Gives room for `count` rows, or NULL. Borrows `v`, which must keep its read transaction. */
+struct mvcc_values *mvcc__values_new(struct mvcc_view *v, size_t count);
+void mvcc__values_free(struct mvcc_values *s); /* NULL is allowed */
+/* Notes the value of `rows[i]`. Returns its cost, in rows of a slice. Errors: as mvcc_view_kv(). */
+int mvcc__values_load(struct mvcc_values *s, const struct mvcc_row *rows, size_t i,
+                      struct errmsg *em);
+/* Compares the values of two loaded rows into `*order`. Returns as mvcc__values_load(). */
+int mvcc__values_cmp(struct mvcc_values *s, const struct mvcc_row *rows, size_t x, size_t y,
+                     int *order, struct errmsg *em);
 
 /* Frees what is left of a load. */
 void mvcc__load_free(struct mvcc *m);

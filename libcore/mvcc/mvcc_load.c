@@ -395,6 +395,7 @@ static int load_rows(struct mvcc *m, struct backend_read *r, struct errmsg *em)
     int rc = m->backend->cursor_open(r, TABLE_KEY, &c);
     if (rc < 0) return rc;
     struct bytes k, v;
+    (void)backend_cursor_brief(m->backend, c);
     rc = m->backend->seek(c, BYTES_EMPTY, &k, &v);
     while (rc == 0) {
         rc = mvcc_load_row(m, k, v, em);

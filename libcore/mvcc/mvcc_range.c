@@ -12,7 +12,6 @@
  * A window spares the memory of a long answer: the rows of a slice are let go when the next ones want their room, and a second
  * walk finds them once more. The pin of the view keeps what the first one saw. */
 #include "mvcc/mvcc_int.h"
-#include "pb/kv.h"
 
 static bool range_filters(const struct mvcc_range_opts *o)
 {
@@ -58,7 +57,7 @@ static void turn_end(struct mvcc_range *r)
 static void sort_free(struct mvcc_range *r)
 {
     const struct alloc *a = r->v->m->alloc;
-    alloc_free(a, r->values, r->perm_cap * sizeof *r->values);
+    mvcc__values_free(r->values);
     alloc_free(a, r->perm, r->perm_cap * sizeof *r->perm);
     alloc_free(a, r->spare, r->perm_cap * sizeof *r->spare);
     r->values = NULL;
@@ -194,11 +193,11 @@ static int sort_begin(struct mvcc_range *r)
     if (r->perm_cap == 0) {
         uint32_t *perm = alloc_new(a, n * sizeof *perm);
         uint32_t *spare = alloc_new(a, n * sizeof *spare);
-        struct bytes *values = by_value ? alloc_new(a, n * sizeof *values) : NULL;
+        struct mvcc_values *values = by_value ? mvcc__values_new(r->v, n) : NULL;
         if (perm == NULL || spare == NULL || (by_value && values == NULL)) {
             alloc_free(a, perm, n * sizeof *perm);
             alloc_free(a, spare, n * sizeof *spare);
-            alloc_free(a, values, n * sizeof *values);
+            mvcc__values_free(values);
             return E_NOMEM;
         }
         r->perm = perm;
@@ -217,17 +216,10 @@ static int sort_begin(struct mvcc_range *r)
 
 static int range_values(struct mvcc_range *r, size_t rows_max, struct errmsg *em)
 {
-    for (; rows_max > 0 && r->at < r->fetched; rows_max--, r->at++) {
-        struct bytes stored;
-        struct pb_kv kv;
-        int rc = mvcc_view_kv(r->v, &r->rows[r->at], &stored, em);
-        if (rc < 0) return rc;
-        if (pb_kv_decode(stored, &kv) < 0) {
-            errmsg_set(em, "revision %lld,%u is not a valid KeyValue",
-                       (long long)r->rows[r->at].mod, r->rows[r->at].sub);
-            return E_CORRUPT;
-        }
-        r->values[r->at] = kv.value;
+    for (size_t done = 0; done < rows_max && r->at < r->fetched; r->at++) {
+        int cost = mvcc__values_load(r->values, r->rows, r->at, em);
+        if (cost < 0) return cost;
+        done += (size_t)cost;
     }
     if (r->at == r->fetched) {
         r->state = MVCC_RANGE_SORT;
@@ -241,47 +233,51 @@ static int cmp_i64(int64_t a, int64_t b)
     return (a > b) - (a < b);
 }
 
-static int rows_cmp(const struct mvcc_range *r, uint32_t x, uint32_t y)
+/* Returns the cost of the comparison, in rows of a slice. */
+static int rows_cmp(const struct mvcc_range *r, uint32_t x, uint32_t y, int *order,
+                    struct errmsg *em)
 {
     const struct mvcc_row *a = &r->rows[x], *b = &r->rows[y];
     switch (r->o.target) {
-    case MVCC_SORT_KEY: return cmp_i64(x, y);
-    case MVCC_SORT_VERSION: return cmp_i64(a->version, b->version);
-    case MVCC_SORT_CREATE: return cmp_i64(a->create, b->create);
-    case MVCC_SORT_MOD: return cmp_i64(a->mod, b->mod);
-    case MVCC_SORT_VALUE: return bytes_cmp(r->values[x], r->values[y]);
+    case MVCC_SORT_KEY: *order = cmp_i64(x, y); break;
+    case MVCC_SORT_VERSION: *order = cmp_i64(a->version, b->version); break;
+    case MVCC_SORT_CREATE: *order = cmp_i64(a->create, b->create); break;
+    case MVCC_SORT_MOD: *order = cmp_i64(a->mod, b->mod); break;
+    case MVCC_SORT_VALUE: return mvcc__values_cmp(r->values, r->rows, x, y, order, em);
+    }
+    return 1;
+}
+
+/* Goes on merging the two sorted pieces of `width` around `r->at` into the spare array, until they are merged or `*done`
+ * reaches `rows_max`. */
+static int merge_pair(struct mvcc_range *r, size_t rows_max, size_t *done, struct errmsg *em)
+{
+    size_t n = r->fetched, lo = r->at - r->at % (2 * r->width);
+    size_t mid = n - lo > r->width ? lo + r->width : n;
+    size_t hi = n - mid > r->width ? mid + r->width : n;
+    bool descends = range_order(&r->o) == MVCC_SORT_DESCEND;
+    if (r->at == lo) {
+        r->left = lo;
+        r->right = mid;
+    }
+    for (; r->at < hi && *done < rows_max; r->at++) {
+        int order = 0, cost = 1;
+        if (r->left < mid && r->right < hi)
+            cost = rows_cmp(r, r->perm[r->left], r->perm[r->right], &order, em);
+        if (cost < 0) return cost;
+        bool right = r->left == mid || (descends ? order < 0 : order > 0);
+        r->spare[r->at] = r->perm[right ? r->right++ : r->left++];
+        *done += (size_t)cost;
     }
     return 0;
 }
 
-/* Whether `y`, which comes later, goes before `x`. */
-static bool rows_swap(const struct mvcc_range *r, uint32_t x, uint32_t y)
-{
-    int c = rows_cmp(r, x, y);
-    return range_order(&r->o) == MVCC_SORT_DESCEND ? c < 0 : c > 0;
-}
-
-/* Merges the two sorted pieces of `width` that begin at `r->at` into the spare array. */
-static void merge_pair(struct mvcc_range *r)
-{
-    size_t n = r->fetched, lo = r->at;
-    size_t mid = n - lo > r->width ? lo + r->width : n;
-    size_t hi = n - mid > r->width ? mid + r->width : n;
-    size_t i = lo, k = mid;
-    for (size_t to = lo; to < hi; to++) {
-        bool right = i == mid || (k < hi && rows_swap(r, r->perm[i], r->perm[k]));
-        r->spare[to] = right ? r->perm[k++] : r->perm[i++];
-    }
-    r->at = hi;
-}
-
-static int range_sort(struct mvcc_range *r, size_t rows_max)
+static int range_sort(struct mvcc_range *r, size_t rows_max, struct errmsg *em)
 {
     size_t done = 0;
     while (r->width < r->fetched && done < rows_max) {
-        size_t from = r->at;
-        merge_pair(r);
-        done += r->at - from;
+        int rc = merge_pair(r, rows_max, &done, em);
+        if (rc < 0) return rc;
         if (r->at < r->fetched) continue;
         uint32_t *x = r->perm;
         r->perm = r->spare;
@@ -361,7 +357,7 @@ int mvcc_range_step(struct mvcc_range *r, size_t keys_max, struct errmsg *em)
         return range_walked(r);
     case MVCC_RANGE_WALKED: return range_walked(r); /* again, after E_NOMEM */
     case MVCC_RANGE_VALUES: return range_values(r, keys_max, em);
-    case MVCC_RANGE_SORT: rc = range_sort(r, keys_max); return rc == 0 ? range_finish(r) : rc;
+    case MVCC_RANGE_SORT: rc = range_sort(r, keys_max, em); return rc == 0 ? range_finish(r) : rc;
     case MVCC_RANGE_DONE: return 0;
     }
     return rc;

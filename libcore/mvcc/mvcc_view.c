@@ -9,6 +9,11 @@
 #include "pb/kv.h"
 #include "pb/wire.h"
 
+enum {
+    LAST_BYTES_MIN = 512,               /* a shorter row is not compressed */
+    COPIED_BYTES_MAX = 32 * 1024 * 1024 /* beyond it, each part of a response reads its row again */
+};
+
 /* Takes the current pair. */
 static struct mvcc_pair *pair_take(struct mvcc *m)
 {
@@ -143,9 +148,35 @@ int mvcc_view_open_entry(struct mvcc *m, int64_t rev, struct mvcc_view *out)
     return 0;
 }
 
+static void last_forget(struct mvcc_view *v)
+{
+    if (v->last.copy != NULL) {
+        alloc_free(v->m->alloc, v->last.copy, v->last.kv.len);
+        atomic_fetch_sub(&v->m->copied_bytes, v->last.kv.len);
+    }
+    v->last.copy = NULL;
+    v->last.kv = BYTES_EMPTY;
+}
+
+/* Makes the last row outlast the read transaction, if there is memory for it. */
+static void last_copy(struct mvcc_view *v)
+{
+    const size_t n = v->last.kv.len;
+    if (n == 0 || v->last.copy != NULL) return;
+    if (atomic_fetch_add(&v->m->copied_bytes, n) + n <= COPIED_BYTES_MAX)
+        v->last.copy = alloc_new(v->m->alloc, n);
+    if (v->last.copy == NULL) {
+        atomic_fetch_sub(&v->m->copied_bytes, n);
+        return;
+    }
+    memcpy(v->last.copy, v->last.kv.data, n);
+    v->last.kv.data = v->last.copy;
+}
+
 void mvcc_view_rest(struct mvcc_view *v)
 {
     if (v == NULL || v->read == NULL || v->sorting) return;
+    if (v->last.copy == NULL) last_forget(v);
     v->m->backend->read_end(v->read);
     v->read = NULL;
 }
@@ -162,6 +193,7 @@ void mvcc_view_close(struct mvcc_view *v)
 {
     ASSERT(v->pin != NULL);
     view_let_go(v);
+    last_forget(v);
     mvcc__pin_drop(v->pin);
     v->pin = NULL;
 }
@@ -169,6 +201,7 @@ void mvcc_view_close(struct mvcc_view *v)
 void mvcc_view_suspend(struct mvcc_view *v)
 {
     ASSERT(!v->suspended);
+    last_copy(v);
     view_let_go(v);
     v->suspended = true;
 }
@@ -198,25 +231,58 @@ int mvcc__view_begin_read(struct mvcc_view *v, struct errmsg *em)
     return 0;
 }
 
+static int row_failed(const struct backend *b, struct backend_read *r, const struct mvcc_row *row,
+                      int rc, struct errmsg *em)
+{
+    if (rc != E_NOTFOUND) return backend_read_failed(b, r, rc, em);
+    errmsg_set(em, "revision %lld,%u is in the index but missing from the store",
+               (long long)row->mod, row->sub);
+    return E_CORRUPT;
+}
+
 int mvcc__backend_kv(const struct backend *b, struct backend_read *r, const struct mvcc_row *row,
                      struct bytes *kv, struct errmsg *em)
 {
     uint8_t key[REV_KEY_TOMB_BYTES];
     int rc = b->get(r, TABLE_KEY, mvcc__rev_key(row->mod, row->sub, false, key), kv);
-    if (rc != E_NOTFOUND) return rc;
-    errmsg_set(em, "revision %lld,%u is in the index but missing from the store",
-               (long long)row->mod, row->sub);
-    return E_CORRUPT;
+    return rc < 0 ? row_failed(b, r, row, rc, em) : 0;
 }
 
 int mvcc_view_kv(struct mvcc_view *v, const struct mvcc_row *row, struct bytes *kv,
                  struct errmsg *em)
 {
     ASSERT(!v->suspended);
+    if (v->last.kv.len > 0 && v->last.mod == row->mod && v->last.sub == row->sub) {
+        *kv = v->last.kv;
+        return 0;
+    }
+    last_forget(v);
     if (mvcc__pair_find(v->pair, row->mod, row->sub, kv)) return 0;
     int rc = mvcc__view_begin_read(v, em);
+    if (rc == 0) rc = mvcc__backend_kv(v->m->backend, v->read, row, kv, em);
+    if (rc < 0 || kv->len < LAST_BYTES_MIN) return rc;
+    v->last.mod = row->mod;
+    v->last.sub = row->sub;
+    v->last.kv = *kv;
+    return 0;
+}
+
+int mvcc_view_brief(struct mvcc_view *v, const struct mvcc_row *row, struct backend_brief *out,
+                    struct errmsg *em)
+{
+    ASSERT(!v->suspended);
+    uint8_t key[REV_KEY_TOMB_BYTES];
+    struct bytes kv = BYTES_EMPTY;
+    last_forget(v);
+    if (mvcc__pair_find(v->pair, row->mod, row->sub, &kv)) {
+        *out = backend_brief_of(kv);
+        return 0;
+    }
+    int rc = mvcc__view_begin_read(v, em);
     if (rc < 0) return rc;
-    return mvcc__backend_kv(v->m->backend, v->read, row, kv, em);
+    const struct backend *b = v->m->backend;
+    rc = backend_get_brief(b, v->read, mvcc__rev_key(row->mod, row->sub, false, key), out);
+    return rc < 0 ? row_failed(b, v->read, row, rc, em) : 0;
 }
 
 int mvcc_view_get(struct mvcc_view *v, struct bytes key, struct mvcc_row *out)

@@ -10,6 +10,7 @@
 
 struct mvcc_pair;
 struct mvcc_pin;
+struct mvcc_values;
 
 /* In the caller's storage. Fields are read through the functions below. */
 struct mvcc_view {
@@ -24,6 +25,13 @@ struct mvcc_view {
     bool suspended;
     bool of_entry; /* opened by the apply actor, which never waits for readers */
     bool sorting;  /* a sort by value holds spans of it */
+    /* The last row from the backend, so that it is decompressed once although it is sent in parts. */
+    struct {
+        int64_t mod;
+        uint32_t sub;
+        struct bytes kv; /* empty: none */
+        uint8_t *copy;   /* not NULL: `kv` is the view's own, and outlasts the read transaction */
+    } last;
 };
 
 /* Opens a view at `rev`; <= 0 is the current revision. Any thread. Errors: E_COMPACTED, E_FUTURE_REV, E_NOMEM. */
@@ -48,10 +56,15 @@ void mvcc_view_rest(struct mvcc_view *v);
 void mvcc_view_suspend(struct mvcc_view *v);
 int mvcc_view_resume(struct mvcc_view *v);
 
-/* The stored KeyValue of a row, uncopied; valid until rest, suspend or close. Errors: E_INTR as above; E_CORRUPT the store lacks the row; those of
- * the backend. */
+/* The stored KeyValue of a row; valid until the next row is read, and until rest, suspend or close. Errors: E_INTR as above;
+ * E_CORRUPT the row is damaged or missing; those of the backend. */
 int mvcc_view_kv(struct mvcc_view *v, const struct mvcc_row *row, struct bytes *kv,
                  struct errmsg *em);
+
+/* The same without decompression, for callers that need the length or any field but the value. If `in_place`, the span is valid
+ * until rest, suspend or close. */
+int mvcc_view_brief(struct mvcc_view *v, const struct mvcc_row *row, struct backend_brief *out,
+                    struct errmsg *em);
 
 /* Splits a KeyValue for keys_only: `*head` is all before the value, `*lease` the field behind it (may be empty).
  * Errors: E_CORRUPT. */
@@ -108,10 +121,11 @@ struct mvcc_range {
     struct mvcc_row one;
     struct mvcc_row *rows;
     size_t row_cap;
-    struct bytes *values;   /* sort by value: spans into the view */
-    uint32_t *perm, *spare; /* sorting: the order of rows, and room to merge */
+    struct mvcc_values *values; /* of a sort by value */
+    uint32_t *perm, *spare;     /* sorting: the order of rows, and room to merge */
     size_t perm_cap, width, at;
-    uint8_t *resume; /* the key to go on with */
+    size_t left, right; /* the next rows of the two pieces that are being merged */
+    uint8_t *resume;    /* the key to go on with */
     size_t resume_len, resume_cap;
     bool resumed;
 };
@@ -153,7 +167,7 @@ struct mvcc_change {
     int64_t main;
     uint32_t sub;
     bool deletion;
-    struct bytes kv; /* valid until the view is suspended or closed */
+    struct bytes kv; /* valid until the history moves or ends */
 };
 
 struct mvcc_history {

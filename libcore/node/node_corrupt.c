@@ -20,6 +20,20 @@ const struct node_hash *node_hash_mismatch(const struct node_hash *own,
     return NULL;
 }
 
+enum node_vouch node_hash_vouch(const struct node_hash *own, const struct node_hash *peers,
+                                size_t count, bool sole_voter)
+{
+    size_t equal = 1;
+    size_t different = 0;
+    ASSERT(peers != NULL || count == 0);
+    for (size_t i = 0; i < count; i++) {
+        if (!comparable(own, &peers[i])) continue;
+        ++*(peers[i].answer.hash == own->answer.hash ? &equal : &different);
+    }
+    if (equal <= different) return NODE_VOUCH_NO;
+    return equal > 1 || sole_voter ? NODE_VOUCH_YES : NODE_VOUCH_UNKNOWN;
+}
+
 uint64_t node_periodic_verdict(const struct node_hash *own, const struct mvcc_hash_answer *later,
                                const struct node_hash *peers, size_t count)
 {

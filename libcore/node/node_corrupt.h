@@ -16,6 +16,13 @@ struct node_hash {
 const struct node_hash *node_hash_mismatch(const struct node_hash *own,
                                            const struct node_hash *peers, size_t count);
 
+enum node_vouch { NODE_VOUCH_YES, NODE_VOUCH_NO, NODE_VOUCH_UNKNOWN };
+
+/* Before a store gets checksums: do most of the comparable hashes, `own` included, equal `own`?
+ * Without any other, only a sole voter's data counts as right. */
+enum node_vouch node_hash_vouch(const struct node_hash *own, const struct node_hash *peers,
+                                size_t count, bool sole_voter);
+
 /* The leader's periodic check. `own` was taken before the peers' hashes and `later` after them and
  * after a linearizable read. Returns the member to raise CORRUPT for, or 0. */
 uint64_t node_periodic_verdict(const struct node_hash *own, const struct mvcc_hash_answer *later,

@@ -132,7 +132,7 @@ int offline__copy_lmdb(const struct offline__copy *c, const char *path, uint64_t
     if (rc < 0) return rc;
     struct errmsg why = {{0}};
     rc = rows_open(&r, c, &why);
-    if (rc == 0) rc = backend_build_new(o->alloc, o->disk, f, &b);
+    if (rc == 0) rc = backend_build_new(o->alloc, o->disk, f, c->encoding, &b);
     if (rc == 0) rc = build_rows(&r, b, &why);
     backend_build_free(b);
     rows_close(&r);

@@ -5,6 +5,7 @@
 #ifndef OFFLINE_DB_COPY_H
 #define OFFLINE_DB_COPY_H
 
+#include "backend/encoding.h"
 #include "bbolt/bbolt_write.h"
 #include "offline/db_file.h"
 
@@ -20,6 +21,8 @@ struct offline__copy {
     const uint8_t *drop;
     uint64_t drop_rows;
     uint32_t mode; /* of the new file, whatever the umask; 0: 0600 less the umask */
+    enum backend_encoding encoding; /* of a new LMDB file */
+    bool converts;                  /* a store that is replaced may change its format */
 };
 
 /* Makes `path`, which must not exist, and syncs it, but not its folder. On an error it is deleted again.

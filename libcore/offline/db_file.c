@@ -61,6 +61,8 @@ static int open_lmdb(struct offline_db *db, struct errmsg *em)
     if (rc < 0) return rc;
     const struct backend_file_info *info = backend_file_info(db->lmdb);
     db->info.kind = OFFLINE_LMDB;
+    db->info.format = info->format;
+    db->info.plain_bytes = info->plain_bytes;
     db->info.page_bytes = info->page_bytes;
     db->info.total_bytes = info->page_count * info->page_bytes;
     db->face = backend_file_face(db->lmdb);

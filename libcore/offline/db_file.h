@@ -41,6 +41,8 @@ enum offline_kind { OFFLINE_LMDB, OFFLINE_BBOLT };
 
 struct offline_db_info {
     enum offline_kind kind;
+    unsigned format;      /* of an LMDB store: 1 or 2 */
+    uint64_t plain_bytes; /* format 2: about the size of the store as a bbolt file */
     uint32_t page_bytes;
     uint64_t total_bytes; /* pages in use or free: what etcd calls the size of the db */
     uint64_t file_bytes;  /* as the file system says */

@@ -62,6 +62,7 @@ int offline__target_replace(struct offline__target *t, const struct offline__cop
     if (rc < 0) return rc;
     struct offline__copy copy = *c;
     copy.mode = info->mode | 0600; /* a file that was made read-only is written, too */
+    if (!c->converts) copy.encoding = backend_encoding_in(info->format, c->encoding);
     rc = info->kind == OFFLINE_LMDB
              ? offline__copy_lmdb(&copy, temp, bytes, em)
              : offline__copy_bbolt(&copy, temp, info->has_trailer, bytes, em);

@@ -2,7 +2,15 @@
 #ifndef OFFLINE_DEFRAG_H
 #define OFFLINE_DEFRAG_H
 
+#include "backend/encoding.h"
 #include "offline/db_file.h"
+
+struct offline_defrag_how {
+    enum backend_encoding
+        encoding; /* as far as the format of our store allows, unless `converts` */
+    bool converts;
+    bool dry_run;
+};
 
 struct offline_defrag_result {
     uint64_t before_bytes, after_bytes; /* of the file */
@@ -12,8 +20,9 @@ struct offline_defrag_result {
  * whole. With `dry_run` only the check.
  *
  * Errors: E_NOENT (`stat DIR/member/snap/db: no such file or directory`); E_LOCKED a server runs on it; those of
- *         offline_db_scan(); E_UNSUPPORTED it holds tables that are none of etcd's; E_NOSPACE, E_IO, ...: it is as before. */
-int offline_defrag(const struct offline_opts *o, const char *data_dir, bool dry_run,
-                   struct offline_defrag_result *out, struct errmsg *em);
+ *         offline_db_scan(); E_UNSUPPORTED it holds tables that are none of etcd's, or is bbolt and `converts`; E_NOSPACE, E_IO, ...: it is as before. */
+int offline_defrag(const struct offline_opts *o, const char *data_dir,
+                   struct offline_defrag_how how, struct offline_defrag_result *out,
+                   struct errmsg *em);
 
 #endif

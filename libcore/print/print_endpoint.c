@@ -105,7 +105,8 @@ static const char *const STATUS_HEADINGS[] = {"ENDPOINT",
                                               "RAFT APPLIED INDEX",
                                               "ERRORS",
                                               "DOWNGRADE TARGET VERSION",
-                                              "DOWNGRADE ENABLED"};
+                                              "DOWNGRADE ENABLED",
+                                              "UNCOMPRESSED"};
 enum { STATUS_COLUMNS = sizeof STATUS_HEADINGS / sizeof *STATUS_HEADINGS };
 
 static const Etcdserverpb__DowngradeInfo *downgrade_of(const Etcdserverpb__StatusResponse *s)
@@ -115,6 +116,11 @@ static const Etcdserverpb__DowngradeInfo *downgrade_of(const Etcdserverpb__Statu
         .base = PROTOBUF_C_MESSAGE_INIT(&etcdserverpb__downgrade_info__descriptor),
         .targetversion = empty};
     return s->downgradeinfo == NULL ? &NONE : s->downgradeinfo;
+}
+
+int64_t status__uncompressed(const Etcdserverpb__StatusResponse *s)
+{
+    return s->dbsizeuncompressed != 0 ? s->dbsizeuncompressed : s->dbsizeinuse;
 }
 
 static uint64_t member_of(const Etcdserverpb__StatusResponse *s)
@@ -161,11 +167,15 @@ static int rows_of_status(struct cli_printer *p, const struct cli_status *rows, 
     struct cells c;
     cells__init(&c, p->out->buf.alloc);
     int rc = 0;
+    bool compressed = false; /* scripts split the simple form, so it keeps upstream's columns */
+    for (size_t i = 0; i < count && p->format == CLI_TABLE; i++)
+        compressed = compressed || rows[i].status->dbsizeuncompressed != 0;
     for (size_t i = 0; i < count && rc == 0; i++) {
         rc = status_cells(&c, &rows[i]);
         if (rc == 0) rc = status_cells_raft(&c, rows[i].status);
+        if (rc == 0 && compressed) rc = cells__size(&c, status__uncompressed(rows[i].status));
     }
-    return cells__show(p, &c, STATUS_HEADINGS, STATUS_COLUMNS, rc, em);
+    return cells__show(p, &c, STATUS_HEADINGS, STATUS_COLUMNS - !compressed, rc, em);
 }
 
 static void json_status_body(struct cli_printer *p, const Etcdserverpb__StatusResponse *s)
@@ -190,6 +200,7 @@ static void json_status_body(struct cli_printer *p, const Etcdserverpb__StatusRe
         json__text(&in, "targetVersion", s->downgradeinfo->targetversion);
         json__close(&in);
     }
+    json__int(&j, "dbSizeUncompressed", s->dbsizeuncompressed);
     json__close(&j);
 }
 
@@ -229,6 +240,7 @@ static void fields_status(struct cli_printer *p, const struct cli_status *row)
     fields__quoted(p, "Endpoint", row->endpoint);
     fields__quoted(p, "DowngradeTargetVersion", bytes_str(downgrade_of(s)->targetversion));
     fields__bool(p, "DowngradeEnabled", downgrade_of(s)->enabled);
+    if (s->dbsizeuncompressed != 0) fields__int(p, "DBSizeUncompressed", s->dbsizeuncompressed);
     cli_put(p->out, "\n");
 }
 

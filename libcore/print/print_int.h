@@ -117,4 +117,7 @@ static inline struct bytes cli__bytes(ProtobufCBinaryData d)
     return bytes_of(d.data, d.len);
 }
 
+/* Returns the size in use without compression, of a member that compresses or one that does not. */
+int64_t status__uncompressed(const Etcdserverpb__StatusResponse *s);
+
 #endif

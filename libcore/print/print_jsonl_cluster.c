@@ -127,6 +127,7 @@ void jsonl__status(struct cli_printer *p, const struct cli_status *rows, size_t 
         json_put_bool(&j.w, "is_learner", s->islearner);
         put_raft(&j, s);
         json_put_int(&j.w, "revision", s->header == NULL ? 0 : s->header->revision);
+        json_put_int(&j.w, "db_size_uncompressed", status__uncompressed(s));
         json__close_line(&j);
     }
 }

@@ -5,7 +5,7 @@
 #include "base/text.h"
 #include "print/print.h"
 
-enum { COLUMNS_MAX = 16 };
+enum { COLUMNS_MAX = 17 };
 
 static void repeat(struct cli_out *o, const char *text, size_t n)
 {

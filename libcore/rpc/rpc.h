@@ -84,7 +84,8 @@ struct rpc_status {
     uint64_t applied;
     uint64_t db_bytes;
     uint64_t db_in_use_bytes;
-    int64_t quota_bytes; /* as configured, 0 resolved to its meaning */
+    uint64_t db_plain_bytes; /* without compression */
+    int64_t quota_bytes;     /* as configured, 0 resolved to its meaning */
     struct node_condition condition;
     bool is_learner;
     bool stopping;

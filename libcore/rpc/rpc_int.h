@@ -262,10 +262,6 @@ void rpc__range_set_ends(struct rpc_range *r, int64_t revision, uint64_t count);
  * caller's, as after an error. */
 int rpc__range_send(struct rpc_call *c, struct rpc_range *r, uint32_t field);
 
-/* How a stored KeyValue shows in an answer: whole, or without value and lease for keys_only. */
-struct bytes rpc__kv_shown(struct bytes kv, bool keys_only, enum mvcc_sort_target target,
-                           struct bytes *lease);
-
 /* "NOSPACE", ...; NULL for a type without a name. */
 const char *rpc__alarm_name(int32_t type);
 

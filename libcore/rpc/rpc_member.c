@@ -182,7 +182,9 @@ void rpc__status(struct rpc_call *c, struct bytes msg)
 {
     const struct rpc_member *m = c->t->member;
     struct arena *a = &c->t->scratch;
-    if (rpc__unpack(c, &etcdserverpb__status_request__descriptor, msg) == NULL) return;
+    const Etcdserverpb__StatusRequest *q =
+        rpc__unpack(c, &etcdserverpb__status_request__descriptor, msg);
+    if (q == NULL) return;
     struct rpc_status s;
     m->status(m->arg, &s);
     char *errors[STATUS_ERRORS_MAX + 1];
@@ -195,6 +197,8 @@ void rpc__status(struct rpc_call *c, struct bytes msg)
     out.version = (char *)(uintptr_t)RPC_SERVER_VERSION;
     out.dbsize = (int64_t)s.db_bytes;
     out.dbsizeinuse = (int64_t)s.db_in_use_bytes;
+    if (q->uncompressedsize && s.db_plain_bytes > s.db_in_use_bytes)
+        out.dbsizeuncompressed = (int64_t)s.db_plain_bytes;
     out.dbsizequota = s.quota_bytes;
     out.leader = s.leader;
     out.raftindex = s.committed;

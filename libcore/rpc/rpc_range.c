@@ -10,6 +10,7 @@
 #include "apply/check.h"
 #include "base/assert.h"
 #include "etcdserverpb.pb-c.h"
+#include "rpc/rpc_row.h"
 
 enum {
     ONE_PIECE_BYTES_MAX = 48 *
@@ -162,26 +163,30 @@ void rpc__open_view(struct rpc_call *c, struct rpc_range *r, void (*go)(struct r
     }
 }
 
-struct bytes rpc__kv_shown(struct bytes kv, bool keys_only, enum mvcc_sort_target target,
-                           struct bytes *lease)
+int rpc__row_shown(struct mvcc_view *v, const struct mvcc_row *row, struct rpc_showing how,
+                   struct bytes *head, struct bytes *lease)
 {
-    *lease = BYTES_EMPTY;
-    if (!keys_only) return kv;
-    struct bytes head = BYTES_EMPTY;
+    struct backend_brief brief;
     struct bytes tail = BYTES_EMPTY;
-    if (mvcc_kv_strip(kv, &head, &tail) < 0) return kv;
-    if (target == MVCC_SORT_VALUE) *lease = tail;
-    return head;
+    *lease = BYTES_EMPTY;
+    if (!how.keys_only && !how.length_only) return mvcc_view_kv(v, row, head, NULL);
+    int rc = mvcc_view_brief(v, row, &brief, NULL);
+    if (rc < 0) return rc;
+    *head = (struct bytes){.data = NULL, .len = brief.whole_bytes};
+    if (how.keys_only) rc = mvcc_kv_strip(brief.bytes, head, &tail);
+    if (how.keeps_lease) *lease = tail;
+    return rc;
 }
 
 /* --- pass one: how long ------------------------------------------------------------------------- */
 
-static int row_bytes(struct rpc_range *r, size_t i, struct bytes *head, struct bytes *lease)
+static int row_shown(struct rpc_range *r, size_t i, bool length_only, struct bytes *head,
+                     struct bytes *lease)
 {
-    struct bytes kv = BYTES_EMPTY;
-    int rc = mvcc_view_kv(&r->view, mvcc_range_row(&r->range, i), &kv, NULL);
-    if (rc == 0) *head = rpc__kv_shown(kv, r->keys_only, r->opts.target, lease);
-    return rc;
+    const struct rpc_showing how = {.keys_only = r->keys_only,
+                                    .keeps_lease = r->opts.target == MVCC_SORT_VALUE,
+                                    .length_only = length_only};
+    return rpc__row_shown(&r->view, mvcc_range_row(&r->range, i), how, head, lease);
 }
 
 void rpc__range_begin(struct rpc_range *r)
@@ -221,7 +226,7 @@ int rpc__range_measure(struct rpc_range *r)
     for (size_t n = 0; n < ROWS_PER_SLICE && e->at < ready; n++, e->at++) {
         struct bytes head = BYTES_EMPTY;
         struct bytes lease = BYTES_EMPTY;
-        rc = row_bytes(r, e->at, &head, &lease);
+        rc = row_shown(r, e->at, !e->copies, &head, &lease);
         if (rc < 0) return rc;
         e->kv_bytes += pb_len_size(FIELD_KVS, head.len + lease.len);
         if (e->copies) copy_row(r, head, lease);
@@ -254,7 +259,7 @@ static int make_one_piece(struct rpc_range *r)
     for (size_t i = 0; i < r->range.row_count && rc == 0; i++) {
         struct bytes head = BYTES_EMPTY;
         struct bytes lease = BYTES_EMPTY;
-        rc = row_bytes(r, i, &head, &lease);
+        rc = row_shown(r, i, false, &head, &lease);
         if (rc == 0 && out->len + head.len + lease.len > ONE_PIECE_BYTES_MAX) return 1;
         if (rc == 0) rc = put_row(out, head, lease);
     }
@@ -278,7 +283,7 @@ static int pull_row(struct rpc_range *r, uint8_t *out, size_t cap, size_t *used)
     struct rpc_emit *e = &r->emit;
     struct bytes head = BYTES_EMPTY;
     struct bytes lease = BYTES_EMPTY;
-    int rc = row_bytes(r, e->at, &head, &lease);
+    int rc = row_shown(r, e->at, false, &head, &lease);
     if (rc < 0) return rc;
     uint8_t prefix[1 + PB_VARINT_BYTES_MAX];
     size_t prefix_len = (size_t)(pb_write_len(prefix, FIELD_KVS, head.len + lease.len) - prefix);

@@ -12,6 +12,7 @@
 
 #include "base/assert.h"
 #include "pb/kv.h"
+#include "rpc/rpc_row.h"
 
 /* Fields: a list of KeyValues and what stands beside it. */
 enum {
@@ -52,15 +53,11 @@ struct rpc_answer {
     size_t piece_at; /* bytes sent of the piece: 0 is the op's head, then its rows, then its tail */
 };
 
-static int shown(const struct apply_op *op, size_t i, struct bytes *head, struct bytes *lease)
+static int shown(const struct apply_op *op, size_t i, bool length_only, struct bytes *head,
+                 struct bytes *lease)
 {
-    struct bytes kv = BYTES_EMPTY;
-    int rc = mvcc_view_kv(op->view, &op->rows[i], &kv, NULL);
-    if (rc == 0) {
-        *head = rpc__kv_shown(kv, op->keys_only, op->keep_lease ? MVCC_SORT_VALUE : MVCC_SORT_KEY,
-                              lease);
-    }
-    return rc;
+    const struct rpc_showing how = {op->keys_only, op->keep_lease, length_only};
+    return rpc__row_shown(op->view, &op->rows[i], how, head, lease);
 }
 
 static uint32_t rows_field(const struct apply_op *op)
@@ -79,7 +76,7 @@ static int row_size(const struct apply_op *op, size_t i, size_t *size)
 {
     struct bytes head = BYTES_EMPTY;
     struct bytes lease = BYTES_EMPTY;
-    int rc = shown(op, i, &head, &lease);
+    int rc = shown(op, i, true, &head, &lease);
     if (rc == 0) *size += pb_len_size(rows_field(op), head.len + lease.len);
     return rc;
 }
@@ -164,7 +161,7 @@ static int put_rows(const struct apply_op *op, struct buf *out)
     for (size_t i = 0; i < op->row_count && rc == 0; i++) {
         struct bytes head = BYTES_EMPTY;
         struct bytes lease = BYTES_EMPTY;
-        rc = shown(op, i, &head, &lease);
+        rc = shown(op, i, false, &head, &lease);
         if (rc == 0) rc = pb_put_len(out, rows_field(op), head.len + lease.len);
         if (rc == 0) rc = buf_put_bytes(out, head);
         if (rc == 0) rc = buf_put_bytes(out, lease);
@@ -298,7 +295,7 @@ static int pull_piece(struct rpc_answer *a, const struct apply_op *op, uint8_t *
     } else if (a->row > op->row_count) {
         parts[0] = bytes_of(room, write_tail(op, room));
     } else {
-        int rc = shown(op, a->row - 1, &parts[1], &parts[2]);
+        int rc = shown(op, a->row - 1, false, &parts[1], &parts[2]);
         if (rc < 0) return rc;
         const uint8_t *end = pb_write_len(room, rows_field(op), parts[1].len + parts[2].len);
         parts[0] = bytes_of(room, (size_t)(end - room));

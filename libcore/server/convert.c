@@ -72,9 +72,12 @@ static void warn_of_v2_keys(const struct server *s)
 static int convert(struct server *s, bool fresh, struct errmsg *em)
 {
     struct conversion c = {.s = s, .start_ns = now_ns(s), .told_ns = now_ns(s)};
-    struct convert_dir_opts o = {
-        .base = {.disk = s->disk, .alloc = s->alloc, .progress = on_progress, .arg = &c},
-        .dir = &s->dir};
+    struct convert_dir_opts o = {.base = {.disk = s->disk,
+                                          .alloc = s->alloc,
+                                          .progress = on_progress,
+                                          .arg = &c,
+                                          .encoding = server__store_encoding(s)},
+                                 .dir = &s->dir};
     struct convert_result result = {.bytes = 0};
     bool changed = false;
     int rc = fresh ? server__convert_check(s, s->dir.db, em) : 0;
@@ -96,7 +99,8 @@ static int convert(struct server *s, bool fresh, struct errmsg *em)
 static int convert_received(void *arg, const char *from, const char *to, struct errmsg *em)
 {
     struct server *s = arg;
-    const struct convert_opts o = {.disk = s->disk, .alloc = s->alloc};
+    const struct convert_opts o = {
+        .disk = s->disk, .alloc = s->alloc, .encoding = server__store_encoding(s)};
     int rc = server__convert_check(s, from, em);
     return rc < 0 ? rc : convert_to_lmdb(&o, from, to, NULL, em);
 }

@@ -35,6 +35,7 @@ struct hashes {
     struct node_hash peers[MEMBERS_MAX];
     size_t count;
     size_t member_count;
+    uint64_t timeout_ms; /* for each member; 0: the usual one */
 };
 
 static int64_t number_of(struct bytes json, const char *name)
@@ -58,7 +59,8 @@ static void ask_member(struct server *s, const struct member *m, struct hashes *
                                      .path = "/members/hashkv",
                                      .fields = fields,
                                      .field_count = 2,
-                                     .body = bytes_str(body)};
+                                     .body = bytes_str(body),
+                                     .timeout_ms = h->timeout_ms};
     struct peer_reply reply = server__peer_call(s, m, req);
     struct bytes json = buf_bytes(&reply.body);
     if (reply.status == 200 && number_of(json, "revision") > 0) {
@@ -90,6 +92,27 @@ static void gather(struct server *s, struct hashes *h)
         if (m->id != s->member_id) ask_member(s, m, h);
     }
     membership_unref(members);
+}
+
+int server__hash_vouched(struct server *s, enum node_vouch *out)
+{
+    enum { SLOWER_PEER = 10, NS_PER_MS = 1000000 };
+    struct membership *members = s->face.member.members(s);
+    const bool alone = membership_count(members) == 1;
+    const size_t voters = membership_voter_count(members);
+    membership_unref(members);
+    *out = NODE_VOUCH_YES;
+    if (alone) return 0;
+    struct hashes h = {.count = 0};
+    uint64_t start_ns = s->clock.mono_ns(s->clock.arg);
+    int rc = server__hash_kv(s, 0, &h.own.answer);
+    if (rc < 0) return rc;
+    uint64_t took_ms = (s->clock.mono_ns(s->clock.arg) - start_ns) / NS_PER_MS;
+    h.timeout_ms = server__timeout_ms(s) + SLOWER_PEER * took_ms;
+    gather(s, &h);
+    *out =
+        node_hash_vouch(&h.own, h.peers, h.count, voters == 1 && !atomic_load(&s->status.learner));
+    return 0;
 }
 
 static void raise_corrupt(struct server *s, uint64_t member_id, int64_t revision)

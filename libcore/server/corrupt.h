@@ -6,6 +6,7 @@
 #include <stdatomic.h>
 
 #include "mvcc/compact.h"
+#include "node/node_corrupt.h"
 
 struct server;
 
@@ -25,5 +26,8 @@ void server__corrupt_tick(struct server *s);
 
 /* Computes HashKV, blocking. Errors: E_STOPPED, and those of mvcc_hash_open() and _step(). */
 int server__hash_kv(struct server *s, int64_t revision, struct mvcc_hash_answer *out);
+
+/* Compares this member's hash with those of the others, blocking. Errors: as server__hash_kv(). */
+int server__hash_vouched(struct server *s, enum node_vouch *out);
 
 #endif

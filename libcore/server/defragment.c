@@ -11,11 +11,13 @@
 #include "apply/apply.h"
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/err_kind.h"
 #include "os/clock.h"
 #include "os/disk.h"
 #include "server/server_int.h"
 
 enum {
+    MEGABYTE = 1024 * 1024,
     STEP_ROWS = 512,        /* between two looks whether to go on: a millisecond */
     SHRINK_BYTES = 4 << 20, /* of the old file, in one step */
     PAUSE_PER_STEP = 2      /* of a step's time, while there are writers */
@@ -56,6 +58,13 @@ static bool ending(void *arg)
     struct server *s = arg;
     return atomic_load(&s->phase) >= SERVER_STOPPING || atomic_load(&s->fatal_set) ||
            atomic_load(&s->install.switching) || atomic_load(&s->space.store_stalled);
+}
+
+/* No client waits for a conversion, so a stop does not either. */
+static bool conversion_ending(void *arg)
+{
+    struct server *s = arg;
+    return atomic_load(&s->phase) >= SERVER_DRAINING || ending(s);
 }
 
 /* The log's syncs share the disk with ours: writers have it, and a processor, for most of the time. */
@@ -110,12 +119,16 @@ static void set_defragmenting(struct server *s, bool on)
 
 static void begin(struct server *s, struct store_item *item)
 {
-    const struct backend_defrag_opts o = {.stop = ending, .arg = s};
+    unsigned format = atomic_load(&s->store.conversion.format);
+    item->converts = format != 0 && format != backend_lmdb_format(s->store.lmdb);
+    const struct backend_defrag_opts o = {
+        .stop = item->converts ? conversion_ending : ending, .arg = s, .format = format};
     item->before_bytes = atomic_load(&s->store.db_bytes);
     item->start_ns = now_ns(s);
     LOG(s->log, LOG_INFO, "defragmenting", LOGF_STR("path", s->dir.db));
-    set_defragmenting(s, true);
-    item->rc = server__space_lend(s, atomic_load(&s->store.db_in_use_bytes), &item->em);
+    /* Members that start together convert together, and must not all report NOT_SERVING. */
+    set_defragmenting(s, !item->converts);
+    item->rc = server__space_lend(s, backend_defrag_bytes(s->store.lmdb, format), &item->em);
     if (item->rc == 0) item->rc = backend_defrag_begin(s->store.lmdb, &o, &item->copy, &item->em);
     if (item->rc == 0) item->rc = 1;
 }
@@ -136,6 +149,21 @@ static void say_end(struct server *s, const struct store_item *item, unsigned ro
         LOGF_DURATION("commits-waited", (int64_t)swap_ns), LOGF_DURATION("took", (int64_t)took_ns));
 }
 
+/* A copy that is not compressed, or has checksums added, can be the larger one. */
+static int check_quota(struct server *s, struct store_item *item)
+{
+    int64_t quota = s->config->quota_backend_bytes;
+    uint64_t bytes = backend_defrag_copy_bytes(item->copy);
+    if (quota == 0) quota = APPLY_QUOTA_BYTES_DEFAULT;
+    if (!item->converts || quota < 0 || bytes <= (uint64_t)quota || bytes <= item->before_bytes)
+        return 0;
+    errmsg_set(&item->em,
+               "in the other format the store takes %llu bytes, more than its quota; raise "
+               "--quota-backend-bytes",
+               (unsigned long long)bytes);
+    return E_TOOBIG;
+}
+
 /* The copy becomes the store, or is given up. False: the process must end. */
 static bool end(struct server *s, struct store_item *item, struct old_store *old)
 {
@@ -143,6 +171,7 @@ static bool end(struct server *s, struct store_item *item, struct old_store *old
     unsigned rounds = 0;
     uint64_t start_ns = now_ns(s);
     if (item->copy != NULL) rounds = backend_defrag_rounds(item->copy);
+    if (item->rc == 0) item->rc = check_quota(s, item);
     if (item->rc == 0) {
         server__old_store_drop(s, old);
         (void)s->disk->open(s->disk->arg, s->dir.db, DISK_WRITE, 0, &old->file);
@@ -183,4 +212,42 @@ enum store_next server__defragment_step(struct server *s, struct store_item *ite
         return STORE_KEEPS;
     }
     return end(s, item, old) ? STORE_GIVES : STORE_ENDS;
+}
+
+/* --- at the start: --bootstrap-defrag-threshold-megabytes ----------------------------------------------------- */
+
+int server__boot_defragment(struct server *s, struct errmsg *em)
+{
+    uint64_t threshold = s->config->bootstrap_defrag_threshold_megabytes;
+    struct backend_size size = {0};
+    bool must_end = false;
+    if (threshold == 0) return 0;
+    if (threshold > UINT64_MAX / MEGABYTE) threshold = UINT64_MAX / MEGABYTE;
+    int rc = s->store.backend.size(s->store.backend.arg, &size);
+    if (rc < 0) return rc;
+    uint64_t free_bytes = size.total_bytes - size.in_use_bytes;
+    if (free_bytes < threshold * MEGABYTE) {
+        LOG(s->log, LOG_INFO, "Skipping defragmentation",
+            LOGF_UINT("current-db-size-bytes", size.total_bytes),
+            LOGF_UINT("current-db-size-in-use-bytes", size.in_use_bytes),
+            LOGF_UINT("bootstrap-defrag-threshold-bytes", threshold * MEGABYTE));
+        return 0;
+    }
+    rc = backend_lmdb_compact(s->store.lmdb, &must_end, em);
+    if (err_kind(rc) == E_NOSPACE && !must_end) {
+        LOG(s->log, LOG_WARN, "not enough disk space to defragment; starting without",
+            LOGF_STR("error", em->text));
+        em->text[0] = '\0';
+        return 0;
+    }
+    if (rc < 0) {
+        errmsg_prefix(em, "cannot defragment the store %s", s->dir.db);
+        return rc;
+    }
+    uint64_t before = size.total_bytes;
+    size = server__store_measure(s);
+    LOG(s->log, LOG_INFO, "finished defragmenting directory", LOGF_STR("path", s->dir.db),
+        LOGF_INT("current-db-size-bytes-diff", (int64_t)(size.total_bytes - before)),
+        LOGF_UINT("current-db-size-bytes", size.total_bytes));
+    return 0;
 }

@@ -95,7 +95,7 @@ static void handle(void *arg, struct actor_input *link)
         atomic_store(&lone->queued, false);
         count_tick(s, now_ns(s));
         server__peers_tick(s);
-        node_raft_store_bytes(s->raft.node, atomic_load(&s->store.db_in_use_bytes));
+        node_raft_store_bytes(s->raft.node, atomic_load(&s->store.plain_bytes));
         server__raft_tick(s);
         break;
     case RAFT_IN_PERSISTED: take_persisted(s, (struct wal_item *)(void *)in); break;

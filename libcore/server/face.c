@@ -56,6 +56,7 @@ static void status(void *arg, struct rpc_status *out)
                                .applied = atomic_load(&s->status.applied),
                                .db_bytes = atomic_load(&s->store.db_bytes),
                                .db_in_use_bytes = atomic_load(&s->store.db_in_use_bytes),
+                               .db_plain_bytes = atomic_load(&s->store.plain_bytes),
                                .is_learner = atomic_load(&s->status.learner),
                                .stopping = atomic_load(&s->phase) >= SERVER_DRAINING,
                                .defragmenting = s->face.health_tells &&

@@ -69,6 +69,7 @@ struct store_item {
     bool installs; /* put a received store in place and nothing else; see install.h */
     /* Copy the store into a new file and nothing else; see defragment.c. */
     bool defragments;
+    bool converts;               /* the copy has the other format */
     struct backend_defrag *copy; /* NULL: not begun */
     int rc;                      /* how that went; 1: goes on */
     uint64_t before_bytes, start_ns;

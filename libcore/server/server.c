@@ -79,6 +79,7 @@ static void on_tick(void *arg)
     if (atomic_load(&s->corrupt.initial_pending)) return;
     serve_if_ready(s);
     server__corrupt_tick(s);
+    server__store_format_tick(s);
     server__purge_tick(s);
     server__lone_post(s, &s->raft.tick, true, RAFT_IN_TICK, true);
     server__lone_post(s, &s->apply.tick, false, APPLY_IN_TICK, true);

@@ -120,7 +120,7 @@ void server__undo_note(const struct server *s, struct boot_undo *u);
 /* Closes the store and removes what was made since the note; for a start that made no log. */
 void server__undo(struct server *s, const struct boot_undo *u);
 
-/* --- auto_compact_run.c, boot_defragment.c --- */
+/* --- auto_compact_run.c, defragment.c --- */
 
 /* Begins to compact as the flags say, if they do. Errors: E_CONFIG, E_NOMEM. */
 int server__auto_compact_start(struct server *s, struct errmsg *em);

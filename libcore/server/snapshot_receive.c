@@ -61,8 +61,11 @@ static int load_store(struct receiver *r)
 {
     struct server *s = r->s;
     struct raft_message *m = peer_snapshot_message(r->in);
-    const struct convert_opts o = {
-        .disk = s->disk, .alloc = s->alloc, .progress = on_converted, .arg = r};
+    const struct convert_opts o = {.disk = s->disk,
+                                   .alloc = s->alloc,
+                                   .progress = on_converted,
+                                   .arg = r,
+                                   .encoding = server__store_encoding(s)};
     struct storage_incoming *files = &s->install.files;
     int rc = convert_to_lmdb(&o, files->body, files->store, NULL, &r->em);
     if (rc == 0) rc = server__store_load(s, files->store, &s->install.store, &r->em);

@@ -62,14 +62,6 @@ static int tables_new(struct server *s, struct loader *l)
     return rc;
 }
 
-static void note_size(struct server *s)
-{
-    struct backend_size size = {0, 0};
-    (void)s->store.backend.size(s->store.backend.arg, &size);
-    atomic_store(&s->store.db_bytes, size.total_bytes);
-    atomic_store(&s->store.db_in_use_bytes, size.in_use_bytes);
-}
-
 static int open_and_load(struct server *s, const char *path, bool create, struct loader *l,
                          struct errmsg *em)
 {
@@ -81,7 +73,14 @@ static int open_and_load(struct server *s, const char *path, bool create, struct
         .path = path,
         .create = create,
         .map_bytes = backend_map_bytes(quota > 0 ? (uint64_t)quota : APPLY_QUOTA_BYTES_DEFAULT),
-        .walk = {.row = on_row, .end = on_end, .arg = l, .tables = STORAGE_LOADED_TABLES}};
+        .walk = {.row = on_row,
+                 .end = on_end,
+                 .arg = l,
+                 .tables = STORAGE_LOADED_TABLES,
+                 .brief = true},
+        .encoding = server__store_encoding(s),
+        .damaged = server__store_damaged,
+        .damaged_arg = s};
     int rc = tables_new(s, l);
     if (rc == 0) rc = load_new(t->mvcc, s->alloc, &s->clock, s->log, &l->rows);
     if (rc == 0) rc = backend_lmdb_open(&o, &t->lmdb, em);
@@ -119,7 +118,7 @@ int server__store_open(struct server *s, bool create, struct store_start *out,
     int rc = load_file(l, s->dir.db, create);
     if (rc < 0) return rc;
     server__store_use(s, out);
-    note_size(s);
+    (void)server__store_measure(s);
     s->mvcc = out->tables->mvcc;
     s->apply.tables = out->tables;
     out->tables = NULL;

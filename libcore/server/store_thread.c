@@ -97,14 +97,22 @@ static int commit_once(struct server *s, const struct store_item *item, struct c
     return rc;
 }
 
-void server__note_size(struct server *s, struct store_item *item)
+struct backend_size server__store_measure(struct server *s)
 {
-    struct backend_size size = {0, 0};
+    struct backend_size size = {0};
     (void)s->store.backend.size(s->store.backend.arg, &size);
-    item->store_bytes = s->config->quota_backend_in_use ? size.in_use_bytes : size.total_bytes;
-    server__note_quota(s, item->store_bytes);
     atomic_store(&s->store.db_bytes, size.total_bytes);
     atomic_store(&s->store.db_in_use_bytes, size.in_use_bytes);
+    atomic_store(&s->store.plain_bytes, size.plain_bytes);
+    atomic_store(&s->store.format, backend_lmdb_format(s->store.lmdb));
+    return size;
+}
+
+void server__note_size(struct server *s, struct store_item *item)
+{
+    const struct backend_size size = server__store_measure(s);
+    item->store_bytes = s->config->quota_backend_in_use ? size.in_use_bytes : size.total_bytes;
+    server__note_quota(s, item->store_bytes);
     struct errmsg em = {""};
     if (server__store_lock(s, &em) == 0) return;
     s->store.locks_memory = false;

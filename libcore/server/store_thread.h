@@ -11,6 +11,14 @@
 
 struct server;
 
+/* The change of the store's format; see store_format.c. */
+struct store_conversion {
+    atomic_bool running;       /* its errand, which has the next three meanwhile */
+    uint64_t due_ns, pause_ns; /* of the next try, and before the one after it */
+    bool lacks_space;          /* and that has been logged */
+    atomic_uint format;        /* that a defragmentation shall write; 0: the store's own */
+};
+
 struct store_thread {
     struct backend_lmdb *lmdb; /* changed under face.versions_mutex */
     struct backend backend;
@@ -21,11 +29,18 @@ struct store_thread {
     bool locks_memory;       /* --memory-mlock under a limit: only the store is locked */
     uint64_t readers_due_ns; /* of the next check for stale readers */
     _Atomic uint64_t db_bytes, db_in_use_bytes;
+    _Atomic uint64_t plain_bytes; /* uncompressed: about the size of a backup */
+    atomic_uint format;
+    struct store_conversion conversion;
+    _Atomic uint64_t damaged_reads;
+    _Atomic uint64_t damage_due_ns;       /* of the next log line about one */
     _Atomic node_version storage_version; /* as committed; 0: none */
 };
 
 int server__store_start(struct server *s, struct errmsg *em);
 void server__store_stop(struct server *s);
+/* Measures the store, and publishes its sizes and its format. Store thread, or before it runs. */
+struct backend_size server__store_measure(struct server *s);
 /* Of the store after a commit or an exchange, for `item` and for whoever asks. Store thread. */
 void server__note_size(struct server *s, struct store_item *item);
 /* Locks the store into memory if `locks_memory`. Errors: as backend_lmdb_lock_memory(). */
@@ -35,5 +50,14 @@ void server__snapshot_begin(struct server *s, struct snapshot_item *item);
 void server__compact_begin(struct server *s, struct mvcc_compact *job, bool first);
 /* Of pause_timer, and of a stop: the pause is over. Control loop. */
 void server__compact_unpause(void *arg);
+
+/* --- store_format.c --- */
+
+/* Returns what the flags ask of new stores and new rows. Any thread. */
+enum backend_encoding server__store_encoding(const struct server *s);
+/* Starts a conversion if one is needed and due. Control loop, at each tick. */
+void server__store_format_tick(struct server *s);
+/* Counts and logs a read that has met damage. Any thread. */
+void server__store_damaged(void *server, const char *what);
 
 #endif

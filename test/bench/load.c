@@ -10,10 +10,11 @@
  *             [--threads T] [--count N] [--rate R] [--first N] [--keys K] [--prefix P] [--key-bytes B] [--value-bytes B]
  *             [--shuffled] [--range-keys K] [--all] [--limit N] [--count-only] [--keys-only] [--serializable]
  *             [--txn-puts K] [--mix P:G:R:T] [--lease-first ID] [--leases N] [--ttl S] [--path /FILE] [--stalled]
- *             [--burst N]
+ *             [--burst N] [--value-file FILE]
  *
  * Keys are a prefix and a number of K; --leases gives each put one of N leases, for grant and keepalive they are those. A
  * mix is the weights of put, get, range and txn. With --stalled no answer is read: requests are sent, and stay until SIGTERM.
+ * Values of more than 400 bytes are random, or the content of --value-file.
  * With --burst, that many requests of an open loop are due together. */
 #include <errno.h>
 #include <getopt.h>
@@ -360,6 +361,16 @@ static void take_number(struct options *o, int which, const char *value)
     memcpy((char *)o + NUMBERS[which].offset, &n, sizeof n);
 }
 
+static void read_sample(struct requests *r, const char *path)
+{
+    static uint8_t sample[64 * 1024];
+    FILE *f = fopen(path, "rb");
+    if (f == NULL) refuse("cannot open --value-file");
+    r->value_bytes = fread(sample, 1, sizeof sample, f);
+    r->sample = sample;
+    (void)fclose(f);
+}
+
 static void take_option(struct options *o, int which, const char *value)
 {
     switch (which) {
@@ -368,6 +379,7 @@ static void take_option(struct options *o, int which, const char *value)
     case 'f': o->requests.path = value; break;
     case 'p': o->requests.prefix = value; break;
     case 'm': set_mix(o, value); break;
+    case 'v': read_sample(&o->requests, value); break;
     case 'a': o->requests.all = true; break;
     case 'c': o->requests.count_only = true; break;
     case 'k': o->requests.keys_only = true; break;
@@ -398,7 +410,7 @@ static void parse(int argc, char **argv, struct options *o)
         {"op", 1, NULL, 'o'},           {"host", 1, NULL, 'h'},      {"path", 1, NULL, 'f'},
         {"prefix", 1, NULL, 'p'},       {"mix", 1, NULL, 'm'},       {"all", 0, NULL, 'a'},
         {"count-only", 0, NULL, 'c'},   {"keys-only", 0, NULL, 'k'}, {"shuffled", 0, NULL, 's'},
-        {"serializable", 0, NULL, 'z'}, {"stalled", 0, NULL, 't'}};
+        {"serializable", 0, NULL, 'z'}, {"stalled", 0, NULL, 't'},   {"value-file", 1, NULL, 'v'}};
     enum { OTHER_COUNT = sizeof OTHERS / sizeof *OTHERS };
     struct option known[OTHER_COUNT + NUMBER_COUNT + 1] = {0};
     memcpy(known, OTHERS, sizeof OTHERS);

@@ -205,7 +205,7 @@ def damage_a_value(member):
 
 
 def with_a_damaged_follower(folder, *flags):
-    cluster = Cluster(folder, LAX, *flags).start()
+    cluster = Cluster(folder, LAX, "--store-format=1", *flags).start()  # it has no checksums
     damaged = cluster.followers()[0]
     damaged.insist("put", "a", "right-value")
     cluster.expect_equal_hashes()

@@ -230,7 +230,7 @@ def a_refusal_comes_after_its_alarm(folder):
 
 
 def no_space_and_back(folder):
-    m = Member(folder, "--quota-backend-bytes", str(2 * 1024 * 1024)).start()
+    m = Member(folder, "--quota-backend-bytes", str(2 * 1024 * 1024), "--store-compression=none").start()
     seen = None
     for i in range(200):
         seen = m.ctl("put", f"k{i}", "v" * 50000, check=False)

@@ -147,7 +147,8 @@ def warnings(m):
 
 
 def the_quota_warns_at_80_and_90_percent(folder):
-    m = Member(folder, "--quota-backend-bytes", str(4 * MIB), "--backend-batch-interval", "10ms").start()
+    m = Member(folder, "--quota-backend-bytes", str(4 * MIB), "--backend-batch-interval", "10ms",
+               "--store-compression=none").start()
     expect(warnings(m), [])
     at = fill_store(m, 0, 100, 3.3)
     until(lambda: 80 in warnings(m), "a warning at 80 %")
@@ -171,7 +172,8 @@ def churn(m):
 
 def the_quota_counts_the_file_or_what_is_in_use(folder):
     for flags, status in (((), 1), (("--quota-backend-in-use",), 0)):
-        m = Member(folder + "/" + str(status), "--quota-backend-bytes", str(4 * MIB), "--backend-batch-interval", "10ms", *flags)
+        m = Member(folder + "/" + str(status), "--quota-backend-bytes", str(4 * MIB), "--backend-batch-interval", "10ms",
+                   "--store-compression=none", *flags)
         subprocess.run(["mkdir", m.folder], check=True)
         m.start()
         churn(m)

@@ -91,7 +91,7 @@ def snap_files_are_purged_periodically(folder):
 
 
 def a_start_defragments_when_it_is_worth_it(folder):
-    m = Member(folder).start()
+    m = Member(folder, "--store-compression=none").start()
     with Raw(m.endpoint) as raw:
         for i in range(40):
             raw.put(f"k{i % 4}", "v" * 200000)

@@ -134,13 +134,29 @@ static uint8_t *put_key(const struct requests *r, uint32_t field, uint64_t numbe
     return pb_write_bytes(at, field, bytes_of(key, len));
 }
 
+/* A value of one letter would take no space in a store that compresses it. */
+static void fill_value(const struct requests *r, uint64_t n, uint8_t *at)
+{
+    enum { NEVER_COMPRESSED_BYTES = 400 };
+    memset(at, 'v', r->value_bytes);
+    if (r->value_bytes <= NEVER_COMPRESSED_BYTES) return;
+    uint64_t x = (n + 1) * UINT64_C(0x9e3779b97f4a7c15);
+    for (size_t i = 0; i + sizeof x <= r->value_bytes; i += sizeof x) {
+        x ^= x << 13;
+        x ^= x >> 7;
+        x ^= x << 17;
+        memcpy(at + i, &x, sizeof x);
+    }
+    if (r->sample != NULL) memcpy(at, r->sample, r->value_bytes);
+}
+
 static uint8_t *put_value(const struct requests *r, uint64_t n, uint64_t since_ns, uint8_t *at)
 {
     char text[48];
     int len = snprintf(text, sizeof text, "%020llu.%llu.", (unsigned long long)since_ns,
                        (unsigned long long)n);
     at = pb_write_len(at, PUT_VALUE, r->value_bytes);
-    memset(at, 'v', r->value_bytes);
+    fill_value(r, n, at);
     memcpy(at, text, r->value_bytes < (uint64_t)len ? r->value_bytes : (size_t)len);
     return at + r->value_bytes;
 }

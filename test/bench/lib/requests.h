@@ -33,6 +33,7 @@ struct requests {
     uint64_t key_space; /* keys are numbers below it */
     uint64_t key_bytes; /* digits */
     uint64_t value_bytes;
+    const uint8_t *sample;   /* of that length; NULL: long values are random */
     uint64_t range_keys;     /* of OP_RANGE */
     uint64_t txn_puts;       /* of OP_TXN */
     uint64_t mix[MIX_KINDS]; /* of OP_MIXED: weights of put, get, range, txn */

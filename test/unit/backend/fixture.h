@@ -31,11 +31,19 @@ struct store {
     char path[REALDISK_PATH_BYTES_MAX + 16];
     uint64_t map_bytes;
     unsigned reader_count_max;
+    enum backend_encoding encoding;
+    struct errmsg damage; /* what the store has reported last */
     struct backend_lmdb *lmdb;
     struct backend_memory *memory;
     struct backend face;
     struct errmsg em;
 };
+
+static void note_damage(void *arg, const char *what)
+{
+    struct store *s = arg;
+    errmsg_set(&s->damage, "%s", what);
+}
 
 UNUSED_FN int store_open(struct store *s)
 {
@@ -51,7 +59,10 @@ UNUSED_FN int store_open(struct store *s)
                                   .create = true,
                                   .map_bytes = s->map_bytes,
                                   .map_fixed = s->map_bytes != 0,
-                                  .reader_count_max = s->reader_count_max};
+                                  .reader_count_max = s->reader_count_max,
+                                  .encoding = s->encoding,
+                                  .damaged = note_damage,
+                                  .damaged_arg = s};
     int rc = backend_lmdb_open(&o, &s->lmdb, &s->em);
     if (rc == 0) s->face = backend_lmdb_face(s->lmdb);
     return rc;

@@ -34,7 +34,7 @@ static void thin_out(struct store *s)
 
 static struct backend_size size_of(struct store *s)
 {
-    struct backend_size size = {0, 0};
+    struct backend_size size = {0};
     assert_int_equal(s->face.size(s->face.arg, &size), 0);
     return size;
 }

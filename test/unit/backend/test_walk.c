@@ -63,11 +63,13 @@ static void fill_varied(struct store *s, unsigned row_count)
     put_text(s, TABLE_META, "term", "87654321");
 }
 
-/* The file of such a store. */
+/* The file of such a store, in format 1: there only its structure shows damage. */
 static uint8_t *varied_file(unsigned row_count, size_t *len)
 {
     struct store s;
-    store_init(&s, KIND_LMDB);
+    store_prepare(&s, KIND_LMDB);
+    s.encoding = BACKEND_FORMAT_1;
+    assert_int_equal(store_open(&s), 0);
     fill_varied(&s, row_count);
     store_close(&s);
     uint8_t *data = read_whole(s.path, len);

@@ -13,6 +13,7 @@
 #include "mvcc/mvcc_load.c"
 #include "mvcc/mvcc_write.c"
 #include "mvcc/mvcc_view.c"
+#include "mvcc/mvcc_values.c"
 #include "mvcc/mvcc_range.c"
 #include "mvcc/mvcc_history.c"
 #include "mvcc/mvcc_compact.c"

@@ -169,6 +169,15 @@ static const char *const scalar_names[] = {
     [PROTOBUF_C_TYPE_BYTES] = "bytes",
 };
 
+/* Our own fields have numbers from 2000 on. */
+static size_t upstream_fields(const ProtobufCMessageDescriptor *d)
+{
+    size_t count = 0;
+    for (unsigned i = 0; i < d->n_fields; i++)
+        count += d->fields[i].id < 2000;
+    return count;
+}
+
 /* The type of a field as the tables write it. */
 static void type_text(const ProtobufCFieldDescriptor *f, const char *label,
                       char out[NAME_MAX_BYTES])
@@ -239,7 +248,7 @@ static void check_message_row(const struct row *row)
     const ProtobufCMessageDescriptor *d = message_of(c[0], c[1]);
     note_described(d);
     if (strcmp(c[2], "-") == 0) {
-        assert_int_equal(0, d->n_fields);
+        assert_int_equal(0, upstream_fields(d));
         return;
     }
     const ProtobufCFieldDescriptor *f = protobuf_c_message_descriptor_get_field_by_name(d, c[2]);
@@ -264,7 +273,7 @@ static void test_messages_are_those_of_the_table(void **state)
     /* No more messages and fields than the table has; a map makes one of its own, with two fields. */
     size_t fields = 0;
     for (size_t i = 0; i < known.message_count; i++) {
-        fields += known.messages[i]->n_fields;
+        fields += upstream_fields(known.messages[i]);
     }
     assert_int_equal(described_count + 1, known.message_count);
     assert_int_equal(field_rows + 2, fields);

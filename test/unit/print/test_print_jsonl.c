@@ -137,7 +137,7 @@ static void status_and_hash_tell_all_numbers(void **state)
                "\"db_size\":0,\"db_size_in_use\":0,\"db_size_quota\":0,\"is_leader\":true,"
                "\"is_learner\":false,\"raft_term\":0,\"raft_index\":18446744073709551615,"
                "\"raft_applied_index\":0,\"errors\":[],\"downgrade_enabled\":false,"
-               "\"downgrade_target_version\":\"\",\"revision\":3}\n");
+               "\"downgrade_target_version\":\"\",\"revision\":3,\"db_size_uncompressed\":0}\n");
     assert_int_equal(cli_print_hash(&p, &hash_row, 1, &k->em), CLI_OK);
     kit_expect(&k->out, "{\"endpoint\":\"a:1\",\"hash\":4294967295,\"hash_revision\":0,"
                         "\"compact_revision\":-1}\n");

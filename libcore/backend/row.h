@@ -1,0 +1,175 @@
+/* Rows, and the LMDB records that hold them. doc/formats/lmdb.md has the layout.
+ *
+ * In format 1 a row is one record with the same bytes. In format 2 every record ends with a tag and
+ * a checksum, and a revision may be compressed and split into records of at most one page. A longer
+ * record needs adjacent pages, and LMDB finds those by searching its free list.
+ *
+ * Keys and values here are the stored ones of backend_key.h. Thread: one at a time per object. */
+#ifndef BACKEND_ROW_H
+#define BACKEND_ROW_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "backend/encoding.h"
+#include "base/buf.h"
+#include "base/errmsg.h"
+#include "env/backend.h"
+
+enum {
+    ROW_PAGE_ROOM = 4096 -
+                    16,    /* of a page after its header; also the longest record of a revision */
+    ROW_TRAILER_BYTES = 5, /* the tag and the checksum */
+    ROW_HEAD_BYTES = 21,   /* struct row_head */
+    ROW_REVISION_BYTES = 17,
+    ROW_PIECE_KEY_BYTES = ROW_REVISION_BYTES + 5,
+    ROW_PIECE_MARK = '+' /* sorts before the 't' of a tombstone */
+};
+
+/* The low four bits of a record's tag. The high four are the table. */
+enum row_kind { ROW_WHOLE = 1, ROW_FIRST = 2, ROW_PIECE = 3 };
+
+enum row_codec { ROW_CODEC_NONE, ROW_CODEC_ZSTD };
+
+/* One key and value of an LMDB table. */
+struct record {
+    struct bytes key, bytes;
+};
+
+/* The start of a ROW_FIRST record. The value is front, middle, back; the body that follows the head
+ * is front, back, and the middle as the codec has written it. */
+struct row_head {
+    uint8_t codec;
+    uint32_t value_bytes, value_crc;
+    uint32_t front_bytes, back_bytes, body_bytes;
+};
+
+struct row {
+    struct bytes key;
+    struct backend_brief value;
+    uint32_t sum; /* format 2: the checksum that it has, or would have, as a ROW_WHOLE record */
+};
+
+/* --- tally.c: what a table must add up to ----------------------------------------------------- */
+
+/* The key of the tally in LMDB's main table. A store without it has format 1. */
+#define TALLY_KEY "format"
+
+/* Does not depend on the order of the rows, on compression, or on where they are split. */
+struct table_tally {
+    uint64_t rows;
+    uint64_t bytes;  /* that they take in a backup, about */
+    uint64_t digest; /* of the rows' sums */
+};
+
+struct tally {
+    struct table_tally table[TABLE_COUNT];
+};
+
+enum { TALLY_BYTES = 4 + 8 + 24 * TABLE_COUNT + 4 };
+
+void tally_add(struct table_tally *t, const struct row *row);
+void tally_subtract(struct table_tally *t, const struct row *row);
+
+/* Writes the record that transaction `txn_id` commits. */
+void tally_write(const struct tally *t, uint64_t txn_id, uint8_t out[TALLY_BYTES]);
+
+/* Reads the record of transaction `txn_id`. `em` does not name the file.
+ * Errors: E_CORRUPT; E_UNSUPPORTED a later format. */
+int tally_read(struct bytes record, uint64_t txn_id, struct tally *out, struct errmsg *em);
+
+/* Compares the rows that were `seen` in `table` with the committed tally. Errors: E_CORRUPT. */
+int tally_check(enum table table, const struct table_tally *committed,
+                const struct table_tally *seen, struct errmsg *em);
+
+/* Returns about how large the rows of all tables are as a bbolt file. */
+uint64_t tally_plain_bytes(const struct tally *t);
+
+/* --- row_write.c ------------------------------------------------------------------------------ */
+
+/* Returns true if `key` in table `t` is that of a row that may be compressed and split. */
+static inline bool row_is_revision(enum table t, struct bytes key)
+{
+    return t == TABLE_KEY && key.len == ROW_REVISION_BYTES && key.data[8] == '_';
+}
+
+/* Returns true if format 2 reserves `key` in table `t`: it is that of a ROW_PIECE record, or would
+ * sort between a revision and its pieces. */
+static inline bool row_is_piece(enum table t, struct bytes key)
+{
+    return t == TABLE_KEY && key.len > ROW_REVISION_BYTES && key.data[8] == '_' &&
+           key.data[ROW_REVISION_BYTES] <= ROW_PIECE_MARK;
+}
+
+/* Returns the key, in `out`, of the piece that starts `offset` bytes into head and body. */
+struct bytes row_piece_key(const uint8_t *revision, uint32_t offset,
+                           uint8_t out[ROW_PIECE_KEY_BYTES]);
+
+/* Returns the sum of a row whose value has the CRC-32C `value_crc`. */
+uint32_t row_sum(enum table t, struct bytes key, uint32_t value_crc);
+
+/* Returns the bytes that a record takes in its leaf, with its offset. */
+size_t row_leaf_bytes(struct record r);
+
+/* Where records go, in key order. */
+struct record_sink {
+    int (*put)(void *arg, struct record r); /* borrows `r`; an error ends the row */
+    size_t (*room)(void *arg);              /* free bytes of the leaf that is being filled, or 0 */
+    void *arg;
+};
+
+struct row_writer {
+    enum backend_encoding encoding; /* may be changed between rows */
+    struct ZSTD_CCtx_s *zstd;       /* NULL until needed */
+    struct buf packed, record;
+};
+
+void row_writer_init(struct row_writer *w, const struct alloc *alloc, enum backend_encoding e);
+void row_writer_deinit(struct row_writer *w); /* all zeros is allowed */
+
+/* Gives the records of a row to `sink`, and adds the row to `tally`. Borrows all.
+ * Errors: E_INVAL the key is reserved; E_TOOBIG; E_NOMEM; those of the sink. */
+int row_write(struct row_writer *w, enum table t, struct record row, const struct record_sink *sink,
+              struct table_tally *tally);
+
+/* --- row_read.c ------------------------------------------------------------------------------- */
+
+enum row_want {
+    ROW_WANT_VALUE,      /* verifies every record, and decompresses */
+    ROW_WANT_VERIFIED,   /* verifies every record, and gives the brief value */
+    ROW_WANT_BRIEF,      /* gives the brief value as soon as it is complete */
+    ROW_WANT_FIRST_ONLY, /* gives only the length and the sum, from the first record */
+};
+
+struct row_reader {
+    unsigned format; /* these three may be changed between rows */
+    enum table table;
+    enum row_want want;
+    struct ZSTD_DCtx_s *zstd; /* NULL until needed */
+    struct buf body, value;
+    /* The last row that began with a ROW_FIRST record. */
+    bool open; /* it needs more records */
+    uint8_t key[ROW_REVISION_BYTES];
+    struct row_head head;
+    uint32_t first_checksum;
+    uint32_t body_seen;
+};
+
+void row_reader_init(struct row_reader *r, const struct alloc *alloc);
+void row_reader_deinit(struct row_reader *r); /* all zeros is allowed */
+/* Frees the buffers if a large value has grown them. */
+void row_reader_trim(struct row_reader *r);
+
+/* Takes the next record of the table. Returns 1 when `*out` is a row, and 0 when the row needs more
+ * records. The spans of `*out` lie in `rec`, or in `r` until the next call. After an error the next
+ * record must begin a row.
+ * Errors: E_CORRUPT, `em` names table and row, but not the file; E_NOMEM. */
+int row_read(struct row_reader *r, struct record rec, struct row *out, struct errmsg *em);
+
+/* Reports that the table has no further record. Errors: E_CORRUPT a row is incomplete. */
+int row_read_end(struct row_reader *r, struct errmsg *em);
+
+/* Describes damage to the row of `rec` in table `t`, and returns E_CORRUPT. */
+int row_damaged(enum table t, struct record rec, const char *why, struct errmsg *em);
+
+#endif

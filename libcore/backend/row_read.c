@@ -1,0 +1,261 @@
+/* Turns records into rows, and verifies them (backend/row.h). Every reader of a store comes here.
+ *
+ * No byte of a record is used before its checksum has passed, except to name the row in an error.
+ * The lengths in a head are checked all the same: the file may come from anywhere. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <zstd.h>
+
+#include "backend/row.h"
+#include "base/assert.h"
+#include "base/crc32c.h"
+#include "base/endian.h"
+#include "base/err.h"
+
+enum { KEPT_BYTES_MAX = 128 * 1024, NAME_BYTES_MAX = 160, KEY_FIELD_TAG = 0x0a };
+
+void row_reader_init(struct row_reader *r, const struct alloc *alloc)
+{
+    *r = (struct row_reader){.format = 1};
+    buf_init(&r->body, alloc, INT32_MAX);
+    buf_init(&r->value, alloc, INT32_MAX);
+}
+
+void row_reader_deinit(struct row_reader *r)
+{
+    (void)ZSTD_freeDCtx(r->zstd);
+    r->zstd = NULL;
+    buf_deinit(&r->body);
+    buf_deinit(&r->value);
+}
+
+void row_reader_trim(struct row_reader *r)
+{
+    const struct alloc *alloc = r->body.alloc;
+    if (r->body.cap <= KEPT_BYTES_MAX && r->value.cap <= KEPT_BYTES_MAX) return;
+    buf_deinit(&r->body);
+    buf_deinit(&r->value);
+    buf_init(&r->body, alloc, INT32_MAX);
+    buf_init(&r->value, alloc, INT32_MAX);
+}
+
+/* --- naming damage ---------------------------------------------------------------------------- */
+
+/* Writes `, key "..."`, or nothing for an empty key. */
+static void name_key(struct bytes key, char out[NAME_BYTES_MAX])
+{
+    size_t at = 0;
+    size_t i = 0;
+    out[0] = '\0';
+    if (key.len == 0) return;
+    at += (size_t)snprintf(out, NAME_BYTES_MAX, ", key \"");
+    for (; i < key.len && at + sizeof "\\xff...\"" <= NAME_BYTES_MAX; i++) {
+        uint8_t c = key.data[i];
+        bool plain = c >= ' ' && c <= '~' && c != '"' && c != '\\';
+        at += (size_t)snprintf(out + at, NAME_BYTES_MAX - at, plain ? "%c" : "\\x%02x", c);
+    }
+    (void)snprintf(out + at, NAME_BYTES_MAX - at, i < key.len ? "...\"" : "\"");
+}
+
+/* Returns the client's key from the start of a KeyValue, or nothing if it is not there. */
+static struct bytes client_key(struct bytes kv)
+{
+    if (kv.len < 3 || kv.data[0] != KEY_FIELD_TAG) return BYTES_EMPTY;
+    bool two = kv.data[1] >= 0x80;
+    size_t at = two ? 3 : 2;
+    size_t len = two ? (kv.data[1] & 0x7fU) | (size_t)kv.data[2] << 7 : kv.data[1];
+    return len <= kv.len - at ? bytes_of(kv.data + at, len) : BYTES_EMPTY;
+}
+
+int row_damaged(enum table t, struct record rec, const char *why, struct errmsg *em)
+{
+    char name[NAME_BYTES_MAX];
+    if (t != TABLE_KEY || rec.key.len < ROW_REVISION_BYTES) {
+        name_key(rec.key, name);
+        errmsg_set(em, "table \"%s\"%s: %s", table_name(t), name, why);
+        return E_CORRUPT;
+    }
+    /* A head begins with its codec, and a KeyValue with the tag of its key. */
+    struct bytes kv = row_is_piece(t, rec.key) ? BYTES_EMPTY : rec.bytes;
+    if (kv.len > ROW_HEAD_BYTES && kv.data[0] != KEY_FIELD_TAG)
+        kv = bytes_of(kv.data + ROW_HEAD_BYTES, kv.len - ROW_HEAD_BYTES);
+    name_key(client_key(kv), name);
+    errmsg_set(em, "table \"key\", revision %" PRIu64 ",%" PRIu64 "%s: %s",
+               endian_load_be64(rec.key.data), endian_load_be64(rec.key.data + 9), name, why);
+    return E_CORRUPT;
+}
+
+/* The same for the open row, of which `body` has been verified. */
+static int open_damaged(struct row_reader *r, struct bytes body, const char *why, struct errmsg *em)
+{
+    r->open = false;
+    return row_damaged(r->table, (struct record){bytes_of(r->key, sizeof r->key), body}, why, em);
+}
+
+/* --- one record ------------------------------------------------------------------------------- */
+
+struct verified {
+    struct bytes payload;
+    unsigned kind;
+    uint32_t checksum;
+};
+
+/* Returns NULL, or what is wrong with the record. */
+static const char *verify(enum table t, struct record rec, uint32_t initial, struct verified *out)
+{
+    bool bounded = row_is_revision(t, rec.key) || row_is_piece(t, rec.key);
+    if (rec.bytes.len < ROW_TRAILER_BYTES || (bounded && rec.bytes.len > ROW_PAGE_ROOM))
+        return "a record has a wrong length";
+    const uint8_t *data = rec.bytes.data;
+    const size_t n = rec.bytes.len - ROW_TRAILER_BYTES;
+    uint32_t crc = crc32c_update(crc32c_update(initial, data, n + 1), rec.key.data, rec.key.len);
+    if (crc != endian_load_le32(data + n + 1)) return "checksum mismatch";
+    if (data[n] >> 4 != (unsigned)t) return "the record belongs to another table";
+    *out = (struct verified){bytes_of(data, n), data[n] & 0xfU, crc};
+    return NULL;
+}
+
+static const char *read_head(struct bytes payload, struct row_head *h)
+{
+    if (payload.len < ROW_HEAD_BYTES) return "the row's head is incomplete";
+    const uint8_t *p = payload.data;
+    *h = (struct row_head){.codec = p[0],
+                           .value_bytes = endian_load_le32(p + 1),
+                           .value_crc = endian_load_le32(p + 5),
+                           .front_bytes = endian_load_le32(p + 9),
+                           .back_bytes = endian_load_le32(p + 13),
+                           .body_bytes = endian_load_le32(p + 17)};
+    if (h->codec != ROW_CODEC_NONE && h->codec != ROW_CODEC_ZSTD) return "unknown codec";
+    bool fits = h->value_bytes <= INT32_MAX &&
+                (uint64_t)h->front_bytes + h->back_bytes <= h->body_bytes &&
+                payload.len - ROW_HEAD_BYTES <= h->body_bytes &&
+                (h->codec == ROW_CODEC_NONE ? h->body_bytes == h->value_bytes
+                                            : h->body_bytes < h->value_bytes);
+    return fits ? NULL : "the row's lengths disagree";
+}
+
+/* --- a row with a head ------------------------------------------------------------------------ */
+
+static int decompress(struct row_reader *r, struct bytes packed, uint8_t *to, size_t len)
+{
+    if (r->zstd == NULL) r->zstd = ZSTD_createDCtx();
+    if (r->zstd == NULL) return E_NOMEM;
+    return ZSTD_decompressDCtx(r->zstd, to, len, packed.data, packed.len) == len ? 0 : E_CORRUPT;
+}
+
+/* Makes the value from the complete body. */
+static int expand(struct row_reader *r, struct bytes body, struct bytes *out)
+{
+    const struct row_head *h = &r->head;
+    const size_t brief = (size_t)h->front_bytes + h->back_bytes;
+    const size_t middle = h->value_bytes - brief;
+    ASSERT(body.len == h->body_bytes);
+    *out = body;
+    if (h->codec == ROW_CODEC_NONE && h->back_bytes == 0) return 0;
+    buf_reset(&r->value);
+    if (buf_reserve(&r->value, h->value_bytes) < 0) return E_NOMEM;
+    uint8_t *to = r->value.data;
+    memcpy(to, body.data, h->front_bytes);
+    memcpy(to + h->front_bytes + middle, body.data + h->front_bytes, h->back_bytes);
+    *out = bytes_of(to, h->value_bytes);
+    if (h->codec == ROW_CODEC_NONE) {
+        memcpy(to + h->front_bytes, body.data + brief, middle);
+        return 0;
+    }
+    int rc =
+        decompress(r, bytes_of(body.data + brief, body.len - brief), to + h->front_bytes, middle);
+    return rc == 0 && crc32c(*out) != h->value_crc ? E_CORRUPT : rc;
+}
+
+/* Returns how much of the body the caller gets to see. */
+static size_t wanted_bytes(const struct row_reader *r)
+{
+    if (r->want == ROW_WANT_FIRST_ONLY) return 0;
+    if (r->want == ROW_WANT_VALUE) return r->head.body_bytes;
+    return (size_t)r->head.front_bytes + r->head.back_bytes;
+}
+
+static int finish(struct row_reader *r, struct bytes body, struct row *out, struct errmsg *em)
+{
+    struct bytes value = bytes_of(body.data, wanted_bytes(r));
+    ASSERT(value.len <= body.len);
+    r->open = false;
+    int rc = r->want == ROW_WANT_VALUE ? expand(r, body, &value) : 0;
+    if (rc == E_CORRUPT) return open_damaged(r, body, "the value does not decompress", em);
+    if (rc < 0) return rc;
+    out->key = bytes_of(r->key, sizeof r->key);
+    out->value = (struct backend_brief){
+        .bytes = value, .whole_bytes = r->head.value_bytes, .whole_crc = r->head.value_crc};
+    out->sum = row_sum(r->table, out->key, r->head.value_crc);
+    return 1;
+}
+
+/* Adds the next part of the body. */
+static int add_body(struct row_reader *r, struct bytes part, struct row *out, struct errmsg *em)
+{
+    const size_t wanted = wanted_bytes(r);
+    const size_t needed = r->want == ROW_WANT_VERIFIED ? r->head.body_bytes : wanted;
+    const bool first = r->body_seen == 0;
+    r->body_seen += (uint32_t)part.len;
+    ASSERT(r->body_seen <= r->head.body_bytes);
+    if (first && r->body_seen >= needed) return finish(r, part, out, em);
+    size_t n = wanted - r->body.len < part.len ? wanted - r->body.len : part.len;
+    if (buf_put(&r->body, part.data, n) < 0) {
+        r->open = false;
+        return E_NOMEM;
+    }
+    return r->body_seen >= needed ? finish(r, buf_bytes(&r->body), out, em) : 0;
+}
+
+static int add_piece(struct row_reader *r, struct record rec, struct row *out, struct errmsg *em)
+{
+    uint8_t name[ROW_PIECE_KEY_BYTES];
+    struct verified v = {.kind = 0};
+    if (!bytes_eq(rec.key, row_piece_key(r->key, ROW_HEAD_BYTES + r->body_seen, name)))
+        return row_read_end(r, em);
+    const char *why = verify(r->table, rec, r->first_checksum, &v);
+    if (why == NULL && v.kind != ROW_PIECE) why = "a record has a wrong tag";
+    if (why == NULL && (v.payload.len == 0 || v.payload.len > r->head.body_bytes - r->body_seen))
+        why = "the row's lengths disagree";
+    if (why != NULL) return open_damaged(r, buf_bytes(&r->body), why, em);
+    return add_body(r, v.payload, out, em);
+}
+
+static int begin_row(struct row_reader *r, struct record rec, const struct verified *v,
+                     struct row *out, struct errmsg *em)
+{
+    bool allowed = v->kind == ROW_FIRST && row_is_revision(r->table, rec.key);
+    const char *why = allowed ? read_head(v->payload, &r->head) : "a record has a wrong tag";
+    if (why != NULL) return row_damaged(r->table, rec, why, em);
+    memcpy(r->key, rec.key.data, sizeof r->key);
+    r->first_checksum = v->checksum;
+    r->body_seen = 0;
+    r->open = true;
+    buf_reset(&r->body);
+    return add_body(r, bytes_of(v->payload.data + ROW_HEAD_BYTES, v->payload.len - ROW_HEAD_BYTES),
+                    out, em);
+}
+
+static int in_place(struct bytes key, struct bytes value, uint32_t sum, struct row *out)
+{
+    *out = (struct row){key, backend_brief_of(value), sum};
+    return 1;
+}
+
+int row_read(struct row_reader *r, struct record rec, struct row *out, struct errmsg *em)
+{
+    ASSERT(r->format == 1 || r->format == 2);
+    if (r->format == 1) return in_place(rec.key, rec.bytes, 0, out);
+    if (r->open) return add_piece(r, rec, out, em);
+    struct verified v = {.kind = 0};
+    const char *why = row_is_piece(r->table, rec.key) ? "the start of the row is missing"
+                                                      : verify(r->table, rec, 0, &v);
+    if (why != NULL) return row_damaged(r->table, rec, why, em);
+    if (v.kind == ROW_WHOLE) return in_place(rec.key, v.payload, v.checksum, out);
+    return begin_row(r, rec, &v, out, em);
+}
+
+int row_read_end(struct row_reader *r, struct errmsg *em)
+{
+    return r->open ? open_damaged(r, buf_bytes(&r->body), "a part of the row is missing", em) : 0;
+}

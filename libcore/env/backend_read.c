@@ -1,0 +1,34 @@
+/* The optional read functions of a backend, with their fallbacks; see env/backend.h. */
+#include "env/backend.h"
+
+#include "base/assert.h"
+#include "base/err.h"
+
+int backend_get_brief(const struct backend *b, struct backend_read *r, struct bytes key,
+                      struct backend_brief *out)
+{
+    if (b->get_brief != NULL) return b->get_brief(r, key, out);
+    struct bytes whole = BYTES_EMPTY;
+    int rc = b->get(r, TABLE_KEY, key, &whole);
+    if (rc == 0) *out = backend_brief_of(whole);
+    return rc;
+}
+
+const struct backend_brief *backend_cursor_brief(const struct backend *b, struct backend_cursor *c)
+{
+    const struct backend_brief *current = NULL;
+    if (b->cursor_brief != NULL) b->cursor_brief(c, &current);
+    return current;
+}
+
+int backend_read_failed(const struct backend *b, struct backend_read *r, int rc, struct errmsg *em)
+{
+    ASSERT(rc < 0);
+    const char *fault = b->fault != NULL && r != NULL ? b->fault(r) : "";
+    if (fault[0] != '\0') {
+        errmsg_set(em, "%s", fault);
+    } else {
+        errmsg_set(em, "cannot read the store: %s", err_text(rc));
+    }
+    return rc;
+}

@@ -1,0 +1,112 @@
+/* Brings the store to the format that --store-format names, while the member serves.
+ *
+ * Format 2 gives every row a checksum, so damage from before must not be in the store by then: an
+ * errand first compares the member's hash with those of its peers. The conversion itself is a
+ * defragmentation. A try that cannot go ahead is repeated, with growing pauses. */
+#include <inttypes.h>
+
+#include "base/err.h"
+#include "server/server_int.h"
+
+#define SECOND_NS    UINT64_C(1000000000)
+#define PAUSE_NS_MAX (600 * SECOND_NS)
+#define SPACE_NS     (5 * SECOND_NS) /* between two checks for space, which cost nothing */
+
+enum backend_encoding server__store_encoding(const struct server *s)
+{
+    if (s->config->store_format == 1) return BACKEND_FORMAT_1;
+    return strcmp(s->config->store_compression, "none") == 0 ? BACKEND_UNCOMPRESSED : BACKEND_ZSTD;
+}
+
+void server__store_damaged(void *server, const char *what)
+{
+    struct server *s = server;
+    uint64_t now_ns = s->clock.mono_ns(s->clock.arg);
+    uint64_t due_ns = atomic_load(&s->store.damage_due_ns);
+    atomic_fetch_add(&s->store.damaged_reads, 1);
+    /* A client that retries meets the same row many times a second. */
+    if (now_ns < due_ns ||
+        !atomic_compare_exchange_strong(&s->store.damage_due_ns, &due_ns, now_ns + SECOND_NS))
+        return;
+    LOG(s->log, LOG_ERROR, "the store is damaged", LOGF_STR("error", what),
+        LOGF_STR("remedy", "replace this member; if it is the only one, restore a backup"));
+}
+
+/* --- the errand ------------------------------------------------------------------------------- */
+
+static int compare_with_peers(struct server *s, struct errmsg *em)
+{
+    enum node_vouch vouch = NODE_VOUCH_UNKNOWN;
+    int rc = server__await(s, RPC_ASK_READ, NULL, 0);
+    if (rc == 0) rc = server__hash_vouched(s, &vouch);
+    if (rc < 0) {
+        errmsg_set(em, "cannot compute the hash: %s", err_text(rc));
+        return rc;
+    }
+    switch (vouch) {
+    case NODE_VOUCH_YES: return 0;
+    case NODE_VOUCH_UNKNOWN: errmsg_set(em, "no other member has a hash to compare with"); break;
+    case NODE_VOUCH_NO:
+        errmsg_set(em, "this member's hash differs from that of others; compare `etcd-ctl endpoint "
+                       "hashkv --cluster`, then replace the member that differs");
+        break;
+    }
+    return E_AGAIN;
+}
+
+static void convert(void *arg)
+{
+    struct server *s = arg;
+    struct store_conversion *c = &s->store.conversion;
+    const unsigned format = (unsigned)s->config->store_format;
+    struct errmsg em = {""};
+    int rc = format == 2 ? compare_with_peers(s, &em) : 0;
+    if (rc == 0) {
+        LOG(s->log, LOG_INFO, "converting the store's format", LOGF_UINT("format", format));
+        atomic_store(&c->format, format);
+        rc = server__await(s, RPC_ASK_DEFRAGMENT, NULL, 0);
+        atomic_store(&c->format, 0);
+        if (rc < 0) errmsg_set(&em, "the defragmentation failed: %s", err_text(rc));
+    }
+    if (rc == 0) {
+        LOG(s->log, LOG_INFO, "converted the store's format", LOGF_UINT("format", format));
+    } else if (atomic_load(&s->phase) == SERVER_SERVING) {
+        LOG(s->log, LOG_WARN, "the store keeps its format for now", LOGF_STR("error", em.text),
+            LOGF_DURATION("retry-interval", (int64_t)c->pause_ns));
+    }
+    c->due_ns = s->clock.mono_ns(s->clock.arg) + c->pause_ns;
+    atomic_store(&c->running, false);
+}
+
+/* --- the control loop ------------------------------------------------------------------------- */
+
+/* The copy must fit without the reserves, which are for work that cannot wait. */
+static bool has_space(struct server *s)
+{
+    struct store_conversion *c = &s->store.conversion;
+    const uint64_t needed = atomic_load(&s->store.plain_bytes);
+    const bool fits = atomic_load(&s->space.room) > (int64_t)needed;
+    if (!fits && !c->lacks_space) {
+        struct errmsg em;
+        errmsg_set(&em, "a copy of the store needs %" PRIu64 " bytes of free disk space", needed);
+        LOG(s->log, LOG_WARN, "the store keeps its format for now", LOGF_STR("error", em.text));
+    }
+    c->lacks_space = !fits;
+    return fits;
+}
+
+void server__store_format_tick(struct server *s)
+{
+    struct store_conversion *c = &s->store.conversion;
+    if (atomic_load(&s->store.format) == s->config->store_format) return;
+    if (atomic_load(&s->phase) != SERVER_SERVING || atomic_load(&c->running)) return;
+    uint64_t now_ns = s->clock.mono_ns(s->clock.arg);
+    if (now_ns < c->due_ns) return;
+    c->due_ns = now_ns + SPACE_NS;
+    if (!has_space(s)) return;
+    c->pause_ns = c->pause_ns == 0 ? SECOND_NS : 2 * c->pause_ns;
+    if (c->pause_ns > PAUSE_NS_MAX) c->pause_ns = PAUSE_NS_MAX;
+    atomic_store(&c->running, true);
+    if (errands_start(&s->errands, "store-format", convert, s) < 0)
+        atomic_store(&c->running, false);
+}

@@ -1,0 +1,134 @@
+"""Compression is invisible in responses, and visible in sizes."""
+
+import json
+import os
+
+from harness import Member, expect, expect_in
+from sample import db, fill, format_of, get_all, metric, noise, put_all, text, tool, utl
+
+IN_USE = "etcd_mvcc_db_total_size_in_use_in_bytes"
+PLAIN = "etcd_mvcc_db_total_size_uncompressed_in_bytes"
+QUOTA = 1 << 20
+
+
+def restarted(member, *flags):
+    """Afterwards every row comes from the file."""
+    member.stop()
+    member.flags = flags
+    return member.start()
+
+
+def responses(member):
+    def ask(*arguments, **options):
+        response = json.loads(member.ctl(*arguments, "-w", "json", **options))
+        del response["header"]
+        return response
+
+    return [
+        ask("get", "--prefix", "/", *flags)
+        for flags in (
+            [],
+            ["--keys-only"],
+            ["--sort-by=VALUE"],
+            ["--sort-by=VALUE", "--keys-only"],
+            ["--sort-by=VALUE", "--order=DESCEND", "--limit=3"],
+            ["--rev=2"],
+        )
+    ] + [ask("txn", input='value("/long/1") > "a"\n\nget --prefix /\n\n\n'), member.hash_kv()]
+
+
+def every_encoding_gives_the_same_responses(folder):
+    m = Member(folder).start()
+    pairs = fill(m)
+    # These agree in more bytes than a sort keeps of each, and the largest is sent in many frames.
+    more = {f"/same/{n}": text(40000) + bytes([n * 7 % 31]) for n in range(31)}
+    more["/huge"] = text(900000)
+    put_all(m, more, "--batch=1")
+    expect(get_all(restarted(m)), pairs | more)
+    compressed = responses(m)
+    m.ctl("snapshot", "save", f"{folder}/compressed.db")
+    assert metric(m, IN_USE) < 0.4 * metric(m, PLAIN), (metric(m, IN_USE), metric(m, PLAIN))
+    backup = os.path.getsize(f"{folder}/compressed.db")
+    assert 0.9 * backup < metric(m, PLAIN) < 1.1 * backup, (metric(m, PLAIN), backup)
+    restarted(m, "--store-compression=none").ctl("defrag")
+    assert metric(m, IN_USE) > 0.9 * metric(m, PLAIN), (metric(m, IN_USE), metric(m, PLAIN))
+    expect(responses(m), compressed)
+    m.ctl("snapshot", "save", f"{folder}/plain.db")
+    expect(
+        utl("hashkv", f"{folder}/plain.db").stdout, utl("hashkv", f"{folder}/compressed.db").stdout
+    )
+
+
+def a_compaction_has_the_same_hash(folder):
+    """It takes the checksums of compressed values instead of their bytes."""
+    hashes = []
+    for name in ("zstd", "none"):
+        os.mkdir(f"{folder}/{name}")
+        m = Member(f"{folder}/{name}", f"--store-compression={name}").start()
+        for turn in range(2):
+            put_all(m, {"/a": text(3000, turn), "/b": noise(9000, turn), "/c": b"small"})
+        before = m.hash_kv(3)[0]
+        m.ctl("compaction", "--physical", "3")
+        expect(m.hash_kv(3)[0], before)
+        hashes.append(before)
+    expect(hashes[0], hashes[1])
+
+
+def more_than_the_quota_is_stored_and_reported(folder):
+    m = Member(folder).start()
+    put_all(m, {f"/pod/{n}": text(8000, n) for n in range(200)})
+    expect("uncompressed" in m.ctl("doctor", check=False).stdout, False)
+    restarted(m, f"--quota-backend-bytes={QUOTA}").ctl("put", "/still", "writable")
+    m.ctl("snapshot", "save", f"{folder}/backup.db")
+    plain = metric(m, PLAIN)
+    assert plain > QUOTA
+    status = json.loads(m.ctl("endpoint", "status", "-w", "json"))[0]["Status"]
+    expect(status["dbSizeUncompressed"], plain)
+    expect_in("UNCOMPRESSED", m.ctl("endpoint", "status", "-w", "table"))
+    expect_in("uncompressed", m.ctl("doctor", check=False).stdout)
+    m.stop()
+    utl("snapshot", "restore", f"{folder}/backup.db", f"--data-dir={folder}/restored")
+    assert os.path.getsize(f"{folder}/restored/member/snap/db") < QUOTA
+    back = ("migrate", f"--data-dir={m.data}", "--to-storage=bbolt")
+    expect(utl(*back, "--dry-run").stderr, "")
+    expect_in("--quota-backend-bytes", utl(*back, f"--quota-backend-bytes={QUOTA}").stderr)
+
+
+def an_offline_defragmentation_changes_the_encoding_when_asked(folder):
+    m = Member(folder, "--store-format=1").start()
+    pairs = fill(m, 5)
+    m.stop()
+    sizes = []
+    for flags, number in (
+        ([], 1),
+        (["--store-format=2"], 2),
+        (["--store-compression=none"], 2),
+        (["--store-format=1"], 1),
+    ):
+        utl("defrag", f"--data-dir={m.data}", *flags)
+        expect(format_of(m), number, flags)
+        sizes.append(os.path.getsize(db(m)))
+    assert sizes[1] < 0.7 * min(sizes[0], sizes[2]), sizes
+    utl("compact", m.data, "--rev=4")
+    expect(format_of(m), 1)
+    expect(get_all(m.start()), pairs)
+
+
+def wrong_values_of_the_flags_are_refused(folder):
+    for flag, choices in (
+        ("--store-format=3", "1 or 2"),
+        ("--store-compression=lz4", "zstd or none"),
+    ):
+        expect_in(choices, Member(folder, flag).fails()[1])
+        expect_in(choices, tool("etcd-utl", "defrag", f"--data-dir={folder}", flag).stderr)
+
+
+def register(tap):
+    for case in (
+        every_encoding_gives_the_same_responses,
+        a_compaction_has_the_same_hash,
+        more_than_the_quota_is_stored_and_reported,
+        wrong_values_of_the_flags_are_refused,
+        an_offline_defragmentation_changes_the_encoding_when_asked,
+    ):
+        tap.case("compression: " + case.__name__.replace("_", " "), case)

@@ -1,0 +1,215 @@
+"""The change of a store's format while its member serves, and earlier releases."""
+
+import itertools
+import os
+import shutil
+import signal
+import subprocess
+
+from cluster import Cluster
+from harness import Member, Skip, expect, expect_in, tree, until
+from sample import (
+    FORMAT,
+    db,
+    fill,
+    flip,
+    format_of,
+    get_all,
+    metric,
+    noise,
+    put_all,
+    releases,
+    text,
+    tool,
+    utl,
+    wait_for_format,
+)
+from workload import Workload
+
+KEEPS = "the store keeps its format for now"
+
+
+def a_member_converts_both_ways(folder):
+    m = Member(folder, "--store-format=1").start()
+    pairs, hashed = fill(m), m.hash_kv()
+    m.ctl("defrag")
+    expect(metric(m, FORMAT), 1)
+    for number in (2, 1):
+        m.stop()
+        m.flags = (f"--store-format={number}",)
+        wait_for_format(m.start(), number)
+        expect((get_all(m), m.hash_kv()), (pairs, hashed))
+        pairs["/later"] = text(5000, number)
+        put_all(m, {"/later": pairs["/later"]})
+        hashed = m.hash_kv()
+    m.stop()
+    expect(format_of(m), 1)
+    utl("check", m.data)
+
+
+def the_way_back_does_not_exceed_the_quota(folder):
+    quota = f"--quota-backend-bytes={1 << 20}"
+    m = Member(folder).start()
+    put_all(m, {f"/pod/{n}": text(8000, n) for n in range(200)})
+    m.stop()
+    m.flags = (quota, "--store-format=1")
+    m.start()
+    until(lambda: KEEPS in m.log(), "a conversion that is given up")
+    expect_in("more than its quota", m.log())
+    expect(metric(m, FORMAT), 2)
+    m.ctl("put", "/still", "writable")
+
+
+def old_damage_gets_no_checksum(folder):
+    cluster = Cluster(folder, "--store-format=1").start()
+    damaged = cluster.followers()[0]
+    put_all(damaged, {"/noise": noise(3000)})
+    cluster.expect_equal_hashes()
+    for m in [damaged, *cluster.others(damaged)]:
+        m.stop()
+        m.flags = ()
+    flip(db(damaged), noise(3000)[100:116])
+    cluster.start()
+    for m in cluster.others(damaged):
+        wait_for_format(m, 2)
+    until(lambda: "hash differs from that of others" in damaged.log(), "a refusal")
+    damaged.ctl("defrag")
+    expect(metric(damaged, FORMAT), 1)
+
+
+def a_kill_at_any_step_loses_nothing(folder):
+    if subprocess.run(["strace", "-o", "/dev/null", "true"], check=False).returncode != 0:
+        raise Skip("strace may not trace")
+    m = Member(folder, "--store-format=1").start()
+    pairs, hashed = fill(m, 40), m.hash_kv()
+    m.stop()
+    m.flags, saved, kills = (), f"{folder}/saved", 0
+    shutil.copytree(m.data, saved, ignore=shutil.ignore_patterns("ballast"))
+    paths = [f"-P{db(m)}.tmp.defrag", f"-P{db(m)}.tmp.defrag-lock", f"-P{m.data}/member/snap"]
+    for call in (
+        "openat",
+        "fallocate",
+        "pwrite64",
+        "fdatasync",
+        "ftruncate",
+        "pread64",
+        "mmap",
+        "/^rename",
+        "fsync",
+    ):
+        for nth in itertools.count(1):
+            shutil.rmtree(m.data)
+            shutil.copytree(saved, m.data)
+            m.wrap = [
+                "strace",
+                "-Df",
+                "-o/dev/null",
+                *paths,
+                f"-einject={call}:signal=KILL:when={nth}",
+            ]
+            m.spawn()
+            until(
+                lambda: m.child.poll() is not None or "converted the store's" in m.log(), "an end"
+            )
+            killed = m.child.poll() is not None
+            m.kill()
+            m.wrap = []
+            expect((get_all(m.start()), m.hash_kv()), (pairs, hashed), f"{call} {nth}")
+            wait_for_format(m, 2)
+            expect((get_all(m), m.hash_kv()), (pairs, hashed), f"{call} {nth}")
+            m.stop()
+            kills += killed
+            if not killed:
+                break
+    print(f"# {kills} kills")
+    assert kills > 15, kills
+
+
+# --- earlier releases ----------------------------------------------------------------------------
+
+
+def their_directories_open_whole(folder):
+    for n, (release, how) in enumerate(
+        itertools.product(releases(), (signal.SIGTERM, signal.SIGKILL))
+    ):
+        os.mkdir(f"{folder}/{n}")
+        m = Member(f"{folder}/{n}", program=f"{release}/etcd-server").start()
+        pairs, hashed = fill(m, 10), m.hash_kv()
+        m.stop(how)
+        theirs, m.program = m.program, Member(folder).program
+        expect((get_all(m.start()), m.hash_kv()), (pairs, hashed), release)
+        wait_for_format(m, 2)
+        m.stop(how)
+        expect((get_all(m.start()), m.hash_kv()), (pairs, hashed), release)
+        expect_in("alice", m.ctl("user", "list"))
+        m.stop()
+        utl("migrate", f"--data-dir={m.data}", "--to-storage=bbolt")
+        m.program = theirs
+        expect((get_all(m.start()), m.hash_kv()), (pairs, hashed), release)
+        m.stop()
+
+
+def they_refuse_format_2_and_change_nothing(folder):
+    m = Member(folder)
+    ours = m.program
+    for release, how in itertools.product(releases(), (signal.SIGTERM, signal.SIGKILL)):
+        shutil.rmtree(m.data, ignore_errors=True)
+        m.program = ours
+        fill(m.start())
+        m.stop(how)
+        before = tree(m.data)
+        m.program = f"{release}/etcd-server"
+        expect_in("unknown table", m.fails()[1], release)
+        expect(tree(m.data), before, release)
+        for command in (
+            ["defrag", f"--data-dir={m.data}"],
+            ["compact", m.data, "--rev=4"],
+            ["migrate", f"--data-dir={m.data}", "--to-storage=bbolt"],
+            ["export", m.data],
+        ):
+            expect(tool("etcd-utl", *command, programs=release).returncode > 0, True, command)
+            expect(tree(m.data), before, f"{release} {command}")
+
+
+def a_cluster_rolls_forward_and_back_under_load(folder):
+    theirs, ours = f"{releases()[-1]}/etcd-server", Member(folder).program
+    cluster = Cluster(folder, programs=[theirs] * 3).start()
+    pairs = {f"/pod/{n}": text(7000, n) for n in range(500)}
+    put_all(cluster.leader(), pairs)
+    load = Workload(cluster)
+
+    def swap(m, program, *flags, offline=()):
+        load.wait_for_progress()
+        m.stop()
+        if offline:
+            utl(*offline, f"--data-dir={m.data}")
+        m.program, m.flags = program, flags
+        return m.spawn().wait_ready()
+
+    for m in cluster.members:
+        wait_for_format(swap(m, ours), 2)
+    swap(cluster[0], theirs, offline=("migrate", "--to-storage=bbolt"))
+    swap(cluster[1], theirs, offline=("defrag", "--store-format=1"))
+    wait_for_format(swap(cluster[2], ours, "--store-format=1"), 1)
+    swap(cluster[2], theirs)
+    load.wait_for_progress()
+    load.finish()
+    cluster.expect_equal_hashes()
+    for m in cluster.members:
+        expect({key: value for key, value in get_all(m).items() if key in pairs}, pairs)
+
+
+def register(tap):
+    for case in (
+        a_member_converts_both_ways,
+        the_way_back_does_not_exceed_the_quota,
+        old_damage_gets_no_checksum,
+    ):
+        tap.case("conversion: " + case.__name__.replace("_", " "), case)
+    tap.long_case("conversion: a kill at any step loses nothing", a_kill_at_any_step_loses_nothing)
+    for case in (
+        their_directories_open_whole,
+        they_refuse_format_2_and_change_nothing,
+        a_cluster_rolls_forward_and_back_under_load,
+    ):
+        tap.long_case("releases: " + case.__name__.replace("_", " "), case)

@@ -1,0 +1,192 @@
+"""A damaged store gives the right data or an error that names it, in the server and in each tool.
+test/unit/backend/test_damage.c tries every byte on the readers that they share."""
+
+import os
+import random
+import shutil
+
+from harness import LONG, Member, expect, expect_in, until
+from sample import db, fill, flip, get_all, metric, noise, patch, put_all, read, tool, utl
+
+PAGE = 4096
+NAMED = 'key "/noise/1": checksum mismatch'
+
+
+def offline(data, out):
+    """Returns the commands that read a directory's store; the last four rewrite it."""
+    store = f"{data}/member/snap/db"
+    return [
+        ("etcd-utl", "check", data),
+        ("etcd-utl", "export", data),
+        ("etcd-utl", "du", data),
+        ("etcd-utl", "get", data, "/noise/1"),
+        ("etcd-utl", "get", store, "--prefix", "/"),
+        ("etcd-utl", "hashkv", store),
+        ("etcd-utl", "snapshot", "status", store),
+        ("etcd-utl", "diff", data, store),
+        ("etcd-snap", "dump", store),
+        ("etcd-snap", "verify", store),
+        ("etcd-utl", "snapshot", "save", f"--data-dir={data}", f"{out}/backup.db"),
+        ("etcd-utl", "snapshot", "restore", store, "--skip-hash-check", f"--data-dir={out}/new"),
+        ("etcd-utl", "defrag", f"--data-dir={data}"),
+        ("etcd-utl", "compact", data, "--rev=4"),
+        ("etcd-utl", "migrate", f"--data-dir={data}", "--target-version=3.6", "--force"),
+        ("etcd-utl", "migrate", f"--data-dir={data}", "--to-storage=bbolt"),
+    ]
+
+
+def a_stopped_member_and_every_tool_name_the_row(folder):
+    m = Member(folder).start()
+    pairs = fill(m)
+    m.stop()
+    flip(db(m), noise(9000, 1)[5000:5016])
+    before = read(db(m))
+    for command in offline(m.data, folder):
+        done = tool(*command)
+        expect(done.returncode > 0, True, command)
+        expect_in(NAMED, (done.stdout + done.stderr).replace('\\"', '"'), command)
+    assert read(db(m)) == before
+    expect({"backup.db", "new"} & set(os.listdir(folder)), set())
+    expect(get_all(m.start()), pairs, "this WAL still has every entry")
+    expect_in(
+        f'{db(m)} is damaged: table "key", revision 4,7, {NAMED}', m.log().replace('\\"', '"')
+    )
+
+
+def a_running_member_serves_all_but_the_row(folder):
+    m = Member(folder).start()
+    pairs = fill(m)
+    m.stop()
+    m.start()
+    flip(db(m), noise(9000, 1)[5000:5016])
+    expect_in("data is corrupt", m.ctl("get", "/noise/1", check=False).stderr)
+    expect_in(
+        NAMED,
+        until(lambda: "the store is damaged" in m.log() and m.log(), "a log line").replace(
+            '\\"', '"'
+        ),
+    )
+    expect(metric(m, "etcd_mvcc_db_damaged_reads_total"), 1)
+    for command in (
+        ["get", "--prefix", "/"],
+        ["endpoint", "hashkv"],
+        ["defrag"],
+        ["snapshot", "save", f"{folder}/backup.db"],
+    ):
+        done = m.ctl(*command, check=False)
+        expect(done.returncode > 0, True, f"{command}: {done.stdout[:200]}")
+    expect(os.path.exists(f"{folder}/backup.db"), False)
+    expect(set(get_all(m, "--keys-only")), set(pairs))
+    expect(m.ctl("get", "/long/1", "--print-value-only"), pairs["/long/1"].decode() + "\n")
+    put_all(m, {"/noise/1": b"new"})
+    expect(get_all(m), pairs | {"/noise/1": b"new"})
+
+
+# --- the sweep -----------------------------------------------------------------------------------
+
+
+class Sweep:
+    """A stopped member whose store can be damaged again and again."""
+
+    def __init__(self, folder):
+        self.member, self.out = Member(folder), f"{folder}/out"
+        self.saved, self.older = f"{folder}/saved", []
+        self.pairs = fill(self.member.start())
+        for turn in range(4):
+            self.member.stop()
+            self.older.append(read(db(self.member)))
+            self.pairs[f"/small/{turn % 2}"] = b"turn %d" % turn
+            put_all(self.member.start(), {f"/small/{turn % 2}": b"turn %d" % turn})
+        self.hash = self.member.hash_kv()
+        self.member.stop()
+        self.good = read(db(self.member))
+        shutil.copytree(self.member.data, self.saved, ignore=shutil.ignore_patterns("ballast"))
+        self.right = [
+            self.run(command, 0, b"")[1] for command in offline(self.member.data, self.out)
+        ]
+
+    def reset(self, at, data):
+        with open(db(self.member), "wb") as file:
+            file.write(self.good)
+        patch(db(self.member), at, data)
+
+    def run(self, command, at, data):
+        """Returns how the command ended, and what it printed or wrote."""
+        self.reset(at, data)
+        shutil.rmtree(self.out, ignore_errors=True)
+        os.mkdir(self.out)
+        done = tool(*command)
+        written = {"save": f"{self.out}/backup.db", "restore": f"{self.out}/new/member/snap/db"}
+        if done.returncode == 0 and any(
+            word.startswith("--") and word != "--prefix" for word in command
+        ):
+            return done, utl("export", written.get(command[2], db(self.member))).stdout
+        return done, done.stdout
+
+    def try_tools(self, at, data, about):
+        for command, right in zip(offline(self.member.data, self.out), self.right):
+            done, result = self.run(command, at, data)
+            assert done.returncode >= 0, f"{about}: {command} was killed by {-done.returncode}"
+            if done.returncode == 0:
+                expect(result, right, f"{about}: {command}")
+            else:
+                expect_in("member/snap/db", done.stdout + done.stderr, f"{about}: {command}")
+
+    def try_server(self, at, data, about):
+        m = self.member
+        self.reset(at, data)
+        m.spawn()
+        until(lambda: m.child.poll() is not None or "ready to serve client" in m.log(), "a start")
+        if m.child.poll() is not None:
+            expect(m.child.returncode, 1, f"{about}: {m.log()}")
+            expect_in(db(m), m.log().splitlines()[-1], about)
+            m.kill()
+            return
+        expect((get_all(m), m.hash_kv()), (self.pairs, self.hash), about)
+        m.kill()
+        shutil.rmtree(m.data)
+        shutil.copytree(self.saved, m.data)
+
+
+def flipped(sweep):
+    places = random.Random(os.environ.get("SEED", 1)).sample(range(len(sweep.good)), 300)
+    return [(at, bytes([sweep.good[at] ^ 1 << at % 8])) for at in places]
+
+
+def zeroed(sweep):
+    return [(at, bytes(PAGE)) for at in range(0, len(sweep.good), PAGE)]
+
+
+def stale(sweep):
+    """An older meta page is left out: it only undoes the last commit, as a crash does."""
+    return sorted(
+        {
+            (at, old[at : at + PAGE])
+            for old in sweep.older
+            for at in range(2 * PAGE, len(old), PAGE)
+            if old[at : at + PAGE] != sweep.good[at : at + PAGE]
+        }
+    )
+
+
+def every_outcome_is_right_or_named(folder, kind):
+    sweep = Sweep(folder)
+    changes = kind(sweep)
+    assert len(changes) > 10, len(changes)
+    for at, data in changes if LONG else changes[1 :: len(changes) // 2]:
+        sweep.try_tools(at, data, f"{kind.__name__} at {at}")
+        sweep.try_server(at, data, f"{kind.__name__} at {at}")
+
+
+def register(tap):
+    for case in (
+        a_stopped_member_and_every_tool_name_the_row,
+        a_running_member_serves_all_but_the_row,
+    ):
+        tap.case("damage: " + case.__name__.replace("_", " "), case)
+    for kind in (stale, flipped, zeroed):
+        tap.sampled_case(
+            f"damage: {kind.__name__}: every outcome is right or named",
+            every_outcome_is_right_or_named,
+            kind,
+        )

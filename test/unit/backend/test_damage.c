@@ -1,0 +1,249 @@
+/* Format 2 with damage: each byte flipped, each page zeroed, each page replaced by an older
+ * version. Every reader must give the right rows or an error that names the file. */
+#include "backend/defrag.h"
+#include "form.h"
+#include "memfile.h"
+#include "rows.h"
+
+enum { PAGE = 4096, COMMITS = 14, SHORT_STRIDE = 53 };
+
+/* A small store with rows in all tables, and its file after each commit. */
+struct sample {
+    struct store s;
+    struct model model, previous; /* after the last commit, and after the one before */
+    uint8_t *file[COMMITS];
+    size_t len[COMMITS];
+    size_t refused;
+};
+
+static void commit_step(struct sample *x, uint64_t i)
+{
+    static const size_t lengths[] = {30, 8800, 5000, 8800, 300, 3000, 1500};
+    uint8_t key[17];
+    uint8_t name[600];
+    struct backend_tx *tx = tx_begin(&x->s);
+    both_put(&x->s, tx, &x->model, TABLE_KEY, revision(key, i + 2, 0),
+             key_value(i + 2, lengths[i % 7], (enum content)(i % CONTENT_COUNT)));
+    if (i % 4 == 3) {
+        tx_del(&x->s, tx, TABLE_KEY, revision(key, i, 0));
+        model_del(&x->model, TABLE_KEY, revision(key, i, 0));
+    }
+    for (unsigned t = 0; t < TABLE_COUNT; t++) {
+        if (t == TABLE_KEY || (t != TABLE_META && (i + t) % 3 != 0)) continue;
+        both_put(&x->s, tx, &x->model, (enum table)t, bytes_str("row"), revision(key, i, t));
+    }
+    memset(name, 'u', sizeof name);
+    if (i == 0)
+        both_put(&x->s, tx, &x->model, TABLE_AUTH_USERS, bytes_of(name, sizeof name),
+                 bytes_str("u"));
+    tx_commit(&x->s, tx);
+}
+
+static struct sample *sample_new(void)
+{
+    struct sample *x = calloc(1, sizeof *x);
+    store_init_as(&x->s, BACKEND_ZSTD);
+    for (size_t i = 0; i < COMMITS; i++) {
+        if (i == COMMITS - 1) model_copy(&x->previous, &x->model);
+        commit_step(x, i);
+        x->file[i] = file_bytes(x->s.path, &x->len[i]);
+    }
+    return x;
+}
+
+static void sample_free(struct sample *x)
+{
+    for (size_t i = 0; i < COMMITS; i++)
+        free(x->file[i]);
+    model_clear(&x->model);
+    model_clear(&x->previous);
+    store_deinit(&x->s);
+    free(x);
+}
+
+/* --- the sweep -------------------------------------------------------------------------------- */
+
+static void *plain_resize(void *arg, void *old, size_t old_bytes, size_t new_bytes)
+{
+    if (new_bytes > 0) return realloc(old, new_bytes);
+    free(old);
+    return NULL;
+}
+
+/* The test heap would fill the reader's cache with a pattern, at every try. */
+static const struct alloc plain_heap = {plain_resize, NULL};
+
+static void expect_named(int rc, const struct errmsg *em, const char *path)
+{
+    if (rc == 0) return;
+    if ((rc != E_CORRUPT && rc != E_UNSUPPORTED) || strstr(em->text, path) == NULL)
+        fail_msg("error %d: \"%s\"", rc, em->text);
+}
+
+/* Gives the file to the reader of the tools and to a start's walk. With `opens`, one that passes is
+ * also read through LMDB. */
+static void try_file(struct sample *x, uint8_t *data, const struct model *m, bool opens)
+{
+    const size_t len = x->len[COMMITS - 1];
+    struct memfile file;
+    struct errmsg em = {""};
+    memfile_init(&file, data, len);
+    int read_rc = read_file(&file.disk, "the-file", &plain_heap, m, &em);
+    int rc = backend_walk(&file.disk, "the-file", &plain_heap, NULL, NULL, &x->s.em);
+    expect_named(rc, &x->s.em, "the-file");
+    /* A wrong key in a branch hides a row from a look-up; a tool walks the file first. */
+    if (rc == 0 || read_rc != E_NOTFOUND) expect_named(read_rc, &em, "the-file");
+    x->refused += rc != 0;
+    if (rc != 0) return;
+    assert_int_equal(read_rc, 0);
+    if (!opens) return;
+    store_close(&x->s);
+    file_patch(x->s.path, 0, bytes_of(data, len));
+    if (store_open(&x->s) != 0) fail_msg("open: %s", x->s.em.text);
+    assert_int_equal(read_all(&x->s.face, m, &em), 0);
+}
+
+static void no_flipped_byte_gives_a_wrong_value(void **state)
+{
+    struct sample *x = sample_new();
+    uint8_t *data = x->file[COMMITS - 1];
+    const size_t stride = form_is_long() ? 1 : SHORT_STRIDE;
+    for (size_t at = 0; at < x->len[COMMITS - 1]; at += at % PAGE < 16 ? 1 : stride) {
+        const uint8_t bit = (uint8_t)(1U << (at + at / PAGE) % 8);
+        data[at] ^= bit;
+        try_file(x, data, &x->model, form_is_long() || at % 16 == 0);
+        data[at] ^= bit;
+    }
+    assert_true(x->refused > 30000 / stride);
+    sample_free(x);
+}
+
+static void try_page(struct sample *x, size_t number, const uint8_t *page, const struct model *m)
+{
+    uint8_t *at = x->file[COMMITS - 1] + number * PAGE;
+    uint8_t saved[PAGE];
+    if (memcmp(at, page, PAGE) == 0) return;
+    memcpy(saved, at, PAGE);
+    memcpy(at, page, PAGE);
+    try_file(x, x->file[COMMITS - 1], m, true);
+    memcpy(at, saved, PAGE);
+}
+
+static void no_zeroed_page_gives_a_wrong_value(void **state)
+{
+    static const uint8_t zeros[PAGE];
+    struct sample *x = sample_new();
+    for (size_t page = 0; page < x->len[COMMITS - 1] / PAGE; page++)
+        try_page(x, page, zeros, &x->model);
+    assert_true(x->refused > 15);
+    sample_free(x);
+}
+
+/* Without its newest meta page the file is what a crash before the last commit leaves, and the WAL
+ * has the rest. */
+static void no_stale_page_gives_a_wrong_value(void **state)
+{
+    struct sample *x = sample_new();
+    for (size_t i = 0; i < COMMITS - 1; i++) {
+        for (size_t page = 0; page < x->len[i] / PAGE; page++)
+            try_page(x, page, x->file[i] + page * PAGE,
+                     page == (COMMITS + 1) % 2 ? &x->previous : &x->model);
+    }
+    assert_true(x->refused > 100);
+    sample_free(x);
+}
+
+/* --- damage under an open store --------------------------------------------------------------- */
+
+/* Flips a bit in every copy of `part` that the file has. */
+static void flip_in_file(struct sample *x, struct bytes part)
+{
+    const uint8_t *data = x->file[COMMITS - 1];
+    const uint8_t *end = data + x->len[COMMITS - 1];
+    const uint8_t flipped = part.data[0] ^ 1;
+    const uint8_t *at = memmem(data, (size_t)(end - data), part.data, part.len);
+    assert_non_null(at);
+    for (; at != NULL; at = memmem(at + 1, (size_t)(end - at - 1), part.data, part.len))
+        file_patch(x->s.path, (size_t)(at - data), bytes_of(&flipped, 1));
+}
+
+static void expect_text_in(const struct errmsg *em, const char *part)
+{
+    if (strstr(em->text, part) == NULL) fail_msg("\"%s\" lacks \"%s\"", em->text, part);
+}
+
+/* Revision 12 has 8800 bytes of noise; this is in its second record. */
+static void damage_revision_12(struct sample *x)
+{
+    flip_in_file(x, bytes_of(key_value(12, 8800, NOISE).data + 6000, 16));
+}
+
+static void a_read_names_file_table_revision_and_key(void **state)
+{
+    struct sample *x = sample_new();
+    struct errmsg expected;
+    damage_revision_12(x);
+    errmsg_set(&expected,
+               "%s is damaged: table \"key\", revision 12,0, key \"/k/12\": checksum mismatch",
+               x->s.path);
+    assert_int_equal(read_all(&x->s.face, &x->model, &x->s.em), E_CORRUPT);
+    assert_string_equal(x->s.em.text, expected.text);
+    assert_string_equal(x->s.damage.text, expected.text);
+    store_close(&x->s);
+    assert_int_equal(store_open(&x->s), E_CORRUPT);
+    assert_string_equal(x->s.em.text, expected.text);
+    sample_free(x);
+}
+
+static void a_defragmentation_does_not_launder_a_row(void **state)
+{
+    struct sample *x = sample_new();
+    bool must_end = false;
+    damage_revision_12(x);
+    assert_int_equal(backend_lmdb_compact(x->s.lmdb, &must_end, &x->s.em), E_CORRUPT);
+    expect_text_in(&x->s.em, "revision 12,0");
+    assert_false(must_end);
+    assert_int_equal(read_all(&x->s.face, &x->model, &x->s.em), E_CORRUPT);
+    sample_free(x);
+}
+
+static void nor_one_that_was_committed_meanwhile(void **state)
+{
+    struct sample *x = sample_new();
+    struct backend_defrag *d = NULL;
+    bool must_end = false;
+    assert_int_equal(backend_defrag_begin(x->s.lmdb, NULL, &d, &x->s.em), 0);
+    while (backend_defrag_step(d, 100, &x->s.em) == 1) {}
+    put_text(&x->s, TABLE_LEASE, "late", "a row of the last round");
+    free(x->file[COMMITS - 1]);
+    x->file[COMMITS - 1] = file_bytes(x->s.path, &x->len[COMMITS - 1]);
+    flip_in_file(x, bytes_str("row of the last"));
+    assert_int_equal(backend_defrag_swap(d, &must_end, &x->s.em), E_CORRUPT);
+    expect_text_in(&x->s.em, "table \"lease\", key \"late\": checksum mismatch");
+    sample_free(x);
+}
+
+static void a_damaged_row_is_not_taken_out_of_the_digest(void **state)
+{
+    struct sample *x = sample_new();
+    uint8_t key[17];
+    flip_in_file(x, bytes_of(key_value(2, 30, TEXT).data + 16, 20));
+    struct backend_tx *tx = tx_begin(&x->s);
+    assert_int_equal(x->s.face.del(tx, TABLE_KEY, revision(key, 2, 0), &x->s.em), E_CORRUPT);
+    expect_text_in(&x->s.em, "revision 2,0, key \"/k/2\": checksum mismatch");
+    x->s.face.abort(tx);
+    sample_free(x);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(no_flipped_byte_gives_a_wrong_value),
+        cmocka_unit_test(no_zeroed_page_gives_a_wrong_value),
+        cmocka_unit_test(no_stale_page_gives_a_wrong_value),
+        cmocka_unit_test(a_read_names_file_table_revision_and_key),
+        cmocka_unit_test(a_defragmentation_does_not_launder_a_row),
+        cmocka_unit_test(nor_one_that_was_committed_meanwhile),
+        cmocka_unit_test(a_damaged_row_is_not_taken_out_of_the_digest)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
