@@ -71,9 +71,10 @@ def members_and_their_data(folder, variable):
     third.stop()
     expect_problems(first.endpoint, ["warning reachability m3"], waits=True,
                     saying="connection refused")
-    third.flags += ("--store-format=1",)  # without checksums, only the hashes show the damage
-    subprocess.run([os.path.join(BIN, "etcd-utl"), "defrag", "--store-format=1", "--quiet",
-                    f"--data-dir={third.data}"], check=True)
+    if not variable:  # without checksums, only the hashes show the damage
+        third.flags += ("--store-format=1",)
+        subprocess.run([os.path.join(BIN, "etcd-utl"), "defrag", "--store-format=1",
+                        f"--data-dir={third.data}"], check=True, capture_output=True)
     with open(os.path.join(third.data, "member/snap/db"), "r+b") as store:
         data = store.read()
         store.seek(0)
