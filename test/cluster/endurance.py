@@ -14,6 +14,7 @@ import time
 
 import harness
 from cluster import Cluster, upstream
+from condition import ASIDE, MEGABYTE, fault, put, with_shim
 from harness import BIN, DEADLINE_S, LONG, ROOT, Member, expect, expect_in, until
 from pki import read, write
 
@@ -77,11 +78,14 @@ class Program:
 class Scene:
     """The cluster, a member beside it for the mirrors, and the commands."""
 
-    def __init__(self, folder, auth, flags=(), tls=False, program=None):
+    def __init__(self, folder, auth, flags=(), tls=False, program=None, bad_disks=False):
         self.folder, self.auth, self.round, self.programs = folder, auth, 0, {}
         kind = SecureCluster if tls else Cluster
         self.cluster = kind(folder, "--bcrypt-cost=4", "--unsafe-no-fsync", *flags,
-                            programs=[program] * 3).start()
+                            programs=[program] * 3)
+        for member in self.cluster.members if bad_disks else ():
+            with_shim(member)
+        self.cluster.start()
         self.aside = Member(folder, "--unsafe-no-fsync").start()
         self.options = {}
         if tls:
@@ -270,6 +274,20 @@ def freeze(scene):
         scene.settle()
 
 
+def stepping_aside(scene):
+    """A member whose store hangs serves until its write buffers are full."""
+    for member in scene.cluster.members:
+        def refuses(member=member):
+            put(scene.cluster.others(member)[0], "large", MEGABYTE)
+            return ASIDE[1] in scene.attempt("put", "small", "1", "--command-timeout=1s",
+                                             endpoints=member.endpoint).stderr
+        with fault("hung-store", member):
+            until(refuses, f"{member} refuses requests")
+            scene.check("stepping aside")
+            scene.await_renewals()
+        scene.settle()
+
+
 def leader_change(scene):
     for member in scene.cluster.members:
         scene.ctl("move-leader", member.name)
@@ -336,7 +354,7 @@ def column(folder, disturb, auth, variable=None):
     flags = {expired_token: [f"{jwt},ttl=3s"], changed_user: [f"{jwt},ttl=1h"],
              idle_ping: ["--grpc-keepalive-interval=1s", "--grpc-keepalive-timeout=1s"]}
     scene = Scene(folder, auth, flags.get(disturb, ()), tls=disturb is renewed_certificate,
-                  program=variable and upstream(variable))
+                  program=variable and upstream(variable), bad_disks=disturb is stepping_aside)
     scene.start_commands()
     scene.check("nothing")
     disturb(scene)
@@ -374,5 +392,6 @@ def register(tap):
     for disturb in (restart, freeze, expired_token, changed_user):
         tap.long_case(f"endurance: upstream's members, {disturb.__name__.replace('_', ' ')}",
                       column, disturb, True, "ETCD_PEER")
+    tap.long_case("endurance: stepping aside", column, stepping_aside, False)
     for cause in ("no quorum", "a changed password"):
         tap.long_case(f"endurance: holders end after {cause}", holders_say_why_they_end, cause)
