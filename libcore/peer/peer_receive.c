@@ -162,9 +162,11 @@ static void check_death(struct peer_reader *r, int rc)
     if (r->reset_dials == 0) return;
     bool refused = rc == E_CONNREFUSED;
     r->reset_dials = refused || is_reset(rc) ? r->reset_dials - 1 : 0;
-    if (!refused || r->kind != PEER_STREAM_MESSAGE) return;
-    if (m->readers[PEER_STREAM_MSGAPP].streaming) return;
-    r->reset_dials = 0;
+    /* Either stream may have been the only one, because their dials back off separately. */
+    struct peer_reader *other =
+        &m->readers[r->kind == PEER_STREAM_MESSAGE ? PEER_STREAM_MSGAPP : PEER_STREAM_MESSAGE];
+    if (!refused || other->streaming) return;
+    r->reset_dials = other->reset_dials = 0;
     m->refuses = true;
     peer__check_gone(m);
 }

@@ -49,6 +49,7 @@ class Network:
         self.thread = threading.Thread(target=self.loop.run_forever, daemon=True)
         self.thread.start()
         self.listeners = {}  # member -> socket
+        self.members = set()  # also those whose port refuses: they may still dial
         self.blocked = set()  # (sender, receiver)
         self.waiters = []
         self.connections = {}  # task -> [target, dialler]
@@ -83,6 +84,7 @@ class Network:
         self.loop.close()
 
     async def _listen(self, member):
+        self.members.add(member)
         if member not in self.listeners:
             listener = socket.create_server(("127.0.0.1", member.advertised_port), backlog=512)
             listener.setblocking(False)
@@ -119,11 +121,11 @@ class Network:
         """Returns the member that has dialled, or None if it has gone or is not a member."""
         named = PEER_URLS.search(request)
         if named:
-            return next((m for m in self.listeners if m.advertised_port == int(named[1])), None)
+            return next((m for m in self.members if m.advertised_port == int(named[1])), None)
         if request.startswith(b"GET /raft/probing"):
             return target  # never blocked: probes only feed a metric
         name = await asyncio.to_thread(socket_name, port, target.advertised_port)
-        return next((m for m in self.listeners if m.child and holds(m.child.pid, name)), None)
+        return next((m for m in self.members if m.child and holds(m.child.pid, name)), None)
 
     async def _passable(self, sender, receiver):
         while (sender, receiver) in self.blocked:
