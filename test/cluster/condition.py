@@ -53,10 +53,10 @@ def grpc_health(member):
         return one(raw.call(HEALTH + "Check").body, 1)
 
 
-def put(member, key, value="v"):
+def put(member, key):
     """Repeats a put that an election has cost, but not one that a full disk has."""
     def attempt():
-        answer = raw.put(key, value)
+        answer = raw.put(key, "v")
         expect(answer.code in (0, 4, 14), True, answer.text)
         return answer.code == 0
     with Raw(member.endpoint) as raw:
@@ -75,7 +75,10 @@ def expect_reported(cluster, member, reason, severity):
 
 
 def expect_returns(cluster, member):
-    until(lambda: member.http("/readyz?exclude=non_learner")[0] == 200, f"{member} is ready")
+    try:
+        until(lambda: member.http("/readyz?exclude=non_learner")[0] == 200, f"{member} is ready")
+    except AssertionError as error:
+        raise AssertionError(f"{error}\n{cluster.log_tails(12)}") from error
     expect(member.metric('etcd_server_condition{reason="disk_full"}'), 0)
     expect(cluster.leader().insist("alarm", "list"), "")
 
@@ -132,10 +135,9 @@ def a_disk_that_another_program_fills(folder, role, programs=None):
         filler = fill_under(full, path)
         until(lambda: "disk_full" in reasons(full), "it steps aside")
         leader = another_leader(cluster, full)
-        with Raw(leader.endpoint) as raw:
-            for i in range(200):
-                expect(raw.put(f"k{i % 10}", MEGABYTE).status, (0, ""))
-                fill(path)
+        for i in range(200):
+            leader.ctl("put", f"k{i % 10}", input=MEGABYTE)
+            fill(path)
         until(lambda: ASIDE[1] in full.http("/health?exclude=NOSPACE")[2], "it does not serve")
         expect(leader.insist("alarm", "list"), "")
         os.unlink(filler)
@@ -150,7 +152,7 @@ def a_disk_that_another_program_fills(folder, role, programs=None):
 @contextlib.contextmanager
 def child(member, *arguments):
     command = [os.path.join(BIN, "etcd-ctl"), "--endpoints", member.endpoint, *arguments]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as process:
         try:
             yield process
         finally:
@@ -204,14 +206,14 @@ def a_frozen_store_under_load(folder):
                                     message((1, message((1, "none")))).hex() + "\n")
             watch.child.stdin.flush()
             for _ in range(80):
-                put(other, "k", MEGABYTE)
+                other.insist("put", "k", input=MEGABYTE)
             expect_reported(cluster, hung, "store_hung", "broken")
             expect_leases_work(another_leader(cluster, hung), hung)
             for _ in range(150):
-                put(other, "k", MEGABYTE)
+                other.insist("put", "k", input=MEGABYTE)
             before = rss_mb(hung)
             for _ in range(150):
-                put(other, "k", MEGABYTE)
+                other.insist("put", "k", input=MEGABYTE)
             print(f"# anonymous memory of the hung member: {before} MB, then {rss_mb(hung)} MB")
             expect(rss_mb(hung) < before + 20, True, "its memory is bounded")
             expect(reasons(hung), ["store_hung"])
