@@ -36,7 +36,7 @@ bool node_is_ready(struct node_condition c)
     return true;
 }
 
-/* --- in node_status: one word, so that a reader sees a whole condition ------------------------- */
+/* --- in node_status: one word, so that a reader sees a whole condition ------------------------ */
 
 enum { REFUSES_BIT = 32, STAYS_HUNG_BIT, CONSENT_BIT };
 
@@ -57,7 +57,7 @@ struct node_condition node_condition(const struct node_status *status)
                                    .consent = (word >> CONSENT_BIT & 1) != 0};
 }
 
-/* --- on the wire ------------------------------------------------------------------------------- */
+/* --- on the wire ------------------------------------------------------------------------------ */
 
 enum field { FROM = 1, TO, REASON_BITS, LOW, AMPLE, CONSENT, WAL_NS, STORE_NS, COMMIT, FIELDS };
 

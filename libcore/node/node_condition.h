@@ -47,7 +47,7 @@ static inline bool node_has_reason(struct node_condition c, enum node_reason rea
 /* Returns true unless one of the reasons fails a readiness probe. Any thread. */
 bool node_is_ready(struct node_condition c);
 
-/* --- the disks: raft actor --------------------------------------------------------------------- */
+/* --- the disks: raft actor -------------------------------------------------------------------- */
 
 /* The calls that one thread makes to its disk. */
 struct node_disk_calls {
@@ -71,7 +71,7 @@ struct node_disks {
  * Borrows `disks`. */
 void node_raft_disks(struct node_raft *n, const struct node_disks *disks);
 
-/* --- reports between members: raft actor ------------------------------------------------------- */
+/* --- reports between members: raft actor ------------------------------------------------------ */
 
 struct node_report {
     raft_id from, to;
@@ -96,7 +96,7 @@ void node_raft_report_sent(struct node_raft *n, raft_id to, enum node_report_out
 /* Takes note of a report, unless it is from a stranger or for another member. Borrows it. */
 void node_raft_report(struct node_raft *n, const struct node_report *report);
 
-/* --- a report on the wire: protobuf, with varints only. Any thread. ---------------------------- */
+/* --- a report on the wire: protobuf, with varints only. Any thread. --------------------------- */
 
 enum { NODE_REPORT_BYTES_MAX = 128 };
 

@@ -51,7 +51,7 @@ static void set_reason(struct node_raft *n, enum node_reason reason, bool presen
 
 /* --- slow and hung ---------------------------------------------------------------------------- */
 
-/* No call counts for longer than `awake_ns`: a process that was paused has not waited for a disk. */
+/* No call counts for longer than `awake_ns`: a pause of the process is not the disk's fault. */
 static void pace_tick(struct node__pace *p, const struct node_disk_calls *calls, int64_t awake_ns)
 {
     ASSERT(calls->count >= p->seen.count);

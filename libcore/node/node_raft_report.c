@@ -1,7 +1,7 @@
 /* The reports that members exchange about their condition, and what follows from them.
  *
  * Each member tells every other one, when it has news and now and then without. A member that does
- * not report, because it is down or lacks the feature, counts as having ample space and no reason. */
+ * not report, being down or without the feature, counts as having ample space and no reason. */
 #include "node/node_raft_int.h"
 
 enum {
@@ -94,7 +94,7 @@ bool node__has_consent(const struct node_raft *n)
 int64_t node__others_pace_ns(const struct node_raft *n, bool wal)
 {
     const struct node__condition *c = &n->condition;
-    int64_t sorted[RAFT_MEMBERS_MAX];
+    int64_t sorted[RAFT_MEMBERS_MAX] = {0};
     size_t count = 0;
     for (const struct node__reporter *r = c->others; r < c->others + c->other_count; r++) {
         if (!r->voter || r->heard.from == 0) continue;

@@ -23,13 +23,6 @@ static uint8_t status_of(const struct rpc_thread *t)
     return s.stopping || s.defragmenting || !node_is_ready(s.condition) ? NOT_SERVING : SERVING;
 }
 
-bool rpc__refuses(const struct rpc_thread *t)
-{
-    struct rpc_status s;
-    t->member->status(t->member->arg, &s);
-    return s.condition.refuses;
-}
-
 /* HealthCheckResponse{status}. */
 static struct bytes response(uint8_t status, uint8_t room[2])
 {
@@ -99,7 +92,9 @@ void rpc_thread_health_changed(struct rpc_thread *t)
     uint8_t room[2];
     struct list *next = NULL;
     uint8_t status = status_of(t);
-    if (rpc__refuses(t)) rpc__watch_drain(t, E_STEPPED_ASIDE);
+    struct rpc_status s;
+    t->member->status(t->member->arg, &s);
+    if (s.condition.refuses) rpc__watch_drain(t, E_STEPPED_ASIDE);
     for (struct list *at = t->health_watches.next; at != &t->health_watches; at = next) {
         next = at->next;
         struct health_watch *w = (struct health_watch *)(void *)at;

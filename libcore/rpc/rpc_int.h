@@ -273,7 +273,6 @@ int rpc__watch_init(struct rpc_thread *t);
 void rpc__watch_deinit(struct rpc_thread *t);
 /* Ends all watch streams: the member stops. */
 void rpc__watch_drain(struct rpc_thread *t, int error);
-bool rpc__refuses(const struct rpc_thread *t); /* as struct node_condition says */
 
 /* --- the handlers ------------------------------------------------------------------------------ */
 

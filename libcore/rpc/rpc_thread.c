@@ -327,6 +327,13 @@ static bool sheds_method(const struct rpc_thread *t, const struct rpc_method *m)
     return (lasts && rpc__sheds(t, RPC_SHED_LARGE)) || (grows && rpc__sheds(t, RPC_SHED_GROWTH));
 }
 
+static bool has_stepped_aside(const struct rpc_thread *t)
+{
+    struct rpc_status s;
+    t->member->status(t->member->arg, &s);
+    return s.condition.refuses;
+}
+
 /* Returns the error that refuses a call on its metadata alone, or 0. */
 static int admit(const struct rpc_thread *t, const struct rpc_method *method,
                  const struct rpc_metadata *metadata)
@@ -334,7 +341,7 @@ static int admit(const struct rpc_thread *t, const struct rpc_method *method,
     FAILPOINT("afterIsMemberExist"); /* upstream looks here whether the member is a learner */
     if (rpc__is_learner(t) && !rpc__learner_serves(method)) return E_NOT_SUPPORTED_FOR_LEARNER;
     if (sheds_method(t, method)) return E_MEMORY_LIMIT;
-    if (method->handle == rpc__watch && rpc__refuses(t)) return E_STEPPED_ASIDE;
+    if (method->handle == rpc__watch && has_stepped_aside(t)) return E_STEPPED_ASIDE;
     if (!pb_utf8_valid(metadata->api_version)) return E_INVALID_CLIENT_API_VERSION;
     if (metadata->wants_leader && !rpc__has_leader(t)) return E_NO_LEADER;
     return 0;

@@ -1,7 +1,9 @@
 """A member with a full, hung or slow disk steps aside, says so, and returns by itself."""
+import base64
 import contextlib
 import json
 import os
+import random
 import subprocess
 import sys
 import time
@@ -17,7 +19,7 @@ from raw import HEALTH, Raw, message, one  # noqa: E402
 SHIM = os.path.join(os.environ.get("BUILD", os.path.dirname(BIN)), "test/cluster/baddisk.so")
 ASIDE = (14, "etcdserver: member has stepped aside; use another endpoint")
 SERVING, NOT_SERVING = 1, 2
-MEGABYTE = "v" * 1000000
+MEGABYTE = base64.b64encode(random.Random(1).randbytes(750000)).decode()  # hardly compresses
 
 
 def with_shim(member):
@@ -135,8 +137,9 @@ def a_disk_that_another_program_fills(folder, role, programs=None):
         filler = fill_under(full, path)
         until(lambda: "disk_full" in reasons(full), "it steps aside")
         leader = another_leader(cluster, full)
+        # Upstream 3.7.1 sends a backlog in reverse order, which takes quadratic time.
         for i in range(200):
-            leader.ctl("put", f"k{i % 10}", input=MEGABYTE)
+            leader.ctl("put", f"k{i % 10}", input=MEGABYTE[:300000] if programs else MEGABYTE)
             fill(path)
         until(lambda: ASIDE[1] in full.http("/health?exclude=NOSPACE")[2], "it does not serve")
         expect(leader.insist("alarm", "list"), "")
@@ -220,8 +223,10 @@ def a_frozen_store_under_load(folder):
             expect_in(ASIDE[1], watch.child.stdout.readline())
             with Raw(hung.endpoint) as raw:
                 expect([raw.put("a").status, raw.range("a").status], [ASIDE, ASIDE])
+                expect(raw.call("/etcdserverpb.Watch/Watch").status, ASIDE)
                 expect(raw.range("a", b"", (7, True)).code, 0, "a serializable read")
-            expect(cluster.ctl("put", "a client", "moves on").returncode, 0)
+            for _ in range(10):
+                expect(cluster.ctl("put", "a client", "moves on").stderr, "")
         expect_returns(cluster, hung)
         cluster.expect_equal_hashes()
 
