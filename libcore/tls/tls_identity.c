@@ -42,13 +42,20 @@ static bool handshake_works(SSL_CTX *ssl)
     return works;
 }
 
-static void warn_of_flaws(const struct tls_files *f, const char *path, struct tls_warnings *w)
+static void warn_of_flaws(const struct tls_files *f, const struct tls_opts *o,
+                          struct tls_warnings *w)
 {
+    const char *path = o->cert_file;
     X509 *leaf = sk_X509_value(f->chain, 0);
     if (!tls__signature_supported(leaf) && X509_self_signed(leaf, 1) != 1)
         errmsg_set(tls__warn(w, REFUSED_BY_SOME, path),
                    "its signature algorithm %s is insecure or unsupported",
                    OBJ_nid2ln(X509_get_signature_nid(leaf)));
+    /* OpenSSL demands this on both sides, and has no option against it. */
+    if (o->server && !EVP_PKEY_is_a(X509_get0_pubkey(leaf), "RSA") &&
+        (X509_get_key_usage(leaf) & KU_DIGITAL_SIGNATURE) == 0)
+        errmsg_set(tls__warn(w, REFUSED_BY_SOME, path),
+                   "its key usage lacks digitalSignature, so it works only with TLS 1.3");
     for (int i = 0; i < sk_X509_num(f->chain); i++) {
         const char *flaw = tls__flaw(sk_X509_value(f->chain, i));
         if (flaw != NULL)
@@ -115,7 +122,7 @@ int tls__load_identity(struct tls_files *f, const struct tls_opts *o, struct tls
     int rc = tls__read_chain(o, &f->chain, w, em);
     if (rc == 0) rc = tls__read_key(o->key_file, &key, em);
     if (rc == 0) rc = use_if_supported(f, o, key, w, em);
-    if (rc == 0) warn_of_flaws(f, o->cert_file, w);
+    if (rc == 0) warn_of_flaws(f, o, w);
     EVP_PKEY_free(key);
     return rc;
 }

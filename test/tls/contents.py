@@ -143,8 +143,11 @@ def keys_that_go_cannot_use_are_a_warning(folder):
     expect_in("RSASSA-PSS", m.logged(REFUSED_BY_SOME)[0]["reason"])
     expect(m.ctl("put", "a", "b"), "OK\n")
     m.kill()
-    m = with_key(folder, *curve("P-256"), "-sha1").start()
-    expect_in("SHA1", m.logged(REFUSED_BY_SOME)[0]["reason"])
+    for options, reason in ((["-sha1"], "SHA1"), (["-set_serial", "-5"], "negative serial number"),
+                            (["-addext", "keyUsage=keyEncipherment"], "only with TLS 1.3")):
+        m = with_key(folder, *curve("P-256"), *options).start()
+        expect_in(reason, m.logged(REFUSED_BY_SOME)[0]["reason"])
+        m.kill()
 
 
 def a_rare_key_works_or_stops_the_start(folder):

@@ -3,7 +3,7 @@ import json
 import os
 import shutil
 
-from cluster import upstream
+from cluster import QUICK_ELECTIONS, upstream
 from common import LOOPBACK, authority, ctl_flags, file_flags, identity, run
 from harness import BIN, expect, expect_in, tree
 from peers import SecureCluster, expect_replication
@@ -31,7 +31,7 @@ def expect_refusal(member, flags, *parts):
 
 
 def a_member_that_peers_refuse_keeps_its_directory(folder):
-    cluster = SecureCluster(folder).start()
+    cluster = SecureCluster(folder, *QUICK_ELECTIONS).start()
     member = stop_as_upstream(cluster[0])
     cluster[1].kill()
     refused = "TLS fails with every peer that can be reached"
@@ -47,7 +47,7 @@ def a_member_that_peers_refuse_keeps_its_directory(folder):
 
 
 def without_peers_its_own_chain_decides(folder):
-    cluster = SecureCluster(folder, size=2).start()
+    cluster = SecureCluster(folder, *QUICK_ELECTIONS, size=2).start()
     member = stop_as_upstream(cluster[0])
     cluster[1].kill()
     alone = "no peer can be reached"
@@ -63,7 +63,7 @@ def without_peers_its_own_chain_decides(folder):
 
 def a_peer_that_accepts_outweighs_its_own_chain(folder):
     """Each member trusts only the other one's CA."""
-    cluster = SecureCluster(folder, size=2)
+    cluster = SecureCluster(folder, *QUICK_ELECTIONS, size=2)
     cluster[0].peer_flags = file_flags(identity(), authority("other").cert, "peer-")
     cluster[1].peer_flags = file_flags(identity("stranger", by="other"), authority().cert, "peer-")
     member = stop_as_upstream(cluster.start()[0]).start()
@@ -72,7 +72,7 @@ def a_peer_that_accepts_outweighs_its_own_chain(folder):
 
 
 def a_sole_member_needs_no_peer_certificate(folder):
-    member = stop_as_upstream(SecureCluster(folder, size=1).start()[0])
+    member = stop_as_upstream(SecureCluster(folder, *QUICK_ELECTIONS, size=1).start()[0])
     member.peer_flags += file_flags(identity("expired", days=(-9, -2)), prefix="peer-")
     expect(len(member.start().logged(CONVERTED)), 1)
 
