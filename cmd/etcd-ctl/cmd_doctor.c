@@ -27,6 +27,7 @@ static const struct {
     {"raft-lag", "a-member-lags-behind"},
     {"hashes", "the-members-data-differs"},
     {"alarms", "an-alarm-is-active"},
+    {"condition", "a-member-has-stepped-aside"},
     {"quota", "the-quota-is-full"},
     {"reclaimable", "the-store-is-mostly-free-pages"},
     {"sync-latency", "requests-are-slow-or-the-leader-keeps-changing"},
