@@ -197,7 +197,7 @@ static int make(const struct convert_opts *o, struct convert_source *s, const ch
 {
     struct disk_file *file = NULL;
     const unsigned flags = DISK_WRITE | DISK_CREATE | DISK_EXCLUSIVE | DISK_EXACT_MODE |
-                           DISK_STREAM;
+                           DISK_STREAM | (o->paced ? DISK_PACED : 0);
     struct disk_stat st;
     int rc = o->disk->stat(o->disk->arg, s->path, &st);
     if (rc == 0) rc = o->disk->open(o->disk->arg, to, flags, st.mode | OWNER_MODE, &file);

@@ -26,6 +26,7 @@ struct convert_opts {
     /* Bytes done and in all; a negative E_... ends the work with that value, and nothing is changed. May be NULL. */
     int (*progress)(void *arg, uint64_t done_bytes, uint64_t total_bytes);
     void *arg;
+    bool paced; /* the new file is written with DISK_PACED */
     /* Files only: rows put in place of, or beside, those of the source. Sorted by table, then key; a NULL value.data takes a
      * row out. */
     const struct bbolt_overlay *overlay;

@@ -25,7 +25,9 @@ enum disk_open_flag {
     DISK_EXACT_MODE = 16, /* with DISK_EXCLUSIVE: `mode` as it is, whatever the umask */
     /* A large file, written front to back: the device gets it while it is written, not all at its sync, behind which the
      * syncs of others would wait. Nothing is durable any sooner. */
-    DISK_STREAM = 32
+    DISK_STREAM = 32,
+    /* With DISK_STREAM: writes also pause, so that the device has time left for others. */
+    DISK_PACED = 64
 };
 
 struct disk_stat {

@@ -19,16 +19,23 @@
 
 #include "base/assert.h"
 #include "base/err.h"
+#include "os/clock.h"
 #include "os/heap.h"
+#include "os/thread.h"
 
 /* A stream is handed to the device in steps, of which a few may be on their way: what a sync of another file may wait behind. */
 enum { STREAM_STEP_BYTES = 1024 * 1024, STREAM_AHEAD_BYTES = 4 * STREAM_STEP_BYTES };
+
+/* A paced stream has one step on its way, and pauses after each. The longest pause leaves it
+ * 40 MB/s on a device that is always behind. */
+enum { PACED_WAIT_NS = 1000 * 1000, PACED_PAUSE_NS_MAX = 25 * 1000 * 1000, PACED_RECOVERY = 64 };
 
 enum { ZEROS_BYTES = 64 * 1024, STAT_BLOCK_BYTES = 512 };
 
 struct disk_file {
     int fd;
-    bool stream;
+    bool stream, paced;
+    uint64_t pause_ns;
     uint64_t sent_bytes; /* of a stream: handed to the device */
 };
 
@@ -65,7 +72,8 @@ static int disk_open(void *arg, const char *path, unsigned flags, uint32_t mode,
     struct disk_file *f = alloc_new(&os_heap, sizeof *f);
     if (f == NULL) return E_NOMEM;
     *f = (struct disk_file){.fd = open_retry(path, open_flags(flags), mode),
-                            .stream = (flags & DISK_STREAM) != 0};
+                            .stream = (flags & DISK_STREAM) != 0,
+                            .paced = (flags & DISK_PACED) != 0};
     int rc = f->fd < 0 ? err_from_errno(errno) : check_regular(f->fd);
     bool exact = (flags & DISK_EXACT_MODE) != 0;
     if (rc == 0 && exact && fchmod(f->fd, (mode_t)mode) < 0) rc = err_from_errno(errno);
@@ -103,6 +111,24 @@ static int disk_read(void *arg, struct disk_file *f, uint64_t offset, void *data
     return 0;
 }
 
+uint64_t os_disk_next_pause_ns(uint64_t pause_ns, uint64_t waited_ns)
+{
+    if (waited_ns < PACED_WAIT_NS) return pause_ns - pause_ns / PACED_RECOVERY;
+    pause_ns = 2 * pause_ns + PACED_WAIT_NS;
+    return pause_ns < PACED_PAUSE_NS_MAX ? pause_ns : PACED_PAUSE_NS_MAX;
+}
+
+/* Waits until the device has written the first `end` bytes. Fails as sync_file_range() does. */
+static int stream_wait(struct disk_file *f, uint64_t end)
+{
+    uint64_t start_ns = os_clock.mono_ns(os_clock.arg);
+    int rc = sync_file_range(f->fd, 0, (off_t)end, SYNC_FILE_RANGE_WAIT_BEFORE);
+    if (rc != 0 || !f->paced) return rc;
+    f->pause_ns = os_disk_next_pause_ns(f->pause_ns, os_clock.mono_ns(os_clock.arg) - start_ns);
+    if (f->pause_ns >= PACED_RECOVERY) thread_pause(f->pause_ns);
+    return 0;
+}
+
 /* Hands what was written to the device, and waits for earlier steps. A failed write is told once only, here or by the sync. */
 static int stream_on(struct disk_file *f, uint64_t end)
 {
@@ -111,9 +137,8 @@ static int stream_on(struct disk_file *f, uint64_t end)
     int rc = sync_file_range(f->fd, (off_t)f->sent_bytes, (off_t)(end - f->sent_bytes),
                              SYNC_FILE_RANGE_WRITE);
     f->sent_bytes = end;
-    if (rc == 0 && end > STREAM_AHEAD_BYTES)
-        rc = sync_file_range(f->fd, 0, (off_t)(end - STREAM_AHEAD_BYTES),
-                             SYNC_FILE_RANGE_WAIT_BEFORE);
+    uint64_t ahead = f->paced ? STREAM_STEP_BYTES : STREAM_AHEAD_BYTES;
+    if (rc == 0 && end > ahead) rc = stream_wait(f, end - ahead);
     if (rc == 0) return 0;
     bool unable = errno == ENOSYS || errno == EINVAL || errno == ESPIPE || errno == EPERM;
     return unable ? 0 : err_from_errno(errno);

@@ -63,6 +63,7 @@ static int load_store(struct receiver *r)
     struct raft_message *m = peer_snapshot_message(r->in);
     const struct convert_opts o = {.disk = s->disk,
                                    .alloc = s->alloc,
+                                   .paced = true,
                                    .progress = on_converted,
                                    .arg = r,
                                    .encoding = server__store_encoding(s)};

@@ -41,6 +41,10 @@ class Links(Network):
             writer.cancel()
             await asyncio.gather(writer, return_exceptions=True)
 
+    async def _dialler(self, request, port, target):
+        await asyncio.sleep(3 * self.delay_s)  # the handshake, and the first request
+        return await super()._dialler(request, port, target)
+
     def _dialled(self, source):
         """Entries flow the other way: from the member that was dialled."""
         return any(m.advertised_port == source.getsockname()[1] for m in self.listeners)

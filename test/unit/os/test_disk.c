@@ -184,6 +184,16 @@ static void a_failed_sync_keeps_its_errno(void **state)
     d->close(d->arg, f);
 }
 
+static void a_paced_stream_yields_to_a_device_that_is_behind(void **state)
+{
+    const uint64_t ms = 1000000;
+    assert_int_equal(os_disk_next_pause_ns(0, ms / 10), 0);
+    assert_int_equal(os_disk_next_pause_ns(0, 5 * ms), ms);
+    assert_int_equal(os_disk_next_pause_ns(ms, 5 * ms), 3 * ms);
+    assert_int_equal(os_disk_next_pause_ns(20 * ms, 5 * ms), 25 * ms);
+    assert_in_range(os_disk_next_pause_ns(20 * ms, 0), 19 * ms, 20 * ms - 1);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -197,6 +207,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_mode_can_be_exact, setup, teardown),
         cmocka_unit_test_setup_teardown(only_what_nobody_can_read_is_shrunk, setup, teardown),
         cmocka_unit_test(a_full_device_is_no_space),
+        cmocka_unit_test(a_paced_stream_yields_to_a_device_that_is_behind),
         cmocka_unit_test(a_failed_sync_keeps_its_errno),
         cmocka_unit_test_setup_teardown(allocating_reserves_blocks, setup, teardown),
         cmocka_unit_test_setup_teardown(a_golden_folder_loads_into_the_simulated_disk, setup,
