@@ -78,6 +78,20 @@ static bool may_renew(struct node_apply *n)
     return age_ns < node__election_ns(n);
 }
 
+/* With up to three voters, the one that has forwarded the question and this one are a majority.
+ * Both were in this term after the client had asked, so any successor is elected later than that
+ * and no round is needed. */
+static bool witnessed(const struct node_apply *n, const struct node_lease_question *q)
+{
+    struct membership *members = apply_members(n->core);
+    ASSERT(n->lead_term != 0);
+    if (q->witness_term != n->lead_term || q->witness == n->opts.apply.member_id) return false;
+    const struct member *witness = membership_find(members, q->witness);
+    return witness != NULL && !witness->is_learner && membership_voter_count(members) <= 3 &&
+           membership_find(members, n->opts.apply.member_id) != NULL &&
+           atomic_load(&n->opts.status->term) == n->lead_term;
+}
+
 /* --- proposals ------------------------------------------------------------------------------------- */
 
 static uint64_t propose_revoke(struct node_apply *n, lease_id id)
@@ -253,6 +267,8 @@ static enum step wait_for_leader(const struct node_apply *n, struct node_lease_q
     bool other_leads = n->lead != 0 && n->lead != n->opts.apply.member_id;
     if (s == STEP_DONE || !other_leads || q->done > 0 || n->now_ns < q->place.forward_ns) return s;
     q->leader = n->lead;
+    q->witness = n->opts.apply.member_id;
+    q->witness_term = atomic_load(&n->opts.status->term);
     return STEP_DONE;
 }
 
@@ -298,7 +314,8 @@ static enum step renew_one(struct node_apply *n, struct node_lease_question *q, 
 {
     struct node_renewal *r = &q->renewals[q->done];
     if (!surely_primary(n)) return wait_for_leader(n, q);
-    if (!may_renew(n) || n->checkpoint_id != 0) return wait_or(n, q, n->timeout_ns, E_TIMEOUT);
+    bool confirmed = witnessed(n, q) || may_renew(n);
+    if (!confirmed || n->checkpoint_id != 0) return wait_or(n, q, n->timeout_ns, E_TIMEOUT);
     if (FAILPOINT_DELAYS("beforeCheckpointInLeaseRenew", n->now_ns, &q->place.pause_ns))
         return STEP_WAIT;
     int rc = lease_renew(n->leases, r->id, n->now_ns, &r->ttl_s);
@@ -450,6 +467,7 @@ bool node__lease_answer(struct node_apply *n)
 void node_apply_ask(struct node_apply *n, struct node_lease_question *q)
 {
     ASSERT(q->ask != NODE_LEASE_RENEW || q->count > 0);
+    if (!q->from_peer) q->witness_term = 0;
     q->error = 0;
     q->leader = 0;
     q->done = 0;

@@ -67,6 +67,10 @@ struct node_lease_question {
     enum node_lease_ask ask;
     bool from_peer; /* forwarded by another member: it is never forwarded again */
     raft_id leader; /* answer; not 0: no other field is set, and this member must be asked */
+    /* The member that forwards, and its term after the client had asked. Node sets them with
+     * `leader`, and the driver passes them on if it can; otherwise they are 0. */
+    raft_id witness;
+    raft_term witness_term;
 
     /* RENEW: in order; comes back when the first of them, and those behind it that need no waiting,
      * are answered, or with an error of the first. What is behind `done` may be asked again. */

@@ -1,13 +1,18 @@
 /* Lease renewals and time-to-live between a follower and the leader, on both sides
  * (doc/spec/peer-protocol.md, section 7). */
+#include <inttypes.h>
+#include <stdio.h>
+
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/text.h"
 #include "pb/wire.h"
 #include "server/server_int.h"
 
 enum {
     RENEWALS_MAX = PEER_REQUEST_CONNS_MAX, /* of one question, in flight together */
     MESSAGE_BYTES_MAX = 64,                /* of a request, or of a response without keys */
+    HEX_BYTES_MAX = 17,
     /* Field numbers. */
     REQUEST_ID = 1,
     REQUEST_KEYS = 2,
@@ -20,6 +25,9 @@ enum {
 };
 
 #define PROTOBUF_TYPE "application/protobuf"
+/* The witness of a question and its term, in hexadecimal. Upstream ignores them. */
+#define WITNESS_FIELD "X-Server-From"
+#define TERM_FIELD    "X-Raft-Term"
 
 /* Reads the last occurrence of a field; an absent one is zero and empty. Errors: E_PROTO. */
 static int field_of(struct bytes message, uint32_t number, struct pb_field *out)
@@ -157,7 +165,13 @@ static uint64_t attempt_ms(struct server *s, const struct node_lease_question *q
 static void send_request(struct forward *f, const char *url, uint64_t timeout_ms, size_t i)
 {
     const struct node_lease_question *q = f->wait->lease;
-    const struct http1_field type = {bytes_str("Content-Type"), bytes_str(PROTOBUF_TYPE)};
+    char witness[HEX_BYTES_MAX];
+    char term[HEX_BYTES_MAX];
+    (void)snprintf(witness, sizeof witness, "%" PRIx64, q->witness);
+    (void)snprintf(term, sizeof term, "%" PRIx64, q->witness_term);
+    const struct http1_field fields[] = {{bytes_str("Content-Type"), bytes_str(PROTOBUF_TYPE)},
+                                         {bytes_str(WITNESS_FIELD), bytes_str(witness)},
+                                         {bytes_str(TERM_FIELD), bytes_str(term)}};
     bool renews = q->ask == NODE_LEASE_RENEW;
     uint64_t id = (uint64_t)(renews ? q->renewals[i].id : q->id);
     uint8_t body[MESSAGE_BYTES_MAX];
@@ -171,8 +185,8 @@ static void send_request(struct forward *f, const char *url, uint64_t timeout_ms
     const struct peer_request req = {.url = url,
                                      .method = "POST",
                                      .path = renews ? "/leases" : "/leases/internal",
-                                     .fields = &type,
-                                     .field_count = 1,
+                                     .fields = fields,
+                                     .field_count = sizeof fields / sizeof *fields,
                                      .body = bytes_of(body, (size_t)(at - body)),
                                      .timeout_ms = timeout_ms};
     f->requests[i].forward = f;
@@ -254,8 +268,15 @@ static void on_served(struct task *t)
     alloc_free(r->s->alloc, r, sizeof *r);
 }
 
-static void serve(struct server *s, struct peer_exchange *x, enum node_lease_ask ask,
-                  struct bytes request)
+static uint64_t hex_field(const struct http1_request *req, const char *name)
+{
+    struct bytes text = http1_request_get(req, name);
+    uint64_t value = 0;
+    return text.len > 0 && text_parse_uint(text, 16, &value, NULL) == 0 ? value : 0;
+}
+
+static void serve(struct server *s, struct peer_exchange *x, const struct http1_request *req,
+                  enum node_lease_ask ask, struct bytes request)
 {
     struct pb_field id;
     struct pb_field keys;
@@ -272,6 +293,8 @@ static void serve(struct server *s, struct peer_exchange *x, enum node_lease_ask
     r->question = (struct node_lease_question){.arg = &r->wait,
                                                .ask = ask,
                                                .from_peer = true,
+                                               .witness = hex_field(req, WITNESS_FIELD),
+                                               .witness_term = hex_field(req, TERM_FIELD),
                                                .renewals = &r->renewal,
                                                .count = 1,
                                                .id = r->renewal.id,
@@ -284,7 +307,7 @@ void server__serve_renewal(struct server *s, struct peer_exchange *x,
                            const struct http1_request *req)
 {
     FAILPOINT("beforeServeHTTPLeaseRenew");
-    serve(s, x, NODE_LEASE_RENEW, req->body);
+    serve(s, x, req, NODE_LEASE_RENEW, req->body);
 }
 
 void server__serve_time_to_live(struct server *s, struct peer_exchange *x,
@@ -296,5 +319,5 @@ void server__serve_time_to_live(struct server *s, struct peer_exchange *x,
         peer_exchange_fail(x, 400, "error unmarshalling request", NULL);
         return;
     }
-    serve(s, x, NODE_LEASE_LEFT, message.data);
+    serve(s, x, req, NODE_LEASE_LEFT, message.data);
 }

@@ -311,6 +311,27 @@ static void a_cut_off_leader_renews_for_less_than_an_election_timeout(void **sta
     cluster_end();
 }
 
+static void a_follower_of_its_term_confirms_the_leader_for_a_renewal(void **state)
+{
+    struct peer *first = begin();
+    struct node_renewal renewal = {.id = LEASE};
+    struct node_lease_question q = {.ask = NODE_LEASE_RENEW, .renewals = &renewal, .count = 1};
+    grant(first);
+    node_apply_ask(other(first, 0)->w.apply, &q);
+    settle();
+    assert_ptr_equal(node_apply_answered(other(first, 0)->w.apply), &q);
+    first->cut = q.from_peer = true;
+    node_apply_ask(first->w.apply, &q);
+    settle();
+    assert_ptr_equal(node_apply_answered(first->w.apply), &q);
+    assert_int_equal(renewal.ttl_s, TTL_S);
+    q.witness_term++;
+    node_apply_ask(first->w.apply, &q);
+    settle();
+    assert_null(node_apply_answered(first->w.apply));
+    cluster_end();
+}
+
 static void only_a_confirmed_leader_reports_that_a_lease_is_gone(void **state)
 {
     struct peer *old = begin();
@@ -379,6 +400,7 @@ int main(void)
         cmocka_unit_test(without_followers_the_handover_ends_at_once),
         cmocka_unit_test(a_revocation_of_a_past_term_is_not_forwarded),
         cmocka_unit_test(a_cut_off_leader_renews_for_less_than_an_election_timeout),
+        cmocka_unit_test(a_follower_of_its_term_confirms_the_leader_for_a_renewal),
         cmocka_unit_test(only_a_confirmed_leader_reports_that_a_lease_is_gone),
         cmocka_unit_test(a_renewal_keeps_the_extension_of_a_new_leader),
         cmocka_unit_test(a_later_empty_entry_extends_no_lease),
