@@ -8,6 +8,7 @@
  * COMPACT_LOG, and with `floor_by_size` only as far as the entries outweigh the store. See
  * doc/decisions/catch-up.md. */
 #include "node/node_raft_int.h"
+#include "node/node_space.h"
 
 enum {
     /* Applied entries kept in memory, so that a new leader rarely has to read the WAL. */
@@ -17,9 +18,6 @@ enum {
 
 /* How long the floor waits for a follower that has just received a snapshot, as upstream. */
 #define CATCH_UP_NS INT64_C(30000000000)
-
-/* With less room on the disk, no segment is kept for another member. */
-#define KEEPING_ROOM_BYTES (INT64_C(512) * 1024 * 1024)
 
 void node__log_init(struct node_raft *n, const struct raft_restored *restored)
 {
@@ -154,7 +152,7 @@ static raft_index needed_from(const struct node_raft *n, raft_index from)
 raft_index node_wal_kept_from(const struct node_status *status, int64_t room_bytes)
 {
     ASSERT(status != NULL);
-    return room_bytes < KEEPING_ROOM_BYTES ? 0 : atomic_load(&status->needed_from);
+    return room_bytes < NODE_PLENTY_BYTES ? 0 : atomic_load(&status->needed_from);
 }
 
 void node_raft_store_bytes(struct node_raft *n, uint64_t bytes)

@@ -1,5 +1,6 @@
 """Snapshot transfers whose other end freezes or refuses, and calls forwarded over slow links."""
 import asyncio
+import concurrent.futures
 import glob
 import itertools
 import os
@@ -15,6 +16,7 @@ from peer_proxy import READ_BYTES, Network
 
 FIRST_BYTES = 1 << 20
 VALUE_BYTES = 50000  # for a store of 6 MB
+RENEWALS = 4
 SAVE_FAILED = "failed to save incoming database snapshot"
 
 
@@ -155,15 +157,18 @@ def a_left_over_body_is_deleted(folder):
 
 
 def leases_over_a_slow_link(folder):
-    """Each forwarded call takes more than an election timeout, and is made once."""
+    """A call on a new connection takes more than an election timeout, and is made once."""
     cluster = linked_cluster(folder)
     leader = cluster.leader()
     follower = cluster.others(leader)[0]
     lease = leader.insist("lease", "grant", "600").split()[1]
     leader.insist("put", "key", "1", "--lease", lease)
     cluster.network.delay_s = 0.275
-    expect_in("TTL(600)", follower.ctl("lease", "keep-alive", "--once", lease))
-    expect(leader.metric("etcd_debugging_lease_renewed_total"), 1)
+    with concurrent.futures.ThreadPoolExecutor(RENEWALS) as pool:  # more than are kept alive
+        for said in pool.map(lambda _: follower.ctl("lease", "keep-alive", "--once", lease),
+                             range(RENEWALS)):
+            expect_in("TTL(600)", said)
+    expect(leader.metric("etcd_debugging_lease_renewed_total"), RENEWALS)
     expect_in("attached keys([key])", follower.ctl("lease", "timetolive", "--keys", lease))
     expect(follower.ctl("get", "key"), "key\n1\n")
 
@@ -181,7 +186,7 @@ def a_renewal_follows_the_leader(folder):
 
 def register(tap):
     tap.case("transfer: the sender freezes, and writes go on", the_sender_freezes)
-    tap.case("transfer: a refused sender backs off", a_refused_sender_backs_off)
+    tap.long_case("transfer: a refused sender backs off", a_refused_sender_backs_off)
     tap.case("transfer: a body that a crash has left is deleted", a_left_over_body_is_deleted)
     tap.long_case("transfer: the connection falls silent", the_connection_falls_silent)
     tap.long_case("transfer: the receiver freezes", the_receiver_freezes)
