@@ -16,7 +16,7 @@ from harness import BIN, DEADLINE_S, expect, until
 
 MB = 1000 * 1000
 CONNECTIONS = 8
-MAX_WALS = 5
+MAX_WALS = 5  # and one more may have been begun since the last snapshot
 
 
 def repeat(member, count, path, key, value_bytes=0):
@@ -114,11 +114,11 @@ def segments_are_kept(folder, *flags):
     behind.stop()
     grow_only_the_wal(leader, 450)
     if flags:
-        until(lambda: segments(leader) <= MAX_WALS, "--max-wals is obeyed")
+        until(lambda: segments(leader) <= MAX_WALS + 1, "--max-wals is obeyed")
     else:
         expect(segments(leader) > MAX_WALS + 1, True, f"{segments(leader)} segments")
     expect(snapshots_received(cluster, behind) > 0, bool(flags))
-    until(lambda: segments(leader) <= MAX_WALS, "the segments are given up")
+    until(lambda: segments(leader) <= MAX_WALS + 1, "the segments are given up")
     expect(behind.metric(RECEIVED) > 0, bool(flags))
 
 
