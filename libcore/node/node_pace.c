@@ -11,6 +11,15 @@ enum {
     PAUSE_NS_MAX = 100 * 1000 * 1000
 };
 
+bool node_pace_by_device(const struct raft_conf_state *conf, raft_id id)
+{
+    ASSERT(id != 0);
+    for (uint32_t i = 0; i < conf->voter_count; i++) {
+        if (conf->voters[i] == id) return false;
+    }
+    return true;
+}
+
 void node_pace_init(struct node_pace *p, uint64_t now_ns, struct node_syncs syncs)
 {
     ASSERT(p != NULL);

@@ -67,6 +67,10 @@ struct node_pace {
     uint64_t resumed_ns;
 };
 
+/* Returns true if member `id` also leaves its device idle time while it writes a snapshot with this
+ * configuration. A voter does not, since no write may commit until it has finished. */
+bool node_pace_by_device(const struct raft_conf_state *conf, raft_id id);
+
 void node_pace_init(struct node_pace *p, uint64_t now_ns, struct node_syncs syncs);
 
 /* To be called after each piece of work. Returns for how long to pause before the next. */

@@ -63,7 +63,7 @@ static int load_store(struct receiver *r)
     struct raft_message *m = peer_snapshot_message(r->in);
     const struct convert_opts o = {.disk = s->disk,
                                    .alloc = s->alloc,
-                                   .paced = true,
+                                   .paced = s->install.files.paced,
                                    .progress = on_converted,
                                    .arg = r,
                                    .encoding = server__store_encoding(s)};
@@ -132,6 +132,8 @@ static void receive(void *arg)
     uint64_t start_ns = now_ns(s);
     server__pace_init(s, &r->pace);
     storage_incoming_begin(&s->install.files, &storage);
+    s->install.files.paced =
+        node_pace_by_device(&peer_snapshot_message(r->in)->snapshot->meta.conf, s->member_id);
     r->rc = save_body(r);
     if (r->rc == 0) r->rc = load_store(r);
     if (r->rc == 0) {

@@ -80,7 +80,8 @@ int storage_incoming_save(struct storage_incoming *in, storage_piece_fn next, vo
 {
     const struct disk *d = in->storage.opts->disk;
     struct disk_file *file = NULL;
-    unsigned flags = DISK_WRITE | DISK_CREATE | DISK_TRUNCATE | DISK_STREAM | DISK_PACED;
+    unsigned flags = DISK_WRITE | DISK_CREATE | DISK_TRUNCATE | DISK_STREAM;
+    if (in->paced) flags |= DISK_PACED;
     int rc = d->open(d->arg, in->body, flags, FILE_MODE, &file);
     if (rc == 0) {
         rc = copy_body(d, file, next, arg);

@@ -35,6 +35,7 @@ int storage_describe(const struct backend *b, struct backend_read *read, const s
 struct storage_incoming {
     atomic_bool busy;
     struct storage storage;
+    bool paced; /* set by the caller: the files are written with DISK_PACED */
     char body[STORAGE_PATH_BYTES_MAX];  /* under its temporary and then its final name */
     char store[STORAGE_PATH_BYTES_MAX]; /* the converted copy */
 };

@@ -203,6 +203,14 @@ static void a_transfer_pauses_only_while_syncs_are_slow(void **state)
     assert_int_equal(node_pace_pause_ns(&p, 1010 * MS, (struct node_syncs){105, 902 * MS}), 0);
 }
 
+static void only_a_learner_waits_for_its_device(void **state)
+{
+    const struct raft_conf_state conf = {
+        .voters = {1, 2}, .voter_count = 2, .learners = {3}, .learner_count = 1};
+    assert_false(node_pace_by_device(&conf, 2));
+    assert_true(node_pace_by_device(&conf, 3));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -215,6 +223,7 @@ int main(void)
         cmocka_unit_test(a_frozen_receiver_is_given_up_and_served_when_it_returns),
         cmocka_unit_test(a_former_leader_gives_its_transfer_up),
         cmocka_unit_test(a_transfer_pauses_only_while_syncs_are_slow),
+        cmocka_unit_test(only_a_learner_waits_for_its_device),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
