@@ -208,7 +208,7 @@ static bool repeats_ack(struct node_raft *n, const struct raft_message *m)
 static void on_send(struct node_raft *n, struct raft_message *m)
 {
     ASSERT(m->to != n->opts.id);
-    if (repeats_ack(n, m)) return;
+    if (repeats_ack(n, m) || node__grant_is_stale(n, m)) return;
     if (m->type == RAFT_MSG_SNAP && !node__transfer_begins(n, m->to)) {
         raft_message_deinit(m, n->alloc);
         return;
@@ -273,6 +273,7 @@ static void pump_once(struct node_raft *n)
     ASSERT(n->core != NULL);
     if (n->fatal.text[0] != '\0') return;
     campaign_alone(n);
+    node__election_pump(n);
     node__propose_waiting(n);
     /* The flag goes down before a conf change just appended is sent or persisted. */
     publish(n);
@@ -448,7 +449,7 @@ static int on_conf_synced(struct node_raft *n, const struct node__ticket *t)
     node__out_note(
         n, (struct node_to_apply){.kind = NODE_CONF_DONE, .index = t->conf_index, .conf = now});
     if (t->conf.type == RAFT_CONF_REMOVE_NODE && t->conf.node_id != 0)
-        node__give_up_leader(n, t->conf.node_id);
+        node__election_removed(n, t->conf.node_id);
     return 0;
 }
 

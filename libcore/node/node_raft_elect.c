@@ -45,9 +45,20 @@ bool node__election_waits(struct node_raft *n)
         add_patience(n, 2);
         return true;
     }
+    if (n->seq_done + 1 < n->seq_next) return true; /* as in node__election_pump() */
     if (b->patience_ticks == 0) return false;
     b->patience_ticks--;
     return true;
+}
+
+/* The grant may have waited behind the sync of a vote, and would now only raise a rival. */
+bool node__grant_is_stale(const struct node_raft *n, const struct raft_message *m)
+{
+    ASSERT(m->to != 0);
+    if (m->type != RAFT_MSG_PRE_VOTE_RESP || m->reject) return false;
+    struct raft_status st;
+    raft_status(n->core, &st);
+    return st.hard_state.term >= m->term && st.hard_state.vote != 0 && st.hard_state.vote != m->to;
 }
 
 /* --- early election --------------------------------------------------------------------------- */
@@ -67,7 +78,19 @@ static void failover_turn(struct node_raft *n)
     }
     uint32_t turn = n->opts.election_ticks - n->failover_ticks--;
     if (node__holds_back(n)) return;
-    if (node__is_voter(n, n->opts.id) && count > 0 && turn % count == rank)
+    n->turn_due |= node__is_voter(n, n->opts.id) && count > 0 && turn % count == rank;
+}
+
+/* A pre-vote counts only once the pending writes are done, and so do the grants to others. Asking
+ * sooner would let two members collect each other's grants at once, and split the vote. */
+void node__election_pump(struct node_raft *n)
+{
+    ASSERT(n->seq_done < n->seq_next);
+    if (!n->turn_due || n->seq_done + 1 < n->seq_next) return;
+    struct raft_status st;
+    raft_status(n->core, &st);
+    n->turn_due = false;
+    if (st.lead == 0 && st.hard_state.term == n->failed_term && !n->leaving)
         (void)raft_campaign(n->core);
 }
 
@@ -79,7 +102,7 @@ static bool may_give_up(const struct node_raft *n, raft_id id)
     return st.lead == id && st.state == RAFT_FOLLOWER && n->opts.pre_vote;
 }
 
-void node__give_up_leader(struct node_raft *n, raft_id id)
+static void give_up(struct node_raft *n, raft_id id)
 {
     struct raft_status st;
     raft_status(n->core, &st);
@@ -104,8 +127,15 @@ void node_raft_peer_gone(struct node_raft *n, raft_id id)
     if (s->wary_ticks > 0) {
         s->wait_ticks = (n->opts.election_ticks + 1) / 2;
     } else {
-        node__give_up_leader(n, id);
+        give_up(n, id);
     }
+}
+
+void node__election_removed(struct node_raft *n, raft_id id)
+{
+    ASSERT(id != 0);
+    n->removed_id = id;
+    give_up(n, id);
 }
 
 /* If a false report has cost an election, further ones must be confirmed by silence. */
@@ -158,9 +188,14 @@ void node__election_tick(struct node_raft *n)
     struct raft_status st;
     raft_status(n->core, &st);
     ASSERT(s->wait_ticks == 0 || s->id != 0);
+    /* A removed leader is heard until the transport refuses it, a moment after the removal. */
+    if (st.lead != 0 && st.lead == n->removed_id) {
+        give_up(n, st.lead);
+        return;
+    }
     if (st.lead != 0 || st.hard_state.term != n->failed_term) n->failover_ticks = 0;
     if (n->failover_ticks > 0) failover_turn(n);
     if (s->wary_ticks > 0) s->wary_ticks--;
     if (s->wait_ticks > 0 && --s->wait_ticks == 0 && st.hard_state.term == s->term)
-        node__give_up_leader(n, s->id);
+        give_up(n, s->id);
 }

@@ -113,6 +113,8 @@ struct node_raft {
     raft_id failed_lead; /* given up early; 0 once there is a leader again */
     raft_term failed_term;
     uint32_t failover_ticks; /* left for the early election */
+    raft_id removed_id;      /* the last member that was removed */
+    bool turn_due;           /* its pre-vote waits for the WAL */
 
     struct node__condition condition;
 
@@ -183,8 +185,11 @@ void node__election_hear(struct node_raft *n, const struct raft_message *m);
 /* Once per tick: returns true if raft's election timer must skip it. */
 bool node__election_waits(struct node_raft *n);
 void node__election_tick(struct node_raft *n);
-/* Begins an early election if member `id` is the leader. */
-void node__give_up_leader(struct node_raft *n, raft_id id);
+void node__election_pump(struct node_raft *n);
+/* Returns true if `m` grants a pre-vote for a term in which this member has voted since. */
+bool node__grant_is_stale(const struct node_raft *n, const struct raft_message *m);
+/* Member `id` was removed. If it leads, an election begins early. */
+void node__election_removed(struct node_raft *n, raft_id id);
 
 /* Removal: put the commit index into the messages of an election, and read it there. */
 void node__removal_tell(const struct node_raft *n, struct raft_message *m);

@@ -298,7 +298,9 @@ static void advance(struct client *c)
         break;
     case LASTING_STRUCK:
         check_progress(c, healthy_voters(s));
-        if (in_phase_us(s) > bound_us(s) + 2 * LEASE_TTL_S * WORLD_S + lasting_timeout_us(s))
+        /* The probe may begin its first write only after it has given one up. */
+        if (in_phase_us(s) >
+            bound_us(s) + 2 * LEASE_TTL_S * WORLD_S + bound_us(s) / LASTING_TIMEOUTS)
             enter(s, LASTING_OVER);
         break;
     case LASTING_OVER: break;

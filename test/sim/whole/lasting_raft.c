@@ -50,7 +50,7 @@ static uint32_t slow_all_disks(struct sim *s, struct host *victim)
     int64_t sync_us = world_between(&s->world, 1200 * WORLD_MS, 1500 * WORLD_MS);
     for (raft_id id = 1; id < NET_HOSTS; id++)
         s->hosts[id].wal_sync_us = sync_us;
-    return world_chance(&s->world, 75) ? lasting_dead.begin(s, victim) : 0;
+    return lasting_dead.begin(s, sim_leader(s) != NULL ? sim_leader(s) : victim);
 }
 
 /* A ballot takes two syncs and may be split several times; a write may wait for two syncs too. */

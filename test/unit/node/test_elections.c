@@ -53,6 +53,40 @@ static void one_ballot_is_enough_however_slow_all_disks_are(void **state)
     }
 }
 
+static void syncs_that_are_under_way_do_not_split_the_vote(void **state)
+{
+    for (size_t first = 0; first < 2; first++) {
+        struct peer *old = begin();
+        other(old, 0)->disk_stuck = other(old, 1)->disk_stuck = true;
+        (void)member_put(&old->w, 0);
+        settle();
+        old->frozen = true;
+        report_gone(old);
+        ticks(3);
+        other(old, first)->disk_stuck = false;
+        settle();
+        elect_slowly((int[]){12, 12, 12});
+        assert_int_equal(term_of(leader()), term_of(old) + 1);
+        cluster_end();
+    }
+}
+
+static void a_grant_that_the_own_candidacy_has_overtaken_is_not_sent(void **state)
+{
+    struct peer *old = begin();
+    struct peer *first = other(old, other(old, 0)->w.id > other(old, 1)->w.id);
+    struct peer *second = other(old, other(old, 0) == first);
+    old->frozen = first->disk_stuck = second->disk_stuck = true;
+    report_gone(old);
+    member_raft_outputs(&first->w);
+    assert_int_equal(node_raft_tick(second->w.raft, second->w.now_ns), 0); /* its turn */
+    member_raft_outputs(&second->w); /* the first gets a request and a grant together */
+    settle();
+    elect_slowly((int[]){12, 12, 12});
+    assert_int_equal(term_of(leader()), term_of(old) + 1);
+    cluster_end();
+}
+
 static void a_quick_candidate_learns_to_wait_for_a_slow_voter(void **state)
 {
     struct peer *old = begin();
@@ -138,6 +172,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(one_ballot_is_enough_however_slow_all_disks_are),
+        cmocka_unit_test(syncs_that_are_under_way_do_not_split_the_vote),
+        cmocka_unit_test(a_grant_that_the_own_candidacy_has_overtaken_is_not_sent),
         cmocka_unit_test(a_quick_candidate_learns_to_wait_for_a_slow_voter),
         cmocka_unit_test(repeated_false_reports_cost_one_election),
         cmocka_unit_test(a_wary_member_believes_a_report_after_half_an_election_timeout),

@@ -230,6 +230,24 @@ static void a_request_for_a_vote_tells_only_of_a_committed_change_of_members(voi
     cluster_end();
 }
 
+static void a_late_heartbeat_of_the_removed_leader_does_not_delay_the_election(void **state)
+{
+    struct peer *first = begin(10000, 5000);
+    struct raft_message beat = {.type = RAFT_MSG_HEARTBEAT,
+                                .from = first->w.id,
+                                .term = atomic_load(&first->w.status.term)};
+    propose_removal(first, first);
+    settle();
+    for (size_t i = 0; i < 2; i++) {
+        beat.to = other(first, i)->w.id;
+        deliver(first, &beat);
+    }
+    first->frozen = true;
+    ticks(3);
+    assert_non_null(leader());
+    cluster_end();
+}
+
 static void a_removed_member_runs_until_a_peer_refuses_it(void **state)
 {
     const int64_t second = 1000000000;
@@ -529,6 +547,7 @@ int main(void)
         cmocka_unit_test(a_removed_member_with_the_longer_log_tells_of_its_removal),
         cmocka_unit_test(a_commit_is_not_learned_from_a_message_that_raft_rejects),
         cmocka_unit_test(a_request_for_a_vote_tells_only_of_a_committed_change_of_members),
+        cmocka_unit_test(a_late_heartbeat_of_the_removed_leader_does_not_delay_the_election),
         cmocka_unit_test(a_removed_member_runs_until_a_peer_refuses_it),
         cmocka_unit_test(entries_that_left_memory_are_read_from_the_wal),
         cmocka_unit_test(within_the_catch_up_entries_no_snapshot_is_sent),
