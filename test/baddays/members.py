@@ -35,9 +35,9 @@ def cluster_on_volumes(folder, small, *flags, megabytes=110):
             raise AssertionError(f"{error}\n{cluster.log_tails(12)}") from error
 
 
-def writes_fill(folder, which):
-    """The others have more space than the first member, but not ample."""
-    with cluster_on_volumes(folder, 3) as cluster:
+def writes_fill(folder, which, megabytes=110):
+    """Unless all are equal, the others have more space than the first member, but not ample."""
+    with cluster_on_volumes(folder, 3, megabytes=megabytes) as cluster:
         for member in cluster.others(cluster[0]) if which != "all three" else ():
             subprocess.run(["mount", "-o", "remount,size=125m", member.volume], check=True)
         cluster.make_leader(cluster[1] if which == "a follower" else cluster[0])
@@ -176,6 +176,7 @@ LONG = [
     entries_not_known_to_be_committed_are_a_warning,
     a_restarted_leader_serves_entries_that_it_did_not_load,
     *((writes_fill, which) for which in ("a follower", "the leader", "all three")),
+    (writes_fill, "all three", 330),  # they begin with ample space
     an_idle_follower_raises_the_alarm_if_the_others_are_short_too,
     *((the_reserve_is_spent_on, which) for which in ("a follower", "the leader")),
     a_snapshot_that_does_not_fit,

@@ -65,15 +65,19 @@ def put(member, key):
         until(attempt, f"a put through {member}")
 
 
-def expect_reported(cluster, member, reason, severity):
+def expect_reported(cluster, member, reason):
     until(lambda: reason in reasons(member), f"{member} reports {reason}")
     expect(member.metric(f'etcd_server_condition{{reason="{reason}"}}'), 1)
-    lines = [line for line in logged(member, "this member steps aside") if line["reason"] == reason]
-    expect_in(member.data + ("/member/snap/db" if reason in ("store_hung", "disk_full") else ""),
-              lines[0]["path"])
-    report = json.loads(cluster.others(member)[0].ctl("doctor", "-w", "json", check=False).stdout)
-    expect_in((severity, member.name), [(f["severity"], f.get("member"))
-                                        for f in report["findings"] if f["check"] == "condition"])
+    paths = until(lambda: [line["path"] for line in logged(member, "this member steps aside")
+                           if line["reason"] == reason], "its log line")
+    expect(paths[0], member.data + "/member/snap/db" if reason != "wal_hung" else
+           member.data + "/member/wal")
+
+    def findings():
+        done = cluster.others(member)[0].ctl("doctor", "-w", "json", check=False)
+        return [(f["check"], f["severity"], f.get("member"))
+                for f in json.loads(done.stdout)["findings"]]
+    until(lambda: ("condition", "broken", member.name) in findings(), "doctor's finding")
 
 
 def expect_returns(cluster, member):
@@ -103,7 +107,7 @@ def a_low_disk(folder, role):
     low = with_shim(victim_of(cluster, role))
     cluster.start()
     with fault("full", low):
-        expect_reported(cluster, low, "disk_full", "broken")
+        expect_reported(cluster, low, "disk_full")
         leader = another_leader(cluster, low)
         for i in range(20):
             put(leader, f"k{i}")
@@ -178,7 +182,7 @@ def the_leaders_store_hangs(folder):
     hung = cluster.leader()
     with fault("hung-store", hung):
         put(hung, "a")
-        expect_reported(cluster, hung, "store_hung", "broken")
+        expect_reported(cluster, hung, "store_hung")
         leader = another_leader(cluster, hung)
         put(hung, "it keeps up")
         expect_leases_work(leader, hung)
@@ -210,7 +214,7 @@ def a_frozen_store_under_load(folder):
             watch.child.stdin.flush()
             for _ in range(80):
                 other.insist("put", "k", input=MEGABYTE)
-            expect_reported(cluster, hung, "store_hung", "broken")
+            expect_reported(cluster, hung, "store_hung")
             expect_leases_work(another_leader(cluster, hung), hung)
             for _ in range(150):
                 other.insist("put", "k", input=MEGABYTE)
@@ -236,7 +240,7 @@ def a_followers_wal_hangs(folder):
     hung = cluster.followers()[0]
     with fault("hung-wal", hung):
         put(cluster.others(hung)[0], "a")
-        expect_reported(cluster, hung, "wal_hung", "broken")
+        expect_reported(cluster, hung, "wal_hung")
         expect_in("a write to its WAL has not returned", hung.http("/health")[2])
         expect_in("[-]disk_io failed", hung.http("/readyz")[2])
         until(lambda: hung.http("/livez")[0] == 503, "/livez fails")
