@@ -155,7 +155,8 @@ const struct cli_command ctl_doctor_command = {
     .name = "doctor",
     .brief = "Check a cluster and suggest the next steps",
     .details = "Check all members of a cluster: reachability, leader, versions, raft lag, hashes, "
-               "alarms, quota, reclaimable space, WAL sync latency and certificates. Each problem "
+               "alarms, bad disks, quota, reclaimable space, WAL sync latency and certificates. "
+               "Each problem "
                "comes with its next step, and its entry in the manual, which is installed in "
                "share/doc/etcd-c. Nothing is written, but hashing reads each store once.\n\n"
                "The exit code is 0 if the cluster is healthy, 1 with warnings, and 2 if it is "

@@ -175,7 +175,9 @@ static bool end(struct server *s, struct store_item *item, struct old_store *old
     if (item->rc == 0) {
         server__old_store_drop(s, old);
         (void)s->disk->open(s->disk->arg, s->dir.db, DISK_WRITE, 0, &old->file);
+        server__disk_enter(s, &s->store.calls);
         item->rc = backend_defrag_swap(item->copy, &must_end, &item->em);
+        server__disk_leave(&s->store.calls);
         if (item->rc < 0) server__old_store_drop(s, old); /* a power cut may bring it back */
     } else {
         backend_defrag_drop(item->copy);

@@ -24,7 +24,10 @@ enum store_next server__install_step(struct server *s, struct store_item *item,
     const struct store_start *store = &s->install.store;
     FAILPOINT("applyBeforeOpenSnapshot");
     server__old_store_drop(s, old);
-    if (backend_lmdb_rename(store->tables->lmdb, s->dir.db, &item->em) < 0) {
+    server__disk_enter(s, &s->store.calls);
+    int rc = backend_lmdb_rename(store->tables->lmdb, s->dir.db, &item->em);
+    server__disk_leave(&s->store.calls);
+    if (rc < 0) {
         errmsg_prefix(&item->em, "cannot install the leader's snapshot");
         server__fatal(s, &item->em);
         return STORE_ENDS;

@@ -3,7 +3,9 @@
  *   slow-wal     each sync of a WAL segment takes 400 ms more
  *   hung-wal     syncs of WAL segments do not return
  *   hung-store   syncs of the store do not return
+ *   hung-rename  rename() does not return
  *   full         statvfs() reports no free space; writes still succeed */
+#include <fcntl.h>
 #include <limits.h>
 #include <stdbool.h>
 #include <stdio.h>
@@ -46,6 +48,14 @@ int fdatasync(int fildes)
     while ((wal && is_set("hung-wal")) || (store && is_set("hung-store")))
         pause_ms(20);
     return (int)syscall(SYS_fdatasync, fildes);
+}
+
+/* NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name) */
+int rename(const char *from, const char *to)
+{
+    while (is_set("hung-rename"))
+        pause_ms(20);
+    return renameat(AT_FDCWD, from, AT_FDCWD, to);
 }
 
 /* NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name) */

@@ -235,6 +235,15 @@ def a_frozen_store_under_load(folder):
         cluster.expect_equal_hashes()
 
 
+def the_disk_hangs_at_the_end_of_a_defragmentation(folder):
+    cluster = start(folder, *QUICK_ELECTIONS)
+    hung = cluster.leader()
+    with fault("hung-rename", hung), child(hung, "defrag"):
+        expect_reported(cluster, hung, "store_hung")
+        another_leader(cluster, hung)
+    expect_returns(cluster, hung)
+
+
 def a_followers_wal_hangs(folder):
     cluster = start(folder, *QUICK_ELECTIONS)
     hung = cluster.followers()[0]
@@ -312,6 +321,8 @@ def register(tap):
     tap.case("condition: two low disks raise the alarm", two_low_disks_raise_the_alarm)
     tap.case("condition: the leader's store hangs", the_leaders_store_hangs)
     tap.long_case("condition: a follower's WAL hangs", a_followers_wal_hangs)
+    tap.long_case("condition: the disk hangs at the end of a defragmentation",
+                  the_disk_hangs_at_the_end_of_a_defragmentation)
     tap.long_case("condition: the leader's disk is slow", a_slow_leader)
     tap.long_case("condition: all disks are slow", all_disks_are_slow)
     tap.long_case("condition: a probe that waits fails after the request timeout",

@@ -334,13 +334,14 @@ OUR_METRICS = {"etcd_server_memory_limit_bytes": "gauge", "etcd_server_memory_re
                "etcd_server_memory_shedding": "gauge", "etcd_server_quota_warning_percent": "gauge",
                "etcd_mvcc_db_damaged_reads_total": "counter", "etcd_mvcc_db_format": "gauge",
                "etcd_mvcc_db_total_size_uncompressed_in_bytes": "gauge",
-               "etcd_server_condition": "gauge", "etcd_server_tick_late_seconds": "histogram"}
+               "etcd_server_tick_late_seconds": "histogram"}
 
 
 def metrics_are_upstreams(folder):
     """Every name with its type and labels stands in metrics.tsv, but for those that are our own; what dashboards and
     alerts need is there."""
     table = {name: (kind, "-", "-") for name, kind in OUR_METRICS.items()}
+    table["etcd_server_condition"] = ("gauge", "reason", "-")
     with open(shared("spec", "metrics.tsv")) as text:
         for line in text:
             if not line.startswith("#"):
