@@ -62,8 +62,9 @@ def fill(member, count=2):
     lease = member.ctl("lease", "grant", "100000").split()[1]
     pairs["/leased"] = text(2500)
     member.ctl("put", f"--lease={lease}", "/leased", pairs["/leased"].decode())
-    member.ctl("role", "add", "reader")
-    member.ctl("user", "add", "alice", "--no-password")
+    if "Unimplemented" not in member.ctl("auth", "status", check=False).stderr:  # the first release
+        member.ctl("role", "add", "reader")
+        member.ctl("user", "add", "alice", "--no-password")
     return pairs
 
 

@@ -166,6 +166,12 @@ func (g *gen) value() []byte {
 		return nil
 	case g.one(10):
 		return bytes.Repeat([]byte{byte(g.r.IntN(256))}, g.r.IntN(3000))
+	case g.one(25): // our store splits it, and compresses it unless it is of all bytes
+		value, letters := make([]byte, g.r.IntN(12000)), choose(g, 4, 16, 256)
+		for i := range value {
+			value[i] = byte(g.r.IntN(letters))
+		}
+		return value
 	default:
 		return fmt.Appendf(nil, "v%d", g.r.IntN(6))
 	}
