@@ -104,6 +104,12 @@ struct bound {
     bool after;
 };
 
+/* Returns the part of `key` that decides which group it is in. */
+static struct bytes head_of(struct bytes key)
+{
+    return bytes_of(key.data, key.len < KEY_HEAD_BYTES ? key.len : KEY_HEAD_BYTES);
+}
+
 static bool reaches(struct bytes key, struct bound from)
 {
     int order = bytes_cmp(key, from.key);
@@ -133,6 +139,9 @@ static int search_group(struct row_cursor *c, struct bound from, struct record *
         if (rc == 0) rc = consider(c, from);
         if (rc == 0) rc = c->source->next(c->arg, rec);
     }
+    /* A damaged tree could otherwise lead back to this group for ever. */
+    if (rc == 0 && bytes_cmp(rec->key, bytes_of(c->last, KEY_HEAD_BYTES)) < 0)
+        return damaged(c, *rec, "keys are out of order");
     return rc;
 }
 
@@ -153,7 +162,9 @@ static int give_best(struct row_cursor *c)
     const struct buf best = c->best;
     c->best = c->given;
     c->given = best;
-    return give_long(c, buf_bytes(&best));
+    int rc = give_long(c, buf_bytes(&best));
+    if (rc != E_NOTFOUND) return rc;
+    return damaged(c, (struct record){buf_bytes(&best), BYTES_EMPTY}, "keys are out of order");
 }
 
 /* --- moving ----------------------------------------------------------------------------------- */
@@ -201,7 +212,9 @@ static int settle(struct row_cursor *c, int rc, struct record rec, struct bound 
             continue;
         }
         if (rec.key.len < KEY_HEAD_BYTES) return ended(c, give_short(c, rec, from));
-        /* `from` may lie in `c->last`, and the group is after it in any case. */
+        if (bytes_cmp(head_of(rec.key), head_of(from.key)) < 0)
+            return ended(c, damaged(c, rec, "keys are out of order"));
+        /* A short `from` may lie in `c->last`, and the whole group is after it. */
         if (from.key.len < KEY_HEAD_BYTES) from = (struct bound){BYTES_EMPTY, false};
         memmove(c->last, rec.key.data, KEY_HEAD_BYTES);
         rc = search_group(c, from, &rec);
@@ -213,9 +226,7 @@ static int settle(struct row_cursor *c, int rc, struct record rec, struct bound 
 static int settle_from(struct row_cursor *c, struct bound from)
 {
     struct record rec = {BYTES_EMPTY, BYTES_EMPTY};
-    struct bytes start = from.key; /* of the group, if the key may lie in one */
-    if (start.len > KEY_HEAD_BYTES) start.len = KEY_HEAD_BYTES;
-    int rc = c->source->seek(c->arg, start, &rec);
+    int rc = c->source->seek(c->arg, head_of(from.key), &rec);
     return settle(c, rc, rec, from);
 }
 

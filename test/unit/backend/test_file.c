@@ -199,6 +199,7 @@ static void damage_is_an_answer(void **state)
             rc = face.seek(c, BYTES_EMPTY, NULL, NULL);
             while (rc == 0 && rows++ < 2000)
                 rc = face.next(c, NULL, NULL);
+            assert_true(rc < 0); /* damage must not lead a cursor in a circle */
             rc = rc == E_NOTFOUND ? 0 : rc;
             face.cursor_close(c);
             face.read_end(r);

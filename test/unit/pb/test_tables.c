@@ -169,12 +169,12 @@ static const char *const scalar_names[] = {
     [PROTOBUF_C_TYPE_BYTES] = "bytes",
 };
 
-/* Our own fields have numbers from 2000 on. */
+/* Our own fields have numbers from 2000 to 2999. */
 static size_t upstream_fields(const ProtobufCMessageDescriptor *d)
 {
     size_t count = 0;
     for (unsigned i = 0; i < d->n_fields; i++)
-        count += d->fields[i].id < 2000;
+        count += d->fields[i].id / 1000 != 2;
     return count;
 }
 
