@@ -6,6 +6,7 @@
 
 #if defined(__x86_64__)
 #include <nmmintrin.h>
+#include <wmmintrin.h>
 #endif
 
 uint32_t crc32c_update_table(uint32_t crc, const void *data, size_t len)
@@ -39,12 +40,41 @@ __attribute__((target("sse4.2"))) static uint32_t update_sse42(uint32_t crc, con
     }
     return ~c32;
 }
+
+/* The instruction takes three cycles, but one can start in each, so three lanes are summed at once. A
+ * lane is moved past the n bytes after it by multiplying with x^(8n - 33) modulo the polynomial. */
+enum { LANE_BYTES = 80, BLOCK_BYTES = 3 * LANE_BYTES };
+#define PAST_ONE_LANE  0x39D3B296
+#define PAST_TWO_LANES 0x878A92A7
+
+__attribute__((target("sse4.2,pclmul"))) static uint32_t update_lanes(uint32_t crc,
+                                                                      const uint8_t *p, size_t len)
+{
+    const __m128i factors = _mm_set_epi64x(PAST_ONE_LANE, PAST_TWO_LANES);
+    uint64_t a = ~crc;
+    for (; len >= BLOCK_BYTES; len -= BLOCK_BYTES, p += BLOCK_BYTES) {
+        uint64_t b = 0, c = 0;
+        for (size_t at = 0; at < LANE_BYTES; at += 8) {
+            a = _mm_crc32_u64(a, endian_load_le64(p + at));
+            b = _mm_crc32_u64(b, endian_load_le64(p + at + LANE_BYTES));
+            c = _mm_crc32_u64(c, endian_load_le64(p + at + (size_t)2 * LANE_BYTES));
+        }
+        __m128i lanes = _mm_set_epi64x((int64_t)b, (int64_t)a);
+        __m128i moved = _mm_xor_si128(_mm_clmulepi64_si128(lanes, factors, 0x00),
+                                      _mm_clmulepi64_si128(lanes, factors, 0x11));
+        a = c ^ _mm_crc32_u64(0, (uint64_t)_mm_cvtsi128_si64(moved));
+    }
+    return update_sse42(~(uint32_t)a, p, len);
+}
 #endif
 
 uint32_t crc32c_update(uint32_t crc, const void *data, size_t len)
 {
 #if defined(__x86_64__)
-    if (__builtin_cpu_supports("sse4.2")) return update_sse42(crc, data, len);
+    if (__builtin_cpu_supports("sse4.2")) {
+        bool lanes = len >= BLOCK_BYTES && __builtin_cpu_supports("pclmul");
+        return lanes ? update_lanes(crc, data, len) : update_sse42(crc, data, len);
+    }
 #endif
     return crc32c_update_table(crc, data, len);
 }

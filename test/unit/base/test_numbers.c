@@ -48,7 +48,7 @@ static void crc_knows_its_check_value(void **state)
 static void crc_of_every_length_and_alignment(void **state)
 {
     (void)state;
-    uint8_t data[300];
+    uint8_t data[500];
     struct prng p;
     prng_init(&p, 4);
     prng_fill(&p, data, sizeof data);
