@@ -195,6 +195,28 @@ static void a_read_names_file_table_revision_and_key(void **state)
     sample_free(x);
 }
 
+/* Returns the record of table meta in the file after `commit`. */
+static uint8_t *meta_record(struct sample *x, size_t commit)
+{
+    uint8_t value[17];
+    uint8_t *at = memmem(x->file[commit], x->len[commit], revision(value, commit, TABLE_META).data,
+                         sizeof value);
+    assert_non_null(at);
+    return at;
+}
+
+static void a_scan_notices_an_older_row_with_a_valid_checksum(void **state)
+{
+    struct sample *x = sample_new();
+    file_patch(x->s.path, (size_t)(meta_record(x, COMMITS - 1) - x->file[COMMITS - 1]),
+               bytes_of(meta_record(x, 3), 17 + 5));
+    struct backend_read *r = read_begin(&x->s);
+    assert_int_equal(scan_table(&x->s.face, r, &x->model, TABLE_META), E_CORRUPT);
+    x->s.face.read_end(r);
+    expect_text_in(&x->s.damage, "table \"meta\" has other rows than were committed");
+    sample_free(x);
+}
+
 static void a_defragmentation_does_not_launder_a_row(void **state)
 {
     struct sample *x = sample_new();
@@ -242,6 +264,7 @@ int main(void)
         cmocka_unit_test(no_zeroed_page_gives_a_wrong_value),
         cmocka_unit_test(no_stale_page_gives_a_wrong_value),
         cmocka_unit_test(a_read_names_file_table_revision_and_key),
+        cmocka_unit_test(a_scan_notices_an_older_row_with_a_valid_checksum),
         cmocka_unit_test(a_defragmentation_does_not_launder_a_row),
         cmocka_unit_test(nor_one_that_was_committed_meanwhile),
         cmocka_unit_test(a_damaged_row_is_not_taken_out_of_the_digest)};

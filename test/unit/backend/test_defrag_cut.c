@@ -56,12 +56,17 @@ static void base_load(struct run *r)
     (void)fclose(f);
 }
 
+/* Of the store at the start. Its copy has format 2. */
+static enum backend_encoding first_encoding = BACKEND_ZSTD;
+
 static struct run *run_new(void)
 {
     struct run *r = calloc(1, sizeof *r);
     assert_non_null(r);
     prng_init(&r->p, 11);
-    store_init(&r->store, KIND_LMDB);
+    store_prepare(&r->store, KIND_LMDB);
+    r->store.encoding = first_encoding;
+    assert_int_equal(store_open(&r->store), 0);
     for (int i = 0; i < 4; i++)
         commit(r);
     base_load(r);
@@ -86,7 +91,7 @@ static int defragment(struct run *r)
     struct backend_defrag *d = NULL;
     struct store *s = &r->store;
     bool must_end = false;
-    int rc = backend_defrag_begin(s->lmdb, NULL, &d, &s->em);
+    int rc = backend_defrag_begin(s->lmdb, &(struct backend_defrag_opts){.format = 2}, &d, &s->em);
     if (rc < 0) return rc;
     commit(r);
     for (int round = 1; round == 1;) {
@@ -177,6 +182,14 @@ static void every_prefix_restarts(void **state)
     assert_int_equal(try_cuts(true), 0);
 }
 
+static void every_prefix_of_a_conversion_restarts(void **state)
+{
+    first_encoding = BACKEND_FORMAT_1;
+    size_t bad = try_cuts(true);
+    first_encoding = BACKEND_ZSTD;
+    assert_int_equal(bad, 0);
+}
+
 static void is_found(enum backend_plant_kind kind)
 {
     backend_plant = kind;
@@ -259,6 +272,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_prefix_restarts),
+        cmocka_unit_test(every_prefix_of_a_conversion_restarts),
         cmocka_unit_test(an_exchange_before_the_sync_is_found),
         cmocka_unit_test(an_exchange_before_the_last_commit_is_found),
         cmocka_unit_test(every_call_may_fail),
