@@ -188,6 +188,8 @@ static struct transfer *dial(struct host *h, const struct raft_message *m, uint6
     t->arrival.term = m->term;
     t->body = body;
     t->pieces_left = 1 + world_below(&s->world, PIECES_MAX);
+    /* That fault is meant to begin in the middle of the body. */
+    if (s->plan.lasting == &lasting_frozen_sender) t->pieces_left += PIECES_MAX;
     t->moved_us = s->world.now_us;
     t->moved_tick = h->p->ticks;
     world_at(&s->world, delay_us, (struct world_event){.fn = flow, .arg = t});

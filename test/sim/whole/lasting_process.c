@@ -27,3 +27,18 @@ const struct lasting_kind lasting_dead = {
     .name = "DEAD", .begin = kill_for_good, .keeps_leader = true};
 const struct lasting_kind lasting_cut_off = {
     .name = "CUT OFF", .begin = cut_off, .keeps_leader = true};
+
+/* Of three voters, the other two then commit nothing until the snapshot has been sent again. */
+static void plan_transfer(struct plan *p, struct world *w)
+{
+    p->founders = 3;
+    p->occasion = LASTING_IN_TRANSFER;
+}
+
+static uint32_t freeze_leader(struct sim *s, struct host *victim)
+{
+    return freeze(s, sim_leader(s) != NULL ? sim_leader(s) : victim);
+}
+
+const struct lasting_kind lasting_frozen_sender = {
+    .name = "A FROZEN SENDER", .plan = plan_transfer, .begin = freeze_leader, .keeps_leader = true};
