@@ -116,6 +116,14 @@ uint64_t net_lookup_ms(const struct net_conn *c);
 /* Returns whether it is waiting for one now. */
 bool net_is_resolving(const struct net_conn *c);
 
+/* Returns whether the socket is connected, even if the TLS handshake is still to come. */
+bool net_is_connected(const struct net_conn *c);
+
+/* Reports that the target was not reached over this connection, or has refused it. If there is a
+ * proxy, later dials of the target prefer the other route. Returns whether `c` went through the
+ * proxy. A connection that fails before any input reports itself. */
+bool net_blame_route(struct net_conn *c);
+
 struct net_accept_opts {
     struct tls_context *tls; /* NULL: plain text; must outlive the connection */
     bool plain_too;          /* with `tls`: a client that does not begin with TLS is let in too */

@@ -57,6 +57,7 @@ void net__arm(struct net_conn *c)
 static void end(struct net_conn *c)
 {
     if (c->tls != NULL && !c->output_ended) net__tls_shutdown(c);
+    if (c->state != NET_ENDED) net__judge_route(c);
     c->state = NET_ENDED;
     net__dial_free(c);
     net__handshake_free(c);
@@ -273,6 +274,11 @@ void net_set_reading(struct net_conn *c, bool reading)
 void net_remote_text(const struct net_conn *c, char out[SOCK_TEXT_BYTES_MAX])
 {
     sock_peer_text(c->fd, out);
+}
+
+bool net_is_connected(const struct net_conn *c)
+{
+    return c->fd >= 0;
 }
 
 bool net_is_tls(const struct net_conn *c)

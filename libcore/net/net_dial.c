@@ -1,12 +1,11 @@
 /* Dialling. Where the environment names a proxy, the tunnel has a head start; the direct route
- * begins when the tunnel has failed or is slow, and the first route to connect wins. */
+ * begins when the tunnel has failed or is slow, and the first route to connect wins.
+ * After a tunnel that led nowhere, the direct route has the head start. */
 #include <string.h>
 
 #include "base/err.h"
 #include "net/route_int.h"
 #include "net/source.h"
-
-enum { HEAD_START_MS = 1000 }; /* well below the deadlines of commands and of peers' requests */
 
 static const uint64_t PROXY_REPORT_NS = 60ULL * 1000 * 1000 * 1000; /* between two reports */
 
@@ -18,6 +17,7 @@ struct net_dial {
     struct net_connector direct;
     enum route_state direct_state, tunnel_state;
     int direct_rc;
+    const char *proxy;         /* its URL, in the environment; NULL for none */
     struct net_tunnel *tunnel; /* NULL without a proxy */
     struct errmsg tunnel_failure;
     struct loop_timer *head_start;
@@ -52,26 +52,28 @@ void net__dial_free(struct net_conn *c)
     c->dial = NULL;
 }
 
-static void succeed(struct net_dial *d, int fd)
+static void succeed(struct net_dial *d, int fd, bool direct)
 {
     struct net_conn *c = d->conn;
+    if (d->proxy != NULL) {
+        c->route.kind = direct ? NET_ROUTE_DIRECT : NET_ROUTE_TUNNEL;
+        c->route.opened_ns = loop_now_ns(c->net->loop);
+    }
     net__dial_free(c);
     int rc = net__attach(c, fd);
     if (rc < 0) (void)net__fail(c, rc, NULL);
 }
 
-static void give_up_if_all_failed(struct net_dial *d)
+static void give_up(struct net_dial *d)
 {
-    struct errmsg em;
-    if (d->direct_state != ROUTE_FAILED || d->tunnel_state == ROUTE_RUNNING) return;
-    em = d->direct.found.em;
+    struct errmsg em = d->direct.found.em;
     if (d->tunnel != NULL)
         errmsg_set(&em, "%s (proxy: %s)", d->direct.found.em.text, d->tunnel_failure.text);
     (void)net__fail(d->conn, d->direct_rc, em.text);
     net__dial_free(d->conn);
 }
 
-/* --- the direct route ------------------------------------------------------------------------- */
+/* --- the two routes --------------------------------------------------------------------------- */
 
 void net_log_proxy_failure(const struct log *log, const char *proxy, const char *why)
 {
@@ -86,9 +88,36 @@ static void report_proxy(const struct net_dial *d)
     uint64_t now_ns = loop_now_ns(c->net->loop);
     if (c->handler->proxy_failed == NULL || now_ns < c->net->proxy_report_ns) return;
     c->net->proxy_report_ns = now_ns + PROXY_REPORT_NS;
-    c->handler->proxy_failed(c->arg, d->tunnel->proxy.address.place,
-                             d->tunnel_state == ROUTE_FAILED ? d->tunnel_failure.text
-                                                             : "no response in time");
+    const char *why = d->tunnel_failure.text;
+    if (d->tunnel_state == ROUTE_RUNNING) why = "no response in time";
+    if (d->tunnel_state == ROUTE_UNUSED) {
+        why = "the target did not accept a connection through its tunnel";
+        (void)net__proxy_parse(d->proxy, d->address.proxy, &d->tunnel->proxy, NULL);
+    }
+    c->handler->proxy_failed(c->arg, d->tunnel->proxy.address.place, why);
+}
+
+static void start_direct(struct net_dial *d)
+{
+    d->direct_rc = net__connector_start(&d->direct, &d->address);
+    d->direct_state = d->direct_rc == 0 ? ROUTE_RUNNING : ROUTE_FAILED;
+    if (d->direct_rc < 0) net__connector_close(&d->direct);
+}
+
+static void start_tunnel(struct net_dial *d)
+{
+    int rc = net__tunnel_start(d->tunnel, d->proxy, &d->address, &d->tunnel_failure);
+    d->tunnel_state = rc == 0 ? ROUTE_RUNNING : ROUTE_FAILED;
+    if (rc < 0) net__tunnel_close(d->tunnel);
+}
+
+/* Starts each route that is still unused, and ends the dial if all have failed. */
+static void start_others(void *arg)
+{
+    struct net_dial *d = arg;
+    if (d->direct_state == ROUTE_UNUSED) start_direct(d);
+    if (d->tunnel != NULL && d->tunnel_state == ROUTE_UNUSED) start_tunnel(d);
+    if (d->direct_state == ROUTE_FAILED && d->tunnel_state != ROUTE_RUNNING) give_up(d);
 }
 
 static void on_direct(void *arg, int result, const char *why)
@@ -97,60 +126,46 @@ static void on_direct(void *arg, int result, const char *why)
     if (result < 0) {
         d->direct_state = ROUTE_FAILED;
         d->direct_rc = result;
-        give_up_if_all_failed(d);
+        start_others(d);
         return;
     }
     if (d->tunnel != NULL) report_proxy(d);
-    succeed(d, result);
+    succeed(d, result, true);
 }
-
-static void start_direct(void *arg)
-{
-    struct net_dial *d = arg;
-    if (d->direct_state != ROUTE_UNUSED) {
-        give_up_if_all_failed(d);
-        return;
-    }
-    d->direct_state = ROUTE_RUNNING;
-    int rc = net__connector_start(&d->direct, &d->address);
-    if (rc == 0) return;
-    net__connector_close(&d->direct);
-    on_direct(d, rc, NULL);
-}
-
-/* --- the tunnel ------------------------------------------------------------------------------- */
 
 static void on_tunnel(void *arg, int result, const char *why)
 {
     struct net_dial *d = arg;
     if (result >= 0) {
-        succeed(d, result);
+        succeed(d, result, false);
         return;
     }
     d->tunnel_state = ROUTE_FAILED;
     errmsg_set(&d->tunnel_failure, "%s", why);
-    start_direct(d);
+    start_others(d);
 }
 
-static int make_tunnel(struct net_dial *d)
+static int make_tunnel(struct net_dial *d, const char *proxy)
 {
     struct net *n = d->conn->net;
+    d->proxy = proxy;
+    d->conn->route.target = net__target_of(&d->address);
     d->tunnel = alloc_new(n->alloc, sizeof *d->tunnel);
     if (d->tunnel == NULL) return E_NOMEM;
     *d->tunnel = (struct net_tunnel){
         .net = n, .timeout_ms = NET_DIAL_TIMEOUT_MS, .done = on_tunnel, .arg = d};
-    return loop_timer_open(n->loop, start_direct, d, &d->head_start);
+    return loop_timer_open(n->loop, start_others, d, &d->head_start);
 }
 
-static void start_tunnel(struct net_dial *d, const char *url)
+static void start_preferred(struct net_dial *d)
 {
-    struct errmsg em;
-    d->tunnel_state = ROUTE_RUNNING;
-    loop_timer_start(d->head_start, HEAD_START_MS, 0);
-    int rc = net__tunnel_start(d->tunnel, url, &d->address, &em);
-    if (rc == 0) return;
-    net__tunnel_close(d->tunnel);
-    on_tunnel(d, rc, em.text);
+    loop_timer_start(d->head_start, NET_HEAD_START_MS, 0);
+    if (net__is_dead_end(d->conn)) {
+        start_direct(d);
+    } else {
+        start_tunnel(d);
+    }
+    if (d->direct_state == ROUTE_FAILED || d->tunnel_state == ROUTE_FAILED) start_others(d);
 }
 
 /* --- the dial --------------------------------------------------------------------------------- */
@@ -192,7 +207,7 @@ int net_dial(struct net *n, const struct net_dial_opts *opts, const struct net_h
     struct net_conn *c = net__conn_new(n, handler, arg);
     if (c == NULL) return E_NOMEM;
     int rc = dial_new(c, opts);
-    if (rc == 0 && proxy != NULL) rc = make_tunnel(c->dial);
+    if (rc == 0 && proxy != NULL) rc = make_tunnel(c->dial, proxy);
     if (rc == 0 && opts->address->tls && opts->tls != NULL)
         rc = net__handshake_new(c, opts->tls, host_of(opts->address), false);
     if (rc < 0) {
@@ -203,9 +218,9 @@ int net_dial(struct net *n, const struct net_dial_opts *opts, const struct net_h
     if (opts->address->tls && opts->tls == NULL) {
         (void)net__fail(c, E_PROTO, "the address needs TLS, which is not configured");
     } else if (proxy != NULL) {
-        start_tunnel(c->dial, proxy);
+        start_preferred(c->dial);
     } else {
-        start_direct(c->dial);
+        start_others(c->dial);
     }
     return 0;
 }

@@ -97,6 +97,13 @@ enum net_state {
     NET_ENDED /* closed() was called, or net_close() */
 };
 
+/* How a dial has connected, if the environment names a proxy for its target. */
+struct net_route {
+    enum { NET_ROUTE_NO_CHOICE, NET_ROUTE_DIRECT, NET_ROUTE_TUNNEL } kind;
+    uint32_t target; /* see net__target_of() */
+    uint64_t opened_ns;
+};
+
 struct net_conn {
     struct list due_link; /* alone unless in the net's `due` list */
     struct net *net;
@@ -109,6 +116,7 @@ struct net_conn {
     struct net_handshake *handshake; /* until the TLS handshake has ended */
     struct net_tls *tls;             /* NULL: plain text */
     struct net_queue queue;
+    struct net_route route;
     int error;          /* the first failure, which closed() reports */
     char *why;          /* its message, or NULL for the error's own text */
     uint32_t lookup_ms; /* of the dial, once that has ended */
@@ -207,6 +215,11 @@ bool net__refuse_if_tls(struct net_conn *c, struct bytes first);
 
 /* Abandons the dial, if one is in progress. */
 void net__dial_free(struct net_conn *c);
+
+/* net_dead_end.c */
+
+/* For a connection that ends: blames its route if it has failed or waited without any input. */
+void net__judge_route(struct net_conn *c);
 
 /* net_queue.c */
 

@@ -9,6 +9,15 @@
  * error as for closed(), with the message `why`. May close and free the route, which ends `why`. */
 typedef void (*net_route_fn)(void *arg, int result, const char *why);
 
+enum { NET_HEAD_START_MS = 1000 }; /* well below the deadlines of commands and peers' requests */
+
+/* --- net_dead_end.c --------------------------------------------------------------------------- */
+
+/* Returns a hash. Two targets that share it merely try their routes in the same order. */
+uint32_t net__target_of(const struct net_address *address);
+/* Returns whether a tunnel to the connection's target was blamed in the last ten minutes. */
+bool net__is_dead_end(const struct net_conn *c);
+
 /* --- net_connect.c ---------------------------------------------------------------------------- */
 
 /* A name and its addresses; self-contained, because another thread works on a copy. */

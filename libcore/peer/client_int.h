@@ -54,6 +54,8 @@ void peer__link_deadline(struct peer_link *l, uint64_t ms);
 
 /* Returns whether any byte has arrived since the last request. */
 bool peer__link_responded(const struct peer_link *l);
+/* Returns, inside done(), whether a proxy's tunnel has led nowhere. The next link avoids it. */
+bool peer__link_misrouted(const struct peer_link *l);
 /* Returns, inside done(), whether another request may follow. */
 bool peer__link_reusable(const struct peer_link *l);
 
@@ -84,6 +86,7 @@ struct peer_call {
     struct peer_slot *slot; /* NULL while it waits for a connection */
     struct loop_timer *timer;
     uint64_t extended_ms; /* of its timeout, for name lookups */
+    bool rerouted;        /* it was repeated because of the proxy */
 };
 
 /* Copy into an arena; a lack of memory sets `*failed`. Any thread. */

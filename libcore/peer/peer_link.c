@@ -18,6 +18,8 @@ struct peer_link {
     struct buf body;
     bool awaiting; /* a request was sent and its response is not complete */
     bool responded;
+    bool accepted; /* a response has shown that the peer accepts this connection */
+    bool misrouted;
     bool streaming;
     bool reusable;
     bool parsing;
@@ -44,6 +46,7 @@ void peer__link_close(struct peer_link *l)
 static void fail(struct peer_link *l, int rc, const char *why)
 {
     l->reusable = false;
+    if (!l->accepted) l->misrouted = net_blame_route(l->net);
     l->handler->done(l->arg, &(struct peer_response){.rc = rc, .error = why});
 }
 
@@ -51,6 +54,7 @@ static void complete(struct peer_link *l, bool reusable)
 {
     const struct http1_response_head *h = http1_reader_head(l->reader);
     l->awaiting = false;
+    if (!l->accepted) l->misrouted = net_blame_route(l->net);
     l->reusable = reusable && h->keep_alive && net_queued(l->net) == 0;
     l->handler->done(l->arg, &(struct peer_response){.error = "",
                                                      .status = h->status,
@@ -66,6 +70,8 @@ static void got_head(struct peer_link *l)
         buf_init(&l->body, l->alloc, PEER_RESPONSE_BODY_BYTES_MAX);
     }
     buf_reset(&l->body);
+    /* A member of ours explains with 400 that the address does not fit the certificate. */
+    if (http1_reader_head(l->reader)->status != 400) l->accepted = true;
     l->streaming = l->handler->streaming != NULL && http1_reader_head(l->reader)->status == 200;
     if (l->streaming) l->handler->streaming(l->arg);
 }
@@ -184,6 +190,11 @@ void peer__link_deadline(struct peer_link *l, uint64_t ms)
 bool peer__link_responded(const struct peer_link *l)
 {
     return l->responded;
+}
+
+bool peer__link_misrouted(const struct peer_link *l)
+{
+    return l->misrouted;
 }
 
 bool peer__link_reusable(const struct peer_link *l)

@@ -118,13 +118,20 @@ static bool may_repeat(const struct peer_slot *s, int rc)
            !peer__link_responded(s->conn);
 }
 
+/* A starting member asks each peer only once. */
+static bool may_reroute(const struct peer_slot *s, const struct peer_call *c)
+{
+    return peer__link_misrouted(s->conn) && !c->rerouted && strcmp(c->request.method, "GET") == 0;
+}
+
 static void on_response(void *arg, const struct peer_response *resp)
 {
     struct peer_slot *s = arg;
     struct peer_host *h = s->host;
     struct peer_call *c = s->call;
     s->call = NULL;
-    if (c != NULL && may_repeat(s, resp->rc)) {
+    if (c != NULL && (may_repeat(s, resp->rc) || may_reroute(s, c))) {
+        c->rerouted = c->rerouted || peer__link_misrouted(s->conn);
         c->slot = NULL;
         list_push_front(&h->waiting, &c->link);
     } else if (c != NULL) {

@@ -28,10 +28,12 @@ class Tunnel(socketserver.StreamRequestHandler):
         with contextlib.suppress(OSError, IndexError):
             if self.server.response is not None:
                 self.wfile.write(self.server.response)
-                self.rfile.read()
+                if self.server.lingers:
+                    self.rfile.read()
                 return
             port = int(head.split()[1].rpartition(":")[2])
-            with socket.create_connection(("127.0.0.1", port)) as target:
+            source = (self.server.source, 0)
+            with socket.create_connection(("127.0.0.1", port), source_address=source) as target:
                 self.wfile.write(b"HTTP/1.0 200 Connection established\r\nVia: test\r\n\r\n")
                 relay(self.connection, target)
 
@@ -46,7 +48,8 @@ def relay(a, b):
 
 class Proxy(socketserver.ThreadingTCPServer):
     """Connects every request to its port on loopback, or sends `response` instead."""
-    daemon_threads = True
+    daemon_threads = lingers = True
+    source = "127.0.0.1"
 
     def __init__(self, folder, response=None):
         resolver.name_server(folder)
@@ -146,6 +149,29 @@ def peers_around_a_proxy(folder):
         until(lambda m=m: BYPASSED in m.log(), "the warning")
 
 
+def a_tunnel_that_leads_nowhere(folder):
+    proxy, m = Proxy(folder, b"HTTP/1.1 200 OK\r\n\r\n"), open_member(folder)
+    proxy.lingers = False
+    done = ctl(f"m0.{DOMAIN}:{m.port}", *PATIENT, "put", "a", "1", env=proxy.env)
+    expect(done.stdout, "OK\n", done.stderr)
+    expect_in("directly", done.stderr)
+
+
+def peers_that_refuse_the_proxys_address(folder, *names):
+    """With a DNS name in the certificate, the refusal comes after the handshake."""
+    proxy, ca, host = Proxy(folder), Authority(folder, "ca"), own_address("192.0.2.7")
+    proxy.source = own_address("192.0.2.8")
+    own = ca.issue("peer", [host, *names])
+    first, second = members(folder, [host] * 2, f"--peer-cert-file={own.cert}",
+                            f"--peer-key-file={own.key}", f"--peer-trusted-ca-file={ca.cert}",
+                            scheme="https", env=proxy.env)
+    first.flags += (f"--initial-cluster=m0=https://{host}:{first.peer_port}",)
+    second.flags += ("--initial-cluster-state=existing",)
+    first.start().ctl("member", "add", "m1", f"--peer-urls=https://{host}:{second.peer_port}")
+    await_cluster([first, second.start()])
+    expect_in(BYPASSED, second.log())
+
+
 def the_servers_own_clients(folder):
     proxy, port = Proxy(folder), free_port()
     at = open_member(folder, name="service")
@@ -166,4 +192,8 @@ def add(tap):
     tap.case("an error names the failures of both routes", both_routes_fail)
     tap.case("peers connect through a proxy", peers_through_a_proxy)
     tap.case("peers dial directly if the proxy fails", peers_around_a_proxy)
+    tap.case("a client avoids a tunnel that leads nowhere", a_tunnel_that_leads_nowhere)
+    tap.case("peers avoid a proxy whose address is refused", peers_that_refuse_the_proxys_address)
+    tap.case("peers with names avoid a proxy whose address is refused",
+             peers_that_refuse_the_proxys_address, f"gone.{DOMAIN}")
     tap.case("discovery and tracing use the proxy", the_servers_own_clients)
