@@ -17,13 +17,13 @@ struct preflight_opts {
     const struct sock_addr *source; /* the local address of dials, or NULL */
 };
 
-/* Sends a request to the other members, if any has a TLS peer URL. One response suffices. Without
- * one, a refused connection fails the check. If no member can be reached, the member's own
- * certificates decide, judged by its own CA and CRL files. Files that cannot be read pass; the
- * conversion reports those.
+/* Sends a request to the other members, if any has a TLS peer URL and any votes. One response
+ * suffices. Without one, a refused connection fails the check. If no member can be reached, the
+ * member's own certificates decide, judged by its own CA and CRL files; if their CA is unknown, it
+ * waits for a peer. Files that cannot be read pass; the conversion reports those.
  *
  * Owner:  borrows `o` for the call. Changes no file.
- * Thread: any. Blocks, for at most about a minute.
+ * Thread: any. Blocks for about a minute at most, except while it waits for a peer.
  * Errors: E_CONFIG, with the reason and the next step in `em`; E_NOMEM, E_FILES. */
 int preflight_check(const struct preflight_opts *o, struct errmsg *em);
 

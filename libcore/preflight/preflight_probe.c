@@ -62,7 +62,14 @@ static void on_closed(void *arg, int rc, const char *why)
 
 static void on_timeout(void *arg)
 {
-    loop_stop(((struct round *)arg)->loop);
+    struct round *r = arg;
+    for (const struct probe *p = r->probes; p < r->probes + PREFLIGHT_URLS_MAX; p++) {
+        if (p->conn == NULL || !net_is_connected(p->conn)) continue;
+        enum preflight_outcome outcome = p->opened && p->address->tls ? PREFLIGHT_SILENT
+                                                                      : PREFLIGHT_LISTENS;
+        if (outcome > r->outcome) r->outcome = outcome;
+    }
+    loop_stop(r->loop);
 }
 
 static int dial(struct round *r, struct net *net, const struct preflight_opts *o,
@@ -76,24 +83,24 @@ static int dial(struct round *r, struct net *net, const struct preflight_opts *o
     return net_dial(net, &opts, &HANDLER, p, &p->conn);
 }
 
-int preflight__probe(const struct preflight_opts *o, const struct preflight_peers *peers,
-                     struct errmsg *why)
+int preflight__probe(const struct preflight_opts *o, const struct preflight_urls *urls,
+                     unsigned patience_s, struct errmsg *why)
 {
     struct round r = {.outcome = PREFLIGHT_UNREACHABLE, .why = why};
     struct net *net = NULL;
     struct loop_timer *timer = NULL;
-    errmsg_set(why, "no response within %u s", peers->patience_s);
+    errmsg_set(why, "no response within %u s", patience_s);
     int rc = loop_new(o->wal->alloc, &r.loop, why);
     if (rc == 0) rc = net_new(r.loop, o->wal->alloc, &net);
     if (rc == 0) rc = loop_timer_open(r.loop, on_timeout, &r, &timer);
     if (rc == 0) net_set_source(net, o->source);
-    for (size_t i = 0; rc == 0 && i < peers->count; i++)
-        rc = dial(&r, net, o, &peers->addresses[i]);
+    for (size_t i = 0; rc == 0 && i < urls->count; i++)
+        rc = dial(&r, net, o, &urls->addresses[i]);
     if (rc == 0) {
-        loop_timer_start(timer, peers->patience_s * UINT64_C(1000), 0);
+        loop_timer_start(timer, patience_s * UINT64_C(1000), 0);
         loop_run(r.loop);
     }
-    for (size_t i = 0; i < peers->count; i++)
+    for (size_t i = 0; i < urls->count; i++)
         net_close(r.probes[i].conn);
     if (timer != NULL) loop_timer_close(timer);
     net_free(net);

@@ -57,7 +57,8 @@ int tls_context_load(struct tls_context *t, struct errmsg *em);
 
 /* Verifies the certificate of `other` as `t` would in a handshake with it, except for its names.
  * Returns 0 also if `other` has no certificate, or if `t` verifies nothing. Any thread.
- * Errors: E_PROTO with the reason; those of tls_context_load(). */
+ * Errors: E_NOTFOUND `t` has no CA that it can verify it with, and E_PROTO another fault, both with
+ * the reason; those of tls_context_load(). */
 int tls_context_verify(struct tls_context *t, struct tls_context *other, struct errmsg *em);
 
 enum { TLS_SUBJECT_BYTES_MAX = 256, TLS_TIME_BYTES = 24 };

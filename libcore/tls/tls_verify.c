@@ -80,7 +80,9 @@ int tls_context_verify(struct tls_context *t, struct tls_context *other, struct 
     if (verdict.error != X509_V_OK) {
         explain(verdict.reason.text, verdict.culprit, em);
         errmsg_prefix(em, "%s", other->opts.cert_file);
-        rc = E_PROTO;
+        bool foreign = verdict.error == X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY ||
+                       verdict.error == X509_V_ERR_CA_MD_TOO_WEAK; /* fine where it is pinned */
+        rc = foreign ? E_NOTFOUND : E_PROTO;
     }
     tls__files_unref(ours);
     tls__files_unref(theirs);

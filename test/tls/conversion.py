@@ -1,13 +1,18 @@
 """Upstream's data directory is converted only if the member can rejoin its cluster."""
+import contextlib
 import json
 import os
 import shutil
+import socketserver
+import ssl
+import threading
 
 from cluster import QUICK_ELECTIONS, upstream
 from common import LOOPBACK, authority, ctl_flags, file_flags, identity, run
-from harness import BIN, expect, expect_in, tree
+from harness import BIN, expect, expect_in, tree, until
 from peers import SecureCluster, expect_replication
 from pki import Identity, read, write
+from ports import free_port
 
 CONVERTED = "converted the store from bbolt to LMDB"
 
@@ -54,25 +59,61 @@ def without_peers_its_own_chain_decides(folder):
     for flags, reason in (
             (file_flags(identity("expired", days=(-9, -2)), prefix="peer-"), "it expired at"),
             (file_flags(identity("server-only", usage="serverAuth"), prefix="peer-"), "clientAuth"),
-            ([f"--peer-trusted-ca-file={authority('other').cert}"], "unknown authority"),
             ([f"--listen-peer-urls=http://{LOOPBACK}:{member.peer_port}"], "--listen-peer-urls")):
         expect_refusal(member, flags, alone, reason)
     cluster.start()
     expect(len(member.logged(CONVERTED)), 1)
 
 
-def a_peer_that_accepts_outweighs_its_own_chain(folder):
-    """Each member trusts only the other one's CA."""
+def members_may_have_different_cas(folder):
+    """Each member trusts only the other one's CA. One moves beside its peer, then both at once."""
     cluster = SecureCluster(folder, *QUICK_ELECTIONS, size=2)
     cluster[0].peer_flags = file_flags(identity(), authority("other").cert, "peer-")
     cluster[1].peer_flags = file_flags(identity("stranger", by="other"), authority().cert, "peer-")
     member = stop_as_upstream(cluster.start()[0]).start()
     expect(len(member.logged("peers with this member's TLS settings would refuse it")), 1)
     expect_replication(cluster)
+    for m in cluster.members:
+        stop_as_upstream(m)
+    before = tree(member.data)
+    member.spawn()
+    until(lambda: member.logged("waiting for a peer before"), "the wait")
+    member.stop()
+    expect(tree(member.data), before)
+    member.spawn()
+    expect_replication(cluster.start())
 
 
-def a_sole_member_needs_no_peer_certificate(folder):
-    member = stop_as_upstream(SecureCluster(folder, *QUICK_ELECTIONS, size=1).start()[0])
+def another_program_may_end_tls(folder):
+    """While its member is stopped, such a proxy closes each connection after the handshake."""
+    cluster = SecureCluster(folder, *QUICK_ELECTIONS, size=2).start()
+    member = stop_as_upstream(cluster[0])
+    cluster[1].kill()
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(identity().cert, identity().key)
+
+    class Proxy(socketserver.ThreadingTCPServer):
+        allow_reuse_address = daemon_threads = True
+
+        def finish_request(self, request, _):
+            with context.wrap_socket(request, server_side=True) as connection:
+                connection.recv(1000)
+
+    member.peer_flags += [f"--listen-peer-urls=http://{LOOPBACK}:{free_port()}"]
+    with contextlib.ExitStack() as stack:
+        for m in cluster.members:
+            proxy = stack.enter_context(Proxy((LOOPBACK, m.peer_port), None))
+            threading.Thread(target=proxy.serve_forever, args=(0.05,), daemon=True).start()
+            stack.callback(proxy.shutdown)
+        member.spawn()
+        until(lambda: member.logged(CONVERTED) or not member.running, "the conversion")
+        expect(len(member.logged(CONVERTED)), 1, member.log())
+
+
+def a_sole_voter_needs_no_peer_certificate(folder):
+    member = SecureCluster(folder, *QUICK_ELECTIONS, size=1).start()[0]
+    member.insist("member", "add", "l", "--learner", f"--peer-urls=https://{LOOPBACK}:{free_port()}")
+    stop_as_upstream(member)
     member.peer_flags += file_flags(identity("expired", days=(-9, -2)), prefix="peer-")
     expect(len(member.start().logged(CONVERTED)), 1)
 
@@ -121,8 +162,8 @@ def register(tap):
     for add, cases in (
             (tap.case, (a_member_that_peers_refuse_keeps_its_directory,
                         without_peers_its_own_chain_decides,
-                        a_peer_that_accepts_outweighs_its_own_chain,
-                        a_sole_member_needs_no_peer_certificate)),
+                        members_may_have_different_cas, another_program_may_end_tls,
+                        a_sole_voter_needs_no_peer_certificate)),
             (tap.long_case, (upstream_drops_a_wrong_address,
                              upstream_with_cfssl_certificates_moves_to_ours))):
         for case in cases:
