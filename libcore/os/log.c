@@ -90,13 +90,27 @@ static int put_value(struct buf *b, const struct log_field *f)
     return E_INVAL;
 }
 
-/* Writes the value of a field. An error message is its cause, and then after "; " the next step.
- * Scripts match the cause exactly, so the next step gets a field of its own. */
-static int put_field_value(struct buf *b, const struct log_field *f, const char *between,
-                           const char *colon)
+/* An error message is its cause, and then after "; " the next step. Returns the end of the cause,
+ * or NULL if nothing follows. Quoted text is the user's or a peer's, and may hold anything. */
+static const char *end_of_cause(const struct log_event *e, const struct log_field *f)
 {
-    bool is_error = f->kind == LOG_STR && f->v.str != NULL && strcmp(f->name, "error") == 0;
-    const char *end = is_error ? strstr(f->v.str, "; ") : NULL;
+    if (f->kind != LOG_STR || f->v.str == NULL || strcmp(f->name, "error") != 0) return NULL;
+    for (size_t i = 0; i < e->field_count; i++) {
+        if (strcmp(e->fields[i].name, "advice") == 0) return NULL;
+    }
+    bool quoted = false;
+    for (const char *at = f->v.str; *at != '\0'; at++) {
+        if (*at == '"') quoted = !quoted;
+        if (!quoted && at[0] == ';' && at[1] == ' ') return at;
+    }
+    return NULL;
+}
+
+/* Scripts match an error's cause exactly, so the next step gets a field of its own. */
+static int put_field_value(struct buf *b, const struct log_event *e, const struct log_field *f,
+                           const char *between, const char *colon)
+{
+    const char *end = end_of_cause(e, f);
     if (end == NULL) return put_value(b, f);
     int rc = text_put_json_plain(b, bytes_of(f->v.str, (size_t)(end - f->v.str)));
     if (rc == 0) rc = buf_printf(b, "%s\"advice\"%s", between, colon);
@@ -112,7 +126,7 @@ static int put_fields(struct buf *b, const struct log_event *e, const char *betw
         if (i > 0) rc = buf_put_str(b, between);
         if (rc == 0) rc = put_json_str(b, e->fields[i].name);
         if (rc == 0) rc = buf_put_str(b, colon);
-        if (rc == 0) rc = put_field_value(b, &e->fields[i], between, colon);
+        if (rc == 0) rc = put_field_value(b, e, &e->fields[i], between, colon);
     }
     return rc;
 }

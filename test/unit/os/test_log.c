@@ -1,6 +1,7 @@
 /* Log lines, byte by byte. */
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
@@ -206,6 +207,32 @@ static void the_next_step_of_an_error_has_its_own_field(void **state)
         "\"advice\":\"do this; or that\",\"path\":\"a; b\"}\n");
 }
 
+static void expect_fields(const struct log_field *fields, size_t count, const char *text)
+{
+    char line[256];
+    struct os_log *l = log_ok(LOG_INFO, false);
+    say(l, LOG_WARN, fields, count);
+    os_log_close(l);
+    (void)snprintf(
+        line, sizeof line,
+        "{\"level\":\"warn\",\"ts\":\"2006-01-02T15:04:05.12345Z\",\"caller\":\"wal/wal.c:12\","
+        "\"msg\":\"a \\\"message\\\" <1>\",%s}\n",
+        text);
+    expect_log(line);
+}
+
+static void an_error_is_not_split_inside_quotes(void **state)
+{
+    const struct log_field fields[] = {LOGF_STR("error", "bad \"a; b\"; fix it")};
+    expect_fields(fields, 1, "\"error\":\"bad \\\"a; b\\\"\",\"advice\":\"fix it\"");
+}
+
+static void a_line_has_one_advice(void **state)
+{
+    const struct log_field fields[] = {LOGF_STR("error", "a; b"), LOGF_STR("advice", "c")};
+    expect_fields(fields, 2, "\"error\":\"a; b\",\"advice\":\"c\"");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -213,6 +240,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_console_line_is_zaps, setup, teardown),
         cmocka_unit_test_setup_teardown(the_next_step_of_an_error_has_its_own_field, setup,
                                         teardown),
+        cmocka_unit_test_setup_teardown(an_error_is_not_split_inside_quotes, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_line_has_one_advice, setup, teardown),
         cmocka_unit_test_setup_teardown(times_bear_their_zone, setup, teardown),
         cmocka_unit_test_setup_teardown(levels_filter_and_can_be_changed, setup, teardown),
         cmocka_unit_test_setup_teardown(a_line_too_long_loses_its_fields_only, setup, teardown),
