@@ -11,6 +11,7 @@
 #define BOM    "\xef\xbb\xbf"
 
 enum { DER_SEQUENCE = 0x30, DER_LONG = 0x80, DER_LENGTH_BYTES_MAX = 4, DER_HEAD_BYTES = 8 };
+enum { BASE64_LINE_BYTES = 64 };
 
 static struct bytes after(struct bytes s, size_t count)
 {
@@ -183,11 +184,18 @@ static int read_block(struct pem_reader *r, struct pem_item *item)
     return rc == E_INVAL ? 0 : rc;
 }
 
+/* Recognizes the first line of DER or PEM in base64. */
+static bool is_encoded(struct bytes line)
+{
+    if (starts_with(line, "MII") || starts_with(line, "LS0tLS1CRUdJ")) return true;
+    return starts_with(line, "MI") && line.len >= BASE64_LINE_BYTES && !contains(line, " ");
+}
+
 /* Returns why a line outside of the blocks is not commentary, or NULL. */
 static const char *fault_of(struct bytes line)
 {
     if (line.data[0] == '#') return NULL;
-    if (contains(line, "--BEGIN") || contains(line, "--END") || starts_with(line, "MII"))
+    if (contains(line, "--BEGIN") || contains(line, "--END") || is_encoded(line))
         return "it is a part of a PEM block without a valid BEGIN line";
     for (size_t i = 0; i < line.len; i++) {
         if (line.data[i] < '\t') return "it is binary data or UTF-16";

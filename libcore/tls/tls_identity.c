@@ -47,7 +47,10 @@ static void warn_of_flaws(const struct tls_files *f, const struct tls_opts *o,
 {
     const char *path = o->cert_file;
     X509 *leaf = sk_X509_value(f->chain, 0);
-    if (!tls__signature_supported(leaf) && X509_self_signed(leaf, 1) != 1)
+    /* A pinned certificate's signature is not verified. But OpenSSL presents only one that the
+     * other side lists, and Go does not list MD5. */
+    if (X509_get_signature_nid(leaf) == NID_md5WithRSAEncryption ||
+        (!tls__signature_supported(leaf) && X509_self_signed(leaf, 1) != 1))
         errmsg_set(tls__warn(w, REFUSED_BY_SOME, path),
                    "its signature algorithm %s is insecure or unsupported",
                    OBJ_nid2ln(X509_get_signature_nid(leaf)));

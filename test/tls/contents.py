@@ -74,6 +74,8 @@ def unused_parts_are_reported(folder):
             (der_of(authority("other").cert), "DER"),
             (other.decode().encode("utf-16"), "UTF-16"),
             (other.split(b"\n", 1)[1], "without a valid BEGIN line"),
+            (base64.b64encode(other), "without a valid BEGIN line"),
+            (base64.b64encode(b"\x30\x81\xd0" + bytes(208)), "without a valid BEGIN line"),
             (read(identity().key), '"PRIVATE KEY" has no use')):
         ca = write(f"{folder}/ca", first + part)
         done = ctl(m, f"--cacert={ca}")
@@ -199,6 +201,14 @@ def a_ca_does_not_revoke_itself(folder):
         m.kill()
 
 
+def a_pinned_md5_certificate_gets_a_warning(folder):
+    cert, key = f"{folder}/md5.crt", f"{folder}/md5.key"
+    openssl("req", "-x509", "-newkey", "rsa:2048", "-noenc", "-md5", "-subj", "/CN=pinned",
+            "-keyout", key, "-out", cert)
+    m = TlsMember(folder, f"--cert-file={cert}", f"--key-file={key}").start()
+    expect_in("md5", m.logged("some clients and peers will refuse")[0]["reason"])
+
+
 def an_empty_generated_key_is_made_again(folder):
     m = TlsMember(folder, "--cert-file=", "--key-file=", "--auto-tls", mutual=False)
     m.start().kill()
@@ -226,5 +236,6 @@ def register(tap):
                  keys_that_nobody_can_use_stop_the_start, keys_that_go_cannot_use_are_a_warning,
                  a_rare_key_works_or_stops_the_start,
                  every_form_of_a_second_crl_applies, a_ca_does_not_revoke_itself,
+                 a_pinned_md5_certificate_gets_a_warning,
                  an_empty_generated_key_is_made_again, jwt_keys_are_read_alike):
         tap.case(f"contents: {case.__name__.replace('_', ' ')}", case)
