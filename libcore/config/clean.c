@@ -7,6 +7,7 @@
 #include "base/text.h"
 #include "base/url.h"
 #include "config/config.h"
+#include "config/suites.h"
 
 static int by_text(const void *a, const void *b)
 {
@@ -66,8 +67,10 @@ static int clean_list(struct config *c, enum config_id id, struct config_list *l
 {
     int rc = 0;
     for (size_t i = 0; i < list->count && rc == 0; i++) {
-        rc = id == CONFIG_cipher_suites ? trim(c, &list->items[i])
-                                        : warn_padded(c, id, list->items[i]);
+        bool of_side = id == CONFIG_client_cipher_suites || id == CONFIG_peer_cipher_suites;
+        rc = of_side || id == CONFIG_cipher_suites ? trim(c, &list->items[i])
+                                                   : warn_padded(c, id, list->items[i]);
+        if (of_side) list->items[i] = config__suite_name(list->items[i]);
     }
     drop_duplicates(list);
     return rc;

@@ -1,43 +1,85 @@
 /* Checks the TLS flags as far as that is possible without reading their files. */
 #include "base/err.h"
+#include "base/text.h"
 #include "config/config.h"
 #include "config/suites.h"
 
 /* Go's names, and two older ones that upstream knows. */
-static const char *const SUITES[] = {"TLS_AES_128_GCM_SHA256",
-                                     "TLS_AES_256_GCM_SHA384",
-                                     "TLS_CHACHA20_POLY1305_SHA256",
-                                     "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA",
-                                     "TLS_ECDHE_ECDSA_WITH_AES_256_CBC_SHA",
-                                     "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA",
-                                     "TLS_ECDHE_RSA_WITH_AES_256_CBC_SHA",
-                                     "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256",
-                                     "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384",
-                                     "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256",
-                                     "TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384",
-                                     "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256",
-                                     "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256",
-                                     "TLS_RSA_WITH_RC4_128_SHA",
-                                     "TLS_RSA_WITH_3DES_EDE_CBC_SHA",
-                                     "TLS_RSA_WITH_AES_128_CBC_SHA",
-                                     "TLS_RSA_WITH_AES_256_CBC_SHA",
-                                     "TLS_RSA_WITH_AES_128_CBC_SHA256",
-                                     "TLS_RSA_WITH_AES_128_GCM_SHA256",
-                                     "TLS_RSA_WITH_AES_256_GCM_SHA384",
-                                     "TLS_ECDHE_ECDSA_WITH_RC4_128_SHA",
-                                     "TLS_ECDHE_RSA_WITH_RC4_128_SHA",
-                                     "TLS_ECDHE_RSA_WITH_3DES_EDE_CBC_SHA",
-                                     "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA256",
-                                     "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256",
-                                     "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305",
-                                     "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305"};
+static const struct {
+    uint16_t number;
+    const char *name;
+} SUITES[] = {
+    {0x1301, "TLS_AES_128_GCM_SHA256"},
+    {0x1302, "TLS_AES_256_GCM_SHA384"},
+    {0x1303, "TLS_CHACHA20_POLY1305_SHA256"},
+    {0xc009, "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA"},
+    {0xc00a, "TLS_ECDHE_ECDSA_WITH_AES_256_CBC_SHA"},
+    {0xc013, "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA"},
+    {0xc014, "TLS_ECDHE_RSA_WITH_AES_256_CBC_SHA"},
+    {0xc02b, "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256"},
+    {0xc02c, "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"},
+    {0xc02f, "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"},
+    {0xc030, "TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384"},
+    {0xcca8, "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256"},
+    {0xcca9, "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256"},
+    {0x0005, "TLS_RSA_WITH_RC4_128_SHA"},
+    {0x000a, "TLS_RSA_WITH_3DES_EDE_CBC_SHA"},
+    {0x002f, "TLS_RSA_WITH_AES_128_CBC_SHA"},
+    {0x0035, "TLS_RSA_WITH_AES_256_CBC_SHA"},
+    {0x003c, "TLS_RSA_WITH_AES_128_CBC_SHA256"},
+    {0x009c, "TLS_RSA_WITH_AES_128_GCM_SHA256"},
+    {0x009d, "TLS_RSA_WITH_AES_256_GCM_SHA384"},
+    {0xc007, "TLS_ECDHE_ECDSA_WITH_RC4_128_SHA"},
+    {0xc011, "TLS_ECDHE_RSA_WITH_RC4_128_SHA"},
+    {0xc012, "TLS_ECDHE_RSA_WITH_3DES_EDE_CBC_SHA"},
+    {0xc023, "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA256"},
+    {0xc027, "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256"},
+    {0xcca8, "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305"},
+    {0xcca9, "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305"},
+};
 
 bool config_knows_suite(const char *name)
 {
     for (size_t i = 0; i < sizeof SUITES / sizeof *SUITES; i++) {
-        if (strcmp(SUITES[i], name) == 0) return true;
+        if (strcmp(SUITES[i].name, name) == 0) return true;
     }
     return false;
+}
+
+static bool parse_number(const char *text, uint64_t *out)
+{
+    return text_parse_uint(bytes_str(text), 0, out, NULL) == 0 && *out <= UINT16_MAX;
+}
+
+const char *config__suite_name(const char *text)
+{
+    uint64_t number = 0;
+    if (!parse_number(text, &number)) return text;
+    for (size_t i = 0; i < sizeof SUITES / sizeof *SUITES; i++) {
+        if (SUITES[i].number == number) return SUITES[i].name;
+    }
+    return text;
+}
+
+/* As in upstream, an unknown number is a suite that is never chosen. */
+static int check_side_suites(const struct config *c, const char *side,
+                             const struct config_list *suites, struct errmsg *em)
+{
+    if (suites->count > 0 && c->cipher_suites.count > 0) {
+        errmsg_set(em,
+                   "TLSInfo.CipherSuites is already specified; set either --cipher-suites or "
+                   "--%s-cipher-suites",
+                   side);
+        return E_CONFIG;
+    }
+    for (size_t i = 0; i < suites->count; i++) {
+        uint64_t number = 0;
+        if (config_knows_suite(suites->items[i]) || parse_number(suites->items[i], &number))
+            continue;
+        errmsg_set(em, "unexpected TLS cipher suite \"%s\"", suites->items[i]);
+        return E_CONFIG;
+    }
+    return 0;
 }
 
 static int check_suites(const struct config *c, struct errmsg *em)
@@ -145,6 +187,8 @@ int config__check_tls(const struct config *c, struct errmsg *em)
 {
     int rc = check_versions(c, em);
     if (rc == 0) rc = check_suites(c, em);
+    if (rc == 0) rc = check_side_suites(c, "client", &c->client_cipher_suites, em);
+    if (rc == 0) rc = check_side_suites(c, "peer", &c->peer_cipher_suites, em);
     if (rc == 0) rc = check_schemes(c, em);
     return rc == 0 ? check_certificates(c, em) : rc;
 }

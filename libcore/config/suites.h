@@ -7,4 +7,7 @@
 /* Returns whether upstream accepts `name`, even if OpenSSL lacks that suite. */
 bool config_knows_suite(const char *name);
 
+/* Inside config: returns the static name of a suite that is given by its number, or else `text`. */
+const char *config__suite_name(const char *text);
+
 #endif

@@ -281,21 +281,22 @@ static void warn_of_gaps(const struct server *s, const struct side *side)
     }
 }
 
-static struct tls_opts listener_opts(const struct server *s)
+static struct tls_opts listener_opts(const struct server *s, struct config_list suites)
 {
     const struct config *c = s->config;
-    return (struct tls_opts){.server = true,
-                             .log = s->log,
-                             .min_version = c->tls_min_version,
-                             .max_version = c->tls_max_version,
-                             .cipher_suites = list_of(c->cipher_suites)};
+    return (struct tls_opts){
+        .server = true,
+        .log = s->log,
+        .min_version = c->tls_min_version,
+        .max_version = c->tls_max_version,
+        .cipher_suites = list_of(suites.count > 0 ? suites : c->cipher_suites)};
 }
 
 static int start_clients(struct server *s, struct errmsg *em)
 {
     const struct config *c = s->config;
     struct side side = {.name = "client",
-                        .opts = listener_opts(s),
+                        .opts = listener_opts(s, c->client_cipher_suites),
                         .automatic = c->auto_tls,
                         .lists = {&c->listen_client_urls, &c->listen_client_http_urls},
                         .advertised = &c->advertise_client_urls};
@@ -323,7 +324,7 @@ static int start_peers(struct server *s, struct errmsg *em)
 {
     const struct config *c = s->config;
     struct side side = {.name = "peer",
-                        .opts = listener_opts(s),
+                        .opts = listener_opts(s, c->peer_cipher_suites),
                         .automatic = c->peer_auto_tls,
                         .lists = {&c->listen_peer_urls},
                         .advertised = &c->initial_advertise_peer_urls};

@@ -51,6 +51,31 @@ def who_gets_in(folder, program=None):
             m.kill()
 
 
+def numeric_cipher_suites(folder, program=None):
+    ca, ports = Authority(folder, "ca"), {"client": free_port(), "peer": free_port()}
+    own = ca.issue("own", [HERE])
+    settings = {"ClientTLSInfo": {"CipherSuites": [0xc02b, 7]},
+                "PeerTLSInfo": {"CipherSuites": [0xc02c, 0xc02f]}}
+    for side, port in ports.items():
+        settings[f"listen-{side}-urls"] = f"https://{HERE}:{port}"
+        settings[f"{side}-transport-security"] = {"cert-file": own.cert, "key-file": own.key}
+    from_file(folder, settings, program).start()
+    for side, bits in (("client", 128), ("peer", 256)):
+        expect([b for b in (128, 256) if offers(ports[side], ca, b)], [bits], side)
+
+
+def offers(port, ca, bits):
+    context = ssl.create_default_context(cafile=ca.cert)
+    context.maximum_version = ssl.TLSVersion.TLSv1_2
+    context.set_ciphers(f"ECDHE-ECDSA-AES{bits}-GCM-SHA{384 if bits == 256 else 256}")
+    try:
+        with context.wrap_socket(socket.create_connection((HERE, port), DEADLINE_S),
+                                 server_hostname=HERE):
+            return True
+    except ssl.SSLError:
+        return False
+
+
 def names_and_hosts_exclude_each_other(folder, program=None):
     ca = Authority(folder, "ca")
     both = security(ca, ca.issue("own", [HERE]), allowed_cn=["a"], allowed_hostname=["b"])
@@ -180,6 +205,7 @@ def old_flags_of_3_6(folder):
 def add(tap):
     for name, case in (("allowed names and CRLs decide who gets in", who_gets_in),
                        ("allowed-cn excludes allowed-hostname", names_and_hosts_exclude_each_other),
+                       ("cipher suites by their numbers", numeric_cipher_suites),
                        ("the check of a client's address", client_address_check),
                        ("the check of a dialled peer", dialled_peer)):
         tap.case(f"keys: {name}", case)
