@@ -15,8 +15,9 @@ enum {
     KEYS_FIELD = 5              /* of LeaseTimeToLiveResponse */
 };
 
-#define APPLIED_WAIT_NS  INT64_C(1000000000)
-#define FORWARD_PAUSE_NS INT64_C(50000000)
+enum { FORWARD_PAUSE_MS = 50, FORWARD_PAUSE_MS_MAX = 400 /* well below the shortest TTL */ };
+
+#define APPLIED_WAIT_NS INT64_C(1000000000)
 /* As upstream's limit of a message; a longer list is refused. */
 #define LIST_KEY_BYTES_MAX ((size_t)INT32_MAX)
 
@@ -265,7 +266,8 @@ static enum step wait_for_leader(const struct node_apply *n, struct node_lease_q
     if (n->lead_term == 0 && q->from_peer) return fail(q, E_NOT_PRIMARY);
     enum step s = wait_or(n, q, n->timeout_ns, n->lead == 0 ? E_NO_LEADER : E_TIMEOUT);
     bool other_leads = n->lead != 0 && n->lead != n->opts.apply.member_id;
-    if (s == STEP_DONE || !other_leads || q->done > 0 || n->now_ns < q->place.forward_ns) return s;
+    bool pausing = n->lead == q->place.failed && n->now_ns < q->place.forward_ns;
+    if (s == STEP_DONE || !other_leads || q->done > 0 || pausing) return s;
     q->leader = n->lead;
     q->witness = n->opts.apply.member_id;
     q->witness_term = atomic_load(&n->opts.status->term);
@@ -482,7 +484,11 @@ void node_apply_ask_again(struct node_apply *n, struct node_lease_question *q)
     ASSERT(q->leader != 0);
     ASSERT(q->done == 0);
     /* The same leader is tried again after a pause, a new one at once. */
-    q->place.forward_ns = q->leader == n->lead ? n->now_ns + FORWARD_PAUSE_NS : 0;
+    if (q->place.failed != q->leader)
+        backoff_init(&q->place.pauses, FORWARD_PAUSE_MS, FORWARD_PAUSE_MS_MAX,
+                     n->opts.apply.member_id ^ (uint64_t)q->place.start_ns);
+    q->place.failed = q->leader;
+    q->place.forward_ns = n->now_ns + (int64_t)backoff_next_ms(&q->place.pauses) * 1000000;
     q->leader = 0;
     list_push_back(&n->questions, &q->link);
 }

@@ -16,6 +16,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/backoff.h"
 #include "base/buf.h"
 #include "base/list.h"
 #include "lease/lease.h"
@@ -55,9 +56,11 @@ struct node_lease_place {
     int64_t start_ns;   /* 0: not looked at yet */
     raft_index commit;  /* what had been committed then; 0: not asked yet */
     size_t cursor;      /* LIST */
-    int64_t forward_ns; /* it is not forwarded again before this time */
-    int64_t pause_ns;   /* RENEW: the end of a failpoint's sleep */
-    bool reset_asked;   /* RENEW: the remaining TTL is on its way to 0 */
+    int64_t forward_ns; /* it is not forwarded to `failed` again before this time */
+    uint64_t failed;    /* the leader that did not answer it */
+    struct backoff pauses;
+    int64_t pause_ns; /* RENEW: the end of a failpoint's sleep */
+    bool reset_asked; /* RENEW: the remaining TTL is on its way to 0 */
 };
 
 /* The caller's; node has it from node_apply_ask() until node_apply_answered() gives it. */

@@ -25,6 +25,8 @@ struct leasing {
     struct forward *watch;
     int64_t watch_next; /* 0: the watch has not been created yet */
     struct loop_timer *tick;
+    bool failed;           /* since the last tick, the watch has ended or a deletion has failed */
+    struct backoff pauses; /* between ticks, while that is so */
 };
 
 /* Returns a range of a client's request, which is inside the namespace, as the client gave it. */

@@ -5,11 +5,13 @@
 #include "proxy/leasing_int.h"
 
 #include "base/assert.h"
+#include "os/seed.h"
 
 enum {
     SESSION_TTL_S = 60, /* as upstream */
     QUIET_MS = 2000,    /* a key that was given up or not obtained is left alone for so long */
     TICK_MS = 500,
+    TICK_MS_MAX = 2000,
     TIMEOUT_S = 5,
     KEYS_MAX = 65536, /* beyond these limits, reads are forwarded */
     BYTES_MAX = 64 * 1024 * 1024
@@ -119,7 +121,10 @@ static void leave_alone(struct leased *k)
 static void on_deleted(void *arg, const struct outcome *o)
 {
     struct leased *k = arg;
-    if (o->code != GRPC_OK) return; /* the tick tries again */
+    if (o->code != GRPC_OK) { /* the tick tries again */
+        k->leasing->failed = true;
+        return;
+    }
     k->unwanted = false;
     leave_alone(k);
 }
@@ -347,6 +352,7 @@ static void on_watch_message(void *arg, struct bytes msg)
     struct bytes event;
     if (proxy__number(msg, WATCHED_CANCELED) != 0) { /* requests to give up keys may be lost */
         proxy__forward_cancel(&l->watch);
+        l->failed = true;
         if (l->watch_next != 0) proxy__session_drop(&l->session);
         l->watch_next = 0;
         return;
@@ -359,6 +365,7 @@ static void on_watch_message(void *arg, struct bytes msg)
 static void on_watch_end(void *arg, const struct outcome *o)
 {
     /* The tick resumes it. Meanwhile the keys stay ours, so writers wait and reads are correct. */
+    ((struct leasing *)arg)->failed = true;
 }
 
 /* A watch continues after its client has ended its side. */
@@ -390,6 +397,9 @@ static void on_tick(void *arg)
     size_t at = 0;
     struct bytes key;
     void *value = NULL;
+    if (!l->failed) backoff_reset(&l->pauses);
+    loop_timer_start(l->tick, l->failed ? backoff_next_ms(&l->pauses) : TICK_MS, 0);
+    l->failed = false;
     if (l->watch == NULL) start_watch(l);
     while (map_bytes_next(&l->keys, &at, &key, &value)) {
         struct leased *k = value;
@@ -437,8 +447,9 @@ int proxy__leasing_open(struct proxy *p)
     l->session = (struct session){.p = p, .ttl_s = SESSION_TTL_S, .changed = on_session};
     map_bytes_init(&l->keys, p->alloc, p->seed);
     list_init(&l->writes);
+    backoff_init(&l->pauses, UINT64_C(2) * TICK_MS, TICK_MS_MAX, os_seed());
     int rc = loop_timer_open(p->loop, on_tick, l, &l->tick);
-    if (rc == 0) loop_timer_start(l->tick, 0, TICK_MS);
+    if (rc == 0) loop_timer_start(l->tick, 0, 0);
     return rc < 0 ? rc : proxy__session_open(&l->session);
 }
 

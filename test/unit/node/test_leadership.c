@@ -269,13 +269,16 @@ static void a_follower_sends_a_renewal_to_the_leader_until_its_time_is_over(void
     struct node_lease_question q = {.ask = NODE_LEASE_RENEW, .renewals = &renewal, .count = 1};
     int forwards = 0;
     node_apply_ask(follower, &q);
-    for (settle(); node_apply_answered(follower) == &q && q.leader != 0; ticks(1)) {
+    settle();
+    for (int tick = 0; tick < 100; tick++, ticks(1)) {
+        if (node_apply_answered(follower) == NULL) continue;
+        if (q.leader == 0) break;
         assert_int_equal(q.leader, first->w.id);
         node_apply_ask_again(follower, &q);
         forwards++;
     }
     assert_int_equal(q.error, E_TIMEOUT);
-    assert_int_equal(forwards, 70);
+    assert_in_range(forwards, 18, 30); /* in 70 ticks, with pauses that grow to 3 or 4 */
     q.from_peer = true;
     node_apply_ask(follower, &q);
     settle();
