@@ -66,13 +66,27 @@ static int back_off(struct client *c, struct client_retry *r, struct client_stat
     return rc == 0 && late ? client_status_set(st, E_DEADLINE_EXCEEDED) : rc;
 }
 
+static int log_in(struct client *c, uint64_t timeout_ns, struct client_status *st);
+
+/* Returns the timeout of a login between tries. It must not outlast them: a lock's holder would
+ * miss the end of its lease. Half of their time is left for another endpoint, if there is one. */
+static uint64_t login_timeout_ns(const struct client *c, const struct client_retry *r)
+{
+    const uint64_t dial_ns = c->opts.dial_timeout_ns;
+    const uint64_t now_ns = client__now(c);
+    if (r->until_ns == 0) return dial_ns;
+    uint64_t left_ns = r->until_ns > now_ns ? r->until_ns - now_ns : 0;
+    if (c->endpoint_count > 1 && r->repeat == CLIENT_REPEAT_ALWAYS) left_ns /= 2;
+    return dial_ns != 0 && dial_ns <= left_ns ? dial_ns : left_ns + 1;
+}
+
 /* NOLINTNEXTLINE(misc-no-recursion): a login does not log in again, so the depth is two. */
 int client_retry(struct client *c, struct client_retry *r, int rc, struct client_status *st)
 {
     if (rc == E_INTR || c->endpoint_count == 0) return rc;
     if (client_needs_login(c, rc)) {
         if (r->logins++ == LOGINS_MAX) return rc;
-        rc = client_login(c, st);
+        rc = log_in(c, login_timeout_ns(c, r), st);
         /* The request itself was refused, so it is safe to repeat whatever became of the login. */
         if (rc == 0 || !may_pass(CLIENT_REPEAT_ALWAYS, rc, st->code)) return rc;
         r->logins--;
@@ -125,12 +139,10 @@ uint64_t client_login_count(const struct client *c)
 }
 
 /* NOLINTNEXTLINE(misc-no-recursion): see client_retry(). */
-int client_login(struct client *c, struct client_status *st)
+static int log_in(struct client *c, uint64_t timeout_ns, struct client_status *st)
 {
     const struct client_opts *o = &c->opts;
     *st = (struct client_status){GRPC_OK, ""};
-    if (!has_password(o)) return 0;
-    client__await_lookups(c);
     struct buf body;
     struct buf answer;
     buf_init(&body, o->alloc, LOGIN_BYTES_MAX);
@@ -139,7 +151,7 @@ int client_login(struct client *c, struct client_status *st)
     if (rc == 0) rc = pb_put_bytes(&body, 2, bytes_str(o->password));
     const struct client_request req = {.path = "/etcdserverpb.Auth/Authenticate",
                                        .body = buf_bytes(&body),
-                                       .timeout_ns = o->dial_timeout_ns,
+                                       .timeout_ns = timeout_ns,
                                        .read = true};
     c->logging_in = true;
     if (rc == 0) rc = client_unary(c, &req, &answer, st);
@@ -149,4 +161,12 @@ int client_login(struct client *c, struct client_status *st)
     buf_deinit(&body);
     buf_deinit(&answer);
     return rc == E_AUTH_NOT_ENABLED ? 0 : rc;
+}
+
+int client_login(struct client *c, struct client_status *st)
+{
+    *st = (struct client_status){GRPC_OK, ""};
+    if (!has_password(&c->opts)) return 0;
+    client__await_lookups(c);
+    return log_in(c, c->opts.dial_timeout_ns, st);
 }

@@ -44,6 +44,7 @@ struct fake {
     atomic_int failures_left;         /* of /t.T/Busy */
     atomic_int logins;
     atomic_bool auth_off;
+    atomic_bool logins_hang;
     uint8_t read_buffer[FAKE_READ_BYTES];
 };
 
@@ -135,6 +136,7 @@ static void fake_login(struct fake *f, struct grpc_call *call, struct fake_call 
     int n = atomic_fetch_add(&f->logins, 1) + 1;
     snprintf(token, sizeof token, "token-%d", n);
     uint8_t *end = pb_write_bytes(answer, 2, bytes_str(token));
+    if (atomic_load(&f->logins_hang)) return;
     if (atomic_load(&f->auth_off)) {
         free(k);
         grpc_call_finish_err(call, E_AUTH_NOT_ENABLED);

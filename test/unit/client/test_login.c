@@ -103,6 +103,19 @@ static void the_login_has_a_time_of_its_own(void **state)
     kit_free(k);
 }
 
+/* Without a dial timeout, this would never end, and a lock's holder would outlive its lease. */
+static void a_login_does_not_outlast_the_tries(void **state)
+{
+    struct fake *f = fake_start("127.0.0.1:0");
+    struct kit *k = user(f, "root", "secret");
+    struct client_retry retry = {.repeat = CLIENT_REPEAT_ALWAYS, .until_ns = fake_now() + 50 * MS};
+    atomic_store(&f->logins_hang, true);
+    int rc = client_status_set(&k->st, E_INVALID_AUTH_TOKEN);
+    assert_int_equal(client_retry(k->c, &retry, rc, &k->st), E_DEADLINE_EXCEEDED);
+    kit_free(k);
+    fake_stop(f);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -113,6 +126,7 @@ int main(void)
         cmocka_unit_test(a_given_token_beats_a_login),
         cmocka_unit_test(a_refused_token_is_got_anew_once),
         cmocka_unit_test(the_login_has_a_time_of_its_own),
+        cmocka_unit_test(a_login_does_not_outlast_the_tries),
     };
     return cmocka_run_group_tests_name("client login", tests, NULL, NULL);
 }
