@@ -309,6 +309,8 @@ static void on_end(void *arg, struct grpc_client_call *call, const struct grpc_s
     s->call = NULL;
     s->ended = true;
     s->unprocessed = status->unprocessed;
+    if (status->code == GRPC_UNAVAILABLE || client_try_elsewhere(status->code, status->text))
+        s->e->refused_ns = client__now(s->c);
     if (s->status.code == GRPC_OK) set_status(&s->status, status->code, status->text);
     client__wake(s->c);
 }
@@ -464,7 +466,7 @@ int client__unary_once(struct client *c, const struct client_request *req, uint6
         *st = s.status;
     }
     rc = s.ended ? client_status_error(st) : client__interrupted(c, st);
-    if (rc == E_DEADLINE_EXCEEDED) s.e->silent = true;
+    if (rc == E_DEADLINE_EXCEEDED) s.e->silent_ns = client__now(c);
     client__stream_deinit(&s);
     if (rc < 0) answer->len = before;
     return rc;

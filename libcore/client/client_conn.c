@@ -18,6 +18,9 @@ enum {
     QUIET_FAILURES_MAX = 3 /* about 0.5 s of pauses */
 };
 
+/* How long a refusal counts: longer than the pauses of a try at each of many endpoints. */
+#define REFUSAL_NS (5 * UINT64_C(1000000000))
+
 static void endpoint_lost(struct endpoint *e, const char *reason);
 
 uint64_t client__now(const struct client *c)
@@ -78,7 +81,7 @@ static void on_received(void *arg, struct bytes data)
 {
     struct endpoint *e = arg;
     bool was_ready = e->state == ENDPOINT_READY;
-    e->silent = false;
+    e->silent_ns = 0;
     if (!was_ready && data.len >= 5 && memcmp(data.data, "HTTP/", 5) == 0) {
         report_failure(e, e->address.tls
                               ? "the server responded with HTTP/1, not gRPC; use a client URL, "
@@ -258,14 +261,24 @@ bool client__wait_for_endpoint(struct client *c, uint64_t deadline_ns)
     return in_time;
 }
 
+/* Returns when `e` was last in trouble, or 0. Refusals count, or a learner, which is never silent,
+ * would get every try once each voter has been late. */
+static uint64_t trouble_ns(const struct endpoint *e)
+{
+    bool refuses = e->refused_ns > e->silent_ns && client__now(e->c) - e->refused_ns < REFUSAL_NS;
+    return refuses ? e->refused_ns : e->silent_ns;
+}
+
 struct endpoint *client__pick(struct client *c)
 {
-    for (size_t i = 0; i < 2 * c->endpoint_count; i++) {
+    struct endpoint *best = NULL;
+    for (size_t i = 0; i < c->endpoint_count; i++) {
         struct endpoint *e = &c->endpoints[c->next++ % c->endpoint_count];
-        if (e->silent && i < c->endpoint_count) continue;
-        if (e->state == ENDPOINT_READY && !grpc_client_conn_draining(e->conn)) return e;
+        if (e->state != ENDPOINT_READY || grpc_client_conn_draining(e->conn)) continue;
+        if (trouble_ns(e) == 0) return e;
+        if (best == NULL || trouble_ns(e) < trouble_ns(best)) best = e;
     }
-    return NULL;
+    return best;
 }
 
 /* --- endpoints ------------------------------------------------------------------------------------------- */

@@ -17,7 +17,8 @@ struct endpoint {
     enum endpoint_state state;
     struct net_conn *socket;
     bool dialled;          /* at least once */
-    bool silent;           /* a request timed out, and nothing has arrived since */
+    uint64_t silent_ns;    /* when a request timed out; 0 if anything has arrived since */
+    uint64_t refused_ns;   /* when it last failed a call that another member may serve; or 0 */
     uint32_t reported;     /* checksum of the last failure that was reported */
     struct errmsg failure; /* of the last attempt to connect; empty after a success */
     struct grpc_client_conn *conn;
@@ -107,7 +108,8 @@ void client__connect_all(struct client *c);
 bool client__wait_for_endpoint(struct client *c, uint64_t deadline_ns);
 /* Waits up to `lookup_wait_ns` while no endpoint is up and the name of one is being looked up. */
 void client__await_lookups(struct client *c);
-/* The next endpoint that is up, or NULL; a silent one only if there is no other. */
+/* The next endpoint that is up, or NULL. If all are silent or have just refused a call, it is the
+ * one whose trouble is the oldest. */
 struct endpoint *client__pick(struct client *c);
 /* Something changed that a waiting call may want to see. */
 void client__wake(struct client *c);

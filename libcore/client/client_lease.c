@@ -66,6 +66,12 @@ static int take_result(struct client_keeper *k, struct client_renewal *r, struct
     return 0;
 }
 
+/* Has the next renewal go elsewhere than `r`, which is late. */
+static void avoid_member(const struct client_renewal *r)
+{
+    if (r->stream != NULL) r->stream->e->silent_ns = client__now(r->stream->c);
+}
+
 /* Sends a renewal, and returns the next result of any. Errors: E_AGAIN none in `patience_ns`. */
 static int try_once(struct client_keeper *k, uint64_t patience_ns, struct client_status *st)
 {
@@ -80,7 +86,8 @@ static int try_once(struct client_keeper *k, uint64_t patience_ns, struct client
         if (rc == 0) rc = client__interrupted(k->client, st);
         if (rc < 0) return rc;
         if (client__wait(k->client, until_ns)) continue;
-        r->stream->e->silent = true;
+        avoid_member(&k->first);
+        avoid_member(&k->second);
         return E_AGAIN;
     }
     return rc == E_INTR ? rc : take_result(k, has_result(&k->first) ? &k->first : &k->second, st);

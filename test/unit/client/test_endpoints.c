@@ -141,6 +141,23 @@ static void the_deadline_holds_between_tries(void **state)
     fake_stop(f);
 }
 
+static void a_member_that_refuses_does_not_hide_one_that_was_late(void **state)
+{
+    struct fake *late = fake_start("127.0.0.1:0");
+    struct fake *refuser = fake_start("127.0.0.1:0");
+    struct kit *k = kit_new(late->address, refuser->address, NULL);
+    kit_open(k);
+    while (atomic_load(&late->calls) < 2 || atomic_load(&refuser->calls) < 2)
+        kit_echo(k, "connected");
+    client_poll(k->c);
+    k->c->endpoints[0].silent_ns = fake_now();
+    atomic_store(&refuser->failures_left, 1000);
+    assert_int_equal(kit_call(k, "/t.T/Busy", READ, bytes_str(""), 0), 0);
+    kit_free(k);
+    fake_stop(late);
+    fake_stop(refuser);
+}
+
 static void a_learner_is_passed_over(void **state)
 {
     static const char BODY[] = "\11etcdserver: rpc not supported for learner";
@@ -263,6 +280,7 @@ int main(void)
         cmocka_unit_test(writes_are_not),
         cmocka_unit_test(reads_wait_for_a_member_in_trouble),
         cmocka_unit_test(the_deadline_holds_between_tries),
+        cmocka_unit_test(a_member_that_refuses_does_not_hide_one_that_was_late),
         cmocka_unit_test(a_learner_is_passed_over),
         cmocka_unit_test(a_write_leaves_a_member_that_has_stepped_aside),
         cmocka_unit_test(an_old_auth_revision_is_retried_without_a_token),
