@@ -12,6 +12,9 @@ enum {
     INPUT_POLL_NS = 20 * 1000 * 1000 /* interactive: how often standard input is looked at */
 };
 
+/* Of a quiet watch; each may rewrite the resume file. */
+#define PROGRESS_INTERVAL_NS (5 * UINT64_C(1000000000))
+
 static const char CANCELED[] = "watch is canceled by the server";
 
 struct watching {
@@ -41,6 +44,7 @@ static void tell_canceled(struct watching *w, int rc, const struct client_status
     (void)ctl_fail(ctl, rc, st, &ctl->cause);
     if (reason != NULL) errmsg_set(&ctl->cause, "%s", reason);
     ctl->cause_rc = st->code == GRPC_OK ? 0 : rc;
+    *ctl->error = (struct ctl_error){ctl->error->em, rc, st->code}; /* `rc` may not tell the code */
     cli_printf(&ctl->err, "watch was canceled (%s)\n", ctl->cause.text);
     (void)cli_out_flush(&ctl->err);
 }
@@ -109,7 +113,8 @@ static int show(struct watching *w, const struct watch_target *t, struct errmsg 
     const Etcdserverpb__WatchResponse *whole = w->watch.response;
     Etcdserverpb__WatchResponse r = *whole;
     bool notice = r.n_events == 0 && !r.canceled && r.header->revision != 0;
-    bool unasked = notice && !t->progress_notify && r.watch_id != -1;
+    bool by_user = r.watch_id == -1 ? w->watch.progress_interval_ns == 0 : t->progress_notify;
+    bool unasked = notice && !by_user;
     r.n_events = admit_events(w, whole);
     int64_t handled = r.n_events > 0 ? revision_of(r.events[r.n_events - 1]) : t->watcher.next - 1;
     int status = unasked ? CLI_OK : print_response(w, &r, notice, em);
@@ -150,6 +155,7 @@ static int hear(struct watching *w, uint64_t timeout_ns, struct errmsg *em)
 static int watch_one(struct watching *w, const struct watch_target *t, struct errmsg *em)
 {
     int status = add_target(w, t, em);
+    w->watch.progress_interval_ns = PROGRESS_INTERVAL_NS;
     while (status == CLI_OK && !list_empty(&w->watch.watchers) && !count_reached(w))
         status = hear(w, 0, em);
     if (status != CLI_OK || count_reached(w)) return status;

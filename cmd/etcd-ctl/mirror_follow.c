@@ -1,6 +1,6 @@
 /* The watch of make-mirror: each revision of the source becomes one transaction.
  *
- * Progress requests move the revision on while the prefix is quiet, so that a checkpoint does not
+ * Progress requests move the revision on while the prefix is quiet, so that the mirror does not
  * fall behind the source's compaction, and --once learns when it has seen everything. */
 #include <inttypes.h>
 
@@ -19,22 +19,12 @@ struct following {
     int64_t until;
     struct client_watch watch;
     struct client_watcher watcher;
-    uint64_t heard_ns, saved_ns, asked_ns;
+    uint64_t heard_ns, saved_ns;
 };
 
 static uint64_t now_ns(void)
 {
     return os_clock.mono_ns(os_clock.arg);
-}
-
-/* A server ignores the request while the watch is catching up, so it is repeated. */
-static void request_progress(struct following *f)
-{
-    const struct mirror_values *v = f->m->v;
-    bool wanted = f->watcher.created && (v->once || v->checkpoint_file.len > 0);
-    if (!wanted || now_ns() - f->asked_ns < (v->once ? POLL_NS : TICK_NS)) return;
-    f->asked_ns = now_ns();
-    f->watch.wants_progress = true;
 }
 
 static int apply_event(struct mirror *m, const Mvccpb__Event *event)
@@ -89,7 +79,6 @@ static int step(struct following *f)
 {
     struct mirror *m = f->m;
     struct client_status st;
-    request_progress(f);
     client_poll(m->dest);
     int rc = client_watch_next(&f->watch, POLL_NS, &st);
     if (rc < 0 && rc != E_AGAIN) (void)ctl_fail(m->ctl, rc, &st, m->em);
@@ -101,6 +90,7 @@ static int step(struct following *f)
         if (rc != E_COMPACTED)
             errmsg_set(m->em, "the source canceled the watch: %s", r->cancel_reason);
     } else if (r->created) {
+        f->watch.wants_progress = true;
         rc = check_source_revision(m, r->header->revision);
     } else if (r->n_events > 0) {
         rc = apply_events(f, r);
@@ -140,6 +130,7 @@ int mirror_follow(struct mirror *m, int64_t until)
     client_watch_init(&f.watch, m->ctl->client);
     client_watch_add(&f.watch, &f.watcher);
     f.watch.connect_timeout_ns = m->timeout_ns;
+    f.watch.progress_interval_ns = m->v->once ? POLL_NS : TICK_NS;
     int rc = key_range_of(m->v->prefix, &m->ctl->arena, &f.watcher.key, &f.watcher.end);
     if (rc == 0) rc = keep_following(&f);
     client_watch_deinit(&f.watch);

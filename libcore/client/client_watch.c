@@ -4,7 +4,10 @@
 #include "client/client_int.h"
 #include "client/watch.h"
 
-enum { ALL_WATCHERS = -1 }; /* the ID in the response to a progress request */
+enum {
+    ALL_WATCHERS = -1, /* the ID in the response to a progress request */
+    DOUBLINGS_MAX = 7  /* of the interval between progress requests that are ignored */
+};
 
 void client_watch_init(struct client_watch *w, struct client *client)
 {
@@ -60,6 +63,21 @@ static int send_progress(struct client_watch *w)
     return client__stream_send(w->stream, &request.base);
 }
 
+/* Upstream ignores a request while a watcher catches up, and its proxy logs each as an error. */
+static void schedule_progress(struct client_watch *w)
+{
+    uint64_t interval_ns = w->progress_interval_ns << w->ignored_requests;
+    w->progress_due_ns = client__deadline(w->client, interval_ns);
+}
+
+/* Returns how long to wait for a response: `timeout_ns`, or until the next progress request. */
+static uint64_t patience_ns(const struct client_watch *w, uint64_t timeout_ns)
+{
+    if (timeout_ns != 0 || w->progress_interval_ns == 0) return timeout_ns;
+    uint64_t now_ns = client__now(w->client);
+    return w->progress_due_ns > now_ns ? w->progress_due_ns - now_ns : 1;
+}
+
 /* Opens a stream if there is none, and sends the watchers that it lacks. */
 static int subscribe(struct client_watch *w, struct client_status *st)
 {
@@ -73,7 +91,10 @@ static int subscribe(struct client_watch *w, struct client_status *st)
         if (fresh) t->sent = t->created = false;
         if (!t->sent) rc = send_create(w, t);
     }
-    return rc == 0 && w->wants_progress ? send_progress(w) : rc;
+    bool due = !fresh && client__now(w->client) >= w->progress_due_ns;
+    if (due && w->ignored_requests < DOUBLINGS_MAX) w->ignored_requests++;
+    if (due || fresh) schedule_progress(w);
+    return rc == 0 && (due || w->wants_progress) ? send_progress(w) : rc;
 }
 
 /* Decodes why a watcher was canceled. The wire has only a text, which may spell out a status. */
@@ -114,6 +135,8 @@ static int receive(struct client_watch *w, uint64_t timeout_ns, struct client_st
     if (client_needs_login(w->client, rc)) return rc;
     w->response = r;
     w->retry.logins = 0;
+    w->ignored_requests = 0;
+    schedule_progress(w);
     /* A member that accepts watches and then fails them is not retried at full speed. */
     if (!r->created) w->retry.tries = 0;
     return 0;
@@ -152,10 +175,10 @@ int client_watch_next(struct client_watch *w, uint64_t timeout_ns, struct client
     do {
         *st = (struct client_status){GRPC_OK, ""};
         int rc = subscribe(w, st);
-        if (rc == 0) rc = receive(w, timeout_ns, st);
-        if (rc == E_AGAIN || rc == E_INTR) return rc;
+        if (rc == 0) rc = receive(w, patience_ns(w, timeout_ns), st);
+        if (rc == E_INTR) return rc;
         if (rc == 0 && deliver(w)) return 0;
-        if (rc == 0) continue;
+        if (rc == 0 || rc == E_AGAIN) continue;
         client_watch_deinit(w);
         if (rc == E_NO_LEADER && w->ends_without_leader) return rc;
         rc = client_retry(w->client, &w->retry, rc, st);

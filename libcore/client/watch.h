@@ -22,6 +22,9 @@ struct client_watch {
     uint64_t connect_timeout_ns; /* how long no endpoint may be up; 0: for ever */
     bool ends_without_leader;    /* E_NO_LEADER is returned rather than waited out */
     bool wants_progress; /* the next call requests a progress notice; a server may ignore that */
+    /* If not 0, notices are also requested after this much silence. Otherwise they come every ten
+     * minutes, and a compaction in between ends a quiet watcher whose stream then fails. */
+    uint64_t progress_interval_ns;
     struct list watchers;
     /* The result of client_watch_next(), valid until the next call: */
     struct client_watcher *watcher;
@@ -29,6 +32,8 @@ struct client_watch {
     /* private */
     struct client_stream *stream;
     struct client_retry retry;
+    uint64_t progress_due_ns;
+    unsigned ignored_requests; /* for progress, since the last response */
 };
 
 /* Borrows `client` until client_watch_deinit(). `w` must not move. */

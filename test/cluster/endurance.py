@@ -383,7 +383,31 @@ def holders_say_why_they_end(folder, cause):
     expect_in(reason, keeper.errors())
 
 
+def quiet_commands_outlive_a_compaction(folder):
+    os.mkdir(f"{folder}/aside")
+    member, mirror = (Member(at, "--unsafe-no-fsync").start() for at in (folder, f"{folder}/aside"))
+    ctl = [os.path.join(BIN, "etcd-ctl"), f"--endpoints={member.endpoint}"]
+    member.ctl("put", "quiet", "first")
+    follower = Program(folder, "mirror", [*ctl, "make-mirror", "--prefix=quiet", mirror.endpoint])
+    follower.until(lambda: "first" in mirror.ctl("get", "quiet"), "the first value")
+    watch = Program(folder, "watch", [*ctl, "watch", "quiet", "--rev=1", "--resume-file=rev"])
+    watch.until(watch.output, "the first event")
+    for _ in range(3):
+        revision = json.loads(member.ctl("put", "other", "1", "-w", "json"))["header"]["revision"]
+    member.ctl("compaction", str(revision))
+    # The mirror, which shows nothing, asks five times as often.
+    watch.until(lambda: os.path.exists(f"{folder}/rev") and int(read(f"{folder}/rev")) == revision,
+                "progress")
+    member.stop()
+    member.start()
+    member.ctl("put", "quiet", "second")
+    follower.until(lambda: "second" in mirror.ctl("get", "quiet"), "the second value")
+    watch.until(lambda: "second" in watch.output(), "the second event")
+    expect(watch.output(), "PUT\nquiet\nfirst\nPUT\nquiet\nsecond\n")
+
+
 def register(tap):
+    tap.case("endurance: quiet commands outlive a compaction", quiet_commands_outlive_a_compaction)
     for disturb in DISTURBANCES:
         name = "endurance: " + disturb.__name__.replace("_", " ")
         for auth in (False, True):

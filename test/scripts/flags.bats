@@ -39,6 +39,8 @@ load helper
     assert_regex "$(jq -r .error <<<"$stderr")" "requested lease not found"
     run -2 --separate-stderr unreachable endpoint status --error-format json --strict-exit
     assert_equal "$(jq -sc 'last | [.code, .exit]' <<<"$stderr")" '["DeadlineExceeded",2]'
+    run -5 --separate-stderr etcd-ctl watch b a --error-format=json
+    assert_equal "$(jq -sr 'last | .code' <<<"$stderr")" FailedPrecondition
     run -1 --separate-stderr etcd-ctl get --nope --error-format=json
     assert_equal "$(jq -r .error <<<"$stderr")" "unknown flag: --nope"
     run -1 --separate-stderr etcd-ctl gett --error-format=json
