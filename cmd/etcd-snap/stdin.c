@@ -112,11 +112,5 @@ int snap_open_stdin(struct offline_tool *tool, struct offline_db **out, struct e
 {
     struct snap_tool *t = (struct snap_tool *)(void *)tool;
     if (spool(t, em) != CLI_OK) return E_IO;
-    struct errmsg why = {""};
-    int rc = offline_db_open(&tool->opts, t->spool_path, out, &why);
-    /* Nobody knows the copy by its name. */
-    size_t n = strlen(t->spool_path);
-    bool named = strncmp(why.text, t->spool_path, n) == 0;
-    if (rc < 0) errmsg_set(em, "standard input%s%s", named ? "" : ": ", why.text + (named ? n : 0));
-    return rc;
+    return offline_db_open_as(&tool->opts, t->spool_path, "standard input", out, em);
 }

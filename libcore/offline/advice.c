@@ -24,6 +24,12 @@ void offline_advise(int rc, struct errmsg *em)
 
 int offline_check_file_type(const struct disk *d, const char *path, struct errmsg *em)
 {
+    return offline_check_file_type_as(d, path, path, em);
+}
+
+int offline_check_file_type_as(const struct disk *d, const char *path, const char *name,
+                               struct errmsg *em)
+{
     uint8_t head[FILE_TYPE_HEAD_BYTES];
     struct disk_file *f = NULL;
     size_t got = 0;
@@ -32,6 +38,6 @@ int offline_check_file_type(const struct disk *d, const char *path, struct errms
     d->close(d->arg, f);
     const char *type = rc < 0 ? NULL : file_type_explain(bytes_of(head, got));
     if (type == NULL) return 0;
-    errmsg_set(em, "%s: the file is %s", path, type);
+    errmsg_set(em, "%s: the file is %s", name, type);
     return E_FILE_TYPE;
 }

@@ -11,5 +11,8 @@ void offline_advise(int rc, struct errmsg *em);
 /* Checks whether `path` is empty, an archive or a web page. Returns E_FILE_TYPE with the type and
  * the next step in `em`; 0 for any other file, also one that cannot be read. */
 int offline_check_file_type(const struct disk *d, const char *path, struct errmsg *em);
+/* The same, but the message calls the file `name`. */
+int offline_check_file_type_as(const struct disk *d, const char *path, const char *name,
+                               struct errmsg *em);
 
 #endif

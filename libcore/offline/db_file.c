@@ -22,6 +22,7 @@ enum { META_PAGE_BYTES = 4096, MARK_AT = 16 };
 struct offline_db {
     const struct offline_opts *o;
     char path[DATADIR_PATH_BYTES_MAX];
+    const char *name; /* in messages */
     struct disk_file *file;
     struct offline_db_info info;
     struct backend_file *lmdb; /* one of the two */
@@ -56,7 +57,7 @@ int offline_db_path(const struct disk *disk, const char *given, char *out, struc
 static int open_lmdb(struct offline_db *db, struct errmsg *em)
 {
     const struct backend_file_opts o = {
-        .alloc = db->o->alloc, .disk = db->o->disk, .path = db->path, .file = db->file};
+        .alloc = db->o->alloc, .disk = db->o->disk, .path = db->name, .file = db->file};
     int rc = backend_file_open(&o, &db->lmdb, em);
     if (rc < 0) return rc;
     const struct backend_file_info *info = backend_file_info(db->lmdb);
@@ -73,7 +74,7 @@ static int open_bbolt(struct offline_db *db, struct errmsg *em)
 {
     const struct bbolt_opts o = {.alloc = db->o->alloc,
                                  .disk = db->o->disk,
-                                 .path = db->path,
+                                 .path = db->name,
                                  .file = db->file,
                                  .short_spans = true};
     int rc = bbolt_open(&o, &db->bbolt, em);
@@ -110,9 +111,9 @@ static int open_kind(struct offline_db *db, struct errmsg *em)
     int rc = open_bbolt(db, &why);
     bool foreign = rc == E_UNSUPPORTED || rc == E_EOF || rc == E_CORRUPT;
     if (foreign && !has_mark(db, BBOLT_MARK)) {
-        if (offline_check_file_type(db->o->disk, db->path, em) < 0) return E_FILE_TYPE;
-        errmsg_set(em, "%s%sinvalid database", db->o->unnamed ? "" : db->path,
-                   db->o->unnamed ? "" : ": ");
+        if (offline_check_file_type_as(db->o->disk, db->path, db->name, em) < 0) return E_FILE_TYPE;
+        errmsg_set(em, "invalid database");
+        if (!db->o->unnamed || db->name != db->path) errmsg_prefix(em, "%s", db->name);
         return E_FILE_TYPE;
     }
     if (rc < 0) errmsg_set(em, "%s", why.text);
@@ -145,6 +146,12 @@ static int open_file(struct offline_db *db, struct errmsg *em)
 int offline_db_open(const struct offline_opts *o, const char *path, struct offline_db **out,
                     struct errmsg *em)
 {
+    return offline_db_open_as(o, path, NULL, out, em);
+}
+
+int offline_db_open_as(const struct offline_opts *o, const char *path, const char *name,
+                       struct offline_db **out, struct errmsg *em)
+{
     struct offline_db *db = alloc_zero(o->alloc, sizeof *db);
     if (db == NULL) {
         errmsg_set(em, "%s", err_text(E_NOMEM));
@@ -152,6 +159,7 @@ int offline_db_open(const struct offline_opts *o, const char *path, struct offli
     }
     db->o = o;
     db->info.path = db->path;
+    db->name = name != NULL ? name : db->path;
     int rc = offline_db_path(o->disk, path, db->path, em);
     if (rc == 0) rc = open_file(db, em);
     if (rc < 0) {
@@ -196,7 +204,7 @@ int offline_db_check_digest(struct offline_db *db, struct errmsg *em)
     if (!db->info.has_trailer) return 0;
     uint64_t bytes = db->info.file_bytes - BBOLT_SHA256_BYTES;
     int rc = offline_snap_digest(db->o->disk, db->o->alloc, db->file, bytes, em);
-    if (rc < 0 && rc != E_CORRUPT) errmsg_set(em, "%s: %s", db->path, err_text(rc));
+    if (rc < 0 && rc != E_CORRUPT) errmsg_set(em, "%s: %s", db->name, err_text(rc));
     return rc;
 }
 
@@ -271,7 +279,7 @@ static int scan_lmdb(struct offline_db *db, struct scan *c, struct errmsg *em)
     uint32_t tables = c->s->hash != NULL ? OFFLINE_ALL_TABLES : c->s->tables;
     const struct walk_opts o = {.row = lmdb_row, .arg = c, .tables = tables};
     hash_bytes(&c->part[OF_KEY], bytes_str(table_name(TABLE_KEY)));
-    int rc = backend_walk_file(db->o->disk, db->file, db->path, db->o->alloc, &o, NULL, &why);
+    int rc = backend_walk_file(db->o->disk, db->file, db->name, db->o->alloc, &o, NULL, &why);
     if (rc == E_CORRUPT && why.text[0] != 0 && c->s->fault != NULL) {
         int told = c->s->fault(c->s->arg, why.text);
         if (told != 0) return told;

@@ -61,6 +61,10 @@ struct offline_db;
 int offline_db_open(const struct offline_opts *o, const char *path, struct offline_db **out,
                     struct errmsg *em);
 
+/* The same, but messages about the content call the file `name`, which is borrowed as `o` is. */
+int offline_db_open_as(const struct offline_opts *o, const char *path, const char *name,
+                       struct offline_db **out, struct errmsg *em);
+
 /* A NULL `db` is allowed. */
 void offline_db_close(struct offline_db *db);
 

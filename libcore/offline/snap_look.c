@@ -65,27 +65,27 @@ static int read_parts(struct offline_snap *s, const struct alloc *a, struct errm
     return rc < 0 ? rc : compare(s, em);
 }
 
-/* The reader's words without the path in quotes, which the caller knows. */
-static void say_why(int rc, const char *path, const struct errmsg *why, struct errmsg *em)
+/* As snap_read(), but the message leaves out the path, which the caller knows. */
+static int read_file(const struct disk *d, const struct alloc *a, const char *path,
+                     struct snap *out, struct errmsg *em)
 {
-    const char *named = strstr(why->text, path);
-    const char *words = named == NULL ? NULL : strstr(named + strlen(path), "\": ");
-    if (rc == E_NOENT) {
-        errmsg_set(em, "open %s: %s", path, err_text(rc));
-    } else {
-        errmsg_set(em, "%s", words == NULL ? err_text(rc) : words + 3);
-    }
+    struct buf file;
+    buf_init(&file, a, SNAP_FILE_BYTES_MAX);
+    int rc = wal_fs_read(d, path, &file, NULL);
+    if (rc < 0) errmsg_set(em, "%s", err_text(rc));
+    if (rc == E_NOENT) errmsg_prefix(em, "open %s", path);
+    if (rc == 0) rc = snap_decode(buf_bytes(&file), out, em);
+    if (rc == 0) out->file = file;
+    if (rc < 0) buf_deinit(&file);
+    return rc;
 }
 
 int offline_snap_read(const struct disk *d, const struct alloc *a, const char *path,
                       struct offline_snap *out, struct errmsg *em)
 {
-    const struct snap_opts o = {.disk = d, .alloc = a};
     struct offline_snap s = {.file = SNAP_EMPTY};
-    struct errmsg why = {""};
     arena_init(&s.arena, a, SIZE_MAX / 2);
-    int rc = snap_read(&o, path, &s.file, &why);
-    if (rc < 0) say_why(rc, path, &why, em);
+    int rc = read_file(d, a, path, &s.file, em);
     if (rc < 0 && rc != E_SNAP_EMPTY) (void)offline_check_file_type(d, path, em);
     if (rc == 0) rc = read_parts(&s, a, em);
     if (rc < 0) {

@@ -138,15 +138,8 @@ static void count(struct pass *p, const struct wal_view *v)
     if (term > p->sum.last_term) p->sum.last_term = term;
 }
 
-/* The length of the reader's words without their end, which names the place that the report has, too. */
-static int without_place(const struct errmsg *why)
-{
-    const char *end = strstr(why->text, ": in file");
-    return end == NULL ? (int)strlen(why->text) : (int)(end - why->text);
-}
-
 /* A crc that does not fit, in a head: the segment before has lost its end when it holds more than was read. */
-static int chain_fault(struct pass *p, const struct wal_view *v, const struct errmsg *why)
+static int chain_fault(struct pass *p, const struct wal_view *v)
 {
     bool head = v->type == WAL_CRC && v->offset == 0 && p->at > 0;
     if (head && p->before_file > p->before_used) {
@@ -158,14 +151,14 @@ static int chain_fault(struct pass *p, const struct wal_view *v, const struct er
             p->before_file - p->before_used);
     }
     place(p->report, p, p->at, v->offset);
-    return offline__fault(p->report, OFFLINE_WAL_CRC, "%.*s", without_place(why), why->text);
+    return offline__fault(p->report, OFFLINE_WAL_CRC, "%s", wal_reader_cause(p->r));
 }
 
 /* What ended the reading. E_CORRUPT: a fault. */
-static int reader_fault(struct pass *p, int rc, const struct wal_view *v, const struct errmsg *why)
+static int reader_fault(struct pass *p, int rc, const struct wal_view *v)
 {
     bool last = p->at + 1 == wal_reader_segment_count(p->r);
-    if (rc == E_WAL_CRC) return chain_fault(p, v, why);
+    if (rc == E_WAL_CRC) return chain_fault(p, v);
     place(p->report, p, p->at, wal_reader_offset(p->r));
     switch (rc) {
     case E_EOF:
@@ -174,9 +167,8 @@ static int reader_fault(struct pass *p, int rc, const struct wal_view *v, const 
         return offline__fault(p->report, OFFLINE_WAL_SHORT,
                               "the segment ends inside a record, but is not the last segment");
     case E_CORRUPT:
-        return offline__fault(p->report, OFFLINE_WAL_PARSE, "%.*s", without_place(why), why->text);
-    case E_TOOBIG:
-        return offline__fault(p->report, OFFLINE_WAL_SIZE, "%.*s", without_place(why), why->text);
+        return offline__fault(p->report, OFFLINE_WAL_PARSE, "%s", wal_reader_cause(p->r));
+    case E_TOOBIG: return offline__fault(p->report, OFFLINE_WAL_SIZE, "%s", wal_reader_cause(p->r));
     default: return rc;
     }
 }
@@ -189,7 +181,7 @@ static int next(struct pass *p, struct wal_view *v, struct errmsg *em)
     int step = catch_up(p, wal_reader_at(p->r), em);
     if (step != 0) return step;
     if (rc < 0 && rc != E_NOTFOUND) {
-        int fault = reader_fault(p, rc, v, &why);
+        int fault = reader_fault(p, rc, v);
         if (fault != E_CORRUPT) errmsg_set(em, "%s", why.text);
         return fault;
     }

@@ -78,6 +78,7 @@ struct wal_reader {
     uint32_t crc_before;
     struct buf window; /* bytes of the file from `window_at` on */
     uint64_t window_at;
+    char cause[128]; /* see wal_reader_cause() */
 };
 
 /* A reader over the open files of `segs`, which it copies; it closes none. */

@@ -53,6 +53,9 @@ int wal_reader_open_file(const struct wal_opts *o, const char *path, struct wal_
  * stored crc as its own, so a tool may go on. After any other error only close. */
 int wal_reader_next(struct wal_reader *r, struct wal_view *out, struct errmsg *em);
 
+/* Returns why wal_reader_next() last failed on a record: its message without file and position. */
+const char *wal_reader_cause(const struct wal_reader *r);
+
 /* Where the last good record ended: offset in, and number of, the segment being read; and the running crc. */
 uint64_t wal_reader_offset(const struct wal_reader *r);
 uint64_t wal_reader_seq(const struct wal_reader *r);

@@ -3,6 +3,8 @@
  * One window of the file is kept; it is refilled only when a record reaches over its end. At a zero length word or at
  * the end of a file the next segment follows; behind the last one is the end of the log, which may move while a
  * server is writing, so the window is forgotten there and the next call looks again. */
+#include <stdio.h>
+
 #include "base/assert.h"
 #include "base/crc32c.h"
 #include "base/endian.h"
@@ -132,8 +134,9 @@ static bool is_last(const struct wal_reader *r)
     return r->at + 1 == r->segs.count;
 }
 
-static int say(struct errmsg *em, int rc, const struct wal_reader *r, const char *what)
+static int say(struct errmsg *em, int rc, struct wal_reader *r, const char *what)
 {
+    (void)snprintf(r->cause, sizeof r->cause, "%s", what);
     errmsg_set(em, "%s: in file '%s' at position: %llu", what, r->segs.v[r->at].name,
                (unsigned long long)r->offset);
     return rc;
@@ -254,10 +257,10 @@ static int judge(const struct wal_reader *r, struct bytes behind, int rc)
 
 static int crc_fail(struct wal_reader *r, struct errmsg *em, uint32_t stored, uint32_t computed)
 {
-    errmsg_set(em, "%s: expected: %x computed: %x: in file '%s' at position: %llu",
-               err_text(E_WAL_CRC), (unsigned)stored, (unsigned)computed, r->segs.v[r->at].name,
-               (unsigned long long)r->offset);
-    return E_WAL_CRC;
+    char what[sizeof r->cause];
+    (void)snprintf(what, sizeof what, "%s: expected: %x computed: %x", err_text(E_WAL_CRC),
+                   (unsigned)stored, (unsigned)computed);
+    return say(em, E_WAL_CRC, r, what);
 }
 
 /* Follows the chain through one record. E_WAL_CRC: the record does not fit; E_EOF: because it is torn. */
@@ -314,6 +317,11 @@ int wal_reader_next(struct wal_reader *r, struct wal_view *out, struct errmsg *e
         if (is_last(r)) return at_end(r);
         file_next(r);
     }
+}
+
+const char *wal_reader_cause(const struct wal_reader *r)
+{
+    return r->cause;
 }
 
 uint64_t wal_reader_offset(const struct wal_reader *r)
