@@ -178,7 +178,7 @@ put0() { printf "$@" | ctl put --stdin0; }
     done
 }
 
-@test "watch with a command: the event's variables replace inherited ones, and one too long is named so" {
+@test "watch with a command: the event's variables replace inherited ones, and one too long is unset" {
     local rev
     rev=$(ctl put told small -w jsonl | tr -dc 0-9)
     head -c 200000 /dev/zero | tr '\0' v | ctl put told
@@ -186,7 +186,7 @@ put0() { printf "$@" | ctl put --stdin0; }
     assert_failure 1
     assert_line '"small"'
     refute_line inherited
-    assert_line --partial "argument list too long"
+    assert_line --partial "ETCD_WATCH_VALUE is too large for the environment"
 }
 
 @test "watch -w jsonl: a line an event" {

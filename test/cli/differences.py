@@ -56,12 +56,24 @@ def range_stream_passes(blocks):
     block.exit, block.err, block.out = "0", [], [("k", False), ("v", False)]
 
 
+def a_learner_is_healthy(blocks):
+    block = blocks[-1]
+    block.exit, block.err, block.out = "0", [], [("{EP2} is healthy: {ANY}", False)]
+
+
+def an_empty_password_is_warned_of(blocks):
+    (block,) = blocks
+    block.err = [("Warning: the password is empty; {ANY}", False)]
+
+
 EDITS = {
     "etcd/grpc-proxy/stream": range_stream_passes,
     "etcdctl/endpoint/status-fields": raft_term_once,
     "etcdctl/endpoint/status-fields-hex": raft_term_once,
     "etcdctl/get/one-table": get_has_tables,
     "etcdctl/global/ambiguous-prefix": export_is_suggested,
+    "etcdctl/member/learner-refuses": a_learner_is_healthy,
+    "etcdctl/user/add-stdin-empty": an_empty_password_is_warned_of,
 }
 
 
