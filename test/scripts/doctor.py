@@ -128,7 +128,7 @@ def space_runs_out_and_is_freed(folder, variable):
 
     def fill_until(condition):
         def step():
-            m.ctl("put", "big", check=False, input="x" * 200000)
+            m.ctl("put", "big", check=False, input=os.urandom(100000).hex())
             return condition()
         until(step, "the store fills")
     fill_until(lambda: "NOSPACE" in m.ctl("alarm", "list"))
