@@ -124,11 +124,12 @@ def wrong_endpoints(folder):
 
 
 def space_runs_out_and_is_freed(folder, variable):
-    m = Member(folder, "--quota-backend-bytes=4000000", program=server(variable)).start()
+    m = Member(folder, "--quota-backend-bytes=4000000", program=server(variable),
+               env={"ETCD_STORE_COMPRESSION": "none"}).start()
 
     def fill_until(condition):
         def step():
-            m.ctl("put", "big", check=False, input=os.urandom(100000).hex())
+            m.ctl("put", "big", check=False, input="x" * 200000)
             return condition()
         until(step, "the store fills")
     fill_until(lambda: "NOSPACE" in m.ctl("alarm", "list"))
