@@ -146,7 +146,9 @@ int backend__get(struct backend_read *r, enum table t, struct bytes key, struct 
     return rc;
 }
 
-int backend__get_brief(struct backend_read *r, struct bytes key, struct backend_brief *out)
+int backend__get_brief(struct backend_read *r, struct bytes key, enum backend_need need,
+                       struct backend_brief *out)
 {
-    return look_up(r, TABLE_KEY, key, ROW_WANT_BRIEF, out);
+    return look_up(r, TABLE_KEY, key,
+                   need == BACKEND_NEED_LENGTH ? ROW_WANT_LENGTH : ROW_WANT_BRIEF, out);
 }

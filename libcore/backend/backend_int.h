@@ -150,7 +150,8 @@ int backend__without_readers(struct backend_lmdb *b, unsigned wait_ms,
 int backend__read_begin(void *arg, struct backend_read **out, struct errmsg *em);
 void backend__read_end(struct backend_read *r);
 int backend__get(struct backend_read *r, enum table t, struct bytes key, struct bytes *value);
-int backend__get_brief(struct backend_read *r, struct bytes key, struct backend_brief *out);
+int backend__get_brief(struct backend_read *r, struct bytes key, enum backend_need need,
+                       struct backend_brief *out);
 const char *backend__fault(struct backend_read *r);
 /* Notes damage in the transaction, and reports it to the store's owner. */
 void backend__read_damaged(struct backend_read *r, const char *what);

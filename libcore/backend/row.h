@@ -139,6 +139,7 @@ enum row_want {
     ROW_WANT_VERIFIED,   /* verifies every record, and gives the brief value */
     ROW_WANT_BRIEF,      /* gives the brief value as soon as it is complete */
     ROW_WANT_FIRST_ONLY, /* gives only the length and the sum, from the first record */
+    ROW_WANT_LENGTH,     /* gives only the length, and does not verify a ROW_WHOLE revision */
 };
 
 struct row_reader {

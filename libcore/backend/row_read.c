@@ -1,6 +1,7 @@
 /* Turns records into rows, and verifies them (backend/row.h). Every reader of a store comes here.
  *
- * No byte of a record is used before its checksum has passed, except to name the row in an error.
+ * No byte of a record is used before its checksum has passed, except to name the row in an error
+ * and for ROW_WANT_LENGTH.
  * The lengths in a head are checked all the same: the file may come from anywhere. */
 #include <inttypes.h>
 #include <stdio.h>
@@ -170,7 +171,7 @@ static int expand(struct row_reader *r, struct bytes body, struct bytes *out)
 /* Returns how much of the body the caller gets to see. */
 static size_t wanted_bytes(const struct row_reader *r)
 {
-    if (r->want == ROW_WANT_FIRST_ONLY) return 0;
+    if (r->want == ROW_WANT_FIRST_ONLY || r->want == ROW_WANT_LENGTH) return 0;
     if (r->want == ROW_WANT_VALUE) return r->head.body_bytes;
     return (size_t)r->head.front_bytes + r->head.back_bytes;
 }
@@ -247,6 +248,13 @@ int row_read(struct row_reader *r, struct record rec, struct row *out, struct er
     ASSERT(r->format == 1 || r->format == 2);
     if (r->format == 1) return in_place(rec.key, rec.bytes, 0, out);
     if (r->open) return add_piece(r, rec, out, em);
+    /* Only the first byte is touched: the rest of the record is seldom in the processor's cache. */
+    if (r->want == ROW_WANT_LENGTH && rec.bytes.len > ROW_TRAILER_BYTES &&
+        rec.bytes.len <= ROW_PAGE_ROOM && row_is_revision(r->table, rec.key) &&
+        rec.bytes.data[0] == KEY_FIELD_TAG) {
+        *out = (struct row){rec.key, {.whole_bytes = rec.bytes.len - ROW_TRAILER_BYTES}, 0};
+        return 1;
+    }
     struct verified v = {.kind = 0};
     const char *why = row_is_piece(r->table, rec.key) ? "the start of the row is missing"
                                                       : verify(r->table, rec, 0, &v);

@@ -45,6 +45,11 @@ struct backend_brief {
     bool in_place; /* `bytes` lacks nothing, and is valid as long as values of other tables are */
 };
 
+enum backend_need {
+    BACKEND_NEED_FIELDS, /* all but the value */
+    BACKEND_NEED_LENGTH /* only `whole_bytes`, which may be unverified: for a caller that reads the row later */
+};
+
 static inline struct backend_brief backend_brief_of(struct bytes whole)
 {
     return (struct backend_brief){.bytes = whole, .whole_bytes = whole.len, .in_place = true};
@@ -86,7 +91,8 @@ struct backend {
     int (*size)(void *arg, struct backend_size *out); /* any thread; of the last committed state */
 
     /* --- optional, may be NULL: call them through the functions below --- */
-    int (*get_brief)(struct backend_read *r, struct bytes key, struct backend_brief *out);
+    int (*get_brief)(struct backend_read *r, struct bytes key, enum backend_need need,
+                     struct backend_brief *out);
     void (*cursor_brief)(struct backend_cursor *c, const struct backend_brief **current);
     const char *(*fault)(struct backend_read *r);
     void *arg;
@@ -94,7 +100,7 @@ struct backend {
 
 /* Like get() on TABLE_KEY, but decompresses nothing. */
 int backend_get_brief(const struct backend *b, struct backend_read *r, struct bytes key,
-                      struct backend_brief *out);
+                      enum backend_need need, struct backend_brief *out);
 
 /* Lets a cursor that has not moved yet give brief values. Returns where it describes the row that it
  * gave last, valid until it is closed, or NULL if its values are always whole. */

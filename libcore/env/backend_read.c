@@ -5,9 +5,9 @@
 #include "base/err.h"
 
 int backend_get_brief(const struct backend *b, struct backend_read *r, struct bytes key,
-                      struct backend_brief *out)
+                      enum backend_need need, struct backend_brief *out)
 {
-    if (b->get_brief != NULL) return b->get_brief(r, key, out);
+    if (b->get_brief != NULL) return b->get_brief(r, key, need, out);
     struct bytes whole = BYTES_EMPTY;
     int rc = b->get(r, TABLE_KEY, key, &whole);
     if (rc == 0) *out = backend_brief_of(whole);

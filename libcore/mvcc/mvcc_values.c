@@ -84,7 +84,7 @@ int mvcc__values_load(struct mvcc_values *s, const struct mvcc_row *rows, size_t
     ASSERT(i < s->count);
     struct backend_brief brief;
     struct bytes value = BYTES_EMPTY;
-    int rc = mvcc_view_brief(s->v, &rows[i], &brief, em);
+    int rc = mvcc_view_brief(s->v, &rows[i], BACKEND_NEED_FIELDS, &brief, em);
     if (rc < 0) return rc;
     rc = brief.in_place ? value_in(brief.bytes, &rows[i], &value, em)
                         : read_value(s, &rows[i], &value, em);

@@ -267,8 +267,8 @@ int mvcc_view_kv(struct mvcc_view *v, const struct mvcc_row *row, struct bytes *
     return 0;
 }
 
-int mvcc_view_brief(struct mvcc_view *v, const struct mvcc_row *row, struct backend_brief *out,
-                    struct errmsg *em)
+int mvcc_view_brief(struct mvcc_view *v, const struct mvcc_row *row, enum backend_need need,
+                    struct backend_brief *out, struct errmsg *em)
 {
     ASSERT(!v->suspended);
     uint8_t key[REV_KEY_TOMB_BYTES];
@@ -281,7 +281,7 @@ int mvcc_view_brief(struct mvcc_view *v, const struct mvcc_row *row, struct back
     int rc = mvcc__view_begin_read(v, em);
     if (rc < 0) return rc;
     const struct backend *b = v->m->backend;
-    rc = backend_get_brief(b, v->read, mvcc__rev_key(row->mod, row->sub, false, key), out);
+    rc = backend_get_brief(b, v->read, mvcc__rev_key(row->mod, row->sub, false, key), need, out);
     return rc < 0 ? row_failed(b, v->read, row, rc, em) : 0;
 }
 

@@ -63,8 +63,8 @@ int mvcc_view_kv(struct mvcc_view *v, const struct mvcc_row *row, struct bytes *
 
 /* The same without decompression, for callers that need the length or any field but the value. If `in_place`, the span is valid
  * until rest, suspend or close. */
-int mvcc_view_brief(struct mvcc_view *v, const struct mvcc_row *row, struct backend_brief *out,
-                    struct errmsg *em);
+int mvcc_view_brief(struct mvcc_view *v, const struct mvcc_row *row, enum backend_need need,
+                    struct backend_brief *out, struct errmsg *em);
 
 /* Splits a KeyValue for keys_only: `*head` is all before the value, `*lease` the field behind it (may be empty).
  * Errors: E_CORRUPT. */

@@ -170,7 +170,8 @@ int rpc__row_shown(struct mvcc_view *v, const struct mvcc_row *row, struct rpc_s
     struct bytes tail = BYTES_EMPTY;
     *lease = BYTES_EMPTY;
     if (!how.keys_only && !how.length_only) return mvcc_view_kv(v, row, head, NULL);
-    int rc = mvcc_view_brief(v, row, &brief, NULL);
+    int rc = mvcc_view_brief(v, row, how.keys_only ? BACKEND_NEED_FIELDS : BACKEND_NEED_LENGTH,
+                             &brief, NULL);
     if (rc < 0) return rc;
     *head = (struct bytes){.data = NULL, .len = brief.whole_bytes};
     if (how.keys_only) rc = mvcc_kv_strip(brief.bytes, head, &tail);

@@ -150,7 +150,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     must(decode(&all, ROW_WANT_VALUE, &kv) == 1);
     edit(&all, bytes_of(data + EDITS_AT, size - EDITS_AT));
     if (seals) seal(&all);
-    for (int want = ROW_WANT_VALUE; want <= ROW_WANT_FIRST_ONLY; want++)
+    for (int want = ROW_WANT_VALUE; want <= ROW_WANT_LENGTH; want++)
         (void)decode(&all, (enum row_want)want, seals ? NULL : &kv);
     for (size_t i = 0; i < all.count; i++)
         free(all.of[i].data);

@@ -81,8 +81,14 @@ static void lengths_around_each_limit_come_back(void **state)
         put_one(&s, TABLE_KEY, revision(key, i + 1, 0), kv);
         struct backend_read *r = read_begin(&s);
         expect_row(&s, r, TABLE_KEY, bytes_of(key, sizeof key), kv);
-        assert_int_equal(backend_get_brief(&s.face, r, bytes_of(key, sizeof key), &brief), 0);
+        assert_int_equal(
+            backend_get_brief(&s.face, r, bytes_of(key, sizeof key), BACKEND_NEED_FIELDS, &brief),
+            0);
         expect_brief(&brief, kv);
+        assert_int_equal(
+            backend_get_brief(&s.face, r, bytes_of(key, sizeof key), BACKEND_NEED_LENGTH, &brief),
+            0);
+        assert_int_equal(brief.whole_bytes, kv.len);
         s.face.read_end(r);
     }
     store_reopen(&s);
@@ -105,7 +111,8 @@ static void a_key_longer_than_a_page_is_in_the_brief_value(void **state)
     store_reopen(&s);
     struct backend_read *r = read_begin(&s);
     expect_row(&s, r, TABLE_KEY, bytes_of(key, sizeof key), row);
-    assert_int_equal(backend_get_brief(&s.face, r, bytes_of(key, sizeof key), &brief), 0);
+    assert_int_equal(
+        backend_get_brief(&s.face, r, bytes_of(key, sizeof key), BACKEND_NEED_FIELDS, &brief), 0);
     expect_brief(&brief, row);
     s.face.read_end(r);
     store_deinit(&s);
