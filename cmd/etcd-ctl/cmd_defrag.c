@@ -69,10 +69,14 @@ static int defragment(struct ctl *ctl, const struct ctl_defrag_values *v, struct
     bool skip = status != CLI_OK;
     if (!skip && v->min_free_percent > 0)
         (void)check_free(ctl, c, *endpoint, v->min_free_percent, &skip, &why, &rc);
+    enum grpc_code code = GRPC_OK;
     if (!skip && rc == 0)
-        (void)ctl_call(ctl, c, &DEFRAGMENT, &request.base, &ctl->arena, &answer, &why, &rc);
+        code = ctl_try(ctl, c, &DEFRAGMENT, &request.base, &ctl->arena, &answer, &why, &rc);
     if (!skip && !ctl_skips_learner(ctl, v->cluster, *endpoint, rc)) {
-        if (rc < 0) ctl->cause_rc = rc;
+        if (rc < 0) {
+            ctl->cause_rc = rc;
+            ctl->cause_code = code;
+        }
         tell(ctl, *endpoint, (int64_t)(os_clock.mono_ns(os_clock.arg) - start_ns),
              rc < 0 ? why.text : NULL);
     }

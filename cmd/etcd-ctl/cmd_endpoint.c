@@ -88,8 +88,9 @@ static void *ask(struct ctl *ctl, const struct cli_call *call, struct bytes *end
     struct errmsg why = {""};
     int rc = 0;
     *status = ctl_dial(ctl, &(struct cli_words){endpoint, 1}, &c, em, &rc);
+    enum grpc_code code = GRPC_OK;
     if (*status == CLI_OK)
-        (void)ctl_call(ctl, c, q->rpc, q->request, &ctl->arena, &answer, &why, &rc);
+        code = ctl_try(ctl, c, q->rpc, q->request, &ctl->arena, &answer, &why, &rc);
     client_free(c);
     if (ctl_skips_learner(ctl, v->cluster, *endpoint, rc)) {
         ctl_forget_error(ctl, em);
@@ -97,6 +98,7 @@ static void *ask(struct ctl *ctl, const struct cli_call *call, struct bytes *end
     } else if (*status == CLI_OK && rc < 0) {
         ctl->cause = why;
         ctl->cause_rc = rc;
+        ctl->cause_code = code;
         cli_printf(&ctl->err, "Failed to get the %s of endpoint %s (", q->what,
                    cli_text(*endpoint));
         cli_put_visible(&ctl->err, bytes_str(why.text));
@@ -168,7 +170,8 @@ struct check {
     bool started;
     bool healthy;
     int64_t took_ns;
-    int rc;            /* of the request that has failed */
+    int rc; /* of the request that has failed */
+    enum grpc_code code;
     struct errmsg why; /* "" when healthy */
 };
 
@@ -213,14 +216,16 @@ static void check_with(struct check *k, struct client *c, struct arena *arena)
     int rc = 0;
     request.key = (ProtobufCBinaryData){sizeof key - 1, key};
     uint64_t start = os_clock.mono_ns(os_clock.arg);
-    int status = ctl_call(k->ctl, c, &ctl_rpc_range, &request.base, arena, &answer, &em, &rc);
+    enum grpc_code code =
+        ctl_try(k->ctl, c, &ctl_rpc_range, &request.base, arena, &answer, &em, &rc);
     k->took_ns = (int64_t)(os_clock.mono_ns(os_clock.arg) - start);
-    k->healthy = status == CLI_OK || rc == E_PERMISSION_DENIED;
+    k->healthy = rc == 0 || rc == E_PERMISSION_DENIED;
     if (rc == E_NOT_SUPPORTED_FOR_LEARNER) {
         k->healthy = check_learner(k, c, arena);
     } else if (!k->healthy) {
         k->why = em;
         k->rc = rc;
+        k->code = code;
     } else if (ctl_alarms(k->ctl, c, arena, &alarms, &em) != CLI_OK) {
         k->healthy = false;
         errmsg_set(&k->why, "Unable to fetch the alarm list");
@@ -277,6 +282,7 @@ static int ctl_endpoint_health(void *arg, struct cli_call *call, struct errmsg *
         if (k->why.text[0] == '\0') continue;
         ctl->cause = k->why;
         ctl->cause_rc = k->rc;
+        ctl->cause_code = k->code;
     }
     status = cli_print_health(&ctl->printer, rows, count, &ctl->err, em);
     if (status != CLI_OK || ctl->cause.text[0] == '\0') return status;

@@ -55,8 +55,9 @@ struct ctl {
     bool quiet_connects;         /* the command reports failures to connect itself */
     /* The reason of a failure that the command has printed itself, for ctl_finish(). */
     struct errmsg cause;
-    int cause_rc;            /* of a request, or 0 */
-    struct ctl_error *error; /* written by whoever has the run's errmsg */
+    int cause_rc;              /* of a request, or 0 */
+    enum grpc_code cause_code; /* from ctl_try(), since `cause_rc` stands for several */
+    struct ctl_error *error;   /* written by whoever has the run's errmsg */
 };
 
 /* The headings of help. */
@@ -167,6 +168,12 @@ extern const struct ctl_rpc ctl_rpc_range, ctl_rpc_txn, ctl_rpc_status, ctl_rpc_
 int ctl_call(const struct ctl *ctl, struct client *c, const struct ctl_rpc *rpc,
              const ProtobufCMessage *request, struct arena *arena, ProtobufCMessage **answer,
              struct errmsg *em, int *rc);
+
+/* As ctl_call(), for a failure that does not end the run; any thread may call it. Returns the code
+ * of the server's status, which is GRPC_OK for a success and for an error of our own. */
+enum grpc_code ctl_try(const struct ctl *ctl, struct client *c, const struct ctl_rpc *rpc,
+                       const ProtobufCMessage *request, struct arena *arena,
+                       ProtobufCMessage **answer, struct errmsg *why, int *rc);
 
 /* As ctl_call(), for an encoded request. */
 int ctl_call_packed(const struct ctl *ctl, struct client *c, const struct ctl_rpc *rpc,

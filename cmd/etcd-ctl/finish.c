@@ -37,6 +37,17 @@ int ctl_fail(const struct ctl *ctl, int rc, const struct client_status *st, stru
     return CLI_ERROR;
 }
 
+enum grpc_code ctl_try(const struct ctl *ctl, struct client *c, const struct ctl_rpc *rpc,
+                       const ProtobufCMessage *request, struct arena *arena,
+                       ProtobufCMessage **answer, struct errmsg *why, int *rc)
+{
+    struct ctl_error error = {.em = why};
+    const struct ctl apart = {
+        .globals = ctl->globals, .timeout_given = ctl->timeout_given, .error = &error};
+    (void)ctl_call(&apart, c, rpc, request, arena, answer, why, rc);
+    return error.code;
+}
+
 int ctl_fail_as(const struct ctl *ctl, enum cli_exit status, int rc, struct errmsg *em)
 {
     keep_code(ctl, rc, err_grpc_code(rc), em);
@@ -83,6 +94,7 @@ int ctl_finish(struct ctl *ctl, int status, const char *text)
     if (status == CLI_OK || (*text == '\0' && *cause == '\0')) return status;
     enum grpc_code code = own_code(status);
     struct ctl_error e = *ctl->error;
+    if (e.code == GRPC_OK) e = (struct ctl_error){.rc = ctl->cause_rc, .code = ctl->cause_code};
     if (e.code == GRPC_OK && ctl->cause_rc != E_PROTO)
         e = (struct ctl_error){.rc = ctl->cause_rc, .code = err_grpc_code(ctl->cause_rc)};
     if (code == GRPC_UNKNOWN && e.code != GRPC_OK) {

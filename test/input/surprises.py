@@ -121,12 +121,17 @@ def respond_with_status(listener, code, text):
 
 
 def an_exit_code_follows_the_servers_status(_):
-    for code, text, status in (("4", "too slow", 2), ("9", "etcdserver: permission denied", 1)):
+    put = ("put", "k", "v")
+    for code, text, status, command in (
+        ("4", "too slow", 2, put), ("9", "etcdserver: permission denied", 1, put),
+        ("7", "a proxy's rule", 7, ("endpoint", "status")),
+        ("7", "a proxy's rule", 7, ("endpoint", "health")), ("7", "a proxy's rule", 7, ("defrag",)),
+    ):
         with socket.create_server(("127.0.0.1", free_port())) as listener:
             server = threading.Thread(target=respond_with_status, args=(listener, code, text))
             server.start()
             done = run("etcd-ctl", f"--endpoints=127.0.0.1:{listener.getsockname()[1]}", *PATIENT,
-                       "--strict-exit", "put", "k", "v")
+                       "--strict-exit", *command)
             server.join()
         fails(done, status, text)
 
