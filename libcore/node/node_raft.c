@@ -338,6 +338,7 @@ int node_raft_tick(struct node_raft *n, int64_t now_ns)
     node__transfers_tick(n);
     node__election_tick(n);
     node__log_step(n);
+    node__early_tick(n);
     node__waiting_tick(n, first);
     node__reads_tick(n);
     return rc;
@@ -389,7 +390,7 @@ static bool commits_part_of_bootstrap(const struct node_raft *n, const struct ra
     return raft_term_of(n->core, index) == 1;
 }
 
-int node_raft_message(struct node_raft *n, const struct raft_message *m)
+static int step_message(struct node_raft *n, const struct raft_message *m)
 {
     ASSERT(m != NULL);
     /* A snapshot comes with its database, through node_raft_snapshot(). */
@@ -398,6 +399,7 @@ int node_raft_message(struct node_raft *n, const struct raft_message *m)
     node__condition_hear(n, m);
     if (n->disk_full && needs_disk(m)) return 0;
     if (m->type == RAFT_MSG_APP && !node__log_admits(n, m)) return 0;
+    if (m->type == RAFT_MSG_APP) node__early_keep(n, m);
     if (m->type == RAFT_MSG_PROP) return node__forwarded_proposal(n, m);
     if (m->type == RAFT_MSG_TIMEOUT_NOW && n->leaving) return 0;
     if (commits_part_of_bootstrap(n, m)) {
@@ -409,6 +411,18 @@ int node_raft_message(struct node_raft *n, const struct raft_message *m)
     if (rc == 0) node__removal_hear(n, m);
     if (rc == E_INVAL && m->type == RAFT_MSG_HEARTBEAT) check_heartbeat(n, m);
     return rc;
+}
+
+int node_raft_message(struct node_raft *n, const struct raft_message *m)
+{
+    struct raft_message early;
+    int rc = step_message(n, m);
+    if (rc < 0 || m->type != RAFT_MSG_APP) return rc;
+    while (node__early_take(n, &early)) {
+        (void)step_message(n, &early); /* the leader repeats what fails */
+        raft_message_deinit(&early, n->alloc);
+    }
+    return 0;
 }
 
 void node_raft_unreachable(struct node_raft *n, raft_id id)
@@ -618,6 +632,7 @@ void node_raft_free(struct node_raft *n)
     alloc_free(n->alloc, n->out, n->out_at.cap * sizeof *n->out);
     alloc_free(n->alloc, n->waiting, n->waiting_at.cap * sizeof *n->waiting);
     alloc_free(n->alloc, n->tickets, n->ticket_at.cap * sizeof *n->tickets);
+    node__early_clear(n);
     raft_free(n->core);
     alloc_free(n->alloc, n, sizeof *n);
 }

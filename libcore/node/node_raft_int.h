@@ -66,6 +66,14 @@ struct node__suspicion {
     uint64_t wary_ticks; /* left in which no report is believed at once */
 };
 
+/* Appends beyond the end of the log, each directly below the one before it. */
+struct node__early {
+    struct raft_message *appends;
+    struct node__window at;
+    size_t bytes;
+    int64_t kept_ns; /* when the last one came */
+};
+
 struct node_raft {
     struct node_raft_opts opts;
     const struct alloc *alloc;
@@ -99,6 +107,7 @@ struct node_raft {
     raft_index offered_index; /* of the snapshot that raft knows of */
     int64_t catch_up_until_ns;
     struct node__transfers transfers;
+    struct node__early early;
 
     /* Leadership (node_raft_lead.c). */
     struct list moves; /* waiters of MoveLeader */
@@ -168,6 +177,13 @@ void node__log_applied(struct node_raft *n);
 bool node__log_admits(struct node_raft *n, const struct raft_message *m);
 void node__log_conf_change(struct node_raft *n, const struct node_to_raft *note);
 void node__log_step(struct node_raft *n);
+
+/* Early appends. Keeps a copy of `m` if the log does not reach it. */
+void node__early_keep(struct node_raft *n, const struct raft_message *m);
+/* Gives the next one that the log reaches now, or returns false. */
+bool node__early_take(struct node_raft *n, struct raft_message *out);
+void node__early_tick(struct node_raft *n);
+void node__early_clear(struct node_raft *n);
 
 /* Leadership. `out` holds NODE__FOLLOWERS_MAX items. */
 bool node__is_voter(const struct node_raft *n, raft_id id);

@@ -366,6 +366,42 @@ static void a_snapshots_database_must_not_be_older_than_its_message(void **state
     cluster_end();
 }
 
+/* Returns how many entries a follower has taken of `count`, sent one by one from the last. */
+static raft_index taken_in_reverse(size_t count, size_t entry_bytes, int ticks_before_first)
+{
+    struct peer *first = begin(10000, 5000);
+    struct peer *follower = other(first, 0);
+    struct raft_status before;
+    struct raft_status after;
+    struct rcbuf *data = rcbuf_new(&follower->w.heap.alloc, entry_bytes);
+    raft_status(node_raft_core(follower->w.raft), &before);
+    for (size_t i = count; i > 0; i--) {
+        struct raft_entry e = {before.hard_state.term, before.last + i, RAFT_ENTRY_NORMAL, data};
+        const struct raft_message m = {.type = RAFT_MSG_APP,
+                                       .from = first->w.id,
+                                       .to = follower->w.id,
+                                       .term = e.term,
+                                       .log_term = e.term,
+                                       .index = e.index - 1,
+                                       .entries = &e,
+                                       .entry_count = 1};
+        if (i == 1) ticks(ticks_before_first);
+        assert_int_equal(node_raft_message(follower->w.raft, &m), 0);
+    }
+    raft_status(node_raft_core(follower->w.raft), &after);
+    rcbuf_unref(data);
+    cluster_end();
+    return after.last - before.last;
+}
+
+static void appends_in_reverse_order_are_taken_within_bounds(void **state)
+{
+    assert_int_equal(taken_in_reverse(20, 10, 0), 20);
+    assert_int_equal(taken_in_reverse(600, 10, 0), 513);
+    assert_int_equal(taken_in_reverse(100, 1 << 20, 0), 64);
+    assert_int_equal(taken_in_reverse(20, 10, 10 * ELECTION_TICKS), 1);
+}
+
 static void a_member_that_has_lost_entries_stops(void **state)
 {
     struct peer *first = begin(10000, 5000);
@@ -555,6 +591,7 @@ int main(void)
         cmocka_unit_test(an_install_cancels_a_defragmentation_and_waits_for_its_end),
         cmocka_unit_test(an_installed_snapshot_is_passed_on_instead_of_older_entries),
         cmocka_unit_test(a_snapshots_database_must_not_be_older_than_its_message),
+        cmocka_unit_test(appends_in_reverse_order_are_taken_within_bounds),
         cmocka_unit_test(a_member_that_has_lost_entries_stops),
         cmocka_unit_test(the_cluster_version_rises_to_the_lowest_server_version),
         cmocka_unit_test(a_downgrade_lowers_the_version_after_a_snapshot),
