@@ -85,16 +85,17 @@ bool node_never_started(const struct node_disk_state *disk)
 }
 
 /* A store is committed only above synced entries, so another term means that the files do not
- * belong together. The entry in the WAL would be taken for committed, and sent to others. */
+ * belong together. The entry in the WAL would be taken for committed, and sent to others. If the
+ * WAL itself says that it is committed, it is right: upstream's tools can leave another term. */
 static int check_term(const struct node_disk_state *disk, struct errmsg *em)
 {
     raft_index k = disk->consistent_index;
-    if (disk->consistent_term == 0 || k == 0 || k < disk->snapshot_index) return 0;
+    if (disk->consistent_term == 0 || k <= disk->hard_state.commit || k < disk->snapshot_index)
+        return 0;
     size_t count = (size_t)(k - disk->snapshot_index);
     ASSERT(count <= disk->entry_count);
     raft_term term = count == 0 ? disk->snapshot_term : disk->entries[count - 1].term;
-    /* Term 1 is that of a restore, and etcd 3.4's leaves the backup's term in the store. */
-    if (term == disk->consistent_term || term == 1) return 0;
+    if (term == disk->consistent_term) return 0;
     errmsg_set(em,
                "the store has applied index %" PRIu64 " of term %" PRIu64
                " but the write-ahead log has term %" PRIu64

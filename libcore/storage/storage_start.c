@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "base/err.h"
+#include "node/node_version.h"
 #include "pb/raftpb.h"
 #include "wal/wal_fs.h"
 
@@ -146,6 +147,13 @@ int storage_create_wal(struct storage_start *st, uint64_t member_id, uint64_t cl
 
 /* --- the node --------------------------------------------------------------------------------- */
 
+/* etcd 3.4 never writes the term, and keeps the one in a later version's backup or snapshot. */
+static raft_term term_of_store(const struct storage_state *state)
+{
+    node_version cluster = node_version_parse(membership_version(state->members));
+    return cluster == NODE_VERSION(3, 4) ? 0 : state->consistent_term;
+}
+
 static struct node_disk_state disk_state(const struct storage_start *st,
                                          const struct storage_state *state)
 {
@@ -155,7 +163,7 @@ static struct node_disk_state disk_state(const struct storage_start *st,
                                     .entries = st->contents.entries,
                                     .entry_count = st->contents.entry_count,
                                     .consistent_index = state->consistent_index,
-                                    .consistent_term = state->consistent_term};
+                                    .consistent_term = term_of_store(state)};
 }
 
 bool storage_is_fresh(const struct storage_start *st, const struct storage_state *state)

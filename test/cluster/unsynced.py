@@ -3,12 +3,13 @@ import contextlib
 import importlib
 import os
 import random
+import signal
 import statistics
 import subprocess
 import sys
 import time
 
-from cluster import QUICK_ELECTIONS, Cluster
+from cluster import QUICK_ELECTIONS, Cluster, last_release, upstream
 from harness import BIN, LONG, ROOT, expect, fresh_seed, until
 from removal import wal_holds
 from workload import Workload
@@ -92,6 +93,41 @@ def an_overwritten_entry_is_not_taken_for_committed(folder):
     cluster.expect_equal_hashes()
 
 
+def the_last_release_opens_what_a_power_loss_leaves(folder):
+    cluster, disks = start_with_disks(folder, "--store-format=1", "--snapshot-count=10",
+                                      "--backend-batch-limit=1", traced=True)
+    member = cluster.leader()
+    for number in range(30):
+        if number == 15:
+            disks[member].slow(1500)
+        member.insist("put", f"k{number}", "v")
+    disks[member].lose_power()
+    member.program, member.flags = last_release(), ()
+    cluster.start().expect_equal_hashes()
+
+
+def a_term_that_etcd_34_left_in_the_store_is_ignored(folder, signum):
+    """It keeps the term of a newer version's backup, whatever it applies later."""
+    cluster = Cluster(folder, *QUICK_ELECTIONS, size=1)
+    member, backup = cluster[0], folder + "/backup"
+    ours = member.program
+    for _ in range(4):
+        member.start().stop()
+    member.start().ctl("snapshot", "save", backup)
+    member.stop()
+    member.data += "-restored"
+    subprocess.run(["etcdctl", "snapshot", "restore", backup, f"--data-dir={member.data}",
+                    f"--name={member.name}", f"--initial-cluster={cluster.initial_cluster()}",
+                    f"--initial-advertise-peer-urls={member.peer_url}"],
+                   check=True, capture_output=True)
+    member.program = upstream("ETCD_34")
+    member.spawn().insist("put", "a", "1")
+    member.ctl("snapshot", "save", backup)  # commits its store
+    member.stop(signum)
+    member.program = ours
+    expect(member.start().ctl("get", "a"), "a\n1\n")
+
+
 def power_losses_lose_nothing(folder, rounds):
     """One WAL is slow; then that member, one more or all three lose power under load."""
     seed = int(fresh_seed()) if LONG else 1
@@ -143,3 +179,8 @@ def register(tap):
     tap.case(f"unsynced: {rounds} power losses under load", power_losses_lose_nothing, rounds)
     tap.long_case("unsynced: the median with syncs of 400 ms",
                   the_median_is_as_without_the_slow_disk)
+    tap.long_case("unsynced: the last release opens what a power loss leaves",
+                  the_last_release_opens_what_a_power_loss_leaves)
+    for signum in (signal.SIGTERM, signal.SIGKILL):
+        tap.long_case(f"unsynced: a term that etcd 3.4 left is ignored, after {signum.name}",
+                      a_term_that_etcd_34_left_in_the_store_is_ignored, signum)

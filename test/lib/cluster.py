@@ -34,6 +34,13 @@ def upstream(variable="ETCD_PEER"):
     return os.environ[variable]
 
 
+def last_release():
+    """Returns the path of the server of our latest release, or skips the case."""
+    if not os.environ.get("RELEASES"):
+        raise harness.Skip("RELEASES does not name the programs of earlier releases")
+    return os.path.join(os.environ["RELEASES"].split()[-1], "etcd-server")
+
+
 def flavour(suffix):
     """Returns the server of another build: "address-undefined", "thread" or "failpoints"."""
     build = os.path.dirname(BIN)

@@ -119,12 +119,13 @@ static void a_disk_that_is_short_of_space_is_waited_for(void **state)
     cluster_end();
 }
 
-static int restore_at(raft_term snapshot_term, raft_index index, raft_term term, struct errmsg *em)
+static int restore_at(raft_index commit, raft_index index, raft_term term, struct errmsg *em)
 {
     const struct raft_entry entries[] = {{.term = 2, .index = 6}, {.term = 3, .index = 7}};
     const struct raft_conf_state conf = {.voters = {1}, .voter_count = 1};
-    const struct node_disk_state disk = {.snapshot_index = 5,
-                                         .snapshot_term = snapshot_term,
+    const struct node_disk_state disk = {.hard_state = {.term = 3, .commit = commit},
+                                         .snapshot_index = 5,
+                                         .snapshot_term = 2,
                                          .entries = entries,
                                          .entry_count = 2,
                                          .consistent_index = index,
@@ -138,7 +139,7 @@ static void a_start_compares_the_term_of_the_stores_last_entry(void **state)
 {
     struct errmsg em = {""};
     assert_int_equal(restore_at(2, 5, 2, &em), 0);
-    assert_int_equal(restore_at(1, 5, 9, &em), 0); /* restored by etcd 3.4 */
+    assert_int_equal(restore_at(6, 6, 9, &em), 0); /* the WAL knows its entry to be committed */
     assert_int_equal(restore_at(2, 7, 3, &em), 0);
     assert_int_equal(restore_at(2, 7, 0, &em), 0); /* a store of etcd 3.4 has no term */
     assert_int_equal(restore_at(2, 5, 3, &em), E_CORRUPT);
