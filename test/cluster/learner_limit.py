@@ -3,12 +3,16 @@ import concurrent.futures
 import http.client
 import json
 
-from cluster import Cluster, upstream
-from harness import expect, expect_in, until
+from cluster import Cluster, last_release, upstream
+from harness import DEADLINE_S, expect, expect_in, until
 from ports import free_port
 from removal import LAX, wal_holds
 
 TOO_MANY = "too many learner members"
+
+
+def server_of(variable):
+    return last_release() if variable == "RELEASES" else variable and upstream(variable)
 
 
 def listed(member):
@@ -45,7 +49,7 @@ def add_learner(cluster, *flags, port=None):
 
 
 def refuse_raise_and_add_again(folder, variable=None):
-    cluster = Cluster(folder, LAX, programs=[variable and upstream(variable)]).start()
+    cluster = Cluster(folder, LAX, programs=[server_of(variable)]).start()
     add_learner(cluster).start()
     port = free_port()
     expect_in(TOO_MANY, add_learner(cluster, port=port))
@@ -58,7 +62,7 @@ def refuse_raise_and_add_again(folder, variable=None):
 
 def a_joiner_with_a_lower_limit(folder, variable=None):
     """Two learners at a time, of which the second is gone when the joiner reads the log."""
-    cluster = Cluster(folder, LAX, programs=[variable and upstream(variable)])
+    cluster = Cluster(folder, LAX, programs=[server_of(variable)])
     cluster[0].flags += ("--max-learners=2",)
     cluster.start()
     first = add_learner(cluster).start()
@@ -69,6 +73,25 @@ def a_joiner_with_a_lower_limit(folder, variable=None):
     cluster.members.remove(second)
     add_learner(cluster).start()
     expect_equal_lists(cluster)
+
+
+def a_member_that_missed_a_learner_names_the_flag(folder):
+    """It has refused the learner under an earlier release, by a lower limit than the leader's."""
+    cluster = Cluster(folder, LAX, programs=[last_release()] * 3)
+    for member in cluster[:2]:
+        member.flags += ("--max-learners=2",)
+    cluster.start().make_leader(cluster[0])
+    missed = cluster[2]
+    add_learner(cluster).start()
+    second = add_learner(cluster, "--max-learners=2")
+    missed.insist("put", "a", "1")
+    missed.stop()
+    missed.program = second.program
+    missed.start()
+    second.start()
+    expect(missed.child.wait(DEADLINE_S), 1)
+    expect_in("--max-learners", missed.log().splitlines()[-1])
+    cluster[0].insist("put", "a", "2")
 
 
 def post(link, path, **request):
@@ -96,7 +119,9 @@ def register(tap):
     for name, case in (("refused, raised and added again", refuse_raise_and_add_again),
                        ("a joiner with a lower limit", a_joiner_with_a_lower_limit)):
         tap.case(f"learner limit: {name}", case)
-        for variable in ("ETCD_PEER", "ETCD_36"):
+        for variable in ("ETCD_PEER", "ETCD_36", "RELEASES"):
             tap.long_case(f"learner limit: {name}, led by {variable}", case, variable)
+    tap.long_case("learner limit: a member that missed a learner names the flag",
+                  a_member_that_missed_a_learner_names_the_flag)
     tap.long_case("learner: its revision is never in the voter's future",
                   a_learners_revision_is_never_in_the_voters_future)
