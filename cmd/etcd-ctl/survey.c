@@ -18,6 +18,7 @@ void probe_update_status(struct probe *p)
 {
     Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
     request.uncompressedsize = true;
+    request.allreasons = true;
     ProtobufCMessage *answer = NULL;
     if (ctl_call(p->ctl, p->client, &ctl_rpc_status, &request.base, &p->arena, &answer, &p->why,
                  &p->rc) != CLI_OK) {

@@ -155,12 +155,13 @@ static int alarm_texts(struct rpc_call *c, struct arena *a, char **errors, size_
     return rc;
 }
 
-static int reason_texts(struct node_condition condition, struct arena *a, char **errors,
+/* Tools take a member with any error for unhealthy, and a slow one is not. */
+static int reason_texts(struct node_condition condition, bool all, struct arena *a, char **errors,
                         size_t *count)
 {
     for (enum node_reason r = 0; r < NODE_REASONS; r++) {
         char line[64];
-        if (!node_has_reason(condition, r)) continue;
+        if (!node_has_reason(condition, r) || (node_reason_row(r)->check == NULL && !all)) continue;
         (void)snprintf(line, sizeof line, NODE_REASON_PREFIX "%s", node_reason_row(r)->name);
         errors[*count] = text_of(a, bytes_str(line));
         if (errors[(*count)++] == NULL) return E_NOMEM;
@@ -211,7 +212,7 @@ void rpc__status(struct rpc_call *c, struct bytes msg)
     if (s.leader == 0) errors[out.n_errors++] = (char *)(uintptr_t)err_text(E_NO_LEADER);
     struct membership *members = m->members(m->arg);
     int rc = fill_downgrade(members, a, &downgrade);
-    if (rc == 0) rc = reason_texts(s.condition, a, errors, &out.n_errors);
+    if (rc == 0) rc = reason_texts(s.condition, q->allreasons, a, errors, &out.n_errors);
     if (rc == 0) rc = alarm_texts(c, a, errors, &out.n_errors);
     membership_unref(members);
     if (rc < 0) {

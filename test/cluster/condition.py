@@ -4,11 +4,12 @@ import contextlib
 import json
 import os
 import random
+import signal
 import subprocess
 import sys
 import time
 
-from cluster import QUICK_ELECTIONS, Cluster, upstream
+from cluster import QUICK_ELECTIONS, Cluster, last_release, upstream
 from harness import BIN, ROOT, expect, expect_in, until
 from peer_port import ask
 
@@ -65,6 +66,12 @@ def put(member, key):
         until(attempt, f"a put through {member}")
 
 
+def findings(through):
+    done = through.ctl("doctor", "-w", "json", check=False)
+    return [(f["check"], f["severity"], f.get("member"))
+            for f in json.loads(done.stdout)["findings"]]
+
+
 def expect_reported(cluster, member, reason):
     until(lambda: reason in reasons(member), f"{member} reports {reason}")
     expect(member.metric(f'etcd_server_condition{{reason="{reason}"}}'), 1)
@@ -72,12 +79,8 @@ def expect_reported(cluster, member, reason):
                            if line["reason"] == reason], "its log line")
     expect(paths[0], member.data + "/member/snap/db" if reason != "wal_hung" else
            member.data + "/member/wal")
-
-    def findings():
-        done = cluster.others(member)[0].ctl("doctor", "-w", "json", check=False)
-        return [(f["check"], f["severity"], f.get("member"))
-                for f in json.loads(done.stdout)["findings"]]
-    until(lambda: ("condition", "broken", member.name) in findings(), "doctor's finding")
+    until(lambda: ("condition", "broken", member.name) in findings(cluster.others(member)[0]),
+          "doctor's finding")
 
 
 def expect_returns(cluster, member):
@@ -141,9 +144,8 @@ def a_disk_that_another_program_fills(folder, role, programs=None):
         filler = fill_under(full, path)
         until(lambda: "disk_full" in reasons(full), "it steps aside")
         leader = another_leader(cluster, full)
-        # Upstream 3.7.1 sends a backlog in reverse order, which takes quadratic time.
         for i in range(200):
-            leader.ctl("put", f"k{i % 10}", input=MEGABYTE[:300000] if programs else MEGABYTE)
+            leader.ctl("put", f"k{i % 10}", input=MEGABYTE)
             fill(path)
         until(lambda: ASIDE[1] in full.http("/health?exclude=NOSPACE")[2], "it does not serve")
         expect(leader.insist("alarm", "list"), "")
@@ -151,6 +153,52 @@ def a_disk_that_another_program_fills(folder, role, programs=None):
         subprocess.run(["mount", "-o", "remount,size=1g", path], check=True)
         expect_returns(cluster, full)
         until(lambda: full.status()["header"]["revision"] == 201, "it has caught up")
+
+
+def a_disk_fills_while_a_commit_is_held(folder, stops):
+    """The member has applied entries for which its WAL then finds no space."""
+    cluster = Cluster(folder)
+    full, leader = with_shim(cluster[0]), cluster[1]
+    with volume(folder, "tmpfs", 200) as path:
+        full.data = path + "/data"
+        cluster.start().make_leader(leader)
+        for _ in range(58):  # most of the segment that is allocated
+            leader.ctl("put", "k", input=MEGABYTE)
+        full.insist("get", "none")
+        with fault("hung-wal", full):
+            for _ in range(12):
+                leader.ctl("put", "k", input=MEGABYTE)
+            full.insist("get", "none")
+            filler = fill_under(full, path)
+        for _ in range(100):
+            leader.ctl("put", "k", input=MEGABYTE)
+            fill(path)
+        until(lambda: "the reserve is spent" in full.log(), "its WAL waits for space")
+        if stops:
+            expect(full.stop(), -signal.SIGTERM)
+        os.unlink(filler)
+        subprocess.run(["mount", "-o", "remount,size=1g", path], check=True)
+        expect_returns(cluster.start(), full)
+        cluster.expect_equal_hashes()
+
+
+def among_members_of_the_last_release(folder):
+    """They answer no report, and hear the commit index in every message of an election."""
+    cluster = start(folder, *QUICK_ELECTIONS, programs=[None, last_release(), last_release()])
+    ours = cluster[0]
+    for name, reason in (("full", "disk_full"), ("hung-store", "store_hung"),
+                         ("hung-wal", "wal_hung")):
+        cluster.make_leader(ours)
+        with fault(name, ours):
+            put(cluster[1], name)
+            until(lambda r=reason: r in reasons(ours), f"it reports {reason}")
+            put(another_leader(cluster, ours), "a")
+        expect_returns(cluster, ours)
+    for _ in range(4):
+        cluster.leader().kill()
+        put(cluster.leader(), "a")
+        cluster.start()
+    cluster.expect_equal_hashes()
 
 
 # --- hung ---
@@ -283,9 +331,12 @@ def a_slow_leader(folder):
 
     def after_a_write():
         put(cluster.others(slow)[0], "a")
-        return reasons(slow)
+        return slow.metric('etcd_server_condition{reason="disk_slow"}')
     with fault("slow-wal", slow):
-        until(lambda: "disk_slow" in after_a_write(), "it is slow")
+        until(after_a_write, "it is slow")
+        expect(reasons(slow), [], "a slow member has no error")
+        until(lambda: after_a_write() and ("condition", "warning", slow.name) in findings(slow),
+              "doctor's finding")
         another_leader(cluster, slow)
         expect(logged(slow, "this member steps aside")[0]["reason"], "disk_slow")
         until(lambda: slow.http("/readyz")[0] == 200, "it stays ready")
@@ -320,6 +371,10 @@ def register(tap):
     tap.case("condition: a learner's disk is low", a_low_disk, "a learner")
     tap.case("condition: two low disks raise the alarm", two_low_disks_raise_the_alarm)
     tap.case("condition: the leader's store hangs", the_leaders_store_hangs)
+    tap.long_case("condition: among members of the last release", among_members_of_the_last_release)
+    for stops, name in ((False, "it returns"), (True, "it stops on request")):
+        tap.long_case(f"condition: the disk fills while a commit is held; {name}",
+                      a_disk_fills_while_a_commit_is_held, stops)
     tap.long_case("condition: a follower's WAL hangs", a_followers_wal_hangs)
     tap.long_case("condition: the disk hangs at the end of a defragmentation",
                   the_disk_hangs_at_the_end_of_a_defragmentation)
