@@ -113,7 +113,7 @@ void node_apply_snapshot_done(struct node_apply *n, raft_index index, bool ok);
 void node_apply_flush(struct node_apply *n);
 
 /* Likewise, before the store is hashed or sent. The REPLY comes when all that is durable, or with
- * E_STOPPED. `waiter` is lent until then. */
+ * E_STOPPED, or E_STEPPED_ASIDE if it waits for a hung or full WAL. `waiter` is lent until then. */
 void node_apply_await_commit(struct node_apply *n, struct node_waiter *waiter);
 
 /* Completes an ASK_VERSIONS: `versions[i]` is the server version of member i of `asked`, or 0 if

@@ -120,10 +120,19 @@ static bool overtaken(const struct node_apply *n, const struct node_waiter *w)
 
 static void answer_waiting(struct node_apply *n, struct list *list, int error);
 
+/* Returns true if the open commit waits for a WAL that may never get there. */
+static bool commit_is_stuck(const struct node_apply *n, struct node_condition c)
+{
+    ASSERT(n->held_run == NULL || n->commit_open);
+    return n->held_run != NULL && (c.refuses || node_has_reason(c, NODE_WAL_HUNG));
+}
+
 void node__expire(struct node_apply *n)
 {
     ASSERT(n->timeout_ns > 0);
-    if (node_condition(n->opts.status).refuses) {
+    const struct node_condition condition = node_condition(n->opts.status);
+    if (commit_is_stuck(n, condition)) answer_waiting(n, &n->committing, E_STEPPED_ASIDE);
+    if (condition.refuses) {
         answer_waiting(n, &n->reads, E_STEPPED_ASIDE);
         answer_waiting(n, &n->limited, E_TIMEOUT); /* they were proposed, and may take effect */
     }

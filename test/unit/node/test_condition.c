@@ -253,6 +253,22 @@ static void a_hung_member_serves_while_it_keeps_up(void **state)
     cluster_end();
 }
 
+static void a_backup_does_not_wait_for_a_hung_wal(void **state)
+{
+    struct peer *hung = other(begin(), 0);
+    hung->disk_stuck = true;
+    sight(hung)->sync_ns = INT64_MAX;
+    put_many(hung, 1);
+    struct member_client *commit = member_maintain(&hung->w, node_apply_await_commit);
+    pass(ELECTION_TICKS);
+    assert_int_equal(commit->state, CLIENT_WAITS);
+    pass(2 * ELECTION_TICKS);
+    assert_int_equal(commit->error, E_STEPPED_ASIDE);
+    hung->disk_stuck = false;
+    pass(1);
+    cluster_end();
+}
+
 static void proposals_do_not_pile_up_at_a_hung_leader(void **state)
 {
     struct peer *first = begin();
@@ -399,6 +415,7 @@ int main(void)
         cmocka_unit_test(a_member_with_a_reason_campaigns_only_if_nobody_else_wins),
         cmocka_unit_test(apply_lag_alone_is_no_reason),
         cmocka_unit_test(a_hung_member_serves_while_it_keeps_up),
+        cmocka_unit_test(a_backup_does_not_wait_for_a_hung_wal),
         cmocka_unit_test(proposals_do_not_pile_up_at_a_hung_leader),
         cmocka_unit_test(one_low_disk_steps_aside_without_an_alarm),
         cmocka_unit_test(a_low_disk_raises_the_alarm_unless_the_others_are_ample),
