@@ -43,13 +43,17 @@ static struct node_disk_calls calls_of(const struct server *s, const struct disk
 static void tell_disks(struct server *s)
 {
     const struct space *sp = &s->space;
-    const struct node_disks disks = {.wal = calls_of(s, &s->wal.calls),
-                                     .store = calls_of(s, &s->store.calls),
-                                     .room = atomic_load(&sp->room),
-                                     .ample = atomic_load(&sp->ample),
-                                     .lent = atomic_load(&sp->lent),
-                                     .wal_stalled = atomic_load(&sp->wal_stalled),
-                                     .store_stalled = atomic_load(&sp->store_stalled)};
+    struct node_disks disks = {.wal = calls_of(s, &s->wal.calls),
+                               .store = calls_of(s, &s->store.calls),
+                               .room = atomic_load(&sp->room),
+                               .ample = atomic_load(&sp->ample),
+                               .lent = atomic_load(&sp->lent),
+                               .wal_stalled = atomic_load(&sp->wal_stalled),
+                               .store_stalled = atomic_load(&sp->store_stalled)};
+    /* The WAL's thread resizes the ballast, but that is on the store's disk. */
+    int64_t resize_ns = sp->same_disk ? 0 : server__disk_running_ns(s, &sp->resizes);
+    if (resize_ns > 0) disks.wal.running_ns = 0;
+    if (resize_ns > disks.store.running_ns) disks.store.running_ns = resize_ns;
     node_raft_disks(s->raft.node, &disks);
 }
 

@@ -23,6 +23,7 @@
 #include "node/node_space.h"
 #include "os/thread.h"
 #include "rpc/rpc.h"
+#include "server/count.h"
 #include "snap/datadir.h"
 
 struct server;
@@ -53,6 +54,7 @@ struct space {
     uint64_t written_bytes; /* since the last measurement */
     uint64_t measured_ns, ballast_needed_ns, snapshot_asked_ns;
     struct space_backlog backlog;
+    struct disk_calls resizes; /* of the ballast */
 
     _Atomic uint64_t ballast_bytes, wal_room;
     _Atomic int64_t room;     /* for growth, as last measured */

@@ -37,8 +37,10 @@ static int64_t backlog_bytes(const struct server *s)
 static bool resize_ballast(struct server *s, int64_t bytes)
 {
     if (bytes < 0) bytes = 0;
-    if (backend_ballast_resize(s->disk, s->space.ballast_path, (uint64_t)bytes, NULL) < 0)
-        return false;
+    server__disk_enter(s, &s->space.resizes);
+    int rc = backend_ballast_resize(s->disk, s->space.ballast_path, (uint64_t)bytes, NULL);
+    server__disk_leave(&s->space.resizes);
+    if (rc < 0) return false;
     atomic_store(&s->space.ballast_bytes, (uint64_t)bytes);
     return true;
 }

@@ -283,6 +283,23 @@ def a_frozen_store_under_load(folder):
         cluster.expect_equal_hashes()
 
 
+def a_frozen_store_is_named_before_it_commits(folder):
+    """The first call to hang is the WAL thread's, which grows the ballast."""
+    cluster = Cluster(folder, "--backend-batch-interval=1h")
+    hung = cluster[0]
+    with volume(folder, "ext4", 1500) as path:
+        hung.data = path + "/data"
+        hung.flags += ("--wal-dir", hung.folder + "/wal")
+        cluster.start().make_leader(hung)
+        with frozen(path):
+            for _ in range(12):
+                cluster[1].insist("put", "k", input=MEGABYTE)
+            expect_reported(cluster, hung, "store_hung")
+            expect(reasons(hung), ["store_hung"])
+            another_leader(cluster, hung)
+        expect_returns(cluster, hung)
+
+
 def the_disk_hangs_at_the_end_of_a_defragmentation(folder):
     cluster = start(folder, *QUICK_ELECTIONS)
     hung = cluster.leader()
@@ -300,6 +317,7 @@ def a_followers_wal_hangs(folder):
         expect_reported(cluster, hung, "wal_hung")
         expect_in("a write to its WAL has not returned", hung.http("/health")[2])
         expect_in("[-]disk_io failed", hung.http("/readyz")[2])
+        expect_in(ASIDE[1], hung.ctl("snapshot", "save", folder + "/backup", check=False).stderr)
         until(lambda: hung.http("/livez")[0] == 503, "/livez fails")
         expect(hung.http("/health?serializable=true")[0], 503)
     expect_returns(cluster, hung)
@@ -383,6 +401,8 @@ def register(tap):
     tap.long_case("condition: a probe that waits fails after the request timeout",
                   a_probe_that_waits_fails_after_the_request_timeout)
     tap.long_case("condition: the leader's store is frozen under load", a_frozen_store_under_load)
+    tap.long_case("condition: a frozen store is named before it commits",
+                  a_frozen_store_is_named_before_it_commits)
     for role in ("a follower", "the leader", "a learner"):
         tap.long_case(f"condition: another program fills the disk of {role}",
                       a_disk_that_another_program_fills, role)
