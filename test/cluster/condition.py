@@ -156,26 +156,21 @@ def a_disk_that_another_program_fills(folder, role, programs=None):
 
 
 def a_disk_fills_while_a_commit_is_held(folder, stops):
-    """The member has applied entries for which its WAL then finds no space."""
+    """The member has applied entries for which it then finds no space."""
     cluster = Cluster(folder)
     full, leader = with_shim(cluster[0]), cluster[1]
     with volume(folder, "tmpfs", 200) as path:
         full.data = path + "/data"
+        full.flags += ("--wal-dir", full.folder + "/wal")  # or the WAL would make room
         cluster.start().make_leader(leader)
-        for _ in range(58):  # most of the segment that is allocated
-            leader.ctl("put", "k", input=MEGABYTE)
-        full.insist("get", "none")
         with fault("hung-wal", full):
-            for _ in range(12):
+            for _ in range(20):
                 leader.ctl("put", "k", input=MEGABYTE)
-            full.insist("get", "none")
             filler = fill_under(full, path)
-        for _ in range(100):
-            leader.ctl("put", "k", input=MEGABYTE)
-            fill(path)
         until(lambda: "the reserve is spent" in full.log(), "its WAL waits for space")
         if stops:
             expect(full.stop(), -signal.SIGTERM)
+            expect_in("stopping before the store has committed", full.log())
         os.unlink(filler)
         subprocess.run(["mount", "-o", "remount,size=1g", path], check=True)
         expect_returns(cluster.start(), full)
