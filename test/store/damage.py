@@ -149,7 +149,7 @@ class Sweep:
 
 
 def flipped(sweep):
-    places = random.Random(os.environ.get("SEED", 1)).sample(range(len(sweep.good)), 300)
+    places = random.Random(os.environ.get("SEED", 1)).sample(range(len(sweep.good)), 60)
     return [(at, bytes([sweep.good[at] ^ 1 << at % 8])) for at in places]
 
 

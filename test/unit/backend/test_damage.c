@@ -7,6 +7,10 @@
 
 enum { PAGE = 4096, COMMITS = 14, SHORT_STRIDE = 53 };
 
+/* If the newest meta page has a transaction ID that is lower by two, the file is what a crash
+ * before the last commit leaves, and the WAL has the rest. */
+enum { NEWEST_META = (COMMITS + 1) % 2, TXN_AT = 144 };
+
 /* A small store with rows in all tables, and its file after each commit. */
 struct sample {
     struct store s;
@@ -111,7 +115,8 @@ static void no_flipped_byte_gives_a_wrong_value(void **state)
     for (size_t at = 0; at < x->len[COMMITS - 1]; at += at % PAGE < 16 ? 1 : stride) {
         const uint8_t bit = (uint8_t)(1U << (at + at / PAGE) % 8);
         data[at] ^= bit;
-        try_file(x, data, &x->model, form_is_long() || at % 16 == 0);
+        try_file(x, data, at == NEWEST_META * PAGE + TXN_AT ? &x->previous : &x->model,
+                 form_is_long() || at % 16 == 0);
         data[at] ^= bit;
     }
     assert_true(x->refused > 30000 / stride);
@@ -139,15 +144,13 @@ static void no_zeroed_page_gives_a_wrong_value(void **state)
     sample_free(x);
 }
 
-/* Without its newest meta page the file is what a crash before the last commit leaves, and the WAL
- * has the rest. */
 static void no_stale_page_gives_a_wrong_value(void **state)
 {
     struct sample *x = sample_new();
     for (size_t i = 0; i < COMMITS - 1; i++) {
         for (size_t page = 0; page < x->len[i] / PAGE; page++)
             try_page(x, page, x->file[i] + page * PAGE,
-                     page == (COMMITS + 1) % 2 ? &x->previous : &x->model);
+                     page == NEWEST_META ? &x->previous : &x->model);
     }
     assert_true(x->refused > 100);
     sample_free(x);
