@@ -85,7 +85,9 @@ enum rpc_space server__space_admit(void *server, uint64_t cost)
     struct space *sp = &s->space;
     int64_t bytes = node_space_entry_bytes(cost);
     ASSERT(cost > 0);
-    struct node_growth g = {.bytes = atomic_load(&sp->admitted) + bytes,
+    /* The WAL thread subtracts first, and only then raises a negative result to zero. */
+    const int64_t admitted = atomic_load(&sp->admitted);
+    struct node_growth g = {.bytes = (admitted > 0 ? admitted : 0) + bytes,
                             .room = atomic_load(&sp->room),
                             .wal_stalled = atomic_load(&sp->wal_stalled),
                             .consent = node_condition(&s->status).consent,
