@@ -86,7 +86,7 @@ def backup(site, page):
     start(site)
     paste(site, page.block("Backup and restore") + "etcd-ctl put greeting later")
     before = voters(site)
-    paste(site, page.block("Restoring a cluster"))
+    paste(site, page.block("Restoring a cluster") * 2)  # as after an attempt that failed
     expect_greeting(site, A, B, C)
     expect(set(voters(site).values()) & set(before.values()), set(), "IDs of the old cluster")
 
@@ -98,7 +98,7 @@ def backup(site, page):
     expect("FORCE" in site.run("cat /etc/default/etcd", A), False, "the flag has stayed")
 
     site.run(f"ssh root@{A} 'cat >backup.db' <cluster/backup.db")
-    site.run(page.block("Restoring a single member"), A)
+    site.run("rm -r /var/lib/etcd/default\n" + page.block("Restoring a single member"), A)
     expect_greeting(site, A)
 
 
@@ -109,6 +109,8 @@ def troubleshooting(site, page):
         paste(site, "etcd-ctl put a old; etcd-ctl put a new\n" + page.block(heading))
         stale = site.attempt("cd cluster; . ./env; etcd-ctl get a --rev 2")
         expect_in("has been compacted", stale.stderr)
+        # Under NOSPACE the revision stands still, so it may have been compacted already.
+        paste(site, page.block(heading).rstrip() + " || exit 1")
 
 
 def reference(site, page):
