@@ -46,7 +46,7 @@ static void set_reason(struct node_raft *n, enum node_reason reason, bool presen
     }
     LOG(n->opts.log, row->check != NULL ? LOG_ERROR : LOG_WARN, "this member steps aside",
         LOGF_STR("reason", row->name), LOGF_STR("cause", row->text),
-        LOGF_STR("path", path != NULL ? path : ""), LOGF_STR("next-step", row->advice));
+        LOGF_STR("path", path != NULL ? path : ""), LOGF_STR("advice", row->advice));
 }
 
 /* --- slow and hung ---------------------------------------------------------------------------- */
