@@ -1,37 +1,76 @@
 /* Opening the store and the WAL in the right order (storage/start.h).
  *
  * Everything that can refuse a start is checked before anything is changed. A lost or damaged store
- * is rebuilt if the WAL provably holds all of it: every entry from index 1 on, and no snapshot
- * before the first normal entry. A restored or joined directory has such a snapshot. */
+ * is rebuilt if the WAL provably holds all of it: every entry from index 1 on, no snapshot before
+ * the first normal entry, as in a restored or joined directory, and none that a leader has sent. */
 #include <stdio.h>
 
 #include "base/arena.h"
+#include "base/buf.h"
 #include "base/err.h"
 #include "pb/raftpb.h"
 #include "storage/start.h"
 
-enum { SNAPSHOT_RECORDS_BYTES_MAX = 16 * 1024 * 1024 };
+enum { SNAPSHOT_RECORDS_BYTES_MAX = 16 * 1024 * 1024, TERM_RUNS_BYTES_MAX = 16 * 1024 * 1024 };
 
 /* --- rebuilding a lost store ------------------------------------------------------------------ */
 
+/* The entries from `first` on that have one term. */
+struct term_run {
+    uint64_t first, term;
+};
+
 struct whole {
     struct arena arena;
-    uint64_t next; /* the highest index that the next entry may have */
-    bool normal;   /* a normal entry was met */
+    struct buf runs;    /* of the log so far, in order */
+    uint64_t next;      /* the highest index that the next entry may have */
+    uint64_t installed; /* the index of a snapshot that the entries do not lead to, or 0 */
+    bool normal;        /* a normal entry was met */
 };
+
+/* Returns how many bytes of runs begin at or below `index`, and the term of the last of them. */
+static size_t runs_up_to(const struct whole *w, uint64_t index, uint64_t *term)
+{
+    struct term_run run;
+    for (size_t end = w->runs.len; end > 0; end -= sizeof run) {
+        memcpy(&run, w->runs.data + end - sizeof run, sizeof run);
+        *term = run.term;
+        if (run.first <= index) return end;
+    }
+    *term = 0;
+    return 0;
+}
+
+static bool take_snapshot(struct whole *w, struct bytes record)
+{
+    struct pb_wal_snapshot snap;
+    uint64_t term = 0;
+    if (pb_wal_snapshot_decode(record, &w->arena, &snap) < 0) return false;
+    if (snap.index == 0) return true;
+    (void)runs_up_to(w, snap.index, &term);
+    if (w->installed == 0 && (snap.index >= w->next || term != snap.term))
+        w->installed = snap.index;
+    return w->normal;
+}
+
+static bool take_entry(struct whole *w, struct bytes record)
+{
+    struct pb_entry e;
+    uint64_t term = 0;
+    if (pb_entry_decode(record, &e) < 0 || e.index == 0 || e.index > w->next) return false;
+    w->next = e.index + 1;
+    w->normal |= e.type == PB_ENTRY_NORMAL && e.data.len > 0;
+    if (e.index <= w->installed) w->installed = 0; /* a crash had cut the installation short */
+    w->runs.len = runs_up_to(w, e.index - 1, &term);
+    const struct term_run run = {e.index, e.term};
+    return term == e.term || buf_put(&w->runs, &run, sizeof run) == 0;
+}
 
 /* Returns false if the record shows that the WAL lacks a part of the history. */
 static bool whole_takes(struct whole *w, const struct wal_view *v)
 {
-    struct pb_wal_snapshot snap;
-    struct pb_entry e;
-    if (v->type == WAL_SNAPSHOT && !w->normal)
-        return pb_wal_snapshot_decode(v->data, &w->arena, &snap) == 0 && snap.index == 0;
-    if (v->type != WAL_ENTRY) return true;
-    if (pb_entry_decode(v->data, &e) < 0 || e.index == 0 || e.index > w->next) return false;
-    w->next = e.index + 1;
-    w->normal |= e.type == PB_ENTRY_NORMAL && e.data.len > 0;
-    return true;
+    if (v->type == WAL_SNAPSHOT) return take_snapshot(w, v->data);
+    return v->type != WAL_ENTRY || take_entry(w, v->data);
 }
 
 /* A WAL without any entry counts as whole, since there is nothing to lose. */
@@ -44,11 +83,13 @@ static int wal_is_whole(const struct storage *s, bool *whole, struct errmsg *em)
     int rc = wal_reader_open_all(s->opts, s->dir->wal, &r, em);
     if (rc < 0) return rc;
     arena_init(&w.arena, s->opts->alloc, SNAPSHOT_RECORDS_BYTES_MAX);
+    buf_init(&w.runs, s->opts->alloc, TERM_RUNS_BYTES_MAX);
     while (good && (rc = wal_reader_next(r, &v, em)) == 0)
         good = whole_takes(&w, &v);
+    buf_deinit(&w.runs);
     arena_deinit(&w.arena);
     wal_reader_close(r);
-    *whole = good;
+    *whole = good && w.installed == 0;
     return rc == E_NOTFOUND || rc == E_EOF || !good ? 0 : rc;
 }
 
@@ -73,7 +114,8 @@ static int rebuild_store(struct storage_start *st, const struct storage_open_opt
     if (!whole) {
         errmsg_set(em,
                    "the store %s is missing or damaged (%s) and the WAL in %s is not complete "
-                   "enough to rebuild it; restore a snapshot with etcd-utl snapshot restore",
+                   "enough to rebuild it; replace this member, or, if it is the only one, restore "
+                   "a snapshot with etcd-utl snapshot restore",
                    s->dir->db, why[0] != '\0' ? why : "no such file", s->dir->wal);
         return E_CORRUPT;
     }

@@ -114,6 +114,60 @@ static void a_wal_that_ends_with_a_snapshot_continues_after_it(void **state)
     end(&r);
 }
 
+static int open_damaged(void *rebuilt, bool create, int (*walked)(void *arg), void *arg,
+                        struct errmsg *em)
+{
+    *(bool *)rebuilt = create;
+    return E_CORRUPT;
+}
+
+static void save_entries(struct rig *r, raft_index first, raft_index last, raft_term term)
+{
+    struct rcbuf *data = rcbuf_copy(&r->heap.alloc, bytes_str("request"));
+    for (raft_index i = first; i <= last; i++) {
+        const struct raft_entry entry = {.term = term, .index = i, .data = data};
+        const struct raft_hard_state hard_state = {.term = 3, .commit = 1};
+        assert_int_equal(wal_save(r->start.wal, &hard_state, &entry, 1, NULL), 0);
+    }
+    rcbuf_unref(data);
+}
+
+/* The log has entries 1 to 4 of term 1 and 5 to 9 of term 2, then `snapshot`, then entries of
+ * term 3 from `resumed` (0: none) to 12. */
+static bool rebuilds(struct wal_snapshot snapshot, raft_index resumed)
+{
+    const struct raft_conf_state conf = {.voters = {7}, .voter_count = 1};
+    struct storage_state loaded = {.consistent_index = 0};
+    struct errmsg em = {""};
+    bool rebuilt = false;
+    const struct storage_open_opts o = {
+        .wal_exists = true, .open_store = open_damaged, .arg = &rebuilt, .state = &loaded};
+    struct rig r;
+    create(&r);
+    simdisk_put_file(r.disk, r.dir.db, bytes_str("damaged"));
+    save_entries(&r, 1, 6, 1);
+    save_entries(&r, 5, 9, 2);
+    assert_int_equal(wal_save_snapshot(r.start.wal, snapshot, &conf, NULL), 0);
+    if (resumed > 0) save_entries(&r, resumed, 12, 3);
+    assert_int_equal(wal_sync(r.start.wal, NULL), 0);
+    kill_process(&r);
+    assert_int_equal(storage_open(&r.start, &o, &em), E_CORRUPT);
+    assert_int_equal(simdisk_exists(r.disk, r.dir.db), !rebuilt);
+    end(&r);
+    return rebuilt;
+}
+
+static void a_damaged_store_stays_if_it_came_from_a_leader(void **state)
+{
+    assert_true(rebuilds((struct wal_snapshot){4, 1}, 10));
+    assert_true(rebuilds((struct wal_snapshot){5, 2}, 0));
+    assert_false(rebuilds((struct wal_snapshot){20, 2}, 0));
+    assert_false(rebuilds((struct wal_snapshot){7, 3}, 0));
+    assert_false(rebuilds((struct wal_snapshot){7, 3}, 8));
+    /* The installation did not take place, and the leader sent entries instead. */
+    assert_true(rebuilds((struct wal_snapshot){7, 3}, 6));
+}
+
 static int nothing_applied(void *arg, raft_index *out, struct errmsg *em)
 {
     *out = 0;
@@ -154,6 +208,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_new_data_directory_survives_a_power_loss),
         cmocka_unit_test(what_a_start_has_read_survives_a_power_loss),
+        cmocka_unit_test(a_damaged_store_stays_if_it_came_from_a_leader),
         cmocka_unit_test(a_wal_that_ends_with_a_snapshot_continues_after_it),
         cmocka_unit_test(a_start_syncs_a_snapshots_record_before_it_installs_the_store),
     };
