@@ -312,6 +312,11 @@ static void check_condition(struct exam *x)
             if (strncmp(text, NODE_REASON_PREFIX, prefix_len) == 0)
                 judge_reason(x, p, text + prefix_len);
         }
+        if (metrics_sum(&p->metrics, "etcd_mvcc_db_damaged_reads_total", "") > 0) {
+            find(x, DOCTOR_BROKEN, p,
+                 "replace this member; if it is the only one, restore a backup",
+                 "its store is damaged; its log names the rows");
+        }
     }
     if (found_nothing(x)) find(x, DOCTOR_OK, NULL, NULL, "no member has stepped aside");
 }

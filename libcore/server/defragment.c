@@ -149,17 +149,21 @@ static void say_end(struct server *s, const struct store_item *item, unsigned ro
         LOGF_DURATION("commits-waited", (int64_t)swap_ns), LOGF_DURATION("took", (int64_t)took_ns));
 }
 
-/* A copy that is not compressed, or has checksums added, can be the larger one. */
+/* A copy that is not compressed, or has checksums added, can be the larger one. Beyond the quota
+ * it would stop the writes of the whole cluster. */
 static int check_quota(struct server *s, struct store_item *item)
 {
     int64_t quota = s->config->quota_backend_bytes;
     uint64_t bytes = backend_defrag_copy_bytes(item->copy);
     if (quota == 0) quota = APPLY_QUOTA_BYTES_DEFAULT;
-    if (!item->converts || quota < 0 || bytes <= (uint64_t)quota || bytes <= item->before_bytes)
-        return 0;
+    bool expands = backend_lmdb_format(s->store.lmdb) == 2 &&
+                   server__store_encoding(s) != BACKEND_ZSTD &&
+                   bytes > atomic_load(&s->store.db_bytes);
+    if (!item->converts && !expands) return 0;
+    if (quota < 0 || bytes <= (uint64_t)quota || bytes <= item->before_bytes) return 0;
     errmsg_set(&item->em,
-               "in the other format the store takes %llu bytes, more than its quota; raise "
-               "--quota-backend-bytes",
+               "%s the store takes %llu bytes, more than its quota; raise --quota-backend-bytes",
+               item->converts ? "in the other format" : "without compression",
                (unsigned long long)bytes);
     return E_TOOBIG;
 }
@@ -171,6 +175,7 @@ static bool end(struct server *s, struct store_item *item, struct old_store *old
     unsigned rounds = 0;
     uint64_t start_ns = now_ns(s);
     if (item->copy != NULL) rounds = backend_defrag_rounds(item->copy);
+    if (item->rc == E_CORRUPT) server__store_damaged(s, item->em.text);
     if (item->rc == 0) item->rc = check_quota(s, item);
     if (item->rc == 0) {
         server__old_store_drop(s, old);
