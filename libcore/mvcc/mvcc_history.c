@@ -41,6 +41,26 @@ static int next_stage(struct mvcc_history *h)
     return E_NOTFOUND;
 }
 
+/* Moves to the first row of revision `from` or later. A search passes rows without verifying them, so a damaged key can lead
+ * it too far, and a watch would miss events. Unless it finds the very row, it steps there from a verified earlier one. */
+static int backend_seek(struct mvcc_history *h, struct bytes *k, struct bytes *v)
+{
+    const struct backend *b = h->v->m->backend;
+    uint8_t room[2][REV_KEY_TOMB_BYTES];
+    const struct bytes wanted = mvcc__rev_key(h->from, 0, false, room[0]);
+    int rc = b->seek(h->cursor, wanted, k, v);
+    if (rc == 0 && k->len >= wanted.len && memcmp(k->data, wanted.data, wanted.len) == 0) return 0;
+    for (int64_t at = h->from; at > 0;) {
+        if (rc != E_NOTFOUND && (rc < 0 || bytes_cmp(*k, wanted) < 0)) break;
+        const int64_t back = h->from - at + 1;
+        at = back < at ? at - back : 0;
+        rc = b->seek(h->cursor, mvcc__rev_key(at, 0, false, room[1]), k, v);
+    }
+    while (rc == 0 && bytes_cmp(*k, wanted) < 0)
+        rc = b->next(h->cursor, k, v);
+    return rc;
+}
+
 static int backend_row(struct mvcc_history *h, struct bytes *k, struct bytes *v, struct errmsg *em)
 {
     const struct backend *b = h->v->m->backend;
@@ -49,9 +69,7 @@ static int backend_row(struct mvcc_history *h, struct bytes *k, struct bytes *v,
     if (rc == 0) rc = b->cursor_open(h->v->read, TABLE_KEY, &h->cursor);
     if (rc < 0) return rc;
     h->positioned = true;
-    uint8_t key[REV_KEY_TOMB_BYTES];
-    return b->seek(h->cursor, h->from == 0 ? BYTES_EMPTY : mvcc__rev_key(h->from, 0, false, key), k,
-                   v);
+    return h->from == 0 ? b->seek(h->cursor, BYTES_EMPTY, k, v) : backend_seek(h, k, v);
 }
 
 /* A history from the beginning is a hash's. It reads on to the end of the table, where the backend

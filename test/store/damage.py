@@ -3,6 +3,7 @@ test/unit/backend/test_damage.c tries every byte on the readers that they share.
 
 import os
 import random
+import re
 import shutil
 
 from harness import LONG, Member, expect, expect_in, until
@@ -80,6 +81,29 @@ def a_running_member_serves_all_but_the_row(folder):
     expect(m.ctl("get", "/long/1", "--print-value-only"), pairs["/long/1"].decode() + "\n")
     put_all(m, {"/noise/1": b"new"})
     expect(get_all(m), pairs | {"/noise/1": b"new"})
+
+
+def doctor_reports_what_a_defragmentation_has_met(folder):
+    m = Member(folder).start()
+    fill(m)
+    m.stop()
+    flip(db(m.start()), noise(9000, 1)[5000:5016])
+    expect_in("data is corrupt", m.ctl("defrag", check=False).stderr)
+    done = m.ctl("doctor", check=False)
+    expect_in("its store is damaged", done.stdout)
+    assert done.returncode != 0
+
+
+def a_watch_does_not_start_after_a_damaged_key(folder):
+    m = Member(folder).start()
+    put_all(m, {f"/{n}": b"v" for n in range(2, 10)}, "--batch=1")
+    m.stop()
+    key = (6).to_bytes(8, "big") + b"_" + bytes(8)
+    for found in re.finditer(key, read(db(m.start()))):
+        patch(db(m), found.start() + 7, b"\2")
+    done = m.ctl("watch", "--prefix", "/", "--rev=6", "--count=1", check=False)
+    expect(done.stdout, "")
+    expect_in("data is corrupt", done.stderr)
 
 
 # --- the sweep -----------------------------------------------------------------------------------
@@ -182,6 +206,8 @@ def register(tap):
     for case in (
         a_stopped_member_and_every_tool_name_the_row,
         a_running_member_serves_all_but_the_row,
+        doctor_reports_what_a_defragmentation_has_met,
+        a_watch_does_not_start_after_a_damaged_key,
     ):
         tap.case("damage: " + case.__name__.replace("_", " "), case)
     for kind in (stale, flipped, zeroed):
