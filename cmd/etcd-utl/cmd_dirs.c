@@ -59,6 +59,8 @@ const struct cli_flag utl_check_rows[UTL_CHECK_ROWS] = {
 const struct cli_flag utl_save_rows[UTL_SAVE_ROWS] = {
     {"data-dir", CLI_STRING, 0, DIRS(data_dir), NULL,
      "data directory of a stopped member (required)", NULL},
+    {"skip-damaged", CLI_BOOL, 0, DIRS(skip_damaged), NULL,
+     "leave out revisions that fail their checksum, and list them", NULL},
     OFFLINE_SOURCE_ROWS(DIRS(source))};
 
 /* --data-dir: not empty, not too long, and no file. Returns an exit code. */
@@ -262,6 +264,7 @@ int utl_save(void *arg, struct cli_call *call, struct errmsg *em)
     const char *to = cli_text(call->args.items[0]);
     if (to[0] == '\0') return cli_fail(em, CLI_BAD_ARGS, "snapshot save needs a file name");
     offline_use_source(&u->tool, &v->source);
+    u->tool.opts.skips_damaged = v->skip_damaged;
     if (strcmp(to, "-") == 0) return save_to_pipe(u, call, cli_text(v->data_dir), em);
     utl_begin_job(u, call);
     int rc = offline_save(&u->tool.opts, cli_text(v->data_dir), to, &r, em);

@@ -107,7 +107,7 @@ struct utl_dir_values {
     struct bytes data_dir, wal_dir, target, storage, compression;
     struct offline_source source; /* of snapshot save */
     int64_t revision, format, quota_bytes;
-    bool force, dry_run;
+    bool force, dry_run, skip_damaged;
 };
 
 struct utl_du_values {
@@ -122,7 +122,7 @@ enum {
     UTL_MIGRATE_ROWS = 7,
     UTL_COMPACT_ROWS = 2,
     UTL_CHECK_ROWS = 1,
-    UTL_SAVE_ROWS = 3
+    UTL_SAVE_ROWS = 4
 };
 extern const struct cli_flag utl_du_rows[UTL_DU_ROWS];
 extern const struct cli_flag utl_defrag_rows[UTL_DEFRAG_ROWS];

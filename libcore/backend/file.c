@@ -331,6 +331,7 @@ int backend_file_open(const struct backend_file_opts *o, struct backend_file **o
         backend_file_close(f);
         return rc;
     }
+    f->salvages = o->salvages && f->info.format == 2;
     *out = f;
     return 0;
 }
@@ -386,7 +387,7 @@ struct backend backend_file_face(struct backend_file *f)
                             .seek = file__seek,
                             .next = file__next,
                             .size = size_of,
-                            .cursor_brief = file__cursor_brief,
+                            .cursor_brief = f->salvages ? NULL : file__cursor_brief,
                             .fault = file__fault,
                             .arg = f};
 }

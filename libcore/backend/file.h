@@ -28,6 +28,8 @@ struct backend_file_opts {
     const char *path;          /* to open; for texts only when `file` is given. Copied. */
     struct disk_file *file;    /* an open file that stays the caller's, or NULL */
     bool scans_itself;         /* the caller compares each table's digest, so opening need not */
+    /* In format 2, a cursor of TABLE_KEY leaves out what is damaged. It can only scan the table, once. */
+    bool salvages;
 };
 
 struct backend_file_info {
@@ -57,6 +59,10 @@ const struct backend_file_info *backend_file_info(const struct backend_file *f);
 /* The functions over `f`: the read side. begin() is E_UNSUPPORTED, the rest of the write side must not be called. Damage that is
  * met on the way is E_CORRUPT; backend_file_fault() says which. size() counts all pages as in use. */
 struct backend backend_file_face(struct backend_file *f);
+
+/* Tells `lost` of each thing that the cursors leave out. `f` has format 2 and `salvages`. Errors: E_NOMEM, E_IO. */
+int backend_file_losses(struct backend_file *f, void (*lost)(void *arg, const char *what),
+                        void *arg);
 
 /* The first damage that was met, "" if none; valid until the file is closed. */
 const char *backend_file_fault(const struct backend_file *f);

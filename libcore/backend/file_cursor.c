@@ -2,6 +2,7 @@
  * source of a row_cursor. */
 #include "backend/file_int.h"
 
+#include "backend/file_salvage.h"
 #include "backend/row_cursor.h"
 #include "base/assert.h"
 #include "base/err.h"
@@ -16,6 +17,7 @@ struct backend_cursor {
     struct backend_read *read;
     struct file_tree tree;
     struct row_cursor rows;
+    struct file_salvage salvage; /* moves the cursor if it has a tree */
 };
 
 /* --- the source of records -------------------------------------------------------------------- */
@@ -100,6 +102,8 @@ int file__cursor_open(struct backend_read *r, enum table t, struct backend_curso
         file__cursor_close(c);
         return rc;
     }
+    if (r->f->salvages && t == TABLE_KEY)
+        c->salvage = (struct file_salvage){.tree = &c->tree, .reader = &c->rows.reader};
     *out = c;
     return 0;
 }
@@ -123,12 +127,37 @@ void file__cursor_brief(struct backend_cursor *c, const struct backend_brief **c
 
 int file__seek(struct backend_cursor *c, struct bytes key, struct bytes *k, struct bytes *v)
 {
-    return row_cursor_give(&c->rows, row_cursor_seek(&c->rows, key), k, v);
+    if (c->salvage.tree == NULL)
+        return row_cursor_give(&c->rows, row_cursor_seek(&c->rows, key), k, v);
+    ASSERT(key.len == 0 && !c->salvage.begun);
+    return file__next(c, k, v);
 }
 
 int file__next(struct backend_cursor *c, struct bytes *k, struct bytes *v)
 {
-    return row_cursor_give(&c->rows, row_cursor_next(&c->rows), k, v);
+    int rc = c->salvage.tree == NULL ? row_cursor_next(&c->rows)
+                                     : file__salvage_next(&c->salvage, &c->rows.row);
+    return row_cursor_give(&c->rows, rc, k, v);
+}
+
+int backend_file_losses(struct backend_file *f, void (*lost)(void *arg, const char *what),
+                        void *arg)
+{
+    ASSERT(f->salvages);
+    struct backend_read *r = NULL;
+    struct backend_cursor *c = NULL;
+    int rc = file__read_begin(f, &r, NULL);
+    if (rc < 0) return rc;
+    rc = file__cursor_open(r, TABLE_KEY, &c);
+    if (rc == 0) {
+        c->salvage.lost = lost;
+        c->salvage.arg = arg;
+        while (rc == 0)
+            rc = file__next(c, NULL, NULL);
+        file__cursor_close(c);
+    }
+    file__read_end(r);
+    return rc == E_NOTFOUND ? 0 : rc;
 }
 
 /* --- look-ups --------------------------------------------------------------------------------- */

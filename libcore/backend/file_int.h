@@ -17,6 +17,7 @@ struct backend_file {
     const struct disk *disk;
     struct disk_file *file;
     bool own_file;
+    bool salvages; /* as the option; only in format 2 */
     char path[FILE_PATH_BYTES_MAX];
     struct errmsg fault;
     struct walk_meta meta;

@@ -56,8 +56,11 @@ int offline_db_path(const struct disk *disk, const char *given, char *out, struc
 
 static int open_lmdb(struct offline_db *db, struct errmsg *em)
 {
-    const struct backend_file_opts o = {
-        .alloc = db->o->alloc, .disk = db->o->disk, .path = db->name, .file = db->file};
+    const struct backend_file_opts o = {.alloc = db->o->alloc,
+                                        .disk = db->o->disk,
+                                        .path = db->name,
+                                        .file = db->file,
+                                        .salvages = db->o->skips_damaged};
     int rc = backend_file_open(&o, &db->lmdb, em);
     if (rc < 0) return rc;
     const struct backend_file_info *info = backend_file_info(db->lmdb);
@@ -292,6 +295,23 @@ static int scan_lmdb(struct offline_db *db, struct scan *c, struct errmsg *em)
     return 0;
 }
 
+static void warn_of_loss(void *arg, const char *what)
+{
+    const struct offline_db *db = arg;
+    struct errmsg text;
+    errmsg_set(&text, "left out: %s", what);
+    if (db->o->warn != NULL) db->o->warn(db->o->warn_arg, text.text);
+}
+
+/* The other tables were verified when the file was opened. */
+static int scan_for_losses(struct offline_db *db, const struct offline_scan *s, struct errmsg *em)
+{
+    ASSERT(s->row == NULL && s->hash == NULL);
+    int rc = backend_file_losses(db->lmdb, warn_of_loss, db);
+    if (rc < 0) errmsg_set(em, "%s: %s", db->name, err_text(rc));
+    return rc;
+}
+
 static int bbolt_bucket(void *arg, struct bytes name)
 {
     struct scan *c = arg;
@@ -329,6 +349,7 @@ static int bbolt_progress(void *arg, uint64_t done)
 int offline_db_scan(struct offline_db *db, const struct offline_scan *s, struct errmsg *em)
 {
     struct scan c = {.db = db, .s = s};
+    if (db->o->skips_damaged && db->info.format == 2) return scan_for_losses(db, s, em);
     if (db->lmdb != NULL) return scan_lmdb(db, &c, em);
     ASSERT(db->bbolt != NULL);
     struct bbolt_stats stats = {0};

@@ -30,6 +30,8 @@ struct offline_opts {
     void *progress_arg;
     /* What is no store at all is told in upstream's bare words, for commands that are given one file. */
     bool unnamed;
+    /* Only for a copy of the store: damaged revisions of format 2 are left out, and a scan tells `warn` of them. */
+    bool skips_damaged;
     /* For offline_db_open_current(): */
     const char *wal_dir;                       /* NULL or "": member/wal of the data directory */
     bool store_only;                           /* the WAL is not read */

@@ -115,7 +115,7 @@ static int rebuild_store(struct storage_start *st, const struct storage_open_opt
         errmsg_set(em,
                    "the store %s is missing or damaged (%s) and the WAL in %s is not complete "
                    "enough to rebuild it; replace this member, or, if it is the only one, restore "
-                   "a snapshot with etcd-utl snapshot restore",
+                   "a backup, or what etcd-utl snapshot save --skip-damaged can rescue",
                    s->dir->db, why[0] != '\0' ? why : "no such file", s->dir->wal);
         return E_CORRUPT;
     }

@@ -106,6 +106,36 @@ def a_watch_does_not_start_after_a_damaged_key(folder):
     expect_in("data is corrupt", done.stderr)
 
 
+def rescued(member, folder):
+    """Returns the warnings of a rescue, and a member that has restored it."""
+    backup, new = f"{folder}/rescued.db", Member(f"{folder}/rescued")
+    shutil.rmtree(new.folder, ignore_errors=True)
+    os.mkdir(new.folder)
+    done = utl("snapshot", "save", backup, f"--data-dir={member.data}", "--skip-damaged")
+    utl("snapshot", "restore", backup, f"--data-dir={new.data}")
+    return done.stderr, new.start()
+
+
+def a_rescue_saves_all_but_the_rows_that_it_lists(folder):
+    m = Member(folder).start()
+    pairs = fill(m)
+    put_all(m, {"/again": b"first"})
+    m.ctl("del", "/again")
+    put_all(m, {"/again": b"second"})
+    m.stop()
+    put_all(m.start(), {"/late": b"perhaps only in the WAL"})
+    m.kill()
+    expect(rescued(m, folder)[0], "")
+    flip(db(m), noise(9000, 1)[5000:5016])
+    flip(db(m), noise(9000, 0)[100:116])
+    flip(db(m), b"t\n\x06/again")  # the key of its tombstone
+    warnings, new = rescued(m, folder)
+    expect(re.findall(r'key "(.*)":', warnings), ["/noise/0", "/noise/1", "/again"], warnings)
+    del pairs["/noise/0"], pairs["/noise/1"]
+    expect(get_all(new), pairs | {"/again": b"second", "/late": b"perhaps only in the WAL"})
+    expect(new.ctl("user", "list"), "alice\n")
+
+
 # --- the sweep -----------------------------------------------------------------------------------
 
 
@@ -156,6 +186,19 @@ class Sweep:
             else:
                 expect_in("member/snap/db", done.stdout + done.stderr, f"{about}: {command}")
 
+    def try_rescue(self, at, data, about):
+        self.reset(at, data)
+        backup = f"{self.out}/rescued.db"
+        source = f"--data-dir={self.member.data}"
+        done = tool("etcd-utl", "snapshot", "save", backup, source, "--skip-damaged")
+        assert done.returncode >= 0, f"{about}: a rescue was killed by {-done.returncode}"
+        if done.returncode != 0:
+            expect_in("member/snap/db", done.stderr, about)
+        elif "left out" not in done.stderr:
+            expect(utl("export", backup).stdout, self.right[1], about)
+        else:
+            utl("snapshot", "status", backup)
+
     def try_server(self, at, data, about):
         m = self.member
         self.reset(at, data)
@@ -199,6 +242,7 @@ def every_outcome_is_right_or_named(folder, kind):
     assert len(changes) > 10, len(changes)
     for at, data in changes if LONG else changes[1 :: len(changes) // 2]:
         sweep.try_tools(at, data, f"{kind.__name__} at {at}")
+        sweep.try_rescue(at, data, f"{kind.__name__} at {at}")
         sweep.try_server(at, data, f"{kind.__name__} at {at}")
 
 
@@ -206,6 +250,7 @@ def register(tap):
     for case in (
         a_stopped_member_and_every_tool_name_the_row,
         a_running_member_serves_all_but_the_row,
+        a_rescue_saves_all_but_the_rows_that_it_lists,
         doctor_reports_what_a_defragmentation_has_met,
         a_watch_does_not_start_after_a_damaged_key,
     ):
