@@ -36,7 +36,7 @@ bool backend_defrag_close_old(struct backend_lmdb *b)
 
 /* --- the exchange ------------------------------------------------------------------------------------ */
 
-/* The lock file gets the name that belongs to it too, for tools that look in from outside. */
+/* The lock file gets the name that belongs to it too, so that LMDB's tools are refused. */
 int backend__take_place(struct backend_lmdb *b, const char *copy, const char *copy_lock,
                         bool *must_end, struct errmsg *em)
 {

@@ -185,6 +185,10 @@ void backend__unlock_memory(struct backend_lmdb *b);
 
 /* Closes the retired environment if no reader touches it any more. The writer only. */
 void backend__retired_close(struct backend_lmdb *b);
+/* Moves the table of readers of the environment just opened at `store` into memory. If that fails,
+ * as without /proc, the table stays in its file. */
+void backend__lock_detach(const char *store);
+
 /* Gives the copy and its lock file the store's names. Errors: as before, unless `*must_end`. */
 int backend__take_place(struct backend_lmdb *b, const char *copy, const char *copy_lock,
                         bool *must_end, struct errmsg *em);

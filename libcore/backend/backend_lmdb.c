@@ -96,6 +96,7 @@ int backend__env_open(const struct disk *disk, const char *path, size_t map_byte
         mdb_env_close(env);
         return backend__error(rc, path, em);
     }
+    backend__lock_detach(path);
     *out = env;
     return 0;
 }

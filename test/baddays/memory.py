@@ -102,16 +102,24 @@ lmdb = ctypes.CDLL("liblmdb.so.0")
 env, txn = ctypes.c_void_p(), ctypes.c_void_p()
 RDONLY, NOSUBDIR = 0x20000, 0x4000
 assert lmdb.mdb_env_create(ctypes.byref(env)) == 0
-assert lmdb.mdb_env_open(env, sys.argv[1].encode(), RDONLY | NOSUBDIR, 0o600) == 0
+if lmdb.mdb_env_open(env, sys.argv[1].encode(), RDONLY | NOSUBDIR, 0o600) != 0:
+    sys.exit(3)
 assert lmdb.mdb_txn_begin(env, None, RDONLY, ctypes.byref(txn)) == 0
+print("reading", flush=True)
+sys.stdin.read()
 os.kill(os.getpid(), 9)
 """
 
 
 def a_killed_reader_does_not_stop_page_reuse(folder):
     member = Member(folder).start()
-    killed = subprocess.run([sys.executable, "-c", READER, member.data + "/member/snap/db"])
-    expect(killed.returncode, -9)
+    command = [sys.executable, "-c", READER, member.data + "/member/snap/db"]
+    expect(subprocess.run(command, input="").returncode, 3, "a running member's store is refused")
+    member.stop()
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as reader:
+        expect(reader.stdout.readline(), b"reading\n")
+        member.start()
+    expect(reader.returncode, -9)
     until(lambda: logged(member, "cleared store readers"), "the reader is cleared")
     with Raw(member.endpoint) as raw:
         for _ in range(40):

@@ -295,6 +295,24 @@ def a_frozen_store_is_named_before_it_commits(folder):
         expect_returns(cluster, hung)
 
 
+def a_frozen_disk_stops_no_read_and_no_probe(folder):
+    cluster = Cluster(folder)
+    hung = cluster[0]
+    with volume(folder, "ext4", 600) as path:
+        hung.data = path + "/data"
+        cluster.start().make_leader(hung)
+        hung.insist("put", "a", "1")
+        hung.ctl("defrag")  # the row is now in a file, and that has been replaced
+        with frozen(path):
+            expect(hung.ctl("--command-timeout=20s", "get", "a"), "a\n1\n")
+            put(hung, "b")
+            expect_reported(cluster, hung, "wal_hung")
+            for _ in range(8):  # on every I/O thread
+                expect(hung.ctl("get", "a", "--consistency=s"), "a\n1\n")
+            expect([hung.http(page)[0] for page in ("/readyz", "/health")], [503, 503])
+        expect_returns(cluster, hung)
+
+
 def the_disk_hangs_at_the_end_of_a_defragmentation(folder):
     cluster = start(folder, *QUICK_ELECTIONS)
     hung = cluster.leader()
@@ -398,6 +416,8 @@ def register(tap):
     tap.long_case("condition: the leader's store is frozen under load", a_frozen_store_under_load)
     tap.long_case("condition: a frozen store is named before it commits",
                   a_frozen_store_is_named_before_it_commits)
+    tap.long_case("condition: a frozen disk stops no read and no probe",
+                  a_frozen_disk_stops_no_read_and_no_probe)
     for role in ("a follower", "the leader", "a learner"):
         tap.long_case(f"condition: another program fills the disk of {role}",
                       a_disk_that_another_program_fills, role)
