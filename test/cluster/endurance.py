@@ -14,7 +14,7 @@ import time
 
 import harness
 from cluster import Cluster, upstream
-from condition import ASIDE, MEGABYTE, fault, put, with_shim
+from condition import ASIDE, MEGABYTE, fault, with_shim
 from harness import BIN, DEADLINE_S, LONG, ROOT, Member, expect, expect_in, until
 from pki import read, write
 
@@ -278,7 +278,7 @@ def stepping_aside(scene):
     """A member whose store hangs serves until its write buffers are full."""
     for member in scene.cluster.members:
         def refuses(member=member):
-            put(scene.cluster.others(member)[0], "large", MEGABYTE)
+            scene.cluster.others(member)[0].insist("put", "large", input=MEGABYTE)
             return ASIDE[1] in scene.attempt("put", "small", "1", "--command-timeout=1s",
                                              endpoints=member.endpoint).stderr
         with fault("hung-store", member):

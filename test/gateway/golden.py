@@ -16,7 +16,7 @@ from web import b64, call, post
 FLAGS = {
     "base": (),
     "auth": ("--bcrypt-cost", "4"),
-    "quota": ("--quota-backend-bytes", "200000"),
+    "quota": ("--quota-backend-bytes", "200000", "--store-compression=none"),
     "access": ("--host-whitelist", "127.0.0.1,good.example", "--cors", "http://ok.example:80"),
 }
 WILDCARD = r"<(TERM|NUM|TIME|PARSER_TEXT|TOKEN)>"
