@@ -108,8 +108,8 @@ static void it_ends_when_three_looks_in_a_row_find_no_leader(void **state)
     struct told wishes, does_not;
     begin(&w, "1");
     watch(&w, &does_not, false);
-    w.leads = "10010001";
     watch(&w, &wishes, true);
+    w.leads = "0010001";
     assert_int_equal(wishes.messages, 1);
     uint64_t until = os_clock.mono_ns(os_clock.arg) + UINT64_C(60000000000);
     while (!wishes.over && os_clock.mono_ns(os_clock.arg) < until)
