@@ -270,7 +270,11 @@ def freeze(scene):
         scene.settle()
         scene.check("freeze")
         time.sleep(max(0, end - time.monotonic()))
-        member.resume()
+        if member.program.startswith(BIN):
+            member.resume()
+        else:  # upstream's former leader may revoke, as it wakes, the leases that it last saw
+            member.kill()
+            member.start()
         scene.settle()
 
 
