@@ -87,7 +87,8 @@ B   := build/$(FLAVOUR)
 GEN := build/gen
 
 # ---- flags --------------------------------------------------------------------------------------
-PKGS := libprotobuf-c lmdb libsodium libnghttp2 libssl libcrypto libuv yaml-0.1 libcrypt zlib libzstd libcares
+PKGS := libprotobuf-c lmdb libsodium libnghttp2 libssl libcrypto libuv yaml-0.1 libcrypt zlib libzstd libcares \
+    libseccomp
 PKG_CFLAGS := $(shell $(PKG_CONFIG) --cflags $(PKGS) 2>/dev/null)
 PKG_LIBS   := $(shell $(PKG_CONFIG) --libs $(PKGS) 2>/dev/null) -lhttp_parser -lm
 
@@ -106,8 +107,15 @@ WARN += $(if $(findstring clang,$(CC)),,-Wno-format-truncation -Wno-maybe-uninit
         -Wno-array-bounds -Wno-stringop-overflow -Wno-stringop-overread -Wno-stringop-truncation -Wno-nonnull \
         -Wno-restrict)
 endif
+# The flags $(1), if the compiler and the C library take them without a warning.
+if_supported = $(shell $(CC) -O2 -Werror $(1) -include string.h -S -o - -x c /dev/null >/dev/null 2>&1 && echo $(1))
+# Before version 16, clang zeroes variables only with this second flag.
+CLANG_ZERO := -enable-trivial-auto-var-init-zero-knowing-it-will-be-removed-from-clang
 ifeq ($(SANITIZE),)
-HARDEN += -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=2
+HARDEN += $(or $(call if_supported,-U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=3),-U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=2) \
+    $(call if_supported,-fstack-clash-protection) \
+    $(or $(call if_supported,-fcf-protection=full),$(call if_supported,-mbranch-protection=standard)) \
+    $(or $(call if_supported,-ftrivial-auto-var-init=zero),$(call if_supported,-ftrivial-auto-var-init=zero $(CLANG_ZERO)))
 OPT := -O2 -g
 else
 # This compiles twice as fast as -O1 -g, and reports still have line numbers. For gdb, add CFLAGS=-g.
@@ -218,7 +226,7 @@ uninstall:
 # `make run` installs these; `make deps` also installs the TEST_PACKAGES of test/rules.mk.
 BUILD_PACKAGES := gcc libc6-dev pkg-config protobuf-c-compiler libprotobuf-c-dev liblmdb-dev libsodium-dev \
     libnghttp2-dev libssl-dev libuv1-dev libhttp-parser-dev libyaml-dev libcrypt-dev zlib1g-dev libc-ares-dev \
-    libzstd-dev scdoc
+    libzstd-dev libseccomp-dev scdoc
 
 .PHONY: deps deps-build deps-test
 deps: deps-build deps-test
