@@ -20,7 +20,16 @@ static const struct node_reason_row REASONS[NODE_REASONS] = {
                         .text = "its disk is full",
                         .advice = "free space on that disk; the member then returns by itself",
                         .check = "disk_space",
-                        .alarm = "NOSPACE"}};
+                        .alarm = "NOSPACE"},
+    [NODE_STORE_DAMAGED] = {.name = "store_damaged",
+                            .text = "its store is damaged",
+                            .advice = "it repairs itself from a healthy member; check its disk",
+                            .check = "data_integrity"},
+    [NODE_DIVERGED] = {.name = "diverged",
+                       .text = "its data differs from that of the other members",
+                       .advice = "replace it: `etcd-ctl member remove`, move its data directory "
+                                 "away, and `etcd-ctl member add`",
+                       .check = "data_integrity"}};
 
 const struct node_reason_row *node_reason_row(enum node_reason reason)
 {

@@ -12,7 +12,15 @@ struct node_raft;
 
 /* Members exchange these as bit numbers, so new ones go at the end. A member with any reason,
  * also with one that is unknown here, gives up leadership and is not handed it. */
-enum node_reason { NODE_DISK_SLOW, NODE_WAL_HUNG, NODE_STORE_HUNG, NODE_DISK_FULL, NODE_REASONS };
+enum node_reason {
+    NODE_DISK_SLOW,
+    NODE_WAL_HUNG,
+    NODE_STORE_HUNG,
+    NODE_DISK_FULL,
+    NODE_STORE_DAMAGED,
+    NODE_DIVERGED,
+    NODE_REASONS
+};
 
 /* Status lists each reason among its errors, as this prefix and the reason's name. */
 #define NODE_REASON_PREFIX "condition:"
@@ -44,8 +52,18 @@ static inline bool node_has_reason(struct node_condition c, enum node_reason rea
     return (c.reasons >> reason & 1) != 0;
 }
 
+/* Returns true if the member's data cannot be trusted, so that it serves none of it. Any thread. */
+static inline bool node_is_closed(struct node_condition c)
+{
+    return node_has_reason(c, NODE_STORE_DAMAGED) || node_has_reason(c, NODE_DIVERGED);
+}
+
 /* Returns true unless one of the reasons fails a readiness probe. Any thread. */
 bool node_is_ready(struct node_condition c);
+
+/* Sets or clears NODE_DIVERGED, and publishes it. A diverged member hands leadership over, and then
+ * takes no part in raft: it only learns who leads. Raft actor, also before the first tick. */
+void node_raft_diverged(struct node_raft *n, bool diverged);
 
 /* --- the disks: raft actor -------------------------------------------------------------------- */
 

@@ -69,6 +69,9 @@ void node__condition_tick(struct node_raft *n);
 void node__condition_hear(struct node_raft *n, const struct raft_message *m);
 /* Returns true while the member leaves elections to the others. */
 bool node__holds_back(const struct node_raft *n);
+/* Sets or clears a reason that is not judged from the disks, and publishes the result. */
+void node__condition_set(struct node_raft *n, enum node_reason reason, bool present);
+bool node__is_diverged(const struct node_raft *n);
 /* Counts a proposal of `bytes`. False if a hung disk would let proposals pile up in memory. */
 bool node__condition_admits(struct node_raft *n, size_t bytes);
 

@@ -208,6 +208,10 @@ static bool repeats_ack(struct node_raft *n, const struct raft_message *m)
 static void on_send(struct node_raft *n, struct raft_message *m)
 {
     ASSERT(m->to != n->opts.id);
+    if (node__is_diverged(n) && m->type != RAFT_MSG_TIMEOUT_NOW) {
+        raft_message_deinit(m, n->alloc);
+        return;
+    }
     if (repeats_ack(n, m) || node__grant_is_stale(n, m)) return;
     if (m->type == RAFT_MSG_SNAP && !node__transfer_begins(n, m->to)) {
         raft_message_deinit(m, n->alloc);
@@ -261,7 +265,7 @@ static void campaign_alone(struct node_raft *n)
     raft_status(n->core, &st);
     ASSERT(st.applied <= st.hard_state.commit);
     /* A member that joins replays old configurations, and must not act on them. */
-    if (st.lead != 0) n->campaign_wanted = false;
+    if (st.lead != 0 || node__is_diverged(n)) n->campaign_wanted = false;
     if (!n->campaign_wanted || !raft_is_sole_voter(n->core)) return;
     if (st.applied < st.hard_state.commit) return;
     if (st.state == RAFT_FOLLOWER && raft_campaign(n->core) < 0) return;
@@ -390,6 +394,16 @@ static bool commits_part_of_bootstrap(const struct node_raft *n, const struct ra
     return raft_term_of(n->core, index) == 1;
 }
 
+/* A heartbeat without its commit index only says who leads. */
+static int step_diverged(struct node_raft *n, const struct raft_message *m)
+{
+    if (m->type != RAFT_MSG_HEARTBEAT) return 0;
+    struct raft_message bare = *m;
+    bare.commit = 0;
+    node__condition_hear(n, m);
+    return raft_step(n->core, &bare);
+}
+
 static int step_message(struct node_raft *n, const struct raft_message *m)
 {
     ASSERT(m != NULL);
@@ -416,6 +430,7 @@ static int step_message(struct node_raft *n, const struct raft_message *m)
 int node_raft_message(struct node_raft *n, const struct raft_message *m)
 {
     struct raft_message early;
+    if (node__is_diverged(n)) return step_diverged(n, m);
     int rc = step_message(n, m);
     if (rc < 0 || m->type != RAFT_MSG_APP) return rc;
     while (node__early_take(n, &early)) {

@@ -167,7 +167,8 @@ static void judge_service(struct node_raft *n)
     struct node__condition *c = &n->condition;
     bool cut_off = c->disks.wal_stalled && c->now.consent;
     bool refuses = !node_is_ready(c->now) && (c->behind || cut_off) && !raft_is_sole_voter(n->core);
-    if (refuses != c->now.refuses) {
+    refuses |= node_is_closed(c->now);
+    if (refuses != c->now.refuses && !node_is_closed(c->now)) {
         LOG(n->opts.log, refuses ? LOG_WARN : LOG_INFO,
             refuses ? "this member cannot keep up; sending its clients to the other members"
                     : "serving client requests again");
@@ -179,7 +180,8 @@ static void judge_service(struct node_raft *n)
 bool node__condition_admits(struct node_raft *n, size_t bytes)
 {
     struct node__condition *c = &n->condition;
-    bool piles_up = n->leading && (has(n, NODE_WAL_HUNG) || has(n, NODE_STORE_HUNG));
+    bool piles_up = n->leading && (has(n, NODE_WAL_HUNG) || has(n, NODE_STORE_HUNG) ||
+                                   has(n, NODE_STORE_DAMAGED));
     if (!piles_up) c->hung_bytes = 0;
     if (c->hung_bytes > HUNG_BYTES_MAX) return false;
     c->hung_bytes += bytes + sizeof(struct raft_entry);
@@ -201,6 +203,7 @@ bool node__holds_back(const struct node_raft *n)
 {
     const struct node__condition *c = &n->condition;
     if (n->leading || c->now.reasons == 0) return false;
+    if (node__is_diverged(n)) return true;
     return n->disk_full || c->silent_ticks < HOLD_BACK_FOR * n->opts.election_ticks;
 }
 
@@ -229,6 +232,28 @@ void node_raft_disks(struct node_raft *n, const struct node_disks *disks)
     n->disk_full = disks->wal_stalled;
     judge_space(n);
     judge_service(n);
+}
+
+void node__condition_set(struct node_raft *n, enum node_reason reason, bool present)
+{
+    set_reason(n, reason, present);
+    judge_service(n);
+    if (!n->condition.now.refuses || node__out_reserve(n, n->read_count) < 0) return;
+    node__reads_fail_list(n, &n->round, E_STEPPED_ASIDE);
+    node__reads_fail_list(n, &n->next_round, E_STEPPED_ASIDE);
+}
+
+bool node__is_diverged(const struct node_raft *n)
+{
+    return has(n, NODE_DIVERGED);
+}
+
+/* A successor that lacks entries does not get them, and the others then wait for their timeout. */
+void node_raft_diverged(struct node_raft *n, bool diverged)
+{
+    raft_id to = diverged && n->leading ? node__sound_successor(n) : 0;
+    if (to != 0) (void)raft_transfer_leader(n->core, to);
+    node__condition_set(n, NODE_DIVERGED, diverged);
 }
 
 void node__condition_tick(struct node_raft *n)

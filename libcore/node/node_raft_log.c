@@ -197,6 +197,7 @@ bool node_raft_snapshot(struct node_raft *n, const struct raft_message *m)
     struct raft_status before;
     struct raft_status after;
     raft_status(n->core, &before);
+    if (node__is_diverged(n)) return false;
     if (n->stopping || n->disk_full || raft_step(n->core, m) < 0) return false;
     raft_status(n->core, &after);
     if (after.first == before.first) return false;

@@ -95,6 +95,7 @@ void rpc_thread_health_changed(struct rpc_thread *t)
     struct rpc_status s;
     t->member->status(t->member->arg, &s);
     if (s.condition.refuses) rpc__watch_drain(t, E_STEPPED_ASIDE);
+    if (node_is_closed(s.condition)) rpc__keepalives_drain(t);
     for (struct list *at = t->health_watches.next; at != &t->health_watches; at = next) {
         next = at->next;
         struct health_watch *w = (struct health_watch *)(void *)at;

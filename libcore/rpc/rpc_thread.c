@@ -334,11 +334,25 @@ static bool has_stepped_aside(const struct rpc_thread *t)
     return s.condition.refuses;
 }
 
+/* A member whose data is in doubt still tells its state, and a diverged one also how it differs. */
+static bool is_closed_to(const struct rpc_thread *t, const struct rpc_method *m)
+{
+    if (t->member->node == NULL) return false;
+    const struct node_condition c = node_condition(t->member->node);
+    if (!node_is_closed(c)) return false;
+    bool tells = m->handle == rpc__status || m->handle == rpc__health_check ||
+                 m->handle == rpc__health_list || m->handle == rpc__health_watch;
+    bool compares = m->handle == rpc__hash || m->handle == rpc__hash_kv ||
+                    m->handle == rpc__member_list;
+    return !tells && (!compares || node_has_reason(c, NODE_STORE_DAMAGED));
+}
+
 /* Returns the error that refuses a call on its metadata alone, or 0. */
 static int admit(const struct rpc_thread *t, const struct rpc_method *method,
                  const struct rpc_metadata *metadata)
 {
     FAILPOINT("afterIsMemberExist"); /* upstream looks here whether the member is a learner */
+    if (is_closed_to(t, method)) return E_STEPPED_ASIDE;
     if (rpc__is_learner(t) && !rpc__learner_serves(method)) return E_NOT_SUPPORTED_FOR_LEARNER;
     if (sheds_method(t, method)) return E_MEMORY_LIMIT;
     if (method->handle == rpc__watch && has_stepped_aside(t)) return E_STEPPED_ASIDE;

@@ -158,7 +158,8 @@ void server__raft_tick(struct server *s)
     const struct node_condition now = node_condition(&s->status);
     const struct node_condition told = s->raft.condition_told;
     s->raft.condition_told = now;
-    bool changed = node_is_ready(now) != node_is_ready(told) || now.refuses != told.refuses;
+    bool changed = node_is_ready(now) != node_is_ready(told) || now.refuses != told.refuses ||
+                   node_is_closed(now) != node_is_closed(told);
     if (changed && atomic_load(&s->phase) == SERVER_SERVING)
         server__call_io(s, conn_set_health_changed);
 }

@@ -39,6 +39,7 @@ struct control {
     struct signals *signals;
     struct task ready_task, stopped_task, fatal_task;
     bool published;      /* clients are served once the initial corruption check has passed, too */
+    bool said_ready; /* in the log output */
     uint64_t removed_ns; /* when it learnt of its removal; 0: it has not */
     int stop_signal;
     bool debugging;         /* SIGUSR1 has switched the log to level debug */

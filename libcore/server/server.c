@@ -57,15 +57,23 @@ static void on_fatal(struct task *t)
 
 /* --- time and readiness ---------------------------------------------------------------------------------------------- */
 
+static void say_ready(struct server *s)
+{
+    s->control.said_ready = true;
+    LOG(s->log, LOG_INFO, "published local member to cluster through raft",
+        LOGF_HEX("local-member-id", s->member_id), LOGF_HEX("cluster-id", s->cluster_id));
+    LOG(s->log, LOG_INFO, "ready to serve client requests");
+}
+
 static void serve_if_ready(struct server *s)
 {
     struct errmsg em = {""};
     int starting = SERVER_STARTING;
-    if (!s->control.published || atomic_load(&s->corrupt.initial_pending)) return;
+    /* A member that serves no data cannot publish itself, but must answer probes. */
+    bool closed = node_is_closed(node_condition(&s->status));
+    if (!(s->control.published || closed) || atomic_load(&s->corrupt.initial_pending)) return;
+    if (!closed && !s->control.said_ready && atomic_load(&s->phase) <= SERVER_SERVING) say_ready(s);
     if (!atomic_compare_exchange_strong(&s->phase, &starting, SERVER_SERVING)) return;
-    LOG(s->log, LOG_INFO, "published local member to cluster through raft",
-        LOGF_HEX("local-member-id", s->member_id), LOGF_HEX("cluster-id", s->cluster_id));
-    LOG(s->log, LOG_INFO, "ready to serve client requests");
     if (server__accept(s, true, &em) < 0) server__fatal(s, &em);
     (void)sdnotify("READY=1", NULL);
 }

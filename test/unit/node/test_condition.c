@@ -402,6 +402,41 @@ static void a_report_may_have_unknown_fields_but_must_name_both_ends(void **stat
     assert_int_equal(node_report_decode(bytes_str("\x08\x01\x10\x02\x18"), &r), E_PROTO);
 }
 
+/* --- diverged --------------------------------------------------------------------------------- */
+
+static void a_diverged_leader_hands_over_and_refuses_at_once(void **state)
+{
+    struct peer *old = begin();
+    struct node_waiter read = {.request_id = 1};
+    node_raft_diverged(old->w.raft, true);
+    assert_true(node_is_closed(condition(old)));
+    assert_int_equal(node_raft_read(old->w.raft, &read), E_STEPPED_ASIDE);
+    pass(3);
+    assert_non_null(leader());
+    assert_ptr_not_equal(leader(), old);
+    assert_false(atomic_load(&old->w.status.leader));
+    cluster_end();
+}
+
+static void a_diverged_member_neither_acknowledges_nor_votes_nor_campaigns(void **state)
+{
+    struct peer *first = begin();
+    struct peer *odd = first == peers ? &peers[1] : peers;
+    node_raft_diverged(odd->w.raft, true);
+    const unsigned acks = odd->acks_sent;
+    const raft_term term = atomic_load(&odd->w.status.term);
+    first->cut = true;
+    pass(20 * E);
+    assert_null(leader());
+    assert_int_equal(atomic_load(&odd->w.status.term), term);
+    first->cut = false;
+    pass(5 * E);
+    assert_non_null(leader());
+    assert_int_equal(odd->acks_sent, acks);
+    assert_true(atomic_load(&odd->w.status.last) < atomic_load(&leader()->w.status.last));
+    cluster_end();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -424,6 +459,8 @@ int main(void)
         cmocka_unit_test(members_that_cannot_report_count_as_ample),
         cmocka_unit_test(a_spent_reserve_sends_clients_away_at_once),
         cmocka_unit_test(a_calm_cluster_reports_rarely),
+        cmocka_unit_test(a_diverged_leader_hands_over_and_refuses_at_once),
+        cmocka_unit_test(a_diverged_member_neither_acknowledges_nor_votes_nor_campaigns),
         cmocka_unit_test(a_report_may_have_unknown_fields_but_must_name_both_ends),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
