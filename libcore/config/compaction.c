@@ -6,8 +6,9 @@
 #include "base/err.h"
 #include "base/text.h"
 
-int auto_compact_parse(const char *mode, const char *retention, enum auto_compact_mode *out_mode,
-                       int64_t *out_retention, struct errmsg *em)
+int auto_compact_parse(const char *mode, const char *retention,
+                       enum maintenance_compaction_mode *out_mode, int64_t *out_retention,
+                       struct errmsg *em)
 {
     bool periodic = strcmp(mode, "periodic") == 0;
     struct errmsg why = {""};
@@ -28,7 +29,7 @@ int auto_compact_parse(const char *mode, const char *retention, enum auto_compac
         errmsg_set(em, "error parsing CompactionRetention: %s", why.text);
         return E_CONFIG;
     }
-    *out_mode = periodic ? AUTO_COMPACT_PERIODIC : AUTO_COMPACT_REVISION;
+    *out_mode = periodic ? MAINTENANCE_PERIODIC : MAINTENANCE_REVISION;
     *out_retention = value > 0 ? value : 0;
     return 0;
 }

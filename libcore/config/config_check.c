@@ -206,7 +206,7 @@ static int check_fallback(const struct config *c, struct errmsg *em)
 
 static int check_compaction(const struct config *c, struct errmsg *em)
 {
-    enum auto_compact_mode mode;
+    enum maintenance_compaction_mode mode;
     int64_t retention = 0;
     return auto_compact_parse(c->auto_compaction_mode, c->auto_compaction_retention, &mode,
                               &retention, em);

@@ -1,4 +1,4 @@
-/* Runs auto_compact.h on the control loop: its timer, its proposals. Only a leader compacts. */
+/* Runs maintenance/compaction.h on the control loop: its timer, its proposals. Only a leader compacts. */
 #include "server/server_int.h"
 
 #include "apply/result.h"
@@ -38,14 +38,14 @@ static struct rcbuf *compaction_entry(const struct server *s, int64_t rev, uint6
 
 static const char *line(const struct server *s, const char *periodic, const char *revision)
 {
-    return s->control.auto_compact.mode == AUTO_COMPACT_PERIODIC ? periodic : revision;
+    return s->control.auto_compact.mode == MAINTENANCE_PERIODIC ? periodic : revision;
 }
 
 /* The retention as upstream's lines have it. */
 static struct log_field retention(const struct server *s)
 {
-    const struct auto_compact *a = &s->control.auto_compact;
-    if (a->mode == AUTO_COMPACT_PERIODIC) return LOGF_DURATION("compact-period", a->retention);
+    const struct maintenance_compaction *a = &s->control.auto_compact;
+    if (a->mode == MAINTENANCE_PERIODIC) return LOGF_DURATION("compact-period", a->retention);
     return LOGF_INT("revision-compaction-retention", a->retention);
 }
 
@@ -55,7 +55,7 @@ static void answered(struct task *task)
     struct server *s = p->s;
     int rc = p->wait.rc;
     if (rc == 0 || rc == E_COMPACTED) {
-        auto_compact_done(&s->control.auto_compact, p->rev, now_ns(s));
+        maintenance_compaction_done(&s->control.auto_compact, p->rev, now_ns(s));
         LOG(s->log, LOG_INFO,
             line(s, "completed auto periodic compaction", "completed auto revision compaction"),
             LOGF_INT("revision", p->rev), retention(s),
@@ -102,23 +102,25 @@ static void on_look(void *arg)
     if (atomic_load(&s->phase) > SERVER_SERVING || s->control.auto_compacting) return;
     int64_t rev = mvcc_revision(s->mvcc);
     if (atomic_load(&s->status.leader)) {
-        int64_t at = auto_compact_look(&s->control.auto_compact, rev, now_ns(s));
+        int64_t at = maintenance_compaction_check(&s->control.auto_compact, rev, now_ns(s));
         if (at > 0) propose(s, at);
     }
-    (void)auto_compact_note(&s->control.auto_compact, rev); /* without memory: a little later */
+    (void)maintenance_compaction_note(&s->control.auto_compact,
+                                      rev); /* without memory: a little later */
 }
 
 int server__auto_compact_start(struct server *s, struct errmsg *em)
 {
-    enum auto_compact_mode mode = AUTO_COMPACT_PERIODIC;
+    enum maintenance_compaction_mode mode = MAINTENANCE_PERIODIC;
     int64_t retention_value = 0;
     const struct config *c = s->config;
     int rc = auto_compact_parse(c->auto_compaction_mode, c->auto_compaction_retention, &mode,
                                 &retention_value, em);
     if (rc < 0 || retention_value == 0) return rc;
-    auto_compact_init(&s->control.auto_compact, s->alloc, mode, retention_value, now_ns(s));
+    maintenance_compaction_init(&s->control.auto_compact, s->alloc, mode, retention_value,
+                                now_ns(s));
     rc = loop_timer_open(s->control.loop, on_look, s, &s->control.compact_timer);
-    if (rc == 0) rc = auto_compact_note(&s->control.auto_compact, mvcc_revision(s->mvcc));
+    if (rc == 0) rc = maintenance_compaction_note(&s->control.auto_compact, mvcc_revision(s->mvcc));
     if (rc < 0) return rc;
     uint64_t ms = (uint64_t)s->control.auto_compact.interval_ns / 1000000;
     loop_timer_start(s->control.compact_timer, ms > 0 ? ms : 1, ms > 0 ? ms : 1);

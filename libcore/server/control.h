@@ -4,9 +4,9 @@
 
 #include <stdatomic.h>
 
+#include "maintenance/compaction.h"
 #include "os/loop.h"
 #include "os/signal.h"
-#include "server/auto_compact.h"
 #include "server/conn.h"
 #include "server/item.h"
 #include "server/worker.h"
@@ -30,7 +30,7 @@ struct control {
     struct loop_timer *pause_timer;      /* --compaction-sleep-interval */
     struct compact_item *compact_paused; /* waits for it */
     struct loop_timer *compact_timer;    /* NULL: history is compacted on request only */
-    struct auto_compact auto_compact;
+    struct maintenance_compaction auto_compact;
     bool auto_compacting; /* one is under way */
     struct work purge;    /* of old .snap files */
     atomic_bool purging;  /* a worker has `purge` */

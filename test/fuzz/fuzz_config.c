@@ -41,7 +41,7 @@ static void check_value(const char *text)
     struct config_cluster cluster;
     struct login_options login;
     struct log_rotation rotation;
-    enum auto_compact_mode mode;
+    enum maintenance_compaction_mode mode;
     int64_t number;
     arena_init(&arena, &os_heap, 1 << 24);
     (void)config_cluster_parse(text, "token", &arena, &cluster, &em);

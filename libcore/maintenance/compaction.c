@@ -1,47 +1,49 @@
-/* Compaction without being asked. Revisions noted are a queue: a look takes from its front what is old enough. */
-#include "server/auto_compact.h"
+/* The schedule of automatic compaction. The noted revisions are a queue, whose front is the one
+ * that is old enough. */
+#include "maintenance/compaction.h"
 
 #include <string.h>
 
 #include "base/assert.h"
 #include "base/err.h"
 
-#define REVISION_NS    INT64_C(300000000000) /* between two looks by revision */
-#define REVS_BYTES_MAX ((size_t)64 << 20)    /* 8 million looks: a century of them */
+#define REVISION_NS    INT64_C(300000000000) /* between two checks by revision */
+#define REVS_BYTES_MAX ((size_t)64 << 20)    /* 8 million checks: a century of them */
 
-enum { LOOKS_PER_PERIOD = 10 };
+enum { CHECKS_PER_PERIOD = 10 };
 
 static int64_t hour_at_most(int64_t ns)
 {
     return ns < HOUR_NS ? ns : HOUR_NS;
 }
 
-void auto_compact_init(struct auto_compact *a, const struct alloc *alloc,
-                       enum auto_compact_mode mode, int64_t retention, int64_t now_ns)
+void maintenance_compaction_init(struct maintenance_compaction *a, const struct alloc *alloc,
+                                 enum maintenance_compaction_mode mode, int64_t retention,
+                                 int64_t now_ns)
 {
     ASSERT(retention > 0);
-    *a = (struct auto_compact){
+    *a = (struct maintenance_compaction){
         .mode = mode, .retention = retention, .interval_ns = REVISION_NS, .last_ns = now_ns};
     buf_init(&a->revs, alloc, REVS_BYTES_MAX);
-    if (mode == AUTO_COMPACT_REVISION) return;
+    if (mode == MAINTENANCE_REVISION) return;
     a->wait_ns = retention;
-    a->interval_ns = hour_at_most(retention) / LOOKS_PER_PERIOD;
+    a->interval_ns = hour_at_most(retention) / CHECKS_PER_PERIOD;
     if (a->interval_ns == 0) a->interval_ns = 1;
     a->keep = (size_t)(retention / a->interval_ns) + 1;
 }
 
-void auto_compact_deinit(struct auto_compact *a)
+void maintenance_compaction_deinit(struct maintenance_compaction *a)
 {
     buf_deinit(&a->revs);
 }
 
-static size_t noted(const struct auto_compact *a)
+static size_t noted(const struct maintenance_compaction *a)
 {
     return a->revs.len / sizeof(int64_t);
 }
 
 /* Drops the front once it is the larger half. */
-static void forget(struct auto_compact *a)
+static void forget(struct maintenance_compaction *a)
 {
     if (noted(a) - a->first > a->keep) a->first++;
     if (a->first <= noted(a) / 2) return;
@@ -51,17 +53,17 @@ static void forget(struct auto_compact *a)
     a->first = 0;
 }
 
-int auto_compact_note(struct auto_compact *a, int64_t rev)
+int maintenance_compaction_note(struct maintenance_compaction *a, int64_t rev)
 {
-    if (a->mode == AUTO_COMPACT_REVISION) return 0;
+    if (a->mode == MAINTENANCE_REVISION) return 0;
     int rc = buf_put(&a->revs, &rev, sizeof rev);
     if (rc == 0) forget(a);
     return rc;
 }
 
-int64_t auto_compact_look(struct auto_compact *a, int64_t rev, int64_t now_ns)
+int64_t maintenance_compaction_check(struct maintenance_compaction *a, int64_t rev, int64_t now_ns)
 {
-    if (a->mode == AUTO_COMPACT_REVISION) {
+    if (a->mode == MAINTENANCE_REVISION) {
         int64_t at = rev - a->retention;
         return at <= 0 || at == a->last_rev ? 0 : at;
     }
@@ -73,7 +75,7 @@ int64_t auto_compact_look(struct auto_compact *a, int64_t rev, int64_t now_ns)
     return at;
 }
 
-void auto_compact_done(struct auto_compact *a, int64_t rev, int64_t now_ns)
+void maintenance_compaction_done(struct maintenance_compaction *a, int64_t rev, int64_t now_ns)
 {
     a->last_rev = rev;
     a->last_ns = now_ns;
