@@ -14,24 +14,30 @@ enum { STEP_ROWS = 4096 };
 
 /* --- the old environment --------------------------------------------------------------------------- */
 
+static void close_if_unused(struct backend_lmdb *b, MDB_env **env)
+{
+    if (*env == NULL) return;
+    for (unsigned i = 0; i < b->reader_count; i++) {
+        if (b->readers[i].env == *env) return;
+    }
+    mdb_env_close(*env);
+    *env = NULL;
+}
+
 void backend__retired_close(struct backend_lmdb *b)
 {
     ASSERT(b->pid != 0);
-    if (b->retired == NULL) return;
-    for (unsigned i = 0; i < b->reader_count; i++) {
-        if (b->readers[i].env == b->retired) return;
-    }
-    mdb_env_close(b->retired);
-    b->retired = NULL;
+    close_if_unused(b, &b->retired);
+    close_if_unused(b, &b->retired_auto);
 }
 
 /* A read that ended at the very moment of the exchange may lie in the pool and still name the old one. */
 bool backend_defrag_close_old(struct backend_lmdb *b)
 {
     ASSERT(b->tx.rows.txn == NULL);
-    if (b->retired != NULL) backend__readers_refresh(b);
+    if (b->retired != NULL || b->retired_auto != NULL) backend__readers_refresh(b);
     backend__retired_close(b);
-    return b->retired == NULL;
+    return b->retired == NULL && b->retired_auto == NULL;
 }
 
 /* --- the exchange ------------------------------------------------------------------------------------ */
@@ -68,11 +74,13 @@ int backend_lmdb_rename(struct backend_lmdb *b, const char *path, struct errmsg 
     return rc < 0 ? rc : backend__take_place(b, from, from_lock, &unsynced, em);
 }
 
-void backend__switch_to(struct backend_lmdb *b, MDB_env *env, struct disk_file *file)
+void backend__switch_to(struct backend_lmdb *b, MDB_env *env, struct disk_file *file,
+                        bool automatic)
 {
-    ASSERT(b->retired == NULL && b->tx.rows.txn == NULL);
+    MDB_env **retired = automatic ? &b->retired_auto : &b->retired;
+    ASSERT(*retired == NULL && b->tx.rows.txn == NULL);
     backend__unlock_memory(b);
-    b->retired = b->env;
+    *retired = b->env;
     b->env = env;
     b->disk->close(b->disk->arg, b->file);
     b->file = file;

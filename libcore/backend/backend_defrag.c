@@ -397,7 +397,7 @@ int backend_defrag_begin(struct backend_lmdb *b, const struct backend_defrag_opt
     int rc = backend__path_join(d->path, b->path, ".tmp.defrag", em);
     if (rc == 0) rc = backend__path_join(d->lock, b->path, ".tmp.defrag-lock", em);
     backend__retired_close(b);
-    if (rc == 0 && b->retired != NULL) {
+    if (rc == 0 && (b->retired != NULL || (d->opts.automatic && b->retired_auto != NULL))) {
         errmsg_set(em, "%s: reads from before the last defragmentation are still open", b->path);
         rc = E_BUSY;
     }
@@ -477,7 +477,7 @@ int backend_defrag_swap(struct backend_defrag *d, bool *must_end, struct errmsg 
     }
     drop_states(d);
     if (rc == 0) {
-        backend__switch_to(b, d->env, d->file);
+        backend__switch_to(b, d->env, d->file, d->opts.automatic);
     } else {
         drop_copy(d); /* the file has its new name and keeps it */
     }

@@ -74,6 +74,7 @@ struct backend_lmdb {
     MDB_env *_Atomic env;   /* changed by the writer only */
     MDB_env
         *retired; /* the one before the last compaction, while readers may touch it; the writer's */
+    MDB_env *retired_auto; /* likewise, before the last automatic one */
     char path[BACKEND_PATH_BYTES_MAX];
     MDB_dbi dbi[TABLE_COUNT];
     pid_t pid; /* of the opener: LMDB does not survive fork() */
@@ -193,6 +194,7 @@ void backend__lock_detach(const char *store);
 int backend__take_place(struct backend_lmdb *b, const char *copy, const char *copy_lock,
                         bool *must_end, struct errmsg *em);
 /* From here on the store is `env` on `file`, which are taken. The writer only, with none retired. */
-void backend__switch_to(struct backend_lmdb *b, MDB_env *env, struct disk_file *file);
+void backend__switch_to(struct backend_lmdb *b, MDB_env *env, struct disk_file *file,
+                        bool automatic);
 
 #endif

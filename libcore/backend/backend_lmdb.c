@@ -292,6 +292,7 @@ void backend_lmdb_close(struct backend_lmdb *b)
     backend__readers_deinit(b);
     row_tx_deinit(&b->tx.rows);
     if (b->retired != NULL) mdb_env_close(b->retired);
+    if (b->retired_auto != NULL) mdb_env_close(b->retired_auto);
     if (b->env != NULL) mdb_env_close(b->env);
     b->disk->close(b->disk->arg, b->file);
     struct alloc a = b->alloc;

@@ -41,6 +41,9 @@ struct backend_defrag_opts {
     bool (*stop)(void *arg);
     void *arg;
     unsigned format; /* of the copy; 0: that of the store */
+    /* The member's own decision. Reads that it leaves in the old file do not make the next one
+     * fail with E_BUSY, unless that is automatic too. */
+    bool automatic;
 };
 
 /* Returns about how large a copy in `format` (0: that of the store) will be at most. Thread: the writer's. */

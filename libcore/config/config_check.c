@@ -10,6 +10,7 @@
 #include "base/text.h"
 #include "base/url.h"
 #include "config/compaction.h"
+#include "maintenance/reclaim.h"
 
 enum {
     QUOTA_WARN_GIB = 8, /* upstream never tested more */
@@ -279,6 +280,10 @@ static int check_store(const struct config *c, struct errmsg *em)
         errmsg_set(em, "--store-format=%" PRIu64 " is not supported; use 1 or 2", c->store_format);
     } else if (strcmp(codec, "zstd") != 0 && strcmp(codec, "none") != 0) {
         errmsg_set(em, "--store-compression=\"%s\" is not supported; use zstd or none", codec);
+    } else if (c->auto_defrag_delay < MAINTENANCE_DELAY_NS_MIN ||
+               c->auto_defrag_delay > MAINTENANCE_DELAY_NS_MAX) {
+        errmsg_set(em, "--auto-defrag-delay must be between 1s and 8760h; to turn the "
+                       "defragmentation off, use --auto-defrag=false");
     } else {
         return 0;
     }

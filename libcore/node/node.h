@@ -57,8 +57,9 @@ struct node_waiter {
     struct list link;    /* node's */
     uint64_t request_id; /* set by the caller: node_ids_next() */
     int64_t start_ns;    /* node's: when it came in */
-    bool no_limit; /* set by the caller: only the client's own deadline ends it (conf changes) */
-    bool read;     /* node's */
+    bool no_limit;  /* set by the caller: only the client's own deadline ends it (conf changes) */
+    bool gives_way; /* set by the caller: an automatic defragmentation */
+    bool read;      /* node's */
     raft_index read_index;     /* node's: what must be applied, or noted, before the answer */
     raft_term term;            /* node's: in which it was proposed */
     raft_id transferee;        /* node's: of a MoveLeader */
@@ -155,6 +156,11 @@ raft_index node_wal_kept_from(const struct node_status *status, int64_t room_byt
 /* Gives the entry that raises `alarm`, with `request_id`; NULL without memory. Any thread. */
 struct rcbuf *node_alarm_entry(const struct alloc *alloc, struct pb_alarm alarm,
                                uint64_t request_id);
+/* Likewise the entry that clears `alarm`, and the one that compacts at `revision`. */
+struct rcbuf *node_disarm_entry(const struct alloc *alloc, struct pb_alarm alarm,
+                                uint64_t request_id);
+struct rcbuf *node_compaction_entry(const struct alloc *alloc, int64_t revision,
+                                    uint64_t request_id);
 
 /* --- start ------------------------------------------------------------------------------------------ */
 

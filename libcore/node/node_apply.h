@@ -88,7 +88,8 @@ void node_apply_no_space(struct node_apply *n);
 void node_apply_snapshot_soon(struct node_apply *n, raft_index index);
 
 /* Queues a defragmentation: a DEFRAGMENT follows in its turn, and the REPLY has its outcome, or
- * E_STOPPED if it has not begun at a stop. `waiter` is lent until then. */
+ * E_STOPPED if it has not begun at a stop. `waiter` is lent until then. One whose waiter
+ * `gives_way` is canceled as soon as there is another: the reply is then E_CANCELED. */
 void node_apply_defragment(struct node_apply *n, struct node_waiter *waiter);
 
 /* Completes a DEFRAGMENT with 0 or an error, also a canceled one. */
@@ -161,7 +162,7 @@ enum node_apply_output_kind {
     NODE_APPLY_PEER,       /* a peer has changed: node_peers_change() */
     NODE_APPLY_INSTALL,    /* put the received store in place; no other work on the store is open */
     NODE_APPLY_DEFRAGMENT, /* copy the store into a new file, for `waiter`; commits continue */
-    NODE_APPLY_CANCEL_DEFRAGMENT, /* give that copy up, since an INSTALL waits for its end */
+    NODE_APPLY_CANCEL_DEFRAGMENT, /* give that copy up, since other work waits for its end */
     NODE_APPLY_ASK_VERSIONS,      /* get /version from `members`; a reference is given */
     NODE_APPLY_ASK_LEARNER,       /* did the other members accept the learner `peer.id`? */
     NODE_APPLY_STORAGE_VERSION,   /* write `version` to the store, outside raft */

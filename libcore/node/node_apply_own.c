@@ -119,20 +119,49 @@ static void publish_step(struct node_apply *n)
 
 /* --- alarms -------------------------------------------------------------------------------------- */
 
-struct rcbuf *node_alarm_entry(const struct alloc *alloc, struct pb_alarm alarm,
-                               uint64_t request_id)
+static struct rcbuf *plain_entry(const struct alloc *alloc, request_msg *req, uint64_t request_id)
 {
-    ASSERT(alarm.type != ALARM_NONE);
-    Etcdserverpb__AlarmRequest raise = ETCDSERVERPB__ALARM_REQUEST__INIT;
-    raise.action = ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE;
-    raise.memberid = alarm.member_id;
-    raise.alarm = (Etcdserverpb__AlarmType)alarm.type;
-    request_msg req = ETCDSERVERPB__INTERNAL_RAFT_REQUEST__INIT;
     header_msg header;
     etcdserverpb__request_header__init(&header);
     header.id = request_id;
-    req.alarm = &raise;
-    return entry_of(alloc, &req, &header);
+    return entry_of(alloc, req, &header);
+}
+
+static struct rcbuf *alarm_entry(const struct alloc *alloc, struct pb_alarm alarm, bool raises,
+                                 uint64_t request_id)
+{
+    ASSERT(alarm.type != ALARM_NONE);
+    Etcdserverpb__AlarmRequest change = ETCDSERVERPB__ALARM_REQUEST__INIT;
+    change.action = raises ? ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE
+                           : ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__DEACTIVATE;
+    change.memberid = alarm.member_id;
+    change.alarm = (Etcdserverpb__AlarmType)alarm.type;
+    request_msg req = ETCDSERVERPB__INTERNAL_RAFT_REQUEST__INIT;
+    req.alarm = &change;
+    return plain_entry(alloc, &req, request_id);
+}
+
+struct rcbuf *node_alarm_entry(const struct alloc *alloc, struct pb_alarm alarm,
+                               uint64_t request_id)
+{
+    return alarm_entry(alloc, alarm, true, request_id);
+}
+
+struct rcbuf *node_disarm_entry(const struct alloc *alloc, struct pb_alarm alarm,
+                                uint64_t request_id)
+{
+    return alarm_entry(alloc, alarm, false, request_id);
+}
+
+struct rcbuf *node_compaction_entry(const struct alloc *alloc, int64_t revision,
+                                    uint64_t request_id)
+{
+    ASSERT(revision > 0);
+    Etcdserverpb__CompactionRequest compaction = ETCDSERVERPB__COMPACTION_REQUEST__INIT;
+    compaction.revision = revision;
+    request_msg req = ETCDSERVERPB__INTERNAL_RAFT_REQUEST__INIT;
+    req.compaction = &compaction;
+    return plain_entry(alloc, &req, request_id);
 }
 
 uint64_t node__raise_nospace(struct node_apply *n)

@@ -98,11 +98,29 @@ bool node__defragment_gives_way(struct node_apply *n)
     return false;
 }
 
+/* A client's request must not take longer, and perhaps time out, because of an automatic one. It
+ * cannot share that copy either, which may lack a compaction that the client has seen. */
+static void yield_to_requests(struct node_apply *n)
+{
+    struct node__defrag *d = &n->defrag;
+    if (list_empty(&d->waiting) || node__apply_reserve(n, 1) < 0) return;
+    struct node_waiter *first = node__waiter_of(d->waiting.next);
+    if (first->gives_way && (d->running != NULL || d->waiting.prev != &first->link)) {
+        list_remove(&first->link);
+        d->revision = 0;
+        node__apply_reply(n, first, E_CANCELED, NULL);
+    } else if (d->running != NULL && d->running->gives_way && !d->ended && !d->canceled) {
+        d->canceled = true;
+        node__apply_out(n, (struct node_apply_output){.kind = NODE_APPLY_CANCEL_DEFRAGMENT});
+    }
+}
+
 void node__store_waits_step(struct node_apply *n)
 {
     struct node__defrag *d = &n->defrag;
     ASSERT(d->running != NULL || !d->ended);
     answer_commits(n);
+    yield_to_requests(n);
     if (d->ended) end_defragment(n);
     if (d->running == NULL && !list_empty(&d->waiting)) begin_defragment(n);
 }

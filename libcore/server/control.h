@@ -5,6 +5,7 @@
 #include <stdatomic.h>
 
 #include "maintenance/compaction.h"
+#include "maintenance/reclaim.h"
 #include "os/loop.h"
 #include "os/signal.h"
 #include "server/conn.h"
@@ -21,6 +22,14 @@ enum server_phase {
     SERVER_STOPPED
 };
 
+/* Scheduled work; see maintenance.c. */
+struct upkeep {
+    struct maintenance_compaction compaction;
+    int64_t compact_rev, compact_start_ns; /* of the compaction in flight; 0: there is none */
+    struct maintenance_reclaim reclaim;
+    struct rpc_wait compact, defragment, disarm;
+};
+
 struct control {
     struct loop *loop;
     struct loop_timer *tick_timer, *deadline_timer, *stop_timer;
@@ -30,8 +39,7 @@ struct control {
     struct loop_timer *pause_timer;      /* --compaction-sleep-interval */
     struct compact_item *compact_paused; /* waits for it */
     struct loop_timer *compact_timer;    /* NULL: history is compacted on request only */
-    struct maintenance_compaction auto_compact;
-    bool auto_compacting; /* one is under way */
+    struct upkeep upkeep;
     struct work purge;    /* of old .snap files */
     atomic_bool purging;  /* a worker has `purge` */
     atomic_bool wal_kept; /* segments beyond --max-wals were kept for a member */
@@ -39,7 +47,7 @@ struct control {
     struct signals *signals;
     struct task ready_task, stopped_task, fatal_task;
     bool published;      /* clients are served once the initial corruption check has passed, too */
-    bool said_ready; /* in the log output */
+    bool said_ready;     /* in the log output */
     uint64_t removed_ns; /* when it learnt of its removal; 0: it has not */
     int stop_signal;
     bool debugging;         /* SIGUSR1 has switched the log to level debug */

@@ -31,6 +31,10 @@ struct server_counts {
     counter compact_last_s;         /* unix time; 0: not since the start */
     atomic_bool defragmenting;
 
+    /* control loop */
+    counter auto_defrags, auto_defrags_failed, auto_disarms;
+    atomic_bool auto_defrag_blocked;
+
     /* workers */
     struct histogram snap_save, snap_encode, snap_fsync; /* HISTOGRAM_1MS_14 */
 

@@ -35,8 +35,10 @@ static uint64_t now_ns(const struct server *s)
 void server__defragment(struct server *s, struct rpc_wait *w)
 {
     struct store_item *item = server__need(s, sizeof *item);
-    *item = (struct store_item){.defragments = true, .s = s, .rc = E_STOPPED};
+    *item = (struct store_item){
+        .defragments = true, .automatic = w->waiter.gives_way, .s = s, .rc = E_STOPPED};
     s->apply.defrag = w;
+    atomic_store(&s->store.defrag_canceled, false);
     if (thread_queue_put(&s->store.queue, &item->link)) return;
     server__defragmented(s, item);
     server__lone_post(s, &s->apply.resume, false, APPLY_IN_CONTINUE, false);
@@ -57,11 +59,11 @@ static bool ending(void *arg)
 {
     struct server *s = arg;
     return atomic_load(&s->phase) >= SERVER_STOPPING || atomic_load(&s->fatal_set) ||
-           atomic_load(&s->install.switching) || atomic_load(&s->space.store_stalled);
+           atomic_load(&s->store.defrag_canceled) || atomic_load(&s->space.store_stalled);
 }
 
-/* No client waits for a conversion, so a stop does not either. */
-static bool conversion_ending(void *arg)
+/* No client waits for a conversion or an automatic one, so a stop does not either. */
+static bool unasked_ending(void *arg)
 {
     struct server *s = arg;
     return atomic_load(&s->phase) >= SERVER_DRAINING || ending(s);
@@ -111,9 +113,10 @@ void server__old_store_step(struct server *s, struct old_store *old)
     }
 }
 
-static void set_defragmenting(struct server *s, bool on)
+static void set_defragmenting(struct server *s, bool on, bool asked)
 {
     atomic_store(&s->counts.defragmenting, on);
+    atomic_store(&s->face.defragmenting, on && asked);
     if (s->face.health_tells) server__call_io(s, conn_set_health_changed);
 }
 
@@ -121,13 +124,16 @@ static void begin(struct server *s, struct store_item *item)
 {
     unsigned format = atomic_load(&s->store.conversion.format);
     item->converts = format != 0 && format != backend_lmdb_format(s->store.lmdb);
-    const struct backend_defrag_opts o = {
-        .stop = item->converts ? conversion_ending : ending, .arg = s, .format = format};
+    const bool unasked = item->converts || item->automatic;
+    const struct backend_defrag_opts o = {.stop = unasked ? unasked_ending : ending,
+                                          .arg = s,
+                                          .format = format,
+                                          .automatic = item->automatic};
     item->before_bytes = atomic_load(&s->store.db_bytes);
     item->start_ns = now_ns(s);
     LOG(s->log, LOG_INFO, "defragmenting", LOGF_STR("path", s->dir.db));
-    /* Members that start together convert together, and must not all report NOT_SERVING. */
-    set_defragmenting(s, !item->converts);
+    /* Members do these at about the same time, and must not all report NOT_SERVING. */
+    set_defragmenting(s, true, !unasked);
     item->rc = server__space_lend(s, backend_defrag_bytes(s->store.lmdb, format), &item->em);
     if (item->rc == 0) item->rc = backend_defrag_begin(s->store.lmdb, &o, &item->copy, &item->em);
     if (item->rc == 0) item->rc = 1;
@@ -138,6 +144,11 @@ static void say_end(struct server *s, const struct store_item *item, unsigned ro
 {
     uint64_t took_ns = now_ns(s) - item->start_ns;
     histogram_add_own(&s->counts.defrag, &HISTOGRAM_100MS_13, took_ns);
+    if (item->automatic && (item->rc == E_CANCELED || item->rc == E_STOPPED)) {
+        LOG(s->log, LOG_INFO,
+            "auto defragmentation has given way to a request, a snapshot or a stop");
+        return;
+    }
     if (item->rc < 0) {
         LOG(s->log, LOG_ERROR, "failed to defragment", LOGF_STR("path", s->dir.db),
             LOGF_STR("error", item->em.text));
@@ -187,7 +198,7 @@ static bool end(struct server *s, struct store_item *item, struct old_store *old
     } else {
         backend_defrag_drop(item->copy);
         if (item->rc == E_INTR)
-            item->rc = atomic_load(&s->install.switching) ? E_CANCELED : E_STOPPED;
+            item->rc = atomic_load(&s->store.defrag_canceled) ? E_CANCELED : E_STOPPED;
     }
     item->copy = NULL;
     /* The request after this one disarms the alarm, and the next needs the space. */
@@ -195,7 +206,7 @@ static bool end(struct server *s, struct store_item *item, struct old_store *old
         server__old_store_drop(s, old);
     server__space_repay(s);
     uint64_t swap_ns = now_ns(s) - start_ns;
-    set_defragmenting(s, false);
+    set_defragmenting(s, false, false);
     if (item->rc == 0) server__note_size(s, item);
     say_end(s, item, rounds, swap_ns);
     if (must_end) server__fatal(s, &item->em);

@@ -302,7 +302,7 @@ static bool give(struct server *s, struct node_apply_output *o, struct loop_batc
     case NODE_APPLY_DEFRAGMENT:
         server__defragment(s, LIST_OBJECT(o->u.waiter, struct rpc_wait, waiter));
         break;
-    case NODE_APPLY_CANCEL_DEFRAGMENT: atomic_store(&s->install.switching, true); break;
+    case NODE_APPLY_CANCEL_DEFRAGMENT: atomic_store(&s->store.defrag_canceled, true); break;
     case NODE_APPLY_ASK_LEARNER: server__ask_learner(s, o->u.peer.id); break;
     case NODE_APPLY_ASK_VERSIONS: server__ask_versions(s, o->u.members); break;
     case NODE_APPLY_STORAGE_VERSION: give_storage_version(s, o->u.version); break;

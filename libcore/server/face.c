@@ -60,7 +60,7 @@ static void status(void *arg, struct rpc_status *out)
                                .is_learner = atomic_load(&s->status.learner),
                                .stopping = atomic_load(&s->phase) >= SERVER_DRAINING,
                                .defragmenting = s->face.health_tells &&
-                                                atomic_load(&s->counts.defragmenting)};
+                                                atomic_load(&s->face.defragmenting)};
     out->condition = node_condition(&s->status);
     int64_t quota = s->config->quota_backend_bytes;
     out->quota_bytes = quota == 0 ? APPLY_QUOTA_BYTES_DEFAULT : quota;

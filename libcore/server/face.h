@@ -12,7 +12,8 @@ struct face {
     struct otlp *exporter; /* of spans; NULL without tracing */
     struct rpc_health_counts health;
     struct rpc_job_times job_times;
-    bool health_tells; /* gate StopGRPCServiceOnDefrag */
+    bool health_tells;         /* gate StopGRPCServiceOnDefrag */
+    atomic_bool defragmenting; /* at a client's request */
 
     /* versions that io threads look at */
     struct mutex versions_mutex;

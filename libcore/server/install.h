@@ -19,7 +19,7 @@
 struct install {
     struct storage_incoming files;
     struct store_start store; /* of whichever thread has the step */
-    atomic_bool switching;    /* steps 4 to 6 */
+    atomic_bool switching;    /* steps 5 and 6 */
 };
 
 /* Starts step 5. Apply actor. */

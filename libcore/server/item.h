@@ -70,6 +70,7 @@ struct store_item {
     /* Copy the store into a new file and nothing else; see defragment.c. */
     bool defragments;
     bool converts;               /* the copy has the other format */
+    bool automatic;              /* no client has asked for it */
     struct backend_defrag *copy; /* NULL: not begun */
     int rc;                      /* how that went; 1: goes on */
     uint64_t before_bytes, start_ns;

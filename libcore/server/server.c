@@ -88,6 +88,7 @@ static void on_tick(void *arg)
     serve_if_ready(s);
     server__corrupt_tick(s);
     server__store_format_tick(s);
+    server__maintenance_tick(s);
     server__purge_tick(s);
     server__lone_post(s, &s->raft.tick, true, RAFT_IN_TICK, true);
     server__lone_post(s, &s->apply.tick, false, APPLY_IN_TICK, true);
@@ -194,7 +195,7 @@ static int start_threads(struct server *s, struct errmsg *em)
 {
     int rc = server__peers_init(s, em);
     if (rc == 0) rc = start_control(s, em);
-    if (rc == 0) rc = server__auto_compact_start(s, em);
+    if (rc == 0) rc = server__maintenance_start(s, em);
     if (rc == 0) rc = workers_start(s->alloc, WORKER_COUNT, &s->workers, em);
     if (rc == 0) rc = server__pressure_start(s, em);
     if (rc == 0) rc = server__tls_watch(s, em);

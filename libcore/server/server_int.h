@@ -120,10 +120,12 @@ void server__undo_note(const struct server *s, struct boot_undo *u);
 /* Closes the store and removes what was made since the note; for a start that made no log. */
 void server__undo(struct server *s, const struct boot_undo *u);
 
-/* --- auto_compact_run.c, defragment.c --- */
+/* --- maintenance.c, defragment.c --- */
 
-/* Begins to compact as the flags say, if they do. Errors: E_CONFIG, E_NOMEM. */
-int server__auto_compact_start(struct server *s, struct errmsg *em);
+/* Begins the scheduled work that the flags ask for. Errors: E_CONFIG, E_NOMEM. */
+int server__maintenance_start(struct server *s, struct errmsg *em);
+/* Defragments or clears the member's alarm, if that is due. Control loop, at each tick. */
+void server__maintenance_tick(struct server *s);
 /* Before anything runs. Errors: as backend_lmdb_compact(). */
 int server__boot_defragment(struct server *s, struct errmsg *em);
 

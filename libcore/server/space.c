@@ -73,6 +73,7 @@ struct node_space_facts server__space_measure(struct server *s)
     f.backlog = (int64_t)atomic_load(&sp->backlog.bytes);
     f.key_count = (int64_t)mvcc_live_count(s->mvcc);
     atomic_store(&sp->room, node_space_room(&f));
+    atomic_store(&sp->store_room, node_space_store_room(&f));
     atomic_store(&sp->ample, node_space_ample(&f));
     return f;
 }

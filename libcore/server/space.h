@@ -57,9 +57,10 @@ struct space {
     struct disk_calls resizes; /* of the ballast */
 
     _Atomic uint64_t ballast_bytes, wal_room;
-    _Atomic int64_t room;     /* for growth, as last measured */
-    _Atomic int64_t admitted; /* and what has been admitted but is not in the WAL yet */
-    atomic_bool refused;      /* a request was, since the last measurement */
+    _Atomic int64_t room;       /* for growth, as last measured */
+    _Atomic int64_t admitted;   /* and what has been admitted but is not in the WAL yet */
+    _Atomic int64_t store_room; /* on the store's disk alone, as last measured */
+    atomic_bool refused;        /* a request was, since the last measurement */
     atomic_bool frugal;
     atomic_bool ample;
     atomic_bool lent;          /* to a defragmentation: the reserves are not refilled */

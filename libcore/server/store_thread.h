@@ -32,6 +32,7 @@ struct store_thread {
     _Atomic uint64_t plain_bytes; /* uncompressed: about the size of a backup */
     atomic_uint format;
     struct store_conversion conversion;
+    atomic_bool defrag_canceled; /* the one that runs, or else the last one */
     _Atomic uint64_t damaged_reads;
     _Atomic uint64_t damage_due_ns;       /* of the next log line about one */
     _Atomic node_version storage_version; /* as committed; 0: none */

@@ -10,12 +10,19 @@ static void compact(struct client *c)
     if (q.revision > 0) call_propose(c, FIELD_COMPACTION, client_encode(c, &q.base), NULL);
 }
 
+/* With --auto-disarm, only those of removed members are left to the operator. */
+static uint32_t alarms_to_disarm(const struct sim *s)
+{
+    const uint32_t automatic = s->plan.maintenance_us != 0 ? model_members(s->ref.now.conf) : 0;
+    return s->ref.now.nospace & ~automatic;
+}
+
 static void disarm(struct client *c)
 {
     Etcdserverpb__AlarmRequest q = ETCDSERVERPB__ALARM_REQUEST__INIT;
     q.action = ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__DEACTIVATE;
     q.alarm = ETCDSERVERPB__ALARM_TYPE__NOSPACE;
-    q.memberid = (uint64_t)__builtin_ctz(c->sim->ref.now.nospace);
+    q.memberid = (uint64_t)__builtin_ctz(alarms_to_disarm(c->sim));
     call_propose(c, FIELD_ALARM, client_encode(c, &q.base), NULL);
 }
 
@@ -123,8 +130,8 @@ void operator_step(struct client *c)
 {
     struct sim *s = c->sim;
     uint64_t pick = world_below(&s->world, 100);
-    if ((s->healing && s->ref.now.nospace == 0) || !client_connect(c)) return;
-    if (s->ref.now.nospace != 0 && (pick >= 50 || s->healing))
+    if ((s->healing && alarms_to_disarm(s) == 0) || !client_connect(c)) return;
+    if (alarms_to_disarm(s) != 0 && (pick >= 50 || s->healing))
         disarm(c);
     else if (s->plan.compacts && pick < 25)
         compact(c);

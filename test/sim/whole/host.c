@@ -129,6 +129,7 @@ static void tick_apply(struct host *h, struct job *job)
 {
     h->p->apply_tick_queued = false;
     node_apply_tick(h->p->apply, host_now_ns(h));
+    host_maintenance_tick(h);
     for (struct tables **at = &h->p->tables->older; *at != NULL;) {
         struct tables *old = *at;
         if (!mvcc_unused(old->mvcc)) {

@@ -9,10 +9,13 @@
 #include "auth/live.h"
 #include "backend/memory.h"
 #include "base/map.h"
+#include "maintenance/compaction.h"
+#include "maintenance/reclaim.h"
 #include "net.h"
 #include "node/node_condition.h"
 #include "node/node_lease.h"
 #include "node/node_peers.h"
+#include "node/node_space.h"
 #include "region.h"
 #include "simdisk.h"
 #include "storage/start.h"
@@ -107,6 +110,10 @@ struct process {
     struct mvcc *mvcc;  /* the readers' handle */
     bool defragmenting; /* from the store thread's first step to its last */
     bool defragment_canceled;
+    bool defragment_gives_way; /* the one that runs is automatic */
+    struct maintenance_reclaim reclaim;
+    struct maintenance_compaction compaction;
+    bool compacting; /* an automatic compaction is in flight */
 
     struct node_ids ids;
     struct node_status status;
@@ -157,6 +164,7 @@ struct host {
     int64_t free_bytes, taken_bytes; /* of each disk: at first, and what has been used since */
     bool lacks_reports;              /* as upstream's members do */
     bool wal_full, store_full, over_quota, was_over_quota;
+    bool bloated; /* free pages fill its quota, until a defragmentation */
 };
 
 /* The simulator has one thread, so this lock does nothing. */
@@ -263,6 +271,12 @@ void host_disk_leave(struct host *h, struct host_calls *calls);
 void host_tell_disks(struct host *h);
 void host_send_reports(struct host *h);
 void host_space_changed(struct host *h);
+struct node_space_facts host_space(const struct host *h);
+
+/* --- scheduled work (host_maintenance.c), if the plan has it --- */
+
+void host_maintenance_start(struct host *h);
+void host_maintenance_tick(struct host *h);
 
 /* --- checks (audit.c); between two entries --- */
 

@@ -57,6 +57,13 @@ static void change_peer(struct host *h, const struct node_apply_output *o)
                       o->u.peer.id);
 }
 
+static void cancel_defragment(struct host *h)
+{
+    if (!h->p->defragment_gives_way && h->p->received == NULL)
+        world_fail(&h->sim->world, "defragmentation: a client's is canceled without an install");
+    h->p->defragment_canceled = true;
+}
+
 static void carry_out(struct host *h, struct node_apply_output *o)
 {
     switch (o->kind) {
@@ -78,8 +85,11 @@ static void carry_out(struct host *h, struct node_apply_output *o)
     case NODE_APPLY_READY: h->p->ready = true; break;
     case NODE_APPLY_STOPPED: close_files(h); break;
     case NODE_APPLY_FATAL: host_fail(h, "apply", E_CORRUPT, o->u.fatal); break;
-    case NODE_APPLY_DEFRAGMENT: host_defragment(h); break;
-    case NODE_APPLY_CANCEL_DEFRAGMENT: h->p->defragment_canceled = true; break;
+    case NODE_APPLY_DEFRAGMENT:
+        h->p->defragment_gives_way = o->u.waiter->gives_way;
+        host_defragment(h);
+        break;
+    case NODE_APPLY_CANCEL_DEFRAGMENT: cancel_defragment(h); break;
     case NODE_APPLY_PEER: change_peer(h, o); break;
     case NODE_APPLY_REMOVED: break; /* the operator switches a removed member off (sim.c) */
     }

@@ -24,14 +24,19 @@ static struct node_disk_calls calls_of(const struct host *h, const struct host_c
     return seen;
 }
 
+struct node_space_facts host_space(const struct host *h)
+{
+    int64_t free_bytes = h->free_bytes > h->taken_bytes ? h->free_bytes - h->taken_bytes : 0;
+    return (struct node_space_facts){.store_free = h->store_full ? 0 : free_bytes,
+                                     .wal_free = h->wal_full ? 0 : free_bytes,
+                                     .ballast = NODE_BALLAST_BYTES,
+                                     .wal_room = NODE_WAL_FLOOR_BYTES};
+}
+
 void host_tell_disks(struct host *h)
 {
     const struct process *p = h->p;
-    int64_t free_bytes = h->free_bytes > h->taken_bytes ? h->free_bytes - h->taken_bytes : 0;
-    const struct node_space_facts f = {.store_free = h->store_full ? 0 : free_bytes,
-                                       .wal_free = h->wal_full ? 0 : free_bytes,
-                                       .ballast = NODE_BALLAST_BYTES,
-                                       .wal_room = NODE_WAL_FLOOR_BYTES};
+    const struct node_space_facts f = host_space(h);
     const struct node_disks disks = {.wal = calls_of(h, &p->wal_calls),
                                      .store = calls_of(h, &p->store_calls),
                                      .room = node_space_room(&f),

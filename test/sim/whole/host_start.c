@@ -181,6 +181,7 @@ static void come_up(struct host *h, const struct storage_start *st)
     node_raft_store_bytes(h->p->raft, s->plan.transfer_bytes);
     audit_all(h);
     if (world_chance(&s->world, 50)) node_raft_advance(h->p->raft, s->plan.election_ticks - 2);
+    host_maintenance_start(h);
     host_begin_ticks(h);
     host_wake(h, LANE_RAFT);
     host_wake(h, LANE_APPLY);

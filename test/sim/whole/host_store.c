@@ -128,7 +128,7 @@ int store_load(struct host *h, const char *path, struct tables **out, struct err
 
 uint64_t store_bytes(const struct host *h)
 {
-    return h->over_quota ? APPLY_QUOTA_BYTES_DEFAULT : 4096;
+    return h->over_quota || h->bloated ? APPLY_QUOTA_BYTES_DEFAULT : 4096;
 }
 
 /* --- commits ---------------------------------------------------------------------------------- */
@@ -229,6 +229,7 @@ void host_compact(struct host *h, struct mvcc_compact *job)
 static void step_defragmented(struct host *h, struct job *job)
 {
     h->p->defragment_canceled = false;
+    if (job->ok) apply_set_store_bytes(node_apply_core(h->p->apply), store_bytes(h));
     node_apply_defragmented(h->p->apply, job->ok ? 0 : E_CANCELED);
 }
 
@@ -240,13 +241,16 @@ static void swap_store(struct host *h, struct job *job)
     char temp[STORAGE_PATH_BYTES_MAX];
     (void)snprintf(temp, sizeof temp, "%s.tmp.defrag", h->dir.db);
     h->p->defragmenting = false;
-    h->sim->counts[COUNT_CANCELED_DEFRAGMENTATIONS] += h->p->defragment_canceled;
+    h->sim->counts[h->p->defragment_gives_way ? COUNT_YIELDED_DEFRAGMENTATIONS
+                                              : COUNT_CANCELED_DEFRAGMENTATIONS] +=
+        h->p->defragment_canceled;
     if (h->p->defragment_canceled || h->store_full || store_create(h, temp, t->store) < 0) return;
     int rc = store_place(h, temp);
     if (rc == 0) rc = store_find(h, h->dir.db, &t->store);
     if (rc < 0) host_fail(h, "defragment", rc, NULL);
     t->backend = backend_memory_face(t->store);
     done->ok = true;
+    h->bloated = h->bloated && h->over_quota;
     h->sim->counts[COUNT_DEFRAGMENTATIONS]++;
 }
 

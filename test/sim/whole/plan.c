@@ -141,4 +141,6 @@ void plan_draw(struct plan *p, struct world *w)
     p->fault_lasts_us = world_scale(w, 500 * WORLD_MS, 6 * WORLD_S);
     uint64_t theme = world_below(w, 19);
     if (theme < sizeof themes / sizeof *themes) themes[theme](p, w);
+    if (p->lasting == NULL && (p->faults & BIT(FULL_DISK)) != 0 && world_chance(w, 60))
+        p->maintenance_us = world_scale(w, WORLD_S, 15 * WORLD_S);
 }

@@ -57,6 +57,7 @@ struct plan {
     size_t run_bytes_max;
     size_t portion_rows;
     size_t ring_bytes_max;
+    int64_t maintenance_us; /* --auto-defrag-delay, with --auto-disarm; 0: both are off */
 
     /* Their speed. */
     int64_t delay_us[LANE_COUNT];

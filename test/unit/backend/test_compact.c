@@ -7,6 +7,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "backend/defrag.h"
+
 enum { ROWS = 400, VALUE_BYTES = 3000 };
 
 static void fill(struct store *s)
@@ -133,6 +135,32 @@ static void a_read_goes_on_in_its_own_state(void **state)
     s.face.read_end(old);
     compact(&s);
     assert_int_equal(rows_now(&s), ROWS / 10);
+    store_deinit(&s);
+}
+
+static void reads_from_before_an_automatic_one_do_not_fail_a_request(void **state)
+{
+    (void)state;
+    const struct backend_defrag_opts automatic = {.automatic = true};
+    struct backend_defrag *d = NULL;
+    struct store s;
+    bool must_end = false;
+    store_init(&s, KIND_LMDB);
+    fill(&s);
+    struct backend_read *oldest = read_begin(&s);
+    thin_out(&s);
+    assert_int_equal(backend_defrag_begin(s.lmdb, &automatic, &d, &s.em), 0);
+    while (backend_defrag_step(d, ROWS, &s.em) == 1) {}
+    assert_int_equal(backend_defrag_swap(d, &must_end, &s.em), 0);
+    assert_int_equal(backend_defrag_begin(s.lmdb, &automatic, &d, &s.em), E_BUSY);
+    struct backend_read *old = read_begin(&s);
+    compact(&s);
+    assert_int_equal(row_count(&s, old), ROWS / 10);
+    s.face.read_end(old);
+    assert_false(backend_defrag_close_old(s.lmdb));
+    assert_int_equal(row_count(&s, oldest), ROWS);
+    s.face.read_end(oldest);
+    assert_true(backend_defrag_close_old(s.lmdb));
     store_deinit(&s);
 }
 
@@ -295,6 +323,7 @@ int main(void)
         cmocka_unit_test(rows_stay_and_pages_go),
         cmocka_unit_test(writes_go_on_in_the_new_file),
         cmocka_unit_test(a_read_goes_on_in_its_own_state),
+        cmocka_unit_test(reads_from_before_an_automatic_one_do_not_fail_a_request),
         cmocka_unit_test(all_readers_may_be_in_use),
         cmocka_unit_test(the_file_stays_private_and_locked),
         cmocka_unit_test(what_a_crash_left_is_no_hindrance),

@@ -113,6 +113,44 @@ static void defragmentations_take_turns(void **state)
     assert_int_equal(second->error, 0);
 }
 
+static void defragment_automatically(struct node_apply *n, struct node_waiter *waiter)
+{
+    waiter->gives_way = true;
+    node_apply_defragment(n, waiter);
+}
+
+static void a_request_cancels_an_automatic_defragmentation(void **state)
+{
+    struct member_client *automatic = member_maintain(&w, defragment_automatically);
+    member_settle(&w);
+    assert_ptr_equal(w.defragmenting, &automatic->waiter);
+    assert_int_equal(w.defragment_cancels, 0);
+    struct member_client *asked = member_maintain(&w, node_apply_defragment);
+    member_settle(&w);
+    assert_int_equal(w.defragment_cancels, 1);
+    member_defragmented(&w, E_CANCELED);
+    member_settle(&w);
+    assert_ptr_equal(w.defragmenting, &asked->waiter);
+    member_defragmented(&w, 0);
+    member_settle(&w);
+    assert_int_equal(asked->error, 0);
+    assert_int_equal(w.defragment_cancels, 1);
+}
+
+static void an_automatic_one_does_not_begin_beside_a_request(void **state)
+{
+    struct member_client *before = member_maintain(&w, defragment_automatically);
+    struct member_client *asked = member_maintain(&w, node_apply_defragment);
+    member_settle(&w);
+    assert_int_equal(before->error, E_CANCELED);
+    assert_ptr_equal(w.defragmenting, &asked->waiter);
+    struct member_client *after = member_maintain(&w, defragment_automatically);
+    member_settle(&w);
+    assert_int_equal(after->error, E_CANCELED);
+    assert_int_equal(w.defragment_cancels, 0);
+    member_defragmented(&w, 0);
+}
+
 static struct member_client *defragment_after_a_compaction(void)
 {
     (void)member_compaction(&w, mvcc_revision(w.mvcc));
@@ -171,6 +209,8 @@ int main(void)
         TEST(a_read_skips_its_round_only_if_it_may_before_and_after_the_view),
         TEST(a_wait_for_a_commit_outlasts_an_earlier_commit),
         TEST(defragmentations_take_turns),
+        TEST(a_request_cancels_an_automatic_defragmentation),
+        TEST(an_automatic_one_does_not_begin_beside_a_request),
         TEST(a_defragmentation_waits_for_an_earlier_compaction),
         TEST(on_a_full_disk_it_begins_at_once),
         TEST(with_little_space_it_waits_for_a_local_snapshot),

@@ -1,0 +1,134 @@
+/* The policy of --auto-defrag and --auto-disarm; see maintenance/reclaim.h. */
+#include "maintenance/reclaim.h"
+
+#include "base/assert.h"
+
+#define NOT_HELD     INT64_C(-1)
+#define MARGIN_BYTES (INT64_C(16) << 20) /* for the writes that arrive during the copy */
+
+/* The times, in seconds for a delay of 15 minutes. */
+enum {
+    LONG_S = 900,
+    SHORT_S = 60,
+    WAIT_S = 30,
+    /* Under an alarm there are no writes to spare, and every member should have shrunk before the
+     * first one disarms. Otherwise the next write raises the alarm again. */
+    ALARM_WAIT_S = 10,
+    DISARM_S = 15,
+    RETRY_S_MAX = 6 * 3600,
+    NS_PER_MS = 1000000
+};
+
+_Static_assert(ALARM_WAIT_S < DISARM_S, "the other members have begun before one disarms");
+
+static int64_t scaled_ns(const struct maintenance_reclaim *r, int64_t seconds)
+{
+    return r->opts.delay_ns / LONG_S * seconds;
+}
+
+void maintenance_reclaim_init(struct maintenance_reclaim *r,
+                              const struct maintenance_reclaim_opts *opts)
+{
+    ASSERT(opts->delay_ns >= MAINTENANCE_DELAY_NS_MIN);
+    ASSERT(opts->delay_ns <= MAINTENANCE_DELAY_NS_MAX);
+    *r = (struct maintenance_reclaim){.opts = *opts};
+    r->sparse_ns = r->pressed_ns = r->idle_ns = r->due_ns = r->relieved_ns = NOT_HELD;
+    prng_init(&r->prng, opts->seed);
+    backoff_init(&r->retries, (uint64_t)scaled_ns(r, SHORT_S) / NS_PER_MS,
+                 (uint64_t)scaled_ns(r, RETRY_S_MAX) / NS_PER_MS, prng_next(&r->prng));
+}
+
+/* Returns for how long a condition has held, or NOT_HELD. `*since_ns` remembers its beginning. */
+static int64_t held_ns(int64_t *since_ns, bool holds, int64_t now_ns)
+{
+    if (!holds) {
+        *since_ns = NOT_HELD;
+        return NOT_HELD;
+    }
+    if (*since_ns == NOT_HELD) *since_ns = now_ns;
+    return now_ns - *since_ns;
+}
+
+static bool near_quota(const struct maintenance_facts *f, int64_t bytes)
+{
+    return f->quota >= 0 && (double)bytes * 100 >= (double)f->quota * MAINTENANCE_NEAR_PERCENT;
+}
+
+/* --- defragmentation -------------------------------------------------------------------------- */
+
+int64_t maintenance_reclaim_needed_bytes(const struct maintenance_facts *f)
+{
+    return f->copy + f->copy / 8 + MARGIN_BYTES;
+}
+
+static bool is_due(struct maintenance_reclaim *r, const struct maintenance_facts *f)
+{
+    const int64_t free_bytes = f->store - f->store_in_use;
+    const bool half = free_bytes > 0 && free_bytes >= f->store_in_use;
+    const bool sparse = half && free_bytes >= MAINTENANCE_FREE_BYTES_MIN;
+    const bool cures = f->alarm && !near_quota(f, f->copy);
+    const bool pressed = near_quota(f, f->counted) && (half || cures);
+    if (f->revision != r->revision) r->idle_ns = NOT_HELD;
+    r->revision = f->revision;
+    if (!sparse && !pressed) {
+        backoff_reset(&r->retries);
+        r->retry_ns = 0;
+        r->lacks_space = false;
+    }
+    const int64_t short_ns = scaled_ns(r, SHORT_S);
+    const bool idle = held_ns(&r->idle_ns, true, f->now_ns) >= short_ns;
+    const int64_t sparse_ns = held_ns(&r->sparse_ns, sparse, f->now_ns);
+    const int64_t pressed_ns = held_ns(&r->pressed_ns, pressed, f->now_ns);
+    return pressed_ns >= short_ns || sparse_ns >= (idle ? short_ns : scaled_ns(r, LONG_S));
+}
+
+static enum maintenance_action defragment_step(struct maintenance_reclaim *r,
+                                               const struct maintenance_facts *f)
+{
+    const bool due = is_due(r, f);
+    if (due && r->due_ns == NOT_HELD)
+        r->wait_ns = prng_between(&r->prng, 0, scaled_ns(r, f->alarm ? ALARM_WAIT_S : WAIT_S));
+    if (held_ns(&r->due_ns, due, f->now_ns) < r->wait_ns) return MAINTENANCE_NOTHING;
+    if (r->defragmenting || f->busy || f->now_ns < r->retry_ns) return MAINTENANCE_NOTHING;
+    const bool reported = r->lacks_space;
+    r->lacks_space = f->room < maintenance_reclaim_needed_bytes(f);
+    if (r->lacks_space) return reported ? MAINTENANCE_NOTHING : MAINTENANCE_REPORT_SPACE;
+    if (f->aside) return MAINTENANCE_NOTHING;
+    r->defragmenting = true;
+    return MAINTENANCE_DEFRAGMENT;
+}
+
+void maintenance_reclaim_defragmented(struct maintenance_reclaim *r, int64_t now_ns)
+{
+    ASSERT(r->defragmenting);
+    r->defragmenting = false;
+    r->retry_ns = now_ns + (int64_t)backoff_next_ms(&r->retries) * NS_PER_MS;
+}
+
+/* --- the alarm -------------------------------------------------------------------------------- */
+
+static bool must_disarm(struct maintenance_reclaim *r, const struct maintenance_facts *f)
+{
+    const bool relieved = f->own_alarm && !r->disarming && !near_quota(f, f->counted) && f->ample &&
+                          !f->aside;
+    return held_ns(&r->relieved_ns, relieved, f->now_ns) >= scaled_ns(r, DISARM_S);
+}
+
+void maintenance_reclaim_disarmed(struct maintenance_reclaim *r)
+{
+    ASSERT(r->disarming);
+    r->disarming = false;
+    r->relieved_ns = NOT_HELD;
+}
+
+enum maintenance_action maintenance_reclaim_step(struct maintenance_reclaim *r,
+                                                 const struct maintenance_facts *f)
+{
+    ASSERT(f->now_ns >= 0);
+    const bool disarms = r->opts.disarms && must_disarm(r, f);
+    const enum maintenance_action action = r->opts.defragments ? defragment_step(r, f)
+                                                               : MAINTENANCE_NOTHING;
+    if (action != MAINTENANCE_NOTHING || !disarms) return action;
+    r->disarming = true;
+    return MAINTENANCE_DISARM;
+}

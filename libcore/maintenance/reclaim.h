@@ -1,0 +1,84 @@
+/* When a member defragments its store, and clears its own NOSPACE alarm, without an operator:
+ * --auto-defrag and --auto-disarm (doc/decisions/automatic-maintenance.md).
+ *
+ * A defragmentation is due when
+ *   - half of the store, and at least 256 MiB, has been free for 15 minutes,
+ *   - or for one minute in which the revision has not changed,
+ *   - or, for one minute, the store has been near its quota and half of it free,
+ *   - or, for one minute, NOSPACE has been active and the copy would not be near the quota.
+ * It begins after a random wait, once the disk has space for the copy. The alarm is cleared when,
+ * for 15 s, the store has not been near its quota and the disk has had ample space.
+ *
+ * Those times are for a `delay_ns` of 15 minutes, and change in proportion to it.
+ * Thread: one at a time. The struct owns nothing. */
+#ifndef MAINTENANCE_RECLAIM_H
+#define MAINTENANCE_RECLAIM_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/backoff.h"
+
+#define MAINTENANCE_FREE_BYTES_MIN (INT64_C(256) << 20)
+#define MAINTENANCE_DELAY_NS_MIN   INT64_C(1000000000)
+#define MAINTENANCE_DELAY_NS_MAX   (INT64_C(8760) * 3600 * 1000000000) /* a year */
+
+enum { MAINTENANCE_NEAR_PERCENT = 80 }; /* of the quota */
+
+struct maintenance_reclaim_opts {
+    bool defragments, disarms;
+    int64_t delay_ns; /* from MAINTENANCE_DELAY_NS_MIN to MAINTENANCE_DELAY_NS_MAX */
+    uint64_t seed;
+};
+
+/* One observation of the member. Sizes are in bytes. */
+struct maintenance_facts {
+    int64_t now_ns; /* monotonic, and not negative */
+    int64_t revision;
+    int64_t store, store_in_use; /* the file, and its pages that are not free */
+    int64_t quota;               /* negative: none */
+    int64_t counted;             /* against the quota */
+    int64_t copy;                /* what a defragmentation would write at most */
+    int64_t room;                /* node_space_store_room() */
+    bool ample;                  /* node_space_ample() */
+    bool alarm, own_alarm;       /* NOSPACE: of any member, and of this one */
+    bool busy;                   /* the store is being copied or replaced */
+    bool aside;                  /* the member's condition has a reason */
+};
+
+enum maintenance_action {
+    MAINTENANCE_NOTHING,
+    MAINTENANCE_DEFRAGMENT,   /* maintenance_reclaim_defragmented() must follow */
+    MAINTENANCE_REPORT_SPACE, /* a defragmentation is due, but its copy does not fit; given once */
+    MAINTENANCE_DISARM        /* maintenance_reclaim_disarmed() must follow */
+};
+
+struct maintenance_reclaim {
+    struct maintenance_reclaim_opts opts;
+    /* Since when each has held without a break; negative: it does not hold. */
+    int64_t sparse_ns, pressed_ns, idle_ns, due_ns, relieved_ns;
+    int64_t revision;
+    struct prng prng;
+    int64_t wait_ns;  /* the random wait after `due_ns` */
+    int64_t retry_ns; /* no defragmentation begins before this time */
+    struct backoff retries;
+    bool defragmenting, disarming;
+    bool lacks_space; /* and that has been reported */
+};
+
+void maintenance_reclaim_init(struct maintenance_reclaim *r,
+                              const struct maintenance_reclaim_opts *opts);
+
+/* Takes an observation, and returns what to do now. To be called at each tick. Borrows `f`. */
+enum maintenance_action maintenance_reclaim_step(struct maintenance_reclaim *r,
+                                                 const struct maintenance_facts *f);
+
+/* Report the end of an action, whatever its outcome: the next observations show whether it has
+ * helped. If not, it is repeated, a defragmentation with growing pauses. */
+void maintenance_reclaim_defragmented(struct maintenance_reclaim *r, int64_t now_ns);
+void maintenance_reclaim_disarmed(struct maintenance_reclaim *r);
+
+/* Returns the room that a defragmentation needs before it begins. */
+int64_t maintenance_reclaim_needed_bytes(const struct maintenance_facts *f);
+
+#endif

@@ -1,0 +1,217 @@
+/* Carries out the policies of the maintenance module, on the control loop: automatic compaction,
+ * defragmentation and disarming. Each has at most one request in flight. */
+#include "alarm/alarm.h"
+#include "apply/result.h"
+#include "base/err.h"
+#include "config/compaction.h"
+#include "os/seed.h"
+#include "server/server_int.h"
+
+static int64_t now_ns(const struct server *s)
+{
+    return (int64_t)s->clock.mono_ns(s->clock.arg);
+}
+
+/* Takes `entry`, if there is one. `answered` runs on the control loop. */
+static void submit(struct server *s, struct rpc_wait *w, struct rcbuf *entry, uint64_t id,
+                   void (*answered)(struct task *t))
+{
+    *w = (struct rpc_wait){.task = {.run = answered},
+                           .loop = s->control.loop,
+                           .ask = entry != NULL ? RPC_ASK_PROPOSE : RPC_ASK_DEFRAGMENT,
+                           .entry = entry,
+                           .waiter = {.request_id = id, .gives_way = entry == NULL}};
+    s->face.member.submit(s->face.member.arg, w);
+}
+
+/* --- compaction: only a leader does it -------------------------------------------------------- */
+
+static const char *line(const struct server *s, const char *periodic, const char *revision)
+{
+    return s->control.upkeep.compaction.mode == MAINTENANCE_PERIODIC ? periodic : revision;
+}
+
+/* The retention as upstream's lines have it. */
+static struct log_field retention(const struct server *s)
+{
+    const struct maintenance_compaction *a = &s->control.upkeep.compaction;
+    if (a->mode == MAINTENANCE_PERIODIC) return LOGF_DURATION("compact-period", a->retention);
+    return LOGF_INT("revision-compaction-retention", a->retention);
+}
+
+static void compacted(struct task *t)
+{
+    struct server *s = LIST_OBJECT(t, struct server, control.upkeep.compact.task);
+    struct upkeep *u = &s->control.upkeep;
+    const int rc = u->compact.rc;
+    if (rc == 0 || rc == E_COMPACTED) {
+        maintenance_compaction_done(&u->compaction, u->compact_rev, now_ns(s));
+        LOG(s->log, LOG_INFO,
+            line(s, "completed auto periodic compaction", "completed auto revision compaction"),
+            LOGF_INT("revision", u->compact_rev), retention(s),
+            LOGF_DURATION("took", now_ns(s) - u->compact_start_ns));
+    } else if (rc != E_STOPPED) {
+        LOG(s->log, LOG_WARN,
+            line(s, "failed auto periodic compaction", "failed auto revision compaction"),
+            LOGF_INT("revision", u->compact_rev), retention(s),
+            LOGF_DURATION("retry-interval", u->compaction.interval_ns),
+            LOGF_STR("error", err_text(rc)));
+    }
+    apply_result_free(u->compact.result);
+    u->compact_rev = 0;
+}
+
+static void compact(struct server *s, int64_t rev)
+{
+    struct upkeep *u = &s->control.upkeep;
+    const uint64_t id = node_ids_next(&s->ids);
+    struct rcbuf *entry = node_compaction_entry(s->alloc, rev, id);
+    if (entry == NULL) return; /* the next check tries again */
+    LOG(s->log, LOG_INFO,
+        line(s, "starting auto periodic compaction", "starting auto revision compaction"),
+        LOGF_INT("revision", rev), retention(s));
+    u->compact_rev = rev;
+    u->compact_start_ns = now_ns(s);
+    submit(s, &u->compact, entry, id, compacted);
+}
+
+static void check_compaction(void *arg)
+{
+    struct server *s = arg;
+    struct upkeep *u = &s->control.upkeep;
+    if (atomic_load(&s->phase) > SERVER_SERVING || u->compact_rev != 0) return;
+    const int64_t rev = mvcc_revision(s->mvcc);
+    if (atomic_load(&s->status.leader)) {
+        const int64_t at = maintenance_compaction_check(&u->compaction, rev, now_ns(s));
+        if (at > 0) compact(s, at);
+    }
+    /* Without memory, the history is merely kept a little longer. */
+    (void)maintenance_compaction_note(&u->compaction, rev);
+}
+
+static int start_compaction(struct server *s, struct errmsg *em)
+{
+    struct maintenance_compaction *a = &s->control.upkeep.compaction;
+    enum maintenance_compaction_mode mode = MAINTENANCE_PERIODIC;
+    int64_t kept = 0;
+    const struct config *c = s->config;
+    int rc =
+        auto_compact_parse(c->auto_compaction_mode, c->auto_compaction_retention, &mode, &kept, em);
+    if (rc < 0 || kept == 0) return rc;
+    maintenance_compaction_init(a, s->alloc, mode, kept, now_ns(s));
+    rc = loop_timer_open(s->control.loop, check_compaction, s, &s->control.compact_timer);
+    if (rc == 0) rc = maintenance_compaction_note(a, mvcc_revision(s->mvcc));
+    if (rc < 0) return rc;
+    const uint64_t ms = (uint64_t)a->interval_ns / 1000000;
+    loop_timer_start(s->control.compact_timer, ms > 0 ? ms : 1, ms > 0 ? ms : 1);
+    return 0;
+}
+
+/* --- defragmentation and the alarm ------------------------------------------------------------ */
+
+static struct pb_alarm own_alarm(const struct server *s)
+{
+    return (struct pb_alarm){.member_id = s->member_id, .type = ALARM_NOSPACE};
+}
+
+/* Makes no system call, so a hung disk does not stop the ticks. */
+static struct maintenance_facts observe(struct server *s)
+{
+    const int64_t quota = s->config->quota_backend_bytes;
+    struct maintenance_facts f = {.now_ns = now_ns(s),
+                                  .revision = mvcc_revision(s->mvcc),
+                                  .store = (int64_t)atomic_load(&s->store.db_bytes),
+                                  .store_in_use = (int64_t)atomic_load(&s->store.db_in_use_bytes),
+                                  .quota = quota == 0 ? APPLY_QUOTA_BYTES_DEFAULT : quota,
+                                  .room = atomic_load(&s->space.store_room),
+                                  .ample = atomic_load(&s->space.ample),
+                                  .alarm = atomic_load(&s->space.alarm),
+                                  .busy = atomic_load(&s->counts.defragmenting) ||
+                                          atomic_load(&s->install.switching),
+                                  .aside = node_condition(&s->status).reasons != 0};
+    const bool expands = atomic_load(&s->store.format) == 2 &&
+                         server__store_encoding(s) != BACKEND_ZSTD;
+    f.counted = s->config->quota_backend_in_use ? f.store_in_use : f.store;
+    f.copy = expands ? (int64_t)atomic_load(&s->store.plain_bytes) : f.store_in_use;
+    if (f.alarm) {
+        struct alarms *alarms = s->face.member.alarms(s);
+        f.own_alarm = alarm_find(alarms, own_alarm(s));
+        alarm_unref(alarms);
+    }
+    return f;
+}
+
+/* server/defragment.c has logged the outcome. */
+static void defragmented(struct task *t)
+{
+    struct server *s = LIST_OBJECT(t, struct server, control.upkeep.defragment.task);
+    struct upkeep *u = &s->control.upkeep;
+    const int rc = u->defragment.rc;
+    maintenance_reclaim_defragmented(&u->reclaim, now_ns(s));
+    if (rc == E_CANCELED || rc == E_STOPPED) return;
+    counter_add(rc == 0 ? &s->counts.auto_defrags : &s->counts.auto_defrags_failed, 1);
+}
+
+static void disarmed(struct task *t)
+{
+    struct server *s = LIST_OBJECT(t, struct server, control.upkeep.disarm.task);
+    struct upkeep *u = &s->control.upkeep;
+    const int rc = u->disarm.rc;
+    maintenance_reclaim_disarmed(&u->reclaim);
+    apply_result_free(u->disarm.result);
+    if (rc == 0) {
+        counter_add(&s->counts.auto_disarms, 1);
+        LOG(s->log, LOG_INFO, "cleared this member's NOSPACE alarm");
+    } else if (rc != E_STOPPED) {
+        LOG(s->log, LOG_WARN, "failed to clear this member's NOSPACE alarm; will try again",
+            LOGF_STR("error", err_text(rc)));
+    }
+}
+
+static void disarm(struct server *s)
+{
+    struct upkeep *u = &s->control.upkeep;
+    const uint64_t id = node_ids_next(&s->ids);
+    struct rcbuf *entry = node_disarm_entry(s->alloc, own_alarm(s), id);
+    if (entry == NULL) {
+        maintenance_reclaim_disarmed(&u->reclaim);
+    } else {
+        submit(s, &u->disarm, entry, id, disarmed);
+    }
+}
+
+void server__maintenance_tick(struct server *s)
+{
+    struct upkeep *u = &s->control.upkeep;
+    if (atomic_load(&s->phase) != SERVER_SERVING) return;
+    const struct maintenance_facts f = observe(s);
+    const enum maintenance_action action = maintenance_reclaim_step(&u->reclaim, &f);
+    atomic_store(&s->counts.auto_defrag_blocked, u->reclaim.lacks_space);
+    switch (action) {
+    case MAINTENANCE_NOTHING: break;
+    case MAINTENANCE_DEFRAGMENT:
+        LOG(s->log, LOG_INFO, "starting auto defragmentation",
+            LOGF_INT("current-db-size-bytes", f.store),
+            LOGF_INT("current-db-size-in-use-bytes", f.store_in_use));
+        submit(s, &u->defragment, NULL, node_ids_next(&s->ids), defragmented);
+        break;
+    case MAINTENANCE_REPORT_SPACE:
+        LOG(s->log, LOG_WARN, "auto defragmentation waits for disk space",
+            LOGF_INT("needed-bytes", maintenance_reclaim_needed_bytes(&f)),
+            LOGF_INT("available-bytes", f.room > 0 ? f.room : 0),
+            LOGF_STR("advice", "free disk space, or run `etcd-ctl defrag`, which may use the "
+                               "member's reserves"));
+        break;
+    case MAINTENANCE_DISARM: disarm(s); break;
+    }
+}
+
+int server__maintenance_start(struct server *s, struct errmsg *em)
+{
+    const struct maintenance_reclaim_opts o = {.defragments = s->config->auto_defrag,
+                                               .disarms = s->config->auto_disarm,
+                                               .delay_ns = s->config->auto_defrag_delay,
+                                               .seed = os_seed()};
+    maintenance_reclaim_init(&s->control.upkeep.reclaim, &o);
+    return start_compaction(s, em);
+}
