@@ -23,6 +23,7 @@ import time
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "lib"))
+import kernel
 from harness import go_version, shared
 
 LINE = re.compile(r"^(not )?ok\b\s*(\d+)?\s*(?:-\s*)?(.*?)(?:\s*#\s*(SKIP|TODO)\b\s*(.*))?$", re.I)
@@ -70,6 +71,9 @@ CONDITIONS = {
     "no-dev-full": lambda *_: not os.access("/dev/full", os.W_OK),
     "no-policies": lambda *_: not succeeds("chrt --idle 0 true"),
     "no-leases": lambda *_: not has_file_leases(),
+    "no-seccomp": lambda *_: not kernel.has_seccomp(),
+    "no-landlock": lambda *_: not kernel.has_landlock(),
+    "no-core-files": lambda *_: not kernel.writes_core_files(),
     "unnamed": lambda variable, environment: not environment.get(variable),
 }
 

@@ -17,6 +17,7 @@ enum {
 };
 
 struct flags {
+    struct subcommand_flags common;
     struct bytes discovery_srv;
     struct bytes discovery_srv_name;
     struct cli_words endpoints;
@@ -32,6 +33,7 @@ static const struct cli_flag FLAGS[] = {
      "domain whose SRV records list the endpoints", NULL},
     {"discovery-srv-name", CLI_STRING, 0, AT(discovery_srv_name), NULL,
      "suffix of the SRV service names", NULL},
+    SUBCOMMAND_CORE_DUMPS_FLAG(AT(common)),
     {"endpoints", CLI_LIST, 0, AT(endpoints), "127.0.0.1:2379",
      "members to forward to, as host:port or URLs", NULL},
     {"insecure-discovery", CLI_BOOL, 0, AT(insecure_discovery), NULL,
@@ -40,6 +42,7 @@ static const struct cli_flag FLAGS[] = {
      NULL},
     {"retry-delay", CLI_DURATION, 0, AT(retry_delay_ns), "1m0s",
      "interval at which failed endpoints are tried again", NULL},
+    SUBCOMMAND_SANDBOX_FLAG(AT(common)),
     {"trusted-ca-file", CLI_STRING, 0, AT(trusted_ca_file), NULL,
      "CA bundle for verifying the endpoints from SRV records", NULL}};
 
@@ -151,6 +154,7 @@ static int start(void *arg, struct cli_call *call, struct errmsg *em)
     struct gateway g = {
         .command = arg, .flags = f, .arena = call->program->arena, .out = call->program->out};
     if (f->retry_delay_ns < 0) return cli_fail(em, CLI_ERROR, "--retry-delay must not be negative");
+    if (subcommand_confine(arg, &f->common, "", "", em) < 0) return CLI_ERROR;
     g.opts = (struct relay_opts){.listen = cli_text(f->listen_addr),
                                  .retry_delay_ms = ((uint64_t)f->retry_delay_ns + 999999) / 1000000,
                                  .alloc = &os_heap,

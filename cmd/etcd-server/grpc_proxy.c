@@ -17,6 +17,7 @@ enum {
 };
 
 struct flags {
+    struct subcommand_flags common;
     struct bytes advertise_client_url;
     bool auto_tls;
     struct bytes cacert;
@@ -80,6 +81,7 @@ static const struct cli_flag FLAGS[] = {
     FLAG("discovery-srv", STRING, discovery_srv, NULL,
          "domain whose SRV records list the endpoints"),
     FLAG("discovery-srv-name", STRING, discovery_srv_name, NULL, "suffix of the SRV service names"),
+    SUBCOMMAND_CORE_DUMPS_FLAG(offsetof(struct flags, common)),
     FLAG("enable-pprof", BOOL, enable_pprof, NULL, "no Go runtime here: /debug/pprof returns 501"),
     FLAG("endpoints", LIST, endpoints, "127.0.0.1:2379", "members to forward to"),
     FLAG("endpoints-auto-sync-interval", DURATION, sync_interval_ns, NULL,
@@ -114,6 +116,7 @@ static const struct cli_flag FLAGS[] = {
          "ping members even when no call is open"),
     FLAG("resolver-prefix", STRING, resolver_prefix, NULL, "register the proxy under this prefix"),
     FLAG("resolver-ttl", INT, resolver_ttl_s, NULL, "TTL of the registration, in seconds"),
+    SUBCOMMAND_SANDBOX_FLAG(offsetof(struct flags, common)),
     FLAG("self-signed-cert-validity", INT, validity_years, "1",
          "years for which --auto-tls certificates are valid"),
     {"tls-max-version", CLI_STRING, 0, offsetof(struct flags, tls_max_version), NULL,
@@ -309,10 +312,12 @@ static int serve(struct subcommand *command, const struct flags *f, struct arena
 /* Upstream prints these errors without "Error: ". */
 static int start(void *arg, struct cli_call *call, struct errmsg *em)
 {
+    const struct flags *f = call->values;
+    const char *written = f->auto_tls ? cli_text(f->data_dir) : "";
     struct errmsg why = {""};
-    int rc = E_CONFIG;
-    if (check(call->values, &why) == CLI_OK)
-        rc = serve(arg, call->values, call->program->arena, &why);
+    int rc = check(f, &why) == CLI_OK ? 0 : E_CONFIG;
+    if (rc == 0) rc = subcommand_confine(arg, &f->common, written, cli_text(f->metrics_addr), &why);
+    if (rc == 0) rc = serve(arg, f, call->program->arena, &why);
     if (rc == 0) return CLI_OK;
     cli_printf_visible(call->program->err, "%s\n", why.text[0] != '\0' ? why.text : err_text(rc));
     return CLI_ERROR;

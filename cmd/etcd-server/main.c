@@ -9,8 +9,10 @@
 #include "base/buf.h"
 #include "base/err.h"
 #include "base/text.h"
+#include "confine.h"
 #include "discover.h"
 #include "early_signals.h"
+#include "open_log.h"
 #include "os/failpoint.h"
 #include "os/heap.h"
 #include "os/log.h"
@@ -37,30 +39,6 @@ static void print_error(const char *prefix, const struct errmsg *em, int rc)
     buf_deinit(&text);
 }
 
-static int open_log(const struct config *c, struct os_log **out, struct errmsg *em)
-{
-    const char *outputs[OS_LOG_OUTPUTS_MAX];
-    struct os_log_opts o = {.level = LOG_INFO,
-                            .console = strcmp(c->log_format, "console") == 0,
-                            .outputs = outputs,
-                            .never_blocks = true};
-    if (c->log_outputs.count > OS_LOG_OUTPUTS_MAX) {
-        errmsg_set(em, "--log-outputs has more than %d items, the limit", OS_LOG_OUTPUTS_MAX);
-        return E_CONFIG;
-    }
-    for (size_t i = 0; i < c->log_outputs.count; i++) {
-        bool is_default = strcmp(c->log_outputs.items[i], "default") == 0;
-        outputs[o.output_count++] = is_default ? "stderr" : c->log_outputs.items[i];
-    }
-    struct log_rotation rotation;
-    int rc = os_log_level_parse(c->log_level, &o.level);
-    if (rc == 0 && c->enable_log_rotation) {
-        rc = config_log_rotation(c, &rotation, em);
-        o.rotation = &rotation;
-    }
-    return rc < 0 ? rc : os_log_open(&o, out, em);
-}
-
 /* Ends as the signal would have ended it; process 1 cannot, and exits with 0. */
 static int end_by_signal(int signum)
 {
@@ -77,16 +55,20 @@ static int end_by_signal(int signum)
 static int run(struct config *c)
 {
     struct os_log *log = NULL;
+    struct sandbox sandbox;
     struct errmsg em = {""};
     struct server_end end = {0, false};
-    int rc = open_log(c, &log, &em);
+    int rc = confine_member(c, &sandbox, &em);
+    if (rc == 0) rc = open_log(c, &log, &em);
     if (rc < 0) {
+        sandbox_deinit(&sandbox);
         print_error("etcd-server: failed to verify flags: ", &em, rc);
         return 1;
     }
     const struct log *face = os_log_face(log);
     for (size_t i = 0; i < c->warnings.count; i++)
         LOG(face, LOG_WARN, c->warnings.items[i]);
+    sandbox_log(&sandbox, face);
 #ifdef FAILPOINTS
     if (getenv("GOFAIL_FAILPOINTS") != NULL)
         rc = failpoint_set_all(getenv("GOFAIL_FAILPOINTS"), &em);
@@ -106,6 +88,7 @@ static int run(struct config *c)
 #ifdef FAILPOINTS
     failpoint_http_stop(failpoints);
 #endif
+    sandbox_deinit(&sandbox);
     os_log_flush(log);
     if (end.threads_left) _exit(rc < 0 ? 1 : end_by_signal(end.stop_signal));
     os_log_close(log);

@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "base/json_write.h"
+#include "confine.h"
 #include "os/heap.h"
 #include "os/log.h"
 #include "os/rand.h"
@@ -43,6 +44,18 @@ const char *subcommand_json_list(struct arena *arena, struct cli_words words)
     return w.rc == 0 && buf_put_u8(&text, 0) == 0 ? (const char *)text.data : "[]";
 }
 
+int subcommand_confine(struct subcommand *s, const struct subcommand_flags *f, const char *data_dir,
+                       const char *url, struct errmsg *em)
+{
+    enum sandbox_mode mode = SANDBOX_AUTO;
+    int rc = sandbox_mode_parse(cli_text(f->sandbox), &mode, em);
+    if (rc < 0) return rc;
+    sandbox_init(&s->sandbox, mode, f->core_dumps);
+    if (data_dir[0] != '\0') confine_allow_data(&s->sandbox, data_dir);
+    confine_allow_listener(&s->sandbox, url);
+    return sandbox_enter(&s->sandbox, em);
+}
+
 const struct log *subcommand_open_log(struct subcommand *s, enum log_level level)
 {
     const struct os_log_opts opts = {.level = level, .never_blocks = true};
@@ -52,6 +65,7 @@ const struct log *subcommand_open_log(struct subcommand *s, enum log_level level
     LOG(os_log_face(s->log), LOG_INFO,
         "Running: ", LOGF_JSON("args", subcommand_json_list(&arena, s->argv)));
     arena_deinit(&arena);
+    sandbox_log(&s->sandbox, os_log_face(s->log));
     return os_log_face(s->log);
 }
 
@@ -86,6 +100,7 @@ int subcommand_run(int argc, char **argv, int *stop_signal)
                                         .out = &out,
                                         .err = &err};
     int status = cli_run(&program, (size_t)argc - 1, argv + 1);
+    sandbox_deinit(&s.sandbox);
     if (s.log != NULL) os_log_close(s.log);
     (void)cli_out_flush(&err);
     cli_out_deinit(&out);

@@ -11,6 +11,7 @@
 #include "base/url.h"
 #include "config/compaction.h"
 #include "maintenance/reclaim.h"
+#include "sandbox/sandbox.h"
 
 enum {
     QUOTA_WARN_GIB = 8, /* upstream never tested more */
@@ -273,6 +274,12 @@ static int check_io_threads(const struct config *c, struct errmsg *em)
     return E_CONFIG;
 }
 
+static int check_sandbox(const struct config *c, struct errmsg *em)
+{
+    enum sandbox_mode ignored;
+    return sandbox_mode_parse(c->sandbox, &ignored, em);
+}
+
 static int check_store(const struct config *c, struct errmsg *em)
 {
     const char *codec = c->store_compression;
@@ -400,7 +407,8 @@ static int check_all(const struct config *c, struct errmsg *em)
         check_phases,      check_all_urls,     check_cors,       check_fallback,
         config__check_log, check_times,        check_advertised, config__check_gates,
         check_compaction,  config__check_tls,  check_discovery,  check_tracing,
-        check_io_threads,  check_memory_limit, check_learners,   check_store};
+        check_io_threads,  check_memory_limit, check_learners,   check_store,
+        check_sandbox};
     int rc = 0;
     for (size_t i = 0; i < sizeof CHECKS / sizeof *CHECKS && rc == 0; i++)
         rc = CHECKS[i](c, em);

@@ -76,11 +76,9 @@ static int file_open(const char *name, const struct log_output_opts *opts, struc
     return rc;
 }
 
-/* Opens file:///PATH or file://localhost/PATH, whose path may have %XX escapes. */
-static int file_url_open(const char *url, const struct log_output_opts *opts,
-                         struct log_output *out, struct errmsg *em)
+/* Parses file:///PATH or file://localhost/PATH, whose path may have %XX escapes. */
+static bool file_url_parse(const char *url, char path[PATH_MAX])
 {
-    char path[PATH_MAX];
     size_t len = 0;
     const char *at = url + strlen("file:");
     if (strncmp(at, "//localhost/", strlen("//localhost/")) == 0) {
@@ -88,7 +86,7 @@ static int file_url_open(const char *url, const struct log_output_opts *opts,
     } else if (at[1] == '/') {
         at += strlen("//");
     }
-    bool valid = *at == '/' && strpbrk(at, "?#") == NULL && strlen(at) < sizeof path;
+    bool valid = *at == '/' && strpbrk(at, "?#") == NULL && strlen(at) < PATH_MAX;
     for (; valid && *at != '\0'; at += *at == '%' ? 3 : 1) {
         uint64_t byte = (uint8_t)*at;
         valid = *at != '%' ||
@@ -98,7 +96,21 @@ static int file_url_open(const char *url, const struct log_output_opts *opts,
         path[len++] = (char)byte;
     }
     path[len] = '\0';
-    if (valid) return file_open(path, opts, out, em);
+    return valid;
+}
+
+bool log_output_path(const char *name, char path[PATH_MAX])
+{
+    if (strncasecmp(name, "file:/", strlen("file:/")) == 0) return file_url_parse(name, path);
+    return strcmp(name, "stdout") != 0 && strcmp(name, "stderr") != 0 &&
+           strcmp(name, "systemd/journal") != 0 && snprintf(path, PATH_MAX, "%s", name) < PATH_MAX;
+}
+
+static int file_url_open(const char *url, const struct log_output_opts *opts,
+                         struct log_output *out, struct errmsg *em)
+{
+    char path[PATH_MAX];
+    if (file_url_parse(url, path)) return file_open(path, opts, out, em);
     errmsg_set(em,
                "open sink \"%s\": a file URL needs an absolute path, and no host, query or "
                "fragment; write file:///PATH",

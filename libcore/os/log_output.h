@@ -2,6 +2,8 @@
 #ifndef OS_LOG_OUTPUT_H
 #define OS_LOG_OUTPUT_H
 
+#include <limits.h>
+
 #include "base/bytes.h"
 #include "base/errmsg.h"
 #include "base/log.h"
@@ -24,6 +26,9 @@ struct log_output_opts {
 int log_output_open(const char *name, const struct log_output_opts *opts, struct log_output *out,
                     struct errmsg *em);
 void log_output_close(struct log_output *o);
+
+/* Returns whether `name`, as log_output_open() takes it, is a file; `path` is then its path. */
+bool log_output_path(const char *name, char path[PATH_MAX]);
 
 /* True when a write may wait for another process: the output is not a regular file. */
 bool log_output_may_block(const struct log_output *o);

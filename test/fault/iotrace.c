@@ -122,6 +122,12 @@ static void enter(void)
     errno = kept;
 }
 
+/* The server's sandbox would not let it create the trace later. */
+__attribute__((constructor)) static void open_trace(void)
+{
+    if (!trace.ready) read_settings();
+}
+
 static void leave(void)
 {
     int kept = errno;

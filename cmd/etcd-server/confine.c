@@ -1,0 +1,55 @@
+/* Turns the settings into the sandbox's rules. A setting that names something to write needs a line
+ * here. */
+#include "confine.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "net/net.h"
+#include "os/log_output.h"
+
+void confine_allow_listener(struct sandbox *s, const char *url)
+{
+    struct net_address a;
+    if (net_address_parse(&a, url, NULL) == 0 && a.unix_socket && a.place[0] != '@')
+        sandbox_allow(s, SANDBOX_SOCKET, a.place);
+}
+
+void confine_allow_data(struct sandbox *s, const char *data_dir)
+{
+    static const char *const PARTS[] = {"member",          "member/wal",          "member/snap",
+                                        "member/snap/db",  "member/snap/db-lock", "fixtures",
+                                        "fixtures/client", "fixtures/peer"};
+    sandbox_allow(s, SANDBOX_DIRECTORY, data_dir);
+    for (size_t i = 0; i < sizeof PARTS / sizeof *PARTS; i++) {
+        char path[PATH_MAX];
+        if (snprintf(path, sizeof path, "%s/%s", data_dir, PARTS[i]) < PATH_MAX)
+            sandbox_allow(s, SANDBOX_LINK, path);
+    }
+}
+
+static void allow_output(const struct config *c, struct sandbox *s, const char *name)
+{
+    char path[PATH_MAX];
+    if (strcmp(name, "default") != 0 && log_output_path(name, path))
+        sandbox_allow(s, c->enable_log_rotation ? SANDBOX_ROTATED : SANDBOX_FILE, path);
+}
+
+int confine_member(const struct config *c, struct sandbox *s, struct errmsg *em)
+{
+    const struct config_list *const listeners[] = {&c->listen_peer_urls, &c->listen_client_urls,
+                                                   &c->listen_client_http_urls,
+                                                   &c->listen_metrics_urls};
+    enum sandbox_mode mode = SANDBOX_AUTO;
+    (void)sandbox_mode_parse(c->sandbox, &mode, NULL); /* the settings were checked */
+    sandbox_init(s, mode, c->enable_core_dumps);
+    confine_allow_data(s, c->data_dir);
+    sandbox_allow(s, SANDBOX_DIRECTORY, c->wal_dir);
+    for (size_t i = 0; i < c->log_outputs.count; i++)
+        allow_output(c, s, c->log_outputs.items[i]);
+    for (size_t i = 0; i < sizeof listeners / sizeof listeners[0]; i++) {
+        for (size_t j = 0; j < listeners[i]->count; j++)
+            confine_allow_listener(s, listeners[i]->items[j]);
+    }
+    return sandbox_enter(s, em);
+}

@@ -1,0 +1,1 @@
+SHIM_C += test/sandbox/probe.c
