@@ -1,8 +1,7 @@
 /* /proxy/metrics in Prometheus' text format, with upstream's names and types. */
 #include "proxy/proxy_int.h"
 
-#include <inttypes.h>
-
+#include "base/prom.h"
 #include "client/client.h"
 #include "os/proc.h"
 
@@ -12,11 +11,6 @@ struct sample {
     const char *help;
     double value;
 };
-
-static int put_head(struct buf *out, const char *name, const char *type, const char *help)
-{
-    return buf_printf(out, "# HELP %s %s\n# TYPE %s %s\n", name, help, name, type);
-}
 
 static int put_samples(const struct proxy *p, struct buf *out)
 {
@@ -51,33 +45,34 @@ static int put_samples(const struct proxy *p, struct buf *out)
          (double)process.virtual_bytes}};
     int rc = 0;
     for (size_t i = 0; i < sizeof samples / sizeof *samples && rc == 0; i++) {
-        rc = put_head(out, samples[i].name, samples[i].type, samples[i].help);
-        if (rc == 0) rc = buf_printf(out, "%s %.15g\n", samples[i].name, samples[i].value);
+        rc = prom_put_head(out, samples[i].name, samples[i].type, samples[i].help);
+        if (rc == 0) rc = prom_put_value(out, samples[i].name, NULL, samples[i].value);
     }
     return rc;
 }
 
-/* Completes a line whose name and opening brace are written. */
-static int put_count(struct buf *out, const struct method *m, uint64_t count)
+/* A NULL `code` is left out. */
+static int put_count(struct buf *out, const char *name, const char *code, const struct method *m,
+                     uint64_t count)
 {
     static const char *const TYPES[] = {[GRPC_UNARY] = "unary",
                                         [GRPC_SERVER_STREAM] = "server_stream",
                                         [GRPC_CLIENT_STREAM] = "client_stream",
                                         [GRPC_BIDI] = "bidi_stream"};
-    return buf_printf(out, "grpc_method=\"%s\",grpc_service=\"%s\",grpc_type=\"%s\"} %" PRIu64 "\n",
-                      m->name, m->service, TYPES[m->kind], count);
+    const char *const *labels = PROM_LABELS("grpc_code", code, "grpc_method", m->name,
+                                            "grpc_service", m->service, "grpc_type",
+                                            TYPES[m->kind]);
+    return prom_put_count(out, name, code != NULL ? labels : labels + 2, count);
 }
 
 static int put_handled(const struct proxy *p, struct buf *out)
 {
     static const char NAME[] = "grpc_server_handled_total";
-    int rc = put_head(out, NAME, "counter", "Calls that have ended, by status.");
+    int rc = prom_put_head(out, NAME, "counter", "Calls that have ended, by status.");
     for (const struct method *m = p->methods; m < p->methods + p->method_count; m++) {
         for (int code = 0; code < PROXY_CODES && rc == 0; code++) {
             if (m->handled[code] == 0) continue;
-            rc = buf_printf(out, "%s{grpc_code=\"%s\",", NAME,
-                            client_code_name((enum grpc_code)code));
-            if (rc == 0) rc = put_count(out, m, m->handled[code]);
+            rc = put_count(out, NAME, client_code_name((enum grpc_code)code), m, m->handled[code]);
         }
     }
     return rc;
@@ -92,12 +87,11 @@ int proxy__put_metrics(const struct proxy *p, struct buf *out)
     int rc = put_samples(p, out);
     if (rc == 0) rc = put_handled(p, out);
     for (size_t i = 0; i < sizeof COUNTERS / sizeof *COUNTERS && rc == 0; i++) {
-        rc = put_head(out, COUNTERS[i][0], "counter", COUNTERS[i][1]);
+        rc = prom_put_head(out, COUNTERS[i][0], "counter", COUNTERS[i][1]);
         for (const struct method *m = p->methods; m < p->methods + p->method_count; m++) {
             const uint64_t counts[] = {m->received, m->sent, m->started};
             if (m->started == 0) continue;
-            if (rc == 0) rc = buf_printf(out, "%s{", COUNTERS[i][0]);
-            if (rc == 0) rc = put_count(out, m, counts[i]);
+            if (rc == 0) rc = put_count(out, COUNTERS[i][0], NULL, m, counts[i]);
         }
     }
     return rc;

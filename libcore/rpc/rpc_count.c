@@ -7,6 +7,9 @@
 #include "base/assert.h"
 #include "rpc/rpc_int.h"
 
+#define OTHER "other"
+enum { OTHER_ROW = RPC_VERSIONS_MAX - 1 };
+
 struct rpc__counter {
     counter received_bytes, sent_bytes;
     atomic_size_t version_count;
@@ -44,7 +47,15 @@ void rpc__counts_free(struct rpc_thread *t)
     alloc_free(t->alloc, t->counts, counts_bytes());
 }
 
-/* The row of a version, made when there is room; the last one takes all others. */
+static bool is_visible_ascii(struct bytes text)
+{
+    for (size_t i = 0; i < text.len; i++) {
+        if (text.data[i] < ' ' || text.data[i] > '~') return false;
+    }
+    return true;
+}
+
+/* Returns the row of a version, and makes it if there is space. The last row is always "other". */
 static size_t version_row(struct rpc__counter *c, struct bytes version)
 {
     if (version.len == 0) version = bytes_str("unknown");
@@ -52,10 +63,11 @@ static size_t version_row(struct rpc__counter *c, struct bytes version)
     for (size_t i = 0; i < used; i++) {
         if (bytes_eq(version, bytes_str(c->version[i].version))) return i;
     }
-    if (used == RPC_VERSIONS_MAX) return used - 1;
-    bool fits = version.len < RPC_VERSION_BYTES_MAX && used < RPC_VERSIONS_MAX - 1;
-    struct bytes name = fits ? version : bytes_str("other");
-    memcpy(c->version[used].version, name.data, name.len);
+    if (used == OTHER_ROW || version.len >= RPC_VERSION_BYTES_MAX || !is_visible_ascii(version) ||
+        bytes_eq(version, bytes_str(OTHER))) {
+        return OTHER_ROW;
+    }
+    memcpy(c->version[used].version, version.data, version.len);
     atomic_store_explicit(&c->version_count, used + 1, memory_order_release);
     return used;
 }
@@ -140,11 +152,14 @@ size_t rpc_thread_versions(const struct rpc_thread *t, struct rpc_version_counts
 {
     const struct rpc__counter *c = t->counts;
     size_t used = atomic_load_explicit(&c->version_count, memory_order_acquire);
+    if (count == 0) sum[count++] = (struct rpc_version_counts){.version = OTHER};
+    sum[0].unary += counter_get(&c->version[OTHER_ROW].unary);
+    sum[0].stream += counter_get(&c->version[OTHER_ROW].stream);
     for (size_t i = 0; i < used; i++) {
         size_t at = 0;
         while (at < count && strcmp(sum[at].version, c->version[i].version) != 0)
             at++;
-        if (at == max) continue;
+        if (at == max) at = 0;
         if (at == count) {
             sum[count] = (struct rpc_version_counts){.unary = 0};
             memcpy(sum[count++].version, c->version[i].version, RPC_VERSION_BYTES_MAX);

@@ -52,7 +52,7 @@ static const struct metric METRICS[] = {
 static int put_family(const struct scrape *c, const struct metric *m, struct buf *out)
 {
     size_t before = out->len;
-    int rc = server__put_head(out, m->name, m->help, m->type);
+    int rc = prom_put_head(out, m->name, m->type, m->help);
     size_t head = out->len;
     if (rc == 0) rc = m->family(c, m->name, out);
     if (rc == 0 && out->len == head) out->len = before;
@@ -62,10 +62,10 @@ static int put_family(const struct scrape *c, const struct metric *m, struct buf
 static int put_metric(const struct scrape *c, const struct metric *m, struct buf *out)
 {
     if (m->family != NULL) return put_family(c, m, out);
-    int rc = server__put_head(out, m->name, m->help, m->type);
+    int rc = prom_put_head(out, m->name, m->type, m->help);
     if (rc < 0) return rc;
-    if (m->value != NULL) return server__put_value(out, m->name, "", m->value(c));
-    return server__put_histogram(out, m->name, "", m->scale, m->times(c));
+    if (m->value != NULL) return prom_put_value(out, m->name, NULL, m->value(c));
+    return prom_put_histogram(out, m->name, NULL, m->scale, m->times(c));
 }
 
 static void look(struct scrape *c)

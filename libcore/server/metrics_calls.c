@@ -1,14 +1,20 @@
 /* Metrics with labels that are about requests: by method, by version, by kind. */
 #include <ctype.h>
-#include <inttypes.h>
-#include <stdio.h>
 
 #include "base/err.h"
 #include "server/metrics_int.h"
 
-enum { LABELS_BYTES_MAX = 192, NAME_BYTES_MAX = 48 };
+enum { NAME_BYTES_MAX = 48 };
 
 static const char *const BOOLS[2] = {"false", "true"};
+
+static bool is_empty(const struct histogram *h)
+{
+    for (unsigned i = 0; i <= HISTOGRAM_BUCKETS_MAX; i++) {
+        if (counter_get(&h->bucket[i]) > 0) return false;
+    }
+    return true;
+}
 
 /* --- gRPC methods ------------------------------------------------------------------------------------------ */
 
@@ -18,16 +24,13 @@ static const char *const CODES[RPC_CODES] = {
     "Aborted",  "OutOfRange",     "Unimplemented",    "Internal",          "Unavailable",
     "DataLoss", "Unauthenticated"};
 
-static void method_labels(size_t method, char out[LABELS_BYTES_MAX])
-{
-    static const char *const KINDS[] = {[GRPC_UNARY] = "unary",
-                                        [GRPC_SERVER_STREAM] = "server_stream",
-                                        [GRPC_CLIENT_STREAM] = "client_stream",
-                                        [GRPC_BIDI] = "bidi_stream"};
-    struct rpc_method_name m = rpc_method_name(method);
-    snprintf(out, LABELS_BYTES_MAX, "grpc_method=\"%s\",grpc_service=\"%s\",grpc_type=\"%s\"",
-             m.name, m.service, KINDS[m.kind]);
-}
+static const char *const KINDS[] = {[GRPC_UNARY] = "unary",
+                                    [GRPC_SERVER_STREAM] = "server_stream",
+                                    [GRPC_CLIENT_STREAM] = "client_stream",
+                                    [GRPC_BIDI] = "bidi_stream"};
+
+#define METHOD_LABELS(m)                                                                           \
+    "grpc_method", (m).name, "grpc_service", (m).service, "grpc_type", KINDS[(m).kind]
 
 static struct rpc_counts counts_of(const struct server *s, size_t method)
 {
@@ -42,11 +45,11 @@ int server__put_handled(const struct scrape *c, const char *name, struct buf *ou
     int rc = 0;
     for (size_t m = 0; m < rpc_method_count(); m++) {
         struct rpc_counts n = counts_of(c->s, m);
-        char labels[LABELS_BYTES_MAX];
-        method_labels(m, labels);
+        const struct rpc_method_name method = rpc_method_name(m);
         for (size_t code = 0; code < RPC_CODES && rc == 0; code++) {
-            rc = buf_printf(out, "%s{grpc_code=\"%s\",%s} %" PRIu64 "\n", name, CODES[code], labels,
-                            n.handled[code]);
+            rc = prom_put_count(out, name,
+                                PROM_LABELS("grpc_code", CODES[code], METHOD_LABELS(method)),
+                                n.handled[code]);
         }
     }
     return rc;
@@ -58,10 +61,9 @@ static int put_methods(const struct scrape *c, const char *name, size_t offset, 
     for (size_t m = 0; m < rpc_method_count() && rc == 0; m++) {
         struct rpc_counts n = counts_of(c->s, m);
         uint64_t value;
-        char labels[LABELS_BYTES_MAX];
+        const struct rpc_method_name method = rpc_method_name(m);
         memcpy(&value, (const char *)&n + offset, sizeof value);
-        method_labels(m, labels);
-        rc = buf_printf(out, "%s{%s} %" PRIu64 "\n", name, labels, value);
+        rc = prom_put_count(out, name, PROM_LABELS(METHOD_LABELS(method)), value);
     }
     return rc;
 }
@@ -87,12 +89,12 @@ int server__put_handling(const struct scrape *c, const char *name, struct buf *o
     int rc = 0;
     for (size_t m = 0; m < rpc_method_count() && rc == 0; m++) {
         struct histogram sum = {0};
-        char labels[LABELS_BYTES_MAX];
         for (unsigned i = 0; i < c->s->net.io_count; i++)
             rpc_thread_handling(conn_set_rpc(c->s->net.io[i].conns), m, &sum);
-        if (server__histogram_empty(&sum)) continue;
-        method_labels(m, labels);
-        rc = server__put_histogram(out, name, labels, &HISTOGRAM_CALLS, &sum);
+        if (is_empty(&sum)) continue;
+        const struct rpc_method_name method = rpc_method_name(m);
+        rc = prom_put_histogram(out, name, PROM_LABELS(METHOD_LABELS(method)), &HISTOGRAM_CALLS,
+                                &sum);
     }
     return rc;
 }
@@ -109,8 +111,10 @@ int server__put_versions(const struct scrape *c, const char *name, struct buf *o
         const uint64_t values[] = {sum[i].stream, sum[i].unary};
         for (size_t k = 0; k < 2 && rc == 0; k++) {
             if (values[k] == 0) continue;
-            rc = buf_printf(out, "%s{client_api_version=\"%s\",type=\"%s\"} %" PRIu64 "\n", name,
-                            sum[i].version, k == 0 ? "stream" : "unary", values[k]);
+            rc = prom_put_count(out, name,
+                                PROM_LABELS("client_api_version", sum[i].version, "type",
+                                            k == 0 ? "stream" : "unary"),
+                                values[k]);
         }
     }
     return rc;
@@ -135,14 +139,13 @@ int server__put_applies(const struct scrape *c, const char *name, struct buf *ou
     int rc = 0;
     for (size_t k = 0; k < apply_kind_count(); k++) {
         char op[NAME_BYTES_MAX];
-        char labels[LABELS_BYTES_MAX];
         camel_case(apply_kind_name(k), op);
         for (size_t ok = 0; ok < 2 && rc == 0; ok++) {
             const struct histogram *h = &c->s->counts.apply[k][ok];
-            if (server__histogram_empty(h)) continue;
-            snprintf(labels, sizeof labels, "op=\"%s\",success=\"%s\",version=\"v3\"", op,
-                     BOOLS[ok]);
-            rc = server__put_histogram(out, name, labels, &HISTOGRAM_100US_20, h);
+            if (is_empty(h)) continue;
+            rc = prom_put_histogram(out, name,
+                                    PROM_LABELS("op", op, "success", BOOLS[ok], "version", "v3"),
+                                    &HISTOGRAM_100US_20, h);
         }
     }
     return rc;
@@ -152,10 +155,9 @@ int server__put_ranges(const struct scrape *c, const char *name, struct buf *out
 {
     int rc = 0;
     for (size_t ok = 0; ok < 2 && rc == 0; ok++) {
-        char labels[LABELS_BYTES_MAX];
-        if (server__histogram_empty(&c->times.range[ok])) continue;
-        snprintf(labels, sizeof labels, "success=\"%s\"", BOOLS[ok]);
-        rc = server__put_histogram(out, name, labels, &HISTOGRAM_100US_20, &c->times.range[ok]);
+        if (is_empty(&c->times.range[ok])) continue;
+        rc = prom_put_histogram(out, name, PROM_LABELS("success", BOOLS[ok]), &HISTOGRAM_100US_20,
+                                &c->times.range[ok]);
     }
     return rc;
 }
@@ -166,11 +168,10 @@ int server__put_requests(const struct scrape *c, const char *name, struct buf *o
     for (int r = 0; r < RPC_REQUESTS; r++) {
         for (size_t ok = 0; ok < 2 && rc == 0; ok++) {
             const struct histogram *h = &c->times.request[r][ok];
-            char labels[LABELS_BYTES_MAX];
-            if (server__histogram_empty(h)) continue;
-            snprintf(labels, sizeof labels, "success=\"%s\",type=\"%s\"", BOOLS[ok],
-                     rpc_request_name((enum rpc_request)r));
-            rc = server__put_histogram(out, name, labels, &HISTOGRAM_1MS_14, h);
+            if (is_empty(h)) continue;
+            const char *type = rpc_request_name((enum rpc_request)r);
+            rc = prom_put_histogram(out, name, PROM_LABELS("success", BOOLS[ok], "type", type),
+                                    &HISTOGRAM_1MS_14, h);
         }
     }
     return rc;

@@ -2,6 +2,7 @@
 #ifndef SERVER_METRICS_INT_H
 #define SERVER_METRICS_INT_H
 
+#include "base/prom.h"
 #include "os/proc.h"
 #include "rpc/rpc_count.h"
 #include "server/server_int.h"
@@ -15,16 +16,6 @@ struct scrape {
     struct rpc_watch_counts watch;
     struct rpc_times times;
 };
-
-/* --- metrics_text.c: lines. Errors: as buf_put(). --- */
-
-int server__put_head(struct buf *out, const char *name, const char *help, const char *type);
-/* One sample; `labels` with their braces, or "". */
-int server__put_value(struct buf *out, const char *name, const char *labels, double v);
-/* All lines of a histogram but its head; `labels` without braces, "" for none. */
-int server__put_histogram(struct buf *out, const char *name, const char *labels,
-                          const struct histogram_scale *scale, const struct histogram *h);
-bool server__histogram_empty(const struct histogram *h);
 
 /* --- metrics_labels.c, metrics_calls.c: what has labels. `name` is the family's, whose head was put. --- */
 

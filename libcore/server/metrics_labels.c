@@ -1,5 +1,4 @@
 /* Metrics with labels that are about the member and its cluster. */
-#include <inttypes.h>
 #include <stdio.h>
 
 #include "alarm/alarm.h"
@@ -9,7 +8,7 @@
 
 static int put_named(struct buf *out, const char *name, const char *label, const char *value)
 {
-    return buf_printf(out, "%s{%s=\"%s\"} 1\n", name, label, value);
+    return prom_put_count(out, name, PROM_LABELS(label, value), 1);
 }
 
 /* "3.7.0" shows as "3.7". */
@@ -31,8 +30,8 @@ int server__put_condition(const struct scrape *c, const char *name, struct buf *
     const struct node_condition condition = node_condition(&c->s->status);
     int rc = 0;
     for (enum node_reason r = 0; r < NODE_REASONS && rc == 0; r++) {
-        rc = buf_printf(out, "%s{reason=\"%s\"} %d\n", name, node_reason_row(r)->name,
-                        node_has_reason(condition, r));
+        rc = prom_put_count(out, name, PROM_LABELS("reason", node_reason_row(r)->name),
+                            node_has_reason(condition, r));
     }
     return rc;
 }
@@ -46,8 +45,8 @@ int server__put_alarms(const struct scrape *c, const char *name, struct buf *out
         const char *type = a.type == ALARM_NOSPACE   ? "NOSPACE"
                            : a.type == ALARM_CORRUPT ? "CORRUPT"
                                                      : "NONE";
-        rc = buf_printf(out, "%s{alarm_type=\"%s\",server_id=\"%" PRIx64 "\"} 1\n", name, type,
-                        a.member_id);
+        rc = prom_put_count(
+            out, name, PROM_LABELS("alarm_type", type, "server_id", prom_hex(a.member_id).text), 1);
     }
     alarm_unref(alarms);
     return rc;
@@ -55,9 +54,7 @@ int server__put_alarms(const struct scrape *c, const char *name, struct buf *out
 
 int server__put_id(const struct scrape *c, const char *name, struct buf *out)
 {
-    char id[17];
-    snprintf(id, sizeof id, "%" PRIx64, c->s->member_id);
-    return put_named(out, name, "server_id", id);
+    return put_named(out, name, "server_id", prom_hex(c->s->member_id).text);
 }
 
 int server__put_version(const struct scrape *c, const char *name, struct buf *out)
@@ -79,8 +76,7 @@ int server__put_promotion_failures(const struct scrape *c, const char *name, str
     for (size_t i = 0; i < COUNT_PROMOTION_REASONS && rc == 0; i++) {
         uint64_t count = counter_get(&c->s->counts.promotions_failed[i]);
         if (count == 0) continue;
-        rc = buf_printf(out, "%s{Reason=\"%s\"} %" PRIu64 "\n", name, server__promotion_reason(i),
-                        count);
+        rc = prom_put_count(out, name, PROM_LABELS("Reason", server__promotion_reason(i)), count);
     }
     return rc;
 }
@@ -90,8 +86,10 @@ int server__put_known_peers(const struct scrape *c, const char *name, struct buf
     struct membership *m = c->s->face.member.members(c->s);
     int rc = 0;
     for (size_t i = 0; i < membership_count(m) && rc == 0; i++)
-        rc = buf_printf(out, "%s{Local=\"%" PRIx64 "\",Remote=\"%" PRIx64 "\"} 1\n", name,
-                        c->s->member_id, membership_at(m, i)->id);
+        rc = prom_put_count(out, name,
+                            PROM_LABELS("Local", prom_hex(c->s->member_id).text, "Remote",
+                                        prom_hex(membership_at(m, i)->id).text),
+                            1);
     membership_unref(m);
     return rc;
 }
@@ -101,8 +99,8 @@ int server__put_features(const struct scrape *c, const char *name, struct buf *o
     int rc = 0;
     for (size_t i = 0; rc == 0 && config_gate_at(i) != NULL; i++) {
         const struct config_gate_row *g = config_gate_at(i);
-        rc = buf_printf(out, "%s{name=\"%s\",stage=\"%s\"} %d\n", name, g->name, g->stage,
-                        config_gate(c->s->config, g->name) ? 1 : 0);
+        rc = prom_put_count(out, name, PROM_LABELS("name", g->name, "stage", g->stage),
+                            config_gate(c->s->config, g->name));
     }
     return rc;
 }
@@ -110,10 +108,10 @@ int server__put_features(const struct scrape *c, const char *name, struct buf *o
 int server__put_scrapes(const struct scrape *c, const char *name, struct buf *out)
 {
     const struct server_counts *n = &c->s->counts;
-    int rc = buf_printf(out, "%s{code=\"200\"} %" PRIu64 "\n", name, counter_get(&n->scrapes[1]));
+    int rc = prom_put_count(out, name, PROM_LABELS("code", "200"), counter_get(&n->scrapes[1]));
     if (rc == 0)
-        rc = buf_printf(out, "%s{code=\"500\"} %" PRIu64 "\n", name, counter_get(&n->scrapes[0]));
-    return rc < 0 ? rc : buf_printf(out, "%s{code=\"503\"} 0\n", name);
+        rc = prom_put_count(out, name, PROM_LABELS("code", "500"), counter_get(&n->scrapes[0]));
+    return rc < 0 ? rc : prom_put_count(out, name, PROM_LABELS("code", "503"), 0);
 }
 
 /* --- health checks --------------------------------------------------------------------------------------- */
@@ -126,8 +124,8 @@ typedef int put_check_fn(struct buf *out, const char *name, const struct rpc_hea
 static int put_result(struct buf *out, const char *name, const struct rpc_health_counts *h,
                       enum rpc_probe p, size_t i)
 {
-    return buf_printf(out, "%s{name=\"%s\",type=\"%s\"} %d\n", name, rpc_check_name(i), PROBES[p],
-                      atomic_load(&h->check[p][i].last) ? 1 : 0);
+    return prom_put_count(out, name, PROM_LABELS("name", rpc_check_name(i), "type", PROBES[p]),
+                          atomic_load(&h->check[p][i].last));
 }
 
 static int put_count(struct buf *out, const char *name, const struct rpc_health_counts *h,
@@ -138,8 +136,10 @@ static int put_count(struct buf *out, const char *name, const struct rpc_health_
     int rc = 0;
     for (size_t k = 0; k < 2 && rc == 0; k++) {
         if (counts[k] == 0) continue;
-        rc = buf_printf(out, "%s{name=\"%s\",status=\"%s\",type=\"%s\"} %" PRIu64 "\n", name,
-                        rpc_check_name(i), k == 0 ? "error" : "success", PROBES[p], counts[k]);
+        rc = prom_put_count(out, name,
+                            PROM_LABELS("name", rpc_check_name(i), "status",
+                                        k == 0 ? "error" : "success", "type", PROBES[p]),
+                            counts[k]);
     }
     return rc;
 }

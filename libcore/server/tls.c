@@ -189,16 +189,6 @@ static void check_expiry(void *arg)
     (void)each_certificate(&s->net.tls, warn_of_expiry, s);
 }
 
-static int put_label(struct buf *out, const char *before, const char *value)
-{
-    int rc = buf_put_str(out, before);
-    for (const char *c = value; *c != '\0' && rc == 0; c++) {
-        if (*c == '\\' || *c == '"' || *c == '\n') rc = buf_put_u8(out, '\\');
-        if (rc == 0) rc = buf_put_u8(out, *c == '\n' ? 'n' : (uint8_t)*c);
-    }
-    return rc;
-}
-
 struct samples {
     const char *name;
     struct buf *out;
@@ -207,11 +197,11 @@ struct samples {
 static int put_expiry(void *arg, const struct tls_certificate *cert)
 {
     const struct samples *to = arg;
-    int rc = buf_put_str(to->out, to->name);
-    if (rc == 0) rc = put_label(to->out, "{file=\"", cert->file);
-    if (rc == 0) rc = buf_printf(to->out, "\",index=\"%zu", cert->index);
-    if (rc == 0) rc = put_label(to->out, "\",subject=\"", cert->subject);
-    return rc < 0 ? rc : buf_printf(to->out, "\"} %lld\n", (long long)cert->expires_s);
+    const struct prom_number index = prom_decimal(cert->index);
+    return prom_put_count(
+        to->out, to->name,
+        PROM_LABELS("file", cert->file, "index", index.text, "subject", cert->subject),
+        cert->expires_s > 0 ? (uint64_t)cert->expires_s : 0);
 }
 
 int server__put_certificate_expiry(const struct scrape *c, const char *name_of, struct buf *out)

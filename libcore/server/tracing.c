@@ -1,8 +1,6 @@
 /* Connects the exporter of spans to the flags, to requests and to /metrics. */
 #include "server/tracing.h"
 
-#include <inttypes.h>
-
 #include "otlp/otlp.h"
 #include "server/metrics_int.h"
 
@@ -33,7 +31,7 @@ int server__put_spans(const struct scrape *c, const char *name_of, struct buf *o
     struct tracer *tracer = c->s->face.member.tracer;
     if (tracer == NULL) return 0;
     const struct tracer_counts counts = tracer_counts(tracer);
-    return buf_printf(out,
-                      "%s{result=\"dropped\"} %" PRIu64 "\n%s{result=\"exported\"} %" PRIu64 "\n",
-                      name_of, counts.dropped, name_of, counts.exported);
+    int rc = prom_put_count(out, name_of, PROM_LABELS("result", "dropped"), counts.dropped);
+    if (rc < 0) return rc;
+    return prom_put_count(out, name_of, PROM_LABELS("result", "exported"), counts.exported);
 }
