@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "base/json_write.h"
 #include "base/log.h"
+#include "base/secret.h"
 #include "base/text.h"
 #include "cli/env.h"
 #include "ctl.h"
@@ -96,6 +97,7 @@ static void show_settings(struct ctl *ctl, const struct cli_call *call)
             cli_put(&ctl->err, "\n");
         }
     }
+    (void)cli_out_flush(&ctl->err); /* the command may run for long */
 }
 
 static int trim_endpoints(struct ctl *ctl, struct errmsg *em)
@@ -170,6 +172,7 @@ static void log_tls_warning(void *arg, const struct log_event *event)
     }
     json_end_object(&w);
     json_end_line(&w);
+    secret_hide_in_urls((char *)line.data, line.len);
     if (w.rc == 0) (void)file_write_fd(STDERR_FILENO, buf_bytes(&line));
     buf_deinit(&line);
 }
@@ -205,6 +208,7 @@ static void log_connect_failure(const char *endpoint, const char *why)
     json_put_str(&w, "error", why);
     json_end_object(&w);
     json_end_line(&w);
+    secret_hide_in_urls((char *)line.data, line.len);
     if (w.rc == 0) (void)file_write_fd(STDERR_FILENO, buf_bytes(&line));
     buf_deinit(&line);
 }

@@ -4,6 +4,7 @@
 #include <limits.h>
 #include <unistd.h>
 
+#include "base/secret.h"
 #include "ctl.h"
 #include "os/file_util.h"
 #include "os/tty.h"
@@ -24,51 +25,10 @@ struct bytes ctl_trim(struct bytes s)
 
 /* ---- the process list ---- */
 
-static void blot(char *secret)
-{
-    if (secret != NULL) memset(secret, 'x', strlen(secret));
-}
-
-static void blot_after_colon(char *word)
-{
-    char *colon = word == NULL ? NULL : strchr(word, ':');
-    if (colon != NULL) blot(colon + 1);
-}
-
-/* Returns the value of `flag` if words[0] is that flag, in either of its forms; otherwise NULL. */
-static char *value_of(char **words, const char *flag)
-{
-    size_t len = strlen(flag);
-    if (strncmp(words[0], flag, len) != 0) return NULL;
-    if (words[0][len] == '=') return words[0] + len + 1;
-    return words[0][len] == '\0' ? words[1] : NULL;
-}
-
-char **ctl_hide_secrets(struct ctl *ctl, size_t count, char **words)
-{
-    char **copy = arena_zero(&ctl->arena, (count + 1) * sizeof(char *));
-    for (size_t i = 0; copy != NULL && i < count; i++) {
-        size_t bytes = strlen(words[i]) + 1;
-        copy[i] = arena_new(&ctl->arena, bytes);
-        if (copy[i] == NULL) return NULL;
-        memcpy(copy[i], words[i], bytes);
-    }
-    for (size_t i = 0; i < count; i++) {
-        blot(value_of(words + i, "--password"));
-        blot(value_of(words + i, "--new-user-password"));
-        blot(value_of(words + i, "--auth-jwt-token"));
-        blot(value_of(words + i, "--dest-password"));
-        blot_after_colon(value_of(words + i, "--user"));
-        blot_after_colon(value_of(words + i, "--dest-user"));
-    }
-    ctl->shown_words = words;
-    return copy;
-}
-
 void ctl_hide_argument(struct ctl *ctl, const char *word)
 {
     for (char **shown = ctl->shown_words; *shown != NULL; shown++) {
-        if (strcmp(*shown, word) == 0) blot_after_colon(*shown);
+        if (strcmp(*shown, word) == 0) secret_hide_after_colon(*shown);
     }
 }
 

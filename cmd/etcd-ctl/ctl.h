@@ -137,9 +137,6 @@ int ctl_ask_secret(struct ctl *ctl, struct bytes prompt, struct bytes *out, stru
 int ctl_read_password(struct ctl *ctl, const char *flag, const char *path, struct bytes *out,
                       struct errmsg *em);
 
-/* Returns a copy of the program's arguments, or NULL without memory, and overwrites the passwords
- * and tokens in `words`, which the process list shows. */
-char **ctl_hide_secrets(struct ctl *ctl, size_t count, char **words);
 /* Overwrites the password in the argument `word`, which is NAME:PASSWORD. */
 void ctl_hide_argument(struct ctl *ctl, const char *word);
 

@@ -3,6 +3,7 @@
 #include <unistd.h>
 
 #include "../version.h"
+#include "base/secret.h"
 #include "ctl.h"
 #include "os/heap.h"
 
@@ -41,8 +42,9 @@ int main(int argc, char **argv)
                                   .err = &ctl.err};
     size_t count = argc > 0 ? (size_t)argc - 1 : 0;
     program.quiet = ctl.err.json_messages = ctl_wants_json_errors(&ctl, count, argv + 1);
-    char **words = ctl_hide_secrets(&ctl, count, argv + 1);
-    int status = words == NULL ? CLI_ERROR : cli_run(&program, count, words);
+    ctl.shown_words = argv;
+    char **words = secret_hide_arguments(&ctl.arena, argv);
+    int status = words == NULL ? CLI_ERROR : cli_run(&program, count, words + 1);
     status = ctl_finish(&ctl, status, failure.text);
     (void)cli_out_flush(&ctl.err);
     client_free(ctl.client);

@@ -8,6 +8,7 @@
 #include "about.h"
 #include "base/buf.h"
 #include "base/err.h"
+#include "base/secret.h"
 #include "base/text.h"
 #include "confine.h"
 #include "discover.h"
@@ -35,6 +36,7 @@ static void print_error(const char *prefix, const struct errmsg *em, int rc)
     struct buf text;
     buf_init(&text, &os_heap, USAGE_BYTES_MAX);
     (void)text_put_visible(&text, bytes_str(em->text[0] != '\0' ? em->text : err_text(rc)));
+    secret_hide_in_urls((char *)text.data, text.len);
     fprintf(stderr, "%s%.*s\n", prefix, (int)text.len, text.len > 0 ? (const char *)text.data : "");
     buf_deinit(&text);
 }
@@ -98,16 +100,16 @@ static int run(struct config *c)
     return rc < 0 ? 1 : end_by_signal(end.stop_signal);
 }
 
-int main(int argc, char **argv)
+/* `shown` is `argv` without its secrets. */
+static int run_arguments(int argc, char **argv, char **shown)
 {
     struct config c;
     struct errmsg em = {""};
     enum config_result result = CONFIG_RUN;
     int status = 0;
-    if (proc_hold_std_fds() < 0) return 1;
     if (argc > 1 && subcommand_exists(argv[1])) {
         int stop_signal = 0;
-        status = subcommand_run(argc, argv, &stop_signal);
+        status = subcommand_run(argc, argv, shown, &stop_signal);
         return status != 0 ? status : end_by_signal(stop_signal);
     }
     int rc = config_parse(&c, &os_heap, argc, argv, environ, &result, &em);
@@ -126,5 +128,16 @@ int main(int argc, char **argv)
         status = run(&c);
     }
     config_deinit(&c);
+    return status;
+}
+
+int main(int argc, char **argv)
+{
+    struct arena arena;
+    if (proc_hold_std_fds() < 0) return 1;
+    arena_init(&arena, &os_heap, SIZE_MAX / 2);
+    char **words = secret_hide_arguments(&arena, argv);
+    int status = words == NULL ? 1 : run_arguments(argc, words, argv);
+    arena_deinit(&arena);
     return status;
 }

@@ -75,7 +75,7 @@ static const char *program_name(const char *path)
     return strcmp(slash == NULL ? path : slash + 1, "etcd") == 0 ? "etcd" : "etcd-server";
 }
 
-int subcommand_run(int argc, char **argv, int *stop_signal)
+int subcommand_run(int argc, char **argv, char **shown, int *stop_signal)
 {
     struct cli_command subs[COMMAND_COUNT];
     const struct cli_command root = {
@@ -89,10 +89,11 @@ int subcommand_run(int argc, char **argv, int *stop_signal)
     if (os_rand_init() < 0) return CLI_ERROR;
     arena_init(&arena, &os_heap, ARENA_BYTES_MAX);
     cli_out_init(&out, &os_heap, STDOUT_FILENO);
+    out.hides_secrets = true; /* some errors are printed there */
     cli_out_init(&err, &os_heap, STDERR_FILENO);
     struct subcommand s = {.argv.items = arena_new(&arena, (size_t)argc * sizeof(struct bytes))};
     for (int i = 0; i < argc && s.argv.items != NULL; i++)
-        s.argv.items[s.argv.count++] = bytes_str(argv[i]);
+        s.argv.items[s.argv.count++] = bytes_str(shown[i]);
     const struct cli_program program = {.name = program_name(argv[0]),
                                         .root = &root,
                                         .arg = &s,

@@ -35,8 +35,9 @@ extern const struct cli_command grpc_proxy_command;
 /* Returns whether `word`, the program's first argument, names a subcommand. */
 bool subcommand_exists(const char *word);
 
-/* Runs the subcommand that argv[1] names, and returns the exit status. */
-int subcommand_run(int argc, char **argv, int *stop_signal);
+/* Runs the subcommand that argv[1] names, and returns the exit status. `shown` is `argv` without
+ * its secrets. */
+int subcommand_run(int argc, char **argv, char **shown, int *stop_signal);
 
 /* Enters the sandbox, before the log is opened. The command may then write only in `data_dir`, and
  * listen on `url`; either may be "". Errors: E_CONFIG; as sandbox_enter(). */

@@ -3,6 +3,7 @@
 #include <unistd.h>
 
 #include "../version.h"
+#include "base/secret.h"
 #include "os/disk.h"
 #include "os/heap.h"
 #include "os/interrupt.h"
@@ -44,7 +45,9 @@ int main(int argc, char **argv)
                                   .arena = &utl.arena,
                                   .out = &utl.out,
                                   .err = &utl.err};
-    int status = cli_run(&program, argc > 0 ? (size_t)argc - 1 : 0, argv + 1);
+    char **words = secret_hide_arguments(&utl.arena, argv);
+    size_t count = argc > 0 ? (size_t)argc - 1 : 0;
+    int status = words == NULL ? CLI_ERROR : cli_run(&program, count, words + 1);
     utl_progress_end(&utl);
     (void)cli_out_flush(&utl.err);
     cli_out_deinit(&utl.out);

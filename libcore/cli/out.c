@@ -4,7 +4,9 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
+#include "base/secret.h"
 #include "base/text.h"
 #include "os/file_util.h"
 
@@ -13,7 +15,7 @@ enum { PIECE_BYTES = 64 * 1024, LINE_BYTES_MAX = 512 };
 
 void cli_out_init(struct cli_out *o, const struct alloc *alloc, int fd)
 {
-    *o = (struct cli_out){.fd = fd};
+    *o = (struct cli_out){.fd = fd, .hides_secrets = fd == STDERR_FILENO};
     buf_init(&o->buf, alloc, SIZE_MAX / 2);
 }
 
@@ -58,6 +60,7 @@ static int write_json_messages(const struct cli_out *o)
 int cli_out_flush(struct cli_out *o)
 {
     if (o->fd < 0) return o->rc;
+    if (o->hides_secrets) secret_hide_in_urls((char *)o->buf.data, o->buf.len);
     if (o->buf.len > 0) {
         int rc = o->json_messages ? write_json_messages(o)
                                   : file_write_fd(o->fd, buf_bytes(&o->buf));

@@ -18,6 +18,7 @@ struct cli_out {
     int rc;       /* the first error, E_... */
     bool hex_ids; /* format json prints cluster, member and lease IDs as hexadecimal strings */
     bool json_messages; /* each line that is not a JSON object is written as the "msg" of one */
+    bool hides_secrets; /* passwords in URLs are overwritten; at first only on standard error */
 };
 
 /* `alloc` must outlive it. The descriptor stays the caller's. */

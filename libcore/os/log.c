@@ -13,6 +13,7 @@
 
 #include "base/buf.h"
 #include "base/err.h"
+#include "base/secret.h"
 #include "base/text.h"
 #include "os/clock.h"
 #include "os/heap.h"
@@ -191,6 +192,7 @@ static void emit(void *arg, const struct log_event *event)
         buf_reset(&line);
         rc = put_line(l, &line, &bare);
     }
+    secret_hide_in_urls((char *)line.data, line.len);
     for (size_t i = 0; i < l->output_count && rc == 0; i++) {
         if (l->queues[i] != NULL)
             log_queue_put(l->queues[i], event->level, buf_bytes(&line));
