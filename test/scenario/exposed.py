@@ -1,4 +1,5 @@
 """What anybody can read without a login: /metrics, /debug/vars, the process list and the log."""
+import fcntl
 import os
 import re
 import subprocess
@@ -77,14 +78,21 @@ def other_programs_show_no_secret(folder):
         other.kill()
         expect_in("joe:xxx", shown)
         expect(SECRET in shown, False, shown)
-    with subprocess.Popen([os.path.join(BIN, "etcd-utl"), "snapshot", "restore", "-",
-                           f"--data-dir={folder}/new", f"--initial-advertise-peer-urls={url}",
-                           f"--initial-cluster=default={url}"], stdin=subprocess.PIPE,
-                          stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as restore:
-        until(lambda: title(restore).count("joe:xxx") == 2, "the title of etcd-utl")
+
+
+def a_tool_shows_no_secret(folder):
+    """The tool stays while it waits to print its error into a pipe that is full."""
+    reader, writer = os.pipe()
+    os.write(writer, bytes(fcntl.fcntl(writer, fcntl.F_GETPIPE_SZ)))
+    words = [os.path.join(BIN, "etcd-utl"), "snapshot", "restore", f"{folder}/missing",
+             f"--initial-cluster=default=http://joe:{SECRET}@localhost:1"]
+    with subprocess.Popen(words, stderr=writer) as restore, open(reader, "rb"):
+        os.close(writer)
+        until(lambda: "joe:xxx" in title(restore), "the title of etcd-utl")
 
 
 def add(tap):
     for case in (no_client_version_breaks_a_scrape, a_member_shows_no_secret,
-                 a_refusal_shows_no_secret, other_programs_show_no_secret):
+                 a_refusal_shows_no_secret, other_programs_show_no_secret,
+                 a_tool_shows_no_secret):
         tap.case("exposed: " + case.__name__.replace("_", " "), case)
