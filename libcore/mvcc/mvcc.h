@@ -30,6 +30,7 @@ struct mvcc_row {
     int64_t create;
     int64_t version;
     uint32_t sub;
+    uint16_t bare_at, bare_len; /* for mvcc_range_bare() */
 };
 
 struct mvcc_opts {

@@ -10,8 +10,17 @@
  * sorted and thinned to the best, so that the first of a million costs no more memory than the first of a thousand.
  *
  * A window spares the memory of a long answer: the rows of a slice are let go when the next ones want their room, and a second
- * walk finds them once more. The pin of the view keeps what the first one saw. */
+ * walk finds them once more. The pin of the view keeps what the first one saw. With `keys_only`, the walk also encodes the rows of
+ * the window, since an item may be read only under the lock. */
 #include "mvcc/mvcc_int.h"
+#include "pb/kv.h"
+
+enum {
+    BARE_BYTES_MAX = UINT16_MAX,
+    BARE_ROW_BYTES = 512,   /* reserved for each row that a slice may find */
+    BARE_FIELDS_BYTES = 40, /* beside the key, at most */
+    ITEMS_AHEAD = 4         /* are prefetched, because items lie anywhere in memory */
+};
 
 static bool range_filters(const struct mvcc_range_opts *o)
 {
@@ -29,6 +38,8 @@ void mvcc_range_init(struct mvcc_range *r, struct mvcc_view *v, const struct mvc
     ASSERT(o->window == 0 || o->window >= MVCC_SLICE_KEYS);
     *r = (struct mvcc_range){.v = v, .o = *o, .state = MVCC_RANGE_WALK, .fetch_max = SIZE_MAX};
     r->windowed = o->window > 0 && o->target == MVCC_SORT_KEY && o->order != MVCC_SORT_DESCEND;
+    r->o.keys_only = o->keys_only && r->windowed;
+    buf_init(&r->bare, v->m->alloc, BARE_BYTES_MAX);
     bool cut_early = range_default_order(o) && (r->windowed || !range_filters(o));
     if (cut_early && o->limit > 0 && (uint64_t)o->limit < SIZE_MAX)
         r->fetch_max = (size_t)o->limit + 1;
@@ -72,16 +83,29 @@ void mvcc_range_deinit(struct mvcc_range *r)
     if (r->rows != &r->one) alloc_free(a, r->rows, r->row_cap * sizeof *r->rows);
     sort_free(r);
     alloc_free(a, r->resume, r->resume_cap);
+    buf_deinit(&r->bare);
     *r = (struct mvcc_range){.v = r->v, .state = MVCC_RANGE_DONE};
 }
 
 /* --- pass one: the walk --- */
 
+/* Lets the kept rows go if the window has no room for `more`. */
+static int window_reserve(struct mvcc_range *r, size_t more)
+{
+    ASSERT(r->windowed);
+    size_t bytes = r->o.keys_only ? more * BARE_ROW_BYTES : 0;
+    if (bytes > BARE_BYTES_MAX / 2) bytes = BARE_BYTES_MAX / 2;
+    if (r->fetched - r->base + more > r->o.window || r->bare.len + bytes > BARE_BYTES_MAX)
+        r->base = r->fetched;
+    if (r->base == r->fetched) buf_reset(&r->bare);
+    return bytes == 0 ? 0 : buf_reserve(&r->bare, bytes);
+}
+
 /* Room for `more` rows, got before the lock is. */
 static int rows_reserve(struct mvcc_range *r, size_t more)
 {
     if (more > r->fetch_max - r->fetched) more = r->fetch_max - r->fetched;
-    if (r->windowed && r->fetched - r->base + more > r->o.window) r->base = r->fetched;
+    if (r->windowed && window_reserve(r, more) < 0) return E_NOMEM;
     size_t kept = r->fetched - r->base;
     if (r->rows == NULL && more <= 1) {
         r->rows = &r->one;
@@ -111,6 +135,25 @@ static bool row_passes(const struct mvcc_range_opts *o, const struct mvcc_row *r
            (o->create_min == 0 || row->create >= o->create_min);
 }
 
+static bool bare_fits(const struct mvcc_range *r, const struct mvcc_item *it)
+{
+    ASSERT(r->bare.cap <= BARE_BYTES_MAX);
+    return (size_t)it->key_len + BARE_FIELDS_BYTES <= r->bare.cap - r->bare.len;
+}
+
+static void bare_add(struct mvcc_range *r, const struct mvcc_item *it, struct mvcc_row *row)
+{
+    const struct pb_kv kv = {.key = mvcc__item_key(it),
+                             .create_revision = row->create,
+                             .mod_revision = row->mod,
+                             .version = row->version};
+    uint8_t *at = r->bare.data + r->bare.len;
+    row->bare_at = (uint16_t)r->bare.len;
+    row->bare_len = (uint16_t)(pb_kv_write(&kv, at) - at);
+    r->bare.len += row->bare_len;
+    ASSERT(r->bare.len <= r->bare.cap);
+}
+
 static void walk_item(struct mvcc_range *r, const struct mvcc_item *it)
 {
     struct mvcc_row row;
@@ -118,6 +161,7 @@ static void walk_item(struct mvcc_range *r, const struct mvcc_item *it)
     r->count += !r->again;
     if (r->fetched < r->fetch_max && row_passes(&r->o, &row)) {
         ASSERT(r->fetched - r->base < r->row_cap);
+        if (r->o.keys_only && bare_fits(r, it)) bare_add(r, it, &row);
         r->rows[r->fetched++ - r->base] = row;
     }
 }
@@ -134,18 +178,33 @@ static bool walk_subtree(struct mvcc_range *r, const struct mvcc_bounds *b, stru
     return true;
 }
 
+/* Returns true if the slice that began at row `first` should leave `it` to the next one. */
+static bool bare_is_full(const struct mvcc_range *r, size_t first, const struct mvcc_item *it)
+{
+    return r->o.keys_only && r->fetched > first && r->fetched < r->fetch_max && !bare_fits(r, it);
+}
+
+static void prefetch_item(const struct mvcc_path *p)
+{
+    if (p->slot + ITEMS_AHEAD >= p->leaf->count) return;
+    const struct mvcc_item *it = p->leaf->items[p->slot + ITEMS_AHEAD];
+    __builtin_prefetch(it);
+    __builtin_prefetch(it->key + 32);
+}
+
 /* One slice under the lock. Returns 1 while there is more. */
 static int walk_locked(struct mvcc_range *r, const struct mvcc_bounds *b, size_t keys_max)
 {
     struct mvcc *m = r->v->m;
     if (mvcc__pin_broken(r->v->pin)) return E_INTR;
+    const size_t first = r->fetched;
     struct mvcc_path p;
     mvcc__tree_seek(&m->tree, r->resumed ? bytes_of(r->resume, r->resume_len) : b->key, &p);
     for (;;) {
         struct mvcc_item *it = mvcc__path_item(&m->tree, &p);
         if (it == NULL || mvcc__beyond(b, mvcc__item_key(it))) return 0;
         if ((r->o.no_count || r->again) && r->fetched == r->fetch_max) return 0;
-        if (keys_max-- == 0) {
+        if (keys_max-- == 0 || bare_is_full(r, first, it)) {
             int rc = mvcc__key_copy(m->alloc, mvcc__item_key(it), &r->resume, &r->resume_len,
                                     &r->resume_cap);
             if (rc == 0) r->resumed = true;
@@ -154,6 +213,7 @@ static int walk_locked(struct mvcc_range *r, const struct mvcc_bounds *b, size_t
         if (walk_subtree(r, b, &p)) continue;
         walk_item(r, it);
         if (b->one) return 0;
+        prefetch_item(&p);
         p.slot++;
     }
 }
@@ -377,6 +437,13 @@ const struct mvcc_row *mvcc_range_row(const struct mvcc_range *r, size_t i)
     ASSERT(i >= r->base);
     if (r->reversed) return &r->rows[r->fetched - 1 - i];
     return &r->rows[r->perm == NULL ? i - r->base : r->perm[i]];
+}
+
+struct bytes mvcc_range_bare(const struct mvcc_range *r, size_t i)
+{
+    const struct mvcc_row *row = mvcc_range_row(r, i);
+    ASSERT((size_t)row->bare_at + row->bare_len <= r->bare.len);
+    return row->bare_len == 0 ? BYTES_EMPTY : bytes_of(r->bare.data + row->bare_at, row->bare_len);
 }
 
 bool mvcc_range_let_go(const struct mvcc_range *r)

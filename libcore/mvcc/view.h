@@ -6,6 +6,7 @@
 #ifndef MVCC_VIEW_H
 #define MVCC_VIEW_H
 
+#include "base/buf.h"
 #include "mvcc/mvcc.h"
 
 struct mvcc_pair;
@@ -89,6 +90,7 @@ struct mvcc_range_opts {
     enum mvcc_sort_target target;
     int64_t mod_min, mod_max, create_min, create_max; /* inclusive; 0: off */
     bool count_only;                                  /* no rows, only the count */
+    bool keys_only;                                   /* the caller will use mvcc_range_bare() */
     bool
         no_count; /* stop behind the limit: count is then that of the keys seen (for RangeStream) */
     size_t
@@ -121,6 +123,7 @@ struct mvcc_range {
     struct mvcc_row one;
     struct mvcc_row *rows;
     size_t row_cap;
+    struct buf bare;            /* the KeyValues of the kept rows, without value and lease */
     struct mvcc_values *values; /* of a sort by value */
     uint32_t *perm, *spare;     /* sorting: the order of rows, and room to merge */
     size_t perm_cap, width, at;
@@ -144,6 +147,11 @@ void mvcc_range_deinit(struct mvcc_range *r);
 
 /* The i-th row of the answer, i < mvcc_range_ready() and not let go. */
 const struct mvcc_row *mvcc_range_row(const struct mvcc_range *r, size_t i);
+
+/* Returns the KeyValue of that row without its value and lease, made from the index; valid until the
+ * next step. It is empty, and the caller must read the row, unless the range has `keys_only` and a
+ * window and is in ascending order of keys. It may also be empty for a long key. */
+struct bytes mvcc_range_bare(const struct mvcc_range *r, size_t i);
 
 /* How many rows of the answer may be looked at. Without a window none before the end, then row_count. With one,
  * and the answer in ascending order of keys, the number grows from step to step and the next step may let go of

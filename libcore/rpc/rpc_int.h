@@ -244,7 +244,6 @@ struct rpc_range {
     struct rpc_thread *t;
     int64_t revision;
     bool serializable;
-    bool keys_only;
     bool begun;   /* view and range are open */
     size_t bytes; /* of this block: key and end stand behind it */
 };

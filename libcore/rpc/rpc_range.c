@@ -40,7 +40,8 @@ static void to_opts(const Etcdserverpb__RangeRequest *q, struct mvcc_range_opts 
                                   .mod_max = q->max_mod_revision,
                                   .create_min = q->min_create_revision,
                                   .create_max = q->max_create_revision,
-                                  .count_only = q->count_only};
+                                  .count_only = q->count_only,
+                                  .keys_only = q->keys_only};
 }
 
 /* Short of memory: of several keys only a count, and as few as fit into one piece while that is no worse. */
@@ -83,7 +84,6 @@ struct rpc_range *rpc__range_new(struct rpc_call *c, struct bytes msg, bool stre
     }
     r->revision = q->revision;
     r->serializable = q->serializable;
-    r->keys_only = q->keys_only;
     r->emit.copies = stream;
     return r;
 }
@@ -95,7 +95,6 @@ struct rpc_range *rpc__range_from(const struct rpc_range *r, struct bytes key)
     struct rpc_range *rest = range_of(r->t, &opts);
     if (rest == NULL) return NULL;
     rest->revision = r->revision;
-    rest->keys_only = r->keys_only;
     rest->emit.copies = true;
     return rest;
 }
@@ -184,7 +183,10 @@ int rpc__row_shown(struct mvcc_view *v, const struct mvcc_row *row, struct rpc_s
 static int row_shown(struct rpc_range *r, size_t i, bool length_only, struct bytes *head,
                      struct bytes *lease)
 {
-    const struct rpc_showing how = {.keys_only = r->keys_only,
+    *head = r->opts.keys_only ? mvcc_range_bare(&r->range, i) : BYTES_EMPTY;
+    *lease = BYTES_EMPTY;
+    if (head->len > 0) return 0;
+    const struct rpc_showing how = {.keys_only = r->opts.keys_only,
                                     .keeps_lease = r->opts.target == MVCC_SORT_VALUE,
                                     .length_only = length_only};
     return rpc__row_shown(&r->view, mvcc_range_row(&r->range, i), how, head, lease);
