@@ -27,6 +27,9 @@
 ## make lockstep     the same requests to us and to upstream: ETCD_PEER=PATH [SEED=1 SEEDS=50 N=10000]
 ##
 ## make bench        measure; ETCD_PEER=PATH compares with another etcd
+## make bench-kubernetes            pods, node leases and events at 1,000 writes per second
+## make bench-kubernetes-large      the same with KUBE_GB=30 of pods, and with a tenth of that
+## make bench-kubernetes-apiserver  the same through the kube-apiserver in KUBERNETES=DIR
 ## make bench-secure only the rows of `make bench` with mutual TLS and authentication
 ## make bench-logins put latency while 200 clients send wrong passwords
 ## make bench-steady how compaction, defragmentation and other big jobs affect puts and watchers

@@ -54,17 +54,17 @@ class Delay:
 class Group:
     """The members of one side. With `round_trip_ms`, their peer traffic goes through a proxy."""
 
-    def __init__(self, side, program, folder, size, round_trip_ms=0):
+    def __init__(self, side, program, folder, size, round_trip_ms=0, flags=()):
         self.side, self.program, self.folder, self.members = side, program, folder, []
-        self.round_trip_ms = round_trip_ms
+        self.round_trip_ms, self.flags = round_trip_ms, flags
         for _ in range(size):
             self.new_member()
         self.start(self.members, "new")
 
     def new_member(self):
         name = f"m{len(self.members)}"
-        self.members.append(Server(self.side, self.program, os.path.join(self.folder, name)))
-        member = self.members[-1]
+        member = Server(self.side, self.program, os.path.join(self.folder, name), *self.flags)
+        self.members.append(member)
         member.name, member.advertised_port = name, member.peer_port
         if self.round_trip_ms:
             member.advertised_port = Delay(member.peer_port, self.round_trip_ms).port

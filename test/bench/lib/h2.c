@@ -172,8 +172,7 @@ bool h2_room(const struct h2 *c, size_t bytes)
 {
     size_t len = bytes + prefix_bytes(c);
     return !c->over && c->rest_at == c->rest_len && c->inflight < c->opts.inflight &&
-           c->inflight < c->streams_max && stream_at(c, c->id_next)->id == 0 &&
-           (len > FRAME_MAX || fits(c, len, c->stream_window)) &&
+           c->inflight < c->streams_max && (len > FRAME_MAX || fits(c, len, c->stream_window)) &&
            c->out_len + FRAME_MAX + REQUEST_HEAD_MAX + 64 < OUT_BYTES;
 }
 
@@ -224,7 +223,9 @@ static struct stream *new_stream(struct h2 *c, uint64_t tag)
                          .send_window = c->stream_window,
                          .part = s->part,
                          .part_cap = s->part_cap};
-    c->id_next += 2;
+    do {
+        c->id_next += 2; /* an ID whose place is taken by a long stream is left out */
+    } while (stream_at(c, c->id_next)->id != 0);
     c->inflight++;
     return s;
 }

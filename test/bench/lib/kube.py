@@ -1,0 +1,137 @@
+"""Kubernetes' load on a group of members, and what it costs them.
+
+kubernetes.pb.xz is a RangeResponse with 48 running pods, 8 node leases and 16 events, exactly as
+kube-apiserver 1.34.3 stored them. `test/bench/kubernetes-apiserver FILE` makes such a file.
+"""
+import collections
+import contextlib
+import glob
+import lzma
+import os
+import re
+import tempfile
+import time
+
+from lib.cluster_rows import Group
+from lib.server import BUILD, ENV, PROGRAMS, TOP, Fault, Job, end_all, memory, tool
+
+FIXTURE = os.path.join(TOP, "test/bench/kubernetes.pb.xz")
+RATE = int(ENV("KUBE_RATE", "1000"))
+POD_BYTES = 7762  # on average
+LISTS = {"pages": "--limit 500", "stream": "--stream 1", "keys_only": "--keys-only 1",
+         "keys_only_stream": "--keys-only 1 --stream 1"}
+THREADS = ("io", "wal", "store", "peer")
+SECTOR_BYTES = 512
+
+
+def text_of(path):
+    with open(path) as f:
+        return f.read()
+
+
+def device_bytes(folder):
+    """Returns what the folder's device has written for all processes, or None without a device.
+    A process's own counter has a whole large folio for each write into it."""
+    os.sync()
+    device = os.stat(folder).st_dev
+    path = f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat"
+    return int(text_of(path).split()[6]) * SECTOR_BYTES if os.path.exists(path) else None
+
+
+def use_of(members):
+    """Returns what the members have used so far. Threads that have ended count only in the sums."""
+    use = collections.Counter()
+    for member in members:
+        fields = text_of(f"/proc/{member.pid}/stat").rpartition(")")[2].split()
+        user, kernel = map(int, fields[11:13])
+        use.update(ticks=user + kernel, kernel_ticks=kernel)
+        for task in glob.glob(f"/proc/{member.pid}/task/*"):
+            with contextlib.suppress(OSError):
+                status = text_of(f"{task}/status")
+                use["switches"] += sum(map(int, re.findall(r"ctxt_switches:\s+(\d+)", status)))
+                use[status.split()[1]] += int(text_of(f"{task}/schedstat").split()[0])
+    return use
+
+
+class Meter:
+    """What a group uses from now on."""
+
+    def __init__(self, group):
+        self.group, self.device = group, device_bytes(group.folder)
+        self.use, self.cpu_s = use_of(group.members), group.cpu_seconds()
+
+    def per_write(self, writes):
+        members, cpu_s = self.group.members, self.group.cpu_seconds() - self.cpu_s
+        use = use_of(members) - self.use
+        seen = {"cpu_us": cpu_s * 1e6 / writes, "switches": use["switches"] / writes,
+                "kernel_percent": 100 * use["kernel_ticks"] / max(use["ticks"], 1),
+                "anon_mib": max(memory(m.pid, "RssAnon") for m in members),
+                "store_mb": max(m.numbers()["etcd_mvcc_db_total_size_in_bytes"]
+                                for m in members) / 1e6}
+        seen |= {f"{name}_thread_us": use[name] / 1e3 / writes for name in THREADS if use[name]}
+        if self.device is not None:
+            seen["device_kb"] = (device_bytes(self.group.folder) - self.device) / 1e3 / writes
+        return seen
+
+
+@contextlib.contextmanager
+def scratch():
+    """A directory with the fixture. The members end with it."""
+    with tempfile.TemporaryDirectory(prefix="etcd-bench-", dir=ENV("BENCH_DIR") or BUILD) as folder:
+        with lzma.open(FIXTURE) as packed, open(os.path.join(folder, "objects"), "wb") as out:
+            out.write(packed.read())
+        try:
+            yield folder
+        finally:
+            end_all()
+
+
+def floor(size, seconds):
+    options = f"--members {size} --rate {RATE} --count {int(RATE * seconds)}".split()
+    with scratch() as folder:
+        return Job([tool("kube_floor"), "--objects", f"{folder}/objects", "--dir", folder,
+                    *options]).result()
+
+
+class Cluster:
+    """A group with `pods` pods and their nodes' leases."""
+
+    def __init__(self, side, folder, size, pods, encrypted=False, flags=()):
+        self.group, self.pods = Group(side, PROGRAMS[side], folder, size, flags=flags), pods
+        self.command = [tool("kube_write"), "--objects", f"{folder}/objects", "--pods", str(pods),
+                        "--state", f"{folder}/state", "--encrypted", str(int(encrypted)),
+                        "--ports", ",".join(str(m.port) for m in self.group.members)]
+        self.created = self.checked(Job(self.command).result())
+
+    def checked(self, result):
+        if result["failed"] or result["conflicts"] or result["overloaded"]:
+            raise Fault(f"{self.group.side} did not take every write: {result}")
+        return result
+
+    def begin(self, rate, seconds, compact_s):
+        """Starts the load. Each resource is counted three times between two compactions."""
+        ms = max(int(compact_s * 1000), 1)
+        return Job([*self.command, "--rate", str(rate), "--count", str(int(rate * seconds)),
+                    "--compact-ms", str(ms), "--poll-ms", str(ms)])
+
+    def list(self, name):
+        """Returns the milliseconds of a list, and those of the members' CPU time."""
+        before, port = self.group.cpu_seconds(), self.group.members[0].port
+        result = Job([tool("kube_list"), "--port", str(port), *LISTS[name].split()]).result()
+        if result["keys"] != self.pods:
+            raise Fault(f"{self.group.side} listed {result['keys']} of {self.pods} pods")
+        return result["ms"], (self.group.cpu_seconds() - before) * 1e3
+
+    def run(self, seconds, compact_s, jobs):
+        """Runs the load for at least `seconds`, and each of the jobs once, evenly spaced."""
+        meter = Meter(self.group)
+        load, began = self.begin(RATE, 10**6, compact_s), time.monotonic()
+        try:
+            for turn, job in enumerate((*jobs, lambda: None), 1):
+                time.sleep(max(began + seconds * turn / (len(jobs) + 1) - time.monotonic(), 0))
+                job()
+        finally:
+            result = load.finish()
+        self.checked(result)
+        return meter.per_write(result["requests"]) | {
+            name: result[name] for name in ("p50_ms", "p99_ms", "max_ms")}
