@@ -85,6 +85,8 @@ const struct cli_command ctl_top_command = {
         "every txn is a write. LATENCY is the time of one linearizable read by top, and SYNC "
         "the mean time of the member's WAL syncs. A member is down if it does not respond "
         "within 1s, or within --command-timeout if that is given.\n\n"
+        "From the second sample on, a table shows the ten busiest clients by user and host. With "
+        "authentication on, only the role root sees it.\n\n"
         "Examples:\n"
         "  etcd-ctl top\n"
         "  etcd-ctl top --interval 10s -w jsonl >> samples.jsonl",

@@ -19,6 +19,7 @@ void probe_update_status(struct probe *p)
     Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
     request.uncompressedsize = true;
     request.allreasons = true;
+    request.countclientsseconds = p->survey->count_clients_s;
     ProtobufCMessage *answer = NULL;
     if (ctl_call(p->ctl, p->client, &ctl_rpc_status, &request.base, &p->arena, &answer, &p->why,
                  &p->rc) != CLI_OK) {
@@ -149,6 +150,7 @@ static int add_probe(struct survey *s, const char *endpoint, struct errmsg *em)
     struct probe *p = alloc_zero(&os_heap, sizeof *p);
     if (p == NULL) return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
     p->ctl = s->ctl;
+    p->survey = s;
     (void)snprintf(p->endpoint, sizeof p->endpoint, "%s", endpoint);
     arena_init(&p->arena, &os_heap, RESPONSES_BYTES_MAX);
     metrics_init(&p->metrics);

@@ -14,6 +14,7 @@ enum { SURVEY_PROBES_MAX = 64, SURVEY_ENDPOINT_BYTES = 320, SURVEY_NAME_BYTES = 
 /* A member, or a given endpoint that has not turned out to be one. */
 struct probe {
     const struct ctl *ctl;
+    const struct survey *survey;
     uint64_t id;                          /* 0: not known to be a member */
     char name[SURVEY_NAME_BYTES];         /* or the ID in hexadecimal; "" if `id` is 0 */
     char endpoint[SURVEY_ENDPOINT_BYTES]; /* "": the member has never started */
@@ -33,6 +34,7 @@ struct probe {
 struct survey {
     const struct ctl *ctl;
     uint64_t cluster_id;                     /* of the first endpoint that responded; 0: none has */
+    uint32_t count_clients_s;                /* not 0: each status asks for the busiest clients */
     bool has_members;                        /* a member list has been read */
     struct probe *probes[SURVEY_PROBES_MAX]; /* sorted by name after a refresh */
     size_t count;

@@ -5,7 +5,7 @@
 
 #include "survey.h"
 
-enum { TOP_HISTORY = 64 };
+enum { TOP_HISTORY = 64, TOP_CLIENTS_MAX = 10 };
 
 /* What is measured. A negative figure is unknown. */
 enum top_figure {
@@ -24,13 +24,21 @@ struct top_counters {
     double reads, writes, syncs, sync_s;
 };
 
+/* A user on one host, with its rates per second. */
+struct top_client {
+    char user[SURVEY_NAME_BYTES], host[SURVEY_NAME_BYTES];
+    double requests, bytes;
+};
+
 struct top_member {
     uint64_t id;
     char name[SURVEY_NAME_BYTES];
     char endpoint[SURVEY_ENDPOINT_BYTES];
     const char *role;
     struct top_counters counters;
-    double history[TOP_FIGURES][TOP_HISTORY]; /* the latest first */
+    double history[TOP_FIGURES][TOP_HISTORY];   /* the latest first */
+    struct top_client clients[TOP_CLIENTS_MAX]; /* the busiest first */
+    size_t client_count;
 };
 
 /* One sample and its history. It holds no resources, so it can be copied to another thread. */
@@ -66,6 +74,12 @@ void top_draw(const struct top_frame *f, enum top_graphs graphs, size_t columns,
 
 /* Prints one JSON line for each member. */
 void top_print_jsonl(const struct top_frame *f, struct cli_out *out);
+
+/* The busiest clients (top_clients.c): take those of a member's status, which may be NULL; print
+ * those of the cluster as a table; and add those of a member to its JSON line. */
+void top_take_clients(struct top_member *m, const Etcdserverpb__StatusResponse *status);
+void top_draw_clients(const struct top_frame *f, struct cli_out *out);
+void top_put_clients(const struct top_member *m, struct json_writer *w);
 
 /* Shows the frame, and then new ones, on the terminal of standard output until the user quits or
  * `frames_max` is reached. Restores the terminal, also before a signal ends or suspends the

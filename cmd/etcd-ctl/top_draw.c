@@ -110,6 +110,7 @@ void top_draw(const struct top_frame *f, enum top_graphs graphs, size_t columns,
         cli_printf_visible(out, "  %s\n", m->endpoint);
     }
     if (graphs != TOP_NO_GRAPHS) put_graphs(f, name_width, graphs, columns, out);
+    top_draw_clients(f, out);
 }
 
 void top_print_jsonl(const struct top_frame *f, struct cli_out *out)
@@ -129,6 +130,7 @@ void top_print_jsonl(const struct top_frame *f, struct cli_out *out)
                                m->history[k][0]);
             json_put_raw(&w, FIGURES[k].json, bytes_str(number));
         }
+        top_put_clients(m, &w);
         cli_json_end(out, &w);
     }
 }

@@ -2,7 +2,10 @@
 #include "os/clock.h"
 #include "top.h"
 
-enum { NS_PER_S = 1000 * 1000 * 1000 };
+enum {
+    NS_PER_S = 1000 * 1000 * 1000,
+    COUNT_SPARE_S = 30 /* members go on counting clients although a sample is this late */
+};
 
 static double requests(const struct probe *p, const char *method_label)
 {
@@ -57,6 +60,7 @@ static void advance(struct top_member *m, const struct probe *p, const struct to
     m->role = role_of(p);
     set_rates(m, now, p->serves);
     m->counters = *now;
+    top_take_clients(m, p->status);
     if (p->serves) m->history[TOP_READ_S][0] = (double)p->read_ns / NS_PER_S;
     if (p->status == NULL) return;
     m->history[TOP_SIZE][0] = (double)p->status->dbsize;
@@ -88,6 +92,8 @@ int top_sample(struct top *t, struct errmsg *em)
     struct survey *s = &t->survey;
     struct top_frame *f = &t->frame;
     t->due_ns = os_clock.mono_ns(os_clock.arg) + t->interval_ns;
+    uint64_t count_s = 2 * (t->interval_ns / NS_PER_S) + COUNT_SPARE_S;
+    s->count_clients_s = count_s < UINT32_MAX ? (uint32_t)count_s : UINT32_MAX;
     int status = survey_refresh(s, em);
     if (status != CLI_OK) return status;
     const struct probe *newest = survey_newest(s);

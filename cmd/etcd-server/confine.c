@@ -28,11 +28,12 @@ void confine_allow_data(struct sandbox *s, const char *data_dir)
     }
 }
 
-static void allow_output(const struct config *c, struct sandbox *s, const char *name)
+static void allow_output(const struct config *c, struct sandbox *s, enum sandbox_use use,
+                         const char *name)
 {
     char path[PATH_MAX];
-    if (strcmp(name, "default") != 0 && log_output_path(name, path))
-        sandbox_allow(s, c->enable_log_rotation ? SANDBOX_ROTATED : SANDBOX_FILE, path);
+    if (log_output_path(name, path))
+        sandbox_allow(s, c->enable_log_rotation ? SANDBOX_ROTATED : use, path);
 }
 
 int confine_member(const struct config *c, struct sandbox *s, struct errmsg *em)
@@ -45,8 +46,11 @@ int confine_member(const struct config *c, struct sandbox *s, struct errmsg *em)
     sandbox_init(s, mode, c->enable_core_dumps);
     confine_allow_data(s, c->data_dir);
     sandbox_allow(s, SANDBOX_DIRECTORY, c->wal_dir);
-    for (size_t i = 0; i < c->log_outputs.count; i++)
-        allow_output(c, s, c->log_outputs.items[i]);
+    for (size_t i = 0; i < c->log_outputs.count; i++) {
+        const char *name = c->log_outputs.items[i];
+        if (strcmp(name, "default") != 0) allow_output(c, s, SANDBOX_FILE, name);
+    }
+    allow_output(c, s, SANDBOX_PRIVATE, c->audit_log);
     for (size_t i = 0; i < sizeof listeners / sizeof listeners[0]; i++) {
         for (size_t j = 0; j < listeners[i]->count; j++)
             confine_allow_listener(s, listeners[i]->items[j]);

@@ -17,6 +17,12 @@ static bool list_has(const struct config_list *list, const char *word)
     return false;
 }
 
+static bool is_stream(const char *output)
+{
+    return strcmp(output, "default") == 0 || strcmp(output, "stderr") == 0 ||
+           strcmp(output, "stdout") == 0;
+}
+
 static int check_words(const struct config *c, struct errmsg *em)
 {
     enum log_level level;
@@ -35,6 +41,19 @@ static int check_words(const struct config *c, struct errmsg *em)
         errmsg_set(em, "systemd/journal cannot be combined with other --log-outputs");
     } else if (list_has(&c->log_outputs, "")) {
         errmsg_set(em, "open sink \"\": open : no such file or directory");
+    } else {
+        return 0;
+    }
+    return E_CONFIG;
+}
+
+static int check_audit(const struct config *c, struct errmsg *em)
+{
+    if (c->audit_writes && c->audit_log[0] == '\0') {
+        errmsg_set(em, "--audit-writes needs a file; give --audit-log");
+    } else if (c->enable_log_rotation && list_has(&c->log_outputs, c->audit_log) &&
+               !is_stream(c->audit_log)) {
+        errmsg_set(em, "--audit-log is also in --log-outputs; give it a file of its own");
     } else {
         return 0;
     }
@@ -137,18 +156,12 @@ int config_log_rotation(const struct config *c, struct log_rotation *out, struct
     return 0;
 }
 
-static bool is_stream(const char *output)
-{
-    return strcmp(output, "default") == 0 || strcmp(output, "stderr") == 0 ||
-           strcmp(output, "stdout") == 0;
-}
-
 static int check_rotation(const struct config *c, struct errmsg *em)
 {
     size_t files = 0;
     for (size_t i = 0; i < c->log_outputs.count; i++)
         files += is_stream(c->log_outputs.items[i]) ? 0 : 1;
-    if (files > 1 || (files == 0 && c->log_outputs.count == 1)) {
+    if (files > 1 || (files == 0 && c->log_outputs.count == 1 && c->audit_log[0] == '\0')) {
         errmsg_set(em, "--log-outputs requires a single file path when --log-rotate-config-json is "
                        "defined");
         return E_CONFIG;
@@ -160,5 +173,6 @@ static int check_rotation(const struct config *c, struct errmsg *em)
 int config__check_log(const struct config *c, struct errmsg *em)
 {
     int rc = check_words(c, em);
+    if (rc == 0) rc = check_audit(c, em);
     return rc == 0 && c->enable_log_rotation ? check_rotation(c, em) : rc;
 }

@@ -12,7 +12,8 @@ void node_ids_init(struct node_ids *ids, uint64_t member_id, uint64_t start_ms)
     ASSERT(ids != NULL);
     ids->high = member_id << LOW_BITS;
     /* 40 bits of milliseconds above 8 bits of counter: a restart within a millisecond is needed for a clash. */
-    atomic_init(&ids->low, (start_ms & ((UINT64_C(1) << 40) - 1)) << 8);
+    ids->first_low = (start_ms & ((UINT64_C(1) << 40) - 1)) << 8;
+    atomic_init(&ids->low, ids->first_low);
 }
 
 uint64_t node_ids_next(struct node_ids *ids)
@@ -21,6 +22,14 @@ uint64_t node_ids_next(struct node_ids *ids)
     uint64_t low = (atomic_fetch_add_explicit(&ids->low, 1, memory_order_relaxed) + 1) & mask;
     ASSERT((ids->high & mask) == 0);
     return ids->high | low;
+}
+
+bool node_ids_gave(const struct node_ids *ids, uint64_t id)
+{
+    const uint64_t mask = (UINT64_C(1) << LOW_BITS) - 1;
+    ASSERT((ids->high & mask) == 0);
+    uint64_t count = atomic_load_explicit(&ids->low, memory_order_relaxed) - ids->first_low;
+    return (id & ~mask) == ids->high && ((id - ids->first_low - 1) & mask) < count;
 }
 
 /* --- waiters ------------------------------------------------------------------------------------- */

@@ -41,6 +41,7 @@
 
 struct node_ids {
     uint64_t high; /* low 16 bits of the member id, shifted up */
+    uint64_t first_low;
     _Atomic uint64_t low;
 };
 
@@ -48,6 +49,8 @@ struct node_ids {
 void node_ids_init(struct node_ids *ids, uint64_t member_id, uint64_t start_ms);
 /* A new id; never 0. Any thread. */
 uint64_t node_ids_next(struct node_ids *ids);
+/* Returns whether node_ids_next() has given `id` since node_ids_init(). Any thread. */
+bool node_ids_gave(const struct node_ids *ids, uint64_t id);
 
 /* --- who waits -------------------------------------------------------------------------------------- */
 
@@ -59,6 +62,7 @@ struct node_waiter {
     int64_t start_ns;    /* node's: when it came in */
     bool no_limit;  /* set by the caller: only the client's own deadline ends it (conf changes) */
     bool gives_way; /* set by the caller: an automatic defragmentation */
+    bool audited;   /* set by the caller: it writes the audit line of its entry itself */
     bool read;      /* node's */
     raft_index read_index;     /* node's: what must be applied, or noted, before the answer */
     raft_term term;            /* node's: in which it was proposed */

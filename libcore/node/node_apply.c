@@ -244,12 +244,24 @@ static int64_t look_at_clock(struct node_apply *n)
     return n->clock_ns;
 }
 
+static bool is_own(const struct node_apply *n, const struct apply_output *out)
+{
+    ASSERT(!out->replayed);
+    if (out->error != 0 || !node_ids_gave(n->opts.ids, out->request_id)) return false;
+    const struct node_waiter *w = map_u64_get(&n->waiters, out->request_id);
+    /* A waiter with a held result waits for the alarm that its request has caused. */
+    return w == NULL || !w->audited || w->held != NULL;
+}
+
 static void tell_observer(struct node_apply *n, const struct raft_entry *e,
                           const struct apply_output *out)
 {
     ASSERT(out->index == e->index);
     const struct node_apply_observer *o = n->opts.observer;
-    if (o == NULL || out->replayed || out->kind < 0) return;
+    if (o == NULL || out->replayed) return;
+    if (o->own != NULL && is_own(n, out))
+        o->own(o->arg, e->type != RAFT_ENTRY_NORMAL, rcbuf_bytes(e->data), out->alarms_changed);
+    if (out->kind < 0) return;
     const struct node_apply_seen seen = {.kind = out->kind,
                                          .error = out->error,
                                          .took_ns = look_at_clock(n) - n->entry_begun_ns,

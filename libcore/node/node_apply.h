@@ -33,6 +33,9 @@ struct node_apply_observer {
     void (*seen)(void *arg, const struct node_apply_seen *seen);
     /* A compaction has pruned the index; `longest_ns` is what one go took at most. */
     void (*pruned)(void *arg, int64_t longest_ns);
+    /* An entry that this run of the member proposed has taken effect, and no `audited` waiter is
+     * told of it. May be NULL. */
+    void (*own)(void *arg, bool conf_change, struct bytes entry, bool alarms_changed);
     void *arg;
 };
 

@@ -242,7 +242,7 @@ int os_log_open(const struct os_log_opts *opts, struct os_log **out, struct errm
     atomic_init(&l->level, (int)opts->level);
     l->console = opts->console;
     l->clock = opts->clock != NULL ? opts->clock : &os_clock;
-    const struct log_output_opts how = {opts->rotation, l->clock, opts->journal_socket};
+    const struct log_output_opts how = {opts->rotation, l->clock, opts->journal_socket, false};
     for (size_t i = 0; i < count; i++) {
         int rc = log_output_open(names[i], &how, &l->outputs[i], em);
         if (rc == 0) l->output_count++;

@@ -44,19 +44,18 @@ static int priority(enum log_level level)
     return PRIORITIES[level];
 }
 
-static void journal_write(int fd, enum log_level level, struct bytes line)
+static size_t journal_write(int fd, enum log_level level, struct bytes line)
 {
     char head[JOURNAL_HEAD_BYTES_MAX];
     unsigned char length[8];
     int n = snprintf(head, sizeof head, "PRIORITY=%d\nSYSLOG_IDENTIFIER=%.64s\nMESSAGE\n",
                      priority(level), program_invocation_short_name);
-    if (n < 0 || line.len == 0) return;
+    if (n < 0 || line.len == 0) return 0;
     endian_store_le64(length, line.len - 1); /* the line's own newline ends the field */
     struct iovec parts[] = {
         {head, (size_t)n}, {length, sizeof length}, {(void *)(uintptr_t)line.data, line.len}};
     const struct msghdr message = {.msg_iov = parts, .msg_iovlen = 3};
-    while (sendmsg(fd, &message, MSG_NOSIGNAL) < 0 && errno == EINTR)
-        continue;
+    return TEMP_FAILURE_RETRY(sendmsg(fd, &message, MSG_NOSIGNAL)) < 0 ? 0 : line.len;
 }
 
 static int file_open(const char *name, const struct log_output_opts *opts, struct log_output *out,
@@ -67,7 +66,8 @@ static int file_open(const char *name, const struct log_output_opts *opts, struc
     if (opts->rotation != NULL) {
         rc = log_rotate_open(name, opts->rotation, opts->clock, &out->rotated, &why);
     } else {
-        out->fd = open(name, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0666);
+        out->fd =
+            open(name, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, opts->owner_only ? 0600 : 0666);
         if (out->fd < 0) rc = err_from_errno(errno);
     }
     if (rc < 0)
@@ -150,20 +150,16 @@ bool log_output_may_block(const struct log_output *o)
     return o->fd >= 0 && fstat(o->fd, &st) == 0 && !S_ISREG(st.st_mode);
 }
 
-void log_output_write(const struct log_output *o, enum log_level level, struct bytes line)
+size_t log_output_write(const struct log_output *o, enum log_level level, struct bytes line)
 {
-    if (o->rotated != NULL) {
-        log_rotate_write(o->rotated, line);
-        return;
-    }
-    if (o->journal) {
-        journal_write(o->fd, level, line);
-        return;
-    }
+    const size_t len = line.len;
+    if (o->rotated != NULL) return log_rotate_write(o->rotated, line);
+    if (o->journal) return journal_write(o->fd, level, line);
     while (line.len > 0) {
         ssize_t n = write(o->fd, line.data, line.len);
         if (n < 0 && errno == EINTR) continue;
-        if (n <= 0) return;
+        if (n <= 0) break;
         line = bytes_of(line.data + n, line.len - (size_t)n);
     }
+    return len - line.len;
 }

@@ -19,6 +19,7 @@ struct log_output_opts {
     const struct log_rotation *rotation; /* of files; NULL: they grow */
     const struct clock *clock;           /* must outlive the output */
     const char *journal_socket;          /* NULL: the system's */
+    bool owner_only; /* a new file gets mode 0600, as a rotated one always does */
 };
 
 /* "stdout", "stderr", "systemd/journal" or a path that is appended to. Gives `*out`, log_output_close() closes it.
@@ -33,7 +34,8 @@ bool log_output_path(const char *name, char path[PATH_MAX]);
 /* True when a write may wait for another process: the output is not a regular file. */
 bool log_output_may_block(const struct log_output *o);
 
-/* A whole line, its newline with it; what cannot be written is lost. Any thread. */
-void log_output_write(const struct log_output *o, enum log_level level, struct bytes line);
+/* A whole line, its newline with it; what cannot be written is lost. Returns the bytes that were
+ * written. Any thread. */
+size_t log_output_write(const struct log_output *o, enum log_level level, struct bytes line);
 
 #endif

@@ -25,20 +25,33 @@ struct log_queue {
     struct list lines;
     size_t bytes; /* of the lines, including the one being written */
     uint64_t dropped_count, written_count;
+    uint64_t lost_count; /* dropped_count, but never reset */
+    bool torn;           /* the output ends in a part of a line; only the thread uses this */
     bool closed;
     bool stuck; /* a flush has given up, and nothing was written since */
 };
+
+/* Returns whether the whole line was written. A full disk may take a part of one. */
+static bool write_line(struct log_queue *q, const struct line *line)
+{
+    if (q->torn && log_output_write(q->output, line->level, bytes_str("\n")) == 0) return false;
+    size_t written = log_output_write(q->output, line->level, bytes_of(line->text, line->len));
+    q->torn = written > 0 && written < line->len;
+    return written == line->len;
+}
 
 static void write_first(struct log_queue *q)
 {
     struct line *line = (struct line *)(void *)list_pop_front(&q->lines);
     size_t bytes = sizeof *line + line->len;
     mutex_unlock(&q->mutex);
-    log_output_write(q->output, line->level, bytes_of(line->text, line->len));
+    bool whole = write_line(q, line);
     alloc_free(&os_heap, line, bytes);
     mutex_lock(&q->mutex);
+    q->dropped_count += !whole;
+    q->lost_count += !whole;
     /* Reported when half of the queue is free, so that one overflow makes one report. */
-    if (q->dropped_count > 0 && q->bytes - bytes <= LOG_QUEUE_BYTES_MAX / 2) {
+    if (whole && q->dropped_count > 0 && q->bytes - bytes <= LOG_QUEUE_BYTES_MAX / 2) {
         uint64_t count = q->dropped_count;
         q->dropped_count = 0;
         mutex_unlock(&q->mutex);
@@ -100,6 +113,7 @@ void log_queue_put(struct log_queue *q, enum log_level level, struct bytes line)
     struct line *copy = fits ? alloc_new(&os_heap, bytes) : NULL;
     if (copy == NULL) {
         q->dropped_count++;
+        q->lost_count++;
     } else {
         copy->level = level;
         copy->len = line.len;
@@ -109,6 +123,14 @@ void log_queue_put(struct log_queue *q, enum log_level level, struct bytes line)
         cond_signal(&q->filled);
     }
     mutex_unlock(&q->mutex);
+}
+
+uint64_t log_queue_lost(struct log_queue *q)
+{
+    mutex_lock(&q->mutex);
+    uint64_t count = q->lost_count;
+    mutex_unlock(&q->mutex);
+    return count;
 }
 
 bool log_queue_flush(struct log_queue *q)

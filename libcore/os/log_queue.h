@@ -26,6 +26,9 @@ int log_queue_open(const struct log_output *output, log_dropped_fn dropped, void
 /* Queues a copy of the line, or drops it. Never blocks. Any thread. */
 void log_queue_put(struct log_queue *q, enum log_level level, struct bytes line);
 
+/* Returns how many lines were dropped, or not taken whole by the output. Any thread. */
+uint64_t log_queue_lost(struct log_queue *q);
+
 /* Waits while queued lines are being written. Returns false if the output is stuck. Any thread. */
 bool log_queue_flush(struct log_queue *q);
 

@@ -284,12 +284,15 @@ static void write_all(struct log_rotate *r, struct bytes line)
     }
 }
 
-void log_rotate_write(struct log_rotate *r, struct bytes line)
+size_t log_rotate_write(struct log_rotate *r, struct bytes line)
 {
     mutex_lock(&r->mutex);
     if (r->size_bytes > 0 && r->size_bytes + line.len > r->how.max_bytes) rotate(r);
+    uint64_t before = r->size_bytes;
     write_all(r, line);
+    size_t written = (size_t)(r->size_bytes - before);
     mutex_unlock(&r->mutex);
+    return written;
 }
 
 /* "a/b.log" is the folder "a/", the stem "b" and the ending ".log". */

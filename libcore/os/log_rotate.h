@@ -33,7 +33,7 @@ int log_rotate_open(const char *path, const struct log_rotation *how, const stru
 void log_rotate_close(struct log_rotate *r);
 
 /* Appends a line, to a new file if it does not fit; what cannot be written is lost. When a new file cannot be had the
- * old one goes on. Any thread. */
-void log_rotate_write(struct log_rotate *r, struct bytes line);
+ * old one goes on. Returns the bytes that were written. Any thread. */
+size_t log_rotate_write(struct log_rotate *r, struct bytes line);
 
 #endif

@@ -143,6 +143,8 @@ struct rpc_member {
     struct rpc_job_times *times; /* of work on workers; written by all of them */
     struct rpc_auth *auth;       /* rpc/rpc_auth.h; NULL in tests that need no users */
     struct tracer *tracer;       /* trace/trace.h; NULL: tracing is off */
+    struct audit *audit;         /* audit/audit.h; NULL: there is no audit log */
+    struct rpc_clients *clients; /* rpc/rpc_clients.h; NULL: they are never counted */
     struct rpc_hub *hub;         /* tells threads what is published (rpc/rpc_hub.h) */
     /* Told of each call's :authority; NULL: nobody listens. */
     void (*see_authority)(void *arg, struct bytes authority);

@@ -5,12 +5,7 @@
 
 #include "base/assert.h"
 
-enum {
-    DENIALS_PER_SECOND = 10,
-    CHANGES_PER_SECOND = 100,
-    LOGGED_NAME_BYTES_MAX = 128,
-    LEASES_PER_SLICE = 256
-};
+enum { DENIALS_PER_SECOND = 10, CHANGES_PER_SECOND = 100, LEASES_PER_SLICE = 256 };
 
 static bool enabled(const struct rpc_call *c)
 {
@@ -165,13 +160,9 @@ static bool within_limit(struct rpc_thread *t, struct rpc_log_limit *l, uint64_t
 static void log_call(struct rpc_call *c, enum log_level level, const char *message,
                      struct log_field detail, struct rpc_log_limit *limit)
 {
-    char remote[RPC_REMOTE_BYTES_MAX] = "";
-    char user[LOGGED_NAME_BYTES_MAX] = "";
-    struct bytes name = c->id.who.user;
-    if (name.len > 0) memcpy(user, name.data, name.len < sizeof user ? name.len : sizeof user - 1);
-    rpc__address(c, remote);
+    const struct rpc_caller_text caller = rpc__caller_text(c);
     LOG(c->t->member->log, level, message, LOGF_STR("method", c->method->name),
-        LOGF_STR("user-name", user), LOGF_STR("remote", remote), detail,
+        LOGF_STR("user-name", caller.user), LOGF_STR("remote", caller.remote), detail,
         LOGF_UINT("suppressed", atomic_exchange(&limit->suppressed, 0)));
 }
 
@@ -180,7 +171,9 @@ void rpc__log_denial(struct rpc_call *c, int rc)
     struct rpc_auth *a = c->t->member->auth;
     bool denial = rc == E_PERMISSION_DENIED || rc == E_INVALID_AUTH_TOKEN || rc == E_AUTH_FAILED ||
                   rc == E_NO_PASSWORD_USER || (rc == E_USER_EMPTY && c->id.who.user.len == 0);
-    if (!denial || !enabled(c) || !within_limit(c->t, &a->denials, DENIALS_PER_SECOND)) return;
+    if (!denial || !enabled(c)) return;
+    if (c->t->member->audit != NULL) rpc__audit_denial(c, rc);
+    if (!within_limit(c->t, &a->denials, DENIALS_PER_SECOND)) return;
     log_call(c, LOG_WARN, "request denied", LOGF_STR("error", err_text(rc)), &a->denials);
 }
 

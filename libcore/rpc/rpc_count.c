@@ -84,12 +84,17 @@ void rpc__count_received(struct rpc_call *c, uint64_t bytes)
 {
     counter_add_own(&c->t->counts->method[index_of(c->method)].received, 1);
     counter_add_own(&c->t->counts->received_bytes, bytes);
+    c->account.received_bytes += bytes;
 }
 
 void rpc__count_sent(struct rpc_call *c, uint64_t bytes)
 {
     counter_add_own(&c->t->counts->method[index_of(c->method)].sent, 1);
     counter_add_own(&c->t->counts->sent_bytes, bytes);
+    const struct rpc_clients *all = c->t->member->clients;
+    if (all != NULL && atomic_load_explicit(&all->counting, memory_order_relaxed))
+        rpc__clients_count(c, bytes);
+    c->account.received_bytes = 0;
 }
 
 void rpc__count_handled(struct rpc_call *c, enum grpc_code code)

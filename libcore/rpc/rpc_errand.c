@@ -44,6 +44,7 @@ struct rpc_errand *rpc__errand_new(struct rpc_call *c, ProtobufCBinaryData name,
     e->metadata = (struct rpc_metadata){
         .token = c->token, .traceparent = rpc__trace_parent(c), .wants_leader = c->wants_leader};
     e->common_name = rpc__common_name(c);
+    rpc__address(c, e->address);
     e->name = bytes_of(name.data, name.len);
     e->value = bytes_of(value.data, value.len);
     arena_init(&e->arena, alloc, MEMORY_BYTES_MAX);
@@ -136,6 +137,7 @@ static void send_request(struct rpc_errand *e)
         .method = rpc_method_find(e->step->service, e->step->method),
         .metadata = e->metadata,
         .common_name = e->common_name,
+        .address = bytes_str(e->address),
         .on_ready = on_ready,
         .arg = e};
     rpc_local_close(e->call);

@@ -34,7 +34,8 @@ struct rpc_errand {
     struct rpc_call *c; /* NULL once the client's call is freed */
     struct rpc_metadata metadata;
     struct bytes common_name;
-    struct arena arena; /* lives as long as the errand */
+    char address[RPC_REMOTE_BYTES_MAX]; /* of the client */
+    struct arena arena;                 /* lives as long as the errand */
 
     const struct rpc_step *step;
     struct rpc_local *call;

@@ -11,7 +11,9 @@
 #include "etcdserverpb.pb-c.h"
 #include "pb/wire.h"
 #include "rpc/rpc.h"
+#include "rpc/rpc_audit_int.h"
 #include "rpc/rpc_auth_int.h"
+#include "rpc/rpc_clients.h"
 #include "rpc/rpc_count_int.h"
 #include "rpc/rpc_transport.h"
 
@@ -55,6 +57,7 @@ struct rpc_call {
     } timed;
     struct rpc_trace *trace; /* rpc_trace.c; NULL unless the call is sampled */
     struct rpc_identity id;
+    struct rpc_account account;
     struct rcbuf *parked;                    /* a request message that is handled later */
     struct node_lease_question *kept_leases; /* rpc_kept_lease.c */
     bool unparking; /* keeps the struct alive while the parked message is handled */
@@ -97,6 +100,7 @@ struct rpc_thread {
     struct task yield_task;
     struct rpc__counter *counts; /* rpc_count.c */
     struct rpc_times *times;
+    struct rpc_sampler sampler;
     int64_t now_ns; /* the clock as last looked at in this round; 0: not yet */
     void (*remote)(struct grpc_conn *conn, char out[RPC_REMOTE_BYTES_MAX]);
     struct bytes (*common_name)(struct grpc_conn *conn);

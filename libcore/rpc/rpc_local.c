@@ -41,6 +41,7 @@ struct rpc_local {
     bool held;
     enum grpc_code code;
     struct buf text;
+    struct rpc_origin origin;
     bool has_common_name; /* which may be empty */
     size_t common_name_len;
     size_t address_len;
@@ -263,6 +264,7 @@ int rpc_local_open(struct rpc_thread *t, const struct rpc_local_opts *opts, stru
                             .on_ready = opts->on_ready,
                             .arg = opts->arg,
                             .queue_bytes_max = QUEUE_BYTES,
+                            .origin = opts->origin,
                             .has_common_name = name.data != NULL,
                             .common_name_len = name.len,
                             .address_len = opts->address.len};
@@ -278,6 +280,7 @@ int rpc_local_open(struct rpc_thread *t, const struct rpc_local_opts *opts, stru
     }
     l->c->transport = &TRANSPORT;
     l->c->call = l;
+    if (l->origin.method != NULL) l->c->account.origin = &l->origin;
     *out = l;
     return 0;
 }

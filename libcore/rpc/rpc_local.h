@@ -14,11 +14,21 @@
 
 struct rpc_local;
 
+/* The request of another API that a call serves. Log and audit lines show it instead. */
+struct rpc_origin {
+    const char *method; /* static; NULL: there is none */
+    struct bytes user;
+    struct bytes key;
+    bool reads, deletes; /* neither: it puts */
+    bool recursive;
+};
+
 struct rpc_local_opts {
     size_t method; /* an index below rpc_method_count(); see rpc_method_find() */
     struct rpc_metadata metadata;
     struct bytes common_name; /* of the client, as net_common_name() returns it */
     struct bytes address;     /* of that client, for log lines; may be empty */
+    struct rpc_origin origin; /* borrows `user` until the close, `key` until the request */
     /* There may be a response or the status to read, or the call accepts requests again. It may
      * use and close any call. */
     void (*on_ready)(void *arg);

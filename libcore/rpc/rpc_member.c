@@ -214,6 +214,8 @@ void rpc__status(struct rpc_call *c, struct bytes msg)
     int rc = fill_downgrade(members, a, &downgrade);
     if (rc == 0) rc = reason_texts(s.condition, q->allreasons, a, errors, &out.n_errors);
     if (rc == 0) rc = alarm_texts(c, a, errors, &out.n_errors);
+    if (rc == 0 && q->countclientsseconds > 0)
+        rc = rpc__clients_report(c, q->countclientsseconds, a, &out);
     membership_unref(members);
     if (rc < 0) {
         rpc__fail(c, rc);

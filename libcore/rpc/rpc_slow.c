@@ -34,6 +34,7 @@ struct about {
     int64_t bytes;
     int64_t answer_count;
     int64_t answer_bytes;
+    struct rpc_caller_text caller;
 };
 
 struct form {
@@ -138,6 +139,7 @@ static void look(struct rpc_call *c, struct about *a)
                         .bytes = -1,
                         .answer_count = -1,
                         .answer_bytes = -1};
+    a->caller = rpc__caller_text(c);
     buf_init(&a->text, c->t->alloc, BUFFER_BYTES_MAX);
     buf_init(&room, c->t->alloc, INT32_MAX);
     if (form.type != NULL) {
@@ -181,10 +183,9 @@ static int64_t wall_ns(const struct rpc_call *c)
 static void say_stats(struct rpc_call *c, const struct about *a, int64_t took_ns)
 {
     const struct rpc_member *m = c->t->member;
-    char remote[RPC_REMOTE_BYTES_MAX] = "No remote client info.";
+    const char *remote = a->caller.remote[0] != '\0' ? a->caller.remote : "No remote client info.";
     char start[TIME_BYTES];
     char method[128];
-    if (c->call != NULL) rpc__address(c, remote);
     time_text(wall_ns(c) - took_ns, start);
     snprintf(method, sizeof method, "/%s/%s", c->method->service, c->method->name);
     LOG(m->log, log_enabled(m->log, LOG_DEBUG) ? LOG_DEBUG : LOG_WARN, "request stats",
@@ -192,7 +193,8 @@ static void say_stats(struct rpc_call *c, const struct about *a, int64_t took_ns
         LOGF_STR("remote", remote), LOGF_STR("response type", method),
         LOGF_INT("request count", a->count), LOGF_INT("request size", a->bytes),
         LOGF_INT("response count", a->answer_count), LOGF_INT("response size", a->answer_bytes),
-        LOGF_STR("request content", a->count < 0 ? "" : text_of(a)));
+        LOGF_STR("request content", a->count < 0 ? "" : text_of(a)),
+        LOGF_STR("user-name", a->caller.user));
 }
 
 static void say_too_long(struct rpc_call *c, const struct about *a, enum grpc_code code,
@@ -210,7 +212,8 @@ static void say_too_long(struct rpc_call *c, const struct about *a, enum grpc_co
     LOG(m->log, LOG_WARN, "apply request took too long", LOGF_DURATION("took", took_ns),
         LOGF_DURATION("expected-duration", m->warn_read_ns),
         LOGF_STR("prefix", range ? "read-only range " : "read-only txn "),
-        LOGF_STR("request", text_of(a)), LOGF_STR("response", answer));
+        LOGF_STR("request", text_of(a)), LOGF_STR("response", answer),
+        LOGF_STR("user-name", a->caller.user), LOGF_STR("remote", a->caller.remote));
 }
 
 /* One step of a trace, as an item of a JSON list. */
@@ -258,7 +261,8 @@ static void say_trace(struct rpc_call *c, const struct about *a, int64_t took_ns
         LOG(m->log, LOG_INFO, "trace", LOGF_UINT("trace_id", id),
             LOGF_STR("operation", a->operation), LOGF_STR("detail", text_of(a)),
             LOGF_DURATION("duration", took_ns), LOGF_STR("start", start), LOGF_STR("end", end),
-            LOGF_JSON("steps", (const char *)steps.data), LOGF_INT("step_count", count));
+            LOGF_JSON("steps", (const char *)steps.data), LOGF_INT("step_count", count),
+            LOGF_STR("user-name", a->caller.user), LOGF_STR("remote", a->caller.remote));
     }
     buf_deinit(&steps);
 }
@@ -276,7 +280,9 @@ void rpc__slow(struct rpc_call *c, enum grpc_code code, int64_t took_ns)
     struct about a;
     look(c, &a);
     if (is_read(c) && took_ns > m->warn_read_ns) say_too_long(c, &a, code, took_ns);
-    if (a.operation != NULL && took_ns > TRACE_NS) say_trace(c, &a, took_ns);
+    /* The apply actor's line about a slow write cannot name the address, so this one does. */
+    bool slow_write = !is_read(c) && took_ns > m->warn_read_ns;
+    if (a.operation != NULL && (took_ns > TRACE_NS || slow_write)) say_trace(c, &a, took_ns);
     if (took_ns > m->warn_unary_ns || log_enabled(m->log, LOG_DEBUG)) say_stats(c, &a, took_ns);
     buf_deinit(&a.text);
 }

@@ -44,6 +44,7 @@ const struct rpc_method *rpc__find(struct bytes service, struct bytes name, bool
 static void release(struct rpc_call *c)
 {
     if (c->call != NULL || c->resume != NULL || c->unparking) return;
+    if (c->account.audit != NULL) rpc__audit_release(c);
     if (c->method->drop != NULL) c->method->drop(c);
     rpc__answer_free(c->answer);
     apply_result_free(c->job.wait.result);
@@ -57,6 +58,7 @@ static void release(struct rpc_call *c)
 static void end(struct rpc_call *c, enum grpc_code code, const char *text)
 {
     if (c->trace != NULL) rpc__trace_end(c, code, text);
+    if (c->account.audit != NULL) rpc__audit_end(c, code, text);
     rpc__count_handled(c, code);
     c->call = NULL;
     release(c);
@@ -95,6 +97,7 @@ static void on_wait_done(struct task *task)
     c->resume = NULL;
     rpc__pending_add(c->t, -1);
     c->t->now_ns = 0;
+    if (c->account.audit != NULL) rpc__audit_resume(c);
     if (c->call == NULL) {
         release(c);
     } else {
@@ -133,6 +136,7 @@ void rpc__ask(struct rpc_call *c, enum rpc_ask ask, struct rcbuf *entry, uint64_
     w->entry = entry;
     memset(&w->waiter, 0, sizeof w->waiter);
     w->waiter.request_id = id;
+    if (c->account.audit != NULL) rpc__audit_ask(c);
     rpc__chain(c->t, w);
 }
 
@@ -386,6 +390,7 @@ void rpc__call_message(struct rpc_call *c, struct bytes msg)
     struct rpc_thread *t = c->t;
     rpc__count_received(c, msg.len);
     if (c->trace != NULL) rpc__trace_message(c, msg);
+    if (t->member->audit != NULL) rpc__audit_begin(c, msg);
     t->handling = c;
     t->message = msg;
     if (c->id.gated || rpc__gate(c, msg)) c->method->handle(c, msg);

@@ -25,6 +25,7 @@ enum sandbox_use {
     SANDBOX_DIRECTORY, /* keeps files in it; a missing one is created, with mode 0700 */
     SANDBOX_LINK,      /* lies in such a directory, but may be a symbolic link that leaves it */
     SANDBOX_FILE,      /* appends to it; a missing one is created, with mode 0666 */
+    SANDBOX_PRIVATE,   /* the same with mode 0600 */
     SANDBOX_ROTATED,   /* appends to it, and keeps copies beside it */
     SANDBOX_SOCKET     /* listens on it */
 };

@@ -198,6 +198,7 @@ void sandbox_allow(struct sandbox *s, enum sandbox_use use, const char *path)
     case SANDBOX_DIRECTORY: allow_directory(s, path); break;
     case SANDBOX_LINK: allow_link(s, path); break;
     case SANDBOX_FILE: allow_file(s, path, 0666); break;
+    case SANDBOX_PRIVATE: allow_file(s, path, 0600); break;
     case SANDBOX_ROTATED: allow_rotated(s, path); break;
     case SANDBOX_SOCKET: grant(s, parent(path, directory), SOCKETS); break;
     }

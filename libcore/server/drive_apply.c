@@ -9,12 +9,14 @@
 #include "base/err.h"
 #include "etcdserverpb.pb-c.h"
 #include "pb/describe.h"
+#include "pb/wire.h"
 #include "rpc/rpc_count.h"
 #include "rpc/rpc_hub.h"
 
 #include <stdio.h>
 
 enum {
+    SLOW_USER_BYTES_MAX = 128,
     SLOW_TEXT_BYTES_MAX = 4096, /* of a request in a line about it */
     STEPS_PER_RUN =
         256 /* keys looked at before the actor's other inputs have their turn: far below 200 us */
@@ -23,6 +25,21 @@ enum {
 static int64_t now_ns(const struct server *s)
 {
     return (int64_t)s->clock.mono_ns(s->clock.arg);
+}
+
+static void audit_own_defragmentation(struct server *s, const struct rpc_wait *w, int rc)
+{
+    if (s->face.audit == NULL || w->waiter.audited) return;
+    audit_write(s->face.audit, &(struct audit_record){.method = "Defragment",
+                                                      .outcome = rc < 0 ? AUDIT_FAILED : AUDIT_OK,
+                                                      .error = err_text(rc),
+                                                      .revision = mvcc_revision(s->mvcc)});
+}
+
+static int cause_of_timeout(struct server *s, const struct rpc_wait *w)
+{
+    bool cut_off = atomic_load(&s->status.lead) != 0 && !server__in_contact(s, w->waiter.start_ns);
+    return cut_off ? E_TIMEOUT_DUE_TO_CONNECTION_LOST : E_TIMEOUT;
 }
 
 void server__answer_in(struct server *s, struct loop_batch *batch, struct rpc_wait *w, int rc,
@@ -34,13 +51,13 @@ void server__answer_in(struct server *s, struct loop_batch *batch, struct rpc_wa
         /* Upstream counts what raft did not take or did not commit in time, not what was refused in applying it. */
         if (rc < 0 && result == NULL && rc != E_TOO_MANY_REQUESTS)
             counter_add(&s->counts.proposals_failed, 1);
-        if (rc == E_TIMEOUT && atomic_load(&s->status.lead) != 0 &&
-            !server__in_contact(s, w->waiter.start_ns))
-            rc = E_TIMEOUT_DUE_TO_CONNECTION_LOST;
+        if (rc == E_TIMEOUT) rc = cause_of_timeout(s, w);
     } else if (w->ask == RPC_ASK_PROMOTE) {
         server__count_promotion(s, rc);
     } else if (w->ask == RPC_ASK_READ && rc < 0) {
         counter_add(rc == E_TIMEOUT ? &s->counts.reads_late : &s->counts.reads_failed, 1);
+    } else if (w->ask == RPC_ASK_DEFRAGMENT) {
+        audit_own_defragmentation(s, w, rc);
     }
     w->rc = rc;
     w->result = result;
@@ -180,9 +197,27 @@ static void handle(void *arg, struct actor_input *link)
 
 /* --- what is seen of entries ------------------------------------------------------------------------ */
 
+/* Writes the user that an entry's header names. */
+static void find_user(struct bytes entry, char out[SLOW_USER_BYTES_MAX])
+{
+    enum { RAFT_HEADER = 100, HEADER_USER = 2 };
+    struct pb_reader r = pb_reader_of(entry);
+    struct pb_field f = {.number = 0};
+    while (f.number != RAFT_HEADER) {
+        if (pb_next(&r, &f) != 1) return;
+    }
+    r = pb_reader_of(f.data);
+    while (pb_next(&r, &f) == 1) {
+        if (f.number == HEADER_USER && f.wire == PB_WIRE_LEN && f.data.len > 0)
+            snprintf(out, SLOW_USER_BYTES_MAX, "%.*s", (int)f.data.len, (const char *)f.data.data);
+    }
+}
+
 static void say_slow(struct server *s, const struct node_apply_seen *seen)
 {
     char answer[48] = "";
+    char user[SLOW_USER_BYTES_MAX] = "";
+    find_user(seen->request, user);
     struct buf text;
     buf_init(&text, s->alloc, SLOW_TEXT_BYTES_MAX + 1024);
     int rc = pb_describe(&etcdserverpb__internal_raft_request__descriptor, seen->request,
@@ -196,6 +231,7 @@ static void say_slow(struct server *s, const struct node_apply_seen *seen)
         LOGF_STR("prefix", ""),
         LOGF_STR("request", text.len > 0 ? (const char *)text.data : ""),
         LOGF_STR("response", answer),
+        LOGF_STR("user-name", user),
         LOGF_STR("error", err_text(seen->error))};
     size_t count = sizeof fields / sizeof *fields - (seen->error == 0);
     log_emit(s->log, &(struct log_event){LOG_WARN, __FILE__, __LINE__,
@@ -221,11 +257,19 @@ static void on_pruned(void *arg, int64_t longest_ns)
                       longest_ns > 0 ? (uint64_t)longest_ns : 0);
 }
 
+static void on_own(void *arg, bool conf_change, struct bytes entry, bool alarms_changed)
+{
+    struct server *s = arg;
+    audit_write_own(s->face.audit, &(struct audit_own){entry, conf_change, alarms_changed,
+                                                       mvcc_revision(s->mvcc)});
+}
+
 void server__observe(struct server *s)
 {
     ASSERT(apply_kind_count() <= COUNT_KINDS_MAX);
     s->apply.observer = (struct node_apply_observer){
         .clock = &s->clock, .seen = on_seen, .pruned = on_pruned, .arg = s};
+    if (s->face.audit != NULL) s->apply.observer.own = on_own;
 }
 
 /* --- outputs -------------------------------------------------------------------------------------- */

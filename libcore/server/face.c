@@ -5,6 +5,7 @@
 #include "alarm/alarm.h"
 #include "base/err.h"
 #include "base/text.h"
+#include "os/clock.h"
 #include "os/heap.h"
 #include "os/log.h"
 #include "otlp/otlp.h"
@@ -143,6 +144,19 @@ static void see_authority(void *arg, struct bytes authority)
     buf_deinit(&line);
 }
 
+int server__audit_open(struct server *s, struct errmsg *em)
+{
+    const struct config *c = s->config;
+    struct log_rotation rotation;
+    const struct audit_opts opts = {.path = c->audit_log,
+                                    .rotation = c->enable_log_rotation ? &rotation : NULL,
+                                    .clock = &os_clock,
+                                    .writes = c->audit_writes};
+    if (c->audit_log[0] == '\0') return 0;
+    int rc = c->enable_log_rotation ? config_log_rotation(c, &rotation, em) : 0;
+    return rc < 0 ? rc : audit_open(&opts, &s->face.audit, em);
+}
+
 void server__face_init(struct server *s)
 {
     const struct config *c = s->config;
@@ -162,6 +176,8 @@ void server__face_init(struct server *s)
                                          .times_methods = strcmp(c->metrics, "extensive") == 0,
                                          .times = &s->face.job_times,
                                          .tracer = otlp_tracer(s->face.exporter),
+                                         .audit = s->face.audit,
+                                         .clients = &s->face.clients,
                                          .auth = &s->auth.shared,
                                          .timeout_ms = server__timeout_ms(s),
                                          .health = &s->face.health,

@@ -248,6 +248,7 @@ static int init(struct server *s, const struct config *config, const struct log 
     server__space_init(s);
     os_rwlock_init(&s->index_lock);
     mutex_init(&s->face.versions_mutex);
+    rpc_clients_init(&s->face.clients);
     thread_queue_init(&s->wal.queue);
     mutex_init(&s->wal.snap_mutex);
     errands_init(&s->errands);
@@ -260,6 +261,7 @@ static int init(struct server *s, const struct config *config, const struct log 
     }
     int rc = backend_check_library(em);
     if (rc == 0) rc = os_rand_init();
+    if (rc == 0) rc = server__audit_open(s, em);
     if (rc == 0) rc = datadir_init(&s->dir, config->data_dir, config->wal_dir);
     return rc < 0 ? rc : loop_new(s->alloc, &s->control.loop, em);
 }
@@ -275,6 +277,8 @@ static void deinit(struct server *s)
     errands_deinit(&s->errands);
     thread_queue_deinit(&s->store.queue);
     mutex_deinit(&s->face.versions_mutex);
+    rpc_clients_deinit(&s->face.clients);
+    audit_close(s->face.audit);
     server__space_deinit(s);
     os_rwlock_deinit(&s->index_lock);
     pool_free(s->pool);
@@ -349,6 +353,7 @@ int server_run(const struct config *config, const struct log *log, struct server
     bool whole = !take_fatal(s, em) && !s->control.abandoned && server__take_down(s);
     if (take_fatal(s, em)) rc = rc < 0 ? rc : E_IO;
     end->threads_left = !whole;
+    audit_flush(s->face.audit);
     if (!whole) return rc;
     deinit(s);
     alloc_free(&os_heap, s, sizeof *s);

@@ -122,6 +122,23 @@ static void on_ready(void *arg)
     }
 }
 
+/* Log and audit lines show the request, not the rows that it is stored in. */
+static struct rpc_origin origin_of(const struct v2_exchange *x)
+{
+    static const char *const METHODS[] = {[V2_METHOD_GET] = "v2 GET",
+                                          [V2_METHOD_HEAD] = "v2 HEAD",
+                                          [V2_METHOD_PUT] = "v2 PUT",
+                                          [V2_METHOD_POST] = "v2 POST",
+                                          [V2_METHOD_DELETE] = "v2 DELETE"};
+    const enum v2_method method = x->q.method;
+    return (struct rpc_origin){.method = METHODS[method],
+                               .user = x->user,
+                               .key = x->q.path.len > 0 ? x->q.path : bytes_str("/"),
+                               .reads = method == V2_METHOD_GET || method == V2_METHOD_HEAD,
+                               .deletes = method == V2_METHOD_DELETE,
+                               .recursive = x->q.recursive};
+}
+
 void v2__send(struct v2_exchange *x, enum v2_rpc rpc, int rc,
               void (*on_response)(struct v2_exchange *x, const void *response))
 {
@@ -133,6 +150,7 @@ void v2__send(struct v2_exchange *x, enum v2_rpc rpc, int rc,
                                   .address = bytes_str(client.address),
                                   .on_ready = on_ready,
                                   .arg = x};
+    if (x->for_keys && rpc != V2_RPC_AUTHENTICATE) opts.origin = origin_of(x);
     x->on_response = on_response;
     if (rc == 0) rc = v2__call_start(x->v, &x->call, rpc, &opts);
     if (rc < 0) v2__reply_failure(x, rc);

@@ -43,7 +43,8 @@ static void on_removed(void *arg)
     if (--s->pending == 0 && s->more) scan(s);
 }
 
-static int put_removal(const struct v2_sweeper *s, const Mvccpb__KeyValue *row)
+static int put_removal(const struct v2_sweeper *s, const Mvccpb__KeyValue *row,
+                       struct rpc_origin *origin)
 {
     struct v2_txn t = v2_txn_begin(&s->v->message);
     struct v2_key key;
@@ -52,6 +53,7 @@ static int put_removal(const struct v2_sweeper *s, const Mvccpb__KeyValue *row)
     if (path.len > 0 && v2_record_read(v2__bytes(row->value), &r)) {
         v2_if_value_starts(&t, v2_key(&key, V2_KEY_NODE, path),
                            bytes_of(row->value.data, V2_HEADER_BYTES - 1));
+        origin->key = path;
         v2_do_delete_node(&t, path,
                           &(struct v2_record){.dir = r.dir,
                                               .written_ns = v2__wall_ns(s->v),
@@ -69,7 +71,8 @@ static void remove_all(struct v2_sweeper *s, const Etcdserverpb__RangeResponse *
     for (size_t i = 0; i < due->n_kvs; i++) {
         struct removal *r = &s->removals[i];
         struct rpc_local_opts opts = {.common_name = AUTH_ROOT, .on_ready = on_removed, .arg = r};
-        int rc = put_removal(s, due->kvs[i]);
+        opts.origin = (struct rpc_origin){.method = "v2 expire", .deletes = true};
+        int rc = put_removal(s, due->kvs[i], &opts.origin);
         if (rc == 0) rc = v2__call_start(s->v, &r->call, V2_RPC_TXN, &opts);
         if (rc < 0) break;
         s->pending++;
