@@ -53,7 +53,8 @@ static void process_new(struct host *h)
     p->storage = (struct storage){&h->dir, &p->wal_opts};
     p->writer = (struct storage_writer){.write_snap = write_snap, .arg = h};
     p->clock = (struct clock){.mono_ns = read_clock, .arg = h};
-    p->observer = (struct node_apply_observer){&p->clock, on_entry, on_pruned, h};
+    p->observer = (struct node_apply_observer){
+        .clock = &p->clock, .seen = on_entry, .pruned = on_pruned, .arg = h};
     p->learners_max = world_below(w, 4);
     node_ids_init(&p->ids, h->id, (uint64_t)w->now_us / WORLD_MS);
     h->p = p;
