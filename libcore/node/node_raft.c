@@ -119,6 +119,7 @@ static void out_write(struct node_raft *n, struct node_persist write)
     write.seq = n->seq_next++;
     write.hard_state = n->unwritten;
     n->unwritten = (struct raft_hard_state){0};
+    n->rest_since_ns = 0;
     node__election_write(n, &write);
     node__out(n, (struct node_raft_output){.kind = NODE_RAFT_PERSIST, .u.persist = write});
 }
@@ -329,6 +330,17 @@ int node_raft_take(struct node_raft *n, struct node_raft_output *out)
 
 /* --- other inputs -------------------------------------------------------------------------------- */
 
+/* When no entry has followed for a while, the commit index gets a write of its own, so that a
+ * reader of the WAL can tell that the last entry is committed. It still needs no sync. */
+static void write_commit_at_rest(struct node_raft *n)
+{
+    ASSERT(n->rest_since_ns <= n->now_ns);
+    if (raft_hard_state_empty(n->unwritten) || n->disk_full) return;
+    if (n->rest_since_ns == 0) n->rest_since_ns = n->now_ns;
+    if (n->now_ns - n->rest_since_ns >= NODE__REST_NS && node__out_reserve(n, 1) == 0)
+        out_write(n, (struct node_persist){0});
+}
+
 int node_raft_tick(struct node_raft *n, int64_t now_ns)
 {
     ASSERT(now_ns >= n->now_ns);
@@ -345,6 +357,7 @@ int node_raft_tick(struct node_raft *n, int64_t now_ns)
     node__early_tick(n);
     node__waiting_tick(n, first);
     node__reads_tick(n);
+    write_commit_at_rest(n);
     return rc;
 }
 

@@ -9,6 +9,8 @@
 
 /* How long a round of reads waits before it asks again (server-behaviour.md 12). */
 #define NODE__READ_RESEND_NS INT64_C(500000000)
+/* How long a commit index waits for the next entry before it is written alone. */
+#define NODE__REST_NS INT64_C(150000000)
 /* Committed entries that wait to be applied, above which a follower takes no more. */
 #define NODE__UNAPPLIED_BYTES_MAX ((size_t)2 * RUN_BYTES_MAX)
 /* Entries of one span and of what apply holds at a time. */
@@ -92,6 +94,7 @@ struct node_raft {
     uint64_t seq_next;
     uint64_t seq_done;                /* the last write that has completed */
     struct raft_hard_state unwritten; /* not all zero: it goes with the next write */
+    int64_t rest_since_ns;            /* the first tick that it has waited through, or 0 */
     struct node__acked acked;
     raft_index handed_index; /* the last entry that the apply half was given */
     raft_index synced_told;  /* and the last that it knows to be in the WAL */

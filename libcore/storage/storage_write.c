@@ -33,7 +33,9 @@ int storage_write(struct storage_writer *w, const struct node_persist *p, struct
     int rc = p->snapshot != NULL ? write_received(w, p, em) : 0;
     if (rc < 0) return rc;
     w->sync_asked |= p->must_sync;
-    return wal_save(w->wal, &p->hard_state, p->entries, p->entry_count, em);
+    rc = wal_save(w->wal, &p->hard_state, p->entries, p->entry_count, em);
+    /* No sync will take a commit index that is written alone out of the buffer. */
+    return rc < 0 || storage_sync_due(w) ? rc : wal_flush(w->wal, em);
 }
 
 int storage_write_snap_file(const struct storage_writer *w, const struct storage_snapshot *snap,

@@ -292,11 +292,15 @@ bool wal_sync_due(const struct wal *w)
     return w->sync_due;
 }
 
-int wal_sync(struct wal *w, struct errmsg *em)
+int wal_flush(struct wal *w, struct errmsg *em)
 {
     int rc = usable(w, em);
-    if (rc < 0) return rc;
-    rc = wal__flush(w, em);
+    return rc < 0 ? rc : wal__flush(w, em);
+}
+
+int wal_sync(struct wal *w, struct errmsg *em)
+{
+    int rc = wal_flush(w, em);
     if (rc < 0) return rc;
     if (w->unsynced && !w->o.unsafe_no_sync) {
         rc = w->o.disk->datasync(w->o.disk->arg, wal__tail(w)->file);

@@ -100,6 +100,28 @@ static void requests_of_one_loop_are_one_write(void **state)
     member_world_deinit(&w);
 }
 
+static void the_commit_index_is_written_once_after_a_rest(void **state)
+{
+    (void)state;
+    member_world_init(&w, 3);
+    up();
+    member_recover(&w);
+    for (unsigned i = 0; i < 5; i++) {
+        (void)member_put(&w, 1);
+        member_settle(&w);
+        member_tick(&w, 100000000);
+        assert_int_equal(w.persist_count, 0); /* the next entry comes in time */
+    }
+    for (unsigned i = 0; i < 20; i++)
+        member_tick(&w, 100000000);
+    assert_int_equal(w.persist_count, 1);
+    assert_false(w.persists[0].must_sync);
+    member_settle(&w);
+    assert_state(w.rec_count - 1, 2, MEMBER_ID, member_durable_index(&w));
+    member_stop(&w);
+    member_world_deinit(&w);
+}
+
 static void a_restart_finds_everything(void **state)
 {
     (void)state;
@@ -561,6 +583,7 @@ int main(void)
         cmocka_unit_test(first_boot_writes_what_upstream_writes),
         cmocka_unit_test(a_put_is_answered_once_and_read_back),
         cmocka_unit_test(requests_of_one_loop_are_one_write),
+        cmocka_unit_test(the_commit_index_is_written_once_after_a_rest),
         cmocka_unit_test(a_restart_finds_everything),
         cmocka_unit_test(index_and_term_alone_start_no_timer),
         cmocka_unit_test(flush_commits_now),
