@@ -1,0 +1,148 @@
+/* Archives beside backups; see archive.h. */
+#include "backup/archive.h"
+
+#include <inttypes.h>
+
+#include "backup/retention.h"
+#include "backup/times.h"
+#include "base/err.h"
+#include "wal/wal_fs.h"
+#include "wal/wal_read.h"
+
+/* Each may cost the reading of a segment. */
+enum { PROOFS_TRIED_MAX = 8 };
+
+static struct wal_opts wal_of(const struct backup_dir *archive)
+{
+    return (struct wal_opts){.disk = archive->disk, .alloc = archive->alloc};
+}
+
+struct pb_metadata backup_archive_owner(const struct backup_dir *archive)
+{
+    const struct wal_opts o = wal_of(archive);
+    struct pb_metadata owner = {0, 0};
+    struct wal_reader *r = NULL;
+    struct wal_view v = {.type = WAL_CRC};
+    int rc = wal_reader_open(&o, archive->path, UINT64_MAX, &r, NULL);
+    while (rc == 0 && v.type == WAL_CRC)
+        rc = wal_reader_next(r, &v, NULL);
+    if (rc == 0 && v.type == WAL_METADATA) (void)pb_metadata_decode(v.data, &owner);
+    wal_reader_close(r);
+    return owner;
+}
+
+/* Stops when the entry is found, or is known to be another. */
+static bool finds_entry(struct wal_reader *r, const struct backup_content *content)
+{
+    struct wal_view v;
+    while (wal_reader_next(r, &v, NULL) == 0) {
+        struct pb_entry e;
+        struct pb_hard_state state;
+        if (v.type == WAL_ENTRY && pb_entry_decode(v.data, &e) == 0 &&
+            e.index == (uint64_t)content->index && e.term == (uint64_t)content->term)
+            return true;
+        if (v.type == WAL_STATE && pb_hard_state_decode(v.data, &state) == 0 &&
+            state.commit > (uint64_t)content->index)
+            return false;
+    }
+    return false;
+}
+
+bool backup_archive_holds(const struct backup_dir *archive, const struct backup_content *content)
+{
+    const struct wal_opts o = wal_of(archive);
+    struct wal_reader *r = NULL;
+    bool holds = wal_reader_open(&o, archive->path, (raft_index)content->index, &r, NULL) == 0 &&
+                 finds_entry(r, content);
+    wal_reader_close(r);
+    return holds;
+}
+
+/* --- pruning ---------------------------------------------------------------------------------- */
+
+/* A member's own WAL has no times, and must never be pruned from outside. */
+static int check_owner(const struct backup_dir *archive, uint64_t cluster_id, struct errmsg *em)
+{
+    const struct disk *d = archive->disk;
+    struct wal_path times;
+    struct disk_stat st;
+    int rc = wal_fs_join(archive->path, BACKUP_TIMES_DIR, &times, em);
+    if (rc < 0) return rc;
+    if (d->stat(d->arg, times.text, &st) < 0) {
+        errmsg_set(em, "it has no subdirectory " BACKUP_TIMES_DIR
+                       "; name the destination of `etcd-wal archive`");
+        return E_WAL_METADATA;
+    }
+    const struct pb_metadata owner = backup_archive_owner(archive);
+    if (owner.cluster_id == cluster_id) return 0;
+    errmsg_set(em, "it is of cluster %" PRIx64 ", not %" PRIx64 "; archive into a new directory",
+               owner.cluster_id, cluster_id);
+    return E_WAL_METADATA;
+}
+
+/* A cluster that is founded again may have the same ID. The archiver may not have reached the
+ * newest backup yet, so an earlier one of its history is proof too. */
+static int check_history(const struct backup_dir *archive, const struct backup_catalog *c,
+                         const struct backup_manifest *newest, struct errmsg *em)
+{
+    size_t tried = 0;
+    for (size_t i = c->count; i-- > 0 && tried < PROOFS_TRIED_MAX;) {
+        if (!backup_same_history(&c->v[i].manifest, newest)) continue;
+        if (backup_archive_holds(archive, &c->v[i].manifest.content)) return 0;
+        tried++;
+    }
+    errmsg_set(em, "it continues none of the latest backups; check that `etcd-wal archive` runs");
+    return E_NOTFOUND;
+}
+
+/* Finds the backup with the lowest index among those that the archive, which begins at `first`, may
+ * serve. Other histories count too, since their indexes and terms can equal this one's. */
+static int find_oldest(const struct backup_catalog *c, raft_index first,
+                       const struct backup_manifest **oldest, struct errmsg *em)
+{
+    for (size_t i = 0; i < c->count; i++) {
+        const struct backup_manifest *m = &c->v[i].manifest;
+        if (c->v[i].state == BACKUP_UNDESCRIBED) {
+            errmsg_set(em, "%s is unreadable; repair or delete it", c->v[i].name.text);
+            return E_NOTFOUND;
+        }
+        if (c->v[i].expired || m->cluster_id != (*oldest)->cluster_id) continue;
+        if (m->content.index >= (int64_t)first && m->content.index <= (*oldest)->content.index)
+            *oldest = m;
+    }
+    return 0;
+}
+
+static int delete_before(const struct backup_dir *archive, raft_index index, size_t *count,
+                         struct errmsg *em)
+{
+    const struct wal_opts o = wal_of(archive);
+    struct wal_reader *r = NULL;
+    int rc = wal_purge_before(&o, archive->path, 1, index > 0 ? index : 1, count, em);
+    if (rc >= 0) rc = wal_reader_open_all(&o, archive->path, &r, em);
+    if (rc == 0) rc = backup_times_prune(archive, wal_reader_segment(r, 0).name, em);
+    wal_reader_close(r);
+    return rc;
+}
+
+int backup_archive_prune(const struct backup_dir *archive, const struct backup_catalog *c,
+                         const struct backup_manifest *newest, struct backup_pruned *out,
+                         struct errmsg *em)
+{
+    const struct wal_opts o = wal_of(archive);
+    struct wal_reader *r = NULL;
+    *out = (struct backup_pruned){.held_by = newest};
+    int rc = wal_reader_open_all(&o, archive->path, &r, em);
+    if (rc == E_NOENT || rc == E_WAL_FILE_NOT_FOUND) {
+        errmsg_set(em, "it has no WAL segments; check that `etcd-wal archive` runs");
+        return E_NOTFOUND;
+    }
+    if (rc < 0) return rc;
+    const raft_index first = wal_reader_segment(r, 0).first;
+    wal_reader_close(r);
+    rc = check_owner(archive, newest->cluster_id, em);
+    if (rc == 0) rc = check_history(archive, c, newest, em);
+    if (rc == 0) rc = find_oldest(c, first, &out->held_by, em);
+    if (rc < 0) return rc;
+    return delete_before(archive, (raft_index)out->held_by->content.index, &out->segments, em);
+}

@@ -1,0 +1,30 @@
+/* How a WAL archive relates to backups, and pruning it. Pruning may run beside the archiver.
+ * Thread: one at a time. */
+#ifndef BACKUP_ARCHIVE_H
+#define BACKUP_ARCHIVE_H
+
+#include "backup/catalog.h"
+#include "pb/raftpb.h"
+
+/* Returns the member and cluster that wrote the last segment; zeros if that cannot be read. */
+struct pb_metadata backup_archive_owner(const struct backup_dir *archive);
+
+/* Returns whether the archive has the entry, by index and term, at which `content` was saved. */
+bool backup_archive_holds(const struct backup_dir *archive, const struct backup_content *content);
+
+struct backup_pruned {
+    size_t segments;                       /* deleted */
+    const struct backup_manifest *held_by; /* the backup that needs the first segment; in `c` */
+};
+
+/* Deletes the segments that no backup of `c` needs, other than the expired ones. `newest` has just
+ * been taken. The last segment always stays.
+ *
+ * Errors: E_NOTFOUND there is no segment, or no proof that the archive is of the history of
+ *         `newest`, or a manifest cannot be read; E_WAL_METADATA the directory is not an archive of
+ *         that cluster. Nothing was deleted after these. E_NOMEM, those of the disk. */
+int backup_archive_prune(const struct backup_dir *archive, const struct backup_catalog *c,
+                         const struct backup_manifest *newest, struct backup_pruned *out,
+                         struct errmsg *em);
+
+#endif

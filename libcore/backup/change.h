@@ -1,0 +1,29 @@
+/* Adding and deleting backups, so that a crash at any step leaves each one whole or absent once
+ * backup_recover() has run. The steps are in doc/formats/backup.md.
+ *
+ * The caller holds the lock. All functions return the errors of the disk, with the path in `em`.
+ * Thread: one at a time. */
+#ifndef BACKUP_CHANGE_H
+#define BACKUP_CHANGE_H
+
+#include "backup/catalog.h"
+#include "wal/wal_fs.h"
+
+/* Locks the directory against other writers. Gives `*lock`; closing that file releases it.
+ * Errors: E_LOCKED. */
+int backup_lock(const struct backup_dir *d, struct disk_file **lock, struct errmsg *em);
+
+/* Completes or undoes what an interrupted writer has left. */
+int backup_recover(const struct backup_dir *d, struct errmsg *em);
+
+/* Returns the name under which the file of `m` is written. */
+struct backup_name backup_part_name(const struct backup_manifest *m);
+
+/* Writes the manifest, and gives that file, which is synced, its final name. Both are durable if it
+ * returns 0. */
+int backup_publish(const struct backup_dir *d, const struct backup_manifest *m, struct errmsg *em);
+
+/* Deletes the file, if it is there, and the manifest. */
+int backup_delete(const struct backup_dir *d, const struct backup_manifest *m, struct errmsg *em);
+
+#endif
