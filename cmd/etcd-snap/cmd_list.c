@@ -152,8 +152,17 @@ int snap_list_command(void *arg, struct cli_call *call, struct errmsg *em)
     cli_rows_begin(&l.rows, &t->out, &t->arena, CELLS, COLUMNS);
     l.rows.null = v->null;
     int status = offline_format(&t->tool, CLI_ROW_FORMATS, &l.rows.format, em);
-    int rc = status == CLI_OK ? list(&l, cli_text(call->args.items[0]), em) : 0;
-    cli_rows_end(&l.rows);
+    const struct backup_dir dir = {os_disk(), &os_heap, cli_text(call->args.items[0])};
+    struct backup_catalog backups;
+    int rc = 0;
+    snap_find_backups(&dir, &backups);
+    if (status == CLI_OK && backups.count > 0) {
+        rc = snap_list_backups(t, &backups, &l.rows);
+    } else {
+        if (status == CLI_OK) rc = list(&l, dir.path, em);
+        cli_rows_end(&l.rows);
+    }
+    backup_catalog_deinit(&backups);
     const struct wal_opts wal = {.disk = os_disk(), .alloc = &os_heap};
     wal_snapshots_free(&wal, l.records, l.record_count);
     if (rc == 0 || rc == E_CLOSED) return status;

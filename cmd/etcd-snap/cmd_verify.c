@@ -72,36 +72,73 @@ static bool is_corrupt(int rc)
 }
 
 /* `name` is how the file is called in the output. */
+static int put_verdict(struct verifier *v, const char *name, const char *kind, int rc,
+                       const char *message)
+{
+    cli_bar_end(&v->t->bar);
+    bool corrupt = is_corrupt(rc);
+    v->corrupt |= corrupt;
+    v->trouble |= rc < 0 && !corrupt;
+    const char *failure = corrupt ? "corrupt" : "unreadable";
+    const char *const texts[COLUMNS] = {[FILE_COLUMN] = name,
+                                        [KIND] = kind,
+                                        [VERDICT] = rc == 0 ? "ok" : failure,
+                                        [MESSAGE] = rc < 0 && message[0] == '\0' ? err_text(rc)
+                                                                                 : message};
+    if (v->rows.format != CLI_SIMPLE) return cli_rows_put(&v->rows, texts);
+    (v->rows.null ? cli_put_bytes : cli_put_visible)(&v->t->out, bytes_str(name));
+    cli_printf(&v->t->out, ": %s", texts[VERDICT]);
+    if (texts[MESSAGE][0] != '\0') cli_put(&v->t->out, ": ");
+    cli_put_visible(&v->t->out, bytes_str(texts[MESSAGE]));
+    cli_put_bytes(&v->t->out, v->rows.null ? bytes_of("", 1) : bytes_str("\n"));
+    return v->t->out.rc;
+}
+
 static int verify_file(struct verifier *v, const char *name, const char *path)
 {
     enum offline_file_kind kind;
     struct errmsg why = {""};
     int rc = offline_file_kind(os_disk(), path, &kind, &why);
-    bool snap = rc == 0 && kind == OFFLINE_FILE_SNAP;
-    bool opened = rc == 0;
-    if (opened) rc = snap ? check_snap(path, &why) : check_db(v, path, &why);
-    cli_bar_end(&v->t->bar);
-    bool corrupt = is_corrupt(rc);
-    v->corrupt |= corrupt;
-    v->trouble |= rc < 0 && !corrupt;
-    const char *const texts[COLUMNS] = {[FILE_COLUMN] = name,
-                                        [KIND] = !opened ? ""
-                                                 : snap  ? "snap"
-                                                         : "db",
-                                        [VERDICT] = rc == 0   ? "ok"
-                                                    : corrupt ? "corrupt"
-                                                              : "unreadable",
-                                        [MESSAGE] = rc == 0 ? ""
-                                                    : why.text[0] == '\0'
-                                                        ? err_text(rc)
-                                                        : snap_words(path, why.text)};
-    if (v->rows.format != CLI_SIMPLE) return cli_rows_put(&v->rows, texts);
-    (v->rows.null ? cli_put_bytes : cli_put_visible)(&v->t->out, bytes_str(name));
-    cli_printf(&v->t->out, ": %s", texts[VERDICT]);
-    if (rc < 0) cli_put(&v->t->out, ": ");
-    cli_put_visible(&v->t->out, bytes_str(texts[MESSAGE]));
-    cli_put_bytes(&v->t->out, v->rows.null ? bytes_of("", 1) : bytes_str("\n"));
-    return v->t->out.rc;
+    if (rc < 0) return put_verdict(v, name, "", rc, snap_words(path, why.text));
+    bool snap = kind == OFFLINE_FILE_SNAP;
+    rc = snap ? check_snap(path, &why) : check_db(v, path, &why);
+    return put_verdict(v, name, snap ? "snap" : "db", rc,
+                       rc == 0 ? "" : snap_words(path, why.text));
+}
+
+static int verify_backup(struct verifier *v, const struct backup_dir *dir,
+                         const struct backup_entry *e, struct errmsg *em)
+{
+    const struct backup_manifest *m = &e->manifest;
+    struct errmsg why = {""};
+    struct wal_path path;
+    int rc =
+        wal_fs_join(dir->path, e->state == BACKUP_UNDESCRIBED ? e->name.text : m->file, &path, em);
+    if (rc < 0) return rc;
+    rc = backup_file_check(dir, e, &why);
+    if (rc == 0 && !m->filtered) rc = check_db(v, path.text, &why);
+    if (rc == 0)
+        errmsg_set(&why, "%s", m->filtered ? "filtered, so only its checksum was verified" : "");
+    return put_verdict(v, path.text, "backup", rc, snap_words(path.text, why.text));
+}
+
+/* Verifies the backups of the directory, or only the one in the file `only`. Returns their number.
+ */
+static int verify_backups(struct verifier *v, const char *given, const char *only,
+                          struct errmsg *em)
+{
+    const struct backup_dir dir = {os_disk(), &os_heap, given};
+    struct backup_catalog c;
+    int count = 0;
+    int rc = 0;
+    snap_find_backups(&dir, &c);
+    for (size_t i = 0; i < c.count && rc == 0; i++) {
+        if (only != NULL && strcmp(c.v[i].manifest.file, only) != 0) continue;
+        rc = verify_backup(v, &dir, &c.v[i], em);
+        count++;
+    }
+    backup_catalog_deinit(&c);
+    return rc < 0 ? rc : count;
 }
 
 static int verify_folder(struct verifier *v, const char *given, struct errmsg *em)
@@ -110,8 +147,9 @@ static int verify_folder(struct verifier *v, const char *given, struct errmsg *e
     struct disk_stat st;
     struct wal_fs_names names = {0};
     const struct disk *d = os_disk();
-    bool any = false;
-    int rc = wal_fs_join(given, "member/snap", &dir, em);
+    int rc = verify_backups(v, given, NULL, em);
+    bool any = rc > 0;
+    if (rc >= 0) rc = wal_fs_join(given, "member/snap", &dir, em);
     if (rc < 0) return rc;
     const char *where = d->stat(d->arg, dir.text, &st) == 0 && st.is_dir ? dir.text : given;
     rc = wal_fs_list(d, &os_heap, where, &names, em);
@@ -137,6 +175,13 @@ static int verify(struct verifier *v, struct bytes file, struct errmsg *em)
     if (snap_path_of(v->t, file, &path, em) != CLI_OK) return E_IO;
     if (os_disk()->stat(os_disk()->arg, path, &st) == 0 && st.is_dir)
         return verify_folder(v, path, em);
+    struct wal_path parent;
+    const char *slash = strrchr(path, '/');
+    int count = 0;
+    /* Only its manifest can vouch for a filtered file. */
+    if (wal_fs_has_suffix(path, ".filtered") && wal_fs_parent(path, &parent, NULL) == 0)
+        count = verify_backups(v, parent.text, slash == NULL ? path : slash + 1, em);
+    if (count != 0) return count < 0 ? count : 0;
     return verify_file(v, cli_text(file), path);
 }
 

@@ -39,6 +39,8 @@ static const char LIST_DETAILS[] =
     "STATE is ok or describes the problem; for stores, only the header is checked (see verify). "
     "RECORD shows whether the WAL has a committed record of the snapshot, without which the server "
     "does not use it.\n\n"
+    "For a directory of `etcd-ctl backup`, list what the manifests record, the oldest first. "
+    "CLUSTER has the IDs of the cluster and its history.\n\n"
     "Examples:\n"
     "  etcd-snap list -w table /var/lib/etcd";
 
@@ -54,7 +56,9 @@ static const char VERIFY_DETAILS[] =
     "Verify snapshots. For a .snap file, check the CRC, the content, the members and the file "
     "name. For a store or a file from `snapshot save`, check the SHA-256, every page and every "
     "row.\n\n"
-    "A directory means all snapshots in it. The exit status is 0 if all are valid, 3 if one is "
+    "A directory means all snapshots in it. Backups of `etcd-ctl backup` are also compared with "
+    "the checksum in their manifest, which is the only check of a filtered one.\n\n"
+    "The exit status is 0 if all are valid, 3 if one is "
     "corrupt and 2 if one cannot be read.\n\n"
     "Examples:\n"
     "  etcd-snap verify backup.db\n"
@@ -118,8 +122,8 @@ static int run_diff(void *arg, struct cli_call *call, struct errmsg *em)
 
 static const struct cli_command COMMANDS[] = {
     {.name = "list",
-     .usage = "<data-dir>",
-     .brief = "List the snapshots of a member",
+     .usage = "<directory>",
+     .brief = "List the snapshots of a member, or backups",
      .details = LIST_DETAILS,
      .group = FILES,
      .rows = NULL_ROWS,
@@ -238,6 +242,6 @@ const struct cli_command snap_root = {
     .name = "",
     .brief = "inspect etcd snapshots without a server",
     .details = "Inspect .snap files, files from `snapshot save`, and stores. A <file> argument can "
-               "also be a data directory, or - for standard input.",
+               "also be zstd-compressed, a data directory, or - for standard input.",
     .subs = COMMANDS,
     .sub_count = sizeof COMMANDS / sizeof *COMMANDS};

@@ -22,8 +22,7 @@ int main(int argc, char **argv)
     t.tool = (struct offline_tool){.opts = {.disk = os_disk(), .alloc = &os_heap},
                                    .out = &t.out,
                                    .err = &t.err,
-                                   .write_out = &t.globals.write_out,
-                                   .open_stdin = snap_open_stdin};
+                                   .write_out = &t.globals.write_out};
     struct cli_program program = {.name = "etcd-snap",
                                   .root = &snap_root,
                                   .groups = snap_groups,

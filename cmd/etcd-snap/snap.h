@@ -5,6 +5,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "backup/catalog.h"
 #include "base/arena.h"
 #include "base/upstream.h"
 #include "cli/bar.h"
@@ -30,8 +31,6 @@ struct snap_tool {
     struct arena arena;
     struct cli_out out, err;
     struct cli_bar bar;
-    int spool; /* standard input, in a file without a name; 0: not yet */
-    char spool_path[64];
 };
 
 struct snap_extract_values {
@@ -58,8 +57,13 @@ const char *snap_words(const char *path, const char *text);
 
 /* The path of FILE; `-` is standard input, which is first copied into a file without a name. Returns an exit code. */
 int snap_path_of(struct snap_tool *t, struct bytes file, const char **out, struct errmsg *em);
-/* For struct offline_tool. */
-int snap_open_stdin(struct offline_tool *t, struct offline_db **out, struct errmsg *em);
+
+/* Reads the backups of `dir`. A data directory, or one that cannot be read, has none. Call
+ * backup_catalog_deinit() afterwards. */
+void snap_find_backups(const struct backup_dir *dir, struct backup_catalog *out);
+/* Prints them in the format of `like`. Errors: those of cli_rows_put(). */
+int snap_list_backups(struct snap_tool *t, const struct backup_catalog *c,
+                      const struct cli_rows *like);
 
 int snap_list_command(void *arg, struct cli_call *call, struct errmsg *em);
 int snap_dump_command(void *arg, struct cli_call *call, struct errmsg *em);

@@ -7,10 +7,10 @@
 const struct cli_flag utl_du_rows[UTL_DU_ROWS] = {
     OFFLINE_DU_ROWS, OFFLINE_SOURCE_ROWS(offsetof(struct utl_du_values, source))};
 
-static int measure(struct utl *u, const char *file, struct offline_du *du, struct errmsg *em)
+static int measure(struct utl *u, struct bytes file, struct offline_du *du, struct errmsg *em)
 {
     struct offline_db *db = NULL;
-    int rc = offline_db_open_current(&u->tool.opts, file, &db, em);
+    int rc = offline_tool_open(&u->tool, file, &db, em);
     if (rc == 0) rc = offline_keys_rows(db, du->prefix, offline_du_add, du, em);
     offline_db_close(db);
     utl_progress_end(u);
@@ -32,7 +32,7 @@ int utl_du(void *arg, struct cli_call *call, struct errmsg *em)
     offline_use_source(&u->tool, &v->source);
     int status = offline_format(&u->tool, ~0U, &du.format, em);
     if (status == CLI_OK) status = offline_du_init(&du);
-    if (status == CLI_OK) status = measure(u, cli_text(call->args.items[0]), &du, em);
+    if (status == CLI_OK) status = measure(u, call->args.items[0], &du, em);
     offline_du_deinit(&du);
     return status;
 }

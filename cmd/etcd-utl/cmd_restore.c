@@ -6,6 +6,7 @@
 #include "base/url.h"
 #include "offline/restore.h"
 #include "os/heap.h"
+#include "restore_source.h"
 #include "snap/datadir.h"
 #include "utl.h"
 
@@ -40,6 +41,8 @@ const struct cli_flag utl_restore_rows[UTL_RESTORE_ROWS] = {
     {"to-revision", CLI_INT, 0, AT(to_revision), NULL, "with --replay: stop at this revision",
      NULL},
     {"to-index", CLI_INT, 0, AT(to_index), NULL, "with --replay: stop after this raft index", NULL},
+    {"to-time", CLI_STRING, 0, AT(to_time), NULL,
+     "with --replay of an archive: stop before this time (RFC 3339)", NULL},
     {"dry-run", CLI_BOOL, 0, AT(dry_run), NULL, "run all checks but write nothing", NULL}};
 
 enum { MEMBERS_MAX = 64 };
@@ -50,14 +53,16 @@ static int check_replay_flags(const struct utl_restore_values *v, const struct c
 {
     bool by_revision = utl_given(call, "to-revision");
     bool by_index = utl_given(call, "to-index");
-    const char *flag = by_revision ? "--to-revision" : "--to-index";
+    bool by_time = utl_given(call, "to-time");
+    const char *flag = by_revision ? "--to-revision" : by_index ? "--to-index" : "--to-time";
     if (utl_given(call, "replay") && v->replay.len == 0)
         return cli_fail(em, CLI_BAD_ARGS, "--replay is empty: give a directory of WAL segments");
-    if (!by_revision && !by_index) return CLI_OK;
-    if (by_revision && by_index)
-        return cli_fail(em, CLI_BAD_ARGS, "give only one of --to-revision and --to-index");
+    if (by_revision + by_index + by_time == 0) return CLI_OK;
+    if (by_revision + by_index + by_time > 1)
+        return cli_fail(em, CLI_BAD_ARGS,
+                        "give only one of --to-revision, --to-index and --to-time");
     if (v->replay.len == 0) return cli_fail(em, CLI_BAD_ARGS, "%s needs --replay", flag);
-    if ((by_revision ? v->to_revision : v->to_index) < 1)
+    if (!by_time && (by_revision ? v->to_revision : v->to_index) < 1)
         return cli_fail(em, CLI_BAD_ARGS, "%s must be 1 or more", flag);
     return CLI_OK;
 }
@@ -203,7 +208,7 @@ static void say_members(struct utl *u, const struct utl_restore_values *v,
 }
 
 static int restore(struct utl *u, const struct utl_restore_values *v, const char *file,
-                   struct errmsg *em)
+                   int64_t to_time_ms, struct errmsg *em)
 {
     struct config_cluster cluster;
     struct offline_restore_target targets[MEMBERS_MAX];
@@ -219,19 +224,26 @@ static int restore(struct utl *u, const struct utl_restore_values *v, const char
     struct offline_restore_replay replay = {.to_revision = v->to_revision,
                                             .to_index = (uint64_t)v->to_index};
     if (v->replay.len > 0) replay.wal_dir = segments_of(u, v->replay);
-    const struct offline_restore r = {.opts = &u->tool.opts,
-                                      .snapshot = file,
-                                      .cluster = &cluster,
-                                      .bump_revision = (uint64_t)v->bump_revision,
-                                      .mark_compacted = v->mark_compacted,
-                                      .skip_hash_check = v->skip_hash_check,
-                                      .dry_run = v->dry_run,
-                                      .replay = v->replay.len > 0 ? &replay : NULL};
+    struct restore_source source;
+    struct errmsg precision = {""};
+    struct offline_restore r = {.opts = &u->tool.opts,
+                                .snapshot = file,
+                                .cluster = &cluster,
+                                .bump_revision = (uint64_t)v->bump_revision,
+                                .mark_compacted = v->mark_compacted,
+                                .skip_hash_check = v->skip_hash_check,
+                                .dry_run = v->dry_run,
+                                .replay = v->replay.len > 0 ? &replay : NULL};
+    if (rc == 0 && v->to_time.len > 0)
+        rc = restore_source_cut(u, to_time_ms, &replay, &precision, em);
+    if (rc == 0) rc = restore_source_find(u, targets[0].data_dir, &r, &source, em);
     if (rc == 0) rc = offline_restore(&r, targets, count, em);
-    if (rc == 0 && r.replay != NULL) log_replayed(u, &replay);
-    if (rc == 0) log_restored(u, &r, targets, count);
-    if (rc == 0 && v->all) say_members(u, v, targets, count);
-    return rc;
+    if (rc < 0) return rc;
+    if (r.replay != NULL) log_replayed(u, &replay);
+    if (v->to_time.len > 0) cli_printf(&u->err, "note: %s\n", precision.text);
+    log_restored(u, &r, targets, count);
+    if (v->all) say_members(u, v, targets, count);
+    return 0;
 }
 
 int utl_restore(void *arg, struct cli_call *call, struct errmsg *em)
@@ -239,9 +251,12 @@ int utl_restore(void *arg, struct cli_call *call, struct errmsg *em)
     struct utl *u = arg;
     const struct utl_restore_values *v = call->values;
     int status = check_flags(v, call, em);
+    int64_t to_time_ms = 0;
+    if (status == CLI_OK && utl_given(call, "to-time"))
+        status = restore_source_time(v->to_time, &to_time_ms, em);
     if (status != CLI_OK) return status;
     utl_begin_job(u, call);
     offline_use_source(&u->tool, &(struct offline_source){.wal_dir = bytes_str("")});
-    int rc = restore(u, v, cli_text(call->args.items[0]), em);
+    int rc = restore(u, v, cli_text(call->args.items[0]), to_time_ms, em);
     return utl_job_end(u, rc, em);
 }

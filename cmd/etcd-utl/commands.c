@@ -24,8 +24,8 @@ const struct cli_flag utl_global_rows[UTL_GLOBAL_ROWS] = {
 static const char RESTORE_DETAILS[] =
     "Restore a snapshot to the data directory of a member of a new cluster, or with --all to those "
     "of all members.\n\n"
-    "The snapshot is verified before anything is written, and a failed restore removes its "
-    "output.\n\n"
+    "The file may be zstd-compressed, - for standard input, or a directory of `etcd-ctl backup`. "
+    "It is verified before anything is written, and a failed restore removes its output.\n\n"
     "Examples:\n"
     "  etcd-utl snapshot restore backup.db --data-dir /var/lib/etcd-restored\n"
     "  etcd-utl snapshot restore backup.db --replay /backup/wal --to-revision 4711";
@@ -265,6 +265,8 @@ static const struct cli_command COMMANDS[] = {
      .hidden = true,
      .raw = true,
      .run = cli_run_complete_bare},
+    {.name = "__inspect", .brief = "", .hidden = true, .exact = true, .run = utl_inspect},
+    {.name = "__compress", .brief = "", .hidden = true, .exact = true, .run = utl_compress},
     {.name = "__manual", .brief = "", .hidden = true, .run = cli_run_manual},
 };
 

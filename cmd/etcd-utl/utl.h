@@ -85,11 +85,13 @@ int utl_compact(void *arg, struct cli_call *call, struct errmsg *em);
 int utl_check(void *arg, struct cli_call *call, struct errmsg *em);
 int utl_migrate(void *arg, struct cli_call *call, struct errmsg *em);
 int utl_import_v2(void *arg, struct cli_call *call, struct errmsg *em);
+int utl_inspect(void *arg, struct cli_call *call, struct errmsg *em);
+int utl_compress(void *arg, struct cli_call *call, struct errmsg *em);
 int utl_version(void *arg, struct cli_call *call, struct errmsg *em);
 
 /* Their flags. */
 struct utl_restore_values {
-    struct bytes data_dir, wal_dir, initial_cluster, token, name, output_dir, replay;
+    struct bytes data_dir, wal_dir, initial_cluster, token, name, output_dir, replay, to_time;
     struct cli_words peer_urls;
     bool skip_hash_check, mark_compacted, all, dry_run;
     int64_t map_bytes, bump_revision, to_revision, to_index;
@@ -117,7 +119,7 @@ struct utl_du_values {
 
 enum {
     UTL_DU_ROWS = 5,
-    UTL_RESTORE_ROWS = 16,
+    UTL_RESTORE_ROWS = 17,
     UTL_DEFRAG_ROWS = 4,
     UTL_MIGRATE_ROWS = 7,
     UTL_COMPACT_ROWS = 2,

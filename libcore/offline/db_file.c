@@ -12,6 +12,7 @@
 #include "bbolt/bbolt.h"
 #include "offline/advice.h"
 #include "offline/snap_digest.h"
+#include "offline/spool.h"
 #include "os/filelock.h"
 #include "snap/datadir.h"
 
@@ -22,7 +23,8 @@ enum { META_PAGE_BYTES = 4096, MARK_AT = 16 };
 struct offline_db {
     const struct offline_opts *o;
     char path[DATADIR_PATH_BYTES_MAX];
-    const char *name; /* in messages */
+    const char *name;           /* in messages */
+    struct offline_spool plain; /* of a compressed file */
     struct disk_file *file;
     struct offline_db_info info;
     struct backend_file *lmdb; /* one of the two */
@@ -52,6 +54,11 @@ int offline_db_path(const struct disk *disk, const char *given, char *out, struc
     if (!st.is_dir) return 0;
     rc = disk->stat(disk->arg, out, &st);
     return rc < 0 ? no_file(out, rc, em) : 0;
+}
+
+static const char *content_path(const struct offline_db *db)
+{
+    return db->info.compressed ? db->plain.path : db->path;
 }
 
 static int open_lmdb(struct offline_db *db, struct errmsg *em)
@@ -114,7 +121,8 @@ static int open_kind(struct offline_db *db, struct errmsg *em)
     int rc = open_bbolt(db, &why);
     bool foreign = rc == E_UNSUPPORTED || rc == E_EOF || rc == E_CORRUPT;
     if (foreign && !has_mark(db, BBOLT_MARK)) {
-        if (offline_check_file_type_as(db->o->disk, db->path, db->name, em) < 0) return E_FILE_TYPE;
+        if (offline_check_file_type_as(db->o->disk, content_path(db), db->name, em) < 0)
+            return E_FILE_TYPE;
         errmsg_set(em, "invalid database");
         if (!db->o->unnamed || db->name != db->path) errmsg_prefix(em, "%s", db->name);
         return E_FILE_TYPE;
@@ -135,7 +143,10 @@ static int open_file(struct offline_db *db, struct errmsg *em)
                    db->path);
         return rc;
     }
-    rc = d->open(d->arg, db->path, DISK_READ, 0, &db->file);
+    rc = offline_spool_unpack(db->o, db->path, db->name, &db->plain, em);
+    if (rc < 0) return rc;
+    db->info.compressed = rc > 0;
+    rc = d->open(d->arg, content_path(db), DISK_READ, 0, &db->file);
     if (rc == 0) rc = d->file_stat(d->arg, db->file, &st);
     if (rc < 0) {
         errmsg_set(em, "open %s: %s", db->path, err_text(rc));
@@ -179,6 +190,7 @@ void offline_db_close(struct offline_db *db)
     backend_file_close(db->lmdb);
     bbolt_close(db->bbolt);
     if (db->file != NULL) db->o->disk->close(db->o->disk->arg, db->file);
+    offline_spool_close(&db->plain);
     alloc_free(db->o->alloc, db, sizeof *db);
 }
 

@@ -1,7 +1,8 @@
 /* A store file of either kind, ours (LMDB) or upstream's (bbolt), opened for reading without a server.
  *
  * FILE on a command line is a store, a file of `snapshot save` (with or without its SHA-256 behind it), or a data
- * directory, which stands for its member/snap/db. Nothing is written or made; memory does not grow with the file.
+ * directory, which stands for its member/snap/db. A zstd-compressed file is read through a temporary copy. Nothing else is
+ * written or made; memory does not grow with the file.
  *
  * Thread: one at a time. */
 #ifndef OFFLINE_DB_FILE_H
@@ -50,6 +51,7 @@ struct offline_db_info {
     uint64_t file_bytes;  /* as the file system says */
     uint32_t mode;        /* its permission bits */
     bool has_trailer;     /* 32 bytes stand behind the pages: the SHA-256 of `snapshot save` */
+    bool compressed;      /* by zstd; the sizes and the handle are those of the temporary copy */
     const char *path;     /* of the file itself */
 };
 

@@ -16,6 +16,11 @@ int offline__target_open(const struct offline_opts *o, const char *file,
     out->path = out->found;
     rc = offline_db_open(o, out->path, &out->db, em);
     if (rc < 0) return rc;
+    if (offline_db_info(out->db)->compressed) {
+        errmsg_set(em, "%s is zstd-compressed; to change it, decompress it first with unzstd",
+                   file);
+        return E_FILE_TYPE;
+    }
     /* Opening looked for a server; from here on none can come. */
     rc = filelock_take(out->path, &out->lock);
     if (rc == E_LOCKED)

@@ -43,24 +43,28 @@ void offline_use_source(struct offline_tool *t, const struct offline_source *sou
     t->opts.warn_arg = t->err;
 }
 
+int offline_tool_open(struct offline_tool *t, struct bytes file, struct offline_db **out,
+                      struct errmsg *em)
+{
+    if (!bytes_eq(file, bytes_str("-")))
+        return offline_db_open_current(&t->opts, cli_text(file), out, em);
+    int rc = offline_spool_stdin(&t->opts, &t->input, em);
+    return rc < 0 ? rc : offline_db_open_as(&t->opts, t->input.path, "standard input", out, em);
+}
+
 /* Opens FILE, or `-`. Returns an exit code. */
 static int open_db(struct offline_tool *t, struct bytes file, const struct offline_source *source,
                    struct offline_db **out, struct errmsg *em)
 {
-    int rc = 0;
     offline_use_source(t, source);
-    if (bytes_eq(file, bytes_str("-")) && t->open_stdin != NULL)
-        rc = t->open_stdin(t, out, em);
-    else
-        rc = offline_db_open_current(&t->opts, cli_text(file), out, em);
-    return rc < 0 ? CLI_ERROR : CLI_OK;
+    return offline_tool_open(t, file, out, em) < 0 ? CLI_ERROR : CLI_OK;
 }
 
 /* That FILE is there, before formats are looked at, as upstream does it. */
 static int check_file(const struct offline_tool *t, struct bytes file, struct errmsg *em)
 {
     char path[DATADIR_PATH_BYTES_MAX];
-    if (bytes_eq(file, bytes_str("-")) && t->open_stdin != NULL) return CLI_OK;
+    if (bytes_eq(file, bytes_str("-"))) return CLI_OK;
     return offline_db_path(t->opts.disk, cli_text(file), path, em) < 0 ? CLI_ERROR : CLI_OK;
 }
 

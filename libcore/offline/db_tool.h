@@ -7,6 +7,7 @@
 
 #include "cli/command.h"
 #include "offline/db_file.h"
+#include "offline/spool.h"
 #include "print/print.h"
 
 /* Exit codes beside those of cli/cli.h; `diff` is like diff(1). */
@@ -16,8 +17,7 @@ struct offline_tool {
     struct offline_opts opts;
     struct cli_out *out, *err;
     const struct bytes *write_out; /* the value of -w */
-    /* Opens what FILE `-` stands for: a copy of standard input in a file without a name. NULL: the program has no `-`. */
-    int (*open_stdin)(struct offline_tool *t, struct offline_db **out, struct errmsg *em);
+    struct offline_spool input;    /* what FILE `-` stands for, once it has been read */
 };
 
 /* What -w asks for; `allowed` has bits 1 << enum cli_format. Returns an exit code. */
@@ -45,6 +45,10 @@ struct offline_source {
 
 /* Sets `t->opts` for offline_db_open_current(), with warnings to `t->err`. Borrows `source`. */
 void offline_use_source(struct offline_tool *t, const struct offline_source *source);
+
+/* Opens FILE as offline_db_open_current() does, or standard input for `-`. */
+int offline_tool_open(struct offline_tool *t, struct bytes file, struct offline_db **out,
+                      struct errmsg *em);
 
 /* `run` functions of commands; their `arg` is a `struct offline_tool`. */
 int offline_run_status(void *arg, struct cli_call *call, struct errmsg *em); /* FILE */

@@ -12,6 +12,7 @@
 #include "offline/db_rows.h"
 #include "offline/restore_int.h"
 #include "offline/snap_digest.h"
+#include "offline/spool.h"
 #include "os/disk.h"
 #include "os/heap.h"
 #include "os/thread.h"
@@ -146,6 +147,11 @@ static int hash_end(struct hashing *h, struct errmsg *em)
     return h->rc;
 }
 
+static const char *name_of(const struct offline_restore *r)
+{
+    return r->name != NULL ? r->name : r->snapshot;
+}
+
 /* What the file's length tells, and how much of it is to be hashed: `*hashed_bytes` 0 for nothing. */
 static int check_trailer(const struct offline_restore *r, uint64_t *hashed_bytes, struct errmsg *em)
 {
@@ -156,7 +162,7 @@ static int check_trailer(const struct offline_restore *r, uint64_t *hashed_bytes
         errmsg_set(em, "open %s: %s", r->snapshot, rc < 0 ? err_text(rc) : "is a directory");
         return rc < 0 ? rc : E_NOT_REGULAR;
     }
-    rc = offline_check_file_type(o->disk, r->snapshot, em);
+    rc = offline_check_file_type_as(o->disk, r->snapshot, name_of(r), em);
     if (rc < 0 || r->skip_hash_check) return rc;
     if (st.size_bytes % BBOLT_TRAILER_MODULO != SHA256_BYTES) {
         errmsg_set(em, "snapshot missing hash but --skip-hash-check=false");
@@ -295,14 +301,14 @@ static int note_latest(void *arg, enum table t, struct bytes key, struct bytes v
     return 0;
 }
 
-static int scan(struct offline_db *db, int64_t *latest, struct errmsg *em)
+static int scan(struct offline_db *db, const char *name, int64_t *latest, struct errmsg *em)
 {
     uint64_t other = 0;
     const struct offline_scan s = {
         .row = note_latest, .arg = latest, .other_rows = &other, .tables = 1U << TABLE_KEY};
     int rc = offline_db_scan(db, &s, em);
     if (rc == 0 && other > 0) {
-        errmsg_set(em, "%s contains unknown buckets", offline_db_info(db)->path);
+        errmsg_set(em, "%s contains unknown buckets", name);
         return E_UNSUPPORTED;
     }
     if (rc < 0 && em->text[0] == '\0') errmsg_set(em, "%s", err_text(rc));
@@ -365,11 +371,23 @@ static int look_at(const struct offline_restore *r, struct offline_db **db, int6
     int rc = check_trailer(r, &h.file_bytes, em);
     if (rc < 0) return rc;
     hash_begin(&h);
-    rc = offline_db_open(r->opts, r->snapshot, db, &why);
-    if (rc == 0) rc = scan(*db, latest, &why);
+    rc = offline_db_open_as(r->opts, r->snapshot, r->name, db, &why);
+    if (rc == 0) rc = scan(*db, name_of(r), latest, &why);
     if (rc < 0) *em = why;
     int hashed = hash_end(&h, em);
     return hashed < 0 ? hashed : rc;
+}
+
+/* As look_at(), through a temporary copy if the snapshot is compressed. */
+static int look_into(const struct offline_restore *r, struct offline_spool *copy,
+                     struct offline_db **db, int64_t *latest, struct errmsg *em)
+{
+    struct offline_restore plain = *r;
+    int rc = offline_spool_unpack(r->opts, r->snapshot, name_of(r), copy, em);
+    if (rc <= 0) return rc < 0 ? rc : look_at(r, db, latest, em);
+    plain.snapshot = copy->path;
+    plain.name = name_of(r);
+    return look_at(&plain, db, latest, em);
 }
 
 int offline_restore(const struct offline_restore *r, const struct offline_restore_target *t,
@@ -377,14 +395,16 @@ int offline_restore(const struct offline_restore *r, const struct offline_restor
 {
     ASSERT(count > 0 && (r->bump_revision > 0) == r->mark_compacted);
     struct offline_db *db = NULL;
+    struct offline_spool copy = {.fd = 0};
     struct arena arena;
     int64_t latest = 0;
     arena_init(&arena, r->opts->alloc, SIZE_MAX / 2);
     int rc = offline_restore_check_targets(r->opts, t, count, em);
-    if (rc == 0) rc = look_at(r, &db, &latest, em);
+    if (rc == 0) rc = look_into(r, &copy, &db, &latest, em);
     if (rc == 0 && r->replay != NULL) rc = offline__restore_replay(r->replay, &db, &latest, em);
     if (rc == 0) rc = restore_from(r, db, latest, t, count, &arena, em);
     offline_db_close(db);
+    offline_spool_close(&copy);
     arena_deinit(&arena);
     return rc;
 }

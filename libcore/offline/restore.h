@@ -18,6 +18,7 @@ struct offline_restore_replay {
     /* Where to stop; at most one is set. Without both, at the last committed entry. */
     int64_t to_revision;
     uint64_t to_index;
+    bool or_less; /* with `to_index`: the committed entries may end before it */
     /* Filled by offline_restore(): */
     int64_t from_revision, revision; /* of the snapshot, and of the result */
     uint64_t from_index, index;
@@ -25,7 +26,8 @@ struct offline_restore_replay {
 
 struct offline_restore {
     const struct offline_opts *opts;
-    const char *snapshot;
+    const char *snapshot; /* plain or zstd-compressed */
+    const char *name;     /* of the snapshot in messages; NULL: its path */
     const struct config_cluster *cluster;
     uint64_t bump_revision; /* only with mark_compacted, and the other way round */
     bool mark_compacted;

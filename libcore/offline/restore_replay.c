@@ -138,6 +138,7 @@ static int check_target(const struct recovery *c, struct errmsg *em)
     uint64_t wanted = by_index ? r->to_index : (uint64_t)r->to_revision;
     uint64_t reached = by_index ? c->done.index : (uint64_t)c->done.revision;
     if (wanted == 0 ? gap[0] == '\0' : wanted == reached) return 0;
+    if (r->or_less && reached < wanted && gap[0] == '\0') return 0;
     const char *cause = gap[0] != '\0' ? gap : "the committed entries end before it";
     if (wanted == 0) {
         errmsg_set(em, "%s", gap);
@@ -152,12 +153,13 @@ static void warn_of_uncommitted(const struct recovery *c)
 {
     const struct offline_restore_replay *r = c->replay;
     struct errmsg text;
-    bool to_end = r->to_revision == 0 && r->to_index == 0;
-    if (!to_end || c->done.index >= c->history.last || c->o->warn == NULL) return;
+    raft_index end = c->history.last;
+    if (r->to_index > 0 && r->to_index < end) end = r->to_index;
+    if (r->to_revision > 0 || c->done.index >= end || c->o->warn == NULL) return;
     errmsg_set(&text,
                "%s: entries that its member does not know to be committed are left out (%" PRIu64
                "); another member may have committed them",
-               r->wal_dir, c->history.last - c->done.index);
+               r->wal_dir, end - c->done.index);
     c->o->warn(c->o->warn_arg, text.text);
 }
 

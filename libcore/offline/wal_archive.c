@@ -9,6 +9,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "backup/archive.h"
+#include "backup/times.h"
 #include "base/err.h"
 #include "offline/wal_check_int.h"
 #include "offline/wal_history.h"
@@ -36,11 +38,12 @@ struct archive {
     const struct offline_wal_archive *job;
     const struct disk *disk;
     struct position at;
-    struct disk_file *file; /* of at.name; NULL until its first batch */
-    struct buf batch;       /* records that end at at.end and are not written yet */
-    bool extended;          /* this job has written to `file` */
-    bool stopping;          /* `wait` has asked for the end */
-    bool trimmed;           /* `file` has nothing after its last record */
+    struct disk_file *file;          /* of at.name; NULL until its first batch */
+    struct buf batch;                /* records that end at at.end and are not written yet */
+    bool extended;                   /* this job has written to `file` */
+    bool stopping;                   /* `wait` has asked for the end */
+    bool trimmed;                    /* `file` has nothing after its last record */
+    struct backup_sighting sighting; /* of the batch; `first` is 0 while it has no entry */
     struct arena arena;
     /* Of the last pass: */
     bool advanced;
@@ -93,7 +96,11 @@ static void note_record(struct archive *a, const struct wal_view *v)
     at->end = v->end_offset;
     at->crc_before = at->crc;
     at->crc = v->crc;
-    if (v->type == WAL_ENTRY && pb_entry_decode(v->data, &entry) == 0) at->last_index = entry.index;
+    if (v->type == WAL_ENTRY && pb_entry_decode(v->data, &entry) == 0) {
+        at->last_index = entry.index;
+        if (a->sighting.first == 0 || entry.index < a->sighting.first)
+            a->sighting.first = entry.index;
+    }
     if (v->type != WAL_SNAPSHOT) return;
     if (pb_wal_snapshot_decode(v->data, &a->arena, &snapshot) == 0 &&
         snapshot.index > at->last_index)
@@ -132,6 +139,29 @@ static int write_batch(struct archive *a, const char *path)
     return rc == 0 ? d->datasync(d->arg, a->file) : rc;
 }
 
+static struct backup_dir dir_of(const struct archive *a, const char *path)
+{
+    return (struct backup_dir){a->disk, a->job->wal->alloc, path};
+}
+
+static int64_t now_ms(const struct archive *a)
+{
+    return a->job->clock->wall_ns(a->job->clock->arg) / 1000000;
+}
+
+/* Records that the entries of the batch exist by now. */
+static int write_time(struct archive *a, struct errmsg *em)
+{
+    const struct backup_dir archive = dir_of(a, a->job->destination);
+    struct backup_sighting s = a->sighting;
+    if (s.first == 0) return 0;
+    s.seen_ms = now_ms(a);
+    s.last = a->at.last_index;
+    a->sighting.first = 0;
+    int rc = backup_times_create(&archive, em);
+    return rc < 0 ? rc : backup_times_append(&archive, a->at.name, s, em);
+}
+
 static int flush(struct archive *a, struct errmsg *em)
 {
     const struct disk *d = a->disk;
@@ -141,6 +171,7 @@ static int flush(struct archive *a, struct errmsg *em)
     if (a->batch.len == 0) return 0;
     int rc = wal_fs_join(a->job->destination, UNNAMED, &unnamed, em);
     if (rc == 0) rc = wal_fs_join(a->job->destination, a->at.name, &path, em);
+    if (rc == 0) rc = write_time(a, em);
     if (rc == 0) rc = sync_source(a, em);
     if (rc < 0) return rc;
     rc = write_batch(a, unnamed.text);
@@ -241,6 +272,7 @@ static int copy_records(struct archive *a, struct wal_reader *r, struct errmsg *
 static int pass(struct archive *a, struct errmsg *em)
 {
     enum { LISTINGS_MAX = 16 };
+    const int64_t start_ms = now_ms(a);
     int rc = E_AGAIN;
     a->advanced = false;
     for (int i = 0; i < LISTINGS_MAX && rc == E_AGAIN; i++) {
@@ -251,6 +283,7 @@ static int pass(struct archive *a, struct errmsg *em)
     }
     if (rc == E_AGAIN) rc = purged(a, em);
     int flushed = flush(a, em);
+    a->sighting.since_ms = start_ms;
     return flushed < 0 ? flushed : rc;
 }
 
@@ -282,24 +315,12 @@ static int check_end(struct archive *a, struct errmsg *em)
 
 /* --- resuming --------------------------------------------------------------------------------- */
 
-/* Reads which member wrote the last segment of `dir`; zeros if that cannot be read. */
-static struct pb_metadata owner_of(const struct archive *a, const char *dir)
-{
-    struct pb_metadata owner = {0, 0};
-    struct wal_reader *r = NULL;
-    struct wal_view v = {.type = WAL_CRC};
-    int rc = wal_reader_open(a->job->wal, dir, UINT64_MAX, &r, NULL);
-    while (rc == 0 && v.type == WAL_CRC)
-        rc = wal_reader_next(r, &v, NULL);
-    if (rc == 0 && v.type == WAL_METADATA) (void)pb_metadata_decode(v.data, &owner);
-    wal_reader_close(r);
-    return owner;
-}
-
 static int check_owner(const struct archive *a, struct errmsg *em)
 {
-    const struct pb_metadata held = owner_of(a, a->job->destination);
-    const struct pb_metadata source = owner_of(a, a->job->source);
+    const struct backup_dir archive = dir_of(a, a->job->destination);
+    const struct backup_dir wal = dir_of(a, a->job->source);
+    const struct pb_metadata held = backup_archive_owner(&archive);
+    const struct pb_metadata source = backup_archive_owner(&wal);
     if (held.node_id == 0 || source.node_id == 0) return 0; /* the CRC chain decides */
     if (held.node_id == source.node_id && held.cluster_id == source.cluster_id) return 0;
     errmsg_set(em,
@@ -335,6 +356,7 @@ static int resume(struct archive *a, struct errmsg *em)
     while ((rc = wal_reader_next(r, &v, &why)) == 0)
         note_record(a, &v);
     wal_reader_close(r);
+    a->sighting.first = 0;
     if (rc != E_NOTFOUND && !offline__wal_is_damage(rc)) {
         *em = why;
         return rc;
@@ -373,6 +395,8 @@ int offline_wal_archive(const struct offline_wal_archive *job, struct errmsg *em
     if (rc == 0) rc = pass(&a, em);
     if (rc == 0) rc = check_end(&a, em);
     if (rc == 0 && job->follow) rc = follow(&a, em);
+    a.sighting.first = a.at.last_index + 1; /* there were no more until the last pass */
+    if (rc == 0) rc = write_time(&a, em);
     close_segment(&a);
     arena_deinit(&a.arena);
     buf_deinit(&a.batch);

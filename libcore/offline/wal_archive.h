@@ -2,8 +2,9 @@
  *
  * The archive's segments have the member's names and bytes, up to the last complete record. A
  * record is copied only after the member's segment has been synced, so that a power loss cannot
- * take back what the archive holds. The archive may be interrupted at any point, and keeps no state
- * beside the segments. No lock is taken on the member's files.
+ * take back what the archive holds. The archive may be interrupted at any point, and needs no state
+ * beside the segments. It also records when it saw each entry (backup/times.h).
+ * No lock is taken on the member's files.
  *
  * Thread: one at a time. The caller keeps other writers away from the archive. */
 #ifndef OFFLINE_WAL_ARCHIVE_H

@@ -2,7 +2,9 @@
 #include "os/file_util.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -154,6 +156,27 @@ int file_write_atomic(const struct disk *d, const char *path, struct bytes conte
     parent(path, dir);
     rc = d->sync_dir(d->arg, dir);
     return rc == 0 ? 0 : fail("cannot sync the directory of", path, rc, em);
+}
+
+/* For a file system without O_TMPFILE. Returns -1 with errno. */
+static int open_and_unlink(const char *dir)
+{
+    char path[PATH_BYTES_MAX];
+    int n = snprintf(path, sizeof path, "%s/.etcd-temp.XXXXXX", dir);
+    errno = ENAMETOOLONG;
+    int fd = n < 0 || n >= PATH_BYTES_MAX ? -1 : mkostemp(path, O_CLOEXEC);
+    if (fd >= 0) (void)unlink(path);
+    return fd;
+}
+
+int file_open_nameless(const char *dir, int *fd, struct errmsg *em)
+{
+    int made = open(dir, O_TMPFILE | O_RDWR | O_CLOEXEC, 0600);
+    if (made < 0 && (errno == EOPNOTSUPP || errno == EISDIR)) made = open_and_unlink(dir);
+    int rc = made < 0 ? err_from_errno(errno) : 0;
+    if (rc < 0) errmsg_set(em, "cannot create a temporary file in %s: %s", dir, err_text(rc));
+    if (rc == 0) *fd = made;
+    return rc;
 }
 
 int file_write_fd(int fd, struct bytes data)

@@ -22,6 +22,9 @@ int file_mkdir_all(const struct disk *d, const char *path, uint32_t mode, struct
 int file_write_atomic(const struct disk *d, const char *path, struct bytes content, uint32_t mode,
                       struct errmsg *em);
 
+/* Gives `*fd`, a new file in `dir` that has no name and mode 0600, open for reading and writing. */
+int file_open_nameless(const char *dir, int *fd, struct errmsg *em);
+
 /* Writes all of `data` to a descriptor (stdout, a pipe). E_CLOSED, E_NOSPACE, E_IO. */
 int file_write_fd(int fd, struct bytes data);
 

@@ -34,7 +34,8 @@ def wrong_files(path):
     yield packed, "gzip-compressed; decompress it first"
     yield packed + bytes((32 - len(packed)) % 512), "gzip-compressed"  # the size of a snapshot
     yield zipped.getvalue(), "a zip archive; extract it first"
-    yield b"\x28\xb5\x2f\xfd\x20\x02\x11\x00\x00db", "zstd-compressed; decompress it first"
+    # A zstd frame is unpacked, and what it holds is named.
+    yield b"\x28\xb5\x2f\xfd\x20\x02\x11\x00\x00\x1f\x8b", "gzip-compressed"
     yield tarred.getvalue(), "a tar archive; extract it first"
     yield b"\n<!DOCTYPE html><title>404</title>", "an HTML or XML page"
     yield b"", "empty; "

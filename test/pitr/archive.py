@@ -89,7 +89,8 @@ def repairs_an_interrupted_copy(folder):
         leftover.write("x" * 1000)
     wal.rotate(3)
     run("etcd-wal", "archive", wal.folder, archive)
-    expect(tree(archive), tree(wal.folder))
+    copied = {name: sum_ for name, sum_ in tree(archive).items() if name.endswith(".wal")}
+    expect((copied, sorted(os.listdir(archive))[len(copied):]), (tree(wal.folder), ["times"]))
 
 
 def accepts_a_purge_of_what_it_has(folder):
