@@ -6,7 +6,7 @@
 ## make              build the programs into build/FLAVOUR/bin (FLAVOUR: gcc, clang, gcc-thread, ...)
 ## make deps         install the Debian packages that building and testing need
 ## make docs         man pages and completion scripts, in build/FLAVOUR/share
-## make install      programs, links, man pages, completion, systemd unit; STRIP=1 without symbols
+## make install      programs, links, man pages, completion, systemd units; STRIP=1 without symbols
 ## make uninstall    remove what install put there
 ## make deb          Debian packages of the server and the tools, in build/
 ## make image        an OCI image archive, in build/
@@ -208,7 +208,8 @@ INSTALL_FILES := $(foreach p,$(PROGRAMS),$(B)/bin/$(p):bin/$(p):755) \
         $(SHARE)/fish/$(n):share/fish/vendor_completions.d/$(n).fish:644) \
     $(foreach f,alerts.yml dashboard.json,doc/packaging/$(f):share/etcd-c/$(f):644) \
     $(foreach f,$(wildcard doc/*.md) doc/packaging/statefulset.yaml,$(f):$(f:doc/%=share/doc/etcd-c/%):644) \
-    $(SHARE)/etcd.service:$(UNIT_FOLDER)/etcd.service:644
+    doc/packaging/cronjob.yaml:share/doc/etcd-c/packaging/cronjob.yaml:644 \
+    $(foreach u,$(SYSTEMD_UNITS),$(SHARE)/$(u):$(UNIT_FOLDER)/$(u):644)
 part = $(word $(1),$(subst :, ,$(2)))
 INSTALL_LINKS := etcd-server:bin/etcd etcd-server.8:share/man/man8/etcd.8 \
     etcd-server:share/bash-completion/completions/etcd etcd-server.fish:share/fish/vendor_completions.d/etcd.fish \

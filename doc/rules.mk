@@ -16,7 +16,8 @@ PAGES := $(SHARE)/man/man8/etcd-server.8 $(PAGED:%=$(SHARE)/man/man1/%.1)
 COMPLETIONS := $(SHELLS:%=$(SHARE)/%/etcd-server) $(foreach s,$(SHELLS),$(TABLED_NAMES:%=$(SHARE)/$(s)/%))
 
 .PHONY: docs
-docs: $(PAGES) $(COMPLETIONS) $(SHARE)/etcd.service
+SYSTEMD_UNITS := etcd.service etcd-backup.service etcd-backup.timer etcd-archive.service
+docs: $(PAGES) $(COMPLETIONS) $(SYSTEMD_UNITS:%=$(SHARE)/%)
 
 $(B)/doc/gen/etcd-server: $(B)/doc/gen/etcd-server.o $(B)/libcore.a
 	@$(CC) $(LDFLAGS_ALL) -o $@ $^ $(PKG_LIBS)
@@ -54,6 +55,6 @@ $(foreach n,$(call names_of,$(2)),$(SHARE)/$(1)/$(n)): $(B)/bin/$(2)
 endef
 $(foreach s,$(SHELLS),$(foreach p,$(TABLED),$(eval $(call tabled_completion_rule,$(s),$(p)))))
 # Rebuilt each time: PREFIX may have changed. Without SERVICE_USER, systemd allocates a user.
-$(SHARE)/etcd.service: doc/packaging/etcd.service.in FORCE
+$(SYSTEMD_UNITS:%=$(SHARE)/%): $(SHARE)/%: doc/packaging/%.in FORCE
 	@mkdir -p $(@D)
 	@sed 's,@BINDIR@,$(PREFIX)/bin,; s,@USER@,$(if $(SERVICE_USER),User=$(SERVICE_USER),DynamicUser=yes),' $< >$@

@@ -54,7 +54,26 @@ static char **environment(char *const *inherited, char *const *variables, struct
 }
 
 /* Returns 0 or an errno. */
-static int spawn(char **argv, char **env, pid_t *pid)
+static int arrange(const struct child_streams *s, posix_spawn_file_actions_t *actions,
+                   posix_spawnattr_t *attributes)
+{
+    const int fds[] = {s->in, s->out, s->err};
+    sigset_t ignored;
+    (void)sigemptyset(&ignored);
+    (void)sigaddset(&ignored, SIGPIPE);
+    (void)sigaddset(&ignored, SIGXFSZ);
+    int flags = POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF;
+    if (s->own_group) flags |= POSIX_SPAWN_SETPGROUP;
+    int rc = posix_spawnattr_setsigdefault(attributes, &ignored);
+    if (rc == 0) rc = posix_spawnattr_setflags(attributes, (short)flags);
+    for (int i = 0; i < (int)(sizeof fds / sizeof *fds) && rc == 0; i++) {
+        if (fds[i] >= 0) rc = posix_spawn_file_actions_adddup2(actions, fds[i], i);
+    }
+    return rc;
+}
+
+/* Returns 0 or an errno. `streams` may be NULL. */
+static int spawn(char **argv, char **env, const struct child_streams *streams, pid_t *pid)
 {
     posix_spawn_file_actions_t actions;
     posix_spawnattr_t attributes;
@@ -67,6 +86,7 @@ static int spawn(char **argv, char **env, pid_t *pid)
     if (rc == 0) rc = posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGMASK);
     if (rc == 0)
         rc = posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
+    if (rc == 0 && streams != NULL) rc = arrange(streams, &actions, &attributes);
     if (rc == 0) rc = posix_spawnp(pid, argv[0], &actions, &attributes, argv, env);
     (void)posix_spawnattr_destroy(&attributes);
     (void)posix_spawn_file_actions_destroy(&actions);
@@ -94,13 +114,26 @@ static int refuse_start(const char *program, int error, struct arena *arena, str
                     (int)quoted.buf.len, quoted.buf.len == 0 ? "" : (const char *)quoted.buf.data);
 }
 
-int child_start(const struct ctl *ctl, const struct cli_words *command, char *const *variables,
-                struct arena *arena, pid_t *pid, struct errmsg *em)
+static int start(const struct ctl *ctl, const struct cli_words *command, char *const *variables,
+                 const struct child_streams *streams, struct arena *arena, pid_t *pid,
+                 struct errmsg *em)
 {
     char **argv = argv_of(arena, command);
     char **env = environment(ctl->environ, variables, arena);
-    int error = argv == NULL || env == NULL ? ENOMEM : spawn(argv, env, pid);
+    int error = argv == NULL || env == NULL ? ENOMEM : spawn(argv, env, streams, pid);
     return error == 0 ? CLI_OK : refuse_start(cli_text(command->items[0]), error, arena, em);
+}
+
+int child_start(const struct ctl *ctl, const struct cli_words *command, char *const *variables,
+                struct arena *arena, pid_t *pid, struct errmsg *em)
+{
+    return start(ctl, command, variables, NULL, arena, pid, em);
+}
+
+int child_start_with(struct ctl *ctl, const struct cli_words *command, char *const *variables,
+                     const struct child_streams *streams, pid_t *pid, struct errmsg *em)
+{
+    return start(ctl, command, variables, streams, &ctl->arena, pid, em);
 }
 
 void child_describe_end(int status, struct errmsg *em)

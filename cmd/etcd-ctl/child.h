@@ -12,6 +12,17 @@
 int child_start(const struct ctl *ctl, const struct cli_words *command, char *const *variables,
                 struct arena *arena, pid_t *pid, struct errmsg *em);
 
+struct child_streams {
+    int in;       /* -1: /dev/null */
+    int out, err; /* -1: ours */
+    bool own_group;
+};
+
+/* As child_start(), with these streams, and with the default action for the signals that
+ * signals_ignore_pipe() ignores. Uses the run's arena. */
+int child_start_with(struct ctl *ctl, const struct cli_words *command, char *const *variables,
+                     const struct child_streams *streams, pid_t *pid, struct errmsg *em);
+
 /* Describes a status of waitpid() as Go does: "exit status 7" or "signal: killed". */
 void child_describe_end(int status, struct errmsg *em);
 

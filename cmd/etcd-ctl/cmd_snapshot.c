@@ -33,10 +33,11 @@ enum { REMAINING = 2, BLOB = 3, VERSION = 4 };
 
 struct saving {
     struct ctl *ctl;
-    const char *path;       /* "-": standard output */
-    const char *part;       /* PATH.part */
-    struct disk_file *file; /* NULL: standard output */
-    struct sha256 *sum;     /* of all but the last bytes ... */
+    const char *path;              /* "-": standard output */
+    const char *part;              /* PATH.part */
+    struct disk_file *file;        /* NULL: standard output, or `download` */
+    struct ctl_download *download; /* may be NULL */
+    struct sha256 *sum;            /* of all but the last bytes ... */
     uint8_t tail[SHA256_BYTES];
     size_t tail_len;      /* ... which wait here */
     struct buf unwritten; /* large writes cost the system less */
@@ -77,12 +78,14 @@ static int write_out(struct saving *s, struct errmsg *em)
 {
     const struct disk *d = os_disk();
     struct bytes data = buf_bytes(&s->unwritten);
-    int rc = s->file == NULL ? file_write_fd(STDOUT_FILENO, data)
+    int fd = s->download != NULL ? s->download->fd : STDOUT_FILENO;
+    int rc = s->file == NULL ? file_write_fd(fd, data)
                              : d->write(d->arg, s->file, s->bytes - data.len, data);
     buf_reset(&s->unwritten);
     if (rc == 0) return CLI_OK;
+    if (s->download != NULL) s->download->write_failed = true;
     return cli_fail(em, CLI_INTERRUPTED, "could not write snapshot: write %s: %s",
-                    s->file == NULL ? "/dev/stdout" : s->part, err_text(rc));
+                    s->part == NULL ? "/dev/stdout" : s->part, err_text(rc));
 }
 
 static int write_piece(struct saving *s, struct bytes data, struct errmsg *em)
@@ -140,7 +143,12 @@ static int fetch(struct saving *s, uint64_t stall_ns, struct errmsg *em)
         return ctl_fail_as(ctl, CLI_INTERRUPTED, E_DEADLINE_EXCEEDED, em);
     struct client_request req = {.path = "/etcdserverpb.Maintenance/Snapshot",
                                  .timeout_ns = ctl->timeout_given ? (uint64_t)timeout_ns : 0};
-    int rc = client_stream_open(ctl->client, &req, true, &stream, &st);
+    if (s->download != NULL) {
+        req.timeout_ns = (uint64_t)timeout_ns;
+        req.wait_only = true;
+    }
+    struct client *client = s->download != NULL ? s->download->client : ctl->client;
+    int rc = client_stream_open(client, &req, true, &stream, &st);
     if (rc < 0) {
         (void)ctl_fail(ctl, rc, &st, em);
         return CLI_INTERRUPTED;
@@ -247,6 +255,20 @@ static int save_stdout(struct saving *s, uint64_t stall_ns, struct errmsg *em)
     if (status == CLI_OK) status = check_sum(s, em);
     cli_bar_end(&s->bar);
     if (status == CLI_OK) tell(s, &s->ctl->err);
+    return status;
+}
+
+int ctl_snapshot_download(struct ctl *ctl, struct ctl_download *d, struct errmsg *em)
+{
+    struct saving s = {.ctl = ctl, .part = d->path, .download = d, .sum = sha256_new()};
+    if (s.sum == NULL) return cli_fail(em, CLI_INTERRUPTED, "%s", err_text(E_NOMEM));
+    s.shows = isatty(STDERR_FILENO) == 1;
+    s.bar.to = &ctl->err;
+    int status = fetch(&s, d->stall_ns, em);
+    if (status == CLI_OK) status = check_sum(&s, em);
+    cli_bar_end(&s.bar);
+    sha256_free(s.sum);
+    d->bytes = s.bytes;
     return status;
 }
 

@@ -196,6 +196,21 @@ bool ctl_skips_learner(struct ctl *ctl, bool cluster, struct bytes endpoint, int
 int ctl_range_stream(struct ctl *ctl, const Etcdserverpb__RangeRequest *request,
                      ProtobufCMessage **answer, struct errmsg *em);
 
+/* A snapshot on its way into a file that is open already. */
+struct ctl_download {
+    struct client *client;
+    int fd;
+    const char *path; /* for messages */
+    uint64_t stall_ns;
+    /* Set by ctl_snapshot_download(): */
+    uint64_t bytes;
+    bool write_failed;
+};
+
+/* Saves a snapshot and checks its SHA-256 (cmd_snapshot.c). --command-timeout limits only the wait
+ * for a connection. Returns an exit code. */
+int ctl_snapshot_download(struct ctl *ctl, struct ctl_download *d, struct errmsg *em);
+
 /* Runs the subcommand of the same name in etcd-utl, in place of this process (run_utl.c). The
  * command must be raw. Returns, with an exit code, only if etcd-utl cannot be started. */
 int ctl_run_utl(void *arg, struct cli_call *call, struct errmsg *em);

@@ -1,6 +1,5 @@
 /* `snapshot status` and `snapshot restore`, which were etcdctl's until 3.6: both run etcd-utl. */
 #include <errno.h>
-#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -26,17 +25,19 @@ static size_t client_flag_words(const char *word)
     return 0;
 }
 
+const char *ctl_utl_path(char path[CTL_UTL_PATH_BYTES])
+{
+    ssize_t len = readlink("/proc/self/exe", path, CTL_UTL_PATH_BYTES - sizeof UTL);
+    char *slash = len > 0 ? memrchr(path, '/', (size_t)len) : NULL;
+    if (slash == NULL) return UTL;
+    memcpy(slash + 1, UTL, sizeof UTL);
+    return access(path, X_OK) == 0 ? path : UTL;
+}
+
 int ctl_exec_utl(const char **words)
 {
-    char *const *argv = (char *const *)(void *)words;
-    char path[PATH_MAX + sizeof UTL];
-    ssize_t len = readlink("/proc/self/exe", path, PATH_MAX);
-    char *slash = len > 0 ? memrchr(path, '/', (size_t)len) : NULL;
-    if (slash != NULL) {
-        memcpy(slash + 1, UTL, sizeof UTL);
-        (void)execv(path, argv);
-    }
-    (void)execvp(UTL, argv);
+    char path[CTL_UTL_PATH_BYTES];
+    (void)execvp(ctl_utl_path(path), (char *const *)(void *)words);
     return err_from_errno(errno);
 }
 

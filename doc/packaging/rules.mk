@@ -18,6 +18,8 @@ deb: deps-build
 	+@$(SUBMAKE) -j$(JOBS) install DESTDIR=$(DEB)/staged PREFIX=/usr SERVICE_USER=etcd
 	@mv $(DEB)/staged/usr/$(UNIT_FOLDER)/etcd.service $(DEB)/debian/etcd-c-server.etcd.service
 	@sed -i '/^EnvironmentFile/i Environment=ETCD_NAME=%H' $(DEB)/debian/*.service
+	@$(foreach u,$(filter-out etcd.service,$(SYSTEMD_UNITS)),\
+	    mv $(DEB)/staged/usr/$(UNIT_FOLDER)/$(u) $(DEB)/debian/etcd-c-tools.$(u) &&) true
 	@sed -i 's|@VERSION@|$(DEB_VERSION)|; s|@COMMIT@|$(COMMIT)|; s|@MAINTAINER@|$(MAINTAINER)|' \
 	    -- $(DEB)/debian/{changelog,control}
 	@sed -i "s|@DATE@|$$(date -uR -d @$$SOURCE_DATE_EPOCH)|" $(DEB)/debian/changelog

@@ -84,7 +84,9 @@ def security(site, page):
 def backup(site, page):
     on_one_server(site, page.section("Undoing a `del --prefix`"))
     start(site)
-    paste(site, page.block("Backup and restore") + "etcd-ctl put greeting later")
+    paste(site, page.block("Backup and restore") + page.block("Backup and restore", 1))
+    paste(site, "mkdir offsite\n" + page.block("Encrypting and uploading")
+          + page.block("Encrypting and uploading", 1) + "etcd-ctl put greeting later")
     before = voters(site)
     paste(site, page.block("Restoring a cluster") * 2)  # as after an attempt that failed
     expect_greeting(site, A, B, C)

@@ -1,4 +1,4 @@
-"""The unit under a real systemd, with the commands and units of doc/backup.md."""
+"""The units under a real systemd, with the commands of doc/backup.md."""
 import re
 
 from commands import make, read
@@ -48,13 +48,11 @@ def restore(folder, prepare):
     run(machine, re.search(r"```sh\n(sudo etcd-utl snapshot restore .*?)```", MANUAL, re.S)[1])
     expect(run(machine, "etcdctl get key"), "key\nsaved\n")
 
-    units = re.findall(r"```ini\n# (/etc/systemd/\S+)\n(.*?)```", MANUAL, re.S)
-    expect(len(units), 3, "backup units in the manual")
-    for path, text in units:
-        machine.write(path, text)
+    expect(machine.run("systemctl is-enabled etcd-backup.timer etcd-archive.service", code=None),
+           "disabled\ndisabled\n")
     run(machine, "systemctl enable --now etcd-archive.service etcd-backup.timer\n"
                  "systemctl start etcd-backup.service; etcdctl put key archived")
-    replay = ("rm -rf out; etcdutl snapshot restore $(ls /var/backups/etcd/*.db | tail -n 1) "
+    replay = ("rm -rf out; etcdutl snapshot restore /var/backups/etcd "
               "--data-dir out --replay /var/backups/etcd/wal; etcdutl get out key")
     until(lambda: machine.run(replay, code=None) == "key\narchived\n", "the archived write")
 

@@ -1,0 +1,238 @@
+/* Getting a snapshot that can be trusted: the choice of a member, and the comparison with another.
+ *
+ * The snapshot comes from one of the given endpoints. Any member may confirm it. */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "backup.h"
+#include "base/err.h"
+#include "survey.h"
+
+/* The outcome of one member's turn. */
+enum attempt { SAVED, MEMBER_FAILED, HOPELESS };
+
+struct taking {
+    struct backup_run *b;
+    struct survey survey;
+    struct probe *ranked[SURVEY_PROBES_MAX]; /* members that are current, the best first */
+    size_t count;
+};
+
+static const char *label(const struct probe *p)
+{
+    return p->endpoint[0] != '\0' ? p->endpoint : p->name;
+}
+
+/* --- the members ------------------------------------------------------------------------------ */
+
+static bool is_given(const struct probe *p)
+{
+    const struct cli_words *given = &p->ctl->globals.endpoints;
+    for (size_t i = 0; i < given->count; i++) {
+        if (bytes_eq(given->items[i], bytes_str(p->endpoint))) return true;
+    }
+    return false;
+}
+
+static bool is_corrupt(struct probe *p)
+{
+    Etcdserverpb__AlarmResponse *alarms = NULL;
+    struct errmsg ignored = {""};
+    if (p->status->n_errors == 0 ||
+        ctl_alarms(p->ctl, p->client, &p->arena, &alarms, &ignored) != CLI_OK)
+        return false;
+    for (size_t i = 0; i < alarms->n_alarms; i++) {
+        const Etcdserverpb__AlarmMember *a = alarms->alarms[i];
+        if (a->alarm == ETCDSERVERPB__ALARM_TYPE__CORRUPT && a->memberid == p->id) return true;
+    }
+    return false;
+}
+
+/* After a linearizable read, a member has every write that was acknowledged before it. */
+static void examine(void *arg, struct probe *p, size_t index)
+{
+    if (p->status->islearner) errmsg_set(&p->why, "it is a learner");
+    probe_read(p);
+    if (!p->serves || !is_corrupt(p)) return;
+    errmsg_set(&p->why, "it has a CORRUPT alarm");
+    p->serves = false;
+}
+
+/* Fewer problems first, then followers, then those that have applied more. */
+static int by_rank(const void *a, const void *b)
+{
+    const Etcdserverpb__StatusResponse *x = (*(struct probe *const *)a)->status;
+    const Etcdserverpb__StatusResponse *y = (*(struct probe *const *)b)->status;
+    const bool x_leads = x->leader == x->header->member_id;
+    const bool y_leads = y->leader == y->header->member_id;
+    if (x->n_errors != y->n_errors) return x->n_errors < y->n_errors ? -1 : 1;
+    if (x_leads != y_leads) return x_leads ? 1 : -1;
+    return (x->raftappliedindex < y->raftappliedindex) -
+           (x->raftappliedindex > y->raftappliedindex);
+}
+
+static int rank_members(struct taking *t, struct errmsg *em)
+{
+    struct survey *s = &t->survey;
+    int status = survey_init(s, t->b->ctl, em);
+    if (status == CLI_OK) status = survey_refresh(s, em);
+    if (status != CLI_OK) return status;
+    survey_each(s, examine, NULL);
+    for (size_t i = 0; i < s->count; i++) {
+        struct probe *p = s->probes[i];
+        if (p->foreign && is_given(p))
+            return cli_fail(em, CLI_ERROR, "%s: %s; give the endpoints of one cluster", label(p),
+                            p->why.text);
+        if (p->serves) t->ranked[t->count++] = p;
+        if (!p->serves && is_given(p)) backup_warn(t->b, "skipping %s: %s", label(p), p->why.text);
+    }
+    qsort(t->ranked, t->count, sizeof *t->ranked, by_rank);
+    return CLI_OK;
+}
+
+/* --- the comparison --------------------------------------------------------------------------- */
+
+/* Returns the member's hash of the same revisions as in the snapshot, or NULL with the reason. */
+static const Etcdserverpb__HashKVResponse *hash_of(const struct backup_run *b, struct probe *p,
+                                                   int64_t revision, struct errmsg *why)
+{
+    const struct backup_content *c = &b->manifest.content;
+    Etcdserverpb__HashKVRequest request = ETCDSERVERPB__HASH_KVREQUEST__INIT;
+    ProtobufCMessage *answer = NULL;
+    struct ctl patient = {.globals = b->ctl->globals};
+    int rc = 0;
+    if (patient.globals.command_timeout_ns < b->v->stall_timeout_ns)
+        patient.globals.command_timeout_ns = b->v->stall_timeout_ns;
+    request.revision = revision;
+    (void)ctl_try(&patient, p->client, &ctl_rpc_hashkv, &request.base, &p->arena, &answer, why,
+                  &rc);
+    if (rc < 0) return NULL;
+    const Etcdserverpb__HashKVResponse *h = (const void *)answer;
+    /* Before 3.6 the response does not name its revision. */
+    int64_t hashed = h->hash_revision != 0 ? h->hash_revision : revision;
+    if (h->header == NULL || h->header->member_id != p->id) {
+        errmsg_set(why, "another member has responded at its address");
+    } else if (hashed != c->revision || h->compact_revision != c->compact_revision) {
+        errmsg_set(why, "its hash covers other revisions, because of a compaction");
+    } else {
+        return h;
+    }
+    return NULL;
+}
+
+static const Etcdserverpb__HashKVResponse *ask(const struct backup_run *b, struct probe *p,
+                                               struct errmsg *why)
+{
+    const struct backup_content *c = &b->manifest.content;
+    probe_read(p);
+    *why = p->why;
+    if (!p->serves) return NULL;
+    const Etcdserverpb__HashKVResponse *h = hash_of(b, p, c->revision, why);
+    /* The compacted revision itself can only be hashed as the current one. */
+    return h == NULL && c->revision == c->compact_revision ? hash_of(b, p, 0, why) : h;
+}
+
+static int confirm(struct taking *t, const struct probe *source, struct errmsg *em)
+{
+    struct backup_manifest *m = &t->b->manifest;
+    struct errmsg why = {"no other member is healthy"};
+    for (size_t i = 0; i < t->count; i++) {
+        struct probe *p = t->ranked[i];
+        if (p->id == source->id) continue;
+        const Etcdserverpb__HashKVResponse *h = ask(t->b, p, &why);
+        errmsg_prefix(&why, "%s", label(p));
+        if (h == NULL) continue;
+        if (h->hash != m->content.hash)
+            return cli_fail(em, CLI_ERROR,
+                            "the members have different data at revision %" PRId64 ": the hash is "
+                            "%" PRId64 " at %s and %" PRIu32 " at %s; no backup was saved, so run "
+                            "`snapshot save` for each member, and then `doctor`",
+                            m->content.revision, m->content.hash, label(source), h->hash, label(p));
+        m->confirmed = true;
+        m->confirmed_by = p->id;
+        return CLI_OK;
+    }
+    if (t->survey.count > 1) backup_warn(t->b, "the backup is unconfirmed: %s", why.text);
+    return CLI_OK;
+}
+
+/* --- the snapshot ----------------------------------------------------------------------------- */
+
+/* In a mixed cluster only some members know the history. */
+static uint64_t history_of(const struct taking *t, const struct probe *source)
+{
+    uint64_t id = 0; /*HIST*/
+    for (size_t i = 0; i < t->count && id == 0; i++)
+        id = 0; /*HIST2*/
+    return id;
+}
+
+static void describe(struct taking *t, const struct probe *p)
+{
+    struct backup_manifest *m = &t->b->manifest;
+    const char *version = p->status->version;
+    m->cluster_id = t->survey.cluster_id;
+    m->history_id = history_of(t, p);
+    m->member_id = p->id;
+    (void)snprintf(m->server_version, sizeof m->server_version, "%s", version);
+    backup_moment_now(&m->taken);
+}
+
+static enum attempt save_from(struct taking *t, struct probe *p, int fd, struct errmsg *em)
+{
+    struct backup_run *b = t->b;
+    struct ctl_download d = {.client = p->client,
+                             .fd = fd,
+                             .path = b->temp_dir,
+                             .stall_ns = (uint64_t)b->v->stall_timeout_ns};
+    if (ftruncate(fd, 0) < 0 || lseek(fd, 0, SEEK_SET) < 0) {
+        errmsg_set(em, "%s: %s", b->temp_dir, err_text(err_from_errno(errno)));
+        return HOPELESS;
+    }
+    describe(t, p);
+    if (ctl_snapshot_download(b->ctl, &d, em) != CLI_OK)
+        return d.write_failed ? HOPELESS : MEMBER_FAILED;
+    b->manifest.snapshot_bytes = (int64_t)d.bytes;
+    if (backup_exec_inspect(b, fd, em) != CLI_OK) {
+        errmsg_prefix(em, "cannot verify the snapshot");
+        return MEMBER_FAILED;
+    }
+    if (b->manifest.content.revision >= p->status->header->revision) return SAVED;
+    errmsg_set(em, "the snapshot has revision %" PRId64 ", but the member was at %" PRId64,
+               b->manifest.content.revision, p->status->header->revision);
+    return MEMBER_FAILED;
+}
+
+static int save_from_best(struct taking *t, int fd, struct errmsg *em)
+{
+    bool tried = false;
+    for (size_t i = 0; i < t->count; i++) {
+        struct probe *p = t->ranked[i];
+        struct errmsg why = {""};
+        if (!is_given(p)) continue;
+        enum attempt outcome = save_from(t, p, fd, &why);
+        if (outcome == SAVED) return confirm(t, p, em);
+        if (outcome == HOPELESS) return cli_fail(em, CLI_ERROR, "%s", why.text);
+        backup_warn(t->b, "skipping %s: %s", label(p), why.text);
+        errmsg_set(em, "no endpoint gave a valid snapshot; the last was %s: %s", label(p),
+                   why.text);
+        tried = true;
+    }
+    if (tried) return CLI_ERROR;
+    return cli_fail(em, CLI_BAD_CONNECTION,
+                    "no endpoint is healthy and current; run `doctor`, or `snapshot save` to save "
+                    "a member as it is");
+}
+
+int backup_take(struct backup_run *b, int fd, struct errmsg *em)
+{
+    struct taking t = {.b = b};
+    int status = rank_members(&t, em);
+    if (status == CLI_OK) status = save_from_best(&t, fd, em);
+    survey_deinit(&t.survey);
+    if (status == CLI_OK) ctl_forget_error(b->ctl, em);
+    return status;
+}

@@ -1,0 +1,124 @@
+"""What --keep, --keep-for and --archive delete, and what they must not."""
+import json
+import os
+import shutil
+from pathlib import Path
+
+from harness import expect, expect_in, until
+from kit import add_cases, backup, leftovers, manifests, restored, sequences
+from tools import Background, Wal, member, message, put, refused, run, segments
+
+
+def only_own_old_backups_are_deleted(folder):
+    server, other, backups = member(folder), member(folder, "other"), f"{folder}/backups"
+    backup(other, backups)
+    foreign = ["backup.db", "etcd-20200101T000000Z-000001.db.zst", "notes.json", "x.db.part"]
+    for name in foreign:
+        Path(f"{backups}/{name}").write_text("foreign")
+    for _ in range(3):
+        done = backup(server, backups, "--keep=2")
+    expect_in("Deleted ", done.stdout)
+    expect(sequences(backups), [1, 3, 4])
+    backup(server, backups, "--keep=1", "--keep-for=1h")
+    expect(sequences(backups), [1, 3, 4, 5])
+    backup(server, backups, "--keep-for=1ns")
+    expect((sequences(backups), leftovers(backups)), ([1, 6], foreign))
+
+
+def a_shrunk_cluster_fails_until_that_is_accepted(folder):
+    server, backups = member(folder), f"{folder}/backups"
+    for key in "abcd":
+        put(server, key)
+    backup(server, backups)
+    server.ctl("del", "a", "c", "--range")
+    for _ in range(2):
+        expect_in("may have been wiped", backup(server, backups, "--keep=1", status=9).stderr)
+    expect([m["suspect"] for m in manifests(backups)], [False, True, True])
+    keys, log = restored(folder, backups)
+    expect((len(keys), log.count("warning: skipping")), (4, 2))
+    backup(server, backups, "--keep=1", "--accept-shrink")
+    backup(server, backups, "--keep=1")
+    expect(sequences(backups), [5])
+
+    server.stop()
+    shutil.rmtree(server.data)
+    server.start()
+    for key in "abcd":
+        put(server, key)
+    expect_in("at revision 5", backup(server, backups, "--keep=1", status=9).stderr)
+    expect(sequences(backups), [5, 6])
+
+
+class ClusterWal(Wal):
+    """A WAL of the cluster of a manifest."""
+
+    def __init__(self, folder, manifest, cluster_id=None):
+        self.cluster_id = cluster_id or int(manifest["cluster_id"], 16)
+        super().__init__(folder, int(manifest["member_id"], 16))
+
+    def record(self, kind, data):
+        metadata = message((1, self.member_id), (2, self.cluster_id))
+        return super().record(kind, metadata if kind == 1 else data)
+
+
+def archived(folder, name, manifest, term=None, cluster_id=None):
+    """Returns an archive with a segment for each entry up to ten after the manifest's."""
+    wal = ClusterWal(f"{folder}/{name}.source", manifest, cluster_id)
+    term = term or manifest["term"]
+    for index in range(1, manifest["index"] + 10):
+        wal.put(index, term, "key").commit(index, term).rotate(index + 1)
+    run("etcd-wal", "archive", wal.folder, f"{folder}/{name}")
+    return f"{folder}/{name}"
+
+
+def first_index(archive):
+    return int(segments(archive)[0][-20:-4], 16)
+
+
+def the_archive_keeps_what_the_kept_backups_need(folder):
+    server, backups = member(folder), f"{folder}/backups"
+    put(server, "key")
+    first = json.loads(backup(server, backups, "-w", "json").stdout)
+    archive = archived(folder, "archive", first)
+    put(server, "key")
+    backup(server, backups, "--keep=1", "--archive", archive, "--then=false", status=1)
+    expect(first_index(archive), 0)
+    backup(server, backups, "--archive", archive)
+    expect(first_index(archive), first["index"])
+    backup(server, backups, "--keep=1", "--archive", archive)
+    expect(first_index(archive), manifests(backups)[0]["index"])
+    expect(min(os.listdir(f"{archive}/times")), os.path.basename(segments(archive)[0]) + ".times")
+    run("etcd-wal", "archive", f"{archive}.source", archive)
+
+    for kept, status, text in (
+            (f"{archive}.source", 1, "no subdirectory times"),
+            (archived(folder, "cluster", first, cluster_id=7), 1, "it is of cluster 7"),
+            (archived(folder, "history", first, term=99), 0, "continues none")):
+        expect_in(text, backup(server, backups, "--archive", kept, status=status).stderr)
+        expect(first_index(kept), 0)
+    Path(f"{backups}/etcd-20200101T000000Z-000001.json").write_text("{")
+    expect_in("repair or delete it", backup(server, backups, "--archive", archive).stderr)
+    expect_in("is not a JSON object", refused(3, "", "etcd-snap", "verify", backups).stdout)
+
+
+def a_live_archive_is_pruned_and_still_restores(folder):
+    server, backups, archive = member(folder), f"{folder}/backups", f"{folder}/archive"
+    archiver = Background("etcd-wal", "archive", "--follow", server.data, archive)
+    for round_number in range(3):
+        for number in range(70):
+            put(server, f"key{number}", str(round_number) * 1_000_000)
+        until(lambda: len(segments(archive)) > 1, "the archiver has the next segment")
+        backup(server, backups, "--keep=2", "--archive", archive)
+    put(server, "last")
+    expect(archiver.stop(), (0, ""))
+    expect(first_index(archive) > 0, True, "segments were deleted")
+    for manifest in manifests(backups):
+        keys, _ = restored(folder, f"{backups}/{manifest['file']}", "--replay", archive)
+        expect((len(keys), keys["key0"][0]), (71, "2"))
+
+
+def add(tap):
+    add_cases(tap, "pruning",
+              [only_own_old_backups_are_deleted, a_shrunk_cluster_fails_until_that_is_accepted,
+               the_archive_keeps_what_the_kept_backups_need],
+              [a_live_archive_is_pruned_and_still_restores])
