@@ -9,7 +9,7 @@
 #include "offline/db_rows.h"
 
 /* A record for the order by keys: hash of the key, number of the row, and what continues from row to row. */
-enum { HASH_BYTES = 16, RECORD_BYTES = HASH_BYTES + 8 + 8 + 8 + 8 + 1, ROW_FAULTS_MAX = 100 };
+enum { HASH_BYTES = 16, RECORD_BYTES = HASH_BYTES + 8 + 8 + 8 + 8 + 8 + 1, ROW_FAULTS_MAX = 100 };
 
 struct db_check {
     struct offline__check *c;
@@ -36,19 +36,6 @@ static void bad_row(struct db_check *d, int64_t main, const char *why)
 
 /* --- rows one by one ------------------------------------------------------------------------------------------ */
 
-static void check_lease_of(struct db_check *d, const struct offline__rev *rev, int64_t lease)
-{
-    uint8_t id[8];
-    struct bytes v;
-    endian_store_be64(id, (uint64_t)lease);
-    const struct backend *b = offline_db_face(d->db);
-    if (b->get(d->read, TABLE_LEASE, bytes_of(id, sizeof id), &v) != E_NOTFOUND) return;
-    offline__check_say(d->c, OFFLINE_WARNING, "db",
-                       "table key: revision %" PRId64 " refers to lease %016" PRIx64
-                       ", which does not exist",
-                       rev->main, (uint64_t)lease);
-}
-
 /* Keeps what comes with a row for the second half. */
 static int keep(struct db_check *d, const struct offline__rev *rev, const struct pb_kv *kv)
 {
@@ -61,6 +48,7 @@ static int keep(struct db_check *d, const struct offline__rev *rev, const struct
     endian_store_be64(record + HASH_BYTES + 8, (uint64_t)rev->main);
     endian_store_be64(record + HASH_BYTES + 16, (uint64_t)kv->create_revision);
     endian_store_be64(record + HASH_BYTES + 24, (uint64_t)kv->version);
+    endian_store_be64(record + HASH_BYTES + 32, (uint64_t)kv->lease);
     record[RECORD_BYTES - 1] = rev->tomb;
     return offline_sort_put(d->rows, bytes_of(record, sizeof record), d->em);
 }
@@ -81,7 +69,6 @@ static int check_key_row(struct db_check *d, struct bytes key, struct bytes valu
     if (!rev.tomb && (kv.create_revision > rev.main || kv.create_revision < 1 || kv.version < 1)) {
         bad_row(d, rev.main, "invalid create revision or version");
     }
-    if (kv.lease != 0) check_lease_of(d, &rev, kv.lease);
     return keep(d, &rev, &kv);
 }
 
@@ -117,7 +104,7 @@ static int page_fault(void *arg, const char *what)
 /* --- rows of one key behind each other -------------------------------------------------------------------------- */
 
 struct history {
-    int64_t main, create, version;
+    int64_t main, create, version, lease;
     bool tomb;
 };
 
@@ -126,6 +113,7 @@ static struct history history_of(struct bytes r)
     return (struct history){.main = (int64_t)endian_load_be64(r.data + HASH_BYTES + 8),
                             .create = (int64_t)endian_load_be64(r.data + HASH_BYTES + 16),
                             .version = (int64_t)endian_load_be64(r.data + HASH_BYTES + 24),
+                            .lease = (int64_t)endian_load_be64(r.data + HASH_BYTES + 32),
                             .tomb = r.data[RECORD_BYTES - 1] != 0};
 }
 
@@ -142,6 +130,21 @@ static const char *does_not_follow(const struct history *before, const struct hi
                : "its version does not follow the key's previous version";
 }
 
+/* Older revisions of a key, and those of a deleted one, may name a lease that was revoked. */
+static void check_lease_of(struct db_check *d, const struct history *newest)
+{
+    uint8_t id[8];
+    struct bytes v;
+    if (newest->tomb || newest->lease == 0) return;
+    endian_store_be64(id, (uint64_t)newest->lease);
+    const struct backend *b = offline_db_face(d->db);
+    if (b->get(d->read, TABLE_LEASE, bytes_of(id, sizeof id), &v) != E_NOTFOUND) return;
+    offline__check_say(d->c, OFFLINE_WARNING, "db",
+                       "table key: revision %" PRId64 " refers to lease %016" PRIx64
+                       ", which does not exist",
+                       newest->main, (uint64_t)newest->lease);
+}
+
 static int check_histories(struct db_check *d)
 {
     uint8_t hash[HASH_BYTES] = {0};
@@ -156,10 +159,12 @@ static int check_histories(struct db_check *d)
         bool same = any && memcmp(hash, r.data, HASH_BYTES) == 0;
         const char *why = same ? does_not_follow(&before, &now) : NULL;
         if (why != NULL) bad_row(d, now.main, why);
+        if (!same) check_lease_of(d, &before);
         memcpy(hash, r.data, HASH_BYTES);
         before = now;
         any = true;
     }
+    if (rc == E_NOTFOUND) check_lease_of(d, &before);
     return rc == E_NOTFOUND ? 0 : rc;
 }
 
