@@ -225,8 +225,8 @@ static int load_table(struct auth *a, const struct backend *be, struct backend_r
          rc = be->next(cursor, &key, &value)) {
         rc = load_row(a, t, key, value);
         if (rc == E_CORRUPT) {
-            errmsg_set(em, "row \"%.*s\" of table %s is corrupt; restore the member from a backup",
-                       (int)key.len, (const char *)key.data, table_name(t));
+            errmsg_set(em, "row \"%.*s\" of table %s is corrupt", (int)key.len,
+                       (const char *)key.data, table_name(t));
         }
         if (rc < 0) break;
     }

@@ -126,6 +126,9 @@ struct convert_peek {
 };
 int convert_peek(const struct convert_opts *o, const char *path, struct convert_peek *out,
                  struct errmsg *em);
+/* Counts the members that a store of either kind lists, and the voters among them. Errors: as convert_peek(). */
+int convert_count_members(const struct convert_opts *o, const char *path, size_t *count,
+                          size_t *voters, struct errmsg *em);
 
 /* Brings storageVersion of the store (of either kind) to `target`, 3.5 to 3.7, step by step, as upstream's migrate does. Going down it
  * reads the log for entries that the target does not know.

@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "bbolt/bbolt.h"
 #include "convert/convert_int.h"
+#include "membership/membership.h"
 #include "wal/wal_fs.h"
 
 static int open_bbolt(const struct convert_opts *o, struct convert_source *s, struct errmsg *em)
@@ -106,6 +107,26 @@ int convert_peek(const struct convert_opts *o, const char *path, struct convert_
     if (rc < 0) return wal_fs_fail(em, rc, "read", path);
     *out = p;
     return 0;
+}
+
+int convert_count_members(const struct convert_opts *o, const char *path, size_t *count,
+                          size_t *voters, struct errmsg *em)
+{
+    struct convert_source s;
+    struct backend_read *r = NULL;
+    struct membership *members = NULL;
+    int rc = convert__source_open(o, path, &s, em);
+    if (rc < 0) return rc;
+    rc = s.face.read_begin(s.face.arg, &r, em);
+    if (rc == 0) rc = membership_load(o->alloc, &s.face, r, &members, em);
+    if (rc == 0) {
+        *count = membership_count(members);
+        *voters = membership_voter_count(members);
+    }
+    membership_unref(members);
+    if (r != NULL) s.face.read_end(r);
+    convert__source_close(&s);
+    return rc;
 }
 
 /* --- walking ------------------------------------------------------------------------------------------ */

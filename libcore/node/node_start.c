@@ -98,8 +98,7 @@ static int check_term(const struct node_disk_state *disk, struct errmsg *em)
     if (term == disk->consistent_term) return 0;
     errmsg_set(em,
                "the store has applied index %" PRIu64 " of term %" PRIu64
-               " but the write-ahead log has term %" PRIu64
-               " there; restore the member from a backup, or remove it and add it again",
+               " but the write-ahead log has term %" PRIu64 " there",
                k, disk->consistent_term, term);
     return E_CORRUPT;
 }
@@ -113,9 +112,7 @@ int node_restore(const struct node_disk_state *disk, struct raft_restored *out, 
     if (k > last) {
         errmsg_set(em,
                    "the write-ahead log ends at index %" PRIu64
-                   " but the store has applied index %" PRIu64
-                   ": the end of the WAL is missing, restore the member from a backup or remove it "
-                   "and add it again",
+                   " but the store has applied index %" PRIu64 ": the end of the WAL is missing",
                    last, k);
         return E_CORRUPT;
     }

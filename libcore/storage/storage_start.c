@@ -58,9 +58,7 @@ int storage_check_reach(const char *path, raft_index consistent_index, raft_inde
     if (last < consistent_index) {
         errmsg_set(em,
                    "the write-ahead log ends at index %" PRIu64
-                   " but the store has applied index %" PRIu64
-                   ": the end of the WAL is missing; restore the member from a backup, or remove "
-                   "it and add it again",
+                   " but the store has applied index %" PRIu64 ": the end of the WAL is missing",
                    last, consistent_index);
         return E_CORRUPT;
     }
@@ -68,7 +66,7 @@ int storage_check_reach(const char *path, raft_index consistent_index, raft_inde
     errmsg_set(em,
                "failed to find database snapshot file (snap: snapshot file doesn't exist): %s is "
                "at index %" PRIu64 " but the WAL starts at the snapshot at index %" PRIu64
-               "; restore the member from a backup, or remove it and add it again",
+               "; replace this member, or, if it is the only voter, restore a backup",
                path, consistent_index, snapshot);
     return E_NOENT;
 }
@@ -185,10 +183,28 @@ static int bootstrap(const struct storage_raft_opts *o, struct node_raft **out, 
     return rc;
 }
 
+static void log_removal(const struct log *log, const struct membership *members,
+                        const struct raft_entry *removal)
+{
+    struct pb_conf_change cc;
+    struct errmsg name = {""};
+    struct errmsg url = {""};
+    if (pb_conf_change_decode(rcbuf_bytes(removal->data), &cc) < 0) return;
+    const struct member *m = membership_find(members, cc.node_id);
+    if (m != NULL) errmsg_set(&name, "%.*s", (int)m->name.len, m->name.data);
+    if (m != NULL && m->peer_url_count > 0)
+        errmsg_set(&url, "%.*s", (int)m->peer_urls[0].len, m->peer_urls[0].data);
+    LOG(log, LOG_WARN, "--force-new-cluster removes a member from the cluster",
+        LOGF_HEX("removed-member-id", cc.node_id), LOGF_STR("name", name.text),
+        LOGF_STR("peer-url", url.text),
+        LOGF_STR("advice", "if that is a mistake, remove the setting, stop that member, move its "
+                           "data directory away, and add it again"));
+}
+
 /* Removes the other members. `*entries` is given as by node_force_new_cluster(). */
-static int force_new_cluster(const struct storage_start *st, const struct node_disk_state *disk,
-                             struct raft_restored *restored, struct raft_entry **entries,
-                             struct errmsg *em)
+static int force_new_cluster(const struct storage_start *st, const struct membership *members,
+                             const struct node_disk_state *disk, struct raft_restored *restored,
+                             struct raft_entry **entries, struct errmsg *em)
 {
     const struct wal_opts *o = st->storage.opts;
     int removed = node_force_new_cluster(o->alloc, st->member_id, disk, restored, entries, em);
@@ -197,6 +213,8 @@ static int force_new_cluster(const struct storage_start *st, const struct node_d
         LOGF_HEX("local-member-id", st->member_id), LOGF_INT("removed-members", removed),
         LOGF_UINT("commit-index", restored->hard_state.commit));
     size_t kept = restored->entry_count - (size_t)removed;
+    for (size_t i = kept; i < restored->entry_count; i++)
+        log_removal(o->log, members, &(*entries)[i]);
     int rc = wal_save(st->wal, &restored->hard_state, *entries + kept, (size_t)removed, em);
     return rc < 0 ? rc : wal_sync(st->wal, em);
 }
@@ -222,7 +240,8 @@ int storage_new_raft(const struct storage_start *st, const struct storage_state 
     node.refused_index =
         storage_history_refusal(&st->history, state->members, state->consistent_index);
     node.sizes = &st->history.sizes;
-    if (opts->force_new_cluster) rc = force_new_cluster(st, &disk, &restored, &forced, em);
+    if (opts->force_new_cluster)
+        rc = force_new_cluster(st, state->members, &disk, &restored, &forced, em);
     if (rc == 0) rc = node_raft_new(&node, &restored, NULL, 0, out, em);
     if (forced != NULL) raft_entries_free(st->storage.opts->alloc, forced, restored.entry_count);
     return rc;

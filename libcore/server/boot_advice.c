@@ -1,0 +1,130 @@
+/* What a start tells the operator: the next step after damage, and the risks of
+ * --force-new-cluster. */
+#include <inttypes.h>
+
+#include "base/err.h"
+#include "base/err_kind.h"
+#include "convert/convert.h"
+#include "server/boot.h"
+
+enum { BACKUP_BLOCK_BYTES = 512, BACKUP_CHECKSUM_BYTES = 32 };
+
+#define REPLACE                                                                                    \
+    "replace this member with `etcd-ctl member remove` and `member add`, or start it with "        \
+    "--auto-rejoin"
+
+static bool is_damage(int rc)
+{
+    static const int KINDS[] = {E_CORRUPT,      E_EOF,          E_WAL_CRC,    E_WAL_FILE_NOT_FOUND,
+                                E_WAL_SEQUENCE, E_WAL_METADATA, E_NOT_REGULAR};
+    for (size_t i = 0; i < sizeof KINDS / sizeof *KINDS; i++) {
+        if (KINDS[i] == err_kind(rc)) return true;
+    }
+    return false;
+}
+
+static bool is_compressed(const struct server *s)
+{
+    static const uint8_t ZSTD_MAGIC[] = {0x28, 0xb5, 0x2f, 0xfd};
+    const struct disk *d = s->disk;
+    struct disk_file *file = NULL;
+    uint8_t head[sizeof ZSTD_MAGIC] = {0};
+    size_t got = 0;
+    if (d->open(d->arg, s->dir.db, DISK_READ, 0, &file) < 0) return false;
+    (void)d->read(d->arg, file, 0, head, sizeof head, &got);
+    d->close(d->arg, file);
+    return memcmp(head, ZSTD_MAGIC, sizeof head) == 0;
+}
+
+/* A backup is a bbolt file that ends with a checksum, which a restore removes. */
+static bool store_is_a_backup(const struct server *s)
+{
+    enum convert_kind kind = CONVERT_OTHER;
+    struct disk_stat st;
+    if (convert_kind(s->disk, s->dir.db, &kind, NULL) < 0) return false;
+    if (kind != CONVERT_BBOLT) return kind == CONVERT_OTHER && is_compressed(s);
+    return s->disk->stat(s->disk->arg, s->dir.db, &st) == 0 &&
+           st.size_bytes % BACKUP_BLOCK_BYTES == BACKUP_CHECKSUM_BYTES;
+}
+
+/* One member that is restored alone has the IDs of its cluster, but not its data. */
+static const char *after_damage(const struct server *s, const struct start *st)
+{
+    const struct convert_opts o = {.disk = s->disk, .alloc = s->alloc};
+    const struct membership *members = st->store.state.members;
+    struct errmsg ignored = {""};
+    size_t voters = members != NULL ? membership_voter_count(members) : 0;
+    size_t count = members != NULL ? membership_count(members) : 0;
+    if (members == NULL) (void)convert_count_members(&o, s->dir.db, &count, &voters, &ignored);
+    if (voters > 1) return REPLACE;
+    if (count == 1) return "restore the member from a backup";
+    return REPLACE ", but if it is the only voter, restore a backup";
+}
+
+void server__boot_advise(const struct server *s, const struct start *st, int rc, struct errmsg *em)
+{
+    const int kind = err_kind(rc);
+    const bool unusable = is_damage(rc) || kind == E_NOENT || kind == E_EXIST ||
+                          kind == E_UNSUPPORTED;
+    if (unusable && store_is_a_backup(s)) {
+        errmsg_set(em,
+                   "%s is a backup, and a member cannot start from a copy of one; move it out of "
+                   "the data directory, and run `etcd-utl snapshot restore FILE --data-dir NEW` "
+                   "for every member",
+                   s->dir.db);
+    } else if (is_damage(rc)) {
+        errmsg_advise(em, rc, after_damage(s, st));
+    }
+}
+
+/* --- --force-new-cluster ---------------------------------------------------------------------- */
+
+static void join_urls(const struct bytes *urls, size_t count, struct errmsg *out)
+{
+    out->text[0] = '\0';
+    for (size_t i = 0; i < count; i++)
+        errmsg_set(out, "%s%s%.*s", out->text, i > 0 ? "," : "", (int)urls[i].len, urls[i].data);
+}
+
+static bool has_url(const struct member *m, const char *url)
+{
+    for (size_t i = 0; i < m->peer_url_count; i++) {
+        if (bytes_eq(m->peer_urls[i], bytes_str(url))) return true;
+    }
+    return false;
+}
+
+static void warn_of_old_urls(const struct server *s, const struct member *self)
+{
+    const struct config *c = s->config;
+    const size_t count = c->initial_advertise_peer_urls.count;
+    struct errmsg kept;
+    struct errmsg given = {""};
+    struct errmsg advice;
+    bool same = count == self->peer_url_count;
+    for (size_t i = 0; i < count; i++) {
+        const char *url = c->initial_advertise_peer_urls.items[i];
+        same = same && has_url(self, url);
+        errmsg_set(&given, "%s%s%s", given.text, i > 0 ? "," : "", url);
+    }
+    if (same) return;
+    if (c->origin[CONFIG_initial_advertise_peer_urls] == CONFIG_FROM_DEFAULT)
+        errmsg_set(&given, "URL");
+    join_urls(self->peer_urls, self->peer_url_count, &kept);
+    errmsg_set(&advice,
+               "if the member has moved, no other can join until you run: etcd-ctl member update "
+               "%" PRIx64 " --peer-urls=%s",
+               self->id, given.text);
+    LOG(s->log, LOG_WARN, "--force-new-cluster keeps this member's old peer URLs",
+        LOGF_STR("peer-urls", kept.text), LOGF_STR("advice", advice.text));
+}
+
+void server__boot_warn_of_force(const struct server *s, const struct start *st)
+{
+    if (!s->config->force_new_cluster) return;
+    LOG(s->log, LOG_WARN,
+        "--force-new-cluster is set, so every start removes all other members from the cluster",
+        LOGF_STR("advice", "remove the setting now, before you add members"));
+    const struct member *self = membership_find(st->store.state.members, s->member_id);
+    if (self != NULL) warn_of_old_urls(s, self);
+}

@@ -1,0 +1,102 @@
+"""What a start and `etcd-utl check` tell the operator."""
+
+import glob
+import json
+import os
+import shutil
+
+from cluster import QUICK_ELECTIONS, Cluster
+from harness import Member, expect, expect_in, until
+from sample import db, flip, tool, utl
+
+LAX = "--strict-reconfig-check=false"
+
+
+def advice_of(member):
+    return json.loads(member.fails()[1].splitlines()[-1])["advice"]
+
+
+def damage_wal(member):
+    for key in ("in-the-middle", "a", "b"):
+        member.ctl("put", key, "x" * 1000)
+    member.stop()
+    flip(sorted(glob.glob(f"{member.data}/member/wal/*.wal"))[-1], b"in-the-middle")
+
+
+def a_damaged_wal_is_restored_only_without_other_voters(folder):
+    member = Cluster(folder, *QUICK_ELECTIONS, size=2).start()[0]
+    member.insist("put", "a", "1")
+    member.insist("put", "in-the-middle", "1")
+    member.insist("put", "a", "x" * 1000)
+    member.stop()
+    flip(glob.glob(f"{member.data}/member/wal/*.wal")[0], b"in-the-middle")
+    advice = advice_of(member)
+    expect(("replace" in advice, "--auto-rejoin" in advice, "backup" in advice), (True, True, False))
+    os.unlink(db(member))
+    expect_in("if it is the only voter, restore a backup", advice_of(member))
+
+    alone = Member(folder).start()
+    damage_wal(alone)
+    expect(advice_of(alone), "restore the member from a backup")
+
+
+def a_copied_backup_must_be_restored(folder):
+    other = Member(folder).start()
+    for n in range(10):
+        other.ctl("put", "a", str(n))
+    other.ctl("snapshot", "save", f"{folder}/backup.db")
+    other.stop()
+    shutil.rmtree(other.data)
+    m = Member(folder).start()
+    m.stop()
+    for _ in ("beside a WAL", "without one"):
+        shutil.copy(f"{folder}/backup.db", db(m))
+        expect_in("etcd-utl snapshot restore", advice_of(m))
+        expect(os.path.getsize(db(m)), os.path.getsize(f"{folder}/backup.db"))
+        shutil.rmtree(f"{m.data}/member/wal", ignore_errors=True)
+
+
+def force_new_cluster_warns_at_each_start(folder):
+    cluster = Cluster(folder, LAX, *QUICK_ELECTIONS, size=1).start()
+    first = cluster[0]
+    first.stop()
+    first.flags += ("--force-new-cluster",)
+    expect_in("--force-new-cluster is set", first.start().log())
+    second = cluster.add().start()
+    first.insist("put", "a", "1")
+    until(lambda: second.name in first.insist("member", "list"), "the new member's name")
+    first.stop()
+    lines = [json.loads(line) for line in first.start().log().splitlines() if "--force" in line]
+    removed = [(t["removed-member-id"], t["name"]) for t in lines if "removed-member-id" in t]
+    expect(removed, [(second.hex_id, second.name)])
+    expect_in("--force-new-cluster is set", first.log())
+    expect("old peer URLs" in first.log(), False)
+
+
+def check_accepts_a_revoked_lease(folder):
+    m = Member(folder, "--store-format=1").start()  # no checksum notices the change below
+    for key in ("deleted", "rewritten", "kept"):
+        lease = m.ctl("lease", "grant", "100000").split()[1]
+        m.ctl("put", f"--lease={lease}", key, "1")
+        if key == "rewritten":
+            m.ctl("put", key, "2")
+        if key != "kept":
+            m.ctl("lease", "revoke", lease)
+    m.stop()
+    done = utl("check", m.data)
+    expect("refers to lease" in done.stdout + done.stderr, False, done.stdout)
+    number = int(lease, 16)
+    varint = bytes(number >> shift & 127 | 128 for shift in range(0, 28, 7))
+    flip(db(m), varint)
+    done = tool("etcd-utl", "check", m.data)
+    expect((done.stdout + done.stderr).count("refers to lease"), 1, done.stdout)
+
+
+def register(tap):
+    for case in (
+        a_damaged_wal_is_restored_only_without_other_voters,
+        a_copied_backup_must_be_restored,
+        force_new_cluster_warns_at_each_start,
+        check_accepts_a_revoked_lease,
+    ):
+        tap.case(f"advice: {case.__name__.replace('_', ' ')}", case)
