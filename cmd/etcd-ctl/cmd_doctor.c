@@ -5,7 +5,11 @@
 #include "doctor.h"
 #include "os/heap.h"
 
-enum { FINDINGS_MAX = 16 * SURVEY_PROBES_MAX, EXIT_WARNINGS = 1, EXIT_BROKEN = 2 };
+enum {
+    FINDINGS_MAX = (32 + SURVEY_PROBES_MAX) * SURVEY_PROBES_MAX,
+    EXIT_WARNINGS = 1,
+    EXIT_BROKEN = 2
+};
 
 static const struct {
     const char *name;
@@ -31,6 +35,8 @@ static const struct {
     {"quota", "the-quota-is-full"},
     {"reclaimable", "the-store-is-mostly-free-pages"},
     {"sync-latency", "requests-are-slow-or-the-leader-keeps-changing"},
+    {"peer-urls", "nothing-listens-at-a-peer-url"},
+    {"peer-latency", "requests-are-slow-or-the-leader-keeps-changing"},
     {"certificates", "a-certificate-expires"},
 };
 
@@ -71,10 +77,25 @@ static void put_json(struct json_writer *w, const struct doctor_finding *f)
     json_end_object(w);
 }
 
-/* Prints the report and returns its exit code. */
-static int report(const struct cli_printer *printer, const struct doctor_finding *findings,
-                  size_t count)
+static void print_skipped(struct cli_out *out, const struct doctor *d)
 {
+    for (size_t i = 0; i < d->skipped_count; i++)
+        cli_printf(out, "%s%s", i == 0 ? "\nnot checked, or only in part: " : ", ", d->skipped[i]);
+}
+
+static void put_skipped(struct json_writer *w, const struct doctor *d)
+{
+    json_begin_array(w, "skipped");
+    for (size_t i = 0; i < d->skipped_count; i++)
+        json_put_str(w, NULL, d->skipped[i]);
+    json_end_array(w);
+}
+
+/* Prints the report and returns its exit code. */
+static int report(const struct cli_printer *printer, const struct doctor *d)
+{
+    const struct doctor_finding *findings = (const void *)d->findings.data;
+    const size_t count = d->findings.len / sizeof *findings;
     enum doctor_severity worst = DOCTOR_OK;
     struct json_writer w = cli_json_writer(printer->out);
     if (printer->format == CLI_JSON) {
@@ -92,9 +113,11 @@ static int report(const struct cli_printer *printer, const struct doctor_finding
     }
     if (printer->format == CLI_JSON) {
         json_end_array(&w);
+        put_skipped(&w, d);
         json_put_str(&w, "status", SEVERITIES[worst].verdict);
         cli_json_end(printer->out, &w);
     } else if (printer->format == CLI_SIMPLE) {
+        print_skipped(printer->out, d);
         cli_printf(printer->out, "\nstatus: %s\n", SEVERITIES[worst].verdict);
     } else {
         cli_json_done(printer->out, &w);
@@ -107,7 +130,8 @@ static int check_settings(struct ctl *ctl, struct cli_call *call, struct errmsg 
     const struct doctor_limits *l = call->values;
     if (call->args.count > 0)
         return cli_fail(em, CLI_BAD_ARGS, "doctor takes no arguments; use --endpoints");
-    if (l->lag_entries < 0 || l->reclaimable_bytes < 0 || l->sync_ns < 0 || l->certificate_ns < 0)
+    if (l->lag_entries < 0 || l->reclaimable_bytes < 0 || l->sync_ns < 0 || l->peer_ns < 0 ||
+        l->certificate_ns < 0)
         return cli_fail(em, CLI_BAD_ARGS, "the limits of doctor must not be negative");
     int status = ctl_settings(ctl, call, em);
     enum cli_format format = ctl->printer.format;
@@ -124,12 +148,12 @@ static int ctl_doctor(void *arg, struct cli_call *call, struct errmsg *em)
     buf_init(&d.findings, &os_heap, FINDINGS_MAX * sizeof(struct doctor_finding));
     int status = check_settings(ctl, call, em);
     if (status == CLI_OK) status = survey_init(&d.survey, ctl, em);
+    d.survey.diagnoses_logins = true;
     if (status == CLI_OK) status = survey_refresh(&d.survey, em);
     if (status == CLI_OK) doctor_examine(&d);
     if (d.rc < 0) status = cli_fail(em, CLI_ERROR, "%s", err_text(d.rc));
     if (status == CLI_OK) {
-        status = report(&ctl->printer, (const void *)d.findings.data,
-                        d.findings.len / sizeof(struct doctor_finding));
+        status = report(&ctl->printer, &d);
     } else if (status == EXIT_WARNINGS) {
         status = EXIT_BROKEN; /* without a report, 1 would promise too much */
     }
@@ -148,6 +172,9 @@ static const struct cli_flag DOCTOR_ROWS[] = {
      "warn if more of a store, and at least half of it, is free", NULL},
     {"max-sync-latency", CLI_DURATION, 0, AT(sync_ns), "10ms",
      "warn if the 99th percentile of WAL syncs is longer", NULL},
+    {"max-peer-latency", CLI_DURATION, 0, AT(peer_ns), "100ms",
+     "warn if a round trip between two members is longer", NULL},
+    {"strict", CLI_BOOL, 0, AT(strict), "false", "warn if a check is skipped", NULL},
     {"min-cert-validity", CLI_DURATION, 0, AT(certificate_ns), "720h",
      "warn if a certificate expires sooner", NULL}};
 
@@ -155,9 +182,9 @@ const struct cli_command ctl_doctor_command = {
     .name = "doctor",
     .brief = "Check a cluster and suggest the next steps",
     .details = "Check all members of a cluster: reachability, leader, versions, raft lag, hashes, "
-               "alarms, bad disks, quota, reclaimable space, WAL sync latency and certificates. "
-               "Each problem "
-               "comes with its next step, and its entry in the manual, which is installed in "
+               "alarms, each member's condition, quota, reclaimable space, WAL sync latency, peer "
+               "URLs and latency, and certificates. Each problem comes with its next step, and its "
+               "entry in the manual, which is installed in "
                "share/doc/etcd-c. Nothing is written, but hashing reads each store once.\n\n"
                "The exit code is 0 if the cluster is healthy, 1 with warnings, and 2 if it is "
                "broken or unreachable. The formats are simple, json and jsonl.\n\n"

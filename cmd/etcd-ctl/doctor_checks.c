@@ -1,13 +1,14 @@
-/* The checks of doctor. Each adds its findings, or one line that states what it found in order. */
+/* Runs the checks of doctor, and has those that need no file of their own (doctor_exam.h). */
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <time.h>
 
+#include "base/assert.h"
 #include "base/err.h"
 #include "base/text.h"
-#include "doctor.h"
+#include "doctor_exam.h"
 #include "node/node_condition.h"
 #include "os/clock.h"
 #include "tls/tls.h"
@@ -15,27 +16,24 @@
 enum {
     QUOTA_WARNING_PERCENT = 80,
     RECLAIMABLE_WARNING_PERCENT = 50,
-    SYNCS_MIN = 100, /* with fewer, the 99th percentile is a single sync */
+    FULL_DISK_BYTES = 4 << 20, /* room for one more large request */
+    SYNCS_MIN = 100,           /* with fewer, the 99th percentile is a single sync */
     NS_PER_S = 1000 * 1000 * 1000
 };
 
-/* One run of the checks. The arrays are indexed as the survey's probes. */
-struct exam {
-    struct doctor *d;
-    struct survey *s;
-    const char *check;                   /* the name of the one that runs */
-    size_t first_finding;                /* its offset in the findings */
-    uint64_t committed;                  /* the highest commit index when the exam began */
-    uint64_t applied[SURVEY_PROBES_MAX]; /* read after that, so that new writes are not lag */
-    int64_t hash_revision;
-    const Etcdserverpb__HashKVResponse *hashes[SURVEY_PROBES_MAX];
-};
-
-__attribute__((format(printf, 5, 6))) static void find(struct exam *x,
-                                                       enum doctor_severity severity,
-                                                       const struct probe *p, const char *next_step,
-                                                       const char *format, ...)
+static void note_skipped(struct exam *x)
 {
+    struct doctor *d = x->d;
+    if (d->skipped_count > 0 && d->skipped[d->skipped_count - 1] == x->check) return;
+    ASSERT(d->skipped_count < DOCTOR_CHECKS_MAX);
+    d->skipped[d->skipped_count++] = x->check;
+}
+
+void exam_find(struct exam *x, enum doctor_severity severity, const struct probe *p,
+               const char *next_step, const char *format, ...)
+{
+    if (severity == DOCTOR_SKIPPED) note_skipped(x);
+    if (severity == DOCTOR_SKIPPED && x->d->limits->strict) severity = DOCTOR_WARNING;
     struct doctor_finding f = {x->check, severity, p, next_step, {""}};
     va_list args;
     va_start(args, format);
@@ -44,13 +42,12 @@ __attribute__((format(printf, 5, 6))) static void find(struct exam *x,
     if (x->d->rc == 0) x->d->rc = buf_put(&x->d->findings, &f, sizeof f);
 }
 
-static bool found_nothing(const struct exam *x)
+bool exam_found_nothing(const struct exam *x)
 {
     return x->d->findings.len == x->first_finding;
 }
 
-/* Returns the next probe from `*i` on that has a status, or NULL. */
-static const struct probe *next_up(const struct exam *x, size_t *i)
+const struct probe *exam_next_up(const struct exam *x, size_t *i)
 {
     while (*i < x->s->count) {
         const struct probe *p = x->s->probes[(*i)++];
@@ -75,36 +72,48 @@ static double percent(int64_t part, int64_t whole)
     return whole > 0 ? 100 * (double)part / (double)whole : 0;
 }
 
+#define WITHOUT_QUORUM                                                                             \
+    "start or reconnect a majority of the members; if they are lost for good, start the survivor " \
+    "with the highest raft index once with --force-new-cluster; restore a backup only if none is " \
+    "left"
+#define WITH_CREDENTIALS "run doctor with --user and the password of a user with the root role"
+
 /* --- reachability, leader, versions, lag ------------------------------------------------------ */
 
-static bool is_denied(const struct probe *p)
+static bool is_denial(int rc)
 {
-    return p->rc == E_PERMISSION_DENIED || p->rc == E_USER_EMPTY || p->rc == E_AUTH_FAILED ||
-           p->rc == E_INVALID_AUTH_TOKEN;
+    return rc == E_PERMISSION_DENIED || rc == E_USER_EMPTY || rc == E_AUTH_FAILED ||
+           rc == E_INVALID_AUTH_TOKEN;
 }
 
 static void report_down(struct exam *x, const struct probe *p)
 {
     enum doctor_severity severity = survey_newest(x->s) == NULL ? DOCTOR_BROKEN : DOCTOR_WARNING;
     if (p->foreign) {
-        find(x, DOCTOR_BROKEN, p,
-             "correct --endpoints; if it should be a member, empty its data directory and add it "
-             "with `member add`",
-             "%s", p->why.text);
+        exam_find(
+            x, DOCTOR_BROKEN, p,
+            "correct --endpoints; if it should be a member, empty its data directory and add it "
+            "with `member add`",
+            "%s", p->why.text);
     } else if (p->endpoint[0] == '\0') {
-        find(x, severity, p,
-             "start it with --initial-cluster-state=existing, or undo the addition with `member "
-             "remove`",
-             "was added but has never started");
+        exam_find(
+            x, severity, p,
+            "start it with --initial-cluster-state=existing, or undo the addition with `member "
+            "remove`",
+            "was added but has never started");
     } else if (p->rc == E_NOT_SUPPORTED_FOR_LEARNER) {
-        find(x, DOCTOR_OK, p, NULL, "is a learner that accepts no logins, and was skipped");
-    } else if (is_denied(p)) {
-        find(x, severity, p, "run doctor with --user and the password of a user with the root role",
-             "refuses the request: %s", p->why.text);
+        exam_find(x, DOCTOR_SKIPPED, p, "check it when it has been promoted",
+                  "is a learner that accepts no logins, and was skipped");
+    } else if (is_denial(p->rc)) {
+        exam_find(x, severity, p, WITH_CREDENTIALS, "is running, but refuses the request: %s",
+                  p->why.text);
+    } else if (p->login_stalls) {
+        exam_find(x, severity, p, WITHOUT_QUORUM,
+                  "is running, but cannot complete a login, which needs a leader: %s", p->why.text);
     } else {
-        find(x, severity, p,
-             "check that it runs, its log, the network, and the TLS flags of this command",
-             "does not respond: %s", p->why.text);
+        exam_find(x, severity, p,
+                  "check that it runs, its log, the network, and the TLS flags of this command",
+                  "does not respond: %s", p->why.text);
     }
 }
 
@@ -114,14 +123,14 @@ static void check_reachability(struct exam *x)
         if (x->s->probes[i]->status == NULL) report_down(x, x->s->probes[i]);
     }
     if (!x->s->has_members && survey_newest(x->s) != NULL) {
-        find(x, DOCTOR_WARNING, NULL, "give the endpoint of a voting member",
-             "the member list cannot be read, so only the given endpoints were checked");
+        exam_find(x, DOCTOR_WARNING, NULL, "give the endpoint of a voting member",
+                  "the member list cannot be read, so only the given endpoints were checked");
     }
-    if (found_nothing(x))
-        find(x, DOCTOR_OK, NULL, NULL, "%zu of %zu members respond", x->s->count, x->s->count);
+    if (exam_found_nothing(x))
+        exam_find(x, DOCTOR_OK, NULL, NULL, "%zu of %zu members respond", x->s->count, x->s->count);
 }
 
-static const char *name_of(const struct exam *x, uint64_t id)
+const char *exam_name_of(const struct exam *x, uint64_t id)
 {
     for (size_t i = 0; i < x->s->count; i++) {
         if (id != 0 && x->s->probes[i]->id == id) return x->s->probes[i]->name;
@@ -129,140 +138,134 @@ static const char *name_of(const struct exam *x, uint64_t id)
     return "an unknown member";
 }
 
+static void report_no_read(struct exam *x)
+{
+    const struct probe *p = NULL;
+    size_t closed = 0;
+    for (size_t i = 0; (p = exam_next_up(x, &i)) != NULL;) {
+        closed += probe_is_closed(p);
+        if (!is_denial(p->read_rc) || p->status->leader == 0) continue;
+        exam_find(x, DOCTOR_WARNING, NULL, WITH_CREDENTIALS,
+                  "%s is reported to lead, but a read needs credentials: %s",
+                  exam_name_of(x, p->status->leader), p->why.text);
+        return;
+    }
+    exam_find(x, DOCTOR_BROKEN, NULL,
+              closed > 0 ? "follow the findings of the check `condition` first" : WITHOUT_QUORUM,
+              "there is no working leader: no member can serve a linearizable read");
+}
+
 static void check_leader(struct exam *x)
 {
     const struct probe *p = NULL;
     uint64_t leader = 0;
     bool has_quorum = false;
-    for (size_t i = 0; (p = next_up(x, &i)) != NULL;) {
+    for (size_t i = 0; (p = exam_next_up(x, &i)) != NULL;) {
         if (p->serves || (p->status->islearner && !x->s->has_members && p->status->leader != 0)) {
             has_quorum = true;
             leader = p->status->leader;
         }
     }
     if (!has_quorum) {
-        find(x, DOCTOR_BROKEN, NULL,
-             "start or reconnect a majority of the members; if they are lost, restore from a "
-             "snapshot",
-             "there is no working leader: no member can serve a linearizable read");
+        report_no_read(x);
         return;
     }
-    for (size_t i = 0; (p = next_up(x, &i)) != NULL;) {
+    for (size_t i = 0; (p = exam_next_up(x, &i)) != NULL;) {
+        if (probe_is_closed(p)) continue; /* its condition says why */
         if (p->status->leader == 0) {
-            find(x, DOCTOR_WARNING, p,
-                 "check its peer URLs, its peer certificates and the network to the other members",
-                 "has no leader");
+            exam_find(
+                x, DOCTOR_WARNING, p,
+                "check its peer URLs, its peer certificates and the network to the other members",
+                "has no leader");
         } else if (!p->serves && !p->status->islearner) {
-            find(x, DOCTOR_WARNING, p, "check its disk, its load and the network to the leader",
-                 "cannot serve a linearizable read: %s", p->why.text);
+            exam_find(x, DOCTOR_WARNING, p,
+                      "check its disk, its load and the network to the leader",
+                      "cannot serve a linearizable read: %s", p->why.text);
         }
     }
-    if (found_nothing(x)) find(x, DOCTOR_OK, NULL, NULL, "%s leads", name_of(x, leader));
+    if (exam_found_nothing(x))
+        exam_find(x, DOCTOR_OK, NULL, NULL, "%s leads", exam_name_of(x, leader));
 }
 
 static void check_versions(struct exam *x)
 {
     size_t i = 0;
-    const struct probe *first = next_up(x, &i);
-    for (const struct probe *p = NULL; (p = next_up(x, &i)) != NULL;) {
+    const struct probe *first = exam_next_up(x, &i);
+    for (const struct probe *p = NULL; (p = exam_next_up(x, &i)) != NULL;) {
         if (strcmp(p->status->version, first->status->version) == 0) continue;
-        find(x, DOCTOR_WARNING, p, "finish the upgrade or downgrade, one member at a time",
-             "runs %s, but %s runs %s", p->status->version, first->name, first->status->version);
+        exam_find(x, DOCTOR_WARNING, p, "finish the upgrade or downgrade, one member at a time",
+                  "runs %s, but %s runs %s", p->status->version, first->name,
+                  first->status->version);
     }
-    if (found_nothing(x)) find(x, DOCTOR_OK, NULL, NULL, "all run %s", first->status->version);
+    if (exam_found_nothing(x))
+        exam_find(x, DOCTOR_OK, NULL, NULL, "all run %s", first->status->version);
 }
 
 static void check_lag(struct exam *x)
 {
     const struct probe *p = NULL;
     uint64_t worst = 0;
-    for (size_t i = 0; (p = next_up(x, &i)) != NULL;) {
+    for (size_t i = 0; (p = exam_next_up(x, &i)) != NULL;) {
         uint64_t lag = x->committed > x->applied[i - 1] ? x->committed - x->applied[i - 1] : 0;
+        if (probe_is_closed(p)) continue;
         if (lag > worst) worst = lag;
         if (lag <= (uint64_t)x->d->limits->lag_entries) continue;
-        find(x, DOCTOR_WARNING, p,
-             "run doctor again; if the lag does not shrink, check its disk and the network to the "
-             "leader",
-             "is %" PRIu64 " entries behind", lag);
+        exam_find(
+            x, DOCTOR_WARNING, p,
+            "run doctor again; if the lag does not shrink, check its disk and the network to the "
+            "leader",
+            "is %" PRIu64 " entries behind", lag);
     }
-    if (found_nothing(x))
-        find(x, DOCTOR_OK, NULL, NULL, "at most %" PRIu64 " entries behind", worst);
+    if (exam_found_nothing(x))
+        exam_find(x, DOCTOR_OK, NULL, NULL, "at most %" PRIu64 " entries behind", worst);
 }
 
-/* --- hashes and alarms ------------------------------------------------------------------------ */
+/* --- alarms ----------------------------------------------------------------------------------- */
 
-static void fetch_hash(void *arg, struct probe *p, size_t index)
+static int64_t quota_of(const struct probe *p)
 {
-    struct exam *x = arg;
-    Etcdserverpb__HashKVRequest request = ETCDSERVERPB__HASH_KVREQUEST__INIT;
-    ProtobufCMessage *answer = NULL;
-    request.revision = x->hash_revision;
-    if (p->serves && ctl_call(p->ctl, p->client, &ctl_rpc_hashkv, &request.base, &p->arena, &answer,
-                              &p->why, NULL) == CLI_OK)
-        x->hashes[index] = (const void *)answer;
+    if (p->status->dbsizequota != 0) return p->status->dbsizequota;
+    return (int64_t)metrics_sum(&p->metrics, "etcd_server_quota_backend_bytes", "");
 }
 
-/* Counts the hashes that cover the same revisions as that of probe `index`, and the equal ones. */
-static void count_hashes(const struct exam *x, size_t index, size_t *comparable, size_t *equal)
+/* A member that raises NOSPACE for its disk does not step aside. */
+static bool has_full_disk(const struct probe *p)
 {
-    const Etcdserverpb__HashKVResponse *own = x->hashes[index];
-    for (size_t i = 0; i < x->s->count; i++) {
-        if (x->hashes[i] == NULL || x->hashes[i]->compact_revision != own->compact_revision)
-            continue;
-        ++*comparable;
-        *equal += x->hashes[i]->hash == own->hash;
-    }
+    struct metrics_sample room;
+    size_t at = 0;
+    return probe_has_reason(p, NODE_DISK_FULL) ||
+           (metrics_next(&p->metrics, "etcd_server_disk_room_bytes", &at, &room) &&
+            room.value < FULL_DISK_BYTES);
 }
 
-static void judge_hash(struct exam *x, size_t index)
+static void report_nospace(struct exam *x, uint64_t id)
 {
-    const struct probe *p = x->s->probes[index];
-    size_t comparable = 0;
-    size_t equal = 0;
-    if (x->hashes[index] == NULL) {
-        find(x, DOCTOR_SKIPPED, p,
-             "run doctor again, as a user with the root role; a large store needs a longer "
-             "--command-timeout",
-             "gave no hash: %s", p->why.text);
-        return;
-    }
-    count_hashes(x, index, &comparable, &equal);
-    if (comparable == 1) {
-        find(x, DOCTOR_SKIPPED, p, "run doctor again when no compaction is running",
-             "no other member's hash covers the same revisions");
-    } else if (2 * equal <= comparable) {
-        find(x, DOCTOR_BROKEN, p,
-             "save a snapshot of each member; replace the one that differs from the majority, or "
-             "restore a backup",
-             "has different data from %zu of the %zu other members at revision %" PRId64,
-             comparable - equal, comparable - 1, x->hash_revision);
-    }
-}
-
-static void check_hashes(struct exam *x)
-{
+    const char *name = exam_name_of(x, id);
     const struct probe *p = NULL;
-    size_t count = 0;
-    for (size_t i = 0; (p = next_up(x, &i)) != NULL;) {
-        int64_t revision = p->status->header->revision;
-        if (p->serves && (count++ == 0 || revision < x->hash_revision)) x->hash_revision = revision;
+    for (size_t i = 0; (p = exam_next_up(x, &i)) != NULL && p->id != id;) {}
+    const double used = p == NULL ? 0 : percent(p->status->dbsize, quota_of(p));
+    if (p == NULL) {
+        exam_find(x, DOCTOR_BROKEN, NULL,
+                  "check that member's disk and quota; then run `alarm disarm`",
+                  "NOSPACE on %s: puts are refused", name);
+    } else if (has_full_disk(p)) {
+        exam_find(x, DOCTOR_BROKEN, NULL,
+                  "free space on its disk, or enlarge it; then run `alarm disarm`",
+                  "NOSPACE on %s: puts are refused, because its disk is full", name);
+    } else if (used >= QUOTA_WARNING_PERCENT) {
+        exam_find(x, DOCTOR_BROKEN, NULL,
+                  "free space with `compaction` and `defrag`, or raise --quota-backend-bytes; then "
+                  "run `alarm disarm`",
+                  "NOSPACE on %s: puts are refused, because its store has filled the quota of %s",
+                  name, size_of(quota_of(p)).text);
+    } else {
+        exam_find(
+            x, DOCTOR_BROKEN, NULL,
+            "free space on its disk if that is short; then run `alarm disarm`",
+            "NOSPACE on %s: puts are refused, although its store is at only %.0f%% of its quota; "
+            "its disk has been full, or the store has shrunk since",
+            name, used);
     }
-    if (x->s->count == 1) {
-        find(x, DOCTOR_OK, NULL, NULL, "a single member has nothing to compare with");
-        return;
-    }
-    if (count < 2) {
-        find(x, DOCTOR_SKIPPED, NULL, "run doctor again when two voting members serve reads",
-             "there are not two hashes to compare");
-        return;
-    }
-    survey_each(x->s, fetch_hash, x);
-    for (size_t i = 0; (p = next_up(x, &i)) != NULL;) {
-        if (p->serves) judge_hash(x, i - 1);
-    }
-    if (found_nothing(x))
-        find(x, DOCTOR_OK, NULL, NULL, "%zu members agree at revision %" PRId64, count,
-             x->hash_revision);
 }
 
 /* A status lists the alarms as "memberID:N alarm:NAME", even without a quorum. */
@@ -272,20 +275,17 @@ static void check_alarms(struct exam *x)
     for (size_t i = 0; i < status->n_errors; i++) {
         const char *text = status->errors[i];
         const char *id = strstr(text, "memberID:");
-        const char *name =
-            name_of(x, id == NULL ? 0 : strtoull(id + strlen("memberID:"), NULL, 10));
+        const uint64_t member = id == NULL ? 0 : strtoull(id + strlen("memberID:"), NULL, 10);
         if (strstr(text, "NOSPACE") != NULL) {
-            find(x, DOCTOR_BROKEN, NULL,
-                 "free space with `compaction` and `defrag`, or raise --quota-backend-bytes; then "
-                 "run `alarm disarm`",
-                 "NOSPACE on %s: puts are refused", name);
+            report_nospace(x, member);
         } else if (strstr(text, "CORRUPT") != NULL) {
-            find(x, DOCTOR_BROKEN, NULL,
-                 "replace that member, or restore a backup; then run `alarm disarm`",
-                 "CORRUPT on %s: writes are refused", name);
+            exam_find(x, DOCTOR_BROKEN, NULL,
+                      "replace that member, or restore all members from one backup; then run "
+                      "`alarm disarm`",
+                      "CORRUPT on %s: writes are refused", exam_name_of(x, member));
         }
     }
-    if (found_nothing(x)) find(x, DOCTOR_OK, NULL, NULL, "none is active");
+    if (exam_found_nothing(x)) exam_find(x, DOCTOR_OK, NULL, NULL, "none is active");
 }
 
 /* --- disk ------------------------------------------------------------------------------------- */
@@ -295,103 +295,114 @@ static void judge_reason(struct exam *x, const struct probe *p, const char *name
     for (enum node_reason r = 0; r < NODE_REASONS; r++) {
         const struct node_reason_row *row = node_reason_row(r);
         if (strcmp(row->name, name) != 0) continue;
-        find(x, row->check != NULL ? DOCTOR_BROKEN : DOCTOR_WARNING, p, row->advice,
-             "has stepped aside: %s", row->text);
+        exam_find(x, row->check != NULL ? DOCTOR_BROKEN : DOCTOR_WARNING, p, row->advice,
+                  "has stepped aside: %s", row->text);
         return;
     }
-    find(x, DOCTOR_WARNING, p, "read that member's log", "has stepped aside: %s", name);
+    exam_find(x, DOCTOR_WARNING, p, "read that member's log", "has stepped aside: %s", name);
+}
+
+/* Releases that do not repair their store have only the counter. */
+static bool has_damage(const struct probe *p)
+{
+    struct metrics_sample gauge;
+    size_t at = 0;
+    if (metrics_next(&p->metrics, "etcd_mvcc_db_damaged", &at, &gauge)) return gauge.value > 0;
+    return metrics_sum(&p->metrics, "etcd_mvcc_db_damaged_reads_total", "") > 0;
 }
 
 static void check_condition(struct exam *x)
 {
     const size_t prefix_len = strlen(NODE_REASON_PREFIX);
     const struct probe *p = NULL;
-    for (size_t i = 0; (p = next_up(x, &i)) != NULL;) {
+    for (size_t i = 0; (p = exam_next_up(x, &i)) != NULL;) {
         for (size_t k = 0; k < p->status->n_errors; k++) {
             const char *text = p->status->errors[k];
             if (strncmp(text, NODE_REASON_PREFIX, prefix_len) == 0)
                 judge_reason(x, p, text + prefix_len);
         }
-        if (metrics_sum(&p->metrics, "etcd_mvcc_db_damaged_reads_total", "") > 0) {
-            find(x, DOCTOR_BROKEN, p,
-                 "replace this member; if it is the only one, restore a backup",
-                 "its store is damaged; its log names the rows");
+        if (has_damage(p) && !probe_has_reason(p, NODE_STORE_DAMAGED)) {
+            exam_find(x, DOCTOR_BROKEN, p,
+                      "replace this member; if it is the only one, restore a backup",
+                      "its store is damaged; its log names the rows");
         }
     }
-    if (found_nothing(x)) find(x, DOCTOR_OK, NULL, NULL, "no member has stepped aside");
+    if (exam_found_nothing(x)) exam_find(x, DOCTOR_OK, NULL, NULL, "no member has stepped aside");
 }
 
 static void check_quota(struct exam *x)
 {
     const struct probe *p = NULL;
     double fullest = 0;
-    for (size_t i = 0; (p = next_up(x, &i)) != NULL;) {
-        int64_t quota = p->status->dbsizequota;
-        if (quota == 0)
-            quota = (int64_t)metrics_sum(&p->metrics, "etcd_server_quota_backend_bytes", "");
+    for (size_t i = 0; (p = exam_next_up(x, &i)) != NULL;) {
+        int64_t quota = quota_of(p);
         double used = percent(p->status->dbsize, quota);
         if (used > fullest) fullest = used;
         if (quota > 0 && p->status->dbsizeuncompressed > quota) {
-            find(x, DOCTOR_WARNING, p,
-                 "raise --quota-backend-bytes before you go back to upstream or to store format 1",
-                 "its store takes %s uncompressed, more than the quota of %s",
-                 size_of(p->status->dbsizeuncompressed).text, size_of(quota).text);
+            exam_find(
+                x, DOCTOR_WARNING, p,
+                "raise --quota-backend-bytes before you go back to upstream or to store format 1",
+                "its store takes %s uncompressed, more than the quota of %s",
+                size_of(p->status->dbsizeuncompressed).text, size_of(quota).text);
         }
         if (used < QUOTA_WARNING_PERCENT) continue;
-        find(x, DOCTOR_WARNING, p,
-             "run `compaction` and `defrag`, delete keys, or raise --quota-backend-bytes",
-             "its store of %s is %.0f%% of the quota of %s", size_of(p->status->dbsize).text, used,
-             size_of(quota).text);
+        exam_find(x, DOCTOR_WARNING, p,
+                  "run `compaction` and `defrag`, delete keys, or raise --quota-backend-bytes",
+                  "its store of %s is %.0f%% of the quota of %s", size_of(p->status->dbsize).text,
+                  used, size_of(quota).text);
     }
-    if (found_nothing(x))
-        find(x, DOCTOR_OK, NULL, NULL, "the fullest store is at %.0f%% of its quota", fullest);
+    if (exam_found_nothing(x))
+        exam_find(x, DOCTOR_OK, NULL, NULL, "the fullest store is at %.0f%% of its quota", fullest);
 }
 
 static void check_reclaimable(struct exam *x)
 {
     const struct probe *p = NULL;
     int64_t most = 0;
-    for (size_t i = 0; (p = next_up(x, &i)) != NULL;) {
+    for (size_t i = 0; (p = exam_next_up(x, &i)) != NULL;) {
         int64_t unused = p->status->dbsize - p->status->dbsizeinuse;
         if (unused > most) most = unused;
         if (unused <= x->d->limits->reclaimable_bytes ||
             percent(unused, p->status->dbsize) < RECLAIMABLE_WARNING_PERCENT)
             continue;
-        find(x, DOCTOR_WARNING, p,
-             "run `defrag --cluster --min-free-percent 50` with a long --command-timeout",
-             "%s of its store of %s are free pages", size_of(unused).text,
-             size_of(p->status->dbsize).text);
+        exam_find(x, DOCTOR_WARNING, p,
+                  "run `defrag --cluster --min-free-percent 50` with a long --command-timeout",
+                  "%s of its store of %s are free pages", size_of(unused).text,
+                  size_of(p->status->dbsize).text);
     }
-    if (found_nothing(x))
-        find(x, DOCTOR_OK, NULL, NULL, "at most %s of a store are free pages", size_of(most).text);
+    if (exam_found_nothing(x))
+        exam_find(x, DOCTOR_OK, NULL, NULL, "at most %s of a store are free pages",
+                  size_of(most).text);
 }
 
 static void check_sync_latency(struct exam *x)
 {
     const struct probe *p = NULL;
     double slowest_s = -1;
-    for (size_t i = 0; (p = next_up(x, &i)) != NULL;) {
+    for (size_t i = 0; (p = exam_next_up(x, &i)) != NULL;) {
         double syncs = metrics_sum(&p->metrics, "etcd_disk_wal_fsync_duration_seconds_count", "");
         if (p->metrics.text.len == 0) {
-            find(x, DOCTOR_SKIPPED, p,
-                 "read etcd_disk_wal_fsync_duration_seconds at its metrics URL",
-                 "does not serve /metrics at this endpoint");
+            exam_find(x, DOCTOR_SKIPPED, p,
+                      "read etcd_disk_wal_fsync_duration_seconds at its metrics URL",
+                      "does not serve /metrics at this endpoint");
         }
         if (syncs < SYNCS_MIN) continue;
         double p99_s = metrics_at_rank(&p->metrics, "etcd_disk_wal_fsync_duration_seconds_bucket",
                                        0.99 * syncs);
         if (p99_s > slowest_s) slowest_s = p99_s;
         if (p99_s * NS_PER_S <= (double)x->d->limits->sync_ns) continue;
-        find(x, DOCTOR_WARNING, p,
-             "give the WAL a fast disk of its own with --wal-dir, or move other load off this disk",
-             "the 99th percentile of its WAL syncs since it started is %.1f ms", p99_s * 1000);
+        exam_find(
+            x, DOCTOR_WARNING, p,
+            "give the WAL a fast disk of its own with --wal-dir, or move other load off this disk",
+            "the 99th percentile of its WAL syncs since it started is %.1f ms", p99_s * 1000);
     }
-    if (!found_nothing(x)) return;
+    if (!exam_found_nothing(x)) return;
     if (slowest_s < 0) {
-        find(x, DOCTOR_SKIPPED, NULL, "run doctor again after more writes",
-             "no member has synced its WAL %d times yet", SYNCS_MIN);
+        exam_find(x, DOCTOR_SKIPPED, NULL, "run doctor again after more writes",
+                  "no member has synced its WAL %d times yet", SYNCS_MIN);
     } else {
-        find(x, DOCTOR_OK, NULL, NULL, "the 99th percentile is at most %.1f ms", slowest_s * 1000);
+        exam_find(x, DOCTOR_OK, NULL, NULL, "the 99th percentile is at most %.1f ms",
+                  slowest_s * 1000);
     }
 }
 
@@ -459,9 +470,10 @@ static void judge_expiry(struct exam *x, const struct probe *p, const struct exp
     if (gmtime_r(&at, &parts) != NULL) (void)strftime(date, sizeof date, "%F", &parts);
     note_expiry(first, e->at_s, bytes_str(date));
     if (left_s > x->d->limits->certificate_ns / NS_PER_S) return;
-    find(x, left_s < 0 ? DOCTOR_BROKEN : DOCTOR_WARNING, p,
-         "issue a new certificate and replace the file; new connections will use it",
-         "a certificate %s on %s: %s", left_s < 0 ? "expired" : "expires", date, e->which.text);
+    exam_find(x, left_s < 0 ? DOCTOR_BROKEN : DOCTOR_WARNING, p,
+              "issue a new certificate and replace the file; new connections will use it",
+              "a certificate %s on %s: %s", left_s < 0 ? "expired" : "expires", date,
+              e->which.text);
 }
 
 static void check_certificates(struct exam *x)
@@ -470,13 +482,13 @@ static void check_certificates(struct exam *x)
     struct expiry first = {.found = false};
     struct expiry e = own_expiry(x);
     judge_expiry(x, NULL, &e, &first);
-    for (size_t i = 0; (p = next_up(x, &i)) != NULL;) {
+    for (size_t i = 0; (p = exam_next_up(x, &i)) != NULL;) {
         e = member_expiry(p);
         judge_expiry(x, p, &e, &first);
     }
-    if (!found_nothing(x) || survey_newest(x->s) == NULL) return;
-    find(x, DOCTOR_OK, NULL, NULL, "%s%s", first.found ? "the first expires on " : "none was seen",
-         first.which.text);
+    if (!exam_found_nothing(x) || survey_newest(x->s) == NULL) return;
+    exam_find(x, DOCTOR_OK, NULL, NULL, "%s%s",
+              first.found ? "the first expires on " : "none was seen", first.which.text);
 }
 
 /* --- all checks ------------------------------------------------------------------------------- */
@@ -486,7 +498,7 @@ static void sample_member(void *arg, struct probe *p, size_t index)
     struct exam *x = arg;
     probe_update_status(p);
     x->applied[index] = p->status->raftappliedindex;
-    probe_read(p);
+    (void)probe_read(p);
     if (p->serves) probe_update_status(p); /* the read has waited for all earlier writes */
     probe_fetch_metrics(p);
 }
@@ -501,22 +513,29 @@ void doctor_examine(struct doctor *d)
                   {"leader", check_leader, true},
                   {"versions", check_versions, true},
                   {"raft-lag", check_lag, true},
-                  {"hashes", check_hashes, true},
+                  {"hashes", exam_hashes, true},
                   {"alarms", check_alarms, true},
                   {"condition", check_condition, true},
                   {"quota", check_quota, true},
                   {"reclaimable", check_reclaimable, true},
                   {"sync-latency", check_sync_latency, true},
+                  {"peer-urls", exam_peer_urls, true},
+                  {"peer-latency", exam_peer_latency, true},
                   {"certificates", check_certificates, false}};
     struct exam x = {.d = d, .s = &d->survey};
     const struct probe *p = NULL;
-    for (size_t i = 0; (p = next_up(&x, &i)) != NULL;) {
-        if (p->status->raftindex > x.committed) x.committed = p->status->raftindex;
+    for (size_t i = 0; (p = exam_next_up(&x, &i)) != NULL;) {
+        if (!probe_is_closed(p) && p->status->raftindex > x.committed)
+            x.committed = p->status->raftindex;
     }
     survey_each(x.s, sample_member, &x);
     for (size_t i = 0; i < sizeof CHECKS / sizeof *CHECKS; i++) {
         x.check = CHECKS[i].name;
         x.first_finding = d->findings.len;
-        if (!CHECKS[i].needs_member || survey_newest(x.s) != NULL) CHECKS[i].run(&x);
+        if (!CHECKS[i].needs_member || survey_newest(x.s) != NULL) {
+            CHECKS[i].run(&x);
+        } else {
+            note_skipped(&x);
+        }
     }
 }

@@ -37,13 +37,13 @@ void probe_update_status(struct probe *p)
     }
 }
 
-void probe_read(struct probe *p)
+int probe_read(struct probe *p)
 {
     static uint8_t key[] = "health";
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
     ProtobufCMessage *answer = NULL;
     int rc = 0;
-    if (p->status->islearner) return;
+    if (p->status->islearner) return E_NOT_SUPPORTED_FOR_LEARNER;
     request.key = (ProtobufCBinaryData){sizeof key - 1, key};
     request.count_only = true;
     uint64_t start_ns = os_clock.mono_ns(os_clock.arg);
@@ -51,6 +51,27 @@ void probe_read(struct probe *p)
                    &rc);
     p->read_ns = (int64_t)(os_clock.mono_ns(os_clock.arg) - start_ns);
     p->serves = rc == 0 || rc == E_PERMISSION_DENIED;
+    p->read_rc = rc;
+    const Etcdserverpb__RangeResponse *read = (const void *)answer;
+    if (rc == 0) p->read_revision = read->header != NULL ? read->header->revision : 0;
+    return rc;
+}
+
+bool probe_has_reason(const struct probe *p, enum node_reason reason)
+{
+    const size_t prefix_len = strlen(NODE_REASON_PREFIX);
+    for (size_t i = 0; i < p->status->n_errors; i++) {
+        const char *text = p->status->errors[i];
+        if (strncmp(text, NODE_REASON_PREFIX, prefix_len) == 0 &&
+            strcmp(text + prefix_len, node_reason_row(reason)->name) == 0)
+            return true;
+    }
+    return false;
+}
+
+bool probe_is_closed(const struct probe *p)
+{
+    return probe_has_reason(p, NODE_STORE_DAMAGED) || probe_has_reason(p, NODE_DIVERGED);
 }
 
 void probe_fetch_metrics(struct probe *p)
@@ -59,14 +80,36 @@ void probe_fetch_metrics(struct probe *p)
                         (uint64_t)p->ctl->globals.command_timeout_ns);
 }
 
+/* A request without credentials is answered at once, if only with a refusal. */
+static bool is_running(struct probe *p, const struct cli_words *endpoint)
+{
+    Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
+    ProtobufCMessage *answer = NULL;
+    struct ctl anonymous = *p->ctl;
+    struct client *client = NULL;
+    struct errmsg ignored = {""};
+    int rc = E_NOTFOUND;
+    anonymous.user = anonymous.password = NULL;
+    if (ctl_dial(&anonymous, endpoint, &client, &ignored, NULL) != CLI_OK) return false;
+    const int status = ctl_call(&anonymous, client, &ctl_rpc_status, &request.base, &p->arena,
+                                &answer, &ignored, &rc);
+    client_free(client);
+    return status == CLI_OK || rc == E_USER_EMPTY;
+}
+
 static void query(void *arg, struct probe *p, size_t index)
 {
+    const struct survey *s = arg;
     struct bytes endpoint = bytes_str(p->endpoint);
     Etcdserverpb__MemberListResponse *members = NULL;
     struct errmsg ignored = {""};
-    if (p->client == NULL &&
-        ctl_dial(p->ctl, &(struct cli_words){&endpoint, 1}, &p->client, &p->why, &p->rc) != CLI_OK)
+    const struct cli_words words = {&endpoint, 1};
+    if (p->client == NULL && ctl_dial(p->ctl, &words, &p->client, &p->why, &p->rc) != CLI_OK) {
+        const bool waited = p->rc == E_DEADLINE_EXCEEDED || p->rc == E_TIMEOUT ||
+                            p->rc == E_NO_LEADER;
+        p->login_stalls = waited && s->diagnoses_logins && is_running(p, &words);
         return;
+    }
     probe_update_status(p);
     if (p->status != NULL && !p->status->islearner &&
         ctl_members(p->ctl, p->client, true, &p->arena, &members, &ignored) == CLI_OK)
@@ -79,8 +122,8 @@ static void forget_responses(struct probe *p)
     p->status = NULL;
     p->members = NULL;
     p->why.text[0] = '\0';
-    p->rc = 0;
-    p->serves = p->foreign = false;
+    p->rc = p->read_rc = 0;
+    p->serves = p->foreign = p->login_stalls = false;
 }
 
 static void probe_free(struct probe *p)
@@ -184,7 +227,10 @@ static const struct probe *newest(const struct survey *s, bool with_members)
     for (size_t i = 0; i < s->count; i++) {
         const struct probe *p = s->probes[i];
         if (p->status == NULL || (with_members && p->members == NULL)) continue;
-        if (best == NULL || p->status->raftappliedindex > best->status->raftappliedindex) best = p;
+        if (best == NULL || probe_is_closed(p) < probe_is_closed(best) ||
+            (probe_is_closed(p) == probe_is_closed(best) &&
+             p->status->raftappliedindex > best->status->raftappliedindex))
+            best = p;
     }
     return best;
 }
@@ -192,6 +238,12 @@ static const struct probe *newest(const struct survey *s, bool with_members)
 const struct probe *survey_newest(const struct survey *s)
 {
     return newest(s, false);
+}
+
+const Etcdserverpb__MemberListResponse *survey_members(const struct survey *s)
+{
+    const struct probe *source = newest(s, true);
+    return source == NULL ? NULL : source->members;
 }
 
 static const char *without_scheme(const char *url)
@@ -274,12 +326,12 @@ int survey_refresh(struct survey *s, struct errmsg *em)
 {
     for (size_t i = 0; i < s->count; i++)
         forget_responses(s->probes[i]);
-    visit_chosen(s, is_unqueried, query, NULL);
+    visit_chosen(s, is_unqueried, query, s);
     identify(s);
     const struct probe *source = newest(s, true);
     int status = source == NULL ? CLI_OK : follow_members(s, source->members, em);
     if (status != CLI_OK) return status;
-    visit_chosen(s, is_unqueried, query, NULL);
+    visit_chosen(s, is_unqueried, query, s);
     identify(s);
     qsort(s->probes, s->count, sizeof *s->probes, by_name);
     return CLI_OK;

@@ -8,6 +8,7 @@
 
 #include "ctl.h"
 #include "metrics.h"
+#include "node/node_condition.h"
 
 enum { SURVEY_PROBES_MAX = 64, SURVEY_ENDPOINT_BYTES = 320, SURVEY_NAME_BYTES = 64 };
 
@@ -25,17 +26,21 @@ struct probe {
     const Etcdserverpb__StatusResponse *status;      /* with a header; NULL: `why` has the reason */
     const Etcdserverpb__MemberListResponse *members; /* or NULL */
     struct errmsg why;
-    int rc;          /* of the login or the status request */
-    bool serves;     /* the last probe_read() succeeded; otherwise `why` has the reason */
-    int64_t read_ns; /* how long it took */
+    int rc;            /* of the login or the status request */
+    bool login_stalls; /* it has accepted the connection, but the login has timed out */
+    bool serves;       /* the last probe_read() succeeded; otherwise `why` has the reason */
+    int64_t read_ns;   /* how long it took */
+    int read_rc;
+    int64_t read_revision;
     struct metrics metrics;
 };
 
 struct survey {
     const struct ctl *ctl;
-    uint64_t cluster_id;                     /* of the first endpoint that responded; 0: none has */
-    uint32_t count_clients_s;                /* not 0: each status asks for the busiest clients */
-    bool has_members;                        /* a member list has been read */
+    uint64_t cluster_id;      /* of the first endpoint that responded; 0: none has */
+    uint32_t count_clients_s; /* not 0: each status asks for the busiest clients */
+    bool has_members;         /* a member list has been read */
+    bool diagnoses_logins;    /* sets `login_stalls`, which may take another timeout */
     struct probe *probes[SURVEY_PROBES_MAX]; /* sorted by name after a refresh */
     size_t count;
 };
@@ -49,17 +54,25 @@ void survey_deinit(struct survey *s);
  * exit code; members that do not respond are not an error. */
 int survey_refresh(struct survey *s, struct errmsg *em);
 
-/* Returns the probe with a status that has applied the most entries, or NULL. */
+/* Returns the probe with a status that has applied the most entries, or NULL. One that
+ * probe_is_closed() comes last. */
 const struct probe *survey_newest(const struct survey *s);
+/* Returns the newest member list since the last refresh that a probe still holds, or NULL. */
+const Etcdserverpb__MemberListResponse *survey_members(const struct survey *s);
+
+/* For a probe with a status: whether its condition has the reason, and whether it has one that
+ * makes its data worthless. */
+bool probe_has_reason(const struct probe *p, enum node_reason reason);
+bool probe_is_closed(const struct probe *p);
 
 /* Calls `visit` for each probe that has a status, all at once on threads, and waits for them. */
 typedef void (*survey_visit_fn)(void *arg, struct probe *p, size_t index);
 void survey_each(struct survey *s, survey_visit_fn visit, void *arg);
 
 /* For `visit`: get the status again, keeping the old one on a failure; do a linearizable read,
- * which a learner cannot; fetch the metrics. */
+ * which a learner cannot, and return its error; fetch the metrics. */
 void probe_update_status(struct probe *p);
-void probe_read(struct probe *p);
+int probe_read(struct probe *p);
 void probe_fetch_metrics(struct probe *p);
 
 #endif

@@ -15,7 +15,7 @@ static double requests(const struct probe *p, const char *method_label)
 static void measure(void *arg, struct probe *p, size_t index)
 {
     struct top_counters *c = (struct top_counters *)arg + index;
-    if (p->status->leader != 0) probe_read(p);
+    if (p->status->leader != 0) (void)probe_read(p);
     probe_fetch_metrics(p);
     if (p->metrics.text.len == 0) return;
     c->at_ns = os_clock.mono_ns(os_clock.arg);

@@ -55,6 +55,7 @@ struct peer_counts {
     counter snapshots_sending, snapshots_sent, snapshot_send_failures;
     counter snapshots_receiving, snapshots_received, snapshot_receive_failures;
     counter snapshot_sends, snapshot_receives; /* begun */
+    counter round_trip_ns;                     /* smoothed; 0 before the first probe */
     struct histogram round_trip, snapshot_send, snapshot_receive;
 };
 
@@ -79,7 +80,6 @@ struct peer_member {
     struct loop_timer *probe_timer;
     uint64_t probe_began_ns; /* 0: no probe is in flight */
     uint64_t probe_logged_ns;
-    uint64_t round_trip_ns; /* smoothed; 0 before the first probe */
     struct peer_counts counts;
 };
 

@@ -10,7 +10,7 @@ static const struct family {
     const char *name;
     const char *type;
     const char *label; /* NULL: Local and Remote */
-    size_t value_at;   /* a counter, or a histogram if there is a scale */
+    size_t value_at;   /* a counter, or a histogram; in the unit of `scale`, if any */
     size_t shown_at;   /* a counter; the series is left out while it is 0 */
     const struct histogram_scale *scale;
     const char *help;
@@ -23,6 +23,8 @@ static const struct family {
      NULL, "Bytes received from the peer."},
     {PREFIX "peer_received_failures_total", "counter", "From", AT(received_failures),
      AT(received_failures), NULL, "Failures to receive from the peer."},
+    {PREFIX "peer_round_trip_current_seconds", "gauge", "To", AT(round_trip_ns), AT(round_trip_ns),
+     &peer__round_trip_scale, "The newest smoothed round-trip time to the peer. Not in upstream."},
     {PREFIX "peer_round_trip_time_seconds", "histogram", "To", AT(round_trip), AT(round_trip.sum),
      &peer__round_trip_scale, "Smoothed round-trip time of probes to the peer."},
     {PREFIX "peer_sent_bytes_total", "counter", "To", AT(sent_bytes), AT(sent_bytes), NULL,
@@ -59,8 +61,11 @@ static int put_series(struct buf *out, const struct family *f, const struct peer
                                     ? PROM_LABELS(f->label, id.text)
                                     : PROM_LABELS("Local", m->t->id_text, "Remote", id.text);
     const void *value = count_at(m, f->value_at);
-    if (f->scale != NULL) return prom_put_histogram(out, f->name, labels, f->scale, value);
-    return prom_put_count(out, f->name, labels, counter_get(value));
+    if (f->scale == NULL) return prom_put_count(out, f->name, labels, counter_get(value));
+    if (strcmp(f->type, "histogram") == 0)
+        return prom_put_histogram(out, f->name, labels, f->scale, value);
+    return prom_put_value(out, f->name, labels,
+                          (double)counter_get(value) / (double)f->scale->unit);
 }
 
 static int put_family(struct peer_transport *t, const struct family *f, struct buf *out)

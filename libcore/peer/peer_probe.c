@@ -81,8 +81,10 @@ static void on_response(void *arg, const struct peer_response *resp)
     if (m->probe_timer == NULL) return;
     if (resp->rc == 0 && resp->status == 200) {
         /* Smoothed as in RFC 6298, like upstream's, for which the usual alert is made. */
-        m->round_trip_ns = m->round_trip_ns == 0 ? rtt_ns : (7 * m->round_trip_ns + rtt_ns) / 8;
-        histogram_add_own(&m->counts.round_trip, &peer__round_trip_scale, m->round_trip_ns);
+        const uint64_t before_ns = counter_get(&m->counts.round_trip_ns);
+        const uint64_t smoothed_ns = before_ns == 0 ? rtt_ns : (7 * before_ns + rtt_ns) / 8;
+        atomic_store(&m->counts.round_trip_ns, smoothed_ns);
+        histogram_add_own(&m->counts.round_trip, &peer__round_trip_scale, smoothed_ns);
         check_clock(m, resp->body, rtt_ns);
         return;
     }
@@ -90,7 +92,7 @@ static void on_response(void *arg, const struct peer_response *resp)
     if (!may_log(m, now_ns)) return;
     LOG(m->t->opts.log, LOG_WARN, "prober detected unhealthy status",
         LOGF_STR("round-tripper-name", PROBER), LOGF_HEX("remote-peer-id", m->id),
-        LOGF_DURATION("rtt", (int64_t)m->round_trip_ns),
+        LOGF_DURATION("rtt", (int64_t)counter_get(&m->counts.round_trip_ns)),
         LOGF_STR("error", resp->rc < 0 ? resp->error : http1_status_text(resp->status)));
 }
 

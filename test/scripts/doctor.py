@@ -1,8 +1,15 @@
 """Provokes each finding of `etcd-ctl doctor`; in the long form also on upstream's members."""
+import contextlib
 import itertools
 import json
 import os
+import re
+import shutil
 import subprocess
+import threading
+import time
+import types
+import urllib.request
 
 from cluster import QUICK_ELECTIONS, Cluster, upstream
 from harness import BIN, DEADLINE_S, Member, expect, expect_in, until
@@ -11,15 +18,17 @@ from ports import free_port
 from relay import Relay
 
 CHECKS = ["reachability", "leader", "versions", "raft-lag", "hashes", "alarms", "condition",
-          "quota", "reclaimable", "sync-latency", "certificates"]
+          "quota", "reclaimable", "sync-latency", "peer-urls", "peer-latency", "certificates"]
 EXIT_CODES = {"healthy": 0, "warnings": 1, "broken": 2}
 ANY_DISK = "--max-sync-latency=1h"
+ANY_LINK = "--max-peer-latency=1h"
 LAX = "--strict-reconfig-check=false"
 
 
 def doctor(endpoints, *flags, timeout=f"{DEADLINE_S}s"):
     """Returns the findings, after checking what holds for every report."""
     done = subprocess.run(["etcd-ctl", "doctor", "-w", "json", f"--endpoints={endpoints}", ANY_DISK,
+                           ANY_LINK,
                            f"--command-timeout={timeout}", f"--dial-timeout={timeout}", *flags],
                           capture_output=True, text=True, check=False)
     expect(done.stderr, "")
@@ -30,6 +39,8 @@ def doctor(endpoints, *flags, timeout=f"{DEADLINE_S}s"):
     expect((report["status"], done.returncode), (worst, EXIT_CODES[worst]))
     for finding in report["findings"]:
         expect("next_step" in finding, finding["severity"] != "ok", finding)
+    expect({f["check"] for f in report["findings"] if f["severity"] == "skipped"} -
+           set(report["skipped"]), set(), "skipped checks that the summary lacks")
     return report["findings"]
 
 
@@ -43,7 +54,7 @@ def expect_problems(endpoints, expected, *flags, waits=False, saying=""):
         findings = doctor(endpoints, *flags, **({"timeout": next(timeouts)} if waits else {}))
         seen[:] = [f for f in findings if f["severity"] in ("warning", "broken")]
         names = [f"{f['severity']} {f['check']} {f.get('member', '')}".strip() for f in seen]
-        return sorted(names) == sorted(expected) and saying in str([f["message"] for f in seen])
+        return sorted(names) == sorted(expected) and saying in str(seen)
     try:
         until(as_expected, f"doctor finds {expected}")
     except AssertionError as error:
@@ -86,7 +97,8 @@ def members_and_their_data(folder, variable):
     second.kill()
     third.kill()
     expect_problems(first.endpoint, ["warning reachability m2", "warning reachability m3",
-                                     "broken leader"], waits=True)
+                                     "broken leader"], waits=True,
+                    saying="once with --force-new-cluster; restore a backup only if")
 
 
 def a_partitioned_member_lags(folder, variable):
@@ -134,7 +146,7 @@ def space_runs_out_and_is_freed(folder, variable):
         until(step, "the store fills")
     fill_until(lambda: "NOSPACE" in m.ctl("alarm", "list"))
     said = expect_problems(m.endpoint, ["broken alarms", "warning quota default"])
-    expect_in("NOSPACE on default", said)
+    expect_in("NOSPACE on default: puts are refused, because its store has filled the quota", said)
     revision = json.loads(m.ctl("del", "big", "-w", "json"))["header"]["revision"]
     m.ctl("compaction", "--physical", str(revision))
     until(lambda: m.ctl("alarm", "disarm") == "", "no alarm is left")
@@ -194,7 +206,148 @@ def certificates_and_credentials(folder, variable):
     m.ctl(trust, "user", "add", "root:secret")
     m.ctl(trust, "auth", "enable")
     expect_in("--user", doctor(url, trust, "--user=root:wrong")[0]["next_step"])
+    anonymous = [f for f in doctor(url, trust, "--min-cert-validity=24h")
+                 if f["severity"] in ("warning", "broken")]
+    expect(["--user" in f["next_step"] for f in anonymous], [True], anonymous)
     expect_problems(url, [], trust, "--min-cert-validity=24h", "--user=root:secret")
+
+
+def restore(member, backup, *flags):
+    """Restores with the tool of the member's own kind."""
+    tool = "etcd-utl" if member.program.endswith("etcd-server") else f"{member.program}utl"
+    shutil.rmtree(member.data, ignore_errors=True)
+    subprocess.run([tool, "snapshot", "restore", backup, f"--data-dir={member.data}",
+                    f"--name={member.name}", f"--initial-advertise-peer-urls={member.peer_url}",
+                    f"--initial-cluster={member.cluster.initial_cluster()}", *flags],
+                   check=True, capture_output=True)
+
+
+def backups(folder, count):
+    """Returns backups of one member, each with one more revision."""
+    source = Member(folder, "--store-compression=none").start()
+    for n in range(count):
+        source.ctl("put", "a", str(n))
+        source.ctl("snapshot", "save", f"{folder}/{n}.db")
+    source.kill()
+    return [f"{folder}/{n}.db" for n in range(count)]
+
+
+def members_restored_from_different_backups(folder, variable):
+    cluster = Cluster(folder, programs=[server(variable)] * 3)
+    for member, backup in zip(cluster.members, backups(folder, 3)):
+        restore(member, backup)
+    cluster.start()
+    everybody = [f"broken hashes {m}" for m in cluster.members]
+    expect_problems(cluster.endpoints, everybody, saying="at applied index")
+    with writing(cluster[0]):
+        for _ in range(10):
+            expect_in("broken", [f["severity"] for f in doctor(cluster.endpoints)])
+
+
+def one_member_is_restored_differently(folder, variable):
+    """It lacks the others' bump, so its revision is one that they have compacted."""
+    backup, bump = backups(folder, 1)[0], ("--bump-revision=1000", "--mark-compacted")
+    cluster = Cluster(folder, programs=[server(variable)] * 3)
+    for member in cluster.members:
+        restore(member, backup, *(bump if member is not cluster[2] else ()))
+    cluster.start()
+    expect_problems(cluster.endpoints, ["broken hashes m3"], saying="at applied index")
+    with writing(cluster[0]):
+        expect_problems(cluster.endpoints, ["broken hashes m3"], saying="it is current, but at")
+
+
+@contextlib.contextmanager
+def writing(member, compacts=False):
+    """Puts without a pause, and with `compacts` also compacts after each tenth."""
+    def post(path, **request):
+        url = f"http://{member.endpoint}/v3/kv/{path}"
+        with urllib.request.urlopen(url, json.dumps(request).encode(), DEADLINE_S) as response:
+            return int(json.load(response)["header"]["revision"])
+
+    def write():
+        while not done.is_set():
+            with contextlib.suppress(OSError):
+                revision = post("put", key="aw==", value="dg==")
+                if compacts and revision % 10 == 0:
+                    post("compaction", revision=revision - revision % 20 // 10)
+
+    done, writer = threading.Event(), threading.Thread(target=write, daemon=True)
+    writer.start()
+    try:
+        yield
+    finally:
+        done.set()
+        writer.join()
+
+
+def no_false_verdict_under_load(folder, programs, runs):
+    cluster = Cluster(folder, programs=[server(variable) for variable in programs]).start()
+    with writing(cluster[0], compacts=True):
+        for _ in range(runs):
+            expect([f for f in doctor(cluster.endpoints)
+                    if f["check"] == "hashes" and f["severity"] == "broken"], [])
+
+
+def a_member_has_moved(folder):
+    """Its old peer URL stays in the member list."""
+    m = Member(folder).start()
+    m.stop()
+    old, m.peer_port = m.peer_port, free_port()
+    m.flags = ("--force-new-cluster",)
+    m.start()
+    expect_problems(m.endpoint, ["warning peer-urls default"],
+                    saying=f"nothing listens at its peer URL http://127.0.0.1:{old}")
+    line = until(lambda: re.search(r"old peer URLs.*etcd-ctl (member update [^\"]*)", m.log()),
+                 "the warning")
+    m.ctl(*line.group(1).split())
+    expect_problems(m.endpoint, [])
+
+
+def a_full_disk_is_not_a_full_quota(folder):
+    shim = os.path.join(os.path.dirname(os.path.realpath(f"{BIN}/etcd-server")),
+                        "../test/cluster/baddisk.so")
+    m = Member(folder, env={"LD_PRELOAD": shim, "BADDISK": folder}).start()
+    with open(os.path.join(folder, "full"), "w"):
+        until(lambda: m.ctl("put", "a", "1", check=False).returncode != 0, "a refused put")
+    expect_problems(m.endpoint, ["broken alarms"], saying="because its disk is full")
+    os.unlink(os.path.join(folder, "full"))
+    expect_problems(m.endpoint, ["broken alarms"], saying="its disk has been full")
+
+
+def a_login_without_a_quorum(folder, variable):
+    cluster = Cluster(folder, "--bcrypt-cost=4", *QUICK_ELECTIONS, programs=[server(variable)] * 2)
+    first, second = cluster.start().members
+    first.insist("user", "add", "root:secret")
+    first.insist("auth", "enable")
+    second.kill()
+    expect_problems(first.endpoint, ["broken reachability"], "--user=root:secret", waits=True,
+                    saying="is running, but cannot complete a login")
+
+
+def a_slow_link_is_read_from_the_metrics(folder):
+    """The relay adds samples, since real probes are four seconds apart."""
+    def slow(data):
+        if not data.startswith(b"HTTP/1."):
+            return data
+        samples = (f'\netcd_network_peer_round_trip_time_seconds_count{{To="{peer}"}} 3'
+                   f'\netcd_network_peer_round_trip_current_seconds{{To="{peer}"}} 4000\n')
+        return data.replace(b"\r\n\r\n", b"\r\n\r\n" + samples.encode(), 1)
+    cluster = Cluster(folder, *QUICK_ELECTIONS, size=2).start()
+    peer = cluster[1].hex_id
+    expect_problems(Relay(cluster[0], on_response=slow).endpoint, ["warning peer-latency m1"],
+                    saying="a round trip to m2 takes 400")
+
+
+def a_slow_link(folder, variable):
+    cluster = Cluster(folder, programs=[server(variable)] * 2)
+    behind = types.SimpleNamespace(port=cluster[1].peer_port)
+    relay = Relay(behind, on_request=lambda data: time.sleep(0.15) or data)
+    cluster[1].advertised_port = int(relay.endpoint.split(":")[1])
+    cluster.start()
+    until(lambda: cluster[0].metric("etcd_network_peer_round_trip_time_seconds_count") >= 3,
+          "three probes", 3 * DEADLINE_S, 0.5)
+    expect_problems(cluster.endpoints, ["warning peer-latency m1"], "--max-peer-latency=100ms",
+                    saying="a round trip to m2")
 
 
 def the_report_as_text(folder):
@@ -203,7 +356,11 @@ def the_report_as_text(folder):
     expect_in("ok       leader        default leads\n", text)
     expect_in("\n         next step: ", text)
     expect("see: " in text, False, "a link without a problem")
-    expect(text.splitlines()[-1], "status: healthy")
+    expect(text.splitlines()[-2:],
+           ["not checked, or only in part: sync-latency", "status: healthy"])
+    strict = m.ctl("doctor", ANY_DISK, "--strict", check=False)
+    expect((strict.returncode, strict.stdout.splitlines()[-1]), (1, "status: warnings"))
+    expect_in("\nwarning  sync-latency  ", strict.stdout)
     lines = m.ctl("doctor", ANY_DISK, "-w", "jsonl").splitlines()
     expect([json.loads(line)["check"] for line in lines], CHECKS)
     expect(m.ctl("doctor", "--max-lag=-1", check=False).returncode, 128)
@@ -211,6 +368,7 @@ def the_report_as_text(folder):
     text = m.ctl("doctor", "--command-timeout=100ms", check=False).stdout
     expect_in("\n         see: troubleshooting.md#a-member-is-down\n", text)
     expect(text.splitlines()[-1], "status: broken")
+    expect_in("not checked, or only in part: leader, versions, ", text)
 
 
 def add(tap):
@@ -220,6 +378,21 @@ def add(tap):
                       ("certificates and credentials", certificates_and_credentials)):
         tap.case(f"doctor: {name}", run, None)
         tap.long_case(f"doctor, upstream: {name}", run, "ETCD_PEER")
+    for name, run in (("members restored from different backups",
+                       members_restored_from_different_backups),
+                      ("one member is restored differently", one_member_is_restored_differently)):
+        tap.long_case(f"doctor, upstream: {name}", run, "ETCD_PEER")
+        tap.long_case(f"doctor, ours: {name}", run, None)
+    for variable, name in ((None, "doctor"), ("ETCD_PEER", "doctor, upstream")):
+        tap.long_case(f"{name}: a slow link", a_slow_link, variable)
+        tap.long_case(f"{name}: a login without a quorum", a_login_without_a_quorum, variable)
+    tap.long_case("doctor: no false verdict under load", no_false_verdict_under_load,
+                  [None] * 3, 100)
+    tap.long_case("doctor, upstream: no false verdict under load", no_false_verdict_under_load,
+                  [None, "ETCD_PEER", "ETCD_36"], 100)
+    tap.case("doctor: a member has moved", a_member_has_moved)
+    tap.case("doctor: a full disk is not a full quota", a_full_disk_is_not_a_full_quota)
+    tap.case("doctor: a slow link is read from the metrics", a_slow_link_is_read_from_the_metrics)
     tap.case("doctor: versions differ", versions_differ)
     tap.long_case("doctor, upstream: versions differ", versions_differ_from_upstream)
     tap.case("doctor: wrong endpoints", wrong_endpoints)

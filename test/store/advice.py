@@ -31,7 +31,7 @@ def a_damaged_wal_is_restored_only_without_other_voters(folder):
     member.stop()
     flip(glob.glob(f"{member.data}/member/wal/*.wal")[0], b"in-the-middle")
     advice = advice_of(member)
-    expect(("replace" in advice, "--auto-rejoin" in advice, "backup" in advice), (True, True, False))
+    expect([word in advice for word in ("replace", "--auto-rejoin", "backup")], [True, True, False])
     os.unlink(db(member))
     expect_in("if it is the only voter, restore a backup", advice_of(member))
 
