@@ -49,6 +49,15 @@ def only_linked_libraries(_folder):
     expect(sorted(installed), sorted(owners), "the -dev packages of the build")
 
 
+def hardened(_folder):
+    """Debian's compilers have all of these, so a probe that finds none is broken."""
+    flags = variable("HARDEN")
+    for flag in ("-D_FORTIFY_SOURCE=3", "-ftrivial-auto-var-init=zero", "-fstack-protector-strong"):
+        expect(flag in flags.split(), True, flags)
+    expect(bool(re.search(r"-fcf-protection=full|-mbranch-protection=", flags)), True, flags)
+    expect("-fstack-clash-protection" in flags.split(), True, flags)
+
+
 def without_apt(folder):
     os.mkdir(f"{folder}/bin")
     for tool in "env make bash sh awk find sed sort grep mkdir touch pkg-config".split():
@@ -180,6 +189,7 @@ def released_data(folder):
 def add(tap):
     tap.case("--version prints upstream's version, ours and the commit", versions)
     tap.case("a new commit or version compiles one file", new_commit)
+    tap.case("the build is hardened", hardened)
     tap.case("the build needs only the libraries that it links", only_linked_libraries)
     tap.case("without apt, make names what is missing", without_apt)
     tap.long_case("a clone builds, runs and installs on bare Debian 12", clone_on_debian_12)
