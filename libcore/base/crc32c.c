@@ -86,9 +86,23 @@ uint32_t crc32c_update(uint32_t crc, const void *data, size_t len)
 #define X_TO_0     0x80000000U
 #define X_TO_8     0x00800000U
 
+#if defined(__x86_64__)
+/* The crc instruction reduces the upper powers of the product, which are its low half. */
+__attribute__((target("sse4.2,pclmul"))) static uint32_t multiply_clmul(uint32_t a, uint32_t b)
+{
+    __m128i product = _mm_clmulepi64_si128(_mm_cvtsi64_si128(a), _mm_cvtsi64_si128(b), 0);
+    uint64_t wide = (uint64_t)_mm_cvtsi128_si64(product) << 1;
+    return _mm_crc32_u32(0, (uint32_t)wide) ^ (uint32_t)(wide >> 32);
+}
+#endif
+
 /* The product modulo the polynomial. */
 static uint32_t multiply(uint32_t a, uint32_t b)
 {
+#if defined(__x86_64__)
+    if (__builtin_cpu_supports("sse4.2") && __builtin_cpu_supports("pclmul"))
+        return multiply_clmul(a, b);
+#endif
     uint32_t product = 0;
     for (; a != 0; a <<= 1) {
         if ((a & X_TO_0) != 0) product ^= b;
