@@ -8,6 +8,8 @@
  * One of the two sees the other, so a task is never left lying, and a loop that is awake is not rung. Of those who
  * post to a loop that waits, only the one whose task is the first in the queue rings.
  *
+ * While the loop waits, another thread may borrow it (`lending`). Every callback after a wait passes that mutex first.
+ *
  * Rejected: libuv's async handle. In libuv 1.44 the woken thread spins until the sender has
  * returned from its write, which on a busy machine is often the thread that it has just preempted. */
 #include "os/loop.h"
@@ -22,6 +24,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/list.h"
+#include "os/thread.h"
 
 struct loop {
     const struct alloc *alloc;
@@ -34,6 +37,7 @@ struct loop {
     struct mpsc tasks;
     struct mpsc ends; /* loop_post_end(); the loop's own thread only */
     atomic_bool waits;
+    struct mutex lending; /* held by a borrower; `waits` is cleared only under it */
     atomic_bool stop;
     _Atomic pthread_t runner; /* valid while `running` */
     atomic_bool running;
@@ -79,10 +83,20 @@ static void wake(const struct loop *l)
     (void)eventfd_write(l->door_fd, 1);
 }
 
+/* From here on the loop's thread has the loop to itself, and a post does not ring. */
+static void end_wait(struct loop *l)
+{
+    if (!atomic_load_explicit(&l->waits, memory_order_relaxed)) return;
+    mutex_lock(&l->lending);
+    atomic_store(&l->waits, false);
+    mutex_unlock(&l->lending);
+}
+
 static void on_door(uv_poll_t *door, int status, int uv_events)
 {
     struct loop *l = door->data;
     eventfd_t count;
+    end_wait(l);
     (void)eventfd_read(l->door_fd, &count);
     if (atomic_load(&l->stop)) uv_stop(&l->uv);
 }
@@ -98,14 +112,14 @@ static void on_before(uv_prepare_t *before)
     run_tasks(&l->ends);
     atomic_store(&l->waits, true);
     if (mpsc_empty(&l->tasks) && mpsc_empty(&l->ends)) return;
-    atomic_store(&l->waits, false);
+    end_wait(l);
     (void)uv_idle_start(&l->hurry, on_hurry);
 }
 
 static void on_behind(uv_check_t *behind)
 {
     struct loop *l = behind->data;
-    atomic_store(&l->waits, false);
+    end_wait(l);
     (void)uv_idle_stop(&l->hurry);
     run_tasks(&l->tasks);
 }
@@ -153,6 +167,7 @@ int loop_new(const struct alloc *alloc, struct loop **out, struct errmsg *em)
         return from_uv(uv_rc);
     }
     l->door.data = l;
+    mutex_init(&l->lending);
     start_round(l);
     *out = l;
     return 0;
@@ -170,6 +185,7 @@ void loop_free(struct loop *l)
     (void)close(l->door_fd);
     int uv_rc = uv_loop_close(&l->uv);
     ASSERT(uv_rc == 0);
+    mutex_deinit(&l->lending);
     alloc_free(l->alloc, l, sizeof *l);
 }
 
@@ -238,12 +254,29 @@ void loop_post_end(struct loop *l, struct task *t)
     (void)mpsc_push(&l->ends, &t->link);
 }
 
+bool loop_borrow(struct loop *l)
+{
+    if (!atomic_load(&l->waits)) return false;
+    mutex_lock(&l->lending);
+    if (atomic_load(&l->waits) && mpsc_empty(&l->tasks)) return true;
+    mutex_unlock(&l->lending);
+    return false;
+}
+
+void loop_give_back(struct loop *l, bool wakes)
+{
+    ASSERT(atomic_load(&l->waits));
+    mutex_unlock(&l->lending);
+    if (wakes) wake(l);
+}
+
 /* --- sockets ---------------------------------------------------------------------------------- */
 
 static void on_poll(uv_poll_t *poll, int status, int uv_events)
 {
     struct loop_watch *w = poll->data;
     unsigned events = 0;
+    end_wait(w->loop);
     if (status < 0) {
         events = w->events; /* the caller's next read or write meets the error */
         w->events = 0;      /* libuv has stopped the handle */

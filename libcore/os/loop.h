@@ -70,6 +70,15 @@ void loop_batch_post(struct loop_batch *b);
  * The loop's own thread only. */
 void loop_post_end(struct loop *l, struct task *t);
 
+/* Lets the calling thread do a little of the loop's work, which is cheaper than waking it. Returns
+ * false unless the loop waits and has no tasks. Otherwise the loop runs nothing until
+ * loop_give_back(), and the caller may use what belongs to the loop's thread, loop_post_end()
+ * included, but no watch or timer and not the loop's time. It must not block. Any thread. */
+bool loop_borrow(struct loop *l);
+
+/* Without `wakes`, what loop_post_end() has added waits until the loop wakes for another reason. */
+void loop_give_back(struct loop *l, bool wakes);
+
 /* --- sockets ---------------------------------------------------------------------------------- */
 
 enum loop_event { LOOP_READABLE = 1, LOOP_WRITABLE = 2, LOOP_HANGUP = 4 };

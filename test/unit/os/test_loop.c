@@ -179,6 +179,53 @@ static void a_loop_can_be_stopped_and_run_again(void **state)
     loop_free(o.loop);
 }
 
+static void run_loop(void *arg)
+{
+    loop_run(arg);
+}
+
+static void borrow_own_loop(struct task *t)
+{
+    struct numbered *n = LIST_OBJECT(t, struct numbered, task);
+    n->order->seen[0] = loop_borrow(n->order->loop);
+    note(t);
+    loop_stop(n->order->loop);
+}
+
+static void a_loop_is_lent_only_while_it_waits(void **state)
+{
+    struct order o = {.loop = loop_ok(), .count = 1};
+    struct numbered n = {.task.run = borrow_own_loop, .order = &o, .number = 7};
+    struct thread thread;
+    assert_false(loop_borrow(o.loop));
+    assert_int_equal(thread_start(&thread, "loop", run_loop, o.loop, NULL), 0);
+    while (!loop_borrow(o.loop))
+        thread_pause(100000);
+    loop_post(o.loop, &n.task);
+    thread_pause(10000000);
+    assert_int_equal(o.count, 1);
+    loop_give_back(o.loop, false);
+    thread_join(&thread);
+    assert_int_equal(o.seen[0], false);
+    assert_int_equal(o.seen[1], 7);
+    loop_free(o.loop);
+}
+
+static void what_a_borrower_leaves_runs_once_it_wakes_the_loop(void **state)
+{
+    struct order o = {.loop = loop_ok()};
+    struct numbered n = {.task.run = stop_now, .order = &o};
+    struct thread thread;
+    assert_int_equal(thread_start(&thread, "loop", run_loop, o.loop, NULL), 0);
+    while (!loop_borrow(o.loop))
+        thread_pause(100000);
+    loop_post_end(o.loop, &n.task);
+    loop_give_back(o.loop, true);
+    thread_join(&thread);
+    assert_int_equal(o.count, 1);
+    loop_free(o.loop);
+}
+
 enum { POSTS = 2000, THREADS = 3 };
 
 struct counter {
@@ -378,6 +425,8 @@ int main(void)
         cmocka_unit_test(the_end_of_a_round_is_behind_its_tasks),
         cmocka_unit_test(a_loop_does_not_wait_with_something_left),
         cmocka_unit_test(a_loop_can_be_stopped_and_run_again),
+        cmocka_unit_test(a_loop_is_lent_only_while_it_waits),
+        cmocka_unit_test(what_a_borrower_leaves_runs_once_it_wakes_the_loop),
         cmocka_unit_test(posts_from_many_threads_all_arrive),
         cmocka_unit_test(a_watch_tells_what_a_socket_can_do),
         cmocka_unit_test(a_watch_sees_the_other_side_close),
