@@ -163,6 +163,10 @@ int net_send_shared(struct net_conn *c, struct rcbuf *owner, struct bytes data);
  * that batch their output themselves. drained() follows only if something was queued. */
 int net_write(struct net_conn *c, struct bytes data);
 
+/* Writes the queue now; like net_send(), it may be called with a borrowed loop. Returns true if
+ * that was all, and then no drained() follows. Otherwise the end of the round does the rest. */
+bool net_flush(struct net_conn *c);
+
 /* Returns the number of bytes not yet handed to the kernel. For back-pressure: stop producing
  * above a limit of your own, and continue in drained(). */
 size_t net_queued(const struct net_conn *c);

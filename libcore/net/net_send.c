@@ -81,6 +81,12 @@ int net_write(struct net_conn *c, struct bytes data)
     return net_send(c, data);
 }
 
+bool net_flush(struct net_conn *c)
+{
+    if (c->state == NET_OPEN && !has_failed(c) && !c->blocked) net__flush(c);
+    return net_queued(c) == 0 && !has_failed(c);
+}
+
 size_t net_queued(const struct net_conn *c)
 {
     return c->queue.bytes + sealed_bytes(c);

@@ -140,7 +140,8 @@ uint64_t peer_foreign_since_ns(struct peer_transport *t, raft_id id);
 /* Queues messages, in order per peer and stream. Always takes their contents, which must come from
  * peer_opts.alloc, and leaves them empty; the array stays the caller's. Not for MsgSnap. A message
  * to an unknown ID is dropped; one that meets a full queue or a lack of memory is dropped too, and
- * in the first case on_unreachable is called. */
+ * in the first case on_unreachable is called. Small messages may be written to the socket by this
+ * call, which does not block. */
 void peer_send(struct peer_transport *t, struct raft_message *messages, size_t count);
 
 /* Frees a batch and whatever its messages still hold; the owner may have moved entries out of a

@@ -1,11 +1,14 @@
 /* Outgoing messages. A stream has no queue besides its connection's: a message is encoded into it
- * at once, as one HTTP chunk, and the connection writes everything of one round together. */
+ * at once, as one HTTP chunk, and the connection writes everything of one round together.
+ * While the peer thread waits, the sender writes small messages itself, which saves waking it. */
 #include "peer/server_int.h"
 
 enum {
     OUTBOX_BYTES_MAX = 1024 * 1024 * 1024, /* reached only if the peer thread does not run */
     PIPELINE_POSTS_MAX = 64 + 4,           /* upstream's queue and its requests in flight */
-    SHARED_BYTES_MIN = 1024                /* below it a copy is cheaper than a reference */
+    DIRECT_MESSAGES_MAX = 16,
+    DIRECT_BYTES_MAX = 64 * 1024, /* more would hold up the raft actor */
+    SHARED_BYTES_MIN = 1024       /* below it a copy is cheaper than a reference */
 };
 
 #define DROP_LOG_INTERVAL_NS 1000000000ULL
@@ -180,14 +183,57 @@ static void dropped(struct peer_member *to, const struct raft_message *m)
         LOGF_BOOL("remote-peer-active", atomic_load(&to->active_since_ns) != 0));
 }
 
-static void route(struct peer_transport *t, const struct raft_message *m)
+/* Returns NULL if the message is for no peer. */
+static struct peer_member *receiver_of(struct peer_transport *t, const struct raft_message *m)
 {
     struct peer_member *to = peer__member_find(t, m->to);
-    if (to == NULL || to->role == PEER_ROLE_NONE || to->role == PEER_ROLE_REMOVED) return;
-    struct peer_writer *w = &to->writers[PEER_STREAM_MSGAPP];
-    if (m->type != RAFT_MSG_APP || w->conn == NULL) w = &to->writers[PEER_STREAM_MESSAGE];
+    return to == NULL || to->role == PEER_ROLE_NONE || to->role == PEER_ROLE_REMOVED ? NULL : to;
+}
+
+static struct peer_writer *writer_of(struct peer_member *to, const struct raft_message *m)
+{
+    bool appends = m->type == RAFT_MSG_APP && to->writers[PEER_STREAM_MSGAPP].conn != NULL;
+    return &to->writers[appends ? PEER_STREAM_MSGAPP : PEER_STREAM_MESSAGE];
+}
+
+static void route(struct peer_transport *t, const struct raft_message *m)
+{
+    struct peer_member *to = receiver_of(t, m);
+    if (to == NULL) return;
+    struct peer_writer *w = writer_of(to, m);
     bool sent = w->conn != NULL ? stream_send(w, m) : pipeline_send(to, m);
     if (!sent) dropped(to, m);
+}
+
+/* Finds the messages' streams. Returns false unless each has one, with nothing queued. */
+static bool find_idle_streams(struct peer_transport *t, const struct raft_message *messages,
+                              size_t count, struct peer_writer **out)
+{
+    for (size_t i = 0; i < count; i++) {
+        struct peer_member *to = t->down ? NULL : receiver_of(t, &messages[i]);
+        if (to == NULL) return false;
+        out[i] = writer_of(to, &messages[i]);
+        if (out[i]->conn == NULL || net_queued(out[i]->conn->net) > 0) return false;
+    }
+    return true;
+}
+
+/* Returns false, having sent nothing, if the messages need the peer thread. */
+static bool send_directly(struct peer_transport *t, const struct raft_message *messages,
+                          size_t count)
+{
+    struct peer_writer *writers[DIRECT_MESSAGES_MAX];
+    if (count > DIRECT_MESSAGES_MAX || !loop_borrow(t->dialer.loop)) return false;
+    const bool idle = find_idle_streams(t, messages, count, writers);
+    bool written = true;
+    for (size_t i = 0; idle && i < count; i++) {
+        bool queued = stream_send(writers[i], &messages[i]);
+        ASSERT(queued);
+    }
+    for (size_t i = 0; idle && i < count; i++)
+        written &= net_flush(writers[i]->conn->net);
+    loop_give_back(t->dialer.loop, !written);
+    return idle;
 }
 
 struct outbox {
@@ -224,16 +270,23 @@ static void on_outbox(struct task *task)
 void peer_send(struct peer_transport *t, struct raft_message *messages, size_t count)
 {
     if (count == 0) return;
+    size_t bytes = 0;
+    for (size_t i = 0; i < count; i++) {
+        ASSERT(messages[i].type != RAFT_MSG_SNAP);
+        bytes += peer__message_bytes(&messages[i]);
+    }
+    if (bytes <= DIRECT_BYTES_MAX && send_directly(t, messages, count)) {
+        discard(t, messages, count);
+        return;
+    }
     bool full = atomic_load(&t->outbox_bytes) > OUTBOX_BYTES_MAX;
     struct outbox *o = full ? NULL : alloc_new(t->opts.alloc, sizeof *o + count * sizeof *messages);
     if (o == NULL) {
         discard(t, messages, count);
         return;
     }
-    *o = (struct outbox){.task.run = on_outbox, .t = t, .count = count};
+    *o = (struct outbox){.task.run = on_outbox, .t = t, .bytes = bytes, .count = count};
     for (size_t i = 0; i < count; i++) {
-        ASSERT(messages[i].type != RAFT_MSG_SNAP);
-        o->bytes += peer__message_bytes(&messages[i]);
         o->messages[i] = messages[i];
         messages[i] = (struct raft_message){0};
     }
