@@ -50,10 +50,11 @@ static struct watch_call *stream_new(struct rpc_call *c)
 
 static void watcher_free(struct watch_call *s, struct rpc_watcher *w)
 {
+    struct rpc_watch *rw = s->c->t->watch;
     if (w->progress) s->progress_count--;
+    watch_interest_remove(&rw->interest, w->w.key, w->w.end);
     watch_remove(&w->w);
     alloc_free(s->c->t->alloc, w, w->bytes);
-    struct rpc_watch *rw = s->c->t->watch;
     if (watch_shard_watchers(rw->shard) == 0) atomic_store(&rw->active, false);
 }
 
@@ -150,6 +151,9 @@ static int add(struct watch_call *s, struct rpc_watcher *w)
     int64_t current = 0;
     rc = watch_add(&w->w, &s->stream, &current);
     if (rc < 0) return rc;
+    watch_interest_add(&rw->interest, w->w.key, w->w.end);
+    /* A progress response waits until the shard has reached both. */
+    rpc__watch_await(rw, w->w.start > current ? w->w.start : current);
     (void)map_u64_put(&s->ids, (uint64_t)w->id, w);
     if (w->progress) s->progress_count++;
     rpc__watch_arm(s);
@@ -206,6 +210,7 @@ static int cancel(struct watch_call *s, int64_t id)
 static int progress(struct watch_call *s)
 {
     watch_stream_progress(&s->stream);
+    rpc__watch_await(s->c->t->watch, s->stream.asked_rev);
     rpc__watch_kick(s->c->t->watch);
     return 0;
 }

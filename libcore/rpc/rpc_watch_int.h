@@ -9,6 +9,7 @@
 #include "os/mpsc.h"
 #include "rpc/rpc_hub.h"
 #include "rpc/rpc_int.h"
+#include "watch/interest.h"
 #include "watch/watch.h"
 
 /* One batch on its way to a thread. */
@@ -27,6 +28,11 @@ struct rpc_watch {
     atomic_bool posted;
     atomic_bool active; /* there are watchers: publications are wanted */
     struct task arrive; /* takes the news */
+    /* News that concerns no watcher does not wake the thread. It changes these two before it takes
+     * the news, and the publisher reads them after it has added some, so one sees the other. */
+    struct watch_interest interest;
+    _Atomic int64_t awaited;          /* every revision up to here wakes the thread */
+    size_t quiet_events, quiet_bytes; /* fed since the last wake-up; the apply actor's */
 
     struct task step;
     bool step_posted;
@@ -108,6 +114,8 @@ struct watch_sink rpc__watch_sink(struct rpc_watch *rw);
 
 /* Lets the shard go on soon. */
 void rpc__watch_kick(struct rpc_watch *rw);
+/* Has the shard follow every revision up to `rev` at once. Call rpc__watch_kick() afterwards. */
+void rpc__watch_await(struct rpc_watch *rw, int64_t rev);
 /* Brings the numbers for /metrics up to date. */
 void rpc__watch_count(struct rpc_watch *rw);
 /* Orders the stream's timer anew. */

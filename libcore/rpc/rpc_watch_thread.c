@@ -9,6 +9,9 @@ enum {
     TASK_NS = 400 * 1000,
     STEPS_PER_TASK = 256,
     RETRY_MS = 10,
+    /* Of news that concerns no watcher, before the thread is woken to drop it. */
+    QUIET_EVENTS_MAX = 32,
+    QUIET_BYTES_MAX = 256 * 1024,
     NO_LEADER_CHECKS = 3 /* as upstream */
 };
 
@@ -37,6 +40,13 @@ void rpc__watch_kick(struct rpc_watch *rw)
     loop_post(rw->t->loop, &rw->step);
 }
 
+void rpc__watch_await(struct rpc_watch *rw, int64_t rev)
+{
+    if (rev > atomic_load(&rw->awaited)) atomic_store(&rw->awaited, rev);
+}
+
+static void take_news(struct rpc_watch *rw, bool drop);
+
 /* The store could not be read for these: their streams end, outside of the shard. */
 static void end_failing(struct rpc_watch *rw)
 {
@@ -50,6 +60,7 @@ static void end_failing(struct rpc_watch *rw)
 static void run_steps(struct rpc_watch *rw)
 {
     int rc = 1;
+    take_news(rw, false);
     rw->header = rpc__header(rw->t, 0);
     uint64_t end_ns = now_ns(rw) + TASK_NS;
     for (int i = 0; i < STEPS_PER_TASK && rc > 0; i++) {
@@ -99,17 +110,32 @@ void rpc_thread_watches(const struct rpc_thread *t, struct rpc_watch_counts *sum
 
 /* --- news ---------------------------------------------------------------------------------------- */
 
+/* Returns true if the thread need not hear of `b` yet. */
+static bool can_wait(struct rpc_watch *rw, const struct watch_batch *b)
+{
+    rw->quiet_events += b->count > 0 ? b->count : 1;
+    rw->quiet_bytes += watch_batch_bytes(b);
+    if (rw->quiet_events > QUIET_EVENTS_MAX || rw->quiet_bytes > QUIET_BYTES_MAX) return false;
+    for (size_t i = 0; i < b->count; i++) {
+        if (watch_interest_has(&rw->interest, watch_event_key(b, &b->events[i]))) return false;
+    }
+    return b->from > atomic_load(&rw->awaited);
+}
+
 void rpc__watch_feed(struct rpc_watch *rw, int64_t to, struct watch_batch *batch)
 {
+    /* Without the batch, history has the same. */
     struct watch_news *n = batch == NULL ? NULL : alloc_new(rw->t->alloc, sizeof *n);
     if (n != NULL) {
         n->to = to;
-        n->batch = batch;
+        n->batch = watch_batch_ref(batch);
         (void)mpsc_push(&rw->news, &n->link);
-    } else {
-        watch_batch_unref(batch); /* history has the same */
     }
     atomic_store(&rw->published, to);
+    bool waits = n != NULL && batch->to == to && can_wait(rw, batch);
+    watch_batch_unref(batch);
+    if (waits) return;
+    rw->quiet_events = rw->quiet_bytes = 0;
     if (!atomic_exchange(&rw->posted, true)) loop_post(rw->t->loop, &rw->arrive);
 }
 
@@ -136,7 +162,6 @@ static void on_arrive(struct task *task)
     struct rpc_watch *rw = LIST_OBJECT(task, struct rpc_watch, arrive);
     rw->t->now_ns = 0;
     atomic_store(&rw->posted, false);
-    take_news(rw, false);
     if (!rw->step_posted) run_steps(rw);
 }
 
@@ -218,6 +243,7 @@ static void tick(struct watch_call *s, uint64_t now)
 static void on_timer(void *arg)
 {
     struct rpc_watch *rw = arg;
+    run_steps(rw); /* so that a progress notice has the news that did not wake the thread */
     uint64_t now = now_ns(rw);
     for (;;) {
         struct heap_item *first = heap_first(&rw->timers);

@@ -2,6 +2,7 @@
 #include "os/clock.h"
 #include "rpc/rpc_count.h"
 #include "rpc/rpc_hub.h"
+#include "rpc/rpc_watch_int.h"
 #include "wire.h"
 
 enum { LOOK_EVERY_NS = 1000000 };
@@ -53,7 +54,7 @@ static const struct grpc_client_events EVENTS = {.on_message = on_message, .on_e
 /* A stream with one watcher. */
 static void watch(struct world *w, struct told *t, bool wants_leader)
 {
-    static const uint8_t CREATE[] = {0x0a, 3, 0x0a, 1, 'k'};
+    static const uint8_t CREATE[] = {0x0a, 5, 0x0a, 3, 'a', '/', 'k'};
     const struct grpc_field wish = {bytes_str("hasleader"), bytes_str("true")};
     const struct grpc_client_call_opts o = {.path = "/etcdserverpb.Watch/Watch",
                                             .fields = &wish,
@@ -143,6 +144,14 @@ static uint64_t no_time_passes(void *arg)
     return 1;
 }
 
+static void put(struct world *w, const char *key)
+{
+    const uint64_t index = (uint64_t)mvcc_revision(w->mvcc);
+    mvcc_entry_begin(w->mvcc);
+    assert_int_equal(mvcc_write_put(w->mvcc, bytes_str(key), bytes_str("v"), 0, NULL), 0);
+    mvcc_entry_seal(w->mvcc, index, 2);
+}
+
 static void one_round_catches_up_with_many_revisions(void **state)
 {
     (void)state;
@@ -155,9 +164,7 @@ static void one_round_catches_up_with_many_revisions(void **state)
     w.member.clock = &clock;
     watch(&w, &told, false);
     for (uint64_t index = 1; index <= REVISIONS; index++) {
-        mvcc_entry_begin(w.mvcc);
-        assert_int_equal(mvcc_write_put(w.mvcc, bytes_str("k"), bytes_str("v"), 0, NULL), 0);
-        mvcc_entry_seal(w.mvcc, index, 2);
+        put(&w, "a/k");
         rpc_hub_publish(w.member.hub);
     }
     loop_run_once(w.wire.loop);
@@ -166,10 +173,62 @@ static void one_round_catches_up_with_many_revisions(void **state)
     end(&w);
 }
 
+/* Returns whether the thread was woken. */
+static bool publish(struct world *w)
+{
+    rpc_hub_publish(w->member.hub);
+    bool woken = atomic_load(&w->wire.thread->watch->posted);
+    loop_run_once(w->wire.loop);
+    assert_true(wire_exchange(&w->wire, false));
+    return woken;
+}
+
+static void revisions_of_other_directories_seldom_wake_the_thread(void **state)
+{
+    struct world w;
+    struct told told;
+    unsigned wakes = 0;
+    begin(&w, "1");
+    watch(&w, &told, false);
+    for (int i = 0; i < 100; i++) {
+        put(&w, "b/k");
+        wakes += publish(&w);
+    }
+    assert_int_equal(wakes, 3);
+    put(&w, "a/k");
+    assert_true(publish(&w));
+    assert_int_equal(told.messages, 2);
+    end(&w);
+}
+
+/* Kubernetes' consistent reads wait for this response. */
+static void progress_is_reported_of_revisions_that_would_not_wake_the_thread(void **state)
+{
+    static const uint8_t PROGRESS[] = {0x1a, 0};
+    struct world w;
+    struct told told;
+    begin(&w, "1");
+    watch(&w, &told, false);
+    put(&w, "b/k");
+    assert_false(publish(&w));
+    assert_int_equal(grpc_client_send(told.call, bytes_of(PROGRESS, sizeof PROGRESS)), 0);
+    assert_true(wire_exchange(&w.wire, false));
+    assert_int_equal(told.messages, 2);
+    put(&w, "b/k"); /* applied, but not yet passed on */
+    assert_int_equal(grpc_client_send(told.call, bytes_of(PROGRESS, sizeof PROGRESS)), 0);
+    assert_true(wire_exchange(&w.wire, false));
+    assert_int_equal(told.messages, 2);
+    assert_true(publish(&w));
+    assert_int_equal(told.messages, 3);
+    end(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(one_round_catches_up_with_many_revisions),
+        cmocka_unit_test(revisions_of_other_directories_seldom_wake_the_thread),
+        cmocka_unit_test(progress_is_reported_of_revisions_that_would_not_wake_the_thread),
         cmocka_unit_test(it_ends_when_three_looks_in_a_row_find_no_leader),
         cmocka_unit_test(without_a_leader_it_does_not_begin),
     };
