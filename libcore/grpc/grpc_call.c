@@ -346,7 +346,9 @@ size_t grpc_conn_reset_stalled(struct grpc_conn *c, uint64_t now_ns, uint64_t pa
     size_t count = 0;
     for (struct list *at = c->calls.next; at != &c->calls; at = at->next) {
         struct grpc_call *call = LIST_OBJECT(at, struct grpc_call, link);
-        if (call->out.bytes <= call->queue_bytes && call->out.source_count == 0) continue;
+        /* A handler that waits for buffer space may hold much more than it has queued. */
+        size_t most = call->unwritable ? call->queue_bytes / 2 : call->queue_bytes;
+        if (call->out.bytes <= most && call->out.source_count == 0) continue;
         if (call->stalled_ns == 0) call->stalled_ns = now_ns;
         if (now_ns - call->stalled_ns < patience_ns) continue;
         call_stop_timer(call);

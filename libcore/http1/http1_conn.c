@@ -46,6 +46,13 @@ static bool parses(const struct http1_conn *c)
     return c->state == HTTP1__IDLE || c->state == HTTP1__HEAD || c->state == HTTP1__BODY;
 }
 
+/* Pipelined requests wait while the responses before them are unread, which would else pile up. */
+static bool takes_input(const struct http1_conn *c)
+{
+    return parses(c) &&
+           (c->state != HTTP1__IDLE || c->out.len - c->out_sent <= c->opts.queue_bytes);
+}
+
 /* ---- birth and death ------------------------------------------------------------------------------- */
 
 struct http1_conn *http1_conn_new(const struct alloc *alloc, const struct http1_opts *opts,
@@ -176,7 +183,7 @@ void *http1_conn_data(const struct http1_conn *c)
 static struct bytes run(struct http1_conn *c, struct bytes input)
 {
     c->feeding = true;
-    while (input.len > 0 && parses(c)) {
+    while (input.len > 0 && takes_input(c)) {
         size_t n = step(c, input);
         ASSERT(n <= input.len);
         input = bytes_of(input.data + n, input.len - n);
@@ -187,7 +194,7 @@ static struct bytes run(struct http1_conn *c, struct bytes input)
 
 void http1__go_on(struct http1_conn *c)
 {
-    if (c->feeding || c->backlog.len == 0 || !parses(c)) return;
+    if (c->feeding || c->backlog.len == 0 || !takes_input(c)) return;
     struct buf old = c->backlog;
     buf_init(&c->backlog, c->alloc, HTTP1_BACKLOG_BYTES_MAX);
     struct bytes left = run(c, buf_bytes(&old));
@@ -249,8 +256,13 @@ void http1_conn_sent(struct http1_conn *c, size_t n)
 {
     ASSERT(n <= c->out.len - c->out_sent);
     c->out_sent += n;
+    if (n > 0) c->stalled_ns = 0;
     /* Moved down only when half is sent, so that a slow reader does not make it quadratic. */
     if (c->out_sent == c->out.len) {
+        if (c->state != HTTP1__STREAMING && c->out.cap > HTTP1_OUT_KEPT_BYTES) {
+            buf_deinit(&c->out);
+            buf_init(&c->out, c->alloc, HTTP1_OUT_BYTES_MAX);
+        }
         buf_reset(&c->out);
         c->out_sent = 0;
     } else if (c->out_sent > c->out.len / 2) {
@@ -302,6 +314,15 @@ bool http1_conn_done(const struct http1_conn *c)
 bool http1_conn_cut_short(const struct http1_conn *c)
 {
     return c->cut_short;
+}
+
+bool http1_conn_stalled(struct http1_conn *c, uint64_t now_ns, uint64_t patience_ns)
+{
+    size_t unsent = c->out.len - c->out_sent;
+    bool waits = c->state == HTTP1__STREAMING && c->unwritable;
+    if (unsent <= c->opts.queue_bytes && !waits) return false;
+    if (c->stalled_ns == 0) c->stalled_ns = now_ns;
+    return now_ns - c->stalled_ns >= patience_ns;
 }
 
 size_t http1_conn_unfinished_bytes(const struct http1_conn *c)

@@ -12,6 +12,8 @@
 #define HTTP1_BACKLOG_BYTES 65536
 /* What a reader that does not look at http1_conn_want_read() may pile up at most. */
 #define HTTP1_BACKLOG_BYTES_MAX (1024 * 1024)
+/* A larger output buffer is freed when its response has been sent. */
+#define HTTP1_OUT_KEPT_BYTES ((size_t)64 * 1024)
 /* Of one answer: a guard against our own mistakes, not a limit of clients. */
 #define HTTP1_OUT_BYTES_MAX (1024 * 1024 * 1024)
 
@@ -74,6 +76,7 @@ struct http1_conn {
     struct buf backlog;
     struct buf out;
     size_t out_sent;
+    uint64_t stalled_ns; /* first seen with much to send, of which nothing has left since; or 0 */
 };
 
 /* The one setter of the state. */

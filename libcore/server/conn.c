@@ -638,7 +638,8 @@ void conn_set_shed_stalled(struct conn_set *s)
         struct conn *c = (struct conn *)(void *)at;
         if (c->grpc != NULL && grpc_conn_reset_stalled(c->grpc, now, STALLED_MS * 1000000ULL) > 0)
             mark_dirty(c);
-        if (shed_unfinished(c)) conn_close(c);
+        bool stalled = c->http != NULL && http1_conn_stalled(c->http, now, STALLED_MS * 1000000ULL);
+        if (stalled || shed_unfinished(c)) conn_close(c);
     }
 }
 

@@ -40,7 +40,8 @@ void conn_set_add(struct conn_set *s, int fd, struct conn_face face);
 /* Begins a graceful stop of all connections; new ones are closed at once. */
 void conn_set_drain(struct conn_set *s);
 
-/* Memory is at its limit; called again and again while that lasts. Resets calls whose large answers nobody reads. */
+/* Memory is at its limit; called again and again while that lasts. Resets calls, and closes HTTP/1
+ * connections, whose large responses nobody reads. */
 void conn_set_shed_stalled(struct conn_set *s);
 
 /* What health tells has changed. */
