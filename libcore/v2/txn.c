@@ -8,7 +8,13 @@
 /* Field numbers and enumerations of proto/etcdserverpb.proto. */
 enum { KEY = 1, RANGE_END = 2, TXN_COMPARE = 1, OP_RANGE = 1, OP_PUT = 2, OP_DELETE = 3 };
 enum { OP_TXN = 4 };
-enum { RANGE_LIMIT = 3, RANGE_SERIALIZABLE = 7, PUT_VALUE = 2, PUT_PREV_KV = 4 };
+enum {
+    RANGE_LIMIT = 3,
+    RANGE_REVISION = 4,
+    RANGE_SERIALIZABLE = 7,
+    PUT_VALUE = 2,
+    PUT_PREV_KV = 4
+};
 enum { DELETE_PREV_KV = 3, WATCH_CREATE = 1, WATCH_START = 3, WATCH_PREV_KV = 6 };
 enum { COMPARE_RESULT = 1, COMPARE_TARGET = 2, COMPARE_KEY = 3, COMPARE_END = 64 };
 enum { TARGET_CREATE = 1, TARGET_MOD = 2, TARGET_VALUE = 3, OPERAND_OF_TARGET = 4 };
@@ -120,6 +126,7 @@ static struct message range_message(const struct v2_range *r)
     return (struct message){{{KEY, .bytes = r->key},
                              {RANGE_END, .bytes = r->end},
                              {RANGE_LIMIT, .value = r->limit},
+                             {RANGE_REVISION, .value = (uint64_t)r->revision},
                              {RANGE_SERIALIZABLE, .value = !r->linearizable}}};
 }
 

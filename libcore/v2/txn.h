@@ -20,6 +20,7 @@ struct v2_range {
     struct bytes key;
     struct bytes end;
     uint64_t limit;
+    int64_t revision; /* 0: the newest */
     bool linearizable;
 };
 

@@ -71,12 +71,13 @@ int v2__call_start(struct v2 *v, struct v2_call *c, enum v2_rpc rpc, struct rpc_
 }
 
 /* A call reports its error as a text, as it would to a remote client. */
-static int failure(struct v2_call *c)
+int v2__call_failure(struct v2_call *c)
 {
     static const int KNOWN[] = {
         E_AUTH_OLD_REVISION, E_AUTH_FAILED,    E_NO_PASSWORD_USER,  E_AUTH_NOT_ENABLED,
         E_USER_EMPTY,        E_USER_NOT_FOUND, E_PERMISSION_DENIED, E_QUOTA,
-        E_REQUEST_TOO_LARGE, E_MEMBER_EXIST,   E_MEMBER_NOT_FOUND,  E_PEER_URL_EXIST};
+        E_REQUEST_TOO_LARGE, E_MEMBER_EXIST,   E_MEMBER_NOT_FOUND,  E_PEER_URL_EXIST,
+        E_COMPACTED};
     c->error = rpc_local_status(c->local).text;
     for (size_t i = 0; i < sizeof KNOWN / sizeof *KNOWN; i++) {
         if (bytes_eq(c->error, bytes_str(err_text(KNOWN[i])))) return KNOWN[i];
@@ -88,7 +89,7 @@ int v2__call_read(struct v2 *v, struct v2_call *c, const void **out)
 {
     static const struct pb_unpack_opts UNPACK = {.bounds = &pb_bounds_own, .alias = true};
     int rc = rpc_local_read_message(c->local, &c->response);
-    if (rc <= 0) return rc < 0 ? rc : failure(c);
+    if (rc <= 0) return rc < 0 ? rc : v2__call_failure(c);
     ProtobufCMessage *response = NULL;
     arena_reset(&v->decoded);
     rc = pb_unpack_opts(RESPONSES[c->rpc], buf_bytes(&c->response), &UNPACK, &v->decoded, &response,
@@ -108,7 +109,7 @@ static void fail(struct v2_exchange *x, int rc)
     }
 }
 
-static void on_ready(void *arg)
+static void on_call_ready(void *arg)
 {
     struct v2_exchange *x = arg;
     struct v2 *v = x->v;
@@ -139,8 +140,8 @@ static struct rpc_origin origin_of(const struct v2_exchange *x)
                                .recursive = x->q.recursive};
 }
 
-void v2__send(struct v2_exchange *x, enum v2_rpc rpc, int rc,
-              void (*on_response)(struct v2_exchange *x, const void *response))
+int v2__call_for(struct v2_exchange *x, struct v2_call *c, enum v2_rpc rpc,
+                 void (*on_ready)(void *arg), void *arg)
 {
     /* A write also touches ancestors and indexes, on which the user needs no right. So v2 checks
      * the rights on paths itself, and accesses the rows as root. */
@@ -149,10 +150,16 @@ void v2__send(struct v2_exchange *x, enum v2_rpc rpc, int rc,
                                                                                 : x->user,
                                   .address = bytes_str(client.address),
                                   .on_ready = on_ready,
-                                  .arg = x};
+                                  .arg = arg};
     if (x->for_keys && rpc != V2_RPC_AUTHENTICATE) opts.origin = origin_of(x);
+    return v2__call_start(x->v, c, rpc, &opts);
+}
+
+void v2__send(struct v2_exchange *x, enum v2_rpc rpc, int rc,
+              void (*on_response)(struct v2_exchange *x, const void *response))
+{
     x->on_response = on_response;
-    if (rc == 0) rc = v2__call_start(x->v, &x->call, rpc, &opts);
+    if (rc == 0) rc = v2__call_for(x, &x->call, rpc, on_call_ready, x);
     if (rc < 0) v2__reply_failure(x, rc);
 }
 

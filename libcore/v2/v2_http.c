@@ -37,6 +37,7 @@ static void exchange_free(struct v2_exchange *x)
 {
     (void)map_u64_remove(&x->v->exchanges, (uintptr_t)x->conn);
     v2__waiter_free(x->waiter);
+    v2__listing_free(x);
     v2__call_close(&x->call);
     arena_deinit(&x->arena);
     alloc_free(x->v->pool, x, sizeof *x);
@@ -163,6 +164,7 @@ static void on_writable(void *arg, struct http1_conn *conn)
     struct v2 *v = arg;
     struct v2_exchange *x = exchange_of(v, conn);
     if (x != NULL) {
+        if (x->listing != NULL) v2__listing_resume(x->listing);
         if (x->waiter != NULL) v2__wait_flush(x);
     } else if (v->opts.next->on_writable != NULL) {
         v->opts.next->on_writable(v->opts.next->arg, conn);

@@ -94,6 +94,7 @@ struct v2_exchange {
     struct bytes path;       /* that is written: that of the request, or the child of a POST */
     struct v2_record record; /* that is written */
     uint64_t member_id;
+    struct v2_listing *listing;
     struct v2_waiter *waiter; /* not NULL: the response has begun, and waits for events */
 };
 
@@ -130,6 +131,13 @@ void v2__call_close(struct v2_call *c);
 /* Closes the call and sends `v->message` in a new one; `opts` needs no method. Errors: as
  * rpc_local_open(). */
 int v2__call_start(struct v2 *v, struct v2_call *c, enum v2_rpc rpc, struct rpc_local_opts *opts);
+
+/* Does the same in the name of an exchange's client. */
+int v2__call_for(struct v2_exchange *x, struct v2_call *c, enum v2_rpc rpc,
+                 void (*on_ready)(void *arg), void *arg);
+
+/* Returns the failure of a call that has ended, as v2__call_read() does. */
+int v2__call_failure(struct v2_call *c);
 
 /* Decodes the next response; `*out` is valid until the next read of any call of `v`. Returns 0,
  * E_AGAIN, or the failure: the E_... if v2 treats it specially, else E_IO. */
@@ -182,6 +190,7 @@ static inline struct bytes v2__bytes(ProtobufCBinaryData data)
 
 /* Returns the node in a row, which it borrows; `kv` may be NULL. */
 struct v2_node v2__node(struct bytes path, const Mvccpb__KeyValue *kv);
+struct v2_node v2__node_of(struct bytes path, struct bytes row, int64_t revision);
 
 /* Write a node's object in two parts; the children of a directory go between them. */
 void v2__node_begin(struct json_writer *w, const char *name, const struct v2_node *n,
@@ -211,6 +220,15 @@ void v2__serve_get(struct v2_exchange *x);
 void v2__serve_write(struct v2_exchange *x);
 void v2__serve_members(struct v2_exchange *x);
 void v2__serve_machines(struct v2_exchange *x);
+
+/* --- v2_list.c -------------------------------------------------------------------------------- */
+
+/* Replies with a directory and its children as they were at `revision`. */
+void v2__list(struct v2_exchange *x, const struct v2_node *dir, int64_t revision);
+/* Has the listing continued at the end of the loop's round. */
+void v2__listing_resume(struct v2_listing *l);
+/* Frees the exchange's listing, if it has one. */
+void v2__listing_free(struct v2_exchange *x);
 
 /* --- v2_auth.c -------------------------------------------------------------------------------- */
 

@@ -10,16 +10,20 @@ static const char *const ACTIONS[V2_ACTIONS] = {
     [V2_DELETE] = "delete", [V2_COMPARE_AND_DELETE] = "compareAndDelete",
     [V2_EXPIRE] = "expire", [V2_GET] = "get"};
 
-struct v2_node v2__node(struct bytes path, const Mvccpb__KeyValue *kv)
+struct v2_node v2__node_of(struct bytes path, struct bytes row, int64_t revision)
 {
-    struct v2_node n = {.path = path};
-    if (kv == NULL) return n;
-    n.foreign = !v2_record_read(v2__bytes(kv->value), &n.record);
-    n.revision = kv->mod_revision;
+    struct v2_node n = {.path = path, .revision = revision};
+    n.foreign = !v2_record_read(row, &n.record);
     if (n.record.created == 0) n.record.created = n.revision;
     /* Upstream's update of a directory shows a new index in its event only. */
     n.modified = n.record.dir ? n.record.created : n.revision;
     return n;
+}
+
+struct v2_node v2__node(struct bytes path, const Mvccpb__KeyValue *kv)
+{
+    if (kv == NULL) return (struct v2_node){.path = path};
+    return v2__node_of(path, v2__bytes(kv->value), kv->mod_revision);
 }
 
 void v2__put_time(struct json_writer *w, const char *name, int64_t ns)
