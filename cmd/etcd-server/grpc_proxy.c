@@ -2,6 +2,7 @@
 #include <signal.h>
 
 #include "base/err.h"
+#include "config/size.h"
 #include "config/suites.h"
 #include "discovery/endpoints.h"
 #include "os/heap.h"
@@ -48,8 +49,11 @@ struct flags {
     int64_t max_concurrent_streams;
     int64_t max_recv_bytes;
     int64_t max_send_bytes;
+    struct bytes memory_limit;
     struct bytes metrics_addr;
     struct bytes key_prefix;
+    struct bytes password;
+    struct bytes password_file;
     bool permit_without_stream;
     struct bytes resolver_prefix;
     int64_t resolver_ttl_s;
@@ -57,6 +61,7 @@ struct flags {
     struct bytes tls_max_version;
     struct bytes tls_min_version;
     struct bytes trusted_ca_file;
+    struct bytes user;
 };
 
 #define FLAG(name, kind, field, def, help)                                                         \
@@ -110,8 +115,13 @@ static const struct cli_flag FLAGS[] = {
          "calls per client connection"),
     FLAG("max-recv-bytes", INT, max_recv_bytes, "2147483647", "largest response of a member"),
     FLAG("max-send-bytes", INT, max_send_bytes, "1572864", "largest request to a member"),
+    FLAG("memory-limit", STRING, memory_limit, NULL,
+         "such as 1GiB; default: 512MiB, and 64KiB per connection"),
     FLAG("metrics-addr", STRING, metrics_addr, NULL, "URL of another listener, for HTTP only"),
     FLAG("namespace", STRING, key_prefix, NULL, "prefix of all keys, hidden from clients"),
+    FLAG("password", STRING, password, NULL, "password of --user"),
+    FLAG("password-file", STRING, password_file, NULL,
+         "file with that password, read at each login"),
     FLAG("permit-without-stream", BOOL, permit_without_stream, NULL,
          "ping members even when no call is open"),
     FLAG("resolver-prefix", STRING, resolver_prefix, NULL, "register the proxy under this prefix"),
@@ -124,7 +134,9 @@ static const struct cli_flag FLAGS[] = {
     {"tls-min-version", CLI_STRING, 0, offsetof(struct flags, tls_min_version), "TLS1.2",
      "lowest TLS version for clients", "TLS1.2 TLS1.3"},
     FLAG("trusted-ca-file", STRING, trusted_ca_file, NULL,
-         "require client certificates of this CA bundle")};
+         "require client certificates of this CA bundle"),
+    FLAG("user", STRING, user, NULL,
+         "name[:password] for registration, endpoint sync and leasing")};
 
 /* --- checks, with upstream's messages --------------------------------------------------------- */
 
@@ -246,6 +258,39 @@ static struct proxy_opts opts_of(const struct flags *f, struct arena *arena)
                                .pprof = f->enable_pprof};
 }
 
+static int take_memory_limit(const struct flags *f, struct proxy_opts *o, struct errmsg *em)
+{
+    const char *text = cli_text(f->memory_limit);
+    uint64_t bytes = 0;
+    if (text[0] == '\0') return 0;
+    if (config_parse_size(text, &bytes) < 0 || (bytes > 0 && bytes < PROXY_MEMORY_BYTES_MIN)) {
+        errmsg_set(em,
+                   "--memory-limit=%s is invalid; give 64MiB or more, such as 1GiB, or 0 for none",
+                   text);
+        return E_CONFIG;
+    }
+    o->memory_limit = bytes > 0 && bytes < SIZE_MAX ? (size_t)bytes : SIZE_MAX;
+    return 0;
+}
+
+/* As with etcd-ctl, a name may contain a colon if the password is given separately. */
+static int take_user(const struct flags *f, struct proxy_opts *o, struct errmsg *em)
+{
+    const char *colon = strchr(cli_text(f->user), ':');
+    o->user = f->user;
+    o->password = f->password;
+    o->password_file = cli_text(f->password_file);
+    if (colon != NULL && f->password.len == 0 && f->password_file.len == 0) {
+        o->user.len = (size_t)(colon - cli_text(f->user));
+        o->password = bytes_str(colon + 1);
+    }
+    int passwords = (o->password.len > 0) + (f->password_file.len > 0);
+    if (passwords == (o->user.len > 0) && (o->user.len > 0 || f->user.len == 0)) return 0;
+    errmsg_set(
+        em, "give --user NAME with one of --password and --password-file, or --user NAME:PASSWORD");
+    return E_CONFIG;
+}
+
 static int discover(const struct flags *f, struct arena *arena, struct proxy_opts *o,
                     struct errmsg *em)
 {
@@ -298,7 +343,9 @@ static int serve(struct subcommand *command, const struct flags *f, struct arena
     }
     if (f->client_crl_file.len > 0 && f->trusted_ca_file.len == 0)
         LOG(opts.log, LOG_WARN, "--client-crl-file has no effect without --trusted-ca-file");
-    int rc = discover(f, arena, &opts, em);
+    int rc = take_memory_limit(f, &opts, em);
+    if (rc == 0) rc = take_user(f, &opts, em);
+    if (rc == 0) rc = discover(f, arena, &opts, em);
     if (rc == 0) rc = loop_new(&os_heap, &loop, em);
     if (rc == 0) rc = signals_open(loop, on_signal, &r, &signals, em);
     if (rc == 0) rc = proxy_open(&opts, loop, &r.proxy, em);

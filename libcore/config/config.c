@@ -2,6 +2,7 @@
  *
  * Go's flag package decides the syntax: one or two dashes, "-f=v" or "-f v", a boolean takes no separate word. */
 #include "config/config.h"
+#include "config/size.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -122,8 +123,7 @@ int config_split(struct arena *arena, const char *text, struct config_list *out)
     return 0;
 }
 
-/* Bytes, or a number with one of the units. */
-static int parse_size(const char *text, uint64_t *out)
+int config_parse_size(const char *text, uint64_t *out)
 {
     static const struct {
         const char *name;
@@ -152,7 +152,7 @@ static int set_number(void *field, const struct config_flag *f, const char *text
     }
     if (f->kind == CONFIG_SIZE) {
         errmsg_set(em, "expected a number of bytes, optionally followed by KiB, MiB or GiB");
-        return parse_size(text, field);
+        return config_parse_size(text, field);
     }
     uint64_t value = 0;
     bool narrow = f->kind == CONFIG_UINT32;

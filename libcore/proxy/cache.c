@@ -6,7 +6,7 @@
 
 void proxy__cache_init(struct cache *c, const struct alloc *alloc, uint64_t seed)
 {
-    *c = (struct cache){.alloc = alloc};
+    *c = (struct cache){.alloc = alloc, .bytes_max = CACHE_BYTES_MAX};
     map_bytes_init(&c->entries, alloc, seed);
     buf_init(&c->name, alloc, CACHE_ENTRY_BYTES_MAX);
     list_init(&c->recent);
@@ -104,7 +104,7 @@ struct cache_entry *proxy__cache_put(struct cache *c, const struct range_request
     size_t bytes = sizeof *e + c->name.len + response.len;
     if (response.len == 0 || bytes > CACHE_ENTRY_BYTES_MAX || is_outdated(c, q, response))
         return NULL;
-    while (c->entries.count >= CACHE_ENTRIES_MAX || c->bytes + bytes > CACHE_BYTES_MAX)
+    while (c->entries.count >= CACHE_ENTRIES_MAX || c->bytes + bytes > c->bytes_max)
         evict(c);
     e = map_bytes_reserve(&c->entries, 1) == 0 ? alloc_new(c->alloc, bytes) : NULL;
     if (e == NULL) return NULL;

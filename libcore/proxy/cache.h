@@ -35,6 +35,7 @@ struct cache {
     struct list historic; /* entries with a revision, which no write changes */
     struct buf name;      /* scratch space */
     size_t bytes;
+    size_t bytes_max;         /* CACHE_BYTES_MAX at first; at least CACHE_ENTRY_BYTES_MAX */
     int64_t written_revision; /* of the last known write; older responses are not stored */
     int64_t compacted_revision;
 };

@@ -44,8 +44,8 @@ struct forward_events {
     void (*message)(void *arg, struct bytes msg);
     /* Bidirectional streams: proxy__forward_writable() has become true, also the first time. */
     void (*writable)(void *arg);
-    /* Unary calls, optional: gets a response above FORWARD_WHOLE_BYTES_MAX as it arrives. `at` is
-     * the offset of `piece` in the `len` bytes of the response. */
+    /* Optional: gets a response above FORWARD_WHOLE_BYTES_MAX, or in a stream a much smaller one,
+     * as it arrives. `at` is the offset of `piece` in the `len` bytes of the response. */
     void (*piece)(void *arg, uint64_t len, uint64_t at, struct bytes piece);
 };
 
@@ -54,12 +54,14 @@ enum { FORWARD_WHOLE_BYTES_MAX = 4 * 1024 * 1024 };
 struct forward_opts {
     const char *path; /* borrowed for the life of the proxy */
     enum grpc_kind kind;
-    const struct origin *origin; /* copied; NULL: the proxy's own call */
+    const struct origin *origin; /* copied; NULL: no token or other metadata */
     struct bytes request;        /* copied; unused for GRPC_BIDI */
     uint64_t deadline_ns;        /* 0 or GRPC_NEVER: none */
     bool read;                   /* may be repeated even if it was executed */
     bool impatient;              /* fails after a few seconds without any connection */
-    int64_t revision_min;        /* unary: a response with a lower revision is not accepted */
+    bool own; /* has the proxy's own token instead of `origin`; it must hold no client's request */
+    bool avoids_silent;   /* if the deadline passes, other endpoints are preferred for a while */
+    int64_t revision_min; /* unary: a response with a lower revision is not accepted */
     const struct forward_events *events;
     void *arg;
 };

@@ -5,6 +5,9 @@
  * in a transaction that fails if another proxy owns a key that it changes. The writer then sets the
  * leasing key to "REVOKE", and tries again until the owner has deleted it or its lease has expired.
  *
+ * With authentication, the proxy's own user takes, revokes and deletes the leasing keys, and touches
+ * no other key. Values are read and written with the caller's token.
+ *
  * Keys here are those that clients see, without the namespace. */
 #ifndef PROXY_LEASING_INT_H
 #define PROXY_LEASING_INT_H
@@ -13,7 +16,7 @@
 
 #define LEASING_REVOKE "REVOKE"
 
-enum compare_target { TARGET_CREATE = 1, TARGET_LEASE = 4 };
+enum compare_target { TARGET_CREATE = 1, TARGET_MOD = 2, TARGET_LEASE = 4 };
 enum compare_result { RESULT_EQUAL = 0, RESULT_LESS = 2 };
 
 struct leasing {
@@ -21,9 +24,11 @@ struct leasing {
     struct bytes prefix;   /* the namespace, then the leasing prefix */
     struct map_bytes keys; /* of struct leased */
     size_t bytes;
+    size_t bytes_max;
     struct list writes; /* in flight */
     struct forward *watch;
     int64_t watch_next; /* 0: the watch has not been created yet */
+    bool watch_refused; /* the last attempt to create it was cancelled */
     struct loop_timer *tick;
     bool failed;           /* since the last tick, the watch has ended or a deletion has failed */
     struct backoff pauses; /* between ticks, while that is so */

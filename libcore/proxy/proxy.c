@@ -1,9 +1,9 @@
-/* The proxy's start and stop, its deferred jobs, and its memory limit. */
+/* The proxy's start and stop, and its deferred jobs. */
 #include "proxy/endpoint.h"
+#include "proxy/identity.h"
 
 #include <stdio.h>
 
-#include "base/assert.h"
 #include "client/client.h"
 #include "os/clock.h"
 #include "os/heap.h"
@@ -31,22 +31,6 @@ void proxy__arm(struct loop_timer *timer, uint64_t *armed_ns, uint64_t due_ns)
     uint64_t now = proxy__now();
     *armed_ns = due_ns;
     loop_timer_start(timer, due_ns > now ? (due_ns - now) / PROXY_MS_NS + 1 : 1, 0);
-}
-
-void *proxy__hold(struct proxy *p, size_t bytes, size_t zero_bytes)
-{
-    ASSERT(zero_bytes <= bytes);
-    void *block = bytes <= PROXY_HELD_BYTES_MAX - p->held_bytes ? alloc_new(p->alloc, bytes) : NULL;
-    if (block == NULL) return NULL;
-    p->held_bytes += bytes;
-    return memset(block, 0, zero_bytes);
-}
-
-void proxy__release(struct proxy *p, void *block, size_t bytes)
-{
-    ASSERT(p->held_bytes >= bytes);
-    p->held_bytes -= bytes;
-    alloc_free(p->alloc, block, bytes);
 }
 
 void proxy__warn(const struct proxy *p, const char *message, const struct outcome *o)
@@ -104,6 +88,7 @@ static void on_round_end(struct task *task)
     for (int pass = 0; pass < JOB_PASSES_MAX && !list_empty(&p->jobs); pass++)
         run_jobs(p);
     p->round_posted = false;
+    proxy__memory_check(p);
     if (!list_empty(&p->jobs)) post_round_end(p);
 }
 
@@ -173,6 +158,8 @@ static int open_parts(struct proxy *p, struct errmsg *em)
     if (rc == 0) rc = loop_timer_open(p->loop, on_timer, p, &p->timer);
     if (rc == 0) rc = proxy__tls_open(p, em);
     if (rc == 0) rc = proxy__forwards_open(p);
+    if (rc == 0) rc = proxy__anonymous_open(p);
+    if (rc == 0) rc = proxy__login_open(p, em);
     if (rc == 0) rc = proxy__endpoints_open(p, em);
     if (rc == 0) rc = proxy__watches_open(p);
     if (rc == 0) rc = proxy__members_open(p);
@@ -191,6 +178,8 @@ int proxy_open(const struct proxy_opts *opts, struct loop *loop, struct proxy **
     p->loop = loop;
     p->opened_ns = proxy__now();
     p->round_end.run = on_round_end;
+    int rc = proxy__memory_open(p);
+    opts = &p->opts;
     p->pool = grpc_pool_new(opts->alloc, OS_HEAP_WATCHED ? 0 : POOL_IDLE_BYTES);
     p->alloc = p->pool != NULL ? grpc_pool_alloc(p->pool) : opts->alloc;
     p->pull_buffer = alloc_new(opts->alloc, GRPC_PULL_BYTES);
@@ -202,7 +191,8 @@ int proxy_open(const struct proxy_opts *opts, struct loop *loop, struct proxy **
     map_bytes_init(&p->keepers, p->alloc, p->seed);
     proxy__cache_init(&p->cache, opts->alloc, p->seed);
     proxy__methods_init(p);
-    int rc = p->pool == NULL || p->pull_buffer == NULL ? E_NOMEM : open_parts(p, em);
+    p->cache.bytes_max = proxy__memory_share(p, CACHE_BYTES_MAX);
+    if (rc == 0) rc = p->pool == NULL || p->pull_buffer == NULL ? E_NOMEM : open_parts(p, em);
     if (rc < 0) {
         proxy_close(p);
         return rc;
@@ -234,12 +224,13 @@ void proxy_close(struct proxy *p)
     proxy__conns_close(p);
     proxy__leasing_close(p);
     proxy__members_close(p);
+    proxy__login_close(p);
+    proxy__anonymous_close(p);
     while (!list_empty(&p->jobs)) /* they free shared watches and keep-alive streams */
         run_jobs(p);
     proxy__watches_close(p);
     proxy__endpoints_close(p);
     proxy__forwards_close(p);
-    ASSERT(p->held_bytes == 0);
     if (p->timer != NULL) loop_timer_close(p->timer);
     net_free(p->net);
     proxy__tls_close(p);
@@ -248,5 +239,6 @@ void proxy_close(struct proxy *p)
     arena_deinit(&p->texts);
     alloc_free(p->opts.alloc, p->pull_buffer, GRPC_PULL_BYTES);
     grpc_pool_free(p->pool);
+    proxy__memory_close(p);
     alloc_free(p->opts.alloc, p, sizeof *p);
 }

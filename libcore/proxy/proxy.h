@@ -19,6 +19,8 @@
 
 enum { PROXY_ENDPOINTS_MAX = 128 }; /* far above the size of any cluster */
 
+enum { PROXY_MEMORY_BYTES_MIN = 64 * 1024 * 1024 }; /* for the cache, shared watches and calls */
+
 struct proxy;
 
 /* No text is NULL, except inside the TLS options; "" means that it is not set. A duration of 0
@@ -26,6 +28,7 @@ struct proxy;
 struct proxy_opts {
     const struct alloc *alloc;
     const struct log *log;
+    size_t memory_limit; /* at least PROXY_MEMORY_BYTES_MIN; 0: the default */
 
     /* Towards clients. */
     const char *listen;      /* "host:port" */
@@ -50,6 +53,9 @@ struct proxy_opts {
     bool dial_ping_without_calls;
     uint32_t send_bytes_max;
     uint32_t recv_bytes_max;
+    struct bytes user; /* of the proxy's own calls; empty: they have no token */
+    struct bytes password;
+    const char *password_file; /* instead of `password` */
 
     const char *advertise_url;
     const char *resolver_prefix;

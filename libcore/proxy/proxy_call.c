@@ -140,7 +140,7 @@ static void call_free(struct call *c, enum grpc_code code)
     proxy__pipe_detach(c);
     proxy__dismiss(c);
     buf_deinit(&c->request);
-    c->p->held_bytes -= c->request_bytes;
+    list_remove(&c->check_link);
     proxy__release(c->p, c, c->bytes);
 }
 
@@ -157,6 +157,9 @@ static struct outcome outcome_of(int rc)
     if (rc == E_BUSY) {
         o.code = GRPC_RESOURCE_EXHAUSTED;
         o.text = bytes_str("grpc-proxy: too many requests are in flight; try again later");
+    } else if (rc == E_NOMEM) {
+        o.code = GRPC_RESOURCE_EXHAUSTED;
+        o.text = bytes_str(PROXY_SHORT_OF_MEMORY);
     } else if (rc == E_PROTO) {
         o.code = GRPC_INTERNAL;
         o.text = bytes_str("grpc-proxy: the message is not valid protobuf");
@@ -224,13 +227,17 @@ static void on_relay_message(void *arg, struct bytes msg)
 
 static void on_relay_writable(struct call *c)
 {
-    proxy__forward_hold(c->forward, false);
+    if (c->pipe == NULL) proxy__forward_hold(c->forward, false);
 }
 
 void proxy__relay(struct call *c, struct bytes msg)
 {
-    static const struct forward_events EVENTS = {.end = on_relay_end, .message = on_relay_message};
-    const struct forward_opts opts = proxy__forward_opts(c, msg, &EVENTS);
+    static const struct forward_events WHOLE = {.end = on_relay_end, .message = on_relay_message};
+    static const struct forward_events PIPED = {
+        .end = on_relay_end, .message = on_relay_message, .piece = proxy__pipe_piece};
+    bool decodes = c->p->opts.key_prefix.len > 0 && c->method->response != SHAPE_NONE;
+    bool piped = c->method->kind == GRPC_SERVER_STREAM && !decodes;
+    const struct forward_opts opts = proxy__forward_opts(c, msg, piped ? &PIPED : &WHOLE);
     proxy__forward_call(c, &opts);
 }
 
@@ -279,6 +286,7 @@ static enum grpc_kind on_call(void *arg, struct grpc_call *call, const struct gr
     c->origin = proxy__origin_copy(&origin, (uint8_t *)(c + 1));
     buf_init(&c->request, p->alloc, UINT32_MAX);
     list_init(&c->turn);
+    list_init(&c->check_link);
     if (p->opts.log_calls) c->began_ns = proxy__now();
     m->started++;
     grpc_call_set_data(call, c);
@@ -297,10 +305,7 @@ static int keep_request(struct call *c, struct bytes msg)
     }
     c->request = w.buf;
     if (w.rc < 0) return w.rc;
-    if (w.buf.len > PROXY_HELD_BYTES_MAX - c->p->held_bytes) return E_BUSY;
-    c->request_bytes = w.buf.len;
-    c->p->held_bytes += c->request_bytes;
-    return 0;
+    return proxy__memory_busy(c->p) ? E_BUSY : 0;
 }
 
 /* Returns whether the response to a request may be large. */

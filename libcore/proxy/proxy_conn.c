@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "grpc/grpc_http.h"
+#include "http1/cut_short.h"
 #include "http1/sniff.h"
 
 enum {
@@ -17,6 +18,7 @@ enum {
      * wait for the client. This bounds the responses that pile up for one that does not read. */
     ADMITTED_MAX = 128,
     UNREAD_BYTES_MAX = 16 * 1024 * 1024,
+    UNFINISHED_BYTES_MAX = 64 * 1024, /* of a request while memory is short */
     H2_INTERNAL_ERROR = 2
 };
 
@@ -67,7 +69,7 @@ static void conn_close(struct conn *c)
     if (c->timer != NULL) loop_timer_close(c->timer);
     list_remove(&c->flush.link);
     list_remove(&c->link);
-    p->conn_count--;
+    proxy__count_connection(p, c->listener->tls != NULL, -1);
     alloc_free(p->alloc, c, sizeof *c);
 }
 
@@ -97,6 +99,23 @@ void proxy__dismiss(struct call *call)
     struct conn *c = grpc_conn_data(grpc_call_conn(call->grpc));
     list_remove(&call->turn);
     c->admitted_count -= call->admitted;
+}
+
+void proxy__conns_shed(struct proxy *p, uint64_t patience_ns)
+{
+    uint64_t now = proxy__now();
+    struct list *at = NULL;
+    struct list *next = NULL;
+    LIST_EACH_SAFE(&p->conns, at, next)
+    {
+        struct conn *c = LIST_OBJECT(at, struct conn, link);
+        if (c->grpc != NULL && grpc_conn_reset_stalled(c->grpc, now, patience_ns) > 0)
+            defer_flush(c);
+        if (c->grpc != NULL && grpc_conn_refuse_unfinished(c->grpc, UNFINISHED_BYTES_MAX,
+                                                           bytes_str(PROXY_SHORT_OF_MEMORY)) > 0)
+            defer_flush(c);
+        if (c->http != NULL && http1_conn_stalled(c->http, now, patience_ns)) conn_close(c);
+    }
 }
 
 /* --- plain HTTP requests ---------------------------------------------------------------------- */
@@ -395,7 +414,7 @@ static void on_accepted(void *arg, int fd)
     proxy__job_init(&c->flush, on_flush);
     list_init(&c->waiting);
     list_push_back(&p->conns, &c->link);
-    p->conn_count++;
+    proxy__count_connection(p, l->tls != NULL, 1);
     int rc = net_accept(p->net, fd, &(struct net_accept_opts){.tls = l->tls}, &HANDLER, c, &c->net);
     if (rc == 0) rc = loop_timer_open(p->loop, on_timer, c, &c->timer);
     if (rc < 0) {

@@ -4,6 +4,7 @@
  * share our connections, so one of them must not be able to cause that: beyond a small rate, such a
  * call is cancelled only when it is older. */
 #include "proxy/endpoint.h"
+#include "proxy/identity.h"
 
 #include <stdio.h>
 
@@ -18,11 +19,12 @@ enum {
     AVOID_MS = 1000,          /* for an endpoint that could not serve a call */
     ATTEMPTS_PER_ENDPOINT = 2,
     ORDERING_ATTEMPTS_PER_ENDPOINT = 5, /* as upstream */
-    FIELDS_MAX = 4
+    FIELDS_MAX = 4,
+    STREAM_WHOLE_BYTES_MAX = 128 * 1024 /* what no cache needs is not assembled */
 };
 
 struct forwards {
-    struct list waiting; /* for a connection */
+    struct list waiting; /* for a connection, or for the login */
     struct list orphans; /* cancelled by their owners while young */
     struct loop_timer *timer;
     uint64_t armed_ns;
@@ -40,10 +42,13 @@ struct forward {
     struct forward **slot; /* NULL: the owner has had its last event */
     struct link *on;
     struct grpc_client_call *call;
-    struct buf response; /* of a unary call that asks for pieces, while it is assembled */
+    struct buf response; /* of a call that asks for pieces, while it is assembled */
     uint64_t since_ns;   /* of the wait or of the attempt */
     size_t bytes;
     unsigned attempts;
+    uint64_t token_generation; /* of an own call's attempt */
+    bool logged_in_again;
+    bool starved;   /* there was no memory for its response */
     bool responded; /* the owner has had a response, or a part of one */
     bool stale;     /* the response of this attempt was below `revision_min` */
     bool held;
@@ -92,6 +97,7 @@ static void tell_end(struct forward *f, const struct outcome *o)
     if (f->slot == NULL) return;
     *f->slot = NULL;
     f->slot = NULL;
+    proxy__note_outcome(f->p, f->opts.path, o);
     f->opts.events->end(f->opts.arg, o);
 }
 
@@ -166,12 +172,14 @@ static void on_piece(void *arg, struct grpc_client_call *call, uint64_t len, uin
 {
     struct forward *f = arg;
     if (f->slot == NULL) return;
-    if (len > FORWARD_WHOLE_BYTES_MAX) {
+    if (at == 0) buf_reset(&f->response);
+    if (len > (f->opts.kind == GRPC_UNARY ? FORWARD_WHOLE_BYTES_MAX : STREAM_WHOLE_BYTES_MAX)) {
         f->responded = true;
         f->opts.events->piece(f->opts.arg, len, at, piece);
     } else if (piece.len == len) {
         on_message(f, call, piece);
     } else if (buf_reserve(&f->response, len - at) < 0) {
+        f->starved = true;
         reset(f);
     } else {
         (void)buf_put_bytes(&f->response, piece);
@@ -189,15 +197,19 @@ static bool may_repeat(struct forward *f, const struct outcome *o, bool unproces
 {
     size_t endpoints = proxy__endpoint_count(f->p);
     if (f->slot == NULL || f->responded || f->opts.kind == GRPC_BIDI) return false;
+    if (f->opts.own && f->p->login != NULL && proxy__needs_login(o) && !f->logged_in_again) {
+        proxy__token_refused(f->p, f->token_generation);
+        f->logged_in_again = true;
+        return true;
+    }
     if (f->stale) return f->attempts <= ORDERING_ATTEMPTS_PER_ENDPOINT * endpoints;
     if (f->attempts > ATTEMPTS_PER_ENDPOINT * endpoints) return false;
     return unprocessed || client_try_elsewhere(o->code, o->text) ||
            (f->opts.read && o->code == GRPC_UNAVAILABLE);
 }
 
-static void on_end(void *arg, struct grpc_client_call *call, const struct grpc_status *status)
+static struct outcome outcome_of(const struct forward *f, const struct grpc_status *status)
 {
-    struct forward *f = arg;
     struct outcome o = {.code = status->code, .text = status->text};
     if (f->stale) {
         o.code = GRPC_UNKNOWN;
@@ -206,7 +218,19 @@ static void on_end(void *arg, struct grpc_client_call *call, const struct grpc_s
     } else if (f->paused && o.code == GRPC_OK) { /* responses that were on hold are lost */
         o.code = GRPC_UNAVAILABLE;
         o.text = bytes_str("grpc-proxy: lost the connection to etcd");
+    } else if (f->starved ||
+               (!status->from_server && bytes_eq(o.text, bytes_str(err_text(E_NOMEM))))) {
+        o.code = GRPC_RESOURCE_EXHAUSTED;
+        o.text = bytes_str(PROXY_SHORT_OF_MEMORY);
     }
+    return o;
+}
+
+static void on_end(void *arg, struct grpc_client_call *call, const struct grpc_status *status)
+{
+    struct forward *f = arg;
+    struct outcome o = outcome_of(f, status);
+    if (f->opts.avoids_silent && o.code == GRPC_DEADLINE_EXCEEDED) avoid_endpoint(f);
     if (f->stale || client_try_elsewhere(o.code, o.text) || proxy__failed_with(&o, E_NO_LEADER))
         avoid_endpoint(f);
     o.uncertain = !status->unprocessed && (!status->from_server || o.code == GRPC_UNAVAILABLE ||
@@ -245,11 +269,13 @@ static int start_on(struct forward *f, struct link *l)
     static const struct grpc_client_events PIECES = {
         .on_message = on_message, .on_piece = on_piece, .on_end = on_end};
     struct grpc_field fields[FIELDS_MAX];
+    struct origin origin = f->origin;
+    if (f->opts.own) origin.token = proxy__own_token(f->p, &f->token_generation);
     uint64_t soonest_ns = f->since_ns + YOUNG_MS * PROXY_MS_NS; /* a deadline cancels too */
     const struct grpc_client_call_opts opts = {
         .path = f->opts.path,
         .fields = fields,
-        .field_count = fields_of(&f->origin, fields),
+        .field_count = fields_of(&origin, fields),
         .deadline_ns = f->opts.deadline_ns > soonest_ns ? f->opts.deadline_ns : soonest_ns,
         .kind = f->opts.kind,
         .events = f->opts.events->piece != NULL ? &PIECES : &WHOLE,
@@ -259,7 +285,6 @@ static int start_on(struct forward *f, struct link *l)
     f->on = l;
     f->attempts++;
     f->stale = f->paused = false;
-    buf_reset(&f->response);
     proxy__defer(f->p, &l->flush);
     if (f->opts.kind == GRPC_BIDI) return 0;
     proxy__forward_send(f, f->opts.request);
@@ -278,7 +303,7 @@ static void start(struct forward *f)
     }
     struct link *l = proxy__pick(f->p);
     f->since_ns = proxy__now();
-    if (l == NULL) {
+    if (l == NULL || (f->opts.own && !proxy__login_ready(f->p))) {
         enlist(f, &f->p->forwards->waiting);
         return;
     }
@@ -304,11 +329,12 @@ static void on_job(struct job *job)
 
 int proxy__forward(struct proxy *p, const struct forward_opts *opts, struct forward **slot)
 {
-    static const struct origin OWN = {0};
+    static const struct origin NONE = {0};
     ASSERT(*slot == NULL);
-    const struct origin *origin = opts->origin != NULL ? opts->origin : &OWN;
+    const struct origin *origin = opts->origin != NULL && !opts->own ? opts->origin : &NONE;
     size_t bytes = sizeof(struct forward) + opts->request.len + proxy__origin_bytes(origin);
-    struct forward *f = proxy__hold(p, bytes, 0);
+    /* What the proxy does for itself, such as renewing its leases, goes on while memory is short. */
+    struct forward *f = origin == &NONE ? alloc_new(p->alloc, bytes) : proxy__hold(p, bytes, 0);
     if (f == NULL) return E_BUSY;
     uint8_t *space = (uint8_t *)(f + 1);
     *f = (struct forward){.p = p, .opts = *opts, .slot = slot, .bytes = bytes};

@@ -5,6 +5,8 @@
 #ifndef PROXY_PROXY_INT_H
 #define PROXY_PROXY_INT_H
 
+#include <stdatomic.h>
+
 #include "base/arena.h"
 #include "base/backoff.h"
 #include "grpc/grpc_client.h"
@@ -19,6 +21,9 @@
 #define PROXY_MS_NS     UINT64_C(1000000)
 #define PROXY_SECOND_NS UINT64_C(1000000000)
 
+#define PROXY_SHORT_OF_MEMORY                                                                      \
+    "grpc-proxy: the memory limit is reached; try again later, or raise --memory-limit"
+
 #define PATH_RANGE      "/etcdserverpb.KV/Range"
 #define PATH_PUT        "/etcdserverpb.KV/Put"
 #define PATH_TXN        "/etcdserverpb.KV/Txn"
@@ -26,8 +31,6 @@
 #define PATH_KEEP_ALIVE "/etcdserverpb.Lease/LeaseKeepAlive"
 
 enum {
-    /* Of all calls, requests in flight, watchers and keep-alives together. */
-    PROXY_HELD_BYTES_MAX = 512 * 1024 * 1024,
     PROXY_CALL_QUEUE_BYTES = 256 * 1024, /* responses that wait for one client stream */
     PROXY_RETRY_MS = 100,                /* before a broken stream is opened again, at first */
     PROXY_RETRY_MS_MAX = 1000,           /* and when it keeps breaking; below the shortest TTL */
@@ -73,7 +76,6 @@ struct call {
     struct origin origin;
     struct forward *forward; /* cancelled when the call ends */
     struct buf request;      /* of a KV call, with the namespace added */
-    size_t request_bytes;    /* counted in the proxy's `held_bytes` */
     struct list turn;        /* in its connection's list, while it waits to be admitted */
     bool admitted;
     struct pipe *pipe;
@@ -82,6 +84,8 @@ struct call {
     uint64_t began_ns;
     bool permitted; /* the cluster has confirmed that the caller may read the requested keys */
     int64_t permitted_revision; /* of the member that has confirmed it */
+    struct list check_link;     /* in a list of proxy_anonymous.c, while it waits for a check */
+    bool checked;               /* that check has found authentication to be off */
 };
 
 struct listener {
@@ -89,6 +93,17 @@ struct listener {
     struct net_listener *net;
     struct tls_context *tls;
     bool grpc;
+};
+
+/* The counts may be changed by any thread. */
+struct memory {
+    struct alloc counted; /* takes the place of the options' allocator */
+    const struct alloc *system;
+    atomic_size_t used;
+    atomic_size_t limit;
+    struct loop_timer *timer;
+    uint64_t armed_ns;
+    uint64_t quiet_until_ns; /* of the warning */
 };
 
 struct proxy {
@@ -100,7 +115,7 @@ struct proxy {
     struct arena texts;        /* for the life of the proxy */
     struct backoff first_read_pauses;
     uint64_t seed; /* of hash maps */
-    size_t held_bytes;
+    struct memory memory;
     uint8_t *pull_buffer; /* lent to the connection that is being written */
 
     struct list jobs;
@@ -130,13 +145,14 @@ struct proxy {
     struct watches *watches;
     struct map_bytes keepers; /* of keep-alives, by credentials */
     struct members *members;
+    struct anonymous *anonymous;
+    struct login *login;     /* NULL: the proxy has no user */
     struct leasing *leasing; /* NULL: turned off */
     size_t fetch_count;      /* requests for /metrics in flight */
 
     struct cache cache;
     uint64_t cache_hits;
     uint64_t cache_misses;
-    uint64_t anonymous_ns;    /* when a read without a token last succeeded; 0: it was refused */
     int64_t highest_revision; /* with ordering: of any response to a read */
 };
 
@@ -148,16 +164,32 @@ void proxy__defer(struct proxy *p, struct job *job);
 /* Starts `timer` for `due_ns`, unless `*armed_ns`, which it updates, is earlier. */
 void proxy__arm(struct loop_timer *timer, uint64_t *armed_ns, uint64_t due_ns);
 
-/* Gives a block that counts against PROXY_HELD_BYTES_MAX, and zeroes its first `zero_bytes`.
- * Returns NULL at that limit or without memory; report it as E_BUSY. */
-void *proxy__hold(struct proxy *p, size_t bytes, size_t zero_bytes);
-void proxy__release(struct proxy *p, void *block, size_t bytes);
-
 /* Logs a failed call of the proxy's own. */
 void proxy__warn(const struct proxy *p, const char *message, const struct outcome *o);
 
 /* Writes the name under which streams with these credentials are shared. */
 void proxy__put_credentials(struct writer *w, const struct origin *o);
+
+/* --- proxy_memory.c --------------------------------------------------------------------------- */
+
+/* Has all that comes from `p->opts.alloc` counted and limited, even on failure. Errors: E_NOMEM. */
+int proxy__memory_open(struct proxy *p);
+void proxy__memory_close(struct proxy *p);
+size_t proxy__memory_used(const struct proxy *p);
+size_t proxy__memory_limit(const struct proxy *p);
+/* Returns the bytes that a store of responses may take, up to `most`. */
+size_t proxy__memory_share(const struct proxy *p, size_t most);
+/* Returns whether new work of clients is to be refused with E_BUSY. */
+bool proxy__memory_busy(const struct proxy *p);
+/* Starts to cancel stalled responses if memory is short. */
+void proxy__memory_check(struct proxy *p);
+/* Counts a client's connection in (1) or out (-1). */
+void proxy__count_connection(struct proxy *p, bool tls, int by);
+
+/* Gives a block for new work of a client, and zeroes its first `zero_bytes`. Returns NULL while
+ * memory is short; report it as E_BUSY. */
+void *proxy__hold(struct proxy *p, size_t bytes, size_t zero_bytes);
+void proxy__release(struct proxy *p, void *block, size_t bytes);
 
 /* --- proxy_tls.c, proxy_conn.c ---------------------------------------------------------------- */
 
@@ -169,6 +201,8 @@ int proxy__accept(struct proxy *p);
 /* Closes the listeners, and asks the clients to go elsewhere. */
 void proxy__conns_drain(struct proxy *p);
 void proxy__conns_close(struct proxy *p);
+/* Cancels the large responses of which nothing has been read for `patience_ns`. */
+void proxy__conns_shed(struct proxy *p, uint64_t patience_ns);
 /* Has the connection of a call written at the end of the round. */
 void proxy__flush_call(struct grpc_call *call);
 /* Handles a call whose response may be large, now or when its connection has capacity. */
@@ -210,8 +244,12 @@ extern const struct handler proxy__range_handler, proxy__write_handler, proxy__c
 
 /* Asks the cluster whether `opts->origin` may read `range`, without reading it. The response has
  * the member's revision. Fills in the rest of `opts`. Errors: as proxy__forward(). */
-int proxy__probe(struct proxy *p, struct key_range range, struct forward_opts *opts,
-                 struct forward **slot);
+int proxy__probe(struct proxy *p, struct key_range range, bool linearizable,
+                 struct forward_opts *opts, struct forward **slot);
+/* Asks that for a Range call, and then forwards the call or handles it again from the start. */
+void proxy__ask_permission(struct call *c, struct key_range range);
+/* Continues so after such a request. */
+void proxy__probed(void *call, const struct outcome *o);
 /* Forwards a Range call as it is. */
 void proxy__range_forward(struct call *c);
 /* These end a Range call and a Put, DeleteRange or Txn call, and update the cache. */

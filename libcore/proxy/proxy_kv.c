@@ -1,27 +1,19 @@
 /* The KV service: the cache, who may be served from it, and ordering.
  *
- * The proxy cannot know a cluster's permissions, so it asks before it serves a stored response. The
- * exception is a cluster without authentication, where that would defeat the cache: a read without
- * a token that succeeded shows that authentication is off, and is trusted for a second. Even then,
- * only responses that were already given to a caller without a token are served. */
+ * The proxy cannot know a cluster's permissions, so it asks before it serves a stored response. Callers
+ * without a token share their requests (proxy_anonymous.c), for responses that such a caller has
+ * already been given. */
 #include "proxy/endpoint.h"
-
-#define ANONYMOUS_TRUST_NS PROXY_SECOND_NS
+#include "proxy/identity.h"
 
 static bool is_anonymous(const struct call *c)
 {
     return c->origin.token.len == 0;
 }
 
-/* Learns from the result of a read whether authentication is off. */
 static void note_read(const struct call *c, const struct outcome *o)
 {
-    if (!is_anonymous(c)) return;
-    if (o->code == GRPC_OK) {
-        c->p->anonymous_ns = loop_now_ns(c->p->loop);
-    } else if (o->code == GRPC_PERMISSION_DENIED || proxy__failed_with(o, E_USER_EMPTY)) {
-        c->p->anonymous_ns = 0;
-    }
+    if (is_anonymous(c) && o->code == GRPC_OK) proxy__note_anonymous_read(c->p);
 }
 
 static void note_revision(struct proxy *p, const struct outcome *o)
@@ -34,14 +26,14 @@ static void note_revision(struct proxy *p, const struct outcome *o)
 
 /* A server checks the permissions of both branches of a transaction. The range is in the branch
  * that is never taken, so the cost does not depend on the number of keys. */
-int proxy__probe(struct proxy *p, struct key_range range, struct forward_opts *opts,
-                 struct forward **slot)
+int proxy__probe(struct proxy *p, struct key_range range, bool linearizable,
+                 struct forward_opts *opts, struct forward **slot)
 {
     struct writer w = proxy__writer(p->alloc);
     size_t branch = proxy__begin(&w, TXN_FAILURE);
     size_t op = proxy__begin(&w, OP_RANGE);
     proxy__put_range(&w, range);
-    proxy__put_number(&w, RANGE_SERIALIZABLE, 1);
+    proxy__put_number(&w, RANGE_SERIALIZABLE, !linearizable);
     proxy__end(&w, op);
     proxy__end(&w, branch);
     opts->path = PATH_TXN;
@@ -53,9 +45,9 @@ int proxy__probe(struct proxy *p, struct key_range range, struct forward_opts *o
     return rc;
 }
 
-static void on_probed(void *arg, const struct outcome *o)
+void proxy__probed(void *call, const struct outcome *o)
 {
-    struct call *c = arg;
+    struct call *c = call;
     note_read(c, o);
     if (o->code != GRPC_OK) { /* the read itself decides: a learner serves it, but no probe */
         proxy__range_forward(c);
@@ -66,25 +58,24 @@ static void on_probed(void *arg, const struct outcome *o)
     c->method->handler->message(c, buf_bytes(&c->request));
 }
 
-static bool anonymous_is_trusted(const struct proxy *p)
+void proxy__ask_permission(struct call *c, struct key_range range)
 {
-    if (p->anonymous_ns == 0) return false;
-    return loop_now_ns(p->loop) - p->anonymous_ns < ANONYMOUS_TRUST_NS || !proxy__connected(p);
+    static const struct forward_events EVENTS = {.end = proxy__probed};
+    struct forward_opts opts = proxy__forward_opts(c, BYTES_EMPTY, &EVENTS);
+    int rc = proxy__probe(c->p, range, false, &opts, &c->forward);
+    if (rc < 0) proxy__fail(c, rc);
 }
 
 bool proxy__may_serve(struct call *c, struct key_range range, struct bytes response, bool anonymous)
 {
-    static const struct forward_events EVENTS = {.end = on_probed};
-    if (anonymous && is_anonymous(c) && anonymous_is_trusted(c->p)) return true;
     if (c->permitted) {
         if (proxy__revision(response) <= c->permitted_revision) return true;
         proxy__range_forward(c); /* that member lags, and may have missed a change of permissions */
         return false;
     }
-    struct forward_opts opts = proxy__forward_opts(c, BYTES_EMPTY, &EVENTS);
-    int rc = proxy__probe(c->p, range, &opts, &c->forward);
-    if (rc < 0) proxy__fail(c, rc);
-    return false;
+    enum verdict v = anonymous && is_anonymous(c) ? proxy__judge_anonymous(c) : VERDICT_UNKNOWN;
+    if (v == VERDICT_UNKNOWN) proxy__ask_permission(c, range);
+    return v == VERDICT_SERVE;
 }
 
 /* --- reads ------------------------------------------------------------------------------------ */
@@ -253,7 +244,7 @@ const struct handler proxy__compact_handler = {.message = on_compact};
 
 static void on_auth_enabled(struct call *c)
 {
-    c->p->anonymous_ns = 0;
+    proxy__auth_is_on(c->p);
 }
 
 const struct handler proxy__auth_handler = {.message = proxy__relay, .drop = on_auth_enabled};

@@ -6,6 +6,7 @@
 
 #include "base/assert.h"
 #include "os/seed.h"
+#include "proxy/identity.h"
 
 enum {
     SESSION_TTL_S = 60, /* as upstream */
@@ -24,6 +25,7 @@ struct leased {
     int64_t revision;    /* at which the leasing key was created; 0: the key is not ours */
     struct call *reader; /* in flight; its `state` points here */
     bool spoiled;        /* the reader's value must not be stored */
+    bool anonymous;      /* the value was read without a token */
     bool unwanted;       /* the leasing key has to be deleted */
     struct forward *deletion;
     uint64_t quiet_until_ns;
@@ -148,6 +150,7 @@ static void delete_if_unwanted(struct leased *k)
     const struct forward_opts opts = {.path = PATH_TXN,
                                       .request = buf_bytes(&w.buf),
                                       .deadline_ns = proxy__now() + TIMEOUT_S * PROXY_SECOND_NS,
+                                      .own = true,
                                       .events = &EVENTS,
                                       .arg = k};
     if (w.rc == 0) (void)proxy__forward(l->session.p, &opts, &k->deletion);
@@ -188,7 +191,7 @@ int64_t proxy__leasing_owned(const struct leasing *l, struct bytes key)
 static void store_value(struct leased *k, struct bytes response)
 {
     struct leasing *l = k->leasing;
-    if (k->spoiled || k->revision == 0 || l->bytes + response.len > BYTES_MAX ||
+    if (k->spoiled || k->revision == 0 || l->bytes + response.len > l->bytes_max ||
         proxy__number(proxy__field(response, RANGE_KVS), KV_LEASE) != 0)
         return;
     ASSERT(k->value.len == 0);
@@ -202,6 +205,7 @@ static void end_read(struct call *c, struct bytes response, bool uncertain)
     if (k == NULL) return;
     c->state = NULL;
     k->reader = NULL;
+    k->anonymous = c->origin.token.len == 0;
     if (response.len > 0) store_value(k, response);
     k->unwanted = k->unwanted || (uncertain && k->revision == 0);
     delete_if_unwanted(k);
@@ -211,6 +215,13 @@ static void on_refreshed(void *arg, const struct outcome *o)
 {
     end_read(arg, o->response, o->uncertain);
     proxy__range_done(arg, o);
+}
+
+static void refresh(struct call *c)
+{
+    static const struct forward_events EVENTS = {.end = on_refreshed};
+    const struct forward_opts opts = proxy__forward_opts(c, buf_bytes(&c->request), &EVENTS);
+    proxy__forward_call(c, &opts);
 }
 
 static void on_acquired(void *arg, const struct outcome *o)
@@ -228,6 +239,10 @@ static void on_acquired(void *arg, const struct outcome *o)
     } else if (k != NULL && !k->unwanted) {
         leave_alone(k);
     }
+    if (c->origin.token.len > 0) {
+        refresh(c);
+        return;
+    }
     struct writer w = proxy__writer(c->p->alloc);
     proxy__put_unwrapped(&w, o->response,
                          proxy__field(proxy__field(o->response, TXN_RESPONSES), OP_RANGE));
@@ -239,34 +254,77 @@ static void on_acquired(void *arg, const struct outcome *o)
     buf_deinit(&w.buf);
 }
 
+/* Takes `txn`. */
+static void send_txn(struct call *c, struct writer *txn, struct forward_opts opts)
+{
+    opts.path = PATH_TXN;
+    opts.request = buf_bytes(&txn->buf);
+    if (txn->rc < 0) {
+        proxy__fail(c, txn->rc);
+    } else {
+        proxy__forward_call(c, &opts);
+    }
+    buf_deinit(&txn->buf);
+}
+
+static void put_key_compare(struct writer *w, struct bytes key, enum compare_target target,
+                            int64_t value)
+{
+    size_t mark = proxy__begin(w, TXN_COMPARE);
+    put_operand(w, target, RESULT_EQUAL, value);
+    proxy__put_bytes(w, COMPARE_KEY, key);
+    proxy__end(w, mark);
+}
+
+/* A caller without a token takes the key and reads it in one transaction. For one with a token, the
+ * proxy's user takes the key, and the caller's read follows. */
 static void acquire(struct call *c, const struct leased *k, struct bytes full_key)
 {
     static const struct forward_events EVENTS = {.end = on_acquired};
     const struct leasing *l = k->leasing;
     const struct key_range range = {.key = k->key};
+    struct forward_opts opts = proxy__forward_opts(c, BYTES_EMPTY, &EVENTS);
     struct writer w = proxy__writer(c->p->alloc);
+    opts.read = false;
+    opts.own = c->origin.token.len > 0;
     proxy__leasing_compare(&w, l, range, TARGET_CREATE, RESULT_EQUAL, 0);
-    size_t mark = proxy__begin(&w, TXN_COMPARE);
-    put_operand(&w, TARGET_LEASE, RESULT_EQUAL, 0);
-    proxy__put_bytes(&w, COMPARE_KEY, full_key);
-    proxy__end(&w, mark);
-    proxy__put_op(&w, TXN_SUCCESS, OP_RANGE, buf_bytes(&c->request));
-    mark = proxy__begin(&w, TXN_SUCCESS);
+    if (!opts.own) {
+        put_key_compare(&w, full_key, TARGET_LEASE, 0);
+        proxy__put_op(&w, TXN_SUCCESS, OP_RANGE, buf_bytes(&c->request));
+    }
+    size_t branch = proxy__begin(&w, TXN_SUCCESS);
     size_t op = proxy__begin(&w, OP_PUT);
     proxy__put_prefixed(&w, l->prefix, range, KEY_FIELD, END_FIELD);
     proxy__put_number(&w, PUT_LEASE, l->session.lease);
     proxy__end(&w, op);
-    proxy__end(&w, mark);
-    proxy__put_op(&w, TXN_FAILURE, OP_RANGE, buf_bytes(&c->request));
-    struct forward_opts opts = proxy__forward_opts(c, buf_bytes(&w.buf), &EVENTS);
-    opts.path = PATH_TXN;
-    opts.read = false;
-    if (w.rc < 0) {
-        proxy__fail(c, w.rc);
-    } else {
-        proxy__forward_call(c, &opts);
+    proxy__end(&w, branch);
+    if (!opts.own) proxy__put_op(&w, TXN_FAILURE, OP_RANGE, buf_bytes(&c->request));
+    send_txn(c, &w, opts);
+}
+
+static void on_confirmed(void *arg, const struct outcome *o)
+{
+    struct call *c = arg;
+    const struct key_range range = {.key = proxy__field(buf_bytes(&c->request), KEY_FIELD)};
+    if (o->code == GRPC_OK && proxy__number(o->response, TXN_SUCCEEDED) == 0)
+        proxy__leasing_forget(c->p->leasing, proxy__leasing_range(c->p, range), false);
+    proxy__probed(c, o);
+}
+
+/* A caller with a token needs a member's permission. Asking for it by a comparison also finds a
+ * write that could not be guarded (proxy_leasing_write.c), at no further cost. */
+static void serve(struct call *c, const struct leased *k, struct key_range range)
+{
+    static const struct forward_events EVENTS = {.end = on_confirmed};
+    const struct bytes value = buf_bytes(&k->value);
+    if (c->origin.token.len > 0 && !c->permitted) {
+        struct writer w = proxy__writer(c->p->alloc);
+        put_key_compare(&w, range.key, TARGET_MOD,
+                        proxy__number(proxy__field(value, RANGE_KVS), KV_MOD_REVISION));
+        send_txn(c, &w, proxy__forward_opts(c, BYTES_EMPTY, &EVENTS));
+    } else if (proxy__may_serve(c, range, value, k->anonymous)) {
+        proxy__complete(c, &(struct outcome){.response = value});
     }
-    buf_deinit(&w.buf);
 }
 
 static bool is_plain(const struct range_request *q)
@@ -282,22 +340,25 @@ static struct leased *readable(struct leasing *l, struct leased *k, struct bytes
 {
     if (l->watch_next == 0 || proxy__leasing_is_written(l, key)) return NULL;
     if (k == NULL)
-        return l->keys.count < KEYS_MAX && l->bytes < BYTES_MAX ? leased_new(l, key) : NULL;
+        return l->keys.count < KEYS_MAX && l->bytes < l->bytes_max ? leased_new(l, key) : NULL;
     return k->reader == NULL && !k->unwanted && k->quiet_until_ns <= proxy__now() ? k : NULL;
 }
 
 bool proxy__leasing_read(struct call *c, const struct range_request *q)
 {
-    static const struct forward_events REFRESH = {.end = on_refreshed};
     struct leasing *l = c->p->leasing;
-    if (!is_plain(q) || c->origin.token.len > 0 || has_prefix(q->range.key, l->prefix) ||
+    const bool has_token = c->origin.token.len > 0;
+    if (!is_plain(q) || (has_token && c->p->login == NULL) || has_prefix(q->range.key, l->prefix) ||
         !proxy__session_valid(&l->session))
         return false;
     struct bytes key = proxy__leasing_range(c->p, q->range).key;
     struct leased *k = map_bytes_get(&l->keys, key);
     if (k != NULL && k->value.len > 0) {
-        if (proxy__may_serve(c, q->range, buf_bytes(&k->value), true))
-            proxy__complete(c, &(struct outcome){.response = buf_bytes(&k->value)});
+        serve(c, k, q->range);
+        return true;
+    }
+    if (has_token && !c->permitted && (k == NULL || k->revision == 0)) {
+        proxy__ask_permission(c, q->range); /* a key is taken only for a caller who may read it */
         return true;
     }
     k = readable(l, k, key);
@@ -308,8 +369,7 @@ bool proxy__leasing_read(struct call *c, const struct range_request *q)
     if (k->revision == 0) {
         acquire(c, k, q->range.key);
     } else {
-        const struct forward_opts opts = proxy__forward_opts(c, buf_bytes(&c->request), &REFRESH);
-        proxy__forward_call(c, &opts);
+        refresh(c);
     }
     return true;
 }
@@ -345,18 +405,34 @@ static void on_event(struct leasing *l, struct bytes event)
     forget(k, true);
 }
 
+/* A watch reports an expired token in a response, so the call is not repeated by itself. */
+static void note_refusal(struct leasing *l, struct bytes msg)
+{
+    struct proxy *p = l->session.p;
+    uint64_t generation = 0;
+    if (l->watch_refused) return;
+    l->watch_refused = true;
+    (void)proxy__own_token(p, &generation);
+    proxy__token_refused(p, generation);
+    proxy__warn(
+        p, "the watch of the leasing keys was cancelled",
+        &(struct outcome){.code = GRPC_CANCELED, .text = proxy__field(msg, WATCHED_REASON)});
+}
+
 static void on_watch_message(void *arg, struct bytes msg)
 {
     struct leasing *l = arg;
     struct pb_reader r = pb_reader_of(msg);
     struct bytes event;
     if (proxy__number(msg, WATCHED_CANCELED) != 0) { /* requests to give up keys may be lost */
+        note_refusal(l, msg);
         proxy__forward_cancel(&l->watch);
         l->failed = true;
         if (l->watch_next != 0) proxy__session_drop(&l->session);
         l->watch_next = 0;
         return;
     }
+    l->watch_refused = false;
     if (l->watch_next == 0) l->watch_next = proxy__revision(msg) + 1;
     while (proxy__next(&r, WATCHED_EVENTS, &event))
         on_event(l, event);
@@ -381,6 +457,7 @@ static void start_watch(struct leasing *l)
     const struct forward_opts opts = {.path = PATH_WATCH,
                                       .kind = GRPC_SERVER_STREAM,
                                       .request = buf_bytes(&w.buf),
+                                      .own = true,
                                       .events = &EVENTS,
                                       .arg = l};
     if (w.rc == 0) (void)proxy__forward(l->session.p, &opts, &l->watch);
@@ -447,6 +524,7 @@ int proxy__leasing_open(struct proxy *p)
     l->session = (struct session){.p = p, .ttl_s = SESSION_TTL_S, .changed = on_session};
     map_bytes_init(&l->keys, p->alloc, p->seed);
     list_init(&l->writes);
+    l->bytes_max = proxy__memory_share(p, BYTES_MAX);
     backoff_init(&l->pauses, UINT64_C(2) * TICK_MS, TICK_MS_MAX, os_seed());
     int rc = loop_timer_open(p->loop, on_tick, l, &l->tick);
     if (rc == 0) loop_timer_start(l->tick, 0, 0);

@@ -1,4 +1,8 @@
-/* Leasing: a write waits until no other proxy owns a key that it changes. */
+/* Leasing: a write waits until no other proxy owns a key that it changes.
+ *
+ * The guard is in the write's own transaction, so it needs the caller's permission to read the
+ * leasing keys. The proxy's token must not carry a caller's write. Without that permission, the
+ * write is therefore sent as it is, and its response waits until the owners have given the keys up. */
 #include "proxy/leasing_int.h"
 
 enum {
@@ -18,7 +22,8 @@ struct write {
     int64_t free_revision; /* at which no other proxy owned any of the keys */
     struct loop_timer *pause;
     struct backoff pauses;
-    bool uncertain; /* it has been sent, and may have been executed or may still be */
+    bool uncertain;      /* it has been sent, and may have been executed or may still be */
+    struct buf response; /* not empty: it was executed without the guard */
 };
 
 static void attempt(void *arg);
@@ -68,10 +73,12 @@ static void forget_ranges(const struct write *w, bool release)
 }
 
 /* Takes `txn`. */
-static void send_txn(struct write *w, struct writer *txn, const struct forward_events *events)
+static void send_txn(struct write *w, struct writer *txn, const struct forward_events *events,
+                     bool own)
 {
     struct forward_opts opts = proxy__forward_opts(w->call, buf_bytes(&txn->buf), events);
     opts.path = PATH_TXN;
+    opts.own = own;
     if (txn->rc < 0) {
         proxy__fail(w->call, txn->rc);
     } else {
@@ -87,13 +94,22 @@ static void pause_write(struct write *w)
     loop_timer_start(w->pause, backoff_next_ms(&w->pauses), 0);
 }
 
+static void respond_unguarded(const struct write *w)
+{
+    proxy__write_done(w->call, &(struct outcome){.response = buf_bytes(&w->response)});
+}
+
 static void on_revoked(void *arg, const struct outcome *o)
 {
     struct call *c = arg;
     struct write *w = c->state;
     if (o->code != GRPC_OK && o->code != GRPC_UNAVAILABLE &&
         !proxy__failed_with(o, E_KEY_NOT_FOUND)) {
-        proxy__finish(c, o->code, o->text);
+        if (w->response.len > 0) {
+            respond_unguarded(w);
+        } else {
+            proxy__finish(c, o->code, o->text);
+        }
         return;
     }
     if (o->code == GRPC_OK) backoff_reset(&w->pauses);
@@ -135,7 +151,7 @@ static void on_blocked(struct write *w, struct bytes response)
     while (txn.buf.len == 0 && proxy__next(&r, TXN_RESPONSES, &result))
         foreign = put_revocations(&txn, p->leasing, proxy__field(result, OP_RANGE)) || foreign;
     if (txn.buf.len > 0) {
-        send_txn(w, &txn, &EVENTS);
+        send_txn(w, &txn, &EVENTS, p->login != NULL);
     } else if (foreign) {
         pause_write(w);
     } else {
@@ -165,14 +181,39 @@ static void on_executed(struct call *c, struct bytes response)
     buf_deinit(&own.buf);
 }
 
+static void on_unguarded(void *arg, const struct outcome *o)
+{
+    struct call *c = arg;
+    struct write *w = c->state;
+    w->uncertain = o->uncertain;
+    if (o->code != GRPC_OK || c->p->login == NULL || buf_put_bytes(&w->response, o->response) < 0) {
+        proxy__write_done(c, o);
+    } else {
+        attempt(w);
+    }
+}
+
+/* The write has succeeded, and is reported so even if the proxy's user is refused. */
+static void on_owners_read(void *arg, const struct outcome *o)
+{
+    struct write *w = ((struct call *)arg)->state;
+    if (o->code == GRPC_UNAVAILABLE) {
+        pause_write(w);
+    } else if (o->code == GRPC_OK && proxy__number(o->response, TXN_SUCCEEDED) == 0) {
+        on_blocked(w, o->response);
+    } else {
+        respond_unguarded(w);
+    }
+}
+
 static void on_attempted(void *arg, const struct outcome *o)
 {
-    static const struct forward_events UNGUARDED = {.end = proxy__write_done};
+    static const struct forward_events UNGUARDED = {.end = on_unguarded};
     struct call *c = arg;
     struct write *w = c->state;
     w->uncertain = o->uncertain;
     if (o->code == GRPC_PERMISSION_DENIED) {
-        /* Perhaps only the guard is denied. With authentication, no proxy serves owned keys. */
+        w->uncertain = true; /* perhaps only the guard is denied */
         const struct forward_opts opts = proxy__forward_opts(c, buf_bytes(&c->request), &UNGUARDED);
         proxy__forward_call(c, &opts);
     } else if (o->code != GRPC_OK) {
@@ -187,6 +228,7 @@ static void on_attempted(void *arg, const struct outcome *o)
 static void attempt(void *arg)
 {
     static const struct forward_events EVENTS = {.end = on_attempted};
+    static const struct forward_events AFTERWARDS = {.end = on_owners_read};
     struct write *w = arg;
     struct call *c = w->call;
     const struct leasing *l = c->p->leasing;
@@ -198,9 +240,13 @@ static void attempt(void *arg)
         proxy__leasing_compare(&txn, l, range, TARGET_CREATE, RESULT_LESS, known + 1);
         proxy__leasing_put_read(&txn, l, range);
     }
+    if (w->response.len > 0) {
+        send_txn(w, &txn, &AFTERWARDS, true);
+        return;
+    }
     proxy__put_op(&txn, TXN_SUCCESS, op_of(c), buf_bytes(&c->request));
     w->uncertain = true;
-    send_txn(w, &txn, &EVENTS);
+    send_txn(w, &txn, &EVENTS, false);
 }
 
 void proxy__leasing_write(struct call *c)
@@ -213,6 +259,7 @@ void proxy__leasing_write(struct call *c)
     w->call = c;
     backoff_init(&w->pauses, PAUSE_MS_MIN, PAUSE_MS_MAX, proxy__now()); /* no system call */
     buf_init(&w->end, c->p->alloc, UINT32_MAX);
+    buf_init(&w->response, c->p->alloc, UINT32_MAX);
     list_push_back(&c->p->leasing->writes, &w->link);
     int rc = collect_ranges(w);
     if (rc == 0) rc = loop_timer_open(c->p->loop, attempt, w, &w->pause);
@@ -234,5 +281,6 @@ void proxy__leasing_write_drop(struct call *c)
     list_remove(&w->link);
     if (w->pause != NULL) loop_timer_close(w->pause);
     buf_deinit(&w->end);
+    buf_deinit(&w->response);
     proxy__release(c->p, w, sizeof *w);
 }

@@ -115,6 +115,7 @@ static void on_session(struct session *s)
     const struct forward_opts opts = {.path = PATH_PUT,
                                       .request = buf_bytes(&w.buf),
                                       .deadline_ns = proxy__now() + TIMEOUT_S * PROXY_SECOND_NS,
+                                      .own = true,
                                       .events = &EVENTS,
                                       .arg = p};
     int rc = w.rc < 0 ? w.rc : proxy__forward(p, &opts, &p->members->registration);
@@ -190,6 +191,7 @@ static void on_sync_timer(void *arg)
                                       .request = bytes_of(LINEARIZABLE, sizeof LINEARIZABLE),
                                       .deadline_ns = proxy__now() + TIMEOUT_S * PROXY_SECOND_NS,
                                       .read = true,
+                                      .own = true,
                                       .events = &EVENTS,
                                       .arg = p};
     if (p->members->sync == NULL) (void)proxy__forward(p, &opts, &p->members->sync);

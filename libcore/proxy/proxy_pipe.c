@@ -1,4 +1,5 @@
-/* Passes a large unary response on while it arrives, so that it is never in memory as a whole.
+/* Passes a large response on while it arrives, so that it is never in memory as a whole. In a
+ * stream, the next response waits until this one has left.
  *
  * The client's connection owns the pipe, because it may still be sending after the call ended. */
 #include "proxy/proxy_int.h"
@@ -8,6 +9,7 @@ struct pipe {
     struct call *call; /* NULL: it has ended */
     struct buf bytes;
     size_t sent; /* of `bytes` */
+    bool blocks; /* it has all of its response, and keeps the rest of the stream on hold */
 };
 
 static int pull(void *arg, uint8_t *out, size_t cap)
@@ -18,7 +20,7 @@ static int pull(void *arg, uint8_t *out, size_t cap)
     size_t n = left < cap ? left : cap;
     memcpy(out, pipe->bytes.data + pipe->sent, n);
     pipe->sent += n;
-    if (pipe->call != NULL && left - n < PROXY_CALL_QUEUE_BYTES / 2)
+    if (pipe->call != NULL && !pipe->blocks && left - n < PROXY_CALL_QUEUE_BYTES / 2)
         proxy__forward_hold(pipe->call->forward, false);
     return (int)n;
 }
@@ -27,6 +29,7 @@ static void release(void *arg)
 {
     struct pipe *pipe = arg;
     if (pipe->call != NULL) pipe->call->pipe = NULL;
+    if (pipe->call != NULL && pipe->blocks) proxy__forward_hold(pipe->call->forward, false);
     buf_deinit(&pipe->bytes);
     alloc_free(pipe->alloc, pipe, sizeof *pipe);
 }
@@ -62,7 +65,8 @@ void proxy__pipe_piece(void *call, uint64_t len, uint64_t at, struct bytes piece
         proxy__fail(c, rc);
         return;
     }
-    if (c->pipe->bytes.len - c->pipe->sent > PROXY_CALL_QUEUE_BYTES)
+    c->pipe->blocks = at + piece.len == len && c->method->kind != GRPC_UNARY;
+    if (c->pipe->blocks || c->pipe->bytes.len - c->pipe->sent > PROXY_CALL_QUEUE_BYTES)
         proxy__forward_hold(c->forward, true);
     grpc_call_resume(c->grpc);
     proxy__flush_call(c->grpc);

@@ -20,6 +20,7 @@ static int ask(struct session *s, struct forward_opts opts, int64_t number, stru
     const uint8_t *end = pb_write_uint(request, 1, (uint64_t)number);
     opts.request = bytes_of(request, (size_t)(end - request));
     opts.deadline_ns = proxy__now() + TIMEOUT_S * PROXY_SECOND_NS;
+    opts.own = true;
     opts.arg = s;
     return proxy__forward(s->p, &opts, slot);
 }

@@ -153,7 +153,7 @@ static int probe(struct watcher *w)
     struct call *c = w->stream->call;
     struct forward_opts opts = {
         .origin = &c->origin, .impatient = true, .events = &EVENTS, .arg = w};
-    return proxy__probe(c->p, w->group->range, &opts, &w->probe);
+    return proxy__probe(c->p, w->group->range, false, &opts, &w->probe);
 }
 
 static int create(struct stream *s, const struct watch_request *q)

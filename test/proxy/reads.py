@@ -59,7 +59,7 @@ def the_cache_serves_while_the_cluster_is_down(folder):
     through.range("k")
     m.kill()
     proxy.wait_for("lost the connection")
-    expect(proxy.http("/health")[0], 503)  # this takes longer than a permission is trusted
+    expect(proxy.http("/health")[0], 503)
     expect(pairs(cached(through, "k")), [("k", "v")])
 
 

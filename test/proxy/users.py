@@ -1,6 +1,6 @@
 """With authentication, no user gets from the proxy what only another may read."""
 from api import BAD_TOKEN, DENIED, NO_USER, READ, READWRITE
-from common import Proxy, Watch, cached, client, member, pairs, paused, setup, watches_at
+from common import Proxy, Watch, cached, client, member, metric, pairs, paused, setup, watches_at
 from harness import expect, until
 from keep_alives import RECEIVED, KeepAlive, grant
 from raw import KV, op_range, txn
@@ -55,11 +55,50 @@ def enabling_authentication_closes_the_cache(folder):
     direct.put("new", "secret")
     through.range("new", token=token)
     expect(cached(through, "new").status, NO_USER, "what only a user has read, at once")
-    until(lambda: cached(through, "old").status == NO_USER, "what was public before")
+    expect(cached(through, "old").status, NO_USER, "what was public before")
     direct.must("AuthDisable")
     through.range("old")
     through.must("AuthEnable")
     expect(cached(through, "old").status, NO_USER, "at once if the proxy sees the change")
+
+
+def the_first_read_after_enabling_authentication_is_refused(folder):
+    for flags in ((), ("--experimental-leasing-prefix=owner/",)):
+        m = member(folder, name=f"m{len(flags)}")
+        direct, through = client(m), client(Proxy(folder, [m], *flags).start())
+        read = through.range if flags else lambda key, through=through: cached(through, key)
+        direct.add_user("root")
+        direct.must("UserGrantRole", (1, "root"), (2, "root"))
+        expect([read("k").status for _ in range(2)], [(0, "")] * 2)
+        direct.must("AuthEnable")
+        expect(read("k").status, NO_USER)
+
+
+def an_outage_does_not_reopen_the_cache(folder):
+    """No client tells the proxy that authentication is on."""
+    m, proxy, direct, through = setup(folder)
+    through.range("k")
+    direct.enable()
+    refused = 'grpc_server_handled_total{grpc_code="InvalidArgument",grpc_method="Txn"'
+    until(lambda: metric(m, refused), "the proxy's own check")
+    expect(through.call("/etcdserverpb.Maintenance/Status", token=direct.token).status, (0, ""))
+    m.kill()
+    proxy.wait_for("lost the connection")
+    expect(cached(through, "k", grpc_timeout="300m").messages, [])
+
+
+def the_cache_opens_again_without_authentication(folder):
+    m, _, direct, through = setup(folder)
+    through.range("k")
+    direct.enable()
+    expect(cached(through, "k").status, NO_USER)
+    direct.must("AuthDisable")
+    checks = 'grpc_server_handled_total{grpc_code="OK",grpc_method="Txn"'
+    before = metric(m, checks)
+    through.range("k")
+    until(lambda: metric(m, checks) >= before + 2, "checks in the background")
+    with paused(m):
+        expect(cached(through, "k").status, (0, ""), "also while the member hangs")
 
 
 def a_shared_watch_checks_every_watcher(folder):
@@ -133,5 +172,7 @@ def leasing_serves_no_user_from_its_keys(folder):
 SHORT = [the_cache_checks_every_reader, enabling_authentication_closes_the_cache,
          a_shared_watch_checks_every_watcher, watchers_resume_each_with_its_own_permission,
          a_denied_keep_alive_ends_only_its_stream, health_and_ordering_work_with_authentication,
-         leasing_serves_no_user_from_its_keys, a_lagging_member_does_not_open_newer_entries]
-LONG = []
+         leasing_serves_no_user_from_its_keys, a_lagging_member_does_not_open_newer_entries,
+         the_first_read_after_enabling_authentication_is_refused,
+         an_outage_does_not_reopen_the_cache]
+LONG = [the_cache_opens_again_without_authentication]

@@ -1,0 +1,67 @@
+"""The proxy's memory limit, against clients that ask for much and read nothing."""
+import stalled
+from common import CLIENTS, SETTINGS, Proxy, client, member, pairs, setup
+from harness import expect, until
+from raw import KV, message
+
+MIB = 1 << 20
+EVERYTHING = message((1, "k"), (2, "l"))
+HELD = "etcd_grpc_proxy_held_bytes"
+
+
+def filled(folder, value_bytes, *flags):
+    m, proxy, _, through = setup(folder, *flags)
+    m.ctl("import", "--stdin0", "--batch=1",
+          input="".join(f"k{i:02}\0{chr(97 + i) * value_bytes}\0" for i in range(20)))
+    return m, proxy, through
+
+
+def ask_without_reading(proxy, count):
+    for _ in range(count):
+        CLIENTS.enter_context(stalled.ask(proxy, "KV/RangeStream", EVERYTHING))
+
+
+def expect_peak_below(proxy, mib):
+    if SETTINGS["proxy"] is None:  # the memory of sanitizers would count
+        expect(proxy.memory_mib() < mib, True, f"{proxy.memory_mib()} MiB")
+
+
+def unread_streams_are_counted_and_cancelled(folder):
+    m, proxy, through = filled(folder, MIB // 10, "--memory-limit=64MiB")
+    ask_without_reading(proxy, 80)
+    proxy.wait_for("memory use is near the limit")
+    until(lambda: through.put("a", "1").status == (0, ""), "relief")
+    expect_peak_below(proxy, 64 + 16)  # the program itself is not counted
+    until(lambda: through.call(KV + "RangeStream", EVERYTHING).status == (0, ""), "a stream")
+    expect(through.call(KV + "RangeStream", EVERYTHING).messages
+           == client(m).call(KV + "RangeStream", EVERYTHING).messages, True, "the same chunks")
+
+
+def a_response_beyond_the_limit_fails_alone(folder):
+    _, proxy, through = filled(folder, MIB, "--memory-limit=64MiB", "--namespace=k")
+    expect(through.range("0", "9").status,
+           (8, "grpc-proxy: the memory limit is reached; try again later, or raise --memory-limit"))
+    expect(len(pairs(through.range("00", "03"))), 3)
+    expect("lost the connection" in proxy.log(), False)
+
+
+def unread_streams_stay_below_the_default_limit(folder):
+    _, proxy, through = filled(folder, MIB)
+    ask_without_reading(proxy, 200)
+    until(lambda: proxy.metric(HELD) > 200 * MIB, "the streams' buffers")
+    expect(through.put("a", "1").status, (0, ""))
+    expect_peak_below(proxy, 512)
+
+
+def the_limit_is_checked(folder):
+    m = member(folder)
+    for value in ("1MiB", "1GB", "-1"):
+        expect(Proxy(folder, [m], f"--memory-limit={value}").refusal(),
+               (1, f"--memory-limit={value} is invalid; give 64MiB or more, such as 1GiB, "
+                   "or 0 for none"))
+    proxy = Proxy(folder, [m], "--memory-limit=1GiB").start()
+    expect(proxy.metric("etcd_grpc_proxy_memory_limit_bytes"), 1 << 30)
+
+
+SHORT = [unread_streams_are_counted_and_cancelled, the_limit_is_checked]
+LONG = [a_response_beyond_the_limit_fails_alone, unread_streams_stay_below_the_default_limit]
