@@ -133,6 +133,11 @@ bool rpc__gate(struct rpc_call *c, struct bytes msg)
 {
     ASSERT(!c->id.gated);
     c->id.gated = true;
+    if (c->id.refusal != 0) {
+        (void)rpc__identify(c);
+        rpc__fail(c, c->id.refusal);
+        return false;
+    }
     /* A learner may be far behind without knowing it, so it catches up before it serves a watch. */
     bool may_lag = c->method->handle == rpc__watch && rpc__is_learner(c->t);
     if ((rpc__identify(c) < 0 && c->id.token_pending) || may_lag) {

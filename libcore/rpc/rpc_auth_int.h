@@ -28,6 +28,7 @@ struct rpc_identity {
     struct buf name;        /* holds `who.user` */
     uint64_t version;       /* the thread's `version_count` when this was resolved; 0: never */
     int error;
+    int refusal;        /* that of struct rpc_local_opts */
     bool gated;         /* the first message has passed the gate */
     bool token_pending; /* the token is unknown, and its entry is not applied here yet */
 };

@@ -29,6 +29,9 @@ struct rpc_local_opts {
     struct bytes common_name; /* of the client, as net_common_name() returns it */
     struct bytes address;     /* of that client, for log lines; may be empty */
     struct rpc_origin origin; /* borrows `user` until the close, `key` until the request */
+    /* An E_... with which the first message fails at once. A caller that checks rights itself has
+     * its denial logged and counted like any other in this way. */
+    int refusal;
     /* There may be a response or the status to read, or the call accepts requests again. It may
      * use and close any call. */
     void (*on_ready)(void *arg);

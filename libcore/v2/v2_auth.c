@@ -136,7 +136,7 @@ void v2__authenticate(struct v2_exchange *x)
     if (x->user.data != NULL) {
         log_in(x, password);
     } else {
-        v2__reply_failure(x, E_AUTH_FAILED);
+        v2__reply_failure(x, E_USER_EMPTY);
     }
     if (text.len > 0) sodium_memzero(text.data, text.len);
     buf_deinit(&text);

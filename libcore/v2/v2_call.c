@@ -163,6 +163,35 @@ void v2__send(struct v2_exchange *x, enum v2_rpc rpc, int rc,
     if (rc < 0) v2__reply_failure(x, rc);
 }
 
+static size_t method_like(const struct v2_exchange *x)
+{
+    const bool deletes = v2__method_is(x, "DELETE");
+    const bool reads = v2__method_is(x, "GET") || v2__method_is(x, "HEAD");
+    if (x->serve == v2__serve_wait) return x->v->methods[V2_RPC_WATCH];
+    if (x->for_keys && reads) return x->v->methods[V2_RPC_RANGE];
+    if (x->for_keys) return rpc_method_find("etcdserverpb.KV", deletes ? "DeleteRange" : "Put");
+    if (x->serve != v2__serve_members && x->serve != v2__serve_machines)
+        return rpc_method_find("etcdserverpb.Maintenance", "Status");
+    if (reads) return rpc_method_find("etcdserverpb.Cluster", "MemberList");
+    if (deletes) return x->v->methods[V2_RPC_MEMBER_REMOVE];
+    return x->v->methods[v2__method_is(x, "POST") ? V2_RPC_MEMBER_ADD : V2_RPC_MEMBER_UPDATE];
+}
+
+/* The call is closed before it can be ready. */
+void v2__report_denial(struct v2_exchange *x, int rc)
+{
+    const struct http1_identity client = http1_conn_identity(x->conn);
+    struct rpc_local_opts opts = {.method = method_like(x),
+                                  .common_name = x->user,
+                                  .address = bytes_str(client.address),
+                                  .refusal = rc};
+    struct rpc_local *call = NULL;
+    if (x->for_keys) opts.origin = origin_of(x);
+    if (rpc_local_open(x->v->opts.rpc, &opts, &call) < 0) return;
+    rpc_local_send(call, BYTES_EMPTY);
+    rpc_local_close(call);
+}
+
 void v2__retry(struct v2_exchange *x)
 {
     v2__call_close(&x->call);

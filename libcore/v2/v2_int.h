@@ -148,6 +148,9 @@ int v2__call_read(struct v2 *v, struct v2_call *c, const void **out);
 void v2__send(struct v2_exchange *x, enum v2_rpc rpc, int rc,
               void (*on_response)(struct v2_exchange *x, const void *response));
 
+/* Reports a denial that v2 has decided, as the v3 request that is most like the client's. */
+void v2__report_denial(struct v2_exchange *x, int rc);
+
 /* Starts the request again, unless its time is over. */
 void v2__retry(struct v2_exchange *x);
 

@@ -15,9 +15,9 @@ ROUTES = ("keys", "keys/a?wait=true", "members", "members/leader", "machines", "
           "stats/leader", "stats/store")  # fmt: skip
 
 
-def with_users(folder, **permissions):
+def with_users(folder, *flags, **permissions):
     """Starts a member with authentication. Each user has the password "pw" and one permission."""
-    member = start(folder, "--bcrypt-cost=4")
+    member = start(folder, "--bcrypt-cost=4", *flags)
     member.ctl("user", "add", "root:secret")
     member.ctl("user", "grant-role", "root", "root")
     for name, permission in permissions.items():
@@ -46,6 +46,20 @@ def nothing_is_open_without_credentials(folder):
     expect(root.tree(), {"/a": "1"})
     for route in ROUTES[2:]:
         expect(root.request("GET", f"/v2/{route}").status, 200, route)
+
+
+def a_denial_has_its_audit_line(folder):
+    member, _ = with_users(folder, f"--audit-log={folder}/audit", app="read /_v2/keys/a")
+    expect(Client(member, "app:pw").code("PUT", "/a"), 110)
+    expect(Client(member).code("GET", "/b", wait=True), 110)
+    member.stop()
+    with open(f"{folder}/audit") as audit:
+        denied = [line for line in map(json.loads, audit) if line["outcome"] == "denied"]
+    expect(
+        [(line["user"], line["method"], line["keys"][0]["key"]) for line in denied],
+        [("app", "v2 PUT", "/a"), ("", "v2 GET", "/b")],
+    )
+    expect(member.log().count("request denied"), 2)
 
 
 def a_prefix_permission_covers_a_subtree(folder):
@@ -182,6 +196,7 @@ def add(tap):
     add_cases(
         tap.case,
         nothing_is_open_without_credentials,
+        a_denial_has_its_audit_line,
         a_prefix_permission_covers_a_subtree,
         reading_and_writing_are_separate_rights,
         a_password_is_hashed_once_until_it_changes,
