@@ -46,7 +46,7 @@ struct row_head {
 
 struct row {
     struct bytes key;
-    struct backend_brief value;
+    struct backend_brief value; /* format 2: with `whole_crc` also if it is in place */
     uint32_t sum; /* format 2: the checksum that it has, or would have, as a ROW_WHOLE record */
 };
 

@@ -98,7 +98,7 @@ static int open_damaged(struct row_reader *r, struct bytes body, const char *why
 struct verified {
     struct bytes payload;
     unsigned kind;
-    uint32_t checksum;
+    uint32_t payload_crc, checksum;
 };
 
 /* Returns NULL, or what is wrong with the record. */
@@ -109,10 +109,12 @@ static const char *verify(enum table t, struct record rec, uint32_t initial, str
         return "a record has a wrong length";
     const uint8_t *data = rec.bytes.data;
     const size_t n = rec.bytes.len - ROW_TRAILER_BYTES;
-    uint32_t crc = crc32c_update(crc32c_update(initial, data, n + 1), rec.key.data, rec.key.len);
+    const uint32_t payload_crc = crc32c_update(initial, data, n);
+    uint32_t crc =
+        crc32c_update(crc32c_update(payload_crc, data + n, 1), rec.key.data, rec.key.len);
     if (crc != endian_load_le32(data + n + 1)) return "checksum mismatch";
     if (data[n] >> 4 != (unsigned)t) return "the record belongs to another table";
-    *out = (struct verified){bytes_of(data, n), data[n] & 0xfU, crc};
+    *out = (struct verified){bytes_of(data, n), data[n] & 0xfU, payload_crc, crc};
     return NULL;
 }
 
@@ -237,16 +239,16 @@ static int begin_row(struct row_reader *r, struct record rec, const struct verif
                     out, em);
 }
 
-static int in_place(struct bytes key, struct bytes value, uint32_t sum, struct row *out)
+static int unchecked(struct record rec, struct row *out)
 {
-    *out = (struct row){key, backend_brief_of(value), sum};
+    *out = (struct row){rec.key, backend_brief_of(rec.bytes), 0};
     return 1;
 }
 
 int row_read(struct row_reader *r, struct record rec, struct row *out, struct errmsg *em)
 {
     ASSERT(r->format == 1 || r->format == 2);
-    if (r->format == 1) return in_place(rec.key, rec.bytes, 0, out);
+    if (r->format == 1) return unchecked(rec, out);
     if (r->open) return add_piece(r, rec, out, em);
     /* Only the first byte is touched: the rest of the record is seldom in the processor's cache. */
     if (r->want == ROW_WANT_LENGTH && rec.bytes.len > ROW_TRAILER_BYTES &&
@@ -259,8 +261,10 @@ int row_read(struct row_reader *r, struct record rec, struct row *out, struct er
     const char *why = row_is_piece(r->table, rec.key) ? "the start of the row is missing"
                                                       : verify(r->table, rec, 0, &v);
     if (why != NULL) return row_damaged(r->table, rec, why, em);
-    if (v.kind == ROW_WHOLE) return in_place(rec.key, v.payload, v.checksum, out);
-    return begin_row(r, rec, &v, out, em);
+    if (v.kind != ROW_WHOLE) return begin_row(r, rec, &v, out, em);
+    *out = (struct row){rec.key, backend_brief_of(v.payload), v.checksum};
+    out->value.whole_crc = v.payload_crc;
+    return 1;
 }
 
 int row_read_end(struct row_reader *r, struct errmsg *em)

@@ -11,6 +11,7 @@
 #include "backend/row.h"
 #include "backend/walk_int.h"
 #include "base/assert.h"
+#include "base/crc32c.h"
 #include "base/endian.h"
 #include "base/err.h"
 
@@ -160,7 +161,11 @@ static int table_row(struct walk *w, const struct tree *t, uint64_t page, const 
     if (key.len == KEY_STORED_BYTES_MAX && backend__key_verify(key, value, &key, &value) < 0) {
         return bad(w, page, "a long key does not match its row");
     }
-    return wanted ? w->opts->row(w->opts->arg, t->table, key, value) : 0;
+    if (!wanted) return 0;
+    if (t->table != TABLE_KEY || w->opts->revision == NULL)
+        return w->opts->row(w->opts->arg, t->table, key, value);
+    uint32_t crc = w->reader.format == 2 ? row.value.whole_crc : crc32c(value);
+    return w->opts->revision(w->opts->arg, key, value, crc);
 }
 
 static int tally_row(struct walk *w, const struct walk_node *n)

@@ -26,6 +26,8 @@ typedef int (*walk_row_fn)(void *arg, enum table t, struct bytes key, struct byt
 
 struct walk_opts {
     walk_row_fn row; /* or NULL */
+    /* Unless NULL, it gets the rows of TABLE_KEY in place of `row`, with the CRC-32C of the whole value. */
+    int (*revision)(void *arg, struct bytes key, struct bytes value, uint32_t crc);
     /* Called when all was found sound, as the last thing; non-zero is what the walk returns. Or NULL. */
     int (*end)(void *arg);
     void *arg;

@@ -58,9 +58,10 @@ struct mvcc_load_change {
     uint32_t sub;
     bool tomb;
     int64_t create, version, lease;
+    uint32_t crc; /* the CRC-32C of the whole KeyValue, for mvcc/digest.h */
 };
 
-/* Reads one row of TABLE_KEY; `out->key` lies in `kv`. Needs no store: any thread.
+/* Reads one row of TABLE_KEY; `out->key` lies in `kv`, and `out->crc` is left to the caller. Needs no store: any thread.
  * Errors: E_CORRUPT no revision key, or no KeyValue; `em` says which. */
 int mvcc_load_parse(struct bytes rev_key, struct bytes kv, struct mvcc_load_change *out,
                     struct errmsg *em);
@@ -69,7 +70,7 @@ int mvcc_load_parse(struct bytes rev_key, struct bytes kv, struct mvcc_load_chan
  * then only be freed. */
 int mvcc_load_add(struct mvcc *m, const struct mvcc_load_change *change, struct errmsg *em);
 
-/* Both in one. */
+/* Both in one, for a whole KeyValue. */
 int mvcc_load_row(struct mvcc *m, struct bytes rev_key, struct bytes kv, struct errmsg *em);
 
 /* No row comes any more: sorts, and builds the index in bulk. For who has other things to do meanwhile; else mvcc_load_end()

@@ -72,9 +72,11 @@ struct mvcc_item {
     uint32_t key_len : 30;
     uint32_t tomb : 1;
     uint32_t leased : 1; /* the newest row has a lease */
+    uint32_t crc;        /* of the newest row; 0 when tomb. Only the writer uses it. */
     uint8_t key[];
 };
-_Static_assert(sizeof(struct mvcc_item) == 40, "a million keys count on it");
+#define ITEM_HEAD_BYTES offsetof(struct mvcc_item, key)
+_Static_assert(ITEM_HEAD_BYTES == 44, "a million keys count on it");
 
 static inline struct bytes mvcc__item_key(const struct mvcc_item *it)
 {

@@ -78,6 +78,16 @@ struct mvcc_mark {
     bool remember; /* the hash will be complete */
 };
 
+/* What mvcc/digest.h is made of. */
+struct mvcc_sums {
+    uint64_t live, changes;
+    struct mvcc_block {
+        int64_t first; /* revision; ascending, and above the compacted one */
+        uint64_t sum;
+    } * blocks;
+    size_t count, cap;
+};
+
 struct mvcc {
     const struct alloc *alloc;
     struct rwlock lock;
@@ -110,6 +120,7 @@ struct mvcc {
 
     uint64_t index, term; /* of the last seal */
     uint64_t durable_seq; /* of the last retired run */
+    struct mvcc_sums sums;
 
     int64_t finished; /* the last compaction that is done; -1 */
     struct mvcc_mark marks[MARKS_MAX];
@@ -221,6 +232,16 @@ int mvcc__values_load(struct mvcc_values *s, const struct mvcc_row *rows, size_t
 /* Compares the values of two loaded rows into `*order`. Returns as mvcc__values_load(). */
 int mvcc__values_cmp(struct mvcc_values *s, const struct mvcc_row *rows, size_t x, size_t y,
                      int *order, struct errmsg *em);
+
+/* --- the digest (mvcc_digest.c) --- */
+
+/* Makes room for one mvcc__sums_add(). Errors: E_NOMEM. */
+int mvcc__sums_reserve(struct mvcc *m);
+/* Counts the next row, which belongs to `it` and whose KeyValue has the CRC-32C `crc`. */
+void mvcc__sums_add(struct mvcc *m, struct mvcc_item *it, int64_t main, uint32_t crc, bool tomb);
+/* Follows a new compacted revision. */
+void mvcc__sums_compact(struct mvcc *m);
+void mvcc__sums_free(struct mvcc *m);
 
 /* Frees what is left of a load. */
 void mvcc__load_free(struct mvcc *m);

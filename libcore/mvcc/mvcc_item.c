@@ -2,7 +2,7 @@
  *
  * A generation is a life of the key: a put, more puts, a deletion. They lie in one flat array in revision order; each
  * entry says where its generation starts, so that create revision and version of any entry follow by subtraction. The
- * newest entry is copied into the item. A key with a single revision has no array at all: 40 bytes and the key. Nor
+ * newest entry is copied into the item. A key with a single revision has no array at all: 44 bytes and the key. Nor
  * does its deletion make one (the item is "brief" then), so that deleting a million such keys takes no memory here.
  *
  * Rejected: an array per generation, as upstream has it: two more pointers to chase, and memory for each. */
@@ -20,10 +20,16 @@ static struct mvcc_hist *hist_of(const struct mvcc_item *it)
     return it->brief ? NULL : it->hist;
 }
 
+static size_t item_bytes(size_t key_bytes)
+{
+    size_t bytes = ITEM_HEAD_BYTES + key_bytes;
+    return bytes > sizeof(struct mvcc_item) ? bytes : sizeof(struct mvcc_item);
+}
+
 struct mvcc_item *mvcc__item_new(const struct alloc *a, struct bytes key)
 {
     ASSERT(key.len <= KEY_LEN_MAX);
-    struct mvcc_item *it = alloc_new(a, sizeof *it + key.len);
+    struct mvcc_item *it = alloc_new(a, item_bytes(key.len));
     if (it == NULL) return NULL;
     memset(it, 0, sizeof *it);
     it->key_len = (uint32_t)key.len & KEY_LEN_MAX;
@@ -40,7 +46,7 @@ void mvcc__item_free(const struct alloc *a, struct mvcc_item *it)
 {
     if (it == NULL) return;
     hist_free(a, hist_of(it));
-    alloc_free(a, it, sizeof *it + it->key_len);
+    alloc_free(a, it, item_bytes(it->key_len));
 }
 
 /* How many entries are at or below `rev`. */

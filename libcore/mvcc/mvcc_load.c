@@ -4,6 +4,7 @@
  * the order of their birth, are sorted by key and made into a tree in one go. The hash is seeded by the caller, so
  * that no set of keys is slow on purpose. A table of a million keys is in no cache: a row is placed a few rows late, when
  * the slot that was asked for at once has arrived. Leases of newest rows are noted aside and reported at the end. */
+#include "base/crc32c.h"
 #include "mvcc/mvcc_int.h"
 #include "pb/kv.h"
 
@@ -13,7 +14,7 @@ enum { SLOTS_MIN = 1024, PENDING = 16 };
 struct pending {
     struct mvcc_item
         *item; /* with its key, and thrown away if the table has that key; NULL: no row */
-    uint32_t hash;
+    uint32_t hash, crc;
     struct mvcc_rev rev;
     bool tomb;
     int64_t create, version, lease;
@@ -211,7 +212,8 @@ static int place_row(struct mvcc *m, struct pending *p)
 {
     struct mvcc_load *l = m->load;
     struct mvcc_item *it = place_item(m->alloc, l, p);
-    if (it == NULL) return E_NOMEM;
+    if (it == NULL || mvcc__sums_reserve(m) < 0) return E_NOMEM;
+    mvcc__sums_add(m, it, p->rev.main, p->crc, p->tomb);
     bool fresh = it->mod == 0;
     bool was_live = !fresh && !it->tomb;
     if (p->tomb && it->tomb) return 0;
@@ -256,6 +258,7 @@ int mvcc_load_add(struct mvcc *m, const struct mvcc_load_change *c, struct errms
     if (rc < 0) return rc;
     *p = (struct pending){.item = mvcc__item_new(m->alloc, c->key),
                           .hash = key_hash(c->key, l->seed),
+                          .crc = c->crc,
                           .rev = l->last,
                           .tomb = c->tomb,
                           .create = c->create,
@@ -290,11 +293,18 @@ int mvcc_load_parse(struct bytes rev_key, struct bytes value, struct mvcc_load_c
     return 0;
 }
 
-int mvcc_load_row(struct mvcc *m, struct bytes rev_key, struct bytes value, struct errmsg *em)
+static int load_row(struct mvcc *m, struct bytes rev_key, struct bytes value, uint32_t crc,
+                    struct errmsg *em)
 {
     struct mvcc_load_change c;
     int rc = mvcc_load_parse(rev_key, value, &c, em);
+    c.crc = crc;
     return rc < 0 ? rc : mvcc_load_add(m, &c, em);
+}
+
+int mvcc_load_row(struct mvcc *m, struct bytes rev_key, struct bytes value, struct errmsg *em)
+{
+    return load_row(m, rev_key, value, crc32c(value), em);
 }
 
 /* --- the end --- */
@@ -381,6 +391,7 @@ int mvcc_load_end(struct mvcc *m, const struct mvcc_meta *meta, struct errmsg *e
     int rc = load_meta(m, meta, em);
     if (rc == 0 && l->slots != NULL) rc = mvcc_load_build(m);
     if (rc < 0) return rc;
+    mvcc__sums_compact(m);
     atomic_store(&m->live_count, l->live);
     report_leases(l);
     mvcc__load_free(m);
@@ -395,10 +406,10 @@ static int load_rows(struct mvcc *m, struct backend_read *r, struct errmsg *em)
     int rc = m->backend->cursor_open(r, TABLE_KEY, &c);
     if (rc < 0) return rc;
     struct bytes k, v;
-    (void)backend_cursor_brief(m->backend, c);
+    const struct backend_brief *brief = backend_cursor_brief(m->backend, c);
     rc = m->backend->seek(c, BYTES_EMPTY, &k, &v);
     while (rc == 0) {
-        rc = mvcc_load_row(m, k, v, em);
+        rc = load_row(m, k, v, brief == NULL || brief->in_place ? crc32c(v) : brief->whole_crc, em);
         if (rc == 0) rc = m->backend->next(c, &k, &v);
     }
     m->backend->cursor_close(c);

@@ -33,6 +33,7 @@ void mvcc_release(struct mvcc *old)
     ASSERT(atomic_load(&old->successor) != NULL);
     ASSERT(old->read == NULL);
     mvcc__tree_free(&old->tree);
+    mvcc__sums_free(old);
     mvcc__pair_unref(old->pair);
     mvcc__pair_unref(old->next_pair);
     old->pair = NULL;

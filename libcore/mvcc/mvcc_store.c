@@ -50,6 +50,7 @@ void mvcc_free(struct mvcc *m)
     if (m->read != NULL) m->backend->read_end(m->read);
     mvcc__load_free(m);
     mvcc__tree_free(&m->tree);
+    mvcc__sums_free(m);
     mvcc__pair_unref(m->pair);
     mvcc__pair_unref(m->next_pair);
     mvcc__pins_free(m);

@@ -3,6 +3,7 @@
  * A change goes to the active run first, then to the index; both are ahead of the published revision and so unseen. The
  * seal binds them to (index, term), sets a compaction mark, and publishes the revision last. The index lock is held for a few
  * stores per key, and for one leaf at most: memory is got before, old arrays are freed behind it. */
+#include "base/crc32c.h"
 #include "mvcc/mvcc_int.h"
 #include "pb/kv.h"
 
@@ -31,16 +32,18 @@ static void run_bytes_add(struct mvcc *m, size_t bytes)
 }
 
 /* Appends the row of a change to the run. */
-static int write_row(struct mvcc *m, const struct pb_kv *kv, bool tomb)
+static int write_row(struct mvcc *m, struct mvcc_item *it, const struct pb_kv *kv, bool tomb)
 {
     struct mvcc_run *run = m->pair->active;
     size_t before = run->bytes;
     uint8_t *at;
     size_t n = pb_kv_size(kv);
-    int rc = mvcc__run_row(run, m->main, m->sub, tomb, n, &at);
+    int rc = mvcc__sums_reserve(m);
+    if (rc == 0) rc = mvcc__run_row(run, m->main, m->sub, tomb, n, &at);
     if (rc < 0) return rc;
     uint8_t *end = pb_kv_write(kv, at);
     ASSERT(end == at + n);
+    mvcc__sums_add(m, it, m->main, crc32c_update(0, at, n), tomb);
     mvcc__run_publish(run);
     run_bytes_add(m, run->bytes - before);
     return 0;
@@ -54,11 +57,11 @@ static void count_change(struct mvcc *m)
 }
 
 /* All that can fail of a change to a known key: memory for its item, and its row. */
-static int prepare_known(struct mvcc *m, const struct mvcc_item *it, const struct pb_kv *kv,
-                         bool tomb, struct mvcc_item_change *ch)
+static int prepare_known(struct mvcc *m, struct mvcc_item *it, const struct pb_kv *kv, bool tomb,
+                         struct mvcc_item_change *ch)
 {
     int rc = mvcc__item_prepare(m->alloc, it, m->main, tomb, ch);
-    if (rc == 0) rc = write_row(m, kv, tomb);
+    if (rc == 0) rc = write_row(m, it, kv, tomb);
     if (rc == 0) return 0;
     ch->old = ch->hist;
     mvcc__item_settle(m->alloc, ch);
@@ -90,7 +93,7 @@ static int put_new(struct mvcc *m, struct mvcc_path *p, const struct pb_kv *kv)
     struct mvcc_spare spare;
     int rc = mvcc__tree_reserve(&m->tree, p, &spare);
     if (rc == 0) {
-        rc = write_row(m, kv, false);
+        rc = write_row(m, it, kv, false);
         if (rc < 0) mvcc__spare_free(&m->tree, &spare);
     }
     if (rc < 0) {
@@ -219,6 +222,7 @@ static void seal_mark(struct mvcc *m)
     mvcc__write_lock(m);
     atomic_store_explicit(&m->compacted, m->mark_rev, memory_order_release);
     mvcc__write_unlock(m);
+    mvcc__sums_compact(m);
 }
 
 void mvcc_entry_seal(struct mvcc *m, uint64_t index, uint64_t term)

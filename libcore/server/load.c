@@ -130,7 +130,7 @@ static int hand_over(struct load *l, struct errmsg *em)
     return l->rc;
 }
 
-int load_row(struct load *l, struct bytes rev_key, struct bytes kv, struct errmsg *em)
+int load_row(struct load *l, struct bytes rev_key, struct bytes kv, uint32_t crc, struct errmsg *em)
 {
     bool full = l->filling->count == BATCH_ROWS || l->filling->keys.len >= BATCH_KEY_BYTES;
     int rc = full ? hand_over(l, em) : 0;
@@ -139,7 +139,7 @@ int load_row(struct load *l, struct bytes rev_key, struct bytes kv, struct errms
     rc = mvcc_load_parse(rev_key, kv, &b->rows[b->count], em);
     if (rc == 0) rc = buf_put_bytes(&b->keys, b->rows[b->count].key);
     if (rc < 0) return rc;
-    b->count++;
+    b->rows[b->count++].crc = crc;
     l->rows++;
     l->untimed_bytes += ROW_BYTES + kv.len;
     if (l->untimed_bytes >= TIMED_BYTES) tell_progress(l);

@@ -34,10 +34,15 @@ static int on_end(void *arg)
     return rc < 0 ? rc : end_rows(l);
 }
 
+static int on_revision(void *arg, struct bytes key, struct bytes value, uint32_t crc)
+{
+    struct loader *l = arg;
+    return load_row(l->rows, key, value, crc, l->em);
+}
+
 static int on_row(void *arg, enum table t, struct bytes key, struct bytes value)
 {
     struct loader *l = arg;
-    if (t == TABLE_KEY) return load_row(l->rows, key, value, l->em);
     return storage_load_row(&l->load, t, key, value, l->em);
 }
 
@@ -74,6 +79,7 @@ static int open_and_load(struct server *s, const char *path, bool create, struct
         .create = create,
         .map_bytes = backend_map_bytes(quota > 0 ? (uint64_t)quota : APPLY_QUOTA_BYTES_DEFAULT),
         .walk = {.row = on_row,
+                 .revision = on_revision,
                  .end = on_end,
                  .arg = l,
                  .tables = STORAGE_LOADED_TABLES,
