@@ -34,22 +34,6 @@ enum node_vouch node_hash_vouch(const struct node_hash *own, const struct node_h
     return equal > 1 || sole_voter ? NODE_VOUCH_YES : NODE_VOUCH_UNKNOWN;
 }
 
-uint64_t node_periodic_verdict(const struct node_hash *own, const struct mvcc_hash_answer *later,
-                               const struct node_hash *peers, size_t count)
-{
-    const struct mvcc_hash_answer *first = &own->answer;
-    ASSERT(later->hash_rev >= first->hash_rev);
-    if (later->hash_rev == first->hash_rev && later->compact_rev == first->compact_rev &&
-        later->hash != first->hash)
-        return own->member_id;
-    for (size_t i = 0; i < count; i++) {
-        const struct mvcc_hash_answer *peer = &peers[i].answer;
-        bool ahead = peer->current_rev > later->hash_rev || peer->compact_rev > later->compact_rev;
-        if (ahead || node_hash_mismatch(own, &peers[i], 1) != NULL) return peers[i].member_id;
-    }
-    return 0;
-}
-
 /* Item `count` stands for the leader. */
 static const struct node_hash *hash_at(const struct node_hash *own, const struct node_hash *peers,
                                        size_t count, size_t i)
@@ -93,4 +77,32 @@ enum node_compact_verdict node_compact_verdict(const struct node_hash *own,
     }
     if (majority == NULL) blamed[(*blamed_count)++] = 0;
     return NODE_HASHES_DIFFER;
+}
+
+static bool is_ahead(const struct node_hash *peer, const struct mvcc_hash_answer *leader)
+{
+    return peer->answer.current_rev > leader->hash_rev ||
+           peer->answer.compact_rev > leader->compact_rev;
+}
+
+size_t node_periodic_verdict(const struct node_hash *own, const struct mvcc_hash_answer *later,
+                             const struct node_hash *peers, size_t count, size_t member_count,
+                             uint64_t *blamed)
+{
+    const struct mvcc_hash_answer *first = &own->answer;
+    size_t blamed_count = 0;
+    ASSERT(later->hash_rev >= first->hash_rev);
+    bool changed = later->hash_rev == first->hash_rev && later->compact_rev == first->compact_rev &&
+                   later->hash != first->hash;
+    for (size_t i = 0; i < count; i++) {
+        if (is_ahead(&peers[i], later)) blamed[blamed_count++] = peers[i].member_id;
+    }
+    /* If most members are ahead of the leader, it is the leader that has lost changes. */
+    if (changed || blamed_count > member_count / 2) {
+        blamed[0] = own->member_id;
+        return 1;
+    }
+    if (blamed_count == 0)
+        (void)node_compact_verdict(own, peers, count, member_count, blamed, &blamed_count);
+    return blamed_count;
 }

@@ -24,9 +24,11 @@ enum node_vouch node_hash_vouch(const struct node_hash *own, const struct node_h
                                 size_t count, bool sole_voter);
 
 /* The leader's periodic check. `own` was taken before the peers' hashes and `later` after them and
- * after a linearizable read. Returns the member to raise CORRUPT for, or 0. */
-uint64_t node_periodic_verdict(const struct node_hash *own, const struct mvcc_hash_answer *later,
-                               const struct node_hash *peers, size_t count);
+ * after a linearizable read. Fills `blamed` as node_compact_verdict() does, and returns how
+ * many it names. */
+size_t node_periodic_verdict(const struct node_hash *own, const struct mvcc_hash_answer *later,
+                             const struct node_hash *peers, size_t count, size_t member_count,
+                             uint64_t *blamed);
 
 enum node_compact_verdict {
     NODE_HASHES_EQUAL,      /* on every member */

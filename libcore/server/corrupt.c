@@ -158,10 +158,18 @@ static void check_periodic(void *arg)
     struct mvcc_hash_answer later;
     int rc = server__hash_kv(s, 0, &h.own.answer);
     if (rc == 0) gather(s, &h);
+    /* A member that had not reached the revision yet may be the one that decides who is right. */
+    if (h.count + 1 < h.member_count && node_hash_mismatch(&h.own, h.peers, h.count) != NULL)
+        gather(s, &h);
     if (rc == 0) rc = server__await(s, RPC_ASK_READ, NULL, 0);
     if (rc == 0) rc = server__hash_kv(s, 0, &later);
-    uint64_t blamed = rc == 0 ? node_periodic_verdict(&h.own, &later, h.peers, h.count) : 0;
-    if (blamed != 0) raise_corrupt(s, blamed, h.own.answer.hash_rev);
+    uint64_t blamed[MEMBERS_MAX];
+    size_t blamed_count = 0;
+    if (rc == 0)
+        blamed_count =
+            node_periodic_verdict(&h.own, &later, h.peers, h.count, h.member_count, blamed);
+    for (size_t i = 0; i < blamed_count; i++)
+        raise_corrupt(s, blamed[i], h.own.answer.hash_rev);
     if (rc < 0) {
         LOG(s->log, LOG_WARN, "failed to check hash KV", LOGF_STR("error", err_text(rc)));
     } else {

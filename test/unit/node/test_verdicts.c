@@ -68,14 +68,26 @@ static void the_periodic_check_blames_the_member_that_cannot_be_right(void **sta
 {
     const struct node_hash own = hash_of(1, 7, 3, 10);
     const struct mvcc_hash_answer later = {9, 5, 12, 12};
+    const struct mvcc_hash_answer changed = {8, 3, 10, 10};
     const struct node_hash fine[] = {hash_of(2, 7, 3, 12), hash_of(3, 8, 5, 11)};
-    const struct node_hash wrong[] = {hash_of(2, 8, 3, 10), hash_of(3, 7, 3, 13),
-                                      hash_of(4, 7, 6, 10)};
-    assert_int_equal(node_periodic_verdict(&own, &later, fine, 2), 0);
-    for (size_t i = 0; i < 3; i++)
-        assert_int_equal(node_periodic_verdict(&own, &later, &wrong[i], 1), wrong[i].member_id);
-    assert_int_equal(node_periodic_verdict(&own, &(struct mvcc_hash_answer){8, 3, 10, 10}, fine, 2),
-                     1);
+    const struct {
+        struct node_hash peers[2];
+        uint64_t blamed;
+    } cases[] = {{{hash_of(2, 8, 3, 10), hash_of(3, 7, 3, 10)}, 2},
+                 {{hash_of(2, 7, 3, 10), hash_of(3, 7, 3, 13)}, 3},
+                 {{hash_of(2, 7, 6, 10), hash_of(3, 7, 3, 10)}, 2},
+                 {{hash_of(2, 8, 3, 10), hash_of(3, 8, 3, 10)}, 1},
+                 {{hash_of(2, 8, 3, 13), hash_of(3, 8, 3, 13)}, 1},
+                 {{hash_of(2, 8, 3, 10), hash_of(3, 9, 3, 10)}, 0},
+                 {{hash_of(2, 8, 3, 10), hash_of(3, 8, 4, 10)}, 0}};
+    uint64_t blamed[3];
+    assert_int_equal(node_periodic_verdict(&own, &later, fine, 2, 3, blamed), 0);
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        assert_int_equal(node_periodic_verdict(&own, &later, cases[i].peers, 2, 3, blamed), 1);
+        assert_int_equal(blamed[0], cases[i].blamed);
+    }
+    assert_int_equal(node_periodic_verdict(&own, &changed, fine, 2, 3, blamed), 1);
+    assert_int_equal(blamed[0], 1);
 }
 
 static void the_compaction_check_blames_the_minority(void **state)
