@@ -15,6 +15,7 @@
 #include "convert/convert.h"
 #include "convert/convert_int.h"
 #include "pb/wire.h"
+#include "snap/marks.h"
 #include "wal/wal_fs.h"
 
 struct job {
@@ -125,15 +126,22 @@ static int finish_to_lmdb(struct job *j)
     return rc == 0 ? remove_file(j, j->upstream) : rc;
 }
 
-/* Upstream has written the WAL, whatever the file says (storage/history.h). */
-static int remove_log_floor(struct job *j)
+static int remove_own_file(struct job *j, const char *name)
 {
     char path[CONVERT_PATH_BYTES_MAX];
     struct disk_stat st;
-    snprintf(path, sizeof path, "%s/" DATADIR_LOG_FLOOR, j->o->dir->member);
+    snprintf(path, sizeof path, "%s/%s", j->o->dir->member, name);
     if (j->disk->stat(j->disk->arg, path, &st) == E_NOENT) return 0;
     int rc = remove_file(j, path);
     return rc < 0 ? rc : convert__sync_folder(j->disk, path, j->em);
+}
+
+/* Upstream writes the WAL and takes snapshots from any history, whatever these files say
+ * (storage/history.h, snap/marks.h). */
+static int remove_own_files(struct job *j)
+{
+    int rc = remove_own_file(j, DATADIR_LOG_FLOOR);
+    return rc < 0 ? rc : remove_own_file(j, SNAP_HISTORY_FILE);
 }
 
 /* Makes the new store from `from`, and puts it in the place of whatever is called db. */
@@ -141,7 +149,7 @@ static int make_lmdb(struct job *j, const char *from)
 {
     char broken[CONVERT_PATH_BYTES_MAX];
     int rc = convert_to_lmdb(j->base, from, j->temp, j->result, j->em);
-    if (rc == 0) rc = remove_log_floor(j);
+    if (rc == 0) rc = remove_own_files(j);
     if (rc < 0) return rc;
     /* In whatever order these reach the disk: the new store is durable under its temporary name. */
     if (from == j->db) {
@@ -277,7 +285,7 @@ static int remove_own(struct job *j)
     char path[CONVERT_PATH_BYTES_MAX];
     snprintf(path, sizeof path, "%s-lock", j->db);
     int rc = remove_file(j, path);
-    if (rc == 0) rc = remove_log_floor(j);
+    if (rc == 0) rc = remove_own_files(j);
     snprintf(path, sizeof path, "%s/ballast", j->o->dir->member);
     return rc == 0 ? remove_file(j, path) : rc;
 }

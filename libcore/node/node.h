@@ -135,6 +135,25 @@ void node_to_raft_deinit(struct node_to_raft *n);
 
 /* --- what other threads may look at ----------------------------------------------------------------- */
 
+/* See node/node_history.h, which also has functions that read the first three. */
+struct node_history_status {
+    _Atomic uint64_t origin, branch;
+    _Atomic int divergence;
+    _Atomic uint64_t foreign_peers; /* that have another history */
+    _Atomic uint64_t comparisons;   /* rounds in which another member has answered */
+    _Atomic uint64_t agreed_index;  /* the last at which another member had the same data */
+    _Atomic bool differs;           /* the data of some member is not the same */
+};
+
+/* The digest of the keys at an applied index. Only node reads it. */
+struct node_sample {
+    _Atomic uint64_t index;
+    _Atomic int64_t revision, compacted;
+    _Atomic uint64_t live, changes;
+};
+
+enum { NODE_SAMPLE_LEVELS = 22, NODE_SAMPLES_PER_LEVEL = 4 };
+
 struct node_status {
     _Atomic uint64_t term;
     _Atomic uint64_t lead; /* 0: unknown */
@@ -151,6 +170,8 @@ struct node_status {
     _Atomic uint64_t condition;   /* read it with node_condition() */
     _Atomic bool stopped;
     _Atomic bool handed_over; /* node_raft_hand_over() has ended, with or without success */
+    struct node_history_status history;
+    struct node_sample samples[NODE_SAMPLE_LEVELS * NODE_SAMPLES_PER_LEVEL];
 };
 
 /* Returns the index from which the WAL should keep its entries for members that are behind, or 0.

@@ -4,6 +4,7 @@
 #include "alarm/alarm.h"
 #include "env/failpoint.h"
 #include "node/node_apply_int.h"
+#include "node/node_history_int.h"
 
 /* --- outputs ------------------------------------------------------------------------------------- */
 
@@ -280,6 +281,7 @@ static void entry_done(struct node_apply *n, struct apply_output *out)
     if (e->term > n->newest_term) note_term(n, e->term);
     bool conf = e->type != RAFT_ENTRY_NORMAL;
     if (conf) n->applied_ack = true;
+    if (!out->replayed) node__sample_put(n->opts.status, e->index, mvcc_digest(n->mvcc));
     /* The revision is published; from here on others may name it. */
     atomic_store(&n->opts.status->applied, n->applied);
     tell_observer(n, e, out);

@@ -6,6 +6,7 @@
 #include "alarm/alarm.h"
 #include "mvcc/replace.h"
 #include "node/node_apply_int.h"
+#include "node/node_history_int.h"
 
 int node_snapshot_check(struct raft_snapshot_meta *meta, raft_term leader_term,
                         const struct apply_start *store, struct errmsg *em)
@@ -73,6 +74,7 @@ int node_apply_installed(struct node_apply *n, const struct node_store *store)
     n->installing = n->install_handed_out = false;
     n->applied = n->durable = n->snapshot_last = index;
     n->storage_version = store->storage_version;
+    node__sample_put(n->opts.status, index, mvcc_digest(n->mvcc));
     atomic_store(&n->opts.status->applied, index);
     node__tell_tables(n);
     if (!mvcc_compact_pending(n->mvcc)) node__answer_list(n, &n->compacting);

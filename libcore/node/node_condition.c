@@ -70,7 +70,8 @@ struct node_condition node_condition(const struct node_status *status)
 
 enum field { FROM = 1, TO, REASON_BITS, LOW, AMPLE, CONSENT, WAL_NS, STORE_NS, COMMIT, FIELDS };
 
-_Static_assert(FIELDS * 11 <= NODE_REPORT_BYTES_MAX, "a tag and a varint for each field");
+_Static_assert(FIELDS * 11 + NODE__EVIDENCE_BYTES_MAX <= NODE_REPORT_BYTES_MAX,
+               "a tag and a varint for each field");
 
 struct bytes node_report_encode(const struct node_report *r, uint8_t out[NODE_REPORT_BYTES_MAX])
 {
@@ -86,6 +87,7 @@ struct bytes node_report_encode(const struct node_report *r, uint8_t out[NODE_RE
     uint8_t *at = out;
     for (uint32_t field = FROM; field < FIELDS; field++)
         at = pb_write_uint(at, field, values[field]);
+    at = node__evidence_write(at, &r->evidence);
     return bytes_of(out, (size_t)(at - out));
 }
 
@@ -114,6 +116,7 @@ int node_report_decode(struct bytes wire, struct node_report *out)
                                 .consent = values[CONSENT] != 0,
                                 .wal_ns = duration_of(values[WAL_NS]),
                                 .store_ns = duration_of(values[STORE_NS]),
+                                .evidence = node__evidence_read(wire),
                                 .commit = values[COMMIT]};
     return 0;
 }

@@ -6,7 +6,7 @@
 #define NODE_NODE_CONDITION_H
 
 #include "base/buf.h"
-#include "node/node.h"
+#include "node/node_history.h"
 
 struct node_raft;
 
@@ -98,6 +98,7 @@ struct node_report {
     bool consent;             /* for the receiver; it counts if the sender leads */
     int64_t wal_ns, store_ns; /* how long the sender's recent disk calls took at most */
     raft_index commit;
+    struct node_evidence evidence;
 };
 
 enum node_report_outcome {
@@ -116,7 +117,7 @@ void node_raft_report(struct node_raft *n, const struct node_report *report);
 
 /* --- a report on the wire: protobuf, with varints only. Any thread. --------------------------- */
 
-enum { NODE_REPORT_BYTES_MAX = 128 };
+enum { NODE_REPORT_BYTES_MAX = 384 };
 
 /* Writes the report into `out`, and returns the part that it takes. */
 struct bytes node_report_encode(const struct node_report *r, uint8_t out[NODE_REPORT_BYTES_MAX]);

@@ -3,7 +3,7 @@
 #define NODE_CONDITION_INT_H
 
 #include "node/node_condition.h"
-#include "node/node_int.h"
+#include "node/node_history_int.h"
 
 /* A sync that is shorter than this is never slow. */
 #define NODE__SLOW_NS_MIN INT64_C(100000000)
@@ -27,6 +27,7 @@ struct node__reporter {
     int64_t tell_ns; /* when a report is due even without news */
     bool telling;    /* one is in flight */
     bool deaf;       /* the last one did not arrive, so news wait until `tell_ns` too */
+    struct node__witness witness;
 };
 
 struct node__condition {

@@ -174,6 +174,7 @@ static void on_apply(struct node_raft *n, struct raft_apply *a)
     ASSERT(a->entries[0].index > n->handed_index);
     n->handed_index = a->entries[a->entry_count - 1].index;
     n->synced_told = synced_index(n);
+    node__history_committed(n, a->entries, a->entry_count);
     /* A leader's first entry is in force: rounds that could not begin before can now. */
     for (size_t i = 0; i < a->entry_count; i++)
         if (a->entries[i].type == RAFT_ENTRY_NORMAL && rcbuf_bytes(a->entries[i].data).len == 0)
@@ -348,6 +349,8 @@ int node_raft_tick(struct node_raft *n, int64_t now_ns)
     if (first) n->round_start_ns = n->round_sent_ns = now_ns;
     n->now_ns = now_ns;
     node__condition_tick(n);
+    node__history_tick(n);
+    node__compare_tick(n);
     bool waits = node__election_waits(n);
     int rc = waits || node__holds_back(n) ? 0 : raft_tick(n->core);
     node__lead_tick(n);
@@ -443,6 +446,7 @@ static int step_message(struct node_raft *n, const struct raft_message *m)
 int node_raft_message(struct node_raft *n, const struct raft_message *m)
 {
     struct raft_message early;
+    if (node__is_foreign(n, m->from)) return 0;
     if (node__is_diverged(n)) return step_diverged(n, m);
     int rc = step_message(n, m);
     if (rc < 0 || m->type != RAFT_MSG_APP) return rc;
@@ -515,6 +519,7 @@ static int on_ticket(struct node_raft *n, const struct node__ticket *t)
     if (rc < 0) return rc;
     if (t->conf_index != 0) return on_conf_synced(n, t);
     rc = raft_persisted(n->core, t->acks, t->ack_count);
+    if (t->snapshot_index != 0) node__history_skipped(n);
     if (rc == 0 && t->snapshot_index != 0)
         node__out_note(n, (struct node_to_apply){.kind = NODE_INSTALL, .index = t->snapshot_index});
     return rc;

@@ -129,6 +129,8 @@ struct node_raft {
     bool turn_due;           /* its pre-vote waits for the WAL */
 
     struct node__condition condition;
+    struct node__history history;
+    struct node__comparison comparison;
 
     /* Reads: those of the running round, and those of the next. */
     struct list round;

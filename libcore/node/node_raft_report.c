@@ -126,7 +126,8 @@ static bool is_news(const struct node_report *now, const struct node_report *tol
 {
     return now->reasons != told->reasons || now->low != told->low || now->ample != told->ample ||
            now->consent != told->consent || pace_differs(now->wal_ns, told->wal_ns) ||
-           pace_differs(now->store_ns, told->store_ns);
+           pace_differs(now->store_ns, told->store_ns) ||
+           node__evidence_is_news(&now->evidence, &told->evidence);
 }
 
 bool node_raft_next_report(struct node_raft *n, struct node_report *out)
@@ -144,6 +145,7 @@ bool node_raft_next_report(struct node_raft *n, struct node_report *out)
                                            .consent = consents(n, r->id),
                                            .wal_ns = pace_ns(&c->wal),
                                            .store_ns = pace_ns(&c->store),
+                                           .evidence = node__evidence_for(n, r),
                                            .commit = atomic_load(&n->opts.status->commit)};
         if (!due && !is_news(&report, &r->told)) continue;
         r->telling = true;
@@ -166,6 +168,7 @@ void node_raft_report_sent(struct node_raft *n, raft_id to, enum node_report_out
     if (outcome == NODE_REPORT_LOST) r->tell_ns = n->now_ns + node__raft_election_ns(n) / 2;
     if (outcome != NODE_REPORT_UNKNOWN) return;
     r->heard.from = 0;
+    r->witness = (struct node__witness){.lacks = true};
     r->tell_ns = n->now_ns + ASK_UNKNOWN_AFTER * node__raft_election_ns(n);
 }
 
@@ -176,6 +179,8 @@ void node_raft_report(struct node_raft *n, const struct node_report *report)
     ASSERT(report->from != 0);
     if (i == c->other_count || report->to != n->opts.id) return;
     struct node__reporter *r = &c->others[i];
+    node_raft_history_heard(n, r->id, report->evidence.history);
+    if (r->witness.foreign) return;
     /* It has come back, or has been upgraded. */
     if (r->heard.from == 0) r->tell_ns = n->now_ns;
     r->heard = *report;

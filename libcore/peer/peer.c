@@ -32,10 +32,10 @@ void peer__id_text(uint64_t id, char out[PEER_ID_TEXT_BYTES])
     (void)snprintf(out, PEER_ID_TEXT_BYTES, "%" PRIx64, id);
 }
 
-size_t peer__fields(const struct peer_transport *t, const char *name, const char *value,
+size_t peer__fields(struct peer_transport *t, const char *name, const char *value,
                     struct http1_field out[PEER_FIELDS_MAX])
 {
-    const char *const texts[PEER_FIELDS_MAX][2] = {
+    const char *const texts[PEER_FIELDS_MAX - 1][2] = {
         {"X-Server-From", t->id_text},
         {"X-Server-Version", t->version},
         {"X-Min-Cluster-Version", "3.0.0"},
@@ -43,10 +43,10 @@ size_t peer__fields(const struct peer_transport *t, const char *name, const char
         {"X-PeerURLs", (const char *)t->urls.data},
         {name, value},
     };
-    for (size_t i = 0; i < PEER_FIELDS_MAX; i++) {
+    for (size_t i = 0; i < PEER_FIELDS_MAX - 1; i++) {
         out[i] = (struct http1_field){bytes_str(texts[i][0]), bytes_str(texts[i][1])};
     }
-    return PEER_FIELDS_MAX;
+    return PEER_FIELDS_MAX - !peer__history_field(t, &out[PEER_FIELDS_MAX - 1]);
 }
 
 int peer__urls_join(struct buf *out, const struct alloc *alloc, const char *const *urls,

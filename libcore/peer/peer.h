@@ -42,6 +42,11 @@ struct peer_batch {
     size_t count;
 };
 
+/* The history of a member, which the transport only carries. All zero: none. */
+struct peer_history {
+    uint64_t origin, branch;
+};
+
 struct peer_handler {
     void *arg;
     /* Gives a batch; peer_batch_release() frees it. Reading pauses while unreleased batches hold
@@ -86,6 +91,10 @@ struct peer_opts {
     /* Returns how many incoming connections may be open; called with the handler's `arg` on the
      * transport's thread. May be NULL. */
     size_t (*connections_max)(void *arg);
+    /* Return this member's history, and whether raft traffic may pass to and from member `id`,
+     * which has named its own. Called in the same way. Both or neither may be NULL. */
+    struct peer_history (*history)(void *arg);
+    bool (*admits_history)(void *arg, raft_id id, struct peer_history history);
     struct peer_handler handler; /* every callback is required */
 };
 

@@ -15,7 +15,8 @@
 enum {
     PEER_ID_TEXT_BYTES = 17,
     PEER_VERSION_BYTES_MAX = 64,
-    PEER_FIELDS_MAX = 6, /* of a request of ours */
+    PEER_HISTORY_TEXT_BYTES = 2 * PEER_ID_TEXT_BYTES,
+    PEER_FIELDS_MAX = 7, /* of a request of ours */
     /* Received messages that the owner has not released. Appends pause first, so that votes and
      * heartbeats still arrive. */
     PEER_HELD_APPEND_BYTES_MAX = 64 * 1024 * 1024,
@@ -116,6 +117,7 @@ struct peer_transport {
     uint64_t stop_ns; /* when flushing ends; 0: not stopping */
     bool down;        /* everything is closed; remaining tasks only clean up */
     uint64_t mismatch_logged_ns;
+    char history_text[PEER_HISTORY_TEXT_BYTES];
     struct peer_acceptor acceptors[PEER_LISTENERS_MAX];
     struct list members; /* removed ones last */
     size_t remote_count;
@@ -135,13 +137,22 @@ bool peer__post(struct peer_transport *t, struct task *task);
 uint64_t peer__mono_ns(void);
 
 /* Fills the headers that identify this member and one more; returns their count. */
-size_t peer__fields(const struct peer_transport *t, const char *name, const char *value,
+size_t peer__fields(struct peer_transport *t, const char *name, const char *value,
                     struct http1_field out[PEER_FIELDS_MAX]);
 void peer__id_text(uint64_t id, char out[PEER_ID_TEXT_BYTES]);
 
 /* Appends URLs, separated by commas, and a terminating zero. Errors: as buf_put(). */
 int peer__urls_join(struct buf *out, const struct alloc *alloc, const char *const *urls,
                     size_t count);
+
+/* --- peer_history.c --------------------------------------------------------------------------- */
+
+#define PEER_HISTORY_HEADER "X-Etcd-C-History"
+
+/* Fills the header with this member's history, valid until the next call; false if it has none. */
+bool peer__history_field(struct peer_transport *t, struct http1_field *out);
+/* Shows the owner the header's `value` from member `id`. False if that is another history. */
+bool peer__history_admits(struct peer_transport *t, raft_id id, struct bytes value);
 
 /* --- peer_member.c ---------------------------------------------------------------------------- */
 

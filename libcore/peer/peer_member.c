@@ -106,6 +106,8 @@ void peer__refusal(struct peer_member *m, const struct peer_response *resp, int 
         errmsg_set(em, "%s", resp->error);
         return;
     }
+    if (bytes_eq(peer_response_get(resp, "X-Etcd-Cluster-ID"), bytes_str(t->cluster_text)))
+        (void)peer__history_admits(t, m->id, peer_response_get(resp, PEER_HISTORY_HEADER));
     struct bytes text = resp->body.len == 0 ? bytes_str("") : resp->body;
     if (text.len > 0 && text.data[text.len - 1] == '\n') text.len--;
     errmsg_set(em, "status %d: %.*s", resp->status,

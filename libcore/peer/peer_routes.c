@@ -7,7 +7,7 @@
 
 #define STREAM_PREFIX "/raft/stream/"
 
-enum { RESPONSE_FIELDS_MAX = PEER_ERROR_FIELDS + 2 };
+enum { RESPONSE_FIELDS_MAX = PEER_ERROR_FIELDS + 3 };
 
 struct peer_route {
     const char *method; /* NULL: any, and the headers of the sender are not checked */
@@ -60,6 +60,7 @@ static void add_fields(const struct peer_conn *c, struct http1_response *r,
     }
     fields[r->field_count++] = field("X-Etcd-Cluster-Id", c->t->cluster_text);
     if (c->route == &STREAM) fields[r->field_count++] = field("X-Server-Version", c->t->version);
+    if (r->status == 412) r->field_count += peer__history_field(c->t, &fields[r->field_count]);
 }
 
 void peer__respond(struct peer_conn *c, int status, const char *text)
@@ -130,6 +131,14 @@ static void note_remote(struct peer_conn *c)
     peer__note_remote(c->t, from, http1_request_get(c->req, "X-PeerURLs"));
 }
 
+/* The owner logs a refusal. */
+static bool shares_history(struct peer_conn *c)
+{
+    raft_id from = 0;
+    (void)text_parse_uint(http1_request_get(c->req, "X-Server-From"), 16, &from, NULL);
+    return peer__history_admits(c->t, from, http1_request_get(c->req, PEER_HISTORY_HEADER));
+}
+
 /* Returns whether the request may proceed; if not, it has been refused. */
 static bool admit(struct peer_conn *c)
 {
@@ -143,6 +152,8 @@ static bool admit(struct peer_conn *c)
                          bytes_str(c->t->cluster_text))) {
         log_mismatch(c, "request cluster ID mismatch", "X-Etcd-Cluster-ID");
         peer__respond(c, 412, "cluster ID mismatch");
+    } else if (!shares_history(c)) {
+        peer__respond(c, 412, "history mismatch");
     } else {
         return true;
     }

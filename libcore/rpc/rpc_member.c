@@ -179,6 +179,14 @@ static int fill_downgrade(const struct membership *members, struct arena *a,
     return out->targetversion == NULL ? E_NOMEM : 0;
 }
 
+static void fill_history(const struct node_status *node, Etcdserverpb__StatusResponse *out)
+{
+    out->historyid = node_history_id(node_history(node));
+    out->comparedindex = atomic_load(&node->history.agreed_index);
+    out->datadiffers = atomic_load(&node->history.differs);
+    out->otherhistories = (uint32_t)atomic_load(&node->history.foreign_peers);
+}
+
 void rpc__status(struct rpc_call *c, struct bytes msg)
 {
     const struct rpc_member *m = c->t->member;
@@ -209,6 +217,7 @@ void rpc__status(struct rpc_call *c, struct bytes msg)
     out.storageversion = s.storage_version;
     out.downgradeinfo = &downgrade;
     out.errors = errors;
+    if (q->history) fill_history(m->node, &out);
     if (s.leader == 0) errors[out.n_errors++] = (char *)(uintptr_t)err_text(E_NO_LEADER);
     struct membership *members = m->members(m->arg);
     int rc = fill_downgrade(members, a, &downgrade);

@@ -4,6 +4,7 @@
 #include "alarm/alarm.h"
 #include "base/err.h"
 #include "server/boot.h"
+#include "storage/marks.h"
 
 static int check_same_member(const struct server *s, struct start *st, struct errmsg *em)
 {
@@ -89,6 +90,8 @@ int server__boot_node(struct server *s, struct start *st, struct errmsg *em)
     uint64_t start_ms = (uint64_t)(s->clock.wall_ns(s->clock.arg) / 1000000);
     node_ids_init(&s->ids, s->member_id, start_ms);
     int rc = raft_new_half(s, st, em);
+    const struct storage_loaded store = {&st->store.state, s->mvcc, &s->store.backend};
+    if (rc == 0) rc = storage_open_marks(&st->files.storage, &store, s->raft.node, em);
     if (rc == 0) rc = apply_new_half(s, st, em);
     if (rc < 0) return rc;
     s->face.members = membership_ref(st->store.state.members);

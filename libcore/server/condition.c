@@ -2,6 +2,7 @@
  * with the other members, and passes its verdict on to the I/O threads. */
 #include "base/err.h"
 #include "server/server_int.h"
+#include "storage/marks.h"
 
 static int64_t now_ns(const struct server *s)
 {
@@ -144,6 +145,44 @@ void server__serve_report(struct server *s, struct peer_exchange *x,
     struct report_item *item = server__need(s, sizeof *item);
     item->report = report;
     server__raft_call(s, &item->call, on_report);
+}
+
+/* --- the marks on disk ------------------------------------------------------------------------ */
+
+struct marks_item {
+    struct call_item call; /* first */
+    struct server *s;
+    struct node_marks marks;
+    bool saved;
+};
+
+static void on_marks_saved(struct server *s, struct call_item *call)
+{
+    struct marks_item *item = (struct marks_item *)(void *)call;
+    node_raft_marks_saved(s->raft.node, item->saved);
+    alloc_free(s->alloc, item, sizeof *item);
+}
+
+static void save_marks(void *arg)
+{
+    struct marks_item *item = arg;
+    const struct storage storage = server__storage(item->s);
+    struct errmsg em = {""};
+    item->saved = storage_save_marks(&storage, item->marks, &em) == 0;
+    if (!item->saved) {
+        LOG(item->s->log, LOG_WARN, "cannot record the member's history; will try again",
+            LOGF_STR("error", em.text));
+    }
+    server__raft_call(item->s, &item->call, on_marks_saved);
+}
+
+void server__save_marks(struct server *s)
+{
+    struct node_marks marks;
+    if (!node_raft_next_marks(s->raft.node, &marks)) return;
+    struct marks_item *item = server__need(s, sizeof *item);
+    *item = (struct marks_item){.s = s, .marks = marks};
+    if (errands_start(&s->errands, "marks", save_marks, item) < 0) on_marks_saved(s, &item->call);
 }
 
 /* --- the tick --------------------------------------------------------------------------------- */

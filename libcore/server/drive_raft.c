@@ -164,6 +164,7 @@ static void flush(void *arg)
     }
     server__peers_flush(s);
     loop_batch_post(&replies);
+    server__save_marks(s);
 }
 
 void server__raft_init(struct server *s)

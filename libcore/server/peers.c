@@ -40,6 +40,7 @@ struct peer_event {
     struct call_item call; /* first */
     struct peer_batch *batch;
     raft_id id;
+    struct node_history history;
 };
 
 static void post_event(struct server *s, struct peer_event event,
@@ -100,6 +101,29 @@ static void on_removed(void *arg, raft_id id)
     if (node_removal_is_safe_with(members, id)) atomic_store(&s->peers.refused, true);
     membership_unref(members);
     atomic_store(&s->peers.removed, true);
+}
+
+static void step_history(struct server *s, struct call_item *call)
+{
+    struct peer_event *e = (struct peer_event *)(void *)call;
+    node_raft_history_heard(s->raft.node, e->id, e->history);
+    alloc_free(s->alloc, e, sizeof *e);
+}
+
+static struct peer_history own_history(void *arg)
+{
+    const struct server *s = arg;
+    const struct node_history own = node_history(&s->status);
+    return (struct peer_history){own.origin, own.branch};
+}
+
+static bool admits_history(void *arg, raft_id id, struct peer_history history)
+{
+    struct server *s = arg;
+    const struct peer_event event = {.id = id, .history = {history.origin, history.branch}};
+    if (!node_histories_differ(node_history(&s->status), event.history)) return true;
+    post_event(s, event, step_history);
+    return false;
 }
 
 /* --- from the raft actor ---------------------------------------------------------------------- */
@@ -254,6 +278,8 @@ static int new_transport(struct server *s, const struct peer_listener *listeners
         .dial_tls = s->net.tls.peer_dial,
         .source = s->peers.source,
         .connections_max = server__descriptors_for_peers,
+        .history = own_history,
+        .admits_history = admits_history,
         .handler = {.arg = s,
                     .on_messages = on_messages,
                     .on_unreachable = on_unreachable,

@@ -141,6 +141,8 @@ int64_t server__disk_running_ns(const struct server *s, const struct disk_calls 
 void server__space_changed(struct server *s);
 /* Ticks the raft half, with the state of the disks, and sends its reports. Raft actor. */
 void server__raft_tick(struct server *s);
+/* Begins to write the history and the mark of divergence, if they have changed. Raft actor. */
+void server__save_marks(struct server *s);
 /* Serves POST PEERS_CONDITION_PATH. Peer thread. */
 void server__serve_report(struct server *s, struct peer_exchange *x,
                           const struct http1_request *req);

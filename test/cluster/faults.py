@@ -1,12 +1,14 @@
 """The fault run: three processes under writers, readers and watchers, and one fault after another.
 
 A fault lasts until the members that should still work have shown progress, and is over when all
-members have. Nothing depends on how long that takes.
+members have. Nothing depends on how long that takes. Our members must compare their data, and never
+find a difference.
 """
 import random
 import signal
 
 from cluster import EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster, flavour, upstream
+from divergence import expect_agreement
 from harness import LONG, expect, fresh_seed, until
 from workload import Workload, check
 
@@ -93,6 +95,8 @@ class Run:
 
     def finish(self):
         print(f"# {self.load.finish()}", flush=True)
+        ours = [m for m in self.cluster.members if m.program.endswith("/etcd-server")]
+        expect_agreement(self.cluster, ours)
         for member in self.cluster.members:
             stop(member)
 

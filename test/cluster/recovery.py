@@ -226,14 +226,11 @@ def the_initial_check_stops_the_damaged_member(folder):
 def a_check_raises_the_alarm(folder, *flags):
     cluster, damaged = with_a_damaged_follower(folder, *flags)
     leader = cluster.leader()
-    damaged.start()
-
-    def alarmed():
-        # As upstream's, the periodic check cannot compare a revision that has just been compacted.
-        if any("CompactHashCheck" in flag for flag in flags):
-            leader.ctl("compaction", "2", check=False)  # fails once it is done
-        return leader.insist("alarm", "list")
-    alarms = until(alarmed, "an alarm", pause_s=0.1)
+    # As upstream's, the periodic check cannot compare a revision that has just been compacted.
+    if any("CompactHashCheck" in flag for flag in flags):
+        leader.insist("compaction", "2")  # the damaged member applies it before it steps aside
+    damaged.spawn()
+    alarms = until(lambda: leader.insist("alarm", "list"), "an alarm", pause_s=0.1)
     expect(alarms.split(), [f"memberID:{damaged.id}", "alarm:CORRUPT"])
     expect_error(leader, "corrupt cluster", "put", "b", "1")
     expect([leader.http(page)[0] for page in ("/livez", "/readyz")], [200, 503])

@@ -51,6 +51,7 @@ class Network:
         self.listeners = {}  # member -> socket
         self.members = set()  # also those whose port refuses: they may still dial
         self.blocked = set()  # (sender, receiver)
+        self.replacements = {}  # receiver -> (bytes, others of that length)
         self.waiters = []
         self.connections = {}  # task -> [target, dialler]
 
@@ -143,6 +144,8 @@ class Network:
             if not data:
                 sink.shutdown(socket.SHUT_WR)
                 return
+            if replacement := self.replacements.get(receiver):
+                data = data.replace(*replacement)
             await self.loop.sock_sendall(sink, data)
 
     async def _serve(self, near, port, target):

@@ -22,6 +22,7 @@ static bool audit_numbers(struct host *h)
 {
     const struct ref *r = &h->sim->ref;
     const struct auth *auth = apply_auth(node_apply_core(h->p->apply));
+    if (h->id == h->sim->odd_one) return false;
     if (host_index(h) > r->index) {
         differs(h, "index");
         return false;

@@ -122,6 +122,7 @@ static void tick_raft(struct host *h, struct job *job)
     (void)node_raft_tick(p->raft, host_now_ns(h));
     catch_up_check(h);
     host_send_reports(h);
+    host_check_history(h);
     if (p->leaving && atomic_load(&p->status.handed_over)) (void)node_raft_stop(p->raft);
 }
 
@@ -206,6 +207,7 @@ void host_init(struct host *h, struct sim *sim, raft_id id)
     h->sim = sim;
     h->id = id;
     h->joins = id <= sim->plan.joiners || id > sim->plan.founders;
+    h->lacks_reports = (sim->plan.strangers & model_bit(id)) != 0;
     region_init(&h->region);
     map_u64_init(&h->synced_entries, &sim->region.alloc, 0);
     host_recover(h);

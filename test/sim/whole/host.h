@@ -41,6 +41,7 @@ struct job {
         struct node_persist persist;
         struct raft_message message;
         struct node_report report;
+        struct node_marks marks;
         struct {
             struct raft_load request;
             int rc;
@@ -103,7 +104,8 @@ struct process {
     } sending[NET_HOSTS];
     raft_index log_from; /* the WAL's end at the start, or the last snapshot received */
     struct wal_places places;
-    uint64_t ticks; /* of the raft actor */
+    uint64_t ticks;       /* of the raft actor */
+    uint64_t comparisons; /* that were counted */
     struct storage_incoming incoming;
     struct tables *received;
     struct tables *tables;
@@ -148,6 +150,7 @@ struct host {
     raft_index synced;             /* the highest index that a sync has covered */
     raft_index applied;            /* the highest that it has ever applied */
     struct map_u64 synced_entries; /* by index and term, also those that were replaced later */
+    uint64_t history_id;           /* the last that it has had */
     raft_index synced_snapshot;    /* the newest one that was received */
 
     /* Faults. */
@@ -163,6 +166,8 @@ struct host {
     bool hung[LANE_COUNT];           /* the thread does not return from its disk */
     int64_t free_bytes, taken_bytes; /* of each disk: at first, and what has been used since */
     bool lacks_reports;              /* as upstream's members do */
+    bool misapplies;                 /* the next put */
+    bool was_marked;                 /* as diverged, on its disk */
     bool wal_full, store_full, over_quota, was_over_quota;
     bool bloated; /* free pages fill its quota, until a defragmentation */
 };
@@ -277,6 +282,13 @@ struct node_space_facts host_space(const struct host *h);
 
 void host_maintenance_start(struct host *h);
 void host_maintenance_tick(struct host *h);
+
+/* --- the member's history (host_history.c) --- */
+
+int host_open_marks(struct host *h, struct errmsg *em);
+void host_save_marks(struct host *h);
+/* Checks the rule `divergence`; after a tick of the raft half. */
+void host_check_history(struct host *h);
 
 /* --- checks (audit.c); between two entries --- */
 

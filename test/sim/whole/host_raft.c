@@ -146,9 +146,10 @@ static void step_note(struct host *h, struct job *job)
     (void)node_apply_note(h->p->apply, &job->u.to_apply);
 }
 
-static void give_note(struct host *h, const struct node_to_apply *note)
+static void give_note(struct host *h, struct node_to_apply *note)
 {
     if (note->kind == NODE_SPAN) check_span(h, note);
+    if (note->kind == NODE_SPAN && h->misapplies) lasting_misapply(h, note);
     /* A member that joins restarts with the first entries that it has got. */
     if (note->kind == NODE_CONF_DONE && note->index == 1 && h->joins) host_crash_soon(h, 80, 0);
     if (note->kind == NODE_CONF_DONE && note->index > h->p->synced_commit) {
@@ -178,4 +179,5 @@ void host_raft_flush(struct host *h)
         case NODE_RAFT_FATAL: host_fail(h, "run raft", E_CORRUPT, o.u.fatal); return;
         }
     }
+    host_save_marks(h);
 }

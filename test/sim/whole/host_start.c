@@ -204,6 +204,7 @@ void host_start(struct host *h)
     int rc = open_files(h, &st, &em);
     h->p->writer.wal = st.wal;
     if (rc == 0) rc = new_raft(h, &st, &em);
+    if (rc == 0) rc = host_open_marks(h, &em);
     if (rc == 0) rc = new_apply(h, &st, &em);
     if (rc == 0) rc = new_shard(h);
     if (rc == 0) come_up(h, &st);

@@ -79,6 +79,8 @@ void lasting_probe_step(struct client *c);
 bool lasting_is_running(const struct sim *s);
 /* Counts a step of `occasion`. The fault may begin when the running job has returned. */
 void lasting_step(struct sim *s, enum lasting_occasion occasion);
+/* Changes the value of the first put among the entries, for the lasting fault of a wrong apply. */
+void lasting_misapply(struct host *h, struct node_to_apply *span);
 /* Returns the plan's election timeout. */
 int64_t lasting_timeout_us(const struct sim *s);
 

@@ -45,6 +45,14 @@ static void draw_load(struct plan *p, struct world *w)
     p->reconfigures = world_chance(w, 35);
 }
 
+/* Some members run other software, or all do at first. */
+static void draw_strangers(struct plan *p, struct world *w)
+{
+    if (!world_chance(w, 25)) return;
+    p->upgrades = world_chance(w, 50);
+    p->strangers = p->upgrades ? UINT32_MAX : (uint32_t)prng_next(&w->prng);
+}
+
 /* --- themes: what chance alone brings about too seldom ---------------------------------------- */
 
 static void focus_on_resets(struct plan *p, struct world *w)
@@ -143,4 +151,5 @@ void plan_draw(struct plan *p, struct world *w)
     if (theme < sizeof themes / sizeof *themes) themes[theme](p, w);
     if (p->lasting == NULL && (p->faults & BIT(FULL_DISK)) != 0 && world_chance(w, 60))
         p->maintenance_us = world_scale(w, WORLD_S, 15 * WORLD_S);
+    if (p->lasting == NULL) draw_strangers(p, w);
 }

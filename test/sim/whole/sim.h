@@ -44,6 +44,8 @@ struct plan {
     int64_t duration_us; /* of the phase with faults */
     uint32_t founders;   /* the first members have the IDs 1 to this */
     uint32_t joiners;    /* so many of them, from ID 1 on, join instead of bootstrapping */
+    uint32_t strangers;  /* a set of members that run upstream, or an earlier release */
+    bool upgrades;       /* a restart may make them ours */
 
     /* Settings of the members. */
     int64_t tick_us;
@@ -98,6 +100,7 @@ struct sim {
     struct arena arena;
     struct lasting lasting;
     int64_t last_lease;
+    raft_id odd_one;       /* not 0: a fault has given it other data than the cluster's */
     raft_term steady_term; /* not 0: no leader of a later term may appear */
     bool healing;          /* the faults have stopped */
 };

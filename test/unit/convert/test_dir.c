@@ -52,12 +52,14 @@ static void a_directory_goes_there_and_back(void **state)
     assert_false(changed);
     simdisk_put_file(w.disk, DIR_DB "-lock", bytes_str("x"));
     simdisk_put_file(w.disk, "data/member/ballast", bytes_str("x"));
+    simdisk_put_file(w.disk, "data/member/history", bytes_str("x"));
     assert_int_equal(convert_dir_to_bbolt(&j.o, &changed, &result, &w.em), 0);
     assert_true(changed);
     expect_digest(&w, DIR_DB, CONVERT_BBOLT, &want);
     expect_clean(&w);
     assert_false(is_there(&w, "db-lock"));
     assert_false(simdisk_exists(w.disk, "data/member/ballast"));
+    assert_false(simdisk_exists(w.disk, "data/member/history"));
     assert_int_equal(convert_dir_to_bbolt(&j.o, &changed, &result, &w.em), 0);
     assert_false(changed);
     world_deinit(&w);

@@ -389,7 +389,8 @@ static void a_calm_cluster_reports_rarely(void **state)
     struct peer *first = begin();
     sight(first)->reports = 0;
     pass(10 * E);
-    assert_int_equal(sight(first)->reports, 2 * 5);
+    /* Each of the others: one in 2 E, and in 5 E a question about data and an answer. */
+    assert_in_range(sight(first)->reports, 2 * 5, 2 * (5 + 2 * 2));
     cluster_end();
 }
 

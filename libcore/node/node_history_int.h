@@ -1,0 +1,82 @@
+/* The state behind node/node_history.h. */
+#ifndef NODE_HISTORY_INT_H
+#define NODE_HISTORY_INT_H
+
+#include "node/node_history.h"
+#include "node/node_int.h"
+
+struct node__reporter;
+
+/* What is known about another member, and owed to it. */
+struct node__witness {
+    struct node_history history;
+    int64_t heard_ns; /* of `history`; 0: it was not heard lately */
+    bool lacks;       /* the feature */
+    bool foreign;     /* it has another history */
+    bool differs;     /* its last answer was not this member's digest */
+    uint64_t answers; /* its round that `digest` is for */
+    struct mvcc_digest digest;
+};
+
+struct node__history {
+    struct node_history own;  /* as the others are told; a whole one is on disk */
+    struct node_marks wanted; /* on disk */
+    struct node_marks saved, saving;
+    bool save_open;
+    int64_t save_ns; /* no attempt before then */
+    size_t foreign_count;
+    int64_t remind_ns; /* when a lasting difference is logged again */
+};
+
+/* One round of comparing at a time. */
+struct node__comparison {
+    uint64_t round;
+    raft_index index; /* of the last round */
+    struct mvcc_digest digest;
+    bool open;
+    raft_index applied; /* when it began */
+    int64_t due_ns;     /* for its end, or for the next one */
+    uint32_t strikes;   /* rounds in a row in which a majority was against this member */
+    int64_t remind_ns;
+};
+
+/* In election timeouts: how often a difference that lasts is logged. */
+enum { NODE__REMIND_AFTER = 60 };
+
+/* --- node_history.c --- */
+
+enum { NODE__EVIDENCE_BYTES_MAX = 128 };
+
+uint64_t node__history_mix(uint64_t a, uint64_t b);
+/* Appends the fields to a report, and returns their end. */
+uint8_t *node__evidence_write(uint8_t *at, const struct node_evidence *e);
+/* Reads them from a report that is known to be well formed. */
+struct node_evidence node__evidence_read(struct bytes wire);
+
+/* Publishes the digest at the index that was just applied. Apply actor. */
+void node__sample_put(struct node_status *status, raft_index index, struct mvcc_digest digest);
+/* Returns false unless the digest at `index` is kept. */
+bool node__sample_get(const struct node_status *status, raft_index index, struct mvcc_digest *out);
+/* Returns the kept index above `after` that stays kept longest, or else the newest, or 0. */
+raft_index node__sample_pick(const struct node_status *status, raft_index after);
+
+/* --- node_raft_history.c --- */
+
+void node__history_tick(struct node_raft *n);
+/* Sees the entries that are handed to the apply half, and each snapshot that replaces some. */
+void node__history_committed(struct node_raft *n, const struct raft_entry *entries, size_t count);
+void node__history_skipped(struct node_raft *n);
+/* Returns true if member `id` is known to have another history. */
+bool node__is_foreign(const struct node_raft *n, raft_id id);
+/* Returns true if the member has applied about what its leader has committed. */
+bool node__is_current(const struct node_raft *n);
+void node__set_divergence(struct node_raft *n, enum node_divergence divergence);
+
+/* --- node_raft_compare.c --- */
+
+void node__compare_tick(struct node_raft *n);
+/* Returns what the next report to `r` says. */
+struct node_evidence node__evidence_for(const struct node_raft *n, const struct node__reporter *r);
+bool node__evidence_is_news(const struct node_evidence *now, const struct node_evidence *told);
+
+#endif

@@ -1,0 +1,273 @@
+/* How a member gets its history, and what it does about members with another one.
+ *
+ * Members of one cluster must never end up with two histories. So a history comes only from what
+ * all of them see alike, the restored data and the log, or from another member. */
+#include "base/crc32c.h"
+#include "node/node_raft_int.h"
+
+enum { FORGET_AFTER = 5 }; /* election timeouts */
+
+/* Of a cluster in which no member saw the beginning, because other software ran it then. */
+static const struct node_history INHERITED = {1, 1};
+
+static bool is_whole(struct node_history h)
+{
+    return node_history_id(h) != 0;
+}
+
+static bool is_same(struct node_history a, struct node_history b)
+{
+    return a.origin == b.origin && a.branch == b.branch;
+}
+
+static size_t majority(const struct node_raft *n)
+{
+    return raft_conf(n->core)->voter_count / 2 + 1;
+}
+
+/* What could be loaded of a damaged store is not the cluster's origin. */
+static bool is_damaged(const struct node_raft *n)
+{
+    return node_has_reason(n->condition.now, NODE_STORE_DAMAGED);
+}
+
+static void set_own(struct node_raft *n, struct node_history own)
+{
+    n->history.own = own;
+    atomic_store(&n->opts.status->history.origin, own.origin);
+    atomic_store(&n->opts.status->history.branch, own.branch);
+}
+
+bool node__is_current(const struct node_raft *n)
+{
+    struct raft_status st;
+    raft_status(n->core, &st);
+    bool member = node__is_voter(n, n->opts.id) || atomic_load(&n->opts.status->learner);
+    return member && st.lead != 0 && !n->condition.behind &&
+           raft_term_of(n->core, st.applied) == st.hard_state.term;
+}
+
+void node__set_divergence(struct node_raft *n, enum node_divergence divergence)
+{
+    n->history.wanted.divergence = divergence;
+    atomic_store(&n->opts.status->history.divergence, (int)divergence);
+    node_raft_diverged(n, divergence != NODE_NOT_DIVERGED);
+}
+
+/* --- the start -------------------------------------------------------------------------------- */
+
+/* Only the entries that add the first members have term 1; no leader has. */
+enum node_past node_raft_past(const struct node_raft *n)
+{
+    struct raft_status st;
+    raft_status(n->core, &st);
+    if (st.hard_state.commit == 0) return NODE_PAST_NONE;
+    return raft_term_of(n->core, st.hard_state.commit) == 1 ? NODE_PAST_BEGINNING : NODE_PAST_RAN;
+}
+
+void node_raft_begin_history(struct node_raft *n, uint64_t origin)
+{
+    ASSERT(origin != 0);
+    ASSERT(node_raft_past(n) == NODE_PAST_BEGINNING);
+    if (!is_damaged(n)) set_own(n, (struct node_history){.origin = origin});
+}
+
+void node_raft_resume_history(struct node_raft *n, struct node_marks marks)
+{
+    ASSERT(is_whole(marks.history) || marks.history.origin == 0);
+    n->history.wanted = n->history.saved = marks;
+    set_own(n, marks.history);
+    if (marks.divergence != NODE_NOT_DIVERGED) node__set_divergence(n, marks.divergence);
+}
+
+/* --- getting a history ------------------------------------------------------------------------ */
+
+static bool awaits_first_request(const struct node__history *h)
+{
+    return h->own.origin != 0 && !is_whole(h->wanted.history);
+}
+
+/* A request's ID holds the time at which its member started, so no two beginnings are alike. */
+void node__history_committed(struct node_raft *n, const struct raft_entry *entries, size_t count)
+{
+    struct node__history *h = &n->history;
+    for (size_t i = 0; i < count && awaits_first_request(h); i++) {
+        const struct raft_entry *e = &entries[i];
+        const struct bytes data = rcbuf_bytes(e->data);
+        if (e->type != RAFT_ENTRY_NORMAL || data.len == 0) continue;
+        h->wanted.history = (struct node_history){
+            .origin = h->own.origin, .branch = node__history_mix(e->index, crc32c(data))};
+    }
+}
+
+void node__history_skipped(struct node_raft *n)
+{
+    if (awaits_first_request(&n->history)) set_own(n, (struct node_history){0, 0});
+}
+
+/* Returns the leader's history, or else the only one that the others have. INHERITED takes the word
+ * of every member: one that is silent, or awaits the first request, may have another. */
+static struct node_history history_of_cluster(const struct node_raft *n)
+{
+    const struct node__condition *c = &n->condition;
+    const struct node_history none = {0, 0};
+    struct node_history found = none;
+    bool several = false;
+    bool all_without = true;
+    for (const struct node__reporter *r = c->others; r < c->others + c->other_count; r++) {
+        const struct node__witness *w = &r->witness;
+        const bool heard = w->heard_ns != 0;
+        const bool without = w->lacks || (heard && w->history.origin == 0);
+        const bool has_one = heard && is_whole(w->history);
+        if (r->id == n->lead_told && !without) return has_one ? w->history : none;
+        all_without &= without;
+        several |= has_one && is_whole(found) && !is_same(found, w->history);
+        if (has_one) found = w->history;
+    }
+    if (all_without) return INHERITED;
+    return several ? none : found;
+}
+
+/* --- the marks on disk ------------------------------------------------------------------------ */
+
+bool node_raft_next_marks(struct node_raft *n, struct node_marks *out)
+{
+    struct node__history *h = &n->history;
+    bool saved = h->wanted.divergence == h->saved.divergence &&
+                 is_same(h->wanted.history, h->saved.history);
+    if (saved || h->save_open || n->now_ns < h->save_ns) return false;
+    h->save_open = true;
+    *out = h->saving = h->wanted;
+    return true;
+}
+
+/* No member hears of a history that a crash could take back. */
+void node_raft_marks_saved(struct node_raft *n, bool ok)
+{
+    struct node__history *h = &n->history;
+    ASSERT(h->save_open);
+    h->save_open = false;
+    if (!ok) {
+        h->save_ns = n->now_ns + FORGET_AFTER * node__raft_election_ns(n);
+        return;
+    }
+    h->saved = h->saving;
+    if (!is_whole(h->saved.history) || is_whole(h->own)) return;
+    set_own(n, h->saved.history);
+    LOG(n->opts.log, LOG_INFO, "recorded the cluster's history",
+        LOGF_HEX("history-id", node_history_id(h->own)));
+}
+
+/* --- other histories -------------------------------------------------------------------------- */
+
+static void log_foreign(const struct node_raft *n, const struct node__reporter *r)
+{
+    LOG(n->opts.log, LOG_ERROR, "a peer belongs to another history; dropping its raft messages",
+        LOGF_HEX("remote-peer-id", r->id),
+        LOGF_HEX("remote-peer-history-id", node_history_id(r->witness.history)),
+        LOGF_HEX("history-id", node_history_id(n->history.own)),
+        LOGF_STR("cause", "one of the two was restored or founded again without the other, or "
+                          "they were restored from different backups"),
+        LOGF_STR("advice", "replace the member that has the unwanted data, or restore all "
+                           "members from one backup"));
+}
+
+static void mark_foreign(struct node_raft *n, bool remind)
+{
+    struct node__condition *c = &n->condition;
+    struct node__history *h = &n->history;
+    h->foreign_count = 0;
+    for (struct node__reporter *r = c->others; r < c->others + c->other_count; r++) {
+        struct node__witness *w = &r->witness;
+        const bool foreign = w->heard_ns != 0 && node_histories_differ(h->own, w->history);
+        if (foreign && (remind || !w->foreign)) log_foreign(n, r);
+        if (foreign) r->heard.from = 0;
+        w->foreign = foreign;
+        h->foreign_count += foreign;
+    }
+    atomic_store(&n->opts.status->history.foreign_peers, h->foreign_count);
+}
+
+void node_raft_history_heard(struct node_raft *n, raft_id id, struct node_history history)
+{
+    struct node__condition *c = &n->condition;
+    for (struct node__reporter *r = c->others; r < c->others + c->other_count; r++) {
+        if (r->id != id) continue;
+        r->witness.history = history;
+        r->witness.heard_ns = n->now_ns;
+        r->witness.lacks = false;
+        mark_foreign(n, false);
+    }
+}
+
+bool node__is_foreign(const struct node_raft *n, raft_id id)
+{
+    const struct node__condition *c = &n->condition;
+    for (size_t i = 0; n->history.foreign_count > 0 && i < c->other_count; i++) {
+        if (c->others[i].id == id) return c->others[i].witness.foreign;
+    }
+    return false;
+}
+
+/* Counts the other voters that are known to have `history`. */
+static size_t voters_with(const struct node_raft *n, struct node_history history)
+{
+    const struct node__condition *c = &n->condition;
+    size_t count = 0;
+    for (const struct node__reporter *r = c->others; r < c->others + c->other_count; r++) {
+        const struct node__witness *w = &r->witness;
+        count += r->voter && w->heard_ns != 0 && w->history.origin != 0 &&
+                 !node_histories_differ(history, w->history);
+    }
+    return count;
+}
+
+/* True if a majority shares another history. A member that has not had a leader since its start
+ * serves nobody yet, so for it the lack of any possible quorum is enough. */
+static bool is_outvoted(const struct node_raft *n)
+{
+    const struct node__condition *c = &n->condition;
+    size_t foreign = 0;
+    for (const struct node__reporter *r = c->others; r < c->others + c->other_count; r++) {
+        if (!r->voter || !r->witness.foreign) continue;
+        if (voters_with(n, r->witness.history) >= majority(n)) return true;
+        foreign++;
+    }
+    return foreign > 0 && !n->had_leader && raft_conf(n->core)->voter_count - foreign < majority(n);
+}
+
+/* Nothing has passed between the histories, so the member can return with its log. A sole voter's
+ * data is right by definition, which is how --force-new-cluster overrules a verdict. */
+static void judge(struct node_raft *n)
+{
+    const struct node__history *h = &n->history;
+    const size_t allies = voters_with(n, h->own) + node__is_voter(n, n->opts.id);
+    switch (h->wanted.divergence) {
+    case NODE_NOT_DIVERGED:
+        if (allies < majority(n) && is_outvoted(n)) node__set_divergence(n, NODE_DIVERGED_HISTORY);
+        break;
+    case NODE_DIVERGED_HISTORY:
+        if (allies >= majority(n) && !is_outvoted(n)) node__set_divergence(n, NODE_NOT_DIVERGED);
+        break;
+    case NODE_DIVERGED_DATA:
+        if (raft_is_sole_voter(n->core)) node__set_divergence(n, NODE_NOT_DIVERGED);
+        break;
+    }
+}
+
+void node__history_tick(struct node_raft *n)
+{
+    struct node__condition *c = &n->condition;
+    struct node__history *h = &n->history;
+    const int64_t election_ns = node__raft_election_ns(n);
+    for (struct node__reporter *r = c->others; r < c->others + c->other_count; r++) {
+        if (n->now_ns - r->witness.heard_ns > FORGET_AFTER * election_ns) r->witness.heard_ns = 0;
+    }
+    const bool remind = n->now_ns >= h->remind_ns;
+    if (remind) h->remind_ns = n->now_ns + NODE__REMIND_AFTER * election_ns;
+    if (is_damaged(n)) node__history_skipped(n);
+    mark_foreign(n, remind);
+    judge(n);
+    if (h->own.origin == 0 && !is_whole(h->wanted.history) && node__is_current(n))
+        h->wanted.history = history_of_cluster(n);
+}

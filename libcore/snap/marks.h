@@ -1,0 +1,31 @@
+/* Two small files in DATADIR/member: the member's history, and that it has diverged
+ * (doc/formats/snap.md). `member_dir` is that directory. Any thread; the functions block. */
+#ifndef SNAP_MARKS_H
+#define SNAP_MARKS_H
+
+#include "base/errmsg.h"
+#include "env/disk.h"
+
+#define SNAP_HISTORY_FILE  "history"
+#define SNAP_DIVERGED_FILE "diverged"
+
+/* As struct node_history. All zero: there is none. */
+struct snap_history {
+    uint64_t origin, branch;
+};
+
+enum snap_divergence { SNAP_NOT_DIVERGED, SNAP_DIVERGED_DATA, SNAP_DIVERGED_HISTORY };
+
+/* Returns the history. A file that is missing or damaged holds none. */
+struct snap_history snap_history_read(const struct disk *d, const char *member_dir);
+
+/* Returns the mark. A file that is there but cannot be understood means SNAP_DIVERGED_DATA. */
+enum snap_divergence snap_divergence_read(const struct disk *d, const char *member_dir);
+
+/* Replace the file, or remove it, atomically and durably. Errors: those of the disk. */
+int snap_history_write(const struct disk *d, const char *member_dir, struct snap_history history,
+                       struct errmsg *em);
+int snap_divergence_write(const struct disk *d, const char *member_dir,
+                          enum snap_divergence divergence, struct errmsg *em);
+
+#endif

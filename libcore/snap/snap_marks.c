@@ -1,0 +1,116 @@
+/* The files of snap/marks.h. Each holds one line:
+ *
+ *      history     ORIGIN BRANCH CRC, in 16, 16 and 8 hexadecimal digits; the CRC-32C is of the
+ *                  text before it
+ *      diverged    "data" or "history" */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/crc32c.h"
+#include "base/err.h"
+#include "base/text.h"
+#include "snap/marks.h"
+#include "wal/wal_fs.h"
+
+enum { LINE_BYTES_MAX = 64, PART_DIGITS = 16, FILE_MODE = 0600 };
+
+#define TEMPORARY_FILE "mark.tmp"
+
+static const char *const DIVERGENCE_LINES[] = {[SNAP_NOT_DIVERGED] = "",
+                                               [SNAP_DIVERGED_DATA] = "data\n",
+                                               [SNAP_DIVERGED_HISTORY] = "history\n"};
+
+/* Fills `line`, which begins zeroed. */
+static int read_line(const struct disk *d, const char *dir, const char *name,
+                     char line[LINE_BYTES_MAX])
+{
+    struct wal_path path;
+    struct disk_file *file = NULL;
+    size_t got = 0;
+    int rc = wal_fs_join(dir, name, &path, NULL);
+    if (rc == 0) rc = d->open(d->arg, path.text, DISK_READ, 0, &file);
+    if (rc < 0) return rc;
+    rc = d->read(d->arg, file, 0, line, LINE_BYTES_MAX - 1, &got);
+    d->close(d->arg, file);
+    return rc;
+}
+
+static int put_line(const struct disk *d, const char *dir, const char *path, const char *line)
+{
+    struct wal_path temporary;
+    struct disk_file *file = NULL;
+    int rc = wal_fs_join(dir, TEMPORARY_FILE, &temporary, NULL);
+    if (rc == 0) {
+        rc = d->open(d->arg, temporary.text, DISK_WRITE | DISK_CREATE | DISK_TRUNCATE, FILE_MODE,
+                     &file);
+    }
+    if (rc < 0) return rc;
+    (void)d->own_like(d->arg, file, dir);
+    rc = d->write(d->arg, file, 0, bytes_str(line));
+    if (rc == 0) rc = d->datasync(d->arg, file);
+    d->close(d->arg, file);
+    if (rc == 0) rc = d->rename(d->arg, temporary.text, path);
+    if (rc < 0) (void)d->unlink(d->arg, temporary.text);
+    return rc;
+}
+
+/* An empty line removes the file. */
+static int write_line(const struct disk *d, const char *dir, const char *name, const char *line,
+                      struct errmsg *em)
+{
+    struct wal_path path;
+    int rc = wal_fs_join(dir, name, &path, em);
+    if (rc < 0) return rc;
+    rc = line[0] == '\0' ? d->unlink(d->arg, path.text) : put_line(d, dir, path.text, line);
+    if (rc == E_NOENT && line[0] == '\0') return 0;
+    if (rc == 0) rc = d->sync_dir(d->arg, dir);
+    return rc < 0 ? wal_fs_fail(em, rc, "write", path.text) : 0;
+}
+
+static void history_line(struct snap_history h, char line[LINE_BYTES_MAX])
+{
+    const size_t len = 2 * (PART_DIGITS + (size_t)1);
+    (void)snprintf(line, LINE_BYTES_MAX, "%016" PRIx64 " %016" PRIx64 " ", h.origin, h.branch);
+    (void)snprintf(line + len, LINE_BYTES_MAX - len, "%08" PRIx32 "\n",
+                   crc32c(bytes_of(line, len)));
+}
+
+struct snap_history snap_history_read(const struct disk *d, const char *member_dir)
+{
+    const struct snap_history none = {0, 0};
+    struct snap_history h = none;
+    char line[LINE_BYTES_MAX] = "";
+    char expected[LINE_BYTES_MAX];
+    if (read_line(d, member_dir, SNAP_HISTORY_FILE, line) < 0) return none;
+    (void)text_parse_uint(bytes_of(line, PART_DIGITS), 16, &h.origin, NULL);
+    (void)text_parse_uint(bytes_of(line + PART_DIGITS + 1, PART_DIGITS), 16, &h.branch, NULL);
+    history_line(h, expected);
+    return strcmp(line, expected) == 0 && h.origin != 0 && h.branch != 0 ? h : none;
+}
+
+int snap_history_write(const struct disk *d, const char *member_dir, struct snap_history history,
+                       struct errmsg *em)
+{
+    char line[LINE_BYTES_MAX] = "";
+    if (history.origin != 0) history_line(history, line);
+    return write_line(d, member_dir, SNAP_HISTORY_FILE, line, em);
+}
+
+enum snap_divergence snap_divergence_read(const struct disk *d, const char *member_dir)
+{
+    char line[LINE_BYTES_MAX] = "";
+    struct wal_path path;
+    struct disk_stat st;
+    if (wal_fs_join(member_dir, SNAP_DIVERGED_FILE, &path, NULL) < 0 ||
+        d->stat(d->arg, path.text, &st) < 0)
+        return SNAP_NOT_DIVERGED;
+    (void)read_line(d, member_dir, SNAP_DIVERGED_FILE, line);
+    bool history = strcmp(line, DIVERGENCE_LINES[SNAP_DIVERGED_HISTORY]) == 0;
+    return history ? SNAP_DIVERGED_HISTORY : SNAP_DIVERGED_DATA;
+}
+
+int snap_divergence_write(const struct disk *d, const char *member_dir,
+                          enum snap_divergence divergence, struct errmsg *em)
+{
+    return write_line(d, member_dir, SNAP_DIVERGED_FILE, DIVERGENCE_LINES[divergence], em);
+}

@@ -1,0 +1,26 @@
+/* A member's history and its mark of divergence, between the disk (snap/marks.h) and the raft half
+ * (node/node_history.h). */
+#ifndef STORAGE_MARKS_H
+#define STORAGE_MARKS_H
+
+#include "node/node_history.h"
+#include "storage/storage.h"
+#include "storage/tables.h"
+
+/* The loaded store of a start. Borrowed. */
+struct storage_loaded {
+    const struct storage_state *state;
+    const struct mvcc *mvcc;
+    const struct backend *backend;
+};
+
+/* Gives a new raft half its history: the one on disk, or at a beginning one that is derived from
+ * the store. Marks that an earlier member has left are removed. The thread that starts the member.
+ * Errors: those of the disk and of the backend. */
+int storage_open_marks(const struct storage *s, const struct storage_loaded *store,
+                       struct node_raft *raft, struct errmsg *em);
+
+/* Makes `marks` durable. Any thread, one at a time; blocks. Errors: those of the disk. */
+int storage_save_marks(const struct storage *s, struct node_marks marks, struct errmsg *em);
+
+#endif

@@ -1,0 +1,74 @@
+/* Loading and saving a member's marks (storage/marks.h). */
+#include "base/crc32c.h"
+#include "base/endian.h"
+#include "base/err.h"
+#include "snap/marks.h"
+#include "storage/marks.h"
+
+_Static_assert((int)SNAP_DIVERGED_DATA == NODE_DIVERGED_DATA, "the enums are cast to each other");
+_Static_assert((int)SNAP_DIVERGED_HISTORY == NODE_DIVERGED_HISTORY, "likewise");
+
+static int hash_keys(const struct backend *b, struct backend_read *r, enum table t, uint32_t *crc)
+{
+    struct backend_cursor *c = NULL;
+    struct bytes key;
+    int rc = b->cursor_open(r, t, &c);
+    if (rc < 0) return rc;
+    for (rc = b->seek(c, BYTES_EMPTY, &key, NULL); rc == 0; rc = b->next(c, &key, NULL))
+        *crc = crc32c_update(crc32c_update(*crc, key.data, key.len), "", 1);
+    b->cursor_close(c);
+    return rc == E_NOTFOUND ? 0 : rc;
+}
+
+/* Only what is equal in the backups of all members at one index counts, upstream's included: the
+ * leases' IDs, the alarms, and the revision that every change of users and roles raises. */
+static int origin_of(const struct storage_loaded *store, uint64_t *out, struct errmsg *em)
+{
+    const struct backend *b = store->backend;
+    const struct auth *auth = store->state->auth;
+    struct backend_read *r = NULL;
+    uint8_t auth_state[8];
+    endian_store_be64(auth_state, auth_revision(auth) << 1 | auth_enabled(auth));
+    uint32_t crc = crc32c(bytes_of(auth_state, sizeof auth_state));
+    int rc = b->read_begin(b->arg, &r, em);
+    if (rc < 0) return rc;
+    rc = hash_keys(b, r, TABLE_LEASE, &crc);
+    if (rc == 0) rc = hash_keys(b, r, TABLE_ALARM, &crc);
+    if (rc < 0) (void)backend_read_failed(b, r, rc, em);
+    b->read_end(r);
+    const struct mvcc_digest keys = mvcc_digest(store->mvcc);
+    if (rc == 0) *out = node_history_origin(&keys, crc);
+    return rc;
+}
+
+static struct node_marks read_marks(const struct storage *s)
+{
+    const struct snap_history h = snap_history_read(s->opts->disk, s->dir->member);
+    return (struct node_marks){
+        .history = {h.origin, h.branch},
+        .divergence = (enum node_divergence)snap_divergence_read(s->opts->disk, s->dir->member)};
+}
+
+int storage_open_marks(const struct storage *s, const struct storage_loaded *store,
+                       struct node_raft *raft, struct errmsg *em)
+{
+    const enum node_past past = node_raft_past(raft);
+    uint64_t origin = 0;
+    if (past == NODE_PAST_RAN) {
+        node_raft_resume_history(raft, read_marks(s));
+        return 0;
+    }
+    int rc = storage_save_marks(s, (struct node_marks){.divergence = NODE_NOT_DIVERGED}, em);
+    if (rc < 0 || past == NODE_PAST_NONE) return rc;
+    rc = origin_of(store, &origin, em);
+    if (rc == 0) node_raft_begin_history(raft, origin);
+    return rc;
+}
+
+int storage_save_marks(const struct storage *s, struct node_marks marks, struct errmsg *em)
+{
+    const struct disk *d = s->opts->disk;
+    const struct snap_history h = {marks.history.origin, marks.history.branch};
+    int rc = snap_divergence_write(d, s->dir->member, (enum snap_divergence)marks.divergence, em);
+    return rc < 0 ? rc : snap_history_write(d, s->dir->member, h, em);
+}

@@ -1,0 +1,355 @@
+"""Members with different data: histories, and the comparison of data."""
+import json
+import os
+import shutil
+import subprocess
+import time
+import urllib.request
+
+from cluster import EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster, last_release, upstream
+from harness import BIN, DEADLINE_S, expect, expect_in, until
+from recovery import LAX, damage_a_value, put_many
+
+BUMP = ("--bump-revision=1000000", "--mark-compacted")
+DIVERGED = "condition:diverged"
+FINDINGS = ("belongs to another history", "data differs", '"reason":"diverged"')
+
+
+def history(member):
+    """Returns Status with the fields about history, in the gateway's JSON; {} without one."""
+    request = urllib.request.Request(f"http://{member.endpoint}/v3/maintenance/status",
+                                     data=b'{"history":true}')
+    try:
+        with urllib.request.urlopen(request, timeout=DEADLINE_S) as response:
+            return json.load(response)
+    except OSError:
+        return {}
+
+
+def history_id(*members):
+    """Waits until the members have a history; returns it, which must be the same."""
+    ids = {until(lambda m=m: history(m).get("historyId"), f"a history at {m}") for m in members}
+    expect(len(ids), 1, f"the histories {ids}")
+    return ids.pop()
+
+
+def mark(member):
+    try:
+        with open(os.path.join(member.data, "member/diverged")) as text:
+            return text.read()
+    except FileNotFoundError:
+        return None
+
+
+def expect_agreement(cluster, members=None):
+    """The members have never found a difference, and find none at the present index."""
+    members = members or cluster.members
+    for member in members if len(members) > 1 else ():
+        applied = int(history(member)["raftAppliedIndex"])
+        until(lambda m=member, index=applied: int(history(m).get("comparedIndex", 0)) >= index,
+              f"{member} compares its data at index {applied}")
+    history_id(*members)
+    for member in members:
+        found = [line for line in member.whole_log().splitlines()
+                 if any(text in line for text in FINDINGS)]
+        expect((found, mark(member)), ([], None), f"findings of {member}")
+
+
+def expect_aside(member, cause):
+    until(lambda: mark(member) == cause + "\n", f"{member} records that it has diverged")
+    until(lambda: DIVERGED in history(member).get("errors", ()), f"{member} says so")
+    expect(member.http("/readyz")[0], 503)
+    status, _, text = member.http("/v3/kv/range", method="POST")
+    expect(status, 503, text)
+
+
+def utl(*arguments, program=None):
+    done = subprocess.run([program or os.path.join(BIN, "etcd-utl"), *arguments],
+                          capture_output=True, text=True, timeout=DEADLINE_S, check=False)
+    expect(done.returncode, 0, done.stderr)
+
+
+def backup(member, name="backup.db"):
+    path = os.path.join(member.folder, name)
+    member.insist("snapshot", "save", path)
+    return path
+
+
+def restore(member, path, *flags, program=None):
+    if member.running:
+        member.kill()
+    shutil.rmtree(member.data)
+    utl("snapshot", "restore", path, "--name", member.name, "--data-dir", member.data,
+        "--initial-cluster", member.cluster.initial_cluster(),
+        "--initial-advertise-peer-urls", member.peer_url, *flags, program=program)
+
+
+def start(*members):
+    for member in [m.spawn() for m in members]:
+        member.wait_ready()
+
+
+def cluster_with_a_backup(folder, **options):
+    """The key `a` is "old" in the backup, and "lost" afterwards."""
+    cluster = Cluster(folder, LAX, *QUICK_ELECTIONS, **options).start()
+    cluster[0].insist("put", "a", "old")
+    path = backup(cluster[0])
+    cluster[2].insist("put", "a", "lost")
+    return cluster, path
+
+
+def restore_without_the_third(cluster, path, *flags, program=None):
+    """The third member then returns with the longest log and the highest term."""
+    old = cluster[2]
+    before = (history_id(*cluster.members), old.status()["header"]["cluster_id"], cluster[0].id)
+    cluster.make_leader(old)
+    old.kill()
+    for member in cluster[:2]:
+        restore(member, path, *flags, program=program)
+    start(*cluster[:2])
+    header = cluster[0].status()["header"]
+    expect((header["cluster_id"], header["member_id"]), before[1:])
+    expect(history_id(*cluster[:2]) != before[0], True, "a restore changes the history")
+    value = cluster[0].insist("get", "a")
+    expect_aside(old.spawn(), "history")
+    expect(history_id(old), before[0])
+    for member in cluster[:2]:
+        until(lambda m=member: m.metric("etcd_server_other_history_peers") == 1, "the metric")
+        expect_in("a peer belongs to another history; dropping its raft messages", member.log())
+        expect((member.insist("get", "a"), mark(member)), (value, None))
+    return value
+
+
+def an_old_member_returns(folder, *flags):
+    cluster, path = cluster_with_a_backup(folder)
+    expect(restore_without_the_third(cluster, path, *flags), "a\nold\n")
+    old = cluster[2]
+    for member in cluster.members:
+        member.kill()
+    expect_aside(old.spawn(), "history")  # it remembers without the others
+    restore(old, path, *flags)
+    cluster.start()
+    history_id(*cluster.members)
+    expect(old.insist("get", "a"), "a\nold\n")
+
+
+def after_upstreams_restore(folder):
+    program = os.path.join(os.path.dirname(upstream()), "etcdutl")
+    cluster, path = cluster_with_a_backup(folder)
+    expect(restore_without_the_third(cluster, path, program=program), "a\nold\n")
+    restore(cluster[2], path)
+    cluster.start()
+    history_id(*cluster.members)
+
+
+def one_backup_twice(folder):
+    cluster, path = cluster_with_a_backup(folder)
+    for member in cluster.members:
+        restore(member, path)
+    cluster.start()[2].insist("put", "a", "lost")
+    expect(restore_without_the_third(cluster, path), "a\nold\n")
+
+
+def after_a_replay(folder):
+    cluster, path = cluster_with_a_backup(folder)
+    cluster[0].insist("put", "a", "later")
+    revision = json.loads(cluster[0].insist("get", "a", "-w", "json"))["header"]["revision"]
+    cluster[0].stop()
+    archive = shutil.copytree(os.path.join(cluster[0].data, "member/wal"), f"{folder}/archive")
+    cluster.start()
+    flags = ("--replay", archive, f"--to-revision={revision - 1}")
+    expect(restore_without_the_third(cluster, path, *flags), "a\nlost\n")
+
+
+def founded_again(folder):
+    cluster, _ = cluster_with_a_backup(folder)
+    history_id(*cluster.members)
+    for member in cluster.members:
+        member.kill()
+    for member in cluster[:2]:
+        shutil.rmtree(member.data)
+    start(*cluster[:2])
+    history_id(*cluster[:2])
+    expect_aside(cluster[2].spawn(), "history")
+    expect(cluster[0].insist("get", "a"), "")
+
+
+def each_from_its_own_backup(folder):
+    """The first two differ only in a lease."""
+    cluster, first = cluster_with_a_backup(folder)
+    cluster[1].insist("get", "a")
+    paths = [backup(cluster[1], "second.db")]
+    cluster[2].insist("lease", "grant", "1000")
+    paths += [backup(cluster[2]), first]
+    for member, path in zip(cluster.members, paths):
+        restore(member, path)
+    for member in [m.spawn() for m in cluster.members]:
+        expect_aside(member, "history")
+        until(lambda m=member: history(m).get("otherHistories") == 2, f"{member} counts them")
+    restore(cluster[0], first)
+    start(cluster[0])  # which gives the third its majority
+    expect(cluster[2].insist("get", "a"), "a\nold\n")
+    until(lambda: mark(cluster[2]) is None, "the mark is removed")
+    expect_aside(cluster[1], "history")
+
+
+def changed_leader(folder, *flags, programs=None):
+    """Until its rivals have an election timeout, only the changed member can lead."""
+    cluster = Cluster(folder, LAX, *flags, programs=programs)
+    changed = cluster[0]
+    changed.flags += ("--store-format=1", *QUICK_ELECTIONS)  # format 1 has no checksums
+    cluster.start()
+    changed.insist("put", "a", "right-value")
+    cluster.expect_equal_hashes()
+    expect(changed.id != 0, True)  # known from here on
+    for member in cluster.others(changed):
+        member.stop()
+        member.flags += ("--heartbeat-interval=30", "--election-timeout=3000",
+                         "--initial-election-tick-advance=false")
+    damage_a_value(changed)
+    return cluster, changed
+
+
+def the_alarm_names_a_changed_leader(folder, other=None):
+    """Only the changed member checks, so the alarm is from the time in which it leads."""
+    cluster, changed = changed_leader(folder, programs=[None, other, other])
+    changed.flags += ("--corrupt-check-time=100ms", "--election-timeout=1000")
+    cluster.start()
+    alarms = until(lambda: cluster[1].insist("alarm", "list"), "an alarm")
+    expect(alarms.split(), [f"memberID:{changed.id}", "alarm:CORRUPT"])
+    expect_in("raising the CORRUPT alarm", changed.log())
+
+
+def a_changed_member_steps_aside(folder):
+    cluster, changed = changed_leader(folder)
+    for member in cluster.members:
+        member.spawn()
+    expect_aside(changed, "data")
+    expect_in("this member's data differs from that of a majority", changed.log())
+    for member in cluster.others(changed):
+        member.insist("put", "b", "1")
+        expect(member.insist("get", "a"), "a\nright-value\n")
+        expect(member.insist("alarm", "list"), "")
+    for member in cluster.members:
+        member.kill()
+    expect_aside(changed.spawn(), "data")
+    changed.kill()
+    changed.flags += ("--force-new-cluster",)
+    expect(changed.start().insist("get", "a"), "a\nwrong-value\n")
+    until(lambda: mark(changed) is None, "the mark is removed")
+
+
+def misapply(cluster, victim):
+    """Changes one entry on its way to a follower. The proxy may see the value in two pieces."""
+    def differs():
+        cluster.make_leader(cluster.others(victim)[0])
+        cluster.leader().insist("put", "a", "right-value")
+        return victim.insist("get", "a") == "a\nwrong-value\n"
+    cluster.network.replacements[victim] = (b"right-value", b"wrong-value")
+    until(differs, "a wrong apply")
+    cluster.network.replacements.clear()
+
+
+def a_wrong_apply_is_found(folder):
+    """With the default timing and under writes, which overwrite the wrong value at once."""
+    cluster = Cluster(folder, proxied=True).start()
+    expect_agreement(cluster)
+    misapply(cluster, cluster[2])
+    began = time.monotonic()
+    until(lambda: cluster[0].insist("put", "a", "later") and mark(cluster[2]), "a verdict", 60)
+    print(f"# found after {time.monotonic() - began:.1f} s", flush=True)
+    expect_aside(cluster[2], "data")
+    expect([mark(m) for m in cluster[:2]], [None, None])
+
+
+def two_members_only_report(folder):
+    cluster = Cluster(folder, *QUICK_ELECTIONS, size=2, proxied=True).start()
+    misapply(cluster, cluster[1])
+    for member in cluster.members:
+        until(lambda m=member: m.metric("etcd_server_data_differs") == 1, "the metric")
+        rounds = member.metric("etcd_server_data_comparisons_total")
+        until(lambda m=member, n=rounds: m.metric("etcd_server_data_comparisons_total") > n + 3,
+              "more rounds than a verdict takes")
+        expect_in("no majority says which is right", member.log())
+        expect((history(member).get("dataDiffers"), mark(member)), (True, None))
+        member.insist("put", "b", "1")
+
+
+def stores_of_every_kind_agree(folder):
+    cluster = Cluster(folder, LAX, *QUICK_ELECTIONS, *EARLY_SNAPSHOTS)
+    cluster[1].flags += ("--store-format=1",)
+    cluster[2].flags += ("--store-compression=none", "--compaction-batch-limit=1",
+                         "--compaction-sleep-interval=1h")
+    first = cluster.start()[0]
+    put_many(first, SNAPSHOT_LAG)
+    for size in (600, 5000, 100000):
+        first.insist("put", f"long{size}", "compressible " * (size // 13))
+    first.insist("del", "--prefix", "k1")
+    first.insist("put", "k2", "again")
+    first.insist("compaction", "40")
+    cluster.add(learner=True).start()
+    expect_agreement(cluster)
+    for member in cluster[:3]:
+        member.stop()
+    expect_agreement(cluster.start())
+
+
+def a_forced_cluster_keeps_its_history(folder):
+    cluster, _ = cluster_with_a_backup(folder)
+    before = history_id(*cluster.members)
+    for member in cluster.members:
+        member.kill()
+    cluster.members = cluster[:1]
+    cluster[0].flags += ("--force-new-cluster",)
+    cluster.start().add().start()
+    expect_agreement(cluster)
+    expect(history_id(cluster[1]), before)
+
+
+def run_as(member, program):
+    member.stop()
+    member.program = program or os.path.join(BIN, "etcd-server")
+    member.start()
+
+
+def an_upgraded_cluster_gets_a_history(folder):
+    cluster, path = cluster_with_a_backup(folder, programs=[last_release()] * 3)
+    for member in cluster.members:
+        run_as(member, None)
+    expect_agreement(cluster)
+    expect(restore_without_the_third(cluster, path), "a\nold\n")
+
+
+def to_upstream_and_back(folder):
+    cluster, _ = cluster_with_a_backup(folder)
+    before, member = history_id(*cluster.members), cluster[2]
+    member.stop()
+    utl("migrate", "--data-dir", member.data, "--to-storage", "bbolt")
+    member.program = upstream()
+    member.start().insist("put", "b", "1")
+    expect_agreement(cluster, cluster[:2])
+    run_as(member, None)
+    expect_agreement(cluster)
+    expect(history_id(member), before)
+
+
+def register(tap):
+    tap.case("divergence: an old member returns after a restore", an_old_member_returns)
+    tap.long_case("divergence: the same with a bump", an_old_member_returns, *BUMP)
+    tap.long_case("divergence: the same after upstream's restore", after_upstreams_restore)
+    tap.long_case("divergence: the same after a second restore of one backup", one_backup_twice)
+    tap.long_case("divergence: the same after a replay", after_a_replay)
+    tap.long_case("divergence: the same after a new founding", founded_again)
+    tap.case("divergence: each member is restored from its own backup", each_from_its_own_backup)
+    tap.long_case("divergence: the alarm names a changed leader", the_alarm_names_a_changed_leader)
+    tap.long_case("divergence: the alarm names it among upstream's members",
+                  lambda folder: the_alarm_names_a_changed_leader(folder, upstream()))
+    tap.case("divergence: a changed member steps aside", a_changed_member_steps_aside)
+    tap.long_case("divergence: a wrong apply is found within a minute", a_wrong_apply_is_found)
+    tap.long_case("divergence: two members only report it", two_members_only_report)
+    tap.long_case("divergence: stores of every kind agree", stores_of_every_kind_agree)
+    tap.long_case("divergence: a forced cluster keeps its history",
+                  a_forced_cluster_keeps_its_history)
+    tap.long_case("divergence: an upgraded cluster gets a history",
+                  an_upgraded_cluster_gets_a_history)
+    tap.long_case("divergence: to upstream and back", to_upstream_and_back)

@@ -1,0 +1,72 @@
+/* A host's marks on disk, and the rule that no member is taken for different without cause. */
+#include <inttypes.h>
+
+#include "sim.h"
+#include "storage/marks.h"
+
+/* A member that runs other software writes no marks. It may be upgraded once it has run. */
+int host_open_marks(struct host *h, struct errmsg *em)
+{
+    struct sim *s = h->sim;
+    const struct tables *t = h->p->tables;
+    const struct storage_loaded store = {&t->state, t->mvcc, &t->backend};
+    bool ran = node_raft_past(h->p->raft) == NODE_PAST_RAN;
+    if (h->lacks_reports && s->plan.upgrades && ran && world_chance(&s->world, 60)) {
+        h->lacks_reports = false;
+        s->counts[COUNT_UPGRADES]++;
+    }
+    return h->lacks_reports ? 0 : storage_open_marks(&h->p->storage, &store, h->p->raft, em);
+}
+
+static void step_saved(struct host *h, struct job *job)
+{
+    node_raft_marks_saved(h->p->raft, job->ok);
+}
+
+static void step_save(struct host *h, struct job *job)
+{
+    struct errmsg em = {""};
+    bool saved = storage_save_marks(&h->p->storage, job->u.marks, &em) == 0;
+    host_post(h, LANE_RAFT, step_saved)->ok = saved;
+}
+
+void host_save_marks(struct host *h)
+{
+    struct node_marks marks;
+    if (!h->lacks_reports && node_raft_next_marks(h->p->raft, &marks))
+        host_post(h, LANE_WORKER, step_save)->u.marks = marks;
+}
+
+static bool is_removed(const struct host *h)
+{
+    return (h->sim->ref.now.conf.removed & model_bit(h->id)) != 0;
+}
+
+/* A history may be lost with the last member that had it. */
+static void check_id(struct host *h)
+{
+    struct sim *s = h->sim;
+    const uint64_t id = node_history_id(node_history(&h->p->status));
+    if (id == 0 || id == h->history_id) return;
+    for (const struct host *other = s->hosts + 1; other < s->hosts + NET_HOSTS; other++) {
+        if (other->history_id == 0 || other->history_id == id || is_removed(other)) continue;
+        world_fail(&s->world, "divergence: member %" PRIu64 " begins a second history", h->id);
+    }
+    h->history_id = id;
+}
+
+void host_check_history(struct host *h)
+{
+    struct sim *s = h->sim;
+    const struct node_history_status *status = &h->p->status.history;
+    const uint64_t comparisons = atomic_load(&status->comparisons);
+    s->counts[COUNT_COMPARISONS] += comparisons - h->p->comparisons;
+    h->p->comparisons = comparisons;
+    if (h->id == s->odd_one || is_removed(h)) return;
+    check_id(h);
+    if (node_divergence(&h->p->status) != NODE_NOT_DIVERGED)
+        world_fail(&s->world, "divergence: a false verdict on member %" PRIu64, h->id);
+    bool suspects = atomic_load(&status->differs) || atomic_load(&status->foreign_peers) > 0;
+    if (suspects && s->odd_one == 0)
+        world_fail(&s->world, "divergence: member %" PRIu64 " finds a false difference", h->id);
+}

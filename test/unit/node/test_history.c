@@ -1,0 +1,210 @@
+/* Histories and comparisons in a cluster of three. */
+#include "cluster.h"
+#include "node/node_condition.h"
+
+enum { E = ELECTION_TICKS };
+
+static struct trait {
+    bool mute;     /* it lacks the feature */
+    uint64_t skew; /* others see this added to its digests, and it sees it taken from theirs */
+    bool saves_fail;
+    struct node_marks disk;
+} traits[CLUSTER_SIZE];
+
+static struct trait *trait(const struct peer *p)
+{
+    return &traits[p - peers];
+}
+
+static void send_reports(struct peer *from)
+{
+    struct node_report report;
+    uint8_t wire[NODE_REPORT_BYTES_MAX];
+    while (node_raft_next_report(from->w.raft, &report)) {
+        struct peer *to = peer_of(report.to);
+        enum node_report_outcome outcome = trait(to)->mute ? NODE_REPORT_UNKNOWN
+                                                           : NODE_REPORT_DELIVERED;
+        if (!reaches(from, to)) outcome = NODE_REPORT_LOST;
+        report.evidence.digest.live += trait(from)->skew - trait(to)->skew;
+        assert_int_equal(node_report_decode(node_report_encode(&report, wire), &report), 0);
+        if (outcome == NODE_REPORT_DELIVERED) node_raft_report(to->w.raft, &report);
+        node_raft_report_sent(from->w.raft, report.to, outcome);
+    }
+}
+
+static void pass(int count)
+{
+    for (; count > 0; count--) {
+        ticks(1);
+        for (struct peer *p = peers; p < peers + CLUSTER_SIZE; p++) {
+            struct node_marks marks;
+            if (trait(p)->mute) continue;
+            send_reports(p);
+            if (!node_raft_next_marks(p->w.raft, &marks)) continue;
+            if (!trait(p)->saves_fail) trait(p)->disk = marks;
+            node_raft_marks_saved(p->w.raft, !trait(p)->saves_fail);
+        }
+    }
+}
+
+/* An origin of 0 leaves the member without a history. */
+static void begin(const uint64_t origins[CLUSTER_SIZE])
+{
+    struct errmsg em = {""};
+    memset(traits, 0, sizeof traits);
+    cluster_init();
+    for (size_t i = 0; i < CLUSTER_SIZE; i++) {
+        assert_int_equal(member_up(&peers[i].w, &em), 0);
+        if (origins[i] != 0) node_raft_begin_history(peers[i].w.raft, origins[i]);
+    }
+}
+
+static struct peer *begin_alike(void)
+{
+    begin((const uint64_t[]){5, 5, 5});
+    pass(3 * E);
+    put_many(elect(), 1);
+    pass(11 * E);
+    return leader();
+}
+
+static uint64_t id_of(const struct peer *p)
+{
+    return node_history_id(node_history(&p->w.status));
+}
+
+static enum node_divergence divergence(const struct peer *p)
+{
+    const enum node_divergence d = node_divergence(&p->w.status);
+    assert_int_equal(node_has_reason(node_condition(&p->w.status), NODE_DIVERGED), d != 0);
+    assert_int_equal(trait(p)->disk.divergence, d);
+    return d;
+}
+
+static uint64_t comparisons(const struct peer *p)
+{
+    return atomic_load(&p->w.status.history.comparisons);
+}
+
+static void pass_rounds(const struct peer *p, uint64_t count)
+{
+    const uint64_t goal = comparisons(p) + count;
+    for (int i = 0; i < 100 * E && comparisons(p) < goal; i++)
+        pass(1);
+    assert_int_equal(comparisons(p), goal);
+}
+
+static void founders_agree_on_history_and_data(void **state)
+{
+    struct peer *first = begin_alike();
+    assert_int_not_equal(id_of(first), 0);
+    for (struct peer *p = peers; p < peers + CLUSTER_SIZE; p++) {
+        assert_int_equal(id_of(p), id_of(first));
+        assert_int_equal(atomic_load(&p->w.status.history.agreed_index),
+                         atomic_load(&first->w.status.applied));
+    }
+    cluster_end();
+}
+
+static void a_history_is_told_only_when_it_is_on_disk(void **state)
+{
+    begin((const uint64_t[]){5, 5, 0});
+    traits[0].saves_fail = traits[1].saves_fail = true;
+    pass(3 * E);
+    put_many(elect(), 1);
+    pass(10 * E);
+    assert_int_equal(id_of(&peers[0]) | id_of(&peers[1]) | id_of(&peers[2]), 0);
+    traits[0].saves_fail = traits[1].saves_fail = false;
+    pass(6 * E);
+    assert_int_not_equal(id_of(&peers[0]), 0);
+    assert_int_equal(id_of(&peers[2]), id_of(&peers[0]));
+    cluster_end();
+}
+
+static void no_history_is_made_up_while_a_member_is_silent(void **state)
+{
+    begin((const uint64_t[]){0, 0, 0});
+    peers[2].cut = traits[2].mute = true;
+    pass(20 * E);
+    assert_int_equal(id_of(&peers[0]) | id_of(&peers[1]), 0);
+    peers[2].cut = false;
+    pass(5 * E);
+    assert_int_not_equal(id_of(&peers[0]), 0);
+    assert_int_equal(id_of(&peers[1]), id_of(&peers[0]));
+    cluster_end();
+}
+
+static void another_history_gets_no_entry_and_steps_aside(void **state)
+{
+    begin((const uint64_t[]){5, 5, 6});
+    pass(5 * E);
+    put_many(elect(), 1);
+    assert_int_equal(divergence(&peers[2]), NODE_DIVERGED_HISTORY);
+    assert_int_equal(atomic_load(&peers[2].w.status.last), CLUSTER_SIZE);
+    assert_int_equal(divergence(&peers[0]), NODE_NOT_DIVERGED);
+    assert_int_equal(atomic_load(&peers[0].w.status.history.foreign_peers), 1);
+    peers[2].cut = true;
+    pass(10 * E);
+    assert_int_equal(divergence(&peers[2]), NODE_DIVERGED_HISTORY);
+    cluster_end();
+}
+
+static void a_verdict_is_confirmed_twice_also_against_the_leader(void **state)
+{
+    struct peer *odd = begin_alike();
+    pass_rounds(odd, 1);
+    trait(odd)->skew = 1;
+    pass_rounds(odd, 2);
+    trait(odd)->skew = 0;
+    pass_rounds(odd, 1);
+    trait(odd)->skew = 1;
+    pass_rounds(odd, 2);
+    assert_int_equal(divergence(odd), NODE_NOT_DIVERGED);
+    pass_rounds(odd, 1);
+    assert_int_equal(divergence(odd), NODE_DIVERGED_DATA);
+    pass(20 * E);
+    assert_ptr_not_equal(leader(), odd);
+    put_many(leader(), 1);
+    assert_int_equal(divergence(other(odd, 0)) + divergence(other(odd, 1)), NODE_NOT_DIVERGED);
+    assert_false(atomic_load(&leader()->w.status.history.differs));
+    cluster_end();
+}
+
+static void assert_only_reported(struct peer *a, struct peer *b)
+{
+    pass_rounds(a, 6);
+    assert_int_equal(divergence(a) + divergence(b), NODE_NOT_DIVERGED);
+    assert_true(atomic_load(&a->w.status.history.differs));
+    assert_true(atomic_load(&b->w.status.history.differs));
+    put_many(leader(), 1);
+    cluster_end();
+}
+
+static void the_leaders_word_alone_stops_nobody(void **state)
+{
+    struct peer *first = begin_alike();
+    trait(other(first, 0))->skew = 1;
+    trait(other(first, 1))->mute = true;
+    assert_only_reported(other(first, 0), first);
+}
+
+static void three_kinds_of_data_stop_nobody(void **state)
+{
+    (void)begin_alike();
+    traits[1].skew = 1;
+    traits[2].skew = 2;
+    assert_only_reported(&peers[0], &peers[1]);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(founders_agree_on_history_and_data),
+        cmocka_unit_test(a_history_is_told_only_when_it_is_on_disk),
+        cmocka_unit_test(no_history_is_made_up_while_a_member_is_silent),
+        cmocka_unit_test(another_history_gets_no_entry_and_steps_aside),
+        cmocka_unit_test(a_verdict_is_confirmed_twice_also_against_the_leader),
+        cmocka_unit_test(the_leaders_word_alone_stops_nobody),
+        cmocka_unit_test(three_kinds_of_data_stop_nobody)};
+    return cmocka_run_group_tests_name("history", tests, NULL, NULL);
+}
