@@ -22,6 +22,7 @@
 ## make unit         all unit tests; M=wal: those of one module
 ## make SUITE        the short form of test/SUITE: cli, utl, scenario, raft, sim, fault, interop, ...
 ## make fuzz S=60    run the fuzzers for S seconds in all
+## make fuzz-network fuzz each parser that faces the network for 20 minutes, and print its coverage
 ## make mutants      show that the simulator finds each planted bug
 ## make watch-model  the watch model test with EVENTS=1000000 events
 ## make lockstep     the same requests to us and to upstream: ETCD_PEER=PATH [SEED=1 SEEDS=50 N=10000]

@@ -9,6 +9,7 @@
 #   NAME_LONG_NEEDS = TARGET...  built before its long form runs
 #   NAME_COMMAND = COMMAND       runs in place of test/NAME/run
 #   TEST_PACKAGES += PACKAGE...  Debian packages
+#   NAME_MORE_JOBS = NAME="COMMAND"...  run beside it, in both forms
 #   LONG_ONLY += NAME            the suite is no part of `make check`
 #   LONG_PARTS += PART           one more part of `make check-long`, with a PART_COMMAND
 #   SHIM_C += FILE.c             built as FILE.so, for LD_PRELOAD
@@ -27,7 +28,7 @@ ASAN_B := build/$(notdir $(CC))-address-undefined
 TSAN_B := build/$(notdir $(CC))-thread
 
 # The argument of test/run.py that runs a suite or a part.
-job = $(1)="$(SUITE_ENV) $(or $($(1)_COMMAND),test/$(1)/run)"
+job = $(1)="$(SUITE_ENV) $(or $($(1)_COMMAND),test/$(1)/run)" $($(1)_MORE_JOBS)
 suite_objects = $(patsubst %.c,$(B)/%.o,$(sort $(wildcard test/$(1)/lib/*.c)))
 RUN = test/run.py --jobs $(JOBS) --logs build/logs
 RUN_LONG = test/run.py --long

@@ -32,7 +32,7 @@ SHOWN_LINES, TOLD_LINES = 80, 12
 # Variables that select cases, sizes, seeds or other programs. The gate does not inherit them.
 SETTINGS = re.compile(r"ETCD.*|UPSTREAM.*|LONG|CASES?|.*SEEDS?|N|EVENTS|LEASES|SCRIPTS|FAULT_.*"
                       r"|GODEBUG|[A-Z]+SAN_OPTIONS|MAKE(FLAGS|LEVEL)|MFLAGS|PLANT|WATCH_EVENTS"
-                      r"|SANITIZED|GOFAIL_.*|NOTIFY_SOCKET|AUTH|BENCH_.*")
+                      r"|SANITIZED.*|GOFAIL_.*|NOTIFY_SOCKET|AUTH|BENCH_.*")
 TMPDIR_LENGTH_MAX = 32  # the path of a unix socket below it must fit in 108 bytes
 
 LOCK = threading.Lock()  # guards the totals and the output

@@ -1,9 +1,10 @@
 # The fuzzers, built with clang into a directory of their own. `make fuzz S=600` runs them for S seconds
-# in all.
-LONG_ONLY += fuzz
+# in all, and `make fuzz-network` each parser that faces the network for 20 minutes. The gate only
+# replays the corpora, with the targets linked to replay.c and its own build under ASan and UBSan.
 OWN_TARGET += fuzz
-fuzz_NEEDS = fuzzers $(FUZZERS:$(FB)/fuzz_%=$(FB)/planted_%)
-fuzz_COMMAND = S=$(S) BIN=$(FB) test/fuzz/run long
+fuzz_NEEDS = asan-replays
+fuzz_LONG_NEEDS = fuzzers $(FUZZERS:$(FB)/fuzz_%=$(FB)/planted_%)
+fuzz_COMMAND = S=$(S) BIN=$(FB) REPLAYS=$(ASAN_B)/test/fuzz test/fuzz/run
 
 S ?= 60
 FUZZ_C := $(sort $(wildcard test/fuzz/fuzz_*.c))
@@ -28,7 +29,19 @@ $(FB)/planted_%: test/fuzz/fuzz_%.c $(FB)/libcore.a
 $(foreach t,import txn,$(FB)/fuzz_$(t) $(FB)/planted_$(t)): $(patsubst %.c,$(FB)/%.o,\
     $(filter-out %/main.c,$(wildcard cmd/etcd-ctl/*.c)) cmd/version.c)
 $(FB)/cmd/version.o: FUZZ_FLAGS += -DBUILD_VERSION='"0"' -DBUILD_COMMIT='"0"'
-.PHONY: fuzzers fuzz
+
+REPLAYS := $(FUZZ_C:%.c=$(B)/%)
+$(REPLAYS): %: %.o $(B)/test/fuzz/replay.o $(TESTLIB_O) $(B)/libcore.a
+	@$(CC) $(LDFLAGS_ALL) -o $@ $(filter %.o,$^) $(B)/libcore.a $(PKG_LIBS) $(TEST_LIBS)
+$(REPLAYS:%=%.o): CFLAGS_ALL += -w
+$(B)/test/fuzz/fuzz_import $(B)/test/fuzz/fuzz_txn: $(patsubst %.c,$(B)/%.o,\
+    $(filter-out %/main.c,$(wildcard cmd/etcd-ctl/*.c)) cmd/version.c)
+
+.PHONY: fuzzers fuzz fuzz-network asan-replays
+asan-replays: $(GEN_H)
+	+@$(call flavour,$(ASAN_B)) SANITIZE=$(ASAN) $(FUZZ_C:%.c=$(ASAN_B)/%)
 fuzzers: $(FUZZERS)
-fuzz: $(fuzz_NEEDS)
-	@$(fuzz_COMMAND)
+fuzz: $(fuzz_LONG_NEEDS)
+	@LONG=1 $(fuzz_COMMAND)
+fuzz-network: fuzzers
+	@BIN=$(FB) test/fuzz/campaign --jobs $(JOBS)

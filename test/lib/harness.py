@@ -17,11 +17,13 @@ import traceback
 import urllib.error
 import urllib.request
 
+import sanitizers
 from ports import free_ports
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 BIN = os.environ.get("BIN", os.path.join(ROOT, "build/gcc/bin"))
 LONG = bool(os.environ.get("LONG"))  # set by `make check-long`
+SANITIZED_SERVER = os.environ.get("SANITIZED_SERVER")  # runs in place of $BIN/etcd-server; see sanitizers.py
 DEADLINE_S = 60
 TOLD_BYTES = 8000  # of a value that a failure shows
 
@@ -92,7 +94,8 @@ class Tap:
         for number, (name, run, arguments) in enumerate(chosen, 1):
             folder, began = tempfile.mkdtemp(prefix="etcd-test-"), time.monotonic()
             try:
-                run(folder, *arguments)
+                with sanitizers.watching(SANITIZED_SERVER, folder, RUNNING):
+                    run(folder, *arguments)
                 print(f"ok {number} - {name}", flush=True)
             except Skip as skip:
                 print(f"# SKIP: {skip}\nok {number} - {name} # SKIP {skip}", flush=True)
@@ -160,7 +163,7 @@ class Member:
 
     def __init__(self, folder, *flags, name="default", env=None, program=None, wrap=()):
         self.folder, self.flags, self.name, self.env = folder, flags, name, env or {}
-        self.program = program or os.path.join(BIN, "etcd-server")
+        self.program = program or SANITIZED_SERVER or os.path.join(BIN, "etcd-server")
         self.wrap = list(wrap)
         self.data = os.path.join(folder, "data")
         self.log_path = os.path.join(folder, f"{name}.log")
