@@ -168,6 +168,7 @@ struct node_status {
     _Atomic bool reads_alone;
     _Atomic uint64_t needed_from; /* see node_wal_kept_from() */
     _Atomic uint64_t condition;   /* read it with node_condition() */
+    _Atomic uint64_t stalled;     /* what node_condition_stall() adds to it */
     _Atomic bool stopped;
     _Atomic bool handed_over; /* node_raft_hand_over() has ended, with or without success */
     struct node_history_status history;

@@ -13,7 +13,7 @@ static const struct node_reason_row REASONS[NODE_REASONS] = {
                        .advice = "check the disk of the WAL and the kernel's log",
                        .check = "disk_io"},
     [NODE_STORE_HUNG] = {.name = "store_hung",
-                         .text = "a write to its store has not returned",
+                         .text = "a read or write of its store has not returned",
                          .advice = "check the disk of the data directory and the kernel's log",
                          .check = "disk_io"},
     [NODE_DISK_FULL] = {.name = "disk_full",
@@ -47,7 +47,7 @@ bool node_is_ready(struct node_condition c)
 
 /* --- in node_status: one word, so that a reader sees a whole condition ------------------------ */
 
-enum { REFUSES_BIT = 32, STAYS_HUNG_BIT, CONSENT_BIT };
+enum { REFUSES_BIT = 32, STAYS_HUNG_BIT, CONSENT_BIT, BLOCKED_BIT };
 
 void node__condition_publish(struct node_status *status, struct node_condition c)
 {
@@ -57,12 +57,23 @@ void node__condition_publish(struct node_status *status, struct node_condition c
                                          (uint64_t)c.consent << CONSENT_BIT);
 }
 
+void node_condition_stall(struct node_status *status, struct node_stall stall, int64_t timeout_ns)
+{
+    ASSERT(stall.all_ns <= stall.longest_ns);
+    uint64_t word = 0;
+    if (stall.all_ns >= NODE__HUNG_NS_MIN) word |= UINT64_C(1) << BLOCKED_BIT;
+    if (stall.longest_ns >= timeout_ns) word |= UINT64_C(1) << STAYS_HUNG_BIT;
+    if (word != 0) word |= 1U << NODE_STORE_HUNG;
+    atomic_store(&status->stalled, word);
+}
+
 struct node_condition node_condition(const struct node_status *status)
 {
-    uint64_t word = atomic_load(&status->condition);
+    uint64_t word = atomic_load(&status->condition) | atomic_load(&status->stalled);
     return (struct node_condition){.reasons = (uint32_t)word,
                                    .refuses = (word >> REFUSES_BIT & 1) != 0,
                                    .stays_hung = (word >> STAYS_HUNG_BIT & 1) != 0,
+                                   .blocked = (word >> BLOCKED_BIT & 1) != 0,
                                    .consent = (word >> CONSENT_BIT & 1) != 0};
 }
 

@@ -41,6 +41,7 @@ struct node_condition {
     uint32_t reasons; /* a set of 1 << enum node_reason */
     bool refuses;     /* it does not keep up, so proposals, linearizable reads and watches fail */
     bool stays_hung;  /* a disk call has lasted for the request timeout */
+    bool blocked;     /* every thread that serves clients waits for the store */
     bool consent;     /* with a low disk it steps aside, instead of raising NOSPACE */
 };
 
@@ -64,6 +65,16 @@ bool node_is_ready(struct node_condition c);
 /* Sets or clears NODE_DIVERGED, and publishes it. A diverged member hands leadership over, and then
  * takes no part in raft: it only learns who leads. Raft actor, also before the first tick. */
 void node_raft_diverged(struct node_raft *n, bool diverged);
+
+/* Threads that have stopped where they cannot block but in a read of the mapped store. */
+struct node_stall {
+    int64_t longest_ns; /* of any thread; 0: none has stopped */
+    int64_t all_ns;     /* for which every thread that serves clients has stopped */
+};
+
+/* Adds NODE_STORE_HUNG to the published condition while a stall calls for it. The raft half cannot,
+ * since the thread that runs it may be one of those. Any one thread. */
+void node_condition_stall(struct node_status *status, struct node_stall stall, int64_t timeout_ns);
 
 /* --- the disks: raft actor -------------------------------------------------------------------- */
 

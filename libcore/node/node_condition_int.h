@@ -7,6 +7,7 @@
 
 /* A sync that is shorter than this is never slow. */
 #define NODE__SLOW_NS_MIN INT64_C(100000000)
+#define NODE__HUNG_NS_MIN INT64_C(2000000000)
 
 /* How long the calls to one disk take. */
 struct node__pace {

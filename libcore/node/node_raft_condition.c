@@ -12,7 +12,6 @@ enum {
     HAND_OVER_AGAIN_AFTER = 5 /* a transfer that fails has stopped writes for one */
 };
 
-#define HUNG_NS_MIN    INT64_C(2000000000)
 #define LOW_ENDS_BYTES (8 * NODE_MIB) /* of room; more than a frugal member's WAL swings by */
 #define HUNG_BYTES_MAX ((size_t)64 * 1024 * 1024)
 
@@ -92,7 +91,8 @@ static bool is_hung(const struct node_raft *n, const struct node__pace *p, enum 
 {
     ASSERT(p->running_ns >= 0);
     if (p->running_ns >= n->timeout_ns) return true;
-    if (p->running_ns < most(HUNG_NS_MIN, HUNG_AFTER * node__raft_election_ns(n))) return false;
+    if (p->running_ns < most(NODE__HUNG_NS_MIN, HUNG_AFTER * node__raft_election_ns(n)))
+        return false;
     if (has(n, reason) && p->last_ns == 0) return true;
     int64_t usual_ns = most(p->peak_ns, node__others_pace_ns(n, reason == NODE_WAL_HUNG));
     return !raft_is_sole_voter(n->core) && p->running_ns >= FACTOR * usual_ns;

@@ -17,6 +17,7 @@
 #include "base/err.h"
 #include "base/text.h"
 #include "os/heap.h"
+#include "os/stall.h"
 
 enum { FP_COUNT_MAX = 256, FP_TERMS_MAX = 16, FP_NAME_BYTES_MAX = 64, FP_TEXT_BYTES_MAX = 1024 };
 
@@ -316,7 +317,9 @@ static bool allows(struct fp_term *t)
 static void nap(int64_t ns)
 {
     struct timespec ts = {.tv_sec = (time_t)(ns / 1000000000), .tv_nsec = (long)(ns % 1000000000)};
+    stall_excuse(1);
     (void)nanosleep(&ts, NULL);
+    stall_excuse(-1);
 }
 
 /* The text outlives the failpoint's terms in the hitting thread. */

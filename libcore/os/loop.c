@@ -24,6 +24,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/list.h"
+#include "os/stall.h"
 #include "os/thread.h"
 
 struct loop {
@@ -39,6 +40,7 @@ struct loop {
     atomic_bool waits;
     struct mutex lending; /* held by a borrower; `waits` is cleared only under it */
     atomic_bool stop;
+    struct stall stall;       /* around callbacks and tasks */
     _Atomic pthread_t runner; /* valid while `running` */
     atomic_bool running;
     size_t open_count; /* watches and timers whose memory is not yet freed */
@@ -66,15 +68,18 @@ static int from_uv(int uv_rc)
 
 /* --- life ------------------------------------------------------------------------------------- */
 
-static void run_tasks(struct mpsc *queue)
+static void run_tasks(struct loop *l, struct mpsc *queue)
 {
     struct mpsc_link *link = mpsc_take(queue);
+    if (link == NULL) return;
+    stall_enter(&l->stall);
     while (link != NULL) {
         struct mpsc_link *next = link->next; /* the task is free once it is called */
         struct task *t = LIST_OBJECT(link, struct task, link);
         t->run(t);
         link = next;
     }
+    stall_leave(&l->stall);
 }
 
 /* The write fails only if the counter is full, and then the loop is woken already. */
@@ -109,7 +114,7 @@ static void on_hurry(uv_idle_t *hurry)
 static void on_before(uv_prepare_t *before)
 {
     struct loop *l = before->data;
-    run_tasks(&l->ends);
+    run_tasks(l, &l->ends);
     atomic_store(&l->waits, true);
     if (mpsc_empty(&l->tasks) && mpsc_empty(&l->ends)) return;
     end_wait(l);
@@ -121,7 +126,7 @@ static void on_behind(uv_check_t *behind)
     struct loop *l = behind->data;
     end_wait(l);
     (void)uv_idle_stop(&l->hurry);
-    run_tasks(&l->tasks);
+    run_tasks(l, &l->tasks);
 }
 
 /* None of these can fail; libuv says so of each. */
@@ -224,6 +229,11 @@ bool loop_is_current(const struct loop *l)
     return atomic_load(&l->running) && pthread_equal(atomic_load(&l->runner), pthread_self()) != 0;
 }
 
+uint32_t loop_stall_look(struct loop *l)
+{
+    return stall_look(&l->stall);
+}
+
 void loop_post(struct loop *l, struct task *t)
 {
     bool first = mpsc_push(&l->tasks, &t->link);
@@ -285,7 +295,10 @@ static void on_poll(uv_poll_t *poll, int status, int uv_events)
         if ((uv_events & UV_WRITABLE) != 0) events |= LOOP_WRITABLE;
         if ((uv_events & UV_DISCONNECT) != 0) events |= LOOP_HANGUP;
     }
+    struct loop *l = w->loop;
+    stall_enter(&l->stall);
     if (events != 0) w->fn(w->arg, events);
+    stall_leave(&l->stall);
 }
 
 int loop_watch_open(struct loop *l, int fd, loop_watch_fn fn, void *arg, struct loop_watch **out)
@@ -335,7 +348,10 @@ void loop_watch_close(struct loop_watch *w)
 static void on_timer(uv_timer_t *timer)
 {
     struct loop_timer *t = timer->data;
+    struct loop *l = t->loop;
+    stall_enter(&l->stall);
     t->fn(t->arg);
+    stall_leave(&l->stall);
 }
 
 int loop_timer_open(struct loop *l, loop_timer_fn fn, void *arg, struct loop_timer **out)

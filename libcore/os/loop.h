@@ -40,6 +40,9 @@ uint64_t loop_now_ns(const struct loop *l);
 /* Whether the calling thread is in this loop's loop_run(). */
 bool loop_is_current(const struct loop *l);
 
+/* stall_look() (os/stall.h) at the loop's callbacks and tasks. One other thread. */
+uint32_t loop_stall_look(struct loop *l);
+
 /* --- tasks ------------------------------------------------------------------------------------ */
 
 struct task {

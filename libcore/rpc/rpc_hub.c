@@ -6,7 +6,7 @@
 #include "watch/publish.h"
 
 enum {
-    HUB_THREADS_MAX = 64, /* as many as there may be io threads */
+    HUB_THREADS_MAX = 65, /* as many as there may be io threads */
     /* Events that the apply actor encodes at once; a larger publication is read from history by those who need it. */
     HUB_EVENTS_MAX = 4096
 };

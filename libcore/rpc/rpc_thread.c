@@ -343,12 +343,12 @@ static bool is_closed_to(const struct rpc_thread *t, const struct rpc_method *m)
 {
     if (t->member->node == NULL) return false;
     const struct node_condition c = node_condition(t->member->node);
-    if (!node_is_closed(c)) return false;
+    if (!node_is_closed(c) && !c.blocked) return false;
     bool tells = m->handle == rpc__status || m->handle == rpc__health_check ||
                  m->handle == rpc__health_list || m->handle == rpc__health_watch;
     bool compares = m->handle == rpc__hash || m->handle == rpc__hash_kv ||
                     m->handle == rpc__member_list;
-    return !tells && (!compares || node_has_reason(c, NODE_STORE_DAMAGED));
+    return !tells && (!compares || c.blocked || node_has_reason(c, NODE_STORE_DAMAGED));
 }
 
 /* Returns the error that refuses a call on its metadata alone, or 0. */

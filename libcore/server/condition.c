@@ -55,7 +55,31 @@ static void tell_disks(struct server *s)
     int64_t resize_ns = sp->same_disk ? 0 : server__disk_running_ns(s, &sp->resizes);
     if (resize_ns > 0) disks.wal.running_ns = 0;
     if (resize_ns > disks.store.running_ns) disks.store.running_ns = resize_ns;
+    int64_t read_ns = atomic_load(&s->control.stalled_ns);
+    if (read_ns > disks.store.running_ns) disks.store.running_ns = read_ns;
     node_raft_disks(s->raft.node, &disks);
+}
+
+/* Time is counted in ticks, so that a pause of the whole process is no stall. */
+void server__stall_tick(struct server *s)
+{
+    const int64_t tick_ns = (int64_t)s->config->heartbeat_interval * 1000000;
+    struct node_stall stall = {.longest_ns = tick_ns * stall_look(&s->apply.stall),
+                               .all_ns = INT64_MAX};
+    for (unsigned i = 0; i < s->net.io_regular; i++) {
+        int64_t ns = tick_ns * loop_stall_look(s->net.io[i].loop);
+        s->net.io[i].stalled = ns > 0;
+        if (ns > stall.longest_ns) stall.longest_ns = ns;
+        if (ns < stall.all_ns) stall.all_ns = ns;
+    }
+    atomic_store(&s->control.stalled_ns, stall.longest_ns);
+    bool was_hung = node_has_reason(node_condition(&s->status), NODE_STORE_HUNG);
+    node_condition_stall(&s->status, stall, (int64_t)server__timeout_ms(s) * 1000000);
+    if (!was_hung && node_has_reason(node_condition(&s->status), NODE_STORE_HUNG)) {
+        LOG(s->log, LOG_ERROR, "a read of the store has not returned", LOGF_STR("path", s->dir.db),
+            LOGF_STR("advice", node_reason_row(NODE_STORE_HUNG)->advice));
+    }
+    server__unpark(s);
 }
 
 static void on_space_changed(struct server *s, struct call_item *call)

@@ -44,6 +44,7 @@ struct control {
     atomic_bool purging;  /* a worker has `purge` */
     atomic_bool wal_kept; /* segments beyond --max-wals were kept for a member */
     uint64_t purge_due_ns;
+    _Atomic int64_t stalled_ns; /* node_stall.longest_ns at the last tick */
     struct signals *signals;
     struct task ready_task, stopped_task, fatal_task;
     bool published;      /* clients are served once the initial corruption check has passed, too */

@@ -383,7 +383,9 @@ static void flush(void *arg)
     if (atomic_load(&s->fatal_set)) return;
     node_apply_space(s->apply.node, disk_space(s));
     server__recall_leases(s);
+    stall_enter(&s->apply.stall);
     bool more = node_apply_run(s->apply.node, now_ns(s), STEPS_PER_RUN);
+    stall_leave(&s->apply.stall);
     struct loop_batch replies = {0};
     while (node_apply_take(s->apply.node, &o) > 0) {
         if (give(s, &o, &replies)) return;
@@ -409,6 +411,9 @@ void server__apply_init(struct server *s)
 void server__apply_post(struct server *s, struct rpc_input *in, int kind, bool may_run)
 {
     in->kind = kind;
+    /* The control thread accepts the probes' connections, so it leaves reading the store to others. */
+    if (loop_is_current(s->control.loop))
+        may_run &= atomic_load(&s->status.applied) >= atomic_load(&s->status.commit);
     actor_post(&s->apply.actor, &in->link, may_run);
 }
 

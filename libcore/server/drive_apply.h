@@ -5,6 +5,7 @@
 
 #include "node/node_apply.h"
 #include "os/actor.h"
+#include "os/stall.h"
 #include "server/item.h"
 #include "server/store_open.h"
 
@@ -28,6 +29,7 @@ struct apply_driver {
     struct store_tables *tables; /* in use; the replaced ones hang on it */
     struct bytes *client_urls;   /* lent to the apply half */
     struct actor actor;
+    struct stall stall; /* around applying, which reads the store */
     struct lone_input tick, resume;
     struct server_compaction compaction; /* the one that runs */
     struct rpc_wait *defrag;             /* of the defragmentation that runs */

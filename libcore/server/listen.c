@@ -11,6 +11,7 @@
 /* A socket on its way to its io thread. */
 struct handover {
     struct task task; /* first */
+    struct list link; /* in `parked` */
     struct io_thread *io;
     int fd;
     struct conn_face face;
@@ -117,6 +118,55 @@ static void on_handover(struct task *task)
     alloc_free(h->io->s->alloc, h, sizeof *h);
 }
 
+static void run_io(void *arg)
+{
+    struct io_thread *io = arg;
+    loop_run(io->loop);
+}
+
+int server__io_start(struct io_thread *io, struct errmsg *em)
+{
+    struct server *s = io->s;
+    int rc = io->conns != NULL ? 0
+                               : conn_set_new(io->loop, s->alloc, &s->clock, &s->face.member,
+                                              &s->net.limits, &io->conns);
+    if (rc == 0) rc = thread_start(&io->thread, "io", run_io, io, em);
+    io->started = rc == 0;
+    return rc;
+}
+
+/* Returns NULL if it cannot be started now; what it has got stays for the next attempt. */
+static struct io_thread *standby(struct server *s)
+{
+    struct io_thread *io = &s->net.io[s->net.io_regular];
+    if (io->started) return io;
+    io->s = s;
+    if (io->loop == NULL && loop_new(s->alloc, &io->loop, NULL) < 0) return NULL;
+    int rc = server__io_start(io, NULL);
+    if (io->conns != NULL) s->net.io_count = s->net.io_regular + 1;
+    return rc < 0 ? NULL : io;
+}
+
+static struct io_thread *next_thread(struct server *s)
+{
+    for (unsigned tried = 0; tried < s->net.io_regular; tried++) {
+        struct io_thread *io = &s->net.io[s->net.io_next++ % s->net.io_regular];
+        if (!io->stalled) return io;
+    }
+    return node_condition(&s->status).blocked ? standby(s) : NULL;
+}
+
+void server__unpark(struct server *s)
+{
+    while (!list_empty(&s->net.parked)) {
+        struct handover *h = LIST_OBJECT(s->net.parked.next, struct handover, link);
+        h->io = next_thread(s);
+        if (h->io == NULL) return;
+        list_remove(&h->link);
+        loop_post(h->io->loop, &h->task);
+    }
+}
+
 static void hand_over(void *arg, int fd)
 {
     const struct listener *l = arg;
@@ -126,12 +176,12 @@ static void hand_over(void *arg, int fd)
         sock_close(fd);
         return;
     }
-    h->io = &s->net.io[s->net.io_next++ % s->net.io_count];
     h->fd = fd;
     h->face = l->face;
     h->task.run = on_handover;
     atomic_fetch_add(&s->net.handed_out, 1);
-    loop_post(h->io->loop, &h->task);
+    list_push_back(&s->net.parked, &h->link);
+    server__unpark(s);
 }
 
 int server__accept(struct server *s, bool clients, struct errmsg *em)
@@ -158,4 +208,10 @@ void server__unlisten(struct server *s)
         net_listener_close(s->net.listeners[i].socket);
     }
     s->net.listener_count = 0;
+    while (!list_empty(&s->net.parked)) {
+        struct handover *h = LIST_OBJECT(s->net.parked.next, struct handover, link);
+        list_remove(&h->link);
+        sock_close(h->fd);
+        alloc_free(s->alloc, h, sizeof *h);
+    }
 }

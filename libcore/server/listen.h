@@ -18,6 +18,7 @@ struct io_thread {
     struct loop *loop;
     struct conn_set *conns;
     bool started;
+    bool stalled; /* it waits for the store, and gets no new connection; control thread */
 };
 
 struct listener {
@@ -31,8 +32,12 @@ struct listener {
 struct network {
     struct conn_limits limits;
     struct server_tls tls;
-    struct io_thread io[IO_THREADS_MAX];
-    unsigned io_count;
+    /* The last may be the standby: it is started when all others wait for a store that hangs, and
+     * takes the new connections whenever they do, so that probes are answered. */
+    struct io_thread io[IO_THREADS_MAX + 1];
+    atomic_uint io_count;
+    unsigned io_regular;      /* all but the standby */
+    struct list parked;       /* connections that no thread can take yet; control thread */
     unsigned io_next;         /* round robin of new connections */
     atomic_size_t handed_out; /* accepted, and not yet with their io thread */
     struct listener listeners[LISTENERS_MAX];
@@ -42,6 +47,10 @@ struct network {
 int server__listen(struct server *s, struct errmsg *em);
 /* Lets connections in on listeners of this kind. */
 int server__accept(struct server *s, bool clients, struct errmsg *em);
+/* Starts the thread of `io`, whose loop exists. Errors: E_NOMEM, E_BUSY. */
+int server__io_start(struct io_thread *io, struct errmsg *em);
+/* Hands out the connections that have waited for a thread. At each tick. */
+void server__unpark(struct server *s);
 void server__unlisten(struct server *s);
 
 #endif

@@ -81,6 +81,7 @@ static void serve_if_ready(struct server *s)
 static void on_tick(void *arg)
 {
     struct server *s = arg;
+    server__stall_tick(s);
     server__removal_tick(s);
     server__foreign_tick(s);
     /* Without ticks a member whose store is still in doubt cannot become the leader. */
@@ -122,12 +123,6 @@ static void on_ready(struct task *t)
 
 /* --- threads ------------------------------------------------------------------------------------------- */
 
-static void run_io(void *arg)
-{
-    struct io_thread *io = arg;
-    loop_run(io->loop);
-}
-
 static int make_loops(struct server *s, struct errmsg *em)
 {
     unsigned cores = proc_cpu_count();
@@ -141,21 +136,17 @@ static int make_loops(struct server *s, struct errmsg *em)
         io->s = s;
         int rc = loop_new(s->alloc, &io->loop, em);
         if (rc < 0) return rc;
-        s->net.io_count++;
+        s->net.io_regular = ++s->net.io_count;
     }
     return 0;
 }
 
 static int start_io(struct server *s, struct errmsg *em)
 {
-    for (unsigned i = 0; i < s->net.io_count; i++) {
-        int rc = conn_set_new(s->net.io[i].loop, s->alloc, &s->clock, &s->face.member,
-                              &s->net.limits, &s->net.io[i].conns);
-        if (rc == 0) rc = thread_start(&s->net.io[i].thread, "io", run_io, &s->net.io[i], em);
-        if (rc < 0) return rc;
-        s->net.io[i].started = true;
-    }
-    return 0;
+    int rc = 0;
+    for (unsigned i = 0; i < s->net.io_count && rc == 0; i++)
+        rc = server__io_start(&s->net.io[i], em);
+    return rc;
 }
 
 static void set_limits(struct server *s)
@@ -252,6 +243,7 @@ static int init(struct server *s, const struct config *config, const struct log 
     thread_queue_init(&s->wal.queue);
     mutex_init(&s->wal.snap_mutex);
     errands_init(&s->errands);
+    list_init(&s->net.parked);
     thread_queue_init(&s->store.queue);
     signals_ignore_pipe();
     s->store.locks_memory = config->memory_mlock && !proc_may_lock_all();

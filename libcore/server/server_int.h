@@ -139,6 +139,8 @@ void server__disk_leave(struct disk_calls *calls);
 int64_t server__disk_running_ns(const struct server *s, const struct disk_calls *calls);
 /* Tells the raft half about the disks without waiting for a tick. Any thread. */
 void server__space_changed(struct server *s);
+/* Looks for threads that wait for a read of the store. Control thread, at each tick. */
+void server__stall_tick(struct server *s);
 /* Ticks the raft half, with the state of the disks, and sends its reports. Raft actor. */
 void server__raft_tick(struct server *s);
 /* Begins to write the history and the mark of divergence, if they have changed. Raft actor. */

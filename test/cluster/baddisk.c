@@ -3,26 +3,51 @@
  *   slow-wal     each sync of a WAL segment takes 400 ms more
  *   hung-wal     syncs of WAL segments do not return
  *   hung-store   syncs of the store do not return
+ *   hung-read    reads of the store wait for the lock on this file
  *   hung-rename  rename() does not return
  *   full         statvfs() reports no free space; writes still succeed */
+#include <dlfcn.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <lmdb.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/file.h>
 #include <sys/statfs.h>
 #include <sys/statvfs.h>
 #include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
 
-static bool is_set(const char *fault)
+static int open_fault(const char *fault)
 {
     char path[PATH_MAX];
     const char *dir = getenv("BADDISK");
     (void)snprintf(path, sizeof path, "%s/%s", dir != NULL ? dir : "", fault);
-    return dir != NULL && access(path, F_OK) == 0;
+    return dir != NULL ? open(path, O_RDONLY | O_CLOEXEC) : -1;
+}
+
+static bool is_set(const char *fault)
+{
+    int fd = open_fault(fault);
+    if (fd >= 0) (void)close(fd);
+    return fd >= 0;
+}
+
+/* Like a page fault, and unlike polling, this wait takes no CPU time. */
+int mdb_get(MDB_txn *txn, MDB_dbi dbi, MDB_val *key, MDB_val *data)
+{
+    int (*real)(MDB_txn *, MDB_dbi, MDB_val *, MDB_val *) = NULL;
+    void *found = dlsym(RTLD_NEXT, "mdb_get");
+    memcpy(&real, &found, sizeof real);
+    int fd = open_fault("hung-read");
+    if (fd >= 0) {
+        (void)flock(fd, LOCK_SH);
+        (void)close(fd);
+    }
+    return real(txn, dbi, key, data);
 }
 
 static bool name_ends_with(int fd, const char *end)

@@ -1,6 +1,7 @@
 """A member with a full, hung or slow disk steps aside, says so, and returns by itself."""
 import base64
 import contextlib
+import fcntl
 import json
 import os
 import random
@@ -8,9 +9,11 @@ import signal
 import subprocess
 import sys
 import time
+import urllib.error
+import urllib.request
 
 from cluster import QUICK_ELECTIONS, Cluster, last_release, upstream
-from harness import BIN, ROOT, expect, expect_in, until
+from harness import BIN, LONG, ROOT, expect, expect_in, until
 from peer_port import ask
 
 sys.path[1:1] = [os.path.join(ROOT, "test/scenario"), os.path.join(ROOT, "test")]
@@ -313,6 +316,62 @@ def a_frozen_disk_stops_no_read_and_no_probe(folder):
         expect_returns(cluster, hung)
 
 
+@contextlib.contextmanager
+def reads_hang(member):
+    path = os.path.join(member.folder, "hung-read")
+    with open(path + ".new", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        os.rename(path + ".new", path)
+        yield
+        os.unlink(path)
+
+
+def probe(member, page):
+    """Returns the status, or None if the probe has landed on a thread that was about to block."""
+    try:
+        urllib.request.urlopen(f"http://{member.endpoint}{page}", timeout=3).close()
+    except urllib.error.HTTPError as error:
+        return error.code
+    except OSError:
+        return None
+    return 200
+
+
+def reads_of_the_store_hang(folder, threads):
+    cluster = start(folder, *QUICK_ELECTIONS, f"--io-threads={threads}")
+    hung = cluster.leader()
+    hung.insist("put", "a", "1")
+    hung.ctl("defrag")  # the row is now in the file
+    with reads_hang(hung), child(hung, "--command-timeout=5m", "get", "a", "--consistency=s"):
+        until(lambda: probe(hung, "/readyz") == 503, "/readyz fails")
+        for _ in range(4):
+            expect_in("a read or write of its store has not returned", hung.http("/health")[2])
+            expect(grpc_health(hung), NOT_SERVING)
+        expect(reasons(hung), ["store_hung"])
+        if threads == 1:
+            with Raw(hung.endpoint) as raw:
+                answer = raw.range("a")
+            expect((answer.code, answer.text), ASIDE)
+        put(another_leader(cluster, hung), "b")
+        if LONG:
+            until(lambda: hung.http("/livez")[0] == 503, "/livez fails")
+    expect_returns(cluster, hung)
+    expect(hung.insist("get", "a"), "a\n1\n")
+    expect(hung.stop(), -signal.SIGTERM)
+
+
+def a_read_hangs_in_apply(folder):
+    cluster = start(folder, *QUICK_ELECTIONS)
+    hung = cluster.leader()
+    hung.insist("put", "a", "1")
+    hung.ctl("defrag")
+    with reads_hang(hung), child(hung, "put", "a", "--ignore-value"):
+        until(lambda: probe(hung, "/livez") == 503, "/livez fails")
+        expect([hung.http(page)[0] for page in ("/readyz", "/health") * 2], [503] * 4)
+        put(cluster.others(hung)[0], "b")
+    expect_returns(cluster, hung)
+
+
 def the_disk_hangs_at_the_end_of_a_defragmentation(folder):
     cluster = start(folder, *QUICK_ELECTIONS)
     hung = cluster.leader()
@@ -402,6 +461,9 @@ def register(tap):
     tap.case("condition: a learner's disk is low", a_low_disk, "a learner")
     tap.case("condition: two low disks raise the alarm", two_low_disks_raise_the_alarm)
     tap.case("condition: the leader's store hangs", the_leaders_store_hangs)
+    tap.case("condition: a read blocks the only I/O thread", reads_of_the_store_hang, 1)
+    tap.long_case("condition: a read blocks one I/O thread of two", reads_of_the_store_hang, 2)
+    tap.long_case("condition: a read blocks apply", a_read_hangs_in_apply)
     tap.long_case("condition: among members of the last release", among_members_of_the_last_release)
     for stops, name in ((False, "it returns"), (True, "it stops on request")):
         tap.long_case(f"condition: the disk fills while a commit is held; {name}",
