@@ -18,9 +18,11 @@
 
 TEST_PACKAGES := libcmocka-dev libjson-c-dev bats bats-support bats-assert bats-file clang clang-format clang-tidy llvm libclang-rt-dev \
     python3 python3-venv protobuf-compiler etcd-client jq $(if $(shell command -v go),,golang-go) xz-utils procps binutils curl ca-certificates man-db \
-    zsh fish systemd strace gnuplot-nox shellcheck git
+    zsh fish systemd strace gnuplot-nox shellcheck git mold
 
 TEST_LIBS := $(shell $(PKG_CONFIG) --libs cmocka json-c 2>/dev/null)
+# The gate links over 200 programs with the sanitizers' libraries, which takes GNU ld three minutes.
+LDFLAGS_ALL += $(if $(SANITIZE),$(if $(CROSS),,$(if $(shell command -v mold),-fuse-ld=mold)))
 SUBMAKE = $(MAKE) --no-print-directory
 SUITE_ENV = BIN=$(CURDIR)/$(B)/bin BUILD=$(CURDIR)/$(B)
 ASAN := address,undefined
@@ -153,11 +155,12 @@ SHORT_SUITES := $(filter-out $(LONG_ONLY),$(SUITES))
 SLOW_SUITES := $(filter $(SHORT_SUITES),cli cluster fault interop scenario utl)
 CHECK_SUITES := $(SLOW_SUITES) $(filter-out $(SLOW_SUITES),$(SHORT_SUITES))
 
+# Tests of real processes wait for a third of their time, so one job more than JOBS runs.
 .PHONY: check check-build check-long
 check-build: all docs test-programs asan-units $(LINT_NEEDS) $(foreach s,$(CHECK_SUITES),$($(s)_NEEDS))
 check: deps
 	+@$(TIMED_BUILD) $(SUBMAKE) -k -j$(JOBS) WERROR=-Werror check-build
-	@$(RUN) --gate $(foreach s,$(CHECK_SUITES),$(call job,$(s))) $(LINT_JOBS) $(ASAN_UNITS:%=unit=%)
+	@$(RUN) --jobs $$(($(JOBS) + 1)) --gate $(foreach s,$(CHECK_SUITES),$(call job,$(s))) $(LINT_JOBS) $(ASAN_UNITS:%=unit=%)
 
 # The parts of `make check-long` that are not directories. A part may consist of several jobs.
 LONG_PARTS += clang tsan asan

@@ -10,6 +10,8 @@
 
 #include <cmocka.h>
 
+#include "large_blocks.h"
+
 enum { RUNS_MAX = 100000 };
 
 struct block {
@@ -38,7 +40,7 @@ static void *heap_resize(void *arg, void *old, size_t old_bytes, size_t new_byte
             h->failure_count++;
             return NULL;
         }
-        b = malloc(sizeof *b + new_bytes);
+        b = large_blocks_get(sizeof *b + new_bytes);
         if (b == NULL) abort();
         b->bytes = new_bytes;
         if (old_bytes > 0) memcpy(b->data, old, old_bytes < new_bytes ? old_bytes : new_bytes);
@@ -48,7 +50,7 @@ static void *heap_resize(void *arg, void *old, size_t old_bytes, size_t new_byte
     if (old != NULL) {
         h->live_bytes -= old_bytes;
         h->live_blocks--;
-        free(block_of(old));
+        large_blocks_put(block_of(old), sizeof *b + old_bytes);
     }
     return b == NULL ? NULL : b->data;
 }
