@@ -15,6 +15,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
+#include <sys/prctl.h>
 #include <sys/statfs.h>
 #include <sys/statvfs.h>
 #include <sys/syscall.h>
@@ -36,18 +37,21 @@ static bool is_set(const char *fault)
     return fd >= 0;
 }
 
-/* Like a page fault, and unlike polling, this wait takes no CPU time. */
-int mdb_get(MDB_txn *txn, MDB_dbi dbi, MDB_val *key, MDB_val *data)
+/* Like a page fault, and unlike polling, this wait takes no CPU time. The store's own thread goes
+ * on, so that no commit hangs. */
+int mdb_cursor_get(MDB_cursor *cursor, MDB_val *key, MDB_val *data, MDB_cursor_op op)
 {
-    int (*real)(MDB_txn *, MDB_dbi, MDB_val *, MDB_val *) = NULL;
-    void *found = dlsym(RTLD_NEXT, "mdb_get");
+    char thread[16] = "";
+    int (*real)(MDB_cursor *, MDB_val *, MDB_val *, MDB_cursor_op) = NULL;
+    void *found = dlsym(RTLD_NEXT, "mdb_cursor_get");
     memcpy(&real, &found, sizeof real);
     int fd = open_fault("hung-read");
     if (fd >= 0) {
-        (void)flock(fd, LOCK_SH);
+        (void)prctl(PR_GET_NAME, thread);
+        if (strcmp(thread, "store") != 0) (void)flock(fd, LOCK_SH);
         (void)close(fd);
     }
-    return real(txn, dbi, key, data);
+    return real(cursor, key, data, op);
 }
 
 static bool name_ends_with(int fd, const char *end)

@@ -337,11 +337,16 @@ def probe(member, page):
     return 200
 
 
+def leader_with_a_row_on_disk(folder, *flags):
+    cluster = start(folder, *QUICK_ELECTIONS, *flags)
+    cluster[0].insist("put", "a", "1")
+    cluster[0].stop()  # empties the write buffers
+    cluster.start().make_leader(cluster[0])
+    return cluster, cluster[0]
+
+
 def reads_of_the_store_hang(folder, threads):
-    cluster = start(folder, *QUICK_ELECTIONS, f"--io-threads={threads}")
-    hung = cluster.leader()
-    hung.insist("put", "a", "1")
-    hung.ctl("defrag")  # the row is now in the file
+    cluster, hung = leader_with_a_row_on_disk(folder, f"--io-threads={threads}")
     with reads_hang(hung), child(hung, "--command-timeout=5m", "get", "a", "--consistency=s"):
         until(lambda: probe(hung, "/readyz") == 503, "/readyz fails")
         for _ in range(4):
@@ -361,10 +366,7 @@ def reads_of_the_store_hang(folder, threads):
 
 
 def a_read_hangs_in_apply(folder):
-    cluster = start(folder, *QUICK_ELECTIONS)
-    hung = cluster.leader()
-    hung.insist("put", "a", "1")
-    hung.ctl("defrag")
+    cluster, hung = leader_with_a_row_on_disk(folder)
     with reads_hang(hung), child(hung, "put", "a", "--ignore-value"):
         until(lambda: probe(hung, "/livez") == 503, "/livez fails")
         expect([hung.http(page)[0] for page in ("/readyz", "/health") * 2], [503] * 4)

@@ -4,7 +4,7 @@ import json
 import os
 import socket
 
-from harness import Member, expect, expect_in
+from harness import BIN, Member, expect, expect_in
 from web import add_cases, b64, call, connect, grant, post, put, raw, read_all, receive, send
 
 
@@ -142,7 +142,7 @@ def anonymous_kib(member):
 
 
 def large_ranges_are_streamed_in_bounded_memory(folder):
-    m = Member(folder).start()
+    m = Member(folder, program=os.path.join(BIN, "etcd-server")).start()  # never a sanitized one
     values = [bytes([i]) * (500_000 + i) for i in range(40)]
     for i, value in enumerate(values):
         put(m, f"k{i:02}", value)
