@@ -7,6 +7,7 @@ the end. These count as failures too: a command that exits with an error, stops 
 is done, runs no case or exceeds the timeout, and a skip that test/skips does not allow.
 """
 import argparse
+import atexit
 import concurrent.futures
 import fcntl
 import functools
@@ -14,6 +15,7 @@ import glob
 import os
 import random
 import re
+import shutil
 import signal
 import subprocess
 import sys
@@ -214,10 +216,22 @@ def run(suite, command, options):
         suite.end_command()
 
 
+@functools.cache
+def python_folder():
+    """A directory that has this interpreter as `python3`, and nothing else."""
+    folder = tempfile.mkdtemp(prefix="etcd-python-")
+    atexit.register(shutil.rmtree, folder, ignore_errors=True)
+    os.chmod(folder, 0o755)
+    os.symlink(sys.executable, os.path.join(folder, "python3"))
+    return folder
+
+
 def environment_for(options):
     found = {name: value for name, value in os.environ.items()
              if not (options.gate and SETTINGS.fullmatch(name))}
     found.update(CMOCKA_MESSAGE_OUTPUT="TAP", TZ="UTC")
+    # The suites start Python thousands of times, and a version manager's shim doubles that cost.
+    found["PATH"] = os.pathsep.join((python_folder(), found.get("PATH", os.defpath)))
     if len(found.get("TMPDIR", "")) > TMPDIR_LENGTH_MAX:
         del found["TMPDIR"]
     # No program under test may use this machine's proxy. They prefer NO_PROXY, while pip, curl and
