@@ -56,6 +56,7 @@ static int boot(struct server *s, struct start *st, struct errmsg *em)
 {
     server__space_before_boot(s);
     int rc = look(s, st, em);
+    if (rc == 0 && st->wal_exists) server__boot_warn_of_backup(s);
     if (rc == 0 && st->wal_exists) rc = server__convert(s, em);
     if (rc < 0) return rc;
     rc = open_files(s, st, em);

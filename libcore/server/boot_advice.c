@@ -13,6 +13,8 @@ enum { BACKUP_BLOCK_BYTES = 512, BACKUP_CHECKSUM_BYTES = 32 };
     "replace this member with `etcd-ctl member remove` and `member add`, or start it with "        \
     "--auto-rejoin"
 
+#define RESTORE "run `etcd-utl snapshot restore FILE --data-dir NEW` for every member"
+
 static bool is_damage(int rc)
 {
     static const int KINDS[] = {E_CORRUPT,      E_EOF,          E_WAL_CRC,    E_WAL_FILE_NOT_FOUND,
@@ -61,6 +63,14 @@ static const char *after_damage(const struct server *s, const struct start *st)
     return REPLACE ", but if it is the only voter, restore a backup";
 }
 
+/* The start may succeed, as upstream's does, by applying the WAL to the backup. */
+void server__boot_warn_of_backup(const struct server *s)
+{
+    if (!store_is_a_backup(s)) return;
+    LOG(s->log, LOG_WARN, "the store is a copy of a backup, which does not restore that backup",
+        LOGF_STR("path", s->dir.db), LOGF_STR("advice", RESTORE));
+}
+
 void server__boot_advise(const struct server *s, const struct start *st, int rc, struct errmsg *em)
 {
     const int kind = err_kind(rc);
@@ -69,8 +79,7 @@ void server__boot_advise(const struct server *s, const struct start *st, int rc,
     if (unusable && store_is_a_backup(s)) {
         errmsg_set(em,
                    "%s is a backup, and a member cannot start from a copy of one; move it out of "
-                   "the data directory, and run `etcd-utl snapshot restore FILE --data-dir NEW` "
-                   "for every member",
+                   "the data directory, and " RESTORE,
                    s->dir.db);
     } else if (is_damage(rc)) {
         errmsg_advise(em, rc, after_damage(s, st));
