@@ -5,14 +5,15 @@ import os
 import subprocess
 
 from cluster import Cluster
-from condition import fault, with_shim
+from condition import SHIM, fault, with_shim
 from harness import BIN, DEADLINE_S, Member, expect, expect_in, until
-from sample import db, get_all, metric, noise, put_all
+from sample import db, get_all, metric, noise, put_all, text
 
 MB = 1 << 20
 QUICK = "--auto-defrag-delay=1s"
 QUOTA = f"--quota-backend-bytes={4 * MB}"
 SIZE = "etcd_mvcc_db_total_size_in_bytes"
+IN_USE = "etcd_mvcc_db_total_size_in_use_in_bytes"
 DEFRAGS = "etcd_server_auto_defrags_total"
 
 
@@ -100,15 +101,51 @@ def a_large_store_shrinks_and_a_clients_defrag_succeeds_beside_an_old_read(folde
     expect(backup.returncode, 0)
 
 
+def a_request_and_a_stop_cancel_the_automatic_copy(folder):
+    """Slow syncs make the copy of 30 MB last for about ten seconds."""
+    shim = os.path.join(os.path.dirname(SHIM), "../bench/slowsync.so")
+    slow = os.path.join(folder, "slow")
+    m = Member(folder, "--auto-defrag=false").start()
+    for turn in range(3):
+        put_all(m, {f"/{n}": noise(MB, turn + n) for n in range(30)}, "--batch=1")
+    compact(m)
+    m.stop()
+    m.flags = (QUICK, f"--quota-backend-bytes={100 * MB}")
+    m.env.update(LD_PRELOAD=shim, SLOWSYNC_FILE=slow, SLOWSYNC_MS="300")
+    for cancel in (m.stop, lambda: m.ctl("defrag")):
+        with open(slow, "w"):
+            m.start()
+        until(lambda: '"defragmenting"' in m.log(), "the copy")
+        cancel()
+        expect_in("auto defragmentation has given way", m.log())
+    assert metric(m, SIZE) < 40 * MB
+    expect((metric(m, DEFRAGS), metric(m, "etcd_server_auto_defrag_failures_total")), (0, 0))
+
+
 def with_the_real_times_it_recovers_within_two_minutes(folder):
     cluster = Cluster(folder, QUOTA, "--auto-disarm", "--auto-compaction-retention=20s").start()
     fill_quota(cluster[0])
-    in_use = "etcd_mvcc_db_total_size_in_use_in_bytes"
-    until(lambda: cluster[0].metric(in_use) < 3 * MB, "the compaction", 120, 0.5)
+    until(lambda: cluster[0].metric(IN_USE) < 3 * MB, "the compaction", 120, 0.5)
     until(lambda: alarms(cluster[0]) == "", "the alarm is cleared", 120, 0.5)
     for member in cluster.members:
         member.ctl("put", "/after", "1")
     expect(alarms(cluster[0]), "")
+
+
+def kubernetes_cycle_leaves_less_than_half_free(folder):
+    """The policy's thresholds against real pages: each cycle compacts at the revision of the one
+    before. A fifth of a cycle stands for the minute that suffices near the quota."""
+    m = Member(folder, "--auto-defrag=false").start()
+    previous = 0
+    for cycle in range(8):
+        for fifth in range(5):
+            seed = 5 * cycle + fifth
+            put_all(m, {f"/pod/{n}": text(6000, seed) + noise(500, n) for n in range(400)})
+            if cycle > 1:
+                until(lambda: 2 * metric(m, IN_USE) > metric(m, SIZE), "more than half in use")
+        if previous:
+            m.ctl("compaction", "--physical", str(previous))
+        previous = json.loads(m.ctl("get", "none", "-w", "json"))["header"]["revision"]
 
 
 def register(tap):
@@ -120,6 +157,8 @@ def register(tap):
         tap.case(f"automatic: {case.__name__.replace('_', ' ')}", case)
     for case in (
         a_large_store_shrinks_and_a_clients_defrag_succeeds_beside_an_old_read,
+        a_request_and_a_stop_cancel_the_automatic_copy,
         with_the_real_times_it_recovers_within_two_minutes,
+        kubernetes_cycle_leaves_less_than_half_free,
     ):
         tap.long_case(f"automatic: {case.__name__.replace('_', ' ')}", case)
