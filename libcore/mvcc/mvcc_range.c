@@ -19,7 +19,7 @@ enum {
     BARE_BYTES_MAX = UINT16_MAX,
     BARE_ROW_BYTES = 512,   /* reserved for each row that a slice may find */
     BARE_FIELDS_BYTES = 40, /* beside the key, at most */
-    ITEMS_AHEAD = 4         /* are prefetched, because items lie anywhere in memory */
+    ITEMS_AHEAD = 12        /* are prefetched, because items lie anywhere in memory */
 };
 
 static bool range_filters(const struct mvcc_range_opts *o)
@@ -184,12 +184,19 @@ static bool bare_is_full(const struct mvcc_range *r, size_t first, const struct 
     return r->o.keys_only && r->fetched > first && r->fetched < r->fetch_max && !bare_fits(r, it);
 }
 
-static void prefetch_item(const struct mvcc_path *p)
+/* gcc drops the call of a function that only prefetches, unless it is inlined first. */
+__attribute__((always_inline)) static inline void prefetch_item(const struct mvcc_path *p)
 {
-    if (p->slot + ITEMS_AHEAD >= p->leaf->count) return;
-    const struct mvcc_item *it = p->leaf->items[p->slot + ITEMS_AHEAD];
-    __builtin_prefetch(it);
-    __builtin_prefetch(it->key + 32);
+    const struct mvcc_leaf *leaf = p->leaf;
+    uint32_t slot = p->slot + ITEMS_AHEAD;
+    if (slot >= leaf->count) {
+        slot -= leaf->count;
+        leaf = leaf->next;
+        if (leaf == NULL || slot >= leaf->count) return;
+    }
+    __builtin_prefetch(leaf->items[slot]);
+    __builtin_prefetch(leaf->items[slot]->key + 16);
+    __builtin_prefetch(leaf->items[slot]->key + 56);
 }
 
 /* One slice under the lock. Returns 1 while there is more. */
