@@ -11,7 +11,13 @@
 #include "mvcc/mvcc_int.h"
 #include "pb/kv.h"
 
-enum { PORTION_ROWS = 4096 };
+enum {
+    PORTION_ROWS = 4096,
+    /* A commit copies each page that loses a row. The copies are in memory all at once, and the file
+     * needs room for them beside the old pages, so scattered rows make shorter portions. */
+    PORTION_COPIED_BYTES = 2 * 1024 * 1024,
+    PAGE_BYTES = 4096
+};
 
 struct gone {
     int64_t main;
@@ -36,7 +42,9 @@ struct mvcc_compact {
     struct mvcc_keep keep;
     struct mvcc_rev next; /* where to read on */
     struct mvcc_portion *open;
-    uint32_t charged; /* rows that count against the limit of the open portion */
+    uint32_t charged;    /* rows that count against the limit of the open portion */
+    size_t copied_bytes; /* an estimate of what its commit will copy */
+    size_t passed_bytes; /* of the rows since the last one that goes */
     uint64_t gone_count;
     uint32_t crc;
     bool listed;
@@ -95,6 +103,7 @@ static int portion_need(struct mvcc_compact *c)
     c->open->finished = -1;
     c->open->count = 0;
     c->charged = 0;
+    c->copied_bytes = 0;
     return 0;
 }
 
@@ -118,6 +127,16 @@ static size_t portion_room(const struct mvcc_compact *c)
     return room < MVCC_BATCH_ROWS ? room : MVCC_BATCH_ROWS;
 }
 
+/* Rows that lie close together share their pages. */
+static void count_copies(struct mvcc_compact *c, const struct mvcc_batch_row *row, bool kept)
+{
+    ASSERT(c->open != NULL);
+    c->passed_bytes += row->kv_bytes;
+    if (kept) return;
+    c->copied_bytes += c->passed_bytes < PAGE_BYTES ? c->passed_bytes : PAGE_BYTES;
+    c->passed_bytes = 0;
+}
+
 static void list_batch(struct mvcc_compact *c, const struct mvcc_batch *b)
 {
     for (size_t i = 0; i < b->count; i++) {
@@ -129,11 +148,14 @@ static void list_batch(struct mvcc_compact *c, const struct mvcc_batch *b)
                 .main = row->rev.main, .sub = row->rev.sub & SUB_MAX, .tomb = row->tomb};
             c->gone_count++;
         }
+        count_copies(c, row, kept);
         /* A configured limit paces the reading too, so it counts the rows that stay. */
         c->charged += !kept || c->m->portion_rows != 0;
         c->crc = mvcc__hash_row(c->crc, b, i, c->prev, kept || c->keep.empty);
         c->next = (struct mvcc_rev){row->rev.main, row->rev.sub + 1};
     }
+    if (c->m->portion_rows == 0 && c->copied_bytes >= PORTION_COPIED_BYTES)
+        c->charged = portion_max(c);
 }
 
 /* Decompresses nothing: a compressed row brings the checksum of its bytes along. */

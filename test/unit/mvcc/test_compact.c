@@ -292,6 +292,39 @@ static void the_hash_of_all_tables_leaves_out_what_may_differ(void **state)
     assert_int_not_equal(sum[1], sum[2]);
 }
 
+/* Returns the rows of the first portion when every second of 2,000 rows of that size goes. */
+static size_t first_portion_rows(struct kit *k, size_t value_bytes)
+{
+    char key[16], value[4096] = {0};
+    struct mvcc_compact *c = NULL;
+    struct mvcc_portion *p = NULL;
+    memset(value, 'v', value_bytes);
+    for (int i = 0; i < 1000; i++) {
+        (void)snprintf(key, sizeof key, "%d", i);
+        kit_put(k, key, value);
+        kit_put(k, key, value);
+    }
+    assert_int_equal(kit_compact(k, mvcc_revision(k->m)), 0);
+    kit_commit(k);
+    assert_int_equal(mvcc_compact_begin(k->m, &c), 0);
+    while (p == NULL)
+        assert_true(mvcc_compact_list(c, 100, &p, &k->em) >= 0);
+    size_t rows = mvcc_portion_rows(p);
+    mvcc_portion_free(p);
+    mvcc_compact_abandon(c);
+    return rows;
+}
+
+static void rows_that_share_pages_go_in_one_portion(void **state)
+{
+    assert_int_equal(first_portion_rows(*state, 10), 1000);
+}
+
+static void rows_on_pages_of_their_own_make_shorter_portions(void **state)
+{
+    assert_in_range(first_portion_rows(*state, 2100), 512, 512 + 32);
+}
+
 int main(void)
 {
 #define T(f) cmocka_unit_test_setup_teardown(f, kit_setup, kit_teardown)
@@ -305,6 +338,8 @@ int main(void)
         T(a_compaction_hash_is_remembered),
         T(a_hash_holds_back_compaction),
         T(marks_queue_up),
+        T(rows_that_share_pages_go_in_one_portion),
+        T(rows_on_pages_of_their_own_make_shorter_portions),
         T(loading_follows_the_rules_of_rebuilding),
         T(a_bumped_store_starts_compacted),
         T(loading_refuses_what_is_no_row),
