@@ -12,7 +12,9 @@ enum {
     GROWTH_PERCENT = 100,
     RELIEF_PERCENT = 5,  /* below where a step began it ends */
     WARNING_PERCENT = 2, /* the same of a warning */
-    TRIM_MS = 1000       /* between two times that free memory is given back to the system */
+    BURST_MS = 2000,
+    BURST_BYTES_MIN = 16 << 20, /* in such an interval */
+    TRIM_MS = 1000              /* between two times that free memory is given back to the system */
 };
 
 /* --- pure ------------------------------------------------------------------------------------------- */
@@ -37,6 +39,15 @@ unsigned pressure_warning(unsigned now, uint64_t used, uint64_t quota)
         if (reaches(used, quota, AT[i] - (now >= AT[i] ? WARNING_PERCENT : 0))) return AT[i];
     }
     return 0;
+}
+
+bool pressure_burst_ends(struct pressure_burst *b, uint64_t total_bytes)
+{
+    uint64_t bytes = total_bytes - b->total_bytes;
+    bool ends = b->most_bytes >= BURST_BYTES_MIN && bytes <= b->most_bytes / 4;
+    b->total_bytes = total_bytes;
+    if (ends || bytes > b->most_bytes) b->most_bytes = bytes;
+    return ends;
 }
 
 /* --- the store ---------------------------------------------------------------------------------------- */
@@ -92,6 +103,15 @@ static void reclaim_soon(struct server *s)
         server__call_io(s, conn_set_shed_stalled);
     s->pressure.trim.run = trim;
     workers_put(s->workers, &s->pressure.trim);
+}
+
+void server__pressure_tick(struct server *s)
+{
+    struct pressure *p = &s->pressure;
+    uint64_t now = s->clock.mono_ns(s->clock.arg);
+    if (now - p->burst_ns < BURST_MS * UINT64_C(1000000)) return;
+    p->burst_ns = now;
+    if (pressure_burst_ends(&p->burst, atomic_load(&s->counts.wal_bytes))) reclaim_soon(s);
 }
 
 static void look(void *arg)
