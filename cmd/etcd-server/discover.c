@@ -122,11 +122,11 @@ static bool is_new_member(const struct config *c)
     return wal_exists(&opts, dir.wal, &has_wal, NULL) == 0 && !has_wal;
 }
 
-int discover_cluster(struct config *c, const struct log *log, struct errmsg *em)
+int discover_cluster(struct config *c, bool rejoins, const struct log *log, struct errmsg *em)
 {
     bool by_dns = c->discovery_srv[0] != '\0';
     if (!by_dns && c->discovery_endpoints.count == 0) return 0;
-    if (!is_new_member(c)) {
+    if (!rejoins && !is_new_member(c)) {
         LOG(log, LOG_INFO, "skipping discovery, since the member is already initialized");
         return 0;
     }

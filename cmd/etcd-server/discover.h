@@ -5,9 +5,9 @@
 #include "base/log.h"
 #include "config/config.h"
 
-/* If `c` asks for discovery and the member has no WAL, finds the first members and sets
- * --initial-cluster and the settings that go with it. May block until the other members start.
+/* If `c` asks for discovery and the member has no WAL, or `rejoins`, finds the first members and
+ * sets --initial-cluster and the settings that go with it. May block until the other members start.
  * Errors: those of discovery_peers_find() and discovery_registry_join(). */
-int discover_cluster(struct config *c, const struct log *log, struct errmsg *em);
+int discover_cluster(struct config *c, bool rejoins, const struct log *log, struct errmsg *em);
 
 #endif

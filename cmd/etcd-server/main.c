@@ -11,15 +11,14 @@
 #include "base/secret.h"
 #include "base/text.h"
 #include "confine.h"
-#include "discover.h"
 #include "early_signals.h"
+#include "member.h"
 #include "open_log.h"
 #include "os/failpoint.h"
 #include "os/heap.h"
 #include "os/log.h"
 #include "os/proc.h"
 #include "server/failpoint_http.h"
-#include "server/server.h"
 #include "subcommands.h"
 
 enum { USAGE_BYTES_MAX = 1024 * 1024, EXIT_SYNTAX = 2 };
@@ -59,7 +58,7 @@ static int run(struct config *c)
     struct os_log *log = NULL;
     struct sandbox sandbox;
     struct errmsg em = {""};
-    struct server_end end = {0, false};
+    struct server_end end = {.rejoins = false};
     int rc = confine_member(c, &sandbox, &em);
     if (rc == 0) rc = open_log(c, &log, &em);
     if (rc < 0) {
@@ -81,8 +80,7 @@ static int run(struct config *c)
         LOG(face, LOG_WARN, "cannot serve failpoints", LOGF_STR("error", em.text));
 #endif
     handle_early_signals();
-    rc = discover_cluster(c, face, &em);
-    if (rc == 0) rc = server_run(c, face, &end, &em);
+    rc = run_member(c, face, &end, &em);
     if (rc < 0) {
         LOG(face, LOG_FATAL, "fatal error",
             LOGF_STR("error", em.text[0] != '\0' ? em.text : err_text(rc)));

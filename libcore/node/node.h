@@ -169,6 +169,7 @@ struct node_status {
     _Atomic uint64_t needed_from; /* see node_wal_kept_from() */
     _Atomic uint64_t condition;   /* read it with node_condition() */
     _Atomic uint64_t stalled;     /* what node_condition_stall() adds to it */
+    _Atomic bool lost_log;        /* its FATAL is for entries that it had acknowledged */
     _Atomic bool stopped;
     _Atomic bool handed_over; /* node_raft_hand_over() has ended, with or without success */
     struct node_history_status history;

@@ -79,7 +79,19 @@ struct node_condition node_condition(const struct node_status *status)
 
 /* --- on the wire ------------------------------------------------------------------------------ */
 
-enum field { FROM = 1, TO, REASON_BITS, LOW, AMPLE, CONSENT, WAL_NS, STORE_NS, COMMIT, FIELDS };
+enum field {
+    FROM = 1,
+    TO,
+    REASON_BITS,
+    LOW,
+    AMPLE,
+    CONSENT,
+    WAL_NS,
+    STORE_NS,
+    COMMIT,
+    APPLIED,
+    FIELDS
+};
 
 _Static_assert(FIELDS * 11 + NODE__EVIDENCE_BYTES_MAX <= NODE_REPORT_BYTES_MAX,
                "a tag and a varint for each field");
@@ -94,7 +106,8 @@ struct bytes node_report_encode(const struct node_report *r, uint8_t out[NODE_RE
                                      [CONSENT] = r->consent,
                                      [WAL_NS] = (uint64_t)r->wal_ns,
                                      [STORE_NS] = (uint64_t)r->store_ns,
-                                     [COMMIT] = r->commit};
+                                     [COMMIT] = r->commit,
+                                     [APPLIED] = r->applied};
     uint8_t *at = out;
     for (uint32_t field = FROM; field < FIELDS; field++)
         at = pb_write_uint(at, field, values[field]);
@@ -128,6 +141,7 @@ int node_report_decode(struct bytes wire, struct node_report *out)
                                 .wal_ns = duration_of(values[WAL_NS]),
                                 .store_ns = duration_of(values[STORE_NS]),
                                 .evidence = node__evidence_read(wire),
-                                .commit = values[COMMIT]};
+                                .commit = values[COMMIT],
+                                .applied = values[APPLIED]};
     return 0;
 }

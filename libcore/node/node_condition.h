@@ -110,6 +110,7 @@ struct node_report {
     int64_t wal_ns, store_ns; /* how long the sender's recent disk calls took at most */
     raft_index commit;
     struct node_evidence evidence;
+    raft_index applied; /* of a learner with --auto-rejoin, for its leader; else 0 */
 };
 
 enum node_report_outcome {

@@ -83,6 +83,8 @@ bool node__condition_admits(struct node_raft *n, size_t bytes);
 void node__reports_tick(struct node_raft *n);
 /* Returns the reasons that another member has reported. */
 uint32_t node__reasons_of(const struct node_raft *n, raft_id id);
+/* Returns the index that a learner has reported as applied to this member, its leader, or 0. */
+raft_index node__applied_by(const struct node_raft *n, raft_id id);
 /* Returns whether this member may step aside with a low disk. */
 bool node__has_consent(const struct node_raft *n);
 /* Returns the time within which enough of the other voters for a majority end their calls to the

@@ -382,8 +382,9 @@ static void check_heartbeat(struct node_raft *n, const struct raft_message *m)
     errmsg_set(&why,
                "the leader knows it to have index %" PRIu64 ", but its WAL ends at %" PRIu64
                "; run `etcd-ctl member remove` and `member add` for it, then start it with an "
-               "empty data directory",
+               "empty data directory, or give all members --auto-rejoin",
                m->commit, st.last);
+    atomic_store(&n->opts.status->lost_log, true);
     be_fatal(n, "this member has lost data", &why);
 }
 
@@ -447,6 +448,7 @@ int node_raft_message(struct node_raft *n, const struct raft_message *m)
 {
     struct raft_message early;
     if (node__is_foreign(n, m->from)) return 0;
+    node__rejoin_hear(n, m->from);
     if (node__is_diverged(n)) return step_diverged(n, m);
     int rc = step_message(n, m);
     if (rc < 0 || m->type != RAFT_MSG_APP) return rc;
@@ -666,6 +668,7 @@ void node_raft_free(struct node_raft *n)
     alloc_free(n->alloc, n->waiting, n->waiting_at.cap * sizeof *n->waiting);
     alloc_free(n->alloc, n->tickets, n->ticket_at.cap * sizeof *n->tickets);
     node__early_clear(n);
+    rcbuf_unref(n->rejoin.addition);
     raft_free(n->core);
     alloc_free(n->alloc, n, sizeof *n);
 }

@@ -5,6 +5,7 @@
 #include "node/node_condition_int.h"
 #include "node/node_int.h"
 #include "node/node_raft.h"
+#include "node/node_rejoin_int.h"
 #include "node/node_transfer_int.h"
 
 /* How long a round of reads waits before it asks again (server-behaviour.md 12). */
@@ -116,6 +117,7 @@ struct node_raft {
     struct list moves; /* waiters of MoveLeader */
     size_t move_count;
     bool leaving;
+    struct node__rejoin rejoin;
     uint32_t handover_ticks; /* left for the handover */
     bool disk_full;          /* PERSISTs wait for space */
 

@@ -59,6 +59,12 @@ uint32_t node__reasons_of(const struct node_raft *n, raft_id id)
     return r != NULL ? r->reasons : 0;
 }
 
+raft_index node__applied_by(const struct node_raft *n, raft_id id)
+{
+    const struct node_report *r = report_of(n, id);
+    return r != NULL ? r->applied : 0;
+}
+
 /* --- consent ---------------------------------------------------------------------------------- */
 
 /* Returns whether `id` may step aside if its disk is low: it is a learner, or the voters with a low
@@ -126,7 +132,7 @@ static bool is_news(const struct node_report *now, const struct node_report *tol
 {
     return now->reasons != told->reasons || now->low != told->low || now->ample != told->ample ||
            now->consent != told->consent || pace_differs(now->wal_ns, told->wal_ns) ||
-           pace_differs(now->store_ns, told->store_ns) ||
+           pace_differs(now->store_ns, told->store_ns) || now->applied != told->applied ||
            node__evidence_is_news(&now->evidence, &told->evidence);
 }
 
@@ -146,7 +152,8 @@ bool node_raft_next_report(struct node_raft *n, struct node_report *out)
                                            .wal_ns = pace_ns(&c->wal),
                                            .store_ns = pace_ns(&c->store),
                                            .evidence = node__evidence_for(n, r),
-                                           .commit = atomic_load(&n->opts.status->commit)};
+                                           .commit = atomic_load(&n->opts.status->commit),
+                                           .applied = node__rejoin_applied(n, r->id)};
         if (!due && !is_news(&report, &r->told)) continue;
         r->telling = true;
         r->tell_ns = n->now_ns + REPEAT_AFTER * node__raft_election_ns(n);

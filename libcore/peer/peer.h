@@ -27,6 +27,8 @@ enum {
     PEER_QUEUE_BYTES_MAX = 64 * 1024 * 1024 /* unsent, per peer and channel */
 };
 
+#define PEER_NO_MEMBER_TEXT "this server is waiting to become a member"
+
 struct peer_transport;
 struct peer_exchange;
 struct peer_snapshot_in;
@@ -76,7 +78,7 @@ struct peer_listener {
 struct peer_opts {
     const struct alloc *alloc;
     const struct log *log; /* may be NULL */
-    raft_id id;
+    raft_id id; /* 0: not a member yet; /raft gets 503, and only on_request is ever called */
     uint64_t cluster_id;
     const char *const *urls; /* advertised peer URLs */
     size_t url_count;

@@ -142,6 +142,10 @@ static bool shares_history(struct peer_conn *c)
 /* Returns whether the request may proceed; if not, it has been refused. */
 static bool admit(struct peer_conn *c)
 {
+    if (c->t->opts.id == 0 && c->route != &OTHER) {
+        peer__respond(c, 503, PEER_NO_MEMBER_TEXT);
+        return false;
+    }
     if (c->route->method == NULL) return true;
     if (!bytes_eq(c->req->method, bytes_str(c->route->method))) {
         peer__respond(c, 405, "Method Not Allowed");

@@ -255,6 +255,10 @@ const struct raft_entry *raft_entries(const struct raft *r, raft_index lo, raft_
  * and the applied and every pending configuration has this member as the one voter. */
 bool raft_reads_alone(const struct raft *r);
 
+/* True if a conf change would be appended now: this member leads and is not handing that over, an
+ * entry of its own term is applied, and so is every conf change in its log. */
+bool raft_may_change_conf(const struct raft *r);
+
 /* Sole voter of the configuration in force. */
 bool raft_is_sole_voter(const struct raft *r);
 

@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "os/heap.h"
 #include "server/boot.h"
+#include "storage/rejoin.h"
 
 static int look(struct server *s, struct start *st, struct errmsg *em)
 {
@@ -76,6 +77,8 @@ int server__boot(struct server *s, struct errmsg *em)
     int rc = boot(s, &st, em);
     if (rc < 0) server__boot_advise(s, &st, rc, em);
     if (rc == 0) server__boot_warn_of_force(s, &st);
+    if (st.wal_exists && storage_is_beyond_repair(&st.files, rc))
+        server__rejoin_after_damage(s, em);
     storage_start_deinit(&st.files);
     server__store_start_deinit(&st.store);
     arena_deinit(&st.arena);

@@ -11,6 +11,10 @@ static int check_same_member(const struct server *s, struct start *st, struct er
     int rc = server__first_cluster(s, &st->arena, &st->first, em);
     if (rc < 0) return rc;
     if (st->first.own_id == s->member_id && st->first.cluster_id == s->cluster_id) return 0;
+    if (s->rejoin.may_ask) { /* it was about to join, whatever --initial-cluster-state says */
+        st->first.count = 0;
+        return 0;
+    }
     errmsg_set(em,
                "the empty WAL in %s belongs to member %" PRIx64
                ", but the flags describe member %" PRIx64

@@ -216,6 +216,7 @@ void server__raft_tick(struct server *s)
     struct node_report report;
     tell_disks(s);
     (void)node_raft_tick(s->raft.node, now_ns(s)); /* without memory, the next tick retries */
+    server__rejoin_tick(s);
     while (node_raft_next_report(s->raft.node, &report))
         send_report(s, &report);
     const struct node_condition now = node_condition(&s->status);

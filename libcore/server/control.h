@@ -62,7 +62,7 @@ void server__call_io(struct server *s, void (*fn)(struct conn_set *set));
 /* Prepares the control loop's side of a stop. Errors: E_NOMEM. */
 int server__stop_init(struct server *s);
 void server__on_signal(void *arg, int signum);
-/* Stops a member that was removed from the cluster. At each tick. */
+/* Stops a member that was removed from the cluster, or must rejoin it. At each tick. */
 void server__removal_tick(struct server *s);
 /* Removes old files when that is due. At each tick. */
 void server__purge_tick(struct server *s);

@@ -59,7 +59,7 @@ static int check_not_wiped(const struct joiner *j, uint64_t id, struct errmsg *e
         errmsg_set(em,
                    "member %" PRIx64 " has already been bootstrapped; its data directory is empty, "
                    "so run `etcd-ctl member remove` and `member add` for it, then start it with "
-                   "--initial-cluster-state=existing",
+                   "--initial-cluster-state=existing; or give all members --auto-rejoin",
                    id);
         return E_EXIST;
     }
@@ -177,12 +177,13 @@ static int find_cluster(struct joiner *j, struct errmsg *em)
     return E_CONFIG;
 }
 
-static bool downgrade_enabled(struct joiner *j)
+static bool downgrade_enabled(struct server *s, const struct membership *members)
 {
     const struct peer_request req = {.method = "GET", .path = "/downgrade/enabled"};
-    for (size_t i = 0; i < j->remote_count; i++) {
-        if (j->remote[i].id == j->s->member_id) continue;
-        struct peer_reply reply = server__peer_call(j->s, &j->remote[i], req);
+    for (size_t i = 0; i < membership_count(members); i++) {
+        const struct member *m = membership_at(members, i);
+        if (m->id == s->member_id) continue;
+        struct peer_reply reply = server__peer_call(s, m, req);
         bool enabled = bytes_eq(buf_bytes(&reply.body), bytes_str("true"));
         buf_deinit(&reply.body);
         if (reply.status == 200) return enabled;
@@ -190,18 +191,19 @@ static bool downgrade_enabled(struct joiner *j)
     return false;
 }
 
-static int check_versions(struct joiner *j, struct errmsg *em)
+int server__check_versions(struct server *s, const struct membership *members, struct errmsg *em)
 {
     node_version own = node_version_parse(bytes_str(RPC_SERVER_VERSION));
     char text[NODE_VERSION_TEXT_BYTES] = "not decided";
     bool fits = false;
-    for (size_t i = 0; i < j->remote_count; i++) {
-        if (j->remote[i].id == j->s->member_id) continue;
-        node_version cluster = server__peer_version(j->s, &j->remote[i], "etcdcluster");
+    for (size_t i = 0; i < membership_count(members); i++) {
+        const struct member *m = membership_at(members, i);
+        if (m->id == s->member_id) continue;
+        node_version cluster = server__peer_version(s, m, "etcdcluster");
         if (cluster == 0) continue;
         node_version_text(cluster, text);
         /* Asking for a downgrade takes a quorum, which a cluster that grows to two lacks. */
-        fits = node_version_may_join(own, cluster, cluster > own && downgrade_enabled(j));
+        fits = node_version_may_join(own, cluster, cluster > own && downgrade_enabled(s, members));
         if (!fits) break;
     }
     if (fits) return 0;
@@ -230,13 +232,13 @@ static int join_existing(struct joiner *j, struct errmsg *em)
     struct server *s = j->s;
     int rc = find_cluster(j, em);
     if (rc == 0) rc = check_not_wiped(j, s->member_id, em);
-    if (rc == 0) rc = check_versions(j, em);
-    if (rc == 0) rc = check_learners(j, em);
     if (rc < 0) return rc;
     s->cluster_id = j->cluster_id;
     const struct membership_content content = {.members = j->remote,
                                                .member_count = j->remote_count};
-    return membership_new(s->alloc, &content, &s->peers.joined);
+    rc = membership_new(s->alloc, &content, &s->peers.joined);
+    if (rc == 0) rc = server__check_versions(s, s->peers.joined, em);
+    return rc < 0 ? rc : check_learners(j, em);
 }
 
 bool server__joins(const struct config *c)
@@ -249,7 +251,9 @@ int server__ask_cluster(struct server *s, struct errmsg *em)
     struct joiner j = {.s = s, .wait.log = s->log};
     bool has_wal = false;
     /* The start itself reports a directory that cannot be read. */
-    if (wal_exists(&s->wal.opts, s->dir.wal, &has_wal, NULL) < 0 || has_wal) return 0;
+    if (wal_exists(&s->wal.opts, s->dir.wal, &has_wal, NULL) < 0) return 0;
+    if (s->rejoin.may_ask) return server__rejoin_start(s, has_wal, em);
+    if (has_wal) return 0;
     arena_init(&j.arena, s->alloc, ARENA_BYTES_MAX);
     int rc = server__first_cluster(s, &j.arena, &j.local, em);
     if (rc == 0)

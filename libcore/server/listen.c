@@ -70,6 +70,13 @@ static int add_listeners(struct server *s, const struct config_list *urls, struc
     return rc;
 }
 
+int server__listen_peers(struct server *s, struct errmsg *em)
+{
+    /* The peer transport takes these listeners. */
+    const struct conn_face peer = {.accept.tls = s->net.tls.peer};
+    return add_listeners(s, &s->config->listen_peer_urls, peer, em);
+}
+
 int server__listen(struct server *s, struct errmsg *em)
 {
     const struct config *c = s->config;
@@ -80,7 +87,6 @@ int server__listen(struct server *s, struct errmsg *em)
     (void)proc_raise_fd_limit();
     s->net.limits.client_cert_auth = c->client_cert_auth;
     bool http_apart = c->listen_client_http_urls.count > 0;
-    struct conn_face peer = {.http = false}; /* the peer transport takes these listeners */
     struct conn_face client = {.grpc = true, .http = !http_apart, .http_kind = RPC_HTTP_CLIENT};
     struct conn_face http = {.http = true, .http_kind = RPC_HTTP_CLIENT};
     struct conn_face metrics = {.http = true, .http_kind = RPC_HTTP_METRICS};
@@ -88,10 +94,9 @@ int server__listen(struct server *s, struct errmsg *em)
     int rc = server__tls_start(s, em);
     /* Before binding, or members that start together would wait for each other's response. */
     if (rc == 0) rc = server__ask_cluster(s, em);
-    peer.accept.tls = s->net.tls.peer;
     client.accept.tls = http.accept.tls = s->net.tls.client;
     metrics.accept.tls = s->net.tls.metrics;
-    if (rc == 0) rc = add_listeners(s, &c->listen_peer_urls, peer, em);
+    if (rc == 0) rc = server__listen_peers(s, em);
     if (rc == 0) rc = add_listeners(s, &c->listen_client_urls, client, em);
     if (rc == 0) rc = add_listeners(s, &c->listen_client_http_urls, http, em);
     if (rc == 0) rc = add_listeners(s, &c->listen_metrics_urls, metrics, em);

@@ -207,6 +207,7 @@ static const struct route {
               {"/members/hashkv", "GET", true, serve_hash},
               {"/members/promote/", "POST", true, server__serve_promotion},
               {"/downgrade/enabled", "GET", true, serve_downgrade},
+              {PEERS_REJOIN_PATH, "POST", true, server__serve_rejoin},
               {PEERS_CONDITION_PATH, "POST", true, server__serve_report}};
 
 static const struct route *route_of(struct bytes path)
@@ -219,7 +220,7 @@ static const struct route *route_of(struct bytes path)
     return NULL;
 }
 
-static bool is_from_another_cluster(const struct server *s, const struct http1_request *req)
+bool server__is_from_another_cluster(const struct server *s, const struct http1_request *req)
 {
     char own[MEMBER_ID_TEXT_BYTES];
     const struct http1_field field = server__cluster_field(s, own);
@@ -235,7 +236,7 @@ void server__on_peer_request(void *arg, struct peer_exchange *x, const struct ht
         const struct http1_field allow = {bytes_str("Allow"), bytes_str(route->method)};
         peer_exchange_fail(x, 405, "Method Not Allowed", route->allow_header ? &allow : NULL);
     } else if (strncmp(route->path, PEERS_OWN_PREFIX, strlen(PEERS_OWN_PREFIX)) == 0 &&
-               is_from_another_cluster(arg, req)) {
+               server__is_from_another_cluster(arg, req)) {
         server__respond_error(arg, x, 412, "cluster ID mismatch");
     } else {
         route->serve(arg, x, req);

@@ -245,6 +245,44 @@ struct node_peers server__peers(struct server *s)
     return (struct node_peers){set_peer, remove_peer, s, s->peers.joined};
 }
 
+/* --- the local address ------------------------------------------------------------------------ */
+
+/* With the feature gate SetMemberLocalAddr, connections to peers come from the advertised address,
+ * which is the one that the member's certificate names. */
+
+/* Returns whether `url` has an IP address that other machines can reach, and sets `out` to it. */
+static bool routable_address(const char *url, struct sock_addr *out)
+{
+    struct net_address address;
+    struct sock_addr addrs[SOCK_ADDRS_MAX];
+    char ip[SOCK_TEXT_BYTES_MAX];
+    size_t count = 0;
+    if (net_address_parse(&address, url, NULL) < 0 || address.unix_socket) return false;
+    if (sock_needs_lookup(address.place)) return false;
+    strrchr(address.place, ':')[1] = '\0'; /* any port */
+    if (sock_resolve(address.place, addrs, &count, NULL) < 0) return false;
+    *out = addrs[0];
+    sock_addr_ip_text(out, ip);
+    return strncmp(ip, "127.", 4) != 0 && strcmp(ip, "::1") != 0 && strcmp(ip, "0.0.0.0") != 0 &&
+           strcmp(ip, "::") != 0;
+}
+
+void server__choose_source(struct server *s)
+{
+    const struct config_list *urls = &s->config->initial_advertise_peer_urls;
+    char ip[SOCK_TEXT_BYTES_MAX];
+    if (!config_gate(s->config, "SetMemberLocalAddr")) return;
+    for (size_t i = 0; i < urls->count; i++) {
+        if (!routable_address(urls->items[i], &s->peers.source_storage)) continue;
+        s->peers.source = &s->peers.source_storage;
+        sock_addr_ip_text(s->peers.source, ip);
+        LOG(s->log, LOG_INFO, "setting member local address", LOGF_STR("LocalAddr", ip));
+        return;
+    }
+    LOG(s->log, LOG_WARN,
+        "unable to set a member local address due to lack of suitable local addresses");
+}
+
 /* --- start ------------------------------------------------------------------------------------ */
 
 /* An idle stream carries a heartbeat at a third of its writer's read timeout, so a reader with a
@@ -256,10 +294,16 @@ static uint64_t stream_timeout_ms(const struct server *s, int64_t given_ns, cons
     return STREAM_TIMEOUT_MS_MIN;
 }
 
-static int new_transport(struct server *s, const struct peer_listener *listeners, size_t count,
-                         struct errmsg *em)
+int server__transport_new(struct server *s, const struct peer_handler *handler, struct errmsg *em)
 {
     const struct config *c = s->config;
+    struct listener *bound = s->net.listeners; /* the peers' come first */
+    struct peer_listener listeners[PEER_LISTENERS_MAX];
+    size_t count = c->listen_peer_urls.count;
+    const bool member = s->member_id != 0; /* else it is in the lobby, and `arg` is not `s` */
+    ASSERT(count <= PEER_LISTENERS_MAX);
+    for (size_t i = 0; i < count; i++)
+        listeners[i] = (struct peer_listener){bound[i].socket, bound[i].face.accept.tls};
     const struct peer_opts opts = {
         .alloc = s->alloc,
         .log = s->log,
@@ -277,31 +321,27 @@ static int new_transport(struct server *s, const struct peer_listener *listeners
         .listener_count = count,
         .dial_tls = s->net.tls.peer_dial,
         .source = s->peers.source,
-        .connections_max = server__descriptors_for_peers,
-        .history = own_history,
-        .admits_history = admits_history,
-        .handler = {.arg = s,
-                    .on_messages = on_messages,
-                    .on_unreachable = on_unreachable,
-                    .on_refused = on_refused,
-                    .on_removed = on_removed,
-                    .on_snapshot = server__on_snapshot,
-                    .on_request = server__on_peer_request}};
-    return peer_transport_new(&opts, &s->peers.transport, em);
+        .connections_max = member ? server__descriptors_for_peers : NULL,
+        .history = member ? own_history : NULL,
+        .admits_history = member ? admits_history : NULL,
+        .handler = *handler};
+    int rc = peer_transport_new(&opts, &s->peers.transport, em);
+    for (size_t i = 0; rc == 0 && i < count; i++)
+        bound[i].socket = NULL;
+    return rc;
 }
 
 int server__peers_init(struct server *s, struct errmsg *em)
 {
-    struct listener *bound = s->net.listeners; /* the peers' come first */
-    struct peer_listener listeners[PEER_LISTENERS_MAX];
-    size_t count = s->config->listen_peer_urls.count;
-    ASSERT(count <= PEER_LISTENERS_MAX);
-    for (size_t i = 0; i < count; i++)
-        listeners[i] = (struct peer_listener){bound[i].socket, bound[i].face.accept.tls};
-    int rc = new_transport(s, listeners, count, em);
+    const struct peer_handler handler = {.arg = s,
+                                         .on_messages = on_messages,
+                                         .on_unreachable = on_unreachable,
+                                         .on_refused = on_refused,
+                                         .on_removed = on_removed,
+                                         .on_snapshot = server__on_snapshot,
+                                         .on_request = server__on_peer_request};
+    int rc = server__transport_new(s, &handler, em);
     if (rc < 0) return rc;
-    for (size_t i = 0; i < count; i++)
-        bound[i].socket = NULL;
     const struct node_peers peers = server__peers(s);
     node_peers_start(&peers, s->face.members);
     return 0;

@@ -15,6 +15,7 @@ enum { PEERS_OUTBOX_MESSAGES = 32, PEERS_URL_BYTES_MAX = 1024 };
 /* What our members say only to each other is below this prefix. Others respond with 404. */
 #define PEERS_OWN_PREFIX     "/etcd-c/"
 #define PEERS_CONDITION_PATH PEERS_OWN_PREFIX "condition"
+#define PEERS_REJOIN_PATH    PEERS_OWN_PREFIX "rejoin"
 
 struct peers {
     struct peer_transport *transport;
@@ -31,12 +32,14 @@ struct peers {
     struct sock_addr source_storage;
 };
 
-/* --- source.c --- */
+/* --- peers.c --- */
 
 /* Sets `peers.source` if the gate SetMemberLocalAddr is on. Control thread, before any dial. */
 void server__choose_source(struct server *s);
 
-/* --- peers.c --- */
+/* Makes a transport without peers, which takes the bound peer listeners. Control thread.
+ * Errors: as peer_transport_new(). */
+int server__transport_new(struct server *s, const struct peer_handler *handler, struct errmsg *em);
 
 /* Makes the transport over the bound peer listeners, with the peers that the store names. It does
  * not run before server__peers_start(). Control thread. Errors: as peer_transport_new(). */
@@ -109,6 +112,8 @@ void server__serve_promotion(struct server *s, struct peer_exchange *x,
 
 /* Returns the header X-Etcd-Cluster-ID, whose value is in `text`. */
 struct http1_field server__cluster_field(const struct server *s, char text[MEMBER_ID_TEXT_BYTES]);
+/* Returns true unless that header of the request names this member's cluster. */
+bool server__is_from_another_cluster(const struct server *s, const struct http1_request *req);
 /* Responds with 200 and `body`, or with 500 if `rc` is an error. `type` is the Content-Type. */
 void server__respond(struct server *s, struct peer_exchange *x, int rc, const char *type,
                      struct bytes body);

@@ -16,7 +16,6 @@
 #include "os/proc.h"
 #include "os/sdnotify.h"
 #include "server/server_int.h"
-#include "server/tracing.h"
 
 /* --- the end of everything ----------------------------------------------------------------------------- */
 
@@ -72,6 +71,7 @@ static void serve_if_ready(struct server *s)
     /* A member that serves no data cannot publish itself, but must answer probes. */
     bool closed = node_is_closed(node_condition(&s->status));
     if (!(s->control.published || closed) || atomic_load(&s->corrupt.initial_pending)) return;
+    if (!closed && !s->control.said_ready && server__awaits_promotion(s)) return;
     if (!closed && !s->control.said_ready && atomic_load(&s->phase) <= SERVER_SERVING) say_ready(s);
     if (!atomic_compare_exchange_strong(&s->phase, &starting, SERVER_SERVING)) return;
     if (server__accept(s, true, &em) < 0) server__fatal(s, &em);
@@ -323,7 +323,8 @@ static void add_advice(int rc, struct errmsg *em)
 int server_run(const struct config *config, const struct log *log, struct server_end *end,
                struct errmsg *em)
 {
-    *end = (struct server_end){0, false};
+    const bool resumed = end->rejoins;
+    *end = (struct server_end){.rejoins = false};
     struct server *s = alloc_zero(&os_heap, sizeof *s);
     if (s == NULL || pool_new(&os_heap, &s->pool) < 0) {
         alloc_free(&os_heap, s, sizeof *s);
@@ -331,6 +332,7 @@ int server_run(const struct config *config, const struct log *log, struct server
     }
     int rc = init(s, config, log, em);
     if (rc == 0) log_start(s);
+    server__rejoin_init(s, resumed);
     if (rc == 0) rc = start(s, em);
     if (rc < 0) add_advice(rc, em);
     if (rc == 0) loop_run(s->control.loop);
@@ -340,6 +342,7 @@ int server_run(const struct config *config, const struct log *log, struct server
     if (take_fatal(s, em)) rc = rc < 0 ? rc : E_IO;
     end->threads_left = !whole;
     audit_flush(s->face.audit);
+    rc = server__rejoin_end(s, rc, end, em);
     if (!whole) return rc;
     deinit(s);
     alloc_free(&os_heap, s, sizeof *s);

@@ -8,8 +8,11 @@
 #include "base/log.h"
 #include "config/config.h"
 
-/* How a run ended. */
+/* How a run ended. It is zeroed before the first one. */
 struct server_end {
+    /* The member must be replaced (--auto-rejoin): run it again, with this `end`. An error of this
+     * run has been logged. */
+    bool rejoins;
     int stop_signal; /* the signal that ended it, 0 for none */
     bool
         threads_left; /* not everything could be taken down: leave the process by _exit() or a signal, at once */

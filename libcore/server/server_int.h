@@ -7,6 +7,7 @@
 #include "config/config.h"
 #include "env/failpoint.h"
 #include "mvcc/mvcc.h"
+#include "node/node_rejoin.h"
 #include "os/rand.h"
 #include "os/rwlock.h"
 #include "server/auth.h"
@@ -71,6 +72,11 @@ struct server {
     struct errands errands;
     struct install install;
     struct peers peers;
+    struct {
+        bool may_ask; /* --auto-rejoin is on, and there are other members to ask */
+        bool resumed; /* an earlier run of this process has ended with `again` */
+        bool again;   /* this run ends so that the next one replaces the member */
+    } rejoin;
     struct corrupt_checks corrupt;
 };
 
@@ -108,6 +114,43 @@ bool server__joins(const struct config *c);
 /* Without a WAL: checks with the other members that this one may bootstrap, or learns its IDs and
  * peers from them to join. Blocks. Errors: E_CONFIG, E_EXIST, E_UNSUPPORTED, E_NOMEM. */
 int server__ask_cluster(struct server *s, struct errmsg *em);
+
+/* Checks that the versions of the other `members` allow this one to join. Blocks.
+ * Errors: E_UNSUPPORTED. */
+int server__check_versions(struct server *s, const struct membership *members, struct errmsg *em);
+
+/* --- rejoin.c, lobby.c: --auto-rejoin. Control thread, unless noted. --- */
+
+void server__rejoin_init(struct server *s, bool resumed);
+/* Takes the place of server__ask_cluster(). Errors: as server__lobby(); E_AGAIN with `again`. */
+int server__rejoin_start(struct server *s, bool has_wal, struct errmsg *em);
+/* Blocks until the member may found its cluster, or has learned its IDs and peers to join.
+ * Errors: E_CONFIG it stays out; E_UNSUPPORTED; those of listening and of the disk. */
+int server__lobby(struct server *s, struct errmsg *em);
+/* The start has failed with `em`, because the files are beyond repair. May set `again`. */
+void server__rejoin_after_damage(struct server *s, const struct errmsg *em);
+/* After a run with the outcome `rc`: sets `end->rejoins`, and returns the outcome for the caller.
+ * If the member has lost entries, the next start of the program is a rejoin. */
+int server__rejoin_end(struct server *s, int rc, struct server_end *end, struct errmsg *em);
+/* Returns true, and sets `again`, if the member must stop now in order to rejoin. */
+bool server__rejoin_is_due(struct server *s);
+/* Returns true while the member is a learner in place of a voter. Clients wait until that ends. */
+bool server__awaits_promotion(struct server *s);
+/* After each tick of the raft half. Raft actor. */
+void server__rejoin_tick(struct server *s);
+/* Serve POST PEERS_REJOIN_PATH. Any thread. */
+void server__serve_rejoin(struct server *s, struct peer_exchange *x,
+                          const struct http1_request *req);
+void server__respond_rejoin(struct server *s, struct peer_exchange *x,
+                            const struct node_rejoin_answer *a);
+
+/* --- tracing.c: --enable-distributed-tracing. Control thread. --- */
+
+/* Starts the exporter if tracing is enabled. Call it before server__face_init(), which gives its
+ * tracer to requests. Errors: those of otlp_start(). */
+int server__tracing_start(struct server *s, struct errmsg *em);
+/* Sends the last spans and ends the exporter, after all calls have ended. */
+void server__tracing_stop(struct server *s);
 
 /* --- boot_undo.c --- */
 

@@ -69,7 +69,7 @@ static bool io_idle(struct server *s)
 
 static void begin_drain(struct server *s)
 {
-    (void)sdnotify("STOPPING=1", NULL);
+    if (!s->rejoin.again) (void)sdnotify("STOPPING=1", NULL);
     server__unlisten(s);
     atomic_store(&s->phase, SERVER_DRAINING);
     s->control.stop_start_ns = s->clock.mono_ns(s->clock.arg);
@@ -140,6 +140,7 @@ void server__on_signal(void *arg, int signum)
         toggle_level(s);
         return;
     }
+    if (s->rejoin.again) s->control.stop_signal = signum;
     switch ((enum server_phase)atomic_load(&s->phase)) {
     case SERVER_STARTING:
     case SERVER_SERVING:
@@ -158,6 +159,7 @@ void server__removal_tick(struct server *s)
     static const char *const removed = "the member has been permanently removed from the cluster";
     static const char *const advice = "data-dir used by this member must be removed";
     uint64_t now_ns = s->clock.mono_ns(s->clock.arg);
+    if (server__rejoin_is_due(s)) begin_drain(s);
     int phase = atomic_load(&s->phase);
     if (!atomic_load(&s->peers.removed) || phase > SERVER_SERVING) return;
     if (s->control.removed_ns == 0) s->control.removed_ns = now_ns;

@@ -1,5 +1,4 @@
 /* Connects the exporter of spans to the flags, to requests and to /metrics. */
-#include "server/tracing.h"
 
 #include "otlp/otlp.h"
 #include "server/metrics_int.h"

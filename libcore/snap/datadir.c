@@ -37,6 +37,7 @@ static int look_at_names(const struct datadir *d, const struct snap_opts *o,
             return E_UNSUPPORTED;
         }
         if (strcmp(name, "fixtures") == 0) continue; /* certificates of --auto-tls */
+        if (wal_fs_is_replaced(name)) continue;
         if (strcmp(name, "member") == 0 || strangers++ >= DATADIR_STRANGERS_NAMED_MAX) continue;
         LOG(o->log, LOG_WARN, "found invalid file under data directory", LOGF_STR("filename", name),
             LOGF_STR("data-dir", d->root));

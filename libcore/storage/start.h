@@ -17,7 +17,8 @@
 /* What is known about the WAL during a start. Begins zeroed, but for `storage`. */
 struct storage_start {
     struct storage storage;
-    bool rebuilds; /* the store was lost, and is rebuilt from the whole WAL */
+    bool unreadable; /* the survey of the WAL has failed */
+    bool rebuilds;   /* the store was lost, and is rebuilt from the whole WAL */
     uint64_t member_id;
     uint64_t cluster_id;
     struct wal *wal;              /* once it is open; the caller closes it */
@@ -67,6 +68,10 @@ int storage_open_wal(struct storage_start *st, raft_index consistent_index, stru
 /* Creates the WAL of a new member. Errors: as wal_create(). */
 int storage_create_wal(struct storage_start *st, uint64_t member_id, uint64_t cluster_id,
                        struct errmsg *em);
+
+/* Syncs `dir` and up to `above` of its ancestors. One that cannot be opened or synced was not
+ * created by this member. Errors: E_IO, E_TOOBIG. */
+int storage_sync_dirs(const struct disk *d, const char *dir, size_t above, struct errmsg *em);
 
 /* Returns true if the member has no state yet, and so bootstraps or joins. */
 bool storage_is_fresh(const struct storage_start *st, const struct storage_state *state);

@@ -149,7 +149,8 @@ static int open_new_store(const struct storage *s, const struct storage_open_opt
     if (!used) return 0;
     errmsg_set(
         em,
-        "%s contains data, but there is no WAL in %s; move the data directory away, or restore it",
+        "%s contains data, but there is no WAL in %s; move the data directory away, or restore it, "
+        "or give all members --auto-rejoin",
         s->dir->db, s->dir->wal);
     return E_EXIST;
 }

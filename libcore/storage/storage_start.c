@@ -42,6 +42,7 @@ int storage_survey(struct storage_start *st, raft_index consistent_index, struct
     opts.observer = &observer;
     wal_survey_deinit(survey);
     int rc = wal_survey(&opts, s->dir->wal, &guess, survey, em);
+    st->unreadable = rc < 0;
     if (rc < 0) {
         errmsg_prefix(em, "cannot read the WAL in %s", s->dir->wal);
         return rc;
@@ -71,9 +72,7 @@ int storage_check_reach(const char *path, raft_index consistent_index, raft_inde
     return E_NOENT;
 }
 
-/* Syncs `dir` and up to `above` of its ancestors. One that cannot be opened or synced was not
- * created by this member. */
-static int sync_dirs(const struct disk *d, const char *dir, size_t above, struct errmsg *em)
+int storage_sync_dirs(const struct disk *d, const char *dir, size_t above, struct errmsg *em)
 {
     struct wal_path at;
     struct wal_path next;
@@ -94,8 +93,8 @@ static int sync_found(const struct storage_start *st, struct errmsg *em)
 {
     const struct storage *s = &st->storage;
     int rc = wal_sync(st->wal, em);
-    if (rc == 0) rc = sync_dirs(s->opts->disk, s->dir->wal, 1, em);
-    return rc < 0 ? rc : sync_dirs(s->opts->disk, s->dir->snap, 0, em);
+    if (rc == 0) rc = storage_sync_dirs(s->opts->disk, s->dir->wal, 1, em);
+    return rc < 0 ? rc : storage_sync_dirs(s->opts->disk, s->dir->snap, 0, em);
 }
 
 static int read_ids(struct storage_start *st, struct errmsg *em)
@@ -139,7 +138,7 @@ int storage_create_wal(struct storage_start *st, uint64_t member_id, uint64_t cl
     st->cluster_id = cluster_id;
     const struct storage *s = &st->storage;
     /* The start may have created any directory on the way. */
-    int rc = sync_dirs(s->opts->disk, s->dir->snap, SIZE_MAX, em);
+    int rc = storage_sync_dirs(s->opts->disk, s->dir->snap, SIZE_MAX, em);
     return rc < 0 ? rc : wal_create(s->opts, s->dir->wal, data, &st->wal, em);
 }
 

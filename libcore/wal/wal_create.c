@@ -22,7 +22,7 @@ static int check_names(const struct wal *w, const struct wal_fs_names *names, st
     for (size_t i = 0; i < names->count; i++) {
         struct disk_stat st;
         struct wal_path path;
-        if (wal_fs_is_lost_found(names->v[i])) continue;
+        if (wal_fs_is_lost_found(names->v[i]) || wal_fs_is_replaced(names->v[i])) continue;
         int rc = wal_fs_join(w->dir.text, names->v[i], &path, em);
         if (rc < 0) return rc;
         if (is_leftover(names->v[i]) && d->stat(d->arg, path.text, &st) == 0 && !st.is_dir)

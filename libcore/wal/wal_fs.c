@@ -51,6 +51,11 @@ bool wal_fs_has_suffix(const char *name, const char *suffix)
     return n >= s && memcmp(name + n - s, suffix, s) == 0;
 }
 
+bool wal_fs_is_replaced(const char *name)
+{
+    return strstr(name, WAL_FS_REPLACED) != NULL;
+}
+
 bool wal_fs_is_lost_found(const char *name)
 {
     return strcmp(name, "lost+found") == 0;

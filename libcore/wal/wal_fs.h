@@ -34,6 +34,10 @@ bool wal_fs_has_prefix(const char *name, const char *prefix);
 /* True for the directory that mkfs leaves at the top of a volume. */
 bool wal_fs_is_lost_found(const char *name);
 
+/* True for NAME.replaced.N: old data that a rejoin has set aside, and that nothing deletes. */
+#define WAL_FS_REPLACED ".replaced."
+bool wal_fs_is_replaced(const char *name);
+
 /* Makes `dir` and the parents that are missing (0700). A present one is fine. */
 int wal_fs_mkdir_all(const struct disk *d, const char *dir, struct errmsg *em);
 

@@ -90,7 +90,8 @@ static int segments_add(const struct wal_opts *o, struct wal__segments *s, const
 {
     struct wal__segment one;
     if (!wal__name_parse(name, &one)) {
-        if (!wal_fs_has_suffix(name, ".tmp") && !wal_fs_is_lost_found(name))
+        if (!wal_fs_has_suffix(name, ".tmp") && !wal_fs_is_lost_found(name) &&
+            !wal_fs_is_replaced(name))
             LOG(o->log, LOG_WARN, "ignored file in WAL directory", LOGF_STR("path", name));
         return 0;
     }

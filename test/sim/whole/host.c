@@ -120,6 +120,7 @@ static void tick_raft(struct host *h, struct job *job)
     p->ticks++;
     host_tell_disks(h);
     (void)node_raft_tick(p->raft, host_now_ns(h));
+    if (h->sim->plan.rejoins) rejoin_tick(h);
     catch_up_check(h);
     host_send_reports(h);
     host_check_history(h);

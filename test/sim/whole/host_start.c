@@ -55,7 +55,7 @@ static void process_new(struct host *h)
     p->clock = (struct clock){.mono_ns = read_clock, .arg = h};
     p->observer = (struct node_apply_observer){
         .clock = &p->clock, .seen = on_entry, .pruned = on_pruned, .arg = h};
-    p->learners_max = world_below(w, 4);
+    p->learners_max = world_below(w, 4) + h->sim->plan.rejoins;
     node_ids_init(&p->ids, h->id, (uint64_t)w->now_us / WORLD_MS);
     h->p = p;
 }
@@ -112,6 +112,7 @@ static int new_raft(struct host *h, const struct storage_start *st, struct errms
     for (size_t i = 0; i < plan->founders; i++) {
         urls[i] = sim_peer_url(i + 1);
         first[i] = (struct member){.id = i + 1, .peer_urls = &urls[i], .peer_url_count = 1};
+        if (plan->rejoins) first[i].name = bytes_str("m");
     }
     const struct storage_raft_opts o = {.node = {.id = h->id,
                                                  .election_ticks = plan->election_ticks,
@@ -132,6 +133,7 @@ static int new_apply(struct host *h, const struct storage_start *st, struct errm
 {
     const struct plan *plan = &h->sim->plan;
     struct process *p = h->p;
+    static const struct bytes client_url = {(const uint8_t *)"http://c:2", 10};
     const struct auth_live_opts live = {.alloc = &h->region.alloc, .lock = &host_lock};
     int rc = auth_live_new(&live, &p->auth);
     const struct node_apply_opts o = {.apply = {.member_id = h->id,
@@ -148,6 +150,8 @@ static int new_apply(struct host *h, const struct storage_start *st, struct errm
                                       .snapshot_count = plan->snapshot_count,
                                       .catchup_entries = plan->catchup_entries,
                                       .name = bytes_str("m"),
+                                      .client_urls = &client_url,
+                                      .client_url_count = plan->rejoins,
                                       .ids = &p->ids,
                                       .status = &p->status,
                                       .observer = &p->observer};
@@ -198,6 +202,7 @@ void host_start(struct host *h)
         h->sim->counts[COUNT_JOINS] += h->joins;
         (void)datadir_init(&h->dir, "d", NULL);
     }
+    if (h->sim->plan.rejoins && rejoin_holds_back(h)) return;
     host_crash_soon(h, 20, 24);
     process_new(h);
     struct storage_start st = {.storage = h->p->storage};
@@ -210,6 +215,6 @@ void host_start(struct host *h)
     if (rc == 0) come_up(h, &st);
     storage_start_deinit(&st);
     if (rc == 0) return;
-    host_fail(h, "start", rc, &em);
+    if (!rejoin_takes_over(h, &st, rc)) host_fail(h, "start", rc, &em);
     host_crash(h, world_chance(&h->sim->world, 50));
 }

@@ -134,9 +134,9 @@ void plan_draw(struct plan *p, struct world *w)
 {
     static const uint32_t sizes[] = {1, 1, 2, 3, 3, 3, 3, 3, 3, 4, 5, 5, 6, 7};
     static void (*const themes[])(struct plan *, struct world *) = {
-        focus_on_resets,    focus_on_leases, focus_on_leases,  focus_on_snapshots,
-        focus_on_snapshots, focus_on_birth,  focus_on_members, focus_on_reads,
-        lasting_plan,       lasting_plan,    lasting_plan,     lasting_plan};
+        focus_on_resets, focus_on_leases,  focus_on_leases, focus_on_snapshots, focus_on_snapshots,
+        focus_on_birth,  focus_on_members, focus_on_reads,  lasting_plan,       lasting_plan,
+        lasting_plan,    lasting_plan,     rejoin_plan};
     *p = (struct plan){.founders = sizes[world_below(w, sizeof sizes / sizeof *sizes)]};
     p->duration_us = world_chance(w, 2) ? world_between(w, 30 * WORLD_S, 120 * WORLD_S)
                                         : world_between(w, 5 * WORLD_S, 12 * WORLD_S);
@@ -151,5 +151,5 @@ void plan_draw(struct plan *p, struct world *w)
     if (theme < sizeof themes / sizeof *themes) themes[theme](p, w);
     if (p->lasting == NULL && (p->faults & BIT(FULL_DISK)) != 0 && world_chance(w, 60))
         p->maintenance_us = world_scale(w, WORLD_S, 15 * WORLD_S);
-    if (p->lasting == NULL) draw_strangers(p, w);
+    if (p->lasting == NULL && !p->rejoins) draw_strangers(p, w);
 }

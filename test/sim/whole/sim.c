@@ -76,12 +76,15 @@ static bool removal_is_known(const struct sim *s, raft_id removed)
 static void tend_hosts(struct sim *s)
 {
     const struct model_conf conf = s->ref.now.conf;
+    if (s->plan.rejoins) rejoin_check(s);
     for (raft_id id = 1; id < NET_HOSTS; id++) {
         struct host *h = &s->hosts[id];
         bool added = ((model_members(conf) | conf.removed) & model_bit(id)) != 0;
         bool removed = (conf.removed & model_bit(id)) != 0;
         if (h->retired || !added || !world_chance(&s->world, 40)) continue;
-        if (removed && removal_is_known(s, id)) {
+        if (s->plan.rejoins) {
+            if (removed && removal_is_known(s, id)) rejoin_removed(h);
+        } else if (removed && removal_is_known(s, id)) {
             h->retired = true;
             host_crash(h, false);
         } else if (!h->used) {
@@ -117,6 +120,7 @@ static const char *host_lacks(const struct sim *s, const struct host *h)
 static const char *missing(struct sim *s)
 {
     if (sim_leader(s) == NULL) return "there is no leader";
+    if (s->plan.rejoins && rejoin_is_due(s)) return "a member has not rejoined";
     for (size_t i = 0; i < s->client_count; i++) {
         if (s->clients[i].step == writer_step && !s->clients[i].served)
             return s->clients[i].wrote ? "no read succeeds" : "no write succeeds";
@@ -135,7 +139,7 @@ static const char *missing(struct sim *s)
 
 static void heal(struct sim *s)
 {
-    int64_t limit_us = s->world.now_us + HEAL_US;
+    int64_t limit_us = s->world.now_us + (s->rejoins.wrecked ? HEAL_US / 8 : HEAL_US);
     s->healing = true;
     world_note(&s->world, "HEAL", 0, 0, 0);
     net_heal(&s->net);
@@ -149,7 +153,7 @@ static void heal(struct sim *s)
         for (raft_id id = 1; id < NET_HOSTS; id++) {
             if ((model_members(s->ref.now.conf) & model_bit(id)) != 0) audit_all(&s->hosts[id]);
         }
-    } else {
+    } else if (!s->rejoins.wrecked) {
         world_fail(&s->world, "progress: %d s after the last fault, %s", HEAL_US / WORLD_S,
                    missing(s));
     }
@@ -185,6 +189,7 @@ static void begin(struct sim *s, const struct runner_seed *seed)
         host_start_in(&s->hosts[id], world_between(w, WORLD_MS, 200 * WORLD_MS));
     clients_begin(s);
     faults_begin(s);
+    if (s->plan.rejoins) rejoin_begin(s);
 }
 
 void sim_run(const struct runner_seed *seed, uint64_t *counts, struct runner_outcome *out)

@@ -7,6 +7,7 @@
 #include "host.h"
 #include "lasting.h"
 #include "ref.h"
+#include "rejoin.h"
 #include "runner.h"
 
 enum counter_id {
@@ -51,6 +52,7 @@ struct plan {
     int64_t tick_us;
     uint32_t election_ticks;
     bool pre_vote;
+    bool rejoins; /* --auto-rejoin; see rejoin.h */
     uint64_t snapshot_count;
     uint64_t catchup_entries;
     uint64_t transfer_bytes; /* that a snapshot is said to be; 0: `catchup_entries` alone decides */
@@ -99,6 +101,7 @@ struct sim {
     struct buf scratch;    /* for encoding a request */
     struct arena arena;
     struct lasting lasting;
+    struct rejoins rejoins;
     int64_t last_lease;
     raft_id odd_one;       /* not 0: a fault has given it other data than the cluster's */
     raft_term steady_term; /* not 0: no leader of a later term may appear */

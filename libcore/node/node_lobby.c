@@ -1,0 +1,222 @@
+/* The decisions of a member that waits in the lobby (node/node_lobby.h). */
+#include "node/node_lobby.h"
+
+#include "node/node_int.h"
+
+#define REPEAT_NS INT64_C(30000000000)
+
+#define NO_ACTION "none; it continues by itself"
+#define MAJORITY                                                                                   \
+    "start the members that have their data; if no majority has it, restart one of them with "     \
+    "--force-new-cluster, or restore a backup"
+
+static const struct node_lobby_reason REASONS[NODE_REJOIN_VERDICTS] = {
+    [NODE_REJOIN_SILENT] = {"silent", "a member of --initial-cluster does not respond",
+                            "start it; a new cluster needs all of its members"},
+    [NODE_REJOIN_PLAIN] = {"no_flag", "the leader is upstream's, or lacks --auto-rejoin",
+                           "give the flag to all members, or run `etcd-ctl member remove` and "
+                           "`member add` for this one"},
+    [NODE_REJOIN_OTHER_FLAGS] = {"other_flags", "a member waits to found another cluster",
+                                 "give all the same --initial-cluster and --initial-cluster-token"},
+    [NODE_REJOIN_EMPTY] = {"no_cluster", "no member of --initial-cluster has data", MAJORITY},
+    [NODE_REJOIN_LOST] = {"no_majority", "another member has lost its data too", MAJORITY},
+    [NODE_REJOIN_FOLLOWS] = {"no_leader", "the other members have no leader", MAJORITY},
+    [NODE_REJOIN_JOIN] = {"has_run", "a member knows that the ID on offer has run", NO_ACTION},
+    [NODE_REJOIN_TICKET] = {"ticket", "the leader has agreed to a replacement", NO_ACTION},
+    [NODE_REJOIN_WORKING] = {"working", "the leader is changing the members", NO_ACTION},
+    [NODE_REJOIN_ALIVE] = {"alive", "the old ID has not been silent for long enough",
+                           "if this lasts, stop the other process with this name and peer URL"},
+    [NODE_REJOIN_UNHEALTHY] = {"unhealthy", "the healthy voters are not a majority",
+                               "run `etcd-ctl doctor` for the other members"},
+    [NODE_REJOIN_BUSY] = {"busy", "another member is being replaced",
+                          "if this lasts, start or remove the learner in `etcd-ctl member list`"},
+    [NODE_REJOIN_LEARNERS] = {"learner_limit", "the cluster cannot take another learner",
+                              "promote or remove a learner, or raise --max-learners everywhere"},
+    [NODE_REJOIN_BACKS_OFF] = {"backs_off", "this member was replaced only a short time ago",
+                               "check why its volume loses data"},
+    [NODE_REJOIN_UNLISTED] = {"removed",
+                              "the cluster has no member with this name and peer URL: it was "
+                              "removed, or never added",
+                              "run `etcd-ctl member add` for it, and start it again"},
+    [NODE_REJOIN_FOREIGN] = {"other_history",
+                             "its data is of another cluster or history, and may be the only copy",
+                             "keep or discard the data directory, and start with an empty one"}};
+
+const struct node_lobby_reason *node_lobby_reason(enum node_rejoin_verdict reason)
+{
+    ASSERT(reason < NODE_REJOIN_VERDICTS);
+    return &REASONS[reason];
+}
+
+void node_lobby_init(struct node_lobby *l, const struct node_lobby_opts *opts,
+                     const struct node_rejoin_question *question)
+{
+    ASSERT(opts->peer_count < RAFT_MEMBERS_MAX);
+    *l = (struct node_lobby){.question = *question, .opts = *opts};
+    l->question.lost = opts->has_data;
+}
+
+/* --- answers ---------------------------------------------------------------------------------- */
+
+static bool leads(const struct node_rejoin_answer *a)
+{
+    return a->verdict > NODE_REJOIN_FOLLOWS;
+}
+
+static bool runs(const struct node_rejoin_answer *a)
+{
+    return a->verdict == NODE_REJOIN_PLAIN || a->verdict >= NODE_REJOIN_FOLLOWS;
+}
+
+/* A founder asks everybody before it founds. So a peer that has run, and that this process has
+ * never seen empty, has run with an earlier process under this name, or could have. */
+void node_lobby_hear(struct node_lobby *l, size_t peer, const struct node_rejoin_answer *a)
+{
+    ASSERT(peer <= l->opts.peer_count);
+    l->answers[peer] = *a;
+    if (peer == l->opts.peer_count) return;
+    l->seen_empty[peer] |= a->verdict == NODE_REJOIN_EMPTY;
+    l->question.lost |= a->ran || (a->cluster_ran && !l->seen_empty[peer]);
+}
+
+struct node_rejoin_answer node_lobby_answer(struct node_lobby *l, size_t peer,
+                                            const struct node_rejoin_question *q)
+{
+    if (peer < l->opts.peer_count) l->seen_empty[peer] |= !q->lost;
+    return (struct node_rejoin_answer){.verdict = l->question.lost ? NODE_REJOIN_LOST
+                                                                   : NODE_REJOIN_EMPTY};
+}
+
+/* Returns the peer with the highest term among those that lead, or else that name a leader. */
+static size_t best_informed(const struct node_lobby *l)
+{
+    size_t best = 0;
+    for (size_t i = 1; i <= l->opts.peer_count; i++) {
+        const struct node_rejoin_answer *a = &l->answers[i];
+        const struct node_rejoin_answer *b = &l->answers[best];
+        if (a->lead != 0 && (b->lead == 0 || a->term > b->term || (a->term == b->term && leads(a))))
+            best = i;
+    }
+    return best;
+}
+
+raft_id node_lobby_leader_to_ask(const struct node_lobby *l)
+{
+    const struct node_rejoin_answer *a = &l->answers[best_informed(l)];
+    return leads(a) ? 0 : a->lead;
+}
+
+/* --- the cases -------------------------------------------------------------------------------- */
+
+/* Makes the next question say so if anybody knows that `id` has run. */
+static bool has_run(struct node_lobby *l, uint64_t id)
+{
+    ASSERT(id != 0);
+    for (size_t i = 0; i <= l->opts.peer_count; i++) {
+        if (l->answers[i].ran && l->answers[i].listed.id == id) l->question.ran_id = id;
+    }
+    return l->question.ran_id == id;
+}
+
+static struct node_lobby_step step_by(const struct node_lobby *l, enum node_lobby_action action,
+                                      size_t peer)
+{
+    const struct node_rejoin_answer *a = &l->answers[peer];
+    return (struct node_lobby_step){.action = action,
+                                    .peer = peer,
+                                    .member = a->listed,
+                                    .reason = a->verdict,
+                                    .wait_ns = a->wait_ns};
+}
+
+/* Everybody has answered, and nobody has run without this process. Those that run already decide
+ * the IDs. */
+static bool takes_part_in_founding(const struct node_lobby *l, struct node_lobby_step *out)
+{
+    size_t running = l->opts.peer_count;
+    if (l->question.lost) return false;
+    for (size_t i = 0; i < l->opts.peer_count; i++) {
+        const struct node_rejoin_answer *a = &l->answers[i];
+        if (a->verdict == NODE_REJOIN_EMPTY) continue;
+        if (!runs(a) || a->listed.id == 0) return false;
+        if (running < i && l->answers[running].listed.id != a->listed.id) return false;
+        running = i;
+    }
+    const struct node_rejoin_answer *a = &l->answers[running];
+    bool any = running < l->opts.peer_count;
+    bool same = !any || (a->listed.id == l->opts.member_id && a->cluster_id == l->opts.cluster_id);
+    *out = step_by(l, same ? NODE_LOBBY_FOUND : NODE_LOBBY_JOIN, running);
+    return any || l->opts.member_id != 0;
+}
+
+/* A voter that an operator has added may be needed to elect a leader. */
+static bool was_added(struct node_lobby *l, struct node_lobby_step *out)
+{
+    uint64_t id = 0;
+    size_t witnesses = 0;
+    for (size_t i = 0; i < l->opts.peer_count && !l->opts.has_data; i++) {
+        const struct node_rejoin_answer *a = &l->answers[i];
+        if (a->listed.id == 0 || a->named || (id != 0 && a->listed.id != id)) continue;
+        id = a->listed.id;
+        witnesses++;
+        *out = step_by(l, NODE_LOBBY_JOIN, i);
+    }
+    return id != 0 && 2 * witnesses >= l->opts.peer_count && !has_run(l, id);
+}
+
+static struct node_lobby_step follow_leader(struct node_lobby *l, size_t peer)
+{
+    const struct node_rejoin_answer *a = &l->answers[peer];
+    enum node_lobby_action action = NODE_LOBBY_WAIT;
+    if (a->verdict == NODE_REJOIN_JOIN && !has_run(l, a->listed.id)) action = NODE_LOBBY_JOIN;
+    if (a->verdict == NODE_REJOIN_TICKET) action = NODE_LOBBY_TICKET;
+    l->question.lost |= action == NODE_LOBBY_TICKET; /* the old ID may go at any time */
+    if (a->verdict == NODE_REJOIN_UNLISTED || a->verdict == NODE_REJOIN_FOREIGN)
+        action = NODE_LOBBY_STOP;
+    return step_by(l, action, peer);
+}
+
+/* Returns the peer whose answer best explains why there is no word from a leader. */
+static size_t obstacle(const struct node_lobby *l)
+{
+    static const enum node_rejoin_verdict order[] = {NODE_REJOIN_PLAIN,   NODE_REJOIN_OTHER_FLAGS,
+                                                     NODE_REJOIN_FOLLOWS, NODE_REJOIN_SILENT,
+                                                     NODE_REJOIN_LOST,    NODE_REJOIN_EMPTY};
+    for (size_t k = 0; k < sizeof order / sizeof *order; k++) {
+        for (size_t i = 0; i < l->opts.peer_count; i++) {
+            if (l->answers[i].verdict == order[k]) return i;
+        }
+    }
+    return 0;
+}
+
+static struct node_lobby_step decide(struct node_lobby *l)
+{
+    struct node_lobby_step step;
+    size_t informed = best_informed(l);
+    if (takes_part_in_founding(l, &step)) return step;
+    if (leads(&l->answers[informed])) return follow_leader(l, informed);
+    if (was_added(l, &step)) return step;
+    /* A leader was named, and so was asked. */
+    bool asked = l->answers[informed].lead != 0;
+    step = step_by(l, NODE_LOBBY_WAIT, asked ? l->opts.peer_count : obstacle(l));
+    if (step.reason == NODE_REJOIN_PLAIN && !l->question.lost) {
+        for (size_t i = 0; i < l->opts.peer_count; i++) {
+            if (l->answers[i].verdict == NODE_REJOIN_SILENT) step = step_by(l, NODE_LOBBY_WAIT, i);
+        }
+    }
+    return step;
+}
+
+struct node_lobby_step node_lobby_decide(struct node_lobby *l, int64_t now_ns)
+{
+    struct node_lobby_step step = decide(l);
+    ASSERT(now_ns > 0);
+    step.is_news = l->told_ns == 0 || step.reason != l->told || now_ns - l->told_ns >= REPEAT_NS;
+    if (step.is_news) {
+        l->told = step.reason;
+        l->told_ns = now_ns;
+    }
+    memset(l->answers, 0, sizeof l->answers);
+    return step;
+}

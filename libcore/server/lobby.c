@@ -1,0 +1,342 @@
+/* Carries out node/node_lobby.h, before the member is opened: asks the other members in rounds, and
+ * meanwhile answers their questions on the peer port. Main thread, but for on_request(). */
+#include <inttypes.h>
+
+#include "base/backoff.h"
+#include "base/err.h"
+#include "config/cluster.h"
+#include "node/node_lobby.h"
+#include "os/seed.h"
+#include "server/convert_check.h"
+#include "server/peer_call.h"
+#include "server/server_int.h"
+#include "snap/marks.h"
+#include "storage/rejoin.h"
+
+enum { ARENA_BYTES_MAX = 64 * 1024 * 1024, PAUSE_MS_MIN = 20, CALL_MS = 1000 };
+
+/* What a round has brought from one peer, beside its answer. */
+struct contact {
+    struct member member;
+    struct membership *members; /* that it lists; NULL: none */
+    uint64_t cluster_id;
+    struct errmsg em; /* why it is silent */
+};
+
+struct lobby {
+    struct server *s;
+    struct arena arena;
+    struct first_cluster first;
+    struct contact contacts[RAFT_MEMBERS_MAX]; /* the peers, then the leader */
+    size_t peer_count;
+    bool has_files;     /* old data, or a ticket */
+    struct mutex mutex; /* for `node` */
+    struct node_lobby node;
+};
+
+/* --- answering: peer thread ------------------------------------------------------------------- */
+
+static size_t peer_named(const struct lobby *l, struct bytes name)
+{
+    size_t i = 0;
+    while (i < l->peer_count && !bytes_eq(l->contacts[i].member.name, name))
+        i++;
+    return i;
+}
+
+static void on_request(void *arg, struct peer_exchange *x, const struct http1_request *req)
+{
+    struct lobby *l = arg;
+    struct arena arena;
+    struct node_rejoin_question q;
+    arena_init(&arena, l->s->alloc, ARENA_BYTES_MAX);
+    if (!bytes_eq(req->path, bytes_str(PEERS_REJOIN_PATH))) {
+        peer_exchange_fail(x, 503, PEER_NO_MEMBER_TEXT, NULL);
+    } else if (server__is_from_another_cluster(l->s, req)) {
+        peer_exchange_fail(x, 412, "cluster ID mismatch", NULL);
+    } else if (node_rejoin_question_decode(req->body, &arena, &q) < 0) {
+        peer_exchange_fail(x, 400, "error unmarshalling request", NULL);
+    } else {
+        mutex_lock(&l->mutex);
+        const struct node_rejoin_answer a =
+            node_lobby_answer(&l->node, peer_named(l, q.who.name), &q);
+        mutex_unlock(&l->mutex);
+        server__respond_rejoin(l->s, x, &a);
+    }
+    arena_deinit(&arena);
+}
+
+/* The transport has no ID, so it gives nothing but requests. */
+static int open_port(struct lobby *l, struct errmsg *em)
+{
+    struct server *s = l->s;
+    const struct peer_handler handler = {.arg = l, .on_request = on_request};
+    s->cluster_id = l->first.cluster_id;
+    int rc = server__listen_peers(s, em);
+    if (rc == 0) rc = server__transport_new(s, &handler, em);
+    return rc < 0 ? rc : peer_transport_start(s->peers.transport, em);
+}
+
+static void close_port(struct server *s)
+{
+    peer_transport_free(s->peers.transport);
+    s->peers.transport = NULL;
+    server__unlisten(s);
+}
+
+/* --- asking ----------------------------------------------------------------------------------- */
+
+static struct peer_reply call(struct lobby *l, struct contact *c, struct peer_request req)
+{
+    req.timeout_ms = CALL_MS + l->s->config->election_timeout;
+    struct peer_reply reply = server__peer_call(l->s, &c->member, req);
+    c->em = reply.em;
+    if (reply.status != 0) errmsg_set(&c->em, "status %d", reply.status);
+    return reply;
+}
+
+/* Returns the status of GET /members, which is how an empty member learns the cluster ID. */
+static int fetch_members(struct lobby *l, struct contact *c)
+{
+    struct member listed[RAFT_MEMBERS_MAX];
+    struct membership_content content = {.members = listed};
+    struct arena arena;
+    struct peer_reply reply =
+        call(l, c, (struct peer_request){.method = "GET", .path = "/members"});
+    arena_init(&arena, l->s->alloc, ARENA_BYTES_MAX);
+    c->cluster_id = reply.status == 200 ? reply.cluster_id : l->first.cluster_id;
+    if (reply.status == 200 && reply.cluster_id != 0 &&
+        server__parse_members(buf_bytes(&reply.body), &arena, listed, &content.member_count) == 0)
+        (void)membership_new(l->s->alloc, &content, &c->members);
+    arena_deinit(&arena);
+    buf_deinit(&reply.body);
+    return reply.status;
+}
+
+/* The cluster may spell this member's URLs differently. Names are only resolved if no text matches,
+ * since they may not resolve yet. */
+static struct member as_listed(const struct membership *members, struct member who)
+{
+    if (members == NULL || node_rejoin_describe(members, &who).listed.id != 0) return who;
+    for (size_t i = 0; i < membership_count(members); i++) {
+        const struct member *m = membership_at(members, i);
+        struct errmsg em;
+        if (m->name.len > 0 && !bytes_eq(m->name, who.name)) continue;
+        if (config_cluster_check_urls(&who, m->peer_urls, m->peer_url_count, &em) < 0) continue;
+        return (struct member){
+            .name = who.name, .peer_urls = m->peer_urls, .peer_url_count = m->peer_url_count};
+    }
+    return who;
+}
+
+static struct node_rejoin_answer post_question(struct lobby *l, struct contact *c,
+                                               const struct node_rejoin_question *q)
+{
+    struct node_rejoin_answer a = {.verdict = NODE_REJOIN_SILENT};
+    char id[MEMBER_ID_TEXT_BYTES];
+    const struct http1_field field = {bytes_str("X-Etcd-Cluster-ID"),
+                                      bytes_of(id, member_id_text(c->cluster_id, id))};
+    struct peer_request req = {
+        .method = "POST", .path = PEERS_REJOIN_PATH, .fields = &field, .field_count = 1};
+    struct buf body;
+    buf_init(&body, l->s->alloc, PEER_REQUEST_BODY_BYTES_MAX);
+    if (node_rejoin_question_put(q, &body) == 0) {
+        req.body = buf_bytes(&body);
+        struct peer_reply reply = call(l, c, req);
+        if (reply.status == 200) (void)node_rejoin_answer_decode(buf_bytes(&reply.body), &a);
+        if (reply.status == 412 && c->members == NULL) a.verdict = NODE_REJOIN_OTHER_FLAGS;
+        if (reply.status == 404 && c->members != NULL) {
+            a = node_rejoin_describe(c->members, &q->who);
+            a.cluster_id = c->cluster_id;
+        }
+        buf_deinit(&reply.body);
+    }
+    buf_deinit(&body);
+    return a;
+}
+
+static void ask(struct lobby *l, size_t peer)
+{
+    struct contact *c = &l->contacts[peer];
+    if (fetch_members(l, c) == 0) return;
+    struct node_rejoin_question q = l->node.question; /* only this thread changes it */
+    q.who = as_listed(c->members, q.who);
+    const struct node_rejoin_answer a = post_question(l, c, &q);
+    mutex_lock(&l->mutex);
+    node_lobby_hear(&l->node, peer, &a);
+    mutex_unlock(&l->mutex);
+}
+
+static void ask_leader(struct lobby *l)
+{
+    raft_id lead = node_lobby_leader_to_ask(&l->node);
+    for (size_t i = 0; i < l->peer_count && lead != 0; i++) {
+        const struct membership *members = l->contacts[i].members;
+        const struct member *m = members != NULL ? membership_find(members, lead) : NULL;
+        if (m == NULL) continue;
+        l->contacts[l->peer_count].member = *m;
+        ask(l, l->peer_count);
+        return;
+    }
+}
+
+static struct node_lobby_step ask_all(struct lobby *l)
+{
+    for (size_t i = 0; i < l->peer_count; i++)
+        ask(l, i);
+    ask_leader(l);
+    mutex_lock(&l->mutex);
+    const struct node_lobby_step step =
+        node_lobby_decide(&l->node, (int64_t)l->s->clock.mono_ns(l->s->clock.arg));
+    mutex_unlock(&l->mutex);
+    return step;
+}
+
+static void forget_round(struct lobby *l)
+{
+    for (size_t i = 0; i <= l->peer_count; i++) {
+        membership_unref(l->contacts[i].members);
+        l->contacts[i].members = NULL;
+    }
+    l->contacts[l->peer_count] = (struct contact){.cluster_id = 0};
+}
+
+/* --- the steps: each returns 1 if another round follows --------------------------------------- */
+
+static int wait_on(const struct lobby *l, const struct node_lobby_step *step)
+{
+    const struct node_lobby_reason *reason = node_lobby_reason(step->reason);
+    const struct contact *c = &l->contacts[step->peer];
+    struct errmsg detail = {""};
+    if (!step->is_news) return 1;
+    if (step->reason == NODE_REJOIN_SILENT) detail = c->em;
+    if (step->reason == NODE_REJOIN_BACKS_OFF)
+        errmsg_set(&detail, "%" PRId64 " s are left", step->wait_ns / 1000000000 + 1);
+    if (c->member.name.len > 0) {
+        errmsg_prefix(&detail, "from %.*s", (int)c->member.name.len,
+                      (const char *)c->member.name.data);
+    }
+    LOG(l->s->log, LOG_WARN, "auto-rejoin: waiting", LOGF_STR("reason", reason->name),
+        LOGF_STR("cause", reason->text), LOGF_STR("detail", detail.text),
+        LOGF_STR("advice", reason->advice));
+    return 1;
+}
+
+static int take_ticket(struct lobby *l, struct node_ticket ticket, struct errmsg *em)
+{
+    const struct storage storage = server__storage(l->s);
+    int rc = storage_write_ticket(&storage, ticket, em);
+    if (rc < 0) return rc;
+    l->has_files = true;
+    l->node.question.ticket = ticket;
+    LOG(l->s->log, LOG_WARN, "auto-rejoin: asking the leader to replace this member",
+        LOGF_HEX("old-member-id", ticket.id), LOGF_BOOL("voter", ticket.voter));
+    return 1;
+}
+
+/* The list was fetched before the question, and may be older than the answer. */
+static int join(struct lobby *l, const struct node_lobby_step *step, struct errmsg *em)
+{
+    struct server *s = l->s;
+    const struct contact *c = &l->contacts[step->peer];
+    const struct storage storage = server__storage(s);
+    if (c->members == NULL || membership_find(c->members, step->member.id) == NULL) return 1;
+    close_port(s);
+    s->member_id = step->member.id;
+    s->cluster_id = c->cluster_id;
+    s->peers.joined = membership_ref(c->members);
+    LOG(s->log, LOG_INFO, "auto-rejoin: joining the cluster",
+        LOGF_HEX("local-member-id", s->member_id), LOGF_HEX("cluster-id", s->cluster_id));
+    int rc = server__check_versions(s, s->peers.joined, em);
+    return rc == 0 && l->has_files ? storage_set_aside(&storage, em) : rc;
+}
+
+static int stay_out(enum node_rejoin_verdict verdict, struct errmsg *em)
+{
+    const struct node_lobby_reason *reason = node_lobby_reason(verdict);
+    errmsg_set(em, "this member does not rejoin: %s; %s", reason->text, reason->advice);
+    return E_CONFIG;
+}
+
+static int take_step(struct lobby *l, const struct node_lobby_step *step, struct errmsg *em)
+{
+    switch (step->action) {
+    case NODE_LOBBY_WAIT: return wait_on(l, step);
+    case NODE_LOBBY_TICKET: return take_ticket(l, step->member, em);
+    case NODE_LOBBY_JOIN: return join(l, step, em);
+    case NODE_LOBBY_FOUND:
+        LOG(l->s->log, LOG_INFO, "auto-rejoin: no member has run; founding the cluster");
+        return 0;
+    case NODE_LOBBY_STOP: break;
+    }
+    return stay_out(step->reason, em);
+}
+
+static int wait_in(struct lobby *l, struct errmsg *em)
+{
+    const struct config *c = l->s->config;
+    struct backoff pauses;
+    backoff_init(&pauses, PAUSE_MS_MIN, PAUSE_MS_MIN + c->election_timeout / 2, os_seed());
+    for (;;) {
+        const struct node_lobby_step step = ask_all(l);
+        int rc = take_step(l, &step, em);
+        forget_round(l);
+        if (rc <= 0) return rc;
+        if (step.action == NODE_LOBBY_TICKET) backoff_reset(&pauses);
+        thread_pause(backoff_next_ms(&pauses) * 1000000);
+    }
+}
+
+/* --- what the member has ---------------------------------------------------------------------- */
+
+/* A store without a WAL is old data, unless a first start has left it empty. */
+static int look_at_files(struct lobby *l, struct node_rejoin_question *q, struct errmsg *em)
+{
+    struct server *s = l->s;
+    const struct storage storage = server__storage(s);
+    raft_index applied = 0;
+    int rc = storage_read_ticket(&storage, &q->ticket, em);
+    l->has_files = rc == 0 || s->rejoin.resumed;
+    if (rc == 0 || rc == E_NOENT) rc = l->has_files ? 0 : server__convert_applied(s, &applied, em);
+    l->has_files |= applied > 0;
+    if (rc < 0 || !l->has_files) return rc;
+    storage_read_identity(&storage, q);
+    return snap_divergence_read(s->disk, s->dir.member) == SNAP_DIVERGED_HISTORY
+               ? stay_out(NODE_REJOIN_FOREIGN, em)
+               : 0;
+}
+
+static int prepare(struct lobby *l, struct errmsg *em)
+{
+    struct node_rejoin_question q = {.lost = false};
+    int rc = server__first_cluster(l->s, &l->arena, &l->first, em);
+    if (rc == 0) rc = look_at_files(l, &q, em);
+    if (rc < 0) return rc;
+    for (size_t i = 0; i < l->first.count; i++) {
+        const struct member *m = &l->first.members[i];
+        *(m->id == l->first.own_id ? &q.who : &l->contacts[l->peer_count++].member) = *m;
+    }
+    const struct node_lobby_opts opts = {.peer_count = l->peer_count,
+                                         .member_id = server__joins(l->s->config) ? 0
+                                                                                  : l->first.own_id,
+                                         .cluster_id = l->first.cluster_id,
+                                         .has_data = l->has_files};
+    node_lobby_init(&l->node, &opts, &q);
+    return 0;
+}
+
+int server__lobby(struct server *s, struct errmsg *em)
+{
+    struct lobby *l = server__need(s, sizeof *l);
+    l->s = s;
+    arena_init(&l->arena, s->alloc, ARENA_BYTES_MAX);
+    mutex_init(&l->mutex);
+    int rc = prepare(l, em);
+    if (rc == 0) rc = open_port(l, em);
+    if (rc == 0) rc = wait_in(l, em);
+    close_port(s);
+    mutex_deinit(&l->mutex);
+    arena_deinit(&l->arena);
+    alloc_free(s->alloc, l, sizeof *l);
+    return rc;
+}

@@ -1,0 +1,171 @@
+/* --auto-rejoin in a member that starts or runs: the ways into the lobby (lobby.c), and the
+ * questions of others (node/node_rejoin.h). */
+#include "storage/rejoin.h"
+
+#include "base/err.h"
+#include "config/cluster.h"
+#include "node/node_history.h"
+#include "server/server_int.h"
+
+enum { ARENA_BYTES_MAX = 16 * 1024 * 1024 };
+
+/* --- into the lobby --------------------------------------------------------------------------- */
+
+static bool has_others_to_ask(const struct server *s)
+{
+    const struct config *c = s->config;
+    struct config_cluster named;
+    struct arena arena;
+    struct errmsg em;
+    if (c->discovery_srv[0] != '\0' || c->discovery_endpoints.count > 0) return true;
+    arena_init(&arena, s->alloc, ARENA_BYTES_MAX);
+    int rc = config_cluster_parse(c->initial_cluster, "", &arena, &named, &em);
+    arena_deinit(&arena);
+    return rc == 0 && named.count > 1;
+}
+
+/* Ends this run so that the next one begins in the lobby. */
+static void start_again(struct server *s, const char *cause)
+{
+    s->rejoin.again = true;
+    LOG(s->log, LOG_ERROR, "auto-rejoin: this member's data cannot be used; starting again",
+        LOGF_STR("cause", cause));
+}
+
+int server__rejoin_start(struct server *s, bool has_wal, struct errmsg *em)
+{
+    const struct storage storage = server__storage(s);
+    struct node_ticket ticket;
+    if (!has_wal || s->rejoin.resumed) return server__lobby(s, em);
+    if (storage_read_ticket(&storage, &ticket, NULL) < 0) return 0;
+    /* This run has skipped discovery. */
+    start_again(s, "a replacement has begun");
+    return E_AGAIN;
+}
+
+void server__rejoin_init(struct server *s, bool resumed)
+{
+    const struct config *c = s->config;
+    s->rejoin.resumed = resumed;
+    s->rejoin.may_ask = c->auto_rejoin && !c->force_new_cluster && has_others_to_ask(s);
+    if (!c->auto_rejoin || s->rejoin.may_ask || c->force_new_cluster) return;
+    LOG(s->log, LOG_WARN, "auto-rejoin: this member has nobody to ask if it loses its data",
+        LOGF_STR("advice", "list all members in --initial-cluster"));
+}
+
+void server__rejoin_after_damage(struct server *s, const struct errmsg *em)
+{
+    if (s->rejoin.may_ask && !s->rejoin.resumed) start_again(s, em->text);
+}
+
+static void mark_lost_log(struct server *s)
+{
+    const struct storage storage = server__storage(s);
+    struct errmsg em = {""};
+    if (!s->rejoin.may_ask || !atomic_load(&s->status.lost_log)) return;
+    if (storage_write_ticket(&storage, (struct node_ticket){0}, &em) < 0) {
+        LOG(s->log, LOG_ERROR, "auto-rejoin: cannot mark the data", LOGF_STR("error", em.text));
+    } else {
+        LOG(s->log, LOG_WARN, "auto-rejoin: the next start asks for a replacement");
+    }
+}
+
+int server__rejoin_end(struct server *s, int rc, struct server_end *end, struct errmsg *em)
+{
+    bool again = s->rejoin.again && end->stop_signal == 0;
+    end->rejoins = again && !end->threads_left;
+    mark_lost_log(s);
+    if (rc < 0 || !again || end->rejoins) return rc;
+    errmsg_set(em, "this member must start again in order to rejoin its cluster");
+    return E_AGAIN;
+}
+
+bool server__rejoin_is_due(struct server *s)
+{
+    if (!s->rejoin.may_ask || atomic_load(&s->phase) > SERVER_SERVING) return false;
+    if (node_divergence(&s->status) != NODE_DIVERGED_DATA) return false;
+    start_again(s, node_reason_row(NODE_DIVERGED)->text);
+    return true;
+}
+
+bool server__awaits_promotion(struct server *s)
+{
+    if (!s->config->auto_rejoin) return false;
+    struct membership *members = s->face.member.members(s);
+    bool awaits = node_rejoin_stands_in(members, s->member_id, NODE_REJOIN_VOTER_STEP);
+    membership_unref(members);
+    return awaits;
+}
+
+/* --- the raft actor --------------------------------------------------------------------------- */
+
+/* The caller drops the reference to `*members`. */
+static struct node_rejoin_view view_of(struct server *s, struct membership **members)
+{
+    int64_t learners_max = s->config->max_learners;
+    *members = s->face.member.members(s);
+    return (struct node_rejoin_view){.members = *members,
+                                     .cluster_id = s->cluster_id,
+                                     .history = node_history_id(node_history(&s->status)),
+                                     .learners_max = learners_max > 0 ? (size_t)learners_max : 0,
+                                     .voter_step = NODE_REJOIN_VOTER_STEP,
+                                     .now_ns = (int64_t)s->clock.mono_ns(s->clock.arg)};
+}
+
+void server__rejoin_tick(struct server *s)
+{
+    struct membership *members = NULL;
+    if (!s->config->auto_rejoin) return;
+    const struct node_rejoin_view view = view_of(s, &members);
+    node_raft_rejoin_tick(s->raft.node, &view);
+    membership_unref(members);
+}
+
+void server__respond_rejoin(struct server *s, struct peer_exchange *x,
+                            const struct node_rejoin_answer *a)
+{
+    uint8_t body[NODE_REJOIN_ANSWER_BYTES_MAX];
+    server__respond(s, x, 0, "application/protobuf", node_rejoin_answer_encode(a, body));
+}
+
+struct question_item {
+    struct call_item call; /* first */
+    struct peer_exchange *x;
+    struct arena arena;
+    struct node_rejoin_question question;
+};
+
+static void item_free(struct server *s, struct question_item *item)
+{
+    arena_deinit(&item->arena);
+    alloc_free(s->alloc, item, sizeof *item);
+}
+
+static void on_question(struct server *s, struct call_item *call)
+{
+    struct question_item *item = (struct question_item *)(void *)call;
+    struct membership *members = NULL;
+    const struct node_rejoin_view view = view_of(s, &members);
+    const struct node_rejoin_answer a = node_raft_rejoin(s->raft.node, &view, &item->question);
+    membership_unref(members);
+    server__respond_rejoin(s, item->x, &a);
+    item_free(s, item);
+}
+
+void server__serve_rejoin(struct server *s, struct peer_exchange *x,
+                          const struct http1_request *req)
+{
+    if (!s->config->auto_rejoin) {
+        server__respond_error(s, x, 404, "this member lacks --auto-rejoin");
+        return;
+    }
+    struct question_item *item = server__need(s, sizeof *item);
+    item->x = x;
+    arena_init(&item->arena, s->alloc, ARENA_BYTES_MAX);
+    if (node_rejoin_question_decode(req->body, &item->arena, &item->question) == 0) {
+        server__raft_call(s, &item->call, on_question);
+    } else {
+        server__respond_error(s, x, 400, "error unmarshalling request");
+        item_free(s, item);
+    }
+}

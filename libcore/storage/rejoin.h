@@ -1,0 +1,33 @@
+/* The files of a rejoin (node/node_rejoin.h): the ticket, and old data that is set aside.
+ *
+ * The ticket is the file member/rejoin. While it exists, the rest of the directory is not used. It
+ * goes when the old data is set aside, which is before the new ID writes anything.
+ *
+ * Thread: the one that starts the member. */
+#ifndef STORAGE_REJOIN_H
+#define STORAGE_REJOIN_H
+
+#include "node/node_rejoin.h"
+#include "storage/start.h"
+
+/* Returns true if a start that has failed with `rc` shows that the files are damaged, or do not
+ * belong together. */
+bool storage_is_beyond_repair(const struct storage_start *st, int rc);
+
+/* Reads the ticket, and syncs its name in case its writer was killed. One that is damaged counts
+ * as one with the ID 0. Errors: E_NOENT there is none; of the disk. */
+int storage_read_ticket(const struct storage *s, struct node_ticket *out, struct errmsg *em);
+
+/* Writes or replaces the ticket, durably. With the ID 0 it only marks the directory as unusable.
+ * Errors: of the disk. */
+int storage_write_ticket(const struct storage *s, struct node_ticket ticket, struct errmsg *em);
+
+/* Sets `ran_id`, `cluster_id` and `history` to those of the old data, if they can be read. */
+void storage_read_identity(const struct storage *s, struct node_rejoin_question *q);
+
+/* Renames DATADIR/member to member.replaced.N, and each segment of a --wal-dir to NAME.replaced.N,
+ * with an N above all earlier ones. A ticket alone is deleted instead. After a crash the ticket is
+ * still there, or all is done. Errors: of the disk. */
+int storage_set_aside(const struct storage *s, struct errmsg *em);
+
+#endif

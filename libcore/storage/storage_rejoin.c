@@ -1,0 +1,225 @@
+/* The ticket of a rejoin, and setting old data aside (storage/rejoin.h).
+ *
+ * The ticket is one line: the role, "voter" or "learner", a space, and the ID in hexadecimal. */
+#include "storage/rejoin.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/err.h"
+#include "base/text.h"
+#include "node/node_history.h"
+#include "pb/raftpb.h"
+#include "snap/marks.h"
+#include "wal/wal_fs.h"
+#include "wal/wal_read.h"
+
+#define TICKET      "rejoin"
+#define TICKET_TEMP "rejoin.tmp"
+
+enum {
+    TICKET_BYTES_MAX = 32,
+    FILE_MODE = 0600,
+    HEAD_RECORDS = 2, /* of a segment: a CRC, then the metadata */
+    GENERATIONS_MAX = 1000000
+};
+
+bool storage_is_beyond_repair(const struct storage_start *st, int rc)
+{
+    static const int codes[] = {E_CORRUPT,
+                                E_EOF,
+                                E_WAL_CRC,
+                                E_WAL_HOLE,
+                                E_WAL_METADATA,
+                                E_WAL_SEQUENCE,
+                                E_WAL_FILE_NOT_FOUND,
+                                E_WAL_SNAPSHOT_NOT_FOUND,
+                                E_NOENT,
+                                E_FILE_TYPE,
+                                E_WAL_SNAPSHOT_MISMATCH};
+    for (size_t i = 0; i < sizeof codes / sizeof *codes; i++) {
+        if (codes[i] == rc) return true;
+    }
+    return rc == E_TOOBIG && st->unreadable; /* the length of a record is damaged */
+}
+
+/* --- the ticket ------------------------------------------------------------------------------- */
+
+static struct bytes ticket_text(struct node_ticket t, char out[TICKET_BYTES_MAX])
+{
+    (void)snprintf(out, TICKET_BYTES_MAX, "%s %016" PRIx64 "\n", t.voter ? "voter" : "learner",
+                   t.id);
+    return bytes_str(out);
+}
+
+static struct node_ticket parse_ticket(struct bytes text)
+{
+    const size_t digits = MEMBER_ID_TEXT_BYTES - 1;
+    char expected[TICKET_BYTES_MAX];
+    struct node_ticket t = {.voter = text.len > 0 && text.data[0] == 'v'};
+    bool valid = text.len > digits &&
+                 member_id_parse(bytes_of(text.data + text.len - digits - 1, digits), &t.id) == 0 &&
+                 bytes_eq(text, ticket_text(t, expected));
+    return valid ? t : (struct node_ticket){0};
+}
+
+int storage_read_ticket(const struct storage *s, struct node_ticket *out, struct errmsg *em)
+{
+    const struct disk *d = s->opts->disk;
+    struct disk_file *file = NULL;
+    struct wal_path path;
+    char text[TICKET_BYTES_MAX];
+    size_t got = 0;
+    int rc = wal_fs_join(s->dir->member, TICKET, &path, em);
+    if (rc < 0) return rc;
+    rc = d->open(d->arg, path.text, DISK_READ, 0, &file);
+    if (rc == 0) {
+        rc = d->read(d->arg, file, 0, text, sizeof text, &got);
+        d->close(d->arg, file);
+    }
+    if (rc < 0) return rc == E_NOENT ? rc : wal_fs_fail(em, rc, "read", path.text);
+    rc = storage_sync_dirs(d, s->dir->member, SIZE_MAX, em);
+    if (rc == 0) *out = parse_ticket(bytes_of(text, got));
+    return rc;
+}
+
+static int sync_dir(const struct disk *d, const char *dir, struct errmsg *em)
+{
+    int rc = d->sync_dir(d->arg, dir);
+    return rc < 0 ? wal_fs_fail(em, rc, "sync directory", dir) : 0;
+}
+
+static int rename_to(const struct disk *d, const char *from, const char *to, struct errmsg *em)
+{
+    int rc = d->rename(d->arg, from, to);
+    return rc < 0 ? wal_fs_fail(em, rc, "rename", from) : 0;
+}
+
+static int write_file(const struct disk *d, const char *path, struct bytes text, struct errmsg *em)
+{
+    struct disk_file *file = NULL;
+    int rc = d->open(d->arg, path, DISK_WRITE | DISK_CREATE | DISK_TRUNCATE, FILE_MODE, &file);
+    if (rc == 0) {
+        rc = d->write(d->arg, file, 0, text);
+        if (rc == 0) rc = d->datasync(d->arg, file);
+        d->close(d->arg, file);
+    }
+    return rc < 0 ? wal_fs_fail(em, rc, "write", path) : 0;
+}
+
+int storage_write_ticket(const struct storage *s, struct node_ticket ticket, struct errmsg *em)
+{
+    const struct disk *d = s->opts->disk;
+    struct wal_path temp;
+    struct wal_path path;
+    char text[TICKET_BYTES_MAX];
+    int rc = wal_fs_join(s->dir->member, TICKET_TEMP, &temp, em);
+    if (rc == 0) rc = wal_fs_join(s->dir->member, TICKET, &path, em);
+    if (rc == 0) rc = wal_fs_mkdir_all(d, s->dir->member, em);
+    if (rc == 0) rc = write_file(d, temp.text, ticket_text(ticket, text), em);
+    if (rc == 0) rc = rename_to(d, temp.text, path.text, em);
+    return rc < 0 ? rc : storage_sync_dirs(d, s->dir->member, SIZE_MAX, em);
+}
+
+/* --- old data --------------------------------------------------------------------------------- */
+
+void storage_read_identity(const struct storage *s, struct node_rejoin_question *q)
+{
+    struct wal_reader *r = NULL;
+    struct wal_view v;
+    struct pb_metadata meta;
+    const struct snap_history h = snap_history_read(s->opts->disk, s->dir->member);
+    q->history = node_history_id((struct node_history){h.origin, h.branch});
+    if (wal_reader_open_all(s->opts, s->dir->wal, &r, NULL) < 0) return;
+    for (int i = 0; i < HEAD_RECORDS && wal_reader_next(r, &v, NULL) == 0; i++) {
+        if (v.type != WAL_METADATA || pb_metadata_decode(v.data, &meta) < 0) continue;
+        q->ran_id = meta.node_id;
+        q->cluster_id = meta.cluster_id;
+    }
+    wal_reader_close(r);
+}
+
+static int rename_aside(const struct storage *s, const char *path, unsigned generation,
+                        struct errmsg *em)
+{
+    char to[WAL_PATH_BYTES_MAX + 32];
+    (void)snprintf(to, sizeof to, "%s" WAL_FS_REPLACED "%u", path, generation);
+    int rc = rename_to(s->opts->disk, path, to, em);
+    if (rc == 0)
+        LOG(s->opts->log, LOG_WARN, "auto-rejoin: set old data aside", LOGF_STR("path", to));
+    return rc;
+}
+
+/* Returns the lowest N from `from` on that is above those of all names NAME.replaced.N. */
+static unsigned next_generation(const struct wal_fs_names *names, unsigned from)
+{
+    for (size_t i = 0; i < names->count; i++) {
+        uint64_t number = 0;
+        if (!wal_fs_is_replaced(names->v[i])) continue;
+        const char *digits = strrchr(names->v[i], '.') + 1;
+        if (text_parse_uint(bytes_str(digits), 10, &number, NULL) == 0 && number >= from &&
+            number < GENERATIONS_MAX)
+            from = (unsigned)number + 1;
+    }
+    return from;
+}
+
+/* A --wal-dir may be a mount point, so its files are renamed one by one. A new WAL would delete
+ * those that end in .broken. */
+static int set_segments_aside(const struct storage *s, const struct wal_fs_names *names,
+                              unsigned generation, struct errmsg *em)
+{
+    int rc = 0;
+    for (size_t i = 0; i < names->count && rc == 0; i++) {
+        struct wal_path path;
+        const char *name = names->v[i];
+        if (!wal_fs_has_suffix(name, ".wal") && !wal_fs_has_suffix(name, ".broken")) continue;
+        rc = wal_fs_join(s->dir->wal, name, &path, em);
+        if (rc == 0) rc = rename_aside(s, path.text, generation, em);
+    }
+    return rc < 0 || names->count == 0 ? rc : sync_dir(s->opts->disk, s->dir->wal, em);
+}
+
+static bool has_own_wal_dir(const struct datadir *dir)
+{
+    size_t len = strlen(dir->member);
+    return strncmp(dir->wal, dir->member, len) != 0 || dir->wal[len] != '/';
+}
+
+static int list(const struct storage *s, const char *dir, struct wal_fs_names *out,
+                struct errmsg *em)
+{
+    int rc = wal_fs_list(s->opts->disk, s->opts->alloc, dir, out, em);
+    return rc == E_NOENT ? 0 : rc;
+}
+
+static int set_member_aside(const struct storage *s, unsigned generation, struct errmsg *em)
+{
+    const struct disk *d = s->opts->disk;
+    struct wal_fs_names names = {0};
+    bool has_data = false;
+    int rc = list(s, s->dir->member, &names, em);
+    for (size_t i = 0; i < names.count; i++)
+        has_data |= !wal_fs_has_prefix(names.v[i], TICKET);
+    wal_fs_names_deinit(&names);
+    if (rc == 0 && has_data) rc = rename_aside(s, s->dir->member, generation, em);
+    if (rc == 0 && !has_data) rc = wal_fs_remove_dir(d, s->opts->alloc, s->dir->member, em);
+    return rc < 0 ? rc : sync_dir(d, s->dir->root, em);
+}
+
+int storage_set_aside(const struct storage *s, struct errmsg *em)
+{
+    struct wal_fs_names roots = {0};
+    struct wal_fs_names segments = {0};
+    struct node_ticket ticket;
+    int rc = storage_read_ticket(s, &ticket, em);
+    if (rc == E_NOENT) rc = storage_write_ticket(s, (struct node_ticket){0}, em);
+    if (rc == 0) rc = list(s, s->dir->root, &roots, em);
+    if (rc == 0 && has_own_wal_dir(s->dir)) rc = list(s, s->dir->wal, &segments, em);
+    unsigned generation = next_generation(&segments, next_generation(&roots, 1));
+    if (rc == 0) rc = set_segments_aside(s, &segments, generation, em);
+    if (rc == 0) rc = set_member_aside(s, generation, em);
+    wal_fs_names_deinit(&roots);
+    wal_fs_names_deinit(&segments);
+    return rc;
+}

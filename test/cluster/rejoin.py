@@ -1,0 +1,425 @@
+"""--auto-rejoin: the three causes, each refusal, and kills of either side at each step."""
+import glob
+import json
+import os
+import shutil
+import time
+from pathlib import Path
+
+from cluster import (EARLY_SNAPSHOTS, QUICK_ELECTIONS, READY, SNAPSHOT_LAG, Cluster, last_release,
+                     upstream)
+from harness import expect, expect_in, tree, until
+from ports import free_ports
+from workload import Workload
+
+FLAG = "--auto-rejoin"
+JOINS = "auto-rejoin: joining the cluster"
+
+
+def started(folder, *flags, **options):
+    cluster = Cluster(folder, FLAG, *QUICK_ELECTIONS, *flags, **options).start()
+    cluster[0].insist("put", "key", "value")
+    return cluster
+
+
+def listed(member):
+    """Returns name -> (ID, is a learner), as the member sees it."""
+    found = json.loads(member.insist("member", "list", "-w", "json"))["members"]
+    return {m.get("name"): (m["ID"], m.get("isLearner", False)) for m in found}
+
+
+def wipe(member):
+    """Kills the member and deletes its data; returns its ID."""
+    old = member.id
+    member.kill()
+    shutil.rmtree(member.data)
+    return old
+
+
+def expect_back(cluster, member, old, learner=False):
+    """Waits until the running member serves the cluster's data under a new ID."""
+    member.wait_ready().known_id = None
+    assert member.id != old, f"{member} is back under its old ID"
+    witness = cluster.others(member)[0]
+    expect(listed(witness)[member.name], (member.id, learner))
+    expect(len(listed(witness)), len(cluster.members))
+    if not learner:
+        expect(member.insist("get", "key"), "key\nvalue\n")
+        cluster.expect_equal_hashes()
+
+
+def waits_for(member, reason):
+    line = f'"msg":"auto-rejoin: waiting","reason":"{reason}"'
+    until(lambda: line in member.log() or not member.running, f"{member} logs {line}")
+    expect_in(line, member.log())
+
+
+def expect_idle(member):
+    """The member runs, but has written nothing and serves nobody."""
+    expect((member.running, tree(member.data), READY in member.log()), (True, {}, False))
+    expect(member.ctl("get", "key", "--consistency=s", "--dial-timeout=200ms",
+                      "--command-timeout=200ms", check=False).stdout, "")
+
+
+def stays(member, reason):
+    """Waits for the reason, and then for much longer than a replacement takes."""
+    waits_for(member, reason)
+    time.sleep(4)
+    expect_idle(member)
+
+
+# --- the causes -----------------------------------------------------------------------------------
+
+def wiped(folder, *flags):
+    cluster = started(folder, *flags)
+    member = cluster.followers()[0]
+    for i in range(SNAPSHOT_LAG if flags else 0):
+        member.insist("put", f"k{i}", "v")
+    old = wipe(member)
+    expect_back(cluster, member.spawn(), old)
+    expect(os.listdir(member.data), ["member"])
+    member.stop()
+    expect_back(cluster, member.spawn(), old)
+
+
+def no_write_fails(folder):
+    cluster = Cluster(folder, FLAG).start()
+    load = Workload(cluster)
+    load.wait_for_progress()
+    member = cluster.followers()[0]
+    old = wipe(member)
+    member.spawn().wait_ready().known_id = None
+    load.wait_for_progress()
+    print(f"# {load.finish()}")
+    assert member.id != old
+    gone = str(cluster.members.index(member))
+    puts = [line.split() for line in Path(load.journal).read_text().splitlines()]
+    expect([p for p in puts if p[0] == "put" and p[1] != gone and p[-1] == "0"], [], "failed puts")
+
+
+def the_leader_is_wiped(folder):
+    cluster = started(folder)
+    for member in cluster.members:
+        member.state = "existing"
+    for _ in cluster.members:  # in the end, none has the ID of --initial-cluster
+        member = next(m for m in cluster.members if JOINS not in m.whole_log())
+        cluster.make_leader(member)
+        old = wipe(member)
+        expect_back(cluster, member.spawn(), old)
+
+
+def damage(wal_dir):
+    segment = sorted(glob.glob(f"{wal_dir}/*.wal"))[0]
+    with open(segment, "r+b") as file:
+        at = file.read(1 << 20).index(b"value")
+        file.seek(at)
+        file.write(b"VALUE")
+
+
+def damaged_wal(folder, apart):
+    cluster = Cluster(folder, FLAG, *QUICK_ELECTIONS)
+    member = cluster[2]
+    wal_dir = f"{member.folder}/wal" if apart else f"{member.data}/member/wal"
+    member.flags += (f"--wal-dir={wal_dir}",) * apart
+    cluster.start()[0].insist("put", "key", "value")
+    member.insist("put", "later", "entry")
+    old = member.id
+    member.stop()
+    damage(wal_dir)
+    before = tree(f"{member.data}/member")
+    segments = {name: content for name, content in tree(wal_dir).items() if name.endswith(".wal")}
+    expect_back(cluster, member.spawn(), old)
+    expect_in("crc mismatch", member.log())
+    kept = tree(f"{member.data}/member.replaced.1")
+    for name in [name for name in before if name.endswith((".wal", "snap/db"))]:
+        expect(kept[name], before[name], name)
+    for name in segments if apart else ():
+        expect(tree(wal_dir)[f"{name}.replaced.1"], segments[name], name)
+    member.stop()
+    expect([line for line in member.start().log().splitlines() if ".replaced." in line], [])
+
+
+def one_of_two_volumes(folder, lost):
+    cluster = Cluster(folder, FLAG, *QUICK_ELECTIONS, *EARLY_SNAPSHOTS, "--max-wals=1")
+    member = cluster[2]
+    member.flags += (f"--wal-dir={member.folder}/wal",)
+    cluster.start()[0].insist("put", "key", "value")
+    member.insist("get", "key")
+    old = member.id
+    member.stop()
+    shutil.rmtree(f"{member.folder}/{lost}")
+    member.spawn().wait_ready()
+    expect(member.insist("get", "key"), "key\nvalue\n")
+    if lost == "wal":
+        expect_back(cluster, member, old)
+
+
+def rolled_back(folder):
+    """The volume returns to an earlier state, which only the leader can tell."""
+    cluster = Cluster(folder, FLAG).start()
+    member = cluster.followers()[0]
+    old = member.id
+    member.stop()
+    shutil.copytree(member.data, f"{folder}/earlier")
+    member.start().insist("put", "key", "value")
+    member.insist("put", "later", "entry")
+    wipe(member)
+    os.rename(f"{folder}/earlier", member.data)
+    until(lambda: not member.running, f"{member.spawn()} ends")
+    expect((member.child.returncode, "this member has lost data" in member.log()), (1, True))
+    expect_back(cluster, member.spawn(), old)
+
+
+def a_learner_stays_one(folder):
+    cluster = started(folder, "--strict-reconfig-check=false")
+    member = cluster.add(learner=True)
+    member.state = "new"  # the flag finds out that it was added
+    old = wipe(member.start())
+    expect_back(cluster, member.spawn(), old, learner=True)
+    time.sleep(2)
+    expect(listed(cluster[0])[member.name], (member.id, True))
+
+
+def two_of_five(folder):
+    cluster = started(folder, "--max-learners=2", size=5)
+    old = {member: wipe(member) for member in cluster.followers()[:2]}
+    for member in [member.spawn() for member in old]:
+        member.wait_ready().known_id = None
+    for member, old_id in old.items():
+        expect_back(cluster, member, old_id)
+    steps = [json.loads(line) for m in cluster.members for line in m.whole_log().splitlines()
+             if "node_raft_rejoin.c" in line]
+    expect([step["msg"].split()[1] for step in sorted(steps, key=lambda step: step["ts"])],
+           ["removing", "adding", "promoting"] * 2, "one at a time")
+
+
+# --- founding and refusals ------------------------------------------------------------------------
+
+def founding_needs_everybody(folder):
+    cluster = Cluster(folder, FLAG, *QUICK_ELECTIONS)
+    for member in [m.spawn() for m in cluster.members[:2]]:
+        stays(member, "silent")
+    cluster.start()
+    for member in cluster.members:
+        expect_in("founding the cluster", member.wait_ready().log())
+
+
+def founding_with_others(folder, program):
+    cluster = Cluster(folder, programs=[None, None, program()])
+    for member in cluster.members[:2]:
+        member.flags += (FLAG,)
+    cluster.start()[0].insist("put", "key", "value")
+    cluster.expect_equal_hashes()
+
+
+def founding_with_other_flags(folder):
+    cluster = Cluster(folder, FLAG, *QUICK_ELECTIONS, size=2)
+    cluster[1].flags += ("--initial-cluster-token=other",)
+    for member in [m.spawn() for m in cluster.members]:
+        stays(member, "other_flags")
+
+
+def two_of_three(folder, thorough):
+    cluster = started(folder)
+    survivor, *lost = cluster.members
+    survivor.insist("get", "key")
+    for member in cluster.members:
+        member.known_id = member.id
+    survivor.stop()
+    before = tree(survivor.data)
+    for member in lost:
+        wipe(member)
+    for member in [m.spawn() for m in lost]:
+        (stays if thorough else waits_for)(member, "silent")
+    expect(tree(survivor.data), before)
+    survivor.spawn()
+    for member in lost:
+        (stays if thorough else waits_for)(member, "no_leader")
+        expect_idle(member)
+    if not thorough:
+        return
+    # The way out that the advice names.
+    survivor.stop()
+    survivor.flags += ("--force-new-cluster",)
+    expect(survivor.start().insist("get", "key"), "key\nvalue\n")
+    for member in lost:
+        until(lambda m=member: not m.running, f"{member} stays out")
+        survivor.insist("member", "add", "--wait", member.name, f"--peer-urls={member.peer_url}")
+        expect(member.start().insist("get", "key"), "key\nvalue\n")
+
+
+def all_peers_unreachable(folder):
+    cluster = started(folder)
+    member = cluster[0]
+    old = wipe(member)
+    for other in cluster.others(member):
+        other.pause()
+    stays(member.spawn(), "silent")
+    for other in cluster.others(member):
+        other.resume()
+    expect_back(cluster, member, old)
+
+
+def the_old_process_is_alive(folder):
+    cluster = started(folder)
+    before = listed(cluster[0])
+    for alive in (cluster.leader(), cluster.followers()[0]):
+        twin = cluster.new_member()
+        cluster.members.remove(twin)
+        twin.name, twin.advertised_port = alive.name, alive.peer_port
+        twin.port, twin.peer_port = free_ports(2)
+        stays(twin.spawn(), "alive")
+        twin.kill()
+    expect(listed(cluster[0]), before)
+
+
+def expect_out(member):
+    status, log = member.fails()
+    expect(status, 1, log)
+    expect_in("the cluster has no member with this name and peer URL", log)
+
+
+def a_removed_member(folder, keeps_data):
+    cluster = started(folder, "--strict-reconfig-check=false")
+    member = cluster[2]
+    member.insist("put", "later", "entry")
+    hex_id = member.hex_id
+    member.kill()
+    cluster[0].insist("member", "remove", hex_id)
+    if keeps_data:
+        damage(f"{member.data}/member/wal")
+    else:
+        shutil.rmtree(member.data)
+    expect_out(member)
+    expect(glob.glob(f"{member.data}/*"), [f"{member.data}/member"] * keeps_data)
+    expect(sorted(listed(cluster[0])), ["m1", "m2"])
+    cluster[0].insist("member", "add", member.name, f"--peer-urls={member.peer_url}")
+    expect(member.start().insist("get", "key"), "key\nvalue\n")
+
+
+def another_cluster(folder):
+    """A damaged directory of an earlier cluster is not set aside."""
+    cluster = started(folder)
+    member = cluster[2]
+    member.insist("put", "later", "entry")
+    member.stop()
+    os.rename(member.data, f"{folder}/earlier")
+    damage(f"{folder}/earlier/member/wal")
+    for other in cluster.others(member):
+        wipe(other)
+    for each in cluster.members:
+        each.flags += ("--initial-cluster-token=later",)
+    wipe(cluster.start()[2])
+    os.rename(f"{folder}/earlier", member.data)
+    status, log = member.fails()
+    expect((status, os.listdir(member.data)), (1, ["member"]), log)
+    expect_in("its data is of another cluster or history", log)
+
+
+def the_leader_lacks_the_flag(folder, program):
+    cluster = Cluster(folder, programs=[program(), None, None])
+    for member in cluster.members[1:]:
+        member.flags += (FLAG,)
+    cluster.start()[0].insist("put", "key", "value")
+    cluster.make_leader(cluster[0])
+    before = listed(cluster[0])
+    old = wipe(cluster[2])
+    stays(cluster[2].spawn(), "no_flag")
+    expect(listed(cluster[0]), before)
+    cluster[0].insist("move-leader", cluster[1].hex_id)
+    expect_back(cluster, cluster[2], old)
+
+
+def without_the_flag(folder):
+    cluster = Cluster(folder).start()
+    wipe(cluster[2])
+    expect_in("give all members --auto-rejoin", cluster[2].fails()[1])
+
+
+def the_learner_limit(folder):
+    cluster = started(folder, "--strict-reconfig-check=false")
+    for member in cluster.members:
+        member.initial_cluster = cluster.initial_cluster()
+    learner = cluster.add(learner=True)
+    cluster.members.remove(learner)
+    before = listed(cluster[0])
+    old = wipe(cluster[2])
+    stays(cluster[2].spawn(), "learner_limit")
+    expect(listed(cluster[0]), before, "nothing is removed")
+    cluster[0].insist("member", "remove", learner.hex_id)
+    expect_back(cluster, cluster[2], old)
+
+
+def a_volume_fails_again_and_again(folder):
+    cluster = started(folder)
+    member, times = cluster[2], []
+    for _ in range(4):
+        old = wipe(member)
+        member.spawn().wait_ready().known_id = None
+        times.append(time.monotonic())
+        assert member.id != old
+        cluster.make_leader(cluster[len(times) % 2])
+    expect_in('"reason":"backs_off"', member.log())
+    gaps = [later - earlier for earlier, later in zip(times, times[1:], strict=False)]
+    print(f"# seconds between the replacements: {[round(gap, 1) for gap in gaps]}")
+    expect(gaps[-1] > 10, True, "the third pause is 40 election timeouts")
+
+
+# --- kills ----------------------------------------------------------------------------------------
+
+STEPS = ("waiting", "asking", "removing", "adding", "joining", "set old data aside", "promoting")
+
+
+def killed(folder, side, step):
+    cluster = started(folder)
+    leader = cluster.leader()
+    member = cluster.others(leader)[0]
+    member.insist("put", "later", "entry")
+    old = member.id
+    member.kill()
+    damage(f"{member.data}/member/wal")
+    member.spawn()
+    line = f"auto-rejoin: {step}"
+    until(lambda: any(line in m.log() for m in cluster.members), line, pause_s=0.0005)
+    victim = {"requester": member, "leader": leader}[side]
+    victim.kill()
+    victim.spawn()
+    leader.wait_ready()
+    expect_back(cluster, member, old)
+    (segment,) = Path(member.data).glob("member.replaced.*/wal/*.wal")
+    expect(b"VALUE" in segment.read_bytes(), True, "the old WAL is kept")
+
+
+def register(tap):
+    tap.case("rejoin: a wiped member becomes a voter again under a new ID", wiped)
+    tap.case("rejoin: two of three wiped members wait", two_of_three, False)
+    for name, *case in (
+            ("by a snapshot", wiped, *EARLY_SNAPSHOTS),
+            ("no write fails meanwhile", no_write_fails),
+            ("the leader is wiped, three times, with the state existing", the_leader_is_wiped),
+            ("a damaged WAL", damaged_wal, False),
+            ("a damaged WAL in --wal-dir", damaged_wal, True),
+            ("only the WAL's volume is lost", one_of_two_volumes, "wal"),
+            ("only the store's volume is lost", one_of_two_volumes, "data"),
+            ("a volume that was rolled back", rolled_back),
+            ("a learner stays a learner", a_learner_stays_one),
+            ("two of five, one at a time", two_of_five),
+            ("founding needs every member", founding_needs_everybody),
+            ("founding with upstream", founding_with_others, upstream),
+            ("founding with the last release", founding_with_others, last_release),
+            ("founding with different flags waits", founding_with_other_flags),
+            ("refuses two of three, until the survivor is forced", two_of_three, True),
+            ("refuses while all peers are unreachable", all_peers_unreachable),
+            ("refuses while the old process is alive", the_old_process_is_alive),
+            ("refuses a removed member", a_removed_member, False),
+            ("refuses a removed member with damaged data", a_removed_member, True),
+            ("refuses the data of another cluster", another_cluster),
+            ("refuses under a leader without the flag", the_leader_lacks_the_flag, lambda: None),
+            ("refuses under upstream's leader", the_leader_lacks_the_flag, upstream),
+            ("refuses at the learner limit", the_learner_limit),
+            ("backs off from a volume that keeps failing", a_volume_fails_again_and_again),
+            ("without the flag, the error names it", without_the_flag)):
+        tap.long_case(f"rejoin: {name}", *case)
+    for side in ("requester", "leader"):
+        for step in STEPS:
+            tap.long_case(f"rejoin: kill the {side} at: {step}", killed, side, step)
