@@ -311,6 +311,14 @@ static int discover(const struct flags *f, struct arena *arena, struct proxy_opt
     return 0;
 }
 
+static int complete_opts(const struct flags *f, struct arena *arena, struct proxy_opts *o,
+                         struct errmsg *em)
+{
+    int rc = take_memory_limit(f, o, em);
+    if (rc == 0) rc = take_user(f, o, em);
+    return rc < 0 ? rc : discover(f, arena, o, em);
+}
+
 /* --- running ---------------------------------------------------------------------------------- */
 
 struct running {
@@ -343,9 +351,7 @@ static int serve(struct subcommand *command, const struct flags *f, struct arena
     }
     if (f->client_crl_file.len > 0 && f->trusted_ca_file.len == 0)
         LOG(opts.log, LOG_WARN, "--client-crl-file has no effect without --trusted-ca-file");
-    int rc = take_memory_limit(f, &opts, em);
-    if (rc == 0) rc = take_user(f, &opts, em);
-    if (rc == 0) rc = discover(f, arena, &opts, em);
+    int rc = complete_opts(f, arena, &opts, em);
     if (rc == 0) rc = loop_new(&os_heap, &loop, em);
     if (rc == 0) rc = signals_open(loop, on_signal, &r, &signals, em);
     if (rc == 0) rc = proxy_open(&opts, loop, &r.proxy, em);

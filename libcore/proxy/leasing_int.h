@@ -5,8 +5,8 @@
  * in a transaction that fails if another proxy owns a key that it changes. The writer then sets the
  * leasing key to "REVOKE", and tries again until the owner has deleted it or its lease has expired.
  *
- * With authentication, the proxy's own user takes, revokes and deletes the leasing keys, and touches
- * no other key. Values are read and written with the caller's token.
+ * With authentication, the proxy's own user takes, revokes and deletes the leasing keys, and
+ * touches no other key. Values are read and written with the caller's token.
  *
  * Keys here are those that clients see, without the namespace. */
 #ifndef PROXY_LEASING_INT_H

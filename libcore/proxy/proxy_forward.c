@@ -333,7 +333,7 @@ int proxy__forward(struct proxy *p, const struct forward_opts *opts, struct forw
     ASSERT(*slot == NULL);
     const struct origin *origin = opts->origin != NULL && !opts->own ? opts->origin : &NONE;
     size_t bytes = sizeof(struct forward) + opts->request.len + proxy__origin_bytes(origin);
-    /* What the proxy does for itself, such as renewing its leases, goes on while memory is short. */
+    /* What the proxy does for itself, such as renewing leases, goes on while memory is short. */
     struct forward *f = origin == &NONE ? alloc_new(p->alloc, bytes) : proxy__hold(p, bytes, 0);
     if (f == NULL) return E_BUSY;
     uint8_t *space = (uint8_t *)(f + 1);

@@ -5,8 +5,6 @@
 #ifndef PROXY_PROXY_INT_H
 #define PROXY_PROXY_INT_H
 
-#include <stdatomic.h>
-
 #include "base/arena.h"
 #include "base/backoff.h"
 #include "grpc/grpc_client.h"
@@ -16,13 +14,11 @@
 #include "proxy/cache.h"
 #include "proxy/forward.h"
 #include "proxy/keys.h"
+#include "proxy/memory.h"
 #include "proxy/proxy.h"
 
 #define PROXY_MS_NS     UINT64_C(1000000)
 #define PROXY_SECOND_NS UINT64_C(1000000000)
-
-#define PROXY_SHORT_OF_MEMORY                                                                      \
-    "grpc-proxy: the memory limit is reached; try again later, or raise --memory-limit"
 
 #define PATH_RANGE      "/etcdserverpb.KV/Range"
 #define PATH_PUT        "/etcdserverpb.KV/Put"
@@ -95,17 +91,6 @@ struct listener {
     bool grpc;
 };
 
-/* The counts may be changed by any thread. */
-struct memory {
-    struct alloc counted; /* takes the place of the options' allocator */
-    const struct alloc *system;
-    atomic_size_t used;
-    atomic_size_t limit;
-    struct loop_timer *timer;
-    uint64_t armed_ns;
-    uint64_t quiet_until_ns; /* of the warning */
-};
-
 struct proxy {
     struct proxy_opts opts;
     struct loop *loop;
@@ -169,27 +154,6 @@ void proxy__warn(const struct proxy *p, const char *message, const struct outcom
 
 /* Writes the name under which streams with these credentials are shared. */
 void proxy__put_credentials(struct writer *w, const struct origin *o);
-
-/* --- proxy_memory.c --------------------------------------------------------------------------- */
-
-/* Has all that comes from `p->opts.alloc` counted and limited, even on failure. Errors: E_NOMEM. */
-int proxy__memory_open(struct proxy *p);
-void proxy__memory_close(struct proxy *p);
-size_t proxy__memory_used(const struct proxy *p);
-size_t proxy__memory_limit(const struct proxy *p);
-/* Returns the bytes that a store of responses may take, up to `most`. */
-size_t proxy__memory_share(const struct proxy *p, size_t most);
-/* Returns whether new work of clients is to be refused with E_BUSY. */
-bool proxy__memory_busy(const struct proxy *p);
-/* Starts to cancel stalled responses if memory is short. */
-void proxy__memory_check(struct proxy *p);
-/* Counts a client's connection in (1) or out (-1). */
-void proxy__count_connection(struct proxy *p, bool tls, int by);
-
-/* Gives a block for new work of a client, and zeroes its first `zero_bytes`. Returns NULL while
- * memory is short; report it as E_BUSY. */
-void *proxy__hold(struct proxy *p, size_t bytes, size_t zero_bytes);
-void proxy__release(struct proxy *p, void *block, size_t bytes);
 
 /* --- proxy_tls.c, proxy_conn.c ---------------------------------------------------------------- */
 

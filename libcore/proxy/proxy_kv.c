@@ -1,8 +1,8 @@
 /* The KV service: the cache, who may be served from it, and ordering.
  *
- * The proxy cannot know a cluster's permissions, so it asks before it serves a stored response. Callers
- * without a token share their requests (proxy_anonymous.c), for responses that such a caller has
- * already been given. */
+ * The proxy cannot know a cluster's permissions, so it asks before it serves a stored response.
+ * Callers without a token share their requests (proxy_anonymous.c), for responses that such a
+ * caller has already been given. */
 #include "proxy/endpoint.h"
 #include "proxy/identity.h"
 
@@ -187,6 +187,7 @@ void proxy__write_done(void *call, const struct outcome *o)
     struct call *c = call;
     struct cache *cache = &c->p->cache;
     if (o->code == GRPC_OK && c->method->request == SHAPE_TXN) {
+        note_read(c, o);
         note_revision(c->p, o);
         (void)invalidate(c, true);
         store_ranges(c, o->response);

@@ -2,7 +2,7 @@
  *
  * The guard is in the write's own transaction, so it needs the caller's permission to read the
  * leasing keys. The proxy's token must not carry a caller's write. Without that permission, the
- * write is therefore sent as it is, and its response waits until the owners have given the keys up. */
+ * write is therefore sent as it is, and its response waits until the owners give the keys up. */
 #include "proxy/leasing_int.h"
 
 enum {

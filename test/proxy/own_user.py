@@ -23,8 +23,8 @@ def secured(folder, *flags):
 
 
 def own(through, root, key):
-    until(lambda: through.range(key) and pairs(root.range("owner/" + key)) == [("owner/" + key, "")],
-          f"the ownership of {key}")
+    name = "owner/" + key
+    until(lambda: through.range(key) and pairs(root.range(name)) == [(name, "")], f"the key {name}")
 
 
 def as_user(proxy, user):

@@ -21,7 +21,7 @@ def filled(folder, count, value_bytes, *flags):
     member = Member(folder, "--enable-v2", program=SERVER).start()
     rows = "".join(f"/_v2/keys/d//k{i:04}\0{'v' * value_bytes}\0" for i in range(count))
     Client(member).ok("PUT", "/d", dir=True)
-    member.ctl("import", "--stdin0", "--batch", str(max(1, min(100, MIB // value_bytes))), input=rows)
+    member.ctl("import", "--stdin0", f"--batch={min(100, MIB // value_bytes)}", input=rows)
     member.stop()
     return Member(folder, "--enable-v2", "--io-threads=1", *flags, program=SERVER).start()
 
@@ -66,9 +66,8 @@ def unread_listings_and_pipelined_reads_cost_little(folder):
         link.close()
 
 
-def sockets(member):
-    folder = f"/proc/{member.child.pid}/fd"
-    return len(os.listdir(folder))
+def descriptors(member):
+    return len(os.listdir(f"/proc/{member.child.pid}/fd"))
 
 
 def at_the_limit_unread_responses_end(folder):
@@ -83,7 +82,7 @@ def at_the_limit_unread_responses_end(folder):
         body = json.dumps(body)
         return f"POST {target} HTTP/1.1\r\nHost: a\r\nContent-Length: {len(body)}\r\n\r\n{body}"
 
-    before = sockets(member)
+    before = descriptors(member)
     links = [send(member, get("/v2/keys/d"))]
     links.append(send(member, post("/v3/kv/range", json_of("/_v2/keys/d/")).encode()))
     for i in range(12):
@@ -94,10 +93,10 @@ def at_the_limit_unread_responses_end(folder):
             text = json.dumps(create).encode()
             frame = b"\x81\xfe" + len(text).to_bytes(2, "big") + bytes(4) + text
             links.append(send(member, get("/v3/watch", WEBSOCKET) + frame))
-    until(lambda: "etcd_debugging_mvcc_watcher_total 12\n" in member.http("/metrics")[2], "watchers")
+    until(lambda: "_mvcc_watcher_total 12\n" in member.http("/metrics")[2], "watchers")
     member.ctl("del", "--prefix", "/_v2/keys/d/")
     until(lambda: "has reached the limit" in member.log(), "memory at its limit")
-    until(lambda: sockets(member) <= before + 4, "the end of the stalled connections")
+    until(lambda: descriptors(member) <= before + 4, "the end of the stalled connections")
     until(lambda: member.ctl("put", "a", "1", check=False).returncode == 0, "a put")
     for link in links:
         link.close()
