@@ -104,7 +104,8 @@ static int put_request(const struct bridge *b, const struct grpc_http_head *head
                                          .body_bytes = head->has_body ? HTTP1_CHUNKED : 0};
     size_t count = 0;
     if (head->field_count > REQUEST_FIELDS_MAX) return E_TOOBIG;
-    for (const struct grpc_field *f = head->fields; f < head->fields + head->field_count; f++) {
+    for (size_t i = 0; i < head->field_count; i++) {
+        const struct grpc_field *f = &head->fields[i];
         if (!is_hop_by_hop(f->name) && !bytes_eq(f->name, bytes_str("content-length")))
             fields[count++] = (struct http1_field){f->name, f->value};
     }
@@ -194,7 +195,8 @@ static int send_head(struct stream *s)
     const struct http1_response_head *head = http1_reader_head(s->response);
     struct grpc_field fields[HTTP1_RESPONSE_FIELDS_MAX];
     size_t count = 0;
-    for (const struct http1_field *f = head->fields; f < head->fields + head->field_count; f++) {
+    for (size_t i = 0; i < head->field_count; i++) {
+        const struct http1_field *f = &head->fields[i];
         if (!is_hop_by_hop(f->name)) fields[count++] = (struct grpc_field){f->name, f->value};
     }
     s->refused = head->status >= 400;

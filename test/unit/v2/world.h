@@ -1,5 +1,5 @@
 /* A member without raft, disk or sockets, and HTTP clients of its v2 API. A proposal is applied at
- * once, and the clock stands still unless a test moves it. */
+ * once, what needs more of raft times out, and the clock stands still unless a test moves it. */
 #ifndef TEST_UNIT_V2_WORLD_H
 #define TEST_UNIT_V2_WORLD_H
 
@@ -97,12 +97,11 @@ static inline void world_submit(void *arg, struct rpc_wait *chain)
 {
     for (struct rpc_wait *next = NULL; chain != NULL; chain = next) {
         next = chain->next;
-        if (chain->ask == RPC_ASK_PROPOSE) {
-            chain->result = world_apply(arg, rcbuf_bytes(chain->entry));
+        const bool applies = chain->ask == RPC_ASK_PROPOSE || chain->ask == RPC_ASK_PROPOSE_REVOKE;
+        if (applies) chain->result = world_apply(arg, rcbuf_bytes(chain->entry));
+        if (applies || chain->ask == RPC_ASK_CONF_CHANGE || chain->ask == RPC_ASK_PROMOTE)
             rcbuf_unref(chain->entry);
-        }
-        assert_true(chain->ask == RPC_ASK_PROPOSE || chain->ask == RPC_ASK_READ);
-        chain->rc = 0;
+        chain->rc = applies || chain->ask == RPC_ASK_READ ? 0 : E_TIMEOUT;
         loop_post(chain->loop, &chain->task);
     }
 }

@@ -1,0 +1,32 @@
+/* What members post to each other below /etcd-c/. An accepted message must survive being written
+ * and read again.
+ *
+ * Built with PLANT_OVERFLOW it holds a bug to be found. */
+#include "base/assert.h"
+#include "node/node_condition.h"
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+static void try_report(struct bytes input)
+{
+    struct node_report first;
+    struct node_report second;
+    uint8_t wire[2][NODE_REPORT_BYTES_MAX];
+    if (node_report_decode(input, &first) < 0) return;
+    const struct bytes written = node_report_encode(&first, wire[0]);
+    ASSERT(written.len <= NODE_REPORT_BYTES_MAX);
+    int rc = node_report_decode(written, &second);
+    ASSERT(rc == 0);
+    ASSERT(bytes_eq(written, node_report_encode(&second, wire[1])));
+#ifdef PLANT_OVERFLOW
+    uint8_t room[24];
+    memcpy(room, written.data, written.len);
+    ASSERT(written.len == 0 || room[0] == written.data[0]);
+#endif
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    try_report(bytes_of(data, size));
+    return 0;
+}
