@@ -4,28 +4,24 @@
 #include "backup.h"
 #include "backup/clock.h"
 #include "base/err.h"
+#include "base/prom.h"
 #include "metrics.h"
 #include "os/file_util.h"
+
+enum { PAGE_BYTES_MAX = 1024 * 1024 };
 
 static const char LAST_SUCCESS[] = "etcd_backup_last_success_timestamp_seconds";
 
 struct page {
-    struct cli_out text;
+    struct buf text;
     const char *dir;
+    int rc;
 };
 
 static void put_gauge(struct page *p, const char *name, const char *help, double value)
 {
-    cli_printf(&p->text, "# HELP %s %s\n# TYPE %s gauge\n%s{dir=\"", name, help, name, name);
-    struct cli_out visible;
-    cli_out_init(&visible, p->text.buf.alloc, -1);
-    cli_put_visible(&visible, bytes_str(p->dir));
-    for (size_t i = 0; i < visible.buf.len; i++) {
-        const char c = (char)visible.buf.data[i];
-        cli_printf(&p->text, c == '"' || c == '\\' ? "\\%c" : "%c", c);
-    }
-    cli_out_deinit(&visible);
-    cli_printf(&p->text, "\"} %.15g\n", value);
+    if (p->rc == 0) p->rc = prom_put_head(&p->text, name, "gauge", help);
+    if (p->rc == 0) p->rc = prom_put_value(&p->text, name, PROM_LABELS("dir", p->dir), value);
 }
 
 /* Returns the time of the last success that the old file has, or 0. */
@@ -81,7 +77,7 @@ int backup_write_metrics(const struct backup_run *b, const char *dir, bool succe
     const double success_s = succeeded ? now_s : last_success_s(b);
     struct page p = {.dir = dir};
     struct backup_catalog c;
-    cli_out_init(&p.text, b->dir.alloc, -1);
+    buf_init(&p.text, b->dir.alloc, PAGE_BYTES_MAX);
     if (success_s > 0) put_gauge(&p, LAST_SUCCESS, "When a run last succeeded.", success_s);
     put_gauge(&p, "etcd_backup_last_run_timestamp_seconds", "When the last run ended.", now_s);
     put_gauge(&p, "etcd_backup_last_run_success", "1 if the last run succeeded.", succeeded);
@@ -89,9 +85,9 @@ int backup_write_metrics(const struct backup_run *b, const char *dir, bool succe
               (double)duration_ns / 1e9);
     if (backup_catalog_read(&b->dir, &c, NULL) == 0) put_backups(&p, &c);
     backup_catalog_deinit(&c);
-    int status = p.text.rc < 0 ? cli_fail(em, CLI_ERROR, "%s", err_text(p.text.rc))
-                               : replace_file(b, buf_bytes(&p.text.buf), em);
-    cli_out_deinit(&p.text);
+    int status = p.rc < 0 ? cli_fail(em, CLI_ERROR, "%s", err_text(p.rc))
+                          : replace_file(b, buf_bytes(&p.text), em);
+    buf_deinit(&p.text);
     if (status != CLI_OK) errmsg_prefix(em, "--metrics-file");
     return status;
 }
