@@ -1,9 +1,10 @@
-/* What members post to each other below /etcd-c/. An accepted message must survive being written
- * and read again.
+/* What only our members say to each other: the messages below /etcd-c/, and the header with a
+ * history. An accepted message must survive being written and read again.
  *
  * Built with PLANT_OVERFLOW it holds a bug to be found. */
 #include "base/assert.h"
 #include "node/node_condition.h"
+#include "peer/peer_int.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -25,8 +26,20 @@ static void try_report(struct bytes input)
 #endif
 }
 
+static bool admits_none(void *arg, raft_id id, struct peer_history history)
+{
+    return false;
+}
+
+static void try_history(struct bytes input)
+{
+    static struct peer_transport t = {.opts.admits_history = admits_none};
+    if (!peer__history_admits(&t, 1, input)) ASSERT(input.len == PEER_HISTORY_TEXT_BYTES - 1);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
+    try_history(bytes_of(data, size));
     try_report(bytes_of(data, size));
     return 0;
 }
