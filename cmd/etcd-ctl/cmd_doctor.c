@@ -29,6 +29,7 @@ static const struct {
     {"leader", "there-is-no-leader"},
     {"versions", "members-run-different-versions"},
     {"raft-lag", "a-member-lags-behind"},
+    {"history", "members-have-diverged"},
     {"hashes", "the-members-data-differs"},
     {"alarms", "an-alarm-is-active"},
     {"condition", "a-member-has-stepped-aside"},
@@ -181,7 +182,8 @@ static const struct cli_flag DOCTOR_ROWS[] = {
 const struct cli_command ctl_doctor_command = {
     .name = "doctor",
     .brief = "Check a cluster and suggest the next steps",
-    .details = "Check all members of a cluster: reachability, leader, versions, raft lag, hashes, "
+    .details = "Check all members of a cluster: reachability, leader, versions, raft lag, history, "
+               "hashes, "
                "alarms, each member's condition, quota, reclaimable space, WAL sync latency, peer "
                "URLs and latency, and certificates. Each problem comes with its next step, and its "
                "entry in the manual, which is installed in "

@@ -321,6 +321,10 @@ static void check_condition(struct exam *x)
             if (strncmp(text, NODE_REASON_PREFIX, prefix_len) == 0)
                 judge_reason(x, p, text + prefix_len);
         }
+        if (metrics_sum(&p->metrics, "etcd_server_scrub_wal_damaged", "") > 0) {
+            exam_find(x, DOCTOR_WARNING, p, "save a backup, and check its disk",
+                      "a segment of its WAL is damaged, so it may not start again");
+        }
         if (has_damage(p) && !probe_has_reason(p, NODE_STORE_DAMAGED)) {
             exam_find(x, DOCTOR_BROKEN, p,
                       "replace this member; if it is the only one, restore a backup",
@@ -513,6 +517,7 @@ void doctor_examine(struct doctor *d)
                   {"leader", check_leader, true},
                   {"versions", check_versions, true},
                   {"raft-lag", check_lag, true},
+                  {"history", exam_history, true},
                   {"hashes", exam_hashes, true},
                   {"alarms", check_alarms, true},
                   {"condition", check_condition, true},

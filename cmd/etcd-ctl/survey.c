@@ -19,6 +19,7 @@ void probe_update_status(struct probe *p)
     Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
     request.uncompressedsize = true;
     request.allreasons = true;
+    request.history = true;
     request.countclientsseconds = p->survey->count_clients_s;
     ProtobufCMessage *answer = NULL;
     if (ctl_call(p->ctl, p->client, &ctl_rpc_status, &request.base, &p->arena, &answer, &p->why,

@@ -17,8 +17,9 @@ from pki import Authority
 from ports import free_port
 from relay import Relay
 
-CHECKS = ["reachability", "leader", "versions", "raft-lag", "hashes", "alarms", "condition",
-          "quota", "reclaimable", "sync-latency", "peer-urls", "peer-latency", "certificates"]
+CHECKS = ["reachability", "leader", "versions", "raft-lag", "history", "hashes", "alarms",
+          "condition", "quota", "reclaimable", "sync-latency", "peer-urls", "peer-latency",
+          "certificates"]
 EXIT_CODES = {"healthy": 0, "warnings": 1, "broken": 2}
 ANY_DISK = "--max-sync-latency=1h"
 ANY_LINK = "--max-peer-latency=1h"
@@ -66,6 +67,27 @@ def server(variable):
     return upstream(variable) if variable else None
 
 
+def change_the_value(member, variable):
+    if not variable:  # without checksums, only a comparison shows the damage
+        member.flags += ("--store-format=1",)
+        subprocess.run([os.path.join(BIN, "etcd-utl"), "defrag", "--store-format=1",
+                        f"--data-dir={member.data}"], check=True, capture_output=True)
+    with open(os.path.join(member.data, "member/snap/db"), "r+b") as store:
+        data = store.read()
+        store.seek(0)
+        store.write(data.replace(b"right-value", b"wrong-value"))
+
+
+def two_members_differ_without_a_majority(folder):
+    cluster = Cluster(folder, *QUICK_ELECTIONS, size=2).start()
+    cluster[1].insist("put", "a", "right-value")
+    cluster[1].stop()
+    change_the_value(cluster[1], None)
+    cluster.start()
+    expect_problems(cluster.endpoints, [f"broken {check} {member}" for member in cluster.members
+                                        for check in ("history", "hashes")])
+
+
 def members_and_their_data(folder, variable):
     cluster = Cluster(folder, LAX, programs=[server(variable)] * 3).start()
     first, second, third = cluster.members
@@ -82,17 +104,10 @@ def members_and_their_data(folder, variable):
     third.stop()
     expect_problems(first.endpoint, ["warning reachability m3"], waits=True,
                     saying="connection refused")
-    if not variable:  # without checksums, only the hashes show the damage
-        third.flags += ("--store-format=1",)
-        subprocess.run([os.path.join(BIN, "etcd-utl"), "defrag", "--store-format=1",
-                        f"--data-dir={third.data}"], check=True, capture_output=True)
-    with open(os.path.join(third.data, "member/snap/db"), "r+b") as store:
-        data = store.read()
-        store.seek(0)
-        store.write(data.replace(b"right-value", b"wrong-value"))
     third.initial_cluster = ",".join(f"{m.name}={m.peer_url}" for m in (first, second, third))
-    third.spawn().wait_ready()
-    expect_problems(first.endpoint, ["broken hashes m3"])
+    change_the_value(third, variable)
+    third.spawn()
+    expect_problems(first.endpoint, ["broken hashes m3" if variable else "broken condition m3"])
 
     second.kill()
     third.kill()
@@ -236,12 +251,48 @@ def members_restored_from_different_backups(folder, variable):
     cluster = Cluster(folder, programs=[server(variable)] * 3)
     for member, backup in zip(cluster.members, backups(folder, 3)):
         restore(member, backup)
+    if not variable:
+        for member in cluster.members:
+            member.spawn()
+        expect_problems(cluster.endpoints,
+                        ["broken leader", *(f"broken {check} {m}" for m in cluster.members
+                                            for check in ("history", "condition"))], waits=True,
+                        saying="were not restored from one backup")
+        return
     cluster.start()
     everybody = [f"broken hashes {m}" for m in cluster.members]
     expect_problems(cluster.endpoints, everybody, saying="at applied index")
     with writing(cluster[0]):
         for _ in range(10):
             expect_in("broken", [f["severity"] for f in doctor(cluster.endpoints)])
+
+
+def a_member_has_missed_a_restore(folder):
+    cluster = Cluster(folder, *QUICK_ELECTIONS).start()
+    cluster[2].insist("snapshot", "save", f"{folder}/backup.db")
+    cluster[2].insist("put", "a", "lost")
+    for member in cluster.members:
+        member.stop()
+    for member in cluster[:2]:
+        restore(member, f"{folder}/backup.db", "--bump-revision=1000", "--mark-compacted")
+        member.spawn()
+    cluster[0].wait_ready().insist("put", "a", "new")
+    cluster[2].spawn()
+    expect_problems(cluster.endpoints, ["broken history m3", "broken condition m3"], waits=True,
+                    saying="it has missed a restore")
+
+
+def revisions_differ_at_one_index(folder):
+    """Our members do not stay in this state, so a relay changes the revision in m2's headers."""
+    cluster = Cluster(folder, *QUICK_ELECTIONS, size=2).start()
+    header = bytes([0x10]) + varint(cluster[1].id) + bytes([0x18])
+    ahead = Relay(cluster[1], on_response=lambda data: data.replace(header + b"\1", header + b"\7"))
+    expect_problems(ahead.endpoint, ["broken hashes m1", "broken hashes m2"],
+                    saying="has revision 7 at applied index")
+
+
+def varint(number):
+    return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + varint(number >> 7)
 
 
 def one_member_is_restored_differently(folder, variable):
@@ -382,7 +433,11 @@ def add(tap):
                        members_restored_from_different_backups),
                       ("one member is restored differently", one_member_is_restored_differently)):
         tap.long_case(f"doctor, upstream: {name}", run, "ETCD_PEER")
-        tap.long_case(f"doctor, ours: {name}", run, None)
+    tap.long_case("doctor: members restored from different backups",
+                  members_restored_from_different_backups, None)
+    tap.long_case("doctor: a member has missed a restore", a_member_has_missed_a_restore)
+    tap.case("doctor: two members differ without a majority", two_members_differ_without_a_majority)
+    tap.case("doctor: revisions differ at one index", revisions_differ_at_one_index)
     for variable, name in ((None, "doctor"), ("ETCD_PEER", "doctor, upstream")):
         tap.long_case(f"{name}: a slow link", a_slow_link, variable)
         tap.long_case(f"{name}: a login without a quorum", a_login_without_a_quorum, variable)
