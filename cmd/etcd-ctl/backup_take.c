@@ -141,7 +141,7 @@ static int confirm(struct taking *t, const struct probe *source, struct errmsg *
     struct errmsg why = {"no other member is healthy"};
     for (size_t i = 0; i < t->count; i++) {
         struct probe *p = t->ranked[i];
-        if (p->id == source->id) continue;
+        if (p->id == source->id || !p->serves) continue;
         const Etcdserverpb__HashKVResponse *h = ask(t->b, p, &why);
         errmsg_prefix(&why, "%s", label(p));
         if (h == NULL) continue;
@@ -206,6 +206,18 @@ static enum attempt save_from(struct taking *t, struct probe *p, int fd, struct 
     return MEMBER_FAILED;
 }
 
+static int fail_without_source(const struct taking *t, struct errmsg *em)
+{
+    for (size_t i = 0; i < t->survey.count; i++) {
+        const struct probe *p = t->survey.probes[i];
+        if (p->rc != E_AUTH_FAILED) continue;
+        return ctl_fail_as(t->b->ctl, CLI_BAD_CONNECTION, p->rc, em);
+    }
+    return cli_fail(em, CLI_BAD_CONNECTION,
+                    "no endpoint is healthy and current; run `doctor`, or `snapshot save` to save "
+                    "a member as it is");
+}
+
 static int save_from_best(struct taking *t, int fd, struct errmsg *em)
 {
     bool tried = false;
@@ -215,16 +227,16 @@ static int save_from_best(struct taking *t, int fd, struct errmsg *em)
         if (!is_given(p)) continue;
         enum attempt outcome = save_from(t, p, fd, &why);
         if (outcome == SAVED) return confirm(t, p, em);
-        if (outcome == HOPELESS) return cli_fail(em, CLI_ERROR, "%s", why.text);
+        p->serves = false;
+        if (outcome == HOPELESS)
+            return cli_fail(em, CLI_ERROR,
+                            "%s; it needs room for the whole snapshot, or set TMPDIR", why.text);
         backup_warn(t->b, "skipping %s: %s", label(p), why.text);
         errmsg_set(em, "no endpoint gave a valid snapshot; the last was %s: %s", label(p),
                    why.text);
         tried = true;
     }
-    if (tried) return CLI_ERROR;
-    return cli_fail(em, CLI_BAD_CONNECTION,
-                    "no endpoint is healthy and current; run `doctor`, or `snapshot save` to save "
-                    "a member as it is");
+    return tried ? CLI_ERROR : fail_without_source(t, em);
 }
 
 int backup_take(struct backup_run *b, int fd, struct errmsg *em)

@@ -20,6 +20,7 @@
 #include "os/disk.h"
 #include "os/file_util.h"
 #include "os/heap.h"
+#include "os/proc.h"
 #include "os/signal.h"
 #include "os/temp_guard.h"
 
@@ -236,6 +237,7 @@ static int ctl_backup(void *arg, struct cli_call *call, struct errmsg *em)
     b.manifest.compressed = bytes_eq(v->compression, bytes_str("zstd"));
     b.manifest.filtered = v->filter.len > 0;
     signals_ignore_pipe();
+    if (proc_hold_std_fds() < 0) return cli_fail(em, CLI_ERROR, "cannot open /dev/null");
     status = settings(arg, call, em);
     int rc = status == CLI_OK ? claim(&b, real, &lock, em) : 0;
     if (rc == E_LOCKED) return CLI_ERROR; /* the metrics are the other run's */

@@ -141,6 +141,26 @@ static int verify_backups(struct verifier *v, const char *given, const char *onl
     return rc < 0 ? rc : count;
 }
 
+/* Returns whether `name` is a backup without a manifest, as when only such files were fetched. */
+static bool is_stray_backup(const char *dir, const char *name)
+{
+    struct wal_path manifest;
+    struct disk_stat st;
+    int64_t sequence = 0;
+    const char *suffix = backup_name_suffix(name, &sequence);
+    if (suffix == NULL || (strcmp(suffix, ".db") != 0 && strcmp(suffix, ".db.zst") != 0))
+        return false;
+    (void)snprintf(manifest.text, sizeof manifest.text, "%s/%.*s.json", dir, (int)(suffix - name),
+                   name);
+    return os_disk()->stat(os_disk()->arg, manifest.text, &st) == E_NOENT;
+}
+
+static bool is_snapshot(const char *dir, const char *name)
+{
+    return strcmp(name, "db") == 0 || wal_fs_has_suffix(name, ".snap") ||
+           wal_fs_has_suffix(name, ".snap.db") || is_stray_backup(dir, name);
+}
+
 static int verify_folder(struct verifier *v, const char *given, struct errmsg *em)
 {
     struct wal_path dir, path;
@@ -155,9 +175,7 @@ static int verify_folder(struct verifier *v, const char *given, struct errmsg *e
     rc = wal_fs_list(d, &os_heap, where, &names, em);
     for (size_t i = 0; i < names.count && rc == 0; i++) {
         const char *name = names.v[i];
-        if (strcmp(name, "db") != 0 && !wal_fs_has_suffix(name, ".snap") &&
-            !wal_fs_has_suffix(name, ".snap.db"))
-            continue;
+        if (!is_snapshot(where, name)) continue;
         any = true;
         rc = wal_fs_join(where, name, &path, em);
         if (rc == 0) rc = verify_file(v, path.text, path.text);

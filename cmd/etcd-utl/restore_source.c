@@ -62,17 +62,16 @@ int restore_source_cut(struct utl *u, int64_t time_ms, struct offline_restore_re
 }
 
 /* /tmp is often small, or in memory, while the target must have room for a store anyway. */
-static void spool_beside(struct utl *u, const char *target, struct wal_path *dir)
+static const char *spool_dir(const struct offline_opts *o, const char *target, struct wal_path *dir)
 {
     struct disk_stat st;
-    const struct disk *d = u->tool.opts.disk;
-    if (u->tool.opts.temp_dir != NULL) return;
+    if (o->temp_dir != NULL) return o->temp_dir;
     (void)snprintf(dir->text, sizeof dir->text, "%s", target);
-    while (d->stat(d->arg, dir->text, &st) == E_NOENT) {
+    while (o->disk->stat(o->disk->arg, dir->text, &st) == E_NOENT) {
         const struct wal_path child = *dir;
-        if (wal_fs_parent(child.text, dir, NULL) < 0 || strcmp(child.text, dir->text) == 0) return;
+        if (wal_fs_parent(child.text, dir, NULL) < 0 || strcmp(child.text, dir->text) == 0) break;
     }
-    if (access(dir->text, W_OK | X_OK) == 0) u->tool.opts.temp_dir = dir->text;
+    return access(dir->text, W_OK | X_OK) == 0 ? dir->text : NULL;
 }
 
 static int choose(struct utl *u, const struct backup_dir *dir, struct offline_restore *r,
@@ -102,11 +101,12 @@ int restore_source_find(struct utl *u, const char *target, struct offline_restor
 {
     const struct backup_dir dir = dir_of(u, r->snapshot);
     struct disk_stat st;
-    spool_beside(u, target, &s->temp_dir);
+    struct offline_opts spooling = u->tool.opts;
+    r->spool_dir = spooling.temp_dir = spool_dir(&spooling, target, &s->spool_dir);
     if (strcmp(r->snapshot, "-") == 0) {
         r->snapshot = u->tool.input.path;
         r->name = "standard input";
-        return offline_spool_stdin(&u->tool.opts, &u->tool.input, em);
+        return offline_spool_stdin(&spooling, &u->tool.input, em);
     }
     bool is_dir = dir.disk->stat(dir.disk->arg, dir.path, &st) == 0 && st.is_dir;
     return is_dir && !backup_dir_is_member(&dir) ? choose(u, &dir, r, s, em) : 0;

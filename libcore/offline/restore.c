@@ -383,7 +383,9 @@ static int look_into(const struct offline_restore *r, struct offline_spool *copy
                      struct offline_db **db, int64_t *latest, struct errmsg *em)
 {
     struct offline_restore plain = *r;
-    int rc = offline_spool_unpack(r->opts, r->snapshot, name_of(r), copy, em);
+    struct offline_opts spooling = *r->opts;
+    if (r->spool_dir != NULL) spooling.temp_dir = r->spool_dir;
+    int rc = offline_spool_unpack(&spooling, r->snapshot, name_of(r), copy, em);
     if (rc <= 0) return rc < 0 ? rc : look_at(r, db, latest, em);
     plain.snapshot = copy->path;
     plain.name = name_of(r);

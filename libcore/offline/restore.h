@@ -26,8 +26,9 @@ struct offline_restore_replay {
 
 struct offline_restore {
     const struct offline_opts *opts;
-    const char *snapshot; /* plain or zstd-compressed */
-    const char *name;     /* of the snapshot in messages; NULL: its path */
+    const char *snapshot;  /* plain or zstd-compressed */
+    const char *name;      /* of the snapshot in messages; NULL: its path */
+    const char *spool_dir; /* for its decompressed copy; NULL: `opts->temp_dir` */
     const struct config_cluster *cluster;
     uint64_t bump_revision; /* only with mark_compacted, and the other way round */
     bool mark_compacted;

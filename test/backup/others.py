@@ -63,10 +63,12 @@ def the_cron_job_works_with_tls_and_a_login(folder, program=None):
     job = re.search(r"command:\n((?: +- \S+\n)+)", example)[1].split()[1::2]
     access = [*job[-4:], f"--command-timeout={DEADLINE_S}s", f"--dial-timeout={DEADLINE_S}s"]
     run("etcd-ctl", *access, "put", "key", "v")
-    run(*job)
+    run(*job, *access[-2:])
     for command in ("user add root:secret", "user grant-role root root", "auth enable"):
         run("etcd-ctl", *access, *command.split())
-    expect_in("permission denied", run(*job, status=1).stderr.replace("user name", "permission"))
+    expect_in("etcdserver: permission", run(*job, *access[-2:], status=1).stderr)
+    wrong = run(*job, "--user=root:wrong", "--strict-exit", *access[-2:], status=7)
+    expect_in("authentication failed", wrong.stderr.splitlines()[-1])
     run(*job, "--user=root:secret", *access[-2:])
     expect((len(manifests(f"{folder}/backups")), restored(folder, f"{folder}/backups")[0]),
            (2, {"key": "v"}))

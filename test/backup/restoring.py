@@ -1,6 +1,7 @@
 """Reading backups: compressed files, directories, and restores to a time."""
 import datetime
 import os
+import shutil
 import subprocess
 import time
 from pathlib import Path
@@ -48,7 +49,9 @@ def a_directory_stands_for_its_newest_intact_backup(folder):
     expect_in("SHA-256 differs", run("etcd-snap", "verify", backups, status=3).stdout)
     keys, log = restored(folder, backups)
     expect((keys, "warning: skipping" in log), ({"key": "2"}, True))
-    os.remove(newest_file(backups))
+    os.mkdir(f"{folder}/fetched")
+    shutil.move(newest_file(backups), f"{folder}/fetched")
+    run("etcd-snap", "verify", f"{folder}/fetched", status=3)
     expect_in("the file is missing", run("etcd-snap", "verify", backups, status=2).stdout)
     restore = ("etcd-utl", "snapshot", "restore", "--data-dir", f"{folder}/none")
     refused(1, "no intact backup", *restore, backups, "--replay", server.data, "--to-revision", 1)

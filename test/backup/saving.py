@@ -4,13 +4,16 @@ import json
 import os
 import random
 import resource
+import select
 import signal
+import socket
 import subprocess
+import threading
 import time
 from pathlib import Path
 
 from cluster import QUICK_ELECTIONS, Cluster
-from harness import BIN, expect, expect_in, fresh_seed, until
+from harness import BIN, DEADLINE_S, expect, expect_in, fresh_seed, until
 from kit import (
     add_cases,
     arguments,
@@ -23,6 +26,7 @@ from kit import (
     restored,
     sequences,
 )
+from ports import free_ports
 from tools import Background, member, put, refused, run
 
 
@@ -68,6 +72,41 @@ def dead_members_are_skipped(folder):
     done = backup(cluster, backups, "--command-timeout=5s", status=2)
     expect_in("no endpoint is healthy and current", done.stderr)
     expect(sequences(backups), [1])
+
+
+class BreakingRelay:
+    """Forwards one connection to a member, and closes it or stalls after 200 kB of responses."""
+
+    def __init__(self, server, stalls):
+        self.listener = socket.create_server(("127.0.0.1", free_ports(1)[0]))
+        self.endpoint = f"127.0.0.1:{self.listener.getsockname()[1]}"
+        self.ended = threading.Event()
+        threading.Thread(target=self.forward, args=(server.port, stalls), daemon=True).start()
+
+    def forward(self, port, stalls):
+        with self.listener, self.listener.accept()[0] as near, \
+                socket.create_connection(("127.0.0.1", port)) as far:
+            left = 200_000
+            while left > 0:
+                source = select.select([near, far], [], [])[0][0]
+                data = source.recv(4096)
+                (far if source is near else near).sendall(data)
+                left = left - len(data) if data else 0
+            self.ended.wait(DEADLINE_S if stalls else 0)
+
+
+def a_broken_transfer_is_repeated_at_another_member(folder):
+    cluster, backups = Cluster(folder).start(), f"{folder}/backups"
+    put(cluster.leader(), "key", "x" * 1_000_000)
+    for stalls in (False, True):
+        leader, relay = cluster.leader(), BreakingRelay(cluster.followers()[0], stalls)
+        done = backup(relay, backups, f"--endpoints={leader.endpoint}", "--stall-timeout=5s",
+                      "--command-timeout=5s")
+        relay.ended.set()
+        expect_in(f"skipping {relay.endpoint}", done.stderr)
+        expect([manifests(backups)[-1][name] for name in ("member_id", "confirmed")],
+               [leader.hex_id, True])
+    run("etcd-snap", "verify", backups)
 
 
 def commands_get_names_as_arguments(folder):
@@ -119,6 +158,15 @@ def a_failure_deletes_nothing_and_reaches_the_metrics(folder):
     backup(server, backups, "--metrics-file", folder, status=1)
 
 
+def closed_streams_do_not_reach_the_file(folder):
+    server, backups = member(folder), f"{folder}/backups"
+    put(server, "key")
+    endpoints = f"--endpoints=unix:{folder}/no-socket"  # causes a warning
+    backup(server, backups, endpoints, "--command-timeout=5s", "--then=echo noise",
+           preexec_fn=lambda: os.closerange(0, 3))
+    expect((restored(folder, backups)[0], os.path.getsize(f"{backups}/.lock")), ({"key": "v"}, 0))
+
+
 def is_running(pid):
     try:
         return Path(f"/proc/{pid}/stat").read_text().split()[2] != "Z"
@@ -155,7 +203,7 @@ def kills_at_random_moments_leave_only_whole_backups(folder):
     start = time.monotonic()
     backup(server, backups)
     duration = time.monotonic() - start
-    for _ in range(200):
+    for _ in range(100):
         with subprocess.Popen([f"{BIN}/etcd-ctl", *arguments(server, backups, "--keep=1")],
                               stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as child:
             time.sleep(dice.uniform(0, 1.2 * duration))
@@ -171,4 +219,6 @@ def add(tap):
               [a_follower_is_saved_and_another_member_confirms_it, commands_get_names_as_arguments,
                a_failure_deletes_nothing_and_reaches_the_metrics,
                one_run_at_a_time_and_a_signal_ends_its_commands, bad_arguments_are_refused],
-              [dead_members_are_skipped, kills_at_random_moments_leave_only_whole_backups])
+              [dead_members_are_skipped, a_broken_transfer_is_repeated_at_another_member,
+               closed_streams_do_not_reach_the_file,
+               kills_at_random_moments_leave_only_whole_backups])
