@@ -5,11 +5,14 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "backup.h"
 #include "base/err.h"
 #include "survey.h"
+
+enum { HISTORY_POLLS_MAX = 250, HISTORY_POLL_NS = 20 * 1000 * 1000 };
 
 /* The outcome of one member's turn. */
 enum attempt { SAVED, MEMBER_FAILED, HOPELESS };
@@ -161,23 +164,37 @@ static int confirm(struct taking *t, const struct probe *source, struct errmsg *
 
 /* --- the snapshot ----------------------------------------------------------------------------- */
 
-/* In a mixed cluster only some members know the history. */
-static uint64_t history_of(const struct taking *t, const struct probe *source)
+/* A member that has just been founded or restored gets its history within moments. A backup without
+ * it would never be deleted. Only a metric tells such a member from one that will have none. */
+static void await_history(struct probe *p)
 {
-    uint64_t id = 0; /*HIST*/
-    for (size_t i = 0; i < t->count && id == 0; i++)
-        id = 0; /*HIST2*/
-    return id;
+    struct metrics_sample sample;
+    size_t at = 0;
+    probe_fetch_metrics(p);
+    if (!metrics_next(&p->metrics, "etcd_server_other_history_peers", &at, &sample)) return;
+    for (int i = 0; i < HISTORY_POLLS_MAX && p->status->historyid == 0 && p->rc == 0; i++) {
+        (void)nanosleep(&(struct timespec){.tv_nsec = HISTORY_POLL_NS}, NULL);
+        probe_update_status(p);
+    }
 }
 
-static void describe(struct taking *t, const struct probe *p)
+/* In a mixed cluster only some members know the history. */
+static uint64_t history_of(const struct taking *t, struct probe *source)
+{
+    uint64_t id = source->status->historyid;
+    for (size_t i = 0; i < t->count && id == 0; i++)
+        id = t->ranked[i]->status->historyid;
+    if (id == 0) await_history(source);
+    return id != 0 ? id : source->status->historyid;
+}
+
+static void describe(struct taking *t, struct probe *p)
 {
     struct backup_manifest *m = &t->b->manifest;
-    const char *version = p->status->version;
     m->cluster_id = t->survey.cluster_id;
     m->history_id = history_of(t, p);
     m->member_id = p->id;
-    (void)snprintf(m->server_version, sizeof m->server_version, "%s", version);
+    (void)snprintf(m->server_version, sizeof m->server_version, "%s", p->status->version);
     backup_moment_now(&m->taken);
 }
 

@@ -66,7 +66,7 @@ def the_cron_job_works_with_tls_and_a_login(folder, program=None):
     run(*job, *access[-2:])
     for command in ("user add root:secret", "user grant-role root root", "auth enable"):
         run("etcd-ctl", *access, *command.split())
-    expect_in("etcdserver: permission", run(*job, *access[-2:], status=1).stderr)
+    expect_in("user name not found", run(*job, *access[-2:], status=1).stderr)
     wrong = run(*job, "--user=root:wrong", "--strict-exit", *access[-2:], status=7)
     expect_in("authentication failed", wrong.stderr.splitlines()[-1])
     run(*job, "--user=root:secret", *access[-2:])

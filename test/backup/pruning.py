@@ -45,8 +45,15 @@ def a_shrunk_cluster_fails_until_that_is_accepted(folder):
     server.start()
     for key in "abcd":
         put(server, key)
+    server.ctl("lease", "grant", "600")  # reaches the old backup's index, but not its revision
     expect_in("at revision 5", backup(server, backups, "--keep=1", status=9).stderr)
     expect(sequences(backups), [5, 6])
+    backup(server, backups, "--keep=1", "--accept-shrink")
+    old, new = manifests(backups)
+    expect((old["sequence"], new["sequence"], old["cluster_id"]), (5, 7, new["cluster_id"]))
+    expect(len({old["history_id"], new["history_id"], "0"}), 3)
+    refused(1, "different histories", "etcd-utl", "snapshot", "restore", backups, "--replay",
+            server.data, "--data-dir", f"{folder}/none")
 
 
 class ClusterWal(Wal):
