@@ -7,7 +7,7 @@
 
 #include "base/err.h"
 #include "offline/advice.h"
-#include "offline/snap_tree.h"
+#include "snap/snap_tree.h"
 #include "wal/wal_fs.h"
 
 /* The tag of field 1, the crc, with which every .snap file begins; stores begin with a page number, 0. */
@@ -61,7 +61,7 @@ static int read_parts(struct offline_snap *s, const struct alloc *a, struct errm
         errmsg_set(em, "conf state: %s", rc == E_NOMEM ? err_text(rc) : "does not parse");
         return rc == E_NOMEM ? rc : E_CORRUPT;
     }
-    rc = offline_tree_read(a, s->file.data, &s->members, em);
+    rc = snap_tree_read(a, s->file.data, &s->members, em);
     return rc < 0 ? rc : compare(s, em);
 }
 

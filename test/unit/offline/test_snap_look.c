@@ -15,10 +15,10 @@
 #include "golden.h"
 #include "offline/snap_digest.h"
 #include "offline/snap_look.h"
-#include "offline/snap_tree.h"
 #include "os/sha256.h"
 #include "shared.h"
 #include "simdisk.h"
+#include "snap/snap_tree.h"
 #include "snap/snap_v2.h"
 #include "test_heap.h"
 
@@ -94,7 +94,7 @@ static void a_tree_is_read_as_it_was_written(void **state)
     struct membership *m;
     buf_init(&json, &heap.alloc, 1 << 20);
     put_tree(&json);
-    assert_int_equal(offline_tree_read(&heap.alloc, buf_bytes(&json), &m, NULL), 0);
+    assert_int_equal(snap_tree_read(&heap.alloc, buf_bytes(&json), &m, NULL), 0);
     check_tree(m);
     membership_unref(m);
     buf_deinit(&json);
@@ -117,7 +117,7 @@ static void what_is_no_tree_is_told(void **state)
     for (size_t i = 0; i < sizeof BAD / sizeof *BAD; i++) {
         struct membership *m;
         struct errmsg em = {""};
-        int rc = offline_tree_read(&heap.alloc, bytes_str(BAD[i]), &m, &em);
+        int rc = snap_tree_read(&heap.alloc, bytes_str(BAD[i]), &m, &em);
         if (rc != E_CORRUPT) fail_msg("%s: %s", BAD[i], err_symbol(rc));
         assert_true(em.text[0] != '\0');
     }
@@ -132,13 +132,13 @@ static void deep_trees_end(void **state)
     n += (size_t)snprintf(json, sizeof json, "{\"Root\":");
     for (int i = 0; i < 100; i++)
         n += (size_t)snprintf(json + n, sizeof json - n, "{\"Children\":{\"a\":");
-    assert_int_equal(offline_tree_read(&heap.alloc, bytes_of(json, n), &m, NULL), E_CORRUPT);
+    assert_int_equal(snap_tree_read(&heap.alloc, bytes_of(json, n), &m, NULL), E_CORRUPT);
 }
 
 static void tree_with_heap(struct test_heap *h, void *arg)
 {
     struct membership *m;
-    int rc = offline_tree_read(&h->alloc, *(struct bytes *)arg, &m, NULL);
+    int rc = snap_tree_read(&h->alloc, *(struct bytes *)arg, &m, NULL);
     assert_int_equal(rc, h->failure_count == 0 ? 0 : E_NOMEM);
     if (rc == 0) membership_unref(m);
 }

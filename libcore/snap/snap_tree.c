@@ -2,7 +2,7 @@
  *
  * A node is an object with "Path", "Value" and "Children", an object of nodes by name, or null; all else in it is passed over.
  * Only what lies under /0 in the four places that upstream uses is looked at: by its path, so order does not matter. */
-#include "offline/snap_tree.h"
+#include "snap/snap_tree.h"
 
 #include <string.h>
 
@@ -205,15 +205,15 @@ static int build(struct tree *t, struct membership **out)
     return membership_new(t->alloc, &c, out);
 }
 
-int offline_tree_read(const struct alloc *alloc, struct bytes json, struct membership **out,
-                      struct errmsg *em)
+int snap_tree_read(const struct alloc *alloc, struct bytes json, struct membership **out,
+                   struct errmsg *em)
 {
     struct errmsg why = {""};
     struct tree t = {.alloc = alloc, .em = &why};
     struct json_reader r;
     arena_init(&t.arena, alloc, SIZE_MAX / 2);
-    buf_init(&t.members, alloc, OFFLINE_TREE_MEMBERS_MAX * sizeof(struct member));
-    buf_init(&t.removed, alloc, OFFLINE_TREE_MEMBERS_MAX * sizeof(uint64_t));
+    buf_init(&t.members, alloc, SNAP_TREE_MEMBERS_MAX * sizeof(struct member));
+    buf_init(&t.removed, alloc, SNAP_TREE_MEMBERS_MAX * sizeof(uint64_t));
     json_init(&r, json);
     int rc = read_top(&t, &r);
     if (rc == 0) rc = build(&t, out);
