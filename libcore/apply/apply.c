@@ -88,6 +88,15 @@ void apply_free(struct apply *a)
     alloc_free(a->config.alloc, a, sizeof *a);
 }
 
+void apply_abandon(struct apply *a)
+{
+    ASSERT(a->stage != APPLY__CONF_OUT);
+    entry_drop(a);
+    mvcc_entry_abandon(a->config.mvcc);
+    a->em.text[0] = '\0';
+    a->stage = APPLY__IDLE;
+}
+
 int apply_restart(struct apply *a, const struct apply_start *start)
 {
     ASSERT(a->stage == APPLY__IDLE);
@@ -386,6 +395,7 @@ static enum apply_state step_replay(struct apply *a)
 static enum apply_state step_run(struct apply *a, uint32_t *budget)
 {
     int rc = a->request.kind->step(a, budget);
+    a->out->damaged = rc == E_CORRUPT;
     if (rc < 0) return step_fatal(a, rc);
     if (rc == 1) return APPLY_MORE;
     entry_seal(a);

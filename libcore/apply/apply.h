@@ -118,6 +118,7 @@ struct apply_output {
 
     /* APPLY_FATAL: one line for the log; lives as long as the instance */
     const char *fatal;
+    bool damaged; /* the entry needs a damaged row, and can be applied to another store */
 };
 
 /* Gives an instance, to be freed with apply_free(). Errors: E_NOMEM. */
@@ -139,6 +140,10 @@ void apply_begin(struct apply *a, const struct apply_entry *e);
  * below 0, and at least one step is made). `now_ns`: monotonic, for leases. */
 enum apply_state apply_step(struct apply *a, int64_t now_ns, uint32_t *budget,
                             struct apply_output *out);
+
+/* Gives up the entry in progress, also after APPLY_FATAL. The tables are then only good for readers,
+ * and apply_restart() must come before the next entry. */
+void apply_abandon(struct apply *a);
 
 /* Replaces apply_config.learners_max for the entries that begin from now on. */
 void apply_set_learners_max(struct apply *a, size_t learners_max);

@@ -324,6 +324,7 @@ struct backend backend_lmdb_face(struct backend_lmdb *b)
         .get_brief = backend__get_brief,
         .cursor_brief = backend__cursor_brief,
         .fault = backend__fault,
+        .damaged = backend__read_damaged,
         .arg = b,
     };
 }

@@ -95,8 +95,12 @@ struct backend {
                      struct backend_brief *out);
     void (*cursor_brief)(struct backend_cursor *c, const struct backend_brief **current);
     const char *(*fault)(struct backend_read *r);
+    void (*damaged)(struct backend_read *r, const char *what);
     void *arg;
 };
+
+/* Tells the store's owner of damage that only the reader can see, such as a missing row. */
+void backend_read_damaged(const struct backend *b, struct backend_read *r, const char *what);
 
 /* Like get() on TABLE_KEY, but decompresses nothing. */
 int backend_get_brief(const struct backend *b, struct backend_read *r, struct bytes key,

@@ -32,3 +32,8 @@ int backend_read_failed(const struct backend *b, struct backend_read *r, int rc,
     }
     return rc;
 }
+
+void backend_read_damaged(const struct backend *b, struct backend_read *r, const char *what)
+{
+    if (b->damaged != NULL) b->damaged(r, what);
+}

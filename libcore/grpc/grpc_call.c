@@ -305,6 +305,11 @@ void grpc_call_finish_unknown(struct grpc_call *call, const struct grpc_head *he
     buf_deinit(&text);
 }
 
+void grpc_call_may_repeat(struct grpc_call *call)
+{
+    call->may_repeat = true;
+}
+
 void grpc_call_reset(struct grpc_call *call, uint32_t http2_code)
 {
     ASSERT(call->stage == CALL_OPEN);
@@ -417,6 +422,7 @@ ssize_t grpc__call_read(nghttp2_session *session, int32_t stream_id, uint8_t *ou
         call->deferred = true;
         return NGHTTP2_ERR_DEFERRED;
     }
+    if (n == E_CORRUPT && call->may_repeat) call_rst(call, NGHTTP2_REFUSED_STREAM);
     if (n < 0) return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
     if (finished && grpc__queue_empty(&call->out)) return call_end_data(call, n, flags);
     return n;

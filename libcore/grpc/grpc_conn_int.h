@@ -63,6 +63,7 @@ struct grpc_call {
     bool http; /* not gRPC: see grpc_http.h */
     bool headers_sent;
     bool deferred; /* nghttp2 waits for resume_data */
+    bool may_repeat;
     bool half_closed;
     bool half_told;   /* and that was acted upon */
     bool padded;      /* the client pads its DATA frames */

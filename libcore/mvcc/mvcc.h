@@ -119,6 +119,9 @@ uint64_t mvcc_applied_term(const struct mvcc *m);
  * ends, and nothing of the entry was ever visible. */
 void mvcc_entry_begin(struct mvcc *m);
 
+/* Leaves the open entry, if there is one, unsealed for good. Only mvcc_replace() may follow. */
+void mvcc_entry_abandon(struct mvcc *m);
+
 /* The revision that a header shows at this point of the entry: that of the entry once it changed a key. */
 int64_t mvcc_entry_revision(const struct mvcc *m);
 

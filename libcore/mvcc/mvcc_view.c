@@ -235,8 +235,11 @@ static int row_failed(const struct backend *b, struct backend_read *r, const str
                       int rc, struct errmsg *em)
 {
     if (rc != E_NOTFOUND) return backend_read_failed(b, r, rc, em);
-    errmsg_set(em, "revision %lld,%u is in the index but missing from the store",
+    struct errmsg what;
+    errmsg_set(&what, "revision %lld,%u is in the index but missing from the store",
                (long long)row->mod, row->sub);
+    backend_read_damaged(b, r, what.text);
+    errmsg_set(em, "%s", what.text);
     return E_CORRUPT;
 }
 

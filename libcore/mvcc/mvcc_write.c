@@ -17,6 +17,14 @@ void mvcc_entry_begin(struct mvcc *m)
     m->sub = 0;
 }
 
+void mvcc_entry_abandon(struct mvcc *m)
+{
+    ASSERT(m->load == NULL);
+    if (m->read != NULL) m->backend->read_end(m->read);
+    m->read = NULL;
+    m->in_entry = false;
+}
+
 int64_t mvcc_entry_revision(const struct mvcc *m)
 {
     ASSERT(m->in_entry);

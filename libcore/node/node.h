@@ -84,6 +84,7 @@ enum node_to_apply_kind {
     NODE_SPAN,      /* committed entries, to be applied in order */
     NODE_SYNCED,    /* the WAL has the committed entries up to `index`, by index and term */
     NODE_INSTALL,   /* the snapshot at `index` is in the WAL; later spans follow it */
+    NODE_REPAIR,    /* a donor's store at `index` stands for the entries up to there */
     NODE_REGISTER,  /* who waits for a request; comes before its entry can */
     NODE_CANCEL,    /* nobody waits any more */
     NODE_LEADER,    /* this member leads `term` */
@@ -116,6 +117,8 @@ enum node_to_raft_kind {
     NODE_CONF_CHANGE, /* apply stands at `index`: switch, answer CONF_DONE */
     NODE_PROPOSE,     /* a request of the member itself: `data` */
     NODE_CONFIRM,     /* is this member still the leader? answer READ_OK with confirm */
+    NODE_DAMAGED,     /* apply has halted, and needs a store at `index` or later */
+    NODE_REPAIRED,    /* and has got one */
     NODE_COMPACT_LOG  /* members that need entries up to `index` may be sent a snapshot instead */
 };
 
@@ -170,6 +173,9 @@ struct node_status {
     _Atomic uint64_t condition;   /* read it with node_condition() */
     _Atomic uint64_t stalled;     /* what node_condition_stall() adds to it */
     _Atomic bool lost_log;        /* its FATAL is for entries that it had acknowledged */
+    _Atomic bool sole_voter;
+    /* Until the store is replaced: damage was found in it, and that has ended a compaction. */
+    _Atomic bool damaged, compaction_stuck;
     _Atomic bool stopped;
     _Atomic bool handed_over; /* node_raft_hand_over() has ended, with or without success */
     struct node_history_status history;

@@ -118,6 +118,7 @@ static int take_note(struct node_apply *n, struct node_to_apply *note)
     case NODE_SYNCED: node__synced(n, note->index); return 0;
     case NODE_INSTALL:
         return put_span(n, (struct node__span){.snapshot_index = note->index}, note->index);
+    case NODE_REPAIR: n->damage.store_index = note->index; return 0;
     case NODE_REGISTER: node__register(n, note->waiter); return 0;
     case NODE_CANCEL: node__cancel(n, note->id, note->error); return 0;
     case NODE_LEADER: n->lead_term = note->term; return 0;
@@ -343,7 +344,10 @@ static bool step_entry(struct node_apply *n, uint32_t *budget)
     case APPLY_MORE: return true;
     case APPLY_PAUSED: n->paused = true; return false;
     case APPLY_CONF: ask_conf_change(n, &out); return false;
-    case APPLY_FATAL: be_fatal(n, out.fatal); return false;
+    case APPLY_FATAL:
+        n->damage.found |= out.damaged;
+        if (!out.damaged || !node__halt(n)) be_fatal(n, out.fatal);
+        return false;
     }
     return false;
 }
@@ -353,6 +357,7 @@ static bool work_on_entries(struct node_apply *n, uint32_t budget)
 {
     ASSERT(budget > 0);
     n->clock_ns = 0;
+    if (n->damage.halted) return false;
     while (!n->conf_wait && !n->paused && n->fatal.text[0] == '\0') {
         /* The lease table must not change while it is being promoted. */
         if (n->promoting) return true;
@@ -392,7 +397,7 @@ static void stop_step(struct node_apply *n)
     node__answer_all(n, E_STOPPED);
     if (n->entry_open || n->commit_open || n->stopped_told || !nobody_waits(n)) return;
     if (n->job_listing || n->snapshot.handed_out || n->installing) return;
-    if (n->durable < n->applied) {
+    if (n->durable < n->applied && !node__store_is_leaving(n)) {
         n->commit_wanted = true;
         node__commit_step(n);
         return;
@@ -409,14 +414,16 @@ bool node_apply_run(struct node_apply *n, int64_t now_ns, uint32_t budget)
     if (now_ns > n->now_ns) n->now_ns = now_ns;
     ASSERT(budget > 0);
     if (n->fatal.text[0] != '\0') return false;
-    node__own_start(n);
+    if (n->damage.found) node__damage_step(n);
+    if (!n->damage.halted) node__own_start(n);
     bool more = work_on_entries(n, budget);
+    if (n->damage.found) node__damage_step(n);
     if (n->installing) node__install_step(n);
     more |= node__background_step(n);
     node__snapshot_step(n);
     node__store_waits_step(n);
     node__commit_step(n);
-    node__storage_version_step(n);
+    if (!n->damage.found) node__storage_version_step(n);
     tell_applied(n);
     node__compact_log_step(n);
     node__reads_release(n);
@@ -435,14 +442,14 @@ void node_apply_tick(struct node_apply *n, int64_t now_ns)
     node__expire(n);
     /* Renewals that came before are served before it is judged what has run out. */
     (void)node__lease_answer(n);
-    node__own_tick(n);
+    if (!n->damage.halted) node__own_tick(n);
     node__commit_step(n);
 }
 
 int64_t node_apply_deadline(const struct node_apply *n)
 {
     ASSERT(n != NULL);
-    if (n->dirty_since_ns < 0 || n->commit_open || n->installing) return INT64_MAX;
+    if (n->dirty_since_ns < 0 || n->commit_open || node__store_is_leaving(n)) return INT64_MAX;
     return n->dirty_since_ns + n->opts.commit_interval_ns;
 }
 
@@ -510,6 +517,7 @@ int node_apply_new(const struct node_apply_opts *opts, const struct apply_start 
     n->storage_version_due = true;
     n->snapshot_last = opts->snapshot_index;
     n->published = opts->ready;
+    n->damage.found = opts->damaged;
     init_lists(n);
     n->opts.apply.waits = node__waits;
     n->opts.apply.waits_arg = n;

@@ -63,7 +63,7 @@ void node__commit_step(struct node_apply *n)
 {
     ASSERT(n->mvcc != NULL);
     if (n->held_run != NULL && node__apply_reserve(n, 1) == 0) hand_out_commit(n, n->held_run);
-    if (n->commit_open || n->entry_open || n->installing || !commit_due(n)) return;
+    if (n->commit_open || n->entry_open || node__store_is_leaving(n) || !commit_due(n)) return;
     if (node__apply_reserve(n, 1) < 0) return;
     struct mvcc_run *run = NULL;
     if (mvcc_run_swap(n->mvcc, &run) < 0) return; /* no memory: at the next step */
@@ -138,7 +138,7 @@ bool node__background_step(struct node_apply *n)
         n->promoting = !lease_promote_step(n->leases, NODE__SLICE_STEPS);
         more |= n->promoting;
     }
-    if (n->installing) return more;
+    if (node__store_is_leaving(n) || atomic_load(&n->opts.status->compaction_stuck)) return more;
     if (n->job == NULL) begin_job(n);
     if (n->job == NULL) return more;
     if (!n->stopping) hand_out_job(n);
@@ -236,7 +236,7 @@ static void begin_snapshot(struct node_apply *n)
 void node__snapshot_step(struct node_apply *n)
 {
     ASSERT(n->core != NULL);
-    if (n->installing) return;
+    if (node__store_is_leaving(n)) return;
     if (snapshot_due(n)) begin_snapshot(n);
     struct node__snapshot *s = &n->snapshot;
     if (s->index == 0 || s->handed_out || n->durable < s->index) return;

@@ -60,8 +60,9 @@ int node_apply_installed(struct node_apply *n, const struct node_store *store)
 {
     raft_index index = store->start.consistent_index;
     ASSERT(n->install_handed_out);
-    ASSERT(n->spans[n->span_at.head].snapshot_index == index);
-    ASSERT(index > n->applied);
+    const bool beside_log = n->damage.store_index != 0; /* see node/node_repair.h */
+    ASSERT(index == (beside_log ? n->applied : n->spans[n->span_at.head].snapshot_index));
+    ASSERT(beside_log || index > n->applied);
     int rc = node__apply_reserve(n, NODE__OUTPUTS_PER_STEP);
     if (rc == 0) rc = apply_restart(n->core, &store->start);
     if (rc < 0) return rc;
@@ -70,9 +71,13 @@ int node_apply_installed(struct node_apply *n, const struct node_store *store)
     n->mvcc = store->mvcc;
     n->leases = store->leases;
     mvcc_tick(n->mvcc, n->now_ns / 1000000);
-    node__drop_first(&n->span_at);
+    if (!beside_log) {
+        node__drop_first(&n->span_at);
+        n->snapshot_last = index;
+    }
+    node__repaired(n);
     n->installing = n->install_handed_out = false;
-    n->applied = n->durable = n->snapshot_last = index;
+    n->applied = n->durable = index;
     n->storage_version = store->storage_version;
     node__sample_put(n->opts.status, index, mvcc_digest(n->mvcc));
     atomic_store(&n->opts.status->applied, index);

@@ -64,6 +64,14 @@ struct node__learner {
     int64_t again_ns; /* it is not asked before */
 };
 
+/* Damage to the present store (node/node_repair.h). */
+struct node__damage {
+    bool found;
+    bool cannot_commit;     /* a run has failed, and stays frozen */
+    bool halted;            /* nothing is applied or written until the store is replaced */
+    raft_index store_index; /* of the donor's store that is ready; 0: none */
+};
+
 /* A revocation that was proposed. */
 struct node__revoke {
     uint64_t request_id;
@@ -171,6 +179,7 @@ struct node_apply {
     bool floor_due;  /* raft has not been told of `snapshot_last` */
     bool installing; /* a received snapshot is at the front of the spans */
     bool install_handed_out;
+    struct node__damage damage;
 
     /* The member's own requests. */
     uint64_t publish_id;
@@ -205,6 +214,12 @@ static inline int64_t node__election_ns(const struct node_apply *n)
     return (int64_t)n->opts.election_ticks * n->opts.tick_ns;
 }
 
+/* Returns true while no new work on the store may begin. */
+static inline bool node__store_is_leaving(const struct node_apply *n)
+{
+    return n->installing || n->damage.halted || n->damage.cannot_commit;
+}
+
 /* Outputs. node__apply_out() needs room. */
 int node__apply_reserve(struct node_apply *n, size_t more);
 void node__apply_out(struct node_apply *n, struct node_apply_output o);
@@ -221,6 +236,10 @@ void node__reads_wait(struct node_apply *n, struct node_waiter *chain, raft_inde
 void node__reads_release(struct node_apply *n);
 void node__expire(struct node_apply *n);
 void node__answer_all(struct node_apply *n, int error);
+/* Refuses those who wait for a compaction or a defragmentation to begin or end. */
+void node__refuse_store_waits(struct node_apply *n, int error);
+/* Refuses everybody, for a member that has halted. */
+void node__refuse_all(struct node_apply *n);
 /* Keeps the answer until `list`'s condition; node__answer_list() gives it. */
 void node__hold(struct list *list, struct node_waiter *w, struct apply_result *result);
 void node__answer_list(struct node_apply *n, struct list *list);
@@ -247,6 +266,12 @@ void node__store_waits_step(struct node_apply *n);
 bool node__defragment_gives_way(struct node_apply *n);
 /* Outputs the present version of every table; the outputs must be reserved. */
 void node__tell_tables(struct node_apply *n);
+
+/* Damage. Returns false if the member cannot halt: it is the only voter, or not just now. */
+bool node__halt(struct node_apply *n);
+void node__damage_step(struct node_apply *n);
+/* The store was replaced. One output must have room. */
+void node__repaired(struct node_apply *n);
 
 /* The member's own requests. */
 void node__own_start(struct node_apply *n);

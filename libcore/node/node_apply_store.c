@@ -57,7 +57,7 @@ static bool may_defragment(struct node_apply *n, const struct node_waiter *w)
 {
     struct node__defrag *d = &n->defrag;
     ASSERT(d->running == NULL);
-    if (n->stopping || n->installing) return false;
+    if (n->stopping || node__store_is_leaving(n)) return false;
     if (n->space == NODE_SPACE_NONE) return true;
     if (n->applied < w->read_index) return false;
     if (d->revision == 0) d->revision = mvcc_compacted(n->mvcc);

@@ -92,6 +92,7 @@ void node__reads_wait(struct node_apply *n, struct node_waiter *chain, raft_inde
 void node__reads_release(struct node_apply *n)
 {
     ASSERT(n->applied >= n->applied_told);
+    if (n->damage.halted) return; /* `applied` may count entries that were dropped */
     while (!list_empty(&n->reads)) {
         struct node_waiter *w = node__waiter_of(n->reads.next);
         if (w->read_index > n->applied) return;
@@ -196,4 +197,28 @@ void node__answer_all(struct node_apply *n, int error)
     answer_waiting(n, &n->compacting, error);
     answer_waiting(n, &n->committing, error);
     answer_waiting(n, &n->defrag.waiting, error);
+}
+
+void node__refuse_store_waits(struct node_apply *n, int error)
+{
+    ASSERT(error < 0);
+    for (struct list *at = n->compacting.next; at != &n->compacting; at = at->next) {
+        struct node_waiter *w = node__waiter_of(at);
+        apply_result_free(w->held);
+        w->held = NULL;
+    }
+    answer_waiting(n, &n->compacting, error);
+    answer_waiting(n, &n->defrag.waiting, error);
+}
+
+void node__refuse_all(struct node_apply *n)
+{
+    ASSERT(n->damage.halted);
+    answer_waiting(n, &n->reads, E_STEPPED_ASIDE);
+    answer_waiting(n, &n->committing, E_STEPPED_ASIDE);
+    /* These were proposed, and may take effect. */
+    answer_waiting(n, &n->limited, E_TIMEOUT);
+    answer_waiting(n, &n->unlimited, E_TIMEOUT);
+    answer_waiting(n, &n->defrag.waiting, E_STEPPED_ASIDE);
+    node__refuse_store_waits(n, E_TIMEOUT);
 }

@@ -90,6 +90,8 @@ enum field {
     STORE_NS,
     COMMIT,
     APPLIED,
+    REPAIR_SERIAL,
+    REPAIR_INDEX,
     FIELDS
 };
 
@@ -107,7 +109,9 @@ struct bytes node_report_encode(const struct node_report *r, uint8_t out[NODE_RE
                                      [WAL_NS] = (uint64_t)r->wal_ns,
                                      [STORE_NS] = (uint64_t)r->store_ns,
                                      [COMMIT] = r->commit,
-                                     [APPLIED] = r->applied};
+                                     [APPLIED] = r->applied,
+                                     [REPAIR_SERIAL] = r->repair_serial,
+                                     [REPAIR_INDEX] = r->repair_index};
     uint8_t *at = out;
     for (uint32_t field = FROM; field < FIELDS; field++)
         at = pb_write_uint(at, field, values[field]);
@@ -142,6 +146,8 @@ int node_report_decode(struct bytes wire, struct node_report *out)
                                 .store_ns = duration_of(values[STORE_NS]),
                                 .evidence = node__evidence_read(wire),
                                 .commit = values[COMMIT],
-                                .applied = values[APPLIED]};
+                                .applied = values[APPLIED],
+                                .repair_serial = values[REPAIR_SERIAL],
+                                .repair_index = values[REPAIR_INDEX]};
     return 0;
 }

@@ -111,6 +111,9 @@ struct node_report {
     raft_index commit;
     struct node_evidence evidence;
     raft_index applied; /* of a learner with --auto-rejoin, for its leader; else 0 */
+    /* Not 0: the receiver is to send its store once, at `repair_index` or later. */
+    uint64_t repair_serial;
+    raft_index repair_index;
 };
 
 enum node_report_outcome {
@@ -129,7 +132,7 @@ void node_raft_report(struct node_raft *n, const struct node_report *report);
 
 /* --- a report on the wire: protobuf, with varints only. Any thread. --------------------------- */
 
-enum { NODE_REPORT_BYTES_MAX = 384 };
+enum { NODE_REPORT_BYTES_MAX = 448 };
 
 /* Writes the report into `out`, and returns the part that it takes. */
 struct bytes node_report_encode(const struct node_report *r, uint8_t out[NODE_REPORT_BYTES_MAX]);

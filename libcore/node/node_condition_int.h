@@ -26,6 +26,7 @@ struct node__reporter {
     int64_t heard_ns;
     struct node_report told;
     int64_t tell_ns; /* when a report is due even without news */
+    uint64_t served; /* its last request for a store that was met */
     bool telling;    /* one is in flight */
     bool deaf;       /* the last one did not arrive, so news wait until `tell_ns` too */
     struct node__witness witness;

@@ -67,6 +67,7 @@ static void publish(struct node_raft *n)
     for (uint32_t i = 0; i < cs->learner_count; i++)
         learner |= cs->learners[i] == n->opts.id;
     atomic_store(&s->learner, learner);
+    atomic_store_explicit(&s->sole_voter, raft_is_sole_voter(n->core), memory_order_relaxed);
     if (alone) atomic_store(&s->reads_alone, true);
 }
 
@@ -274,6 +275,15 @@ static void campaign_alone(struct node_raft *n)
     n->campaign_wanted = false;
 }
 
+/* As for a change of members, the commit index is synced before the store's members take effect. */
+static void sync_for_repair(struct node_raft *n)
+{
+    if (n->repair.store_index == 0 || node__out_reserve(n, 1) < 0 || ticket_reserve(n) < 0) return;
+    if (!node__repair_needs_sync(n)) return;
+    n->tickets[n->ticket_at.end++] = (struct node__ticket){.seq = n->seq_next, .repairs = true};
+    out_write(n, (struct node_persist){.must_sync = true});
+}
+
 static void pump_once(struct node_raft *n)
 {
     ASSERT(n->core != NULL);
@@ -288,6 +298,7 @@ static void pump_once(struct node_raft *n)
     tell_synced(n);
     node__reads_pump(n);
     while (drain_one(n)) {}
+    sync_for_repair(n);
 }
 
 /* Returns true if acknowledgements were waiting for a write that had already completed. */
@@ -355,6 +366,7 @@ int node_raft_tick(struct node_raft *n, int64_t now_ns)
     int rc = waits || node__holds_back(n) ? 0 : raft_tick(n->core);
     node__lead_tick(n);
     node__transfers_tick(n);
+    node__repair_tick(n);
     node__election_tick(n);
     node__log_step(n);
     node__early_tick(n);
@@ -514,12 +526,21 @@ static int on_conf_change(struct node_raft *n, const struct node_to_raft *note)
     return 0;
 }
 
+static int on_repair_synced(struct node_raft *n)
+{
+    struct errmsg em = {""};
+    int rc = node__repair_synced(n, &em);
+    if (rc == E_INVAL) be_fatal(n, "cannot use the members of a donor's store", &em);
+    return rc == E_NOMEM ? rc : 0;
+}
+
 static int on_ticket(struct node_raft *n, const struct node__ticket *t)
 {
     ASSERT(t->seq < n->seq_next);
     int rc = node__out_reserve(n, 1);
     if (rc < 0) return rc;
     if (t->conf_index != 0) return on_conf_synced(n, t);
+    if (t->repairs) return on_repair_synced(n);
     rc = raft_persisted(n->core, t->acks, t->ack_count);
     if (t->snapshot_index != 0) node__history_skipped(n);
     if (rc == 0 && t->snapshot_index != 0)
@@ -561,6 +582,8 @@ int node_raft_note(struct node_raft *n, struct node_to_raft *note)
     case NODE_CONF_CHANGE: node__log_conf_change(n, note); return on_conf_change(n, note);
     case NODE_PROPOSE: return node__own_proposal(n, note);
     case NODE_CONFIRM: n->confirm_wanted = true; return 0;
+    case NODE_DAMAGED: node__repair_begin(n, note->index); return 0;
+    case NODE_REPAIRED: node__repair_end(n); return 0;
     case NODE_COMPACT_LOG:
         n->floor_wanted = note->index;
         node__log_step(n);

@@ -86,7 +86,8 @@ void node_raft_peer_gone(struct node_raft *n, raft_id id);
 
 /* Steps a borrowed MsgSnap whose database is on disk and has passed node_snapshot_check(). Returns
  * true if raft accepts it: a PERSIST with the snapshot follows, and later NODE_APPLY_INSTALL. The
- * snapshot must hold the receive slot (node/node_transfer.h). */
+ * snapshot must hold the receive slot (node/node_transfer.h). For a repair (node/node_repair.h) it
+ * may be accepted without that PERSIST. A donor's message has `reject` set. */
 bool node_raft_snapshot(struct node_raft *n, const struct raft_message *m);
 
 /* Reports the outcome of a SEND_SNAPSHOT; required once for each. */

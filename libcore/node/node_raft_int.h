@@ -44,6 +44,24 @@ struct node__ticket {
     raft_index snapshot_index; /* not 0: the write has this received snapshot */
     raft_index conf_index;     /* not 0: the write precedes this configuration change */
     struct raft_conf_single conf;
+    bool repairs; /* the write precedes the switch to a donor's store */
+};
+
+/* While the member's store is damaged. */
+struct node__repair {
+    raft_index needed_index; /* no older store will do */
+    int64_t since_ns;
+    bool said_no_donor;
+    /* The last request. */
+    raft_id donor; /* 0: none */
+    uint64_t serial;
+    raft_term term;
+    uint32_t turn;
+    int64_t ask_ns; /* of the next one */
+    /* The store that was accepted beside the log. It holds the receive slot. */
+    raft_index store_index; /* 0: none */
+    struct raft_conf_state conf;
+    bool syncing;
 };
 
 /* The last acknowledgement of entries, and this member's commit index at that time. */
@@ -133,6 +151,7 @@ struct node_raft {
     struct node__condition condition;
     struct node__history history;
     struct node__comparison comparison;
+    struct node__repair repair;
 
     /* Reads: those of the running round, and those of the next. */
     struct list round;
@@ -217,6 +236,17 @@ void node__election_removed(struct node_raft *n, raft_id id);
 /* Removal: put the commit index into the messages of an election, and read it there. */
 void node__removal_tell(const struct node_raft *n, struct raft_message *m);
 void node__removal_hear(struct node_raft *n, const struct raft_message *m);
+
+/* Repair. The first two follow the notes NODE_DAMAGED and NODE_REPAIRED. */
+void node__repair_begin(struct node_raft *n, raft_index index);
+void node__repair_end(struct node_raft *n);
+void node__repair_tick(struct node_raft *n);
+/* Returns true if a snapshot that raft has no use for will replace the damaged store. */
+bool node__repair_accepts(struct node_raft *n, const struct raft_snapshot_meta *meta);
+/* Returns true, once, when the entries and the commit index of that store have been handed out.
+ * node__repair_synced() follows their sync, with room for one output. Errors: E_NOMEM, E_INVAL. */
+bool node__repair_needs_sync(struct node_raft *n);
+int node__repair_synced(struct node_raft *n, struct errmsg *em);
 
 /* Reads. */
 void node__reads_tick(struct node_raft *n);

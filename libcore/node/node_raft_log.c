@@ -198,9 +198,12 @@ bool node_raft_snapshot(struct node_raft *n, const struct raft_message *m)
     struct raft_status after;
     raft_status(n->core, &before);
     if (node__is_diverged(n)) return false;
-    if (n->stopping || n->disk_full || raft_step(n->core, m) < 0) return false;
+    if (n->stopping || n->disk_full) return false;
+    /* raft takes the sender of a snapshot for the leader, which a donor need not be. */
+    bool of_leader = !m->reject || (m->from == before.lead && m->term == before.hard_state.term);
+    if (of_leader && raft_step(n->core, m) < 0) return false;
     raft_status(n->core, &after);
-    if (after.first == before.first) return false;
+    if (after.first == before.first) return node__repair_accepts(n, &m->snapshot->meta);
     n->kept_index = n->transfers.installing = after.first - 1;
     n->kept_bytes = 0;
     node_log_sizes_reset(&n->sizes, n->kept_index);

@@ -133,7 +133,8 @@ static bool is_news(const struct node_report *now, const struct node_report *tol
     return now->reasons != told->reasons || now->low != told->low || now->ample != told->ample ||
            now->consent != told->consent || pace_differs(now->wal_ns, told->wal_ns) ||
            pace_differs(now->store_ns, told->store_ns) || now->applied != told->applied ||
-           node__evidence_is_news(&now->evidence, &told->evidence);
+           node__evidence_is_news(&now->evidence, &told->evidence) ||
+           now->repair_serial != told->repair_serial;
 }
 
 bool node_raft_next_report(struct node_raft *n, struct node_report *out)
@@ -143,8 +144,11 @@ bool node_raft_next_report(struct node_raft *n, struct node_report *out)
     for (struct node__reporter *r = c->others; r < c->others + c->other_count; r++) {
         bool due = n->now_ns >= r->tell_ns;
         if (n->stopping || r->telling || (r->deaf && !due)) continue;
+        const bool asks = r->id == n->repair.donor;
         const struct node_report report = {.from = n->opts.id,
                                            .to = r->id,
+                                           .repair_serial = asks ? n->repair.serial : 0,
+                                           .repair_index = asks ? n->repair.needed_index : 0,
                                            .reasons = c->now.reasons,
                                            .low = c->low,
                                            .ample = c->disks.ample,
@@ -190,6 +194,8 @@ void node_raft_report(struct node_raft *n, const struct node_report *report)
     if (r->witness.foreign) return;
     /* It has come back, or has been upgraded. */
     if (r->heard.from == 0) r->tell_ns = n->now_ns;
+    /* It may have restarted with a damaged store, and needs to know its donors. */
+    if (report->reasons != r->heard.reasons) r->tell_ns = n->now_ns;
     r->heard = *report;
     r->heard_ns = n->now_ns;
     if (report->from == n->lead_told) c->leader_commit = report->commit;

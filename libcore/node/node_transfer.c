@@ -76,13 +76,18 @@ static void check_wanted(const struct node_raft *n, const struct raft_status *st
     if (a->term < st->hard_state.term) give_up(a, "its sender is no longer the leader");
 }
 
+static bool installs(const struct node_raft *n)
+{
+    return n->transfers.installing != 0 || n->repair.store_index != 0;
+}
+
 static bool take_arrival(struct node_raft *n, struct node_arrival *a, struct node_transfer *out)
 {
     struct node__transfers *t = &n->transfers;
     struct raft_status st;
     raft_status(n->core, &st);
     check_wanted(n, &st, a);
-    bool slot_free = t->arrivals.next == &a->link && t->installing == 0;
+    bool slot_free = t->arrivals.next == &a->link && !installs(n);
     enum node_transfer_kind kind = NODE_TRANSFER_RECEIVE;
     if (a->state == NODE_ARRIVAL_WAITS && a->why != NULL) {
         kind = NODE_TRANSFER_REFUSE;
@@ -141,8 +146,15 @@ bool node__transfer_begins(struct node_raft *n, raft_id to)
     raft_status(n->core, &st);
     r->term = st.hard_state.term;
     r->sending = true;
-    r->pausing = false;
+    r->pausing = r->donates = false;
     r->silent_ticks = 0;
+    return true;
+}
+
+bool node__donation_begins(struct node_raft *n, raft_id to)
+{
+    if (!node__transfer_begins(n, to)) return false;
+    receiver_find(n, to)->donates = true;
     return true;
 }
 
@@ -186,6 +198,12 @@ static bool receiver_tick(struct node_raft *n, const struct raft_status *st,
     struct raft_progress_status pr = {.recent_active = false};
     bool leads = st->state == RAFT_LEADER && raft_progress(n->core, r->id, &pr) == 0;
     r->silent_ticks = pr.recent_active ? 0 : r->silent_ticks + 1;
+    if (r->sending && r->donates) {
+        const struct node_condition theirs = {.reasons = node__reasons_of(n, r->id)};
+        if (!node_has_reason(theirs, NODE_STORE_DAMAGED))
+            r->cancel_why = "the member no longer asks for it";
+        return true;
+    }
     if (r->sending) {
         /* The image that is being sent keeps the store from reusing its pages. */
         if (r->silent_ticks >= patience_ticks(n)) r->cancel_why = "the member does not respond";

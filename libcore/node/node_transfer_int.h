@@ -10,6 +10,7 @@ struct node__receiver {
     raft_id id;
     raft_term term;         /* in which the last one was sent */
     bool sending;           /* its outcome is not known yet */
+    bool donates;           /* it was sent for a repair, and so not as the leader */
     bool pausing;           /* it has failed, and raft is told so when `pause_ticks` have passed */
     const char *cancel_why; /* not NULL: a CANCEL is due */
     uint32_t pause_ticks, paused_ticks;
@@ -34,6 +35,9 @@ bool node__transfers_take(struct node_raft *n, struct node_transfer *out);
 
 /* Raft wants to send a snapshot. Returns false if the message must be dropped. */
 bool node__transfer_begins(struct node_raft *n, raft_id to);
+
+/* Likewise for the store that a damaged member has asked for. */
+bool node__donation_begins(struct node_raft *n, raft_id to);
 
 /* Returns true while a snapshot is on its way to the member. */
 bool node__transfer_runs(struct node_raft *n, raft_id to);

@@ -210,6 +210,10 @@ int raft_applied(struct raft *r, raft_index index);
 int raft_apply_conf_change(struct raft *r, const struct raft_conf_change *cc,
                            struct raft_conf_state *out, struct errmsg *em);
 
+/* Switches to `conf`, which the committed entries lead to, in place of applying their changes. A
+ * leader or candidate becomes a follower. Errors: E_NOMEM; E_INVAL, `em` says why. */
+int raft_replace_conf(struct raft *r, const struct raft_conf_state *conf, struct errmsg *em);
+
 /* The snapshot that members too far behind are sent; `index` <= applied. Takes a reference of `data`.
  * Errors: E_NOMEM; E_NOTFOUND the log begins behind `index` (a snapshot was received meanwhile); nothing changed. */
 int raft_set_snapshot(struct raft *r, raft_index index, const struct raft_conf_state *conf,

@@ -304,6 +304,23 @@ int raft_apply_conf_change(struct raft *r, const struct raft_conf_change *cc,
     return 0;
 }
 
+int raft_replace_conf(struct raft *r, const struct raft_conf_state *conf, struct errmsg *em)
+{
+    ASSERT(conf != NULL);
+    struct raft__tracker trk = {0};
+    int rc = raft__begin(r, 0);
+    if (rc == 0) rc = raft__conf_restore(&trk, r->alloc, raft__log_last(&r->log), conf, em);
+    if (rc < 0) {
+        raft__tracker_deinit(&trk, r->alloc);
+        return rc;
+    }
+    if (r->state != RAFT_FOLLOWER) raft__become_follower(r, r->term, 0);
+    raft__tracker_deinit(&r->trk, r->alloc);
+    r->trk = trk;
+    raft__switch_conf(r);
+    return 0;
+}
+
 int raft_set_snapshot(struct raft *r, raft_index index, const struct raft_conf_state *conf,
                       struct rcbuf *data)
 {

@@ -1,6 +1,8 @@
 /* The gRPC transport of the call interface: `c->call` is a struct grpc_call. */
 #include "rpc/rpc_int.h"
 
+#include "node/node_repair.h"
+
 enum { HTTP2_INTERNAL_ERROR = 2 /* RFC 9113, 7 */ };
 
 /* --- from the handler to the connection ------------------------------------------------------- */
@@ -12,6 +14,9 @@ static int send_parts(struct rpc_call *c, const struct grpc_part *parts, size_t 
 
 static int send_source(struct rpc_call *c, const struct grpc_source *source)
 {
+    const struct node_status *node = c->t->member->node;
+    const bool proposed = c->timed.entry != NULL;
+    if (!proposed && node != NULL && node_repairs(node)) grpc_call_may_repeat(c->call);
     return grpc_call_send_source(c->call, source);
 }
 

@@ -8,6 +8,7 @@
 #include "base/assert.h"
 #include "env/failpoint.h"
 #include "etcdserverpb.pb-c.h"
+#include "node/node_repair.h"
 #include "pb/pack.h"
 #include "pb/unpack.h"
 #include "rpc/rpc_learner.h"
@@ -79,6 +80,9 @@ static void count_end(struct rpc_call *c)
 
 void rpc__finish(struct rpc_call *c, int rc)
 {
+    /* The member is about to step aside, and another one has the row. */
+    const struct node_status *node = c->t->member->node;
+    if (rc == E_CORRUPT && node != NULL && node_repairs(node)) rc = E_STEPPED_ASIDE;
     if (rc != 0) count_unsent(c);
     if (rc != 0) rpc__log_denial(c, rc);
     rpc__timed_end(c, err_grpc_code(rc));

@@ -5,8 +5,10 @@
 #include "rpc/rpc_int.h"
 
 #include "apply/check.h"
+#include "apply/probe.h"
 #include "apply/txn.h"
 #include "etcdserverpb.pb-c.h"
+#include "node/node_repair.h"
 #include "node/node_version.h"
 #include "pb/pack.h"
 #include "pb/unpack.h"
@@ -170,6 +172,15 @@ bool rpc__has_room(struct rpc_call *c, uint64_t cost)
     return false;
 }
 
+/* Returns true if a write must be probed for damaged rows first, and fills `out`. */
+static bool probes(const struct rpc_call *c, struct apply_probe *out)
+{
+    const struct rpc_member *m = c->t->member;
+    if (m->node == NULL || node_repairs(m->node)) return false;
+    *out = (struct apply_probe){m->mvcc, c->t->alloc, atomic_load(&m->node->damaged)};
+    return true;
+}
+
 void rpc__kv_put(struct rpc_call *c, struct bytes msg)
 {
     Etcdserverpb__PutRequest *q = rpc__unpack(c, &etcdserverpb__put_request__descriptor, msg);
@@ -177,7 +188,9 @@ void rpc__kv_put(struct rpc_call *c, struct bytes msg)
     if (!rpc__has_room(c, apply_cost_put(q->key.len, q->value.len))) return;
     struct buf *kept = &c->t->out;
     buf_reset(kept);
+    struct apply_probe probe;
     int rc = apply_check_put(q);
+    if (rc == 0 && probes(c, &probe)) rc = apply_probe_put(&probe, q);
     if (rc == 0 && q->ignore_lease) rc = pb_put_bytes(kept, 1, bytes_of(q->key.data, q->key.len));
     if (rc < 0) {
         rpc__fail(c, rc);
@@ -191,7 +204,9 @@ void rpc__kv_delete_range(struct rpc_call *c, struct bytes msg)
     Etcdserverpb__DeleteRangeRequest *q =
         rpc__unpack(c, &etcdserverpb__delete_range_request__descriptor, msg);
     if (q == NULL) return;
+    struct apply_probe probe;
     int rc = apply_check_delete_range(q);
+    if (rc == 0 && probes(c, &probe)) rc = apply_probe_delete(&probe, q);
     if (rc < 0) {
         rpc__fail(c, rc);
     } else {
@@ -203,7 +218,13 @@ void rpc__kv_compact(struct rpc_call *c, struct bytes msg)
 {
     Etcdserverpb__CompactionRequest *q =
         rpc__unpack(c, &etcdserverpb__compaction_request__descriptor, msg);
-    if (q != NULL) propose_pb(c, RAFT_COMPACTION, &q->base);
+    const struct node_status *node = c->t->member->node;
+    if (q == NULL) return;
+    if (node != NULL && atomic_load(&node->compaction_stuck)) {
+        rpc__fail(c, E_CORRUPT);
+    } else {
+        propose_pb(c, RAFT_COMPACTION, &q->base);
+    }
 }
 
 void rpc__alarm(struct rpc_call *c, struct bytes msg)
@@ -363,7 +384,9 @@ static int check_ranges_for_36(struct rpc_call *c, const Etcdserverpb__TxnReques
 /* Leaves the keys whose leases the txn keeps in the thread's `out`. */
 static int check_writing_txn(struct rpc_call *c, const Etcdserverpb__TxnRequest *q)
 {
+    struct apply_probe probe;
     int rc = check_ranges_for_36(c, q);
+    if (rc == 0 && probes(c, &probe)) rc = apply_probe_txn(&probe, q);
     buf_reset(&c->t->out);
     return rc < 0 ? rc : apply_txn_kept_leases(q, c->t->alloc, &c->t->out);
 }

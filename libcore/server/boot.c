@@ -34,16 +34,24 @@ static int open_store(void *arg, bool create, int (*walked)(void *walked_arg), v
     return server__store_open(o->s, create, o->store, walked, walked_arg, em);
 }
 
+static int open_stand_in(void *arg, struct errmsg *em)
+{
+    const struct opener *o = arg;
+    return server__store_stand_in(o->s, o->store, em);
+}
+
 static int open_files(struct server *s, struct start *st, struct errmsg *em)
 {
     struct opener opener = {s, &st->store};
-    const struct storage_open_opts o = {.wal_exists = st->wal_exists,
-                                        .member_id = st->first.own_id,
-                                        .cluster_id = st->first.cluster_id,
-                                        .open_store = open_store,
-                                        .arg = &opener,
-                                        .state = &st->store.state,
-                                        .mvcc = &s->mvcc};
+    const struct storage_open_opts o = {
+        .wal_exists = st->wal_exists,
+        .member_id = st->first.own_id,
+        .cluster_id = st->first.cluster_id,
+        .open_store = open_store,
+        .open_stand_in = s->config->force_new_cluster ? NULL : open_stand_in,
+        .arg = &opener,
+        .state = &st->store.state,
+        .mvcc = &s->mvcc};
     server__undo_note(s, &st->undo);
     int rc = storage_open(&st->files, &o, em);
     s->wal.writer.wal = st->files.wal;

@@ -240,6 +240,7 @@ int server__corrupt_start(struct server *s)
     if (config_gate(c, "CompactHashCheck") && c->compact_hash_check_time > 0)
         s->corrupt.compact_due_ns = now_ns + (uint64_t)c->compact_hash_check_time;
     if (!config_gate(c, "InitialCorruptCheck") || membership_count(s->face.members) < 2) return 0;
+    if (server__store_is_damaged(s)) return 0; /* it will be a copy of another member's */
     atomic_store(&s->corrupt.initial_pending, true);
     return start_check(s, check_initial);
 }

@@ -186,7 +186,7 @@ static bool end(struct server *s, struct store_item *item, struct old_store *old
     unsigned rounds = 0;
     uint64_t start_ns = now_ns(s);
     if (item->copy != NULL) rounds = backend_defrag_rounds(item->copy);
-    if (item->rc == E_CORRUPT) server__store_damaged(s, item->em.text);
+    if (item->rc == E_CORRUPT) server__store_damaged(s->store.tables, item->em.text);
     if (item->rc == 0) item->rc = check_quota(s, item);
     if (item->rc == 0) {
         server__old_store_drop(s, old);
@@ -239,7 +239,7 @@ int server__boot_defragment(struct server *s, struct errmsg *em)
     uint64_t threshold = s->config->bootstrap_defrag_threshold_megabytes;
     struct backend_size size = {0};
     bool must_end = false;
-    if (threshold == 0) return 0;
+    if (threshold == 0 || server__store_is_damaged(s)) return 0;
     if (threshold > UINT64_MAX / MEGABYTE) threshold = UINT64_MAX / MEGABYTE;
     int rc = s->store.backend.size(s->store.backend.arg, &size);
     if (rc < 0) return rc;

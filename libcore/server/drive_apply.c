@@ -8,6 +8,7 @@
 #include "base/buf.h"
 #include "base/err.h"
 #include "etcdserverpb.pb-c.h"
+#include "node/node_repair.h"
 #include "pb/describe.h"
 #include "pb/wire.h"
 #include "rpc/rpc_count.h"
@@ -96,7 +97,9 @@ static void take_committed(struct server *s, struct store_item *item)
         server__installed(s, item);
         return;
     }
-    if (item->storage_version == 0) {
+    if (item->storage_version == 0 && item->rc == E_CORRUPT) {
+        node_apply_commit_failed(s->apply.node, item->run, item->em.text);
+    } else if (item->storage_version == 0) {
         node_apply_committed(s->apply.node, item->run, item->portion, item->store_bytes);
     }
     if (item->run == NULL) {
@@ -159,7 +162,11 @@ static void take_snapshot_done(struct server *s, struct snapshot_item *item)
 
 static void take_portion(struct server *s, struct compact_item *item)
 {
-    node_apply_portion(s->apply.node, item->portion);
+    if (item->portion != NULL) {
+        node_apply_portion(s->apply.node, item->portion);
+    } else {
+        node_apply_compact_failed(s->apply.node);
+    }
     alloc_free(s->alloc, item, sizeof *item);
 }
 

@@ -18,6 +18,18 @@ void server__install_begin(struct server *s)
     if (!thread_queue_put(&s->store.queue, &item->link)) alloc_free(s->alloc, item, sizeof *item);
 }
 
+/* A crash before the new store is in place leaves none, and the next start repairs that too. */
+static void keep_damaged(struct server *s)
+{
+    struct disk_stat st;
+    struct errmsg em = {""};
+    if (s->disk->stat(s->disk->arg, s->dir.db, &st) < 0) return;
+    if (atomic_load(&s->space.room) < (int64_t)st.size_bytes) return;
+    if (storage_set_aside(&s->install.files.storage, &em) < 0) return;
+    LOG(s->log, LOG_INFO, "kept the damaged store as db.broken; it may be deleted",
+        LOGF_STR("dir", s->dir.snap));
+}
+
 enum store_next server__install_step(struct server *s, struct store_item *item,
                                      struct old_store *old)
 {
@@ -25,6 +37,7 @@ enum store_next server__install_step(struct server *s, struct store_item *item,
     FAILPOINT("applyBeforeOpenSnapshot");
     server__old_store_drop(s, old);
     server__disk_enter(s, &s->store.calls);
+    if (server__store_is_damaged(s)) keep_damaged(s);
     int rc = backend_lmdb_rename(store->tables->lmdb, s->dir.db, &item->em);
     server__disk_leave(&s->store.calls);
     if (rc < 0) {
@@ -58,6 +71,10 @@ void server__installed(struct server *s, struct store_item *item)
     LOG(s->log, LOG_INFO, "applied snapshot",
         LOGF_UINT("incoming-leader-snapshot-index", store->state.consistent_index),
         LOGF_UINT("incoming-leader-snapshot-term", store->state.consistent_term));
+    if (atomic_load(&s->apply.tables->damaged)) {
+        atomic_fetch_add(&s->store.repairs, 1);
+        LOG(s->log, LOG_INFO, "repaired the store", LOGF_STR("path", s->dir.db));
+    }
     store->tables->older = s->apply.tables;
     s->apply.tables = store->tables;
     store->tables = NULL;

@@ -181,6 +181,10 @@ static void serve_hash(struct server *s, struct peer_exchange *x, const struct h
         peer_exchange_fail(x, 412, "cluster ID mismatch", NULL);
         return;
     }
+    if (server__store_is_damaged(s)) {
+        peer_exchange_fail(x, 400, err_text(E_CORRUPT), NULL);
+        return;
+    }
     if (parse_hash_request(req->body, &revision) < 0) {
         peer_exchange_fail(x, 400, "error unmarshalling request", NULL);
         return;

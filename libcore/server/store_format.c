@@ -6,6 +6,7 @@
 #include <inttypes.h>
 
 #include "base/err.h"
+#include "node/node_repair.h"
 #include "server/server_int.h"
 
 #define SECOND_NS    UINT64_C(1000000000)
@@ -18,9 +19,21 @@ enum backend_encoding server__store_encoding(const struct server *s)
     return strcmp(s->config->store_compression, "none") == 0 ? BACKEND_UNCOMPRESSED : BACKEND_ZSTD;
 }
 
-void server__store_damaged(void *server, const char *what)
+static void on_damage(struct server *s, struct call_item *call)
 {
-    struct server *s = server;
+    if (call == &s->apply.tables->damage_call) node_apply_damaged(s->apply.node);
+}
+
+void server__store_damaged(void *tables, const char *what)
+{
+    struct store_tables *t = tables;
+    struct server *s = t->s;
+    /* A store that is still being loaded fails with an error instead. */
+    if (s->actors_ready && t == atomic_load(&s->store.tables) &&
+        !atomic_exchange(&t->damaged, true)) {
+        t->damage_call.run = on_damage;
+        server__apply_post(s, &t->damage_call.input, APPLY_IN_CALL, false);
+    }
     uint64_t now_ns = s->clock.mono_ns(s->clock.arg);
     uint64_t due_ns = atomic_load(&s->store.damage_due_ns);
     atomic_fetch_add(&s->store.damaged_reads, 1);
@@ -29,7 +42,11 @@ void server__store_damaged(void *server, const char *what)
         !atomic_compare_exchange_strong(&s->store.damage_due_ns, &due_ns, now_ns + SECOND_NS))
         return;
     LOG(s->log, LOG_ERROR, "the store is damaged", LOGF_STR("error", what),
-        LOGF_STR("remedy", "replace this member; if it is the only one, restore a backup"));
+        LOGF_STR(
+            "remedy",
+            node_repairs(&s->status)
+                ? "check the disk; the member repairs itself from another one"
+                : "restore a backup, or what `etcd-utl snapshot save --skip-damaged` can rescue"));
 }
 
 /* --- the errand ------------------------------------------------------------------------------- */
@@ -100,6 +117,7 @@ void server__store_format_tick(struct server *s)
     struct store_conversion *c = &s->store.conversion;
     if (atomic_load(&s->store.format) == s->config->store_format) return;
     if (atomic_load(&s->phase) != SERVER_SERVING || atomic_load(&c->running)) return;
+    if (server__store_is_damaged(s)) return;
     uint64_t now_ns = s->clock.mono_ns(s->clock.arg);
     if (now_ns < c->due_ns) return;
     c->due_ns = now_ns + SPACE_NS;

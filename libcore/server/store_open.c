@@ -1,11 +1,15 @@
 /* Opening the store: one walk over the file validates it and loads leases, meta and all revisions (see load.h). */
 #include "server/server_int.h"
 
+#include <stdio.h>
+
 #include "base/err.h"
 #include "server/load.h"
 
 /* How often what is left of long leases is replicated, as upstream. */
 #define CHECKPOINT_NS INT64_C(300000000000)
+
+#define STORE_STAND_IN_SUFFIX ".tmp.empty"
 
 /* What the walk picks up on its way. */
 struct loader {
@@ -86,7 +90,7 @@ static int open_and_load(struct server *s, const char *path, bool create, struct
                  .brief = true},
         .encoding = server__store_encoding(s),
         .damaged = server__store_damaged,
-        .damaged_arg = s};
+        .damaged_arg = t};
     int rc = tables_new(s, l);
     if (rc == 0) rc = load_new(t->mvcc, s->alloc, &s->clock, s->log, &l->rows);
     if (rc == 0) rc = backend_lmdb_open(&o, &t->lmdb, em);
@@ -117,17 +121,36 @@ int server__store_load(struct server *s, const char *path, struct store_start *o
     return load_file((struct loader){.s = s, .out = out, .em = em}, path, false);
 }
 
-int server__store_open(struct server *s, bool create, struct store_start *out,
-                       int (*walked)(void *arg), void *arg, struct errmsg *em)
+static void adopt(struct server *s, struct store_start *out)
 {
-    const struct loader l = {.s = s, .out = out, .em = em, .walked = walked, .walked_arg = arg};
-    int rc = load_file(l, s->dir.db, create);
-    if (rc < 0) return rc;
     server__store_use(s, out);
     (void)server__store_measure(s);
     s->mvcc = out->tables->mvcc;
     s->apply.tables = out->tables;
     out->tables = NULL;
+}
+
+int server__store_open(struct server *s, bool create, struct store_start *out,
+                       int (*walked)(void *arg), void *arg, struct errmsg *em)
+{
+    const struct loader l = {.s = s, .out = out, .em = em, .walked = walked, .walked_arg = arg};
+    int rc = load_file(l, s->dir.db, create);
+    if (rc == 0) adopt(s, out);
+    return rc;
+}
+
+int server__store_stand_in(struct server *s, struct store_start *out, struct errmsg *em)
+{
+    char path[STORAGE_PATH_BYTES_MAX];
+    (void)snprintf(path, sizeof path, "%s" STORE_STAND_IN_SUFFIX, s->dir.db);
+    int rc = load_file((struct loader){.s = s, .out = out, .em = em}, path, true);
+    if (rc < 0) return rc;
+    atomic_store(&out->tables->damaged, true);
+    adopt(s, out);
+    /* Nothing is ever written to it. */
+    (void)s->disk->unlink(s->disk->arg, path);
+    (void)snprintf(path, sizeof path, "%s" STORE_STAND_IN_SUFFIX "-lock", s->dir.db);
+    (void)s->disk->unlink(s->disk->arg, path);
     return 0;
 }
 
@@ -135,9 +158,15 @@ void server__store_use(struct server *s, const struct store_start *store)
 {
     mutex_lock(&s->face.versions_mutex);
     s->store.lmdb = store->tables->lmdb;
+    s->store.tables = store->tables;
     mutex_unlock(&s->face.versions_mutex);
     s->store.backend = store->tables->backend;
     atomic_store(&s->store.storage_version, storage_version(&store->state));
+}
+
+bool server__store_is_damaged(struct server *s)
+{
+    return atomic_load(&atomic_load(&s->store.tables)->damaged);
 }
 
 unsigned server__store_open_reads(struct server *s)

@@ -3,6 +3,7 @@
 #define SERVER_STORE_OPEN_H
 
 #include "backend/backend.h"
+#include "server/item.h"
 #include "server/worker.h"
 #include "storage/tables.h"
 
@@ -17,6 +18,8 @@ struct store_tables {
     struct server *s;
     struct store_tables *older; /* the one that this has replaced */
     struct work release;
+    atomic_bool damaged;
+    struct call_item damage_call; /* posted once */
 };
 
 /* What the store said at start. */
@@ -31,6 +34,8 @@ void server__store_start_deinit(struct store_start *st);
  * Errors: as backend_lmdb_open(), what `walked` returned; `*out` is then empty. */
 int server__store_open(struct server *s, bool create, struct store_start *out,
                        int (*walked)(void *arg), void *arg, struct errmsg *em);
+/* Opens an empty store in place of a damaged one, whose file stays. Errors: as above. */
+int server__store_stand_in(struct server *s, struct store_start *out, struct errmsg *em);
 void server__store_close(struct server *s);
 
 /* Loads the store at `path` beside the one in use. Any thread. Errors: as server__store_open(). */
@@ -38,6 +43,8 @@ int server__store_load(struct server *s, const char *path, struct store_start *o
                        struct errmsg *em);
 /* Makes `store` the one that commits go to. Store thread, or before it runs. */
 void server__store_use(struct server *s, const struct store_start *store);
+/* Returns true if damage was found in the store that is in use. Any thread. */
+bool server__store_is_damaged(struct server *s);
 /* Returns the number of open read transactions. Any thread. */
 unsigned server__store_open_reads(struct server *s);
 

@@ -207,6 +207,12 @@ static bool commit(struct server *s, struct store_item *item, struct list *more,
         server__disk_leave(&s->store.calls);
         count_commit(s, now_ns(s) - start_ns, &times);
         if (rc == 0) break;
+        if (rc == E_CORRUPT) {
+            server__store_damaged(s->store.tables, em.text);
+            errmsg_set(&item->em, "cannot commit the store %s: %s", s->dir.db, em.text);
+            item->rc = rc;
+            return true;
+        }
         if (err_kind(rc) != E_NOSPACE) {
             errmsg_prefix(&em, "cannot commit the store %s", s->dir.db);
             server__fatal(s, &em);
@@ -306,7 +312,10 @@ static void work_compact(struct work *w)
     while (rc > 0 && item->portion == NULL) {
         rc = mvcc_compact_list(item->job, COMPACT_LIST_ROWS, &item->portion, &em);
     }
-    if (rc < 0) {
+    if (rc == E_CORRUPT) {
+        LOG(s->log, LOG_ERROR, "cannot compact a damaged store", LOGF_STR("error", em.text));
+        server__store_damaged(s->store.tables, em.text);
+    } else if (rc < 0) {
         errmsg_prefix(&em, "cannot list the revisions to compact");
         server__fatal(s, &em);
         return;

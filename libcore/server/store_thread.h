@@ -10,6 +10,7 @@
 #include "server/item.h"
 
 struct server;
+struct store_tables;
 
 /* The change of the store's format; see store_format.c. */
 struct store_conversion {
@@ -21,6 +22,7 @@ struct store_conversion {
 
 struct store_thread {
     struct backend_lmdb *lmdb; /* changed under face.versions_mutex */
+    struct store_tables *_Atomic tables;
     struct backend backend;
     struct thread thread;
     struct thread_queue queue;
@@ -33,7 +35,7 @@ struct store_thread {
     atomic_uint format;
     struct store_conversion conversion;
     atomic_bool defrag_canceled; /* the one that runs, or else the last one */
-    _Atomic uint64_t damaged_reads;
+    _Atomic uint64_t damaged_reads, repairs;
     _Atomic uint64_t damage_due_ns;       /* of the next log line about one */
     _Atomic node_version storage_version; /* as committed; 0: none */
 };
@@ -58,7 +60,7 @@ void server__compact_unpause(void *arg);
 enum backend_encoding server__store_encoding(const struct server *s);
 /* Starts a conversion if one is needed and due. Control loop, at each tick. */
 void server__store_format_tick(struct server *s);
-/* Counts and logs a read that has met damage. Any thread. */
-void server__store_damaged(void *server, const char *what);
+/* Counts and logs damage in `tables`, a struct store_tables, and tells the apply half. Any thread. */
+void server__store_damaged(void *tables, const char *what);
 
 #endif

@@ -17,8 +17,9 @@
 /* What is known about the WAL during a start. Begins zeroed, but for `storage`. */
 struct storage_start {
     struct storage storage;
-    bool unreadable; /* the survey of the WAL has failed */
-    bool rebuilds;   /* the store was lost, and is rebuilt from the whole WAL */
+    bool unreadable;    /* the survey of the WAL has failed */
+    bool rebuilds;      /* the store was lost, and is rebuilt from the whole WAL */
+    bool awaits_repair; /* or an empty one stands in for it */
     uint64_t member_id;
     uint64_t cluster_id;
     struct wal *wal;              /* once it is open; the caller closes it */
@@ -42,8 +43,11 @@ struct storage_open_opts {
      * Errors: E_NOENT, E_EOF or E_CORRUPT the store is lost; any other ends the start. */
     int (*open_store)(void *arg, bool create, int (*walked)(void *walked_arg), void *walked_arg,
                       struct errmsg *em);
+    /* Likewise opens a new, empty store beside the damaged one, under a name that the next start
+     * removes. NULL: the member must not start without its store. */
+    int (*open_stand_in)(void *arg, struct errmsg *em);
     void *arg;
-    const struct storage_state *state;
+    struct storage_state *state;
     struct mvcc *const *mvcc;
 };
 
@@ -72,6 +76,12 @@ int storage_create_wal(struct storage_start *st, uint64_t member_id, uint64_t cl
 /* Syncs `dir` and up to `above` of its ancestors. One that cannot be opened or synced was not
  * created by this member. Errors: E_IO, E_TOOBIG. */
 int storage_sync_dirs(const struct disk *d, const char *dir, size_t above, struct errmsg *em);
+
+/* With the WAL open from its newest snapshot: gives the members as of its commit index.
+ * Errors: E_NOTFOUND there is no voter but this member; E_CORRUPT, E_NOMEM,
+ * those of snap_load_newest(). */
+int storage_members_of_wal(const struct storage_start *st, struct membership **out,
+                           struct errmsg *em);
 
 /* Returns true if the member has no state yet, and so bootstraps or joins. */
 bool storage_is_fresh(const struct storage_start *st, const struct storage_state *state);

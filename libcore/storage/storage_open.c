@@ -2,9 +2,8 @@
  *
  * Everything that can refuse a start is checked before anything is changed. A lost or damaged store
  * is rebuilt if the WAL provably holds all of it: every entry from index 1 on, no snapshot before
- * the first normal entry, as in a restored or joined directory, and none that a leader has sent. */
-#include <stdio.h>
-
+ * the first normal entry, as in a restored or joined directory, and none that a leader has sent.
+ * Otherwise a member of a cluster starts without it, and gets another (node/node_repair.h). */
 #include "base/arena.h"
 #include "base/buf.h"
 #include "base/err.h"
@@ -93,15 +92,41 @@ static int wal_is_whole(const struct storage *s, bool *whole, struct errmsg *em)
     return rc == E_NOTFOUND || rc == E_EOF || !good ? 0 : rc;
 }
 
-static int set_aside(const struct storage *s, struct errmsg *em)
+static int refuse_lost(const struct storage *s, const char *why, struct errmsg *em)
 {
-    const struct disk *d = s->opts->disk;
-    char to[DATADIR_PATH_BYTES_MAX + 16];
-    (void)snprintf(to, sizeof to, "%s.broken", s->dir->db);
-    int rc = d->rename(d->arg, s->dir->db, to);
-    if (rc < 0 && rc != E_NOENT)
-        errmsg_set(em, "cannot rename %s to %s: %s", s->dir->db, to, err_text(rc));
-    return rc == E_NOENT ? 0 : rc;
+    errmsg_set(em,
+               "the store %s is missing or damaged (%s) and the WAL in %s is not complete "
+               "enough to rebuild it; replace this member, or, if it is the only one, restore "
+               "a backup, or what etcd-utl snapshot save --skip-damaged can rescue",
+               s->dir->db, why[0] != '\0' ? why : "no such file", s->dir->wal);
+    return E_CORRUPT;
+}
+
+/* The damaged file stays where it is, so that every start comes here until it is replaced. */
+static int await_repair(struct storage_start *st, const struct storage_open_opts *o,
+                        const char *why, struct errmsg *em)
+{
+    const struct storage *s = &st->storage;
+    struct membership *members = NULL;
+    if (o->open_stand_in == NULL) return refuse_lost(s, why, em);
+    int rc = storage_survey(st, 0, em);
+    if (rc == 0) rc = storage_open_wal(st, st->snapshot.index, em);
+    if (rc < 0) return rc;
+    rc = storage_members_of_wal(st, &members, em);
+    if (rc < 0) return rc == E_NOMEM || rc == E_IO ? rc : refuse_lost(s, why, em);
+    rc = o->open_stand_in(o->arg, em);
+    if (rc < 0) {
+        membership_unref(members);
+        return rc;
+    }
+    LOG(s->opts->log, LOG_ERROR,
+        "the store is missing or damaged; repairing it from another member",
+        LOGF_STR("path", s->dir->db), LOGF_STR("reason", why));
+    membership_unref(o->state->members);
+    o->state->members = members;
+    o->state->consistent_index = st->snapshot.index;
+    st->awaits_repair = true;
+    return 0;
 }
 
 static int rebuild_store(struct storage_start *st, const struct storage_open_opts *o,
@@ -111,15 +136,8 @@ static int rebuild_store(struct storage_start *st, const struct storage_open_opt
     bool whole = false;
     int rc = wal_is_whole(s, &whole, em);
     if (rc < 0) return rc;
-    if (!whole) {
-        errmsg_set(em,
-                   "the store %s is missing or damaged (%s) and the WAL in %s is not complete "
-                   "enough to rebuild it; replace this member, or, if it is the only one, restore "
-                   "a backup, or what etcd-utl snapshot save --skip-damaged can rescue",
-                   s->dir->db, why[0] != '\0' ? why : "no such file", s->dir->wal);
-        return E_CORRUPT;
-    }
-    rc = set_aside(s, em);
+    if (!whole) return await_repair(st, o, why, em);
+    rc = storage_set_aside(s, em);
     if (rc < 0) return rc;
     LOG(s->opts->log, LOG_WARN, "the store is missing or damaged; rebuilding it from the WAL",
         LOGF_STR("path", s->dir->db), LOGF_STR("reason", why));
@@ -127,6 +145,19 @@ static int rebuild_store(struct storage_start *st, const struct storage_open_opt
     /* The first survey may have left out the entries that the damaged store claimed to hold. */
     rc = storage_survey(st, 0, em);
     return rc < 0 ? rc : o->open_store(o->arg, true, NULL, NULL, em);
+}
+
+/* A rebuild that was cut short has left a store that is older than the newest snapshot. */
+static int resume_rebuild(struct storage_start *st, const struct storage_open_opts *o,
+                          struct errmsg *em)
+{
+    if (o->state->consistent_index >= st->snapshot.index) return 0;
+    int rc = wal_is_whole(&st->storage, &st->rebuilds, em);
+    if (rc < 0 || !st->rebuilds) return rc;
+    LOG(st->storage.opts->log, LOG_WARN,
+        "the store is older than its snapshot; rebuilding the rest from the WAL",
+        LOGF_STR("path", st->storage.dir->db));
+    return storage_survey(st, 0, em);
 }
 
 /* --- the store -------------------------------------------------------------------------------- */
@@ -187,7 +218,8 @@ static int open_old_store(struct storage_start *st, const struct storage_open_op
     if (store_rc < 0 && !lost) return store_rc;
     const struct errmsg why = *em;
     rc = prepare_directory(&st->storage, em);
-    return rc < 0 || !lost ? rc : rebuild_store(st, o, why.text, em);
+    if (rc < 0) return rc;
+    return lost ? rebuild_store(st, o, why.text, em) : resume_rebuild(st, o, em);
 }
 
 int storage_open(struct storage_start *st, const struct storage_open_opts *o, struct errmsg *em)
@@ -195,8 +227,8 @@ int storage_open(struct storage_start *st, const struct storage_open_opts *o, st
     int rc = o->wal_exists ? open_old_store(st, o, em) : open_new_store(&st->storage, o, em);
     if (rc == 0) rc = storage_state_check(o->state, em);
     if (rc < 0) return rc;
-    rc = o->wal_exists ? storage_open_wal(st, o->state->consistent_index, em)
-                       : storage_create_wal(st, o->member_id, o->cluster_id, em);
+    if (!o->wal_exists) rc = storage_create_wal(st, o->member_id, o->cluster_id, em);
+    if (rc == 0 && st->wal == NULL) rc = storage_open_wal(st, o->state->consistent_index, em);
     if (rc < 0) return rc;
     storage_history_open(&st->history, &st->storage, st->newest_snapshot, !o->wal_exists);
     return 0;

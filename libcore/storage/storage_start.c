@@ -242,6 +242,11 @@ int storage_new_raft(const struct storage_start *st, const struct storage_state 
     if (opts->force_new_cluster)
         rc = force_new_cluster(st, state->members, &disk, &restored, &forced, em);
     if (rc == 0) rc = node_raft_new(&node, &restored, NULL, 0, out, em);
+    if (rc == 0 && st->awaits_repair) {
+        /* Clients may have seen every committed entry. */
+        struct node_to_raft damaged = {.kind = NODE_DAMAGED, .index = restored.hard_state.commit};
+        rc = node_raft_note(*out, &damaged);
+    }
     if (forced != NULL) raft_entries_free(st->storage.opts->alloc, forced, restored.entry_count);
     return rc;
 }
@@ -253,6 +258,7 @@ int storage_new_apply(const struct storage_start *st, const struct storage_state
     const struct apply_start start = storage_apply_start(state);
     struct node_apply_opts o = *opts;
     o.snapshot_index = st->newest_snapshot;
+    o.damaged = st->awaits_repair;
     o.replay_index = st->snapshot.index;
     o.storage_version = storage_version(state);
     return node_apply_new(&o, &start, out, em);

@@ -336,6 +336,7 @@ OUR_METRICS = {"etcd_server_memory_limit_bytes": "gauge", "etcd_server_memory_re
                "etcd_server_auto_defrag_blocked": "gauge", "etcd_server_auto_defrags_total": "counter",
                "etcd_server_auto_defrag_failures_total": "counter", "etcd_server_auto_disarms_total": "counter",
                "etcd_server_audit_dropped_total": "counter",
+               "etcd_mvcc_db_damaged": "gauge", "etcd_server_store_repairs_total": "counter",
                "etcd_mvcc_db_damaged_reads_total": "counter", "etcd_mvcc_db_format": "gauge",
                "etcd_mvcc_db_total_size_uncompressed_in_bytes": "gauge",
                "etcd_server_tick_late_seconds": "histogram"}

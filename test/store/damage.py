@@ -5,6 +5,7 @@ import os
 import random
 import re
 import shutil
+import signal
 
 from harness import LONG, Member, expect, expect_in, until
 from sample import db, fill, flip, get_all, metric, noise, patch, put_all, read, tool, utl
@@ -81,6 +82,31 @@ def a_running_member_serves_all_but_the_row(folder):
     expect(m.ctl("get", "/long/1", "--print-value-only"), pairs["/long/1"].decode() + "\n")
     put_all(m, {"/noise/1": b"new"})
     expect(get_all(m), pairs | {"/noise/1": b"new"})
+
+
+def a_sole_member_refuses_writes_that_need_the_row(folder):
+    m = Member(folder).start()
+    pairs = fill(m)
+    m.stop()
+    flip(db(m.start()), noise(9000, 1)[:16])
+    revision = m.ctl("get", "/", "-w", "fields")
+    for command, text in (
+        (["put", "--ignore-value", "/noise/1"], None),
+        (["txn"], 'value("/noise/1") = "x"\n\nput a b\n\n\n'),
+        (["txn"], "\nput a b\nget / --prefix --sort-by=value\n\n\n"),
+        (["put", "--prev-kv", "/noise/1", "new"], None),
+        (["del", "--prev-kv", "--prefix", "/"], None),
+    ):
+        expect_in("data is corrupt", m.ctl(*command, input=text, check=False).stderr, command)
+    expect(m.ctl("get", "/", "-w", "fields"), revision, "nothing was proposed")
+    m.ctl("txn", input='value("/small/0") != "x"\n\nput /noise/1 new\n\n\n')
+    last = re.search(r'"Revision" : (\d+)', m.ctl("get", "/", "-w", "fields"))[1]
+    expect_in("data is corrupt", m.ctl("compaction", "--physical", last, check=False).stderr)
+    put_all(m, {"/later": b"v"})
+    expect_in("data is corrupt", m.ctl("compaction", str(int(last) + 1), check=False).stderr)
+    expect(get_all(m), pairs | {"/noise/1": b"new", "/later": b"v"})
+    expect((m.http("/readyz")[0], metric(m, "etcd_mvcc_db_damaged")), (200, 1))
+    expect(m.stop(), -signal.SIGTERM)
 
 
 def doctor_reports_what_a_defragmentation_has_met(folder):
@@ -250,6 +276,7 @@ def register(tap):
     for case in (
         a_stopped_member_and_every_tool_name_the_row,
         a_running_member_serves_all_but_the_row,
+        a_sole_member_refuses_writes_that_need_the_row,
         a_rescue_saves_all_but_the_rows_that_it_lists,
         doctor_reports_what_a_defragmentation_has_met,
         a_watch_does_not_start_after_a_damaged_key,

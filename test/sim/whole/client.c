@@ -11,7 +11,8 @@ bool client_is_connected(const struct client *c)
 
 static bool serves(const struct host *h)
 {
-    return h != NULL && h->p != NULL && h->p->ready && !atomic_load(&h->p->status.learner);
+    if (h == NULL || h->p == NULL || node_is_closed(node_condition(&h->p->status))) return false;
+    return h->p->ready && !atomic_load(&h->p->status.learner);
 }
 
 bool client_connect_to(struct client *c, struct host *h)

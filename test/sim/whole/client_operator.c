@@ -108,8 +108,9 @@ static void change_members(struct client *c)
     struct world *w = &c->sim->world;
     const struct model_conf conf = c->sim->ref.now.conf;
     uint32_t staying = conf.voters & ~c->doomed;
+    int kept = c->sim->plan.damages ? 2 : 1; /* a damaged voter needs another */
     uint32_t removable = conf.learners | (conf.voters & c->doomed) |
-                         (__builtin_popcount(staying) > 1 ? staying : 0);
+                         (__builtin_popcount(staying) > kept ? staying : 0);
     raft_id newcomer = (raft_id)(32 - __builtin_clz(model_members(conf) | conf.removed | c->tried));
     bool may_add = newcomer < NET_HOSTS &&
                    __builtin_popcount(model_members(conf)) < SIM_MEMBERS_MAX;

@@ -104,6 +104,7 @@ static struct bytes encode_txn(struct client *c, bool writes)
 
 void writer_read_at(struct host *h)
 {
+    if (node_is_closed(node_condition(&h->p->status))) return;
     struct client *c = &h->sim->clients[SIM_CLIENTS_MAX - 1]; /* no plan has so many */
     *c = (struct client){.sim = h->sim, .user = AUTH_ROOT, .host = h, .life = h->life};
     call_read(c, encode_txn(c, false), true, NULL);

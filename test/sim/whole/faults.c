@@ -279,6 +279,7 @@ void faults_aim(struct host *h, enum fault_kind kind, uint64_t percent)
 
 void faults_begin(struct sim *s)
 {
+    damage_begin(s);
     if (s->plan.faults == 0) return;
     world_at(&s->world, world_between(&s->world, 0, 2 * WORLD_S),
              (struct world_event){.fn = strike, .arg = s});

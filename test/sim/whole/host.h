@@ -165,9 +165,10 @@ struct host {
     bool dies_at_fault;              /* and stands for a crash in the middle of a job */
     bool hung[LANE_COUNT];           /* the thread does not return from its disk */
     int64_t free_bytes, taken_bytes; /* of each disk: at first, and what has been used since */
-    bool lacks_reports;              /* as upstream's members do */
     bool misapplies;                 /* the next put */
     bool was_marked;                 /* as diverged, on its disk */
+    const struct backend_memory *damaged_store; /* NULL once it is replaced for good */
+    bool lacks_reports;                         /* as upstream's members do */
     bool wal_full, store_full, over_quota, was_over_quota;
     bool bloated; /* free pages fill its quota, until a defragmentation */
 };
@@ -289,6 +290,19 @@ int host_open_marks(struct host *h, struct errmsg *em);
 void host_save_marks(struct host *h);
 /* Checks the rule `divergence`; after a tick of the raft half. */
 void host_check_history(struct host *h);
+/* --- damage to a store (damage.c) --- */
+
+void damage_begin(struct sim *s);
+bool damage_exists(const struct sim *s);
+bool damage_is_in(const struct host *h, const struct backend_memory *store);
+/* With this chance, work on a damaged store meets the damage. The apply half is then told. */
+bool damage_is_met(struct host *h, uint64_t percent);
+/* Names the host whose apply half runs, or NULL. */
+void damage_applies(struct host *h);
+/* Before and after a store is put in place, and when a start has opened its files. */
+void damage_set_aside(struct host *h);
+void damage_repaired(struct host *h);
+void damage_started(struct host *h, const struct storage_start *st);
 
 /* --- checks (audit.c); between two entries --- */
 

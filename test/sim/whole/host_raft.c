@@ -152,7 +152,10 @@ static void give_note(struct host *h, struct node_to_apply *note)
     if (note->kind == NODE_SPAN && h->misapplies) lasting_misapply(h, note);
     /* A member that joins restarts with the first entries that it has got. */
     if (note->kind == NODE_CONF_DONE && note->index == 1 && h->joins) host_crash_soon(h, 80, 0);
-    if (note->kind == NODE_CONF_DONE && note->index > h->p->synced_commit) {
+    h->sim->counts[COUNT_REPAIRS_BESIDE_LOG] += note->kind == NODE_REPAIR;
+    if (note->kind == NODE_REPAIR) durability_check_own(h, "takes a donor's store at", note->index);
+    bool switches = note->kind == NODE_CONF_DONE || note->kind == NODE_REPAIR;
+    if (switches && note->index > h->p->synced_commit) {
         world_fail(&h->sim->world,
                    "durability: member %" PRIu64 " changes members at entry %" PRIu64
                    " before the sync of its commit",

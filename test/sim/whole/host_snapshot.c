@@ -208,7 +208,7 @@ static void send_store(struct host *h, struct job *job)
     if (rc == 0) rc = storage_describe(&t->backend, read, &h->region.alloc, m->snapshot, NULL);
     t->backend.read_end(read);
     lasting_step(h->sim, LASTING_IN_TRANSFER);
-    if (rc == 0) {
+    if (rc == 0 && !damage_is_met(h, 100)) {
         uint64_t body = store_new(h->sim, t->store);
         world_note(w, "sends a snapshot", h->id, m->to, m->snapshot->meta.index);
         h->p->sending[m->to].transfer = dial(h, m, body, h->sim->net.slow_us[h->id][m->to]);
@@ -245,7 +245,8 @@ void host_send_snapshot(struct host *h, const struct raft_message *m)
     const struct sending *s = &h->p->sending[m->to];
     struct raft_progress_status pr = {.match = 0};
     (void)raft_progress(node_raft_core(h->p->raft), m->to, &pr);
-    if (s->failed_term == m->term && s->failed_tick == h->p->ticks && s->match == pr.match) {
+    if (!m->reject && s->failed_term == m->term && s->failed_tick == h->p->ticks &&
+        s->match == pr.match) {
         world_fail(&h->sim->world, "transfer: member %" PRIu64 " does not back off", h->id);
     }
     h->p->sending[m->to].match = pr.match;
@@ -367,6 +368,7 @@ static void step_installed(struct host *h, struct job *job)
     storage_incoming_end(&p->incoming);
     world_note(&h->sim->world, "installed", h->id, t->state.consistent_index, 0);
     h->sim->counts[COUNT_INSTALLS]++;
+    damage_repaired(h);
     lasting_step(h->sim, LASTING_IN_TRANSFER);
     audit_all(h);
 }
@@ -376,6 +378,7 @@ static void place(struct host *h, struct job *job)
     struct process *p = h->p;
     lasting_step(h->sim, LASTING_IN_TRANSFER);
     if (p->defragmenting) world_fail(&h->sim->world, "defragmentation: a snapshot is installed");
+    damage_set_aside(h);
     int rc = store_place(h, p->incoming.store);
     if (rc < 0) {
         host_fail(h, "install a snapshot", rc, NULL);
@@ -397,7 +400,9 @@ static int stored_index(void *arg, raft_index *out, struct errmsg *em)
     struct tables *t = NULL;
     int rc = store_load(h, h->dir.db, &t, em);
     if (rc == 0) *out = t->state.consistent_index;
-    return rc;
+    if (h->damaged_store == NULL || (rc != E_CORRUPT && rc != E_NOENT)) return rc;
+    *out = rc == E_NOENT ? 0 : UINT64_MAX;
+    return 0;
 }
 
 static int convert_at_start(void *arg, const char *from, const char *to, struct errmsg *em)

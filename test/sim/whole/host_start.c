@@ -1,5 +1,4 @@
 /* Starting a member: the plan's settings, passed through the steps of storage/start.h. */
-#include <inttypes.h>
 #include <stdio.h>
 
 #include "sim.h"
@@ -31,7 +30,9 @@ static void on_entry(void *arg, const struct node_apply_seen *seen)
     if (seen->took_ns > plan->election_ticks * plan->tick_us * 1000)
         h->sim->counts[COUNT_LONG_TXNS] += strcmp(apply_kind_name((size_t)seen->kind), "txn") == 0;
     h->sim->counts[COUNT_UNSYNCED_APPLIES] += host_index(h) > h->synced;
+    damage_applies(NULL);
     audit_entry(h);
+    damage_applies(h);
 }
 
 static void on_pruned(void *arg, int64_t longest_ns)
@@ -87,19 +88,35 @@ static int open_store(void *arg, bool create, int (*walked)(void *walked_arg), v
     return 0;
 }
 
+static int open_stand_in(void *arg, struct errmsg *em)
+{
+    struct opener *o = arg;
+    struct host *h = o->host;
+    char path[STORAGE_PATH_BYTES_MAX];
+    (void)snprintf(path, sizeof path, "%s.tmp.empty", h->dir.db);
+    int rc = store_create(h, path, NULL);
+    if (rc == 0) rc = store_load(h, path, &h->p->tables, em);
+    if (rc < 0) return rc;
+    o->state = h->p->tables->state;
+    h->p->mvcc = h->p->tables->mvcc;
+    return 0;
+}
+
 static int open_files(struct host *h, struct storage_start *st, struct errmsg *em)
 {
     struct opener opener = {.host = h};
     struct storage_open_opts o = {.member_id = h->id,
                                   .cluster_id = CLUSTER_ID,
                                   .open_store = open_store,
+                                  .open_stand_in = open_stand_in,
                                   .arg = &opener,
                                   .state = &opener.state,
                                   .mvcc = &h->p->mvcc};
     int rc = wal_exists(&h->p->wal_opts, h->dir.wal, &o.wal_exists, em);
     if (rc == 0 && o.wal_exists) rc = host_finish_install(h, em);
     if (rc == 0) rc = storage_open(st, &o, em);
-    if (st->rebuilds) world_fail(&h->sim->world, "exit: member %" PRIu64 " lost its store", h->id);
+    if (rc == 0) h->p->tables->state = opener.state;
+    damage_started(h, st);
     return rc;
 }
 
@@ -184,7 +201,8 @@ static void come_up(struct host *h, const struct storage_start *st)
     if (storage_is_fresh(st, &h->p->tables->state)) h->p->synced_commit = 0;
     h->p->log_from = wal_last_index(st->wal);
     node_raft_store_bytes(h->p->raft, s->plan.transfer_bytes);
-    audit_all(h);
+    if (!st->awaits_repair) damage_repaired(h);
+    if (!st->awaits_repair) audit_all(h);
     if (world_chance(&s->world, 50)) node_raft_advance(h->p->raft, s->plan.election_ticks - 2);
     host_maintenance_start(h);
     host_begin_ticks(h);

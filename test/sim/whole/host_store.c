@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "base/assert.h"
+#include "node/node_repair.h"
 #include "sim.h"
 
 enum { COMPACT_LIST_ROWS = 16 };
@@ -105,6 +106,7 @@ int store_load(struct host *h, const char *path, struct tables **out, struct err
     struct storage_load load;
     int rc = store_find(h, path, &t->store);
     if (rc < 0) return rc;
+    if (damage_is_in(h, t->store)) return E_CORRUPT;
     t->backend = backend_memory_face(t->store);
     uint64_t tick_ms = (uint64_t)plan->tick_us / WORLD_MS;
     const struct storage_load_opts o = {
@@ -137,6 +139,11 @@ static void step_committed(struct host *h, struct job *job)
 {
     const struct node_apply_output *o = &job->u.output;
     node_apply_committed(h->p->apply, o->u.commit.run, o->u.commit.portion, store_bytes(h));
+}
+
+static void step_commit_failed(struct host *h, struct job *job)
+{
+    node_apply_commit_failed(h->p->apply, job->u.output.u.commit.run, "a row is damaged");
 }
 
 static int write_output(const struct node_apply_output *o, const struct backend *b,
@@ -174,6 +181,11 @@ static void commit(struct host *h, struct job *job)
     const struct backend *b = &h->p->tables->backend;
     struct backend_tx *tx = NULL;
     struct errmsg em = {""};
+    if (job->u.output.kind == NODE_APPLY_COMMIT && damage_is_met(h, 15)) {
+        h->p->store_stalled = false;
+        host_post(h, LANE_APPLY, step_commit_failed)->u = job->u;
+        return;
+    }
     int rc = b->begin(b->arg, &tx, &em);
     if (rc == 0) rc = write_output(&job->u.output, b, tx, &em);
     if (rc == 0 && h->store_full) {
@@ -206,10 +218,19 @@ static void step_portion(struct host *h, struct job *job)
     node_apply_portion(h->p->apply, job->u.object);
 }
 
+static void step_compact_failed(struct host *h, struct job *job)
+{
+    node_apply_compact_failed(h->p->apply);
+}
+
 static void list_portion(struct host *h, struct job *job)
 {
     struct mvcc_portion *portion = NULL;
     struct errmsg em = {""};
+    if (damage_is_met(h, 50)) {
+        (void)host_post(h, LANE_APPLY, step_compact_failed);
+        return;
+    }
     int rc = mvcc_compact_list(job->u.object, COMPACT_LIST_ROWS, &portion, &em);
     if (rc < 0)
         host_fail(h, "compact", rc, &em);
@@ -244,6 +265,7 @@ static void swap_store(struct host *h, struct job *job)
     h->sim->counts[h->p->defragment_gives_way ? COUNT_YIELDED_DEFRAGMENTATIONS
                                               : COUNT_CANCELED_DEFRAGMENTATIONS] +=
         h->p->defragment_canceled;
+    if (damage_is_met(h, 100)) return;
     if (h->p->defragment_canceled || h->store_full || store_create(h, temp, t->store) < 0) return;
     int rc = store_place(h, temp);
     if (rc == 0) rc = store_find(h, h->dir.db, &t->store);

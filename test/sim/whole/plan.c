@@ -130,13 +130,22 @@ static void focus_on_members(struct plan *p, struct world *w)
     p->faults |= BIT(SLOW_LANE) | BIT(SLOW_APPLY);
 }
 
+/* Stores are damaged, among all other faults. A short WAL cannot rebuild them. */
+static void focus_on_damage(struct plan *p, struct world *w)
+{
+    if (p->founders == 1) p->founders = 3;
+    if (world_chance(w, 60)) p->snapshot_count = 4 + world_below(w, 16);
+    p->damages = true;
+    p->duration_us += 4 * WORLD_S;
+}
+
 void plan_draw(struct plan *p, struct world *w)
 {
     static const uint32_t sizes[] = {1, 1, 2, 3, 3, 3, 3, 3, 3, 4, 5, 5, 6, 7};
     static void (*const themes[])(struct plan *, struct world *) = {
         focus_on_resets, focus_on_leases,  focus_on_leases, focus_on_snapshots, focus_on_snapshots,
         focus_on_birth,  focus_on_members, focus_on_reads,  lasting_plan,       lasting_plan,
-        lasting_plan,    lasting_plan,     rejoin_plan};
+        lasting_plan,    lasting_plan,     rejoin_plan,     focus_on_damage};
     *p = (struct plan){.founders = sizes[world_below(w, sizeof sizes / sizeof *sizes)]};
     p->duration_us = world_chance(w, 2) ? world_between(w, 30 * WORLD_S, 120 * WORLD_S)
                                         : world_between(w, 5 * WORLD_S, 12 * WORLD_S);

@@ -72,6 +72,7 @@ struct plan {
     uint32_t writers, watchers, lessees;
     int64_t think_us; /* at most, between two steps of a writer */
     bool locks, auth, compacts, reconfigures;
+    bool damages; /* stores */
 
     /* Faults. */
     uint32_t faults;        /* a set of 1 << enum fault_kind */

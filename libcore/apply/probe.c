@@ -1,0 +1,95 @@
+/* Reading the rows that a write will need (apply/probe.h). */
+#include "apply/probe.h"
+
+#include "apply/apply_int.h"
+#include "apply/walk.h"
+
+static int read_ready(struct mvcc_range *range, size_t *at)
+{
+    int rc = 0;
+    for (struct bytes kv; rc == 0 && *at < mvcc_range_ready(range); (*at)++)
+        rc = mvcc_view_kv(range->v, mvcc_range_row(range, *at), &kv, NULL);
+    return rc;
+}
+
+static int read_rows(const struct apply_probe *p, struct mvcc_range_opts o, int64_t revision)
+{
+    struct mvcc_view view;
+    struct mvcc_range range;
+    size_t at = 0;
+    int rc = 0;
+    if (mvcc_view_open(p->mvcc, revision, &view) < 0) return 0;
+    o.window = MVCC_SLICE_KEYS;
+    mvcc_range_init(&range, &view, &o);
+    for (int more = 1; more > 0 && rc == 0;) {
+        more = mvcc_range_step(&range, MVCC_SLICE_KEYS, NULL);
+        rc = more < 0 ? more : read_ready(&range, &at);
+    }
+    mvcc_range_deinit(&range);
+    mvcc_view_close(&view);
+    return rc == E_CORRUPT ? rc : 0;
+}
+
+static struct mvcc_range_opts keys(ProtobufCBinaryData key, ProtobufCBinaryData end)
+{
+    return (struct mvcc_range_opts){.key = apply__bytes(key), .end = apply__bytes(end)};
+}
+
+int apply_probe_put(const struct apply_probe *p, const Etcdserverpb__PutRequest *q)
+{
+    const bool reads = q->ignore_value || q->ignore_lease || (q->prev_kv && p->responses);
+    return reads ? read_rows(p, (struct mvcc_range_opts){.key = apply__bytes(q->key)}, 0) : 0;
+}
+
+int apply_probe_delete(const struct apply_probe *p, const Etcdserverpb__DeleteRangeRequest *q)
+{
+    return q->prev_kv && p->responses ? read_rows(p, keys(q->key, q->range_end), 0) : 0;
+}
+
+/* A sort by value reads the rows while the entry is applied. */
+static int probe_range(const struct apply_probe *p, const Etcdserverpb__RangeRequest *q)
+{
+    const bool sorts = q->sort_target == ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__VALUE;
+    const bool shows = p->responses && !q->count_only && !q->keys_only;
+    const bool in_order = q->sort_target == ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__KEY &&
+                          q->sort_order != ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__DESCEND;
+    struct mvcc_range_opts o = keys(q->key, q->range_end);
+    if (in_order) o.limit = q->limit;
+    return sorts || shows ? read_rows(p, o, q->revision) : 0;
+}
+
+static int probe_op(const struct apply_probe *p, const Etcdserverpb__RequestOp *op)
+{
+    if (op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT)
+        return apply_probe_put(p, op->request_put);
+    if (op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE)
+        return apply_probe_delete(p, op->request_delete_range);
+    if (op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE)
+        return probe_range(p, op->request_range);
+    return 0;
+}
+
+static int probe_compares(const struct apply_probe *p, const Etcdserverpb__TxnRequest *q)
+{
+    int rc = 0;
+    for (size_t i = 0; i < q->n_compare && rc == 0; i++) {
+        const Etcdserverpb__Compare *c = q->compare[i];
+        if (c->target == ETCDSERVERPB__COMPARE__COMPARE_TARGET__VALUE ||
+            c->target == ETCDSERVERPB__COMPARE__COMPARE_TARGET__LEASE)
+            rc = read_rows(p, keys(c->key, c->range_end), 0);
+    }
+    return rc;
+}
+
+int apply_probe_txn(const struct apply_probe *p, const Etcdserverpb__TxnRequest *q)
+{
+    struct apply__walk walk;
+    int rc = 0;
+    apply__walk_init(&walk, q, p->alloc);
+    for (int event; rc == 0 && (event = apply__walk_next(&walk)) > APPLY__END;) {
+        if (event == APPLY__ENTER) rc = probe_compares(p, walk.level->txn);
+        if (event == APPLY__OP) rc = probe_op(p, walk.op);
+    }
+    apply__walk_deinit(&walk);
+    return rc;
+}

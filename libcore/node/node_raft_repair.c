@@ -1,0 +1,179 @@
+/* The raft half's part of a repair (node/node_repair.h), in the damaged member and in its donor. */
+#include "node/node_raft_int.h"
+
+enum { PAUSE_TIMEOUTS_MAX = 16 /* between two requests, in request timeouts */ };
+
+static bool is_damaged(const struct node_raft *n)
+{
+    return node_has_reason(n->condition.now, NODE_STORE_DAMAGED);
+}
+
+void node__repair_begin(struct node_raft *n, raft_index index)
+{
+    struct node__repair *r = &n->repair;
+    ASSERT(r->store_index == 0);
+    if (!is_damaged(n)) *r = (struct node__repair){.since_ns = n->now_ns};
+    if (index > r->needed_index) r->needed_index = index;
+    node__condition_set(n, NODE_STORE_DAMAGED, true);
+}
+
+void node__repair_end(struct node_raft *n)
+{
+    ASSERT(is_damaged(n));
+    n->repair = (struct node__repair){.store_index = 0};
+    node__condition_set(n, NODE_STORE_DAMAGED, false);
+}
+
+/* --- asking ----------------------------------------------------------------------------------- */
+
+/* Only a member that reports has the feature. */
+static bool can_donate(const struct node__reporter *r)
+{
+    const struct node_condition theirs = {.reasons = r->heard.reasons};
+    return r->heard.from != 0 && !node_is_closed(theirs);
+}
+
+/* Every other request goes to the leader, since only its store is of use to a log that lags. */
+static raft_id choose_donor(const struct node_raft *n, uint32_t turn)
+{
+    const struct node__condition *c = &n->condition;
+    raft_id able[2 * RAFT_MEMBERS_MAX];
+    size_t count = 0;
+    for (const struct node__reporter *r = c->others; r < c->others + c->other_count; r++) {
+        if (!can_donate(r)) continue;
+        if (r->id == n->lead_told && turn % 2 == 0) return r->id;
+        able[count++] = r->id;
+    }
+    return count == 0 ? 0 : able[(turn / 2) % count];
+}
+
+static bool donor_is_gone(const struct node_raft *n)
+{
+    const struct node__condition *c = &n->condition;
+    for (const struct node__reporter *r = c->others; r < c->others + c->other_count; r++) {
+        if (r->id == n->repair.donor) return !can_donate(r);
+    }
+    return true;
+}
+
+static void say_no_donor(struct node_raft *n)
+{
+    struct node__repair *r = &n->repair;
+    if (r->said_no_donor || n->now_ns - r->since_ns < n->timeout_ns) return;
+    r->said_no_donor = true;
+    LOG(n->opts.log, LOG_ERROR, "no member can send a store for the repair",
+        LOGF_STR("advice", "start a healthy member of this release, or replace this one: `etcd-ctl "
+                           "member remove`, move its data directory away, `etcd-ctl member add`"));
+}
+
+/* A new term ends a transfer, and so does not wait for the pause. */
+static void ask_tick(struct node_raft *n, const struct raft_status *st)
+{
+    struct node__repair *r = &n->repair;
+    if (r->since_ns == 0) r->since_ns = n->now_ns;
+    if (!list_empty(&n->transfers.arrivals) || n->transfers.installing != 0) return;
+    if (r->store_index != 0 || n->disk_full) return;
+    const bool hands_over = n->leading && n->now_ns - r->since_ns < node__raft_election_ns(n);
+    const bool due = n->now_ns >= r->ask_ns || r->term != st->hard_state.term || donor_is_gone(n);
+    if (hands_over || !due) return;
+    r->donor = choose_donor(n, r->turn);
+    if (r->donor == 0) {
+        say_no_donor(n);
+        return;
+    }
+    r->turn++;
+    r->term = st->hard_state.term;
+    r->serial = (uint64_t)n->now_ns;
+    r->ask_ns = n->now_ns +
+                n->timeout_ns * (r->turn < PAUSE_TIMEOUTS_MAX ? r->turn : PAUSE_TIMEOUTS_MAX);
+    LOG(n->opts.log, LOG_INFO, "asking a member for its store",
+        LOGF_HEX("remote-peer-id", r->donor), LOGF_UINT("lowest-index", r->needed_index));
+}
+
+/* --- donating --------------------------------------------------------------------------------- */
+
+static void donate(struct node_raft *n, const struct raft_status *st, struct node__reporter *r)
+{
+    const struct node_report *asked = &r->heard;
+    if (asked->from == 0 || asked->repair_serial == 0 || asked->repair_serial == r->served) return;
+    if (st->applied < asked->repair_index || st->applied == 0) return;
+    if (node__transfer_runs(n, r->id) || node__out_reserve(n, 1) < 0) return;
+    struct raft_snapshot *snapshot = alloc_zero(n->alloc, sizeof *snapshot);
+    if (snapshot == NULL) return;
+    snapshot->meta.index = st->applied;
+    struct raft_message m = {.type = RAFT_MSG_SNAP,
+                             .to = r->id,
+                             .from = st->id,
+                             .term = st->hard_state.term,
+                             .reject = true,
+                             .snapshot = snapshot};
+    r->served = asked->repair_serial;
+    if (!node__donation_begins(n, r->id)) {
+        raft_message_deinit(&m, n->alloc);
+        return;
+    }
+    LOG(n->opts.log, LOG_INFO, "sending the store to a member whose own is damaged",
+        LOGF_HEX("remote-peer-id", r->id));
+    node__out(n, (struct node_raft_output){.kind = NODE_RAFT_SEND_SNAPSHOT, .u.message = m});
+}
+
+void node__repair_tick(struct node_raft *n)
+{
+    struct node__condition *c = &n->condition;
+    struct raft_status st;
+    raft_status(n->core, &st);
+    if (n->stopping || node__is_diverged(n)) return;
+    if (is_damaged(n)) {
+        ask_tick(n, &st);
+        return;
+    }
+    for (struct node__reporter *r = c->others; r < c->others + c->other_count; r++)
+        donate(n, &st, r);
+}
+
+/* --- accepting -------------------------------------------------------------------------------- */
+
+bool node__repair_accepts(struct node_raft *n, const struct raft_snapshot_meta *meta)
+{
+    struct node__repair *r = &n->repair;
+    struct raft_status st;
+    raft_status(n->core, &st);
+    ASSERT(r->store_index == 0);
+    if (!is_damaged(n) || meta->index < r->needed_index) return false;
+    if (meta->index > st.hard_state.commit || meta->index < st.applied) return false;
+    if (meta->term == 0 || raft_term_of(n->core, meta->index) != meta->term) return false;
+    r->store_index = meta->index;
+    r->conf = meta->conf;
+    r->donor = 0;
+    return true;
+}
+
+bool node__repair_needs_sync(struct node_raft *n)
+{
+    struct node__repair *r = &n->repair;
+    if (r->store_index == 0 || r->syncing || n->stopping || raft_has_work(n->core)) return false;
+    r->syncing = true;
+    return true;
+}
+
+/* Whether a learner was refused is known only from applying the entry. */
+static bool skips_conf_change(const struct node_raft *n)
+{
+    struct raft_status st;
+    raft_status(n->core, &st);
+    for (raft_index i = st.applied + 1; i <= n->repair.store_index; i++) {
+        if (raft_entries(n->core, i, i + 1)->type != RAFT_ENTRY_NORMAL) return true;
+    }
+    return false;
+}
+
+int node__repair_synced(struct node_raft *n, struct errmsg *em)
+{
+    const struct node__repair *r = &n->repair;
+    ASSERT(r->syncing);
+    int rc = raft_replace_conf(n->core, &r->conf, em);
+    if (rc < 0) return rc;
+    if (skips_conf_change(n)) n->refused_index = n->shared_index = r->store_index;
+    node__out_note(n, (struct node_to_apply){.kind = NODE_REPAIR, .index = r->store_index});
+    return 0;
+}

@@ -1,0 +1,226 @@
+"""A member of a cluster replaces a damaged store by a healthy member's, under its own ID."""
+
+import os
+import random
+import subprocess
+import time
+
+from cluster import QUICK_ELECTIONS, Cluster, last_release, upstream
+from harness import DEADLINE_S, Member, expect, expect_in, until
+from sample import db, fill, flip, get_all, noise, pairs_of, put_all, read, utl
+
+SHORT_LOG = ("--snapshot-count=5", "--snapshot-catchup-entries=1")
+ROW = noise(9000, 1)[5000:5016]  # a part of the value of /noise/1
+REPAIRS = "etcd_server_store_repairs_total"
+DAMAGED = 'etcd_server_condition{reason="store_damaged"}'
+
+
+def commit(member):
+    """Makes the member write all that it has applied to its store's file."""
+    member.insist("get", "/")
+    member.insist("endpoint", "hashkv")
+    until(lambda: ROW in read(db(member)), f"{member} commits")
+
+
+def filled(folder, *flags):
+    """Returns a cluster that was restored, so that no WAL can rebuild its store, and the pairs."""
+    first, backup = Member(folder).start(), f"{folder}/backup.db"
+    pairs = fill(first)
+    first.ctl("snapshot", "save", backup)
+    first.kill()
+    cluster = Cluster(folder, *QUICK_ELECTIONS, *SHORT_LOG, *flags)
+    for m in cluster.members:
+        peers = [f"--initial-cluster={cluster.initial_cluster()}"]
+        peers += [f"--name={m.name}", f"--initial-advertise-peer-urls={m.peer_url}"]
+        utl("snapshot", "restore", backup, f"--data-dir={m.data}", *peers)
+    cluster.start().leader()
+    assert all(m.id for m in cluster.members)
+    return cluster, pairs
+
+
+def mixed(folder, *programs):
+    cluster = Cluster(folder, *QUICK_ELECTIONS, *SHORT_LOG, programs=[None, *programs]).start()
+    pairs = fill(cluster.leader())
+    commit(cluster[0])
+    return cluster, pairs
+
+
+def expect_repaired(cluster, member, pairs, count=1):
+    until(lambda: member.metric(REPAIRS) == count, f"{member} is repaired")
+    until(lambda: member.http("/readyz?exclude=non_learner")[0] == 200, f"{member} is ready")
+    expect((member.metric(DAMAGED), member.metric("etcd_mvcc_db_damaged ")), (0, 0))
+    expect(member.status()["header"]["member_id"], member.id)
+    cluster.leader().insist("put", "after", "the repair")
+    cluster.expect_equal_hashes()
+    expect(get_all(member, "--consistency=s"), pairs)
+
+
+def expect_aside(member):
+    until(lambda: member.metric(DAMAGED) == 1, f"{member} steps aside")
+    expect([member.http(path)[0] for path in ("/livez", "/readyz", "/health")], [200, 503, 503])
+    expect_in("condition:store_damaged", member.status()["errors"])
+    done = member.ctl("--command-timeout=1s", "get", "/small/0", "--consistency=s", check=False)
+    expect((done.returncode > 0, done.stdout), (True, ""))
+
+
+def a_leader_repairs_itself_and_no_read_fails(folder):
+    cluster, pairs = filled(folder)
+    victim = cluster[0]
+    cluster.make_leader(victim)
+    flip(db(victim), ROW)
+
+    def repaired():
+        done = cluster.ctl(f"--command-timeout={DEADLINE_S}s", "get", "--prefix", "/", "-w", "json")
+        expect((done.returncode, done.stderr), (0, ""))
+        expect(pairs_of(done.stdout), pairs)
+        return victim.metric(REPAIRS) == 1
+
+    until(repaired, "a read meets the damage")
+    expect_repaired(cluster, victim, pairs)
+    expect_in("stepping aside; transferring leadership", victim.log())
+    expect(ROW in read(db(victim) + ".broken"), False, "the damaged file is kept")
+
+
+def a_start_without_the_members_table_waits_for_a_donor(folder):
+    cluster, pairs = filled(folder)
+    victim = cluster[0]
+    cluster.leader().insist("member", "update", victim.hex_id, f"--peer-urls={victim.peer_url}")
+    for member in cluster.members:
+        member.stop()
+    flip(db(victim), b'"peerURLs"')
+    victim.spawn()
+    until(lambda: "serving client traffic" in victim.log() or not victim.running, "its client port")
+    expect_aside(victim)
+    for member in cluster.others(victim):
+        member.spawn()
+    expect_repaired(cluster, victim.wait_ready(), pairs)
+    victim.stop()
+    expect("repairing" in victim.start().log(), False)
+
+
+def an_entry_that_needs_the_row_waits_for_the_repair(folder):
+    cluster, pairs = filled(folder)
+    victim = cluster[0]
+    cluster.make_leader(cluster[1])
+    flip(db(victim), ROW)
+    cluster[1].ctl("put", "--ignore-value", "/noise/1")
+    expect_repaired(cluster, victim, pairs)
+
+
+def a_compaction_that_meets_the_row_leads_to_a_repair(folder):
+    cluster, pairs = filled(folder)
+    victim = cluster[0]
+    flip(db(victim), noise(9000, 1)[:16])
+    pairs["/noise/1"] = b"new"
+    put_all(cluster[1], {"/noise/1": b"new"})
+    cluster[1].ctl("compaction", str(cluster[1].status()["header"]["revision"]))
+    expect_repaired(cluster, victim, pairs)
+
+
+def a_learner_and_a_member_without_a_store_file_are_repaired(folder):
+    cluster, pairs = filled(folder)
+    learner = cluster.add(learner=True).start()
+    for member in (learner, cluster[0]):
+        assert member.id
+        member.stop()
+        os.unlink(db(member))
+        expect_repaired(cluster, member.start(), pairs)
+
+
+def upstreams_client_sees_no_failed_read(folder):
+    etcdctl = upstream("ETCDCTL_PEER")
+    cluster, pairs = filled(folder)
+    big = {f"/big/{n}": noise(200000, 100 + n) for n in range(20)}
+    put_all(cluster[1], big, "--batch=1")
+    for count, part in enumerate((ROW, big["/big/9"][150000:150016]), 1):
+        commit(cluster[0])
+        flip(db(cluster[0]), part)
+
+        def repaired(count=count):
+            command = [etcdctl, "--endpoints", cluster.endpoints, "get", "--prefix", "/", "-wjson"]
+            done = subprocess.run(command, capture_output=True, text=True, check=False)
+            expect(done.returncode, 0, done.stderr)
+            assert pairs_of(done.stdout) == pairs | big
+            return cluster[0].metric(REPAIRS) == count
+
+        until(repaired, "a read meets the damage")
+        expect_repaired(cluster, cluster[0], pairs | big, count)
+
+
+def without_a_donor_it_stays_aside_and_still_votes(folder, other):
+    cluster, _ = mixed(folder, other(), other())
+    victim = cluster[0]
+    flip(db(victim), ROW)
+    expect(victim.ctl("--command-timeout=1s", "get", "/noise/1", check=False).stdout, "")
+    expect_aside(victim)
+    until(lambda: "etcd-ctl member remove" in victim.log(), "its advice")
+    cluster[1].kill()
+    cluster[2].insist("put", "a majority", "with the damaged member")
+
+
+def the_leaders_ordinary_snapshot_repairs_too(folder, other):
+    cluster, pairs = mixed(folder, other(), other())
+    victim = cluster[0]
+    flip(db(victim), ROW)
+    victim.ctl("--command-timeout=1s", "get", "/noise/1", check=False)
+    expect_aside(victim)
+
+    def repaired():
+        """It stops taking entries at some point, and so falls behind the leader's log."""
+        cluster[1].insist("put", "more", input="v" * 1000000)
+        return victim.metric(REPAIRS) == 1
+
+    until(repaired, "a snapshot", deadline_s=3 * DEADLINE_S, pause_s=0.1)
+    expect_repaired(cluster, victim, pairs)
+
+
+def a_follower_is_the_donor_under_upstreams_leader(folder):
+    cluster, pairs = mixed(folder, None, upstream())
+    cluster.make_leader(cluster[2])
+    flip(db(cluster[0]), ROW)
+    cluster[0].ctl("get", "/noise/1", "-w", "json", check=False)
+    expect_repaired(cluster, cluster[0], pairs)
+    expect_in("sending the store to a member whose own is damaged", cluster[1].log())
+
+
+def a_kill_at_any_moment_leaves_a_member_that_repairs_itself(folder):
+    cluster, pairs = filled(folder)
+    victim, dice = cluster[0], random.Random(os.environ.get("SEED", 1))
+    steps = ("steps aside", "asking a member", "saved database", "applying snap", "kept the dam")
+    for step in steps * 3:
+        commit(victim)
+        victim.stop()
+        flip(db(victim), ROW)
+        victim.spawn()
+        until(lambda step=step: step in victim.log(), step, pause_s=0.0002)
+        time.sleep(dice.random() / 1000)
+        victim.kill()
+        expect(get_all(victim.start()), pairs, step)
+        cluster.leader().insist("put", "after", step)
+    cluster.expect_equal_hashes()
+
+
+def register(tap):
+    def name(case):
+        return "repair: " + case.__name__.replace("_", " ")
+
+    for case in (
+        a_leader_repairs_itself_and_no_read_fails,
+        a_start_without_the_members_table_waits_for_a_donor,
+    ):
+        tap.case(name(case), case)
+    for case in (
+        an_entry_that_needs_the_row_waits_for_the_repair,
+        a_compaction_that_meets_the_row_leads_to_a_repair,
+        a_learner_and_a_member_without_a_store_file_are_repaired,
+        upstreams_client_sees_no_failed_read,
+        a_follower_is_the_donor_under_upstreams_leader,
+        a_kill_at_any_moment_leaves_a_member_that_repairs_itself,
+    ):
+        tap.long_case(name(case), case)
+    for case in (
+        without_a_donor_it_stays_aside_and_still_votes,
+        the_leaders_ordinary_snapshot_repairs_too,
+    ):
+        for other in (upstream, last_release):
+            tap.long_case(f"{name(case)} ({other.__name__})", case, other)
