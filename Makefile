@@ -36,7 +36,7 @@
 ## make bench-steady how compaction, defragmentation and other big jobs affect puts and watchers
 ## make bench-files  the file tools beside those of the etcd that ETCD_PEER names
 ## make bench-costs  the memory that a key, a lease, a watcher and a connection take
-## make bench-store  the size of the store with pods, a fragmented free list, a conversion
+## make bench-store  the size of the store with pods, a fragmented free list, a conversion, a scrub, a repair
 ## make bench-json   puts and gets through the JSON gateway
 ## make bench-v2     the v2 API beside Debian's etcd 3.4
 ## make bench-cluster       network delay, background jobs, plots and 10 million keys on a cluster

@@ -9,6 +9,7 @@
 #include "backend/backend.h"
 #include "backend/row_cursor.h"
 #include "backend/row_tx.h"
+#include "backend/scrub.h"
 
 /* 0.9.90 and later are previews of 1.0, with another data format. */
 #define BACKEND_LMDB_FITS(major, minor, patch) ((major) == 0 && (minor) == 9 && (patch) < 90)
@@ -65,6 +66,14 @@ struct backend_tx {
     struct row_tx rows;
     uint64_t bytes; /* put so far, for the question whether the disk is full */
     bool failed;    /* an operation failed; only abort is left */
+    struct table_tally
+        scrubbed; /* by how much it has changed the rows that the scrubber has read */
+};
+
+struct backend_scrub {
+    struct backend_scrub_place place;
+    struct table_tally seen; /* of the rows before `place` in its table, as they are now */
+    bool lacks_rows;         /* `seen` does not have all of them */
 };
 
 struct backend_lmdb {
@@ -79,6 +88,7 @@ struct backend_lmdb {
     MDB_dbi dbi[TABLE_COUNT];
     pid_t pid; /* of the opener: LMDB does not survive fork() */
     struct backend_tx tx;
+    struct backend_scrub scrub;
     enum backend_encoding encoding;
     void (*damaged)(void *arg, const char *what);
     void *damaged_arg;
@@ -169,6 +179,13 @@ int backend__next(struct backend_cursor *c, struct bytes *k, struct bytes *v);
 int backend__size(void *arg, struct backend_size *out);
 /* The file was exchanged: transaction ids begin anew. */
 void backend__size_forget(struct backend_lmdb *b);
+
+/* --- backend_scrub.c -------------------------------------------------------------------------- */
+
+/* The row of `key` was put or deleted. `before` is what the tally of its table was. */
+void backend__scrub_changed(struct backend_tx *tx, enum table t, struct bytes key,
+                            const struct table_tally *before);
+void backend__scrub_committed(struct backend_tx *tx);
 
 /* --- backend_map.c ---------------------------------------------------------------------------- */
 

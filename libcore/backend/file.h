@@ -60,7 +60,7 @@ const struct backend_file_info *backend_file_info(const struct backend_file *f);
  * met on the way is E_CORRUPT; backend_file_fault() says which. size() counts all pages as in use. */
 struct backend backend_file_face(struct backend_file *f);
 
-/* Tells `lost` of each thing that the cursors leave out. `f` has format 2 and `salvages`. Errors: E_NOMEM, E_IO. */
+/* Tells `lost` of each damaged row or page in any table. `f` has format 2 and `salvages`. Errors: E_NOMEM, E_IO. */
 int backend_file_losses(struct backend_file *f, void (*lost)(void *arg, const char *what),
                         void *arg);
 

@@ -125,6 +125,12 @@ void file__cursor_brief(struct backend_cursor *c, const struct backend_brief **c
     *current = &c->rows.row.value;
 }
 
+struct row_cursor *file__cursor_rows(struct backend_cursor *c)
+{
+    ASSERT(c->salvage.tree == NULL);
+    return &c->rows;
+}
+
 int file__seek(struct backend_cursor *c, struct bytes key, struct bytes *k, struct bytes *v)
 {
     if (c->salvage.tree == NULL)
@@ -140,24 +146,31 @@ int file__next(struct backend_cursor *c, struct bytes *k, struct bytes *v)
     return row_cursor_give(&c->rows, rc, k, v);
 }
 
+static int losses_of(struct backend_read *r, enum table t,
+                     void (*lost)(void *arg, const char *what), void *arg)
+{
+    struct backend_cursor *c = NULL;
+    int rc = file__cursor_open(r, t, &c);
+    if (rc < 0) return rc;
+    c->salvage = (struct file_salvage){
+        .tree = &c->tree, .reader = &c->rows.reader, .lost = lost, .arg = arg};
+    while (rc == 0)
+        rc = file__next(c, NULL, NULL);
+    file__cursor_close(c);
+    return rc == E_NOTFOUND ? 0 : rc;
+}
+
 int backend_file_losses(struct backend_file *f, void (*lost)(void *arg, const char *what),
                         void *arg)
 {
     ASSERT(f->salvages);
     struct backend_read *r = NULL;
-    struct backend_cursor *c = NULL;
     int rc = file__read_begin(f, &r, NULL);
     if (rc < 0) return rc;
-    rc = file__cursor_open(r, TABLE_KEY, &c);
-    if (rc == 0) {
-        c->salvage.lost = lost;
-        c->salvage.arg = arg;
-        while (rc == 0)
-            rc = file__next(c, NULL, NULL);
-        file__cursor_close(c);
-    }
+    for (enum table t = 0; t < TABLE_COUNT && rc == 0; t++)
+        rc = losses_of(r, t, lost, arg);
     file__read_end(r);
-    return rc == E_NOTFOUND ? 0 : rc;
+    return rc;
 }
 
 /* --- look-ups --------------------------------------------------------------------------------- */

@@ -80,6 +80,7 @@ const char *file__fault(struct backend_read *r);
 void file__cursor_brief(struct backend_cursor *c, const struct backend_brief **current);
 int file__cursor_open(struct backend_read *r, enum table t, struct backend_cursor **out);
 void file__cursor_close(struct backend_cursor *c);
+struct row_cursor *file__cursor_rows(struct backend_cursor *c);
 int file__seek(struct backend_cursor *c, struct bytes key, struct bytes *k, struct bytes *v);
 int file__next(struct backend_cursor *c, struct bytes *k, struct bytes *v);
 

@@ -19,7 +19,11 @@ static void report_page(struct file_salvage *s)
     struct errmsg *fault = &s->tree->f->fault;
     struct errmsg what;
     const uint64_t after = s->last_bytes == 0 ? 0 : endian_load_be64(s->last);
-    errmsg_set(&what, "table \"key\", after revision %" PRIu64 ": %s", after, fault->text);
+    if (s->reader->table == TABLE_KEY) {
+        errmsg_set(&what, "table \"key\", after revision %" PRIu64 ": %s", after, fault->text);
+    } else {
+        errmsg_set(&what, "table \"%s\": %s", table_name(s->reader->table), fault->text);
+    }
     fault->text[0] = '\0';
     report(s, &what);
 }
@@ -45,7 +49,7 @@ static int next_record(struct file_salvage *s, struct record *out)
 /* Returns as row_read() does. */
 static int take(struct file_salvage *s, struct record rec, struct row *out, struct errmsg *em)
 {
-    const bool piece = row_is_piece(TABLE_KEY, rec.key);
+    const bool piece = row_is_piece(s->reader->table, rec.key);
     if (s->reader->open && !piece) {
         s->stays = true;
         return row_read_end(s->reader, em);
@@ -53,6 +57,10 @@ static int take(struct file_salvage *s, struct record rec, struct row *out, stru
     if (!s->reader->open && piece && s->in_loss) return 0;
     int rc = row_read(s->reader, rec, out, em);
     if (rc <= 0) return rc;
+    if (s->reader->table != TABLE_KEY) {
+        tally_add(&s->seen, out);
+        return 1;
+    }
     if (out->key.len > sizeof s->last || bytes_cmp(out->key, bytes_of(s->last, s->last_bytes)) <= 0)
         return row_damaged(TABLE_KEY, (struct record){out->key, out->value.bytes},
                            "keys are out of order", em);
@@ -67,8 +75,8 @@ static int end(struct file_salvage *s)
 {
     struct errmsg what;
     if (row_read_end(s->reader, &what) < 0) report(s, &what);
-    if (tally_check(TABLE_KEY, &s->tree->f->tally.table[TABLE_KEY], &s->seen, &what) < 0)
-        report(s, &what);
+    const enum table t = s->reader->table;
+    if (tally_check(t, &s->tree->f->tally.table[t], &s->seen, &what) < 0) report(s, &what);
     return E_NOTFOUND;
 }
 

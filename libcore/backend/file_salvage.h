@@ -8,7 +8,7 @@
 #include "backend/file_int.h"
 
 struct file_salvage {
-    struct file_tree *tree;    /* of TABLE_KEY, not moved yet */
+    struct file_tree *tree;    /* not moved yet; of TABLE_KEY, unless only losses matter */
     struct row_reader *reader; /* for whole values of that table */
     /* Hears of each loss, in words that do not name the file. May be NULL. */
     void (*lost)(void *arg, const char *what);

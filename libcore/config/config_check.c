@@ -283,7 +283,9 @@ static int check_sandbox(const struct config *c, struct errmsg *em)
 static int check_store(const struct config *c, struct errmsg *em)
 {
     const char *codec = c->store_compression;
-    if (c->store_format != 1 && c->store_format != 2) {
+    if (c->scrub_interval < 0) {
+        errmsg_set(em, "--scrub-interval is negative; use 0 to turn the scrubber off");
+    } else if (c->store_format != 1 && c->store_format != 2) {
         errmsg_set(em, "--store-format=%" PRIu64 " is not supported; use 1 or 2", c->store_format);
     } else if (strcmp(codec, "zstd") != 0 && strcmp(codec, "none") != 0) {
         errmsg_set(em, "--store-compression=\"%s\" is not supported; use zstd or none", codec);

@@ -12,6 +12,7 @@
 enum { HASH_BYTES = 16, RECORD_BYTES = HASH_BYTES + 8 + 8 + 8 + 8 + 8 + 1, ROW_FAULTS_MAX = 100 };
 
 struct db_check {
+    const char *path;
     struct offline__check *c;
     struct offline_db *db;
     struct backend_read *read; /* for looking leases up */
@@ -97,7 +98,8 @@ static int check_row(void *arg, enum table t, struct bytes key, struct bytes val
 static int page_fault(void *arg, const char *what)
 {
     struct db_check *d = arg;
-    offline__check_say(d->c, OFFLINE_FAULT, "db", "%s", what);
+    if (!offline__check_list_damage(d->c, d->path))
+        offline__check_say(d->c, OFFLINE_FAULT, "db", "%s", what);
     return 0;
 }
 
@@ -229,9 +231,10 @@ static int check_open(struct db_check *d)
 
 int offline__check_db(struct offline__check *c, const char *path, struct errmsg *em)
 {
-    struct db_check d = {.c = c, .em = em};
+    struct db_check d = {.c = c, .path = path, .em = em};
     struct errmsg why = {{0}};
     int rc = offline_db_open(c->c->opts, path, &d.db, &why);
+    if (rc == E_CORRUPT && offline__check_list_damage(c, path)) return 0;
     if (rc == E_CORRUPT || rc == E_FILE_TYPE || rc == E_UNSUPPORTED || rc == E_EOF) {
         offline__check_say(c, OFFLINE_FAULT, "db", "%s", why.text);
         return 0;

@@ -161,6 +161,7 @@ void server__store_use(struct server *s, const struct store_start *store)
     s->store.tables = store->tables;
     mutex_unlock(&s->face.versions_mutex);
     s->store.backend = store->tables->backend;
+    s->store.synced_index = store->state.consistent_index;
     atomic_store(&s->store.storage_version, storage_version(&store->state));
 }
 

@@ -9,6 +9,8 @@
 #include "base/err_kind.h"
 #include "base/text.h"
 #include "os/clock.h"
+#include "os/disk.h"
+#include "os/fault.h"
 
 enum {
     READERS_MS = 2000,       /* between two checks for readers whose process has died */
@@ -223,6 +225,7 @@ static bool commit(struct server *s, struct store_item *item, struct list *more,
     }
     server__note_size(s, item);
     server__space_committed(s, item->run != NULL ? mvcc_run_index(item->run) : 0);
+    if (item->run != NULL) s->store.synced_index = mvcc_run_index(item->run);
     if (item->portion != NULL) count_portion(s, item, &times);
     if (item->storage_version != 0) atomic_store(&s->store.storage_version, item->storage_version);
     return true;
@@ -247,6 +250,18 @@ static void clear_stale_readers(struct server *s)
         LOG(s->log, LOG_WARN, "cleared store readers of dead processes", LOGF_UINT("count", count));
 }
 
+/* Verifies a slice if one is due, and returns when the next one is. */
+static uint64_t scrub(struct server *s)
+{
+    struct store_thread *t = &s->store;
+    struct errmsg em = {""};
+    if (server__store_is_damaged(s) || atomic_load(&s->phase) != SERVER_SERVING) return UINT64_MAX;
+    if (now_ns(s) >= (uint64_t)scrub_due_ns(&t->scrub) &&
+        scrub_step(&t->scrub, t->lmdb, t->synced_index, &em) < 0)
+        server__store_damaged(t->tables, em.text);
+    return (uint64_t)scrub_due_ns(&t->scrub);
+}
+
 /* Waits until `batch` has something; false at the end. */
 static bool take(struct server *s, struct list *batch, struct old_store *old)
 {
@@ -255,6 +270,8 @@ static bool take(struct server *s, struct list *batch, struct old_store *old)
         clear_stale_readers(s);
         server__old_store_step(s, old);
         uint64_t due = old->file != NULL ? old->due_ns : s->store.readers_due_ns;
+        const uint64_t scrub_due = scrub(s);
+        if (scrub_due < due) due = scrub_due;
         uint64_t now = now_ns(s);
         (void)thread_queue_take_for(&s->store.queue, due > now ? due - now : 0, batch, &closed);
     }
@@ -283,10 +300,18 @@ static void run(void *arg)
         }
     }
     server__old_store_drop(s, &old);
+    scrub_save(&s->store.scrub);
 }
 
 int server__store_start(struct server *s, struct errmsg *em)
 {
+    s->store.uncached = os_disk_uncached();
+    const struct scrub_opts o = {.interval_ns = s->config->scrub_interval,
+                                 .dir = &s->dir,
+                                 .wal = &s->wal.opts,
+                                 .reads = &s->store.uncached};
+    scrub_init(&s->store.scrub, &o, s->store.lmdb);
+    fault_explain(s->dir.db);
     int rc = thread_start(&s->store.thread, "store", run, s, em);
     s->store.started = rc == 0;
     return rc;

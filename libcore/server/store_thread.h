@@ -6,6 +6,7 @@
 
 #include "backend/backend.h"
 #include "os/thread.h"
+#include "scrub/scrub.h"
 #include "server/count.h"
 #include "server/item.h"
 
@@ -34,6 +35,9 @@ struct store_thread {
     _Atomic uint64_t plain_bytes; /* uncompressed: about the size of a backup */
     atomic_uint format;
     struct store_conversion conversion;
+    struct scrub scrub;
+    struct disk uncached;        /* for the scrubber */
+    raft_index synced_index;     /* the store's, and so synced in the WAL */
     atomic_bool defrag_canceled; /* the one that runs, or else the last one */
     _Atomic uint64_t damaged_reads, repairs;
     _Atomic uint64_t damage_due_ns;       /* of the next log line about one */

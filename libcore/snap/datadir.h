@@ -11,6 +11,8 @@ enum { DATADIR_PATH_BYTES_MAX = 4096, DATADIR_STRANGERS_NAMED_MAX = 32 };
 
 /* A file in DATADIR/member; see storage/history.h. */
 #define DATADIR_LOG_FLOOR "log-floor"
+/* Likewise; see scrub/scrub.h. */
+#define DATADIR_SCRUB "scrub"
 
 struct datadir {
     char root[DATADIR_PATH_BYTES_MAX];   /* DATADIR */

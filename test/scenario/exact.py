@@ -336,6 +336,9 @@ OUR_METRICS = {"etcd_server_memory_limit_bytes": "gauge", "etcd_server_memory_re
                "etcd_server_auto_defrag_blocked": "gauge", "etcd_server_auto_defrags_total": "counter",
                "etcd_server_auto_defrag_failures_total": "counter", "etcd_server_auto_disarms_total": "counter",
                "etcd_server_audit_dropped_total": "counter",
+               **{f"etcd_server_scrub_{name}": "gauge" for name in (
+                   "interval_seconds", "last_clean_timestamp_seconds", "progress_ratio",
+                   "started_timestamp_seconds", "wal_damaged")},
                "etcd_mvcc_db_damaged": "gauge", "etcd_server_store_repairs_total": "counter",
                "etcd_mvcc_db_damaged_reads_total": "counter", "etcd_mvcc_db_format": "gauge",
                "etcd_mvcc_db_total_size_uncompressed_in_bytes": "gauge",

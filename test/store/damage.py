@@ -155,11 +155,16 @@ def a_rescue_saves_all_but_the_rows_that_it_lists(folder):
     flip(db(m), noise(9000, 1)[5000:5016])
     flip(db(m), noise(9000, 0)[100:116])
     flip(db(m), b"t\n\x06/again")  # the key of its tombstone
+    listed = tool("etcd-utl", "check", m.data).stdout
+    expect(re.findall(r'key "(.*)":', listed), ["/noise/0", "/noise/1", "/again"], listed)
     warnings, new = rescued(m, folder)
     expect(re.findall(r'key "(.*)":', warnings), ["/noise/0", "/noise/1", "/again"], warnings)
     del pairs["/noise/0"], pairs["/noise/1"]
     expect(get_all(new), pairs | {"/again": b"second", "/late": b"perhaps only in the WAL"})
     expect(new.ctl("user", "list"), "alice\n")
+    flip(db(m), b"alice")
+    listed = tool("etcd-utl", "check", m.data).stdout
+    expect([name in listed for name in ('table "authUsers"', NAMED)], [True, True], listed)
 
 
 # --- the sweep -----------------------------------------------------------------------------------
