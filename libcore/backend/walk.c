@@ -151,6 +151,8 @@ static int table_row(struct walk *w, const struct tree *t, uint64_t page, const 
     struct errmsg why;
     struct row row;
     int rc = 0;
+    if (w->reader.want == ROW_WANT_BRIEF && !w->reader.open && row_is_piece(t->table, n->key))
+        return 0;
     if (read && (n->flags & WALK_NODE_BIG) != 0)
         rc = load_overflow(w, n, endian_load_le64(n->value), &rec.bytes);
     if (rc < 0) return rc;
@@ -370,6 +372,7 @@ static int walk_table(struct walk *w, enum table table)
     w->seen = (struct table_tally){0, 0, 0};
     w->reader.table = table;
     w->reader.want = is_wanted(w, table) && !w->opts->brief ? ROW_WANT_VALUE : ROW_WANT_VERIFIED;
+    if (w->opts->trusts_values && checked) w->reader.want = ROW_WANT_BRIEF;
     int rc = walk_tree(w, &t, w->meta.main.root);
     w->stats->row_count[table] = w->seen.rows;
     if (rc != 0 || !checked) return rc;

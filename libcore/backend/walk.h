@@ -33,6 +33,8 @@ struct walk_opts {
     void *arg;
     uint32_t tables; /* whose rows are handed out: bits 1 << enum table */
     bool brief;      /* values of TABLE_KEY may lack their field `value`; nothing is decompressed */
+    /* With `brief`: a long row of TABLE_KEY is verified only as far as is needed to know its key. */
+    bool trusts_values;
 };
 
 struct walk_stats {

@@ -40,6 +40,12 @@ static int open_stand_in(void *arg, struct errmsg *em)
     return server__store_stand_in(o->s, o->store, em);
 }
 
+static int open_damaged(void *arg, struct errmsg *em)
+{
+    const struct opener *o = arg;
+    return server__store_open_damaged(o->s, o->store, em);
+}
+
 static int open_files(struct server *s, struct start *st, struct errmsg *em)
 {
     struct opener opener = {s, &st->store};
@@ -48,6 +54,7 @@ static int open_files(struct server *s, struct start *st, struct errmsg *em)
         .member_id = st->first.own_id,
         .cluster_id = st->first.cluster_id,
         .open_store = open_store,
+        .open_damaged = open_damaged,
         .open_stand_in = s->config->force_new_cluster ? NULL : open_stand_in,
         .arg = &opener,
         .state = &st->store.state,

@@ -20,6 +20,7 @@ struct loader {
     struct errmsg *em;
     int (*walked)(void *arg);
     void *walked_arg;
+    bool trusts_values;
 };
 
 static int end_rows(struct loader *l)
@@ -87,7 +88,8 @@ static int open_and_load(struct server *s, const char *path, bool create, struct
                  .end = on_end,
                  .arg = l,
                  .tables = STORAGE_LOADED_TABLES,
-                 .brief = true},
+                 .brief = true,
+                 .trusts_values = l->trusts_values},
         .encoding = server__store_encoding(s),
         .damaged = server__store_damaged,
         .damaged_arg = t};
@@ -137,6 +139,16 @@ int server__store_open(struct server *s, bool create, struct store_start *out,
     int rc = load_file(l, s->dir.db, create);
     if (rc == 0) adopt(s, out);
     return rc;
+}
+
+int server__store_open_damaged(struct server *s, struct store_start *out, struct errmsg *em)
+{
+    const struct loader l = {.s = s, .out = out, .em = em, .trusts_values = true};
+    int rc = load_file(l, s->dir.db, false);
+    if (rc < 0) return rc;
+    atomic_store(&out->tables->damaged, true);
+    adopt(s, out);
+    return 0;
 }
 
 int server__store_stand_in(struct server *s, struct store_start *out, struct errmsg *em)

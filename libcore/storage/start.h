@@ -20,6 +20,7 @@ struct storage_start {
     bool unreadable;    /* the survey of the WAL has failed */
     bool rebuilds;      /* the store was lost, and is rebuilt from the whole WAL */
     bool awaits_repair; /* or an empty one stands in for it */
+    bool damaged;       /* or it is used in spite of damaged values */
     uint64_t member_id;
     uint64_t cluster_id;
     struct wal *wal;              /* once it is open; the caller closes it */
@@ -46,6 +47,8 @@ struct storage_open_opts {
     /* Likewise opens a new, empty store beside the damaged one, under a name that the next start
      * removes. NULL: the member must not start without its store. */
     int (*open_stand_in)(void *arg, struct errmsg *em);
+    /* Likewise opens the damaged store itself, if every row's key is intact. May be NULL. */
+    int (*open_damaged)(void *arg, struct errmsg *em);
     void *arg;
     struct storage_state *state;
     struct mvcc *const *mvcc;

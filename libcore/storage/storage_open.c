@@ -102,18 +102,34 @@ static int refuse_lost(const struct storage *s, const char *why, struct errmsg *
     return E_CORRUPT;
 }
 
+/* A sole voter has nobody to ask. */
+static int serve_intact_keys(struct storage_start *st, const struct storage_open_opts *o,
+                             const char *why, struct errmsg *em)
+{
+    const struct storage *s = &st->storage;
+    if (o->open_damaged == NULL || o->open_damaged(o->arg, em) < 0) return refuse_lost(s, why, em);
+    LOG(s->opts->log, LOG_ERROR, "the store is damaged; serving the intact keys",
+        LOGF_STR("reason", why),
+        LOGF_STR("advice",
+                 "restore a backup, or what `etcd-utl snapshot save --skip-damaged` can rescue"));
+    st->damaged = true;
+    const raft_index index = o->state->consistent_index;
+    if (st->wal == NULL) return storage_survey(st, index, em);
+    return storage_check_reach(s->dir->db, index, wal_last_index(st->wal), st->floor, em);
+}
+
 /* The damaged file stays where it is, so that every start comes here until it is replaced. */
 static int await_repair(struct storage_start *st, const struct storage_open_opts *o,
                         const char *why, struct errmsg *em)
 {
     const struct storage *s = &st->storage;
     struct membership *members = NULL;
-    if (o->open_stand_in == NULL) return refuse_lost(s, why, em);
+    if (o->open_stand_in == NULL) return serve_intact_keys(st, o, why, em);
     int rc = storage_survey(st, 0, em);
     if (rc == 0) rc = storage_open_wal(st, st->snapshot.index, em);
     if (rc < 0) return rc;
     rc = storage_members_of_wal(st, &members, em);
-    if (rc < 0) return rc == E_NOMEM || rc == E_IO ? rc : refuse_lost(s, why, em);
+    if (rc < 0) return rc == E_NOMEM || rc == E_IO ? rc : serve_intact_keys(st, o, why, em);
     rc = o->open_stand_in(o->arg, em);
     if (rc < 0) {
         membership_unref(members);

@@ -258,7 +258,7 @@ int storage_new_apply(const struct storage_start *st, const struct storage_state
     const struct apply_start start = storage_apply_start(state);
     struct node_apply_opts o = *opts;
     o.snapshot_index = st->newest_snapshot;
-    o.damaged = st->awaits_repair;
+    o.damaged = st->awaits_repair || st->damaged;
     o.replay_index = st->snapshot.index;
     o.storage_version = storage_version(state);
     return node_apply_new(&o, &start, out, em);

@@ -167,6 +167,23 @@ def a_rescue_saves_all_but_the_rows_that_it_lists(folder):
     expect([name in listed for name in ('table "authUsers"', NAMED)], [True, True], listed)
 
 
+def a_sole_member_starts_if_it_knows_the_damaged_key(folder):
+    first = Member(folder).start()
+    pairs = fill(first)
+    first.stop()
+    m = rescued(first, folder)[1]  # its WAL cannot rebuild the store
+    m.stop()
+    flip(db(m), noise(9000, 1)[5000:5016])
+    expect_in("serving the intact keys", m.start().log())
+    expect_in("data is corrupt", m.ctl("get", "/noise/1", check=False).stderr)
+    m.ctl("del", "/noise/1")
+    del pairs["/noise/1"]
+    expect((get_all(m), metric(m, "etcd_mvcc_db_damaged")), (pairs, 1))
+    m.stop()
+    flip(db(m), b"/small/0")
+    expect_in("--skip-damaged", m.fails()[1])
+
+
 # --- the sweep -----------------------------------------------------------------------------------
 
 
@@ -282,6 +299,7 @@ def register(tap):
         a_stopped_member_and_every_tool_name_the_row,
         a_running_member_serves_all_but_the_row,
         a_sole_member_refuses_writes_that_need_the_row,
+        a_sole_member_starts_if_it_knows_the_damaged_key,
         a_rescue_saves_all_but_the_rows_that_it_lists,
         doctor_reports_what_a_defragmentation_has_met,
         a_watch_does_not_start_after_a_damaged_key,

@@ -160,5 +160,5 @@ void plan_draw(struct plan *p, struct world *w)
     if (theme < sizeof themes / sizeof *themes) themes[theme](p, w);
     if (p->lasting == NULL && (p->faults & BIT(FULL_DISK)) != 0 && world_chance(w, 60))
         p->maintenance_us = world_scale(w, WORLD_S, 15 * WORLD_S);
-    if (p->lasting == NULL && !p->rejoins) draw_strangers(p, w);
+    if (p->lasting == NULL && !p->rejoins && !p->damages) draw_strangers(p, w);
 }
