@@ -61,8 +61,8 @@ def the_way_back_does_not_exceed_the_quota(folder):
     m.ctl("put", "/still", "writable")
 
 
-def old_damage_gets_no_checksum(folder):
-    cluster = Cluster(folder, "--store-format=1").start()
+def upgraded_with_damage(folder, size):
+    cluster = Cluster(folder, "--store-format=1", size=size).start()
     damaged = cluster.followers()[0]
     put_all(damaged, {"/noise": noise(3000)})
     cluster.expect_equal_hashes()
@@ -70,9 +70,22 @@ def old_damage_gets_no_checksum(folder):
         m.stop()
         m.flags = ()
     flip(db(damaged), noise(3000)[100:116])
-    cluster.start()
+    for m in cluster.members:
+        m.spawn()
+    return cluster, damaged
+
+
+def old_damage_steps_aside_unconverted(folder):
+    cluster, damaged = upgraded_with_damage(folder, 3)
     for m in cluster.others(damaged):
-        wait_for_format(m, 2)
+        wait_for_format(m.wait_ready(), 2)
+    until(lambda: '"reason":"diverged"' in damaged.log(), "the damaged member steps aside")
+    expect(metric(damaged, FORMAT), 1)
+
+
+def old_damage_gets_no_checksum(folder):
+    """Of two members, neither is outvoted."""
+    _, damaged = upgraded_with_damage(folder, 2)
     until(lambda: "hash differs from that of others" in damaged.log(), "a refusal")
     damaged.ctl("defrag")
     expect(metric(damaged, FORMAT), 1)
@@ -221,6 +234,7 @@ def register(tap):
         a_member_converts_both_ways,
         the_way_back_does_not_exceed_the_quota,
         old_damage_gets_no_checksum,
+        old_damage_steps_aside_unconverted,
     ):
         tap.case("conversion: " + case.__name__.replace("_", " "), case)
     tap.long_case("upstream: a mixed cluster agrees", a_mixed_cluster_agrees_on_compressed_values)
