@@ -25,7 +25,8 @@ struct node__history {
     bool save_open;
     int64_t save_ns; /* no attempt before then */
     size_t foreign_count;
-    int64_t remind_ns; /* when a lasting difference is logged again */
+    int64_t remind_ns;   /* when a lasting difference is logged again */
+    int64_t stranger_ns; /* likewise, for a peer that is not among the members */
 };
 
 /* One round of comparing at a time. */

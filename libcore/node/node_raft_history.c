@@ -160,11 +160,11 @@ void node_raft_marks_saved(struct node_raft *n, bool ok)
 
 /* --- other histories -------------------------------------------------------------------------- */
 
-static void log_foreign(const struct node_raft *n, const struct node__reporter *r)
+static void log_foreign(const struct node_raft *n, raft_id id, struct node_history history)
 {
     LOG(n->opts.log, LOG_ERROR, "a peer belongs to another history; dropping its raft messages",
-        LOGF_HEX("remote-peer-id", r->id),
-        LOGF_HEX("remote-peer-history-id", node_history_id(r->witness.history)),
+        LOGF_HEX("remote-peer-id", id),
+        LOGF_HEX("remote-peer-history-id", node_history_id(history)),
         LOGF_HEX("history-id", node_history_id(n->history.own)),
         LOGF_STR("cause", "one of the two was restored or founded again without the other, or "
                           "they were restored from different backups"),
@@ -180,7 +180,7 @@ static void mark_foreign(struct node_raft *n, bool remind)
     for (struct node__reporter *r = c->others; r < c->others + c->other_count; r++) {
         struct node__witness *w = &r->witness;
         const bool foreign = w->heard_ns != 0 && node_histories_differ(h->own, w->history);
-        if (foreign && (remind || !w->foreign)) log_foreign(n, r);
+        if (foreign && (remind || !w->foreign)) log_foreign(n, r->id, w->history);
         if (foreign) r->heard.from = 0;
         w->foreign = foreign;
         h->foreign_count += foreign;
@@ -197,7 +197,13 @@ void node_raft_history_heard(struct node_raft *n, raft_id id, struct node_histor
         r->witness.heard_ns = n->now_ns;
         r->witness.lacks = false;
         mark_foreign(n, false);
+        return;
     }
+    /* It was added to the other history only, which may be a cluster with a majority of its own. */
+    if (!node_histories_differ(n->history.own, history) || n->now_ns < n->history.stranger_ns)
+        return;
+    n->history.stranger_ns = n->now_ns + NODE__REMIND_AFTER * node__raft_election_ns(n);
+    log_foreign(n, id, history);
 }
 
 bool node__is_foreign(const struct node_raft *n, raft_id id)

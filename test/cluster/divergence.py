@@ -174,6 +174,23 @@ def founded_again(folder):
     expect(cluster[0].insist("get", "a"), "")
 
 
+def a_member_added_after_the_backup_returns(folder):
+    """The restored cluster does not know it, so only its refused connections tell it."""
+    cluster, path = cluster_with_a_backup(folder)
+    added = cluster.add().start()
+    history_id(*cluster.members)
+    added.initial_cluster = cluster.initial_cluster()
+    cluster.members.remove(added)
+    for member in [added, *cluster.members]:
+        member.kill()
+    for member in cluster.members:
+        restore(member, path)
+    cluster.start()
+    expect_aside(added.spawn(), "history")
+    until(lambda: "a peer belongs to another history" in cluster[0].log(), "the line")
+    expect((cluster[0].insist("get", "a"), mark(cluster[0])), ("a\nold\n", None))
+
+
 def each_from_its_own_backup(folder):
     """The first two differ only in a lease."""
     cluster, first = cluster_with_a_backup(folder)
@@ -340,6 +357,8 @@ def register(tap):
     tap.long_case("divergence: the same after a second restore of one backup", one_backup_twice)
     tap.long_case("divergence: the same after a replay", after_a_replay)
     tap.long_case("divergence: the same after a new founding", founded_again)
+    tap.long_case("divergence: a member that was added after the backup returns",
+                  a_member_added_after_the_backup_returns)
     tap.case("divergence: each member is restored from its own backup", each_from_its_own_backup)
     tap.long_case("divergence: the alarm names a changed leader", the_alarm_names_a_changed_leader)
     tap.long_case("divergence: the alarm names it among upstream's members",
