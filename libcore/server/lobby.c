@@ -248,7 +248,7 @@ static int join(struct lobby *l, const struct node_lobby_step *step, struct errm
     LOG(s->log, LOG_INFO, "auto-rejoin: joining the cluster",
         LOGF_HEX("local-member-id", s->member_id), LOGF_HEX("cluster-id", s->cluster_id));
     int rc = server__check_versions(s, s->peers.joined, em);
-    return rc == 0 && l->has_files ? storage_set_aside(&storage, em) : rc;
+    return rc == 0 && l->has_files ? storage_rejoin_set_aside(&storage, em) : rc;
 }
 
 static int stay_out(enum node_rejoin_verdict verdict, struct errmsg *em)

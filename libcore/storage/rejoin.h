@@ -28,6 +28,6 @@ void storage_read_identity(const struct storage *s, struct node_rejoin_question 
 /* Renames DATADIR/member to member.replaced.N, and each segment of a --wal-dir to NAME.replaced.N,
  * with an N above all earlier ones. A ticket alone is deleted instead. After a crash the ticket is
  * still there, or all is done. Errors: of the disk. */
-int storage_set_aside(const struct storage *s, struct errmsg *em);
+int storage_rejoin_set_aside(const struct storage *s, struct errmsg *em);
 
 #endif

@@ -207,7 +207,7 @@ static int set_member_aside(const struct storage *s, unsigned generation, struct
     return rc < 0 ? rc : sync_dir(d, s->dir->root, em);
 }
 
-int storage_set_aside(const struct storage *s, struct errmsg *em)
+int storage_rejoin_set_aside(const struct storage *s, struct errmsg *em)
 {
     struct wal_fs_names roots = {0};
     struct wal_fs_names segments = {0};
