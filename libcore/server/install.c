@@ -25,7 +25,7 @@ static void keep_damaged(struct server *s)
     struct errmsg em = {""};
     if (s->disk->stat(s->disk->arg, s->dir.db, &st) < 0) return;
     if (atomic_load(&s->space.room) < (int64_t)st.size_bytes) return;
-    if (storage_set_aside(&s->install.files.storage, &em) < 0) return;
+    if (storage_keep_broken(&s->install.files.storage, &em) < 0) return;
     LOG(s->log, LOG_INFO, "kept the damaged store as db.broken; it may be deleted",
         LOGF_STR("dir", s->dir.snap));
 }

@@ -64,7 +64,7 @@ void storage_release(struct storage_writer *w, raft_index index, bool frugal);
 
 /* Renames the store, if there is one, to db.broken, in place of an earlier one. Any thread.
  * Errors: those of the disk. */
-int storage_set_aside(const struct storage *s, struct errmsg *em);
+int storage_keep_broken(const struct storage *s, struct errmsg *em);
 
 /* These delete the oldest .snap files, or released segments, down to `count` (0: keep all).
  * Failures are only logged, since they cost nothing but space. Any thread. */

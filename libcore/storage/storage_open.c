@@ -153,7 +153,7 @@ static int rebuild_store(struct storage_start *st, const struct storage_open_opt
     int rc = wal_is_whole(s, &whole, em);
     if (rc < 0) return rc;
     if (!whole) return await_repair(st, o, why, em);
-    rc = storage_set_aside(s, em);
+    rc = storage_keep_broken(s, em);
     if (rc < 0) return rc;
     LOG(s->opts->log, LOG_WARN, "the store is missing or damaged; rebuilding it from the WAL",
         LOGF_STR("path", s->dir->db), LOGF_STR("reason", why));

@@ -7,7 +7,7 @@
 #include "snap/snap_tree.h"
 #include "storage/start.h"
 
-int storage_set_aside(const struct storage *s, struct errmsg *em)
+int storage_keep_broken(const struct storage *s, struct errmsg *em)
 {
     const struct disk *d = s->opts->disk;
     char to[DATADIR_PATH_BYTES_MAX + 16];

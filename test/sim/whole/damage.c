@@ -102,7 +102,7 @@ void damage_begin(struct sim *s)
 void damage_set_aside(struct host *h)
 {
     if (h->damaged_store == NULL) return;
-    if (world_chance(&h->sim->world, 50)) (void)storage_set_aside(&h->p->storage, NULL);
+    if (world_chance(&h->sim->world, 50)) (void)storage_keep_broken(&h->p->storage, NULL);
     host_crash_soon(h, 20, 3);
 }
 
