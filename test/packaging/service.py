@@ -55,6 +55,12 @@ def restore(folder, prepare):
     replay = ("rm -rf out; etcdutl snapshot restore /var/backups/etcd "
               "--data-dir out --replay /var/backups/etcd/wal; etcdutl get out key")
     until(lambda: machine.run(replay, code=None) == "key\narchived\n", "the archived write")
+    machine.write("/etc/default/etcd-backup", "BACKUP_ARGS=--keep 1 --then 'cp \"$1\" /root/up'\n")
+    run(machine, "systemctl start etcd-backup.service; cmp /root/up /var/backups/etcd/*.zst")
+    if prepare is packaged:
+        run(machine, "dpkg -r etcd-c-tools")
+        active = machine.run("systemctl is-active etcd-backup.timer etcd-archive.service", code=None)
+        expect(active, "inactive\ninactive\n")
 
 
 def upgrade(folder):
