@@ -1,9 +1,10 @@
 /* The JSON of members and conf states: any bytes are refused, or read, written and read again to the same.
- * The input is also taken as each JSON response of another member.
+ * The input is also taken as each JSON response of another member, and as a backup's manifest.
  *
  * Built with PLANT_OVERFLOW it holds a bug to be found. */
 #include <stdint.h>
 
+#include "backup/manifest.h"
 #include "base/assert.h"
 #include "base/json.h"
 #include "membership/membership.h"
@@ -114,6 +115,13 @@ static void check_peer_responses(struct bytes in)
     (void)peer__probe_time_ms(in, &now_ms);
 }
 
+/* The file that a manifest names may be deleted, so it must be in the same directory. */
+static void check_manifest(struct bytes in)
+{
+    struct backup_manifest m;
+    if (backup_manifest_parse(in, &m, NULL) == 0) ASSERT(strchr(m.file, '/') == NULL);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
@@ -122,5 +130,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     check_member(bytes_of(data, len));
     check_conf_state(bytes_of(data, len));
     check_peer_responses(bytes_of(data, len));
+    check_manifest(bytes_of(data, len));
     return 0;
 }
