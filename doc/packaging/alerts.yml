@@ -13,6 +13,24 @@ groups:
           description: Start the member again, or replace it if its data is lost.
           runbook: troubleshooting.md#a-member-is-down
 
+      - alert: EtcdAllMembersDown
+        expr: max by (job) (up) == 0 and on (job) last_over_time(etcd_server_has_leader[1d])
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No member of {{ $labels.job }} responds."
+          description: Start the members, or repair the network to them.
+          runbook: troubleshooting.md#all-members-are-down
+
+      - alert: EtcdTargetsVanished
+        expr: count by (job) (last_over_time(etcd_server_has_leader[1d])) unless on (job) up
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Prometheus no longer finds any member of {{ $labels.job }}."
+          description: Check whether the members still exist, and the service discovery.
+          runbook: troubleshooting.md#all-members-are-down
+
       - alert: EtcdNoLeader
         expr: etcd_server_has_leader == 0
         for: 30s
@@ -46,8 +64,79 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has stepped aside: {{ $labels.reason }}."
-          description: The other members carry on. Check the disk that its log names.
+          description: The other members carry on. Its log says why, and what to do.
           runbook: troubleshooting.md#a-member-has-stepped-aside
+
+      - alert: EtcdMemberDiverged
+        expr: etcd_server_condition{reason="diverged"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has other data than its cluster, and does not serve."
+          description: Run etcd-ctl doctor. Save what only this member has, then replace it.
+          runbook: troubleshooting.md#members-have-diverged
+
+      - alert: EtcdDataDiffers
+        expr: >-
+          max by (job) (etcd_server_data_differs) == 1
+          unless on (job) etcd_server_condition{reason="diverged"} == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The members of {{ $labels.job }} serve different data."
+          description: No majority agrees, so none has stepped aside. Run etcd-ctl doctor.
+          runbook: troubleshooting.md#members-have-diverged
+
+      - alert: EtcdStoreDamaged
+        expr: etcd_mvcc_db_damaged == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The store of {{ $labels.instance }} is damaged, and has not been repaired."
+          description: Read the member's log, and check its disk and memory.
+          runbook: troubleshooting.md#the-store-is-damaged
+
+      - alert: EtcdWalDamaged
+        expr: etcd_server_scrub_wal_damaged == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The WAL of {{ $labels.instance }} is damaged."
+          description: The member may not start again. Save a backup, and check its disk.
+          runbook: troubleshooting.md#the-store-is-damaged
+
+      - alert: EtcdScrubOverdue
+        expr: >-
+          time() - (etcd_server_scrub_last_clean_timestamp_seconds > 0
+          or etcd_server_scrub_started_timestamp_seconds > 0)
+          > 2 * (etcd_server_scrub_interval_seconds > 0)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has had no clean scrub for two intervals."
+          description: Damage to its files may go unnoticed. Read the member's log.
+          runbook: troubleshooting.md#a-scrub-is-overdue
+
+      # From etcd-ctl backup --metrics-file. The limit suits a backup every six hours.
+      - alert: EtcdBackupOverdue
+        expr: >-
+          time() - etcd_backup_last_success_timestamp_seconds > 13 * 3600
+          or (etcd_backup_last_run_success == 0 unless etcd_backup_last_success_timestamp_seconds)
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.dir }} on {{ $labels.instance }} has had no good backup for 13 hours, or ever."
+          description: Check the timer, and the output of its last run.
+          runbook: troubleshooting.md#a-backup-is-overdue
+
+      - alert: EtcdBackupFailed
+        expr: etcd_backup_last_run_success == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The last backup to {{ $labels.dir }} on {{ $labels.instance }} has failed."
+          description: Read the output of that run.
+          runbook: troubleshooting.md#a-backup-is-overdue
 
       - alert: EtcdQuotaNearlyFull
         expr: etcd_server_quota_warning_percent >= 80

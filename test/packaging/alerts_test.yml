@@ -1,4 +1,4 @@
-# For `promtool test rules`: each alert fires for the member "bad" and not for the member "good".
+# For `promtool test rules`: each alert fires for the jobs that it should, and never for "good".
 rule_files: [../../doc/packaging/alerts.yml]
 evaluation_interval: 1m
 tests:
@@ -28,15 +28,66 @@ tests:
       - {series: 'etcd_server_memory_shedding{job="bad"}', values: 1x20}
       - {series: 'etcd_server_tls_certificate_expiry_timestamp_seconds{job="good"}', values: 2000000x20}
       - {series: 'etcd_server_tls_certificate_expiry_timestamp_seconds{job="bad"}', values: 1000000x20}
+      - {series: 'up{job="bad", instance="bad"}', values: 1x20}
+      - {series: 'up{job="dead", instance="a"}', values: 1 0x20}
+      - {series: 'etcd_server_has_leader{job="dead", instance="a"}', values: 1 stale}
+      - {series: 'up{job="gone", instance="a"}', values: 1 stale}
+      - {series: 'etcd_server_has_leader{job="gone", instance="a"}', values: 1 stale}
+      - {series: 'up{job="gone-too", instance="not-etcd"}', values: 1 stale}
+      - {series: 'etcd_server_condition{job="good", reason="diverged"}', values: 0x20}
+      - {series: 'etcd_server_condition{job="judged", reason="diverged"}', values: 1x20}
+      - {series: 'etcd_server_data_differs{job="good"}', values: 0x18 1 0}
+      - {series: 'etcd_server_data_differs{job="judged"}', values: 1x20}
+      - {series: 'etcd_server_data_differs{job="bad"}', values: 1x20}
+      - {series: 'etcd_mvcc_db_damaged{job="good"}', values: 0x17 1x2}
+      - {series: 'etcd_mvcc_db_damaged{job="bad"}', values: 1x20}
+      - {series: 'etcd_server_scrub_wal_damaged{job="good"}', values: 0x20}
+      - {series: 'etcd_server_scrub_wal_damaged{job="bad"}', values: 1x20}
+      - {series: 'etcd_server_scrub_interval_seconds{job="good"}', values: 120x20}
+      - {series: 'etcd_server_scrub_last_clean_timestamp_seconds{job="good"}', values: 1+60x20}
+      - {series: 'etcd_server_scrub_started_timestamp_seconds{job="good"}', values: 1x20}
+      - {series: 'etcd_server_scrub_interval_seconds{job="off"}', values: 0x20}
+      - {series: 'etcd_server_scrub_last_clean_timestamp_seconds{job="off"}', values: 1x20}
+      - {series: 'etcd_server_scrub_started_timestamp_seconds{job="off"}', values: 0x20}
+      - {series: 'etcd_server_scrub_interval_seconds{job="new"}', values: 900x20}
+      - {series: 'etcd_server_scrub_last_clean_timestamp_seconds{job="new"}', values: 0x20}
+      - {series: 'etcd_server_scrub_started_timestamp_seconds{job="new"}', values: 1x20}
+      - {series: 'etcd_server_scrub_interval_seconds{job="bad"}', values: 120x20}
+      - {series: 'etcd_server_scrub_last_clean_timestamp_seconds{job="bad"}', values: 1x20}
+      - {series: 'etcd_server_scrub_started_timestamp_seconds{job="bad"}', values: 1+60x20}
+      - {series: 'etcd_server_scrub_interval_seconds{job="never"}', values: 120x20}
+      - {series: 'etcd_server_scrub_last_clean_timestamp_seconds{job="never"}', values: 0x20}
+      - {series: 'etcd_server_scrub_started_timestamp_seconds{job="never"}', values: 1x20}
+      - {series: 'etcd_backup_last_success_timestamp_seconds{job="good"}', values: -43200x20}
+      - {series: 'etcd_backup_last_run_success{job="good"}', values: 1x20}
+      - {series: 'etcd_backup_last_success_timestamp_seconds{job="bad"}', values: -46800x20}
+      - {series: 'etcd_backup_last_run_success{job="bad"}', values: 1x20}
+      - {series: 'etcd_backup_last_success_timestamp_seconds{job="once"}', values: 0x20}
+      - {series: 'etcd_backup_last_run_success{job="once"}', values: 0x20}
+      - {series: 'etcd_backup_last_run_success{job="never"}', values: 0x20}
     promql_expr_test:
       - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
         eval_time: 20m
         exp_samples:
           - {labels: '{alertname="EtcdMemberDown", job="bad"}', value: 1}
+          - {labels: '{alertname="EtcdMemberDown", job="dead"}', value: 1}
+          - {labels: '{alertname="EtcdAllMembersDown", job="dead"}', value: 1}
+          - {labels: '{alertname="EtcdTargetsVanished", job="gone"}', value: 1}
           - {labels: '{alertname="EtcdNoLeader", job="bad"}', value: 1}
           - {labels: '{alertname="EtcdFrequentElections", job="bad"}', value: 1}
           - {labels: '{alertname="EtcdSlowSyncs", job="bad"}', value: 1}
           - {labels: '{alertname="EtcdMemberSteppedAside", job="bad"}', value: 1}
+          - {labels: '{alertname="EtcdMemberSteppedAside", job="judged"}', value: 1}
+          - {labels: '{alertname="EtcdMemberDiverged", job="judged"}', value: 1}
+          - {labels: '{alertname="EtcdDataDiffers", job="bad"}', value: 1}
+          - {labels: '{alertname="EtcdStoreDamaged", job="bad"}', value: 1}
+          - {labels: '{alertname="EtcdWalDamaged", job="bad"}', value: 1}
+          - {labels: '{alertname="EtcdScrubOverdue", job="bad"}', value: 1}
+          - {labels: '{alertname="EtcdScrubOverdue", job="never"}', value: 1}
+          - {labels: '{alertname="EtcdBackupOverdue", job="bad"}', value: 1}
+          - {labels: '{alertname="EtcdBackupOverdue", job="never"}', value: 1}
+          - {labels: '{alertname="EtcdBackupFailed", job="once"}', value: 1}
+          - {labels: '{alertname="EtcdBackupFailed", job="never"}', value: 1}
           - {labels: '{alertname="EtcdQuotaNearlyFull", job="bad"}', value: 1}
           - {labels: '{alertname="EtcdAlarm", job="bad"}', value: 1}
           - {labels: '{alertname="EtcdMemoryLimit", job="bad"}', value: 1}

@@ -3,6 +3,7 @@ import glob
 import json
 import os
 import re
+import sys
 import urllib.parse
 import urllib.request
 
@@ -26,10 +27,11 @@ def download(folder):
 
 
 class Prometheus:
-    def __init__(self, folder, targets):
-        job = {"job_name": "main", "static_configs": [{"targets": targets}]}
+    def __init__(self, folder, **targets):
+        jobs = [{"job_name": name, "static_configs": [{"targets": each}]}
+                for name, each in targets.items()]
         config = {"global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
-                  "rule_files": [RULES], "scrape_configs": [job]}
+                  "rule_files": [RULES], "scrape_configs": jobs}
         self.address = f"127.0.0.1:{free_port()}"
         Background(f"{folder}/prometheus.log", f"{download(folder)}/prometheus",
                    "--config.file", write(f"{folder}/prometheus.yml", json.dumps(config)),
@@ -50,7 +52,19 @@ def rules(folder):
     call(promtool, "check", "rules", RULES)
     tests = os.path.join(os.path.dirname(os.path.abspath(__file__)), "alerts_test.yml")
     call(promtool, "test", "rules", tests)
-    expect(re.findall(r'alertname="(\w+)"', read(tests)), re.findall(r"alert: (\w+)", read(RULES)))
+    expect(set(re.findall(r'alertname="(\w+)"', read(tests))),
+           set(re.findall(r"alert: (\w+)", read(RULES))))
+
+
+def export_a_backup(folder, cluster):
+    """Serves the metrics file of a backup, as node_exporter would; returns the address."""
+    os.mkdir(f"{folder}/textfile")
+    call(*cluster.ctl_command("backup", f"{folder}/backups",
+                              f"--metrics-file={folder}/textfile/metrics"))
+    port = free_port()
+    Background(f"{folder}/exporter.log", sys.executable, "-u", "-m", "http.server", str(port),
+               "--bind=127.0.0.1", f"--directory={folder}/textfile").wait_for("Serving HTTP")
+    return f"127.0.0.1:{port}"
 
 
 def live(folder):
@@ -60,7 +74,8 @@ def live(folder):
     for member in cluster.members:
         member.flags += (f"--listen-metrics-urls=https://127.0.0.1:{free_port()}",)
     cluster.start()
-    prometheus = Prometheus(folder, [member.endpoint for member in cluster.members])
+    prometheus = Prometheus(folder, main=[member.endpoint for member in cluster.members],
+                            node=[export_a_backup(folder, cluster)])
     load = Background(f"{folder}/load.log", "sh", "-c", LOAD, "-", *cluster.ctl_command())
     for query in QUERIES:
         until(lambda query=query: prometheus.query(query), f"data for {query}", pause_s=0.2)
@@ -74,10 +89,15 @@ def live(folder):
                    "EtcdNoLeader fires", 2 * DEADLINE_S, pause_s=0.5)
     expect([alert["instance"] for alert in firing], [survivor.endpoint])
     expect(len(prometheus.query('ALERTS{alertname="EtcdMemberDown"}')), 2, "members that are down")
+    down = 'ALERTS{alertname="EtcdAllMembersDown"}'
+    expect(prometheus.query(down), [])
+    survivor.kill()
+    expect([alert["job"] for alert in until(lambda: prometheus.query(down), down)], ["main"])
 
 
 def metrics_exist(_folder):
-    tables = call("cat", "libcore/server/metrics.def", "libcore/peer/peer_metrics.c")
+    tables = call("cat", "libcore/server/metrics.def", "libcore/peer/peer_metrics.c",
+                  "cmd/etcd-ctl/backup_metrics.c")
     names = set(re.findall(r"\b(?:etcd|grpc_server|process)_\w+", read(RULES) + " ".join(QUERIES)))
     expect(len(names) > 20, True, f"names found: {names}")
     known = set(re.findall(r"\w+", tables))
