@@ -209,7 +209,7 @@ INSTALL_FILES := $(foreach p,$(PROGRAMS),$(B)/bin/$(p):bin/$(p):755) \
         $(SHARE)/fish/$(n):share/fish/vendor_completions.d/$(n).fish:644) \
     $(foreach f,alerts.yml dashboard.json,doc/packaging/$(f):share/etcd-c/$(f):644) \
     $(foreach f,$(wildcard doc/*.md) doc/packaging/statefulset.yaml,$(f):$(f:doc/%=share/doc/etcd-c/%):644) \
-    doc/packaging/cronjob.yaml:share/doc/etcd-c/packaging/cronjob.yaml:644 \
+    $(foreach f,cronjob.yaml compose.yaml,doc/packaging/$(f):share/doc/etcd-c/packaging/$(f):644) \
     $(foreach u,$(SYSTEMD_UNITS),$(SHARE)/$(u):$(UNIT_FOLDER)/$(u):644)
 part = $(word $(1),$(subst :, ,$(2)))
 INSTALL_LINKS := etcd-server:bin/etcd etcd-server.8:share/man/man8/etcd.8 \

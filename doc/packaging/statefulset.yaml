@@ -1,4 +1,5 @@
-# Three members with mutual TLS. doc/kubernetes.md makes the Secret etcd-tls and the ConfigMap etcd.
+# Three members with mutual TLS. doc/kubernetes.md makes the Secret etcd-tls.
+# The ConfigMap etcd, if there is one, holds further settings as ETCD_ variables.
 apiVersion: v1
 kind: Service
 metadata:
@@ -75,7 +76,10 @@ spec:
             # Clients have certificates of the same CA.
             - --peer-cert-allowed-cn=etcd
             - --listen-metrics-urls=http://0.0.0.0:2381
+            - --auto-rejoin
+            - --auto-disarm
             - --auto-compaction-retention=1h
+          # A member that waits for the others answers no probe; restarting it does no harm.
           startupProbe:
             httpGet: {path: /livez, port: 2381}
             periodSeconds: 5

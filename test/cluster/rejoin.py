@@ -3,11 +3,14 @@ import glob
 import json
 import os
 import shutil
+import signal
 import time
 from pathlib import Path
 
 from cluster import (EARLY_SNAPSHOTS, QUICK_ELECTIONS, READY, SNAPSHOT_LAG, Cluster, last_release,
                      upstream)
+from divergence import (backup, changed_leader, cluster_with_a_backup, expect_aside, history_id,
+                        restore)
 from harness import expect, expect_in, tree, until
 from ports import free_ports
 from workload import Workload
@@ -170,6 +173,33 @@ def rolled_back(folder):
     expect_back(cluster, member.spawn(), old)
 
 
+def diverged(folder):
+    """It is found out while it runs, and no supervisor restarts it."""
+    cluster, changed = changed_leader(folder, FLAG)
+    old = changed.id
+    for member in cluster.members:
+        member.spawn()
+    until(lambda: READY in changed.log().partition(JOINS)[2], f"{changed} serves again")
+    cluster[1].insist("put", "key", "value")
+    expect_back(cluster, changed, old)
+    expect(changed.insist("get", "a"), "a\nright-value\n")
+    expect(b"wrong-value" in Path(changed.data, "member.replaced.1/snap/db").read_bytes(), True)
+    expect(changed.stop(), -signal.SIGTERM)
+
+
+def after_a_restore(folder):
+    cluster = started(folder)
+    path = backup(cluster[0])
+    old = {member: wipe(member) for member in cluster.members}
+    os.mkdir(cluster[0].data)
+    restore(cluster[0], path)
+    for member in [m.spawn() for m in cluster.members][1:]:
+        stays(member, "no_leader")
+    restore(cluster[1], path)
+    cluster[1].start()
+    expect_back(cluster, cluster[2], old[cluster[2]])
+
+
 def a_learner_stays_one(folder):
     cluster = started(folder, "--strict-reconfig-check=false")
     member = cluster.add(learner=True)
@@ -316,6 +346,33 @@ def another_cluster(folder):
     expect_in("its data is of another cluster or history", log)
 
 
+def another_history(folder, known):
+    """The third member has missed a restore. `known`: it has found that out before its WAL fails."""
+    cluster, path = cluster_with_a_backup(folder)
+    member = cluster[2]
+    history_id(*cluster.members)
+    member.insist("put", "key", "value")
+    member.insist("put", "later", "entry")
+    member.stop()
+    for other in cluster.members:
+        other.flags += (FLAG,)
+    for other in cluster.others(member):
+        restore(other, path)
+    for other in [m.spawn() for m in cluster.others(member)]:
+        other.wait_ready()
+    history_id(*cluster.others(member))
+    before = listed(cluster[0])
+    if known:
+        expect_aside(member.spawn(), "history")
+        time.sleep(4)
+        expect_aside(member, "history")
+        member.stop()
+    damage(f"{member.data}/member/wal")
+    status, log = member.fails()
+    expect((status, os.listdir(member.data), listed(cluster[0])), (1, ["member"], before), log)
+    expect_in("its data is of another cluster or history", log)
+
+
 def the_leader_lacks_the_flag(folder, program):
     cluster = Cluster(folder, programs=[program(), None, None])
     for member in cluster.members[1:]:
@@ -402,6 +459,8 @@ def register(tap):
             ("only the WAL's volume is lost", one_of_two_volumes, "wal"),
             ("only the store's volume is lost", one_of_two_volumes, "data"),
             ("a volume that was rolled back", rolled_back),
+            ("a diverged member", diverged),
+            ("a member that a restore has left empty", after_a_restore),
             ("a learner stays a learner", a_learner_stays_one),
             ("two of five, one at a time", two_of_five),
             ("founding needs every member", founding_needs_everybody),
@@ -414,6 +473,8 @@ def register(tap):
             ("refuses a removed member", a_removed_member, False),
             ("refuses a removed member with damaged data", a_removed_member, True),
             ("refuses the data of another cluster", another_cluster),
+            ("refuses a member that knows of its other history", another_history, True),
+            ("refuses a damaged member of another history", another_history, False),
             ("refuses under a leader without the flag", the_leader_lacks_the_flag, lambda: None),
             ("refuses under upstream's leader", the_leader_lacks_the_flag, upstream),
             ("refuses at the learner limit", the_learner_limit),

@@ -9,7 +9,7 @@ import os
 import re
 from pathlib import Path
 
-from harness import BIN, ROOT, Skip, expect, expect_in, until
+from harness import BIN, ROOT, Skip, expect, until
 from hosts import STANDINS, A, B, C, D, Site
 from manual import Page
 
@@ -140,15 +140,11 @@ def run_a_stateful_set(site, page):
     site.run(f"cp {ROOT}/doc/packaging/statefulset.yaml .\n{KUBECTL}{issue}"
              + page.block("A StatefulSet"), A)
     start_pods(site, *PODS)
-    site.run(KUBECTL + page.block("A StatefulSet", 1), A)
     ctl = ("etcd-ctl --cacert /etc/etcd/ca.crt --cert /etc/etcd/etcd.crt --key /etc/etcd/etcd.key "
            f"--endpoints https://etcd-0.{DOMAIN}:2379")
     site.run(f"{ctl} put key value", B)
 
     site.run("kill -9 $(cat pid); rm -r /var/lib/etcd/default", D)
-    expect_in("has already been bootstrapped", site.attempt(pod_command(site, "etcd-2"), D).stderr)
-    site.run(f"{ctl} member remove --wait etcd-2\n"
-             f"{ctl} member add --wait etcd-2 --peer-urls https://etcd-2.{DOMAIN}:2380", B)
     start_pods(site, "etcd-2")
     expect(site.run(f"{ctl.replace('etcd-0', 'etcd-2')} get key", D), "key\nvalue\n")
 

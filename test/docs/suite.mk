@@ -3,5 +3,5 @@ OWN_TARGET += docs
 .PHONY: docs-check
 docs-check: all
 	@$(RUN) $(call job,docs)
-TEST_PACKAGES += iproute2 util-linux mount openssl age
+TEST_PACKAGES += iproute2 util-linux mount openssl python3-yaml age
 docs_LONG_NEEDS = deps-packaging

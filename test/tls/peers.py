@@ -1,6 +1,7 @@
 """TLS between members: the check of a peer's address, and whole clusters."""
 import concurrent.futures
 import os
+import shutil
 import signal
 import threading
 
@@ -129,6 +130,23 @@ def three_members(folder, programs=(None, None, None)):
     expect_replication(cluster)
     for member in cluster.members:
         member.stop()
+
+
+def a_wiped_member_rejoins(folder):
+    """With auth, which the server has no credentials for."""
+    cluster = SecureCluster(folder, "--auto-rejoin").start()
+    cluster[0].insist("user", "add", "root:secret")
+    cluster[0].insist("auth", "enable")
+    for member in cluster.members:
+        member.credentials = [*member.credentials, "--user=root:secret"]
+    member, old = cluster[2], cluster[2].id
+    member.insist("put", "key", "value")
+    member.kill()
+    shutil.rmtree(member.data)
+    member.spawn().wait_ready().known_id = None
+    expect((member.id == old, member.insist("get", "key")), (False, "key\nvalue\n"))
+    expect_in("Authentication Status: true", member.insist("auth", "status"))
+    expect_replication(cluster)
 
 
 def peer_auto_tls(folder, with_upstream=False):
@@ -270,6 +288,7 @@ def register(tap):
     tap.case("cluster: a member with a foreign name is told why",
              a_member_with_a_foreign_name_is_told_why)
     tap.long_case("cluster: --peer-auto-tls", peer_auto_tls)
+    tap.long_case("cluster: a wiped member rejoins, with auth", a_wiped_member_rejoins)
     tap.long_case("cluster: learners join as with kubeadm", kubeadm_cluster)
     tap.long_case("cluster: a CA is rotated under load", a_ca_is_rotated_under_load)
     tap.long_case("cluster: TLS is turned on while it runs",

@@ -1,0 +1,141 @@
+"""Runs the command lines of the StatefulSet and of the Compose file, each member on a host of its
+own under the names that Kubernetes or Compose would give it. There is no container engine."""
+import json
+import re
+import shlex
+from pathlib import Path
+
+import yaml
+from harness import ROOT, expect, until
+from hosts import A, B, C, Site
+from manual import Page
+
+HOSTS = {"etcd-0": A, "etcd-1": B, "etcd-2": C}
+DOMAIN = "etcd.default.svc.cluster.local"
+TLS = "--cacert /etc/etcd/ca.crt --cert /etc/etcd/etcd.crt --key /etc/etcd/etcd.key"
+
+
+def documents(name):
+    return list(yaml.safe_load_all(Path(ROOT, "doc/packaging", name).read_text()))
+
+
+def command_line(env, command):
+    """The image has the server under upstream's name too."""
+    expect(command[0], "etcd", "no start script")
+    return shlex.join(["env", *(f"{name}={value}" for name, value in env.items()), "etcd-server",
+                       *command[1:]])
+
+
+class Deployment:
+    """`commands` and `probes` have a command line for each member; `ctl` reaches the first."""
+
+    def __init__(self, site, commands, probes, ctl, suffix=""):
+        self.site, self.commands, self.probes, self.ctl = site, commands, probes, ctl
+        self.suffix = suffix
+
+    def publish(self, *names):
+        """Only members that were started have a name."""
+        for host in HOSTS.values():
+            Path(self.site.folder, host, "etc/hosts").write_text(
+                "".join(f"{HOSTS[name]} {name}{self.suffix}\n" for name in names))
+
+    def start(self, name):
+        script = shlex.quote(f"echo $$ >pid; exec {self.commands[name]}")
+        self.site.run(f"setsid sh -c {script} </dev/null >/var/lib/unit.log 2>&1 &", HOSTS[name])
+
+    def wipe(self, name):
+        self.site.run("kill -9 $(cat pid); rm -r /var/lib/etcd/*", HOSTS[name])
+
+    def passes(self, name, probe):
+        return self.site.attempt(probe, HOSTS[name]).returncode == 0
+
+    def wait_until_ready(self, *names):
+        for name in names:
+            for probe in self.probes:
+                until(lambda n=name, p=probe: self.passes(n, p), f"{probe} at {name}", pause_s=0.2)
+
+    def expect_waiting(self, name, reason):
+        until(lambda: f'"reason":"{reason}"' in self.site.log(HOSTS[name]), f"{name}: {reason}")
+        expect(self.passes(name, self.probes[-1]), False, f"{name} is ready")
+
+    def voters(self):
+        members = json.loads(self.site.run(f"{self.ctl} member list -w json", A))["members"]
+        return {m["name"]: m["ID"] for m in members if not m.get("isLearner")}
+
+    def live(self):
+        """Starts with a late member, loses one volume, and then two."""
+        self.publish("etcd-0", "etcd-1")
+        for name in ("etcd-0", "etcd-1"):
+            self.start(name)
+            self.expect_waiting(name, "silent")
+        self.publish(*HOSTS)
+        self.start("etcd-2")
+        self.wait_until_ready(*HOSTS)
+        self.site.run(f"{self.ctl} put key value", A)
+        before = self.voters()
+
+        self.wipe("etcd-0")
+        self.start("etcd-0")
+        self.wait_until_ready("etcd-0")
+        expect(self.site.run(f"{self.ctl} get key --consistency=s", A), "key\nvalue\n")
+        after = self.voters()
+        expect({name: after[name] == before[name] for name in after},
+               {"etcd-0": False, "etcd-1": True, "etcd-2": True}, "IDs that are kept")
+
+        for name in ("etcd-1", "etcd-2"):
+            self.wipe(name)
+        for name in ("etcd-1", "etcd-2"):
+            self.start(name)
+            self.expect_waiting(name, "no_leader")
+
+
+def pod_command(container, pod):
+    env, fields = {}, {"metadata.name": pod, "metadata.namespace": "default"}
+
+    def expand(text):
+        return re.sub(r"\$\((\w+)\)", lambda name: env[name[1]], text)
+
+    for each in container["env"]:
+        env[each["name"]] = (expand(each["value"]) if "value" in each
+                             else fields[each["valueFrom"]["fieldRef"]["fieldPath"]])
+    return command_line(env, [expand(word) for word in container["command"]])
+
+
+def the_objects_allow_a_founding(_folder):
+    service, budget, members = (each["spec"] for each in documents("statefulset.yaml"))
+    expect((members["podManagementPolicy"], service["publishNotReadyAddresses"]),
+           ("Parallel", True), "no member is ready before all have answered")
+    expect((members["replicas"], budget["maxUnavailable"]), (len(HOSTS), 1))
+    labels = members["template"]["metadata"]["labels"]
+    expect([service["selector"], budget["selector"]["matchLabels"]], [labels] * 2)
+    (compose,) = documents("compose.yaml")
+    expect([each["restart"] for each in compose["services"].values()], ["unless-stopped"] * 3)
+
+
+def the_stateful_set(folder):
+    site = Site(folder)
+    (container,) = documents("statefulset.yaml")[-1]["spec"]["template"]["spec"]["containers"]
+    issue = re.search(r"^issue\(\).*?^\)\n", Page("running").block("Three members with TLS"),
+                      re.M | re.S)[0]
+    site.run(f"{issue}issue ca && issue etcd ca 'DNS:*.{DOMAIN}'")
+    for host in HOSTS.values():
+        site.run(f"install -Dt {host}/etc/etcd ca.crt etcd.crt etcd.key")
+    gets = [container[f"{kind}Probe"]["httpGet"] for kind in ("startup", "liveness", "readiness")]
+    Deployment(site, {pod: pod_command(container, pod) for pod in HOSTS},
+               [f"curl -f http://127.0.0.1:{get['port']}{get['path']}" for get in gets],
+               f"etcd-ctl {TLS} --endpoints https://etcd-0.{DOMAIN}:2379", f".{DOMAIN}").live()
+
+
+def the_compose_file(folder):
+    services = documents("compose.yaml")[0]["services"]
+    kind, *check = services["etcd-0"]["healthcheck"]["test"]
+    expect(kind, "CMD", "the image has no shell")
+    commands = {name: command_line(each["environment"], each["command"])
+                for name, each in services.items()}
+    Deployment(Site(folder), commands, [shlex.join(check)], "etcd-ctl").live()
+
+
+def add(tap):
+    tap.case("manifests: the objects allow a founding", the_objects_allow_a_founding)
+    tap.long_case("manifests: the StatefulSet founds, rejoins and refuses", the_stateful_set)
+    tap.long_case("manifests: the Compose file founds, rejoins and refuses", the_compose_file)
