@@ -78,7 +78,7 @@ static void a_ticket_is_durable_and_a_damaged_one_names_nobody(void **state)
 static void a_ticket_alone_is_deleted(void **state)
 {
     assert_int_equal(storage_write_ticket(&storage, TICKET, NULL), 0);
-    assert_int_equal(storage_set_aside(&storage, NULL), 0);
+    assert_int_equal(storage_rejoin_set_aside(&storage, NULL), 0);
     assert_false(simdisk_exists(disk, dir.member));
     assert_false(simdisk_exists(disk, "var/d/member.replaced.1"));
 }
@@ -89,12 +89,12 @@ static void after_a_power_loss_the_ticket_is_there_or_all_is_aside(void **state)
     put_old_data();
     assert_int_equal(storage_write_ticket(&storage, TICKET, NULL), 0);
     simdisk_settle(disk);
-    assert_int_equal(storage_set_aside(&storage, NULL), 0);
+    assert_int_equal(storage_rejoin_set_aside(&storage, NULL), 0);
     for (size_t k = 0; k < 8 * (simdisk_op_count(disk) + 1); k++) {
         struct simdisk *left = simdisk_crash(disk, k / 8, SIMDISK_TORN, k);
         use(left);
         if (storage_read_ticket(&storage, &read, NULL) == 0)
-            assert_int_equal(storage_set_aside(&storage, NULL), 0);
+            assert_int_equal(storage_rejoin_set_aside(&storage, NULL), 0);
         assert_true(is_aside(left, dir.member, "/snap/db"));
         for (size_t i = 0; i < sizeof SEGMENTS / sizeof *SEGMENTS; i++)
             assert_true(is_aside(left, SEGMENTS[i], ""));
@@ -109,7 +109,7 @@ static void neither_a_later_rejoin_nor_a_new_wal_deletes_old_data(void **state)
     opts.segment_bytes = 4096;
     for (int round = 0; round < 2; round++) {
         put_old_data();
-        assert_int_equal(storage_set_aside(&storage, NULL), 0);
+        assert_int_equal(storage_rejoin_set_aside(&storage, NULL), 0);
     }
     assert_int_equal(storage_create_wal(&st, 5, 6, NULL), 0);
     assert_int_equal(wal_close(st.wal, NULL), 0);
