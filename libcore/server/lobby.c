@@ -298,6 +298,10 @@ static int look_at_files(struct lobby *l, struct node_rejoin_question *q, struct
     int rc = storage_read_ticket(&storage, &q->ticket, em);
     l->has_files = rc == 0 || s->rejoin.resumed;
     if (rc == 0 || rc == E_NOENT) rc = l->has_files ? 0 : server__convert_applied(s, &applied, em);
+    if (applied > 0) {
+        LOG(s->log, LOG_ERROR, "auto-rejoin: the store has data, but there is no WAL",
+            LOGF_STR("path", s->dir.db), LOGF_STR("wal-dir", s->dir.wal));
+    }
     l->has_files |= applied > 0;
     if (rc < 0 || !l->has_files) return rc;
     storage_read_identity(&storage, q);

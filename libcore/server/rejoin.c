@@ -94,6 +94,11 @@ bool server__awaits_promotion(struct server *s)
     struct membership *members = s->face.member.members(s);
     bool awaits = node_rejoin_stands_in(members, s->member_id, NODE_REJOIN_VOTER_STEP);
     membership_unref(members);
+    if (awaits && !s->rejoin.said_waiting) {
+        LOG(s->log, LOG_INFO, "auto-rejoin: clients are served after the promotion",
+            LOGF_STR("advice", "if the leader lacks --auto-rejoin, run `etcd-ctl member promote`"));
+    }
+    s->rejoin.said_waiting |= awaits;
     return awaits;
 }
 

@@ -73,9 +73,10 @@ struct server {
     struct install install;
     struct peers peers;
     struct {
-        bool may_ask; /* --auto-rejoin is on, and there are other members to ask */
-        bool resumed; /* an earlier run of this process has ended with `again` */
-        bool again;   /* this run ends so that the next one replaces the member */
+        bool may_ask;      /* --auto-rejoin is on, and there are other members to ask */
+        bool resumed;      /* an earlier run of this process has ended with `again` */
+        bool again;        /* this run ends so that the next one replaces the member */
+        bool said_waiting; /* it has logged that it awaits its promotion */
     } rejoin;
     struct corrupt_checks corrupt;
 };

@@ -154,6 +154,7 @@ def one_of_two_volumes(folder, lost):
     member.spawn().wait_ready()
     expect(member.insist("get", "key"), "key\nvalue\n")
     if lost == "wal":
+        expect_in("the store has data, but there is no WAL", member.log())
         expect_back(cluster, member, old)
 
 
@@ -347,7 +348,7 @@ def another_cluster(folder):
 
 
 def another_history(folder, known):
-    """The third member has missed a restore. `known`: it has found that out before its WAL fails."""
+    """The third member has missed a restore. `known`: it finds that out before its WAL fails."""
     cluster, path = cluster_with_a_backup(folder)
     member = cluster[2]
     history_id(*cluster.members)
@@ -385,6 +386,26 @@ def the_leader_lacks_the_flag(folder, program):
     expect(listed(cluster[0]), before)
     cluster[0].insist("move-leader", cluster[1].hex_id)
     expect_back(cluster, cluster[2], old)
+
+
+def promoted_by_hand(folder):
+    """The leadership goes to a member without the flag before the promotion."""
+    cluster = Cluster(folder)
+    for member in cluster.members[1:]:
+        member.flags += (FLAG,)
+    cluster.start()[0].insist("put", "key", "value")
+    cluster.make_leader(cluster[1])
+    member = cluster[2]
+    old = wipe(member)
+    member.spawn()
+    until(lambda: JOINS in member.log(), JOINS, pause_s=0.0005)
+    member.pause()
+    cluster.make_leader(cluster[0])
+    member.resume()
+    until(lambda: "clients are served after the promotion" in member.log(), "the advice")
+    expect((listed(cluster[0])[member.name][1], READY in member.log()), (True, False))
+    cluster[0].insist("member", "promote", "--wait", member.name)
+    expect_back(cluster, member, old)
 
 
 def without_the_flag(folder):
@@ -477,6 +498,7 @@ def register(tap):
             ("refuses a damaged member of another history", another_history, False),
             ("refuses under a leader without the flag", the_leader_lacks_the_flag, lambda: None),
             ("refuses under upstream's leader", the_leader_lacks_the_flag, upstream),
+            ("an operator can do the promotion", promoted_by_hand),
             ("refuses at the learner limit", the_learner_limit),
             ("backs off from a volume that keeps failing", a_volume_fails_again_and_again),
             ("without the flag, the error names it", without_the_flag)):
