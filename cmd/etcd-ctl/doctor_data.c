@@ -67,7 +67,7 @@ void exam_history(struct exam *x)
     if (id == 0) {
         exam_find(x, DOCTOR_OK, NULL, NULL, "no member reports one");
     } else {
-        exam_find(x, DOCTOR_OK, NULL, NULL, "no member reports another than %016" PRIx64, id);
+        exam_find(x, DOCTOR_OK, NULL, NULL, "the members report history %016" PRIx64, id);
     }
 }
 
