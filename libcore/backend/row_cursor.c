@@ -8,6 +8,7 @@
 
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/unzeroed.h"
 
 void row_cursor_init(struct row_cursor *c, const struct alloc *alloc,
                      const struct record_source *source, void *arg)
@@ -52,7 +53,8 @@ static int damaged(struct row_cursor *c, struct record rec, const char *why)
  * needed. */
 static int decode(struct row_cursor *c, struct record rec)
 {
-    struct errmsg em;
+    struct errmsg em UNZEROED;
+    em.text[0] = '\0';
     c->reader.open = false;
     for (;;) {
         int rc = row_read(&c->reader, rec, &c->row, &em);

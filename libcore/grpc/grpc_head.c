@@ -6,6 +6,7 @@
 
 #include "base/assert.h"
 #include "base/text.h"
+#include "base/unzeroed.h"
 
 void grpc__request_begin(struct grpc_conn *c, int32_t stream_id)
 {
@@ -288,7 +289,8 @@ static int request_judge(struct grpc_conn *c, int32_t id, bool end_stream)
     const struct grpc__request *r = &c->req;
     struct bytes suffix = BYTES_EMPTY;
     uint64_t timeout_ns = GRPC_NEVER;
-    struct errmsg em;
+    struct errmsg em UNZEROED;
+    em.text[0] = '\0';
     int rc = 0;
     if (r->failed != E_PROTO && (r->authority_count > 1 || r->host_count > 1)) {
         return abort_hosts(c, id);

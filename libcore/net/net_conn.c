@@ -7,6 +7,7 @@
 
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/unzeroed.h"
 #include "net/half_close.h"
 #include "net/net_int.h"
 
@@ -107,7 +108,8 @@ static void read_input(struct net_conn *c)
     uint8_t *buffer = c->net->read_buffer;
     bool more = true;
     for (int i = 0; i < READS_PER_EVENT && more && wants_input(c); i++) {
-        struct errmsg em;
+        struct errmsg em UNZEROED;
+        em.text[0] = '\0';
         size_t got = 0;
         int rc = c->tls != NULL ? net__tls_read(c, &got, &more, &em)
                                 : sock_read(c->fd, buffer, NET_READ_BYTES, &got);

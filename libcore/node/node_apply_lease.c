@@ -4,6 +4,7 @@
  * proposal that was lost is made again when the table hands its lease out once more. Questions that wait are looked
  * at again in every run: what they wait for shows in the tables. */
 #include "base/arena.h"
+#include "base/unzeroed.h"
 #include "env/failpoint.h"
 #include "node/node_apply_int.h"
 #include "pb/wire.h"
@@ -186,7 +187,7 @@ static void drop_overdue(struct node_apply *n)
 
 static void checkpoint(struct node_apply *n)
 {
-    struct lease_checkpoint due[LEASE_CHECKPOINTS_PER_ENTRY_MAX];
+    struct lease_checkpoint due[LEASE_CHECKPOINTS_PER_ENTRY_MAX] UNZEROED;
     size_t count = LEASE_CHECKPOINTS_PER_ENTRY_MAX;
     ASSERT(lease_is_primary(n->leases));
     for (int i = 0; i < CHECKPOINT_ENTRIES_MAX && count == LEASE_CHECKPOINTS_PER_ENTRY_MAX; i++) {

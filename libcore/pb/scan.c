@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/stack.h"
+#include "base/unzeroed.h"
 #include "pb/pb_int.h"
 #include "pb/wire.h"
 
@@ -145,7 +146,7 @@ int pb__scan(const ProtobufCMessageDescriptor *desc, struct bytes in,
              struct errmsg *em)
 {
     ASSERT(bounds->depth_max >= 1);
-    struct frame first[PB_DEPTH_MAX];
+    struct frame first[PB_DEPTH_MAX] UNZEROED;
     struct scan s = {
         .open = STACK_IN(first, alloc), .name = desc->name, .bounds = bounds, .em = em};
     int rc = open_message(&s, desc, in);

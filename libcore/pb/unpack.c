@@ -8,6 +8,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/stack.h"
+#include "base/unzeroed.h"
 #include "pb/pb_int.h"
 #include "pb/wire.h"
 
@@ -187,7 +188,7 @@ int pb_unpack_opts(const ProtobufCMessageDescriptor *desc, struct bytes in,
     struct pb_cost cost;
     int rc = pb__scan(desc, in, bounds, arena->alloc, &cost, em);
     if (rc < 0) return rc;
-    struct frame first[PB_DEPTH_MAX];
+    struct frame first[PB_DEPTH_MAX] UNZEROED;
     struct unpack u = {.open = STACK_IN(first, arena->alloc), .arena = arena, .alias = opts->alias};
     size_t used_bytes = arena->used_bytes;
     ProtobufCMessage *msg = NULL;

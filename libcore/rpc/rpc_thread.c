@@ -6,6 +6,7 @@
 #include "rpc/rpc_int.h"
 
 #include "base/assert.h"
+#include "base/unzeroed.h"
 #include "env/failpoint.h"
 #include "etcdserverpb.pb-c.h"
 #include "node/node_repair.h"
@@ -257,7 +258,7 @@ void *rpc__unpack_in(struct rpc_call *c, const ProtobufCMessageDescriptor *d, st
     const struct pb_unpack_opts opts = {.bounds = is_txn ? &pb_bounds_txn : NULL,
                                         .alias = arena == &c->t->scratch};
     ProtobufCMessage *out = NULL;
-    struct errmsg em;
+    struct errmsg em UNZEROED;
     em.text[0] = '\0'; /* an initializer would clear all of it, for every request */
     int rc = pb_unpack_opts(d, msg, &opts, arena, &out, &em);
     if (rc == 0) return out;
