@@ -10,13 +10,22 @@
 #include "proxy/endpoint.h"
 #include "proxy/identity.h"
 
-enum { TICK_MS = 500, CHECK_TIMEOUT_S = 2 };
+enum {
+    TICK_MS = 500,
+    /* A check soon gives up on a member that hangs, since all callers wait for it. Its timeout
+     * follows the last round trip, and doubles after each failure. */
+    TIMEOUT_MS_MIN = 250,
+    TIMEOUT_MS_MAX = 4000,
+    TIMEOUT_ROUND_TRIPS = 4
+};
 
 struct anonymous {
     struct proxy *p;
     bool auth_on;
     bool admitted;   /* since `auth_on` was last set, a read without a token has succeeded */
     size_t failures; /* checks in a row to which no member has responded */
+    uint64_t timeout_ms;
+    uint64_t asked_ns;
     struct forward *check;
     struct list waiting; /* calls for the next check */
     struct list covered; /* calls for the check in flight */
@@ -26,7 +35,8 @@ struct anonymous {
 
 static bool is_silent(const struct anonymous *a)
 {
-    return !proxy__connected(a->p) || a->failures >= proxy__endpoint_count(a->p);
+    if (!proxy__connected(a->p)) return true;
+    return a->failures >= proxy__endpoint_count(a->p) && a->timeout_ms == TIMEOUT_MS_MAX;
 }
 
 /* Handles the calls again, from the start. */
@@ -53,11 +63,19 @@ void proxy__auth_is_on(struct proxy *p)
     if (!list_empty(&a->waiting)) proxy__defer(p, &a->job);
 }
 
+static void set_timeout(struct anonymous *a, uint64_t ms)
+{
+    if (ms < TIMEOUT_MS_MIN) ms = TIMEOUT_MS_MIN;
+    a->timeout_ms = ms < TIMEOUT_MS_MAX ? ms : TIMEOUT_MS_MAX;
+}
+
 static void on_checked(void *arg, const struct outcome *o)
 {
     struct anonymous *a = arg;
     bool lost = o->code == GRPC_UNAVAILABLE || o->code == GRPC_DEADLINE_EXCEEDED;
     a->failures = lost && proxy__connected(a->p) ? a->failures + 1 : 0;
+    uint64_t took_ms = (proxy__now() - a->asked_ns) / PROXY_MS_NS;
+    set_timeout(a, lost ? 2 * a->timeout_ms : TIMEOUT_ROUND_TRIPS * took_ms);
     if (o->code == GRPC_OK) a->auth_on = false;
     if (o->code != GRPC_OK && !lost) proxy__auth_is_on(a->p); /* or it cannot be known */
     resume(&a->covered, o->code == GRPC_OK);
@@ -67,7 +85,8 @@ static void on_checked(void *arg, const struct outcome *o)
 static int start_check(struct anonymous *a)
 {
     static const struct forward_events EVENTS = {.end = on_checked};
-    struct forward_opts opts = {.deadline_ns = proxy__now() + CHECK_TIMEOUT_S * PROXY_SECOND_NS,
+    a->asked_ns = proxy__now();
+    struct forward_opts opts = {.deadline_ns = a->asked_ns + a->timeout_ms * PROXY_MS_NS,
                                 .avoids_silent = true,
                                 .events = &EVENTS,
                                 .arg = a};
@@ -135,6 +154,7 @@ int proxy__anonymous_open(struct proxy *p)
     struct anonymous *a = p->anonymous = alloc_zero(p->alloc, sizeof *a);
     if (a == NULL) return E_NOMEM;
     a->p = p;
+    a->timeout_ms = TIMEOUT_MS_MIN;
     list_init(&a->waiting);
     list_init(&a->covered);
     proxy__job_init(&a->job, on_job);

@@ -17,6 +17,7 @@ enum {
     YOUNG_MS = 200,           /* above what a server counts as cancelled at once */
     YOUNG_CANCELS_PER_S = 50, /* below what a server tolerates */
     AVOID_MS = 1000,          /* for an endpoint that could not serve a call */
+    AVOID_SILENT_MS = 5000,   /* and for one that has not responded at all */
     ATTEMPTS_PER_ENDPOINT = 2,
     ORDERING_ATTEMPTS_PER_ENDPOINT = 5, /* as upstream */
     FIELDS_MAX = 4,
@@ -148,9 +149,9 @@ void proxy__forward_cancel(struct forward **slot)
 
 /* --- events of the connection ----------------------------------------------------------------- */
 
-static void avoid_endpoint(struct forward *f)
+static void avoid_endpoint(struct forward *f, uint64_t ms)
 {
-    f->on->avoid_until_ns = proxy__now() + AVOID_MS * PROXY_MS_NS;
+    f->on->avoid_until_ns = proxy__now() + ms * PROXY_MS_NS;
 }
 
 static void on_message(void *arg, struct grpc_client_call *call, struct bytes msg)
@@ -230,9 +231,10 @@ static void on_end(void *arg, struct grpc_client_call *call, const struct grpc_s
 {
     struct forward *f = arg;
     struct outcome o = outcome_of(f, status);
-    if (f->opts.avoids_silent && o.code == GRPC_DEADLINE_EXCEEDED) avoid_endpoint(f);
+    if (f->opts.avoids_silent && o.code == GRPC_DEADLINE_EXCEEDED)
+        avoid_endpoint(f, AVOID_SILENT_MS);
     if (f->stale || client_try_elsewhere(o.code, o.text) || proxy__failed_with(&o, E_NO_LEADER))
-        avoid_endpoint(f);
+        avoid_endpoint(f, AVOID_MS);
     o.uncertain = !status->unprocessed && (!status->from_server || o.code == GRPC_UNAVAILABLE ||
                                            o.code == GRPC_DEADLINE_EXCEEDED ||
                                            o.code == GRPC_CANCELED || o.code == GRPC_UNKNOWN);

@@ -101,6 +101,16 @@ def the_cache_opens_again_without_authentication(folder):
         expect(cached(through, "k").status, (0, ""), "also while the member hangs")
 
 
+def a_member_that_hangs_neither_blocks_nor_opens_the_cache(folder):
+    hung, other = member(folder, name="hung"), member(folder, name="other")
+    through = client(Proxy(folder, [hung, other]).start().wait_for("connected to an endpoint", 2))
+    through.range("k")
+    with paused(hung):
+        expect([cached(through, "k").status for _ in range(4)], [(0, "")] * 4)
+        client(other).enable()
+        expect([cached(through, "k", grpc_timeout="1S").messages for _ in range(4)], [[]] * 4)
+
+
 def a_shared_watch_checks_every_watcher(folder):
     m, proxy, root, _, (alice, bob, carol) = with_users(folder)
     allowed = [Watch(proxy, token=token).create("secret") for token in (alice, carol)]
@@ -175,4 +185,5 @@ SHORT = [the_cache_checks_every_reader, enabling_authentication_closes_the_cache
          leasing_serves_no_user_from_its_keys, a_lagging_member_does_not_open_newer_entries,
          the_first_read_after_enabling_authentication_is_refused,
          an_outage_does_not_reopen_the_cache]
-LONG = [the_cache_opens_again_without_authentication]
+LONG = [the_cache_opens_again_without_authentication,
+        a_member_that_hangs_neither_blocks_nor_opens_the_cache]

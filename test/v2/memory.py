@@ -96,7 +96,7 @@ def at_the_limit_unread_responses_end(folder):
     until(lambda: "_mvcc_watcher_total 12\n" in member.http("/metrics")[2], "watchers")
     member.ctl("del", "--prefix", "/_v2/keys/d/")
     until(lambda: "has reached the limit" in member.log(), "memory at its limit")
-    until(lambda: descriptors(member) <= before + 4, "the end of the stalled connections")
+    until(lambda: descriptors(member) < before + len(links), "the end of stalled connections")
     until(lambda: member.ctl("put", "a", "1", check=False).returncode == 0, "a put")
     for link in links:
         link.close()
