@@ -323,6 +323,21 @@ def a_forced_cluster_keeps_its_history(folder):
     expect(history_id(cluster[1]), before)
 
 
+def a_damaged_restore_is_not_another_history(folder):
+    cluster, _ = cluster_with_a_backup(folder)
+    cluster[2].insist("put", "b", "right-value")
+    path = backup(cluster[2])
+    for member in cluster.members:
+        restore(member, path)
+    with open(os.path.join(cluster[2].data, "member/snap/db"), "r+b") as store:
+        store.seek(store.read().index(b"right-value"))
+        store.write(b"wrong")
+    start(*cluster[:2])
+    start(cluster[2])
+    expect(cluster[2].insist("get", "b"), "b\nright-value\n")
+    expect_agreement(cluster)
+
+
 def run_as(member, program):
     member.stop()
     member.program = program or os.path.join(BIN, "etcd-server")
@@ -369,6 +384,8 @@ def register(tap):
     tap.long_case("divergence: stores of every kind agree", stores_of_every_kind_agree)
     tap.long_case("divergence: a forced cluster keeps its history",
                   a_forced_cluster_keeps_its_history)
+    tap.long_case("divergence: a damaged restore is repaired, and is not another history",
+                  a_damaged_restore_is_not_another_history)
     tap.long_case("divergence: an upgraded cluster gets a history",
                   an_upgraded_cluster_gets_a_history)
     tap.long_case("divergence: to upstream and back", to_upstream_and_back)
