@@ -8,7 +8,8 @@
 enum {
     HUB_THREADS_MAX = 65, /* as many as there may be io threads */
     /* Events that the apply actor encodes at once; a larger publication is read from history by those who need it. */
-    HUB_EVENTS_MAX = 4096
+    HUB_EVENTS_MAX = 4096,
+    HUB_HELD_REVISIONS_MAX = 8 /* responses do not wait while more are encoded */
 };
 
 struct rpc_hub {
@@ -72,7 +73,21 @@ void rpc__hub_leave(struct rpc_hub *h, struct rpc_watch *rw)
     }
 }
 
-void rpc_hub_publish(struct rpc_hub *h)
+void rpc_hub_publish(struct rpc_hub *h, struct loop_batch *replies)
 {
-    watch_publish(&h->publisher);
+    struct watch_publisher *p = &h->publisher;
+    if (mvcc_revision(p->mvcc) - p->published > HUB_HELD_REVISIONS_MAX) loop_batch_post(replies);
+    watch_publish(p);
+    const size_t count = atomic_load(&h->count);
+    for (size_t i = 0; i < count; i++) {
+        struct rpc_watch *rw = atomic_load(&h->threads[i]);
+        if (rw != NULL && rw->wake_due && rw->t->loop == replies->loop)
+            rpc__watch_wake(rw, replies);
+    }
+    loop_batch_post(replies);
+    for (size_t i = 0; i < count; i++) {
+        struct rpc_watch *rw = atomic_load(&h->threads[i]);
+        if (rw != NULL) rpc__watch_wake(rw, replies);
+    }
+    loop_batch_post(replies);
 }

@@ -33,6 +33,7 @@ struct rpc_watch {
     struct watch_interest interest;
     _Atomic int64_t awaited;          /* every revision up to here wakes the thread */
     size_t quiet_events, quiet_bytes; /* fed since the last wake-up; the apply actor's */
+    bool wake_due;                    /* likewise */
 
     struct task step;
     bool step_posted;
@@ -122,6 +123,8 @@ void rpc__watch_count(struct rpc_watch *rw);
 void rpc__watch_arm(struct watch_call *s);
 /* Publications for this thread; takes the reference. Apply actor. */
 void rpc__watch_feed(struct rpc_watch *rw, int64_t to, struct watch_batch *batch);
+/* Adds the task that takes them to `tasks`, unless they can wait. Apply actor. */
+void rpc__watch_wake(struct rpc_watch *rw, struct loop_batch *tasks);
 
 /* --- rpc_hub.c ------------------------------------------------------------------------------------- */
 

@@ -132,11 +132,16 @@ void rpc__watch_feed(struct rpc_watch *rw, int64_t to, struct watch_batch *batch
         (void)mpsc_push(&rw->news, &n->link);
     }
     atomic_store(&rw->published, to);
-    bool waits = n != NULL && batch->to == to && can_wait(rw, batch);
+    rw->wake_due = n == NULL || batch->to != to || !can_wait(rw, batch);
     watch_batch_unref(batch);
-    if (waits) return;
+}
+
+void rpc__watch_wake(struct rpc_watch *rw, struct loop_batch *tasks)
+{
+    if (!rw->wake_due) return;
+    rw->wake_due = false;
     rw->quiet_events = rw->quiet_bytes = 0;
-    if (!atomic_exchange(&rw->posted, true)) loop_post(rw->t->loop, &rw->arrive);
+    if (!atomic_exchange(&rw->posted, true)) loop_batch_add(tasks, rw->t->loop, &rw->arrive);
 }
 
 /* The revision is read first: all the batches up to it are then in the queue. */

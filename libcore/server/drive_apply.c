@@ -334,7 +334,8 @@ static void give_peer(struct server *s, const struct node_apply_output *o)
 /* True when the actor must not go on. */
 static bool give(struct server *s, struct node_apply_output *o, struct loop_batch *replies)
 {
-    if (o->kind != NODE_APPLY_REPLY) loop_batch_post(replies);
+    if (o->kind != NODE_APPLY_REPLY && replies->loop != NULL)
+        rpc_hub_publish(s->face.member.hub, replies);
     switch (o->kind) {
     case NODE_APPLY_REPLY:
         server__answer_in(s, replies, LIST_OBJECT(o->u.reply.waiter, struct rpc_wait, waiter),
@@ -397,8 +398,7 @@ static void flush(void *arg)
     while (node_apply_take(s->apply.node, &o) > 0) {
         if (give(s, &o, &replies)) return;
     }
-    loop_batch_post(&replies);
-    rpc_hub_publish(s->face.member.hub);
+    rpc_hub_publish(s->face.member.hub, &replies);
     answer_lease_questions(s);
     publish_lease_stats(s);
     arm_deadline(s);

@@ -331,7 +331,7 @@ static void write(struct world *w, struct input *in)
         (void)kit_write(&w->k, key, (how & 32) != 0 ? large : "v");
         kit_seal(&w->k);
     }
-    rpc_hub_publish(w->member.hub);
+    rpc_hub_publish(w->member.hub, &(struct loop_batch){0});
 }
 
 static void erase(struct world *w, struct input *in)
@@ -341,7 +341,7 @@ static void erase(struct world *w, struct input *in)
     mvcc_entry_begin(w->k.m);
     (void)kit_erase(&w->k, bytes_str(from), bytes_str(to));
     kit_seal(&w->k);
-    rpc_hub_publish(w->member.hub);
+    rpc_hub_publish(w->member.hub, &(struct loop_batch){0});
 }
 
 static void compact(struct world *w, struct input *in)

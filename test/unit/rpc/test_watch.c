@@ -165,7 +165,7 @@ static void one_round_catches_up_with_many_revisions(void **state)
     watch(&w, &told, false);
     for (uint64_t index = 1; index <= REVISIONS; index++) {
         put(&w, "a/k");
-        rpc_hub_publish(w.member.hub);
+        rpc_hub_publish(w.member.hub, &(struct loop_batch){0});
     }
     loop_run_once(w.wire.loop);
     rpc_thread_watches(w.wire.thread, &counts);
@@ -176,7 +176,7 @@ static void one_round_catches_up_with_many_revisions(void **state)
 /* Returns whether the thread was woken. */
 static bool publish(struct world *w)
 {
-    rpc_hub_publish(w->member.hub);
+    rpc_hub_publish(w->member.hub, &(struct loop_batch){0});
     bool woken = atomic_load(&w->wire.thread->watch->posted);
     loop_run_once(w->wire.loop);
     assert_true(wire_exchange(&w->wire, false));

@@ -89,7 +89,7 @@ static inline struct apply_result *world_apply(struct world *w, struct bytes dat
     apply_begin(w->member.apply,
                 &(struct apply_entry){.index = ++w->index, .term = 2, .data = data});
     assert_int_equal(apply_step(w->member.apply, 1, &budget, &out), APPLY_DONE);
-    rpc_hub_publish(w->member.hub);
+    rpc_hub_publish(w->member.hub, &(struct loop_batch){0});
     return out.result;
 }
 
