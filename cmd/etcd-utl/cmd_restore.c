@@ -41,8 +41,8 @@ const struct cli_flag utl_restore_rows[UTL_RESTORE_ROWS] = {
     {"to-revision", CLI_INT, 0, AT(to_revision), NULL, "with --replay: stop at this revision",
      NULL},
     {"to-index", CLI_INT, 0, AT(to_index), NULL, "with --replay: stop after this raft index", NULL},
-    {"to-time", CLI_STRING, 0, AT(to_time), NULL,
-     "with --replay of an archive: stop before this time (RFC 3339)", NULL},
+    {"to-time", CLI_STRING, 0, AT(to_time), NULL, "with --replay: stop at this time (RFC 3339)",
+     NULL},
     {"dry-run", CLI_BOOL, 0, AT(dry_run), NULL, "run all checks but write nothing", NULL}};
 
 enum { MEMBERS_MAX = 64 };

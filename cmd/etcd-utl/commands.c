@@ -22,10 +22,9 @@ const struct cli_flag utl_global_rows[UTL_GLOBAL_ROWS] = {
 /* --- subcommands ------------------------------------------------------------------------------------ */
 
 static const char RESTORE_DETAILS[] =
-    "Restore a snapshot to the data directory of a member of a new cluster, or with --all to those "
-    "of all members.\n\n"
-    "The file may be zstd-compressed, - for standard input, or a directory of `etcd-ctl backup`. "
-    "It is verified before anything is written, and a failed restore removes its output.\n\n"
+    "Restore a snapshot for a member of a new cluster, or with --all for all members. The file may "
+    "be zstd-compressed, - for standard input, or a directory of `etcd-ctl backup`. It is verified "
+    "before anything is written, and a failed restore removes its output.\n\n"
     "Examples:\n"
     "  etcd-utl snapshot restore backup.db --data-dir /var/lib/etcd-restored\n"
     "  etcd-utl snapshot restore backup.db --replay /backup/wal --to-revision 4711";

@@ -218,7 +218,8 @@ void cli_help(const struct cli_program *p, const struct cli_command *group,
         put_name(p, group, command, to);
         cli_put(to, " [command] --help\" for more information about a command.\n");
     }
-    if (p->row_count > 0)
+    /* The short index has `options` among its commands. */
+    if (p->row_count > 0 && !(command == p->root && p->groups_in_margin))
         cli_printf(to, "Use \"%s options\" for a list of global flags.\n", p->name);
 }
 
