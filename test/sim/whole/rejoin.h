@@ -20,10 +20,10 @@ struct machine {
     struct bytes url;
     uint32_t losses;
     uint32_t damages; /* of the WAL, since the last wipe */
-    bool lost;     /* its data is gone or damaged, and it has not been admitted since */
-    bool damaged;  /* and must be set aside */
-    bool doomed;   /* the operator has asked for its removal */
-    bool stranded; /* it has lost a ticket, and may stay out */
+    bool lost;        /* its data is gone or damaged, and it has not been admitted since */
+    bool damaged;     /* and must be set aside */
+    bool doomed;      /* the operator has asked for its removal */
+    bool stranded;    /* it has lost a ticket, and may stay out */
 
     /* Of its process. */
     bool resumed;  /* a start has found the damage */
