@@ -1,7 +1,7 @@
 /* See rpc_clients.h. */
 #include "rpc/rpc_clients.h"
 
-#include <stdio.h>
+#include <stdlib.h>
 
 #include "rpc/rpc_int.h"
 
