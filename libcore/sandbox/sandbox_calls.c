@@ -38,7 +38,8 @@ static const char *const DENIED[] = {
     "clock_adjtime", "clock_adjtime64",
     /* Large parts of the kernel with a history of exploits. io_uring also bypasses this filter. */
     "bpf", "perf_event_open", "userfaultfd", "io_uring_setup", "io_uring_enter",
-    "io_uring_register", "add_key", "request_key", "keyctl", "fanotify_init", "modify_ldt", "uselib"};
+    "io_uring_register", "add_key", "request_key", "keyctl", "fanotify_init", "modify_ldt",
+    "uselib"};
 
 /* LeakSanitizer stops the threads from a process that traces them, and reports run a symbolizer. */
 static const char *const PROCESSES[] = {"execve", "execveat", "ptrace", "fork", "vfork"};
