@@ -59,8 +59,8 @@ def restore(folder, prepare):
     run(machine, "systemctl start etcd-backup.service; cmp /root/up /var/backups/etcd/*.zst")
     if prepare is packaged:
         run(machine, "dpkg -r etcd-c-tools")
-        active = machine.run("systemctl is-active etcd-backup.timer etcd-archive.service", code=None)
-        expect(active, "inactive\ninactive\n")
+        seen = machine.run("systemctl is-active etcd-backup.timer etcd-archive.service", code=None)
+        expect(seen, "inactive\ninactive\n")
 
 
 def upgrade(folder):
