@@ -200,7 +200,8 @@ static struct node_lobby_step decide(struct node_lobby *l)
     /* A leader was named, and so was asked. */
     bool asked = l->answers[informed].lead != 0;
     step = step_by(l, NODE_LOBBY_WAIT, asked ? l->opts.peer_count : obstacle(l));
-    if (step.reason == NODE_REJOIN_PLAIN && !l->question.lost) {
+    /* While a cluster is being founded, all that is missing is somebody's answer. */
+    if (runs(&l->answers[step.peer]) && !l->question.lost) {
         for (size_t i = 0; i < l->opts.peer_count; i++) {
             if (l->answers[i].verdict == NODE_REJOIN_SILENT) step = step_by(l, NODE_LOBBY_WAIT, i);
         }

@@ -207,18 +207,17 @@ static int wait_on(const struct lobby *l, const struct node_lobby_step *step)
 {
     const struct node_lobby_reason *reason = node_lobby_reason(step->reason);
     const struct contact *c = &l->contacts[step->peer];
+    struct errmsg peer = {""};
     struct errmsg detail = {""};
     if (!step->is_news) return 1;
     if (step->reason == NODE_REJOIN_SILENT) detail = c->em;
     if (step->reason == NODE_REJOIN_BACKS_OFF)
         errmsg_set(&detail, "%" PRId64 " s are left", step->wait_ns / 1000000000 + 1);
-    if (c->member.name.len > 0) {
-        errmsg_prefix(&detail, "from %.*s", (int)c->member.name.len,
-                      (const char *)c->member.name.data);
-    }
+    if (c->member.name.len > 0)
+        errmsg_set(&peer, "%.*s", (int)c->member.name.len, (const char *)c->member.name.data);
     LOG(l->s->log, LOG_WARN, "auto-rejoin: waiting", LOGF_STR("reason", reason->name),
-        LOGF_STR("cause", reason->text), LOGF_STR("detail", detail.text),
-        LOGF_STR("advice", reason->advice));
+        LOGF_STR("cause", reason->text), LOGF_STR("peer", peer.text),
+        LOGF_STR("detail", detail.text), LOGF_STR("advice", reason->advice));
     return 1;
 }
 

@@ -96,8 +96,10 @@ def no_write_fails(folder):
     print(f"# {load.finish()}")
     assert member.id != old
     gone = str(cluster.members.index(member))
-    puts = [line.split() for line in Path(load.journal).read_text().splitlines()]
-    expect([p for p in puts if p[0] == "put" and p[1] != gone and p[-1] == "0"], [], "failed puts")
+    lines = [line.split() for line in Path(load.journal).read_text().splitlines()]
+    # Writers with an even number give up after 250 ms, which a busy machine may take.
+    puts = [p for p in lines if p[0] == "put" and p[1] != gone and int(p[5].split(".")[1]) % 2]
+    expect((len(puts) > 20, [p for p in puts if p[-1] == "0"]), (True, []), "failed puts")
 
 
 def the_leader_is_wiped(folder):

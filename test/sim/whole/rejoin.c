@@ -23,6 +23,7 @@ void rejoin_plan(struct plan *p, struct world *w)
     p->fault_every_us = world_scale(w, WORLD_S, 6 * WORLD_S);
     p->fault_lasts_us = 2 * WORLD_S;
     if (world_chance(w, 70)) p->faults |= 1U << FAULT_CRASH_IN_IO;
+    if (world_chance(w, 70)) p->faults |= 1U << FAULT_PARTITION;
 }
 
 struct machine *rejoin_machine(const struct host *h)
@@ -67,6 +68,7 @@ static void lose_data(struct machine *m)
     s->counts[COUNT_WIPED_LEARNERS] += h->id > s->plan.founders && !is_voter(m);
     m->stranded |= (s->rejoins.ticketed & model_bit(h->id)) != 0;
     m->damaged = !m->lost && world_chance(&s->world, 30) && damage_wal(h);
+    faults_aim(h, FAULT_PARTITION, 40); /* nobody can tell it that it has run */
     m->lost = true;
     m->losses++;
     m->damages = m->damaged ? m->damages + 1 : 0;
