@@ -11,7 +11,7 @@ import threading
 from cluster import Cluster
 from condition import fault, fill_under, reasons, volume, with_shim
 from harness import BIN, ROOT, Member, expect, until
-from raw import Raw, all_of, fields, message, one, op_put, op_range
+from raw import Answer, Raw, all_of, fields, message, one, op_put, op_range
 
 QUOTA = 96 << 20
 FLAGS = ("--auto-rejoin", "--auto-disarm", "--auto-compaction-retention=10s",
@@ -19,7 +19,7 @@ FLAGS = ("--auto-rejoin", "--auto-disarm", "--auto-compaction-retention=10s",
          f"--quota-backend-bytes={QUOTA}", "--auto-defrag-delay=60s", "--scrub-interval=20s")
 PATIENCE_S = 300
 SECRET_KEY, SECRET = "/registry/secrets/token", random.Random(0).randbytes(1000)
-NOSPACE = 8
+NOSPACE, UNAVAILABLE = 8, 14
 with open(os.path.join(ROOT, "test/bench/pod.pb"), "rb") as sample:
     POD = sample.read()
 
@@ -28,6 +28,14 @@ def stored(range_response):
     """Returns key -> (mod revision, value)."""
     rows = [dict(fields(row)) for row in all_of(range_response, 2)]
     return {row[1].decode(): (row[3], row[5]) for row in rows}
+
+
+class Connection(Raw):
+    def call(self, *arguments):
+        try:
+            return super().call(*arguments)
+        except (AssertionError, BrokenPipeError):  # its process ends if nobody listens
+            return Answer(UNAVAILABLE, "", [])
 
 
 class Writer(threading.Thread):
@@ -77,11 +85,11 @@ class Writer(threading.Thread):
         try:
             while not self.ended.wait(0.05):
                 self.turn += 1
-                with Raw(self.cluster[self.turn % 3].endpoint) as raw:
+                with Connection(self.cluster[self.turn % 3].endpoint) as raw:
                     while not self.ended.wait(0.01) and self.swap(raw):
                         pass
                 self.errors += not self.ended.is_set()
-        except AssertionError as error:
+        except Exception as error:
             self.failure = error
 
 
