@@ -160,10 +160,11 @@ class Scenario:
         os.unlink(filler)  # the other program is done
 
     def fill_the_quota(self):
-        def refused():
-            with Raw(self.cluster.leader().endpoint) as raw:
-                return any(raw.put("/hot", os.urandom(1 << 20)).code == NOSPACE for _ in range(200))
-        self.wait(refused, "a full quota")
+        """A program floods the store until it is refused, and deletes what it has written."""
+        with Raw(self.cluster.leader().endpoint) as raw:
+            codes = (raw.put(f"/flood/{n}", os.urandom(1 << 20)).code for n in range(500))
+            assert NOSPACE in codes, "the quota was never full"
+        self.cluster[0].insist("del", "--prefix", "/flood/")
 
     def slow_a_disk(self):
         member = self.cluster.leader()
