@@ -151,8 +151,6 @@ static int table_row(struct walk *w, const struct tree *t, uint64_t page, const 
     struct errmsg why;
     struct row row;
     int rc = 0;
-    if (w->reader.want == ROW_WANT_BRIEF && !w->reader.open && row_is_piece(t->table, n->key))
-        return 0;
     if (read && (n->flags & WALK_NODE_BIG) != 0)
         rc = load_overflow(w, n, endian_load_le64(n->value), &rec.bytes);
     if (rc < 0) return rc;
@@ -168,6 +166,13 @@ static int table_row(struct walk *w, const struct tree *t, uint64_t page, const 
         return w->opts->row(w->opts->arg, t->table, key, value);
     uint32_t crc = w->reader.format == 2 ? row.value.whole_crc : crc32c(value);
     return w->opts->revision(w->opts->arg, key, value, crc);
+}
+
+/* Passes over the pieces that follow those with a row's key. */
+static int key_only_row(struct walk *w, const struct tree *t, uint64_t page,
+                        const struct walk_node *n)
+{
+    return !w->reader.open && row_is_piece(t->table, n->key) ? 0 : table_row(w, t, page, n);
 }
 
 static int tally_row(struct walk *w, const struct walk_node *n)
@@ -372,7 +377,10 @@ static int walk_table(struct walk *w, enum table table)
     w->seen = (struct table_tally){0, 0, 0};
     w->reader.table = table;
     w->reader.want = is_wanted(w, table) && !w->opts->brief ? ROW_WANT_VALUE : ROW_WANT_VERIFIED;
-    if (w->opts->trusts_values && checked) w->reader.want = ROW_WANT_BRIEF;
+    if (w->opts->trusts_values && checked) {
+        w->reader.want = ROW_WANT_BRIEF;
+        t.row = key_only_row;
+    }
     int rc = walk_tree(w, &t, w->meta.main.root);
     w->stats->row_count[table] = w->seen.rows;
     if (rc != 0 || !checked) return rc;

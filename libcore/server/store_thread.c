@@ -256,9 +256,12 @@ static uint64_t scrub(struct server *s)
     struct store_thread *t = &s->store;
     struct errmsg em = {""};
     if (server__store_is_damaged(s) || atomic_load(&s->phase) != SERVER_SERVING) return UINT64_MAX;
-    if (now_ns(s) >= (uint64_t)scrub_due_ns(&t->scrub) &&
-        scrub_step(&t->scrub, t->lmdb, t->synced_index, &em) < 0)
-        server__store_damaged(t->tables, em.text);
+    if (now_ns(s) < (uint64_t)scrub_due_ns(&t->scrub)) return (uint64_t)scrub_due_ns(&t->scrub);
+    /* A read that hangs holds up the commits, as a write does. */
+    server__disk_enter(s, &t->calls);
+    int rc = scrub_step(&t->scrub, t->lmdb, t->synced_index, &em);
+    server__disk_leave(&t->calls);
+    if (rc < 0) server__store_damaged(t->tables, em.text);
     return (uint64_t)scrub_due_ns(&t->scrub);
 }
 

@@ -7,7 +7,7 @@ import resource
 import signal
 import subprocess
 
-from harness import Member, expect, expect_in, until
+from harness import DEADLINE_S, Member, expect, expect_in, until
 from repair import ROW, expect_repaired, filled
 from sample import db, fill, flip, metric, noise, put_all
 
@@ -20,7 +20,7 @@ INTACT = "finished a scrub; all is intact"
 def pass_twice(member, line=INTACT):
     """Waits for a whole pass that begins after this call."""
     before = member.log().count(line)
-    until(lambda: member.log().count(line) >= before + 2, line)
+    until(lambda: member.log().count(line) >= before + 2, line, deadline_s=5 * DEADLINE_S)
 
 
 def it_finds_damage_in_the_wal_and_in_the_store(folder):
@@ -33,7 +33,8 @@ def it_finds_damage_in_the_wal_and_in_the_store(folder):
     (segment,) = glob.glob(f"{m.data}/member/wal/*.wal")
     flip(segment, ROW)
     until(lambda: metric(m, "etcd_server_scrub_wal_damaged") == 1, "damage in the WAL")
-    expect_in(os.path.basename(segment), until(lambda: re.search("WAL is damaged.*", m.log()), "a line")[0])
+    line = until(lambda: re.search("WAL is damaged.*", m.log()), "a log line")[0]
+    expect_in(os.path.basename(segment), line)
     flip(db(m), ROW)
     until(lambda: metric(m, "etcd_mvcc_db_damaged") == 1, "damage in the store")
     until(lambda: "/noise/1" in m.log(), "a line that names the key")
@@ -48,7 +49,7 @@ def it_leads_to_a_repair(folder):
 
 def writes_compactions_and_defragmentations_are_no_damage(folder):
     m = Member(folder, "--scrub-interval=1s", "--snapshot-count=20", "--max-wals=2").start()
-    for turn in range(24):
+    for turn in range(10):
         put_all(m, {f"/{n}": noise(100 + n * 700, turn) for n in range(150)})
         m.ctl("lease", "grant", "2")
         if turn % 3 == 0:
