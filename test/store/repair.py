@@ -208,10 +208,10 @@ def register(tap):
     for case in (
         a_leader_repairs_itself_and_no_read_fails,
         a_start_without_the_members_table_waits_for_a_donor,
+        an_entry_that_needs_the_row_waits_for_the_repair,
     ):
         tap.case(name(case), case)
     for case in (
-        an_entry_that_needs_the_row_waits_for_the_repair,
         a_compaction_that_meets_the_row_leads_to_a_repair,
         a_learner_and_a_member_without_a_store_file_are_repaired,
         upstreams_client_sees_no_failed_read,

@@ -1,5 +1,5 @@
-/* Damage to a store as a fault. It outlives crashes, and is found by whatever meets it first: an
- * entry, a commit, a compaction, a copy of the store, the scrubber or a start. One member at a time
+/* Damage to a store as a fault. It outlives crashes, and is found by whatever meets it first: a
+ * commit, a compaction, a copy of the store, the scrubber or a start. One member at a time
  * has it, since the last healthy store cannot be repaired. */
 #include <inttypes.h>
 
@@ -37,25 +37,6 @@ bool damage_is_met(struct host *h, uint64_t percent)
     return true;
 }
 
-/* --- reads of the apply half ------------------------------------------------------------------ */
-
-/* The backend's get() has no argument to carry these, and the simulator has one thread. */
-static struct host *applying;
-static int (*intact_get)(struct backend_read *r, enum table t, struct bytes key,
-                         struct bytes *value);
-
-void damage_applies(struct host *h)
-{
-    applying = h;
-}
-
-static int get_row(struct backend_read *r, enum table t, struct bytes key, struct bytes *value)
-{
-    if (applying == NULL || !damage_is_met(applying, 50)) return intact_get(r, t, key, value);
-    applying->sim->counts[COUNT_DAMAGED_ENTRIES]++;
-    return E_CORRUPT;
-}
-
 /* --- the fault -------------------------------------------------------------------------------- */
 
 static void scrub(void *arg, uint64_t life, void *payload)
@@ -81,8 +62,6 @@ static void strike(void *arg, uint64_t life, void *payload)
     if (may_strike(s, h)) {
         world_note(w, "DAMAGE", h->id, 0, 0);
         h->damaged_store = h->p->tables->store;
-        intact_get = backend_memory_face(h->p->tables->store).get;
-        h->p->tables->backend.get = get_row;
         world_at(w, world_scale(w, WORLD_MS, 4 * WORLD_S),
                  (struct world_event){.fn = scrub, .arg = h, .life = h->life});
         faults_aim(h, FAULT_CRASH, 20);

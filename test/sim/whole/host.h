@@ -297,8 +297,6 @@ bool damage_exists(const struct sim *s);
 bool damage_is_in(const struct host *h, const struct backend_memory *store);
 /* With this chance, work on a damaged store meets the damage. The apply half is then told. */
 bool damage_is_met(struct host *h, uint64_t percent);
-/* Names the host whose apply half runs, or NULL. */
-void damage_applies(struct host *h);
 /* Before and after a store is put in place, and when a start has opened its files. */
 void damage_set_aside(struct host *h);
 void damage_repaired(struct host *h);

@@ -136,9 +136,7 @@ void host_apply_flush(struct host *h)
     struct node_apply_output o;
     struct node_lease_question *q;
     node_apply_space(apply, disk_space(h));
-    damage_applies(h);
     if (node_apply_run(apply, host_now_ns(h), h->budget)) host_wake(h, LANE_APPLY);
-    damage_applies(NULL);
     while (!h->dying && node_apply_take(apply, &o) > 0)
         carry_out(h, &o);
     watch_publish(&h->p->publisher);

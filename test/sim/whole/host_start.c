@@ -30,9 +30,7 @@ static void on_entry(void *arg, const struct node_apply_seen *seen)
     if (seen->took_ns > plan->election_ticks * plan->tick_us * 1000)
         h->sim->counts[COUNT_LONG_TXNS] += strcmp(apply_kind_name((size_t)seen->kind), "txn") == 0;
     h->sim->counts[COUNT_UNSYNCED_APPLIES] += host_index(h) > h->synced;
-    damage_applies(NULL);
     audit_entry(h);
-    damage_applies(h);
 }
 
 static void on_pruned(void *arg, int64_t longest_ns)
