@@ -33,6 +33,7 @@ struct member {
     struct peer_transport *t;
     atomic_bool hoards; /* batches are kept in `hoard`, which is the peer thread's */
     struct list hoard;
+    struct mutex hoard_lock; /* lets a test empty it while the transport runs */
     atomic_size_t messages, entry_bytes, disorders;
     _Atomic raft_index last_index;
     atomic_uint unreachable, refused, removed, streams_written;
@@ -50,11 +51,13 @@ static inline void member_on_messages(void *arg, struct peer_batch *batch)
         if (atomic_exchange(&m->last_index, msg->index) > msg->index) m->disorders++;
         if (msg->entry_count > 0) m->entry_bytes += msg->entries[0].data->len;
     }
+    mutex_lock(&m->hoard_lock);
     if (m->hoards) {
         list_push_back(&m->hoard, &batch->link);
     } else {
         peer_batch_release(m->t, batch);
     }
+    mutex_unlock(&m->hoard_lock);
     m->messages += count;
 }
 
@@ -106,6 +109,7 @@ static inline void member_start(struct member *m, raft_id id, uint64_t timeout_m
 {
     *m = (struct member){.id = id, .log = {.emit = member_on_log, .arg = m}};
     list_init(&m->hoard);
+    mutex_init(&m->hoard_lock);
     struct peer_listener l = {0};
     const struct net_address any = {.place = "127.0.0.1:0"};
     assert_int_equal(net_listen(&os_heap, &any, NULL, &l.listener, NULL), 0);

@@ -143,6 +143,32 @@ static void a_receiver_that_keeps_its_batches_bounds_both_sides(void **state)
     }
 }
 
+/* Each is sent while the peer thread waits, so the sender itself meets the full socket. */
+static void small_messages_that_fill_the_socket_arrive_in_order(void **state)
+{
+    enum { HOARDED = 64, SMALL = 300, SMALL_BYTES = 60000 };
+    struct pair *p = *state;
+    pair_connect(p);
+    p->b.hoards = true;
+    struct rcbuf *large = filled(1 << 20);
+    struct rcbuf *small = filled(SMALL_BYTES);
+    for (raft_index i = 0; i < HOARDED + SMALL; i++) {
+        send_one(&p->a, 2, RAFT_MSG_APP, i, i < HOARDED ? large : small);
+        if (i < HOARDED) EVENTUALLY(p->b.messages > i);
+        thread_pause(200000);
+    }
+    rcbuf_unref(large);
+    rcbuf_unref(small);
+    mutex_lock(&p->b.hoard_lock);
+    p->b.hoards = false;
+    for (struct list *at; (at = list_pop_front(&p->b.hoard)) != NULL;)
+        peer_batch_release(p->b.t, LIST_OBJECT(at, struct peer_batch, link));
+    mutex_unlock(&p->b.hoard_lock);
+    EVENTUALLY(p->b.messages == HOARDED + SMALL);
+    assert_int_equal(p->b.disorders, 0);
+    assert_int_equal(p->a.unreachable, 0);
+}
+
 static void a_silent_stream_is_dropped_and_dialled_again(void **state)
 {
     struct pair *p = *state;
@@ -167,6 +193,7 @@ int main(void)
         PAIR_CASE(a_removed_member_learns_it_from_the_pipeline_too),
         PAIR_CASE(a_dropped_peer_may_come_back),
         PAIR_CASE(a_receiver_that_keeps_its_batches_bounds_both_sides),
+        PAIR_CASE(small_messages_that_fill_the_socket_arrive_in_order),
         PAIR_CASE(a_silent_stream_is_dropped_and_dialled_again),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
