@@ -106,7 +106,8 @@ void node__history_skipped(struct node_raft *n)
 }
 
 /* Returns the leader's history, or else the only one that the others have. INHERITED takes the word
- * of every member: one that is silent, or awaits the first request, may have another. */
+ * of every member: one that is silent, or awaits the first request, may have another, and one that
+ * lacks the feature may have kept the file through a rollback. */
 static struct node_history history_of_cluster(const struct node_raft *n)
 {
     const struct node__condition *c = &n->condition;
@@ -117,9 +118,9 @@ static struct node_history history_of_cluster(const struct node_raft *n)
     for (const struct node__reporter *r = c->others; r < c->others + c->other_count; r++) {
         const struct node__witness *w = &r->witness;
         const bool heard = w->heard_ns != 0;
-        const bool without = w->lacks || (heard && w->history.origin == 0);
+        const bool without = heard && w->history.origin == 0;
         const bool has_one = heard && is_whole(w->history);
-        if (r->id == n->lead_told && !without) return has_one ? w->history : none;
+        if (r->id == n->lead_told && !without && !w->lacks) return has_one ? w->history : none;
         all_without &= without;
         several |= has_one && is_whole(found) && !is_same(found, w->history);
         if (has_one) found = w->history;
@@ -242,12 +243,14 @@ static bool is_outvoted(const struct node_raft *n)
     return foreign > 0 && !n->had_leader && raft_conf(n->core)->voter_count - foreign < majority(n);
 }
 
-/* Nothing has passed between the histories, so the member can return with its log. A sole voter's
- * data is right by definition, which is how --force-new-cluster overrules a verdict. */
+/* Nothing has passed between the histories, so the member can return with its log, unless it has
+ * lost the record of its own. A sole voter's data is right by definition, which is how
+ * --force-new-cluster overrules a verdict. */
 static void judge(struct node_raft *n)
 {
     const struct node__history *h = &n->history;
-    const size_t allies = voters_with(n, h->own) + node__is_voter(n, n->opts.id);
+    const size_t others = h->own.origin != 0 ? voters_with(n, h->own) : 0;
+    const size_t allies = others + node__is_voter(n, n->opts.id);
     switch (h->wanted.divergence) {
     case NODE_NOT_DIVERGED:
         if (allies < majority(n) && is_outvoted(n)) node__set_divergence(n, NODE_DIVERGED_HISTORY);
@@ -274,6 +277,7 @@ void node__history_tick(struct node_raft *n)
     if (is_damaged(n)) node__history_skipped(n);
     mark_foreign(n, remind);
     judge(n);
-    if (h->own.origin == 0 && !is_whole(h->wanted.history) && node__is_current(n))
+    const bool needs_one = h->own.origin == 0 && !is_whole(h->wanted.history);
+    if (needs_one && !node__is_diverged(n) && node__is_current(n))
         h->wanted.history = history_of_cluster(n);
 }

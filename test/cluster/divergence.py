@@ -365,6 +365,73 @@ def to_upstream_and_back(folder):
     expect(history_id(member), before)
 
 
+def rolled_back_in_two_ways(folder):
+    """The first member loses its history on the way back, and is the first to be upgraded."""
+    cluster = Cluster(folder, LAX, *QUICK_ELECTIONS).start()
+    before = history_id(*cluster.members)
+    for member in cluster.members:
+        member.stop()
+        member.program = last_release()
+    utl("migrate", "--data-dir", cluster[0].data, "--to-storage", "bbolt")
+    for member in cluster[1:]:
+        utl("defrag", "--data-dir", member.data, "--store-format=1")
+    cluster.start()
+    run_as(cluster[0], None)
+    for number in range(20):
+        cluster[0].insist("put", "a", str(number))
+    expect(history(cluster[0]).get("historyId"), None)
+    for member in cluster[1:]:
+        run_as(member, None)
+    expect_agreement(cluster)
+    expect(history_id(cluster[0]), before)
+
+
+def start_alone(member):
+    """Lets a member apply its first entries without a quorum."""
+    member.spawn()
+    until(lambda: "starting a new election" in member.log(), f"{member} campaigns")
+    member.stop()
+
+
+def founders_start_apart(folder):
+    cluster = Cluster(folder, LAX, *QUICK_ELECTIONS, programs=[None, upstream(), None])
+    for member in cluster[:2]:
+        start_alone(member)
+    cluster[1].program = cluster[0].program
+    start(*cluster[:2])
+    put_many(cluster[0], 10)
+    expect_agreement(cluster.start())
+
+
+def restored_by_both_tools(folder):
+    program = os.path.join(os.path.dirname(upstream()), "etcdutl")
+    cluster, _ = cluster_with_a_backup(folder)
+    for command in ("lease grant 1000", "user add root:secret", "del a", "put b 1", "compaction 4"):
+        cluster[0].insist(*command.split())
+    path = backup(cluster[0])
+    for member, tool in zip(cluster.members, (None, program, program)):
+        restore(member, path, *BUMP, program=tool)
+    cluster[2].program = upstream()
+    for member in cluster[::2]:
+        start_alone(member)
+    cluster[2].program = cluster[0].program
+    expect_agreement(cluster.start())
+
+
+def the_alarm_names_a_changed_upstream_member(folder):
+    cluster = Cluster(folder, LAX, *QUICK_ELECTIONS, programs=[upstream(), None, None])
+    changed = cluster[0]
+    for member in cluster[1:]:
+        member.flags += ("--corrupt-check-time=100ms",)
+    cluster.start()[0].insist("put", "a", "right-value")
+    cluster.make_leader(cluster[1])
+    expected = [f"memberID:{changed.id}", "alarm:CORRUPT"]
+    damage_a_value(changed)
+    changed.spawn()
+    expect(until(lambda: cluster[1].insist("alarm", "list"), "an alarm").split(), expected)
+    expect([mark(m) for m in cluster[1:]], [None, None])
+
+
 def register(tap):
     tap.case("divergence: an old member returns after a restore", an_old_member_returns)
     tap.long_case("divergence: the same with a bump", an_old_member_returns, *BUMP)
@@ -389,3 +456,9 @@ def register(tap):
     tap.long_case("divergence: an upgraded cluster gets a history",
                   an_upgraded_cluster_gets_a_history)
     tap.long_case("divergence: to upstream and back", to_upstream_and_back)
+    tap.long_case("divergence: rolled back in two ways, and upgraded again",
+                  rolled_back_in_two_ways)
+    tap.long_case("divergence: founders start apart", founders_start_apart)
+    tap.long_case("divergence: restored by both tools", restored_by_both_tools)
+    tap.long_case("divergence: the alarm names a changed member of upstream's",
+                  the_alarm_names_a_changed_upstream_member)

@@ -290,6 +290,8 @@ int host_open_marks(struct host *h, struct errmsg *em);
 void host_save_marks(struct host *h);
 /* Checks the rule `divergence`; after a tick of the raft half. */
 void host_check_history(struct host *h);
+/* Returns true if the running member has no history, although it could have one. */
+bool host_lacks_history(const struct host *h);
 /* --- damage to a store (damage.c) --- */
 
 void damage_begin(struct sim *s);

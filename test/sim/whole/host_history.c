@@ -55,6 +55,21 @@ static void check_id(struct host *h)
     h->history_id = id;
 }
 
+/* Beside other software it can only take one that a member has. */
+bool host_lacks_history(const struct host *h)
+{
+    const struct sim *s = h->sim;
+    bool mixed = false;
+    bool known = false;
+    if (h->lacks_reports || node_history_id(node_history(&h->p->status)) != 0) return false;
+    for (const struct host *other = s->hosts + 1; other < s->hosts + NET_HOSTS; other++) {
+        if (other->p == NULL || is_removed(other)) continue;
+        mixed |= other->lacks_reports;
+        known |= node_history_id(node_history(&other->p->status)) != 0;
+    }
+    return known || !mixed;
+}
+
 void host_check_history(struct host *h)
 {
     struct sim *s = h->sim;

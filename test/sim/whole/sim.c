@@ -110,8 +110,7 @@ static const char *host_lacks(const struct sim *s, const struct host *h)
     if (!h->p->ready) return "a member is not ready";
     if (!node_is_ready(node_condition(&h->p->status))) return "a member stays aside";
     if (atomic_load(&h->p->status.applied) < s->ref.index) return "a member lags";
-    if (!h->lacks_reports && node_history_id(node_history(&h->p->status)) == 0)
-        return "a member has no history";
+    if (host_lacks_history(h)) return "a member has no history";
     if (h->p->open_waits > 0) return "a request gets no response";
     return mvcc_compact_pending(h->p->tables->mvcc) ? "a compaction does not end" : NULL;
 }

@@ -121,16 +121,34 @@ static void a_history_is_told_only_when_it_is_on_disk(void **state)
     cluster_end();
 }
 
-static void no_history_is_made_up_while_a_member_is_silent(void **state)
+static void no_history_is_made_up_until_every_member_has_spoken(void **state)
 {
     begin((const uint64_t[]){0, 0, 0});
     peers[2].cut = traits[2].mute = true;
     pass(20 * E);
     assert_int_equal(id_of(&peers[0]) | id_of(&peers[1]), 0);
     peers[2].cut = false;
+    pass(10 * E);
+    assert_int_equal(id_of(&peers[0]) | id_of(&peers[1]), 0);
+    traits[2].mute = false;
     pass(5 * E);
     assert_int_not_equal(id_of(&peers[0]), 0);
     assert_int_equal(id_of(&peers[1]), id_of(&peers[0]));
+    assert_int_equal(id_of(&peers[2]), id_of(&peers[0]));
+    cluster_end();
+}
+
+/* As after a conversion, which deletes only the history. */
+static void a_marked_member_that_has_lost_its_history_stays_aside(void **state)
+{
+    begin((const uint64_t[]){5, 5, 0});
+    traits[2].disk.divergence = NODE_DIVERGED_HISTORY;
+    node_raft_resume_history(peers[2].w.raft, traits[2].disk);
+    pass(5 * E);
+    put_many(elect(), 1);
+    pass(10 * E);
+    assert_int_equal(divergence(&peers[2]), NODE_DIVERGED_HISTORY);
+    assert_int_equal(id_of(&peers[2]), 0);
     cluster_end();
 }
 
@@ -201,7 +219,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(founders_agree_on_history_and_data),
         cmocka_unit_test(a_history_is_told_only_when_it_is_on_disk),
-        cmocka_unit_test(no_history_is_made_up_while_a_member_is_silent),
+        cmocka_unit_test(no_history_is_made_up_until_every_member_has_spoken),
+        cmocka_unit_test(a_marked_member_that_has_lost_its_history_stays_aside),
         cmocka_unit_test(another_history_gets_no_entry_and_steps_aside),
         cmocka_unit_test(a_verdict_is_confirmed_twice_also_against_the_leader),
         cmocka_unit_test(the_leaders_word_alone_stops_nobody),
