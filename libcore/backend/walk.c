@@ -168,11 +168,25 @@ static int table_row(struct walk *w, const struct tree *t, uint64_t page, const 
     return w->opts->revision(w->opts->arg, key, value, crc);
 }
 
-/* Passes over the pieces that follow those with a row's key. */
+/* Passes over the pieces that follow those with a row's key, and over one wrong byte in a first
+ * record. */
 static int key_only_row(struct walk *w, const struct tree *t, uint64_t page,
                         const struct walk_node *n)
 {
-    return !w->reader.open && row_is_piece(t->table, n->key) ? 0 : table_row(w, t, page, n);
+    uint8_t mended[ROW_PAGE_ROOM];
+    struct walk_node node = *n;
+    struct record rec = {n->key, bytes_of(n->value, (size_t)n->value_bytes)};
+    if (row_is_piece(t->table, n->key)) return w->reader.open ? table_row(w, t, page, n) : 0;
+    if (t->table != TABLE_KEY || w->reader.format != 2) return table_row(w, t, page, n);
+    int rc = (n->flags & WALK_NODE_BIG) == 0
+                 ? 0
+                 : load_overflow(w, n, endian_load_le64(n->value), &rec.bytes);
+    if (rc < 0) return rc;
+    if (row_mend(rec, mended)) {
+        node.value = mended;
+        node.flags &= ~WALK_NODE_BIG;
+    }
+    return table_row(w, t, page, &node);
 }
 
 static int tally_row(struct walk *w, const struct walk_node *n)

@@ -33,7 +33,7 @@ struct walk_opts {
     void *arg;
     uint32_t tables; /* whose rows are handed out: bits 1 << enum table */
     bool brief;      /* values of TABLE_KEY may lack their field `value`; nothing is decompressed */
-    /* With `brief`: a long row of TABLE_KEY is verified only as far as is needed to know its key. */
+    /* With `brief`: a row of TABLE_KEY is verified only as far as is needed to know its key. */
     bool trusts_values;
 };
 

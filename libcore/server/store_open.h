@@ -36,7 +36,7 @@ int server__store_open(struct server *s, bool create, struct store_start *out,
                        int (*walked)(void *arg), void *arg, struct errmsg *em);
 /* Opens an empty store in place of a damaged one, whose file stays. Errors: as above. */
 int server__store_stand_in(struct server *s, struct store_start *out, struct errmsg *em);
-/* Opens a store in which only the later parts of long values are damaged. Errors: as above. */
+/* Opens a store whose damaged rows still tell their keys. Errors: as above. */
 int server__store_open_damaged(struct server *s, struct store_start *out, struct errmsg *em);
 void server__store_close(struct server *s);
 

@@ -180,7 +180,11 @@ def a_sole_member_starts_if_it_knows_the_damaged_key(folder):
     del pairs["/noise/1"]
     expect((get_all(m), metric(m, "etcd_mvcc_db_damaged")), (pairs, 1))
     m.stop()
-    flip(db(m), b"/small/0")
+    flip(db(m), b"/small/0")  # one bit: the checksum tells which, and so what the key was
+    expect_in("data is corrupt", m.start().ctl("get", "/small/0", check=False).stderr)
+    expect(m.ctl("get", "/small/1", "--print-value-only").encode(), pairs["/small/1"] + b"\n")
+    m.stop()
+    patch(db(m), read(db(m)).index(b"/small/1"), b"/other")
     expect_in("--skip-damaged", m.fails()[1])
 
 
