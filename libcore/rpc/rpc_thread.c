@@ -81,9 +81,11 @@ static void count_end(struct rpc_call *c)
 
 void rpc__finish(struct rpc_call *c, int rc)
 {
-    /* The member is about to step aside, and another one has the row. */
+    /* The member is about to step aside, and another one has the row. A write may have taken
+     * effect, so its client must not be told to repeat it there. */
     const struct node_status *node = c->t->member->node;
-    if (rc == E_CORRUPT && node != NULL && node_repairs(node)) rc = E_STEPPED_ASIDE;
+    if (rc == E_CORRUPT && node != NULL && node_repairs(node))
+        rc = c->timed.entry != NULL ? E_TIMEOUT : E_STEPPED_ASIDE;
     if (rc != 0) count_unsent(c);
     if (rc != 0) rpc__log_denial(c, rc);
     rpc__timed_end(c, err_grpc_code(rc));

@@ -1,5 +1,6 @@
 """A member of a cluster replaces a damaged store by a healthy member's, under its own ID."""
 
+import json
 import os
 import random
 import subprocess
@@ -107,6 +108,19 @@ def an_entry_that_needs_the_row_waits_for_the_repair(folder):
     expect_repaired(cluster, victim, pairs)
 
 
+def a_write_whose_response_meets_the_row_is_not_repeated(folder):
+    cluster, _ = filled(folder)
+    victim = cluster[0]
+    cluster.make_leader(cluster[1])
+    flip(db(victim), ROW)
+    request = "\nput count 1\nget /noise/1\n\n\n"
+    twice = f"--endpoints={victim.endpoint},{victim.endpoint}"
+    done = victim.ctl(twice, "txn", "-w", "json", input=request, check=False)
+    until(lambda: victim.metric(REPAIRS) == 1, "the repair")
+    found = json.loads(cluster[1].insist("get", "count", "-w", "json"))
+    expect(found["kvs"][0]["version"], 1, done.stderr)
+
+
 def a_compaction_that_meets_the_row_leads_to_a_repair(folder):
     cluster, pairs = filled(folder)
     victim = cluster[0]
@@ -208,7 +222,7 @@ def register(tap):
     for case in (
         a_leader_repairs_itself_and_no_read_fails,
         a_start_without_the_members_table_waits_for_a_donor,
-        an_entry_that_needs_the_row_waits_for_the_repair,
+        a_write_whose_response_meets_the_row_is_not_repeated,
     ):
         tap.case(name(case), case)
     for case in (
