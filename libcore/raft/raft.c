@@ -140,6 +140,7 @@ static bool unapplied_conf_change(const struct raft *r)
     ASSERT(r->log.applied <= r->log.committed);
     raft_index i = r->log.applied;
     if (i < r->log.before_index) i = r->log.before_index;
+    if (i < r->restored_conf_index) i = r->restored_conf_index;
     for (i++; i <= r->log.committed; i++)
         if (raft__log_at(&r->log, i)->type != RAFT_ENTRY_NORMAL) return true;
     return false;
@@ -517,6 +518,7 @@ static int raft_init(struct raft *r, const struct raft_restored *in, struct errm
     rc = raft__begin(r, 0);
     if (rc < 0) return rc;
     raft__switch_conf(r);
+    r->restored_conf_index = in->conf_index;
     r->vote = in->hard_state.vote;
     r->term = in->hard_state.term;
     raft__become_follower(r, r->term, 0);

@@ -62,6 +62,8 @@ struct raft_restored {
     const struct raft_entry *entries; /* borrowed for raft_new(); references are taken */
     size_t entry_count;
     raft_index applied; /* entries behind it are handed out again; 0 counts as snapshot.index */
+    raft_index
+        conf_index; /* conf has the changes up to here, although they are not applied; or 0 */
 };
 
 enum raft_state { RAFT_FOLLOWER, RAFT_CANDIDATE, RAFT_LEADER, RAFT_PRE_CANDIDATE };

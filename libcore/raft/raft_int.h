@@ -213,7 +213,8 @@ struct raft {
     struct raft__tracker trk;
     struct raft__log log;
 
-    raft_index pending_conf_index; /* no conf change may be proposed until this is applied */
+    raft_index pending_conf_index;  /* no conf change may be proposed until this is applied */
+    raft_index restored_conf_index; /* see raft_restored */
     size_t uncommitted_bytes;
 
     uint32_t election_elapsed;

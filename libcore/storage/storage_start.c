@@ -234,6 +234,8 @@ int storage_new_raft(const struct storage_start *st, const struct storage_state 
     if (rc < 0) return rc;
     restored.loadable = true;
     restored.floor = st->floor;
+    /* It applies nothing, but may have the longest log and must then campaign. */
+    if (st->awaits_repair) restored.conf_index = st->contents.hard_state.commit;
     if (node.floor_by_size && st->history.floor < st->floor) restored.floor = st->history.floor;
     node.floor_wanted = st->floor;
     node.refused_index =

@@ -19,6 +19,19 @@ bool damage_exists(const struct sim *s)
     return false;
 }
 
+bool damage_is_beyond_repair(struct sim *s)
+{
+    const struct host *leader = sim_leader(s);
+    if (leader == NULL || leader->damaged_store == NULL) return false;
+    const raft_index lost = apply_index(node_apply_core(leader->p->apply));
+    for (const struct host *h = s->hosts + 1; h < s->hosts + NET_HOSTS; h++) {
+        const bool member = (model_members(s->ref.now.conf) & model_bit(h->id)) != 0;
+        if (h == leader || !member) continue;
+        if (h->p == NULL || atomic_load(&h->p->status.last) >= lost) return false;
+    }
+    return true;
+}
+
 static void step_found(struct host *h, struct job *job)
 {
     if (job->u.object == h->p->tables) node_apply_damaged(h->p->apply);

@@ -296,6 +296,8 @@ bool host_lacks_history(const struct host *h);
 
 void damage_begin(struct sim *s);
 bool damage_exists(const struct sim *s);
+/* Returns true if a damaged member leads, and the others lack what only its store had. */
+bool damage_is_beyond_repair(struct sim *s);
 bool damage_is_in(const struct host *h, const struct backend_memory *store);
 /* With this chance, work on a damaged store meets the damage. The apply half is then told. */
 bool damage_is_met(struct host *h, uint64_t percent);

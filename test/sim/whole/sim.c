@@ -152,7 +152,7 @@ static void heal(struct sim *s)
         for (raft_id id = 1; id < NET_HOSTS; id++) {
             if ((model_members(s->ref.now.conf) & model_bit(id)) != 0) audit_all(&s->hosts[id]);
         }
-    } else if (!s->rejoins.wrecked) {
+    } else if (!s->rejoins.wrecked && !damage_is_beyond_repair(s)) {
         world_fail(&s->world, "progress: %d s after the last fault, %s", HEAL_US / WORLD_S,
                    missing(s));
     }

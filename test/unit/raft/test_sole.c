@@ -257,6 +257,34 @@ static void a_learned_commit_must_be_in_the_log_and_ends_a_campaign(void **state
     net_deinit(&n);
 }
 
+static void a_restored_conf_that_is_ahead_of_apply_allows_a_campaign(void **state)
+{
+    for (raft_index conf_index = 0; conf_index <= 2; conf_index++) {
+        struct errmsg em = {""};
+        struct raft *r = NULL;
+        struct raft_status st;
+        net_init(&n, 1, 0, 1);
+        const struct raft_entry e = {
+            .term = 1, .index = 2, .type = RAFT_ENTRY_CONF_CHANGE, .data = net_value(&n, 77)};
+        const struct raft_restored in = {
+            .hard_state = {.term = 1, .commit = 2},
+            .snapshot = {.index = 1, .term = 1, .conf = {.voter_count = 2, .voters = {1, 2}}},
+            .entries = &e,
+            .entry_count = 1,
+            .conf_index = conf_index};
+        struct raft_opts o = n.opts;
+        o.id = o.seed = 1;
+        o.alloc = &n.heap.alloc;
+        assert_int_equal(raft_new(&o, &in, &r, &em), 0);
+        assert_int_equal(raft_campaign(r), 0);
+        raft_status(r, &st);
+        assert_int_equal(st.state != RAFT_FOLLOWER, conf_index == 2);
+        raft_free(r);
+        rcbuf_unref(e.data);
+        net_deinit(&n);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -268,6 +296,7 @@ int main(void)
         cmocka_unit_test(restored_contradictions_are_refused),
         cmocka_unit_test(the_log_in_memory_is_cut),
         cmocka_unit_test(a_learned_commit_must_be_in_the_log_and_ends_a_campaign),
+        cmocka_unit_test(a_restored_conf_that_is_ahead_of_apply_allows_a_campaign),
     };
     return cmocka_run_group_tests_name("raft sole voter", tests, NULL, NULL);
 }
