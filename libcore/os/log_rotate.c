@@ -263,7 +263,8 @@ static void rotate(struct log_rotate *r)
     struct stat st;
     int fd = -1;
     uint64_t size_bytes = 0;
-    if (path_of(r, "", "", path) < 0 || !free_name(r, copy) || fstat(r->fd, &st) != 0) return;
+    if (fstat(r->fd, &st) != 0 || !S_ISREG(st.st_mode)) return; /* such as /dev/stdout */
+    if (path_of(r, "", "", path) < 0 || !free_name(r, copy)) return;
     if (rename(path, copy) != 0 && errno != ENOENT) return; /* else someone moved it away */
     if (open_file(path, st.st_mode & 0777, &fd, &size_bytes) < 0) return;
     (void)close(r->fd);

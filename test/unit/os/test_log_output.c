@@ -1,5 +1,6 @@
 /* Where log lines go: a file that is rotated, its copies, systemd's journal. */
 #include <dirent.h>
+#include <fcntl.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdatomic.h>
@@ -132,6 +133,22 @@ static void a_full_file_becomes_a_copy(void **state)
     struct stat st;
     assert_int_equal(stat(path, &st), 0);
     assert_int_equal(st.st_mode & 0777, 0600);
+}
+
+static void a_pipe_is_not_rotated(void **state)
+{
+    (void)state;
+    assert_int_equal(mkfifo(path, 0600), 0);
+    int reader = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+    assert_true(reader >= 0);
+    struct log_rotate *r = open_ok(&(struct log_rotation){.max_bytes = 25});
+    for (unsigned i = 0; i < 5; i++)
+        say(r, i);
+    log_rotate_close(r);
+    char text[8 * LINE_BYTES];
+    assert_int_equal(read(reader, text, sizeof text), 5 * LINE_BYTES);
+    close(reader);
+    until_names("member.log");
 }
 
 static void what_is_there_counts_and_keeps_its_mode(void **state)
@@ -319,6 +336,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(a_full_file_becomes_a_copy, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_pipe_is_not_rotated, setup, teardown),
         cmocka_unit_test_setup_teardown(what_is_there_counts_and_keeps_its_mode, setup, teardown),
         cmocka_unit_test_setup_teardown(a_line_longer_than_the_file_is_written, setup, teardown),
         cmocka_unit_test_setup_teardown(the_newest_copies_are_kept, setup, teardown),
