@@ -2,7 +2,10 @@
  * certificates behind changing symbolic links need no rules.
  *
  * A rule belongs to an inode, not to a name. So a directory or file must exist before its rule, and
- * the target of a symbolic link needs a rule of its own. */
+ * the target of a symbolic link needs a rule of its own.
+ *
+ * No file may move into another directory. Landlock's first version cannot allow that, so it is not
+ * allowed with later ones either, and the tests would show code that needs it. */
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/landlock.h>
@@ -18,14 +21,7 @@
 #include "sandbox/sandbox_int.h"
 
 /* What Linux added after 5.13, whose headers are enough to build this file. */
-enum {
-    ABI_REFER = 2, /* before it, every rename into another directory fails */
-    ABI_TRUNCATE = 3,
-    ABI_SCOPE = 6,
-    FS_REFER = 1 << 13,
-    FS_TRUNCATE = 1 << 14,
-    SCOPE_SIGNAL = 1 << 1
-};
+enum { ABI_TRUNCATE = 3, ABI_SCOPE = 6, FS_TRUNCATE = 1 << 14, SCOPE_SIGNAL = 1 << 1 };
 
 struct ruleset_attr {
     uint64_t handled_access_fs;
@@ -36,10 +32,11 @@ struct ruleset_attr {
 enum {
     WRITE = LANDLOCK_ACCESS_FS_WRITE_FILE | FS_TRUNCATE,
     FILES = WRITE | LANDLOCK_ACCESS_FS_MAKE_REG | LANDLOCK_ACCESS_FS_REMOVE_FILE,
-    TREE = FILES | LANDLOCK_ACCESS_FS_MAKE_DIR | LANDLOCK_ACCESS_FS_REMOVE_DIR | FS_REFER,
+    TREE = FILES | LANDLOCK_ACCESS_FS_MAKE_DIR | LANDLOCK_ACCESS_FS_REMOVE_DIR,
     SOCKETS = LANDLOCK_ACCESS_FS_MAKE_SOCK | LANDLOCK_ACCESS_FS_REMOVE_FILE,
+    LINKS = LANDLOCK_ACCESS_FS_MAKE_SYM,
     NEVER = LANDLOCK_ACCESS_FS_MAKE_CHAR | LANDLOCK_ACCESS_FS_MAKE_BLOCK |
-            LANDLOCK_ACCESS_FS_MAKE_FIFO | LANDLOCK_ACCESS_FS_MAKE_SYM
+            LANDLOCK_ACCESS_FS_MAKE_FIFO
 };
 
 /* File systems on which a rule does not match later accesses to its files. */
@@ -58,11 +55,11 @@ void sandbox__files_begin(struct sandbox *s, bool for_sanitizer)
 {
     long abi = syscall(SYS_landlock_create_ruleset, NULL, 0, LANDLOCK_CREATE_RULESET_VERSION);
     s->abi = abi < 0 ? 0 : (int)abi;
-    if (abi < ABI_REFER) {
-        give_up(s, abi < 0 ? strerror(errno) : "it needs Linux 5.19");
+    if (abi < 0) {
+        give_up(s, strerror(errno));
         return;
     }
-    s->handled = TREE | SOCKETS | NEVER | (for_sanitizer ? 0 : LANDLOCK_ACCESS_FS_EXECUTE);
+    s->handled = TREE | SOCKETS | LINKS | NEVER | (for_sanitizer ? 0 : LANDLOCK_ACCESS_FS_EXECUTE);
     if (abi < ABI_TRUNCATE) s->handled &= ~(uint64_t)FS_TRUNCATE;
     const struct ruleset_attr attr = {s->handled, 0, abi >= ABI_SCOPE ? SCOPE_SIGNAL : 0};
     s->ruleset = (int)syscall(SYS_landlock_create_ruleset, &attr, sizeof attr, 0);
@@ -160,11 +157,20 @@ static void allow_directory(struct sandbox *s, const char *path)
     grant(s, path, TREE);
 }
 
+/* Returns whether `path` is a symbolic link. Renaming one takes the right to create one. */
+static bool allow_renaming_link(struct sandbox *s, const char *path)
+{
+    char directory[PATH_MAX];
+    struct stat st;
+    if (lstat(path, &st) != 0 || !S_ISLNK(st.st_mode)) return false;
+    grant(s, parent(path, directory), LINKS);
+    return true;
+}
+
 /* Only for links: a rule would keep the space of a replaced store allocated. */
 static void allow_link(struct sandbox *s, const char *path)
 {
-    struct stat st;
-    if (lstat(path, &st) == 0 && S_ISLNK(st.st_mode)) grant(s, path, TREE);
+    if (allow_renaming_link(s, path)) grant(s, path, TREE);
 }
 
 static void allow_file(struct sandbox *s, const char *path, mode_t mode)
@@ -179,9 +185,13 @@ static void allow_rotated(struct sandbox *s, const char *path)
 {
     char directory[PATH_MAX];
     struct stat st;
+    if (stat(path, &st) == 0 && !S_ISREG(st.st_mode)) { /* a pipe or a device is never rotated */
+        allow_file(s, path, 0600);
+        return;
+    }
     (void)file_mkdir_all(os_disk(), parent(path, directory), 0755, NULL);
     sandbox__allow_beside(s, path);
-    if (lstat(path, &st) == 0 && S_ISLNK(st.st_mode)) allow_file(s, path, 0600);
+    if (allow_renaming_link(s, path)) allow_file(s, path, 0600);
 }
 
 void sandbox__allow_beside(struct sandbox *s, const char *path)

@@ -15,8 +15,8 @@ def has_seccomp():
 
 
 def has_landlock():
-    """Returns whether both seccomp and the version of Landlock that the server needs are there."""
-    return has_seccomp() and ctypes.CDLL(None).syscall(LANDLOCK_CREATE_RULESET, None, 0, 1) >= 2
+    """Returns whether both seccomp and Landlock are there."""
+    return has_seccomp() and ctypes.CDLL(None).syscall(LANDLOCK_CREATE_RULESET, None, 0, 1) >= 1
 
 
 def writes_core_files():
