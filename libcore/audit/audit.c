@@ -7,6 +7,7 @@
 
 #include "base/err.h"
 #include "base/json_write.h"
+#include "base/secret.h"
 #include "os/heap.h"
 #include "os/log_queue.h"
 #include "pb/describe.h"
@@ -42,8 +43,10 @@ static void put_request(const struct audit_record *r, struct json_writer *w)
 {
     struct buf text;
     buf_init(&text, &os_heap, LINE_BYTES_MAX);
-    if (pb_describe(r->type, r->request, REQUEST_BYTES_MAX, &text) == 0 && text.len > 0)
+    if (pb_describe(r->type, r->request, REQUEST_BYTES_MAX, &text) == 0 && text.len > 0) {
+        secret_hide_in_urls((char *)text.data, text.len);
         json_put_text(w, "request", buf_bytes(&text));
+    }
     buf_deinit(&text);
 }
 
