@@ -43,6 +43,9 @@ static int put_password(const struct proxy *p, struct writer *w, struct errmsg *
     if (rc == 0 && password.len == 0) {
         errmsg_set(em, "%s has no password in its first line", p->opts.password_file);
         rc = E_CONFIG;
+    } else if (rc == 0 && memchr(password.data, '\0', password.len) != NULL) {
+        errmsg_set(em, "the password in %s contains NUL; save it as UTF-8", p->opts.password_file);
+        rc = E_CONFIG;
     }
     if (rc < 0) errmsg_prefix(em, "--password-file");
     if (rc == 0) proxy__put_bytes(w, PASSWORD_FIELD, password);

@@ -111,7 +111,9 @@ def credentials_are_checked(folder):
                   ["--user=a", "--password=b", "--password-file=c"]):
         status, line = Proxy(folder, [m], *flags).refusal()
         expect((status, line[:16]), (1, "give --user NAME"), str(flags))
-    for path in (f"{folder}/missing", "/dev/null"):
+    with open(f"{folder}/wide", "w", encoding="utf-16") as file:
+        file.write("secret\n")
+    for path in (f"{folder}/missing", "/dev/null", f"{folder}/wide"):
         status, line = Proxy(folder, [m], "--user=a", f"--password-file={path}").refusal()
         expect(status, 1)
         expect_in(path, line)
