@@ -109,10 +109,9 @@ static int place(struct backup_run *b, struct errmsg *shrunk, struct errmsg *em)
     struct backup_manifest *m = &b->manifest;
     struct backup_catalog c;
     int rc = backup_catalog_read(&b->dir, &c, em);
-    const struct backup_manifest *before = backup_baseline(&c, m);
+    const struct backup_manifest *before = backup_shrunk_since(&c, m);
     m->sequence = c.last_sequence + 1;
-    m->suspect = before != NULL && !b->v->accept_shrink &&
-                 backup_has_shrunk(&before->content, &m->content);
+    m->suspect = before != NULL && !b->v->accept_shrink;
     if (m->suspect) {
         errmsg_set(shrunk,
                    "the cluster may have been wiped: it has %" PRId64 " keys at revision %" PRId64

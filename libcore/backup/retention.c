@@ -1,15 +1,25 @@
 /* The rules for keeping backups; see retention.h. */
 #include "backup/retention.h"
 
-const struct backup_manifest *backup_baseline(const struct backup_catalog *c,
-                                              const struct backup_manifest *m)
+static bool is_baseline(const struct backup_entry *e)
 {
+    return e->state != BACKUP_UNDESCRIBED && !e->manifest.suspect;
+}
+
+const struct backup_manifest *backup_shrunk_since(const struct backup_catalog *c,
+                                                  const struct backup_manifest *m)
+{
+    const struct backup_manifest *larger = NULL;
+    bool cluster_seen = false;
     for (size_t i = c->count; i-- > 0;) {
-        const struct backup_entry *e = &c->v[i];
-        if (e->state == BACKUP_UNDESCRIBED || e->manifest.suspect) continue;
-        if (e->manifest.cluster_id == m->cluster_id) return &e->manifest;
+        const struct backup_manifest *before = &c->v[i].manifest;
+        if (!is_baseline(&c->v[i])) continue;
+        const bool shrunk = backup_has_shrunk(&before->content, &m->content);
+        if (!cluster_seen && backup_same_history(before, m)) return shrunk ? before : NULL;
+        cluster_seen |= before->cluster_id == m->cluster_id;
+        if (shrunk && larger == NULL) larger = before;
     }
-    return NULL;
+    return larger;
 }
 
 bool backup_has_shrunk(const struct backup_content *before, const struct backup_content *now)
@@ -17,9 +27,14 @@ bool backup_has_shrunk(const struct backup_content *before, const struct backup_
     return now->revision < before->revision || (before->keys > 0 && now->keys <= before->keys / 2);
 }
 
+static uint64_t history_of(const struct backup_manifest *m)
+{
+    return m->history_id != 0 ? m->history_id : BACKUP_HISTORY_INHERITED;
+}
+
 bool backup_same_history(const struct backup_manifest *a, const struct backup_manifest *b)
 {
-    return a->cluster_id == b->cluster_id && a->history_id == b->history_id;
+    return a->cluster_id == b->cluster_id && history_of(a) == history_of(b);
 }
 
 /* Within one boot of a machine, a clock that jumps ahead does not make backups old. */

@@ -97,6 +97,15 @@ def upstream_is_saved_and_restores_it(folder, variable, mixed):
     expect(single.start().ctl("get", "", "--prefix", "--keys-only").split(), ["a", "b"])
 
 
+def backups_from_before_a_migration_are_pruned(folder):
+    server, backups = member(folder, program=upstream()), f"{folder}/backups"
+    put(server, "key")
+    backup(server, backups)
+    server.stop()
+    backup(Member(server.folder, name=server.name).start(), backups, "--keep=1")
+    expect([(m["sequence"], m["history_id"] != "0") for m in manifests(backups)], [(2, True)])
+
+
 def members_of_upstream_that_differ_fail_the_backup(folder):
     program = upstream()
     cluster = Cluster(folder, programs=[program] * 3)
@@ -114,7 +123,7 @@ def members_of_upstream_that_differ_fail_the_backup(folder):
 
 def add(tap):
     add_cases(tap, "others", [the_units_make_a_backup_that_restores],
-              [the_cron_job_works_with_tls_and_a_login,
+              [the_cron_job_works_with_tls_and_a_login, backups_from_before_a_migration_are_pruned,
                members_of_upstream_that_differ_fail_the_backup])
     for variable, mixed in (("ETCD_PEER", False), ("ETCD_36", False), ("ETCD_PEER", True)):
         tap.long_case(f"others: {variable} is saved and restores it{', mixed' * mixed}",

@@ -56,6 +56,19 @@ def a_shrunk_cluster_fails_until_that_is_accepted(folder):
             server.data, "--data-dir", f"{folder}/none")
 
 
+def a_wiped_cluster_with_another_id_fails_too(folder):
+    server, backups = member(folder), f"{folder}/backups"
+    put(server, "key")
+    backup(server, backups)
+    wiped = member(folder, "wiped", "--initial-cluster-token=another")
+    for _ in range(2):
+        expect_in("may have been wiped", backup(wiped, backups, "--keep=1", status=9).stderr)
+    expect(restored(folder, backups)[0], {"key": "v"})
+    backup(wiped, backups, "--keep=1", "--accept-shrink")
+    backup(wiped, backups, "--keep=1")
+    expect(sequences(backups), [1, 5])
+
+
 class ClusterWal(Wal):
     """A WAL of the cluster of a manifest."""
 
@@ -127,5 +140,6 @@ def a_live_archive_is_pruned_and_still_restores(folder):
 def add(tap):
     add_cases(tap, "pruning",
               [only_own_old_backups_are_deleted, a_shrunk_cluster_fails_until_that_is_accepted,
+               a_wiped_cluster_with_another_id_fails_too,
                the_archive_keeps_what_the_kept_backups_need],
               [a_live_archive_is_pruned_and_still_restores])

@@ -74,13 +74,35 @@ static void a_clock_that_jumps_deletes_nothing_early(void **state)
     expect_expired(0, 4 * HOUR_MS, "x....");
 }
 
+static void backups_from_before_an_upgrade_expire(void **state)
+{
+    v[0].manifest.history_id = v[1].manifest.history_id = 0;
+    v[3].manifest.history_id = v[4].manifest.history_id = BACKUP_HISTORY_INHERITED;
+    expect_expired(3, 0, "x....");
+}
+
 static void the_baseline_is_the_last_unsuspected_backup_of_the_cluster(void **state)
 {
     const struct backup_manifest next = sample(6);
+    for (int i = 0; i < COUNT; i++)
+        v[i].manifest.content.keys = 100;
     v[4].manifest.suspect = true;
     v[3].manifest.cluster_id = 1;
-    v[2].manifest.history_id = 1;
-    assert_ptr_equal(backup_baseline(&catalog, &next), &v[2].manifest);
+    assert_ptr_equal(backup_shrunk_since(&catalog, &next), &v[2].manifest);
+    v[2].manifest.content = next.content;
+    assert_null(backup_shrunk_since(&catalog, &next));
+}
+
+static void a_new_cluster_or_history_is_compared_with_all(void **state)
+{
+    struct backup_manifest next = sample(6);
+    next.history_id = 6;
+    assert_null(backup_shrunk_since(&catalog, &next));
+    v[1].manifest.cluster_id = 1;
+    v[1].manifest.content.keys = 100;
+    assert_ptr_equal(backup_shrunk_since(&catalog, &next), &v[1].manifest);
+    next.cluster_id = 2;
+    assert_ptr_equal(backup_shrunk_since(&catalog, &next), &v[1].manifest);
 }
 
 static bool shrinks(int64_t keys_before, int64_t revision, int64_t keys)
@@ -107,6 +129,8 @@ int main(void)
         cmocka_unit_test_setup(nothing_expires_unless_the_newest_is_good, reset),
         cmocka_unit_test_setup(a_clock_that_jumps_deletes_nothing_early, reset),
         cmocka_unit_test_setup(the_baseline_is_the_last_unsuspected_backup_of_the_cluster, reset),
+        cmocka_unit_test_setup(a_new_cluster_or_history_is_compared_with_all, reset),
+        cmocka_unit_test_setup(backups_from_before_an_upgrade_expire, reset),
         cmocka_unit_test(a_lower_revision_or_half_the_keys_is_a_shrink),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
