@@ -24,6 +24,8 @@
 
 enum { PIECE_BYTES = 64 * 1024, POLL_MS_MAX = 50, VARIABLE_BYTES = WAL_PATH_BYTES_MAX + 128 };
 
+#define SHELL "/bin/sh"
+
 /* Between SIGTERM and SIGKILL. */
 #define GRACE_NS UINT64_C(2000000000)
 
@@ -197,10 +199,13 @@ static int exec_shell(struct backup_run *b, struct bytes script, struct program 
 {
     char file[VARIABLE_BYTES];
     char manifest[VARIABLE_BYTES];
+    if (access(SHELL, X_OK) < 0)
+        return cli_fail(em, CLI_ERROR,
+                        "there is no " SHELL " to run it; use an image with a shell");
     (void)snprintf(file, sizeof file, "ETCD_BACKUP_FILE=%s/%s", b->dir.path, b->manifest.file);
     (void)snprintf(manifest, sizeof manifest, "ETCD_BACKUP_MANIFEST=%s/%s", b->dir.path,
                    backup_manifest_name(&b->manifest).text);
-    struct bytes words[] = {bytes_str("/bin/sh"),
+    struct bytes words[] = {bytes_str(SHELL),
                             bytes_str("-c"),
                             script,
                             bytes_str("sh"),

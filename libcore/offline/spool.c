@@ -3,8 +3,10 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/magic.h>
 #include <stdio.h>
 #include <sys/stat.h>
+#include <sys/vfs.h>
 #include <unistd.h>
 #include <zstd.h>
 #include <zstd_errors.h>
@@ -12,9 +14,10 @@
 #include "base/endian.h"
 #include "base/err.h"
 #include "os/file_util.h"
+#include "wal/wal_fs.h"
 
 /* The window bounds the memory of decompression. This is the limit of the zstd program too. */
-enum { PIECE_BYTES = 1 << 18, WINDOW_LOG_MAX = 27 };
+enum { PIECE_BYTES = 1 << 18, WINDOW_LOG_MAX = 27, FRAME_HEADER_BYTES_MAX = 18 };
 
 /* One pass over a file, through zstd, into a function. */
 struct pump {
@@ -188,6 +191,33 @@ static bool is_compressed(int fd)
            (magic & ZSTD_MAGIC_SKIPPABLE_MASK) == ZSTD_MAGIC_SKIPPABLE_START;
 }
 
+/* Returns the size that the first frame declares, or 0. */
+static uint64_t declared_bytes(int fd)
+{
+    uint8_t head[FRAME_HEADER_BYTES_MAX];
+    size_t got = 0;
+    (void)read_at(fd, 0, head, sizeof head, &got);
+    const uint64_t bytes = ZSTD_getFrameContentSize(head, got);
+    return bytes == ZSTD_CONTENTSIZE_UNKNOWN || bytes == ZSTD_CONTENTSIZE_ERROR ? 0 : bytes;
+}
+
+static bool has_disk_for(const char *dir, uint64_t bytes)
+{
+    struct statfs fs;
+    return access(dir, W_OK | X_OK) == 0 && statfs(dir, &fs) == 0 && fs.f_type != TMPFS_MAGIC &&
+           (uint64_t)fs.f_bavail * (uint64_t)fs.f_frsize > bytes;
+}
+
+/* /tmp is often small, in memory, or read-only, while a backup was checked where it lies. */
+static const char *unpack_dir(const struct offline_opts *o, const char *path, int fd,
+                              struct wal_path *beside)
+{
+    const uint64_t bytes = declared_bytes(fd);
+    if (o->temp_dir != NULL || has_disk_for(temp_dir(o), bytes)) return temp_dir(o);
+    bool fits = wal_fs_parent(path, beside, NULL) == 0 && has_disk_for(beside->text, bytes);
+    return fits ? beside->text : temp_dir(o);
+}
+
 static int unpack(const struct offline_opts *o, int from, const char *name, struct offline_spool *s,
                   struct errmsg *em)
 {
@@ -211,7 +241,13 @@ int offline_spool_unpack(const struct offline_opts *o, const char *path, const c
 {
     int from = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
     if (from < 0) return 0;
-    int rc = is_compressed(from) ? unpack(o, from, name, s, em) : 0;
+    int rc = 0;
+    if (is_compressed(from)) {
+        struct wal_path beside;
+        struct offline_opts there = *o;
+        there.temp_dir = unpack_dir(o, path, from, &beside);
+        rc = unpack(&there, from, name, s, em);
+    }
     (void)close(from);
     return rc;
 }

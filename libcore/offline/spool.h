@@ -17,8 +17,9 @@ struct offline_spool {
  * Owner: gives `*s` (offline_spool_close()).   Errors: E_NOSPACE, E_IO, E_NOMEM, ... */
 int offline_spool_stdin(const struct offline_opts *o, struct offline_spool *s, struct errmsg *em);
 
-/* If `path` is zstd-compressed, decompresses it into `o->temp_dir` and returns 1. Returns 0 for any
- * other file, also one that cannot be read. Messages call the file `name`.
+/* If `path` is zstd-compressed, decompresses it into `o->temp_dir` and returns 1. Without that, it
+ * uses /tmp, or the file's directory if only that is a disk with room. Returns 0 for any other
+ * file, also one that cannot be read. Messages call the file `name`.
  *
  * Owner:  gives `*s` (offline_spool_close()) if it returns 1.
  * Errors: E_CORRUPT the file is damaged or incomplete; E_NOSPACE, E_IO, E_NOMEM, ... */

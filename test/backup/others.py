@@ -4,11 +4,12 @@ import re
 import shlex
 import shutil
 import subprocess
+import tempfile
 from pathlib import Path
 
 from cluster import Cluster, upstream
-from harness import BIN, DEADLINE_S, ROOT, Member, expect, expect_in, until
-from kit import add_cases, backup, manifests, newest_file, restored
+from harness import BIN, DEADLINE_S, ROOT, Member, Skip, expect, expect_in, until
+from kit import add_cases, arguments, backup, leftovers, manifests, newest_file, restored
 from pki import Authority
 from tools import Background, member, put, run, segments
 
@@ -74,6 +75,33 @@ def the_cron_job_works_with_tls_and_a_login(folder, program=None):
            (2, {"key": "v"}))
 
 
+def in_container(folder, mounts, program, *words, status=0):
+    """Runs a program in `folder` after `mounts`, without TMPDIR. Returns all that it prints."""
+    shutil.copy(f"{BIN}/{program}", folder)  # the mounts may hide the original
+    done = subprocess.run(["env", "-u", "TMPDIR", "unshare", "--mount", "sh", "-ec",
+                           f'{mounts}; exec "$@"', "sh", f"./{program}", *words], cwd=folder,
+                          text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)
+    expect(done.returncode, status, done.stdout)
+    return done.stdout
+
+
+def a_container_without_a_shell_or_a_writable_tmp(folder):
+    if subprocess.run(["unshare", "--mount", "mount", "-t", "tmpfs", "none", "/tmp"],
+                      capture_output=True, check=False).returncode:
+        raise Skip("needs root that may mount")
+    server = member(folder)
+    with tempfile.TemporaryDirectory(dir=os.path.dirname(BIN)) as volume:  # on a disk
+        backup(server, f"{volume}/backups")
+        for options in ("ro", "size=4k"):
+            expect_in(": ok", in_container(volume, f"mount -t tmpfs -o {options} none /tmp",
+                                           "etcd-snap", "verify", "backups"))
+        shutil.copy(f"{BIN}/etcd-utl", volume)
+        expect_in("no backup was saved: there is no /bin/sh",
+                  in_container(volume, "mount --bind /dev/null /bin/sh", "etcd-ctl",
+                               *arguments(server, "backups", "--filter=cat"), status=1))
+        expect(leftovers(f"{volume}/backups"), [])
+
+
 def upstream_restore(program, snapshot, target, *flags):
     subprocess.run([f"{os.path.dirname(program)}/etcdutl", "snapshot", "restore", snapshot,
                     "--data-dir", target, *flags], check=True, capture_output=True)
@@ -124,6 +152,7 @@ def members_of_upstream_that_differ_fail_the_backup(folder):
 def add(tap):
     add_cases(tap, "others", [the_units_make_a_backup_that_restores],
               [the_cron_job_works_with_tls_and_a_login, backups_from_before_a_migration_are_pruned,
+               a_container_without_a_shell_or_a_writable_tmp,
                members_of_upstream_that_differ_fail_the_backup])
     for variable, mixed in (("ETCD_PEER", False), ("ETCD_36", False), ("ETCD_PEER", True)):
         tap.long_case(f"others: {variable} is saved and restores it{', mixed' * mixed}",
