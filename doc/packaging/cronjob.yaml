@@ -38,6 +38,7 @@ spec:
             fsGroup: 65534
             # Otherwise each mount would make the backups accessible to the group.
             fsGroupChangePolicy: OnRootMismatch
+            seccompProfile: {type: RuntimeDefault}
           containers:
             - name: backup
               image: registry.example.org/etcd-c/etcd:3.7.1

@@ -38,7 +38,12 @@ spec:
     spec:
       # Kubernetes would otherwise set ETCD_ variables for a Service whose name begins with etcd.
       enableServiceLinks: false
-      securityContext: {runAsNonRoot: true, runAsUser: 65534, runAsGroup: 65534, fsGroup: 65534}
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65534
+        runAsGroup: 65534
+        fsGroup: 65534
+        seccompProfile: {type: RuntimeDefault}
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -90,6 +95,9 @@ spec:
           readinessProbe:
             httpGet: {path: /readyz, port: 2381}
             timeoutSeconds: 10
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /var/lib/etcd}
             - {name: tls, mountPath: /etc/etcd, readOnly: true}
