@@ -92,6 +92,7 @@ int server__boot(struct server *s, struct errmsg *em)
     int rc = boot(s, &st, em);
     if (rc < 0) server__boot_advise(s, &st, rc, em);
     if (rc == 0) server__boot_warn_of_force(s, &st);
+    if (rc == 0) server__rejoin_after_boot(s);
     if (st.wal_exists && storage_is_beyond_repair(&st.files, rc))
         server__rejoin_after_damage(s, em);
     storage_start_deinit(&st.files);

@@ -58,6 +58,22 @@ void server__rejoin_after_damage(struct server *s, const struct errmsg *em)
     if (s->rejoin.may_ask && !s->rejoin.resumed) start_again(s, em->text);
 }
 
+/* A ticket that stayed would make a later start with the flag give up data that may by then be the
+ * only copy, or bring the member back after an operator has removed it. */
+void server__rejoin_after_boot(struct server *s)
+{
+    const struct storage storage = server__storage(s);
+    struct node_ticket ticket;
+    struct errmsg em = {""};
+    if (storage_read_ticket(&storage, &ticket, NULL) < 0) return;
+    if (storage_drop_ticket(&storage, &em) < 0) {
+        LOG(s->log, LOG_ERROR, "auto-rejoin: cannot cancel the replacement",
+            LOGF_STR("error", em.text));
+    } else {
+        LOG(s->log, LOG_WARN, "auto-rejoin: the old data is in use; canceled the replacement");
+    }
+}
+
 static void mark_lost_log(struct server *s)
 {
     const struct storage storage = server__storage(s);

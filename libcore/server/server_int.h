@@ -130,6 +130,8 @@ int server__rejoin_start(struct server *s, bool has_wal, struct errmsg *em);
 int server__lobby(struct server *s, struct errmsg *em);
 /* The start has failed with `em`, because the files are beyond repair. May set `again`. */
 void server__rejoin_after_damage(struct server *s, const struct errmsg *em);
+/* The member has opened its files. Deletes a ticket that this start has not honoured. */
+void server__rejoin_after_boot(struct server *s);
 /* After a run with the outcome `rc`: sets `end->rejoins`, and returns the outcome for the caller.
  * If the member has lost entries, the next start of the program is a rejoin. */
 int server__rejoin_end(struct server *s, int rc, struct server_end *end, struct errmsg *em);

@@ -1,7 +1,8 @@
 /* The files of a rejoin (node/node_rejoin.h): the ticket, and old data that is set aside.
  *
  * The ticket is the file member/rejoin. While it exists, the rest of the directory is not used. It
- * goes when the old data is set aside, which is before the new ID writes anything.
+ * goes when the old data is set aside, which is before the new ID writes anything, or when an
+ * operator starts the member on that data after all.
  *
  * Thread: the one that starts the member. */
 #ifndef STORAGE_REJOIN_H
@@ -21,6 +22,9 @@ int storage_read_ticket(const struct storage *s, struct node_ticket *out, struct
 /* Writes or replaces the ticket, durably. With the ID 0 it only marks the directory as unusable.
  * Errors: of the disk. */
 int storage_write_ticket(const struct storage *s, struct node_ticket ticket, struct errmsg *em);
+
+/* Deletes the ticket durably. Errors: E_NOENT there is none; of the disk. */
+int storage_drop_ticket(const struct storage *s, struct errmsg *em);
 
 /* Sets `ran_id`, `cluster_id` and `history` to those of the old data, if they can be read. */
 void storage_read_identity(const struct storage *s, struct node_rejoin_question *q);

@@ -121,6 +121,17 @@ int storage_write_ticket(const struct storage *s, struct node_ticket ticket, str
     return rc < 0 ? rc : storage_sync_dirs(d, s->dir->member, SIZE_MAX, em);
 }
 
+int storage_drop_ticket(const struct storage *s, struct errmsg *em)
+{
+    const struct disk *d = s->opts->disk;
+    struct wal_path path;
+    int rc = wal_fs_join(s->dir->member, TICKET, &path, em);
+    if (rc < 0) return rc;
+    rc = d->unlink(d->arg, path.text);
+    if (rc < 0) return rc == E_NOENT ? rc : wal_fs_fail(em, rc, "delete", path.text);
+    return sync_dir(d, s->dir->member, em);
+}
+
 /* --- old data --------------------------------------------------------------------------------- */
 
 void storage_read_identity(const struct storage *s, struct node_rejoin_question *q)

@@ -176,6 +176,26 @@ def rolled_back(folder):
     expect_back(cluster, member.spawn(), old)
 
 
+def a_ticket_does_not_outlast_a_forced_start(folder):
+    """The majority is lost while the survivor is being replaced."""
+    cluster = started(folder)
+    survivor = cluster[0]
+    ticket = f"voter {survivor.id:016x}\n"
+    for member in cluster.members:
+        member.kill()
+    Path(survivor.data, "member/rejoin").write_text(ticket)
+    waits_for(survivor.spawn(), "silent")
+    survivor.kill()
+    flags = survivor.flags
+    for extra in (("--force-new-cluster",), ()):
+        survivor.flags = (*flags, *extra)
+        until(lambda: READY in survivor.log() or "auto-rejoin: waiting" in survivor.log(),
+              f"{survivor.spawn()} serves or waits")
+        expect(READY in survivor.log(), True, "it serves")
+        expect(survivor.insist("get", "key"), "key\nvalue\n")
+        survivor.stop()
+
+
 def diverged(folder):
     """It is found out while it runs, and no supervisor restarts it."""
     cluster, changed = changed_leader(folder, FLAG)
@@ -482,6 +502,7 @@ def register(tap):
             ("only the WAL's volume is lost", one_of_two_volumes, "wal"),
             ("only the store's volume is lost", one_of_two_volumes, "data"),
             ("a volume that was rolled back", rolled_back),
+            ("a ticket does not outlast a forced start", a_ticket_does_not_outlast_a_forced_start),
             ("a diverged member", diverged),
             ("a member that a restore has left empty", after_a_restore),
             ("a learner stays a learner", a_learner_stays_one),
