@@ -150,8 +150,9 @@ static bool is_stray_backup(const char *dir, const char *name)
     const char *suffix = backup_name_suffix(name, &sequence);
     if (suffix == NULL || (strcmp(suffix, ".db") != 0 && strcmp(suffix, ".db.zst") != 0))
         return false;
-    (void)snprintf(manifest.text, sizeof manifest.text, "%s/%.*s.json", dir, (int)(suffix - name),
-                   name);
+    int len = snprintf(manifest.text, sizeof manifest.text, "%s/%.*s.json", dir,
+                       (int)(suffix - name), name);
+    if (len < 0 || (size_t)len >= sizeof manifest.text) return false;
     return os_disk()->stat(os_disk()->arg, manifest.text, &st) == E_NOENT;
 }
 
