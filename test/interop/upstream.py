@@ -12,6 +12,10 @@ import time
 TIMEOUT_S = 600
 SUITES = ("common", "e2e")
 OUTCOME = re.compile(r"^\s*--- (PASS|FAIL|SKIP): (\S+) \(([\d.]+)s\)", re.M)
+# A line of t.Log() or t.Error(), which look alike, but for the notice of upstream's BeforeTest().
+OWN_LINE = re.compile(r"^\s+\w+\.go:\d+: (?!Changing working directory to: )", re.M)
+# bbolt panics on our store in the first subtest, which is listed as a failure.
+ENDS_EARLY = {"TestEtctlutlMigrate"}
 # Shell commands that bring about what a test takes for granted; doc/compatibility.md explains each.
 KEEP_WRITING = ('{ while sleep 0.5; do "$BINARIES/etcdctl" --endpoints=127.0.0.1:20000 put k v; '
                 "done >/dev/null 2>&1 & }")
@@ -95,24 +99,44 @@ def sections(output):
     return {n: "\n".join(lines) for n, lines in found.items()}
 
 
-def leaves(output, name):
-    """Returns {case: outcome} for the tests and subtests that have no subtests."""
+def outcomes(output, name):
+    """Returns {case: outcome} for the test and all its subtests."""
     found = {n: o for o, n, _ in OUTCOME.findall(output)} or {name: "FAIL"}
     for started in re.findall(r"^=== RUN\s+(\S+)$", output, re.M):
         found.setdefault(started, "FAIL")  # it never ended
-    return {n: o for n, o in found.items() if not any(m.startswith(n + "/") for m in found)}
+    return found
+
+
+def cases(output, name):
+    """Returns {case: outcome} for those without subtests, and for parents that may have failed by
+    themselves: a failed subtest explains its parent's failure only if the parent said nothing."""
+    found, printed = outcomes(output, name), sections(output)
+
+    def counts(case):
+        below = [outcome for other, outcome in found.items() if other.startswith(case + "/")]
+        explained = "FAIL" in below and not OWN_LINE.search(printed.get(case, ""))
+        return not below or (found[case] == "FAIL" and not explained)
+    return {case: outcome for case, outcome in found.items() if counts(case)}
+
+
+def result_of(name, status, output):
+    """A timeout, or a crash among subtests, is a case of its own, so no listed failure hides it."""
+    output = re.sub("[\x0e\x0f\x16]", "", output)  # the marks of test2json
+    seen = cases(output, name)
+    # Some tests leave their own goroutines running, which is noticed when they run alone.
+    leak = status == 1 and "Unexpected goroutines running after all test(s)" in output
+    if status is None or re.search(r"^panic: test timed out after ", output, re.M):
+        seen[f"{name} (timeout)"] = "FAIL"
+    elif status not in (0, 1) and set(seen) != {name} and name not in ENDS_EARLY:
+        seen[f"{name} (crash)"] = "FAIL"
+    elif status != 0 and "FAIL" not in seen.values() and not leak:
+        seen[name] = "FAIL"
+    return {"test": name, "status": status, "cases": seen,
+            "output": "" if set(seen.values()) == {"PASS"} else output}
 
 
 def one(source, program, binaries, suite, name):
     """Runs one test, and returns its result in the form that upstream_table.py reads."""
     start = time.monotonic()
-    status, output = run(source, program, binaries, name)
-    output = re.sub("[\x0e\x0f\x16]", "", output)  # the marks of test2json
-    seen = leaves(output, name)
-    # Some tests leave their own goroutines running, which is noticed when they run alone.
-    leak = "Unexpected goroutines running after all test(s)" in output
-    if status != 0 and "FAIL" not in seen.values() and not leak:
-        seen[name] = "FAIL"
-    return {"suite": suite, "test": name, "status": status, "cases": seen,
-            "seconds": round(time.monotonic() - start, 1),
-            "output": "" if set(seen.values()) == {"PASS"} else output}
+    result = result_of(name, *run(source, program, binaries, name))
+    return {"suite": suite, **result, "seconds": round(time.monotonic() - start, 1)}

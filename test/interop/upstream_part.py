@@ -19,7 +19,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "../lib"))
 import upstream
 from harness import BIN, ROOT
-from upstream_table import PASSED, WRONG, judge
+from upstream_table import CAVEATS, PASSED, WRONG, judge
 
 CONFIGURATIONS = ("upstream", "upstream-failpoints", "upstream-proxy")
 # It expects a member to see the address that the client dialled, which no proxy allows.
@@ -82,6 +82,8 @@ def main():
                     print(f"# {name}: {group}")
                     continue
                 count += 1
+                if group == PASSED and result["test"] in CAVEATS:
+                    name += f" ({CAVEATS[result['test']]})"
                 for line in why:
                     print(f"# {line}")
                 print(f"{'ok' if group == PASSED else 'not ok'} {count} - {name}", flush=True)
