@@ -32,7 +32,7 @@ LINE = re.compile(r"^(not )?ok\b\s*(\d+)?\s*(?:-\s*)?(.*?)(?:\s*#\s*(SKIP|TODO)\
 TIMEOUT_S, LONG_TIMEOUT_S = 1800, 4 * 3600
 SHOWN_LINES, TOLD_LINES = 80, 12
 # Variables that select cases, sizes, seeds or other programs. The gate does not inherit them.
-SETTINGS = re.compile(r"ETCD.*|UPSTREAM.*|LONG|CASES?|.*SEEDS?|N|EVENTS|LEASES|SCRIPTS|FAULT_.*"
+SETTINGS = re.compile(r"ETCD.*|UPSTREAM.*|LONG|(LIST_)?CASES?|.*SEEDS?|N|EVENTS|LEASES|SCRIPTS|FAULT_.*"
                       r"|GODEBUG|[A-Z]+SAN_OPTIONS|MAKE(FLAGS|LEVEL)|MFLAGS|PLANT|WATCH_EVENTS"
                       r"|SANITIZED.*|GOFAIL_.*|NOTIFY_SOCKET|AUTH|BENCH_.*")
 TMPDIR_LENGTH_MAX = 32  # the path of a unix socket below it must fit in 108 bytes

@@ -15,11 +15,18 @@ from pki import DAY_S, Authority, read
 from ports import free_port, free_ports
 from process import run
 
-ALL = []
+ALL, SLOW = [], set()
+RST_STREAM, REFUSED_STREAM = 3, 7
+WATCH = {":method": "POST", ":scheme": "http", ":path": "/etcdserverpb.Watch/Watch",
+         ":authority": "a", "content-type": "application/grpc", "te": "trailers"}
 
 
-def probe(names):
-    return lambda function: ALL.append((names, function))
+def probe(names, long=False):
+    def register(function):
+        ALL.append((names, function))
+        if long:
+            SLOW.add(function)
+    return register
 
 
 def metric(member, name):
@@ -155,19 +162,40 @@ def compaction_mode(folder):
     expect("auto periodic compaction" in m.log(), False)
 
 
+@probe("io-threads enable-v2")
+def threads_and_v2(folder):
+    def io_threads(m):
+        return [read(p) for p in glob.glob(f"/proc/{m.child.pid}/task/*/comm")].count(b"io\n")
+
+    for count, flags, status in ((1, [], 404), (3, ["--enable-v2"], 200)):
+        m = Member(folder, f"--io-threads={count}", *flags).start()
+        until(lambda m=m, count=count: io_threads(m) == count, f"{count} I/O threads")
+        expect(m.http("/v2/keys")[0], status)
+        m.stop()
+
+
 @probe("socket-reuse-port")
 def reuse_port(folder):
     m = Member(folder, "--socket-reuse-port").start()
     socket.create_server(("127.0.0.1", m.port), reuse_port=True).close()
 
 
+@probe("max-concurrent-streams")
+def streams(folder):
+    m = Member(folder, "--max-concurrent-streams=2").start()
+    with socket.create_connection(("127.0.0.1", m.port), DEADLINE_S) as connection:
+        connection.sendall(h2.PREFACE + h2.frame(h2.SETTINGS)
+                           + b"".join(h2.headers(stream, WATCH) for stream in (1, 3, 5)))
+        resets = ((stream, payload[-1]) for kind, _, stream, payload
+                  in h2.frames(connection.makefile("rb")) if kind == RST_STREAM)
+        expect(next(resets), (5, REFUSED_STREAM))
+
+
 def pings_answered(member):
-    call = {":method": "POST", ":scheme": "http", ":path": "/etcdserverpb.Watch/Watch",
-            ":authority": "a", "content-type": "application/grpc", "te": "trailers"}
     ping, count = h2.frame(h2.PING, payload=bytes(8)), 0
     with socket.create_connection(("127.0.0.1", member.port), DEADLINE_S) as connection, \
             contextlib.suppress(ConnectionError):
-        connection.sendall(h2.PREFACE + h2.frame(h2.SETTINGS) + h2.headers(1, call) + ping)
+        connection.sendall(h2.PREFACE + h2.frame(h2.SETTINGS) + h2.headers(1, WATCH) + ping)
         for kind, flags, _, _ in h2.frames(connection.makefile("rb")):
             if kind == h2.PING and flags & h2.ACK:
                 count += 1

@@ -281,4 +281,7 @@ def tree(folder):
 
 
 def main(tap):
+    if os.environ.get("LIST_CASES"):
+        print(*(case[0] for case in tap.cases), sep="\n")
+        sys.exit(0)
     sys.exit(tap.run(os.environ.get("CASE")))

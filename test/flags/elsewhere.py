@@ -1,0 +1,68 @@
+"""The rows of the table of flags that have no probe in this suite."""
+
+# (suite, case, rows): the case fails if any of the rows has no effect.
+CASES = (
+    ("auth", "jwt: claims are checked", "auth-token"),
+    ("auth", "logins: an unused token expires", "auth-token-ttl"),
+    ("baddays", "sockets: a keepalive timeout of zero is off",
+     "grpc-keepalive-interval grpc-keepalive-timeout"),
+    ("cluster", "catch-up: by a snapshot, while serving reads and a watch",
+     "snapshot-catchup-entries"),
+    ("cluster", "recovery: --force-new-cluster, and growing again", "force-new-cluster"),
+    ("cluster", "integrity: the initial check", "gate:InitialCorruptCheck"),
+    ("cluster", "integrity: the periodic check", "corrupt-check-time"),
+    ("cluster", "integrity: the compaction check", "gate:CompactHashCheck"),
+    ("discovery", "three members form a cluster through a discovery cluster",
+     "discovery-token discovery-endpoints"),
+    ("discovery", "discovery logs in", "discovery-user discovery-password discovery-dial-timeout"),
+    ("discovery", "discovery uses TLS", "discovery-insecure-transport discovery-cert discovery-key "
+     "discovery-cacert discovery-insecure-skip-tls-verify"),
+    ("discovery", "a discovery request times out and is retried", "discovery-request-timeout"),
+    ("discovery", "pings detect a frozen discovery cluster",
+     "discovery-keepalive-time discovery-keepalive-timeout"),
+    ("discovery", "SRV: members use TLS and a service name", "discovery-srv discovery-srv-name"),
+    ("failpoints", "health while it defragments, the gate being true",
+     "gate:StopGRPCServiceOnDefrag"),
+    ("pitr", "archive: a paused follower notices a purge", "max-wals"),
+    ("scenario", "settings come from a file", "config-file"),
+    ("scenario", "settings: memory is locked, or the start fails", "memory-mlock"),
+    ("scenario", "settings: history is compacted by itself", "auto-compaction-retention"),
+    ("scenario", "settings: a compaction goes by batches, with pauses",
+     "compaction-batch-limit compaction-sleep-interval"),
+    ("scenario", "settings: a start defragments when it is worth it",
+     "bootstrap-defrag-threshold-megabytes"),
+    ("scenario", "settings: a log is rotated", "enable-log-rotation log-rotation-config-json"),
+    ("tls", "listeners: cipher suites have Go's names", "cipher-suites"),
+    ("tls", "listeners: versions can be limited", "tls-min-version tls-max-version"),
+    ("tls", "listeners: auto-TLS keeps its certificate", "auto-tls"),
+    ("tls", "listeners: allowed names admit only those",
+     "client-cert-allowed-hostname peer-cert-allowed-cn"),
+    ("tls", "matrix: Python, TLS 1.3", "client-crl-file peer-crl-file"),
+    ("tls", "cluster: --peer-auto-tls", "peer-auto-tls"),
+    ("tls", "peers: DNS names must belong to the address", "peer-skip-client-san-verification"),
+    ("tracing", "requests have upstream's spans and attributes",
+     "enable-distributed-tracing distributed-tracing-address distributed-tracing-service-name "
+     "distributed-tracing-instance-id"),
+    ("tracing", "a rate samples its share", "distributed-tracing-sampling-rate"),
+    # Flags that upstream lacks.
+    ("audit", "--audit-writes adds the writes that were made", "audit-log audit-writes"),
+    ("auth", "logins: both kinds of hash verify", "auth-password-hash"),
+    ("cluster", "rejoin: a wiped member becomes a voter again under a new ID", "auto-rejoin"),
+    ("sandbox", "--sandbox=off binds nothing", "sandbox"),
+    ("sandbox", "a crash leaves a core file only with --enable-core-dumps", "enable-core-dumps"),
+    ("scenario", "memory: what needs more is refused, what frees it goes on", "memory-limit"),
+    ("scenario", "quota: of the file, or of what is in use", "quota-backend-in-use"),
+    ("store", "automatic: a cluster that filled its quota with history recovers",
+     "auto-disarm auto-defrag-delay"),
+    ("store", "automatic: a large store shrinks and a clients defrag succeeds beside an old read",
+     "auto-defrag"),
+    ("store", "compression: every encoding gives the same responses", "store-compression"),
+    ("store", "conversion: a member converts both ways", "store-format"),
+    ("store", "scrub: a pass ends although the member keeps restarting", "scrub-interval"),
+)
+
+# No test observes the effect of these.
+UNTESTED = {
+    "initial-election-tick-advance": "only its log line is checked; the effect is a random delay",
+    "gate:LeaseCheckpoint": "checkpoints have unit tests, but the gate's first comes after 5 min",
+}
