@@ -1,12 +1,13 @@
 #!/usr/bin/env python3
-"""Linters for new files: clang-tidy, the column limit, ruff, shellcheck, gofmt and go vet.
+"""Linters for new files: clang-tidy, the column limit, ruff, mypy, shellcheck, gofmt and go vet.
 
 Usage: new.py [--root DIR] [CHECK...] [--only FILE...]
        new.py --record-moves
 
 A file is new unless test/lint/exempt lists it (it is older than these linters) or test/lint/moved
 does (its code was moved out of such a file). Only --record-moves, which updates the second list,
-needs git. $RUFF names ruff, and $TIDY_FLAGS holds the compiler flags. Output is TAP.
+needs git. $RUFF names ruff, with mypy beside it, and $TIDY_FLAGS holds the compiler flags.
+Output is TAP.
 """
 import argparse
 import collections
@@ -22,6 +23,7 @@ from harness import GO_ENV, ROOT, Skip, needs_go
 
 BASE_COMMIT = "e2fd876"
 COLUMNS_MAX = 100
+RUFF = os.environ.get("RUFF", f"{ROOT}/build/tools/bin/ruff")
 NOT_SOURCE = {".git", "build", "corpus", "node_modules", "__pycache__"}
 LANGUAGES = {".c": "c", ".h": "c", ".py": "python", ".go": "go",
              ".sh": "shell", ".bash": "shell", ".bats": "shell"}
@@ -97,9 +99,17 @@ def check_tidy(paths):
 
 
 def check_ruff(paths):
-    return complaints([os.environ.get("RUFF", f"{ROOT}/build/tools/bin/ruff"), "check",
-                       "--no-cache", "--output-format=concise", f"--config={HERE}/ruff.toml",
-                       *paths])
+    return complaints([RUFF, "check", "--no-cache", "--output-format=concise",
+                       f"--config={HERE}/ruff.toml", *paths])
+
+
+def check_mypy(paths):
+    """Python outside test/ is shipped, or builds something that is."""
+    tools = os.path.dirname(RUFF)
+    shipped = [path for path in paths if not path.startswith("test/")]
+    return shipped and complaints([os.path.join(tools, "mypy"), "--strict", "--config-file=",
+                                   "--scripts-are-modules", "--python-version=3.11",
+                                   "--cache-dir=build/mypy", *shipped])
 
 
 def check_shellcheck(paths):
@@ -147,7 +157,8 @@ def check_moved(_):
 
 # name: (language, check); a check takes paths and returns its findings
 CHECKS = {"columns": ("c", check_columns), "clang-tidy": ("c", check_tidy),
-          "ruff": ("python", check_ruff), "shellcheck": ("shell", check_shellcheck),
+          "ruff": ("python", check_ruff), "mypy": ("python", check_mypy),
+          "shellcheck": ("shell", check_shellcheck),
           "gofmt": ("go", check_gofmt), "go-vet": ("go", check_vet), "moved": (None, check_moved)}
 
 

@@ -23,6 +23,7 @@ PLANTED = [
     ("clang-tidy", "libcore/x/x.h", C, C.replace("a == 1", "a == a"), "redundant-expression"),
     ("ruff", "test/x/x.py", PYTHON, PYTHON + "import os\n", "`os` imported but unused"),
     ("ruff", "test/x/run", PYTHON, PYTHON + "print(missing)\n", "Undefined name"),
+    ("mypy", "doc/packaging/x", PYTHON, PYTHON + 'size: int = "1"\n', "Incompatible types"),
     ("shellcheck", "test/x/run", SHELL, SHELL.replace(" || exit", ""), "SC2164"),
     ("ruff", "elsewhere/x.py", PYTHON, PYTHON + "import os\n", "`os` imported but unused"),
     ("shellcheck", "x.sh", SHELL, SHELL.replace('"$1"', "$1"), "SC2086"),
