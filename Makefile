@@ -16,6 +16,7 @@
 ## make quick        lint and unit tests for what you changed: before every commit
 ## make check        the test gate, which is what CI runs: fixed seeds, one total line at the end
 ## make check-long   fresh seeds, long runs, clang, root cases, upstream; PARTS="sim fault" picks parts
+## make coverage     line coverage by module, from the gate's tests without golden data
 ## make lint         every lint check; lint-changed checks only the files that you changed
 ## make format       lay out all C by .clang-format
 ## make tidy M=wal   clang-tidy with its deep analysis over a module
@@ -87,6 +88,9 @@ endif
 ifneq ($(FAILPOINTS),)
 FLAVOUR := $(FLAVOUR)-failpoints
 endif
+ifneq ($(COVERAGE),)
+FLAVOUR := coverage
+endif
 B   := build/$(FLAVOUR)
 GEN := build/gen
 
@@ -133,6 +137,13 @@ DEFS += -D_GNU_SOURCE $(if $(findstring address,$(SANITIZE)),-DOS_HEAP_WATCHED=1
 CFLAGS_ALL := -std=c17 $(OPT) $(WARN) $(WERROR) $(HARDEN) $(SAN) $(DEFS) -Ilibcore -isystem $(GEN) $(PKG_CFLAGS) -pthread $(CFLAGS)
 GENFLAGS   := -std=c17 $(OPT) -w -DNDEBUG $(HARDEN) $(SAN) $(DEFS) -I$(GEN) $(PKG_CFLAGS) $(CFLAGS)
 LDFLAGS_ALL := $(LDHARDEN) $(SAN) -pthread $(LDFLAGS)
+# test/coverage/lib/counters.c explains these.
+COVERAGE_CFLAGS  := -Og --coverage -fprofile-update=atomic -fdata-sections
+COVERAGE_LDFLAGS := -fuse-ld=bfd test/coverage/lib/counters.c -T test/coverage/lib/counters.ld -Wl,--wrap=__gcov_exit
+ifneq ($(COVERAGE),)
+LDFLAGS_ALL += $(COVERAGE_LDFLAGS)
+PKG_LIBS += -lgcov
+endif
 
 # ---- what there is ------------------------------------------------------------------------------
 MODULES := $(shell awk '/^[0-9]/ {print $$2}' libcore/LAYERS)
