@@ -232,7 +232,7 @@ def the_leaders_store_hangs(folder):
         leader = another_leader(cluster, hung)
         put(hung, "it keeps up")
         expect_leases_work(leader, hung)
-        expect_in("[-]disk_io failed: a write to its store", hung.http("/readyz")[2])
+        expect_in("[-]disk_io failed: a read or write of its store", hung.http("/readyz")[2])
         expect((hung.http("/health")[0], grpc_health(hung)), (503, NOT_SERVING))
     expect_returns(cluster, hung)
     expect(grpc_health(hung), SERVING)
