@@ -339,6 +339,7 @@ OUR_METRICS = {"etcd_server_memory_limit_bytes": "gauge", "etcd_server_memory_re
                **{f"etcd_server_scrub_{name}": "gauge" for name in (
                    "interval_seconds", "last_clean_timestamp_seconds", "progress_ratio",
                    "started_timestamp_seconds", "wal_damaged")},
+               "etcd_server_data_differs": "gauge", "etcd_server_other_history_peers": "gauge",
                "etcd_mvcc_db_damaged": "gauge", "etcd_server_store_repairs_total": "counter",
                "etcd_mvcc_db_damaged_reads_total": "counter", "etcd_mvcc_db_format": "gauge",
                "etcd_mvcc_db_total_size_uncompressed_in_bytes": "gauge",
@@ -350,6 +351,7 @@ def metrics_are_upstreams(folder):
     alerts need is there."""
     table = {name: (kind, "-", "-") for name, kind in OUR_METRICS.items()}
     table["etcd_server_condition"] = ("gauge", "reason", "-")
+    table["etcd_server_data_comparisons_total"] = ("counter", "-", "-")
     with open(shared("spec", "metrics.tsv")) as text:
         for line in text:
             if not line.startswith("#"):
