@@ -90,9 +90,22 @@ def replace_debians(folder, begin):
     expect(serve(machine, "get kept"), "kept\nyes\n")
 
 
+def half_an_account(folder):
+    machine = Machine(folder)
+    machine.put(*packages())
+    for prepare in ("useradd --system --gid nogroup etcd", "groupadd --gid 2000 etcd"):
+        machine.run(prepare)
+        machine.install("./etcd-c-*.deb")
+        expect_in("etcd", machine.run("id -Gn etcd").split(), prepare)
+        expect(serve(machine, "put key value"), "OK\n", prepare)
+        machine.run("dpkg --purge etcd-c-server; rm -r /var/lib/etcd; userdel etcd\n"
+                    "! getent group etcd || groupdel etcd")
+
+
 def add(tap):
     tap.long_case("deb: lintian finds no error", lintian)
     tap.long_case("deb: install and use; upgrade, removal and purge keep the data", install)
     for how, begin in (("an interrupted apt", interrupted_apt), ("dpkg", unpack_without_apt)):
         tap.long_case(f"deb: {how} replaces Debian's packages, and their data is kept",
                       replace_debians, begin)
+    tap.long_case("deb: the user etcd or its group exists already", half_an_account)
