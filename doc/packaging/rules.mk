@@ -5,6 +5,7 @@
 # The commit's time makes a package of a later commit an upgrade.
 DEB_VERSION = $(VERSION)+git$(shell date -u -d @$(SOURCE_DATE_EPOCH) +%Y%m%d%H%M%S).$(COMMIT)
 MAINTAINER ?= Local build <nobody@example.org>
+IMAGE_REPOSITORY ?= localhost/etcd-c
 DEB := build/deb/etcd-c
 native_only = $(if $(CROSS),$(error make $@ runs the programs, so it needs a native compiler))
 
@@ -31,7 +32,8 @@ image: deps-build
 	$(native_only)
 	@.ci/packages umoci ca-certificates
 	+@$(SUBMAKE) -j$(JOBS) all
-	@doc/packaging/image build/etcd-c-$(VERSION).oci.tar $(VERSION) $(COMMIT) $(BINS)
+	@doc/packaging/image build/etcd-c-$(VERSION).oci.tar $(IMAGE_REPOSITORY) $(VERSION) $(COMMIT) \
+	    $(BINS)
 
 dist:
 	@test -e .git || { echo "make dist archives the last commit; run it in a git clone" >&2; exit 1; }

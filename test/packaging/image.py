@@ -1,25 +1,31 @@
 """The OCI image: its format and contents, and its server run unpacked."""
 import json
 import os
+import re
 
-from commands import Background, call, make, product, variable, write
+from commands import Background, call, make, product, read, variable, write
 from harness import DEADLINE_S, Skip, expect, expect_in
 from machine import DOMAIN, Network, needs_root, serve_names
-from pki import Authority
 
 READY = "ready to serve client requests"
 PATIENCE = (f"--dial-timeout={DEADLINE_S}s", f"--command-timeout={DEADLINE_S}s")
 PKI = "/etc/kubernetes/pki/etcd"
-# The static pod that kubeadm writes, with a DNS name for the node.
-KUBEADM = f"""etcd --advertise-client-urls=https://node.{DOMAIN}:2379 --cert-file={PKI}/server.crt
-    --client-cert-auth=true --data-dir=/var/lib/etcd --feature-gates=InitialCorruptCheck=true
-    --initial-advertise-peer-urls=https://node.{DOMAIN}:2380
-    --initial-cluster=node=https://node.{DOMAIN}:2380 --key-file={PKI}/server.key
-    --listen-client-urls=https://127.0.0.1:2379 --listen-metrics-urls=http://127.0.0.1:2381
-    --listen-peer-urls=https://127.0.0.1:2380 --name=node --peer-cert-file={PKI}/server.crt
-    --peer-client-cert-auth=true --peer-key-file={PKI}/server.key
-    --peer-trusted-ca-file={PKI}/etcd.crt --snapshot-count=10000 --trusted-ca-file={PKI}/etcd.crt
-    --watch-progress-notify-interval=5s""".split()
+NAME = "localhost/etcd-c/etcd:3.7.1"
+NODE = "192.0.2.1"
+KUBEADM = f"""apiVersion: kubeadm.k8s.io/v1beta4
+kind: InitConfiguration
+localAPIEndpoint: {{advertiseAddress: {NODE}}}
+nodeRegistration: {{name: node, criSocket: "unix:///none"}}
+---
+apiVersion: kubeadm.k8s.io/v1beta4
+kind: ClusterConfiguration
+kubernetesVersion: %s
+etcd:
+  local:
+    imageRepository: localhost/etcd-c
+    imageTag: %s
+    serverCertSANs: [{DOMAIN}, node.{DOMAIN}]
+"""
 
 
 def archive():
@@ -39,6 +45,9 @@ def valid(folder):
     expect(config["os"], "linux")
     expect(sorted(config["config"]["ExposedPorts"]), ["2379/tcp", "2380/tcp"])
     expect(config["config"]["Cmd"], ["/usr/local/bin/etcd"])
+    (manifest,) = json.loads(call("tar", "-xOf", archive(), "./index.json"))["manifests"]
+    expect(manifest["annotations"],
+           {"org.opencontainers.image.ref.name": NAME, "io.containerd.image.name": NAME})
     call("skopeo", "copy", f"oci-archive:{archive()}", f"docker-archive:{folder}/docker.tar")
     first = call("sha256sum", archive())
     make("image")
@@ -56,33 +65,58 @@ def small(folder):
     expect(ours <= theirs / 2, True)
 
 
-def runs(folder, user):
-    network = Network(folder)
-    root, process = unpack(folder)
-    programs = call("find", root, "-type", "f", "-executable", "!", "-name", "*.so*").split()
-    expect({os.path.dirname(path) for path in programs}, {f"{root}/usr/local/bin"})
-    inside = [*network.enter, "env", "-i", *process["env"], "/usr/bin/unshare", "--mount-proc",
-              f"--root={root}", f"--wd={process['cwd']}", f"--setuid={user}", f"--setgid={user}"]
+def enter(network, root, process, user):
+    return [*network.enter, "env", "-i", *process["env"], "/usr/bin/unshare", "--mount-proc",
+            f"--root={root}", f"--wd={process['cwd']}", f"--setuid={user}", f"--setgid={user}"]
 
-    Authority(os.path.dirname(root + PKI), "etcd").issue("server", names=[DOMAIN, f"node.{DOMAIN}"])
-    call("chown", "-R", str(user), root + PKI)
+
+def static_pod(network, root, tag):
+    """Has kubeadm write its certificates and manifest below root; returns the image and command."""
+    kubeadm = [*network.enter, f"{os.environ['KUBERNETES']}/kubeadm"]
+    write(f"{root}/kubeadm.yaml", KUBEADM % (call(*kubeadm, "version", "-o", "short").strip(), tag))
+    for phase in ("certs etcd-ca", "certs etcd-server", "certs etcd-peer", "etcd local"):
+        call(*kubeadm, "init", "phase", *phase.split(), "--config=/kubeadm.yaml", f"--rootfs={root}")
+    manifest = read(f"{root}/etc/kubernetes/manifests/etcd.yaml")
+    command = re.search(r"- command:\n((?:    - .*\n)+)", manifest)[1]
+    return re.search(r" image: (.*)", manifest)[1], re.findall(r"    - (.*)", command)
+
+
+def runs_for_kubeadm(folder, user):
+    if not os.environ.get("KUBERNETES"):
+        raise Skip("needs KUBERNETES")
+    network = Network(folder)
+    call(*network.enter, "ip", "address", "add", NODE, "dev", "lo")
+    root, process = unpack(folder)
+    inside = enter(network, root, process, user)
+    tag = NAME.split(":")[1]
+    image, command = static_pod(network, root, tag)
+    expect(image, NAME)
+    expect([flag for flag in command if flag.startswith("--experimental")], [], "flags of 3.5")
+    expect(static_pod(network, root, f"{tag}-2")[1], command, "the tag of a later build")
+
+    call("chown", "-R", str(user), f"{root}/etc/kubernetes", f"{root}/var/lib/etcd")
     write(f"{root}/etc/resolv.conf", "nameserver 127.0.0.1\n")
     serve_names(folder, network.pid,
                 f"--srv-host=_etcd-client-ssl._tcp.{DOMAIN},node.{DOMAIN},2379")
-    Background(f"{folder}/server.log", *inside, *KUBEADM).wait_for(READY)
+    Background(f"{folder}/server.log", *inside, *command).wait_for(READY)
     for probe in ("livez", "readyz"):
         url = f"http://127.0.0.1:2381/{probe}"
         expect(call(*network.enter, "curl", "-fsS", "--noproxy", "*", url), "ok\n")
     ctl = [*inside, "etcdctl", *PATIENCE,
-           f"--cacert={PKI}/etcd.crt", f"--cert={PKI}/server.crt", f"--key={PKI}/server.key"]
+           f"--cacert={PKI}/ca.crt", f"--cert={PKI}/peer.crt", f"--key={PKI}/peer.key"]
     expect(call(*ctl, f"--discovery-srv={DOMAIN}", "put", "key", "value"), "OK\n")
     call(*ctl, f"--endpoints=https://node.{DOMAIN}:2379", "snapshot", "save", "/tmp/backup.db")
     call(*inside, "etcdutl", "snapshot", "restore", "/tmp/backup.db", "--data-dir=/tmp/restored")
     expect(call(*inside, "etcdutl", "get", "/tmp/restored", "key"), "key\nvalue\n")
     expect(os.stat(f"{root}/var/lib/etcd/member").st_uid, user)
 
-    os.mkdir(f"{folder}/second")
-    inside[:len(network.enter)] = Network(f"{folder}/second").enter
+
+def runs_by_default(folder, user):
+    network = Network(folder)
+    root, process = unpack(folder)
+    programs = call("find", root, "-type", "f", "-executable", "!", "-name", "*.so*").split()
+    expect({os.path.dirname(path) for path in programs}, {f"{root}/usr/local/bin"})
+    inside = enter(network, root, process, user)
     Background(f"{folder}/default.log", *inside, *process["args"]).wait_for(READY)
     expect_in("OK", call(*inside, "etcdctl", *PATIENCE, "put", "key", "value"))
 
@@ -91,5 +125,5 @@ def add(tap):
     tap.long_case("image: skopeo accepts it, and a second build is identical", valid)
     tap.long_case("image: at most half the size of upstream's programs", small)
     for user in (0, 1001):
-        tap.long_case(f"image: runs with kubeadm's arguments and with none, as user {user}",
-                      runs, user)
+        tap.long_case(f"image: runs with kubeadm's arguments as user {user}", runs_for_kubeadm, user)
+        tap.long_case(f"image: runs without arguments as user {user}", runs_by_default, user)
