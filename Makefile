@@ -11,6 +11,7 @@
 ## make deb          Debian packages of the server and the tools, in build/
 ## make image        an OCI image archive, in build/
 ## make dist         a source archive of the last commit, in build/
+## make release      all three from a clean commit, and their checksums, in build/release
 ## make clean        remove build/
 ##
 ## make quick        lint and unit tests for what you changed: before every commit
@@ -71,7 +72,7 @@ CROSS := $(patsubst %gcc,%,$(filter %-linux-gnu-gcc,$(notdir $(CC))))
 PKG_CONFIG ?= $(CROSS)pkg-config
 
 # ---- version ------------------------------------------------------------------------------------
-VERSION := 0.1.0
+VERSION := 0.2.0
 # The commit and its time. In a source archive, git has written them into doc/packaging/commit.
 COMMIT_INFO := $(shell grep -sv Format doc/packaging/commit || \
     { test -e .git && git log -1 --format='%H %ct' 2>/dev/null; } || echo unknown 0)

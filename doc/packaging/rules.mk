@@ -1,4 +1,4 @@
-# Debian packages, the OCI image and the source archive. Included by the top-level Makefile.
+# Debian packages, the OCI image, the source archive and a release. Included by the top-level Makefile.
 #
 # The packages and the image hold the programs of the normal build, stripped.
 
@@ -9,7 +9,7 @@ IMAGE_REPOSITORY ?= localhost/etcd-c
 DEB := build/deb/etcd-c
 native_only = $(if $(CROSS),$(error make $@ runs the programs, so it needs a native compiler))
 
-.PHONY: deb image dist
+.PHONY: deb image dist release
 # The packaged unit names the member after the host, as that of Debian's etcd-server does.
 deb: deps-build
 	$(native_only)
@@ -39,5 +39,15 @@ dist:
 	@test -e .git || { echo "make dist archives the last commit; run it in a git clone" >&2; exit 1; }
 	@git diff --quiet HEAD || echo "warning: uncommitted changes are not in the archive" >&2
 	@mkdir -p build
-	@git archive --prefix=etcd-c-$(VERSION)/ -o build/etcd-c-$(VERSION).tar.gz HEAD
+	@git -c tar.umask=022 archive --prefix=etcd-c-$(VERSION)/ -o build/etcd-c-$(VERSION).tar.gz HEAD
 	@echo build/etcd-c-$(VERSION).tar.gz
+
+release:
+	$(native_only)
+	@test -e .git || { echo "make release builds the last commit; run it in a git clone" >&2; exit 1; }
+	@git diff --quiet HEAD || \
+	    { echo "make release builds the last commit; commit or stash your changes" >&2; exit 1; }
+	@rm -rf build/release && mkdir -p build/release
+	+@$(SUBMAKE) dist >/dev/null
+	@mv build/etcd-c-$(VERSION).tar.gz build/release/
+	+@doc/packaging/release build/release/etcd-c-$(VERSION).tar.gz $(SUBMAKE)

@@ -152,6 +152,24 @@ def arm64(folder):
     expect(len(failures), 0, "\n".join(failures))
 
 
+def release(folder):
+    sums, clone = [], ROOT
+    for name, umask, zone in (("a", "022", "UTC"), ("another/path", "077", "Asia/Tokyo")):
+        origin, clone = clone, f"{folder}/{name}"
+        shell = ("sh", "-c", f'umask {umask}; "$@" 2>&1', "-")
+        call(*shell, "git", "clone", origin, clone)
+        call(*shell, *MAKE, "release", cwd=clone, env={"TZ": zone})
+        call("sha256sum", "--check", "SHA256SUMS", cwd=f"{clone}/build/release")
+        sums.append(read(f"{clone}/build/release/SHA256SUMS"))
+    expect(sums[1], sums[0])
+    names = [re.sub(r"\+git.*", "", name) for name in sums[0].split()[1::2]]
+    version = variable("VERSION")
+    expect(names, [f"etcd-c-{version}.oci.tar", f"etcd-c-{version}.tar.gz",
+                   f"etcd-c-server_{version}", f"etcd-c-tools_{version}"])
+    os.remove(f"{clone}/README.md")
+    expect_in("commit or stash", call(*shell, *MAKE, "release", cwd=clone, code=2))
+
+
 def contents(member):
     """Returns the keys at the latest and at an early revision, and the leases."""
     gets = [json.loads(member.ctl("get", "", "--prefix", "-w", "json", f"--rev={revision}"))
@@ -196,4 +214,5 @@ def add(tap):
     tap.long_case("the source archive builds, runs and installs on bare Debian 13 without git",
                   archive_on_debian_13)
     tap.long_case("the programs cross-compile for arm64, and unit tests pass under qemu", arm64)
+    tap.long_case("release: two clones give the same bytes, and changes are refused", release)
     tap.long_case("a data directory and a backup of the last release open", released_data)
