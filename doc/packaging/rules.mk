@@ -1,4 +1,4 @@
-# Debian packages, the OCI image, the source archive and a release. Included by the top-level Makefile.
+# Debian packages, the OCI image, the source archive and a release. The Makefile includes this.
 #
 # The packages and the image hold the programs of the normal build, stripped.
 

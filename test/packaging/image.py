@@ -75,7 +75,8 @@ def static_pod(network, root, tag):
     kubeadm = [*network.enter, f"{os.environ['KUBERNETES']}/kubeadm"]
     write(f"{root}/kubeadm.yaml", KUBEADM % (call(*kubeadm, "version", "-o", "short").strip(), tag))
     for phase in ("certs etcd-ca", "certs etcd-server", "certs etcd-peer", "etcd local"):
-        call(*kubeadm, "init", "phase", *phase.split(), "--config=/kubeadm.yaml", f"--rootfs={root}")
+        call(*kubeadm, "init", "phase", *phase.split(), "--config=/kubeadm.yaml",
+             f"--rootfs={root}")
     manifest = read(f"{root}/etc/kubernetes/manifests/etcd.yaml")
     command = re.search(r"- command:\n((?:    - .*\n)+)", manifest)[1]
     return re.search(r" image: (.*)", manifest)[1], re.findall(r"    - (.*)", command)
@@ -125,5 +126,6 @@ def add(tap):
     tap.long_case("image: skopeo accepts it, and a second build is identical", valid)
     tap.long_case("image: at most half the size of upstream's programs", small)
     for user in (0, 1001):
-        tap.long_case(f"image: runs with kubeadm's arguments as user {user}", runs_for_kubeadm, user)
+        tap.long_case(f"image: runs with kubeadm's arguments as user {user}",
+                      runs_for_kubeadm, user)
         tap.long_case(f"image: runs without arguments as user {user}", runs_by_default, user)

@@ -8,6 +8,7 @@ from machine import Machine
 
 APT = "apt-get -qy --no-install-recommends -o Dpkg::Options::=--force-confold"
 SERVER, TOOLS = "./etcd-c-server_*.deb", "./etcd-c-tools_*.deb"
+LINK = "/etc/systemd/system/multi-user.target.wants/etcd.service"
 OURS, DEBIANS = "ours", "Debian's"
 # Each command, and whose server the machine has after it. The walk starts with Debian's.
 WALK = (
@@ -30,7 +31,8 @@ WALK = (
 # dpkg alone purges Debian's package before ours is configured.
 DPKG_WALK = (
     (f"{APT} install etcd-server", DEBIANS),
-    (f"dpkg --unpack {SERVER}; dpkg --purge etcd-server; dpkg --force-confold --configure -a", OURS),
+    (f"dpkg --unpack {SERVER}; dpkg --purge etcd-server; dpkg --force-confold --configure -a",
+     OURS),
     (f"{APT} install etcd-server", DEBIANS),
     (f"echo etcd-server purge | dpkg --set-selections; dpkg --force-confold -i {SERVER}", OURS),
 )
@@ -53,12 +55,12 @@ def walk(folder, suite):
     for command, server in WALK + (DPKG_WALK if native else ()):
         machine.run(command)
         expect(machine.run(DATA), data, command)
-        expect(machine.run("dpkg --audit; tail -1 /etc/default/etcd"), "ETCD_NAME=edited\n", command)
+        expect(machine.run("dpkg --audit; tail -1 /etc/default/etcd"), "ETCD_NAME=edited\n",
+               command)
         expect(whose(machine, "etcd"), server, command)
         if server:
-            expect(machine.run("systemctl is-enabled etcd; ls /etc/systemd/system/multi-user.*/etcd*",
-                               code=None).split(),
-                   ["enabled", "/etc/systemd/system/multi-user.target.wants/etcd.service"], command)
+            expect(machine.run(f"systemctl is-enabled etcd; ls {LINK}", code=None).split(),
+                   ["enabled", LINK], command)
         utl = OURS if whose(machine, "etcd-utl") else debians_utl
         expect(whose(machine, "etcdutl"), utl, command)
     expect(serve(machine, "get kept"), "kept\nyes\n")
