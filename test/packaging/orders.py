@@ -77,6 +77,7 @@ def go_back(folder, suite):
     # The booted machine has no network.
     machine.install("--download-only etcd-server etcd-client")
     call("sh", "-c", f"cp {machine.downloads}/etcd-*.deb {machine.root}/var/cache/apt/archives")
+    machine.write("/etc/hosts", "127.0.0.1 localhost\n")  # only our server can do without
     machine.boot()
     machine.run("systemctl enable --now etcd; etcdctl put kept yes")
     block = re.search(r"```sh\n(etcdctl snapshot save back.*?)```",
