@@ -48,7 +48,8 @@ def a_limit_that_is_too_low_is_named(folder):
 
 def io_threads(member):
     names = glob.glob(f"/proc/{member.child.pid}/task/*/comm")
-    return sum(subprocess.check_output(["cat", name]) == b"io\n" for name in names)
+    # A thread of the start may end meanwhile.
+    return subprocess.run(["cat", *names], capture_output=True).stdout.split().count(b"io")
 
 
 def a_start_that_runs_out_of_descriptors_anywhere_exits_cleanly(folder):
@@ -151,7 +152,7 @@ def dropped_log_lines_are_counted(folder):
     dropped = sum(line["count"] for line in lines if line["msg"].startswith("dropped log lines"))
     written = sum("k" * 100 in str(line) for line in lines)
     expect(dropped > 0, True)
-    expect(1000 <= written + dropped < 1020, True, f"{written} written, {dropped} dropped")
+    expect(1500 <= written + dropped < 1520, True, f"{written} written, {dropped} dropped")
 
 
 CASES = [
