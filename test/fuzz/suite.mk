@@ -19,13 +19,17 @@ $(FB)/%.o: %.c $(GEN_H)
 $(FB)/gen/%.o: $(GEN)/%.c $(GEN_H)
 	@mkdir -p $(@D)
 	@clang $(FUZZ_FLAGS) -w -c -o $@ $<
+# The parsers that face the network also count their lines, for test/fuzz/campaign.
+COUNTED := $(wildcard $(addprefix libcore/,$(filter %.c,$(file <test/fuzz/network))))
+$(COUNTED:%.c=$(FB)/%.o): FUZZ_FLAGS += -fprofile-instr-generate -fcoverage-mapping
+FUZZ_LINK := -fsanitize=fuzzer,address,undefined -fprofile-instr-generate=/dev/null
 $(FB)/libcore.a: $(FUZZ_O)
 	@rm -f $@; ar rcs $@ $^
 $(FB)/fuzz_%: test/fuzz/fuzz_%.c $(FB)/libcore.a
-	@clang $(FUZZ_FLAGS) -fsanitize=fuzzer,address,undefined -w -o $@ $(filter %.c %.o,$^) $(FB)/libcore.a $(PKG_LIBS) $(TEST_LIBS) -pthread
+	@clang $(FUZZ_FLAGS) $(FUZZ_LINK) -w -o $@ $(filter %.c %.o,$^) $(FB)/libcore.a $(PKG_LIBS) $(TEST_LIBS) -pthread
 # The same with its planted bug, to prove that it would be found.
 $(FB)/planted_%: test/fuzz/fuzz_%.c $(FB)/libcore.a
-	@clang $(FUZZ_FLAGS) -DPLANT_OVERFLOW -fsanitize=fuzzer,address,undefined -w -o $@ $(filter %.c %.o,$^) $(FB)/libcore.a $(PKG_LIBS) $(TEST_LIBS) -pthread
+	@clang $(FUZZ_FLAGS) -DPLANT_OVERFLOW $(FUZZ_LINK) -w -o $@ $(filter %.c %.o,$^) $(FB)/libcore.a $(PKG_LIBS) $(TEST_LIBS) -pthread
 $(foreach t,import txn,$(FB)/fuzz_$(t) $(FB)/planted_$(t)): $(patsubst %.c,$(FB)/%.o,\
     $(filter-out %/main.c,$(wildcard cmd/etcd-ctl/*.c)) cmd/version.c)
 $(FB)/cmd/version.o: FUZZ_FLAGS += -DBUILD_VERSION='"0"' -DBUILD_COMMIT='"0"'
