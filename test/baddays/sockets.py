@@ -11,6 +11,7 @@ from common import logged
 from harness import RUNNING, Member, expect, expect_in, until
 from raw import KV, Raw, message
 from stops import DATA, HEADERS, PREFACE, SETTINGS, connect, frame, header
+from threads import io_threads
 
 PING, WINDOW_UPDATE = 6, 8
 END_STREAM = ACK = 1
@@ -44,12 +45,6 @@ def a_limit_that_is_too_low_is_named(folder):
     code, log = member.fails()
     expect(code, 1)
     expect_in(f"the limit of open files is {needed + 4}, but at least", log)
-
-
-def io_threads(member):
-    names = glob.glob(f"/proc/{member.child.pid}/task/*/comm")
-    # A thread of the start may end meanwhile.
-    return subprocess.run(["cat", *names], capture_output=True).stdout.split().count(b"io")
 
 
 def a_start_that_runs_out_of_descriptors_anywhere_exits_cleanly(folder):

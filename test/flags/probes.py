@@ -14,6 +14,7 @@ from harness import DEADLINE_S, Member, Skip, expect, expect_in, until
 from pki import DAY_S, Authority, read
 from ports import free_port, free_ports
 from process import run
+from threads import io_threads
 
 ALL, SLOW = [], set()
 RST_STREAM, REFUSED_STREAM = 3, 7
@@ -164,9 +165,6 @@ def compaction_mode(folder):
 
 @probe("io-threads enable-v2")
 def threads_and_v2(folder):
-    def io_threads(m):
-        return [read(p) for p in glob.glob(f"/proc/{m.child.pid}/task/*/comm")].count(b"io\n")
-
     for count, flags, status in ((1, [], 404), (3, ["--enable-v2"], 200)):
         m = Member(folder, f"--io-threads={count}", *flags).start()
         until(lambda m=m, count=count: io_threads(m) == count, f"{count} I/O threads")

@@ -6,6 +6,7 @@ import time
 
 from harness import Member, Skip, expect, expect_in, until
 from raw import MAINTENANCE, Raw
+from threads import of_each_thread
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 SETTINGS, HEADERS, DATA = 4, 1, 0
@@ -163,10 +164,8 @@ def a_failing_sync_ends_it_at_once(folder, path):
 def is_asleep(m):
     """Whether all threads sleep, at each of some looks in a row."""
     for _ in range(20):
-        for thread in os.listdir(f"/proc/{m.child.pid}/task"):
-            with open(f"/proc/{m.child.pid}/task/{thread}/stat") as text:
-                if text.read().rsplit(") ", 1)[1][0] != "S":
-                    return False
+        if any(stat.rsplit(") ", 1)[1][0] != "S" for stat in of_each_thread(m, "stat")):
+            return False
     return True
 
 
