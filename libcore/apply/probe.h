@@ -1,7 +1,8 @@
 /* Reads the rows that a write will need, before it is proposed.
  *
  * A committed entry cannot be refused, so a member that meets a damaged row in applying it must be
- * repaired or end. A sole voter cannot be repaired, and so looks first. Both branches of a txn count.
+ * repaired or end. A sole voter cannot be repaired, and so looks first. Both branches of a txn
+ * count.
  *
  * Thread: any. Errors of all: E_CORRUPT a row is damaged. No other error is returned, since the
  * entry itself will meet it. */
