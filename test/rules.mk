@@ -158,8 +158,11 @@ CHECK_SUITES := $(SLOW_SUITES) $(filter-out $(SLOW_SUITES),$(SHORT_SUITES))
 # Tests of real processes wait for a third of their time, so one job more than JOBS runs.
 .PHONY: check check-build check-long
 check-build: all docs test-programs asan-units $(LINT_NEEDS) $(foreach s,$(CHECK_SUITES),$($(s)_NEEDS))
+# The sanitized flavour goes first: a make that waits for its lock would keep a job from running.
 check: deps
-	+@$(TIMED_BUILD) $(SUBMAKE) -k -j$(JOBS) WERROR=-Werror check-build
+	+@$(TIMED_BUILD) { $(SUBMAKE) -k -j$(JOBS) WERROR=-Werror SANITIZE=$(ASAN) units \
+	    $(ASAN_B)/bin/etcd-server $(ASAN_B)/bin/etcd-ctl $(FUZZ_C:%.c=$(ASAN_B)/%) && \
+	    $(SUBMAKE) -k -j$(JOBS) WERROR=-Werror check-build; }
 	@$(RUN) --jobs $$(($(JOBS) + 1)) --gate $(foreach s,$(CHECK_SUITES),$(call job,$(s))) $(LINT_JOBS) $(ASAN_UNITS:%=unit=%)
 
 # The parts of `make check-long` that are not directories. A part may consist of several jobs.
