@@ -29,6 +29,10 @@ size_t proxy__endpoint_count(const struct proxy *p);
 
 /* Returns the next connection that is up, in turn, or NULL. */
 struct link *proxy__pick(struct proxy *p);
+/* Notes that the member has refused a call, as ours do while a connection has too many unsent
+ * responses. Those of a few clients must not keep all others out, so new calls get a new
+ * connection. The old one stays only while it has calls, which the memory limit bounds. */
+void proxy__link_refused(struct link *l);
 bool proxy__connected(const struct proxy *p);
 /* Returns the first endpoint that is up, or else the first. Valid until the loop continues. */
 const struct net_address *proxy__first_address(const struct proxy *p);

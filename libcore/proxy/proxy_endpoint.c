@@ -1,5 +1,5 @@
 /* Dials each endpoint, and again after a pause that doubles. A connection that the server drains,
- * or whose endpoint was removed, stays until its calls have ended. */
+ * or refuses calls on, or whose endpoint was removed, stays until its calls have ended. */
 #include "proxy/endpoint.h"
 
 #include <stdio.h>
@@ -49,6 +49,18 @@ static void retire(struct link *l, const char *why)
         l->ready ? "lost the connection to an endpoint" : "cannot connect to an endpoint",
         LOGF_STR("endpoint", e->address.place), LOGF_STR("error", why));
     pause_endpoint(e);
+}
+
+void proxy__link_refused(struct link *l)
+{
+    struct endpoint *e = l->endpoint;
+    if (e == NULL || grpc_client_conn_draining(l->grpc) || grpc_client_conn_spent(l->grpc)) return;
+    LOG(l->p->opts.log, LOG_INFO, "replacing a connection on which the member refuses calls",
+        LOGF_STR("endpoint", e->address.place));
+    l->endpoint = NULL;
+    e->link = NULL;
+    loop_timer_start(e->pause, 0, 0);
+    proxy__defer(l->p, &l->flush);
 }
 
 static void link_close(struct link *l, const char *why)

@@ -235,6 +235,8 @@ static void on_end(void *arg, struct grpc_client_call *call, const struct grpc_s
         avoid_endpoint(f, AVOID_SILENT_MS);
     if (f->stale || client_try_elsewhere(o.code, o.text) || proxy__failed_with(&o, E_NO_LEADER))
         avoid_endpoint(f, AVOID_MS);
+    if (status->unprocessed && o.code == GRPC_UNAVAILABLE && !f->responded)
+        proxy__link_refused(f->on);
     o.uncertain = !status->unprocessed && (!status->from_server || o.code == GRPC_UNAVAILABLE ||
                                            o.code == GRPC_DEADLINE_EXCEEDED ||
                                            o.code == GRPC_CANCELED || o.code == GRPC_UNKNOWN);

@@ -2,7 +2,9 @@
 import os
 import random
 
+import stalled
 from common import (
+    CLIENTS,
     DELETE,
     NO_LEADER,
     PUT,
@@ -18,7 +20,7 @@ from common import (
     watches_at,
 )
 from harness import expect, expect_in, until
-from raw import op_put
+from raw import message, op_put
 
 
 def watchers_of_one_key_share_one_watch(folder):
@@ -162,10 +164,32 @@ def clients_that_do_not_read_keep_few_watches(folder):
     m, proxy, _, _ = setup(folder)
     for i in range(30):
         m.ctl("put", "k", input=f"{i:<300000}")
-    stalled = [Watch(proxy).create("k", start=2 + i % 2, end=f"l{i}") for i in range(16)]
+    unread = [Watch(proxy).create("k", start=2 + i % 2, end=f"l{i}") for i in range(16)]
     until(lambda: watches_at(m) <= 16 + 8, "few watches that catch up")
     for i in (0, 15):
-        expect([int(v) for v in stalled[i].values(30 - i % 2)], list(range(i % 2, 30)))
+        expect([int(v) for v in unread[i].values(30 - i % 2)], list(range(i % 2, 30)))
+
+
+def clients_that_do_not_read_keep_no_other_out(folder):
+    """A response from history has 1,000 revisions. Five clients stall at the first, the proxy
+    keeps the second, and the member the third, a deletion. Those 45 MB are more than it allows
+    for one connection, so it refuses further calls there."""
+    m, proxy, direct, through = setup(folder)
+    start = revision(direct.put("a", "0")) + 10
+    pairs = [(f"k{i}", 1_000_000) for i in range(9)] + [(f"ka{i}", 1100) for i in range(2000)]
+    m.ctl("import", "--stdin0", "--batch=1",
+          input="".join(f"{key}\0{'v' * size}\0" for key, size in pairs))
+    direct.delete("k0", "k:")
+    for i in range(5):
+        create = message((1, message((1, "k"), (2, f"l{i}"), (3, start), (6, True))))
+        CLIENTS.enter_context(stalled.ask(proxy, "Watch/Watch", create, ends=False))
+
+    def served_after_a_refusal():
+        expect(through.put("a", "1").status, (0, ""))
+        return SETTINGS["member"] or "on which the member refuses calls" in proxy.log()
+
+    until(served_after_a_refusal, "a second connection")
+    expect(Watch(proxy).create("a", start=start - 10).values(2)[:2], ["0", "1"])
 
 
 def streams_end_when_the_cluster_stays_away(folder):
@@ -269,7 +293,8 @@ SHORT = [watchers_of_one_key_share_one_watch, a_watcher_from_the_past_catches_up
          progress_requests_pass_through, periodic_progress_goes_only_to_watchers_that_ask,
          large_responses_are_fragmented_on_request, watchers_resume_when_the_member_restarts,
          watchers_that_cannot_resume_are_canceled, a_slow_watcher_loses_nothing,
-         many_watchers_on_one_stream_get_every_event, a_malformed_request_ends_only_its_stream]
+         many_watchers_on_one_stream_get_every_event, a_malformed_request_ends_only_its_stream,
+         clients_that_do_not_read_keep_no_other_out]
 LONG = [streams_end_when_the_cluster_stays_away, only_streams_that_require_a_leader_end_without_one,
         a_slow_watcher_costs_bounded_memory, random_watchers_get_the_exact_history_across_kills,
         an_idle_watcher_resumes_after_a_compaction, clients_that_do_not_read_keep_few_watches]
