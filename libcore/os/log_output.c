@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <linux/magic.h>
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
@@ -12,13 +13,14 @@
 #include <sys/stat.h>
 #include <sys/uio.h>
 #include <sys/un.h>
+#include <sys/vfs.h>
 #include <unistd.h>
 
 #include "base/endian.h"
 #include "base/err.h"
 #include "base/text.h"
 
-enum { JOURNAL_HEAD_BYTES_MAX = 256 };
+enum { JOURNAL_HEAD_BYTES_MAX = 256, LINKS_MAX = 40 /* as the kernel */ };
 
 static const char JOURNAL_SOCKET[] = "/run/systemd/journal/socket";
 
@@ -58,12 +60,63 @@ static size_t journal_write(int fd, enum log_level level, struct bytes line)
     return TEMP_FAILURE_RETRY(sendmsg(fd, &message, MSG_NOSIGNAL)) < 0 ? 0 : line.len;
 }
 
+static bool is_in_proc(const char *link)
+{
+    struct statfs fs;
+    int fd = open(link, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+    if (fd < 0) return false;
+    bool found = fstatfs(fd, &fs) == 0 && fs.f_type == PROC_SUPER_MAGIC;
+    (void)close(fd);
+    return found;
+}
+
+/* Returns whether `path` leads to a link such as /proc/self/fd/1, as /dev/stdout does. */
+static bool names_descriptor(const char *path)
+{
+    char at[PATH_MAX];
+    char target[PATH_MAX];
+    if (snprintf(at, sizeof at, "%s", path) >= PATH_MAX) return false;
+    for (int i = 0; i < LINKS_MAX; i++) {
+        ssize_t len = readlink(at, target, sizeof target);
+        if (len <= 0) return false;
+        if (is_in_proc(at)) return true;
+        const char *slash = target[0] == '/' ? NULL : strrchr(at, '/');
+        size_t kept = slash == NULL ? 0 : (size_t)(slash - at) + 1;
+        if (kept + (size_t)len >= sizeof at) return false;
+        memcpy(at + kept, target, (size_t)len);
+        at[kept + (size_t)len] = '\0';
+    }
+    return false;
+}
+
+bool log_output_rotates(const char *path)
+{
+    struct stat st;
+    return (stat(path, &st) != 0 || S_ISREG(st.st_mode)) && !names_descriptor(path);
+}
+
+/* Returns the standard descriptor that `path` names, or -1. Opened again, a file would have two
+ * offsets, and lines would overwrite each other; a socket cannot be opened at all. */
+static int standard_descriptor(const char *path)
+{
+    struct stat named;
+    struct stat st;
+    if (!names_descriptor(path) || stat(path, &named) != 0) return -1;
+    for (int fd = STDOUT_FILENO; fd <= STDERR_FILENO; fd++) {
+        if (fstat(fd, &st) == 0 && st.st_dev == named.st_dev && st.st_ino == named.st_ino)
+            return fd;
+    }
+    return -1;
+}
+
 static int file_open(const char *name, const struct log_output_opts *opts, struct log_output *out,
                      struct errmsg *em)
 {
     struct errmsg why = {""};
     int rc = 0;
-    if (opts->rotation != NULL) {
+    out->fd = standard_descriptor(name);
+    if (out->fd >= 0) return 0;
+    if (opts->rotation != NULL && log_output_rotates(name)) {
         rc = log_rotate_open(name, opts->rotation, opts->clock, &out->rotated, &why);
     } else {
         out->fd =

@@ -31,6 +31,10 @@ void log_output_close(struct log_output *o);
 /* Returns whether `name`, as log_output_open() takes it, is a file; `path` is then its path. */
 bool log_output_path(const char *name, char path[PATH_MAX]);
 
+/* Returns whether rotation applies to `path`. It does not to a pipe, a device, or the name of a
+ * descriptor such as /dev/stdout, whose file belongs to the process that opened it. */
+bool log_output_rotates(const char *path);
+
 /* True when a write may wait for another process: the output is not a regular file. */
 bool log_output_may_block(const struct log_output *o);
 

@@ -18,6 +18,7 @@
 
 #include "os/disk.h"
 #include "os/file_util.h"
+#include "os/log_output.h"
 #include "sandbox/sandbox_int.h"
 
 /* What Linux added after 5.13, whose headers are enough to build this file. */
@@ -184,8 +185,7 @@ static void allow_file(struct sandbox *s, const char *path, mode_t mode)
 static void allow_rotated(struct sandbox *s, const char *path)
 {
     char directory[PATH_MAX];
-    struct stat st;
-    if (stat(path, &st) == 0 && !S_ISREG(st.st_mode)) { /* a pipe or a device is never rotated */
+    if (!log_output_rotates(path)) {
         allow_file(s, path, 0600);
         return;
     }

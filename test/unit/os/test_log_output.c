@@ -151,6 +151,53 @@ static void a_pipe_is_not_rotated(void **state)
     until_names("member.log");
 }
 
+static void write_five_lines(const char *name)
+{
+    const struct log_output_opts opts = {.rotation = &(struct log_rotation){.max_bytes = 25},
+                                         .clock = &fake};
+    struct log_output out;
+    assert_int_equal(log_output_open(name, &opts, &out, NULL), 0);
+    for (unsigned i = 0; i < 5; i++)
+        (void)log_output_write(&out, LOG_INFO, bytes_str("a line\n"));
+    log_output_close(&out);
+}
+
+static void the_name_of_a_descriptor_is_not_rotated(void **state)
+{
+    char name[TEMPDIR_PATH_BYTES_MAX];
+    char link[TEMPDIR_PATH_BYTES_MAX];
+    tempdir_path(&dir, "redirected", name);
+    int fd = open(name, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+    assert_true(log_output_rotates(name));
+    (void)snprintf(name, sizeof name, "/dev/fd/%d", fd);
+    tempdir_path(&dir, "link", link);
+    assert_int_equal(symlink(name, link), 0);
+    assert_int_equal(symlink("link", path), 0);
+    assert_false(log_output_rotates(name));
+    write_five_lines(path);
+    close(fd);
+    until_names("link member.log redirected");
+    expect_content("redirected", "a line\na line\na line\na line\na line\n");
+}
+
+static void the_name_of_standard_error_shares_its_offset(void **state)
+{
+    struct log_output out;
+    int saved = dup(STDERR_FILENO);
+    int fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+    assert_int_equal(dup2(fd, STDERR_FILENO), STDERR_FILENO);
+    int rc = log_output_open("/dev/stderr", &(struct log_output_opts){0}, &out, NULL);
+    (void)log_output_write(&out, LOG_INFO, bytes_str("first\n"));
+    ssize_t written = write(STDERR_FILENO, "second\n", 7);
+    log_output_close(&out);
+    assert_int_equal(dup2(saved, STDERR_FILENO), STDERR_FILENO);
+    close(saved);
+    close(fd);
+    assert_int_equal(rc, 0);
+    assert_int_equal(written, 7);
+    expect_content("member.log", "first\nsecond\n");
+}
+
 static void what_is_there_counts_and_keeps_its_mode(void **state)
 {
     (void)state;
@@ -337,6 +384,9 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(a_full_file_becomes_a_copy, setup, teardown),
         cmocka_unit_test_setup_teardown(a_pipe_is_not_rotated, setup, teardown),
+        cmocka_unit_test_setup_teardown(the_name_of_a_descriptor_is_not_rotated, setup, teardown),
+        cmocka_unit_test_setup_teardown(the_name_of_standard_error_shares_its_offset, setup,
+                                        teardown),
         cmocka_unit_test_setup_teardown(what_is_there_counts_and_keeps_its_mode, setup, teardown),
         cmocka_unit_test_setup_teardown(a_line_longer_than_the_file_is_written, setup, teardown),
         cmocka_unit_test_setup_teardown(the_newest_copies_are_kept, setup, teardown),
