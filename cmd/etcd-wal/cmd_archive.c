@@ -8,6 +8,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "backup/archive.h"
 #include "base/err.h"
 #include "cli/bar.h"
 #include "offline/wal_archive.h"
@@ -24,6 +25,7 @@ struct archiving {
     enum wal_format format;
     struct cli_bar bar;
     bool caught_up;
+    bool stopping;
     sigset_t stop_signals; /* blocked, with --follow */
 };
 
@@ -59,7 +61,8 @@ static bool on_wait(void *arg)
     const struct timespec pause = {.tv_nsec = PAUSE_NS};
     cli_bar_end(&a->bar);
     a->caught_up = true;
-    return sigtimedwait(&a->stop_signals, NULL, &pause) < 0;
+    if (!a->stopping) a->stopping = sigtimedwait(&a->stop_signals, NULL, &pause) >= 0;
+    return !a->stopping;
 }
 
 static int fail_errno(struct errmsg *em, const char *what, const char *path)
@@ -92,31 +95,60 @@ static int claim(const char *source, const char *destination, int *fd, struct er
     return WAL_EXIT_TROUBLE;
 }
 
-static int run(struct archiving *a, const char *source, const char *destination, bool follow,
-               struct errmsg *em)
+static bool is_broken(int rc)
+{
+    return rc == E_WAL_SEQUENCE || rc == E_WAL_METADATA || rc == E_CORRUPT;
+}
+
+/* Runs the job, and starts a new archive each time that the member has got a new ID. */
+static int archive_each_member(struct archiving *a, const struct offline_wal_archive *job,
+                               struct errmsg *em)
+{
+    const struct backup_dir archive = {job->wal->disk, job->wal->alloc, job->destination};
+    const struct backup_dir wal = {job->wal->disk, job->wal->alloc, job->source};
+    int rc = 0;
+    while (is_broken(rc = offline_wal_archive(job, em))) {
+        const struct pb_metadata old = backup_archive_owner(&archive);
+        const struct pb_metadata now = backup_archive_owner(&wal);
+        struct wal_path aside;
+        if (old.node_id == 0 || old.node_id == now.node_id || old.cluster_id != now.cluster_id)
+            break;
+        cli_bar_end(&a->bar);
+        rc = backup_archive_set_aside(&archive, old.node_id, &aside, em);
+        if (rc < 0) break;
+        cli_printf(&a->tool->err,
+                   "Warning: member %" PRIx64 " has replaced %" PRIx64
+                   ", whose archive is now in %s; take a backup for the new archive\n",
+                   now.node_id, old.node_id, aside.text);
+        (void)cli_out_flush(&a->tool->err);
+    }
+    return rc;
+}
+
+static int run(struct archiving *a, const char *source, const char *destination,
+               const struct wal_archive_values *v, struct errmsg *em)
 {
     const struct wal_opts o = {.disk = os_disk(), .alloc = &os_heap};
     const struct offline_wal_archive job = {.wal = &o,
                                             .clock = &os_clock,
                                             .source = source,
                                             .destination = destination,
-                                            .follow = follow,
+                                            .follow = v->follow,
                                             .copied = on_copied,
                                             .progress = isatty(STDERR_FILENO) ? on_progress : NULL,
                                             .wait = on_wait,
                                             .arg = a};
     (void)sigemptyset(&a->stop_signals);
-    if (follow) {
+    if (v->follow) {
         (void)sigaddset(&a->stop_signals, SIGINT);
         (void)sigaddset(&a->stop_signals, SIGTERM);
         (void)sigprocmask(SIG_BLOCK, &a->stop_signals, NULL);
     }
-    int rc = offline_wal_archive(&job, em);
+    int rc = v->set_aside ? archive_each_member(a, &job, em) : offline_wal_archive(&job, em);
     cli_bar_end(&a->bar);
     if (rc == 0) return CLI_OK;
     wal_words(a->tool, rc, em);
-    bool broken = rc == E_WAL_SEQUENCE || rc == E_WAL_METADATA || rc == E_CORRUPT;
-    return broken ? WAL_EXIT_CORRUPT : WAL_EXIT_TROUBLE;
+    return is_broken(rc) ? WAL_EXIT_CORRUPT : WAL_EXIT_TROUBLE;
 }
 
 int wal_archive(void *arg, struct cli_call *call, struct errmsg *em)
@@ -133,7 +165,7 @@ int wal_archive(void *arg, struct cli_call *call, struct errmsg *em)
     if (status == CLI_OK)
         status = wal_dir_of(tool, cli_text(call->args.items[0]), &source, NULL, em);
     if (status == CLI_OK) status = claim(source.text, destination, &fd, em);
-    if (status == CLI_OK) status = run(&a, source.text, destination, v->follow, em);
+    if (status == CLI_OK) status = run(&a, source.text, destination, v, em);
     if (fd >= 0) (void)close(fd);
     return status;
 }

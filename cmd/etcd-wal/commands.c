@@ -64,7 +64,10 @@ static const struct cli_flag TAIL_ROWS[] = {
 
 static const struct cli_flag ARCHIVE_ROWS[] = {
     {"follow", CLI_BOOL, 'f', offsetof(struct wal_archive_values, follow), NULL,
-     "keep copying new records until SIGINT or SIGTERM", NULL}};
+     "keep copying new records until SIGINT or SIGTERM", NULL},
+    {"set-aside", CLI_BOOL, 0, offsetof(struct wal_archive_values, set_aside), NULL,
+     "if the member has a new ID, move its old archive into a subdirectory and start a new one",
+     NULL}};
 
 static const char ARCHIVE_DETAILS[] =
     "Copy the WAL of a running or stopped member to a directory, for `etcd-utl snapshot restore "

@@ -54,6 +54,7 @@ struct wal_tail_values {
 
 struct wal_archive_values {
     bool follow;
+    bool set_aside;
 };
 
 enum { WAL_GROUPS = 1, WAL_GLOBAL_ROWS = 3 };

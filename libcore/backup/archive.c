@@ -2,6 +2,7 @@
 #include "backup/archive.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 
 #include "backup/retention.h"
 #include "backup/times.h"
@@ -56,6 +57,48 @@ bool backup_archive_holds(const struct backup_dir *archive, const struct backup_
                  finds_entry(r, content);
     wal_reader_close(r);
     return holds;
+}
+
+/* --- setting aside ---------------------------------------------------------------------------- */
+
+/* Moves `name`, if it exists, durably and without replacing anything. */
+static int move_to(const struct backup_dir *archive, const char *name, const char *directory,
+                   struct errmsg *em)
+{
+    const struct disk *d = archive->disk;
+    struct wal_path from;
+    struct wal_path to;
+    struct disk_stat st;
+    int rc = wal_fs_join(archive->path, name, &from, em);
+    if (rc == 0) rc = wal_fs_join(directory, name, &to, em);
+    if (rc < 0 || d->stat(d->arg, from.text, &st) == E_NOENT) return rc;
+    if (d->stat(d->arg, to.text, &st) == 0) {
+        errmsg_set(em, "%s holds an earlier archive of that member; move it away", directory);
+        return E_WAL_METADATA;
+    }
+    rc = d->rename(d->arg, from.text, to.text);
+    if (rc == 0) rc = d->sync_dir(d->arg, directory);
+    if (rc == 0) rc = d->sync_dir(d->arg, archive->path);
+    return rc < 0 ? wal_fs_fail(em, rc, "move", from.text) : 0;
+}
+
+/* The last segment, which shows the owner, goes last. */
+int backup_archive_set_aside(const struct backup_dir *archive, uint64_t member,
+                             struct wal_path *out, struct errmsg *em)
+{
+    char name[sizeof "member-ffffffffffffffff"];
+    struct wal_fs_names names;
+    (void)snprintf(name, sizeof name, "member-%" PRIx64, member);
+    int rc = wal_fs_join(archive->path, name, out, em);
+    if (rc == 0) rc = wal_fs_mkdir_all(archive->disk, out->text, em);
+    if (rc == 0) rc = move_to(archive, BACKUP_TIMES_DIR, out->text, em);
+    if (rc == 0) rc = wal_fs_list(archive->disk, archive->alloc, archive->path, &names, em);
+    if (rc < 0) return rc;
+    for (size_t i = 0; i < names.count && rc == 0; i++) {
+        if (wal_fs_has_suffix(names.v[i], ".wal")) rc = move_to(archive, names.v[i], out->text, em);
+    }
+    wal_fs_names_deinit(&names);
+    return rc;
 }
 
 /* --- pruning ---------------------------------------------------------------------------------- */

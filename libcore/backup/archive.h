@@ -5,12 +5,21 @@
 
 #include "backup/catalog.h"
 #include "pb/raftpb.h"
+#include "wal/wal_fs.h"
 
 /* Returns the member and cluster that wrote the last segment; zeros if that cannot be read. */
 struct pb_metadata backup_archive_owner(const struct backup_dir *archive);
 
 /* Returns whether the archive has the entry, by index and term, at which `content` was saved. */
 bool backup_archive_holds(const struct backup_dir *archive, const struct backup_content *content);
+
+/* Moves the segments and times of `member` into the subdirectory member-ID, which is then an
+ * archive itself, and returns its path in `out`. After an interruption the archive still has that
+ * owner, and another call completes the move. The caller keeps other writers away.
+ *
+ * Errors: E_WAL_METADATA the subdirectory holds an earlier archive; E_NOMEM, those of the disk. */
+int backup_archive_set_aside(const struct backup_dir *archive, uint64_t member,
+                             struct wal_path *out, struct errmsg *em);
 
 struct backup_pruned {
     size_t segments;                       /* deleted */

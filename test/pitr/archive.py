@@ -4,7 +4,7 @@ import os
 import shutil
 import signal
 
-from cluster import upstream
+from cluster import QUICK_ELECTIONS, Cluster, upstream
 from harness import LONG, expect, expect_in, tree, until
 from tools import Background, Wal, member, overwrite, put, records, refused, run, segments
 
@@ -155,6 +155,60 @@ def a_follower_notices_a_replaced_directory(folder):
     expect_in("holds a different history", err)
 
 
+def sets_aside_the_archive_of_a_replaced_member(folder):
+    """At its start, also after an interrupted move, and while it follows."""
+    first, archive = written(folder).rotate(3).put(3, 1, "c"), f"{folder}/archive"
+    run("etcd-wal", "archive", first.folder, archive)
+    before = tree(archive)
+    os.mkdir(f"{archive}/member-1")
+    for path in (f"{archive}/times", segments(archive)[0]):
+        shutil.move(path, f"{archive}/member-1")
+    second, third = (written(folder, f"m{n}", member_id=n) for n in (2, 3))
+    follower = Background("etcd-wal", "archive", "-f", "--set-aside", second.folder, archive)
+    for wal, member_id in ((second, 1), (third, 2)):
+        os.replace(wal.path, second.path)
+        until(lambda n=member_id: segments(f"{archive}/member-{n}") and
+              list(map(os.path.basename, segments(archive))) == [os.path.basename(second.path)],
+              "a new archive")
+        caught_up(second.folder, archive)
+    status, err = follower.stop()
+    expect((status, err.count("take a backup")), (0, 2), err)
+    expect(tree(f"{archive}/member-1"), before)
+    expect_copy(second.folder, archive)
+
+
+def sets_aside_nothing_else(folder):
+    archive = f"{folder}/archive"
+    one, two = written(folder), written(folder, "two", member_id=2)
+    command = ("etcd-wal", "archive", "--set-aside")
+    for wal in (one, two, one):
+        run(*command, wal.folder, archive)
+    before = tree(archive)
+    refused(3, "holds an earlier archive of that member", *command, two.folder, archive)
+    for other in (written(folder, "value", value="w").folder, member(folder).data):
+        refused(3, "holds a different history", *command, other, archive)
+    expect(tree(archive), before)
+
+
+def both_archives_restore_after_a_rejoin(folder):
+    cluster = Cluster(folder, "--auto-rejoin", *QUICK_ELECTIONS).start()
+    server, archive = cluster.followers()[0], f"{folder}/archive"
+    old_id, revisions = server.id, {}
+    for name in ("old", "new"):
+        server.insist("put", "before", name)
+        server.ctl("snapshot", "save", f"{folder}/{name}.db")
+        revisions[name] = put(server, "after", name)
+        server.stop()
+        run("etcd-wal", "archive", "--set-aside", server.data, archive)
+        if name == "old":
+            shutil.rmtree(server.data)
+            server.start()
+    for name, path in (("old", f"{archive}/member-{old_id:x}"), ("new", archive)):
+        done = run("etcd-utl", "snapshot", "restore", f"{folder}/{name}.db", "--replay", path,
+                   "--dry-run", cwd=folder)
+        expect_in(f'"revision":{revisions[name]},', done.stderr.replace(" ", ""))
+
+
 def refuses_damage(folder, damage):
     wal = written(folder)
     size = os.path.getsize(wal.path)
@@ -178,6 +232,7 @@ def add(tap):
     for case in (follows_a_member, continues_and_reports, leaves_out_a_torn_write,
                  repairs_an_interrupted_copy, accepts_a_purge_of_what_it_has,
                  refuses_a_different_history, a_follower_notices_a_replaced_directory,
+                 sets_aside_the_archive_of_a_replaced_member, sets_aside_nothing_else,
                  does_not_write_into_a_members_wal):
         tap.case("archive: " + case.__name__.replace("_", " "), case)
     tap.case("archive: refuses after the purge of a segment", refuses_after_a_purge, True)
@@ -186,4 +241,5 @@ def add(tap):
                   lambda at: (at, bytes(16)))
     tap.case("archive: refuses a wrong checksum", refuses_damage, lambda at: (at + 60, b"!"))
     tap.long_case("archive: a paused follower notices a purge", a_paused_follower_notices_a_purge)
+    tap.long_case("archive: both restore after a rejoin", both_archives_restore_after_a_rejoin)
     tap.long_case("archive: follows upstream", follows_a_member, "ETCD_PEER")
