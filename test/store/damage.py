@@ -1,16 +1,20 @@
 """A damaged store gives the right data or an error that names it, in the server and in each tool.
 test/unit/backend/test_damage.c tries every byte on the readers that they share."""
 
+import functools
 import os
 import random
 import re
 import shutil
 import signal
+import struct
 
 from harness import LONG, Member, expect, expect_in, until
 from sample import db, fill, flip, get_all, metric, noise, patch, put_all, read, tool, utl
 
 PAGE = 4096
+BRANCH, LEAF, META = 1, 2, 8
+PAGE_HEADER_BYTES, NODE_HEADER_BYTES, TXN_AT, META_BYTES = 16, 8, 144, 152
 NAMED = 'key "/noise/1": checksum mismatch'
 
 
@@ -229,14 +233,22 @@ class Sweep:
             return done, utl("export", written.get(command[2], db(self.member))).stdout
         return done, done.stdout
 
-    def try_tools(self, at, data, about):
-        for command, right in zip(offline(self.member.data, self.out), self.right):
-            done, result = self.run(command, at, data)
-            assert done.returncode >= 0, f"{about}: {command} was killed by {-done.returncode}"
-            if done.returncode == 0:
-                expect(result, right, f"{about}: {command}")
-            else:
-                expect_in("member/snap/db", done.stdout + done.stderr, f"{about}: {command}")
+    def readers(self):
+        """Returns a function for each tool and the server, which tries it on one change."""
+        tools = zip(offline(self.member.data, self.out), self.right)
+        return [
+            *(functools.partial(self.try_tool, *each) for each in tools),
+            self.try_rescue,
+            self.try_server,
+        ]
+
+    def try_tool(self, command, right, at, data, about):
+        done, result = self.run(command, at, data)
+        assert done.returncode >= 0, f"{about}: {command} was killed by {-done.returncode}"
+        if done.returncode == 0:
+            expect(result, right, f"{about}: {command}")
+        else:
+            expect_in("member/snap/db", done.stdout + done.stderr, f"{about}: {command}")
 
     def try_rescue(self, at, data, about):
         self.reset(at, data)
@@ -293,9 +305,33 @@ def every_outcome_is_right_or_named(folder, kind):
     changes = kind(sweep)
     assert len(changes) > 10, len(changes)
     for at, data in changes if LONG else changes[1 :: len(changes) // 2]:
-        sweep.try_tools(at, data, f"{kind.__name__} at {at}")
-        sweep.try_rescue(at, data, f"{kind.__name__} at {at}")
-        sweep.try_server(at, data, f"{kind.__name__} at {at}")
+        for reader in sweep.readers():
+            reader(at, data, f"{kind.__name__} at {at}")
+
+
+def structure(store):
+    """Yields the place of each byte that tells LMDB where to read: those of the meta pages, and of
+    the headers of pages and nodes. No row's checksum covers them."""
+    for page in range(0, len(store), PAGE):
+        number, flags, lower = struct.unpack_from("<Q2xHH", store, page)
+        if number != page // PAGE:  # the rest of a long value
+            continue
+        end = {BRANCH: lower, LEAF: lower, META: META_BYTES}.get(flags, PAGE_HEADER_BYTES)
+        yield from range(page, page + end)
+        if flags in (BRANCH, LEAF):
+            for (node,) in struct.iter_unpack("<H", store[page + PAGE_HEADER_BYTES : page + lower]):
+                yield from range(page + node, page + node + NODE_HEADER_BYTES)
+
+
+def every_byte_of_the_structure(folder):
+    """The readers take turns, since all of them need a second for one byte."""
+    sweep = Sweep(folder)
+    readers, places = sweep.readers(), list(structure(sweep.good))
+    assert len(places) > 1000, len(places)
+    for turn, at in enumerate(places, random.Random(os.environ.get("SEED", 1)).randrange(1000)):
+        # With its second bit, a transaction's ID can become what a crash leaves.
+        bit = 0 if at in (TXN_AT, PAGE + TXN_AT) else turn // len(readers) % 8
+        readers[turn % len(readers)](at, bytes([sweep.good[at] ^ 1 << bit]), f"bit {bit} at {at}")
 
 
 def register(tap):
@@ -315,3 +351,4 @@ def register(tap):
             every_outcome_is_right_or_named,
             kind,
         )
+    tap.long_case("damage: every byte of the structure", every_byte_of_the_structure)
