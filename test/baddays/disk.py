@@ -237,6 +237,29 @@ def a_defragmentation_without_space_is_an_error(folder):
         expect_holds(member, keys, 1000000)
 
 
+def a_conversion_of_the_format_waits_for_space(folder):
+    def has_format(number):
+        return f"\netcd_mvcc_db_format {number}\n" in member.http("/metrics")[2]
+
+    with volume(folder, "tmpfs", 150) as path:
+        member = member_on(folder, path, "--wal-dir", folder + "/wal", "--store-format=1").start()
+        keys = [f"k{i:03}" for i in range(40)]
+        with Raw(member.endpoint) as raw:
+            for key in keys:
+                raw.put(key, value_of(key, 1000000))
+        member.stop()
+        filler = fill(path, 30 * MB)
+        member.flags = member.flags[:-1]
+        member.start()
+        line = until(lambda: logged(member, "the store keeps its format"), "a warning")[0]
+        expect_in("free disk space", line["error"])
+        member.ctl("put", "still", "serving")
+        expect(has_format(1), True)
+        os.unlink(filler)
+        until(lambda: has_format(2), "a conversion")
+        expect_holds(member, keys, 1000000)
+
+
 @contextlib.contextmanager
 def greedy_program(path):
     """Takes every byte that becomes free, and returns them all at the end."""
@@ -303,5 +326,6 @@ LONG = [
     *((a_start_and_a_repair_need_no_free_space, kind) for kind in ("tmpfs", "ext3", "ext4")),
     *((a_first_start_without_space_is_an_error, kind) for kind in ("tmpfs", "ext3")),
     a_defragmentation_without_space_is_an_error,
+    a_conversion_of_the_format_waits_for_space,
     a_member_without_reserve_waits_for_space,
 ]
