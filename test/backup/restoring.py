@@ -59,12 +59,18 @@ def a_directory_stands_for_its_newest_intact_backup(folder):
     refused(1, "is a directory", *restore, backups)
 
 
+def await_next_millisecond():
+    """Backups and archives record whole milliseconds."""
+    start_ms = time.time_ns() // 1_000_000
+    until(lambda: time.time_ns() // 1_000_000 > start_ms + 1, "the clock advances", pause_s=0.001)
+
+
 def now():
     """Returns a time that differs from those of the events before and after it."""
-    time.sleep(0.002)
+    await_next_millisecond()
     zone = datetime.timezone(datetime.timedelta(hours=5, minutes=30))
     moment = datetime.datetime.now(zone).isoformat()
-    time.sleep(0.002)
+    await_next_millisecond()
     return moment
 
 

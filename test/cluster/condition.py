@@ -404,8 +404,11 @@ def a_probe_that_waits_fails_after_the_request_timeout(folder):
     for member in cluster.others(leader):
         member.pause()
     until(lambda: not leader.status().get("leader"), "the leader steps down")
+    ranges = 'grpc_server_started_total{grpc_method="Range"'
+    before = leader.metric(ranges)
     with child(leader, "get", "the probe waits for the round after this one"):
-        time.sleep(1)
+        until(lambda: leader.metric(ranges) > before, "the read arrives")
+        leader.await_ticks(30)  # so that its round fails well before the probe's own deadline
         began = time.monotonic()
         code, _, body = leader.http("/readyz")
         took_s = time.monotonic() - began

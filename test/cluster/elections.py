@@ -59,11 +59,13 @@ def flaps_in_both_directions_cost_few_elections(folder):
     term = term_of(cluster.leader())
     for _ in range(10):
         leader = cluster.leader()
+        lost = {m: m.log().count('"lost TCP') for m in cluster.others(leader)}
         cluster.network.refuse(leader)
         cluster.network.reset(leader)
-        time.sleep(0.03)
+        until(lambda lost=lost: all(m.log().count('"lost TCP') > n for m, n in lost.items()),
+              "the followers lose their streams")
         cluster.network.listen(leader)
-        time.sleep(2)
+        leader.await_ticks(20)  # the longest election timeout
     elections = term_of(cluster.leader()) - term
     print(f"# {elections} elections in 10 flaps")
     expect(elections <= 3, True)
@@ -91,9 +93,8 @@ def the_longest_log_misses_the_leaders_removal(folder):
             expect(remove.wait(), 0, "the status of member remove")
     cluster.isolate(leader)
     until(lambda: not (leader.status() or {"leader": 1}).get("leader"), f"{leader} steps down")
-    for _ in range(100):  # what the leader has sent is lost, and so is what it has queued
-        cluster.network.reset(leader)
-        time.sleep(0.02)
+    end = leader.ticks() + 20  # what the leader has sent is lost, and so is what it has queued
+    until(lambda: cluster.network.reset(leader) or leader.ticks() >= end, "an election timeout")
     cluster.isolate(longest)
     expect_stop(leader)  # it has told the other of the commit, and is refused
     cluster.network.reset(longest)

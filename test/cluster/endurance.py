@@ -8,9 +8,10 @@ import json
 import os
 import re
 import signal
+import socket
 import subprocess
 import sys
-import time
+import urllib.request
 
 import harness
 from cluster import Cluster, upstream
@@ -266,10 +267,11 @@ def kill(scene):
 def freeze(scene):
     for member in scene.cluster.members:
         member.pause()
-        end = time.monotonic() + TTL_S + 1
         scene.settle()
+        lease = scene.ctl("lease", "grant", str(TTL_S)).split()[1]
         scene.check("freeze")
-        time.sleep(max(0, end - time.monotonic()))
+        until(lambda lease=lease: lease not in scene.ctl("lease", "list"),
+              "a lease that is not renewed expires", pause_s=0.5)
         if member.program.startswith(BIN):
             member.resume()
         else:  # upstream's former leader may revoke, as it wakes, the leases that it last saw
@@ -301,17 +303,32 @@ def leader_change(scene):
 
 def no_quorum(scene):
     """Long enough for the last member to end the streams that require a leader."""
-    for member in scene.cluster.followers():
+    last = scene.cluster.leader()
+    for member in scene.cluster.others(last):
         member.kill()
-    time.sleep(TTL_S / 3)
+    last.await_ticks(50)  # two election timeouts to step down, and three without a leader
     scene.cluster.start()
     scene.settle()
 
 
+def await_expiry(scene):
+    """Waits until a new token has expired, and with it all that are older."""
+    if not scene.auth:
+        return
+    member = scene.cluster[0]
+    login = dict(zip(("name", "password"), ADMIN.split(":")))
+    with urllib.request.urlopen(f"http://{member.endpoint}/v3/auth/authenticate",
+                                json.dumps(login).encode(), DEADLINE_S) as response:
+        headers = {"Authorization": json.load(response)["token"]}
+    until(lambda: "invalid auth token" in member.http("/v3/auth/user/list", "POST",
+                                                      headers=headers)[2],
+          "a token expires", pause_s=0.2)
+
+
 def expired_token(scene):
-    time.sleep(4)
+    await_expiry(scene)
     scene.check("expired token")
-    time.sleep(4)
+    await_expiry(scene)
     restart(scene)  # so that the watches need a token
 
 
@@ -324,7 +341,17 @@ def changed_user(scene):
 
 
 def idle_ping(scene):
-    time.sleep(4)
+    """Waits, twice, until each member has closed a connection that ignores its pings."""
+    preface_and_settings = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0"
+    for _ in range(2):
+        links = [socket.create_connection(("127.0.0.1", m.port), DEADLINE_S)
+                 for m in scene.cluster.members]
+        for link in links:
+            link.sendall(preface_and_settings)
+        for link in links:
+            with link, contextlib.suppress(ConnectionResetError):
+                while link.recv(4096):
+                    pass
 
 
 def renewed_certificate(scene):

@@ -2,8 +2,10 @@
 import glob
 import json
 import os
+import re
 import shutil
 import signal
+import subprocess
 import time
 from pathlib import Path
 
@@ -17,6 +19,7 @@ from workload import Workload
 
 FLAG = "--auto-rejoin"
 JOINS = "auto-rejoin: joining the cluster"
+PATIENT_TICKS = 70  # seven election timeouts; a replacement begins after three
 
 
 def started(folder, *flags, **options):
@@ -64,10 +67,29 @@ def expect_idle(member):
                       "--command-timeout=200ms", check=False).stdout, "")
 
 
-def stays(member, reason):
-    """Waits for the reason, and then for much longer than a replacement takes."""
+def await_requests(member, count):
+    """Waits until the member has polled the others `count` times more, by the kernel's counters."""
+    sent = {}
+
+    def total():
+        sockets = subprocess.check_output(["ss", "-HOtinp", "state", "established"], text=True)
+        for line in sockets.splitlines():
+            if found := re.search(rf"(\S+ +\S+) +users:.*pid={member.child.pid},"
+                                  r".*data_segs_out:(\d+)", line):
+                sent[found[1]] = int(found[2])
+        return sum(sent.values())
+
+    end = total() + count
+    until(lambda: total() >= end, f"{count} requests of {member}", pause_s=0.5)
+
+
+def stays(member, reason, requests=60):
+    """Waits for the reason, and then for the timers that could lead to a replacement."""
     waits_for(member, reason)
-    time.sleep(4)
+    if reason in ("silent", "other_flags", "no_leader"):
+        await_requests(member, requests)
+    else:
+        member.cluster.leader(among=member.cluster.others(member)).await_ticks(PATIENT_TICKS)
     expect_idle(member)
 
 
@@ -229,7 +251,7 @@ def a_learner_stays_one(folder):
     member.state = "new"  # the flag finds out that it was added
     old = wipe(member.start())
     expect_back(cluster, member.spawn(), old, learner=True)
-    time.sleep(2)
+    cluster.leader().await_ticks(PATIENT_TICKS)
     expect(listed(cluster[0])[member.name], (member.id, True))
 
 
@@ -307,7 +329,7 @@ def all_peers_unreachable(folder):
     old = wipe(member)
     for other in cluster.others(member):
         other.pause()
-    stays(member.spawn(), "silent")
+    stays(member.spawn(), "silent", requests=4)  # each waits for its timeout
     for other in cluster.others(member):
         other.resume()
     expect_back(cluster, member, old)
@@ -387,7 +409,7 @@ def another_history(folder, known):
     before = listed(cluster[0])
     if known:
         expect_aside(member.spawn(), "history")
-        time.sleep(4)
+        cluster.leader(among=cluster.others(member)).await_ticks(PATIENT_TICKS)
         expect_aside(member, "history")
         member.stop()
     damage(f"{member.data}/member/wal")

@@ -147,6 +147,14 @@ class ClusterMember(harness.Member):
         lines = self.http("/metrics")[2].splitlines()
         return sum(float(line.split()[-1]) for line in lines if line.startswith(series))
 
+    def ticks(self):
+        """Returns how many heartbeat intervals raft has counted; all its timers run by them."""
+        return self.metric("etcd_server_tick_late_seconds_count")
+
+    def await_ticks(self, count):
+        end = self.ticks() + count
+        until(lambda: self.ticks() >= end, f"{count} ticks of {self}", pause_s=0.1)
+
 
 class Cluster:
     """`programs` has one server for each member (None: ours) and overrides `size`. Partitions need
