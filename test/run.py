@@ -15,6 +15,7 @@ import glob
 import os
 import random
 import re
+import shlex
 import shutil
 import signal
 import subprocess
@@ -76,6 +77,8 @@ CONDITIONS = {
     "no-seccomp": lambda *_: not kernel.has_seccomp(),
     "no-landlock": lambda *_: not kernel.has_landlock(),
     "no-core-files": lambda *_: not kernel.writes_core_files(),
+    "no-history": lambda commit, _: not succeeds(
+        f"git --git-dir={shlex.quote(HERE)}/../.git cat-file -e {commit}"),
     "unnamed": lambda variable, environment: not environment.get(variable),
 }
 

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
-"""Each linter of new.py catches a violation in a new file, and ignores it in an exempt one."""
+"""Each linter of new.py catches a violation in a new file or line, and ignores it in an old one."""
 import os
+import re
 import subprocess
 import sys
 
@@ -33,15 +34,32 @@ PLANTED = [
 ]
 
 
-def lint(folder, check, files, exempt="", moved=""):
+# (check, file, a text with a violation, a clean addition, an addition with a violation)
+ADDED = [
+    ("columns", "libcore/x/x.h", f"/*{'x' * 97}*/\n", "/* y */\n", f"/*{'y' * 97}*/\n"),
+    ("clang-tidy", "libcore/x/x.c", C.replace("a == 1", "a == a"), "int b;\n",
+     "int g(int b) { return b == b; }\n"),
+    ("ruff", "test/x/x.py", PYTHON + "import os\n", "print(2)\n", "import sys\n"),
+    ("shellcheck", "x.sh", SHELL + "ls $1\n", "true\n", "cat $2\n"),
+    ("gofmt", "test/x/x.go", GO.replace("\t", "  "), "\nvar a = 1\n", "\nvar  a = 1\n"),
+    ("go-vet", "test/x/x.go", GO.replace("1)", '"one")'), "\nvar a = 1\n",
+     '\nfunc g() { fmt.Printf("%s", 2) }\n'),
+]
+
+
+def write(folder, files, exempt="", moved=""):
     files = {**GO_FILES, **files, "test/lint/exempt": exempt, "test/lint/moved": moved}
     for name, text in files.items():
         os.makedirs(os.path.dirname(f"{folder}/{name}"), exist_ok=True)
         with open(f"{folder}/{name}", "w") as out:
             out.write(text)
-    done = subprocess.run([sys.executable, f"{HERE}/new.py", "--root", folder, check],
+
+
+def lint(folder, check, files, *flags, **lists):
+    write(folder, files, **lists)
+    done = subprocess.run([sys.executable, f"{HERE}/new.py", "--root", folder, *flags, check],
                           capture_output=True, text=True)
-    if "# SKIP " in done.stdout:
+    if "# SKIP needs Go" in done.stdout:
         raise Skip(done.stdout.partition("# SKIP ")[2].strip())
     return done.returncode, done.stdout + done.stderr
 
@@ -54,6 +72,48 @@ def catches(folder, check, path, clean, wrong, finding):
     expect_in(finding, said)
     code, said = lint(folder, check, {path: wrong}, exempt=path)
     expect(code, 0, said)
+
+
+def commit(folder, files):
+    write(folder, files)
+    env = {"PATH": os.environ["PATH"], "GIT_CONFIG_NOSYSTEM": "1"}
+    for command in ("init", "add .", "-c user.name=test -c user.email=test commit -m base"):
+        subprocess.run(["git", *command.split()], cwd=folder, env=env, check=True,
+                       capture_output=True)
+
+
+def lint_added(folder, check, files, **lists):
+    return lint(folder, check, files, "--added", "--base=HEAD", **lists)
+
+
+def catches_on_added_lines(folder, check, path, old, clean, wrong):
+    commit(folder, {path: old})
+    code, said = lint_added(folder, check, {path: old + clean}, exempt=path)
+    expect(code, 0, said)
+    code, said = lint_added(folder, check, {path: old + wrong}, exempt=path)
+    lines = set(re.findall(re.escape(os.path.basename(path)) + r":(\d+):", said))
+    expect((code, lines), (1, {str((old + wrong).count("\n"))}), said)
+
+
+def a_moved_line_is_not_added(folder):
+    old, new = "x" * 200 + "\n", "y" * 200 + "\n"
+    commit(folder, {"a.c": old, "b.c": ""})
+    lists = {"exempt": "a.c\nb.c", "moved": "c.c a.c"}
+    expect(lint_added(folder, "columns", {"a.c": "", "b.c": old, "c.c": old}, **lists)[0], 0)
+    expect_in("c.c:2: 200", lint_added(folder, "columns", {"c.c": old + new}, **lists)[1])
+
+
+def an_unparsed_file_is_reported(folder):
+    commit(folder, {"a.c": '#include "missing.h"\n'})
+    files = {"a.c": '#include "missing.h"\nint a;\n'}
+    expect_in("file not found", lint_added(folder, "clang-tidy", files, exempt="a.c")[1])
+
+
+def without_history_it_reports_what_it_left_out(folder):
+    for kind in ("a source archive", "a shallow clone"):
+        said = lint(folder, "columns", {"a.c": "x" * 200}, "--added", exempt="a.c")[1]
+        expect_in("# SKIP needs commit e2fd876 of the git history, so no file in", said)
+        commit(folder, {"kind": kind})
 
 
 def moved_code_is_exempt(folder):
@@ -70,6 +130,12 @@ def moved_code_names_its_origin(folder):
 tap = Tap()
 for planted in PLANTED:
     tap.case(f"{planted[0]} catches a violation in {planted[1]}", catches, *planted)
+for added in ADDED:
+    add = tap.long_case if added[0] in ("clang-tidy", "gofmt", "go-vet") else tap.case
+    add(f"{added[0]} checks only the added lines of an exempt file", catches_on_added_lines, *added)
+for case in (a_moved_line_is_not_added, an_unparsed_file_is_reported,
+             without_history_it_reports_what_it_left_out):
+    tap.case(case.__name__.replace("_", " "), case)
 tap.case("code that was moved out of an exempt file is exempt", moved_code_is_exempt)
 tap.case("a moved file must come from an exempt one", moved_code_names_its_origin)
 main(tap)
