@@ -202,7 +202,7 @@ $(B)/libcore.a: $(LIB_C:%.c=$(B)/%.o) $(GEN_O)
 define program_rule
 $(B)/bin/$(1): $(patsubst %.c,$(B)/%.o,$(wildcard cmd/$(1)/*.c) cmd/version.c) $(B)/libcore.a
 	@mkdir -p $$(@D)
-	@$(CC) $(LDFLAGS_ALL) -o $$@ $$^ $(PKG_LIBS)
+	@$(CC) $$(LDFLAGS_ALL) -o $$@ $$^ $(PKG_LIBS)
 endef
 $(foreach p,$(PROGRAMS),$(eval $(call program_rule,$(p))))
 

@@ -68,11 +68,16 @@ ASAN_UNITS := $(UNIT_C:%.c=$(ASAN_B)/%)
 # ---- other flavours -----------------------------------------------------------------------------
 # Two makes must not build one flavour at the same time, so each holds a lock on its directory.
 flavour = mkdir -p $(1) && flock $(1) $(SUBMAKE)
-.PHONY: asan-server asan-units tsan-server tsan-units failpoints-server clang-units
-asan-server: $(GEN_H)
-	+@$(call flavour,$(ASAN_B)) SANITIZE=$(ASAN) $(ASAN_B)/bin/etcd-server
-asan-units: $(GEN_H)
-	+@$(call flavour,$(ASAN_B)) SANITIZE=$(ASAN) units
+# The target asan-NAME builds the files in asan-NAME_FILES; asan-gate those that `make check` needs.
+ASAN_TARGETS := asan-server asan-ctl asan-units asan-replays asan-gate
+asan-server_FILES = $(ASAN_B)/bin/etcd-server
+asan-ctl_FILES = $(ASAN_B)/bin/etcd-ctl
+asan-units_FILES = $(ASAN_UNITS)
+asan-replays_FILES = $(FUZZ_C:%.c=$(ASAN_B)/%)
+asan-gate_FILES = $(foreach t,$(sort $(filter $(ASAN_TARGETS),$(CHECK_NEEDS))),$($(t)_FILES))
+.PHONY: $(ASAN_TARGETS) tsan-server tsan-units failpoints-server clang-units
+$(ASAN_TARGETS): $(GEN_H)
+	+@$(call flavour,$(ASAN_B)) --silent SANITIZE=$(ASAN) $($@_FILES)
 tsan-server: $(GEN_H)
 	+@$(call flavour,$(TSAN_B)) SANITIZE=thread $(TSAN_B)/bin/etcd-server
 tsan-units: $(GEN_H)
@@ -114,8 +119,9 @@ TIDY_FLAGS := -std=c17 $(DEFS) -Ilibcore -isystem $(GEN) $(PKG_CFLAGS) \
     $(addprefix -idirafter,$(lastword $(wildcard /usr/lib/llvm-*/lib/clang/*/include)))
 LINT_ENV = RUFF=$(CURDIR)/$(RUFF) TIDY_FLAGS='$(TIDY_FLAGS)'
 LINT_NEEDS = $(MODULES:%=$(B)/lib/%.a) $(RUFF)
-LINT_JOBS = lint="$(LINT_ENV) test/lint/new.py" lint="test/lint/lint.py --objects $(B)" \
-    lint="$(LINT_ENV) test/lint/test_new.py" lint=test/lint/test_lint.py
+LINT_JOBS = lint="test/lint/lint.py --objects $(B)" lint=test/lint/test_lint.py \
+    lint="$(LINT_ENV) test/lint/test_new.py" \
+    lint="$(LINT_ENV) test/lint/new.py"
 # What differs from the branch that this one follows, or from the last commit if there is none.
 CHANGED = $(wildcard $(shell base=$$(git merge-base HEAD '@{upstream}' 2>/dev/null || echo HEAD); \
     git diff --name-only $$base; git ls-files -o --exclude-standard))
@@ -155,15 +161,18 @@ SHORT_SUITES := $(filter-out $(LONG_ONLY),$(SUITES))
 SLOW_SUITES := $(filter $(SHORT_SUITES),cli cluster fault interop scenario utl)
 CHECK_SUITES := $(SLOW_SUITES) $(filter-out $(SLOW_SUITES),$(SHORT_SUITES))
 
-# Tests of real processes wait for a third of their time, so one job more than JOBS runs.
+CHECK_NEEDS = all docs test-programs asan-units $(LINT_NEEDS) $(foreach s,$(CHECK_SUITES),$($(s)_NEEDS))
+
+# Tests of real processes wait for a third of their time, so one job more than JOBS runs. The lint
+# has no deadlines, and takes the CPU time that is still idle.
 .PHONY: check check-build check-long
-check-build: all docs test-programs asan-units $(LINT_NEEDS) $(foreach s,$(CHECK_SUITES),$($(s)_NEEDS))
+check-build: $(filter-out $(ASAN_TARGETS),$(CHECK_NEEDS))
 # The sanitized flavour goes first: a make that waits for its lock would keep a job from running.
 check: deps
-	+@$(TIMED_BUILD) { $(SUBMAKE) -k -j$(JOBS) WERROR=-Werror SANITIZE=$(ASAN) units \
-	    $(ASAN_B)/bin/etcd-server $(ASAN_B)/bin/etcd-ctl $(FUZZ_C:%.c=$(ASAN_B)/%) && \
+	+@$(TIMED_BUILD) { $(SUBMAKE) -k -j$(JOBS) WERROR=-Werror asan-gate && \
 	    $(SUBMAKE) -k -j$(JOBS) WERROR=-Werror check-build; }
-	@$(RUN) --jobs $$(($(JOBS) + 1)) --gate $(foreach s,$(CHECK_SUITES),$(call job,$(s))) $(LINT_JOBS) $(ASAN_UNITS:%=unit=%)
+	@$(RUN) --jobs $$(($(JOBS) + 1)) --gate --background lint \
+	    $(foreach s,$(CHECK_SUITES),$(call job,$(s))) $(LINT_JOBS) $(ASAN_UNITS:%=unit=%)
 
 # The parts of `make check-long` that are not directories. A part may consist of several jobs.
 LONG_PARTS += clang tsan asan

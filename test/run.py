@@ -33,7 +33,8 @@ LINE = re.compile(r"^(not )?ok\b\s*(\d+)?\s*(?:-\s*)?(.*?)(?:\s*#\s*(SKIP|TODO)\
 TIMEOUT_S, LONG_TIMEOUT_S = 1800, 4 * 3600
 SHOWN_LINES, TOLD_LINES = 80, 12
 # Variables that select cases, sizes, seeds or other programs. The gate does not inherit them.
-SETTINGS = re.compile(r"ETCD.*|UPSTREAM.*|LONG|(LIST_)?CASES?|.*SEEDS?|N|EVENTS|LEASES|SCRIPTS|FAULT_.*"
+SETTINGS = re.compile(r"ETCD.*|UPSTREAM.*|LONG|(LIST_)?CASES?|.*SEEDS?|N|EVENTS|LEASES"
+                      r"|SCRIPTS|FAULT_.*"
                       r"|GODEBUG|[A-Z]+SAN_OPTIONS|MAKE(FLAGS|LEVEL)|MFLAGS|PLANT|WATCH_EVENTS"
                       r"|SANITIZED.*|GOFAIL_.*|NOTIFY_SOCKET|AUTH|BENCH_.*")
 TMPDIR_LENGTH_MAX = 32  # the path of a unix socket below it must fit in 108 bytes
@@ -170,10 +171,12 @@ def kill_group(group):
         pass
 
 
-def execute(command, options):
+def execute(command, options, in_background):
     """Returns (exit code, output lines, CPU seconds). Ends whatever the command left running."""
     # A shell ignores SIGINT in a background job, and the programs under test would inherit that.
     arguments = ["env", "--default-signal", "/bin/bash", "-c", command]
+    if in_background:
+        arguments = ["nice", "-n", "19", *arguments]
     with tempfile.TemporaryFile("a+b") as output:
         child = subprocess.Popen(arguments, stdin=subprocess.DEVNULL, stdout=output, stderr=output,
                                  env=options.environment, start_new_session=True, umask=0o022)
@@ -192,7 +195,7 @@ def execute(command, options):
 
 def run(suite, command, options):
     start = time.monotonic()
-    code, lines, cpu_seconds = execute(command, options)
+    code, lines, cpu_seconds = execute(command, options, suite.name == options.background)
     seconds = time.monotonic() - start
     with LOCK:
         if options.logs:
@@ -255,6 +258,8 @@ def parse_options():
     parser.add_argument("--timeout", type=float, help="seconds that one command may take")
     parser.add_argument("--gate", action="store_true", help="ignore the caller's test settings")
     parser.add_argument("--long", action="store_true", help="set LONG=1 and, if unset, a new SEED")
+    parser.add_argument("--background", metavar="SUITE",
+                        help="run its commands beside the jobs, in turn and at a low priority")
     parser.add_argument("--logs", metavar="DIR", help="keep all output in DIR/SUITE.log")
     parser.add_argument("commands", nargs="+", metavar="SUITE=COMMAND")
     options = parser.parse_args()
@@ -284,8 +289,10 @@ def main():
         os.makedirs(options.logs, exist_ok=True)
         for name in by_name:
             open(os.path.join(options.logs, f"{name}.log"), "w").close()
-    with concurrent.futures.ThreadPoolExecutor(options.jobs) as pool:
-        for done in [pool.submit(run, *each) for each in commands]:
+    with (concurrent.futures.ThreadPoolExecutor(options.jobs) as pool,
+          concurrent.futures.ThreadPoolExecutor(1) as background):
+        pools = {options.background: background}
+        for done in [pools.get(each[0].name, pool).submit(run, *each) for each in commands]:
             done.result()
     suites = by_name.values()
     print("".join(f"skipped {text}\n" for suite in suites for text in suite.skipped), end="")

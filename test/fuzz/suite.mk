@@ -41,9 +41,7 @@ $(REPLAYS:%=%.o): CFLAGS_ALL += -w
 $(B)/test/fuzz/fuzz_import $(B)/test/fuzz/fuzz_txn: $(patsubst %.c,$(B)/%.o,\
     $(filter-out %/main.c,$(wildcard cmd/etcd-ctl/*.c)) cmd/version.c)
 
-.PHONY: fuzzers fuzz fuzz-network asan-replays
-asan-replays: $(GEN_H)
-	+@$(call flavour,$(ASAN_B)) SANITIZE=$(ASAN) $(FUZZ_C:%.c=$(ASAN_B)/%)
+.PHONY: fuzzers fuzz fuzz-network
 fuzzers: $(FUZZERS)
 fuzz: $(fuzz_LONG_NEEDS)
 	@LONG=1 $(fuzz_COMMAND)
