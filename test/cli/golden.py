@@ -171,7 +171,8 @@ class Commands:
                 lacking = self.missing(block.arguments())
                 if lacking:
                     return f"command {lacking}"
-            elif block.kind != "bg" and block.tool not in TOOLS and block.tool not in ("sh", "sleep", "stopserver", "startserver"):
+            elif block.kind != "bg" and block.tool not in TOOLS and block.tool not in (
+                    "sh", "sleep", "stopserver", "startserver"):
                 return f"program {block.tool}"
             for text, _ in block.err:
                 suggested = text[2:] if text.startswith("\\t") else None
@@ -215,7 +216,8 @@ class World:
         scheme = "https" if "--auto-tls" in extra else "http"
         self.servers[key] = [
             "--name", name, "--data-dir", self.values["DATA" + key],
-            "--listen-client-urls", f"{scheme}://{client}", "--advertise-client-urls", f"{scheme}://{client}",
+            "--listen-client-urls", f"{scheme}://{client}", "--advertise-client-urls",
+            f"{scheme}://{client}",
             "--listen-peer-urls", f"http://{peer}", "--initial-advertise-peer-urls", f"http://{peer}",
             "--initial-cluster", f"{name}=http://{peer}", "--heartbeat-interval", "20", "--election-timeout", "200",
             "--log-level", "warn", *(self.fill(flag).decode() for flag in extra)]
@@ -232,10 +234,12 @@ class World:
         members = ",".join(f"m{key}=http://{self.values['PEER' + key]}" for key in keys)
         if learner:
             self.start("1")
-            self.ctl("1", "member", "add", "m2", "--learner", "--peer-urls", f"http://{self.values['PEER2']}")
+            self.ctl("1", "member", "add", "m2", "--learner", "--peer-urls",
+                     f"http://{self.values['PEER2']}")
         joining = keys[1:] if learner else keys
         for key in joining:
-            self.servers[key] += ["--initial-cluster", members, "--initial-cluster-state", "existing" if learner else "new"]
+            self.servers[key] += ["--initial-cluster", members, "--initial-cluster-state",
+                                  "existing" if learner else "new"]
         for key, child in [(key, self.spawn_server(key)) for key in joining]:
             self.wait_for(key, child)
         good = all([self.learn_ids(key) for key in keys])
@@ -262,7 +266,8 @@ class World:
         end = time.monotonic() + SERVER_SECONDS_MAX
         while time.monotonic() < end and child.poll() is None:
             try:
-                with urllib.request.urlopen(f"{self.url(key)}/version", timeout=1, context=UNVERIFIED) as answer:
+                with urllib.request.urlopen(f"{self.url(key)}/version", timeout=1,
+                                            context=UNVERIFIED) as answer:
                     version = json.load(answer)
                 if version.get("etcdcluster") == "3.7.0" and version.get("storage") == "3.7.0":
                     return
@@ -278,7 +283,8 @@ class World:
         self.end(next(child for child in self.children if child.pid == pid))
 
     def ctl(self, key, *arguments):
-        return subprocess.run([os.path.join(BIN, "etcd-ctl"), f"--endpoints={self.url(key)}", "--command-timeout=60s",
+        return subprocess.run([os.path.join(BIN, "etcd-ctl"), f"--endpoints={self.url(key)}",
+                               "--command-timeout=60s",
                                "--insecure-skip-tls-verify", *arguments],
                               capture_output=True, env={}, check=True).stdout
 
@@ -348,13 +354,16 @@ def await_mirror(world, case, block, child):
 
 
 def with_patience(case, block, arguments, environment):
-    """Lengthens the timeouts within which a member must respond, so that a busy machine gives the same result."""
+    """Lengthens the timeouts within which a member must respond, so that a busy machine gives the
+    same result."""
     if block.tool != "ctl":
         return arguments
     # These wait for one endpoint in vain, but need the response of another.
     if f"{case.group}/{case.name}".endswith("one-down") or block.exit == "0":
-        arguments = [re.sub(rb"^(--\w+-timeout)=(\d+ms|1s)$", rb"\1=10s", word) for word in arguments]
-    if block.exit == "0" and not re.search(r"timeout|debug|ETCDCTL_", f"{block.command} {environment}", re.I):
+        arguments = [re.sub(rb"^(--\w+-timeout)=(\d+ms|1s)$", rb"\1=10s", word)
+                     for word in arguments]
+    if block.exit == "0" and not re.search(r"timeout|debug|ETCDCTL_",
+                                           f"{block.command} {environment}", re.I):
         environment.update(ETCDCTL_DIAL_TIMEOUT="60s", ETCDCTL_COMMAND_TIMEOUT="60s")
     return arguments
 
@@ -364,7 +373,8 @@ def execute(world, case, block):
     environment = {"PATH": os.environ["PATH"], "HOME": world.dir}
     for name, value in {**case.env, **block.env}.items():
         environment[name] = world.fill(value)
-    arguments = with_patience(case, block, [world.fill(word) for word in block.arguments()], environment)
+    arguments = with_patience(case, block, [world.fill(word) for word in block.arguments()],
+                              environment)
     path = "/bin/sh" if block.tool == "sh" else os.path.join(BIN, TOOLS[block.tool])
     program = [path, "-c"] if block.tool == "sh" else [{**CALLED, **case.called}.get(block.tool, path)]
     child = subprocess.Popen([*program, *arguments], executable=path, stdin=subprocess.PIPE, stdout=subprocess.PIPE,

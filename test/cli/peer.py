@@ -98,9 +98,12 @@ def txns():
     inputs = ('\n\n\n', 'mod("a") > "0"\n\nget a\n\nput a never\n\n', 'ver("none") = "0"\n\nput t1 "a b"\nput t2 \'c d\'\nget t1\n\n\n',
               'value("a") = "1"\n\nget a --keys-only\n\nget p/ --prefix --limit=2\n\n', 'c("a") != "0"\nm("a") < "100"\n\ndel t1\n\n\n',
               'val("a") = `1`\n\nput t3 "tab\\there"\nget t3\ndel t2 --prev-kv\n\n\n', 'create("a") = "x"\n\n\n\n', 'foo("a") = "1"\n\n\n\n',
-              'a = 1\n\n\n\n', 'mod(a) = "1"\n\n\n\n', '\nfoo bar\n\n\n', '\nput\n\n\n', '\nput k\n\n\n', '\nput k v\nput k w\n\n\n',
-              '\nget a --nope\n\n\n', '\ndel\n\n\n', '\nput "bad \\q" v\n\n\n', '  mod("a")  >  "0"  \n\n  get   a \n\n\n',
-              '\nput t4 --lease=zz v\n\n\n', '\nget p/ --prefix --order=DESCEND\n\n\n', 'mod("a") > "0"\n\nget a\nget b\nput t5 v --prev-kv\n\n\n')
+              'a = 1\n\n\n\n', 'mod(a) = "1"\n\n\n\n', '\nfoo bar\n\n\n', '\nput\n\n\n',
+              '\nput k\n\n\n', '\nput k v\nput k w\n\n\n',
+              '\nget a --nope\n\n\n', '\ndel\n\n\n', '\nput "bad \\q" v\n\n\n',
+              '  mod("a")  >  "0"  \n\n  get   a \n\n\n',
+              '\nput t4 --lease=zz v\n\n\n', '\nget p/ --prefix --order=DESCEND\n\n\n',
+              'mod("a") > "0"\n\nget a\nget b\nput t5 v --prev-kv\n\n\n')
     out = [Line("txn", stdin=text, writes=True) for text in inputs]
     for text in inputs[1:6]:
         out += [Line("txn", "-w", name, stdin=text, writes=True) for name in FORMATS]
@@ -138,10 +141,12 @@ def clusters():
 
 def shapes():
     out = [Line(*words, endpoints=False, help=True) for words in (
-        [], ["help"], ["-h"], ["--help"], ["get", "--help"], ["help", "get"], ["lease"], ["lease", "grant", "-h"], ["endpoint"],
+        [], ["help"], ["-h"], ["--help"], ["get", "--help"], ["help", "get"], ["lease"],
+        ["lease", "grant", "-h"], ["endpoint"],
         ["member"], ["snapshot"], ["alarm"], ["check"], ["options"], ["options", "x"],
         ["help", "foo"], ["help", "lease", "grant"], ["completion", "bash"], ["completion", "zsh"], ["completion", "fish"],
-        ["completion", "powershell"], ["lease", "--help"], ["get", "-h", "a"], ["watch", "--help"], ["lea"], ["mem"], ["txn", "--help"])]
+        ["completion", "powershell"], ["lease", "--help"], ["get", "-h", "a"], ["watch", "--help"],
+        ["lea"], ["mem"], ["txn", "--help"])]
     out += [Line(*words, endpoints=False) for words in (
         # Commands that only upstream has yet make some prefixes ambiguous and are suggested: such words are not here.
         ["version"], ["version", "x", "y"], ["version", "-w", "json"], ["vers"], ["version", "-w", "nope"], ["foo"], ["gett"], ["geet", "a"],
@@ -317,10 +322,11 @@ def cleaned(line, server, out, err):
 
 
 def on_purpose(line, ours, theirs):
-    """Whether the difference is one of doc/differences.md: get has tables, an unknown subcommand fails, a watch's
-    command has more variables, and RaftTerm is printed once."""
+    """Whether the difference is one of doc/differences.md: get has tables, an unknown subcommand
+    fails, a watch's command has more variables, and RaftTerm is printed once."""
     if line.words[:1] == ["watch"]:
-        return (ours[0], re.sub(rb"ETCD_WATCH_(KEY_RAW|VALUE_RAW|MOD_REVISION)=.*\n", b"", ours[1]), ours[2]) == theirs
+        return (ours[0], re.sub(rb"ETCD_WATCH_(KEY_RAW|VALUE_RAW|MOD_REVISION)=.*\n", b"", ours[1]),
+                ours[2]) == theirs
     if line.words == ["check", "foo"]:
         return (ours[0], theirs[0]) == (1, 0) and b'unknown command "foo"' in ours[2]
     if line.words[:1] == ["get"] and "table" in line.words:

@@ -1,5 +1,5 @@
 """Three members with the manual's flags for an unattended cluster go through one misfortune after
-another, under a load like Kubernetes'. Nobody restarts a member or sends a command to mend them."""
+another, under a load like Kubernetes'. Nobody restarts a member or sends a command to fix them."""
 import contextlib
 import json
 import os

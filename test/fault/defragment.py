@@ -193,4 +193,5 @@ def add(tap, power_cuts, choose):
     tap.case("planted: an exchange before its sync is found", planted_exchange_before_its_sync_is_found(power_cuts))
     tap.long_case("killed at each operation of a defragmentation", killed_at_each_operation)
     for errno in ("EIO", "ENOSPC"):
-        tap.long_case(f"each operation of a defragmentation once fails: {errno}", each_operation_fails_once, errno)
+        tap.long_case(f"each operation of a defragmentation once fails: {errno}",
+                      each_operation_fails_once, errno)

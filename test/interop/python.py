@@ -78,7 +78,8 @@ def compaction(client):
 def leases(client):
     lease = client.lease(30)
     client.put("py/l", "1", lease)
-    expect((lease.granted_ttl, 0 < lease.remaining_ttl <= 30, list(lease.keys)), (30, True, [b"py/l"]))
+    expect((lease.granted_ttl, 0 < lease.remaining_ttl <= 30, list(lease.keys)),
+           (30, True, [b"py/l"]))
     lease.revoke()
     expect(client.get("py/l")[0], None)
     expect(client.get_lease_info(lease.id).TTL, -1)

@@ -38,7 +38,8 @@ FAILURES = (
          r'expected "grpc_server_handled_total\{grpc_code=\\"Canceled', "upstream-proxy"),
 )
 # Passes that show less than they seem to. Each is said where the pass is counted.
-CAVEATS = {"TestAuthority": "passes because the server imitates a debug line of Go's HTTP/2 library"}
+CAVEATS = {"TestAuthority":
+           "passes because the server imitates a debug line of Go's HTTP/2 library"}
 SKIPS = (
     Rule("skipped: an empty test", r"Test(Downgrade|MoveLeader|Snapshot)With\w*Auth",
          r"maintenance_auth_test.go:\d+: *\n"),
@@ -90,7 +91,8 @@ def main():
     for group in sorted(tests, key=lambda name: (name != PASSED, name.startswith("skip"), name)):
         named = ", ".join(sorted(tests[group]))
         if group == PASSED:
-            named = "; ".join(f"{test} {why}" for test, why in CAVEATS.items() if test in tests[group])
+            named = "; ".join(f"{test} {why}"
+                              for test, why in CAVEATS.items() if test in tests[group])
         print(f"| {group}", *(counts[group, suite] for suite in SUITES), f"{named} |", sep=" | ")
 
 

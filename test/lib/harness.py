@@ -23,7 +23,8 @@ from ports import free_ports
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 BIN = os.environ.get("BIN", os.path.join(ROOT, "build/gcc/bin"))
 LONG = bool(os.environ.get("LONG"))  # set by `make check-long`
-SANITIZED_SERVER = os.environ.get("SANITIZED_SERVER")  # runs in place of $BIN/etcd-server; see sanitizers.py
+# runs in place of $BIN/etcd-server; see sanitizers.py
+SANITIZED_SERVER = os.environ.get("SANITIZED_SERVER")
 DEADLINE_S = 60
 TOLD_BYTES = 8000  # of a value that a failure shows
 
@@ -82,7 +83,8 @@ class Tap:
             self.case(name, run, *arguments)
 
     def sampled_case(self, name, run, *arguments):
-        """One of many cases that share `run`. The short form has the first and every fifth after it."""
+        """One of many cases that share `run`. The short form has the first and every fifth after
+        it."""
         if LONG or self.sampled[run] % 5 == 0:
             self.case(name, run, *arguments)
         self.sampled[run] += 1
@@ -115,7 +117,8 @@ class Tap:
 # Programs under test use no proxy, as in test/run.py; Go's downloads keep the machine's exceptions.
 os.environ.setdefault("no_proxy", os.environ.get("NO_PROXY") or "127.0.0.1,localhost")
 os.environ["NO_PROXY"] = "*"
-GO_ENV = {**os.environ, "NO_PROXY": os.environ["no_proxy"], "GOFLAGS": "-mod=readonly -buildvcs=false", "GOTOOLCHAIN": "local"}
+GO_ENV = {**os.environ, "NO_PROXY": os.environ["no_proxy"],
+          "GOFLAGS": "-mod=readonly -buildvcs=false", "GOTOOLCHAIN": "local"}
 
 
 def go_version(text, before):
@@ -230,8 +233,10 @@ class Member:
 
     def ctl(self, *arguments, check=True, input=None):
         """Runs etcd-ctl against this member; gives its stdout, or the whole result with check=False."""
-        patience = [f"--command-timeout={DEADLINE_S}s", f"--dial-timeout={DEADLINE_S}s"] if check else []
-        done = subprocess.run([os.path.join(BIN, "etcd-ctl"), "--endpoints", self.endpoint, *patience, *arguments],
+        patience = [f"--command-timeout={DEADLINE_S}s",
+                    f"--dial-timeout={DEADLINE_S}s"] if check else []
+        done = subprocess.run([os.path.join(BIN, "etcd-ctl"), "--endpoints", self.endpoint,
+                               *patience, *arguments],
                               capture_output=True, text=True, input=input, timeout=2 * DEADLINE_S)
         if not check:
             return done

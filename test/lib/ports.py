@@ -2,8 +2,8 @@
 """Loopback ports for members under test; run, it prints one.
 
 A port that the kernel chose may be chosen again, for another suite or for a connection, before its member has started or while it is down.
-These lie below the kernel's range, and all suites take them in turn, by a counter in one file that all users
-of the machine share. Upstream's tests use 2379, 12379 to 12381, and ports from 20000 on.
+These lie below the kernel's range, and all suites take them in turn, by a counter in one file that
+all users of the machine share. Upstream's tests use 2379, 12379 to 12381, and ports from 20000 on.
 """
 import fcntl
 import os

@@ -21,7 +21,8 @@ PURE_SYMBOLS = set("""
 memcpy memmove memset memcmp memchr strlen strcmp strncmp strnlen strchr strrchr strtoull strtoll snprintf
 vsnprintf __snprintf_chk __vsnprintf_chk __memcpy_chk __memmove_chk __memset_chk __stack_chk_fail qsort bsearch
 bcmp strtod __isoc99_sscanf __strcpy_chk strspn strcspn strcasecmp strncasecmp strstr
-assert_failed failpoint_hit failpoint_delays _GLOBAL_OFFSET_TABLE_ __tls_get_addr __cpu_model __cpu_indicator_init
+assert_failed failpoint_hit failpoint_delays _GLOBAL_OFFSET_TABLE_ __tls_get_addr
+__cpu_model __cpu_indicator_init
 """.split())
 PURE_PREFIXES = ("protobuf_c_",)  # packs and unpacks through the allocator it is given
 BANNED_IN_LIBCORE = re.compile(
@@ -44,7 +45,8 @@ class Tree:
         for folder in folders:
             for base, _, names in sorted(os.walk(os.path.join(self.root, folder))):
                 for name in sorted(names):
-                    if name.endswith(endings) and (self.only is None or os.path.join(base, name) in self.only):
+                    if name.endswith(endings) and (self.only is None
+                                                   or os.path.join(base, name) in self.only):
                         yield os.path.join(base, name)
 
     def layers(self):
@@ -249,7 +251,8 @@ def check_errors(tree):
 def check_exceptions(tree):
     """The list of exceptions is empty, and stays so."""
     for check, place in exceptions(tree):
-        tree.say(os.path.join(tree.root, "test/lint/exceptions"), 1, f"{check} {place}: split it instead")
+        tree.say(os.path.join(tree.root, "test/lint/exceptions"), 1,
+                 f"{check} {place}: split it instead")
 
 
 def check_text(tree):
@@ -267,7 +270,8 @@ def check_text(tree):
 
 
 CHECKS = dict(layers=check_layers, purity=check_purity, banned=check_banned, headers=check_headers, size=check_size,
-              format=check_format, errors=check_errors, exceptions=check_exceptions, text=check_text)
+              format=check_format, errors=check_errors, exceptions=check_exceptions,
+              text=check_text)
 
 
 def main():

@@ -19,7 +19,8 @@ CLEAN = {
                              "    return (size_t)base_one() + 1;\n}\n",
     "libcore/os/os.h": "/* Three. */\n#ifndef OS_OS_H\n#define OS_OS_H\nint os_three(void);\n#endif\n",
     "cmd/tool/main.c": "/* A tool. */\nint main(void)\n{\n    return 0;\n}\n",
-    "doc/spec/errors.tsv": "symbol\tgrpc_code\tmessage\twhen\nEmptyKey\tInvalidArgument(3)\tetcdserver: key is not provided\tx\n",
+    "doc/spec/errors.tsv": "symbol\tgrpc_code\tmessage\twhen\n"
+                           "EmptyKey\tInvalidArgument(3)\tetcdserver: key is not provided\tx\n",
 }
 LONG = "int heart_long(void);\nint heart_long(void)\n{\n" + "    base_one();\n" * 80 + "    return 0;\n}\n"
 TANGLED = "int heart_tangle(int a);\nint heart_tangle(int a)\n{\n" + "    if (a) a--;\n" * 16 + "    return a;\n}\n"
@@ -59,7 +60,8 @@ PLANTED = [
     ("errors", "an error with another code",
      {"libcore/base/err.def": 'ERR(E_EMPTY_KEY, GRPC_INTERNAL, 1, "etcdserver: key is not provided")\n'},
      "EmptyKey has code InvalidArgument"),
-    ("exceptions", "a new exception", {"test/lint/exceptions": "file a.c 900\n"}, "split it instead"),
+    ("exceptions", "a new exception", {"test/lint/exceptions": "file a.c 900\n"},
+     "split it instead"),
     ("text", "a trailing blank", {"libcore/heart/blank.c": "int heart_blank; \n"}, "trailing blank"),
     ("text", "a file without its idea", {"libcore/heart/mute.c": "int heart_mute;\n"}, "no word on what it is for"),
 ]
@@ -96,7 +98,8 @@ def run(check, files):
         if check == "purity":
             archives(folder)
         done = subprocess.run([sys.executable, os.path.join(HERE, "lint.py"), "--root", folder, "--objects",
-                               os.path.join(folder, "objects"), check], capture_output=True, text=True)
+                               os.path.join(folder, "objects"), check], capture_output=True,
+                              text=True)
         return done.returncode, done.stdout + done.stderr
     finally:
         shutil.rmtree(folder)

@@ -333,8 +333,10 @@ CASES = (("an empty store", an_empty_store), ("puts are refused in order", puts_
 OUR_METRICS = {"etcd_server_memory_limit_bytes": "gauge", "etcd_server_memory_refused_total": "counter",
                "etcd_server_memory_shedding": "gauge", "etcd_server_quota_warning_percent": "gauge",
                "etcd_server_disk_room_bytes": "gauge",
-               "etcd_server_auto_defrag_blocked": "gauge", "etcd_server_auto_defrags_total": "counter",
-               "etcd_server_auto_defrag_failures_total": "counter", "etcd_server_auto_disarms_total": "counter",
+               "etcd_server_auto_defrag_blocked": "gauge",
+               "etcd_server_auto_defrags_total": "counter",
+               "etcd_server_auto_defrag_failures_total": "counter",
+               "etcd_server_auto_disarms_total": "counter",
                "etcd_server_audit_dropped_total": "counter",
                **{f"etcd_server_scrub_{name}": "gauge" for name in (
                    "interval_seconds", "last_clean_timestamp_seconds", "progress_ratio",

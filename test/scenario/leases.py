@@ -51,9 +51,11 @@ def keys_go_with_their_lease(folder):
 
 
 def keys_go_with_a_lease_that_runs_out(folder):
-    """Grants again if the lease ran out before it got its key, so a slow machine gives the same result."""
+    """Grants again if the lease ran out before it got its key, so a slow machine gives the same
+    result."""
     m = Member(folder, *SHORT).start()
-    until(lambda: m.ctl("put", "a", "1", "--lease", grant(m, 1), check=False).returncode == 0, "a key with a lease")
+    until(lambda: m.ctl("put", "a", "1", "--lease", grant(m, 1), check=False).returncode == 0,
+          "a key with a lease")
     m.ctl("put", "other", "1")
     until(lambda: leases(m) == [], "the lease runs out")
     expect(m.ctl("get", "", "--prefix"), "other\n1\n")
@@ -66,7 +68,8 @@ def a_long_lease_outlives_restarts(folder):
     for how in ("stopped", "killed"):
         restart(m, how)
         seen = left(m, lease, "--keys")
-        expect((seen["granted-ttl"], seen["keys"], 0 < seen["ttl"] <= 3600), (3600, ["bG9uZw=="], True), how)
+        expect((seen["granted-ttl"], seen["keys"], 0 < seen["ttl"] <= 3600),
+               (3600, ["bG9uZw=="], True), how)
 
 
 def a_lease_does_not_end_early(folder):
@@ -230,7 +233,8 @@ def a_refusal_comes_after_its_alarm(folder):
 
 
 def no_space_and_back(folder):
-    m = Member(folder, "--quota-backend-bytes", str(2 * 1024 * 1024), "--store-compression=none").start()
+    m = Member(folder, "--quota-backend-bytes", str(2 * 1024 * 1024),
+               "--store-compression=none").start()
     seen = None
     for i in range(200):
         seen = m.ctl("put", f"k{i}", "v" * 50000, check=False)
@@ -353,17 +357,20 @@ def a_keeper_gives_up_without_its_member(folder, signum):
 
 
 def add(tap):
-    # The long cases must keep pace with leases of a few seconds. test/unit/lease has the same on a simulated clock.
+    # The long cases must keep pace with leases of a few seconds. test/unit/lease has the same on a
+    # simulated clock.
     tap.case("keys go with a lease that runs out", keys_go_with_a_lease_that_runs_out)
     tap.case("a long lease outlives restarts", a_long_lease_outlives_restarts)
     for signum in (signal.SIGKILL, signal.SIGSTOP):
-        tap.long_case(f"who keeps a lease gives up without its member: {signum.name}", a_keeper_gives_up_without_its_member, signum)
+        tap.long_case(f"who keeps a lease gives up without its member: {signum.name}",
+                      a_keeper_gives_up_without_its_member, signum)
     tap.long_case("keys go with their lease", keys_go_with_their_lease)
     tap.case("a lease does not end early", a_lease_does_not_end_early)
     tap.long_case("many leases run out together", many_run_out_together)
     for how in ("stopped", "killed"):
         tap.long_case(f"leases outlive a restart: {how}", leases_outlive_a_restart, how)
-        tap.long_case(f"who keeps a lease outlives restarts: {how}", a_keeper_outlives_restarts, how)
+        tap.long_case(f"who keeps a lease outlives restarts: {how}", a_keeper_outlives_restarts,
+                      how)
     tap.case("who keeps a lease does not hold up a stop", a_keeper_does_not_hold_up_a_stop)
     tap.long_case("kills around the end of a lease", restarts_do_not_bring_back_what_ran_out)
     tap.case("a refusal comes after its alarm", a_refusal_comes_after_its_alarm)

@@ -184,7 +184,8 @@ def grown(m):
     work(m)
     after = samples(m)
     timed = re.compile(r"_bucket|seconds_sum|process_|os_fd|bytes_total\b|size_in_bytes|in_use|_last|^go_|open_read|"
-                       r"_disk_|_leader|in_flight|promhttp|raft|ClusterVersion|pause_duration|total_duration_mill|tick_late|uncompressed")
+                       r"_disk_|_leader|in_flight|promhttp|raft|ClusterVersion"
+                       r"|pause_duration|total_duration_mill|tick_late|uncompressed")
     put_size = "etcd_debugging_mvcc_total_put_size_in_bytes"
     return {name: after[name] - before.get(name, 0) for name in after
             if (not timed.search(name) or name == put_size or "grpc_received_bytes" in name or "ttl_total" in name)

@@ -117,7 +117,8 @@ def without_a_limit_nothing_is_refused(folder):
 
 
 def bad_limits_are_told(folder):
-    for value, why in (("1MiB", "is too small; the minimum is 67108864"), ("5 MiB", "expected a number of bytes"),
+    for value, why in (("1MiB", "is too small; the minimum is 67108864"),
+                       ("5 MiB", "expected a number of bytes"),
                        ("MiB", "expected a number of bytes"), ("-1", "expected a number of bytes"),
                        ("9999999999GiB", "expected a number of bytes")):
         status, log = Member(folder, "--memory-limit", value).fails()
@@ -143,7 +144,8 @@ def fill_store(m, first, last, mib):
 
 
 def warnings(m):
-    return [int(n) for n in re.findall(r'approaching its quota; compact and defragment it","percent":(\d+)', m.log())]
+    warning = r'approaching its quota; compact and defragment it","percent":(\d+)'
+    return [int(n) for n in re.findall(warning, m.log())]
 
 
 def the_quota_warns_at_80_and_90_percent(folder):
@@ -172,7 +174,8 @@ def churn(m):
 
 def the_quota_counts_the_file_or_what_is_in_use(folder):
     for flags, status in (((), 1), (("--quota-backend-in-use",), 0)):
-        m = Member(folder + "/" + str(status), "--quota-backend-bytes", str(4 * MIB), "--backend-batch-interval", "10ms",
+        m = Member(folder + "/" + str(status), "--quota-backend-bytes", str(4 * MIB),
+                   "--backend-batch-interval", "10ms",
                    "--store-compression=none", *flags)
         subprocess.run(["mkdir", m.folder], check=True)
         m.start()
@@ -192,7 +195,8 @@ def restart_keeps_room(m):
 
 
 def add(tap):
-    tap.long_case("memory: what needs more is refused, what frees it goes on", what_needs_memory_is_refused)
+    tap.long_case("memory: what needs more is refused, what frees it goes on",
+                  what_needs_memory_is_refused)
     tap.long_case("memory: a watch that stands goes on", a_watch_that_stands_goes_on)
     tap.case("memory: without a limit nothing is refused", without_a_limit_nothing_is_refused)
     tap.case("memory: bad limits are told", bad_limits_are_told)

@@ -200,7 +200,8 @@ def a_log_is_rotated(folder):
 
 def memory_is_locked(folder):
     """With no right to lock it, a start says so."""
-    m = Member(folder, "--memory-mlock", wrap=("prlimit", "--memlock=4096", "setpriv", "--bounding-set", "-ipc_lock",
+    m = Member(folder, "--memory-mlock",
+               wrap=("prlimit", "--memlock=4096", "setpriv", "--bounding-set", "-ipc_lock",
                                                "--inh-caps", "-ipc_lock", "--reuid", "65534", "--clear-groups"))
     os.chmod(folder, 0o777)
     if os.getuid() != 0:
@@ -275,7 +276,8 @@ def a_load_of_puts_logs_nothing_of_raft(folder):
 def add(tap):
     for name, run in (("history is compacted by itself", history_is_compacted_by_itself),
                       ("nothing is compacted by default", nothing_is_compacted_by_default),
-                      ("a batch counts the revisions that stay", a_batch_counts_the_revisions_that_stay),
+                      ("a batch counts the revisions that stay",
+                       a_batch_counts_the_revisions_that_stay),
                       (".snap files are purged at the start", snap_files_are_purged_at_the_start),
                       ("a start defragments when it is worth it", a_start_defragments_when_it_is_worth_it),
                       ("the level changes while it runs", the_level_changes_while_it_runs),
@@ -291,6 +293,8 @@ def add(tap):
                       ("probes tell each check", probes_tell_each_check),
                       ("an unclean path leads to the clean one", an_unclean_path_leads_to_the_clean_one)):
         tap.case(f"settings: {name}", run)
-    tap.long_case("settings: a compaction goes by batches, with pauses", a_compaction_goes_by_batches_with_pauses)
-    tap.long_case("settings: .snap files are purged periodically", snap_files_are_purged_periodically)
+    tap.long_case("settings: a compaction goes by batches, with pauses",
+                  a_compaction_goes_by_batches_with_pauses)
+    tap.long_case("settings: .snap files are purged periodically",
+                  snap_files_are_purged_periodically)
     tap.long_case("settings: half a header is dropped in seconds", half_a_header_is_dropped)

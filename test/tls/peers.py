@@ -84,7 +84,7 @@ class SecureMember(Observed, ClusterMember):
             events = self.logged("reloaded files")
             return [sum(event["files"] == name for event in events)
                     for name in ("client TLS", "peer TLS", "peer client TLS")]
-        for _ in range(2):  # the first lines may be those of a poll that was under way
+        for _ in range(2):  # the first lines may be those of a poll that was in flight
             before = counts()
             self.child.send_signal(signal.SIGHUP)
             until(lambda old=before: all(n > o for n, o in zip(counts(), old)), f"{self} reloads")

@@ -17,7 +17,8 @@ from harness import RUNNING, Member, end_all, free_ports, until  # noqa: E402,F4
 
 OURS = os.path.join(ENV("BIN") or os.path.join(BUILD, "bin"), "etcd-server")
 PEER = ENV("ETCD_PEER")
-PROGRAMS = {side: program for side, program in (("ours", OURS), ("peer", PEER), ("older", PEER and ENV("ETCD_36")))
+PROGRAMS = {side: program for side, program
+            in (("ours", OURS), ("peer", PEER), ("older", PEER and ENV("ETCD_36")))
             if program}
 CTL = os.path.join(ENV("BIN") or os.path.join(BUILD, "bin"), "etcd-ctl")
 QUOTA = 16 << 30

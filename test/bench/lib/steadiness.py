@@ -221,8 +221,8 @@ def during(m, scenario, seconds):
 
 
 def measure(m, name, scale, scenario=None):
-    """All figures of one scenario on a server that runs. Another etcd may refuse puts and cancel watchers, as it
-    does when it is overloaded or defragments; ours may not."""
+    """All figures of one scenario on a server that runs. Another etcd may refuse puts and cancel
+    watchers, as it does when it is overloaded or defragments; ours may not."""
     scenario = scenario or SCENARIOS[name](scale)
     seconds = max(BEFORE_S * min(scale, 1), 0.5)
     scenario.prepare(m)
