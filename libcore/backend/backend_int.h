@@ -7,6 +7,7 @@
 #include <sys/types.h>
 
 #include "backend/backend.h"
+#include "backend/repack.h"
 #include "backend/row_cursor.h"
 #include "backend/row_tx.h"
 #include "backend/scrub.h"
@@ -64,6 +65,7 @@ struct backend_read {
 struct backend_tx {
     struct backend_lmdb *store;
     struct row_tx rows;
+    struct repack repack;
     uint64_t bytes; /* put so far, for the question whether the disk is full */
     bool failed;    /* an operation failed; only abort is left */
     struct table_tally

@@ -96,6 +96,7 @@ int backend__begin(void *arg, struct backend_tx **out, struct errmsg *em)
     int rc = backend__map_grow(b, em);
     if (rc < 0) return rc;
     b->tx.bytes = 0;
+    repack_begin(&b->tx.repack, &b->alloc);
     b->tx.scrubbed = (struct table_tally){0, 0, 0};
     rc = row_tx_begin(&b->tx.rows, b->env, b->dbi, b->encoding);
     if (rc == MDB_CORRUPTED) return op_failed(&b->tx, rc, "backend begin", em);
@@ -128,7 +129,9 @@ int backend__put(struct backend_tx *tx, enum table t, struct bytes key, struct b
     backend__key_store(&s, key);
     tx->bytes += key.len + value.len;
     const struct table_tally before = tx->rows.tally.table[t];
-    int rc = s.is_stand_in ? put_stand_in(tx, t, s.key, row) : row_tx_put(&tx->rows, t, row);
+    int rc = t == TABLE_KEY ? repack_finish(&tx->repack, &tx->rows) : 0;
+    if (rc == 0)
+        rc = s.is_stand_in ? put_stand_in(tx, t, s.key, row) : row_tx_put(&tx->rows, t, row);
     backend__scrub_changed(tx, t, key, &before);
     return rc == 0 ? 0 : op_failed(tx, rc, "backend put", em);
 }
@@ -140,7 +143,8 @@ int backend__del(struct backend_tx *tx, enum table t, struct bytes key, struct e
     struct stored_key s;
     backend__key_store(&s, key);
     const struct table_tally before = tx->rows.tally.table[t];
-    int rc = row_tx_del(&tx->rows, t, s.key);
+    int rc = t == TABLE_KEY ? repack_del(&tx->repack, &tx->rows, s.key)
+                            : row_tx_del(&tx->rows, t, s.key);
     backend__scrub_changed(tx, t, key, &before);
     return rc == 0 || rc == MDB_NOTFOUND ? 0 : op_failed(tx, rc, "backend delete", em);
 }
@@ -149,7 +153,12 @@ int backend__commit(struct backend_tx *tx, struct errmsg *em)
 {
     ASSERT(tx->rows.txn != NULL && !tx->failed);
     ASSERT(tx->store->pid == getpid());
-    int rc = row_tx_commit(&tx->rows);
+    int rc = repack_finish(&tx->repack, &tx->rows);
+    if (rc != 0) {
+        row_tx_abort(&tx->rows);
+        return op_failed(tx, rc, "backend commit", em);
+    }
+    rc = row_tx_commit(&tx->rows);
     if (rc == 0) tx->store->short_writes = 0;
     if (rc == 0) backend__scrub_committed(tx);
     return rc == 0 ? 0 : write_failed(tx->store, tx->bytes, rc, "backend commit", em);

@@ -111,6 +111,9 @@ uint32_t row_sum(enum table t, struct bytes key, uint32_t value_crc);
 /* Returns the bytes that a record takes in its leaf, with its offset. */
 size_t row_leaf_bytes(struct record r);
 
+/* Returns the length of the longest record of `key` that stays in its leaf. It takes half of it. */
+size_t row_inline_bytes_max(struct bytes key);
+
 /* Where records go, in key order. */
 struct record_sink {
     int (*put)(void *arg, struct record r); /* borrows `r`; an error ends the row */
@@ -132,10 +135,16 @@ void row_writer_deinit(struct row_writer *w); /* all zeros is allowed */
 int row_write(struct row_writer *w, enum table t, struct record row, const struct record_sink *sink,
               struct table_tally *tally);
 
+/* Gives the records of a row that was read with ROW_WANT_BODY to `sink`. Borrows all.
+ * Errors: E_NOMEM; those of the sink. */
+int row_write_body(struct row_writer *w, struct bytes revision, const struct row_head *head,
+                   struct bytes body, const struct record_sink *sink);
+
 /* --- row_read.c ------------------------------------------------------------------------------- */
 
 enum row_want {
     ROW_WANT_VALUE,      /* verifies every record, and decompresses */
+    ROW_WANT_BODY,       /* verifies every record, and gives the body of a row with a head */
     ROW_WANT_VERIFIED,   /* verifies every record, and gives the brief value */
     ROW_WANT_BRIEF,      /* gives the brief value as soon as it is complete */
     ROW_WANT_FIRST_ONLY, /* gives only the length and the sum, from the first record */

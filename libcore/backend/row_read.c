@@ -174,7 +174,7 @@ static int expand(struct row_reader *r, struct bytes body, struct bytes *out)
 static size_t wanted_bytes(const struct row_reader *r)
 {
     if (r->want == ROW_WANT_FIRST_ONLY || r->want == ROW_WANT_LENGTH) return 0;
-    if (r->want == ROW_WANT_VALUE) return r->head.body_bytes;
+    if (r->want == ROW_WANT_VALUE || r->want == ROW_WANT_BODY) return r->head.body_bytes;
     return (size_t)r->head.front_bytes + r->head.back_bytes;
 }
 

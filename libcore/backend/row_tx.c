@@ -114,6 +114,7 @@ int row_tx_del(struct row_tx *x, enum table t, struct bytes key)
     mdb_cursor_close(c);
     if (rc != 0) return rc;
     x->changed = true;
+    x->deleted_compressed = !row.value.in_place && x->reader.head.codec != ROW_CODEC_NONE;
     return row.value.in_place ? 0 : del_pieces(x);
 }
 

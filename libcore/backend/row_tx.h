@@ -19,6 +19,7 @@ struct row_tx {
     struct row_reader reader; /* of rows that are replaced or deleted */
     struct tally tally;       /* format 2: as of the changes so far */
     bool changed;
+    bool deleted_compressed; /* the row of the last successful row_tx_del() */
     /* Appending to TABLE_KEY. */
     MDB_cursor *append; /* while only appends went there; LMDB frees it with the transaction */
     size_t leaf_count;

@@ -78,6 +78,12 @@ size_t row_leaf_bytes(struct record r)
     return node + node % 2 + OFFSET_BYTES;
 }
 
+size_t row_inline_bytes_max(struct bytes key)
+{
+    ASSERT(key.len < INLINE_NODE_BYTES_MAX - NODE_HEAD_BYTES);
+    return INLINE_NODE_BYTES_MAX - NODE_HEAD_BYTES - key.len;
+}
+
 /* --- records ---------------------------------------------------------------------------------- */
 
 /* Ends the record in `w->record`, which has room for that, and gives it to the sink. `*checksum` is
@@ -210,6 +216,16 @@ static void write_head(const struct row_head *h, uint8_t out[ROW_HEAD_BYTES])
     endian_store_le32(out + 9, h->front_bytes);
     endian_store_le32(out + 13, h->back_bytes);
     endian_store_le32(out + 17, h->body_bytes);
+}
+
+int row_write_body(struct row_writer *w, struct bytes revision, const struct row_head *head,
+                   struct bytes body, const struct record_sink *sink)
+{
+    ASSERT(body.len == head->body_bytes);
+    uint8_t raw[ROW_HEAD_BYTES];
+    write_head(head, raw);
+    struct bytes parts[PART_COUNT] = {bytes_of(raw, sizeof raw), body};
+    return write_pieces(w, revision, head, parts, sink);
 }
 
 static int write_revision(struct row_writer *w, struct record row, const struct record_sink *sink,

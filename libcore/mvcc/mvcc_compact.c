@@ -16,7 +16,13 @@ enum {
     /* A commit copies each page that loses a row. The copies are in memory all at once, and the file
      * needs room for them beside the old pages, so scattered rows make shorter portions. */
     PORTION_COPIED_BYTES = 2 * 1024 * 1024,
-    PAGE_BYTES = 4096
+    PAGE_BYTES = 4096,
+    /* A long or compressed row lies in several leaves, and the backend may refill those around them.
+     * The file keeps the space for the copies of two portions, which would be a large part of a small
+     * store. So the limit for such rows is a share of the store, up to the one above. */
+    LONG_ROW_COPIED_BYTES = 3 * PAGE_BYTES,
+    LONG_COPIED_BYTES_MIN = 512 * 1024,
+    LONG_COPIED_SHARE = 64
 };
 
 struct gone {
@@ -44,6 +50,7 @@ struct mvcc_compact {
     struct mvcc_portion *open;
     uint32_t charged;    /* rows that count against the limit of the open portion */
     size_t copied_bytes; /* an estimate of what its commit will copy */
+    size_t long_copied_bytes, long_copied_bytes_max; /* the same for long and compressed rows */
     size_t passed_bytes; /* of the rows since the last one that goes */
     uint64_t gone_count;
     uint32_t crc;
@@ -94,6 +101,15 @@ int mvcc_compact_begin(struct mvcc *m, struct mvcc_compact **out)
 
 /* --- listing --- */
 
+static size_t long_copied_bytes_max(const struct backend *b)
+{
+    struct backend_size size = {0};
+    (void)b->size(b->arg, &size); /* the read that follows reports an error */
+    const uint64_t share = size.in_use_bytes / LONG_COPIED_SHARE;
+    if (share < LONG_COPIED_BYTES_MIN) return LONG_COPIED_BYTES_MIN;
+    return share < PORTION_COPIED_BYTES ? (size_t)share : PORTION_COPIED_BYTES;
+}
+
 static int portion_need(struct mvcc_compact *c)
 {
     if (c->open != NULL) return 0;
@@ -104,6 +120,8 @@ static int portion_need(struct mvcc_compact *c)
     c->open->count = 0;
     c->charged = 0;
     c->copied_bytes = 0;
+    c->long_copied_bytes = 0;
+    c->long_copied_bytes_max = long_copied_bytes_max(c->m->backend);
     return 0;
 }
 
@@ -134,7 +152,17 @@ static void count_copies(struct mvcc_compact *c, const struct mvcc_batch_row *ro
     c->passed_bytes += row->kv_bytes;
     if (kept) return;
     c->copied_bytes += c->passed_bytes < PAGE_BYTES ? c->passed_bytes : PAGE_BYTES;
+    if (!row->copied) {
+        c->long_copied_bytes += c->passed_bytes < LONG_ROW_COPIED_BYTES ? c->passed_bytes
+                                                                        : LONG_ROW_COPIED_BYTES;
+    }
     c->passed_bytes = 0;
+}
+
+static bool copies_enough(const struct mvcc_compact *c)
+{
+    return c->copied_bytes >= PORTION_COPIED_BYTES ||
+           c->long_copied_bytes >= c->long_copied_bytes_max;
 }
 
 static void list_batch(struct mvcc_compact *c, const struct mvcc_batch *b)
@@ -154,8 +182,7 @@ static void list_batch(struct mvcc_compact *c, const struct mvcc_batch *b)
         c->crc = mvcc__hash_row(c->crc, b, i, c->prev, kept || c->keep.empty);
         c->next = (struct mvcc_rev){row->rev.main, row->rev.sub + 1};
     }
-    if (c->m->portion_rows == 0 && c->copied_bytes >= PORTION_COPIED_BYTES)
-        c->charged = portion_max(c);
+    if (c->m->portion_rows == 0 && copies_enough(c)) c->charged = portion_max(c);
 }
 
 /* Decompresses nothing: a compressed row brings the checksum of its bytes along. */

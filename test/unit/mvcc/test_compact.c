@@ -295,7 +295,7 @@ static void the_hash_of_all_tables_leaves_out_what_may_differ(void **state)
 /* Returns the rows of the first portion when every second of 2,000 rows of that size goes. */
 static size_t first_portion_rows(struct kit *k, size_t value_bytes)
 {
-    char key[16], value[4096] = {0};
+    char key[16], value[8192] = {0};
     struct mvcc_compact *c = NULL;
     struct mvcc_portion *p = NULL;
     memset(value, 'v', value_bytes);
@@ -325,6 +325,29 @@ static void rows_on_pages_of_their_own_make_shorter_portions(void **state)
     assert_in_range(first_portion_rows(*state, 2100), 512, 512 + 32);
 }
 
+static uint64_t store_bytes;
+
+static int given_size(void *arg, struct backend_size *out)
+{
+    *out = (struct backend_size){.total_bytes = store_bytes, .in_use_bytes = store_bytes};
+    return 0;
+}
+
+/* Each long row counts as 12 KiB. A portion ends with a batch, which has 32 rows that go. */
+static void portions_of_long_rows_are_a_share_of_the_store(void **state)
+{
+    const size_t rows_by_mib[][2] = {{1, 43}, {64, 86}, {4096, 171}};
+    for (size_t i = 0; i < 3; i++) {
+        struct kit k;
+        kit_prepare(&k);
+        k.backend.face.size = given_size;
+        store_bytes = (uint64_t)rows_by_mib[i][0] << 20;
+        kit_open(&k);
+        assert_in_range(first_portion_rows(&k, 7000), rows_by_mib[i][1], rows_by_mib[i][1] + 32);
+        kit_deinit(&k);
+    }
+}
+
 int main(void)
 {
 #define T(f) cmocka_unit_test_setup_teardown(f, kit_setup, kit_teardown)
@@ -340,6 +363,7 @@ int main(void)
         T(marks_queue_up),
         T(rows_that_share_pages_go_in_one_portion),
         T(rows_on_pages_of_their_own_make_shorter_portions),
+        cmocka_unit_test(portions_of_long_rows_are_a_share_of_the_store),
         T(loading_follows_the_rules_of_rebuilding),
         T(a_bumped_store_starts_compacted),
         T(loading_refuses_what_is_no_row),
