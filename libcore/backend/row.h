@@ -182,11 +182,11 @@ int row_read_end(struct row_reader *r, struct errmsg *em);
 /* Describes damage to the row of `rec` in table `t`, and returns E_CORRUPT. */
 int row_damaged(enum table t, struct record rec, const char *why, struct errmsg *em);
 
-/* --- row_mend.c ------------------------------------------------------------------------------- */
+/* --- row_fix.c -------------------------------------------------------------------------------- */
 
 /* Returns true if changing exactly one byte of `rec.bytes` makes it pass its checksum, and writes
  * the changed bytes to `out`. Not for a piece. Wider damage is taken for such a byte about once in
  * 4,000 records of a full page, so the result may tell whose row it is, but is never served. */
-bool row_mend(struct record rec, uint8_t out[ROW_PAGE_ROOM]);
+bool row_fix_byte(struct record rec, uint8_t out[ROW_PAGE_ROOM]);
 
 #endif

@@ -173,7 +173,7 @@ static int table_row(struct walk *w, const struct tree *t, uint64_t page, const 
 static int key_only_row(struct walk *w, const struct tree *t, uint64_t page,
                         const struct walk_node *n)
 {
-    uint8_t mended[ROW_PAGE_ROOM];
+    uint8_t fixed[ROW_PAGE_ROOM];
     struct walk_node node = *n;
     struct record rec = {n->key, bytes_of(n->value, (size_t)n->value_bytes)};
     if (row_is_piece(t->table, n->key)) return w->reader.open ? table_row(w, t, page, n) : 0;
@@ -182,8 +182,8 @@ static int key_only_row(struct walk *w, const struct tree *t, uint64_t page,
                  ? 0
                  : load_overflow(w, n, endian_load_le64(n->value), &rec.bytes);
     if (rc < 0) return rc;
-    if (row_mend(rec, mended)) {
-        node.value = mended;
+    if (row_fix_byte(rec, fixed)) {
+        node.value = fixed;
         node.flags &= ~WALK_NODE_BIG;
     }
     return table_row(w, t, page, &node);

@@ -24,7 +24,7 @@ static bool is_one_byte(uint32_t difference)
     return difference != 0 && difference <= 0xff;
 }
 
-bool row_mend(struct record rec, uint8_t out[ROW_PAGE_ROOM])
+bool row_fix_byte(struct record rec, uint8_t out[ROW_PAGE_ROOM])
 {
     ASSERT(rec.key.len > 0);
     if (rec.bytes.len < ROW_TRAILER_BYTES || rec.bytes.len > ROW_PAGE_ROOM) return false;

@@ -26,9 +26,9 @@ static int make_record(void **state)
     return 0;
 }
 
-static bool mends(void)
+static bool fixes(void)
 {
-    return row_mend((struct record){bytes_of(key, sizeof key), bytes_of(bad, LEN)}, out);
+    return row_fix_byte((struct record){bytes_of(key, sizeof key), bytes_of(bad, LEN)}, out);
 }
 
 static void spoil(uint8_t *byte)
@@ -38,10 +38,10 @@ static void spoil(uint8_t *byte)
 
 static void any_one_byte_is_found(void **state)
 {
-    assert_false(mends());
+    assert_false(fixes());
     for (size_t at = 0; at < LEN; at++) {
         spoil(&bad[at]);
-        assert_true(mends());
+        assert_true(fixes());
         assert_memory_equal(out, good, LEN);
         bad[at] = good[at];
     }
@@ -52,15 +52,15 @@ static void two_bytes_are_not_taken_for_one(void **state)
     for (size_t at = 1; at < LEN; at++) {
         spoil(&bad[at]);
         spoil(&bad[at / 2]);
-        assert_false(mends());
+        assert_false(fixes());
         memcpy(bad, good, LEN);
     }
 }
 
-static void a_wrong_revision_is_not_mended(void **state)
+static void a_wrong_revision_is_not_fixed(void **state)
 {
     spoil(&key[3]);
-    assert_false(mends());
+    assert_false(fixes());
 }
 
 int main(void)
@@ -68,7 +68,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(any_one_byte_is_found, make_record),
         cmocka_unit_test_setup(two_bytes_are_not_taken_for_one, make_record),
-        cmocka_unit_test_setup(a_wrong_revision_is_not_mended, make_record),
+        cmocka_unit_test_setup(a_wrong_revision_is_not_fixed, make_record),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
