@@ -11,7 +11,7 @@
 
 enum {
     LAST_BYTES_MIN = 512,               /* a shorter row is not compressed */
-    COPIED_BYTES_MAX = 32 * 1024 * 1024 /* beyond it, each part of a response reads its row again */
+    COPIED_BYTES_MAX = 16 * 1024 * 1024 /* beyond it, each part of a response reads its row again */
 };
 
 /* Takes the current pair. */
@@ -158,12 +158,13 @@ static void last_forget(struct mvcc_view *v)
     v->last.kv = BYTES_EMPTY;
 }
 
-/* Makes the last row outlast the read transaction, if there is memory for it. */
+/* Makes the last row outlast the read transaction, if there is memory for it. The last copy may
+ * pass the limit, so that a row of any length can have one. */
 static void last_copy(struct mvcc_view *v)
 {
     const size_t n = v->last.kv.len;
     if (n == 0 || v->last.copy != NULL) return;
-    if (atomic_fetch_add(&v->m->copied_bytes, n) + n <= COPIED_BYTES_MAX)
+    if (atomic_fetch_add(&v->m->copied_bytes, n) < COPIED_BYTES_MAX)
         v->last.copy = alloc_new(v->m->alloc, n);
     if (v->last.copy == NULL) {
         atomic_fetch_sub(&v->m->copied_bytes, n);

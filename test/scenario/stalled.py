@@ -51,9 +51,10 @@ def cost_little(m, links, owed_mib, most_mib):
 
 
 def streams_hold_no_chunks(folder):
-    """The chunks would be 300 MiB. Allowed are 32 of single rows and 8 of copies, which grow by doubling."""
+    """The chunks would be 300 MiB. Allowed are 16 of single rows and 8 of copies, which double."""
     m = filled(folder, 30, MIB, "--io-threads", "1")
-    cost_little(m, [ask(m, "KV/RangeStream", message((1, "k"), (2, "l"))) for _ in range(30)], 10, 64)
+    links = [ask(m, "KV/RangeStream", message((1, "k"), (2, "l"))) for _ in range(30)]
+    cost_little(m, links, 10, 48)
     expect(m.ctl("get", "--prefix", "k") == "".join(f"k{i:07d}\n{'v' * MIB}\n" for i in range(30)), True, "chunks of either kind")
 
 
