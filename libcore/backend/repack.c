@@ -11,7 +11,8 @@
 
 enum {
     PAGE_BYTES = 4096,
-    FILL_PERCENT_MAX = 85, /* of a span that is rewritten */
+    /* Of a span that is rewritten. With 85, a store of pods is 4 % smaller for 17 % more writes. */
+    FILL_PERCENT_MAX = 75,
     PLAN_BYTES_MAX = 2 * REPACK_SPAN_PAGES * PAGE_BYTES
 };
 

@@ -17,9 +17,9 @@ enum {
      * needs room for them beside the old pages, so scattered rows make shorter portions. */
     PORTION_COPIED_BYTES = 2 * 1024 * 1024,
     PAGE_BYTES = 4096,
-    /* A long or compressed row lies in several leaves, and the backend may refill those around them.
-     * The file keeps the space for the copies of two portions, which would be a large part of a small
-     * store. So the limit for such rows is a share of the store, up to the one above. */
+    /* A long or compressed row lies in several leaves, and the backend may refill those around it.
+     * The file keeps the space for the copies of two portions, which would be a large part of a
+     * small store. So the limit for such rows is a share of the store, up to the one above. */
     LONG_ROW_COPIED_BYTES = 3 * PAGE_BYTES,
     LONG_COPIED_BYTES_MIN = 512 * 1024,
     LONG_COPIED_SHARE = 64
