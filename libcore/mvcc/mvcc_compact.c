@@ -50,8 +50,8 @@ struct mvcc_compact {
     struct mvcc_portion *open;
     uint32_t charged;    /* rows that count against the limit of the open portion */
     size_t copied_bytes; /* an estimate of what its commit will copy */
-    size_t long_copied_bytes, long_copied_bytes_max; /* the same for long and compressed rows */
     size_t passed_bytes; /* of the rows since the last one that goes */
+    size_t long_copied_bytes, long_copied_bytes_max; /* of long and compressed rows only */
     uint64_t gone_count;
     uint32_t crc;
     bool listed;
