@@ -92,7 +92,8 @@ struct convert_dir_opts {
 int convert_dir_to_lmdb(const struct convert_dir_opts *o, bool *changed,
                         struct convert_result *result, struct errmsg *em);
 
-/* Makes it one that upstream starts from: db becomes bbolt, our own db-lock and ballast go.
+/* Makes it one that upstream starts from: db and any INDEX.snap.db become bbolt, our own db-lock
+ * and ballast go.
  *
  * Errors: the same; E_UNSUPPORTED there are users whose password upstream cannot check, and not `force`. */
 int convert_dir_to_bbolt(const struct convert_dir_opts *o, bool *changed,

@@ -290,9 +290,34 @@ static int remove_own(struct job *j)
     return rc == 0 ? remove_file(j, path) : rc;
 }
 
+/* After a crash during an installation, upstream would rename INDEX.snap.db over db unseen. */
+static int received_to_bbolt(struct job *j, const char *name)
+{
+    struct wal_path path;
+    enum convert_kind kind = CONVERT_OTHER;
+    int rc = wal_fs_join(j->o->dir->snap, name, &path, j->em);
+    if (rc == 0) rc = convert_kind(j->disk, path.text, &kind, j->em);
+    if (rc < 0 || kind != CONVERT_LMDB) return rc;
+    rc = convert_to_bbolt(j->base, path.text, j->temp, NULL, j->em);
+    if (rc == 0) rc = rename_file(j, j->temp, path.text);
+    return rc == 0 ? sync_folder(j) : rc;
+}
+
+static int all_received_to_bbolt(struct job *j)
+{
+    struct wal_fs_names names = {.count = 0};
+    int rc = wal_fs_list(j->disk, j->base->alloc, j->o->dir->snap, &names, j->em);
+    for (size_t i = 0; i < names.count && rc == 0; i++) {
+        if (wal_fs_has_suffix(names.v[i], ".snap.db")) rc = received_to_bbolt(j, names.v[i]);
+    }
+    wal_fs_names_deinit(&names);
+    return rc;
+}
+
 static int make_bbolt(struct job *j)
 {
-    int rc = convert_to_bbolt(j->base, j->db, j->temp, j->result, j->em);
+    int rc = all_received_to_bbolt(j);
+    if (rc == 0) rc = convert_to_bbolt(j->base, j->db, j->temp, j->result, j->em);
     if (rc == 0) rc = rename_file(j, j->temp, j->db);
     if (rc == 0) rc = sync_folder(j);
     if (rc == 0) rc = remove_file(j, j->upstream);

@@ -299,10 +299,30 @@ static void users_that_cannot_move_are_named_first(void **state)
     world_deinit(&w);
 }
 
+static void a_received_store_goes_back_too(void **state)
+{
+    (void)state;
+    const char *received = DIR_SNAP "0000000000000fff.snap.db";
+    struct world w;
+    struct dir_job j;
+    struct digest want;
+    bool changed = false;
+    unpack_or_skip(&w, GOLDEN_DIR);
+    dir_job_init(&j, &w);
+    assert_int_equal(digest_of(&w, DIR_DB, CONVERT_BBOLT, &want), 0);
+    assert_int_equal(convert_to_lmdb(&w.o, DIR_DB, received, NULL, &w.em), 0);
+    assert_int_equal(convert_dir_to_lmdb(&j.o, &changed, NULL, &w.em), 0);
+    assert_int_equal(convert_dir_to_bbolt(&j.o, &changed, NULL, &w.em), 0);
+    expect_digest(&w, received, CONVERT_BBOLT, &want);
+    expect_clean(&w);
+    world_deinit(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_directory_goes_there_and_back),
+        cmocka_unit_test(a_received_store_goes_back_too),
         cmocka_unit_test(a_cut_at_any_moment_loses_nothing),
         cmocka_unit_test(each_failed_step_can_be_repeated),
         cmocka_unit_test(what_lies_about_is_judged_by_its_mark),

@@ -1,0 +1,21 @@
+/* Converts a bbolt file into a store while it arrives, so that only the store is written.
+ *
+ * Thread: any that may block. */
+#ifndef CONVERT_CONVERT_STREAM_H
+#define CONVERT_CONVERT_STREAM_H
+
+#include "bbolt/bbolt_stream.h"
+#include "convert/convert.h"
+
+/* Yields the next piece of the file, valid until the next call and empty at the end, or returns an
+ * error. `unwritten_bytes` of the earlier pieces take no disk space yet. */
+typedef int (*convert_piece_fn)(void *arg, uint64_t unwritten_bytes, struct bytes *piece);
+
+/* Makes the store `to` from a file for which bbolt_lists_contents() is true, and syncs it, but not
+ * its directory. `next` gets `o->arg`; `o->progress` and the overlay are not used. After an error
+ * the caller deletes `to`.
+ * Errors: E_CORRUPT; those of `next`, of backend_build_put() and of the disk. */
+int convert_stream_to_lmdb(const struct convert_opts *o, const char *to, struct errmsg *em,
+                           convert_piece_fn next);
+
+#endif
