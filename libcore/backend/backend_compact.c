@@ -60,15 +60,14 @@ int backend__take_place(struct backend_lmdb *b, const char *copy, const char *co
     return rc;
 }
 
-int backend_lmdb_rename(struct backend_lmdb *b, const char *path, struct errmsg *em)
+int backend_lmdb_rename(struct backend_lmdb *b, const char *from, const char *path,
+                        struct errmsg *em)
 {
-    char from[BACKEND_PATH_BYTES_MAX];
     char from_lock[BACKEND_PATH_BYTES_MAX];
     bool unsynced = false;
     b->shown_path = b->opened_as;
     ASSERT(b->tx.rows.txn == NULL);
-    int rc = backend__path_join(from, b->path, "", em);
-    if (rc == 0) rc = backend__path_join(from_lock, b->path, "-lock", em);
+    int rc = backend__path_join(from_lock, b->path, "-lock", em);
     if (rc == 0) rc = backend__path_join(b->path, path, "", em);
     if (rc == 0) b->shown_path = b->path;
     return rc < 0 ? rc : backend__take_place(b, from, from_lock, &unsynced, em);

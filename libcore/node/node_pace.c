@@ -8,7 +8,8 @@ enum {
     SLICE_NS = 10 * 1000 * 1000, /* of work between two decisions */
     NOISE_NS = 1000 * 1000,      /* by which a sync may be late for other reasons */
     PAUSE_PER_WORK = 3,          /* so a transfer keeps a quarter of its speed */
-    PAUSE_NS_MAX = 100 * 1000 * 1000
+    PAUSE_NS_MAX = 100 * 1000 * 1000,
+    SERVES_NS = 1000 * 1000 * 1000 /* after a commit; longer than a sync that is merely slow */
 };
 
 bool node_pace_by_device(const struct raft_conf_state *conf, raft_id id)
@@ -28,6 +29,12 @@ void node_pace_init(struct node_pace *p, uint64_t now_ns, struct node_syncs sync
                             .resumed_ns = now_ns};
 }
 
+bool node_pace_yields(const struct node_pace *p)
+{
+    ASSERT(p != NULL);
+    return p->serves_until_ns != 0;
+}
+
 uint64_t node_pace_pause_ns(struct node_pace *p, uint64_t now_ns, struct node_syncs syncs)
 {
     ASSERT(syncs.count >= p->seen.count);
@@ -35,7 +42,9 @@ uint64_t node_pace_pause_ns(struct node_pace *p, uint64_t now_ns, struct node_sy
     uint64_t count = syncs.count - p->seen.count;
     uint64_t mean_ns = count == 0 ? 0 : (syncs.total_ns - p->seen.total_ns) / count;
     bool delays = p->usual_ns != 0 && mean_ns > 2 * p->usual_ns + NOISE_NS;
-    uint64_t pause_ns = delays ? PAUSE_PER_WORK * (now_ns - p->resumed_ns) : 0;
+    if (syncs.commit > p->seen.commit) p->serves_until_ns = now_ns + SERVES_NS;
+    bool serves = now_ns < p->serves_until_ns;
+    uint64_t pause_ns = delays && serves ? PAUSE_PER_WORK * (now_ns - p->resumed_ns) : 0;
     if (pause_ns > PAUSE_NS_MAX) pause_ns = PAUSE_NS_MAX;
     p->seen = syncs;
     p->resumed_ns = now_ns + pause_ns;

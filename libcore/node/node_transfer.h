@@ -1,6 +1,6 @@
 /* Snapshot transfers: which one a member receives, and when either end gives one up.
  *
- * A member has one receive slot, since each snapshot needs twice the store's size on disk. A
+ * A member has one receive slot, since each snapshot needs the store's size or more on disk. A
  * snapshot holds it from its first byte until it is discarded or installed, but loses it when its
  * term has passed, or when its sender is silent for the request timeout. A leader sends one
  * snapshot at a time to a member, gives it up when that member is silent for as long, and backs off
@@ -54,17 +54,20 @@ void node_raft_arrival_end(struct node_raft *n, struct node_arrival *a);
 
 /* --- pacing; any one thread ------------------------------------------------------------------- */
 
-/* The syncs of the member's WAL since its start. */
+/* The syncs of the member's WAL since its start, and how far they have brought it. */
 struct node_syncs {
     uint64_t count;
     uint64_t total_ns;
+    raft_index commit;
 };
 
-/* Slows one end of a transfer down while the member's syncs are slower than they were before it. */
+/* Slows one end of a transfer down while the member's syncs are slower than they were before it,
+ * but only while entries commit: otherwise the writes may be waiting for this very transfer. */
 struct node_pace {
     uint64_t usual_ns; /* of a sync; 0: unknown */
     struct node_syncs seen;
     uint64_t resumed_ns;
+    uint64_t serves_until_ns; /* 0 until the member has seen an entry commit */
 };
 
 /* Returns true if member `id` also leaves its device idle time while it writes a snapshot with this
@@ -72,6 +75,9 @@ struct node_pace {
 bool node_pace_by_device(const struct raft_conf_state *conf, raft_id id);
 
 void node_pace_init(struct node_pace *p, uint64_t now_ns, struct node_syncs syncs);
+
+/* Returns true once an entry has committed during the transfer, so that there is work to favour. */
+bool node_pace_yields(const struct node_pace *p);
 
 /* To be called after each piece of work. Returns for how long to pause before the next. */
 uint64_t node_pace_pause_ns(struct node_pace *p, uint64_t now_ns, struct node_syncs syncs);

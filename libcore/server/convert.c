@@ -101,8 +101,13 @@ static int convert_received(void *arg, const char *from, const char *to, struct 
     struct server *s = arg;
     const struct convert_opts o = {
         .disk = s->disk, .alloc = s->alloc, .encoding = server__store_encoding(s)};
+    enum convert_kind kind = CONVERT_OTHER;
     int rc = server__convert_check(s, from, em);
-    return rc < 0 ? rc : convert_to_lmdb(&o, from, to, NULL, em);
+    if (rc == 0) rc = convert_kind(s->disk, from, &kind, em);
+    if (rc < 0) return rc;
+    if (kind != CONVERT_LMDB) return convert_to_lmdb(&o, from, to, NULL, em);
+    rc = backend_walk(s->disk, from, s->alloc, NULL, NULL, em);
+    return rc < 0 ? rc : 1;
 }
 
 static int adopt(struct server *s, struct errmsg *em)

@@ -104,7 +104,7 @@ void server__old_store_step(struct server *s, struct old_store *old)
 {
     uint64_t start_ns = now_ns(s);
     if (old->file == NULL || start_ns < old->due_ns) return;
-    if (!backend_defrag_close_old(s->store.lmdb)) {
+    if (!backend_defrag_close_old(s->store.lmdb) || atomic_load(&s->install.unreleased) > 0) {
         old->due_ns = start_ns + PAUSE_NS_MAX;
     } else if (os_disk_shrink_orphan(old->file, SHRINK_BYTES) == 1) {
         old->due_ns = start_ns + (1 + PAUSE_PER_STEP) * (now_ns(s) - start_ns);

@@ -30,6 +30,18 @@ static void keep_damaged(struct server *s)
         LOGF_STR("dir", s->dir.snap));
 }
 
+/* Freeing a large file at once stalls every sync on its file system. So the saved body, or without
+ * one the replaced store, shrinks in steps, unless its space may soon be needed. */
+static void hold_for_shrinking(struct server *s, struct old_store *old)
+{
+    const struct disk *d = s->disk;
+    struct disk_stat st;
+    const char *path = s->install.files.body;
+    if (d->stat(d->arg, path, &st) < 0) path = s->dir.db;
+    if (d->stat(d->arg, path, &st) == 0 && atomic_load(&s->space.room) > (int64_t)st.size_bytes)
+        (void)d->open(d->arg, path, DISK_WRITE, 0, &old->file);
+}
+
 enum store_next server__install_step(struct server *s, struct store_item *item,
                                      struct old_store *old)
 {
@@ -38,9 +50,12 @@ enum store_next server__install_step(struct server *s, struct store_item *item,
     server__old_store_drop(s, old);
     server__disk_enter(s, &s->store.calls);
     if (server__store_is_damaged(s)) keep_damaged(s);
-    int rc = backend_lmdb_rename(store->tables->lmdb, s->dir.db, &item->em);
+    hold_for_shrinking(s, old);
+    atomic_fetch_add(&s->install.unreleased, 1);
+    int rc = backend_lmdb_rename(store->tables->lmdb, s->install.files.store, s->dir.db, &item->em);
     server__disk_leave(&s->store.calls);
     if (rc < 0) {
+        server__old_store_drop(s, old); /* a power cut may bring it back */
         errmsg_prefix(&item->em, "cannot install the leader's snapshot");
         server__fatal(s, &item->em);
         return STORE_ENDS;
@@ -49,11 +64,7 @@ enum store_next server__install_step(struct server *s, struct store_item *item,
     FAILPOINT("applyAfterOpenSnapshot");
     server__store_use(s, store);
     server__note_size(s, item);
-    /* Freeing a large file at once stalls every sync on its file system, so it shrinks in steps,
-     * unless its space may soon be needed. */
-    if (atomic_load(&s->space.room) > (int64_t)item->store_bytes)
-        (void)s->disk->open(s->disk->arg, s->install.files.body, DISK_WRITE, 0, &old->file);
-    storage_drop_received(&s->install.files.storage, store->state.consistent_index);
+    storage_incoming_placed(&s->install.files, store->state.consistent_index);
     return STORE_GIVES;
 }
 
@@ -92,6 +103,7 @@ static void release_tables(struct work *w)
     backend_lmdb_close(t->lmdb);
     t->leases = NULL;
     t->lmdb = NULL;
+    atomic_fetch_sub(&t->s->install.unreleased, 1);
 }
 
 void server__release_replaced(struct server *s)

@@ -1,10 +1,10 @@
 /* Installing a snapshot that the leader has sent, while the member serves.
  *
- *   1. errand        saves INDEX.snap.db, converts it and loads its tables (snapshot_receive.c)
+ *   1. errand        builds the store INDEX.snap.db and loads its tables (snapshot_receive.c)
  *   2. raft actor    accepts it
  *   3. WAL thread    writes the .snap file, the snapshot record and the hard state
  *   4. apply actor   finishes with the old store
- *   5. store thread  renames the converted file over the store
+ *   5. store thread  renames that file over the store
  *   6. apply actor   switches to the new tables
  *   7. worker        frees the old ones when their last reader has finished
  *
@@ -20,6 +20,7 @@ struct install {
     struct storage_incoming files;
     struct store_start store; /* of whichever thread has the step */
     atomic_bool switching;    /* steps 5 and 6 */
+    atomic_uint unreleased;   /* replaced stores, from step 5 to the end of step 7 */
 };
 
 /* Starts step 5. Apply actor. */

@@ -1,18 +1,26 @@
 /* Receiving a snapshot: steps 1 and 2 of server/install.h, as an errand. Everything that can fail
  * is done before raft sees the message. The raft actor owns the transfer, and lends it to the
- * errand. */
+ * errand.
+ *
+ * A body that lists its contents, as ours do, becomes the store while it arrives. Any other is
+ * saved first, since its pages come in no order. */
 #include "base/err.h"
-#include "convert/convert.h"
+#include "convert/convert_stream.h"
 #include "os/disk.h"
 #include "server/server_int.h"
 
-enum { SHRINK_BYTES = 4 << 20 /* of a discarded file, in one step */ };
+enum {
+    SHRINK_BYTES = 4 << 20,                         /* of a discarded file, in one step */
+    HEAD_BYTES_MAX = 8 * PEER_SNAPSHOT_WINDOW_BYTES /* more than any piece */
+};
 
 struct receiver {
     struct call_item call; /* first */
     struct node_arrival arrival;
     struct server *s;
     struct peer_snapshot_in *in;
+    struct buf head; /* the first pieces, which tell the kind of the body */
+    bool head_used;
     uint64_t written_ns; /* when the last piece was written, and the sync began */
     struct latch offered;
     bool accepted;
@@ -27,27 +35,38 @@ static uint64_t now_ns(const struct server *s)
     return s->clock.mono_ns(s->clock.arg);
 }
 
-static int next_piece(void *arg, uint64_t offset, struct bytes *piece)
+static int read_piece(struct receiver *r, struct bytes *piece)
 {
-    struct receiver *r = arg;
     server__pace(r->s, &r->pace);
     int rc = peer_snapshot_read(r->in, piece);
     r->written_ns = now_ns(r->s);
     if (rc < 0) return rc;
-    atomic_store(&r->arrival.received_bytes, offset + piece->len);
+    atomic_fetch_add(&r->arrival.received_bytes, piece->len);
     atomic_store(&r->arrival.whole, piece->len == 0);
-    if (piece->len == 0) return 0;
-    /* The piece, and the converted copy of the body up to its end. */
-    return server__space_takes_snapshot(r->s, offset + 2 * piece->len) ? 0 : E_NOSPACE;
+    return 0;
 }
 
-static int save_body(struct receiver *r)
+static int read_head(struct receiver *r)
 {
-    struct server *s = r->s;
-    int rc = storage_incoming_save(&s->install.files, next_piece, r, &r->em);
-    if (rc == 0)
-        histogram_add(&s->counts.snap_db_fsync, &HISTOGRAM_1MS_14, now_ns(s) - r->written_ns);
+    int rc = 0;
+    while (rc == 0 && r->head.len < BBOLT_STREAM_HEAD_BYTES && !atomic_load(&r->arrival.whole)) {
+        struct bytes piece;
+        rc = read_piece(r, &piece);
+        if (rc == 0) rc = buf_put_bytes(&r->head, piece);
+    }
     return rc;
+}
+
+/* `unconverted_bytes` of the earlier pieces are not in the store yet: all, if the body is saved. */
+static int next_piece(void *arg, uint64_t unconverted_bytes, struct bytes *piece)
+{
+    struct receiver *r = arg;
+    *piece = buf_bytes(&r->head);
+    int rc = r->head_used ? read_piece(r, piece) : 0;
+    r->head_used = true;
+    if (rc < 0 || piece->len == 0) return rc;
+    /* The piece may be written twice, or take twice its size in whole pages. */
+    return server__space_takes_snapshot(r->s, unconverted_bytes + 2 * piece->len) ? 0 : E_NOSPACE;
 }
 
 static int on_converted(void *arg, uint64_t done_bytes, uint64_t total_bytes)
@@ -57,10 +76,9 @@ static int on_converted(void *arg, uint64_t done_bytes, uint64_t total_bytes)
     return atomic_load(&r->aborted) != NULL ? E_CANCELED : 0;
 }
 
-static int load_store(struct receiver *r)
+static int build_store(struct receiver *r)
 {
     struct server *s = r->s;
-    struct raft_message *m = peer_snapshot_message(r->in);
     const struct convert_opts o = {.disk = s->disk,
                                    .alloc = s->alloc,
                                    .paced = s->install.files.paced,
@@ -68,8 +86,20 @@ static int load_store(struct receiver *r)
                                    .arg = r,
                                    .encoding = server__store_encoding(s)};
     struct storage_incoming *files = &s->install.files;
-    int rc = convert_to_lmdb(&o, files->body, files->store, NULL, &r->em);
-    if (rc == 0) rc = server__store_load(s, files->store, &s->install.store, &r->em);
+    const bool streams = bbolt_lists_contents(buf_bytes(&r->head));
+    int rc = streams ? convert_stream_to_lmdb(&o, files->store, &r->em, next_piece)
+                     : storage_incoming_save(files, next_piece, r, &r->em);
+    if (rc < 0) return rc;
+    histogram_add(&s->counts.snap_db_fsync, &HISTOGRAM_1MS_14, now_ns(s) - r->written_ns);
+    return streams ? 0 : convert_to_lmdb(&o, files->body, files->store, NULL, &r->em);
+}
+
+static int load_store(struct receiver *r)
+{
+    struct server *s = r->s;
+    struct raft_message *m = peer_snapshot_message(r->in);
+    struct storage_incoming *files = &s->install.files;
+    int rc = server__store_load(s, files->store, &s->install.store, &r->em);
     return rc < 0 ? rc : storage_incoming_keep(files, &s->install.store.state, m, &r->em);
 }
 
@@ -134,12 +164,16 @@ static void receive(void *arg)
     storage_incoming_begin(&s->install.files, &storage);
     s->install.files.paced =
         node_pace_by_device(&peer_snapshot_message(r->in)->snapshot->meta.conf, s->member_id);
-    r->rc = save_body(r);
+    if (s->install.files.paced) thread_give_way();
+    buf_init(&r->head, s->alloc, HEAD_BYTES_MAX);
+    r->rc = read_head(r);
+    if (r->rc == 0) r->rc = build_store(r);
+    buf_deinit(&r->head);
     if (r->rc == 0) r->rc = load_store(r);
     if (r->rc == 0) {
         histogram_add(&s->counts.snap_db_save, &HISTOGRAM_100MS_10, now_ns(s) - start_ns);
         LOG(s->log, LOG_INFO, "saved database snapshot to disk",
-            LOGF_STR("path", s->install.files.body));
+            LOGF_STR("path", s->install.files.store));
         latch_init(&r->offered);
         server__raft_call(s, &r->call, step_snapshot);
         latch_wait(&r->offered);

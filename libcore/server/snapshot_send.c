@@ -24,7 +24,8 @@ struct outcome {
 static struct node_syncs syncs_of(struct server *s)
 {
     struct histogram *h = &s->counts.wal_fsync;
-    struct node_syncs syncs = {.total_ns = atomic_load(&h->sum)};
+    struct node_syncs syncs = {.total_ns = atomic_load(&h->sum),
+                               .commit = atomic_load(&s->status.commit)};
     for (size_t i = 0; i <= HISTOGRAM_BUCKETS_MAX; i++)
         syncs.count += atomic_load(&h->bucket[i]);
     return syncs;
@@ -32,13 +33,14 @@ static struct node_syncs syncs_of(struct server *s)
 
 void server__pace_init(struct server *s, struct node_pace *pace)
 {
-    thread_give_way();
     node_pace_init(pace, s->clock.mono_ns(s->clock.arg), syncs_of(s));
 }
 
 void server__pace(struct server *s, struct node_pace *pace)
 {
+    const bool yielded = node_pace_yields(pace);
     uint64_t pause_ns = node_pace_pause_ns(pace, s->clock.mono_ns(s->clock.arg), syncs_of(s));
+    if (!yielded && node_pace_yields(pace)) thread_give_way();
     if (pause_ns > 0) thread_pause(pause_ns);
 }
 
@@ -64,6 +66,7 @@ static int prepare(struct sender *x)
     int rc = server__await(s, RPC_ASK_COMMIT, NULL, 0);
     if (rc == 0) rc = store_image_open(&x->image, s->mvcc, s->alloc, &x->em);
     if (rc < 0) return rc;
+    bbolt_writer_list_contents(x->image.writer);
     rc = storage_describe(x->image.hold.backend, x->image.read, s->alloc, snapshot, &x->em);
     for (rc = rc < 0 ? rc : 1; rc > 0;) {
         server__pace(s, &x->pace);

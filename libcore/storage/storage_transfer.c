@@ -13,6 +13,8 @@
 
 enum { FILE_MODE = 0600 };
 
+#define CONVERTED_SUFFIX ".tmp.received"
+
 /* --- sending ---------------------------------------------------------------------------------- */
 
 static uint64_t meta_number(const struct backend *b, struct backend_read *read, const char *name)
@@ -50,7 +52,7 @@ int storage_describe(const struct backend *b, struct backend_read *read, const s
 
 static void converted_path(const struct storage *s, char out[STORAGE_PATH_BYTES_MAX])
 {
-    (void)snprintf(out, STORAGE_PATH_BYTES_MAX, "%s.tmp.received", s->dir->db);
+    (void)snprintf(out, STORAGE_PATH_BYTES_MAX, "%s" CONVERTED_SUFFIX, s->dir->db);
 }
 
 void storage_incoming_begin(struct storage_incoming *in, const struct storage *s)
@@ -102,18 +104,18 @@ int storage_incoming_keep(struct storage_incoming *in, const struct storage_stat
     if (rc == 0) rc = node_snapshot_check(&m->snapshot->meta, m->term, &start, em);
     if (rc < 0) return rc;
     rc = snap_db_path(dir, state->consistent_index, path, sizeof path);
-    if (rc == 0) rc = d->rename(d->arg, in->body, path);
-    if (rc == 0) memcpy(in->body, path, sizeof path);
+    if (rc == 0) rc = d->rename(d->arg, in->store, path);
+    if (rc == 0) memcpy(in->store, path, sizeof path);
     if (rc == 0) rc = d->sync_dir(d->arg, dir);
-    if (rc < 0) errmsg_set(em, "%s: %s", in->body, err_text(rc));
+    if (rc < 0) errmsg_set(em, "%s: %s", in->store, err_text(rc));
     return rc;
 }
 
 void storage_incoming_discard(struct storage_incoming *in)
 {
     const struct disk *d = in->storage.opts->disk;
-    char lock[STORAGE_PATH_BYTES_MAX + 8];
-    (void)snprintf(lock, sizeof lock, "%s-lock", in->store);
+    char lock[STORAGE_PATH_BYTES_MAX];
+    (void)snprintf(lock, sizeof lock, "%s" CONVERTED_SUFFIX "-lock", in->storage.dir->db);
     (void)d->unlink(d->arg, in->body);
     (void)d->unlink(d->arg, in->store);
     (void)d->unlink(d->arg, lock);
@@ -124,8 +126,15 @@ void storage_drop_received(const struct storage *s, raft_index index)
 {
     const struct snap_opts o = storage_snap_opts(s);
     struct errmsg em = {""};
-    if (snap_db_release(&o, s->dir->snap, index + 1, &em) < 0)
+    if (snap_db_release(&o, s->dir->snap, index, &em) < 0)
         LOG(o.log, LOG_WARN, "failed to remove a .snap.db file", LOGF_STR("error", em.text));
+}
+
+void storage_incoming_placed(const struct storage_incoming *in, raft_index index)
+{
+    const struct disk *d = in->storage.opts->disk;
+    (void)d->unlink(d->arg, in->body);
+    storage_drop_received(&in->storage, index + 1);
 }
 
 void storage_incoming_end(struct storage_incoming *in)
@@ -206,10 +215,11 @@ static int put_in_place(const struct storage *s, const struct storage_format *fo
     int rc = d->unlink(d->arg, temp);
     if (rc == 0 || rc == E_NOENT) rc = format->convert(format->arg, body, temp, em);
     if (rc < 0) return rc;
-    rc = d->rename(d->arg, temp, s->dir->db);
+    const char *store = rc == 0 ? temp : body;
+    rc = d->rename(d->arg, store, s->dir->db);
     if (rc == 0) rc = d->sync_dir(d->arg, s->dir->snap);
     if (rc < 0) {
-        errmsg_set(em, "cannot rename %s to %s: %s", temp, s->dir->db, err_text(rc));
+        errmsg_set(em, "cannot rename %s to %s: %s", store, s->dir->db, err_text(rc));
         return rc;
     }
     LOG(s->opts->log, LOG_INFO, "installed the store received from the leader",
@@ -224,7 +234,7 @@ static void drop_left_over(const struct storage *s, raft_index applied)
 {
     const struct disk *d = s->opts->disk;
     bool damaged = applied == UINT64_MAX;
-    if (!damaged && d->sync_dir(d->arg, s->dir->snap) == 0) storage_drop_received(s, applied);
+    if (!damaged && d->sync_dir(d->arg, s->dir->snap) == 0) storage_drop_received(s, applied + 1);
 }
 
 int storage_finish_install(const struct storage *s, const struct storage_format *format,

@@ -2,18 +2,19 @@
  *
  * The steps of a receiver are:
  *
- *   1. With the receive slot (node/node_transfer.h), storage_incoming_begin() and
- *      storage_incoming_save(): the body goes into a temporary file.
- *   2. The caller converts the body into a store and loads its tables.
- *   3. storage_incoming_keep(): the body becomes INDEX.snap.db.
+ *   1. With the receive slot (node/node_transfer.h), storage_incoming_begin(). A body that cannot
+ *      be converted while it arrives goes into a temporary file: storage_incoming_save().
+ *   2. The caller converts the body into a synced store and loads its tables.
+ *   3. storage_incoming_keep(): that store becomes INDEX.snap.db.
  *   4. node_raft_snapshot(). If it refuses, or after an error: storage_incoming_discard().
  *   5. storage_write() of the PERSIST that follows.
- *   6. At NODE_APPLY_INSTALL the caller renames the converted store into place, durably, and calls
- *      storage_drop_received().
+ *   6. At NODE_APPLY_INSTALL the caller renames the store into place, durably, and calls
+ *      storage_incoming_placed().
  *   7. node_apply_installed(), storage_incoming_end().
  *
  * After a crash before step 5 the old state is intact. After one between steps 5 and 6,
- * storage_finish_install() converts INDEX.snap.db again. */
+ * storage_finish_install() puts INDEX.snap.db in place. Upstream and our earlier releases leave a
+ * bbolt file under that name. */
 #ifndef STORAGE_TRANSFER_H
 #define STORAGE_TRANSFER_H
 
@@ -36,8 +37,8 @@ struct storage_incoming {
     atomic_bool busy;
     struct storage storage;
     bool paced; /* set by the caller: the files are written with DISK_PACED */
-    char body[STORAGE_PATH_BYTES_MAX];  /* under its temporary and then its final name */
-    char store[STORAGE_PATH_BYTES_MAX]; /* the converted copy */
+    char body[STORAGE_PATH_BYTES_MAX];  /* exists only after storage_incoming_save() */
+    char store[STORAGE_PATH_BYTES_MAX]; /* its temporary name, and then INDEX.snap.db */
 };
 
 /* No other snapshot may be between steps 1 and 7. Any thread. */
@@ -50,17 +51,20 @@ typedef int (*storage_piece_fn)(void *arg, uint64_t offset, struct bytes *piece)
 int storage_incoming_save(struct storage_incoming *in, storage_piece_fn next, void *arg,
                           struct errmsg *em);
 
-/* Checks the loaded `state` against the message, whose snapshot it may advance, and gives the body
- * its final name. Errors: as storage_state_check() and node_snapshot_check(); of the disk. */
+/* Checks the loaded `state` against the message, whose snapshot it may advance, and names the store
+ * INDEX.snap.db. Errors: as storage_state_check() and node_snapshot_check(); of the disk. */
 int storage_incoming_keep(struct storage_incoming *in, const struct storage_state *state,
                           struct raft_message *m, struct errmsg *em);
 
 /* Deletes the files, and ends. The converted store must be closed. */
 void storage_incoming_discard(struct storage_incoming *in);
 
-/* Deletes the bodies that the store, durably at `index`, has made useless. A failure is only
- * logged. Any thread. */
+/* Deletes every INDEX.snap.db below `index`, which the store has durably reached. One at `index`
+ * may be about to replace a damaged store. A failure is only logged. Any thread. */
 void storage_drop_received(const struct storage *s, raft_index index);
+
+/* Deletes the body, and every INDEX.snap.db that the new store, at `index`, has made useless. */
+void storage_incoming_placed(const struct storage_incoming *in, raft_index index);
 
 void storage_incoming_end(struct storage_incoming *in);
 
@@ -68,7 +72,8 @@ void storage_incoming_end(struct storage_incoming *in);
 struct storage_format {
     /* Reads the store's consistent index: 0 if there is no store, UINT64_MAX if it is damaged. */
     int (*applied)(void *arg, raft_index *out, struct errmsg *em);
-    /* Converts the body `from` into the new, synced store `to`. */
+    /* Converts `from` into the new, synced store `to`. Returns 1, and writes nothing, if `from` is
+     * a sound store already. */
     int (*convert)(void *arg, const char *from, const char *to, struct errmsg *em);
     void *arg;
 };
@@ -77,7 +82,7 @@ struct storage_format {
 int storage_has_received(const struct storage *s, bool *out);
 
 /* Before the store is opened: replaces it by INDEX.snap.db if the WAL begins after it, and
- * deletes the bodies that are not newer than the store.
+ * deletes those that are not newer than the store.
  * Errors: those of `format`, of the disk and of wal_survey(). */
 int storage_finish_install(const struct storage *s, const struct storage_format *format,
                            struct errmsg *em);

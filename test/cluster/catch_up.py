@@ -81,17 +81,23 @@ def while_serving(folder):
     cluster.expect_equal_hashes()
 
 
-def the_file_goes_in_steps(folder):
-    """Freeing it at once would stall the syncs of the WAL."""
+def files_of_a_transfer(folder, listed):
+    """Freeing a file at once would stall the syncs of the WAL."""
     if subprocess.run(["strace", "-o", os.devnull, "true"], check=False).returncode != 0:
         raise Skip("strace may not trace")
-    cluster, calls = Cluster(folder, *EARLY_SNAPSHOTS).start(), pathlib.Path(folder, "calls")
+    cluster = Cluster(folder, *EARLY_SNAPSHOTS, proxied=not listed).start()
+    calls = pathlib.Path(folder, "calls")
     behind = cluster.others(cluster.leader())[0]
+    if not listed:  # as from upstream
+        cluster.network.replacements[behind] = (b"etcd-c/1", bytes(8))
     behind.kill()
     outrun(cluster.others(behind))
-    behind.wrap = ("strace", "-Dfy", "-e", "trace=ftruncate", "-o", str(calls))
+    behind.wrap = ("strace", "-Dfy", "-e", "trace=ftruncate,fdatasync", "-o", str(calls))
     behind.start()
-    until(lambda: re.search(r"\.snap\.db\W+deleted\W+0\b", calls.read_text()), "an empty file")
+    freed = "/db" if listed else "/db.tmp.incoming"
+    until(lambda: re.search(rf"{freed}\W+deleted\W+0\b", calls.read_text()), "an empty file")
+    expect("db.tmp.incoming" in calls.read_text(), not listed)
+    cluster.expect_equal_hashes()
 
 
 def after_a_restore(folder):
@@ -153,7 +159,10 @@ def crash_during_the_transfer(folder, who):
 def register(tap):
     tap.case("catch-up: from the WAL", from_the_wal)
     tap.case("catch-up: by a snapshot, while serving reads and a watch", while_serving)
-    tap.case("catch-up: the received file is freed in steps", the_file_goes_in_steps)
+    tap.case("catch-up: the store is written once, and the old one freed in steps",
+             files_of_a_transfer, True)
+    tap.case("catch-up: a body without a list of contents is saved, and freed in steps",
+             files_of_a_transfer, False)
     tap.case("catch-up: a member that joins a restored cluster gets a snapshot", after_a_restore)
     for failpoint in FAILPOINTS:
         tap.long_case(f"catch-up: a crash at {failpoint}", crash_while_receiving, failpoint)

@@ -131,7 +131,7 @@ def a_refused_sender_backs_off(folder):
         member.pause()
     behind.spawn()
     until(lambda: "serving peer traffic" in behind.log(), "the follower has swept its directory")
-    obstacle = os.path.join(behind.data, "member/snap/db.tmp.incoming")
+    obstacle = os.path.join(behind.data, "member/snap/db.tmp.received")
     os.mkdir(obstacle)
     for member in cluster.others(behind):
         member.resume()

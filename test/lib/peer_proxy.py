@@ -144,9 +144,11 @@ class Network:
             if not data:
                 sink.shutdown(socket.SHUT_WR)
                 return
-            if replacement := self.replacements.get(receiver):
-                data = data.replace(*replacement)
-            await self.loop.sock_sendall(sink, data)
+            await self.loop.sock_sendall(sink, self._replaced(data, receiver))
+
+    def _replaced(self, data, receiver):
+        replacement = self.replacements.get(receiver)
+        return data.replace(*replacement) if replacement else data
 
     async def _serve(self, near, port, target):
         copies = []
@@ -162,7 +164,7 @@ class Network:
                 self.connections[asyncio.current_task()].append(dialler)
                 await self._passable(dialler, target)
                 await self.loop.sock_connect(far, ("127.0.0.1", target.peer_port))
-                await self.loop.sock_sendall(far, request)
+                await self.loop.sock_sendall(far, self._replaced(request, target))
                 copies = [self.loop.create_task(self._copy(near, far, dialler, target)),
                           self.loop.create_task(self._copy(far, near, target, dialler))]
                 await asyncio.gather(*copies)

@@ -384,7 +384,7 @@ static void place(struct host *h, struct job *job)
         host_fail(h, "install a snapshot", rc, NULL);
         return;
     }
-    storage_drop_received(&p->storage, p->received->state.consistent_index);
+    storage_incoming_placed(&p->incoming, p->received->state.consistent_index);
     (void)host_post(h, LANE_APPLY, step_installed);
 }
 
@@ -408,8 +408,8 @@ static int stored_index(void *arg, raft_index *out, struct errmsg *em)
 static int convert_at_start(void *arg, const char *from, const char *to, struct errmsg *em)
 {
     struct host *h = arg;
-    h->sim->counts[COUNT_FINISHED_INSTALLS]++;
-    return convert(h, from, to, em);
+    /* Every other one stands for the bbolt file that an earlier release leaves. */
+    return h->sim->counts[COUNT_FINISHED_INSTALLS]++ % 2 == 0 ? 1 : convert(h, from, to, em);
 }
 
 int host_finish_install(struct host *h, struct errmsg *em)

@@ -194,13 +194,26 @@ static void a_former_leader_gives_its_transfer_up(void **state)
 static void a_transfer_pauses_only_while_syncs_are_slow(void **state)
 {
     struct node_pace p;
-    node_pace_init(&p, 0, (struct node_syncs){100, 200 * MS});
-    assert_int_equal(node_pace_pause_ns(&p, 10 * MS, (struct node_syncs){100, 200 * MS}), 0);
-    assert_int_equal(node_pace_pause_ns(&p, 20 * MS, (struct node_syncs){102, 208 * MS}), 0);
-    assert_int_equal(node_pace_pause_ns(&p, 30 * MS, (struct node_syncs){103, 217 * MS}), 30 * MS);
-    assert_int_equal(node_pace_pause_ns(&p, 900 * MS, (struct node_syncs){104, 900 * MS}),
+    node_pace_init(&p, 0, (struct node_syncs){100, 200 * MS, 100});
+    assert_int_equal(node_pace_pause_ns(&p, 10 * MS, (struct node_syncs){100, 200 * MS, 100}), 0);
+    assert_int_equal(node_pace_pause_ns(&p, 20 * MS, (struct node_syncs){102, 208 * MS, 102}), 0);
+    assert_int_equal(node_pace_pause_ns(&p, 30 * MS, (struct node_syncs){103, 217 * MS, 103}),
+                     30 * MS);
+    assert_int_equal(node_pace_pause_ns(&p, 900 * MS, (struct node_syncs){104, 900 * MS, 104}),
                      100 * MS);
-    assert_int_equal(node_pace_pause_ns(&p, 1010 * MS, (struct node_syncs){105, 902 * MS}), 0);
+    assert_int_equal(node_pace_pause_ns(&p, 1010 * MS, (struct node_syncs){105, 902 * MS, 105}), 0);
+}
+
+static void a_transfer_runs_flat_out_while_nothing_commits(void **state)
+{
+    struct node_pace p;
+    node_pace_init(&p, 0, (struct node_syncs){100, 200 * MS, 7});
+    assert_int_equal(node_pace_pause_ns(&p, 10 * MS, (struct node_syncs){101, 250 * MS, 7}), 0);
+    assert_false(node_pace_yields(&p));
+    assert_int_equal(node_pace_pause_ns(&p, 20 * MS, (struct node_syncs){101, 250 * MS, 8}), 0);
+    assert_true(node_pace_yields(&p));
+    assert_int_not_equal(node_pace_pause_ns(&p, 30 * MS, (struct node_syncs){102, 300 * MS, 8}), 0);
+    assert_int_equal(node_pace_pause_ns(&p, 1020 * MS, (struct node_syncs){103, 350 * MS, 8}), 0);
 }
 
 static void only_a_learner_waits_for_its_device(void **state)
@@ -223,6 +236,7 @@ int main(void)
         cmocka_unit_test(a_frozen_receiver_is_given_up_and_served_when_it_returns),
         cmocka_unit_test(a_former_leader_gives_its_transfer_up),
         cmocka_unit_test(a_transfer_pauses_only_while_syncs_are_slow),
+        cmocka_unit_test(a_transfer_runs_flat_out_while_nothing_commits),
         cmocka_unit_test(only_a_learner_waits_for_its_device),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
