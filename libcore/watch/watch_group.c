@@ -149,6 +149,8 @@ struct watch_batch *watch__ring_find(const struct watch_shard *s, int64_t rev)
 {
     size_t low = 0;
     size_t high = s->ring.count;
+    /* Live watchers want the newest batch, and the older ones have left the processor's cache. */
+    if (high > 0 && ring_at(s, high - 1)->from <= rev) low = high - 1;
     while (low < high) {
         size_t mid = low + (high - low) / 2;
         struct watch_batch *b = ring_at(s, mid);
