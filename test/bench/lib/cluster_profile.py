@@ -30,9 +30,9 @@ def modules_by_symbol():
     return {symbol: path.split("/")[-2] for path, symbol, *_ in map(str.split, rows.splitlines())}
 
 
-def shares(path, modules):
+def shares(path, modules, parts=PARTS):
     """Returns the share of each part in a recording."""
-    part_of = {name: part for part, names in PARTS.items() for name in names.split()}
+    part_of = {name: part for part, names in parts.items() for name in names.split()}
     samples = subprocess.check_output(
         ["perf", "script", "-i", path, "-F", "comm,ip,sym,dso"], text=True).splitlines()
     counts = collections.Counter()
