@@ -32,7 +32,8 @@ static void tell(struct ctl *ctl, struct bytes endpoint, int64_t took_ns, const 
     (void)cli_out_flush(to);
 }
 
-/* Sets `*skip`, and prints so, if less than `percent` of the store is free. Returns an exit code. */
+/* Sets `*skip`, and prints so, if less than `percent` of the store is free. Returns an exit
+ * code. */
 static int check_free(struct ctl *ctl, struct client *c, struct bytes endpoint, int64_t percent,
                       bool *skip, struct errmsg *em, int *rc)
 {

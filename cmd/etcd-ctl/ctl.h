@@ -57,7 +57,7 @@ struct ctl {
     struct errmsg cause;
     int cause_rc;              /* of a request, or 0 */
     enum grpc_code cause_code; /* from ctl_try(), since `cause_rc` stands for several */
-    struct ctl_error *error;   /* written by whoever has the run's errmsg */
+    struct ctl_error *error;   /* written by the holder of the run's errmsg */
 };
 
 /* The headings of help. */
@@ -125,7 +125,8 @@ int ctl_fail_if_strict(const struct ctl *ctl, enum cli_exit status, const char *
 
 /* --- credentials (credentials.c) --- */
 
-/* Sets `ctl->user` and `ctl->password` from the flags, prompting if need be. Returns an exit code. */
+/* Sets `ctl->user` and `ctl->password` from the flags, prompting if need be. Returns an exit
+ * code. */
 int ctl_credentials(struct ctl *ctl, struct errmsg *em);
 
 /* Prints `prompt`, reads a line of standard input without echo, and gives it in the run's arena,

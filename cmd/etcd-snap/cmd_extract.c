@@ -150,7 +150,7 @@ static int extract(struct snap_tool *t, struct bytes file, const struct snap_ext
     if (snap_path_of(t, file, &path, em) != CLI_OK) return E_IO;
     int rc = offline_db_path(os_disk(), path, real, em);
     if (rc == 0) rc = offline_file_kind(os_disk(), real, &kind, em);
-    if (rc < 0) return rc;
+    if (rc != 0) return rc;
     return kind == OFFLINE_FILE_SNAP ? extract_snap(real, v, em) : extract_db(t, path, v, em);
 }
 

@@ -52,7 +52,8 @@ struct apply_config {
     size_t learners_max;        /* --max-learners */
     const char *server_version; /* "3.7.0": no cluster version above it; borrowed for life */
 
-    /* Gets each auth version and each simple token; borrowed for life. NULL: no other thread asks. */
+    /* Gets each auth version and each simple token; borrowed for life. NULL: no other thread
+     * asks. */
     struct auth_live *auth_live;
 
     /* Whether anybody here waits for the answer to this request: a pure question, asked from
@@ -141,8 +142,8 @@ void apply_begin(struct apply *a, const struct apply_entry *e);
 enum apply_state apply_step(struct apply *a, int64_t now_ns, uint32_t *budget,
                             struct apply_output *out);
 
-/* Gives up the entry in progress, also after APPLY_FATAL. The tables are then only good for readers,
- * and apply_restart() must come before the next entry. */
+/* Gives up the entry in progress, also after APPLY_FATAL. The tables are then only good for
+ * readers, and apply_restart() must come before the next entry. */
 void apply_abandon(struct apply *a);
 
 /* Replaces apply_config.learners_max for the entries that begin from now on. */

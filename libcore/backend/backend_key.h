@@ -10,7 +10,8 @@
  *                   ...      the value
  *
  * Stand-ins sort right against all keys but those that share their first 479 bytes; cursors put such a group in
- * order when they give it out (row_cursor.c). Rejected: the hash alone as key (no order left at all), and a
+ * order when they give it out (row_cursor.c). Rejected:
+ * the hash alone as key (no order left at all), and a
  * table of its own for long keys (two tables to merge for every reader). */
 #ifndef BACKEND_BACKEND_KEY_H
 #define BACKEND_BACKEND_KEY_H

@@ -1,7 +1,8 @@
 /* The size of the store, as quotas and status see it.
  *
- * LMDB counts pages up to the last one used, and those of each table; the rest are free. The free list is not read,
- * since every commit asks. The answer is kept for the transaction it belongs to. */
+ * LMDB counts pages up to the last one used, and those of each table; the rest are free. The free
+ * list is not read, since every commit asks. The answer is kept for the transaction it belongs
+ * to. */
 #include "backend/backend_int.h"
 #include "base/assert.h"
 #include "base/err.h"

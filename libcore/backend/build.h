@@ -26,7 +26,9 @@ int backend_build_new(const struct alloc *alloc, const struct disk *disk, struct
                       enum backend_encoding encoding, struct backend_build **out);
 void backend_build_free(struct backend_build *b); /* NULL is allowed */
 
-/* Adds a row: one table after the other, in any order, keys rising in each, one byte at least. Borrows both spans. Errors: E_CORRUPT rows are out of order, or a key is reserved (row.h);
+/* Adds a row: one table after the other, in any order, keys rising in each, one byte at least.
+ * Borrows both spans.
+ * Errors: E_CORRUPT rows are out of order, or a key is reserved (row.h);
  * E_TOOBIG too many long keys with one head (see build.c), a value over 2 GiB; E_NOMEM; E_NOSPACE, E_IO, ...: only
  * backend_build_free() is left. */
 int backend_build_put(struct backend_build *b, enum table t, struct bytes key, struct bytes value,

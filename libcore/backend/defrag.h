@@ -13,8 +13,8 @@
  * Memory: two caches of pages, and DEFRAG_PORTION_BYTES of changed pages; whatever the store has, and whatever is committed
  * meanwhile. Pages that are freed meanwhile cannot be used again until the end, so the old file grows by what is committed.
  *
- * Every row is verified as it is read and encoded again, so the copy may have another format or compression, and a damaged row
- * ends the defragmentation instead of getting a new checksum.
+ * Every row is verified as it is read and encoded again, so the copy may have another format or
+ * compression, and a damaged row ends the defragmentation instead of getting a new checksum.
  *
  * Until the rename every failure, and every crash, leaves the store as it was; a left-over copy is deleted at the next
  * start. From then on commits go to the new file, so if the rename cannot be made durable the process must end. */
@@ -46,7 +46,8 @@ struct backend_defrag_opts {
     bool automatic;
 };
 
-/* Returns about how large a copy in `format` (0: that of the store) will be at most. Thread: the writer's. */
+/* Returns about how large a copy in `format` (0: that of the store) will be at most. Thread: the
+ * writer's. */
 uint64_t backend_defrag_bytes(struct backend_lmdb *b, unsigned format);
 
 /* Holds the last committed state and makes the file for the copy, `<path>.tmp.defrag`.

@@ -74,7 +74,8 @@ int file__page(struct backend_file *f, uint64_t number, uint16_t kind, const uin
     return 0;
 }
 
-/* The pieces of long rows are single pages that mostly follow each other, so they gain from reading ahead. */
+/* The pieces of long rows are single pages that mostly follow each other, so they gain from reading
+ * ahead. */
 static int copy_page(struct backend_file *f, uint64_t number, uint8_t *to)
 {
     size_t slot = number % BACKEND_FILE_CACHE_PAGES;

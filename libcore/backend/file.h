@@ -3,7 +3,8 @@
  * For tools. LMDB maps the file, so whoever goes through 8 GiB has 8 GiB in memory, and even a reader makes a lock
  * file beside it. This reader takes pages one by one through a small cache: memory is BACKEND_FILE_CACHE_PAGES pages,
  * and for each cursor a page and its longest value; nothing is written or made. Each page is checked by itself when it is
- * read, and each row of format 2; that the whole is sound only backend_walk() can tell, so run it before where that matters.
+ * read, and each row of format 2; that the whole is sound only backend_walk() can tell, so run it
+ * before where that matters.
  *
  * Differs from the contract in env/backend.h in one thing: spans of a cursor are valid until that cursor moves, spans of
  * get() until the next get() of the same transaction. */
@@ -28,7 +29,8 @@ struct backend_file_opts {
     const char *path;          /* to open; for texts only when `file` is given. Copied. */
     struct disk_file *file;    /* an open file that stays the caller's, or NULL */
     bool scans_itself;         /* the caller compares each table's digest, so opening need not */
-    /* In format 2, a cursor of TABLE_KEY leaves out what is damaged. It can only scan the table, once. */
+    /* In format 2, a cursor of TABLE_KEY leaves out what is damaged. It can only scan the table,
+     * once. */
     bool salvages;
 };
 
@@ -41,8 +43,8 @@ struct backend_file_info {
     uint64_t row_count[TABLE_COUNT];
 };
 
-/* Opens the newest state of the file after a look at its meta pages and the list of its tables. In format 2 it also
- * verifies all tables but TABLE_KEY.
+/* Opens the newest state of the file after a look at its meta pages and the list of its tables. In
+ * format 2 it also verifies all tables but TABLE_KEY.
  *
  * Owner:   borrows `o` for the call, its alloc and disk until backend_file_close(); gives `*out`.
  * Thread:  one at a time; the file must not change while it is open.
@@ -60,7 +62,8 @@ const struct backend_file_info *backend_file_info(const struct backend_file *f);
  * met on the way is E_CORRUPT; backend_file_fault() says which. size() counts all pages as in use. */
 struct backend backend_file_face(struct backend_file *f);
 
-/* Tells `lost` of each damaged row or page in any table. `f` has format 2 and `salvages`. Errors: E_NOMEM, E_IO. */
+/* Tells `lost` of each damaged row or page in any table. `f` has format 2 and `salvages`. Errors:
+ * E_NOMEM, E_IO. */
 int backend_file_losses(struct backend_file *f, void (*lost)(void *arg, const char *what),
                         void *arg);
 

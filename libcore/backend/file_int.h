@@ -73,8 +73,8 @@ void file__read_end(struct backend_read *r);
 int file__get(struct backend_read *r, enum table t, struct bytes key, struct bytes *value);
 /* Like get(), but key and value are the stored ones of backend_key.h. */
 int file__find(struct backend_read *r, enum table t, struct bytes stored_key, struct bytes *value);
-/* Verifies all tables but TABLE_KEY. A stale page has rows with valid checksums, so a look-up would not notice it. A revision
- * never changes, and cannot be stale. */
+/* Verifies all tables but TABLE_KEY. A stale page has rows with valid checksums, so a look-up would
+ * not notice it. A revision never changes, and cannot be stale. */
 int file__scan_small_tables(struct backend_file *f);
 const char *file__fault(struct backend_read *r);
 void file__cursor_brief(struct backend_cursor *c, const struct backend_brief **current);

@@ -1,4 +1,4 @@
-/* A scan of the revisions in a store of format 2 that passes over damaged rows and pages.
+/* A scan of the revisions in a store of format 2 that skips damaged rows and pages.
  *
  * It gives only verified rows, in rising order, and every scan of one file gives the same ones.
  * Thread: one at a time. */

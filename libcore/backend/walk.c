@@ -168,7 +168,7 @@ static int table_row(struct walk *w, const struct tree *t, uint64_t page, const 
     return w->opts->revision(w->opts->arg, key, value, crc);
 }
 
-/* Passes over the pieces that follow those with a row's key, and over one wrong byte in a first
+/* Skips the pieces that follow those with a row's key, and one wrong byte in a first
  * record. */
 static int key_only_row(struct walk *w, const struct tree *t, uint64_t page,
                         const struct walk_node *n)

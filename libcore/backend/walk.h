@@ -2,8 +2,9 @@
  *
  * LMDB maps its file and believes it: one wrong page number is a crash or worse. So nothing is given to it that
  * this walk has not seen whole: both meta pages, then every page of the newest state exactly once (branches,
- * leaves, overflow runs, the list of free pages), every offset, size, count and the order of all keys. In
- * format 2 it also verifies the checksum of every record, and each table's count and digest when the table ends.
+ * leaves, overflow runs, the list of free pages), every offset, size, count and the order of all
+ * keys. In format 2 it also verifies the checksum of every record, and each table's count and
+ * digest when the table ends.
  *
  * Iterative; memory is one bit per page, one page per tree level, a few read windows, and the largest value that
  * is handed out. Reads go through `struct disk` in windows that double while they are sequential. */
@@ -26,7 +27,8 @@ typedef int (*walk_row_fn)(void *arg, enum table t, struct bytes key, struct byt
 
 struct walk_opts {
     walk_row_fn row; /* or NULL */
-    /* Unless NULL, it gets the rows of TABLE_KEY in place of `row`, with the CRC-32C of the whole value. */
+    /* Unless NULL, it gets the rows of TABLE_KEY in place of `row`, with the CRC-32C of the whole
+     * value. */
     int (*revision)(void *arg, struct bytes key, struct bytes value, uint32_t crc);
     /* Called when all was found sound, as the last thing; non-zero is what the walk returns. Or NULL. */
     int (*end)(void *arg);

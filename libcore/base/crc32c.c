@@ -41,8 +41,9 @@ __attribute__((target("sse4.2"))) static uint32_t update_sse42(uint32_t crc, con
     return ~c32;
 }
 
-/* The instruction takes three cycles, but one can start in each, so three lanes are summed at once. A
- * lane is moved past the n bytes after it by multiplying with x^(8n - 33) modulo the polynomial. */
+/* The instruction takes three cycles, but one can start in each, so three lanes are summed at once.
+ * A lane is moved past the n bytes after it by multiplying with x^(8n - 33) modulo the
+ * polynomial. */
 enum { LANE_BYTES = 80, BLOCK_BYTES = 3 * LANE_BYTES };
 #define PAST_ONE_LANE  0x39D3B296
 #define PAST_TWO_LANES 0x878A92A7

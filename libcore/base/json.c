@@ -61,7 +61,7 @@ static int take_escape(struct json_reader *r)
     return 0;
 }
 
-/* Passes over whole blocks of a string that have no quote, escape or control character. */
+/* Skips whole blocks of a string that have no quote, escape or control character. */
 static void skip_plain_blocks(struct json_reader *r)
 {
     uint8_t block __attribute__((vector_size(16)));

@@ -31,7 +31,8 @@ struct bbolt_source {
     /* The next row of that bucket; E_NOTFOUND behind the last. Spans are valid until the next call. */
     int (*next)(void *arg, struct bytes *key, struct bytes *value, struct errmsg *em);
     void *arg;
-    /* May be NULL. The writer sets it before a rewind when values need only have their length, and no data. */
+    /* May be NULL. The writer sets it before a rewind when values need only have their length, and
+     * no data. */
     bool *lengths_only;
 };
 

@@ -1,7 +1,8 @@
 /* Commands by table: one row makes the parser, the help text, the manual page and the completion of a command.
  *
  * Words are taken apart as Go's cobra does it (cli-etcdctl.md 1): the first words that are no flags name the command, any
- * unambiguous prefix will do, a group without a subcommand shows its help, and a mistyped command gets
+ * unambiguous prefix will do, a group without a
+ * subcommand shows its help, and a mistyped command gets
  * suggestions. */
 #ifndef CLI_COMMAND_H
 #define CLI_COMMAND_H

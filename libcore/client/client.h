@@ -4,7 +4,8 @@
  * the loop until their answer is there, so a program reads top to bottom. Connections are made when first needed, to all
  * endpoints at once; calls go round robin over those that are up, and wait (within their deadline) while none is.
  *
- * One function, client_retry(), decides what is tried again and logs in again. client/watch.h and client/lease.h build on it. */
+ * One function, client_retry(), decides what is tried again and logs in again. client/watch.h and
+ * client/lease.h build on it. */
 #ifndef CLIENT_CLIENT_H
 #define CLIENT_CLIENT_H
 
@@ -58,8 +59,8 @@ struct client_status {
     char text[1024]; /* the server's words, or the client's own */
 };
 
-/* Returns the row of base/err.def with this code and text, and otherwise E_DEADLINE_EXCEEDED for a timeout, E_CLOSED for
- * Unavailable, and E_PROTO for the rest. Returns 0 for OK. */
+/* Returns the row of base/err.def with this code and text, and otherwise E_DEADLINE_EXCEEDED for a
+ * timeout, E_CLOSED for Unavailable, and E_PROTO for the rest. Returns 0 for OK. */
 int client_status_error(const struct client_status *st);
 /* Sets `*st` to the code and text of `rc`, and returns `rc`. */
 int client_status_set(struct client_status *st, int rc);
@@ -77,15 +78,15 @@ void client_first_endpoint(const struct client *c, struct net_dial_opts *out);
  * until the client is used again. */
 const char *client_connect_failure(const struct client *c);
 
-/* Describes the certificate of the first endpoint that expires first. Returns false if that endpoint
- * is not connected, or does not use TLS. */
+/* Describes the certificate of the first endpoint that expires first. Returns false if that
+ * endpoint is not connected, or does not use TLS. */
 bool client_server_certificate(const struct client *c, struct tls_certificate *out);
 
 /* Waits until an endpoint is up. Errors, with `*st`: E_DEADLINE_EXCEEDED, E_INTR. */
 int client_connect(struct client *c, uint64_t timeout_ns, struct client_status *st);
 
-/* Reads what has arrived while the program did something else: answers pings, and notices closed connections. Calls do this
- * themselves after a pause. */
+/* Reads what has arrived while the program did something else: answers pings, and notices closed
+ * connections. Calls do this themselves after a pause. */
 void client_poll(struct client *c);
 
 /* Gets a token for user and password. Without both, or when the server has no authentication, nothing is done and 0
@@ -95,8 +96,8 @@ int client_login(struct client *c, struct client_status *st);
 /* Returns how many tokens the client has received. */
 uint64_t client_login_count(const struct client *c);
 
-/* After which failures a request is repeated. Each includes the ones before it. The first two are those of upstream's client
- * (doc/spec/cli-etcdctl.md 4.5), and end after 100 tries. */
+/* After which failures a request is repeated. Each includes the ones before it. The first two are
+ * those of upstream's client (doc/spec/cli-etcdctl.md 4.5), and end after 100 tries. */
 enum client_repeat {
     CLIENT_REPEAT_REFUSED, /* the server has surely not begun it */
     CLIENT_REPEAT_READ,    /* the member or the connection is unavailable */
@@ -104,7 +105,8 @@ enum client_repeat {
     CLIENT_REPEAT_ALWAYS   /* it has timed out, or failed without a reason */
 };
 
-/* A run of failures. The caller sets the first fields and zeroes the rest, again after each success. */
+/* A run of failures. The caller sets the first fields and zeroes the rest, again after each
+ * success. */
 struct client_retry {
     enum client_repeat repeat;
     uint64_t until_ns; /* of the monotonic clock; 0: no limit */
@@ -115,14 +117,16 @@ struct client_retry {
     struct backoff pause;
 };
 
-/* Judges the failure `rc` with the status `*st`. Returns 0 if the request should be made again, after a new login or a pause;
- * otherwise the error to report, with `*st`. That is E_DEADLINE_EXCEEDED if `until_ns` has come, or E_INTR. */
+/* Judges the failure `rc` with the status `*st`. Returns 0 if the request should be made again,
+ * after a new login or a pause; otherwise the error to report, with `*st`. That is
+ * E_DEADLINE_EXCEEDED if `until_ns` has come, or E_INTR. */
 int client_retry(struct client *c, struct client_retry *r, int rc, struct client_status *st);
 
 /* Returns whether a member has refused a call, without acting on it, that another one may serve. */
 bool client_try_elsewhere(enum grpc_code code, struct bytes text);
 
-/* Returns whether a new login can cure `rc`: the token has expired or is older than the permissions, or there is none. */
+/* Returns whether a new login can cure `rc`: the token has expired or is older than the
+ * permissions, or there is none. */
 bool client_needs_login(const struct client *c, int rc);
 
 struct client_request {
@@ -179,8 +183,8 @@ void client_stream_half_close(struct client_stream *s);
  * `timeout_ns` (0: none) went by; or an error with `*st`. */
 int client_stream_next(struct client_stream *s, uint64_t timeout_ns, struct buf *msg,
                        struct client_status *st);
-/* As client_stream_next(), but decodes the message, which is valid until the stream is used again. Returns 0 for a message,
- * and E_EOF when the stream has ended well. */
+/* As client_stream_next(), but decodes the message, which is valid until the stream is used again.
+ * Returns 0 for a message, and E_EOF when the stream has ended well. */
 int client_stream_receive(struct client_stream *s, const ProtobufCMessageDescriptor *type,
                           uint64_t timeout_ns, ProtobufCMessage **msg, struct client_status *st);
 void client_stream_close(struct client_stream *s);

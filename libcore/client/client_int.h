@@ -86,7 +86,8 @@ int client__find_endpoint(struct client *c, uint64_t deadline_ns, struct endpoin
 /* Starts the call and sends its one message. `async`: its end is told by client__on_async_end(). */
 int client__start_unary(struct client_stream *s, const struct client_request *req, bool async,
                         uint64_t deadline_ns, struct client_status *st);
-/* Encodes and queues a message of a stream; the end of the stream is left for the reader to find. */
+/* Encodes and queues a message of a stream; the end of the stream is left for the reader to
+ * find. */
 int client__stream_send(struct client_stream *s, const ProtobufCMessage *msg);
 /* Consumes an interrupt. Returns E_INTR with `*st` if there was one, and otherwise 0. */
 int client__interrupted(struct client *c, struct client_status *st);

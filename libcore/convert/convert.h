@@ -127,7 +127,8 @@ struct convert_peek {
 };
 int convert_peek(const struct convert_opts *o, const char *path, struct convert_peek *out,
                  struct errmsg *em);
-/* Counts the members that a store of either kind lists, and the voters among them. Errors: as convert_peek(). */
+/* Counts the members that a store of either kind lists, and the voters among them. Errors: as
+ * convert_peek(). */
 int convert_count_members(const struct convert_opts *o, const char *path, size_t *count,
                           size_t *voters, struct errmsg *em);
 

@@ -47,7 +47,8 @@ struct backend_brief {
 
 enum backend_need {
     BACKEND_NEED_FIELDS, /* all but the value */
-    BACKEND_NEED_LENGTH /* only `whole_bytes`, which may be unverified: for a caller that reads the row later */
+    /* Only `whole_bytes`, which may be unverified: for a caller that reads the row later. */
+    BACKEND_NEED_LENGTH
 };
 
 static inline struct backend_brief backend_brief_of(struct bytes whole)
@@ -75,16 +76,18 @@ struct backend {
     /* E_BUSY: too many read transactions at once, try later; E_NOMEM. */
     int (*read_begin)(void *arg, struct backend_read **out, struct errmsg *em);
     void (*read_end)(struct backend_read *r);
-    /* E_NOTFOUND when absent; E_CORRUPT the row is damaged; E_NOMEM. `*value` is valid until read_end(), but one of
-     * TABLE_KEY, which may have been decompressed, only until the transaction's next get() or get_brief(). */
+    /* E_NOTFOUND when absent; E_CORRUPT the row is damaged; E_NOMEM. `*value` is valid until
+     * read_end(), but one of TABLE_KEY, which may have been decompressed, only until the
+     * transaction's next get() or get_brief(). */
     int (*get)(struct backend_read *r, enum table t, struct bytes key, struct bytes *value);
     /* Cursors are closed before read_end(). */
     int (*cursor_open)(struct backend_read *r, enum table t, struct backend_cursor **out);
     void (*cursor_close)(struct backend_cursor *c);
     /* To the first key >= `key` (empty: the first of all), then on; E_NOTFOUND behind the last, and again
-     * after that. next() follows a seek(). Either of `k` and `v` may be NULL. Spans are valid until read_end(),
-     * but those of TABLE_KEY only until the cursor moves or is closed. Errors as get(); a scan of a whole table
-     * also ends with E_CORRUPT if its rows are not all those that were committed. */
+     * after that. next() follows a seek(). Either of `k` and `v` may be NULL. Spans are valid until
+     * read_end(), but those of TABLE_KEY only until the cursor moves or is closed. Errors as get();
+     * a scan of a whole table also ends with E_CORRUPT if its rows are not all those that were
+     * committed. */
     int (*seek)(struct backend_cursor *c, struct bytes key, struct bytes *k, struct bytes *v);
     int (*next)(struct backend_cursor *c, struct bytes *k, struct bytes *v);
 
@@ -106,8 +109,8 @@ void backend_read_damaged(const struct backend *b, struct backend_read *r, const
 int backend_get_brief(const struct backend *b, struct backend_read *r, struct bytes key,
                       enum backend_need need, struct backend_brief *out);
 
-/* Lets a cursor that has not moved yet give brief values. Returns where it describes the row that it
- * gave last, valid until it is closed, or NULL if its values are always whole. */
+/* Lets a cursor that has not moved yet give brief values. Returns where it describes the row that
+ * it gave last, valid until it is closed, or NULL if its values are always whole. */
 const struct backend_brief *backend_cursor_brief(const struct backend *b, struct backend_cursor *c);
 
 /* Describes the error `rc` of a read in `r`; for damage, with file, table and row. Returns `rc`. */

@@ -202,7 +202,8 @@ void grpc_call_finish_err(struct grpc_call *call, int rc);
 void grpc_call_finish_unknown(struct grpc_call *call, const struct grpc_head *head,
                               bool service_known);
 /* Says that the request has changed nothing, and that another server may have what this one lacks.
- * A source that fails with E_CORRUPT then resets the call with REFUSED_STREAM, which clients retry. */
+ * A source that fails with E_CORRUPT then resets the call with REFUSED_STREAM, which clients
+ * retry. */
 void grpc_call_may_repeat(struct grpc_call *call);
 
 /* Ends the call by RST_STREAM with an HTTP/2 error code; what was queued is dropped. */

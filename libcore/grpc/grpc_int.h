@@ -150,7 +150,8 @@ bool grpc__message_plain(struct bytes text);
 int grpc__message_decode(struct buf *b, struct bytes wire);
 /* Whether a content-type is gRPC's; `*suffix` is what stands behind '+' or ';'. */
 bool grpc__content_type(struct bytes value, struct bytes *suffix);
-/* A header field of constants, not copied by nghttp2. Inline, so that its lengths are constants too. */
+/* A header field of constants, not copied by nghttp2. Inline, so that its lengths are constants
+ * too. */
 static inline nghttp2_nv grpc__nv(const char *name, struct bytes value)
 {
     /* nghttp2 takes pointers to bytes it does not change. */

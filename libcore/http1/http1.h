@@ -121,7 +121,7 @@ struct http1_identity http1_conn_identity(const struct http1_conn *c);
 void http1_conn_set_data(struct http1_conn *c, void *data);
 void *http1_conn_data(const struct http1_conn *c);
 
-/* ---- streamed request bodies ------------------------------------------------------------------ */
+/* ---- streamed request bodies ----------------------------------------------------------------- */
 
 /* Chooses a streamed body, which has no size limit and no timeout. Only inside on_head. The
  * response may begin at any time from now on; if it ends before the body, so does the connection.

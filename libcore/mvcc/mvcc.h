@@ -61,7 +61,8 @@ struct mvcc_load_change {
     uint32_t crc; /* the CRC-32C of the whole KeyValue, for mvcc/digest.h */
 };
 
-/* Reads one row of TABLE_KEY; `out->key` lies in `kv`, and `out->crc` is left to the caller. Needs no store: any thread.
+/* Reads one row of TABLE_KEY; `out->key` lies in `kv`, and `out->crc` is left to the caller. Needs
+ * no store: any thread.
  * Errors: E_CORRUPT no revision key, or no KeyValue; `em` says which. */
 int mvcc_load_parse(struct bytes rev_key, struct bytes kv, struct mvcc_load_change *out,
                     struct errmsg *em);
@@ -133,7 +134,8 @@ int mvcc_write_put(struct mvcc *m, struct bytes key, struct bytes value, int64_t
 /* The newest row of `key`, the entry's own changes included. Errors: E_NOTFOUND. */
 int mvcc_write_get(const struct mvcc *m, struct bytes key, struct mvcc_row *out);
 
-/* The stored KeyValue of a row from mvcc_write_get(). `*kv` is valid until the next call or mvcc_entry_seal(). Errors: of the backend;
+/* The stored KeyValue of a row from mvcc_write_get(). `*kv` is valid until the next call or
+ * mvcc_entry_seal(). Errors: of the backend;
  * E_CORRUPT the backend does not have the row. */
 int mvcc_write_kv(struct mvcc *m, const struct mvcc_row *row, struct bytes *kv, struct errmsg *em);
 

@@ -13,8 +13,8 @@
 
 enum {
     PORTION_ROWS = 4096,
-    /* A commit copies each page that loses a row. The copies are in memory all at once, and the file
-     * needs room for them beside the old pages, so scattered rows make shorter portions. */
+    /* A commit copies each page that loses a row. The copies are in memory all at once, and the
+     * file needs room for them beside the old pages, so scattered rows make shorter portions. */
     PORTION_COPIED_BYTES = 2 * 1024 * 1024,
     PAGE_BYTES = 4096,
     /* A long or compressed row lies in several leaves, and the backend may refill those around it.

@@ -26,7 +26,8 @@ void mvcc__batch_reset(struct mvcc_batch *b)
     buf_reset(&b->bytes);
 }
 
-/* Joining a checksum to the hash costs as much as hashing some kilobytes, so short rows are copied whole. */
+/* Joining a checksum to the hash costs as much as hashing some kilobytes, so short rows are copied
+ * whole. */
 static int batch_keep(struct mvcc_batch *b, struct mvcc_batch_row *row,
                       const struct backend_brief *v, struct bytes key)
 {

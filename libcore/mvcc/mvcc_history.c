@@ -41,8 +41,9 @@ static int next_stage(struct mvcc_history *h)
     return E_NOTFOUND;
 }
 
-/* Moves to the first row of revision `from` or later. A search passes rows without verifying them, so a damaged key can lead
- * it too far, and a watch would miss events. Unless it finds the very row, it steps there from a verified earlier one. */
+/* Moves to the first row of revision `from` or later. A search passes rows without verifying them,
+ * so a damaged key can lead it too far, and a watch would miss events. Unless it finds the very
+ * row, it steps there from a verified earlier one. */
 static int backend_seek(struct mvcc_history *h, struct bytes *k, struct bytes *v)
 {
     const struct backend *b = h->v->m->backend;

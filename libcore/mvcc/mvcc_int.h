@@ -101,7 +101,7 @@ struct mvcc {
     _Atomic int64_t compacted;
     _Atomic int64_t now_ms;
     _Atomic size_t run_bytes;
-    atomic_uint value_sorts;     /* under way */
+    atomic_uint value_sorts;     /* in flight */
     _Atomic size_t copied_bytes; /* of the rows that suspended views keep */
     struct mvcc_tree tree;
     struct mvcc_pair *pair;

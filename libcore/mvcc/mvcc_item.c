@@ -2,7 +2,8 @@
  *
  * A generation is a life of the key: a put, more puts, a deletion. They lie in one flat array in revision order; each
  * entry says where its generation starts, so that create revision and version of any entry follow by subtraction. The
- * newest entry is copied into the item. A key with a single revision has no array at all: 44 bytes and the key. Nor
+ * newest entry is copied into the item. A key with a single
+ * revision has no array at all: 44 bytes and the key. Nor
  * does its deletion make one (the item is "brief" then), so that deleting a million such keys takes no memory here.
  *
  * Rejected: an array per generation, as upstream has it: two more pointers to chase, and memory for each. */

@@ -10,8 +10,8 @@
  * sorted and thinned to the best, so that the first of a million costs no more memory than the first of a thousand.
  *
  * A window spares the memory of a long answer: the rows of a slice are let go when the next ones want their room, and a second
- * walk finds them once more. The pin of the view keeps what the first one saw. With `keys_only`, the walk also encodes the rows of
- * the window, since an item may be read only under the lock. */
+ * walk finds them once more. The pin of the view keeps what the first one saw. With `keys_only`,
+ * the walk also encodes the rows of the window, since an item may be read only under the lock. */
 #include "mvcc/mvcc_int.h"
 #include "pb/kv.h"
 
@@ -315,8 +315,8 @@ static int rows_cmp(const struct mvcc_range *r, uint32_t x, uint32_t y, int *ord
     return 1;
 }
 
-/* Goes on merging the two sorted pieces of `width` around `r->at` into the spare array, until they are merged or `*done`
- * reaches `rows_max`. */
+/* Goes on merging the two sorted pieces of `width` around `r->at` into the spare array, until they
+ * are merged or `*done` reaches `rows_max`. */
 static int merge_pair(struct mvcc_range *r, size_t rows_max, size_t *done, struct errmsg *em)
 {
     size_t n = r->fetched, lo = r->at - r->at % (2 * r->width);

@@ -1,6 +1,7 @@
 /* Reading: views pinned at a revision, ranges over the index, rows, and the history of changes.
  *
- * A view is opened in one order (doc/design.md, "A range"): pin, test against the compacted revision under the index lock,
+ * A view is opened in one order (doc/design.md, "A range"): pin,
+ * test against the compacted revision under the index lock,
  * take the pair of runs, and only then begin the backend's read transaction (when the first row that is not in a run is
  * wanted). A view and what hangs on it belong to one thread at a time; it may be handed over. */
 #ifndef MVCC_VIEW_H
@@ -26,7 +27,8 @@ struct mvcc_view {
     bool suspended;
     bool of_entry; /* opened by the apply actor, which never waits for readers */
     bool sorting;  /* a sort by value holds spans of it */
-    /* The last row from the backend, so that it is decompressed once although it is sent in parts. */
+    /* The last row from the backend, so that it is decompressed once although it is sent in
+     * parts. */
     struct {
         int64_t mod;
         uint32_t sub;
@@ -57,13 +59,14 @@ void mvcc_view_rest(struct mvcc_view *v);
 void mvcc_view_suspend(struct mvcc_view *v);
 int mvcc_view_resume(struct mvcc_view *v);
 
-/* The stored KeyValue of a row; valid until the next row is read, and until rest, suspend or close. Errors: E_INTR as above;
+/* The stored KeyValue of a row; valid until the next row is read, and until rest, suspend or close.
+ * Errors: E_INTR as above;
  * E_CORRUPT the row is damaged or missing; those of the backend. */
 int mvcc_view_kv(struct mvcc_view *v, const struct mvcc_row *row, struct bytes *kv,
                  struct errmsg *em);
 
-/* The same without decompression, for callers that need the length or any field but the value. If `in_place`, the span is valid
- * until rest, suspend or close. */
+/* The same without decompression, for callers that need the length or any field but the value. If
+ * `in_place`, the span is valid until rest, suspend or close. */
 int mvcc_view_brief(struct mvcc_view *v, const struct mvcc_row *row, enum backend_need need,
                     struct backend_brief *out, struct errmsg *em);
 
@@ -148,9 +151,9 @@ void mvcc_range_deinit(struct mvcc_range *r);
 /* The i-th row of the answer, i < mvcc_range_ready() and not let go. */
 const struct mvcc_row *mvcc_range_row(const struct mvcc_range *r, size_t i);
 
-/* Returns the KeyValue of that row without its value and lease, made from the index; valid until the
- * next step. It is empty, and the caller must read the row, unless the range has `keys_only` and a
- * window and is in ascending order of keys. It may also be empty for a long key. */
+/* Returns the KeyValue of that row without its value and lease, made from the index; valid until
+ * the next step. It is empty, and the caller must read the row, unless the range has `keys_only`
+ * and a window and is in ascending order of keys. It may also be empty for a long key. */
 struct bytes mvcc_range_bare(const struct mvcc_range *r, size_t i);
 
 /* How many rows of the answer may be looked at. Without a window none before the end, then row_count. With one,

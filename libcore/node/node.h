@@ -226,11 +226,11 @@ bool node_never_started(const struct node_disk_state *disk);
  * term there; `em` names both. */
 int node_restore(const struct node_disk_state *disk, struct raft_restored *out, struct errmsg *em);
 
-/* For --force-new-cluster (doc/spec/walkthroughs.md, section 10): commits the entries of `restored`,
- * which node_restore() has made of `disk`, and a RemoveNode for each member other than `id`. Those
- * from an uncommitted change of members on are dropped. Returns the number of removals; the caller
- * writes those last entries and the hard state to the WAL. Unless it is 0, `*out` is given and holds
- * all of the entries (raft_entries_free()).
+/* For --force-new-cluster (doc/spec/walkthroughs.md, section 10): commits the entries of
+ * `restored`, which node_restore() has made of `disk`, and a RemoveNode for each member other than
+ * `id`. Those from an uncommitted change of members on are dropped. Returns the number of removals;
+ * the caller writes those last entries and the hard state to the WAL. Unless it is 0, `*out` is
+ * given and holds all of the entries (raft_entries_free()).
  * Errors: E_NOMEM, E_CORRUPT; E_CONFIG `id` is not a voter. */
 int node_force_new_cluster(const struct alloc *alloc, raft_id id,
                            const struct node_disk_state *disk, struct raft_restored *restored,

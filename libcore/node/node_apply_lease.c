@@ -123,7 +123,8 @@ static int pack_checkpoints(struct arena *a, const struct lease_checkpoint *list
     return 0;
 }
 
-/* Returns the request's ID, or 0. One that is lost comes again with the next checkpoint, or renewal. */
+/* Returns the request's ID, or 0. One that is lost comes again with the next checkpoint, or
+ * renewal. */
 static uint64_t propose_checkpoints(struct node_apply *n, const struct lease_checkpoint *list,
                                     size_t count)
 {

@@ -1,5 +1,6 @@
 /* What the member asks of its cluster by itself: publishing its attributes and alarms (leases and
- * versions have their own files). Such requests have an id and nobody who waits; each is asked again until it has
+ * versions have their own files). Such requests have an id
+ * and nobody who waits; each is asked again until it has
  * happened. */
 #include "alarm/alarm.h"
 #include "auth/auth.h"
@@ -231,7 +232,8 @@ void node__own_applied(struct node_apply *n, const struct apply_output *out)
     n->promoting = true;
     n->unconfirmed = false;
     n->version_due_ns = n->now_ns;
-    /* A leader that was given up early may be alive; upstream's renews for two election timeouts. */
+    /* A leader that was given up early may be alive; upstream's renews for two election
+     * timeouts. */
     lease_promote(n->leases, node__election_ns(n) * (n->elected_early ? 2 : 1), n->now_ns);
     node__upkeep_step(n);
 }

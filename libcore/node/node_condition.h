@@ -89,7 +89,7 @@ struct node_disks {
     struct node_disk_calls wal, store;
     int64_t room; /* node_space_room() */
     bool ample;   /* node_space_ample() */
-    bool lent;    /* a defragmentation holds space that it will give back */
+    bool lent;    /* a defragmentation holds space that it will free */
     /* PERSISTs wait for space. The member then refuses proposals, takes no entries, and neither
      * votes nor campaigns. */
     bool wal_stalled;

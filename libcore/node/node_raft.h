@@ -81,7 +81,8 @@ int node_raft_message(struct node_raft *n, const struct raft_message *m);
 void node_raft_unreachable(struct node_raft *n, raft_id id);
 
 /* The process of member `id` has probably ended. If it was the leader, an election begins early:
- * at once, or after half an election timeout of silence if such a report has lately proved false. */
+ * at once, or after half an election timeout of silence if such a report has lately proved
+ * false. */
 void node_raft_peer_gone(struct node_raft *n, raft_id id);
 
 /* Steps a borrowed MsgSnap whose database is on disk and has passed node_snapshot_check(). Returns
@@ -93,7 +94,8 @@ bool node_raft_snapshot(struct node_raft *n, const struct raft_message *m);
 /* Reports the outcome of a SEND_SNAPSHOT; required once for each. */
 void node_raft_snapshot_sent(struct node_raft *n, raft_id id, bool ok);
 
-/* Reports how many bytes a snapshot would be; until then, no size limits the entries that are sent. */
+/* Reports how many bytes a snapshot would be; until then, no size limits the entries that are
+ * sent. */
 void node_raft_store_bytes(struct node_raft *n, uint64_t bytes);
 
 /* Completes a LOAD. Ownership and errors are those of raft_loaded(). */

@@ -141,7 +141,7 @@ bool node__transfer_begins(struct node_raft *n, raft_id to)
     struct raft_status st;
     if (r == NULL) r = receiver_add(n, to);
     if (r == NULL) raft_report_snapshot(n->core, to, false);
-    /* Raft takes the outcome of the one that is under way for this one's. */
+    /* Raft takes the outcome of the one that is in flight for this one's. */
     if (r == NULL || r->sending) return false;
     raft_status(n->core, &st);
     r->term = st.hard_state.term;

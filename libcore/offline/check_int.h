@@ -22,8 +22,8 @@ int offline__check_db(struct offline__check *c, const char *path, struct errmsg 
 int offline__check_log(struct offline__check *c, const char *wal_dir, const char *snap_dir,
                        struct errmsg *em);
 
-/* Reports every damaged row and page of a store in format 2 as a fault. Returns false if the file is
- * of another kind, or none was found. */
+/* Reports every damaged row and page of a store in format 2 as a fault. Returns false if the file
+ * is of another kind, or none was found. */
 bool offline__check_list_damage(struct offline__check *c, const char *path);
 
 #endif

@@ -1,8 +1,8 @@
 /* A store file of either kind, ours (LMDB) or upstream's (bbolt), opened for reading without a server.
  *
  * FILE on a command line is a store, a file of `snapshot save` (with or without its SHA-256 behind it), or a data
- * directory, which stands for its member/snap/db. A zstd-compressed file is read through a temporary copy. Nothing else is
- * written or made; memory does not grow with the file.
+ * directory, which stands for its member/snap/db. A zstd-compressed file is read through a
+ * temporary copy. Nothing else is written or made; memory does not grow with the file.
  *
  * Thread: one at a time. */
 #ifndef OFFLINE_DB_FILE_H
@@ -31,7 +31,8 @@ struct offline_opts {
     void *progress_arg;
     /* What is no store at all is told in upstream's bare words, for commands that are given one file. */
     bool unnamed;
-    /* Only for a copy of the store: damaged revisions of format 2 are left out, and a scan tells `warn` of them. */
+    /* Only for a copy of the store: damaged revisions of format 2 are left out, and a scan tells
+     * `warn` of them. */
     bool skips_damaged;
     /* For offline_db_open_current(): */
     const char *wal_dir;                       /* NULL or "": member/wal of the data directory */

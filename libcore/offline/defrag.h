@@ -20,7 +20,8 @@ struct offline_defrag_result {
  * whole. With `dry_run` only the check.
  *
  * Errors: E_NOENT (`stat DIR/member/snap/db: no such file or directory`); E_LOCKED a server runs on it; those of
- *         offline_db_scan(); E_UNSUPPORTED it holds tables that are none of etcd's, or is bbolt and `converts`; E_NOSPACE, E_IO, ...: it is as before. */
+ *         offline_db_scan(); E_UNSUPPORTED it holds tables that are none of etcd's, or is bbolt and
+ *         `converts`; E_NOSPACE, E_IO, ...: it is as before. */
 int offline_defrag(const struct offline_opts *o, const char *data_dir,
                    struct offline_defrag_how how, struct offline_defrag_result *out,
                    struct errmsg *em);

@@ -17,7 +17,8 @@ int offline_downgrade(const struct offline_opts *o, const struct datadir *dir,
                       struct convert_version to, bool dry_run, struct errmsg *em);
 
 /* Writes a raft snapshot at `applied`, the store's consistent index: the .snap file and its record
- * in the WAL. Errors: E_CORRUPT the WAL ends before that index; those of wal_open() and the disk. */
+ * in the WAL. Errors: E_CORRUPT the WAL ends before that index; those of wal_open() and the
+ * disk. */
 struct membership;
 int offline_raft_snapshot(const struct offline_opts *opts, const struct datadir *dir,
                           const struct membership *members, struct wal_snapshot applied,

@@ -46,7 +46,8 @@ static bool is_half_done(const struct offline_opts *o, const char *data_dir)
     return n > 0 && (size_t)n < sizeof half && o->disk->stat(o->disk->arg, half, &st) == 0;
 }
 
-/* Upstream refuses every WAL directory that exists. A volume has to exist, so an empty one is fine. */
+/* Upstream refuses every WAL directory that exists. A volume has to exist, so an empty one is
+ * fine. */
 static bool wal_dir_is_free(const struct offline_opts *o, const struct offline_restore_target *t)
 {
     struct disk_stat st;

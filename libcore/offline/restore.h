@@ -1,7 +1,8 @@
 /* `snapshot restore`: new data directories of ours from a snapshot, one member at a time or a whole cluster at once.
  *
  * All is looked at before anything is made: flags, targets, the snapshot's SHA-256, its pages and rows. A directory grows as
- * DATADIR/member.restore and becomes DATADIR/member by one rename; a WAL elsewhere grows in WALDIR/wal.restore and moves up before that. What a failed
+ * DATADIR/member.restore and becomes DATADIR/member by one rename; a WAL elsewhere grows in
+ * WALDIR/wal.restore and moves up before that. What a failed
  * restore has made, it takes away again.
  *
  * What is written follows upstream byte for byte (bbolt-format.md 13), but the store, which is LMDB. */
@@ -52,10 +53,11 @@ int offline_restore_check_targets(const struct offline_opts *o,
 
 /* Restores all targets or none: when one fails, those before it are taken away again.
  *
- * Errors: those of offline_restore_check_targets(), offline_db_open(), offline_db_scan(); E_SNAP_HASH the SHA-256 is missing or
- *         another; E_UNSUPPORTED the snapshot has tables that our store has no place for; of the disk.
- *         With `replay`: E_INVAL the WAL does not continue the snapshot up to the target, and `em`
- *         names the revisions that are possible. No target has been touched then. */
+ * Errors: those of offline_restore_check_targets(), offline_db_open(), offline_db_scan();
+ *         E_SNAP_HASH the SHA-256 is missing or another; E_UNSUPPORTED the snapshot has tables that
+ *         our store has no place for; of the disk. With `replay`: E_INVAL the WAL does not continue
+ *         the snapshot up to the target, and `em` names the revisions that are possible. No target
+ *         has been touched then. */
 int offline_restore(const struct offline_restore *r, const struct offline_restore_target *t,
                     size_t count, struct errmsg *em);
 

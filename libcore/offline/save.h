@@ -9,9 +9,11 @@ struct offline_save_result {
 };
 
 /* Writes the store that `from` leads to (a data directory or a store) as a bbolt file with its SHA-256 behind it: as TO.part,
- * renamed to TO when it is durable. For a data directory it includes the committed tail of the WAL (db_current.h).
+ * renamed to TO when it is durable. For a data directory it includes the committed tail of the WAL
+ * (db_current.h).
  *
- * Errors: those of offline_db_open_current() and offline_db_scan(); E_UNSUPPORTED; E_NOSPACE, E_IO, ...: TO is as before. */
+ * Errors: those of offline_db_open_current() and offline_db_scan(); E_UNSUPPORTED; E_NOSPACE, E_IO,
+ * ...: TO is as before. */
 int offline_save(const struct offline_opts *o, const char *from, const char *to,
                  struct offline_save_result *out, struct errmsg *em);
 

@@ -7,8 +7,8 @@
 /* Stateless, static storage; handles may be used by one thread at a time. */
 const struct disk *os_disk(void);
 
-/* The same, but files that are opened for reading are read from the device, and leave the page cache
- * as it is. On a file system without O_DIRECT they are read through the cache. */
+/* The same, but files that are opened for reading are read from the device, and leave the page
+ * cache as it is. On a file system without O_DIRECT they are read through the cache. */
 struct disk os_disk_uncached(void);
 
 /* True when the directory at `path` cannot simply be removed and created again: it is a mount point

@@ -8,10 +8,12 @@
  * One of the two sees the other, so a task is never left lying, and a loop that is awake is not rung. Of those who
  * post to a loop that waits, only the one whose task is the first in the queue rings.
  *
- * While the loop waits, another thread may borrow it (`lending`). Every callback after a wait passes that mutex first.
+ * While the loop waits, another thread may borrow it (`lending`). Every callback after a wait
+ * passes that mutex first.
  *
  * Rejected: libuv's async handle. In libuv 1.44 the woken thread spins until the sender has
- * returned from its write, which on a busy machine is often the thread that it has just preempted. */
+ * returned from its write, which on a busy machine is often the thread that it has just
+ * preempted. */
 #include "os/loop.h"
 
 #include <errno.h>

@@ -68,7 +68,8 @@ void loop_batch_add(struct loop_batch *b, struct loop *l, struct task *t);
 /* Posts the tasks of `b` in the order in which they were added, and leaves it empty. Any thread. */
 void loop_batch_post(struct loop_batch *b);
 
-/* As loop_post(), but at the end of the present round: behind the callbacks of sockets and timers and behind posted tasks, before
+/* As loop_post(), but at the end of the present round: behind the
+ * callbacks of sockets and timers and behind posted tasks, before
  * the loop waits again. Posted by such a task, it has its turn at the end of the next round, which does not wait.
  * The loop's own thread only. */
 void loop_post_end(struct loop *l, struct task *t);

@@ -29,7 +29,8 @@ int proc_stats_read(struct proc_stats *out);
  * calls. E_IO when there is no /proc. */
 int proc_anonymous_bytes(uint64_t *out);
 
-/* Processors that this process may use, by its affinity mask and its cgroup's quota; 0 when unknown. */
+/* Processors that this process may use, by its affinity mask and its cgroup's quota; 0 when
+ * unknown. */
 unsigned proc_cpu_count(void);
 
 /* Opens /dev/null for those of the descriptors 0, 1 and 2 that are closed, so that no file that is opened later takes the

@@ -33,8 +33,8 @@ enum { PB_REQUEST_DEPTH_MAX = PB_DEPTH_MAX - 4 };
 /* For requests: the largest one is some MiB on the wire, and a txn of all its ops some hundred messages. */
 extern const struct pb_bounds pb_bounds_default;
 
-/* For a TxnRequest: the same, but as deep as upstream's decoder reads the entry around it. Only code
- * that does not recurse may handle the result, which excludes pb_pack(). */
+/* For a TxnRequest: the same, but as deep as upstream's decoder reads the entry around it. Only
+ * code that does not recurse may handle the result, which excludes pb_pack(). */
 enum { PB_TXN_DEPTH_MAX = 9999 };
 extern const struct pb_bounds pb_bounds_txn;
 

@@ -1,4 +1,5 @@
-/* JSON lines: one object a line, for pipes. `get -w jsonl` writes what `put --jsonl` reads (print/jsonl.h).
+/* JSON lines: one object a line, for pipes. `get -w jsonl` writes what `put --jsonl` reads
+ * (print/jsonl.h).
  *
  * Keys and values stand as they are where they are UTF-8, else as base64 under a name that says so. Numbers that another
  * program might round, the lease ids, are hexadecimal strings. A pair that was deleted or replaced is a line like any other, so

@@ -232,7 +232,7 @@ static bool query_has(struct bytes query, const char *name, const char *value)
     return false;
 }
 
-/* --- the member's condition ----------------------------------------------------------------------- */
+/* --- the member's condition ------------------------------------------------------------------- */
 
 /* A liveness probe leads to a restart, so it fails only for a disk that stays hung. */
 static bool asks_liveness(const struct question *q)
@@ -515,7 +515,7 @@ static void serve_page(struct answer *a, enum page page, const struct http1_requ
     }
 }
 
-/* --- /version, /metrics ------------------------------------------------------------------------------ */
+/* --- /version, /metrics ----------------------------------------------------------------------- */
 
 static void serve_version(struct answer *a)
 {

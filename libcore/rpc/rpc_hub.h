@@ -16,8 +16,8 @@ int rpc_hub_new(struct mvcc *mvcc, const struct alloc *alloc, struct rpc_hub **o
 /* No thread may be left in it. NULL is allowed. */
 void rpc_hub_free(struct rpc_hub *h);
 
-/* Tells what was published since the last call, and posts `replies` first. A thread that gets both is woken once.
- * Apply actor. */
+/* Tells what was published since the last call, and posts `replies` first. A thread that gets both
+ * is woken once. Apply actor. */
 void rpc_hub_publish(struct rpc_hub *h, struct loop_batch *replies);
 
 #endif

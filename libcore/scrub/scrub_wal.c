@@ -1,4 +1,4 @@
-/* The scrubber's slices of the WAL. Each opens the directory anew, so that no segment is kept open
+/* The scrubber's slices of the WAL. Each opens the directory again, so that no segment is kept open
  * after it has been purged. */
 #include "base/err.h"
 #include "pb/raftpb.h"

@@ -1,6 +1,7 @@
 /* Defragmentation that nobody waits for.
  *
- * Three threads take turns with the one item: the apply actor sends it off when node says so; the store
+ * Three threads take turns with the one item: the apply
+ * actor sends it off when node says so; the store
  * thread, between two commits, holds what is committed; a worker copies that, and the store thread looks again what came
  * since (backend/defrag.h), until little is left, which it does itself. Then the apply actor hears of the new size, before the
  * caller does. The old file's space goes back between later commits.
@@ -232,7 +233,7 @@ enum store_next server__defragment_step(struct server *s, struct store_item *ite
     return end(s, item, old) ? STORE_GIVES : STORE_ENDS;
 }
 
-/* --- at the start: --bootstrap-defrag-threshold-megabytes ----------------------------------------------------- */
+/* --- at the start: --bootstrap-defrag-threshold-megabytes ------------------------------------- */
 
 int server__boot_defragment(struct server *s, struct errmsg *em)
 {

@@ -418,7 +418,8 @@ void server__apply_init(struct server *s)
 void server__apply_post(struct server *s, struct rpc_input *in, int kind, bool may_run)
 {
     in->kind = kind;
-    /* The control thread accepts the probes' connections, so it leaves reading the store to others. */
+    /* The control thread accepts the probes' connections, so it leaves reading the store to
+     * others. */
     if (loop_is_current(s->control.loop))
         may_run &= atomic_load(&s->status.applied) >= atomic_load(&s->status.commit);
     actor_post(&s->apply.actor, &in->link, may_run);

@@ -45,7 +45,8 @@ void server__apply_call(struct server *s, struct call_item *call,
 void server__lone_post(struct server *s, struct lone_input *in, bool raft, int kind, bool may_run);
 /* What the apply half tells of its entries. */
 void server__observe(struct server *s);
-/* Lets a wait go back to its requester, at once if it names no loop; after a fatal error nothing leaves any more. */
+/* Lets a wait go back to its requester, at once if it names no loop; after a fatal error nothing
+ * leaves any more. */
 void server__answer(struct server *s, struct rpc_wait *w, int rc, struct apply_result *result);
 /* Likewise, but a wait that names a loop leaves only with `batch`, which the caller must post. */
 void server__answer_in(struct server *s, struct loop_batch *batch, struct rpc_wait *w, int rc,

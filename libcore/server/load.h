@@ -19,7 +19,8 @@ enum { LOAD_PROGRESS_MS = 1000 };
 int load_new(struct mvcc *m, const struct alloc *alloc, const struct clock *clock,
              const struct log *log, struct load **out);
 
-/* One row of TABLE_KEY, in order, with the CRC-32C of its whole value. Borrows both. Errors: as mvcc_load_row(), of this row or one before; E_BUSY no thread. */
+/* One row of TABLE_KEY, in order, with the CRC-32C of its whole value. Borrows both. Errors: as
+ * mvcc_load_row(), of this row or one before; E_BUSY no thread. */
 int load_row(struct load *l, struct bytes rev_key, struct bytes kv, uint32_t crc,
              struct errmsg *em);
 

@@ -39,10 +39,12 @@ enum rpc_shed pressure_shed(enum rpc_shed now, uint64_t used, uint64_t limit);
 /* The warning that stands next (0, 80 or 90: per cent of the quota), when `now` stands: up at once, down 2 % below. Pure. */
 unsigned pressure_warning(unsigned now, uint64_t used, uint64_t quota);
 
-/* Ends an interval, after which the WAL has `total_bytes`. Returns true once when a burst of writes is over. Pure. */
+/* Ends an interval, after which the WAL has `total_bytes`. Returns true once when a burst of writes
+ * is over. Pure. */
 bool pressure_burst_ends(struct pressure_burst *b, uint64_t total_bytes);
 
-/* Returns freed memory to the system after such a burst; the heap would keep all that its runs took. Control loop. */
+/* Returns freed memory to the system after such a burst; the heap would keep all that its runs
+ * took. Control loop. */
 void server__pressure_tick(struct server *s);
 
 /* Begins to look at memory, if there is a limit. Control loop. Errors: E_NOMEM. */

@@ -1,4 +1,5 @@
-/* The store thread: it owns the backend's write transaction; its queue holds `struct store_item`. */
+/* The store thread: it owns the backend's write transaction; its queue holds `struct
+ * store_item`. */
 #ifndef SERVER_STORE_THREAD_H
 #define SERVER_STORE_THREAD_H
 
@@ -48,7 +49,7 @@ int server__store_start(struct server *s, struct errmsg *em);
 void server__store_stop(struct server *s);
 /* Measures the store, and publishes its sizes and its format. Store thread, or before it runs. */
 struct backend_size server__store_measure(struct server *s);
-/* Of the store after a commit or an exchange, for `item` and for whoever asks. Store thread. */
+/* Of the store after a commit or an exchange, for `item` and for later queries. Store thread. */
 void server__note_size(struct server *s, struct store_item *item);
 /* Locks the store into memory if `locks_memory`. Errors: as backend_lmdb_lock_memory(). */
 int server__store_lock(struct server *s, struct errmsg *em);
@@ -64,7 +65,8 @@ void server__compact_unpause(void *arg);
 enum backend_encoding server__store_encoding(const struct server *s);
 /* Starts a conversion if one is needed and due. Control loop, at each tick. */
 void server__store_format_tick(struct server *s);
-/* Counts and logs damage in `tables`, a struct store_tables, and tells the apply half. Any thread. */
+/* Counts and logs damage in `tables`, a struct store_tables, and tells the apply half. Any
+ * thread. */
 void server__store_damaged(void *tables, const char *what);
 
 #endif

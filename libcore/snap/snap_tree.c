@@ -1,7 +1,8 @@
 /* Reading the tree.
  *
- * A node is an object with "Path", "Value" and "Children", an object of nodes by name, or null; all else in it is passed over.
- * Only what lies under /0 in the four places that upstream uses is looked at: by its path, so order does not matter. */
+ * A node is an object with "Path", "Value" and "Children", an object of nodes by name, or null; all
+ * else in it is skipped. Only what lies under /0 in the four places that upstream uses is
+ * looked at: by its path, so order does not matter. */
 #include "snap/snap_tree.h"
 
 #include <string.h>
@@ -35,7 +36,7 @@ static int bad(struct tree *t, const char *what, struct bytes where)
     return E_CORRUPT;
 }
 
-/* ---- nodes ------------------------------------------------------------------------------------------ */
+/* ---- nodes ----------------------------------------------------------------------------------- */
 
 static struct member *members(struct tree *t, size_t *count)
 {
@@ -80,7 +81,7 @@ static int on_attributes(struct tree *t, const struct level *node, uint64_t id, 
     if (rc == 0) rc = member_decode(json, &t->arena, &c, NULL);
     if (rc == E_INVAL || rc == E_CORRUPT) return bad(t, "invalid member attributes in", node->path);
     if (rc == 0) rc = member_of(t, id, &m);
-    if (rc < 0) return rc;
+    if (rc != 0) return rc;
     if (raft) {
         m->peer_urls = c.member.peer_urls;
         m->peer_url_count = c.member.peer_url_count;
@@ -130,9 +131,10 @@ static int on_node(struct tree *t, const struct level *node)
     return 0;
 }
 
-/* ---- the JSON --------------------------------------------------------------------------------------- */
+/* ---- the JSON -------------------------------------------------------------------------------- */
 
-/* The value behind a key of a node; an object of children or the node behind a child's name opens a level. */
+/* The value behind a key of a node; an object of children or the node behind a child's name opens a
+ * level. */
 static int on_value(struct json_reader *r, struct level *top, const struct json_token *key,
                     bool *opened)
 {
@@ -194,7 +196,7 @@ static int read_top(struct tree *t, struct json_reader *r)
     return rc;
 }
 
-/* ---- all -------------------------------------------------------------------------------------------- */
+/* ---- all ------------------------------------------------------------------------------------- */
 
 static int build(struct tree *t, struct membership **out)
 {

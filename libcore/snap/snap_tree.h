@@ -1,4 +1,5 @@
-/* The membership out of a .snap file: the JSON dump of a v2 key tree, read back (doc/formats/snap.md). */
+/* The membership out of a .snap file: the JSON dump of a v2 key tree, read back
+ * (doc/formats/snap.md). */
 #ifndef SNAP_SNAP_TREE_H
 #define SNAP_SNAP_TREE_H
 
@@ -12,8 +13,8 @@ enum { SNAP_TREE_MEMBERS_MAX = 4096 };
 
 /* Gives the members, removed members and cluster version of a tree (membership_unref()).
  *
- * Errors: E_CORRUPT it is no such JSON, or a node of a member does not parse: `em` names it; E_TOOBIG more than
- *         SNAP_TREE_MEMBERS_MAX; E_NOMEM. */
+ * Errors: E_CORRUPT it is no such JSON, or a node of a member does not parse: `em` names it;
+ *         E_TOOBIG more than SNAP_TREE_MEMBERS_MAX; E_NOMEM. */
 int snap_tree_read(const struct alloc *alloc, struct bytes json, struct membership **out,
                    struct errmsg *em);
 

@@ -123,7 +123,8 @@ int wal_save_snapshot(struct wal *w, struct wal_snapshot snap, const struct raft
  * snapshot, another term or vote. A moved commit index alone does not ask. */
 bool wal_sync_due(const struct wal *w);
 
-/* Writes the buffered records to the file, where readers see them, without a sync. Errors: as wal_sync(). */
+/* Writes the buffered records to the file, where readers see them, without a sync. Errors: as
+ * wal_sync(). */
 int wal_flush(struct wal *w, struct errmsg *em);
 
 /* Makes everything appended so far durable. Errors: E_NOSPACE, E_IO; `w` takes no more. */

@@ -104,7 +104,7 @@ int wal_create(const struct wal_opts *o, const char *dir, struct bytes metadata,
     int rc = wal_exists(o, dir, &exists, em);
     if (rc == 0 && exists) rc = wal_fs_fail(em, E_EXIST, "create a WAL in", dir);
     if (rc == 0) rc = wal__new(o, dir, metadata, &w);
-    if (rc < 0) return rc;
+    if (rc != 0) return rc;
     bool made_dir = o->disk->stat(o->disk->arg, dir, &st) == E_NOENT;
     rc = made_dir ? wal_fs_mkdir_all(o->disk, dir, em) : remove_leftovers(w, em);
     if (rc == 0) rc = build(w, made_dir, em);

@@ -30,7 +30,7 @@ bool wal__lacks_space(const struct wal_opts *o, const char *dir, uint64_t bytes)
 
 /* --- at opening ------------------------------------------------------------------------------- */
 
-/* Keeps the blocks, which a full disk would not give back. */
+/* Keeps the blocks, which a full disk would not return. */
 static int zero_in_place(struct wal *w, struct disk_file *f, uint64_t size_bytes)
 {
     const struct disk *d = w->o.disk;

@@ -13,9 +13,9 @@
  *             [--burst N] [--value-file FILE]
  *
  * Keys are a prefix and a number of K; --leases gives each put one of N leases, for grant and keepalive they are those. A
- * mix is the weights of put, get, range and txn. With --stalled no answer is read: requests are sent, and stay until SIGTERM.
- * Values of more than 400 bytes are random, or the content of --value-file.
- * With --burst, that many requests of an open loop are due together. */
+ * mix is the weights of put, get, range and txn. With --stalled no answer is read: requests are
+ * sent, and stay until SIGTERM. Values of more than 400 bytes are random, or the content of
+ * --value-file. With --burst, that many requests of an open loop are due together. */
 #include <errno.h>
 #include <getopt.h>
 #include <poll.h>

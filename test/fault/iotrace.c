@@ -14,8 +14,8 @@
  *   IOTRACE_FAIL_STICKY 1: and all that follow
  *   IOTRACE_FAIL_WHILE only while there is a file of this name do operations count and fail: a disk that is full
  *                      for a time
- *   IOTRACE_SLOW_WAL   while there is a file of this name, each sync of a .wal file first waits the milliseconds
- *                      that it holds
+ *   IOTRACE_SLOW_WAL   while there is a file of this name, each sync of a .wal file first waits
+ *                      the milliseconds that it holds
  *   IOTRACE_SKIP_SYNC  syncs of files whose path has this in it are neither done nor recorded, but called good: a
  *                      planted bug, for proving that the checks of a trace find it
  *

@@ -1,8 +1,8 @@
 /* The table of alarms: any rows of table alarm, then any raises and clears, against a plain list.
  *
  * The input: a number of rows, each its length and its bytes, then operations of ten bytes: what, member id, type. A version is
- * ordered, never changes, and a store with the rows of its changes gives it back. The input is also taken as the rows of a
- * whole store (store_rows.h).
+ * ordered, never changes, and a store with the rows of its changes gives it back. The input is also
+ * taken as the rows of a whole store (store_rows.h).
  *
  * Built with PLANT_OVERFLOW it holds a bug to be found. */
 #include <stdint.h>

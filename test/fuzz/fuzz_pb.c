@@ -1,7 +1,8 @@
 /* Protobuf decoding: any bytes are refused or unpack within their bounds, and pack, unpack, pack is the same.
  *
  * The first byte chooses the message type, the rest is the message. What we packed is also given to protobuf-c's
- * own decoder, which must see the same message. A request is also applied as a committed entry (entries.h).
+ * own decoder, which must see the same message. A request
+ * is also applied as a committed entry (entries.h).
  * Built with PLANT_OVERFLOW it holds a bug to be found. */
 #include <stdint.h>
 #include <stdlib.h>

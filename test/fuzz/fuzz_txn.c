@@ -1,6 +1,6 @@
 /* The grammar of etcd-ctl's txn: any lines are refused with words, or make a request that packs, unpacks and still says
- * the same; and a key that was read can be quoted and read again. The lines are also taken as the words of
- * etcd-ctl's command line, which is parsed and not run.
+ * the same; and a key that was read can be quoted and read again. The lines are also taken as the
+ * words of etcd-ctl's command line, which is parsed and not run.
  *
  * Built with PLANT_OVERFLOW it holds a bug to be found. */
 #include <stdint.h>

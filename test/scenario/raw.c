@@ -3,8 +3,9 @@
  * Usage: raw HOST:PORT, one connection. Each line of stdin is a call: PATH, then the request message in hex ("-" for an
  * empty one), then metadata as NAME=VALUE. Each call answers with one line: the status code, the messages in hex with
  * commas between (in brackets, for there may be none), the status text. A call "wait" reads until the server closes and
- * says "closed". Calls run one after the other; all kinds are sent as one message and the end of the request.
- * With the metadata first=1 the call is cancelled after its first response, for streams that do not end. */
+ * says "closed". Calls run one after the other; all kinds are sent as one message and the end of
+ * the request. With the metadata first=1 the call is cancelled after its first response, for
+ * streams that do not end. */
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -105,6 +105,7 @@ def add(tap):
     tap.case("stalled: RangeStreams hold no chunks", streams_hold_no_chunks)
     tap.case("stalled: watchers share previous values", watchers_share_previous_values, False)
     tap.case("stalled: watchers share fragments", watchers_share_previous_values, True)
-    tap.long_case("stalled: at the memory limit unread answers end", at_the_limit_unread_answers_end)
+    tap.long_case("stalled: at the memory limit unread answers end",
+                  at_the_limit_unread_answers_end)
     tap.case("stalled: at the memory limit a txn of many lists is given up", at_the_limit_a_txn_is_given_up)
     tap.case("stalled: the old store goes with its last reader, on an idle member", the_old_store_goes_with_its_last_reader)

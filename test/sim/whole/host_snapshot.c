@@ -74,7 +74,7 @@ static bool runs(const struct host *h, uint64_t life)
     return h->life == life && h->p != NULL && !h->paused;
 }
 
-/* An upstream leader may have several under way. */
+/* An upstream leader may have several in flight. */
 static void repeat(const struct transfer *t)
 {
     struct sim *s = t->from->sim;

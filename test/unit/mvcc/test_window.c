@@ -191,7 +191,8 @@ static void a_long_answer_costs_a_window(void **state)
     free(heap);
 }
 
-/* Slices end early when long keys fill the window. A key that no slice can hold is left to the store. */
+/* Slices end early when long keys fill the window. A key that no slice can hold is left to the
+ * store. */
 static void keys_of_any_length_come_in_a_small_window(void **state)
 {
     enum { LONG_KEYS = 300, HUGE_AT = 100, HUGE_BYTES = 70000 };

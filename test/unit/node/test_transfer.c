@@ -3,7 +3,7 @@
 
 enum { PATIENCE_TICKS = 70, KINDS = NODE_TRANSFER_CANCEL + 1 };
 
-/* What the members have asked for. Snapshots stay under way until a case reports them. */
+/* What the members have asked for. Snapshots stay in flight until a case reports them. */
 static struct {
     const struct node_arrival *last[KINDS];
     unsigned count[KINDS];
