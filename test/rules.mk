@@ -121,7 +121,13 @@ LINT_ENV = RUFF=$(CURDIR)/$(RUFF) TIDY_FLAGS='$(TIDY_FLAGS)'
 LINT_NEEDS = $(MODULES:%=$(B)/lib/%.a) $(RUFF)
 LINT_JOBS = lint="test/lint/lint.py --objects $(B)" lint=test/lint/test_lint.py \
     lint="$(LINT_ENV) test/lint/test_new.py" \
+    lint="$(LINT_ENV) test/lint/new.py --added columns ruff mypy shellcheck gofmt go-vet" \
     lint="$(LINT_ENV) test/lint/new.py"
+# clang-tidy on the lines that were added to exempt files takes too long for the gate.
+LONG_PARTS += tidy-added
+tidy-added_NEEDS = $(RUFF)
+tidy-added_JOBS = tidy-added="$(LINT_ENV) test/lint/new.py --added clang-tidy" \
+    tidy-added="$(LINT_ENV) LONG=1 CASE='added lines' test/lint/test_new.py"
 # What differs from the branch that this one follows, or from the last commit if there is none.
 CHANGED = $(wildcard $(shell base=$$(git merge-base HEAD '@{upstream}' 2>/dev/null || echo HEAD); \
     git diff --name-only $$base; git ls-files -o --exclude-standard))
@@ -139,9 +145,10 @@ $(RUFF): test/lint/requirements.txt
 
 .PHONY: lint lint-changed tidy format
 lint: $(LINT_NEEDS)
-	@$(RUN) $(LINT_JOBS)
+	@$(RUN) $(tidy-added_JOBS) $(LINT_JOBS)
 lint-changed: $(GEN_H) $(RUFF)
 	@$(RUN) lint="$(LINT_ENV) test/lint/new.py --only $(F)" \
+	    lint="$(LINT_ENV) test/lint/new.py --added --only $(F)" \
 	    lint="test/lint/lint.py layers banned headers size format text --only $(F)"
 tidy: $(GEN_H) $(RUFF)
 	@clang-tidy --quiet $(filter libcore/$(if $(M),$(M)/)%,$(LIB_C)) -- $(TIDY_FLAGS)
