@@ -78,7 +78,8 @@ unsigned backend_lmdb_format(const struct backend_lmdb *b);
 /* Renames the store, whose name is `from` by now, and its lock file to `path`, over any that are
  * there, and syncs the directory.
  * Thread: the writer's. Errors: those of the disk; the rename may have happened. */
-int backend_lmdb_rename(struct backend_lmdb *b, const char *from, const char *path, struct errmsg *em);
+int backend_lmdb_rename(struct backend_lmdb *b, const char *from, const char *path,
+                        struct errmsg *em);
 
 /* Frees the reader slots of processes that have died, which would stop the reuse of pages for good.
  * Returns their number. Thread: the writer's. */

@@ -43,7 +43,7 @@ enum {
     BBOLT_RUN_BYTES_MAX = 256 * 1024 * 1024
 };
 
-#define BBOLT_MAGIC 0xED0CDAEDu
+#define BBOLT_MAGIC         0xED0CDAEDu
 #define BBOLT_CONTENTS_MARK UINT64_C(0x312f632d64637465) /* "etcd-c/1" */
 
 struct bbolt {
