@@ -66,6 +66,7 @@ struct backend_tx {
     struct backend_lmdb *store;
     struct row_tx rows;
     struct repack repack;
+    bool compacts;  /* it has deleted from TABLE_KEY */
     uint64_t bytes; /* put so far, for the question whether the disk is full */
     bool failed;    /* an operation failed; only abort is left */
     struct table_tally

@@ -96,6 +96,7 @@ int backend__begin(void *arg, struct backend_tx **out, struct errmsg *em)
     int rc = backend__map_grow(b, em);
     if (rc < 0) return rc;
     b->tx.bytes = 0;
+    b->tx.compacts = false;
     repack_begin(&b->tx.repack, &b->alloc);
     b->tx.scrubbed = (struct table_tally){0, 0, 0};
     rc = row_tx_begin(&b->tx.rows, b->env, b->dbi, b->encoding);
@@ -136,6 +137,16 @@ int backend__put(struct backend_tx *tx, enum table t, struct bytes key, struct b
     return rc == 0 ? 0 : op_failed(tx, rc, "backend put", em);
 }
 
+/* On a disk that is nearly full, a compaction writes no more pages than it must. */
+static int del_revision(struct backend_tx *tx, struct bytes key)
+{
+    const struct backend_lmdb *b = tx->store;
+    if (!tx->compacts && backend__free_below(b->disk, b->path, NEARLY_FULL_BYTES))
+        repack_skip(&tx->repack);
+    tx->compacts = true;
+    return repack_del(&tx->repack, &tx->rows, key);
+}
+
 int backend__del(struct backend_tx *tx, enum table t, struct bytes key, struct errmsg *em)
 {
     ASSERT(tx->rows.txn != NULL && !tx->failed);
@@ -143,8 +154,7 @@ int backend__del(struct backend_tx *tx, enum table t, struct bytes key, struct e
     struct stored_key s;
     backend__key_store(&s, key);
     const struct table_tally before = tx->rows.tally.table[t];
-    int rc = t == TABLE_KEY ? repack_del(&tx->repack, &tx->rows, s.key)
-                            : row_tx_del(&tx->rows, t, s.key);
+    int rc = t == TABLE_KEY ? del_revision(tx, s.key) : row_tx_del(&tx->rows, t, s.key);
     backend__scrub_changed(tx, t, key, &before);
     return rc == 0 || rc == MDB_NOTFOUND ? 0 : op_failed(tx, rc, "backend delete", em);
 }

@@ -21,6 +21,12 @@ void repack_begin(struct repack *p, const struct alloc *alloc)
     *p = (struct repack){.alloc = alloc};
 }
 
+void repack_skip(struct repack *p)
+{
+    ASSERT(!p->open);
+    p->written_pages = REPACK_TX_PAGES;
+}
+
 /* --- measuring -------------------------------------------------------------------------------- */
 
 static int move(MDB_cursor *c, MDB_cursor_op op, struct record *rec)
@@ -95,7 +101,8 @@ static int measure(const struct repack *p, MDB_cursor *c, size_t *records, size_
 /* The new records of a span. Each is a `struct planned`, its key and its bytes. */
 struct plan {
     struct buf records;
-    size_t room; /* of the leaf that is being filled */
+    size_t room;  /* of the leaf that is being filled */
+    size_t pages; /* leaves and overflow pages */
 };
 
 struct planned {
@@ -112,6 +119,7 @@ static int plan_put(void *arg, struct record rec)
                                  .begins_leaf = used > plan->room};
     ASSERT(used <= ROW_PAGE_ROOM);
     plan->room = (head.begins_leaf ? ROW_PAGE_ROOM : plan->room) - used;
+    plan->pages += head.begins_leaf + overflow_pages(rec);
     int rc = buf_put(&plan->records, &head, sizeof head);
     if (rc == 0) rc = buf_put_bytes(&plan->records, rec.key);
     return rc == 0 ? buf_put_bytes(&plan->records, rec.bytes) : rc;
@@ -204,6 +212,12 @@ static int put_records(MDB_cursor *c, struct bytes plan)
     return rc;
 }
 
+static bool frees_enough(size_t pages_before, size_t pages_after)
+{
+    return 100 * (pages_after + 1) <= FILL_PERCENT_MAX * pages_before;
+}
+
+/* Short rows are not split, so the plan can need more pages than their bytes would fill. */
 static int close_span(struct repack *p, struct row_tx *x, MDB_cursor *c)
 {
     size_t records = 0;
@@ -212,11 +226,11 @@ static int close_span(struct repack *p, struct row_tx *x, MDB_cursor *c)
     /* The table has changed only in the span, where LMDB has freed pages itself. */
     const size_t pages = p->span_pages + count_table_pages(x);
     if (rc != 0 || records == 0 || pages <= p->table_pages) return rc;
-    if (100 * (needed + 1) > FILL_PERCENT_MAX * (pages - p->table_pages)) return 0;
+    if (!frees_enough(pages - p->table_pages, needed)) return 0;
     struct plan plan = {.room = 0};
     buf_init(&plan.records, p->alloc, PLAN_BYTES_MAX);
-    if (plan_span(p, x, c, records, &plan)) {
-        p->written_pages += needed;
+    if (plan_span(p, x, c, records, &plan) && frees_enough(pages - p->table_pages, plan.pages)) {
+        p->written_pages += plan.pages;
         rc = del_records(p, c, records);
         if (rc == 0) rc = put_records(c, buf_bytes(&plan.records));
     }

@@ -32,6 +32,9 @@ struct repack {
 /* Prepares `p` for a new transaction. It holds no memory between calls. */
 void repack_begin(struct repack *p, const struct alloc *alloc);
 
+/* Leaves all spans of this transaction as they are. Call it before the first repack_del(). */
+void repack_skip(struct repack *p);
+
 /* Deletes the row of `key` from TABLE_KEY, as row_tx_del() does. Keys should ascend. */
 int repack_del(struct repack *p, struct row_tx *x, struct bytes key);
 

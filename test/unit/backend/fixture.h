@@ -29,6 +29,7 @@ struct store {
     enum kind kind;
     char folder[REALDISK_PATH_BYTES_MAX];
     char path[REALDISK_PATH_BYTES_MAX + 16];
+    const struct disk *disk; /* NULL: realdisk() */
     uint64_t map_bytes;
     unsigned reader_count_max;
     enum backend_encoding encoding;
@@ -54,7 +55,7 @@ UNUSED_FN int store_open(struct store *s)
         return 0;
     }
     struct backend_lmdb_opts o = {.alloc = &s->heap.alloc,
-                                  .disk = realdisk(),
+                                  .disk = s->disk != NULL ? s->disk : realdisk(),
                                   .path = s->path,
                                   .create = true,
                                   .map_bytes = s->map_bytes,

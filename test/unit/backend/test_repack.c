@@ -109,6 +109,48 @@ static void leaves_that_are_full_enough_are_not_rewritten(void **state)
     assert_in_range(pages_written_by_thinning(50, ROWS), 1, 4 * ROWS / 50);
 }
 
+/* Two of these rows fill 70 % of a leaf, and a third does not fit. */
+static void leaves_that_cannot_be_fuller_are_not_rewritten(void **state)
+{
+    enum { STEP = 120 };
+    struct store s;
+    uint8_t key[17];
+    store_init_as(&s, BACKEND_ZSTD);
+    struct backend_tx *tx = tx_begin(&s);
+    for (uint64_t rev = 1; rev <= ROWS; rev++)
+        tx_put(&s, tx, TABLE_KEY, revision(key, rev, 0),
+               key_value(rev, 1350, rev % STEP == 0 ? TEXT : NOISE));
+    tx_commit(&s, tx);
+    const uint64_t before = size_of(&s).total_bytes;
+    thin_out(&s, STEP, ROWS);
+    assert_in_range((size_of(&s).total_bytes - before) / PAGE, 1, 4 * ROWS / STEP);
+    store_deinit(&s);
+}
+
+static int report_little_space(void *arg, const char *path, struct disk_space *out)
+{
+    *out = (struct disk_space){.free_bytes = 100 << 20};
+    return 0;
+}
+
+static void nothing_is_rewritten_on_a_nearly_full_disk(void **state)
+{
+    struct store s;
+    struct disk disk = *realdisk();
+    bool must_end = false;
+    disk.space = report_little_space;
+    init_filled(&s, ROWS);
+    s.disk = &disk;
+    store_reopen(&s);
+    thin_out(&s, 3, ROWS);
+    const uint64_t in_use = size_of(&s).in_use_bytes;
+    s.disk = NULL;
+    store_reopen(&s);
+    assert_int_equal(backend_lmdb_compact(s.lmdb, &must_end, &s.em), 0);
+    assert_true(in_use > size_of(&s).in_use_bytes * 115 / 100);
+    store_deinit(&s);
+}
+
 static void a_transaction_rewrites_a_limited_number_of_pages(void **state)
 {
     struct store s;
@@ -196,6 +238,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(pages_are_nearly_as_full_as_after_a_defragmentation),
         cmocka_unit_test(leaves_that_are_full_enough_are_not_rewritten),
+        cmocka_unit_test(leaves_that_cannot_be_fuller_are_not_rewritten),
+        cmocka_unit_test(nothing_is_rewritten_on_a_nearly_full_disk),
         cmocka_unit_test(a_transaction_rewrites_a_limited_number_of_pages),
         cmocka_unit_test(an_aborted_transaction_changes_nothing),
         cmocka_unit_test(puts_may_come_between_the_deletions),
