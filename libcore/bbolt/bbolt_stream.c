@@ -82,16 +82,20 @@ static const char *read_head(struct bbolt_stream *s, struct bytes head)
 
 /* --- pages ------------------------------------------------------------------------------------ */
 
-static int read_rows(struct bbolt_stream *s, enum table t, const uint8_t *leaf, struct errmsg *em)
+static int read_rows(struct bbolt_stream *s, enum table t, struct bytes leaf, struct errmsg *em)
 {
     struct bbolt_head h;
-    bbolt__head(leaf, &h);
+    size_t room = leaf.len;
+    bbolt__head(leaf.data, &h);
     if (h.count > s->listed[t].rows_left) return damaged(s, "more rows than are listed", em);
     s->listed[t].rows_left -= h.count;
     for (unsigned i = 0; i < h.count; i++) {
         struct bbolt_element e;
-        bbolt__element(leaf, i, &e);
+        bbolt__element(leaf.data, i, &e);
         if (e.is_bucket) return damaged(s, "a bucket inside a bucket", em);
+        /* The caller has checked the disk for as many bytes as have arrived. */
+        if (e.key.len + e.value.len > room) return damaged(s, "rows overlap", em);
+        room -= e.key.len + e.value.len;
         int rc = s->row(s->arg, t, e.key, e.value);
         if (rc < 0) return rc;
     }
@@ -109,7 +113,7 @@ static int read_bucket(struct bbolt_stream *s, const struct bbolt_element *e, st
     if (why != NULL) return damaged(s, why, em);
     if (bucket.root != s->listed[t].root)
         return damaged(s, "a table is not where it is listed", em);
-    return bucket.root == 0 ? read_rows(s, t, bucket.inlined.data, em) : 0;
+    return bucket.root == 0 ? read_rows(s, t, bucket.inlined, em) : 0;
 }
 
 static int read_buckets(struct bbolt_stream *s, const uint8_t *leaf, struct errmsg *em)
@@ -134,7 +138,7 @@ static int read_run(struct bbolt_stream *s, struct bytes run, struct errmsg *em)
     s->listed[s->table].root = s->page;
     if (h.flags != BBOLT_PAGE_LEAF) return 0;
     return s->table == TABLE_COUNT ? read_buckets(s, run.data, em)
-                                   : read_rows(s, (enum table)s->table, run.data, em);
+                                   : read_rows(s, (enum table)s->table, run, em);
 }
 
 /* --- bytes ------------------------------------------------------------------------------------ */

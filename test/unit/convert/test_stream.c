@@ -201,6 +201,32 @@ static void a_damaged_page_header_never_changes_the_rows(void **state)
     world_deinit(&w);
 }
 
+static void rows_that_overlap_are_refused(void **state)
+{
+    enum { ELEMENT_BYTES = 16, POSITION_AT = 4, KEY_BYTES_AT = 8, VALUE_BYTES_AT = 12 };
+    struct world w;
+    struct bbolt_head h = {0};
+    world_init(&w);
+    struct sent *f = sent_new(&w, 60, true);
+    uint8_t *leaf = f->data + PAGE;
+    while (h.flags != BBOLT_PAGE_LEAF || h.count < 3) {
+        leaf += (1 + (size_t)h.overflow) * PAGE;
+        assert_true(leaf < f->data + f->bytes);
+        bbolt__head(leaf, &h);
+    }
+    for (size_t i = 0; i < h.count; i++) { /* every value reaches the end of the leaf */
+        const size_t at = BBOLT_HEAD_BYTES + i * ELEMENT_BYTES;
+        const size_t value_at = at + endian_load_le32(leaf + at + POSITION_AT) +
+                                endian_load_le32(leaf + at + KEY_BYTES_AT);
+        endian_store_le32(leaf + at + VALUE_BYTES_AT,
+                          (uint32_t)((1 + (size_t)h.overflow) * PAGE - value_at));
+    }
+    assert_int_equal(receive(&w), E_CORRUPT);
+    assert_non_null(strstr(w.em.text, "rows overlap"));
+    free(f);
+    world_deinit(&w);
+}
+
 static void each_failed_write_is_an_error(void **state)
 {
     struct world w;
@@ -246,6 +272,7 @@ int main(void)
         cmocka_unit_test(a_file_of_another_length_is_refused),
         cmocka_unit_test(a_list_that_lies_is_refused),
         cmocka_unit_test(a_damaged_page_header_never_changes_the_rows),
+        cmocka_unit_test(rows_that_overlap_are_refused),
         cmocka_unit_test(each_failed_write_is_an_error),
         cmocka_unit_test(each_failed_allocation_is_an_error),
     };
