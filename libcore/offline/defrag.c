@@ -4,14 +4,51 @@
 #include <stdio.h>
 
 #include "base/err.h"
+#include "convert/convert.h"
 #include "offline/db_replace.h"
 #include "snap/datadir.h"
+#include "wal/wal_fs.h"
+
+static const struct offline_scan all = {.row = NULL};
+
+static int convert_received(const struct offline_opts *o, const char *path,
+                            enum backend_encoding encoding, struct errmsg *em)
+{
+    struct offline__target t;
+    enum convert_kind kind = CONVERT_OTHER;
+    uint64_t bytes = 0;
+    int rc = convert_kind(o->disk, path, &kind, em);
+    if (rc < 0 || kind != CONVERT_LMDB) return rc;
+    rc = offline__target_open(o, path, &t, em);
+    if (rc == 0) rc = offline__target_check(&t, &all, em);
+    if (rc == 0) {
+        const struct offline__copy c = {.db = t.db, .encoding = encoding, .converts = true};
+        rc = offline__target_replace(&t, &c, "defrag", &bytes, em);
+    }
+    offline__target_close(&t);
+    return rc;
+}
+
+/* After a crash during an installation, the next start puts INDEX.snap.db in the place of db. */
+static int convert_all_received(const struct offline_opts *o, const char *snap,
+                                enum backend_encoding encoding, struct errmsg *em)
+{
+    struct wal_fs_names names = {.count = 0};
+    int rc = wal_fs_list(o->disk, o->alloc, snap, &names, em);
+    for (size_t i = 0; i < names.count && rc == 0; i++) {
+        struct wal_path path;
+        if (!wal_fs_has_suffix(names.v[i], ".snap.db")) continue;
+        rc = wal_fs_join(snap, names.v[i], &path, em);
+        if (rc == 0) rc = convert_received(o, path.text, encoding, em);
+    }
+    wal_fs_names_deinit(&names);
+    return rc;
+}
 
 int offline_defrag(const struct offline_opts *o, const char *data_dir,
                    struct offline_defrag_how how, struct offline_defrag_result *out,
                    struct errmsg *em)
 {
-    static const struct offline_scan all = {.row = NULL};
     struct offline__target t;
     struct datadir dir;
     if (datadir_init(&dir, data_dir, NULL) < 0) {
@@ -25,6 +62,8 @@ int offline_defrag(const struct offline_opts *o, const char *data_dir,
         rc = E_UNSUPPORTED;
     }
     if (rc == 0) rc = offline__target_check(&t, &all, em);
+    if (rc == 0 && how.converts && !how.dry_run)
+        rc = convert_all_received(o, dir.snap, how.encoding, em);
     if (rc == 0) {
         const struct offline__copy c = {
             .db = t.db, .encoding = how.encoding, .converts = how.converts};

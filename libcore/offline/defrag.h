@@ -17,7 +17,7 @@ struct offline_defrag_result {
 };
 
 /* Checks the store, writes db.tmp.defrag beside it, and renames that over it; at every moment the old file or the new one is there,
- * whole. With `dry_run` only the check.
+ * whole. With `dry_run` only the check. With `converts`, each LMDB INDEX.snap.db is converted too.
  *
  * Errors: E_NOENT (`stat DIR/member/snap/db: no such file or directory`); E_LOCKED a server runs on it; those of
  *         offline_db_scan(); E_UNSUPPORTED it holds tables that are none of etcd's, or is bbolt and

@@ -61,6 +61,17 @@ def the_way_back_does_not_exceed_the_quota(folder):
     m.ctl("put", "/still", "writable")
 
 
+def the_way_back_converts_a_received_store(folder):
+    m = Member(folder).start()
+    fill(m)
+    m.stop()
+    received = shutil.copy(db(m), f"{m.data}/member/snap/{100:016x}.snap.db")
+    utl("defrag", "--store-format=1", f"--data-dir={m.data}")
+    expect(utl("export", received).stdout, utl("export", db(m)).stdout)
+    os.replace(received, db(m))
+    expect(format_of(m), 1)
+
+
 def upgraded_with_damage(folder, size):
     cluster = Cluster(folder, "--store-format=1", size=size).start()
     damaged = cluster.followers()[0]
@@ -233,6 +244,7 @@ def register(tap):
     for case in (
         a_member_converts_both_ways,
         the_way_back_does_not_exceed_the_quota,
+        the_way_back_converts_a_received_store,
         old_damage_gets_no_checksum,
         old_damage_steps_aside_unconverted,
     ):
