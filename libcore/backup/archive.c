@@ -87,7 +87,7 @@ int backup_archive_set_aside(const struct backup_dir *archive, uint64_t member,
                              struct wal_path *out, struct errmsg *em)
 {
     char name[sizeof "member-ffffffffffffffff"];
-    struct wal_fs_names names;
+    struct wal_fs_names names = {.count = 0};
     (void)snprintf(name, sizeof name, "member-%" PRIx64, member);
     int rc = wal_fs_join(archive->path, name, out, em);
     if (rc == 0) rc = wal_fs_mkdir_all(archive->disk, out->text, em);

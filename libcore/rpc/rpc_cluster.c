@@ -65,7 +65,7 @@ void rpc__member_add_drop(struct rpc_call *c)
 }
 
 /* After a linearizable read, so that a promotion through another member has made room here too.
- * A refused learner in the log would be validated again by each of upstream's members that joins. */
+ * Each upstream member that joins would validate a refused learner in the log again. */
 static void propose_learner(struct rpc_call *c)
 {
     struct rcbuf *entry = c->state;
