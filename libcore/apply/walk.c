@@ -105,11 +105,30 @@ static uint32_t branch_field(const struct apply__level *l)
     return apply__in_failure(l) ? TXN_FAILURE : TXN_SUCCESS;
 }
 
+/* Returns the request in an op, or NULL. Its field number is the op's `request_case`. */
+static const ProtobufCMessage *op_request(const Etcdserverpb__RequestOp *op)
+{
+    if (op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT)
+        return &op->request_put->base;
+    if (op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE)
+        return &op->request_range->base;
+    if (op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE)
+        return &op->request_delete_range->base;
+    ASSERT(op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST__NOT_SET);
+    return NULL;
+}
+
+static size_t op_size(const Etcdserverpb__RequestOp *op)
+{
+    const ProtobufCMessage *m = op_request(op);
+    return m == NULL ? 0 : pb_len_size(op->request_case, pb_packed_size(m));
+}
+
 static int measure_event(const struct apply__walk *w, int e, struct stack *sizes)
 {
     uint64_t *notes = w->level->notes;
     if (e == APPLY__OP) {
-        notes[NOTE_BYTES] += pb_len_size(TXN_SUCCESS, pb_packed_size(&w->op->base));
+        notes[NOTE_BYTES] += pb_len_size(TXN_SUCCESS, op_size(w->op));
     } else if (e == APPLY__ENTER) {
         for (size_t i = 0; i < w->level->txn->n_compare; i++) {
             size_t bytes = pb_packed_size(&w->level->txn->compare[i]->base);
@@ -138,8 +157,19 @@ static int measure(const Etcdserverpb__TxnRequest *r, struct stack *sizes)
 
 static int put_message(struct buf *out, uint32_t number, const ProtobufCMessage *m)
 {
-    int rc = pb_put_len(out, number, pb_packed_size(m));
-    return rc < 0 ? rc : pb_pack(m, out);
+    const size_t bytes = pb_packed_size(m);
+    int rc = pb_put_len(out, number, bytes);
+    return rc < 0 ? rc : pb_pack_sized(m, bytes, out);
+}
+
+static int put_op(struct buf *out, uint32_t number, const Etcdserverpb__RequestOp *op)
+{
+    const ProtobufCMessage *m = op_request(op);
+    if (m == NULL) return pb_put_len(out, number, 0);
+    const size_t bytes = pb_packed_size(m);
+    int rc = pb_put_len(out, number, pb_len_size(op->request_case, bytes));
+    if (rc == 0) rc = pb_put_len(out, op->request_case, bytes);
+    return rc < 0 ? rc : pb_pack_sized(m, bytes, out);
 }
 
 static int put_txn_head(const struct apply__walk *w, size_t bytes, struct buf *out)
@@ -165,7 +195,7 @@ static int put_txns(const Etcdserverpb__TxnRequest *r, const struct stack *sizes
         if (rc == APPLY__ENTER) {
             rc = put_txn_head(&w, *size++, out);
         } else if (rc == APPLY__OP) {
-            rc = put_message(out, branch_field(w.level), &w.op->base);
+            rc = put_op(out, branch_field(w.level), w.op);
         }
         if (rc < 0) break;
     }

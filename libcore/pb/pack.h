@@ -17,4 +17,7 @@ size_t pb_packed_size(const ProtobufCMessage *msg);
  * not deeper than PB_DEPTH_MAX. Errors: E_TOOBIG, E_NOMEM as buf_reserve(); `out` is then as before. */
 int pb_pack(const ProtobufCMessage *msg, struct buf *out);
 
+/* The same for a caller that has measured already: `size` must be pb_packed_size(msg). */
+int pb_pack_sized(const ProtobufCMessage *msg, size_t size, struct buf *out);
+
 #endif

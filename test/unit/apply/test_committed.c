@@ -104,10 +104,42 @@ static void test_a_txn_is_encoded_as_protobuf_c_encodes_it(void **state)
     txn_failure(&w.a, t, op_txn(&w.a, txn_new(&w.a)));
     txn_failure(&w.a, t, op_range(&w.a, range_of(&w.a, "a", "0")));
     txn_failure(&w.a, t, op_txn(&w.a, nest(&w, 3)));
+    request_op empty = ETCDSERVERPB__REQUEST_OP__INIT;
+    txn_failure(&w.a, t, &empty);
+    txn_failure(&w.a, t, op_put(&w.a, put_of(&w.a, "", "")));
     struct buf want = scratch(&w);
     assert_int_equal(pb_pack(&t->base, &want), 0);
     assert_true(bytes_eq(packed(&w, t), buf_bytes(&want)));
     buf_deinit(&want);
+    world_close(&w);
+}
+
+static void test_a_put_is_encoded_as_protobuf_c_encodes_it(void **state)
+{
+    const int64_t leases[] = {0, 1, 128, INT64_MAX, -1, INT64_MIN};
+    const size_t lengths[] = {0, 1, 127, 128};
+    uint8_t text[129];
+    uint8_t want[512];
+    struct world w;
+    world_open(&w);
+    for (size_t i = 0; i < sizeof text; i++)
+        text[i] = (uint8_t)i;
+    /* A new field needs its lines in pb/pack.c. */
+    assert_int_equal(etcdserverpb__put_request__descriptor.n_fields, 6);
+    for (size_t i = 0; i < 128 * (sizeof leases / sizeof *leases); i++) {
+        Etcdserverpb__PutRequest p = ETCDSERVERPB__PUT_REQUEST__INIT;
+        p.key = (ProtobufCBinaryData){lengths[i % 4], text};
+        p.value = (ProtobufCBinaryData){lengths[i / 4 % 4], text + 1};
+        p.prev_kv = (i & 16) != 0;
+        p.ignore_value = (i & 32) != 0;
+        p.ignore_lease = (i & 64) != 0;
+        p.lease = leases[i / 128];
+        struct buf got = scratch(&w);
+        assert_int_equal(pb_pack(&p.base, &got), 0);
+        assert_true(
+            bytes_eq(buf_bytes(&got), bytes_of(want, protobuf_c_message_pack(&p.base, want))));
+        buf_deinit(&got);
+    }
     world_close(&w);
 }
 
@@ -203,6 +235,7 @@ int main(void)
         cmocka_unit_test(test_the_depth_of_a_request_follows_the_op_limit),
         cmocka_unit_test(test_a_request_is_no_deeper_than_upstream_decodes),
         cmocka_unit_test(test_a_txn_is_encoded_as_protobuf_c_encodes_it),
+        cmocka_unit_test(test_a_put_is_encoded_as_protobuf_c_encodes_it),
         cmocka_unit_test(test_an_explicitly_empty_range_end_is_not_proposed),
         cmocka_unit_test(test_names_may_hold_any_bytes),
         cmocka_unit_test(test_a_put_inside_a_deleted_from_key_range_is_kept_and_logged),
