@@ -35,6 +35,11 @@ __attribute__((target("sse4.2"))) static uint32_t update_sse42(uint32_t crc, con
         c = _mm_crc32_u64(c, endian_load_le64(p));
     }
     uint32_t c32 = (uint32_t)c;
+    if (len >= 4) {
+        c32 = _mm_crc32_u32(c32, endian_load_le32(p));
+        len -= 4;
+        p += 4;
+    }
     for (; len > 0; len--, p++) {
         c32 = _mm_crc32_u8(c32, *p);
     }
@@ -55,6 +60,7 @@ __attribute__((target("sse4.2,pclmul"))) static uint32_t update_lanes(uint32_t c
     uint64_t a = ~crc;
     for (; len >= BLOCK_BYTES; len -= BLOCK_BYTES, p += BLOCK_BYTES) {
         uint64_t b = 0, c = 0;
+#pragma GCC unroll 10
         for (size_t at = 0; at < LANE_BYTES; at += 8) {
             a = _mm_crc32_u64(a, endian_load_le64(p + at));
             b = _mm_crc32_u64(b, endian_load_le64(p + at + LANE_BYTES));

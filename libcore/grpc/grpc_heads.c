@@ -90,12 +90,6 @@ int grpc__heads_add(struct grpc__heads *h, nghttp2_rcbuf *name, nghttp2_rcbuf *v
     return 0;
 }
 
-struct bytes grpc__rcbuf_bytes(nghttp2_rcbuf *b)
-{
-    nghttp2_vec v = nghttp2_rcbuf_get_buf(b);
-    return bytes_of(v.base, v.len);
-}
-
 struct bytes grpc_head_get(const struct grpc_head *head, const char *name)
 {
     for (size_t i = 0; i < head->field_count; i++) {

@@ -59,7 +59,13 @@ void grpc__heads_reset(struct grpc__heads *h);
 int grpc__heads_add(struct grpc__heads *h, nghttp2_rcbuf *name, nghttp2_rcbuf *value);
 /* Keeps only the value alive: of a field that the transport itself reads. Errors: E_TOOBIG, E_NOMEM. */
 int grpc__heads_add_own(struct grpc__heads *h, struct grpc_field field, nghttp2_rcbuf *value);
-struct bytes grpc__rcbuf_bytes(nghttp2_rcbuf *b);
+
+static inline struct bytes grpc__rcbuf_bytes(nghttp2_rcbuf *b)
+{
+    nghttp2_vec v = nghttp2_rcbuf_get_buf(b);
+    return bytes_of(v.base, v.len);
+}
+
 /* Whether a span equals a C string; inline, so that a literal's length and comparison cost no call. */
 static inline bool grpc__is(struct bytes s, const char *text)
 {

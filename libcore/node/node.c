@@ -65,11 +65,10 @@ int64_t node__timeout_ns(int64_t option_ns, uint32_t election_ticks, int64_t tic
     return INT64_C(5000000000) + 2 * (int64_t)election_ticks * tick_ns;
 }
 
-int node__reserve(const struct alloc *alloc, void **v, struct node__window *w, size_t more,
-                  size_t item_bytes)
+int node__make_room(const struct alloc *alloc, void **v, struct node__window *w, size_t more,
+                    size_t item_bytes)
 {
     ASSERT(w->head <= w->end && w->end <= w->cap);
-    if (w->end + more <= w->cap) return 0;
     if (w->head > 0) {
         w->end -= w->head;
         memmove(*v, (char *)*v + w->head * item_bytes, w->end * item_bytes);

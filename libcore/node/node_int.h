@@ -23,9 +23,16 @@ struct node__window {
     size_t head, end, cap;
 };
 
+/* The rare part of node__reserve(): moves the items to the front, and grows the vector. */
+int node__make_room(const struct alloc *alloc, void **v, struct node__window *w, size_t more,
+                    size_t item_bytes);
+
 /* Makes room for `more` items at the end. Errors: E_NOMEM, the queue is as before. */
-int node__reserve(const struct alloc *alloc, void **v, struct node__window *w, size_t more,
-                  size_t item_bytes);
+static inline int node__reserve(const struct alloc *alloc, void **v, struct node__window *w,
+                                size_t more, size_t item_bytes)
+{
+    return w->end + more <= w->cap ? 0 : node__make_room(alloc, v, w, more, item_bytes);
+}
 
 /* Takes one off the front; the vector of an empty queue is used from its begin again. */
 void node__drop_first(struct node__window *w);

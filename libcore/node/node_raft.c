@@ -265,6 +265,7 @@ static bool drain_one(struct node_raft *n)
 static void campaign_alone(struct node_raft *n)
 {
     struct raft_status st;
+    if (!n->campaign_wanted) return;
     raft_status(n->core, &st);
     ASSERT(st.applied <= st.hard_state.commit);
     /* A member that joins replays old configurations, and must not act on them. */

@@ -15,7 +15,7 @@ static void *heap_resize(void *arg, void *old, size_t old_bytes, size_t new_byte
         free(old);
         return NULL;
     }
-    return realloc(old, new_bytes);
+    return old == NULL ? malloc(new_bytes) : realloc(old, new_bytes);
 }
 
 const struct alloc os_heap = {.resize = heap_resize, .arg = NULL};

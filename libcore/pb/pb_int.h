@@ -29,14 +29,48 @@ enum pb__kind {
     PB__MESSAGE
 };
 
-/* `fd` may be NULL: an unknown field. */
-enum pb__kind pb__kind(const ProtobufCFieldDescriptor *fd, enum pb_wire wire);
-
 /* Bytes of one value in the C struct: a scalar, a pointer, or a ProtobufCBinaryData. */
 size_t pb__value_bytes(ProtobufCType type);
 
 /* How a scalar of this type stands on the wire. */
-enum pb_wire pb__scalar_wire(ProtobufCType type);
+static inline enum pb_wire pb__scalar_wire(ProtobufCType type)
+{
+    switch (type) {
+    case PROTOBUF_C_TYPE_SFIXED32:
+    case PROTOBUF_C_TYPE_FIXED32:
+    case PROTOBUF_C_TYPE_FLOAT: return PB_WIRE_FIXED32;
+    case PROTOBUF_C_TYPE_SFIXED64:
+    case PROTOBUF_C_TYPE_FIXED64:
+    case PROTOBUF_C_TYPE_DOUBLE: return PB_WIRE_FIXED64;
+    case PROTOBUF_C_TYPE_INT32:
+    case PROTOBUF_C_TYPE_SINT32:
+    case PROTOBUF_C_TYPE_UINT32:
+    case PROTOBUF_C_TYPE_ENUM:
+    case PROTOBUF_C_TYPE_INT64:
+    case PROTOBUF_C_TYPE_SINT64:
+    case PROTOBUF_C_TYPE_UINT64:
+    case PROTOBUF_C_TYPE_BOOL: return PB_WIRE_VARINT;
+    case PROTOBUF_C_TYPE_STRING:
+    case PROTOBUF_C_TYPE_BYTES:
+    case PROTOBUF_C_TYPE_MESSAGE: return PB_WIRE_LEN;
+    }
+    return PB_WIRE_LEN;
+}
+
+/* `fd` may be NULL: an unknown field. */
+static inline enum pb__kind pb__kind(const ProtobufCFieldDescriptor *fd, enum pb_wire wire)
+{
+    if (fd == NULL) return PB__SKIP;
+    enum pb_wire own = pb__scalar_wire(fd->type);
+    if (own != PB_WIRE_LEN) {
+        if (wire == own) return PB__SCALAR;
+        bool packed = wire == PB_WIRE_LEN && fd->label == PROTOBUF_C_LABEL_REPEATED;
+        return packed ? PB__PACKED : PB__SKIP;
+    }
+    if (wire != PB_WIRE_LEN) return PB__SKIP;
+    if (fd->type == PROTOBUF_C_TYPE_STRING) return PB__STRING;
+    return fd->type == PROTOBUF_C_TYPE_BYTES ? PB__BYTES : PB__MESSAGE;
+}
 
 /* Takes one scalar of a packed run. 0 or E_PROTO. */
 int pb__read_scalar(struct pb_reader *r, ProtobufCType type, uint64_t *out);

@@ -61,7 +61,7 @@ static int malformed(const struct scan *s, const char *what)
 }
 
 /* Adds one message or element, and memory. */
-static int charge(struct scan *s, uint32_t count, uint64_t memory_bytes)
+static inline int charge(struct scan *s, uint32_t count, uint64_t memory_bytes)
 {
     if (count > s->bounds->count_max - s->cost.count) return too_much(s, "many elements");
     if (memory_bytes > s->bounds->memory_max - s->cost.memory_bytes)
@@ -71,7 +71,8 @@ static int charge(struct scan *s, uint32_t count, uint64_t memory_bytes)
     return 0;
 }
 
-static int open_message(struct scan *s, const ProtobufCMessageDescriptor *desc, struct bytes in)
+static inline int open_message(struct scan *s, const ProtobufCMessageDescriptor *desc,
+                               struct bytes in)
 {
     if (s->open.count >= s->bounds->depth_max) return too_much(s, "deep nesting");
     struct frame *top = stack_push(&s->open);

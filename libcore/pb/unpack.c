@@ -131,8 +131,8 @@ static void *singular(ProtobufCMessage *msg, const ProtobufCFieldDescriptor *fd)
 }
 
 /* Opens the message at `place`, a new one unless an earlier occurrence made it. */
-static int open_message(struct unpack *u, const ProtobufCMessageDescriptor *desc,
-                        ProtobufCMessage **place, struct bytes in)
+static inline int open_message(struct unpack *u, const ProtobufCMessageDescriptor *desc,
+                               ProtobufCMessage **place, struct bytes in)
 {
     if (*place == NULL) {
         ProtobufCMessage *msg = arena_new(u->arena, desc->sizeof_message);

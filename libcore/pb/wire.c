@@ -1,7 +1,6 @@
 /* Varints, fields, UTF-8: the bottom of everything that reads or writes protobuf here. */
 #include "pb/wire.h"
 
-#include "base/assert.h"
 #include "base/endian.h"
 #include "base/err.h"
 #include "base/limits.h"
@@ -113,39 +112,6 @@ bool pb_utf8_valid(struct bytes s)
 }
 
 /* ---- writing ------------------------------------------------------------------------------------ */
-
-uint8_t *pb_write_varint(uint8_t *at, uint64_t v)
-{
-    while (v >= 0x80) {
-        *at++ = (uint8_t)(v | 0x80);
-        v >>= 7;
-    }
-    *at++ = (uint8_t)v;
-    return at;
-}
-
-uint8_t *pb_write_tag(uint8_t *at, uint32_t number, enum pb_wire wire)
-{
-    ASSERT(number >= 1 && number <= PB_NUMBER_MAX);
-    return pb_write_varint(at, (uint64_t)number << 3 | (uint64_t)wire);
-}
-
-uint8_t *pb_write_uint(uint8_t *at, uint32_t number, uint64_t v)
-{
-    return pb_write_varint(pb_write_tag(at, number, PB_WIRE_VARINT), v);
-}
-
-uint8_t *pb_write_len(uint8_t *at, uint32_t number, size_t len)
-{
-    return pb_write_varint(pb_write_tag(at, number, PB_WIRE_LEN), len);
-}
-
-uint8_t *pb_write_bytes(uint8_t *at, uint32_t number, struct bytes s)
-{
-    at = pb_write_len(at, number, s.len);
-    if (s.len > 0) memcpy(at, s.data, s.len);
-    return at + s.len;
-}
 
 int pb_put_varint(struct buf *out, uint64_t v)
 {

@@ -15,6 +15,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/assert.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "base/err.h"
@@ -135,13 +136,41 @@ static inline size_t pb_len_size(uint32_t number, size_t len)
 
 /* ---- writing: each returns the place behind what it wrote ------------------------------------------ */
 
-uint8_t *pb_write_varint(uint8_t *at, uint64_t v);
-uint8_t *pb_write_tag(uint8_t *at, uint32_t number, enum pb_wire wire);
+/* Inline, because a field's number is nearly always a constant, and its tag then is too. */
+static inline uint8_t *pb_write_varint(uint8_t *at, uint64_t v)
+{
+    while (v >= 0x80) {
+        *at++ = (uint8_t)(v | 0x80);
+        v >>= 7;
+    }
+    *at++ = (uint8_t)v;
+    return at;
+}
+
+static inline uint8_t *pb_write_tag(uint8_t *at, uint32_t number, enum pb_wire wire)
+{
+    ASSERT(number >= 1 && number <= PB_NUMBER_MAX);
+    return pb_write_varint(at, (uint64_t)number << 3 | (uint64_t)wire);
+}
+
 /* A field with a varint, zero too. */
-uint8_t *pb_write_uint(uint8_t *at, uint32_t number, uint64_t v);
+static inline uint8_t *pb_write_uint(uint8_t *at, uint32_t number, uint64_t v)
+{
+    return pb_write_varint(pb_write_tag(at, number, PB_WIRE_VARINT), v);
+}
+
 /* Tag and length of a field whose `len` bytes the caller writes behind. */
-uint8_t *pb_write_len(uint8_t *at, uint32_t number, size_t len);
-uint8_t *pb_write_bytes(uint8_t *at, uint32_t number, struct bytes s);
+static inline uint8_t *pb_write_len(uint8_t *at, uint32_t number, size_t len)
+{
+    return pb_write_varint(pb_write_tag(at, number, PB_WIRE_LEN), len);
+}
+
+static inline uint8_t *pb_write_bytes(uint8_t *at, uint32_t number, struct bytes s)
+{
+    at = pb_write_len(at, number, s.len);
+    if (s.len > 0) memcpy(at, s.data, s.len);
+    return at + s.len;
+}
 
 /* The same into a buffer; errors as buf_reserve(). */
 int pb_put_varint(struct buf *out, uint64_t v);
