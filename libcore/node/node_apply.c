@@ -295,6 +295,17 @@ static void entry_done(struct node_apply *n, struct apply_output *out)
     node__drop_first(&n->span_at);
 }
 
+/* An entry's bytes have left the cache while it waited for the disk and the peers. Its length is
+ * one of them, so this asks for as many as a small put has. */
+static void prefetch_entry(const struct raft_entry *e)
+{
+    enum { LINE_BYTES = 64, AHEAD_BYTES = 6 * LINE_BYTES };
+    if (e->data == NULL) return;
+#pragma GCC unroll 6
+    for (uintptr_t at = 0; at < AHEAD_BYTES; at += LINE_BYTES)
+        __builtin_prefetch((const void *)((uintptr_t)e->data + at));
+}
+
 /* False: nothing to begin now. */
 static bool begin_entry(struct node_apply *n)
 {
@@ -311,6 +322,7 @@ static bool begin_entry(struct node_apply *n)
     const struct raft_entry *e = &s->entries[s->at];
     if (!node__admit_unsynced(n, e)) return false;
     if (e->type == RAFT_ENTRY_CONF_CHANGE && !node__admit_conf_change(n, e)) return false;
+    if (s->at + 1 < s->count) prefetch_entry(e + 1);
     const struct apply_entry entry = {e->index, e->term, (int32_t)e->type, rcbuf_bytes(e->data)};
     if (e->type == RAFT_ENTRY_NORMAL) {
         FAILPOINT("beforeApplyOneEntryNormal");
