@@ -99,7 +99,8 @@ GEN := build/gen
 PKGS := libprotobuf-c lmdb libsodium libnghttp2 libssl libcrypto libuv yaml-0.1 libcrypt zlib libzstd libcares \
     libseccomp
 PKG_CFLAGS := $(shell $(PKG_CONFIG) --cflags $(PKGS) 2>/dev/null)
-PKG_LIBS   := $(shell $(PKG_CONFIG) --libs $(PKGS) 2>/dev/null) -lhttp_parser -lm
+# The loader searches libraries in this order, and most of the symbols that a start binds are libcrypto's.
+PKG_LIBS   := $(shell $(PKG_CONFIG) --libs libcrypto 2>/dev/null) $(shell $(PKG_CONFIG) --libs $(PKGS) 2>/dev/null) -lhttp_parser -lm
 
 WARN := -Wall -Wextra -Wpedantic -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wold-style-definition \
         -Wpointer-arith -Wwrite-strings -Wundef -Wvla -Wformat=2 -Wimplicit-fallthrough -Wswitch-enum \

@@ -55,8 +55,9 @@ struct backend_read {
     struct backend_read *next_taken; /* while the writer refreshes it */
     unsigned cursor_count;           /* open ones */
     atomic_bool open;                /* between begin and end, for counting */
-    struct backend_cursor *spare[TABLE_COUNT];
-    struct backend_cursor *getter[TABLE_COUNT]; /* of get() */
+    /* By table. One block holds both, made on first use: most readers are never used. */
+    struct backend_cursor **spare;
+    struct backend_cursor **getter; /* of get() */
     uint32_t bound;       /* getters that belong to the present transaction: bits 1 << enum table */
     struct errmsg *fault; /* the first damage that this transaction has met, or NULL */
 };

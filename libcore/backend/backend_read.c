@@ -5,12 +5,15 @@
  * stores and two loads. Free ones are a stack without a lock; its head carries a change count against the same
  * entry leaving and coming back in between (ABA). Last in, first out keeps the used part of the table small, which
  * the writer scans. */
+#include <errno.h>
 #include <sched.h>
 #include <time.h>
 
 #include "backend/backend_int.h"
 #include "base/assert.h"
 #include "base/err.h"
+
+#define CURSORS_BYTES (sizeof(struct backend_cursor *) * 2 * TABLE_COUNT)
 
 static uint64_t head_of(uint64_t old, uint64_t link)
 {
@@ -65,7 +68,7 @@ int backend__readers_init(struct backend_lmdb *b, unsigned count)
 static void reader_reset(struct backend_lmdb *b, struct backend_read *r)
 {
     ASSERT(r->cursor_count == 0);
-    for (unsigned t = 0; t < TABLE_COUNT; t++) {
+    for (unsigned t = 0; r->spare != NULL && t < TABLE_COUNT; t++) {
         backend__cursor_free(r->spare[t]);
         backend__cursor_free(r->getter[t]);
         r->spare[t] = r->getter[t] = NULL;
@@ -129,6 +132,7 @@ void backend__readers_deinit(struct backend_lmdb *b)
     unsigned free_count = 0;
     for (struct backend_read *r = pop(b); r != NULL; r = pop(b)) {
         reader_reset(b, r);
+        alloc_free(&b->alloc, r->spare, CURSORS_BYTES);
         free_count++;
     }
     ASSERT(free_count == b->reader_count); /* else a read transaction is still open */
@@ -171,6 +175,14 @@ int backend__read_begin(void *arg, struct backend_read **out, struct errmsg *em)
         return E_BUSY;
     }
     ASSERT(r->cursor_count == 0);
+    if (r->spare == NULL) {
+        r->spare = alloc_zero(&b->alloc, CURSORS_BYTES);
+        if (r->spare == NULL) {
+            push(b, r);
+            return backend__error(ENOMEM, "backend read", em);
+        }
+        r->getter = r->spare + TABLE_COUNT;
+    }
     MDB_env *env = attach(b, r);
     int rc = r->txn != NULL ? mdb_txn_renew(r->txn) : mdb_txn_begin(env, NULL, MDB_RDONLY, &r->txn);
     if (rc != 0) {

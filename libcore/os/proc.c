@@ -79,7 +79,7 @@ int proc_anonymous_bytes(uint64_t *out)
     return 0;
 }
 
-static uint64_t count_fds(void)
+uint64_t proc_open_fds(void)
 {
     DIR *dir = opendir("/proc/self/fd");
     if (dir == NULL) return 0;
@@ -123,7 +123,7 @@ int proc_stats_read(struct proc_stats *out)
     int rc = read_stat(&s);
     if (rc < 0) return rc;
     s.virtual_bytes_max = limit(RLIMIT_AS);
-    s.open_fds = count_fds();
+    s.open_fds = proc_open_fds();
     s.max_fds = limit(RLIMIT_NOFILE);
     read_network(&s);
     *out = s;

@@ -25,6 +25,9 @@ struct proc_stats {
  * calls. */
 int proc_stats_read(struct proc_stats *out);
 
+/* Returns the number of open file descriptors, or 0 without /proc. Any thread. */
+uint64_t proc_open_fds(void);
+
 /* Resident memory that belongs to no file, as the system counts it: exact to a few pages a thread. Any thread; three system
  * calls. E_IO when there is no /proc. */
 int proc_anonymous_bytes(uint64_t *out);

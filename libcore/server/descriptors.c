@@ -25,12 +25,10 @@ enum {
 int server__descriptors_start(struct server *s, struct errmsg *em)
 {
     struct descriptors *d = &s->descriptors;
-    struct proc_stats process = {.open_fds = 0};
     uint64_t threads = s->net.io_count;
     d->limit = proc_raise_fd_limit();
     if (d->limit == 0) d->limit = UINT64_MAX;
-    (void)proc_stats_read(&process);
-    uint64_t open = process.open_fds;
+    uint64_t open = proc_open_fds();
     if (open == 0) open = FILES_MAX + s->net.listener_count + OPEN_PER_THREAD * threads;
     /* Each io thread may be reading /proc for /metrics. */
     uint64_t least = open + threads + FILES_MIN + CONNECTIONS_MIN;
