@@ -15,6 +15,8 @@ enum {
     TYPE_DELETE = 1,
     EVENTS_FIRST = 4,
     BYTES_FIRST = 256,
+    /* A long event is mostly alone in its batch, and the ring keeps a thousand batches. */
+    EXACT_BYTES_MIN = 1024,
     /* What the apply actor copies at once: a millisecond. */
     BATCH_BYTES_MAX = 4 * 1024 * 1024
 };
@@ -76,6 +78,7 @@ static int reserve_bytes(struct watch_batch *b, size_t more)
     size_t cap = b->bytes == NULL ? 0 : b->bytes->len;
     if (cap - b->used >= more) return 0;
     size_t want = cap == 0 ? BYTES_FIRST : cap * 2;
+    if (cap == 0 && more >= EXACT_BYTES_MIN) want = more;
     while (want < b->used + more)
         want *= 2;
     struct rcbuf *grown = rcbuf_new(b->alloc, want);

@@ -428,11 +428,27 @@ static void test_who_comes_while_a_huge_revision_is_read_misses_nothing(void **s
     }
 }
 
+static void test_a_long_event_takes_no_more_than_its_length(void **state)
+{
+    static char value[4200];
+    struct rig r;
+    (void)state;
+    rig_init(&r, NULL);
+    memset(value, 'v', sizeof value - 1);
+    (void)kit_put(&r.k, "a", value);
+    struct watch_batch *b = watch_batch_read(r.k.m, &r.k.alloc, 2, 2, 100);
+    assert_non_null(b);
+    assert_in_range(watch_batch_bytes(b), sizeof value, sizeof value + 512);
+    watch_batch_unref(b);
+    rig_deinit(&r);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_unwatched_keys_of_a_huge_revision_take_no_memory),
         cmocka_unit_test(test_who_comes_while_a_huge_revision_is_read_misses_nothing),
+        cmocka_unit_test(test_a_long_event_takes_no_more_than_its_length),
         cmocka_unit_test(test_from_now),
         cmocka_unit_test(test_now_is_what_is_published),
         cmocka_unit_test(test_no_progress_below_now),
