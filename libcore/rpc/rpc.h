@@ -155,6 +155,7 @@ struct rpc_member {
     uint64_t snapshot_window_ms; /* in which a client must take some of its snapshot; 0: 30 s */
     const _Atomic int *shed;     /* enum rpc_shed; NULL: nothing, ever */
     _Atomic uint64_t *sheds;     /* counts what is refused; where `shed` is */
+    _Atomic uint64_t *streamed;  /* counts the bytes of RangeStream's chunks; may be NULL */
     const _Atomic bool *learner; /* NULL: never */
     uint64_t learners_max;       /* --max-learners */
     bool strict_reconfig;        /* --strict-reconfig-check */

@@ -17,8 +17,6 @@
 #include "rpc/rpc_count_int.h"
 #include "rpc/rpc_transport.h"
 
-struct rpc_call;
-
 struct rpc_method {
     const char *service;
     const char *name;
@@ -90,7 +88,8 @@ struct rpc_thread {
     void (*on_http_output)(void *arg, struct http1_conn *conn);
     void *http_output_arg;
     struct arena scratch;   /* of one message being handled; reset after each */
-    size_t copied_bytes;    /* of all rpc_emit.copy */
+    size_t copied_bytes;    /* the capacity of all rpc_emit.copy */
+    bool reads_ahead;       /* it has a job of rpc_ahead.h */
     struct buf out;         /* of one answer being made */
     atomic_size_t pending;  /* waits that are out; counted by this thread only */
     struct rpc_wait *chain; /* asked for, not yet submitted */
@@ -231,10 +230,11 @@ struct rpc_emit {
     size_t at;            /* next row to measure or to send */
     uint64_t kv_bytes;    /* of all kvs fields */
     struct mvcc_row last; /* that was measured */
-    bool
-        copies; /* pass one keeps the bytes of its rows in `copy`, as long as the thread has room for that */
+    bool copies;          /* pass one keeps its rows in `copy`, while there is room */
     struct buf copy;
-    size_t row_at; /* bytes of the present row, or of `copy`, that were sent */
+    uint64_t row_bytes;      /* the average of the chunk before; 0: unknown */
+    struct rpc_ahead *ahead; /* has some of the rows that are ready; may be NULL */
+    size_t row_at;           /* bytes of the present row, or of `copy`, that were sent */
     uint8_t head[RPC_HEADER_BYTES_MAX + 24], tail[32];
     size_t head_len, head_at, tail_len, tail_at;
 };

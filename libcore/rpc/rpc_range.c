@@ -10,6 +10,7 @@
 #include "apply/check.h"
 #include "base/assert.h"
 #include "etcdserverpb.pb-c.h"
+#include "rpc/rpc_ahead.h"
 #include "rpc/rpc_row.h"
 
 enum {
@@ -17,6 +18,7 @@ enum {
                           1024, /* below it an answer is copied, which is cheaper than a source */
     ONE_PIECE_ROWS_MAX = 64, /* so many are not measured first: with them it mostly is one piece */
     ROWS_PER_SLICE = 256,    /* rows measured before other requests have their turn */
+    COPIED_PER_SLICE_BYTES = 128 * 1024,
     ROWS_KEPT_MAX = 2 * MVCC_SLICE_KEYS, /* a shorter answer needs no second walk */
     COPIED_BYTES_MAX = 8 * 1024 * 1024,
     ROWS_SHED_MIN = 4 * ROWS_KEPT_MAX,
@@ -99,9 +101,16 @@ struct rpc_range *rpc__range_from(const struct rpc_range *r, struct bytes key)
     return rest;
 }
 
+static void drop_ahead(struct rpc_range *r)
+{
+    rpc__ahead_end(r->emit.ahead);
+    r->emit.ahead = NULL;
+}
+
 static void drop_copy(struct rpc_range *r)
 {
-    r->t->copied_bytes -= r->emit.copy.len;
+    drop_ahead(r);
+    r->t->copied_bytes -= r->emit.copy.cap;
     r->emit.copies = false;
     buf_deinit(&r->emit.copy);
 }
@@ -192,12 +201,6 @@ static int row_shown(struct rpc_range *r, size_t i, bool length_only, struct byt
     return rpc__row_shown(&r->view, mvcc_range_row(&r->range, i), how, head, lease);
 }
 
-void rpc__range_begin(struct rpc_range *r)
-{
-    mvcc_range_init(&r->range, &r->view, &r->opts);
-    r->begun = true;
-}
-
 /* One that keeps ever more rows, to sort them, is given up when memory is short. */
 static int walk_on(struct rpc_range *r)
 {
@@ -212,12 +215,28 @@ static int put_row(struct buf *out, struct bytes head, struct bytes lease)
     return rc == 0 ? buf_put_bytes(out, lease) : rc;
 }
 
+/* Counts what an operation on the copy, which returned `rc`, has added to its capacity. */
+static void copy_changed(struct rpc_range *r, size_t old_cap, int rc)
+{
+    r->t->copied_bytes += r->emit.copy.cap - old_cap;
+    if (rc < 0 || r->t->copied_bytes > COPIED_BYTES_MAX) drop_copy(r);
+}
+
 static void copy_row(struct rpc_range *r, struct bytes head, struct bytes lease)
 {
-    size_t before = r->emit.copy.len;
-    int rc = put_row(&r->emit.copy, head, lease);
-    r->t->copied_bytes += r->emit.copy.len - before;
-    if (rc < 0 || r->t->copied_bytes > COPIED_BYTES_MAX) drop_copy(r);
+    const size_t cap = r->emit.copy.cap;
+    copy_changed(r, cap, put_row(&r->emit.copy, head, lease));
+}
+
+void rpc__range_begin(struct rpc_range *r)
+{
+    mvcc_range_init(&r->range, &r->view, &r->opts);
+    r->begun = true;
+    if (r->emit.row_bytes == 0) return;
+    /* A copy that grows by doubling is moved several times, and leaves holes in the heap. */
+    ASSERT(r->emit.copies && r->emit.copy.cap == 0 && r->opts.limit >= 0);
+    const uint64_t bytes = r->emit.row_bytes * (uint64_t)r->opts.limit;
+    copy_changed(r, 0, buf_reserve(&r->emit.copy, (size_t)(bytes + bytes / 4)));
 }
 
 int rpc__range_measure(struct rpc_range *r)
@@ -226,15 +245,20 @@ int rpc__range_measure(struct rpc_range *r)
     int rc = e->at == mvcc_range_ready(&r->range) ? walk_on(r) : 0;
     if (rc < 0) return rc;
     size_t ready = mvcc_range_ready(&r->range);
-    for (size_t n = 0; n < ROWS_PER_SLICE && e->at < ready; n++, e->at++) {
-        struct bytes head = BYTES_EMPTY;
+    if (e->copies && !r->opts.keys_only && e->ahead == NULL)
+        e->ahead = rpc__ahead_begin(r->t, &r->range, e->at, e->row_bytes);
+    const size_t slice_end = e->copy.len + COPIED_PER_SLICE_BYTES;
+    for (size_t n = 0; n < ROWS_PER_SLICE && e->copy.len < slice_end && e->at < ready;
+         n++, e->at++) {
+        struct bytes head = rpc__ahead_row(e->ahead, e->at);
         struct bytes lease = BYTES_EMPTY;
-        rc = row_shown(r, e->at, !e->copies, &head, &lease);
+        if (head.len == 0) rc = row_shown(r, e->at, !e->copies, &head, &lease);
         if (rc < 0) return rc;
         e->kv_bytes += pb_len_size(FIELD_KVS, head.len + lease.len);
         if (e->copies) copy_row(r, head, lease);
         e->last = *mvcc_range_row(&r->range, e->at);
     }
+    if (e->at == ready) drop_ahead(r);
     mvcc_view_rest(&r->view);
     return e->at < ready || r->range.state != MVCC_RANGE_DONE;
 }

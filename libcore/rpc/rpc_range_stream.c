@@ -60,6 +60,7 @@ static int make_next(struct stream *s, struct rpc_range **out)
     if (rc < 0) return rc;
     *out = rpc__range_from(r, buf_bytes(key));
     if (*out == NULL) return E_NOMEM;
+    (*out)->emit.row_bytes = r->emit.kv_bytes / r->range.row_count;
     struct mvcc_range_opts *o = &(*out)->opts;
     o->limit = within_limit(s, next_rows(r));
     o->count_only = o->limit == 0;
@@ -92,6 +93,7 @@ static int chunk_done(struct rpc_call *c)
     struct rpc_range *r = s->r, *next = NULL;
     rpc__timed_part(c);
     s->sent += (int64_t)r->range.row_count;
+    if (c->t->member->streamed != NULL) atomic_fetch_add(c->t->member->streamed, r->emit.kv_bytes);
     if (!r->range.more) return send_last(c);
     int rc = make_next(s, &next);
     if (rc < 0) return rc;
