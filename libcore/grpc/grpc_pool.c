@@ -102,10 +102,8 @@ struct grpc_pool *grpc_pool_new(const struct alloc *alloc, size_t idle_bytes_max
     return p;
 }
 
-void grpc_pool_free(struct grpc_pool *p)
+void grpc_pool_trim(struct grpc_pool *p)
 {
-    if (p == NULL) return;
-    ASSERT(p->used_bytes == 0);
     for (unsigned class = 0; class < POOL_CLASSES; class ++) {
         while (p->idle[class] != NULL) {
             struct pool_block *b = p->idle[class];
@@ -113,6 +111,14 @@ void grpc_pool_free(struct grpc_pool *p)
             alloc_free(p->alloc, b, (size_t)1 << (class + POOL_SHIFT_MIN));
         }
     }
+    p->idle_bytes = 0;
+}
+
+void grpc_pool_free(struct grpc_pool *p)
+{
+    if (p == NULL) return;
+    ASSERT(p->used_bytes == 0);
+    grpc_pool_trim(p);
     alloc_free(p->alloc, p, sizeof *p);
 }
 

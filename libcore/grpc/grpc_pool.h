@@ -15,6 +15,8 @@ struct grpc_pool;
 struct grpc_pool *grpc_pool_new(const struct alloc *alloc, size_t idle_bytes_max);
 /* All blocks must have come back. A NULL `p` is allowed. */
 void grpc_pool_free(struct grpc_pool *p);
+/* Frees the idle blocks. */
+void grpc_pool_trim(struct grpc_pool *p);
 
 /* The pool as an allocator; valid as long as the pool. */
 const struct alloc *grpc_pool_alloc(const struct grpc_pool *p);

@@ -643,6 +643,11 @@ void conn_set_shed_stalled(struct conn_set *s)
     }
 }
 
+void conn_set_trim(struct conn_set *s)
+{
+    grpc_pool_trim(rpc_thread_pool(s->rpc));
+}
+
 void conn_set_close_idle(struct conn_set *s)
 {
     struct list *next = NULL;

@@ -44,6 +44,9 @@ void conn_set_drain(struct conn_set *s);
  * connections, whose large responses nobody reads. */
 void conn_set_shed_stalled(struct conn_set *s);
 
+/* Frees the blocks that the thread keeps for further requests. */
+void conn_set_trim(struct conn_set *s);
+
 /* What health tells has changed. */
 void conn_set_health_changed(struct conn_set *s);
 

@@ -183,6 +183,7 @@ void server__face_init(struct server *s)
                                          .health = &s->face.health,
                                          .shed = &s->pressure.shed,
                                          .sheds = &s->pressure.refused,
+                                         .streamed = &s->pressure.streamed,
                                          .request_bytes_max = (uint32_t)c->max_request_bytes,
                                          .txn_ops_max = (uint32_t)c->max_txn_ops,
                                          .pprof = serves_pprof,

@@ -109,9 +109,15 @@ void server__pressure_tick(struct server *s)
 {
     struct pressure *p = &s->pressure;
     uint64_t now = s->clock.mono_ns(s->clock.arg);
+    /* The heap comes a tick after the I/O threads, so that it has their blocks. */
+    if (p->burst_ended) reclaim_soon(s);
+    p->burst_ended = false;
     if (now - p->burst_ns < BURST_MS * UINT64_C(1000000)) return;
     p->burst_ns = now;
-    if (pressure_burst_ends(&p->burst, atomic_load(&s->counts.wal_bytes))) reclaim_soon(s);
+    const bool written = pressure_burst_ends(&p->writes, atomic_load(&s->counts.wal_bytes));
+    const bool listed = pressure_burst_ends(&p->lists, atomic_load(&p->streamed));
+    p->burst_ended = written || listed;
+    if (p->burst_ended) server__call_io(s, conn_set_trim);
 }
 
 static void look(void *arg)

@@ -14,20 +14,22 @@
 
 enum { PRESSURE_LOOK_MS = 20 };
 
-/* Bytes of the WAL: all so far, and the most of one interval since a burst last ended. */
+/* Bytes written or listed: all so far, and the most of one interval since a burst last ended. */
 struct pressure_burst {
     uint64_t total_bytes, most_bytes;
 };
 
 struct pressure {
-    _Atomic int quota_warning;   /* 0, 80, 90; the store thread sets it */
-    _Atomic int shed;            /* enum rpc_shed; the control loop sets it */
-    _Atomic uint64_t refused;    /* for it */
-    struct loop_timer *timer;    /* NULL: there is no limit */
-    uint64_t trimmed_ns;         /* control loop: when freed memory last went back */
-    struct pressure_burst burst; /* control loop */
-    uint64_t burst_ns;           /* control loop: when its last interval began */
-    struct work trim;            /* a worker's while `trimming` */
+    _Atomic int quota_warning;           /* 0, 80, 90; the store thread sets it */
+    _Atomic int shed;                    /* enum rpc_shed; the control loop sets it */
+    _Atomic uint64_t refused;            /* for it */
+    struct loop_timer *timer;            /* NULL: there is no limit */
+    uint64_t trimmed_ns;                 /* control loop: when freed memory last went back */
+    _Atomic uint64_t streamed;           /* bytes of RangeStream; the I/O threads add */
+    struct pressure_burst writes, lists; /* control loop */
+    uint64_t burst_ns;                   /* control loop: when their last interval began */
+    bool burst_ended;                    /* control loop: at its last tick */
+    struct work trim;                    /* a worker's while `trimming` */
     atomic_bool trimming;
 };
 
@@ -39,12 +41,12 @@ enum rpc_shed pressure_shed(enum rpc_shed now, uint64_t used, uint64_t limit);
 /* The warning that stands next (0, 80 or 90: per cent of the quota), when `now` stands: up at once, down 2 % below. Pure. */
 unsigned pressure_warning(unsigned now, uint64_t used, uint64_t quota);
 
-/* Ends an interval, after which the WAL has `total_bytes`. Returns true once when a burst of writes
- * is over. Pure. */
+/* Ends an interval, after which there have been `total_bytes`. Returns true once when a burst is
+ * over. Pure. */
 bool pressure_burst_ends(struct pressure_burst *b, uint64_t total_bytes);
 
-/* Returns freed memory to the system after such a burst; the heap would keep all that its runs
- * took. Control loop. */
+/* Returns freed memory to the system after such a burst; the heap would keep all that its runs or
+ * chunks have touched. Control loop. */
 void server__pressure_tick(struct server *s);
 
 /* Begins to look at memory, if there is a limit. Control loop. Errors: E_NOMEM. */

@@ -58,6 +58,16 @@ def streams_hold_no_chunks(folder):
     expect(m.ctl("get", "--prefix", "k") == "".join(f"k{i:07d}\n{'v' * MIB}\n" for i in range(30)), True, "chunks of either kind")
 
 
+def a_list_leaves_no_memory_behind(folder):
+    """The stalled streams leave holes in the heap, which keeps their pages."""
+    m = filled(folder, 1000, 100000, "--io-threads", "1")
+    before = memory_mib(m)
+    links = [ask(m, "KV/RangeStream", message((1, "k"), (2, "l"))) for _ in range(30)]
+    cost_little(m, links, 1, 48)
+    expect(m.ctl("get", "--prefix", "k").count("\n"), 2 * 1000)
+    until(lambda: memory_mib(m) < before + 3, "the chunks' memory is given back")
+
+
 def watchers_share_previous_values(folder, fragments):
     m = filled(folder, 1024, 8192, "--io-threads", "1")
     create = message((1, message((1, "k"), (2, "l"), (6, True), (8, fragments))))
@@ -103,6 +113,7 @@ def the_old_store_goes_with_its_last_reader(folder):
 
 def add(tap):
     tap.case("stalled: RangeStreams hold no chunks", streams_hold_no_chunks)
+    tap.long_case("stalled: a list leaves no memory behind", a_list_leaves_no_memory_behind)
     tap.case("stalled: watchers share previous values", watchers_share_previous_values, False)
     tap.case("stalled: watchers share fragments", watchers_share_previous_values, True)
     tap.long_case("stalled: at the memory limit unread answers end",

@@ -54,6 +54,16 @@ static void the_pool_keeps_no_more_than_its_bound(void **state)
     assert_int_equal(grpc_pool_idle_bytes(p->pool), 512);
 }
 
+static void a_trimmed_pool_keeps_nothing(void **state)
+{
+    struct parts *p = *state;
+    const size_t before = p->heap.live_bytes;
+    grpc_pool_put(p->pool, grpc_pool_get(p->pool, 512), 512);
+    grpc_pool_trim(p->pool);
+    assert_int_equal(grpc_pool_idle_bytes(p->pool), 0);
+    assert_int_equal(p->heap.live_bytes, before);
+}
+
 static void the_pool_resizes(void **state)
 {
     struct parts *p = *state;
@@ -198,6 +208,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         PART_TEST(the_pool_gives_a_block_again),
         PART_TEST(the_pool_keeps_no_more_than_its_bound),
+        PART_TEST(a_trimmed_pool_keeps_nothing),
         PART_TEST(the_pool_resizes),
         PART_TEST(timeouts_are_read),
         PART_TEST(timeouts_are_written_rounded_up),
