@@ -18,8 +18,8 @@ enum {
                           1024, /* below it an answer is copied, which is cheaper than a source */
     ONE_PIECE_ROWS_MAX = 64, /* so many are not measured first: with them it mostly is one piece */
     ROWS_PER_SLICE = 256,    /* rows measured before other requests have their turn */
-    COPIED_PER_SLICE_BYTES = 128 * 1024,
-    ROWS_KEPT_MAX = 2 * MVCC_SLICE_KEYS, /* a shorter answer needs no second walk */
+    COPIED_PER_SLICE_BYTES = GRPC_PULL_BYTES, /* as much as a round of the loop sends */
+    ROWS_KEPT_MAX = 2 * MVCC_SLICE_KEYS,      /* a shorter answer needs no second walk */
     COPIED_BYTES_MAX = 8 * 1024 * 1024,
     ROWS_SHED_MIN = 4 * ROWS_KEPT_MAX,
     STEPS_PER_PULL = 8 /* walks that find no row, before what was found is sent */
