@@ -15,19 +15,9 @@ static uint64_t key_head(struct bytes key)
     return endian_load_be64(b);
 }
 
-/* A binary search would miss the cache lines of a node's array one after the other. */
-static inline void prefetch_array(const void *array, size_t bytes)
-{
-    enum { LINE_BYTES = 64 };
-#pragma GCC unroll 8
-    for (size_t at = 0; at < bytes; at += LINE_BYTES)
-        __builtin_prefetch((const char *)array + at);
-}
-
 /* The child to follow: the last one whose first key is at most `key`, or the first child. */
 static uint32_t branch_find(const struct mvcc_branch *b, struct bytes key, uint64_t head)
 {
-    prefetch_array(b->head, sizeof b->head);
     uint32_t lo = 1, hi = b->count;
     while (lo < hi) {
         uint32_t mid = lo + (hi - lo) / 2;
@@ -44,7 +34,6 @@ static uint32_t branch_find(const struct mvcc_branch *b, struct bytes key, uint6
 
 static uint32_t leaf_find(const struct mvcc_leaf *leaf, struct bytes key)
 {
-    prefetch_array(leaf->items, sizeof leaf->items);
     uint32_t lo = 0, hi = leaf->count;
     while (lo < hi) {
         uint32_t mid = lo + (hi - lo) / 2;
