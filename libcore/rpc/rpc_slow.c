@@ -208,7 +208,6 @@ static void say_too_long(struct rpc_call *c, const struct about *a, enum grpc_co
                  range ? "range_response_count:%llu size:%llu"
                        : "responses:<range_response_count:%llu> size:%llu",
                  (unsigned long long)c->timed.rows, (unsigned long long)c->timed.bytes);
-    counter_add_own(&c->t->times->slow, 1);
     LOG(m->log, LOG_WARN, "apply request took too long", LOGF_DURATION("took", took_ns),
         LOGF_DURATION("expected-duration", m->warn_read_ns),
         LOGF_STR("prefix", range ? "read-only range " : "read-only txn "),
@@ -278,8 +277,11 @@ void rpc__slow(struct rpc_call *c, enum grpc_code code, int64_t took_ns)
 {
     const struct rpc_member *m = c->t->member;
     struct about a;
+    const bool slow_read = is_read(c) && took_ns > m->warn_read_ns;
+    if (slow_read) counter_add_own(&c->t->times->slow, 1);
+    if (!log_enabled(m->log, LOG_WARN)) return;
     look(c, &a);
-    if (is_read(c) && took_ns > m->warn_read_ns) say_too_long(c, &a, code, took_ns);
+    if (slow_read) say_too_long(c, &a, code, took_ns);
     /* The apply actor's line about a slow write cannot name the address, so this one does. */
     bool slow_write = !is_read(c) && took_ns > m->warn_read_ns;
     if (a.operation != NULL && (took_ns > TRACE_NS || slow_write)) say_trace(c, &a, took_ns);

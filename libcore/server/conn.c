@@ -49,6 +49,7 @@ struct conn {
     uint8_t first[SNIFF_BYTES_MAX];
     size_t first_len;
     size_t http_queued; /* of `http`, waiting in `net`; reported as sent once it has left */
+    char remote[SOCK_TEXT_BYTES_MAX]; /* of the client; empty until a log line asks for it */
 };
 
 struct conn_set {
@@ -335,9 +336,10 @@ static void on_grpc_output(void *arg, struct grpc_conn *g)
 
 static void on_remote(struct grpc_conn *g, char out[RPC_REMOTE_BYTES_MAX])
 {
-    const struct conn *c = grpc_conn_data(g);
+    struct conn *c = grpc_conn_data(g);
     _Static_assert((int)RPC_REMOTE_BYTES_MAX >= (int)SOCK_TEXT_BYTES_MAX, "an address fits");
-    net_remote_text(c->net, out);
+    if (c->remote[0] == '\0') net_remote_text(c->net, c->remote);
+    memcpy(out, c->remote, sizeof c->remote);
 }
 
 static struct bytes common_name(const struct conn *c)
