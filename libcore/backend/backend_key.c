@@ -10,14 +10,9 @@
 _Static_assert(KEY_HASH_BYTES == crypto_hash_sha256_BYTES, "the hash is a whole SHA-256");
 _Static_assert(KEY_HEAD_BYTES + KEY_HASH_BYTES == KEY_STORED_BYTES_MAX, "a stand-in fills a key");
 
-static bool needs_stand_in(size_t len)
-{
-    return len == 0 || len > KEY_PLAIN_BYTES_MAX;
-}
-
 static void make_stand_in(uint8_t *out, struct bytes key)
 {
-    ASSERT(needs_stand_in(key.len));
+    ASSERT(backend__needs_stand_in(key.len));
     memset(out, 0, KEY_HEAD_BYTES);
     if (key.len != 0) memcpy(out, key.data, KEY_HEAD_BYTES);
     (void)crypto_hash_sha256(out + KEY_HEAD_BYTES, key.data, key.len);
@@ -25,7 +20,7 @@ static void make_stand_in(uint8_t *out, struct bytes key)
 
 void backend__key_store(struct stored_key *s, struct bytes key)
 {
-    s->is_stand_in = needs_stand_in(key.len);
+    s->is_stand_in = backend__needs_stand_in(key.len);
     s->key = key;
     if (!s->is_stand_in) return;
     make_stand_in(s->stand_in, key);
@@ -35,7 +30,7 @@ void backend__key_store(struct stored_key *s, struct bytes key)
 int backend__key_wrap(struct buf *out, struct bytes key, struct bytes value)
 {
     uint8_t length[KEY_LENGTH_BYTES];
-    ASSERT(needs_stand_in(key.len));
+    ASSERT(backend__needs_stand_in(key.len));
     endian_store_le32(length, (uint32_t)key.len);
     int rc = buf_put(out, length, sizeof length);
     if (rc == 0) rc = buf_put_bytes(out, key);
@@ -53,7 +48,7 @@ int backend__key_load(struct bytes stored_key, struct bytes stored_value, struct
     if (stored_value.len < KEY_LENGTH_BYTES) return E_CORRUPT;
     size_t room = stored_value.len - KEY_LENGTH_BYTES;
     size_t len = endian_load_le32(stored_value.data);
-    if (len > room || !needs_stand_in(len)) return E_CORRUPT;
+    if (len > room || !backend__needs_stand_in(len)) return E_CORRUPT;
     const uint8_t *text = stored_value.data + KEY_LENGTH_BYTES;
     *key = bytes_of(text, len);
     *value = bytes_of(text + len, room - len);

@@ -36,6 +36,12 @@ struct stored_key {
     uint8_t stand_in[KEY_STORED_BYTES_MAX];
 };
 
+/* The paths of each request ask this first, which saves them the zeroing of a `stored_key`. */
+static inline bool backend__needs_stand_in(size_t len)
+{
+    return len == 0 || len > KEY_PLAIN_BYTES_MAX;
+}
+
 /* Fills `s`, which borrows `key` as long as it is used and must stay in place. */
 void backend__key_store(struct stored_key *s, struct bytes key);
 

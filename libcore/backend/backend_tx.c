@@ -107,14 +107,15 @@ int backend__begin(void *arg, struct backend_tx **out, struct errmsg *em)
     return 0;
 }
 
-static int put_stand_in(struct backend_tx *tx, enum table t, struct bytes stand_in,
-                        struct record row)
+static int put_stand_in(struct backend_tx *tx, enum table t, struct record row)
 {
+    struct stored_key s;
     struct buf value;
+    backend__key_store(&s, row.key);
     buf_init(&value, &tx->store->alloc, SIZE_MAX);
     int rc = backend__key_wrap(&value, row.key, row.bytes) < 0
                  ? ENOMEM
-                 : row_tx_put(&tx->rows, t, (struct record){stand_in, buf_bytes(&value)});
+                 : row_tx_put(&tx->rows, t, (struct record){s.key, buf_bytes(&value)});
     buf_deinit(&value);
     return rc;
 }
@@ -124,15 +125,14 @@ int backend__put(struct backend_tx *tx, enum table t, struct bytes key, struct b
 {
     ASSERT(tx->rows.txn != NULL && !tx->failed);
     ASSERT((unsigned)t < TABLE_COUNT);
-    struct stored_key s;
     const struct record row = {key, value};
     if (key.len > INT32_MAX || value.len > INT32_MAX) return E_TOOBIG;
-    backend__key_store(&s, key);
     tx->bytes += key.len + value.len;
     const struct table_tally before = tx->rows.tally.table[t];
     int rc = t == TABLE_KEY ? repack_finish(&tx->repack, &tx->rows) : 0;
     if (rc == 0)
-        rc = s.is_stand_in ? put_stand_in(tx, t, s.key, row) : row_tx_put(&tx->rows, t, row);
+        rc = backend__needs_stand_in(key.len) ? put_stand_in(tx, t, row)
+                                              : row_tx_put(&tx->rows, t, row);
     backend__scrub_changed(tx, t, key, &before);
     return rc == 0 ? 0 : op_failed(tx, rc, "backend put", em);
 }

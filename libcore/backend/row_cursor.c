@@ -90,10 +90,11 @@ int row_cursor_find(struct row_cursor *c, struct bytes stored_key)
 
 int row_cursor_get(struct row_cursor *c, struct bytes key)
 {
+    if (!backend__needs_stand_in(key.len)) return row_cursor_find(c, key);
     struct stored_key s;
     backend__key_store(&s, key);
     int rc = row_cursor_find(c, s.key);
-    if (rc < 0 || !s.is_stand_in) return rc;
+    if (rc < 0) return rc;
     rc = unwrap(c);
     return rc == 0 && !bytes_eq(c->row.key, key) ? E_NOTFOUND : rc;
 }
