@@ -20,6 +20,7 @@ struct world {
     struct clock clock;
     struct log log;
     bool debug;
+    bool errors_only;
     struct rpc_member member;
     struct rpc_thread thread;
     struct rpc_call call;
@@ -52,6 +53,7 @@ static void keep_line(void *arg, const struct log_event *e)
 
 static bool is_enabled(void *arg, enum log_level level)
 {
+    if (((struct world *)arg)->errors_only) return level > LOG_WARN;
     return level > LOG_DEBUG || ((struct world *)arg)->debug;
 }
 
@@ -168,6 +170,17 @@ static void what_is_slow_is_told(void **state)
     assert_string_equal(w->lines[4], "request stats");
 }
 
+static void a_slow_read_is_counted_at_any_level(void **state)
+{
+    struct world *w = *state;
+    w->errors_only = true;
+    begin(w, "Range", RPC_REQUEST_RANGE);
+    w->now_ns += 301 * MS;
+    rpc__timed_end(&w->call, GRPC_OK);
+    assert_int_equal(w->line_count, 0);
+    assert_int_equal(counter_get(&w->thread.times->slow), 1);
+}
+
 static void at_level_debug_each_call_is_told(void **state)
 {
     struct world *w = *state;
@@ -205,6 +218,7 @@ int main(void)
         CASE(a_read_that_found_no_leader_is_no_range),
         CASE(a_write_fails_only_when_raft_does_not_take_it),
         CASE(what_is_slow_is_told),
+        CASE(a_slow_read_is_counted_at_any_level),
         CASE(at_level_debug_each_call_is_told),
         CASE(methods_are_timed_when_asked_for),
     };
