@@ -8,7 +8,6 @@
 #include <linux/filter.h>
 #include <linux/seccomp.h>
 #include <poll.h>
-#include <signal.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdio.h>
@@ -81,15 +80,18 @@ static size_t release(int calls, struct held *held, size_t count, long until_ms)
     return kept;
 }
 
-static _Noreturn void supervise(int calls, const char *control)
+/* Returns when `program`, a pidfd, has ended. A sandboxed program cannot signal its death. */
+static void supervise(int calls, int program, const char *control)
 {
     struct held held[HELD_MAX];
     size_t count = 0;
     for (;;) {
-        struct pollfd p = {.fd = calls, .events = count < HELD_MAX ? POLLIN : 0};
+        struct pollfd p[] = {{.fd = calls, .events = count < HELD_MAX ? POLLIN : 0},
+                             {.fd = program, .events = POLLIN}};
         struct seccomp_notif call = {0};
-        if (poll(&p, 1, count > 0 ? POLL_MS : -1) > 0 &&
-            ioctl(calls, SECCOMP_IOCTL_NOTIF_RECV, &call) == 0)
+        (void)poll(p, 2, count > 0 ? POLL_MS : -1);
+        if (p[1].revents != 0) return;
+        if (p[0].revents != 0 && ioctl(calls, SECCOMP_IOCTL_NOTIF_RECV, &call) == 0)
             held[count++] = (struct held){call.id, now_ms() + delay_ms(control, &call)};
         count = release(calls, held, count, access(control, F_OK) == 0 ? now_ms() : __LONG_MAX__);
     }
@@ -101,12 +103,12 @@ int main(int argc, char **argv)
         (void)fputs("usage: baddisk CONTROL PROGRAM [ARGUMENT...]\n", stderr);
         return 2;
     }
-    pid_t program = getpid();
-    int calls = intercept_syncs();
+    int program = (int)syscall(SYS_pidfd_open, getpid(), 0);
+    int calls = program < 0 ? -1 : intercept_syncs();
     pid_t child = calls < 0 ? -1 : fork();
     if (child == 0) {
-        if (prctl(PR_SET_PDEATHSIG, SIGKILL) < 0 || getppid() != program) return 1;
-        supervise(calls, argv[1]);
+        supervise(calls, program, argv[1]);
+        return 0;
     }
     if (child > 0) (void)execvp(argv[2], argv + 2);
     perror("baddisk");

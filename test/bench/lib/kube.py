@@ -87,10 +87,15 @@ def scratch():
 
 
 def floor(size, seconds):
-    options = f"--members {size} --rate {RATE} --count {int(RATE * seconds)}".split()
+    writes = int(RATE * seconds)
+    options = f"--members {size} --rate {RATE} --count {writes}".split()
     with scratch() as folder:
-        return Job([tool("kube_floor"), "--objects", f"{folder}/objects", "--dir", folder,
+        device = device_bytes(folder)
+        seen = Job([tool("kube_floor"), "--objects", f"{folder}/objects", "--dir", folder,
                     *options]).result()
+        if device is not None:
+            seen["device_kb"] = (device_bytes(folder) - device) / 1e3 / writes
+        return seen
 
 
 class Cluster:
