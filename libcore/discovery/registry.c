@@ -55,7 +55,25 @@ static int unpack(const ProtobufCMessageDescriptor *type, struct bytes message, 
     return rc == 0 || rc == E_NOMEM ? rc : E_PROTO;
 }
 
-/* --- registrations ---------------------------------------------------------------------------- */
+/* --- the size and the registrations ----------------------------------------------------------- */
+
+int discovery_size_read(struct bytes response, const struct alloc *alloc, size_t *out)
+{
+    Etcdserverpb__RangeResponse *range = NULL;
+    struct arena arena;
+    int64_t size = 0;
+    arena_init(&arena, alloc, MESSAGE_BYTES_MAX);
+    int rc = unpack(&etcdserverpb__range_response__descriptor, response, &arena, &range);
+    if (rc == 0 && range->n_kvs == 0) rc = E_NOTFOUND;
+    if (rc == 0) {
+        const ProtobufCBinaryData value = range->kvs[0]->value;
+        rc = text_parse_int(text_trim(bytes_of(value.data, value.len)), 10, &size, NULL);
+        if (rc < 0 || size < 1 || size > SIZE_LIMIT) rc = E_CONFIG;
+    }
+    if (rc == 0) *out = (size_t)size;
+    arena_deinit(&arena);
+    return rc;
+}
 
 static bool is_registration(struct bytes value)
 {
@@ -111,41 +129,23 @@ static int call(struct joiner *j, const char *path, const ProtobufCMessage *requ
     return rc < 0 ? rc : client_unary(j->client, &req, &j->response, &j->status);
 }
 
-static int parse_size(struct joiner *j, const Etcdserverpb__RangeResponse *range, struct errmsg *em)
+static int read_size(struct joiner *j, struct errmsg *em)
 {
-    int64_t size = 0;
-    if (range->n_kvs == 0) {
+    Etcdserverpb__RangeRequest get = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    get.key = binary(j->size_key);
+    int rc = call(j, "/etcdserverpb.KV/Range", &get.base);
+    if (rc < 0) return rc;
+    rc = discovery_size_read(buf_bytes(&j->response), j->cluster->alloc, &j->size);
+    if (rc == E_NOTFOUND) {
         errmsg_set(em,
                    "discovery: size key not found; check --discovery-token, or run `etcd-ctl put "
                    "%s SIZE` on the discovery cluster",
                    j->size_key);
-        return E_CONFIG;
-    }
-    struct bytes text = text_trim(bytes_of(range->kvs[0]->value.data, range->kvs[0]->value.len));
-    if (text_parse_int(text, 10, &size, NULL) < 0 || size < 1 || size > SIZE_LIMIT) {
+    } else if (rc == E_CONFIG) {
         errmsg_set(em, "discovery: size key is bad; set %s to a number from 1 to %d", j->size_key,
                    SIZE_LIMIT);
-        return E_CONFIG;
     }
-    j->size = (size_t)size;
-    return 0;
-}
-
-static int read_size(struct joiner *j, struct errmsg *em)
-{
-    Etcdserverpb__RangeRequest get = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    Etcdserverpb__RangeResponse *range = NULL;
-    struct arena arena;
-    get.key = binary(j->size_key);
-    arena_init(&arena, j->cluster->alloc, MESSAGE_BYTES_MAX);
-    int rc = call(j, "/etcdserverpb.KV/Range", &get.base);
-    if (rc == 0) {
-        rc = unpack(&etcdserverpb__range_response__descriptor, buf_bytes(&j->response), &arena,
-                    &range);
-    }
-    if (rc == 0) rc = parse_size(j, range, em);
-    arena_deinit(&arena);
-    return rc;
+    return rc == E_NOTFOUND ? E_CONFIG : rc;
 }
 
 static int read_roster(struct joiner *j, struct errmsg *em)

@@ -37,6 +37,10 @@ struct discovery_roster {
     int64_t revision;     /* of the response */
 };
 
+/* Reads the cluster's size from the RangeResponse of its key.
+ * Errors: E_NOTFOUND there is no key; E_CONFIG it has no allowed size; E_PROTO; E_NOMEM. */
+int discovery_size_read(struct bytes response, const struct alloc *alloc, size_t *out);
+
 /* Reads a RangeResponse whose keys are in the order of their creation, and replaces the content of
  * `cluster` by the values that count, joined by commas. Errors: E_PROTO; those of buf_put(). */
 int discovery_roster_read(struct bytes response, size_t size, struct bytes own_key,

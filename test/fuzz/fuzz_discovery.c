@@ -1,5 +1,5 @@
-/* What discovery and the gateway read: the input is taken as a DNS response, as the registrations
- * of a discovery cluster, and as an endpoint.
+/* What discovery and the gateway read: the input is taken as a DNS response, as the size and
+ * the registrations in a discovery cluster, and as an endpoint.
  *
  * Built with PLANT_OVERFLOW it holds a bug to be found. */
 #include <stdio.h>
@@ -53,6 +53,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct net_address address;
+    size_t members = 0;
+    if (discovery_size_read(bytes_of(data, size), &os_heap, &members) == 0) ASSERT(members > 0);
     read_records(bytes_of(data, size));
     read_registrations(bytes_of(data, size));
     if (relay_address_parse(&address, bytes_of(data, size)) == 0)

@@ -20,7 +20,7 @@ $(FB)/gen/%.o: $(GEN)/%.c $(GEN_H)
 	@mkdir -p $(@D)
 	@clang $(FUZZ_FLAGS) -w -c -o $@ $<
 # The parsers that face the network also count their lines, for test/fuzz/campaign.
-COUNTED := $(wildcard $(addprefix libcore/,$(filter %.c,$(file <test/fuzz/network))))
+COUNTED := $(wildcard $(addprefix libcore/,$(filter %.c,$(subst :, ,$(file <test/fuzz/network)))))
 $(COUNTED:%.c=$(FB)/%.o): FUZZ_FLAGS += -fprofile-instr-generate -fcoverage-mapping
 FUZZ_LINK := -fsanitize=fuzzer,address,undefined -fprofile-instr-generate=/dev/null
 $(FB)/libcore.a: $(FUZZ_O)
