@@ -42,3 +42,14 @@ static uint32_t freeze_leader(struct sim *s, struct host *victim)
 
 const struct lasting_kind lasting_frozen_sender = {
     .name = "A FROZEN SENDER", .plan = plan_transfer, .begin = freeze_leader, .keeps_leader = true};
+
+static uint32_t freeze_subject(struct sim *s, struct host *victim)
+{
+    struct host *subject = &s->hosts[s->lasting.subject];
+    return freeze(s, subject->p != NULL ? subject : victim);
+}
+
+const struct lasting_kind lasting_frozen_receiver = {.name = "A FROZEN RECEIVER",
+                                                     .plan = plan_transfer,
+                                                     .begin = freeze_subject,
+                                                     .keeps_leader = true};
