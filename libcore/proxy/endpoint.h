@@ -33,6 +33,8 @@ struct link *proxy__pick(struct proxy *p);
  * responses. Those of a few clients must not keep all others out, so new calls get a new
  * connection. The old one stays only while it has calls, which the memory limit bounds. */
 void proxy__link_refused(struct link *l);
+/* Returns whether an endpoint is up, or the proxy is merely replacing its connection. Calls wait
+ * for the new one, so that is no outage. */
 bool proxy__connected(const struct proxy *p);
 /* Returns the first endpoint that is up, or else the first. Valid until the loop continues. */
 const struct net_address *proxy__first_address(const struct proxy *p);

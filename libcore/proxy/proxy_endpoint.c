@@ -14,6 +14,7 @@ struct endpoint {
     struct link *link; /* NULL during the pause */
     struct loop_timer *pause;
     unsigned failures; /* in a row */
+    bool replacing;    /* the proxy has given up a connection that worked, and dials the next */
     struct backoff pauses;
 };
 
@@ -27,8 +28,15 @@ struct endpoints {
 
 static void pause_endpoint(struct endpoint *e)
 {
+    e->replacing = false;
     if (e->failures++ == 0) backoff_init(&e->pauses, PAUSE_MS_MIN, PAUSE_MS_MAX, os_seed());
     loop_timer_start(e->pause, backoff_next_ms(&e->pauses), 0);
+}
+
+static void replace(struct endpoint *e)
+{
+    e->replacing = true;
+    loop_timer_start(e->pause, 0, 0);
 }
 
 /* Takes the connection from its endpoint, which dials again. */
@@ -41,7 +49,7 @@ static void retire(struct link *l, const char *why)
     if (l->grpc != NULL && grpc_client_conn_spent(l->grpc)) {
         LOG(l->p->opts.log, LOG_INFO, "replacing a connection whose stream IDs are used up",
             LOGF_STR("endpoint", e->address.place));
-        loop_timer_start(e->pause, 0, 0);
+        replace(e);
         return;
     }
     /* The loss and the first failure to dial are logged, but not each further attempt. */
@@ -59,7 +67,7 @@ void proxy__link_refused(struct link *l)
         LOGF_STR("endpoint", e->address.place));
     l->endpoint = NULL;
     e->link = NULL;
-    loop_timer_start(e->pause, 0, 0);
+    replace(e);
     proxy__defer(l->p, &l->flush);
 }
 
@@ -127,6 +135,7 @@ static void on_received(void *arg, struct bytes data)
     if (l->ready || l->endpoint == NULL || !grpc_client_conn_ready(l->grpc)) return;
     l->ready = true;
     l->endpoint->failures = 0;
+    l->endpoint->replacing = false;
     l->p->cache.written_revision = 0; /* the cluster may have been restored from a snapshot */
     LOG(l->p->opts.log, LOG_INFO, "connected to an endpoint",
         LOGF_STR("endpoint", l->endpoint->address.place));
@@ -339,7 +348,11 @@ static const struct endpoint *first_up(const struct endpoints *s)
 
 bool proxy__connected(const struct proxy *p)
 {
-    return first_up(p->endpoints) != NULL;
+    const struct endpoints *s = p->endpoints;
+    for (size_t i = 0; i < s->count; i++) {
+        if (is_up(s->items[i]) || s->items[i]->replacing) return true;
+    }
+    return false;
 }
 
 const struct net_address *proxy__first_address(const struct proxy *p)

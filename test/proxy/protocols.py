@@ -1,11 +1,13 @@
 """The limits of HTTP: the last stream IDs, bodies that no route reads, and long header fields."""
+import contextlib
 import json
 import os
 import socket
 import subprocess
+import threading
 
 import h2
-from common import BUILD, Proxy, member
+from common import BUILD, CLIENTS, Proxy, cached, client, member
 from harness import BIN, DEADLINE_S, expect
 
 LAST_IDS = {"LD_PRELOAD": os.path.join(BUILD, "test/proxy/last_ids.so"),
@@ -24,6 +26,33 @@ def a_connection_without_stream_ids_is_replaced(folder):
         expect(watcher.stdout.read().split()[2::3], [b"%d" % i for i in range(13)])
     proxy.wait_for("whose stream IDs are used up", 3)
     expect('"level":"warn"' in proxy.log(), False, proxy.log())
+
+
+def copy(source, target):
+    with contextlib.suppress(OSError):
+        while data := source.recv(65536):
+            target.sendall(data)
+
+
+def a_replacement_does_not_open_the_cache(folder):
+    """A relay passes only the first connection on, so the second stays in its handshake."""
+    m = member(folder)
+    direct = client(m)
+    direct.add_user("root")
+    direct.must("UserGrantRole", (1, "root"), (2, "root"))
+    relay = CLIENTS.enter_context(socket.create_server(("127.0.0.1", 0)))
+    relay.settimeout(DEADLINE_S)
+    proxy = Proxy(folder, [f"127.0.0.1:{relay.getsockname()[1]}"])
+    proxy.env = LAST_IDS
+    through = client(proxy.start())
+    near = CLIENTS.enter_context(relay.accept()[0])
+    far = CLIENTS.enter_context(socket.create_connection(("127.0.0.1", m.port)))
+    for ends in ((near, far), (far, near)):
+        threading.Thread(target=copy, args=ends, daemon=True).start()
+    expect(through.range("k").status, (0, ""))
+    proxy.wait_for("whose stream IDs are used up")  # by the checks in the background
+    direct.must("AuthEnable")
+    expect(cached(through, "k", grpc_timeout="100m").messages, [])
 
 
 def so_is_that_of_etcd_ctl(folder):
@@ -74,4 +103,4 @@ def a_header_field_may_have_64_kib(folder):
 
 SHORT = [a_connection_without_stream_ids_is_replaced, so_is_that_of_etcd_ctl,
          a_post_of_any_size_gets_its_response, a_header_field_may_have_64_kib]
-LONG = []
+LONG = [a_replacement_does_not_open_the_cache]
