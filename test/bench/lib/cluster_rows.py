@@ -125,12 +125,16 @@ class Group:
         learner.end()
         self.find("leader").ctl("member", "remove", f"{status['header']['member_id']:x}")
 
-    def catch_up(self, new, revision):
+    @staticmethod
+    def await_revision(learner, revision):
         def caught_up():
-            read = new.ctl("get", "absent", "--consistency=s", "-w", "json")
+            read = learner.ctl("get", "absent", "--consistency=s", "-w", "json")
             return json.loads(read)["header"]["revision"] >= revision
-        self.start([new], "existing")
         until(caught_up, "the learner has caught up", CATCH_UP_S)
+
+    def catch_up(self, new, revision):
+        self.start([new], "existing")
+        self.await_revision(new, revision)
 
 
 def measure_loads(groups, loads, scaled, figures):

@@ -13,7 +13,7 @@ import tempfile
 import time
 
 from lib.cluster_rows import Group
-from lib.server import BUILD, ENV, PROGRAMS, TOP, Fault, Job, end_all, memory, tool
+from lib.server import BUILD, ENV, PROGRAMS, TOP, Fault, Job, MemoryWatch, end_all, memory, tool
 
 FIXTURE = os.path.join(TOP, "test/bench/kubernetes.pb.xz")
 RATE = int(ENV("KUBE_RATE", "1000"))
@@ -59,6 +59,7 @@ class Meter:
     def __init__(self, group):
         self.group, self.device = group, device_bytes(group.folder)
         self.use, self.cpu_s = use_of(group.members), group.cpu_seconds()
+        self.watches = [MemoryWatch(m.pid) for m in group.members]
 
     def per_write(self, writes):
         members, cpu_s = self.group.members, self.group.cpu_seconds() - self.cpu_s
@@ -66,6 +67,7 @@ class Meter:
         seen = {"cpu_us": cpu_s * 1e6 / writes, "switches": use["switches"] / writes,
                 "kernel_percent": 100 * use["kernel_ticks"] / max(use["ticks"], 1),
                 "anon_mib": max(memory(m.pid, "RssAnon") for m in members),
+                "anon_peak_mib": max(w.growth()[0] + w.first["RssAnon"] for w in self.watches),
                 "store_mb": max(m.numbers()["etcd_mvcc_db_total_size_in_bytes"]
                                 for m in members) / 1e6}
         seen |= {f"{name}_thread_us": use[name] / 1e3 / writes for name in THREADS if use[name]}
@@ -119,6 +121,10 @@ class Cluster:
         return Job([*self.command, "--rate", str(rate), "--count", str(int(rate * seconds)),
                     "--compact-ms", str(ms), "--poll-ms", str(ms)])
 
+    def interval(self, seconds):
+        """Runs the load with one compaction. The first after the pods' creation removes nothing."""
+        return self.begin(RATE, seconds, seconds).result()
+
     def list(self, name):
         """Returns the milliseconds of a list, and those of the members' CPU time."""
         before, port = self.group.cpu_seconds(), self.group.members[0].port
@@ -140,4 +146,5 @@ class Cluster:
         if self.group.side == "ours":  # on two cores, three of upstream's members time out
             self.checked(result)
         return meter.per_write(result["requests"]) | {
-            name: result[name] for name in ("failed", "p50_ms", "p99_ms", "max_ms")}
+            name: result[name]
+            for name in ("requests", "failed", "overloaded", "p50_ms", "p99_ms", "max_ms")}

@@ -19,10 +19,11 @@ PARTS = {part: names for part, names in cluster_profile.PARTS.items() if "kernel
 def measure(size, pods, seconds, modules):
     """Returns the microseconds per write of each part, summed over the members."""
     def load():
-        return cluster.checked(cluster.begin(kube.RATE, seconds, seconds).result())["requests"]
+        return cluster.checked(cluster.interval(seconds))["requests"]
     with kube.scratch() as folder:
         cluster, seen = kube.Cluster("ours", folder, size, pods), collections.Counter()
         members = cluster.group.members
+        load()
         before = [cpu_seconds(m.pid) for m in members]
         writes = load()
         totals = [(cpu_seconds(m.pid) - was) * 1e6 / writes for m, was in zip(members, before)]
