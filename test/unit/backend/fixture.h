@@ -80,6 +80,21 @@ UNUSED_FN void store_prepare(struct store *s, enum kind kind)
     (void)snprintf(s->path, sizeof s->path, "%s/db", s->folder);
 }
 
+UNUSED_FN void *thread_resize(void *arg, void *old, size_t old_bytes, size_t new_bytes)
+{
+    (void)arg;
+    (void)old_bytes;
+    if (new_bytes != 0) return realloc(old, new_bytes);
+    free(old);
+    return NULL;
+}
+
+/* For a store that several threads use: the counting heap is for one. */
+UNUSED_FN void store_share_heap(struct store *s)
+{
+    s->heap.alloc = (struct alloc){.resize = thread_resize};
+}
+
 UNUSED_FN void store_init(struct store *s, enum kind kind)
 {
     store_prepare(s, kind);

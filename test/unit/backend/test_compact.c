@@ -8,7 +8,6 @@
 #include <unistd.h>
 
 #include "backend/defrag.h"
-#include "os/heap.h"
 
 enum { ROWS = 400, VALUE_BYTES = 3000 };
 
@@ -299,7 +298,7 @@ static void readers_never_notice(void **state)
     struct racer x = {.s = &s};
     pthread_t threads[3];
     store_prepare(&s, KIND_LMDB);
-    s.heap.alloc = os_heap; /* the counting one is for one thread */
+    store_share_heap(&s);
     s.reader_count_max = 5; /* few: the writer takes free ones out while others look for one */
     assert_int_equal(store_open(&s), 0);
     put_both(&s, 0);

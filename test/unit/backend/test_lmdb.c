@@ -278,21 +278,11 @@ static void write_pair(struct store *s, uint64_t n)
     tx_commit(s, tx);
 }
 
-static void *thread_resize(void *arg, void *old, size_t old_bytes, size_t new_bytes)
-{
-    (void)arg;
-    (void)old_bytes;
-    if (new_bytes != 0) return realloc(old, new_bytes);
-    free(old);
-    return NULL;
-}
-
 static void readers_see_whole_commits(enum kind kind)
 {
     struct store s;
     store_prepare(&s, kind);
-    s.heap.alloc =
-        (struct alloc){.resize = thread_resize}; /* the counting heap is for one thread */
+    store_share_heap(&s);
     assert_int_equal(store_open(&s), 0);
     write_pair(&s, 0);
     struct threads t = {.store = &s};
