@@ -22,6 +22,8 @@
 enum { BACKEND_PATH_BYTES_MAX = 4096 };
 #define BACKEND_FILE_MODE 0600
 
+enum { BACKEND_PARKED_MAX = 16, BACKEND_CACHE_LINE_BYTES = 64 };
+
 /* LMDB's own two tables. */
 enum { BACKEND_FREE_DBI = 0, BACKEND_MAIN_DBI = 1 };
 
@@ -107,9 +109,12 @@ struct backend_lmdb {
 
     unsigned reader_count;
     struct backend_read *readers;
-    atomic_uint_fast32_t
-        refresh_count;                 /* odd: the writer has taken free readers out for a moment */
+    atomic_bool collecting;            /* the writer has taken free readers out for a moment */
     atomic_uint_fast64_t free_readers; /* head of a stack: change count << 32 | index + 1 */
+    struct {
+        char apart[BACKEND_CACHE_LINE_BYTES - sizeof(void *)];
+        struct backend_read *_Atomic reader; /* free, with its transaction; or NULL */
+    } parked[BACKEND_PARKED_MAX];            /* by processor */
 
     /* The last answer of size(), under `size_busy`. */
     atomic_flag size_busy;
@@ -156,6 +161,8 @@ void backend__abort(struct backend_tx *tx);
 
 int backend__readers_init(struct backend_lmdb *b, unsigned count);
 void backend__readers_deinit(struct backend_lmdb *b);
+/* Ends the transactions of parked readers, which keep pages from being reused. Any thread. */
+void backend__readers_unpark(struct backend_lmdb *b);
 /* Lets every reader that is free now forget the environment of before. The writer only. */
 void backend__readers_refresh(struct backend_lmdb *b);
 /* Keeps new reads waiting until those that are open have ended, for `wait_ms` at most, and then

@@ -4,7 +4,11 @@
  * which keeps its slot in the reader table without holding any state, and renewed when it is next used: two
  * stores and two loads. Free ones are a stack without a lock; its head carries a change count against the same
  * entry leaving and coming back in between (ABA). Last in, first out keeps the used part of the table small, which
- * the writer scans. */
+ * the writer scans.
+ *
+ * After a renewal LMDB looks each table up again, which is a twentieth of a small get. So the last
+ * reader that ended on each processor is parked with its transaction, and serves the next read if
+ * nothing has been committed since. The writer unparks all before it needs pages. */
 #include <errno.h>
 #include <sched.h>
 #include <time.h>
@@ -47,6 +51,38 @@ static struct backend_read *pop(struct backend_lmdb *b)
     }
 }
 
+static struct backend_read *_Atomic *own_parking(struct backend_lmdb *b)
+{
+    return &b->parked[(unsigned)sched_getcpu() % BACKEND_PARKED_MAX].reader;
+}
+
+/* Ends the transaction of a reader that was parked, which may be NULL, and returns the reader. */
+static struct backend_read *unparked(struct backend_read *r)
+{
+    if (r == NULL) return NULL;
+    mdb_txn_reset(r->txn);
+    r->bound = 0;
+    return r;
+}
+
+void backend__readers_unpark(struct backend_lmdb *b)
+{
+    for (unsigned i = 0; i < BACKEND_PARKED_MAX; i++) {
+        struct backend_read *_Atomic *place = &b->parked[i].reader;
+        struct backend_read *r = *place != NULL ? unparked(atomic_exchange(place, NULL)) : NULL;
+        if (r != NULL) push(b, r);
+    }
+}
+
+/* Returns a free reader, from the stack or else from any parking place. */
+static struct backend_read *pop_any(struct backend_lmdb *b)
+{
+    struct backend_read *r = pop(b);
+    if (r != NULL) return r;
+    backend__readers_unpark(b);
+    return pop(b);
+}
+
 int backend__readers_init(struct backend_lmdb *b, unsigned count)
 {
     ASSERT(count > 0 && b->readers == NULL);
@@ -75,6 +111,7 @@ static void reader_reset(struct backend_lmdb *b, struct backend_read *r)
     }
     if (r->txn != NULL) mdb_txn_abort(r->txn);
     r->txn = NULL;
+    r->bound = 0;
     r->env = NULL; /* last: the environment may be closed from here on */
 }
 
@@ -85,14 +122,14 @@ static void put_back(struct backend_lmdb *b, struct backend_read *taken)
         taken = r->next_taken;
         push(b, r);
     }
-    b->refresh_count++;
+    b->collecting = false;
 }
 
 void backend__readers_refresh(struct backend_lmdb *b)
 {
     struct backend_read *taken = NULL;
-    b->refresh_count++;
-    for (struct backend_read *r = pop(b); r != NULL; r = pop(b)) {
+    b->collecting = true;
+    for (struct backend_read *r = pop_any(b); r != NULL; r = pop_any(b)) {
         if (r->env != NULL && r->env != b->env) reader_reset(b, r);
         r->next_taken = taken;
         taken = r;
@@ -106,9 +143,9 @@ int backend__without_readers(struct backend_lmdb *b, unsigned wait_ms,
     const struct timespec millisecond = {.tv_nsec = 1000000};
     struct backend_read *taken = NULL;
     unsigned count = 0;
-    b->refresh_count++;
+    b->collecting = true;
     for (unsigned waited_ms = 0;; waited_ms++) {
-        for (struct backend_read *r = pop(b); r != NULL; r = pop(b), count++) {
+        for (struct backend_read *r = pop_any(b); r != NULL; r = pop_any(b), count++) {
             r->next_taken = taken;
             taken = r;
         }
@@ -130,7 +167,7 @@ void backend__readers_deinit(struct backend_lmdb *b)
 {
     if (b->readers == NULL) return;
     unsigned free_count = 0;
-    for (struct backend_read *r = pop(b); r != NULL; r = pop(b)) {
+    for (struct backend_read *r = pop_any(b); r != NULL; r = pop_any(b)) {
         reader_reset(b, r);
         alloc_free(&b->alloc, r->spare, CURSORS_BYTES);
         free_count++;
@@ -140,18 +177,29 @@ void backend__readers_deinit(struct backend_lmdb *b)
     b->readers = NULL;
 }
 
-/* A free reader, looked for again when the writer had taken some out meanwhile. */
+/* A free reader, looked for again while some are on their way between two places. */
 static struct backend_read *take(struct backend_lmdb *b)
 {
-    for (;;) {
-        uint32_t before = b->refresh_count;
-        if (before % 2 != 0) { /* the writer collects the readers */
-            (void)sched_yield();
-            continue;
-        }
-        struct backend_read *r = pop(b);
-        if (r != NULL || b->refresh_count == before) return r;
+    for (;; (void)sched_yield()) {
+        if (b->collecting) continue;
+        struct backend_read *r = pop_any(b);
+        if (r != NULL || backend_lmdb_open_reads(b) == b->reader_count) return r;
     }
+}
+
+/* Whether the transaction of `r` shows the last commit. */
+static bool is_current(const struct backend_lmdb *b, const struct backend_read *r)
+{
+    MDB_envinfo info;
+    return r->env == b->env && mdb_env_info(r->env, &info) == 0 &&
+           info.me_last_txnid == mdb_txn_id(r->txn);
+}
+
+static int opened(struct backend_read *r, struct backend_read **out)
+{
+    atomic_store_explicit(&r->open, true, memory_order_relaxed);
+    *out = r;
+    return 0;
 }
 
 /* Makes the reader one of the present environment, which is then not closed under it. */
@@ -169,7 +217,9 @@ static MDB_env *attach(struct backend_lmdb *b, struct backend_read *r)
 int backend__read_begin(void *arg, struct backend_read **out, struct errmsg *em)
 {
     struct backend_lmdb *b = arg;
-    struct backend_read *r = take(b);
+    struct backend_read *r = b->collecting ? NULL : atomic_exchange(own_parking(b), NULL);
+    if (r != NULL && is_current(b, r)) return opened(r, out);
+    r = r != NULL ? unparked(r) : take(b);
     if (r == NULL) {
         errmsg_set(em, "backend read: %u read transactions are open", b->reader_count);
         return E_BUSY;
@@ -189,9 +239,7 @@ int backend__read_begin(void *arg, struct backend_read **out, struct errmsg *em)
         push(b, r);
         return backend__error(rc, "backend read", em);
     }
-    atomic_store_explicit(&r->open, true, memory_order_relaxed);
-    *out = r;
-    return 0;
+    return opened(r, out);
 }
 
 unsigned backend_lmdb_open_reads(const struct backend_lmdb *b)
@@ -207,15 +255,15 @@ void backend__read_end(struct backend_read *r)
     ASSERT(r->cursor_count == 0);
     atomic_store_explicit(&r->open, false, memory_order_relaxed);
     if ((r->bound & 1U << TABLE_KEY) != 0) row_reader_trim(&r->getter[TABLE_KEY]->rows.reader);
-    r->bound = 0;
-    alloc_free(&r->store->alloc, r->fault, sizeof *r->fault);
+    struct backend_lmdb *b = r->store;
+    alloc_free(&b->alloc, r->fault, sizeof *r->fault);
     r->fault = NULL;
-    if (r->env == r->store->env) {
-        mdb_txn_reset(r->txn);
+    if (r->env == b->env) {
+        r = unparked(atomic_exchange(own_parking(b), r));
     } else {
-        reader_reset(r->store, r);
+        reader_reset(b, r);
     }
-    push(r->store, r);
+    if (r != NULL) push(b, r);
 }
 
 void backend__read_damaged(struct backend_read *r, const char *what)

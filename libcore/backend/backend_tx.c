@@ -92,6 +92,7 @@ int backend__begin(void *arg, struct backend_tx **out, struct errmsg *em)
     struct backend_lmdb *b = arg;
     ASSERT(b->tx.rows.txn == NULL);
     ASSERT(b->pid == getpid());
+    backend__readers_unpark(b);
     backend__retired_close(b);
     int rc = backend__map_grow(b, em);
     if (rc < 0) return rc;

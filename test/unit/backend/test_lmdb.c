@@ -4,6 +4,7 @@
 #include <lmdb.h>
 #include <pthread.h>
 #include <stdatomic.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 static int open_again(struct store *s, bool create, struct backend_lmdb **out)
@@ -278,6 +279,49 @@ static void write_pair(struct store *s, uint64_t n)
     tx_commit(s, tx);
 }
 
+static uint64_t read_pair(struct store *s)
+{
+    struct bytes value;
+    struct backend_read *r = read_begin(s);
+    assert_int_equal(s->face.get(r, TABLE_KEY, bytes_str("n"), &value), 0);
+    uint64_t n = endian_load_le64(value.data);
+    s->face.read_end(r);
+    return n;
+}
+
+static void a_read_that_ended_during_a_commit_is_not_continued(void **state)
+{
+    (void)state;
+    struct store s;
+    store_init(&s, KIND_LMDB);
+    for (uint64_t n = 0; n < 20; n++) {
+        struct backend_read *old = read_begin(&s);
+        write_pair(&s, n);
+        s.face.read_end(old);
+        assert_int_equal(read_pair(&s), n);
+        assert_int_equal(read_pair(&s), n);
+    }
+    store_deinit(&s);
+}
+
+static void a_read_that_has_ended_holds_no_pages(void **state)
+{
+    (void)state;
+    struct store s;
+    struct stat before;
+    struct stat after;
+    store_init(&s, KIND_LMDB);
+    for (uint64_t n = 0; n < 10; n++)
+        write_pair(&s, n);
+    assert_int_equal(read_pair(&s), 9);
+    assert_int_equal(stat(s.path, &before), 0);
+    for (uint64_t n = 0; n < 30; n++)
+        write_pair(&s, n);
+    assert_int_equal(stat(s.path, &after), 0);
+    assert_int_equal(after.st_size, before.st_size);
+    store_deinit(&s);
+}
+
 static void readers_see_whole_commits(enum kind kind)
 {
     struct store s;
@@ -353,6 +397,8 @@ int main(void)
         cmocka_unit_test(map_follows_the_quota),
         cmocka_unit_test(every_allocation_may_fail),
         cmocka_unit_test(too_many_readers_are_turned_away),
+        cmocka_unit_test(a_read_that_ended_during_a_commit_is_not_continued),
+        cmocka_unit_test(a_read_that_has_ended_holds_no_pages),
         cmocka_unit_test(cursor_without_memory),
         cmocka_unit_test(full_map_is_no_space_and_deletes_go_on),
         cmocka_unit_test(lmdb_readers_see_whole_commits),
