@@ -14,6 +14,7 @@
 #include "backend/defrag.h"
 #include "backend/diff.h"
 #include "backend/file_int.h"
+#include "backend/row_cursor.h"
 #include "base/assert.h"
 #include "base/err.h"
 #include "env/failpoint.h"
@@ -170,7 +171,9 @@ static int next_row(struct backend_defrag *d, struct bytes *key, struct bytes *v
 {
     if (d->cursor != NULL) return d->face.next(d->cursor, key, value);
     int rc = d->face.cursor_open(d->now.rows, (enum table)d->table, &d->cursor);
-    return rc < 0 ? rc : d->face.seek(d->cursor, BYTES_EMPTY, key, value);
+    if (rc < 0) return rc;
+    if (d->encoding == BACKEND_ZSTD) file__cursor_rows(d->cursor)->reader.want = ROW_WANT_PACKED;
+    return d->face.seek(d->cursor, BYTES_EMPTY, key, value);
 }
 
 /* The same for all tables. E_NOTFOUND: behind the last. */
@@ -201,6 +204,16 @@ static int end_of_rows(struct backend_defrag *d, struct errmsg *em)
     return 1;
 }
 
+/* A compressed row is verified and copied as it is, at a fraction of the cost of zstd. */
+static int build_row(struct backend_defrag *d, struct bytes key, struct bytes value,
+                     struct errmsg *em)
+{
+    const struct row_cursor *rows = file__cursor_rows(d->cursor);
+    if (value.len < rows->row.value.whole_bytes)
+        return backend_build_put_packed(d->build, &rows->row, &rows->reader.head, em);
+    return backend_build_put(d->build, (enum table)d->table, key, value, em);
+}
+
 static int build_on(struct backend_defrag *d, size_t rows_max, struct errmsg *em)
 {
     int begun = d->build == NULL ? begin_build(d, em) : 0;
@@ -210,7 +223,7 @@ static int build_on(struct backend_defrag *d, size_t rows_max, struct errmsg *em
         struct bytes key = BYTES_EMPTY, value = BYTES_EMPTY;
         int rc = next_of_all(d, &key, &value, em);
         if (rc == E_NOTFOUND) return end_of_rows(d, em);
-        if (rc == 0) rc = backend_build_put(d->build, (enum table)d->table, key, value, em);
+        if (rc == 0) rc = build_row(d, key, value, em);
         if (rc < 0) return rc;
         read_bytes += value.len;
     }

@@ -524,6 +524,16 @@ static int check_order(struct backend_build *b, enum table t, struct bytes key, 
     return 0;
 }
 
+/* Ends what comes before the row of `key`. */
+static int advance_to(struct backend_build *b, enum table t, struct bytes key)
+{
+    int rc = !b->filling || t != b->table ? begin_table(b, t) : 0;
+    if (rc == 0 && !in_group(b, key)) rc = group_flush(b);
+    if (rc < 0) return rc;
+    buf_reset(&b->last_key);
+    return buf_put_bytes(&b->last_key, key);
+}
+
 int backend_build_put(struct backend_build *b, enum table t, struct bytes key, struct bytes value,
                       struct errmsg *em)
 {
@@ -531,12 +541,22 @@ int backend_build_put(struct backend_build *b, enum table t, struct bytes key, s
     if (rc < 0) return rc;
     if (value.len > VALUE_BYTES_MAX - key.len - KEY_LENGTH_BYTES)
         return wrong(em, E_TOOBIG, "a value is too long");
-    if (!b->filling || t != b->table) rc = begin_table(b, t);
-    if (rc == 0 && !in_group(b, key)) rc = group_flush(b);
-    if (rc < 0) return wrong(em, rc, err_text(rc));
-    buf_reset(&b->last_key);
-    rc = buf_put_bytes(&b->last_key, key);
+    rc = advance_to(b, t, key);
     if (rc == 0) rc = key.len >= KEY_HEAD_BYTES ? group_put(b, key, value) : row_put(b, key, value);
+    return rc < 0 ? wrong(em, rc, err_text(rc)) : 0;
+}
+
+int backend_build_put_packed(struct backend_build *b, const struct row *row,
+                             const struct row_head *head, struct errmsg *em)
+{
+    const struct record_sink sink = {sink_put, sink_room, b};
+    ASSERT(b->writer.encoding == BACKEND_ZSTD && head->codec == ROW_CODEC_ZSTD);
+    ASSERT(row_is_revision(TABLE_KEY, row->key));
+    int rc = check_order(b, TABLE_KEY, row->key, em);
+    if (rc < 0) return rc;
+    rc = advance_to(b, TABLE_KEY, row->key);
+    if (rc == 0) rc = row_write_body(&b->writer, row->key, head, row->value.bytes, &sink);
+    if (rc == 0) tally_add(&b->tally.table[TABLE_KEY], row);
     return rc < 0 ? wrong(em, rc, err_text(rc)) : 0;
 }
 

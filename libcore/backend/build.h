@@ -18,6 +18,8 @@
 #include "env/disk.h"
 
 struct backend_build;
+struct row;
+struct row_head;
 
 /* Starts. `file` is open for writing and empty.
  *
@@ -33,6 +35,11 @@ void backend_build_free(struct backend_build *b); /* NULL is allowed */
  * backend_build_free() is left. */
 int backend_build_put(struct backend_build *b, enum table t, struct bytes key, struct bytes value,
                       struct errmsg *em);
+
+/* The same for a revision that is compressed already: `row` has the body that follows `head`
+ * (row.h). The encoding must be BACKEND_ZSTD. */
+int backend_build_put_packed(struct backend_build *b, const struct row *row,
+                             const struct row_head *head, struct errmsg *em);
 
 /* Ends the file; it is durable when this returns 0. Errors: as backend_build_put(). */
 int backend_build_end(struct backend_build *b, struct errmsg *em);

@@ -144,12 +144,19 @@ int row_write_body(struct row_writer *w, struct bytes revision, const struct row
 
 enum row_want {
     ROW_WANT_VALUE,      /* verifies every record, and decompresses */
+    ROW_WANT_PACKED,     /* as ROW_WANT_BODY for a compressed row, else as ROW_WANT_VALUE */
     ROW_WANT_BODY,       /* verifies every record, and gives the body of a row with a head */
     ROW_WANT_VERIFIED,   /* verifies every record, and gives the brief value */
     ROW_WANT_BRIEF,      /* gives the brief value as soon as it is complete */
     ROW_WANT_FIRST_ONLY, /* gives only the length and the sum, from the first record */
     ROW_WANT_LENGTH,     /* gives only the length, and does not verify a ROW_WHOLE revision */
 };
+
+/* Returns true if the caller is given the bytes of all of a row's records. */
+static inline bool row_wants_all(enum row_want want)
+{
+    return want == ROW_WANT_VALUE || want == ROW_WANT_PACKED || want == ROW_WANT_BODY;
+}
 
 struct row_reader {
     unsigned format; /* these three may be changed between rows */

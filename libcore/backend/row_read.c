@@ -174,7 +174,7 @@ static int expand(struct row_reader *r, struct bytes body, struct bytes *out)
 static size_t wanted_bytes(const struct row_reader *r)
 {
     if (r->want == ROW_WANT_FIRST_ONLY || r->want == ROW_WANT_LENGTH) return 0;
-    if (r->want == ROW_WANT_VALUE || r->want == ROW_WANT_BODY) return r->head.body_bytes;
+    if (row_wants_all(r->want)) return r->head.body_bytes;
     return (size_t)r->head.front_bytes + r->head.back_bytes;
 }
 
@@ -183,7 +183,9 @@ static int finish(struct row_reader *r, struct bytes body, struct row *out, stru
     struct bytes value = bytes_of(body.data, wanted_bytes(r));
     ASSERT(value.len <= body.len);
     r->open = false;
-    int rc = r->want == ROW_WANT_VALUE ? expand(r, body, &value) : 0;
+    const bool expands = r->want == ROW_WANT_VALUE ||
+                         (r->want == ROW_WANT_PACKED && r->head.codec == ROW_CODEC_NONE);
+    int rc = expands ? expand(r, body, &value) : 0;
     if (rc == E_CORRUPT) return open_damaged(r, body, "the value does not decompress", em);
     if (rc < 0) return rc;
     out->key = bytes_of(r->key, sizeof r->key);

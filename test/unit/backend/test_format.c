@@ -48,6 +48,9 @@ static void every_reader_gives_what_was_put(void **state)
         store_reopen(&s);
         assert_int_equal(backend_lmdb_format(s.lmdb), backend_format_of(encodings[e]));
         expect_model(&s, &m);
+        bool must_end = false;
+        assert_int_equal(backend_lmdb_compact(s.lmdb, &must_end, &s.em), 0);
+        expect_model(&s, &m);
         model_clear(&m);
         store_deinit(&s);
     }
