@@ -30,6 +30,7 @@
 ## make lockstep     the same requests to us and to upstream: ETCD_PEER=PATH [SEED=1 SEEDS=50 N=10000]
 ##
 ## make bench        measure; ETCD_PEER=PATH compares with another etcd
+## make bench-pairs  small differences from the release of ours that ETCD_PEER names
 ## make bench-kubernetes            pods, node leases and events at 1,000 writes per second
 ## make bench-kubernetes-large      the same with KUBE_GB=30 of pods, and with a tenth of that
 ## make bench-kubernetes-apiserver  the same through the kube-apiserver in KUBERNETES=DIR
