@@ -148,14 +148,24 @@ static int del_revision(struct backend_tx *tx, struct bytes key)
     return repack_del(&tx->repack, &tx->rows, key);
 }
 
+static int del_stored(struct backend_tx *tx, enum table t, struct bytes key)
+{
+    return t == TABLE_KEY ? del_revision(tx, key) : row_tx_del(&tx->rows, t, key);
+}
+
+static int del_stand_in(struct backend_tx *tx, enum table t, struct bytes key)
+{
+    struct stored_key s;
+    backend__key_store(&s, key);
+    return del_stored(tx, t, s.key);
+}
+
 int backend__del(struct backend_tx *tx, enum table t, struct bytes key, struct errmsg *em)
 {
     ASSERT(tx->rows.txn != NULL && !tx->failed);
     ASSERT((unsigned)t < TABLE_COUNT);
-    struct stored_key s;
-    backend__key_store(&s, key);
     const struct table_tally before = tx->rows.tally.table[t];
-    int rc = t == TABLE_KEY ? del_revision(tx, s.key) : row_tx_del(&tx->rows, t, s.key);
+    int rc = backend__needs_stand_in(key.len) ? del_stand_in(tx, t, key) : del_stored(tx, t, key);
     backend__scrub_changed(tx, t, key, &before);
     return rc == 0 || rc == MDB_NOTFOUND ? 0 : op_failed(tx, rc, "backend delete", em);
 }

@@ -247,6 +247,7 @@ int repack_finish(struct repack *p, struct row_tx *x)
     if (!p->open) return 0;
     p->open = false;
     ASSERT(x->changed && x->append == NULL); /* the row that opened the span was deleted */
+    row_tx_stop_deleting(x);
     int rc = mdb_cursor_open(x->txn, x->dbi[TABLE_KEY], &c);
     if (rc != 0) return rc;
     rc = close_span(p, x, c);

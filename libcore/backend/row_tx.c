@@ -49,7 +49,7 @@ int row_tx_begin(struct row_tx *x, MDB_env *env, const MDB_dbi *dbi, enum backen
     }
     x->txn = txn;
     x->dbi = dbi;
-    x->append = NULL;
+    x->append = x->deleter = NULL;
     x->changed = false;
     return 0;
 }
@@ -60,6 +60,12 @@ static void stop_appending(struct row_tx *x)
 {
     if (x->append != NULL) mdb_cursor_close(x->append);
     x->append = NULL;
+}
+
+void row_tx_stop_deleting(struct row_tx *x)
+{
+    if (x->deleter != NULL) mdb_cursor_close(x->deleter);
+    x->deleter = NULL;
 }
 
 /* Takes the row that begins with `rec` out of the tally. A damaged record is refused, because its
@@ -100,18 +106,17 @@ static int del_pieces(struct row_tx *x)
 int row_tx_del(struct row_tx *x, enum table t, struct bytes key)
 {
     ASSERT(x->txn != NULL);
-    MDB_cursor *c = NULL;
     MDB_val k = backend__val(key);
     MDB_val v = {0, NULL};
     struct row row;
     if (x->reader.format == 2 && row_is_piece(t, key)) return MDB_NOTFOUND;
     if (t == TABLE_KEY) stop_appending(x);
-    int rc = mdb_cursor_open(x->txn, x->dbi[t], &c);
-    if (rc != 0) return rc;
-    rc = mdb_cursor_get(c, &k, &v, MDB_SET);
+    if (t != TABLE_KEY) row_tx_stop_deleting(x);
+    int rc = x->deleter == NULL ? mdb_cursor_open(x->txn, x->dbi[t], &x->deleter) : 0;
+    if (rc == 0) rc = mdb_cursor_get(x->deleter, &k, &v, MDB_SET);
     if (rc == 0) rc = subtract(x, t, (struct record){key, backend__bytes(&v)}, &row);
-    if (rc == 0) rc = mdb_cursor_del(c, 0);
-    mdb_cursor_close(c);
+    if (rc == 0) rc = mdb_cursor_del(x->deleter, 0);
+    if (rc != 0 || t != TABLE_KEY || !row.value.in_place) row_tx_stop_deleting(x);
     if (rc != 0) return rc;
     x->changed = true;
     x->deleted_compressed = !row.value.in_place && x->reader.head.codec != ROW_CODEC_NONE;
@@ -157,6 +162,7 @@ static int displace(struct row_tx *x, struct bytes key)
     int rc = 0;
     if (x->table == TABLE_KEY) {
         rc = row_tx_del(x, TABLE_KEY, key);
+        row_tx_stop_deleting(x);
     } else if (x->reader.format == 2) {
         rc = mdb_get(x->txn, x->dbi[x->table], &k, &v);
         if (rc == 0) rc = subtract(x, x->table, (struct record){key, backend__bytes(&v)}, &row);
@@ -196,6 +202,7 @@ int row_tx_put(struct row_tx *x, enum table t, struct record row)
 {
     ASSERT(x->txn != NULL);
     const struct record_sink sink = {sink_put, sink_room, x};
+    row_tx_stop_deleting(x);
     x->table = t;
     x->appends = t == TABLE_KEY;
     x->changed = true;

@@ -20,6 +20,8 @@ struct row_tx {
     struct tally tally;       /* format 2: as of the changes so far */
     bool changed;
     bool deleted_compressed; /* the row of the last successful row_tx_del() */
+    /* Stays while only whole revisions are deleted: the next is mostly in the same leaf. */
+    MDB_cursor *deleter;
     /* Appending to TABLE_KEY. */
     MDB_cursor *append; /* while only appends went there; LMDB frees it with the transaction */
     size_t leaf_count;
@@ -42,6 +44,8 @@ int row_tx_begin(struct row_tx *x, MDB_env *env, const MDB_dbi *dbi, enum backen
 int row_tx_put(struct row_tx *x, enum table t, struct record row);
 /* MDB_NOTFOUND, which is not an error of the transaction, if the row is absent. */
 int row_tx_del(struct row_tx *x, enum table t, struct bytes key);
+/* Closes the cursor that row_tx_del() keeps. Call it before changing TABLE_KEY through LMDB. */
+void row_tx_stop_deleting(struct row_tx *x);
 
 /* Both end the transaction in any case. */
 int row_tx_commit(struct row_tx *x);

@@ -66,14 +66,31 @@ int mvcc__batch_add(struct mvcc_batch *b, struct bytes k, const struct backend_b
     return 0;
 }
 
+static bool is_at(const struct mvcc_path *p, struct bytes key)
+{
+    return p->leaf != NULL && p->slot < p->leaf->count &&
+           bytes_eq(mvcc__item_key(p->leaf->items[p->slot]), key);
+}
+
+/* Returns the item of `key`, or NULL, and leaves `p` there. Keys are often written in order, as by
+ * an import, so the item after `p` is tried before a search. */
+static const struct mvcc_item *find_near(const struct mvcc_tree *t, struct bytes key,
+                                         struct mvcc_path *p)
+{
+    p->slot++;
+    if (!is_at(p, key)) mvcc__tree_seek(t, key, p);
+    return is_at(p, key) ? p->leaf->items[p->slot] : NULL;
+}
+
 void mvcc__batch_look_up(struct mvcc *m, struct mvcc_batch *b, int64_t rev, int64_t below)
 {
+    struct mvcc_path p = {.leaf = NULL};
     mvcc__read_lock(m);
     for (size_t i = 0; i < b->count; i++) {
         struct mvcc_batch_row *row = &b->rows[i];
         if (row->tomb || row->rev.main > below) continue;
         const struct mvcc_item *it =
-            mvcc__tree_get(&m->tree, bytes_of(b->bytes.data + row->key_at, row->key_bytes));
+            find_near(&m->tree, bytes_of(b->bytes.data + row->key_at, row->key_bytes), &p);
         row->kept = it != NULL && mvcc__item_is_newest(it, rev, row->rev.main, row->rev.sub);
     }
     mvcc__read_unlock(m);
