@@ -256,9 +256,10 @@ void backend__read_end(struct backend_read *r)
     atomic_store_explicit(&r->open, false, memory_order_relaxed);
     if ((r->bound & 1U << TABLE_KEY) != 0) row_reader_trim(&r->getter[TABLE_KEY]->rows.reader);
     struct backend_lmdb *b = r->store;
+    const bool met_damage = r->fault != NULL; /* LMDB may then refuse all further look-ups */
     alloc_free(&b->alloc, r->fault, sizeof *r->fault);
     r->fault = NULL;
-    if (r->env == b->env) {
+    if (r->env == b->env && !met_damage) {
         r = unparked(atomic_exchange(own_parking(b), r));
     } else {
         reader_reset(b, r);

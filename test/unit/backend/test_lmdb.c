@@ -1,6 +1,7 @@
 /* What only the LMDB store promises: one opener, bounded readers, a full map, a whole new file, the ballast. */
 #include "fixture.h"
 
+#include <fcntl.h>
 #include <lmdb.h>
 #include <pthread.h>
 #include <stdatomic.h>
@@ -322,6 +323,37 @@ static void a_read_that_has_ended_holds_no_pages(void **state)
     store_deinit(&s);
 }
 
+static void a_read_that_met_a_zeroed_page_does_not_fail_the_next(void **state)
+{
+    (void)state;
+    static uint8_t page[4096];
+    static const uint8_t zeros[sizeof page];
+    uint8_t key[17];
+    uint8_t row[200] = {0};
+    struct store s;
+    struct bytes value;
+    store_init(&s, KIND_LMDB);
+    struct backend_tx *tx = tx_begin(&s);
+    for (uint64_t rev = 1; rev <= 100; rev++) {
+        memset(row, (int)rev, sizeof row);
+        tx_put(&s, tx, TABLE_KEY, revision(key, rev, 0), bytes_of(row, sizeof row));
+    }
+    tx_commit(&s, tx);
+    int fd = open(s.path, O_RDWR);
+    for (off_t at = 0; pread(fd, page, sizeof page, at) > 0; at += (off_t)sizeof page) {
+        if (memmem(page, sizeof page, row, sizeof row) != NULL)
+            assert_int_equal(pwrite(fd, zeros, sizeof zeros, at), sizeof zeros);
+    }
+    for (int i = 0; i < 20; i++) {
+        struct backend_read *r = read_begin(&s);
+        int rc = s.face.get(r, TABLE_KEY, revision(key, i % 2 == 0 ? 100 : 1, 0), &value);
+        assert_int_equal(rc, i % 2 == 0 ? E_CORRUPT : 0);
+        s.face.read_end(r);
+    }
+    assert_int_equal(close(fd), 0);
+    store_deinit(&s);
+}
+
 static void readers_see_whole_commits(enum kind kind)
 {
     struct store s;
@@ -399,6 +431,7 @@ int main(void)
         cmocka_unit_test(too_many_readers_are_turned_away),
         cmocka_unit_test(a_read_that_ended_during_a_commit_is_not_continued),
         cmocka_unit_test(a_read_that_has_ended_holds_no_pages),
+        cmocka_unit_test(a_read_that_met_a_zeroed_page_does_not_fail_the_next),
         cmocka_unit_test(cursor_without_memory),
         cmocka_unit_test(full_map_is_no_space_and_deletes_go_on),
         cmocka_unit_test(lmdb_readers_see_whole_commits),
