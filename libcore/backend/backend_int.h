@@ -61,6 +61,7 @@ struct backend_read {
     struct backend_cursor **spare;
     struct backend_cursor **getter; /* of get() */
     uint32_t bound;       /* getters that belong to the present transaction: bits 1 << enum table */
+    bool met_damage;      /* LMDB may then refuse all further look-ups of this transaction */
     struct errmsg *fault; /* the first damage that this transaction has met, or NULL */
 };
 

@@ -112,6 +112,7 @@ static void reader_reset(struct backend_lmdb *b, struct backend_read *r)
     if (r->txn != NULL) mdb_txn_abort(r->txn);
     r->txn = NULL;
     r->bound = 0;
+    r->met_damage = false;
     r->env = NULL; /* last: the environment may be closed from here on */
 }
 
@@ -256,10 +257,9 @@ void backend__read_end(struct backend_read *r)
     atomic_store_explicit(&r->open, false, memory_order_relaxed);
     if ((r->bound & 1U << TABLE_KEY) != 0) row_reader_trim(&r->getter[TABLE_KEY]->rows.reader);
     struct backend_lmdb *b = r->store;
-    const bool met_damage = r->fault != NULL; /* LMDB may then refuse all further look-ups */
     alloc_free(&b->alloc, r->fault, sizeof *r->fault);
     r->fault = NULL;
-    if (r->env == b->env && !met_damage) {
+    if (r->env == b->env && !r->met_damage) {
         r = unparked(atomic_exchange(own_parking(b), r));
     } else {
         reader_reset(b, r);
@@ -272,6 +272,7 @@ void backend__read_damaged(struct backend_read *r, const char *what)
     struct backend_lmdb *b = r->store;
     struct errmsg text;
     errmsg_set(&text, "%s is damaged: %s", b->shown_path, what);
+    r->met_damage = true;
     if (b->damaged != NULL) b->damaged(b->damaged_arg, text.text);
     if (r->fault != NULL) return;
     r->fault = alloc_new(&b->alloc, sizeof *r->fault);
