@@ -3,6 +3,7 @@
 import json
 import os
 import subprocess
+from base64 import b64encode
 
 from cluster import Cluster
 from condition import SHIM, fault, with_shim
@@ -18,11 +19,13 @@ DEFRAGS = "etcd_server_auto_defrags_total"
 
 
 def fill_quota(member):
-    """Overwrites one key until NOSPACE is raised."""
-    lines = [json.dumps({"key": "/hot", "value": noise(200000, n).hex()}) for n in range(2)]
+    """Overwrites one key until NOSPACE is raised. A row counts in full until it is committed, so
+    with compressible values the file could stay below the 80 % that call for a defragmentation."""
+    row = {"key": b"/hot", "value": noise(100000)}
+    lines = 4 * (json.dumps({name: b64encode(data).decode() for name, data in row.items()}) + "\n")
 
     def refused():
-        done = member.ctl("import", "--batch=1", input="\n".join(lines), check=False)
+        done = member.ctl("import", "--base64", "--batch=1", input=lines, check=False)
         return "database space exceeded" in done.stderr
 
     until(refused, "a full quota")
