@@ -17,6 +17,7 @@
 #include "base/endian.h"
 #include "base/err.h"
 #include "base/prng.h"
+#include "plain_heap.h"
 #include "realdisk.h"
 #include "test_heap.h"
 
@@ -80,19 +81,10 @@ UNUSED_FN void store_prepare(struct store *s, enum kind kind)
     (void)snprintf(s->path, sizeof s->path, "%s/db", s->folder);
 }
 
-UNUSED_FN void *thread_resize(void *arg, void *old, size_t old_bytes, size_t new_bytes)
-{
-    (void)arg;
-    (void)old_bytes;
-    if (new_bytes != 0) return realloc(old, new_bytes);
-    free(old);
-    return NULL;
-}
-
 /* For a store that several threads use: the counting heap is for one. */
 UNUSED_FN void store_share_heap(struct store *s)
 {
-    s->heap.alloc = (struct alloc){.resize = thread_resize};
+    s->heap.alloc = plain_heap;
 }
 
 UNUSED_FN void store_init(struct store *s, enum kind kind)

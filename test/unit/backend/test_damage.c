@@ -70,16 +70,6 @@ static void sample_free(struct sample *x)
 
 /* --- the sweep -------------------------------------------------------------------------------- */
 
-static void *plain_resize(void *arg, void *old, size_t old_bytes, size_t new_bytes)
-{
-    if (new_bytes > 0) return realloc(old, new_bytes);
-    free(old);
-    return NULL;
-}
-
-/* The test heap would fill the reader's cache with a pattern, at every try. */
-static const struct alloc plain_heap = {plain_resize, NULL};
-
 static void expect_named(int rc, const struct errmsg *em, const char *path)
 {
     if (rc == 0) return;
@@ -95,6 +85,7 @@ static void try_file(struct sample *x, uint8_t *data, const struct model *m, boo
     struct memfile file;
     struct errmsg em = {""};
     memfile_init(&file, data, len);
+    /* The test heap would fill the reader's cache with a pattern, at every try. */
     int read_rc = read_file(&file.disk, "the-file", &plain_heap, m, &em);
     int rc = backend_walk(&file.disk, "the-file", &plain_heap, NULL, NULL, &x->s.em);
     expect_named(rc, &x->s.em, "the-file");

@@ -9,6 +9,7 @@
 #include <cmocka.h>
 
 #include "membership/membership.h"
+#include "plain_heap.h"
 
 enum { READERS = 3, CHANGES = 300 };
 
@@ -17,17 +18,6 @@ struct shared {
     struct membership *now;
     bool ended;
 };
-
-static void *heap_resize(void *arg, void *old, size_t old_bytes, size_t new_bytes)
-{
-    (void)arg;
-    (void)old_bytes;
-    if (new_bytes > 0) return realloc(old, new_bytes);
-    free(old);
-    return NULL;
-}
-
-static const struct alloc heap = {.resize = heap_resize};
 
 /* A reference to the present version; NULL when the writer has ended. */
 static struct membership *take(struct shared *s)
@@ -72,7 +62,7 @@ static struct membership *version_of(size_t count)
     const struct membership_content content = {
         .members = members, .member_count = count, .version = bytes_str(text)};
     struct membership *m = NULL;
-    assert_int_equal(0, membership_new(&heap, &content, &m));
+    assert_int_equal(0, membership_new(&plain_heap, &content, &m));
     return m;
 }
 

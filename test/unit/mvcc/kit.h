@@ -18,6 +18,7 @@
 #include "mvcc/mvcc.h"
 #include "mvcc/view.h"
 #include "pb/kv.h"
+#include "plain_heap.h"
 
 #define UNUSED_FN __attribute__((unused))
 
@@ -31,17 +32,6 @@ struct kit {
     struct mvcc_run *run; /* swapped, not retired */
     struct errmsg em;
 };
-
-static void *plain_resize(void *arg, void *old, size_t old_bytes, size_t new_bytes)
-{
-    (void)arg;
-    (void)old_bytes;
-    if (new_bytes == 0) {
-        free(old);
-        return NULL;
-    }
-    return realloc(old, new_bytes);
-}
 
 static void no_lock(void *arg)
 {
@@ -59,7 +49,7 @@ UNUSED_FN static void kit_open(struct kit *k)
 
 UNUSED_FN static void kit_prepare(struct kit *k)
 {
-    *k = (struct kit){.alloc = {.resize = plain_resize}};
+    *k = (struct kit){.alloc = plain_heap};
     fake_backend_init(&k->backend);
     k->lock = (struct rwlock){no_lock, no_lock, no_lock, no_lock, k};
     k->opts = (struct mvcc_opts){

@@ -13,15 +13,9 @@
 #include "fake_backend.h"
 #include "mvcc/replace.h"
 #include "mvcc/view.h"
+#include "plain_heap.h"
 
 enum { STORES = 200, READERS = 2 };
-
-static void *heap_resize(void *arg, void *block, size_t old_bytes, size_t new_bytes)
-{
-    if (new_bytes > 0) return realloc(block, new_bytes);
-    free(block);
-    return NULL;
-}
 
 static void lock(void *arg)
 {
@@ -35,7 +29,6 @@ static void unlock(void *arg)
 
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 static const struct rwlock index_lock = {lock, unlock, lock, unlock, &mutex};
-static const struct alloc heap = {.resize = heap_resize};
 static struct fake_backend backend;
 static struct mvcc *stores[STORES];
 static atomic_bool done;
@@ -45,7 +38,7 @@ static atomic_uint wrong;
 static struct mvcc *store_of(int n)
 {
     const struct mvcc_opts opts = {
-        .alloc = &heap, .index_lock = &index_lock, .backend = &backend.face};
+        .alloc = &plain_heap, .index_lock = &index_lock, .backend = &backend.face};
     struct mvcc *m = NULL;
     assert_int_equal(mvcc_open(&opts, &m, NULL), 0);
     for (int i = 0; i <= n; i++) {

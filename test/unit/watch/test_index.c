@@ -52,7 +52,7 @@ static void check(const struct watch_index *ix, const struct one *all, const cha
 static void test_random(void **state)
 {
     static struct one all[COUNT];
-    struct kit k = {.alloc = {.resize = plain_resize}};
+    struct kit k = {.alloc = plain_heap};
     struct watch_index ix;
     struct prng p;
     (void)state;
