@@ -6,39 +6,20 @@ Usage: BIN=FOLDER dumps.py [PATTERN...]     the directories whose path matches a
 The directories lie in $SHARED/golden (../shared beside the tree unless SHARED says otherwise). One case each: every recorded
 dump, byte for byte; the JSON lines, which must parse and hold the same entries; the check, which must find nothing.
 """
-import io
 import json
 import lzma
 import os
 import re
 import subprocess
 import sys
-import tarfile
 import tempfile
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
+from archives import unpack
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 TOOL = os.path.join(os.path.abspath(os.environ.get("BIN", os.path.join(ROOT, "build/gcc/bin"))), "etcd-wal")
 GOLDEN = os.path.join(os.environ.get("SHARED", os.path.join(ROOT, "../shared")), "golden")
-PIECE = 1 << 16
-ZEROS = bytes(PIECE)
-
-
-def unpack(archive, folder):
-    """Segments are 64 MB of zeros, mostly: those stay holes."""
-    with tarfile.open(archive) as tar:
-        for member in tar:
-            path = os.path.join(folder, member.name)
-            if member.isdir():
-                os.makedirs(path, exist_ok=True)
-                continue
-            with open(path, "wb") as file:
-                source = tar.extractfile(member)
-                for piece in iter(lambda: source.read(PIECE), b""):
-                    if piece == ZEROS[:len(piece)]:
-                        file.seek(len(piece), io.SEEK_CUR)
-                    else:
-                        file.write(piece)
-                file.truncate(member.size)
 
 
 def recorded(path):

@@ -1,4 +1,4 @@
-/* Golden data directories: `xz -dc` into a pipe, and a reader of plain tar blocks. */
+/* Golden data directories: finds them, and loads them from where archives.py unpacks them. */
 #include "golden.h"
 
 #include <dirent.h>
@@ -15,8 +15,6 @@
 
 #include "form.h"
 #include "shared.h"
-
-enum { TAR_BLOCK_BYTES = 512, TAR_SIZE_AT = 124, TAR_SIZE_BYTES = 12, TAR_TYPE_AT = 156 };
 
 /* ---- finding ---------------------------------------------------------------------------------------- */
 
@@ -72,58 +70,21 @@ void golden_find(struct golden_dirs *g, const char *under)
 
 /* ---- unpacking -------------------------------------------------------------------------------------- */
 
-static void read_exact(FILE *in, void *data, size_t n)
+static bool read_line(FILE *in, char line[SHARED_PATH_BYTES_MAX])
 {
-    if (fread(data, 1, n, in) != n) fail_msg("the archive is cut");
-}
-
-/* One block for all files, as large as the largest so far: segments are many and mostly zeros. */
-static uint8_t *file_room(size_t bytes)
-{
-    static uint8_t *room;
-    static size_t room_bytes;
-    if (bytes <= room_bytes) return room;
-    free(room);
-    room = malloc(bytes);
-    assert_non_null(room);
-    room_bytes = bytes;
-    return room;
-}
-
-static void skip_file(FILE *in, size_t bytes)
-{
-    char chunk[16 * TAR_BLOCK_BYTES];
-    while (bytes > 0) {
-        size_t n = bytes < sizeof chunk ? bytes : sizeof chunk;
-        read_exact(in, chunk, n);
-        bytes -= n;
-    }
-}
-
-static void take_file(struct simdisk *d, FILE *in, const char *name, size_t bytes, bool wanted)
-{
-    size_t padded = (bytes + TAR_BLOCK_BYTES - 1) / TAR_BLOCK_BYTES * TAR_BLOCK_BYTES;
-    if (!wanted) {
-        skip_file(in, padded);
-        return;
-    }
-    uint8_t *data = file_room(padded + 1);
-    read_exact(in, data, padded);
-    simdisk_put_file(d, name, bytes_of(data, bytes));
+    if (fgets(line, SHARED_PATH_BYTES_MAX, in) == NULL) return false;
+    line[strcspn(line, "\n")] = '\0';
+    return true;
 }
 
 static void unpack(struct simdisk *d, FILE *in, const char *part)
 {
-    char block[TAR_BLOCK_BYTES + 1] = {0};
-    for (;;) {
-        read_exact(in, block, TAR_BLOCK_BYTES);
-        if (block[0] == '\0') return;
-        char size[TAR_SIZE_BYTES + 1] = {0};
-        char name[101] = {0};
-        memcpy(size, block + TAR_SIZE_AT, TAR_SIZE_BYTES);
-        memcpy(name, block, 100);
-        bool file = block[TAR_TYPE_AT] == '0';
-        take_file(d, in, name, (size_t)strtoull(size, NULL, 8), file && strstr(name, part) != NULL);
+    char top[SHARED_PATH_BYTES_MAX], name[SHARED_PATH_BYTES_MAX];
+    char path[2 * SHARED_PATH_BYTES_MAX];
+    assert_true(read_line(in, top));
+    while (read_line(in, name)) {
+        (void)snprintf(path, sizeof path, "%s/%s", top, name);
+        if (strstr(name, part) != NULL) simdisk_load(d, path, name);
     }
 }
 
@@ -134,11 +95,10 @@ void golden_unpack(struct simdisk *d, const char *dir, const char *part)
     char command[SHARED_PATH_BYTES_MAX + 32];
     snprintf(relative, sizeof relative, "%s/data.tar.xz", dir);
     assert_true(shared_find(relative, path));
-    snprintf(command, sizeof command, "xz -dc '%s'", path);
+    snprintf(command, sizeof command, "test/lib/archives.py '%s'", path);
     FILE *in = popen(command, "r");
     assert_non_null(in);
     unpack(d, in, part);
-    while (fread(command, 1, sizeof command, in) > 0) {}
     assert_int_equal(pclose(in), 0);
 }
 

@@ -17,6 +17,7 @@ import traceback
 import urllib.error
 import urllib.request
 
+import archives
 import sanitizers
 from ports import free_ports
 
@@ -269,7 +270,7 @@ def unpack_golden(folder, *parts):
     place = shared("golden", *parts)
     if place is None:
         raise Skip("needs the golden data")
-    subprocess.run(["tar", "-xJf", os.path.join(place, "data.tar.xz"), "-C", folder], check=True)
+    archives.unpack(os.path.join(place, "data.tar.xz"), folder)
     with open(os.path.join(place, "expected.json")) as text:
         return json.load(text)
 

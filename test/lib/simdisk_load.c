@@ -1,13 +1,16 @@
 /* Copies real files into a simulated disk. */
 #include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "simdisk_int.h"
 
-enum { LOAD_BYTES = 1024 * 1024, LOAD_DEPTH_MAX = 16 };
+enum { LOAD_BYTES = 64 * 1024, LOAD_DEPTH_MAX = 16 };
 
 static _Noreturn void give_up(const char *what, const char *path)
 {
@@ -15,19 +18,23 @@ static _Noreturn void give_up(const char *what, const char *path)
     abort();
 }
 
+/* Skips holes: a preallocated segment is little else. */
 static void load_file(struct simdisk *d, const char *host, const char *to, uint64_t size_bytes)
 {
-    FILE *f = fopen(host, "rb");
-    if (f == NULL) give_up("cannot open", host);
+    int fd = open(host, O_RDONLY | O_CLOEXEC);
+    if (fd < 0) give_up("cannot open", host);
     uint8_t *chunk = sim_alloc(LOAD_BYTES);
-    uint64_t at = 0;
     simdisk__put_page(d, to, size_bytes, 0, BYTES_EMPTY);
-    for (size_t n = 0; (n = fread(chunk, 1, LOAD_BYTES, f)) > 0; at += n) {
-        simdisk__put_page(d, to, size_bytes, at, bytes_of(chunk, n));
+    off_t at = 0;
+    while ((at = lseek(fd, at, SEEK_DATA)) >= 0) {
+        ssize_t n = pread(fd, chunk, LOAD_BYTES, at);
+        if (n <= 0 || (uint64_t)(at + n) > size_bytes) give_up("changed while it was read", host);
+        simdisk__put_page(d, to, size_bytes, (uint64_t)at, bytes_of(chunk, (size_t)n));
+        at += n;
     }
+    if (errno != ENXIO) give_up("cannot seek", host);
     free(chunk);
-    (void)fclose(f);
-    if (at != size_bytes) give_up("changed while it was read", host);
+    (void)close(fd);
 }
 
 static void load(struct simdisk *d, const char *host, const char *to, unsigned depth)
