@@ -48,7 +48,7 @@ static size_t try_all(size_t *runs)
     rig.hash_count = 0;
     for (size_t s = 0; s < sizeof scripts / sizeof *scripts; s++) {
         bad += try_crashes(scripts[s]);
-        for (int who = 0; who < READER_COUNT; who++) {
+        for (int who = 0; who < READER_COUNT && (bad == 0 || !rig.quiet); who++) {
             bad += try_script(scripts[s], (enum reader)who, runs);
         }
     }

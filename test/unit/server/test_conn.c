@@ -1,5 +1,6 @@
 /* Connections over socket pairs: the bytes of a client go in at one end, the member behind them is the test's. */
 #include <errno.h>
+#include <poll.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -192,6 +193,7 @@ static void expect_none_open(struct world *w)
     while (conn_set_open(w->set) > 0) {
         assert_true(os_clock.mono_ns(NULL) < end_ns);
         loop_run_once(w->loop);
+        (void)poll(NULL, 0, 1);
     }
 }
 
@@ -345,7 +347,8 @@ static void a_large_answer_waits_for_its_reader(void **state)
     size_t head_bytes = 0;
     for (int round = 0; len < head_bytes + PAGE_BYTES && round < ROUNDS_MAX * 100; round++) {
         len += hear(fd, seen + len, sizeof seen - len, &over);
-        head_bytes = strstr(seen, "\r\n\r\n") == NULL ? 0 : strstr(seen, "\r\n\r\n") + 4 - seen;
+        const char *blank = head_bytes == 0 ? strstr(seen, "\r\n\r\n") : NULL;
+        if (blank != NULL) head_bytes = blank + 4 - seen;
         loop_run_once(w.loop);
     }
     const char *body = strstr(seen, "\r\n\r\n");
