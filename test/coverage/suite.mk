@@ -22,8 +22,8 @@ COVERED_HELPERS = $(TEST_PROGRAMS) $(REPLAYS) $(sim_NEEDS)
 coverage:
 	+@$(SUBMAKE) all $(COVERED_UNITS) $(COVERED_HELPERS)
 	@ln -sfn $(FLAVOUR) $(ASAN_B)
-	@SHARED=$(CURDIR)/$(B)/no-golden-data test/coverage/measure $(B) $(BINS) $(COVERED_UNITS) \
-	    $(filter-out %.so $(sim_NEEDS),$(COVERED_HELPERS)) -- \
+	@SHARED=$(CURDIR)/$(B)/no-golden-data test/coverage/measure $(if $(ADD),--add) $(B) \
+	    $(BINS) $(COVERED_UNITS) $(filter-out %.so $(sim_NEEDS),$(COVERED_HELPERS)) -- \
 	    test/run.py --jobs $(JOBS) --logs $(B)/logs --gate \
 	    $(foreach s,$(COVERED),$(call job,$(s))) $(COVERED_UNITS:%=unit=%)
 endif
