@@ -17,6 +17,7 @@ static int move(struct backend_cursor *c, struct bytes key, MDB_cursor_op op, st
     MDB_val v = {0, NULL};
     int rc = mdb_cursor_get(c->mdb, &k, &v, op);
     if (rc == 0) {
+        read_ahead_note(&c->ahead, v.mv_data);
         *out = (struct record){backend__bytes(&k), backend__bytes(&v)};
         return 0;
     }

@@ -7,6 +7,7 @@
 #include <sys/types.h>
 
 #include "backend/backend.h"
+#include "backend/read_ahead.h"
 #include "backend/repack.h"
 #include "backend/row_cursor.h"
 #include "backend/row_tx.h"
@@ -44,6 +45,7 @@ extern enum backend_plant_kind backend_plant;
 struct backend_cursor {
     struct backend_read *read;
     MDB_cursor *mdb;
+    struct read_ahead ahead;
     struct row_cursor rows;
 };
 

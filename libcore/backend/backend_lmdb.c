@@ -8,7 +8,7 @@
 #include "base/endian.h"
 #include "base/err.h"
 
-#define ENV_FLAGS (MDB_NOSUBDIR | MDB_NOTLS)
+#define ENV_FLAGS (MDB_NOSUBDIR | MDB_NOTLS | MDB_NORDAHEAD) /* backend/read_ahead.h */
 
 enum { KEY_BYTES_MAX = 511 };
 
