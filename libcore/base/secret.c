@@ -5,7 +5,10 @@
 
 #define AFTER_SCHEME "://"
 
-enum { AFTER_SCHEME_BYTES = sizeof AFTER_SCHEME - 1 };
+enum {
+    AFTER_SCHEME_BYTES = sizeof AFTER_SCHEME - 1,
+    ADDRESS_BYTES_MAX = 512 /* without a scheme; it bounds the work for a long list */
+};
 
 static bool ends_scheme(const char *text, size_t len, size_t at)
 {
@@ -86,6 +89,14 @@ static void hide_value(const char *given, char **shown)
     }
 }
 
+/* An endpoint needs no scheme, so each item of a list may be USER:PASSWORD@HOST. */
+static void hide_in_addresses(char *word)
+{
+    const size_t len = strlen(word);
+    for (size_t at = 0; at < len; at += strcspn(word + at, ",") + 1)
+        (void)hide_in_url(word + at, len - at < ADDRESS_BYTES_MAX ? len - at : ADDRESS_BYTES_MAX);
+}
+
 char **secret_hide_arguments(struct arena *arena, char **argv)
 {
     size_t count = 0;
@@ -101,6 +112,7 @@ char **secret_hide_arguments(struct arena *arena, char **argv)
     for (size_t i = 1; copy != NULL && i < count; i++) {
         hide_value(copy[i], argv + i);
         secret_hide_in_urls(argv[i], strlen(argv[i]));
+        hide_in_addresses(argv[i]);
     }
     return copy;
 }

@@ -21,7 +21,7 @@ void secret_hide_after_colon(char *word);
  *
  * Secrets are known by the last words of a flag's name, so that a new flag is covered too: the
  * value of --*password, --*-auth-token and --*-jwt-token, the password of --*user NAME:PASSWORD,
- * and the passwords of URLs in any argument. */
+ * and the passwords of URLs, with or without a scheme, in any argument. */
 char **secret_hide_arguments(struct arena *arena, char **argv);
 
 #endif

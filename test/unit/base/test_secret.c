@@ -46,6 +46,8 @@ static void hide_arguments(struct test_heap *heap, void *arg)
                                            {"--discovery-auth-token=t", "--discovery-auth-token=x"},
                                            {"--auth-jwt-token=t", "--auth-jwt-token=x"},
                                            {"http://u:p@h:1", "http://u:x@h:1"},
+                                           {"--endpoints=u:pw@h:1", "--endpoints=u:xx@h:1"},
+                                           {"h:1,u:p,w@h:2", "h:1,u:xxx@h:2"},
                                            {"--", "--"},
                                            {"--password", "--password"}};
     enum { COUNT = sizeof WORDS / sizeof *WORDS };
