@@ -38,9 +38,15 @@ def device_bytes(folder):
     return int(text_of(path).split()[6]) * SECTOR_BYTES if os.path.exists(path) else None
 
 
+def read_bytes(members):
+    """Returns what the members have read from their devices."""
+    return sum(int(re.search(r"^read_bytes: (\d+)", text_of(f"/proc/{m.pid}/io"), re.M)[1])
+               for m in members)
+
+
 def use_of(members):
     """Returns what the members have used so far. Threads that have ended count only in the sums."""
-    use = collections.Counter()
+    use = collections.Counter(read=read_bytes(members))
     for member in members:
         fields = text_of(f"/proc/{member.pid}/stat").rpartition(")")[2].split()
         user, kernel = map(int, fields[11:13])
@@ -65,6 +71,7 @@ class Meter:
         members, cpu_s = self.group.members, self.group.cpu_seconds() - self.cpu_s
         use = use_of(members) - self.use
         seen = {"cpu_us": cpu_s * 1e6 / writes, "switches": use["switches"] / writes,
+                "read_kb": use["read"] / 1e3 / writes,
                 "kernel_percent": 100 * use["kernel_ticks"] / max(use["ticks"], 1),
                 "anon_mib": max(memory(m.pid, "RssAnon") for m in members),
                 "anon_peak_mib": max(w.growth()[0] + w.first["RssAnon"] for w in self.watches),
