@@ -27,8 +27,10 @@ struct bytes ctl_trim(struct bytes s)
 
 void ctl_hide_argument(struct ctl *ctl, const char *word)
 {
+    /* A password with an @ is already hidden in part, so only the name is compared. */
+    const size_t name_len = strcspn(word, ":");
     for (char **shown = ctl->shown_words; *shown != NULL; shown++) {
-        if (strcmp(*shown, word) == 0) secret_hide_after_colon(*shown);
+        if (strncmp(*shown, word, name_len + 1) == 0) secret_hide_after_colon(*shown);
     }
 }
 

@@ -44,7 +44,7 @@ def the_process_list_shows_no_password(folder):
                 watch.wait_for("seen")
                 shown = command_line(watch.child)
                 expect((b"secret" in shown, api.token.encode() in shown), (False, False))
-        with Background(member, "--user=root", "user", "add", "bob:bob-secret") as prompting:
+        with Background(member, "--user=root", "user", "add", "bob:bob@secret") as prompting:
             prompting.wait_for("Password: ")
             expect_in(b"bob:xxxxxxxxxx", command_line(prompting.child))
 
