@@ -18,6 +18,8 @@ static int move(struct backend_cursor *c, struct bytes key, MDB_cursor_op op, st
     int rc = mdb_cursor_get(c->mdb, &k, &v, op);
     if (rc == 0) {
         read_ahead_note(&c->ahead, v.mv_data);
+        if (v.mv_size > READ_AHEAD_BLOCK_BYTES && row_wants_all(c->rows.reader.want))
+            read_ahead_whole(v.mv_data, v.mv_size);
         *out = (struct record){backend__bytes(&k), backend__bytes(&v)};
         return 0;
     }

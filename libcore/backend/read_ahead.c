@@ -7,6 +7,7 @@
 
 enum {
     RUN_MIN = 2,      /* a single row can cross into the next block, so one step shows no scan */
+    CALL_BLOCKS = 2,  /* Linux cuts a call to the device's read-ahead, by default 128 kB */
     BEHIND_BLOCKS = 8 /* a scan returns to its leaf from the overflow pages that follow it */
 };
 
@@ -29,11 +30,25 @@ unsigned read_ahead_move(struct read_ahead *a, uintptr_t block)
     return count;
 }
 
+static void ask(uintptr_t block, uintptr_t until)
+{
+    for (; block < until; block += CALL_BLOCKS) {
+        const size_t count = until - block < CALL_BLOCKS ? until - block : CALL_BLOCKS;
+        /* Only advice, which does no harm beyond the end of the map. */
+        (void)madvise((void *)(block * READ_AHEAD_BLOCK_BYTES), count * READ_AHEAD_BLOCK_BYTES,
+                      MADV_WILLNEED);
+    }
+}
+
 void read_ahead_enter(struct read_ahead *a, uintptr_t block)
 {
     const unsigned count = read_ahead_move(a, block);
-    if (count == 0) return;
-    /* Only advice, which does no harm beyond the end of the map. */
-    (void)madvise((void *)((a->until - count) * READ_AHEAD_BLOCK_BYTES),
-                  (size_t)count * READ_AHEAD_BLOCK_BYTES, MADV_WILLNEED);
+    ask(a->until - count, a->until);
+}
+
+void read_ahead_whole(const void *record, size_t bytes)
+{
+    ASSERT(bytes > 0);
+    const uintptr_t at = (uintptr_t)record;
+    ask(at / READ_AHEAD_BLOCK_BYTES, (at + bytes - 1) / READ_AHEAD_BLOCK_BYTES + 1);
 }

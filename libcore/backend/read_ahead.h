@@ -8,6 +8,7 @@
 #ifndef BACKEND_READ_AHEAD_H
 #define BACKEND_READ_AHEAD_H
 
+#include <stddef.h>
 #include <stdint.h>
 
 enum {
@@ -27,6 +28,9 @@ unsigned read_ahead_move(struct read_ahead *a, uintptr_t block);
 
 /* Makes that move, and starts the reads without waiting for them. */
 void read_ahead_enter(struct read_ahead *a, uintptr_t block);
+
+/* Starts the reads for one long record in the map, as format 1 has them. */
+void read_ahead_whole(const void *record, size_t bytes);
 
 /* To be called for each record, with an address in the map. */
 static inline void read_ahead_note(struct read_ahead *a, const void *record)
