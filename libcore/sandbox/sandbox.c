@@ -12,6 +12,8 @@
 extern void sanitizer_runtime(void) __asm__("__sanitizer_set_report_path") __attribute__((weak));
 extern void gcov_runtime(void) __asm__("__gcov_init") __attribute__((weak));
 extern void llvm_cov_runtime(void) __asm__("__llvm_profile_write_file") __attribute__((weak));
+/* Defined by `make coverage`, whose counters are in a mapped file and need no write at exit. */
+extern char coverage_begin[] __attribute__((weak));
 
 int sandbox_mode_parse(const char *word, enum sandbox_mode *out, struct errmsg *em)
 {
@@ -64,7 +66,7 @@ void sandbox_init(struct sandbox *s, enum sandbox_mode mode, bool core_dumps)
     s->may_ask = sandbox__may_ask();
     if (!s->may_ask) {
         sandbox__lacks(s, "seccomp and Landlock", "an outer system call filter forbids them");
-    } else if (gcov_runtime != NULL || llvm_cov_runtime != NULL) {
+    } else if ((gcov_runtime != NULL && coverage_begin == NULL) || llvm_cov_runtime != NULL) {
         sandbox__lacks(s, "Landlock", "this build writes coverage data");
     } else {
         sandbox__files_begin(s, sanitizer_runtime != NULL);
