@@ -93,10 +93,11 @@ def replace_debians(folder, begin):
 def half_an_account(folder):
     machine = Machine(folder)
     machine.put(*packages())
-    for prepare in ("useradd --system --gid nogroup etcd", "groupadd --gid 2000 etcd"):
+    for prepare in ("useradd --system --gid nogroup etcd", "groupadd --gid 2000 etcd",
+                    "groupadd --gid 2000 etcd; useradd --gid etcd etcd; groupdel --force etcd"):
         machine.run(prepare)
         machine.install("./etcd-c-*.deb")
-        expect_in("etcd", machine.run("id -Gn etcd").split(), prepare)
+        expect_in("etcd", machine.run("id -Gn etcd", code=None).split(), prepare)
         expect(serve(machine, "put key value"), "OK\n", prepare)
         machine.run("dpkg --purge etcd-c-server; rm -r /var/lib/etcd; userdel etcd\n"
                     "! getent group etcd || groupdel etcd")

@@ -1,7 +1,11 @@
 """Our packages and Debian's replace each other, in the orders that apt and dpkg allow."""
+import functools
+import glob
 import re
+import shutil
+import tempfile
 
-from commands import call, read
+from commands import call, product, read, variable
 from debs import DATA, packages, serve
 from harness import ROOT, expect, expect_in
 from machine import Machine
@@ -27,15 +31,44 @@ WALK = (
     (f"{APT} remove etcd-c-server", None),
     (f"{APT} purge etcd-server etcd-client", None),
     (f"{APT} install {SERVER}", OURS),
-)
-# dpkg alone purges Debian's package before ours is configured.
-DPKG_WALK = (
+    # dpkg alone purges Debian's package before ours is configured.
     (f"{APT} install etcd-server", DEBIANS),
     (f"dpkg --unpack {SERVER}; dpkg --purge etcd-server; dpkg --force-confold --configure -a",
      OURS),
     (f"{APT} install etcd-server", DEBIANS),
     (f"echo etcd-server purge | dpkg --set-selections; dpkg --force-confold -i {SERVER}", OURS),
 )
+# Debian's package is purged while it is the installed one, which takes the settings along.
+LAST_WALK = (
+    (f"{APT} install etcd-server", DEBIANS),
+    (f"{APT} install --reinstall etcd-server", DEBIANS),
+    (f"{APT} purge etcd-server", None),
+    (f"{APT} install {SERVER}", OURS),
+    (f"{APT} install --purge etcd-server", DEBIANS),
+    (f"{APT} purge etcd-server", None),
+    (f"{APT} install {SERVER}", OURS),
+)
+
+
+@functools.cache
+def built_on(suite):
+    """Returns a temporary directory with the last commit's packages, built quickly on `suite`."""
+    kept = tempfile.TemporaryDirectory(prefix="etcd-test-")
+    machine = Machine(kept.name, suite)
+    machine.put(product("dist", f"etcd-c-{variable('VERSION')}.tar.gz"))
+    machine.install("make")
+    machine.run("tar -xf etcd-c-*.tar.gz; make -C etcd-c-*/ CFLAGS='-O0 -g0' WERROR= deb")
+    call("sh", "-c", "mv root/root/etcd-c-*/build/*.deb .", cwd=kept.name)
+    shutil.rmtree(machine.root)
+    return kept
+
+
+def with_packages(folder, suite):
+    """Debian 12 has units in /lib and 13 in /usr/lib, so each gets packages of its own."""
+    machine = Machine(folder, suite)
+    native = f"VERSION_CODENAME={suite}" in read("/etc/os-release")
+    machine.put(*(packages() if native else glob.glob(f"{built_on(suite).name}/*.deb")))
+    return machine
 
 
 def whose(machine, program):
@@ -44,19 +77,17 @@ def whose(machine, program):
 
 
 def walk(folder, suite):
-    machine = Machine(folder, suite)
-    machine.put(*packages())
+    machine = with_packages(folder, suite)
     machine.install("systemd etcd-server etcd-client")
     serve(machine, "put kept yes")
     machine.run("echo ETCD_NAME=edited >>/etc/default/etcd")
     data, debians_utl = machine.run(DATA), whose(machine, "etcdutl")
-    # Debian 12 has units in /lib and 13 in /usr/lib, which dpkg takes for different directories.
-    native = "VERSION_CODENAME=" + suite in read("/etc/os-release")
-    for command, server in WALK + (DPKG_WALK if native else ()):
+    for step, (command, server) in enumerate(WALK + LAST_WALK):
         machine.run(command)
         expect(machine.run(DATA), data, command)
-        expect(machine.run("dpkg --audit; tail -1 /etc/default/etcd"), "ETCD_NAME=edited\n",
-               command)
+        expect(machine.run("dpkg --audit"), "", command)
+        if step < len(WALK):
+            expect(machine.run("tail -1 /etc/default/etcd"), "ETCD_NAME=edited\n", command)
         expect(whose(machine, "etcd"), server, command)
         if server:
             expect(machine.run(f"systemctl is-enabled etcd; ls {LINK}", code=None).split(),
@@ -67,12 +98,11 @@ def walk(folder, suite):
 
     machine.run(f"{APT} purge etcd-c-server etcd-c-tools")
     expect(machine.run("dpkg-divert --list '*etcd*'; find /etc/systemd -name etcd.service"), "")
-    machine.run("id etcd; test -d /var/lib/etcd/default/member")
+    machine.run("id etcd; test -d /var/lib/etcd/default/member; ! ls /etc/dpkg/dpkg.cfg.d/etcd*")
 
 
 def go_back(folder, suite):
-    machine = Machine(folder, suite)
-    machine.put(*packages())
+    machine = with_packages(folder, suite)
     machine.install(f"systemd {SERVER} {TOOLS}")
     # The booted machine has no network.
     machine.install("--download-only etcd-server etcd-client")
@@ -80,6 +110,13 @@ def go_back(folder, suite):
     machine.write("/etc/hosts", "127.0.0.1 localhost\n")  # only our server can do without
     machine.boot()
     machine.run("systemctl enable --now etcd; etcdctl put kept yes")
+
+    # Without the manual: Debian's server cannot open the store, and the user purges it.
+    expect_in("cannot open", machine.run(f"{APT} install etcd-server"))
+    machine.run(f"! systemctl is-active etcd || exit 1; {APT} purge etcd-server\n"
+                f"{APT} install {SERVER}; systemctl reset-failed; systemctl start etcd")
+    expect(machine.run("etcdctl get kept"), "kept\nyes\n")
+
     block = re.search(r"```sh\n(etcdctl snapshot save back.*?)```",
                       read(f"{ROOT}/doc/installing.md"), re.S)[1]
     machine.run(f'sudo() {{ "$@"; }}; apt() {{ {APT} "$@"; }}\n{block}')
