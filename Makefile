@@ -41,6 +41,7 @@
 ## make bench-costs  the memory that a key, a lease, a watcher and a connection take
 ## make bench-store  the size of the store with pods, a fragmented free list, a conversion, a scrub, a repair
 ## make bench-json   puts and gets through the JSON gateway
+## make bench-h2load gRPC from a third-party client, h2load, on one and on three members
 ## make bench-v2     the v2 API beside Debian's etcd 3.4
 ## make bench-cluster       network delay, background jobs, plots and 10 million keys on a cluster
 ## make bench-cluster-soak  an hour of writes, compactions and leader changes on three members

@@ -5,7 +5,7 @@ bench_COMMAND = test/bench/smoke
 SHIM_C += test/bench/slowsync.c
 
 BENCHES := secure logins steady soak plots files costs json proxy replay v2 cluster cluster-soak faults store \
-    kubernetes kubernetes-large kubernetes-apiserver pairs
+    kubernetes kubernetes-large kubernetes-apiserver pairs h2load
 .PHONY: bench $(BENCHES:%=bench-%) bench-smoke
 bench: all test-programs
 	@$(SUITE_ENV) test/bench/run
