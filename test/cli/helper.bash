@@ -51,3 +51,13 @@ no_way() {
     [ -z "${WAY_PID:-}" ] || kill "$WAY_PID"
     WAY_PID=
 }
+
+# Inverts the byte of file $1 at offset $2, which counts from the end if it is negative. Writing a
+# constant instead would sometimes change nothing, because digests and IDs differ between runs.
+flip() {
+    local at=$2 byte
+    ((at >= 0)) || at=$(($(stat -c %s "$1") + at))
+    byte=$(od -An -tu1 -j "$at" -N1 "$1")
+    printf '%b' "\\x$(printf %02x $((byte ^ 255)))" |
+        dd of="$1" bs=1 seek="$at" conv=notrunc status=none
+}

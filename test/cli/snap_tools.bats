@@ -114,7 +114,7 @@ snap() {
 
 @test "verify: damage is told, each file has a line" {
     cp "$SAVED" "$BATS_TEST_TMPDIR/bad.db"
-    printf 'x' | dd of="$BATS_TEST_TMPDIR/bad.db" bs=1 seek=$(($(stat -c %s "$SAVED") - 5)) conv=notrunc status=none
+    flip "$BATS_TEST_TMPDIR/bad.db" -5
     run snap verify "$SAVED" "$BATS_TEST_TMPDIR/bad.db" "$STOPPED/data"
     assert_failure 3
     assert_line --index 0 "$SAVED: ok"
@@ -143,8 +143,8 @@ snap() {
     run snap extract --force "$SAVED" -o "$out"
     assert_success
     cmp <(snap extract - <"$SAVED") "$out"
-    head -c -1 "$SAVED" >"$BATS_TEST_TMPDIR/bad.db"
-    printf '\1' >>"$BATS_TEST_TMPDIR/bad.db"
+    cp "$SAVED" "$BATS_TEST_TMPDIR/bad.db"
+    flip "$BATS_TEST_TMPDIR/bad.db" -1
     run --separate-stderr snap extract "$BATS_TEST_TMPDIR/bad.db"
     assert_failure 3
     assert_output ""

@@ -109,7 +109,7 @@ teardown() {
     run "$utl" check "$dir/d"
     assert_success
     assert_line --partial "info: together: consistent index 1"
-    printf X | dd of="$dir/d/member/wal/0000000000000000-0000000000000000.wal" bs=1 seek=100 conv=notrunc 2>/dev/null
+    flip "$dir/d/member/wal/0000000000000000-0000000000000000.wal" 100
     run "$utl" check "$dir/d" -w json
     assert_failure 3
     assert_line --partial '{"kind":"fault","part":"wal"'
