@@ -114,8 +114,10 @@ static void open_call(struct gateway_exchange *x, const struct http1_request *re
     set_deadline(x, http1_request_get(req, "Grpc-Timeout"));
     if (x->error_code != GRPC_OK) return;
     const struct http1_identity client = http1_conn_identity(x->conn);
-    /* A CommonName is never a user here, but a certificate without one is a caller. */
-    const struct bytes nameless = client.common_name.len == 0 ? client.common_name : BYTES_EMPTY;
+    /* A CommonName is never a user here. A certificate without one is a caller, unless the request
+     * has an Accept header, by which upstream knows its gateway and ignores certificates. */
+    bool caller = client.common_name.len == 0 && http1_request_get(req, "Accept").data == NULL;
+    const struct bytes nameless = caller ? client.common_name : BYTES_EMPTY;
     const struct rpc_local_opts opts = {.method = x->route->method,
                                         .common_name = nameless,
                                         .metadata = read_metadata(req),

@@ -59,6 +59,8 @@ def no_common_name_is_a_caller_without_rights(folder, with_upstream=False):
                               ("maintenance/alarm", '{"action":1,"alarm":1}', EMPTY)):
         expect_in(error, post(m, who, path, body)[1], path)
     expect(post(m, identity(), "maintenance/status")[0], 400, "with a CommonName")
+    for path, body in (("kv/put", '{"key":"YQ=="}'), ("maintenance/status", "{}")):
+        expect_in(EMPTY, post(m, who, path, body, "Accept: */*\r\n")[1], f"{path} with Accept")
 
 
 def it_takes_client_cert_auth(folder, with_upstream=False):
