@@ -80,6 +80,11 @@ int storage_create_wal(struct storage_start *st, uint64_t member_id, uint64_t cl
  * created by this member. Errors: E_IO, E_TOOBIG. */
 int storage_sync_dirs(const struct disk *d, const char *dir, size_t above, struct errmsg *em);
 
+/* Sets the store aside as db.broken, or creates that file empty, and syncs the directory. The file
+ * shows a later start that a rebuild from the WAL has begun. Errors: those of the disk. */
+int storage_begin_rebuild(const struct storage *s, struct errmsg *em);
+bool storage_rebuild_begun(const struct storage *s);
+
 /* With the WAL open from its newest snapshot: gives the members as of its commit index.
  * Errors: E_NOTFOUND there is no voter but this member; E_CORRUPT, E_NOMEM,
  * those of snap_load_newest(). */

@@ -153,7 +153,7 @@ static int rebuild_store(struct storage_start *st, const struct storage_open_opt
     int rc = wal_is_whole(s, &whole, em);
     if (rc < 0) return rc;
     if (!whole) return await_repair(st, o, why, em);
-    rc = storage_keep_broken(s, em);
+    rc = storage_begin_rebuild(s, em);
     if (rc < 0) return rc;
     LOG(s->opts->log, LOG_WARN, "the store is missing or damaged; rebuilding it from the WAL",
         LOGF_STR("path", s->dir->db), LOGF_STR("reason", why));
@@ -163,16 +163,26 @@ static int rebuild_store(struct storage_start *st, const struct storage_open_opt
     return rc < 0 ? rc : o->open_store(o->arg, true, NULL, NULL, em);
 }
 
-/* A rebuild that was cut short has left a store that is older than the newest snapshot. */
+/* A rebuild that was cut short has left a store that is older than the newest snapshot. Any other
+ * such store is of unknown origin, and storage_open_wal() refuses it. */
 static int resume_rebuild(struct storage_start *st, const struct storage_open_opts *o,
                           struct errmsg *em)
 {
+    const struct storage *s = &st->storage;
+    bool whole = false;
     if (o->state->consistent_index >= st->snapshot.index) return 0;
-    int rc = wal_is_whole(&st->storage, &st->rebuilds, em);
-    if (rc < 0 || !st->rebuilds) return rc;
-    LOG(st->storage.opts->log, LOG_WARN,
+    int rc = wal_is_whole(s, &whole, em);
+    if (rc < 0 || !whole) return rc;
+    if (!storage_rebuild_begun(s)) {
+        LOG(s->opts->log, LOG_WARN, "the store is older than its snapshot, but the WAL is complete",
+            LOGF_STR("path", s->dir->db),
+            LOGF_STR("advice", "move the store away, and the next start rebuilds it from the WAL"));
+        return 0;
+    }
+    LOG(s->opts->log, LOG_WARN,
         "the store is older than its snapshot; rebuilding the rest from the WAL",
-        LOGF_STR("path", st->storage.dir->db));
+        LOGF_STR("path", s->dir->db));
+    st->rebuilds = true;
     return storage_survey(st, 0, em);
 }
 
