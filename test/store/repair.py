@@ -1,6 +1,5 @@
 """A member of a cluster replaces a damaged store by a healthy member's, under its own ID."""
 
-import contextlib
 import json
 import os
 import random
@@ -183,9 +182,12 @@ def the_leaders_ordinary_snapshot_repairs_too(folder, other):
     def repaired():
         """It stops taking entries at some point, and so falls behind the leader's log."""
         # With so short a log the other follower may get a snapshot too, and drop its requests.
-        with contextlib.suppress(AssertionError):
+        try:
             put_all(cluster[1], {f"big{n}": b"v" * 1000000 for n in range(4)}, "--batch=1")
             put_all(cluster[1], {f"small{n}": b"v" for n in range(100)}, "--batch=1")
+        except AssertionError as error:
+            if "may or may not have been written" not in str(error):
+                raise
         return victim.metric(REPAIRS) == 1
 
     until(repaired, "a snapshot", deadline_s=3 * DEADLINE_S, pause_s=0.1)
