@@ -114,9 +114,10 @@ static void open_call(struct gateway_exchange *x, const struct http1_request *re
     set_deadline(x, http1_request_get(req, "Grpc-Timeout"));
     if (x->error_code != GRPC_OK) return;
     const struct http1_identity client = http1_conn_identity(x->conn);
-    /* A CommonName is never a user here. A certificate without one is a caller, unless the request
-     * has an Accept header, by which upstream knows its gateway and ignores certificates. */
-    bool caller = client.common_name.len == 0 && http1_request_get(req, "Accept").data == NULL;
+    /* A CommonName is never a user here. A certificate without one is a caller, unless upstream
+     * would ignore it: it knows its gateway by the Accept header, which a WebSocket drops. */
+    bool ignored = !wants_websocket(req) && http1_request_get(req, "Accept").data != NULL;
+    bool caller = client.common_name.len == 0 && !ignored;
     const struct bytes nameless = caller ? client.common_name : BYTES_EMPTY;
     const struct rpc_local_opts opts = {.method = x->route->method,
                                         .common_name = nameless,

@@ -63,6 +63,22 @@ def no_common_name_is_a_caller_without_rights(folder, with_upstream=False):
         expect_in(EMPTY, post(m, who, path, body, "Accept: */*\r\n")[1], f"{path} with Accept")
 
 
+def a_websocket_ignores_accept(folder, with_upstream=False):
+    m, who = member_with_auth(folder, program=upstream() if with_upstream else None)
+    request = b'{"create_request":{"key":"YQ=="}}'
+    with connect(m.port, client_context(who)) as connection, connection.makefile("rb") as stream:
+        connection.sendall(f"GET /v3/watch HTTP/1.1\r\nHost: {LOOPBACK}\r\nAccept: */*\r\n"
+                           "Upgrade: websocket\r\nConnection: Upgrade\r\n"
+                           f"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: {'A' * 22}==\r\n"
+                           "\r\n".encode())
+        expect_in(" 101 ", stream.readline().decode())
+        while stream.readline().strip():
+            pass
+        connection.sendall(bytes([0x81, 0x80 | len(request), 0, 0, 0, 0]) + request)
+        expect(stream.read(2), b"\x81\x7e", "a text frame with a length of two bytes")
+        expect_in(DENIED, stream.read(int.from_bytes(stream.read(2), "big")).decode())
+
+
 def it_takes_client_cert_auth(folder, with_upstream=False):
     m, who = member_with_auth(folder, "--client-cert-auth=false",
                               program=upstream() if with_upstream else None)
@@ -108,7 +124,7 @@ def debians_patroni_runs(folder):
 
 def register(tap):
     for case in (no_common_name_is_a_caller_without_rights, it_takes_client_cert_auth,
-                 white_space_may_follow_a_token):
+                 a_websocket_ignores_accept, white_space_may_follow_a_token):
         name = case.__name__.replace("_", " ")
         tap.case(f"callers: {name}", case)
         tap.long_case(f"callers: upstream agrees: {name}", case, True)
