@@ -65,6 +65,7 @@ static int open_files(struct server *s, struct start *st, struct errmsg *em)
     if (rc < 0) return rc;
     s->member_id = st->files.member_id;
     s->cluster_id = st->files.cluster_id;
+    s->store.rebuilt_at = st->files.rebuilt_at;
     return 0;
 }
 

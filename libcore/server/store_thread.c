@@ -226,6 +226,11 @@ static bool commit(struct server *s, struct store_item *item, struct list *more,
     server__note_size(s, item);
     server__space_committed(s, item->run != NULL ? mvcc_run_index(item->run) : 0);
     if (item->run != NULL) s->store.synced_index = mvcc_run_index(item->run);
+    if (s->store.rebuilt_at != 0 && s->store.synced_index >= s->store.rebuilt_at) {
+        const struct storage storage = server__storage(s);
+        storage_end_rebuild(&storage);
+        s->store.rebuilt_at = 0;
+    }
     if (item->portion != NULL) count_portion(s, item, &times);
     if (item->storage_version != 0) atomic_store(&s->store.storage_version, item->storage_version);
     return true;

@@ -39,6 +39,7 @@ struct store_thread {
     struct scrub scrub;
     struct disk uncached;        /* for the scrubber */
     raft_index synced_index;     /* the store's, and so synced in the WAL */
+    raft_index rebuilt_at;       /* where a rebuild from the WAL ends, or 0 */
     atomic_bool defrag_canceled; /* the one that runs, or else the last one */
     _Atomic uint64_t damaged_reads, repairs;
     _Atomic uint64_t damage_due_ns;       /* of the next log line about one */

@@ -27,6 +27,7 @@ struct storage_start {
     struct wal_snapshot snapshot; /* after which the entries in `contents` begin */
     raft_index floor;             /* the snapshot's index before applied entries were skipped */
     raft_index newest_snapshot;
+    raft_index rebuilt_at; /* call storage_end_rebuild() when the store has it durably; 0: never */
     struct storage_history history;
     struct wal_survey survey;
     struct wal_contents contents;
@@ -63,6 +64,10 @@ int storage_open(struct storage_start *st, const struct storage_open_opts *o, st
  * repeated. Errors: as wal_survey(). */
 int storage_survey(struct storage_start *st, raft_index consistent_index, struct errmsg *em);
 
+/* Upstream's words for a store that is older than the newest snapshot. */
+#define STORAGE_NO_SNAPSHOT_FILE                                                                   \
+    "failed to find database snapshot file (snap: snapshot file doesn't exist)"
+
 /* Checks that a WAL which spans `snapshot` to `last` continues the store at `path`.
  * Errors: E_CORRUPT the WAL ends before the store; E_NOENT it begins after the store. */
 int storage_check_reach(const char *path, raft_index consistent_index, raft_index last,
@@ -79,11 +84,6 @@ int storage_create_wal(struct storage_start *st, uint64_t member_id, uint64_t cl
 /* Syncs `dir` and up to `above` of its ancestors. One that cannot be opened or synced was not
  * created by this member. Errors: E_IO, E_TOOBIG. */
 int storage_sync_dirs(const struct disk *d, const char *dir, size_t above, struct errmsg *em);
-
-/* Sets the store aside as db.broken, or creates that file empty, and syncs the directory. The file
- * shows a later start that a rebuild from the WAL has begun. Errors: those of the disk. */
-int storage_begin_rebuild(const struct storage *s, struct errmsg *em);
-bool storage_rebuild_begun(const struct storage *s);
 
 /* With the WAL open from its newest snapshot: gives the members as of its commit index.
  * Errors: E_NOTFOUND there is no voter but this member; E_CORRUPT, E_NOMEM,

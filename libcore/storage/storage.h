@@ -66,6 +66,10 @@ void storage_release(struct storage_writer *w, raft_index index, bool frugal);
  * Errors: those of the disk. */
 int storage_keep_broken(const struct storage *s, struct errmsg *em);
 
+/* Removes the mark of a rebuild from the WAL. If that fails, the next start tries again.
+ * Any thread. */
+void storage_end_rebuild(const struct storage *s);
+
 /* These delete the oldest .snap files, or released segments, down to `count` (0: keep all).
  * Failures are only logged, since they cost nothing but space. Any thread. */
 void storage_purge_snaps(const struct storage *s, size_t count);

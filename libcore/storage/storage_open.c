@@ -9,6 +9,7 @@
 #include "base/err.h"
 #include "pb/raftpb.h"
 #include "storage/start.h"
+#include "wal/wal_fs.h"
 
 enum { SNAPSHOT_RECORDS_BYTES_MAX = 16 * 1024 * 1024, TERM_RUNS_BYTES_MAX = 16 * 1024 * 1024 };
 
@@ -145,6 +146,36 @@ static int await_repair(struct storage_start *st, const struct storage_open_opts
     return 0;
 }
 
+static int set_mark(const struct storage *s, struct errmsg *em)
+{
+    const struct disk *d = s->opts->disk;
+    struct disk_file *file = NULL;
+    struct wal_path path;
+    int rc = wal_fs_join(s->dir->member, DATADIR_REBUILDING, &path, em);
+    if (rc < 0) return rc;
+    rc = d->open(d->arg, path.text, DISK_WRITE | DISK_CREATE, 0600, &file);
+    if (rc < 0) return wal_fs_fail(em, rc, "create", path.text);
+    d->close(d->arg, file);
+    return storage_sync_dirs(d, s->dir->member, 0, em);
+}
+
+static bool has_mark(const struct storage *s)
+{
+    const struct disk *d = s->opts->disk;
+    struct disk_stat ignored;
+    struct wal_path path;
+    return wal_fs_join(s->dir->member, DATADIR_REBUILDING, &path, NULL) == 0 &&
+           d->stat(d->arg, path.text, &ignored) == 0;
+}
+
+void storage_end_rebuild(const struct storage *s)
+{
+    const struct disk *d = s->opts->disk;
+    struct wal_path path;
+    if (wal_fs_join(s->dir->member, DATADIR_REBUILDING, &path, NULL) == 0)
+        (void)d->unlink(d->arg, path.text);
+}
+
 static int rebuild_store(struct storage_start *st, const struct storage_open_opts *o,
                          const char *why, struct errmsg *em)
 {
@@ -153,31 +184,36 @@ static int rebuild_store(struct storage_start *st, const struct storage_open_opt
     int rc = wal_is_whole(s, &whole, em);
     if (rc < 0) return rc;
     if (!whole) return await_repair(st, o, why, em);
-    rc = storage_begin_rebuild(s, em);
+    rc = set_mark(s, em);
+    if (rc == 0) rc = storage_keep_broken(s, em);
     if (rc < 0) return rc;
     LOG(s->opts->log, LOG_WARN, "the store is missing or damaged; rebuilding it from the WAL",
         LOGF_STR("path", s->dir->db), LOGF_STR("reason", why));
     st->rebuilds = true;
+    st->rebuilt_at = st->survey.last_index + 1;
     /* The first survey may have left out the entries that the damaged store claimed to hold. */
     rc = storage_survey(st, 0, em);
     return rc < 0 ? rc : o->open_store(o->arg, true, NULL, NULL, em);
 }
 
-/* A rebuild that was cut short has left a store that is older than the newest snapshot. Any other
- * such store is of unknown origin, and storage_open_wal() refuses it. */
+/* A rebuild that was cut short has left its mark, and maybe a store that is older than the newest
+ * snapshot. Without the mark, nothing shows that such a store belongs to this WAL. */
 static int resume_rebuild(struct storage_start *st, const struct storage_open_opts *o,
                           struct errmsg *em)
 {
     const struct storage *s = &st->storage;
+    bool marked = has_mark(s);
     bool whole = false;
+    if (marked) st->rebuilt_at = st->survey.last_index + 1;
     if (o->state->consistent_index >= st->snapshot.index) return 0;
     int rc = wal_is_whole(s, &whole, em);
     if (rc < 0 || !whole) return rc;
-    if (!storage_rebuild_begun(s)) {
-        LOG(s->opts->log, LOG_WARN, "the store is older than its snapshot, but the WAL is complete",
-            LOGF_STR("path", s->dir->db),
-            LOGF_STR("advice", "move the store away, and the next start rebuilds it from the WAL"));
-        return 0;
+    if (!marked) {
+        errmsg_set(em,
+                   STORAGE_NO_SNAPSHOT_FILE ": %s is older than the newest snapshot; the WAL is "
+                                            "complete, so move the store away to have it rebuilt",
+                   s->dir->db);
+        return E_NOENT;
     }
     LOG(s->opts->log, LOG_WARN,
         "the store is older than its snapshot; rebuilding the rest from the WAL",

@@ -6,50 +6,16 @@
 #include "pb/raftpb.h"
 #include "snap/snap_tree.h"
 #include "storage/start.h"
-#include "wal/wal_fs.h"
-
-struct broken_path {
-    char text[DATADIR_PATH_BYTES_MAX + sizeof ".broken"];
-};
-
-static struct broken_path broken_path(const struct storage *s)
-{
-    struct broken_path p;
-    (void)snprintf(p.text, sizeof p.text, "%s.broken", s->dir->db);
-    return p;
-}
 
 int storage_keep_broken(const struct storage *s, struct errmsg *em)
 {
     const struct disk *d = s->opts->disk;
-    const struct broken_path to = broken_path(s);
-    int rc = d->rename(d->arg, s->dir->db, to.text);
+    char to[DATADIR_PATH_BYTES_MAX + 16];
+    (void)snprintf(to, sizeof to, "%s.broken", s->dir->db);
+    int rc = d->rename(d->arg, s->dir->db, to);
     if (rc < 0 && rc != E_NOENT)
-        errmsg_set(em, "cannot rename %s to %s: %s", s->dir->db, to.text, err_text(rc));
+        errmsg_set(em, "cannot rename %s to %s: %s", s->dir->db, to, err_text(rc));
     return rc == E_NOENT ? 0 : rc;
-}
-
-int storage_begin_rebuild(const struct storage *s, struct errmsg *em)
-{
-    const struct disk *d = s->opts->disk;
-    const struct broken_path mark = broken_path(s);
-    struct disk_file *f = NULL;
-    int rc = storage_keep_broken(s, em);
-    if (rc < 0) return rc;
-    if (!storage_rebuild_begun(s)) {
-        rc = d->open(d->arg, mark.text, DISK_WRITE | DISK_CREATE, 0600, &f);
-        if (rc < 0) return wal_fs_fail(em, rc, "create", mark.text);
-        d->close(d->arg, f);
-    }
-    return storage_sync_dirs(d, s->dir->snap, 0, em);
-}
-
-bool storage_rebuild_begun(const struct storage *s)
-{
-    const struct disk *d = s->opts->disk;
-    const struct broken_path mark = broken_path(s);
-    struct disk_stat st;
-    return d->stat(d->arg, mark.text, &st) == 0;
 }
 
 static int members_at_snapshot(const struct storage_start *st, struct membership **out,

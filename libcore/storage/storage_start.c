@@ -65,7 +65,8 @@ int storage_check_reach(const char *path, raft_index consistent_index, raft_inde
     }
     if (snapshot <= consistent_index) return 0;
     errmsg_set(em,
-               "failed to find database snapshot file (snap: snapshot file doesn't exist): %s is "
+               STORAGE_NO_SNAPSHOT_FILE
+               ": %s is "
                "at index %" PRIu64 " but the WAL starts at the snapshot at index %" PRIu64
                "; replace this member, or, if it is the only voter, restore a backup",
                path, consistent_index, snapshot);

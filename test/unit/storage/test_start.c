@@ -12,6 +12,7 @@
 #include "storage/start.h"
 #include "storage/transfer.h"
 #include "test_heap.h"
+#include "wal/wal_fs.h"
 
 struct rig {
     struct test_heap heap;
@@ -153,6 +154,10 @@ static bool rebuilds(struct wal_snapshot snapshot, raft_index resumed)
     kill_process(&r);
     assert_int_equal(storage_open(&r.start, &o, &em), E_CORRUPT);
     assert_int_equal(simdisk_exists(r.disk, r.dir.db), !rebuilt);
+    struct wal_path mark;
+    assert_int_equal(wal_fs_join(r.dir.member, DATADIR_REBUILDING, &mark, NULL), 0);
+    lose_power(&r);
+    assert_int_equal(simdisk_exists(r.disk, mark.text), rebuilt);
     end(&r);
     return rebuilt;
 }
