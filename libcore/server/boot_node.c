@@ -23,6 +23,14 @@ static int check_same_member(const struct server *s, struct start *st, struct er
     return E_CONFIG;
 }
 
+/* A short log is a way to bring about snapshots, and upstream's robustness suite relies on it: a
+ * follower whose responses are lost must soon fall behind. So it comes with upstream's window. */
+static uint32_t appends_max(const struct config *c)
+{
+    enum { UPSTREAMS = 512 };
+    return c->snapshot_catchup_entries < UPSTREAMS ? UPSTREAMS : 0;
+}
+
 static int raft_new_half(struct server *s, struct start *st, struct errmsg *em)
 {
     const struct config *c = s->config;
@@ -35,6 +43,7 @@ static int raft_new_half(struct server *s, struct start *st, struct errmsg *em)
                  .tick_ns = (int64_t)c->heartbeat_interval * 1000000,
                  .pre_vote = c->pre_vote,
                  .floor_by_size = c->origin[CONFIG_snapshot_catchup_entries] == CONFIG_FROM_DEFAULT,
+                 .appends_max = appends_max(c),
                  .ids = &s->ids,
                  .status = &s->status,
                  .alloc = s->alloc,

@@ -44,9 +44,9 @@ MIXED = r'etcd-last-release", "--name='
 EARLY_SNAPSHOTS = r'--snapshot-count=(50|100)".*--snapshot-catchup-entries=100"'
 OURS_WITHOUT_SNAPSHOTS = rf'(?s)\A(?!.*({MIXED}|--snapshot-catchup-entries=100"))'
 # The suite's blackhole drops only the connections to a member. When those streams time out, our
-# member sends through new connections and stays current. Upstream's timeout has no effect, and at
-# low traffic the suite needs longer than the default 5 s to make the member need a snapshot.
-LOW_TRAFFIC_ENV = {"ETCD_RAFT_READ_TIMEOUT": "2m"}
+# member sends through new connections and stays current. Upstream's timeout has no effect, and the
+# suite can need longer than the default 5 s to make the member need a snapshot.
+PATIENT_STREAMS = {"ETCD_RAFT_READ_TIMEOUT": "2m"}
 
 TRAFFIC = ("EtcdHighTraffic", "EtcdTrafficDeleteLeases", "KubernetesHighTraffic",
            "KubernetesLowTraffic")
@@ -180,7 +180,7 @@ class Suite:
         self.links = os.path.join(self.scratch, setup.name)
         self.env = link_programs(setup, self.links)
 
-    def execute(self, flags, env, needs):
+    def execute(self, flags, needs):
         """Runs the test program once. EXPECT_DEBUG adds the members' logs to its output."""
         with tempfile.TemporaryDirectory(dir=self.scratch) as tmp:
             reports = os.path.join(tmp, "reports")
@@ -188,8 +188,9 @@ class Suite:
                     [*self.wrap, self.program, "-test.v", f"-test.timeout={TIMEOUT_S}s",
                      f"-bin-dir={self.links}", *flags], cwd=self.folder, stdin=subprocess.DEVNULL,
                     stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace",
-                    env={**os.environ, **self.env, **env, "TMPDIR": tmp, "EXPECT_DEBUG": "true",
-                         "RESULTS_DIR": reports}, start_new_session=True) as child:
+                    env={**os.environ, **self.env, **PATIENT_STREAMS, "TMPDIR": tmp,
+                         "EXPECT_DEBUG": "true", "RESULTS_DIR": reports},
+                    start_new_session=True) as child:
                 start = read_start(child.stdout) if needs and self.wrap else ""
                 if start.count(SPAWNED) == 3 and not re.search(needs, start):
                     os.killpg(child.pid, signal.SIGKILL)  # its namespace takes the members along
@@ -217,9 +218,8 @@ class Suite:
     def run(self, setup, scenario, flags, needs=None):
         """Runs a scenario and reports it. Returns None if the flags exclude the failpoint that the
         suite has drawn, or if its three members' command lines do not match `needs`."""
-        env = LOW_TRAFFIC_ENV if scenario in THREE and "HighTraffic" not in scenario else {}
         for _ in range(SLOW_RUNS_MAX):
-            run = self.execute(flags, env, needs)
+            run = self.execute(flags, needs)
             if run.outcome == "not drawn":
                 return None
             group = f"{setup.name}, mixed" if run.mixed else setup.name

@@ -108,6 +108,7 @@ struct member_world {
     uint64_t snapshot_count;
     uint64_t catchup_entries;
     bool floor_by_size;
+    uint32_t appends_max;
     size_t run_bytes_max;
     int64_t checkpoint_interval_ns; /* of leases */
     bool plant_reply_before_sync;
@@ -630,6 +631,7 @@ static inline int member_make_raft(struct member_world *w, struct node_disk_stat
                                       .pre_vote = true,
                                       .seed = w->first_count == 0 ? 7 : w->id,
                                       .floor_by_size = w->floor_by_size,
+                                      .appends_max = w->appends_max,
                                       .ids = &w->ids,
                                       .status = &w->status,
                                       .alloc = &w->heap.alloc};

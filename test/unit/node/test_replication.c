@@ -560,6 +560,29 @@ static void a_lost_acknowledgement_is_repeated_after_a_heartbeat(void **state)
     cluster_end();
 }
 
+static bool lose_messages(struct member_world *w, struct node_raft_output *o)
+{
+    struct peer *p = (struct peer *)w;
+    p->cut = true;
+    bool taken = cluster_raft_hook(w, o);
+    p->cut = false;
+    return taken;
+}
+
+static void a_follower_whose_responses_are_lost_gets_one_window(void **state)
+{
+    cluster_init();
+    for (size_t i = 0; i < CLUSTER_SIZE; i++)
+        peers[i].w.appends_max = 4;
+    struct peer *first = cluster_start();
+    struct peer *mute = other(first, 0);
+    const raft_index before = last_written(mute);
+    mute->w.raft_hook = lose_messages;
+    put_many(first, 10);
+    assert_int_equal(last_written(mute), before + 4);
+    cluster_end();
+}
+
 static void a_stop_writes_the_last_commit_index(void **state)
 {
     static struct raft_entry log[MEMBER_RECS_MAX + 1];
@@ -599,6 +622,7 @@ int main(void)
         cmocka_unit_test(the_commit_of_a_change_is_synced_before_it_takes_effect),
         cmocka_unit_test(an_entry_costs_each_member_one_write_and_one_acknowledgement),
         cmocka_unit_test(a_lost_acknowledgement_is_repeated_after_a_heartbeat),
+        cmocka_unit_test(a_follower_whose_responses_are_lost_gets_one_window),
         cmocka_unit_test(a_stop_writes_the_last_commit_index),
     };
     return cmocka_run_group_tests_name("node replication", tests, NULL, NULL);
