@@ -158,7 +158,7 @@ static void planted(void)
     if (fuzz.now_bytes < 4 * 4096) return;
     const uint8_t *page = fuzz.now + 2 * 4096;
     memcpy(pointers, page + WALK_HEAD_BYTES, endian_load_le16(page + 12));
-    ASSERT(pointers[0] == page[WALK_HEAD_BYTES]);
+    ASSERT(endian_load_le16(page + 12) == 0 || pointers[0] == page[WALK_HEAD_BYTES]);
 }
 #else
 static void planted(void)
