@@ -16,6 +16,9 @@ OUTCOME = re.compile(r"^\s*--- (PASS|FAIL|SKIP): (\S+) \(([\d.]+)s\)", re.M)
 OWN_LINE = re.compile(r"^\s+\w+\.go:\d+: (?!Changing working directory to: )", re.M)
 # bbolt panics on our store in the first subtest, which is listed as a failure.
 ENDS_EARLY = {"TestEtctlutlMigrate"}
+# Upstream skips a test if a goroutine of its own set-up lasts 10 ms too long. No server has run.
+NOT_BEGUN = "Found leaked goroutined BEFORE test"
+STARTS_MAX = 3
 # Shell commands that bring about what a test takes for granted; doc/compatibility.md explains each.
 KEEP_WRITING = ('{ while sleep 0.5; do "$BINARIES/etcdctl" --endpoints=127.0.0.1:20000 put k v; '
                 "done >/dev/null 2>&1 & }")
@@ -138,5 +141,8 @@ def result_of(name, status, output):
 def one(source, program, binaries, suite, name):
     """Runs one test, and returns its result in the form that upstream_table.py reads."""
     start = time.monotonic()
-    result = result_of(name, *run(source, program, binaries, name))
+    for _ in range(STARTS_MAX):
+        result = result_of(name, *run(source, program, binaries, name))
+        if result["cases"] != {name: "SKIP"} or NOT_BEGUN not in result["output"]:
+            break
     return {"suite": suite, **result, "seconds": round(time.monotonic() - start, 1)}
