@@ -21,7 +21,7 @@ static void read_question(struct bytes input)
 #ifdef PLANT_OVERFLOW
         char name[8];
         memcpy(name, q.who.name.data, q.who.name.len); /* The bug: a name is taken to be short. */
-        ASSERT(name[0] == (char)q.who.name.data[0]);
+        ASSERT(q.who.name.len == 0 || name[0] == (char)q.who.name.data[0]);
 #endif
         ASSERT(node_rejoin_question_decode(buf_bytes(&wire), &arena, &again) == 0);
         ASSERT(again.ticket.id == q.ticket.id && again.history == q.history);
