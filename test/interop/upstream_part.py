@@ -24,6 +24,9 @@ from upstream_table import CAVEATS, PASSED, WRONG, judge
 CONFIGURATIONS = ("upstream", "upstream-failpoints", "upstream-proxy")
 # It expects a member to see the address that the client dialled, which no proxy allows.
 NOT_THROUGH_A_PROXY = {"TestAuthority"}
+# These race a clock, and lose if another test takes the processors. doc/compatibility.md says how.
+ALONE = re.compile(r"TestWatchDelay|TestNoMetricsMissing|TestCtlV3AuthFromKeyPerm"
+                   r"|TestCtlV3AuthCertCNWithWithConcurrentOperation")
 
 
 def link_programs(configuration, directory):
@@ -51,9 +54,11 @@ def run_tests(configuration, directory):
         tests += [(source, program, directory, suite, name) for name in upstream.names(program)
                   if re.search(os.environ.get("CASE", "."), name)
                   and not (proxy and name in NOT_THROUGH_A_PROXY)]
-    with concurrent.futures.ThreadPoolExecutor(int(os.environ.get("JOBS", "2"))) as pool:
-        for result in pool.map(lambda test: upstream.one(*test), tests):
-            yield {**result, "configuration": configuration}
+    for alone, jobs in ((False, int(os.environ.get("JOBS", "2"))), (True, 1)):
+        chosen = [test for test in tests if bool(ALONE.match(test[-1])) == alone]
+        with concurrent.futures.ThreadPoolExecutor(jobs) as pool:
+            for result in pool.map(lambda test: upstream.one(*test), chosen):
+                yield {**result, "configuration": configuration}
 
 
 def missing(configuration):
