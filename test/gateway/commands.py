@@ -203,7 +203,8 @@ def a_lock_is_renewed_and_lost_when_the_member_stays_silent(folder):
     until(lambda: renewals(m) > 5, "renewals for longer than the TTL")
     expect(keys(m, "l"), [key])
     m.child.send_signal(signal.SIGSTOP)
-    expect(holder.end(), (1, "Error: session expired\n"))
+    reason = "Warning: the lease could not be renewed: context deadline exceeded\n"
+    expect(holder.end(), (1, reason + "Error: session expired\n"))
 
 
 def renewals(member):
