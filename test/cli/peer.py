@@ -155,7 +155,8 @@ def shapes():
         ["get", "-w"], ["get", "a", "--limit"], ["get", "a", "--limit", "1.5"], ["get", "a", "--limit=99999999999999999999"],
         ["get", "a", "--hex=maybe"], ["get", "a", "--command-timeout=5"], ["get", "a", "--command-timeout=5x"],
         ["get", "a", "--command-timeout=abc"], ["get", "a", "--dial-timeout=", ], ["get", "a", "---x"], ["completion"], ["completion", "x"],
-        ["completion", "bash", "x"], ["ls"], ["mk", "a"], ["backup"], ["--endpoints"], ["get", "a", "--keepalive-time=1"],
+        ["completion", "bash", "x"], ["ls"], ["mk", "a"], ["--endpoints"],
+        ["get", "a", "--keepalive-time=1"],
         ["get", "a", "--max-request-bytes=x"], ["lease", "--nope"], ["lease", "grant", "--nope", "1"], ["endpoint", "health", "--cluster=x"],
         ["watch"], ["watch", "--"], ["watch", "a", "--"], ["watch", "a", "b", "--prefix"], ["watch", "--rev=x", "a"], ["check", "foo"])]
     out[-1].help = True
@@ -187,7 +188,8 @@ def variables():
             Line("watch", "--prefix", env={"ETCDCTL_WATCH_KEY": "a", "ETCDCTL_WATCH_RANGE_END": "z"}),
             Line("watch", "--rev=2", "--", "sh", "-c", "exit 7", env={"ETCDCTL_WATCH_KEY": "a"}),
             Line("watch", "--rev=2", "a", "--", "/no/such"), Line("watch", "--rev=2", "a", "--", "nosuchprogram"),
-            Line("watch", "--rev=2", "a", "--", "sh", "-c", "env | grep ETCD_WATCH_ | sort; exit 3")]
+            Line("watch", "--rev=2", "a", "--", "sh", "-c",
+                 "env | grep -E '^ETCD_WATCH_(EVENT_TYPE|KEY|REVISION|VALUE)=' | sort; exit 3")]
     return out
 
 

@@ -89,7 +89,9 @@ def stays(member, reason, requests=60):
     if reason in ("silent", "other_flags", "no_leader"):
         await_requests(member, requests)
     else:
-        member.cluster.leader(among=member.cluster.others(member)).await_ticks(PATIENT_TICKS)
+        others = member.cluster.others(member)
+        clocks = [member.cluster.leader(among=others), *others]
+        next(m for m in clocks if m.ticks()).await_ticks(PATIENT_TICKS)  # upstream counts none
     expect_idle(member)
 
 

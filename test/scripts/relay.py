@@ -29,7 +29,11 @@ class Relay:
         with contextlib.suppress(OSError):
             while True:
                 client = self.listener.accept()[0]
-                server = socket.create_connection(("127.0.0.1", self.member.port))
+                try:
+                    server = socket.create_connection(("127.0.0.1", self.member.port))
+                except ConnectionRefusedError:  # the member has not started yet
+                    client.close()
+                    continue
                 for way in ((client, server, self.on_request), (server, client, self.on_response)):
                     threading.Thread(target=self.copy, args=way, daemon=True).start()
 
