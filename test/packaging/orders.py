@@ -99,6 +99,7 @@ def walk(folder, suite):
     machine.run(f"{APT} purge etcd-c-server etcd-c-tools")
     expect(machine.run("dpkg-divert --list '*etcd*'; find /etc/systemd -name etcd.service"), "")
     machine.run("id etcd; test -d /var/lib/etcd/default/member; ! ls /etc/dpkg/dpkg.cfg.d/etcd*")
+    expect(machine.run("find /etc/apt -name '*etcd*'"), "")
 
 
 def go_back(folder, suite):
@@ -111,8 +112,17 @@ def go_back(folder, suite):
     machine.boot()
     machine.run("systemctl enable --now etcd; etcdctl put kept yes")
 
-    # Without the manual: Debian's server cannot open the store, and the user purges it.
-    expect_in("cannot open", machine.run(f"{APT} install etcd-server"))
+    # Without the manual, apt refuses, wherever the settings put the store.
+    refused = f"{APT} install etcd-server 2>&1"
+    expect_in("cannot open /var/lib/etcd/default/", machine.run(refused, code=100))
+    expect((whose(machine, "etcd"), machine.run("etcdctl get kept")), (OURS, "kept\nyes\n"))
+    machine.run("ln -s /var/lib/etcd/default /srv/data\n"
+                "echo 'ETCD_DATA_DIR=\"/srv/data\"' >>/etc/default/etcd")
+    expect_in("cannot open /srv/data/", machine.run(refused, code=100))
+    machine.run("sed -i '$d' /etc/default/etcd")
+
+    # The user insists, finds that Debian's server does not start, and purges it.
+    expect_in("cannot open", machine.run(f"{APT} remove etcd-c-server; {APT} install etcd-server"))
     machine.run(f"! systemctl is-active etcd || exit 1; {APT} purge etcd-server\n"
                 f"{APT} install {SERVER}; systemctl reset-failed; systemctl start etcd")
     expect(machine.run("etcdctl get kept"), "kept\nyes\n")
