@@ -77,6 +77,9 @@ def move_a_control_plane(site, page):
         expect(runs_ours(site, host), False, host)
         site.run(page.block("Moving a control plane"), host)
         expect(runs_ours(site, host), True, host)
+    site.run("{\n" + page.block("Moving a control plane") + "\n} || true", A)
+    expect("etcd-c/etcd" in site.run("cat /etc/kubernetes/etcd-upstream.yaml", A), False,
+           "a second run has replaced the saved manifest")
     expect(api_works(site, "moved"), ["before", "moved"])
 
     status = f"{CTL}etcd-ctl --endpoints https://{A}:2379 endpoint status --cluster -w json | jq -e"
