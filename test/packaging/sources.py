@@ -140,7 +140,7 @@ def arm64(folder):
     tests = machine.run(f"find {build}/test/unit -type f -executable").split()
     expect({test.split("/")[-2] for test in tests}, {"base", "wal", "backend", "mvcc"})
     if shared("golden"):
-        machine.install("xz-utils")
+        machine.install("python3 xz-utils")
         machine.run("mkdir shared")
         call("cp", "-r", shared("golden"), f"{machine.root}/root/shared/")
     failures = []
