@@ -1,4 +1,4 @@
-# Draws headline.svg from the first table of doc/performance.md.
+# Draws headline.svg from the table of small values in doc/performance.md.
 # Run it from the top of the repository: gnuplot doc/plots/headline.gp
 
 # The number in column `column` of the row whose label starts with `label`.
