@@ -22,7 +22,7 @@
 ## make format       lay out all C by .clang-format
 ## make tidy M=wal   clang-tidy with its deep analysis over a module
 ## make unit         all unit tests; M=wal: those of one module
-## make SUITE        the short form of test/SUITE: cli, utl, scenario, raft, sim, fault, interop, ...
+## make SUITE        the short form of a suite: cli, utl, scenario, raft, sim, fault, interop, ...
 ## make fuzz S=60    run the fuzzers for S seconds in all
 ## make fuzz-network fuzz each parser that faces the network for 20 minutes, and print its coverage
 ## make mutants      show that the simulator finds each planted bug
@@ -141,9 +141,9 @@ DEFS += -D_GNU_SOURCE $(if $(findstring address,$(SANITIZE)),-DOS_HEAP_WATCHED=1
 CFLAGS_ALL := -std=c17 $(OPT) $(WARN) $(WERROR) $(HARDEN) $(SAN) $(DEFS) -Ilibcore -isystem $(GEN) $(PKG_CFLAGS) -pthread $(CFLAGS)
 GENFLAGS   := -std=c17 $(OPT) -w -DNDEBUG $(HARDEN) $(SAN) $(DEFS) -I$(GEN) $(PKG_CFLAGS) $(CFLAGS)
 LDFLAGS_ALL := $(LDHARDEN) $(SAN) -pthread $(LDFLAGS)
-# test/coverage/lib/counters.c explains these.
+# test/release/coverage/lib/counters.c explains these.
 COVERAGE_CFLAGS  := -Og --coverage -fprofile-update=atomic -fdata-sections
-COVERAGE_LDFLAGS := -fuse-ld=bfd test/coverage/lib/counters.c -T test/coverage/lib/counters.ld -Wl,--wrap=__gcov_exit
+COVERAGE_LDFLAGS := -fuse-ld=bfd test/release/coverage/lib/counters.c -T test/release/coverage/lib/counters.ld -Wl,--wrap=__gcov_exit
 ifneq ($(COVERAGE),)
 LDFLAGS_ALL += $(COVERAGE_LDFLAGS)
 PKG_LIBS += -lgcov

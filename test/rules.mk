@@ -1,19 +1,18 @@
 # Tests and lint. Included by the top-level Makefile; doc/testing.md explains the two gates.
 #
-# A directory test/NAME with a program `run` that prints TAP is a suite. `make check` runs its short form,
-# and `make check-long` runs it with LONG=1 and a fresh SEED. Each test/NAME/*.c becomes a program in
-# $BUILD/test/NAME, linked with libcore, test/lib/*.c and test/NAME/lib/*.c. A suite that needs more
-# says so in test/NAME/suite.mk:
+# A directory DIR below test/ with a program `run` that prints TAP is a suite, and the last part of
+# DIR is its NAME. `make check` runs its short form, and `make check-long` runs it with LONG=1 and a
+# fresh SEED. Each DIR/*.c becomes a program in $BUILD/DIR, linked with libcore, test/lib/*.c and
+# DIR/lib/*.c. A suite that needs more says so in DIR/suite.mk:
 #
 #   NAME_NEEDS = TARGET...       built before it runs: asan-server, tsan-server, failpoints-server, ...
 #   NAME_LONG_NEEDS = TARGET...  built before its long form runs
-#   NAME_COMMAND = COMMAND       runs in place of test/NAME/run
+#   NAME_COMMAND = COMMAND       runs in place of DIR/run
 #   TEST_PACKAGES += PACKAGE...  Debian packages
 #   NAME_MORE_JOBS = NAME="COMMAND"...  run beside it, in both forms
 #   LONG_ONLY += NAME            the suite is no part of `make check`
 #   LONG_PARTS += PART           one more part of `make check-long`, with a PART_COMMAND
 #   SHIM_C += FILE.c             built as FILE.so, for LD_PRELOAD
-#   OWN_LINK += PROGRAM          suite.mk has the rule that links it
 #   OWN_TARGET += NAME           suite.mk has the rule for `make NAME`
 
 TEST_PACKAGES := libcmocka-dev libjson-c-dev bats bats-support bats-assert bats-file clang clang-format clang-tidy llvm libclang-rt-dev \
@@ -23,6 +22,7 @@ TEST_PACKAGES := libcmocka-dev libjson-c-dev bats bats-support bats-assert bats-
 TEST_LIBS := $(shell $(PKG_CONFIG) --libs cmocka json-c 2>/dev/null)
 # The gate links over 200 programs with the sanitizers' libraries, which takes GNU ld three minutes.
 LDFLAGS_ALL += $(if $(SANITIZE),$(if $(CROSS),,$(if $(shell command -v mold),-fuse-ld=mold)))
+export PYTHONPATH := $(CURDIR)/test/lib
 SUBMAKE = $(MAKE) --no-print-directory
 SUITE_ENV = BIN=$(CURDIR)/$(B)/bin BUILD=$(CURDIR)/$(B)
 ASAN := address,undefined
@@ -30,8 +30,8 @@ ASAN_B := build/$(notdir $(CC))-address-undefined
 TSAN_B := build/$(notdir $(CC))-thread
 
 # The argument of test/run.py that runs a suite or a part.
-job = $(1)="$(SUITE_ENV) $(or $($(1)_COMMAND),test/$(1)/run)" $($(1)_MORE_JOBS)
-suite_objects = $(patsubst %.c,$(B)/%.o,$(sort $(wildcard test/$(1)/lib/*.c)))
+job = $(1)="$(SUITE_ENV) $(or $($(1)_COMMAND),$($(1)_DIR)/run)" $($(1)_MORE_JOBS)
+suite_objects = $(patsubst %.c,$(B)/%.o,$(sort $(wildcard $($(1)_DIR)/lib/*.c)))
 RUN = test/run.py --jobs $(JOBS) --logs build/logs
 RUN_LONG = test/run.py --long
 TIMED_BUILD = TIMEFORMAT="build: %0R s, %0U s user, %0S s system"; time
@@ -88,22 +88,30 @@ clang-units: $(GEN_H)
 	+@$(SUBMAKE) CC=clang all units
 
 # ---- suites -------------------------------------------------------------------------------------
-SUITES := $(patsubst test/%/run,%,$(sort $(wildcard test/*/run)))
-include $(sort $(wildcard test/*/suite.mk))
+SUITE_DIRS := $(patsubst %/run,%,$(sort $(wildcard $(addsuffix /*/run,test test/e2e/* test/upstream test/release))))
+SUITES := $(notdir $(SUITE_DIRS))
+$(foreach d,$(SUITE_DIRS),$(eval $(notdir $(d))_DIR := $(d)))
+SHIM_C := $(patsubst %,test/lib/programs/%.c,baddisk iotrace resolver slowsync)
+include $(wildcard $(SUITE_DIRS:%=%/suite.mk))
 
-PROGRAM_C := $(filter-out $(SHIM_C) test/fuzz/%,$(sort $(wildcard $(SUITES:%=test/%/*.c))))
+PROGRAM_C := $(filter-out $(SHIM_C) test/fuzz/%,$(sort $(wildcard $(SUITE_DIRS:%=%/*.c) test/lib/programs/*.c)))
 TEST_PROGRAMS := $(PROGRAM_C:%.c=$(B)/%) $(SHIM_C:%.c=$(B)/%.so)
 .PHONY: test-programs
 test-programs: $(TEST_PROGRAMS)
-$(filter-out $(OWN_LINK),$(PROGRAM_C:%.c=$(B)/%)): $(B)/%: $(B)/%.o $(TESTLIB_O) $(B)/libcore.a
+$(PROGRAM_C:%.c=$(B)/%): $(B)/%: $(B)/%.o $(TESTLIB_O) $(B)/libcore.a
 	@$(CC) $(LDFLAGS_ALL) -o $@ $(filter %.o,$^) $(B)/libcore.a $(PKG_LIBS) $(TEST_LIBS)
 $(SHIM_C:%.c=$(B)/%.so): $(B)/%.so: %.c
 	@mkdir -p $(@D)
 	@$(CC) -std=c17 $(OPT) $(WARN) $(WERROR) $(DEFS) -fPIC -shared -o $@ $< -ldl -pthread
 
+$(B)/test/lib/programs/%.o: CFLAGS_ALL += -Itest/lib
+define directory_rule
+$(B)/$(1)/%.o: CFLAGS_ALL += -Itest/lib -I$(1) -I$(1)/lib
+$(patsubst %.c,$(B)/%,$(filter $(1)/%,$(PROGRAM_C))): $(call suite_objects,$(notdir $(1)))
+endef
+$(foreach d,$(SUITE_DIRS),$(eval $(call directory_rule,$(d))))
+
 define suite_rule
-$(B)/test/$(1)/%.o: CFLAGS_ALL += -Itest/lib -Itest/$(1)
-$(patsubst %.c,$(B)/%,$(filter test/$(1)/%,$(PROGRAM_C))): $(call suite_objects,$(1))
 ifeq ($(filter $(1),$(OWN_TARGET)),)
 .PHONY: $(1)
 $(1): all test-programs $($(1)_NEEDS)
@@ -119,7 +127,7 @@ TIDY_FLAGS := -std=c17 $(DEFS) -Ilibcore -isystem $(GEN) $(PKG_CFLAGS) \
     $(addprefix -idirafter,$(lastword $(wildcard /usr/lib/llvm-*/lib/clang/*/include)))
 LINT_ENV = RUFF=$(CURDIR)/$(RUFF) TIDY_FLAGS='$(TIDY_FLAGS)'
 LINT_NEEDS = $(MODULES:%=$(B)/lib/%.a) $(RUFF)
-LINT_JOBS = lint="test/lint/lint.py --objects $(B)" lint=test/lint/test_lint.py \
+LINT_JOBS = lint="test/lint/lint.py --objects $(B)" lint=test/lint/test_lint.py lint=test/lint/suites.py \
     lint="$(LINT_ENV) test/lint/test_new.py" \
     lint="$(LINT_ENV) test/lint/new.py --added columns ruff mypy shellcheck gofmt go-vet" \
     lint="$(LINT_ENV) test/lint/new.py"
@@ -189,11 +197,11 @@ tsan_NEEDS = tsan-units
 tsan_JOBS = $(TSAN_UNITS:%=tsan=%)
 asan_NEEDS = asan-units asan-simulators
 asan_JOBS = $(ASAN_UNITS:%=asan=%) \
-    $(foreach s,sim raft,asan="BUILD=$(CURDIR)/$(ASAN_B) LONG= test/$(s)/run")
+    $(foreach s,sim raft,asan="BUILD=$(CURDIR)/$(ASAN_B) LONG= $($(s)_DIR)/run")
 .PHONY: asan-simulators
 asan-simulators: $(GEN_H)
 	+@$(call flavour,$(ASAN_B)) SANITIZE=$(ASAN) $(sim_NEEDS:$(B)/%=$(ASAN_B)/%) \
-	    $(addprefix $(ASAN_B)/test/,sim/sim sim/cluster scenario/raft_data)
+	    $(addprefix $(ASAN_B)/test/,sim/sim sim/cluster upstream/raft/raft_data)
 
 ALL_PARTS := $(sort $(SUITES) $(LONG_PARTS))
 PARTS ?= $(ALL_PARTS)

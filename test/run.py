@@ -86,7 +86,7 @@ CONDITIONS = {
 
 def read_skips():
     rules = []
-    for path in [os.path.join(HERE, "skips"), *sorted(glob.glob(os.path.join(HERE, "*/skips")))]:
+    for path in sorted(glob.glob(f"{HERE}/**/skips", recursive=True)):
         with open(path) as lines:
             rows = [line.strip().split(None, 1) for line in lines if line.partition("#")[0].strip()]
         for row in rows:
@@ -235,7 +235,7 @@ def python_folder():
 def environment_for(options):
     found = {name: value for name, value in os.environ.items()
              if not (options.gate and SETTINGS.fullmatch(name))}
-    found.update(CMOCKA_MESSAGE_OUTPUT="TAP", TZ="UTC")
+    found.update(CMOCKA_MESSAGE_OUTPUT="TAP", TZ="UTC", PYTHONPATH=os.path.join(HERE, "lib"))
     # The suites start Python thousands of times, and a version manager's shim doubles that cost.
     found["PATH"] = os.pathsep.join((python_folder(), found.get("PATH", os.defpath)))
     if len(found.get("TMPDIR", "")) > TMPDIR_LENGTH_MAX:

@@ -2,7 +2,7 @@
  *
  * This file defines each function of libssl that libcore calls, and forwards it to the library. The
  * linker then has no reason to record libssl as a dependency. If a function is missing here the
- * program still works, but is linked with libssl again; test/tls/ctl.py notices that. */
+ * program still works, but is linked with libssl again; the suite `tls` notices that. */
 #include <dlfcn.h>
 #include <openssl/ssl.h>
 #include <stdatomic.h>

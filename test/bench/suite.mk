@@ -2,7 +2,6 @@
 LONG_ONLY += bench
 OWN_TARGET += bench
 bench_COMMAND = test/bench/smoke
-SHIM_C += test/bench/slowsync.c
 
 BENCHES := secure logins steady soak plots files costs json proxy replay v2 cluster cluster-soak faults store \
     kubernetes kubernetes-large kubernetes-apiserver pairs h2load

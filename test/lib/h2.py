@@ -1,4 +1,5 @@
 """HTTP/2 frames by hand (RFC 9113), for tests that need only a few."""
+import socket
 import struct
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
@@ -21,3 +22,31 @@ def frames(reader):
     """Yields (kind, flags, stream, payload) until the connection ends."""
     while len(head := reader.read(9)) == 9:
         yield (*struct.unpack(">BBI", head[3:]), reader.read(int.from_bytes(head[:3], "big")))
+
+
+def header(name, value):
+    """A literal header field without indexing, no Huffman code."""
+    return b"\0" + bytes([len(name)]) + name.encode() + bytes([len(value)]) + value.encode()
+
+
+def call(path, message, stream=1):
+    fields = [(":method", "POST"), (":scheme", "http"), (":path", path), ("content-type", "application/grpc"), ("te", "trailers")]
+    body = b"\0" + len(message).to_bytes(4, "big") + message
+    return frame(HEADERS, 4, stream, b"".join(header(*f) for f in fields)) + frame(DATA, 1, stream, body)
+
+
+def connect(m, first=b"", port=None):
+    s = socket.create_connection(("127.0.0.1", port or m.port), timeout=60)
+    s.sendall(first)
+    return s
+
+
+def ask(m, method, body, ends=True):
+    """A connection with one call, which gets no more room than the first 64 KiB."""
+    head = {":method": "POST", ":scheme": "http", ":path": "/etcdserverpb." + method, ":authority": "test",
+            "content-type": "application/grpc"}
+    block = "".join(f"\0{len(name):c}{name}{len(value):c}{value}" for name, value in head.items()).encode()
+    link = socket.create_connection(("127.0.0.1", int(m.endpoint.rsplit(":", 1)[1])), timeout=60)
+    link.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(SETTINGS, 0, 0) + frame(HEADERS, 4, 1, block) +
+                 frame(DATA, ends, 1, struct.pack(">BI", 0, len(body)) + body))
+    return link

@@ -4,7 +4,7 @@ load /usr/lib/bats/bats-support/load
 load /usr/lib/bats/bats-assert/load
 
 free_port() {
-    "${BASH_SOURCE[0]%/*}/../lib/ports.py"
+    "${BASH_SOURCE[0]%/*}/ports.py"
 }
 
 # Repeats a command until it succeeds, for a minute at most.
@@ -61,3 +61,5 @@ flip() {
     printf '%b' "\\x$(printf %02x $((byte ^ 255)))" |
         dd of="$1" bs=1 seek="$at" conv=notrunc status=none
 }
+
+: "${SHARED:=${BASH_SOURCE[0]%/*}/../../../shared}"

@@ -9,7 +9,7 @@ import shutil
 import subprocess
 
 import harness
-from commands import CACHE, Background, call, read, write
+from builds import CACHE, Background, call, read, write
 from harness import DEADLINE_S, Skip, until
 
 ENVIRONMENT = ["env", "-i", "PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root",

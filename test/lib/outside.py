@@ -2,13 +2,12 @@
 import os
 import re
 import subprocess
-import sys
 import threading
 
-from harness import Member, Skip, expect_in, fresh_seed, go_build
+from harness import Member, expect_in, fresh_seed, go_build
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-BUILD = os.path.join(os.environ.get("BUILD", os.path.join(HERE, "../../build/gcc")), "test/interop")
+BUILD = os.path.join(os.environ.get("BUILD", os.path.join(HERE, "../../build/gcc")), "test/lib")
 os.makedirs(BUILD, exist_ok=True)
 
 
@@ -72,26 +71,8 @@ class Restarted(Outside):
             child.stdin.flush()
 
 
-def run_or_skip(command, why, **more):
-    done = subprocess.run(command, capture_output=True, text=True, errors="replace", **more)
-    if done.returncode != 0:
-        raise Skip(f"{why}: {done.stderr.strip().splitlines()[-1] if done.stderr.strip() else done.returncode}")
-
-
 def go_program():
     return [go_build(os.path.join(HERE, "go"), os.path.join(BUILD, "go-client"))]
-
-
-def python_program():
-    folder = os.path.join(BUILD, "python")
-    python = os.path.join(folder, "bin/python")
-    if not os.path.exists(os.path.join(folder, "done")):
-        run_or_skip([sys.executable, "-m", "venv", folder], "needs Python's venv")
-        run_or_skip([python, "-m", "pip", "install", "-q", "-r", os.path.join(HERE, "requirements.txt")],
-                    "etcd3 cannot be installed here")
-        open(os.path.join(folder, "done"), "w").close()
-    os.environ["PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION"] = "python"
-    return [python, os.path.join(HERE, "python.py")]
 
 
 def watch_model(folder, events, mode, planted=None):

@@ -1,12 +1,13 @@
 #!/usr/bin/env python3
 """Reads a trace of iotrace.c and rebuilds what a power cut may leave of the traced folder.
 
-  replay.py list TRACE
+  power_loss.py list TRACE
       one line per record, numbered as --prefix counts
-  replay.py image TRACE --dir DIR --out OUT --prefix N [--loss kept|lost|torn] [--seed S] [--inflight] [--base BASE]
+  power_loss.py image TRACE --dir DIR --out OUT --prefix N [--loss kept|lost|torn] [--seed S]
+                      [--inflight] [--base BASE]
       makes OUT what a restart finds in DIR (the folder that was traced) after a cut when N records had returned;
       BASE is a copy of DIR from before the trace began; --inflight: the N-th had been called but not returned
-  replay.py sends TRACE --path PART [--min-bytes N]
+  power_loss.py sends TRACE --path PART [--min-bytes N]
       every SEND that left while a write to a file with PART in its path was not yet synced; exit code 1 if any
 
 Model: a write is durable once it returned on an O_DSYNC descriptor or a sync of its file that began later has

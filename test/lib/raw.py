@@ -4,7 +4,7 @@ import subprocess
 
 from harness import BIN
 
-PROGRAM = os.path.join(os.environ.get("BUILD", os.path.dirname(BIN)), "test/scenario/raw")
+PROGRAM = os.path.join(os.environ.get("BUILD", os.path.dirname(BIN)), "test/lib/programs/raw")
 KV, MAINTENANCE, CLUSTER = "/etcdserverpb.KV/", "/etcdserverpb.Maintenance/", "/etcdserverpb.Cluster/"
 HEALTH = "/grpc.health.v1.Health/"
 
@@ -49,6 +49,9 @@ def fields(data):
         key = number()
         if key & 7 == 0:
             out.append((key >> 3, number()))
+        elif size := {1: 8, 5: 4}.get(key & 7):
+            out.append((key >> 3, data[at:at + size]))
+            at += size
         else:
             length = number()
             out.append((key >> 3, data[at:at + length]))

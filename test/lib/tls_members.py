@@ -64,7 +64,7 @@ def ctl_flags(who, ca=None):
 def hosts_env(folder, *lines):
     """Writes the table of resolver.c, and returns the environment that makes a program use it."""
     path = write(os.path.join(folder, "hosts"), "\n".join(lines).encode())
-    return {"TEST_HOSTS": path, "LD_PRELOAD": os.path.join(BUILD, "test/tls/resolver.so")}
+    return {"TEST_HOSTS": path, "LD_PRELOAD": os.path.join(BUILD, "test/lib/programs/resolver.so")}
 
 
 class Observed:

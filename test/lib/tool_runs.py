@@ -8,6 +8,7 @@ import subprocess
 import harness
 from cluster import QUICK_ELECTIONS
 from harness import BIN, DEADLINE_S, Member, expect, expect_in
+from raw import message
 
 METADATA, ENTRY, STATE, CRC, SNAPSHOT = 1, 2, 3, 4, 5
 
@@ -85,16 +86,6 @@ def records(path):
 
 
 # --- writing a WAL, for histories that are hard to provoke ---
-
-
-def varint(number):
-    return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + varint(number >> 7)
-
-
-def message(*fields):
-    """Encodes (field number, integer or bytes) pairs as protobuf."""
-    return b"".join(varint(n << 3) + varint(v) if isinstance(v, int)
-                    else varint(n << 3 | 2) + varint(len(v)) + v for n, v in fields)
 
 
 def crc32c(crc, data):

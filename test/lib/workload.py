@@ -15,7 +15,7 @@ import subprocess
 import harness
 from harness import BIN, DEADLINE_S, expect, until
 
-PROGRAM = os.path.join(os.environ.get("BUILD", os.path.dirname(BIN)), "test/cluster/load")
+PROGRAM = os.path.join(os.environ.get("BUILD", os.path.dirname(BIN)), "test/lib/programs/load")
 
 Operation = collections.namedtuple("Operation", "kind endpoint begin end key value revision")
 

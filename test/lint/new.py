@@ -21,7 +21,6 @@ import subprocess
 import sys
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, "../lib"))
 from harness import GO_ENV, ROOT, Skip, needs_go
 
 BASE_COMMIT = "e2fd876"
@@ -57,6 +56,10 @@ def sources():
     for base, folders, names in os.walk("."):
         folders[:] = sorted(name for name in set(folders) - NOT_SOURCE if ".etcd" not in name)
         yield from filter(language, (os.path.relpath(f"{base}/{name}") for name in sorted(names)))
+
+
+def suite_of(path):
+    return re.match(r"test/(e2e/\w+/|upstream/|release/)?\w+", path)[0]
 
 
 def rows(name):
@@ -149,7 +152,7 @@ def tidy(path, paths):
     if path.startswith("test/"):
         # The analyzer does not know that a failed cmocka assertion leaves the test.
         command.append("--checks=-clang-analyzer-*")
-        suite = "/".join(path.split("/")[:2])
+        suite = suite_of(path)
         flags += ["-Itest/lib", f"-I{suite}", f"-I{suite}/lib", f"-I{os.path.dirname(path)}"]
         if path.endswith(".h"):
             flags += [f"-include{name}.h" for name in ("setjmp", "stdarg", "stddef", "stdint")]

@@ -6,7 +6,6 @@ import subprocess
 import sys
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, "../lib"))
 from harness import Skip, Tap, expect, expect_in, main
 
 GO = 'package main\n\nimport "fmt"\n\nfunc main() {\n\tfmt.Printf("%d", 1)\n}\n'
@@ -44,6 +43,18 @@ ADDED = [
     ("gofmt", "test/x/x.go", GO.replace("\t", "  "), "\nvar a = 1\n", "\nvar  a = 1\n"),
     ("go-vet", "test/x/x.go", GO.replace("1)", '"one")'), "\nvar a = 1\n",
      '\nfunc g() { fmt.Printf("%s", 2) }\n'),
+]
+
+CASES, CASE = "test/e2e/tools/a/cases.py", "def works(folder):\n    pass\n"
+SUITES = {"test/lib/kit.py": "add = print\n", "test/e2e/tools/b/other.py": "x = 1\n",
+          CASES: f"from kit import add\n{CASE}add(works)\n"}
+SUITE_FAULTS = [
+    ({CASES: CASE}, "works is never used"),
+    ({CASES: CASE + SUITES[CASES]}, "works replaces an earlier function"),
+    ({CASES: "import other\n"}, "other belongs to another suite"),
+    ({CASES: "from kit import gone\n"}, "kit.py has no gone"),
+    ({CASES: "import sys\nsys.path += ['..']\n"}, "uses sys.path"),
+    ({"test/e2e/tools/b/kit.py": ""}, "hides test/lib/kit.py"),
 ]
 
 
@@ -127,7 +138,22 @@ def moved_code_names_its_origin(folder):
     expect_in("new.c must be followed", lint(folder, "moved", {}, moved="new.c other.c")[1])
 
 
+def suites_catch(folder, files, finding):
+    def check():
+        return subprocess.run([sys.executable, f"{HERE}/suites.py", folder], capture_output=True,
+                              text=True)
+
+    write(folder, SUITES)
+    expect(check().returncode, 0)
+    write(folder, files)
+    done = check()
+    expect(done.returncode, 1)
+    expect_in(finding, done.stdout)
+
+
 tap = Tap()
+for files, finding in SUITE_FAULTS:
+    tap.case(f"suites.py reports: {finding}", suites_catch, files, finding)
 for planted in PLANTED:
     tap.case(f"{planted[0]} catches a violation in {planted[1]}", catches, *planted)
 for added in ADDED:

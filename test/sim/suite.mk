@@ -12,7 +12,6 @@ mutants_COMMAND = test/sim/mutants/run
 
 SIMLIB_O := $(call suite_objects,sim)
 WHOLE_O := $(patsubst %.c,$(B)/%.o,$(sort $(wildcard test/sim/whole/*.c)))
-$(SIMLIB_O) $(WHOLE_O) $(B)/test/sim/cluster.o $(B)/test/sim/members.o: CFLAGS_ALL += -Itest/sim/lib
 $(B)/test/sim/members: $(WHOLE_O)
 
 # $(call mutant,FILES,OBJECTS): patches a copy of FILES, and links it with OBJECTS before libcore.

@@ -161,7 +161,7 @@ def fail_over(group, signum, writes_around=200, seconds_after=0):
     """Writes to the two followers, and returns the times of the acknowledgements in ns after the
     signal. A lost proposal is given up after 250 ms at the earliest."""
     leader, journal = group.find("leader"), os.path.join(group.folder, "journal")
-    command = [os.path.join(BUILD, "test/cluster/load"), journal, "1", "1000",
+    command = [os.path.join(BUILD, "test/lib/programs/load"), journal, "1", "1000",
                *(m.endpoint for m in group.members if m is not leader)]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as load:
         def writes():

@@ -5,14 +5,12 @@ import os
 import re
 import signal
 import subprocess
-import sys
 import threading
 import time
 
 ENV = os.environ.get
 TOP = os.path.dirname(os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)))))
 BUILD = ENV("BUILD") or os.path.join(TOP, "build/gcc")
-sys.path.insert(0, os.path.join(TOP, "test/lib"))
 from harness import RUNNING, Member, end_all, free_ports, until  # noqa: E402,F401
 
 OURS = os.path.join(ENV("BIN") or os.path.join(BUILD, "bin"), "etcd-server")

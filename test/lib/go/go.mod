@@ -1,4 +1,4 @@
-module etcd-in-c/test/interop
+module etcd-in-c/test/upstream/interop
 
 go 1.26
 

@@ -1,6 +1,7 @@
 /* LD_PRELOAD shim: records every change a process makes to files, and what it sends, in the order it happened.
  *
- * Used to show what a power cut may leave of a server's folder (replay.py rebuilds it), that no reply leaves
+ * Used to show what a power cut may leave of a server's folder (power_loss.py rebuilds
+ * it), that no reply leaves
  * before the sync that covers it, and what the server does when the n-th write or sync fails.
  *
  *   IOTRACE_FILE       the trace; nothing is done without it

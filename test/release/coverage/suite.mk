@@ -1,6 +1,6 @@
 # `make coverage` measures the gate's tests; the suite of this name only tests the measuring.
 OWN_TARGET += coverage
-coverage_COMMAND = COMPILE='$(COVERAGE_CFLAGS)' LINK='$(COVERAGE_LDFLAGS)' test/coverage/run
+coverage_COMMAND = COMPILE='$(COVERAGE_CFLAGS)' LINK='$(COVERAGE_LDFLAGS)' test/release/coverage/run
 
 .PHONY: coverage
 ifeq ($(COVERAGE),)
@@ -22,7 +22,7 @@ COVERED_HELPERS = $(TEST_PROGRAMS) $(REPLAYS) $(sim_NEEDS)
 coverage:
 	+@$(SUBMAKE) all $(COVERED_UNITS) $(COVERED_HELPERS)
 	@ln -sfn $(FLAVOUR) $(ASAN_B)
-	@SHARED=$(CURDIR)/$(B)/no-golden-data test/coverage/measure $(if $(ADD),--add) $(B) \
+	@SHARED=$(CURDIR)/$(B)/no-golden-data test/release/coverage/measure $(if $(ADD),--add) $(B) \
 	    $(BINS) $(COVERED_UNITS) $(filter-out %.so $(sim_NEEDS),$(COVERED_HELPERS)) -- \
 	    test/run.py --jobs $(JOBS) --logs $(B)/logs --gate \
 	    $(foreach s,$(COVERED),$(call job,$(s))) $(COVERED_UNITS:%=unit=%)

@@ -3,18 +3,17 @@
 A Site's hosts are namespaces with their own /etc and /var/lib, and standins/ takes the place of
 systemd. A SystemdSite's hosts are booted Debian containers with our packages.
 """
-import importlib
 import os
 import shlex
 import shutil
 import subprocess
-import sys
 from pathlib import Path
 
 import harness
 from harness import BIN, DEADLINE_S, ROOT, Skip, until
+from packaged import packaged
 
-STANDINS = f"{ROOT}/test/docs/standins"
+STANDINS = f"{ROOT}/test/release/docs/standins"
 A, B, C, D = (f"10.0.0.{n}" for n in (1, 2, 3, 4))
 HUB = "10.0.0.254"
 BRIDGE = f"""mount -t tmpfs none /run; ip link set lo up
@@ -105,12 +104,10 @@ class SystemdSite(Site):
     NAMESPACES = ("--net", "--mount")  # a process cannot enter a sibling of its PID namespace
 
     def __init__(self, folder):
-        sys.path.append(f"{ROOT}/test/packaging")
-        self.service = importlib.import_module("service")
         super().__init__(folder)
 
     def add_host(self, host):
-        machine = self.service.packaged(f"{self.folder}/{host}")
+        machine = packaged(f"{self.folder}/{host}")
         machine.run("mv later.deb etcd-c-server_*.deb")
         machine.boot()
         self.run(f"ip netns attach {host} {machine.init}")

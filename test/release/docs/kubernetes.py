@@ -1,7 +1,7 @@
 """Follows doc/kubernetes.md with the real kubeadm, kubectl and kube-apiserver in $KUBERNETES.
 
 There is no container engine: standins/kubelet runs the static pods' commands, and the pods of the
-StatefulSet are run from what the API server has stored. test/packaging runs the image itself.
+StatefulSet are run from what the API server has stored. `packaging` runs the image itself.
 """
 import base64
 import json

@@ -45,4 +45,4 @@ class Page:
         left = [f"{heading} ({number + 1})" for heading, blocks in self.blocks.items()
                 for number in range(len(blocks)) if (heading, number) not in self.taken]
         if kind is None:
-            expect(left, [], f"blocks of doc/{self.name}.md that no case in test/docs runs")
+            expect(left, [], f"blocks of doc/{self.name}.md that no case in test/release/docs runs")

@@ -1,11 +1,7 @@
 """The recovery walkthrough of doc/backup.md, as it is written."""
-import importlib
-import sys
 
+import examples
 from harness import ROOT, expect
-
-sys.path.append(f"{ROOT}/test/docs")
-examples = importlib.import_module("examples")
 
 
 def section():

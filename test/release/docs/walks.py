@@ -105,7 +105,7 @@ def backup(site, page):
 
 
 def troubleshooting(site, page):
-    """test/baddays runs the blocks about space with a quota and disks that are really full."""
+    """`baddays` runs the blocks about space with a quota and disks that are really full."""
     start(site)
     for heading in ("The quota is full", "The disk is full"):
         paste(site, "etcd-ctl put a old; etcd-ctl put a new\n" + page.block(heading))

@@ -1,5 +1,5 @@
 # For `promtool test rules`: each alert fires for the jobs that it should, and never for "good".
-rule_files: [../../doc/packaging/alerts.yml]
+rule_files: [../../../doc/packaging/alerts.yml]
 evaluation_interval: 1m
 tests:
   - interval: 1m

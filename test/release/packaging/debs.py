@@ -1,27 +1,16 @@
 """The Debian packages, installed on bare systems."""
 import re
 
-from commands import call, product
+from builds import call
 from harness import expect, expect_in
 from machine import Machine
+from packaged import later_server, packages
 from ports import free_ports
 from sources import head, session
 
 # Names, owners, modes, times and contents of the data.
 DATA = ("find /var/lib/etcd -printf '%p %u %m %T@\\n' | sort\n"
         "find /var/lib/etcd -type f | sort | xargs sha256sum")
-
-
-def packages():
-    return [product("deb", f"etcd-c-{name}_*.deb") for name in ("server", "tools")]
-
-
-def later_server(folder):
-    """Returns the server's package with a higher version."""
-    call("dpkg-deb", "--raw-extract", packages()[0], f"{folder}/later")
-    call("sed", "-i", "/^Version:/s/$/.1/", f"{folder}/later/DEBIAN/control")
-    call("dpkg-deb", "-Znone", "--build", f"{folder}/later", f"{folder}/later.deb")
-    return f"{folder}/later.deb"
 
 
 def serve(machine, *commands):

@@ -3,7 +3,7 @@ import json
 import os
 import re
 
-from commands import Background, call, make, product, read, variable, write
+from builds import Background, call, make, product, read, variable, write
 from harness import DEADLINE_S, Skip, expect, expect_in
 from machine import DOMAIN, Network, needs_root, serve_names
 

@@ -7,8 +7,8 @@ import sys
 import urllib.parse
 import urllib.request
 
+from builds import Background, call, read, write
 from cluster import Cluster
-from commands import Background, call, read, write
 from harness import DEADLINE_S, ROOT, expect, until
 from pki import Authority
 from ports import free_port

@@ -5,10 +5,11 @@ import re
 import shutil
 import tempfile
 
-from commands import call, product, read, variable
-from debs import DATA, packages, serve
+from builds import call, product, read, variable
+from debs import DATA, serve
 from harness import ROOT, expect, expect_in
 from machine import Machine
+from packaged import packages
 
 APT = "apt-get -qy --no-install-recommends -o Dpkg::Options::=--force-confold"
 SERVER, TOOLS = "./etcd-c-server_*.deb", "./etcd-c-tools_*.deb"

@@ -1,20 +1,13 @@
 """The units under a real systemd, with the commands of doc/backup.md."""
 import re
 
-from commands import make, read
-from debs import later_server, packages
+from builds import make, read
 from harness import ROOT, expect, expect_in, until
-from machine import DOMAIN, Machine, serve_names
+from machine import DOMAIN, serve_names
+from packaged import packaged
 from pki import Authority
 
 MANUAL = read(f"{ROOT}/doc/backup.md")
-
-
-def packaged(folder):
-    machine = Machine(folder)
-    machine.put(*packages(), later_server(folder))
-    machine.install("systemd ./etcd-c-*.deb")
-    return machine
 
 
 def from_source(folder):

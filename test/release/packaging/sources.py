@@ -4,7 +4,7 @@ import os
 import re
 import shutil
 
-from commands import BUILD, MAKE, Background, call, make, product, read, variable
+from builds import BUILD, MAKE, Background, call, make, product, read, variable
 from harness import BIN, ROOT, Member, expect, expect_in, shared
 from machine import Machine
 from ports import free_ports

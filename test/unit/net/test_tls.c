@@ -1,4 +1,4 @@
-/* Connections with TLS, and the limits on handshakes. test/tls checks certificates. */
+/* Connections with TLS, and the limits on handshakes. test/e2e/security/tls checks certificates. */
 #include "net/net_int.h"
 #include "tempdir.h"
 #include "tls/tls_int.h"

@@ -1,4 +1,5 @@
-/* The traceparent header, sampling, and the queue's bound. test/tracing checks the encoding. */
+/* The traceparent header, sampling, and the queue's bound.
+ * test/e2e/member/tracing checks the encoding. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

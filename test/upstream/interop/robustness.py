@@ -20,11 +20,9 @@ import re
 import shutil
 import signal
 import subprocess
-import sys
 import tempfile
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, "../lib"))
 import upstream
 from cluster import flavour
 from harness import BIN, ROOT

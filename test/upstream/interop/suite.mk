@@ -1,17 +1,17 @@
 # The long form of the watch model, the request-by-request comparison with upstream, and upstream's
 # own tests.
 LONG_PARTS += lockstep upstream upstream-failpoints upstream-proxy upstream-robustness
-upstream_COMMAND = test/interop/upstream_part.py upstream
-upstream-failpoints_COMMAND = test/interop/upstream_part.py upstream-failpoints
+upstream_COMMAND = test/upstream/interop/upstream_part.py upstream
+upstream-failpoints_COMMAND = test/upstream/interop/upstream_part.py upstream-failpoints
 upstream-failpoints_NEEDS = failpoints-server
-upstream-proxy_COMMAND = test/interop/upstream_part.py upstream-proxy
-upstream-robustness_COMMAND = test/interop/robustness.py
+upstream-proxy_COMMAND = test/upstream/interop/upstream_part.py upstream-proxy
+upstream-robustness_COMMAND = test/upstream/interop/robustness.py
 upstream-robustness_NEEDS = failpoints-server
-lockstep_COMMAND = test/interop/lockstep/run
+lockstep_COMMAND = test/upstream/interop/lockstep/run
 
 .PHONY: watch-model lockstep
 watch-model: export EVENTS ?= 1000000
 watch-model: all
-	@CASE="watch model" LONG=1 $(SUITE_ENV) test/interop/run
+	@CASE="watch model" LONG=1 $(SUITE_ENV) test/upstream/interop/run
 lockstep: all
 	@SEED=$(SEED) SEEDS=$(SEEDS) N=$(N) $(SUITE_ENV) $(lockstep_COMMAND) big

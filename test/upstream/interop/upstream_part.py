@@ -16,7 +16,6 @@ import sys
 import tempfile
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, "../lib"))
 import upstream
 from harness import BIN, ROOT
 from upstream_table import CAVEATS, PASSED, WRONG, judge

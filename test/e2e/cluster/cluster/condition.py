@@ -7,28 +7,20 @@ import os
 import random
 import signal
 import subprocess
-import sys
 import time
 import urllib.error
 import urllib.request
 
+from bad_disk import fault, with_shim
 from cluster import QUICK_ELECTIONS, Cluster, last_release, upstream
-from harness import BIN, LONG, ROOT, expect, expect_in, until
+from disks import fill, fill_under, logged, volume
+from harness import BIN, LONG, expect, expect_in, until
 from peer_port import ask
+from raw import HEALTH, Raw, message, one
 
-sys.path[1:1] = [os.path.join(ROOT, "test/scenario"), os.path.join(ROOT, "test")]
-from baddays.common import fill, fill_under, logged, volume  # noqa: E402
-from raw import HEALTH, Raw, message, one  # noqa: E402
-
-SHIM = os.path.join(os.environ.get("BUILD", os.path.dirname(BIN)), "test/cluster/baddisk.so")
 ASIDE = (14, "etcdserver: member has stepped aside; use another endpoint")
 SERVING, NOT_SERVING = 1, 2
 MEGABYTE = base64.b64encode(random.Random(1).randbytes(750000)).decode()  # hardly compresses
-
-
-def with_shim(member):
-    member.env.update(LD_PRELOAD=SHIM, BADDISK=member.folder)
-    return member
 
 
 def start(folder, *flags, **options):
@@ -36,17 +28,6 @@ def start(folder, *flags, **options):
     for member in cluster.members:
         with_shim(member)
     return cluster.start()
-
-
-@contextlib.contextmanager
-def fault(name, *members):
-    """The members' disks have this fault of baddisk.c."""
-    paths = [os.path.join(member.folder, name) for member in members]
-    for path in paths:
-        open(path, "w").close()
-    yield
-    for path in paths:
-        os.unlink(path)
 
 
 def reasons(member):

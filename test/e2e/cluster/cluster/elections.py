@@ -5,7 +5,8 @@ import time
 
 from cluster import Cluster
 from harness import BIN, expect, until
-from removal import LAX, SLOW_ELECTIONS, expect_stop, varint, wal_holds
+from raw import varint
+from removal import LAX, SLOW_ELECTIONS, expect_stop, wal_holds
 from unsynced import start_with_disks
 
 

@@ -10,18 +10,16 @@ import re
 import signal
 import socket
 import subprocess
-import sys
 import urllib.request
 
 import harness
+from bad_disk import fault, with_shim
 from cluster import Cluster, upstream
-from condition import ASIDE, MEGABYTE, fault, with_shim
-from harness import BIN, DEADLINE_S, LONG, ROOT, Member, expect, expect_in, until
+from condition import ASIDE, MEGABYTE
+from harness import BIN, DEADLINE_S, LONG, Member, expect, expect_in, until
 from pki import read, write
-
-sys.path.append(os.path.join(ROOT, "test/tls"))
-from common import authority, identity  # noqa: E402
-from peers import SecureCluster  # noqa: E402
+from tls_cluster import SecureCluster
+from tls_members import authority, identity
 
 TTL_S = 15 if LONG else 21
 ADMIN, USER = "root:secret", "app:secret"

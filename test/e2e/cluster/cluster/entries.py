@@ -2,17 +2,13 @@
 upstream survives it, and otherwise to ours. test/unit/apply/test_committed.c has the entries that
 no current server proposes, such as v2 requests."""
 import contextlib
-import os
-import sys
 
 from cluster import Cluster, upstream
-from harness import ROOT, expect, expect_in, until
+from harness import expect, expect_in, until
+from raw import (
+    CLUSTER, KV, MAINTENANCE, Raw, message, op_delete, op_put, op_txn, txn)
 from recovery import LAX, expect_error
 from rows import rows_of
-
-sys.path.insert(0, os.path.join(ROOT, "test/scenario"))
-from raw import (  # noqa: E402
-    CLUSTER, KV, MAINTENANCE, Raw, message, op_delete, op_put, op_txn, txn)
 
 OK = (0, "")
 UNAVAILABLE = 14
@@ -84,7 +80,7 @@ def a_put_inside_a_range_deleted_from_a_key(folder, variable):
 
 
 def requests_that_would_crash_upstream(folder, variable):
-    """test/auth/committed.py has the third one, ignore_lease with an unknown lease."""
+    """test/e2e/security/auth/committed.py has the third one, ignore_lease with an unknown lease."""
     with mixed(folder, variable) as (_, theirs, ours):
         expect(call(ours, MAINTENANCE + "Alarm", message((1, 3))),
                (3, "etcdserver: unknown alarm action"))

@@ -2,9 +2,9 @@
 import json
 import subprocess
 
+from background import Background
 from cluster import QUICK_ELECTIONS, Cluster, upstream
 from harness import BIN, DEADLINE_S, expect, expect_in, until
-from tools import Background
 
 ROOT = "--user=root:secret"
 REFUSED = "etcdserver: rpc not supported for learner"

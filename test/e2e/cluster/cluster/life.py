@@ -3,9 +3,9 @@ import json
 import os
 import socket
 
+from background import watch_key
 from cluster import QUICK_ELECTIONS, Cluster, ClusterMember, upstream
 from harness import Skip, expect, expect_in, until
-from tools import watch_key
 
 
 def sizes(folder, size):

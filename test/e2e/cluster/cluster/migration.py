@@ -4,16 +4,13 @@ import os
 import re
 import shlex
 import subprocess
-import sys
 
 from cluster import upstream
 from harness import BIN, DEADLINE_S, ROOT, expect, until
 from rows import rows_of
+from tls_cluster import SecureCluster
+from tls_members import Http2, authority, identity
 from workload import Workload
-
-sys.path.append(os.path.join(ROOT, "test/tls"))
-from common import Http2, authority, identity  # noqa: E402
-from peers import SecureCluster  # noqa: E402
 
 FLAGS = ("--corrupt-check-time=1s", "--compact-hash-check-time=1s", "--snapshot-count=500",
          "--feature-gates=CompactHashCheck=true,InitialCorruptCheck=true", "--bcrypt-cost=4",

@@ -2,13 +2,10 @@
 import http.client
 import json
 import os
-import sys
 
 from cluster import Cluster
-from harness import DEADLINE_S, ROOT, expect, expect_in, until
-
-sys.path.insert(0, os.path.join(ROOT, "test/scenario"))
-from raw import message, one  # noqa: E402
+from harness import DEADLINE_S, expect, expect_in, until
+from raw import message, one
 
 MSG_SNAP = 7
 

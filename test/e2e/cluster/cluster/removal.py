@@ -5,6 +5,7 @@ import subprocess
 
 from cluster import Cluster, upstream
 from harness import BIN, DEADLINE_S, expect, expect_in, until
+from raw import varint
 
 REMOVED = "the member has been permanently removed from the cluster"
 # Without a refusal, a removed member runs for 30 election timeouts: with this flag 25 minutes.
@@ -33,11 +34,6 @@ def wal_holds(member, data):
             if data in segment.read(1 << 20):
                 return True
     return False
-
-
-def varint(number):
-    groups = [number >> shift & 0x7f for shift in range(0, number.bit_length(), 7)]
-    return bytes([group | 0x80 for group in groups[:-1]] + groups[-1:])
 
 
 def remove_leader_unnoticed(cluster):

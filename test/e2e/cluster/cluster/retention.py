@@ -10,9 +10,10 @@ import json
 import os
 import subprocess
 
-from catch_up import RECEIVED, outrun
+from catch_up import RECEIVED
 from cluster import QUICK_ELECTIONS, Cluster
 from harness import BIN, DEADLINE_S, expect, until
+from lag import outrun
 
 MB = 1000 * 1000
 CONNECTIONS = 8

@@ -1,3 +1,2 @@
 cluster_LONG_NEEDS = asan-server tsan-server failpoints-server
 TEST_PACKAGES += iproute2 util-linux
-SHIM_C += test/cluster/baddisk.c

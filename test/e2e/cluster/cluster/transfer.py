@@ -9,9 +9,10 @@ import shutil
 import socket
 import time
 
-from catch_up import RECEIVED, outrun
+from catch_up import RECEIVED
 from cluster import EARLY_SNAPSHOTS, QUICK_ELECTIONS, Cluster
 from harness import expect, expect_in, until
+from lag import outrun
 from peer_proxy import READ_BYTES, Network
 
 FIRST_BYTES = 1 << 20

@@ -8,8 +8,9 @@ import shutil
 import subprocess
 import threading
 
+from bad_disk import fault, with_shim
 from cluster import Cluster
-from condition import fault, fill_under, reasons, volume, with_shim
+from condition import fill_under, reasons, volume
 from harness import BIN, ROOT, Member, expect, until
 from raw import Answer, Raw, all_of, fields, message, one, op_put, op_range
 

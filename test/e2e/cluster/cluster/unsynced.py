@@ -1,23 +1,19 @@
 """Members that apply ahead of a slow WAL, and then lose power."""
 import contextlib
-import importlib
 import os
 import random
 import signal
 import statistics
 import subprocess
-import sys
 import time
 
+import power_loss as replay
 from cluster import QUICK_ELECTIONS, Cluster, last_release, upstream
-from harness import BIN, LONG, ROOT, expect, fresh_seed, until
+from harness import BIN, LONG, expect, fresh_seed, until
 from removal import wal_holds
 from workload import Workload
 
-sys.path.append(os.path.join(ROOT, "test/fault"))
-replay = importlib.import_module("replay")
-
-SHIM = os.path.join(os.environ.get("BUILD", os.path.dirname(BIN)), "test/fault/iotrace.so")
+SHIM = os.path.join(os.environ.get("BUILD", os.path.dirname(BIN)), "test/lib/programs/iotrace.so")
 FOR_EVER_MS = 3600000
 
 

@@ -5,12 +5,12 @@ import ssl
 
 import resolver
 from cluster import READY, upstream
-from common import PATIENT, await_cluster, ctl, members, own_address
-from resolver import DOMAIN
 from harness import BIN, DEADLINE_S, Member, Skip, expect, expect_in, until
+from hosts import PATIENT, await_cluster, ctl, members, own_address
 from pki import Authority
 from ports import free_port
 from process import Process, run
+from resolver import DOMAIN
 
 WAITS = "failed to resolve URL Host"
 

@@ -5,8 +5,8 @@ import re
 import threading
 import time
 
-from common import members
 from harness import expect, until
+from hosts import members
 from ports import free_port
 
 

@@ -8,12 +8,12 @@ import socketserver
 import threading
 
 import resolver
-from common import PATIENT, await_cluster, ctl, members, own_address
-from resolver import DOMAIN
 from harness import BIN, RUNNING, Member, Skip, expect, expect_in, until
+from hosts import PATIENT, await_cluster, ctl, members, own_address
 from pki import Authority
 from ports import free_port
 from process import Process
+from resolver import DOMAIN
 
 FAR = f"far.{DOMAIN}"  # only the proxy knows it
 BYPASSED = "the proxy has failed; connected directly"

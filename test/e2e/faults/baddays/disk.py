@@ -8,21 +8,8 @@ import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
-from common import (
-    MB,
-    NO_SPACE,
-    content,
-    fill,
-    fill_under,
-    free_bytes,
-    logged,
-    member_on,
-    revision,
-    status,
-    tool,
-    utl,
-    volume,
-)
+from disks import (MB, NO_SPACE, content, fill, fill_under, free_bytes, logged, member_on, revision,
+                   status, tool, utl, volume)
 from harness import BIN, ROOT, Member, expect, expect_in, until
 from raw import Raw
 

@@ -5,7 +5,6 @@ import os
 import subprocess
 
 from cluster import EARLY_SNAPSHOTS, SNAPSHOT_LAG, Cluster
-from common import NO_SPACE, fill, fill_under, logged, utl, volume
 from disk import (
     expect_holds,
     greedy_program,
@@ -14,9 +13,10 @@ from disk import (
     spend_reserve,
     value_of,
 )
+from disks import NO_SPACE, fill, fill_under, logged, utl, volume
+from h2 import connect
 from harness import expect, expect_in, until
 from raw import Raw
-from stops import connect
 
 SIZE = 100000
 

@@ -5,7 +5,7 @@ import os
 import subprocess
 import sys
 
-from common import MB, content, logged, needs_root, status
+from disks import MB, content, logged, needs_root, status
 from harness import ROOT, Member, expect, expect_in, tree, until
 from raw import Raw
 

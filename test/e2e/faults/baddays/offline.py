@@ -7,7 +7,7 @@ import shutil
 import signal
 import subprocess
 
-from common import content, tool, utl
+from disks import content, tool, utl
 from harness import Member, expect, expect_in, tree
 
 NEVER_COMMITS = ("--backend-batch-interval", "1h")

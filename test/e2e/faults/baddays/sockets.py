@@ -7,10 +7,10 @@ import os
 import resource
 import subprocess
 
-from common import logged
+from disks import logged
+from h2 import DATA, HEADERS, PREFACE, SETTINGS, connect, frame, header
 from harness import RUNNING, Member, expect, expect_in, until
 from raw import KV, Raw, message
-from stops import DATA, HEADERS, PREFACE, SETTINGS, connect, frame, header
 from threads import io_threads
 
 PING, WINDOW_UPDATE = 6, 8

@@ -4,7 +4,7 @@ import glob
 import os
 import shutil
 
-from common import content, needs_root, tool, utl, volume
+from disks import content, needs_root, tool, utl, volume
 from harness import BIN, Member, expect, expect_in
 
 NOBODY = 65534

@@ -1,8 +1,8 @@
 """Failpoints that only a member of a cluster reaches."""
-from catch_up import outrun
 from cluster import EARLY_SNAPSHOTS, QUICK_ELECTIONS, Cluster, ClusterMember, flavour
 from gofail import Gofail
 from harness import expect, expect_in, until
+from lag import outrun
 
 # In the order in which a member that receives a snapshot passes them.
 RECEIVING = ["raftBeforeSaveSnap", "raftBeforeWALSaveSnaphot", "raftAfterSaveSnap",
@@ -27,7 +27,7 @@ def failing_cluster(folder, *flags):
 
 
 def a_snapshot_passes_each_in_order(folder):
-    """test/cluster/catch_up.py has a crash at each of them."""
+    """test/e2e/cluster/cluster/catch_up.py has a crash at each of them."""
     cluster = failing_cluster(folder, *QUICK_ELECTIONS, *EARLY_SNAPSHOTS)
     receiver = cluster[0]
     receiver.kill()

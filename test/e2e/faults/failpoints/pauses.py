@@ -1,8 +1,8 @@
 """Failpoints whose sleep delays one request, as a sleeping goroutine does in upstream."""
 import os
 
+from background import Background, watch_key
 from harness import BIN, DEADLINE_S, expect, expect_in, until
-from tools import Background, watch_key
 
 # With one I/O thread, a sleep that blocked it would block every client.
 ONE_THREAD = "--io-threads=1"

@@ -6,7 +6,7 @@ import tempfile
 from fault import Node, in_parallel, load_command, run_load, shim
 from harness import expect, expect_in, until
 from history import History, Journal, check_crash
-from replay import World, read_trace
+from power_loss import World, read_trace
 
 COPY = "db.tmp.defrag"
 FLAGS = ("--backend-batch-limit", "9", "--compaction-batch-limit", "10")

@@ -4,18 +4,16 @@ import itertools
 import os
 import shutil
 import subprocess
-import sys
 import tempfile
 import threading
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, "../lib"))
-from harness import BIN, LONG, Member, expect, free_ports, fresh_seed  # noqa: E402
-from history import Journal, State  # noqa: E402
+from harness import BIN, LONG, Member, expect, free_ports, fresh_seed
+from history import Journal, State
 
 BUILD = os.environ.get("BUILD", os.path.dirname(BIN))
-TOOLS = os.path.join(BUILD, "test/fault")
-SHIM = os.path.join(TOOLS, "iotrace.so")
+TOOLS = os.path.join(BUILD, "test/e2e/faults/fault")
+SHIM = os.path.join(TOOLS, "../../../lib/programs/iotrace.so")
 STRIDE = 1 if LONG else 7  # the short form makes every seventh operation fail
 SEED = int(fresh_seed()) if LONG else 1
 

@@ -5,32 +5,9 @@ with field 1, the header, whose field 3 is the revision.
 """
 import bisect
 
+from raw import fields
+
 DATA, FRAME_HEAD, MESSAGE_HEAD = 0, 9, 5
-
-
-def varint(data, at):
-    value, shift = 0, 0
-    while True:
-        byte = data[at]
-        value |= (byte & 0x7F) << shift
-        at, shift = at + 1, shift + 7
-        if byte < 0x80:
-            return value, at
-
-
-def fields(message):
-    """(number, value) of a protobuf message; bytes for what has a length."""
-    at = 0
-    while at < len(message):
-        key, at = varint(message, at)
-        if key & 7 == 0:
-            value, at = varint(message, at)
-        elif key & 7 == 2:
-            size, at = varint(message, at)
-            value, at = message[at:at + size], at + size
-        else:
-            value, at = None, at + (8 if key & 7 == 1 else 4)
-        yield key >> 3, value
 
 
 def revision_of(message):

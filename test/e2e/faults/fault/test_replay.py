@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Tests of iotrace.c and replay.py: small programs run under the shim, their folder is rebuilt.
+"""Tests of iotrace.c and power_loss.py: programs run under the shim, their folder is rebuilt.
 
   test_replay.py IOTRACE_SO
 """
@@ -9,8 +9,7 @@ import sys
 import tempfile
 import unittest
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-import replay  # noqa: E402
+import power_loss as replay
 
 SHIM = None
 

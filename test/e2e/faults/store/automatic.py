@@ -5,8 +5,8 @@ import os
 import subprocess
 from base64 import b64encode
 
+from bad_disk import SHIM, fault, with_shim
 from cluster import Cluster
-from condition import SHIM, fault, with_shim
 from harness import BIN, DEADLINE_S, Member, expect, expect_in, until
 from sample import db, get_all, metric, noise, put_all, text
 
@@ -106,7 +106,7 @@ def a_large_store_shrinks_and_a_clients_defrag_succeeds_beside_an_old_read(folde
 
 def a_request_and_a_stop_cancel_the_automatic_copy(folder):
     """Slow syncs make the copy of 30 MB last for about ten seconds."""
-    shim = os.path.join(os.path.dirname(SHIM), "../bench/slowsync.so")
+    shim = os.path.join(os.path.dirname(SHIM), "slowsync.so")
     slow = os.path.join(folder, "slow")
     m = Member(folder, "--auto-defrag=false").start()
     for turn in range(3):

@@ -227,6 +227,7 @@ def register(tap):
     for case in (
         a_leader_repairs_itself_and_no_read_fails,
         a_start_without_the_members_table_waits_for_a_donor,
+        an_entry_that_needs_the_row_waits_for_the_repair,
         a_write_whose_response_meets_the_row_is_not_repeated,
     ):
         tap.case(name(case), case)

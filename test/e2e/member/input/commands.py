@@ -6,8 +6,8 @@ import shutil
 import signal
 import subprocess
 
-from common import ctl, fails, run, succeeds, write
 from harness import BIN, DEADLINE_S, Member, expect
+from invocations import ctl, fails, run, succeeds, write
 
 
 def groups(program):

@@ -9,8 +9,8 @@ import os
 import random
 import shutil
 
-from common import Server, ctl, write
 from harness import Skip, expect, free_ports, fresh_seed, until
+from invocations import Server, ctl, write
 
 # Fields of the line "starting an etcd server".
 COMPARED = (

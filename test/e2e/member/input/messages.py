@@ -9,8 +9,8 @@ import subprocess
 import tarfile
 import zipfile
 
-from common import ctl, fails, run, succeeds, write
 from harness import BIN, DEADLINE_S, Member, Skip, expect, expect_in, free_ports
+from invocations import ctl, fails, run, succeeds, write
 
 HOSTILE = "x\x1b[2J\u009b\n+ forged"
 SHOWN = rb"x\x1b[2J\xc2\x9b\n+ forged"

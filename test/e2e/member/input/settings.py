@@ -2,8 +2,8 @@
 
 import os
 
-from common import PATIENT, Server, ctl, run, succeeds
 from harness import Member, expect, expect_in
+from invocations import PATIENT, Server, ctl, run, succeeds
 
 # Name, file, expected settings, expected warning.
 ACCEPTED = [

@@ -7,8 +7,8 @@ import re
 import signal
 import subprocess
 
-from common import PATIENT, ctl, fails, run, succeeds, write
 from harness import BIN, DEADLINE_S, Member, expect, expect_in, until
+from invocations import PATIENT, ctl, fails, run, succeeds, write
 
 PAIRS = {b"/a": b"1", b"/empty": b"", b"/bin\xff\n": b"\x00\t\\\r", "/\u00e9".encode(): b"???>"}
 

@@ -7,8 +7,8 @@ import threading
 import urllib.error
 import urllib.request
 
-from common import PATIENT, ctl, fails, run, succeeds, write
 from harness import DEADLINE_S, Member, expect, expect_in, until
+from invocations import PATIENT, ctl, fails, run, succeeds, write
 from ports import free_port
 
 BOM = b"\xef\xbb\xbf"

@@ -10,10 +10,10 @@ import socket
 import subprocess
 import urllib.request
 
+from h2 import frame, header
 from harness import BIN, Member, expect, expect_in, free_ports, until
 from metrics import lines, samples
 from raw import MAINTENANCE, Raw, message
-from stops import frame, header
 
 
 def history_is_compacted_by_itself(folder):

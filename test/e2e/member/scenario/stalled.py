@@ -3,30 +3,13 @@ import contextlib
 import glob
 import os
 import re
-import socket
-import struct
 
+from h2 import ask
 from harness import Member, expect, until
 from metrics import samples
 from raw import Raw, message, op_range
 
 MIB = 1 << 20
-DATA, HEADERS, SETTINGS = 0, 1, 4
-
-
-def frame(kind, flags, stream, payload=b""):
-    return struct.pack(">IBI", len(payload) << 8 | kind, flags, stream) + payload
-
-
-def ask(m, method, body, ends=True):
-    """A connection with one call, which gets no more room than the first 64 KiB."""
-    head = {":method": "POST", ":scheme": "http", ":path": "/etcdserverpb." + method, ":authority": "test",
-            "content-type": "application/grpc"}
-    block = "".join(f"\0{len(name):c}{name}{len(value):c}{value}" for name, value in head.items()).encode()
-    link = socket.create_connection(("127.0.0.1", int(m.endpoint.rsplit(":", 1)[1])), timeout=60)
-    link.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(SETTINGS, 0, 0) + frame(HEADERS, 4, 1, block) +
-                 frame(DATA, ends, 1, struct.pack(">BI", 0, len(body)) + body))
-    return link
 
 
 def memory_mib(m):

@@ -1,37 +1,14 @@
 """How a member ends: in time whatever its clients do, by a second signal at once, and never with a lie."""
 import os
 import signal
-import socket
 import time
 
+from h2 import HEADERS, PREFACE, SETTINGS, call, connect, frame
 from harness import Member, Skip, expect, expect_in, until
 from raw import MAINTENANCE, Raw
 from threads import of_each_thread
 
-PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
-SETTINGS, HEADERS, DATA = 4, 1, 0
 BUILD = os.environ.get("BUILD", os.path.join(os.path.dirname(os.environ.get("BIN", "build/gcc/bin"))))
-
-
-def frame(kind, flags=0, stream=0, body=b""):
-    return len(body).to_bytes(3, "big") + bytes([kind, flags]) + stream.to_bytes(4, "big") + body
-
-
-def header(name, value):
-    """A literal header field without indexing, no Huffman code."""
-    return b"\0" + bytes([len(name)]) + name.encode() + bytes([len(value)]) + value.encode()
-
-
-def call(path, message, stream=1):
-    fields = [(":method", "POST"), (":scheme", "http"), (":path", path), ("content-type", "application/grpc"), ("te", "trailers")]
-    body = b"\0" + len(message).to_bytes(4, "big") + message
-    return frame(HEADERS, 4, stream, b"".join(header(*f) for f in fields)) + frame(DATA, 1, stream, body)
-
-
-def connect(m, first=b"", port=None):
-    s = socket.create_connection(("127.0.0.1", port or m.port), timeout=60)
-    s.sendall(first)
-    return s
 
 
 def read_until(s, part):
@@ -116,9 +93,9 @@ def a_signal_during_the_start_ends_it(folder):
 
 
 def shim(m, folder, **settings):
-    library = os.path.join(BUILD, "test/fault/iotrace.so")
+    library = os.path.join(BUILD, "test/lib/programs/iotrace.so")
     if not os.path.exists(library):
-        raise Skip("needs test/fault/iotrace.so, which test-programs builds")
+        raise Skip("needs test/lib/programs/iotrace.so, which test-programs builds")
     if os.environ.get("SANITIZED"):
         raise Skip("the shim and a sanitizer do not go together")
     m.env = {"LD_PRELOAD": library, "IOTRACE_FILE": folder + "/trace", "IOTRACE_DIR": folder,

@@ -1,7 +1,11 @@
-# The programs raft_*.c share the directory raft/, and need no more of the library than raft does.
-RAFT_PROGRAMS := $(patsubst %.c,$(B)/%,$(wildcard test/scenario/raft_*.c))
-OWN_LINK += $(RAFT_PROGRAMS)
-RAFTLIB_O := $(patsubst %.c,$(B)/%.o,$(sort $(wildcard test/scenario/raft/*.c)))
-$(RAFTLIB_O) $(RAFT_PROGRAMS:%=%.o): CFLAGS_ALL += -Itest/lib -Itest/scenario/raft
-$(RAFT_PROGRAMS): $(B)/%: $(B)/%.o $(TESTLIB_O) $(RAFTLIB_O) $(foreach m,$(call closure,raft),$(B)/lib/$(m).a)
-	@$(CC) $(LDFLAGS_ALL) -o $@ $(filter %.o,$^) -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(PKG_LIBS) $(TEST_LIBS)
+# The suite `sanitized` repeats scenarios.
+SUITES += sanitized
+sanitized_COMMAND = $(scenario_DIR)/sanitized
+# The short form runs the server under ASan and UBSan; the long form also under TSan.
+sanitized_NEEDS = asan-server
+sanitized_LONG_NEEDS = tsan-server
+
+# Other suites, or some of their cases, with the server under ASan and UBSan.
+under_asan = sanitized="$(SUITE_ENV) SANITIZED_SERVER=$(CURDIR)/$(ASAN_B)/bin/etcd-server LONG= $(1)"
+sanitized_MORE_JOBS = $(foreach s,auth gateway v2,$(call under_asan,$($(s)_DIR)/run)) \
+    $(foreach c,catch-up: life: peer.port: learners:,$(call under_asan,CASE='$(subst ., ,$(c))' $(cluster_DIR)/run))

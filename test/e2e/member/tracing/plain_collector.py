@@ -5,33 +5,18 @@ It prints the spans of each export as one line of JSON, and rejects those whose 
 import collections
 import contextlib
 import json
-import os
 import socket
 import sys
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 import h2
+import raw
 
 
 def decode(data):
     """Returns a protobuf message as {field number: [values]}."""
-    fields, at = collections.defaultdict(list), 0
-
-    def take(count):
-        nonlocal at
-        at += count
-        return data[at - count:at]
-
-    def varint():
-        value = shift = 0
-        while (byte := take(1)[0]) & 0x80:
-            value, shift = value | (byte & 0x7F) << shift, shift + 7
-        return value | byte << shift
-
-    readers = {0: varint, 1: lambda: int.from_bytes(take(8), "little"), 2: lambda: take(varint())}
-    while at < len(data):
-        tag = varint()
-        fields[tag >> 3].append(readers[tag & 7]())
+    fields = collections.defaultdict(list)
+    for number, value in raw.fields(data):
+        fields[number].append(value)
     return fields
 
 
@@ -44,9 +29,12 @@ def attributes(pairs):
 def describe(span, resource):
     status = decode(b"".join(span[15]))
     return {"trace": span[1][0].hex(), "id": span[2][0].hex(), "parent": b"".join(span[4]).hex(),
-            "name": span[5][0].decode(), "kind": span[6][0], "start": span[7][0], "end": span[8][0],
+            "name": span[5][0].decode(), "kind": span[6][0],
+            "start": int.from_bytes(span[7][0], "little"),
+            "end": int.from_bytes(span[8][0], "little"),
             "attributes": attributes(span[9]), "resource": attributes(resource[1]),
-            "events": [[e[2][0].decode(), e[1][0]] for e in map(decode, span[11])],
+            "events": [[e[2][0].decode(), int.from_bytes(e[1][0], "little")]
+                       for e in map(decode, span[11])],
             "status": [sum(status[3]), b"".join(status[2]).decode()]}
 
 

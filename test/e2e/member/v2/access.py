@@ -5,10 +5,10 @@ import json
 import ssl
 import subprocess
 
-from api import Client, add_cases, start
 from harness import DEADLINE_S, expect
 from pki import Authority
 from ports import free_port
+from v2_api import Client, add_cases, start
 
 ROOT = "--user=root:secret"
 ROUTES = ("keys", "keys/a?wait=true", "members", "members/leader", "machines", "stats/self",

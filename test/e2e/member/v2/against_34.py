@@ -6,9 +6,9 @@ import os
 import random
 import re
 
-from api import Client, add_cases, start, start_34
 from harness import expect
 from random_requests import random_request
+from v2_api import Client, add_cases, start, start_34
 
 REQUESTS = int(os.environ.get("N", "50000"))
 HEADERS = ("Content-Type", "Allow")

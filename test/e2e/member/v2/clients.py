@@ -3,9 +3,9 @@
 import os
 import subprocess
 
-from api import Client, add_cases
 from cluster import Cluster
 from harness import DEADLINE_S, expect, expect_in
+from v2_api import Client, add_cases
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 

@@ -5,8 +5,8 @@ import json
 import os
 import subprocess
 
-from api import FORM, Client, add_cases, start
 from harness import BIN, Member, expect, expect_in, until
+from v2_api import FORM, Client, add_cases, start
 
 
 def rows(member, prefix):

@@ -2,10 +2,10 @@
 
 import collections
 
-from api import Client, add_cases
 from cluster import Cluster, upstream
 from harness import expect, until
 from keys import in_parallel
+from v2_api import Client, add_cases
 
 FLAGS = ("--enable-v2", "--unsafe-no-fsync")
 # No election may fail a request of these cases on a busy machine, but the first must not take long.

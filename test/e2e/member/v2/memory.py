@@ -7,8 +7,8 @@ import os
 import re
 import socket
 
-from api import Client, add_cases, decode
 from harness import BIN, DEADLINE_S, Member, expect, until
+from v2_api import Client, add_cases, decode
 
 MIB = 1 << 20
 SERVER = os.path.join(BIN, "etcd-server")  # without sanitizers, whose memory would count

@@ -6,10 +6,10 @@ import random
 import subprocess
 
 import harness
-from api import Client, add_cases, etcd_34, start, start_34
 from cluster import Cluster
 from harness import BIN, expect, expect_in, until
 from random_requests import random_request
+from v2_api import Client, add_cases, etcd_34, start, start_34
 
 WARNING = "holds v2 keys that are not served"
 

@@ -5,15 +5,11 @@ Each write takes one index on both sides, so the recorded indexes only differ by
 
 import glob
 import json
-import os
 import re
-import sys
 
-from api import Client
+from exchanges import Exchange, expect_json, same
 from harness import Member, Skip, expect, shared
-
-sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "../gateway"))
-import golden  # noqa: E402
+from v2_api import Client
 
 RECORDED_FIRST_INDEX = 3
 INDEXES = r'(?<=[Ii]ndex":)\d+|(?<=waitIndex=)\d+|(?<=cleared \[)\d+(?=/)|(?<=\d/)\d+(?=\])'
@@ -58,11 +54,11 @@ class Replay:
         expect(response.status, e.status, seen)
         for name, value in e.response_headers.items():
             value = self.shifted(value) if name == "X-Etcd-Index" else self.bind(value, e)
-            if not golden.same(response.getheader(name, ""), value):
+            if not same(response.getheader(name, ""), value):
                 expect(response.getheader(name), value, f"header {name}")
         wanted = self.bind(e.response, e)
         if e.kind == "json":
-            golden.expect_json(with_recorded_ttl(seen), wanted)
+            expect_json(with_recorded_ttl(seen), wanted)
         else:
             expect(seen, wanted if "ends with newline" in e.kind else wanted.removesuffix("\n"))
 
@@ -97,7 +93,7 @@ def add(tap):
     if top is None:
         tap.case("golden http/v2", missing)
         return
-    exchanges = [golden.Exchange(path) for path in sorted(glob.glob(f"{top}/*.txt"))]
+    exchanges = [Exchange(path) for path in sorted(glob.glob(f"{top}/*.txt"))]
     results = {}
     for e in exchanges:
         tap.case(f"golden http/v2/{e.name}", check, exchanges, e.name, results)

@@ -2,8 +2,8 @@
 
 import signal
 
-from api import Client, add_cases, start
 from harness import expect, until
+from v2_api import Client, add_cases, start
 
 
 def a_wait_gets_the_response_of_the_write(folder):

@@ -6,23 +6,9 @@ import socket
 import subprocess
 
 from cluster import Cluster
-from common import (
-    BUILD,
-    CLIENTS,
-    DELETE,
-    Proxy,
-    Stream,
-    Watch,
-    cached,
-    client,
-    member,
-    metric,
-    pairs,
-    paused,
-    setup,
-    three,
-)
 from harness import DEADLINE_S, expect, expect_in, free_ports, until
+from proxied import (BUILD, CLIENTS, DELETE, Proxy, Stream, Watch, cached, client, member, metric,
+                     pairs, paused, setup, three)
 from raw import CLUSTER, KV, all_of, kvs, message, one, op_delete, op_put, op_range, op_txn, txn
 
 LOAD = os.path.join(BUILD, "test/bench/load")

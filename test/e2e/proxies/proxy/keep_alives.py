@@ -1,6 +1,6 @@
 """Keep-alives."""
-from common import NO_LEADER, Proxy, Stream, client, metric, paused, setup, three
 from harness import expect, until
+from proxied import NO_LEADER, Proxy, Stream, client, metric, paused, setup, three
 from raw import message, one
 
 RECEIVED = 'grpc_server_msg_received_total{grpc_method="LeaseKeepAlive"'

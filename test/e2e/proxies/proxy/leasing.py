@@ -3,8 +3,8 @@ import concurrent.futures
 import itertools
 
 import cluster
-from common import Proxy, client, pairs, setup
 from harness import expect, until
+from proxied import Proxy, client, pairs, setup
 from raw import kvs, message, one, op_put
 
 FLAG = "--experimental-leasing-prefix=owner/"

@@ -1,7 +1,7 @@
 """The proxy's memory limit, against clients that ask for much and read nothing."""
-import stalled
-from common import CLIENTS, SETTINGS, Proxy, client, member, pairs, setup
+import h2
 from harness import expect, until
+from proxied import CLIENTS, SETTINGS, Proxy, client, member, pairs, setup
 from raw import KV, message
 
 MIB = 1 << 20
@@ -18,7 +18,7 @@ def filled(folder, value_bytes, *flags):
 
 def ask_without_reading(proxy, count):
     for _ in range(count):
-        CLIENTS.enter_context(stalled.ask(proxy, "KV/RangeStream", EVERYTHING))
+        CLIENTS.enter_context(h2.ask(proxy, "KV/RangeStream", EVERYTHING))
 
 
 def expect_peak_below(proxy, mib):

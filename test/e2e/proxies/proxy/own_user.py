@@ -1,7 +1,7 @@
 """--user: the proxy's own calls work with authentication, and lend no right to a client."""
-from api import CHEAP, DENIED, NO_USER, READ, READWRITE
-from common import Proxy, Watch, cached, client, member, metric, pairs
+from auth_api import CHEAP, DENIED, NO_USER, READ, READWRITE
 from harness import expect, expect_in, until
+from proxied import Proxy, Watch, cached, client, member, metric, pairs
 from raw import all_of, one
 
 LEASING = "--experimental-leasing-prefix=owner/"

@@ -7,10 +7,10 @@ import subprocess
 import threading
 
 import h2
-from common import BUILD, CLIENTS, Proxy, cached, client, member
 from harness import BIN, DEADLINE_S, expect
+from proxied import BUILD, CLIENTS, Proxy, cached, client, member
 
-LAST_IDS = {"LD_PRELOAD": os.path.join(BUILD, "test/proxy/last_ids.so"),
+LAST_IDS = {"LD_PRELOAD": os.path.join(BUILD, "test/e2e/proxies/proxy/last_ids.so"),
             "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
 
 

@@ -7,14 +7,14 @@ import signal
 import subprocess
 from unittest import mock
 
-import api
+import auth_api as api
 import cluster
 import harness
 from harness import BIN, DEADLINE_S, Member, expect, until
 from raw import all_of, kvs, message, one
 
 BUILD = os.environ.get("BUILD", os.path.dirname(BIN))
-STREAM = os.path.join(BUILD, "test/proxy/stream")
+STREAM = os.path.join(BUILD, "test/e2e/proxies/proxy/stream")
 SERIALIZABLE = (7, True)
 NO_LEADER = (14, "etcdserver: no leader")
 PUT, DELETE = 0, 1

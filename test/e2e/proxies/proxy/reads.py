@@ -1,6 +1,6 @@
 """The cache of serializable reads, and ordering."""
-from common import Proxy, cached, client, member, pairs, revision, setup
 from harness import expect
+from proxied import Proxy, cached, client, member, pairs, revision, setup
 from raw import message, op_put, op_range, op_txn
 
 

@@ -5,9 +5,9 @@ import socket
 import ssl
 import subprocess
 
-from common import Proxy, member
 from harness import DEADLINE_S, expect, expect_in, free_ports, until
 from pki import Authority, read
+from proxied import Proxy, member
 
 HOST = ["127.0.0.1"]
 

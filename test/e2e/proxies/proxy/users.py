@@ -1,8 +1,8 @@
 """With authentication, no user gets from the proxy what only another may read."""
-from api import BAD_TOKEN, DENIED, NO_USER, READ, READWRITE
-from common import Proxy, Watch, cached, client, member, metric, pairs, paused, setup, watches_at
+from auth_api import BAD_TOKEN, DENIED, NO_USER, READ, READWRITE
 from harness import expect, until
 from keep_alives import RECEIVED, KeepAlive, grant
+from proxied import Proxy, Watch, cached, client, member, metric, pairs, paused, setup, watches_at
 from raw import KV, op_range, txn
 
 REFUSED = "rpc error: code = PermissionDenied desc = etcdserver: permission denied"

@@ -2,24 +2,10 @@
 import os
 import random
 
-import stalled
-from common import (
-    CLIENTS,
-    DELETE,
-    NO_LEADER,
-    PUT,
-    SETTINGS,
-    Proxy,
-    Watch,
-    client,
-    metric,
-    paused,
-    revision,
-    setup,
-    three,
-    watches_at,
-)
+import h2
 from harness import expect, expect_in, until
+from proxied import (CLIENTS, DELETE, NO_LEADER, PUT, SETTINGS, Proxy, Watch, client, metric,
+                     paused, revision, setup, three, watches_at)
 from raw import message, op_put
 
 
@@ -182,7 +168,7 @@ def clients_that_do_not_read_keep_no_other_out(folder):
     direct.delete("k0", "k:")
     for i in range(5):
         create = message((1, message((1, "k"), (2, f"l{i}"), (3, start), (6, True))))
-        CLIENTS.enter_context(stalled.ask(proxy, "Watch/Watch", create, ends=False))
+        CLIENTS.enter_context(h2.ask(proxy, "Watch/Watch", create, ends=False))
 
     def served_after_a_refusal():
         expect(through.put("a", "1").status, (0, ""))

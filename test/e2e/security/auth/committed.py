@@ -2,7 +2,7 @@
 import glob
 import os
 
-from api import OK, Api, run
+from auth_api import OK, Api, run
 from harness import Member, expect, expect_in
 from raw import MAINTENANCE, kvs, message, op_put, op_txn, txn
 

@@ -3,7 +3,7 @@ import json
 import os
 import shutil
 
-from api import CHEAP, DENIED, OK, ROOT, WRONG_PASSWORD, Api, expect_alice, run, secured
+from auth_api import CHEAP, DENIED, OK, ROOT, WRONG_PASSWORD, Api, expect_alice, run, secured
 from cluster import upstream
 from harness import Member, expect, unpack_golden, until
 from raw import kvs

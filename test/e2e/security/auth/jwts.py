@@ -8,7 +8,7 @@ import os
 import subprocess
 import time
 
-from api import BAD_TOKEN, DENIED, NO_USER, OK, OLD_REVISION, Api, secured
+from auth_api import BAD_TOKEN, DENIED, NO_USER, OK, OLD_REVISION, Api, secured
 from cluster import upstream
 from harness import Member, expect, expect_in, until
 from raw import one

@@ -7,8 +7,8 @@ import socket
 import struct
 import subprocess
 
-from api import (BAD_TOKEN, CHEAP, DENIED, NO_USER, OK, ROOT, WRONG_PASSWORD, Api, Background,
-                 expect_alice, password_of, run, secured)
+from auth_api import (BAD_TOKEN, CHEAP, DENIED, NO_USER, OK, ROOT, WRONG_PASSWORD, Api, Background,
+                      expect_alice, password_of, run, secured)
 from harness import DEADLINE_S, Member, expect, expect_in, until
 from raw import all_of, message, one
 

@@ -4,11 +4,10 @@ import re
 import tempfile
 
 import harness
-from api import CHEAP, OK, READ, READWRITE, WRITE, Api
+from auth_api import CHEAP, OK, READ, READWRITE, WRITE, Api
 from cluster import upstream
 from harness import Member, expect
-from raw import message as m
-from raw import one, op_delete, op_put, op_range, op_txn, txn
+from raw import message as m, one, op_delete, op_put, op_range, op_txn, txn
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 CALLERS = ("anonymous", "bad token", "no role", "read", "write", "partial", "both", "root")

@@ -1,7 +1,7 @@
 """Authentication in clusters, also beside upstream members."""
 import contextlib
 
-from api import CHEAP, DENIED, NO_USER, OK, READWRITE, ROOT, Api, expect_alice
+from auth_api import CHEAP, DENIED, NO_USER, OK, READWRITE, ROOT, Api, expect_alice
 from cluster import EARLY_SNAPSHOTS, SNAPSHOT_LAG, Cluster, upstream
 from harness import expect, until
 from raw import all_of, kvs, message, one

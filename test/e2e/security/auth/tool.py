@@ -1,7 +1,7 @@
 """What etcd-ctl adds to upstream's commands; the golden transcripts cover the rest."""
 import json
 
-from api import BAD_TOKEN, CHEAP, OK, ROOT, WRONG_PASSWORD, Api, Background, secured
+from auth_api import BAD_TOKEN, CHEAP, OK, ROOT, WRONG_PASSWORD, Api, Background, secured
 from harness import DEADLINE_S, Member, expect, expect_in, until
 from jwts import key_flag, subfolder, write
 

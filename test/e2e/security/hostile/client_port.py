@@ -2,10 +2,10 @@
 import contextlib
 import socket
 
-from common import DATA, GOAWAY, HEADERS, PING, SETTINGS, Http2, connect, field
 from harness import expect, expect_in
 from target import (CROWD, MIB, REFUSED, add_cases, in_parallel, oversized_http1_heads,
                     reset_connections, send_until_refused, status_of, trickle_handshakes)
+from tls_members import DATA, GOAWAY, HEADERS, PING, SETTINGS, Http2, connect, field
 
 RST_STREAM, CONTINUATION = 3, 9
 FRAME_BYTES = 16384

@@ -1,11 +1,11 @@
 """What the holder of a member's certificate can do to the peer port."""
 import contextlib
 
-from common import connect
 from harness import expect_in, until
 from target import (CROWD, MIB, REFUSED, add_cases, in_parallel, oversized_http1_heads,
                     plain_socket, reset_connections, send_until_refused, status_of,
                     trickle_handshakes)
+from tls_members import connect
 
 
 def raft_post(target, length):

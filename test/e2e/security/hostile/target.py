@@ -8,9 +8,9 @@ import ssl
 import struct
 import threading
 
-from common import LOOPBACK, authority, client_context, connect, identity
 from harness import DEADLINE_S, expect, until
-from peers import SecureCluster
+from tls_cluster import SecureCluster
+from tls_members import LOOPBACK, authority, client_context, connect, identity
 
 MIB = 1 << 20
 USER = "good"  # the CommonName of identity()

@@ -1,1 +1,1 @@
-SHIM_C += test/sandbox/probe.c
+SHIM_C += test/e2e/security/sandbox/probe.c

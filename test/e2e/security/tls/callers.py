@@ -1,12 +1,13 @@
 """Who is calling, with mutual TLS and authentication."""
 import json
 import os
-import sys
 
+import patroni_node
 from cluster import upstream
-from common import (LOOPBACK, TlsMember, authority, client_context, connect, ctl_flags, file_flags,
-                    identity, read_to_end, run)
-from harness import ROOT, expect, expect_in
+from harness import expect, expect_in
+from patroni_node import await_true
+from tls_members import (LOOPBACK, TlsMember, authority, client_context, connect, ctl_flags,
+                         file_flags, identity, read_to_end, run)
 
 EMPTY, DENIED = "user name is empty", "permission denied"
 
@@ -96,9 +97,6 @@ def white_space_may_follow_a_token(folder, with_upstream=False):
 
 def debians_patroni_runs(folder):
     """Up to 4.1.0 it lists the members before it logs in."""
-    sys.path.append(os.path.join(ROOT, "test/gateway"))
-    import clients
-
     os.chmod(folder, 0o755)
     m, who = member_with_auth(folder)
     run(["install", "-m644", authority().cert, who.cert, who.key, folder]).check_returncode()
@@ -107,7 +105,7 @@ def debians_patroni_runs(folder):
                     "role grant-permission patroni readwrite /service/ --prefix"):
         m.ctl("--user=root:pw", *command.split())
 
-    class Patroni(clients.Patroni):
+    class Patroni(patroni_node.Patroni):
         def settings(self, cluster):
             return {**super().settings(cluster),
                     "etcd3": {"hosts": m.endpoint, "protocol": "https", "cacert": ca, "cert": cert,
@@ -115,11 +113,11 @@ def debians_patroni_runs(folder):
 
     m.endpoints = m.endpoint
     node = Patroni(folder, "/usr/bin", "pg1", m)
-    clients.await_true(lambda: node.sql("create table t ()") == "" or "Error" in node.log(),
-                       "a primary")
+    await_true(lambda: node.sql("create table t ()") == "" or "Error" in node.log(),
+               "a primary")
     leader = ["--user=root:pw", "get", "/service/test/leader", "--print-value-only"]
     expect("Error" in node.log(), False, node.log())
-    clients.await_true(lambda: m.ctl(*leader) == "pg1\n", "the leader key")
+    await_true(lambda: m.ctl(*leader) == "pg1\n", "the leader key")
 
 
 def register(tap):

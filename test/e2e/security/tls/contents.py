@@ -4,10 +4,10 @@ import functools
 import json
 import os
 
-from common import (TlsMember, authority, client_context, ctl_flags, file_flags, identity, revoked,
-                    run, served)
 from harness import BIN, Member, expect, expect_in, until
 from pki import Authority, Identity, openssl, read, write
+from tls_members import (TlsMember, authority, client_context, ctl_flags, file_flags, identity,
+                         revoked, run, served)
 
 BOM = b"\xef\xbb\xbf"
 UNUSED = "ignoring a part of a TLS file"

@@ -8,11 +8,12 @@ import ssl
 import threading
 
 from cluster import QUICK_ELECTIONS, upstream
-from common import LOOPBACK, authority, ctl_flags, file_flags, identity, run
 from harness import BIN, expect, expect_in, tree, until
-from peers import SecureCluster, expect_replication
+from peers import expect_replication
 from pki import Identity, read, write
 from ports import free_port
+from tls_cluster import SecureCluster
+from tls_members import LOOPBACK, authority, ctl_flags, file_flags, identity, run
 
 CONVERTED = "converted the store from bbolt to LMDB"
 

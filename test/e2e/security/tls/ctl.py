@@ -2,9 +2,9 @@
 import os
 import time
 
-from common import (TlsMember, authority, ctl_complaint, ctl_flags, file_flags, identity, revoked,
-                    run)
 from harness import BIN, DEADLINE_S, Member, expect, expect_in
+from tls_members import (TlsMember, authority, ctl_complaint, ctl_flags, file_flags, identity,
+                         revoked, run)
 
 
 def date(who):

@@ -3,10 +3,10 @@ import os
 import signal
 import ssl
 
-from common import (TlsMember, authority, client_context, connect, file_flags, get, identity,
-                    revoked, served)
 from harness import Member, expect, expect_in, until
 from pki import Authority, Identity, openssl, read, write
+from tls_members import (TlsMember, authority, client_context, connect, file_flags, get, identity,
+                         revoked, served)
 
 FAILED = "cannot reload files"
 

@@ -3,9 +3,10 @@ import concurrent.futures
 import socket
 import time
 
-from common import DATA, LOOPBACK, Http2, TlsMember, client_context, field, get, identity, served
 from harness import DEADLINE_S, expect
-from peers import SecureCluster
+from tls_cluster import SecureCluster
+from tls_members import (DATA, LOOPBACK, Http2, TlsMember, client_context, field, get, identity,
+                         served)
 
 MIB = 1 << 20
 

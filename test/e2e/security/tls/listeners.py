@@ -5,10 +5,11 @@ import os
 import socket
 import ssl
 
-from common import (DATA, GOAWAY, LOOPBACK, PING, WINDOW_UPDATE, Child, Http2, TlsMember, authority,
-                    client_context, ctl_flags, curl, curl_command, get, identity, run, served)
 from harness import BIN, DEADLINE_S, Member, expect, expect_in
 from pki import read
+from tls_members import (DATA, GOAWAY, LOOPBACK, PING, WINDOW_UPDATE, Child, Http2, TlsMember,
+                         authority, client_context, ctl_flags, curl, curl_command, get, identity,
+                         run, served)
 
 
 def encode(text):

@@ -3,9 +3,9 @@ import os
 import ssl
 
 from cluster import upstream
-from common import (LOOPBACK, TlsMember, client_context, curl, identity, authority, revoked, run,
-                    scratch, served)
 from harness import expect, go_build
+from tls_members import (LOOPBACK, TlsMember, client_context, curl, identity, authority, revoked,
+                         run, scratch, served)
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 EVERYWHERE = {"client", "metrics", "peer"}

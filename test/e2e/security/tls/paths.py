@@ -3,12 +3,13 @@ import json
 import os
 
 from cluster import upstream
-from common import (BUILD, LOOPBACK, Child, TlsMember, authority, client_context, ctl_complaint,
-                    ctl_flags, file_flags, identity, run, scratch, served)
 from harness import BIN, DEADLINE_S, LONG, expect, expect_in, go_build, until
-from peers import SecureCluster, expect_replication
+from peers import expect_replication
 from pki import CA_EXTENSIONS, Authority, Identity, openssl, read, write
 from ports import free_port
+from tls_cluster import SecureCluster
+from tls_members import (BUILD, LOOPBACK, Child, TlsMember, authority, client_context,
+                         ctl_complaint, ctl_flags, file_flags, identity, run, scratch, served)
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 NO_IDS = "authorityKeyIdentifier=none\nsubjectKeyIdentifier=none\n"
@@ -157,7 +158,8 @@ def generated_chains_get_the_verdicts_of_go(_):
     count = int(os.environ.get("CHAINS", 20000 if LONG else 400))
     generator = go_build(os.path.join(HERE, "chains"), os.path.join(scratch(), "chains"))
     child = Child([generator, f"-seed={os.environ.get('SEED', 1)}", f"-count={count}",
-                   os.path.join(BUILD, "test/tls/verdicts")], timeout_s=25 * DEADLINE_S)
+                   os.path.join(BUILD, "test/e2e/security/tls/verdicts")],
+                  timeout_s=25 * DEADLINE_S)
     *differences, last = child.process.stdout.readlines()
     expect("".join(differences), "", last)
     counts = json.loads(last)

@@ -2,15 +2,14 @@
 import concurrent.futures
 import os
 import shutil
-import signal
 import threading
 
-from cluster import Cluster, ClusterMember, upstream
-from common import (LOOPBACK, Observed, TlsMember, authority, client_context, connect, ctl_flags,
-                    file_flags, get, hosts_env, identity, revoked, served)
+from cluster import upstream
 from harness import expect, expect_in, until
-from pki import Identity, read, write
-from ports import free_port
+from pki import read, write
+from tls_cluster import SecureCluster
+from tls_members import (LOOPBACK, TlsMember, authority, client_context, connect,
+                         ctl_flags, file_flags, get, hosts_env, identity, revoked, served)
 
 KUBEADM_FLAGS = ("--feature-gates=InitialCorruptCheck=true", "--snapshot-count=10000",
                  "--watch-progress-notify-interval=5s")
@@ -48,56 +47,6 @@ def a_slow_lookup_delays_no_other_peer(folder):
             hosts_env(folder, f"slow.test {LOOPBACK}")
             return b"200 OK" in waiting.recv(100)
     until(attempt, "the waiting peer is served once its name resolves")
-
-
-class SecureMember(Observed, ClusterMember):
-    """A member with mutual TLS for clients and peers, and files of its own."""
-
-    def __init__(self, cluster, name, program, flags):
-        super().__init__(cluster, name, program, flags)
-        self.own = Identity(f"{self.folder}/tls.crt", f"{self.folder}/tls.key", 0)
-        self.ca = write(f"{self.folder}/ca.crt", read(authority().cert))
-        self.peer_flags = file_flags(self.own, self.ca, "peer-")
-        self.peer_scheme, self.peer_host = "https", LOOPBACK
-        self.metrics_port = free_port()
-        self.credentials = ctl_flags(identity())
-        self.install(identity(name))
-
-    def install(self, who):
-        write(self.own.key, read(who.key))
-        write(self.own.cert, read(who.cert))
-
-    @property
-    def peer_url(self):
-        return f"{self.peer_scheme}://{self.peer_host}:{self.peer_port}"
-
-    def command(self):
-        client = f"https://{self.endpoint}"
-        return [*super().command(), f"--listen-client-urls={client}",
-                f"--advertise-client-urls={client}", *file_flags(self.own, self.ca),
-                f"--listen-peer-urls={self.peer_scheme}://{LOOPBACK}:{self.peer_port}",
-                f"--listen-metrics-urls=http://{LOOPBACK}:{self.metrics_port}", *self.peer_flags]
-
-    def reload(self):
-        """Sends SIGHUP, and waits until all three contexts have read the present files."""
-        def counts():
-            events = self.logged("reloaded files")
-            return [sum(event["files"] == name for event in events)
-                    for name in ("client TLS", "peer TLS", "peer client TLS")]
-        for _ in range(2):  # the first lines may be those of a poll that was in flight
-            before = counts()
-            self.child.send_signal(signal.SIGHUP)
-            until(lambda old=before: all(n > o for n, o in zip(counts(), old)), f"{self} reloads")
-
-
-class SecureCluster(Cluster):
-    def __init__(self, folder, *flags, **options):
-        super().__init__(folder, "--unsafe-no-fsync", *flags, **options)
-
-    def new_member(self, *flags, program=None):
-        self.made += 1
-        self.members.append(SecureMember(self, f"m{self.made}", program, flags))
-        return self.members[-1]
 
 
 def expect_replication(cluster):

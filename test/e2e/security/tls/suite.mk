@@ -1,6 +1,5 @@
 TEST_PACKAGES += openssl
 # For the long form.
 TEST_PACKAGES += patroni python3-etcd golang-cfssl
-SHIM_C += test/tls/resolver.c
 tls_NEEDS = asan-server
 tls_LONG_NEEDS = tsan-server

@@ -7,7 +7,7 @@ import subprocess
 from pathlib import Path
 
 from harness import BIN, DEADLINE_S, expect
-from tools import pairs, run
+from tool_runs import pairs, run
 
 
 def arguments(source, directory, *flags):

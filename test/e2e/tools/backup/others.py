@@ -11,7 +11,7 @@ from cluster import Cluster, upstream
 from harness import BIN, DEADLINE_S, ROOT, Member, Skip, expect, expect_in, until
 from kit import add_cases, arguments, backup, leftovers, manifests, newest_file, restored
 from pki import Authority
-from tools import Background, member, put, run, segments
+from tool_runs import Background, member, put, run, segments
 
 UNITS = ("etcd-archive.service", "etcd-backup.service", "etcd-backup.timer")
 

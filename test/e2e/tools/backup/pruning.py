@@ -6,7 +6,8 @@ from pathlib import Path
 
 from harness import expect, expect_in, until
 from kit import add_cases, backup, leftovers, manifests, restored, sequences
-from tools import Background, Wal, member, message, put, refused, run, segments
+from raw import message
+from tool_runs import Background, Wal, member, put, refused, run, segments
 
 
 def only_own_old_backups_are_deleted(folder):

@@ -9,7 +9,7 @@ from pathlib import Path
 from cluster import Cluster
 from harness import BIN, expect, expect_in, until
 from kit import add_cases, backup, flip, newest_file, restored
-from tools import Background, member, put, refused, run
+from tool_runs import Background, member, put, refused, run
 
 
 def every_tool_reads_a_compressed_file(folder):

@@ -27,7 +27,7 @@ from kit import (
     sequences,
 )
 from ports import free_ports
-from tools import Background, member, put, refused, run
+from tool_runs import Background, member, put, refused, run
 
 
 def a_follower_is_saved_and_another_member_confirms_it(folder):

@@ -1,5 +1,5 @@
 # etcd-ctl: check perf and check datascale.
-load helper
+load ../../../lib/helper
 
 setup_file() { start_member "$BATS_FILE_TMPDIR"; }
 teardown_file() { stop_member; }

@@ -1,6 +1,6 @@
 # etcd-ctl: roles, leases and transactions in each output format. It needs no golden data, and
 # upstream's programs pass it too.
-load helper
+load ../../../lib/helper
 
 setup_file() { start_member "$BATS_FILE_TMPDIR"; }
 teardown_file() { stop_member; }

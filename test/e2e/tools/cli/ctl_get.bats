@@ -1,5 +1,5 @@
 # etcd-ctl: get of ranges that are printed while they are read.
-load helper
+load ../../../lib/helper
 
 setup_file() {
     start_member "$BATS_FILE_TMPDIR"
@@ -38,21 +38,9 @@ print(list(answer), len(answer[\"kvs\"]), answer[\"count\"])'"
 
 @test "protobuf in parts is one message" {
     run bash -c "'$BIN/etcd-ctl' --endpoints=$ENDPOINT get k/ --prefix -w protobuf | python3 -c '
-import sys
-data, at, seen = sys.stdin.buffer.read(), 0, {}
-def varint():
-    global at
-    value = shift = 0
-    while True:
-        byte = data[at]; at += 1
-        value |= (byte & 127) << shift; shift += 7
-        if byte < 128: return value
-while at < len(data):
-    tag = varint()
-    value = varint()
-    if tag & 7 == 2: at += value
-    seen[tag >> 3] = seen.get(tag >> 3, 0) + 1
-print(seen, value)'"
+import collections, raw, sys
+fields = raw.fields(sys.stdin.buffer.read())
+print(dict(collections.Counter(number for number, _ in fields)), fields[-1][1])'"
     assert_output "{1: 1, 2: 3000, 4: 1} 3000"
 }
 

@@ -1,5 +1,5 @@
 # etcd-ctl: help, flags, completion.
-load helper
+load ../../../lib/helper
 
 @test "help: every command and every flag has one" {
     for words in "" get put del txn compaction alarm "alarm list" "alarm disarm" endpoint "endpoint health" \

@@ -1,5 +1,5 @@
 # etcd-ctl: snapshot save, into files and pipes, over connections good and bad.
-load helper
+load ../../../lib/helper
 
 setup_file() {
     start_member "$BATS_FILE_TMPDIR"

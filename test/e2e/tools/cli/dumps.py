@@ -14,10 +14,9 @@ import subprocess
 import sys
 import tempfile
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from archives import unpack
+from harness import ROOT
 
-ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 TOOL = os.path.join(os.path.abspath(os.environ.get("BIN", os.path.join(ROOT, "build/gcc/bin"))), "etcd-wal")
 GOLDEN = os.path.join(os.environ.get("SHARED", os.path.join(ROOT, "../shared")), "golden")
 

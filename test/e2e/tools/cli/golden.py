@@ -23,11 +23,10 @@ import time
 import urllib.request
 
 import differences
+from harness import ROOT
+from raw import fields
+from ports import free_port
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from ports import free_port  # noqa: E402
-
-ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 BIN = os.path.abspath(os.environ.get("BIN", os.path.join(ROOT, "build/gcc/bin")))
 CASES = os.path.join(os.environ.get("SHARED", os.path.join(ROOT, "../shared")), "golden/cli/etcdctl")
 # Folders beside CASES that are replayed, too.
@@ -463,31 +462,13 @@ class Fields:
     """The wire fields of a protobuf message, taken one by one."""
 
     def __init__(self, data):
-        self.data, self.at = data, 0
+        self.left = fields(data)[::-1]
 
     def done(self):
-        return self.at >= len(self.data)
-
-    def varint(self):
-        value = shift = 0
-        while True:
-            byte = self.data[self.at]
-            self.at += 1
-            value |= (byte & 127) << shift
-            shift += 7
-            if byte < 128:
-                return value
+        return not self.left
 
     def next(self):
-        key = self.varint()
-        number, wire = key >> 3, key & 7
-        if wire == 0:
-            return number, self.varint()
-        length = {1: 8, 5: 4}.get(wire)
-        if length is None:
-            length = self.varint()
-        self.at += length
-        return number, self.data[self.at - length:self.at]
+        return self.left.pop()
 
 
 def compare_pb(world, expected, data):

@@ -19,10 +19,9 @@ import tempfile
 import time
 import urllib.request
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from ports import free_port  # noqa: E402
+from harness import ROOT
+from ports import free_port
 
-ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 BIN = os.path.abspath(os.environ.get("BIN", os.path.join(ROOT, "build/gcc/bin")))
 PEER = os.environ.get("ETCDCTL_PEER")
 SERVERS = [("ours", os.path.join(BIN, "etcd-server"))] + ([("upstream", os.environ["ETCD_PEER"])] if "ETCD_PEER" in os.environ else [])

@@ -1,5 +1,5 @@
 # etcd-snap: what a member keeps and what a backup holds, of both kinds of store.
-load helper
+load ../../../lib/helper
 
 setup_file() {
     export LIVE=$BATS_FILE_TMPDIR/live STOPPED=$BATS_FILE_TMPDIR/stopped SAVED=$BATS_FILE_TMPDIR/saved.db
@@ -156,7 +156,7 @@ snap() {
 
 @test ".snap files: listed, shown, checked, taken apart" {
     # Upstream's own files; those of this server are made every 10000 entries only.
-    local golden=${SHARED:-$BATS_TEST_DIRNAME/../../../shared}/golden/datadir/v37-cluster3/n1
+    local golden=$SHARED/golden/datadir/v37-cluster3/n1
     [ -d "$golden" ] || skip "no $golden"
     mkdir "$BATS_TEST_TMPDIR/snaps"
     cp "$golden"/*.snap "$BATS_TEST_TMPDIR/snaps"
@@ -181,7 +181,7 @@ snap() {
 }
 
 @test "snapshots of upstream: status and hashes as upstream tells them" {
-    local golden=${SHARED:-$BATS_TEST_DIRNAME/../../../shared}/golden/snapshot
+    local golden=$SHARED/golden/snapshot
     [ -d "$golden" ] || skip "no $golden"
     local dir count=0
     for dir in "$golden"/*/; do

@@ -1,9 +1,9 @@
 # etcd-utl: what is ours beyond upstream's transcripts.
-load helper
+load ../../../lib/helper
 
 setup() {
     dir=$(mktemp -d)
-    snapshot=$(find "${SHARED:-$BATS_TEST_DIRNAME/../../../shared}/golden/snapshot/v37-basic" -name snapshot.db 2>/dev/null) || true
+    snapshot=$(find "$SHARED/golden/snapshot/v37-basic" -name snapshot.db 2>/dev/null) || true
     [ -n "$snapshot" ] || skip "needs the golden data"
     utl="$BIN/etcd-utl"
 }

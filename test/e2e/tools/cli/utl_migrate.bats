@@ -1,5 +1,5 @@
 # etcd-utl migrate on a store in upstream's format, made without golden data.
-load helper
+load ../../../lib/helper
 
 @test "migrate: a bbolt store goes down to 3.5 and up again, and no further" {
     local data=$BATS_TEST_TMPDIR/data version

@@ -1,5 +1,5 @@
 # etcd-wal: the log of a member, live and stopped, whole and damaged.
-load helper
+load ../../../lib/helper
 
 setup_file() {
     export LIVE=$BATS_FILE_TMPDIR/live

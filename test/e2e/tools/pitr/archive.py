@@ -6,7 +6,7 @@ import signal
 
 from cluster import QUICK_ELECTIONS, Cluster, upstream
 from harness import LONG, expect, expect_in, tree, until
-from tools import Background, Wal, member, overwrite, put, records, refused, run, segments
+from tool_runs import Background, Wal, member, overwrite, put, records, refused, run, segments
 
 MEGABYTE = "x" * 1_000_000
 

@@ -10,7 +10,7 @@ import tempfile
 
 from cluster import upstream
 from harness import BIN, DEADLINE_S, expect, expect_in
-from tools import member, put, refused, run
+from tool_runs import member, put, refused, run
 
 
 def fill(server, pairs):

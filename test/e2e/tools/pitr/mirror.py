@@ -7,7 +7,7 @@ from cluster import upstream
 from harness import DEADLINE_S, expect, expect_in, until
 from keys import fill
 from ports import free_port
-from tools import Background, member, pairs, put, refused, run, values
+from tool_runs import Background, member, pairs, put, refused, run, values
 
 
 class Pair:

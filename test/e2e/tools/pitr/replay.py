@@ -7,7 +7,7 @@ import shutil
 
 from cluster import EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster, upstream
 from harness import LONG, Member, expect, expect_in, until
-from tools import Background, Wal, member, overwrite, pairs, put, refused, run, segments, values
+from tool_runs import Background, Wal, member, overwrite, pairs, put, refused, run, segments, values
 
 
 def restored(folder, wal, *flags):

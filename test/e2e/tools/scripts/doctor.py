@@ -15,6 +15,7 @@ from cluster import QUICK_ELECTIONS, Cluster, upstream
 from harness import BIN, DEADLINE_S, Member, expect, expect_in, until
 from pki import Authority
 from ports import free_port
+from raw import varint
 from relay import Relay
 
 CHECKS = ["reachability", "leader", "versions", "raft-lag", "history", "hashes", "alarms",
@@ -179,7 +180,7 @@ def space_runs_out_and_is_freed(folder, variable):
 def a_slow_disk(folder):
     slow = os.path.join(folder, "slow")
     shim = os.path.join(os.path.dirname(os.path.realpath(f"{BIN}/etcd-server")),
-                        "../test/bench/slowsync.so")
+                        "../test/lib/programs/slowsync.so")
     m = Member(folder, env={"LD_PRELOAD": shim, "SLOWSYNC_FILE": slow, "SLOWSYNC_MS": "40"}).start()
     expect_in({"check": "sync-latency", "severity": "skipped"},
               [{k: f[k] for k in ("check", "severity")} for f in doctor(m.endpoint)])
@@ -291,10 +292,6 @@ def revisions_differ_at_one_index(folder):
                     saying="has revision 7 at applied index")
 
 
-def varint(number):
-    return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + varint(number >> 7)
-
-
 def one_member_is_restored_differently(folder, variable):
     """It lacks the others' bump, so its revision is one that they have compacted."""
     backup, bump = backups(folder, 1)[0], ("--bump-revision=1000", "--mark-compacted")
@@ -356,7 +353,7 @@ def a_member_has_moved(folder):
 
 def a_full_disk_is_not_a_full_quota(folder):
     shim = os.path.join(os.path.dirname(os.path.realpath(f"{BIN}/etcd-server")),
-                        "../test/cluster/baddisk.so")
+                        "../test/lib/programs/baddisk.so")
     m = Member(folder, env={"LD_PRELOAD": shim, "BADDISK": folder}).start()
     with open(os.path.join(folder, "full"), "w"):
         until(lambda: m.ctl("put", "a", "1", check=False).returncode != 0, "a refused put")

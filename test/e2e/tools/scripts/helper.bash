@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # One member for each file. Tests find it through the environment, as scripts do.
-load ../cli/helper
+load ../../../lib/helper
 
 setup_file() {
     start_member "$BATS_FILE_TMPDIR"

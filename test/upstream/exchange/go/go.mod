@@ -1,4 +1,4 @@
-module etcd-in-c/test/exchange
+module etcd-in-c/test/upstream/exchange
 
 go 1.26
 

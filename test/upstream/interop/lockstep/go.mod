@@ -1,4 +1,4 @@
-module etcd-in-c/test/interop/lockstep
+module etcd-in-c/test/upstream/interop/lockstep
 
 go 1.26
 

@@ -2,7 +2,7 @@
 //
 //	FIRST=1 COUNT=300 OUT=folder go test .
 //
-// writes COUNT files that test/scenario/raft_data runs. A directive that upstream panics at is left out. Between the
+// writes COUNT files that test/upstream/raft/raft_data runs. A directive that upstream panics at is left out. Between the
 // directives nothing is left to chance: an election timeout is always set before a tick.
 package compare
 

@@ -1,4 +1,4 @@
-module etcd-in-c/test/raft
+module etcd-in-c/test/upstream/raft
 
 go 1.26
 

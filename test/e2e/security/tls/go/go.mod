@@ -1,3 +1,3 @@
-module etcd-in-c/test/tls
+module etcd-in-c/test/e2e/security/tls
 
 go 1.19

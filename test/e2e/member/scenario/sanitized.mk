@@ -1,8 +1,0 @@
-# The short form runs the server under ASan and UBSan; the long form also under TSan.
-sanitized_NEEDS = asan-server
-sanitized_LONG_NEEDS = tsan-server
-
-# Other suites, or some of their cases, with the server under ASan and UBSan.
-under_asan = sanitized="$(SUITE_ENV) SANITIZED_SERVER=$(CURDIR)/$(ASAN_B)/bin/etcd-server LONG= $(1)"
-sanitized_MORE_JOBS = $(foreach s,auth gateway v2,$(call under_asan,test/$(s)/run)) \
-    $(foreach c,catch-up: life: peer.port: learners:,$(call under_asan,CASE='$(subst ., ,$(c))' test/cluster/run))

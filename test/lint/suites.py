@@ -1,0 +1,95 @@
+#!/usr/bin/env python3
+"""Checks the Python of the suites without running it, so that long cases are covered too.
+
+Usage: suites.py [ROOT]. Output is TAP.
+
+imports  A suite imports only itself and test/lib, and only names that exist there.
+unused   Each function is used. A case that is defined but not registered would never run.
+"""
+import ast
+import collections
+import os
+import sys
+
+from harness import ROOT
+from new import language, read, sources, suite_of
+
+LIB = "test/lib"
+RUNNER = "test/run.py"  # gives test/lib to the suites, so it must find that directory itself
+
+
+def names_bound(nodes):
+    for node in nodes:
+        if isinstance(node, (ast.FunctionDef, ast.ClassDef)):
+            yield node.name
+        elif isinstance(node, ast.alias):
+            yield node.asname or node.name
+        elif isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store):
+            yield node.id
+
+
+def imports(nodes):
+    """Yields (line, module, the names that are taken from it)."""
+    for node in nodes:
+        if isinstance(node, ast.Import):
+            yield from ((node.lineno, alias.name, []) for alias in node.names)
+        elif isinstance(node, ast.ImportFrom) and not node.level:
+            yield node.lineno, node.module, [alias.name for alias in node.names]
+
+
+def check_imports(files):
+    modules = {os.path.basename(path)[:-3] for path in files if path.endswith(".py")}
+    bound = {path: set(names_bound(nodes)) for path, nodes in files.items()}
+    for path, nodes in files.items():
+        folder, name = os.path.split(path)
+        if folder == suite_of(path) != LIB and f"{LIB}/{name}" in files:
+            yield f"{path}: hides {LIB}/{name}; rename it"
+        for node in nodes:
+            if (isinstance(node, ast.Attribute) and node.attr == "path" and path != RUNNER
+                    and getattr(node.value, "id", "") == "sys"):
+                yield f"{path}:{node.lineno}: uses sys.path; move what suites share to {LIB}"
+        for line, module, names in imports(nodes):
+            places = [f"{top}/{module.replace('.', '/')}.py" for top in (suite_of(path), LIB)]
+            if source := next(filter(files.get, places), None):
+                yield from (f"{path}:{line}: {source} has no {each}"
+                            for each in names if each not in bound[source])
+            elif module in modules - sys.stdlib_module_names:
+                yield f"{path}:{line}: {module} belongs to another suite; move it to {LIB}"
+
+
+def check_unused(files):
+    foreign = collections.defaultdict(set)  # suite -> the names that it takes from modules
+    for path, nodes in files.items():
+        names = {node.attr for node in nodes if isinstance(node, ast.Attribute)}
+        names.update(node.name for node in nodes if isinstance(node, ast.alias))
+        foreign[suite_of(path)] |= names
+        foreign[LIB] |= names
+    for path, nodes in files.items():
+        own = {node.id for node in nodes if isinstance(node, ast.Name)}
+        if "globals" in own:  # the module registers its cases by looking for them
+            continue
+        seen = set()
+        for node in nodes[0].body:
+            if not isinstance(node, ast.FunctionDef) or node.decorator_list:
+                continue
+            if node.name in seen:
+                yield f"{path}:{node.lineno}: {node.name} replaces an earlier function"
+            elif node.name not in own and node.name not in foreign[suite_of(path)]:
+                yield f"{path}:{node.lineno}: {node.name} is never used; register or delete it"
+            seen.add(node.name)
+
+
+def main():
+    os.chdir(sys.argv[1] if sys.argv[1:] else ROOT)
+    files = {path: list(ast.walk(ast.parse(read(path), path))) for path in sources()
+             if path.startswith("test/") and language(path) == "python"}
+    findings = {"imports": list(check_imports(files)), "unused": list(check_unused(files))}
+    print(f"1..{len(findings)}")
+    for number, (name, found) in enumerate(findings.items(), 1):
+        print(f"{'not ok' if found else 'ok'} {number} - {name}")
+        print("".join(f"# {line}\n" for line in found), end="")
+    return 1 if any(findings.values()) else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
