@@ -138,10 +138,19 @@ void node_to_raft_deinit(struct node_to_raft *n);
 
 /* --- what other threads may look at ----------------------------------------------------------------- */
 
-/* See node/node_history.h, which also has functions that read the first three. */
+/* As struct node_holding. */
+struct node_holding_status {
+    _Atomic int64_t revision;
+    _Atomic uint64_t keys;
+    _Atomic bool written;
+};
+
+/* See node/node_history.h, which also has functions that read most of it. */
 struct node_history_status {
     _Atomic uint64_t origin, branch;
-    _Atomic int divergence;
+    _Atomic int divergence, history_case;
+    struct node_holding_status holding, other_holding;
+    _Atomic bool alone;             /* since it was founded empty */
     _Atomic uint64_t foreign_peers; /* that have another history */
     _Atomic uint64_t comparisons;   /* rounds in which another member has answered */
     _Atomic uint64_t agreed_index;  /* the last at which another member had the same data */
