@@ -212,6 +212,11 @@ static void put_headers(struct h2 *c, uint32_t id, const char *path)
         memcpy(head + len, c->token, token_len);
         len += token_len;
     }
+    if (c->opts.gzip) {
+        static const char FIELD[] = "\0\15grpc-encoding\4gzip";
+        memcpy(head + len, FIELD, sizeof FIELD - 1);
+        len += sizeof FIELD - 1;
+    }
     memcpy(frame(c, len, TYPE_HEADERS, FLAG_END_HEADERS, id), head, len);
 }
 
@@ -230,9 +235,9 @@ static struct stream *new_stream(struct h2 *c, uint64_t tag)
     return s;
 }
 
-static void put_prefix(uint8_t *at, size_t len)
+static void put_prefix(const struct h2 *c, uint8_t *at, size_t len)
 {
-    at[0] = 0; /* not compressed */
+    at[0] = c->opts.gzip;
     put32(at + 1, (uint32_t)len);
 }
 
@@ -241,7 +246,7 @@ static void put_data(struct h2 *c, struct stream *s, struct bytes body, uint8_t 
 {
     size_t prefix = prefix_bytes(c);
     uint8_t *at = frame(c, prefix + body.len, TYPE_DATA, flags, s->id);
-    if (prefix > 0) put_prefix(at, body.len);
+    if (prefix > 0) put_prefix(c, at, body.len);
     if (body.len > 0) memcpy(at + prefix, body.data, body.len);
     c->send_window -= (int64_t)(prefix + body.len);
     s->send_window -= (int64_t)(prefix + body.len);
@@ -262,7 +267,7 @@ static void keep_rest(struct h2 *c, uint32_t id, struct bytes body)
     c->rest_at = 0;
     c->rest_stream = id;
     grow(&c->rest, &c->rest_cap, c->rest_len);
-    if (prefix > 0) put_prefix(c->rest, body.len);
+    if (prefix > 0) put_prefix(c, c->rest, body.len);
     memcpy(c->rest + prefix, body.data, body.len);
 }
 
@@ -454,7 +459,7 @@ static void on_data(struct h2 *c, struct stream *s, const uint8_t *at, size_t le
     }
     keep_part(s, at, len);
     size_t done = give_messages(c, s, s->part, s->part_len);
-    memmove(s->part, s->part + done, s->part_len - done);
+    if (done > 0) memmove(s->part, s->part + done, s->part_len - done);
     s->part_len -= done;
 }
 
@@ -573,7 +578,7 @@ static void say_hello(struct h2 *c)
     uint8_t *at = frame(c, 6, TYPE_SETTINGS, 0, 0);
     at[0] = 0;
     at[1] = SETTINGS_WINDOW;
-    put32(at + 2, STREAM_WINDOW);
+    put32(at + 2, c->opts.narrow ? UINT16_MAX : STREAM_WINDOW);
     window_update(c, 0, CONN_WINDOW - 65535);
 }
 

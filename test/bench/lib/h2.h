@@ -19,6 +19,8 @@ struct h2_opts {
     const char *path;
     bool grpc;       /* ok means grpc-status 0; else it means :status 200 */
     size_t inflight; /* requests at a time, at most */
+    bool gzip;       /* the caller has compressed its messages, and accepts compressed ones */
+    bool narrow;     /* a stream's window is 64 KiB, and never opens again */
     /* A request has ended; `bytes` of its answer were data. */
     void (*done)(void *arg, uint64_t tag, bool ok, uint64_t bytes);
     /* One whole gRPC message has come; borrowed for the call. NULL: messages are counted, not put together. */
