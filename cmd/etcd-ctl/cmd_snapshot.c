@@ -14,6 +14,7 @@
 #include "os/disk.h"
 #include "os/file_util.h"
 #include "os/heap.h"
+#include "os/part_file.h"
 #include "os/sha256.h"
 #include "pb/wire.h"
 
@@ -35,7 +36,7 @@ struct saving {
     struct ctl *ctl;
     const char *path;              /* "-": standard output */
     const char *part;              /* PATH.part */
-    struct disk_file *file;        /* NULL: standard output, or `download` */
+    struct part_file *file;        /* NULL: standard output, or `download` */
     struct ctl_download *download; /* may be NULL */
     struct sha256 *sum;            /* of all but the last bytes ... */
     uint8_t tail[SHA256_BYTES];
@@ -46,11 +47,6 @@ struct saving {
     struct cli_bar bar;
     bool shows; /* it */
 };
-
-static int fail(struct errmsg *em, const char *what, const char *path, const char *call, int rc)
-{
-    return cli_fail(em, CLI_INTERRUPTED, "%s (%s %s: %s)", what, call, path, err_text(rc));
-}
 
 /* --- the pieces ------------------------------------------------------------------------------------ */
 
@@ -76,11 +72,9 @@ static void hash(struct saving *s, struct bytes data)
 
 static int write_out(struct saving *s, struct errmsg *em)
 {
-    const struct disk *d = os_disk();
     struct bytes data = buf_bytes(&s->unwritten);
     int fd = s->download != NULL ? s->download->fd : STDOUT_FILENO;
-    int rc = s->file == NULL ? file_write_fd(fd, data)
-                             : d->write(d->arg, s->file, s->bytes - data.len, data);
+    int rc = s->file == NULL ? file_write_fd(fd, data) : part_file_append(s->file, data);
     buf_reset(&s->unwritten);
     if (rc == 0) return CLI_OK;
     if (s->download != NULL) s->download->write_failed = true;
@@ -176,35 +170,6 @@ static int check_sum(struct saving *s, struct errmsg *em)
                     "sha256 checksum mismatch: the snapshot was damaged in transit, save it again");
 }
 
-/* The folder of a path, in the arena. */
-static const char *folder_of(struct ctl *ctl, const char *path)
-{
-    const char *slash = strrchr(path, '/');
-    if (slash == NULL) return ".";
-    if (slash == path) return "/";
-    return (const char *)arena_copy(&ctl->arena,
-                                    bytes_of((const uint8_t *)path, (size_t)(slash - path)))
-        .data;
-}
-
-static int give_name(struct saving *s, struct errmsg *em)
-{
-    const struct disk *d = os_disk();
-    const char *folder = folder_of(s->ctl, s->path);
-    if (folder == NULL) return cli_fail(em, CLI_INTERRUPTED, "%s", err_text(E_NOMEM));
-    int rc = d->datasync(d->arg, s->file);
-    if (rc < 0) return fail(em, "could not fsync snapshot", s->part, "fsync", rc);
-    d->close(d->arg, s->file);
-    s->file = NULL;
-    rc = d->rename(d->arg, s->part, s->path);
-    if (rc < 0) {
-        return cli_fail(em, CLI_INTERRUPTED, "could not rename %s to %s (%s)", s->part, s->path,
-                        err_text(rc));
-    }
-    rc = d->sync_dir(d->arg, folder);
-    return rc < 0 ? fail(em, "could not fsync directory", folder, "fsync", rc) : CLI_OK;
-}
-
 static void tell(struct saving *s, struct cli_out *to)
 {
     cli_put(to, "Snapshot saved at ");
@@ -216,11 +181,7 @@ static void tell(struct saving *s, struct cli_out *to)
 static int save_file(struct saving *s, uint64_t stall_ns, struct errmsg *em)
 {
     const struct disk *d = os_disk();
-    struct errmsg name = {""};
-    errmsg_set(&name, "%s.part", s->path);
-    if (strlen(s->path) + sizeof ".part" > sizeof name.text)
-        return cli_fail(em, CLI_INTERRUPTED, "could not open %.64s...: its name is too long",
-                        s->path);
+    struct part_file file;
     struct disk_stat st;
     bool exists = d->stat(d->arg, s->path, &st) == 0;
     if (exists && st.is_dir)
@@ -228,18 +189,15 @@ static int save_file(struct saving *s, uint64_t stall_ns, struct errmsg *em)
     if (exists && st.is_special)
         return cli_fail(em, CLI_INTERRUPTED,
                         "%s is not a regular file: use - to write the snapshot to a pipe", s->path);
-    s->part = name.text;
-    int rc = d->open(d->arg, s->part, DISK_WRITE | DISK_CREATE | DISK_TRUNCATE | DISK_STREAM, 0600,
-                     &s->file);
-    if (rc < 0) {
-        return cli_fail(em, CLI_INTERRUPTED, "could not open %s (open %s: %s)", s->part, s->part,
-                        err_text(rc));
-    }
+    if (part_file_open(&file, d, s->path, em) < 0) return CLI_INTERRUPTED;
+    s->part = file.name;
+    s->file = &file;
     int status = fetch(s, stall_ns, em);
     if (status == CLI_OK) status = check_sum(s, em);
-    if (status == CLI_OK) status = give_name(s, em);
-    if (s->file != NULL) d->close(d->arg, s->file);
-    if (status != CLI_OK) (void)d->unlink(d->arg, s->part);
+    if (status == CLI_OK && part_file_commit(&file, em) < 0) status = CLI_INTERRUPTED;
+    part_file_close(&file);
+    s->part = NULL;
+    s->file = NULL;
     cli_bar_end(&s->bar);
     if (status == CLI_OK) tell(s, &s->ctl->out);
     return status;

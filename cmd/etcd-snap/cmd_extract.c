@@ -10,6 +10,7 @@
 #include "os/disk.h"
 #include "os/file_util.h"
 #include "os/heap.h"
+#include "os/part_file.h"
 #include "os/sha256.h"
 #include "os/temp_guard.h"
 #include "snap.h"
@@ -25,12 +26,12 @@ struct payload {
     struct bytes bytes;
 };
 
-typedef int (*piece_fn)(void *arg, uint64_t at, struct bytes piece);
+typedef int (*piece_fn)(void *arg, struct bytes piece);
 
 static int each_piece(const struct payload *p, piece_fn fn, void *arg)
 {
     const struct disk *d = os_disk();
-    if (p->file == NULL) return fn(arg, 0, p->bytes);
+    if (p->file == NULL) return fn(arg, p->bytes);
     uint8_t *piece = alloc_lined(&os_heap, PIECE_BYTES);
     int rc = piece == NULL ? E_NOMEM : 0;
     for (uint64_t at = 0; at < p->size_bytes && rc == 0;) {
@@ -39,7 +40,7 @@ static int each_piece(const struct payload *p, piece_fn fn, void *arg)
         size_t want = left < PIECE_BYTES ? (size_t)left : PIECE_BYTES;
         rc = d->read(d->arg, p->file, at, piece, want, &got);
         if (rc == 0 && got < want) rc = E_EOF;
-        if (rc == 0) rc = fn(arg, at, bytes_of(piece, got));
+        if (rc == 0) rc = fn(arg, bytes_of(piece, got));
         at += got;
     }
     alloc_lined_free(&os_heap, piece, PIECE_BYTES);
@@ -48,57 +49,35 @@ static int each_piece(const struct payload *p, piece_fn fn, void *arg)
 
 /* ---- writing ---------------------------------------------------------------------------------------- */
 
-static int to_stdout(void *arg, uint64_t at, struct bytes piece)
+static int to_stdout(void *arg, struct bytes piece)
 {
     (void)arg;
-    (void)at;
     return file_write_fd(STDOUT_FILENO, piece);
 }
 
-static int to_file(void *arg, uint64_t at, struct bytes piece)
+static int to_file(void *arg, struct bytes piece)
 {
-    return os_disk()->write(os_disk()->arg, arg, at, piece);
-}
-
-/* Writes PATH.part, synced. */
-static int write_part(const struct payload *p, const char *part, struct errmsg *em)
-{
-    const struct disk *d = os_disk();
-    struct disk_file *f;
-    int rc = d->open(d->arg, part, DISK_WRITE | DISK_CREATE | DISK_TRUNCATE, 0600, &f);
-    if (rc < 0) return wal_fs_fail(em, rc, "make", part);
-    rc = each_piece(p, to_file, f);
-    if (rc == 0) rc = d->datasync(d->arg, f);
-    d->close(d->arg, f);
-    if (rc < 0) {
-        (void)d->unlink(d->arg, part);
-        return wal_fs_fail(em, rc, "write", part);
-    }
-    return 0;
+    return part_file_append(arg, piece);
 }
 
 static int put_in_place(const struct payload *p, const char *path, bool force, struct errmsg *em)
 {
     const struct disk *d = os_disk();
-    struct wal_path part, folder;
+    struct part_file part;
     struct disk_stat st;
     if (!force && d->stat(d->arg, path, &st) == 0) {
         errmsg_set(em, "\"%s\" already exists; use --force to replace it", path);
         return E_EXIST;
     }
-    int n = snprintf(part.text, sizeof part.text, "%s.part", path);
-    if (n < 0 || (size_t)n >= sizeof part.text) return E_TOOBIG;
-    int rc = wal_fs_parent(path, &folder, em);
+    int rc = part_file_open(&part, d, path, em);
     if (rc < 0) return rc;
-    const char *const files[] = {part.text};
+    const char *const files[] = {part.name};
     temp_guard_begin(files, 1);
-    rc = write_part(p, part.text, em);
-    bool written = rc == 0;
-    if (written) rc = d->rename(d->arg, part.text, path);
+    rc = each_piece(p, to_file, &part);
+    rc = rc < 0 ? wal_fs_fail(em, rc, "write", part.name) : part_file_commit(&part, em);
+    part_file_close(&part);
     temp_guard_end();
-    if (!written) return rc;
-    if (rc == 0) rc = d->sync_dir(d->arg, folder.text);
-    return rc < 0 ? wal_fs_fail(em, rc, "create", path) : 0;
+    return rc;
 }
 
 /* ---- the command ------------------------------------------------------------------------------------ */

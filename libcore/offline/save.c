@@ -1,26 +1,29 @@
 /* Snapshots of stopped stores; see save.h. */
 #include "offline/save.h"
 
-#include <stdio.h>
-
 #include "base/err.h"
 #include "base/err_kind.h"
 #include "offline/db_current.h"
 #include "offline/db_replace.h"
+#include "os/part_file.h"
 #include "wal/wal_fs.h"
 
-static int place(const struct disk *d, const char *part, const char *to, struct errmsg *em)
+static int append(void *arg, struct bytes piece)
 {
-    struct wal_path folder;
-    int rc = wal_fs_parent(to, &folder, em);
+    return part_file_append(arg, piece);
+}
+
+static int write_file(struct offline_db *db, const char *to, uint64_t *bytes, struct errmsg *em)
+{
+    const struct offline__copy c = {.db = db};
+    struct part_file file;
+    int rc = part_file_open(&file, offline_db_opts(db)->disk, to, em);
     if (rc < 0) return rc;
-    rc = d->rename(d->arg, part, to);
-    if (rc < 0) {
-        (void)d->unlink(d->arg, part);
-        return wal_fs_fail(em, rc, "rename", part);
-    }
-    rc = d->sync_dir(d->arg, folder.text);
-    return rc < 0 ? wal_fs_fail(em, rc, "sync directory", folder.text) : 0;
+    rc = offline__put_bbolt(&c, true, append, &file, bytes, em);
+    if (rc < 0 && em->text[0] == '\0') (void)wal_fs_fail(em, rc, "write", file.name);
+    if (rc == 0) rc = part_file_commit(&file, em);
+    part_file_close(&file);
+    return rc;
 }
 
 static int open_checked(const struct offline_opts *o, const char *from, struct offline__target *t,
@@ -35,13 +38,7 @@ static int open_checked(const struct offline_opts *o, const char *from, struct o
 int offline_save(const struct offline_opts *o, const char *from, const char *to,
                  struct offline_save_result *out, struct errmsg *em)
 {
-    struct wal_path part;
     struct offline__target t = {.lock = FILELOCK_NONE};
-    int n = snprintf(part.text, sizeof part.text, "%s.part", to);
-    if (n < 0 || (size_t)n >= sizeof part.text) {
-        errmsg_set(em, "the path is too long: %s", to);
-        return E_TOOBIG;
-    }
     struct offline_save_result r = {0};
     struct disk_stat st;
     if (o->disk->stat(o->disk->arg, to, &st) == 0 && st.is_special) {
@@ -58,12 +55,7 @@ int offline_save(const struct offline_opts *o, const char *from, const char *to,
         em->text[0] = '\0';
         rc = open_checked(&beside, from, &t, em);
     }
-    if (rc == 0) {
-        const struct offline__copy c = {.db = t.db};
-        (void)o->disk->unlink(o->disk->arg, part.text);
-        rc = offline__copy_bbolt(&c, part.text, true, &r.bytes, em);
-    }
-    if (rc == 0) rc = place(o->disk, part.text, to, em);
+    if (rc == 0) rc = write_file(t.db, to, &r.bytes, em);
     offline__target_close(&t);
     if (rc == 0) *out = r;
     return rc;
