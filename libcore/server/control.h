@@ -7,6 +7,7 @@
 #include "maintenance/compaction.h"
 #include "maintenance/reclaim.h"
 #include "os/loop.h"
+#include "os/pulse.h"
 #include "os/signal.h"
 #include "server/conn.h"
 #include "server/item.h"
@@ -40,9 +41,12 @@ struct control {
     struct compact_item *compact_paused; /* waits for it */
     struct loop_timer *compact_timer;    /* NULL: history is compacted on request only */
     struct upkeep upkeep;
-    struct work purge;    /* of old .snap files */
-    atomic_bool purging;  /* a worker has `purge` */
-    atomic_bool wal_kept; /* segments beyond --max-wals were kept for a member */
+    struct pulse pulse; /* for an archiver; see pulse.c */
+    struct rpc_wait pulse_read;
+    int64_t pulse_read_ms; /* when that began; 0: none is in flight */
+    struct work purge;     /* of old .snap files */
+    atomic_bool purging;   /* a worker has `purge` */
+    atomic_bool wal_kept;  /* segments beyond --max-wals were kept for a member */
     uint64_t purge_due_ns;
     _Atomic int64_t stalled_ns; /* node_stall.longest_ns at the last tick */
     struct signals *signals;
@@ -64,6 +68,8 @@ int server__stop_init(struct server *s);
 void server__on_signal(void *arg, int signum);
 /* Stops a member that was removed from the cluster, or must rejoin it. At each tick. */
 void server__removal_tick(struct server *s);
+/* Shows an archiver that the member is current. At each tick. */
+void server__pulse_tick(struct server *s);
 /* Removes old files when that is due. At each tick. */
 void server__purge_tick(struct server *s);
 /* Removes the WAL segments that neither --max-wals nor a member that is away keeps. A worker. */

@@ -91,6 +91,7 @@ static void on_tick(void *arg)
     server__store_format_tick(s);
     server__maintenance_tick(s);
     server__purge_tick(s);
+    server__pulse_tick(s);
     server__pressure_tick(s);
     server__lone_post(s, &s->raft.tick, true, RAFT_IN_TICK, true);
     server__lone_post(s, &s->apply.tick, false, APPLY_IN_TICK, true);
@@ -185,6 +186,7 @@ static int start_control(struct server *s, struct errmsg *em)
 
 static int start_threads(struct server *s, struct errmsg *em)
 {
+    pulse_offer(&s->control.pulse, s->dir.wal, (uint32_t)s->config->heartbeat_interval);
     int rc = server__peers_init(s, em);
     if (rc == 0) rc = start_control(s, em);
     if (rc == 0) rc = server__maintenance_start(s, em);

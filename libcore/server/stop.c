@@ -273,6 +273,7 @@ bool server__take_down(struct server *s)
     peer_transport_free(s->peers.transport);
     membership_unref(s->peers.joined);
     server__unboot(s);
+    pulse_close(&s->control.pulse);
     for (unsigned i = 0; i < s->net.io_count; i++)
         loop_free(s->net.io[i].loop);
     return true;
