@@ -43,9 +43,16 @@ const struct cli_flag utl_restore_rows[UTL_RESTORE_ROWS] = {
     {"to-index", CLI_INT, 0, AT(to_index), NULL, "with --replay: stop after this raft index", NULL},
     {"to-time", CLI_STRING, 0, AT(to_time), NULL, "with --replay: stop at this time (RFC 3339)",
      NULL},
+    {"to-storage", CLI_STRING, 0, AT(storage), "lmdb", "lmdb, or bbolt for upstream's server",
+     "lmdb bbolt"},
     {"dry-run", CLI_BOOL, 0, AT(dry_run), NULL, "run all checks but write nothing", NULL}};
 
 enum { MEMBERS_MAX = 64 };
+
+static bool to_bbolt(const struct utl_restore_values *v)
+{
+    return bytes_eq(v->storage, bytes_str("bbolt"));
+}
 
 /* An unset shell variable must not turn into a restore of another point in time. */
 static int check_replay_flags(const struct utl_restore_values *v, const struct cli_call *call,
@@ -87,6 +94,9 @@ static int check_flags(const struct utl_restore_values *v, const struct cli_call
                         "--all cannot be used with --data-dir, --name, --wal-dir or "
                         "--initial-advertise-peer-urls");
     }
+    if (!to_bbolt(v) && !bytes_eq(v->storage, bytes_str("lmdb")))
+        return cli_fail(em, CLI_BAD_ARGS, "--to-storage must be bbolt or lmdb, not \"%s\"",
+                        cli_text(v->storage));
     return check_replay_flags(v, call, em);
 }
 
@@ -178,6 +188,8 @@ static void log_restored(struct utl *u, const struct offline_restore *r,
     const struct log *log = utl_log(u);
     if (log == NULL || r->dry_run) return;
     utl_progress_end(u);
+    if (!r->to_bbolt)
+        LOG(log, LOG_INFO, "wrote an LMDB store; upstream's server needs --to-storage bbolt");
     for (size_t i = 0; i < r->cluster->count; i++)
         log_added(log, r->cluster, &r->cluster->members[i]);
     for (size_t i = 0; i < count; i++) {
@@ -232,6 +244,7 @@ static int restore(struct utl *u, const struct utl_restore_values *v, const char
                                 .bump_revision = (uint64_t)v->bump_revision,
                                 .mark_compacted = v->mark_compacted,
                                 .skip_hash_check = v->skip_hash_check,
+                                .to_bbolt = to_bbolt(v),
                                 .dry_run = v->dry_run,
                                 .replay = v->replay.len > 0 ? &replay : NULL};
     if (rc == 0 && v->to_time.len > 0)

@@ -92,6 +92,7 @@ int utl_version(void *arg, struct cli_call *call, struct errmsg *em);
 /* Their flags. */
 struct utl_restore_values {
     struct bytes data_dir, wal_dir, initial_cluster, token, name, output_dir, replay, to_time;
+    struct bytes storage;
     struct cli_words peer_urls;
     bool skip_hash_check, mark_compacted, all, dry_run;
     int64_t map_bytes, bump_revision, to_revision, to_index;
@@ -119,7 +120,7 @@ struct utl_du_values {
 
 enum {
     UTL_DU_ROWS = 5,
-    UTL_RESTORE_ROWS = 17,
+    UTL_RESTORE_ROWS = 18,
     UTL_DEFRAG_ROWS = 4,
     UTL_MIGRATE_ROWS = 7,
     UTL_COMPACT_ROWS = 2,

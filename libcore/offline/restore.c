@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "alarm/alarm.h"
 #include "base/assert.h"
 #include "base/endian.h"
 #include "base/err.h"
@@ -324,6 +325,37 @@ static int bump_fits(const struct offline_restore *r, int64_t latest, struct err
     return E_INVAL;
 }
 
+/* Alarms are restored too, as upstream does it, and their members may no longer exist. */
+static void warn_of_alarms(const struct offline_opts *o, struct offline_db *db)
+{
+    const struct backend *b = offline_db_face(db);
+    struct backend_read *read = NULL;
+    struct alarms *alarms = NULL;
+    struct errmsg text = {""};
+    if (o->warn == NULL || b->read_begin(b->arg, &read, &text) < 0) return;
+    int rc = alarm_load(o->alloc, b, read, &alarms, &text);
+    b->read_end(read);
+    for (size_t i = 0; rc == 0 && i < alarm_count(alarms); i++) {
+        const struct pb_alarm a = alarm_at(alarms, i);
+        const bool space = a.type == ALARM_NOSPACE;
+        if (!space && a.type != ALARM_CORRUPT) continue;
+        errmsg_set(&text,
+                   "the data has a %s alarm of the old cluster's member %llx, so the new cluster "
+                   "refuses writes; run `etcd-ctl alarm disarm`%s",
+                   space ? "NOSPACE" : "CORRUPT", (unsigned long long)a.member_id,
+                   space ? " once it is below its quota, or start it with --auto-disarm" : "");
+        o->warn(o->warn_arg, text.text);
+    }
+    alarm_unref(alarms);
+}
+
+static int write_store(const struct offline_restore *r, const struct offline__copy *copy,
+                       const char *path, struct errmsg *em)
+{
+    return r->to_bbolt ? offline__copy_bbolt(copy, path, false, NULL, em)
+                       : offline__copy_lmdb(copy, path, NULL, em);
+}
+
 /* Makes all targets, then gives them their names. */
 static int make_all(const struct offline_restore *r, const struct offline__copy *copy,
                     const struct offline_restore_target *t, struct offline__restore_dir *dirs,
@@ -333,7 +365,7 @@ static int make_all(const struct offline_restore *r, const struct offline__copy 
     for (size_t i = 0; i < count && rc == 0; i++) {
         rc = offline__restore_dir_init(&dirs[i], r->opts, &t[i], em);
         if (rc == 0) rc = offline__restore_dir_begin(&dirs[i], em);
-        if (rc == 0) rc = offline__copy_lmdb(copy, dirs[i].db, NULL, em);
+        if (rc == 0) rc = write_store(r, copy, dirs[i].db, em);
         if (rc == 0) rc = offline__restore_dir_log(&dirs[i], r->cluster, t[i].member, em);
     }
     for (size_t i = 0; i < count && rc == 0; i++)
@@ -406,6 +438,7 @@ int offline_restore(const struct offline_restore *r, const struct offline_restor
     if (rc == 0) rc = look_into(r, &copy, &db, &latest, em);
     if (rc == 0 && r->replay != NULL) rc = offline__restore_replay(r->replay, &db, &latest, em);
     if (rc == 0) rc = restore_from(r, db, latest, t, count, &arena, em);
+    if (rc == 0) warn_of_alarms(r->opts, db);
     offline_db_close(db);
     offline_spool_close(&copy);
     arena_deinit(&arena);

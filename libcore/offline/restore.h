@@ -5,7 +5,8 @@
  * WALDIR/wal.restore and moves up before that. What a failed
  * restore has made, it takes away again.
  *
- * What is written follows upstream byte for byte (bbolt-format.md 13), but the store, which is LMDB. */
+ * What is written follows upstream byte for byte (bbolt-format.md 13), but the store, which is LMDB
+ * unless `to_bbolt` is set. */
 #ifndef OFFLINE_RESTORE_H
 #define OFFLINE_RESTORE_H
 
@@ -34,6 +35,7 @@ struct offline_restore {
     uint64_t bump_revision; /* only with mark_compacted, and the other way round */
     bool mark_compacted;
     bool skip_hash_check;
+    bool to_bbolt;                         /* write upstream's store */
     bool dry_run;                          /* look at everything, make nothing */
     struct offline_restore_replay *replay; /* may be NULL */
 };
