@@ -52,7 +52,7 @@
 ## make bench-plots  how cost grows, as CSV and SVG: PLOTS_OUT=build/FLAVOUR/plots PLOTS_CAP=1000000
 ## make bench-smoke  all benchmarks at tiny sizes, to show that they still work
 ##
-## Variables: PREFIX=/usr/local DESTDIR= CC=gcc|clang|aarch64-linux-gnu-gcc CFLAGS= LDFLAGS= JOBS=2
+## Variables: PREFIX=/usr/local DESTDIR= CC=gcc|clang|aarch64-linux-gnu-gcc CFLAGS= LDFLAGS= JOBS=CORES
 ##            WERROR= lets a build with warnings succeed
 ##            SANITIZE=address,undefined | thread and FAILPOINTS=1 each build into their own directory
 
@@ -64,7 +64,7 @@ SHELL := /bin/bash
 
 PREFIX  ?= /usr/local
 DESTDIR ?=
-JOBS    ?= 2
+JOBS    ?= $(shell nproc)
 CC      ?= gcc
 ifeq ($(origin CC),default)
 CC := gcc

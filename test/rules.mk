@@ -172,7 +172,7 @@ quick:
 
 # ---- the gates ----------------------------------------------------------------------------------
 # The longest suites start first, so that the jobs end together.
-SHORT_SUITES := $(filter-out $(LONG_ONLY),$(SUITES))
+SHORT_SUITES := $(filter-out $(LONG_ONLY) $(if $(COVERAGE),,$(SANITIZED_SUITES)),$(SUITES))
 SLOW_SUITES := $(filter $(SHORT_SUITES),cli cluster fault interop scenario utl)
 CHECK_SUITES := $(SLOW_SUITES) $(filter-out $(SLOW_SUITES),$(SHORT_SUITES))
 
@@ -182,11 +182,13 @@ CHECK_NEEDS = all docs test-programs asan-units $(LINT_NEEDS) $(foreach s,$(CHEC
 # has no deadlines, and takes the CPU time that is still idle.
 .PHONY: check check-build check-long
 check-build: $(filter-out $(ASAN_TARGETS),$(CHECK_NEEDS))
-# The sanitized flavour goes first: a make that waits for its lock would keep a job from running.
+# The suites that need no sanitized program run while those are built.
+LATE_SUITES = unit $(foreach s,$(CHECK_SUITES),$(if $(filter $(ASAN_TARGETS),$($(s)_NEEDS)),$(s)))
+LATE_BUILD = $(SUBMAKE) -k -j$(JOBS) $(MAKEOVERRIDES) WERROR=-Werror asan-gate
 check: deps
-	+@$(TIMED_BUILD) { $(SUBMAKE) -k -j$(JOBS) WERROR=-Werror asan-gate && \
-	    $(SUBMAKE) -k -j$(JOBS) WERROR=-Werror check-build; }
+	+@$(TIMED_BUILD) $(SUBMAKE) -k -j$(JOBS) WERROR=-Werror check-build
 	@$(RUN) --jobs $$(($(JOBS) + 1)) --gate --background lint \
+	    --build '$(LATE_BUILD)' --late '$(LATE_SUITES)' \
 	    $(foreach s,$(CHECK_SUITES),$(call job,$(s))) $(LINT_JOBS) $(ASAN_UNITS:%=unit=%)
 
 # The parts of `make check-long` that are not directories. A part may consist of several jobs.
@@ -210,4 +212,4 @@ check-long: deps
 	    $(error no such part: $(filter-out $(ALL_PARTS),$(PARTS)). The parts are: $(ALL_PARTS)))
 	+@$(TIMED_BUILD) $(SUBMAKE) -k -j$(JOBS) WERROR=-Werror all test-programs \
 	    $(foreach p,$(PARTS),$($(p)_NEEDS) $($(p)_LONG_NEEDS))
-	@$(RUN) --long $(foreach p,$(PARTS),$(or $($(p)_JOBS),$(call job,$(p))))
+	@$(RUN) --long --records build/records $(foreach p,$(PARTS),$(or $($(p)_JOBS),$(call job,$(p))))

@@ -27,6 +27,7 @@ import time
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "lib"))
 import kernel
+import ledger
 from harness import go_version, shared
 
 LINE = re.compile(r"^(not )?ok\b\s*(\d+)?\s*(?:-\s*)?(.*?)(?:\s*#\s*(SKIP|TODO)\b\s*(.*))?$", re.I)
@@ -37,9 +38,12 @@ SETTINGS = re.compile(r"ETCD.*|UPSTREAM.*|LONG|(LIST_)?CASES?|.*SEEDS?|N|EVENTS|
                       r"|SCRIPTS|FAULT_.*"
                       r"|GODEBUG|[A-Z]+SAN_OPTIONS|MAKE(FLAGS|LEVEL)|MFLAGS|PLANT|WATCH_EVENTS"
                       r"|SANITIZED.*|GOFAIL_.*|NOTIFY_SOCKET|AUTH|BENCH_.*")
+# A recorded result holds only for the same values of those and of these.
+LONG_SETTINGS = re.compile(r"SHARED|RELEASES|KUBERNETES|LAZYFS|ROUNDS|MUTANTS|ROBUSTNESS_TESTS")
+UNRECORDED = ("SEED", "MAKEFLAGS", "MAKELEVEL", "MFLAGS")
 TMPDIR_LENGTH_MAX = 32  # the path of a unix socket below it must fit in 108 bytes
 
-LOCK = threading.Lock()  # guards the totals and the output
+LOCK = threading.RLock()  # guards the totals and the output
 RUNNING = set()  # the process groups of the commands
 
 
@@ -109,6 +113,20 @@ class Suite:
         self.seconds, self.cpu_seconds = 0.0, 0.0
         self.commands = 0  # that are still to end
         self.told = []  # of each failure, its name and the last that it printed
+        self.seed, self.entry, self.result = None, None, None  # the last two: of the ledger
+
+    def resume(self, commands, options):
+        """Takes over a recorded result without a failure. A failed part keeps its seed."""
+        settings = {name: value for name, value in options.environment.items()
+                    if (SETTINGS.fullmatch(name) or LONG_SETTINGS.fullmatch(name))
+                    and value and name not in UNRECORDED}
+        self.entry = ledger.Entry(options.records, self.name, commands, settings)
+        earlier = self.entry.read()
+        if earlier is None or os.environ.get("AGAIN") or os.environ.get("SEED"):
+            return
+        self.seed = earlier["seed"]
+        if not earlier["failed"]:
+            self.result, self.passed, self.skipped = earlier, earlier["passed"], earlier["skipped"]
 
     def fail(self, what, noise):
         self.failed += 1
@@ -127,6 +145,10 @@ class Suite:
         if self.commands == 0:
             print(f"{self.name}: {self.passed} passed, {self.failed} failed, {len(self.skipped)}"
                   f" skipped ({self.seconds:.1f} s, {self.cpu_seconds:.1f} s of CPU)", flush=True)
+        if self.commands == 0 and self.entry:
+            self.result = {"passed": self.passed, "failed": self.failed, "skipped": self.skipped,
+                           "seed": self.seed, "ended": time.strftime("%F %R")}
+            self.entry.write(self.result)
 
 
 def read_tap(suite, lines, options):
@@ -171,10 +193,11 @@ def kill_group(group):
         pass
 
 
-def execute(command, options, in_background):
+def execute(command, options, in_background, seed=None):
     """Returns (exit code, output lines, CPU seconds). Ends whatever the command left running."""
     # A shell ignores SIGINT in a background job, and the programs under test would inherit that.
-    arguments = ["env", "--default-signal", "/bin/bash", "-c", command]
+    arguments = ["env", "--default-signal", *([f"SEED={seed}"] if seed else []),
+                 "/bin/bash", "-c", command]
     if in_background:
         arguments = ["nice", "-n", "19", *arguments]
     with tempfile.TemporaryFile("a+b") as output:
@@ -193,9 +216,28 @@ def execute(command, options, in_background):
     return child.returncode, lines, usage.ru_utime + usage.ru_stime
 
 
-def run(suite, command, options):
+def build(options):
+    """Runs --build in the time that the suites leave idle. Returns whether it succeeded."""
+    if not options.build:
+        return True
     start = time.monotonic()
-    code, lines, cpu_seconds = execute(command, options, suite.name == options.background)
+    code, lines, cpu_seconds = execute(options.build, options, True)
+    with LOCK:
+        print(*filter(None, lines), f"build for the late suites: {time.monotonic() - start:.0f} s,"
+              f" {cpu_seconds:.0f} s of CPU", sep="\n", flush=True)
+    return code == 0
+
+
+def run(suite, command, options):
+    if suite.name in options.late and not options.built.result():
+        with LOCK:
+            if not suite.failed:
+                suite.fail("its programs did not build", [])
+            suite.end_command()
+        return
+    start = time.monotonic()
+    code, lines, cpu_seconds = execute(command, options, suite.name == options.background,
+                                       suite.seed)
     seconds = time.monotonic() - start
     with LOCK:
         if options.logs:
@@ -260,6 +302,11 @@ def parse_options():
     parser.add_argument("--long", action="store_true", help="set LONG=1 and, if unset, a new SEED")
     parser.add_argument("--background", metavar="SUITE",
                         help="run its commands beside the jobs, in turn and at a low priority")
+    parser.add_argument("--build", metavar="COMMAND", help="run it first in the background")
+    parser.add_argument("--late", type=str.split, default=[], metavar="SUITES",
+                        help="these start last, and only after --build has succeeded")
+    parser.add_argument("--records", metavar="DIR",
+                        help="with --long: keep results in DIR, resume, and fail after any skip")
     parser.add_argument("--logs", metavar="DIR", help="keep all output in DIR/SUITE.log")
     parser.add_argument("commands", nargs="+", metavar="SUITE=COMMAND")
     options = parser.parse_args()
@@ -269,41 +316,58 @@ def parse_options():
     return options
 
 
-def interrupted(number, _):
+def print_table(suites):
+    if any(suite.entry for suite in suites):
+        print(ledger.table({suite.name: suite.result for suite in suites}), flush=True)
+
+
+def interrupted(suites, number, _):
+    LOCK.acquire()  # for good: a command that is killed here has no result
     for group in list(RUNNING):
         kill_group(group)
+    print_table(suites)
     os._exit(128 + number)
 
 
 def main():
     options = parse_options()
+    by_name, commands = {}, []
+    suites = by_name.values()
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         if signal.getsignal(number) != signal.SIG_IGN:
-            signal.signal(number, interrupted)
-    by_name, commands = {}, []
+            signal.signal(number, functools.partial(interrupted, suites))
     for argument in options.commands:
         name, command = argument.split("=", 1)
         by_name.setdefault(name, Suite(name)).commands += 1
         commands.append((by_name[name], command, options))
+    for suite in suites:
+        suite.seed = options.environment.get("SEED")
+        if options.records:
+            suite.resume([command for of, command, _ in commands if of is suite], options)
+    commands = sorted((each for each in commands if each[0].result is None),
+                      key=lambda each: each[0].name in options.late)
     if options.logs:
         os.makedirs(options.logs, exist_ok=True)
-        for name in by_name:
+        for name in {each[0].name for each in commands}:
             open(os.path.join(options.logs, f"{name}.log"), "w").close()
     with (concurrent.futures.ThreadPoolExecutor(options.jobs) as pool,
           concurrent.futures.ThreadPoolExecutor(1) as background):
+        options.built = background.submit(build, options)
         pools = {options.background: background}
         for done in [pools.get(each[0].name, pool).submit(run, *each) for each in commands]:
             done.result()
-    suites = by_name.values()
     print("".join(f"skipped {text}\n" for suite in suites for text in suite.skipped), end="")
     print("".join(text for suite in suites for text in suite.told), end="")
-    failed = [suite.name for suite in suites if suite.failed]
-    if failed and options.long:
-        print(f"to replay: make check-long PARTS='{' '.join(failed)}'"
-              f" SEED={options.environment['SEED']}")
+    failed = [suite for suite in suites if suite.failed]
+    for suite in failed if options.long else ():
+        print(f"to replay: make check-long PARTS='{suite.name}' SEED={suite.seed}")
+    print_table(suites)
+    incomplete = options.records and any(suite.skipped for suite in suites)
+    if incomplete:
+        print("not green: the skipped cases above name what they need")
     print(f"{sum(s.passed for s in suites)} passed, {sum(s.failed for s in suites)} failed, "
           f"{sum(len(s.skipped) for s in suites)} skipped")
-    return 1 if failed else 0
+    return 1 if failed or incomplete else 0
 
 
 if __name__ == "__main__":

@@ -1,0 +1,77 @@
+"""The records of `make check-long`, and suites that wait for a build, on a tree of their own."""
+import os
+import re
+
+from builds import call, read, write
+from harness import ROOT, expect, expect_in
+
+PASSES = "echo 1..1; echo ok 1"
+
+
+def suite(folder, name, text):
+    write(f"{folder}/test/upstream/{name}/run", f"echo {name} $SEED >>build/ran\n{text}\n")
+
+
+def run(folder, code=0, **env):
+    """Runs the parts a and b. Returns the seeds of those that ran, and the table's results."""
+    write(f"{folder}/build/ran", "")
+    said = call(f"{ROOT}/test/run.py", "--long", "--records=build/records",
+                *(f"{name}=. test/upstream/{name}/run" for name in "ab"), cwd=folder, code=code,
+                env={"SEED": "", "AGAIN": "", "ETCD_PEER": "", **env})
+    return (dict(map(str.split, read(f"{folder}/build/ran").splitlines())),
+            re.findall(r"^[ab]  +(\w+(?: run)?) ", said, re.M))
+
+
+def a_part_runs_again_only_if_what_it_tests_has_changed(folder):
+    for name in "ab":
+        suite(folder, name, PASSES)
+    expect([*run(folder)[0]], ["a", "b"])
+    for path, parts in (("doc/page.md", ""), ("test/upstream/b/x.py", "b"), ("libcore/x.c", "ab")):
+        write(f"{folder}/{path}", "new")
+        ran, results = run(folder)
+        expect(("".join(ran), results), (parts, ["passed", "passed"]), path)
+    expect(run(folder, SEED="7")[0], {"a": "7", "b": "7"})
+    expect([*run(folder, AGAIN="1")[0]], ["a", "b"])
+    for content, parts in (("one", "ab"), ("one", ""), ("two", "ab")):
+        peer = write(f"{folder}/build/etcd", content)
+        expect("".join(run(folder, ETCD_PEER=peer)[0]), parts)
+
+
+def a_failed_part_keeps_its_seed(folder):
+    suite(folder, "a", PASSES)
+    suite(folder, "b", "echo 1..1; echo not ok 1")
+    seed = run(folder, code=1)[0]["b"]
+    expect(run(folder, code=1), ({"b": seed}, ["passed", "FAILED"]))
+
+
+def an_interrupted_run_is_continued(folder):
+    suite(folder, "a", PASSES)
+    suite(folder, "b", f"mkdir build/once && kill $PPID && tail -f /dev/null\n{PASSES}")
+    expect(run(folder, code=143)[1], ["passed", "not run"])
+    expect([*run(folder)[0]], ["b"])
+
+
+def it_fails_while_upstream_is_not_named(folder):
+    skip = "echo 1..1; echo 'ok 1 # SKIP needs ETCD_PEER'"
+    suite(folder, "a", f"{PASSES}; {skip}")
+    suite(folder, "b", skip)
+    for _ in range(2):
+        expect(run(folder, code=1)[1], ["incomplete", "not run"])
+
+
+def only_the_late_suites_wait_for_the_build(folder):
+    os.mkfifo(f"{folder}/pipe")
+    runner = [f"{ROOT}/test/run.py", "--timeout=60", "--late=a"]
+    said = call(*runner, "--build=cat pipe >built", f"a=grep -q x built && {{ {PASSES}; }}",
+                f"b=echo x >pipe; {PASSES}", cwd=folder)
+    expect(said.splitlines()[-1], "2 passed, 0 failed, 0 skipped")
+    said = call(*runner, "--build=echo no compiler; false", f"a={PASSES}", f"b={PASSES}", code=1)
+    expect_in("no compiler", said)
+    expect(said.splitlines()[-1], "1 passed, 1 failed, 0 skipped")
+
+
+def add(tap):
+    for case in (a_part_runs_again_only_if_what_it_tests_has_changed, a_failed_part_keeps_its_seed,
+                 an_interrupted_run_is_continued, it_fails_while_upstream_is_not_named,
+                 only_the_late_suites_wait_for_the_build):
+        tap.case("runner: " + case.__name__.replace("_", " "), case)
