@@ -15,62 +15,6 @@ enum { ROUNDS_MAX = 3 }; /* of hashing, while compactions get in the way */
     "save a snapshot of each member; replace the one that differs from the majority, or restore "  \
     "all members from one backup"
 
-/* --- what our members have found themselves --------------------------------------------------- */
-
-static void judge_history(struct exam *x, const struct probe *p)
-{
-    const uint64_t own = p->status->historyid;
-    const struct probe *other = NULL;
-    const struct probe *q = NULL;
-    size_t known = 0;
-    size_t equal = 0;
-    for (size_t i = 0; own != 0 && (q = exam_next_up(x, &i)) != NULL;) {
-        known += q->status->historyid != 0;
-        equal += q->status->historyid == own;
-        if (q->status->historyid != 0 && q->status->historyid != own) other = q;
-    }
-    if (other != NULL && 2 * equal <= known) {
-        exam_find(x, DOCTOR_BROKEN, p, REPLACE,
-                  "belongs to history %016" PRIx64 ", but %s to %016" PRIx64
-                  ": it has missed a restore, or was restored from another backup",
-                  own, other->name, other->status->historyid);
-    } else if (p->status->otherhistories > 0 && probe_has_reason(p, NODE_DIVERGED)) {
-        /* A history has no ID before its first commit. */
-        exam_find(x, DOCTOR_BROKEN, p, REPLACE,
-                  "has another history than %" PRIu32
-                  " of its peers: they were not restored from one backup",
-                  p->status->otherhistories);
-    }
-}
-
-void exam_history(struct exam *x)
-{
-    const struct probe *p = NULL;
-    uint64_t id = 0;
-    bool judged = false; /* a member has stepped aside, which explains what the others see */
-    for (size_t i = 0; (p = exam_next_up(x, &i)) != NULL;) {
-        judge_history(x, p);
-        judged |= probe_has_reason(p, NODE_DIVERGED);
-        if (p->status->historyid != 0) id = p->status->historyid;
-    }
-    judged |= !exam_found_nothing(x);
-    for (size_t i = 0; !judged && (p = exam_next_up(x, &i)) != NULL;) {
-        if (p->status->datadiffers) {
-            exam_find(x, DOCTOR_BROKEN, p, REPLACE,
-                      "has found that another member's data differs from its own");
-        } else if (p->status->otherhistories > 0) {
-            exam_find(x, DOCTOR_WARNING, p, "find that member in this one's log, and replace it",
-                      "has a peer of another history");
-        }
-    }
-    if (!exam_found_nothing(x)) return;
-    if (id == 0) {
-        exam_find(x, DOCTOR_OK, NULL, NULL, "no member reports one");
-    } else {
-        exam_find(x, DOCTOR_OK, NULL, NULL, "the members report history %016" PRIx64, id);
-    }
-}
-
 /* --- revisions at an equal applied index ------------------------------------------------------ */
 
 static void read_resting(void *arg, struct probe *p, size_t index)

@@ -27,6 +27,7 @@ const char *exam_name_of(const struct exam *x, uint64_t id);
 
 /* doctor_data.c */
 void exam_hashes(struct exam *x);
+/* doctor_history.c */
 void exam_history(struct exam *x);
 /* doctor_peers.c */
 void exam_peer_urls(struct exam *x);

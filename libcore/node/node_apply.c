@@ -283,6 +283,7 @@ static void entry_done(struct node_apply *n, struct apply_output *out)
     bool conf = e->type != RAFT_ENTRY_NORMAL;
     if (conf) n->applied_ack = true;
     if (!out->replayed) node__sample_put(n->opts.status, e->index, mvcc_digest(n->mvcc));
+    node__holding_publish(n);
     /* The revision is published; from here on others may name it. */
     atomic_store(&n->opts.status->applied, n->applied);
     tell_observer(n, e, out);
@@ -538,6 +539,7 @@ int node_apply_new(const struct node_apply_opts *opts, const struct apply_start 
         node_apply_free(n);
         return rc;
     }
+    node__holding_publish(n);
     *out = n;
     return 0;
 }

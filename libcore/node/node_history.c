@@ -1,6 +1,10 @@
 /* Histories and digests in the forms in which they pass between threads and between members. */
 #include "node/node_history.h"
 
+#include <inttypes.h>
+
+#include "auth/auth.h"
+#include "node/node_apply_int.h"
 #include "node/node_history_int.h"
 #include "pb/wire.h"
 
@@ -50,9 +54,104 @@ enum node_divergence node_divergence(const struct node_status *status)
     return (enum node_divergence)atomic_load(&status->history.divergence);
 }
 
+/* A request of a removed member gets no further than the news of its removal. That news must not
+ * reach another history, in which the ID may be in use, unless the two may be one. */
+bool node_admits(const struct node_status *status, const struct node_contact *contact)
+{
+    const struct node_history own = node_history(status);
+    if (contact->claims && atomic_load(&status->history.alone)) return false;
+    if (node_divergence(status) == NODE_DIVERGED_REFOUNDED) return false;
+    if (!node_histories_differ(own, contact->history)) return true;
+    return contact->removed && own.origin == NODE__FORCED_ORIGIN &&
+           (node_holding(&status->history.holding).written || !contact->holding.written);
+}
+
+/* --- what a store holds: a reader may see the fields of two entries --------------------------- */
+
+struct node_holding node_holding(const struct node_holding_status *status)
+{
+    const int64_t revision = atomic_load(&status->revision);
+    return (struct node_holding){revision, atomic_load(&status->keys),
+                                 atomic_load(&status->written)};
+}
+
+void node__holding_put(struct node_holding_status *status, struct node_holding holding)
+{
+    atomic_store_explicit(&status->written, holding.written, memory_order_relaxed);
+    atomic_store_explicit(&status->keys, holding.keys, memory_order_relaxed);
+    atomic_store_explicit(&status->revision, holding.revision, memory_order_release);
+}
+
+/* The empty store that stands in for a damaged one says nothing about the member's data. */
+void node__holding_publish(const struct node_apply *n)
+{
+    const struct auth *auth = apply_auth(n->core);
+    struct node_holding h = {.revision = mvcc_revision(n->mvcc), .keys = mvcc_live_count(n->mvcc)};
+    h.written = h.revision > 1 || lease_count(n->leases) > 0 ||
+                (auth != NULL && auth_revision(auth) > 1);
+    if (h.written || !n->damage.found) node__holding_put(&n->opts.status->history.holding, h);
+}
+
+/* --- for people ------------------------------------------------------------------------------- */
+
+#define BRING_BACK                                                                                 \
+    "start the empty members on their own data if it still exists; otherwise replace them, after " \
+    "one start of a member that has the data with --force-new-cluster if those are no majority"
+
+static const struct node_history_text TEXTS[NODE_HISTORY_CASES] = {
+    [NODE_TWO_HISTORIES] = {"one side was restored or founded again without the other, or they "
+                            "were restored from different backups",
+                            "save a snapshot of both sides, since each may have writes that the "
+                            "other lacks; then replace the members that have the unwanted data, "
+                            "or restore all members from one backup"},
+    [NODE_OWN_IS_EMPTY] = {"this member was started on an empty directory, and a peer has the data",
+                           "keep the peer's data directory; " BRING_BACK},
+    [NODE_OTHER_IS_EMPTY] = {"a peer was started on an empty directory, and this member has the "
+                             "data",
+                             "keep this member's data directory; " BRING_BACK},
+    [NODE_REFOUNDED] = {"this member is a cluster of one, but the leader of a larger cluster lists "
+                        "it: it was started on an empty or outdated directory",
+                        "start it on its own data if that still exists; otherwise run `etcd-ctl "
+                        "member remove` and `member add` at the other members, and move its data "
+                        "directory away; if it is meant to be a new cluster, start it once with "
+                        "--force-new-cluster"},
+    [NODE_CLAIMED] = {"this member serves a cluster of one, and the leader of another cluster "
+                      "lists it: both accept writes",
+                      "save a snapshot of both sides, and stop the one that clients are not to "
+                      "use; to keep both, run `etcd-ctl member remove` for this member there"}};
+
+const struct node_history_text *node_history_text(uint32_t history_case)
+{
+    const bool known = history_case != NODE_ONE_HISTORY && history_case < NODE_HISTORY_CASES;
+    return &TEXTS[known ? history_case : NODE_TWO_HISTORIES];
+}
+
+struct errmsg node_holding_text(struct node_holding holding)
+{
+    struct errmsg text = {"an unknown revision"};
+    if (holding.revision == 0) return text;
+    errmsg_set(&text, "revision %" PRId64 " and %" PRIu64 " key%s", holding.revision, holding.keys,
+               holding.keys == 1 ? "" : "s");
+    return text;
+}
+
 /* --- on the wire ------------------------------------------------------------------------------ */
 
-enum field { ORIGIN, BRANCH, ROUND, ASKS, ANSWERS, REVISION, COMPACTED, LIVE, CHANGES, FIELDS };
+enum field {
+    ORIGIN,
+    BRANCH,
+    ROUND,
+    ASKS,
+    ANSWERS,
+    REVISION,
+    COMPACTED,
+    LIVE,
+    CHANGES,
+    HELD_REVISION,
+    HELD_KEYS,
+    WRITTEN,
+    FIELDS
+};
 enum { FIRST_NUMBER = 20 };
 
 _Static_assert(FIELDS * 12 <= NODE__EVIDENCE_BYTES_MAX, "a tag and a varint for each field");
@@ -67,7 +166,10 @@ uint8_t *node__evidence_write(uint8_t *at, const struct node_evidence *e)
                                      [REVISION] = (uint64_t)e->digest.revision,
                                      [COMPACTED] = (uint64_t)e->digest.compacted,
                                      [LIVE] = e->digest.live,
-                                     [CHANGES] = e->digest.changes};
+                                     [CHANGES] = e->digest.changes,
+                                     [HELD_REVISION] = (uint64_t)e->holding.revision,
+                                     [HELD_KEYS] = e->holding.keys,
+                                     [WRITTEN] = e->holding.written};
     for (uint32_t field = 0; field < FIELDS; field++)
         at = pb_write_uint(at, FIRST_NUMBER + field, values[field]);
     return at;
@@ -82,14 +184,16 @@ struct node_evidence node__evidence_read(struct bytes wire)
         bool known = f.number >= FIRST_NUMBER && f.number < FIRST_NUMBER + FIELDS;
         if (known && f.wire == PB_WIRE_VARINT) values[f.number - FIRST_NUMBER] = f.value;
     }
-    return (struct node_evidence){.history = {values[ORIGIN], values[BRANCH]},
-                                  .round = values[ROUND],
-                                  .asks = values[ASKS],
-                                  .answers = values[ANSWERS],
-                                  .digest = {.revision = (int64_t)values[REVISION],
-                                             .compacted = (int64_t)values[COMPACTED],
-                                             .live = values[LIVE],
-                                             .changes = values[CHANGES]}};
+    return (struct node_evidence){
+        .history = {values[ORIGIN], values[BRANCH]},
+        .holding = {(int64_t)values[HELD_REVISION], values[HELD_KEYS], values[WRITTEN] != 0},
+        .round = values[ROUND],
+        .asks = values[ASKS],
+        .answers = values[ANSWERS],
+        .digest = {.revision = (int64_t)values[REVISION],
+                   .compacted = (int64_t)values[COMPACTED],
+                   .live = values[LIVE],
+                   .changes = values[CHANGES]}};
 }
 
 /* --- recent digests --------------------------------------------------------------------------- */

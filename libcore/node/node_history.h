@@ -17,10 +17,39 @@ struct node_history {
     uint64_t branch; /* of the first request that it committed afterwards */
 };
 
+/* How much a store holds. A revision of 0 is not known. */
+struct node_holding {
+    int64_t revision;
+    uint64_t keys;
+    bool written; /* a client has written a key or a user, or holds a lease */
+};
+
 enum node_divergence {
     NODE_NOT_DIVERGED,
-    NODE_DIVERGED_DATA,   /* for good: the member must be replaced */
-    NODE_DIVERGED_HISTORY /* until a majority of the voters has the member's history */
+    NODE_DIVERGED_DATA,      /* for good: the member must be replaced */
+    NODE_DIVERGED_HISTORY,   /* until a majority of the voters has the member's history */
+    NODE_DIVERGED_REFOUNDED, /* it has founded a cluster that exists; until it is forced */
+    NODE_DIVERGED_EMPTY      /* while a voter of another history has data; not kept on disk */
+};
+
+/* How a member's history relates to another one. Status has the number, so new ones go last. */
+enum node_history_case {
+    NODE_ONE_HISTORY,
+    NODE_TWO_HISTORIES,
+    NODE_OWN_IS_EMPTY,
+    NODE_OTHER_IS_EMPTY,
+    NODE_REFOUNDED,
+    NODE_CLAIMED, /* as NODE_REFOUNDED, but it has served its own data for too long to stop */
+    NODE_HISTORY_CASES
+};
+
+/* What a peer with this member's cluster ID has shown in a raft request, a refusal or a report. */
+struct node_contact {
+    raft_id id;
+    struct node_history history;
+    struct node_holding holding;
+    bool removed; /* according to this member */
+    bool claims;  /* it is not listed here, but has sent this member a leader's heartbeat */
 };
 
 /* --- any thread ------------------------------------------------------------------------------- */
@@ -34,6 +63,19 @@ uint64_t node_history_id(struct node_history h);
 /* Return what was last published. */
 struct node_history node_history(const struct node_status *status);
 enum node_divergence node_divergence(const struct node_status *status);
+struct node_holding node_holding(const struct node_holding_status *status);
+
+/* Returns true if the transport may go on with the contact's request. */
+bool node_admits(const struct node_status *status, const struct node_contact *contact);
+
+struct node_history_text {
+    const char *cause, *advice;
+};
+
+/* Describes a case, for the log and for `etcd-ctl doctor`. An unknown one is NODE_TWO_HISTORIES. */
+const struct node_history_text *node_history_text(uint32_t history_case);
+/* Returns "revision 7 and 3 keys". */
+struct errmsg node_holding_text(struct node_holding holding);
 
 /* Returns the origin of a store with these keys. `tables_crc` stands for its other content. */
 uint64_t node_history_origin(const struct mvcc_digest *keys, uint32_t tables_crc);
@@ -42,6 +84,7 @@ uint64_t node_history_origin(const struct mvcc_digest *keys, uint32_t tables_crc
 
 struct node_evidence {
     struct node_history history;
+    struct node_holding holding;
     uint64_t round;   /* of the sender's comparisons */
     raft_index asks;  /* for the receiver's digest at this index; 0: nothing */
     uint64_t answers; /* this round of the receiver; 0: none */
@@ -54,6 +97,7 @@ struct node_evidence {
 struct node_marks {
     struct node_history history; /* both parts, or none */
     enum node_divergence divergence;
+    int64_t founded_ms; /* the wall time at which it was founded empty, while it stays alone */
 };
 
 enum node_past {
@@ -62,20 +106,30 @@ enum node_past {
     NODE_PAST_RAN
 };
 
-/* Returns how far the member had come before this start. At most one of the two functions that
- * follow is then called, before any other input. */
+/* Returns how far the member had come before this start. */
 enum node_past node_raft_past(const struct node_raft *n);
-/* For NODE_PAST_BEGINNING. `origin` is from node_history_origin(). */
-void node_raft_begin_history(struct node_raft *n, uint64_t origin);
-/* For NODE_PAST_RAN: the marks that are on disk. */
-void node_raft_resume_history(struct node_raft *n, struct node_marks marks);
+/* Returns true for the beginning of an empty cluster of one. */
+bool node_raft_founds_alone(const struct node_raft *n);
+
+struct node_history_start {
+    struct node_marks marks; /* on disk; they have a history only for NODE_PAST_RAN */
+    uint64_t origin;         /* from node_history_origin() for NODE_PAST_BEGINNING, else 0 */
+    bool had_others;         /* the store lists another member, be it a removed one */
+    bool forced;             /* --force-new-cluster */
+    bool listens;            /* a sole founder first waits for a leader that may know it */
+    int64_t wall_ms;
+};
+
+/* To be called once, before any other input. Borrows `start`. */
+void node_raft_start_history(struct node_raft *n, const struct node_history_start *start);
 
 /* Returns true and fills `out` if the marks on disk are to be replaced. To be called after the
  * outputs were taken. node_raft_marks_saved() must follow, with true once they are durable. */
 bool node_raft_next_marks(struct node_raft *n, struct node_marks *out);
 void node_raft_marks_saved(struct node_raft *n, bool ok);
 
-/* A connection from or to member `id` was refused, because that member has this history. */
-void node_raft_history_heard(struct node_raft *n, raft_id id, struct node_history history);
+/* To be called for a contact that node_admits() has refused, and for every one while
+ * node_history_status.alone is set. Borrows it. */
+void node_raft_contact(struct node_raft *n, const struct node_contact *contact);
 
 #endif

@@ -6,11 +6,17 @@
 #include "node/node_int.h"
 
 struct node__reporter;
+struct node_apply;
+
+/* The origin of a member that was forced without a history, and so cannot tell its former peers by
+ * theirs. */
+enum { NODE__FORCED_ORIGIN = 2 };
 
 /* What is known about another member, and owed to it. */
 struct node__witness {
     struct node_history history;
-    int64_t heard_ns; /* of `history`; 0: it was not heard lately */
+    struct node_holding holding;
+    int64_t heard_ns; /* of those two; 0: it was not heard lately */
     bool lacks;       /* the feature */
     bool foreign;     /* it has another history */
     bool differs;     /* its last answer was not this member's digest */
@@ -18,15 +24,25 @@ struct node__witness {
     struct mvcc_digest digest;
 };
 
+/* Of a member that has been alone since it was founded empty. All count ticks. */
+struct node__founder {
+    uint64_t age;
+    uint32_t listened, listens; /* it campaigns once the first has reached the second */
+};
+
 struct node__history {
+    enum node_divergence divergence;
     struct node_history own;  /* as the others are told; a whole one is on disk */
     struct node_marks wanted; /* on disk */
     struct node_marks saved, saving;
     bool save_open;
     int64_t save_ns; /* no attempt before then */
     size_t foreign_count;
-    int64_t remind_ns;   /* when a lasting difference is logged again */
-    int64_t stranger_ns; /* likewise, for a peer that is not among the members */
+    int64_t remind_ns; /* when a lasting difference is logged again */
+    /* The last peer of another history that is not among the members. ID 0: none lately. */
+    struct node_contact stranger;
+    int64_t stranger_ns; /* when it was heard */
+    struct node__founder founder;
 };
 
 /* One round of comparing at a time. */
@@ -46,13 +62,17 @@ enum { NODE__REMIND_AFTER = 60 };
 
 /* --- node_history.c --- */
 
-enum { NODE__EVIDENCE_BYTES_MAX = 128 };
+enum { NODE__EVIDENCE_BYTES_MAX = 144 };
 
 uint64_t node__history_mix(uint64_t a, uint64_t b);
 /* Appends the fields to a report, and returns their end. */
 uint8_t *node__evidence_write(uint8_t *at, const struct node_evidence *e);
 /* Reads them from a report that is known to be well formed. */
 struct node_evidence node__evidence_read(struct bytes wire);
+
+void node__holding_put(struct node_holding_status *status, struct node_holding holding);
+/* Publishes what the store holds now. Apply actor. */
+void node__holding_publish(const struct node_apply *n);
 
 /* Publishes the digest at the index that was just applied. Apply actor. */
 void node__sample_put(struct node_status *status, raft_index index, struct mvcc_digest digest);
@@ -72,6 +92,21 @@ bool node__is_foreign(const struct node_raft *n, raft_id id);
 /* Returns true if the member has applied about what its leader has committed. */
 bool node__is_current(const struct node_raft *n);
 void node__set_divergence(struct node_raft *n, enum node_divergence divergence);
+
+/* Returns true if the whole log is applied, and no client has written anything. */
+bool node__is_unwritten(const struct node_raft *n);
+
+/* --- node_raft_founder.c --- */
+
+void node__founder_start(struct node_raft *n, const struct node_history_start *start);
+void node__founder_tick(struct node_raft *n);
+void node__founder_committed(struct node_raft *n, const struct raft_entry *entries, size_t count);
+/* Returns true if the member has been alone since it was founded empty. */
+bool node__is_alone(const struct node_raft *n);
+/* Returns true while it must not campaign. */
+bool node__founder_listens(const struct node_raft *n);
+/* Sees a peer that is not listed. Returns true if it leads a cluster that claims this member. */
+bool node__founder_hear(struct node_raft *n, const struct node_contact *contact);
 
 /* --- node_raft_compare.c --- */
 

@@ -265,7 +265,7 @@ static bool drain_one(struct node_raft *n)
 static void campaign_alone(struct node_raft *n)
 {
     struct raft_status st;
-    if (!n->campaign_wanted) return;
+    if (!n->campaign_wanted || node__founder_listens(n)) return;
     raft_status(n->core, &st);
     ASSERT(st.applied <= st.hard_state.commit);
     /* A member that joins replays old configurations, and must not act on them. */
@@ -363,7 +363,7 @@ int node_raft_tick(struct node_raft *n, int64_t now_ns)
     node__condition_tick(n);
     node__history_tick(n);
     node__compare_tick(n);
-    bool waits = node__election_waits(n);
+    bool waits = node__election_waits(n) || node__founder_listens(n);
     int rc = waits || node__holds_back(n) ? 0 : raft_tick(n->core);
     node__lead_tick(n);
     node__transfers_tick(n);
@@ -460,7 +460,7 @@ static int step_message(struct node_raft *n, const struct raft_message *m)
 int node_raft_message(struct node_raft *n, const struct raft_message *m)
 {
     struct raft_message early;
-    if (node__is_foreign(n, m->from)) return 0;
+    if (node__is_foreign(n, m->from) || node__is_alone(n)) return 0;
     node__rejoin_hear(n, m->from);
     if (node__is_diverged(n)) return step_diverged(n, m);
     int rc = step_message(n, m);

@@ -37,6 +37,7 @@ struct node_evidence node__evidence_for(const struct node_raft *n, const struct 
 {
     ASSERT(r->id != n->opts.id);
     return (struct node_evidence){.history = n->history.own,
+                                  .holding = node_holding(&n->opts.status->history.holding),
                                   .round = n->comparison.round,
                                   .asks = n->comparison.open ? n->comparison.index : 0,
                                   .answers = r->witness.answers,
@@ -46,6 +47,7 @@ struct node_evidence node__evidence_for(const struct node_raft *n, const struct 
 bool node__evidence_is_news(const struct node_evidence *now, const struct node_evidence *told)
 {
     return now->round != told->round || now->answers != told->answers ||
+           now->holding.written != told->holding.written ||
            now->history.origin != told->history.origin ||
            now->history.branch != told->history.branch;
 }

@@ -47,9 +47,28 @@ bool node__is_current(const struct node_raft *n)
            raft_term_of(n->core, st.applied) == st.hard_state.term;
 }
 
+static struct node_holding own_holding(const struct node_raft *n)
+{
+    return node_holding(&n->opts.status->history.holding);
+}
+
+static bool is_empty(struct node_holding h)
+{
+    return h.revision != 0 && !h.written;
+}
+
+bool node__is_unwritten(const struct node_raft *n)
+{
+    struct raft_status st;
+    raft_status(n->core, &st);
+    return st.applied == st.last && is_empty(own_holding(n));
+}
+
 void node__set_divergence(struct node_raft *n, enum node_divergence divergence)
 {
-    n->history.wanted.divergence = divergence;
+    n->history.divergence = divergence;
+    n->history.wanted.divergence = divergence == NODE_DIVERGED_EMPTY ? NODE_NOT_DIVERGED
+                                                                     : divergence;
     atomic_store(&n->opts.status->history.divergence, (int)divergence);
     node_raft_diverged(n, divergence != NODE_NOT_DIVERGED);
 }
@@ -65,19 +84,21 @@ enum node_past node_raft_past(const struct node_raft *n)
     return raft_term_of(n->core, st.hard_state.commit) == 1 ? NODE_PAST_BEGINNING : NODE_PAST_RAN;
 }
 
-void node_raft_begin_history(struct node_raft *n, uint64_t origin)
+void node_raft_start_history(struct node_raft *n, const struct node_history_start *start)
 {
-    ASSERT(origin != 0);
-    ASSERT(node_raft_past(n) == NODE_PAST_BEGINNING);
-    if (!is_damaged(n)) set_own(n, (struct node_history){.origin = origin});
-}
-
-void node_raft_resume_history(struct node_raft *n, struct node_marks marks)
-{
-    ASSERT(is_whole(marks.history) || marks.history.origin == 0);
-    n->history.wanted = n->history.saved = marks;
-    set_own(n, marks.history);
-    if (marks.divergence != NODE_NOT_DIVERGED) node__set_divergence(n, marks.divergence);
+    struct node_history own = start->marks.history;
+    ASSERT(is_whole(own) || own.origin == 0);
+    ASSERT(start->origin == 0 || node_raft_past(n) == NODE_PAST_BEGINNING);
+    n->history.wanted = n->history.saved = start->marks;
+    if (!is_whole(own) && !is_damaged(n))
+        own.origin = start->forced ? NODE__FORCED_ORIGIN : start->origin;
+    set_own(n, own);
+    node__founder_start(n, start);
+    if (start->marks.divergence == NODE_DIVERGED_REFOUNDED && !node__is_alone(n)) {
+        n->history.wanted.divergence = NODE_NOT_DIVERGED;
+    } else if (start->marks.divergence != NODE_NOT_DIVERGED) {
+        node__set_divergence(n, start->marks.divergence);
+    }
 }
 
 /* --- getting a history ------------------------------------------------------------------------ */
@@ -91,6 +112,7 @@ static bool awaits_first_request(const struct node__history *h)
 void node__history_committed(struct node_raft *n, const struct raft_entry *entries, size_t count)
 {
     struct node__history *h = &n->history;
+    node__founder_committed(n, entries, count);
     for (size_t i = 0; i < count && awaits_first_request(h); i++) {
         const struct raft_entry *e = &entries[i];
         const struct bytes data = rcbuf_bytes(e->data);
@@ -135,6 +157,7 @@ bool node_raft_next_marks(struct node_raft *n, struct node_marks *out)
 {
     struct node__history *h = &n->history;
     bool saved = h->wanted.divergence == h->saved.divergence &&
+                 h->wanted.founded_ms == h->saved.founded_ms &&
                  is_same(h->wanted.history, h->saved.history);
     if (saved || h->save_open || n->now_ns < h->save_ns) return false;
     h->save_open = true;
@@ -161,50 +184,85 @@ void node_raft_marks_saved(struct node_raft *n, bool ok)
 
 /* --- other histories -------------------------------------------------------------------------- */
 
-static void log_foreign(const struct node_raft *n, raft_id id, struct node_history history)
+/* Returns true if a voter has data: one of another history, or else one of this member's. */
+static bool voter_has_data(const struct node_raft *n, bool foreign)
 {
-    LOG(n->opts.log, LOG_ERROR, "a peer belongs to another history; dropping its raft messages",
-        LOGF_HEX("remote-peer-id", id),
-        LOGF_HEX("remote-peer-history-id", node_history_id(history)),
-        LOGF_HEX("history-id", node_history_id(n->history.own)),
-        LOGF_STR("cause", "one of the two was restored or founded again without the other, or "
-                          "they were restored from different backups"),
-        LOGF_STR("advice", "replace the member that has the unwanted data, or restore all "
-                           "members from one backup"));
+    const struct node__condition *c = &n->condition;
+    for (const struct node__reporter *r = c->others; r < c->others + c->other_count; r++) {
+        const struct node__witness *w = &r->witness;
+        if (r->voter && w->heard_ns != 0 && w->foreign == foreign && w->holding.written)
+            return true;
+    }
+    return false;
 }
 
+/* A member that has yet to catch up is empty too, but its history is not. */
+static bool history_is_empty(const struct node_raft *n)
+{
+    return is_empty(own_holding(n)) && !voter_has_data(n, false);
+}
+
+static enum node_history_case case_with(const struct node_raft *n, const struct node_contact *other)
+{
+    if (n->history.divergence == NODE_DIVERGED_REFOUNDED) return NODE_REFOUNDED;
+    if (other->id == 0) return NODE_ONE_HISTORY;
+    if (other->claims) return NODE_CLAIMED;
+    if (history_is_empty(n) && other->holding.written) return NODE_OWN_IS_EMPTY;
+    return own_holding(n).written && is_empty(other->holding) ? NODE_OTHER_IS_EMPTY
+                                                              : NODE_TWO_HISTORIES;
+}
+
+static void log_foreign(const struct node_raft *n, const struct node_contact *other)
+{
+    const struct node_history_text *text = node_history_text(case_with(n, other));
+    const struct errmsg own = node_holding_text(own_holding(n));
+    const struct errmsg others = node_holding_text(other->holding);
+    LOG(n->opts.log, LOG_ERROR, "a peer belongs to another history; dropping its raft messages",
+        LOGF_HEX("remote-peer-id", other->id),
+        LOGF_HEX("remote-peer-history-id", node_history_id(other->history)),
+        LOGF_STR("remote-peer-data", others.text),
+        LOGF_HEX("history-id", node_history_id(n->history.own)), LOGF_STR("data", own.text),
+        LOGF_STR("cause", text->cause), LOGF_STR("advice", text->advice));
+}
+
+/* The peer with the highest revision stands for the other side. */
 static void mark_foreign(struct node_raft *n, bool remind)
 {
     struct node__condition *c = &n->condition;
     struct node__history *h = &n->history;
-    h->foreign_count = 0;
+    struct node_history_status *status = &n->opts.status->history;
+    struct node_contact other = h->stranger;
+    const size_t before = h->foreign_count;
+    h->foreign_count = other.id != 0;
     for (struct node__reporter *r = c->others; r < c->others + c->other_count; r++) {
         struct node__witness *w = &r->witness;
-        const bool foreign = w->heard_ns != 0 && node_histories_differ(h->own, w->history);
-        if (foreign && (remind || !w->foreign)) log_foreign(n, r->id, w->history);
-        if (foreign) r->heard.from = 0;
-        w->foreign = foreign;
-        h->foreign_count += foreign;
+        w->foreign = w->heard_ns != 0 && node_histories_differ(h->own, w->history);
+        if (!w->foreign) continue;
+        r->heard.from = 0;
+        h->foreign_count++;
+        if (w->holding.revision >= other.holding.revision)
+            other =
+                (struct node_contact){.id = r->id, .history = w->history, .holding = w->holding};
     }
-    atomic_store(&n->opts.status->history.foreign_peers, h->foreign_count);
+    const int now = (int)case_with(n, &other);
+    node__holding_put(&status->other_holding, other.holding);
+    atomic_store(&status->foreign_peers, h->foreign_count);
+    const bool news = atomic_exchange(&status->history_case, now) != now;
+    if (now != NODE_ONE_HISTORY && (news || remind || h->foreign_count > before))
+        log_foreign(n, &other);
 }
 
-void node_raft_history_heard(struct node_raft *n, raft_id id, struct node_history history)
+/* It was added to the other history only, which may be a cluster with a majority of its own. A
+ * leader stands for its followers. */
+static void hear_stranger(struct node_raft *n, const struct node_contact *contact)
 {
-    struct node__condition *c = &n->condition;
-    for (struct node__reporter *r = c->others; r < c->others + c->other_count; r++) {
-        if (r->id != id) continue;
-        r->witness.history = history;
-        r->witness.heard_ns = n->now_ns;
-        r->witness.lacks = false;
-        mark_foreign(n, false);
-        return;
-    }
-    /* It was added to the other history only, which may be a cluster with a majority of its own. */
-    if (!node_histories_differ(n->history.own, history) || n->now_ns < n->history.stranger_ns)
-        return;
-    n->history.stranger_ns = n->now_ns + NODE__REMIND_AFTER * node__raft_election_ns(n);
-    log_foreign(n, id, history);
+    struct node__history *h = &n->history;
+    const bool claims = node__founder_hear(n, contact);
+    if (!claims && (h->stranger.claims || !node_histories_differ(h->own, contact->history))) return;
+    if (!claims && contact->holding.revision < h->stranger.holding.revision) return;
+    h->stranger = *contact;
+    h->stranger.claims = claims;
+    h->stranger_ns = n->now_ns;
 }
 
 bool node__is_foreign(const struct node_raft *n, raft_id id)
@@ -243,25 +301,62 @@ static bool is_outvoted(const struct node_raft *n)
     return foreign > 0 && !n->had_leader && raft_conf(n->core)->voter_count - foreign < majority(n);
 }
 
+/* An empty history has nothing to lose by stopping, however many members share it. */
+static bool yields_to_data(const struct node_raft *n)
+{
+    return voter_has_data(n, true) && history_is_empty(n) &&
+           (n->history.divergence == NODE_DIVERGED_EMPTY || node__is_unwritten(n));
+}
+
 /* Nothing has passed between the histories, so the member can return with its log, unless it has
  * lost the record of its own. A sole voter's data is right by definition, which is how
  * --force-new-cluster overrules a verdict. */
-static void judge(struct node_raft *n)
+static enum node_divergence verdict(const struct node_raft *n)
 {
     const struct node__history *h = &n->history;
     const size_t others = h->own.origin != 0 ? voters_with(n, h->own) : 0;
     const size_t allies = others + node__is_voter(n, n->opts.id);
-    switch (h->wanted.divergence) {
+    switch (h->divergence) {
     case NODE_NOT_DIVERGED:
-        if (allies < majority(n) && is_outvoted(n)) node__set_divergence(n, NODE_DIVERGED_HISTORY);
+    case NODE_DIVERGED_EMPTY:
+        if (allies < majority(n) && is_outvoted(n)) return NODE_DIVERGED_HISTORY;
         break;
     case NODE_DIVERGED_HISTORY:
-        if (allies >= majority(n) && !is_outvoted(n)) node__set_divergence(n, NODE_NOT_DIVERGED);
+        if (allies < majority(n) || is_outvoted(n)) return h->divergence;
         break;
     case NODE_DIVERGED_DATA:
-        if (raft_is_sole_voter(n->core)) node__set_divergence(n, NODE_NOT_DIVERGED);
+        if (!raft_is_sole_voter(n->core)) return h->divergence;
+        break;
+    case NODE_DIVERGED_REFOUNDED:
+        if (node__is_alone(n)) return h->divergence;
         break;
     }
+    return yields_to_data(n) ? NODE_DIVERGED_EMPTY : NODE_NOT_DIVERGED;
+}
+
+static void judge(struct node_raft *n)
+{
+    const enum node_divergence now = verdict(n);
+    if (now != n->history.divergence) node__set_divergence(n, now);
+}
+
+void node_raft_contact(struct node_raft *n, const struct node_contact *contact)
+{
+    struct node__condition *c = &n->condition;
+    struct node__reporter *r = c->others;
+    while (r < c->others + c->other_count && r->id != contact->id)
+        r++;
+    if (r < c->others + c->other_count) {
+        r->witness.history = contact->history;
+        r->witness.holding = contact->holding;
+        r->witness.heard_ns = n->now_ns;
+        r->witness.lacks = false;
+        if (n->history.stranger.id == r->id) n->history.stranger = (struct node_contact){.id = 0};
+    } else {
+        hear_stranger(n, contact);
+    }
+    mark_foreign(n, false);
+    if (yields_to_data(n)) judge(n); /* a write before the next tick would end that */
 }
 
 void node__history_tick(struct node_raft *n)
@@ -272,6 +367,9 @@ void node__history_tick(struct node_raft *n)
     for (struct node__reporter *r = c->others; r < c->others + c->other_count; r++) {
         if (n->now_ns - r->witness.heard_ns > FORGET_AFTER * election_ns) r->witness.heard_ns = 0;
     }
+    if (n->now_ns - h->stranger_ns > FORGET_AFTER * election_ns)
+        h->stranger = (struct node_contact){.id = 0};
+    node__founder_tick(n);
     const bool remind = n->now_ns >= h->remind_ns;
     if (remind) h->remind_ns = n->now_ns + NODE__REMIND_AFTER * election_ns;
     if (is_damaged(n)) node__history_skipped(n);

@@ -190,7 +190,9 @@ void node_raft_report(struct node_raft *n, const struct node_report *report)
     ASSERT(report->from != 0);
     if (i == c->other_count || report->to != n->opts.id) return;
     struct node__reporter *r = &c->others[i];
-    node_raft_history_heard(n, r->id, report->evidence.history);
+    const struct node_evidence *e = &report->evidence;
+    node_raft_contact(
+        n, &(struct node_contact){.id = r->id, .history = e->history, .holding = e->holding});
     if (r->witness.foreign) return;
     /* It has come back, or has been upgraded. */
     if (r->heard.from == 0) r->tell_ns = n->now_ns;

@@ -35,7 +35,8 @@ void peer__id_text(uint64_t id, char out[PEER_ID_TEXT_BYTES])
 size_t peer__fields(struct peer_transport *t, const char *name, const char *value,
                     struct http1_field out[PEER_FIELDS_MAX])
 {
-    const char *const texts[PEER_FIELDS_MAX - 1][2] = {
+    enum { COMMON = PEER_FIELDS_MAX - PEER_HISTORY_FIELDS };
+    const char *const texts[COMMON][2] = {
         {"X-Server-From", t->id_text},
         {"X-Server-Version", t->version},
         {"X-Min-Cluster-Version", "3.0.0"},
@@ -43,10 +44,10 @@ size_t peer__fields(struct peer_transport *t, const char *name, const char *valu
         {"X-PeerURLs", (const char *)t->urls.data},
         {name, value},
     };
-    for (size_t i = 0; i < PEER_FIELDS_MAX - 1; i++) {
+    for (size_t i = 0; i < COMMON; i++) {
         out[i] = (struct http1_field){bytes_str(texts[i][0]), bytes_str(texts[i][1])};
     }
-    return PEER_FIELDS_MAX - !peer__history_field(t, &out[PEER_FIELDS_MAX - 1]);
+    return COMMON + peer__history_fields(t, &out[COMMON]);
 }
 
 int peer__urls_join(struct buf *out, const struct alloc *alloc, const char *const *urls,

@@ -1,5 +1,5 @@
-/* The header in which our members name their history: ORIGIN-BRANCH, in 16 hexadecimal digits each.
- * Other members ignore it, and send none. */
+/* The headers in which our members name their history, ORIGIN-BRANCH, and the extent of their data,
+ * REVISION-KEYS-WRITTEN, in 16 hexadecimal digits each. Other members ignore them, and send none. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -8,23 +8,40 @@
 
 enum { DIGITS = PEER_ID_TEXT_BYTES - 1 };
 
-bool peer__history_field(struct peer_transport *t, struct http1_field *out)
+size_t peer__history_fields(struct peer_transport *t, struct http1_field out[PEER_HISTORY_FIELDS])
 {
-    if (t->opts.history == NULL) return false;
+    if (t->opts.history == NULL) return 0;
     const struct peer_history h = t->opts.history(t->opts.handler.arg);
-    if (h.origin == 0) return false;
+    if (h.origin == 0) return 0;
     (void)snprintf(t->history_text, sizeof t->history_text, "%016" PRIx64 "-%016" PRIx64, h.origin,
                    h.branch);
-    *out = (struct http1_field){bytes_str(PEER_HISTORY_HEADER), bytes_str(t->history_text)};
-    return true;
+    (void)snprintf(t->data_text, sizeof t->data_text, "%016" PRIx64 "-%016" PRIx64 "-%016" PRIx64,
+                   h.revision, h.keys, h.written);
+    out[0] = (struct http1_field){bytes_str(PEER_HISTORY_HEADER), bytes_str(t->history_text)};
+    out[1] = (struct http1_field){bytes_str(PEER_DATA_HEADER), bytes_str(t->data_text)};
+    return PEER_HISTORY_FIELDS;
 }
 
-bool peer__history_admits(struct peer_transport *t, raft_id id, struct bytes value)
+static void parse_numbers(struct bytes text, uint64_t *out, size_t count)
 {
-    struct peer_history h = {0, 0};
-    if (t->opts.admits_history == NULL || value.len != PEER_HISTORY_TEXT_BYTES - 1 ||
-        text_parse_uint(bytes_of(value.data, DIGITS), 16, &h.origin, NULL) < 0 ||
-        text_parse_uint(bytes_of(value.data + DIGITS + 1, DIGITS), 16, &h.branch, NULL) < 0)
-        return true;
-    return t->opts.admits_history(t->opts.handler.arg, id, h);
+    bool valid = text.len == count * (DIGITS + 1) - 1;
+    for (size_t i = 0; i < count && valid; i++) {
+        const struct bytes digits = bytes_of(text.data + i * (DIGITS + 1), DIGITS);
+        valid = text_parse_uint(digits, 16, &out[i], NULL) == 0;
+    }
+    if (!valid) memset(out, 0, count * sizeof *out);
+}
+
+struct peer_history peer__history_parse(struct bytes history, struct bytes data)
+{
+    uint64_t h[2] = {0};
+    uint64_t d[3] = {0};
+    parse_numbers(history, h, sizeof h / sizeof *h);
+    parse_numbers(data, d, sizeof d / sizeof *d);
+    return (struct peer_history){h[0], h[1], d[0], d[1], d[2]};
+}
+
+bool peer__admits(struct peer_transport *t, const struct peer_contact *contact)
+{
+    return t->opts.admits == NULL || t->opts.admits(t->opts.handler.arg, contact);
 }

@@ -15,8 +15,8 @@
 enum {
     PEER_ID_TEXT_BYTES = 17,
     PEER_VERSION_BYTES_MAX = 64,
-    PEER_HISTORY_TEXT_BYTES = 2 * PEER_ID_TEXT_BYTES,
-    PEER_FIELDS_MAX = 7, /* of a request of ours */
+    PEER_HISTORY_FIELDS = 2,
+    PEER_FIELDS_MAX = 8, /* of a request of ours */
     /* Received messages that the owner has not released. Appends pause first, so that votes and
      * heartbeats still arrive. */
     PEER_HELD_APPEND_BYTES_MAX = 64 * 1024 * 1024,
@@ -117,7 +117,8 @@ struct peer_transport {
     uint64_t stop_ns; /* when flushing ends; 0: not stopping */
     bool down;        /* everything is closed; remaining tasks only clean up */
     uint64_t mismatch_logged_ns;
-    char history_text[PEER_HISTORY_TEXT_BYTES];
+    char history_text[2 * PEER_ID_TEXT_BYTES];
+    char data_text[3 * PEER_ID_TEXT_BYTES];
     struct peer_acceptor acceptors[PEER_LISTENERS_MAX];
     struct list members; /* removed ones last */
     size_t remote_count;
@@ -148,11 +149,14 @@ int peer__urls_join(struct buf *out, const struct alloc *alloc, const char *cons
 /* --- peer_history.c --------------------------------------------------------------------------- */
 
 #define PEER_HISTORY_HEADER "X-Etcd-C-History"
+#define PEER_DATA_HEADER    "X-Etcd-C-Data"
 
-/* Fills the header with this member's history, valid until the next call; false if it has none. */
-bool peer__history_field(struct peer_transport *t, struct http1_field *out);
-/* Shows the owner the header's `value` from member `id`. False if that is another history. */
-bool peer__history_admits(struct peer_transport *t, raft_id id, struct bytes value);
+/* Fills the headers with this member's history, valid until the next call. Returns their number. */
+size_t peer__history_fields(struct peer_transport *t, struct http1_field out[PEER_HISTORY_FIELDS]);
+/* Reads the values of the two headers. One that is missing or malformed gives zeros. */
+struct peer_history peer__history_parse(struct bytes history, struct bytes data);
+/* Shows `contact` to the owner. Returns false if no raft traffic may pass. */
+bool peer__admits(struct peer_transport *t, const struct peer_contact *contact);
 
 /* --- peer_member.c ---------------------------------------------------------------------------- */
 

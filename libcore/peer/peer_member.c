@@ -106,8 +106,12 @@ void peer__refusal(struct peer_member *m, const struct peer_response *resp, int 
         errmsg_set(em, "%s", resp->error);
         return;
     }
+    const struct peer_contact contact = {
+        .id = m->id,
+        .history = peer__history_parse(peer_response_get(resp, PEER_HISTORY_HEADER),
+                                       peer_response_get(resp, PEER_DATA_HEADER))};
     if (bytes_eq(peer_response_get(resp, "X-Etcd-Cluster-ID"), bytes_str(t->cluster_text)))
-        (void)peer__history_admits(t, m->id, peer_response_get(resp, PEER_HISTORY_HEADER));
+        (void)peer__admits(t, &contact);
     struct bytes text = resp->body.len == 0 ? bytes_str("") : resp->body;
     if (text.len > 0 && text.data[text.len - 1] == '\n') text.len--;
     errmsg_set(em, "status %d: %.*s", resp->status,

@@ -7,7 +7,10 @@
 
 #define STREAM_PREFIX "/raft/stream/"
 
-enum { RESPONSE_FIELDS_MAX = PEER_ERROR_FIELDS + 3 };
+enum {
+    RESPONSE_FIELDS_MAX = PEER_ERROR_FIELDS + 2 + PEER_HISTORY_FIELDS,
+    HEARTBEAT_BYTES_MAX = 1024
+};
 
 struct peer_route {
     const char *method; /* NULL: any, and the headers of the sender are not checked */
@@ -60,7 +63,7 @@ static void add_fields(const struct peer_conn *c, struct http1_response *r,
     }
     fields[r->field_count++] = field("X-Etcd-Cluster-Id", c->t->cluster_text);
     if (c->route == &STREAM) fields[r->field_count++] = field("X-Server-Version", c->t->version);
-    if (r->status == 412) r->field_count += peer__history_field(c->t, &fields[r->field_count]);
+    if (r->status == 412) r->field_count += peer__history_fields(c->t, &fields[r->field_count]);
 }
 
 void peer__respond(struct peer_conn *c, int status, const char *text)
@@ -131,12 +134,28 @@ static void note_remote(struct peer_conn *c)
     peer__note_remote(c->t, from, http1_request_get(c->req, "X-PeerURLs"));
 }
 
+static bool is_own_heartbeat(const struct peer_conn *c)
+{
+    struct raft_message m;
+    if (c->route != &PIPELINE || c->body.len > HEARTBEAT_BYTES_MAX ||
+        peer_message_decode(buf_bytes(&c->body), c->t->opts.alloc, &m) < 0)
+        return false;
+    const bool own = m.type == RAFT_MSG_HEARTBEAT && m.to == c->t->opts.id;
+    raft_message_deinit(&m, c->t->opts.alloc);
+    return own;
+}
+
 /* The owner logs a refusal. */
 static bool shares_history(struct peer_conn *c)
 {
-    raft_id from = 0;
-    (void)text_parse_uint(http1_request_get(c->req, "X-Server-From"), 16, &from, NULL);
-    return peer__history_admits(c->t, from, http1_request_get(c->req, PEER_HISTORY_HEADER));
+    struct peer_contact from = {
+        .history = peer__history_parse(http1_request_get(c->req, PEER_HISTORY_HEADER),
+                                       http1_request_get(c->req, PEER_DATA_HEADER))};
+    (void)text_parse_uint(http1_request_get(c->req, "X-Server-From"), 16, &from.id, NULL);
+    const struct peer_member *m = peer__member_find(c->t, from.id);
+    from.removed = m != NULL && m->role == PEER_ROLE_REMOVED;
+    from.claims = from.id != 0 && (m == NULL || m->role != PEER_ROLE_PEER) && is_own_heartbeat(c);
+    return peer__admits(c->t, &from);
 }
 
 /* Returns whether the request may proceed; if not, it has been refused. */

@@ -185,6 +185,11 @@ static void fill_history(const struct node_status *node, Etcdserverpb__StatusRes
     out->comparedindex = atomic_load(&node->history.agreed_index);
     out->datadiffers = atomic_load(&node->history.differs);
     out->otherhistories = (uint32_t)atomic_load(&node->history.foreign_peers);
+    const struct node_holding other = node_holding(&node->history.other_holding);
+    out->keycount = node_holding(&node->history.holding).keys;
+    out->otherrevision = other.revision;
+    out->otherkeycount = other.keys;
+    out->historycase = (uint32_t)atomic_load(&node->history.history_case);
 }
 
 void rpc__status(struct rpc_call *c, struct bytes msg)

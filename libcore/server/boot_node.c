@@ -98,12 +98,25 @@ static int apply_new_half(struct server *s, struct start *st, struct errmsg *em)
     return 0;
 }
 
+/* No member on another machine can have the default peer URL on its list. */
+static bool may_have_peers(const struct config *c)
+{
+    const struct config_list *urls = &c->initial_advertise_peer_urls;
+    return urls->count != 1 || strcmp(urls->items[0], "http://localhost:2380") != 0;
+}
+
 int server__boot_node(struct server *s, struct start *st, struct errmsg *em)
 {
     uint64_t start_ms = (uint64_t)(s->clock.wall_ns(s->clock.arg) / 1000000);
     node_ids_init(&s->ids, s->member_id, start_ms);
     int rc = raft_new_half(s, st, em);
-    const struct storage_loaded store = {&st->store.state, s->mvcc, &s->store.backend};
+    const struct storage_loaded store = {.state = &st->store.state,
+                                         .mvcc = s->mvcc,
+                                         .backend = &s->store.backend,
+                                         .fresh = storage_is_fresh(&st->files, &st->store.state),
+                                         .forced = s->config->force_new_cluster,
+                                         .listens = may_have_peers(s->config),
+                                         .wall_ms = (int64_t)start_ms};
     if (rc == 0) rc = storage_open_marks(&st->files.storage, &store, s->raft.node, em);
     if (rc == 0) rc = apply_new_half(s, st, em);
     if (rc < 0) return rc;

@@ -40,7 +40,7 @@ struct peer_event {
     struct call_item call; /* first */
     struct peer_batch *batch;
     raft_id id;
-    struct node_history history;
+    struct node_contact contact;
 };
 
 static void post_event(struct server *s, struct peer_event event,
@@ -103,10 +103,10 @@ static void on_removed(void *arg, raft_id id)
     atomic_store(&s->peers.removed, true);
 }
 
-static void step_history(struct server *s, struct call_item *call)
+static void step_contact(struct server *s, struct call_item *call)
 {
     struct peer_event *e = (struct peer_event *)(void *)call;
-    node_raft_history_heard(s->raft.node, e->id, e->history);
+    node_raft_contact(s->raft.node, &e->contact);
     alloc_free(s->alloc, e, sizeof *e);
 }
 
@@ -114,16 +114,24 @@ static struct peer_history own_history(void *arg)
 {
     const struct server *s = arg;
     const struct node_history own = node_history(&s->status);
-    return (struct peer_history){own.origin, own.branch};
+    const struct node_holding h = node_holding(&s->status.history.holding);
+    return (struct peer_history){own.origin, own.branch, (uint64_t)h.revision, h.keys, h.written};
 }
 
-static bool admits_history(void *arg, raft_id id, struct peer_history history)
+static bool admits(void *arg, const struct peer_contact *from)
 {
     struct server *s = arg;
-    const struct peer_event event = {.id = id, .history = {history.origin, history.branch}};
-    if (!node_histories_differ(node_history(&s->status), event.history)) return true;
-    post_event(s, event, step_history);
-    return false;
+    const struct peer_history *h = &from->history;
+    const struct node_contact contact = {
+        .id = from->id,
+        .history = {h->origin, h->branch},
+        .holding = {(int64_t)h->revision, h->keys, h->written != 0},
+        .removed = from->removed,
+        .claims = from->claims};
+    const bool admitted = node_admits(&s->status, &contact);
+    if (!admitted || atomic_load(&s->status.history.alone))
+        post_event(s, (struct peer_event){.contact = contact}, step_contact);
+    return admitted;
 }
 
 /* --- from the raft actor ---------------------------------------------------------------------- */
@@ -323,7 +331,7 @@ int server__transport_new(struct server *s, const struct peer_handler *handler, 
         .source = s->peers.source,
         .connections_max = member ? server__descriptors_for_peers : NULL,
         .history = member ? own_history : NULL,
-        .admits_history = member ? admits_history : NULL,
+        .admits = member ? admits : NULL,
         .handler = *handler};
     int rc = peer_transport_new(&opts, &s->peers.transport, em);
     for (size_t i = 0; rc == 0 && i < count; i++)

@@ -1,5 +1,6 @@
-/* Two small files in DATADIR/member: the member's history, and that it has diverged
- * (doc/formats/snap.md). `member_dir` is that directory. Any thread; the functions block. */
+/* Three small files in DATADIR/member: the member's history, that it has diverged, and when it was
+ * founded alone (doc/formats/snap.md). `member_dir` is that directory. Any thread; the functions
+ * block. */
 #ifndef SNAP_MARKS_H
 #define SNAP_MARKS_H
 
@@ -8,13 +9,19 @@
 
 #define SNAP_HISTORY_FILE  "history"
 #define SNAP_DIVERGED_FILE "diverged"
+#define SNAP_FOUNDED_FILE  "founded"
 
 /* As struct node_history. All zero: there is none. */
 struct snap_history {
     uint64_t origin, branch;
 };
 
-enum snap_divergence { SNAP_NOT_DIVERGED, SNAP_DIVERGED_DATA, SNAP_DIVERGED_HISTORY };
+enum snap_divergence {
+    SNAP_NOT_DIVERGED,
+    SNAP_DIVERGED_DATA,
+    SNAP_DIVERGED_HISTORY,
+    SNAP_DIVERGED_REFOUNDED
+};
 
 /* Returns the history. A file that is missing or damaged holds none. */
 struct snap_history snap_history_read(const struct disk *d, const char *member_dir);
@@ -22,10 +29,15 @@ struct snap_history snap_history_read(const struct disk *d, const char *member_d
 /* Returns the mark. A file that is there but cannot be understood means SNAP_DIVERGED_DATA. */
 enum snap_divergence snap_divergence_read(const struct disk *d, const char *member_dir);
 
+/* Returns the wall time in milliseconds, or 0 if the file is missing or damaged. */
+int64_t snap_founded_read(const struct disk *d, const char *member_dir);
+
 /* Replace the file, or remove it, atomically and durably. Errors: those of the disk. */
 int snap_history_write(const struct disk *d, const char *member_dir, struct snap_history history,
                        struct errmsg *em);
 int snap_divergence_write(const struct disk *d, const char *member_dir,
                           enum snap_divergence divergence, struct errmsg *em);
+int snap_founded_write(const struct disk *d, const char *member_dir, int64_t wall_ms,
+                       struct errmsg *em);
 
 #endif

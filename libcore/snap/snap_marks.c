@@ -2,7 +2,8 @@
  *
  *      history     ORIGIN BRANCH CRC, in 16, 16 and 8 hexadecimal digits; the CRC-32C is of the
  *                  text before it
- *      diverged    "data" or "history" */
+ *      diverged    "data", "history" or "refounded"
+ *      founded     milliseconds since 1970, in decimal */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -18,7 +19,8 @@ enum { LINE_BYTES_MAX = 64, PART_DIGITS = 16, FILE_MODE = 0600 };
 
 static const char *const DIVERGENCE_LINES[] = {[SNAP_NOT_DIVERGED] = "",
                                                [SNAP_DIVERGED_DATA] = "data\n",
-                                               [SNAP_DIVERGED_HISTORY] = "history\n"};
+                                               [SNAP_DIVERGED_HISTORY] = "history\n",
+                                               [SNAP_DIVERGED_REFOUNDED] = "refounded\n"};
 
 /* Fills `line`, which begins zeroed. */
 static int read_line(const struct disk *d, const char *dir, const char *name,
@@ -105,12 +107,31 @@ enum snap_divergence snap_divergence_read(const struct disk *d, const char *memb
         d->stat(d->arg, path.text, &st) < 0)
         return SNAP_NOT_DIVERGED;
     (void)read_line(d, member_dir, SNAP_DIVERGED_FILE, line);
-    bool history = strcmp(line, DIVERGENCE_LINES[SNAP_DIVERGED_HISTORY]) == 0;
-    return history ? SNAP_DIVERGED_HISTORY : SNAP_DIVERGED_DATA;
+    for (enum snap_divergence v = SNAP_DIVERGED_HISTORY; v <= SNAP_DIVERGED_REFOUNDED; v++) {
+        if (strcmp(line, DIVERGENCE_LINES[v]) == 0) return v;
+    }
+    return SNAP_DIVERGED_DATA;
 }
 
 int snap_divergence_write(const struct disk *d, const char *member_dir,
                           enum snap_divergence divergence, struct errmsg *em)
 {
     return write_line(d, member_dir, SNAP_DIVERGED_FILE, DIVERGENCE_LINES[divergence], em);
+}
+
+int64_t snap_founded_read(const struct disk *d, const char *member_dir)
+{
+    char line[LINE_BYTES_MAX] = "";
+    uint64_t wall_ms = 0;
+    if (read_line(d, member_dir, SNAP_FOUNDED_FILE, line) < 0) return 0;
+    int rc = text_parse_uint(bytes_of(line, strcspn(line, "\n")), 10, &wall_ms, NULL);
+    return rc == 0 && wall_ms <= INT64_MAX ? (int64_t)wall_ms : 0;
+}
+
+int snap_founded_write(const struct disk *d, const char *member_dir, int64_t wall_ms,
+                       struct errmsg *em)
+{
+    char line[LINE_BYTES_MAX] = "";
+    if (wall_ms != 0) (void)snprintf(line, sizeof line, "%" PRId64 "\n", wall_ms);
+    return write_line(d, member_dir, SNAP_FOUNDED_FILE, line, em);
 }

@@ -7,11 +7,14 @@
 #include "storage/storage.h"
 #include "storage/tables.h"
 
-/* The loaded store of a start. Borrowed. */
+/* The loaded store of a start, which is borrowed, and the kind of start. */
 struct storage_loaded {
     const struct storage_state *state;
     const struct mvcc *mvcc;
     const struct backend *backend;
+    bool fresh;           /* storage_is_fresh() */
+    bool forced, listens; /* as in struct node_history_start */
+    int64_t wall_ms;
 };
 
 /* Gives a new raft half its history: the one on disk, or at a beginning one that is derived from

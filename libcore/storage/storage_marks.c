@@ -7,6 +7,7 @@
 
 _Static_assert((int)SNAP_DIVERGED_DATA == NODE_DIVERGED_DATA, "the enums are cast to each other");
 _Static_assert((int)SNAP_DIVERGED_HISTORY == NODE_DIVERGED_HISTORY, "likewise");
+_Static_assert((int)SNAP_DIVERGED_REFOUNDED == NODE_DIVERGED_REFOUNDED, "likewise");
 
 static int hash_keys(const struct backend *b, struct backend_read *r, enum table t, uint32_t *crc)
 {
@@ -46,22 +47,37 @@ static struct node_marks read_marks(const struct storage *s)
     const struct snap_history h = snap_history_read(s->opts->disk, s->dir->member);
     return (struct node_marks){
         .history = {h.origin, h.branch},
+        .founded_ms = snap_founded_read(s->opts->disk, s->dir->member),
         .divergence = (enum node_divergence)snap_divergence_read(s->opts->disk, s->dir->member)};
+}
+
+/* Before its first leader, a member can have marks of its own only as a sole founder. */
+static int open_marks(const struct storage *s, const struct storage_loaded *store,
+                      const struct node_raft *raft, struct node_marks *out, struct errmsg *em)
+{
+    *out = read_marks(s);
+    if (node_raft_past(raft) == NODE_PAST_RAN) return 0;
+    if (!store->fresh && node_raft_founds_alone(raft) && out->founded_ms != 0) {
+        out->history = (struct node_history){0, 0};
+        return 0;
+    }
+    *out = (struct node_marks){.divergence = NODE_NOT_DIVERGED};
+    return storage_save_marks(s, *out, em);
 }
 
 int storage_open_marks(const struct storage *s, const struct storage_loaded *store,
                        struct node_raft *raft, struct errmsg *em)
 {
-    const enum node_past past = node_raft_past(raft);
-    uint64_t origin = 0;
-    if (past == NODE_PAST_RAN) {
-        node_raft_resume_history(raft, read_marks(s));
-        return 0;
-    }
-    int rc = storage_save_marks(s, (struct node_marks){.divergence = NODE_NOT_DIVERGED}, em);
-    if (rc < 0 || past == NODE_PAST_NONE) return rc;
-    rc = origin_of(store, &origin, em);
-    if (rc == 0) node_raft_begin_history(raft, origin);
+    const struct membership *members = store->state->members;
+    struct node_history_start start = {
+        .had_others = membership_count(members) + membership_removed_count(members) > 1,
+        .forced = store->forced && (!store->fresh || node_raft_founds_alone(raft)),
+        .listens = store->listens,
+        .wall_ms = store->wall_ms > 0 ? store->wall_ms : 1};
+    int rc = open_marks(s, store, raft, &start.marks, em);
+    if (rc == 0 && node_raft_past(raft) == NODE_PAST_BEGINNING)
+        rc = origin_of(store, &start.origin, em);
+    if (rc == 0) node_raft_start_history(raft, &start);
     return rc;
 }
 
@@ -69,6 +85,8 @@ int storage_save_marks(const struct storage *s, struct node_marks marks, struct 
 {
     const struct disk *d = s->opts->disk;
     const struct snap_history h = {marks.history.origin, marks.history.branch};
-    int rc = snap_divergence_write(d, s->dir->member, (enum snap_divergence)marks.divergence, em);
+    int rc = snap_founded_write(d, s->dir->member, marks.founded_ms, em);
+    if (rc == 0)
+        rc = snap_divergence_write(d, s->dir->member, (enum snap_divergence)marks.divergence, em);
     return rc < 0 ? rc : snap_history_write(d, s->dir->member, h, em);
 }

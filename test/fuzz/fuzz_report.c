@@ -26,15 +26,11 @@ static void try_report(struct bytes input)
 #endif
 }
 
-static bool admits_none(void *arg, raft_id id, struct peer_history history)
-{
-    return false;
-}
-
 static void try_history(struct bytes input)
 {
-    static struct peer_transport t = {.opts.admits_history = admits_none};
-    if (!peer__history_admits(&t, 1, input)) ASSERT(input.len == PEER_HISTORY_TEXT_BYTES - 1);
+    const struct peer_history h = peer__history_parse(input, input);
+    ASSERT(h.origin == 0 || input.len == 2 * PEER_ID_TEXT_BYTES - 1);
+    ASSERT(h.revision == 0 || input.len == 3 * PEER_ID_TEXT_BYTES - 1);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

@@ -9,7 +9,11 @@ int host_open_marks(struct host *h, struct errmsg *em)
 {
     struct sim *s = h->sim;
     const struct tables *t = h->p->tables;
-    const struct storage_loaded store = {&t->state, t->mvcc, &t->backend};
+    const struct storage_loaded store = {.state = &t->state,
+                                         .mvcc = t->mvcc,
+                                         .backend = &t->backend,
+                                         .listens = true,
+                                         .wall_ms = host_now_ns(h) / 1000000};
     bool ran = node_raft_past(h->p->raft) == NODE_PAST_RAN;
     if (h->lacks_reports && s->plan.upgrades && ran && world_chance(&s->world, 60)) {
         h->lacks_reports = false;

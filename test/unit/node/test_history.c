@@ -55,7 +55,8 @@ static void begin(const uint64_t origins[CLUSTER_SIZE])
     cluster_init();
     for (size_t i = 0; i < CLUSTER_SIZE; i++) {
         assert_int_equal(member_up(&peers[i].w, &em), 0);
-        if (origins[i] != 0) node_raft_begin_history(peers[i].w.raft, origins[i]);
+        node_raft_start_history(peers[i].w.raft,
+                                &(struct node_history_start){.origin = origins[i], .wall_ms = 1});
     }
 }
 
@@ -143,7 +144,8 @@ static void a_marked_member_that_has_lost_its_history_stays_aside(void **state)
 {
     begin((const uint64_t[]){5, 5, 0});
     traits[2].disk.divergence = NODE_DIVERGED_HISTORY;
-    node_raft_resume_history(peers[2].w.raft, traits[2].disk);
+    node_raft_start_history(peers[2].w.raft,
+                            &(struct node_history_start){.marks = traits[2].disk, .wall_ms = 1});
     pass(5 * E);
     put_many(elect(), 1);
     pass(10 * E);
@@ -164,6 +166,33 @@ static void another_history_gets_no_entry_and_steps_aside(void **state)
     peers[2].cut = true;
     pass(10 * E);
     assert_int_equal(divergence(&peers[2]), NODE_DIVERGED_HISTORY);
+    cluster_end();
+}
+
+/* Returns how many of the first two members have stopped after a peer `id` has shown data. */
+static int stopped_by(raft_id id)
+{
+    const struct node_contact contact = {.id = id, .history = {6, 6}, .holding = {7, 3, true}};
+    int stopped = 0;
+    for (struct peer *p = peers; p < peers + 2; p++) {
+        node_raft_contact(p->w.raft, &contact);
+        pass(1);
+        stopped += node_divergence(&p->w.status) == NODE_DIVERGED_EMPTY;
+        assert_int_equal(trait(p)->disk.divergence, NODE_NOT_DIVERGED);
+    }
+    return stopped;
+}
+
+static void an_empty_majority_stops_while_a_voter_has_data(void **state)
+{
+    begin((const uint64_t[]){5, 5, 6});
+    peers[2].cut = true;
+    pass(5 * E);
+    assert_int_equal(stopped_by(CLUSTER_SIZE + 1), 0);
+    assert_int_equal(stopped_by(CLUSTER_SIZE), 2);
+    pass(10 * E);
+    put_many(elect(), 1);
+    assert_int_equal(stopped_by(CLUSTER_SIZE), 0);
     cluster_end();
 }
 
@@ -222,6 +251,7 @@ int main(void)
         cmocka_unit_test(no_history_is_made_up_until_every_member_has_spoken),
         cmocka_unit_test(a_marked_member_that_has_lost_its_history_stays_aside),
         cmocka_unit_test(another_history_gets_no_entry_and_steps_aside),
+        cmocka_unit_test(an_empty_majority_stops_while_a_voter_has_data),
         cmocka_unit_test(a_verdict_is_confirmed_twice_also_against_the_leader),
         cmocka_unit_test(the_leaders_word_alone_stops_nobody),
         cmocka_unit_test(three_kinds_of_data_stop_nobody)};

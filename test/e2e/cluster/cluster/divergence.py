@@ -170,8 +170,10 @@ def founded_again(folder):
         shutil.rmtree(member.data)
     start(*cluster[:2])
     history_id(*cluster[:2])
+    cluster[0].insist("put", "b", "both sides have writes")
     expect_aside(cluster[2].spawn(), "history")
     expect(cluster[0].insist("get", "a"), "")
+    expect_in('"remote-peer-data":"revision 2 and 1 key"', cluster[2].log())
 
 
 def a_member_added_after_the_backup_returns(folder):

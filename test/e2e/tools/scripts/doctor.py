@@ -258,7 +258,7 @@ def members_restored_from_different_backups(folder, variable):
         expect_problems(cluster.endpoints,
                         ["broken leader", *(f"broken {check} {m}" for m in cluster.members
                                             for check in ("history", "condition"))], waits=True,
-                        saying="were not restored from one backup")
+                        saying="were restored from different backups")
         return
     cluster.start()
     everybody = [f"broken hashes {m}" for m in cluster.members]
@@ -280,7 +280,7 @@ def a_member_has_missed_a_restore(folder):
     cluster[0].wait_ready().insist("put", "a", "new")
     cluster[2].spawn()
     expect_problems(cluster.endpoints, ["broken history m3", "broken condition m3"], waits=True,
-                    saying="it has missed a restore")
+                    saying="has revision 2 and 1 key, and a peer of another history has revision")
 
 
 def revisions_differ_at_one_index(folder):

@@ -1,0 +1,189 @@
+"""An empty store never passes for the data, and a forced member leaves no second cluster."""
+import json
+import os
+import shutil
+from pathlib import Path
+
+from cluster import QUICK_ELECTIONS, READY, Cluster, last_release, upstream
+from divergence import DIVERGED, cluster_with_a_backup, expect_aside, history, history_id, mark
+from harness import expect, expect_in, until
+from recovery import LAX
+
+FORCE = "--force-new-cluster"
+
+
+def findings(cluster):
+    """Returns doctor's findings about histories, as one text for each member."""
+    report = json.loads(cluster.ctl("doctor", "-w", "json").stdout)
+    return {f.get("member"): json.dumps(f) for f in report["findings"] if f["check"] == "history"}
+
+
+def start_once_with(member, flag):
+    flags = member.flags
+    member.flags += (flag,)
+    member.start().flags = flags
+    return member
+
+
+def founded(member):
+    return Path(member.data, "member/founded")
+
+
+# --- the first member of a grown cluster ----------------------------------------------------------
+
+def grown(folder, *flags, others=None):
+    cluster = Cluster(folder, LAX, *flags, size=1)
+    first = cluster[0]
+    first.initial_cluster = cluster.initial_cluster()
+    first.start().insist("put", "a", "real")
+    until(founded(first).exists, "the record of the founding")
+    for _ in range(2):
+        cluster.add(program=others).start()
+    until(lambda: not founded(first).exists(), "the record ends with the first addition")
+    return cluster, first
+
+
+def wipe(member):
+    member.kill()
+    shutil.rmtree(member.data)
+
+
+def the_first_member_is_wiped(folder):
+    cluster, first = grown(folder, *QUICK_ELECTIONS)
+    wipe(first)
+    expect_aside(first.spawn(), "refounded")
+    expect(cluster[1].insist("get", "a"), "a\nreal\n")
+    expect_in('"remote-peer-data":"revision 2 and 1 key"', first.log())
+    expect_in("the leader of a larger cluster lists it", findings(cluster)["m1"])
+    for member in cluster.members:
+        member.kill()
+    expect_aside(first.spawn(), "refounded")  # it remembers without the others
+    first.kill()
+    start_once_with(first, FORCE).insist("put", "a", "new")
+    until(lambda: mark(first) is None and not founded(first).exists(), "the marks are removed")
+    history_id(first)
+    first.kill()
+    cluster.start()
+    until(lambda: first.metric("etcd_server_other_history_peers") == 1, "the metric")
+    expect(first.insist("get", "a"), "a\nnew\n")
+
+
+def it_never_serves(folder, others):
+    """It leads at first, so the others need an election. They must keep pace with its wait."""
+    cluster, first = grown(folder, others=others())
+    cluster.make_leader(first)
+    for _ in range(7):
+        wipe(first)
+        expect_aside(first.spawn(), "refounded")
+        expect((READY in first.log(), "became leader" in first.log()), (False, False))
+    cluster[1].insist("member", "remove", first.hex_id)
+    wipe(first)
+    cluster[1].insist("member", "add", first.name, f"--peer-urls={first.peer_url}")
+    first.initial_cluster, first.state = None, "existing"
+    expect(first.start().insist("get", "a"), "a\nreal\n")
+
+
+def the_others_return_later(folder, established):
+    cluster, first = grown(folder)
+    for member in cluster.members:
+        member.stop()
+    shutil.rmtree(first.data)
+    first.start().insist("put", "a", "new")
+    history_id(first)
+    if established:
+        first.kill()
+        founded(first).write_text(f"{int(founded(first).read_text()) - 60000}\n")
+    cluster.start()
+    if not established:
+        expect_aside(first, "refounded")
+        return
+    until(lambda: "both accept writes" in first.log(), "the line")
+    expect((first.metric("etcd_server_other_history_peers"), mark(first)), (1, None))
+    expect_in("both accept writes", findings(cluster)["m1"])
+    expect([m.insist("get", "a") for m in cluster[:2]], ["a\nnew\n", "a\nreal\n"])
+
+
+# --- a majority that returns empty ----------------------------------------------------------------
+
+def two_return_empty(folder, way_out):
+    cluster, _ = cluster_with_a_backup(folder)
+    history_id(*cluster.members)
+    *empty, survivor = cluster.members
+    for member in cluster.members:
+        member.stop()
+    for member in empty:
+        os.rename(member.data, f"{member.data}.volume")
+        member.spawn()
+    history_id(*empty)
+    expect_aside(survivor.spawn(), "history")
+    for member in empty:
+        until(lambda m=member: DIVERGED in history(m).get("errors", ()), f"{member} stops")
+        expect(member.http("/v3/kv/range", method="POST")[0], 503)
+        expect_in('"remote-peer-data":"revision 3 and 1 key"', member.log())
+    found = until(lambda: len(f := findings(cluster)) == 3 and f, "three findings")
+    expect_in("has revision 3 and 1 key, and a peer of another history has revision 1 and 0 keys",
+              found["m3"])
+    for text in (found["m3"], survivor.log()):
+        expect_in("keep this member's data directory", text)
+    way_out(survivor, empty)
+
+
+def the_volumes_return(survivor, empty):
+    for member in empty:
+        wipe(member)
+        os.rename(f"{member.data}.volume", member.data)
+    for member in survivor.cluster.start().members:
+        expect(member.insist("get", "a"), "a\nlost\n")
+    until(lambda: mark(survivor) is None, "the mark is removed")
+
+
+def the_survivor_is_forced(survivor, empty):
+    survivor.kill()
+    expect(start_once_with(survivor, FORCE).insist("get", "a"), "a\nlost\n")
+    until(lambda: mark(survivor) is None, "the mark is removed")
+    survivor.await_ticks(70)
+    for member in empty:
+        until(lambda m=member: DIVERGED in history(m).get("errors", ()), f"{member} stays aside")
+
+
+def the_survivor_is_stopped(survivor, empty):
+    survivor.kill()
+    for member in empty:
+        expect(member.insist("get", "a"), "")
+
+
+# --- a forced copy --------------------------------------------------------------------------------
+
+def a_forced_copy_without_its_history(folder, *flags):
+    cluster, _ = cluster_with_a_backup(folder)
+    history_id(*cluster.members)
+    *removed, forced = cluster.members
+    for member in cluster.members:
+        member.kill()
+        member.flags += flags
+    os.remove(f"{forced.data}/member/history")
+    history_id(start_once_with(forced, FORCE))
+    forced.kill()
+    forced.start()
+    for member in [m.spawn() for m in removed]:
+        until(lambda m=member: not m.running, f"{member} exits")
+        expect_in("permanently removed from the cluster", member.log())
+        expect(os.listdir(member.data), ["member"])
+    expect(forced.insist("get", "a"), "a\nlost\n")
+    expect(len(forced.insist("member", "list").splitlines()), 1)
+
+
+def register(tap):
+    tap.case("empty: the first member of a grown cluster is wiped", the_first_member_is_wiped)
+    tap.case("empty: two return empty, then their volumes", two_return_empty, the_volumes_return)
+    tap.case("empty: a forced copy stops the others", a_forced_copy_without_its_history)
+    for name, *case in (
+            ("the wiped first member never serves", it_never_serves, lambda: None),
+            ("nor beside upstream's members", it_never_serves, upstream),
+            ("nor beside those of the last release", it_never_serves, last_release),
+            ("a young founder yields in spite of writes", the_others_return_later, False),
+            ("an established founder only reports", the_others_return_later, True),
+            ("two return empty, and the third is forced", two_return_empty, the_survivor_is_forced),
+            ("two return empty, and the third leaves", two_return_empty, the_survivor_is_stopped),
+            ("the removed do not rejoin", a_forced_copy_without_its_history, "--auto-rejoin")):
+        tap.long_case(f"empty: {name}", *case)

@@ -1,0 +1,179 @@
+/* A sole founder, and the peers of another cluster that has its IDs. */
+#include "cluster.h"
+#include "node/node_history.h"
+
+enum { E = ELECTION_TICKS, ORIGIN = 5, NOW_MS = 1000000, E_MS = E * MEMBER_TICK_NS / 1000000 };
+
+static const struct node_contact FOLLOWER = {
+    .id = 8, .history = {ORIGIN, 9}, .holding = {7, 3, true}};
+static const struct node_contact LEADER = {
+    .id = 9, .history = {ORIGIN, 9}, .holding = {7, 3, true}, .claims = true};
+
+static struct member_world *const w = &peers[0].w;
+static struct node_marks disk;
+
+static void pass(int count)
+{
+    for (; count > 0; count--) {
+        member_tick(w, MEMBER_TICK_NS);
+        member_settle(w);
+        if (node_raft_next_marks(w->raft, &disk)) node_raft_marks_saved(w->raft, true);
+    }
+}
+
+static void start(struct node_history_start how)
+{
+    struct errmsg em = {""};
+    assert_int_equal(member_up(w, &em), 0);
+    how.marks = disk;
+    how.wall_ms += NOW_MS;
+    how.origin = node_raft_past(w->raft) == NODE_PAST_BEGINNING ? ORIGIN : 0;
+    node_raft_start_history(w->raft, &how);
+}
+
+static void restart(struct node_history_start how)
+{
+    member_stop(w);
+    member_down(w);
+    start(how);
+    pass(1);
+}
+
+static int found(void **state)
+{
+    member_world_init(w, 1);
+    disk = (struct node_marks){.founded_ms = 0};
+    start((struct node_history_start){.listens = true});
+    pass(1);
+    return 0;
+}
+
+static int end(void **state)
+{
+    member_stop(w);
+    member_down(w);
+    member_world_deinit(w);
+    return 0;
+}
+
+static bool leads(void)
+{
+    return atomic_load(&w->status.leader);
+}
+
+static void write_a_key(void)
+{
+    pass(E);
+    const struct member_client *c = member_put(w, 0);
+    member_settle(w);
+    assert_true(c->state == CLIENT_DONE && c->error == 0);
+}
+
+static bool yields_to(const struct node_contact *contact)
+{
+    node_raft_contact(w->raft, contact);
+    pass(1);
+    assert_int_equal(disk.divergence, node_divergence(&w->status));
+    return disk.divergence == NODE_DIVERGED_REFOUNDED;
+}
+
+static void only_the_founding_start_listens(void **state)
+{
+    pass(1);
+    assert_false(leads());
+    pass(1);
+    assert_true(leads());
+    restart((struct node_history_start){.listens = true});
+    assert_true(leads());
+}
+
+static void a_follower_delays_a_founding_but_does_not_stop_it(void **state)
+{
+    for (int tick = 2; tick < 6 * E; tick++) {
+        assert_false(yields_to(&FOLLOWER));
+        assert_int_equal(leads(), tick >= 5 * E);
+    }
+    assert_int_equal(atomic_load(&w->status.history.foreign_peers), 1);
+    pass(6 * E);
+    assert_int_equal(atomic_load(&w->status.history.foreign_peers), 0);
+}
+
+static void a_leader_stops_it_until_it_is_forced(void **state)
+{
+    assert_false(node_admits(&w->status, &LEADER));
+    assert_true(yields_to(&LEADER));
+    restart((struct node_history_start){.listens = true});
+    pass(10 * E);
+    assert_false(leads());
+    restart((struct node_history_start){.forced = true});
+    restart((struct node_history_start){.listens = true});
+    assert_false(yields_to(&LEADER));
+    assert_true(leads());
+}
+
+static void without_a_write_it_yields_at_any_age(void **state)
+{
+    pass(61 * E);
+    assert_true(yields_to(&LEADER));
+}
+
+static void with_a_write_it_yields_while_it_is_young(void **state)
+{
+    write_a_key();
+    restart((struct node_history_start){.wall_ms = INT64_C(59) * E_MS});
+    assert_true(yields_to(&LEADER));
+}
+
+static void once_established_it_yields_only_to_its_own_history(void **state)
+{
+    write_a_key();
+    restart((struct node_history_start){.wall_ms = INT64_C(59) * E_MS});
+    pass(E);
+    assert_false(yields_to(&LEADER));
+    assert_int_equal(atomic_load(&w->status.history.history_case), NODE_CLAIMED);
+    restart((struct node_history_start){.wall_ms = -1});
+    assert_false(yields_to(&LEADER));
+    assert_true(
+        yields_to(&(struct node_contact){.id = 9, .history = disk.history, .claims = true}));
+}
+
+static void a_member_that_has_had_others_never_yields(void **state)
+{
+    pass(E);
+    restart((struct node_history_start){.had_others = true});
+    assert_false(yields_to(&LEADER));
+    assert_int_equal(disk.founded_ms, 0);
+}
+
+static void only_forced_data_without_a_history_tells_another_one_of_a_removal(void **state)
+{
+    struct node_contact removed = FOLLOWER;
+    removed.removed = true;
+    pass(E);
+    const struct node_history kept = disk.history;
+    disk.history = (struct node_history){0, 0};
+    restart((struct node_history_start){.forced = true});
+    assert_false(node_admits(&w->status, &removed));
+    write_a_key();
+    assert_true(node_admits(&w->status, &removed));
+    assert_false(node_admits(&w->status, &FOLLOWER));
+    disk.history = kept;
+    restart((struct node_history_start){.forced = true});
+    assert_false(node_admits(&w->status, &removed));
+}
+
+#define CASE(name) cmocka_unit_test_setup_teardown(name, found, end)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        CASE(only_the_founding_start_listens),
+        CASE(a_follower_delays_a_founding_but_does_not_stop_it),
+        CASE(a_leader_stops_it_until_it_is_forced),
+        CASE(without_a_write_it_yields_at_any_age),
+        CASE(with_a_write_it_yields_while_it_is_young),
+        CASE(once_established_it_yields_only_to_its_own_history),
+        CASE(a_member_that_has_had_others_never_yields),
+        CASE(only_forced_data_without_a_history_tells_another_one_of_a_removal)};
+    return cmocka_run_group_tests_name("founder", tests, NULL, NULL);
+}
