@@ -1,4 +1,4 @@
-/* CRC-32C by the SSE4.2 instruction where the processor has it, else by eight tables at a time. */
+/* CRC-32C by the instructions of x86-64 or arm64 where they exist, else by eight tables. */
 #include "base/crc32c.h"
 
 #include "base/crc32c_table.h"
@@ -7,6 +7,8 @@
 #if defined(__x86_64__)
 #include <nmmintrin.h>
 #include <wmmintrin.h>
+#elif defined(__aarch64__)
+#include <sys/auxv.h>
 #endif
 
 uint32_t crc32c_update_table(uint32_t crc, const void *data, size_t len)
@@ -73,6 +75,20 @@ __attribute__((target("sse4.2,pclmul"))) static uint32_t update_lanes(uint32_t c
     }
     return update_sse42(~(uint32_t)a, p, len);
 }
+#elif defined(__aarch64__)
+/* The instructions are optional in Armv8.0. gcc and clang disagree on how one function enables
+ * their intrinsics, so the assembler is asked directly. */
+static uint32_t update_arm64(uint32_t crc, const uint8_t *p, size_t len)
+{
+    uint32_t c = ~crc;
+    for (; len >= 8; len -= 8, p += 8)
+        __asm__ volatile(".arch_extension crc\ncrc32cx %w0, %w0, %x1"
+                         : "+r"(c)
+                         : "r"(endian_load_le64(p)));
+    for (; len > 0; len--, p++)
+        __asm__ volatile(".arch_extension crc\ncrc32cb %w0, %w0, %w1" : "+r"(c) : "r"(*p));
+    return ~c;
+}
 #endif
 
 uint32_t crc32c_update(uint32_t crc, const void *data, size_t len)
@@ -82,6 +98,8 @@ uint32_t crc32c_update(uint32_t crc, const void *data, size_t len)
         bool lanes = len >= BLOCK_BYTES && __builtin_cpu_supports("pclmul");
         return lanes ? update_lanes(crc, data, len) : update_sse42(crc, data, len);
     }
+#elif defined(__aarch64__)
+    if ((getauxval(AT_HWCAP) & HWCAP_CRC32) != 0) return update_arm64(crc, data, len);
 #endif
     return crc32c_update_table(crc, data, len);
 }

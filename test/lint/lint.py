@@ -22,7 +22,7 @@ memcpy memmove memset memcmp memchr strlen strcmp strncmp strnlen strchr strrchr
 vsnprintf __snprintf_chk __vsnprintf_chk __memcpy_chk __memmove_chk __memset_chk __stack_chk_fail qsort bsearch
 bcmp strtod __isoc99_sscanf __strcpy_chk strspn strcspn strcasecmp strncasecmp strstr
 assert_failed failpoint_hit failpoint_delays _GLOBAL_OFFSET_TABLE_ __tls_get_addr
-__cpu_model __cpu_indicator_init
+__cpu_model __cpu_indicator_init getauxval
 """.split())
 PURE_PREFIXES = ("protobuf_c_",)  # packs and unpacks through the allocator it is given
 BANNED_IN_LIBCORE = re.compile(
