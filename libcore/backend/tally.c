@@ -15,7 +15,8 @@ enum { PAGE_BYTES = 4096, BBOLT_ELEMENT_BYTES = 16 };
 
 _Static_assert(TABLES_AT + ENTRY_BYTES * TABLE_COUNT + 4 == TALLY_BYTES, "a checksum ends it");
 
-/* Returns a row's share of the pages of a bbolt file whose rows all have its size. */
+/* Returns a row's share of the pages of a bbolt file whose rows all have its size, and share no
+ * overflow pages. The sum is stored, so the formula is part of the format. */
 static uint64_t footprint(const struct row *row)
 {
     const uint64_t bytes = (uint64_t)BBOLT_ELEMENT_BYTES + row->key.len + row->value.whole_bytes;

@@ -21,6 +21,8 @@ enum {
     FIRST_PAGE = 2,
     VALUE_BYTES_MAX = INT32_MAX - 1,
     WRITE_BYTES = 256 * 1024,
+    GAP_OF_PAGE = 10, /* upstream fills nine tenths of a page */
+    GAP_OF_RUN = 32,  /* so a leaf takes no further row once it has this many pages */
     PLAN_ROWS = 4096
 };
 
@@ -155,7 +157,11 @@ static bool fits(const struct bbolt_writer *w, unsigned depth, const struct elem
     const struct level *l = &w->level[depth];
     if (l->count < (depth == 0 ? 1u : 2u)) return true;
     if (l->count == COUNT_MAX) return false;
-    return BBOLT_HEAD_BYTES + l->bytes + element_bytes(e) <= w->page_bytes;
+    if (depth > 0) return BBOLT_HEAD_BYTES + l->bytes + element_bytes(e) <= w->page_bytes;
+    /* A leaf grows by further pages rather than end with a large gap. */
+    const uint64_t run = pages_of(w, l->bytes) * w->page_bytes;
+    const uint64_t gap = run - BBOLT_HEAD_BYTES - l->bytes;
+    return element_bytes(e) <= gap || (gap > w->page_bytes / GAP_OF_PAGE && gap > run / GAP_OF_RUN);
 }
 
 static int put_element(struct level *l, unsigned depth, const struct element *e)

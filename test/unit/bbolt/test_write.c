@@ -53,6 +53,31 @@ static void what_is_written_is_read_back(void **state)
         check_shape(&shapes[i], 4096, 77 + i);
 }
 
+/* One row to a leaf would leave up to half of the file empty. */
+static void rows_of_about_a_page_leave_small_gaps(void **state)
+{
+    (void)state;
+    static const uint8_t value[9000];
+    for (size_t len = 1100; len <= sizeof value; len += 500) {
+        const struct shape s = {.count = 200};
+        struct world w;
+        struct made m;
+        struct bbolt *b = NULL;
+        world_init(&w);
+        made_init(&m);
+        made_add(&m, "key", &s, 1);
+        for (size_t i = 0; i < s.count; i++)
+            m.bucket[0].rows[i].value = bytes_of(value, len);
+        assert_int_equal(made_write(&w, &m, 4096), 0);
+        assert_int_equal(world_open(&w, DB, true, &b), 0);
+        const uint64_t fixed_bytes = UINT64_C(6) * 4096; /* meta pages, branches and the root */
+        assert_in_range(bbolt_info(b)->file_bytes, 0, fixed_bytes + s.count * (len + 24) * 10 / 9);
+        bbolt_close(b);
+        made_deinit(&m);
+        world_deinit(&w);
+    }
+}
+
 /* Every key is found by get() and by seek(), and what lies between two keys leads to the next. */
 static void every_row_is_found(void **state)
 {
@@ -293,6 +318,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(what_is_written_is_read_back),
+        cmocka_unit_test(rows_of_about_a_page_leave_small_gaps),
         cmocka_unit_test(every_row_is_found),
         cmocka_unit_test(buckets_may_be_missing_or_unknown),
         cmocka_unit_test(pieces_of_any_size_are_the_same_file),

@@ -103,7 +103,7 @@ static void every_cut_gives_the_same_store(void **state)
         assert_int_equal(receive(&w), 0);
         expect_digest(&w, "to", CONVERT_LMDB, &f->digest);
     }
-    assert_in_range(f->unwritten_bytes_max, LONG_VALUE_BYTES, LONG_VALUE_BYTES + PAGE);
+    assert_in_range(f->unwritten_bytes_max, LONG_VALUE_BYTES, LONG_VALUE_BYTES + 2 * PAGE);
     free(f);
     world_deinit(&w);
 }
@@ -188,7 +188,9 @@ static void a_damaged_page_header_never_changes_the_rows(void **state)
     struct world w;
     world_init(&w);
     struct sent *f = sent_new(&w, 40, true);
-    for (size_t page = (size_t)2 * PAGE; page < f->bytes; page += PAGE) {
+    struct bbolt_head h;
+    for (size_t page = (size_t)2 * PAGE; page < f->bytes; page += (1 + (size_t)h.overflow) * PAGE) {
+        bbolt__head(f->data + page, &h);
         for (size_t at = page; at < page + BBOLT_HEAD_BYTES; at++) {
             f->data[at] ^= 1;
             int rc = receive(&w);
