@@ -162,6 +162,8 @@ static int table_row(struct walk *w, const struct tree *t, uint64_t page, const 
         return bad(w, page, "a long key does not match its row");
     }
     if (!wanted) return 0;
+    if (w->opts->packed != NULL && row.value.bytes.len < row.value.whole_bytes)
+        return w->opts->packed(w->opts->arg, &row, &w->reader.head);
     if (t->table != TABLE_KEY || w->opts->revision == NULL)
         return w->opts->row(w->opts->arg, t->table, key, value);
     uint32_t crc = w->reader.format == 2 ? row.value.whole_crc : crc32c(value);
@@ -391,6 +393,7 @@ static int walk_table(struct walk *w, enum table table)
     w->seen = (struct table_tally){0, 0, 0};
     w->reader.table = table;
     w->reader.want = is_wanted(w, table) && !w->opts->brief ? ROW_WANT_VALUE : ROW_WANT_VERIFIED;
+    if (w->opts->packed != NULL) w->reader.want = ROW_WANT_PACKED;
     if (w->opts->trusts_values && checked) {
         w->reader.want = ROW_WANT_BRIEF;
         t.row = key_only_row;

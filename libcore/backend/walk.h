@@ -25,8 +25,14 @@
  * value. */
 typedef int (*walk_row_fn)(void *arg, enum table t, struct bytes key, struct bytes value);
 
+struct row;
+struct row_head;
+/* The same for a compressed revision, as backend_build_put_packed() takes it. */
+typedef int (*walk_packed_fn)(void *arg, const struct row *row, const struct row_head *head);
+
 struct walk_opts {
-    walk_row_fn row; /* or NULL */
+    walk_row_fn row;       /* or NULL */
+    walk_packed_fn packed; /* unless NULL, nothing is decompressed for `row`; not with `brief` */
     /* Unless NULL, it gets the rows of TABLE_KEY in place of `row`, with the CRC-32C of the whole
      * value. */
     int (*revision)(void *arg, struct bytes key, struct bytes value, uint32_t crc);

@@ -8,7 +8,6 @@
  * log locked; that lock is taken here for the whole time. */
 #include <stdio.h>
 
-#include "backend/file.h"
 #include "backend/walk.h"
 #include "base/assert.h"
 #include "base/err.h"
@@ -165,13 +164,12 @@ static int make_lmdb(struct job *j, const char *from)
 /* What a dry run can tell: that the source is sound and fits. */
 static int try_source(struct job *j, const char *from)
 {
-    struct convert_source s;
-    int rc = convert__source_open(j->base, from, &s, j->em);
+    struct convert_source s = {.o = j->base, .path = from};
+    int rc = convert_source_open(&s, j->em);
     if (rc < 0) return rc;
-    rc = convert__source_walk(j->base, &s, NULL, NULL, true, NULL, j->em);
-    if (s.lmdb != NULL && j->result != NULL)
-        j->result->bytes = backend_file_info(s.lmdb)->plain_bytes;
-    convert__source_close(&s);
+    rc = convert_scan(&s, &(struct convert_scan){.for_copy = true}, j->em);
+    if (j->result != NULL) j->result->bytes = s.plain_bytes;
+    convert_source_close(&s);
     return rc;
 }
 
@@ -262,12 +260,12 @@ static int look_at_users(struct job *j, const struct convert_source *s, size_t *
 
 static int check_users(struct job *j)
 {
-    struct convert_source s;
+    struct convert_source s = {.o = j->base, .path = j->db};
     size_t bad = 0;
-    int rc = convert__source_open(j->base, j->db, &s, j->em);
+    int rc = convert_source_open(&s, j->em);
     if (rc < 0) return rc;
     rc = look_at_users(j, &s, &bad);
-    convert__source_close(&s);
+    convert_source_close(&s);
     if (rc < 0) return wal_fs_fail(j->em, rc, "read", j->db);
     if (bad == 0 || j->o->force) return 0;
     errmsg_set(j->em,
@@ -298,9 +296,7 @@ static int received_to_bbolt(struct job *j, const char *name)
     int rc = wal_fs_join(j->o->dir->snap, name, &path, j->em);
     if (rc == 0) rc = convert_kind(j->disk, path.text, &kind, j->em);
     if (rc < 0 || kind != CONVERT_LMDB) return rc;
-    rc = convert_to_bbolt(j->base, path.text, j->temp, NULL, j->em);
-    if (rc == 0) rc = rename_file(j, j->temp, path.text);
-    return rc == 0 ? sync_folder(j) : rc;
+    return convert__replace_by_bbolt(j->base, path.text, j->temp, NULL, j->em);
 }
 
 static int all_received_to_bbolt(struct job *j)
@@ -317,9 +313,7 @@ static int all_received_to_bbolt(struct job *j)
 static int make_bbolt(struct job *j)
 {
     int rc = all_received_to_bbolt(j);
-    if (rc == 0) rc = convert_to_bbolt(j->base, j->db, j->temp, j->result, j->em);
-    if (rc == 0) rc = rename_file(j, j->temp, j->db);
-    if (rc == 0) rc = sync_folder(j);
+    if (rc == 0) rc = convert__replace_by_bbolt(j->base, j->db, j->temp, j->result, j->em);
     if (rc == 0) rc = remove_file(j, j->upstream);
     return rc == 0 ? remove_own(j) : rc;
 }

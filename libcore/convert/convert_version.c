@@ -80,15 +80,15 @@ static int read_version(const struct backend *b, struct backend_read *r,
 static int detect(const struct convert_dir_opts *o, enum convert_kind *kind,
                   struct convert_version *out, struct errmsg *em)
 {
-    struct convert_source s;
+    struct convert_source s = {.o = &o->base, .path = o->dir->db};
     struct backend_read *r = NULL;
-    int rc = convert__source_open(&o->base, o->dir->db, &s, em);
+    int rc = convert_source_open(&s, em);
     if (rc < 0) return rc;
     *kind = s.kind;
     rc = s.face.read_begin(s.face.arg, &r, em);
     if (rc == 0) rc = read_version(&s.face, r, out, em);
     if (r != NULL) s.face.read_end(r);
-    convert__source_close(&s);
+    convert_source_close(&s);
     return rc;
 }
 
@@ -227,20 +227,13 @@ static int write_lmdb(const struct convert_dir_opts *o, struct bytes value, stru
 
 static int write_bbolt(const struct convert_dir_opts *o, struct bytes value, struct errmsg *em)
 {
-    const struct disk *d = o->base.disk;
     const struct bbolt_overlay row = {TABLE_META, bytes_str(version_key), value};
     struct convert_opts co = o->base;
     char temp[CONVERT_PATH_BYTES_MAX];
     co.overlay = &row;
     co.overlay_count = 1;
     snprintf(temp, sizeof temp, "%s.tmp.migrate", o->dir->db);
-    int rc = d->unlink(d->arg, temp);
-    if (rc < 0 && rc != E_NOENT) return wal_fs_fail(em, rc, "delete", temp);
-    rc = convert_to_bbolt(&co, o->dir->db, temp, NULL, em);
-    if (rc < 0) return rc;
-    rc = d->rename(d->arg, temp, o->dir->db);
-    if (rc < 0) return wal_fs_fail(em, rc, "rename", temp);
-    return convert__sync_folder(d, o->dir->db, em);
+    return convert__replace_by_bbolt(&co, o->dir->db, temp, NULL, em);
 }
 
 static int write_version(const struct convert_dir_opts *o, enum convert_kind kind,

@@ -210,8 +210,8 @@ static void sum_up(struct db_check *d)
 static int check_open(struct db_check *d)
 {
     const struct backend *b = offline_db_face(d->db);
-    const struct offline_scan scan = {
-        .row = check_row, .fault = page_fault, .arg = d, .tables = OFFLINE_ALL_TABLES};
+    const struct convert_scan scan = {
+        .row = check_row, .fault = page_fault, .arg = d, .tables = CONVERT_ALL_TABLES};
     unsigned before = d->c->faults;
     int rc = b->read_begin(b->arg, &d->read, d->em);
     if (rc < 0) return rc;

@@ -118,11 +118,11 @@ static int write_compacted(struct offline__target *t, const struct compact *c, u
         {TABLE_META, bytes_str("finishedCompactRev"), mark},
         {TABLE_META, bytes_str("scheduledCompactRev"), mark},
     };
-    const struct offline__copy copy = {.db = t->db,
-                                       .overlay = marks,
-                                       .overlay_count = 2,
-                                       .drop = c->drop,
-                                       .drop_rows = c->old_rows};
+    struct convert_copy copy = offline__target_copy(t);
+    copy.overlay = marks;
+    copy.overlay_count = 2;
+    copy.drop = c->drop;
+    copy.drop_rows = c->old_rows;
     return offline__target_replace(t, &copy, "compact", bytes, em);
 }
 
@@ -130,7 +130,7 @@ static int run(struct offline__target *t, struct compact *c, bool dry_run,
                struct offline_compact_result *out, struct errmsg *em)
 {
     const struct offline_opts *o = offline_db_opts(t->db);
-    const struct offline_scan scan = {.row = note_row, .arg = c, .tables = 1U << TABLE_KEY};
+    const struct convert_scan scan = {.row = note_row, .arg = c, .tables = 1U << TABLE_KEY};
     int rc = check_alone(t, em);
     if (rc == 0) rc = check_revision(t, c->revision, em);
     if (rc == 0) rc = offline__newest_init(&c->newest, o, em);

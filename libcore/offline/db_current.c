@@ -127,7 +127,7 @@ static int next_entry(void *arg, struct apply_entry *out, struct errmsg *em)
 static int open_replayed(struct tail *t, struct offline_db *store, struct offline_db **out,
                          struct errmsg *em)
 {
-    static const struct offline_scan all = {.row = NULL};
+    static const struct convert_scan all = {.row = NULL};
     struct offline__target source = {.db = store, .path = t->dir.db};
     const struct offline__replay replay = {.next = next_entry,
                                            .arg = t,

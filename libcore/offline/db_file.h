@@ -14,6 +14,7 @@
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "base/errmsg.h"
+#include "convert/source.h"
 #include "env/backend.h"
 #include "env/disk.h"
 
@@ -45,12 +46,10 @@ enum offline_kind { OFFLINE_LMDB, OFFLINE_BBOLT };
 
 struct offline_db_info {
     enum offline_kind kind;
-    unsigned format;      /* of an LMDB store: 1 or 2 */
-    uint64_t plain_bytes; /* format 2: about the size of the store as a bbolt file */
+    unsigned format; /* of an LMDB store: 1 or 2 */
     uint32_t page_bytes;
     uint64_t total_bytes; /* pages in use or free: what etcd calls the size of the db */
     uint64_t file_bytes;  /* as the file system says */
-    uint32_t mode;        /* its permission bits */
     bool has_trailer;     /* 32 bytes stand behind the pages: the SHA-256 of `snapshot save` */
     bool compressed;      /* by zstd; the sizes and the handle are those of the temporary copy */
     const char *path;     /* of the file itself */
@@ -82,23 +81,11 @@ struct disk_file *offline_db_handle(const struct offline_db *db);
  * moves, spans of get() until the next get(). */
 const struct backend *offline_db_face(const struct offline_db *db);
 
-/* One pass over the whole file that checks all of it, and hands rows out on the way: tables in name order but `key` last (with
- * `hash` it may be in its place), rows in key order. Spans are valid for the call; what a function returns other than 0
- * ends the scan. */
-struct offline_scan {
-    int (*row)(void *arg, enum table t, struct bytes key, struct bytes value);
-    /* One fault; the scan goes on where the format allows it. NULL: the first fault ends it. */
-    int (*fault)(void *arg, const char *what);
-    void *arg;
-    uint32_t *hash;       /* not NULL: CRC-32C over the names, keys and values of all tables */
-    uint64_t *other_rows; /* not NULL: how many rows are in tables that etcd does not have */
-    uint32_t tables;      /* whose rows are handed out: bits 1 << enum table */
-};
+/* The source of a copy (convert/copy.h), valid until the file is closed. */
+struct convert_source *offline_db_source(struct offline_db *db);
 
-enum { OFFLINE_ALL_TABLES = (1 << TABLE_COUNT) - 1 };
-
-/* Errors: E_CORRUPT with page and reason in `em`; E_NOMEM, E_IO; what a function of `s` returned. */
-int offline_db_scan(struct offline_db *db, const struct offline_scan *s, struct errmsg *em);
+/* As convert_scan(). */
+int offline_db_scan(struct offline_db *db, const struct convert_scan *s, struct errmsg *em);
 
 /* That the SHA-256 behind the file, if it has one, is that of its content. Errors: E_CORRUPT it is not; E_NOMEM, of the disk. */
 int offline_db_check_digest(struct offline_db *db, struct errmsg *em);

@@ -141,7 +141,7 @@ static int fill(struct offline_keys *k, const struct offline_keys_opts *o, struc
     const struct offline_opts *opts = offline_db_opts(k->db);
     struct offline__marks marks;
     struct pick p = {.o = o, .wanted = o->revision > 0 ? o->revision : INT64_MAX, .em = em};
-    const struct offline_scan scan = {.row = pick_row, .arg = &p, .tables = 1U << TABLE_KEY};
+    const struct convert_scan scan = {.row = pick_row, .arg = &p, .tables = 1U << TABLE_KEY};
     int rc = offline__marks_read(k->db, &marks, em);
     if (rc == 0 && o->revision > 0 && o->revision < marks.compacted) {
         errmsg_set(em, "mvcc: required revision has been compacted");
@@ -283,7 +283,7 @@ int offline_keys_rows(struct offline_db *db, struct bytes prefix, offline_row_fn
     const struct offline_opts *opts = offline_db_opts(db);
     struct offline_keys_opts range = {.key = prefix};
     struct pick p = {.o = &range, .em = em};
-    const struct offline_scan scan = {.row = pick_sized_row, .arg = &p, .tables = 1U << TABLE_KEY};
+    const struct convert_scan scan = {.row = pick_sized_row, .arg = &p, .tables = 1U << TABLE_KEY};
     struct offline__marks marks;
     struct buf end;
     buf_init(&end, opts->alloc, KEY_BYTES_MAX);

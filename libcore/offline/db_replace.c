@@ -3,9 +3,8 @@
 
 #include <stdio.h>
 
-#include "base/assert.h"
 #include "base/err.h"
-#include "wal/wal_fs.h"
+#include "offline/snap_digest.h"
 
 int offline__target_open(const struct offline_opts *o, const char *file,
                          struct offline__target *out, struct errmsg *em)
@@ -37,46 +36,32 @@ void offline__target_close(struct offline__target *t)
     t->db = NULL;
 }
 
-int offline__target_check(struct offline__target *t, const struct offline_scan *s,
+int offline__target_check(struct offline__target *t, const struct convert_scan *s,
                           struct errmsg *em)
 {
-    uint64_t other = 0;
-    struct offline_scan scan = *s;
-    scan.other_rows = &other;
+    struct convert_scan scan = *s;
+    scan.for_copy = true;
     /* What is written gets a digest of its own, which must not vouch for damage. */
     int rc = offline_db_check_digest(t->db, em);
-    if (rc == 0) rc = offline_db_scan(t->db, &scan, em);
-    if (rc == 0 && other > 0) {
-        errmsg_set(em, "%s contains unknown buckets", t->path);
-        return E_UNSUPPORTED;
-    }
-    return rc;
+    return rc < 0 ? rc : offline_db_scan(t->db, &scan, em);
 }
 
-int offline__target_replace(struct offline__target *t, const struct offline__copy *c,
-                            const char *suffix, uint64_t *bytes, struct errmsg *em)
+struct convert_copy offline__target_copy(const struct offline__target *t)
 {
     const struct offline_db_info *info = offline_db_info(t->db);
-    const struct disk *d = offline_db_opts(t->db)->disk;
+    return (struct convert_copy){.from = offline_db_source(t->db),
+                                 .to_bbolt = info->kind == OFFLINE_BBOLT,
+                                 .encoding = backend_encoding_in(info->format, BACKEND_ZSTD),
+                                 .trailer = info->has_trailer ? &offline_snap_trailer : NULL};
+}
+
+int offline__target_replace(struct offline__target *t, const struct convert_copy *c,
+                            const char *suffix, uint64_t *bytes, struct errmsg *em)
+{
     char temp[sizeof t->found + 32];
-    struct wal_path folder;
-    ASSERT(c->db == t->db);
+    struct convert_result result;
     (void)snprintf(temp, sizeof temp, "%s.tmp.%s", t->path, suffix);
-    (void)d->unlink(d->arg, temp); /* of a run that was killed */
-    int rc = wal_fs_parent(t->path, &folder, em);
-    if (rc < 0) return rc;
-    struct offline__copy copy = *c;
-    copy.mode = info->mode | 0600; /* a file that was made read-only is written, too */
-    if (!c->converts) copy.encoding = backend_encoding_in(info->format, c->encoding);
-    rc = info->kind == OFFLINE_LMDB
-             ? offline__copy_lmdb(&copy, temp, bytes, em)
-             : offline__copy_bbolt(&copy, temp, info->has_trailer, bytes, em);
-    if (rc < 0) return rc;
-    rc = d->rename(d->arg, temp, t->path);
-    if (rc < 0) {
-        (void)d->unlink(d->arg, temp);
-        return wal_fs_fail(em, rc, "rename", temp);
-    }
-    rc = d->sync_dir(d->arg, folder.text);
-    return rc < 0 ? wal_fs_fail(em, rc, "sync directory", folder.text) : 0;
+    int rc = convert_replace(c, t->path, temp, &result, em);
+    if (rc == 0 && bytes != NULL) *bytes = result.bytes;
+    return rc;
 }

@@ -2,7 +2,8 @@
 #ifndef OFFLINE_DB_REPLACE_H
 #define OFFLINE_DB_REPLACE_H
 
-#include "offline/db_copy.h"
+#include "convert/copy.h"
+#include "offline/db_file.h"
 #include "os/filelock.h"
 
 /* A store that is to be changed: locked against servers, and open for reading. */
@@ -19,12 +20,14 @@ int offline__target_open(const struct offline_opts *o, const char *file,
 void offline__target_close(struct offline__target *t);
 
 /* Scans all of it: sound, and nothing in it that a copy would lose. */
-int offline__target_check(struct offline__target *t, const struct offline_scan *s,
+int offline__target_check(struct offline__target *t, const struct convert_scan *s,
                           struct errmsg *em);
 
-/* Writes the copy as PATH.tmp.<suffix>, of the kind the store has and with a SHA-256 if it has one, renames it over PATH and
- * syncs the folder. On an error the store is as before. `c->db` is the target's. */
-int offline__target_replace(struct offline__target *t, const struct offline__copy *c,
+/* Returns a copy with the kind and format of the store, and with a SHA-256 if it has one. */
+struct convert_copy offline__target_copy(const struct offline__target *t);
+
+/* As convert_replace(), through PATH.tmp.<suffix>. `bytes` may be NULL. */
+int offline__target_replace(struct offline__target *t, const struct convert_copy *c,
                             const char *suffix, uint64_t *bytes, struct errmsg *em);
 
 #endif

@@ -12,10 +12,11 @@
 #include "backend/backend.h"
 #include "base/err.h"
 #include "base/limits.h"
+#include "convert/copy.h"
 #include "lease/lease.h"
 #include "mvcc/compact.h"
 #include "node/node.h"
-#include "offline/db_copy.h"
+#include "offline/db_file.h"
 #include "os/rand.h"
 #include "os/rwlock.h"
 #include "os/temp_guard.h"
@@ -266,7 +267,7 @@ int offline__replay(struct offline_db *store, const struct offline__replay *r,
                     struct offline__replayed *done, struct offline_db **out, struct errmsg *em)
 {
     const struct offline_opts *o = offline_db_opts(store);
-    const struct offline__copy copy = {.db = store};
+    const struct convert_copy copy = {.from = offline_db_source(store)};
     char path[DATADIR_PATH_BYTES_MAX];
     char lock[DATADIR_PATH_BYTES_MAX + sizeof "-lock"];
     const char *const files[] = {path, lock};
@@ -275,7 +276,7 @@ int offline__replay(struct offline_db *store, const struct offline__replay *r,
     if (rc < 0) return rc;
     (void)snprintf(lock, sizeof lock, "%s-lock", path);
     temp_guard_begin(files, sizeof files / sizeof files[0]);
-    rc = offline__copy_lmdb(&copy, path, NULL, em);
+    rc = convert_copy(&copy, path, NULL, em);
     done->copied = rc == 0;
     if (rc == 0) rc = replay_file(o, path, r, done, em);
     if (rc == 0) rc = offline_db_open(o, path, out, em);

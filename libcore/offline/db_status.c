@@ -64,8 +64,8 @@ int offline_db_status(struct offline_db *db, struct offline_status *out, struct 
     struct offline_status st = {.compact_revision = -1,
                                 .total_bytes = offline_db_info(db)->total_bytes};
     struct status_scan s = {.out = &st, .em = em};
-    const struct offline_scan scan = {
-        .row = status_row, .arg = &s, .hash = &st.hash, .tables = OFFLINE_ALL_TABLES};
+    const struct convert_scan scan = {
+        .row = status_row, .arg = &s, .hash = &st.hash, .tables = CONVERT_ALL_TABLES};
     int rc = offline__newest_init(&s.newest, offline_db_opts(db), em);
     if (rc == 0) rc = offline_db_scan(db, &scan, em);
     if (rc == 0) rc = offline__newest_each(&s.newest, count_key, &st.total_keys, em);
@@ -154,7 +154,7 @@ static bool all_count(const struct hash_scan *s)
 static int hash_kept(struct offline_db *db, struct hash_scan *s)
 {
     const struct offline_opts *o = offline_db_opts(db);
-    const struct offline_scan again = {.row = second_pass, .arg = s, .tables = 1U << TABLE_KEY};
+    const struct convert_scan again = {.row = second_pass, .arg = s, .tables = 1U << TABLE_KEY};
     s->kept_bytes = (size_t)(s->old_rows / 8 + 1);
     s->kept = alloc_zero(o->alloc, s->kept_bytes);
     if (s->kept == NULL) {
@@ -201,7 +201,7 @@ int offline_db_hashkv(struct offline_db *db, int64_t revision, struct offline_ha
                           .wanted = revision == 0 ? INT64_MAX : revision,
                           .crc = crc32c(bytes_str(table_name(TABLE_KEY))),
                           .em = em};
-    const struct offline_scan scan = {.row = first_pass, .arg = &s, .tables = 1U << TABLE_KEY};
+    const struct convert_scan scan = {.row = first_pass, .arg = &s, .tables = 1U << TABLE_KEY};
     rc = offline__newest_init(&s.newest, offline_db_opts(db), em);
     if (rc == 0) rc = offline_db_scan(db, &scan, em);
     int64_t current = larger(larger(s.last, marks.compacted), 1);

@@ -101,7 +101,7 @@ static int say_faults(struct offline_tool *t, struct offline_db *db, struct errm
 {
     struct faults f = {.count = 0};
     struct errmsg why = {{0}};
-    const struct offline_scan scan = {.fault = note_fault, .arg = &f};
+    const struct convert_scan scan = {.fault = note_fault, .arg = &f};
     cli_out_init(&f.text, t->opts.alloc, -1);
     int rc = offline_db_scan(db, &scan, &why);
     if (f.count == 0) {

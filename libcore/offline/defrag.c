@@ -9,7 +9,7 @@
 #include "snap/datadir.h"
 #include "wal/wal_fs.h"
 
-static const struct offline_scan all = {.row = NULL};
+static const struct convert_scan all = {.row = NULL};
 
 static int convert_received(const struct offline_opts *o, const char *path,
                             enum backend_encoding encoding, struct errmsg *em)
@@ -20,9 +20,8 @@ static int convert_received(const struct offline_opts *o, const char *path,
     int rc = convert_kind(o->disk, path, &kind, em);
     if (rc < 0 || kind != CONVERT_LMDB) return rc;
     rc = offline__target_open(o, path, &t, em);
-    if (rc == 0) rc = offline__target_check(&t, &all, em);
     if (rc == 0) {
-        const struct offline__copy c = {.db = t.db, .encoding = encoding, .converts = true};
+        const struct convert_copy c = {.from = offline_db_source(t.db), .encoding = encoding};
         rc = offline__target_replace(&t, &c, "defrag", &bytes, em);
     }
     offline__target_close(&t);
@@ -61,12 +60,17 @@ int offline_defrag(const struct offline_opts *o, const char *data_dir,
                    dir.db);
         rc = E_UNSUPPORTED;
     }
-    if (rc == 0) rc = offline__target_check(&t, &all, em);
+    /* The copy validates the store, unless there is none or other files change before it. */
+    if (rc == 0) {
+        rc = how.dry_run || how.converts ? offline__target_check(&t, &all, em)
+                                         : offline_db_check_digest(t.db, em);
+    }
     if (rc == 0 && how.converts && !how.dry_run)
         rc = convert_all_received(o, dir.snap, how.encoding, em);
     if (rc == 0) {
-        const struct offline__copy c = {
-            .db = t.db, .encoding = how.encoding, .converts = how.converts};
+        struct convert_copy c = offline__target_copy(&t);
+        c.encoding = how.converts ? how.encoding
+                                  : backend_encoding_in(c.from->format, how.encoding);
         struct offline_defrag_result r = {.before_bytes = offline_db_info(t.db)->file_bytes};
         r.after_bytes = r.before_bytes;
         if (!how.dry_run) rc = offline__target_replace(&t, &c, "defrag", &r.after_bytes, em);

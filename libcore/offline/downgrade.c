@@ -105,7 +105,9 @@ static int write_store(struct downgrade *d, struct errmsg *em)
     ASSERT(d->change.row_count == 1);
     const struct membership_row *row = &d->change.rows[0];
     const struct bbolt_overlay overlay = {row->table, row->key, row->value};
-    const struct offline__copy copy = {.db = d->store.db, .overlay = &overlay, .overlay_count = 1};
+    struct convert_copy copy = offline__target_copy(&d->store);
+    copy.overlay = &overlay;
+    copy.overlay_count = 1;
     return offline__target_replace(&d->store, &copy, "migrate", NULL, em);
 }
 
@@ -120,7 +122,7 @@ static int lower(struct downgrade *d, struct convert_version to, bool dry_run, s
         return E_UNSUPPORTED;
     }
     (void)snprintf(text, sizeof text, "%u.%u.0", to.major, to.minor);
-    int rc = offline__target_check(&d->store, &(struct offline_scan){.row = NULL}, em);
+    int rc = offline__target_check(&d->store, &(struct convert_scan){.row = NULL}, em);
     if (rc == 0) rc = membership_set_version(d->members, bytes_str(text), &d->change);
     if (rc < 0 || dry_run) return rc;
     rc = offline_raft_snapshot(d->o, d->dir, d->change.next, d->applied, em);

@@ -16,6 +16,7 @@
 #include "offline/db_replay.h"
 #include "offline/db_rows.h"
 #include "offline/downgrade.h"
+#include "offline/snap_digest.h"
 #include "pb/wire.h"
 #include "v2/legacy.h"
 #include "v2/txn.h"
@@ -204,7 +205,7 @@ static int count_node(void *arg, enum table t, struct bytes key, struct bytes va
 static int build(struct import *m, size_t *carried, struct errmsg *em)
 {
     size_t before = 0;
-    struct offline_scan scan = {.row = count_node, .arg = &before, .tables = 1U << TABLE_KEY};
+    struct convert_scan scan = {.row = count_node, .arg = &before, .tables = 1U << TABLE_KEY};
     struct offline__replay replay = {.next = next_of_tail, .arg = m, .commit = UINT64_MAX};
     struct offline__replayed done;
     int rc = offline__replay(m->store.db, &replay, &done, &m->current, em);
@@ -222,24 +223,12 @@ static int build(struct import *m, size_t *carried, struct errmsg *em)
 /* --- writing ---------------------------------------------------------------------------------- */
 
 /* The keys are saved first, since the raft snapshot hides the old ones from a second run. */
-static int replace_store(struct import *m, struct offline__copy *copy, struct errmsg *em)
+static int replace_store(struct import *m, struct convert_copy *copy, struct errmsg *em)
 {
-    const struct disk *d = m->o->disk;
     const struct datadir *dir = m->what->dir;
-    char temp[DATADIR_PATH_BYTES_MAX + sizeof ".tmp.import"];
-    (void)snprintf(temp, sizeof temp, "%s.tmp.import", dir->db);
-    (void)d->unlink(d->arg, temp); /* of a run that was killed */
     int rc = v2_legacy_save(&m->dir, &m->old, em);
-    if (rc == 0) rc = offline__copy_lmdb(copy, temp, NULL, em);
+    if (rc == 0) rc = offline__target_replace(&m->store, copy, "import", NULL, em);
     if (rc < 0) return rc;
-    if (d->own_tree_like != NULL) rc = d->own_tree_like(d->arg, temp, dir->db);
-    if (rc == 0) rc = d->rename(d->arg, temp, dir->db);
-    if (rc == 0) rc = d->sync_dir(d->arg, dir->snap);
-    if (rc < 0) {
-        errmsg_set(em, "cannot replace %s: %s", dir->db, err_text(rc));
-        (void)d->unlink(d->arg, temp);
-        return rc;
-    }
     rc = offline_raft_snapshot(m->o, dir, m->members, m->applied, em);
     return rc < 0 ? rc : v2_legacy_retire(&m->dir, em);
 }
@@ -250,9 +239,12 @@ static int write_result(struct import *m, struct errmsg *em)
     endian_store_be64(index, m->applied.index);
     const struct bbolt_overlay row = {TABLE_META, bytes_str("consistent_index"),
                                       bytes_of(index, sizeof index)};
-    struct offline__copy copy = {.db = m->result, .overlay = &row, .overlay_count = 1};
+    struct convert_copy copy = {
+        .from = offline_db_source(m->result), .overlay = &row, .overlay_count = 1};
     if (m->what->output == NULL) return replace_store(m, &copy, em);
-    return offline__copy_bbolt(&copy, m->what->output, true, NULL, em);
+    copy.to_bbolt = true;
+    copy.trailer = &offline_snap_trailer;
+    return convert_copy(&copy, m->what->output, NULL, em);
 }
 
 static int run(struct import *m, struct offline_imported *out, struct errmsg *em)
@@ -263,7 +255,7 @@ static int run(struct import *m, struct offline_imported *out, struct errmsg *em
     *out = (struct offline_imported){.found = m->old.node_count, .had_users = m->old.has_users};
     if (out->found == 0 && m->old.last_request == 0 && m->what->output == NULL) return 0;
     rc = check_paths(m, em);
-    if (rc == 0) rc = offline__target_check(&m->store, &(struct offline_scan){.row = NULL}, em);
+    if (rc == 0) rc = offline__target_check(&m->store, &(struct convert_scan){.row = NULL}, em);
     if (rc == 0) rc = check_cluster(m, m->store.db, em);
     if (rc == 0) rc = read_tail(m, em);
     if (rc == 0) rc = build(m, &out->carried, em);

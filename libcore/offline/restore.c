@@ -303,16 +303,11 @@ static int note_latest(void *arg, enum table t, struct bytes key, struct bytes v
     return 0;
 }
 
-static int scan(struct offline_db *db, const char *name, int64_t *latest, struct errmsg *em)
+static int scan(struct offline_db *db, int64_t *latest, struct errmsg *em)
 {
-    uint64_t other = 0;
-    const struct offline_scan s = {
-        .row = note_latest, .arg = latest, .other_rows = &other, .tables = 1U << TABLE_KEY};
+    const struct convert_scan s = {
+        .row = note_latest, .arg = latest, .for_copy = true, .tables = 1U << TABLE_KEY};
     int rc = offline_db_scan(db, &s, em);
-    if (rc == 0 && other > 0) {
-        errmsg_set(em, "%s contains unknown buckets", name);
-        return E_UNSUPPORTED;
-    }
     if (rc < 0 && em->text[0] == '\0') errmsg_set(em, "%s", err_text(rc));
     return rc;
 }
@@ -349,15 +344,8 @@ static void warn_of_alarms(const struct offline_opts *o, struct offline_db *db)
     alarm_unref(alarms);
 }
 
-static int write_store(const struct offline_restore *r, const struct offline__copy *copy,
-                       const char *path, struct errmsg *em)
-{
-    return r->to_bbolt ? offline__copy_bbolt(copy, path, false, NULL, em)
-                       : offline__copy_lmdb(copy, path, NULL, em);
-}
-
 /* Makes all targets, then gives them their names. */
-static int make_all(const struct offline_restore *r, const struct offline__copy *copy,
+static int make_all(const struct offline_restore *r, const struct convert_copy *copy,
                     const struct offline_restore_target *t, struct offline__restore_dir *dirs,
                     size_t count, struct errmsg *em)
 {
@@ -365,7 +353,7 @@ static int make_all(const struct offline_restore *r, const struct offline__copy 
     for (size_t i = 0; i < count && rc == 0; i++) {
         rc = offline__restore_dir_init(&dirs[i], r->opts, &t[i], em);
         if (rc == 0) rc = offline__restore_dir_begin(&dirs[i], em);
-        if (rc == 0) rc = write_store(r, copy, dirs[i].db, em);
+        if (rc == 0) rc = convert_copy(copy, dirs[i].db, NULL, em);
         if (rc == 0) rc = offline__restore_dir_log(&dirs[i], r->cluster, t[i].member, em);
     }
     for (size_t i = 0; i < count && rc == 0; i++)
@@ -388,7 +376,10 @@ static int restore_from(const struct offline_restore *r, struct offline_db *db, 
     int rc = bump_fits(r, latest, em);
     if (rc == 0) rc = offline__restore_rows(r, db, latest, arena, &rows, em);
     if (rc < 0 || r->dry_run) return rc;
-    const struct offline__copy copy = {.db = db, .overlay = rows.rows, .overlay_count = rows.count};
+    const struct convert_copy copy = {.from = offline_db_source(db),
+                                      .to_bbolt = r->to_bbolt,
+                                      .overlay = rows.rows,
+                                      .overlay_count = rows.count};
     rc = make_all(r, &copy, t, dirs, count, em);
     if (rc < 0 && em->text[0] == '\0') errmsg_set(em, "%s", err_text(rc));
     return rc;
@@ -405,7 +396,7 @@ static int look_at(const struct offline_restore *r, struct offline_db **db, int6
     if (rc < 0) return rc;
     hash_begin(&h);
     rc = offline_db_open_as(r->opts, r->snapshot, r->name, db, &why);
-    if (rc == 0) rc = scan(*db, name_of(r), latest, &why);
+    if (rc == 0) rc = scan(*db, latest, &why);
     if (rc < 0) *em = why;
     int hashed = hash_end(&h, em);
     return hashed < 0 ? hashed : rc;

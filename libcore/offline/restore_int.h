@@ -2,7 +2,8 @@
 #ifndef OFFLINE_RESTORE_INT_H
 #define OFFLINE_RESTORE_INT_H
 
-#include "offline/db_copy.h"
+#include "convert/copy.h"
+#include "offline/db_file.h"
 #include "offline/restore.h"
 #include "snap/datadir.h"
 #include "wal/wal_fs.h"

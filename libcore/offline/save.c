@@ -5,6 +5,7 @@
 #include "base/err_kind.h"
 #include "offline/db_current.h"
 #include "offline/db_replace.h"
+#include "offline/snap_digest.h"
 #include "os/part_file.h"
 #include "wal/wal_fs.h"
 
@@ -13,13 +14,23 @@ static int append(void *arg, struct bytes piece)
     return part_file_append(arg, piece);
 }
 
+static int write_backup(struct offline_db *db, convert_put_fn put, void *arg, uint64_t *bytes,
+                        struct errmsg *em)
+{
+    const struct convert_copy c = {
+        .from = offline_db_source(db), .to_bbolt = true, .trailer = &offline_snap_trailer};
+    struct convert_result result;
+    int rc = convert_copy_out(&c, &result, em, put, arg);
+    if (rc == 0) *bytes = result.bytes;
+    return rc;
+}
+
 static int write_file(struct offline_db *db, const char *to, uint64_t *bytes, struct errmsg *em)
 {
-    const struct offline__copy c = {.db = db};
     struct part_file file;
     int rc = part_file_open(&file, offline_db_opts(db)->disk, to, em);
     if (rc < 0) return rc;
-    rc = offline__put_bbolt(&c, true, append, &file, bytes, em);
+    rc = write_backup(db, append, &file, bytes, em);
     if (rc < 0 && em->text[0] == '\0') (void)wal_fs_fail(em, rc, "write", file.name);
     if (rc == 0) rc = part_file_commit(&file, em);
     part_file_close(&file);
@@ -29,7 +40,7 @@ static int write_file(struct offline_db *db, const char *to, uint64_t *bytes, st
 static int open_checked(const struct offline_opts *o, const char *from, struct offline__target *t,
                         struct errmsg *em)
 {
-    static const struct offline_scan all = {.row = NULL};
+    static const struct convert_scan all = {.row = NULL};
     int rc = offline_db_open_current(o, from, &t->db, em);
     if (rc == 0) t->path = offline_db_info(t->db)->path;
     return rc == 0 ? offline__target_check(t, &all, em) : rc;
@@ -61,16 +72,13 @@ int offline_save(const struct offline_opts *o, const char *from, const char *to,
     return rc;
 }
 
-int offline_save_to(const struct offline_opts *o, const char *from, offline_put_fn put, void *arg,
+int offline_save_to(const struct offline_opts *o, const char *from, convert_put_fn put, void *arg,
                     struct offline_save_result *out, struct errmsg *em)
 {
     struct offline__target t = {.lock = FILELOCK_NONE};
     struct offline_save_result r = {0};
     int rc = open_checked(o, from, &t, em);
-    if (rc == 0) {
-        const struct offline__copy c = {.db = t.db};
-        rc = offline__put_bbolt(&c, true, put, arg, &r.bytes, em);
-    }
+    if (rc == 0) rc = write_backup(t.db, put, arg, &r.bytes, em);
     offline__target_close(&t);
     if (rc == 0) *out = r;
     if (rc < 0 && em->text[0] == '\0') errmsg_set(em, "%s", err_text(rc));

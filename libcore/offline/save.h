@@ -2,7 +2,8 @@
 #ifndef OFFLINE_SAVE_H
 #define OFFLINE_SAVE_H
 
-#include "offline/db_copy.h"
+#include "convert/copy.h"
+#include "offline/db_file.h"
 
 struct offline_save_result {
     uint64_t bytes; /* of the file, its SHA-256 included */
@@ -19,7 +20,7 @@ int offline_save(const struct offline_opts *o, const char *from, const char *to,
 
 /* The same bytes, handed to `put` in order. All of the store is looked at before the first one; whoever gets them sees by the
  * SHA-256 at their end that they are whole. Errors: as above, and those of `put`. */
-int offline_save_to(const struct offline_opts *o, const char *from, offline_put_fn put, void *arg,
+int offline_save_to(const struct offline_opts *o, const char *from, convert_put_fn put, void *arg,
                     struct offline_save_result *out, struct errmsg *em);
 
 #endif

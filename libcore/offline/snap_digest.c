@@ -5,6 +5,24 @@
 
 enum { PIECE_BYTES = 1 << 18 };
 
+static void *trailer_begin(void)
+{
+    return sha256_new();
+}
+
+static void trailer_put(void *state, struct bytes piece)
+{
+    sha256_put(state, piece);
+}
+
+static void trailer_end(void *state, uint8_t *out)
+{
+    sha256_end(state, out);
+    sha256_free(state);
+}
+
+const struct convert_digest offline_snap_trailer = {trailer_begin, trailer_put, trailer_end};
+
 static int hash_file(const struct disk *d, struct disk_file *f, uint64_t size_bytes, uint8_t *piece,
                      struct sha256 *s)
 {

@@ -4,8 +4,12 @@
 
 #include "base/alloc.h"
 #include "base/errmsg.h"
+#include "convert/copy.h"
 #include "env/disk.h"
 #include "os/sha256.h"
+
+/* Gives a copy its SHA-256. */
+extern const struct convert_digest offline_snap_trailer;
 
 struct offline_digests {
     uint8_t stored[SHA256_BYTES], computed[SHA256_BYTES];

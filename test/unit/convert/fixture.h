@@ -71,13 +71,15 @@ UNUSED_FN int digest_row(void *arg, enum table t, struct bytes key, struct bytes
 /* Walks, so that the file is validated; its kind is to be `kind`. */
 UNUSED_FN int digest_of(struct world *w, const char *path, enum convert_kind kind, struct digest *d)
 {
-    struct convert_source s;
+    struct convert_source s = {.o = &w->o, .path = path};
     memset(d, 0, sizeof *d);
-    int rc = convert__source_open(&w->o, path, &s, &w->em);
+    int rc = convert_source_open(&s, &w->em);
     if (rc < 0) return rc;
     assert_int_equal(s.kind, kind);
-    rc = convert__source_walk(&w->o, &s, digest_row, d, false, NULL, &w->em);
-    convert__source_close(&s);
+    const struct convert_scan scan = {
+        .row = digest_row, .arg = d, .tables = CONVERT_ALL_TABLES, .for_copy = true};
+    rc = convert_scan(&s, &scan, &w->em);
+    convert_source_close(&s);
     return rc;
 }
 

@@ -182,6 +182,33 @@ static void random_stores_go_there_and_back(void **state)
     }
 }
 
+static uint32_t hash_of(struct world *w, const char *path)
+{
+    uint32_t hash = 0;
+    struct convert_source s = {.o = &w->o, .path = path};
+    assert_int_equal(convert_source_open(&s, &w->em), 0);
+    assert_int_equal(convert_scan(&s, &(struct convert_scan){.hash = &hash}, &w->em), 0);
+    convert_source_close(&s);
+    return hash;
+}
+
+/* LMDB holds long keys in another order than their own. */
+static void both_kinds_have_one_hash_with_long_keys(void **state)
+{
+    (void)state;
+    struct world w;
+    struct made m;
+    world_init(&w);
+    made_init(&m, 7, 360);
+    put_empty(&w);
+    with_overlay(&w, m.rows, m.count);
+    assert_int_equal(convert_to_lmdb(&w.o, "from", "a", NULL, &w.em), 0);
+    assert_int_equal(convert_to_bbolt(&w.o, "from", "b", NULL, &w.em), 0);
+    assert_int_equal(hash_of(&w, "a"), hash_of(&w, "b"));
+    made_deinit(&m);
+    world_deinit(&w);
+}
+
 /* Rows laid over: some replace, some are new, some take away; both ways give what the model gives. */
 static void rows_laid_over_replace_add_and_remove(void **state)
 {
@@ -338,6 +365,7 @@ int main(void)
         cmocka_unit_test(golden_snapshots_go_there_and_back),
         cmocka_unit_test(golden_data_dirs_go_there_and_back),
         cmocka_unit_test(random_stores_go_there_and_back),
+        cmocka_unit_test(both_kinds_have_one_hash_with_long_keys),
         cmocka_unit_test(rows_laid_over_replace_add_and_remove),
         cmocka_unit_test(kinds_are_told_apart),
         cmocka_unit_test(who_watches_may_stop_it),

@@ -21,17 +21,17 @@ static struct convert_version version_of(const char *text)
 /* The row of meta as text; "" when it is absent. */
 static void read_stored(struct convert_opts *o, const char *path, char out[32])
 {
-    struct convert_source s;
+    struct convert_source s = {.o = o, .path = path};
     struct backend_read *r = NULL;
     struct bytes v;
     struct errmsg em;
     out[0] = '\0';
-    assert_int_equal(convert__source_open(o, path, &s, &em), 0);
+    assert_int_equal(convert_source_open(&s, &em), 0);
     assert_int_equal(s.face.read_begin(s.face.arg, &r, &em), 0);
     int rc = s.face.get(r, TABLE_META, bytes_str("storageVersion"), &v);
     if (rc == 0) snprintf(out, 32, "%.*s", (int)v.len, (const char *)v.data);
     s.face.read_end(r);
-    convert__source_close(&s);
+    convert_source_close(&s);
 }
 
 /* One line of ../shared/golden/migrate/expected.json. */

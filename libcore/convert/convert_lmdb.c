@@ -1,0 +1,114 @@
+/* Fills a new LMDB file in the pass that validates the source. */
+#include "backend/build.h"
+#include "backend/row.h"
+#include "convert/convert_int.h"
+
+/* Rows on their way into the new file, and those laid over them. */
+struct pusher {
+    const struct convert_copy *c;
+    struct backend_build *build;
+    struct convert_result *result;
+    struct errmsg *em;
+    uint32_t begun; /* tables: bits */
+    bool filling;
+    enum table table;
+    size_t overlay_at;
+    uint64_t key_rows; /* that the source has given */
+};
+
+static int put(struct pusher *p, struct bytes key, struct bytes value)
+{
+    p->result->row_count[p->table]++;
+    return backend_build_put(p->build, p->table, key, value, p->em);
+}
+
+/* Puts what lies over the table at hand: up to `key`, or all of it for NULL. `*hidden`: also over `key` itself. */
+static int put_overlay(struct pusher *p, const struct bytes *key, bool *hidden)
+{
+    *hidden = false;
+    for (; p->overlay_at < p->c->overlay_count; p->overlay_at++) {
+        const struct bbolt_overlay *over = &p->c->overlay[p->overlay_at];
+        if (over->table != p->table) break;
+        int order = key == NULL ? -1 : bytes_cmp(over->key, *key);
+        if (order > 0) break;
+        if (order == 0) *hidden = true;
+        int rc = over->value.data == NULL ? 0 : put(p, over->key, over->value);
+        if (rc < 0) return rc;
+    }
+    return 0;
+}
+
+static int end_table(struct pusher *p)
+{
+    bool hidden = false;
+    int rc = p->filling ? put_overlay(p, NULL, &hidden) : 0;
+    p->filling = false;
+    return rc;
+}
+
+static int begin_table(struct pusher *p, enum table t)
+{
+    int rc = end_table(p);
+    if (rc < 0) return rc;
+    p->filling = true;
+    p->table = t;
+    p->begun |= 1U << t;
+    p->overlay_at = 0;
+    while (p->overlay_at < p->c->overlay_count && p->c->overlay[p->overlay_at].table != t)
+        p->overlay_at++;
+    return 0;
+}
+
+/* Puts what comes before the source's next row. Returns 1 if that row is to be copied. */
+static int reach(struct pusher *p, enum table t, struct bytes key)
+{
+    bool hidden = false;
+    int rc = p->filling && t == p->table ? 0 : begin_table(p, t);
+    if (rc == 0) rc = put_overlay(p, &key, &hidden);
+    if (t == TABLE_KEY && convert__drops(p->c, p->key_rows++)) hidden = true;
+    return rc < 0 ? rc : !hidden;
+}
+
+static int push(void *arg, enum table t, struct bytes key, struct bytes value)
+{
+    int rc = reach(arg, t, key);
+    return rc <= 0 ? rc : put(arg, key, value);
+}
+
+static int push_packed(void *arg, const struct row *row, const struct row_head *head)
+{
+    struct pusher *p = arg;
+    int rc = reach(p, TABLE_KEY, row->key);
+    if (rc <= 0) return rc;
+    p->result->row_count[TABLE_KEY]++;
+    return backend_build_put_packed(p->build, row, head, p->em);
+}
+
+/* Tables that had no row of their own. */
+static int push_rest(struct pusher *p)
+{
+    int rc = 0;
+    for (unsigned t = 0; t < TABLE_COUNT && rc == 0; t++) {
+        if ((p->begun & 1U << t) == 0) rc = begin_table(p, (enum table)t);
+    }
+    return rc == 0 ? end_table(p) : rc;
+}
+
+int convert__fill_lmdb(const struct convert_copy *c, struct disk_file *file,
+                       struct convert_result *result, struct convert__faults *why)
+{
+    const struct convert_opts *o = c->from->o;
+    struct pusher p = {.c = c, .result = result, .em = &why->target};
+    const struct convert_scan scan = {.row = push,
+                                      .packed = c->encoding == BACKEND_ZSTD ? push_packed : NULL,
+                                      .arg = &p,
+                                      .tables = CONVERT_ALL_TABLES,
+                                      .for_copy = true};
+    int rc = backend_build_new(o->alloc, o->disk, file, c->encoding, &p.build);
+    if (rc == 0) rc = convert_scan(c->from, &scan, &why->source);
+    if (rc == 0) rc = push_rest(&p);
+    if (rc == 0) rc = backend_build_end(p.build, p.em);
+    if (rc == 0) result->bytes = backend_build_bytes(p.build);
+    backend_build_free(p.build);
+    return rc;
+}

@@ -1,0 +1,49 @@
+/* Copies a store into a new file of either kind, with some rows replaced or left out.
+ *
+ * The whole source is validated: for LMDB in the pass that copies it, and for bbolt before the
+ * first byte is written. Thread: that of the source. */
+#ifndef CONVERT_COPY_H
+#define CONVERT_COPY_H
+
+#include "convert/source.h"
+
+/* The SHA-256 that follows a backup. This layer has no implementation of its own. */
+struct convert_digest {
+    void *(*begin)(void); /* NULL without memory */
+    void (*put)(void *state, struct bytes piece);
+    void (*end)(void *state, uint8_t *out); /* writes 32 bytes, and frees the state */
+};
+
+/* Everything is borrowed for the call. */
+struct convert_copy {
+    struct convert_source *from;
+    bool to_bbolt;                        /* otherwise to LMDB */
+    enum backend_encoding encoding;       /* LMDB only */
+    const struct convert_digest *trailer; /* bbolt only; NULL: none */
+    const struct bbolt_overlay *overlay;  /* as in `struct bbolt_tables` */
+    size_t overlay_count;
+    /* Rows of `key` that are left out: a bit for each of the first `drop_rows`. */
+    const uint8_t *drop;
+    uint64_t drop_rows;
+    const char *like; /* the file whose owner and mode the copy gets; NULL: 0600 less the umask */
+};
+
+/* Creates `path` and syncs it, but not its directory. After an error it is deleted again. `result`
+ * may be NULL. Errors: those of convert_scan(); E_EXIST, E_NOSPACE, E_IO, E_NOMEM. */
+int convert_copy(const struct convert_copy *c, const char *path, struct convert_result *result,
+                 struct errmsg *em);
+
+/* Borrows the next piece of a file. An error ends the copy. */
+typedef int (*convert_put_fn)(void *arg, struct bytes piece);
+
+/* Hands the bytes of a bbolt file to `put` instead. Errors: as above, and those of `put`. */
+int convert_copy_out(const struct convert_copy *c, struct convert_result *result, struct errmsg *em,
+                     convert_put_fn put, void *arg);
+
+/* Replaces the store `path` by the copy, durably and in one step, and keeps its owner and mode. The
+ * copy grows beside it as `temp`, which may be left from a run that was killed.
+ * Errors: as convert_copy(); `path` is then the old store or the new one. */
+int convert_replace(const struct convert_copy *c, const char *path, const char *temp,
+                    struct convert_result *result, struct errmsg *em);
+
+#endif
