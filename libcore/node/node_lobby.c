@@ -7,8 +7,8 @@
 
 #define NO_ACTION "none; it continues by itself"
 #define MAJORITY                                                                                   \
-    "start the members that have their data; if no majority has it, restart one of them with "     \
-    "--force-new-cluster, or restore a backup"
+    "start the members that have their data; if no majority has it, restore a backup, or start "   \
+    "only one of them, once, with --force-new-cluster and then add the others"
 
 static const struct node_lobby_reason REASONS[NODE_REJOIN_VERDICTS] = {
     [NODE_REJOIN_SILENT] = {"silent", "a member of --initial-cluster does not respond",
@@ -74,9 +74,10 @@ void node_lobby_hear(struct node_lobby *l, size_t peer, const struct node_rejoin
 {
     ASSERT(peer <= l->opts.peer_count);
     l->answers[peer] = *a;
+    l->seen_successor |= a->named && a->listed.id != l->question.ran_id;
     if (peer == l->opts.peer_count) return;
     l->seen_empty[peer] |= a->verdict == NODE_REJOIN_EMPTY;
-    l->question.lost |= a->ran || (a->cluster_ran && !l->seen_empty[peer]);
+    l->question.lost |= a->ran || a->restored || (a->cluster_ran && !l->seen_empty[peer]);
 }
 
 struct node_rejoin_answer node_lobby_answer(struct node_lobby *l, size_t peer,
@@ -149,19 +150,39 @@ static bool takes_part_in_founding(const struct node_lobby *l, struct node_lobby
     return any || l->opts.member_id != 0;
 }
 
-/* A voter that an operator has added may be needed to elect a leader. */
+/* Everybody has answered, one was restored, and none has seen an election since. So no ID has
+ * voted, whatever happened before the restore. A peer that has just joined lists nobody yet. */
+static bool completes_restore(const struct node_lobby *l, struct node_lobby_step *out)
+{
+    bool found = false;
+    for (size_t i = 0; i < l->opts.peer_count && !l->opts.has_data; i++) {
+        const struct node_rejoin_answer *a = &l->answers[i];
+        if (a->verdict == NODE_REJOIN_SILENT || a->ran || (a->cluster_ran && !a->restored))
+            return false;
+        if (!a->restored || a->listed.id == 0 || a->other_voters > l->opts.peer_count) continue;
+        found = true;
+        *out = step_by(l, NODE_LOBBY_JOIN, i);
+    }
+    return found;
+}
+
+/* A voter that an operator has added may be needed to elect a leader. After --force-new-cluster,
+ * the cluster has fewer members to vouch for it than --initial-cluster. */
 static bool was_added(struct node_lobby *l, struct node_lobby_step *out)
 {
     uint64_t id = 0;
     size_t witnesses = 0;
+    uint64_t voters = 0;
     for (size_t i = 0; i < l->opts.peer_count && !l->opts.has_data; i++) {
         const struct node_rejoin_answer *a = &l->answers[i];
         if (a->listed.id == 0 || a->named || (id != 0 && a->listed.id != id)) continue;
         id = a->listed.id;
         witnesses++;
+        if (a->other_voters > voters) voters = a->other_voters;
         *out = step_by(l, NODE_LOBBY_JOIN, i);
     }
-    return id != 0 && 2 * witnesses >= l->opts.peer_count && !has_run(l, id);
+    if (voters == 0 || voters > l->opts.peer_count) voters = l->opts.peer_count;
+    return id != 0 && 2 * witnesses >= voters && !has_run(l, id);
 }
 
 static struct node_lobby_step follow_leader(struct node_lobby *l, size_t peer)
@@ -194,14 +215,18 @@ static struct node_lobby_step decide(struct node_lobby *l)
 {
     struct node_lobby_step step;
     size_t informed = best_informed(l);
-    if (takes_part_in_founding(l, &step)) return step;
+    /* A removal holds, unless the member has been replaced under its own name, as when it has
+     * started once without its volume. */
+    if (l->opts.removed && !l->seen_successor)
+        return (struct node_lobby_step){.action = NODE_LOBBY_STOP, .reason = NODE_REJOIN_UNLISTED};
+    if (completes_restore(l, &step) || takes_part_in_founding(l, &step)) return step;
     if (leads(&l->answers[informed])) return follow_leader(l, informed);
     if (was_added(l, &step)) return step;
     /* A leader was named, and so was asked. */
     bool asked = l->answers[informed].lead != 0;
     step = step_by(l, NODE_LOBBY_WAIT, asked ? l->opts.peer_count : obstacle(l));
-    /* While a cluster is being founded, all that is missing is somebody's answer. */
-    if (runs(&l->answers[step.peer]) && !l->question.lost) {
+    /* While a cluster is being founded or restored, all that is missing is somebody's answer. */
+    if (runs(&l->answers[step.peer]) && (!l->question.lost || l->answers[step.peer].restored)) {
         for (size_t i = 0; i < l->opts.peer_count; i++) {
             if (l->answers[i].verdict == NODE_REJOIN_SILENT) step = step_by(l, NODE_LOBBY_WAIT, i);
         }

@@ -15,6 +15,7 @@ struct node_lobby_opts {
     /* The IDs that a founding would give; `member_id` is 0 for --initial-cluster-state=existing. */
     uint64_t member_id, cluster_id;
     bool has_data; /* that cannot be used any more, or a ticket */
+    bool removed;  /* that data is of an ID that was removed */
 };
 
 struct node_lobby {
@@ -23,6 +24,7 @@ struct node_lobby {
     /* private */
     struct node_lobby_opts opts;
     struct node_rejoin_answer answers[RAFT_MEMBERS_MAX + 1]; /* of this round */
+    bool seen_successor;
     bool seen_empty[RAFT_MEMBERS_MAX];
     enum node_rejoin_verdict told; /* in the last log line, */
     int64_t told_ns;               /* at this time; 0: there was none */

@@ -325,12 +325,11 @@ static bool is_known_to_have_run(struct node_raft *n, const struct node_rejoin_q
     return t->heard_ns != 0 || id == n->opts.id || id == q->ran_id || id == q->ticket.id;
 }
 
-/* A founder's log ends in term 1, and a restored one begins after a snapshot. Without pre-vote the
- * term also grows while a founder is alone. */
-static bool cluster_has_run(const struct node_raft *n, const struct raft_status *st)
+/* The log of a founder or of a restored member ends in term 1. Without pre-vote the term also grows
+ * while that member is alone. */
+static bool saw_election(const struct node_raft *n, const struct raft_status *st)
 {
-    return st->floor > 0 || raft_term_of(n->core, st->last) > 1 ||
-           (n->opts.pre_vote && st->hard_state.term > 1);
+    return raft_term_of(n->core, st->last) > 1 || (n->opts.pre_vote && st->hard_state.term > 1);
 }
 
 struct node_rejoin_answer node_raft_rejoin(struct node_raft *n, const struct node_rejoin_view *view,
@@ -344,7 +343,8 @@ struct node_rejoin_answer node_raft_rejoin(struct node_raft *n, const struct nod
         a.listed.voter |= node_rejoin_stands_in(view->members, a.listed.id, view->voter_step);
         a.ran |= is_known_to_have_run(n, q, a.listed.id);
     }
-    a.cluster_ran = cluster_has_run(n, &st);
+    a.restored = st.floor > 0 && !saw_election(n, &st);
+    a.cluster_ran = st.floor > 0 || saw_election(n, &st);
     a.cluster_id = view->cluster_id;
     a.lead = st.lead;
     a.term = st.hard_state.term;

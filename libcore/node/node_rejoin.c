@@ -43,6 +43,7 @@ struct node_rejoin_answer node_rejoin_describe(const struct membership *members,
         a.named = m->name.len > 0;
         a.ran = m->client_url_count > 0;
     }
+    a.other_voters = membership_voter_count(members) - a.listed.voter;
     return a;
 }
 
@@ -69,6 +70,8 @@ enum answer_field {
     A_LEAD,
     A_TERM,
     A_WAIT_NS,
+    A_RESTORED,
+    A_OTHER_VOTERS,
     A_FIELDS
 };
 
@@ -145,6 +148,8 @@ struct bytes node_rejoin_answer_encode(const struct node_rejoin_answer *a,
                                        [A_NAMED] = a->named,
                                        [A_RAN] = a->ran,
                                        [A_CLUSTER_RAN] = a->cluster_ran,
+                                       [A_RESTORED] = a->restored,
+                                       [A_OTHER_VOTERS] = a->other_voters,
                                        [A_CLUSTER_ID] = a->cluster_id,
                                        [A_LEAD] = a->lead,
                                        [A_TERM] = a->term,
@@ -170,6 +175,8 @@ int node_rejoin_answer_decode(struct bytes wire, struct node_rejoin_answer *out)
                                        .named = v[A_NAMED] != 0,
                                        .ran = v[A_RAN] != 0,
                                        .cluster_ran = v[A_CLUSTER_RAN] != 0,
+                                       .restored = v[A_RESTORED] != 0,
+                                       .other_voters = v[A_OTHER_VOTERS],
                                        .cluster_id = v[A_CLUSTER_ID],
                                        .lead = v[A_LEAD],
                                        .term = v[A_TERM],

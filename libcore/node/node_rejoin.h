@@ -79,6 +79,8 @@ struct node_rejoin_answer {
     bool named;                /* that member is a founder, or has started */
     bool ran;                  /* it is known to have run */
     bool cluster_ran;          /* there has been an election, or a restore */
+    bool restored;             /* there has been a restore, and no election since */
+    uint64_t other_voters;     /* that are listed beside that member; 0: not known */
     uint64_t cluster_id;
     raft_id lead;
     raft_term term;
@@ -122,7 +124,7 @@ struct node_rejoin_answer node_raft_rejoin(struct node_raft *n, const struct nod
 
 /* --- on the wire: protobuf, whose unknown fields are skipped. Any thread. --------------------- */
 
-enum { NODE_REJOIN_ANSWER_BYTES_MAX = 128 };
+enum { NODE_REJOIN_ANSWER_BYTES_MAX = 160 };
 
 /* Appends the question. Errors: as buf_reserve(). */
 int node_rejoin_question_put(const struct node_rejoin_question *q, struct buf *out);

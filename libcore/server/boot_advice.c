@@ -130,7 +130,7 @@ static void warn_of_old_urls(const struct server *s, const struct member *self)
 
 void server__boot_warn_of_force(const struct server *s, const struct start *st)
 {
-    if (!s->config->force_new_cluster) return;
+    if (!s->rejoin.forces) return;
     LOG(s->log, LOG_WARN,
         "--force-new-cluster is set, so every start removes all other members from the cluster",
         LOGF_STR("advice", "remove the setting now, before you add members"));

@@ -114,7 +114,7 @@ int server__boot_node(struct server *s, struct start *st, struct errmsg *em)
                                          .mvcc = s->mvcc,
                                          .backend = &s->store.backend,
                                          .fresh = storage_is_fresh(&st->files, &st->store.state),
-                                         .forced = s->config->force_new_cluster,
+                                         .forced = s->rejoin.forces,
                                          .listens = may_have_peers(s->config),
                                          .wall_ms = (int64_t)start_ms};
     if (rc == 0) rc = storage_open_marks(&st->files.storage, &store, s->raft.node, em);

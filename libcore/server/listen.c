@@ -5,7 +5,6 @@
 
 #include "base/assert.h"
 #include "base/err.h"
-#include "os/proc.h"
 #include "peer/peer.h"
 
 /* A socket on its way to its io thread. */
@@ -77,6 +76,20 @@ int server__listen_peers(struct server *s, struct errmsg *em)
     return add_listeners(s, &s->config->listen_peer_urls, peer, em);
 }
 
+int server__listen_clients(struct server *s, struct errmsg *em)
+{
+    const struct config *c = s->config;
+    bool http_apart = c->listen_client_http_urls.count > 0;
+    struct conn_face client = {.grpc = true, .http = !http_apart, .http_kind = RPC_HTTP_CLIENT};
+    struct conn_face http = {.http = true, .http_kind = RPC_HTTP_CLIENT};
+    struct conn_face metrics = {.http = true, .http_kind = RPC_HTTP_METRICS};
+    client.accept.tls = http.accept.tls = s->net.tls.client;
+    metrics.accept.tls = s->net.tls.metrics;
+    int rc = add_listeners(s, &c->listen_client_urls, client, em);
+    if (rc == 0) rc = add_listeners(s, &c->listen_client_http_urls, http, em);
+    return rc < 0 ? rc : add_listeners(s, &c->listen_metrics_urls, metrics, em);
+}
+
 int server__listen(struct server *s, struct errmsg *em)
 {
     const struct config *c = s->config;
@@ -84,23 +97,12 @@ int server__listen(struct server *s, struct errmsg *em)
         errmsg_set(em, "--listen-peer-urls has more than %d URLs", (int)PEER_LISTENERS_MAX);
         return E_CONFIG;
     }
-    (void)proc_raise_fd_limit();
     s->net.limits.client_cert_auth = c->client_cert_auth;
-    bool http_apart = c->listen_client_http_urls.count > 0;
-    struct conn_face client = {.grpc = true, .http = !http_apart, .http_kind = RPC_HTTP_CLIENT};
-    struct conn_face http = {.http = true, .http_kind = RPC_HTTP_CLIENT};
-    struct conn_face metrics = {.http = true, .http_kind = RPC_HTTP_METRICS};
     server__choose_source(s);
-    int rc = server__tls_start(s, em);
     /* Before binding, or members that start together would wait for each other's response. */
-    if (rc == 0) rc = server__ask_cluster(s, em);
-    client.accept.tls = http.accept.tls = s->net.tls.client;
-    metrics.accept.tls = s->net.tls.metrics;
+    int rc = server__ask_cluster(s, em);
     if (rc == 0) rc = server__listen_peers(s, em);
-    if (rc == 0) rc = add_listeners(s, &c->listen_client_urls, client, em);
-    if (rc == 0) rc = add_listeners(s, &c->listen_client_http_urls, http, em);
-    if (rc == 0) rc = add_listeners(s, &c->listen_metrics_urls, metrics, em);
-    return rc;
+    return rc < 0 ? rc : server__listen_clients(s, em);
 }
 
 /* --- accepting -------------------------------------------------------------------------------------- */

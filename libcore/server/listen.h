@@ -47,6 +47,8 @@ struct network {
 int server__listen(struct server *s, struct errmsg *em);
 /* Binds only --listen-peer-urls. */
 int server__listen_peers(struct server *s, struct errmsg *em);
+/* Likewise all the other URLs. */
+int server__listen_clients(struct server *s, struct errmsg *em);
 /* Lets connections in on listeners of this kind. */
 int server__accept(struct server *s, bool clients, struct errmsg *em);
 /* Starts the thread of `io`, whose loop exists. Errors: E_NOMEM, E_BUSY. */

@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "config/cluster.h"
 #include "node/node_lobby.h"
+#include "os/disk.h"
 #include "os/seed.h"
 #include "server/convert_check.h"
 #include "server/peer_call.h"
@@ -221,10 +222,26 @@ static int wait_on(const struct lobby *l, const struct node_lobby_step *step)
     return 1;
 }
 
-static int take_ticket(struct lobby *l, struct node_ticket ticket, struct errmsg *em)
+/* A question with a ticket removes the old ID, so what could stop the new one is tried first. The
+ * peer listeners belong to the transport by now. */
+static int check_start(struct server *s, struct errmsg *em)
+{
+    const struct storage storage = server__storage(s);
+    int rc = storage_rejoin_check(&storage, os_disk_dir_is_fixed, em);
+    if (rc == 0) rc = server__listen_clients(s, em);
+    server__unlisten(s);
+    return rc;
+}
+
+static int take_ticket(struct lobby *l, const struct node_lobby_step *step, struct errmsg *em)
 {
     const struct storage storage = server__storage(l->s);
-    int rc = storage_write_ticket(&storage, ticket, em);
+    const struct membership *members = l->contacts[step->peer].members;
+    const struct node_ticket ticket = step->member;
+    if (members == NULL) return 1;
+    int rc = check_start(l->s, em);
+    if (rc == 0) rc = server__check_versions(l->s, members, em);
+    if (rc == 0) rc = storage_write_ticket(&storage, ticket, em);
     if (rc < 0) return rc;
     l->has_files = true;
     l->node.question.ticket = ticket;
@@ -247,7 +264,9 @@ static int join(struct lobby *l, const struct node_lobby_step *step, struct errm
     LOG(s->log, LOG_INFO, "auto-rejoin: joining the cluster",
         LOGF_HEX("local-member-id", s->member_id), LOGF_HEX("cluster-id", s->cluster_id));
     int rc = server__check_versions(s, s->peers.joined, em);
-    return rc == 0 && l->has_files ? storage_rejoin_set_aside(&storage, em) : rc;
+    if (rc < 0 || !l->has_files) return rc;
+    rc = storage_rejoin_check(&storage, os_disk_dir_is_fixed, em);
+    return rc < 0 ? rc : storage_rejoin_set_aside(&storage, os_disk_dir_is_fixed, em);
 }
 
 static int stay_out(enum node_rejoin_verdict verdict, struct errmsg *em)
@@ -261,13 +280,15 @@ static int take_step(struct lobby *l, const struct node_lobby_step *step, struct
 {
     switch (step->action) {
     case NODE_LOBBY_WAIT: return wait_on(l, step);
-    case NODE_LOBBY_TICKET: return take_ticket(l, step->member, em);
+    case NODE_LOBBY_TICKET: return take_ticket(l, step, em);
     case NODE_LOBBY_JOIN: return join(l, step, em);
     case NODE_LOBBY_FOUND:
         LOG(l->s->log, LOG_INFO, "auto-rejoin: no member has run; founding the cluster");
         return 0;
     case NODE_LOBBY_STOP: break;
     }
+    if (l->s->rejoin.removed && step->reason == NODE_REJOIN_UNLISTED)
+        return server__removed_error(l->s, em);
     return stay_out(step->reason, em);
 }
 
@@ -278,8 +299,11 @@ static int wait_in(struct lobby *l, struct errmsg *em)
     backoff_init(&pauses, PAUSE_MS_MIN, PAUSE_MS_MIN + c->election_timeout / 2, os_seed());
     for (;;) {
         const struct node_lobby_step step = ask_all(l);
-        int rc = take_step(l, &step, em);
+        int rc = datadir_check_restored(&l->s->dir, l->s->disk, em);
+        const bool appeared = rc == 0 && !l->s->rejoin.resumed && server__has_wal(l->s);
+        if (rc == 0 && !appeared) rc = take_step(l, &step, em);
         forget_round(l);
+        if (appeared) return 1;
         if (rc <= 0) return rc;
         if (step.action == NODE_LOBBY_TICKET) backoff_reset(&pauses);
         thread_pause(backoff_next_ms(&pauses) * 1000000);
@@ -314,6 +338,7 @@ static int prepare(struct lobby *l, struct errmsg *em)
     struct node_rejoin_question q = {.lost = false};
     int rc = server__first_cluster(l->s, &l->arena, &l->first, em);
     if (rc == 0) rc = look_at_files(l, &q, em);
+    if (rc == 0 && q.ticket.id != 0) rc = check_start(l->s, em);
     if (rc < 0) return rc;
     for (size_t i = 0; i < l->first.count; i++) {
         const struct member *m = &l->first.members[i];
@@ -323,7 +348,8 @@ static int prepare(struct lobby *l, struct errmsg *em)
                                          .member_id = server__joins(l->s->config) ? 0
                                                                                   : l->first.own_id,
                                          .cluster_id = l->first.cluster_id,
-                                         .has_data = l->has_files};
+                                         .has_data = l->has_files,
+                                         .removed = l->s->rejoin.removed};
     node_lobby_init(&l->node, &opts, &q);
     return 0;
 }

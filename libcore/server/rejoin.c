@@ -32,23 +32,58 @@ static void start_again(struct server *s, const char *cause)
         LOGF_STR("cause", cause));
 }
 
+bool server__has_wal(const struct server *s)
+{
+    bool has_wal = false;
+    return wal_exists(&s->wal.opts, s->dir.wal, &has_wal, NULL) < 0 || has_wal;
+}
+
+/* The sandbox knows a directory by its inode, and so may not cover a volume that is mounted later. */
+static int take_late_data(struct server *s, struct errmsg *em)
+{
+    const struct snap_opts quiet = {.disk = s->disk, .alloc = s->alloc};
+    const char *const dirs[] = {s->dir.root, s->dir.snap, s->dir.wal};
+    bool usable = !s->config->force_new_cluster;
+    LOG(s->log, LOG_INFO, "auto-rejoin: this member's data has appeared");
+    for (size_t i = 0; i < sizeof dirs / sizeof *dirs && usable; i++)
+        usable = datadir_touch(&quiet, dirs[i], NULL) == 0;
+    if (usable) return 0;
+    errmsg_set(em, "the data in %s has appeared after the start; start the member again",
+               s->dir.root);
+    return E_AGAIN;
+}
+
 int server__rejoin_start(struct server *s, bool has_wal, struct errmsg *em)
 {
     const struct storage storage = server__storage(s);
     struct node_ticket ticket;
-    if (!has_wal || s->rejoin.resumed) return server__lobby(s, em);
+    if (!has_wal || s->rejoin.resumed) {
+        int rc = server__lobby(s, em);
+        if (rc <= 0) return rc;
+        rc = take_late_data(s, em);
+        if (rc < 0) return rc;
+    }
     if (storage_read_ticket(&storage, &ticket, NULL) < 0) return 0;
     /* This run has skipped discovery. */
     start_again(s, "a replacement has begun");
     return E_AGAIN;
 }
 
-void server__rejoin_init(struct server *s, bool resumed)
+/* One setting may reach all members, and only one that has data can be meant by it. */
+void server__rejoin_init(struct server *s, const struct server_end *last)
 {
     const struct config *c = s->config;
-    s->rejoin.resumed = resumed;
-    s->rejoin.may_ask = c->auto_rejoin && !c->force_new_cluster && has_others_to_ask(s);
-    if (!c->auto_rejoin || s->rejoin.may_ask || c->force_new_cluster) return;
+    s->rejoin.resumed = last->rejoins;
+    s->rejoin.removed = last->removed;
+    s->rejoin.forces = c->force_new_cluster &&
+                       (!c->auto_rejoin || (!last->rejoins && server__has_wal(s)));
+    s->rejoin.may_ask = c->auto_rejoin && !s->rejoin.forces && has_others_to_ask(s);
+    if (c->force_new_cluster && !s->rejoin.forces) {
+        LOG(s->log, LOG_WARN, "auto-rejoin: ignoring --force-new-cluster, since there is no data",
+            LOGF_STR("advice", "remove the setting before you add this member, or its next start "
+                               "makes a second cluster"));
+    }
+    if (!c->auto_rejoin || s->rejoin.may_ask || s->rejoin.forces) return;
     LOG(s->log, LOG_WARN, "auto-rejoin: this member has nobody to ask if it loses its data",
         LOGF_STR("advice", "list all members in --initial-cluster"));
 }
@@ -90,6 +125,7 @@ int server__rejoin_end(struct server *s, int rc, struct server_end *end, struct 
 {
     bool again = s->rejoin.again && end->stop_signal == 0;
     end->rejoins = again && !end->threads_left;
+    end->removed = atomic_load(&s->peers.removed);
     mark_lost_log(s);
     if (rc < 0 || !again || end->rejoins) return rc;
     errmsg_set(em, "this member must start again in order to rejoin its cluster");
@@ -99,6 +135,10 @@ int server__rejoin_end(struct server *s, int rc, struct server_end *end, struct 
 bool server__rejoin_is_due(struct server *s)
 {
     if (!s->rejoin.may_ask || atomic_load(&s->phase) > SERVER_SERVING) return false;
+    if (atomic_load(&s->peers.removed) && atomic_load(&s->phase) == SERVER_STARTING) {
+        start_again(s, "its ID was removed from the cluster");
+        return true;
+    }
     if (node_divergence(&s->status) != NODE_DIVERGED_DATA) return false;
     start_again(s, node_reason_row(NODE_DIVERGED)->text);
     return true;

@@ -201,9 +201,12 @@ static int start_threads(struct server *s, struct errmsg *em)
 
 static int start(struct server *s, struct errmsg *em)
 {
-    int rc = server__tracing_start(s, em);
-    if (rc == 0) rc = server__listen(s, em);
+    int rc = datadir_check_restored(&s->dir, s->disk, em);
+    if (rc == 0) rc = server__tracing_start(s, em);
+    (void)proc_raise_fd_limit();
+    if (rc == 0) rc = server__tls_start(s, em);
     if (rc == 0) rc = server__auth_start(s, em);
+    if (rc == 0) rc = server__listen(s, em);
     if (rc == 0) rc = make_loops(s, em);
     if (rc == 0) rc = server__boot(s, em);
     if (rc < 0) return rc;
@@ -325,7 +328,7 @@ static void add_advice(int rc, struct errmsg *em)
 int server_run(const struct config *config, const struct log *log, struct server_end *end,
                struct errmsg *em)
 {
-    const bool resumed = end->rejoins;
+    const struct server_end last = *end;
     *end = (struct server_end){.rejoins = false};
     struct server *s = alloc_zero(&os_heap, sizeof *s);
     if (s == NULL || pool_new(&os_heap, &s->pool) < 0) {
@@ -334,7 +337,7 @@ int server_run(const struct config *config, const struct log *log, struct server
     }
     int rc = init(s, config, log, em);
     if (rc == 0) log_start(s);
-    server__rejoin_init(s, resumed);
+    if (rc == 0) server__rejoin_init(s, &last);
     if (rc == 0) rc = start(s, em);
     if (rc < 0) add_advice(rc, em);
     if (rc == 0) loop_run(s->control.loop);

@@ -13,6 +13,7 @@ struct server_end {
     /* The member must be replaced (--auto-rejoin): run it again, with this `end`. An error of this
      * run has been logged. */
     bool rejoins;
+    bool removed;    /* with `rejoins`: because its ID was removed */
     int stop_signal; /* the signal that ended it, 0 for none */
     bool
         threads_left; /* not everything could be taken down: leave the process by _exit() or a signal, at once */

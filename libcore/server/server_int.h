@@ -75,6 +75,8 @@ struct server {
     struct {
         bool may_ask;      /* --auto-rejoin is on, and there are other members to ask */
         bool resumed;      /* an earlier run of this process has ended with `again` */
+        bool removed;      /* that run has found its ID removed */
+        bool forces;       /* --force-new-cluster is set, and not ignored */
         bool again;        /* this run ends so that the next one replaces the member */
         bool said_waiting; /* it has logged that it awaits its promotion */
     } rejoin;
@@ -122,10 +124,13 @@ int server__check_versions(struct server *s, const struct membership *members, s
 
 /* --- rejoin.c, lobby.c: --auto-rejoin. Control thread, unless noted. --- */
 
-void server__rejoin_init(struct server *s, bool resumed);
+void server__rejoin_init(struct server *s, const struct server_end *last);
+/* Returns true if there is a WAL, or if that cannot be told. */
+bool server__has_wal(const struct server *s);
 /* Takes the place of server__ask_cluster(). Errors: as server__lobby(); E_AGAIN with `again`. */
 int server__rejoin_start(struct server *s, bool has_wal, struct errmsg *em);
-/* Blocks until the member may found its cluster, or has learned its IDs and peers to join.
+/* Blocks until the member may found its cluster, or has learned its IDs and peers to join. Returns
+ * 1 if a WAL has appeared meanwhile.
  * Errors: E_CONFIG it stays out; E_UNSUPPORTED; those of listening and of the disk. */
 int server__lobby(struct server *s, struct errmsg *em);
 /* The start has failed with `em`, because the files are beyond repair. May set `again`. */
@@ -137,6 +142,8 @@ void server__rejoin_after_boot(struct server *s);
 int server__rejoin_end(struct server *s, int rc, struct server_end *end, struct errmsg *em);
 /* Returns true, and sets `again`, if the member must stop now in order to rejoin. */
 bool server__rejoin_is_due(struct server *s);
+/* Returns the error of a start with the data of a removed member, E_IO. */
+int server__removed_error(const struct server *s, struct errmsg *em);
 /* Returns true while the member is a learner in place of a voter. Clients wait until that ends. */
 bool server__awaits_promotion(struct server *s);
 /* After each tick of the raft half. Raft actor. */

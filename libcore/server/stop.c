@@ -154,19 +154,27 @@ void server__on_signal(void *arg, int signum)
     }
 }
 
+static const char *const removed = "the member has been permanently removed from the cluster";
+static const char *const advice = "data-dir used by this member must be removed";
+
+int server__removed_error(const struct server *s, struct errmsg *em)
+{
+    errmsg_set(em, "%s; the %s (%s) before `etcd-ctl member add` can bring it back", removed,
+               advice, s->config->data_dir);
+    return E_IO;
+}
+
 void server__removal_tick(struct server *s)
 {
-    static const char *const removed = "the member has been permanently removed from the cluster";
-    static const char *const advice = "data-dir used by this member must be removed";
+    const bool is_removed = atomic_load(&s->peers.removed);
     uint64_t now_ns = s->clock.mono_ns(s->clock.arg);
     if (server__rejoin_is_due(s)) begin_drain(s);
     int phase = atomic_load(&s->phase);
-    if (!atomic_load(&s->peers.removed) || phase > SERVER_SERVING) return;
+    if (!is_removed || phase > SERVER_SERVING) return;
     if (s->control.removed_ns == 0) s->control.removed_ns = now_ns;
     if (phase == SERVER_STARTING) {
         struct errmsg em = {""};
-        errmsg_set(&em, "%s; the %s (%s) before `etcd-ctl member add` can bring it back", removed,
-                   advice, s->config->data_dir);
+        (void)server__removed_error(s, &em);
         server__fatal(s, &em);
     } else if (node_removal_ends((int64_t)(now_ns - s->control.removed_ns),
                                  atomic_load(&s->peers.refused),

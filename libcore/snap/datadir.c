@@ -56,6 +56,20 @@ int datadir_look(const struct datadir *d, const struct snap_opts *o, struct errm
     return rc;
 }
 
+int datadir_check_restored(const struct datadir *d, const struct disk *disk, struct errmsg *em)
+{
+    struct disk_stat st;
+    struct wal_path path;
+    if (wal_fs_join(d->root, DATADIR_RESTORING, &path, NULL) < 0 ||
+        disk->stat(disk->arg, path.text, &st) < 0 || disk->stat(disk->arg, d->db, &st) == 0)
+        return 0;
+    errmsg_set(em,
+               "a restore into %s has not finished; wait for it or run `etcd-utl snapshot restore` "
+               "again, or delete %s to start without that data",
+               d->root, path.text);
+    return E_CONFIG;
+}
+
 static void warn_mode(const struct snap_opts *o, const char *dir)
 {
     struct disk_stat st;

@@ -15,6 +15,8 @@ enum { DATADIR_PATH_BYTES_MAX = 4096, DATADIR_STRANGERS_NAMED_MAX = 32 };
 #define DATADIR_SCRUB "scrub"
 /* Likewise; see storage/storage_open.c. */
 #define DATADIR_REBUILDING "rebuilding"
+/* The directory in DATADIR that a restore fills, and then renames to member. */
+#define DATADIR_RESTORING "member.restore"
 
 struct datadir {
     char root[DATADIR_PATH_BYTES_MAX];   /* DATADIR */
@@ -31,6 +33,10 @@ int datadir_init(struct datadir *d, const char *root, const char *wal_dir);
  * DATADIR_STRANGERS_NAMED_MAX of them. A root that is not there is fine. Errors: E_UNSUPPORTED for a folder `proxy`, as
  * upstream's proxies of former days left it; of the disk. */
 int datadir_look(const struct datadir *d, const struct snap_opts *o, struct errmsg *em);
+
+/* Checks that the directory does not lack a store merely because a restore has not finished.
+ * Changes nothing. Errors: E_CONFIG it does. */
+int datadir_check_restored(const struct datadir *d, const struct disk *disk, struct errmsg *em);
 
 /* Start-up, in upstream's order: makes root, member and snap (0700, parents too; another mode is only warned about),
  * tests that files can be made in each, and deletes `tmp*` and `db.tmp*` in snap.

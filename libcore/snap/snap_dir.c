@@ -46,7 +46,7 @@ static struct snap_name name_of(const char *text)
 static bool is_snap(const struct snap_opts *o, const char *name)
 {
     if (wal_fs_has_suffix(name, ".snap") && strlen(name) < SNAP_NAME_BYTES_MAX) return true;
-    if (strcmp(name, "db") != 0)
+    if (strcmp(name, "db") != 0 && !wal_fs_is_replaced(name))
         LOG(o->log, LOG_WARN, "found unexpected non-snap file; skipping", LOGF_STR("path", name));
     return false;
 }

@@ -29,9 +29,17 @@ int storage_drop_ticket(const struct storage *s, struct errmsg *em);
 /* Sets `ran_id`, `cluster_id` and `history` to those of the old data, if they can be read. */
 void storage_read_identity(const struct storage *s, struct node_rejoin_question *q);
 
+/* Returns true if `path` is a mount point or a symbolic link. NULL stands for "none is". */
+typedef bool (*storage_fixed_fn)(const char *path);
+
+/* Checks that old data can be set aside, and a new WAL and store made on the same disks.
+ * Errors: E_CONFIG a link does not allow it; E_EXIST as wal_create(); E_NOSPACE; of the disk. */
+int storage_rejoin_check(const struct storage *s, storage_fixed_fn is_fixed, struct errmsg *em);
+
 /* Renames DATADIR/member to member.replaced.N, and each segment of a --wal-dir to NAME.replaced.N,
- * with an N above all earlier ones. A ticket alone is deleted instead. After a crash the ticket is
- * still there, or all is done. Errors: of the disk. */
-int storage_rejoin_set_aside(const struct storage *s, struct errmsg *em);
+ * with an N above all earlier ones. If member or a directory in it is fixed, all directories stay,
+ * and every file is renamed instead. A ticket alone is deleted. After a crash the ticket is still
+ * there, or all is done. Errors: of the disk. */
+int storage_rejoin_set_aside(const struct storage *s, storage_fixed_fn is_fixed, struct errmsg *em);
 
 #endif

@@ -175,20 +175,28 @@ static unsigned next_generation(const struct wal_fs_names *names, unsigned from)
     return from;
 }
 
-/* A --wal-dir may be a mount point, so its files are renamed one by one. A new WAL would delete
- * those that end in .broken. */
-static int set_segments_aside(const struct storage *s, const struct wal_fs_names *names,
-                              unsigned generation, struct errmsg *em)
+/* The ballast and the lock file hold no data, and serve the new ID too. */
+static bool stays(const char *name)
 {
+    return wal_fs_is_replaced(name) || wal_fs_has_prefix(name, TICKET) ||
+           wal_fs_has_suffix(name, ".tmp") || strcmp(name, "ballast") == 0 ||
+           strcmp(name, "db-lock") == 0;
+}
+
+static int set_files_aside(const struct storage *s, const char *dir,
+                           const struct wal_fs_names *names, unsigned generation, struct errmsg *em)
+{
+    const struct disk *d = s->opts->disk;
     int rc = 0;
     for (size_t i = 0; i < names->count && rc == 0; i++) {
         struct wal_path path;
-        const char *name = names->v[i];
-        if (!wal_fs_has_suffix(name, ".wal") && !wal_fs_has_suffix(name, ".broken")) continue;
-        rc = wal_fs_join(s->dir->wal, name, &path, em);
-        if (rc == 0) rc = rename_aside(s, path.text, generation, em);
+        struct disk_stat st;
+        if (stays(names->v[i])) continue;
+        rc = wal_fs_join(dir, names->v[i], &path, em);
+        if (rc == 0 && (d->stat(d->arg, path.text, &st) < 0 || !st.is_dir))
+            rc = rename_aside(s, path.text, generation, em);
     }
-    return rc < 0 || names->count == 0 ? rc : sync_dir(s->opts->disk, s->dir->wal, em);
+    return rc < 0 || names->count == 0 ? rc : sync_dir(d, dir, em);
 }
 
 static bool has_own_wal_dir(const struct datadir *dir)
@@ -201,36 +209,87 @@ static int list(const struct storage *s, const char *dir, struct wal_fs_names *o
                 struct errmsg *em)
 {
     int rc = wal_fs_list(s->opts->disk, s->opts->alloc, dir, out, em);
-    return rc == E_NOENT ? 0 : rc;
+    return rc == E_NOENT || rc == E_NOT_DIR ? 0 : rc;
 }
 
-static int set_member_aside(const struct storage *s, unsigned generation, struct errmsg *em)
+/* A mount point cannot be renamed, and the successor of a link would be on another disk. */
+static bool member_stays(const struct datadir *dir, storage_fixed_fn is_fixed)
 {
-    const struct disk *d = s->opts->disk;
-    struct wal_fs_names names = {0};
+    return is_fixed != NULL && (is_fixed(dir->member) || is_fixed(dir->snap) ||
+                                (!has_own_wal_dir(dir) && is_fixed(dir->wal)));
+}
+
+static bool exists(const struct storage *s, const char *path)
+{
+    struct disk_stat st;
+    return s->opts->disk->stat(s->opts->disk->arg, path, &st) != E_NOENT;
+}
+
+static int check_dir(const struct storage *s, const char *dir, storage_fixed_fn is_fixed,
+                     struct errmsg *em)
+{
+    const struct snap_opts quiet = {.disk = s->opts->disk, .alloc = s->opts->alloc};
+    if (exists(s, dir)) return datadir_touch(&quiet, dir, em);
+    if (is_fixed == NULL || !is_fixed(dir)) return 0;
+    errmsg_set(em, "the link %s leads nowhere; mount its volume, or create its target", dir);
+    return E_CONFIG;
+}
+
+int storage_rejoin_check(const struct storage *s, storage_fixed_fn is_fixed, struct errmsg *em)
+{
+    const struct datadir *d = s->dir;
+    const char *const dirs[] = {d->root, d->member, d->snap, d->wal};
+    if (is_fixed != NULL && is_fixed(d->db)) {
+        errmsg_set(em,
+                   "%s is a link or a mount point, so a new store would be on another disk; link "
+                   "or mount its directory instead",
+                   d->db);
+        return E_CONFIG;
+    }
+    int rc = wal_fs_mkdir_all(s->opts->disk, d->root, em);
+    for (size_t i = 0; i < sizeof dirs / sizeof *dirs && rc == 0; i++)
+        rc = check_dir(s, dirs[i], is_fixed, em);
+    if (rc < 0) return rc;
+    if (!has_own_wal_dir(d) && !member_stays(d, is_fixed))
+        return wal_check_space(s->opts, d->root, em);
+    rc = wal_fs_mkdir_all(s->opts->disk, d->wal, em);
+    if (rc == 0) rc = wal_check_reusable(s->opts, d->wal, em);
+    return rc < 0 ? rc : wal_check_space(s->opts, d->wal, em);
+}
+
+/* In the order in which their files are renamed. The root only gives its numbers. */
+enum place { WAL, SNAP, MEMBER, ROOT, PLACES };
+
+static int set_aside(const struct storage *s, const char *const *dirs,
+                     const struct wal_fs_names *names, bool in_place, struct errmsg *em)
+{
+    const bool wal_apart = has_own_wal_dir(s->dir);
+    unsigned generation = 1;
     bool has_data = false;
-    int rc = list(s, s->dir->member, &names, em);
-    for (size_t i = 0; i < names.count; i++)
-        has_data |= !wal_fs_has_prefix(names.v[i], TICKET);
-    wal_fs_names_deinit(&names);
-    if (rc == 0 && has_data) rc = rename_aside(s, s->dir->member, generation, em);
-    if (rc == 0 && !has_data) rc = wal_fs_remove_dir(d, s->opts->alloc, s->dir->member, em);
-    return rc < 0 ? rc : sync_dir(d, s->dir->root, em);
+    for (enum place p = WAL; p < PLACES; p++)
+        generation = next_generation(&names[p], generation);
+    for (size_t i = 0; i < names[MEMBER].count; i++)
+        has_data |= !stays(names[MEMBER].v[i]);
+    int rc = wal_apart ? set_files_aside(s, dirs[WAL], &names[WAL], generation, em) : 0;
+    /* An overlay file system may refuse to rename a directory. */
+    if (rc == 0 && has_data && !in_place && rename_aside(s, dirs[MEMBER], generation, NULL) == 0)
+        return sync_dir(s->opts->disk, dirs[ROOT], em);
+    for (enum place p = wal_apart ? SNAP : WAL; p < ROOT && rc == 0; p++)
+        rc = set_files_aside(s, dirs[p], &names[p], generation, em);
+    return rc < 0 ? rc : storage_drop_ticket(s, em);
 }
 
-int storage_rejoin_set_aside(const struct storage *s, struct errmsg *em)
+int storage_rejoin_set_aside(const struct storage *s, storage_fixed_fn is_fixed, struct errmsg *em)
 {
-    struct wal_fs_names roots = {0};
-    struct wal_fs_names segments = {0};
+    const char *const dirs[PLACES] = {s->dir->wal, s->dir->snap, s->dir->member, s->dir->root};
+    struct wal_fs_names names[PLACES] = {{0}};
     struct node_ticket ticket;
     int rc = storage_read_ticket(s, &ticket, em);
     if (rc == E_NOENT) rc = storage_write_ticket(s, (struct node_ticket){0}, em);
-    if (rc == 0) rc = list(s, s->dir->root, &roots, em);
-    if (rc == 0 && has_own_wal_dir(s->dir)) rc = list(s, s->dir->wal, &segments, em);
-    unsigned generation = next_generation(&segments, next_generation(&roots, 1));
-    if (rc == 0) rc = set_segments_aside(s, &segments, generation, em);
-    if (rc == 0) rc = set_member_aside(s, generation, em);
-    wal_fs_names_deinit(&roots);
-    wal_fs_names_deinit(&segments);
+    for (enum place p = WAL; p < PLACES && rc == 0; p++)
+        rc = list(s, dirs[p], &names[p], em);
+    if (rc == 0) rc = set_aside(s, dirs, names, member_stays(s->dir, is_fixed), em);
+    for (enum place p = WAL; p < PLACES; p++)
+        wal_fs_names_deinit(&names[p]);
     return rc;
 }

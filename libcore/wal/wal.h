@@ -79,6 +79,12 @@ struct wal_contents; /* wal/wal_read.h */
 int wal_create(const struct wal_opts *o, const char *dir, struct bytes metadata, struct wal **out,
                struct errmsg *em);
 
+/* Checks that wal_create() will accept the existing `dir` once its segments are gone, changing
+ * nothing. Errors: E_EXIST as wal_create(); E_NOMEM; those of the disk. */
+int wal_check_reusable(const struct wal_opts *o, const char *dir, struct errmsg *em);
+/* Checks that the file system of `dir` has space for a segment. Errors: E_NOSPACE. */
+int wal_check_space(const struct wal_opts *o, const char *dir, struct errmsg *em);
+
 /* Opens the log for writing at the snapshot `start` ((0,0): from the beginning): locks its segments without waiting,
  * reads them as wal_read() does, zeroes what lies behind the last record, and stands ready to append there.
  * A start snapshot without record is no error here (contents->start_found tells).

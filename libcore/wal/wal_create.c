@@ -16,29 +16,44 @@ static bool is_leftover(const char *name)
 }
 
 /* Errors: E_EXIST the directory holds something that a WAL does not leave behind. */
-static int check_names(const struct wal *w, const struct wal_fs_names *names, struct errmsg *em)
+static int check_names(const struct disk *d, const char *dir, const struct wal_fs_names *names,
+                       struct errmsg *em)
 {
-    const struct disk *d = w->o.disk;
     for (size_t i = 0; i < names->count; i++) {
         struct disk_stat st;
         struct wal_path path;
         if (wal_fs_is_lost_found(names->v[i]) || wal_fs_is_replaced(names->v[i])) continue;
-        int rc = wal_fs_join(w->dir.text, names->v[i], &path, em);
+        if (wal_fs_has_suffix(names->v[i], ".wal")) continue; /* wal_exists() is for those */
+        int rc = wal_fs_join(dir, names->v[i], &path, em);
         if (rc < 0) return rc;
         if (is_leftover(names->v[i]) && d->stat(d->arg, path.text, &st) == 0 && !st.is_dir)
             continue;
-        errmsg_set(em, "cannot create a WAL in \"%s\": it contains \"%s\"", w->dir.text,
-                   names->v[i]);
+        errmsg_set(em, "cannot create a WAL in \"%s\": it contains \"%s\"", dir, names->v[i]);
         return E_EXIST;
     }
     return 0;
+}
+
+int wal_check_reusable(const struct wal_opts *o, const char *dir, struct errmsg *em)
+{
+    struct wal_fs_names names = {0};
+    int rc = wal_fs_list(o->disk, o->alloc, dir, &names, em);
+    if (rc == 0) rc = check_names(o->disk, dir, &names, em);
+    wal_fs_names_deinit(&names);
+    return rc;
+}
+
+int wal_check_space(const struct wal_opts *o, const char *dir, struct errmsg *em)
+{
+    if (!wal__lacks_space(o, dir, wal__segment_bytes(o))) return 0;
+    return wal_fs_fail(em, E_NOSPACE, "create a WAL in", dir);
 }
 
 static int remove_leftovers(const struct wal *w, struct errmsg *em)
 {
     struct wal_fs_names names = {0};
     int rc = wal_fs_list(w->o.disk, w->o.alloc, w->dir.text, &names, em);
-    if (rc == 0) rc = check_names(w, &names, em);
+    if (rc == 0) rc = check_names(w->o.disk, w->dir.text, &names, em);
     for (size_t i = 0; i < names.count && rc == 0; i++) {
         if (is_leftover(names.v[i])) wal__remove(&w->o, w->dir.text, names.v[i]);
     }

@@ -146,7 +146,7 @@ static bool change_files(struct machine *m, const struct node_ticket *ticket)
         .nth = dies ? 1 + world_below(&s->world, 10) : 0, .rc = E_IO, .forever = true};
     simdisk_set_fault(h->disk, fault);
     int rc = ticket != NULL ? storage_write_ticket(&storage, *ticket, NULL)
-                            : storage_rejoin_set_aside(&storage, NULL);
+                            : storage_rejoin_set_aside(&storage, NULL, NULL);
     simdisk_set_fault(h->disk, (struct simdisk_fault){0});
     if (rc < 0 && !dies) world_fail(&s->world, "exit: the lobby fails with %s", err_symbol(rc));
     s->counts[COUNT_REQUESTER_CRASHES] += dies;

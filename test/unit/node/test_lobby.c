@@ -21,7 +21,7 @@ static int64_t now_ns;
 
 static void enter(uint64_t member_id, bool has_data)
 {
-    const struct node_lobby_opts opts = {2, member_id, CLUSTER_ID, has_data};
+    const struct node_lobby_opts opts = {2, member_id, CLUSTER_ID, has_data, false};
     node_lobby_init(&lobby, &opts, &(struct node_rejoin_question){.lost = false});
 }
 
@@ -139,6 +139,46 @@ static void an_added_member_joins_without_a_leader(void **state)
     assert_true(step.action == NODE_LOBBY_JOIN && step.member.id == NEW_ID && step.peer == 1);
 }
 
+static void the_only_voter_vouches_for_an_addition_to_a_long_list(void **state)
+{
+    struct node_rejoin_answer added = {
+        .verdict = NODE_REJOIN_FOLLOWS, .listed = {NEW_ID, true}, .other_voters = 4};
+    lobby.opts.peer_count = 4;
+    assert_int_equal(hear(added, LOST).action, NODE_LOBBY_WAIT);
+    added.other_voters = 1;
+    assert_int_equal(hear(added, LOST).action, NODE_LOBBY_JOIN);
+}
+
+static void a_restored_member_is_joined_if_all_answer_and_none_has_voted(void **state)
+{
+    const struct node_rejoin_answer joiner = {.verdict = NODE_REJOIN_FOLLOWS};
+    struct node_rejoin_answer restored = founder();
+    restored.restored = restored.cluster_ran = true;
+    assert_int_equal(hear(EMPTY, SILENT).action, NODE_LOBBY_WAIT);
+    assert_int_equal(hear(restored, SILENT).reason, NODE_REJOIN_SILENT);
+    assert_int_equal(hear(restored, running(NODE_REJOIN_FOLLOWS, OWN_ID, false)).action,
+                     NODE_LOBBY_WAIT);
+    assert_int_equal(hear(restored, LOST).action, NODE_LOBBY_JOIN);
+    assert_int_equal(hear(restored, joiner).action, NODE_LOBBY_JOIN);
+    enter(OWN_ID, true);
+    assert_int_equal(hear(restored, EMPTY).action, NODE_LOBBY_WAIT);
+}
+
+static void a_removed_id_returns_only_in_place_of_its_successor(void **state)
+{
+    struct node_rejoin_answer added = running(NODE_REJOIN_JOIN, NEW_ID, false);
+    added.named = false;
+    enter(OWN_ID, true);
+    lobby.opts.removed = true;
+    lobby.question.ran_id = OWN_ID;
+    assert_int_equal(hear(running(NODE_REJOIN_FOLLOWS, OWN_ID, true), SILENT).action,
+                     NODE_LOBBY_STOP);
+    assert_int_equal(hear(added, SILENT).action, NODE_LOBBY_STOP);
+    assert_int_equal(hear(running(NODE_REJOIN_TICKET, NEW_ID, true), SILENT).action,
+                     NODE_LOBBY_TICKET);
+    assert_int_equal(hear(SILENT, SILENT).action, NODE_LOBBY_WAIT);
+}
+
 static void a_reason_is_logged_when_it_changes_and_twice_a_minute(void **state)
 {
     int lines = 0;
@@ -153,14 +193,18 @@ static void a_reason_is_logged_when_it_changes_and_twice_a_minute(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {CASE(founding_needs_every_answer_in_one_round),
-                                       CASE(nobody_founds_with_old_data_or_the_state_existing),
-                                       CASE(a_survivor_is_not_forgotten),
-                                       CASE(only_the_process_that_saw_the_founding_keeps_its_id),
-                                       CASE(the_leader_of_the_highest_term_decides),
-                                       CASE(a_leader_outside_the_list_is_asked),
-                                       CASE(any_member_can_veto_an_id_that_has_run),
-                                       CASE(an_added_member_joins_without_a_leader),
-                                       CASE(a_reason_is_logged_when_it_changes_and_twice_a_minute)};
+    const struct CMUnitTest tests[] = {
+        CASE(founding_needs_every_answer_in_one_round),
+        CASE(nobody_founds_with_old_data_or_the_state_existing),
+        CASE(a_survivor_is_not_forgotten),
+        CASE(only_the_process_that_saw_the_founding_keeps_its_id),
+        CASE(the_leader_of_the_highest_term_decides),
+        CASE(a_leader_outside_the_list_is_asked),
+        CASE(any_member_can_veto_an_id_that_has_run),
+        CASE(an_added_member_joins_without_a_leader),
+        CASE(the_only_voter_vouches_for_an_addition_to_a_long_list),
+        CASE(a_restored_member_is_joined_if_all_answer_and_none_has_voted),
+        CASE(a_removed_id_returns_only_in_place_of_its_successor),
+        CASE(a_reason_is_logged_when_it_changes_and_twice_a_minute)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -250,7 +250,8 @@ static void a_question_keeps_its_fields_and_needs_valid_urls(void **state)
 
 static void an_answer_keeps_its_fields_and_needs_an_id_to_act_on(void **state)
 {
-    struct node_rejoin_answer a = {NODE_REJOIN_JOIN, {1, true}, true, true, true, 2, 3, 4, 5};
+    struct node_rejoin_answer a = {
+        NODE_REJOIN_JOIN, {1, true}, true, true, true, true, 6, 2, 3, 4, 5};
     struct node_rejoin_answer b;
     uint8_t wire[NODE_REJOIN_ANSWER_BYTES_MAX];
     assert_int_equal(node_rejoin_answer_decode(node_rejoin_answer_encode(&a, wire), &b), 0);

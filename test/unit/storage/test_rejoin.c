@@ -78,28 +78,54 @@ static void a_ticket_is_durable_and_a_damaged_one_names_nobody(void **state)
 static void a_ticket_alone_is_deleted(void **state)
 {
     assert_int_equal(storage_write_ticket(&storage, TICKET, NULL), 0);
-    assert_int_equal(storage_rejoin_set_aside(&storage, NULL), 0);
-    assert_false(simdisk_exists(disk, dir.member));
+    assert_int_equal(storage_rejoin_set_aside(&storage, NULL, NULL), 0);
+    assert_false(simdisk_exists(disk, "var/d/member/rejoin"));
     assert_false(simdisk_exists(disk, "var/d/member.replaced.1"));
 }
 
-static void after_a_power_loss_the_ticket_is_there_or_all_is_aside(void **state)
+static bool snap_is_fixed(const char *path)
+{
+    return strcmp(path, dir.snap) == 0;
+}
+
+static void lose_power_while_setting_aside(storage_fixed_fn is_fixed)
 {
     struct node_ticket read;
     put_old_data();
     assert_int_equal(storage_write_ticket(&storage, TICKET, NULL), 0);
     simdisk_settle(disk);
-    assert_int_equal(storage_rejoin_set_aside(&storage, NULL), 0);
+    assert_int_equal(storage_rejoin_set_aside(&storage, is_fixed, NULL), 0);
     for (size_t k = 0; k < 8 * (simdisk_op_count(disk) + 1); k++) {
         struct simdisk *left = simdisk_crash(disk, k / 8, SIMDISK_TORN, k);
         use(left);
         if (storage_read_ticket(&storage, &read, NULL) == 0)
-            assert_int_equal(storage_rejoin_set_aside(&storage, NULL), 0);
-        assert_true(is_aside(left, dir.member, "/snap/db"));
+            assert_int_equal(storage_rejoin_set_aside(&storage, is_fixed, NULL), 0);
+        assert_true(is_fixed != NULL ? is_aside(left, dir.db, "")
+                                     : is_aside(left, dir.member, "/snap/db"));
         for (size_t i = 0; i < sizeof SEGMENTS / sizeof *SEGMENTS; i++)
             assert_true(is_aside(left, SEGMENTS[i], ""));
         simdisk_free(left);
     }
+}
+
+static void after_a_power_loss_the_ticket_is_there_or_all_is_aside(void **state)
+{
+    lose_power_while_setting_aside(NULL);
+}
+
+static void the_same_holds_in_a_mount_point(void **state)
+{
+    lose_power_while_setting_aside(snap_is_fixed);
+}
+
+static void a_dead_link_and_a_strange_file_are_found_beforehand(void **state)
+{
+    assert_int_equal(storage_rejoin_check(&storage, snap_is_fixed, NULL), E_CONFIG);
+    put_old_data();
+    assert_int_equal(storage_rejoin_check(&storage, snap_is_fixed, NULL), 0);
+    simdisk_settle(disk);
+    simdisk_put_file(disk, "w/notes", bytes_str("text"));
+    assert_int_equal(storage_rejoin_check(&storage, NULL, NULL), E_EXIST);
 }
 
 static void neither_a_later_rejoin_nor_a_new_wal_deletes_old_data(void **state)
@@ -109,7 +135,7 @@ static void neither_a_later_rejoin_nor_a_new_wal_deletes_old_data(void **state)
     opts.segment_bytes = 4096;
     for (int round = 0; round < 2; round++) {
         put_old_data();
-        assert_int_equal(storage_rejoin_set_aside(&storage, NULL), 0);
+        assert_int_equal(storage_rejoin_set_aside(&storage, NULL, NULL), 0);
     }
     assert_int_equal(storage_create_wal(&st, 5, 6, NULL), 0);
     assert_int_equal(wal_close(st.wal, NULL), 0);
@@ -139,6 +165,8 @@ int main(void)
     const struct CMUnitTest tests[] = {CASE(a_ticket_is_durable_and_a_damaged_one_names_nobody),
                                        CASE(a_ticket_alone_is_deleted),
                                        CASE(after_a_power_loss_the_ticket_is_there_or_all_is_aside),
+                                       CASE(the_same_holds_in_a_mount_point),
+                                       CASE(a_dead_link_and_a_strange_file_are_found_beforehand),
                                        CASE(neither_a_later_rejoin_nor_a_new_wal_deletes_old_data),
                                        CASE(only_damage_is_beyond_repair)};
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,16 +1,19 @@
 """--auto-rejoin: the three causes, each refusal, and kills of either side at each step."""
+import contextlib
 import glob
 import json
 import os
 import re
 import shutil
 import signal
+import socket
 import subprocess
 import time
 from pathlib import Path
 
 from cluster import (EARLY_SNAPSHOTS, QUICK_ELECTIONS, READY, SNAPSHOT_LAG, Cluster, last_release,
                      upstream)
+from disks import volume
 from divergence import (backup, changed_leader, cluster_with_a_backup, expect_aside, history_id,
                         restore)
 from harness import expect, expect_in, tree, until
@@ -234,17 +237,118 @@ def diverged(folder):
     expect(changed.stop(), -signal.SIGTERM)
 
 
-def after_a_restore(folder):
+def after_a_restore(folder, size, state):
+    """The others have been waiting since before the restore, and one of them is late."""
+    cluster = started(folder, size=size)
+    restored, *early, late = cluster.members
+    path = backup(restored)
+    for member in cluster.others(restored):
+        wipe(member)
+        member.state = state
+    for member in [m.spawn() for m in early]:
+        waits_for(member, "no_leader")
+    restore(restored, path)
+    restored.spawn()
+    until(lambda: "starting a new election" in restored.log(), f"{restored} campaigns")
+    for member in early:
+        stays(member, "silent")
+    late.spawn()
+    for member in cluster.members:
+        expect(member.wait_ready().insist("get", "key"), "key\nvalue\n")
+
+
+def unmount(member):
+    old = member.id
+    member.kill()
+    os.rename(member.data, f"{member.folder}/volume")
+    return old
+
+
+def supervise(member):
+    until(lambda: READY in (member if member.running else member.spawn()).log(), f"{member} serves")
+
+
+def two_volumes_are_late(folder, *flags):
+    cluster = started(folder, *flags)
+    before = listed(cluster[0])
+    for member in cluster[1:]:
+        unmount(member)
+    for member in [m.spawn() for m in cluster[1:]]:
+        waits_for(member, "no_leader")
+    for member in cluster[1:]:
+        member.pause()  # or the first could help to replace the second
+    for member in cluster[1:]:
+        os.rename(f"{member.folder}/volume", member.data)
+        member.resume()
+    for member in cluster[1:]:
+        supervise(member.wait_ready() if flags else member)
+        expect(member.insist("get", "key"), "key\nvalue\n")
+    expect(listed(cluster[0]), before)
+
+
+def once_without_the_volume(folder, restarted):
     cluster = started(folder)
-    path = backup(cluster[0])
-    old = {member: wipe(member) for member in cluster.members}
-    os.mkdir(cluster[0].data)
-    restore(cluster[0], path)
-    for member in [m.spawn() for m in cluster.members][1:]:
-        stays(member, "no_leader")
-    restore(cluster[1], path)
-    cluster[1].start()
-    expect_back(cluster, cluster[2], old[cluster[2]])
+    member = cluster[2]
+    old = unmount(member)
+    expect_back(cluster, member.spawn(), old)
+    old = member.id
+    if restarted:
+        member.kill()
+    os.rename(member.data, f"{member.folder}/beneath")
+    os.rename(f"{member.folder}/volume", member.data)
+    until(lambda: not member.running, f"{member} ends")
+    expect_back(cluster, member.spawn(), old)
+    expect(sorted(os.listdir(member.data)), ["member", "member.replaced.1"])
+
+
+def all_are_forced(folder, size):
+    cluster = started(folder, "--strict-reconfig-check=false", size=size)
+    survivor, *lost = cluster.members
+    survivor.stop()
+    for member in lost:
+        wipe(member)
+    for member in cluster.members:
+        member.env["ETCD_FORCE_NEW_CLUSTER"] = "true"
+    survivor.start()
+    for member in lost:
+        expect_out(member)
+        expect(tree(member.data), {})
+    for member in lost:
+        del member.env["ETCD_FORCE_NEW_CLUSTER"]
+        survivor.insist("member", "add", member.name, f"--peer-urls={member.peer_url}")
+        if member is lost[0]:
+            until(lambda: not survivor.status().get("leader"), "the survivor lacks a quorum")
+        expect(member.start().insist("get", "key"), "key\nvalue\n")
+
+
+def on_another_disk(folder, part, mounted):
+    cluster = Cluster(folder, FLAG, *QUICK_ELECTIONS)
+    member = cluster[2]
+    path = Path(member.data, part)
+    path.parent.mkdir(parents=True)
+    if not mounted:
+        os.mkdir(f"{folder}/disk")
+        path.symlink_to(f"{folder}/disk")
+    with volume(path.parent, "tmpfs", 400, path.name) if mounted else contextlib.nullcontext():
+        cluster.start()[0].insist("put", "key", "value")
+        member.insist("put", "later", "entry")
+        old, place, before = member.id, path.stat(), listed(member)
+        member.stop()
+        damage(f"{member.data}/member/wal")
+        obstacle = Path(member.data, "member/wal/notes")
+        obstacle.touch()
+        expect_in("cannot create a WAL", member.fails()[1])
+        obstacle.unlink()
+        with socket.create_server(("127.0.0.1", member.port)):
+            expect_in("address already in use", member.fails()[1])
+        expect(listed(cluster[0]), before)
+        expect_back(cluster, member.spawn(), old)
+        expect((os.path.samestat(path.stat(), place), os.listdir(member.data)), (True, ["member"]))
+        (segment,) = Path(member.data, "member/wal").glob("*.wal.replaced.1")
+        expect(b"VALUE" in segment.read_bytes(), True, "the old WAL is kept")
+        member.stop()
+        expect(".replaced." in member.start().log(), False, "warnings about old data")
+        expect(Path(member.data, "member/snap/db.replaced.1").exists(), True)
 
 
 def a_learner_stays_one(folder):
@@ -517,6 +621,9 @@ def killed(folder, side, step):
 def register(tap):
     tap.case("rejoin: a wiped member becomes a voter again under a new ID", wiped)
     tap.case("rejoin: two of three wiped members wait", two_of_three, False)
+    tap.case("rejoin: two volumes are late", two_volumes_are_late)
+    tap.case("rejoin: one start without the volume", once_without_the_volume, True)
+    tap.case("rejoin: all three are forced", all_are_forced, 3)
     for name, *case in (
             ("by a snapshot", wiped, *EARLY_SNAPSHOTS),
             ("no write fails meanwhile", no_write_fails),
@@ -528,7 +635,16 @@ def register(tap):
             ("a volume that was rolled back", rolled_back),
             ("a ticket does not outlast a forced start", a_ticket_does_not_outlast_a_forced_start),
             ("a diverged member", diverged),
-            ("a member that a restore has left empty", after_a_restore),
+            ("one of two is restored", after_a_restore, 2, "new"),
+            ("one of three is restored", after_a_restore, 3, "existing"),
+            ("one of five is restored", after_a_restore, 5, "new"),
+            ("late volumes need no restart without the sandbox", two_volumes_are_late,
+             "--sandbox=off"),
+            ("a volume appears after the replacement", once_without_the_volume, False),
+            ("all five are forced", all_are_forced, 5),
+            *((f"{part} is a {kind}", on_another_disk, part, kind == "mount point")
+              for part in ("member", "member/wal", "member/snap")
+              for kind in ("link", "mount point")),
             ("a learner stays a learner", a_learner_stays_one),
             ("two of five, one at a time", two_of_five),
             ("founding needs every member", founding_needs_everybody),
