@@ -8,74 +8,12 @@
 
 /* ---- lists ---- */
 
-/* Returns the position of the first record whose name is not below `name`. */
-static size_t list_place(const struct auth__list *l, struct bytes name)
-{
-    size_t low = 0;
-    size_t high = l->count;
-    while (low < high) {
-        size_t middle = low + (high - low) / 2;
-        if (bytes_cmp(l->at[middle]->name, name) < 0) {
-            low = middle + 1;
-        } else {
-            high = middle;
-        }
-    }
-    return low;
-}
-
-struct auth__record *auth__find(const struct auth__list *l, struct bytes name)
-{
-    size_t i = list_place(l, name);
-    return i < l->count && bytes_eq(l->at[i]->name, name) ? l->at[i] : NULL;
-}
-
-static int list_reserve(const struct alloc *alloc, struct auth__list *l, size_t capacity)
-{
-    if (capacity <= l->capacity) return 0;
-    size_t each = sizeof(struct auth__record *);
-    void *at = alloc->resize(alloc->arg, l->at, l->capacity * each, capacity * each);
-    if (at == NULL) return E_NOMEM;
-    l->at = at;
-    l->capacity = capacity;
-    return 0;
-}
-
-static void list_deinit(const struct alloc *alloc, struct auth__list *l)
-{
-    for (size_t i = 0; i < l->count; i++) {
-        auth__record_unref(alloc, l->at[i]);
-    }
-    alloc_free(alloc, l->at, l->capacity * sizeof(struct auth__record *));
-}
-
-static int list_copy(const struct alloc *alloc, const struct auth__list *from,
-                     struct auth__list *to)
-{
-    int rc = list_reserve(alloc, to, from->count + 1);
-    for (size_t i = 0; rc == 0 && i < from->count; i++) {
-        to->at[to->count++] = auth__record_ref(from->at[i]);
-    }
-    return rc;
-}
-
 /* Takes `r`, also when it fails. */
 static int list_set(const struct alloc *alloc, struct auth__list *l, struct auth__record *r)
 {
-    size_t i = list_place(l, r->name);
-    if (i < l->count && bytes_eq(l->at[i]->name, r->name)) {
-        auth__record_unref(alloc, l->at[i]);
-        l->at[i] = r;
-        return 0;
-    }
-    if (l->count == l->capacity && list_reserve(alloc, l, 2 * l->count + 1) < 0) {
-        auth__record_unref(alloc, r);
-        return E_NOMEM;
-    }
-    memmove(l->at + i + 1, l->at + i, (l->count - i) * sizeof(struct auth__record *));
-    l->at[i] = r;
-    l->count++;
-    return 0;
+    int rc = auth__list_set(alloc, l, r);
+    auth__record_unref(alloc, r);
+    return rc;
 }
 
 int auth__set_user(struct auth *a, struct bytes row)
@@ -90,16 +28,6 @@ int auth__set_role(struct auth *a, struct bytes row)
     struct auth__record *r = NULL;
     int rc = auth__role_new(a->alloc, row, &r);
     return rc < 0 ? rc : list_set(a->alloc, &a->roles, r);
-}
-
-void auth__remove(struct auth *a, struct auth__list *l, struct bytes name)
-{
-    size_t i = list_place(l, name);
-    ASSERT(i < l->count);
-    ASSERT(bytes_eq(l->at[i]->name, name));
-    auth__record_unref(a->alloc, l->at[i]);
-    l->count--;
-    memmove(l->at + i, l->at + i + 1, (l->count - i) * sizeof(struct auth__record *));
 }
 
 /* ---- versions ---- */
@@ -121,8 +49,8 @@ struct auth *auth__copy(const struct auth *a)
     if (auth_new(a->alloc, &copy) < 0) return NULL;
     copy->enabled = a->enabled;
     copy->revision = a->revision;
-    if (list_copy(a->alloc, &a->users, &copy->users) < 0 ||
-        list_copy(a->alloc, &a->roles, &copy->roles) < 0) {
+    if (auth__list_copy(a->alloc, &a->users, &copy->users) < 0 ||
+        auth__list_copy(a->alloc, &a->roles, &copy->roles) < 0) {
         auth_unref(copy);
         return NULL;
     }
@@ -138,8 +66,8 @@ struct auth *auth_ref(struct auth *a)
 void auth_unref(struct auth *a)
 {
     if (a == NULL || atomic_fetch_sub_explicit(&a->refs, 1, memory_order_acq_rel) > 1) return;
-    list_deinit(a->alloc, &a->users);
-    list_deinit(a->alloc, &a->roles);
+    auth__list_deinit(a->alloc, &a->users);
+    auth__list_deinit(a->alloc, &a->roles);
     alloc_free(a->alloc, a, sizeof *a);
 }
 
@@ -160,8 +88,7 @@ size_t auth_user_count(const struct auth *a)
 
 const struct auth_user *auth_user_at(const struct auth *a, size_t i)
 {
-    ASSERT(i < a->users.count);
-    return &((const struct auth__user *)a->users.at[i])->shown;
+    return auth__list_at(&a->users, i)->user;
 }
 
 const struct auth_user *auth_user_find(const struct auth *a, struct bytes name)
@@ -177,8 +104,7 @@ size_t auth_role_count(const struct auth *a)
 
 const struct auth_role *auth_role_at(const struct auth *a, size_t i)
 {
-    ASSERT(i < a->roles.count);
-    return &((const struct auth__role *)a->roles.at[i])->shown;
+    return &((const struct auth__role *)auth__list_at(&a->roles, i))->shown;
 }
 
 const struct auth_role *auth_role_find(const struct auth *a, struct bytes name)
@@ -252,39 +178,10 @@ int auth_load(const struct alloc *alloc, const struct backend *be, struct backen
 
 /* ---- rows ---- */
 
-/* Orders the heads of two lists; a list that has ended is last. */
-static int head_order(const struct auth__list *from, size_t i, const struct auth__list *to,
-                      size_t k)
-{
-    if (i == from->count) return 1;
-    if (k == to->count) return -1;
-    return from->at[i] == to->at[k] ? 0 : bytes_cmp(from->at[i]->name, to->at[k]->name);
-}
-
-static int diff_lists(const struct auth__list *from, const struct auth__list *to, enum table t,
-                      auth_row_fn row, void *arg)
-{
-    size_t i = 0;
-    size_t k = 0;
-    int rc = 0;
-    while (rc == 0 && (i < from->count || k < to->count)) {
-        int order = head_order(from, i, to, k);
-        if (order < 0) {
-            rc = row(arg, t, from->at[i++]->name, NULL);
-            continue;
-        }
-        const struct auth__record *now = to->at[k++];
-        const struct auth__record *before = order == 0 ? from->at[i++] : NULL;
-        if (before == now || (before != NULL && bytes_eq(before->row, now->row))) continue;
-        rc = row(arg, t, now->name, &now->row);
-    }
-    return rc;
-}
-
 int auth_diff(const struct auth *from, const struct auth *to, auth_row_fn row, void *arg)
 {
-    int rc = diff_lists(&from->users, &to->users, TABLE_AUTH_USERS, row, arg);
-    if (rc == 0) rc = diff_lists(&from->roles, &to->roles, TABLE_AUTH_ROLES, row, arg);
+    int rc = auth__list_diff(&from->users, &to->users, TABLE_AUTH_USERS, row, arg);
+    if (rc == 0) rc = auth__list_diff(&from->roles, &to->roles, TABLE_AUTH_ROLES, row, arg);
     if (rc == 0 && from->enabled != to->enabled) {
         uint8_t enabled = to->enabled;
         rc = row(arg, TABLE_AUTH, KEY_ENABLED, &(struct bytes){&enabled, 1});

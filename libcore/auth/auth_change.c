@@ -30,17 +30,18 @@ static int store_user(struct edit *e, const struct auth_user *u)
     return rc < 0 ? rc : auth__set_user(e->next, buf_bytes(&e->row));
 }
 
+static int renew_rights(void *next, const struct auth__record *user)
+{
+    return auth__set_user(next, user->row);
+}
+
 /* Stores the role and recomputes the rights of the users that hold it. */
 static int store_role(struct edit *e, const struct auth_role *r)
 {
     buf_reset(&e->row);
     int rc = auth__role_put(r, &e->row);
     if (rc == 0) rc = auth__set_role(e->next, buf_bytes(&e->row));
-    for (size_t i = 0; rc == 0 && i < e->before->users.count; i++) {
-        if (!auth_user_has_role(auth_user_at(e->before, i), r->name)) continue;
-        rc = auth__set_user(e->next, e->before->users.at[i]->row);
-    }
-    return rc;
+    return rc < 0 ? rc : auth__each_holder(&e->before->users, r->name, renew_rights, e->next);
 }
 
 static bool is_protected(const struct edit *e, struct bytes name)
@@ -89,8 +90,7 @@ static int user_delete(struct edit *e)
 {
     if (is_protected(e, e->change->user)) return E_INVALID_AUTH_MGMT;
     if (auth_user_find(e->before, e->change->user) == NULL) return E_USER_NOT_FOUND;
-    auth__remove(e->next, &e->next->users, e->change->user);
-    return 0;
+    return auth__list_remove(e->next->alloc, &e->next->users, e->change->user);
 }
 
 static int user_change_password(struct edit *e)
@@ -153,18 +153,18 @@ static int role_add(struct edit *e)
     return store_role(e, &(struct auth_role){.name = e->change->role});
 }
 
+static int revoke_deleted(void *edit, const struct auth__record *holder)
+{
+    return store_without_role(edit, holder->user);
+}
+
 static int role_delete(struct edit *e)
 {
     struct bytes role = e->change->role;
     if (is_protected(e, role)) return E_INVALID_AUTH_MGMT;
     if (auth_role_find(e->before, role) == NULL) return E_ROLE_NOT_FOUND;
-    auth__remove(e->next, &e->next->roles, role);
-    int rc = 0;
-    for (size_t i = 0; rc == 0 && i < e->before->users.count; i++) {
-        const struct auth_user *u = auth_user_at(e->before, i);
-        if (auth_user_has_role(u, role)) rc = store_without_role(e, u);
-    }
-    return rc;
+    int rc = auth__list_remove(e->next->alloc, &e->next->roles, role);
+    return rc < 0 ? rc : auth__each_holder(&e->before->users, role, revoke_deleted, e);
 }
 
 static bool same_range(const struct auth_perm *a, const struct auth_perm *b)

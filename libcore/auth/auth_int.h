@@ -15,7 +15,8 @@ struct auth__record {
     size_t block_bytes;
     struct bytes name;
     struct bytes row;
-    struct auth__record **held; /* of a user: the roles that its intervals point into */
+    const struct auth_user *user; /* NULL: a role */
+    struct auth__record **held;   /* of a user: the roles that its intervals point into */
     size_t held_count;
 };
 
@@ -44,11 +45,26 @@ struct auth__user {
     struct auth__intervals rights[2]; /* by AUTH_READ and AUTH_WRITE */
 };
 
-/* Records ordered by name; the list holds a reference to each. */
+enum { AUTH_CHUNK_RECORDS = 64, AUTH_ROLE_BITS = 4096 };
+
+/* Neighbouring records, with a reference to each. It is immutable once two lists have it. */
+struct auth__chunk {
+    atomic_uint refs;
+    size_t count; /* between changes, above 0 and below AUTH_CHUNK_RECORDS */
+    struct auth__record *at[AUTH_CHUNK_RECORDS];
+    uint8_t roles[AUTH_ROLE_BITS / 8]; /* a Bloom filter of the roles that its users hold */
+};
+
+struct auth__slot {
+    struct auth__chunk *chunk;
+    size_t first; /* the number of records before it */
+};
+
+/* Records ordered by name. All zero: empty. */
 struct auth__list {
-    struct auth__record **at;
-    size_t count;
-    size_t capacity;
+    struct auth__slot *slots;
+    size_t slot_count, capacity;
+    size_t count; /* of records */
 };
 
 struct auth {
@@ -64,13 +80,28 @@ struct auth {
 
 /* Gives a version equal to `a` that the caller may still change; NULL without memory. */
 struct auth *auth__copy(const struct auth *a);
-struct auth__record *auth__find(const struct auth__list *l, struct bytes name);
 /* Parses `row` and adds or replaces the record in a version that is not shared yet. A user's
  * rights come from the roles that `a` has at this moment. Errors: E_NOMEM, E_CORRUPT. */
 int auth__set_user(struct auth *a, struct bytes row);
 int auth__set_role(struct auth *a, struct bytes row);
-/* Removes a record that exists. */
-void auth__remove(struct auth *a, struct auth__list *l, struct bytes name);
+
+/* ---- auth_list.c ---- */
+
+struct auth__record *auth__find(const struct auth__list *l, struct bytes name);
+const struct auth__record *auth__list_at(const struct auth__list *l, size_t i);
+/* Calls `visit` for each user that holds the role, and returns its first error. */
+int auth__each_holder(const struct auth__list *users, struct bytes role,
+                      int (*visit)(void *arg, const struct auth__record *user), void *arg);
+/* As auth_diff(), for one table. */
+int auth__list_diff(const struct auth__list *from, const struct auth__list *to, enum table t,
+                    auth_row_fn row, void *arg);
+void auth__list_deinit(const struct alloc *alloc, struct auth__list *l);
+/* Copy into an empty list; add or replace a borrowed record; remove one that exists.
+ * Errors: E_NOMEM, after which the list can only be deinitialized. */
+int auth__list_copy(const struct alloc *alloc, const struct auth__list *from,
+                    struct auth__list *to);
+int auth__list_set(const struct alloc *alloc, struct auth__list *l, struct auth__record *r);
+int auth__list_remove(const struct alloc *alloc, struct auth__list *l, struct bytes name);
 
 /* ---- auth_record.c ---- */
 

@@ -221,6 +221,7 @@ int auth__user_new(const struct auth *a, struct bytes row, struct auth__record *
     u->record.row = carve_copy(&unused, row);
     (void)user_parse(a, u->record.row, roles, &u->shown, &perm_count);
     u->record.name = u->shown.name;
+    u->record.user = &u->shown;
     gather_rights(a, u);
     *out = &u->record;
     return 0;

@@ -99,12 +99,17 @@ static bool lost_password(struct bytes user, const void *arg)
     return before == NULL || now == NULL || !bytes_eq(before->hash, now->hash);
 }
 
-static bool any_lost_password(const struct transition *t)
+static int stop_at_lost_password(void *arg, enum table table, struct bytes user,
+                                 const struct bytes *row)
 {
-    for (size_t i = 0; i < auth_user_count(t->from); i++) {
-        if (lost_password(auth_user_at(t->from, i)->name, t)) return true;
-    }
-    return false;
+    const struct transition *t = arg;
+    return auth_user_find(t->from, user) != NULL && lost_password(user, t);
+}
+
+static bool any_lost_password(struct transition t)
+{
+    return auth__list_diff(&t.from->users, &t.to->users, TABLE_AUTH_USERS, stop_at_lost_password,
+                           &t) != 0;
 }
 
 void auth_live_publish(struct auth_live *l, struct auth *a)
@@ -112,7 +117,7 @@ void auth_live_publish(struct auth_live *l, struct auth *a)
     const struct rwlock *lock = l->opts.lock;
     struct auth *before = atomic_load(&l->version);
     const struct transition t = {before, a};
-    bool sweep = a->enabled && any_lost_password(&t);
+    bool sweep = a->enabled && any_lost_password(t);
     lock->write(lock->arg);
     if (!a->enabled) drop_where(l, NULL, NULL);
     if (sweep) drop_where(l, lost_password, &t);

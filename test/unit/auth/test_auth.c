@@ -6,6 +6,7 @@
 
 #include <cmocka.h>
 
+#include "auth/auth_int.h"
 #include "auth/live.h"
 #include "base/err.h"
 #include "base/prng.h"
@@ -259,6 +260,109 @@ static void test_publishing_another_password_drops_tokens(void **state)
     test_heap_check_empty(&heap);
 }
 
+/* Changes the user, or the role, "t0042". */
+static int tenant(struct auth **a, enum auth_change_kind kind, unsigned number)
+{
+    char name[16];
+    (void)snprintf(name, sizeof name, "t%04u", number);
+    return change(a, (struct auth_change){kind, .user = S(name), .role = S(name),
+                                          .perm = &(struct auth_perm){.key = S("k")}});
+}
+
+static int count_user_row(void *count, enum table t, struct bytes key, const struct bytes *value)
+{
+    *(size_t *)count += t == TABLE_AUTH_USERS;
+    return 0;
+}
+
+/* Adds all users in a scattered order, and deletes them in another. */
+static void test_many_users_stay_sorted(void **state)
+{
+    enum { USERS = 307 };
+    struct test_heap heap;
+    struct auth *a = NULL;
+    test_heap_init(&heap);
+    assert_int_equal(auth_new(&heap.alloc, &a), 0);
+    for (unsigned n = 1; n <= 2 * USERS; n++) {
+        struct auth *before = auth_ref(a);
+        size_t rows = 0;
+        bool adds = n <= USERS;
+        assert_int_equal(
+            tenant(&a, adds ? AUTH_USER_ADD : AUTH_USER_DELETE, n * (adds ? 97 : 2) % USERS), 0);
+        assert_int_equal(auth_diff(before, a, count_user_row, &rows), 0);
+        assert_int_equal(rows, 1);
+        assert_int_equal(auth_user_count(a), adds ? n : 2 * USERS - n);
+        for (size_t i = 1; i < auth_user_count(before); i++) {
+            const struct auth_user *u = auth_user_at(before, i);
+            assert_true(bytes_cmp(auth_user_at(before, i - 1)->name, u->name) < 0);
+            assert_ptr_equal(auth_user_find(before, u->name), u);
+        }
+        auth_unref(before);
+    }
+    auth_unref(a);
+    test_heap_check_empty(&heap);
+}
+
+/* Every chunk but the first loses its second user meanwhile, so a visit to all users crashes. */
+static void test_a_change_visits_one_chunk_of_users(void **state)
+{
+    static const enum auth_change_kind LIFE[] = {
+        AUTH_ROLE_ADD,    AUTH_USER_ADD,    AUTH_USER_GRANT_ROLE,      AUTH_ROLE_GRANT,
+        AUTH_ROLE_REVOKE, AUTH_ROLE_DELETE, AUTH_USER_CHANGE_PASSWORD, AUTH_USER_DELETE};
+    enum { USERS = 500 };
+    struct auth__record *hidden[USERS] = {0};
+    struct test_heap heap;
+    struct auth_live *l = NULL;
+    struct auth *a = NULL;
+    test_heap_init(&heap);
+    assert_int_equal(live_new(&heap, &l), 0);
+    assert_int_equal(set_up(&heap.alloc, &a), 0);
+    for (unsigned n = 3; n < 3 * USERS; n++) {
+        assert_int_equal(tenant(&a, LIFE[n % 3], n / 3), 0);
+    }
+    auth_live_publish(l, a);
+    assert_true(a->users.slot_count > 10);
+    for (size_t k = 1; k < a->users.slot_count; k++) {
+        hidden[k] = a->users.slots[k].chunk->at[1];
+        a->users.slots[k].chunk->at[1] = NULL;
+    }
+    for (size_t i = 0; i < sizeof LIFE / sizeof *LIFE; i++) {
+        assert_int_equal(tenant(&a, LIFE[i], 0), 0);
+        auth_live_publish(l, a);
+    }
+    for (size_t k = 1; k < a->users.slot_count; k++) {
+        a->users.slots[k].chunk->at[1] = hidden[k];
+    }
+    auth_unref(a);
+    auth_live_free(l);
+    test_heap_check_empty(&heap);
+}
+
+static void test_a_role_reaches_its_users_in_every_chunk(void **state)
+{
+    struct test_heap heap;
+    struct auth *a = NULL;
+    test_heap_init(&heap);
+    assert_int_equal(set_up(&heap.alloc, &a), 0);
+    for (unsigned n = 0; n < 200; n++) {
+        assert_int_equal(tenant(&a, AUTH_USER_ADD, n), 0);
+        struct auth_change c = {AUTH_USER_GRANT_ROLE, auth_user_at(a, n + 1)->name,
+                                .role = S("r0")};
+        assert_int_equal(change(&a, c), 0);
+    }
+    assert_int_equal(grant(&a, "r0", (struct auth_perm){.key = S("k")}), 0);
+    for (size_t i = 0; i < auth_user_count(a); i++) {
+        struct auth_caller who = {auth_user_at(a, i)->name, auth_revision(a)};
+        assert_int_equal(auth_check_range(a, &who, AUTH_READ, S("k"), BYTES_EMPTY), 0);
+    }
+    assert_int_equal(change(&a, (struct auth_change){AUTH_ROLE_DELETE, .role = S("r0")}), 0);
+    for (size_t i = 0; i < auth_user_count(a); i++) {
+        assert_false(auth_user_has_role(auth_user_at(a, i), S("r0")));
+    }
+    auth_unref(a);
+    test_heap_check_empty(&heap);
+}
+
 static void everything(struct test_heap *heap, void *arg)
 {
     struct auth *a = NULL;
@@ -273,6 +377,9 @@ static void everything(struct test_heap *heap, void *arg)
         rc = change(&a, (struct auth_change){AUTH_ROLE_REVOKE, .role = S("r0"), .perm = &perm});
     if (rc == 0) rc = change(&a, (struct auth_change){AUTH_ROLE_DELETE, .role = S("r1")});
     if (rc == 0) rc = change(&a, (struct auth_change){AUTH_USER_DELETE, .user = S("u")});
+    for (unsigned n = 0; rc == 0 && n < AUTH_CHUNK_RECORDS; n++) {
+        rc = tenant(&a, AUTH_USER_ADD, n);
+    }
     assert_int_equal(rc, heap->failure_count > 0 ? E_NOMEM : 0);
     auth_live_free(l);
     auth_unref(a);
@@ -293,6 +400,9 @@ int main(void)
         cmocka_unit_test(test_a_change_writes_only_its_rows_and_spares_the_old_version),
         cmocka_unit_test(test_tokens_live_from_their_last_use_and_are_swept),
         cmocka_unit_test(test_publishing_another_password_drops_tokens),
+        cmocka_unit_test(test_many_users_stay_sorted),
+        cmocka_unit_test(test_a_change_visits_one_chunk_of_users),
+        cmocka_unit_test(test_a_role_reaches_its_users_in_every_chunk),
         cmocka_unit_test(test_every_allocation_may_fail),
     };
     return cmocka_run_group_tests_name("auth", tests, NULL, NULL);
