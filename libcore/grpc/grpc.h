@@ -93,6 +93,7 @@ struct grpc_conn_opts {
     size_t call_queue_bytes;     /* a call with more queued to send is not writable */
     size_t conn_queue_bytes_max; /* above it new calls are refused (REFUSED_STREAM) */
     size_t assembly_bytes_max;   /* of request messages larger than a window, all calls */
+    size_t gzip_bytes_max;       /* for compressing sources, in all connections of the pool */
     uint64_t handshake_timeout_ns;  /* preface and SETTINGS, and any header block once begun */
     uint64_t keepalive_time_ns;     /* silence after which we ping */
     uint64_t keepalive_timeout_ns;  /* and then close */
@@ -125,7 +126,10 @@ size_t grpc_conn_pull(struct grpc_conn *c, uint8_t *out, size_t cap, uint64_t no
  * time has come and after each feed and pull (cheap). */
 uint64_t grpc_conn_tick(struct grpc_conn *c, uint64_t now_ns);
 
-/* Whether a pull would give bytes. */
+/* Whether pulls are compressing a response. The owner then pulls again after its other work, even
+ * if the last pull gave nothing. */
+bool grpc_conn_busy(const struct grpc_conn *c);
+/* Whether a pull would give bytes, or do such work. */
 bool grpc_conn_want_write(const struct grpc_conn *c);
 /* False while the client does not take what we answer: it must not be read from then. */
 bool grpc_conn_want_read(const struct grpc_conn *c);
@@ -187,7 +191,8 @@ struct grpc_source {
     void *arg;
 };
 
-/* Sends one message from a source (copied); it is sent as it is, never gzipped. Takes what `arg` is.
+/* Sends one message from a source (copied); gzipped when the request was, within gzip_bytes_max.
+ * Of large ones of similar size, the oldest call's goes first. Takes what `arg` is.
  * Errors as grpc_call_send(); the source is then not released. */
 int grpc_call_send_source(struct grpc_call *call, const struct grpc_source *source);
 /* The source at the head of the queue has bytes again. */

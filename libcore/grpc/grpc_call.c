@@ -30,6 +30,8 @@ struct grpc_call *grpc__call_new(struct grpc_conn *c, int32_t stream_id, uint64_
     list_init(&call->link);
     list_init(&call->wait_link);
     list_init(&call->writable_link);
+    list_init(&call->turn_link);
+    list_init(&call->zip_link);
     buf_init(&call->text, a, 4 * GRPC_TEXT_BYTES_MAX);
     buf_init(&call->backlog, a, UINT32_MAX);
     bool timed = deadline_ns != GRPC_NEVER;
@@ -45,6 +47,7 @@ struct grpc_call *grpc__call_new(struct grpc_conn *c, int32_t stream_id, uint64_
 
 static void call_drop_queue(struct grpc_call *call)
 {
+    grpc__turn_leave(call);
     call->conn->queued_bytes -= call->out.bytes;
     grpc__queue_deinit(&call->out, call->conn->opts.pool);
 }
@@ -229,8 +232,11 @@ int grpc_call_send_source(struct grpc_call *call, const struct grpc_source *sour
     if (rc == 0) rc = call_open_answer(call);
     if (rc < 0) return rc;
     size_t before = call->out.bytes;
-    rc = grpc__queue_put_source(&call->out, c->opts.pool, source);
+    rc = call->gzip_in && source->len > 0
+             ? grpc__zip_put_source(call, source)
+             : grpc__queue_put_source(&call->out, c->opts.pool, source);
     if (rc < 0) return rc;
+    call->source_bytes += source->len;
     c->queued_bytes += call->out.bytes - before;
     call_wake(call);
     return 0;
@@ -354,7 +360,8 @@ size_t grpc_conn_reset_stalled(struct grpc_conn *c, uint64_t now_ns, uint64_t pa
         /* A handler that waits for buffer space may hold much more than it has queued. */
         size_t most = call->unwritable ? call->queue_bytes / 2 : call->queue_bytes;
         if (call->out.bytes <= most && call->out.source_count == 0) continue;
-        if (call->stalled_ns == 0) call->stalled_ns = now_ns;
+        bool in_line = !list_empty(&call->turn_link) && call->lane->moved;
+        if (call->stalled_ns == 0 || in_line) call->stalled_ns = now_ns;
         if (now_ns - call->stalled_ns < patience_ns) continue;
         call_stop_timer(call);
         call_drop_queue(call);
@@ -363,6 +370,8 @@ size_t grpc_conn_reset_stalled(struct grpc_conn *c, uint64_t now_ns, uint64_t pa
         call->stage = CALL_RESET; /* also one that was finished: no trailers may call it whole */
         count++;
     }
+    for (size_t i = 0; i < GRPC_LANES; i++)
+        c->lanes[i].moved = false;
     return count;
 }
 
@@ -396,7 +405,7 @@ int grpc__call_take(struct grpc_call *call, uint8_t *out, size_t cap)
     size_t before = call->out.bytes;
     int n = grpc__queue_read(&call->out, c->opts.pool, out, cap);
     c->queued_bytes -= before - call->out.bytes;
-    call->stalled_ns = 0;
+    grpc__call_moved(call);
     call_note_room(call);
     return n;
 }
@@ -417,6 +426,7 @@ ssize_t grpc__call_read(nghttp2_session *session, int32_t stream_id, uint8_t *ou
         if (finished && n == call->out.bytes) return call_end_data(call, (ssize_t)n, flags);
         return (ssize_t)n;
     }
+    if (!grpc__turn_take(call)) return NGHTTP2_ERR_DEFERRED;
     int n = grpc__call_take(call, out, cap);
     if (n == E_AGAIN) {
         call->deferred = true;

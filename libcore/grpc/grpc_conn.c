@@ -27,6 +27,7 @@ struct grpc_conn_opts grpc_conn_opts_default(void)
         .call_queue_bytes = 256 * 1024,
         .conn_queue_bytes_max = 32 * 1024 * 1024,
         .assembly_bytes_max = 32 * 1024 * 1024,
+        .gzip_bytes_max = (size_t)256 * 1024 * 1024,
         .handshake_timeout_ns = 10 * SECOND_NS,
         .keepalive_time_ns = 2 * 3600 * SECOND_NS,
         .keepalive_timeout_ns = 20 * SECOND_NS,
@@ -233,6 +234,9 @@ struct grpc_conn *grpc_conn_new(const struct grpc_conn_opts *opts,
     list_init(&c->calls);
     list_init(&c->waiting);
     list_init(&c->writable);
+    list_init(&c->zipping);
+    for (size_t i = 0; i < GRPC_LANES; i++)
+        list_init(&c->lanes[i].waiting);
     grpc__heads_init(&c->req.heads, opts->pool, opts->header_bytes_max);
     heap_init(&c->deadlines, grpc_pool_alloc(opts->pool), call_before);
     if (session_new(c) < 0 || session_greet(c) < 0) {
@@ -340,10 +344,11 @@ static void out_all(struct grpc_conn *c)
 {
     while (!c->dead && !c->told_off && c->out.cap - c->out.len >= GRPC_PULL_BYTES_MIN) {
         const uint8_t *frame = NULL;
+        grpc__turn_pass(c);
         ssize_t n = nghttp2_session_mem_send(c->session, &frame);
         if (n < 0) c->dead = true;
-        if (n <= 0) break;
-        out_frame(c, frame, (size_t)n);
+        if (n <= 0 && !grpc__turn_due(c)) break;
+        if (n > 0) out_frame(c, frame, (size_t)n);
     }
 }
 
@@ -352,6 +357,7 @@ size_t grpc_conn_pull(struct grpc_conn *c, uint8_t *out, size_t cap, uint64_t no
     ASSERT(cap >= GRPC_PULL_BYTES_MIN);
     c->now_ns = now_ns;
     grpc__out_begin(&c->out, out, cap);
+    if (grpc_conn_busy(c)) grpc__zip_step(c);
     out_all(c);
     tell_writable(c);
     return c->out.len;
@@ -378,8 +384,14 @@ uint64_t grpc_conn_tick(struct grpc_conn *c, uint64_t now_ns)
 
 bool grpc_conn_want_write(const struct grpc_conn *c)
 {
-    if (c->out.rest_len > 0) return true;
-    return !c->dead && !c->told_off && nghttp2_session_want_write(c->session) != 0;
+    if (c->out.rest_len > 0 || grpc_conn_busy(c)) return true;
+    if (c->dead || c->told_off) return false;
+    return nghttp2_session_want_write(c->session) != 0 || grpc__turn_due(c);
+}
+
+bool grpc_conn_busy(const struct grpc_conn *c)
+{
+    return !list_empty(&c->zipping) && !c->dead && !c->told_off;
 }
 
 bool grpc_conn_want_read(const struct grpc_conn *c)

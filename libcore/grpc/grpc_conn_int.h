@@ -37,13 +37,27 @@ enum grpc__stage {
     CALL_RESET,    /* RST_STREAM is on its way */
 };
 
+/* Responses of up to 512 KiB, 4 MiB, 32 MiB, 256 MiB, and larger ones. */
+enum { GRPC_LANES = 5 };
+
+struct grpc__lane {
+    struct grpc_call *sender; /* the call that had the turn last, or NULL */
+    struct list waiting;      /* the oldest first */
+    bool moved;               /* since the last search for stalled calls */
+};
+
 struct grpc_call {
     struct grpc_conn *conn;
     void *data;
-    struct heap_item timer;    /* in conn->deadlines while a deadline runs */
-    struct list link;          /* in conn->calls */
-    struct list wait_link;     /* in conn->waiting */
-    struct list writable_link; /* in conn->writable */
+    struct heap_item timer;      /* in conn->deadlines while a deadline runs */
+    struct list link;            /* in conn->calls */
+    struct list wait_link;       /* in conn->waiting */
+    struct list writable_link;   /* in conn->writable */
+    struct list turn_link;       /* in lane->waiting */
+    struct list zip_link;        /* in conn->zipping */
+    struct grpc__lane *lane;     /* NULL: it takes no turns */
+    struct grpc__zipper *zipper; /* while it is in conn->zipping */
+    uint64_t source_bytes;       /* of all its sources so far */
     uint64_t born_ns, deadline_ns;
     uint64_t
         stalled_ns; /* first seen with much to send, of which nothing has left since; 0: not so */
@@ -89,6 +103,9 @@ struct grpc_conn {
     struct list calls;    /* all open ones */
     struct list waiting;  /* calls that wait for the assembly budget */
     struct list writable; /* calls whose handler is to be told */
+    struct list zipping;  /* calls whose source is being compressed */
+    struct grpc__lane lanes[GRPC_LANES];
+    size_t turn_count; /* calls that wait in a lane */
     size_t call_count;
     size_t queued_bytes;
     size_t assembling_bytes;
@@ -151,6 +168,30 @@ int grpc__call_take(struct grpc_call *call, uint8_t *out, size_t cap);
 /* What nghttp2 asks for the next DATA frame with. */
 ssize_t grpc__call_read(nghttp2_session *session, int32_t stream_id, uint8_t *out, size_t cap,
                         uint32_t *flags, nghttp2_data_source *source, void *arg);
+
+/* Notes that neither the call nor those that wait for it are stalled. */
+static inline void grpc__call_moved(struct grpc_call *call)
+{
+    call->stalled_ns = 0;
+    if (call->lane != NULL) call->lane->moved = true;
+}
+
+/* ---- grpc_turn.c: the order of large responses ---- */
+
+/* Returns whether the call may send a frame. If not, it must defer; grpc__turn_pass() resumes it. */
+bool grpc__turn_take(struct grpc_call *call);
+void grpc__turn_leave(struct grpc_call *call);
+/* Resumes the next call in each lane whose sender has ended or is blocked. */
+void grpc__turn_pass(struct grpc_conn *c);
+/* Returns whether there is such a lane. */
+bool grpc__turn_due(const struct grpc_conn *c);
+
+/* ---- grpc_zip_source.c ---- */
+
+/* As grpc__queue_put_source(), for a message that is to be compressed. */
+int grpc__zip_put_source(struct grpc_call *call, const struct grpc_source *source);
+/* Compresses a piece for the next call of c->zipping, if there is one. */
+void grpc__zip_step(struct grpc_conn *c);
 
 /* ---- grpc_recv.c: receiving ------------------------------------------------------------------ */
 

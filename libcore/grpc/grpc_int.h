@@ -37,6 +37,9 @@
 
 /* nghttp2's allocator that takes from `p`. */
 nghttp2_mem grpc__pool_mem(struct grpc_pool *p);
+/* Counts `bytes` against a budget that the pool's connections share; false if they exceed it. */
+bool grpc__pool_reserve(struct grpc_pool *p, size_t bytes, size_t bytes_max);
+void grpc__pool_unreserve(struct grpc_pool *p, size_t bytes);
 
 /* ---- heads ----------------------------------------------------------------------------------- */
 
@@ -122,6 +125,11 @@ int grpc__queue_put_message(struct grpc__queue *q, struct grpc_pool *pool, uint8
 /* Appends a prefix and a source. Errors: E_NOMEM; the source is then not released. */
 int grpc__queue_put_source(struct grpc__queue *q, struct grpc_pool *pool,
                            const struct grpc_source *source);
+/* Appends a source that writes its own prefix. Returns where its length is kept, which may be
+ * corrected until it has given a byte; NULL without memory. */
+size_t *grpc__queue_put_framed(struct grpc__queue *q, struct grpc_pool *pool,
+                               const struct grpc_source *source);
+void grpc__prefix_make(uint8_t out[GRPC_PREFIX_BYTES], uint8_t flag, size_t len);
 bool grpc__queue_empty(const struct grpc__queue *q);
 /* Moves up to `cap` bytes to `out`; returns how many. Errors: E_AGAIN none now (the source has none), or what a
  * source failed with. */
@@ -178,5 +186,15 @@ int grpc__gunzip(struct grpc_pool *pool, struct bytes in, size_t bytes_max, stru
 /* Appends gzip of the pieces. Errors: E_NOMEM, E_TOOBIG. */
 int grpc__gzip(struct grpc_pool *pool, const struct grpc_part *parts, size_t count,
                struct buf *out);
+
+/* gzip of a message that comes in pieces. It takes about this much memory. */
+#define GRPC_DEFLATER_BYTES ((size_t)320 * 1024)
+struct grpc__deflater;
+/* Gives one, or NULL without memory; grpc__deflater_free() accepts both. */
+struct grpc__deflater *grpc__deflater_new(struct grpc_pool *pool);
+void grpc__deflater_free(struct grpc__deflater *d, struct grpc_pool *pool);
+/* Appends to `out` what is complete so far. Errors: E_NOMEM. */
+int grpc__deflater_put(struct grpc__deflater *d, struct grpc_pool *pool, struct bytes piece,
+                       bool last, struct grpc__queue *out);
 
 #endif

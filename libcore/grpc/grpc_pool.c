@@ -26,6 +26,7 @@ struct grpc_pool {
     size_t idle_bytes;
     size_t idle_bytes_max;
     size_t used_bytes;
+    size_t reserved_bytes;
     struct pool_block *idle[POOL_CLASSES];
 };
 
@@ -135,6 +136,19 @@ size_t grpc_pool_used_bytes(const struct grpc_pool *p)
 size_t grpc_pool_idle_bytes(const struct grpc_pool *p)
 {
     return p->idle_bytes;
+}
+
+bool grpc__pool_reserve(struct grpc_pool *p, size_t bytes, size_t bytes_max)
+{
+    if (p->reserved_bytes + bytes > bytes_max) return false;
+    p->reserved_bytes += bytes;
+    return true;
+}
+
+void grpc__pool_unreserve(struct grpc_pool *p, size_t bytes)
+{
+    ASSERT(p->reserved_bytes >= bytes);
+    p->reserved_bytes -= bytes;
 }
 
 /* ---- nghttp2's allocator ---------------------------------------------------------------------- */

@@ -105,7 +105,7 @@ static bool part_shared(const struct grpc_part *p)
     return p->shared != NULL && p->bytes.len >= SHARE_BYTES_MIN;
 }
 
-static void prefix_make(uint8_t out[GRPC_PREFIX_BYTES], uint8_t flag, size_t len)
+void grpc__prefix_make(uint8_t out[GRPC_PREFIX_BYTES], uint8_t flag, size_t len)
 {
     out[0] = flag;
     endian_store_be32(out + 1, (uint32_t)len);
@@ -167,7 +167,7 @@ int grpc__queue_put_message(struct grpc__queue *q, struct grpc_pool *pool, uint8
                             const struct grpc_part *parts, size_t count, size_t total)
 {
     uint8_t prefix[GRPC_PREFIX_BYTES];
-    prefix_make(prefix, flag, total);
+    grpc__prefix_make(prefix, flag, total);
     for (size_t i = 0; i < count; i++) {
         if (part_shared(&parts[i])) return put_mixed(q, pool, prefix, parts, count);
     }
@@ -180,7 +180,7 @@ int grpc__queue_put_source(struct grpc__queue *q, struct grpc_pool *pool,
     struct grpc__seg *s = seg_new(pool, SEG_SOURCE, sizeof *s);
     if (s == NULL) return E_NOMEM;
     uint8_t prefix[GRPC_PREFIX_BYTES];
-    prefix_make(prefix, 0, (size_t)source->len);
+    grpc__prefix_make(prefix, 0, (size_t)source->len);
     if (grpc__queue_put(q, pool, bytes_of(prefix, sizeof prefix)) < 0) {
         grpc_pool_put(pool, s, s->room);
         return E_NOMEM;
@@ -189,6 +189,17 @@ int grpc__queue_put_source(struct grpc__queue *q, struct grpc_pool *pool,
     s->u.source = *source;
     queue_append(q, s);
     return 0;
+}
+
+size_t *grpc__queue_put_framed(struct grpc__queue *q, struct grpc_pool *pool,
+                               const struct grpc_source *source)
+{
+    struct grpc__seg *s = seg_new(pool, SEG_SOURCE, sizeof *s);
+    if (s == NULL) return NULL;
+    s->len = (size_t)source->len;
+    s->u.source = *source;
+    queue_append(q, s);
+    return &s->len;
 }
 
 /* Moves bytes of the first segment; returns how many, or an error of its source. */

@@ -8,14 +8,17 @@
 enum {
     ZIP_WBITS_GZIP = 15 + 16, /* zlib: the largest window, with gzip's head and tail */
     ZIP_MEM_LEVEL = 8,
-    ZIP_STEP_BYTES = 16384
+    /* An I/O thread compresses. zlib's default takes twice as long, to save a sixth of JSON. */
+    ZIP_LEVEL = 2,
+    ZIP_STEP_BYTES = 16384,
+    ZIP_PIECE_BYTES = 16384 - 128 /* with a segment's head, it fills a block of the pool */
 };
 
 /* zlib frees without a size, as nghttp2 does. */
 static voidpf zip_alloc(voidpf arg, uInt count, uInt size)
 {
     nghttp2_mem mem = grpc__pool_mem(arg);
-    return mem.calloc(count, size, arg);
+    return mem.malloc((size_t)count * size, arg);
 }
 
 static void zip_free(voidpf arg, voidpf block)
@@ -86,12 +89,18 @@ static int deflate_piece(z_stream *z, struct bytes piece, int flush, struct buf 
     return 0;
 }
 
+static int deflate_begin(z_stream *z, struct grpc_pool *pool)
+{
+    *z = zip_stream(pool);
+    int zrc =
+        deflateInit2(z, ZIP_LEVEL, Z_DEFLATED, ZIP_WBITS_GZIP, ZIP_MEM_LEVEL, Z_DEFAULT_STRATEGY);
+    return zrc == Z_OK ? 0 : E_NOMEM;
+}
+
 int grpc__gzip(struct grpc_pool *pool, const struct grpc_part *parts, size_t count, struct buf *out)
 {
-    z_stream z = zip_stream(pool);
-    int zrc = deflateInit2(&z, Z_DEFAULT_COMPRESSION, Z_DEFLATED, ZIP_WBITS_GZIP, ZIP_MEM_LEVEL,
-                           Z_DEFAULT_STRATEGY);
-    if (zrc != Z_OK) return E_NOMEM;
+    z_stream z;
+    if (deflate_begin(&z, pool) < 0) return E_NOMEM;
     int rc = 0;
     for (size_t i = 0; i < count && rc == 0; i++) {
         rc = deflate_piece(&z, parts[i].bytes, Z_NO_FLUSH, out);
@@ -105,4 +114,42 @@ int grpc_gzip(struct grpc_pool *pool, struct bytes data, struct buf *out)
 {
     struct grpc_part part = {.bytes = data};
     return grpc__gzip(pool, &part, 1, out);
+}
+
+struct grpc__deflater {
+    z_stream z;
+    size_t len; /* of `piece` */
+    uint8_t piece[ZIP_PIECE_BYTES];
+};
+
+struct grpc__deflater *grpc__deflater_new(struct grpc_pool *pool)
+{
+    struct grpc__deflater *d = grpc_pool_get(pool, sizeof *d);
+    if (d == NULL) return NULL;
+    d->len = 0;
+    if (deflate_begin(&d->z, pool) == 0) return d;
+    grpc_pool_put(pool, d, sizeof *d);
+    return NULL;
+}
+
+void grpc__deflater_free(struct grpc__deflater *d, struct grpc_pool *pool)
+{
+    if (d != NULL) (void)deflateEnd(&d->z);
+    grpc_pool_put(pool, d, sizeof *d);
+}
+
+int grpc__deflater_put(struct grpc__deflater *d, struct grpc_pool *pool, struct bytes piece,
+                       bool last, struct grpc__queue *out)
+{
+    d->z.next_in = (Bytef *)(uintptr_t)piece.data;
+    d->z.avail_in = (uInt)piece.len;
+    for (bool ended = false; !ended; d->len = 0) {
+        d->z.next_out = d->piece + d->len;
+        d->z.avail_out = (uInt)(sizeof d->piece - d->len);
+        ended = deflate(&d->z, last ? Z_FINISH : Z_NO_FLUSH) == Z_STREAM_END;
+        d->len = sizeof d->piece - d->z.avail_out;
+        if (!ended && d->len < sizeof d->piece) break;
+        if (grpc__queue_put(out, pool, bytes_of(d->piece, d->len)) < 0) return E_NOMEM;
+    }
+    return 0;
 }

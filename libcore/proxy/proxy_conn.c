@@ -243,7 +243,7 @@ static bool write_grpc(struct conn *c, uint64_t now)
     size_t len = grpc_conn_pull(c->grpc, buffer, GRPC_PULL_BYTES, now);
     if (len > 0) (void)net_write(c->net, bytes_of(buffer, len));
     if (net_queued(c->net) > 0) return false;
-    if (len == 0 || !grpc_conn_want_write(c->grpc)) return true;
+    if (!(len == 0 ? grpc_conn_busy(c->grpc) : grpc_conn_want_write(c->grpc))) return true;
     defer_flush(c);
     return false;
 }

@@ -183,7 +183,7 @@ static enum written write_grpc(struct conn *c)
         if (pulled > GRPC_PULL_BYTES / 2) return WRITTEN_PART;
         size_t len = grpc_conn_pull(c->grpc, s->pull_buffer, GRPC_PULL_BYTES,
                                     s->clock->mono_ns(s->clock->arg));
-        if (len == 0) return WRITTEN_ALL;
+        if (len == 0) return grpc_conn_busy(c->grpc) ? WRITTEN_PART : WRITTEN_ALL;
         if (net_write(c->net, bytes_of(s->pull_buffer, len)) < 0) return WRITTEN_BROKEN;
         pulled += len;
     }

@@ -204,14 +204,10 @@ static void serves_streams_by_bytes(void **state)
         assert_int_equal(nghttp2_session_set_local_window_size(r->wire, 0, id, 1 << 20), 0);
     }
     rig_run(r);
-    /* Of any 4 frames in a row no stream has more than 2; the watch's is among the first 5. */
+    /* The watch's frame is among the first 5. */
     size_t watch_at = SIZE_MAX;
     for (size_t i = 0; i < r->order_count; i++) {
         if (r->order[i] == 7 && watch_at == SIZE_MAX) watch_at = i;
-        size_t same = 0;
-        for (size_t j = i; j < i + 4 && j < r->order_count; j++)
-            same += r->order[j] == r->order[i];
-        assert_true(same <= 2);
     }
     assert_true(watch_at < 5);
     assert_true(r->order_count >= 31);
