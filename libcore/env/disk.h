@@ -61,8 +61,8 @@ struct disk {
     int (*file_stat)(void *arg, struct disk_file *f, struct disk_stat *out);
     /* Gives the file owner and group of the one at `path`, as far as this process may; what it may not stays as it is. */
     int (*own_like)(void *arg, struct disk_file *f, const char *path);
-    /* An exclusive lock over the whole file, shared with upstream (F_OFD_SETLK). Without `wait` a held one
-     * is E_LOCKED. */
+    /* An exclusive lock over the whole file, of both kinds that upstream uses (F_OFD_SETLK and
+     * flock). Without `wait` a held one is E_LOCKED. */
     int (*lock)(void *arg, struct disk_file *f, bool wait);
 
     int (*stat)(void *arg, const char *path, struct disk_stat *out);

@@ -2,9 +2,11 @@
 #include "maintenance/reclaim.h"
 
 #include "base/assert.h"
+#include "membership/membership.h"
 
-#define NOT_HELD     INT64_C(-1)
-#define MARGIN_BYTES (INT64_C(16) << 20) /* for the writes that arrive during the copy */
+#define NOT_HELD       INT64_C(-1)
+#define DISK_DISARM_NS INT64_C(1000000000)
+#define MARGIN_BYTES   (INT64_C(16) << 20) /* for the writes that arrive during the copy */
 
 /* The times, in seconds for a delay of 15 minutes. */
 enum {
@@ -32,7 +34,8 @@ void maintenance_reclaim_init(struct maintenance_reclaim *r,
     ASSERT(opts->delay_ns >= MAINTENANCE_DELAY_NS_MIN);
     ASSERT(opts->delay_ns <= MAINTENANCE_DELAY_NS_MAX);
     *r = (struct maintenance_reclaim){.opts = *opts};
-    r->sparse_ns = r->pressed_ns = r->idle_ns = r->due_ns = r->relieved_ns = NOT_HELD;
+    r->sparse_ns = r->pressed_ns = r->idle_ns = r->due_ns = r->relieved_ns = r->disk_relieved_ns =
+        NOT_HELD;
     prng_init(&r->prng, opts->seed);
     backoff_init(&r->retries, (uint64_t)scaled_ns(r, SHORT_S) / NS_PER_MS,
                  (uint64_t)scaled_ns(r, RETRY_S_MAX) / NS_PER_MS, prng_next(&r->prng));
@@ -107,25 +110,41 @@ void maintenance_reclaim_defragmented(struct maintenance_reclaim *r, int64_t now
 
 /* --- the alarm -------------------------------------------------------------------------------- */
 
+bool maintenance_alarm_to_clear(const struct alarms *alarms, const struct membership *members,
+                                uint64_t id, bool leads, struct pb_alarm *out)
+{
+    *out = (struct pb_alarm){.member_id = id, .type = ALARM_NOSPACE};
+    if (alarm_find(alarms, *out)) return true;
+    for (size_t i = 0; leads && i < alarm_count(alarms); i++) {
+        *out = alarm_at(alarms, i);
+        if (out->type == ALARM_NOSPACE && membership_find(members, out->member_id) == NULL)
+            return true;
+    }
+    return false;
+}
+
 static bool must_disarm(struct maintenance_reclaim *r, const struct maintenance_facts *f)
 {
-    const bool relieved = f->own_alarm && !r->disarming && !near_quota(f, f->counted) && f->ample &&
+    const bool active = f->own_alarm && !r->disarming;
+    const bool relieved = active && r->opts.disarms && !near_quota(f, f->counted) && f->ample &&
                           !f->aside;
-    return held_ns(&r->relieved_ns, relieved, f->now_ns) >= scaled_ns(r, DISARM_S);
+    const int64_t disk_ns = held_ns(&r->disk_relieved_ns, active && f->disk_relieved, f->now_ns);
+    return held_ns(&r->relieved_ns, relieved, f->now_ns) >= scaled_ns(r, DISARM_S) ||
+           disk_ns >= DISK_DISARM_NS;
 }
 
 void maintenance_reclaim_disarmed(struct maintenance_reclaim *r)
 {
     ASSERT(r->disarming);
     r->disarming = false;
-    r->relieved_ns = NOT_HELD;
+    r->relieved_ns = r->disk_relieved_ns = NOT_HELD;
 }
 
 enum maintenance_action maintenance_reclaim_step(struct maintenance_reclaim *r,
                                                  const struct maintenance_facts *f)
 {
     ASSERT(f->now_ns >= 0);
-    const bool disarms = r->opts.disarms && must_disarm(r, f);
+    const bool disarms = must_disarm(r, f);
     const enum maintenance_action action = r->opts.defragments ? defragment_step(r, f)
                                                                : MAINTENANCE_NOTHING;
     if (action != MAINTENANCE_NOTHING || !disarms) return action;

@@ -1,4 +1,4 @@
-/* When a member defragments its store, and clears its own NOSPACE alarm, without an operator:
+/* When a member defragments its store, and clears a NOSPACE alarm, without an operator:
  * --auto-defrag and --auto-disarm (doc/decisions/automatic-maintenance.md).
  *
  * A defragmentation is due when
@@ -10,6 +10,10 @@
  * for 15 s, the store has not been near its quota and the disk has had ample space.
  *
  * Those times are for a `delay_ns` of 15 minutes, and change in proportion to it.
+ *
+ * An alarm that the member has raised for its disk needs no flag, and is cleared one second after
+ * its cause has ended.
+ *
  * Thread: one at a time. The struct owns nothing. */
 #ifndef MAINTENANCE_RECLAIM_H
 #define MAINTENANCE_RECLAIM_H
@@ -17,7 +21,10 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "alarm/alarm.h"
 #include "base/backoff.h"
+
+struct membership;
 
 #define MAINTENANCE_FREE_BYTES_MIN (INT64_C(256) << 20)
 #define MAINTENANCE_DELAY_NS_MIN   INT64_C(1000000000)
@@ -41,9 +48,11 @@ struct maintenance_facts {
     int64_t copy;                /* what a defragmentation would write at most */
     int64_t room;                /* node_space_store_room() */
     bool ample;                  /* node_space_ample() */
-    bool alarm, own_alarm;       /* NOSPACE: of any member, and of this one */
-    bool busy;                   /* the store is being copied or replaced */
-    bool aside;                  /* the member's condition has a reason */
+    bool alarm;                  /* NOSPACE, of any member */
+    bool own_alarm;              /* maintenance_alarm_to_clear() has found one */
+    bool disk_relieved; /* it was raised for this member's disk, which no longer needs it */
+    bool busy;          /* the store is being copied or replaced */
+    bool aside;         /* the member's condition has a reason */
 };
 
 enum maintenance_action {
@@ -56,7 +65,7 @@ enum maintenance_action {
 struct maintenance_reclaim {
     struct maintenance_reclaim_opts opts;
     /* Since when each has held without a break; negative: it does not hold. */
-    int64_t sparse_ns, pressed_ns, idle_ns, due_ns, relieved_ns;
+    int64_t sparse_ns, pressed_ns, idle_ns, due_ns, relieved_ns, disk_relieved_ns;
     int64_t revision;
     struct prng prng;
     int64_t wait_ns;  /* the random wait after `due_ns` */
@@ -68,6 +77,11 @@ struct maintenance_reclaim {
 
 void maintenance_reclaim_init(struct maintenance_reclaim *r,
                               const struct maintenance_reclaim_opts *opts);
+
+/* Finds the NOSPACE alarm that member `id` answers for: its own, or, if it `leads`, one that names
+ * no member, as after a restore or a removal. Borrows both tables. Any thread. */
+bool maintenance_alarm_to_clear(const struct alarms *alarms, const struct membership *members,
+                                uint64_t id, bool leads, struct pb_alarm *out);
 
 /* Takes an observation, and returns what to do now. To be called at each tick. Borrows `f`. */
 enum maintenance_action maintenance_reclaim_step(struct maintenance_reclaim *r,

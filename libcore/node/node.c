@@ -24,12 +24,28 @@ uint64_t node_ids_next(struct node_ids *ids)
     return ids->high | low;
 }
 
-bool node_ids_gave(const struct node_ids *ids, uint64_t id)
+static bool was_counted(const struct node_ids *ids, uint64_t id)
 {
     const uint64_t mask = (UINT64_C(1) << LOW_BITS) - 1;
     ASSERT((ids->high & mask) == 0);
     uint64_t count = atomic_load_explicit(&ids->low, memory_order_relaxed) - ids->first_low;
     return (id & ~mask) == ids->high && ((id - ids->first_low - 1) & mask) < count;
+}
+
+/* The counter would take 17 years to get there. */
+uint64_t node_ids_for_disk(uint64_t id)
+{
+    return id ^ UINT64_C(1) << (LOW_BITS - 1);
+}
+
+bool node_ids_is_for_disk(const struct node_ids *ids, uint64_t id)
+{
+    return was_counted(ids, node_ids_for_disk(id));
+}
+
+bool node_ids_gave(const struct node_ids *ids, uint64_t id)
+{
+    return was_counted(ids, id) || node_ids_is_for_disk(ids, id);
 }
 
 /* --- waiters ------------------------------------------------------------------------------------- */

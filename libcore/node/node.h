@@ -51,6 +51,10 @@ void node_ids_init(struct node_ids *ids, uint64_t member_id, uint64_t start_ms);
 uint64_t node_ids_next(struct node_ids *ids);
 /* Returns whether node_ids_next() has given `id` since node_ids_init(). Any thread. */
 bool node_ids_gave(const struct node_ids *ids, uint64_t id);
+/* Turns a new ID into that of an entry which raises NOSPACE for this member's disk. An alarm has no
+ * field for its cause, so the member knows it by the ID when it applies the entry. Any thread. */
+uint64_t node_ids_for_disk(uint64_t id);
+bool node_ids_is_for_disk(const struct node_ids *ids, uint64_t id);
 
 /* --- who waits -------------------------------------------------------------------------------------- */
 
@@ -166,6 +170,12 @@ struct node_sample {
 
 enum { NODE_SAMPLE_LEVELS = 22, NODE_SAMPLES_PER_LEVEL = 4 };
 
+/* The reasons for which another member has stepped aside; see node_standing_of(). */
+struct node_peer_status {
+    _Atomic uint64_t id;
+    _Atomic uint32_t reasons;
+};
+
 struct node_status {
     _Atomic uint64_t term;
     _Atomic uint64_t lead; /* 0: unknown */
@@ -185,6 +195,8 @@ struct node_status {
     _Atomic bool sole_voter;
     /* Until the store is replaced: damage was found in it, and that has ended a compaction. */
     _Atomic bool damaged, compaction_stuck;
+    _Atomic bool disk_alarm; /* its NOSPACE alarm is active, and was raised only for its disk */
+    struct node_peer_status peers[2 * RAFT_MEMBERS_MAX];
     _Atomic bool stopped;
     _Atomic bool handed_over; /* node_raft_hand_over() has ended, with or without success */
     struct node_history_status history;

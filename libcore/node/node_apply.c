@@ -207,6 +207,7 @@ static void tell_versions(struct node_apply *n, const struct apply_output *out)
         node__apply_out(n, o);
         n->storage_version_due = true;
     }
+    if (out->alarms_changed || out->own_nospace) node__note_alarm(n, out);
     if (out->alarms_changed) {
         o = (struct node_apply_output){.kind = NODE_APPLY_ALARMS};
         o.u.alarms = alarm_ref(apply_alarms(n->core));

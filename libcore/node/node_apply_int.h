@@ -285,6 +285,8 @@ void node__upkeep_step(struct node_apply *n);
 void node__storage_version_step(struct node_apply *n);
 /* Proposes {ACTIVATE, own id, NOSPACE}; returns its request id, 0 without memory. */
 uint64_t node__raise_nospace(struct node_apply *n);
+/* Keeps `disk_alarm` of the status up to date, after an entry or a new store. */
+void node__note_alarm(struct node_apply *n, const struct apply_output *out);
 
 /* Leases. The first two on a leader only. */
 void node__lease_tick(struct node_apply *n, int64_t gap_ns);

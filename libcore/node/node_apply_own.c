@@ -165,16 +165,34 @@ struct rcbuf *node_compaction_entry(const struct alloc *alloc, int64_t revision,
     return plain_entry(alloc, &req, request_id);
 }
 
-uint64_t node__raise_nospace(struct node_apply *n)
+static uint64_t raise_nospace(struct node_apply *n, bool for_disk)
 {
     const struct pb_alarm alarm = {.member_id = n->opts.apply.member_id, .type = ALARM_NOSPACE};
     ASSERT(alarm.member_id != 0);
     if (node__apply_reserve(n, 1) < 0) return 0;
     uint64_t id = node_ids_next(n->opts.ids);
+    if (for_disk) id = node_ids_for_disk(id);
     struct rcbuf *entry = node_alarm_entry(n->alloc, alarm, id);
     if (entry == NULL) return 0;
     node__apply_note(n, (struct node_to_raft){.kind = NODE_PROPOSE, .data = entry});
     return id;
+}
+
+uint64_t node__raise_nospace(struct node_apply *n)
+{
+    return raise_nospace(n, false);
+}
+
+/* Once the quota or an operator has asked for the alarm too, the disk is not its only cause. */
+void node__note_alarm(struct node_apply *n, const struct apply_output *out)
+{
+    const struct pb_alarm own = {.member_id = n->opts.apply.member_id, .type = ALARM_NOSPACE};
+    bool for_disk = atomic_load(&n->opts.status->disk_alarm);
+    if (out->own_nospace) {
+        for_disk = (for_disk || out->alarms_changed) &&
+                   node_ids_is_for_disk(n->opts.ids, out->request_id);
+    }
+    atomic_store(&n->opts.status->disk_alarm, for_disk && alarm_find(apply_alarms(n->core), own));
 }
 
 static void nospace_step(struct node_apply *n)
@@ -182,7 +200,7 @@ static void nospace_step(struct node_apply *n)
     ASSERT(n->core != NULL);
     if (!n->nospace_wanted) return;
     struct pb_alarm own = {.member_id = n->opts.apply.member_id, .type = ALARM_NOSPACE};
-    if (alarm_find(apply_alarms(n->core), own) || node__raise_nospace(n) != 0)
+    if (alarm_find(apply_alarms(n->core), own) || raise_nospace(n, true) != 0)
         n->nospace_wanted = false;
 }
 

@@ -27,9 +27,15 @@ static const struct node_reason_row REASONS[NODE_REASONS] = {
                             .check = "data_integrity"},
     [NODE_DIVERGED] = {.name = "diverged",
                        .text = "its data differs from that of the other members",
-                       .advice = "replace it: `etcd-ctl member remove`, move its data directory "
-                                 "away, and `etcd-ctl member add`",
-                       .check = "data_integrity"}};
+                       .advice = "keep its data directory, which may be the only copy; its log and "
+                                 "`etcd-ctl doctor` compare both sides and name the next step",
+                       .check = "data_integrity"},
+    [NODE_FILES_GONE] = {
+        .name = "files_gone",
+        .text = "its files were deleted, moved or replaced",
+        .advice = "the process may hold the last copy of the data, so run `etcd-ctl snapshot save` "
+                  "against it before you stop it; it resumes if the files return",
+        .check = "data_files"}};
 
 const struct node_reason_row *node_reason_row(enum node_reason reason)
 {
@@ -45,16 +51,33 @@ bool node_is_ready(struct node_condition c)
     return true;
 }
 
+/* A hung, full or damaged member still votes, but only until its WAL or its backlog is full. */
+struct node_standing node_standing(uint32_t reasons)
+{
+    const struct node_condition c = {.reasons = reasons};
+    return (struct node_standing){.votes = node_is_ready(c), .sound = !node_is_closed(c)};
+}
+
+struct node_standing node_standing_of(const struct node_status *status, raft_id id)
+{
+    for (size_t i = 0; i < sizeof status->peers / sizeof *status->peers; i++) {
+        const struct node_peer_status *p = &status->peers[i];
+        if (atomic_load(&p->id) == id) return node_standing(atomic_load(&p->reasons));
+    }
+    return node_standing(0);
+}
+
 /* --- in node_status: one word, so that a reader sees a whole condition ------------------------ */
 
-enum { REFUSES_BIT = 32, STAYS_HUNG_BIT, CONSENT_BIT, BLOCKED_BIT };
+enum { REFUSES_BIT = 32, STAYS_HUNG_BIT, CONSENT_BIT, BLOCKED_BIT, NO_DONOR_BIT };
 
 void node__condition_publish(struct node_status *status, struct node_condition c)
 {
     ASSERT(c.reasons != 0 || !c.refuses);
     atomic_store(&status->condition, c.reasons | (uint64_t)c.refuses << REFUSES_BIT |
                                          (uint64_t)c.stays_hung << STAYS_HUNG_BIT |
-                                         (uint64_t)c.consent << CONSENT_BIT);
+                                         (uint64_t)c.consent << CONSENT_BIT |
+                                         (uint64_t)c.no_donor << NO_DONOR_BIT);
 }
 
 void node_condition_stall(struct node_status *status, struct node_stall stall, int64_t timeout_ns)
@@ -74,6 +97,7 @@ struct node_condition node_condition(const struct node_status *status)
                                    .refuses = (word >> REFUSES_BIT & 1) != 0,
                                    .stays_hung = (word >> STAYS_HUNG_BIT & 1) != 0,
                                    .blocked = (word >> BLOCKED_BIT & 1) != 0,
+                                   .no_donor = (word >> NO_DONOR_BIT & 1) != 0,
                                    .consent = (word >> CONSENT_BIT & 1) != 0};
 }
 

@@ -19,6 +19,7 @@ enum node_reason {
     NODE_DISK_FULL,
     NODE_STORE_DAMAGED,
     NODE_DIVERGED,
+    NODE_FILES_GONE,
     NODE_REASONS
 };
 
@@ -43,6 +44,7 @@ struct node_condition {
     bool stays_hung;  /* a disk call has lasted for the request timeout */
     bool blocked;     /* every thread that serves clients waits for the store */
     bool consent;     /* with a low disk it steps aside, instead of raising NOSPACE */
+    bool no_donor;    /* its store is damaged, and no member can send another */
 };
 
 /* Returns the condition that was last published. Any thread. */
@@ -61,6 +63,18 @@ static inline bool node_is_closed(struct node_condition c)
 
 /* Returns true unless one of the reasons fails a readiness probe. Any thread. */
 bool node_is_ready(struct node_condition c);
+
+/* What a member counts for. A slow one, or one that has not reported, counts fully. */
+struct node_standing {
+    bool votes; /* a quorum can rely on it */
+    bool sound; /* its data may be copied and compared */
+};
+
+/* Returns the standing of a member with these reasons. Any thread. */
+struct node_standing node_standing(uint32_t reasons);
+
+/* Returns the standing of another member, as of the last tick. Any thread. */
+struct node_standing node_standing_of(const struct node_status *status, raft_id id);
 
 /* Sets or clears NODE_DIVERGED, and publishes it. A diverged member hands leadership over, and then
  * takes no part in raft: it only learns who leads. Raft actor, also before the first tick. */
@@ -94,6 +108,7 @@ struct node_disks {
      * votes nor campaigns. */
     bool wal_stalled;
     bool store_stalled; /* a COMMIT waits for space */
+    bool files_gone;    /* the path of the store or the WAL names another file, or none */
 };
 
 /* Tells the state of the disks: before each tick, and at once when space has run out or returned.

@@ -60,6 +60,7 @@ struct node__condition {
     /* Leadership. */
     uint32_t silent_ticks; /* since a leader was last heard */
     int64_t hand_over_ns;  /* no attempt before then */
+    int64_t gone_ns;       /* since when its files are gone */
     size_t hung_bytes;     /* of the proposals that it has taken as a leader with a hung disk */
 };
 
@@ -75,6 +76,10 @@ bool node__holds_back(const struct node_raft *n);
 /* Sets or clears a reason that is not judged from the disks, and publishes the result. */
 void node__condition_set(struct node_raft *n, enum node_reason reason, bool present);
 bool node__is_diverged(const struct node_raft *n);
+/* Returns true while the member takes no part in raft, and only learns who leads. */
+bool node__abstains(const struct node_raft *n);
+/* Returns the standing of any member, this one included. */
+struct node_standing node__standing_of(const struct node_raft *n, raft_id id);
 /* Counts a proposal of `bytes`. False if a hung disk would let proposals pile up in memory. */
 bool node__condition_admits(struct node_raft *n, size_t bytes);
 

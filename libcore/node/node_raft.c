@@ -211,7 +211,8 @@ static bool repeats_ack(struct node_raft *n, const struct raft_message *m)
 static void on_send(struct node_raft *n, struct raft_message *m)
 {
     ASSERT(m->to != n->opts.id);
-    if (node__is_diverged(n) && m->type != RAFT_MSG_TIMEOUT_NOW) {
+    const bool passes_on = m->type == RAFT_MSG_PROP && !node__is_diverged(n);
+    if (node__abstains(n) && m->type != RAFT_MSG_TIMEOUT_NOW && !passes_on) {
         raft_message_deinit(m, n->alloc);
         return;
     }
@@ -425,7 +426,7 @@ static bool commits_part_of_bootstrap(const struct node_raft *n, const struct ra
 }
 
 /* A heartbeat without its commit index only says who leads. */
-static int step_diverged(struct node_raft *n, const struct raft_message *m)
+static int step_abstaining(struct node_raft *n, const struct raft_message *m)
 {
     if (m->type != RAFT_MSG_HEARTBEAT) return 0;
     struct raft_message bare = *m;
@@ -462,7 +463,7 @@ int node_raft_message(struct node_raft *n, const struct raft_message *m)
     struct raft_message early;
     if (node__is_foreign(n, m->from) || node__is_alone(n)) return 0;
     node__rejoin_hear(n, m->from);
-    if (node__is_diverged(n)) return step_diverged(n, m);
+    if (node__abstains(n)) return step_abstaining(n, m);
     int rc = step_message(n, m);
     if (rc < 0 || m->type != RAFT_MSG_APP) return rc;
     while (node__early_take(n, &early)) {

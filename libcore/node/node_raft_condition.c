@@ -167,8 +167,9 @@ static void judge_service(struct node_raft *n)
     struct node__condition *c = &n->condition;
     bool cut_off = c->disks.wal_stalled && c->now.consent;
     bool refuses = !node_is_ready(c->now) && (c->behind || cut_off) && !raft_is_sole_voter(n->core);
-    refuses |= node_is_closed(c->now);
-    if (refuses != c->now.refuses && !node_is_closed(c->now)) {
+    const bool must_refuse = node_is_closed(c->now) || has(n, NODE_FILES_GONE);
+    refuses |= must_refuse;
+    if (refuses != c->now.refuses && !must_refuse) {
         LOG(n->opts.log, refuses ? LOG_WARN : LOG_INFO,
             refuses ? "this member cannot keep up; sending its clients to the other members"
                     : "serving client requests again");
@@ -203,7 +204,7 @@ bool node__holds_back(const struct node_raft *n)
 {
     const struct node__condition *c = &n->condition;
     if (n->leading || c->now.reasons == 0) return false;
-    if (node__is_diverged(n)) return true;
+    if (node__abstains(n)) return true;
     return n->disk_full || c->silent_ticks < HOLD_BACK_FOR * n->opts.election_ticks;
 }
 
@@ -223,6 +224,39 @@ static void lead_tick(struct node_raft *n, const struct raft_status *st)
         LOGF_HEX("transferee-member-id", to));
 }
 
+/* A leader whose files are gone gets an election timeout to bring its successor up to date. */
+bool node__abstains(const struct node_raft *n)
+{
+    if (has(n, NODE_DIVERGED)) return true;
+    return has(n, NODE_FILES_GONE) &&
+           !(n->leading && n->now_ns - n->condition.gone_ns < node__raft_election_ns(n));
+}
+
+/* --- the others ------------------------------------------------------------------------------- */
+
+/* The reports of another history are dropped, and so are its votes. */
+static uint32_t known_reasons(const struct node_raft *n, raft_id id)
+{
+    if (id == n->opts.id) return n->condition.now.reasons;
+    return node__is_foreign(n, id) ? 1U << NODE_DIVERGED : node__reasons_of(n, id);
+}
+
+struct node_standing node__standing_of(const struct node_raft *n, raft_id id)
+{
+    return node_standing(known_reasons(n, id));
+}
+
+/* Places after the last member may keep old rows. A reader finds the present one first. */
+static void publish_others(struct node_raft *n)
+{
+    const struct node__condition *c = &n->condition;
+    for (size_t i = 0; i < c->other_count; i++) {
+        struct node_peer_status *p = &n->opts.status->peers[i];
+        atomic_store(&p->reasons, known_reasons(n, c->others[i].id));
+        atomic_store(&p->id, c->others[i].id);
+    }
+}
+
 /* --- inputs ----------------------------------------------------------------------------------- */
 
 void node_raft_disks(struct node_raft *n, const struct node_disks *disks)
@@ -232,6 +266,9 @@ void node_raft_disks(struct node_raft *n, const struct node_disks *disks)
     n->disk_full = disks->wal_stalled;
     judge_space(n);
     judge_service(n);
+    if (disks->files_gone == has(n, NODE_FILES_GONE)) return;
+    n->condition.gone_ns = n->now_ns;
+    node__condition_set(n, NODE_FILES_GONE, disks->files_gone);
 }
 
 void node__condition_set(struct node_raft *n, enum node_reason reason, bool present)
@@ -262,6 +299,7 @@ void node__condition_tick(struct node_raft *n)
     raft_status(n->core, &st);
     ASSERT(st.applied <= st.hard_state.commit);
     node__reports_tick(n);
+    publish_others(n);
     judge_pace(n);
     judge_lag(n, &st);
     judge_service(n);

@@ -90,8 +90,7 @@ void node__election_pump(struct node_raft *n)
     struct raft_status st;
     raft_status(n->core, &st);
     n->turn_due = false;
-    if (st.lead == 0 && st.hard_state.term == n->failed_term && !n->leaving &&
-        !node__is_diverged(n))
+    if (st.lead == 0 && st.hard_state.term == n->failed_term && !n->leaving && !node__abstains(n))
         (void)raft_campaign(n->core);
 }
 

@@ -35,6 +35,7 @@ int node__may_promote(const struct node_raft *n, raft_id id)
     if (st.state != RAFT_LEADER) return E_NOT_LEADER;
     if (raft_progress(n->core, id, &learner) < 0) return E_MEMBER_NOT_FOUND;
     if (!learner.learner) return E_MEMBER_NOT_LEARNER;
+    if (!node__standing_of(n, id).votes) return E_LEARNER_NOT_READY;
     /* Upstream's threshold: 90 % of the leader's log. */
     return learner.match >= st.stable - st.stable / 10 ? 0 : E_LEARNER_NOT_READY;
 }
@@ -58,8 +59,8 @@ int node_raft_move_leader(struct node_raft *n, raft_id to, struct node_waiter *w
     ASSERT(waiter != NULL);
     if (n->stopping) return E_STOPPED;
     if (st.state != RAFT_LEADER) return E_NOT_LEADER;
-    const struct node_condition theirs = {.reasons = node__reasons_of(n, to)};
-    if (!node__is_voter(n, to) || !node_is_ready(theirs)) return E_BAD_LEADER_TRANSFEREE;
+    if (!node__is_voter(n, to) || (to != st.id && !node__standing_of(n, to).votes))
+        return E_BAD_LEADER_TRANSFEREE;
     if (n->move_count >= NODE_WAITING_MAX) return E_TOO_MANY_REQUESTS;
     int rc = raft_transfer_leader(n->core, to);
     if (rc < 0) return rc;

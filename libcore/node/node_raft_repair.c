@@ -27,10 +27,9 @@ void node__repair_end(struct node_raft *n)
 /* --- asking ----------------------------------------------------------------------------------- */
 
 /* Only a member that reports has the feature. */
-static bool can_donate(const struct node__reporter *r)
+static bool can_donate(const struct node_raft *n, const struct node__reporter *r)
 {
-    const struct node_condition theirs = {.reasons = r->heard.reasons};
-    return r->heard.from != 0 && !node_is_closed(theirs);
+    return r->heard.from != 0 && node__standing_of(n, r->id).sound;
 }
 
 /* Every other request goes to the leader, since only its store is of use to a log that lags. */
@@ -40,7 +39,7 @@ static raft_id choose_donor(const struct node_raft *n, uint32_t turn)
     raft_id able[2 * RAFT_MEMBERS_MAX];
     size_t count = 0;
     for (const struct node__reporter *r = c->others; r < c->others + c->other_count; r++) {
-        if (!can_donate(r)) continue;
+        if (!can_donate(n, r)) continue;
         if (r->id == n->lead_told && turn % 2 == 0) return r->id;
         able[count++] = r->id;
     }
@@ -51,7 +50,7 @@ static bool donor_is_gone(const struct node_raft *n)
 {
     const struct node__condition *c = &n->condition;
     for (const struct node__reporter *r = c->others; r < c->others + c->other_count; r++) {
-        if (r->id == n->repair.donor) return !can_donate(r);
+        if (r->id == n->repair.donor) return !can_donate(n, r);
     }
     return true;
 }
@@ -72,7 +71,7 @@ static void ask_tick(struct node_raft *n, const struct raft_status *st)
     struct node__repair *r = &n->repair;
     if (r->since_ns == 0) r->since_ns = n->now_ns;
     if (!list_empty(&n->transfers.arrivals) || n->transfers.installing != 0) return;
-    if (r->store_index != 0 || n->disk_full) return;
+    if (r->store_index != 0 || n->disk_full || node__abstains(n)) return;
     const bool hands_over = n->leading && n->now_ns - r->since_ns < node__raft_election_ns(n);
     const bool due = n->now_ns >= r->ask_ns || r->term != st->hard_state.term || donor_is_gone(n);
     if (hands_over || !due) return;

@@ -1,7 +1,23 @@
 /* Checks before a change of members is proposed (node/node_reconfig.h). */
 #include "node/node_reconfig.h"
 
+#include "node/node_condition.h"
 #include "node/node_int.h"
+
+static bool votes(const struct node_reach *r, uint64_t id)
+{
+    if (r->status == NULL) return true;
+    if (id == r->own_id) return node_standing(node_condition(r->status).reasons).votes;
+    return node_standing_of(r->status, id).votes;
+}
+
+/* For the changes that lead to the replacement of a member that has stepped aside. */
+static struct node_reach counting_all(const struct node_reach *r)
+{
+    struct node_reach all = *r;
+    all.status = NULL;
+    return all;
+}
 
 static size_t connected_voters(const struct node_reach *r, int64_t ns)
 {
@@ -9,7 +25,8 @@ static size_t connected_voters(const struct node_reach *r, int64_t ns)
     ASSERT(ns >= 0);
     for (size_t i = 0; i < membership_count(r->members); i++) {
         const struct member *m = membership_at(r->members, i);
-        count += !m->is_learner && (m->id == r->own_id || r->connected_ns(r->arg, m->id) >= ns);
+        count += !m->is_learner && votes(r, m->id) &&
+                 (m->id == r->own_id || r->connected_ns(r->arg, m->id) >= ns);
     }
     return count;
 }
@@ -25,7 +42,8 @@ int node_may_add(const struct node_reach *r, bool learner)
     size_t voters = membership_voter_count(r->members);
     int rc = learner ? 0 : membership_may_add_voter(r->members);
     if (rc < 0 || voters == 1) return rc;
-    return node_reaches_quorum(r, NODE_HEALTHY_NS, voters + 1) ? 0 : E_UNHEALTHY;
+    const struct node_reach counted = learner ? counting_all(r) : *r;
+    return node_reaches_quorum(&counted, NODE_HEALTHY_NS, voters + 1) ? 0 : E_UNHEALTHY;
 }
 
 int node_may_remove(const struct node_reach *r, uint64_t id)
@@ -37,5 +55,6 @@ int node_may_remove(const struct node_reach *r, uint64_t id)
     if (id != r->own_id && r->connected_ns(r->arg, id) < 0) return 0;
     size_t voters = membership_voter_count(r->members);
     ASSERT(voters > 0);
-    return connected_voters(r, NODE_HEALTHY_NS) > 1 + (voters - 1) / 2 ? 0 : E_UNHEALTHY;
+    const struct node_reach counted = votes(r, id) ? *r : counting_all(r);
+    return connected_voters(&counted, NODE_HEALTHY_NS) > 1 + (voters - 1) / 2 ? 0 : E_UNHEALTHY;
 }

@@ -4,6 +4,7 @@
 #define NODE_NODE_RECONFIG_H
 
 #include "membership/membership.h"
+#include "node/node.h"
 
 /* How long a peer must have been connected to count as healthy, as upstream. */
 #define NODE_HEALTHY_NS INT64_C(5000000000)
@@ -15,6 +16,7 @@ struct node_reach {
     /* Returns for how long the peer has been connected, or a negative number if it is not. */
     int64_t (*connected_ns)(void *arg, uint64_t id);
     void *arg;
+    const struct node_status *status; /* NULL: a member that has stepped aside counts too */
 };
 
 /* Returns true if the voters that have been connected for `ns`, this member included, are a

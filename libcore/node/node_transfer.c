@@ -72,7 +72,7 @@ static void check_wanted(const struct node_raft *n, const struct raft_status *st
     ASSERT(st->id == n->opts.id);
     if (n->stopping) give_up(a, "the member is stopping");
     if (n->disk_full) give_up(a, "the disk is full");
-    if (node__is_diverged(n)) give_up(a, "the member has diverged");
+    if (node__abstains(n)) give_up(a, "the member has stepped aside");
     if (a->term < st->hard_state.term) give_up(a, "its sender is no longer the leader");
 }
 

@@ -13,6 +13,7 @@
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/file.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
@@ -254,6 +255,18 @@ static int disk_allocate(void *arg, struct disk_file *f, uint64_t size_bytes)
     return rc;
 }
 
+/* bbolt's programs see only this kind of lock. A program that tests it holds it for a moment, and
+ * a file system may lack it. */
+static int add_flock(int fd)
+{
+    enum { TRIES_MAX = 50, PAUSE_NS = 20 * 1000 * 1000 };
+    for (int tries = 0; flock(fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK; tries++) {
+        if (tries == TRIES_MAX) return E_LOCKED;
+        thread_pause(PAUSE_NS);
+    }
+    return 0;
+}
+
 static int disk_lock(void *arg, struct disk_file *f, bool wait)
 {
     (void)arg;
@@ -263,7 +276,7 @@ static int disk_lock(void *arg, struct disk_file *f, bool wait)
         if (errno == EAGAIN || errno == EACCES) return E_LOCKED;
         return err_from_errno(errno);
     }
-    return 0;
+    return add_flock(f->fd);
 }
 
 static int disk_stat_path(void *arg, const char *path, struct disk_stat *out)

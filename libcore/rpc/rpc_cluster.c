@@ -157,7 +157,7 @@ static void change(struct rpc_call *c, int rc, enum pb_conf_change_type type,
 {
     const struct rpc_member *m = c->t->member;
     struct membership *members = m->members(m->arg);
-    const struct node_reach reach = {members, m->member_id, m->connected_ns, m->arg};
+    const struct node_reach reach = {members, m->member_id, m->connected_ns, m->arg, m->node};
     if (rc == 0) rc = check_limits(members, type, context);
     if (rc == 0 && m->strict_reconfig) rc = check_strictly(&reach, type, context);
     membership_unref(members);

@@ -251,7 +251,7 @@ static const struct node_reason_row *failing_reason(const struct rpc_member *m,
         const struct node_reason_row *row = node_reason_row(r);
         bool hung = r == NODE_WAL_HUNG || r == NODE_STORE_HUNG;
         if (!node_has_reason(s.condition, r) || row->check == NULL) continue;
-        if (asks_liveness(q) && (r == NODE_STORE_DAMAGED || r == NODE_DIVERGED)) continue;
+        if (asks_liveness(q) && !hung && r != NODE_DISK_FULL) continue;
         if (hung ? asks_liveness(q) && !s.condition.stays_hung : q->page == PAGE_LIVEZ) continue;
         if (row->alarm != NULL && query_has(q->query, "exclude", row->alarm)) continue;
         if (!query_has(q->query, "exclude", row->check)) return row;

@@ -112,10 +112,9 @@ static void check_alarm(struct rpc_call *c)
     }
 }
 
-void rpc__propose(struct rpc_call *c, enum rpc_ask ask, uint32_t field,
-                  const ProtobufCMessage *request, void (*resume)(struct rpc_call *c))
+static void propose_as(struct rpc_call *c, uint64_t id, enum rpc_ask ask, uint32_t field,
+                       const ProtobufCMessage *request, void (*resume)(struct rpc_call *c))
 {
-    uint64_t id = c->t->member->next_request_id(c->t->member->arg);
     struct rcbuf *entry = NULL;
     struct buf *out = &c->t->out;
     buf_reset(out);
@@ -140,6 +139,12 @@ void rpc__propose(struct rpc_call *c, enum rpc_ask ask, uint32_t field,
     rpc__ask(c, RPC_ASK_READ, NULL, c->t->member->next_request_id(c->t->member->arg), check_alarm);
 }
 
+void rpc__propose(struct rpc_call *c, enum rpc_ask ask, uint32_t field,
+                  const ProtobufCMessage *request, void (*resume)(struct rpc_call *c))
+{
+    propose_as(c, c->t->member->next_request_id(c->t->member->arg), ask, field, request, resume);
+}
+
 void rpc__propose_pb(struct rpc_call *c, enum rpc_ask ask, uint32_t field,
                      const ProtobufCMessage *request)
 {
@@ -160,7 +165,8 @@ static void refused(struct rpc_call *c)
 bool rpc__has_room(struct rpc_call *c, uint64_t cost)
 {
     const struct rpc_member *m = c->t->member;
-    enum rpc_space space = apply_quota_has_room(m->apply, cost) ? RPC_SPACE_OK : RPC_SPACE_LOW;
+    const bool within_quota = apply_quota_has_room(m->apply, cost);
+    enum rpc_space space = within_quota ? RPC_SPACE_OK : RPC_SPACE_LOW;
     if (space == RPC_SPACE_OK && cost > 0 && m->space != NULL) space = m->space(m->arg, cost);
     c->alarmed.cost = space == RPC_SPACE_ALARM ? cost : 0;
     if (space != RPC_SPACE_LOW) return true;
@@ -168,7 +174,9 @@ bool rpc__has_room(struct rpc_call *c, uint64_t cost)
     alarm.action = ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE;
     alarm.memberid = m->member_id;
     alarm.alarm = ETCDSERVERPB__ALARM_TYPE__NOSPACE;
-    rpc__propose(c, RPC_ASK_PROPOSE, RAFT_ALARM, &alarm.base, refused);
+    const uint64_t id = m->next_request_id(m->arg);
+    propose_as(c, within_quota ? node_ids_for_disk(id) : id, RPC_ASK_PROPOSE, RAFT_ALARM,
+               &alarm.base, refused);
     return false;
 }
 

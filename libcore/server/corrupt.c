@@ -28,6 +28,11 @@ int server__hash_kv(struct server *s, int64_t revision, struct mvcc_hash_answer 
     return rc;
 }
 
+bool server__is_sound(struct server *s)
+{
+    return !server__store_is_damaged(s) && node_standing(node_condition(&s->status).reasons).sound;
+}
+
 /* --- gathering -------------------------------------------------------------------------------- */
 
 struct hashes {
@@ -89,7 +94,7 @@ static void gather(struct server *s, struct hashes *h)
     h->count = 0;
     for (size_t i = 0; i < h->member_count; i++) {
         const struct member *m = membership_at(members, i);
-        if (m->id != s->member_id) ask_member(s, m, h);
+        if (m->id != s->member_id && node_standing_of(&s->status, m->id).sound) ask_member(s, m, h);
     }
     membership_unref(members);
 }
@@ -135,7 +140,11 @@ static void check_initial(void *arg)
     LOG(s->log, LOG_INFO, "starting initial corruption check");
     if (server__hash_kv(s, 0, &h.own.answer) == 0) gather(s, &h);
     const struct node_hash *other = node_hash_mismatch(&h.own, h.peers, h.count);
-    if (other != NULL) {
+    /* No report has come yet, so a peer that differs from the rest may be known to have diverged. */
+    if (other != NULL && node_hash_vouch(&h.own, h.peers, h.count, false) == NODE_VOUCH_YES) {
+        LOG(s->log, LOG_WARN, "a peer's hash differs from that of most members",
+            LOGF_HEX("remote-peer-id", other->member_id));
+    } else if (other != NULL) {
         struct errmsg em = {""};
         errmsg_set(&em,
                    "%" PRIx64 " found data inconsistency with peers: its hash at revision %" PRId64
@@ -220,7 +229,7 @@ static void start_if_due(struct server *s, uint64_t *due_ns, int64_t interval_ns
     uint64_t now_ns = s->clock.mono_ns(s->clock.arg);
     if (*due_ns == 0 || now_ns < *due_ns || atomic_load(&s->corrupt.running)) return;
     *due_ns = now_ns + (uint64_t)interval_ns;
-    if (atomic_load(&s->status.leader)) (void)start_check(s, check);
+    if (atomic_load(&s->status.leader) && server__is_sound(s)) (void)start_check(s, check);
 }
 
 void server__corrupt_tick(struct server *s)
@@ -240,7 +249,7 @@ int server__corrupt_start(struct server *s)
     if (config_gate(c, "CompactHashCheck") && c->compact_hash_check_time > 0)
         s->corrupt.compact_due_ns = now_ns + (uint64_t)c->compact_hash_check_time;
     if (!config_gate(c, "InitialCorruptCheck") || membership_count(s->face.members) < 2) return 0;
-    if (server__store_is_damaged(s)) return 0; /* it will be a copy of another member's */
+    if (!server__is_sound(s)) return 0; /* it has stepped aside already */
     atomic_store(&s->corrupt.initial_pending, true);
     return start_check(s, check_initial);
 }

@@ -181,7 +181,7 @@ static void serve_hash(struct server *s, struct peer_exchange *x, const struct h
         peer_exchange_fail(x, 412, "cluster ID mismatch", NULL);
         return;
     }
-    if (server__store_is_damaged(s)) {
+    if (!server__is_sound(s)) {
         peer_exchange_fail(x, 400, err_text(E_CORRUPT), NULL);
         return;
     }

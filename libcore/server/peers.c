@@ -163,7 +163,7 @@ int64_t server__connected_ns(void *arg, uint64_t id)
 static bool reaches_quorum(struct server *s, int64_t ns)
 {
     struct membership *members = s->face.member.members(s);
-    const struct node_reach reach = {members, s->member_id, server__connected_ns, s};
+    const struct node_reach reach = {members, s->member_id, server__connected_ns, s, NULL};
     bool reaches = node_reaches_quorum(&reach, ns, membership_voter_count(members));
     membership_unref(members);
     return reaches;

@@ -99,19 +99,23 @@ static struct maintenance_facts observe(struct host *h, struct pb_alarm own)
     const struct alarms *alarms = apply_alarms(node_apply_core(h->p->apply));
     const int64_t bytes = (int64_t)store_bytes(h);
     const int64_t in_use = h->over_quota ? bytes : IN_USE_BYTES;
-    return (struct maintenance_facts){.now_ns = host_now_ns(h),
-                                      .revision = mvcc_revision(h->p->mvcc),
-                                      .store = bytes,
-                                      .store_in_use = in_use,
-                                      .quota = APPLY_QUOTA_BYTES_DEFAULT,
-                                      .counted = bytes,
-                                      .copy = in_use,
-                                      .room = node_space_store_room(&space),
-                                      .ample = node_space_ample(&space),
-                                      .alarm = alarm_has(alarms, ALARM_NOSPACE),
-                                      .own_alarm = alarm_find(alarms, own),
-                                      .busy = h->p->defragmenting,
-                                      .aside = node_condition(&h->p->status).reasons != 0};
+    return (struct maintenance_facts){
+        .now_ns = host_now_ns(h),
+        .revision = mvcc_revision(h->p->mvcc),
+        .store = bytes,
+        .store_in_use = in_use,
+        .quota = APPLY_QUOTA_BYTES_DEFAULT,
+        .counted = bytes,
+        .copy = in_use,
+        .room = node_space_store_room(&space),
+        .ample = node_space_ample(&space),
+        .alarm = alarm_has(alarms, ALARM_NOSPACE),
+        .own_alarm = alarm_find(alarms, own),
+        .disk_relieved =
+            atomic_load(&h->p->status.disk_alarm) &&
+            node_space_relieved(node_space_room(&space), node_condition(&h->p->status).consent),
+        .busy = h->p->defragmenting,
+        .aside = node_condition(&h->p->status).reasons != 0};
 }
 
 void host_maintenance_tick(struct host *h)

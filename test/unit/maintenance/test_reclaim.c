@@ -259,6 +259,18 @@ static void each_needs_its_flag(void **state)
     expect_nothing(&m, DAY_S);
 }
 
+static void an_alarm_for_the_disk_needs_no_flag(void **state)
+{
+    struct member m = alarmed_member(QUOTA_MIB - 1, QUOTA_MIB - 1);
+    m.r.opts.disarms = m.f.ample = false;
+    expect_nothing(&m, DAY_S);
+    m.f.disk_relieved = true;
+    assert_int_equal(until(&m, MAINTENANCE_DISARM, DAY_S), 1);
+    expect_nothing(&m, DAY_S);
+    maintenance_reclaim_disarmed(&m.r);
+    assert_int_equal(until(&m, MAINTENANCE_DISARM, DAY_S), 1);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -279,6 +291,7 @@ int main(void)
         cmocka_unit_test(free_pages_that_do_not_count_need_no_defragmentation),
         cmocka_unit_test(a_full_quota_recovers_within_two_minutes),
         cmocka_unit_test(each_needs_its_flag),
+        cmocka_unit_test(an_alarm_for_the_disk_needs_no_flag),
     };
     return cmocka_run_group_tests_name("maintenance: reclaim", tests, NULL, NULL);
 }

@@ -2,6 +2,7 @@
 #include "alarm/alarm.h"
 #include "cluster.h"
 #include "node/node_condition.h"
+#include "node/node_reconfig.h"
 #include "node/node_space.h"
 
 #define MS        INT64_C(1000000)
@@ -438,6 +439,127 @@ static void a_diverged_member_neither_acknowledges_nor_votes_nor_campaigns(void 
     cluster_end();
 }
 
+/* --- files that are gone ---------------------------------------------------------------------- */
+
+static void without_its_files_a_member_abstains_until_they_return(void **state)
+{
+    struct peer *old = begin();
+    sight(old)->disks.files_gone = true;
+    pass(3);
+    assert_true(condition(old).refuses && !node_is_closed(condition(old)));
+    struct peer *next = leader();
+    assert_true(next != NULL && next != old);
+    const unsigned acks = old->acks_sent;
+    put_many(next, 3);
+    next->cut = true;
+    pass(10 * E);
+    assert_null(leader());
+    assert_int_equal(old->acks_sent, acks);
+    sight(old)->disks.files_gone = false;
+    pass(5 * E);
+    put_many(old, 1);
+    cluster_end();
+}
+
+static void without_its_files_a_leader_goes_even_without_a_successor(void **state)
+{
+    struct peer *old = begin();
+    sight(other(old, 0))->store_hangs = sight(other(old, 1))->store_hangs = true;
+    pass(10 * E);
+    sight(old)->disks.files_gone = true;
+    pass(5 * E);
+    assert_ptr_not_equal(elect(), old);
+    cluster_end();
+}
+
+/* --- what a member counts for ----------------------------------------------------------------- */
+
+static void set_cause(struct peer *p, enum node_reason reason, bool present)
+{
+    struct node_to_raft damage = {.kind = present ? NODE_DAMAGED : NODE_REPAIRED, .index = 1000};
+    switch (reason) {
+    case NODE_DISK_SLOW: sight(p)->sync_ns = present ? 400 * MS : MS; break;
+    case NODE_WAL_HUNG: sight(p)->sync_ns = present ? INT64_MAX : MS; break;
+    case NODE_STORE_HUNG: sight(p)->store_hangs = present; break;
+    case NODE_DISK_FULL: set_room(p, present ? 0 : 1024); break;
+    case NODE_STORE_DAMAGED: assert_int_equal(node_raft_note(p->w.raft, &damage), 0); break;
+    case NODE_DIVERGED: node_raft_diverged(p->w.raft, present); break;
+    case NODE_FILES_GONE: sight(p)->disks.files_gone = present; break;
+    case NODE_REASONS: fail();
+    }
+}
+
+static int64_t connected(void *arg, uint64_t id)
+{
+    return NODE_HEALTHY_NS;
+}
+
+/* Checks the changes that `at` allows. Those that lead to the replacement of `odd` always pass. */
+static void expect_changes(const struct peer *at, const struct peer *odd, int rc)
+{
+    const struct node_reach reach = {apply_members(node_apply_core(at->w.apply)), at->w.id,
+                                     connected, NULL, &at->w.status};
+    assert_int_equal(node_may_add(&reach, false), rc);
+    assert_int_equal(node_may_remove(&reach, other(odd, 0)->w.id), rc);
+    assert_int_equal(node_may_add(&reach, true), 0);
+    assert_int_equal(node_may_remove(&reach, odd->w.id), 0);
+}
+
+static void every_reason_counts_while_its_cause_lasts_and_no_longer(void **state)
+{
+    struct peer *first = begin();
+    struct peer *odd = other(first, 0);
+    for (unsigned turn = 0; turn < 2 * NODE_REASONS; turn++) {
+        const enum node_reason r = turn / 2;
+        set_cause(odd, r, true);
+        pass(8 * E);
+        assert_true(node_has_reason(condition(odd), r));
+        assert_int_equal(node_standing_of(&first->w.status, odd->w.id).sound,
+                         r != NODE_STORE_DAMAGED && r != NODE_DIVERGED);
+        expect_changes(first, odd, r == NODE_DISK_SLOW ? 0 : E_UNHEALTHY);
+        expect_changes(odd, odd, r == NODE_DISK_SLOW ? 0 : E_UNHEALTHY);
+        set_cause(odd, r, false);
+        pass(6 * E);
+        assert_int_equal(condition(odd).reasons, 0);
+        expect_changes(first, odd, 0);
+        put_many(odd, 1);
+    }
+    cluster_end();
+}
+
+static void a_member_that_stops_reporting_counts_again(void **state)
+{
+    struct peer *first = begin();
+    struct peer *odd = other(first, 0);
+    set_room(odd, 0);
+    pass(3);
+    expect_changes(first, odd, E_UNHEALTHY);
+    sight(odd)->mute = true;
+    pass(6 * E);
+    expect_changes(first, odd, 0);
+    cluster_end();
+}
+
+static void an_alarm_is_the_disks_until_it_is_also_set_by_hand(void **state)
+{
+    struct peer *first = begin();
+    set_room(other(first, 0), 50);
+    set_room(first, 0);
+    pass(E);
+    assert_true(alarmed(first) && atomic_load(&first->w.status.disk_alarm));
+    assert_false(atomic_load(&other(first, 0)->w.status.disk_alarm));
+    Etcdserverpb__AlarmRequest alarm = ETCDSERVERPB__ALARM_REQUEST__INIT;
+    Etcdserverpb__InternalRaftRequest request = ETCDSERVERPB__INTERNAL_RAFT_REQUEST__INIT;
+    alarm.action = ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE;
+    alarm.alarm = ETCDSERVERPB__ALARM_TYPE__NOSPACE;
+    alarm.memberid = first->w.id;
+    request.alarm = &alarm;
+    (void)propose(first, &request);
+    pass(E);
+    assert_false(atomic_load(&first->w.status.disk_alarm));
+    cluster_end();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -463,6 +585,11 @@ int main(void)
         cmocka_unit_test(a_diverged_leader_hands_over_and_refuses_at_once),
         cmocka_unit_test(a_diverged_member_neither_acknowledges_nor_votes_nor_campaigns),
         cmocka_unit_test(a_report_may_have_unknown_fields_but_must_name_both_ends),
+        cmocka_unit_test(without_its_files_a_member_abstains_until_they_return),
+        cmocka_unit_test(without_its_files_a_leader_goes_even_without_a_successor),
+        cmocka_unit_test(every_reason_counts_while_its_cause_lasts_and_no_longer),
+        cmocka_unit_test(a_member_that_stops_reporting_counts_again),
+        cmocka_unit_test(an_alarm_is_the_disks_until_it_is_also_set_by_hand),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -123,7 +123,7 @@ static void a_change_must_leave_a_connected_quorum(void **state)
 {
     int64_t ns[] = {-1, -1, NODE_HEALTHY_NS, NODE_HEALTHY_NS};
     struct membership *m = members_of(3, "3.7.0", "");
-    const struct node_reach reach = {m, 1, connected, ns};
+    const struct node_reach reach = {m, 1, connected, ns, NULL};
     assert_int_equal(node_may_add(&reach, false), 0);
     assert_int_equal(node_may_remove(&reach, 2), 0);
     ns[3] = NODE_HEALTHY_NS - 1;

@@ -1,0 +1,93 @@
+"""A member that has stepped aside counts for nothing, and an alarm ends with its cause."""
+
+import pathlib
+
+from bad_disk import fault, with_shim
+from cluster import QUICK_ELECTIONS, Cluster
+from disks import NO_SPACE
+from harness import Member, expect, expect_in, until
+from ports import free_port
+from sample import db, flip, utl
+
+CHECKS = ("--feature-gates=InitialCorruptCheck=true", "--corrupt-check-time=200ms")
+CHECKED = "finished peer corruption check"
+
+
+def with_a_diverged_member(folder):
+    """Returns a cluster and its member that has other data. Format 1 lets the change pass."""
+    cluster = Cluster(folder, *QUICK_ELECTIONS, "--store-format=1").start()
+    odd = cluster[2]
+    odd.insist("put", "a", "the-right-value")
+    assert all(m.id for m in cluster.members)
+    odd.stop()
+    flip(db(odd), b"the-right-value")
+    odd.spawn()
+    until(pathlib.Path(odd.data, "member/diverged").exists, "the verdict")
+    return cluster, odd
+
+
+def the_hash_of_a_diverged_member_is_not_given_or_used(folder):
+    cluster, odd = with_a_diverged_member(folder)
+    for member in reversed(cluster.members):
+        member.stop()
+        member.flags += CHECKS
+    odd.spawn()
+    until(lambda: "serving client traffic" in odd.log(), "its client port")
+    cluster[0].spawn()
+    until(lambda: "checking passed" in cluster[0].log() or not cluster[0].running, "its check")
+    assert cluster[0].running, cluster[0].log()
+    cluster[1].start()
+    until(lambda: any(m.log().count(CHECKED) > 2 for m in cluster.members), "periodic checks")
+    expect((cluster[0].insist("alarm", "list"), odd.running), ("", True))
+
+
+def only_the_diverged_member_may_be_removed(folder):
+    cluster, odd = with_a_diverged_member(folder)
+    first = cluster[0]
+    # This passes once the members have been connected for long enough.
+    learner = cluster.add(learner=True)
+    first.insist("member", "remove", learner.hex_id)
+    first.await_ticks(50)
+    url = f"--peer-urls=http://127.0.0.1:{free_port()}"
+    for change in (("remove", cluster[1].hex_id), ("remove", first.hex_id), ("add", "new", url)):
+        expect_in("unhealthy cluster", first.ctl("member", *change, check=False).stderr, change)
+    first.insist("member", "remove", odd.hex_id)
+    first.insist("put", "b", "2")
+
+
+def the_alarm_for_full_disks_ends_with_them(folder, size):
+    cluster = Cluster(folder, *QUICK_ELECTIONS, size=size)
+    members = [with_shim(m) for m in cluster.members]
+    m = cluster.start().leader()
+    for _ in range(2):
+        with fault("full", *members):
+            until(lambda: NO_SPACE in m.ctl("put", "a", "1", check=False).stderr, "a refusal")
+            until(lambda: "NOSPACE" in m.insist("alarm", "list"), "the alarm")
+        until(lambda: m.insist("alarm", "list") == "", "its end", pause_s=0.2)
+        m.insist("put", "a", "2")
+
+
+def auto_disarm_clears_the_alarm_of_a_restored_backup(folder):
+    old = Cluster(folder, "--quota-backend-bytes=100000", size=1).start()[0]
+    expect_in(NO_SPACE, old.ctl("put", "a", "v" * 100000, check=False).stderr)
+    old.await_ticks(15)
+    old.ctl("snapshot", "save", f"{folder}/backup.db")
+    new = Member(folder)
+    utl("snapshot", "restore", f"{folder}/backup.db", f"--data-dir={new.data}")
+    expect_in(f"memberID:{old.id} alarm:NOSPACE", new.start().ctl("alarm", "list"))
+    new.stop()
+    new.flags += ("--auto-disarm", "--auto-defrag-delay=1s")
+    new.start()
+    until(lambda: new.ctl("put", "a", "1", check=False).returncode == 0, "a put")
+
+
+def register(tap):
+    for add, case, *arguments in (
+        (tap.case, the_hash_of_a_diverged_member_is_not_given_or_used),
+        (tap.long_case, only_the_diverged_member_may_be_removed),
+        (tap.case, the_alarm_for_full_disks_ends_with_them, 1),
+        (tap.long_case, the_alarm_for_full_disks_ends_with_them, 3),
+        (tap.case, auto_disarm_clears_the_alarm_of_a_restored_backup),
+    ):
+        name = " ".join(["standing:", *case.__name__.split("_"), *map(str, arguments)])
+        add(name, case, *arguments)
