@@ -57,21 +57,22 @@ static bool compare_absent(const Etcdserverpb__Compare *c)
     return compare_holds(c, compare_sides(c, &(struct mvcc_row){0}, &(struct pb_kv){0}));
 }
 
-/* Reads the row's content only if the target is in it. */
+/* Reads only as much of the row as decides the comparison. */
 static int compare_row(struct apply_txn *x, const Etcdserverpb__Compare *c,
                        const struct mvcc_row *row, bool *holds, struct errmsg *em)
 {
     struct pb_kv kv = {0};
-    if (c->target == ETCDSERVERPB__COMPARE__COMPARE_TARGET__VALUE ||
-        c->target == ETCDSERVERPB__COMPARE__COMPARE_TARGET__LEASE) {
-        struct bytes raw;
-        int rc = mvcc_view_kv(x->base, row, &raw, em);
-        if (rc < 0) return rc;
-        if (pb_kv_decode(raw, &kv) < 0) {
-            errmsg_set(em, "the row at revision %lld does not parse", (long long)row->mod);
-            return E_CORRUPT;
-        }
+    int rc = 0;
+    if (c->target == ETCDSERVERPB__COMPARE__COMPARE_TARGET__VALUE) {
+        bool given = c->target_union_case == ETCDSERVERPB__COMPARE__TARGET_UNION_VALUE;
+        struct mvcc_value value = {.like = given ? apply__bytes(c->value) : BYTES_EMPTY,
+                                   .beyond = 1};
+        rc = mvcc_view_value(x->base, row, &value, em);
+        kv.value = value.start;
+    } else if (c->target == ETCDSERVERPB__COMPARE__COMPARE_TARGET__LEASE) {
+        rc = mvcc_view_lease(x->base, row, &kv.lease, em);
     }
+    if (rc < 0) return rc;
     *holds = compare_holds(c, compare_sides(c, row, &kv));
     return 0;
 }

@@ -69,7 +69,7 @@ static int put_inherit(struct apply_txn *x, struct apply__put *p, const struct m
                        struct errmsg *em)
 {
     struct bytes raw;
-    int rc = mvcc_write_kv(x->m, row, &raw, em);
+    int rc = mvcc_write_kv(x->m, row, p->ignore_value, &raw, em);
     if (rc < 0) return rc;
     struct pb_kv kv;
     if (pb_kv_decode(raw, &kv) < 0) {
@@ -308,11 +308,23 @@ static int exec_op(struct apply_txn *x, const struct apply__prog_op *op, uint32_
     return 0;
 }
 
-int apply__exec_step(struct apply_txn *x, uint32_t *budget, struct errmsg *em)
+/* Puts that follow each other, and read no row, share holds of the index lock. */
+static void share_lock(struct apply_txn *x, const struct apply__prog_op *op)
+{
+    if (x->leases == NULL || x->prog_count == 1) return;
+    if (op->kind == APPLY_OP_PUT && !op->put->ignore_value && !op->put->ignore_lease) {
+        mvcc_puts_begin(x->m);
+    } else if (op->kind != APPLY_OP_TXN) {
+        mvcc_puts_end(x->m);
+    }
+}
+
+static int exec_ops(struct apply_txn *x, uint32_t *budget, struct errmsg *em)
 {
     while (x->at < x->prog_count) {
         /* An op in progress goes on even with an empty budget: it checks for itself. */
         if (*budget == 0) return 1;
+        share_lock(x, &x->prog[x->at]);
         int rc = exec_op(x, &x->prog[x->at], budget, em);
         if (rc != 0) return rc;
         x->at++;
@@ -321,4 +333,11 @@ int apply__exec_step(struct apply_txn *x, uint32_t *budget, struct errmsg *em)
         x->result->ops[0].revision = revision_now(x);
     }
     return 0;
+}
+
+int apply__exec_step(struct apply_txn *x, uint32_t *budget, struct errmsg *em)
+{
+    int rc = exec_ops(x, budget, em);
+    if (x->leases != NULL) mvcc_puts_end(x->m);
+    return rc;
 }

@@ -91,6 +91,8 @@ int backend_lmdb_lock_memory(struct backend_lmdb *b, struct errmsg *em);
 
 /* Read transactions that are open now. Any thread. */
 unsigned backend_lmdb_open_reads(const struct backend_lmdb *b);
+/* Returns the bytes that reads have got out of zstd since the store was opened. Any thread. */
+uint64_t backend_lmdb_decompressed_bytes(const struct backend_lmdb *b);
 
 /* Moves the store into a new file without free pages, at once; backend/defrag.h does it while the store goes on.
  *

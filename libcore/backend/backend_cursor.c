@@ -1,5 +1,6 @@
 /* Look-ups and cursors of the LMDB store: LMDB's cursors as the source of a row_cursor. */
 #include "backend/backend_int.h"
+#include "backend/row_part.h"
 #include "base/assert.h"
 #include "base/err.h"
 
@@ -17,8 +18,11 @@ static int move(struct backend_cursor *c, struct bytes key, MDB_cursor_op op, st
     MDB_val v = {0, NULL};
     int rc = mdb_cursor_get(c->mdb, &k, &v, op);
     if (rc == 0) {
+        if (c->extents != NULL) extents_meet_map(c->extents, v.mv_data);
         read_ahead_note(&c->ahead, v.mv_data);
-        if (v.mv_size > READ_AHEAD_BLOCK_BYTES && row_wants_all(c->rows.reader.want))
+        const enum row_want want = c->rows.reader.want;
+        if (v.mv_size > READ_AHEAD_BLOCK_BYTES &&
+            (row_wants_all(want) || want == ROW_WANT_VERIFIED))
             read_ahead_whole(v.mv_data, v.mv_size);
         *out = (struct record){backend__bytes(&k), backend__bytes(&v)};
         return 0;
@@ -71,6 +75,7 @@ static int bind(struct backend_read *r, enum table t, struct backend_cursor **sl
         if (c == NULL) return E_NOMEM;
         c->read = r;
         row_cursor_init(&c->rows, &r->store->alloc, &lmdb_source, c);
+        c->rows.reader.decompressed_bytes = &r->decompressed_bytes;
     }
     int rc = c->mdb != NULL ? mdb_cursor_renew(r->txn, c->mdb)
                             : mdb_cursor_open(r->txn, r->store->dbi[t], &c->mdb);
@@ -100,6 +105,8 @@ void backend__cursor_close(struct backend_cursor *c)
     struct backend_cursor **spare = &r->spare[c->rows.reader.table];
     ASSERT(r->cursor_count > 0);
     r->cursor_count--;
+    alloc_free(&r->store->alloc, c->extents, sizeof *c->extents);
+    c->extents = NULL;
     if (*spare != NULL) {
         backend__cursor_free(c);
         return;
@@ -113,6 +120,8 @@ void backend__cursor_close(struct backend_cursor *c)
 int backend__seek(struct backend_cursor *c, struct bytes key, struct bytes *k, struct bytes *v)
 {
     ASSERT(c->read->cursor_count > 0);
+    if (key.len == 0 && c->rows.reader.table == TABLE_KEY && c->extents == NULL)
+        c->extents = alloc_zero(&c->read->store->alloc, sizeof *c->extents); /* may be NULL */
     return row_cursor_give(&c->rows, row_cursor_seek(&c->rows, key), k, v);
 }
 
@@ -121,10 +130,11 @@ int backend__next(struct backend_cursor *c, struct bytes *k, struct bytes *v)
     return row_cursor_give(&c->rows, row_cursor_next(&c->rows), k, v);
 }
 
-void backend__cursor_brief(struct backend_cursor *c, const struct backend_brief **current)
+void backend__cursor_brief(struct backend_cursor *c, enum backend_need need,
+                           const struct backend_brief **current)
 {
     ASSERT(c->rows.at == AT_START);
-    c->rows.reader.want = ROW_WANT_BRIEF;
+    c->rows.reader.want = row_want_of(need);
     *current = &c->rows.row.value;
 }
 
@@ -152,6 +162,15 @@ int backend__get(struct backend_read *r, enum table t, struct bytes key, struct 
 int backend__get_brief(struct backend_read *r, struct bytes key, enum backend_need need,
                        struct backend_brief *out)
 {
-    return look_up(r, TABLE_KEY, key,
-                   need == BACKEND_NEED_LENGTH ? ROW_WANT_LENGTH : ROW_WANT_BRIEF, out);
+    return look_up(r, TABLE_KEY, key, row_want_of(need), out);
+}
+
+int backend__get_part(struct backend_read *r, struct bytes key, size_t offset,
+                      struct backend_part *part)
+{
+    struct backend_brief start;
+    int rc = look_up(r, TABLE_KEY, key, ROW_WANT_SHORT, &start);
+    if (rc == 0 && offset == 0 && start.in_place && start.bytes.len > READ_AHEAD_BLOCK_BYTES)
+        read_ahead_whole(start.bytes.data, start.bytes.len);
+    return rc < 0 ? rc : row_part_read(&r->getter[TABLE_KEY]->rows, offset, part);
 }

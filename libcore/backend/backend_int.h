@@ -7,6 +7,7 @@
 #include <sys/types.h>
 
 #include "backend/backend.h"
+#include "backend/extents.h"
 #include "backend/read_ahead.h"
 #include "backend/repack.h"
 #include "backend/row_cursor.h"
@@ -46,6 +47,7 @@ struct backend_cursor {
     struct backend_read *read;
     MDB_cursor *mdb;
     struct read_ahead ahead;
+    struct extents *extents; /* while it scans all revisions; else NULL */
     struct row_cursor rows;
 };
 
@@ -59,6 +61,7 @@ struct backend_read {
     struct backend_read *next_taken; /* while the writer refreshes it */
     unsigned cursor_count;           /* open ones */
     atomic_bool open;                /* between begin and end, for counting */
+    _Atomic uint64_t decompressed_bytes;
     /* By table. One block holds both, made on first use: most readers are never used. */
     struct backend_cursor **spare;
     struct backend_cursor **getter; /* of get() */
@@ -177,6 +180,8 @@ void backend__read_end(struct backend_read *r);
 int backend__get(struct backend_read *r, enum table t, struct bytes key, struct bytes *value);
 int backend__get_brief(struct backend_read *r, struct bytes key, enum backend_need need,
                        struct backend_brief *out);
+int backend__get_part(struct backend_read *r, struct bytes key, size_t offset,
+                      struct backend_part *part);
 const char *backend__fault(struct backend_read *r);
 /* Notes damage in the transaction, and reports it to the store's owner. */
 void backend__read_damaged(struct backend_read *r, const char *what);
@@ -184,7 +189,8 @@ void backend__read_damaged(struct backend_read *r, const char *what);
 int backend__read_tally(struct backend_read *r, struct tally *out);
 
 void backend__cursor_free(struct backend_cursor *c); /* NULL is allowed */
-void backend__cursor_brief(struct backend_cursor *c, const struct backend_brief **current);
+void backend__cursor_brief(struct backend_cursor *c, enum backend_need need,
+                           const struct backend_brief **current);
 int backend__cursor_open(struct backend_read *r, enum table t, struct backend_cursor **out);
 void backend__cursor_close(struct backend_cursor *c);
 int backend__seek(struct backend_cursor *c, struct bytes key, struct bytes *k, struct bytes *v);

@@ -322,6 +322,7 @@ struct backend backend_lmdb_face(struct backend_lmdb *b)
         .next = backend__next,
         .size = backend__size,
         .get_brief = backend__get_brief,
+        .get_part = backend__get_part,
         .cursor_brief = backend__cursor_brief,
         .fault = backend__fault,
         .damaged = backend__read_damaged,

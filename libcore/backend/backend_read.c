@@ -251,6 +251,14 @@ unsigned backend_lmdb_open_reads(const struct backend_lmdb *b)
     return n;
 }
 
+uint64_t backend_lmdb_decompressed_bytes(const struct backend_lmdb *b)
+{
+    uint64_t n = 0;
+    for (unsigned i = 0; i < b->reader_count; i++)
+        n += atomic_load_explicit(&b->readers[i].decompressed_bytes, memory_order_relaxed);
+    return n;
+}
+
 void backend__read_end(struct backend_read *r)
 {
     ASSERT(r->cursor_count == 0);

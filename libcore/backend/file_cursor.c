@@ -118,10 +118,11 @@ void file__cursor_close(struct backend_cursor *c)
     alloc_free(r->f->alloc, c, sizeof *c);
 }
 
-void file__cursor_brief(struct backend_cursor *c, const struct backend_brief **current)
+void file__cursor_brief(struct backend_cursor *c, enum backend_need need,
+                        const struct backend_brief **current)
 {
     ASSERT(c->rows.at == AT_START);
-    c->rows.reader.want = ROW_WANT_BRIEF;
+    c->rows.reader.want = row_want_of(need);
     *current = &c->rows.row.value;
 }
 
@@ -133,6 +134,7 @@ struct row_cursor *file__cursor_rows(struct backend_cursor *c)
 
 int file__seek(struct backend_cursor *c, struct bytes key, struct bytes *k, struct bytes *v)
 {
+    if (key.len == 0 && c->rows.reader.table == TABLE_KEY) c->read->f->scans = true;
     if (c->salvage.tree == NULL)
         return row_cursor_give(&c->rows, row_cursor_seek(&c->rows, key), k, v);
     ASSERT(key.len == 0 && !c->salvage.begun);

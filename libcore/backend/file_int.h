@@ -2,6 +2,7 @@
 #ifndef BACKEND_FILE_INT_H
 #define BACKEND_FILE_INT_H
 
+#include "backend/extents.h"
 #include "backend/file.h"
 #include "backend/row.h"
 #include "backend/walk_int.h"
@@ -28,7 +29,9 @@ struct backend_file {
     uint8_t *cache;       /* page n lies in slot n % BACKEND_FILE_CACHE_PAGES */
     uint64_t read_until;  /* the page behind the last read */
     uint64_t *cache_page; /* which page a slot holds, 0: none (page 0 is never asked for) */
-    unsigned reads;       /* open transactions */
+    bool scans;           /* a cursor has begun at the first revision */
+    struct extents extents;
+    unsigned reads; /* open transactions */
 };
 
 /* Where a walk through a tree stands. */
@@ -77,7 +80,8 @@ int file__find(struct backend_read *r, enum table t, struct bytes stored_key, st
  * not notice it. A revision never changes, and cannot be stale. */
 int file__scan_small_tables(struct backend_file *f);
 const char *file__fault(struct backend_read *r);
-void file__cursor_brief(struct backend_cursor *c, const struct backend_brief **current);
+void file__cursor_brief(struct backend_cursor *c, enum backend_need need,
+                        const struct backend_brief **current);
 int file__cursor_open(struct backend_read *r, enum table t, struct backend_cursor **out);
 void file__cursor_close(struct backend_cursor *c);
 struct row_cursor *file__cursor_rows(struct backend_cursor *c);

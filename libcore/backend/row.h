@@ -8,6 +8,7 @@
 #ifndef BACKEND_ROW_H
 #define BACKEND_ROW_H
 
+#include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
 
@@ -143,11 +144,12 @@ int row_write_body(struct row_writer *w, struct bytes revision, const struct row
 /* --- row_read.c ------------------------------------------------------------------------------- */
 
 enum row_want {
-    ROW_WANT_VALUE,      /* verifies every record, and decompresses */
-    ROW_WANT_PACKED,     /* as ROW_WANT_BODY for a compressed row, else as ROW_WANT_VALUE */
-    ROW_WANT_BODY,       /* verifies every record, and gives the body of a row with a head */
-    ROW_WANT_VERIFIED,   /* verifies every record, and gives the brief value */
-    ROW_WANT_BRIEF,      /* gives the brief value as soon as it is complete */
+    ROW_WANT_VALUE,    /* verifies every record, and decompresses */
+    ROW_WANT_SHORT,    /* becomes ROW_WANT_BRIEF for a row of several parts, else ROW_WANT_VALUE */
+    ROW_WANT_PACKED,   /* as ROW_WANT_BODY for a compressed row, else as ROW_WANT_VALUE */
+    ROW_WANT_BODY,     /* verifies every record, and gives the body of a row with a head */
+    ROW_WANT_VERIFIED, /* verifies every record, and gives the brief value */
+    ROW_WANT_BRIEF,    /* gives the brief value as soon as it is complete */
     ROW_WANT_FIRST_ONLY, /* gives only the length and the sum, from the first record */
     ROW_WANT_LENGTH,     /* gives only the length, and does not verify a ROW_WHOLE revision */
 };
@@ -158,17 +160,25 @@ static inline bool row_wants_all(enum row_want want)
     return want == ROW_WANT_VALUE || want == ROW_WANT_PACKED || want == ROW_WANT_BODY;
 }
 
+static inline enum row_want row_want_of(enum backend_need need)
+{
+    if (need == BACKEND_NEED_LENGTH) return ROW_WANT_LENGTH;
+    return need == BACKEND_NEED_VERIFIED ? ROW_WANT_VERIFIED : ROW_WANT_BRIEF;
+}
+
 struct row_reader {
     unsigned format; /* these three may be changed between rows */
     enum table table;
     enum row_want want;
     struct ZSTD_DCtx_s *zstd; /* NULL until needed */
-    struct buf body, value;
+    struct buf body, value, frame;
+    _Atomic uint64_t *decompressed_bytes; /* is counted up, unless NULL */
     /* The last row that began with a ROW_FIRST record. */
     bool open; /* it needs more records */
     uint8_t key[ROW_REVISION_BYTES];
     struct row_head head;
     uint32_t first_checksum;
+    struct bytes first_body; /* lies in that record */
     uint32_t body_seen;
 };
 
@@ -182,6 +192,14 @@ void row_reader_trim(struct row_reader *r);
  * record must begin a row.
  * Errors: E_CORRUPT, `em` names table and row, but not the file; E_NOMEM. */
 int row_read(struct row_reader *r, struct record rec, struct row *out, struct errmsg *em);
+
+/* Verifies that `rec` is the piece of the last row with a head that starts `body_at` bytes into its
+ * body. Returns NULL and sets `*payload`, which lies in `rec`, or returns what is wrong. */
+const char *row_verify_piece(const struct row_reader *r, struct record rec, size_t body_at,
+                             struct bytes *payload);
+
+/* Decompresses whole frames to exactly `len` bytes. Errors: E_CORRUPT; E_NOMEM. */
+int row_decompress(struct row_reader *r, struct bytes packed, uint8_t *to, size_t len);
 
 /* Reports that the table has no further record. Errors: E_CORRUPT a row is incomplete. */
 int row_read_end(struct row_reader *r, struct errmsg *em);

@@ -208,7 +208,8 @@ static int settle(struct row_cursor *c, int rc, struct record rec, struct bound 
 {
     /* A seek may land inside a row, and a brief row leaves its later pieces unread. */
     const bool skips = c->reader.format == 2 &&
-                       (c->at == AT_START || !row_wants_all(c->reader.want));
+                       (c->at == AT_START ||
+                        (!row_wants_all(c->reader.want) && c->reader.want != ROW_WANT_VERIFIED));
     while (rc == 0) {
         if (skips && row_is_piece(c->reader.table, rec.key)) {
             rc = c->source->next(c->arg, &rec);

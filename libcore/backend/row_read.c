@@ -13,13 +13,14 @@
 #include "base/endian.h"
 #include "base/err.h"
 
-enum { KEPT_BYTES_MAX = 128 * 1024, NAME_BYTES_MAX = 160, KEY_FIELD_TAG = 0x0a };
+enum { KEPT_BYTES_MAX = 4 * BACKEND_PART_BYTES, NAME_BYTES_MAX = 160, KEY_FIELD_TAG = 0x0a };
 
 void row_reader_init(struct row_reader *r, const struct alloc *alloc)
 {
     *r = (struct row_reader){.format = 1};
     buf_init(&r->body, alloc, INT32_MAX);
     buf_init(&r->value, alloc, INT32_MAX);
+    buf_init(&r->frame, alloc, INT32_MAX);
 }
 
 void row_reader_deinit(struct row_reader *r)
@@ -28,16 +29,22 @@ void row_reader_deinit(struct row_reader *r)
     r->zstd = NULL;
     buf_deinit(&r->body);
     buf_deinit(&r->value);
+    buf_deinit(&r->frame);
+}
+
+static void trim(struct buf *b)
+{
+    const struct alloc *alloc = b->alloc;
+    if (b->cap <= KEPT_BYTES_MAX) return;
+    buf_deinit(b);
+    buf_init(b, alloc, INT32_MAX);
 }
 
 void row_reader_trim(struct row_reader *r)
 {
-    const struct alloc *alloc = r->body.alloc;
-    if (r->body.cap <= KEPT_BYTES_MAX && r->value.cap <= KEPT_BYTES_MAX) return;
-    buf_deinit(&r->body);
-    buf_deinit(&r->value);
-    buf_init(&r->body, alloc, INT32_MAX);
-    buf_init(&r->value, alloc, INT32_MAX);
+    trim(&r->body);
+    trim(&r->value);
+    trim(&r->frame);
 }
 
 /* --- naming damage ---------------------------------------------------------------------------- */
@@ -139,10 +146,12 @@ static const char *read_head(struct bytes payload, struct row_head *h)
 
 /* --- a row with a head ------------------------------------------------------------------------ */
 
-static int decompress(struct row_reader *r, struct bytes packed, uint8_t *to, size_t len)
+int row_decompress(struct row_reader *r, struct bytes packed, uint8_t *to, size_t len)
 {
     if (r->zstd == NULL) r->zstd = ZSTD_createDCtx();
     if (r->zstd == NULL) return E_NOMEM;
+    if (r->decompressed_bytes != NULL)
+        atomic_fetch_add_explicit(r->decompressed_bytes, len, memory_order_relaxed);
     return ZSTD_decompressDCtx(r->zstd, to, len, packed.data, packed.len) == len ? 0 : E_CORRUPT;
 }
 
@@ -165,8 +174,8 @@ static int expand(struct row_reader *r, struct bytes body, struct bytes *out)
         memcpy(to + h->front_bytes, body.data + brief, middle);
         return 0;
     }
-    int rc =
-        decompress(r, bytes_of(body.data + brief, body.len - brief), to + h->front_bytes, middle);
+    int rc = row_decompress(r, bytes_of(body.data + brief, body.len - brief), to + h->front_bytes,
+                            middle);
     return rc == 0 && crc32c(*out) != h->value_crc ? E_CORRUPT : rc;
 }
 
@@ -212,18 +221,29 @@ static int add_body(struct row_reader *r, struct bytes part, struct row *out, st
     return r->body_seen >= needed ? finish(r, buf_bytes(&r->body), out, em) : 0;
 }
 
-static int add_piece(struct row_reader *r, struct record rec, struct row *out, struct errmsg *em)
+const char *row_verify_piece(const struct row_reader *r, struct record rec, size_t body_at,
+                             struct bytes *payload)
 {
     uint8_t name[ROW_PIECE_KEY_BYTES];
     struct verified v = {.kind = 0};
-    if (!bytes_eq(rec.key, row_piece_key(r->key, ROW_HEAD_BYTES + r->body_seen, name)))
-        return row_read_end(r, em);
+    ASSERT(body_at <= r->head.body_bytes);
+    if (!bytes_eq(rec.key, row_piece_key(r->key, (uint32_t)(ROW_HEAD_BYTES + body_at), name)))
+        return "a part of the row is missing";
     const char *why = verify(r->table, rec, r->first_checksum, &v);
-    if (why == NULL && v.kind != ROW_PIECE) why = "a record has a wrong tag";
-    if (why == NULL && (v.payload.len == 0 || v.payload.len > r->head.body_bytes - r->body_seen))
-        why = "the row's lengths disagree";
+    if (why != NULL) return why;
+    if (v.kind != ROW_PIECE) return "a record has a wrong tag";
+    if (v.payload.len == 0 || v.payload.len > r->head.body_bytes - body_at)
+        return "the row's lengths disagree";
+    *payload = v.payload;
+    return NULL;
+}
+
+static int add_piece(struct row_reader *r, struct record rec, struct row *out, struct errmsg *em)
+{
+    struct bytes payload = BYTES_EMPTY;
+    const char *why = row_verify_piece(r, rec, r->body_seen, &payload);
     if (why != NULL) return open_damaged(r, buf_bytes(&r->body), why, em);
-    return add_body(r, v.payload, out, em);
+    return add_body(r, payload, out, em);
 }
 
 static int begin_row(struct row_reader *r, struct record rec, const struct verified *v,
@@ -237,8 +257,10 @@ static int begin_row(struct row_reader *r, struct record rec, const struct verif
     r->body_seen = 0;
     r->open = true;
     buf_reset(&r->body);
-    return add_body(r, bytes_of(v->payload.data + ROW_HEAD_BYTES, v->payload.len - ROW_HEAD_BYTES),
-                    out, em);
+    if (r->want == ROW_WANT_SHORT)
+        r->want = r->head.value_bytes > BACKEND_PART_BYTES ? ROW_WANT_BRIEF : ROW_WANT_VALUE;
+    r->first_body = bytes_of(v->payload.data + ROW_HEAD_BYTES, v->payload.len - ROW_HEAD_BYTES);
+    return add_body(r, r->first_body, out, em);
 }
 
 static int unchecked(struct record rec, struct row *out)

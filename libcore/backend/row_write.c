@@ -202,9 +202,15 @@ static int compress(struct row_writer *w, struct bytes middle)
     const size_t most = middle.len - middle.len / 8;
     buf_reset(&w->packed);
     if (w->zstd == NULL || buf_reserve(&w->packed, most) < 0) return E_NOMEM;
-    size_t n = ZSTD_compressCCtx(w->zstd, w->packed.data, most, middle.data, middle.len, LEVEL);
-    if (ZSTD_isError(n)) return 0;
-    w->packed.len = n;
+    /* A frame for each part, so that a reader can begin at any of them. */
+    for (size_t at = 0; at < middle.len; at += BACKEND_PART_BYTES) {
+        const size_t len = middle.len - at < BACKEND_PART_BYTES ? middle.len - at
+                                                                : BACKEND_PART_BYTES;
+        size_t n = ZSTD_compressCCtx(w->zstd, w->packed.data + w->packed.len, most - w->packed.len,
+                                     middle.data + at, len, LEVEL);
+        if (ZSTD_isError(n)) return 0;
+        w->packed.len += n;
+    }
     return 1;
 }
 

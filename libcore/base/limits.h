@@ -29,8 +29,9 @@
  * requests". Each client connection has its own, smaller bound on what it may have open. */
 #define NODE_WAITING_MAX 65536
 
-/* Sorts by value, and snapshots being sent, at once: the only requests that keep a read transaction of the store while they
- * wait. Applying an entry may need one and cannot wait, so together they stay far below BACKEND_READERS_DEFAULT. */
+/* Sorts by value at once, each with megabytes of values; and snapshots being sent, each with a read
+ * transaction of the store. Applying an entry may need one and cannot wait, so they stay far below
+ * BACKEND_READERS_DEFAULT. */
 #define VALUE_SORTS_MAX      128
 #define SNAPSHOT_STREAMS_MAX 32
 

@@ -46,9 +46,29 @@ struct backend_brief {
 };
 
 enum backend_need {
-    BACKEND_NEED_FIELDS, /* all but the value */
+    BACKEND_NEED_FIELDS,   /* all but the value */
+    BACKEND_NEED_VERIFIED, /* the same, and the stored value has passed its checksums */
     /* Only `whole_bytes`, which may be unverified: for a caller that reads the row later. */
     BACKEND_NEED_LENGTH
+};
+
+/* A long value of TABLE_KEY is read in parts of about this size. One that an earlier release has
+ * compressed is a single part. */
+enum { BACKEND_PART_BYTES = 64 * 1024 };
+
+/* Where a part begins or ends. Only the backend looks inside. */
+struct backend_mark {
+    uint32_t value_at, value_crc, stored_at;
+};
+
+/* Some bytes of a value of TABLE_KEY. It is all zeros before a row's first part, and is handed back
+ * for the next one, which may be read in another transaction. */
+struct backend_part {
+    struct bytes bytes; /* from the offset that was asked for */
+    size_t whole_bytes;
+    bool in_place;     /* nothing was decoded or copied */
+    uint32_t encoding; /* the marks are void if the row has been stored in another way since */
+    struct backend_mark start, end;
 };
 
 static inline struct backend_brief backend_brief_of(struct bytes whole)
@@ -78,7 +98,7 @@ struct backend {
     void (*read_end)(struct backend_read *r);
     /* E_NOTFOUND when absent; E_CORRUPT the row is damaged; E_NOMEM. `*value` is valid until
      * read_end(), but one of TABLE_KEY, which may have been decompressed, only until the
-     * transaction's next get() or get_brief(). */
+     * transaction's next look-up. */
     int (*get)(struct backend_read *r, enum table t, struct bytes key, struct bytes *value);
     /* Cursors are closed before read_end(). */
     int (*cursor_open)(struct backend_read *r, enum table t, struct backend_cursor **out);
@@ -96,7 +116,10 @@ struct backend {
     /* --- optional, may be NULL: call them through the functions below --- */
     int (*get_brief)(struct backend_read *r, struct bytes key, enum backend_need need,
                      struct backend_brief *out);
-    void (*cursor_brief)(struct backend_cursor *c, const struct backend_brief **current);
+    int (*get_part)(struct backend_read *r, struct bytes key, size_t offset,
+                    struct backend_part *part);
+    void (*cursor_brief)(struct backend_cursor *c, enum backend_need need,
+                         const struct backend_brief **current);
     const char *(*fault)(struct backend_read *r);
     void (*damaged)(struct backend_read *r, const char *what);
     void *arg;
@@ -109,9 +132,20 @@ void backend_read_damaged(const struct backend *b, struct backend_read *r, const
 int backend_get_brief(const struct backend *b, struct backend_read *r, struct bytes key,
                       enum backend_need need, struct backend_brief *out);
 
+/* Like get() on TABLE_KEY, but decodes only the part that has the byte at `offset`. The offsets of
+ * one row do not decrease. Errors: as get(); E_CORRUPT also if the value ends before `offset`. */
+int backend_get_part(const struct backend *b, struct backend_read *r, struct bytes key,
+                     size_t offset, struct backend_part *part);
+
+/* Makes `*part` the rest of a value that is at hand. Errors: E_CORRUPT it ends before `offset`. */
+int backend_part_of(struct bytes whole, size_t offset, struct backend_part *part);
+
 /* Lets a cursor that has not moved yet give brief values. Returns where it describes the row that
  * it gave last, valid until it is closed, or NULL if its values are always whole. */
 const struct backend_brief *backend_cursor_brief(const struct backend *b, struct backend_cursor *c);
+/* The same with BACKEND_NEED_VERIFIED. */
+const struct backend_brief *backend_cursor_verified(const struct backend *b,
+                                                    struct backend_cursor *c);
 
 /* Describes the error `rc` of a read in `r`; for damage, with file, table and row. Returns `rc`. */
 int backend_read_failed(const struct backend *b, struct backend_read *r, int rc, struct errmsg *em);

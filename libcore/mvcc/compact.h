@@ -82,7 +82,8 @@ struct mvcc_hash {
 
 /* `rev` <= 0 is the current revision (a negative one is echoed as hash_rev). Any thread; worker best. Errors: E_COMPACTED, E_FUTURE_REV, E_NOMEM. */
 int mvcc_hash_open(struct mvcc *m, int64_t rev, struct mvcc_hash *out);
-/* Reads on, no more than `rows_max` rows; 1 while there is more, 0 when `answer` is complete. Errors: E_INTR, E_NOMEM, E_CORRUPT, of the backend. */
+/* Reads on, about `rows_max` rows, of which a long one counts as several. Returns 1 while there is
+ * more, 0 when `answer` is complete. Errors: E_INTR, E_NOMEM, E_CORRUPT, of the backend. */
 int mvcc_hash_step(struct mvcc_hash *h, size_t rows_max, struct errmsg *em);
 void mvcc_hash_close(struct mvcc_hash *h);
 
@@ -90,7 +91,20 @@ void mvcc_hash_close(struct mvcc_hash *h);
 #define MVCC_HASHES_KEPT 10
 size_t mvcc_hash_remembered(struct mvcc *m, struct mvcc_hash_answer out[MVCC_HASHES_KEPT]);
 
-/* The Hash of Maintenance.Hash over one read transaction, all tables at once (commit the runs before). Worker. */
-int mvcc_hash_all(const struct backend *b, struct backend_read *r, uint32_t *out);
+/* The resumable hash of Maintenance.Hash, over all tables of one read transaction (commit the runs
+ * before). The caller sets the first two fields, which are borrowed, and zeroes the rest. */
+struct mvcc_hash_all {
+    const struct backend *backend;
+    struct backend_read *read;
+    unsigned table;
+    struct backend_cursor *cursor;
+    const struct backend_brief *brief;
+    uint32_t crc;
+};
+
+/* As mvcc_hash_step(); the result is `crc`. One thread at a time. */
+int mvcc_hash_all_step(struct mvcc_hash_all *h, size_t rows_max);
+/* Needed only if the last step has returned 1. */
+void mvcc_hash_all_close(struct mvcc_hash_all *h);
 
 #endif

@@ -30,7 +30,9 @@ struct mvcc_row {
     int64_t create;
     int64_t version;
     uint32_t sub;
-    uint16_t bare_at, bare_len; /* for mvcc_range_bare() */
+    /* Of a range's row: its key in the index, to be read only under mvcc_view_lock_keys(). */
+    uint32_t key_len;
+    const uint8_t *key;
 };
 
 struct mvcc_opts {
@@ -131,13 +133,20 @@ int64_t mvcc_entry_revision(const struct mvcc *m);
 int mvcc_write_put(struct mvcc *m, struct bytes key, struct bytes value, int64_t lease,
                    struct mvcc_row *out);
 
+/* Between these two, short puts share holds of the index lock, so that a transaction does not wait
+ * for the readers at each key. Only mvcc_write_put(), mvcc_write_get() and mvcc_view_open_entry()
+ * may use the store meanwhile. Either call may be repeated. */
+void mvcc_puts_begin(struct mvcc *m);
+void mvcc_puts_end(struct mvcc *m);
+
 /* The newest row of `key`, the entry's own changes included. Errors: E_NOTFOUND. */
 int mvcc_write_get(const struct mvcc *m, struct bytes key, struct mvcc_row *out);
 
-/* The stored KeyValue of a row from mvcc_write_get(). `*kv` is valid until the next call or
- * mvcc_entry_seal(). Errors: of the backend;
- * E_CORRUPT the backend does not have the row. */
-int mvcc_write_kv(struct mvcc *m, const struct mvcc_row *row, struct bytes *kv, struct errmsg *em);
+/* The stored KeyValue of a row from mvcc_write_get(); without `value` it may lack that field. `*kv`
+ * is valid until the next call or mvcc_entry_seal(). Errors: of the backend; E_CORRUPT the backend
+ * does not have the row. */
+int mvcc_write_kv(struct mvcc *m, const struct mvcc_row *row, bool value, struct bytes *kv,
+                  struct errmsg *em);
 
 /* A change to another table, committed with the entry. Borrows the spans. Not for TABLE_KEY, nor for meta's
  * consistent_index and term, which the seal writes. Errors: E_NOMEM. */

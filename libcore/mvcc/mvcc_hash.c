@@ -133,6 +133,13 @@ int mvcc__keep_scan(struct mvcc *m, struct mvcc_keep *k, size_t keys_max)
 
 /* --- HashKV --- */
 
+/* Returns as how many rows of a step a row counts. */
+static size_t cost_of(size_t row_bytes)
+{
+    enum { BYTES_PER_ROW = 1024 };
+    return 1 + row_bytes / BYTES_PER_ROW;
+}
+
 /* The remembered hash of a compaction at `rev`, if there is one. */
 static bool hash_recall(struct mvcc *m, int64_t rev, struct mvcc_hash_answer *out)
 {
@@ -163,6 +170,7 @@ int mvcc_hash_open(struct mvcc *m, int64_t rev, struct mvcc_hash *out)
     h.crc = crc32c(bytes_str(table_name(TABLE_KEY)));
     *out = h;
     mvcc_history_init(&out->h, &out->v, 0, out->v.rev);
+    out->h.mode = MVCC_HISTORY_VERIFIED;
     return 0;
 }
 
@@ -176,8 +184,9 @@ static int hash_batch(struct mvcc_hash *h, struct mvcc_batch *b, struct errmsg *
         uint8_t key[REV_KEY_TOMB_BYTES];
         rc = mvcc_history_next(&h->h, &c, em);
         if (rc < 0) break;
-        const struct backend_brief kv = backend_brief_of(c.kv);
-        rc = mvcc__batch_add(b, mvcc__rev_key(c.main, c.sub, c.deletion, key), &kv, c.main, em);
+        *done += cost_of(c.brief.whole_bytes);
+        rc =
+            mvcc__batch_add(b, mvcc__rev_key(c.main, c.sub, c.deletion, key), &c.brief, c.main, em);
     }
     if (rc < 0 && rc != E_NOTFOUND) return rc;
     bool need = b->count > 0 && b->rows[0].rev.main <= h->answer.compact_rev;
@@ -187,7 +196,6 @@ static int hash_batch(struct mvcc_hash *h, struct mvcc_batch *b, struct errmsg *
     if (need) mvcc__batch_look_up(h->v.m, b, kept_at, h->answer.compact_rev);
     for (size_t i = 0; i < b->count; i++)
         h->crc = mvcc__hash_row(h->crc, b, i, h->answer.compact_rev, b->rows[i].kept);
-    *done += b->count;
     return rc;
 }
 
@@ -239,31 +247,48 @@ static bool hash_skips(enum table t, struct bytes key)
             bytes_eq(key, bytes_str("storageVersion")));
 }
 
-static int hash_table(const struct backend *b, struct backend_read *r, enum table t, uint32_t *crc)
+static int hash_next(struct mvcc_hash_all *h, struct bytes *k, struct bytes *v)
 {
-    struct backend_cursor *c;
-    struct bytes k, v;
-    int rc = b->cursor_open(r, t, &c);
+    const enum table t = (enum table)h->table;
+    if (h->cursor != NULL) return h->backend->next(h->cursor, k, v);
+    int rc = h->backend->cursor_open(h->read, t, &h->cursor);
     if (rc < 0) return rc;
-    uint32_t sum = crc32c_update(*crc, table_name(t), strlen(table_name(t)));
-    for (rc = b->seek(c, BYTES_EMPTY, &k, &v); rc == 0; rc = b->next(c, &k, &v)) {
-        if (hash_skips(t, k)) continue;
-        sum = crc32c_update(sum, k.data, k.len);
-        sum = crc32c_update(sum, v.data, v.len);
-    }
-    b->cursor_close(c);
-    if (rc != E_NOTFOUND) return rc;
-    *crc = sum;
-    return 0;
+    h->brief = backend_cursor_verified(h->backend, h->cursor);
+    h->crc = crc32c_update(h->crc, table_name(t), strlen(table_name(t)));
+    return h->backend->seek(h->cursor, BYTES_EMPTY, k, v);
 }
 
-int mvcc_hash_all(const struct backend *b, struct backend_read *r, uint32_t *out)
+/* Returns the row's cost. */
+static size_t hash_add(struct mvcc_hash_all *h, struct bytes k, struct bytes v)
 {
-    uint32_t crc = 0;
-    for (int t = 0; t < TABLE_COUNT; t++) {
-        int rc = hash_table(b, r, (enum table)t, &crc);
-        if (rc < 0) return rc;
+    ASSERT(h->cursor != NULL);
+    if (hash_skips((enum table)h->table, k)) return 1;
+    const struct backend_brief row = h->brief != NULL ? *h->brief : backend_brief_of(v);
+    h->crc = crc32c_update(h->crc, k.data, k.len);
+    h->crc = row.in_place ? crc32c_update(h->crc, v.data, v.len)
+                          : crc32c_combine(h->crc, row.whole_crc, row.whole_bytes);
+    return cost_of(row.whole_bytes);
+}
+
+int mvcc_hash_all_step(struct mvcc_hash_all *h, size_t rows_max)
+{
+    for (size_t done = 0; done < rows_max && h->table < TABLE_COUNT;) {
+        struct bytes k = BYTES_EMPTY;
+        struct bytes v = BYTES_EMPTY;
+        int rc = hash_next(h, &k, &v);
+        if (rc == 0) {
+            done += hash_add(h, k, v);
+            continue;
+        }
+        mvcc_hash_all_close(h);
+        if (rc != E_NOTFOUND) return rc;
+        h->table++;
     }
-    *out = crc;
-    return 0;
+    return h->table < TABLE_COUNT;
+}
+
+void mvcc_hash_all_close(struct mvcc_hash_all *h)
+{
+    if (h->cursor != NULL) h->backend->cursor_close(h->cursor);
+    h->cursor = NULL;
 }

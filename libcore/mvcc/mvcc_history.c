@@ -70,6 +70,8 @@ static int backend_row(struct mvcc_history *h, struct bytes *k, struct bytes *v,
     if (rc == 0) rc = b->cursor_open(h->v->read, TABLE_KEY, &h->cursor);
     if (rc < 0) return rc;
     h->positioned = true;
+    if (h->mode == MVCC_HISTORY_BRIEF) h->brief = backend_cursor_brief(b, h->cursor);
+    if (h->mode == MVCC_HISTORY_VERIFIED) h->brief = backend_cursor_verified(b, h->cursor);
     return h->from == 0 ? b->seek(h->cursor, BYTES_EMPTY, k, v) : backend_seek(h, k, v);
 }
 
@@ -115,6 +117,7 @@ static int from_backend(struct mvcc_history *h, struct mvcc_change *out, struct 
         return next_stage(h);
     }
     *out = (struct mvcc_change){.main = rev.main, .sub = rev.sub, .deletion = tomb, .kv = v};
+    out->brief = h->brief != NULL ? *h->brief : backend_brief_of(v);
     return 0;
 }
 
@@ -132,6 +135,7 @@ static int from_run(struct mvcc_history *h, const struct mvcc_run *run, struct m
     h->at++;
     *out =
         (struct mvcc_change){.main = row.main, .sub = row.sub, .deletion = row.tomb, .kv = row.kv};
+    out->brief = backend_brief_of(row.kv);
     return 0;
 }
 
@@ -148,4 +152,15 @@ int mvcc_history_next(struct mvcc_history *h, struct mvcc_change *out, struct er
         }
     }
     return rc;
+}
+
+int mvcc_history_kv(struct mvcc_history *h, const struct mvcc_change *c, struct bytes *kv,
+                    struct errmsg *em)
+{
+    if (c->kv.len == c->brief.whole_bytes) {
+        *kv = c->kv;
+        return 0;
+    }
+    ASSERT(!c->deletion);
+    return mvcc_view_kv(h->v, &(struct mvcc_row){.mod = c->main, .sub = c->sub}, kv, em);
 }

@@ -101,8 +101,7 @@ struct mvcc {
     _Atomic int64_t compacted;
     _Atomic int64_t now_ms;
     _Atomic size_t run_bytes;
-    atomic_uint value_sorts;     /* in flight */
-    _Atomic size_t copied_bytes; /* of the rows that suspended views keep */
+    atomic_uint value_sorts; /* in flight */
     struct mvcc_tree tree;
     struct mvcc_pair *pair;
     struct mvcc_pair *next_pair; /* for the retirement, so that it cannot fail */
@@ -116,6 +115,8 @@ struct mvcc {
     int64_t main; /* what its changes get */
     uint32_t sub; /* what the next one gets; 0: nothing changed yet */
     int64_t mark_rev;
+    bool puts_share;           /* see mvcc_puts_begin() */
+    uint32_t puts_held;        /* under the present hold of the index lock; 0: it is not held */
     struct backend_read *read; /* of mvcc_write_kv(); NULL until needed */
 
     uint64_t index, term; /* of the last seal */
@@ -177,6 +178,8 @@ static inline bool mvcc__beyond(const struct mvcc_bounds *b, struct bytes key)
 /* The row from a read transaction. Errors: E_CORRUPT it is not there, with words; of the backend. */
 int mvcc__backend_kv(const struct backend *b, struct backend_read *r, const struct mvcc_row *row,
                      struct bytes *kv, struct errmsg *em);
+int mvcc__backend_brief(const struct backend *b, struct backend_read *r, const struct mvcc_row *row,
+                        enum backend_need need, struct backend_brief *out, struct errmsg *em);
 /* Begins the view's read transaction if there is none. Errors: E_INTR the pin is broken; of the backend. */
 int mvcc__view_begin_read(struct mvcc_view *v, struct errmsg *em);
 /* Opens a view for HashKV; 0 is the current revision, a negative one is taken as it is. Errors: as mvcc_hash_open(). */
@@ -223,15 +226,18 @@ int mvcc__keep_scan(struct mvcc *m, struct mvcc_keep *k, size_t keys_max);
 
 /* --- the values of a sort by value (mvcc_values.c) --- */
 
-/* Gives room for `count` rows, or NULL. Borrows `v`, which must keep its read transaction. */
-struct mvcc_values *mvcc__values_new(struct mvcc_view *v, size_t count);
+/* Gives the state for sorting `count` rows, or NULL. Borrows `v` and `rows`. */
+struct mvcc_values *mvcc__values_new(struct mvcc_view *v, const struct mvcc_row *rows, size_t count,
+                                     bool descends);
 void mvcc__values_free(struct mvcc_values *s); /* NULL is allowed */
-/* Notes the value of `rows[i]`. Returns its cost, in rows of a slice. Errors: as mvcc_view_kv(). */
-int mvcc__values_load(struct mvcc_values *s, const struct mvcc_row *rows, size_t i,
+
+enum { VALUES_SORTED, VALUES_MORE, VALUES_TO_SORT };
+/* Does about `rows_max` rows' worth of work on the rows in the order `perm`. After VALUES_TO_SORT
+ * the caller sorts `perm`, stably and by mvcc__values_cmp(), and calls again.
+ * Errors: as mvcc_view_kv(); the step can be repeated. */
+int mvcc__values_step(struct mvcc_values *s, const uint32_t *perm, size_t rows_max,
                       struct errmsg *em);
-/* Compares the values of two loaded rows into `*order`. Returns as mvcc__values_load(). */
-int mvcc__values_cmp(struct mvcc_values *s, const struct mvcc_row *rows, size_t x, size_t y,
-                     int *order, struct errmsg *em);
+int mvcc__values_cmp(const struct mvcc_values *s, size_t x, size_t y);
 
 /* --- the digest (mvcc_digest.c) --- */
 

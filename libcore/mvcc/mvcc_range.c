@@ -10,17 +10,10 @@
  * sorted and thinned to the best, so that the first of a million costs no more memory than the first of a thousand.
  *
  * A window spares the memory of a long answer: the rows of a slice are let go when the next ones want their room, and a second
- * walk finds them once more. The pin of the view keeps what the first one saw. With `keys_only`,
- * the walk also encodes the rows of the window, since an item may be read only under the lock. */
+ * walk finds them once more. The pin of the view keeps what the first one saw. */
 #include "mvcc/mvcc_int.h"
-#include "pb/kv.h"
 
-enum {
-    BARE_BYTES_MAX = UINT16_MAX,
-    BARE_ROW_BYTES = 512,   /* reserved for each row that a slice may find */
-    BARE_FIELDS_BYTES = 40, /* beside the key, at most */
-    ITEMS_AHEAD = 12        /* are prefetched, because items lie anywhere in memory */
-};
+enum { ITEMS_AHEAD = 12 /* are prefetched, because items lie anywhere in memory */ };
 
 static bool range_filters(const struct mvcc_range_opts *o)
 {
@@ -38,8 +31,6 @@ void mvcc_range_init(struct mvcc_range *r, struct mvcc_view *v, const struct mvc
     ASSERT(o->window == 0 || o->window >= MVCC_SLICE_KEYS);
     *r = (struct mvcc_range){.v = v, .o = *o, .state = MVCC_RANGE_WALK, .fetch_max = SIZE_MAX};
     r->windowed = o->window > 0 && o->target == MVCC_SORT_KEY && o->order != MVCC_SORT_DESCEND;
-    r->o.keys_only = o->keys_only && r->windowed;
-    buf_init(&r->bare, v->m->alloc, BARE_BYTES_MAX);
     bool cut_early = range_default_order(o) && (r->windowed || !range_filters(o));
     if (cut_early && o->limit > 0 && (uint64_t)o->limit < SIZE_MAX)
         r->fetch_max = (size_t)o->limit + 1;
@@ -50,19 +41,18 @@ void mvcc_range_init(struct mvcc_range *r, struct mvcc_view *v, const struct mvc
 static bool turn_take(struct mvcc_range *r)
 {
     struct mvcc_view *v = r->v;
-    if (r->o.target != MVCC_SORT_VALUE || v->sorting) return true;
-    v->sorting = atomic_fetch_add(&v->m->value_sorts, 1) < VALUE_SORTS_MAX || v->of_entry;
-    if (!v->sorting) atomic_fetch_sub(&v->m->value_sorts, 1);
-    return v->sorting;
+    if (r->o.target != MVCC_SORT_VALUE || r->has_turn) return true;
+    r->has_turn = atomic_fetch_add(&v->m->value_sorts, 1) < VALUE_SORTS_MAX || v->of_entry;
+    if (!r->has_turn) atomic_fetch_sub(&v->m->value_sorts, 1);
+    return r->has_turn;
 }
 
 static void turn_end(struct mvcc_range *r)
 {
-    if (r->o.target != MVCC_SORT_VALUE || !r->v->sorting) return;
+    if (r->o.target != MVCC_SORT_VALUE || !r->has_turn) return;
     unsigned before = atomic_fetch_sub(&r->v->m->value_sorts, 1);
     ASSERT(before > 0);
-    r->v->sorting = false;
-    mvcc_view_rest(r->v);
+    r->has_turn = false;
 }
 
 static void sort_free(struct mvcc_range *r)
@@ -83,29 +73,16 @@ void mvcc_range_deinit(struct mvcc_range *r)
     if (r->rows != &r->one) alloc_free(a, r->rows, r->row_cap * sizeof *r->rows);
     sort_free(r);
     alloc_free(a, r->resume, r->resume_cap);
-    buf_deinit(&r->bare);
     *r = (struct mvcc_range){.v = r->v, .state = MVCC_RANGE_DONE};
 }
 
 /* --- pass one: the walk --- */
 
-/* Lets the kept rows go if the window has no room for `more`. */
-static int window_reserve(struct mvcc_range *r, size_t more)
-{
-    ASSERT(r->windowed);
-    size_t bytes = r->o.keys_only ? more * BARE_ROW_BYTES : 0;
-    if (bytes > BARE_BYTES_MAX / 2) bytes = BARE_BYTES_MAX / 2;
-    if (r->fetched - r->base + more > r->o.window || r->bare.len + bytes > BARE_BYTES_MAX)
-        r->base = r->fetched;
-    if (r->base == r->fetched) buf_reset(&r->bare);
-    return bytes == 0 ? 0 : buf_reserve(&r->bare, bytes);
-}
-
 /* Room for `more` rows, got before the lock is. */
 static int rows_reserve(struct mvcc_range *r, size_t more)
 {
     if (more > r->fetch_max - r->fetched) more = r->fetch_max - r->fetched;
-    if (r->windowed && window_reserve(r, more) < 0) return E_NOMEM;
+    if (r->windowed && r->fetched - r->base + more > r->o.window) r->base = r->fetched;
     size_t kept = r->fetched - r->base;
     if (r->rows == NULL && more <= 1) {
         r->rows = &r->one;
@@ -135,25 +112,6 @@ static bool row_passes(const struct mvcc_range_opts *o, const struct mvcc_row *r
            (o->create_min == 0 || row->create >= o->create_min);
 }
 
-static bool bare_fits(const struct mvcc_range *r, const struct mvcc_item *it)
-{
-    ASSERT(r->bare.cap <= BARE_BYTES_MAX);
-    return (size_t)it->key_len + BARE_FIELDS_BYTES <= r->bare.cap - r->bare.len;
-}
-
-static void bare_add(struct mvcc_range *r, const struct mvcc_item *it, struct mvcc_row *row)
-{
-    const struct pb_kv kv = {.key = mvcc__item_key(it),
-                             .create_revision = row->create,
-                             .mod_revision = row->mod,
-                             .version = row->version};
-    uint8_t *at = r->bare.data + r->bare.len;
-    row->bare_at = (uint16_t)r->bare.len;
-    row->bare_len = (uint16_t)(pb_kv_write(&kv, at) - at);
-    r->bare.len += row->bare_len;
-    ASSERT(r->bare.len <= r->bare.cap);
-}
-
 static void walk_item(struct mvcc_range *r, const struct mvcc_item *it)
 {
     struct mvcc_row row;
@@ -161,7 +119,8 @@ static void walk_item(struct mvcc_range *r, const struct mvcc_item *it)
     r->count += !r->again;
     if (r->fetched < r->fetch_max && row_passes(&r->o, &row)) {
         ASSERT(r->fetched - r->base < r->row_cap);
-        if (r->o.keys_only && bare_fits(r, it)) bare_add(r, it, &row);
+        row.key = it->key;
+        row.key_len = it->key_len;
         r->rows[r->fetched++ - r->base] = row;
     }
 }
@@ -176,12 +135,6 @@ static bool walk_subtree(struct mvcc_range *r, const struct mvcc_bounds *b, stru
     if (!mvcc__path_subtree(t, p, end, r->v->rev, &level)) return false;
     r->count += mvcc__path_step_over(t, p, level);
     return true;
-}
-
-/* Returns true if the slice that began at row `first` should leave `it` to the next one. */
-static bool bare_is_full(const struct mvcc_range *r, size_t first, const struct mvcc_item *it)
-{
-    return r->o.keys_only && r->fetched > first && r->fetched < r->fetch_max && !bare_fits(r, it);
 }
 
 /* gcc drops the call of a function that only prefetches, unless it is inlined first. */
@@ -204,14 +157,13 @@ static int walk_locked(struct mvcc_range *r, const struct mvcc_bounds *b, size_t
 {
     struct mvcc *m = r->v->m;
     if (mvcc__pin_broken(r->v->pin)) return E_INTR;
-    const size_t first = r->fetched;
     struct mvcc_path p;
     mvcc__tree_seek(&m->tree, r->resumed ? bytes_of(r->resume, r->resume_len) : b->key, &p);
     for (;;) {
         struct mvcc_item *it = mvcc__path_item(&m->tree, &p);
         if (it == NULL || mvcc__beyond(b, mvcc__item_key(it))) return 0;
         if ((r->o.no_count || r->again) && r->fetched == r->fetch_max) return 0;
-        if (keys_max-- == 0 || bare_is_full(r, first, it)) {
+        if (keys_max-- == 0) {
             int rc = mvcc__key_copy(m->alloc, mvcc__item_key(it), &r->resume, &r->resume_len,
                                     &r->resume_cap);
             if (rc == 0) r->resumed = true;
@@ -260,7 +212,8 @@ static int sort_begin(struct mvcc_range *r)
     if (r->perm_cap == 0) {
         uint32_t *perm = alloc_new(a, n * sizeof *perm);
         uint32_t *spare = alloc_new(a, n * sizeof *spare);
-        struct mvcc_values *values = by_value ? mvcc__values_new(r->v, n) : NULL;
+        struct mvcc_values *values =
+            by_value ? mvcc__values_new(r->v, r->rows, n, r->o.order == MVCC_SORT_DESCEND) : NULL;
         if (perm == NULL || spare == NULL || (by_value && values == NULL)) {
             alloc_free(a, perm, n * sizeof *perm);
             alloc_free(a, spare, n * sizeof *spare);
@@ -281,18 +234,19 @@ static int sort_begin(struct mvcc_range *r)
     return 1;
 }
 
+/* Returns 0 when the rows are in order. */
 static int range_values(struct mvcc_range *r, size_t rows_max, struct errmsg *em)
 {
-    for (size_t done = 0; done < rows_max && r->at < r->fetched; r->at++) {
-        int cost = mvcc__values_load(r->values, r->rows, r->at, em);
-        if (cost < 0) return cost;
-        done += (size_t)cost;
-    }
-    if (r->at == r->fetched) {
+    int rc = mvcc__values_step(r->values, r->perm, rows_max, em);
+    mvcc_view_rest(r->v);
+    if (rc == VALUES_TO_SORT) {
         r->state = MVCC_RANGE_SORT;
-        r->at = 0;
+        r->width = 1;
+    } else if (rc == VALUES_SORTED) {
+        mvcc__values_free(r->values);
+        r->values = NULL;
     }
-    return 1;
+    return rc < 0 ? rc : rc != VALUES_SORTED;
 }
 
 static int cmp_i64(int64_t a, int64_t b)
@@ -300,24 +254,22 @@ static int cmp_i64(int64_t a, int64_t b)
     return (a > b) - (a < b);
 }
 
-/* Returns the cost of the comparison, in rows of a slice. */
-static int rows_cmp(const struct mvcc_range *r, uint32_t x, uint32_t y, int *order,
-                    struct errmsg *em)
+static int rows_cmp(const struct mvcc_range *r, uint32_t x, uint32_t y)
 {
     const struct mvcc_row *a = &r->rows[x], *b = &r->rows[y];
     switch (r->o.target) {
-    case MVCC_SORT_KEY: *order = cmp_i64(x, y); break;
-    case MVCC_SORT_VERSION: *order = cmp_i64(a->version, b->version); break;
-    case MVCC_SORT_CREATE: *order = cmp_i64(a->create, b->create); break;
-    case MVCC_SORT_MOD: *order = cmp_i64(a->mod, b->mod); break;
-    case MVCC_SORT_VALUE: return mvcc__values_cmp(r->values, r->rows, x, y, order, em);
+    case MVCC_SORT_KEY: break;
+    case MVCC_SORT_VERSION: return cmp_i64(a->version, b->version);
+    case MVCC_SORT_CREATE: return cmp_i64(a->create, b->create);
+    case MVCC_SORT_MOD: return cmp_i64(a->mod, b->mod);
+    case MVCC_SORT_VALUE: return mvcc__values_cmp(r->values, x, y);
     }
-    return 1;
+    return cmp_i64(x, y);
 }
 
 /* Goes on merging the two sorted pieces of `width` around `r->at` into the spare array, until they
  * are merged or `*done` reaches `rows_max`. */
-static int merge_pair(struct mvcc_range *r, size_t rows_max, size_t *done, struct errmsg *em)
+static void merge_pair(struct mvcc_range *r, size_t rows_max, size_t *done)
 {
     size_t n = r->fetched, lo = r->at - r->at % (2 * r->width);
     size_t mid = n - lo > r->width ? lo + r->width : n;
@@ -328,23 +280,20 @@ static int merge_pair(struct mvcc_range *r, size_t rows_max, size_t *done, struc
         r->right = mid;
     }
     for (; r->at < hi && *done < rows_max; r->at++) {
-        int order = 0, cost = 1;
+        int order = 0;
         if (r->left < mid && r->right < hi)
-            cost = rows_cmp(r, r->perm[r->left], r->perm[r->right], &order, em);
-        if (cost < 0) return cost;
+            order = rows_cmp(r, r->perm[r->left], r->perm[r->right]);
         bool right = r->left == mid || (descends ? order < 0 : order > 0);
         r->spare[r->at] = r->perm[right ? r->right++ : r->left++];
-        *done += (size_t)cost;
+        ++*done;
     }
-    return 0;
 }
 
-static int range_sort(struct mvcc_range *r, size_t rows_max, struct errmsg *em)
+static int range_sort(struct mvcc_range *r, size_t rows_max)
 {
     size_t done = 0;
     while (r->width < r->fetched && done < rows_max) {
-        int rc = merge_pair(r, rows_max, &done, em);
-        if (rc < 0) return rc;
+        merge_pair(r, rows_max, &done);
         if (r->at < r->fetched) continue;
         uint32_t *x = r->perm;
         r->perm = r->spare;
@@ -352,7 +301,9 @@ static int range_sort(struct mvcc_range *r, size_t rows_max, struct errmsg *em)
         r->at = 0;
         r->width *= 2;
     }
-    return r->width < r->fetched;
+    if (r->width < r->fetched) return 1;
+    if (r->values != NULL) r->state = MVCC_RANGE_VALUES;
+    return r->values != NULL;
 }
 
 /* --- thinning --- */
@@ -423,11 +374,11 @@ int mvcc_range_step(struct mvcc_range *r, size_t keys_max, struct errmsg *em)
         r->state = MVCC_RANGE_WALKED;
         return range_walked(r);
     case MVCC_RANGE_WALKED: return range_walked(r); /* again, after E_NOMEM */
-    case MVCC_RANGE_VALUES: return range_values(r, keys_max, em);
-    case MVCC_RANGE_SORT: rc = range_sort(r, keys_max, em); return rc == 0 ? range_finish(r) : rc;
+    case MVCC_RANGE_VALUES: rc = range_values(r, keys_max, em); break;
+    case MVCC_RANGE_SORT: rc = range_sort(r, keys_max); break;
     case MVCC_RANGE_DONE: return 0;
     }
-    return rc;
+    return rc == 0 ? range_finish(r) : rc;
 }
 
 size_t mvcc_range_ready(const struct mvcc_range *r)
@@ -444,13 +395,6 @@ const struct mvcc_row *mvcc_range_row(const struct mvcc_range *r, size_t i)
     ASSERT(i >= r->base);
     if (r->reversed) return &r->rows[r->fetched - 1 - i];
     return &r->rows[r->perm == NULL ? i - r->base : r->perm[i]];
-}
-
-struct bytes mvcc_range_bare(const struct mvcc_range *r, size_t i)
-{
-    const struct mvcc_row *row = mvcc_range_row(r, i);
-    ASSERT((size_t)row->bare_at + row->bare_len <= r->bare.len);
-    return row->bare_len == 0 ? BYTES_EMPTY : bytes_of(r->bare.data + row->bare_at, row->bare_len);
 }
 
 bool mvcc_range_let_go(const struct mvcc_range *r)

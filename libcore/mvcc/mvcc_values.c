@@ -1,134 +1,179 @@
-/* The values that a sort by value compares, without holding them all decompressed.
+/* What a sort by value compares, without holding the values, and without reading any to compare it.
  *
- * A value that lies in a run or unchanged in the store is only pointed to. Of any other the start
- * is copied, as much as an equal share of HEADS_BYTES allows. Two values whose known bytes do not
- * decide are read again. */
+ * Each value is read once and compared with a pivot. It is noted where the two first differ, and a
+ * head of the bytes from there on, so a common beginning costs nothing. Rows that these notes do
+ * not tell apart form a group. The next round does the same in each group, with a pivot of its own
+ * and longer heads. Pivots are drawn at random, so even the worst values need O(log n) rounds. */
+#include "base/prng.h"
 #include "mvcc/mvcc_int.h"
-#include "pb/kv.h"
 
 enum {
-    HEADS_BYTES = 1024 * 1024,
-    HEAD_BYTES_MIN = 32,
+    HEADS_BYTES = 2 * 1024 * 1024, /* shared by the rows of a round */
+    HEAD_BYTES_MIN = 16,
+    HEAD_BYTES_MAX = 4096,
     BYTES_PER_COST = 256 /* are decompressed in the time that the index takes for a row */
 };
 
-struct value {
-    const uint8_t *data;
-    uint32_t known_bytes;
-    bool cut; /* the value is longer */
+/* Rows are ordered by `group`, `side`, the head and `cut`. */
+struct note {
+    uint32_t group; /* the place of its first row in the order of the round before */
+    int32_t side;   /* has the sign of value - pivot, and is larger the sooner they differ */
+    uint32_t head;  /* its number */
+    uint16_t head_len;
+    bool cut;      /* the value goes on after the head */
+    uint32_t size; /* of the first row of a group: its rows */
 };
 
 struct mvcc_values {
     struct mvcc_view *v;
+    const struct mvcc_row *rows;
     size_t count;
-    struct value *of;
-    uint8_t *heads; /* `head_bytes` for each row; NULL until needed */
+    bool descends;
+    struct note *notes;
+    struct buf heads, pivot;
     size_t head_bytes;
-    struct buf held; /* the whole value of `held_row` */
-    size_t held_row;
+    struct prng prng;
+    bool grouping;     /* else reading */
+    size_t at;         /* the next place in the order */
+    size_t first, end; /* the places of the present group */
+    size_t pivot_at;   /* SIZE_MAX: the group is settled */
+    size_t open;       /* rows that this round has yet to read */
 };
 
-struct mvcc_values *mvcc__values_new(struct mvcc_view *v, size_t count)
+struct mvcc_values *mvcc__values_new(struct mvcc_view *v, const struct mvcc_row *rows, size_t count,
+                                     bool descends)
 {
-    ASSERT(count > 0);
+    ASSERT(count > 1);
     const struct alloc *a = v->m->alloc;
     struct mvcc_values *s = alloc_new(a, sizeof *s);
     if (s == NULL) return NULL;
-    *s = (struct mvcc_values){.v = v, .count = count, .held_row = SIZE_MAX};
-    s->head_bytes = HEADS_BYTES / count > HEAD_BYTES_MIN ? HEADS_BYTES / count : HEAD_BYTES_MIN;
-    buf_init(&s->held, a, INT32_MAX);
-    s->of = alloc_new(a, count * sizeof *s->of);
-    if (s->of != NULL) return s;
-    mvcc__values_free(s);
-    return NULL;
+    *s = (struct mvcc_values){
+        .v = v, .rows = rows, .count = count, .descends = descends, .open = count};
+    buf_init(&s->heads, a, SIZE_MAX);
+    buf_init(&s->pivot, a, INT32_MAX);
+    prng_init(&s->prng, (uint64_t)v->current);
+    s->notes = alloc_new(a, count * sizeof *s->notes);
+    if (s->notes == NULL) {
+        mvcc__values_free(s);
+        return NULL;
+    }
+    s->notes[0] = (struct note){.cut = true, .size = (uint32_t)count};
+    return s;
 }
 
 void mvcc__values_free(struct mvcc_values *s)
 {
     if (s == NULL) return;
     const struct alloc *a = s->v->m->alloc;
-    alloc_free(a, s->of, s->count * sizeof *s->of);
-    alloc_free(a, s->heads, s->count * s->head_bytes);
-    buf_deinit(&s->held);
+    alloc_free(a, s->notes, s->count * sizeof *s->notes);
+    buf_deinit(&s->heads);
+    buf_deinit(&s->pivot);
     alloc_free(a, s, sizeof *s);
 }
 
-static int value_in(struct bytes stored, const struct mvcc_row *row, struct bytes *out,
-                    struct errmsg *em)
+static struct bytes head_of(const struct mvcc_values *s, const struct note *n)
 {
-    struct pb_kv kv;
-    if (pb_kv_decode(stored, &kv) < 0) {
-        errmsg_set(em, "revision %lld,%u is not a valid KeyValue", (long long)row->mod, row->sub);
-        return E_CORRUPT;
-    }
-    *out = kv.value;
-    return 0;
+    return bytes_of(s->heads.data + n->head * s->head_bytes, n->head_len);
 }
 
-static int read_value(struct mvcc_values *s, const struct mvcc_row *row, struct bytes *out,
-                      struct errmsg *em)
-{
-    struct bytes stored = BYTES_EMPTY;
-    int rc = mvcc_view_kv(s->v, row, &stored, em);
-    return rc < 0 ? rc : value_in(stored, row, out, em);
-}
-
-static int cost_of(size_t bytes)
-{
-    return 1 + (int)(bytes / BYTES_PER_COST);
-}
-
-int mvcc__values_load(struct mvcc_values *s, const struct mvcc_row *rows, size_t i,
-                      struct errmsg *em)
-{
-    ASSERT(i < s->count);
-    struct backend_brief brief;
-    struct bytes value = BYTES_EMPTY;
-    int rc = mvcc_view_brief(s->v, &rows[i], BACKEND_NEED_FIELDS, &brief, em);
-    if (rc < 0) return rc;
-    rc = brief.in_place ? value_in(brief.bytes, &rows[i], &value, em)
-                        : read_value(s, &rows[i], &value, em);
-    if (rc < 0) return rc;
-    s->of[i] = (struct value){value.data, (uint32_t)value.len, false};
-    if (brief.in_place || value.len == 0) return 1;
-    if (s->heads == NULL) s->heads = alloc_new(s->v->m->alloc, s->count * s->head_bytes);
-    if (s->heads == NULL) return E_NOMEM;
-    const size_t n = value.len < s->head_bytes ? value.len : s->head_bytes;
-    memcpy(s->heads + i * s->head_bytes, value.data, n);
-    s->of[i] = (struct value){s->heads + i * s->head_bytes, (uint32_t)n, n < value.len};
-    return cost_of(value.len);
-}
-
-/* A merge compares the same `x` until it is taken, so its value is held. */
-static int cmp_whole(struct mvcc_values *s, const struct mvcc_row *rows, size_t x, size_t y,
-                     int *order, struct errmsg *em)
-{
-    struct bytes value = BYTES_EMPTY;
-    int rc = 0;
-    if (s->held_row != x) {
-        s->held_row = SIZE_MAX;
-        buf_reset(&s->held);
-        rc = read_value(s, &rows[x], &value, em);
-        if (rc == 0) rc = buf_put_bytes(&s->held, value);
-        if (rc < 0) return rc;
-        s->held_row = x;
-    }
-    rc = read_value(s, &rows[y], &value, em);
-    if (rc < 0) return rc;
-    *order = bytes_cmp(buf_bytes(&s->held), value);
-    return cost_of(s->held.len + value.len);
-}
-
-int mvcc__values_cmp(struct mvcc_values *s, const struct mvcc_row *rows, size_t x, size_t y,
-                     int *order, struct errmsg *em)
+int mvcc__values_cmp(const struct mvcc_values *s, size_t x, size_t y)
 {
     ASSERT(x < s->count && y < s->count);
-    const struct value a = s->of[x];
-    const struct value b = s->of[y];
-    const size_t n = a.known_bytes < b.known_bytes ? a.known_bytes : b.known_bytes;
-    *order = bytes_cmp(bytes_of(a.data, n), bytes_of(b.data, n));
-    if (*order != 0) return 1;
-    if (a.cut || b.cut) return cmp_whole(s, rows, x, y, order, em);
-    *order = (a.known_bytes > b.known_bytes) - (a.known_bytes < b.known_bytes);
-    return 1;
+    const struct note *a = &s->notes[x];
+    const struct note *b = &s->notes[y];
+    if (a->group != b->group) return (a->group < b->group) != s->descends ? -1 : 1;
+    if (a->side != b->side) return a->side < b->side ? -1 : 1;
+    const int order = bytes_cmp(head_of(s, a), head_of(s, b));
+    return order != 0 ? order : a->cut - b->cut;
+}
+
+/* --- reading: these return the bytes that they have read, or an error ------------------------- */
+
+static int begin_round(struct mvcc_values *s)
+{
+    ASSERT(s->open > 1);
+    s->head_bytes = HEADS_BYTES / s->open;
+    if (s->head_bytes < HEAD_BYTES_MIN) s->head_bytes = HEAD_BYTES_MIN;
+    if (s->head_bytes > HEAD_BYTES_MAX) s->head_bytes = HEAD_BYTES_MAX;
+    return buf_reserve(&s->heads, s->open * s->head_bytes);
+}
+
+static int begin_group(struct mvcc_values *s, const uint32_t *perm, struct errmsg *em)
+{
+    const struct note *first = &s->notes[perm[s->at]];
+    struct mvcc_value value = {.beyond = SIZE_MAX};
+    int rc = s->at == 0 ? begin_round(s) : 0;
+    s->pivot_at = SIZE_MAX;
+    if (rc == 0 && first->cut && first->size > 1) {
+        s->pivot_at = s->at + prng_below(&s->prng, first->size);
+        buf_reset(&s->pivot);
+        rc = mvcc_view_value(s->v, &s->rows[perm[s->pivot_at]], &value, em);
+        if (rc == 0) rc = buf_put_bytes(&s->pivot, value.start);
+    }
+    if (rc < 0) return rc;
+    s->first = s->at;
+    s->end = s->at + first->size;
+    return (int)value.start.len;
+}
+
+static void take_note(struct mvcc_values *s, const struct mvcc_value *v, struct note *n)
+{
+    ASSERT(s->open > 0);
+    const size_t rest = v->start.len - v->common;
+    const int32_t distance = INT32_MAX - (int32_t)v->common;
+    if (rest == 0) {
+        n->side = v->common == v->like.len ? 0 : -distance;
+        return;
+    }
+    const uint8_t *from = v->start.data + v->common;
+    n->side = v->common == v->like.len || *from > v->like.data[v->common] ? distance : -distance;
+    n->cut = rest > s->head_bytes;
+    n->head_len = (uint16_t)(n->cut ? s->head_bytes : rest);
+    n->head = (uint32_t)--s->open;
+    memcpy(s->heads.data + n->head * s->head_bytes, from, n->head_len);
+}
+
+static int read_next(struct mvcc_values *s, const uint32_t *perm, struct errmsg *em)
+{
+    struct note note = {.group = (uint32_t)s->first};
+    struct mvcc_value value = {.like = buf_bytes(&s->pivot), .beyond = s->head_bytes + 1};
+    if (s->pivot_at != SIZE_MAX && s->pivot_at != s->at) {
+        int rc = mvcc_view_value(s->v, &s->rows[perm[s->at]], &value, em);
+        if (rc < 0) return rc;
+        take_note(s, &value, &note);
+    }
+    s->notes[perm[s->at++]] = note;
+    return (int)value.start.len;
+}
+
+/* --- rounds ----------------------------------------------------------------------------------- */
+
+static void group_next(struct mvcc_values *s, const uint32_t *perm)
+{
+    ASSERT(s->first <= s->at);
+    if (mvcc__values_cmp(s, perm[s->first], perm[s->at]) != 0) s->first = s->at;
+    struct note *first = &s->notes[perm[s->first]];
+    first->size++;
+    if (first->cut && first->size > 1) s->open += first->size == 2 ? 2 : 1;
+    s->at++;
+}
+
+int mvcc__values_step(struct mvcc_values *s, const uint32_t *perm, size_t rows_max,
+                      struct errmsg *em)
+{
+    for (size_t done = 0; done < rows_max && s->at < s->count; done++) {
+        if (s->grouping) {
+            group_next(s, perm);
+            continue;
+        }
+        int bytes = s->at == s->end ? begin_group(s, perm, em) : read_next(s, perm, em);
+        if (bytes < 0) return bytes;
+        done += (size_t)bytes / BYTES_PER_COST;
+    }
+    if (s->at < s->count) return VALUES_MORE;
+    s->at = s->first = s->end = 0;
+    s->grouping = !s->grouping;
+    if (!s->grouping) return s->open == 0 ? VALUES_SORTED : VALUES_MORE;
+    s->open = 0;
+    return VALUES_TO_SORT;
 }

@@ -6,13 +6,8 @@
  * is wanted that no run has: reads of what was just written never touch the backend. A pin that was broken for its age is
  * noticed after the transaction has begun, or under the index lock, before anything read is believed. */
 #include "mvcc/mvcc_int.h"
-#include "pb/kv.h"
+#include "mvcc/replace.h"
 #include "pb/wire.h"
-
-enum {
-    LAST_BYTES_MIN = 512,               /* a shorter row is not compressed */
-    COPIED_BYTES_MAX = 16 * 1024 * 1024 /* beyond it, each part of a response reads its row again */
-};
 
 /* Takes the current pair. */
 static struct mvcc_pair *pair_take(struct mvcc *m)
@@ -148,43 +143,15 @@ int mvcc_view_open_entry(struct mvcc *m, int64_t rev, struct mvcc_view *out)
     return 0;
 }
 
-static void last_forget(struct mvcc_view *v)
-{
-    if (v->last.copy != NULL) {
-        alloc_free(v->m->alloc, v->last.copy, v->last.kv.len);
-        atomic_fetch_sub(&v->m->copied_bytes, v->last.kv.len);
-    }
-    v->last.copy = NULL;
-    v->last.kv = BYTES_EMPTY;
-}
-
-/* Makes the last row outlast the read transaction, if there is memory for it. The last copy may
- * pass the limit, so that a row of any length can have one. */
-static void last_copy(struct mvcc_view *v)
-{
-    const size_t n = v->last.kv.len;
-    if (n == 0 || v->last.copy != NULL) return;
-    if (atomic_fetch_add(&v->m->copied_bytes, n) < COPIED_BYTES_MAX)
-        v->last.copy = alloc_new(v->m->alloc, n);
-    if (v->last.copy == NULL) {
-        atomic_fetch_sub(&v->m->copied_bytes, n);
-        return;
-    }
-    memcpy(v->last.copy, v->last.kv.data, n);
-    v->last.kv.data = v->last.copy;
-}
-
 void mvcc_view_rest(struct mvcc_view *v)
 {
-    if (v == NULL || v->read == NULL || v->sorting) return;
-    if (v->last.copy == NULL) last_forget(v);
+    if (v == NULL || v->read == NULL) return;
     v->m->backend->read_end(v->read);
     v->read = NULL;
 }
 
 static void view_let_go(struct mvcc_view *v)
 {
-    ASSERT(!v->sorting);
     mvcc_view_rest(v);
     mvcc__pair_unref(v->pair);
     v->pair = NULL;
@@ -194,7 +161,6 @@ void mvcc_view_close(struct mvcc_view *v)
 {
     ASSERT(v->pin != NULL);
     view_let_go(v);
-    last_forget(v);
     mvcc__pin_drop(v->pin);
     v->pin = NULL;
 }
@@ -202,7 +168,6 @@ void mvcc_view_close(struct mvcc_view *v)
 void mvcc_view_suspend(struct mvcc_view *v)
 {
     ASSERT(!v->suspended);
-    last_copy(v);
     view_let_go(v);
     v->suspended = true;
 }
@@ -252,41 +217,94 @@ int mvcc__backend_kv(const struct backend *b, struct backend_read *r, const stru
     return rc < 0 ? row_failed(b, r, row, rc, em) : 0;
 }
 
+int mvcc__backend_brief(const struct backend *b, struct backend_read *r, const struct mvcc_row *row,
+                        enum backend_need need, struct backend_brief *out, struct errmsg *em)
+{
+    uint8_t key[REV_KEY_TOMB_BYTES];
+    int rc = backend_get_brief(b, r, mvcc__rev_key(row->mod, row->sub, false, key), need, out);
+    return rc < 0 ? row_failed(b, r, row, rc, em) : 0;
+}
+
 int mvcc_view_kv(struct mvcc_view *v, const struct mvcc_row *row, struct bytes *kv,
                  struct errmsg *em)
 {
     ASSERT(!v->suspended);
-    if (v->last.kv.len > 0 && v->last.mod == row->mod && v->last.sub == row->sub) {
-        *kv = v->last.kv;
-        return 0;
-    }
-    last_forget(v);
     if (mvcc__pair_find(v->pair, row->mod, row->sub, kv)) return 0;
     int rc = mvcc__view_begin_read(v, em);
-    if (rc == 0) rc = mvcc__backend_kv(v->m->backend, v->read, row, kv, em);
-    if (rc < 0 || kv->len < LAST_BYTES_MIN) return rc;
-    v->last.mod = row->mod;
-    v->last.sub = row->sub;
-    v->last.kv = *kv;
-    return 0;
+    return rc < 0 ? rc : mvcc__backend_kv(v->m->backend, v->read, row, kv, em);
 }
 
 int mvcc_view_brief(struct mvcc_view *v, const struct mvcc_row *row, enum backend_need need,
                     struct backend_brief *out, struct errmsg *em)
 {
     ASSERT(!v->suspended);
-    uint8_t key[REV_KEY_TOMB_BYTES];
     struct bytes kv = BYTES_EMPTY;
-    last_forget(v);
     if (mvcc__pair_find(v->pair, row->mod, row->sub, &kv)) {
         *out = backend_brief_of(kv);
         return 0;
     }
     int rc = mvcc__view_begin_read(v, em);
+    return rc < 0 ? rc : mvcc__backend_brief(v->m->backend, v->read, row, need, out, em);
+}
+
+int mvcc_view_part(struct mvcc_view *v, const struct mvcc_row *row, size_t offset,
+                   struct backend_part *part, struct errmsg *em)
+{
+    ASSERT(!v->suspended);
+    uint8_t key[REV_KEY_TOMB_BYTES];
+    struct bytes kv = BYTES_EMPTY;
+    if (mvcc__pair_find(v->pair, row->mod, row->sub, &kv)) return backend_part_of(kv, offset, part);
+    int rc = mvcc__view_begin_read(v, em);
     if (rc < 0) return rc;
     const struct backend *b = v->m->backend;
-    rc = backend_get_brief(b, v->read, mvcc__rev_key(row->mod, row->sub, false, key), need, out);
+    rc = backend_get_part(b, v->read, mvcc__rev_key(row->mod, row->sub, false, key), offset, part);
     return rc < 0 ? row_failed(b, v->read, row, rc, em) : 0;
+}
+
+/* An item that a view has seen alive stays in the index as long as the pin holds. */
+int mvcc_view_lock_keys(struct mvcc_view *v)
+{
+    ASSERT(v->pin != NULL);
+    mvcc__read_lock(v->m);
+    if (!mvcc__pin_broken(v->pin)) return 0;
+    mvcc__read_unlock(v->m);
+    return E_INTR;
+}
+
+void mvcc_view_unlock_keys(struct mvcc_view *v)
+{
+    mvcc__read_unlock(v->m);
+}
+
+/* Returns the row's length. In format 1 nothing is verified, so its pages are touched here. */
+static size_t fetch_row(const struct backend *b, struct backend_read *r, const struct mvcc_row *row)
+{
+    enum { TOUCHED_EVERY_BYTES = 4096 };
+    uint8_t room[REV_KEY_TOMB_BYTES];
+    struct backend_brief brief;
+    const struct bytes key = mvcc__rev_key(row->mod, row->sub, false, room);
+    if (backend_get_brief(b, r, key, BACKEND_NEED_VERIFIED, &brief) < 0) return 0;
+    const volatile uint8_t *data = brief.bytes.data;
+    for (size_t at = 0; at < brief.bytes.len; at += TOUCHED_EVERY_BYTES)
+        (void)data[at];
+    return brief.whole_bytes;
+}
+
+size_t mvcc_fetch_rows(struct mvcc *m, const struct mvcc_row *rows, size_t count, size_t bytes_max)
+{
+    ASSERT(bytes_max > 0);
+    struct mvcc_hold hold;
+    struct backend_read *r = NULL;
+    size_t done = count;
+    if (mvcc_hold_open(m, &hold) < 0) return done;
+    if (hold.backend->read_begin(hold.backend->arg, &r, NULL) == 0) {
+        size_t bytes = 0;
+        for (done = 0; done < count && bytes < bytes_max; done++)
+            bytes += fetch_row(hold.backend, r, &rows[done]);
+        hold.backend->read_end(r);
+    }
+    mvcc_hold_close(&hold);
+    return done;
 }
 
 int mvcc_view_get(struct mvcc_view *v, struct bytes key, struct mvcc_row *out)

@@ -2,10 +2,15 @@
  *
  * A change goes to the active run first, then to the index; both are ahead of the published revision and so unseen. The
  * seal binds them to (index, term), sets a compaction mark, and publishes the revision last. The index lock is held for a few
- * stores per key, and for one leaf at most: memory is got before, old arrays are freed behind it. */
+ * stores per key, and for one leaf at most: memory is got before, old arrays are freed behind it.
+ * Only the short puts of a transaction keep it from one to the next. */
 #include "base/crc32c.h"
 #include "mvcc/mvcc_int.h"
 #include "pb/kv.h"
+
+/* One hold of the index lock serves so many puts, of so many bytes each: some tens of
+ * microseconds. */
+enum { PUTS_PER_HOLD = 32, SHARING_PUT_BYTES_MAX = 8192 };
 
 void mvcc_entry_begin(struct mvcc *m)
 {
@@ -76,17 +81,47 @@ static int prepare_known(struct mvcc *m, struct mvcc_item *it, const struct pb_k
     return rc;
 }
 
+static void puts_lock(struct mvcc *m)
+{
+    ASSERT(m->puts_held < PUTS_PER_HOLD);
+    if (m->puts_held++ == 0) mvcc__write_lock(m);
+}
+
+static void puts_unlock(struct mvcc *m)
+{
+    if (m->puts_held > 0) mvcc__write_unlock(m);
+    m->puts_held = 0;
+}
+
+static void put_stored(struct mvcc *m)
+{
+    ASSERT(m->puts_held > 0);
+    if (!m->puts_share || m->puts_held == PUTS_PER_HOLD) puts_unlock(m);
+}
+
+void mvcc_puts_begin(struct mvcc *m)
+{
+    ASSERT(m->in_entry);
+    m->puts_share = true;
+}
+
+void mvcc_puts_end(struct mvcc *m)
+{
+    m->puts_share = false;
+    puts_unlock(m);
+}
+
 static int put_known(struct mvcc *m, const struct mvcc_path *p, struct mvcc_item *it,
                      const struct pb_kv *kv)
 {
     struct mvcc_item_change ch;
     int rc = prepare_known(m, it, kv, false, &ch);
     if (rc < 0) return rc;
-    mvcc__write_lock(m);
+    puts_lock(m);
     mvcc__tree_changed(&m->tree, p, m->main, !it->tomb, true);
     mvcc__item_store(it, &ch, m->main, m->sub, false);
     it->leased = kv->lease != 0;
-    mvcc__write_unlock(m);
+    put_stored(m);
     mvcc__item_settle(m->alloc, &ch);
     return 0;
 }
@@ -108,9 +143,9 @@ static int put_new(struct mvcc *m, struct mvcc_path *p, const struct pb_kv *kv)
         mvcc__item_free(m->alloc, it);
         return rc;
     }
-    mvcc__write_lock(m);
+    puts_lock(m);
     mvcc__tree_insert(&m->tree, p, &spare, it);
-    mvcc__write_unlock(m);
+    put_stored(m);
     return 0;
 }
 
@@ -133,6 +168,7 @@ int mvcc_write_put(struct mvcc *m, struct bytes key, struct bytes value, int64_t
 {
     ASSERT(m->in_entry);
     ASSERT(key.len <= KEY_LEN_MAX);
+    if (key.len + value.len > SHARING_PUT_BYTES_MAX) puts_unlock(m);
     struct mvcc_path p;
     mvcc__tree_seek(&m->tree, key, &p);
     struct mvcc_item *it = path_item(&p, key);
@@ -164,7 +200,8 @@ int mvcc_write_get(const struct mvcc *m, struct bytes key, struct mvcc_row *out)
     return 0;
 }
 
-int mvcc_write_kv(struct mvcc *m, const struct mvcc_row *row, struct bytes *kv, struct errmsg *em)
+int mvcc_write_kv(struct mvcc *m, const struct mvcc_row *row, bool value, struct bytes *kv,
+                  struct errmsg *em)
 {
     ASSERT(m->in_entry);
     if (mvcc__pair_find(m->pair, row->mod, row->sub, kv)) return 0;
@@ -174,7 +211,11 @@ int mvcc_write_kv(struct mvcc *m, const struct mvcc_row *row, struct bytes *kv, 
         if (rc < 0) return rc;
         m->read = r;
     }
-    return mvcc__backend_kv(m->backend, m->read, row, kv, em);
+    if (value) return mvcc__backend_kv(m->backend, m->read, row, kv, em);
+    struct backend_brief brief;
+    int rc = mvcc__backend_brief(m->backend, m->read, row, BACKEND_NEED_FIELDS, &brief, em);
+    if (rc == 0) *kv = brief.bytes;
+    return rc;
 }
 
 static int table_op(struct mvcc *m, enum table t, bool del, struct bytes key, struct bytes value)
@@ -237,6 +278,7 @@ void mvcc_entry_seal(struct mvcc *m, uint64_t index, uint64_t term)
 {
     ASSERT(m->in_entry);
     ASSERT(index > m->index);
+    ASSERT(!m->puts_share);
     struct mvcc_run *run = m->pair->active;
     run->sealed_rows = atomic_load_explicit(&run->row_count, memory_order_relaxed);
     run->sealed_ops = run->op_count;

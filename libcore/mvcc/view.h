@@ -26,15 +26,6 @@ struct mvcc_view {
     struct backend_read *read; /* NULL until needed, and while suspended */
     bool suspended;
     bool of_entry; /* opened by the apply actor, which never waits for readers */
-    bool sorting;  /* a sort by value holds spans of it */
-    /* The last row from the backend, so that it is decompressed once although it is sent in
-     * parts. */
-    struct {
-        int64_t mod;
-        uint32_t sub;
-        struct bytes kv; /* empty: none */
-        uint8_t *copy;   /* not NULL: `kv` is the view's own, and outlasts the read transaction */
-    } last;
 };
 
 /* Opens a view at `rev`; <= 0 is the current revision. Any thread. Errors: E_COMPACTED, E_FUTURE_REV, E_NOMEM. */
@@ -49,9 +40,9 @@ int mvcc_view_open_entry(struct mvcc *m, int64_t rev, struct mvcc_view *out);
 
 void mvcc_view_close(struct mvcc_view *v);
 
-/* Between two slices, and whenever else others have their turn: gives the backend's read transaction back, of which there are
- * far fewer than requests; the next row takes another. Spans from mvcc_view_kv() are no longer valid. Does nothing while a range of
- * this view is sorted by value. NULL is allowed. */
+/* Between two slices, and whenever else others have their turn: gives the backend's read
+ * transaction back, of which there are far fewer than requests; the next row takes another. Spans
+ * from mvcc_view_kv() are no longer valid. NULL is allowed. */
 void mvcc_view_rest(struct mvcc_view *v);
 
 /* Across a wait: ends the backend's read transaction and lets the runs go; the pin stays. Spans from mvcc_view_kv() are no longer valid.
@@ -69,6 +60,37 @@ int mvcc_view_kv(struct mvcc_view *v, const struct mvcc_row *row, struct bytes *
  * `in_place`, the span is valid until rest, suspend or close. */
 int mvcc_view_brief(struct mvcc_view *v, const struct mvcc_row *row, enum backend_need need,
                     struct backend_brief *out, struct errmsg *em);
+
+/* The same for some bytes from `offset` on, as backend_get_part(). `*part` may be kept while the
+ * view is suspended, but its `bytes` are then no longer valid. */
+int mvcc_view_part(struct mvcc_view *v, const struct mvcc_row *row, size_t offset,
+                   struct backend_part *part, struct errmsg *em);
+
+/* Reads a row's lease without decompression. Errors: as mvcc_view_kv(). */
+int mvcc_view_lease(struct mvcc_view *v, const struct mvcc_row *row, int64_t *out,
+                    struct errmsg *em);
+
+/* A value, as far as a comparison needs it. The caller sets the first two fields. */
+struct mvcc_value {
+    struct bytes like;
+    size_t beyond;
+    size_t common;      /* the length of the beginning that it shares with `like` */
+    struct bytes start; /* all of it, or at least `beyond` bytes more than `common` */
+};
+
+/* Spans and errors: as mvcc_view_kv(). */
+int mvcc_view_value(struct mvcc_view *v, const struct mvcc_row *row, struct mvcc_value *value,
+                    struct errmsg *em);
+
+/* Between these two, `key` of the view's rows may be read. They take and release the index lock, so
+ * the caller is brief and does nothing else with the store. Errors: E_INTR, without the lock. */
+int mvcc_view_lock_keys(struct mvcc_view *v);
+void mvcc_view_unlock_keys(struct mvcc_view *v);
+
+/* Reads the stored bytes of rows only to bring them into the page cache, until they pass
+ * `bytes_max`. Returns how many it has dealt with. Rows may be gone, and errors are left to the
+ * real read. Any thread. */
+size_t mvcc_fetch_rows(struct mvcc *m, const struct mvcc_row *rows, size_t count, size_t bytes_max);
 
 /* Splits a KeyValue for keys_only: `*head` is all before the value, `*lease` the field behind it (may be empty).
  * Errors: E_CORRUPT. */
@@ -93,7 +115,6 @@ struct mvcc_range_opts {
     enum mvcc_sort_target target;
     int64_t mod_min, mod_max, create_min, create_max; /* inclusive; 0: off */
     bool count_only;                                  /* no rows, only the count */
-    bool keys_only;                                   /* the caller will use mvcc_range_bare() */
     bool
         no_count; /* stop behind the limit: count is then that of the keys seen (for RangeStream) */
     size_t
@@ -117,6 +138,7 @@ struct mvcc_range {
     bool more;        /* the limit cut rows off */
     enum mvcc_range_state state;
     bool reversed;
+    bool has_turn;    /* it counts among the sorts by value */
     bool thinning;    /* the present sort is one in the midst of the walk */
     bool windowed;    /* rows before `base` were let go */
     bool again;       /* the second walk */
@@ -126,7 +148,6 @@ struct mvcc_range {
     struct mvcc_row one;
     struct mvcc_row *rows;
     size_t row_cap;
-    struct buf bare;            /* the KeyValues of the kept rows, without value and lease */
     struct mvcc_values *values; /* of a sort by value */
     uint32_t *perm, *spare;     /* sorting: the order of rows, and room to merge */
     size_t perm_cap, width, at;
@@ -142,8 +163,8 @@ void mvcc_range_init(struct mvcc_range *r, struct mvcc_view *v, const struct mvc
 /* Looks at no more than `keys_max` keys or subtrees (MVCC_SLICE_KEYS is about 100 us), holding the index lock. In all it
  * looks at the rows that the answer needs; what is only counted costs O(log n), and a look at each key near those that
  * have changed since the view's revision. Returns 1 while there is
- * more to do, 0 at the end. Do not suspend the view midway when sorting by value: such a range holds its read
- * transaction to the end, so beyond VALUE_SORTS_MAX of them a step does nothing until another has ended.
+ * more to do, 0 at the end. Beyond VALUE_SORTS_MAX sorts by value, a step of another does nothing
+ * until one has ended. In the states VALUES and SORT a step does not take the lock.
  * Errors: E_NOMEM; E_INTR; those of mvcc_view_kv(). */
 int mvcc_range_step(struct mvcc_range *r, size_t keys_max, struct errmsg *em);
 void mvcc_range_deinit(struct mvcc_range *r);
@@ -151,15 +172,11 @@ void mvcc_range_deinit(struct mvcc_range *r);
 /* The i-th row of the answer, i < mvcc_range_ready() and not let go. */
 const struct mvcc_row *mvcc_range_row(const struct mvcc_range *r, size_t i);
 
-/* Returns the KeyValue of that row without its value and lease, made from the index; valid until
- * the next step. It is empty, and the caller must read the row, unless the range has `keys_only`
- * and a window and is in ascending order of keys. It may also be empty for a long key. */
-struct bytes mvcc_range_bare(const struct mvcc_range *r, size_t i);
-
 /* How many rows of the answer may be looked at. Without a window none before the end, then row_count. With one,
  * and the answer in ascending order of keys, the number grows from step to step and the next step may let go of
- * all that were ready: the caller looks at them in between. Other orders keep a row (32 bytes; sorting takes 8 more, by
- * value 24) for each key in the range; with a limit, for twice as many as it and a thousand more. */
+ * all that were ready: the caller looks at them in between. Other orders keep a row (40 bytes;
+ * sorting takes 8 more, by value at least 44) for each key in the range; with a limit, for twice as
+ * many as it and a thousand more. */
 size_t mvcc_range_ready(const struct mvcc_range *r);
 
 /* After the end: whether rows were let go. Then mvcc_range_again() goes back to the first row, and steps make the same rows
@@ -179,12 +196,23 @@ struct mvcc_change {
     uint32_t sub;
     bool deletion;
     struct bytes kv; /* valid until the history moves or ends */
+    /* Describes `kv`. That lacks its value if it is shorter than `brief.whole_bytes`. */
+    struct backend_brief brief;
+};
+
+/* What a history gives of a row that it would have to decompress or put together. */
+enum mvcc_history_mode {
+    MVCC_HISTORY_WHOLE,
+    MVCC_HISTORY_BRIEF,   /* all but the value, which mvcc_history_kv() adds */
+    MVCC_HISTORY_VERIFIED /* the same, and the stored value has passed its checksums */
 };
 
 struct mvcc_history {
     struct mvcc_view *v;
     int64_t from, to;
+    enum mvcc_history_mode mode; /* may be set before the first change is read */
     struct backend_cursor *cursor;
+    const struct backend_brief *brief; /* of the cursor, or NULL */
     int stage;
     size_t at;
     bool positioned;
@@ -194,6 +222,10 @@ struct mvcc_history {
 void mvcc_history_init(struct mvcc_history *h, struct mvcc_view *v, int64_t from, int64_t to);
 /* Errors: E_NOTFOUND behind the last; E_INTR; E_CORRUPT; those of the backend. */
 int mvcc_history_next(struct mvcc_history *h, struct mvcc_change *out, struct errmsg *em);
+/* Gives the whole KeyValue of the latest change, valid until the history moves or its view reads
+ * another row. Errors: as mvcc_view_kv(). */
+int mvcc_history_kv(struct mvcc_history *h, const struct mvcc_change *c, struct bytes *kv,
+                    struct errmsg *em);
 /* Closes the cursor; call it before suspend, then init again from the next revision. */
 void mvcc_history_deinit(struct mvcc_history *h);
 

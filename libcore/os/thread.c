@@ -6,6 +6,7 @@
 #include <sched.h>
 #include <signal.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
@@ -96,6 +97,12 @@ void thread_give_way(void)
     s.policy = SCHED_BATCH;
     s.slice_ns = LONG_SLICE_NS;
     (void)syscall(SYS_sched_setattr, 0, &s, 0);
+}
+
+uint64_t thread_page_waits(void)
+{
+    struct rusage usage;
+    return getrusage(RUSAGE_THREAD, &usage) == 0 ? (uint64_t)usage.ru_majflt : 0;
 }
 
 void thread_join(struct thread *t)

@@ -31,6 +31,8 @@ void thread_pause(uint64_t ns);
 /* The calling thread does long work: from now on whoever wakes up may take the processor from it at once, and it takes
  * it from nobody. Its share stays the same, so a busy machine does not starve it. Does nothing where the system will not. */
 void thread_give_way(void);
+/* Returns the major page faults of the calling thread. One system call. */
+uint64_t thread_page_waits(void);
 
 /* --- locks (they abort on misuse instead of returning errors) --------------------------------- */
 

@@ -118,7 +118,7 @@ bool rpc_check_in(enum rpc_probe probe, size_t check);
 struct rpc_job_times {
     struct histogram hash, hash_rev; /* HISTOGRAM_10MS_15 */
     struct histogram snapshot;       /* HISTOGRAM_10MS_17 */
-    atomic_uint snapshots_open;
+    atomic_uint snapshots_open, hashes_open;
 };
 
 /* What a member that is short of memory refuses, with E_MEMORY_LIMIT; each the one before it, too. */
@@ -181,6 +181,8 @@ struct rpc_member {
     /* As in struct node_reach. */
     int64_t (*connected_ns)(void *arg, uint64_t id);
     void (*work)(void *arg, struct rpc_job *job);
+    /* Returns how often the calling thread has waited for a page from the disk. May be NULL. */
+    uint64_t (*page_waits)(void);
     /* Appends the JSON of /debug/vars. Errors: as buf_put(). */
     int (*vars)(void *arg, struct buf *out);
     /* Appends the text of /metrics. Errors: as buf_put(). */

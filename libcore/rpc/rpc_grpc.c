@@ -20,6 +20,13 @@ static int send_source(struct rpc_call *c, const struct grpc_source *source)
     return grpc_call_send_source(c->call, source);
 }
 
+static void wake_source(struct rpc_thread *t, void *call)
+{
+    struct grpc_conn *conn = grpc_call_conn(call);
+    grpc_call_resume(call);
+    t->on_output(t->output_arg, conn);
+}
+
 static bool writable(struct rpc_call *c)
 {
     return grpc_call_writable(c->call);
@@ -69,6 +76,7 @@ static struct bytes common_name(const struct rpc_call *c)
 static const struct rpc_transport TRANSPORT = {
     .send_parts = send_parts,
     .send_source = send_source,
+    .wake_source = wake_source,
     .writable = writable,
     .set_queue = set_queue,
     .hold = hold,

@@ -87,9 +87,16 @@ struct rpc_thread {
     void *output_arg;
     void (*on_http_output)(void *arg, struct http1_conn *conn);
     void *http_output_arg;
-    struct arena scratch;   /* of one message being handled; reset after each */
-    size_t copied_bytes;    /* the capacity of all rpc_emit.copy */
-    bool reads_ahead;       /* it has a job of rpc_ahead.h */
+    struct arena scratch; /* of one message being handled; reset after each */
+    size_t copied_bytes;  /* the capacity of all rpc_emit.copy */
+    bool reads_ahead;     /* it has a job of rpc_ahead.h */
+    struct {
+        struct list places; /* of rpc_rows.h; the first has not been pulled for longest */
+        size_t count, bytes;
+    } rests;
+    struct {
+        uint64_t count, counted_ns;
+    } page_waits;           /* rpc_fetch.c */
     struct buf out;         /* of one answer being made */
     atomic_size_t pending;  /* waits that are out; counted by this thread only */
     struct rpc_wait *chain; /* asked for, not yet submitted */
@@ -162,6 +169,9 @@ void rpc__wait(struct rpc_call *c, void (*resume)(struct rpc_call *c));
 /* The same, and asks the member; `entry` (a reference is taken over) and `id` for proposals only. */
 void rpc__ask(struct rpc_call *c, enum rpc_ask ask, struct rcbuf *entry, uint64_t id,
               void (*resume)(struct rpc_call *c));
+/* The same, and has a worker call `work` with `c->job`. */
+void rpc__work(struct rpc_call *c, void (*work)(struct rpc_job *job),
+               void (*resume)(struct rpc_call *c));
 /* Keeps a copy of the request message, and holds a stream's further ones. Errors: E_NOMEM. */
 int rpc__call_park(struct rpc_call *c, struct bytes msg);
 /* Runs the handler on the parked message. The call may have ended on return. */
@@ -218,52 +228,6 @@ int rpc__header_put(const struct rpc_header *h, struct buf *out);
 /* Puts a protobuf-c header; `*h` is filled. */
 void rpc__header_fill(const struct rpc_thread *t, int64_t revision,
                       Etcdserverpb__ResponseHeader *h);
-
-/* --- reads --------------------------------------------------------------------------------------- */
-
-/* Opens the view of `r`, after a read-index round if the read needs one, checks the caller's right
- * and calls `go`. On error the call is ended. */
-void rpc__open_view(struct rpc_call *c, struct rpc_range *r, void (*go)(struct rpc_call *c));
-
-/* How far the bytes of a RangeResponse are. */
-struct rpc_emit {
-    size_t at;            /* next row to measure or to send */
-    uint64_t kv_bytes;    /* of all kvs fields */
-    struct mvcc_row last; /* that was measured */
-    bool copies;          /* pass one keeps its rows in `copy`, while there is room */
-    struct buf copy;
-    uint64_t row_bytes;      /* the average of the chunk before; 0: unknown */
-    struct rpc_ahead *ahead; /* has some of the rows that are ready; may be NULL */
-    size_t row_at;           /* bytes of the present row, or of `copy`, that were sent */
-    uint8_t head[RPC_HEADER_BYTES_MAX + 24], tail[32];
-    size_t head_len, head_at, tail_len, tail_at;
-};
-
-/* A decoded RangeRequest that owns its key and end. */
-struct rpc_range {
-    struct mvcc_view view;
-    struct mvcc_range range;
-    struct mvcc_range_opts opts;
-    struct rpc_emit emit;
-    struct rpc_thread *t;
-    int64_t revision;
-    bool serializable;
-    bool begun;   /* view and range are open */
-    size_t bytes; /* of this block: key and end stand behind it */
-};
-/* Decodes and checks (`stream`: as RangeStream); gives a block of the thread's pool, or ends the call and returns NULL. */
-struct rpc_range *rpc__range_new(struct rpc_call *c, struct bytes msg, bool stream);
-/* A stream's next chunk: the same request from `key` on, not begun; NULL without memory. */
-struct rpc_range *rpc__range_from(const struct rpc_range *r, struct bytes key);
-void rpc__range_free(struct rpc_range *r);
-/* Its view is open: pass one may begin. Each step of that returns 1 while there is more; errors are the call's. */
-void rpc__range_begin(struct rpc_range *r);
-int rpc__range_measure(struct rpc_range *r);
-/* Sets what stands around the rows: a header of `revision`, more, count. */
-void rpc__range_set_ends(struct rpc_range *r, int64_t revision, uint64_t count);
-/* Pass two: queues the answer on the call, as `field` of the message or (0) as the message itself. 1: `r` was taken; 0: it is the
- * caller's, as after an error. */
-int rpc__range_send(struct rpc_call *c, struct rpc_range *r, uint32_t field);
 
 /* "NOSPACE", ...; NULL for a type without a name. */
 const char *rpc__alarm_name(int32_t type);

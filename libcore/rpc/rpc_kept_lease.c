@@ -5,20 +5,16 @@
  * apply actor may read the lease table: the request is parked meanwhile and then handled again. */
 #include "rpc/rpc_int.h"
 
-#include "pb/kv.h"
-
 static int check_key(struct mvcc_view *v, const struct lease_table *leases, struct bytes key)
 {
     struct mvcc_row row;
-    struct bytes raw;
-    struct pb_kv kv = {.lease = LEASE_NONE};
+    int64_t lease = LEASE_NONE;
     if (lease_of_key(leases, key) != LEASE_NONE) return 0;
     int rc = mvcc_view_get(v, key, &row);
     if (rc == E_NOTFOUND) return 0;
-    if (rc == 0) rc = mvcc_view_kv(v, &row, &raw, NULL);
-    if (rc == 0) rc = pb_kv_decode(raw, &kv);
+    if (rc == 0) rc = mvcc_view_lease(v, &row, &lease, NULL);
     if (rc < 0) return rc;
-    return kv.lease == LEASE_NONE || lease_find(leases, kv.lease, NULL) ? 0 : E_LEASE_NOT_FOUND;
+    return lease == LEASE_NONE || lease_find(leases, lease, NULL) ? 0 : E_LEASE_NOT_FOUND;
 }
 
 static int inspect(struct node_lease_question *q, const struct node_lease_tables *tables)

@@ -174,6 +174,11 @@ static int send_source(struct rpc_call *c, const struct grpc_source *source)
     return 0;
 }
 
+static void wake_source(struct rpc_thread *t, void *call)
+{
+    mark_ready(call);
+}
+
 static void set_queue(struct rpc_call *c, size_t bytes)
 {
     struct rpc_local *l = c->call;
@@ -233,6 +238,7 @@ static struct bytes common_name(const struct rpc_call *c)
 static const struct rpc_transport TRANSPORT = {
     .send_parts = send_parts,
     .send_source = send_source,
+    .wake_source = wake_source,
     .writable = writable,
     .set_queue = set_queue,
     .hold = hold,
@@ -346,7 +352,7 @@ int rpc_local_read(struct rpc_local *l, struct rpc_piece *out)
     *out = (struct rpc_piece){bytes_of(r->data, r->data_bytes), r->read_bytes == 0, true};
     if (r->source.pull != NULL) {
         int n = pull_piece(r);
-        ASSERT(n != E_AGAIN); /* the call interface has no way to resume a source */
+        if (n == E_AGAIN) return n;
         if (n < 0) {
             interrupt(l);
             return 0;

@@ -1,4 +1,4 @@
-/* What a member says of itself and its cluster: member list, status, hashes. */
+/* What a member says of itself and its cluster: member list and status. */
 #include "rpc/rpc_cluster.h"
 
 #include <inttypes.h>
@@ -8,12 +8,8 @@
 #include "base/assert.h"
 #include "etcdserverpb.pb-c.h"
 #include "membership/membership.h"
-#include "mvcc/replace.h"
 
-enum {
-    HASH_ROWS_PER_STEP = 65536, /* a worker has nothing else to do: only bounds one call */
-    STATUS_ERRORS_MAX = 64
-};
+enum { STATUS_ERRORS_MAX = 64 };
 
 /* --- member list ---------------------------------------------------------------------------------- */
 
@@ -236,137 +232,4 @@ void rpc__status(struct rpc_call *c, struct bytes msg)
     } else {
         rpc__reply_pb(c, &out.base);
     }
-}
-
-/* --- hashes ------------------------------------------------------------------------------------------ */
-
-/* One hash at work, on a worker thread. */
-struct hash {
-    int64_t revision;
-    int rc;
-    struct mvcc_hash_answer answer;
-    uint32_t all;
-};
-
-void rpc__hash_drop(struct rpc_call *c)
-{
-    if (c->state != NULL) grpc_pool_put(c->t->pool, c->state, sizeof(struct hash));
-}
-
-static struct hash *hash_new(struct rpc_call *c, int64_t revision)
-{
-    struct hash *h = grpc_pool_get(c->t->pool, sizeof *h);
-    if (h == NULL) {
-        rpc__fail(c, E_NOMEM);
-        return NULL;
-    }
-    *h = (struct hash){.revision = revision};
-    c->state = h;
-    return h;
-}
-
-static void work_hash_kv(struct rpc_job *job)
-{
-    struct rpc_call *c = (struct rpc_call *)job;
-    struct hash *h = c->state;
-    struct mvcc_hash run;
-    struct errmsg em = {""};
-    const struct rpc_member *m = c->t->member;
-    uint64_t start_ns = m->clock->mono_ns(m->clock->arg);
-    int rc = mvcc_hash_open(m->mvcc, h->revision, &run);
-    if (rc == 0) {
-        do
-            rc = mvcc_hash_step(&run, HASH_ROWS_PER_STEP, &em);
-        while (rc > 0 && !atomic_load(&job->unwanted));
-        h->answer = run.answer;
-        mvcc_hash_close(&run);
-    }
-    h->rc = rc;
-    histogram_add(&m->times->hash_rev, &HISTOGRAM_10MS_15,
-                  m->clock->mono_ns(m->clock->arg) - start_ns);
-}
-
-static void answer_hash_kv(struct rpc_call *c)
-{
-    const struct hash *h = c->state;
-    if (h->rc < 0) {
-        rpc__fail(c, h->rc);
-        return;
-    }
-    Etcdserverpb__ResponseHeader header;
-    Etcdserverpb__HashKVResponse out;
-    etcdserverpb__hash_kvresponse__init(&out);
-    rpc__header_fill(c->t, h->answer.current_rev, &header);
-    out.header = &header;
-    out.hash = h->answer.hash;
-    out.compact_revision = h->answer.compact_rev;
-    out.hash_revision = h->answer.hash_rev;
-    rpc__reply_pb(c, &out.base);
-}
-
-void rpc__hash_kv(struct rpc_call *c, struct bytes msg)
-{
-    const struct rpc_member *m = c->t->member;
-    Etcdserverpb__HashKVRequest *q = rpc__unpack(c, &etcdserverpb__hash_kvrequest__descriptor, msg);
-    if (q == NULL || hash_new(c, q->revision) == NULL) return;
-    rpc__wait(c, answer_hash_kv);
-    c->job.work = work_hash_kv;
-    m->work(m->arg, &c->job);
-}
-
-static void work_hash(struct rpc_job *job)
-{
-    struct rpc_call *c = (struct rpc_call *)job;
-    const struct rpc_member *m = c->t->member;
-    struct mvcc_hold hold;
-    struct hash *h = c->state;
-    struct backend_read *read = NULL;
-    struct errmsg em = {""};
-    uint64_t start_ns = m->clock->mono_ns(m->clock->arg);
-    h->rc = mvcc_hold_open(m->mvcc, &hold);
-    if (h->rc < 0) return;
-    const struct backend *b = hold.backend;
-    h->rc = b->read_begin(b->arg, &read, &em);
-    if (h->rc == 0) {
-        h->rc = mvcc_hash_all(b, read, &h->all);
-        b->read_end(read);
-    }
-    mvcc_hold_close(&hold);
-    histogram_add(&m->times->hash, &HISTOGRAM_10MS_15, m->clock->mono_ns(m->clock->arg) - start_ns);
-}
-
-static void answer_hash(struct rpc_call *c)
-{
-    const struct hash *h = c->state;
-    if (h->rc < 0) {
-        rpc__fail(c, h->rc);
-        return;
-    }
-    Etcdserverpb__ResponseHeader header;
-    Etcdserverpb__HashResponse out;
-    etcdserverpb__hash_response__init(&out);
-    rpc__header_fill(c->t, mvcc_revision(c->t->member->mvcc), &header);
-    out.header = &header;
-    out.hash = h->all;
-    rpc__reply_pb(c, &out.base);
-}
-
-static void hash_committed(struct rpc_call *c)
-{
-    const struct rpc_member *m = c->t->member;
-    if (c->job.wait.rc < 0) {
-        rpc__fail(c, c->job.wait.rc);
-        return;
-    }
-    rpc__wait(c, answer_hash);
-    c->job.work = work_hash;
-    m->work(m->arg, &c->job);
-}
-
-/* The hash covers what is in the store's tables, so the runs go there first. */
-void rpc__hash(struct rpc_call *c, struct bytes msg)
-{
-    if (rpc__unpack(c, &etcdserverpb__hash_request__descriptor, msg) == NULL) return;
-    if (hash_new(c, 0) == NULL) return;
-    rpc__ask(c, RPC_ASK_COMMIT, NULL, 0, hash_committed);
 }

@@ -5,24 +5,20 @@
  * as the client makes room, and holds no read transaction while it waits. Rows in order of keys are measured as the
  * walk finds them and found again in pass two, so that an answer of any length costs a window of rows.
  * To find each row twice takes twice the time, so chunks of streams are copied in pass one, up to COPIED_BYTES_MAX a thread. */
-#include "rpc/rpc_int.h"
+#include "rpc/rpc_range_int.h"
 
 #include "apply/check.h"
 #include "base/assert.h"
 #include "etcdserverpb.pb-c.h"
 #include "rpc/rpc_ahead.h"
-#include "rpc/rpc_row.h"
 
 enum {
-    ONE_PIECE_BYTES_MAX = 48 *
-                          1024, /* below it an answer is copied, which is cheaper than a source */
-    ONE_PIECE_ROWS_MAX = 64, /* so many are not measured first: with them it mostly is one piece */
-    ROWS_PER_SLICE = 256,    /* rows measured before other requests have their turn */
     COPIED_PER_SLICE_BYTES = GRPC_PULL_BYTES, /* as much as a round of the loop sends */
     ROWS_KEPT_MAX = 2 * MVCC_SLICE_KEYS,      /* a shorter answer needs no second walk */
     COPIED_BYTES_MAX = 8 * 1024 * 1024,
     ROWS_SHED_MIN = 4 * ROWS_KEPT_MAX,
-    STEPS_PER_PULL = 8 /* walks that find no row, before what was found is sent */
+    SORT_STEPS_PER_JOB = 32, /* a few milliseconds */
+    STEPS_PER_PULL = 8       /* walks that find no row, before what was found is sent */
 };
 
 /* Fields of RangeResponse. */
@@ -42,15 +38,14 @@ static void to_opts(const Etcdserverpb__RangeRequest *q, struct mvcc_range_opts 
                                   .mod_max = q->max_mod_revision,
                                   .create_min = q->min_create_revision,
                                   .create_max = q->max_create_revision,
-                                  .count_only = q->count_only,
-                                  .keys_only = q->keys_only};
+                                  .count_only = q->count_only};
 }
 
 /* Short of memory: of several keys only a count, and as few as fit into one piece while that is no worse. */
 static bool sheds_range(const struct rpc_thread *t, const Etcdserverpb__RangeRequest *q)
 {
     if (q->range_end.len == 0 || q->count_only) return false;
-    bool few = q->limit > 0 && q->limit <= ONE_PIECE_ROWS_MAX;
+    bool few = q->limit > 0 && q->limit <= RPC_ONE_PIECE_ROWS_MAX;
     return rpc__sheds(t, few ? RPC_SHED_GROWTH : RPC_SHED_LARGE);
 }
 
@@ -61,7 +56,8 @@ static struct rpc_range *range_of(struct rpc_thread *t, const struct mvcc_range_
     struct rpc_range *r = grpc_pool_get(t->pool, bytes);
     if (r == NULL) return NULL;
     *r = (struct rpc_range){.t = t, .opts = *o, .bytes = bytes};
-    buf_init(&r->emit.copy, t->alloc, COPIED_BYTES_MAX);
+    r->emit.place.fetch.t = t;
+    buf_init(&r->emit.copy, t->alloc, INT32_MAX);
     uint8_t *room = (uint8_t *)(r + 1);
     if (o->key.len > 0) memcpy(room, o->key.data, o->key.len);
     if (o->end.len > 0) memcpy(room + o->key.len, o->end.data, o->end.len);
@@ -86,7 +82,8 @@ struct rpc_range *rpc__range_new(struct rpc_call *c, struct bytes msg, bool stre
     }
     r->revision = q->revision;
     r->serializable = q->serializable;
-    r->emit.copies = stream;
+    r->keys_only = q->keys_only;
+    r->emit.copies = stream && !r->keys_only;
     return r;
 }
 
@@ -97,7 +94,9 @@ struct rpc_range *rpc__range_from(const struct rpc_range *r, struct bytes key)
     struct rpc_range *rest = range_of(r->t, &opts);
     if (rest == NULL) return NULL;
     rest->revision = r->revision;
-    rest->emit.copies = true;
+    rest->keys_only = r->keys_only;
+    rest->emit.copies = !r->keys_only;
+    rest->emit.place.fetch.jobs_left = r->emit.place.fetch.jobs_left;
     return rest;
 }
 
@@ -105,14 +104,6 @@ static void drop_ahead(struct rpc_range *r)
 {
     rpc__ahead_end(r->emit.ahead);
     r->emit.ahead = NULL;
-}
-
-static void drop_copy(struct rpc_range *r)
-{
-    drop_ahead(r);
-    r->t->copied_bytes -= r->emit.copy.cap;
-    r->emit.copies = false;
-    buf_deinit(&r->emit.copy);
 }
 
 static void close_view(struct rpc_range *r)
@@ -126,7 +117,10 @@ void rpc__range_free(struct rpc_range *r)
 {
     if (r == NULL) return;
     if (r->begun) close_view(r);
-    if (r->emit.copies) drop_copy(r);
+    drop_ahead(r);
+    rpc__place_deinit(&r->emit.place);
+    r->t->copied_bytes -= r->emit.copy.cap;
+    buf_deinit(&r->emit.copy);
     grpc_pool_put(r->t->pool, r, r->bytes);
 }
 
@@ -171,34 +165,18 @@ void rpc__open_view(struct rpc_call *c, struct rpc_range *r, void (*go)(struct r
     }
 }
 
-int rpc__row_shown(struct mvcc_view *v, const struct mvcc_row *row, struct rpc_showing how,
-                   struct bytes *head, struct bytes *lease)
-{
-    struct backend_brief brief;
-    struct bytes tail = BYTES_EMPTY;
-    *lease = BYTES_EMPTY;
-    if (!how.keys_only && !how.length_only) return mvcc_view_kv(v, row, head, NULL);
-    int rc = mvcc_view_brief(v, row, how.keys_only ? BACKEND_NEED_FIELDS : BACKEND_NEED_LENGTH,
-                             &brief, NULL);
-    if (rc < 0) return rc;
-    *head = (struct bytes){.data = NULL, .len = brief.whole_bytes};
-    if (how.keys_only) rc = mvcc_kv_strip(brief.bytes, head, &tail);
-    if (how.keeps_lease) *lease = tail;
-    return rc;
-}
-
 /* --- pass one: how long ------------------------------------------------------------------------- */
 
-static int row_shown(struct rpc_range *r, size_t i, bool length_only, struct bytes *head,
-                     struct bytes *lease)
+/* Describes the rows that are ready. */
+static struct rpc_rows rows_of(struct rpc_range *r)
 {
-    *head = r->opts.keys_only ? mvcc_range_bare(&r->range, i) : BYTES_EMPTY;
-    *lease = BYTES_EMPTY;
-    if (head->len > 0) return 0;
-    const struct rpc_showing how = {.keys_only = r->opts.keys_only,
-                                    .keeps_lease = r->opts.target == MVCC_SORT_VALUE,
-                                    .length_only = length_only};
-    return rpc__row_shown(&r->view, mvcc_range_row(&r->range, i), how, head, lease);
+    return (struct rpc_rows){.view = &r->view,
+                             .range = &r->range,
+                             .end = mvcc_range_ready(&r->range),
+                             .field = FIELD_KVS,
+                             .keys_only = r->keys_only,
+                             .keeps_lease = r->opts.target == MVCC_SORT_VALUE,
+                             .verifies = r->range.row_count == 1};
 }
 
 /* One that keeps ever more rows, to sort them, is given up when memory is short. */
@@ -208,59 +186,67 @@ static int walk_on(struct rpc_range *r)
     return mvcc_range_step(&r->range, MVCC_SLICE_KEYS, NULL);
 }
 
-static int put_row(struct buf *out, struct bytes head, struct bytes lease)
-{
-    int rc = pb_put_len(out, FIELD_KVS, head.len + lease.len);
-    if (rc == 0) rc = buf_put_bytes(out, head);
-    return rc == 0 ? buf_put_bytes(out, lease) : rc;
-}
-
-/* Counts what an operation on the copy, which returned `rc`, has added to its capacity. */
-static void copy_changed(struct rpc_range *r, size_t old_cap, int rc)
-{
-    r->t->copied_bytes += r->emit.copy.cap - old_cap;
-    if (rc < 0 || r->t->copied_bytes > COPIED_BYTES_MAX) drop_copy(r);
-}
-
-static void copy_row(struct rpc_range *r, struct bytes head, struct bytes lease)
-{
-    const size_t cap = r->emit.copy.cap;
-    copy_changed(r, cap, put_row(&r->emit.copy, head, lease));
-}
-
 void rpc__range_begin(struct rpc_range *r)
 {
+    struct rpc_emit *e = &r->emit;
     mvcc_range_init(&r->range, &r->view, &r->opts);
     r->begun = true;
-    if (r->emit.row_bytes == 0) return;
+    if (!e->copies) return;
     /* A copy that grows by doubling is moved several times, and leaves holes in the heap. */
-    ASSERT(r->emit.copies && r->emit.copy.cap == 0 && r->opts.limit >= 0);
-    const uint64_t bytes = r->emit.row_bytes * (uint64_t)r->opts.limit;
-    copy_changed(r, 0, buf_reserve(&r->emit.copy, (size_t)(bytes + bytes / 4)));
+    ASSERT(e->copy.cap == 0 && (e->row_bytes == 0 || r->opts.limit >= 0));
+    const uint64_t bytes = e->row_bytes * (uint64_t)r->opts.limit / 4 * 5;
+    e->copies = e->row_bytes <= BACKEND_PART_BYTES &&
+                r->t->copied_bytes + bytes <= COPIED_BYTES_MAX &&
+                buf_reserve(&e->copy, (size_t)bytes) == 0;
+    r->t->copied_bytes += e->copy.cap;
+}
+
+/* The copy ends with a long row, or when it outgrows the budget. Pass two reads the other rows. */
+static void copy_row(struct rpc_range *r, struct bytes kv)
+{
+    struct rpc_emit *e = &r->emit;
+    const size_t cap = e->copy.cap;
+    e->copies = buf_reserve(&e->copy, pb_len_size(FIELD_KVS, kv.len)) == 0 &&
+                pb_put_bytes(&e->copy, FIELD_KVS, kv) == 0;
+    r->t->copied_bytes += e->copy.cap - cap;
+    if (!e->copies) return;
+    e->kv_bytes = e->copy.len;
+    e->copied_rows = ++e->place.at;
+    e->copies = kv.len <= BACKEND_PART_BYTES &&
+                (e->copy.cap == cap || r->t->copied_bytes <= COPIED_BYTES_MAX);
+}
+
+static int copy_rows(struct rpc_range *r, const struct rpc_rows *rows)
+{
+    struct rpc_emit *e = &r->emit;
+    struct rpc_place *p = &e->place;
+    if (e->ahead == NULL) e->ahead = rpc__ahead_begin(r->t, &r->range, p->at, e->row_bytes);
+    const size_t bytes_end = e->copy.len + COPIED_PER_SLICE_BYTES;
+    const size_t end = rows->end - p->at < RPC_ROWS_PER_SLICE ? rows->end
+                                                              : p->at + RPC_ROWS_PER_SLICE;
+    while (e->copies && e->copy.len < bytes_end && p->at < end) {
+        struct bytes kv = rpc__ahead_row(e->ahead, p->at);
+        if (kv.len == 0 && rpc__fetch_waits(&p->fetch, rows, p->at)) return E_AGAIN;
+        int rc = kv.len == 0 ? mvcc_view_kv(&r->view, rpc__row_at(rows, p->at), &kv, NULL) : 0;
+        if (rc < 0) return rc;
+        copy_row(r, kv);
+    }
+    if (p->at == rows->end || !e->copies) drop_ahead(r);
+    return 0;
 }
 
 int rpc__range_measure(struct rpc_range *r)
 {
     struct rpc_emit *e = &r->emit;
-    int rc = e->at == mvcc_range_ready(&r->range) ? walk_on(r) : 0;
+    int rc = e->place.at == mvcc_range_ready(&r->range) ? walk_on(r) : 0;
     if (rc < 0) return rc;
-    size_t ready = mvcc_range_ready(&r->range);
-    if (e->copies && !r->opts.keys_only && e->ahead == NULL)
-        e->ahead = rpc__ahead_begin(r->t, &r->range, e->at, e->row_bytes);
-    const size_t slice_end = e->copy.len + COPIED_PER_SLICE_BYTES;
-    for (size_t n = 0; n < ROWS_PER_SLICE && e->copy.len < slice_end && e->at < ready;
-         n++, e->at++) {
-        struct bytes head = rpc__ahead_row(e->ahead, e->at);
-        struct bytes lease = BYTES_EMPTY;
-        if (head.len == 0) rc = row_shown(r, e->at, !e->copies, &head, &lease);
-        if (rc < 0) return rc;
-        e->kv_bytes += pb_len_size(FIELD_KVS, head.len + lease.len);
-        if (e->copies) copy_row(r, head, lease);
-        e->last = *mvcc_range_row(&r->range, e->at);
-    }
-    if (e->at == ready) drop_ahead(r);
+    const struct rpc_rows rows = rows_of(r);
+    if (e->place.at < rows.end) e->last = *rpc__row_at(&rows, rows.end - 1);
+    rc = e->copies ? copy_rows(r, &rows)
+                   : rpc__rows_measure(&rows, &e->place, RPC_ROWS_PER_SLICE, &e->kv_bytes);
     mvcc_view_rest(&r->view);
-    return e->at < ready || r->range.state != MVCC_RANGE_DONE;
+    if (rc < 0 && rc != E_AGAIN) return rc;
+    return e->place.at < rows.end || r->range.state != MVCC_RANGE_DONE;
 }
 
 void rpc__range_set_ends(struct rpc_range *r, int64_t revision, uint64_t count)
@@ -275,78 +261,42 @@ void rpc__range_set_ends(struct rpc_range *r, int64_t revision, uint64_t count)
     e->tail_len = (size_t)(at - e->tail);
 }
 
-/* Makes the whole answer in the thread's buffer. 1 when it is larger than one piece may be. */
-static int make_one_piece(struct rpc_range *r)
+/* Makes the whole response in the thread's buffer. Returns 1 if it is, or may be, too large. */
+static int make_one_piece(struct rpc_range *r, bool measured)
 {
-    const struct rpc_emit *e = &r->emit;
+    struct rpc_emit *e = &r->emit;
     struct buf *out = &r->t->out;
-    if (e->kv_bytes > ONE_PIECE_BYTES_MAX || mvcc_range_let_go(&r->range)) return 1;
+    if (e->kv_bytes > RPC_ONE_PIECE_BYTES_MAX || mvcc_range_let_go(&r->range)) return 1;
+    const struct rpc_rows rows = rows_of(r);
     buf_reset(out);
     int rc = buf_put(out, e->head, e->head_len);
-    for (size_t i = 0; i < r->range.row_count && rc == 0; i++) {
-        struct bytes head = BYTES_EMPTY;
-        struct bytes lease = BYTES_EMPTY;
-        rc = row_shown(r, i, false, &head, &lease);
-        if (rc == 0 && out->len + head.len + lease.len > ONE_PIECE_BYTES_MAX) return 1;
-        if (rc == 0) rc = put_row(out, head, lease);
-    }
-    if (rc == 0) rc = buf_put(out, e->tail, e->tail_len);
-    return rc;
+    if (rc == 0) rc = buf_put_bytes(out, buf_bytes(&e->copy));
+    if (rc < 0) return rc;
+    rc = measured ? rpc__rows_put(&rows, &e->place, out) : rpc__rows_try(&rows, &e->place, out);
+    return rc == 0 ? buf_put(out, e->tail, e->tail_len) : rc;
 }
 
 /* --- pass two: a source -------------------------------------------------------------------------- */
 
-static size_t take(uint8_t *out, size_t cap, const uint8_t *data, size_t len, size_t *at)
-{
-    size_t n = len - *at < cap ? len - *at : cap;
-    if (n > 0) memcpy(out, data + *at, n);
-    *at += n;
-    return n;
-}
-
-/* Copies what fits of the present row: its tag and length, the row, the kept lease. */
-static int pull_row(struct rpc_range *r, uint8_t *out, size_t cap, size_t *used)
-{
-    struct rpc_emit *e = &r->emit;
-    struct bytes head = BYTES_EMPTY;
-    struct bytes lease = BYTES_EMPTY;
-    int rc = row_shown(r, e->at, false, &head, &lease);
-    if (rc < 0) return rc;
-    uint8_t prefix[1 + PB_VARINT_BYTES_MAX];
-    size_t prefix_len = (size_t)(pb_write_len(prefix, FIELD_KVS, head.len + lease.len) - prefix);
-    const struct bytes parts[] = {bytes_of(prefix, prefix_len), head, lease};
-    size_t skip = e->row_at;
-    size_t total = prefix_len + head.len + lease.len;
-    for (size_t i = 0; i < 3 && *used < cap; i++) {
-        size_t at = skip < parts[i].len ? skip : parts[i].len;
-        skip -= at;
-        size_t n = take(out + *used, cap - *used, parts[i].data, parts[i].len, &at);
-        *used += n;
-        e->row_at += n;
-    }
-    if (e->row_at == total) {
-        e->row_at = 0;
-        e->at++;
-    }
-    return 0;
-}
-
 /* Copies rows, walking on where none is ready. */
-static int pull_rows(struct rpc_range *r, uint8_t *out, size_t cap, size_t *used)
+static int pull_rows(struct rpc_range *r, struct rpc_frame *f)
 {
-    struct rpc_emit *e = &r->emit;
-    struct mvcc_range *range = &r->range;
+    struct rpc_place *p = &r->emit.place;
     size_t steps = 0;
-    int rc = 0;
-    while (rc >= 0 && *used < cap && e->at < range->row_count) {
-        if (e->at < mvcc_range_ready(range)) {
-            rc = pull_row(r, out, cap, used);
-        } else if (steps++ < STEPS_PER_PULL || *used == 0) {
-            rc = mvcc_range_step(range, MVCC_SLICE_KEYS, NULL);
+    int rc = mvcc_view_resume(&r->view);
+    if (rc < 0) return rc;
+    while (rc >= 0 && f->len < f->cap && p->at < r->range.row_count) {
+        const struct rpc_rows rows = rows_of(r);
+        if (p->at < rows.end) {
+            rc = rpc__rows_pull(&rows, p, f);
+        } else if (steps++ < STEPS_PER_PULL || f->len == 0) {
+            rc = mvcc_range_step(&r->range, MVCC_SLICE_KEYS, NULL);
         } else {
-            return 0;
+            break;
         }
     }
+    mvcc_view_suspend(&r->view);
+    if (p->at == r->range.row_count) close_view(r);
     return rc;
 }
 
@@ -354,23 +304,12 @@ static int source_pull(void *arg, uint8_t *out, size_t cap)
 {
     struct rpc_range *r = arg;
     struct rpc_emit *e = &r->emit;
-    size_t used = take(out, cap, e->head, e->head_len, &e->head_at);
-    int rc = mvcc_view_resume(&r->view);
-    if (rc < 0) return rc;
-    rc = pull_rows(r, out, cap, &used);
-    mvcc_view_suspend(&r->view);
-    if (rc < 0) return rc;
-    if (e->at == r->range.row_count)
-        used += take(out + used, cap - used, e->tail, e->tail_len, &e->tail_at);
-    return (int)used;
-}
-
-static int copy_pull(void *arg, uint8_t *out, size_t cap)
-{
-    struct rpc_emit *e = &((struct rpc_range *)arg)->emit;
-    size_t used = take(out, cap, e->head, e->head_len, &e->head_at);
-    used += take(out + used, cap - used, e->copy.data, e->copy.len, &e->row_at);
-    return (int)(used + take(out + used, cap - used, e->tail, e->tail_len, &e->tail_at));
+    struct rpc_frame f = {.data = out, .cap = cap};
+    (void)rpc__frame_take(&f, bytes_of(e->head, e->head_len), &e->head_at);
+    (void)rpc__frame_take(&f, buf_bytes(&e->copy), &e->copy_at);
+    int rc = r->begun ? pull_rows(r, &f) : 0;
+    if (!r->begun) (void)rpc__frame_take(&f, bytes_of(e->tail, e->tail_len), &e->tail_at);
+    return rpc__frame_pulled(&f, rc);
 }
 
 static void source_release(void *arg)
@@ -385,14 +324,12 @@ static uint64_t measured_bytes(const struct rpc_emit *e)
 
 static int send_source(struct rpc_call *c, struct rpc_range *r)
 {
-    const struct grpc_source source = {.len = measured_bytes(&r->emit),
-                                       .pull = r->emit.copies ? copy_pull : source_pull,
-                                       .release = source_release,
-                                       .arg = r};
-    r->emit.at = 0;
+    const struct grpc_source source = {
+        .len = measured_bytes(&r->emit), .pull = source_pull, .release = source_release, .arg = r};
+    rpc__fetch_for_source(&r->emit.place.fetch, c);
     if (mvcc_range_let_go(&r->range)) mvcc_range_again(&r->range);
     mvcc_view_suspend(&r->view);
-    if (r->emit.copies) close_view(r);
+    if (r->emit.copied_rows == r->range.row_count) close_view(r);
     int rc = rpc__send_source(c, &source);
     return rc < 0 ? rc : 1;
 }
@@ -409,7 +346,8 @@ static void put_into_field(struct rpc_emit *e, uint32_t field)
 int rpc__range_send(struct rpc_call *c, struct rpc_range *r, uint32_t field)
 {
     if (field != 0) put_into_field(&r->emit, field);
-    int rc = make_one_piece(r);
+    rpc__place_seek(&r->emit.place, r->emit.copied_rows);
+    int rc = make_one_piece(r, true);
     if (rc < 0) return rc;
     rpc__output(c);
     rc = rc == 0 ? rpc__send(c, buf_bytes(&c->t->out)) : send_source(c, r);
@@ -428,11 +366,29 @@ static void walked(struct rpc_call *c)
     rpc__range_set_ends(r, r->view.current, r->range.count);
 }
 
+/* A sort by value reads every row, so a worker does it unless they are few. */
+static bool sorts_values(const struct rpc_range *r)
+{
+    return r->range.values != NULL && r->range.fetched > RPC_ONE_PIECE_ROWS_MAX;
+}
+
+static void work_sort(struct rpc_job *job)
+{
+    struct rpc_range *r = ((struct rpc_call *)job)->state;
+    for (int i = 0; i < SORT_STEPS_PER_JOB && r->emit.sort_rc >= 0 && sorts_values(r); i++)
+        r->emit.sort_rc = walk_on(r);
+}
+
 static void measure(struct rpc_call *c)
 {
-    int rc = rpc__range_measure(c->state);
+    struct rpc_range *r = c->state;
+    if (r->emit.sort_rc >= 0 && sorts_values(r)) {
+        rpc__work(c, work_sort, measure);
+        return;
+    }
+    int rc = r->emit.sort_rc < 0 ? r->emit.sort_rc : rpc__range_measure(r);
     if (rc > 0) {
-        rpc__yield(c, measure);
+        rpc__fetch_yield(&r->emit.place.fetch, c, measure);
         return;
     }
     if (rc == 0) {
@@ -452,13 +408,14 @@ static void begin_walk(struct rpc_call *c)
     int rc = walk_on(r);
     if (rc == 0) {
         walked(c);
-        rc = r->range.row_count <= ONE_PIECE_ROWS_MAX ? make_one_piece(r) : 1;
+        rc = make_one_piece(r, false);
     }
     if (rc < 0) {
         rpc__fail(c, rc);
     } else if (rc == 0) {
         rpc__reply(c, buf_bytes(&c->t->out));
     } else {
+        rpc__place_seek(&r->emit.place, 0);
         measure(c);
     }
 }

@@ -4,10 +4,9 @@
  * when it weighed more than twice that. All but the last hold rows only; the last has header, more and count. Each
  * chunk is a Range with a view of its own (rpc_range.c), so its memory is bounded however much it weighs; when a
  * compaction passes by, the next chunk is Compacted. */
-#include "rpc/rpc_int.h"
+#include "rpc/rpc_range_int.h"
 
 #include "env/failpoint.h"
-#include "pb/kv.h"
 
 enum { FIRST_CHUNK_ROWS = 10, FIELD_RESPONSE = 1 };
 
@@ -49,14 +48,12 @@ static int make_next(struct stream *s, struct rpc_range **out)
 {
     struct rpc_range *r = s->r;
     struct buf *key = &r->t->out;
-    struct bytes kv = BYTES_EMPTY;
-    struct pb_kv last = {0};
     buf_reset(key);
-    int rc = mvcc_view_kv(&r->view, &r->emit.last, &kv, NULL);
-    if (rc == 0) rc = pb_kv_decode(kv, &last);
-    if (rc == 0) rc = buf_put_bytes(key, last.key);
+    int rc = mvcc_view_lock_keys(&r->view);
+    if (rc < 0) return rc;
+    rc = buf_put(key, r->emit.last.key, r->emit.last.key_len);
+    mvcc_view_unlock_keys(&r->view);
     if (rc == 0) rc = buf_put_u8(key, 0); /* the least key behind the last */
-    mvcc_view_rest(&r->view);
     if (rc < 0) return rc;
     *out = rpc__range_from(r, buf_bytes(key));
     if (*out == NULL) return E_NOMEM;
@@ -123,7 +120,7 @@ static void measure(struct rpc_call *c)
     int rc = rpc__range_measure(s->r);
     if (rc == 0) rc = chunk_done(c);
     if (rc > 0) {
-        rpc__yield(c, measure);
+        rpc__fetch_yield(&s->r->emit.place.fetch, c, measure);
     } else if (rc < 0) {
         rpc__fail(c, rc);
     } else if (s->r == NULL) {

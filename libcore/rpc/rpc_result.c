@@ -12,7 +12,7 @@
 
 #include "base/assert.h"
 #include "pb/kv.h"
-#include "rpc/rpc_row.h"
+#include "rpc/rpc_rows.h"
 
 /* Fields: a list of KeyValues and what stands beside it. */
 enum {
@@ -30,10 +30,7 @@ enum {
 };
 
 enum {
-    ONE_PIECE_BYTES_MAX = 48 * 1024, /* as of a Range */
-    ONE_PIECE_ROWS_MAX = 64,         /* so many are measured at once */
-    ROWS_PER_SLICE = 256,            /* rows measured before other requests have their turn */
-    LARGE_BYTES_MAX = INT32_MAX,     /* upstream's send limit */
+    LARGE_BYTES_MAX = INT32_MAX, /* upstream's send limit */
     END_BYTES_MAX = 2 * (1 + PB_VARINT_BYTES_MAX) + 2 * (RPC_HEADER_BYTES_MAX + 2)
 };
 
@@ -48,21 +45,21 @@ struct rpc_answer {
     struct encoder e;
     struct rpc_thread *t;
     struct apply_result *owned; /* once it is sent; until then the call has it */
-    size_t op, row;             /* measured, or sent, up to here; a row while sending is a piece */
-    size_t rows_bytes;          /* measured of the op's rows */
-    size_t piece_at; /* bytes sent of the piece: 0 is the op's head, then its rows, then its tail */
+    size_t op;                  /* measured, or sent, up to here */
+    struct rpc_place place;     /* in its rows */
+    uint64_t rows_bytes;        /* measured of them */
+    size_t head_at, tail_at;    /* bytes of the op that were sent */
 };
 
-static int shown(const struct apply_op *op, size_t i, bool length_only, struct bytes *head,
-                 struct bytes *lease)
+static struct rpc_rows rows_of(const struct apply_op *op)
 {
-    const struct rpc_showing how = {op->keys_only, op->keep_lease, length_only};
-    return rpc__row_shown(op->view, &op->rows[i], how, head, lease);
-}
-
-static uint32_t rows_field(const struct apply_op *op)
-{
-    return op->kind == APPLY_OP_DELETE_RANGE ? DELETE_PREV_KVS : RANGE_KVS;
+    return (struct rpc_rows){.view = op->view,
+                             .array = op->rows,
+                             .end = op->row_count,
+                             .field = op->kind == APPLY_OP_DELETE_RANGE ? DELETE_PREV_KVS
+                                                                        : RANGE_KVS,
+                             .keys_only = op->keys_only,
+                             .keeps_lease = op->keep_lease};
 }
 
 static struct rpc_header header_of(const struct encoder *e, size_t i)
@@ -72,12 +69,12 @@ static struct rpc_header header_of(const struct encoder *e, size_t i)
 
 /* --- sizes ----------------------------------------------------------------------------------------- */
 
-static int row_size(const struct apply_op *op, size_t i, size_t *size)
+static int measure_rows(const struct apply_op *op, struct rpc_place *p, size_t count,
+                        uint64_t *bytes)
 {
-    struct bytes head = BYTES_EMPTY;
-    struct bytes lease = BYTES_EMPTY;
-    int rc = shown(op, i, true, &head, &lease);
-    if (rc == 0) *size += pb_len_size(rows_field(op), head.len + lease.len);
+    const struct rpc_rows rows = rows_of(op);
+    int rc = rpc__rows_measure(&rows, p, count, bytes);
+    mvcc_view_rest(op->view);
     return rc;
 }
 
@@ -144,10 +141,8 @@ static int measure_all(struct encoder *e)
     int rc = 0;
     for (size_t i = e->result->op_count; i-- > 0 && rc == 0;) {
         const struct apply_op *op = &e->result->ops[i];
-        size_t rows_bytes = 0;
-        for (size_t k = 0; k < op->row_count && rc == 0; k++)
-            rc = row_size(op, k, &rows_bytes);
-        mvcc_view_rest(op->view);
+        uint64_t rows_bytes = 0;
+        if (op->row_count > 0) rc = measure_rows(op, &(struct rpc_place){0}, SIZE_MAX, &rows_bytes);
         set_body(e, i, rows_bytes);
     }
     return rc;
@@ -157,15 +152,8 @@ static int measure_all(struct encoder *e)
 
 static int put_rows(const struct apply_op *op, struct buf *out)
 {
-    int rc = 0;
-    for (size_t i = 0; i < op->row_count && rc == 0; i++) {
-        struct bytes head = BYTES_EMPTY;
-        struct bytes lease = BYTES_EMPTY;
-        rc = shown(op, i, false, &head, &lease);
-        if (rc == 0) rc = pb_put_len(out, rows_field(op), head.len + lease.len);
-        if (rc == 0) rc = buf_put_bytes(out, head);
-        if (rc == 0) rc = buf_put_bytes(out, lease);
-    }
+    const struct rpc_rows rows = rows_of(op);
+    int rc = rpc__rows_put(&rows, &(struct rpc_place){0}, out);
     mvcc_view_rest(op->view);
     return rc;
 }
@@ -220,7 +208,7 @@ static int put_op(const struct encoder *e, size_t i, struct buf *out)
     uint8_t room[END_BYTES_MAX];
     int rc = buf_put(out, room, write_head(e, i, room));
     if (rc == 0 && op->kind == APPLY_OP_ALARM) rc = put_alarms(e->result, out);
-    if (rc == 0) rc = put_rows(op, out);
+    if (rc == 0 && op->row_count > 0) rc = put_rows(op, out);
     return rc == 0 ? buf_put(out, room, write_tail(op, room)) : rc;
 }
 
@@ -250,6 +238,7 @@ void rpc__answer_free(struct rpc_answer *a)
     if (a == NULL) return;
     struct rpc_thread *t = a->t;
     alloc_free(t->alloc, a->e.body, a->e.result->op_count * sizeof *a->e.body);
+    rpc__place_deinit(&a->place);
     apply_result_free(a->owned);
     grpc_pool_put(t->pool, a, sizeof *a);
 }
@@ -260,6 +249,7 @@ static struct rpc_answer *answer_new(struct rpc_thread *t, const struct apply_re
     if (a == NULL) return NULL;
     *a = (struct rpc_answer){
         .e = {.result = r, .top = rpc__header(t, r->revision)}, .t = t, .op = r->op_count};
+    a->place.fetch.t = t;
     a->e.body = alloc_new(t->alloc, r->op_count * sizeof *a->e.body);
     if (a->e.body != NULL) return a;
     grpc_pool_put(t->pool, a, sizeof *a);
@@ -269,77 +259,49 @@ static struct rpc_answer *answer_new(struct rpc_thread *t, const struct apply_re
 /* Looks at some rows; 1 while there are more. */
 static int answer_measure(struct rpc_answer *a)
 {
-    for (int left = ROWS_PER_SLICE; a->op > 0;) {
+    for (size_t left = RPC_ROWS_PER_SLICE; a->op > 0;) {
         const struct apply_op *op = &a->e.result->ops[a->op - 1];
-        int rc = 0;
-        for (; a->row < op->row_count && left > 0 && rc == 0; a->row++, left--)
-            rc = row_size(op, a->row, &a->rows_bytes);
-        mvcc_view_rest(op->view);
-        if (rc < 0) return rc;
-        if (a->row < op->row_count) return 1;
+        const size_t from = a->place.at;
+        int rc = measure_rows(op, &a->place, left, &a->rows_bytes);
+        if (rc < 0 && rc != E_AGAIN) return rc;
+        if (a->place.at < op->row_count) return 1;
+        left -= a->place.at - from;
         set_body(&a->e, --a->op, a->rows_bytes);
-        a->row = 0;
+        rpc__place_seek(&a->place, 0);
         a->rows_bytes = 0;
     }
     return 0;
 }
 
-/* Copies what fits of the present piece of `op`. */
-static int pull_piece(struct rpc_answer *a, const struct apply_op *op, uint8_t *out, size_t cap,
-                      size_t *used)
-{
-    uint8_t room[END_BYTES_MAX];
-    struct bytes parts[3] = {BYTES_EMPTY, BYTES_EMPTY, BYTES_EMPTY};
-    if (a->row == 0) {
-        parts[0] = bytes_of(room, write_head(&a->e, a->op, room));
-    } else if (a->row > op->row_count) {
-        parts[0] = bytes_of(room, write_tail(op, room));
-    } else {
-        int rc = shown(op, a->row - 1, false, &parts[1], &parts[2]);
-        if (rc < 0) return rc;
-        const uint8_t *end = pb_write_len(room, rows_field(op), parts[1].len + parts[2].len);
-        parts[0] = bytes_of(room, (size_t)(end - room));
-    }
-    size_t skip = a->piece_at;
-    for (size_t i = 0; i < 3; i++) {
-        size_t from = skip < parts[i].len ? skip : parts[i].len;
-        size_t n = parts[i].len - from < cap - *used ? parts[i].len - from : cap - *used;
-        skip -= from;
-        if (n > 0) memcpy(out + *used, parts[i].data + from, n);
-        *used += n;
-        a->piece_at += n;
-    }
-    if (a->piece_at == parts[0].len + parts[1].len + parts[2].len) {
-        a->piece_at = 0;
-        a->row++;
-    }
-    return 0;
-}
-
 /* Goes on with the present op; its view is open only meanwhile. */
-static int pull_op(struct rpc_answer *a, uint8_t *out, size_t cap, size_t *used)
+static int pull_op(struct rpc_answer *a, struct rpc_frame *f)
 {
     const struct apply_op *op = &a->e.result->ops[a->op];
-    int rc = op->row_count == 0 ? 0 : mvcc_view_resume(op->view);
-    if (rc < 0) return rc;
-    while (rc == 0 && *used < cap && a->row <= op->row_count + 1)
-        rc = pull_piece(a, op, out, cap, used);
-    if (op->row_count > 0) mvcc_view_suspend(op->view);
-    if (rc == 0 && a->row > op->row_count + 1) {
-        a->row = 0;
-        a->op++;
+    uint8_t room[END_BYTES_MAX];
+    if (!rpc__frame_take(f, bytes_of(room, write_head(&a->e, a->op, room)), &a->head_at)) return 0;
+    if (a->place.at < op->row_count) {
+        const struct rpc_rows rows = rows_of(op);
+        int rc = mvcc_view_resume(op->view);
+        if (rc < 0) return rc;
+        rc = rpc__rows_pull(&rows, &a->place, f);
+        mvcc_view_suspend(op->view);
+        if (a->place.at < op->row_count) return rc;
     }
-    return rc;
+    if (!rpc__frame_take(f, bytes_of(room, write_tail(op, room)), &a->tail_at)) return 0;
+    rpc__place_seek(&a->place, 0);
+    a->head_at = a->tail_at = 0;
+    a->op++;
+    return 0;
 }
 
 static int source_pull(void *arg, uint8_t *out, size_t cap)
 {
     struct rpc_answer *a = arg;
-    size_t used = 0;
+    struct rpc_frame f = {.data = out, .cap = cap};
     int rc = 0;
-    while (rc == 0 && used < cap && a->op < a->e.result->op_count)
-        rc = pull_op(a, out, cap, &used);
-    return rc < 0 ? rc : (int)used;
+    while (rc == 0 && f.len < cap && a->op < a->e.result->op_count)
+        rc = pull_op(a, &f);
+    return rpc__frame_pulled(&f, rc);
 }
 
 static void source_release(void *arg)
@@ -363,6 +325,7 @@ static void send_answer(struct rpc_call *c)
     c->job.wait.result = NULL;
     c->answer = NULL;
     suspend_views(a->owned);
+    rpc__fetch_for_source(&a->place.fetch, c);
     struct grpc_source source = {
         .len = a->e.body[0], .pull = source_pull, .release = source_release, .arg = a};
     rpc__reply_source(c, &source);
@@ -373,7 +336,7 @@ static void send_large(struct rpc_call *c)
     struct rpc_answer *a = c->answer;
     int rc = answer_measure(a);
     if (rc > 0) {
-        rpc__yield(c, send_large);
+        rpc__fetch_yield(&a->place.fetch, c, send_large);
         return;
     }
     if (rc < 0) {
@@ -399,12 +362,12 @@ static int make_one_piece(struct rpc_thread *t, const struct apply_result *r)
     size_t rows = 0;
     for (size_t i = 0; i < r->op_count; i++)
         rows += r->ops[i].row_count;
-    if (rows > ONE_PIECE_ROWS_MAX) return 1;
+    if (rows > RPC_ONE_PIECE_ROWS_MAX) return 1;
     e.body = r->op_count == 1 ? &one : arena_new(&t->scratch, r->op_count * sizeof *e.body);
     if (e.body == NULL) return E_NOMEM;
     int rc = measure_all(&e);
     if (rc < 0) return rc;
-    if (rows > 0 && e.body[0] > ONE_PIECE_BYTES_MAX) return 1;
+    if (rows > 0 && e.body[0] > RPC_ONE_PIECE_BYTES_MAX) return 1;
     buf_reset(&t->out);
     return result_put(&e, &t->out);
 }

@@ -12,7 +12,7 @@
 #include "base/text.h"
 #include "pb/describe.h"
 #include "pb/pack.h"
-#include "rpc/rpc_int.h"
+#include "rpc/rpc_range_int.h"
 
 enum {
     TEXT_BYTES_MAX = 4 * 1024, /* of a request */
@@ -89,7 +89,7 @@ static int pack_range(const struct rpc_range *r, struct buf *out)
     q.sort_order = (Etcdserverpb__RangeRequest__SortOrder)r->opts.order;
     q.sort_target = (Etcdserverpb__RangeRequest__SortTarget)r->opts.target;
     q.serializable = r->serializable;
-    q.keys_only = r->opts.keys_only;
+    q.keys_only = r->keys_only;
     q.count_only = r->opts.count_only;
     q.min_mod_revision = r->opts.mod_min;
     q.max_mod_revision = r->opts.mod_max;

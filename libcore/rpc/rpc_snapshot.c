@@ -113,15 +113,6 @@ static void work_piece(struct rpc_job *job)
     s->at = 0;
 }
 
-static void give_work(struct rpc_call *c, void (*work)(struct rpc_job *job),
-                      void (*resume)(struct rpc_call *c))
-{
-    const struct rpc_member *m = c->t->member;
-    rpc__wait(c, resume);
-    c->job.work = work;
-    m->work(m->arg, &c->job);
-}
-
 /* --- sending ------------------------------------------------------------------------------------------ */
 
 /* Remaining bytes, blob, version, as fields 2 to 4; a field with its default value is left out. */
@@ -202,7 +193,7 @@ static void piece_made(struct rpc_call *c)
 
 static void next_piece(struct rpc_call *c)
 {
-    give_work(c, work_piece, piece_made);
+    rpc__work(c, work_piece, piece_made);
 }
 
 /* --- time ------------------------------------------------------------------------------------------------ */
@@ -239,7 +230,7 @@ static void planned_some(struct rpc_call *c)
     struct snapshot *s = c->state;
     int rc = s->rc;
     if (rc > 0) {
-        give_work(c, work_plan, planned_some);
+        rpc__work(c, work_plan, planned_some);
         return;
     }
     s->planned = rc == 0;
@@ -258,7 +249,7 @@ static void committed(struct rpc_call *c)
     if (c->job.wait.rc < 0) {
         rpc__fail(c, c->job.wait.rc);
     } else {
-        give_work(c, work_plan, planned_some);
+        rpc__work(c, work_plan, planned_some);
     }
 }
 

@@ -126,6 +126,15 @@ void rpc__wait(struct rpc_call *c, void (*resume)(struct rpc_call *c))
     c->job.wait.task.run = on_wait_done;
 }
 
+void rpc__work(struct rpc_call *c, void (*work)(struct rpc_job *job),
+               void (*resume)(struct rpc_call *c))
+{
+    const struct rpc_member *m = c->t->member;
+    rpc__wait(c, resume);
+    c->job.work = work;
+    m->work(m->arg, &c->job);
+}
+
 void rpc__chain(struct rpc_thread *t, struct rpc_wait *w)
 {
     w->next = NULL;
@@ -480,6 +489,7 @@ int rpc_thread_new(const struct rpc_member *member, struct loop *loop, const str
     t->yielded_end = &t->yielded;
     t->yield_task.run = on_yielded;
     list_init(&t->health_watches);
+    list_init(&t->rests.places);
     list_init(&t->keepalives);
     list_init(&t->keepalives_idle);
     list_init(&t->http_waits);

@@ -16,6 +16,9 @@ struct rpc_method;
 struct rpc_transport {
     int (*send_parts)(struct rpc_call *c, const struct grpc_part *parts, size_t count);
     int (*send_source)(struct rpc_call *c, const struct grpc_source *source);
+    /* Pulls a source again that has returned E_AGAIN. `call` is what `c->call` was; it stays valid
+     * until the source is released. */
+    void (*wake_source)(struct rpc_thread *t, void *call);
     bool (*writable)(struct rpc_call *c);
     void (*set_queue)(struct rpc_call *c, size_t bytes);
     void (*hold)(struct rpc_call *c);

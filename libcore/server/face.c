@@ -126,7 +126,7 @@ static void work(void *arg, struct rpc_job *job)
     struct server *s = arg;
     struct job_item *item = server__need(s, sizeof *item);
     *item = (struct job_item){.work = {.run = run_job}, .job = job, .s = s};
-    workers_put(s->workers, &item->work);
+    workers_put_request(s->workers, &item->work);
 }
 
 enum { AUTHORITY_LINE_BYTES_MAX = 64 * 1024 }; /* quoted, of a header list as long as they may be */
@@ -204,6 +204,7 @@ void server__face_init(struct server *s)
                                          .members = members,
                                          .alarms = alarms,
                                          .work = work,
+                                         .page_waits = thread_page_waits,
                                          .metrics = server__metrics,
                                          .vars = server__vars,
                                          .see_authority = c->tells_authority ? see_authority : NULL,

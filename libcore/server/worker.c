@@ -1,13 +1,13 @@
-/* One queue under one lock, and threads that take from its front. Jobs are long and few: the lock is never hot. */
+/* A pool is one queue under one lock, and threads that take from its front. Jobs are long and few:
+ * the lock is never hot. */
 #include "server/worker.h"
 
 #include "base/err.h"
 #include "os/thread.h"
 
-enum { WORKERS_MAX = 16 };
+enum { WORKERS_MIN = 2, WORKERS_MAX = 16 };
 
-struct workers {
-    const struct alloc *alloc;
+struct crew {
     struct mutex mutex;
     struct cond filled;
     struct list jobs;
@@ -16,7 +16,12 @@ struct workers {
     struct thread threads[WORKERS_MAX];
 };
 
-static struct work *next_job(struct workers *w)
+struct workers {
+    const struct alloc *alloc;
+    struct crew member, requests;
+};
+
+static struct work *next_job(struct crew *w)
 {
     mutex_lock(&w->mutex);
     while (list_empty(&w->jobs) && !w->stopping)
@@ -28,34 +33,30 @@ static struct work *next_job(struct workers *w)
 
 static void run(void *arg)
 {
-    struct workers *w = arg;
+    struct crew *w = arg;
     thread_give_way();
     for (struct work *job = next_job(w); job != NULL; job = next_job(w))
         job->run(job);
 }
 
-int workers_start(const struct alloc *alloc, unsigned count, struct workers **out,
-                  struct errmsg *em)
+static void crew_init(struct crew *w)
 {
-    struct workers *w = alloc_zero(alloc, sizeof *w);
-    if (w == NULL) return E_NOMEM;
-    w->alloc = alloc;
     mutex_init(&w->mutex);
     cond_init(&w->filled);
     list_init(&w->jobs);
-    while (w->count < count && w->count < WORKERS_MAX) {
+}
+
+static int crew_start(struct crew *w, unsigned count, struct errmsg *em)
+{
+    while (w->count < WORKERS_MIN || (w->count < count && w->count < WORKERS_MAX)) {
         int rc = thread_start(&w->threads[w->count], "worker", run, w, em);
-        if (rc < 0) {
-            workers_stop(w);
-            return rc;
-        }
+        if (rc < 0) return rc;
         w->count++;
     }
-    *out = w;
     return 0;
 }
 
-void workers_put(struct workers *w, struct work *job)
+static void crew_put(struct crew *w, struct work *job)
 {
     mutex_lock(&w->mutex);
     list_push_back(&w->jobs, &job->link);
@@ -63,9 +64,8 @@ void workers_put(struct workers *w, struct work *job)
     mutex_unlock(&w->mutex);
 }
 
-void workers_stop(struct workers *w)
+static void crew_stop(struct crew *w)
 {
-    if (w == NULL) return;
     mutex_lock(&w->mutex);
     w->stopping = true;
     cond_broadcast(&w->filled);
@@ -74,5 +74,40 @@ void workers_stop(struct workers *w)
         thread_join(&w->threads[i]);
     cond_deinit(&w->filled);
     mutex_deinit(&w->mutex);
+}
+
+int workers_start(const struct alloc *alloc, unsigned cores, struct workers **out,
+                  struct errmsg *em)
+{
+    struct workers *w = alloc_zero(alloc, sizeof *w);
+    if (w == NULL) return E_NOMEM;
+    w->alloc = alloc;
+    crew_init(&w->member);
+    crew_init(&w->requests);
+    int rc = crew_start(&w->member, cores / 2, em);
+    if (rc == 0) rc = crew_start(&w->requests, cores, em);
+    if (rc < 0) {
+        workers_stop(w);
+        return rc;
+    }
+    *out = w;
+    return 0;
+}
+
+void workers_put(struct workers *w, struct work *job)
+{
+    crew_put(&w->member, job);
+}
+
+void workers_put_request(struct workers *w, struct work *job)
+{
+    crew_put(&w->requests, job);
+}
+
+void workers_stop(struct workers *w)
+{
+    if (w == NULL) return;
+    crew_stop(&w->requests);
+    crew_stop(&w->member);
     alloc_free(w->alloc, w, sizeof *w);
 }

@@ -1,4 +1,6 @@
-/* A few threads for what may take long: hashes, lists of what a compaction deletes. */
+/* Threads for what may take long. The member's own jobs, such as reading the WAL for a follower or
+ * planning a compaction, and those of clients' requests have a pool each, so that no number of
+ * hashes, backups or reads from the disk holds up the former. */
 #ifndef SERVER_WORKER_H
 #define SERVER_WORKER_H
 
@@ -14,12 +16,14 @@ struct work {
     void (*run)(struct work *w);
 };
 
-/* Starts `count` threads; workers_stop() ends them. Errors: E_NOMEM, E_BUSY. */
-int workers_start(const struct alloc *alloc, unsigned count, struct workers **out,
+/* Starts pools that suit `cores` processors (0: unknown); workers_stop() ends them.
+ * Errors: E_NOMEM, E_BUSY. */
+int workers_start(const struct alloc *alloc, unsigned cores, struct workers **out,
                   struct errmsg *em);
 
-/* Queues a job; jobs start in order. Any thread. */
+/* Queue a job of the member, or of a request. The jobs of a pool start in order. Any thread. */
 void workers_put(struct workers *w, struct work *job);
+void workers_put_request(struct workers *w, struct work *job);
 
 /* Finishes all queued jobs, then ends the threads. NULL is allowed. */
 void workers_stop(struct workers *w);

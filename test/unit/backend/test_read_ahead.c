@@ -76,7 +76,7 @@ static void the_map_is_random_and_a_cursor_reads_ahead(void **state)
     struct backend_cursor *c = NULL;
     asked_bytes = most_bytes = 0;
     assert_int_equal(backend__cursor_open(r, TABLE_KEY, &c), 0);
-    int rc = backend__seek(c, BYTES_EMPTY, NULL, NULL);
+    int rc = backend__seek(c, revision(key, 1, 0), NULL, NULL);
     while (rc == 0)
         rc = backend__next(c, NULL, NULL);
     assert_int_equal(rc, E_NOTFOUND);

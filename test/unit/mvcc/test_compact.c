@@ -285,7 +285,9 @@ static void the_hash_of_all_tables_leaves_out_what_may_differ(void **state)
         if (i == 2) fake_backend_set(&k->backend, TABLE_META, S("confState"), S("{}"));
         struct backend_read *r;
         assert_int_equal(b->read_begin(b->arg, &r, &k->em), 0);
-        assert_int_equal(mvcc_hash_all(b, r, &sum[i]), 0);
+        struct mvcc_hash_all all = {.backend = b, .read = r};
+        assert_int_equal(mvcc_hash_all_step(&all, SIZE_MAX), 0);
+        sum[i] = all.crc;
         b->read_end(r);
     }
     assert_int_equal(sum[0], sum[1]);

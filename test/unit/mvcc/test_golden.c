@@ -99,7 +99,9 @@ static void check_hash(struct kit *k, const char *folder, struct json_object *db
     struct backend_read *r;
     uint32_t got;
     assert_int_equal(b->read_begin(b->arg, &r, &k->em), 0);
-    assert_int_equal(mvcc_hash_all(b, r, &got), 0);
+    struct mvcc_hash_all all = {.backend = b, .read = r};
+    assert_int_equal(mvcc_hash_all_step(&all, SIZE_MAX), 0);
+    got = all.crc;
     b->read_end(r);
     if (got != (uint32_t)json_object_get_int64(want)) print_error("Hash of %s\n", folder);
     assert_int_equal(got, (uint32_t)json_object_get_int64(want));

@@ -109,13 +109,13 @@ static void the_writer_sees_its_own_changes(void **state)
     struct bytes kv;
     struct pb_kv d;
     assert_int_equal(mvcc_write_get(k->m, S("a"), &row), 0);
-    assert_int_equal(mvcc_write_kv(k->m, &row, &kv, &k->em), 0);
+    assert_int_equal(mvcc_write_kv(k->m, &row, true, &kv, &k->em), 0);
     assert_int_equal(pb_kv_decode(kv, &d), 0);
     assert_true(bytes_eq(d.value, S("old")));
     kit_write(k, "a", "new");
     assert_int_equal(mvcc_write_get(k->m, S("a"), &row), 0);
     assert_int_equal(row.version, 2);
-    assert_int_equal(mvcc_write_kv(k->m, &row, &kv, &k->em), 0);
+    assert_int_equal(mvcc_write_kv(k->m, &row, true, &kv, &k->em), 0);
     assert_int_equal(pb_kv_decode(kv, &d), 0);
     assert_true(bytes_eq(d.value, S("new")));
     kit_erase(k, S("a"), BYTES_EMPTY);
@@ -341,7 +341,7 @@ static void keys_only_strips_value_and_lease(void **state)
     struct mvcc_row row;
     assert_int_equal(mvcc_write_put(k->m, S("key"), S("value"), 300, &row), 0);
     struct bytes kv, head, lease;
-    assert_int_equal(mvcc_write_kv(k->m, &row, &kv, &k->em), 0);
+    assert_int_equal(mvcc_write_kv(k->m, &row, true, &kv, &k->em), 0);
     assert_int_equal(mvcc_kv_strip(kv, &head, &lease), 0);
     struct pb_kv d;
     assert_int_equal(pb_kv_decode(head, &d), 0);

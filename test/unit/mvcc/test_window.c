@@ -4,7 +4,7 @@
 
 #include "test_heap.h"
 
-enum { KEYS = 6000, WINDOW = 2 * MVCC_SLICE_KEYS, HELD_BYTES_MAX = 40 * WINDOW, CASES = 24 };
+enum { KEYS = 6000, WINDOW = 2 * MVCC_SLICE_KEYS, HELD_BYTES_MAX = 48 * WINDOW, CASES = 24 };
 
 static uint64_t draw(uint64_t *rand, uint64_t below)
 {
@@ -40,12 +40,16 @@ static void same_row(const struct mvcc_row *a, const struct mvcc_row *b)
     assert_int_equal(a->version, b->version);
 }
 
-static void expect_bare(struct kit *k, struct mvcc_range *r, size_t i)
+static void expect_key(struct kit *k, struct mvcc_range *r, size_t i)
 {
-    struct bytes kv, head, lease;
-    assert_int_equal(mvcc_view_kv(r->v, mvcc_range_row(r, i), &kv, &k->em), 0);
-    assert_int_equal(mvcc_kv_strip(kv, &head, &lease), 0);
-    assert_true(bytes_eq(mvcc_range_bare(r, i), r->o.keys_only ? head : BYTES_EMPTY));
+    const struct mvcc_row *row = mvcc_range_row(r, i);
+    struct bytes stored;
+    struct pb_kv kv;
+    assert_int_equal(mvcc_view_kv(r->v, row, &stored, &k->em), 0);
+    assert_int_equal(pb_kv_decode(stored, &kv), 0);
+    assert_int_equal(mvcc_view_lock_keys(r->v), 0);
+    assert_true(bytes_eq(bytes_of(row->key, row->key_len), kv.key));
+    mvcc_view_unlock_keys(r->v);
 }
 
 /* Steps to the end and looks at each row once, between the steps. */
@@ -59,7 +63,7 @@ static void read_windowed(struct kit *k, struct mvcc_range *r, const struct mvcc
         for (; at < mvcc_range_ready(r); at++) {
             assert_true(at < all->row_count);
             same_row(mvcc_range_row(r, at), mvcc_range_row(all, at));
-            expect_bare(k, r, at);
+            expect_key(k, r, at);
         }
     } while (rc == 1);
     assert_int_equal(at, all->row_count);
@@ -99,7 +103,6 @@ static void both_walks_find_what_one_would_keep(void **state)
         mvcc_range_init(&all, &v, &o);
         kit_range_run(&k, &all, MVCC_SLICE_KEYS);
         o.window = WINDOW;
-        o.keys_only = i % 2 == 0;
         mvcc_range_init(&windowed, &v, &o);
         read_windowed(&k, &windowed, &all);
         if (mvcc_range_let_go(&windowed)) {
@@ -191,41 +194,6 @@ static void a_long_answer_costs_a_window(void **state)
     free(heap);
 }
 
-/* Slices end early when long keys fill the window. A key that no slice can hold is left to the
- * store. */
-static void keys_of_any_length_come_in_a_small_window(void **state)
-{
-    enum { LONG_KEYS = 300, HUGE_AT = 100, HUGE_BYTES = 70000 };
-    static char key[HUGE_BYTES + 1];
-    struct kit k;
-    struct mvcc_view v;
-    struct mvcc_range r;
-    size_t at = 0;
-    kit_init(&k);
-    for (uint64_t i = 0; i < LONG_KEYS; i++) {
-        memset(key, 'k', HUGE_BYTES);
-        key[strlen(key_of(i, key))] = 'k';
-        key[i == HUGE_AT ? HUGE_BYTES : 6 + 10 * i] = '\0';
-        kit_put(&k, key, "v");
-    }
-    assert_int_equal(mvcc_view_open(k.m, 0, &v), 0);
-    const struct mvcc_range_opts o = {
-        .key = ALL_KEYS, .end = ALL_KEYS, .keys_only = true, .window = WINDOW};
-    mvcc_range_init(&r, &v, &o);
-    for (int rc = 1; rc == 1;) {
-        rc = mvcc_range_step(&r, MVCC_SLICE_KEYS, &k.em);
-        for (; at < mvcc_range_ready(&r); at++) {
-            if (at == HUGE_AT) assert_int_equal(mvcc_range_bare(&r, at).len, 0);
-            if (at != HUGE_AT) expect_bare(&k, &r, at);
-        }
-    }
-    assert_int_equal(at, LONG_KEYS);
-    assert_int_equal(r.count, LONG_KEYS);
-    mvcc_range_deinit(&r);
-    mvcc_view_close(&v);
-    kit_deinit(&k);
-}
-
 static void expect_first_of_all(struct kit *k, struct mvcc_view *v, struct mvcc_range_opts o)
 {
     static const size_t LIMITS[] = {1, 7, 600};
@@ -275,7 +243,6 @@ int main(void)
         cmocka_unit_test(the_first_in_any_order_cost_little_more_than_themselves),
         cmocka_unit_test(both_walks_find_what_one_would_keep),
         cmocka_unit_test(what_fits_into_the_window_is_kept),
-        cmocka_unit_test(keys_of_any_length_come_in_a_small_window),
         cmocka_unit_test(a_long_answer_costs_a_window),
     };
     return cmocka_run_group_tests_name("mvcc window", tests, NULL, NULL);

@@ -104,7 +104,9 @@ static uint32_t hash_of_all(const struct kit *k)
     struct errmsg em = {""};
     uint32_t hash = 0;
     assert_int_equal(face.read_begin(face.arg, &r, &em), 0);
-    assert_int_equal(mvcc_hash_all(&k->backend.face, r, &hash), 0);
+    struct mvcc_hash_all all = {.backend = &k->backend.face, .read = r};
+    assert_int_equal(mvcc_hash_all_step(&all, SIZE_MAX), 0);
+    hash = all.crc;
     face.read_end(r);
     return hash;
 }

@@ -249,7 +249,9 @@ static uint32_t hash_of_all(struct world *w)
     struct backend_read *read = NULL;
     assert_int_equal(w->face.read_begin(w->face.arg, &read, &em), 0);
     uint32_t hash = 0;
-    assert_int_equal(mvcc_hash_all(&w->face, read, &hash), 0);
+    struct mvcc_hash_all all = {.backend = &w->face, .read = read};
+    assert_int_equal(mvcc_hash_all_step(&all, SIZE_MAX), 0);
+    hash = all.crc;
     w->face.read_end(read);
     return hash;
 }

@@ -1,0 +1,34 @@
+/* Read-ahead for a scan of a whole store; see extents.h. */
+#include "backend/extents.h"
+
+#include <sys/mman.h>
+
+/* Linux silently cuts each call to a limit of the device, by default at least 128 kB. So an extent
+ * is asked for in ever smaller calls, which skip the pages that are already being read. */
+static const size_t CALL_BYTES[] = {EXTENT_BYTES, EXTENT_BYTES / 8, EXTENT_BYTES / 32};
+
+/* Without a disk, `from` is an address. The advice does no harm outside the map. */
+static void ask(const struct disk *disk, struct disk_file *file, uint64_t from)
+{
+    for (size_t i = 0; i < sizeof CALL_BYTES / sizeof *CALL_BYTES; i++) {
+        for (uint64_t at = from; at < from + EXTENT_BYTES; at += CALL_BYTES[i]) {
+            (void)madvise((void *)(uintptr_t)at, CALL_BYTES[i], MADV_WILLNEED);
+        }
+    }
+}
+
+/* Asks for the following extent too, which the device reads while the scan works. */
+static void meet(struct extents *e, const struct disk *disk, struct disk_file *file, uint64_t at)
+{
+    for (uint64_t extent = at / EXTENT_BYTES; extent <= at / EXTENT_BYTES + 1; extent++) {
+        uint8_t *byte = &e->asked[extent % EXTENTS_MAX / 8];
+        const uint8_t bit = (uint8_t)(1U << extent % 8);
+        if ((*byte & bit) == 0) ask(disk, file, extent * EXTENT_BYTES);
+        *byte |= bit;
+    }
+}
+
+void extents_meet_map(struct extents *e, const void *address)
+{
+    meet(e, NULL, NULL, (uintptr_t)address);
+}

@@ -1,0 +1,32 @@
+/* Read-ahead for a scan of a whole store.
+ *
+ * Once pages have been reused, the order of keys is not that of the file, and a scan would make a
+ * request to the device for nearly every page. So when it first meets an extent of the file, it
+ * asks for all of it. No extent is asked for twice: a store that exceeds the page cache costs one
+ * more sequential pass at most.
+ *
+ * Thread: one at a time. */
+#ifndef BACKEND_EXTENTS_H
+#define BACKEND_EXTENTS_H
+
+#include <stddef.h>
+#include <stdint.h>
+
+#include "env/disk.h"
+
+enum {
+    EXTENT_BYTES = 4 * 1024 * 1024,
+    EXTENTS_MAX = 32 * 1024 /* beyond 128 GiB, some extents are not read ahead */
+};
+
+/* All zeros is the beginning of a scan. */
+struct extents {
+    uint8_t asked[EXTENTS_MAX / 8];
+};
+
+/* Note that the scan is at `offset` of a file, or at an address in a map of it. Neither waits. */
+void extents_meet_file(struct extents *e, const struct disk *disk, struct disk_file *file,
+                       uint64_t offset);
+void extents_meet_map(struct extents *e, const void *address);
+
+#endif

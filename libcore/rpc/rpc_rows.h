@@ -1,0 +1,84 @@
+/* The KeyValues of a response: their length, and their bytes. Ranges and the results of
+ * transactions share it.
+ *
+ * A row is decompressed only to be sent, part by part. What does not fit into a frame is copied for
+ * the next one. A thread keeps a bounded number of such copies, and takes away the one whose client
+ * has not read for longest; that response decompresses one part again.
+ *
+ * Thread: the response's I/O thread. Errors: those of mvcc_view_kv(); E_AGAIN the rows are being
+ * fetched (rpc_fetch.h), and the call is to be repeated after the wake-up. */
+#ifndef RPC_RPC_ROWS_H
+#define RPC_RPC_ROWS_H
+
+#include "base/list.h"
+#include "mvcc/view.h"
+#include "rpc/rpc_fetch.h"
+
+enum {
+    RPC_ONE_PIECE_BYTES_MAX = 48 * 1024, /* a shorter response is cheaper copied than as a source */
+    RPC_ONE_PIECE_ROWS_MAX = 64,         /* so many rows are tried as one piece at once */
+    RPC_ROWS_PER_SLICE = 256,            /* are measured before other requests have their turn */
+    RPC_RESTS_MAX = 256,                 /* copies of a thread: 16 MiB of ordinary parts */
+    RPC_RESTS_BYTES_MAX = 64 * 1024 * 1024 /* reached only by parts that are whole long values */
+};
+
+/* Some rows, and how they are shown. All is borrowed. */
+struct rpc_rows {
+    struct mvcc_view *view;
+    const struct mvcc_range *range; /* has the rows; NULL: `array` has them */
+    const struct mvcc_row *array;
+    size_t end; /* the rows before it may be read */
+    uint32_t field;
+    bool keys_only;
+    bool keeps_lease; /* with keys_only: upstream drops the lease too, unless it sorts by value */
+    bool verifies;    /* measuring finds all damage, while the call can still get a status */
+};
+
+static inline const struct mvcc_row *rpc__row_at(const struct rpc_rows *rows, size_t i)
+{
+    return rows->range != NULL ? mvcc_range_row(rows->range, i) : &rows->array[i];
+}
+
+/* A place in the rows. All zeros but `fetch.t` is the beginning; it must not be moved. Without
+ * `fetch.t` nothing is fetched, any thread may use it, and it cannot be pulled. */
+struct rpc_place {
+    size_t at; /* the next row */
+    struct rpc_fetch fetch;
+    size_t prefix_at, kv_at;  /* bytes of that row that were sent */
+    struct backend_part part; /* its `bytes` are the unsent ones in `rest`, or empty */
+    uint8_t *rest;
+    size_t rest_bytes;
+    struct list link; /* in the thread's `rests`, while there is one */
+};
+
+/* Goes to row `at`, possibly of other rows. */
+void rpc__place_seek(struct rpc_place *p, size_t at);
+void rpc__place_deinit(struct rpc_place *p);
+
+/* Adds the encoded length of up to `count` rows to `*bytes`, and moves past them. */
+int rpc__rows_measure(const struct rpc_rows *rows, struct rpc_place *p, size_t count,
+                      uint64_t *bytes);
+
+/* Appends the remaining rows to `out`. Never returns E_AGAIN. */
+int rpc__rows_put(const struct rpc_rows *rows, struct rpc_place *p, struct buf *out);
+
+/* The same for rows of unknown length. Returns 1, having decompressed nothing, if they have to be
+ * measured first. */
+int rpc__rows_try(const struct rpc_rows *rows, struct rpc_place *p, struct buf *out);
+
+/* The space that a source fills. */
+struct rpc_frame {
+    uint8_t *data;
+    size_t len, cap;
+};
+
+/* Copies what fits of `from` after `*at`, and adds that to `*at`. Returns true at its end. */
+bool rpc__frame_take(struct rpc_frame *f, struct bytes from, size_t *at);
+
+/* Returns what a source's pull() returns after the result `rc` of filling `f`. */
+int rpc__frame_pulled(const struct rpc_frame *f, int rc);
+
+/* Copies rows until they end or the frame is full. The view may be suspended afterwards. */
+int rpc__rows_pull(const struct rpc_rows *rows, struct rpc_place *p, struct rpc_frame *f);
+
+#endif
