@@ -38,7 +38,8 @@ void auth_live_free(struct auth_live *l);
  * authentication is disabled, else those of users that were deleted or have another password. */
 void auth_live_publish(struct auth_live *l, struct auth *a);
 
-/* Adds a simple token. Errors: E_NOMEM. */
+/* Adds a simple token, under an index that no other has. Also on any other thread.
+ * Errors: E_NOMEM. */
 int auth_live_add_token(struct auth_live *l, uint64_t index, struct bytes prefix, struct bytes user,
                         int64_t now_ns);
 

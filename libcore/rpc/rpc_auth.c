@@ -298,36 +298,27 @@ void rpc__auth_user_change_password(struct rpc_call *c, struct bytes msg)
 
 static void verify(struct rpc_call *c);
 
-static int put_token(struct rpc_call *c, struct buf *token)
+static int put_token(struct rpc_call *c, const struct auth *version, uint64_t index,
+                     struct buf *token)
 {
     const struct password_job *j = c->state;
-    const struct apply_result *r = c->job.wait.result;
     const struct rpc_auth *a = c->t->member->auth;
     if (a->token_kind == LOGIN_TOKEN_SIMPLE) {
-        return buf_printf(token, "%s.%" PRIu64, j->token_prefix, r->token_index);
+        return buf_printf(token, "%s.%" PRIu64, j->token_prefix, index);
     }
     if (a->token_kind == LOGIN_TOKEN_NONE) return E_AUTH_FAILED;
     const struct login_claims claims = {
-        .revision = auth_revision(r->auth),
+        .revision = auth_revision(version),
         .expires_s = (rpc__wall_ns(c->t) / 1000 + a->jwt_ttl_ns / 1000) / 1000000};
     return login_jwt_sign(a->jwt, j->user->name, &claims, token);
 }
 
-static void logged_in(struct rpc_call *c)
+/* Ends a response whose header is written. */
+static void send_token(struct rpc_call *c, const struct auth *version, uint64_t index)
 {
-    const struct password_job *j = c->state;
-    int rc = begin_response(c);
-    if (rc == 0 &&
-        !bytes_eq(auth_user_find(c->job.wait.result->auth, j->user->name)->hash, j->user->hash)) {
-        /* The password changed after it was verified; nobody learns the token of that entry. */
-        apply_result_free(c->job.wait.result);
-        c->job.wait.result = NULL;
-        verify(c);
-        return;
-    }
     struct buf token;
     buf_init(&token, c->t->alloc, LOGIN_JWT_BYTES_MAX);
-    if (rc == 0) rc = put_token(c, &token);
+    int rc = put_token(c, version, index, &token);
     if (rc == 0) rc = pb_put_bytes(&c->t->out, RESPONSE_BODY, buf_bytes(&token));
     if (token.len > 0) sodium_memzero(token.data, token.len);
     buf_deinit(&token);
@@ -335,6 +326,52 @@ static void logged_in(struct rpc_call *c)
         rpc__fail_text(c, GRPC_UNKNOWN, "auth: token signing attempted with verify-only key");
     } else {
         end_response(c, rc);
+    }
+}
+
+static void logged_in(struct rpc_call *c)
+{
+    const struct password_job *j = c->state;
+    struct apply_result *r = c->job.wait.result;
+    int rc = begin_response(c);
+    if (rc < 0) {
+        rpc__fail(c, rc);
+    } else if (bytes_eq(auth_user_find(r->auth, j->user->name)->hash, j->user->hash)) {
+        send_token(c, r->auth, r->token_index);
+    } else {
+        /* The password changed after it was verified; nobody learns the token of that entry. */
+        apply_result_free(r);
+        c->job.wait.result = NULL;
+        verify(c);
+    }
+}
+
+/* A member whose files are gone proposes nothing, but must give root a backup if no other member
+ * can. Unless it is the only voter, it may have missed a change of the password. It then issues
+ * only simple tokens, which no other member accepts. */
+static bool logs_in_locally(const struct rpc_member *m)
+{
+    if (m->node == NULL || !node_has_reason(node_condition(m->node), NODE_FILES_GONE)) return false;
+    return atomic_load(&m->node->sole_voter) ||
+           (atomic_load(&m->node->lead) == 0 && m->auth->token_kind == LOGIN_TOKEN_SIMPLE);
+}
+
+static void log_in_locally(struct rpc_call *c)
+{
+    const struct password_job *j = c->state;
+    const struct rpc_member *m = c->t->member;
+    const uint64_t index = m->next_request_id(m->arg) | UINT64_C(1) << 63; /* above every entry */
+    const struct rpc_header header = rpc__header(c->t, mvcc_revision(m->mvcc));
+    buf_reset(&c->t->out);
+    int rc = rpc__header_put(&header, &c->t->out);
+    if (rc == 0) {
+        rc = auth_live_add_token(m->auth->live, index, bytes_str(j->token_prefix), j->user->name,
+                                 rpc__now(c->t));
+    }
+    if (rc < 0) {
+        rpc__fail(c, rc);
+    } else {
+        send_token(c, j->version, index);
     }
 }
 
@@ -350,6 +387,10 @@ static void verified(struct rpc_call *c)
          i++) {
         j->token_prefix[i] = LETTERS[randombytes_uniform(sizeof LETTERS - 1)];
     }
+    if (logs_in_locally(c->t->member)) {
+        log_in_locally(c);
+        return;
+    }
     Etcdserverpb__InternalAuthenticateRequest q = ETCDSERVERPB__INTERNAL_AUTHENTICATE_REQUEST__INIT;
     q.name = ((Etcdserverpb__AuthenticateRequest *)j->request)->name;
     q.simple_token = j->token_prefix;
@@ -360,6 +401,7 @@ static void verify(struct rpc_call *c)
 {
     struct password_job *j = c->state;
     int rc = c->job.wait.rc;
+    if (rc == E_STEPPED_ASIDE && logs_in_locally(c->t->member)) rc = 0;
     /* For the log of denials; the entry of a login names no caller. */
     c->id.who.user = bytes_str(((Etcdserverpb__AuthenticateRequest *)j->request)->name);
     (void)auth_live_refresh(c->t->member->auth->live, &j->version);

@@ -64,7 +64,7 @@ static void end_pass(struct scrub *s)
 /* Returns true for an error that is the process's, and so says nothing about the data. */
 static bool is_passing(int rc)
 {
-    return rc == E_NOMEM || rc == E_FILES;
+    return rc == E_NOMEM || rc == E_FILES || rc == E_FILES_GONE;
 }
 
 static int step_store(struct scrub *s, struct backend_lmdb *store, uint32_t *progress,

@@ -82,6 +82,7 @@ static int boot(struct server *s, struct start *st, struct errmsg *em)
     rc = server__boot_defragment(s, em);
     if (rc == 0) rc = server__store_lock(s, em);
     if (rc == 0) rc = server__boot_node(s, st, em);
+    if (rc == 0) rc = server__watch_files(s, em);
     if (rc == 0) server__space_start(s);
     return rc;
 }

@@ -3,6 +3,7 @@
 #include "base/err.h"
 #include "server/server_int.h"
 #include "storage/marks.h"
+#include "wal/wal_fs.h"
 
 static int64_t now_ns(const struct server *s)
 {
@@ -10,6 +11,16 @@ static int64_t now_ns(const struct server *s)
 }
 
 /* --- the disks -------------------------------------------------------------------------------- */
+
+int server__watch_files(struct server *s, struct errmsg *em)
+{
+    const char *name = NULL;
+    const struct disk_file *tail = wal_tail_file(s->wal.writer.wal, &name);
+    struct wal_path path;
+    int rc = wal_fs_join(s->dir.wal, name, &path, em);
+    if (rc == 0) rc = disk_guard_watch(&s->guard, s->dir.db, path.text, tail);
+    return rc < 0 ? wal_fs_fail(em, rc, "examine", s->dir.db) : 0;
+}
 
 void server__disk_enter(struct server *s, struct disk_calls *calls)
 {
@@ -49,6 +60,7 @@ static void tell_disks(struct server *s)
                                .room = atomic_load(&sp->room),
                                .ample = atomic_load(&sp->ample),
                                .lent = atomic_load(&sp->lent),
+                               .files_gone = disk_guard_is_gone(&s->guard),
                                .wal_stalled = atomic_load(&sp->wal_stalled),
                                .store_stalled = atomic_load(&sp->store_stalled)};
     /* The WAL's thread resizes the ballast, but that is on the store's disk. */

@@ -42,11 +42,23 @@ static void hold_for_shrinking(struct server *s, struct old_store *old)
         (void)d->open(d->arg, path, DISK_WRITE, 0, &old->file);
 }
 
+/* Returns false if the member stops before its files have returned. */
+static bool await_own_files(struct server *s)
+{
+    enum { PAUSE_NS = 100 * 1000 * 1000 };
+    while (disk_guard_check(&s->guard)) {
+        if (atomic_load(&s->phase) >= SERVER_STOPPING) return false;
+        thread_pause(PAUSE_NS);
+    }
+    return true;
+}
+
 enum store_next server__install_step(struct server *s, struct store_item *item,
                                      struct old_store *old)
 {
     const struct store_start *store = &s->install.store;
     FAILPOINT("applyBeforeOpenSnapshot");
+    if (!await_own_files(s)) return STORE_ENDS;
     server__old_store_drop(s, old);
     server__disk_enter(s, &s->store.calls);
     if (server__store_is_damaged(s)) keep_damaged(s);
@@ -101,6 +113,8 @@ static void release_tables(struct work *w)
     mvcc_release(t->mvcc);
     lease_free(t->leases);
     backend_lmdb_close(t->lmdb);
+    t->s->disk->close(t->s->disk->arg, t->locked);
+    t->locked = NULL;
     t->leases = NULL;
     t->lmdb = NULL;
     atomic_fetch_sub(&t->s->install.unreleased, 1);

@@ -10,7 +10,6 @@
 #include "base/limits.h"
 #include "gateway/gateway.h"
 #include "os/clock.h"
-#include "os/disk.h"
 #include "os/heap.h"
 #include "os/pool.h"
 #include "os/proc.h"
@@ -69,7 +68,8 @@ static void serve_if_ready(struct server *s)
     struct errmsg em = {""};
     int starting = SERVER_STARTING;
     /* A member that serves no data cannot publish itself, but must answer probes. */
-    bool closed = node_is_closed(node_condition(&s->status));
+    const struct node_condition condition = node_condition(&s->status);
+    bool closed = node_is_closed(condition) || node_has_reason(condition, NODE_FILES_GONE);
     if (!(s->control.published || closed) || atomic_load(&s->corrupt.initial_pending)) return;
     if (!closed && !s->control.said_ready && server__awaits_promotion(s)) return;
     if (!closed && !s->control.said_ready && atomic_load(&s->phase) <= SERVER_SERVING) say_ready(s);
@@ -235,7 +235,8 @@ static int init(struct server *s, const struct config *config, const struct log 
     s->alloc = OS_HEAP_WATCHED ? &os_heap : pool_alloc(s->pool);
     s->log = log;
     s->clock = os_clock;
-    s->disk = os_disk();
+    disk_guard_init(&s->guard);
+    s->disk = &s->guard.disk;
     s->start_ns = s->clock.mono_ns(s->clock.arg);
     s->wal.opts = (struct wal_opts){.disk = s->disk,
                                     .alloc = s->alloc,
@@ -278,6 +279,7 @@ static void deinit(struct server *s)
     rpc_clients_deinit(&s->face.clients);
     audit_close(s->face.audit);
     server__space_deinit(s);
+    disk_guard_deinit(&s->guard);
     os_rwlock_deinit(&s->index_lock);
     pool_free(s->pool);
 }

@@ -8,6 +8,7 @@
 #include "env/failpoint.h"
 #include "mvcc/mvcc.h"
 #include "node/node_rejoin.h"
+#include "os/disk_guard.h"
 #include "os/rand.h"
 #include "os/rwlock.h"
 #include "server/auth.h"
@@ -38,7 +39,8 @@ struct server {
     const struct log *log;
     struct clock clock;
     struct datadir dir;
-    const struct disk *disk;
+    struct disk_guard guard;
+    const struct disk *disk; /* the guard's */
 
     /* identity */
     uint64_t cluster_id;
@@ -184,6 +186,8 @@ int server__boot_defragment(struct server *s, struct errmsg *em);
 
 /* --- condition.c --- */
 
+/* Takes the open store and WAL for the member's own from now on. Errors: those of the disk. */
+int server__watch_files(struct server *s, struct errmsg *em);
 /* The thread that owns `calls` begins to use its disk, has synced, and stops using it. */
 void server__disk_enter(struct server *s, struct disk_calls *calls);
 void server__disk_synced(struct disk_calls *calls, uint64_t took_ns);

@@ -254,7 +254,8 @@ int server__space_tend(struct server *s, bool idle, struct errmsg *em)
     if (idle) atomic_store(&sp->admitted, 0);
     bool due = sp->written_bytes >= MEASURE_BYTES || atomic_load(&sp->room) <= 0 ||
                atomic_load(&sp->refused) || now - sp->measured_ns >= SPACE_POLL_MS * NS_PER_MS / 2;
-    if (due) {
+    /* Another disk at the same path says nothing about this member's space. */
+    if (due && !disk_guard_check(&s->guard)) {
         struct node_space_facts v = server__space_measure(s);
         report_low(s, &v);
         sp->measured_ns = now;
@@ -267,7 +268,7 @@ int server__space_tend(struct server *s, bool idle, struct errmsg *em)
         }
         note_wal_room(s);
     }
-    if (atomic_load(&sp->frugal)) ask_for_snapshot(s);
+    if (atomic_load(&sp->frugal) && !disk_guard_is_gone(&s->guard)) ask_for_snapshot(s);
     return 0;
 }
 

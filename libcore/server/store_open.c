@@ -158,6 +158,8 @@ int server__store_stand_in(struct server *s, struct store_start *out, struct err
     int rc = load_file((struct loader){.s = s, .out = out, .em = em}, path, true);
     if (rc < 0) return rc;
     atomic_store(&out->tables->damaged, true);
+    if (s->disk->open(s->disk->arg, s->dir.db, DISK_WRITE, 0, &out->tables->locked) == 0)
+        (void)s->disk->lock(s->disk->arg, out->tables->locked, false);
     adopt(s, out);
     /* Nothing is ever written to it. */
     (void)s->disk->unlink(s->disk->arg, path);
@@ -197,6 +199,7 @@ static void tables_free(struct store_tables *t)
         mvcc_free(t->mvcc);
         lease_free(t->leases);
         backend_lmdb_close(t->lmdb);
+        t->s->disk->close(t->s->disk->arg, t->locked);
         alloc_free(t->s->alloc, t, sizeof *t);
         t = older;
     }

@@ -13,6 +13,7 @@ struct server;
 struct store_tables {
     struct backend_lmdb *lmdb;
     struct backend backend;
+    struct disk_file *locked; /* of a stand-in: the damaged file, or NULL */
     struct mvcc *mvcc;
     struct lease_table *leases;
     struct server *s;

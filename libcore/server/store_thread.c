@@ -9,7 +9,6 @@
 #include "base/err_kind.h"
 #include "base/text.h"
 #include "os/clock.h"
-#include "os/disk.h"
 #include "os/fault.h"
 
 enum {
@@ -261,6 +260,7 @@ static uint64_t scrub(struct server *s)
     struct store_thread *t = &s->store;
     struct errmsg em = {""};
     if (server__store_is_damaged(s) || atomic_load(&s->phase) != SERVER_SERVING) return UINT64_MAX;
+    if (disk_guard_is_gone(&s->guard)) return UINT64_MAX;
     if (now_ns(s) < (uint64_t)scrub_due_ns(&t->scrub)) return (uint64_t)scrub_due_ns(&t->scrub);
     /* A read that hangs holds up the commits, as a write does. */
     server__disk_enter(s, &t->calls);
@@ -313,11 +313,10 @@ static void run(void *arg)
 
 int server__store_start(struct server *s, struct errmsg *em)
 {
-    s->store.uncached = os_disk_uncached();
     const struct scrub_opts o = {.interval_ns = s->config->scrub_interval,
                                  .dir = &s->dir,
                                  .wal = &s->wal.opts,
-                                 .reads = &s->store.uncached};
+                                 .reads = &s->guard.uncached};
     scrub_init(&s->store.scrub, &o, s->store.lmdb);
     fault_explain(s->dir.db);
     int rc = thread_start(&s->store.thread, "store", run, s, em);

@@ -37,7 +37,6 @@ struct store_thread {
     atomic_uint format;
     struct store_conversion conversion;
     struct scrub scrub;
-    struct disk uncached;        /* for the scrubber */
     raft_index synced_index;     /* the store's, and so synced in the WAL */
     raft_index rebuilt_at;       /* where a rebuild from the WAL ends, or 0 */
     atomic_bool defrag_canceled; /* the one that runs, or else the last one */

@@ -29,11 +29,12 @@ static struct storage_snapshot described(const struct snapshot_item *item)
     return (struct storage_snapshot){item->index, item->term, item->conf, item->members};
 }
 
-/* Errors: E_AGAIN the disk has no space for the item, and the WAL is as before. */
+/* Errors: E_AGAIN the disk has no space or no directory for the item; the WAL is as before. */
 static int write_item(struct server *s, const struct wal_item *item, struct errmsg *em)
 {
+    if (item->persist.snapshot != NULL && disk_guard_check(&s->guard)) return E_AGAIN;
     int rc = server__space_reserve(s, item->snapshot != NULL ? NULL : &item->persist, em);
-    if (rc < 0) return err_kind(rc) == E_NOSPACE ? E_AGAIN : rc;
+    if (rc < 0) return err_kind(rc) == E_NOSPACE || rc == E_FILES_GONE ? E_AGAIN : rc;
     if (item->snapshot == NULL) return storage_write(&s->wal.writer, &item->persist, em);
     const struct storage_snapshot snap = described(item->snapshot);
     return storage_write_snap_record(&s->wal.writer, &snap, em);
@@ -177,7 +178,8 @@ static void run(void *arg)
             continue;
         }
         uint64_t now_ns = s->clock.mono_ns(s->clock.arg);
-        if (list_empty(&waiting) || waiting.next != first) short_since_ns = 0;
+        if (list_empty(&waiting) || waiting.next != first || disk_guard_is_gone(&s->guard))
+            short_since_ns = 0;
         if (!list_empty(&waiting) && short_since_ns == 0) short_since_ns = now_ns;
         /* A stall lasts until all is written, even if some of it fits meanwhile. */
         bool stalled = atomic_load(&s->space.wal_stalled) || now_ns - short_since_ns > STALL_NS;

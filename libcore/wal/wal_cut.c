@@ -122,11 +122,32 @@ static int put_off(struct wal *w, int rc)
     return 0;
 }
 
+/* The rename comes when there is no way back, so the prepared file must still have its name. */
+static int check_next(struct wal *w)
+{
+    const struct disk *d = w->o.disk;
+    struct disk_file *file = NULL;
+    struct wal_path path;
+    if (w->next == NULL || wal_fs_join(w->dir.text, next_name(w), &path, NULL) < 0) return 0;
+    const int rc = d->open(d->arg, path.text, DISK_READ, 0, &file);
+    if (rc == 0) d->close(d->arg, file);
+    if (rc == E_NOENT) wal__drop_next(w);
+    return rc == E_FILES_GONE ? rc : 0;
+}
+
+const struct disk_file *wal_tail_file(const struct wal *w, const char **name)
+{
+    ASSERT(w->segs.count > 0);
+    *name = w->segs.v[w->segs.count - 1].name;
+    return w->segs.v[w->segs.count - 1].file;
+}
+
 int wal__cut(struct wal *w, struct errmsg *em)
 {
     int rc = wal__segments_reserve(&w->segs);
+    if (rc == 0) rc = check_next(w);
     if (rc == 0) rc = wal_prepare_next(w, em);
-    if (err_kind(rc) == E_NOSPACE || rc == E_NOMEM || err_kind(rc) == E_FILES)
+    if (err_kind(rc) == E_NOSPACE || rc == E_NOMEM || err_kind(rc) == E_FILES || rc == E_FILES_GONE)
         return put_off(w, rc);
     if (rc < 0) return wal__fail(w, rc, "preallocate the successor of", em);
     w->put_off = false;
