@@ -6,9 +6,16 @@
 #include "ctl.h"
 
 struct backup_values {
-    struct bytes compression, filter, then, archive, metrics_file;
-    int64_t keep, keep_for_ns, stall_timeout_ns, exec_timeout_ns;
+    struct bytes compression, filter, then, archive, metrics_file, keep_for;
+    int64_t keep, stall_timeout_ns, exec_timeout_ns;
     bool accept_shrink;
+};
+
+struct backup_lag {
+    bool measured;
+    bool usable;     /* the archive exists, and is of the backup's history */
+    int64_t entries; /* that the backup has, and the archive lacks */
+    int64_t ms;      /* since the archive was last known to be current */
 };
 
 /* One run of the command. */
@@ -17,7 +24,9 @@ struct backup_run {
     const struct backup_values *v;
     struct backup_dir dir; /* its path is absolute */
     const char *temp_dir;  /* for the snapshot while it is checked */
+    int64_t keep_for_ms;
     struct backup_manifest manifest;
+    struct backup_lag lag; /* of --archive */
 };
 
 /* Prints a line on standard error. */
@@ -42,6 +51,9 @@ int backup_exec_filter(struct backup_run *b, int in, int out, struct errmsg *em)
 int backup_exec_then(struct backup_run *b, struct errmsg *em);
 
 /* --- afterwards --- */
+
+/* Sets `b->lag`, and prints it (backup_lag.c). */
+void backup_report_lag(struct backup_run *b);
 
 /* Deletes the backups and WAL segments that are not kept (backup_prune.c). */
 int backup_prune(struct backup_run *b, struct errmsg *em);

@@ -3,6 +3,7 @@
 
 #include "backup.h"
 #include "backup/clock.h"
+#include "backup/lineage.h"
 #include "base/err.h"
 #include "base/prom.h"
 #include "metrics.h"
@@ -39,15 +40,16 @@ static double last_success_s(const struct backup_run *b)
 
 static void put_backups(struct page *p, const struct backup_catalog *c)
 {
-    const struct backup_manifest *newest = NULL;
+    const struct backup_entry *last = NULL;
     size_t count = 0;
     for (size_t i = 0; i < c->count; i++) {
         if (c->v[i].state == BACKUP_UNDESCRIBED) continue;
-        newest = &c->v[i].manifest;
+        if (last == NULL || backup_came_before(last, &c->v[i])) last = &c->v[i];
         count += c->v[i].state == BACKUP_PRESENT;
     }
     put_gauge(p, "etcd_backup_files", "Backups in the directory.", (double)count);
-    if (newest == NULL) return;
+    if (last == NULL) return;
+    const struct backup_manifest *newest = &last->manifest;
     put_gauge(p, "etcd_backup_revision", "Revision of the newest backup.",
               (double)newest->content.revision);
     put_gauge(p, "etcd_backup_keys", "Keys in the newest backup.", (double)newest->content.keys);
@@ -55,6 +57,17 @@ static void put_backups(struct page *p, const struct backup_catalog *c)
               (double)newest->file_bytes);
     put_gauge(p, "etcd_backup_confirmed", "1 if another member had the newest backup's hash.",
               newest->confirmed);
+}
+
+static void put_lag(struct page *p, const struct backup_lag *lag)
+{
+    put_gauge(p, "etcd_backup_archive_usable", "1 if the WAL archive is of the backup's history.",
+              lag->usable);
+    if (!lag->usable) return;
+    put_gauge(p, "etcd_backup_archive_lag_entries",
+              "Entries of the backup that the archive lacked.", (double)lag->entries);
+    put_gauge(p, "etcd_backup_archive_lag_seconds",
+              "For how long the archive had not been current.", (double)lag->ms / 1e3);
 }
 
 /* The file has no secrets, and the exporter that reads it is another user. */
@@ -85,6 +98,7 @@ int backup_write_metrics(const struct backup_run *b, const char *dir, bool succe
               (double)duration_ns / 1e9);
     if (backup_catalog_read(&b->dir, &c, NULL) == 0) put_backups(&p, &c);
     backup_catalog_deinit(&c);
+    if (b->lag.measured) put_lag(&p, &b->lag);
     int status = p.rc < 0 ? cli_fail(em, CLI_ERROR, "%s", err_text(p.rc))
                           : replace_file(b, buf_bytes(&p.text), em);
     buf_deinit(&p.text);

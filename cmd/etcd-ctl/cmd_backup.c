@@ -13,6 +13,7 @@
 
 #include "backup.h"
 #include "backup/change.h"
+#include "backup/lineage.h"
 #include "backup/retention.h"
 #include "base/err.h"
 #include "base/text.h"
@@ -109,9 +110,17 @@ static int place(struct backup_run *b, struct errmsg *shrunk, struct errmsg *em)
     struct backup_manifest *m = &b->manifest;
     struct backup_catalog c;
     int rc = backup_catalog_read(&b->dir, &c, em);
-    const struct backup_manifest *before = backup_shrunk_since(&c, m);
+    const struct backup_manifest *other = NULL;
     m->sequence = c.last_sequence + 1;
-    m->suspect = before != NULL && !b->v->accept_shrink;
+    const size_t history = backup_lineage_place(&c, m, &other);
+    const struct backup_manifest *before = backup_shrunk_since(&c, history, m);
+    m->accepted = b->v->accept_shrink;
+    m->suspect = before != NULL && !m->accepted;
+    if (other != NULL)
+        backup_warn(b,
+                    "the cluster has the IDs of %s, but another history: it was restored, "
+                    "rolled back or founded again",
+                    other->file);
     if (m->suspect) {
         errmsg_set(shrunk,
                    "the cluster may have been wiped: it has %" PRId64 " keys at revision %" PRId64
@@ -154,6 +163,7 @@ static int back_up(struct backup_run *b, struct errmsg *em)
     (void)close(plain);
     if (status != CLI_OK) return status;
     report(b);
+    if (b->v->archive.len > 0) backup_report_lag(b);
     if (b->v->then.len > 0) status = backup_exec_then(b, em);
     if (!b->manifest.suspect) return status == CLI_OK ? backup_prune(b, em) : status;
     if (status != CLI_OK) backup_warn(b, "%s", em->text);
@@ -182,6 +192,25 @@ static int claim(struct backup_run *b, char real[PATH_MAX], struct disk_file **l
     return backup_lock(&b->dir, lock, em);
 }
 
+/* Reads a duration that may begin with whole days, as 7d or 1d12h. */
+static int parse_age(struct bytes text, int64_t *out_ms, struct errmsg *em)
+{
+    enum { DAY_DIGITS_MAX = 5, DAY_MS = 24 * 3600 * 1000 };
+    const char *rest = cli_text(text);
+    const size_t digits = strspn(rest, "0123456789");
+    int64_t days = 0;
+    int64_t ns = 0;
+    if (digits <= DAY_DIGITS_MAX && rest[digits] == 'd' &&
+        text_parse_int(bytes_of(rest, digits), 10, &days, NULL) == 0)
+        rest = rest[digits + 1] != '\0' ? rest + digits + 1 : "0";
+    if (text_parse_duration(bytes_str(rest), &ns, NULL) < 0)
+        return cli_fail(em, CLI_ERROR,
+                        "--keep-for must be a duration such as 7d or 36h, not \"%s\"",
+                        cli_text(text));
+    *out_ms = ns < 0 ? 0 : days * DAY_MS + ns / 1000000 + (ns > 0);
+    return *out_ms > 0 ? CLI_OK : cli_fail(em, CLI_BAD_ARGS, "--keep-for must be above 0");
+}
+
 /* An unset shell variable must not turn off encryption, or change what is deleted. */
 static int check_flags(const struct backup_values *v, struct cli_call *call, struct errmsg *em)
 {
@@ -193,7 +222,6 @@ static int check_flags(const struct backup_values *v, struct cli_call *call, str
                   {"archive", "a directory", v->archive.len > 0},
                   {"metrics-file", "a file", v->metrics_file.len > 0},
                   {"keep", "1 or more", v->keep > 0},
-                  {"keep-for", "above 0", v->keep_for_ns > 0},
                   {"stall-timeout", "above 0", v->stall_timeout_ns > 0},
                   {"exec-timeout", "0 or more", v->exec_timeout_ns >= 0},
                   {"compression", "zstd or none",
@@ -233,6 +261,8 @@ static int ctl_backup(void *arg, struct cli_call *call, struct errmsg *em)
     if (status != CLI_OK) return status;
     const char *given = cli_text(call->args.items[0]);
     struct backup_run b = {.ctl = arg, .v = v, .dir = {os_disk(), &os_heap, given}};
+    if (ctl_flag_given(call, "keep-for")) status = parse_age(v->keep_for, &b.keep_for_ms, em);
+    if (status != CLI_OK) return status;
     b.manifest.compressed = bytes_eq(v->compression, bytes_str("zstd"));
     b.manifest.filtered = v->filter.len > 0;
     signals_ignore_pipe();
@@ -259,15 +289,15 @@ static const struct cli_flag ROWS[] = {
     {"accept-shrink", CLI_BOOL, 0, AT(accept_shrink), NULL,
      "accept that the revision has fallen or the keys have halved", NULL},
     {"archive", CLI_STRING, 0, AT(archive), NULL,
-     "prune this WAL archive to what the kept backups need", NULL},
+     "report this WAL archive's lag, and prune it to the kept backups", NULL},
     {"compression", CLI_STRING, 0, AT(compression), "zstd", "zstd or none", "zstd none"},
     {"exec-timeout", CLI_DURATION, 0, AT(exec_timeout_ns), "1h",
      "limit for --filter and for --then; 0 means none", NULL},
     {"filter", CLI_STRING, 0, AT(filter), NULL, "shell command to pipe the verified file through",
      NULL},
     {"keep", CLI_INT, 0, AT(keep), NULL, "delete all but the newest so many backups", NULL},
-    {"keep-for", CLI_DURATION, 0, AT(keep_for_ns), NULL,
-     "delete older backups, except those that --keep keeps", NULL},
+    {"keep-for", CLI_STRING, 0, AT(keep_for), NULL,
+     "delete backups older than this (7d, 36h), unless --keep keeps them", NULL},
     {"metrics-file", CLI_STRING, 0, AT(metrics_file), NULL,
      "write the outcome to this file, for Prometheus", NULL},
     {"stall-timeout", CLI_DURATION, 0, AT(stall_timeout_ns), "2m",
@@ -284,7 +314,8 @@ const struct cli_command ctl_backup_command = {
         "with another member's, and store it compressed beside a JSON manifest.\n\n"
         "Old backups of the same cluster and history are deleted only after all else has "
         "succeeded. If the revision has fallen or the keys have halved, the backup is saved, "
-        "nothing is deleted, and the exit status is 9.\n\n"
+        "nothing is deleted, and the exit status is 9. The earlier backups then stay until a run "
+        "with --accept-shrink.\n\n"
         "Examples:\n"
         "  etcd-ctl backup /var/backups/etcd --keep 28\n"
         "  etcd-ctl backup backups --filter 'age -R keys.txt' --then 'scp \"$1\" \"$2\" vault:'",

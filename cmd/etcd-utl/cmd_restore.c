@@ -16,7 +16,7 @@ const struct cli_flag utl_restore_rows[UTL_RESTORE_ROWS] = {
     {"data-dir", CLI_STRING, 0, AT(data_dir), NULL, "data directory to create (default NAME.etcd)",
      NULL},
     {"wal-dir", CLI_STRING, 0, AT(wal_dir), NULL,
-     "WAL directory to create (default member/wal in the data directory)", NULL},
+     "WAL directory to create (default DATA-DIR/member/wal)", NULL},
     {"initial-cluster", CLI_STRING, 0, AT(initial_cluster), "default=http://localhost:2380",
      "members of the new cluster: NAME=PEERURL,...", NULL},
     {"initial-cluster-token", CLI_STRING, 0, AT(token), "etcd-cluster",
@@ -220,7 +220,7 @@ static void say_members(struct utl *u, const struct utl_restore_values *v,
 }
 
 static int restore(struct utl *u, const struct utl_restore_values *v, const char *file,
-                   int64_t to_time_ms, struct errmsg *em)
+                   struct restore_source *source, struct errmsg *em)
 {
     struct config_cluster cluster;
     struct offline_restore_target targets[MEMBERS_MAX];
@@ -236,8 +236,6 @@ static int restore(struct utl *u, const struct utl_restore_values *v, const char
     struct offline_restore_replay replay = {.to_revision = v->to_revision,
                                             .to_index = (uint64_t)v->to_index};
     if (v->replay.len > 0) replay.wal_dir = segments_of(u, v->replay);
-    struct restore_source source;
-    struct errmsg precision = {""};
     struct offline_restore r = {.opts = &u->tool.opts,
                                 .snapshot = file,
                                 .cluster = &cluster,
@@ -247,13 +245,12 @@ static int restore(struct utl *u, const struct utl_restore_values *v, const char
                                 .to_bbolt = to_bbolt(v),
                                 .dry_run = v->dry_run,
                                 .replay = v->replay.len > 0 ? &replay : NULL};
-    if (rc == 0 && v->to_time.len > 0)
-        rc = restore_source_cut(u, to_time_ms, &replay, &precision, em);
-    if (rc == 0) rc = restore_source_find(u, targets[0].data_dir, &r, &source, em);
+    if (rc == 0) rc = restore_source_find(source, targets[0].data_dir, &r, em);
     if (rc == 0) rc = offline_restore(&r, targets, count, em);
+    if (rc == E_INVAL || rc == E_NOTFOUND) restore_offer_earlier_archives(source);
     if (rc < 0) return rc;
     if (r.replay != NULL) log_replayed(u, &replay);
-    if (v->to_time.len > 0) cli_printf(&u->err, "note: %s\n", precision.text);
+    if (source->by_time) restore_time_report(source, replay.index);
     log_restored(u, &r, targets, count);
     if (v->all) say_members(u, v, targets, count);
     return 0;
@@ -264,12 +261,12 @@ int utl_restore(void *arg, struct cli_call *call, struct errmsg *em)
     struct utl *u = arg;
     const struct utl_restore_values *v = call->values;
     int status = check_flags(v, call, em);
-    int64_t to_time_ms = 0;
-    if (status == CLI_OK && utl_given(call, "to-time"))
-        status = restore_source_time(v->to_time, &to_time_ms, em);
+    struct restore_source source = {.u = u, .call = call, .by_time = utl_given(call, "to-time")};
+    if (status == CLI_OK && source.by_time)
+        status = restore_time_parse(v->to_time, &source.time_ms, em);
     if (status != CLI_OK) return status;
     utl_begin_job(u, call);
     offline_use_source(&u->tool, &(struct offline_source){.wal_dir = bytes_str("")});
-    int rc = restore(u, v, cli_text(call->args.items[0]), to_time_ms, em);
+    int rc = restore(u, v, cli_text(call->args.items[0]), &source, em);
     return utl_job_end(u, rc, em);
 }

@@ -1,64 +1,25 @@
-/* What `snapshot restore` begins with: a file, standard input, or a backup of a directory; and the
- * index that --to-time stands for. */
+/* What `snapshot restore` begins with: a file, standard input, or a backup of a directory. */
 #include "restore_source.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <unistd.h>
 
-#include "backup/choose.h"
+#include "backup/archive.h"
 #include "backup/clock.h"
-#include "backup/times.h"
 #include "base/err.h"
+#include "offline/wal_archive.h"
 
 static struct backup_dir dir_of(const struct utl *u, const char *path)
 {
     return (struct backup_dir){u->tool.opts.disk, u->tool.opts.alloc, path};
 }
 
-static void warn(void *arg, const char *text)
+static void print(void *source, bool expected, const char *text)
 {
-    struct utl *u = arg;
-    cli_printf_visible(&u->err, "warning: %s\n", text);
-    (void)cli_out_flush(&u->err);
-}
-
-int restore_source_time(struct bytes text, int64_t *out_ms, struct errmsg *em)
-{
-    if (backup_time_parse(text, out_ms) < 0)
-        return cli_fail(em, CLI_BAD_ARGS,
-                        "--to-time must have a date, a time and a zone, as 2026-03-01T12:30:00Z or "
-                        "2026-03-01T13:30:00+01:00");
-    if (*out_ms <= backup_time_now_ms()) return CLI_OK;
-    return cli_fail(em, CLI_BAD_ARGS, "--to-time %s is in the future; check its zone",
-                    backup_time_text(*out_ms).text);
-}
-
-int restore_source_cut(struct utl *u, int64_t time_ms, struct offline_restore_replay *replay,
-                       struct errmsg *precision, struct errmsg *em)
-{
-    const struct backup_dir archive = dir_of(u, replay->wal_dir);
-    struct backup_cut cut;
-    int rc = backup_times_find(&archive, time_ms, &cut, em);
-    if (rc < 0) return rc;
-    replay->to_index = cut.index;
-    replay->or_less = true;
-    const struct backup_time_text complete = backup_time_text(cut.complete_ms);
-    const struct backup_time_text wanted = backup_time_text(time_ms);
-    struct errmsg missing = {"has every archived write before it"};
-    if (cut.complete_ms == 0) {
-        errmsg_set(&missing, "may lack earlier ones, since the archiver was not running then");
-    } else if (cut.at_end) {
-        errmsg_set(&missing, "is the end of the archive, which has seen nothing since about %s",
-                   complete.text);
-    } else if (cut.complete_ms < time_ms) {
-        errmsg_set(&missing, "may lack those of the %.3f s before it, from %s on",
-                   (double)(time_ms - cut.complete_ms) / 1e3, complete.text);
-    }
-    errmsg_set(precision,
-               "by the archiver's clock, index %" PRIu64 " has no write after %s, and %s",
-               cut.index, wanted.text, missing.text);
-    return 0;
+    const struct restore_source *s = source;
+    cli_printf_visible(&s->u->err, "%s: %s\n", expected ? "note" : "warning", text);
+    (void)cli_out_flush(&s->u->err);
 }
 
 /* /tmp is often small, or in memory, while the target must have room for a store anyway. */
@@ -74,40 +35,117 @@ static const char *spool_dir(const struct offline_opts *o, const char *target, s
     return access(dir->text, W_OK | X_OK) == 0 ? dir->text : NULL;
 }
 
-static int choose(struct utl *u, const struct backup_dir *dir, struct offline_restore *r,
-                  struct restore_source *s, struct errmsg *em)
+/* `m` is NULL for a snapshot without a manifest. */
+static int check_history(struct restore_source *s, const struct backup_origin *origin,
+                         const struct backup_manifest *m, struct errmsg *em)
 {
-    struct backup_wish wish = {.warn = warn, .warn_arg = u};
-    struct backup_dir archive;
-    struct backup_manifest m;
-    if (r->replay != NULL) {
-        archive = dir_of(u, r->replay->wal_dir);
-        wish.archive = &archive;
-        wish.revision = r->replay->to_revision;
-        wish.index = (int64_t)r->replay->to_index;
+    const enum backup_match match = m != NULL ? backup_origin_match(origin, m)
+                                              : BACKUP_MATCH_UNKNOWN;
+    struct errmsg text;
+    if (match == BACKUP_MATCH_YES) return 0;
+    if (match == BACKUP_MATCH_NO) {
+        restore_offer(s, (struct backup_option){NULL, BACKUP_ALONE});
+        errmsg_set(em, "%s and %s are of different histories", s->given.path, s->archive.path);
+        return E_INVAL;
     }
-    int rc = backup_choose(dir, &wish, &m, em);
-    if (rc == 0) rc = wal_fs_join(dir->path, m.file, &s->file, em);
-    if (rc < 0) return rc;
-    LOG(utl_log(u), LOG_INFO, "chose backup", LOGF_STR("path", s->file.text),
-        LOGF_STR("time", backup_time_text(m.taken.time_ms).text),
-        LOGF_INT("revision", m.content.revision), LOGF_BOOL("confirmed", m.confirmed));
-    r->snapshot = s->file.text;
+    errmsg_set(&text,
+               "the history of %s is unknown; the result is wrong if the cluster was restored or "
+               "founded again between the backup and this WAL",
+               origin->count == 0 ? s->archive.path : "the backup");
+    print(s, false, text.text);
     return 0;
 }
 
-int restore_source_find(struct utl *u, const char *target, struct offline_restore *r,
-                        struct restore_source *s, struct errmsg *em)
+/* The units keep the archive in the subdirectory wal. */
+static void mention_archive(struct restore_source *s, const struct backup_manifest *m)
 {
-    const struct backup_dir dir = dir_of(u, r->snapshot);
-    struct disk_stat st;
-    struct offline_opts spooling = u->tool.opts;
-    r->spool_dir = spooling.temp_dir = spool_dir(&spooling, target, &s->spool_dir);
-    if (strcmp(r->snapshot, "-") == 0) {
-        r->snapshot = u->tool.input.path;
-        r->name = "standard input";
-        return offline_spool_stdin(&spooling, &u->tool.input, em);
+    struct wal_path path;
+    struct errmsg text;
+    const struct backup_dir archive = dir_of(s->u, path.text);
+    int64_t end = 0;
+    if (wal_fs_join(s->given.path, "wal", &path, NULL) < 0 ||
+        backup_archive_end(&archive, &end, NULL) < 0 || end <= m->content.index)
+        return;
+    const struct backup_origin origin = backup_origin_read(&archive);
+    errmsg_set(&text, "skipping %" PRId64 " later entries in %s, which --replay would apply",
+               end - m->content.index, archive.path);
+    if (backup_origin_match(&origin, m) != BACKUP_MATCH_NO) print(s, true, text.text);
+}
+
+static int from_directory(struct restore_source *s, const struct backup_wish *wish,
+                          struct offline_restore *r, struct errmsg *em)
+{
+    struct backup_manifest m;
+    int rc = backup_choose(&s->given, wish, &m, em);
+    if (rc == 0) rc = wal_fs_join(s->given.path, m.file, &s->file, em);
+    if (rc < 0) return rc;
+    LOG(utl_log(s->u), LOG_INFO, "chose backup", LOGF_STR("path", s->file.text),
+        LOGF_STR("time", backup_time_text(m.taken.time_ms).text),
+        LOGF_INT("revision", m.content.revision), LOGF_INT("keys", m.content.keys),
+        LOGF_BOOL("confirmed", m.confirmed));
+    r->snapshot = s->file.text;
+    if (wish->archive != NULL) return check_history(s, &wish->origin, &m, em);
+    mention_archive(s, &m);
+    return 0;
+}
+
+/* A file that is named is never replaced by another, but its replay has to be right too. */
+static int check_named(struct restore_source *s, const struct backup_wish *wish, struct errmsg *em)
+{
+    const char *slash = strrchr(s->given.path, '/');
+    struct backup_manifest m;
+    struct wal_path parent;
+    const struct backup_dir dir = dir_of(s->u, parent.text);
+    if (wish->archive == NULL) return 0;
+    int rc = wal_fs_parent(s->given.path, &parent, NULL);
+    if (rc == 0) rc = backup_manifest_of(&dir, slash != NULL ? slash + 1 : s->given.path, &m);
+    rc = check_history(s, &wish->origin, rc == 0 ? &m : NULL, em);
+    if (rc < 0 || wish->cut == NULL || !backup_cut_is_open(wish->cut)) return rc;
+    if (s->cut.index != 0) restore_offer(s, (struct backup_option){NULL, BACKUP_TO_LOWER});
+    if (!s->cut.at_end) restore_offer(s, (struct backup_option){NULL, BACKUP_TO_UPPER});
+    return E_INVAL;
+}
+
+static int wish_replay(struct restore_source *s, struct offline_restore_replay *replay,
+                       struct backup_wish *wish, struct errmsg *em)
+{
+    s->archive = dir_of(s->u, replay->wal_dir);
+    wish->archive = &s->archive;
+    wish->origin = backup_origin_read(&s->archive);
+    if (wish->origin.count == 0) {
+        wish->origin.history_ids[0] = offline_wal_history_id(s->archive.disk, s->archive.path);
+        wish->origin.count = wish->origin.history_ids[0] != 0;
     }
-    bool is_dir = dir.disk->stat(dir.disk->arg, dir.path, &st) == 0 && st.is_dir;
-    return is_dir && !backup_dir_is_member(&dir) ? choose(u, &dir, r, s, em) : 0;
+    wish->revision = replay->to_revision;
+    wish->index = (int64_t)replay->to_index;
+    if (!s->by_time) return 0;
+    int rc = restore_time_cut(s, em);
+    wish->cut = &s->cut;
+    wish->time_ms = s->time_ms;
+    replay->to_index = s->cut.index;
+    /* The archive had committed that much; if it has less now, segments are lost. */
+    replay->or_less = s->cut.verdict != BACKUP_CUT_CURRENT || s->cut.upper_index < s->cut.index;
+    return rc;
+}
+
+int restore_source_find(struct restore_source *s, const char *target, struct offline_restore *r,
+                        struct errmsg *em)
+{
+    struct offline_tool *tool = &s->u->tool;
+    struct backup_wish wish = {.skipped = print, .offer = restore_offer, .arg = s};
+    struct offline_opts spooling = tool->opts;
+    struct disk_stat st;
+    s->given = dir_of(s->u, r->snapshot);
+    r->spool_dir = spooling.temp_dir = spool_dir(&spooling, target, &s->spool_dir);
+    const bool is_stdin = strcmp(r->snapshot, "-") == 0;
+    const bool is_dir = !is_stdin &&
+                        spooling.disk->stat(spooling.disk->arg, r->snapshot, &st) == 0 &&
+                        st.is_dir && !backup_dir_is_member(&s->given);
+    int rc = r->replay != NULL ? wish_replay(s, r->replay, &wish, em) : 0;
+    if (rc == 0) rc = is_dir ? from_directory(s, &wish, r, em) : check_named(s, &wish, em);
+    if (rc < 0 && s->offered > 0) errmsg_advise(em, rc, "choose from the commands above");
+    if (rc < 0 || !is_stdin) return rc;
+    r->snapshot = tool->input.path;
+    r->name = "standard input";
+    return offline_spool_stdin(&spooling, &tool->input, em);
 }

@@ -2,27 +2,48 @@
 #ifndef ETCD_UTL_RESTORE_SOURCE_H
 #define ETCD_UTL_RESTORE_SOURCE_H
 
+#include "backup/choose.h"
 #include "offline/restore.h"
 #include "utl.h"
 #include "wal/wal_fs.h"
 
-/* Paths that the restore borrows. */
+/* The caller sets the first four fields, and zeroes the rest. */
 struct restore_source {
-    struct wal_path file, spool_dir;
+    struct utl *u;
+    const struct cli_call *call;
+    bool by_time;
+    int64_t time_ms;
+    struct backup_dir given, archive; /* the argument, and the segments of --replay */
+    struct backup_cut cut;            /* of --to-time */
+    size_t offered;                   /* commands that were printed */
+    struct wal_path file, spool_dir;  /* the restore borrows these */
 };
 
-/* Parses the value of --to-time. Returns an exit code. */
-int restore_source_time(struct bytes text, int64_t *out_ms, struct errmsg *em);
+/* Replaces `r->snapshot` if it is `-` or a directory of backups, and makes the replay stop at
+ * --to-time. Unless TMPDIR is set, copies of the snapshot go to the file system of `target`.
+ *
+ * Errors: E_INVAL the user has to choose, and the commands have been printed; those of
+ *         backup_cut_find(), backup_choose() and offline_spool_stdin(). */
+int restore_source_find(struct restore_source *s, const char *target, struct offline_restore *r,
+                        struct errmsg *em);
 
-/* Makes `replay` stop at a time, and describes in `precision` how close it gets. Errors: those of
- * backup_times_find(). */
-int restore_source_cut(struct utl *u, int64_t time_ms, struct offline_restore_replay *replay,
-                       struct errmsg *precision, struct errmsg *em);
+/* --- --to-time (restore_time.c) --- */
 
-/* Replaces `r->snapshot` if it is `-` or a directory of backups. Unless TMPDIR is set, copies
- * of it go to the file system of `target`. Errors: those of backup_choose() and
- * offline_spool_stdin(). */
-int restore_source_find(struct utl *u, const char *target, struct offline_restore *r,
-                        struct restore_source *s, struct errmsg *em);
+/* Parses the flag's value. Returns an exit code. */
+int restore_time_parse(struct bytes text, int64_t *out_ms, struct errmsg *em);
+
+/* Sets `s->cut`. If the cut is open, `em` explains why. Errors: those of backup_cut_find(). */
+int restore_time_cut(struct restore_source *s, struct errmsg *em);
+
+/* Prints how close to the time a replay up to `index` has come. */
+void restore_time_report(const struct restore_source *s, uint64_t index);
+
+/* --- other commands (restore_offer.c) --- */
+
+/* Prints the user's command, changed for `option`. Without a backup, it keeps its argument. */
+void restore_offer(void *source, struct backup_option option);
+
+/* Names the archives that were set aside in the one of --replay. */
+void restore_offer_earlier_archives(const struct restore_source *s);
 
 #endif

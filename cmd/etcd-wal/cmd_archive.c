@@ -61,7 +61,7 @@ static bool on_wait(void *arg)
     const struct timespec pause = {.tv_nsec = PAUSE_NS};
     cli_bar_end(&a->bar);
     a->caught_up = true;
-    if (!a->stopping) a->stopping = sigtimedwait(&a->stop_signals, NULL, &pause) >= 0;
+    a->stopping |= sigtimedwait(&a->stop_signals, NULL, &pause) >= 0;
     return !a->stopping;
 }
 
@@ -100,7 +100,7 @@ static bool is_broken(int rc)
     return rc == E_WAL_SEQUENCE || rc == E_WAL_METADATA || rc == E_CORRUPT;
 }
 
-/* Runs the job, and starts a new archive each time that the member has got a new ID. */
+/* Runs the job, and starts a new archive each time that the member has got another WAL. */
 static int archive_each_member(struct archiving *a, const struct offline_wal_archive *job,
                                struct errmsg *em)
 {
@@ -111,14 +111,16 @@ static int archive_each_member(struct archiving *a, const struct offline_wal_arc
         const struct pb_metadata old = backup_archive_owner(&archive);
         const struct pb_metadata now = backup_archive_owner(&wal);
         struct wal_path aside;
-        if (old.node_id == 0 || old.node_id == now.node_id || old.cluster_id != now.cluster_id)
-            break;
+        const bool replaced = now.node_id != 0 &&
+                              (rc == E_WAL_METADATA || old.node_id != now.node_id);
+        if (old.node_id == 0 || !replaced) break;
         cli_bar_end(&a->bar);
         rc = backup_archive_set_aside(&archive, old.node_id, &aside, em);
         if (rc < 0) break;
         cli_printf(&a->tool->err,
-                   "Warning: member %" PRIx64 " has replaced %" PRIx64
-                   ", whose archive is now in %s; take a backup for the new archive\n",
+                   "Warning: the WAL of member %" PRIx64
+                   " does not continue the archive of %" PRIx64
+                   ", which is now in %s; take a backup for the new archive\n",
                    now.node_id, old.node_id, aside.text);
         (void)cli_out_flush(&a->tool->err);
     }

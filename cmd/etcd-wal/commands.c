@@ -66,7 +66,7 @@ static const struct cli_flag ARCHIVE_ROWS[] = {
     {"follow", CLI_BOOL, 'f', offsetof(struct wal_archive_values, follow), NULL,
      "keep copying new records until SIGINT or SIGTERM", NULL},
     {"set-aside", CLI_BOOL, 0, offsetof(struct wal_archive_values, set_aside), NULL,
-     "if the member has a new ID, move its old archive into a subdirectory and start a new one",
+     "after a rejoin or restore, move the old archive into a subdirectory and start a new one",
      NULL}};
 
 static const char ARCHIVE_DETAILS[] =

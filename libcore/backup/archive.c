@@ -4,7 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "backup/retention.h"
+#include "backup/origin.h"
 #include "backup/times.h"
 #include "base/err.h"
 #include "wal/wal_fs.h"
@@ -12,6 +12,8 @@
 
 /* Each may cost the reading of a segment. */
 enum { PROOFS_TRIED_MAX = 8 };
+/* Of one member ID. */
+enum { ASIDE_MAX = 1000 };
 
 static struct wal_opts wal_of(const struct backup_dir *archive)
 {
@@ -59,6 +61,35 @@ bool backup_archive_holds(const struct backup_dir *archive, const struct backup_
     return holds;
 }
 
+int backup_archive_end(const struct backup_dir *archive, int64_t *index, struct errmsg *em)
+{
+    const struct wal_opts o = wal_of(archive);
+    struct wal_reader *r = NULL;
+    struct wal_view v;
+    int rc = wal_reader_open(&o, archive->path, UINT64_MAX, &r, em);
+    if (rc < 0) return rc;
+    raft_index last = wal_reader_segment(r, 0).first;
+    last -= last > 0;
+    while (wal_reader_next(r, &v, NULL) == 0) {
+        struct pb_entry e;
+        struct pb_hard_state state;
+        if (v.type == WAL_ENTRY && pb_entry_decode(v.data, &e) == 0) last = e.index;
+        if (v.type == WAL_STATE && pb_hard_state_decode(v.data, &state) == 0 && state.commit > last)
+            last = state.commit; /* of an installed snapshot */
+    }
+    wal_reader_close(r);
+    *index = last < INT64_MAX ? (int64_t)last : INT64_MAX;
+    return 0;
+}
+
+static bool has_times(const struct disk *d, const char *dir)
+{
+    struct wal_path times;
+    struct disk_stat st;
+    return wal_fs_join(dir, BACKUP_TIMES_DIR, &times, NULL) == 0 &&
+           d->stat(d->arg, times.text, &st) == 0;
+}
+
 /* --- setting aside ---------------------------------------------------------------------------- */
 
 /* Moves `name`, if it exists, durably and without replacing anything. */
@@ -82,14 +113,31 @@ static int move_to(const struct backup_dir *archive, const char *name, const cha
     return rc < 0 ? wal_fs_fail(em, rc, "move", from.text) : 0;
 }
 
+/* The times move first. So an archive without them is on its way into the last subdirectory. */
+static int name_aside(const struct backup_dir *archive, uint64_t member, struct wal_path *out,
+                      struct errmsg *em)
+{
+    const bool resumes = !has_times(archive->disk, archive->path);
+    for (unsigned n = 1; n <= ASIDE_MAX; n++) {
+        char name[BACKUP_TEXT_BYTES];
+        struct wal_path path;
+        const int len = snprintf(name, sizeof name, BACKUP_ASIDE_PREFIX "%" PRIx64, member);
+        if (n > 1) (void)snprintf(name + len, sizeof name - (size_t)len, ".%u", n);
+        int rc = wal_fs_join(archive->path, name, &path, em);
+        if (rc < 0) return rc;
+        const bool taken = has_times(archive->disk, path.text);
+        if (taken || n == 1 || !resumes) *out = path;
+        if (!taken) break;
+    }
+    return 0;
+}
+
 /* The last segment, which shows the owner, goes last. */
 int backup_archive_set_aside(const struct backup_dir *archive, uint64_t member,
                              struct wal_path *out, struct errmsg *em)
 {
-    char name[sizeof "member-ffffffffffffffff"];
     struct wal_fs_names names = {.count = 0};
-    (void)snprintf(name, sizeof name, "member-%" PRIx64, member);
-    int rc = wal_fs_join(archive->path, name, out, em);
+    int rc = name_aside(archive, member, out, em);
     if (rc == 0) rc = wal_fs_mkdir_all(archive->disk, out->text, em);
     if (rc == 0) rc = move_to(archive, BACKUP_TIMES_DIR, out->text, em);
     if (rc == 0) rc = wal_fs_list(archive->disk, archive->alloc, archive->path, &names, em);
@@ -106,12 +154,7 @@ int backup_archive_set_aside(const struct backup_dir *archive, uint64_t member,
 /* A member's own WAL has no times, and must never be pruned from outside. */
 static int check_owner(const struct backup_dir *archive, uint64_t cluster_id, struct errmsg *em)
 {
-    const struct disk *d = archive->disk;
-    struct wal_path times;
-    struct disk_stat st;
-    int rc = wal_fs_join(archive->path, BACKUP_TIMES_DIR, &times, em);
-    if (rc < 0) return rc;
-    if (d->stat(d->arg, times.text, &st) < 0) {
+    if (!has_times(archive->disk, archive->path)) {
         errmsg_set(em, "it has no subdirectory " BACKUP_TIMES_DIR
                        "; name the destination of `etcd-wal archive`");
         return E_WAL_METADATA;
@@ -126,11 +169,16 @@ static int check_owner(const struct backup_dir *archive, uint64_t cluster_id, st
 /* A cluster that is founded again may have the same ID. The archiver may not have reached the
  * newest backup yet, so an earlier one of its history is proof too. */
 static int check_history(const struct backup_dir *archive, const struct backup_catalog *c,
-                         const struct backup_manifest *newest, struct errmsg *em)
+                         const struct backup_entry *newest, struct errmsg *em)
 {
+    const struct backup_origin origin = backup_origin_read(archive);
     size_t tried = 0;
+    if (backup_origin_match(&origin, &newest->manifest) == BACKUP_MATCH_NO) {
+        errmsg_set(em, "it is of another history; run `etcd-wal archive` with --set-aside");
+        return E_NOTFOUND;
+    }
     for (size_t i = c->count; i-- > 0 && tried < PROOFS_TRIED_MAX;) {
-        if (!backup_same_history(&c->v[i].manifest, newest)) continue;
+        if (c->v[i].history != newest->history) continue;
         if (backup_archive_holds(archive, &c->v[i].manifest.content)) return 0;
         tried++;
     }
@@ -139,19 +187,21 @@ static int check_history(const struct backup_dir *archive, const struct backup_c
 }
 
 /* Finds the backup with the lowest index among those that the archive, which begins at `first`, may
- * serve. Other histories count too, since their indexes and terms can equal this one's. */
-static int find_oldest(const struct backup_catalog *c, raft_index first,
-                       const struct backup_manifest **oldest, struct errmsg *em)
+ * serve. Other histories count unless their IDs rule it out. */
+static int find_oldest(const struct backup_dir *archive, const struct backup_catalog *c,
+                       raft_index first, const struct backup_entry **oldest, struct errmsg *em)
 {
+    const struct backup_origin origin = backup_origin_read(archive);
     for (size_t i = 0; i < c->count; i++) {
         const struct backup_manifest *m = &c->v[i].manifest;
         if (c->v[i].state == BACKUP_UNDESCRIBED) {
             errmsg_set(em, "%s is unreadable; repair or delete it", c->v[i].name.text);
             return E_NOTFOUND;
         }
-        if (c->v[i].expired || m->cluster_id != (*oldest)->cluster_id) continue;
-        if (m->content.index >= (int64_t)first && m->content.index <= (*oldest)->content.index)
-            *oldest = m;
+        if (c->v[i].expired || backup_origin_match(&origin, m) == BACKUP_MATCH_NO) continue;
+        if (m->content.index >= (int64_t)first &&
+            m->content.index <= (*oldest)->manifest.content.index)
+            *oldest = &c->v[i];
     }
     return 0;
 }
@@ -169,7 +219,7 @@ static int delete_before(const struct backup_dir *archive, raft_index index, siz
 }
 
 int backup_archive_prune(const struct backup_dir *archive, const struct backup_catalog *c,
-                         const struct backup_manifest *newest, struct backup_pruned *out,
+                         const struct backup_entry *newest, struct backup_pruned *out,
                          struct errmsg *em)
 {
     const struct wal_opts o = wal_of(archive);
@@ -183,9 +233,10 @@ int backup_archive_prune(const struct backup_dir *archive, const struct backup_c
     if (rc < 0) return rc;
     const raft_index first = wal_reader_segment(r, 0).first;
     wal_reader_close(r);
-    rc = check_owner(archive, newest->cluster_id, em);
+    rc = check_owner(archive, newest->manifest.cluster_id, em);
     if (rc == 0) rc = check_history(archive, c, newest, em);
-    if (rc == 0) rc = find_oldest(c, first, &out->held_by, em);
+    if (rc == 0) rc = find_oldest(archive, c, first, &out->held_by, em);
     if (rc < 0) return rc;
-    return delete_before(archive, (raft_index)out->held_by->content.index, &out->segments, em);
+    return delete_before(archive, (raft_index)out->held_by->manifest.content.index, &out->segments,
+                         em);
 }

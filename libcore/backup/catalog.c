@@ -3,8 +3,8 @@
 
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 
+#include "backup/lineage.h"
 #include "base/err.h"
 #include "os/sha256.h"
 #include "wal/wal_fs.h"
@@ -36,6 +36,14 @@ int backup_manifest_read(const struct backup_dir *d, const char *name, struct ba
     if (rc == 0) rc = backup_manifest_parse(buf_bytes(&json), out, em);
     buf_deinit(&json);
     return rc;
+}
+
+int backup_manifest_of(const struct backup_dir *d, const char *file, struct backup_manifest *out)
+{
+    struct backup_manifest named;
+    if (backup_name_suffix(file, &named.sequence) == NULL) return E_NOENT;
+    (void)snprintf(named.file, sizeof named.file, "%s", file);
+    return backup_manifest_read(d, backup_manifest_name(&named).text, out, NULL);
 }
 
 /* --- the catalog ------------------------------------------------------------------------------ */
@@ -83,14 +91,6 @@ static int add(const struct backup_dir *d, const char *name, struct backup_catal
     return buf_put(&c->memory, &e, sizeof e);
 }
 
-static int by_sequence(const void *a, const void *b)
-{
-    const struct backup_entry *x = a;
-    const struct backup_entry *y = b;
-    if (x->manifest.sequence == y->manifest.sequence) return strcmp(x->name.text, y->name.text);
-    return x->manifest.sequence < y->manifest.sequence ? -1 : 1;
-}
-
 int backup_catalog_read(const struct backup_dir *d, struct backup_catalog *out, struct errmsg *em)
 {
     struct wal_fs_names names = {0};
@@ -104,7 +104,7 @@ int backup_catalog_read(const struct backup_dir *d, struct backup_catalog *out, 
     if (rc < 0) return wal_fs_fail(em, rc, "list directory", d->path);
     out->v = (struct backup_entry *)(void *)out->memory.data;
     out->count = out->memory.len / sizeof *out->v;
-    if (out->count > 0) qsort(out->v, out->count, sizeof *out->v, by_sequence);
+    backup_lineage_sort(out);
     return 0;
 }
 

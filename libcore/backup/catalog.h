@@ -27,12 +27,14 @@ struct backup_entry {
     enum backup_state state;
     int rc; /* unless present: E_CORRUPT, E_NOENT, E_ACCES, ... */
     char problem[BACKUP_PROBLEM_BYTES];
-    bool expired; /* set by backup_retention_mark() */
+    size_t history; /* from 1, in the order of their first backups' times; 0: it is undescribed */
+    bool checked;   /* set by backup_choose(): `rc` covers the checksum */
+    bool expired;   /* set by backup_retention_mark() */
 };
 
 struct backup_catalog {
-    struct backup_entry *v; /* the oldest first, by sequence number */
-    size_t count;
+    struct backup_entry *v; /* by history, then by raft index, then by time */
+    size_t count, history_count;
     int64_t last_sequence; /* in any name of the directory; 0: none */
     struct buf memory;
 };
@@ -47,6 +49,10 @@ bool backup_dir_is_member(const struct backup_dir *d);
 /* Reads the manifest in the file `name`. Errors: those of backup_manifest_parse() and the disk. */
 int backup_manifest_read(const struct backup_dir *d, const char *name, struct backup_manifest *out,
                          struct errmsg *em);
+
+/* Reads the manifest that belongs to a backup's file by its name, also after `unzstd`.
+ * Errors: E_NOENT there is none; those of backup_manifest_read(). */
+int backup_manifest_of(const struct backup_dir *d, const char *file, struct backup_manifest *out);
 
 /* Sets `m->sha256` and `m->file_bytes` from the file `name`. Errors: E_NOMEM, those of the disk. */
 int backup_file_measure(const struct backup_dir *d, const char *name, struct backup_manifest *m,

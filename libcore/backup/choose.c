@@ -1,105 +1,361 @@
-/* The choice of a backup; see choose.h. */
+/* The choice of a backup; see choose.h.
+ *
+ * Each history has a *head*, its newest good backup that fits the request, and with an archive a
+ * *base*, the newest from which the archive can reach the target. */
 #include "backup/choose.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 
 #include "backup/archive.h"
+#include "backup/lineage.h"
 #include "backup/retention.h"
 #include "base/err.h"
 
 struct choice {
     const struct backup_dir *dir;
     const struct backup_wish *wish;
-    uint64_t cluster_id; /* of the archive; 0: any */
     struct backup_catalog catalog;
+    int64_t archive_end; /* its last index */
+    int64_t reach;       /* the highest index that the result of the replay can have */
 };
 
-static bool fits(const struct choice *c, const struct backup_manifest *m)
+static const char *name_of(const struct backup_entry *e)
 {
-    const struct backup_wish *w = c->wish;
-    return (c->cluster_id == 0 || m->cluster_id == c->cluster_id) &&
-           (w->revision == 0 || m->content.revision <= w->revision) &&
+    return e->state == BACKUP_UNDESCRIBED ? e->name.text : e->manifest.file;
+}
+
+static void offer(const struct choice *c, const struct backup_entry *e, int replay)
+{
+    if (e != NULL) c->wish->offer(c->wish->arg, (struct backup_option){&e->manifest, replay});
+}
+
+/* --- heads and bases -------------------------------------------------------------------------- */
+
+/* Reads the file once, and records the outcome in `e`. */
+static bool is_good(const struct choice *c, struct backup_entry *e)
+{
+    struct errmsg why = {""};
+    if (e->rc < 0 || e->manifest.suspect) return false;
+    if (e->checked) return true;
+    e->checked = true;
+    e->rc = backup_file_check(c->dir, e, &why);
+    (void)snprintf(e->problem, sizeof e->problem, "%.*s", BACKUP_PROBLEM_BYTES - 1, why.text);
+    return e->rc == 0;
+}
+
+static bool is_within(const struct backup_wish *w, const struct backup_manifest *m)
+{
+    return (w->revision == 0 || m->content.revision <= w->revision) &&
            (w->index == 0 || m->content.index <= w->index);
 }
 
-/* Returns 0 if `e` can be restored, 1 if it is skipped, or an error. */
-static int try_entry(const struct choice *c, const struct backup_entry *e, struct errmsg *em)
+static bool fits(const struct backup_wish *w, const struct backup_manifest *m)
 {
-    const struct backup_manifest *m = &e->manifest;
-    const bool described = e->state != BACKUP_UNDESCRIBED;
-    struct errmsg why = {"its revision fell or its keys halved; to restore it, name the file"};
-    if (described && !fits(c, m)) return 1;
-    int rc = m->suspect ? E_INVAL : backup_file_check(c->dir, e, &why);
-    if (rc == 0 && m->filtered) {
-        errmsg_set(em,
-                   "%s/%s is the backup to restore, but it is filtered; undo the filter, and pipe "
-                   "the result into `snapshot restore -`",
-                   c->dir->path, m->file);
-        return E_UNSUPPORTED;
-    }
-    if (rc == 0) return 0;
-    const char *name = described ? m->file : e->name.text;
-    if (rc != E_INVAL && rc != E_CORRUPT && rc != E_NOENT) {
-        errmsg_set(em, "%s/%s: %s", c->dir->path, name, why.text);
-        return rc;
-    }
-    errmsg_prefix(&why, "skipping %s", name);
-    c->wish->warn(c->wish->warn_arg, why.text);
-    return 1;
+    return is_within(w, m) && (w->cut == NULL || m->taken.time_ms <= w->time_ms);
 }
 
-/* An archive does not record its history, and two of them can have equal indexes and terms. */
-static int check_others(const struct choice *c, const struct backup_manifest *chosen,
-                        struct errmsg *em)
+static const struct backup_entry *head_of(const struct choice *c, size_t history)
 {
-    const struct backup_dir *archive = c->wish->archive;
     for (size_t i = c->catalog.count; i-- > 0;) {
-        const struct backup_manifest *m = &c->catalog.v[i].manifest;
-        if (c->catalog.v[i].state != BACKUP_PRESENT || !fits(c, m)) continue;
-        if (archive == NULL && m->cluster_id != chosen->cluster_id) {
-            errmsg_set(em, "%s has backups of several clusters; this one is of cluster %" PRIx64,
-                       c->dir->path, chosen->cluster_id);
-            c->wish->warn(c->wish->warn_arg, em->text);
-            em->text[0] = '\0';
-            return 0;
+        struct backup_entry *e = &c->catalog.v[i];
+        if (e->history == history && fits(c->wish, &e->manifest) && is_good(c, e)) return e;
+    }
+    return NULL;
+}
+
+static const struct backup_entry *base_of(const struct choice *c, size_t history, int64_t reach)
+{
+    for (size_t i = c->catalog.count; i-- > 0;) {
+        struct backup_entry *e = &c->catalog.v[i];
+        const struct backup_manifest *m = &e->manifest;
+        if (e->history != history || m->content.index > reach || !is_within(c->wish, m)) continue;
+        if (backup_origin_match(&c->wish->origin, m) != BACKUP_MATCH_NO && is_good(c, e)) return e;
+    }
+    return NULL;
+}
+
+/* Returns whether the history of `e` began after `other` was taken. */
+static bool supersedes(const struct choice *c, const struct backup_entry *e,
+                       const struct backup_entry *other)
+{
+    while (e > c->catalog.v && e[-1].history == e->history)
+        e--;
+    return backup_surely_before(&other->manifest, &e->manifest);
+}
+
+static const struct backup_entry *latest_head(const struct choice *c)
+{
+    const struct backup_entry *best = NULL;
+    for (size_t h = 1; h <= c->catalog.history_count; h++) {
+        const struct backup_entry *e = head_of(c, h);
+        if (e != NULL && (best == NULL || !supersedes(c, best, e))) best = e;
+    }
+    return best;
+}
+
+/* Returns the base with the best evidence that the archive continues it. `*equal` is set to one of
+ * another history that it may continue just as well, or to NULL. */
+static const struct backup_entry *best_base(const struct choice *c, int64_t reach,
+                                            const struct backup_entry **equal)
+{
+    const struct backup_entry *best = NULL;
+    int best_rank = 0;
+    *equal = NULL;
+    for (size_t h = 1; h <= c->catalog.history_count; h++) {
+        const struct backup_entry *e = base_of(c, h, reach);
+        if (e == NULL) continue;
+        const bool held = c->catalog.history_count == 1 ||
+                          backup_archive_holds(c->wish->archive, &e->manifest.content);
+        const int rank = 2 * (int)backup_origin_match(&c->wish->origin, &e->manifest) + held;
+        if (rank < best_rank) continue;
+        *equal = rank == best_rank && held ? best : NULL;
+        best = e;
+        best_rank = rank;
+    }
+    return best;
+}
+
+/* Returns whether `head` is or may be newer than the result of restoring `chosen`. If the member
+ * was current at the time, the archive overrules the clock of the machine that took a backup. */
+static bool rivals(const struct choice *c, const struct backup_entry *chosen,
+                   const struct backup_entry *head)
+{
+    const struct backup_cut *cut = c->wish->cut;
+    if (head == NULL || head == chosen) return false;
+    if (chosen == NULL) return true;
+    if (head->history != chosen->history) return !supersedes(c, chosen, head);
+    if (cut != NULL && cut->verdict == BACKUP_CUT_CURRENT) return false;
+    return head->manifest.content.index > c->reach;
+}
+
+/* Offers the heads that rival `chosen`, which may be NULL, and returns the last or NULL. */
+static const struct backup_entry *offer_rivals(const struct choice *c,
+                                               const struct backup_entry *chosen)
+{
+    const struct backup_entry *last = NULL;
+    for (size_t h = 1; h <= c->catalog.history_count; h++) {
+        const struct backup_entry *head = head_of(c, h);
+        if (!rivals(c, chosen, head)) continue;
+        offer(c, head, BACKUP_ALONE);
+        last = head;
+    }
+    return last;
+}
+
+/* --- what is skipped -------------------------------------------------------------------------- */
+
+static void report(const struct choice *c, const struct backup_entry *e, bool expected,
+                   const char *reason)
+{
+    struct errmsg text;
+    errmsg_set(&text, "skipping %s: %s", name_of(e), reason);
+    c->wish->skipped(c->wish->arg, expected, text.text);
+}
+
+/* Of a file without a readable manifest, only the time and the number in its name are known. */
+static bool has_later_name(const char *name, const struct backup_entry *chosen)
+{
+    int64_t sequence = 0;
+    (void)backup_name_suffix(name, &sequence);
+    return chosen == NULL || sequence > chosen->manifest.sequence ||
+           strcmp(name, chosen->name.text) > 0;
+}
+
+static void report_other(const struct choice *c, const struct backup_entry *e)
+{
+    const struct backup_manifest *m = &e->manifest;
+    struct errmsg reason;
+    errmsg_set(&reason,
+               "it is of another history (cluster %" PRIx64 ", %" PRId64
+               " keys at revision %" PRId64 "); to restore it, name the file",
+               m->cluster_id, m->content.keys, m->content.revision);
+    report(c, e, false, reason.text);
+}
+
+static void report_newer(const struct choice *c, const struct backup_entry *chosen,
+                         const struct backup_entry *e)
+{
+    if (e->rc < 0) {
+        report(c, e, false, e->problem);
+    } else if (e->manifest.suspect) {
+        report(c, e, false, "its revision fell or its keys halved; to restore it, name the file");
+    } else if (chosen != NULL && e->history != chosen->history) {
+        report_other(c, e);
+    } else if (chosen != NULL && e < chosen) {
+        report(c, e, false, "it has a later time, but a lower raft index");
+    } else if (chosen != NULL) {
+        report(c, e, true, "it is after the target");
+    }
+}
+
+static bool may_be_newer(const struct backup_entry *e, const struct backup_entry *chosen)
+{
+    if (chosen == NULL || e->history == 0) return has_later_name(e->name.text, chosen);
+    if (e->manifest.taken.time_ms > chosen->manifest.taken.time_ms) return true;
+    return e->history == chosen->history ? e > chosen
+                                         : !backup_surely_before(&e->manifest, &chosen->manifest);
+}
+
+/* Reports all that may be newer than `chosen`, and the heads of earlier histories. Fails at a newer
+ * backup that may be intact but cannot be read. */
+static int report_skipped(const struct choice *c, const struct backup_entry *chosen,
+                          struct errmsg *em)
+{
+    for (size_t i = c->catalog.count; i-- > 0;) {
+        const struct backup_entry *e = &c->catalog.v[i];
+        if (!may_be_newer(e, chosen)) {
+            if (e->checked && e->rc == 0 && e->history != chosen->history) report_other(c, e);
+        } else if (e->rc == 0 || e->rc == E_CORRUPT || e->rc == E_NOENT) {
+            report_newer(c, chosen, e);
+        } else {
+            errmsg_set(em, "%s/%s: %s", c->dir->path, name_of(e), e->problem);
+            return e->rc;
         }
-        if (archive == NULL || m->history_id == 0 || chosen->history_id == 0) continue;
-        if (backup_same_history(m, chosen) || !backup_archive_holds(archive, &m->content)) continue;
-        errmsg_set(em,
-                   "%s and %s are of different histories, and %s may continue either; name the "
-                   "file to restore",
-                   chosen->file, m->file, archive->path);
-        return E_INVAL;
     }
     return 0;
 }
 
-static int choose(const struct choice *c, struct backup_manifest *out, struct errmsg *em)
+static int report_files_without_manifest(const struct choice *c, const struct backup_entry *chosen,
+                                         struct errmsg *em)
 {
-    for (size_t i = c->catalog.count; i-- > 0;) {
-        int rc = try_entry(c, &c->catalog.v[i], em);
-        if (rc > 0) continue;
-        if (rc == 0) rc = check_others(c, &c->catalog.v[i].manifest, em);
-        if (rc == 0) *out = c->catalog.v[i].manifest;
-        return rc;
+    struct wal_fs_names names = {0};
+    int rc = wal_fs_list(c->dir->disk, c->dir->alloc, c->dir->path, &names, em);
+    for (size_t i = 0; i < names.count; i++) {
+        struct backup_manifest m;
+        struct errmsg text;
+        const char *suffix = backup_name_suffix(names.v[i], &m.sequence);
+        if (suffix == NULL || !wal_fs_has_prefix(suffix, ".db") ||
+            wal_fs_has_suffix(suffix, ".part") || !has_later_name(names.v[i], chosen) ||
+            backup_manifest_of(c->dir, names.v[i], &m) != E_NOENT)
+            continue;
+        errmsg_set(&text, "skipping %s: it has no manifest; to restore it, name the file",
+                   names.v[i]);
+        c->wish->skipped(c->wish->arg, false, text.text);
     }
+    wal_fs_names_deinit(&names);
+    return rc;
+}
+
+/* A cluster that has lost its keys and partly filled again no longer looks suspect. */
+static void report_shrink(const struct choice *c, const struct backup_entry *chosen)
+{
+    const struct backup_entry *suspect = backup_unaccepted(&c->catalog);
+    struct errmsg text;
+    if (suspect == NULL || suspect->history != chosen->history ||
+        !backup_came_before(suspect, chosen))
+        return;
+    errmsg_set(&text,
+               "%s follows the suspect %s, so earlier backups may have keys that it lacks; "
+               "`etcd-snap list` shows them",
+               name_of(chosen), name_of(suspect));
+    c->wish->skipped(c->wish->arg, false, text.text);
+}
+
+/* --- failures --------------------------------------------------------------------------------- */
+
+static int refuse_open_cut(const struct choice *c)
+{
+    const struct backup_cut *cut = c->wish->cut;
+    const int64_t upper = cut->upper_index != 0 ? (int64_t)cut->upper_index : c->archive_end;
+    const struct backup_entry *equal = NULL;
+    const struct backup_entry *lower = best_base(c, c->reach, &equal);
+    offer(c, lower, BACKUP_TO_LOWER);
+    offer(c, equal, BACKUP_TO_LOWER);
+    (void)offer_rivals(c, lower);
+    if (!cut->at_end) {
+        offer(c, best_base(c, upper, &equal), BACKUP_TO_UPPER);
+        offer(c, equal, BACKUP_TO_UPPER);
+    }
+    for (size_t i = 0; i < c->catalog.count; i++) {
+        struct backup_entry *e = &c->catalog.v[i];
+        if (fits(c->wish, &e->manifest) || !is_good(c, e)) continue;
+        offer(c, e, BACKUP_ALONE);
+        break;
+    }
+    return E_INVAL;
+}
+
+static int refuse_for_none(const struct choice *c, struct errmsg *em)
+{
     if (c->catalog.count == 0) {
         errmsg_set(em, "open %s: is a directory without backups of `etcd-ctl backup`; name a file",
                    c->dir->path);
+    } else if (c->wish->archive == NULL) {
+        errmsg_set(em, "%s has no intact backup; `etcd-snap list` shows what it has", c->dir->path);
     } else {
-        errmsg_set(em, "%s has no intact backup%s; `etcd-snap list` shows what it has",
-                   c->dir->path,
-                   c->wish->archive == NULL ? "" : " of the WAL's cluster from before the target");
+        errmsg_set(em,
+                   "%s has no intact backup of the history of %s from before the target and that "
+                   "WAL's end at index %" PRId64 "; `etcd-snap list` shows what it has",
+                   c->dir->path, c->wish->archive->path, c->archive_end);
     }
     return E_NOTFOUND;
+}
+
+static int refuse_for_rival(const struct choice *c, const struct backup_entry *chosen,
+                            const struct backup_entry *rival, struct errmsg *em)
+{
+    const struct backup_dir *archive = c->wish->archive;
+    offer(c, chosen, archive != NULL ? BACKUP_AS_WISHED : BACKUP_ALONE);
+    if (archive == NULL) {
+        errmsg_set(em, "%s and %s are of different histories, and either may be the current one",
+                   name_of(chosen), name_of(rival));
+    } else if (rival->history != chosen->history) {
+        errmsg_set(em, "%s and the backup %s, which may be newer, are of different histories",
+                   archive->path, name_of(rival));
+    } else {
+        errmsg_set(em, "%s has index %" PRId64 ", but a replay of %s gets only to index %" PRId64,
+                   name_of(rival), rival->manifest.content.index, archive->path, c->reach);
+    }
+    return E_INVAL;
+}
+
+/* --- the choice ------------------------------------------------------------------------------- */
+
+static int choose(const struct choice *c, struct backup_manifest *out, struct errmsg *em)
+{
+    const struct backup_wish *w = c->wish;
+    const struct backup_entry *equal = NULL;
+    if (w->cut != NULL && backup_cut_is_open(w->cut)) return refuse_open_cut(c);
+    const struct backup_entry *chosen = w->archive != NULL ? best_base(c, c->reach, &equal)
+                                                           : latest_head(c);
+    if (equal != NULL) {
+        offer(c, equal, BACKUP_AS_WISHED);
+        offer(c, chosen, BACKUP_AS_WISHED);
+        errmsg_set(em, "%s and %s are of different histories, and %s may continue either",
+                   name_of(equal), name_of(chosen), w->archive->path);
+        return E_INVAL;
+    }
+    const struct backup_entry *rival = offer_rivals(c, chosen);
+    if (chosen != NULL && rival != NULL) return refuse_for_rival(c, chosen, rival, em);
+    int rc = report_skipped(c, chosen, em);
+    if (rc == 0) rc = report_files_without_manifest(c, chosen, em);
+    if (rc < 0) return rc;
+    if (chosen == NULL) return refuse_for_none(c, em);
+    report_shrink(c, chosen);
+    if (chosen->manifest.filtered) {
+        errmsg_set(em,
+                   "%s/%s is the backup to restore, but it is filtered; undo the filter, and pipe "
+                   "the result into `snapshot restore -`",
+                   c->dir->path, name_of(chosen));
+        return E_UNSUPPORTED;
+    }
+    *out = chosen->manifest;
+    return 0;
 }
 
 int backup_choose(const struct backup_dir *d, const struct backup_wish *wish,
                   struct backup_manifest *out, struct errmsg *em)
 {
     struct choice c = {.dir = d, .wish = wish};
-    if (wish->archive != NULL) c.cluster_id = backup_archive_owner(wish->archive).cluster_id;
     int rc = backup_catalog_read(d, &c.catalog, em);
+    if (rc == 0 && wish->archive != NULL) {
+        rc = backup_archive_end(wish->archive, &c.archive_end, em);
+        if (rc < 0) (void)offer_rivals(&c, NULL);
+    }
+    c.reach = c.archive_end;
+    if (wish->cut != NULL && (int64_t)wish->cut->index < c.reach)
+        c.reach = (int64_t)wish->cut->index;
     if (rc == 0) rc = choose(&c, out, em);
     backup_catalog_deinit(&c.catalog);
     return rc;

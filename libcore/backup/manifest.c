@@ -54,10 +54,12 @@ static const struct field FIELDS[] = {{"format", NUMBER, offsetof(struct documen
                                       {"file_bytes", NUMBER, AT(file_bytes)},
                                       {"sha256", TEXT, AT(sha256)},
                                       {"boot_id", TEXT, AT(taken.boot_id)},
-                                      {"uptime_ms", NUMBER, AT(taken.uptime_ms)}};
+                                      {"uptime_ms", NUMBER, AT(taken.uptime_ms)},
+                                      {"branch", ID, AT(branch)},
+                                      {"accepted", FLAG, AT(accepted)}};
 
-/* The first CONTENT_FIELDS alone describe a snapshot. */
-enum { CONTENT_FIELDS = 7, ALL_FIELDS = sizeof FIELDS / sizeof *FIELDS };
+/* The first CONTENT_FIELDS alone describe a snapshot. Earlier releases wrote REQUIRED_FIELDS. */
+enum { CONTENT_FIELDS = 7, REQUIRED_FIELDS = 24, ALL_FIELDS = sizeof FIELDS / sizeof *FIELDS };
 _Static_assert(ALL_FIELDS <= 32, "the reader has one bit for each");
 
 void backup_moment_now(struct backup_moment *out)
@@ -71,6 +73,11 @@ void backup_moment_now(struct backup_moment *out)
     if (fgets(out->boot_id, sizeof out->boot_id, id) == NULL) out->boot_id[0] = '\0';
     out->boot_id[strspn(out->boot_id, "0123456789abcdef-")] = '\0';
     (void)fclose(id);
+}
+
+bool backup_same_boot(const struct backup_moment *a, const struct backup_moment *b)
+{
+    return a->boot_id[0] != '\0' && strcmp(a->boot_id, b->boot_id) == 0;
 }
 
 /* --- names ------------------------------------------------------------------------------------ */
@@ -194,6 +201,7 @@ static int parse(struct bytes json, size_t count, struct document *d, struct err
         errmsg_set(em, "the manifest has format %" PRId64 "; use a later release", d->format);
         return E_UNSUPPORTED;
     }
+    d->m.lacks_branch = (valid & 1U << REQUIRED_FIELDS) == 0;
     for (size_t i = 0; i < count; i++) {
         if ((valid & 1U << i) != 0) continue;
         errmsg_set(em, "the manifest has no valid \"%s\"", FIELDS[i].name);
@@ -205,7 +213,7 @@ static int parse(struct bytes json, size_t count, struct document *d, struct err
 int backup_manifest_parse(struct bytes json, struct backup_manifest *out, struct errmsg *em)
 {
     struct document d;
-    int rc = parse(json, ALL_FIELDS, &d, em);
+    int rc = parse(json, REQUIRED_FIELDS, &d, em);
     if (rc < 0) return rc;
     struct backup_manifest named = d.m;
     backup_manifest_name_file(&named);

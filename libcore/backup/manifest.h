@@ -29,15 +29,18 @@ struct backup_content {
 
 struct backup_manifest {
     char file[BACKUP_TEXT_BYTES]; /* in the manifest's directory */
-    int64_t sequence;             /* orders the backups of a directory, whatever the clock did */
+    int64_t sequence;             /* counts the runs into one directory */
     struct backup_moment taken;
     uint64_t cluster_id, member_id;
     uint64_t history_id; /* 0: the cluster reported none */
+    uint64_t branch;     /* tells histories with the same IDs apart */
+    bool lacks_branch;   /* an earlier release wrote it, without `branch` and `accepted` */
     char server_version[BACKUP_TEXT_BYTES];
     struct backup_content content;
     bool confirmed;        /* another member had the same hash ... */
     uint64_t confirmed_by; /* ... namely this one */
     bool suspect;          /* the revision fell, or the keys halved */
+    bool accepted;         /* it was taken with --accept-shrink */
     bool compressed, filtered;
     int64_t snapshot_bytes, file_bytes;
     char sha256[BACKUP_TEXT_BYTES]; /* of the file, in hexadecimal */
@@ -48,6 +51,9 @@ struct backup_name {
 };
 
 void backup_moment_now(struct backup_moment *out);
+
+/* Returns whether the uptimes of two moments can be compared. */
+bool backup_same_boot(const struct backup_moment *a, const struct backup_moment *b);
 
 /* Sets `m->file` from the time, the sequence number, `compressed` and `filtered`. */
 void backup_manifest_name_file(struct backup_manifest *m);

@@ -1,25 +1,30 @@
 /* The rules for keeping backups; see retention.h. */
 #include "backup/retention.h"
 
+#include "backup/lineage.h"
+
 static bool is_baseline(const struct backup_entry *e)
 {
     return e->state != BACKUP_UNDESCRIBED && !e->manifest.suspect;
 }
 
-const struct backup_manifest *backup_shrunk_since(const struct backup_catalog *c,
+const struct backup_manifest *backup_shrunk_since(const struct backup_catalog *c, size_t history,
                                                   const struct backup_manifest *m)
 {
-    const struct backup_manifest *larger = NULL;
-    bool cluster_seen = false;
-    for (size_t i = c->count; i-- > 0;) {
-        const struct backup_manifest *before = &c->v[i].manifest;
-        if (!is_baseline(&c->v[i])) continue;
-        const bool shrunk = backup_has_shrunk(&before->content, &m->content);
-        if (!cluster_seen && backup_same_history(before, m)) return shrunk ? before : NULL;
-        cluster_seen |= before->cluster_id == m->cluster_id;
-        if (shrunk && larger == NULL) larger = before;
+    const struct backup_entry *own = NULL;
+    for (size_t i = 0; i < c->count; i++) {
+        const struct backup_entry *e = &c->v[i];
+        if (!is_baseline(e) || e->history != history) continue;
+        if (own == NULL || backup_came_before(own, e)) own = e;
     }
-    return larger;
+    for (size_t i = c->count; i-- > 0;) {
+        const struct backup_entry *e = &c->v[i];
+        const bool counts = own == NULL || e == own ||
+                            (e->manifest.cluster_id == m->cluster_id && backup_came_before(own, e));
+        if (counts && is_baseline(e) && backup_has_shrunk(&e->manifest.content, &m->content))
+            return &e->manifest;
+    }
+    return NULL;
 }
 
 bool backup_has_shrunk(const struct backup_content *before, const struct backup_content *now)
@@ -27,14 +32,23 @@ bool backup_has_shrunk(const struct backup_content *before, const struct backup_
     return now->revision < before->revision || (before->keys > 0 && now->keys <= before->keys / 2);
 }
 
-static uint64_t history_of(const struct backup_manifest *m)
+static bool is_accepted(const struct backup_catalog *c, const struct backup_entry *suspect)
 {
-    return m->history_id != 0 ? m->history_id : BACKUP_HISTORY_INHERITED;
+    for (size_t i = c->count; i-- > 0;) {
+        if (c->v[i].manifest.accepted && backup_came_before(suspect, &c->v[i])) return true;
+    }
+    return false;
 }
 
-bool backup_same_history(const struct backup_manifest *a, const struct backup_manifest *b)
+const struct backup_entry *backup_unaccepted(const struct backup_catalog *c)
 {
-    return a->cluster_id == b->cluster_id && history_of(a) == history_of(b);
+    const struct backup_entry *last = NULL;
+    for (size_t i = c->count; i-- > 0;) {
+        const struct backup_entry *e = &c->v[i];
+        if (is_baseline(e) || (last != NULL && !backup_came_before(last, e))) continue;
+        if (!is_accepted(c, e)) last = e;
+    }
+    return last;
 }
 
 /* Within one boot of a machine, a clock that jumps ahead does not make backups old. */
@@ -42,8 +56,7 @@ static int64_t age_ms(const struct backup_moment *then, const struct backup_mome
 {
     const int64_t by_clock = now->time_ms - then->time_ms;
     const int64_t by_uptime = now->uptime_ms - then->uptime_ms;
-    bool same_boot = now->boot_id[0] != '\0' && strcmp(now->boot_id, then->boot_id) == 0;
-    return same_boot && by_uptime < by_clock ? by_uptime : by_clock;
+    return backup_same_boot(then, now) && by_uptime < by_clock ? by_uptime : by_clock;
 }
 
 static bool is_good(const struct backup_entry *e)
@@ -51,20 +64,22 @@ static bool is_good(const struct backup_entry *e)
     return e->state == BACKUP_PRESENT && !e->manifest.suspect;
 }
 
-void backup_retention_mark(struct backup_catalog *c, const struct backup_manifest *newest,
-                           struct backup_retention r)
+size_t backup_retention_mark(struct backup_catalog *c, const struct backup_entry *newest,
+                             struct backup_retention r)
 {
-    size_t at = c->count;
-    while (at > 0 && strcmp(c->v[at - 1].manifest.file, newest->file) != 0)
-        at--;
-    if (at == 0 || !is_good(&c->v[at - 1]) || (r.count == 0 && r.age_ms == 0)) return;
+    const struct backup_entry *suspect = backup_unaccepted(c);
+    const struct backup_moment *now = &newest->manifest.taken;
     int64_t newer_good = 1;
-    for (size_t i = at - 1; i-- > 0;) {
+    size_t held = 0;
+    if (!is_good(newest) || (r.count == 0 && r.age_ms == 0)) return 0;
+    for (size_t i = c->count; i-- > 0;) {
         struct backup_entry *e = &c->v[i];
-        bool ours = e->state == BACKUP_PRESENT || e->state == BACKUP_MISSING;
-        if (!ours || !backup_same_history(&e->manifest, newest)) continue;
-        bool young = r.age_ms > 0 && age_ms(&e->manifest.taken, &newest->taken) < r.age_ms;
-        e->expired = newer_good >= r.count && !young;
+        if (e == newest || e->history != newest->history || e->state == BACKUP_CHANGED) continue;
+        const bool young = r.age_ms > 0 && age_ms(&e->manifest.taken, now) < r.age_ms;
+        const bool due = newer_good >= r.count && !young;
+        e->expired = due && (suspect == NULL || backup_came_before(suspect, e));
+        held += due && !e->expired;
         newer_good += is_good(e);
     }
+    return held;
 }

@@ -3,13 +3,13 @@
 
 #include <stdio.h>
 
-#include "backup/clock.h"
 #include "base/crc32c.h"
 #include "base/endian.h"
 #include "base/err.h"
 #include "wal/wal_fs.h"
 
 enum { SEEN_AT = 0, FIRST_AT = 8, LAST_AT = 16, WINDOW_AT = 24, CRC_AT = 28, RECORD_BYTES = 32 };
+enum { FROM_AT = 8, KIND_AT = 24 }; /* of a check */
 enum { RECORDS_PER_READ = 512 };
 
 #define WINDOW_UNKNOWN UINT32_MAX
@@ -39,6 +39,27 @@ static bool decode(const uint8_t in[RECORD_BYTES], struct backup_sighting *s)
     return s->first > 0;
 }
 
+/* The CRC is inverted, so that earlier releases skip the record. */
+static void encode_check(struct backup_check c, uint8_t out[RECORD_BYTES])
+{
+    endian_store_le64(out + SEEN_AT, (uint64_t)c.at_ms);
+    endian_store_le64(out + FROM_AT, (uint64_t)c.from_ms);
+    endian_store_le64(out + LAST_AT, c.index);
+    endian_store_le32(out + KIND_AT, c.kind);
+    endian_store_le32(out + CRC_AT, ~crc32c(bytes_of(out, CRC_AT)));
+}
+
+static bool decode_check(const uint8_t in[RECORD_BYTES], struct backup_check *c)
+{
+    const uint32_t kind = endian_load_le32(in + KIND_AT);
+    if (kind < BACKUP_CHECK_CURRENT || kind > BACKUP_CHECK_CLOCK) return false;
+    *c = (struct backup_check){.kind = (enum backup_check_kind)kind,
+                               .from_ms = (int64_t)endian_load_le64(in + FROM_AT),
+                               .at_ms = (int64_t)endian_load_le64(in + SEEN_AT),
+                               .index = endian_load_le64(in + LAST_AT)};
+    return endian_load_le32(in + CRC_AT) == ~crc32c(bytes_of(in, CRC_AT)) && c->at_ms >= 0;
+}
+
 /* Makes the path of the file for `segment`, or of the file with that name if `suffix` is "". */
 static int path_of(const struct backup_dir *archive, const char *segment, const char *suffix,
                    struct wal_path *out, struct errmsg *em)
@@ -55,23 +76,59 @@ int backup_times_create(const struct backup_dir *archive, struct errmsg *em)
     return rc < 0 ? rc : wal_fs_mkdir_all(archive->disk, path.text, em);
 }
 
-int backup_times_append(const struct backup_dir *archive, const char *segment,
-                        struct backup_sighting s, struct errmsg *em)
+/* Returns the offset for `record` in a file that ends at `end`. If it is a check that extends the
+ * last one, it is changed to replace that. */
+static uint64_t place(const struct disk *d, struct disk_file *f, uint64_t end,
+                      uint8_t record[RECORD_BYTES])
+{
+    uint8_t stored[RECORD_BYTES] = {0};
+    struct backup_check last;
+    struct backup_check next;
+    size_t got = 0;
+    if (end == 0 || !decode_check(record, &next) ||
+        d->read(d->arg, f, end - RECORD_BYTES, stored, sizeof stored, &got) < 0 ||
+        !decode_check(stored, &last))
+        return end;
+    /* The first check after a pause stays: it is the upper bound for the times in that pause. */
+    if (last.kind != next.kind || last.index != next.index || last.at_ms != next.from_ms ||
+        last.from_ms == last.at_ms)
+        return end;
+    next.from_ms = last.from_ms;
+    encode_check(next, record);
+    return end - RECORD_BYTES;
+}
+
+static int write_record(const struct backup_dir *archive, const char *segment,
+                        uint8_t record[RECORD_BYTES], struct errmsg *em)
 {
     const struct disk *d = archive->disk;
-    uint8_t record[RECORD_BYTES];
     struct disk_file *f = NULL;
     struct disk_stat st = {0};
     struct wal_path path;
     int rc = path_of(archive, segment, SUFFIX, &path, em);
     if (rc < 0) return rc;
-    encode(s, record);
     rc = d->open(d->arg, path.text, DISK_WRITE | DISK_CREATE, 0600, &f);
     if (rc == 0) rc = d->file_stat(d->arg, f, &st);
     const uint64_t end = st.size_bytes - st.size_bytes % RECORD_BYTES;
-    if (rc == 0) rc = d->write(d->arg, f, end, bytes_of(record, sizeof record));
+    if (rc == 0) rc = d->write(d->arg, f, place(d, f, end, record), bytes_of(record, RECORD_BYTES));
     if (f != NULL) d->close(d->arg, f);
     return rc < 0 ? wal_fs_fail(em, rc, "write", path.text) : 0;
+}
+
+int backup_times_append(const struct backup_dir *archive, const char *segment,
+                        struct backup_sighting s, struct errmsg *em)
+{
+    uint8_t record[RECORD_BYTES];
+    encode(s, record);
+    return write_record(archive, segment, record, em);
+}
+
+int backup_times_check(const struct backup_dir *archive, const char *segment, struct backup_check c,
+                       struct errmsg *em)
+{
+    uint8_t record[RECORD_BYTES];
+    encode_check(c, record);
+    return write_record(archive, segment, record, em);
 }
 
 static int list(const struct backup_dir *archive, struct wal_fs_names *out, struct errmsg *em)
@@ -99,32 +156,8 @@ int backup_times_prune(const struct backup_dir *archive, const char *first_segme
     return rc;
 }
 
-/* --- finding a time --------------------------------------------------------------------------- */
-
-struct search {
-    int64_t time_ms;
-    int64_t earliest_ms; /* of the first record; 0: there is none */
-    struct backup_cut cut;
-};
-
-/* Records are taken in the order in which they were written, so that the first one after the time
- * ends the cut even if the clock went back later. Those after it can only replace entries. */
-static void consider(struct search *s, const struct backup_sighting *r)
-{
-    struct backup_cut *cut = &s->cut;
-    if (s->earliest_ms == 0) s->earliest_ms = r->seen_ms;
-    if (cut->at_end && r->seen_ms <= s->time_ms) {
-        cut->index = r->last;
-        if (r->since_ms > cut->complete_ms) cut->complete_ms = r->since_ms;
-        return;
-    }
-    if (cut->at_end && r->first <= cut->index + 1 && r->since_ms > cut->complete_ms)
-        cut->complete_ms = r->since_ms < s->time_ms ? r->since_ms : s->time_ms;
-    cut->at_end = false;
-    if (r->first <= cut->index) cut->index = r->first - 1;
-}
-
-static int search_file(const struct disk *d, const char *path, struct search *s, struct errmsg *em)
+static int read_file(const struct disk *d, const char *path,
+                     const struct backup_times_reader *reader, struct errmsg *em)
 {
     uint8_t records[RECORDS_PER_READ * RECORD_BYTES];
     struct disk_file *f = NULL;
@@ -133,38 +166,27 @@ static int search_file(const struct disk *d, const char *path, struct search *s,
     for (uint64_t offset = 0; rc == 0 && got == sizeof records; offset += got) {
         rc = d->read(d->arg, f, offset, records, sizeof records, &got);
         for (size_t at = 0; rc == 0 && at + RECORD_BYTES <= got; at += RECORD_BYTES) {
-            struct backup_sighting r;
-            if (decode(records + at, &r)) consider(s, &r);
+            struct backup_sighting s;
+            struct backup_check c;
+            if (decode(records + at, &s)) reader->sighting(reader->arg, &s);
+            if (decode_check(records + at, &c)) reader->check(reader->arg, &c);
         }
     }
     if (f != NULL) d->close(d->arg, f);
     return rc < 0 ? wal_fs_fail(em, rc, "read", path) : 0;
 }
 
-int backup_times_find(const struct backup_dir *archive, int64_t time_ms, struct backup_cut *out,
+int backup_times_read(const struct backup_dir *archive, const struct backup_times_reader *reader,
                       struct errmsg *em)
 {
-    struct search s = {.time_ms = time_ms, .cut.at_end = true};
     struct wal_fs_names names = {0};
     struct wal_path path;
     int rc = list(archive, &names, em);
     for (size_t i = 0; i < names.count && rc == 0; i++) {
         if (!wal_fs_has_suffix(names.v[i], SUFFIX)) continue;
         rc = path_of(archive, names.v[i], "", &path, em);
-        if (rc == 0) rc = search_file(archive->disk, path.text, &s, em);
+        if (rc == 0) rc = read_file(archive->disk, path.text, reader, em);
     }
     wal_fs_names_deinit(&names);
-    if (rc < 0) return rc;
-    if (s.cut.index > 0) {
-        *out = s.cut;
-        return 0;
-    }
-    if (s.earliest_ms == 0) {
-        errmsg_set(em, "%s has no times, which only `etcd-wal archive` records", archive->path);
-    } else {
-        errmsg_set(em, "the times of %s begin at %s", archive->path,
-                   backup_time_text(s.earliest_ms).text);
-    }
-    errmsg_advise(em, E_NOTFOUND, "use --to-revision or --to-index");
-    return E_NOTFOUND;
+    return rc;
 }

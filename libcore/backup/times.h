@@ -1,5 +1,5 @@
-/* When the archiver saw each entry of a WAL: one file for each segment, in the archive's
- * subdirectory `times`. Format: doc/formats/backup.md.
+/* When the archiver saw each entry of a WAL, and when its member was current: one file for each
+ * segment, in the archive's subdirectory `times`. Format: doc/formats/backup.md.
  *
  * The files are not synced. A lost record only makes a result earlier and less precise.
  * Thread: one at a time. */
@@ -18,6 +18,25 @@ struct backup_sighting {
     uint64_t first, last;
 };
 
+/* The numbers are on disk. */
+enum backup_check_kind {
+    BACKUP_CHECK_CURRENT = 1, /* the cluster had acknowledged no write after the index */
+    /* With the others, the index is only the end of the member's WAL. */
+    BACKUP_CHECK_SILENT = 2, /* the member ran, but does not report whether it is current */
+    BACKUP_CHECK_ONCE = 3,   /* the archiver ran without --follow */
+    BACKUP_CHECK_CLOCK = 4   /* it began to follow, or the clock was set */
+};
+
+/* Checks that are further apart show nothing about the time between them. */
+enum { BACKUP_CHECK_PAUSE_MS_MAX = 10000 };
+
+/* What held at `at_ms`. Checks of this kind have succeeded without a pause since `from_ms`. */
+struct backup_check {
+    enum backup_check_kind kind;
+    int64_t from_ms, at_ms;
+    uint64_t index;
+};
+
 /* Creates the subdirectory, if it is missing. Errors: those of the disk. */
 int backup_times_create(const struct backup_dir *archive, struct errmsg *em);
 
@@ -25,15 +44,20 @@ int backup_times_create(const struct backup_dir *archive, struct errmsg *em);
 int backup_times_append(const struct backup_dir *archive, const char *segment,
                         struct backup_sighting s, struct errmsg *em);
 
-/* Where a replay must stop so that it has no write from after a time. */
-struct backup_cut {
-    uint64_t index;
-    int64_t complete_ms; /* every write before this time is included; 0: unknown */
-    bool at_end;         /* the archive has seen nothing after the given time */
+/* Records a check. One that only extends the file's last record replaces it, so that the times of
+ * an idle member do not grow. Errors: those of the disk. */
+int backup_times_check(const struct backup_dir *archive, const char *segment, struct backup_check c,
+                       struct errmsg *em);
+
+/* The functions borrow the record. */
+struct backup_times_reader {
+    void (*sighting)(void *arg, const struct backup_sighting *s);
+    void (*check)(void *arg, const struct backup_check *c);
+    void *arg;
 };
 
-/* Errors: E_NOTFOUND the archive has no time that early; E_NOMEM; those of the disk. */
-int backup_times_find(const struct backup_dir *archive, int64_t time_ms, struct backup_cut *out,
+/* Reads the valid records in the order of their writing. Errors: E_NOMEM, those of the disk. */
+int backup_times_read(const struct backup_dir *archive, const struct backup_times_reader *reader,
                       struct errmsg *em);
 
 /* Deletes the times of the segments before the archive's first. Errors: E_NOMEM, of the disk. */

@@ -8,6 +8,7 @@
 #include "offline/db_replay.h"
 #include "offline/db_rows.h"
 #include "offline/restore_int.h"
+#include "offline/wal_evidence.h"
 #include "offline/wal_history.h"
 
 enum { ENTRIES_PER_PROGRESS = 1024 };
@@ -96,6 +97,18 @@ static int check_start(const struct recovery *c, struct errmsg *em)
     return refuse(c, em);
 }
 
+/* Two histories of one member ID often have the same terms. */
+static int check_content(const struct recovery *c, int64_t latest, struct errmsg *em)
+{
+    const struct offline_restore_replay *r = c->replay;
+    if (!offline_wal_contradicts(r->wal_dir, c->snapshot, r->from_index, latest)) return 0;
+    errmsg_set(em,
+               "the histories differ: the WAL's last write up to index %" PRIu64
+               " is not the snapshot's",
+               r->from_index);
+    return refuse(c, em);
+}
+
 /* --- applying --------------------------------------------------------------------------------- */
 
 static int next_entry(void *arg, struct apply_entry *out, struct errmsg *em)
@@ -173,6 +186,7 @@ int offline__restore_replay(struct offline_restore_replay *replay, struct offlin
     if (rc == 0)
         rc = offline__history_open(&c.history, &wal, replay->wal_dir, replay->from_index, em);
     if (rc == 0) rc = check_start(&c, em);
+    if (rc == 0) rc = check_content(&c, *latest, em);
     if (rc == 0) rc = apply(&c, &result, em);
     if (rc == 0) rc = check_target(&c, em);
     offline__history_close(&c.history);

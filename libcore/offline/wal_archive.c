@@ -10,14 +10,18 @@
 #include <stdio.h>
 
 #include "backup/archive.h"
-#include "backup/times.h"
+#include "backup/origin.h"
+#include "backup/witness.h"
 #include "base/err.h"
+#include "node/node_history.h"
 #include "offline/wal_check_int.h"
 #include "offline/wal_history.h"
+#include "os/filelock.h"
 #include "pb/raftpb.h"
+#include "snap/marks.h"
 #include "wal/wal_fs.h"
 
-enum { BATCH_BYTES = 4 << 20 };
+enum { BATCH_BYTES = 4 << 20, LAST_PASSES_MAX = 10 };
 
 /* A record that is invalid for this long is damaged, and not in the middle of being written. */
 #define SETTLE_NS UINT64_C(2000000000)
@@ -32,6 +36,7 @@ struct position {
     uint64_t offset, end;
     uint32_t crc_before, crc;
     raft_index last_index; /* of the last entry, or of a later snapshot */
+    raft_index commit;
 };
 
 struct archive {
@@ -45,9 +50,13 @@ struct archive {
     bool trimmed;                    /* `file` has nothing after its last record */
     struct backup_sighting sighting; /* of the batch; `first` is 0 while it has no entry */
     struct arena arena;
+    struct pulse pulse;
+    struct backup_witness witness;
+    uint64_t history_id; /* that this job has recorded */
     /* Of the last pass: */
     bool advanced;
-    int stopped_by; /* E_NOTFOUND, or what the reader made of an incomplete last record */
+    bool source_gone; /* as in the middle of a rejoin or a restore */
+    int stopped_by;   /* E_NOTFOUND, or what the reader made of an incomplete last record */
     struct errmsg stopped_why;
 };
 
@@ -91,6 +100,7 @@ static void note_record(struct archive *a, const struct wal_view *v)
 {
     struct position *at = &a->at;
     struct pb_entry entry;
+    struct pb_hard_state state;
     struct pb_wal_snapshot snapshot;
     at->offset = v->offset;
     at->end = v->end_offset;
@@ -101,6 +111,8 @@ static void note_record(struct archive *a, const struct wal_view *v)
         if (a->sighting.first == 0 || entry.index < a->sighting.first)
             a->sighting.first = entry.index;
     }
+    if (v->type == WAL_STATE && pb_hard_state_decode(v->data, &state) == 0)
+        at->commit = state.commit;
     if (v->type != WAL_SNAPSHOT) return;
     if (pb_wal_snapshot_decode(v->data, &a->arena, &snapshot) == 0 &&
         snapshot.index > at->last_index)
@@ -269,7 +281,7 @@ static int copy_records(struct archive *a, struct wal_reader *r, struct errmsg *
 
 /* Copies what the source has now. A segment that is purged after the listing makes it list again.
  */
-static int pass(struct archive *a, struct errmsg *em)
+static int copy_all(struct archive *a, struct errmsg *em)
 {
     enum { LISTINGS_MAX = 16 };
     const int64_t start_ms = now_ms(a);
@@ -278,14 +290,81 @@ static int pass(struct archive *a, struct errmsg *em)
     for (int i = 0; i < LISTINGS_MAX && rc == E_AGAIN; i++) {
         struct wal_reader *r = NULL;
         rc = wal_reader_open_all(a->job->wal, a->job->source, &r, em);
+        a->source_gone = rc == E_NOENT || rc == E_WAL_FILE_NOT_FOUND;
         if (rc == 0) rc = copy_records(a, r, em);
         wal_reader_close(r);
     }
     if (rc == E_AGAIN) rc = purged(a, em);
     int flushed = flush(a, em);
-    a->sighting.since_ms = start_ms;
+    if (rc == 0) a->sighting.since_ms = start_ms;
     return flushed < 0 ? flushed : rc;
 }
+
+/* --- what a pass shows about the member ------------------------------------------------------- */
+
+uint64_t offline_wal_history_id(const struct disk *disk, const char *wal_dir)
+{
+    struct wal_path member;
+    if (wal_fs_join(wal_dir, "..", &member, NULL) < 0) return 0;
+    const struct snap_history h = snap_history_read(disk, member.text);
+    return node_history_id((struct node_history){.origin = h.origin, .branch = h.branch});
+}
+
+static int64_t mono_ms(const struct archive *a)
+{
+    return (int64_t)(a->job->clock->mono_ns(a->job->clock->arg) / 1000000);
+}
+
+static struct backup_pass observe(struct archive *a)
+{
+    if (a->job->follow) pulse_want(&a->pulse, a->job->source);
+    struct backup_pass p = {.interval_ms = pulse_interval_ms(&a->pulse),
+                            .beat = pulse_read(&a->pulse)};
+    if (p.interval_ms == 0) pulse_close(&a->pulse); /* a stopped member's disk can be unmounted */
+    if (p.beat.history_id == 0) p.beat.history_id = offline_wal_history_id(a->disk, a->job->source);
+    p.mono_before_ms = mono_ms(a);
+    p.wall_ms = now_ms(a);
+    p.mono_ms = mono_ms(a);
+    return p;
+}
+
+/* The ID is read before and after the copying, since the directory may be replaced at any time. */
+static int write_history(struct archive *a, uint64_t id, struct errmsg *em)
+{
+    const struct backup_dir archive = dir_of(a, a->job->destination);
+    if (id == 0 || id == a->history_id || observe(a).beat.history_id != id) return 0;
+    a->history_id = id;
+    return backup_origin_record(&archive, id, em);
+}
+
+static int write_checks(struct archive *a, struct backup_pass *p, struct errmsg *em)
+{
+    const struct backup_dir archive = dir_of(a, a->job->destination);
+    struct backup_check checks[BACKUP_WITNESS_CHECKS_MAX] = {
+        {BACKUP_CHECK_ONCE, p->wall_ms, p->wall_ms, a->at.last_index}};
+    struct wal_path segment;
+    p->last = a->at.last_index;
+    p->commit = a->at.commit < p->last ? a->at.commit : p->last;
+    p->locked = a->job->follow && p->interval_ms == 0 &&
+                wal_fs_join(a->job->source, a->at.name, &segment, NULL) == 0 &&
+                filelock_test(segment.text) == E_LOCKED;
+    const size_t count = a->job->follow ? backup_witness_pass(&a->witness, p, checks) : 1;
+    int rc = count > 0 ? backup_times_create(&archive, em) : 0;
+    for (size_t i = 0; i < count && rc == 0; i++)
+        rc = backup_times_check(&archive, a->at.name, checks[i], em);
+    return rc;
+}
+
+static int pass(struct archive *a, struct errmsg *em)
+{
+    struct backup_pass seen = observe(a);
+    int rc = copy_all(a, em);
+    if (rc < 0 || a->at.name[0] == '\0') return rc;
+    rc = write_history(a, seen.beat.history_id, em);
+    return rc < 0 ? rc : write_checks(a, &seen, em);
+}
+
+/* --- the end of the source -------------------------------------------------------------------- */
 
 /* Checks that the source really ends where a pass has stopped. A torn write is such an end. An
  * invalid record, or later records that commit more entries, are damage unless the member is
@@ -369,12 +448,25 @@ static int resume(struct archive *a, struct errmsg *em)
 
 /* --- the job ---------------------------------------------------------------------------------- */
 
+/* Waits briefly for the member to confirm the moment at which the job was told to end. */
+static int finish(struct archive *a, struct errmsg *em)
+{
+    const int64_t end_ms = now_ms(a);
+    int rc = 0;
+    for (int i = 0; i < LAST_PASSES_MAX && rc == 0; i++) {
+        if (pulse_interval_ms(&a->pulse) == 0 || a->witness.last.at_ms > end_ms) break;
+        (void)a->job->wait(a->job->arg);
+        rc = pass(a, em);
+    }
+    return a->source_gone ? 0 : rc;
+}
+
 static int follow(struct archive *a, struct errmsg *em)
 {
     bool checked = true; /* the end at this position */
     bool more = true;
     int rc = 0;
-    while (rc == 0 && more) {
+    while ((rc == 0 || a->source_gone) && more) {
         more = !a->stopping && a->job->wait(a->job->arg);
         rc = pass(a, em);
         if (a->advanced) checked = false;
@@ -382,7 +474,7 @@ static int follow(struct archive *a, struct errmsg *em)
         if (!checked || a->stopped_by != E_EOF) rc = check_end(a, em);
         checked = true;
     }
-    return rc;
+    return rc == 0 || a->source_gone ? finish(a, em) : rc;
 }
 
 int offline_wal_archive(const struct offline_wal_archive *job, struct errmsg *em)
@@ -398,6 +490,7 @@ int offline_wal_archive(const struct offline_wal_archive *job, struct errmsg *em
     a.sighting.first = a.at.last_index + 1; /* there were no more until the last pass */
     if (rc == 0) rc = write_time(&a, em);
     close_segment(&a);
+    pulse_close(&a.pulse);
     arena_deinit(&a.arena);
     buf_deinit(&a.batch);
     return rc;

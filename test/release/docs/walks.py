@@ -102,6 +102,10 @@ def backup(site, page):
     site.run(f"ssh root@{A} 'cat >backup.db' <cluster/backup.db")
     site.run("rm -r /var/lib/etcd/default\n" + page.block("Restoring a single member"), A)
     expect_greeting(site, A)
+    paste(site, at(A) + page.block("Restoring a single member", 1) + """etcd-ctl put greeting again
+          etcd-ctl backup backups
+          etcd-utl snapshot restore backups --data-dir latest""")
+    expect(paste(site, "etcd-utl get latest greeting"), "greeting\nagain\n")
 
 
 def troubleshooting(site, page):

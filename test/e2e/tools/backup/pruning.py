@@ -20,7 +20,7 @@ def only_own_old_backups_are_deleted(folder):
         done = backup(server, backups, "--keep=2")
     expect_in("Deleted ", done.stdout)
     expect(sequences(backups), [1, 3, 4])
-    backup(server, backups, "--keep=1", "--keep-for=1h")
+    backup(server, backups, "--keep=1", "--keep-for=7d")
     expect(sequences(backups), [1, 3, 4, 5])
     backup(server, backups, "--keep-for=1ns")
     expect((sequences(backups), leftovers(backups)), ([1, 6], foreign))
@@ -53,8 +53,10 @@ def a_shrunk_cluster_fails_until_that_is_accepted(folder):
     old, new = manifests(backups)
     expect((old["sequence"], new["sequence"], old["cluster_id"]), (5, 7, new["cluster_id"]))
     expect(len({old["history_id"], new["history_id"], "0"}), 3)
-    refused(1, "different histories", "etcd-utl", "snapshot", "restore", backups, "--replay",
-            server.data, "--data-dir", f"{folder}/none")
+    keys, log = restored(folder, backups, "--replay", server.data)
+    expect((len(keys), f"skipping {old['file']}: it is of another history" in log), (4, True), log)
+    refused(1, "different histories", "etcd-utl", "snapshot", "restore", f"{backups}/{old['file']}",
+            "--replay", server.data, "--data-dir", f"{folder}/none")
 
 
 def a_wiped_cluster_with_another_id_fails_too(folder):

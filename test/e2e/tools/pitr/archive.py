@@ -177,32 +177,31 @@ def sets_aside_the_archive_of_a_replaced_member(folder):
     expect_copy(second.folder, archive)
 
 
-def sets_aside_nothing_else(folder):
+def sets_aside_each_history_of_a_member(folder):
     archive = f"{folder}/archive"
-    one, two = written(folder), written(folder, "two", member_id=2)
-    command = ("etcd-wal", "archive", "--set-aside")
-    for wal in (one, two, one):
-        run(*command, wal.folder, archive)
-    before = tree(archive)
-    refused(3, "holds an earlier archive of that member", *command, two.folder, archive)
-    for other in (written(folder, "value", value="w").folder, member(folder).data):
-        refused(3, "holds a different history", *command, other, archive)
-    expect(tree(archive), before)
+    wals = [written(folder, value, value=value) for value in "uvw"]
+    for wal in wals:
+        run("etcd-wal", "archive", "--set-aside", wal.folder, archive)
+    for wal, name in zip(wals, ("member-1", "member-1.2", ".")):
+        expect_copy(wal.folder, f"{archive}/{name}")
 
 
 def both_archives_restore_after_a_rejoin(folder):
     cluster = Cluster(folder, "--auto-rejoin", *QUICK_ELECTIONS).start()
     server, archive = cluster.followers()[0], f"{folder}/archive"
     old_id, revisions = server.id, {}
+    follower = Background("etcd-wal", "archive", "--follow", "--set-aside", server.data, archive)
     for name in ("old", "new"):
         server.insist("put", "before", name)
         server.ctl("snapshot", "save", f"{folder}/{name}.db")
         revisions[name] = put(server, "after", name)
         server.stop()
-        run("etcd-wal", "archive", "--set-aside", server.data, archive)
+        until(lambda n=name: n == "old" or segments(f"{archive}/member-{old_id:x}"), "a new archive")
+        caught_up(server.data, archive)
         if name == "old":
             shutil.rmtree(server.data)
             server.start()
+    expect(follower.stop()[0], 0)
     for name, path in (("old", f"{archive}/member-{old_id:x}"), ("new", archive)):
         done = run("etcd-utl", "snapshot", "restore", f"{folder}/{name}.db", "--replay", path,
                    "--dry-run", cwd=folder)
@@ -232,7 +231,7 @@ def add(tap):
     for case in (follows_a_member, continues_and_reports, leaves_out_a_torn_write,
                  repairs_an_interrupted_copy, accepts_a_purge_of_what_it_has,
                  refuses_a_different_history, a_follower_notices_a_replaced_directory,
-                 sets_aside_the_archive_of_a_replaced_member, sets_aside_nothing_else,
+                 sets_aside_the_archive_of_a_replaced_member, sets_aside_each_history_of_a_member,
                  does_not_write_into_a_members_wal):
         tap.case("archive: " + case.__name__.replace("_", " "), case)
     tap.case("archive: refuses after the purge of a segment", refuses_after_a_purge, True)

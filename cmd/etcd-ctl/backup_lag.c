@@ -1,0 +1,87 @@
+/* How far the archive of --archive is behind the backup that has just been taken. */
+#include <inttypes.h>
+#include <time.h>
+
+#include "backup.h"
+#include "backup/archive.h"
+#include "backup/clock.h"
+#include "backup/origin.h"
+#include "backup/times.h"
+
+enum {
+    /* An archiver that has recorded something this recently gets as long to reach the backup. */
+    ALIVE_MS = 2000,
+    POLL_MS = 100,
+    WARN_AFTER_MS = 60 * 1000
+};
+
+struct latest {
+    int64_t seen_ms;             /* of the last sighting */
+    int64_t current_ms;          /* of the last check that found the member, or else of the first */
+    enum backup_check_kind kind; /* of the last check; 0: an earlier release wrote the archive */
+};
+
+static void on_sighting(void *arg, const struct backup_sighting *s)
+{
+    struct latest *l = arg;
+    l->seen_ms = s->seen_ms;
+}
+
+static void on_check(void *arg, const struct backup_check *c)
+{
+    struct latest *l = arg;
+    if (c->kind != BACKUP_CHECK_CLOCK || l->kind == 0) l->current_ms = c->at_ms;
+    l->kind = c->kind;
+}
+
+static int64_t await_end(const struct backup_dir *archive, int64_t end, int64_t wanted)
+{
+    for (int i = 0; i < ALIVE_MS / POLL_MS && end < wanted; i++) {
+        (void)nanosleep(&(struct timespec){.tv_nsec = POLL_MS * 1000000L}, NULL);
+        (void)backup_archive_end(archive, &end, NULL);
+    }
+    return end;
+}
+
+/* Returns NULL, or why the archive cannot continue the backup. */
+static const char *measure(const struct backup_dir *archive, const struct backup_manifest *m,
+                           struct backup_lag *lag)
+{
+    const struct backup_origin origin = backup_origin_read(archive);
+    struct latest l = {0};
+    const struct backup_times_reader reader = {on_sighting, on_check, &l};
+    int64_t end = 0;
+    if (backup_archive_end(archive, &end, NULL) < 0 ||
+        backup_times_read(archive, &reader, NULL) < 0 || l.seen_ms + l.current_ms == 0)
+        return "it is missing, empty or unreadable";
+    if (backup_origin_match(&origin, m) == BACKUP_MATCH_NO) return "it is of another history";
+    const int64_t age_ms = backup_time_now_ms() - (l.kind != 0 ? l.current_ms : l.seen_ms);
+    if (age_ms < ALIVE_MS && l.kind != BACKUP_CHECK_ONCE)
+        end = await_end(archive, end, m->content.index);
+    if (end > m->content.index && !backup_archive_holds(archive, &m->content))
+        return "it lacks the backup's last entry";
+    lag->entries = end < m->content.index ? m->content.index - end : 0;
+    /* Without checks, an idle archive cannot be told from a dead one. */
+    lag->ms = age_ms > 0 && (l.kind != 0 || lag->entries > 0) ? age_ms : 0;
+    return NULL;
+}
+
+void backup_report_lag(struct backup_run *b)
+{
+    const struct backup_dir archive = {b->dir.disk, b->dir.alloc, cli_text(b->v->archive)};
+    struct backup_lag *lag = &b->lag;
+    struct errmsg text;
+    const char *problem = measure(&archive, &b->manifest, lag);
+    lag->measured = true;
+    lag->usable = problem == NULL;
+    errmsg_set(&text, "%s is %" PRId64 " entries and %.1f s behind", archive.path, lag->entries,
+               (double)lag->ms / 1e3);
+    if (problem != NULL) {
+        backup_warn(b, "the archive %s cannot continue this backup: %s", archive.path, problem);
+    } else if (lag->entries > 0 || lag->ms > WARN_AFTER_MS) {
+        backup_warn(b, "the archive %s; check that `etcd-wal archive` and its member run",
+                    text.text);
+    } else if (b->ctl->printer.format == CLI_SIMPLE) {
+        cli_printf_visible(&b->ctl->out, "The archive %s\n", text.text);
+    }
+}
