@@ -30,8 +30,8 @@ def refused(status, text, program, *arguments, **options):
 class Background:
     """One of our programs that runs until the case stops it or ends."""
 
-    def __init__(self, program, *arguments):
-        self.child = subprocess.Popen([f"{BIN}/{program}", *arguments], text=True,
+    def __init__(self, program, *arguments, env=None):
+        self.child = subprocess.Popen([f"{BIN}/{program}", *arguments], text=True, env=env,
                                       stdout=subprocess.PIPE, stderr=subprocess.PIPE)
         harness.RUNNING.append(self)
 

@@ -1,0 +1,199 @@
+"""Stories of writes, backups and mishaps. After each, restores must give the state that the model
+has for their request, or fail for a reason that the story has given.
+
+The long form draws STORIES of them from SEED.
+"""
+import datetime
+import os
+import random
+import re
+import shutil
+import subprocess
+
+from cluster import upstream
+from harness import BIN, DEADLINE_S, expect
+from tool_runs import pairs, run
+from world import World, intact, real_ms
+
+# A story is a sequence of these episodes.
+ORDINARY = ["write", "write backup", "write prune", "write backup write backup", "prune_offsite",
+            "reboot", "accept", "start_member", "start_archiver", "register_again prune prune",
+            "restore_by_the_manual", "save_twice"]
+MISHAPS = ["stop_member write", "stop_member write start_member", "freeze_member write",
+           "kill_archiver write", "kill_archiver write backup", "delete_all prune",
+           "delete_all prune register_again prune", "wipe", "restore_with_same_ids",
+           "restore_with_same_ids new_archive register_again", "step_clock", "repeat_time write",
+           "lose_a_file", "write replace_machine"]
+
+# (name, members, actions)
+FIXED = [
+    ("no mishap", 1, "write prune write prune write restore_by_the_manual write prune write"),
+    ("the archived member is down", 3, "stop_member write write start_member"),
+    ("the archiver dies", 1, "kill_archiver write prune"),
+    ("the old archive stays", 1, "write kill_archiver restore_by_the_manual"),
+    ("a new archive under the same IDs", 1, "restore_with_same_ids new_archive write write"),
+    ("the backup machine is replaced", 1,
+     "write backup write backup write replace_machine write prune_offsite"),
+    ("some keys return", 1, "delete_all prune register_again prune prune"),
+    ("the clock repeats a time", 1, "write repeat_time write write"),
+]
+FIXED_LONG = [
+    ("the archived member is frozen", 3, "freeze_member write write start_member"),
+    ("the new machine's clock is wrong", 1, "write backup write step_clock replace_machine"),
+]
+
+
+class Request:
+    """One restore, and what the model allows for it."""
+
+    def __init__(self, world, directory, replays=False, moment=None, by_time=False):
+        self.world, self.directory, self.replays = world, directory, replays
+        self.moment, self.by_time = moment, by_time
+        self.good = [backup for backup in intact(world, directory) if not backup.suspect]
+        self.target = f"{world.folder}/it's restored"
+        self.flags = ["--replay", world.archive] if replays else []
+        if by_time:
+            epoch = datetime.datetime.fromtimestamp(0, datetime.timezone.utc)
+            time = epoch + datetime.timedelta(milliseconds=moment.time_ms)
+            self.flags += ["--to-time", time.isoformat()]
+        elif moment:
+            self.flags += ["--to-revision", str(moment.state.revision)]
+        self.log = ""
+
+    def fault(self, text):
+        wanted = f" for state {self.moment.state.number}" if self.moment else ""
+        self.world.faults.append(f"{text}: {self.directory} {self.flags}{wanted}\n{self.log}")
+
+    def restore(self, command):
+        """Returns the exit status, standard error, and the state that was restored, if any."""
+        shutil.rmtree(self.target, ignore_errors=True)
+        env = self.world.env | {"PATH": f"{BIN}:{os.environ['PATH']}"}
+        done = subprocess.run(command, shell=isinstance(command, str), env=env, text=True,
+                              capture_output=True, timeout=DEADLINE_S, check=False)
+        if done.returncode:
+            expect(os.path.exists(self.target), False, "a failed restore has left its output")
+            return done.returncode, done.stderr, None
+        keys = {p["key"]: p["value"] for p in pairs(run("etcd-utl", "export", self.target).stdout)}
+        return 0, done.stderr, next((s for s in self.world.states if s.keys == keys), None)
+
+    def check(self):
+        status, self.log, state = self.restore(["etcd-utl", "snapshot", "restore", self.directory,
+                                                "--data-dir", self.target, *self.flags])
+        if status:
+            self.check_reason()
+            self.check_offers()
+        elif not state:
+            self.fault("a state that never existed")
+        elif self.moment:
+            self.check_moment(state)
+        else:
+            self.check_newest(state)
+
+    def check_newest(self, state):
+        world, newest = self.world, self.good[-1]
+        # Nothing orders two histories if both the numbers and the clock are wrong.
+        unordered = {"clock", "machine"} <= world.mishaps and newest.state.history != state.history
+        if state.number < newest.state.number and not (unordered and newest.file in self.log):
+            same = state.history == newest.state.history
+            self.fault("older than a good backup" if same else "an abandoned history")
+        elif self.replays and state is not world.archived:
+            self.fault(f"state {state.number} is not the archive's last")
+        for backup in world.backups:
+            there = any(os.path.exists(f"{self.directory}/{name}")
+                        for name in (backup.file, backup.manifest))
+            if there and backup.state.number > state.number and backup.file not in self.log and (
+                    not {"clock", "machine"} <= world.mishaps):
+                self.fault(f"{backup.file} was skipped silently")
+
+    def was_current_at_the_time(self, state):
+        """A clock that was set may have shown the time in another state too."""
+        later = self.world.states[state.number + 2:]
+        end_ms = later[0].began_ms if later else real_ms()
+        lacks = re.search(r"may lack those of the ([\d.]+) s", self.log)
+        end_ms += float(lacks[1]) * 1000 if lacks else 0
+        return "clock" in self.world.mishaps and any(
+            state.began_ms <= self.moment.time_ms - offset <= end_ms
+            for offset in self.world.offsets)
+
+    def check_moment(self, state):
+        wanted = self.moment.state
+        if state is wanted:
+            return
+        if self.by_time and not self.was_current_at_the_time(state):
+            self.fault(f"state {state.number} is not that of the time")
+        if not self.by_time and wanted.history == self.world.archived.history:
+            self.fault(f"state {state.number} is not that of the revision")
+
+    def check_reason(self):
+        world, mishaps = self.world, self.world.mishaps
+        wanted = self.moment.state if self.moment else world.state
+        last = min(wanted.number, world.archived.number)
+        bases = [b for b in self.good if not self.replays or
+                 (b.state.history == world.archived.history and b.state.number <= last)]
+        other = self.replays and wanted.history != world.archived.history
+        # A backup of the same keys can be a few entries later than the time or the archive's end.
+        no_base = not bases or (self.replays and bases[0].state.number == last and
+                                (self.by_time or "outage" in mishaps))
+        histories = {b.state.history for b in self.good} | {world.archived.history}
+        reasons = {
+            "no intact backup|without backups": no_base or other or
+            (self.by_time and "clock" in mishaps),
+            "different histories|histories differ": len(histories) > 1 and
+            (mishaps or self.directory == world.offsite),
+            "not known to be current": mishaps & {"outage", "clock"},
+            "clock ran backwards|in the future": "clock" in mishaps,
+            "times of .* begin at": other or mishaps & {"outage", "clock"},
+            "gets only to index": "outage" in mishaps,
+            "out of reach": other or wanted.number > world.archived.number,
+        }
+        error = self.log.splitlines()[-1]
+        if not any(holds and re.search(text, error) for text, holds in reasons.items()):
+            self.fault("a failure without a true reason")
+
+    def check_offers(self):
+        for text, command in re.findall(r"^(To restore .*):\n  (.*)", self.log, re.M):
+            status, log, state = self.restore(command)
+            backup = next(b for b in self.good if b.file in command)
+            if status and self.moment and "out of reach" in log and not self.by_time:
+                continue
+            right = state is backup.state if "without a replay" in text else bool(state)
+            if right and "clock" not in self.world.mishaps and "that time" in text:
+                ahead = state.number - self.moment.state.number
+                right = ahead <= 0 if "before" in text else ahead >= 0
+            if not right:
+                self.fault(f"an offered command is wrong: {command}\n{log}")
+
+
+def tell(folder, seed, size, actions, variable=None):
+    world = World(folder, random.Random(seed), size, variable and upstream(variable))
+    for action in actions.split():
+        getattr(world, action)()
+    for directory in (world.local, world.offsite):
+        Request(world, directory).check()
+        Request(world, directory, replays=True).check()
+    for moment in world.moments[1:]:
+        directory = world.random.choice([world.local, world.offsite])
+        Request(world, directory, True, moment, by_time=True).check()
+    Request(world, world.local, True, world.random.choice(world.moments)).check()
+    if world.faults:
+        raise AssertionError("\nfault: ".join([f"{size} members: {actions}", *world.faults]))
+
+
+def draw(folder, seed):
+    dice = random.Random(seed)
+    episodes = dice.choices(ORDINARY, k=dice.randint(2, 6))
+    episodes += dice.choices(MISHAPS, k=dice.randint(0, 3))
+    dice.shuffle(episodes)
+    actions = " ".join(episodes)
+    tell(folder, seed, 3 if "_member" in actions else 1, actions)
+
+
+def add(tap):
+    for add_case, stories in ((tap.case, FIXED), (tap.long_case, FIXED_LONG)):
+        for name, size, actions in stories:
+            add_case(f"model: {name}", tell, 1, size, actions)
+    for name, size, actions in FIXED[:4]:
+        tap.long_case(f"model: with upstream, {name}", tell, 1, size, actions, "ETCD_PEER")
+    first = int(os.environ.get("SEED", "1"))
+    for seed in range(first, first + int(os.environ.get("STORIES", "40"))):
+        tap.long_case(f"model: the story of seed {seed}", draw, seed)
