@@ -10,21 +10,23 @@
  * While there is nothing to read, answers are taken, so that none runs into its time behind a slow producer; and once all are there
  * and the producer pauses, a batch that is not full goes out, too: who pipes in single keys now and then sees them arrive.
  *
- * What goes wrong is told by its line. A batch that the server refuses was not applied at all; its keys are then sent one by
- * one, which finds the one that is to blame. Where nobody can know whether a batch was applied (the connection broke
+ * What goes wrong is told by its line. A batch that the server refuses was not applied at all; it is then sent in smaller
+ * pieces, which finds the server's limit or the key that is to blame.
+ * Where nobody can know whether a batch was applied (the connection broke
  * under it), this is said, and nothing is sent twice: somebody else may have written meanwhile. */
 #include "bulk.h"
 
-#include <stdio.h>
+#include <inttypes.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/map.h"
+#include "bulk_op.h"
+#include "key_call.h"
 #include "os/clock.h"
 #include "os/heap.h"
-#include "pb/wire.h"
 
 enum {
     WINDOW = 16,                 /* batches under way */
@@ -38,22 +40,6 @@ enum {
     SHOW_NS = 500 * 1000 * 1000    /* between two looks at the progress, on a terminal */
 };
 
-/* Field numbers of the messages that are written here. */
-enum {
-    TXN_COMPARE = 1,
-    TXN_SUCCESS = 2,
-    COMPARE_TARGET = 2,
-    COMPARE_KEY = 3,
-    COMPARE_CREATE_REVISION = 5,
-    OP_TXN = 4,
-    OP_PUT = 2,
-    OP_DELETE = 3,
-    KEY = 1,
-    VALUE = 2,
-    LEASE = 3,
-    IGNORE_LEASE = 6
-};
-
 struct bulk;
 
 struct batch;
@@ -61,6 +47,7 @@ struct batch;
 /* One txn of a batch. No key is in two parts. */
 struct part {
     struct batch *k;
+    struct bytes ops;
     bool applied;
 };
 
@@ -95,8 +82,7 @@ struct bulk {
     size_t under_way;
     size_t batch_max;
     uint64_t written; /* puts, or delete requests, that are done */
-    int64_t changed;  /* keys that were deleted, or with --if-absent created */
-    int64_t revision;
+    struct bulk_result *result;
     bool failed;
     uint64_t first_unsure; /* the first record that may not be written, once failed */
     int status;
@@ -128,18 +114,31 @@ static void fail_at(struct bulk *b, uint64_t line, int status, const char *text)
     if (b->failed) return;
     b->failed = true;
     b->status = status;
-    errmsg_set(b->em, "%s %llu: %s", record(b), (unsigned long long)line, text);
+    errmsg_set(b->em, "%s", text);
+    if (b->o->sorted == NULL) errmsg_prefix(b->em, "%s %llu", record(b), (unsigned long long)line);
 }
 
-/* As fail_at(), for a request that has failed with `st`; `remark` follows its text. */
-static void fail_request(struct bulk *b, uint64_t line, int rc, const struct client_status *st,
-                         const char *remark)
+/* Consecutive operations of a batch. */
+struct piece {
+    struct bytes ops;
+    size_t first, count;
+};
+
+/* As fail_at(), for a piece that has failed with `st`. `sure`: it has not been applied. */
+static void fail_request(const struct batch *k, struct piece piece, int rc,
+                         const struct client_status *st, bool sure)
 {
+    struct bulk *b = k->b;
     struct errmsg later = {""};
     struct errmsg *em = b->failed ? &later : b->em;
     (void)ctl_fail(b->ctl, rc, st, em);
-    errmsg_set(em, "%.512s%s", em->text, remark);
-    fail_at(b, line, CLI_ERROR, em->text);
+    if (b->o->sorted != NULL) {
+        key_blame(em, bulk_op_key(b->o, piece.ops));
+    } else if (!sure) {
+        errmsg_set(em, "%.512s (records up to %s %llu may or may not have been written)", em->text,
+                   record(b), (unsigned long long)line_of(k, piece.first + piece.count - 1));
+    }
+    fail_at(b, line_of(k, piece.first), CLI_ERROR, em->text);
 }
 
 /* --- batches ------------------------------------------------------------------------------------------- */
@@ -147,37 +146,26 @@ static void fail_request(struct bulk *b, uint64_t line, int rc, const struct cli
 /* Returns whether `op`, an operation of a batch, is the last put of its key so far. */
 static bool is_latest(const struct bulk *b, struct bytes op, struct bytes *key)
 {
-    struct pb_reader in = pb_reader_of(op);
-    struct pb_field f;
-    if (pb_next(&in, &f) <= 0) return false;
-    in = pb_reader_of(f.data);
-    if (pb_next(&in, &f) <= 0) return false;
-    if (b->o->if_absent) in = pb_reader_of(f.data); /* the comparison, which begins with the key */
-    if (b->o->if_absent && pb_next(&in, &f) <= 0) return false;
-    *key = f.data;
+    *key = bulk_op_key(b->o, op);
     return map_bytes_get(&b->keys, *key) == op.data + op.len;
 }
 
 /* Fills `distinct`, which add() has reserved. */
 static void drop_replaced(struct batch *k)
 {
-    struct pb_reader r = pb_reader_of(buf_bytes(&k->body));
-    struct pb_field op;
     struct bytes key;
-    while (k->replaced > 0 && pb_next(&r, &op) > 0) {
-        int rc = is_latest(k->b, op.data, &key) ? pb_put_bytes(&k->distinct, TXN_SUCCESS, op.data)
-                                                : 0;
+    for (struct bytes rest = buf_bytes(&k->body); k->replaced > 0 && rest.len > 0;) {
+        const struct bytes op = bulk_op_take(&rest, 1);
+        int rc = is_latest(k->b, op, &key) ? buf_put_bytes(&k->distinct, op) : 0;
         ASSERT(rc == 0);
     }
 }
 
 static void batch_reset(struct batch *k)
 {
-    struct pb_reader r = pb_reader_of(buf_bytes(&k->body));
-    struct pb_field op;
     struct bytes key;
-    while (k->b->keys.count > 0 && pb_next(&r, &op) > 0) {
-        if (is_latest(k->b, op.data, &key)) (void)map_bytes_remove(&k->b->keys, key);
+    for (struct bytes rest = buf_bytes(&k->body); k->b->keys.count > 0 && rest.len > 0;) {
+        if (is_latest(k->b, bulk_op_take(&rest, 1), &key)) (void)map_bytes_remove(&k->b->keys, key);
     }
     buf_reset(&k->distinct);
     k->replaced = 0;
@@ -190,161 +178,12 @@ static void batch_reset(struct batch *k)
     k->under_way = k->answered = false;
 }
 
-static size_t request_size(const struct bulk *b, const struct cli_pair *p, int64_t lease)
-{
-    size_t n = pb_len_size(KEY, p->key.len);
-    if (b->o->keys_only) return n;
-    if (p->value.len > 0) n += pb_len_size(VALUE, p->value.len);
-    if (lease != 0) n += pb_uint_size(LEASE, (uint64_t)lease);
-    if (b->o->ignore_lease) n += pb_uint_size(IGNORE_LEASE, 1);
-    return n;
-}
-
-static int64_t lease_of(const struct bulk *b, const struct cli_pair *p)
-{
-    if (b->o->lease != 0) return b->o->lease;
-    return b->o->no_leases || b->o->ignore_lease ? 0 : p->lease;
-}
-
-static size_t compare_size(struct bytes key)
-{
-    return pb_len_size(COMPARE_KEY, key.len) + pb_uint_size(COMPARE_TARGET, 1) +
-           pb_uint_size(COMPARE_CREATE_REVISION, 0);
-}
-
-/* Returns the size of the txn that runs an operation of `op_bytes` if `key` is absent. */
-static size_t guard_size(struct bytes key, size_t op_bytes)
-{
-    return pb_len_size(TXN_COMPARE, compare_size(key)) + pb_len_size(TXN_SUCCESS, op_bytes);
-}
-
-/* Writes that txn, up to the operation. */
-static int put_guard(struct buf *body, struct bytes key, size_t op_bytes)
-{
-    size_t size = guard_size(key, op_bytes);
-    int rc = pb_put_len(body, TXN_SUCCESS, pb_len_size(OP_TXN, size));
-    if (rc == 0) rc = pb_put_len(body, OP_TXN, size);
-    if (rc == 0) rc = pb_put_len(body, TXN_COMPARE, compare_size(key));
-    if (rc == 0) rc = pb_put_bytes(body, COMPARE_KEY, key);
-    if (rc == 0)
-        rc = pb_put_uint(body, COMPARE_TARGET, ETCDSERVERPB__COMPARE__COMPARE_TARGET__CREATE);
-    return rc == 0 ? pb_put_uint(body, COMPARE_CREATE_REVISION, 0) : rc;
-}
-
-/* Writes the pair behind the others; there is room. */
-static int put_op(const struct bulk *b, struct buf *body, const struct cli_pair *p,
-                  struct bytes *key)
-{
-    int64_t lease = lease_of(b, p);
-    size_t size = request_size(b, p, lease);
-    uint32_t kind = b->o->keys_only ? OP_DELETE : OP_PUT;
-    int rc = b->o->if_absent ? put_guard(body, p->key, pb_len_size(kind, size)) : 0;
-    if (rc == 0) rc = pb_put_len(body, TXN_SUCCESS, pb_len_size(kind, size));
-    if (rc == 0) rc = pb_put_len(body, kind, size);
-    size_t start = body->len;
-    if (rc == 0) rc = pb_put_bytes(body, KEY, p->key);
-    *key = bytes_of(body->data + body->len - p->key.len, p->key.len);
-    if (rc < 0 || b->o->keys_only) return rc;
-    if (p->value.len > 0) rc = pb_put_bytes(body, VALUE, p->value);
-    if (rc == 0 && lease != 0) rc = pb_put_uint(body, LEASE, (uint64_t)lease);
-    if (rc == 0 && b->o->ignore_lease) rc = pb_put_uint(body, IGNORE_LEASE, 1);
-    ASSERT(rc < 0 || body->len - start == size);
-    return rc;
-}
-
-static size_t op_size(const struct bulk *b, const struct cli_pair *p)
-{
-    size_t size = request_size(b, p, lease_of(b, p));
-    if (b->o->if_absent) size = guard_size(p->key, pb_len_size(OP_PUT, size));
-    return pb_len_size(TXN_SUCCESS, pb_len_size(OP_PUT, size));
-}
-
 /* --- sending ------------------------------------------------------------------------------------------- */
-
-/* One key is sent as the request it is, more as a txn. */
-static struct bytes inner_of(struct bytes op)
-{
-    struct pb_reader r = pb_reader_of(op);
-    struct pb_field request = {.number = 0};
-    return pb_next(&r, &request) > 0 ? request.data : BYTES_EMPTY;
-}
-
-static struct client_request single(const struct bulk *b, struct bytes op)
-{
-    return (struct client_request){.path = b->o->keys_only   ? "/etcdserverpb.KV/DeleteRange"
-                                           : b->o->if_absent ? ctl_rpc_txn.path
-                                                             : "/etcdserverpb.KV/Put",
-                                   .body = inner_of(op),
-                                   .timeout_ns = (uint64_t)b->ctl->globals.command_timeout_ns};
-}
-
-static struct client_request request_of(const struct batch *k)
-{
-    struct pb_reader r = pb_reader_of(buf_bytes(&k->body));
-    struct pb_field op = {.number = 0};
-    if (k->count == 1 && pb_next(&r, &op) > 0) return single(k->b, op.data);
-    return (struct client_request){.path = "/etcdserverpb.KV/Txn",
-                                   .body = buf_bytes(k->replaced > 0 ? &k->distinct : &k->body),
-                                   .timeout_ns = (uint64_t)k->b->ctl->globals.command_timeout_ns};
-}
-
-/* Takes the operations of the next part off `rest`. */
-static struct bytes next_part(const struct batch *k, struct bytes *rest)
-{
-    struct bytes part = *rest;
-    if (k->follows && k->count > 1) {
-        struct pb_reader r = pb_reader_of(*rest);
-        struct pb_field op;
-        for (size_t i = 0; i < k->part_keys && pb_next(&r, &op) > 0; i++)
-            part.len = (size_t)(op.data.data + op.data.len - part.data);
-    }
-    *rest = bytes_of(rest->data + part.len, rest->len - part.len);
-    return part;
-}
-
-static bool refused(const struct client_status *st);
-static void count_changed(struct bulk *b, struct bytes answer, uint32_t field);
-
-/* Reads revision and numbers of deleted keys: field 1 is the header everywhere, its field 3 the revision. */
-static void take_answer(struct bulk *b, struct bytes answer, bool txn)
-{
-    struct pb_reader r = pb_reader_of(answer);
-    struct pb_field f;
-    while (pb_next(&r, &f) > 0) {
-        if (f.number == 1 && f.wire == PB_WIRE_LEN) {
-            struct pb_reader h = pb_reader_of(f.data);
-            struct pb_field in;
-            while (pb_next(&h, &in) > 0) {
-                if (in.number == 3 && (int64_t)in.value > b->revision)
-                    b->revision = (int64_t)in.value;
-            }
-        } else if (txn && f.number == 3 && f.wire == PB_WIRE_LEN) {
-            count_changed(b, f.data, b->o->if_absent ? OP_TXN : OP_DELETE);
-        }
-    }
-    if (!txn) count_changed(b, answer, 0);
-}
-
-/* `field`: the answer lies in this field of a ResponseOp; 0: it is the answer. Its field 2 is
- * `deleted` of a delete, and `succeeded` of a txn. */
-static void count_changed(struct bulk *b, struct bytes answer, uint32_t field)
-{
-    struct pb_reader r = pb_reader_of(answer);
-    struct pb_field f;
-    if (!b->o->keys_only && !b->o->if_absent) return;
-    if (field != 0) {
-        if (pb_next(&r, &f) <= 0 || f.number != field) return;
-        r = pb_reader_of(f.data);
-    }
-    while (pb_next(&r, &f) > 0) {
-        if (f.number == 2 && f.wire == PB_WIRE_VARINT) b->changed += (int64_t)f.value;
-    }
-}
 
 /* Of the failures of several parts, one that leaves the outcome unknown counts. */
 static void note_failure(struct batch *k, int rc, const struct client_status *st, bool unprocessed)
 {
-    if (k->rc != 0 && !k->unprocessed && !refused(&k->st)) return;
+    if (k->rc != 0 && !k->unprocessed && !key_write_refused(k->st.code)) return;
     k->rc = rc;
     k->st = *st;
     k->unprocessed = unprocessed;
@@ -360,15 +199,14 @@ static void on_done(void *arg, const struct client_result *r)
         return;
     }
     part->applied = k->partly = true;
-    take_answer(k->b, r->answer, k->count > 1);
+    bulk_op_count(k->b->ctl, k->b->o, part->ops, r->answer, k->b->result);
 }
 
 /* Starts the parts that have not been applied. What cannot be started fails as a call would. */
 static void send(struct batch *k)
 {
     struct bulk *b = k->b;
-    struct client_request req = request_of(k);
-    struct bytes rest = req.body;
+    struct bytes rest = buf_bytes(k->replaced > 0 ? &k->distinct : &k->body);
     size_t i = 0;
     k->login = client_login_count(b->ctl->client);
     k->under_way = k->unsent = true;
@@ -379,8 +217,9 @@ static void send(struct batch *k)
         ASSERT(i < WINDOW);
         struct part *part = &k->parts[i++];
         struct client_status st = {GRPC_OK, ""};
-        req.body = next_part(k, &rest);
+        part->ops = bulk_op_take(&rest, k->follows ? k->part_keys : k->count);
         if (part->applied) continue;
+        const struct client_request req = bulk_op_request(b->ctl, b->o, part->ops);
         part->k = k;
         k->calls++;
         int rc = client_start(b->ctl->client, &req, on_done, part, &st);
@@ -396,65 +235,56 @@ static void send(struct batch *k)
 
 /* --- judging answers -------------------------------------------------------------------------------------- */
 
-/* The server has looked at it and said no: nothing of it was done. */
-static bool refused(const struct client_status *st)
+static size_t smaller(size_t a, size_t b)
 {
-    switch (st->code) {
-    case GRPC_INVALID_ARGUMENT:
-    case GRPC_NOT_FOUND:
-    case GRPC_ALREADY_EXISTS:
-    case GRPC_PERMISSION_DENIED:
-    case GRPC_RESOURCE_EXHAUSTED:
-    case GRPC_FAILED_PRECONDITION:
-    case GRPC_OUT_OF_RANGE:
-    case GRPC_UNIMPLEMENTED:
-    case GRPC_UNAUTHENTICATED: return true;
-    case GRPC_OK:
-    case GRPC_CANCELED:
-    case GRPC_UNKNOWN:
-    case GRPC_DEADLINE_EXCEEDED:
-    case GRPC_ABORTED:
-    case GRPC_INTERNAL:
-    case GRPC_UNAVAILABLE:
-    case GRPC_DATA_LOSS: return false;
-    }
-    return false;
+    return a < b ? a : b;
 }
 
-/* Sends the keys of a batch one by one, up to the first that fails. */
-static void one_by_one(struct batch *k)
+static int send_piece(struct bulk *b, struct piece piece, struct client_status *st)
 {
-    struct bulk *b = k->b;
-    struct pb_reader r = pb_reader_of(buf_bytes(&k->body));
-    struct pb_field op;
+    const struct client_request req = bulk_op_request(b->ctl, b->o, piece.ops);
     struct buf answer;
     buf_init(&answer, &os_heap, BODY_BYTES_MAX);
-    for (size_t i = 0; i < k->count && pb_next(&r, &op) > 0; i++) {
-        const struct client_request req = single(b, op.data);
-        struct client_status st;
-        if (bulk_signals_caught()) {
-            fail_at(b, line_of(k, i), CLI_INTERRUPTED, "interrupted");
-            break;
-        }
-        buf_reset(&answer);
-        int rc = client_unary(b->ctl->client, &req, &answer, &st);
-        if (rc < 0) {
-            fail_request(b, line_of(k, i), rc, &st, "");
-            break;
-        }
-        take_answer(b, buf_bytes(&answer), false);
-        b->written++;
+    int rc = client_unary(b->ctl->client, &req, &answer, st);
+    if (rc == 0) {
+        bulk_op_count(b->ctl, b->o, piece.ops, buf_bytes(&answer), b->result);
+        b->written += piece.count;
     }
     buf_deinit(&answer);
+    return rc;
+}
+
+/* Sends a refused batch in order, up to the first key that fails. A refused piece is halved. */
+static void send_in_pieces(struct batch *k)
+{
+    struct bulk *b = k->b;
+    struct bytes rest = buf_bytes(&k->body);
+    struct piece piece = {.count = k->count};
+    while (rest.len > 0 && !bulk_signals_caught()) {
+        struct client_status st;
+        struct bytes after = rest;
+        piece.count = smaller(smaller(piece.count, b->batch_max), k->count - piece.first);
+        piece.ops = bulk_op_take(&after, piece.count);
+        int rc = send_piece(b, piece, &st);
+        if (rc == 0) {
+            rest = after;
+            piece.first += piece.count;
+            piece.count *= 2;
+        } else if (piece.count > 1 && key_write_refused(st.code)) {
+            piece.count = (piece.count + 1) / 2;
+            if (rc == E_TOO_MANY_OPS) b->batch_max = piece.count;
+        } else {
+            fail_request(k, piece, rc, &st, key_write_refused(st.code));
+            return;
+        }
+    }
+    if (rest.len > 0) fail_at(b, line_of(k, piece.first), CLI_INTERRUPTED, "interrupted");
 }
 
 static void failed(struct batch *k)
 {
-    char doubt[128];
-    snprintf(doubt, sizeof doubt, " (records up to %s %llu may or may not have been written)",
-             record(k->b), (unsigned long long)line_of(k, k->count - 1));
-    bool sure = !k->partly && (k->unsent || k->unprocessed || refused(&k->st));
-    fail_request(k->b, line_of(k, 0), k->rc, &k->st, sure ? "" : doubt);
+    bool sure = !k->partly && (k->unsent || k->unprocessed || key_write_refused(k->st.code));
+    fail_request(k, (struct piece){buf_bytes(&k->body), 0, k->count}, k->rc, &k->st, sure);
 }
 
 /* Returns whether the batch should be sent again. One login serves all batches in flight. */
@@ -477,9 +307,8 @@ static void judge(struct batch *k)
     } else if (may_send_again(k)) {
         send(k);
         return;
-    } else if (k->count > 1 && refused(&k->st)) {
-        if (k->rc == E_TOO_MANY_OPS && b->batch_max > 1) b->batch_max = (b->batch_max + 1) / 2;
-        one_by_one(k);
+    } else if (k->count > 1 && key_write_refused(k->st.code)) {
+        send_in_pieces(k);
     } else {
         failed(k);
     }
@@ -618,8 +447,7 @@ static void note_put(struct bulk *b, struct batch *k, struct bytes key, bool rep
 
 static int add(struct bulk *b, const struct cli_pair *p)
 {
-    struct bytes key = BYTES_EMPTY;
-    size_t bytes = op_size(b, p);
+    size_t bytes = bulk_op_size(b->o, p);
     if (b->filling != NULL && is_full(b, b->filling, bytes)) send_filling(b);
     if (b->filling == NULL) b->filling = free_batch(b, bytes);
     struct batch *k = b->filling;
@@ -630,10 +458,12 @@ static int add(struct bulk *b, const struct cli_pair *p)
     int rc = map_bytes_reserve(&b->keys, 1);
     if (rc == 0 && replaces) rc = buf_reserve(&k->distinct, BATCH_BYTES);
     if (rc == 0) rc = buf_put(&k->lines, &b->in.number, sizeof b->in.number);
-    if (rc == 0) rc = put_op(b, &k->body, p, &key);
+    if (rc == 0) rc = bulk_op_put(b->o, p, &k->body);
     if (rc < 0) return rc;
     k->count++;
-    if (!b->o->keys_only) note_put(b, k, key, replaces);
+    const struct bytes op = bytes_of(k->body.data + k->body.len - bytes, bytes);
+    if (!b->o->keys_only || b->o->condition != BULK_ALWAYS)
+        note_put(b, k, bulk_op_key(b->o, op), replaces);
     return 0;
 }
 
@@ -645,7 +475,12 @@ static void read_all(struct bulk *b)
     struct cli_pair pair = {.lease = 0};
     int rc = 0;
     while (!b->failed && (rc = bulk_next(&b->in, &pair, &why)) > 0) {
-        if (b->o->if_absent && map_bytes_get(&b->keys, pair.key) != NULL) continue;
+        if (b->o->condition != BULK_ALWAYS && map_bytes_get(&b->keys, pair.key) != NULL) {
+            if (!b->o->lists_conflicts) continue;
+            /* The condition of a repeated key depends on the outcome of its earlier record. */
+            send_filling(b);
+            drain(b);
+        }
         rc = add(b, &pair);
         if (rc < 0) break;
         /* It was read and is not in a batch. */
@@ -663,37 +498,54 @@ static void read_all(struct bulk *b)
     drain(b);
 }
 
+static const char *done_with(const struct bulk_opts *o)
+{
+    if (o->keys_only) return "submitted for deletion";
+    if (o->condition == BULK_IF_ABSENT) return "written or present";
+    return o->condition == BULK_ALWAYS ? "written" : "written or in conflict";
+}
+
 /* `next` is the first record that may not have been written. */
 static void tell_failure(struct ctl *ctl, const struct bulk_in *in, uint64_t written, uint64_t next)
 {
+    if (in->o->sorted != NULL) {
+        cli_printf(&ctl->err, "at least %llu key(s) were %s; run the import again to finish it\n",
+                   (unsigned long long)written, done_with(in->o));
+        (void)cli_out_flush(&ctl->err);
+        return;
+    }
     if (next <= in->o->skip) next = in->o->skip + 1;
     cli_printf(&ctl->err, "%llu %s %s, including all before %s %llu; continue with --skip %llu\n",
                (unsigned long long)written, written == 1 ? "key was" : "keys were",
-               in->o->keys_only   ? "submitted for deletion"
-               : in->o->if_absent ? "written or present"
-                                  : "written",
-               bulk_record_name(in), (unsigned long long)next, (unsigned long long)next - 1);
+               done_with(in->o), bulk_record_name(in), (unsigned long long)next,
+               (unsigned long long)next - 1);
     (void)cli_out_flush(&ctl->err);
 }
 
-static int tell(struct bulk *b)
+int bulk_report(struct ctl *ctl, const struct bulk_result *written,
+                const struct bulk_result *deleted, struct errmsg *em)
 {
-    struct cli_out *out = &b->ctl->out;
-    const char *name = b->o->keys_only ? "deleted" : "written";
-    unsigned long long count = b->o->keys_only || b->o->if_absent ? (unsigned long long)b->changed
-                                                                  : b->written;
-    switch (b->ctl->printer.format) {
-    case CLI_SIMPLE: cli_printf(out, "%llu\n", count); return CLI_OK;
-    case CLI_JSON:
-    case CLI_JSONL: cli_put_count(out, name, (int64_t)count, b->revision); return CLI_OK;
-    case CLI_FIELDS:
-        cli_printf(out, "\"%s\" : %llu\n\"Revision\" : %lld\n",
-                   b->o->keys_only ? "Deleted" : "Written", count, (long long)b->revision);
-        return CLI_OK;
-    case CLI_PROTOBUF:
-    case CLI_TABLE: break;
+    const struct bulk_result w = written != NULL ? *written : (struct bulk_result){0};
+    const struct bulk_result d = deleted != NULL ? *deleted : (struct bulk_result){0};
+    const int64_t revision = w.revision > d.revision ? w.revision : d.revision;
+    struct cli_out *out = &ctl->out;
+    if (ctl->printer.format == CLI_SIMPLE) {
+        cli_printf(out, "%" PRIu64 "\n", w.changed + d.changed);
+    } else if (ctl->printer.format == CLI_FIELDS) {
+        if (written != NULL) cli_printf(out, "\"Written\" : %" PRIu64 "\n", w.changed);
+        if (deleted != NULL) cli_printf(out, "\"Deleted\" : %" PRIu64 "\n", d.changed);
+        cli_printf(out, "\"Revision\" : %" PRId64 "\n", revision);
+    } else {
+        struct json_writer json = cli_json_begin(out);
+        if (written != NULL) json_put_uint(&json, "written", w.changed);
+        if (deleted != NULL) json_put_uint(&json, "deleted", d.changed);
+        json_put_int(&json, "revision", revision);
+        cli_json_end(out, &json);
     }
-    return CLI_BAD_FEATURE;
+    if (w.conflicts + d.conflicts == 0) return CLI_OK;
+    return cli_fail(em, CLI_CONDITION_FALSE,
+                    "%" PRIu64 " key(s) had a conflict, and were left as they are",
+                    w.conflicts + d.conflicts);
 }
 
 static void bulk_init(struct bulk *b)
@@ -725,16 +577,15 @@ static void bulk_deinit(struct bulk *b)
     bulk_in_deinit(&b->in);
 }
 
-int bulk_run(struct ctl *ctl, struct cli_call *call, const struct bulk_opts *o, struct errmsg *em)
+int bulk_check_format(const struct ctl *ctl, struct errmsg *em)
 {
-    int status = ctl_connect(ctl, call, em);
-    if (status != CLI_OK) {
-        tell_failure(ctl, &(struct bulk_in){.o = o}, 0, 1);
-        return status;
-    }
-    if (ctl->printer.format == CLI_PROTOBUF || ctl->printer.format == CLI_TABLE)
-        return cli_fail(em, CLI_BAD_FEATURE,
-                        "this output format is not supported with keys from stdin");
+    if (ctl->printer.format != CLI_PROTOBUF && ctl->printer.format != CLI_TABLE) return CLI_OK;
+    return cli_fail(em, CLI_BAD_FEATURE, "this output format is not supported with keys in bulk");
+}
+
+int bulk_send(struct ctl *ctl, const struct bulk_opts *o, struct bulk_result *result,
+              struct errmsg *em)
+{
     if (ctl->globals.command_timeout_ns <= 0) {
         tell_failure(ctl, &(struct bulk_in){.o = o}, 0, 1);
         return ctl_fail_as(ctl, CLI_ERROR, E_DEADLINE_EXCEEDED, em);
@@ -744,20 +595,33 @@ int bulk_run(struct ctl *ctl, struct cli_call *call, const struct bulk_opts *o, 
     b->ctl = ctl;
     b->o = o;
     b->em = em;
+    b->result = result;
     bulk_init(b);
     bulk_signals_catch(ctl->client);
     read_all(b);
     if (b->shows) cli_put(&ctl->err, "\r");
-    if (b->failed) {
-        tell_failure(ctl, &b->in, b->written, b->first_unsure);
-        status = b->status;
-    } else {
-        status = tell(b);
-    }
-    (void)cli_out_flush(&ctl->out);
+    /* A put that a later one has replaced counts too. */
+    if (!o->keys_only && o->condition == BULK_ALWAYS) result->changed = b->written;
+    if (stopped(b)) tell_failure(ctl, &b->in, b->written, b->first_unsure);
     bulk_signals_release();
     bulk_deinit(b);
-    return status;
+    return b->status;
+}
+
+int bulk_run(struct ctl *ctl, struct cli_call *call, const struct bulk_opts *o, struct errmsg *em)
+{
+    struct bulk_result result = {0};
+    int status = ctl->client == NULL ? ctl_connect(ctl, call, em) : CLI_OK;
+    if (status != CLI_OK) tell_failure(ctl, &(struct bulk_in){.o = o}, 0, 1);
+    if (status == CLI_OK) status = bulk_check_format(ctl, em);
+    if (status == CLI_OK) status = bulk_send(ctl, o, &result, em);
+    if (status != CLI_OK) return status;
+    return o->keys_only ? bulk_report(ctl, NULL, &result, em) : bulk_report(ctl, &result, NULL, em);
+}
+
+static enum bulk_condition condition_of(const struct cli_bulk_values *v)
+{
+    return v->if_absent ? BULK_IF_ABSENT : v->if_unchanged ? BULK_IF_UNCHANGED : BULK_ALWAYS;
 }
 
 int bulk_opts_of(const struct cli_bulk_values *v, const struct cli_words *args, const char *name,
@@ -770,9 +634,13 @@ int bulk_opts_of(const struct cli_bulk_values *v, const struct cli_words *args, 
     if (args->count > 0)
         return cli_fail(em, CLI_BAD_ARGS, "%s takes no arguments when keys come from stdin", name);
     if (other)
-        return cli_fail(em, CLI_BAD_ARGS,
-                        "with keys from stdin, %s accepts only %s`--batch` and `--skip`", name,
-                        out->keys_only ? "" : "`--lease`, `--ignore-lease`, `--no-leases`, ");
+        return cli_fail(
+            em, CLI_BAD_ARGS,
+            "with keys from stdin, %s accepts only %s`--if-unchanged`, `--batch` and `--skip`",
+            name,
+            out->keys_only
+                ? ""
+                : "`--lease`, `--ignore-lease`, `--no-leases`, `--ttl`, `--if-absent`, ");
     if (v->batch < 1 || v->batch > BATCH_KEYS_MAX)
         return cli_fail(em, CLI_BAD_ARGS, "`--batch` must be from 1 to %d", (int)BATCH_KEYS_MAX);
     if (v->skip < 0) return cli_fail(em, CLI_BAD_ARGS, "`--skip` must not be negative");
@@ -780,6 +648,7 @@ int bulk_opts_of(const struct cli_bulk_values *v, const struct cli_words *args, 
                 : v->escape ? BULK_ESCAPED
                 : v->lines  ? BULK_LINES
                             : BULK_JSONL;
+    out->condition = condition_of(v);
     out->base64 = v->base64;
     out->no_leases = v->no_leases;
     out->batch = (size_t)v->batch;

@@ -9,21 +9,48 @@
 
 enum bulk_form {
     BULK_JSONL,
-    BULK_NULS,   /* NUL after each key and value */
-    BULK_LINES,  /* one key per line */
-    BULK_ESCAPED /* as `get --escape` prints */
+    BULK_NULS,    /* NUL after each key and value */
+    BULK_LINES,   /* one key per line */
+    BULK_ESCAPED, /* as `get --escape` prints */
+    BULK_ENV      /* NAME=VALUE */
 };
+
+/* What each key's modification revision must be. */
+enum bulk_condition {
+    BULK_ALWAYS,
+    BULK_IF_ABSENT,
+    BULK_IF_UNCHANGED, /* that of its record */
+    BULK_IF_NOT_NEWER  /* at most `revision` of the options */
+};
+
+struct bulk_rule {
+    struct bytes from, to; /* prefixes */
+};
+
+struct key_sort;
 
 struct bulk_opts {
     bool keys_only; /* there are no values; bulk_run() then deletes the keys */
     enum bulk_form form;
+    struct key_sort *sorted; /* is read instead of standard input; may be NULL */
     bool base64;
     bool no_leases, ignore_lease;
-    bool if_absent;              /* each put is a txn that requires its key to be absent */
-    struct cli_words prefix_map; /* OLD=NEW, as bulk_check_prefix_map() accepts them */
-    int64_t lease;               /* of every pair; 0: that of its line */
+    enum bulk_condition condition;
+    int64_t revision;
+    bool lists_conflicts; /* a false condition is reported; otherwise its key is just skipped */
+    const struct bulk_rule *rules; /* of --prefix-map */
+    size_t rule_count;
+    bool refuses_unmapped;
+    struct bytes prefix; /* that every key must have; it is added to the names of BULK_ENV */
+    int64_t lease;       /* of every pair; 0: that of its line */
     size_t batch;
     uint64_t skip;
+};
+
+struct bulk_result {
+    uint64_t changed; /* keys that were put or deleted */
+    uint64_t conflicts;
+    int64_t revision; /* the highest of any response */
 };
 
 /* --- input (bulk_in.c) ------------------------------------------------------------------------ */
@@ -37,8 +64,9 @@ struct bulk_in {
     /* Of the last record, or of the one that failed; from 1. Every line counts, and of a line
      * that holds a list, each pair instead. */
     uint64_t number;
-    bool listing; /* inside such a list */
-    bool had_list, had_pair, warned;
+    uint64_t continued; /* further lines of the last record */
+    bool listing;       /* inside such a list */
+    bool had_list, had_pair, warned, had_unmapped;
 };
 
 /* Borrows `o` and `warnings` until bulk_in_deinit(). */
@@ -52,14 +80,23 @@ int bulk_next(struct bulk_in *in, struct cli_pair *out, struct errmsg *em);
 /* Returns what `number` counts, for messages: "line", "pair", ... */
 const char *bulk_record_name(const struct bulk_in *in);
 
-/* Checks the values of --prefix-map. Returns an exit code. */
-int bulk_check_prefix_map(const struct cli_words *map, struct errmsg *em);
+/* Prints a warning about the current line, unless there has been one. */
+void bulk_warn_once(struct bulk_in *in, const char *text);
+
+/* Sets the rules of `o` from the values of --prefix-map, in the run's arena. Returns an exit
+ * code. */
+int bulk_parse_prefix_map(struct ctl *ctl, const struct cli_words *map, struct bulk_opts *o,
+                          struct errmsg *em);
+
+/* Parses the assignment that begins with `line`, and reads its further lines (bulk_env.c). Returns
+ * 1, or 0 for a blank line or a comment. Errors: as bulk_next(). */
+int bulk_env_take(struct bulk_in *in, struct bytes line, struct cli_pair *out, struct errmsg *em);
 
 /* --- dry run (bulk_dry_run.c) ----------------------------------------------------------------- */
 
-/* Reads standard input and lists the keys that bulk_run() would write. Returns an exit code. */
-int bulk_dry_run(struct ctl *ctl, struct cli_call *call, const struct bulk_opts *o,
-                 struct errmsg *em);
+/* Lists the keys that bulk_send() would write. Needs the settings, and with a condition also
+ * `ctl->client`. Returns an exit code. */
+int bulk_dry_run(struct ctl *ctl, const struct bulk_opts *o, struct errmsg *em);
 
 /* --- signals (bulk_signal.c) ------------------------------------------------------------------ */
 
@@ -71,8 +108,19 @@ void bulk_signals_release(void);
 
 /* --- sending (bulk.c) ------------------------------------------------------------------------- */
 
-/* Connects, sends what standard input holds and prints how many keys were written. Returns an exit code; on a failure
- * standard error tells what was written. */
+/* Fails unless bulk_report() supports the output format. Returns an exit code. */
+int bulk_check_format(const struct ctl *ctl, struct errmsg *em);
+
+/* Sends the input through `ctl->client`, and counts in `result`. Returns an exit code, which
+ * conflicts do not affect. After a failure, standard error has what was written. */
+int bulk_send(struct ctl *ctl, const struct bulk_opts *o, struct bulk_result *result,
+              struct errmsg *em);
+
+/* Prints the results, of which one may be NULL. Returns an exit code: 9 if there are conflicts. */
+int bulk_report(struct ctl *ctl, const struct bulk_result *written,
+                const struct bulk_result *deleted, struct errmsg *em);
+
+/* Connects unless that has been done, and calls the three functions above. */
 int bulk_run(struct ctl *ctl, struct cli_call *call, const struct bulk_opts *o, struct errmsg *em);
 
 /* Checks the flags of bulk and the arguments against them; `other`: a flag that does not go with them was given. Returns an exit

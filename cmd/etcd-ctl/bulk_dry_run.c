@@ -34,17 +34,15 @@ static int list_next(struct ctl *ctl, struct bulk_in *in, struct get_show *show,
     if (rc <= 0) return rc < 0 ? CLI_BAD_INPUT : CLI_OK;
     if (pair.key.len == 0) return cli_fail(em, CLI_BAD_INPUT, "the key is empty");
     kv.key = (ProtobufCBinaryData){pair.key.len, (uint8_t *)(uintptr_t)pair.key.data};
-    int status = in->o->if_absent ? exists(ctl, kv.key, &present, em) : CLI_OK;
+    int status = in->o->condition == BULK_IF_ABSENT ? exists(ctl, kv.key, &present, em) : CLI_OK;
     return status != CLI_OK || present ? status : get_show_pair(show, &kv, em);
 }
 
-int bulk_dry_run(struct ctl *ctl, struct cli_call *call, const struct bulk_opts *o,
-                 struct errmsg *em)
+int bulk_dry_run(struct ctl *ctl, const struct bulk_opts *o, struct errmsg *em)
 {
     struct bulk_in in;
     struct get_show show;
-    int status = o->if_absent ? ctl_connect(ctl, call, em) : ctl_settings(ctl, call, em);
-    if (status != CLI_OK) return status;
+    int status = CLI_OK;
     if (ctl->printer.format != CLI_SIMPLE && ctl->printer.format != CLI_JSONL)
         return cli_fail(em, CLI_BAD_FEATURE, "`--dry-run` supports the formats simple and jsonl");
     get_show_only_keys(&ctl->printer);

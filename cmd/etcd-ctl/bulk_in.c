@@ -2,6 +2,8 @@
 #include "base/err.h"
 #include "base/text.h"
 #include "bulk.h"
+#include "key_call.h"
+#include "key_sort.h"
 #include "os/heap.h"
 
 void bulk_in_init(struct bulk_in *in, const struct bulk_opts *o, struct cli_out *warnings)
@@ -31,7 +33,7 @@ static int invalid(struct errmsg *em, const char *cause)
     return E_INVAL;
 }
 
-static void warn_once(struct bulk_in *in, const char *text)
+void bulk_warn_once(struct bulk_in *in, const char *text)
 {
     if (in->warned) return;
     in->warned = true;
@@ -63,8 +65,9 @@ static int take_json(struct bulk_in *in, struct bytes line, struct cli_pair *out
     if (kind == CLI_JSONL_NOTHING) return 0;
     if (kind == CLI_JSONL_LIST) return begin_list(in, skipped, em);
     if (!in->had_pair && !skipped && cli_jsonl_looks_base64(&in->json, out))
-        warn_once(in, "the keys look like the base64 of `get -w json`, and are used as they are; "
-                      "add --base64 to decode them");
+        bulk_warn_once(in,
+                       "the keys look like the base64 of `get -w json`, and are used as they are; "
+                       "add --base64 to decode them");
     in->had_pair |= !skipped;
     return 1;
 }
@@ -73,7 +76,8 @@ static int take_key(struct bulk_in *in, struct bytes line, struct cli_pair *out,
 {
     if (memchr(line.data, '\0', line.len) != NULL)
         return invalid(em, "the key contains NUL; for NUL-terminated keys use --stdin0");
-    if (text_trim(line).len != line.len) warn_once(in, "white space around a key is part of it");
+    if (text_trim(line).len != line.len)
+        bulk_warn_once(in, "white space around a key is part of it");
     *out = (struct cli_pair){.key = line};
     return 1;
 }
@@ -82,6 +86,7 @@ static int take_line(struct bulk_in *in, struct bytes line, struct cli_pair *out
 {
     if (in->o->form == BULK_JSONL) return take_json(in, line, out, em);
     if (line.len == 0 || in->number <= in->o->skip) return 0;
+    if (in->o->form == BULK_ENV) return bulk_env_take(in, line, out, em);
     if (in->o->form == BULK_LINES) return take_key(in, line, out, em);
     int rc = cli_escaped_pair(line, &in->json.scratch, out, em);
     if (rc == 0 && !out->has_value && !in->o->keys_only)
@@ -89,12 +94,24 @@ static int take_line(struct bulk_in *in, struct bytes line, struct cli_pair *out
     return rc < 0 ? rc : 1;
 }
 
+static int take_sorted(struct bulk_in *in, struct cli_pair *out, struct errmsg *em)
+{
+    struct pb_kv kv;
+    int rc = key_sort_next(in->o->sorted, &kv, em);
+    if (rc < 0) return rc == E_NOTFOUND ? E_EOF : rc;
+    *out =
+        (struct cli_pair){.key = kv.key, .value = kv.value, .has_value = true, .lease = kv.lease};
+    return 1;
+}
+
 /* As the take functions, but E_EOF stands for the end of the input. */
 static int take_next(struct bulk_in *in, struct cli_pair *out, struct errmsg *em)
 {
     struct bytes parts[2] = {BYTES_EMPTY, BYTES_EMPTY};
     int rc = 0;
-    in->number++;
+    in->number += 1 + in->continued;
+    in->continued = 0;
+    if (in->o->sorted != NULL) return take_sorted(in, out, em);
     if (in->listing) {
         rc = cli_jsonl_listed(&in->json, out, em);
         in->listing = rc != 0;
@@ -110,30 +127,80 @@ static int take_next(struct bulk_in *in, struct cli_pair *out, struct errmsg *em
     return rc == 0 ? E_EOF : rc;
 }
 
-int bulk_check_prefix_map(const struct cli_words *map, struct errmsg *em)
+/* Splits `text` at its first = that is not escaped, into `copy`, which is as long. Returns the
+ * number of such signs. */
+static size_t split_rule(const char *text, char *copy, struct bulk_rule *rule)
 {
-    for (size_t i = 0; i < map->count; i++) {
-        const char *rule = cli_text(map->items[i]);
-        if (strchr(rule, '=') == NULL)
-            return cli_fail(em, CLI_BAD_ARGS, "`--prefix-map` needs OLD=NEW, not \"%s\"", rule);
+    size_t len = 0;
+    size_t signs = 0;
+    *rule = (struct bulk_rule){.from = bytes_of(copy, 0)};
+    for (const char *at = text; *at != '\0'; at++) {
+        if (at[0] == '=' && signs++ == 0) {
+            rule->from.len = len;
+            continue;
+        }
+        if (at[0] == '\\' && at[1] == '=') at++;
+        copy[len++] = *at;
     }
+    rule->to = bytes_of(copy + rule->from.len, len - rule->from.len);
+    return signs;
+}
+
+int bulk_parse_prefix_map(struct ctl *ctl, const struct cli_words *map, struct bulk_opts *o,
+                          struct errmsg *em)
+{
+    struct bulk_rule *rules = arena_new(&ctl->arena, (map->count + 1) * sizeof *rules);
+    for (size_t i = 0; i < map->count; i++) {
+        const char *text = cli_text(map->items[i]);
+        const char *sign = strchr(text, '=');
+        char *copy = arena_new(&ctl->arena, strlen(text) + 1);
+        if (rules == NULL || copy == NULL) return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
+        if (sign == NULL)
+            return cli_fail(em, CLI_BAD_ARGS, "`--prefix-map` needs OLD=NEW, not \"%s\"", text);
+        const size_t signs = split_rule(text, copy, &rules[i]);
+        /* Without another sign, a\=b has an OLD that ends with a backslash. */
+        if (signs == 0)
+            rules[i] =
+                (struct bulk_rule){bytes_of(text, (size_t)(sign - text)), bytes_str(sign + 1)};
+        if (signs <= 1) continue;
+        cli_printf_visible(&ctl->err,
+                           "Warning: --prefix-map \"%s\" is split at its first =, after \"%.*s\"; "
+                           "write \\= for one that is part of a prefix\n",
+                           text, (int)rules[i].from.len, copy);
+        (void)cli_out_flush(&ctl->err);
+    }
+    o->rules = rules;
+    o->rule_count = map->count;
     return CLI_OK;
 }
 
-/* Applies the first rule of --prefix-map that matches `*key`. Returns 1, or an error. */
-static int map_prefix(struct bulk_in *in, struct bytes *key)
+static int note_unmapped(struct bulk_in *in, struct bytes key, struct errmsg *em)
 {
-    for (size_t i = 0; i < in->o->prefix_map.count; i++) {
-        const char *rule = cli_text(in->o->prefix_map.items[i]);
-        size_t len = strcspn(rule, "=");
-        if (key->len < len || !bytes_eq(bytes_of(key->data, len), bytes_of(rule, len))) continue;
+    struct errmsg why = {"no --prefix-map matches it"};
+    key_blame(&why, key);
+    if (in->o->refuses_unmapped) return invalid(em, why.text);
+    in->had_unmapped = true;
+    cli_printf(in->warnings,
+               "Warning: %s; such keys keep their names, unless --refuse-unmapped is given\n",
+               why.text);
+    (void)cli_out_flush(in->warnings);
+    return 0;
+}
+
+/* Applies the first rule of --prefix-map that matches `*key`. */
+static int map_prefix(struct bulk_in *in, struct bytes *key, struct errmsg *em)
+{
+    for (size_t i = 0; i < in->o->rule_count; i++) {
+        const struct bulk_rule *rule = &in->o->rules[i];
+        const size_t len = rule->from.len;
+        if (!key_has_prefix(*key, rule->from)) continue;
         buf_reset(&in->mapped);
-        int rc = buf_put_str(&in->mapped, rule + len + 1);
+        int rc = buf_put_bytes(&in->mapped, rule->to);
         if (rc == 0 && key->len > len) rc = buf_put(&in->mapped, key->data + len, key->len - len);
         *key = buf_bytes(&in->mapped);
-        return rc < 0 ? rc : 1;
+        return rc;
     }
-    return 1;
+    return in->o->rule_count == 0 || in->had_unmapped ? 0 : note_unmapped(in, *key, em);
 }
 
 int bulk_next(struct bulk_in *in, struct cli_pair *out, struct errmsg *em)
@@ -143,5 +210,12 @@ int bulk_next(struct bulk_in *in, struct cli_pair *out, struct errmsg *em)
         rc = take_next(in, out, em);
     if (rc < 0) return rc == E_EOF ? 0 : rc;
     if (!in->o->keys_only && !out->has_value) return invalid(em, "no \"value\"");
-    return map_prefix(in, &out->key);
+    if (in->o->condition == BULK_IF_UNCHANGED && !out->has_mod_revision)
+        return invalid(em, "--if-unchanged needs a number in \"mod_revision\"; 0 means absent");
+    rc = map_prefix(in, &out->key, em);
+    if (rc < 0) return rc;
+    if (key_has_prefix(out->key, in->o->prefix)) return 1;
+    errmsg_set(em, "it does not begin with --prefix; --prefix-map renames keys");
+    key_blame(em, out->key);
+    return E_INVAL;
 }

@@ -6,8 +6,11 @@
 #include <fcntl.h>
 #include <signal.h>
 #include <spawn.h>
+#include <sys/mman.h>
 #include <sys/wait.h>
 #include <unistd.h>
+
+#include "os/file_util.h"
 
 /* Returns the words as an argument vector in `arena`; NULL without memory. */
 static char **argv_of(struct arena *arena, const struct cli_words *words)
@@ -84,7 +87,7 @@ static int spawn(char **argv, char **env, const struct child_streams *streams, p
     (void)sigemptyset(&none);
     rc = posix_spawnattr_setsigmask(&attributes, &none);
     if (rc == 0) rc = posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGMASK);
-    if (rc == 0)
+    if (rc == 0 && (streams == NULL || streams->in < 0))
         rc = posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
     if (rc == 0 && streams != NULL) rc = arrange(streams, &actions, &attributes);
     if (rc == 0) rc = posix_spawnp(pid, argv[0], &actions, &attributes, argv, env);
@@ -134,6 +137,24 @@ int child_start_with(struct ctl *ctl, const struct cli_words *command, char *con
                      const struct child_streams *streams, pid_t *pid, struct errmsg *em)
 {
     return start(ctl, command, variables, streams, &ctl->arena, pid, em);
+}
+
+int child_open_data(struct bytes data)
+{
+    int fd = memfd_create("value", 0);
+    if (fd < 0) return err_from_errno(errno);
+    int rc = file_write_fd(fd, data);
+    if (rc == 0 && lseek(fd, 0, SEEK_SET) < 0) rc = err_from_errno(errno);
+    if (rc < 0) (void)close(fd);
+    return rc < 0 ? rc : fd;
+}
+
+int child_wait(pid_t pid)
+{
+    int status = 0;
+    while (waitpid(pid, &status, 0) < 0 && errno == EINTR)
+        continue;
+    return status;
 }
 
 void child_describe_end(int status, struct errmsg *em)

@@ -23,6 +23,15 @@ struct child_streams {
 int child_start_with(struct ctl *ctl, const struct cli_words *command, char *const *variables,
                      const struct child_streams *streams, pid_t *pid, struct errmsg *em);
 
+/* Gives a descriptor, which commands inherit, at the start of a file in memory that holds `data`;
+ * or returns an error. */
+int child_open_data(struct bytes data);
+
+/* Waits for the end of a child, and returns its status of waitpid(). */
+int child_wait(pid_t pid);
+
+enum { CHILD_EXIT_SIGNAL_BASE = 128 /* plus its number is a shell's exit code for a signal */ };
+
 /* Describes a status of waitpid() as Go does: "exit status 7" or "signal: killed". */
 void child_describe_end(int status, struct errmsg *em);
 

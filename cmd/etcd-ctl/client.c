@@ -29,12 +29,34 @@ static int fail_rc(struct errmsg *em, int rc)
 
 /* --- environment ------------------------------------------------------------------------------------- */
 
+/* Returns the environment, without ETCDCTL_ENDPOINTS if its flag is given; NULL without memory. */
+static char *const *effective_environment(struct ctl *ctl, struct cli_call *call)
+{
+    static const char NAME[] = "ETCDCTL_ENDPOINTS=";
+    size_t count = 0;
+    if (!ctl_flag_given(call, "endpoints")) return ctl->environ;
+    while (ctl->environ[count] != NULL)
+        count++;
+    char **kept = arena_zero(&ctl->arena, (count + 1) * sizeof *kept);
+    for (size_t i = 0, n = 0; kept != NULL && i < count; i++) {
+        if (strncmp(ctl->environ[i], NAME, strlen(NAME)) != 0) {
+            kept[n++] = ctl->environ[i];
+        } else if (ctl->environ[i][strlen(NAME)] != '\0') {
+            cli_put(&ctl->err, "Warning: --endpoints overrides ETCDCTL_ENDPOINTS\n");
+            (void)cli_out_flush(&ctl->err);
+        }
+    }
+    return kept;
+}
+
 static int apply_environment(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
 {
     struct errmsg name = {""};
+    char *const *variables = effective_environment(ctl, call);
+    if (variables == NULL) return fail_rc(em, E_NOMEM);
     /* The command's own flags have no variables; its group's and the program's have. */
-    int rc = cli_env_apply(&call->flags, CLI_OF_GROUP, ENV_PREFIX, ctl->environ, &name);
-    if (rc == 0) rc = cli_env_apply(&call->flags, CLI_OF_PROGRAM, ENV_PREFIX, ctl->environ, &name);
+    int rc = cli_env_apply(&call->flags, CLI_OF_GROUP, ENV_PREFIX, variables, &name);
+    if (rc == 0) rc = cli_env_apply(&call->flags, CLI_OF_PROGRAM, ENV_PREFIX, variables, &name);
     if (rc == E_EXIST) {
         struct json_writer w = cli_json_begin(&ctl->err);
         json_put_str(&w, "level", "fatal");

@@ -98,7 +98,8 @@ const struct cli_command ctl_diff_command = {
     .details =
         "Compare the keys of two clusters, snapshots or exports.\n\n"
         "Each side is a list of endpoints, a snapshot, a stopped member's data directory, or the "
-        "output of `export` (- is standard input). Prints `+ key` for a key that is only in the "
+        "lines of `export` in any order (- is standard input). Prints `+ key` for a key that is "
+        "only in the "
         "second, `- key` for one that is only in the first, and `! key` for one that differs. With "
         "-w json, prints both versions. A copy in another cluster has other revisions, so compare "
         "it with --values-only.\n\n"

@@ -1,10 +1,8 @@
 /* du: the size of a cluster's keys, by prefix. */
-#include <stdlib.h>
-
+#include "key_call.h"
 #include "key_pager.h"
+#include "key_sort.h"
 #include "offline/du.h"
-#include "os/disk.h"
-#include "os/heap.h"
 
 struct du_values {
     struct offline_du_values du;
@@ -30,10 +28,7 @@ static int ctl_du(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
     const struct du_values *v = call->values;
-    const char *temp = getenv("TMPDIR");
-    const struct offline_opts opts = {.disk = os_disk(),
-                                      .alloc = &os_heap,
-                                      .temp_dir = temp != NULL && *temp != '\0' ? temp : NULL};
+    const struct offline_opts opts = key_sort_opts();
     struct offline_du du = {.opts = &opts, .values = &v->du, .em = em};
     if (call->args.count > 1)
         return cli_fail(em, CLI_BAD_ARGS, "du takes one prefix, or no argument for all keys");
@@ -66,5 +61,6 @@ const struct cli_command ctl_du_command = {
     .row_count = sizeof ROWS / sizeof *ROWS,
     .values_bytes = sizeof(struct du_values),
     .exact = true,
+    .complete = key_complete,
     .run = ctl_du,
 };

@@ -1,5 +1,6 @@
 /* elect: campaigns in an election, or follows its leader. */
 #include "contend.h"
+#include "hangup.h"
 #include "pb/pack.h"
 #include "pb/wire.h"
 #include "v3electionpb.pb-c.h"
@@ -97,9 +98,13 @@ static int listen_to(struct session *s, struct bytes name, struct errmsg *em)
     buf_init(&o.request, &alloc, MEMORY_BYTES_MAX);
     int rc = pb_pack(&request.base, &o.request);
     if (rc < 0) return cli_fail(em, CLI_ERROR, "%s", err_text(rc));
-    if (session_run(s, observe, &o, SESSION_NEVER, em) == SESSION_DONE) return s->job_status;
-    em->text[0] = '\0';
-    return CLI_OK;
+    struct hangup hangup;
+    hangup_start(&hangup, s->ctl->client);
+    const bool ended = session_run(s, observe, &o, SESSION_NEVER, em) == SESSION_DONE;
+    const int status = ended ? s->job_status : CLI_OK;
+    hangup_stop(&hangup, status);
+    if (!ended) em->text[0] = '\0';
+    return status;
 }
 
 static int ctl_elect(void *arg, struct cli_call *call, struct errmsg *em)

@@ -11,6 +11,7 @@
 #include "base/err.h"
 #include "bulk.h"
 #include "get_show.h"
+#include "key_call.h"
 #include "os/heap.h"
 #include "pb/kv.h"
 #include "pb/pack.h"
@@ -47,7 +48,8 @@ struct reading {
 /* Which formats two of the flags go with is looked at after the answer, as upstream does. */
 static int check_format(const struct ctl *ctl, const struct cli_get_values *v, struct errmsg *em)
 {
-    if (v->count_only && ctl->printer.format != CLI_FIELDS && ctl->printer.format != CLI_JSONL)
+    const enum cli_format format = ctl->printer.format;
+    if (v->count_only && format != CLI_SIMPLE && format != CLI_FIELDS && format != CLI_JSONL)
         return cli_fail(em, CLI_BAD_ARGS, "--count-only is only for `--write-out=fields`");
     if (v->value_only && ctl->printer.format != CLI_SIMPLE)
         return cli_fail(em, CLI_BAD_ARGS, "print-value-only is only for `--write-out=simple`");
@@ -295,7 +297,10 @@ static int get_whole(struct ctl *ctl, const struct cli_get_values *v,
 {
     ProtobufCMessage *answer = NULL;
     int status = CLI_OK;
-    if (v->stream) {
+    /* RangeStream refuses the order that --sort-by and --limit imply. */
+    const bool implied = v->order.len == 0 &&
+                         request->sort_order != ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__NONE;
+    if (v->stream && !implied) {
         status = ctl_range_stream(ctl, request, &answer, em);
     } else {
         status =
@@ -305,6 +310,10 @@ static int get_whole(struct ctl *ctl, const struct cli_get_values *v,
     if (status != CLI_OK) return status;
     const Etcdserverpb__RangeResponse *r = (const void *)answer;
     if (v->count_only) show->count = (uint64_t)r->count;
+    if (v->count_only && ctl->printer.format == CLI_SIMPLE) {
+        cli_printf(&ctl->out, "%lld\n", (long long)r->count);
+        return CLI_OK;
+    }
     if (v->count_only && ctl->printer.format == CLI_JSONL) {
         cli_put_count(&ctl->out, "count", r->count, r->header == NULL ? 0 : r->header->revision);
         return CLI_OK;
@@ -433,35 +442,7 @@ static int ctl_get(void *arg, struct cli_call *call, struct errmsg *em)
     return v->lines ? get_lines(ctl, &strict, em) : get(ctl, &strict, &request, &ctl->arena, em);
 }
 
-/* What `import` and `put` read. */
-static int ctl_export(void *arg, struct cli_call *call, struct errmsg *em)
-{
-    struct ctl *ctl = arg;
-    struct cli_get_values v = *(const struct cli_get_values *)call->values;
-    struct bytes all = bytes_str("");
-    const struct cli_words prefix = {call->args.count > 0 ? call->args.items : &all, 1};
-    Etcdserverpb__RangeRequest request;
-    v.prefix = true;
-    if (call->args.count > 1)
-        return cli_fail(em, CLI_BAD_ARGS, "export takes one prefix, or no argument for all keys");
-    int status = cli_get_request(&v, &prefix, &ctl->arena, &request, em);
-    if (status == CLI_OK) status = ctl_connect(ctl, call, em);
-    if (status == CLI_OK) status = set_style(ctl, &v, em);
-    if (status == CLI_OK && ctl->printer.format == CLI_SIMPLE && !v.null)
-        ctl->printer.format = CLI_JSONL;
-    return status == CLI_OK ? get(ctl, &v, &request, &ctl->arena, em) : status;
-}
-
 /* --- command table ---------------------------------------------------------------------------- */
-
-#define EXPORT(field) offsetof(struct cli_get_values, field)
-static const struct cli_flag EXPORT_ROWS[] = {
-    {"consistency", CLI_STRING, 0, EXPORT(consistency), "l", "linearizable (l) or serializable (s)",
-     "l s"},
-    {"keys-only", CLI_BOOL, 0, EXPORT(keys_only), NULL, "omit the values", NULL},
-    {"null", CLI_BOOL, '0', EXPORT(null), NULL,
-     "end each key and value with NUL instead of printing JSON", NULL},
-    {"rev", CLI_INT, 0, EXPORT(revision), NULL, "revision to read at; 0 means the latest", NULL}};
 
 const struct cli_command ctl_get_command = {
     .name = "get",
@@ -475,21 +456,6 @@ const struct cli_command ctl_get_command = {
     .rows = cli_get_rows,
     .row_count = CLI_GET_ALL_ROWS,
     .values_bytes = sizeof(struct cli_get_values),
+    .complete = key_complete,
     .run = ctl_get,
-};
-
-const struct cli_command ctl_export_command = {
-    .name = "export",
-    .usage = "[options] [prefix]",
-    .brief = "Print keys and values in the format of import",
-    .details = "Print the keys with a prefix, or all keys, at one revision, as JSON lines.\n\n"
-               "Each line has key, value, revisions, version and lease. Data that is not UTF-8\n"
-               "text is in key_b64 or value_b64 instead.\n\n"
-               "Examples:\n"
-               "  etcd-ctl export /app/ | etcd-ctl --endpoints=other:2379 import",
-    .group = CTL_GROUP_KV,
-    .rows = EXPORT_ROWS,
-    .row_count = sizeof EXPORT_ROWS / sizeof *EXPORT_ROWS,
-    .values_bytes = sizeof(struct cli_get_values),
-    .run = ctl_export,
 };

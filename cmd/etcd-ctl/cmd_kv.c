@@ -8,6 +8,7 @@
 #include "cli/kv.h"
 #include "ctl.h"
 #include "del_guard.h"
+#include "key_call.h"
 #include "os/file_util.h"
 #include "os/heap.h"
 
@@ -15,18 +16,112 @@ struct ctl_compaction_values {
     bool physical;
 };
 
+/* --- conditions ------------------------------------------------------------------------------- */
+
+/* Returns whether there is a condition that needs a single key. */
+static bool compares(struct cli_call *call)
+{
+    return ctl_flag_given(call, "if-mod-rev") || ctl_flag_given(call, "if-value");
+}
+
+static int check_conditions(struct cli_call *call, const struct cli_if_values *v,
+                            const struct cli_bulk_values *bulk, struct errmsg *em)
+{
+    if (v->mod_revision < 0)
+        return cli_fail(em, CLI_BAD_ARGS, "`--if-mod-rev` must not be negative");
+    if (bulk->if_unchanged && !bulk->jsonl && !bulk->base64)
+        return cli_fail(em, CLI_BAD_ARGS,
+                        "`--if-unchanged` needs `--jsonl`; for one key use `--if-mod-rev`");
+    if (bulk->if_absent && (bulk->if_unchanged || compares(call)))
+        return cli_fail(em, CLI_BAD_ARGS, "`--if-absent` cannot be combined with other conditions");
+    return CLI_OK;
+}
+
+/* Without --if-value and --if-mod-rev, the condition is that of --if-absent. */
+static int write_if(struct ctl *ctl, struct cli_call *call, const struct cli_if_values *v,
+                    struct key_write *w, struct errmsg *em)
+{
+    const struct bytes key = call->args.items[0];
+    const bool by_value = ctl_flag_given(call, "if-value");
+    if (!by_value || ctl_flag_given(call, "if-mod-rev"))
+        w->conditions[w->condition_count++] = key_at_revision(key, v->mod_revision);
+    if (by_value) {
+        Etcdserverpb__Compare *c = &w->conditions[w->condition_count++];
+        etcdserverpb__compare__init(c);
+        c->key = key_data(key);
+        c->target = ETCDSERVERPB__COMPARE__COMPARE_TARGET__VALUE;
+        c->target_union_case = ETCDSERVERPB__COMPARE__TARGET_UNION_VALUE;
+        c->value = key_data(v->value);
+    }
+    int status = key_write_if(ctl, w, em);
+    if (status != CLI_CONDITION_FALSE) return status;
+    errmsg_set(em, "%s; nothing was changed",
+               compares(call) ? "the condition does not hold" : "it exists already");
+    key_blame(em, key);
+    return status;
+}
+
 /* --- put ---------------------------------------------------------------------------------------- */
 
 static const struct ctl_rpc PUT = {.path = "/etcdserverpb.KV/Put",
                                    .answer = &etcdserverpb__put_response__descriptor};
 
+static int check_ttl(struct cli_call *call, const struct cli_put_values *v, struct errmsg *em)
+{
+    if (!ctl_flag_given(call, "ttl")) return CLI_OK;
+    if (v->ttl_s <= 0) return cli_fail(em, CLI_BAD_ARGS, "`--ttl` must be at least 1");
+    if (!v->ignore_lease && !ctl_flag_given(call, "lease")) return CLI_OK;
+    return cli_fail(em, CLI_BAD_ARGS,
+                    "`--ttl` cannot be combined with `--lease` or `--ignore-lease`");
+}
+
+/* Connects, and with --ttl sets `*lease` to a new lease. */
+static int prepare_put(struct ctl *ctl, struct cli_call *call, int64_t *lease, struct errmsg *em)
+{
+    int64_t ttl_s = ((const struct cli_put_values *)call->values)->ttl_s;
+    int status = ctl_connect(ctl, call, em);
+    return status == CLI_OK && ttl_s > 0 ? key_grant(ctl, false, &ttl_s, lease, em) : status;
+}
+
+/* Keeps a script that polls with --if-absent --ttl from piling up leases. */
+static void revoke_unused(struct ctl *ctl, int64_t lease)
+{
+    static const struct ctl_rpc RPC = {.path = "/etcdserverpb.Lease/LeaseRevoke",
+                                       .answer = &etcdserverpb__lease_revoke_response__descriptor};
+    Etcdserverpb__LeaseRevokeRequest request = ETCDSERVERPB__LEASE_REVOKE_REQUEST__INIT;
+    ProtobufCMessage *answer = NULL;
+    struct errmsg ignored = {""};
+    request.id = lease;
+    (void)ctl_call(ctl, ctl->client, &RPC, &request.base, &ctl->arena, &answer, &ignored, NULL);
+}
+
 static int put_bulk(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
 {
     const struct cli_put_values *v = call->values;
-    struct bulk_opts o = {.ignore_lease = v->ignore_lease};
-    int status = bulk_opts_of(&v->bulk, &call->args, "put", v->prev_kv || v->ignore_value, &o, em);
+    struct bulk_opts o = {.ignore_lease = v->ignore_lease, .lists_conflicts = true};
+    bool other = v->prev_kv || v->ignore_value || compares(call);
+    int status = bulk_opts_of(&v->bulk, &call->args, "put", other, &o, em);
     if (status == CLI_OK) status = cli_put_lease(v, &o.lease, em);
+    if (status == CLI_OK && v->ttl_s > 0) status = prepare_put(ctl, call, &o.lease, em);
     return status == CLI_OK ? bulk_run(ctl, call, &o, em) : status;
+}
+
+static int put_one(struct ctl *ctl, struct cli_call *call, Etcdserverpb__PutRequest *request,
+                   struct errmsg *em)
+{
+    const struct cli_put_values *v = call->values;
+    ProtobufCMessage *answer = NULL;
+    int status = prepare_put(ctl, call, &request->lease, em);
+    if (status != CLI_OK) return status;
+    if (v->bulk.if_absent || compares(call)) {
+        status = write_if(ctl, call, &v->only_if, &(struct key_write){.put = request}, em);
+    } else {
+        status = ctl_call(ctl, ctl->client, &PUT, &request->base, &ctl->arena, &answer, em, NULL);
+        if (status == CLI_OK) status = cli_print_put(&ctl->printer, (const void *)answer, em);
+    }
+    if (v->ttl_s > 0 && (status == CLI_CONDITION_FALSE || key_write_refused(ctl->error->code)))
+        revoke_unused(ctl, request->lease);
+    return status;
 }
 
 /* Reads the value of a put from standard input. Returns an exit code. */
@@ -50,32 +145,21 @@ static int ctl_put(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
     const struct cli_put_values *v = call->values;
+    int status = check_conditions(call, &v->only_if, &v->bulk, em);
+    if (status == CLI_OK) status = check_ttl(call, v, em);
+    if (status != CLI_OK) return status;
     if (bulk_wanted(&v->bulk)) return put_bulk(ctl, call, em);
     int64_t allowed = ctl->globals.max_request_bytes;
     struct buf input;
     Etcdserverpb__PutRequest request;
-    ProtobufCMessage *answer = NULL;
     buf_init(&input, &os_heap,
              allowed > INPUT_REQUEST_BYTES_MAX ? (size_t)allowed : INPUT_REQUEST_BYTES_MAX);
     warn_of_extra_arguments(ctl, &call->args);
-    int status = cli_put_wants_input(v, &call->args) ? read_value(&input, em) : CLI_OK;
+    status = cli_put_wants_input(v, &call->args) ? read_value(&input, em) : CLI_OK;
     if (status == CLI_OK) status = cli_put_request(v, &call->args, buf_bytes(&input), &request, em);
-    if (status == CLI_OK) status = ctl_connect(ctl, call, em);
-    if (status == CLI_OK)
-        status = ctl_call(ctl, ctl->client, &PUT, &request.base, &ctl->arena, &answer, em, NULL);
+    if (status == CLI_OK) status = put_one(ctl, call, &request, em);
     buf_deinit(&input);
-    return status == CLI_OK ? cli_print_put(&ctl->printer, (const void *)answer, em) : status;
-}
-
-/* put --jsonl, under the name it is looked for. */
-static int ctl_import(void *arg, struct cli_call *call, struct errmsg *em)
-{
-    const struct cli_bulk_values *v = call->values;
-    struct bulk_opts o = {.if_absent = v->if_absent, .prefix_map = v->prefix_map};
-    int status = bulk_opts_of(v, &call->args, "import", false, &o, em);
-    if (status == CLI_OK) status = bulk_check_prefix_map(&v->prefix_map, em);
-    if (status != CLI_OK) return status;
-    return v->dry_run ? bulk_dry_run(arg, call, &o, em) : bulk_run(arg, call, &o, em);
+    return status;
 }
 
 /* --- del ---------------------------------------------------------------------------------------- */
@@ -86,28 +170,41 @@ static const struct ctl_rpc DEL = {.path = "/etcdserverpb.KV/DeleteRange",
 static int del_bulk(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
 {
     const struct cli_del_values *v = call->values;
-    struct bulk_opts o = {.keys_only = true};
-    bool other = v->prefix || v->from_key || v->prev_kv || v->range;
+    struct bulk_opts o = {.keys_only = true, .lists_conflicts = true};
+    bool other = v->prefix || v->from_key || v->prev_kv || v->range || compares(call);
     int status = bulk_opts_of(&v->bulk, &call->args, "del", other, &o, em);
     return status == CLI_OK ? bulk_run(ctl, call, &o, em) : status;
 }
 
-static int ctl_del(void *arg, struct cli_call *call, struct errmsg *em)
+static int del_range(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
 {
-    struct ctl *ctl = arg;
     const struct cli_del_values *v = call->values;
-    bool guarded = v->dry_run || ctl_flag_given(call, "expect");
-    if (guarded) return del_guarded(ctl, call, em);
-    if (bulk_wanted(&v->bulk)) return del_bulk(ctl, call, em);
     Etcdserverpb__DeleteRangeRequest request;
     ProtobufCMessage *answer = NULL;
     bool risky = false;
     int status = cli_del_request(call->values, &call->args, &ctl->arena, &request, &risky, em);
     if (risky) ctl_warn_range(ctl, call->args.items[0], call->args.items[1]);
     if (status == CLI_OK) status = ctl_connect(ctl, call, em);
-    if (status == CLI_OK)
-        status = ctl_call(ctl, ctl->client, &DEL, &request.base, &ctl->arena, &answer, em, NULL);
+    if (status != CLI_OK) return status;
+    if (compares(call))
+        return write_if(ctl, call, &v->only_if, &(struct key_write){.del = &request}, em);
+    key_warn_if_all(ctl, &request);
+    status = ctl_call(ctl, ctl->client, &DEL, &request.base, &ctl->arena, &answer, em, NULL);
     return status == CLI_OK ? cli_print_delete(&ctl->printer, (const void *)answer, em) : status;
+}
+
+static int ctl_del(void *arg, struct cli_call *call, struct errmsg *em)
+{
+    const struct cli_del_values *v = call->values;
+    bool guarded = v->dry_run || ctl_flag_given(call, "expect");
+    int status = check_conditions(call, &v->only_if, &v->bulk, em);
+    if (status != CLI_OK) return status;
+    if (compares(call) && (guarded || v->prefix || v->from_key || call->args.count > 1))
+        return cli_fail(
+            em, CLI_BAD_ARGS,
+            "`--if-mod-rev` and `--if-value` need a single key, without `--dry-run` or `--expect`");
+    if (guarded) return del_guarded(arg, call, em);
+    return bulk_wanted(&v->bulk) ? del_bulk(arg, call, em) : del_range(arg, call, em);
 }
 
 /* --- compaction ----------------------------------------------------------------------------------- */
@@ -141,24 +238,6 @@ static const struct cli_flag COMPACTION_ROWS[] = {
     {"physical", CLI_BOOL, 0, offsetof(struct ctl_compaction_values, physical), NULL,
      "wait until the old revisions are removed from the store", NULL}};
 
-#define BULK(field) offsetof(struct cli_bulk_values, field)
-static const struct cli_flag IMPORT_ROWS[] = {
-    {"base64", CLI_BOOL, 0, BULK(base64), NULL,
-     "\"key\" and \"value\" are base64, as in get -w json", NULL},
-    {"batch", CLI_INT, 0, BULK(batch), "100", "keys per transaction", NULL},
-    {"dry-run", CLI_BOOL, 0, BULK(dry_run), NULL,
-     "check the input and list the keys that would be written", NULL},
-    {"escape", CLI_BOOL, 0, BULK(escape), NULL, "read the output of get --escape instead of JSON",
-     NULL},
-    {"if-absent", CLI_BOOL, 0, BULK(if_absent), NULL,
-     "do not change keys that exist; of a repeated key the first value counts", NULL},
-    {"no-leases", CLI_BOOL, 0, BULK(no_leases), NULL, "ignore the leases in the input", NULL},
-    {"prefix-map", CLI_LIST, 0, BULK(prefix_map), NULL,
-     "OLD=NEW: replace a prefix of the keys; the first match counts", NULL},
-    {"skip", CLI_INT, 0, BULK(skip), NULL, "skip this many lines or pairs", NULL},
-    {"stdin0", CLI_BOOL, 0, BULK(stdin0), NULL,
-     "read NUL-terminated keys and values instead of JSON", NULL}};
-
 const struct cli_command ctl_put_command = {
     .name = "put",
     .usage = "[options] <key> <value> (<value> can also be given from stdin)",
@@ -167,6 +246,7 @@ const struct cli_command ctl_put_command = {
                "Without <value>, the value is all of standard input, including a final newline.\n"
                "Write -- before a key or value that begins with a dash. The bulk flags read many\n"
                "keys from standard input, as import does.\n\n"
+               "If a condition does not hold, the key is left as it is, and the exit code is 9.\n\n"
                "Examples:\n"
                "  etcd-ctl put greeting 'hello, world'\n"
                "  etcd-ctl get /app/ --prefix --escape | sed s/old/new/ | etcd-ctl put --escape",
@@ -174,6 +254,7 @@ const struct cli_command ctl_put_command = {
     .rows = cli_put_rows,
     .row_count = CLI_PUT_ALL_ROWS,
     .values_bytes = sizeof(struct cli_put_values),
+    .complete = key_complete,
     .run = ctl_put,
 };
 
@@ -186,6 +267,7 @@ const struct cli_command ctl_del_command = {
         "With --expect, the keys are counted and then deleted in a transaction that fails if a key "
         "was created in between.\n\n"
         "The bulk flags read the keys from standard input and delete them in batches.\n\n"
+        "If a condition does not hold, the key is left as it is, and the exit code is 9.\n\n"
         "Examples:\n"
         "  etcd-ctl del /app/ --prefix --expect 3\n"
         "  etcd-ctl del --lines < keys.txt",
@@ -193,6 +275,7 @@ const struct cli_command ctl_del_command = {
     .rows = cli_del_rows,
     .row_count = CLI_DEL_ALL_ROWS,
     .values_bytes = sizeof(struct cli_del_values),
+    .complete = key_complete,
     .run = ctl_del,
 };
 
@@ -208,23 +291,4 @@ const struct cli_command ctl_compaction_command = {
     .row_count = 1,
     .values_bytes = sizeof(struct ctl_compaction_values),
     .run = ctl_compaction,
-};
-
-const struct cli_command ctl_import_command = {
-    .name = "import",
-    .usage = "[options]",
-    .brief = "Write keys and values from standard input",
-    .details = "Put keys and values from standard input in batches, and print their number.\n\n"
-               "The input is JSON lines, as the export commands print them, or the output of\n"
-               "get -w json. Of a repeated key the last value counts; the earlier ones may not\n"
-               "get revisions of their own. If the import ends early, it reports how many keys\n"
-               "were written and the --skip that continues.\n\n"
-               "Examples:\n"
-               "  etcd-utl export backup.db | etcd-ctl import --no-leases\n"
-               "  etcd-ctl export /prod/ | etcd-ctl import --prefix-map /prod/=/test/ --if-absent",
-    .group = CTL_GROUP_KV,
-    .rows = IMPORT_ROWS,
-    .row_count = sizeof IMPORT_ROWS / sizeof *IMPORT_ROWS,
-    .values_bytes = sizeof(struct cli_bulk_values),
-    .run = ctl_import,
 };

@@ -177,9 +177,7 @@ static int ctl_make_mirror(void *arg, struct cli_call *call, struct errmsg *em)
     if (status == CLI_OK) status = ctl_connect(ctl, call, em);
     if (status == CLI_OK) status = dial_destination(&m, call->args.items[0]);
     if (status != CLI_OK) return status;
-    /* As upstream, --rev without --dest-prefix strips the prefix. */
-    if (!v->no_dest_prefix && v->dest_prefix.len == 0 && !only_follows(v))
-        m.dest_prefix = v->prefix;
+    if (!v->no_dest_prefix && v->dest_prefix.len == 0) m.dest_prefix = v->prefix;
     if ((v->once || ctl->timeout_given) && ctl->globals.command_timeout_ns > 0)
         m.timeout_ns = (uint64_t)ctl->globals.command_timeout_ns;
     m.reported_ns = os_clock.mono_ns(os_clock.arg);
@@ -198,8 +196,7 @@ static const struct cli_flag ROWS[] = {
     {"prefix", CLI_STRING, 0, AT(prefix), NULL, "mirror only the keys with this prefix", NULL},
     {"rev", CLI_INT, 0, AT(revision), NULL, "skip the copy, and follow from this revision", NULL},
     {"max-txn-ops", CLI_INT, 0, AT(max_txn_ops), "128", "most operations in one transaction", NULL},
-    {"dest-prefix", CLI_STRING, 0, AT(dest_prefix), NULL,
-     "replace the prefix by this one; with --rev, the default is none", NULL},
+    {"dest-prefix", CLI_STRING, 0, AT(dest_prefix), NULL, "replace the prefix by this one", NULL},
     {"no-dest-prefix", CLI_BOOL, 0, AT(no_dest_prefix), NULL, "remove the prefix", NULL},
     {"dest-cert", CLI_STRING, 0, AT(cert), NULL, "client certificate for the destination", NULL},
     {"dest-key", CLI_STRING, 0, AT(key), NULL, "private key of --dest-cert", NULL},

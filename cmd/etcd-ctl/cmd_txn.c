@@ -7,6 +7,7 @@
 #include "ctl.h"
 #include "gateway/transcode.h"
 #include "input.h"
+#include "key_call.h"
 #include "os/file_util.h"
 #include "os/heap.h"
 #include "pb/unpack.h"
@@ -49,8 +50,8 @@ static int fail_early_end(const struct cli_txn *t, struct errmsg *em)
     static const char *const PARTS[] = {"comparisons", "success requests", "failure requests"};
     int missing = CLI_TXN_DONE - (int)t->part;
     return cli_fail(em, CLI_BAD_INPUT,
-                    "EOF after line %zu, among the %s; an empty line ends each of the three parts, "
-                    "so add %d more",
+                    "EOF after line %zu, among the %s: the txn lacks its last empty line, and was "
+                    "not run; one ends each of the three parts, so add %d more",
                     t->line, PARTS[t->part], missing);
 }
 
@@ -108,6 +109,14 @@ static int check_reachable(struct ctl *ctl, const struct cli_txn *t, struct errm
     return CLI_OK;
 }
 
+static void warn_of_deletions(struct ctl *ctl, Etcdserverpb__RequestOp **ops, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (ops[i]->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE)
+            key_warn_if_all(ctl, ops[i]->request_delete_range);
+    }
+}
+
 static int read_txn(struct ctl *ctl, const struct cli_call *call, struct cli_txn *t,
                     struct errmsg *em)
 {
@@ -125,6 +134,10 @@ static int read_txn(struct ctl *ctl, const struct cli_call *call, struct cli_txn
     if (status != CLI_OK && t->usage_of != NULL) show_usage_of(ctl, call, t->usage_of);
     if (status == CLI_OK) status = check_rest(&in, t, em);
     if (status == CLI_OK) status = check_reachable(ctl, t, em);
+    if (status == CLI_OK) {
+        warn_of_deletions(ctl, t->request.success, t->request.n_success);
+        warn_of_deletions(ctl, t->request.failure, t->request.n_failure);
+    }
     input_deinit(&in);
     return status;
 }

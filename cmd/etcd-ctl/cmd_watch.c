@@ -4,7 +4,9 @@
 
 #include "base/err.h"
 #include "cli/txn.h"
+#include "hangup.h"
 #include "input.h"
+#include "key_call.h"
 #include "watch.h"
 
 enum {
@@ -22,6 +24,7 @@ struct watching {
     struct client_watch watch;
     struct arena arena; /* of one line of input */
     struct watch_resume resume;
+    struct hangup hangup;
     uint64_t events, events_max; /* handled so far; of --count, or 0 */
 };
 
@@ -142,7 +145,8 @@ static int hear(struct watching *w, uint64_t timeout_ns, struct errmsg *em)
 {
     struct client_status st;
     int status = CLI_OK;
-    int rc = client_watch_next(&w->watch, timeout_ns, &st);
+    int rc = w->hangup.seen ? E_INTR : client_watch_next(&w->watch, timeout_ns, &st);
+    if (w->hangup.seen && rc < 0) return CLI_ERROR;
     if (rc == 0) return on_response(w, &st, em);
     while (rc != E_AGAIN && status == CLI_OK && !list_empty(&w->watch.watchers)) {
         (void)list_pop_front(&w->watch.watchers);
@@ -318,7 +322,9 @@ static int ctl_watch(void *arg, struct cli_call *call, struct errmsg *em)
     client_watch_init(&w.watch, ctl->client);
     /* As upstream. With several endpoints it moves on: none has a leader during an election. */
     w.watch.ends_without_leader = ctl->globals.endpoints.count == 1;
+    hangup_start(&w.hangup, ctl->client);
     status = v->interactive ? interact(&w, &env, em) : watch_one(&w, &t, em);
+    hangup_stop(&w.hangup, status);
     client_watch_deinit(&w.watch);
     arena_deinit(&w.arena);
     return status;
@@ -349,5 +355,6 @@ const struct cli_command ctl_watch_command = {
     .rows = ctl_watch_rows,
     .row_count = CTL_WATCH_ALL_ROWS,
     .values_bytes = sizeof(struct ctl_watch_values),
+    .complete = key_complete,
     .run = ctl_watch,
 };

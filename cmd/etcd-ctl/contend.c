@@ -94,6 +94,8 @@ static int await_turn(struct wait *w, struct errmsg *em)
     if (status != CLI_OK) return status;
     const Etcdserverpb__TxnResponse *r = (const void *)w->response;
     int state = lock_read_enqueue(&c->claim, r);
+    if (state == LOCK_WAITING && c->only_tries)
+        return cli_fail(em, CLI_CONDITION_FALSE, "\"%s\" is held (--try)", cli_text(c->name));
     while (state == LOCK_WAITING) {
         struct bytes predecessor = BYTES_EMPTY;
         status = call(w, &TXN, lock_put_check(&c->claim, new_request(w)), em);

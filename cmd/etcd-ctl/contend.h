@@ -13,6 +13,7 @@ struct contender {
     const struct bytes *proposal; /* the key's value; NULL for a lock */
     int64_t ttl_s;
     int64_t wait_timeout_ns; /* 0 or less: no limit */
+    bool only_tries;         /* fail with exit code 9 instead of waiting for another holder */
     bool shows_key;          /* print the key, as `get` does, once it owns the lock */
 
     struct lock_claim claim;

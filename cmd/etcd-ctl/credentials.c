@@ -52,6 +52,7 @@ static int read_line(struct ctl *ctl, int fd, struct bytes *out)
 
 int ctl_ask_secret(struct ctl *ctl, struct bytes prompt, struct bytes *out, struct errmsg *em)
 {
+    if (ctl->never_prompts) return cli_fail(em, CLI_BAD_ARGS, "a password is needed");
     cli_put_bytes(&ctl->out, prompt);
     (void)cli_out_flush(&ctl->out);
     int rc = read_line(ctl, STDIN_FILENO, out);

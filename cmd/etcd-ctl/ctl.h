@@ -53,6 +53,7 @@ struct ctl {
     const char *user, *password; /* of the login, NULL: none; set by ctl_settings() */
     struct client *client;       /* of ctl_connect(); NULL before */
     bool quiet_connects;         /* the command reports failures to connect itself */
+    bool never_prompts;          /* a missing password is an error */
     /* The reason of a failure that the command has printed itself, for ctl_finish(). */
     struct errmsg cause;
     int cause_rc;              /* of a request, or 0 */

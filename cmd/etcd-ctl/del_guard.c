@@ -8,6 +8,7 @@
 
 #include "bulk.h"
 #include "get_show.h"
+#include "key_call.h"
 
 static Etcdserverpb__RangeRequest range_of(const Etcdserverpb__DeleteRangeRequest *del)
 {
@@ -42,34 +43,16 @@ static int delete_if_none_newer(struct ctl *ctl, Etcdserverpb__DeleteRangeReques
                                 int64_t revision, struct errmsg *em)
 {
     Etcdserverpb__Compare compare = ETCDSERVERPB__COMPARE__INIT;
-    Etcdserverpb__RequestOp op = ETCDSERVERPB__REQUEST_OP__INIT;
-    Etcdserverpb__TxnRequest txn = ETCDSERVERPB__TXN_REQUEST__INIT;
-    ProtobufCMessage *answer = NULL;
     compare.key = del->key;
     compare.range_end = del->range_end;
     compare.target = ETCDSERVERPB__COMPARE__COMPARE_TARGET__CREATE;
     compare.result = ETCDSERVERPB__COMPARE__COMPARE_RESULT__LESS;
     compare.target_union_case = ETCDSERVERPB__COMPARE__TARGET_UNION_CREATE_REVISION;
     compare.create_revision = revision + 1;
-    op.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE;
-    op.request_delete_range = del;
-    txn.n_compare = txn.n_success = 1;
-    txn.compare = (Etcdserverpb__Compare *[]){&compare};
-    txn.success = (Etcdserverpb__RequestOp *[]){&op};
-    int status =
-        ctl_call(ctl, ctl->client, &ctl_rpc_txn, &txn.base, &ctl->arena, &answer, em, NULL);
-    if (status != CLI_OK) return status;
-    const Etcdserverpb__TxnResponse *r = (const void *)answer;
-    if (!r->succeeded) {
-        return cli_fail(em, CLI_CONDITION_FALSE,
-                        "a key was created after the keys were counted; nothing was deleted");
-    }
-    if (r->n_responses != 1 ||
-        r->responses[0]->response_case != ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_DELETE_RANGE)
-        return cli_fail(em, CLI_ERROR, "the server's response lacks the result of the deletion");
-    Etcdserverpb__DeleteRangeResponse *deleted = r->responses[0]->response_delete_range;
-    deleted->header = r->header;
-    return cli_print_delete(&ctl->printer, deleted, em);
+    int status = key_write_if(ctl, &(struct key_write){{compare}, 1, .del = del}, em);
+    if (status != CLI_CONDITION_FALSE) return status;
+    return cli_fail(em, CLI_CONDITION_FALSE,
+                    "a key was created after the keys were counted; nothing was deleted");
 }
 
 static int delete_expected(struct ctl *ctl, Etcdserverpb__DeleteRangeRequest *del, int64_t expected,

@@ -68,6 +68,7 @@ static int start_utl(struct export_reader *r, struct errmsg *em)
 int export_reader_open(struct export_reader *r, struct errmsg *em)
 {
     r->opened = true;
+    key_sort_init(&r->sorted);
     input_init(&r->input, INPUT_RECORD_BYTES_MAX);
     buf_init(&r->json.scratch, &os_heap, (size_t)2 * INPUT_RECORD_BYTES_MAX);
     buf_init(&r->last_key, &os_heap, INPUT_RECORD_BYTES_MAX);
@@ -100,34 +101,10 @@ void export_reader_close(struct export_reader *r)
     input_deinit(&r->input);
     buf_deinit(&r->json.scratch);
     buf_deinit(&r->last_key);
+    key_sort_deinit(&r->sorted);
 }
 
 /* --- reading ---------------------------------------------------------------------------------- */
-
-/* Takes the numbers that cli_jsonl_line() skips, from a line that it has accepted. */
-static void take_numbers(struct export_reader *r, struct bytes line, struct pb_kv *kv)
-{
-    struct json_reader json;
-    struct json_token name;
-    struct json_token value;
-    json_init(&json, line);
-    (void)json_next(&json, &value);
-    while (json_next(&json, &name) == 0 && name.kind == JSON_KEY && json_next(&json, &value) == 0) {
-        uint64_t number = 0;
-        if (value.kind != JSON_NUMBER || json_uint(&value, &number) < 0) {
-            (void)json_skip(&json, &value);
-        } else if (json_key_is(&name, "create_revision")) {
-            kv->create_revision = (int64_t)number;
-        } else if (json_key_is(&name, "mod_revision")) {
-            kv->mod_revision = (int64_t)number;
-        } else if (json_key_is(&name, "version")) {
-            kv->version = (int64_t)number;
-        } else if (r->line == 1 && kv->key.len == 0 && json_key_is(&name, "count")) {
-            r->count = number;
-            r->has_count = true;
-        }
-    }
-}
 
 /* Returns 1 for a key with the prefix, 0 for any other valid line, or an error. */
 static int take_line(struct export_reader *r, struct bytes line, struct pb_kv *out,
@@ -138,12 +115,19 @@ static int take_line(struct export_reader *r, struct bytes line, struct pb_kv *o
     int kind = cli_jsonl_line(&r->json, line, &pair, em);
     if (kind < 0) return kind;
     if (kind == CLI_JSONL_LIST) return fail(em, E_INVAL, "this is `get -w json`, not an export");
-    *out = (struct pb_kv){.key = pair.key, .value = pair.value, .lease = pair.lease};
-    take_numbers(r, line, out);
+    *out = (struct pb_kv){.key = pair.key,
+                          .value = pair.value,
+                          .lease = pair.lease,
+                          .create_revision = pair.create_revision,
+                          .mod_revision = pair.mod_revision,
+                          .version = pair.version};
+    if (r->line == 1 && r->json.has_count) {
+        r->count = (uint64_t)r->json.count;
+        r->has_count = true;
+    }
     if (kind == CLI_JSONL_NOTHING) return 0;
     if (!pair.has_value) return fail(em, E_INVAL, "no \"value\"");
-    if (r->keys++ > 0 && bytes_cmp(buf_bytes(&r->last_key), pair.key) >= 0)
-        return fail(em, E_INVAL, "the keys are not in ascending order, as `export` prints them");
+    r->unordered |= r->keys++ > 0 && bytes_cmp(buf_bytes(&r->last_key), pair.key) >= 0;
     buf_reset(&r->last_key);
     if (buf_put_bytes(&r->last_key, pair.key) < 0) return fail(em, E_NOMEM, NULL);
     return pair.key.len >= r->prefix.len &&
@@ -163,9 +147,8 @@ static int check_end(struct export_reader *r, struct errmsg *em)
     return E_INVAL;
 }
 
-int export_reader_next(void *arg, struct pb_kv *out, struct errmsg *em)
+static int next_in_file(struct export_reader *r, struct pb_kv *out, struct errmsg *em)
 {
-    struct export_reader *r = arg;
     int rc = 0;
     while (rc == 0) {
         struct bytes line;
@@ -176,4 +159,45 @@ int export_reader_next(void *arg, struct pb_kv *out, struct errmsg *em)
     }
     if (rc < 0) errmsg_prefix(em, "line %" PRIu64, r->line);
     return rc < 0 ? rc : 0;
+}
+
+/* Reads a file up to its first key that is out of order, and returns to `start`. */
+static int check_order(struct export_reader *r, off_t start, struct errmsg *em)
+{
+    const int fd = r->input.fd;
+    struct pb_kv kv;
+    int rc = 0;
+    while (rc == 0 && !r->unordered)
+        rc = next_in_file(r, &kv, em);
+    if (rc < 0 && rc != E_NOTFOUND) return rc;
+    input_deinit(&r->input);
+    input_init(&r->input, INPUT_RECORD_BYTES_MAX);
+    r->input.fd = fd;
+    r->json = (struct cli_jsonl){.scratch = r->json.scratch};
+    r->line = r->keys = 0;
+    return lseek(fd, start, SEEK_SET) < 0 ? fail(em, err_from_errno(errno), NULL) : 0;
+}
+
+/* Sorts the input unless it is known to be in order, which a pipe is only at its end. */
+static int prepare(struct export_reader *r, struct errmsg *em)
+{
+    const off_t start = lseek(r->input.fd, 0, SEEK_CUR);
+    struct pb_kv kv;
+    r->prepared = true;
+    if (r->child > 0) return 0;
+    int rc = start >= 0 ? check_order(r, start, em) : 0;
+    r->sorts = start < 0 || r->unordered;
+    while (r->sorts && rc == 0 && (rc = next_in_file(r, &kv, em)) == 0)
+        rc = key_sort_put(&r->sorted, &kv, em);
+    return rc == E_NOTFOUND ? 0 : rc;
+}
+
+int export_reader_next(void *arg, struct pb_kv *out, struct errmsg *em)
+{
+    struct export_reader *r = arg;
+    int rc = r->prepared ? 0 : prepare(r, em);
+    if (rc < 0) return rc;
+    if (r->sorts) return key_sort_next(&r->sorted, out, em);
+    rc = next_in_file(r, out, em);
+    return rc == 0 && r->unordered ? fail(em, E_INVAL, "it changed while it was read") : rc;
 }

@@ -1,4 +1,4 @@
-/* The keys of an export, one at a time: of a file of JSON lines, or of a store or snapshot through
+/* The keys of an export, in key order: of a file of JSON lines, or of a store or snapshot through
  * `etcd-utl export`. The child keeps the storage code and its libraries out of etcd-ctl, where they
  * would slow down every start. One thread. */
 #ifndef ETCD_CTL_EXPORT_READER_H
@@ -8,6 +8,7 @@
 
 #include "ctl.h"
 #include "input.h"
+#include "key_sort.h"
 #include "offline/db_tool.h"
 #include "pb/kv.h"
 #include "print/jsonl.h"
@@ -20,7 +21,9 @@ struct export_reader {
     struct offline_source source; /* of a data directory */
     /* private */
     bool opened, has_count;
-    pid_t child; /* 0: none */
+    bool prepared, unordered, sorts;
+    struct key_sort sorted; /* all keys, if `sorts` */
+    pid_t child;            /* 0: none */
     struct input input;
     struct cli_jsonl json;
     struct buf last_key;
@@ -34,8 +37,9 @@ int export_reader_open(struct export_reader *r, struct errmsg *em);
 void export_reader_close(struct export_reader *r);
 
 /* Returns the next key of the struct export_reader `arg`, valid until the next call, or E_NOTFOUND.
- * Errors: E_INVAL a bad line, keys out of order, fewer keys than the header counts, or a failure of
- * etcd-utl, which has printed its cause; those of input_line(). */
+ * Errors: E_INVAL a bad line, fewer keys than the header counts, or a failure of
+ * etcd-utl, which has printed its cause; those of input_line() and key_sort_put(). Of a repeated key
+ * the last line counts, as in an import. */
 int export_reader_next(void *arg, struct pb_kv *out, struct errmsg *em);
 
 #endif

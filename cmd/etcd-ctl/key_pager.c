@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "cli/kv.h"
+#include "key_call.h"
 #include "os/heap.h"
 
 /* A Range is limited by rows, so their number follows the size of the last page. */
@@ -12,11 +13,6 @@ enum { FIRST_ROWS = 16, ROWS_MAX = 8192, PAGE_BYTES = 2 * 1024 * 1024 };
 static struct bytes bytes_from(ProtobufCBinaryData d)
 {
     return bytes_of(d.data, d.len);
-}
-
-static ProtobufCBinaryData binary_from(struct bytes s)
-{
-    return (ProtobufCBinaryData){s.len, (uint8_t *)(uintptr_t)s.data};
 }
 
 int key_range_of(struct bytes prefix, struct arena *arena, struct bytes *key, struct bytes *end)
@@ -53,13 +49,16 @@ static int fetch(struct key_pager *p, struct errmsg *em)
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
     ProtobufCMessage *response = NULL;
     int rc = 0;
-    request.key = binary_from(buf_bytes(&p->from));
-    request.range_end = binary_from(p->end);
+    request.key = key_data(buf_bytes(&p->from));
+    request.range_end = key_data(p->end);
     request.revision = p->revision;
     request.limit = p->rows;
+    request.keys_only = p->keys_only;
+    request.serializable = p->serializable;
     arena_reset(&p->arena);
     p->page = NULL;
-    p->at = 0;
+    p->at = p->skipped_len = 0;
+    p->returned = 0;
     if (ctl_call(p->ctl, p->client, &rpc, &request.base, &p->arena, &response, em, &rc) != CLI_OK)
         return rc < 0 && rc != E_NOTFOUND ? rc : E_PROTO;
     p->page = (const void *)response;
@@ -109,11 +108,15 @@ static int turn_page(struct key_pager *p, struct errmsg *em)
     if (bytes < PAGE_BYTES / 2 && p->rows < ROWS_MAX) p->rows *= 2;
     for (; bytes > (size_t)2 * PAGE_BYTES && p->rows > 1; bytes /= 2)
         p->rows /= 2;
+    /* Skipped rows are fetched in vain. */
+    if (p->rows > FIRST_ROWS * p->returned) p->rows = FIRST_ROWS * p->returned;
     if (p->bar != NULL && page->count <= p->total)
         cli_bar_tell(p->bar, (uint64_t)(p->total - page->count), (uint64_t)p->total);
     buf_reset(&p->from);
-    if (buf_put_bytes(&p->from, bytes_from(page->kvs[page->n_kvs - 1]->key)) < 0 ||
-        buf_put_u8(&p->from, 0) < 0)
+    struct bytes last = bytes_from(page->kvs[page->n_kvs - 1]->key);
+    if (p->skipped_len > 0) last.len = p->skipped_len - 1;
+    if (buf_put_bytes(&p->from, last) < 0 ||
+        buf_put_u8(&p->from, p->skipped_len > 0 ? '/' + 1 : 0) < 0)
         return out_of_memory(em);
     return fetch(p, em);
 }
@@ -125,6 +128,7 @@ int key_pager_next(void *arg, struct pb_kv *out, struct errmsg *em)
     if (rc < 0) return rc;
     if (p->at == p->page->n_kvs) return E_NOTFOUND;
     const Mvccpb__KeyValue *kv = p->page->kvs[p->at++];
+    p->returned++;
     size_t skip = p->strip && kv->key.len >= p->prefix.len ? p->prefix.len : 0;
     *out = (struct pb_kv){.key = bytes_of(kv->key.data + skip, kv->key.len - skip),
                           .value = bytes_from(kv->value),
@@ -133,4 +137,12 @@ int key_pager_next(void *arg, struct pb_kv *out, struct errmsg *em)
                           .version = kv->version,
                           .lease = kv->lease};
     return 0;
+}
+
+void key_pager_skip(struct key_pager *p, struct bytes directory)
+{
+    while (p->at < p->page->n_kvs &&
+           key_has_prefix(bytes_from(p->page->kvs[p->at]->key), directory))
+        p->at++;
+    if (p->at == p->page->n_kvs) p->skipped_len = directory.len;
 }

@@ -13,18 +13,22 @@ struct key_pager {
     struct bytes prefix; /* empty: all keys */
     int64_t revision;    /* 0: the latest, which key_pager_open() then fills in */
     bool strip;          /* return the keys without the prefix */
+    bool keys_only, serializable;
     bool no_timeout;     /* --command-timeout counts only if it was given */
     bool persists;       /* as in struct ctl_rpc */
     struct cli_bar *bar; /* shows the progress if standard error is a terminal; may be NULL */
     /* Set by key_pager_open(): */
     uint64_t cluster_id;
+    int64_t total; /* keys */
     /* private */
     struct bytes end;
     struct buf from;
     struct arena arena; /* of `page` */
     const Etcdserverpb__RangeResponse *page;
     size_t at;
-    int64_t rows, total;
+    int64_t rows;
+    int64_t returned;   /* keys of this page */
+    size_t skipped_len; /* of the directory of the page's last key, if that is skipped; or 0 */
 };
 
 /* Fetches the first page. Call key_pager_close() in any case. Errors: those of the request, with
@@ -36,6 +40,10 @@ void key_pager_close(struct key_pager *p);
 /* Returns the next key of the struct key_pager `arg`, valid until the next call, or E_NOTFOUND.
  * Errors: as key_pager_open(). */
 int key_pager_next(void *arg, struct pb_kv *out, struct errmsg *em);
+
+/* Skips the further keys of `directory`, a prefix of the last key that ends with a slash. Those
+ * beyond the present page are not fetched. */
+void key_pager_skip(struct key_pager *p, struct bytes directory);
 
 /* Gives the range of the keys with `prefix`, in `arena`. Errors: E_NOMEM. */
 int key_range_of(struct bytes prefix, struct arena *arena, struct bytes *key, struct bytes *end);

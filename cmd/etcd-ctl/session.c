@@ -2,6 +2,8 @@
  * real-time signal, so that it has one place to wait in. */
 #include "session.h"
 
+#include "child.h"
+#include "key_call.h"
 #include "os/clock.h"
 #include "os/seed.h"
 
@@ -59,6 +61,18 @@ int session_open(struct session *s, struct ctl *ctl, struct cli_call *call, stru
     int status = ctl_connect(ctl, call, em);
     block_signals(s);
     return status;
+}
+
+int session_end_by(int number)
+{
+    sigset_t one;
+    if (number == SIGHUP || number == SIGINT || number == SIGTERM) {
+        (void)sigemptyset(&one);
+        (void)sigaddset(&one, number);
+        (void)pthread_sigmask(SIG_UNBLOCK, &one, NULL);
+        (void)raise(number);
+    }
+    return CHILD_EXIT_SIGNAL_BASE + number;
 }
 
 /* Cancels the job unless it has ended, and joins its thread. */
@@ -159,27 +173,17 @@ void session_renew_now(struct session *s)
 
 int session_grant(struct session *s, int64_t ttl_s, struct errmsg *em)
 {
-    static const struct ctl_rpc RPC = {.path = "/etcdserverpb.Lease/LeaseGrant",
-                                       .answer = &etcdserverpb__lease_grant_response__descriptor,
-                                       .needs_leader = true,
-                                       .persists = true};
     struct ctl *ctl = s->ctl;
-    Etcdserverpb__LeaseGrantRequest request = ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
-    ProtobufCMessage *response = NULL;
     struct client *renewer = NULL;
-    request.ttl = ttl_s;
     int status = session_reach(s, em);
     if (status == CLI_OK) status = ctl_dial(ctl, &ctl->globals.endpoints, &renewer, em, NULL);
-    if (status == CLI_OK)
-        status = ctl_call(ctl, ctl->client, &RPC, &request.base, &ctl->arena, &response, em, NULL);
+    if (status == CLI_OK) status = key_grant(ctl, true, &ttl_s, &s->lease, em);
     if (status == CLI_OK) {
-        const Etcdserverpb__LeaseGrantResponse *granted = (const void *)response;
-        s->lease = granted->id;
         /* The first renewal, which is made at once, corrects the expiry. */
-        s->keeper = (struct client_keeper){.client = renewer,
-                                           .id = s->lease,
-                                           .expiry_ns = session_now_ns() +
-                                                        (uint64_t)granted->ttl * NS_PER_S};
+        s->keeper =
+            (struct client_keeper){.client = renewer,
+                                   .id = s->lease,
+                                   .expiry_ns = session_now_ns() + (uint64_t)ttl_s * NS_PER_S};
         if (thread_start(&s->renewer_thread, "keep-alive", keep_alive, s, em) == 0) return CLI_OK;
         s->keeper.client = NULL;
         status = CLI_ERROR;
@@ -211,7 +215,7 @@ static int revoke_lease(struct session *s, void *arg, struct errmsg *em)
     return rc == 0 || rc == E_LEASE_NOT_FOUND ? CLI_OK : ctl_fail(s->ctl, rc, &st, em);
 }
 
-int session_close(struct session *s, struct errmsg *em)
+static void stop_threads(struct session *s)
 {
     finish_job(s);
     if (s->keeper.client != NULL) {
@@ -221,6 +225,20 @@ int session_close(struct session *s, struct errmsg *em)
         client_free(s->keeper.client);
         s->keeper.client = NULL;
     }
+}
+
+void session_abandon(struct session *s)
+{
+    stop_threads(s);
+    s->closing = false;
+    s->lost = false;
+    s->loss_reported = false;
+    s->loss.text[0] = '\0';
+}
+
+int session_close(struct session *s, struct errmsg *em)
+{
+    stop_threads(s);
     if (s->lost && s->loss.text[0] != '\0') {
         cli_printf_visible(&s->ctl->err, "Warning: the lease could not be renewed: %s\n",
                            s->loss.text);

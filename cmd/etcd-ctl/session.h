@@ -1,4 +1,4 @@
-/* A session of `lock` and `elect`: a lease that is kept alive, and signals handled in one place.
+/* A session of a command that waits: signals handled in one place, and a lease kept alive.
  *
  * The main thread only waits for events. A job that talks to the cluster runs on a thread of its
  * own, so that a signal, a timeout or the loss of the lease can cancel it, and a third thread with
@@ -59,6 +59,14 @@ int session_open(struct session *s, struct ctl *ctl, struct cli_call *call, stru
 /* Cancels the job, stops the renewals and revokes the lease, if there is one, which deletes its
  * keys. Sets `lost` if the lease was gone already. Returns an exit code. */
 int session_close(struct session *s, struct errmsg *em);
+
+/* Cancels the job and stops the renewals, so that another job can call session_grant(). Until that
+ * succeeds, session_close() still revokes the old lease. */
+void session_abandon(struct session *s);
+
+/* Ends the process by the signal `number` if that is SIGHUP, SIGINT or SIGTERM, so that a parent
+ * sees the cause. Otherwise returns a shell's exit code for the signal. */
+int session_end_by(int number);
 
 /* Returns the time of the monotonic clock that deadlines refer to. Any thread. */
 uint64_t session_now_ns(void);

@@ -1,13 +1,9 @@
 /* The program that is run for each event of a watch. */
-#include <errno.h>
 #include <stdio.h>
-#include <sys/mman.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include "base/err.h"
 #include "child.h"
-#include "os/file_util.h"
 #include "watch.h"
 
 enum {
@@ -40,16 +36,6 @@ static char *raw_variable(struct arena *arena, const char *name, ProtobufCBinary
     return (char *)(uintptr_t)name;
 }
 
-/* Gives a descriptor, which the command inherits, of a file in memory that holds `value`. */
-static int open_value(ProtobufCBinaryData value)
-{
-    int fd = memfd_create("value", 0);
-    if (fd < 0) return err_from_errno(errno);
-    int rc = file_write_fd(fd, bytes_of(value.data, value.len));
-    if (rc < 0) (void)close(fd);
-    return rc < 0 ? rc : fd;
-}
-
 static void warn_if_unset(struct ctl *ctl, const char *text, int64_t revision, const char *advice)
 {
     if (text == NULL || strchr(text, '=') != NULL) return;
@@ -64,7 +50,7 @@ static int start(struct ctl *ctl, const struct cli_words *command, int64_t revis
                  const Mvccpb__Event *e, pid_t *pid, struct errmsg *em)
 {
     const Mvccpb__KeyValue *kv = e->kv;
-    int fd = open_value(kv->value);
+    int fd = child_open_data(bytes_of(kv->value.data, kv->value.len));
     if (fd < 0) return cli_fail(em, CLI_ERROR, "cannot store the value: %s", err_text(fd));
     char file[TEXT_BYTES_MAX];
     bool deletion = e->type == MVCCPB__EVENT__EVENT_TYPE__DELETE;
@@ -100,14 +86,6 @@ static int start(struct ctl *ctl, const struct cli_words *command, int64_t revis
     return status;
 }
 
-static int wait_for(pid_t pid)
-{
-    int status = 0;
-    while (waitpid(pid, &status, 0) < 0 && errno == EINTR)
-        continue;
-    return status;
-}
-
 static int complain(struct ctl *ctl, const struct cli_words *command, const struct errmsg *why)
 {
     struct cli_out *to = &ctl->err;
@@ -127,7 +105,7 @@ int watch_run(struct ctl *ctl, const struct cli_words *command, int64_t revision
     struct errmsg why = {""};
     pid_t pid = 0;
     if (start(ctl, command, revision, event, &pid, &why) == CLI_OK) {
-        int status = wait_for(pid);
+        int status = child_wait(pid);
         if (status == 0) return CLI_OK;
         child_describe_end(status, &why);
     }

@@ -34,6 +34,8 @@ struct cli_command {
     bool raw;            /* gets its words as they are, flags too */
     /* Does the job. Returns an exit code; an empty `em` then means that all has been said. */
     int (*run)(void *arg, struct cli_call *call, struct errmsg *em);
+    /* Prints what `word`, the first argument, could become, one per line. May be NULL. */
+    void (*complete)(void *arg, struct cli_call *call, struct bytes word);
 };
 
 struct cli_program {
@@ -46,7 +48,7 @@ struct cli_program {
     void *values; /* the zeroed struct for them */
     bool
         says_twice; /* what is wrong with a command line is said before its usage and behind it, as etcdutl does */
-    bool groups_in_margin;  /* the index of commands has its headings on the left, to be short */
+    bool groups_in_margin;  /* a short index: headings on the left, only names under the last */
     bool quiet;             /* errors are not printed: the caller reports `failure` */
     struct errmsg *failure; /* receives the text of the error that ends the run; may be NULL */
     void *arg;              /* handed to the commands */

@@ -91,6 +91,15 @@ static bool has_separator(const struct cli_words *words)
     return false;
 }
 
+static void offer_argument(const struct search *s, struct cli_call *call, struct cli_words before)
+{
+    const struct cli_command *c = call->command;
+    struct errmsg em;
+    if (cli_flags_parse(&call->flags, &before, &em) < 0 || before.count > 0) return;
+    if (c->choices != NULL) offer_choices(s, c->choices);
+    if (c->complete != NULL) c->complete(s->p->arg, call, s->word);
+}
+
 /* Prints the candidates; false when file names are as good. */
 static bool search(struct search *s, struct cli_call *call, const struct cli_words *before)
 {
@@ -109,11 +118,8 @@ static bool search(struct search *s, struct cli_call *call, const struct cli_wor
         offer_flags(s, call);
     } else if (call->command->sub_count > 0) {
         offer_commands(s, call->command);
-    } else if (call->command->choices != NULL) {
-        struct errmsg em;
-        struct cli_words args = *before;
-        if (cli_flags_parse(f, &args, &em) == 0 && args.count == 0)
-            offer_choices(s, call->command->choices);
+    } else {
+        offer_argument(s, call, *before);
     }
     return true;
 }
@@ -152,13 +158,14 @@ static const struct script {
      "    read -ra words <<<\"$line\"\n"
      "    [[ $line == *[[:space:]] ]] && words+=(\"\")\n"
      "    word=${words[${#words[@]}-1]}\n"
+     "    # Bash replaces only what follows the last = or : of the word.\n"
+     "    local breaks=${COMP_WORDBREAKS//[^=:]/} typed=\n"
+     "    [[ -z $breaks ]] || typed=${word%\"${word##*[$breaks]}\"}\n"
      "    COMPREPLY=()\n"
      "    while IFS= read -r out; do\n"
      "        if [[ $out == :* ]]; then directive=${out#:}; continue; fi\n"
-     "        # An equals sign ends a word for bash, so what stands before it must not be "
-     "repeated.\n"
-     "        if [[ $word == *=* && $COMP_WORDBREAKS == *=* ]]; then out=${out#*=}; fi\n"
-     "        COMPREPLY+=(\"$out\")\n"
+     "        COMPREPLY+=(\"${out#\"$typed\"}\")\n"
+     "        [[ $out != */ ]] || compopt -o nospace\n"
      "    done < <(\"${words[0]}\" __completeNoDesc \"${words[@]:1}\" 2>/dev/null)\n"
      "    if (( (directive & 4) == 0 && ${#COMPREPLY[@]} == 0 )); then compopt -o default; fi\n"
      "}\n"
@@ -170,6 +177,9 @@ static const struct script {
             "    local -a found\n"
             "    while IFS= read -r out; do\n"
             "        if [[ $out == :* ]]; then directive=${out#:}; continue; fi\n"
+            "        if [[ $out == */ && $out != *$'\\t'* ]]; then\n"
+            "            compadd -S '' -- \"$out\"; continue\n"
+            "        fi\n"
             "        out=${out//:/\\\\:}\n"
             "        found+=(\"${out/$'\\t'/:}\")\n"
             "    done < <(\"${words[1]}\" __complete \"${(@)words[2,CURRENT]}\" 2>/dev/null)\n"

@@ -48,6 +48,14 @@ const struct cli_flag cli_put_rows[CLI_PUT_ALL_ROWS] = {
     {"ignore-value", CLI_BOOL, 0, PUT(ignore_value), NULL, "keep the key's current value", NULL},
     {"lease", CLI_STRING, 0, PUT(lease), "0", "lease to attach to the key, in hexadecimal", NULL},
     {"prev-kv", CLI_BOOL, 0, PUT(prev_kv), NULL, "print the previous key and value", NULL},
+    {"ttl", CLI_INT, 0, PUT(ttl_s), NULL, "attach a new lease that expires after this many seconds",
+     NULL},
+    {"if-absent", CLI_BOOL, 0, PUT(bulk.if_absent), NULL, "only if the key does not exist", NULL},
+    {"if-mod-rev", CLI_INT, 0, PUT(only_if.mod_revision), NULL,
+     "only if the key has this modification revision; 0 means absent", NULL},
+    {"if-value", CLI_STRING, 0, PUT(only_if.value), NULL, "only if the key has this value", NULL},
+    {"if-unchanged", CLI_BOOL, 0, PUT(bulk.if_unchanged), NULL,
+     "with --jsonl: only the keys that still have their line's mod_revision", NULL},
     {"base64", CLI_BOOL, 0, PUT(bulk.base64), NULL, "bulk: as --jsonl, with base64 keys and values",
      NULL},
     {"batch", CLI_INT, 0, PUT(bulk.batch), "100", "bulk: keys per transaction", NULL},
@@ -68,6 +76,11 @@ const struct cli_flag cli_del_rows[CLI_DEL_ALL_ROWS] = {
     {"dry-run", CLI_BOOL, 0, DEL(dry_run), NULL, "list the keys that would be deleted", NULL},
     {"expect", CLI_INT, 0, DEL(expect), NULL,
      "delete only if exactly this many keys match; otherwise exit with 9", NULL},
+    {"if-mod-rev", CLI_INT, 0, DEL(only_if.mod_revision), NULL,
+     "only if the key has this modification revision; 0 means absent", NULL},
+    {"if-value", CLI_STRING, 0, DEL(only_if.value), NULL, "only if the key has this value", NULL},
+    {"if-unchanged", CLI_BOOL, 0, DEL(bulk.if_unchanged), NULL,
+     "with --jsonl: only the keys that still have their line's mod_revision", NULL},
     {"base64", CLI_BOOL, 0, DEL(bulk.base64), NULL, "bulk: as --jsonl, with base64 keys", NULL},
     {"batch", CLI_INT, 0, DEL(bulk.batch), "100", "bulk: keys per transaction", NULL},
     {"escape", CLI_BOOL, 0, DEL(bulk.escape), NULL, "bulk: read the output of get --escape", NULL},
@@ -170,6 +183,9 @@ static int get_sort(const struct cli_get_values *v, Etcdserverpb__RangeRequest *
     if (i == sizeof TARGETS / sizeof *TARGETS)
         return cli_fail(em, CLI_BAD_FEATURE, "bad sort target %s", cli_text(v->sort_by));
     out->sort_target = TARGETS[i].target;
+    /* Without an order, a server applies the limit first, and sorts only what is left. */
+    if (v->order.len == 0 && v->limit > 0)
+        out->sort_order = ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__ASCEND;
     /* Keys come in ascending order anyway, and the server is quicker when it need not sort. */
     if (out->sort_target == ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__KEY &&
         out->sort_order == ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__ASCEND) {

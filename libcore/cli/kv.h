@@ -24,29 +24,37 @@ struct cli_get_values {
 struct cli_bulk_values {
     bool stdin0, jsonl, base64, lines, escape, no_leases;
     int64_t batch, skip;
-    bool if_absent, dry_run;     /* of import only */
-    struct cli_words prefix_map; /* likewise */
+    bool if_absent, if_unchanged;
+};
+
+/* --if-mod-rev and --if-value. */
+struct cli_if_values {
+    int64_t mod_revision;
+    struct bytes value;
 };
 
 struct cli_put_values {
     struct bytes lease;
     bool prev_kv, ignore_value, ignore_lease;
-    struct cli_bulk_values bulk; /* of the command only */
+    struct cli_bulk_values bulk;  /* of the command only */
+    struct cli_if_values only_if; /* likewise */
+    int64_t ttl_s;                /* likewise */
 };
 
 struct cli_del_values {
     bool prefix, from_key, prev_kv, range;
-    bool dry_run;                /* of the command only */
-    int64_t expect;              /* likewise */
-    struct cli_bulk_values bulk; /* of the command only */
+    bool dry_run;                 /* of the command only */
+    int64_t expect;               /* likewise */
+    struct cli_bulk_values bulk;  /* of the command only */
+    struct cli_if_values only_if; /* likewise */
 };
 
 /* The first rows of each table are those of a txn's lines, all of them those of the command. */
 enum { CLI_GET_ROWS = 15, CLI_PUT_ROWS = 4, CLI_DEL_ROWS = 4 };
 enum {
     CLI_GET_ALL_ROWS = CLI_GET_ROWS + 6,
-    CLI_PUT_ALL_ROWS = CLI_PUT_ROWS + 7,
-    CLI_DEL_ALL_ROWS = CLI_DEL_ROWS + 9
+    CLI_PUT_ALL_ROWS = CLI_PUT_ROWS + 12,
+    CLI_DEL_ALL_ROWS = CLI_DEL_ROWS + 12
 };
 extern const struct cli_flag cli_get_rows[CLI_GET_ALL_ROWS];
 extern const struct cli_flag cli_put_rows[CLI_PUT_ALL_ROWS];

@@ -90,6 +90,8 @@ struct object {
     bool list;       /* "kvs" */
     bool summary;    /* "header", "revision" or "count" */
     bool unfamiliar; /* any other member */
+    bool has_count;
+    int64_t count;
 };
 
 /* Upstream prints a lease in decimal: as a number, or in the JSON gateway as a string. */
@@ -154,6 +156,13 @@ static int scan_list(struct cli_jsonl *j, struct json_reader *r)
     return rc;
 }
 
+/* The JSON gateway prints numbers as strings. Anything else is skipped, as other members are. */
+static bool take_number(const struct json_token *t, int64_t *out)
+{
+    if (t->kind != JSON_NUMBER && t->kind != JSON_STRING) return false;
+    return t->text.len > 0 && t->text.data[0] != '-' && text_parse_int(t->text, 10, out, NULL) == 0;
+}
+
 static int take_other(struct object *o, struct json_reader *r, const struct json_token *name,
                       const struct json_token *value)
 {
@@ -163,6 +172,11 @@ static int take_other(struct object *o, struct json_reader *r, const struct json
         return scan_list(o->j, r);
     }
     if (named(name, "create_revision")) o->j->value_is_last = (o->seen & 3) == 1;
+    if (named(name, "create_revision")) (void)take_number(value, &o->pair.create_revision);
+    if (named(name, "version")) (void)take_number(value, &o->pair.version);
+    if (named(name, "count")) o->has_count = take_number(value, &o->count);
+    if (named(name, "mod_revision"))
+        o->pair.has_mod_revision = take_number(value, &o->pair.mod_revision);
     bool summary = named(name, "header") || named(name, "revision") || named(name, "count");
     o->summary |= summary;
     o->unfamiliar |= !summary;
@@ -199,6 +213,17 @@ static int finish_pair(const struct object *o, struct cli_pair *out, struct errm
     return CLI_JSONL_PAIR;
 }
 
+static int finish_line(const struct object *o, struct cli_pair *out, struct errmsg *em)
+{
+    if (o->seen == 0 && o->has_count) {
+        o->j->has_count = true;
+        o->j->count = o->count;
+    }
+    if (o->seen == 0 && o->list) return CLI_JSONL_LIST;
+    if (o->seen == 0 && o->summary && !o->unfamiliar) return CLI_JSONL_NOTHING;
+    return finish_pair(o, out, em);
+}
+
 static int syntax_error(const struct json_reader *r, struct bytes line, struct errmsg *em)
 {
     bool opens = bytes_eq(text_trim(line), bytes_str("{"));
@@ -228,9 +253,7 @@ int cli_jsonl_line(struct cli_jsonl *j, struct bytes line, struct cli_pair *out,
     if (rc == 0) rc = take_members(&o, &r, em);
     if (rc == 0) rc = json_next(&r, &t);
     if (rc < 0) return em->text[0] == '\0' ? syntax_error(&r, line, em) : rc;
-    if (o.seen == 0 && o.list) return CLI_JSONL_LIST;
-    if (o.seen == 0 && o.summary && !o.unfamiliar) return CLI_JSONL_NOTHING;
-    return finish_pair(&o, out, em);
+    return finish_line(&o, out, em);
 }
 
 int cli_jsonl_listed(struct cli_jsonl *j, struct cli_pair *out, struct errmsg *em)

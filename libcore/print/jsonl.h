@@ -14,7 +14,9 @@
 struct cli_pair {
     struct bytes key, value;
     bool has_value;
-    int64_t lease; /* 0: none */
+    int64_t lease;                                  /* 0: none */
+    int64_t create_revision, mod_revision, version; /* 0 unless the line has such a number */
+    bool has_mod_revision;
 };
 
 /* A reader of JSON lines. The caller zeroes it, and initializes and frees `scratch`. One thread. */
@@ -24,6 +26,8 @@ struct cli_jsonl {
     struct json_reader list; /* inside the array of the last CLI_JSONL_LIST */
     bool list_has_values;    /* some pair of that array has a value */
     bool value_is_last;      /* the last pair has its members in upstream's order */
+    bool has_count;
+    int64_t count; /* the last "count" of a header or a list */
 };
 
 enum cli_jsonl_kind {
@@ -32,8 +36,9 @@ enum cli_jsonl_kind {
     CLI_JSONL_LIST /* a response of `get -w json`; cli_jsonl_listed() returns its pairs */
 };
 
-/* Parses one line and returns its kind. A pair has key or key_b64, value or value_b64, and lease;
- * other members are skipped. `*out` is set for CLI_JSONL_PAIR only, and is valid until the next
+/* Parses one line and returns its kind. A pair has key or key_b64, value or value_b64, lease,
+ * revisions and version; other members are skipped.
+ * `*out` is set for CLI_JSONL_PAIR only, and is valid until the next
  * call. Invalid UTF-8, an unpaired surrogate and a repeated member are errors, since they would
  * change data. Errors: E_INVAL with the cause in `em`; E_NOMEM, E_TOOBIG. */
 int cli_jsonl_line(struct cli_jsonl *j, struct bytes line, struct cli_pair *out, struct errmsg *em);

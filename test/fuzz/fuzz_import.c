@@ -1,4 +1,4 @@
-/* Standard input of `etcd-ctl import`, `put` and `del` in each bulk form, through their reader.
+/* Standard input of `etcd-ctl import`, `put` and `del` in each bulk form, .env files included.
  * With OTHER_INPUT, the rest of what etcd-ctl reads: an export for `diff`, the file of
  * `auth apply`, the checkpoint of `make-mirror`, and a member's /metrics.
  *
@@ -60,8 +60,14 @@ static void read_export(int fd)
     struct errmsg em = {""};
     int rc = export_reader_open(&reader, &em);
     reader.input.fd = dup(fd);
-    while (rc == 0)
-        rc = export_reader_next(&reader, &kv, &em);
+    struct buf last;
+    buf_init(&last, &os_heap, SIZE_MAX / 2);
+    while (rc == 0 && (rc = export_reader_next(&reader, &kv, &em)) == 0) {
+        ASSERT(last.len == 0 || bytes_cmp(buf_bytes(&last), kv.key) < 0);
+        buf_reset(&last);
+        rc = buf_put_bytes(&last, kv.key);
+    }
+    buf_deinit(&last);
     ASSERT(rc == E_NOTFOUND || em.text[0] != '\0');
     export_reader_close(&reader);
 }
@@ -102,11 +108,13 @@ static void read_metrics(struct bytes text)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     if (size == 0) return 0;
-    struct bytes rule = bytes_str("a=bc");
+    const struct bulk_rule rule = {bytes_str("a"), bytes_str("bc")};
     struct bulk_opts opts = {.form = (enum bulk_form)(data[0] & FORM_MASK),
                              .base64 = (data[0] & BASE64) != 0,
-                             .prefix_map = {.items = &rule, .count = (data[0] & MAPS) != 0},
+                             .rules = &rule,
+                             .rule_count = (data[0] & MAPS) != 0,
                              .skip = data[0] >> SKIP_SHIFT};
+    if (opts.form == BULK_ESCAPED && opts.base64) opts.form = BULK_ENV;
     opts.keys_only = opts.form == BULK_LINES || (data[0] & KEYS_ONLY) != 0;
     int fd = memfd_create("input", MFD_CLOEXEC);
     ssize_t written = pwrite(fd, data + 1, size - 1, 0);

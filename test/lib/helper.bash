@@ -21,7 +21,8 @@ start_member() {
     local folder=$1 peer
     ENDPOINT=127.0.0.1:$(free_port)
     peer=127.0.0.1:$(free_port)
-    "$BIN/etcd-server" --data-dir "$folder/data" --log-level warn --heartbeat-interval 20 --election-timeout 200 \
+    "${SERVER_PROGRAM:-$BIN/etcd-server}" --data-dir "$folder/data" --log-level warn \
+        --heartbeat-interval 20 --election-timeout 200 \
         --listen-client-urls "http://$ENDPOINT,unix://$folder/member.sock" --advertise-client-urls "http://$ENDPOINT" \
         --listen-peer-urls "http://$peer" --initial-advertise-peer-urls "http://$peer" \
         --initial-cluster "default=http://$peer" >"$folder/log" 2>&1 3>&- &
@@ -41,7 +42,7 @@ ctl() {
 
 # Opens a way to the member that does harm (way.py); sets WAY, its address. no_way ends it.
 through() {
-    "${BASH_SOURCE[0]%/*}/way.py" "$ENDPOINT" "$@" >"$BATS_TEST_TMPDIR/port" 3>&- &
+    "${BASH_SOURCE[0]%/*}/../e2e/tools/cli/way.py" "$ENDPOINT" "$@" >"$BATS_TEST_TMPDIR/port" 3>&- &
     WAY_PID=$!
     eventually test -s "$BATS_TEST_TMPDIR/port"
     WAY=127.0.0.1:$(cat "$BATS_TEST_TMPDIR/port")

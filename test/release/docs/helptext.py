@@ -24,7 +24,8 @@ def subcommands(text):
     if "[command]\n" not in text:
         return []
     listing = text.split("Usage:\n")[1].split("\nFlags:")[0].split("\n\n", 1)[1]
-    return re.findall(r"^(?:[A-Z][a-z]+)? {2,}([a-z][a-z-]*) ", listing, re.M)
+    rows = re.findall(r"^(?:[A-Z][a-z]+)? {2,}([a-z][a-z-]*(?:, [a-z-]+)*)\s", listing, re.M)
+    return [name for row in rows for name in row.split(", ")]
 
 
 def problems(words, text, global_flags):

@@ -14,7 +14,8 @@ def groups(program):
     """The commands of `program` that have subcommands."""
 
     def offered(*words):
-        rows = succeeds(run(program, "__complete", *words, "")).decode().splitlines()
+        env = {"ETCDCTL_ENDPOINTS": "unix:/dev/null", "ETCDCTL_COMMAND_TIMEOUT": "0s"}  # no keys
+        rows = succeeds(run(program, "__complete", *words, "", env=env)).decode().splitlines()
         return [row.split("\t")[0] for row in rows if "\t" in row]
 
     return [name for name in offered() if name != "help" and offered(name)]

@@ -65,9 +65,9 @@ signal.pause()' >"$BATS_TEST_TMPDIR/port" 3>&- &
 }
 
 @test "environment: a flag and its variable together are fatal" {
-    ETCDCTL_ENDPOINTS=$ENDPOINT run ctl get a
+    ETCDCTL_DIAL_TIMEOUT=60s run ctl get a
     assert_failure 1
-    assert_output --partial ETCDCTL_ENDPOINTS
+    assert_output --partial ETCDCTL_DIAL_TIMEOUT
     ETCDCTL_HEX= run ctl --hex get a
     assert_failure 1
 }

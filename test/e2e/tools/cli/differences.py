@@ -8,6 +8,12 @@ UNKNOWN = "etcdctl/global/group-with-unknown-subcommand"
 TXN = "ctl --endpoints={EP} txn"
 
 ROWS = [
+    (
+        "etcdctl/global/env-conflict",
+        "ctl --endpoints={EP} get a",
+        0,
+        ["Warning: --endpoints overrides ETCDCTL_ENDPOINTS"],
+    ),
     (UNKNOWN, "ctl lease foo", 1, ['Error: unknown command "foo" for "{CTL} lease"', "{LINES}"]),
     (UNKNOWN, "ctl downgrade 3.6", 1, ["Error: unknown command {ANY}", "{LINES}"]),
     (UNKNOWN, "ctl snapshot restore x", 1, ["Error: open x: no such file or directory"]),
@@ -66,7 +72,20 @@ def an_empty_password_is_warned_of(blocks):
     block.err = [("Warning: the password is empty; {ANY}", False)]
 
 
+def deleting_all_is_warned_of(blocks):
+    (block,) = [b for b in blocks if " del '' " in b.command]
+    block.err = [("Warning: the key is empty, so this deletes all keys", False)]
+
+
+def the_count_is_printed(blocks):
+    block = blocks[-1]
+    block.exit, block.err, block.out = "0", [], [("3", False)]
+
+
 EDITS = {
+    "etcd/grpc-proxy/namespace-hides-others": deleting_all_is_warned_of,
+    "etcdctl/del/from-key": deleting_all_is_warned_of,
+    "etcdctl/get/count-only-simple": the_count_is_printed,
     "etcd/grpc-proxy/stream": range_stream_passes,
     "etcdctl/endpoint/status-fields": raft_term_once,
     "etcdctl/endpoint/status-fields-hex": raft_term_once,

@@ -142,7 +142,9 @@ class Commands:
 
     @staticmethod
     def ask(*line):
-        shown = subprocess.run([os.path.join(BIN, "etcd-ctl"), "__complete", *line], capture_output=True, text=True)
+        env = {"ETCDCTL_ENDPOINTS": "unix:/dev/null", "ETCDCTL_COMMAND_TIMEOUT": "0s"}  # no keys
+        shown = subprocess.run([os.path.join(BIN, "etcd-ctl"), "__complete", *line], env=env,
+                               capture_output=True, text=True, check=False)
         return {row.split("\t")[0] for row in shown.stdout.splitlines() if not row.startswith(":")}
 
     def missing(self, arguments):

@@ -129,7 +129,7 @@ def diff_reports_trouble(folder):
     os.truncate(shutil.copy(good, f"{folder}/cut.db"), 9000)
     for text, side, *flags in (
             ("first line counts 2", write(f"{folder}/short", "".join(export[:2]))),
-            ("ascending order", write(f"{folder}/twice", "".join(export) + export[1])),
+            ("it has 3 keys", write(f"{folder}/twice", "".join(export) + export[1])),
             ("line 1: invalid JSON", write(f"{folder}/text", "text\n")),
             ('no "value"', write(f"{folder}/keys", server.ctl("export", "--keys-only"))),
             ("no other revisions", f"{folder}/short", "--rev=2"),

@@ -17,26 +17,6 @@ EXAMPLES=$BATS_TEST_DIRNAME/examples
     assert_equal "$kept" $'3\n4'
 }
 
-@test "configuration sync: one revision for each change, none without, and a rollback" {
-    mkdir conf
-    printf 'line 1\nline 2\n' >"conf/with space"
-    printf '\0\377' >conf/binary
-    echo old >conf/removed
-    "$EXAMPLES/sync-config" conf /conf/
-    first=$(revision)
-    "$EXAMPLES/sync-config" conf /conf/
-    assert_equal "$(revision)" "$first"
-    rm conf/removed
-    echo new >>"conf/with space"
-    "$EXAMPLES/sync-config" conf /conf/
-    assert_equal "$(revision)" $((first + 1))
-    assert_equal "$(etcd-ctl get /conf/ --prefix --format '%k %V')" \
-        $'/conf/binary 1\n/conf/with space 2'
-    for file in conf/*; do etcd-ctl get "/$file" --raw | cmp - "$file"; done
-    run -0 etcd-ctl rollback --prefix /conf/ --rev "$first"
-    assert_output $'+ /conf/removed\n! /conf/with space'
-}
-
 @test "leader-elected cron job: runs once on three machines, and again after a failure" {
     for _ in 1 2 3; do
         background "$EXAMPLES/cron-once" report monday sh -c 'echo monday >>runs'

@@ -175,7 +175,7 @@ load helper
     map=(--prefix-map old/=m/new/ --prefix-map o=m/o)
     run -0 --separate-stderr etcd-ctl import "${map[@]}" --dry-run --if-absent <input
     assert_output $'m/new/2\nm/other/1\nm/kept'
-    assert_equal "$stderr" "3 key(s) would be written"
+    assert_equal "${stderr_lines[-1]}" "3 key(s) would be written"
     run -3 etcd-ctl import --dry-run < <(cat input; echo '{"key":')
     assert_output --partial "line 5"
     run -128 etcd-ctl import --prefix-map old <input

@@ -1,4 +1,5 @@
-"""del --expect and rollback against a concurrent writer, and --strict-exit with authentication."""
+"""Guarded writes against a concurrent writer or a lost response, and missing permissions."""
+import socket
 import subprocess
 
 from harness import DEADLINE_S, Member, expect, expect_in
@@ -40,6 +41,45 @@ def rollback_spares_a_concurrent_write(folder):
     expect(m.ctl("get", "p/", "--prefix", "--format=%v"), "first-value\ntheirs\n")
 
 
+def update_does_not_repeat_an_unknown_outcome(folder):
+    m = Member(folder).start()
+    m.ctl("put", "k", "value")
+
+    def on_response(data):
+        if len(relay.clients) == 1 and m.ctl("get", "k", "--raw") != "value":
+            relay.clients[0].shutdown(socket.SHUT_RDWR)
+        return data
+    relay = Relay(m, on_response=on_response)
+    done = subprocess.run(["etcd-ctl", f"--endpoints={relay.endpoint}", "update", "k",
+                           f"--command-timeout={DEADLINE_S}s", "--", "sed", "s/$/+/"],
+                          capture_output=True, text=True, check=False)
+    expect((done.returncode, m.ctl("get", "k", "--raw")), (1, "value+"), done.stderr)
+    expect_in("may or may not have been made", done.stderr)
+
+
+def wait_sees_what_happens_before_its_watch(folder):
+    m = Member(folder).start()
+    sent = []
+
+    def on_request(data):
+        if b"the-key" in data:
+            sent.append(data)
+            if len(sent) == 2:  # the first watch, which finds its revision compacted
+                m.ctl("put", "other", "1")
+                m.ctl("put", "other", "2")
+                m.ctl("compaction", "3")
+            if len(sent) == 4:  # the watch after the second read
+                m.ctl("put", "the-key", "v")
+                m.ctl("del", "the-key")
+        return data
+    done = subprocess.run(["etcd-ctl", f"--endpoints={Relay(m, on_request).endpoint}", "wait",
+                           "the-key", f"--command-timeout={DEADLINE_S}s",
+                           f"--wait-timeout={DEADLINE_S}s"],
+                          capture_output=True, text=True, check=False)
+    expect((done.returncode, len(sent)), (0, 4), done.stderr)
+    expect_in("revisions were compacted", done.stderr)
+
+
 def strict_exit_is_7_when_denied(folder):
     m = Member(folder, "--bcrypt-cost=4").start()
     for user in ("root", "guest"):
@@ -47,7 +87,9 @@ def strict_exit_is_7_when_denied(folder):
     m.ctl("auth", "enable")
     patience = (f"--command-timeout={DEADLINE_S}s", f"--dial-timeout={DEADLINE_S}s")
     for words in (["get", "a"], ["get", "a", "--user=root:wrong"],
-                  ["put", "a", "1", "--user=guest:secret"], ["watch", "a", "--user=guest:secret"]):
+                  ["put", "a", "1", "--user=guest:secret"], ["watch", "a", "--user=guest:secret"],
+                  ["wait", "a"], ["ls"], ["update", "a", "--", "echo"], ["export", "--env"],
+                  ["register", "a", "1", "--user=guest:secret", "--", "true"]):
         done = m.ctl("--strict-exit", *patience, *words, check=False)
         expect(done.returncode, 7, f"{words}: {done.stderr}")
 
@@ -57,3 +99,5 @@ def add(tap):
              del_spares_a_key_that_was_not_counted)
     tap.case("rollback spares a concurrent write", rollback_spares_a_concurrent_write)
     tap.case("--strict-exit is 7 when denied", strict_exit_is_7_when_denied)
+    tap.case("update does not repeat an unknown outcome", update_does_not_repeat_an_unknown_outcome)
+    tap.case("wait sees what happens before its watch", wait_sees_what_happens_before_its_watch)

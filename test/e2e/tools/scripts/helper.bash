@@ -32,6 +32,22 @@ stop() {
     wait "$1" 2>/dev/null || true
 }
 
+# Waits for the command that was started last, or for $2, and expects the exit code $1.
+ends_with() {
+    local code=0
+    wait "${2:-$PID}" || code=$?
+    assert_equal "$code" "$1"
+}
+
+# Prints the sum of the member's metrics that match a pattern.
+metric() {
+    curl -s --noproxy '*' "http://$ENDPOINT/metrics" |
+        awk -v name="^$1" '$1 ~ name {n += $2} END {printf "%d\n", n}'
+}
+
+watchers() { [ "$(metric etcd_debugging_mvcc_watcher_total)" = "$1" ]; }
+field() { etcd-ctl get "$1" --format "%$2"; }
+increment() { etcd-ctl update "$1" --trim -- sh -c "read -r n; echo \$((n + 1))"; }
 revision() { etcd-ctl get none -w json | jq .header.revision; }
 grant() { etcd-ctl lease grant 600 -w jsonl | jq -r .lease; }
 holds() { [ "$(cat "$1" 2>/dev/null)" = "$2" ]; }

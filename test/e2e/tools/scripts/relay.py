@@ -17,6 +17,7 @@ class Relay:
         self.member, self.on_request, self.on_response = member, on_request, on_response
         self.listener = socket.create_server(("127.0.0.1", 0))
         self.endpoint = f"127.0.0.1:{self.listener.getsockname()[1]}"
+        self.clients = []
         harness.RUNNING.append(self)
         threading.Thread(target=self.serve, daemon=True).start()
 
@@ -29,6 +30,7 @@ class Relay:
         with contextlib.suppress(OSError):
             while True:
                 client = self.listener.accept()[0]
+                self.clients.append(client)
                 try:
                     server = socket.create_connection(("127.0.0.1", self.member.port))
                 except ConnectionRefusedError:  # the member has not started yet

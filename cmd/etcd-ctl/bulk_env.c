@@ -1,0 +1,173 @@
+/* Reads the assignments of a .env file. There is no standard: this is what shells, Docker Compose
+ * and the dotenv libraries have in common, without any expansion. Errors never quote the input,
+ * which often holds secrets. */
+#include <ctype.h>
+
+#include "bulk.h"
+
+struct parser {
+    struct bulk_in *in;
+    struct bytes rest; /* of the current line */
+    struct buf *out;   /* the key, and then the value */
+    struct errmsg *em;
+};
+
+enum { END = -1 };
+
+static int peek(const struct parser *p, size_t ahead)
+{
+    return ahead < p->rest.len ? p->rest.data[ahead] : END;
+}
+
+static struct bytes take(struct parser *p, size_t len)
+{
+    const struct bytes taken = bytes_of(p->rest.data, len);
+    p->rest = bytes_of(p->rest.data + len, p->rest.len - len);
+    return taken;
+}
+
+static bool is_one_of(int c, const char *set)
+{
+    return c > 0 && strchr(set, c) != NULL;
+}
+
+/* Returns whether there were any. */
+static bool skip_blanks(struct parser *p)
+{
+    size_t len = 0;
+    while (is_one_of(peek(p, len), " \t\r"))
+        len++;
+    return take(p, len).len > 0;
+}
+
+/* Returns whether only blanks and a comment are left, and skips the blanks. */
+static bool at_end(struct parser *p)
+{
+    const bool apart = skip_blanks(p);
+    return peek(p, 0) == END || (apart && peek(p, 0) == '#');
+}
+
+static int invalid(const struct parser *p, const char *cause)
+{
+    errmsg_set(p->em, "%s", cause);
+    return E_INVAL;
+}
+
+static int check_line(const struct parser *p)
+{
+    if (memchr(p->rest.data, '\0', p->rest.len) == NULL) return 0;
+    return invalid(p, "a variable cannot contain NUL; is this a .env file?");
+}
+
+static struct bytes take_word(struct parser *p)
+{
+    size_t len = 0;
+    while (isalnum(peek(p, len)) || is_one_of(peek(p, len), "_.-"))
+        len++;
+    const struct bytes word = take(p, len);
+    (void)skip_blanks(p);
+    return word;
+}
+
+static int take_name(struct parser *p)
+{
+    struct bytes name = take_word(p);
+    if (bytes_eq(name, bytes_str("export")) && peek(p, 0) != '=') name = take_word(p);
+    if (name.len == 0 || peek(p, 0) != '=')
+        return invalid(p, "expected NAME=VALUE, with a name of letters, digits and _ . -");
+    (void)take(p, 1);
+    int rc = buf_put_bytes(p->out, p->in->o->prefix);
+    return rc < 0 ? rc : buf_put_bytes(p->out, name);
+}
+
+/* Copies a character in a place where other readers would expand variables. */
+static int take_unexpanded(struct parser *p)
+{
+    if (peek(p, 0) == '$' && (is_one_of(peek(p, 1), "{(") || isupper(peek(p, 1))))
+        bulk_warn_once(p->in, "$ is stored as it is, not expanded; single quotes confirm that");
+    return buf_put_bytes(p->out, take(p, 1));
+}
+
+static int take_bare(struct parser *p)
+{
+    int rc = 0;
+    for (const uint8_t *from = p->rest.data; rc == 0 && !at_end(p); from = p->rest.data) {
+        const size_t blanks = (size_t)(p->rest.data - from);
+        if (memchr(from, '\r', blanks) != NULL)
+            return invalid(p, "a line ends with CR alone; convert it with `tr '\\r' '\\n'`");
+        rc = buf_put(p->out, from, blanks);
+        if (rc == 0) rc = take_unexpanded(p);
+    }
+    return rc;
+}
+
+static int continue_line(struct parser *p)
+{
+    int rc = input_line(&p->in->input, &p->rest, p->em);
+    p->in->continued++;
+    if (rc == 0) return invalid(p, "the quote is never closed");
+    return rc < 0 ? rc : check_line(p);
+}
+
+/* Takes a character or an escape inside double quotes. An unknown escape keeps its backslash. */
+static int take_escaped(struct parser *p)
+{
+    static const char FROM[] = "nrt\"\\$`";
+    static const char TO[] = "\n\r\t\"\\$`";
+    const int next = peek(p, 1);
+    if (peek(p, 0) == '\\' && next == END) return continue_line(p);
+    if (peek(p, 0) != '\\' || !is_one_of(next, FROM)) return take_unexpanded(p);
+    (void)take(p, 2);
+    return buf_put_u8(p->out, (uint8_t)TO[strchr(FROM, next) - FROM]);
+}
+
+static int take_string(struct parser *p)
+{
+    const int quote = take(p, 1).data[0];
+    int rc = 0;
+    while (rc == 0 && peek(p, 0) != quote) {
+        if (peek(p, 0) != END) {
+            rc = quote == '"' ? take_escaped(p) : buf_put_bytes(p->out, take(p, 1));
+        } else {
+            rc = buf_put_u8(p->out, '\n');
+            if (rc == 0) rc = continue_line(p);
+        }
+    }
+    if (rc == 0) (void)take(p, 1);
+    return rc;
+}
+
+/* Adjacent strings are joined, as in 'it'\''s', which is how a shell quotes an apostrophe. */
+static int take_quoted(struct parser *p)
+{
+    int rc = 0;
+    while (rc == 0) {
+        if (is_one_of(peek(p, 0), "'\"")) {
+            rc = take_string(p);
+        } else if (peek(p, 0) == '\\' && peek(p, 1) == '\'') {
+            rc = buf_put_u8(p->out, take(p, 2).data[1]);
+        } else if (at_end(p) || peek(p, 0) == '#') {
+            break;
+        } else {
+            rc = invalid(p, "text follows the closing quote; quote the whole value");
+        }
+    }
+    return rc;
+}
+
+int bulk_env_take(struct bulk_in *in, struct bytes line, struct cli_pair *out, struct errmsg *em)
+{
+    struct parser p = {.in = in, .rest = line, .out = &in->json.scratch, .em = em};
+    int rc = check_line(&p);
+    if (rc < 0 || at_end(&p) || peek(&p, 0) == '#') return rc;
+    buf_reset(p.out);
+    rc = take_name(&p);
+    const size_t key_len = p.out->len;
+    if (rc == 0 && !at_end(&p))
+        rc = is_one_of(peek(&p, 0), "'\"") ? take_quoted(&p) : take_bare(&p);
+    if (rc < 0) return rc;
+    *out = (struct cli_pair){.key = bytes_of(p.out->data, key_len),
+                             .value = bytes_of(p.out->data + key_len, p.out->len - key_len),
+                             .has_value = true};
+    return 1;
+}

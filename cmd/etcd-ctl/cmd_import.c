@@ -1,0 +1,115 @@
+/* import: its flags, and the choice between streaming and reading all input first. */
+#include "import.h"
+#include "key_call.h"
+
+/* Returns whether the input has names, which the prefix turns into keys. */
+static bool has_names(const struct import_values *v)
+{
+    return v->dir.len > 0 || v->env;
+}
+
+static bool reads_whole(const struct import_values *v)
+{
+    return has_names(v) || v->sync || v->atomic;
+}
+
+/* These two return what is wrong with the flags, or NULL. */
+static const char *check_input(const struct import_values *v, struct cli_call *call)
+{
+    if (v->dir.len == 0 && ctl_flag_given(call, "dir")) return "`--dir` must not be empty";
+    if (v->prefix.len == 0 && ctl_flag_given(call, "prefix")) return "`--prefix` must not be empty";
+    if ((v->dir.len > 0) + v->env + bulk_wanted(&v->bulk) > 1)
+        return "the input has one format: choose `--dir`, `--env` or another";
+    if (has_names(v) && call->args.count > 0)
+        return "import takes no arguments: use `--prefix P`, with `--dir D` or `--env < FILE`";
+    if (has_names(v) && v->prefix_map.count > 0)
+        return "`--dir` and `--env` take `--prefix`, not `--prefix-map`";
+    if (v->refuse_unmapped && v->prefix_map.count == 0)
+        return "`--refuse-unmapped` needs `--prefix-map`";
+    return NULL;
+}
+
+static const char *check_mode(const struct import_values *v)
+{
+    if (v->sync && v->prefix.len == 0) return "`--sync` needs a `--prefix`";
+    if (v->allow_empty && !v->sync) return "`--allow-empty` needs `--sync`";
+    if (v->bulk.if_absent && (v->sync || v->atomic))
+        return "`--if-absent` cannot be combined with `--sync` or `--atomic`";
+    if (v->bulk.skip != 0 && reads_whole(v))
+        return "`--skip` cannot be combined with `--dir`, `--env`, `--sync` or `--atomic`";
+    return NULL;
+}
+
+static int ctl_import(void *arg, struct cli_call *call, struct errmsg *em)
+{
+    struct ctl *ctl = arg;
+    const struct import_values *v = call->values;
+    struct bulk_opts o = {.prefix = v->prefix, .refuses_unmapped = v->refuse_unmapped};
+    const char *problem = check_input(v, call);
+    if (problem == NULL) problem = check_mode(v);
+    if (problem != NULL) return cli_fail(em, CLI_BAD_ARGS, "%s", problem);
+    int status = bulk_opts_of(&v->bulk, &call->args, "import", false, &o, em);
+    if (status == CLI_OK) status = bulk_parse_prefix_map(ctl, &v->prefix_map, &o, em);
+    if (status == CLI_OK && has_names(v)) status = key_add_slash(ctl, &o.prefix, em);
+    if (status != CLI_OK) return status;
+    if (v->env) o.form = BULK_ENV;
+    if (!v->dry_run && !reads_whole(v)) return bulk_run(ctl, call, &o, em);
+    const bool offline = v->dry_run && !v->sync && !v->bulk.if_absent;
+    status = offline ? ctl_settings(ctl, call, em) : ctl_connect(ctl, call, em);
+    if (status != CLI_OK) return status;
+    return reads_whole(v) ? import_whole(ctl, v, &o, em) : bulk_dry_run(ctl, &o, em);
+}
+
+#define AT(field) offsetof(struct import_values, field)
+
+static const struct cli_flag ROWS[] = {
+    {"allow-empty", CLI_BOOL, 0, AT(allow_empty), NULL, "let --sync accept input without keys",
+     NULL},
+    {"atomic", CLI_BOOL, 0, AT(atomic), NULL, "make all changes in one transaction, or fail", NULL},
+    {"base64", CLI_BOOL, 0, AT(bulk.base64), NULL,
+     "\"key\" and \"value\" are base64, as in get -w json", NULL},
+    {"batch", CLI_INT, 0, AT(bulk.batch), "100", "keys per transaction", NULL},
+    {"dir", CLI_STRING, 0, AT(dir), NULL, "read the files below this directory", NULL},
+    {"dry-run", CLI_BOOL, 0, AT(dry_run), NULL,
+     "check the input and list the keys that would be changed", NULL},
+    {"env", CLI_BOOL, 0, AT(env), NULL, "read the NAME=VALUE lines of a .env file instead of JSON",
+     NULL},
+    {"escape", CLI_BOOL, 0, AT(bulk.escape), NULL,
+     "read the output of get --escape instead of JSON", NULL},
+    {"if-absent", CLI_BOOL, 0, AT(bulk.if_absent), NULL,
+     "keep the keys that exist; of a repeated key the first value counts", NULL},
+    {"no-leases", CLI_BOOL, 0, AT(bulk.no_leases), NULL, "ignore the leases in the input", NULL},
+    {"prefix", CLI_STRING, 0, AT(prefix), NULL,
+     "goes before the names of --dir and --env; other input must have it", NULL},
+    {"prefix-map", CLI_LIST, 0, AT(prefix_map), NULL,
+     "OLD=NEW: replace a prefix; the first match counts; \\= is a literal =", NULL},
+    {"refuse-unmapped", CLI_BOOL, 0, AT(refuse_unmapped), NULL,
+     "fail at a key that no --prefix-map matches", NULL},
+    {"skip", CLI_INT, 0, AT(bulk.skip), NULL, "skip this many lines or pairs", NULL},
+    {"stdin0", CLI_BOOL, 0, AT(bulk.stdin0), NULL,
+     "read NUL-terminated keys and values instead of JSON", NULL},
+    {"sync", CLI_BOOL, 0, AT(sync), NULL,
+     "skip equal keys, and delete those of --prefix that the input lacks", NULL}};
+
+const struct cli_command ctl_import_command = {
+    .name = "import",
+    .usage = "[options]",
+    .brief = "Write keys and values from standard input or a directory",
+    .details = "Put keys and values in batches, and print the number of keys changed.\n\n"
+               "Standard input is JSON lines, as the export commands print them, or the output of "
+               "get -w json. Of a repeated key the last value counts; the earlier ones may not "
+               "get revisions of their own. If the import ends early, it reports how many keys "
+               "were written and how to continue.\n\n"
+               "With --dir, --env, --sync or --atomic, nothing is written until all input has been "
+               "read. --sync does not delete a key that is written meanwhile, but lists it and "
+               "exits with 9.\n\n"
+               "Examples:\n"
+               "  etcd-ctl import --dir conf --prefix /app/ --sync\n"
+               "  etcd-ctl export /prod/ | etcd-ctl import --prefix-map /prod/=/test/ "
+               "--refuse-unmapped",
+    .group = CTL_GROUP_KV,
+    .rows = ROWS,
+    .row_count = sizeof ROWS / sizeof *ROWS,
+    .values_bytes = sizeof(struct import_values),
+    .run = ctl_import,
+};

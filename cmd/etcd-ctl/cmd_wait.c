@@ -1,0 +1,82 @@
+/* wait: waits until a key exists, has a value, or is absent. */
+#include "base/text.h"
+#include "key_await.h"
+#include "key_call.h"
+#include "session.h"
+
+struct wait_values {
+    struct bytes value;
+    bool absent;
+    int64_t timeout_ns;
+};
+
+static int await_goal(struct session *s, void *arg, struct errmsg *em)
+{
+    return key_await(s->ctl, arg, em);
+}
+
+static int time_out(const struct key_goal *goal, int64_t timeout_ns, struct errmsg *em)
+{
+    char timeout[TEXT_DURATION_BYTES_MAX];
+    (void)text_duration(timeout_ns, timeout);
+    errmsg_set(em, "%s within %s (--wait-timeout)",
+               !goal->was_read       ? "the cluster did not respond"
+               : goal->absent        ? "not deleted"
+               : goal->value != NULL ? "not set to that value"
+                                     : "not created",
+               timeout);
+    key_blame(em, goal->key);
+    return CLI_CONDITION_FALSE;
+}
+
+static int ctl_wait(void *arg, struct cli_call *call, struct errmsg *em)
+{
+    struct ctl *ctl = arg;
+    const struct wait_values *v = call->values;
+    if (call->args.count != 1) return cli_fail(em, CLI_BAD_ARGS, "wait takes one key");
+    struct key_goal goal = {.key = call->args.items[0],
+                            .absent = v->absent,
+                            .value = ctl_flag_given(call, "value") ? &v->value : NULL,
+                            .warnings = &ctl->err};
+    if (goal.absent && goal.value != NULL)
+        return cli_fail(em, CLI_BAD_ARGS, "`--absent` and `--value` cannot be combined");
+    if (v->timeout_ns < 0)
+        return cli_fail(em, CLI_BAD_ARGS, "`--wait-timeout` must not be negative");
+    uint64_t deadline_ns = SESSION_NEVER;
+    if (v->timeout_ns > 0) deadline_ns = session_now_ns() + (uint64_t)v->timeout_ns;
+    struct session s;
+    int status = session_open(&s, ctl, call, em);
+    if (status != CLI_OK) return status;
+    enum session_event event = session_run(&s, await_goal, &goal, deadline_ns, em);
+    if (event == SESSION_DONE) return s.job_status;
+    ctl_forget_error(ctl, em);
+    if (event == SESSION_SIGNAL) return session_end_by(s.signal.si_signo);
+    return s.job_status == CLI_OK ? CLI_OK : time_out(&goal, v->timeout_ns, em);
+}
+
+#define AT(field) offsetof(struct wait_values, field)
+
+static const struct cli_flag ROWS[] = {
+    {"absent", CLI_BOOL, 0, AT(absent), NULL, "wait until the key does not exist", NULL},
+    {"value", CLI_STRING, 0, AT(value), NULL, "wait until the key has exactly this value", NULL},
+    {"wait-timeout", CLI_DURATION, 0, AT(timeout_ns), NULL,
+     "give up after this time, with exit code 9; 0 means never", NULL}};
+
+const struct cli_command ctl_wait_command = {
+    .name = "wait",
+    .usage = "[options] <key>",
+    .brief = "Wait until a key exists, has a value or is absent",
+    .details = "Wait until a key exists, has a value or is absent. Prints nothing.\n\n"
+               "A state counts even if it lasts for only one revision. The wait continues while "
+               "the cluster is unreachable.\n\n"
+               "Examples:\n"
+               "  etcd-ctl wait /db/state --value ready --wait-timeout 5m\n"
+               "  etcd-ctl wait /maintenance --absent",
+    .group = CTL_GROUP_KV,
+    .rows = ROWS,
+    .row_count = sizeof ROWS / sizeof *ROWS,
+    .values_bytes = sizeof(struct wait_values),
+    .exact = true,
+    .complete = key_complete,
+    .run = ctl_wait,
+};

@@ -1,0 +1,30 @@
+/* The forms of import that read all input before they write: --dir, --env, --sync and --atomic.
+ * One thread. */
+#ifndef ETCD_CTL_IMPORT_H
+#define ETCD_CTL_IMPORT_H
+
+#include "bulk.h"
+#include "key_sort.h"
+
+struct import_values {
+    struct cli_bulk_values bulk;
+    struct bytes dir, prefix;
+    struct cli_words prefix_map;
+    bool dry_run, refuse_unmapped, env, sync, atomic, allow_empty;
+};
+
+/* Reads the input that `o` and `v` describe, and then writes it or shows the changes
+ * (import_whole.c). Needs `ctl->client`. Returns an exit code. */
+int import_whole(struct ctl *ctl, const struct import_values *v, const struct bulk_opts *o,
+                 struct errmsg *em);
+
+/* Borrows a key of the input. Returns 0, or an error with its cause in `em`. */
+typedef int (*import_take_fn)(void *arg, const struct pb_kv *kv, struct errmsg *em);
+
+/* Calls `take` for each file below `dir`, in any order, with `prefix` before its relative path
+ * (import_dir.c). Errors, with the path in `em`: E_INVAL an entry is neither a file nor a
+ * directory; E_TOOBIG; those of the file system and of `take`. */
+int import_dir(const char *dir, struct bytes prefix, struct errmsg *em, import_take_fn take,
+               void *arg);
+
+#endif

@@ -1,0 +1,154 @@
+/* Requests and messages that several commands on keys use; see key_call.h. */
+#include "key_call.h"
+
+#include <ctype.h>
+
+#include "base/text.h"
+#include "os/heap.h"
+
+enum { SHOWN_BYTES_MAX = 160 /* of a key in an error, which must have space left for the cause */ };
+
+bool key_ends_in_name(struct bytes prefix)
+{
+    const uint8_t last = prefix.len > 0 ? prefix.data[prefix.len - 1] : '/';
+    return isalnum(last) || !isascii(last);
+}
+
+int key_add_slash(struct ctl *ctl, struct bytes *prefix, struct errmsg *em)
+{
+    if (!key_ends_in_name(*prefix)) return CLI_OK;
+    uint8_t *text = arena_zero(&ctl->arena, prefix->len + 2);
+    if (text == NULL) return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
+    memcpy(text, prefix->data, prefix->len);
+    text[prefix->len] = '/';
+    *prefix = bytes_of(text, prefix->len + 1);
+    return CLI_OK;
+}
+
+void key_blame(struct errmsg *em, struct bytes key)
+{
+    const bool long_key = key.len > SHOWN_BYTES_MAX;
+    struct buf text;
+    buf_init(&text, &os_heap, ERRMSG_BYTES_MAX);
+    if (text_put_quoted(&text, bytes_of(key.data, long_key ? SHOWN_BYTES_MAX : key.len)) == 0)
+        errmsg_prefix(em, "key %.*s%s", (int)text.len, (char *)text.data, long_key ? "..." : "");
+    buf_deinit(&text);
+}
+
+bool key_write_refused(enum grpc_code code)
+{
+    switch (code) {
+    case GRPC_INVALID_ARGUMENT:
+    case GRPC_NOT_FOUND:
+    case GRPC_ALREADY_EXISTS:
+    case GRPC_PERMISSION_DENIED:
+    case GRPC_RESOURCE_EXHAUSTED:
+    case GRPC_FAILED_PRECONDITION:
+    case GRPC_OUT_OF_RANGE:
+    case GRPC_UNIMPLEMENTED:
+    case GRPC_UNAUTHENTICATED: return true;
+    case GRPC_OK:
+    case GRPC_CANCELED:
+    case GRPC_UNKNOWN:
+    case GRPC_DEADLINE_EXCEEDED:
+    case GRPC_ABORTED:
+    case GRPC_INTERNAL:
+    case GRPC_UNAVAILABLE:
+    case GRPC_DATA_LOSS: return false;
+    }
+    return false;
+}
+
+void key_note_doubt(const struct ctl *ctl, struct errmsg *em)
+{
+    if (key_write_refused(ctl->error->code)) return;
+    const struct errmsg cause = *em;
+    errmsg_set(em, "%.512s (the change may or may not have been made)", cause.text);
+}
+
+Etcdserverpb__Compare key_at_revision(struct bytes key, int64_t revision)
+{
+    Etcdserverpb__Compare compare = ETCDSERVERPB__COMPARE__INIT;
+    compare.key = key_data(key);
+    compare.target = ETCDSERVERPB__COMPARE__COMPARE_TARGET__MOD;
+    compare.target_union_case = ETCDSERVERPB__COMPARE__TARGET_UNION_MOD_REVISION;
+    compare.mod_revision = revision;
+    return compare;
+}
+
+static int print_result(struct ctl *ctl, const Etcdserverpb__TxnResponse *r, struct errmsg *em)
+{
+    const Etcdserverpb__ResponseOp *op = r->n_responses == 1 ? r->responses[0] : NULL;
+    const int kind = op != NULL ? (int)op->response_case : 0;
+    if (!r->succeeded) return CLI_CONDITION_FALSE;
+    if (kind == ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_PUT) {
+        op->response_put->header = r->header;
+        return cli_print_put(&ctl->printer, op->response_put, em);
+    }
+    if (kind != ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_DELETE_RANGE)
+        return cli_fail(em, CLI_ERROR, "the server's response lacks the result of the write");
+    op->response_delete_range->header = r->header;
+    return cli_print_delete(&ctl->printer, op->response_delete_range, em);
+}
+
+int key_write_if(struct ctl *ctl, struct key_write *w, struct errmsg *em)
+{
+    Etcdserverpb__RequestOp op = ETCDSERVERPB__REQUEST_OP__INIT;
+    Etcdserverpb__TxnRequest txn = ETCDSERVERPB__TXN_REQUEST__INIT;
+    ProtobufCMessage *response = NULL;
+    struct arena arena;
+    if (ctl->printer.format == CLI_TABLE)
+        return cli_fail(em, CLI_BAD_FEATURE, "table not supported as output format");
+    if (w->put != NULL) {
+        op.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT;
+        op.request_put = w->put;
+    } else {
+        op.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE;
+        op.request_delete_range = w->del;
+    }
+    txn.n_compare = w->condition_count;
+    txn.compare = (Etcdserverpb__Compare *[]){&w->conditions[0], &w->conditions[1]};
+    txn.n_success = 1;
+    txn.success = (Etcdserverpb__RequestOp *[]){&op};
+    arena_init(&arena, &os_heap, KEY_RESPONSE_BYTES_MAX);
+    int status = ctl_call(ctl, ctl->client, &ctl_rpc_txn, &txn.base, &arena, &response, em, NULL);
+    if (status != CLI_OK) key_note_doubt(ctl, em);
+    if (status == CLI_OK) status = print_result(ctl, (const void *)response, em);
+    arena_deinit(&arena);
+    return status;
+}
+
+int key_grant(const struct ctl *ctl, bool persists, int64_t *ttl_s, int64_t *lease,
+              struct errmsg *em)
+{
+    const struct ctl_rpc rpc = {.path = "/etcdserverpb.Lease/LeaseGrant",
+                                .answer = &etcdserverpb__lease_grant_response__descriptor,
+                                .read = true, /* a surplus lease has no keys, and expires */
+                                .needs_leader = persists,
+                                .persists = persists};
+    Etcdserverpb__LeaseGrantRequest request = ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
+    ProtobufCMessage *response = NULL;
+    struct arena arena;
+    request.ttl = *ttl_s;
+    arena_init(&arena, &os_heap, KEY_RESPONSE_BYTES_MAX);
+    int status = ctl_call(ctl, ctl->client, &rpc, &request.base, &arena, &response, em, NULL);
+    if (status == CLI_OK) {
+        const Etcdserverpb__LeaseGrantResponse *granted = (const void *)response;
+        *lease = granted->id;
+        *ttl_s = granted->ttl;
+    }
+    arena_deinit(&arena);
+    return status;
+}
+
+static bool is_nul(ProtobufCBinaryData d)
+{
+    return d.len == 1 && d.data[0] == '\0';
+}
+
+void key_warn_if_all(struct ctl *ctl, const Etcdserverpb__DeleteRangeRequest *del)
+{
+    if (!is_nul(del->key) || !is_nul(del->range_end)) return;
+    cli_put(&ctl->err, "Warning: the key is empty, so this deletes all keys\n");
+    (void)cli_out_flush(&ctl->err);
+}

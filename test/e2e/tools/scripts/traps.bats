@@ -1,0 +1,85 @@
+#!/usr/bin/env bats
+# Commands that are easy to get wrong give the right result, or a warning.
+# shellcheck disable=SC2016,SC2154  # quoted commands are for another shell; `run` sets stderr
+load helper
+
+@test "--prefix-map: warns of an unmapped key and of a second =, which can be escaped" {
+    echo '{"key":"/env=prod/k","value":"v"}' >input
+    run -0 etcd-ctl import --dry-run --prefix-map prod/=test/ <input
+    assert_line --partial 'Warning: key "/env=prod/k": no --prefix-map matches'
+    run -0 etcd-ctl import --dry-run --prefix-map /env=prod/=/env=test/ <input
+    assert_line --partial 'is split at its first =, after "/env"'
+    run -3 etcd-ctl import --prefix-map prod/=test/ --refuse-unmapped <input
+    run -0 etcd-ctl import --prefix-map '/env\=prod/=/env\=test/' --refuse-unmapped <input
+    assert_output 1
+    assert_equal "$(pairs /env)" /env=test/k=v
+    run -0 etcd-ctl import --dry-run --prefix-map 'a\=b' <<<'{"key":"a\\k","value":""}'
+    assert_line bk
+}
+
+@test "lock: --stdin passes the input on, and --try does not wait" {
+    assert_equal "$(etcd-ctl lock L --ttl 600 -- cat <<<input)" ""
+    assert_equal "$(etcd-ctl lock L --ttl 600 --try --stdin -- cat <<<input)" input
+    run -9 etcd-ctl lock L --ttl 600 -- etcd-ctl lock L --ttl 600 --try -- touch ran
+    [ ! -e ran ]
+    assert_equal "$(pairs L/)" ""
+}
+
+@test "get: --sort-by comes before --limit, and --count-only prints a number" {
+    fill q/z=oldest
+    fill q/a=1 q/b=1
+    for stream in false true; do
+        run -0 etcd-ctl get q/ --prefix --sort-by CREATE --limit 1 --stream=$stream
+        assert_output $'q/z\noldest'
+    done
+    assert_equal "$(etcd-ctl get q/ --prefix --count-only)" 3
+}
+
+@test "make-mirror: --rev keeps the prefix" {
+    fill name=unrelated
+    fill from/name=v
+    etcd-ctl make-mirror "$ENDPOINT" --prefix from/ --rev "$(revision)" --once
+    assert_equal "$(pairs name) $(field from/name V)" "name=unrelated 2"
+}
+
+@test "del: warns when it deletes all keys" {
+    run -0 --separate-stderr etcd-ctl del --prefix ""
+    assert_equal "$stderr" "Warning: the key is empty, so this deletes all keys"
+    run -0 etcd-ctl txn <<<$'\ndel --prefix ""\n\n'
+    assert_line --partial "deletes all keys"
+}
+
+@test "watch and elect --listen end when their reader has gone" {
+    fill seen/1=v
+    for command in "watch seen/1 --rev 1" "elect --listen seen"; do
+        run -141 bash -o pipefail -c \
+            "timeout 60 env --default-signal=PIPE etcd-ctl $command | head -1"
+    done
+    bash -o pipefail -c "etcd-ctl watch seen/1 --rev 1 --count 1 | head -1"
+}
+
+@test "import: a --batch above the server's limit still makes large transactions" {
+    before=$(revision)
+    run -0 etcd-ctl import --escape --batch 1000 < <(seq -f $'batch/%g\tv' 20000)
+    assert_output 20000
+    (($(revision) - before < 500))
+}
+
+@test "--endpoints wins over its variable, with a warning" {
+    run -0 env ETCDCTL_ENDPOINTS=unix:none etcd-ctl --endpoints "$ENDPOINT" get none
+    assert_output "Warning: --endpoints overrides ETCDCTL_ENDPOINTS"
+}
+
+@test "diff: takes unsorted lines from a file or a pipe" {
+    fill d/a=1 d/b=1 d/c=1
+    { echo '{"key":"d/a","value":"replaced"}'; etcd-ctl export d/ | tac; } >unsorted
+    etcd-ctl diff unsorted "$ENDPOINT" --prefix d/
+    fill d/b=1
+    run -1 etcd-ctl diff - "$ENDPOINT" --prefix d/ < <(cat unsorted)
+    assert_output "! d/b"
+}
+
+@test "txn: a missing last empty line is named" {
+    run -3 etcd-ctl txn <<<$'\nput k v\n'
+    assert_output --partial "lacks its last empty line"
+}
