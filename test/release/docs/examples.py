@@ -1,4 +1,4 @@
-"""Runs the shell blocks of the README and the tutorial, in order, in a temporary directory.
+"""Runs the shell blocks of the README, the tutorial and the recipes, in a temporary directory.
 
 A `text` block directly after an `sh` block is its expected standard output, in which "..." matches
 anything. If that output ends with the line ^C, the command is interrupted once it has printed the
@@ -120,6 +120,10 @@ def run_page(folder, page):
     run_blocks(folder, read(os.path.join(ROOT, page)))
 
 
+def run_recipes(folder):
+    run_blocks(folder, '```sh\nPATH="$BIN:$PATH"\n```\n\n' + read(f"{ROOT}/doc/scripting.md"))
+
+
 def wrong_examples_fail(folder):
     pages = ("```sh\nfalse\ntrue\n```\n", "```sh\necho a\n```\n```text\nb\n```\n",
              "```sh\nmake no-such-target\n```\n")
@@ -134,4 +138,5 @@ def wrong_examples_fail(folder):
 def add(tap):
     tap.case("the commands of the README work", run_page, "README.md")
     tap.case("the commands of the tutorial print what it shows", run_page, "doc/tutorial.md")
+    tap.case("the recipes for scripts print what the page shows", run_recipes)
     tap.case("a failing command, wrong output or unknown target is noticed", wrong_examples_fail)
