@@ -138,6 +138,28 @@ groups:
           description: Read the output of that run.
           runbook: troubleshooting.md#a-backup-is-overdue
 
+      # As of the last etcd-ctl backup --archive. Delete this rule if you archive no WAL.
+      - alert: EtcdArchiveBehind
+        expr: etcd_backup_archive_usable == 0 or etcd_backup_archive_lag_seconds > 300
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The WAL archive of {{ $labels.dir }} on {{ $labels.instance }} was behind or unusable at the last backup."
+          description: Writes since that backup may not be recoverable. Check the archiver and its member.
+          runbook: troubleshooting.md#the-archive-is-behind
+
+      # For cronjob.yaml, from kube-state-metrics.
+      - alert: EtcdBackupJobOverdue
+        expr: >-
+          time() - (kube_cronjob_status_last_successful_time{cronjob="etcd-backup"}
+          or kube_cronjob_created{cronjob="etcd-backup"}) > 13 * 3600
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "The CronJob {{ $labels.namespace }}/{{ $labels.cronjob }} has not succeeded for 13 hours."
+          description: Check that it is not suspended, and read the log of its last pod.
+          runbook: troubleshooting.md#a-backup-is-overdue
+
       - alert: EtcdQuotaNearlyFull
         expr: etcd_server_quota_warning_percent >= 80
         for: 5m

@@ -65,6 +65,17 @@ tests:
       - {series: 'etcd_backup_last_success_timestamp_seconds{job="once"}', values: 0x20}
       - {series: 'etcd_backup_last_run_success{job="once"}', values: 0x20}
       - {series: 'etcd_backup_last_run_success{job="never"}', values: 0x20}
+      - {series: 'etcd_backup_archive_usable{job="good"}', values: 1x20}
+      - {series: 'etcd_backup_archive_lag_seconds{job="good"}', values: 1x20}
+      - {series: 'etcd_backup_archive_usable{job="bad"}', values: 1x20}
+      - {series: 'etcd_backup_archive_lag_seconds{job="bad"}', values: 900x20}
+      - {series: 'etcd_backup_archive_usable{job="never"}', values: 0x20}
+      - {series: 'kube_cronjob_created{job="good", cronjob="etcd-backup"}', values: -90000x20}
+      - {series: 'kube_cronjob_created{job="bad", cronjob="etcd-backup"}', values: -90000x20}
+      - {series: 'kube_cronjob_created{job="never", cronjob="etcd-backup"}', values: -90000x20}
+      - {series: 'kube_cronjob_created{job="new", cronjob="etcd-backup"}', values: 0x20}
+      - {series: 'kube_cronjob_status_last_successful_time{job="good", cronjob="etcd-backup"}', values: -43200x20}
+      - {series: 'kube_cronjob_status_last_successful_time{job="bad", cronjob="etcd-backup"}', values: -46800x20}
     promql_expr_test:
       - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
         eval_time: 20m
@@ -88,6 +99,10 @@ tests:
           - {labels: '{alertname="EtcdBackupOverdue", job="never"}', value: 1}
           - {labels: '{alertname="EtcdBackupFailed", job="once"}', value: 1}
           - {labels: '{alertname="EtcdBackupFailed", job="never"}', value: 1}
+          - {labels: '{alertname="EtcdArchiveBehind", job="bad"}', value: 1}
+          - {labels: '{alertname="EtcdArchiveBehind", job="never"}', value: 1}
+          - {labels: '{alertname="EtcdBackupJobOverdue", job="bad"}', value: 1}
+          - {labels: '{alertname="EtcdBackupJobOverdue", job="never"}', value: 1}
           - {labels: '{alertname="EtcdQuotaNearlyFull", job="bad"}', value: 1}
           - {labels: '{alertname="EtcdAlarm", job="bad"}', value: 1}
           - {labels: '{alertname="EtcdMemoryLimit", job="bad"}', value: 1}
