@@ -8,6 +8,7 @@ from harness import expect, expect_in, until
 from kit import add_cases, backup, leftovers, manifests, restored, sequences
 from raw import message
 from tool_runs import Background, Wal, member, put, refused, run, segments
+from world import HOUR_MS, machine
 
 
 def only_own_old_backups_are_deleted(folder):
@@ -24,6 +25,17 @@ def only_own_old_backups_are_deleted(folder):
     expect(sequences(backups), [1, 3, 4, 5])
     backup(server, backups, "--keep-for=1ns")
     expect((sequences(backups), leftovers(backups)), ([1, 6], foreign))
+
+
+def an_age_may_be_given_in_days(folder):
+    server, backups = member(folder), f"{folder}/backups"
+    for hours, age, kept in ((0, "7d", [1]), (167, "7d", [1, 2]), (169, "7d2h", [1, 2, 3]),
+                             (170, "7d", [2, 3, 4])):
+        Path(f"{folder}/offset").write_text(str(hours * HOUR_MS))
+        backup(server, backups, "--keep-for", age, env=machine(folder))
+        expect(sequences(backups), kept)
+    for age in ("7", "d", "7days", "9999999d", ""):
+        expect_in("such as 7d", backup(server, backups, "--keep-for", age, status=1).stderr)
 
 
 def a_shrunk_cluster_fails_until_that_is_accepted(folder):
@@ -143,6 +155,6 @@ def a_live_archive_is_pruned_and_still_restores(folder):
 def add(tap):
     add_cases(tap, "pruning",
               [only_own_old_backups_are_deleted, a_shrunk_cluster_fails_until_that_is_accepted,
-               a_wiped_cluster_with_another_id_fails_too,
+               a_wiped_cluster_with_another_id_fails_too, an_age_may_be_given_in_days,
                the_archive_keeps_what_the_kept_backups_need],
               [a_live_archive_is_pruned_and_still_restores])

@@ -59,6 +59,49 @@ def a_directory_stands_for_its_newest_intact_backup(folder):
     refused(1, "is a directory", *restore, backups)
 
 
+def what_is_skipped_is_named(folder):
+    server, backups = member(folder), f"{folder}/backups"
+    for value in "123":
+        put(server, "key", value)
+        backup(server, backups)
+    run("etcd-wal", "archive", server.data, f"{backups}/wal")
+    os.remove(newest_file(backups).replace(".db.zst", ".json"))
+    log = restored(folder, backups, "--replay", f"{backups}/wal", "--to-revision=2")[1]
+    expect_in("-000002.db.zst: it is after the target", log)
+    expect_in("-000003.db.zst: it has no manifest", log)
+    expect_in("skipping 1 later entries", restored(folder, backups)[1])
+
+
+def two_clusters_in_one_directory_need_a_choice(folder):
+    one, two, backups = member(folder), member(folder, "two"), f"{folder}/backups"
+    for server in (one, two, one):
+        backup(server, backups)
+    log = refused(1, "either may be the current one", "etcd-utl", "snapshot", "restore", backups,
+                  "--all", "--output-dir", "a b", cwd=folder).stderr
+    expect(log.count(".db.zst --all --output-dir 'a b'\n"), 2, log)
+
+
+def an_alarm_is_reported(folder):
+    server, backups = member(folder, "default", "--quota-backend-bytes=1"), f"{folder}/backups"
+    until(lambda: server.ctl("put", "k", "v", check=False) and server.ctl("alarm", "list"), "NOSPACE")
+    backup(server, backups)
+    expect_in("warning: the data has a NOSPACE alarm", restored(folder, backups)[1])
+
+
+def the_store_can_be_upstreams(folder):
+    """Upstream's server starts on it in the model's stories."""
+    server, backups = member(folder), f"{folder}/backups"
+    put(server, "key")
+    backup(server, backups)
+    for storage, magic, hints in (("lmdb", "dec0efbe", 1), ("bbolt", "edda0ced", 0)):
+        keys, log = restored(folder, backups, "--to-storage", storage)
+        store = Path(f"{folder}/restored/member/snap/db").read_bytes()
+        expect((keys, store[16:20].hex(), log.count("--to-storage bbolt")),
+               ({"key": "v"}, magic, hints))
+    refused(128, "must be bbolt or lmdb", "etcd-utl", "snapshot", "restore", backups,
+            "--to-storage=", cwd=folder)
+
+
 def await_next_millisecond():
     """Backups and archives record whole milliseconds."""
     start_ms = time.time_ns() // 1_000_000
@@ -114,5 +157,7 @@ def the_last_write_of_an_idle_cluster_reaches_every_archive(folder):
 def add(tap):
     add_cases(tap, "restoring",
               [every_tool_reads_a_compressed_file, a_directory_stands_for_its_newest_intact_backup,
+               what_is_skipped_is_named, two_clusters_in_one_directory_need_a_choice,
+               an_alarm_is_reported, the_store_can_be_upstreams,
                a_time_restores_nothing_that_came_after_it,
                the_last_write_of_an_idle_cluster_reaches_every_archive])

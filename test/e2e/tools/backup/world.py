@@ -54,6 +54,12 @@ class Moment:
     time_ms: int
 
 
+def machine(folder):
+    """Returns the environment for a program whose clock and boot ID are those of machine.c."""
+    return {**os.environ, "TEST_MACHINE": folder,
+            "LD_PRELOAD": f"{os.environ['BUILD']}/test/e2e/tools/backup/machine.so"}
+
+
 def real_ms():
     return time.time_ns() // 1_000_000
 
@@ -88,8 +94,7 @@ class World:
         self.local, self.offsite, self.archive = (f"{folder}/{name}"
                                                   for name in ("backups", "off site", "wal"))
         os.mkdir(self.offsite)
-        self.env = {**os.environ, "TEST_MACHINE": folder,
-                    "LD_PRELOAD": f"{os.environ['BUILD']}/test/e2e/tools/backup/machine.so"}
+        self.env = machine(folder)
         self.cluster = Cluster(folder, *QUICK_ELECTIONS, programs=[program] * size).start()
         self.member, self.archiver = self.cluster[0], None
         self.states, self.backups, self.moments, self.offsets = [], [], [], []

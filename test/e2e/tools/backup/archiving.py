@@ -1,0 +1,159 @@
+"""What an archive knows of its member and its history, and what backups report of it."""
+import json
+import os
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+from cluster import QUICK_ELECTIONS, Cluster, last_release
+from harness import expect, expect_in, until
+from kit import add_cases, backup, gauges, manifests, newest_file, restored, sequences
+from restoring import now
+from tool_runs import Background, member, put, refused, run
+from world import last_check_ms, real_ms
+
+
+def await_current(archive):
+    since_ms = real_ms()
+    until(lambda: last_check_ms(archive) > since_ms, "the member is known to be current")
+
+
+def follow(source, archive):
+    archiver = Background("etcd-wal", "archive", "--follow", source, archive)
+    await_current(archive)
+    return archiver
+
+
+def not_restored(folder, text, *words):
+    return refused(1, text, "etcd-utl", "snapshot", "restore", "--data-dir", f"{folder}/none",
+                   *words).stderr
+
+
+def a_backup_reports_the_lag(folder):
+    server, backups, archive = member(folder), f"{folder}/backups", f"{folder}/archive"
+
+    def report(text):
+        done = backup(server, backups, "--archive", archive, "--metrics-file", f"{folder}/metrics")
+        expect_in(text, done.stdout + done.stderr)
+        seen = gauges(f"{folder}/metrics")
+        return (seen["archive_usable"], seen.get("archive_lag_entries"),
+                seen.get("archive_lag_seconds", 0) > 0)
+    put(server, "key")
+    expect(report("it is missing"), (0, None, False))
+    run("etcd-wal", "archive", server.data, archive)
+    expect(report("is 0 entries and"), (1, 0, True))
+    put(server, "key")
+    expect(report(f"Warning: the archive {archive} is 1 entries"), (1, 1, True))
+    server.stop()
+    shutil.rmtree(server.data)
+    server.start()
+    for _ in range(2):
+        put(server, "key")
+    expect(report("it is of another history"), (0, None, False))
+
+
+def a_restart_without_writes_is_no_gap(folder):
+    """The WAL has a directory of its own, so only the running member can name its history."""
+    server = member(folder, "default", f"--wal-dir={folder}/wal")
+    backups, archive = f"{folder}/backups", f"{folder}/archive"
+    backup(server, backups)
+    archiver = follow(f"{folder}/wal", archive)
+    put(server, "key")
+    await_current(archive)
+    server.stop()
+    moment = now()
+    server.start()
+    await_current(archive)
+    expect(archiver.stop(), (0, ""))
+    keys, log = restored(folder, backups, "--replay", archive, "--to-time", moment)
+    expect((keys, "has every write" in log, "warning" in log), ({"key": "v"}, True, False), log)
+
+
+def the_last_put_tells_histories_without_ids_apart(folder):
+    server = member(folder)
+    put(server, "key", "old")
+    server.ctl("snapshot", "save", f"{folder}/old.db")
+    expect_in("is unknown", restored(folder, f"{folder}/old.db", "--replay", server.data)[1])
+    server.stop()
+    shutil.rmtree(server.data)
+    server.start()
+    for _ in range(3):
+        put(server, "key", "new")
+    not_restored(folder, "the histories differ", f"{folder}/old.db", "--replay", server.data)
+
+
+def manifests_without_the_newer_members_work(folder):
+    server, backups = member(folder), f"{folder}/backups"
+    put(server, "key")
+    backup(server, backups)
+    server.ctl("del", "key")
+    backup(server, backups, status=9)
+    backup(server, backups, "--accept-shrink")
+    for path in Path(backups).glob("*.json"):
+        manifest = json.loads(path.read_text())
+        del manifest["branch"], manifest["accepted"]
+        path.write_text(json.dumps(manifest))
+    expect_in("earlier releases did not record", backup(server, backups, "--keep=1").stderr)
+    expect(sequences(backups), [1, 2, 4])
+
+
+def the_last_release_and_this_one_read_each_other(folder):
+    old = os.path.dirname(last_release())
+    server, backups, archive = member(folder), f"{folder}/backups", f"{folder}/archive"
+    backup(server, backups, ctl=f"{old}/etcd-ctl")
+    put(server, "key", "1")
+    subprocess.run([f"{old}/etcd-wal", "archive", server.data, archive], check=True,
+                   capture_output=True)
+    keys, log = restored(folder, backups, "--replay", archive, "--to-time", now())
+    expect((keys, "is unknown" in log, "did not record" in log), ({"key": "1"}, True, True), log)
+    backup(server, backups, "--keep=1", "--archive", archive)
+    put(server, "key", "2")
+    archiver = follow(server.data, archive)
+    moment = now()
+    put(server, "key", "3")
+    expect((archiver.stop(), len(manifests(backups))), ((0, ""), 1))
+    subprocess.run([f"{old}/etcd-utl", "-q", "snapshot", "restore", backups, "--replay", archive,
+                    "--to-time", moment, "--data-dir", f"{folder}/old"], check=True,
+                   capture_output=True)
+    expect(run("etcd-utl", "get", f"{folder}/old", "key").stdout, "key\n2\n")
+
+
+def a_member_that_is_cut_off_is_not_current(folder):
+    cluster = Cluster(folder, *QUICK_ELECTIONS, proxied=True).start()
+    server, backups, archive = cluster.leader(), f"{folder}/backups", f"{folder}/archive"
+    backup(cluster, backups)
+    follow(server.data, archive)
+    cluster.isolate(server)
+    cluster.leader(among=cluster.others(server)).insist("put", "key", "missed")
+    moment = now()
+    server.await_ticks(40)
+    cluster.heal()
+    await_current(archive)
+    source = (newest_file(backups), "--replay", archive)
+    log = not_restored(folder, "not known to be current", *source, "--to-time", moment)
+    expect([restored(folder, *source, "--to-index", index)[0]
+            for index in re.findall(r"--to-index (\d+)", log)], [{}, {"key": "missed"}], log)
+
+
+def archiving_goes_on_after_a_forced_cluster(folder):
+    cluster = Cluster(folder, *QUICK_ELECTIONS).start()
+    server, backups, archive = cluster[0], f"{folder}/backups", f"{folder}/archive"
+    backup(cluster, backups)
+    follow(server.data, archive)
+    for each in cluster.members:
+        each.kill()
+    server.flags += ("--force-new-cluster",)
+    backup(server.start(), backups, "--accept-shrink", "--archive", archive)
+    put(server, "key")
+    await_current(archive)
+    expect(restored(folder, backups, "--replay", archive)[0], {"key": "v"})
+
+
+def add(tap):
+    add_cases(tap, "archiving",
+              [a_backup_reports_the_lag, a_restart_without_writes_is_no_gap,
+               the_last_put_tells_histories_without_ids_apart,
+               manifests_without_the_newer_members_work],
+              [the_last_release_and_this_one_read_each_other,
+               a_member_that_is_cut_off_is_not_current, archiving_goes_on_after_a_forced_cluster])
