@@ -118,6 +118,7 @@ static int wish_replay(struct restore_source *s, struct offline_restore_replay *
     }
     wish->revision = replay->to_revision;
     wish->index = (int64_t)replay->to_index;
+    if (!s->by_time && wish->revision == 0 && wish->index == 0) restore_time_report_end(s);
     if (!s->by_time) return 0;
     int rc = restore_time_cut(s, em);
     wish->cut = &s->cut;

@@ -38,6 +38,9 @@ int restore_time_cut(struct restore_source *s, struct errmsg *em);
 /* Prints how close to the time a replay up to `index` has come. */
 void restore_time_report(const struct restore_source *s, uint64_t index);
 
+/* For a replay without a target: prints up to when the archive has every write, if it knows. */
+void restore_time_report_end(const struct restore_source *s);
+
 /* --- other commands (restore_offer.c) --- */
 
 /* Prints the user's command, changed for `option`. Without a backup, it keeps its argument. */

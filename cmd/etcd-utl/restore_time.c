@@ -105,3 +105,12 @@ void restore_time_report(const struct restore_source *s, uint64_t index)
     if (doubt == NULL) return;
     cli_printf(out, "warning: writes are missing if the member was not current then; %s\n", doubt);
 }
+
+void restore_time_report_end(const struct restore_source *s)
+{
+    struct backup_cut end;
+    struct errmsg ignored = {""};
+    if (backup_cut_find(&s->archive, INT64_MAX, &end, &ignored) < 0 || end.complete_ms == 0) return;
+    cli_printf_visible(&s->u->err, "note: %s may lack the writes since %s\n", s->archive.path,
+                       backup_time_text(end.complete_ms).text);
+}

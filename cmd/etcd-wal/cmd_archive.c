@@ -18,7 +18,7 @@
 #include "wal.h"
 
 /* Between two passes. Each pass that copies something syncs the member's segment once. */
-enum { PAUSE_NS = 100 * 1000 * 1000 };
+enum { PAUSE_NS = 100 * 1000 * 1000, SETTLE_PAUSES = 5 };
 
 struct archiving {
     struct wal_tool *tool;
@@ -100,6 +100,21 @@ static bool is_broken(int rc)
     return rc == E_WAL_SEQUENCE || rc == E_WAL_METADATA || rc == E_CORRUPT;
 }
 
+/* Runs the job. A WAL that is being deleted or unpacked looks broken for a moment, so a follower
+ * waits until there is one again, and only the next result counts. */
+static int archive_settled(struct archiving *a, const struct offline_wal_archive *job,
+                           struct errmsg *em)
+{
+    const struct backup_dir wal = {job->wal->disk, job->wal->alloc, job->source};
+    int rc = offline_wal_archive(job, em);
+    if (!job->follow || (rc != E_WAL_METADATA && rc != E_WAL_SEQUENCE)) return rc;
+    for (int readable = 0; readable < SETTLE_PAUSES;) {
+        if (!on_wait(a)) return rc;
+        readable = backup_archive_owner(&wal).node_id != 0 ? readable + 1 : 0;
+    }
+    return offline_wal_archive(job, em);
+}
+
 /* Runs the job, and starts a new archive each time that the member has got another WAL. */
 static int archive_each_member(struct archiving *a, const struct offline_wal_archive *job,
                                struct errmsg *em)
@@ -107,7 +122,7 @@ static int archive_each_member(struct archiving *a, const struct offline_wal_arc
     const struct backup_dir archive = {job->wal->disk, job->wal->alloc, job->destination};
     const struct backup_dir wal = {job->wal->disk, job->wal->alloc, job->source};
     int rc = 0;
-    while (is_broken(rc = offline_wal_archive(job, em))) {
+    while (is_broken(rc = archive_settled(a, job, em))) {
         const struct pb_metadata old = backup_archive_owner(&archive);
         const struct pb_metadata now = backup_archive_owner(&wal);
         struct wal_path aside;

@@ -68,17 +68,19 @@ def a_restart_without_writes_is_no_gap(folder):
     expect(archiver.stop(), (0, ""))
     keys, log = restored(folder, backups, "--replay", archive, "--to-time", moment)
     expect((keys, "has every write" in log, "warning" in log), ({"key": "v"}, True, False), log)
+    expect_in("may lack the writes since", restored(folder, backups, "--replay", archive)[1])
 
 
 def the_last_put_tells_histories_without_ids_apart(folder):
     server = member(folder)
-    put(server, "key", "old")
+    for _ in range(3):
+        put(server, "key", "old")
     server.ctl("snapshot", "save", f"{folder}/old.db")
     expect_in("is unknown", restored(folder, f"{folder}/old.db", "--replay", server.data)[1])
     server.stop()
     shutil.rmtree(server.data)
     server.start()
-    for _ in range(3):
+    for _ in range(6):
         put(server, "key", "new")
     not_restored(folder, "the histories differ", f"{folder}/old.db", "--replay", server.data)
 

@@ -20,7 +20,8 @@ class HeldSave:
         with socket.create_server(("127.0.0.1", 0)) as listener:
             listener.settimeout(DEADLINE_S)
             self.save = Background("etcd-ctl", f"--endpoints=127.0.0.1:{listener.getsockname()[1]}",
-                                   f"--dial-timeout={DEADLINE_S}s", "snapshot", "save", path)
+                                   f"--dial-timeout={DEADLINE_S}s",
+                                   f"--keepalive-timeout={DEADLINE_S}s", "snapshot", "save", path)
             self.near = listener.accept()[0]
         self.held = threading.Event()
         far = socket.create_connection(("127.0.0.1", server.port))

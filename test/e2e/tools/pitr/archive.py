@@ -186,6 +186,19 @@ def sets_aside_each_history_of_a_member(folder):
         expect_copy(wal.folder, f"{archive}/{name}")
 
 
+def waits_for_a_wal_that_is_being_replaced(folder):
+    wal, archive = written(folder), f"{folder}/archive"
+    follower = Background("etcd-wal", "archive", "-f", "--set-aside", wal.folder, archive)
+    caught_up(wal.folder, archive)
+    os.truncate(wal.path, 0)
+    follower.child.stdout.readline()  # it has closed its segment
+    shutil.rmtree(wal.folder)
+    os.rename(written(folder, "new", member_id=2).folder, wal.folder)
+    until(lambda: segments(f"{archive}/member-1"), "the old archive is set aside")
+    caught_up(wal.folder, archive)
+    expect(follower.stop()[0], 0)
+
+
 def both_archives_restore_after_a_rejoin(folder):
     cluster = Cluster(folder, "--auto-rejoin", *QUICK_ELECTIONS).start()
     server, archive = cluster.followers()[0], f"{folder}/archive"
@@ -232,7 +245,7 @@ def add(tap):
                  repairs_an_interrupted_copy, accepts_a_purge_of_what_it_has,
                  refuses_a_different_history, a_follower_notices_a_replaced_directory,
                  sets_aside_the_archive_of_a_replaced_member, sets_aside_each_history_of_a_member,
-                 does_not_write_into_a_members_wal):
+                 waits_for_a_wal_that_is_being_replaced, does_not_write_into_a_members_wal):
         tap.case("archive: " + case.__name__.replace("_", " "), case)
     tap.case("archive: refuses after the purge of a segment", refuses_after_a_purge, True)
     tap.case("archive: refuses after the purge of a segment's end", refuses_after_a_purge, False)
