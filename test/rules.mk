@@ -21,7 +21,9 @@ TEST_PACKAGES := libcmocka-dev libjson-c-dev bats bats-support bats-assert bats-
 
 TEST_LIBS := $(shell $(PKG_CONFIG) --libs cmocka json-c 2>/dev/null)
 # The gate links over 200 programs with the sanitizers' libraries, which takes GNU ld three minutes.
-LDFLAGS_ALL += $(if $(SANITIZE),$(if $(CROSS),,$(if $(shell command -v mold),-fuse-ld=mold)))
+# With some sizes of sections, Debian 12's mold lays out a RELRO segment that the loader refuses.
+MOLD := -fuse-ld=mold -Wl,-z,norelro
+LDFLAGS_ALL += $(if $(SANITIZE),$(if $(CROSS),,$(if $(shell command -v mold),$(MOLD))))
 export PYTHONPATH := $(CURDIR)/test/lib
 SUBMAKE = $(MAKE) --no-print-directory
 SUITE_ENV = BIN=$(CURDIR)/$(B)/bin BUILD=$(CURDIR)/$(B)
