@@ -72,8 +72,9 @@ enum outcome {
 };
 
 struct round {
-    int64_t revision;  /* to hash at */
-    int64_t compacted; /* the highest revision that a member had compacted before this round */
+    int64_t revision; /* to hash at */
+    int64_t
+        compacted; /* the highest revision that a member had compacted before this round, or -1 */
     struct hashed {
         enum outcome outcome;
         int rc;
@@ -126,7 +127,8 @@ static bool hash_all(struct exam *x, struct round *r)
         const struct probe *p = x->s->probes[i];
         if (p->serves && p->status->header->revision > r->revision)
             r->revision = p->status->header->revision;
-        if (r->of[i].compacted > r->compacted) r->compacted = r->of[i].compacted;
+        if (r->of[i].outcome == HASHED && r->of[i].compacted > r->compacted)
+            r->compacted = r->of[i].compacted;
     }
     survey_each(x->s, fetch_hash, r);
     for (size_t i = 0; i < x->s->count; i++) {
@@ -176,7 +178,7 @@ static void judge_hash(struct exam *x, const struct round *r, size_t index)
 
 static void compare_hashes(struct exam *x)
 {
-    struct round r = {.revision = 0};
+    struct round r = {.compacted = -1};
     size_t count = 0;
     for (size_t i = 0; i < x->s->count; i++)
         count += x->s->probes[i]->serves;

@@ -49,18 +49,27 @@ static bool store_is_a_backup(const struct server *s)
            st.size_bytes % BACKUP_BLOCK_BYTES == BACKUP_CHECKSUM_BYTES;
 }
 
-/* One member that is restored alone has the IDs of its cluster, but not its data. */
-static const char *after_damage(const struct server *s, const struct start *st)
+/* One member that is restored alone has the IDs of its cluster, but not its data. A store that can
+ * be read is newer than any backup, as in a copy of a running member, whose WAL does not fit. */
+static struct errmsg after_damage(const struct server *s, const struct start *st)
 {
     const struct convert_opts o = {.disk = s->disk, .alloc = s->alloc};
     const struct membership *members = st->store.state.members;
-    struct errmsg ignored = {""};
+    struct errmsg next = {""};
     size_t voters = members != NULL ? membership_voter_count(members) : 0;
     size_t count = members != NULL ? membership_count(members) : 0;
-    if (members == NULL) (void)convert_count_members(&o, s->dir.db, &count, &voters, &ignored);
-    if (voters > 1) return REPLACE;
-    if (count == 1) return "restore the member from a backup";
-    return REPLACE ", but if it is the only voter, restore a backup";
+    if (members == NULL) (void)convert_count_members(&o, s->dir.db, &count, &voters, &next);
+    errmsg_set(&next, "%skeep the data directory, and ",
+               count == 1 ? "" : "if other members serve, " REPLACE "; otherwise ");
+    if (count == 0) {
+        errmsg_set(&next, "%srestore a backup", next.text);
+    } else {
+        errmsg_set(&next,
+                   "%stry its store, which may lack the last writes: `etcd-utl snapshot restore %s "
+                   "--skip-hash-check --data-dir NEW`",
+                   next.text, s->dir.db);
+    }
+    return next;
 }
 
 /* The start may succeed, as upstream's does, by applying the WAL to the backup. */
@@ -81,8 +90,12 @@ void server__boot_advise(const struct server *s, const struct start *st, int rc,
                    "%s is a backup, and a member cannot start from a copy of one; move it out of "
                    "the data directory, and " RESTORE,
                    s->dir.db);
-    } else if (is_damage(rc)) {
-        errmsg_advise(em, rc, after_damage(s, st));
+    } else if (is_damage(rc) || (kind == E_NOENT && st->wal_exists)) {
+        const struct errmsg next = after_damage(s, st);
+        errmsg_advise(em, rc, next.text);
+    } else if (kind == E_EXIST && !st->wal_exists && st->store.state.members != NULL) {
+        const struct errmsg next = after_damage(s, st);
+        errmsg_set(em, "%s. If the WAL is lost: %s", em->text, next.text);
     }
 }
 

@@ -89,12 +89,14 @@ static int check_log(struct server *s, const char *path, uint64_t consistent_ind
 static int check_content(const struct convert_peek *peek, struct errmsg *em)
 {
     if (!version_ok(peek->storage_version)) {
-        errmsg_set(em, "version \"%s\" is not supported", peek->storage_version);
+        errmsg_set(em, "version \"%s\" is not supported; " STORAGE_DOWNGRADE_ADVICE,
+                   peek->storage_version);
         return E_UNSUPPORTED;
     }
     if (!version_ok(peek->cluster_version)) {
         errmsg_set(em,
-                   "invalid downgrade: the cluster has version %s and this server has version 3.7",
+                   "invalid downgrade: the cluster has version %s and this server has version "
+                   "3.7; " STORAGE_DOWNGRADE_ADVICE,
                    peek->cluster_version);
         return E_UNSUPPORTED;
     }

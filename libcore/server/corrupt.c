@@ -149,7 +149,7 @@ static void check_initial(void *arg)
         errmsg_set(&em,
                    "%" PRIx64 " found data inconsistency with peers: its hash at revision %" PRId64
                    " differs from that of %" PRIx64 "; compare `etcd-ctl endpoint hashkv "
-                   "--cluster`, then remove and re-add the member that differs",
+                   "--cluster`, and replace a member only if it differs from a majority",
                    s->member_id, h.own.answer.hash_rev, other->member_id);
         server__fatal(s, &em);
         return;

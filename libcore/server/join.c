@@ -58,7 +58,8 @@ static int check_not_wiped(const struct joiner *j, uint64_t id, struct errmsg *e
         if (j->remote[i].id != id || j->remote[i].client_url_count == 0) continue;
         errmsg_set(em,
                    "member %" PRIx64 " has already been bootstrapped; its data directory is empty, "
-                   "so run `etcd-ctl member remove` and `member add` for it, then start it with "
+                   "so check --data-dir and its volume; if the data is lost, run `etcd-ctl member "
+                   "remove` and `member add` for it, then start it with "
                    "--initial-cluster-state=existing; or give all members --auto-rejoin",
                    id);
         return E_EXIST;

@@ -311,7 +311,7 @@ static const struct {
               {E_TOOBIG, "raise the limit that it exceeds"},
               {E_ACCES, "check its owner and permissions, and the user that runs the server"},
               {E_READ_ONLY, "mount it writable, or use another directory"},
-              {E_UNSUPPORTED, "move it away, or use another directory"},
+              {E_UNSUPPORTED, "use the program that wrote it, or another directory"},
               {E_NOT_DIR, "move it away, or use another directory"},
               {E_IS_DIR, "move it away, or use another directory"},
               {E_EXIST, "move it away, or use another directory"},

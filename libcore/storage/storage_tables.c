@@ -138,7 +138,7 @@ int storage_state_check(const struct storage_state *state, struct errmsg *em)
     const char *v = state->storage_version;
     if (v[0] != '\0' && strncmp(v, "3.5.", 4) != 0 && strncmp(v, "3.6.", 4) != 0 &&
         strncmp(v, "3.7.", 4) != 0) {
-        errmsg_set(em, "version \"%s\" is not supported", v);
+        errmsg_set(em, "version \"%s\" is not supported; " STORAGE_DOWNGRADE_ADVICE, v);
         return E_UNSUPPORTED;
     }
     struct bytes cluster = membership_version(state->members);
@@ -148,7 +148,8 @@ int storage_state_check(const struct storage_state *state, struct errmsg *em)
     (void)snprintf(text, sizeof text, "%.*s", (int)cluster.len, (const char *)cluster.data);
     if (sscanf(text, "%u.%u", &major, &minor) == 2 && (major > 3 || (major == 3 && minor > 7))) {
         errmsg_set(em,
-                   "invalid downgrade: the cluster has version %s and this server has version 3.7",
+                   "invalid downgrade: the cluster has version %s and this server has version "
+                   "3.7; " STORAGE_DOWNGRADE_ADVICE,
                    text);
         return E_UNSUPPORTED;
     }

@@ -18,6 +18,11 @@
 #define STORAGE_LOADED_TABLES (1U << TABLE_KEY | 1U << TABLE_LEASE | 1U << TABLE_META)
 
 /* What a store holds beside keys and leases. */
+/* The next step for the data of a later version of etcd. */
+#define STORAGE_DOWNGRADE_ADVICE                                                                   \
+    "keep the data directory, start it with the etcd that wrote it, and run `etcdctl downgrade "   \
+    "enable` for one minor version at a time, down to 3.7"
+
 struct storage_state {
     uint64_t consistent_index;
     uint64_t consistent_term;
