@@ -10,6 +10,7 @@
 #include "base/text.h"
 #include "doctor_exam.h"
 #include "node/node_condition.h"
+#include "node/node_repair.h"
 #include "os/clock.h"
 #include "tls/tls.h"
 
@@ -250,7 +251,7 @@ static void report_nospace(struct exam *x, uint64_t id)
                   "NOSPACE on %s: puts are refused", name);
     } else if (has_full_disk(p)) {
         exam_find(x, DOCTOR_BROKEN, NULL,
-                  "free space on its disk, or enlarge it; then run `alarm disarm`",
+                  "free space on its disk, or enlarge it; if the alarm stays, run `alarm disarm`",
                   "NOSPACE on %s: puts are refused, because its disk is full", name);
     } else if (used >= QUOTA_WARNING_PERCENT) {
         exam_find(x, DOCTOR_BROKEN, NULL,
@@ -280,7 +281,8 @@ static void check_alarms(struct exam *x)
             report_nospace(x, member);
         } else if (strstr(text, "CORRUPT") != NULL) {
             exam_find(x, DOCTOR_BROKEN, NULL,
-                      "replace that member, or restore all members from one backup; then run "
+                      "save a snapshot of each member; replace the one that differs from the "
+                      "majority, or restore all members from one backup; then run "
                       "`alarm disarm`",
                       "CORRUPT on %s: writes are refused", exam_name_of(x, member));
         }
@@ -326,9 +328,10 @@ static void check_condition(struct exam *x)
                       "a segment of its WAL is damaged, so it may not start again");
         }
         if (has_damage(p) && !probe_has_reason(p, NODE_STORE_DAMAGED)) {
-            exam_find(x, DOCTOR_BROKEN, p,
-                      "replace this member; if it is the only one, restore a backup",
-                      "its store is damaged; its log names the rows");
+            exam_find(
+                x, DOCTOR_BROKEN, p,
+                "if other members serve, replace this one; otherwise " NODE_SOLE_DAMAGE_ADVICE,
+                "its store is damaged; its log names the rows");
         }
     }
     if (exam_found_nothing(x)) exam_find(x, DOCTOR_OK, NULL, NULL, "no member has stepped aside");

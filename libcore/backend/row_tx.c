@@ -5,6 +5,8 @@
 
 #include "backend/backend_int.h"
 #include "base/assert.h"
+#include "base/crc32c.h"
+#include "base/endian.h"
 #include "base/err.h"
 
 void row_tx_init(struct row_tx *x, const struct alloc *alloc)
@@ -68,12 +70,32 @@ void row_tx_stop_deleting(struct row_tx *x)
     x->deleter = NULL;
 }
 
-/* Takes the row that begins with `rec` out of the tally. A damaged record is refused, because its
- * sum would make the tally wrong for good. */
+/* Reads the length and the sum that a damaged revision claims to have. If the damage has hit those
+ * too, the table no longer matches its tally, and so the store remains known as damaged. */
+static int read_claims(struct row_tx *x, struct record rec, struct row *row)
+{
+    uint8_t copy[ROW_PAGE_ROOM];
+    if (rec.bytes.len < ROW_TRAILER_BYTES || rec.bytes.len > sizeof copy) return E_CORRUPT;
+    if (!row_fix_byte(rec, copy)) memcpy(copy, rec.bytes.data, rec.bytes.len);
+    const size_t covered = rec.bytes.len - sizeof(uint32_t);
+    const uint32_t claimed = endian_load_le32(copy + covered);
+    endian_store_le32(copy + covered,
+                      crc32c_update(crc32c(bytes_of(copy, covered)), rec.key.data, rec.key.len));
+    int rc = row_read(&x->reader, (struct record){rec.key, bytes_of(copy, rec.bytes.len)}, row,
+                      &x->damage);
+    if (rc < 0) return rc;
+    x->damage.text[0] = '\0';
+    row->value.bytes = BYTES_EMPTY;
+    if (row->value.in_place) row->sum = claimed;
+    return rc;
+}
+
+/* Takes the row that begins with `rec` out of the tally. Only a revision may be damaged. */
 static int subtract(struct row_tx *x, enum table t, struct record rec, struct row *row)
 {
     x->reader.table = t;
     int rc = row_read(&x->reader, rec, row, &x->damage);
+    if (rc == E_CORRUPT && t == TABLE_KEY) rc = read_claims(x, rec, row);
     ASSERT(rc != 0);
     if (rc < 0) return MDB_CORRUPTED;
     tally_subtract(&x->tally.table[t], row);

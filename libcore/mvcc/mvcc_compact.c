@@ -22,7 +22,9 @@ enum {
      * small store. So the limit for such rows is a share of the store, up to the one above. */
     LONG_ROW_COPIED_BYTES = 3 * PAGE_BYTES,
     LONG_COPIED_BYTES_MIN = 512 * 1024,
-    LONG_COPIED_SHARE = 64
+    LONG_COPIED_SHARE = 64,
+    DAMAGED_ROWS_MAX = 256, /* in one compaction; each costs a scan of the index */
+    SCAN_KEYS = 4096        /* of that scan, in one hold of the lock */
 };
 
 struct gone {
@@ -54,6 +56,7 @@ struct mvcc_compact {
     size_t long_copied_bytes, long_copied_bytes_max; /* of long and compressed rows only */
     uint64_t gone_count;
     uint32_t crc;
+    uint32_t damaged_count; /* of rows, which `crc` lacks */
     bool listed;
     /* the apply actor's */
     uint8_t *key; /* where pruning goes on */
@@ -165,22 +168,27 @@ static bool copies_enough(const struct mvcc_compact *c)
            c->long_copied_bytes >= c->long_copied_bytes_max;
 }
 
+/* Puts the row into the portion, or returns true if it stays. */
+static bool list_row(struct mvcc_compact *c, const struct mvcc_batch_row *row)
+{
+    c->next = (struct mvcc_rev){row->rev.main, row->rev.sub + 1};
+    if (row->rev.main > c->rev || row->kept || (row->tomb && row->rev.main == c->rev)) return true;
+    ASSERT(c->open->count < portion_max(c));
+    c->open->rows[c->open->count++] =
+        (struct gone){.main = row->rev.main, .sub = row->rev.sub & SUB_MAX, .tomb = row->tomb};
+    c->gone_count++;
+    return false;
+}
+
 static void list_batch(struct mvcc_compact *c, const struct mvcc_batch *b)
 {
     for (size_t i = 0; i < b->count; i++) {
         const struct mvcc_batch_row *row = &b->rows[i];
-        bool kept = row->rev.main > c->rev || row->kept || (row->tomb && row->rev.main == c->rev);
-        if (!kept) {
-            ASSERT(c->open->count < portion_max(c));
-            c->open->rows[c->open->count++] = (struct gone){
-                .main = row->rev.main, .sub = row->rev.sub & SUB_MAX, .tomb = row->tomb};
-            c->gone_count++;
-        }
+        const bool kept = list_row(c, row);
         count_copies(c, row, kept);
         /* A configured limit paces the reading too, so it counts the rows that stay. */
         c->charged += !kept || c->m->portion_rows != 0;
         c->crc = mvcc__hash_row(c->crc, b, i, c->prev, kept || c->keep.empty);
-        c->next = (struct mvcc_rev){row->rev.main, row->rev.sub + 1};
     }
     if (c->m->portion_rows == 0 && copies_enough(c)) c->charged = portion_max(c);
 }
@@ -202,7 +210,7 @@ static int list_rows(struct mvcc_compact *c, struct backend_cursor *cur, struct 
             rc = mvcc__batch_add(b, k, &kv, c->rev, em);
             if (rc == 0) rc = c->m->backend->next(cur, &k, &v);
         }
-        if (rc < 0 && rc != E_NOTFOUND) return rc;
+        if (rc < 0 && rc != E_NOTFOUND && rc != E_CORRUPT) return rc;
         mvcc__batch_look_up(c->m, b, c->rev, c->rev);
         list_batch(c, b);
         done += b->count;
@@ -210,6 +218,64 @@ static int list_rows(struct mvcc_compact *c, struct backend_cursor *cur, struct 
     /* As upstream, the last portion is the first one that is not full. */
     if (rc == E_NOTFOUND) return c->charged == portion_max(c);
     return rc < 0 ? rc : 1;
+}
+
+/* Lowers `*row` to the first revision from `c->next` on among some keys from `*key` on. Returns 1
+ * while there are more keys. */
+static int scan_keys(struct mvcc_compact *c, struct buf *key, struct mvcc_batch_row *row)
+{
+    struct mvcc_path p;
+    struct mvcc_ent e;
+    mvcc__tree_seek(&c->m->tree, buf_bytes(key), &p);
+    for (size_t seen = 0;; p.slot++, seen++) {
+        const struct mvcc_item *it = mvcc__tree_item(&p.leaf, &p.slot);
+        if (it == NULL) return 0;
+        if (seen == SCAN_KEYS) {
+            buf_reset(key);
+            return buf_put_bytes(key, mvcc__item_key(it)) < 0 ? E_NOMEM : 1;
+        }
+        if (!mvcc__item_from(it, c->next, &e) ||
+            !mvcc__rev_less(e.main, e.sub, row->rev.main, row->rev.sub))
+            continue;
+        *row = (struct mvcc_batch_row){.rev = {e.main, e.sub},
+                                       .tomb = e.tomb,
+                                       .kept = mvcc__item_is_newest(it, c->rev, e.main, e.sub)};
+    }
+}
+
+/* Fills `*row` from the index alone. Its revision is INT64_MAX if no row follows. */
+static int next_in_index(struct mvcc_compact *c, struct mvcc_batch_row *row)
+{
+    struct buf key;
+    int rc = 1;
+    buf_init(&key, c->m->alloc, KEY_LEN_MAX);
+    *row = (struct mvcc_batch_row){.rev = {INT64_MAX, 0}};
+    while (rc > 0) {
+        mvcc__read_lock(c->m);
+        rc = scan_keys(c, &key, row);
+        mvcc__read_unlock(c->m);
+    }
+    buf_deinit(&key);
+    return rc;
+}
+
+/* The next row cannot be read. The index was built from verified keys, so it tells whether that row
+ * is superseded. Returns as list_rows(); E_CORRUPT unless the damage is in just that row. */
+static int list_damaged(struct mvcc_compact *c, struct backend_read *r)
+{
+    uint8_t name[REV_KEY_TOMB_BYTES];
+    struct mvcc_batch_row row;
+    struct backend_brief unused;
+    if (c->charged == portion_max(c)) return 1;
+    if (c->damaged_count++ == DAMAGED_ROWS_MAX) return E_CORRUPT;
+    int rc = next_in_index(c, &row);
+    if (rc < 0 || row.rev.main > c->rev) return rc;
+    const struct bytes key = mvcc__rev_key(row.rev.main, row.rev.sub, row.tomb, name);
+    rc = backend_get_brief(c->m->backend, r, key, BACKEND_NEED_FIELDS, &unused);
+    if (rc != E_CORRUPT) return rc == E_NOMEM ? rc : E_CORRUPT;
+    (void)list_row(c, &row);
+    c->charged++;
+    return 1;
 }
 
 static int list_through(struct mvcc_compact *c, size_t rows_max, struct errmsg *em)
@@ -227,6 +293,7 @@ static int list_through(struct mvcc_compact *c, size_t rows_max, struct errmsg *
         rc = list_rows(c, cur, &batch, rows_max, &why);
         mvcc__batch_deinit(&batch);
         b->cursor_close(cur);
+        if (rc == E_CORRUPT && why.text[0] == '\0') rc = list_damaged(c, r);
         if (rc < 0) (void)backend_read_failed(b, r, rc, em);
         if (why.text[0] != '\0') errmsg_set(em, "%s", why.text);
     }
@@ -248,7 +315,8 @@ int mvcc_compact_list(struct mvcc_compact *c, size_t rows_max, struct mvcc_porti
     if (rc < 0) return rc;
     if (rc == 0) {
         c->open->finished = c->rev;
-        c->open->sum = (struct mvcc_compact_sum){.rows = c->gone_count, .hash = c->crc};
+        c->open->sum = (struct mvcc_compact_sum){.rows = c->gone_count,
+                                                 .hash = c->damaged_count == 0 ? c->crc : 0};
         c->listed = true;
     }
     if (rc == 0 || c->charged == portion_max(c)) portion_give(c, portion);
@@ -373,7 +441,7 @@ void mvcc_compact_end(struct mvcc_compact *c)
     ASSERT(c->listed);
     ASSERT(c->pruned);
     ASSERT(c->open == NULL);
-    if (c->remember) {
+    if (c->remember && c->damaged_count == 0) {
         hash_remember(m, (struct mvcc_hash_answer){
                              .hash = c->crc, .compact_rev = c->prev, .hash_rev = c->rev});
     }

@@ -121,6 +121,22 @@ bool mvcc__item_is_newest(const struct mvcc_item *it, int64_t rev, int64_t main,
     return mvcc__item_at(it, rev, &row) && row.mod == main && row.sub == sub;
 }
 
+bool mvcc__item_from(const struct mvcc_item *it, struct mvcc_rev from, struct mvcc_ent *out)
+{
+    const struct mvcc_hist *h = hist_of(it);
+    if (mvcc__rev_less(it->mod, it->sub, from.main, from.sub)) return false;
+    *out = (struct mvcc_ent){.main = it->mod, .sub = it->sub, .tomb = it->tomb};
+    if (it->brief && !mvcc__rev_less(brief_put(it).mod, it->put.sub, from.main, from.sub))
+        *out = (struct mvcc_ent){.main = brief_put(it).mod, .sub = it->put.sub & SUB_MAX};
+    if (h == NULL) return true;
+    uint32_t i = hist_upper(h, from.main - 1);
+    while (mvcc__rev_less(h->ents[i].main, h->ents[i].sub, from.main, from.sub))
+        i++;
+    ASSERT(i < h->count);
+    *out = h->ents[i];
+    return true;
+}
+
 bool mvcc__item_tomb_at(const struct mvcc_item *it, int64_t rev)
 {
     if (it->mod <= rev) return it->tomb && it->mod == rev;

@@ -22,6 +22,15 @@ void node_apply_damaged(struct node_apply *n)
     n->damage.found = true;
 }
 
+bool node_apply_intact(struct node_apply *n)
+{
+    if (!n->damage.found || node__store_is_leaving(n)) return false;
+    if (atomic_load(&n->opts.status->compaction_stuck)) return false;
+    n->damage.found = false;
+    atomic_store(&n->opts.status->damaged, false);
+    return true;
+}
+
 /* Rows that were removed already are below the compacted revision, so no read needs them. */
 static void give_up_compaction(struct node_apply *n)
 {

@@ -44,7 +44,7 @@ struct node_condition {
     bool stays_hung;  /* a disk call has lasted for the request timeout */
     bool blocked;     /* every thread that serves clients waits for the store */
     bool consent;     /* with a low disk it steps aside, instead of raising NOSPACE */
-    bool no_donor;    /* its store is damaged, and no member can send another */
+    bool no_donor;    /* no member can replace its damaged store, so it serves the intact keys */
 };
 
 /* Returns the condition that was last published. Any thread. */

@@ -32,6 +32,7 @@ struct node_raft_opts {
         *status; /* borrowed for life; written here, and `applied` by the apply half */
     const struct alloc *alloc; /* usable from any thread */
     const struct log *log;
+    bool stand_in; /* an empty store stands in for a damaged one, until the repair */
     const char *wal_path, *store_path; /* for log lines; borrowed for life; may be NULL */
 };
 

@@ -1,6 +1,8 @@
 /* The raft half's part of a repair (node/node_repair.h), in the damaged member and in its donor. */
 #include "node/node_raft_int.h"
+#include "node/node_repair.h"
 
+enum { DONOR_AWAITED_FOR = 3 /* election timeouts; every member reports within two */ };
 enum { PAUSE_TIMEOUTS_MAX = 16 /* between two requests, in request timeouts */ };
 
 static bool is_damaged(const struct node_raft *n)
@@ -21,6 +23,7 @@ void node__repair_end(struct node_raft *n)
 {
     ASSERT(is_damaged(n));
     n->repair = (struct node__repair){.store_index = 0};
+    n->condition.now.no_donor = n->opts.stand_in = false;
     node__condition_set(n, NODE_STORE_DAMAGED, false);
 }
 
@@ -58,11 +61,14 @@ static bool donor_is_gone(const struct node_raft *n)
 static void say_no_donor(struct node_raft *n)
 {
     struct node__repair *r = &n->repair;
-    if (r->said_no_donor || n->now_ns - r->since_ns < n->timeout_ns) return;
+    if (n->now_ns - r->since_ns < DONOR_AWAITED_FOR * node__raft_election_ns(n)) return;
+    n->condition.now.no_donor = !n->opts.stand_in;
+    if (r->said_no_donor) return;
     r->said_no_donor = true;
     LOG(n->opts.log, LOG_ERROR, "no member can send a store for the repair",
-        LOGF_STR("advice", "start a healthy member of this release, or replace this one: `etcd-ctl "
-                           "member remove`, move its data directory away, `etcd-ctl member add`"));
+        LOGF_STR("advice", "start a healthy member of this release; if a majority serves without "
+                           "this one, replace it with `etcd-ctl member remove` and `member add`; "
+                           "if all are damaged, " NODE_RESCUE_ADVICE));
 }
 
 /* A new term ends a transfer, and so does not wait for the pause. */
@@ -80,6 +86,7 @@ static void ask_tick(struct node_raft *n, const struct raft_status *st)
         say_no_donor(n);
         return;
     }
+    n->condition.now.no_donor = false;
     r->turn++;
     r->term = st->hard_state.term;
     r->serial = (uint64_t)n->now_ns;

@@ -9,7 +9,7 @@
  *                  Otherwise it is an ordinary snapshot, which only the leader can send.
  *   5. apply half  drops the entries that the store contains, and asks for an INSTALL
  *
- * A sole voter has no donor. It goes on, and gives up only the compaction that meets the damage.
+ * A sole voter has no donor. It goes on, and compactions delete its superseded damaged rows.
  *
  * Thread: the apply actor, unless a comment says otherwise. */
 #ifndef NODE_NODE_REPAIR_H
@@ -17,11 +17,22 @@
 
 #include "node/node.h"
 
+#define NODE_RESCUE_ADVICE                                                                         \
+    "keep the data directory, and restore a backup, or what `etcd-utl snapshot save "              \
+    "--skip-damaged` can rescue"
+#define NODE_SOLE_DAMAGE_ADVICE                                                                    \
+    "put or delete that key if the row is its newest, then compact; if the damage "                \
+    "remains, " NODE_RESCUE_ADVICE
+
 struct mvcc_run;
 struct node_apply;
 
 /* Reports that a read of the present store has met damage. */
 void node_apply_damaged(struct node_apply *n);
+
+/* Reports that the whole store has passed its checks since. Returns true if the member now counts
+ * it as undamaged, and false if it has already given something up. */
+bool node_apply_intact(struct node_apply *n);
 
 /* Completes a COMMIT that has met damage, and so has changed nothing. `why` is borrowed. */
 void node_apply_commit_failed(struct node_apply *n, struct mvcc_run *run, const char *why);

@@ -101,6 +101,19 @@ static int step_wal(struct scrub *s, raft_index synced, uint32_t *progress, stru
     return 0;
 }
 
+/* A pass that was running goes on from where this ends. */
+int scrub_recheck(struct scrub *s, struct backend_lmdb *store, bool first)
+{
+    struct errmsg reported_before = {""};
+    uint32_t progress = 0;
+    if (first) {
+        s->store = (struct backend_scrub_place){.table = 0};
+        backend_scrub_seek(store, &s->store);
+    }
+    const int rc = step_store(s, store, &progress, &reported_before);
+    return rc < 0 ? rc : s->store.table < TABLE_COUNT;
+}
+
 int scrub_step(struct scrub *s, struct backend_lmdb *store, raft_index synced, struct errmsg *em)
 {
     const int64_t start_ns = mono_ns(s);

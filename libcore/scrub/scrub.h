@@ -59,6 +59,11 @@ int64_t scrub_due_ns(const struct scrub *s);
  * Errors: E_CORRUPT the store is damaged or cannot be read. */
 int scrub_step(struct scrub *s, struct backend_lmdb *store, raft_index synced, struct errmsg *em);
 
+/* Verifies a slice of a store that was damaged, outside the schedule and from its beginning if
+ * `first`. Returns 1 while there is more, and 0 if all of it is intact. Errors: it is not known to
+ * be. */
+int scrub_recheck(struct scrub *s, struct backend_lmdb *store, bool first);
+
 /* Writes the place to member/scrub. A failure only costs progress, and is ignored. */
 void scrub_save(struct scrub *s);
 

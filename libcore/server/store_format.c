@@ -24,6 +24,21 @@ static void on_damage(struct server *s, struct call_item *call)
     if (call == &s->apply.tables->damage_call) node_apply_damaged(s->apply.node);
 }
 
+static void on_intact(struct server *s, struct call_item *call)
+{
+    alloc_free(s->alloc, call, sizeof *call);
+    if (!node_apply_intact(s->apply.node)) return;
+    atomic_store(&s->apply.tables->damaged, false);
+    LOG(s->log, LOG_INFO, "a compaction has deleted the damaged rows; the store is intact again");
+}
+
+void server__store_intact(struct server *s)
+{
+    struct call_item *call = server__need(s, sizeof *call);
+    call->run = on_intact;
+    server__apply_post(s, &call->input, APPLY_IN_CALL, false);
+}
+
 void server__store_damaged(void *tables, const char *what)
 {
     struct store_tables *t = tables;
@@ -42,11 +57,9 @@ void server__store_damaged(void *tables, const char *what)
         !atomic_compare_exchange_strong(&s->store.damage_due_ns, &due_ns, now_ns + SECOND_NS))
         return;
     LOG(s->log, LOG_ERROR, "the store is damaged", LOGF_STR("error", what),
-        LOGF_STR(
-            "remedy",
-            node_repairs(&s->status)
-                ? "check the disk; the member repairs itself from another one"
-                : "restore a backup, or what `etcd-utl snapshot save --skip-damaged` can rescue"));
+        LOGF_STR("remedy", node_repairs(&s->status)
+                               ? "check the disk; the member repairs itself from another one"
+                               : NODE_SOLE_DAMAGE_ADVICE));
 }
 
 /* --- the errand ------------------------------------------------------------------------------- */

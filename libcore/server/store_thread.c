@@ -8,6 +8,7 @@
 #include "base/err.h"
 #include "base/err_kind.h"
 #include "base/text.h"
+#include "node/node_repair.h"
 #include "os/clock.h"
 #include "os/fault.h"
 
@@ -178,6 +179,8 @@ static void count_portion(struct server *s, const struct store_item *item,
     histogram_add_own(&c->compact_pause, &HISTOGRAM_IN_MS_1_13, times->deleted_ns);
     counter_add_own(&c->compact_keys, mvcc_portion_rows(item->portion));
     if (!mvcc_portion_is_last(item->portion)) return;
+    s->store.recheck.due_ns = server__store_is_damaged(s) ? now_ns(s) : 0;
+    s->store.recheck.begun = false;
     uint64_t took_ns = now_ns(s) - item->compaction.start_ns;
     histogram_add_own(&c->compact_total, &HISTOGRAM_IN_MS_100_14, took_ns);
     atomic_store(&c->compact_last_s, (uint64_t)(s->clock.wall_ns(s->clock.arg) / 1000000000));
@@ -254,13 +257,32 @@ static void clear_stale_readers(struct server *s)
         LOG(s->log, LOG_WARN, "cleared store readers of dead processes", LOGF_UINT("count", count));
 }
 
+/* The compaction may have deleted all damaged rows. Returns when the next slice is due. */
+static uint64_t recheck(struct server *s)
+{
+    enum { PAUSE_PER_SLICE = 9 };
+    struct store_thread *t = &s->store;
+    const uint64_t start_ns = now_ns(s);
+    if (!atomic_load(&s->status.sole_voter)) t->recheck.due_ns = 0; /* it gets another store */
+    if (t->recheck.due_ns != 0 && start_ns >= t->recheck.due_ns) {
+        server__disk_enter(s, &t->calls);
+        const int rc = scrub_recheck(&t->scrub, t->lmdb, !t->recheck.begun);
+        server__disk_leave(&t->calls);
+        t->recheck.begun = true;
+        t->recheck.due_ns = rc > 0 ? now_ns(s) + PAUSE_PER_SLICE * (now_ns(s) - start_ns) : 0;
+        if (rc == 0) server__store_intact(s);
+    }
+    return t->recheck.due_ns != 0 ? t->recheck.due_ns : UINT64_MAX;
+}
+
 /* Verifies a slice if one is due, and returns when the next one is. */
 static uint64_t scrub(struct server *s)
 {
     struct store_thread *t = &s->store;
     struct errmsg em = {""};
-    if (server__store_is_damaged(s) || atomic_load(&s->phase) != SERVER_SERVING) return UINT64_MAX;
+    if (atomic_load(&s->phase) != SERVER_SERVING) return UINT64_MAX;
     if (disk_guard_is_gone(&s->guard)) return UINT64_MAX;
+    if (server__store_is_damaged(s)) return recheck(s);
     if (now_ns(s) < (uint64_t)scrub_due_ns(&t->scrub)) return (uint64_t)scrub_due_ns(&t->scrub);
     /* A read that hangs holds up the commits, as a write does. */
     server__disk_enter(s, &t->calls);
@@ -345,7 +367,8 @@ static void work_compact(struct work *w)
         rc = mvcc_compact_list(item->job, COMPACT_LIST_ROWS, &item->portion, &em);
     }
     if (rc == E_CORRUPT) {
-        LOG(s->log, LOG_ERROR, "cannot compact a damaged store", LOGF_STR("error", em.text));
+        LOG(s->log, LOG_ERROR, "cannot compact a damaged store", LOGF_STR("error", em.text),
+            LOGF_STR("advice", NODE_RESCUE_ADVICE));
         server__store_damaged(s->store.tables, em.text);
     } else if (rc < 0) {
         errmsg_prefix(&em, "cannot list the revisions to compact");

@@ -37,6 +37,10 @@ struct store_thread {
     atomic_uint format;
     struct store_conversion conversion;
     struct scrub scrub;
+    struct {             /* of a damaged store, after a compaction */
+        uint64_t due_ns; /* of the next slice; 0: none is wanted */
+        bool begun;
+    } recheck;
     raft_index synced_index;     /* the store's, and so synced in the WAL */
     raft_index rebuilt_at;       /* where a rebuild from the WAL ends, or 0 */
     atomic_bool defrag_canceled; /* the one that runs, or else the last one */
@@ -68,5 +72,7 @@ void server__store_format_tick(struct server *s);
 /* Counts and logs damage in `tables`, a struct store_tables, and tells the apply half. Any
  * thread. */
 void server__store_damaged(void *tables, const char *what);
+/* Tells the apply half that all of the damaged store has now passed its checks. Store thread. */
+void server__store_intact(struct server *s);
 
 #endif

@@ -19,8 +19,9 @@ struct storage_start {
     struct storage storage;
     bool unreadable;    /* the survey of the WAL has failed */
     bool rebuilds;      /* the store was lost, and is rebuilt from the whole WAL */
-    bool awaits_repair; /* or an empty one stands in for it */
-    bool damaged;       /* or it is used in spite of damaged values */
+    bool awaits_repair; /* or nothing is applied until another member has sent one */
+    bool damaged;       /* it is open in spite of damaged values; else an empty one awaits that */
+    raft_index damaged_index; /* what it has applied, if it awaits a repair */
     uint64_t member_id;
     uint64_t cluster_id;
     struct wal *wal;              /* once it is open; the caller closes it */

@@ -7,6 +7,7 @@
 #include "base/arena.h"
 #include "base/buf.h"
 #include "base/err.h"
+#include "node/node_repair.h"
 #include "pb/raftpb.h"
 #include "storage/start.h"
 #include "wal/wal_fs.h"
@@ -97,8 +98,8 @@ static int refuse_lost(const struct storage *s, const char *why, struct errmsg *
 {
     errmsg_set(em,
                "the store %s is missing or damaged (%s) and the WAL in %s is not complete "
-               "enough to rebuild it; replace this member, or, if it is the only one, restore "
-               "a backup, or what etcd-utl snapshot save --skip-damaged can rescue",
+               "enough to rebuild it; if other members serve, replace this one; "
+               "otherwise " NODE_RESCUE_ADVICE,
                s->dir->db, why[0] != '\0' ? why : "no such file", s->dir->wal);
     return E_CORRUPT;
 }
@@ -110,13 +111,23 @@ static int serve_intact_keys(struct storage_start *st, const struct storage_open
     const struct storage *s = &st->storage;
     if (o->open_damaged == NULL || o->open_damaged(o->arg, em) < 0) return refuse_lost(s, why, em);
     LOG(s->opts->log, LOG_ERROR, "the store is damaged; serving the intact keys",
-        LOGF_STR("reason", why),
-        LOGF_STR("advice",
-                 "restore a backup, or what `etcd-utl snapshot save --skip-damaged` can rescue"));
+        LOGF_STR("reason", why), LOGF_STR("advice", NODE_SOLE_DAMAGE_ADVICE));
     st->damaged = true;
     const raft_index index = o->state->consistent_index;
     if (st->wal == NULL) return storage_survey(st, index, em);
     return storage_check_reach(s->dir->db, index, wal_last_index(st->wal), st->floor, em);
+}
+
+/* If no donor is found, the intact keys of the damaged store are better than none. */
+static int open_until_repair(struct storage_start *st, const struct storage_open_opts *o,
+                             struct errmsg *em)
+{
+    st->damaged = o->open_damaged != NULL && o->open_damaged(o->arg, em) == 0;
+    if (!st->damaged) return o->open_stand_in(o->arg, em);
+    st->damaged_index = o->state->consistent_index;
+    o->state->consistent_term = 0;
+    return storage_check_reach(st->storage.dir->db, st->damaged_index, st->survey.last_index, 0,
+                               em);
 }
 
 /* The damaged file stays where it is, so that every start comes here until it is replaced. */
@@ -131,7 +142,7 @@ static int await_repair(struct storage_start *st, const struct storage_open_opts
     if (rc < 0) return rc;
     rc = storage_members_of_wal(st, &members, em);
     if (rc < 0) return rc == E_NOMEM || rc == E_IO ? rc : serve_intact_keys(st, o, why, em);
-    rc = o->open_stand_in(o->arg, em);
+    rc = open_until_repair(st, o, em);
     if (rc < 0) {
         membership_unref(members);
         return rc;
@@ -240,11 +251,8 @@ static int open_new_store(const struct storage *s, const struct storage_open_opt
     bool used = o->state->consistent_index > 0 || mvcc_revision(*o->mvcc) > 1 ||
                 membership_count(o->state->members) > 0;
     if (!used) return 0;
-    errmsg_set(
-        em,
-        "%s contains data, but there is no WAL in %s; move the data directory away, or restore it, "
-        "or give all members --auto-rejoin",
-        s->dir->db, s->dir->wal);
+    errmsg_set(em, "%s contains data, but there is no WAL in %s; check --wal-dir and its volume",
+               s->dir->db, s->dir->wal);
     return E_EXIST;
 }
 

@@ -65,10 +65,9 @@ int storage_check_reach(const char *path, raft_index consistent_index, raft_inde
     }
     if (snapshot <= consistent_index) return 0;
     errmsg_set(em,
-               STORAGE_NO_SNAPSHOT_FILE
-               ": %s is "
-               "at index %" PRIu64 " but the WAL starts at the snapshot at index %" PRIu64
-               "; replace this member, or, if it is the only voter, restore a backup",
+               STORAGE_NO_SNAPSHOT_FILE ": %s is "
+                                        "at index %" PRIu64
+                                        " but the WAL starts at the snapshot at index %" PRIu64,
                path, consistent_index, snapshot);
     return E_NOENT;
 }
@@ -238,6 +237,7 @@ int storage_new_raft(const struct storage_start *st, const struct storage_state 
     /* It applies nothing, but may have the longest log and must then campaign. */
     if (st->awaits_repair) restored.conf_index = st->contents.hard_state.commit;
     if (node.floor_by_size && st->history.floor < st->floor) restored.floor = st->history.floor;
+    node.stand_in = st->awaits_repair && !st->damaged;
     node.floor_wanted = st->floor;
     node.refused_index =
         storage_history_refusal(&st->history, state->members, state->consistent_index);
@@ -248,6 +248,7 @@ int storage_new_raft(const struct storage_start *st, const struct storage_state 
     if (rc == 0 && st->awaits_repair) {
         /* Clients may have seen every committed entry. */
         struct node_to_raft damaged = {.kind = NODE_DAMAGED, .index = restored.hard_state.commit};
+        if (damaged.index < st->damaged_index) damaged.index = st->damaged_index;
         rc = node_raft_note(*out, &damaged);
     }
     if (forced != NULL) raft_entries_free(st->storage.opts->alloc, forced, restored.entry_count);

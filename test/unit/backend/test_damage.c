@@ -242,15 +242,16 @@ static void nor_one_that_was_committed_meanwhile(void **state)
     sample_free(x);
 }
 
-static void a_damaged_row_is_not_taken_out_of_the_digest(void **state)
+static void deleting_a_damaged_revision_leaves_an_intact_store(void **state)
 {
     struct sample *x = sample_new();
     uint8_t key[17];
     flip_in_file(x, bytes_of(key_value(2, 30, TEXT).data + 16, 20));
     struct backend_tx *tx = tx_begin(&x->s);
-    assert_int_equal(x->s.face.del(tx, TABLE_KEY, revision(key, 2, 0), &x->s.em), E_CORRUPT);
-    expect_text_in(&x->s.em, "revision 2,0, key \"/k/2\": checksum mismatch");
-    x->s.face.abort(tx);
+    tx_del(&x->s, tx, TABLE_KEY, revision(key, 2, 0));
+    tx_commit(&x->s, tx);
+    model_del(&x->model, TABLE_KEY, revision(key, 2, 0));
+    assert_int_equal(read_all(&x->s.face, &x->model, &x->s.em), 0);
     sample_free(x);
 }
 
@@ -264,6 +265,6 @@ int main(void)
         cmocka_unit_test(a_scan_notices_an_older_row_with_a_valid_checksum),
         cmocka_unit_test(a_defragmentation_does_not_launder_a_row),
         cmocka_unit_test(nor_one_that_was_committed_meanwhile),
-        cmocka_unit_test(a_damaged_row_is_not_taken_out_of_the_digest)};
+        cmocka_unit_test(deleting_a_damaged_revision_leaves_an_intact_store)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

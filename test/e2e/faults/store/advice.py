@@ -3,7 +3,9 @@
 import glob
 import json
 import os
+import re
 import shutil
+import subprocess
 
 from cluster import QUICK_ELECTIONS, Cluster
 from harness import Member, expect, expect_in, until
@@ -33,11 +35,47 @@ def a_damaged_wal_is_restored_only_without_other_voters(folder):
     advice = advice_of(member)
     expect([word in advice for word in ("replace", "--auto-rejoin", "backup")], [True, True, False])
     os.unlink(db(member))
-    expect_in("if it is the only voter, restore a backup", advice_of(member))
+    expect_in("otherwise keep the data directory, and restore a backup", advice_of(member))
 
     alone = Member(folder).start()
     damage_wal(alone)
-    expect(advice_of(alone), "restore the member from a backup")
+    expect(follow_advice(alone).ctl("get", "b", "--keys-only"), "b\n\n")
+
+
+def follow_advice(member):
+    """Runs the restore that a refused start names, and starts the member on its result."""
+    command = re.search(r"`etcd-utl (snapshot restore .*) NEW`", advice_of(member))[1]
+    member.data += ".new"
+    utl(*command.split(), member.data)
+    return member.start()
+
+
+def a_copy_whose_wal_is_older_or_missing_is_restored_from_its_store(folder):
+    m = Member(folder).start()
+    wal, data = f"{m.data}/member/wal", m.data
+    subprocess.run(["cp", "-r", wal, f"{folder}/early"], check=True)
+    m.ctl("put", "a", "late")
+    m.stop()
+    shutil.rmtree(wal)
+    for step in ("missing", "older", "older than a bbolt store"):
+        if step == "older":
+            os.rename(f"{folder}/early", wal)
+        if "bbolt" in step:
+            utl("migrate", f"--data-dir={data}", "--to-storage=bbolt")
+        expect(follow_advice(m).ctl("get", "a"), "a\nlate\n", step)
+        m.kill()
+        shutil.rmtree(m.data)
+        m.data = data
+
+
+def a_later_version_is_downgraded(folder):
+    m = Member(folder).start()
+    m.ctl("put", "a", "1")
+    m.stop()
+    utl("migrate", f"--data-dir={m.data}", "--target-version=3.8", "--force")
+    expect_in("downgrade enable", advice_of(m))
+    utl("migrate", f"--data-dir={m.data}", "--to-storage=bbolt")
+    expect_in("downgrade enable", advice_of(m))
 
 
 def a_copied_backup_must_be_restored(folder):
@@ -99,6 +137,8 @@ def register(tap):
     for case in (
         a_damaged_wal_is_restored_only_without_other_voters,
         a_copied_backup_must_be_restored,
+        a_copy_whose_wal_is_older_or_missing_is_restored_from_its_store,
+        a_later_version_is_downgraded,
         force_new_cluster_warns_at_each_start,
         check_accepts_a_revoked_lease,
     ):

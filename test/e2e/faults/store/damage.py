@@ -9,8 +9,9 @@ import shutil
 import signal
 import struct
 
+from disks import logged, revision
 from harness import LONG, Member, expect, expect_in, until
-from sample import db, fill, flip, get_all, metric, noise, patch, put_all, read, tool, utl
+from sample import db, fill, flip, get_all, metric, noise, patch, put_all, read, text, tool, utl
 
 PAGE = 4096
 BRANCH, LEAF, META = 1, 2, 8
@@ -93,24 +94,66 @@ def a_sole_member_refuses_writes_that_need_the_row(folder):
     pairs = fill(m)
     m.stop()
     flip(db(m.start()), noise(9000, 1)[:16])
-    revision = m.ctl("get", "/", "-w", "fields")
-    for command, text in (
+    before = m.ctl("get", "/", "-w", "fields")
+    for command, lines in (
         (["put", "--ignore-value", "/noise/1"], None),
         (["txn"], 'value("/noise/1") = "x"\n\nput a b\n\n\n'),
         (["txn"], "\nput a b\nget / --prefix --sort-by=value\n\n\n"),
         (["put", "--prev-kv", "/noise/1", "new"], None),
         (["del", "--prev-kv", "--prefix", "/"], None),
     ):
-        expect_in("data is corrupt", m.ctl(*command, input=text, check=False).stderr, command)
-    expect(m.ctl("get", "/", "-w", "fields"), revision, "nothing was proposed")
+        expect_in("data is corrupt", m.ctl(*command, input=lines, check=False).stderr, command)
+    expect(m.ctl("get", "/", "-w", "fields"), before, "nothing was proposed")
     m.ctl("txn", input='value("/small/0") != "x"\n\nput /noise/1 new\n\n\n')
-    last = re.search(r'"Revision" : (\d+)', m.ctl("get", "/", "-w", "fields"))[1]
-    expect_in("data is corrupt", m.ctl("compaction", "--physical", last, check=False).stderr)
-    put_all(m, {"/later": b"v"})
-    expect_in("data is corrupt", m.ctl("compaction", str(int(last) + 1), check=False).stderr)
-    expect(get_all(m), pairs | {"/noise/1": b"new", "/later": b"v"})
+    expect(get_all(m), pairs | {"/noise/1": b"new"})
     expect((m.http("/readyz")[0], metric(m, "etcd_mvcc_db_damaged")), (200, 1))
     expect(m.stop(), -signal.SIGTERM)
+
+
+def compact(member):
+    return member.ctl("compaction", "--physical", str(revision(member)), check=False)
+
+
+def a_compaction_deletes_superseded_damaged_rows(folder):
+    first = Member(folder).start()
+    old = {"/short": noise(50, 7), "/split": noise(9000, 8), "/deleted": noise(50, 9)}
+    put_all(first, old | {"/packed": text(5000), "/live": noise(50, 10)})
+    first.stop()
+    m = rescued(first, folder)[1]  # its WAL cannot rebuild the store
+    m.stop()
+    flip(db(m), b"/packed")
+    m.start()
+    for value in (*old.values(), noise(50, 10)):
+        flip(db(m), value[:16])
+        flip(db(m), value[20:36])
+    pairs = {"/short": b"1", "/split": b"2", "/packed": b"3"}
+    m.ctl("del", "/deleted")
+    put_all(m, pairs)
+    expect(compact(m).stderr, "")
+    expect(isinstance(m.hash_kv(revision(m)), tuple), False, "a hash that lacks rows")
+    expect_in("data is corrupt", m.ctl("get", "/live", check=False).stderr)
+    expect(metric(m, "etcd_mvcc_db_damaged"), 1)
+    m.ctl("del", "/live")
+    expect(compact(m).stderr, "")
+    until(lambda: metric(m, "etcd_mvcc_db_damaged") == 0, "the store counts as intact")
+    m.ctl("snapshot", "save", f"{folder}/backup.db")
+    m.ctl("defrag")
+    m.stop()
+    utl("check", m.data)
+    expect((get_all(m.start()), "damaged" in m.log()), (pairs, False))
+
+
+def a_compaction_that_cannot_tell_the_row_names_the_rescue(folder):
+    m = Member(folder).start()
+    put_all(m, {f"/{n}": b"v" for n in range(2, 10)}, "--batch=1")
+    m.stop()
+    for found in re.finditer((6).to_bytes(8, "big") + b"_" + bytes(8), read(db(m.start()))):
+        patch(db(m), found.end() - 1, b"\2")
+    for _ in range(2):
+        expect_in("data is corrupt", compact(m).stderr)
+        put_all(m, {"/later": b"v"})
+    lines = until(lambda: logged(m, "cannot compact a damaged store"), "its advice")
+    expect_in("--skip-damaged", lines[0]["advice"])
 
 
 def doctor_reports_what_a_defragmentation_has_met(folder):
@@ -341,6 +384,8 @@ def register(tap):
         a_sole_member_refuses_writes_that_need_the_row,
         a_sole_member_starts_if_it_knows_the_damaged_key,
         a_rescue_saves_all_but_the_rows_that_it_lists,
+        a_compaction_deletes_superseded_damaged_rows,
+        a_compaction_that_cannot_tell_the_row_names_the_rescue,
         doctor_reports_what_a_defragmentation_has_met,
         a_watch_does_not_start_after_a_damaged_key,
     ):

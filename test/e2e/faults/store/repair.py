@@ -60,7 +60,7 @@ def expect_aside(member):
     until(lambda: member.metric(DAMAGED) == 1, f"{member} steps aside")
     expect([member.http(path)[0] for path in ("/livez", "/readyz", "/health")], [200, 503, 503])
     expect_in("condition:store_damaged", member.status()["errors"])
-    done = member.ctl("--command-timeout=1s", "get", "/small/0", "--consistency=s", check=False)
+    done = member.ctl("--command-timeout=1s", "get", "/small/0", check=False)
     expect((done.returncode > 0, done.stdout), (True, ""))
 
 
@@ -92,11 +92,35 @@ def a_start_without_the_members_table_waits_for_a_donor(folder):
     victim.spawn()
     until(lambda: "serving client traffic" in victim.log() or not victim.running, "its client port")
     expect_aside(victim)
+    until(lambda: "no member can send a store" in victim.log(), "it gives up waiting")
+    victim.await_ticks(3)
+    done = victim.ctl("--command-timeout=1s", "get", "/small/0", "--consistency=s", check=False)
+    assert done.returncode > 0, "it has answered from an empty store"
     for member in cluster.others(victim):
         member.spawn()
     expect_repaired(cluster, victim.wait_ready(), pairs)
     victim.stop()
     expect("repairing" in victim.start().log(), False)
+
+
+def without_a_donor_each_serves_its_intact_keys(folder):
+    cluster, pairs = filled(folder)
+    bad = dict(zip(cluster.members, ("/small/0", "/text/1", "/long/0")))
+    cluster[0].stop()
+    for member, key in bad.items():
+        flip(db(member), key.encode())
+    cluster[0].spawn()  # the others find their damage when it asks them
+    until(lambda: "serving client traffic" in cluster[0].log(), "its client port")
+    value_of = ("get", "--consistency=s", "--print-value-only")
+    for member in cluster.members:
+        until(lambda m=member: m.metric(DAMAGED) == 1, f"{member} steps aside")
+    for member, key in bad.items():
+        for other in cluster.others(member):
+            expect(other.insist(*value_of, key).encode(), pairs[key] + b"\n")
+    expect_aside(cluster[0])
+    done = cluster[0].ctl("--command-timeout=1s", *value_of, "/small/0", check=False)
+    expect((done.returncode > 0, done.stdout), (True, ""))
+    expect_in("--skip-damaged", cluster[0].log())
 
 
 def an_entry_that_needs_the_row_waits_for_the_repair(folder):
@@ -228,6 +252,7 @@ def register(tap):
         a_leader_repairs_itself_and_no_read_fails,
         a_start_without_the_members_table_waits_for_a_donor,
         an_entry_that_needs_the_row_waits_for_the_repair,
+        without_a_donor_each_serves_its_intact_keys,
         a_write_whose_response_meets_the_row_is_not_repeated,
     ):
         tap.case(name(case), case)
