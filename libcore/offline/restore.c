@@ -23,8 +23,9 @@ enum { SHA_TEXT_BYTES = 160 };
 
 /* --- what is in the way ------------------------------------------------------------------------------------ */
 
-/* What a killed restore has left under the name `leftover` is not content. */
-static bool dir_is_free(const struct offline_opts *o, const char *dir, const char *leftover)
+/* What a killed restore has left under the names `leftover` and `more` is not content. */
+static bool dir_is_free(const struct offline_opts *o, const char *dir, const char *leftover,
+                        const char *more)
 {
     struct disk_stat st;
     struct wal_fs_names names = {0};
@@ -33,18 +34,18 @@ static bool dir_is_free(const struct offline_opts *o, const char *dir, const cha
     if (rc < 0 || !st.is_dir) return false;
     bool is_free = wal_fs_list(o->disk, o->alloc, dir, &names, NULL) == 0;
     for (size_t i = 0; i < names.count; i++)
-        is_free &= strcmp(names.v[i], leftover) == 0 || wal_fs_is_lost_found(names.v[i]);
+        is_free &= strcmp(names.v[i], leftover) == 0 || strcmp(names.v[i], more) == 0 ||
+                   wal_fs_is_lost_found(names.v[i]);
     wal_fs_names_deinit(&names);
     return is_free;
 }
 
-/* A log of its own gets its name first; a run that was killed right then leaves it, and its other half. */
-static bool is_half_done(const struct offline_opts *o, const char *data_dir)
+static bool holds(const struct offline_opts *o, const char *dir, const char *name)
 {
-    char half[DATADIR_PATH_BYTES_MAX];
+    struct wal_path path;
     struct disk_stat st;
-    int n = snprintf(half, sizeof half, "%s/member.restore", data_dir);
-    return n > 0 && (size_t)n < sizeof half && o->disk->stat(o->disk->arg, half, &st) == 0;
+    return wal_fs_join(dir, name, &path, NULL) == 0 &&
+           o->disk->stat(o->disk->arg, path.text, &st) == 0;
 }
 
 /* Upstream refuses every WAL directory that exists. A volume has to exist, so an empty one is
@@ -52,12 +53,13 @@ static bool is_half_done(const struct offline_opts *o, const char *data_dir)
 static bool wal_dir_is_free(const struct offline_opts *o, const struct offline_restore_target *t)
 {
     struct disk_stat st;
-    struct wal_path lost;
     if (o->disk->stat(o->disk->arg, t->wal_dir, &st) == E_NOENT) return true;
-    if (!dir_is_free(o, t->wal_dir, "wal.restore")) return false;
-    return os_disk_dir_is_fixed(t->wal_dir) || is_half_done(o, t->data_dir) ||
-           (wal_fs_join(t->wal_dir, "lost+found", &lost, NULL) == 0 &&
-            o->disk->stat(o->disk->arg, lost.text, &st) == 0);
+    /* A WAL of its own gets its name first, so a killed run may have left that too. */
+    const bool killed = holds(o, t->data_dir, DATADIR_RESTORING);
+    const bool placing = killed && holds(o, t->wal_dir, OFFLINE__WAL_RESTORING);
+    if (!dir_is_free(o, t->wal_dir, OFFLINE__WAL_RESTORING, placing ? OFFLINE__FIRST_SEGMENT : ""))
+        return false;
+    return os_disk_dir_is_fixed(t->wal_dir) || killed || holds(o, t->wal_dir, "lost+found");
 }
 
 int offline_restore_check_targets(const struct offline_opts *o,
@@ -65,17 +67,14 @@ int offline_restore_check_targets(const struct offline_opts *o,
                                   struct errmsg *em)
 {
     for (size_t i = 0; i < count; i++) {
-        if (!dir_is_free(o, t[i].data_dir, "member.restore")) {
+        if (!dir_is_free(o, t[i].data_dir, DATADIR_RESTORING, "")) {
             errmsg_set(em, "data-dir \"%s\" not empty or could not be read", t[i].data_dir);
             return E_EXIST;
         }
         const char *wal = t[i].wal_dir;
         if (wal == NULL || wal[0] == '\0') continue;
         if (!wal_dir_is_free(o, &t[i])) {
-            errmsg_set(em, "wal-dir \"%s\" exists%s", wal,
-                       is_half_done(o, t[i].data_dir)
-                           ? "; if an interrupted restore left it, delete it"
-                           : "");
+            errmsg_set(em, "wal-dir \"%s\" exists", wal);
             return E_EXIST;
         }
     }
@@ -351,28 +350,19 @@ static int make_all(const struct offline_restore *r, const struct convert_copy *
 {
     int rc = 0;
     for (size_t i = 0; i < count && rc == 0; i++) {
-        rc = offline__restore_dir_init(&dirs[i], r->opts, &t[i], em);
-        if (rc == 0) rc = offline__restore_dir_begin(&dirs[i], em);
-        if (rc == 0) rc = convert_copy(copy, dirs[i].db, NULL, em);
+        rc = convert_copy(copy, dirs[i].db, NULL, em);
         if (rc == 0) rc = offline__restore_dir_log(&dirs[i], r->cluster, t[i].member, em);
     }
     for (size_t i = 0; i < count && rc == 0; i++)
         rc = offline__restore_dir_place(&dirs[i], em);
-    for (size_t i = count; i-- > 0 && rc < 0;)
-        offline__restore_dir_undo(&dirs[i]);
     return rc;
 }
 
 static int restore_from(const struct offline_restore *r, struct offline_db *db, int64_t latest,
-                        const struct offline_restore_target *t, size_t count, struct arena *arena,
-                        struct errmsg *em)
+                        const struct offline_restore_target *t, struct offline__restore_dir *dirs,
+                        size_t count, struct arena *arena, struct errmsg *em)
 {
     struct offline__restore_rows rows;
-    struct offline__restore_dir *dirs = arena_zero(arena, count * sizeof *dirs);
-    if (dirs == NULL) {
-        errmsg_set(em, "%s", err_text(E_NOMEM));
-        return E_NOMEM;
-    }
     int rc = bump_fits(r, latest, em);
     if (rc == 0) rc = offline__restore_rows(r, db, latest, arena, &rows, em);
     if (rc < 0 || r->dry_run) return rc;
@@ -380,9 +370,7 @@ static int restore_from(const struct offline_restore *r, struct offline_db *db, 
                                       .to_bbolt = r->to_bbolt,
                                       .overlay = rows.rows,
                                       .overlay_count = rows.count};
-    rc = make_all(r, &copy, t, dirs, count, em);
-    if (rc < 0 && em->text[0] == '\0') errmsg_set(em, "%s", err_text(rc));
-    return rc;
+    return make_all(r, &copy, t, dirs, count, em);
 }
 
 /* The whole file is looked at: by its hash, whose fault is told first as upstream does it, and by its pages and rows. Close `*db`
@@ -416,6 +404,17 @@ static int look_into(const struct offline_restore *r, struct offline_spool *copy
     return look_at(&plain, db, latest, em);
 }
 
+static int mark_all(const struct offline_restore *r, const struct offline_restore_target *t,
+                    struct offline__restore_dir *dirs, size_t count, struct errmsg *em)
+{
+    int rc = offline_restore_check_targets(r->opts, t, count, em);
+    for (size_t i = 0; i < count && rc == 0 && !r->dry_run; i++) {
+        rc = offline__restore_dir_init(&dirs[i], r->opts, &t[i], em);
+        if (rc == 0) rc = offline__restore_dir_begin(&dirs[i], em);
+    }
+    return rc == 0 && r->find_source != NULL ? r->find_source(r->arg, em) : rc;
+}
+
 int offline_restore(const struct offline_restore *r, const struct offline_restore_target *t,
                     size_t count, struct errmsg *em)
 {
@@ -425,13 +424,17 @@ int offline_restore(const struct offline_restore *r, const struct offline_restor
     struct arena arena;
     int64_t latest = 0;
     arena_init(&arena, r->opts->alloc, SIZE_MAX / 2);
-    int rc = offline_restore_check_targets(r->opts, t, count, em);
+    struct offline__restore_dir *dirs = arena_zero(&arena, count * sizeof *dirs);
+    int rc = dirs == NULL ? E_NOMEM : mark_all(r, t, dirs, count, em);
     if (rc == 0) rc = look_into(r, &copy, &db, &latest, em);
     if (rc == 0 && r->replay != NULL) rc = offline__restore_replay(r->replay, &db, &latest, em);
-    if (rc == 0) rc = restore_from(r, db, latest, t, count, &arena, em);
+    if (rc == 0) rc = restore_from(r, db, latest, t, dirs, count, &arena, em);
     if (rc == 0) warn_of_alarms(r->opts, db);
     offline_db_close(db);
     offline_spool_close(&copy);
+    for (size_t i = count; i-- > 0 && rc < 0 && dirs != NULL;)
+        offline__restore_dir_undo(&dirs[i]);
+    if (rc < 0 && em->text[0] == '\0') errmsg_set(em, "%s", err_text(rc));
     arena_deinit(&arena);
     return rc;
 }

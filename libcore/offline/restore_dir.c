@@ -14,8 +14,6 @@
 
 enum { RESTORE_TERM = 1, CONF_BYTES_MAX = 64 * 1024 };
 
-static const char FIRST_SEGMENT[] = "0000000000000000-0000000000000000.wal";
-
 /* --- places ---------------------------------------------------------------------------------------------- */
 
 /* Slashes at the end of `dir` are left out. */
@@ -37,7 +35,7 @@ static bool name_log(struct offline__restore_dir *d, const char *wal_dir)
     if (!name(given, wal_dir, "")) return false;
     if (strncmp(given, d->member, len) == 0 && given[len] == '/')
         return name(d->wal, d->building, given + len);
-    return name(d->wal, given, "/wal.restore") && name(d->wal_final, given, "");
+    return name(d->wal, given, "/" OFFLINE__WAL_RESTORING) && name(d->wal_final, given, "");
 }
 
 int offline__restore_dir_init(struct offline__restore_dir *d, const struct offline_opts *o,
@@ -45,7 +43,7 @@ int offline__restore_dir_init(struct offline__restore_dir *d, const struct offli
 {
     *d = (struct offline__restore_dir){.o = o};
     bool fits = name(d->root, t->data_dir, "") && name(d->member, t->data_dir, "/member") &&
-                name(d->building, t->data_dir, "/member.restore") &&
+                name(d->building, t->data_dir, "/" DATADIR_RESTORING) &&
                 name(d->snap, d->building, "/snap") && name(d->db, d->snap, "/db") &&
                 name_log(d, t->wal_dir);
     if (fits) return 0;
@@ -74,6 +72,15 @@ static size_t first_missing(const struct disk *disk, const char *path)
     return 0;
 }
 
+static int sync_parent(const struct disk *disk, const char *path, struct errmsg *em)
+{
+    struct wal_path parent;
+    int rc = wal_fs_parent(path, &parent, em);
+    if (rc < 0) return rc;
+    rc = disk->sync_dir(disk->arg, parent.text);
+    return rc < 0 ? wal_fs_fail(em, rc, "sync directory", parent.text) : 0;
+}
+
 static int is_foreign(void *arg, const char *file)
 {
     return !wal_fs_has_suffix(file, ".wal") && !wal_fs_has_suffix(file, ".tmp");
@@ -91,6 +98,10 @@ static int sweep_log(const struct offline_opts *o, const char *dir, struct errms
 static int sweep(const struct offline__restore_dir *d, struct errmsg *em)
 {
     const struct disk *disk = d->o->disk;
+    struct wal_path placed;
+    if (d->was_marked && d->wal_final[0] != '\0' && exists(disk, d->wal) &&
+        wal_fs_join(d->wal_final, OFFLINE__FIRST_SEGMENT, &placed, NULL) == 0)
+        (void)disk->unlink(disk->arg, placed.text);
     int rc = sweep_log(d->o, d->wal, em);
     if (rc == 0) rc = wal_fs_remove_dir(disk, d->o->alloc, d->snap, em);
     if (rc == 0) rc = wal_fs_remove_dir(disk, d->o->alloc, d->building, em);
@@ -100,11 +111,14 @@ static int sweep(const struct offline__restore_dir *d, struct errmsg *em)
 int offline__restore_dir_begin(struct offline__restore_dir *d, struct errmsg *em)
 {
     const struct disk *disk = d->o->disk;
+    d->was_marked = exists(disk, d->building);
     int rc = sweep(d, em);
     if (rc < 0) return rc;
     d->made_from = first_missing(disk, d->root);
     d->begun = true;
     rc = wal_fs_mkdir_all(disk, d->snap, em);
+    if (rc == 0) rc = sync_parent(disk, d->building, em);
+    if (rc == 0 && d->made_from > 0) rc = sync_parent(disk, d->root, em);
     if (rc < 0 || d->wal_final[0] == '\0') return rc;
     d->wal_made_from = first_missing(disk, d->wal_final);
     return wal_fs_mkdir_all(disk, d->wal_final, em);
@@ -185,15 +199,6 @@ int offline__restore_dir_log(struct offline__restore_dir *d, const struct config
 
 /* --- names -------------------------------------------------------------------------------------------------------- */
 
-static int sync_parent(const struct disk *disk, const char *path, struct errmsg *em)
-{
-    struct wal_path parent;
-    int rc = wal_fs_parent(path, &parent, em);
-    if (rc < 0) return rc;
-    rc = disk->sync_dir(disk->arg, parent.text);
-    return rc < 0 ? wal_fs_fail(em, rc, "sync directory", parent.text) : 0;
-}
-
 static int move(const struct disk *disk, const char *from, const char *to, struct errmsg *em)
 {
     int rc = disk->rename(disk->arg, from, to);
@@ -213,13 +218,12 @@ static int place_log(struct offline__restore_dir *d, struct errmsg *em)
     const struct disk *disk = d->o->disk;
     struct wal_path from;
     struct wal_path to;
-    int rc = wal_fs_join(d->wal, FIRST_SEGMENT, &from, em);
-    if (rc == 0) rc = wal_fs_join(d->wal_final, FIRST_SEGMENT, &to, em);
+    int rc = wal_fs_join(d->wal, OFFLINE__FIRST_SEGMENT, &from, em);
+    if (rc == 0) rc = wal_fs_join(d->wal_final, OFFLINE__FIRST_SEGMENT, &to, em);
     if (rc == 0) rc = give_to_owner(d, d->wal_made_from > 0 ? d->wal_final : d->wal, em);
     if (rc == 0) rc = move(disk, from.text, to.text, em);
     if (rc < 0) return rc;
     d->wal_placed = true;
-    (void)disk->rmdir(disk->arg, d->wal);
     rc = sync_parent(disk, to.text, em);
     return rc == 0 && d->wal_made_from > 0 ? sync_parent(disk, d->wal_final, em) : rc;
 }
@@ -236,7 +240,10 @@ int offline__restore_dir_place(struct offline__restore_dir *d, struct errmsg *em
     if (rc < 0) return rc;
     d->placed = true;
     rc = sync_parent(disk, d->member, em);
-    return rc == 0 && d->made_from > 0 ? sync_parent(disk, d->root, em) : rc;
+    if (rc < 0 || !d->wal_placed) return rc;
+    /* Until now it has shown a later run that the segment beside it is this restore's. */
+    (void)disk->rmdir(disk->arg, d->wal);
+    return sync_parent(disk, d->wal, em);
 }
 
 static void remove_folders(const struct offline__restore_dir *d, const char *dir)
@@ -273,7 +280,7 @@ static void remove_log(const struct offline__restore_dir *d)
     const struct disk *disk = d->o->disk;
     struct wal_path placed;
     if (d->wal_final[0] == '\0') return;
-    if (d->wal_placed && wal_fs_join(d->wal_final, FIRST_SEGMENT, &placed, NULL) == 0)
+    if (d->wal_placed && wal_fs_join(d->wal_final, OFFLINE__FIRST_SEGMENT, &placed, NULL) == 0)
         (void)disk->unlink(disk->arg, placed.text);
     (void)sweep_log(d->o, d->wal, NULL);
     unmake(disk, d->wal_final, d->wal_made_from);
@@ -285,7 +292,7 @@ void offline__restore_dir_undo(struct offline__restore_dir *d)
     if (!d->begun) return;
     remove_log(d);
     remove_folders(d, member);
-    (void)d->o->disk->rmdir(d->o->disk->arg, member);
+    if (d->placed || !d->was_marked) (void)d->o->disk->rmdir(d->o->disk->arg, member);
     unmake(d->o->disk, d->root, d->made_from);
     d->begun = false;
 }

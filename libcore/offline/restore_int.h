@@ -25,6 +25,9 @@ int offline__restore_rows(const struct offline_restore *r, struct offline_db *db
 int offline__restore_replay(struct offline_restore_replay *replay, struct offline_db **db,
                             int64_t *latest, struct errmsg *em);
 
+#define OFFLINE__FIRST_SEGMENT "0000000000000000-0000000000000000.wal"
+#define OFFLINE__WAL_RESTORING "wal.restore"
+
 /* One target while it is made. */
 struct offline__restore_dir {
     const struct offline_opts *o;
@@ -37,6 +40,7 @@ struct offline__restore_dir {
     char wal[DATADIR_PATH_BYTES_MAX];       /* where the log is written */
     char wal_final[DATADIR_PATH_BYTES_MAX]; /* "": it goes with `building` */
     size_t wal_made_from;                   /* as made_from */
+    bool was_marked; /* by a restore that was killed; an undo keeps that mark */
     bool begun, wal_placed, placed;
 };
 

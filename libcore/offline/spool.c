@@ -93,6 +93,7 @@ static int pump_all(struct pump *p)
     int rc = 0;
     for (uint64_t at = 0; rc == 0 && got > 0; at += got) {
         rc = read_at(p->from, at, p->in, PIECE_BYTES, &got);
+        if (rc == 0) rc = interrupt_check();
         if (rc == 0) rc = pump_piece(p, (ZSTD_inBuffer){p->in, got, 0});
     }
     alloc_free(p->alloc, p->in, 3 * PIECE_BYTES);
@@ -174,6 +175,7 @@ int offline_spool_stdin(const struct offline_opts *o, struct offline_spool *s, s
     if (s->path[0] != '\0') return 0;
     int rc = spool_open(o, s, em);
     if (rc < 0) return rc;
+    interrupt_end(); /* the read may block for good */
     rc = copy_all(o->alloc, STDIN_FILENO, s->fd);
     if (rc == 0) return 0;
     offline_spool_close(s);

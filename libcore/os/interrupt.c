@@ -86,3 +86,8 @@ void interrupt_end(void)
         (void)sigaddset(&set, SIGNALS[i]);
     (void)pthread_sigmask(SIG_UNBLOCK, &set, NULL);
 }
+
+int interrupt_check(void)
+{
+    return go_on();
+}

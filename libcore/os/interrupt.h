@@ -13,6 +13,9 @@
  * waits, so it is for programs of one thread. */
 void interrupt_disk(struct disk *out);
 
+/* Returns E_INTR if a signal waits, for long work that bypasses that disk; else 0. */
+int interrupt_check(void);
+
 /* Lets the signals through again: one that has come ends the program here, by that signal. To be called when all is cleaned up
  * and said. */
 void interrupt_end(void);

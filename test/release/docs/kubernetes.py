@@ -11,6 +11,7 @@ from pathlib import Path
 
 from harness import BIN, ROOT, Skip, expect, until
 from hosts import STANDINS, A, B, C, D, Site
+from manifests import RECOVERIES
 from manual import Page
 
 NODES = (A, B, C)
@@ -157,6 +158,8 @@ def the_page_works(folder):
         if not os.environ.get(variable):
             raise Skip(f"needs {variable}")
     with Page("kubernetes") as page:
+        for heading in RECOVERIES:  # they need pods, which manifests.py has
+            page.block(heading)
         for walk in (run_a_stateful_set, move_a_control_plane):
             site = new_site(f"{folder}/{walk.__name__}")
             walk(site, page)

@@ -7,11 +7,12 @@ from pathlib import Path
 
 import yaml
 from harness import ROOT, expect, until
-from hosts import A, B, C, Site
+from hosts import STANDINS, A, B, C, Site
 from manual import Page
 
 HOSTS = {"etcd-0": A, "etcd-1": B, "etcd-2": C}
 DOMAIN = "etcd.default.svc.cluster.local"
+RECOVERIES = ("Two volumes are lost", "Restoring the StatefulSet")
 TLS = "--cacert /etc/etcd/ca.crt --cert /etc/etcd/etcd.crt --key /etc/etcd/etcd.key"
 
 
@@ -112,7 +113,7 @@ def the_objects_allow_a_founding(_folder):
     expect([each["restart"] for each in compose["services"].values()], ["unless-stopped"] * 3)
 
 
-def the_stateful_set(folder):
+def stateful_set(folder):
     site = Site(folder)
     (container,) = documents("statefulset.yaml")[-1]["spec"]["template"]["spec"]["containers"]
     issue = re.search(r"^issue\(\).*?^\)\n", Page("running").block("Three members with TLS"),
@@ -121,9 +122,45 @@ def the_stateful_set(folder):
     for host in HOSTS.values():
         site.run(f"install -Dt {host}/etc/etcd ca.crt etcd.crt etcd.key")
     gets = [container[f"{kind}Probe"]["httpGet"] for kind in ("startup", "liveness", "readiness")]
-    Deployment(site, {pod: pod_command(container, pod) for pod in HOSTS},
-               [f"curl -f http://127.0.0.1:{get['port']}{get['path']}" for get in gets],
-               f"etcd-ctl {TLS} --endpoints https://etcd-0.{DOMAIN}:2379", f".{DOMAIN}").live()
+    return Deployment(site, {pod: pod_command(container, pod) for pod in HOSTS},
+                      [f"curl -f http://127.0.0.1:{get['port']}{get['path']}" for get in gets],
+                      f"etcd-ctl {TLS} --endpoints https://etcd-0.{DOMAIN}:2379", f".{DOMAIN}")
+
+
+def the_stateful_set(folder):
+    stateful_set(folder).live()
+
+
+def the_stateful_set_recovers(folder):
+    pods = stateful_set(folder)
+    site = pods.site
+    lost_majority, restore = map(Page("kubernetes").block, RECOVERIES)
+    site.env["PATH"] = f"{STANDINS}/pods:{site.env['PATH']}"
+    pods.publish(*HOSTS)
+    for name, command in pods.commands.items():
+        Path(folder, f"{name}.command").write_text(command)
+
+    def expect_everywhere(value):
+        for name in HOSTS:
+            expect(site.run(f"{pods.ctl.replace('etcd-0', name)} get key", A), f"key\n{value}\n")
+        expect(sorted(pods.voters()), sorted(HOSTS))
+
+    site.run("kubectl scale statefulset etcd --replicas 3")
+    pods.wait_until_ready(*HOSTS)
+    site.run(f"{pods.ctl} put key saved; {pods.ctl} snapshot save {folder}/backup.db\n"
+             f"{pods.ctl} put key later", A)
+    site.run("kubectl scale statefulset etcd --replicas 1\n"
+             "kubectl delete pvc data-etcd-1 data-etcd-2 --ignore-not-found\n"
+             "kubectl scale statefulset etcd --replicas 3")
+    pods.expect_waiting("etcd-1", "no_leader")
+    site.run(lost_majority)
+    expect(site.attempt(lost_majority).returncode, 1, "a second run")
+    site.run("for n in 0 1 2; do kubectl delete pod etcd-$n; done")
+    pods.wait_until_ready(*HOSTS)
+    expect_everywhere("later")
+    for _ in range(2):
+        site.run(restore)
+        expect_everywhere("saved")
 
 
 def the_compose_file(folder):
@@ -138,4 +175,5 @@ def the_compose_file(folder):
 def add(tap):
     tap.case("manifests: the objects allow a founding", the_objects_allow_a_founding)
     tap.long_case("manifests: the StatefulSet founds, rejoins and refuses", the_stateful_set)
+    tap.long_case("manifests: the StatefulSet recovers by the manual", the_stateful_set_recovers)
     tap.long_case("manifests: the Compose file founds, rejoins and refuses", the_compose_file)

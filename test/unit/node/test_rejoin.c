@@ -257,6 +257,7 @@ static void an_answer_keeps_its_fields_and_needs_an_id_to_act_on(void **state)
     assert_int_equal(node_rejoin_answer_decode(node_rejoin_answer_encode(&a, wire), &b), 0);
     assert_true(b.verdict == a.verdict && b.listed.id == 1 && b.listed.voter && b.named && b.ran);
     assert_true(b.cluster_ran && b.cluster_id == 2 && b.lead == 3 && b.term == 4 && b.wait_ns == 5);
+    assert_true(b.restored && b.other_voters == 6);
     a.listed.id = 0;
     assert_int_equal(node_rejoin_answer_decode(node_rejoin_answer_encode(&a, wire), &b), E_PROTO);
     assert_int_equal(node_rejoin_answer_decode(bytes_str("\x08\x7f"), &b), 0);

@@ -2,11 +2,15 @@
 import json
 import os
 import shutil
+import signal
+import subprocess
 from pathlib import Path
 
 from cluster import QUICK_ELECTIONS, READY, Cluster, last_release, upstream
-from divergence import DIVERGED, cluster_with_a_backup, expect_aside, history, history_id, mark
-from harness import expect, expect_in, until
+from disks import utl
+from divergence import (DIVERGED, backup, cluster_with_a_backup, expect_aside, history, history_id,
+                        mark)
+from harness import BIN, DEADLINE_S, expect, expect_in, tree, until
 from recovery import LAX
 
 FORCE = "--force-new-cluster"
@@ -173,7 +177,32 @@ def a_forced_copy_without_its_history(folder, *flags):
     expect(len(forced.insist("member", "list").splitlines()), 1)
 
 
+# --- an unfinished restore ------------------------------------------------------------------------
+
+def a_restore_is_killed(folder, signum):
+    """It has not read a byte of the snapshot yet."""
+    member = Cluster(folder, *QUICK_ELECTIONS, size=1).start()[0]
+    member.insist("put", "a", "saved")
+    path = backup(member)
+    wipe(member)
+    restore = ("snapshot", "restore", f"--data-dir={member.data}")
+    with subprocess.Popen([f"{BIN}/etcd-utl", *restore, "-"], stdin=subprocess.PIPE) as job:
+        until(Path(member.data, "member.restore/snap").exists, "the mark")
+        job.send_signal(signum)
+        expect(job.wait(DEADLINE_S), -signum)
+    utl(*restore, f"{folder}/mistyped.db", status=1)
+    before = tree(member.data)
+    expect_in("has not finished", member.fails()[1])
+    expect(tree(member.data), before)
+    utl(*restore, path)
+    expect(member.start().insist("get", "a"), "a\nsaved\n")
+    history_id(member)
+    expect((os.listdir(member.data), founded(member).exists()), (["member"], False))
+
+
 def register(tap):
+    tap.case("empty: a restore is killed", a_restore_is_killed, signal.SIGKILL)
+    tap.long_case("empty: a restore is ended in its input", a_restore_is_killed, signal.SIGTERM)
     tap.case("empty: the first member of a grown cluster is wiped", the_first_member_is_wiped)
     tap.case("empty: two return empty, then their volumes", two_return_empty, the_volumes_return)
     tap.case("empty: a forced copy stops the others", a_forced_copy_without_its_history)
