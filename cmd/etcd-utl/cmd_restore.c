@@ -219,6 +219,18 @@ static void say_members(struct utl *u, const struct utl_restore_values *v,
     }
 }
 
+struct search {
+    struct restore_source *source;
+    const char *target;
+    struct offline_restore *restore;
+};
+
+static int find_source(void *arg, struct errmsg *em)
+{
+    const struct search *s = arg;
+    return restore_source_find(s->source, s->target, s->restore, em);
+}
+
 static int restore(struct utl *u, const struct utl_restore_values *v, const char *file,
                    struct restore_source *source, struct errmsg *em)
 {
@@ -245,7 +257,9 @@ static int restore(struct utl *u, const struct utl_restore_values *v, const char
                                 .to_bbolt = to_bbolt(v),
                                 .dry_run = v->dry_run,
                                 .replay = v->replay.len > 0 ? &replay : NULL};
-    if (rc == 0) rc = restore_source_find(source, targets[0].data_dir, &r, em);
+    struct search search = {source, rc == 0 ? targets[0].data_dir : NULL, &r};
+    r.find_source = find_source;
+    r.arg = &search;
     if (rc == 0) rc = offline_restore(&r, targets, count, em);
     if (rc == E_INVAL || rc == E_NOTFOUND) restore_offer_earlier_archives(source);
     if (rc < 0) return rc;

@@ -21,7 +21,7 @@ static int64_t round_ns(const struct node_raft *n)
 /* A damaged store is repaired instead, and what could be loaded of it proves nothing. */
 static bool takes_part(uint32_t reasons)
 {
-    return (reasons & (1U << NODE_DIVERGED | 1U << NODE_STORE_DAMAGED)) == 0;
+    return node_standing(reasons).sound;
 }
 
 /* An operator may have compacted a stopped member, which is harmless. */

@@ -90,6 +90,9 @@ void node_raft_start_history(struct node_raft *n, const struct node_history_star
     ASSERT(is_whole(own) || own.origin == 0);
     ASSERT(start->origin == 0 || node_raft_past(n) == NODE_PAST_BEGINNING);
     n->history.wanted = n->history.saved = start->marks;
+    /* The store and the WAL were put back beside the marks of a mistaken founding. */
+    if (start->marks.divergence == NODE_DIVERGED_REFOUNDED && start->had_others)
+        own = n->history.wanted.history = (struct node_history){0, 0};
     if (!is_whole(own) && !is_damaged(n))
         own.origin = start->forced ? NODE__FORCED_ORIGIN : start->origin;
     set_own(n, own);

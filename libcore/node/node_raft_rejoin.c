@@ -96,13 +96,13 @@ static bool is_settled(const struct node_raft *n, const struct membership *membe
 
 static bool is_healthy(struct node_raft *n, const struct node_rejoin_view *v, raft_id id)
 {
-    if (id == n->opts.id) return node_is_ready(n->condition.now);
+    const bool votes = node__standing_of(n, id).votes;
+    if (id == n->opts.id || !votes) return votes;
     const struct node__tenure *t = tenure_of(n, id);
     struct raft_progress_status pr;
     ASSERT(t != NULL);
     return t->heard_ns != 0 && v->now_ns - t->heard_ns <= node__raft_election_ns(n) &&
-           raft_progress(n->core, id, &pr) == 0 && pr.state == RAFT_REPLICATE &&
-           node_is_ready((struct node_condition){.reasons = node__reasons_of(n, id)});
+           raft_progress(n->core, id, &pr) == 0 && pr.state == RAFT_REPLICATE;
 }
 
 /* Returns true if the healthy voters other than `old` can commit, both with it and without it. */

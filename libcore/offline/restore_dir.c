@@ -98,14 +98,15 @@ static int sweep_log(const struct offline_opts *o, const char *dir, struct errms
 static int sweep(const struct offline__restore_dir *d, struct errmsg *em)
 {
     const struct disk *disk = d->o->disk;
-    struct wal_path placed;
+    struct wal_path path;
     if (d->was_marked && d->wal_final[0] != '\0' && exists(disk, d->wal) &&
-        wal_fs_join(d->wal_final, OFFLINE__FIRST_SEGMENT, &placed, NULL) == 0)
-        (void)disk->unlink(disk->arg, placed.text);
+        wal_fs_join(d->wal_final, OFFLINE__FIRST_SEGMENT, &path, NULL) == 0)
+        (void)disk->unlink(disk->arg, path.text);
     int rc = sweep_log(d->o, d->wal, em);
     if (rc == 0) rc = wal_fs_remove_dir(disk, d->o->alloc, d->snap, em);
-    if (rc == 0) rc = wal_fs_remove_dir(disk, d->o->alloc, d->building, em);
-    return rc;
+    /* `building` stays, since a server may be watching it. */
+    if (rc == 0) rc = wal_fs_join(d->building, "wal", &path, em);
+    return rc < 0 ? rc : sweep_log(d->o, path.text, em);
 }
 
 int offline__restore_dir_begin(struct offline__restore_dir *d, struct errmsg *em)

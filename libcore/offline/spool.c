@@ -14,6 +14,7 @@
 #include "base/endian.h"
 #include "base/err.h"
 #include "os/file_util.h"
+#include "os/interrupt.h"
 #include "wal/wal_fs.h"
 
 /* The window bounds the memory of decompression. This is the limit of the zstd program too. */

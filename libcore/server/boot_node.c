@@ -52,7 +52,7 @@ static int raft_new_half(struct server *s, struct start *st, struct errmsg *em)
                  .store_path = s->dir.db},
         .first = st->first.members,
         .first_count = st->first.count,
-        .force_new_cluster = c->force_new_cluster};
+        .force_new_cluster = s->rejoin.forces};
     os_rand.fill(os_rand.arg, &o.node.seed, sizeof o.node.seed);
     return storage_new_raft(&st->files, &st->store.state, &o, &s->raft.node, em);
 }

@@ -292,6 +292,13 @@ static int take_step(struct lobby *l, const struct node_lobby_step *step, struct
     return stay_out(step->reason, em);
 }
 
+static bool data_has_appeared(const struct server *s)
+{
+    struct errmsg em = {""};
+    return !s->rejoin.resumed &&
+           (datadir_check_restored(&s->dir, s->disk, &em) < 0 || server__has_wal(s));
+}
+
 static int wait_in(struct lobby *l, struct errmsg *em)
 {
     const struct config *c = l->s->config;
@@ -299,9 +306,8 @@ static int wait_in(struct lobby *l, struct errmsg *em)
     backoff_init(&pauses, PAUSE_MS_MIN, PAUSE_MS_MIN + c->election_timeout / 2, os_seed());
     for (;;) {
         const struct node_lobby_step step = ask_all(l);
-        int rc = datadir_check_restored(&l->s->dir, l->s->disk, em);
-        const bool appeared = rc == 0 && !l->s->rejoin.resumed && server__has_wal(l->s);
-        if (rc == 0 && !appeared) rc = take_step(l, &step, em);
+        const bool appeared = data_has_appeared(l->s);
+        int rc = appeared ? 0 : take_step(l, &step, em);
         forget_round(l);
         if (appeared) return 1;
         if (rc <= 0) return rc;

@@ -5,9 +5,14 @@
 #include "base/err.h"
 #include "config/cluster.h"
 #include "node/node_history.h"
+#include "os/disk.h"
 #include "server/server_int.h"
 
-enum { ARENA_BYTES_MAX = 16 * 1024 * 1024 };
+enum {
+    ARENA_BYTES_MAX = 16 * 1024 * 1024,
+    RESTORE_POLL_NS = 100000000,
+    COVERED_ELECTION_TIMEOUTS = 5 /* by which a leader that has lost its files too is gone */
+};
 
 /* --- into the lobby --------------------------------------------------------------------------- */
 
@@ -38,6 +43,24 @@ bool server__has_wal(const struct server *s)
     return wal_exists(&s->wal.opts, s->dir.wal, &has_wal, NULL) < 0 || has_wal;
 }
 
+/* In a container, the restore would end with this process. */
+static void await_restore(const struct server *s)
+{
+    struct errmsg why = {""};
+    if (datadir_check_restored(&s->dir, s->disk, &why) == 0) return;
+    LOG(s->log, LOG_WARN, "auto-rejoin: waiting", LOGF_STR("reason", "restore"),
+        LOGF_STR("cause", why.text));
+    while (datadir_check_restored(&s->dir, s->disk, &why) < 0)
+        thread_pause(RESTORE_POLL_NS);
+}
+
+static int late_data_error(const struct server *s, struct errmsg *em)
+{
+    errmsg_set(em, "the data in %s has appeared after the start; start the member again",
+               s->dir.root);
+    return E_AGAIN;
+}
+
 /* The sandbox knows a directory by its inode, and so may not cover a volume that is mounted later. */
 static int take_late_data(struct server *s, struct errmsg *em)
 {
@@ -47,20 +70,19 @@ static int take_late_data(struct server *s, struct errmsg *em)
     LOG(s->log, LOG_INFO, "auto-rejoin: this member's data has appeared");
     for (size_t i = 0; i < sizeof dirs / sizeof *dirs && usable; i++)
         usable = datadir_touch(&quiet, dirs[i], NULL) == 0;
-    if (usable) return 0;
-    errmsg_set(em, "the data in %s has appeared after the start; start the member again",
-               s->dir.root);
-    return E_AGAIN;
+    return usable ? 0 : late_data_error(s, em);
 }
 
 int server__rejoin_start(struct server *s, bool has_wal, struct errmsg *em)
 {
     const struct storage storage = server__storage(s);
     struct node_ticket ticket;
-    if (!has_wal || s->rejoin.resumed) {
+    while (!has_wal || s->rejoin.resumed) {
         int rc = server__lobby(s, em);
         if (rc <= 0) return rc;
-        rc = take_late_data(s, em);
+        await_restore(s);
+        has_wal = server__has_wal(s);
+        if (has_wal) rc = take_late_data(s, em);
         if (rc < 0) return rc;
     }
     if (storage_read_ticket(&storage, &ticket, NULL) < 0) return 0;
@@ -132,9 +154,32 @@ int server__rejoin_end(struct server *s, int rc, struct server_end *end, struct 
     return E_AGAIN;
 }
 
+/* This run has joined in the directory beneath a volume that came later. Its files will not return,
+ * and a cluster with a leader does not need them. */
+static void end_if_covered(struct server *s)
+{
+    const struct config *c = s->config;
+    const uint64_t lead = atomic_load(&s->status.lead);
+    const bool gone = s->peers.joined != NULL && lead != 0 && lead != s->member_id &&
+                      node_has_reason(node_condition(&s->status), NODE_FILES_GONE) &&
+                      node_standing_of(&s->status, lead).votes;
+    s->rejoin.covered_ticks = gone ? s->rejoin.covered_ticks + 1 : 0;
+    if (s->rejoin.covered_ticks * c->heartbeat_interval <
+        COVERED_ELECTION_TIMEOUTS * c->election_timeout)
+        return;
+    const struct wal_opts unguarded = {.disk = os_disk(), .alloc = s->alloc};
+    struct errmsg em = {""};
+    bool has_wal = false;
+    s->rejoin.covered_ticks = 0;
+    if (wal_exists(&unguarded, s->dir.wal, &has_wal, NULL) < 0 || !has_wal) return;
+    (void)late_data_error(s, &em);
+    server__fatal(s, &em);
+}
+
 bool server__rejoin_is_due(struct server *s)
 {
     if (!s->rejoin.may_ask || atomic_load(&s->phase) > SERVER_SERVING) return false;
+    end_if_covered(s);
     if (atomic_load(&s->peers.removed) && atomic_load(&s->phase) == SERVER_STARTING) {
         start_again(s, "its ID was removed from the cluster");
         return true;

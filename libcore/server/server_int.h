@@ -75,12 +75,13 @@ struct server {
     struct install install;
     struct peers peers;
     struct {
-        bool may_ask;      /* --auto-rejoin is on, and there are other members to ask */
-        bool resumed;      /* an earlier run of this process has ended with `again` */
-        bool removed;      /* that run has found its ID removed */
-        bool forces;       /* --force-new-cluster is set, and not ignored */
-        bool again;        /* this run ends so that the next one replaces the member */
-        bool said_waiting; /* it has logged that it awaits its promotion */
+        bool may_ask;           /* --auto-rejoin is on, and there are other members to ask */
+        bool resumed;           /* an earlier run of this process has ended with `again` */
+        bool removed;           /* that run has found its ID removed */
+        bool forces;            /* --force-new-cluster is set, and not ignored */
+        bool again;             /* this run ends so that the next one replaces the member */
+        bool said_waiting;      /* it has logged that it awaits its promotion */
+        uint64_t covered_ticks; /* for which its files have been gone while another member leads */
     } rejoin;
     struct corrupt_checks corrupt;
 };
@@ -132,7 +133,7 @@ bool server__has_wal(const struct server *s);
 /* Takes the place of server__ask_cluster(). Errors: as server__lobby(); E_AGAIN with `again`. */
 int server__rejoin_start(struct server *s, bool has_wal, struct errmsg *em);
 /* Blocks until the member may found its cluster, or has learned its IDs and peers to join. Returns
- * 1 if a WAL has appeared meanwhile.
+ * 1 if a WAL or an unfinished restore has appeared meanwhile.
  * Errors: E_CONFIG it stays out; E_UNSUPPORTED; those of listening and of the disk. */
 int server__lobby(struct server *s, struct errmsg *em);
 /* The start has failed with `em`, because the files are beyond repair. May set `again`. */
@@ -142,7 +143,8 @@ void server__rejoin_after_boot(struct server *s);
 /* After a run with the outcome `rc`: sets `end->rejoins`, and returns the outcome for the caller.
  * If the member has lost entries, the next start of the program is a rejoin. */
 int server__rejoin_end(struct server *s, int rc, struct server_end *end, struct errmsg *em);
-/* Returns true, and sets `again`, if the member must stop now in order to rejoin. */
+/* Returns true, and sets `again`, if the member must stop now in order to rejoin. May end the
+ * process for a volume that has appeared. At each tick. */
 bool server__rejoin_is_due(struct server *s);
 /* Returns the error of a start with the data of a removed member, E_IO. */
 int server__removed_error(const struct server *s, struct errmsg *em);

@@ -91,7 +91,7 @@ def the_others_return_later(folder, established):
     cluster, first = grown(folder)
     for member in cluster.members:
         member.stop()
-    shutil.rmtree(first.data)
+    os.rename(first.data, f"{folder}/volume")
     first.start().insist("put", "a", "new")
     history_id(first)
     if established:
@@ -100,6 +100,13 @@ def the_others_return_later(folder, established):
     cluster.start()
     if not established:
         expect_aside(first, "refounded")
+        first.kill()
+        for part in ("member/snap", "member/wal"):  # the marks stay
+            shutil.rmtree(f"{first.data}/{part}")
+            os.rename(f"{folder}/volume/{part}", f"{first.data}/{part}")
+        expect(first.start().insist("get", "a"), "a\nreal\n")
+        history_id(*cluster.members)
+        expect((mark(first), founded(first).exists()), (None, False))
         return
     until(lambda: "both accept writes" in first.log(), "the line")
     expect((first.metric("etcd_server_other_history_peers"), mark(first)), (1, None))

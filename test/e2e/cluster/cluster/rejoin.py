@@ -13,7 +13,7 @@ from pathlib import Path
 
 from cluster import (EARLY_SNAPSHOTS, QUICK_ELECTIONS, READY, SNAPSHOT_LAG, Cluster, last_release,
                      upstream)
-from disks import volume
+from disks import utl, volume
 from divergence import (backup, changed_leader, cluster_with_a_backup, expect_aside, history_id,
                         restore)
 from harness import expect, expect_in, tree, until
@@ -255,6 +255,23 @@ def after_a_restore(folder, size, state):
     late.spawn()
     for member in cluster.members:
         expect(member.wait_ready().insist("get", "key"), "key\nvalue\n")
+
+
+def a_restore_into_a_waiting_member(folder):
+    cluster = started(folder)
+    member, path = cluster[0], backup(cluster[0])
+    for each in cluster.members:
+        wipe(each)
+    waits_for(member.spawn(), "silent")
+    os.makedirs(f"{member.data}/member.restore")
+    waits_for(member, "restore")
+    for other in [m.spawn() for m in cluster[1:]]:
+        stays(other, "silent", requests=10)
+    utl("snapshot", "restore", path, f"--name={member.name}", f"--data-dir={member.data}",
+        f"--initial-cluster={cluster.initial_cluster()}",
+        f"--initial-advertise-peer-urls={member.peer_url}")
+    for each in cluster.members:
+        expect(each.wait_ready().insist("get", "key"), "key\nvalue\n")
 
 
 def unmount(member):
@@ -635,6 +652,7 @@ def register(tap):
             ("a volume that was rolled back", rolled_back),
             ("a ticket does not outlast a forced start", a_ticket_does_not_outlast_a_forced_start),
             ("a diverged member", diverged),
+            ("a restore into a waiting member", a_restore_into_a_waiting_member),
             ("one of two is restored", after_a_restore, 2, "new"),
             ("one of three is restored", after_a_restore, 3, "existing"),
             ("one of five is restored", after_a_restore, 5, "new"),
