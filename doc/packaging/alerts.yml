@@ -73,7 +73,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has other data than its cluster, and does not serve."
-          description: Run etcd-ctl doctor. Save what only this member has, then replace it.
+          description: Run etcd-ctl doctor. This member may have the only copy of some data.
           runbook: troubleshooting.md#members-have-diverged
 
       - alert: EtcdDataDiffers
@@ -85,6 +85,17 @@ groups:
         annotations:
           summary: "The members of {{ $labels.job }} serve different data."
           description: No majority agrees, so none has stepped aside. Run etcd-ctl doctor.
+          runbook: troubleshooting.md#members-have-diverged
+
+      - alert: EtcdTwoHistories
+        expr: >-
+          max by (job) (etcd_server_other_history_peers) > 0
+          unless on (job) etcd_server_condition{reason="diverged"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A member of {{ $labels.job }} is in contact with another cluster of its ID."
+          description: Both may accept writes. Run etcd-ctl doctor.
           runbook: troubleshooting.md#members-have-diverged
 
       - alert: EtcdStoreDamaged

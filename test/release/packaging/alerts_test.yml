@@ -39,6 +39,9 @@ tests:
       - {series: 'etcd_server_data_differs{job="good"}', values: 0x18 1 0}
       - {series: 'etcd_server_data_differs{job="judged"}', values: 1x20}
       - {series: 'etcd_server_data_differs{job="bad"}', values: 1x20}
+      - {series: 'etcd_server_other_history_peers{job="good"}', values: 0x20}
+      - {series: 'etcd_server_other_history_peers{job="judged"}', values: 1x20}
+      - {series: 'etcd_server_other_history_peers{job="bad"}', values: 1x20}
       - {series: 'etcd_mvcc_db_damaged{job="good"}', values: 0x17 1x2}
       - {series: 'etcd_mvcc_db_damaged{job="bad"}', values: 1x20}
       - {series: 'etcd_server_scrub_wal_damaged{job="good"}', values: 0x20}
@@ -91,6 +94,7 @@ tests:
           - {labels: '{alertname="EtcdMemberSteppedAside", job="judged"}', value: 1}
           - {labels: '{alertname="EtcdMemberDiverged", job="judged"}', value: 1}
           - {labels: '{alertname="EtcdDataDiffers", job="bad"}', value: 1}
+          - {labels: '{alertname="EtcdTwoHistories", job="bad"}', value: 1}
           - {labels: '{alertname="EtcdStoreDamaged", job="bad"}', value: 1}
           - {labels: '{alertname="EtcdWalDamaged", job="bad"}', value: 1}
           - {labels: '{alertname="EtcdScrubOverdue", job="bad"}', value: 1}
