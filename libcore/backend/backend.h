@@ -36,6 +36,8 @@ struct backend_lmdb_opts {
     const char *path;          /* of the db file; its folder must exist */
     bool create;               /* make a new store when there is no file */
     uint64_t map_bytes;        /* to start with; 0: as the file needs */
+    /* While the revisions take more, new ones are compressed densely (row.h). 0: never. */
+    uint64_t dense_bytes;
     bool map_fixed;            /* a full map is E_NOSPACE for good */
     unsigned reader_count_max; /* 0: BACKEND_READERS_DEFAULT */
     struct walk_opts walk;     /* what the start-up walk shall hand out; zero: it only validates */

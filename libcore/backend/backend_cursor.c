@@ -169,8 +169,9 @@ int backend__get_part(struct backend_read *r, struct bytes key, size_t offset,
                       struct backend_part *part)
 {
     struct backend_brief start;
-    int rc = look_up(r, TABLE_KEY, key, ROW_WANT_SHORT, &start);
-    if (rc == 0 && offset == 0 && start.in_place && start.bytes.len > READ_AHEAD_BLOCK_BYTES)
+    int rc = look_up(r, TABLE_KEY, key, part->glance ? ROW_WANT_BRIEF : ROW_WANT_SHORT, &start);
+    if (rc == 0 && offset == 0 && !part->glance && start.in_place &&
+        start.bytes.len > READ_AHEAD_BLOCK_BYTES)
         read_ahead_whole(start.bytes.data, start.bytes.len);
     return rc < 0 ? rc : row_part_read(&r->getter[TABLE_KEY]->rows, offset, part);
 }

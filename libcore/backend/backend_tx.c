@@ -87,6 +87,13 @@ static int op_failed(struct backend_tx *tx, int mdb_rc, const char *what, struct
 
 /* --- the contract's functions ---------------------------------------------------------------------- */
 
+static bool is_crowded(const struct backend_lmdb *b)
+{
+    MDB_stat s = {0};
+    if (b->dense_bytes == 0 || mdb_stat(b->tx.rows.txn, b->dbi[TABLE_KEY], &s) != 0) return false;
+    return (uint64_t)(s.ms_leaf_pages + s.ms_overflow_pages) * s.ms_psize > b->dense_bytes;
+}
+
 int backend__begin(void *arg, struct backend_tx **out, struct errmsg *em)
 {
     struct backend_lmdb *b = arg;
@@ -104,6 +111,7 @@ int backend__begin(void *arg, struct backend_tx **out, struct errmsg *em)
     if (rc == MDB_CORRUPTED) return op_failed(&b->tx, rc, "backend begin", em);
     if (rc != 0) return backend__error(rc, "backend begin", em);
     b->tx.failed = false;
+    b->tx.rows.writer.dense = is_crowded(b);
     *out = &b->tx;
     return 0;
 }

@@ -357,6 +357,7 @@ static size_t sink_room(void *arg)
 static int row_put(struct backend_build *b, struct bytes key, struct bytes value)
 {
     const struct record_sink sink = {sink_put, sink_room, b};
+    b->writer.dense = backend_build_bytes(b) >= BACKEND_BUILD_DENSE_BYTES;
     return row_write(&b->writer, b->table, (struct record){key, value}, &sink,
                      &b->tally.table[b->table]);
 }

@@ -5,14 +5,19 @@
 
 /* Linux silently cuts each call to a limit of the device, by default at least 128 kB. So an extent
  * is asked for in ever smaller calls, which skip the pages that are already being read. */
-static const size_t CALL_BYTES[] = {EXTENT_BYTES, EXTENT_BYTES / 8, EXTENT_BYTES / 32};
+static const size_t CALL_BYTES[] = {EXTENT_BYTES, EXTENT_BYTES / 4, EXTENT_BYTES / 16,
+                                    EXTENT_BYTES / 32};
 
 /* Without a disk, `from` is an address. The advice does no harm outside the map. */
 static void ask(const struct disk *disk, struct disk_file *file, uint64_t from)
 {
     for (size_t i = 0; i < sizeof CALL_BYTES / sizeof *CALL_BYTES; i++) {
         for (uint64_t at = from; at < from + EXTENT_BYTES; at += CALL_BYTES[i]) {
-            (void)madvise((void *)(uintptr_t)at, CALL_BYTES[i], MADV_WILLNEED);
+            if (disk != NULL) {
+                disk->prefetch(disk->arg, file, at, CALL_BYTES[i]);
+            } else {
+                (void)madvise((void *)(uintptr_t)at, CALL_BYTES[i], MADV_WILLNEED);
+            }
         }
     }
 }
@@ -26,6 +31,12 @@ static void meet(struct extents *e, const struct disk *disk, struct disk_file *f
         if ((*byte & bit) == 0) ask(disk, file, extent * EXTENT_BYTES);
         *byte |= bit;
     }
+}
+
+void extents_meet_file(struct extents *e, const struct disk *disk, struct disk_file *file,
+                       uint64_t offset)
+{
+    if (disk->prefetch != NULL) meet(e, disk, file, offset);
 }
 
 void extents_meet_map(struct extents *e, const void *address)

@@ -30,6 +30,7 @@ int file__bad(struct backend_file *f, uint64_t page, const char *why)
 static int read_pages(struct backend_file *f, uint64_t number, uint64_t count, uint8_t *to)
 {
     size_t got = 0, len = (size_t)count * f->meta.page_bytes;
+    if (f->scans) extents_meet_file(&f->extents, f->disk, f->file, number * f->meta.page_bytes);
     int rc = f->disk->read(f->disk->arg, f->file, number * f->meta.page_bytes, to, len, &got);
     if (rc == 0 && got != len) rc = E_IO; /* somebody made the file shorter */
     if (rc < 0 && f->fault.text[0] == 0) errmsg_set(&f->fault, "%s: %s", f->path, err_text(rc));

@@ -50,6 +50,7 @@ static int read_exactly(struct page_reader *s, uint64_t first, uint64_t count, u
 {
     ASSERT(first < s->page_count && count <= s->page_count - first);
     size_t got = 0, len = (size_t)count * s->page_bytes;
+    extents_meet_file(&s->extents, s->disk, s->file, first * s->page_bytes);
     int rc = s->disk->read(s->disk->arg, s->file, first * s->page_bytes, data, len, &got);
     if (rc < 0) return rc;
     return got == len ? 0 : E_IO; /* somebody made the file shorter */

@@ -7,6 +7,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "backend/extents.h"
 #include "base/alloc.h"
 #include "env/disk.h"
 
@@ -36,6 +37,7 @@ struct page_reader {
     struct page_window window[PAGE_WINDOW_COUNT];
     uint8_t *run; /* a run too long for a window */
     size_t run_bytes;
+    struct extents extents;
 };
 
 /* Borrows all until deinit. `page_bytes` is at most PAGE_WINDOW_BYTES_MAX. Errors: E_NOMEM; deinit it all the same. */

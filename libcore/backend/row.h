@@ -125,6 +125,7 @@ struct record_sink {
 struct row_writer {
     enum backend_encoding encoding; /* may be changed between rows */
     struct ZSTD_CCtx_s *zstd;       /* NULL until needed */
+    bool dense; /* may be set: values take less space, and twice the time to decompress */
     struct buf packed, record;
 };
 
@@ -200,6 +201,10 @@ const char *row_verify_piece(const struct row_reader *r, struct record rec, size
 
 /* Decompresses whole frames to exactly `len` bytes. Errors: E_CORRUPT; E_NOMEM. */
 int row_decompress(struct row_reader *r, struct bytes packed, uint8_t *to, size_t len);
+
+/* Decompresses the complete blocks of a frame's beginning, until `len` bytes are out. Returns their
+ * number, which is 0 after any error. */
+size_t row_decompress_start(struct row_reader *r, struct bytes packed, void *to, size_t len);
 
 /* Reports that the table has no further record. Errors: E_CORRUPT a row is incomplete. */
 int row_read_end(struct row_reader *r, struct errmsg *em);

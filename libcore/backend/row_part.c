@@ -125,6 +125,33 @@ static int read_part(struct row_cursor *c, struct backend_mark *mark)
     return wrong ? damaged(c, "the value does not decompress") : 0;
 }
 
+/* Gives the front and the first zstd block, if that is short, or as many uncompressed bytes. */
+static int glance(struct row_cursor *c, struct backend_part *part)
+{
+    enum { STORED_BYTES = BACKEND_GLANCE_BYTES + 32 }; /* with the headers of frame and block */
+    struct row_reader *r = &c->reader;
+    size_t at = c->row.value.bytes.len;
+    bool follows = false;
+    buf_reset(&r->frame);
+    buf_reset(&r->value);
+    int rc = buf_reserve(&r->value, (size_t)r->head.front_bytes + STORED_BYTES) < 0 ? E_NOMEM : 0;
+    while (rc == 0 && at < r->head.body_bytes && r->frame.len < STORED_BYTES)
+        rc = append_record(c, &at, &follows, &r->frame);
+    if (rc < 0) return rc;
+    if (r->frame.len > STORED_BYTES) r->frame.len = STORED_BYTES;
+    (void)buf_put(&r->value, c->row.value.bytes.data, r->head.front_bytes);
+    if (r->head.codec == ROW_CODEC_NONE) {
+        (void)buf_put_bytes(&r->value, buf_bytes(&r->frame));
+    } else {
+        /* With space for all of the block, zstd would go on to decode the next one. */
+        r->value.len += row_decompress_start(r, buf_bytes(&r->frame), r->value.data + r->value.len,
+                                             BACKEND_GLANCE_BYTES - 1);
+    }
+    *part =
+        (struct backend_part){.bytes = buf_bytes(&r->value), .whole_bytes = r->head.value_bytes};
+    return 0;
+}
+
 int row_part_read(struct row_cursor *c, size_t offset, struct backend_part *part)
 {
     const struct backend_brief *row = &c->row.value;
@@ -134,6 +161,7 @@ int row_part_read(struct row_cursor *c, size_t offset, struct backend_part *part
         part->in_place = row->in_place;
         return rc;
     }
+    if (part->glance) return glance(c, part);
     ASSERT(part->start.value_at <= offset);
     struct backend_part p = {.whole_bytes = row->whole_bytes, .encoding = c->reader.first_checksum};
     if (part->encoding == p.encoding) p.end = offset < part->end.value_at ? part->start : part->end;

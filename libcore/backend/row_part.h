@@ -5,8 +5,9 @@
 
 #include "backend/row_cursor.h"
 
-/* Completes backend_get_part() for the row that `c` has just got with ROW_WANT_SHORT. The spans of
- * its source must stay valid when that moves. `part->bytes` is valid until the next use of `c`.
+/* Completes backend_get_part() for the row that `c` has just got with ROW_WANT_SHORT, or for a
+ * glance with ROW_WANT_BRIEF. The spans of its source must stay valid when that moves.
+ * `part->bytes` is valid until the next use of `c`.
  * Errors: E_CORRUPT; E_NOMEM; those of the source. */
 int row_part_read(struct row_cursor *c, size_t offset, struct backend_part *part);
 

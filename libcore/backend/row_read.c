@@ -146,12 +146,31 @@ static const char *read_head(struct bytes payload, struct row_head *h)
 
 /* --- a row with a head ------------------------------------------------------------------------ */
 
+static void count_decompressed(struct row_reader *r, size_t len)
+{
+    if (r->decompressed_bytes == NULL) return;
+    atomic_fetch_add_explicit(r->decompressed_bytes, len, memory_order_relaxed);
+}
+
+size_t row_decompress_start(struct row_reader *r, struct bytes packed, void *to, size_t len)
+{
+    ZSTD_inBuffer in = {packed.data, packed.len, 0};
+    ZSTD_outBuffer out = {to, len, 0};
+    /* The context keeps buffers of the frame's size. */
+    if (ZSTD_getFrameContentSize(packed.data, packed.len) > BACKEND_PART_BYTES) return 0;
+    if (r->zstd == NULL) r->zstd = ZSTD_createDCtx();
+    if (r->zstd == NULL) return 0;
+    const size_t n = ZSTD_isError(ZSTD_decompressStream(r->zstd, &out, &in)) ? 0 : out.pos;
+    (void)ZSTD_DCtx_reset(r->zstd, ZSTD_reset_session_only);
+    count_decompressed(r, n);
+    return n;
+}
+
 int row_decompress(struct row_reader *r, struct bytes packed, uint8_t *to, size_t len)
 {
     if (r->zstd == NULL) r->zstd = ZSTD_createDCtx();
     if (r->zstd == NULL) return E_NOMEM;
-    if (r->decompressed_bytes != NULL)
-        atomic_fetch_add_explicit(r->decompressed_bytes, len, memory_order_relaxed);
+    count_decompressed(r, len);
     return ZSTD_decompressDCtx(r->zstd, to, len, packed.data, packed.len) == len ? 0 : E_CORRUPT;
 }
 

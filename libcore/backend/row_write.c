@@ -15,7 +15,12 @@
 enum {
     FIELD_VALUE = 5, /* of mvccpb.KeyValue */
     FIELD_LEASE = 6,
-    LEVEL = 1,
+    /* Negative levels leave out Huffman coding, which is half the cost of decompression, and all
+     * that base64 would gain from. Longer matches are fewer to decode. */
+    FAST_LEVEL = -1,
+    DENSE_LEVEL = 1,
+    MATCH_BYTES_MIN = 6, /* one more in a long frame, where that costs no space */
+    LONG_FRAME_BYTES = 16 * 1024,
     /* Below this, a call of zstd costs as much as the rest of the put, and saves little. */
     COMPRESS_BYTES_MIN = 512,
     /* Up to this length a sample decides. zstd itself skips quickly through longer noise. */
@@ -193,6 +198,24 @@ static bool is_noise(struct bytes s)
     return distinct >= NOISE_DISTINCT_MIN;
 }
 
+/* Returns true if `out` had space for the frame. The first of a value begins with a short block,
+ * which is all that most comparisons decompress. */
+static bool add_frame(struct row_writer *w, struct bytes plain, ZSTD_outBuffer *out)
+{
+    const int match_bytes = MATCH_BYTES_MIN + (plain.len > LONG_FRAME_BYTES);
+    ZSTD_inBuffer in = {plain.data, BACKEND_GLANCE_BYTES, 0};
+    ASSERT(out->pos > 0 || plain.len > in.size);
+    (void)ZSTD_CCtx_reset(w->zstd, ZSTD_reset_session_only);
+    (void)ZSTD_CCtx_setParameter(w->zstd, ZSTD_c_compressionLevel,
+                                 w->dense ? DENSE_LEVEL : FAST_LEVEL);
+    (void)ZSTD_CCtx_setParameter(w->zstd, ZSTD_c_minMatch, w->dense ? 0 : match_bytes);
+    (void)ZSTD_CCtx_setPledgedSrcSize(w->zstd, plain.len);
+    if (out->pos == 0 && !w->dense && ZSTD_compressStream2(w->zstd, out, &in, ZSTD_e_flush) != 0)
+        return false;
+    in.size = plain.len;
+    return ZSTD_compressStream2(w->zstd, out, &in, ZSTD_e_end) == 0;
+}
+
 /* Returns 1 if `w->packed` holds `middle` in at most seven eighths of its size, and 0 if not. */
 static int compress(struct row_writer *w, struct bytes middle)
 {
@@ -202,15 +225,14 @@ static int compress(struct row_writer *w, struct bytes middle)
     const size_t most = middle.len - middle.len / 8;
     buf_reset(&w->packed);
     if (w->zstd == NULL || buf_reserve(&w->packed, most) < 0) return E_NOMEM;
+    ZSTD_outBuffer out = {w->packed.data, most, 0};
     /* A frame for each part, so that a reader can begin at any of them. */
     for (size_t at = 0; at < middle.len; at += BACKEND_PART_BYTES) {
         const size_t len = middle.len - at < BACKEND_PART_BYTES ? middle.len - at
                                                                 : BACKEND_PART_BYTES;
-        size_t n = ZSTD_compressCCtx(w->zstd, w->packed.data + w->packed.len, most - w->packed.len,
-                                     middle.data + at, len, LEVEL);
-        if (ZSTD_isError(n)) return 0;
-        w->packed.len += n;
+        if (!add_frame(w, bytes_of(middle.data + at, len), &out)) return 0;
     }
+    w->packed.len = out.pos;
     return 1;
 }
 

@@ -55,6 +55,8 @@ enum backend_need {
 /* A long value of TABLE_KEY is read in parts of about this size. One that an earlier release has
  * compressed is a single part. */
 enum { BACKEND_PART_BYTES = 64 * 1024 };
+/* About so many bytes at the start of the field `value` can be had at little cost. */
+enum { BACKEND_GLANCE_BYTES = 384 };
 
 /* Where a part begins or ends. Only the backend looks inside. */
 struct backend_mark {
@@ -64,6 +66,9 @@ struct backend_mark {
 /* Some bytes of a value of TABLE_KEY. It is all zeros before a row's first part, and is handed back
  * for the next one, which may be read in another transaction. */
 struct backend_part {
+    /* Set by a caller that wants, from offset 0, only what is cheap. That may be little, and the
+     * part is not handed back. */
+    bool glance;
     struct bytes bytes; /* from the offset that was asked for */
     size_t whole_bytes;
     bool in_place;     /* nothing was decoded or copied */

@@ -76,6 +76,8 @@ struct disk {
     int (*space)(void *arg, const char *path, struct disk_space *out);
     /* When run by root, gives `path` and everything below it the owner and group of `like`. */
     int (*own_tree_like)(void *arg, const char *path, const char *like);
+    /* Starts to read into the page cache, and does not wait. It may read less. May be NULL. */
+    void (*prefetch)(void *arg, struct disk_file *f, uint64_t offset, size_t len);
     void *arg;
 };
 

@@ -55,14 +55,19 @@ int mvcc_view_value(struct mvcc_view *v, const struct mvcc_row *row, struct mvcc
                     struct errmsg *em)
 {
     ASSERT(value->beyond > 0);
+    static const size_t TRIED_BYTES[] = {BACKEND_GLANCE_BYTES, BACKEND_PART_BYTES};
     struct backend_part part = {.whole_bytes = SIZE_MAX};
     struct pb_kv kv;
-    int rc = value->beyond < BACKEND_PART_BYTES ? mvcc_view_part(v, row, 0, &part, em) : 0;
-    if (rc == 0 && part.bytes.len < part.whole_bytes) {
+    for (size_t i = 0; i < 2 && part.bytes.len < part.whole_bytes; i++) {
+        if (value->beyond >= TRIED_BYTES[i]) continue;
+        part = (struct backend_part){.glance = i == 0};
+        int rc = mvcc_view_part(v, row, 0, &part, em);
+        if (rc < 0) return rc;
+        if (part.bytes.len == part.whole_bytes) break;
         set_start(value, value_in_part(part.bytes));
         if (value->start.len - value->common >= value->beyond) return 0;
-        rc = mvcc_view_kv(v, row, &part.bytes, em);
     }
+    int rc = part.bytes.len < part.whole_bytes ? mvcc_view_kv(v, row, &part.bytes, em) : 0;
     if (rc == 0) rc = decode_row(part.bytes, row, &kv, em);
     if (rc == 0) set_start(value, kv.value);
     return rc;

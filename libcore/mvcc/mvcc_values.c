@@ -11,6 +11,7 @@ enum {
     HEADS_BYTES = 2 * 1024 * 1024, /* shared by the rows of a round */
     HEAD_BYTES_MIN = 16,
     HEAD_BYTES_MAX = 4096,
+    FIRST_HEAD_BYTES_MAX = BACKEND_GLANCE_BYTES / 4, /* so that a glance mostly has it */
     BYTES_PER_COST = 256 /* are decompressed in the time that the index takes for a row */
 };
 
@@ -92,9 +93,10 @@ int mvcc__values_cmp(const struct mvcc_values *s, size_t x, size_t y)
 static int begin_round(struct mvcc_values *s)
 {
     ASSERT(s->open > 1);
+    const size_t most = s->head_bytes == 0 ? FIRST_HEAD_BYTES_MAX : HEAD_BYTES_MAX;
     s->head_bytes = HEADS_BYTES / s->open;
     if (s->head_bytes < HEAD_BYTES_MIN) s->head_bytes = HEAD_BYTES_MIN;
-    if (s->head_bytes > HEAD_BYTES_MAX) s->head_bytes = HEAD_BYTES_MAX;
+    if (s->head_bytes > most) s->head_bytes = most;
     return buf_reserve(&s->heads, s->open * s->head_bytes);
 }
 

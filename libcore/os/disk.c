@@ -376,6 +376,11 @@ static int disk_own_tree_like(void *arg, const char *path, const char *like)
     return rc;
 }
 
+static void disk_prefetch(void *arg, struct disk_file *f, uint64_t offset, size_t len)
+{
+    (void)posix_fadvise(os_disk_fd(f), (off_t)offset, (off_t)len, POSIX_FADV_WILLNEED);
+}
+
 static const struct disk real = {
     .open = disk_open,
     .close = disk_close,
@@ -396,6 +401,7 @@ static const struct disk real = {
     .sync_dir = disk_sync_dir,
     .space = disk_space,
     .own_tree_like = disk_own_tree_like,
+    .prefetch = disk_prefetch,
     .arg = NULL,
 };
 

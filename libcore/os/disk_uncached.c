@@ -61,5 +61,6 @@ struct disk os_disk_uncached(void)
     struct disk d = *os_disk();
     d.open = open_uncached;
     d.read = read_uncached;
+    d.prefetch = NULL;
     return d;
 }

@@ -17,6 +17,7 @@ UNUSED_FN void fill(uint8_t *to, size_t len, enum content content, uint64_t seed
     for (size_t i = 0; i < len; i++) {
         uint64_t range = content == NOISE ? 256 : 12;
         to[i] = (uint8_t)('a' + (content == ONE_LETTER ? 0 : prng_below(&p, range)));
+        if (content == TEXT && i % 64 >= 26) to[i] = (uint8_t)('A' + i % 64);
     }
 }
 

@@ -201,11 +201,11 @@ static uint64_t bytes_in_use(enum backend_encoding e, size_t len, enum content c
     return size.in_use_bytes;
 }
 
-/* TEXT has 3.6 bits a byte, so 0.45 is the least. */
+/* 26 of 64 bytes of TEXT are random, so 0.4 is the least. */
 static void compressed_rows_fill_their_pages(void **state)
 {
     for (size_t len = 2500; len < 13000; len += 2300)
-        assert_in_range(bytes_in_use(BACKEND_ZSTD, len, TEXT), 300 * len * 45 / 100,
+        assert_in_range(bytes_in_use(BACKEND_ZSTD, len, TEXT), 300 * len * 40 / 100,
                         300 * len * 58 / 100);
     assert_true(bytes_in_use(BACKEND_UNCOMPRESSED, 3000, ONE_LETTER) > (uint64_t)300 * 3000);
 }
