@@ -74,8 +74,8 @@ void backup_report_lag(struct backup_run *b)
     const char *problem = measure(&archive, &b->manifest, lag);
     lag->measured = true;
     lag->usable = problem == NULL;
-    errmsg_set(&text, "%s is %" PRId64 " entries and %.1f s behind", archive.path, lag->entries,
-               (double)lag->ms / 1e3);
+    errmsg_set(&text, "%s is %" PRId64 " %s and %.1f s behind", archive.path, lag->entries,
+               lag->entries == 1 ? "entry" : "entries", (double)lag->ms / 1e3);
     if (problem != NULL) {
         backup_warn(b, "the archive %s cannot continue this backup: %s", archive.path, problem);
     } else if (lag->entries > 0 || lag->ms > WARN_AFTER_MS) {

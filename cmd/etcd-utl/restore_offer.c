@@ -56,8 +56,9 @@ static void describe(const struct restore_source *s, struct backup_option option
     struct cli_out *out = &s->u->err;
     cli_put(out, "To restore the backup");
     if (m != NULL)
-        cli_printf(out, " of %s (%" PRId64 " keys at revision %" PRId64 ")",
-                   backup_time_text(m->taken.time_ms).text, m->content.keys, m->content.revision);
+        cli_printf(out, " of %s (%" PRId64 " key%s at revision %" PRId64 ")",
+                   backup_time_text(m->taken.time_ms).text, m->content.keys,
+                   m->content.keys == 1 ? "" : "s", m->content.revision);
     cli_printf(out, " %s", to_end ? "replayed to the archive's end" : REPLAYS[option.replay]);
     if (m != NULL && m->filtered)
         cli_printf(out, ", undo the filter of %s and pipe the result into", m->file);

@@ -12,8 +12,8 @@ struct backup_retention {
 
 /* Returns the backup that makes `m` suspect, or NULL. `m` is compared with the newest backup of the
  * `history` that it continues, and with its cluster's since. Without such a backup it is compared
- * with all, since a wipe may change both IDs. Suspect backups do not count, so a wiped cluster stays
- * suspect however often it is saved. */
+ * with all, since a wipe may change both IDs. Suspect backups do not count, so a wiped cluster
+ * stays suspect however often it is saved. */
 const struct backup_manifest *backup_shrunk_since(const struct backup_catalog *c, size_t history,
                                                   const struct backup_manifest *m);
 

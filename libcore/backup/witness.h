@@ -8,7 +8,7 @@
 
 /* One pass of the archiver. */
 struct backup_pass {
-    /* Before it copied: the wall clock between two readings of the monotonic one, and the member. */
+    /* Before copying: the wall clock between two readings of the monotonic one, and the member. */
     int64_t mono_before_ms, wall_ms, mono_ms;
     int64_t interval_ms; /* pulse_interval_ms() */
     struct pulse_beat beat;

@@ -44,7 +44,7 @@ def a_backup_reports_the_lag(folder):
     run("etcd-wal", "archive", server.data, archive)
     expect(report("is 0 entries and"), (1, 0, True))
     put(server, "key")
-    expect(report(f"Warning: the archive {archive} is 1 entries"), (1, 1, True))
+    expect(report(f"Warning: the archive {archive} is 1 entry"), (1, 1, True))
     server.stop()
     shutil.rmtree(server.data)
     server.start()

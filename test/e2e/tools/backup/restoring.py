@@ -83,7 +83,8 @@ def two_clusters_in_one_directory_need_a_choice(folder):
 
 def an_alarm_is_reported(folder):
     server, backups = member(folder, "default", "--quota-backend-bytes=1"), f"{folder}/backups"
-    until(lambda: server.ctl("put", "k", "v", check=False) and server.ctl("alarm", "list"), "NOSPACE")
+    until(lambda: server.ctl("put", "k", "v", check=False) and server.ctl("alarm", "list"),
+          "NOSPACE")
     backup(server, backups)
     expect_in("warning: the data has a NOSPACE alarm", restored(folder, backups)[1])
 

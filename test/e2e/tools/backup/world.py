@@ -185,9 +185,18 @@ class World:
 
     # --- backups ---
 
+    def _next_name_is_new(self, directory):
+        """Two directories give the same name within one second."""
+        numbers = re.findall(r"Z-(\d+)", " ".join(glob.glob(f"{directory}/*")))
+        number = max(map(int, numbers), default=0) + 1
+        name = time.strftime(f"etcd-%Y%m%dT%H%M%SZ-{number:06}.json",
+                             time.gmtime(self.now_ms // 1000))
+        return all(backup.manifest != name for backup in self.backups)
+
     def backup(self, *flags, directory=None):
         directory = directory or self.local
         before = self._listed(directory)
+        until(lambda: self._next_name_is_new(directory), "names get another time")
         if directory == self.local:
             flags += ("--then", f'cp "$1" "$2" "{self.offsite}"')
         command = [f"{BIN}/etcd-ctl", *arguments(self.cluster[-1], directory, "-w=json", *flags)]
@@ -200,7 +209,8 @@ class World:
             return done.stdout and done
         done = until(attempt, "a backup")
         manifest = json.loads(done.stdout)
-        taken = Backup(manifest["file"], self.state, manifest["suspect"], "--accept-shrink" in flags)
+        taken = Backup(manifest["file"], self.state, manifest["suspect"],
+                       "--accept-shrink" in flags)
         self.backups.append(taken)
         if done.returncode and not self.mishaps:
             self.faults.append(f"a backup has failed without a mishap: {done.stderr}")
@@ -261,8 +271,6 @@ class World:
 
     def replace_machine(self):
         self.mishaps.add("machine")
-        second = self.now_ms // 1000
-        until(lambda: self.now_ms // 1000 > second, "names get another time")
         shutil.rmtree(self.local)
         self.reboot()
         self.backup()
@@ -346,8 +354,12 @@ class World:
         self.mishaps.add("history")
         self._begin_history(self._earliest())
 
-    def restore_by_the_manual(self):
-        recipe = Path(MANUAL).read_text().split("### Restoring a single member")[1].split("\n#")[0]
+    def restore_as_a_cluster(self):
+        self.restore_by_the_manual("Restoring a cluster")
+
+    def restore_by_the_manual(self, title="Restoring a single member"):
+        """Takes the flags of a recipe; the docs suite runs its commands."""
+        recipe = Path(MANUAL).read_text().split(f"### {title}")[1].split("\n#")[0]
         flags = re.findall(r"--bump-revision \d+|--mark-compacted", recipe)
         if "--initial-cluster-token" in recipe:
             flags.append(f"--initial-cluster-token {self.history}")

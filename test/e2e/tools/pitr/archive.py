@@ -209,7 +209,7 @@ def both_archives_restore_after_a_rejoin(folder):
         server.ctl("snapshot", "save", f"{folder}/{name}.db")
         revisions[name] = put(server, "after", name)
         server.stop()
-        until(lambda n=name: n == "old" or segments(f"{archive}/member-{old_id:x}"), "a new archive")
+        until(lambda n=name: n == "old" or segments(f"{archive}/member-{old_id:x}"), "the move")
         caught_up(server.data, archive)
         if name == "old":
             shutil.rmtree(server.data)
