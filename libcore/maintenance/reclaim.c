@@ -2,7 +2,6 @@
 #include "maintenance/reclaim.h"
 
 #include "base/assert.h"
-#include "membership/membership.h"
 
 #define NOT_HELD       INT64_C(-1)
 #define DISK_DISARM_NS INT64_C(1000000000)
@@ -109,19 +108,6 @@ void maintenance_reclaim_defragmented(struct maintenance_reclaim *r, int64_t now
 }
 
 /* --- the alarm -------------------------------------------------------------------------------- */
-
-bool maintenance_alarm_to_clear(const struct alarms *alarms, const struct membership *members,
-                                uint64_t id, bool leads, struct pb_alarm *out)
-{
-    *out = (struct pb_alarm){.member_id = id, .type = ALARM_NOSPACE};
-    if (alarm_find(alarms, *out)) return true;
-    for (size_t i = 0; leads && i < alarm_count(alarms); i++) {
-        *out = alarm_at(alarms, i);
-        if (out->type == ALARM_NOSPACE && membership_find(members, out->member_id) == NULL)
-            return true;
-    }
-    return false;
-}
 
 static bool must_disarm(struct maintenance_reclaim *r, const struct maintenance_facts *f)
 {

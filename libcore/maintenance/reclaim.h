@@ -1,4 +1,4 @@
-/* When a member defragments its store, and clears a NOSPACE alarm, without an operator:
+/* When a member defragments its store, and clears its own NOSPACE alarm, without an operator:
  * --auto-defrag and --auto-disarm (doc/decisions/automatic-maintenance.md).
  *
  * A defragmentation is due when
@@ -21,10 +21,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "alarm/alarm.h"
 #include "base/backoff.h"
-
-struct membership;
 
 #define MAINTENANCE_FREE_BYTES_MIN (INT64_C(256) << 20)
 #define MAINTENANCE_DELAY_NS_MIN   INT64_C(1000000000)
@@ -49,7 +46,7 @@ struct maintenance_facts {
     int64_t room;                /* node_space_store_room() */
     bool ample;                  /* node_space_ample() */
     bool alarm;                  /* NOSPACE, of any member */
-    bool own_alarm;              /* maintenance_alarm_to_clear() has found one */
+    bool own_alarm;              /* and of this one */
     bool disk_relieved; /* it was raised for this member's disk, which no longer needs it */
     bool busy;          /* the store is being copied or replaced */
     bool aside;         /* the member's condition has a reason */
@@ -77,11 +74,6 @@ struct maintenance_reclaim {
 
 void maintenance_reclaim_init(struct maintenance_reclaim *r,
                               const struct maintenance_reclaim_opts *opts);
-
-/* Finds the NOSPACE alarm that member `id` answers for: its own, or, if it `leads`, one that names
- * no member, as after a restore or a removal. Borrows both tables. Any thread. */
-bool maintenance_alarm_to_clear(const struct alarms *alarms, const struct membership *members,
-                                uint64_t id, bool leads, struct pb_alarm *out);
 
 /* Takes an observation, and returns what to do now. To be called at each tick. Borrows `f`. */
 enum maintenance_action maintenance_reclaim_step(struct maintenance_reclaim *r,

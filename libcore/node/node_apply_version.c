@@ -75,15 +75,23 @@ static void check_versions(struct node_apply *n)
 }
 
 /* Upstream keeps the alarm of a removed member, and with it refuses writes for good. Member ID 0
- * stands for the whole cluster and is never among the removed. */
+ * stands for the whole cluster and is never among the removed. A restore forgets the members, but
+ * not their alarms. If the space is still short, a present member raises its own. */
+static bool is_stale(const struct node_apply *n, struct pb_alarm alarm)
+{
+    const struct membership *members = apply_members(n->core);
+    if (membership_is_removed(members, alarm.member_id)) return true;
+    return n->opts.auto_disarm && alarm.type == ALARM_NOSPACE && alarm.member_id != 0 &&
+           membership_find(members, alarm.member_id) == NULL;
+}
+
 static void clear_stale_alarms(struct node_apply *n)
 {
     const struct alarms *alarms = apply_alarms(n->core);
     ASSERT(n->primary);
     for (size_t i = 0; i < alarm_count(alarms); i++) {
         struct pb_alarm alarm = alarm_at(alarms, i);
-        if (alarm.member_id == 0 || !membership_is_removed(apply_members(n->core), alarm.member_id))
-            continue;
+        if (alarm.member_id == 0 || !is_stale(n, alarm)) continue;
         Etcdserverpb__AlarmRequest clear = ETCDSERVERPB__ALARM_REQUEST__INIT;
         clear.action = ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__DEACTIVATE;
         clear.memberid = alarm.member_id;

@@ -2,6 +2,7 @@
 #include "node/node_condition.h"
 
 #include "node/node_condition_int.h"
+#include "node/node_space.h"
 #include "pb/wire.h"
 
 static const struct node_reason_row REASONS[NODE_REASONS] = {
@@ -49,6 +50,13 @@ bool node_is_ready(struct node_condition c)
         if (node_has_reason(c, r) && REASONS[r].check != NULL) return false;
     }
     return true;
+}
+
+bool node_disk_alarm_may_end(const struct node_status *status, int64_t room)
+{
+    const struct node_condition c = node_condition(status);
+    return atomic_load(&status->disk_alarm) && !c.refuses &&
+           (room >= NODE_BALLAST_BYTES || c.consent);
 }
 
 /* A hung, full or damaged member still votes, but only until its WAL or its backlog is full. */

@@ -64,6 +64,10 @@ static inline bool node_is_closed(struct node_condition c)
 /* Returns true unless one of the reasons fails a readiness probe. Any thread. */
 bool node_is_ready(struct node_condition c);
 
+/* Returns true if the member has raised NOSPACE only for its disk, and now has enough `room` not to
+ * raise it again at once, or may step aside instead. Any thread. */
+bool node_disk_alarm_may_end(const struct node_status *status, int64_t room);
+
 /* What a member counts for. A slow one, or one that has not reported, counts fully. */
 struct node_standing {
     bool votes; /* a quorum can rely on it */

@@ -111,7 +111,7 @@ static void report(const struct node_raft *n, const struct node__reporter *r, bo
                        "the peer steps aside once that is confirmed; then replace it");
     } else {
         log_difference(n, r, "a peer's data differs, and no majority says which is right",
-                       "compare `etcd-ctl endpoint hashkv --cluster`, then replace the members "
+                       "compare `etcd-ctl endpoint hashkv --cluster`, save a snapshot of each member, then replace those "
                        "that have the unwanted data");
     }
 }

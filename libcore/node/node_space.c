@@ -53,11 +53,6 @@ bool node_space_ample(const struct node_space_facts *f)
     return least(node_space_store_room(f), f->wal_room + f->wal_free) >= AMPLE_BYTES;
 }
 
-bool node_space_relieved(int64_t room, bool consent)
-{
-    return room >= NODE_BALLAST_BYTES || consent;
-}
-
 bool node_space_takes_snapshot(const struct node_space_facts *f, int64_t bytes)
 {
     return node_space_store_room(f) > bytes + MARGIN_BYTES;

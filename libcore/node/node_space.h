@@ -46,10 +46,6 @@ int64_t node_space_room(const struct node_space_facts *f);
  * cannot be low. */
 bool node_space_ample(const struct node_space_facts *f);
 
-/* Returns true if a member with `room` needs no alarm for its disk, and will not again at once.
- * With `consent`, as in struct node_condition, it steps aside instead. */
-bool node_space_relieved(int64_t room, bool consent);
-
 /* Returns true if a received snapshot of `bytes` fits beside the reserves. */
 bool node_space_takes_snapshot(const struct node_space_facts *f, int64_t bytes);
 

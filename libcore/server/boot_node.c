@@ -82,6 +82,7 @@ static int apply_new_half(struct server *s, struct start *st, struct errmsg *em)
         .commit_limit = c->backend_batch_limit > 0 ? (uint64_t)c->backend_batch_limit : 0,
         .snapshot_count = c->snapshot_count,
         .catchup_entries = c->snapshot_catchup_entries,
+        .auto_disarm = c->auto_disarm,
         .name = bytes_str(c->name),
         .client_urls = kept,
         .client_url_count = c->advertise_client_urls.count,

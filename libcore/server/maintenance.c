@@ -109,21 +109,13 @@ static int start_compaction(struct server *s, struct errmsg *em)
 
 /* --- defragmentation and the alarm ------------------------------------------------------------ */
 
-static void observe_alarm(struct server *s, struct maintenance_facts *f, struct pb_alarm *alarm)
+static struct pb_alarm own_alarm(const struct server *s)
 {
-    struct alarms *alarms = s->face.member.alarms(s);
-    struct membership *members = s->face.member.members(s);
-    const struct node_condition c = node_condition(&s->status);
-    f->own_alarm = maintenance_alarm_to_clear(alarms, members, s->member_id,
-                                              atomic_load(&s->status.leader), alarm);
-    f->disk_relieved = atomic_load(&s->status.disk_alarm) && !c.refuses &&
-                       node_space_relieved(atomic_load(&s->space.room), c.consent);
-    membership_unref(members);
-    alarm_unref(alarms);
+    return (struct pb_alarm){.member_id = s->member_id, .type = ALARM_NOSPACE};
 }
 
 /* Makes no system call, so a hung disk does not stop the ticks. */
-static struct maintenance_facts observe(struct server *s, struct pb_alarm *alarm)
+static struct maintenance_facts observe(struct server *s)
 {
     const int64_t quota = s->config->quota_backend_bytes;
     struct maintenance_facts f = {.now_ns = now_ns(s),
@@ -141,7 +133,12 @@ static struct maintenance_facts observe(struct server *s, struct pb_alarm *alarm
                          server__store_encoding(s) != BACKEND_ZSTD;
     f.counted = s->config->quota_backend_in_use ? f.store_in_use : f.store;
     f.copy = expands ? (int64_t)atomic_load(&s->store.plain_bytes) : f.store_in_use;
-    if (f.alarm) observe_alarm(s, &f, alarm);
+    if (f.alarm) {
+        struct alarms *alarms = s->face.member.alarms(s);
+        f.own_alarm = alarm_find(alarms, own_alarm(s));
+        f.disk_relieved = node_disk_alarm_may_end(&s->status, atomic_load(&s->space.room));
+        alarm_unref(alarms);
+    }
     return f;
 }
 
@@ -165,23 +162,21 @@ static void disarmed(struct task *t)
     apply_result_free(u->disarm.result);
     if (rc == 0) {
         counter_add(&s->counts.auto_disarms, 1);
-        LOG(s->log, LOG_INFO, "cleared the NOSPACE alarm");
+        LOG(s->log, LOG_INFO, "cleared this member's NOSPACE alarm");
     } else if (rc != E_STOPPED) {
-        LOG(s->log, LOG_WARN, "failed to clear the NOSPACE alarm; will try again",
+        LOG(s->log, LOG_WARN, "failed to clear this member's NOSPACE alarm; will try again",
             LOGF_STR("error", err_text(rc)));
     }
 }
 
-static void disarm(struct server *s, struct pb_alarm alarm)
+static void disarm(struct server *s)
 {
     struct upkeep *u = &s->control.upkeep;
     const uint64_t id = node_ids_next(&s->ids);
-    struct rcbuf *entry = node_disarm_entry(s->alloc, alarm, id);
+    struct rcbuf *entry = node_disarm_entry(s->alloc, own_alarm(s), id);
     if (entry == NULL) {
         maintenance_reclaim_disarmed(&u->reclaim);
     } else {
-        LOG(s->log, LOG_INFO, "clearing a NOSPACE alarm whose cause has ended",
-            LOGF_HEX("member-id", alarm.member_id));
         submit(s, &u->disarm, entry, id, disarmed);
     }
 }
@@ -190,8 +185,7 @@ void server__maintenance_tick(struct server *s)
 {
     struct upkeep *u = &s->control.upkeep;
     if (atomic_load(&s->phase) != SERVER_SERVING) return;
-    struct pb_alarm alarm = {.type = ALARM_NONE};
-    const struct maintenance_facts f = observe(s, &alarm);
+    const struct maintenance_facts f = observe(s);
     const enum maintenance_action action = maintenance_reclaim_step(&u->reclaim, &f);
     atomic_store(&s->counts.auto_defrag_blocked, u->reclaim.lacks_space);
     switch (action) {
@@ -209,7 +203,7 @@ void server__maintenance_tick(struct server *s)
             LOGF_STR("advice", "free disk space, or run `etcd-ctl defrag`, which may use the "
                                "member's reserves"));
         break;
-    case MAINTENANCE_DISARM: disarm(s, alarm); break;
+    case MAINTENANCE_DISARM: disarm(s); break;
     }
 }
 

@@ -111,9 +111,7 @@ static struct maintenance_facts observe(struct host *h, struct pb_alarm own)
         .ample = node_space_ample(&space),
         .alarm = alarm_has(alarms, ALARM_NOSPACE),
         .own_alarm = alarm_find(alarms, own),
-        .disk_relieved =
-            atomic_load(&h->p->status.disk_alarm) &&
-            node_space_relieved(node_space_room(&space), node_condition(&h->p->status).consent),
+        .disk_relieved = node_disk_alarm_may_end(&h->p->status, node_space_room(&space)),
         .busy = h->p->defragmenting,
         .aside = node_condition(&h->p->status).reasons != 0};
 }

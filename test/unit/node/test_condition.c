@@ -548,6 +548,11 @@ static void an_alarm_is_the_disks_until_it_is_also_set_by_hand(void **state)
     pass(E);
     assert_true(alarmed(first) && atomic_load(&first->w.status.disk_alarm));
     assert_false(atomic_load(&other(first, 0)->w.status.disk_alarm));
+    assert_false(node_disk_alarm_may_end(&first->w.status, NODE_MIB));
+    assert_true(node_disk_alarm_may_end(&first->w.status, 20 * NODE_MIB));
+    set_room(other(first, 0), 1024);
+    pass(3);
+    assert_true(node_disk_alarm_may_end(&first->w.status, 0));
     Etcdserverpb__AlarmRequest alarm = ETCDSERVERPB__ALARM_REQUEST__INIT;
     Etcdserverpb__InternalRaftRequest request = ETCDSERVERPB__INTERNAL_RAFT_REQUEST__INIT;
     alarm.action = ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE;

@@ -57,7 +57,7 @@ def a_cluster_that_filled_its_quota_with_history_recovers(folder):
     cluster[1].insist("put", "/after", "2")
     expect(get_all(cluster[2])["/kept"], b"1")
     until(lambda: cluster[0].metric("etcd_server_auto_disarms_total") >= 1, "the count")
-    for line in ("starting auto defragmentation", "cleared the NOSPACE alarm"):
+    for line in ("starting auto defragmentation", "cleared this member's NOSPACE alarm"):
         until(lambda line=line: line in cluster[0].log(), line)
     cluster.expect_equal_hashes()
 

@@ -8,7 +8,7 @@ import time
 
 from cluster import QUICK_ELECTIONS, Cluster, last_release, upstream
 from harness import DEADLINE_S, Member, expect, expect_in, until
-from sample import db, fill, flip, get_all, noise, pairs_of, put_all, read, utl
+from sample import db, fill, flip, get_all, noise, pairs_of, put_all, read, tool, utl
 
 SHORT_LOG = ("--snapshot-count=5", "--snapshot-catchup-entries=1")
 ROW = noise(9000, 1)[5000:5016]  # a part of the value of /noise/1
@@ -121,6 +121,12 @@ def without_a_donor_each_serves_its_intact_keys(folder):
     done = cluster[0].ctl("--command-timeout=1s", *value_of, "/small/0", check=False)
     expect((done.returncode > 0, done.stdout), (True, ""))
     expect_in("--skip-damaged", cluster[0].log())
+    for member in cluster.members:
+        member.kill()
+    saved = [f"{folder}/a.db", f"{folder}/b.db"]
+    for member, path in zip(cluster.members, saved):
+        utl("snapshot", "save", path, f"--data-dir={member.data}", "--skip-damaged")
+    expect(tool("etcd-utl", "diff", *saved).stdout, "+ /small/0\n- /text/1\n")
 
 
 def an_entry_that_needs_the_row_waits_for_the_repair(folder):

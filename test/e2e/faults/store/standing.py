@@ -55,6 +55,17 @@ def only_the_diverged_member_may_be_removed(folder):
     first.insist("put", "b", "2")
 
 
+def a_learner_that_has_stepped_aside_is_not_promoted(folder):
+    cluster = Cluster(folder, *QUICK_ELECTIONS, size=1).start()
+    learner = with_shim(cluster.add(learner=True)).start()
+    with fault("full", learner):
+        until(lambda: "disk_full" in learner.log(), "it steps aside")
+        learner.await_ticks(30)
+        done = cluster[0].ctl("member", "promote", learner.hex_id, check=False)
+        expect_in("in sync with leader", done.stderr)
+    cluster[0].insist("member", "promote", learner.hex_id)
+
+
 def the_alarm_for_full_disks_ends_with_them(folder, size):
     cluster = Cluster(folder, *QUICK_ELECTIONS, size=size)
     members = [with_shim(m) for m in cluster.members]
@@ -76,7 +87,7 @@ def auto_disarm_clears_the_alarm_of_a_restored_backup(folder):
     utl("snapshot", "restore", f"{folder}/backup.db", f"--data-dir={new.data}")
     expect_in(f"memberID:{old.id} alarm:NOSPACE", new.start().ctl("alarm", "list"))
     new.stop()
-    new.flags += ("--auto-disarm", "--auto-defrag-delay=1s")
+    new.flags += ("--auto-disarm",)
     new.start()
     until(lambda: new.ctl("put", "a", "1", check=False).returncode == 0, "a put")
 
@@ -87,6 +98,7 @@ def register(tap):
         (tap.long_case, only_the_diverged_member_may_be_removed),
         (tap.case, the_alarm_for_full_disks_ends_with_them, 1),
         (tap.long_case, the_alarm_for_full_disks_ends_with_them, 3),
+        (tap.long_case, a_learner_that_has_stepped_aside_is_not_promoted),
         (tap.case, auto_disarm_clears_the_alarm_of_a_restored_backup),
     ):
         name = " ".join(["standing:", *case.__name__.split("_"), *map(str, arguments)])

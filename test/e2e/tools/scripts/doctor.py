@@ -419,6 +419,22 @@ def the_report_as_text(folder):
     expect_in("not checked, or only in part: leader, versions, ", text)
 
 
+def a_failed_read_is_no_difference(folder):
+    """The store was never compacted, and the read before one member's hash fails."""
+    cluster = Cluster(folder, *QUICK_ELECTIONS).start()
+    for member in cluster.members:
+        member.insist("put", "a", "1")
+    reads = itertools.count(1)
+
+    def spoil(data):
+        key = b"\n\x06health"
+        return data.replace(key, b"\n\x7fhealth") if key in data and next(reads) > 1 else data
+    relay = Relay(cluster[0], on_request=spoil)
+    findings = doctor(f"{relay.endpoint},{cluster[1].endpoint},{cluster[2].endpoint}")
+    assert next(reads) > 2, "no read has failed"
+    expect([f for f in findings if f["check"] == "hashes" and f["severity"] == "broken"], [])
+
+
 def add(tap):
     for name, run in (("members and their data", members_and_their_data),
                       ("a partitioned member lags", a_partitioned_member_lags),
@@ -442,6 +458,7 @@ def add(tap):
                   [None] * 3, 100)
     tap.long_case("doctor, upstream: no false verdict under load", no_false_verdict_under_load,
                   [None, "ETCD_PEER", "ETCD_36"], 100)
+    tap.case("doctor: a failed read is no difference", a_failed_read_is_no_difference)
     tap.case("doctor: a member has moved", a_member_has_moved)
     tap.case("doctor: a full disk is not a full quota", a_full_disk_is_not_a_full_quota)
     tap.case("doctor: a slow link is read from the metrics", a_slow_link_is_read_from_the_metrics)
