@@ -95,6 +95,8 @@ def backup(site, page):
     for host in (B, C):
         site.run("systemctl stop etcd", host)
     site.run(page.block("A damaged WAL or store"), B)
+    copies = "for copy in a b; do ln -s /var/lib/etcd/default $copy.etcd; done\n"
+    site.run(copies + page.block("Rescuing a damaged store").rstrip() + " || exit 1", B)
     paste(site, page.block("Losing the majority") + at(A) + "etcd-ctl put greeting alone")
     expect(list(voters(site)), ["a"])
     expect("FORCE" in site.run("cat /etc/default/etcd", A), False, "the flag has stayed")
