@@ -40,6 +40,8 @@ struct rpc_watch {
     struct heap timers; /* of struct watch_call, by due_ns */
     struct loop_timer *timer;
     struct loop_timer *retry; /* memory was short */
+    struct loop_timer *admit; /* see watch_shard_gathering() */
+    bool admit_armed;
     struct list calls;        /* of struct watch_call */
     struct list failing;      /* of them, those that end after this step */
     struct rpc_header header; /* of the present step */

@@ -9,6 +9,7 @@ enum {
     TASK_NS = 400 * 1000,
     STEPS_PER_TASK = 256,
     RETRY_MS = 10,
+    ADMIT_MS = 50, /* upstream lets every watcher from the past wait for up to 100 ms */
     /* Of news that concerns no watcher, before the thread is woken to drop it. */
     QUIET_EVENTS_MAX = 32,
     QUIET_BYTES_MAX = 256 * 1024,
@@ -71,6 +72,9 @@ static void run_steps(struct rpc_watch *rw)
     rpc__watch_count(rw);
     if (rc > 0) rpc__watch_kick(rw);
     if (rc < 0) loop_timer_start(rw->retry, RETRY_MS, 0);
+    if (rw->admit_armed || !watch_shard_gathering(rw->shard)) return;
+    rw->admit_armed = true;
+    loop_timer_start(rw->admit, ADMIT_MS, 0);
 }
 
 static void on_step(struct task *task)
@@ -79,6 +83,14 @@ static void on_step(struct task *task)
     rw->t->now_ns = 0;
     rw->step_posted = false;
     run_steps(rw);
+}
+
+static void on_admit(void *arg)
+{
+    struct rpc_watch *rw = arg;
+    rw->admit_armed = false;
+    watch_shard_admit(rw->shard);
+    rpc__watch_kick(rw);
 }
 
 static void on_retry(void *arg)
@@ -265,11 +277,13 @@ static int open_all(struct rpc_watch *rw)
     struct rpc_thread *t = rw->t;
     struct watch_opts opts = {.mvcc = t->member->mvcc,
                               .alloc = t->alloc,
+                              .gathers = true,
                               .sink = rpc__watch_sink(rw),
                               .seed = (uint64_t)(uintptr_t)rw ^ now_ns(rw)};
     int rc = watch_shard_new(&opts, &rw->shard);
     if (rc == 0) rc = loop_timer_open(t->loop, on_timer, rw, &rw->timer);
     if (rc == 0) rc = loop_timer_open(t->loop, on_retry, rw, &rw->retry);
+    if (rc == 0) rc = loop_timer_open(t->loop, on_admit, rw, &rw->admit);
     if (rc == 0 && t->member->hub != NULL) rc = rpc__hub_join(t->member->hub, rw);
     return rc;
 }
@@ -301,6 +315,7 @@ void rpc__watch_deinit(struct rpc_thread *t)
     watch_shard_free(rw->shard);
     if (rw->timer != NULL) loop_timer_close(rw->timer);
     if (rw->retry != NULL) loop_timer_close(rw->retry);
+    if (rw->admit != NULL) loop_timer_close(rw->admit);
     heap_deinit(&rw->timers);
     alloc_free(t->alloc, rw->parts, rw->part_cap * sizeof *rw->parts);
     alloc_free(t->alloc, rw, sizeof *rw);

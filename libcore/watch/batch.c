@@ -173,16 +173,36 @@ int watch_builder_open(struct watch_builder *b, struct mvcc *m, const struct all
     if (PLANTED(PLANT_EARLY)) b->history.to = to + 1;
     b->batch = batch;
     b->last = 0;
-    b->events_max = WATCH_SLICE_EVENTS;
+    b->history.mode = MVCC_HISTORY_BRIEF;
+    b->rows = b->row_bytes = b->expected_bytes = 0;
     b->bytes_max = WATCH_SLICE_BYTES;
     b->step_bytes_max = WATCH_STEP_BYTES;
-    b->wanted = NULL;
+    b->need = NULL;
     return 0;
 }
 
 static bool is_full(const struct watch_builder *b)
 {
-    return b->batch->count >= b->events_max || b->batch->used >= b->bytes_max;
+    return b->rows >= WATCH_SLICE_EVENTS || b->batch->used >= b->bytes_max;
+}
+
+/* Adds as much of a change as is needed. */
+static int sift(struct watch_builder *b, struct mvcc_change *c, struct errmsg *em)
+{
+    struct pb_kv kv;
+    if (pb_kv_decode(c->kv, &kv) < 0) return E_CORRUPT;
+    enum watch_need need = b->need == NULL ? WATCH_NEED_ALL : b->need(b->arg, kv.key, c);
+    if (need != WATCH_NEED_ALL) b->batch->sifted = c->main;
+    if (need == WATCH_NEED_NOTHING) return 0;
+    int rc = 0;
+    if (need == WATCH_NEED_KEY) {
+        c->kv = kv.key; /* its piece is never sent */
+    } else if (c->kv.len < c->brief.whole_bytes) {
+        rc = mvcc_history_kv(&b->history, c, &c->kv, em);
+        if (rc == 0 && pb_kv_decode(c->kv, &kv) < 0) rc = E_CORRUPT;
+    }
+    if (rc == 0 && b->batch->bytes == NULL) rc = reserve_bytes(b->batch, b->expected_bytes);
+    return rc < 0 ? rc : add(b->batch, c, &kv);
 }
 
 /* 1: a row was read; 0: the batch is complete. */
@@ -197,13 +217,9 @@ static int read_row(struct watch_builder *b, struct errmsg *em)
         return 0;
     }
     b->last = c.main;
-    struct pb_kv kv;
-    if (pb_kv_decode(c.kv, &kv) < 0) return E_CORRUPT;
-    if (b->wanted != NULL && is_full(b) && !b->wanted(b->arg, kv.key)) {
-        b->batch->sifted = c.main;
-        return 1;
-    }
-    rc = add(b->batch, &c, &kv);
+    b->rows++;
+    b->row_bytes += c.brief.whole_bytes;
+    rc = sift(b, &c, em);
     return rc < 0 ? rc : 1;
 }
 
@@ -211,9 +227,9 @@ int watch_builder_step(struct watch_builder *b, size_t rows_max, struct errmsg *
 {
     ASSERT(b->batch != NULL);
     int rc = 1;
-    size_t used = b->batch->used;
+    size_t before = b->row_bytes;
     for (size_t i = 0; i < rows_max && rc == 1; i++) {
-        if (b->batch->used - used >= b->step_bytes_max) break;
+        if (b->row_bytes - before >= b->step_bytes_max) break;
         rc = read_row(b, em);
     }
     if (rc < 0) watch_builder_close(b);

@@ -32,7 +32,7 @@ struct watch_batch {
     atomic_uint refs;
     const struct alloc *alloc; /* usable from any thread */
     int64_t from, to;          /* revisions, inclusive; every event of theirs is here, but: */
-    int64_t sifted; /* a revision of which the builder's `wanted` has left events out; 0: none */
+    int64_t sifted; /* the last revision of which the builder has left something out; 0: none */
     struct watch_event *events;
     size_t count, cap;
     struct rcbuf *bytes; /* NULL without events */
@@ -61,21 +61,30 @@ static inline struct bytes watch_event_key(const struct watch_batch *b, const st
 
 /* --- making one -------------------------------------------------------------------------------- */
 
+/* What the readers of a batch need of an event. */
+enum watch_need {
+    WATCH_NEED_NOTHING,
+    WATCH_NEED_KEY, /* they filter it out, but it counts towards the length of a response */
+    WATCH_NEED_ALL
+};
+
 /* Reads history into a batch, step by step. In the caller's storage; zero is closed. */
 struct watch_builder {
     struct mvcc_view view;
     struct mvcc_history history;
     struct watch_batch *batch; /* NULL: closed */
     int64_t last;              /* revision of the last event; 0: none yet */
-    size_t events_max, bytes_max;
+    size_t rows, row_bytes;    /* read so far, needed or not */
+    size_t bytes_max;
     size_t step_bytes_max;
-    /* Asked about each further event of the revision in which the batch became full; NULL, as after opening: all are taken. */
-    bool (*wanted)(void *arg, struct bytes key);
+    size_t expected_bytes; /* of the batch; its buffer begins with that size */
+    /* Is asked before a row is decompressed. NULL, as after opening: all is needed. */
+    enum watch_need (*need)(void *arg, struct bytes key, const struct mvcc_change *change);
     void *arg;
 };
 
-/* Starts on [from, to] (`to` is published). It may end sooner, at the end of the revision in which it reaches `events_max` or
- * `bytes_max`. Any thread. Errors: E_COMPACTED, E_NOMEM. */
+/* Starts on [from, to] (`to` is published). It may end sooner, at the end of the revision in which
+ * it reaches a slice's rows or `bytes_max`. Any thread. Errors: E_COMPACTED, E_NOMEM. */
 int watch_builder_open(struct watch_builder *b, struct mvcc *m, const struct alloc *alloc,
                        int64_t from, int64_t to);
 /* Reads at most `rows_max` rows, fewer when they are large; 1 while there is more, 0 at the end. Errors: E_NOMEM, E_INTR (the pin was broken), E_CORRUPT,

@@ -7,6 +7,9 @@
  * thousand. What the ring of recent batches holds is not read again. A stream that takes no more parks its watchers
  * at their next revision until watch_stream_wake(): a slow watcher costs itself only.
  *
+ * A stream that cannot take a whole slice gets sweeps of its own. Such a sweep sleeps with its
+ * slice while the stream is full, so each row is read once, at the pace of the client.
+ *
  * Every watcher filters by its own next revision; that is what makes joining anywhere exact: no event is lost,
  * repeated or out of order, wherever it stands.
  *
@@ -23,11 +26,21 @@ struct watch_shard;
 struct watch_group;
 struct watch_watcher;
 
+/* The shared sweeps, or a stream's own. There are several, so that watchers that are far behind do
+ * not hold up those that are near. */
+enum { WATCH_SWEEPS_MAX = 4 };
+struct watch_sweeps {
+    struct watch_group *at[WATCH_SWEEPS_MAX];
+    size_t count;
+};
+
 /* In the caller's storage. All fields are the shard's. */
 struct watch_stream {
     struct watch_shard *shard;
     struct list parked; /* watchers that wait for room */
     struct list asking; /* in the shard's list while a progress request is open */
+    struct watch_sweeps own;
+    bool crowded; /* several of its watchers were parked at once, and not all are live again */
     size_t watcher_count;
     size_t behind_count; /* not live */
     size_t future_count; /* live, but p is below their start */
@@ -52,7 +65,7 @@ struct watch_watcher {
     bool no_put, no_delete, prev_kv;
 
     /* the shard's */
-    bool touched, leaving;
+    bool leaving;
     uint8_t place; /* enum watch_place */
     int8_t told;   /* OVERTAKEN: the sink has been told */
     int leave_rc;  /* why it leaves its group: E_AGAIN, E_NOMEM, or what broke */
@@ -63,10 +76,10 @@ struct watch_watcher {
     struct heap_item timer;                      /* among those that start in the future */
     struct watch_watcher *same_next, *same_prev; /* with the same key or range */
     struct watch_watcher *left, *right, *parent, *furthest; /* ranges: the tree */
-    struct watch_watcher *touched_next;
+    struct list touched;                                    /* in the group's list */
     uint32_t priority;
     uint32_t revs; /* revisions gathered now */
-    int64_t rev_first, rev_last;
+    int64_t rev_last;
     size_t hit_first, hit_last; /* + 1 */
 };
 
@@ -98,6 +111,7 @@ struct watch_opts {
     struct watch_sink sink;
     size_t ring_bytes_max; /* 0: WATCH_RING_BYTES_MAX */
     uint64_t seed;         /* of hash tables and trees; best an unknown one */
+    bool gathers;          /* the caller will call watch_shard_admit() */
 };
 
 /* What the ring of recent batches may hold; one batch is kept in any case. */
@@ -115,6 +129,12 @@ void watch_shard_publish(struct watch_shard *s, int64_t to, struct watch_batch *
 /* Does a portion of the work; 1 while there is more to do, 0 when there is none until the next publication, wake or change.
  * Errors: E_NOMEM: call it again in a while. */
 int watch_shard_step(struct watch_shard *s);
+
+/* A client that reconnects resumes its watchers one after another, and each would read the history
+ * alone. So only a few that start far back begin at once, and the rest together at the next
+ * watch_shard_admit(). Returns whether that call is needed; it should follow within some 50 ms. */
+bool watch_shard_gathering(const struct watch_shard *s);
+void watch_shard_admit(struct watch_shard *s);
 
 /* p: every live watcher has all events up to here. */
 int64_t watch_shard_position(const struct watch_shard *s);

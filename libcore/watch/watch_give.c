@@ -2,7 +2,8 @@
  *
  * Events are matched one by one; each watcher that is met gathers runs of neighbouring events. Live watchers get what they
  * gathered at the end of each revision, those of a sweep at the end of the portion, or when they have a thousand
- * revisions: so the events of a revision are always one response, and a history is few. */
+ * revisions: so the events of a revision are always one response, and a history is few.
+ * A sweep may fall asleep between two watchers; its position moves when all have their portion. */
 #include "watch/watch_int.h"
 
 #include "pb/wire.h"
@@ -21,13 +22,12 @@ static int grow(const struct alloc *a, void **block, size_t *cap, size_t size)
     return 0;
 }
 
-static void touch(struct watch_shard *s, struct watch_watcher *w)
+static void touch(struct watch_group *g, struct watch_watcher *w)
 {
-    if (w->touched) return;
-    w->touched = true;
-    w->touched_next = NULL;
-    *s->touched_end = w;
-    s->touched_end = &w->touched_next;
+    if (!list_empty(&w->touched)) return;
+    w->hit_first = 0;
+    w->revs = 0;
+    list_push_back(&g->touched, &w->touched);
 }
 
 /* It leaves at the end of the portion, and comes again for what it has gathered and not got. */
@@ -39,25 +39,25 @@ static void mark_leaving(struct watch_watcher *w, int rc, int64_t next)
     w->hit_first = 0;
 }
 
-static int push_hit(struct watch_shard *s, struct watch_watcher *w, size_t i)
+static int push_hit(struct watch_shard *s, struct watch_group *g, struct watch_watcher *w, size_t i)
 {
-    struct watch__hit *last = w->hit_first == 0 ? NULL : &s->hits[w->hit_last - 1];
+    struct watch__hit *last = w->hit_first == 0 ? NULL : &g->hits[w->hit_last - 1];
     if (last != NULL && last->last + 1 == i) {
         last->last = i;
         return 0;
     }
-    if (s->hit_count == s->hit_cap) {
-        void *v = s->hits;
-        if (grow(s->alloc, &v, &s->hit_cap, sizeof *s->hits) < 0) return E_NOMEM;
-        s->hits = v;
+    if (g->hit_count == g->hit_cap) {
+        void *v = g->hits;
+        if (grow(s->alloc, &v, &g->hit_cap, sizeof *g->hits) < 0) return E_NOMEM;
+        g->hits = v;
     }
-    s->hits[s->hit_count++] = (struct watch__hit){.first = i, .last = i};
+    g->hits[g->hit_count++] = (struct watch__hit){.first = i, .last = i};
     if (w->hit_first == 0) {
-        w->hit_first = s->hit_count;
+        w->hit_first = g->hit_count;
     } else {
-        s->hits[w->hit_last - 1].next = s->hit_count;
+        g->hits[w->hit_last - 1].next = g->hit_count;
     }
-    w->hit_last = s->hit_count;
+    w->hit_last = g->hit_count;
     return 0;
 }
 
@@ -182,12 +182,13 @@ static int share_with_prev(struct watch_shard *s, const struct watch_batch *b, s
 static int make_pieces(struct watch_shard *s, const struct watch_watcher *w,
                        const struct watch_batch *b)
 {
+    const struct watch_group *g = w->group;
     s->piece_count = 0;
     buf_reset(&s->scratch);
     if (w->prev_kv && w->hit_first == w->hit_last)
-        return share_with_prev(s, b, s->hits[w->hit_first - 1]);
-    for (size_t at = w->hit_first; at != 0; at = s->hits[at - 1].next) {
-        const struct watch__hit h = s->hits[at - 1];
+        return share_with_prev(s, b, g->hits[w->hit_first - 1]);
+    for (size_t at = w->hit_first; at != 0; at = g->hits[at - 1].next) {
+        const struct watch__hit h = g->hits[at - 1];
         for (size_t i = h.first; i <= h.last; i++) {
             int rc = add_piece(s, w, b, &b->events[i]);
             if (rc < 0) return rc;
@@ -200,13 +201,14 @@ static int make_pieces(struct watch_shard *s, const struct watch_watcher *w,
 
 /* --- giving -------------------------------------------------------------------------------------- */
 
-static void give_one(struct watch_shard *s, struct watch_group *g, struct watch_watcher *w)
+/* Returns false if the group has to sleep first. */
+static bool give_one(struct watch_shard *s, struct watch_group *g, struct watch_watcher *w)
 {
-    if (w->hit_first == 0 || w->leaving) return;
+    if (w->hit_first == 0 || w->leaving) return true;
     const struct watch_sink *sink = &s->opts.sink;
     const struct watch_batch *b = g->batch;
-    int64_t first = b->events[s->hits[w->hit_first - 1].first].main;
-    int64_t last = b->events[s->hits[w->hit_last - 1].last].main;
+    int64_t first = b->events[g->hits[w->hit_first - 1].first].main;
+    int64_t last = b->events[g->hits[w->hit_last - 1].last].main;
     int rc = sink->writable(sink->arg, w->stream) ? make_pieces(s, w, b) : E_AGAIN;
     if (rc == 0) {
         struct watch_out out = {.revision = g->live ? last : mvcc_revision(s->mvcc),
@@ -214,58 +216,50 @@ static void give_one(struct watch_shard *s, struct watch_group *g, struct watch_
                                 .count = s->piece_count};
         rc = sink->events(sink->arg, w, &out);
     }
+    if (rc == E_AGAIN && watch__may_sleep(g)) return false;
     if (rc == E_INTR) rc = E_NOMEM; /* a view was too old: once more */
     if (rc < 0) {
         mark_leaving(w, rc, PLANTED(PLANT_GAP_AT_PARK) ? first + 1 : first);
-        return;
+        return true;
     }
     w->next = last + 1;
-    w->hit_first = 0;
+    return true;
 }
 
 /* A thousand revisions are a response, whether or not filters left any of their events. */
-static void count_revision(struct watch_shard *s, struct watch_group *g, struct watch_watcher *w,
-                           int64_t rev)
+static void count_revision(struct watch_group *g, struct watch_watcher *w, int64_t rev)
 {
-    if (w->touched && w->revs > 0 && w->rev_last == rev) return;
-    if (!w->touched) w->revs = 0;
-    if (w->revs == WATCH_RESPONSE_REVISIONS) {
-        give_one(s, g, w);
-        w->revs = 0;
-    }
-    w->revs++;
+    if (w->revs > 0 && w->rev_last == rev) return;
     w->rev_last = rev;
+    if (++w->revs == WATCH_RESPONSE_REVISIONS) g->response_full = true;
 }
 
 static void meet(struct watch_shard *s, struct watch_group *g, struct watch_watcher *w, size_t i)
 {
     const struct watch_event *e = &g->batch->events[i];
     if (e->main < w->next || w->leaving) return;
-    if (!g->live) count_revision(s, g, w, e->main);
-    touch(s, w);
-    if (w->leaving || (e->deletion ? w->no_delete : w->no_put)) return;
-    if (push_hit(s, w, i) == 0) return;
+    touch(g, w);
+    if (!g->live) count_revision(g, w, e->main);
+    if (e->deletion ? w->no_delete : w->no_put) return;
+    if (push_hit(s, g, w, i) == 0) return;
     int64_t first = w->hit_first == 0 ? e->main
-                                      : g->batch->events[s->hits[w->hit_first - 1].first].main;
+                                      : g->batch->events[g->hits[w->hit_first - 1].first].main;
     mark_leaving(w, E_NOMEM, first);
+    list_remove(&w->touched); /* it leaves first, before the group can fall asleep */
+    list_push_front(&g->touched, &w->touched);
 }
 
-/* Everybody who was met gets what he gathered, and who must leave leaves. */
-static void give_touched(struct watch_shard *s, struct watch_group *g)
+/* Gives each touched watcher its response. Returns false if the group has to sleep first. */
+static bool give_touched(struct watch_shard *s, struct watch_group *g)
 {
-    struct watch_watcher *w = s->touched;
-    while (w != NULL) {
-        struct watch_watcher *next = w->touched_next;
-        give_one(s, g, w);
-        w->touched = false;
-        w->hit_first = 0;
-        w->revs = 0;
+    while (!list_empty(&g->touched)) {
+        struct watch_watcher *w = LIST_OBJECT(g->touched.next, struct watch_watcher, touched);
+        if (!give_one(s, g, w)) return false;
+        list_remove(&w->touched);
         if (w->leaving) watch__leave(w);
-        w = next;
     }
-    s->touched = NULL;
-    s->touched_end = &s->touched;
-    s->hit_count = 0;
+    g->hit_count = 0;
+    return true;
 }
 
 static size_t meet_all(struct watch_shard *s, struct watch_group *g, size_t i)
@@ -287,11 +281,6 @@ static void shrink(struct watch_shard *s)
 {
     prev_close(s);
     forget_with_prev(s);
-    if (s->hit_cap * sizeof *s->hits > KEPT_BYTES) {
-        alloc_free(s->alloc, s->hits, s->hit_cap * sizeof *s->hits);
-        s->hits = NULL;
-        s->hit_cap = 0;
-    }
     if (s->piece_cap * sizeof *s->pieces > KEPT_BYTES) {
         alloc_free(s->alloc, s->pieces, s->piece_cap * sizeof *s->pieces);
         s->pieces = NULL;
@@ -305,27 +294,45 @@ static void shrink(struct watch_shard *s)
 
 static bool is_enough(const struct watch_group *g, size_t met, size_t events)
 {
-    if (!g->live) return met >= WATCH_SWEEP_HITS;
+    if (!g->live) return met >= WATCH_SWEEP_HITS || g->response_full;
     return met >= WATCH_STEP_HITS || events >= WATCH_STEP_EVENTS;
+}
+
+static bool has_more(const struct watch_group *g, int64_t until)
+{
+    return g->at < g->batch->count && g->batch->events[g->at].main <= until;
+}
+
+/* Matches the next portion of the batch. */
+static void gather(struct watch_shard *s, struct watch_group *g, int64_t until)
+{
+    const struct watch_event *events = g->batch->events;
+    size_t met = 0;
+    g->response_full = false;
+    for (size_t start = g->at; has_more(g, until); g->at++) {
+        bool border = g->at > start && events[g->at].main != events[g->at - 1].main;
+        if (border && g->live) (void)give_touched(s, g);
+        if (border && is_enough(g, met, g->at - start)) break;
+        if (g->count > 0) met += meet_all(s, g, g->at);
+    }
 }
 
 int watch__give(struct watch_shard *s, struct watch_group *g, int64_t until)
 {
-    struct watch_batch *b = g->batch;
-    ASSERT(b != NULL && s->touched == NULL);
-    size_t start = g->at;
-    size_t met = 0;
-    while (g->at < b->count && b->events[g->at].main <= until) {
-        bool border = g->at > start && b->events[g->at].main != b->events[g->at - 1].main;
-        if (border && g->live) give_touched(s, g);
-        if (border) g->pos = b->events[g->at].main;
-        if (border && is_enough(g, met, g->at - start)) break;
-        if (g->count > 0) met += meet_all(s, g, g->at);
-        g->at++;
-    }
-    give_touched(s, g);
-    bool cut = g->at < b->count && b->events[g->at].main <= until;
-    if (!cut) g->pos = (b->to < until ? b->to : until) + 1;
+    const struct watch_batch *b = g->batch;
+    ASSERT(b != NULL);
+    if (list_empty(&g->touched)) gather(s, g, until);
+    bool given = give_touched(s, g);
     shrink(s);
-    return cut ? 1 : 0;
+    if (!given) {
+        watch__sleep(s, g);
+        return 1;
+    }
+    if (g->hit_cap * sizeof *g->hits > KEPT_BYTES) watch__group_free_hits(s, g);
+    if (has_more(g, until)) {
+        g->pos = b->events[g->at].main;
+        return 1;
+    }
+    g->pos = (b->to < until ? b->to : until) + 1;
+    return 0;
 }

@@ -9,19 +9,32 @@ void watch__group_init(struct watch_group *g, const struct watch_shard *s, bool 
     watch__index_init(&g->index, s->alloc, s->opts.seed);
     list_init(&g->watchers);
     list_init(&g->link);
+    list_init(&g->touched);
 }
 
 void watch__group_drop_slice(struct watch_group *g)
 {
     watch_builder_close(&g->builder);
+    while (!list_empty(&g->touched))
+        list_remove(g->touched.next);
+    g->hit_count = 0;
     watch_batch_unref(g->batch);
     g->batch = NULL;
 }
 
-void watch__group_deinit(struct watch_group *g)
+void watch__group_free_hits(const struct watch_shard *s, struct watch_group *g)
+{
+    ASSERT(g->hit_count == 0);
+    alloc_free(s->alloc, g->hits, g->hit_cap * sizeof *g->hits);
+    g->hits = NULL;
+    g->hit_cap = 0;
+}
+
+void watch__group_deinit(const struct watch_shard *s, struct watch_group *g)
 {
     ASSERT(g->count == 0);
     watch__group_drop_slice(g);
+    watch__group_free_hits(s, g);
     watch__index_deinit(&g->index);
 }
 
@@ -41,6 +54,7 @@ int watch__group_add(struct watch_group *g, struct watch_watcher *w)
     int rc = watch__index_add(&g->index, w);
     if (rc < 0) return rc;
     unsift(g, w);
+    g->stream = g->count == 0 || g->stream == w->stream ? w->stream : NULL;
     w->group = g;
     list_remove(&w->link);
     list_push_back(&g->watchers, &w->link);
@@ -55,6 +69,7 @@ void watch__group_drop(struct watch_watcher *w)
     ASSERT(g != NULL && g->count > 0);
     watch__index_remove(&g->index, w);
     list_remove(&w->link);
+    list_remove(&w->touched);
     g->count--;
     w->group = NULL;
     /* What the group has passed need not be looked at again. */
@@ -77,6 +92,7 @@ void watch__set_place(struct watch_watcher *w, enum watch_place place)
         ASSERT(st->behind_count > 0);
         st->behind_count--;
         st->shard->behind_count--;
+        if (st->behind_count == 0) st->crowded = false;
     } else if (now && !was) {
         st->behind_count++;
         st->shard->behind_count++;
@@ -166,9 +182,10 @@ struct watch_batch *watch__ring_find(const struct watch_shard *s, int64_t rev)
 }
 
 /* A sweep gives what it has of a slice as one response, so it takes several batches as one. */
-static int join_batches(const struct watch_shard *s, int64_t until, struct watch_batch *out)
+static int join_batches(const struct watch_shard *s, int64_t until, size_t bytes_max,
+                        struct watch_batch *out)
 {
-    while (out->to < until && out->count < WATCH_SLICE_EVENTS && out->used < WATCH_SLICE_BYTES) {
+    while (out->to < until && out->count < WATCH_SLICE_EVENTS && out->used < bytes_max) {
         const struct watch_batch *b = watch__ring_find(s, out->to + 1);
         if (b == NULL) return 0;
         int rc = watch__batch_append(out, b, out->to + 1);
@@ -177,13 +194,15 @@ static int join_batches(const struct watch_shard *s, int64_t until, struct watch
     return 0;
 }
 
-struct watch_batch *watch__ring_take(const struct watch_shard *s, int64_t rev, int64_t until)
+struct watch_batch *watch__ring_take(const struct watch_shard *s, int64_t rev, int64_t until,
+                                     size_t bytes_max)
 {
     struct watch_batch *first = watch__ring_find(s, rev);
-    if (first == NULL || first->to >= until) return watch_batch_ref(first);
+    if (first == NULL || first->to >= until || first->used >= bytes_max)
+        return watch_batch_ref(first);
     struct watch_batch *out = watch__batch_new(s->alloc, rev, rev - 1);
     if (out == NULL) return watch_batch_ref(first);
-    if (join_batches(s, until, out) == 0) return out;
+    if (join_batches(s, until, bytes_max, out) == 0) return out;
     watch_batch_unref(out);
     return watch_batch_ref(first);
 }

@@ -27,7 +27,14 @@ enum {
     /* A slice of history: large enough that a small history is one response, as upstream's, and a multiple of the
      * revisions of a response, so that a longer one is cut where upstream cuts it. */
     WATCH_SLICE_EVENTS = 8000,
-    WATCH_SLICE_BYTES = 8 * 1024 * 1024,
+    WATCH_SLICE_BYTES = 1024 * 1024,
+    /* The slice of a stream's own sweep: about what the stream takes at once. */
+    WATCH_OWN_SLICE_BYTES = 256 * 1024,
+    /* What sleeping sweeps may hold beside the latest one. The longest sleeper gives way. */
+    WATCH_SLEEPING_BYTES_MAX = 8 * 1024 * 1024,
+    /* Watchers that start more revisions back than this, and how many of them do not wait. */
+    WATCH_FAR_REVISIONS = 64,
+    WATCH_FAR_BURST = 4,
     /* Rows, and bytes of them, read in one step: about 100 us. */
     WATCH_STEP_ROWS = 512,
     WATCH_STEP_BYTES = 256 * 1024,
@@ -40,8 +47,6 @@ enum {
     WATCH_STEP_WATCHERS = 512,
     /* Revisions in a response from history, as upstream. */
     WATCH_RESPONSE_REVISIONS = 1000,
-    /* Sweeps at the same time: those who are far behind do not hold up those who are near. */
-    WATCH_SWEEPS_MAX = 4,
     /* A watcher that is this far ahead of a sweep rather waits for one of its own. */
     WATCH_SWEEP_AHEAD_MAX = 10000,
     WATCH_RING_BATCHES = 1024
@@ -85,7 +90,7 @@ int watch__batch_append(struct watch_batch *out, const struct watch_batch *b, in
 struct watch_group {
     struct watch_index index;
     struct list watchers;
-    struct list link; /* in the shard's sweeps */
+    struct list link; /* in the shard's sweeps; while asleep with a slice, in its sleepers */
     size_t count;
     int64_t pos; /* the next revision to be given; all below were */
     bool live;
@@ -93,6 +98,20 @@ struct watch_group {
     size_t at;                 /* its next event */
     struct watch_builder builder;
     int64_t whole_until; /* slices that begin at or below it are not sifted */
+    size_t last_bytes;   /* of its previous slice */
+
+    /* While a portion of the batch is given: what each touched watcher gets. */
+    struct list touched;
+    struct watch__hit *hits;
+    size_t hit_count, hit_cap;
+    bool response_full; /* a watcher has gathered WATCH_RESPONSE_REVISIONS */
+
+    /* Of a sweep. */
+    struct watch_stream *stream; /* of all its watchers; NULL: they have several */
+    bool own;   /* it is among that stream's sweeps, and not among the shared ones */
+    bool begun; /* it has opened a slice since it was placed */
+    bool asleep;
+    size_t sleeping_bytes;
 };
 
 struct watch__hit {
@@ -105,11 +124,15 @@ struct watch_shard {
     const struct alloc *alloc;
     struct mvcc *mvcc;
     struct watch_group live;
-    struct list sweeps;
-    size_t sweep_count;
-    struct list pending; /* to be given to a sweep */
-    struct list waiting; /* none of the sweeps is for them; tried again when one has ended */
-    struct list asking;  /* streams with an open progress request */
+    struct list sweeps; /* all that are awake */
+    struct watch_sweeps shared;
+    struct list sleepers; /* the longest first */
+    size_t sleeping_bytes;
+    struct list arrivals; /* watchers that wait for watch_shard_admit() */
+    size_t far_count;     /* watchers that did not, since the last call */
+    struct list pending;  /* to be given to a sweep */
+    struct list waiting;  /* none of the sweeps is for them; tried again when one has ended */
+    struct list asking;   /* streams with an open progress request */
     struct heap future;
     int64_t published;
     size_t watcher_count, behind_count;
@@ -122,11 +145,7 @@ struct watch_shard {
         size_t bytes;
     } ring; /* contiguous revisions */
 
-    /* While a batch is given: what each touched watcher gets. */
-    struct watch_watcher *touched;
-    struct watch_watcher **touched_end;
-    struct watch__hit *hits;
-    size_t hit_count, hit_cap;
+    /* The response that is being made. */
     struct watch_piece *pieces;
     size_t piece_count, piece_cap;
     struct buf scratch; /* pieces with prev_kv */
@@ -140,7 +159,8 @@ struct watch_shard {
 /* --- watch_group.c ----------------------------------------------------------------------------------- */
 
 void watch__group_init(struct watch_group *g, const struct watch_shard *s, bool live);
-void watch__group_deinit(struct watch_group *g);
+void watch__group_deinit(const struct watch_shard *s, struct watch_group *g);
+void watch__group_free_hits(const struct watch_shard *s, struct watch_group *g);
 /* Lets go of what is being read or given; the group goes on at its position. */
 void watch__group_drop_slice(struct watch_group *g);
 int watch__group_add(struct watch_group *g, struct watch_watcher *w);
@@ -155,7 +175,8 @@ void watch__leave(struct watch_watcher *w);
 struct watch_batch *watch__ring_find(const struct watch_shard *s, int64_t rev);
 /* Gives a reference to a batch with everything from `rev` on, up to `until` as far as one slice and the ring go: one of the ring's,
  * or several of them joined. NULL when the ring does not have `rev`. */
-struct watch_batch *watch__ring_take(const struct watch_shard *s, int64_t rev, int64_t until);
+struct watch_batch *watch__ring_take(const struct watch_shard *s, int64_t rev, int64_t until,
+                                     size_t bytes_max);
 void watch__ring_put(struct watch_shard *s, struct watch_batch *b);
 void watch__ring_clear(struct watch_shard *s);
 
@@ -168,12 +189,20 @@ int watch__give(struct watch_shard *s, struct watch_group *g, int64_t until);
 
 /* One step of a group towards `until` (inclusive); 1 while there is more. */
 int watch__advance(struct watch_shard *s, struct watch_group *g, int64_t until);
-/* Gives pending watchers to sweeps. */
-void watch__place_pending(struct watch_shard *s);
 /* One step of the next sweep in turn. */
 void watch__sweep_step(struct watch_shard *s);
-void watch__sweep_free(struct watch_shard *s, struct watch_group *g);
 /* Tells a watcher that a compaction has passed it, when its stream takes it. */
 void watch__tell_overtaken(struct watch_watcher *w);
+
+/* --- watch_place.c --- */
+
+/* Gives pending watchers to sweeps. */
+void watch__place_pending(struct watch_shard *s);
+void watch__sweep_free(struct watch_shard *s, struct watch_group *g);
+/* Returns whether the group can wait for a full stream: it has no watcher of another one. */
+bool watch__may_sleep(const struct watch_group *g);
+/* Makes it that stream's own, and stops it until watch__wake_sweeps(). */
+void watch__sleep(struct watch_shard *s, struct watch_group *g);
+void watch__wake_sweeps(struct watch_stream *st);
 
 #endif

@@ -17,12 +17,13 @@ int watch_shard_new(const struct watch_opts *opts, struct watch_shard **out)
     s->mvcc = opts->mvcc;
     watch__group_init(&s->live, s, true);
     list_init(&s->sweeps);
+    list_init(&s->sleepers);
+    list_init(&s->arrivals);
     list_init(&s->pending);
     list_init(&s->waiting);
     list_init(&s->asking);
     heap_init(&s->future, s->alloc, starts_before);
     buf_init(&s->scratch, s->alloc, INT32_MAX);
-    s->touched_end = &s->touched;
     s->published = mvcc_revision(s->mvcc);
     s->live.pos = s->published + 1;
     *out = s;
@@ -33,13 +34,11 @@ void watch_shard_free(struct watch_shard *s)
 {
     if (s == NULL) return;
     ASSERT(s->watcher_count == 0 && list_empty(&s->asking));
-    while (!list_empty(&s->sweeps))
-        watch__sweep_free(s, LIST_OBJECT(s->sweeps.next, struct watch_group, link));
-    watch__group_deinit(&s->live);
+    ASSERT(list_empty(&s->sweeps));
+    watch__group_deinit(s, &s->live);
     watch__ring_clear(s);
     heap_deinit(&s->future);
     buf_deinit(&s->scratch);
-    alloc_free(s->alloc, s->hits, s->hit_cap * sizeof *s->hits);
     alloc_free(s->alloc, s->pieces, s->piece_cap * sizeof *s->pieces);
     alloc_free(s->alloc, s, sizeof *s);
 }
@@ -164,6 +163,17 @@ int watch_shard_step(struct watch_shard *s)
     return has_work(s) ? 1 : 0;
 }
 
+bool watch_shard_gathering(const struct watch_shard *s)
+{
+    return s->far_count > 0;
+}
+
+void watch_shard_admit(struct watch_shard *s)
+{
+    s->far_count = list_empty(&s->arrivals) ? 0 : WATCH_FAR_BURST; /* more are likely to come */
+    list_splice_back(&s->pending, &s->arrivals);
+}
+
 /* --- streams ------------------------------------------------------------------------------------- */
 
 void watch_stream_open(struct watch_stream *st, struct watch_shard *s)
@@ -187,7 +197,9 @@ void watch_stream_wake(struct watch_stream *st)
         struct watch_watcher *w = LIST_OBJECT(at, struct watch_watcher, link);
         if (w->place == WATCH_PARKED) watch__set_place(w, WATCH_PENDING);
     }
+    if (st->parked.next != st->parked.prev) st->crowded = true;
     list_splice_back(&st->shard->pending, &st->parked);
+    watch__wake_sweeps(st);
 }
 
 /* --- watchers ------------------------------------------------------------------------------------ */
@@ -200,7 +212,8 @@ static bool range_is_empty(const struct watch_watcher *w)
 
 static void reset(struct watch_watcher *w, struct watch_stream *st)
 {
-    w->touched = w->leaving = false;
+    w->leaving = false;
+    list_init(&w->touched);
     w->place = WATCH_NEW;
     w->told = 0;
     w->stream = st;
@@ -219,6 +232,15 @@ static int reserve(struct watch_shard *s)
     size_t outside = s->watcher_count - s->live.count + 1;
     int rc = watch__index_reserve(&s->live.index, outside);
     return rc < 0 ? rc : heap_reserve(&s->future, 1);
+}
+
+/* Returns the list for a new watcher that starts in the past. */
+static struct list *queue_for(struct watch_shard *s, const struct watch_watcher *w)
+{
+    if (!s->opts.gathers || s->live.pos - w->next <= WATCH_FAR_REVISIONS) return &s->pending;
+    if (s->far_count == WATCH_FAR_BURST) return &s->arrivals;
+    if (list_empty(&s->pending)) s->far_count++; /* else it has company already */
+    return &s->pending;
 }
 
 int watch_add(struct watch_watcher *w, struct watch_stream *st, int64_t *current)
@@ -252,7 +274,7 @@ int watch_add(struct watch_watcher *w, struct watch_stream *st, int64_t *current
         }
     } else {
         watch__set_place(w, WATCH_PENDING);
-        list_push_back(&s->pending, &w->link);
+        list_push_back(queue_for(s, w), &w->link);
     }
     return 0;
 }
@@ -261,9 +283,10 @@ void watch_remove(struct watch_watcher *w)
 {
     struct watch_stream *st = w->stream;
     struct watch_shard *s = st->shard;
-    ASSERT(!w->touched);
-    if (w->group != NULL) {
+    struct watch_group *g = w->group;
+    if (g != NULL) {
         watch__group_drop(w);
+        if (!g->live && g->count == 0) watch__sweep_free(s, g);
     } else {
         list_remove(&w->link);
     }

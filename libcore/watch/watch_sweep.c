@@ -61,26 +61,45 @@ static void take_batch(struct watch_group *g, struct watch_batch *b)
     g->at = watch_batch_find(b, g->pos);
 }
 
-static bool is_watched(void *arg, struct bytes key)
+static enum watch_need need_of(void *arg, struct bytes key, const struct mvcc_change *change)
 {
     const struct watch_group *g = arg;
+    enum watch_need need = WATCH_NEED_NOTHING;
     struct watch__cover c;
-    return watch__cover_first(&g->index, key, &c) != NULL;
+    const struct watch_watcher *first = watch__cover_first(&g->index, key, &c);
+    for (; first != NULL; first = watch__cover_next(&g->index, &c)) {
+        for (const struct watch_watcher *w = first; w != NULL; w = w->same_next) {
+            if (change->main < w->next) continue;
+            if (!(change->deletion ? w->no_delete : w->no_put)) return WATCH_NEED_ALL;
+            need = WATCH_NEED_KEY;
+        }
+    }
+    return need;
 }
 
-/* A revision cannot be cut into slices. So that one of a million events costs no memory where nobody watches its keys, what
- * exceeds the slice is sifted. */
+/* A slice is sifted: an event that no watcher of the group needs is neither decompressed nor kept. */
 static int open_slice(struct watch_shard *s, struct watch_group *g, int64_t until)
 {
-    struct watch_batch *b = watch__ring_take(s, g->pos, g->live ? g->pos : until);
+    const struct watch_sink *sink = &s->opts.sink;
+    /* Watchers of quiet keys need nothing of their stream, and go on before a compaction passes. */
+    if (g->last_bytes > 0 && watch__may_sleep(g) && !sink->writable(sink->arg, g->stream)) {
+        watch__sleep(s, g);
+        return 1;
+    }
+    size_t bytes_max = g->own ? WATCH_OWN_SLICE_BYTES : WATCH_SLICE_BYTES;
+    struct watch_batch *b = watch__ring_take(s, g->pos, g->live ? g->pos : until, bytes_max);
+    g->begun = true;
     if (b != NULL) {
         take_batch(g, b);
         return 1;
     }
     int rc = watch_builder_open(&g->builder, s->mvcc, s->alloc, g->pos, until);
     if (rc < 0) return refused(s, g, rc);
-    if (g->pos > g->whole_until) g->builder.wanted = is_watched;
+    if (g->pos > g->whole_until) g->builder.need = need_of;
     g->builder.arg = g;
+    g->builder.bytes_max = bytes_max;
+    /* Buffers of one size need not grow, and the heap gives out the same memory again. */
+    if (g->last_bytes >= bytes_max) g->builder.expected_bytes = 2 * bytes_max;
     return 1;
 }
 
@@ -88,7 +107,9 @@ static int read_slice(struct watch_shard *s, struct watch_group *g)
 {
     int rc = watch_builder_step(&g->builder, WATCH_STEP_ROWS, NULL);
     if (rc < 0) return refused(s, g, rc);
-    if (rc == 0) take_batch(g, watch_builder_take(&g->builder));
+    if (rc > 0) return 1;
+    take_batch(g, watch_builder_take(&g->builder));
+    g->last_bytes = g->batch->used;
     return 1;
 }
 
@@ -106,68 +127,6 @@ int watch__advance(struct watch_shard *s, struct watch_group *g, int64_t until)
 }
 
 /* --- sweeps -------------------------------------------------------------------------------------- */
-
-void watch__sweep_free(struct watch_shard *s, struct watch_group *g)
-{
-    list_remove(&g->link);
-    watch__group_deinit(g);
-    alloc_free(s->alloc, g, sizeof *g);
-    s->sweep_count--;
-    list_splice_back(&s->pending, &s->waiting);
-}
-
-static struct watch_group *sweep_new(struct watch_shard *s, int64_t pos)
-{
-    struct watch_group *g = alloc_new(s->alloc, sizeof *g);
-    if (g == NULL) return NULL;
-    watch__group_init(g, s, false);
-    g->pos = pos;
-    list_push_back(&s->sweeps, &g->link);
-    s->sweep_count++;
-    return g;
-}
-
-/* The nearest sweep that has not passed what the watcher wants. */
-static struct watch_group *sweep_for(struct watch_shard *s, const struct watch_watcher *w)
-{
-    struct watch_group *best = NULL;
-    struct list *at = NULL;
-    LIST_EACH(&s->sweeps, at)
-    {
-        struct watch_group *g = LIST_OBJECT(at, struct watch_group, link);
-        if (g->pos > w->next || w->next - g->pos > WATCH_SWEEP_AHEAD_MAX) continue;
-        if (best == NULL || g->pos > best->pos) best = g;
-    }
-    if (best == NULL && s->sweep_count < WATCH_SWEEPS_MAX) best = sweep_new(s, w->next);
-    return best;
-}
-
-static void place_one(struct watch_shard *s, struct watch_watcher *w)
-{
-    if (w->place == WATCH_OVERTAKEN) { /* memory was short when it was to be told */
-        watch__tell_overtaken(w);
-        return;
-    }
-    if (w->next >= s->live.pos) {
-        int rc = watch__group_add(&s->live, w);
-        ASSERT(rc == 0); /* the live index has room for all watchers */
-        return;
-    }
-    bool full = s->sweep_count == WATCH_SWEEPS_MAX;
-    struct watch_group *g = sweep_for(s, w);
-    if (g == NULL && full) {
-        list_push_back(&s->waiting, &w->link);
-    } else if (g == NULL || watch__group_add(g, w) < 0) {
-        s->starved = true;
-        list_push_back(&s->pending, &w->link);
-    }
-}
-
-void watch__place_pending(struct watch_shard *s)
-{
-    for (int i = 0; i < WATCH_STEP_WATCHERS && !list_empty(&s->pending) && !s->starved; i++)
-        place_one(s, LIST_OBJECT(list_pop_front(&s->pending), struct watch_watcher, link));
-}
 
 /* The sweep stands where the live watchers stand: what it has given ends exactly where they go on. */
 static void join(struct watch_shard *s, struct watch_group *g)
@@ -188,16 +147,21 @@ static int64_t sweep_until(const struct watch_shard *s)
     return PLANTED(PLANT_REPEAT_AT_JOIN) ? s->published : s->live.pos - 1;
 }
 
+/* A sweep keeps the turn from opening a slice to giving it, so that only one is read at a time. */
 void watch__sweep_step(struct watch_shard *s)
 {
-    struct list *first = list_pop_front(&s->sweeps);
-    if (first == NULL) return;
-    list_push_back(&s->sweeps, first);
-    struct watch_group *g = LIST_OBJECT(first, struct watch_group, link);
+    if (list_empty(&s->sweeps)) return;
+    struct watch_group *g = LIST_OBJECT(s->sweeps.next, struct watch_group, link);
+    if (!g->begun && !list_empty(&s->pending) && !s->starved) return; /* more may join it */
+    bool gives = g->batch != NULL;
     int64_t compacted = mvcc_compacted(s->mvcc);
     bool idle = g->builder.batch == NULL && g->batch == NULL;
     if (idle && g->pos < compacted && watch__ring_find(s, g->pos) == NULL)
         overtake(s, g, compacted);
     if (g->count > 0 && watch__advance(s, g, sweep_until(s)) == 0) join(s, g);
-    if (g->count == 0) watch__sweep_free(s, g);
+    if (g->count == 0) {
+        watch__sweep_free(s, g);
+    } else if (!g->asleep && (gives || (g->builder.batch == NULL && g->batch == NULL))) {
+        list_push_back(&s->sweeps, list_pop_front(&s->sweeps));
+    }
 }

@@ -6,6 +6,7 @@
 #include "watch/watch_index.c"
 #include "watch/watch_group.c"
 #include "watch/watch_give.c"
+#include "watch/watch_place.c"
 #include "watch/watch_sweep.c"
 #include "watch/watch_shard.c"
 /* clang-format on */

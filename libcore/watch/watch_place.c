@@ -1,0 +1,192 @@
+/* Which sweep a watcher joins, and sweeps that sleep while their stream is full.
+ *
+ * A shared sweep waits for no stream: a watcher that cannot take its response leaves it. If a
+ * stream has many such watchers, each round would serve a few of them and read the slice again for
+ * the rest. They therefore continue in sweeps of that stream alone, which can wait for it. */
+#include "watch/watch_int.h"
+
+/* --- sets of sweeps --- */
+
+static void enlist(struct watch_shard *s, struct watch_group *g, bool own)
+{
+    struct watch_sweeps *set = own ? &g->stream->own : &s->shared;
+    ASSERT(set->count < WATCH_SWEEPS_MAX);
+    set->at[set->count++] = g;
+    g->own = own;
+}
+
+static void delist(struct watch_shard *s, const struct watch_group *g)
+{
+    struct watch_sweeps *set = g->own ? &g->stream->own : &s->shared;
+    size_t kept = 0;
+    for (size_t i = 0; i < set->count; i++) {
+        if (set->at[i] != g) set->at[kept++] = set->at[i];
+    }
+    ASSERT(kept + 1 == set->count);
+    set->count = kept;
+    if (!g->own) list_splice_back(&s->pending, &s->waiting);
+}
+
+/* Takes a sweep out of the turns, or out of the sleepers. */
+static void unlink_sweep(struct watch_shard *s, struct watch_group *g)
+{
+    list_remove(&g->link);
+    s->sleeping_bytes -= g->sleeping_bytes;
+    g->sleeping_bytes = 0;
+}
+
+static struct watch_group *sweep_new(struct watch_shard *s, const struct watch_watcher *w, bool own)
+{
+    struct watch_group *g = alloc_new(s->alloc, sizeof *g);
+    if (g == NULL) return NULL;
+    watch__group_init(g, s, false);
+    g->pos = w->next;
+    g->stream = w->stream;
+    list_push_back(&s->sweeps, &g->link);
+    enlist(s, g, own);
+    return g;
+}
+
+void watch__sweep_free(struct watch_shard *s, struct watch_group *g)
+{
+    unlink_sweep(s, g);
+    delist(s, g);
+    watch__group_deinit(s, g);
+    alloc_free(s->alloc, g, sizeof *g);
+}
+
+/* --- sleeping --- */
+
+static void give_up_slice(struct watch_shard *s, struct watch_group *g)
+{
+    if (g->asleep) unlink_sweep(s, g);
+    watch__group_drop_slice(g);
+    watch__group_free_hits(s, g);
+}
+
+bool watch__may_sleep(const struct watch_group *g)
+{
+    return !g->live && g->stream != NULL && (g->own || g->stream->own.count < WATCH_SWEEPS_MAX);
+}
+
+void watch__sleep(struct watch_shard *s, struct watch_group *g)
+{
+    ASSERT(g->builder.batch == NULL); /* it would hold a view */
+    if (!g->own) {
+        delist(s, g);
+        enlist(s, g, true);
+    }
+    unlink_sweep(s, g);
+    g->asleep = true;
+    if (g->batch == NULL) return;
+    while (s->sleeping_bytes > WATCH_SLEEPING_BYTES_MAX)
+        give_up_slice(s, LIST_OBJECT(s->sleepers.next, struct watch_group, link));
+    g->sleeping_bytes = watch_batch_bytes(g->batch) + g->hit_cap * sizeof *g->hits;
+    /* One huge revision cannot be read in parts, so a few of them may stay. */
+    if (g->sleeping_bytes > WATCH_SLEEPING_BYTES_MAX / 4)
+        g->sleeping_bytes = WATCH_SLEEPING_BYTES_MAX / 4;
+    s->sleeping_bytes += g->sleeping_bytes;
+    list_push_back(&s->sleepers, &g->link);
+}
+
+void watch__wake_sweeps(struct watch_stream *st)
+{
+    struct watch_shard *s = st->shard;
+    if (st->own.count == 0) return;
+    struct watch_group *first = st->own.at[0];
+    delist(s, first); /* the first may fill the stream again, so they take turns */
+    enlist(s, first, true);
+    for (size_t i = 0; i < st->own.count; i++) {
+        struct watch_group *g = st->own.at[i];
+        if (!g->asleep) continue;
+        unlink_sweep(s, g);
+        g->asleep = false;
+        list_push_back(&s->sweeps, &g->link);
+    }
+}
+
+/* --- placing --- */
+
+/* Returns whether the sweep can give everything from `rev` on without reading anything again. */
+static bool can_serve(const struct watch_group *g, int64_t rev)
+{
+    if (g->batch != NULL) return rev > g->batch->to;
+    if (g->builder.batch != NULL && rev <= g->builder.batch->sifted) return false;
+    return rev >= g->pos || !g->begun;
+}
+
+static int64_t distance(const struct watch_group *g, int64_t rev)
+{
+    return rev > g->pos ? rev - g->pos : g->pos - rev;
+}
+
+/* Returns the nearest sweep that can serve `rev`, or NULL. A distant one is a last resort; of the
+ * shared ones then only one that has not begun, because another will end sooner. */
+static struct watch_group *nearest(const struct watch_sweeps *set, int64_t rev)
+{
+    struct watch_group *best = NULL;
+    for (size_t i = 0; i < set->count; i++) {
+        struct watch_group *g = set->at[i];
+        bool resort = set->count == WATCH_SWEEPS_MAX && (g->own || !g->begun);
+        if (!can_serve(g, rev) || (distance(g, rev) > WATCH_SWEEP_AHEAD_MAX && !resort)) continue;
+        if (best == NULL || distance(g, rev) < distance(best, rev)) best = g;
+    }
+    return best;
+}
+
+/* The sweeps of a slow stream may never end, so a watcher cannot wait for that. Returns the
+ * hindmost, ready to go back. */
+static struct watch_group *restart_last(struct watch_shard *s, const struct watch_sweeps *set)
+{
+    struct watch_group *g = set->at[0];
+    for (size_t i = 1; i < set->count; i++) {
+        if (set->at[i]->pos < g->pos) g = set->at[i];
+    }
+    give_up_slice(s, g);
+    struct list *at = NULL;
+    LIST_EACH(&g->watchers, at)
+    {
+        struct watch_watcher *w = LIST_OBJECT(at, struct watch_watcher, link);
+        if (w->next < g->pos) w->next = g->pos;
+    }
+    g->begun = false;
+    return g;
+}
+
+static void place_in_sweep(struct watch_shard *s, struct watch_watcher *w)
+{
+    bool own = w->stream->crowded || w->stream->own.count > 0;
+    const struct watch_sweeps *set = own ? &w->stream->own : &s->shared;
+    bool full = set->count == WATCH_SWEEPS_MAX;
+    struct watch_group *g = nearest(set, w->next);
+    if (g == NULL && full && !own) {
+        list_push_back(&s->waiting, &w->link);
+        return;
+    }
+    if (g == NULL) g = full ? restart_last(s, set) : sweep_new(s, w, own);
+    if (g != NULL && watch__group_add(g, w) == 0) {
+        if (w->next < g->pos) g->pos = w->next;
+        return;
+    }
+    if (g != NULL && g->count == 0) watch__sweep_free(s, g);
+    s->starved = true;
+    list_push_back(&s->pending, &w->link);
+}
+
+static void place_one(struct watch_shard *s, struct watch_watcher *w)
+{
+    if (w->place == WATCH_OVERTAKEN) { /* memory was short when it was to be told */
+        watch__tell_overtaken(w);
+    } else if (w->next < s->live.pos) {
+        place_in_sweep(s, w);
+    } else {
+        int rc = watch__group_add(&s->live, w);
+        ASSERT(rc == 0); /* the live index has room for all watchers */
+    }
+}
+
+void watch__place_pending(struct watch_shard *s)
+{
+    for (int i = 0; i < WATCH_STEP_WATCHERS && !list_empty(&s->pending) && !s->starved; i++)
+        place_one(s, LIST_OBJECT(list_pop_front(&s->pending), struct watch_watcher, link));
+}

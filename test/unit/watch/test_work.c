@@ -1,0 +1,227 @@
+/* The work of catching up: how many rows are scanned, and how many are decompressed. */
+#include "rig.h"
+
+#include "watch/watch_int.h"
+
+enum { VALUE_BYTES = 4000, WATCHERS = 500, ROWS = 2000 };
+
+/* The fake backend, as if it compressed every value: a cursor omits it, and get() decodes it. */
+static struct {
+    struct backend inner;
+    struct backend_brief brief;
+    size_t scanned, decoded;
+    bool briefly;
+} store;
+
+static struct rig_watcher watchers[WATCHERS];
+static char keys[WATCHERS][8];
+
+static int scanned(int rc, struct bytes *v)
+{
+    struct bytes lease;
+    if (rc < 0 || v == NULL) return rc;
+    store.scanned++;
+    store.decoded += !store.briefly;
+    store.brief = (struct backend_brief){.whole_bytes = v->len};
+    return store.briefly ? mvcc_kv_strip(*v, v, &lease) : 0;
+}
+
+static int count_seek(struct backend_cursor *c, struct bytes key, struct bytes *k, struct bytes *v)
+{
+    return scanned(store.inner.seek(c, key, k, v), v);
+}
+
+static int count_next(struct backend_cursor *c, struct bytes *k, struct bytes *v)
+{
+    return scanned(store.inner.next(c, k, v), v);
+}
+
+static int count_get(struct backend_read *r, enum table t, struct bytes key, struct bytes *value)
+{
+    store.decoded++;
+    return store.inner.get(r, t, key, value);
+}
+
+static void be_brief(struct backend_cursor *c, enum backend_need need,
+                     const struct backend_brief **current)
+{
+    store.briefly = true;
+    *current = &store.brief;
+}
+
+/* Writes the keys in turn, ROWS times in all, and begins to count. */
+static void begin(struct rig *r, const struct alloc *alloc)
+{
+    static char value[VALUE_BYTES];
+    memset(value, 'v', sizeof value - 1);
+    assert_int_equal(rig_init(r, alloc), 0);
+    for (unsigned i = 0; i < ROWS; i++) {
+        (void)snprintf(keys[i % WATCHERS], sizeof *keys, "k%03u", i % WATCHERS);
+        (void)kit_put(&r->k, keys[i % WATCHERS], value);
+    }
+    kit_commit(&r->k);
+    rig_publish(r, NULL, false);
+    r->quiet = true;
+    struct backend *b = &r->k.backend.face;
+    memset(&store, 0, sizeof store);
+    store.inner = *b;
+    b->seek = count_seek;
+    b->next = count_next;
+    b->get = count_get;
+    b->cursor_brief = be_brief;
+}
+
+static void add(struct rig *r, size_t i, const char *key, const char *end, int64_t start)
+{
+    watchers[i] = rig_watcher((int)i, key, end, start);
+    rig_add(r, &watchers[i]);
+}
+
+/* The stream takes a few responses at a time. */
+static void read_slowly(struct rig *r, struct watch_stream *st)
+{
+    do {
+        r->room = 7;
+        watch_stream_wake(st);
+        rig_rest(r);
+    } while (r->room == 0);
+}
+
+static void end(struct rig *r, size_t count, size_t events)
+{
+    assert_int_equal(r->events, events);
+    assert_int_equal(watch_shard_behind(r->shard), 0);
+    for (size_t i = 0; i < count; i++)
+        watch_remove(&watchers[i].w);
+    rig_deinit(r);
+}
+
+static void test_resuming_watchers_of_one_stream_read_each_row_once(void **state)
+{
+    struct rig r;
+    struct test_heap heap;
+    test_heap_init(&heap);
+    begin(&r, &heap.alloc);
+    for (size_t i = 0; i < WATCHERS; i++) /* each starts further back */
+        add(&r, i, keys[WATCHERS - 1 - i], NULL, WATCHERS + 1 - (int64_t)i);
+    size_t before = heap.allocation_count;
+    read_slowly(&r, &r.st);
+    assert_int_equal(store.decoded, ROWS);
+    assert_in_range(store.scanned, ROWS, ROWS + ROWS / 20);
+    size_t slices = (size_t)ROWS * VALUE_BYTES / WATCH_OWN_SLICE_BYTES;
+    assert_in_range(heap.allocation_count - before, 1, 10 * slices);
+    end(&r, WATCHERS, ROWS);
+}
+
+static void test_watchers_of_the_same_keys_share_the_rows(void **state)
+{
+    struct rig r;
+    begin(&r, NULL);
+    for (size_t i = 0; i < 200; i++)
+        add(&r, i, "k", "", 1);
+    read_slowly(&r, &r.st);
+    assert_int_equal(store.decoded, ROWS);
+    end(&r, 200, (size_t)200 * ROWS);
+}
+
+static void test_only_values_that_are_sent_are_decoded(void **state)
+{
+    struct rig r;
+    begin(&r, NULL);
+    add(&r, 0, keys[7], NULL, 1);
+    add(&r, 1, "k", "", ROWS + 1);
+    add(&r, 2, "k", "", 1);
+    watchers[2].w.no_put = true;
+    rig_rest(&r);
+    assert_int_equal(store.decoded, r.events);
+    end(&r, 3, ROWS / WATCHERS + 1);
+}
+
+static void test_a_large_deletion_is_read_twice_at_most(void **state)
+{
+    struct rig r;
+    begin(&r, NULL);
+    for (size_t i = 0; i < WATCHERS; i++)
+        add(&r, i, keys[i], NULL, 0);
+    mvcc_entry_begin(r.k.m);
+    assert_int_equal(kit_erase(&r.k, S("k"), ALL_KEYS), WATCHERS);
+    kit_seal(&r.k);
+    kit_commit(&r.k);
+    rig_publish(&r, NULL, false);
+    read_slowly(&r, &r.st);
+    assert_in_range(store.scanned, WATCHERS, 2 * WATCHERS);
+    end(&r, WATCHERS, WATCHERS);
+}
+
+static void test_watchers_that_resume_in_sequence_are_gathered(void **state)
+{
+    struct rig r;
+    begin(&r, NULL);
+    r.shard->opts.gathers = true;
+    for (size_t i = 0; i < WATCHERS; i++) {
+        add(&r, i, keys[i], NULL, i + 1 < WATCHERS ? 2 : ROWS); /* the last one is near */
+        rig_rest(&r);
+    }
+    assert_int_equal(watch_shard_behind(r.shard), WATCHERS - WATCH_FAR_BURST - 1);
+    while (watch_shard_gathering(r.shard))
+        watch_shard_admit(r.shard);
+    rig_rest(&r);
+    assert_in_range(store.scanned, ROWS, (WATCH_FAR_BURST + 2) * ROWS);
+    end(&r, WATCHERS, ROWS - ROWS / WATCHERS + 1);
+}
+
+static void test_a_full_stream_takes_watchers_from_ever_further_back(void **state)
+{
+    struct rig r;
+    begin(&r, NULL);
+    r.room = 0;
+    for (int i = 0; i < 10; i++) {
+        add(&r, (size_t)i, "k", "", ROWS + 2 - 100 * (i + 1));
+        rig_rest(&r);
+    }
+    assert_int_equal(r.st.own.count, WATCH_SWEEPS_MAX);
+    read_slowly(&r, &r.st);
+    end(&r, 10, 5500);
+}
+
+static void test_stalled_streams_give_up_their_slices(void **state)
+{
+    enum { STALLED = 20 };
+    struct watch_stream streams[STALLED];
+    struct rig r;
+    struct test_heap heap;
+    int64_t current = 0;
+    test_heap_init(&heap);
+    begin(&r, &heap.alloc);
+    r.room = 0;
+    for (size_t i = 0; i < STALLED; i++) {
+        watch_stream_open(&streams[i], r.shard);
+        watchers[i] = rig_watcher(0, "k", "", 1);
+        assert_int_equal(watch_add(&watchers[i].w, &streams[i], &current), 0);
+        rig_rest(&r);
+    }
+    assert_in_range(heap.live_bytes, 0, WATCH_SLEEPING_BYTES_MAX + 3 * WATCH_SLICE_BYTES);
+    assert_int_equal(r.k.backend.open_reads, 0);
+    store.decoded = 0;
+    add(&r, STALLED, "k", "", 1);
+    read_slowly(&r, &r.st);
+    assert_int_equal(store.decoded, ROWS);
+    for (size_t i = 0; i < STALLED; i++)
+        read_slowly(&r, &streams[i]);
+    end(&r, STALLED + 1, (size_t)(STALLED + 1) * ROWS);
+    test_heap_check_empty(&heap);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_resuming_watchers_of_one_stream_read_each_row_once),
+        cmocka_unit_test(test_watchers_of_the_same_keys_share_the_rows),
+        cmocka_unit_test(test_only_values_that_are_sent_are_decoded),
+        cmocka_unit_test(test_a_large_deletion_is_read_twice_at_most),
+        cmocka_unit_test(test_watchers_that_resume_in_sequence_are_gathered),
+        cmocka_unit_test(test_a_full_stream_takes_watchers_from_ever_further_back),
+        cmocka_unit_test(test_stalled_streams_give_up_their_slices),
+    };
+    return cmocka_run_group_tests_name("watch work", tests, NULL, NULL);
+}
