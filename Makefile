@@ -49,7 +49,7 @@
 ## make bench-proxy  the CPU time and memory of grpc-proxy
 ## make bench-replay point-in-time recovery against the rate at which a cluster wrote
 ## make bench-soak   SOAK_S=3600 seconds of writes and compaction beside clients that do not read
-## make bench-plots  how cost grows, as CSV and SVG: PLOTS_OUT=build/FLAVOUR/plots PLOTS_CAP=1000000
+## make bench-shapes some 160 shapes of work beside ETCD_PEER, worst first; BENCH_ROWS selects
 ## make bench-smoke  all benchmarks at tiny sizes, to show that they still work
 ##
 ## Variables: PREFIX=/usr/local DESTDIR= CC=gcc|clang|aarch64-linux-gnu-gcc CFLAGS= LDFLAGS= JOBS=CORES

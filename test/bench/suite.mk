@@ -3,7 +3,7 @@ LONG_ONLY += bench
 OWN_TARGET += bench
 bench_COMMAND = test/bench/smoke
 
-BENCHES := secure logins steady soak plots files costs json proxy replay v2 cluster cluster-soak faults store \
+BENCHES := secure logins steady soak files costs json proxy replay v2 cluster cluster-soak faults store \
     kubernetes kubernetes-large kubernetes-apiserver pairs h2load shapes
 .PHONY: bench $(BENCHES:%=bench-%) bench-smoke
 bench: all test-programs

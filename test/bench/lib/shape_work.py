@@ -3,7 +3,6 @@
 Requests are (field number, value) pairs of the messages in proto/. The work is at most
 proportional to the shape's scale, so that a faster growth of its cost is the server's.
 """
-import base64
 import collections
 import random
 
@@ -201,20 +200,22 @@ def history(site, numbers):
     return 3, start
 
 
-@operation({"watch-resume": (), "watch-resume-prev": (WATCH_PREV_KV,)}, writes=True)
-def watch_resume(site, shape, *fields):
-    """Each watcher has its own key, as after a reconnect of Go's client."""
+@operation({"watch-resume": (False,), "watch-resume-prev": (False, WATCH_PREV_KV),
+            "watch-reconnect": (True,)}, writes=True)
+def watch_resume(site, shape, in_turn, *fields):
+    """Each watcher has its own key. After a reconnect, Go's client creates them in turn."""
     count = min(shape.scaled(500), shape.keys)
     start = history(site, [n % count for n in range(shape.keys)])
+    watchers = [((1, key(n)), start, *fields) for n in range(count)]
     with site.measured():
-        site.finish(watch(site, [((1, key(n)), start, *fields) for n in range(count)], shape.keys))
+        site.finish(watch(site, watchers, shape.keys, in_turn=in_turn))
 
 
 @operation("watch-resume-apart", writes=True)
 def watch_resume_apart(site, shape):
     """The same, but each watcher has missed a different part of the history."""
-    count, rounds = min(shape.scaled(500), shape.keys), 20
-    rounds = min(rounds, shape.keys // count)
+    count = min(shape.scaled(500), shape.keys)
+    rounds = min(20, shape.keys // count)
     starts = [history(site, range(count)) for _ in range(rounds)][::-1]
     watchers = [((1, key(n)), starts[n % rounds]) for n in range(count)]
     with site.measured():
@@ -438,15 +439,15 @@ def permit(role, number):
 @operation("users", filled=False, writes=True)
 def users(site, shape):
     """Users with a role each, from creation to deletion. Upstream's cost is quadratic."""
-    names = [f"tenant-{n}" for n in range(shape.scaled(200))]
+    names = [f"tenant-{n}" for n in range(shape.scaled(250))]
     alone, pairs = [message((1, n)) for n in names], [message((1, n), (2, n)) for n in names]
-    first, second = (base64.b64encode(b"$2a$10$" + letter * 53) for letter in (b"a", b"b"))
+    no_password = 3, message((1, True))  # a hash would be all of the cost
     enable_auth(site)
     with site.measured():
         for method, requests in {
                 "RoleAdd": alone, "RoleGrantPermission": [permit(n, 0) for n in names],
-                "UserAdd": [message((1, n), (4, first)) for n in names], "UserGrantRole": pairs,
-                "UserChangePassword": [message((1, n), (3, second)) for n in names],
+                "UserAdd": [message((1, n), no_password) for n in names], "UserGrantRole": pairs,
+                "UserChangePassword": alone,
                 "UserGet": alone, "RoleGet": alone, "UserList": [b""] * 5, "RoleList": [b""] * 5,
                 "RoleRevokePermission": [message((1, n), (2, key(0)), (3, key(0) + "z"))
                                          for n in names],

@@ -23,6 +23,7 @@ struct transport transport_open(int fd)
     if (ssl == NULL || SSL_use_certificate_chain_file(ssl, cert) != 1 ||
         SSL_use_PrivateKey_file(ssl, key, SSL_FILETYPE_PEM) != 1 ||
         SSL_set_alpn_protos(ssl, ALPN, sizeof ALPN) != 0 || SSL_set_fd(ssl, fd) != 1 ||
+        SSL_set1_groups_list(ssl, "X25519:P-256") != 1 || /* as Go, whatever the system prefers */
         SSL_connect(ssl) != 1) {
         (void)fprintf(stderr, "load: the TLS handshake failed\n");
         ERR_print_errors_fp(stderr);
