@@ -8,7 +8,7 @@
 enum {
     ZIP_WBITS_GZIP = 15 + 16, /* zlib: the largest window, with gzip's head and tail */
     ZIP_MEM_LEVEL = 8,
-    /* An I/O thread compresses. zlib's default takes twice as long, to save a sixth of JSON. */
+    /* An I/O thread compresses. zlib's default is much slower, and saves a fifth of JSON. */
     ZIP_LEVEL = 2,
     ZIP_STEP_BYTES = 16384,
     ZIP_PIECE_BYTES = 16384 - 128 /* with a segment's head, it fills a block of the pool */

@@ -100,7 +100,7 @@ static struct rpc_watcher *watcher_new(const struct rpc_thread *t,
     w->w.start = q->start_revision;
     w->w.prev_kv = q->prev_kv;
     w->progress = q->progress_notify;
-    w->fragment = q->fragment;
+    w->w.fragment = q->fragment;
     w->silent = true;
     for (size_t i = 0; i < q->n_filters; i++) {
         if (q->filters[i] == ETCDSERVERPB__WATCH_CREATE_REQUEST__FILTER_TYPE__NOPUT)

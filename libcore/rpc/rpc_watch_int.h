@@ -89,7 +89,6 @@ struct rpc_watcher {
     int64_t id;
     size_t bytes; /* of this block; key and end stand behind it */
     bool progress;
-    bool fragment;
     bool silent; /* nothing was sent since the last tick */
 };
 

@@ -253,7 +253,7 @@ static int sink_events(void *arg, struct watch_watcher *watcher, const struct wa
     /* E_NOMEM leaves the watcher behind, and has the shard try again soon. */
     if (FAILPOINT_DELAYS("beforeSendWatchResponse", start_ns, &s->pause_ns)) return E_NOMEM;
     rpc__output(s->c);
-    if (w->fragment && out->count > 1 && head.len + pieces_bytes(out) >= max) {
+    if (w->w.fragment && out->count > 1 && head.len + pieces_bytes(out) >= max) {
         rc = send_fragments(s, &h, out, max);
     } else {
         rc = reserve_parts(rw, out->count + 1);

@@ -63,6 +63,7 @@ struct watch_watcher {
     struct bytes end; /* likewise; empty: one key; one zero byte: all keys >= key */
     int64_t start;    /* <= 0: from now */
     bool no_put, no_delete, prev_kv;
+    bool fragment; /* the sink splits large responses */
 
     /* the shard's */
     bool leaving;

@@ -28,6 +28,8 @@ enum {
      * revisions of a response, so that a longer one is cut where upstream cuts it. */
     WATCH_SLICE_EVENTS = 8000,
     WATCH_SLICE_BYTES = 1024 * 1024,
+    /* The first slice for a watcher with `fragment`, which expects a large history in one piece. */
+    WATCH_FRAGMENTS_SLICE_BYTES = 8 * 1024 * 1024,
     /* The slice of a stream's own sweep: about what the stream takes at once. */
     WATCH_OWN_SLICE_BYTES = 256 * 1024,
     /* What sleeping sweeps may hold beside the latest one. The longest sleeper gives way. */

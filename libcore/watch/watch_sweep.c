@@ -77,6 +77,15 @@ static enum watch_need need_of(void *arg, struct bytes key, const struct mvcc_ch
     return need;
 }
 
+static size_t slice_bytes(const struct watch_group *g)
+{
+    ASSERT(g->count > 0);
+    if (g->own) return WATCH_OWN_SLICE_BYTES;
+    const struct watch_watcher *first = LIST_OBJECT(g->watchers.next, struct watch_watcher, link);
+    return first->fragment && !g->begun && !g->live ? WATCH_FRAGMENTS_SLICE_BYTES
+                                                    : WATCH_SLICE_BYTES;
+}
+
 /* A slice is sifted: an event that no watcher of the group needs is neither decompressed nor kept. */
 static int open_slice(struct watch_shard *s, struct watch_group *g, int64_t until)
 {
@@ -86,7 +95,7 @@ static int open_slice(struct watch_shard *s, struct watch_group *g, int64_t unti
         watch__sleep(s, g);
         return 1;
     }
-    size_t bytes_max = g->own ? WATCH_OWN_SLICE_BYTES : WATCH_SLICE_BYTES;
+    size_t bytes_max = slice_bytes(g);
     struct watch_batch *b = watch__ring_take(s, g->pos, g->live ? g->pos : until, bytes_max);
     g->begun = true;
     if (b != NULL) {
