@@ -13,6 +13,7 @@
 #include "offline/defrag.h"
 #include "offline/downgrade.h"
 #include "offline/save.h"
+#include "os/crew.h"
 #include "os/filelock.h"
 #include "os/heap.h"
 #include "print/rows.h"
@@ -444,13 +445,16 @@ int utl_migrate(void *arg, struct cli_call *call, struct errmsg *em)
     if (status == CLI_OK) status = check_data_dir(u, cli_text(v->data_dir), em);
     if (status != CLI_OK) return status;
     utl_begin_job(u, call);
-    struct convert_dir_opts o = {
-        .base = {.disk = &u->disk, .alloc = &os_heap, .progress = convert_progress, .arg = u},
-        .dir = &dir,
-        .user = name_user,
-        .user_arg = u,
-        .force = v->force,
-        .dry_run = v->dry_run};
+    struct convert_dir_opts o = {.base = {.disk = &u->disk,
+                                          .alloc = &os_heap,
+                                          .crew = &os_crew,
+                                          .progress = convert_progress,
+                                          .arg = u},
+                                 .dir = &dir,
+                                 .user = name_user,
+                                 .user_arg = u,
+                                 .force = v->force,
+                                 .dry_run = v->dry_run};
     int rc = find_dir(u, v, &dir, em);
     if (rc == 0 && target.major > 0 && v->storage.len > 0 && !v->dry_run) {
         /* Several steps: each has its say before the first one writes. */

@@ -551,7 +551,7 @@ int backend_build_put_packed(struct backend_build *b, const struct row *row,
                              const struct row_head *head, struct errmsg *em)
 {
     const struct record_sink sink = {sink_put, sink_room, b};
-    ASSERT(b->writer.encoding == BACKEND_ZSTD && head->codec == ROW_CODEC_ZSTD);
+    ASSERT(b->writer.encoding != BACKEND_FORMAT_1 && head->codec == ROW_CODEC_ZSTD);
     ASSERT(row_is_revision(TABLE_KEY, row->key));
     int rc = check_order(b, TABLE_KEY, row->key, em);
     if (rc < 0) return rc;

@@ -37,7 +37,7 @@ int backend_build_put(struct backend_build *b, enum table t, struct bytes key, s
                       struct errmsg *em);
 
 /* The same for a revision that is compressed already: `row` has the body that follows `head`
- * (row.h). The encoding must be BACKEND_ZSTD. */
+ * (row.h). The file must have format 2. */
 int backend_build_put_packed(struct backend_build *b, const struct row *row,
                              const struct row_head *head, struct errmsg *em);
 

@@ -137,6 +137,13 @@ void row_writer_deinit(struct row_writer *w); /* all zeros is allowed */
 int row_write(struct row_writer *w, enum table t, struct record row, const struct record_sink *sink,
               struct table_tally *tally);
 
+/* Returns true if `row` is a revision that is long enough to be compressed. */
+bool row_may_shrink(enum table t, struct record row);
+
+/* Compresses the value `kv` of such a row for row_write_body(): sets `*head`, and appends the body
+ * to `body`. Does neither if the value does not shrink. Errors: E_TOOBIG, E_NOMEM. */
+int row_pack(struct row_writer *w, struct bytes kv, struct row_head *head, struct buf *body);
+
 /* Gives the records of a row that was read with ROW_WANT_BODY to `sink`. Borrows all.
  * Errors: E_NOMEM; those of the sink. */
 int row_write_body(struct row_writer *w, struct bytes revision, const struct row_head *head,

@@ -256,6 +256,44 @@ int row_write_body(struct row_writer *w, struct bytes revision, const struct row
     return write_pieces(w, revision, head, parts, sink);
 }
 
+/* Returns the head of `kv`, and the parts of its body. Unless NULL, `packed` replaces `middle`. */
+static struct row_head lay_out(struct bytes kv, struct bytes middle, const struct buf *packed,
+                               struct bytes body[PART_COUNT - 1])
+{
+    const struct bytes front = bytes_of(kv.data, (size_t)(middle.data - kv.data));
+    const struct bytes back = bytes_of(middle.data + middle.len, kv.len - front.len - middle.len);
+    const struct bytes stored = packed != NULL ? buf_bytes(packed) : middle;
+    body[0] = front;
+    body[1] = back;
+    body[2] = stored;
+    return (struct row_head){.codec = packed != NULL ? ROW_CODEC_ZSTD : ROW_CODEC_NONE,
+                             .value_bytes = (uint32_t)kv.len,
+                             .value_crc = crc32c(kv),
+                             .front_bytes = (uint32_t)front.len,
+                             .back_bytes = (uint32_t)back.len,
+                             .body_bytes = (uint32_t)(front.len + back.len + stored.len)};
+}
+
+bool row_may_shrink(enum table t, struct record row)
+{
+    return row_is_revision(t, row.key) && row.bytes.len >= COMPRESS_BYTES_MIN;
+}
+
+int row_pack(struct row_writer *w, struct bytes kv, struct row_head *head, struct buf *body)
+{
+    struct bytes parts[PART_COUNT] = {BYTES_EMPTY};
+    if (kv.len > VALUE_BYTES_MAX) return E_TOOBIG;
+    const struct bytes middle = middle_of(kv);
+    int rc = compress(w, middle);
+    if (rc <= 0) return rc;
+    const struct row_head made = lay_out(kv, middle, &w->packed, parts);
+    rc = buf_reserve(body, made.body_bytes);
+    if (rc < 0) return rc;
+    take(parts, made.body_bytes, body);
+    *head = made;
+    return 0;
+}
+
 static int write_revision(struct row_writer *w, struct record row, const struct record_sink *sink,
                           uint32_t *sum)
 {
@@ -264,18 +302,10 @@ static int write_revision(struct row_writer *w, struct record row, const struct 
     int packed = compress(w, middle);
     if (packed < 0) return packed;
     if (!packed && kv.len <= PAGE_PAYLOAD_BYTES) return write_whole(w, TABLE_KEY, row, sink, sum);
-    const struct bytes front = bytes_of(kv.data, (size_t)(middle.data - kv.data));
-    const struct bytes back = bytes_of(middle.data + middle.len, kv.len - front.len - middle.len);
-    const struct bytes stored = packed ? buf_bytes(&w->packed) : middle;
-    const struct row_head head = {.codec = packed ? ROW_CODEC_ZSTD : ROW_CODEC_NONE,
-                                  .value_bytes = (uint32_t)kv.len,
-                                  .value_crc = crc32c(kv),
-                                  .front_bytes = (uint32_t)front.len,
-                                  .back_bytes = (uint32_t)back.len,
-                                  .body_bytes = (uint32_t)(front.len + back.len + stored.len)};
     uint8_t raw[ROW_HEAD_BYTES];
+    struct bytes parts[PART_COUNT] = {bytes_of(raw, sizeof raw)};
+    const struct row_head head = lay_out(kv, middle, packed ? &w->packed : NULL, parts + 1);
     write_head(&head, raw);
-    struct bytes parts[PART_COUNT] = {bytes_of(raw, sizeof raw), front, back, stored};
     *sum = row_sum(TABLE_KEY, row.key, head.value_crc);
     return write_pieces(w, row.key, &head, parts, sink);
 }
@@ -296,9 +326,8 @@ int row_write(struct row_writer *w, enum table t, struct record row, const struc
     if (row_is_piece(t, row.key)) return E_INVAL;
     if (row.bytes.len > VALUE_BYTES_MAX) return E_TOOBIG;
     struct row counted = {.key = row.key, .value = {.whole_bytes = row.bytes.len}};
-    int rc = row_is_revision(t, row.key) && row.bytes.len >= COMPRESS_BYTES_MIN
-                 ? write_revision(w, row, sink, &counted.sum)
-                 : write_whole(w, t, row, sink, &counted.sum);
+    int rc = row_may_shrink(t, row) ? write_revision(w, row, sink, &counted.sum)
+                                    : write_whole(w, t, row, sink, &counted.sum);
     if (rc == 0) tally_add(tally, &counted);
     trim(&w->packed);
     trim(&w->record);

@@ -2,11 +2,13 @@
 #include "backend/build.h"
 #include "backend/row.h"
 #include "convert/convert_int.h"
+#include "convert/packer.h"
 
 /* Rows on their way into the new file, and those laid over them. */
 struct pusher {
     const struct convert_copy *c;
     struct backend_build *build;
+    struct convert__packer *packer; /* NULL: the builder compresses */
     struct convert_result *result;
     struct errmsg *em;
     uint32_t begun; /* tables: bits */
@@ -19,6 +21,7 @@ struct pusher {
 static int put(struct pusher *p, struct bytes key, struct bytes value)
 {
     p->result->row_count[p->table]++;
+    if (p->packer != NULL) return convert__packer_put(p->packer, p->table, key, value, p->em);
     return backend_build_put(p->build, p->table, key, value, p->em);
 }
 
@@ -104,9 +107,15 @@ int convert__fill_lmdb(const struct convert_copy *c, struct disk_file *file,
                                       .arg = &p,
                                       .tables = CONVERT_ALL_TABLES,
                                       .for_copy = true};
-    int rc = backend_build_new(o->alloc, o->disk, file, c->encoding, &p.build);
+    /* A store of format 2 brings most rows compressed, and those go to the builder directly. */
+    const bool packs = o->crew != NULL && c->encoding == BACKEND_ZSTD && c->from->format != 2;
+    int rc = backend_build_new(o->alloc, o->disk, file, packs ? BACKEND_UNCOMPRESSED : c->encoding,
+                               &p.build);
+    if (rc == 0 && packs) rc = convert__packer_new(o->crew, p.build, &p.packer);
     if (rc == 0) rc = convert_scan(c->from, &scan, &why->source);
     if (rc == 0) rc = push_rest(&p);
+    if (rc == 0 && packs) rc = convert__packer_flush(p.packer, p.em);
+    convert__packer_free(p.packer);
     if (rc == 0) rc = backend_build_end(p.build, p.em);
     if (rc == 0) result->bytes = backend_build_bytes(p.build);
     backend_build_free(p.build);

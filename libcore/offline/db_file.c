@@ -8,6 +8,7 @@
 #include "offline/advice.h"
 #include "offline/snap_digest.h"
 #include "offline/spool.h"
+#include "os/crew.h"
 #include "os/filelock.h"
 #include "snap/datadir.h"
 
@@ -69,8 +70,11 @@ static int tell_progress(void *arg, uint64_t done_bytes, uint64_t total_bytes)
 static int open_source(struct offline_db *db, struct errmsg *em)
 {
     struct convert_source *s = &db->source;
-    db->reading = (struct convert_opts){
-        .disk = db->o->disk, .alloc = db->o->alloc, .progress = tell_progress, .arg = db};
+    db->reading = (struct convert_opts){.disk = db->o->disk,
+                                        .alloc = db->o->alloc,
+                                        .crew = &os_crew,
+                                        .progress = tell_progress,
+                                        .arg = db};
     *s = (struct convert_source){.o = &db->reading,
                                  .path = db->name,
                                  .file = db->file,

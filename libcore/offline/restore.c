@@ -93,8 +93,8 @@ static void hash_text(const uint8_t *digest, char out[SHA_TEXT_BYTES])
     (void)snprintf(out + at, SHA_TEXT_BYTES - at, "]");
 }
 
-/* A thread reads the file from end to end for its hash while this one looks at its pages and rows, which takes a third of that. Nothing is
- * made before both are done. */
+/* A thread reads the file for its hash while this one validates and copies it. No directory gets
+ * its name before both are done. */
 struct hashing {
     const struct offline_opts *o;
     const char *path;
@@ -140,12 +140,14 @@ static void hash_begin(struct hashing *h)
     if (!h->running) run_hash(h); /* then one after the other */
 }
 
-/* Waits for it. */
-static int hash_end(struct hashing *h, struct errmsg *em)
+/* Waits for it, and returns `rc` if the hash is right: upstream reports a wrong one before any
+ * other fault. May be called again. */
+static int hash_end(struct hashing *h, int rc, struct errmsg *em)
 {
     if (h->running) thread_join(&h->thread);
+    h->running = false;
     if (h->rc < 0) *em = h->em;
-    return h->rc;
+    return h->rc < 0 ? h->rc : rc;
 }
 
 static const char *name_of(const struct offline_restore *r)
@@ -343,7 +345,6 @@ static void warn_of_alarms(const struct offline_opts *o, struct offline_db *db)
     alarm_unref(alarms);
 }
 
-/* Makes all targets, then gives them their names. */
 static int make_all(const struct offline_restore *r, const struct convert_copy *copy,
                     const struct offline_restore_target *t, struct offline__restore_dir *dirs,
                     size_t count, struct errmsg *em)
@@ -353,8 +354,6 @@ static int make_all(const struct offline_restore *r, const struct convert_copy *
         rc = convert_copy(copy, dirs[i].db, NULL, em);
         if (rc == 0) rc = offline__restore_dir_log(&dirs[i], r->cluster, t[i].member, em);
     }
-    for (size_t i = 0; i < count && rc == 0; i++)
-        rc = offline__restore_dir_place(&dirs[i], em);
     return rc;
 }
 
@@ -373,35 +372,36 @@ static int restore_from(const struct offline_restore *r, struct offline_db *db, 
     return make_all(r, &copy, t, dirs, count, em);
 }
 
-/* The whole file is looked at: by its hash, whose fault is told first as upstream does it, and by its pages and rows. Close `*db`
- * in any case. */
-static int look_at(const struct offline_restore *r, struct offline_db **db, int64_t *latest,
-                   struct errmsg *em)
-{
-    struct hashing h = {.o = r->opts, .path = r->snapshot};
-    struct errmsg why = {""};
-    int rc = check_trailer(r, &h.file_bytes, em);
-    if (rc < 0) return rc;
-    hash_begin(&h);
-    rc = offline_db_open_as(r->opts, r->snapshot, r->name, db, &why);
-    if (rc == 0) rc = scan(*db, latest, &why);
-    if (rc < 0) *em = why;
-    int hashed = hash_end(&h, em);
-    return hashed < 0 ? hashed : rc;
-}
-
-/* As look_at(), through a temporary copy if the snapshot is compressed. */
-static int look_into(const struct offline_restore *r, struct offline_spool *copy,
+/* Opens the snapshot, through a temporary copy if it is compressed, starts its hash, and validates
+ * its pages and rows. Close `*db` in any case. */
+static int look_into(const struct offline_restore *r, struct offline_spool *copy, struct hashing *h,
                      struct offline_db **db, int64_t *latest, struct errmsg *em)
 {
     struct offline_restore plain = *r;
     struct offline_opts spooling = *r->opts;
     if (r->spool_dir != NULL) spooling.temp_dir = r->spool_dir;
     int rc = offline_spool_unpack(&spooling, r->snapshot, name_of(r), copy, em);
-    if (rc <= 0) return rc < 0 ? rc : look_at(r, db, latest, em);
-    plain.snapshot = copy->path;
-    plain.name = name_of(r);
-    return look_at(&plain, db, latest, em);
+    if (rc > 0) {
+        plain.snapshot = copy->path;
+        plain.name = name_of(r);
+    }
+    if (rc >= 0) rc = check_trailer(&plain, &h->file_bytes, em);
+    if (rc < 0) return rc;
+    h->path = plain.snapshot;
+    hash_begin(h);
+    rc = offline_db_open_as(r->opts, plain.snapshot, plain.name, db, em);
+    if (rc == 0) rc = scan(*db, latest, em);
+    /* A replay takes long, and prints what it finds. */
+    return r->replay != NULL ? hash_end(h, rc, em) : rc;
+}
+
+static int place_all(const struct offline_restore *r, struct offline__restore_dir *dirs,
+                     size_t count, struct errmsg *em)
+{
+    int rc = 0;
+    for (size_t i = 0; i < count && rc == 0 && !r->dry_run; i++)
+        rc = offline__restore_dir_place(&dirs[i], em);
+    return rc;
 }
 
 static int mark_all(const struct offline_restore *r, const struct offline_restore_target *t,
@@ -421,14 +421,17 @@ int offline_restore(const struct offline_restore *r, const struct offline_restor
     ASSERT(count > 0 && (r->bump_revision > 0) == r->mark_compacted);
     struct offline_db *db = NULL;
     struct offline_spool copy = {.fd = 0};
+    struct hashing hash = {.o = r->opts};
     struct arena arena;
     int64_t latest = 0;
     arena_init(&arena, r->opts->alloc, SIZE_MAX / 2);
     struct offline__restore_dir *dirs = arena_zero(&arena, count * sizeof *dirs);
     int rc = dirs == NULL ? E_NOMEM : mark_all(r, t, dirs, count, em);
-    if (rc == 0) rc = look_into(r, &copy, &db, &latest, em);
+    if (rc == 0) rc = look_into(r, &copy, &hash, &db, &latest, em);
     if (rc == 0 && r->replay != NULL) rc = offline__restore_replay(r->replay, &db, &latest, em);
     if (rc == 0) rc = restore_from(r, db, latest, t, dirs, count, &arena, em);
+    rc = hash_end(&hash, rc, em);
+    if (rc == 0) rc = place_all(r, dirs, count, em);
     if (rc == 0) warn_of_alarms(r->opts, db);
     offline_db_close(db);
     offline_spool_close(&copy);

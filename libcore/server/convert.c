@@ -11,6 +11,7 @@
 #include <stdio.h>
 
 #include "base/err.h"
+#include "os/crew.h"
 #include "os/filelock.h"
 #include "preflight/preflight.h"
 #include "server/convert_check.h"
@@ -74,6 +75,7 @@ static int convert(struct server *s, bool fresh, struct errmsg *em)
     struct conversion c = {.s = s, .start_ns = now_ns(s), .told_ns = now_ns(s)};
     struct convert_dir_opts o = {.base = {.disk = s->disk,
                                           .alloc = s->alloc,
+                                          .crew = &os_crew,
                                           .progress = on_progress,
                                           .arg = &c,
                                           .encoding = server__store_encoding(s)},

@@ -1,4 +1,5 @@
 /* Files: golden stores go to LMDB and back with equal tables; rows laid over; every write that fails. */
+#include "base/endian.h"
 #include "fixture.h"
 
 #include "bbolt/bbolt_write.h"
@@ -209,6 +210,80 @@ static void both_kinds_have_one_hash_with_long_keys(void **state)
     world_deinit(&w);
 }
 
+/* A crew whose work happens as late as it may, and whose every third thread fails to start. */
+struct late_work {
+    void (*run)(void *arg);
+    void *arg;
+};
+
+static unsigned starts;
+
+static unsigned one_core(void)
+{
+    return 1;
+}
+
+static void *start_late(void (*run)(void *arg), void *arg)
+{
+    struct late_work *work = ++starts % 3 == 0 ? NULL : malloc(sizeof *work);
+    if (work != NULL) *work = (struct late_work){run, arg};
+    return work;
+}
+
+static void join_late(void *handle)
+{
+    struct late_work *work = handle;
+    work->run(work->arg);
+    free(work);
+}
+
+static void expect_same_file(struct world *w, const char *a, const char *b)
+{
+    size_t a_len = 0, b_len = 0;
+    uint8_t *a_data = simdisk_get_file(w->disk, a, &a_len);
+    uint8_t *b_data = simdisk_get_file(w->disk, b, &b_len);
+    assert_true(bytes_eq(bytes_of(a_data, a_len), bytes_of(b_data, b_len)));
+    free(a_data);
+    free(b_data);
+}
+
+/* Writes "b" with revisions that compress, that are too short to, and that are no KeyValue. */
+static void put_revisions(struct world *w)
+{
+    enum { ROWS = 700, VALUE_BYTES = 16003 };
+    static uint8_t keys[ROWS][17], value[VALUE_BYTES] = {5 << 3 | 2, 0x80, 16000 >> 7};
+    static struct bbolt_overlay rows[ROWS];
+    for (size_t i = 0; i < ROWS; i++) {
+        endian_store_be64(keys[i], i + 2);
+        keys[i][8] = '_';
+        rows[i] = (struct bbolt_overlay){TABLE_KEY, bytes_of(keys[i], sizeof keys[i]),
+                                         bytes_of(value, i % 2 == 0 ? i * 7 : VALUE_BYTES)};
+    }
+    put_empty(w);
+    with_overlay(w, rows, ROWS);
+    assert_int_equal(convert_to_bbolt(&w->o, "from", "b", NULL, &w->em), 0);
+    with_overlay(w, NULL, 0);
+}
+
+static void a_crew_writes_the_same_store(void **state)
+{
+    (void)state;
+    struct world w;
+    world_init(&w);
+    const struct crew crew = {w.o.alloc, one_core, start_late, join_late};
+    put_revisions(&w);
+    assert_int_equal(convert_to_lmdb(&w.o, "b", "alone", NULL, &w.em), 0);
+    w.o.crew = &crew;
+    assert_int_equal(convert_to_lmdb(&w.o, "b", "together", NULL, &w.em), 0);
+    assert_true(starts > 3);
+    expect_same_file(&w, "alone", "together");
+    assert_int_equal(convert_to_lmdb(&w.o, "alone", "again", NULL, &w.em), 0);
+    expect_same_file(&w, "alone", "again");
+    simdisk_set_fault(w.disk, (struct simdisk_fault){.nth = 2, .rc = E_NOSPACE});
+    assert_int_equal(convert_to_lmdb(&w.o, "b", "failed", NULL, &w.em), E_NOSPACE);
+    world_deinit(&w);
+}
+
 /* Rows laid over: some replace, some are new, some take away; both ways give what the model gives. */
 static void rows_laid_over_replace_add_and_remove(void **state)
 {
@@ -366,6 +441,7 @@ int main(void)
         cmocka_unit_test(golden_data_dirs_go_there_and_back),
         cmocka_unit_test(random_stores_go_there_and_back),
         cmocka_unit_test(both_kinds_have_one_hash_with_long_keys),
+        cmocka_unit_test(a_crew_writes_the_same_store),
         cmocka_unit_test(rows_laid_over_replace_add_and_remove),
         cmocka_unit_test(kinds_are_told_apart),
         cmocka_unit_test(who_watches_may_stop_it),
