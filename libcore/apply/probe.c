@@ -4,15 +4,20 @@
 #include "apply/apply_int.h"
 #include "apply/walk.h"
 
-static int read_ready(struct mvcc_range *range, size_t *at)
+static int read_ready(struct mvcc_range *range, bool values, size_t *at)
 {
     int rc = 0;
-    for (struct bytes kv; rc == 0 && *at < mvcc_range_ready(range); (*at)++)
-        rc = mvcc_view_kv(range->v, mvcc_range_row(range, *at), &kv, NULL);
+    for (struct backend_brief kv; rc == 0 && *at < mvcc_range_ready(range); (*at)++) {
+        const struct mvcc_row *row = mvcc_range_row(range, *at);
+        rc = values ? mvcc_view_kv(range->v, row, &kv.bytes, NULL)
+                    : mvcc_view_brief(range->v, row, BACKEND_NEED_VERIFIED, &kv, NULL);
+    }
     return rc;
 }
 
-static int read_rows(const struct apply_probe *p, struct mvcc_range_opts o, int64_t revision)
+/* With `values`, applying the entry will decompress the rows, so that is tried too. */
+static int read_rows(const struct apply_probe *p, struct mvcc_range_opts o, int64_t revision,
+                     bool values)
 {
     struct mvcc_view view;
     struct mvcc_range range;
@@ -23,7 +28,7 @@ static int read_rows(const struct apply_probe *p, struct mvcc_range_opts o, int6
     mvcc_range_init(&range, &view, &o);
     for (int more = 1; more > 0 && rc == 0;) {
         more = mvcc_range_step(&range, MVCC_SLICE_KEYS, NULL);
-        rc = more < 0 ? more : read_ready(&range, &at);
+        rc = more < 0 ? more : read_ready(&range, values, &at);
     }
     mvcc_range_deinit(&range);
     mvcc_view_close(&view);
@@ -38,12 +43,14 @@ static struct mvcc_range_opts keys(ProtobufCBinaryData key, ProtobufCBinaryData 
 int apply_probe_put(const struct apply_probe *p, const Etcdserverpb__PutRequest *q)
 {
     const bool reads = q->ignore_value || q->ignore_lease || (q->prev_kv && p->responses);
-    return reads ? read_rows(p, (struct mvcc_range_opts){.key = apply__bytes(q->key)}, 0) : 0;
+    return reads ? read_rows(p, (struct mvcc_range_opts){.key = apply__bytes(q->key)}, 0,
+                             q->ignore_value)
+                 : 0;
 }
 
 int apply_probe_delete(const struct apply_probe *p, const Etcdserverpb__DeleteRangeRequest *q)
 {
-    return q->prev_kv && p->responses ? read_rows(p, keys(q->key, q->range_end), 0) : 0;
+    return q->prev_kv && p->responses ? read_rows(p, keys(q->key, q->range_end), 0, false) : 0;
 }
 
 /* A sort by value reads the rows while the entry is applied. */
@@ -55,7 +62,7 @@ static int probe_range(const struct apply_probe *p, const Etcdserverpb__RangeReq
                           q->sort_order != ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__DESCEND;
     struct mvcc_range_opts o = keys(q->key, q->range_end);
     if (in_order) o.limit = q->limit;
-    return sorts || shows ? read_rows(p, o, q->revision) : 0;
+    return sorts || shows ? read_rows(p, o, q->revision, sorts) : 0;
 }
 
 static int probe_op(const struct apply_probe *p, const Etcdserverpb__RequestOp *op)
@@ -74,9 +81,9 @@ static int probe_compares(const struct apply_probe *p, const Etcdserverpb__TxnRe
     int rc = 0;
     for (size_t i = 0; i < q->n_compare && rc == 0; i++) {
         const Etcdserverpb__Compare *c = q->compare[i];
-        if (c->target == ETCDSERVERPB__COMPARE__COMPARE_TARGET__VALUE ||
-            c->target == ETCDSERVERPB__COMPARE__COMPARE_TARGET__LEASE)
-            rc = read_rows(p, keys(c->key, c->range_end), 0);
+        const bool values = c->target == ETCDSERVERPB__COMPARE__COMPARE_TARGET__VALUE;
+        if (values || c->target == ETCDSERVERPB__COMPARE__COMPARE_TARGET__LEASE)
+            rc = read_rows(p, keys(c->key, c->range_end), 0, values);
     }
     return rc;
 }

@@ -142,6 +142,17 @@ static bool is_wanted(const struct walk *w, enum table t)
     return w->opts->row != NULL && (w->opts->tables & 1u << t) != 0;
 }
 
+static int give_row(struct walk *w, enum table t, struct row *row, struct bytes value)
+{
+    if (w->opts->packed != NULL && row->value.bytes.len < row->value.whole_bytes)
+        return w->opts->packed(w->opts->arg, row, &w->reader.head);
+    if (t != TABLE_KEY || w->opts->revision == NULL)
+        return w->opts->row(w->opts->arg, t, row->key, value);
+    row->value.bytes = value;
+    if (w->reader.format == 1) row->value.whole_crc = crc32c(value);
+    return w->opts->revision(w->opts->arg, row->key, &row->value);
+}
+
 static int table_row(struct walk *w, const struct tree *t, uint64_t page, const struct walk_node *n)
 {
     if ((n->flags & WALK_NODE_TABLE) != 0) return bad(w, page, "a row is marked as a table");
@@ -161,13 +172,8 @@ static int table_row(struct walk *w, const struct tree *t, uint64_t page, const 
     if (key.len == KEY_STORED_BYTES_MAX && backend__key_verify(key, value, &key, &value) < 0) {
         return bad(w, page, "a long key does not match its row");
     }
-    if (!wanted) return 0;
-    if (w->opts->packed != NULL && row.value.bytes.len < row.value.whole_bytes)
-        return w->opts->packed(w->opts->arg, &row, &w->reader.head);
-    if (t->table != TABLE_KEY || w->opts->revision == NULL)
-        return w->opts->row(w->opts->arg, t->table, key, value);
-    uint32_t crc = w->reader.format == 2 ? row.value.whole_crc : crc32c(value);
-    return w->opts->revision(w->opts->arg, key, value, crc);
+    row.key = key;
+    return wanted ? give_row(w, t->table, &row, value) : 0;
 }
 
 /* Skips the pieces that follow those with a row's key, and one wrong byte in a first

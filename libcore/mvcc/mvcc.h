@@ -33,6 +33,8 @@ struct mvcc_row {
     /* Of a range's row: its key in the index, to be read only under mvcc_view_lock_keys(). */
     uint32_t key_len;
     const uint8_t *key;
+    uint32_t
+        kv_bytes; /* of a range's row that is its key's newest: the KeyValue's length; else 0 */
 };
 
 struct mvcc_opts {
@@ -60,11 +62,12 @@ struct mvcc_load_change {
     uint32_t sub;
     bool tomb;
     int64_t create, version, lease;
-    uint32_t crc; /* the CRC-32C of the whole KeyValue, for mvcc/digest.h */
+    uint32_t crc;      /* the CRC-32C of the whole KeyValue, for mvcc/digest.h */
+    uint32_t kv_bytes; /* its length */
 };
 
-/* Reads one row of TABLE_KEY; `out->key` lies in `kv`, and `out->crc` is left to the caller. Needs
- * no store: any thread.
+/* Reads one row of TABLE_KEY; `out->key` lies in `kv`, and the caller sets the last two fields.
+ * Needs no store: any thread.
  * Errors: E_CORRUPT no revision key, or no KeyValue; `em` says which. */
 int mvcc_load_parse(struct bytes rev_key, struct bytes kv, struct mvcc_load_change *out,
                     struct errmsg *em);

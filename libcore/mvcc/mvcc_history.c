@@ -91,6 +91,11 @@ static void backend_done(struct mvcc_history *h)
     h->cursor = NULL;
 }
 
+static struct backend_brief brief_of(const struct mvcc_history *h, struct bytes kv)
+{
+    return h->brief != NULL ? *h->brief : backend_brief_of(kv);
+}
+
 /* The next one from the backend; E_NOTFOUND moves on to the runs. */
 static int from_backend(struct mvcc_history *h, struct mvcc_change *out, struct errmsg *em)
 {
@@ -117,7 +122,7 @@ static int from_backend(struct mvcc_history *h, struct mvcc_change *out, struct 
         return next_stage(h);
     }
     *out = (struct mvcc_change){.main = rev.main, .sub = rev.sub, .deletion = tomb, .kv = v};
-    out->brief = h->brief != NULL ? *h->brief : backend_brief_of(v);
+    out->brief = brief_of(h, v);
     return 0;
 }
 

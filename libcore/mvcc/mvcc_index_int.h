@@ -73,10 +73,11 @@ struct mvcc_item {
     uint32_t tomb : 1;
     uint32_t leased : 1; /* the newest row has a lease */
     uint32_t crc;        /* of the newest row; 0 when tomb. Only the writer uses it. */
+    uint32_t kv_bytes;   /* the length of that row, unless tomb */
     uint8_t key[];
 };
 #define ITEM_HEAD_BYTES offsetof(struct mvcc_item, key)
-_Static_assert(ITEM_HEAD_BYTES == 44, "a million keys count on it");
+_Static_assert(ITEM_HEAD_BYTES == 48, "a million keys count on it");
 
 static inline struct bytes mvcc__item_key(const struct mvcc_item *it)
 {

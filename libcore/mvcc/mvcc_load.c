@@ -14,7 +14,7 @@ enum { SLOTS_MIN = 1024, PENDING = 16 };
 struct pending {
     struct mvcc_item
         *item; /* with its key, and thrown away if the table has that key; NULL: no row */
-    uint32_t hash, crc;
+    uint32_t hash, crc, kv_bytes;
     struct mvcc_rev rev;
     bool tomb;
     int64_t create, version, lease;
@@ -214,6 +214,7 @@ static int place_row(struct mvcc *m, struct pending *p)
     struct mvcc_item *it = place_item(m->alloc, l, p);
     if (it == NULL || mvcc__sums_reserve(m) < 0) return E_NOMEM;
     mvcc__sums_add(m, it, p->rev.main, p->crc, p->tomb);
+    it->kv_bytes = p->kv_bytes;
     bool fresh = it->mod == 0;
     bool was_live = !fresh && !it->tomb;
     if (p->tomb && it->tomb) return 0;
@@ -259,6 +260,7 @@ int mvcc_load_add(struct mvcc *m, const struct mvcc_load_change *c, struct errms
     *p = (struct pending){.item = mvcc__item_new(m->alloc, c->key),
                           .hash = key_hash(c->key, l->seed),
                           .crc = c->crc,
+                          .kv_bytes = c->kv_bytes,
                           .rev = l->last,
                           .tomb = c->tomb,
                           .create = c->create,
@@ -293,18 +295,19 @@ int mvcc_load_parse(struct bytes rev_key, struct bytes value, struct mvcc_load_c
     return 0;
 }
 
-static int load_row(struct mvcc *m, struct bytes rev_key, struct bytes value, uint32_t crc,
+static int load_row(struct mvcc *m, struct bytes rev_key, struct backend_brief kv,
                     struct errmsg *em)
 {
     struct mvcc_load_change c;
-    int rc = mvcc_load_parse(rev_key, value, &c, em);
-    c.crc = crc;
+    int rc = mvcc_load_parse(rev_key, kv.bytes, &c, em);
+    c.crc = kv.in_place ? crc32c(kv.bytes) : kv.whole_crc;
+    c.kv_bytes = (uint32_t)kv.whole_bytes;
     return rc < 0 ? rc : mvcc_load_add(m, &c, em);
 }
 
 int mvcc_load_row(struct mvcc *m, struct bytes rev_key, struct bytes value, struct errmsg *em)
 {
-    return load_row(m, rev_key, value, crc32c(value), em);
+    return load_row(m, rev_key, backend_brief_of(value), em);
 }
 
 /* --- the end --- */
@@ -409,7 +412,7 @@ static int load_rows(struct mvcc *m, struct backend_read *r, struct errmsg *em)
     const struct backend_brief *brief = backend_cursor_brief(m->backend, c);
     rc = m->backend->seek(c, BYTES_EMPTY, &k, &v);
     while (rc == 0) {
-        rc = load_row(m, k, v, brief == NULL || brief->in_place ? crc32c(v) : brief->whole_crc, em);
+        rc = load_row(m, k, brief != NULL ? *brief : backend_brief_of(v), em);
         if (rc == 0) rc = m->backend->next(c, &k, &v);
     }
     m->backend->cursor_close(c);

@@ -121,6 +121,7 @@ static int put_known(struct mvcc *m, const struct mvcc_path *p, struct mvcc_item
     mvcc__tree_changed(&m->tree, p, m->main, !it->tomb, true);
     mvcc__item_store(it, &ch, m->main, m->sub, false);
     it->leased = kv->lease != 0;
+    it->kv_bytes = (uint32_t)pb_kv_size(kv);
     put_stored(m);
     mvcc__item_settle(m->alloc, &ch);
     return 0;
@@ -133,6 +134,7 @@ static int put_new(struct mvcc *m, struct mvcc_path *p, const struct pb_kv *kv)
     struct mvcc_item_change none = {0};
     mvcc__item_store(it, &none, m->main, m->sub, false);
     it->leased = kv->lease != 0;
+    it->kv_bytes = (uint32_t)pb_kv_size(kv);
     struct mvcc_spare spare;
     int rc = mvcc__tree_reserve(&m->tree, p, &spare);
     if (rc == 0) {

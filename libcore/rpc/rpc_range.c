@@ -4,7 +4,8 @@
  * piece. A large one is a source: pass one has added up the length of its rows, pass two copies them out frame by frame
  * as the client makes room, and holds no read transaction while it waits. Rows in order of keys are measured as the
  * walk finds them and found again in pass two, so that an answer of any length costs a window of rows.
- * To find each row twice takes twice the time, so chunks of streams are copied in pass one, up to COPIED_BYTES_MAX a thread. */
+ * Chunks of streams are copied in pass one, where a worker helps, up to COPIED_BYTES_MAX a
+ * thread. */
 #include "rpc/rpc_range_int.h"
 
 #include "apply/check.h"
@@ -175,8 +176,7 @@ static struct rpc_rows rows_of(struct rpc_range *r)
                              .end = mvcc_range_ready(&r->range),
                              .field = FIELD_KVS,
                              .keys_only = r->keys_only,
-                             .keeps_lease = r->opts.target == MVCC_SORT_VALUE,
-                             .verifies = r->range.row_count == 1};
+                             .keeps_lease = r->opts.target == MVCC_SORT_VALUE};
 }
 
 /* One that keeps ever more rows, to sort them, is given up when memory is short. */
@@ -240,7 +240,8 @@ int rpc__range_measure(struct rpc_range *r)
     struct rpc_emit *e = &r->emit;
     int rc = e->place.at == mvcc_range_ready(&r->range) ? walk_on(r) : 0;
     if (rc < 0) return rc;
-    const struct rpc_rows rows = rows_of(r);
+    struct rpc_rows rows = rows_of(r);
+    rows.verifies = r->range.row_count == 1 || rpc__store_is_damaged(r->t);
     if (e->place.at < rows.end) e->last = *rpc__row_at(&rows, rows.end - 1);
     rc = e->copies ? copy_rows(r, &rows)
                    : rpc__rows_measure(&rows, &e->place, RPC_ROWS_PER_SLICE, &e->kv_bytes);
@@ -273,6 +274,7 @@ static int make_one_piece(struct rpc_range *r, bool measured)
     if (rc == 0) rc = buf_put_bytes(out, buf_bytes(&e->copy));
     if (rc < 0) return rc;
     rc = measured ? rpc__rows_put(&rows, &e->place, out) : rpc__rows_try(&rows, &e->place, out);
+    if (rc > 0) rpc__place_seek(&e->place, e->copied_rows);
     return rc == 0 ? buf_put(out, e->tail, e->tail_len) : rc;
 }
 
@@ -415,7 +417,6 @@ static void begin_walk(struct rpc_call *c)
     } else if (rc == 0) {
         rpc__reply(c, buf_bytes(&c->t->out));
     } else {
-        rpc__place_seek(&r->emit.place, 0);
         measure(c);
     }
 }

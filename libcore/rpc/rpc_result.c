@@ -72,7 +72,8 @@ static struct rpc_header header_of(const struct encoder *e, size_t i)
 static int measure_rows(const struct apply_op *op, struct rpc_place *p, size_t count,
                         uint64_t *bytes)
 {
-    const struct rpc_rows rows = rows_of(op);
+    struct rpc_rows rows = rows_of(op);
+    rows.verifies = p->fetch.t != NULL && rpc__store_is_damaged(p->fetch.t);
     int rc = rpc__rows_measure(&rows, p, count, bytes);
     mvcc_view_rest(op->view);
     return rc;

@@ -12,6 +12,12 @@ enum {
     KEYS_AHEAD = 8                             /* are prefetched */
 };
 
+bool rpc__store_is_damaged(const struct rpc_thread *t)
+{
+    const struct node_status *node = t->member->node;
+    return node != NULL && atomic_load(&node->damaged);
+}
+
 bool rpc__frame_take(struct rpc_frame *f, struct bytes from, size_t *at)
 {
     ASSERT(*at <= from.len);
@@ -137,6 +143,12 @@ static void unlock_keys(const struct rpc_rows *rows)
 
 /* --- lengths ---------------------------------------------------------------------------------- */
 
+/* A few rows are measured in the store, which costs little and fetches them. */
+static bool index_measures(const struct rpc_rows *rows)
+{
+    return !rows->keys_only && !rows->verifies && rows->end > RPC_ONE_PIECE_ROWS_MAX;
+}
+
 static int measure_row(const struct rpc_rows *rows, struct rpc_place *p, size_t *len)
 {
     const struct mvcc_row *row = rpc__row_at(rows, p->at);
@@ -145,6 +157,8 @@ static int measure_row(const struct rpc_rows *rows, struct rpc_place *p, size_t 
         *len = pb_kv_size(&kv);
         return 0;
     }
+    *len = row->kv_bytes;
+    if (*len > 0 && index_measures(rows)) return 0;
     if (rpc__fetch_waits(&p->fetch, rows, p->at)) return E_AGAIN;
     if (rows->keys_only) {
         struct bare b;
@@ -193,7 +207,7 @@ int rpc__rows_put(const struct rpc_rows *rows, struct rpc_place *p, struct buf *
     int rc = lock_keys(rows);
     if (rc < 0) return rc;
     for (; rc == 0 && p->at < rows->end; p->at++)
-        rc = put_row(rows, p->at, out);
+        rc = index_measures(rows) && rpc__fetch_is_due(&p->fetch) ? 1 : put_row(rows, p->at, out);
     unlock_keys(rows);
     return rc;
 }

@@ -34,6 +34,9 @@ struct rpc_rows {
     bool verifies;    /* measuring finds all damage, while the call can still get a status */
 };
 
+/* Returns true if damage is known, so that `verifies` is worth its cost. */
+bool rpc__store_is_damaged(const struct rpc_thread *t);
+
 static inline const struct mvcc_row *rpc__row_at(const struct rpc_rows *rows, size_t i)
 {
     return rows->range != NULL ? mvcc_range_row(rows->range, i) : &rows->array[i];
@@ -59,7 +62,8 @@ void rpc__place_deinit(struct rpc_place *p);
 int rpc__rows_measure(const struct rpc_rows *rows, struct rpc_place *p, size_t count,
                       uint64_t *bytes);
 
-/* Appends the remaining rows to `out`. Never returns E_AGAIN. */
+/* Appends the remaining rows, which were measured, to `out`. Returns 1 in place of E_AGAIN: they
+ * have to be sent as a source. */
 int rpc__rows_put(const struct rpc_rows *rows, struct rpc_place *p, struct buf *out);
 
 /* The same for rows of unknown length. Returns 1, having decompressed nothing, if they have to be

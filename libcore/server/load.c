@@ -130,18 +130,20 @@ static int hand_over(struct load *l, struct errmsg *em)
     return l->rc;
 }
 
-int load_row(struct load *l, struct bytes rev_key, struct bytes kv, uint32_t crc, struct errmsg *em)
+int load_row(struct load *l, struct bytes rev_key, const struct backend_brief *kv,
+             struct errmsg *em)
 {
     bool full = l->filling->count == BATCH_ROWS || l->filling->keys.len >= BATCH_KEY_BYTES;
     int rc = full ? hand_over(l, em) : 0;
     if (rc < 0) return rc;
     struct batch *b = l->filling;
-    rc = mvcc_load_parse(rev_key, kv, &b->rows[b->count], em);
+    rc = mvcc_load_parse(rev_key, kv->bytes, &b->rows[b->count], em);
     if (rc == 0) rc = buf_put_bytes(&b->keys, b->rows[b->count].key);
     if (rc < 0) return rc;
-    b->rows[b->count++].crc = crc;
+    b->rows[b->count].kv_bytes = (uint32_t)kv->whole_bytes;
+    b->rows[b->count++].crc = kv->whole_crc;
     l->rows++;
-    l->untimed_bytes += ROW_BYTES + kv.len;
+    l->untimed_bytes += ROW_BYTES + kv->whole_bytes;
     if (l->untimed_bytes >= TIMED_BYTES) tell_progress(l);
     return 0;
 }

@@ -21,7 +21,7 @@ int load_new(struct mvcc *m, const struct alloc *alloc, const struct clock *cloc
 
 /* One row of TABLE_KEY, in order, with the CRC-32C of its whole value. Borrows both. Errors: as
  * mvcc_load_row(), of this row or one before; E_BUSY no thread. */
-int load_row(struct load *l, struct bytes rev_key, struct bytes kv, uint32_t crc,
+int load_row(struct load *l, struct bytes rev_key, const struct backend_brief *kv,
              struct errmsg *em);
 
 /* No row comes any more: the other thread sorts them, and the caller is free for what else a start has to do. */

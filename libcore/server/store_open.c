@@ -39,10 +39,10 @@ static int on_end(void *arg)
     return rc < 0 ? rc : end_rows(l);
 }
 
-static int on_revision(void *arg, struct bytes key, struct bytes value, uint32_t crc)
+static int on_revision(void *arg, struct bytes key, const struct backend_brief *value)
 {
     struct loader *l = arg;
-    return load_row(l->rows, key, value, crc, l->em);
+    return load_row(l->rows, key, value, l->em);
 }
 
 static int on_row(void *arg, enum table t, struct bytes key, struct bytes value)
@@ -77,22 +77,23 @@ static int open_and_load(struct server *s, const char *path, bool create, struct
 {
     struct store_tables *t = l->out->tables;
     int64_t quota = s->config->quota_backend_bytes;
-    struct backend_lmdb_opts o = {
-        .alloc = s->alloc,
-        .disk = s->disk,
-        .path = path,
-        .create = create,
-        .map_bytes = backend_map_bytes(quota > 0 ? (uint64_t)quota : APPLY_QUOTA_BYTES_DEFAULT),
-        .walk = {.row = on_row,
-                 .revision = on_revision,
-                 .end = on_end,
-                 .arg = l,
-                 .tables = STORAGE_LOADED_TABLES,
-                 .brief = true,
-                 .trusts_values = l->trusts_values},
-        .encoding = server__store_encoding(s),
-        .damaged = server__store_damaged,
-        .damaged_arg = t};
+    const uint64_t quota_bytes = quota > 0 ? (uint64_t)quota : APPLY_QUOTA_BYTES_DEFAULT;
+    struct backend_lmdb_opts o = {.alloc = s->alloc,
+                                  .disk = s->disk,
+                                  .path = path,
+                                  .create = create,
+                                  .map_bytes = backend_map_bytes(quota_bytes),
+                                  .dense_bytes = quota < 0 ? 0 : quota_bytes / 2,
+                                  .walk = {.row = on_row,
+                                           .revision = on_revision,
+                                           .end = on_end,
+                                           .arg = l,
+                                           .tables = STORAGE_LOADED_TABLES,
+                                           .brief = true,
+                                           .trusts_values = l->trusts_values},
+                                  .encoding = server__store_encoding(s),
+                                  .damaged = server__store_damaged,
+                                  .damaged_arg = t};
     int rc = tables_new(s, l);
     if (rc == 0) rc = load_new(t->mvcc, s->alloc, &s->clock, s->log, &l->rows);
     if (rc == 0) rc = backend_lmdb_open(&o, &t->lmdb, em);
@@ -190,6 +191,14 @@ unsigned server__store_open_reads(struct server *s)
     unsigned count = backend_lmdb_open_reads(s->store.lmdb);
     mutex_unlock(&s->face.versions_mutex);
     return count;
+}
+
+uint64_t server__store_decompressed_bytes(struct server *s)
+{
+    mutex_lock(&s->face.versions_mutex);
+    uint64_t bytes = backend_lmdb_decompressed_bytes(s->store.lmdb);
+    mutex_unlock(&s->face.versions_mutex);
+    return bytes;
 }
 
 static void tables_free(struct store_tables *t)

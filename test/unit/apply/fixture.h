@@ -133,11 +133,26 @@ struct world {
     const struct log *log;
 };
 
-static inline void no_lock(void *arg)
+/* The index lock only checks that it is never taken twice, and counts its holds. */
+static struct {
+    bool held;
+    size_t holds;
+} index_lock;
+
+static inline void take_lock(void *arg)
 {
+    assert_false(index_lock.held);
+    index_lock.held = true;
+    index_lock.holds++;
 }
 
-static const struct rwlock fixture_lock = {no_lock, no_lock, no_lock, no_lock, NULL};
+static inline void drop_lock(void *arg)
+{
+    assert_true(index_lock.held);
+    index_lock.held = false;
+}
+
+static const struct rwlock fixture_lock = {take_lock, drop_lock, take_lock, drop_lock, NULL};
 
 static inline bool world_waits(void *arg, uint64_t request_id)
 {

@@ -434,6 +434,22 @@ static void test_keys_only_says_what_to_leave_out(void **state)
     world_close(&w);
 }
 
+static void test_puts_share_holds_of_the_index_lock(void **state)
+{
+    struct world w;
+    world_open(&w);
+    txn_request *t = txn_new(&w.a);
+    for (char i = 1; i <= 100; i++)
+        txn_success(&w.a, t, op_put(&w.a, put_of(&w.a, (char[]){i, 0}, "v")));
+    for (int turn = 0; turn < 2; turn++) { /* new keys, then known ones */
+        index_lock.holds = 0;
+        assert_int_equal(feed_txn(&w, t), APPLY_DONE);
+        assert_int_equal(index_lock.holds, 4);
+        assert_false(index_lock.held);
+    }
+    world_close(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -442,6 +458,7 @@ int main(void)
         cmocka_unit_test(test_a_failed_txn_keeps_the_revision),
         cmocka_unit_test(test_negative_revisions_in_a_txn),
         cmocka_unit_test(test_a_put_inside_a_deleted_range_applies),
+        cmocka_unit_test(test_puts_share_holds_of_the_index_lock),
         cmocka_unit_test(test_deep_nesting),
         cmocka_unit_test(test_a_result_outlives_a_compaction),
         cmocka_unit_test(test_keys_only_says_what_to_leave_out),

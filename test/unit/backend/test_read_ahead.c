@@ -49,11 +49,38 @@ static void a_scan_goes_on_after_a_page_elsewhere(void **state)
 
 static size_t asked_bytes, most_bytes;
 
+/* A page cache that holds only the extents that were asked for, by offset or by address. */
+static struct {
+    uint64_t extents[16];
+    size_t count, misses;
+} cache;
+
+static bool is_cached(uint64_t at)
+{
+    for (size_t i = 0; i < cache.count; i++) {
+        if (cache.extents[i] == at / EXTENT_BYTES) return true;
+    }
+    return false;
+}
+
+static void prefetch(void *arg, struct disk_file *f, uint64_t at, size_t len)
+{
+    assert_true(len < EXTENT_BYTES || (!is_cached(at) && cache.count < 16));
+    if (len == EXTENT_BYTES) cache.extents[cache.count++] = at / EXTENT_BYTES;
+}
+
+static int read_counted(void *arg, struct disk_file *f, uint64_t at, void *data, size_t len,
+                        size_t *got)
+{
+    cache.misses += !is_cached(at);
+    return realdisk()->read(arg, f, at, data, len, got);
+}
+
 /* Takes the place of the C library's. */
 int madvise(void *addr, size_t len, int advice)
 {
-    (void)addr;
     if (advice != MADV_WILLNEED) return 0;
+    prefetch(NULL, NULL, (uintptr_t)addr, len);
     asked_bytes += len;
     if (len > most_bytes) most_bytes = len;
     return 0;
@@ -103,6 +130,60 @@ static void a_long_record_is_asked_for_at_once(void **state)
     store_deinit(&s);
 }
 
+enum { SCATTERED_ROWS = 3001, MISSES_MAX = 8 /* the meta pages and the main table */ };
+
+static void scan(const struct backend *b, bool mapped)
+{
+    struct backend_read *r = NULL;
+    struct backend_cursor *c = NULL;
+    struct bytes value = BYTES_EMPTY;
+    size_t rows = 0;
+    assert_int_equal(b->read_begin(b->arg, &r, NULL), 0);
+    assert_int_equal(b->cursor_open(r, TABLE_KEY, &c), 0);
+    for (int rc = b->seek(c, BYTES_EMPTY, NULL, &value); rc == 0; rc = b->next(c, NULL, &value)) {
+        cache.misses += mapped && !is_cached((uintptr_t)value.data);
+        rows++;
+    }
+    assert_int_equal(rows, SCATTERED_ROWS);
+    b->cursor_close(c);
+    b->read_end(r);
+}
+
+static void expect_few_requests(void)
+{
+    assert_in_range(cache.misses, 0, MISSES_MAX);
+    assert_in_range(cache.count, 3, 6);
+    memset(&cache, 0, sizeof cache);
+}
+
+/* The readers of a start, a backup and a defragmentation, on 12 MB. */
+static void every_scan_of_scattered_pages_asks_for_each_extent_once(void **state)
+{
+    struct store s;
+    struct backend_file *f = NULL;
+    struct disk disk = *realdisk();
+    uint8_t key[17];
+    disk.prefetch = prefetch;
+    disk.read = read_counted;
+    store_init_as(&s, BACKEND_UNCOMPRESSED);
+    const struct bytes kv = key_value(1, 3000, NOISE);
+    struct backend_tx *tx = tx_begin(&s);
+    for (uint64_t i = 0; i < SCATTERED_ROWS; i++)
+        tx_put(&s, tx, TABLE_KEY, revision(key, 1 + i * 1237 % SCATTERED_ROWS, 0), kv);
+    tx_commit(&s, tx);
+    assert_int_equal(backend_walk(&disk, s.path, &s.heap.alloc, NULL, NULL, &s.em), 0);
+    expect_few_requests();
+    scan(&s.face, true);
+    expect_few_requests();
+    const struct backend_file_opts o = {.alloc = &s.heap.alloc, .disk = &disk, .path = s.path};
+    assert_int_equal(backend_file_open(&o, &f, &s.em), 0);
+    const struct backend face = backend_file_face(f);
+    scan(&face, false);
+    expect_few_requests();
+    backend_file_close(f);
+    store_deinit(&s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -110,6 +191,7 @@ int main(void)
         cmocka_unit_test(rows_at_random_places_ask_for_nothing),
         cmocka_unit_test(a_scan_goes_on_after_a_page_elsewhere),
         cmocka_unit_test(the_map_is_random_and_a_cursor_reads_ahead),
+        cmocka_unit_test(every_scan_of_scattered_pages_asks_for_each_extent_once),
         cmocka_unit_test(a_long_record_is_asked_for_at_once),
     };
     return cmocka_run_group_tests_name("backend/read_ahead", tests, NULL, NULL);

@@ -4,7 +4,7 @@
 
 #include "test_heap.h"
 
-enum { KEYS = 6000, WINDOW = 2 * MVCC_SLICE_KEYS, HELD_BYTES_MAX = 48 * WINDOW, CASES = 24 };
+enum { KEYS = 6000, WINDOW = 2 * MVCC_SLICE_KEYS, HELD_BYTES_MAX = 56 * WINDOW, CASES = 24 };
 
 static uint64_t draw(uint64_t *rand, uint64_t below)
 {
@@ -46,6 +46,7 @@ static void expect_key(struct kit *k, struct mvcc_range *r, size_t i)
     struct bytes stored;
     struct pb_kv kv;
     assert_int_equal(mvcc_view_kv(r->v, row, &stored, &k->em), 0);
+    if (row->kv_bytes != 0) assert_int_equal(row->kv_bytes, stored.len);
     assert_int_equal(pb_kv_decode(stored, &kv), 0);
     assert_int_equal(mvcc_view_lock_keys(r->v), 0);
     assert_true(bytes_eq(bytes_of(row->key, row->key_len), kv.key));

@@ -82,7 +82,8 @@ static int row(struct world *w, int64_t rev, int number, size_t key_bytes, struc
     struct pb_kv d = {
         .key = bytes_of(key, key_bytes), .create_revision = rev, .mod_revision = rev, .version = 1};
     uint8_t *end = pb_kv_write(&d, kv);
-    return load_row(w->load, bytes_of(name, 17), bytes_of(kv, (size_t)(end - kv)), 0, em);
+    const struct backend_brief row = backend_brief_of(bytes_of(kv, (size_t)(end - kv)));
+    return load_row(w->load, bytes_of(name, 17), &row, em);
 }
 
 static void rows(struct world *w, int count)
@@ -175,7 +176,7 @@ static void a_row_that_is_none_is_told_at_once(void **state)
     struct world w;
     struct errmsg em = {""};
     setup(&w, 0);
-    assert_int_equal(load_row(w.load, bytes_str("x"), BYTES_EMPTY, 0, &em), E_CORRUPT);
+    assert_int_equal(load_row(w.load, bytes_str("x"), &(struct backend_brief){0}, &em), E_CORRUPT);
     assert_int_equal(load_end(w.load, NULL), 0);
     teardown(&w);
 }

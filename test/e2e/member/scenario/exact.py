@@ -344,6 +344,7 @@ OUR_METRICS = {"etcd_server_memory_limit_bytes": "gauge", "etcd_server_memory_re
                "etcd_server_data_differs": "gauge", "etcd_server_other_history_peers": "gauge",
                "etcd_mvcc_db_damaged": "gauge", "etcd_server_store_repairs_total": "counter",
                "etcd_mvcc_db_damaged_reads_total": "counter", "etcd_mvcc_db_format": "gauge",
+               "etcd_mvcc_db_decompressed_bytes_total": "counter",
                "etcd_mvcc_db_total_size_uncompressed_in_bytes": "gauge",
                "etcd_server_tick_late_seconds": "histogram"}
 

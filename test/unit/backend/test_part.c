@@ -1,0 +1,136 @@
+/* Long rows part by part: in every encoding, across changes of the file, and with damage. */
+#include "rows.h"
+
+#include "backend/backend_int.h"
+
+enum { LONG_BYTES = 300000, PART_BYTES_MAX = BACKEND_PART_BYTES + 5000 };
+
+static struct bytes put_row(struct store *s, size_t len, enum content content)
+{
+    uint8_t key[17];
+    const struct bytes kv = key_value(1, len, content);
+    put_one(s, TABLE_KEY, revision(key, 1, 0), kv);
+    return kv;
+}
+
+/* Reads a part in a transaction of its own. Whatever it gives must be right. */
+static int get_part(struct store *s, struct bytes kv, size_t at, struct backend_part *part)
+{
+    uint8_t key[17];
+    struct backend_read *r = read_begin(s);
+    int rc = backend_get_part(&s->face, r, revision(key, 1, 0), at, part);
+    if (rc == 0) {
+        assert_int_equal(part->whole_bytes, kv.len);
+        assert_in_range(part->bytes.len, 1, kv.len - at);
+        assert_true(bytes_eq(part->bytes, bytes_of(kv.data + at, part->bytes.len)));
+        assert_true(part->in_place || part->bytes.len <= PART_BYTES_MAX);
+    }
+    s->face.read_end(r);
+    return rc;
+}
+
+static int get_all(struct store *s, struct bytes kv)
+{
+    struct backend_part part = {0};
+    int rc = 0;
+    for (size_t at = 0; rc == 0 && at < kv.len; at += part.bytes.len)
+        rc = get_part(s, kv, at, &part);
+    return rc;
+}
+
+static void the_parts_are_the_row_and_are_decompressed_once(void **state)
+{
+    static const size_t LENGTHS[] = {0, 600, 5000, 65515, 65531, 65532, 65533, 131068, LONG_BYTES};
+    for (enum backend_encoding e = BACKEND_ZSTD; e <= BACKEND_FORMAT_1; e++) {
+        struct store s;
+        store_init_as(&s, e);
+        for (size_t i = 0; i < CONTENT_COUNT * (sizeof LENGTHS / sizeof *LENGTHS); i++) {
+            const struct bytes kv =
+                put_row(&s, LENGTHS[i / CONTENT_COUNT], (enum content)(i % CONTENT_COUNT));
+            const uint64_t before = backend_lmdb_decompressed_bytes(s.lmdb);
+            struct backend_part part = {.glance = true};
+            assert_int_equal(get_part(&s, kv, 0, &part), 0);
+            assert_true(part.bytes.len >= BACKEND_GLANCE_BYTES || part.bytes.len == kv.len);
+            assert_int_equal(get_all(&s, kv), 0);
+            assert_in_range(backend_lmdb_decompressed_bytes(s.lmdb) - before, 0,
+                            kv.len + BACKEND_GLANCE_BYTES);
+        }
+        store_deinit(&s);
+    }
+}
+
+/* As after a defragmentation in the middle of a response. */
+static void a_row_may_be_stored_in_another_way_between_two_parts(void **state)
+{
+    struct store s[4];
+    struct bytes kv = BYTES_EMPTY;
+    struct backend_part part = {0};
+    struct prng p;
+    prng_init(&p, 1);
+    for (unsigned i = 0; i < 4; i++) {
+        store_init_as(&s[i], (enum backend_encoding)(i % 3));
+        (void)put_row(&s[i], 1, TEXT);
+        s[i].lmdb->dense_bytes = i == 3;
+        kv = put_row(&s[i], LONG_BYTES, TEXT);
+    }
+    for (size_t at = 0; at < kv.len; at += 4999)
+        assert_int_equal(get_part(&s[prng_below(&p, 4)], kv, at, &part), 0);
+    for (unsigned i = 0; i < 4; i++)
+        store_deinit(&s[i]);
+}
+
+static void damage_in_any_page_ends_the_parts(void **state)
+{
+    for (enum content content = TEXT; content <= NOISE; content++) {
+        struct store s;
+        size_t len = 0;
+        size_t found = 0;
+        store_init_as(&s, BACKEND_ZSTD);
+        const struct bytes kv = put_row(&s, LONG_BYTES, content);
+        uint8_t *file = file_bytes(s.path, &len);
+        for (size_t page = 0; page < len; page += 4096) {
+            enum { FLAGS_AT = 10, OVERFLOW_PAGE = 4, DAMAGE_AT = 100 };
+            if (file[page + FLAGS_AT] != OVERFLOW_PAGE) continue;
+            const uint8_t wrong = file[page + DAMAGE_AT] ^ 1;
+            file_patch(s.path, page + DAMAGE_AT, bytes_of(&wrong, 1));
+            assert_int_equal(get_all(&s, kv), E_CORRUPT);
+            file_patch(s.path, page + DAMAGE_AT, bytes_of(file + page + DAMAGE_AT, 1));
+            found++;
+        }
+        assert_true(found > 20);
+        assert_int_equal(get_all(&s, kv), 0);
+        free(file);
+        store_deinit(&s);
+    }
+}
+
+static void a_missing_piece_ends_the_parts(void **state)
+{
+    enum { PIECE_BYTES = ROW_PAGE_ROOM - ROW_TRAILER_BYTES };
+    for (uint32_t piece = 15; piece < 20; piece++) { /* around the second part's start; the last */
+        struct store s;
+        uint8_t key[17];
+        uint8_t name[ROW_PIECE_KEY_BYTES];
+        store_init_as(&s, BACKEND_ZSTD);
+        const struct bytes kv = put_row(&s, (size_t)19 * PIECE_BYTES, NOISE);
+        struct backend_tx *tx = tx_begin(&s);
+        MDB_val k =
+            backend__val(row_piece_key(revision(key, 1, 0).data, piece * PIECE_BYTES, name));
+        assert_int_equal(mdb_del(tx->rows.txn, s.lmdb->dbi[TABLE_KEY], &k, NULL), 0);
+        tx->rows.changed = true;
+        tx_commit(&s, tx);
+        assert_int_equal(get_all(&s, kv), E_CORRUPT);
+        store_deinit(&s);
+    }
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(the_parts_are_the_row_and_are_decompressed_once),
+        cmocka_unit_test(a_row_may_be_stored_in_another_way_between_two_parts),
+        cmocka_unit_test(damage_in_any_page_ends_the_parts),
+        cmocka_unit_test(a_missing_piece_ends_the_parts),
+    };
+    return cmocka_run_group_tests_name("backend/part", tests, NULL, NULL);
+}

@@ -1,0 +1,101 @@
+/* Sorts by value: the order, and how many rows are read for it. */
+#include "kit.h"
+
+#include "base/prng.h"
+
+enum { ROWS = 300, VALUE_BYTES_MAX = 30000 };
+
+enum family {
+    SHORT, /* many are equal, empty, or the beginning of another */
+    EQUAL,
+    COMMON,   /* they differ after a long beginning */
+    KINDS,    /* there are five such beginnings */
+    STAIRCASE /* each is the beginning of the next */
+};
+
+static char values[ROWS][VALUE_BYTES_MAX + 1];
+static struct backend real;
+static size_t reads;
+
+static int get(struct backend_read *r, enum table t, struct bytes key, struct bytes *value)
+{
+    reads++;
+    return real.get(r, t, key, value);
+}
+
+static void make_value(enum family family, size_t i, struct prng *p)
+{
+    const size_t common = family == SHORT ? 0 : family == STAIRCASE ? i * 100 : 5000;
+    const size_t len = common + (family == EQUAL || family == STAIRCASE ? 0 : prng_below(p, 6));
+    memset(values[i], family == KINDS ? 'a' + (int)(i % 5) : 'b', common);
+    for (size_t at = common; at < len; at++)
+        values[i][at] = "ab\xf0"[prng_below(p, 3)];
+    values[i][len] = '\0';
+}
+
+static void expect_order(const struct mvcc_range *r)
+{
+    assert_int_equal(r->row_count, ROWS);
+    for (size_t i = 1; i < ROWS; i++) {
+        const uint32_t a = mvcc_range_row(r, i - 1)->sub;
+        const uint32_t b = mvcc_range_row(r, i)->sub;
+        const int order = strcmp(values[a], values[b]);
+        assert_true(order == 0 ? a < b : (order < 0) == (r->o.order == MVCC_SORT_ASCEND));
+    }
+}
+
+static void sort(enum family family, size_t reads_per_row_max)
+{
+    struct kit k;
+    struct prng p;
+    struct mvcc_view v;
+    prng_init(&p, family);
+    kit_init(&k);
+    real = k.backend.face;
+    k.backend.face.get = get;
+    mvcc_entry_begin(k.m);
+    for (size_t i = 0; i < ROWS; i++) {
+        char key[16];
+        (void)snprintf(key, sizeof key, "%04zu", i);
+        make_value(family, i, &p);
+        kit_write(&k, key, values[i]);
+    }
+    kit_seal(&k);
+    kit_commit(&k);
+    assert_int_equal(mvcc_view_open(k.m, 0, &v), 0);
+    struct mvcc_range_opts o = {.key = ALL_KEYS, .end = ALL_KEYS, .target = MVCC_SORT_VALUE};
+    for (o.order = MVCC_SORT_ASCEND; o.order <= MVCC_SORT_DESCEND; o.order++) {
+        struct mvcc_range r;
+        reads = 0;
+        mvcc_range_init(&r, &v, &o);
+        while (mvcc_range_step(&r, 7, &k.em) == 1)
+            assert_int_equal(k.backend.open_reads, 0);
+        expect_order(&r);
+        assert_in_range(reads, ROWS, reads_per_row_max * ROWS);
+        mvcc_range_deinit(&r);
+    }
+    mvcc_view_close(&v);
+    kit_deinit(&k);
+}
+
+static void ordinary_values_are_read_once(void **state)
+{
+    sort(SHORT, 1);
+    sort(EQUAL, 1);
+    sort(COMMON, 1);
+}
+
+static void several_long_beginnings_take_few_rounds(void **state)
+{
+    sort(KINDS, 2);
+    sort(STAIRCASE, 4);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(ordinary_values_are_read_once),
+        cmocka_unit_test(several_long_beginnings_take_few_rounds),
+    };
+    return cmocka_run_group_tests_name("mvcc values", tests, NULL, NULL);
+}
