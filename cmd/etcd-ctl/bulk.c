@@ -10,10 +10,10 @@
  * While there is nothing to read, answers are taken, so that none runs into its time behind a slow producer; and once all are there
  * and the producer pauses, a batch that is not full goes out, too: who pipes in single keys now and then sees them arrive.
  *
- * What goes wrong is told by its line. A batch that the server refuses was not applied at all; it is then sent in smaller
- * pieces, which finds the server's limit or the key that is to blame.
- * Where nobody can know whether a batch was applied (the connection broke
- * under it), this is said, and nothing is sent twice: somebody else may have written meanwhile. */
+ * What goes wrong is told by its line. A batch that the server refuses was not applied at all; it
+ * is then sent in smaller pieces, which finds the server's limit or the key that is to blame. Where
+ * nobody can know whether a batch was applied (the connection broke under it), this is said, and
+ * nothing is sent twice: somebody else may have written meanwhile. */
 #include "bulk.h"
 
 #include <inttypes.h>

@@ -4,6 +4,8 @@
 #include "key_call.h"
 #include "session.h"
 
+enum { LOGIN_PAUSE_NS = 100 * 1000 * 1000 };
+
 struct wait_values {
     struct bytes value;
     bool absent;
@@ -13,6 +15,42 @@ struct wait_values {
 static int await_goal(struct session *s, void *arg, struct errmsg *em)
 {
     return key_await(s->ctl, arg, em);
+}
+
+/* A login needs the cluster, which may be what the caller waits for. Returns an exit code, which
+ * is CLI_CONDITION_FALSE at the deadline. */
+static int dial_until(struct ctl *ctl, uint64_t deadline_ns, struct errmsg *em)
+{
+    int64_t *timeout_ns = &ctl->globals.dial_timeout_ns;
+    for (uint64_t now_ns = session_now_ns(); now_ns < deadline_ns; now_ns = session_now_ns()) {
+        const uint64_t left_ns = deadline_ns - now_ns;
+        if (deadline_ns != SESSION_NEVER && (*timeout_ns <= 0 || (uint64_t)*timeout_ns > left_ns))
+            *timeout_ns = (int64_t)left_ns;
+        int status = ctl_dial(ctl, &ctl->globals.endpoints, &ctl->client, em, NULL);
+        const enum grpc_code code = ctl->error->code;
+        if (code != GRPC_UNAVAILABLE && code != GRPC_DEADLINE_EXCEEDED) return status;
+        ctl_forget_error(ctl, em);
+        ctl->quiet_connects = true; /* the reason has been logged once */
+        thread_pause(LOGIN_PAUSE_NS);
+    }
+    return CLI_CONDITION_FALSE;
+}
+
+static int wait_for(struct ctl *ctl, struct cli_call *call, struct key_goal *goal,
+                    struct errmsg *em)
+{
+    const struct wait_values *v = call->values;
+    uint64_t deadline_ns = SESSION_NEVER;
+    if (v->timeout_ns > 0) deadline_ns = session_now_ns() + (uint64_t)v->timeout_ns;
+    struct session s;
+    int status = dial_until(ctl, deadline_ns, em);
+    if (status == CLI_OK) status = session_open(&s, ctl, call, em);
+    if (status != CLI_OK) return status;
+    enum session_event event = session_run(&s, await_goal, goal, deadline_ns, em);
+    if (event == SESSION_DONE) return s.job_status;
+    ctl_forget_error(ctl, em);
+    if (event == SESSION_SIGNAL) return session_end_by(s.signal.si_signo);
+    return s.job_status == CLI_OK ? CLI_OK : CLI_CONDITION_FALSE;
 }
 
 static int time_out(const struct key_goal *goal, int64_t timeout_ns, struct errmsg *em)
@@ -42,16 +80,9 @@ static int ctl_wait(void *arg, struct cli_call *call, struct errmsg *em)
         return cli_fail(em, CLI_BAD_ARGS, "`--absent` and `--value` cannot be combined");
     if (v->timeout_ns < 0)
         return cli_fail(em, CLI_BAD_ARGS, "`--wait-timeout` must not be negative");
-    uint64_t deadline_ns = SESSION_NEVER;
-    if (v->timeout_ns > 0) deadline_ns = session_now_ns() + (uint64_t)v->timeout_ns;
-    struct session s;
-    int status = session_open(&s, ctl, call, em);
-    if (status != CLI_OK) return status;
-    enum session_event event = session_run(&s, await_goal, &goal, deadline_ns, em);
-    if (event == SESSION_DONE) return s.job_status;
-    ctl_forget_error(ctl, em);
-    if (event == SESSION_SIGNAL) return session_end_by(s.signal.si_signo);
-    return s.job_status == CLI_OK ? CLI_OK : time_out(&goal, v->timeout_ns, em);
+    int status = ctl_settings(ctl, call, em);
+    if (status == CLI_OK) status = wait_for(ctl, call, &goal, em);
+    return status == CLI_CONDITION_FALSE ? time_out(&goal, v->timeout_ns, em) : status;
 }
 
 #define AT(field) offsetof(struct wait_values, field)

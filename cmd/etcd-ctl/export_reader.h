@@ -37,9 +37,9 @@ int export_reader_open(struct export_reader *r, struct errmsg *em);
 void export_reader_close(struct export_reader *r);
 
 /* Returns the next key of the struct export_reader `arg`, valid until the next call, or E_NOTFOUND.
- * Errors: E_INVAL a bad line, fewer keys than the header counts, or a failure of
- * etcd-utl, which has printed its cause; those of input_line() and key_sort_put(). Of a repeated key
- * the last line counts, as in an import. */
+ * Errors: E_INVAL a bad line, fewer keys than the header counts, or a failure of etcd-utl, which
+ * has printed its cause; those of input_line() and key_sort_put(). Of a repeated key the last line
+ * counts, as in an import. */
 int export_reader_next(void *arg, struct pb_kv *out, struct errmsg *em);
 
 #endif

@@ -58,7 +58,7 @@ static void block_signals(struct session *s)
 int session_open(struct session *s, struct ctl *ctl, struct cli_call *call, struct errmsg *em)
 {
     *s = (struct session){.ctl = ctl, .main = pthread_self()};
-    int status = ctl_connect(ctl, call, em);
+    int status = ctl->client == NULL ? ctl_connect(ctl, call, em) : CLI_OK;
     block_signals(s);
     return status;
 }

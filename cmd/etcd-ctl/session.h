@@ -53,7 +53,7 @@ struct session {
     bool loss_reported;
 };
 
-/* Blocks the signals for good, completes the settings and connects. Returns an exit code. */
+/* Blocks the signals for good, and connects unless that has been done. Returns an exit code. */
 int session_open(struct session *s, struct ctl *ctl, struct cli_call *call, struct errmsg *em);
 
 /* Cancels the job, stops the renewals and revokes the lease, if there is one, which deletes its

@@ -131,7 +131,7 @@ END
 
 @test "register: puts the key again after each loss, and passes signals on" {
     background etcd-ctl register svc up --ttl 600 -- \
-        sh -c 'trap "echo hup >state" HUP; sleep 600 & echo up >state; wait; wait'
+        sh -c 'trap "echo usr1 >state" USR1; sleep 600 & echo up >state; wait; wait'
     eventually holds state up
     for _ in 1 2; do
         etcd-ctl lease revoke "$(field svc l)"
@@ -139,8 +139,8 @@ END
     done
     etcd-ctl del svc
     etcd-ctl wait svc --wait-timeout 60s
-    kill -HUP "$PID"
-    eventually holds state hup
+    kill -USR1 "$PID"
+    eventually holds state usr1
     kill "$PID"
     ends_with 143
     assert_equal "$(pairs svc)" ""
@@ -155,6 +155,7 @@ END
     run -9 etcd-ctl wait w --value '' --wait-timeout 100ms
     run -9 unreachable wait w --absent --wait-timeout 100ms
     assert_output --partial "the cluster did not respond"
+    run -9 unreachable wait w --user name:secret --wait-timeout 100ms
 }
 
 @test "wait: sees a state that lasted for one revision, and a signal is not a success" {
