@@ -10,6 +10,11 @@
 /* A Range is limited by rows, so their number follows the size of the last page. */
 enum { FIRST_ROWS = 16, ROWS_MAX = 8192, PAGE_BYTES = 2 * 1024 * 1024 };
 
+/* Upstream visits every key of a range to count it, whatever the limit. A pager that skips
+ * directories makes many requests, so it narrows a range with more keys than this by one byte, and
+ * widens it again at its end. */
+enum { COUNTED_KEYS_MAX = 1024 };
+
 static struct bytes bytes_from(ProtobufCBinaryData d)
 {
     return bytes_of(d.data, d.len);
@@ -50,7 +55,7 @@ static int fetch(struct key_pager *p, struct errmsg *em)
     ProtobufCMessage *response = NULL;
     int rc = 0;
     request.key = key_data(buf_bytes(&p->from));
-    request.range_end = key_data(p->end);
+    request.range_end = key_data(p->depth > 0 ? buf_bytes(&p->until) : p->end);
     request.revision = p->revision;
     request.limit = p->rows;
     request.keys_only = p->keys_only;
@@ -79,6 +84,7 @@ int key_pager_open(struct key_pager *p, struct errmsg *em)
     p->rows = FIRST_ROWS;
     arena_init(&p->arena, &os_heap, SIZE_MAX / 2);
     buf_init(&p->from, &os_heap, INT32_MAX);
+    buf_init(&p->until, &os_heap, INT32_MAX);
     if (p->bar != NULL && isatty(STDERR_FILENO) != 1) p->bar = NULL;
     if (key_range_of(p->prefix, &p->ctl->arena, &key, &p->end) < 0 ||
         buf_put_bytes(&p->from, key) < 0)
@@ -97,6 +103,28 @@ void key_pager_close(struct key_pager *p)
     if (p->bar != NULL) cli_bar_end(p->bar);
     arena_deinit(&p->arena);
     buf_deinit(&p->from);
+    buf_deinit(&p->until);
+}
+
+/* Fetches the keys that share up to `depth` bytes with `from`. */
+static int fetch_narrow(struct key_pager *p, size_t depth, struct errmsg *em)
+{
+    size_t len = p->prefix.len + depth;
+    while (len > p->prefix.len && (len > p->from.len || p->from.data[len - 1] == UINT8_MAX))
+        len--;
+    p->depth = len - p->prefix.len;
+    if (p->depth == 0) return fetch(p, em);
+    buf_reset(&p->until);
+    if (buf_put(&p->until, p->from.data, len) < 0) return out_of_memory(em);
+    p->until.data[len - 1]++;
+    return fetch(p, em);
+}
+
+static int widen(struct key_pager *p, struct errmsg *em)
+{
+    buf_reset(&p->from);
+    if (buf_put_bytes(&p->from, buf_bytes(&p->until)) < 0) return out_of_memory(em);
+    return fetch_narrow(p, p->depth - 1, em);
 }
 
 static int turn_page(struct key_pager *p, struct errmsg *em)
@@ -118,13 +146,15 @@ static int turn_page(struct key_pager *p, struct errmsg *em)
     if (buf_put_bytes(&p->from, last) < 0 ||
         buf_put_u8(&p->from, p->skipped_len > 0 ? '/' + 1 : 0) < 0)
         return out_of_memory(em);
-    return fetch(p, em);
+    return fetch_narrow(p, p->depth + (p->skipped_len > 0 && page->count > COUNTED_KEYS_MAX), em);
 }
 
 int key_pager_next(void *arg, struct pb_kv *out, struct errmsg *em)
 {
     struct key_pager *p = arg;
-    int rc = p->at == p->page->n_kvs && p->page->more ? turn_page(p, em) : 0;
+    int rc = 0;
+    while (rc == 0 && p->at == p->page->n_kvs && (p->page->more || p->depth > 0))
+        rc = p->page->more ? turn_page(p, em) : widen(p, em);
     if (rc < 0) return rc;
     if (p->at == p->page->n_kvs) return E_NOTFOUND;
     const Mvccpb__KeyValue *kv = p->page->kvs[p->at++];

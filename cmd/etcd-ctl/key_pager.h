@@ -23,6 +23,8 @@ struct key_pager {
     /* private */
     struct bytes end;
     struct buf from;
+    size_t depth;       /* bytes of `from` after the prefix that the keys of a request share */
+    struct buf until;   /* the end of those keys, unless `depth` is 0 */
     struct arena arena; /* of `page` */
     const Etcdserverpb__RangeResponse *page;
     size_t at;

@@ -189,12 +189,12 @@ END
 }
 
 @test "ls: does not fetch what is inside directories" {
-    fill wide/{a,b,c}/{1..1000}=
+    fill wide/{a,a.,ab,'b\xff','b\xff\xff','\xff'}/{1..1100}= wide/{a0,b}=
     before=$(metric etcd_network_client_grpc_sent_bytes_total)
     run -0 etcd-ctl ls wide/
-    assert_equal "${lines[*]}" "wide/a/ wide/b/ wide/c/"
+    assert_equal "${lines[*]}" "$(echo wide/{a./,a/,a0,ab/,b,'b\xff/','b\xff\xff/','\xff/'})"
     sent=$(($(metric etcd_network_client_grpc_sent_bytes_total) - before))
-    ((sent > 0 && sent < 3000))
+    ((sent > 0 && sent < 10000))
 }
 
 # Prints the options that bash's completion of the line $1 sets, and its candidates.
