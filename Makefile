@@ -23,6 +23,7 @@
 ## make tidy M=wal   clang-tidy with its deep analysis over a module
 ## make unit         all unit tests; M=wal: those of one module
 ## make SUITE        the short form of a suite: cli, utl, scenario, raft, sim, fault, interop, ...
+## make drills       play 300 generated stories of operators' mishaps on real processes
 ## make fuzz S=60    run the fuzzers for S seconds in all
 ## make fuzz-network fuzz each parser that faces the network for 20 minutes, and print its coverage
 ## make mutants      show that the simulator finds each planted bug

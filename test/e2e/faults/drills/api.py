@@ -1,0 +1,52 @@
+"""A client of a member's JSON gateway, on one connection. A request that fails returns None."""
+import base64
+import http.client
+import json
+
+
+def encoded(**fields):
+    return {name: base64.b64encode(value.encode()).decode() for name, value in fields.items()}
+
+
+def decoded(field):
+    return base64.b64decode(field).decode("latin-1")
+
+
+class Api:
+    def __init__(self, port, timeout_s=2):
+        self.connection = http.client.HTTPConnection("127.0.0.1", port, timeout=timeout_s)
+        self.error = ""  # of the last request that failed
+
+    def fetch(self, path, body=None):
+        try:
+            self.connection.request("POST" if body else "GET", path, body)
+            response = self.connection.getresponse()
+            content = response.read().decode(errors="replace")
+        except (OSError, http.client.HTTPException) as error:
+            self.connection.close()
+            self.error = str(error)
+            return None
+        if response.status != 200:
+            self.error = content.strip()
+            return None
+        return content
+
+    def call(self, method, **request):
+        content = self.fetch(f"/v3/{method}", json.dumps(request).encode())
+        return json.loads(content) if content else None
+
+    def put(self, key, value):
+        return self.call("kv/put", **encoded(key=key, value=value))
+
+    def read(self, prefix, **options):
+        """Returns the keys that have a prefix, with their values."""
+        found = self.call("kv/range", **encoded(key=prefix, range_end=prefix + "~"), **options)
+        return found and {decoded(kv["key"]): decoded(kv["value"]) for kv in found.get("kvs", [])}
+
+    def members(self):
+        """Returns the members by peer URL; none if the request fails."""
+        listed = self.call("cluster/member/list") or {}
+        return {member["peerURLs"][0]: member for member in listed.get("members", [])}
+
+    def term(self):
+        return (self.call("maintenance/status") or {}).get("raftTerm")

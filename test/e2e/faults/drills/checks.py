@@ -1,0 +1,47 @@
+"""What must hold at the end of every story. Each check returns a description of a violation."""
+import itertools
+
+from clients import value_of
+
+
+def some(keys):
+    return f"{len(keys)} acknowledged writes ({', '.join(sorted(keys)[:6])})"
+
+
+def crash(fleet, _survey):
+    return "; ".join(f"{m} has ended with {m.crashes[0]}" for m in fleet.machines if m.crashes)
+
+
+def split(_fleet, survey):
+    """A member can reach those that it lists."""
+    for one, other in itertools.permutations(survey.serving, 2):
+        if other.machine.peer_url in one.listed and survey.differ(one, other) \
+                and not (one.reports_split() or other.reports_split()):
+            return f"{one.machine} and {other.machine} serve two histories, and neither reports it"
+    return None
+
+
+def lost(_fleet, survey):
+    missing = survey.owed.difference(*(view.data for view in survey.serving))
+    return survey.serving and missing and f"the members that serve lack {some(missing)}"
+
+
+def wrong(_fleet, survey):
+    for view in survey.serving:
+        keys = {key for key, value in view.data.items() if value != value_of(key)}
+        if keys := keys | view.wrong_rows:
+            return f"{view.machine} serves wrong values of {sorted(keys)}"
+    return None
+
+
+def overwritten(fleet, _survey):
+    keys = fleet.ledger.overwritten()
+    return keys and f"the last copy of {some(keys)} is gone"
+
+
+def violation(fleet, survey):
+    """Returns the name of the first check that fails and its description, or None."""
+    for check in (crash, split, lost, wrong, overwritten):
+        if description := check(fleet, survey):
+            return check.__name__, description
+    return None

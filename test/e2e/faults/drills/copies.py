@@ -1,0 +1,99 @@
+"""Which writes were acknowledged, where their copies are, and which an action has destroyed.
+
+Copies are found by searching the files for the values, so no program under test is trusted.
+"""
+import collections
+import contextlib
+import re
+
+from clients import ORIGIN
+from volume import read_tree
+
+VALUE = re.compile(rb"<<(w/\w+)>>")
+ANY_FILE = re.compile("")
+ANY_STORE = re.compile(r"(^|/)db[^/]*$|\.db$")  # also one that was set aside
+STORE = re.compile(r"member/snap/db$")
+WAL = re.compile(r"(^|member/)wal/.*\.wal$")
+
+
+def keys_in(files, kind):
+    return {key.decode() for path, (content, _) in files.items() if kind.search(path)
+            for key in VALUE.findall(content)}
+
+
+def visible(machine, kind=STORE):
+    return keys_in(read_tree(machine.volume.path), kind)
+
+
+def trees(machine):
+    volume = machine.volume
+    with machine.frozen():
+        return [read_tree(volume.device), *([] if volume.mounted else [read_tree(volume.path)])]
+
+
+def usable(files):
+    """Returns the writes that a member can start from: without a WAL, it counts as new."""
+    return keys_in(files, STORE) | keys_in(files, WAL) if any(map(WAL.search, files)) else set()
+
+
+class Ledger:
+    def __init__(self, machines):
+        self.machines = machines
+        self.attempted, self.acknowledged, self.forfeited = set(), set(), set()
+        self.destroyed = collections.defaultdict(set)  # by machine: the copies that actions took
+        self.stored = collections.defaultdict(set)  # by machine: in its store since the last action
+        self.outcasts = set()  # the machines that a forced member has left behind
+        self.origin_exists = True
+
+    def attempt(self, key, machine):
+        self.attempted.add(key)
+        if machine in self.outcasts:
+            self.forfeited.add(key)
+
+    def acknowledge(self, key, has_origin):
+        if not has_origin and self.origin_exists:  # checks.py decides whether it may serve at all
+            self.forfeited.add(key)
+        self.acknowledged.add(key)
+
+    def owed(self):
+        """Returns the writes that must not be lost."""
+        return self.acknowledged - self.forfeited
+
+    def take_stock(self):
+        """Returns the usable copies of each machine."""
+        copies = {}
+        for machine in self.machines:
+            found = trees(machine)
+            copies[machine] = set().union(*map(usable, found))
+            self.stored[machine].update(*(keys_in(files, STORE) for files in found))
+        return copies
+
+    @contextlib.contextmanager
+    def destroying(self, victims, unseen=False):
+        """Surrounds an action on files. `unseen`: the victims may have written to deleted files."""
+        before = self.take_stock()
+        yield
+        for machine in victims:
+            self.destroyed[machine] |= self.attempted if unseen else before[machine]
+            self.stored[machine].clear()
+        copies = self.take_stock()
+        self.origin_exists = any(ORIGIN in keys for keys in copies.values())
+        voters = [m for m in self.machines if not m.removed and m not in self.outcasts]
+        for key in self.attempted - self.forfeited:
+            left = sum(key in copies[m] for m in voters)
+            gone = sum(key in self.destroyed[m] and key not in copies[m] for m in voters)
+            if gone >= max(left, 1):
+                self.forfeited.add(key)
+
+    def force(self, survivors):
+        """Forcing a new cluster gives up every copy but what the survivors have applied."""
+        self.outcasts = set(self.machines) - set(survivors)
+        self.forfeited |= self.attempted - set().union(*map(visible, survivors))
+
+    def overwritten(self):
+        """Returns the acknowledged writes whose last copy is gone, and not through an action."""
+        owed, stored = self.owed(), set().union(*self.stored.values()) & self.acknowledged
+        for files in (files for machine in self.machines for files in trees(machine)):
+            owed -= keys_in(files, ANY_FILE)
+            stored -= keys_in(files, ANY_STORE)
+        return owed | stored

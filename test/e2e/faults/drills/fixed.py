@@ -1,0 +1,32 @@
+"""Stories after which every member must serve the right data, however their steps are timed."""
+import namespace
+import story
+from harness import expect
+from judge import judge
+
+SHORT = [
+    "found a; kill a; start a; fill a; free a",
+    "found a b c; kill a; damage b; start a",
+    "found a b c +rejoin +lax; copy a b; wipe c",
+    "found a b c +wal-dir; wipe a b c +live; restore a b c +token",
+]
+LONG = [
+    "found a b c; fill a b c; free a b c",
+    "found a b c +rejoin; unmount b; mount b",
+    "found a b c +rejoin +existing; unmount a b; mount a b +live",
+    "found a b c; restore a b c +killed",
+    "grow a b c; kill b c; force a; add b c",
+]
+
+
+def ends_well(folder, text):
+    namespace.require()
+    verdict = judge(story.parse(text), f"{folder}/story", strict=True)
+    expect(verdict.failed, "", "\n".join([verdict.summary, *verdict.members]))
+
+
+def add(tap):
+    for text in SHORT:
+        tap.case(text, ends_well, text)
+    for text in LONG:
+        tap.long_case(text, ends_well, text)

@@ -1,0 +1,32 @@
+"""Starts members, and checks that an empty one does not serve where it can know of the data."""
+from clients import ORIGIN
+from fleet import Violation
+from copies import usable
+from volume import read_tree
+
+
+def has_data(machine):
+    return ORIGIN in usable(read_tree(machine.volume.path))
+
+
+def start(fleet, machines):
+    empty = [m for m in machines if m.ours and not m.child and not read_tree(m.volume.path)]
+    witness = fleet.serving(but=machines) if empty else None
+    term, listed = (witness.api().term(), witness.api().members()) if witness else (None, {})
+    began = fleet.clock.now
+    fleet.start(machines)
+
+    def check():
+        for machine in (m for m in empty if fleet.clients[m].empty_at > began):
+            holders = [m for m in machine.peers if has_data(m) and not m.removed]
+            if "rejoin" in fleet.options and holders and all(m.ours for m in machine.peers):
+                raise Violation("empty", f"{machine} serves an empty store with --auto-rejoin, "
+                                f"although {holders} in its --initial-cluster have the data")
+            if machine.peer_url in listed and fleet.clients[witness].served_at > began \
+                    and term and witness.api().term() == term:
+                raise Violation("empty", f"{machine} serves an empty store, although {witness} "
+                                "lists it and has had one leader all the time")
+
+    # An empty cluster that exists already may be joined; its founding was checked.
+    if all(client.empty_at < 0 for client in fleet.clients.values()):
+        fleet.step_checks.append(check)

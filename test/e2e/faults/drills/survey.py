@@ -1,0 +1,57 @@
+"""What the members serve and report at one moment."""
+import re
+from concurrent.futures import ThreadPoolExecutor
+
+from clients import ORIGIN, ROWS
+
+ALERTS = re.compile(r"^etcd_server_(data_differs|other_history_peers) [1-9]", re.M)
+PROBLEM = re.compile(r'"level":"(?:warn|error|fatal|panic)".*?"msg":(?!"request stats|"prober)(.*)')
+RECENT_S = 1.5
+
+
+class View:
+    """`data` has the result of a linearizable read, or None."""
+
+    def __init__(self, fleet, machine):
+        api = machine.api()
+        self.machine, self.error = machine, fleet.clients[machine].api.error
+        self.status = machine.api(1).call("maintenance/status") or {}
+        self.data = api.read("w/") if self.status.get("leader") else None
+        self.serves = self.data is not None and \
+            fleet.clients[machine].served_at > fleet.clock.now - RECENT_S
+        self.listed = api.members() if self.status else {}
+        self.rows = api.read("row/") if self.serves else None
+        self.wrong_rows = {key for key, value in (self.rows or {}).items()
+                           if ROWS[key] != value} - fleet.unchecked_rows
+
+    def reports_split(self):
+        return ALERTS.search(self.machine.api().fetch("/metrics") or "") or \
+            "CORRUPT" in str(self.status.get("errors")) or \
+            "cluster ID mismatch" in self.machine.log()
+
+    def __str__(self):
+        if self.serves:
+            origin = "" if ORIGIN in self.data else " of a store that was founded empty"
+            return f"{self.machine} serves {len(self.data)} keys{origin}"
+        lines = PROBLEM.findall(self.machine.log(runs=2))
+        return f"{self.machine} does not serve: {self.status.get('errors', self.error)}; " \
+               f"{''.join(lines[-1:])[:400]}"
+
+
+class Survey:
+    def __init__(self, fleet):
+        # Every read begins after these writes were acknowledged, so it must find them.
+        self.acknowledged, self.owed = set(fleet.ledger.acknowledged), fleet.ledger.owed()
+        with ThreadPoolExecutor(len(fleet.machines)) as pool:
+            self.views = list(pool.map(lambda machine: View(fleet, machine), fleet.members()))
+        self.serving = [view for view in self.views if view.serves]
+
+    def differ(self, one, other):
+        return (one.data.keys() ^ other.data.keys()) & self.acknowledged
+
+    def right(self):
+        """Returns the members that serve the right data: none, if any serves something else."""
+        if any(self.differ(view, self.serving[0]) or view.wrong_rows
+               or (self.owed | {ORIGIN}) - view.data.keys() for view in self.serving):
+            return []
+        return [view for view in self.serving if view.rows]
