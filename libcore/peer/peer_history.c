@@ -1,5 +1,5 @@
 /* The headers in which our members name their history, ORIGIN-BRANCH, and the extent of their data,
- * REVISION-KEYS-WRITTEN, in 16 hexadecimal digits each. Other members ignore them, and send none. */
+ * REVISION-KEYS-WRITTEN, in 16 hexadecimal digits each. Other members ignore them. */
 #include <inttypes.h>
 #include <stdio.h>
 

@@ -61,7 +61,7 @@ static int late_data_error(const struct server *s, struct errmsg *em)
     return E_AGAIN;
 }
 
-/* The sandbox knows a directory by its inode, and so may not cover a volume that is mounted later. */
+/* The sandbox knows a directory by its inode, and so may not cover a volume that comes later. */
 static int take_late_data(struct server *s, struct errmsg *em)
 {
     const struct snap_opts quiet = {.disk = s->disk, .alloc = s->alloc};

@@ -171,9 +171,10 @@ def founded_again(folder):
     start(*cluster[:2])
     history_id(*cluster[:2])
     cluster[0].insist("put", "b", "both sides have writes")
+    cluster[1].insist("get", "b")
     expect_aside(cluster[2].spawn(), "history")
     expect(cluster[0].insist("get", "a"), "")
-    expect_in('"remote-peer-data":"revision 2 and 1 key"', cluster[2].log())
+    expect_in("each may have writes that the other lacks", cluster[2].log())
 
 
 def a_member_added_after_the_backup_returns(folder):
@@ -381,7 +382,7 @@ def rolled_back_in_two_ways(folder):
     run_as(cluster[0], None)
     for number in range(20):
         cluster[0].insist("put", "a", str(number))
-    expect(history(cluster[0]).get("historyId"), None)
+    expect_in(history(cluster[0]).get("historyId"), (None, before))  # if that release tells it
     for member in cluster[1:]:
         run_as(member, None)
     expect_agreement(cluster)

@@ -127,13 +127,13 @@ def two_return_empty(folder, way_out):
         member.spawn()
     history_id(*empty)
     expect_aside(survivor.spawn(), "history")
+    data = f"revision {history(survivor)['header']['revision']} and 1 key"
     for member in empty:
         until(lambda m=member: DIVERGED in history(m).get("errors", ()), f"{member} stops")
         expect(member.http("/v3/kv/range", method="POST")[0], 503)
-        expect_in('"remote-peer-data":"revision 3 and 1 key"', member.log())
+        expect_in(f'"remote-peer-data":"{data}"', member.log())
     found = until(lambda: len(f := findings(cluster)) == 3 and f, "three findings")
-    expect_in("has revision 3 and 1 key, and a peer of another history has revision 1 and 0 keys",
-              found["m3"])
+    expect_in(f"has {data}, and a peer of another history has revision 1 and 0 keys", found["m3"])
     for text in (found["m3"], survivor.log()):
         expect_in("keep this member's data directory", text)
     way_out(survivor, empty)
@@ -170,7 +170,7 @@ def a_forced_copy_without_its_history(folder, *flags):
     history_id(*cluster.members)
     *removed, forced = cluster.members
     for member in cluster.members:
-        member.kill()
+        member.stop()
         member.flags += flags
     os.remove(f"{forced.data}/member/history")
     history_id(start_once_with(forced, FORCE))

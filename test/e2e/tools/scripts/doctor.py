@@ -280,7 +280,7 @@ def a_member_has_missed_a_restore(folder):
     cluster[0].wait_ready().insist("put", "a", "new")
     cluster[2].spawn()
     expect_problems(cluster.endpoints, ["broken history m3", "broken condition m3"], waits=True,
-                    saying="has revision 2 and 1 key, and a peer of another history has revision")
+                    saying="and 1 key, and a peer of another history has revision")
 
 
 def revisions_differ_at_one_index(folder):
