@@ -190,7 +190,7 @@ static int start_threads(struct server *s, struct errmsg *em)
     int rc = server__peers_init(s, em);
     if (rc == 0) rc = start_control(s, em);
     if (rc == 0) rc = server__maintenance_start(s, em);
-    if (rc == 0) rc = workers_start(s->alloc, WORKER_COUNT, &s->workers, em);
+    if (rc == 0) rc = workers_start(s->alloc, proc_cpu_count(), &s->workers, em);
     if (rc == 0) rc = server__pressure_start(s, em);
     if (rc == 0) rc = server__tls_watch(s, em);
     if (rc == 0) rc = server__wal_start(s, em);

@@ -30,8 +30,6 @@
 #include "server/wal_thread.h"
 #include "snap/datadir.h"
 
-enum { WORKER_COUNT = 2 };
-
 struct server {
     const struct config *config;
     struct pool *pool;
