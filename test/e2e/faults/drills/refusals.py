@@ -3,6 +3,7 @@ import itertools
 import re
 
 from clients import ORIGIN
+from founding import has_data
 
 EMPTYING = {"wipe", "unmount", "no-wal", "rewind"}
 FORGETTING = EMPTYING | {"old-wal", "restore"}
@@ -47,7 +48,15 @@ def has_lost_row(fleet, machine):
     return fleet.damaged_rows and "damage" in machine.suffered and not fleet.serving(but=[machine])
 
 
+def has_lost_majority(fleet, machine):
+    """It may have voted under its ID, and too few are left to give it another."""
+    holders = [m for m in fleet.members() if has_data(m)]
+    return machine not in holders and 2 * len(holders) <= len(fleet.members()) and \
+        not any("restore" in m.suffered for m in holders)
+
+
 RULES = [
+    ('auto-rejoin: waiting","reason":"no_(leader|majority)', has_lost_majority),
     ("the leader of a larger cluster lists it", is_outdated_founder),
     (r'"level":"fatal".*--skip-damaged', has_lost_row),
     ("permanently removed from the cluster", was_removed),
@@ -56,12 +65,14 @@ RULES = [
      has_unmatched_parts),
     ("cluster ID mismatch|belongs to another history|is of another cluster or history",
      has_other_history),
-    ("data differs from that of a majority", has_other_data),
+    ("this member's data differs from that of a majority", has_other_data),
     ("no member can send a store for the repair", reads_intact_keys),
 ]
 
 
 def has_true_reason(fleet, view):
+    if view.status.get("leader") and "condition:" not in str(view.status.get("errors")):
+        return False  # whatever it has logged, that has not stopped it
     log = view.machine.log(runs=2)
     return any(re.search(message, log) and holds(fleet, view.machine) for message, holds in RULES)
 
@@ -81,12 +92,19 @@ def hopeless(fleet, survey):
     return "two members were forced" if was_divided(survey) else None
 
 
+def lacks_majority(view, survey, stopped):
+    """It runs without a leader, and half of the members that it lists are stopped."""
+    listed = view.listed.keys() or {other.machine.peer_url for other in survey.views}
+    return view.machine.child and not view.status.get("leader") and \
+        2 * sum(other.machine.peer_url in listed for other in stopped) >= len(listed)
+
+
 def excused(fleet, survey):
     """Returns the members that a rule stops, and those that lack a majority without them."""
     idle = [view for view in survey.views if not view.serves]
     stopped = [view for view in idle if has_true_reason(fleet, view)]
     # A change of members that costs the majority should have been refused.
-    if 2 * len(stopped) >= len(survey.views) and fleet.done[-1:] != ["change"]:
-        return idle
+    if fleet.done[-1:] != ["change"]:
+        stopped += [view for view in idle if lacks_majority(view, survey, stopped)]
     return stopped + [view for view in survey.serving if has_lost_row(fleet, view.machine)
                       and len(view.listed) == 1 and "the store is damaged" in view.machine.log()]

@@ -5,7 +5,8 @@ from concurrent.futures import ThreadPoolExecutor
 from clients import ORIGIN, ROWS
 
 ALERTS = re.compile(r"^etcd_server_(data_differs|other_history_peers) [1-9]", re.M)
-PROBLEM = re.compile(r'"level":"(?:warn|error|fatal|panic)".*?"msg":(?!"request stats|"prober)(.*)')
+PROBLEM = re.compile(r'"level":"(?:warn|error|fatal|panic)".*?"msg":'
+                     r'(?!"request stats|"apply request|"prober)(.*)')
 RECENT_S = 1.5
 
 
