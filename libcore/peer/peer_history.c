@@ -12,7 +12,7 @@ size_t peer__history_fields(struct peer_transport *t, struct http1_field out[PEE
 {
     if (t->opts.history == NULL) return 0;
     const struct peer_history h = t->opts.history(t->opts.handler.arg);
-    if (h.origin == 0) return 0;
+    if (h.origin == 0 && h.revision == 0) return 0;
     (void)snprintf(t->history_text, sizeof t->history_text, "%016" PRIx64 "-%016" PRIx64, h.origin,
                    h.branch);
     (void)snprintf(t->data_text, sizeof t->data_text, "%016" PRIx64 "-%016" PRIx64 "-%016" PRIx64,

@@ -54,6 +54,7 @@ def wipe(member):
 
 def the_first_member_is_wiped(folder):
     cluster, first = grown(folder, *QUICK_ELECTIONS)
+    history_id(*cluster.members)
     wipe(first)
     expect_aside(first.spawn(), "refounded")
     expect(cluster[1].insist("get", "a"), "a\nreal\n")
@@ -80,6 +81,7 @@ def it_never_serves(folder, others):
         wipe(first)
         expect_aside(first.spawn(), "refounded")
         expect((READY in first.log(), "became leader" in first.log()), (False, False))
+    expect("revision 2 and 1 key" in first.log(), others() is None, "the leader's data is known")
     cluster[1].insist("member", "remove", first.hex_id)
     wipe(first)
     cluster[1].insist("member", "add", first.name, f"--peer-urls={first.peer_url}")
@@ -89,6 +91,7 @@ def it_never_serves(folder, others):
 
 def the_others_return_later(folder, established):
     cluster, first = grown(folder)
+    history_id(*cluster.members)
     for member in cluster.members:
         member.stop()
     os.rename(first.data, f"{folder}/volume")
