@@ -103,6 +103,8 @@ lease_id lease_of_key(const struct lease_table *t, struct bytes key);
  * deletes and detaches it, and so on. */
 bool lease_key_first(const struct lease_table *t, lease_id id, struct bytes *out);
 bool lease_key_after(const struct lease_table *t, lease_id id, struct bytes key, struct bytes *out);
+/* Moves a valid span that one of these gave to the next key, without a search. */
+bool lease_key_next(struct bytes *key);
 
 /* Removes a lease that holds no key any more (asserted) and must exist (asserted). */
 void lease_remove(struct lease_table *t, lease_id id);

@@ -225,3 +225,18 @@ bool lease_key_after(const struct lease_table *t, lease_id id, struct bytes key,
     if (best != NULL) *out = key_span(best);
     return best != NULL;
 }
+
+bool lease_key_next(struct bytes *key)
+{
+    const struct lease_key *k = (const void *)(key->data - offsetof(struct lease_key, data));
+    ASSERT(k->len == key->len);
+    const struct lease_key *next = k->right;
+    while (next != NULL && next->left != NULL) {
+        next = next->left;
+    }
+    for (; next == NULL && k->up != NULL; k = k->up) {
+        if (k->up->left == k) next = k->up;
+    }
+    if (next != NULL) *key = key_span(next);
+    return next != NULL;
+}

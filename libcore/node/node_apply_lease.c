@@ -360,7 +360,7 @@ static enum step list_keys(struct node_apply *n, struct node_lease_question *q)
         if (rc < 0) return fail(q, rc);
         q->place.cursor = q->list.len - key.len;
         if (i == SCAN_KEYS) return STEP_MORE;
-        found = lease_key_after(n->leases, q->id, key, &key);
+        found = lease_key_next(&key);
     }
     return STEP_DONE;
 }

@@ -285,7 +285,8 @@ static void model_compare(const struct world *w, const struct model *m)
         for (; more; n--) {
             more = lease_key_after(w->t, id, key, &next);
             if (more) assert_true(bytes_cmp(key, next) < 0);
-            key = next;
+            assert_int_equal(lease_key_next(&key), more);
+            if (more) assert_ptr_equal(key.data, next.data);
         }
         assert_int_equal(n, 0);
     }
