@@ -178,7 +178,7 @@ static inline void grpc__call_moved(struct grpc_call *call)
 
 /* ---- grpc_turn.c: the order of large responses ---- */
 
-/* Returns whether the call may send a frame. If not, it must defer; grpc__turn_pass() resumes it. */
+/* Returns whether the call may send a frame. If not, it defers until grpc__turn_pass(). */
 bool grpc__turn_take(struct grpc_call *call);
 void grpc__turn_leave(struct grpc_call *call);
 /* Resumes the next call in each lane whose sender has ended or is blocked. */

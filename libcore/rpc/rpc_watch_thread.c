@@ -9,7 +9,7 @@ enum {
     TASK_NS = 400 * 1000,
     STEPS_PER_TASK = 256,
     RETRY_MS = 10,
-    ADMIT_MS = 50, /* upstream lets every watcher from the past wait for up to 100 ms */
+    ADMIT_MS = 100, /* upstream lets every watcher from the past wait as long */
     /* Of news that concerns no watcher, before the thread is woken to drop it. */
     QUIET_EVENTS_MAX = 32,
     QUIET_BYTES_MAX = 256 * 1024,

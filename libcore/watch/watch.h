@@ -133,7 +133,7 @@ int watch_shard_step(struct watch_shard *s);
 
 /* A client that reconnects resumes its watchers one after another, and each would read the history
  * alone. So only a few that start far back begin at once, and the rest together at the next
- * watch_shard_admit(). Returns whether that call is needed; it should follow within some 50 ms. */
+ * watch_shard_admit(). Returns whether that call is needed; it should follow within 100 ms. */
 bool watch_shard_gathering(const struct watch_shard *s);
 void watch_shard_admit(struct watch_shard *s);
 

@@ -277,7 +277,7 @@ static size_t meet_all(struct watch_shard *s, struct watch_group *g, size_t i)
     return met;
 }
 
-static void shrink(struct watch_shard *s)
+static void shrink(struct watch_shard *s, bool more_slices)
 {
     prev_close(s);
     forget_with_prev(s);
@@ -286,7 +286,7 @@ static void shrink(struct watch_shard *s)
         s->pieces = NULL;
         s->piece_cap = 0;
     }
-    if (s->scratch.cap > KEPT_BYTES) {
+    if (s->scratch.cap > (more_slices ? (size_t)WATCH_SLICE_BYTES : KEPT_BYTES)) {
         buf_deinit(&s->scratch);
         buf_init(&s->scratch, s->alloc, INT32_MAX);
     }
@@ -323,7 +323,7 @@ int watch__give(struct watch_shard *s, struct watch_group *g, int64_t until)
     ASSERT(b != NULL);
     if (list_empty(&g->touched)) gather(s, g, until);
     bool given = give_touched(s, g);
-    shrink(s);
+    shrink(s, b->to < until);
     if (!given) {
         watch__sleep(s, g);
         return 1;

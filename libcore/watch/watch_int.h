@@ -36,7 +36,7 @@ enum {
     WATCH_SLEEPING_BYTES_MAX = 8 * 1024 * 1024,
     /* Watchers that start more revisions back than this, and how many of them do not wait. */
     WATCH_FAR_REVISIONS = 64,
-    WATCH_FAR_BURST = 4,
+    WATCH_FAR_BURST = 2,
     /* Rows, and bytes of them, read in one step: about 100 us. */
     WATCH_STEP_ROWS = 512,
     WATCH_STEP_BYTES = 256 * 1024,

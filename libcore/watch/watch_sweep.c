@@ -86,7 +86,7 @@ static size_t slice_bytes(const struct watch_group *g)
                                                     : WATCH_SLICE_BYTES;
 }
 
-/* A slice is sifted: an event that no watcher of the group needs is neither decompressed nor kept. */
+/* A slice is sifted: an event that no watcher needs is neither decompressed nor kept. */
 static int open_slice(struct watch_shard *s, struct watch_group *g, int64_t until)
 {
     const struct watch_sink *sink = &s->opts.sink;
@@ -156,6 +156,11 @@ static int64_t sweep_until(const struct watch_shard *s)
     return PLANTED(PLANT_REPEAT_AT_JOIN) ? s->published : s->live.pos - 1;
 }
 
+static bool has_slice(const struct watch_group *g)
+{
+    return g->builder.batch != NULL || g->batch != NULL;
+}
+
 /* A sweep keeps the turn from opening a slice to giving it, so that only one is read at a time. */
 void watch__sweep_step(struct watch_shard *s)
 {
@@ -164,13 +169,12 @@ void watch__sweep_step(struct watch_shard *s)
     if (!g->begun && !list_empty(&s->pending) && !s->starved) return; /* more may join it */
     bool gives = g->batch != NULL;
     int64_t compacted = mvcc_compacted(s->mvcc);
-    bool idle = g->builder.batch == NULL && g->batch == NULL;
-    if (idle && g->pos < compacted && watch__ring_find(s, g->pos) == NULL)
+    if (!has_slice(g) && g->pos < compacted && watch__ring_find(s, g->pos) == NULL)
         overtake(s, g, compacted);
     if (g->count > 0 && watch__advance(s, g, sweep_until(s)) == 0) join(s, g);
     if (g->count == 0) {
         watch__sweep_free(s, g);
-    } else if (!g->asleep && (gives || (g->builder.batch == NULL && g->batch == NULL))) {
+    } else if (!g->asleep && (gives || !has_slice(g))) {
         list_push_back(&s->sweeps, list_pop_front(&s->sweeps));
     }
 }
