@@ -12,6 +12,7 @@
 #include "bulk.h"
 #include "get_show.h"
 #include "key_call.h"
+#include "key_pager.h"
 #include "os/heap.h"
 #include "pb/kv.h"
 #include "pb/pack.h"
@@ -41,6 +42,7 @@ struct reading {
     struct buf in;                      /* a message */
     Mvccpb__KeyValue pair;              /* that is printed */
     uint64_t pairs;                     /* printed */
+    int64_t rows;                       /* of the next page */
     bool done;
     struct client_status st;
 };
@@ -185,7 +187,7 @@ static int stream_once(struct reading *r, int *rc, struct errmsg *em)
     return status;
 }
 
-/* `*paged`: the server cannot do this. */
+/* `*paged`: the server cannot do this, or its chunks are too large. */
 static int read_stream(struct reading *r, bool *paged, struct errmsg *em)
 {
     struct client_retry retry = {.repeat = CLIENT_REPEAT_READ};
@@ -194,7 +196,9 @@ static int read_stream(struct reading *r, bool *paged, struct errmsg *em)
         int rc = 0;
         int status = stream_once(r, &rc, em);
         if (status != CLI_OK || rc == 0) return status;
-        if (r->st.code == GRPC_UNIMPLEMENTED || rc == E_NOT_SUPPORTED_FOR_LEARNER) {
+        const bool too_large = rc == E_TOOBIG || r->st.code == GRPC_RESOURCE_EXHAUSTED;
+        if (too_large) r->rows = FIRST_ROWS;
+        if (too_large || r->st.code == GRPC_UNIMPLEMENTED || rc == E_NOT_SUPPORTED_FOR_LEARNER) {
             *paged = true;
             return CLI_OK;
         }
@@ -207,8 +211,9 @@ static int read_stream(struct reading *r, bool *paged, struct errmsg *em)
 
 /* --- the rest page by page ------------------------------------------------------------------------------------ */
 
-static int read_page(struct reading *r, int64_t rows, struct errmsg *em)
+static int read_page(struct reading *r, struct errmsg *em)
 {
+    const int64_t rows = r->rows;
     struct buf body;
     bool more = false;
     int64_t limit = r->request.limit;
@@ -220,23 +225,26 @@ static int read_page(struct reading *r, int64_t rows, struct errmsg *em)
                                  .timeout_ns = (uint64_t)r->ctl->globals.command_timeout_ns,
                                  .read = true};
     buf_reset(&r->in);
+    r->in.bytes_max = rows > FIRST_ROWS ? KEY_PAGE_BYTES_MAX : MESSAGE_BYTES_MAX;
     int rc = status == CLI_OK ? client_unary(r->ctl->client, &req, &r->in, &r->st) : 0;
     buf_deinit(&body);
+    if (rc < 0 && r->st.code == GRPC_RESOURCE_EXHAUSTED && rows > FIRST_ROWS) {
+        r->rows = FIRST_ROWS;
+        return CLI_OK;
+    }
     if (rc < 0) return ctl_fail(r->ctl, rc, &r->st, em);
     if (status == CLI_OK) status = take_pairs(r, buf_bytes(&r->in), &more, em);
     if (!more) r->done = true;
+    if (r->in.len < PAGE_BYTES / 2 && rows < PAGE_ROWS_MAX) r->rows *= 2;
+    if (r->in.len > (size_t)2 * PAGE_BYTES && rows > 1) r->rows /= 2;
     return status;
 }
 
 static int read_pages(struct reading *r, struct errmsg *em)
 {
-    int64_t rows = PAGE_ROWS;
     int status = CLI_OK;
-    while (status == CLI_OK && !r->done) {
-        status = read_page(r, rows, em);
-        if (r->in.len < PAGE_BYTES / 2 && rows < PAGE_ROWS_MAX) rows *= 2;
-        if (r->in.len > PAGE_BYTES * 2 && rows > 1) rows /= 2;
-    }
+    while (status == CLI_OK && !r->done)
+        status = read_page(r, em);
     return status;
 }
 
@@ -270,7 +278,7 @@ static int get_in_parts(struct ctl *ctl, const struct cli_get_values *v,
                         const Etcdserverpb__RangeRequest *request, struct arena *arena,
                         struct get_show *show, struct errmsg *em)
 {
-    struct reading r = {.ctl = ctl, .show = show, .request = *request};
+    struct reading r = {.ctl = ctl, .show = show, .request = *request, .rows = PAGE_ROWS};
     ProtobufCMessage *m = NULL;
     r.request.limit = FIRST_ROWS;
     int status = ctl_call(ctl, ctl->client, &ctl_rpc_range, &r.request.base, arena, &m, em, NULL);
@@ -279,7 +287,7 @@ static int get_in_parts(struct ctl *ctl, const struct cli_get_values *v,
     const Etcdserverpb__RangeResponse *first = (const void *)m;
     r.request.limit = request->limit;
     buf_init(&r.next, &os_heap, MESSAGE_BYTES_MAX);
-    buf_init(&r.in, &os_heap, MESSAGE_BYTES_MAX);
+    buf_init(&r.in, &os_heap, KEY_PAGE_BYTES_MAX);
     mvccpb__key_value__init(&r.pair);
     status = get_show_begin(show, first->header, em);
     if (status == CLI_OK) status = take_first(&r, first, em);

@@ -44,7 +44,7 @@ int key_dial_list(const struct ctl *settings, struct bytes list, struct arena *a
     return ctl_dial(settings, &endpoints, out, em, NULL);
 }
 
-static int fetch(struct key_pager *p, struct errmsg *em)
+static int request_page(struct key_pager *p, struct errmsg *em)
 {
     const struct ctl_rpc rpc = {.path = "/etcdserverpb.KV/Range",
                                 .answer = &etcdserverpb__range_response__descriptor,
@@ -60,7 +60,8 @@ static int fetch(struct key_pager *p, struct errmsg *em)
     request.limit = p->rows;
     request.keys_only = p->keys_only;
     request.serializable = p->serializable;
-    arena_reset(&p->arena);
+    arena_deinit(&p->arena);
+    arena_init(&p->arena, &os_heap, p->rows > FIRST_ROWS ? KEY_PAGE_BYTES_MAX : SIZE_MAX / 2);
     p->page = NULL;
     p->at = p->skipped_len = 0;
     p->returned = 0;
@@ -70,6 +71,18 @@ static int fetch(struct key_pager *p, struct errmsg *em)
     if (p->page->header != NULL && (p->page->n_kvs > 0 || !p->page->more)) return 0;
     errmsg_set(em, "the server sent an incomplete RangeResponse");
     return E_PROTO;
+}
+
+static int fetch(struct key_pager *p, struct errmsg *em)
+{
+    int rc = request_page(p, em);
+    if (rc == 0 || p->rows <= FIRST_ROWS) return rc;
+    /* The limit is the arena's, or that of a gRPC message. */
+    if (rc != E_NOMEM && rc != E_TOOBIG && p->ctl->error->code != GRPC_RESOURCE_EXHAUSTED)
+        return rc;
+    ctl_forget_error(p->ctl, em);
+    p->rows = FIRST_ROWS;
+    return request_page(p, em);
 }
 
 static int out_of_memory(struct errmsg *em)

@@ -6,6 +6,10 @@
 #include "ctl.h"
 #include "pb/kv.h"
 
+/* Servers limit a page by rows, so one that meets large values after small ones can have any size.
+ * Above this size it is refused unread, and requested again with as few rows as a first page. */
+enum { KEY_PAGE_BYTES_MAX = 16 * 1024 * 1024 };
+
 struct key_pager {
     /* Set by the caller, who zeroes the rest; borrowed until key_pager_close(): */
     struct ctl *ctl;

@@ -285,6 +285,10 @@ static void on_stream_piece(void *arg, struct grpc_client_call *call, uint64_t l
 {
     struct client_stream *s = arg;
     ASSERT((at == 0) == (s->filling == NULL));
+    if (at == 0 && len > s->message_bytes_max) {
+        give_up(s, call, E_TOOBIG);
+        return;
+    }
     if (at == 0) s->filling = message_new(s, (size_t)len);
     struct message *m = s->filling;
     if (m == NULL || buf_put_bytes(&m->body, piece) < 0) {
@@ -383,7 +387,7 @@ int client_connect(struct client *c, uint64_t timeout_ns, struct client_status *
 
 void client__stream_init(struct client_stream *s, struct client *c)
 {
-    *s = (struct client_stream){.c = c};
+    *s = (struct client_stream){.c = c, .message_bytes_max = SIZE_MAX};
     list_init(&s->messages);
     list_init(&s->spares);
     buf_init(&s->received, c->opts.alloc, SIZE_MAX / 2);
@@ -565,6 +569,7 @@ int client_stream_next(struct client_stream *s, uint64_t timeout_ns, struct buf 
                        struct client_status *st)
 {
     uint64_t deadline = client__deadline(s->c, timeout_ns);
+    s->message_bytes_max = msg->bytes_max;
     for (;;) {
         if (!list_empty(&s->messages)) return take_message(s, msg);
         if (s->ended) {

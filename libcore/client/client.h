@@ -180,7 +180,7 @@ int client_stream_send(struct client_stream *s, struct bytes msg);
 void client_stream_half_close(struct client_stream *s);
 
 /* Waits for the next message: 1 and the message in `msg` (replaced); 0 when the stream has ended well; E_AGAIN when
- * `timeout_ns` (0: none) went by; or an error with `*st`. */
+ * `timeout_ns` (0: none) went by; E_TOOBIG beyond the bound of `msg`; or an error with `*st`. */
 int client_stream_next(struct client_stream *s, uint64_t timeout_ns, struct buf *msg,
                        struct client_status *st);
 /* As client_stream_next(), but decodes the message, which is valid until the stream is used again.

@@ -58,8 +58,9 @@ struct client_stream {
     struct buf *answer;   /* of a unary call: where its message goes */
     struct list messages; /* of struct message, of a stream: whole, and not asked for yet */
     size_t queued_bytes;
-    struct message *filling; /* the next one, of which more is to come */
-    struct list spares;      /* of struct message: to be used again */
+    size_t message_bytes_max; /* the bound of the buffer that the reader gave last */
+    struct message *filling;  /* the next one, of which more is to come */
+    struct list spares;       /* of struct message: to be used again */
     unsigned spare_count;
     struct buf received; /* of client_stream_receive(), and decoded into `arena` */
     struct arena arena;
