@@ -37,6 +37,14 @@ static uint64_t command_timeout_ns(const struct session *s)
 
 /* --- events and jobs -------------------------------------------------------------------------- */
 
+void session_take_signal(struct session *s, int number)
+{
+    struct sigaction old;
+    if (sigaction(number, NULL, &old) == 0 && old.sa_handler != SIG_IGN)
+        (void)sigaddset(&s->signals, number);
+    (void)pthread_sigmask(SIG_BLOCK, &s->signals, NULL);
+}
+
 static void block_signals(struct session *s)
 {
     static const int UNLESS_IGNORED[] = {SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2};
@@ -46,13 +54,8 @@ static void block_signals(struct session *s)
     (void)sigaddset(&s->signals, SIGTERM);
     (void)sigaddset(&s->signals, SIGCHLD);
     (void)sigaddset(&s->signals, WAKE_SIGNAL);
-    for (size_t i = 0; i < sizeof UNLESS_IGNORED / sizeof *UNLESS_IGNORED; i++) {
-        struct sigaction old;
-        if (sigaction(UNLESS_IGNORED[i], NULL, &old) == 0 && old.sa_handler != SIG_IGN) {
-            (void)sigaddset(&s->signals, UNLESS_IGNORED[i]);
-        }
-    }
-    (void)pthread_sigmask(SIG_BLOCK, &s->signals, NULL);
+    for (size_t i = 0; i < sizeof UNLESS_IGNORED / sizeof *UNLESS_IGNORED; i++)
+        session_take_signal(s, UNLESS_IGNORED[i]);
 }
 
 int session_open(struct session *s, struct ctl *ctl, struct cli_call *call, struct errmsg *em)

@@ -53,6 +53,9 @@ struct session {
     bool loss_reported;
 };
 
+/* Makes one more signal an event, unless it is ignored. */
+void session_take_signal(struct session *s, int number);
+
 /* Blocks the signals for good, and connects unless that has been done. Returns an exit code. */
 int session_open(struct session *s, struct ctl *ctl, struct cli_call *call, struct errmsg *em);
 

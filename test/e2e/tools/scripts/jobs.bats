@@ -146,6 +146,14 @@ END
     assert_equal "$(pairs svc)" ""
 }
 
+@test "register: passes on the less common signals too" {
+    for name in WINCH ALRM PWR; do
+        run -5 etcd-ctl register svc up --ttl 600 -- \
+            sh -c 'sleep 60 & trap "kill -KILL $!; exit 5" "$0"; kill -s "$0" $PPID; wait' "$name"
+    done
+    assert_equal "$(pairs svc)" ""
+}
+
 @test "wait: returns at once if the state holds, and exits with 9 at the timeout" {
     etcd-ctl wait w --absent
     run -9 etcd-ctl wait w --wait-timeout 100ms
