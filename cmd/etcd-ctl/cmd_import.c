@@ -32,7 +32,11 @@ static const char *check_input(const struct import_values *v, struct cli_call *c
 static const char *check_mode(const struct import_values *v)
 {
     if (v->sync && v->prefix.len == 0) return "`--sync` needs a `--prefix`";
-    if (v->allow_empty && !v->sync) return "`--allow-empty` needs `--sync`";
+    if ((v->allow_empty || v->allow_root) && !v->sync)
+        return "`--allow-empty` and `--allow-root` need `--sync`";
+    if (v->sync && !v->allow_root && bytes_eq(v->prefix, bytes_str("/")))
+        return "`--prefix` is just /, as \"$UNSET/\" would be; to replace all keys below /, add "
+               "`--allow-root`";
     if (v->bulk.if_absent && (v->sync || v->atomic))
         return "`--if-absent` cannot be combined with `--sync` or `--atomic`";
     if (v->bulk.skip != 0 && reads_whole(v))
@@ -65,6 +69,7 @@ static int ctl_import(void *arg, struct cli_call *call, struct errmsg *em)
 static const struct cli_flag ROWS[] = {
     {"allow-empty", CLI_BOOL, 0, AT(allow_empty), NULL, "let --sync accept input without keys",
      NULL},
+    {"allow-root", CLI_BOOL, 0, AT(allow_root), NULL, "let --sync accept the prefix /", NULL},
     {"atomic", CLI_BOOL, 0, AT(atomic), NULL, "make all changes in one transaction, or fail", NULL},
     {"base64", CLI_BOOL, 0, AT(bulk.base64), NULL,
      "\"key\" and \"value\" are base64, as in get -w json", NULL},

@@ -10,7 +10,7 @@ struct import_values {
     struct cli_bulk_values bulk;
     struct bytes dir, prefix;
     struct cli_words prefix_map;
-    bool dry_run, refuse_unmapped, env, sync, atomic, allow_empty;
+    bool dry_run, refuse_unmapped, env, sync, atomic, allow_empty, allow_root;
 };
 
 /* Reads the input that `o` and `v` describe, and then writes it or shows the changes

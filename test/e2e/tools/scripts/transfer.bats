@@ -76,7 +76,7 @@ a.b-c=#fff
 END
     { printf '\357\273\277'; sed 's/$/\r/' unix | head -c -2; } >windows
     for file in unix windows; do
-        run -0 etcd-ctl import --env --prefix "$file" <"$file"
+        run -0 etcd-ctl import --env --prefix "$file/" <"$file"
         assert_line --partial 'line 13: $ is stored as it is'
         diff <(etcd-ctl get "$file/" --prefix --escape | cut -d/ -f2- | tr '\t' =) - <<'END'
 A=two words
@@ -150,11 +150,17 @@ END
     assert_output --partial 'key "app/new": etcdserver: requested lease not found'
     run -1 etcd-ctl import --prefix app --sync <<<"$good"
     assert_output --partial 'key "apple"'
-    for flag in --prefix= --dir= --skip=1 --if-absent; do
+    for flag in --prefix= --prefix=/ --dir= --skip=1 --if-absent; do
         run -128 etcd-ctl import --sync --prefix app/ "$flag" <<<"$good"
     done
     run -128 etcd-ctl import --sync <<<"$good"
     assert_equal "$(pairs app)" "app/old=1 apple=1"
+}
+
+@test "--sync: the prefix / works with --allow-root" {
+    fill /old=1
+    etcd-ctl import --env --prefix / --sync --allow-root <<<NEW=1
+    assert_equal "$(pairs /)" /NEW=1
 }
 
 # Prints a .env file, and runs a command once the reader has begun: no pipe holds 2 MB.
