@@ -154,7 +154,7 @@ def shapes():
         ["get", "-w"], ["get", "a", "--limit"], ["get", "a", "--limit", "1.5"], ["get", "a", "--limit=99999999999999999999"],
         ["get", "a", "--hex=maybe"], ["get", "a", "--command-timeout=5"], ["get", "a", "--command-timeout=5x"],
         ["get", "a", "--command-timeout=abc"], ["get", "a", "--dial-timeout=", ], ["get", "a", "---x"], ["completion"], ["completion", "x"],
-        ["completion", "bash", "x"], ["ls"], ["mk", "a"], ["--endpoints"],
+        ["completion", "bash", "x"], ["mk", "a"], ["--endpoints"],
         ["get", "a", "--keepalive-time=1"],
         ["get", "a", "--max-request-bytes=x"], ["lease", "--nope"], ["lease", "grant", "--nope", "1"], ["endpoint", "health", "--cluster=x"],
         ["watch"], ["watch", "--"], ["watch", "a", "--"], ["watch", "a", "b", "--prefix"], ["watch", "--rev=x", "a"], ["check", "foo"])]

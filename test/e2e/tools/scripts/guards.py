@@ -74,7 +74,7 @@ def wait_sees_what_happens_before_its_watch(folder):
         return data
     done = subprocess.run(["etcd-ctl", f"--endpoints={Relay(m, on_request).endpoint}", "wait",
                            "the-key", f"--command-timeout={DEADLINE_S}s",
-                           f"--wait-timeout={DEADLINE_S}s"],
+                           f"--keepalive-timeout={DEADLINE_S}s", f"--wait-timeout={DEADLINE_S}s"],
                           capture_output=True, text=True, check=False)
     expect((done.returncode, len(sent)), (0, 4), done.stderr)
     expect_in("revisions were compacted", done.stderr)

@@ -42,6 +42,18 @@ load helper
     assert_equal "$(pairs name) $(field from/name V)" "name=unrelated 2"
 }
 
+@test "make-mirror: a checkpoint of a mirror that removed the prefix says how to continue" {
+    fill source/first=1
+    mirror=(etcd-ctl make-mirror "$ENDPOINT" --prefix source/ --rev "$(revision)" --once
+        --checkpoint-file saved)
+    "${mirror[@]}" --no-dest-prefix # the default of version 0.2.0
+    fill source/second=2
+    run -1 "${mirror[@]}"
+    assert_output --partial "add --no-dest-prefix"
+    "${mirror[@]}" --no-dest-prefix
+    assert_equal "$(field first V) $(pairs second) $(field source/second V)" "1 second=2 1"
+}
+
 @test "del: warns when it deletes all keys" {
     run -0 --separate-stderr etcd-ctl del --prefix ""
     assert_equal "$stderr" "Warning: the key is empty, so this deletes all keys"
