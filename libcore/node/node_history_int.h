@@ -111,6 +111,8 @@ bool node__founder_hear(struct node_raft *n, const struct node_contact *contact)
 /* --- node_raft_compare.c --- */
 
 void node__compare_tick(struct node_raft *n);
+/* Steps aside if an append that raft has refused shows two different committed entries. */
+void node__compare_logs(struct node_raft *n, const struct raft_message *m);
 /* Returns what the next report to `r` says. */
 struct node_evidence node__evidence_for(const struct node_raft *n, const struct node__reporter *r);
 bool node__evidence_is_news(const struct node_evidence *now, const struct node_evidence *told);

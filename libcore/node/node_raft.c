@@ -455,6 +455,7 @@ static int step_message(struct node_raft *n, const struct raft_message *m)
     int rc = raft_step(n->core, m);
     if (rc == 0) node__removal_hear(n, m);
     if (rc == E_INVAL && m->type == RAFT_MSG_HEARTBEAT) check_heartbeat(n, m);
+    if (rc == E_INVAL && m->type == RAFT_MSG_APP) node__compare_logs(n, m);
     return rc;
 }
 

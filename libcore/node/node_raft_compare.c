@@ -155,6 +155,27 @@ static void end_round(struct node_raft *n)
     if (k->strikes >= STRIKES_MAX) node__set_divergence(n, NODE_DIVERGED_DATA);
 }
 
+/* Such a member never catches up, so no round would judge it. The leader's commit index stands for
+ * a majority that has the other entry. */
+void node__compare_logs(struct node_raft *n, const struct raft_message *m)
+{
+    struct raft_status st;
+    ASSERT(m->type == RAFT_MSG_APP);
+    raft_status(n->core, &st);
+    if (m->from != st.lead || m->term != st.hard_state.term) return;
+    if (m->index != st.hard_state.commit || m->commit < m->index) return;
+    const raft_term term = raft_term_of(n->core, m->index);
+    if (term == 0 || m->log_term == 0 || term == m->log_term) return;
+    LOG(n->opts.log, LOG_ERROR, "this member's data differs from that of a majority",
+        LOGF_HEX("remote-peer-id", m->from), LOGF_UINT("commit-index", m->index),
+        LOGF_UINT("term", term), LOGF_UINT("remote-peer-term", m->log_term),
+        LOGF_STR("cause", "they have committed different entries, as after volumes were rolled "
+                          "back"),
+        LOGF_STR("advice", "save a snapshot of it, since it may have writes that the others have "
+                           "lost; then replace it"));
+    node__set_divergence(n, NODE_DIVERGED_DATA);
+}
+
 /* --- rounds ----------------------------------------------------------------------------------- */
 
 static bool all_answered(const struct node_raft *n)

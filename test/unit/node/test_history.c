@@ -243,6 +243,34 @@ static void three_kinds_of_data_stop_nobody(void **state)
     assert_only_reported(&peers[0], &peers[1]);
 }
 
+static enum node_divergence after_refused(struct peer *p, const struct raft_message *m)
+{
+    assert_int_equal(node_raft_message(p->w.raft, m), E_INVAL);
+    pass(1);
+    return divergence(p);
+}
+
+static void another_committed_entry_of_its_leader_stops_a_follower(void **state)
+{
+    struct peer *odd = other(begin_alike(), 0);
+    const raft_index commit = atomic_load(&odd->w.status.commit);
+    const raft_term term = atomic_load(&odd->w.status.term);
+    const struct raft_message append = {.type = RAFT_MSG_APP,
+                                        .from = atomic_load(&odd->w.status.lead),
+                                        .term = term,
+                                        .index = commit,
+                                        .log_term = term - 1,
+                                        .commit = commit};
+    struct raft_message uncommitted = append;
+    struct raft_message stray = append;
+    uncommitted.commit--;
+    stray.from = 99;
+    assert_int_equal(after_refused(odd, &uncommitted), NODE_NOT_DIVERGED);
+    assert_int_equal(after_refused(odd, &stray), NODE_NOT_DIVERGED);
+    assert_int_equal(after_refused(odd, &append), NODE_DIVERGED_DATA);
+    cluster_end();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -253,6 +281,7 @@ int main(void)
         cmocka_unit_test(another_history_gets_no_entry_and_steps_aside),
         cmocka_unit_test(an_empty_majority_stops_while_a_voter_has_data),
         cmocka_unit_test(a_verdict_is_confirmed_twice_also_against_the_leader),
+        cmocka_unit_test(another_committed_entry_of_its_leader_stops_a_follower),
         cmocka_unit_test(the_leaders_word_alone_stops_nobody),
         cmocka_unit_test(three_kinds_of_data_stop_nobody)};
     return cmocka_run_group_tests_name("history", tests, NULL, NULL);
