@@ -140,6 +140,7 @@ static int remove_own_file(struct job *j, const char *name)
 static int remove_own_files(struct job *j)
 {
     int rc = remove_own_file(j, DATADIR_LOG_FLOOR);
+    if (rc == 0) rc = remove_own_file(j, DATADIR_DISK_ALARM);
     return rc < 0 ? rc : remove_own_file(j, SNAP_HISTORY_FILE);
 }
 

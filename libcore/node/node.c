@@ -38,14 +38,18 @@ uint64_t node_ids_for_disk(uint64_t id)
     return id ^ UINT64_C(1) << (LOW_BITS - 1);
 }
 
+/* An earlier run may have given the ID, up to a year before this one or by a clock that was off. */
 bool node_ids_is_for_disk(const struct node_ids *ids, uint64_t id)
 {
-    return was_counted(ids, node_ids_for_disk(id));
+    const uint64_t mask = (UINT64_C(1) << LOW_BITS) - 1;
+    const uint64_t year = UINT64_C(1) << 43;
+    const uint64_t low = atomic_load_explicit(&ids->low, memory_order_relaxed);
+    return (id & ~mask) == ids->high && ((node_ids_for_disk(id) - low + year) & mask) < 2 * year;
 }
 
 bool node_ids_gave(const struct node_ids *ids, uint64_t id)
 {
-    return was_counted(ids, id) || node_ids_is_for_disk(ids, id);
+    return was_counted(ids, id) || was_counted(ids, node_ids_for_disk(id));
 }
 
 /* --- waiters ------------------------------------------------------------------------------------- */

@@ -354,16 +354,21 @@ static bool has_stepped_aside(const struct rpc_thread *t)
     return s.condition.refuses;
 }
 
+/* Writes and linearizable reads among these fail when they reach the raft half. */
+static bool serves_intact_keys(struct node_condition c, const struct rpc_method *m)
+{
+    if (!c.no_donor || c.blocked || node_has_reason(c, NODE_DIVERGED)) return false;
+    return m->handle == rpc__kv_range || m->handle == rpc__kv_range_stream ||
+           m->handle == rpc__kv_txn;
+}
+
 /* A member whose data is in doubt still tells its state, and a diverged one also how it differs. */
 static bool is_closed_to(const struct rpc_thread *t, const struct rpc_method *m)
 {
     if (t->member->node == NULL) return false;
     const struct node_condition c = node_condition(t->member->node);
     if (!node_is_closed(c) && !c.blocked) return false;
-    /* Linearizable ones fail when they ask for their round. */
-    const bool reads = m->handle == rpc__kv_range || m->handle == rpc__kv_range_stream ||
-                       m->handle == rpc__kv_txn;
-    if (reads && c.no_donor && !c.blocked && !node_has_reason(c, NODE_DIVERGED)) return false;
+    if (serves_intact_keys(c, m)) return false;
     bool tells = m->handle == rpc__status || m->handle == rpc__health_check ||
                  m->handle == rpc__health_list || m->handle == rpc__health_watch;
     bool compares = m->handle == rpc__hash || m->handle == rpc__hash_kv ||

@@ -120,3 +120,13 @@ void server__space_alarms(struct server *s, const struct alarms *alarms)
     atomic_store(&s->space.alarm,
                  alarm_has(alarms, ALARM_NOSPACE) && !alarm_has(alarms, ALARM_CORRUPT));
 }
+
+void server__space_record_alarm(struct server *s)
+{
+    const struct storage storage = server__storage(s);
+    const bool for_disk = atomic_load(&s->status.disk_alarm);
+    struct errmsg ignored = {""};
+    if (for_disk == s->space.alarm_recorded) return;
+    if (storage_set_flag(&storage, DATADIR_DISK_ALARM, for_disk, &ignored) == 0)
+        s->space.alarm_recorded = for_disk;
+}

@@ -54,6 +54,7 @@ struct space {
     uint64_t written_bytes; /* since the last measurement */
     uint64_t measured_ns, ballast_needed_ns, snapshot_asked_ns;
     struct space_backlog backlog;
+    bool alarm_recorded;       /* member/disk-alarm exists; the store thread's, without the mutex */
     struct disk_calls resizes; /* of the ballast */
 
     _Atomic uint64_t ballast_bytes, wal_room;
@@ -108,6 +109,9 @@ void server__space_stall(struct server *s, bool stalled);
 
 /* --- the store thread --- */
 
+/* Before a commit: keeps the file member/disk-alarm while the member's alarm is for its disk. A
+ * start needs it once the store has the alarm's entry. After a failure the next commit retries. */
+void server__space_record_alarm(struct server *s);
 /* A commit has succeeded; the store holds the entries up to `index`, if that is not 0. */
 void server__space_committed(struct server *s, raft_index index);
 /* A commit has failed for lack of space. Returns false when the reserves have none to give. */

@@ -2,6 +2,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "alarm/alarm.h"
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/err_kind.h"
@@ -350,6 +351,14 @@ void server__space_before_boot(struct server *s)
     atomic_store(&sp->ballast_bytes, 0); /* it may belong to a member that is running */
 }
 
+static void recall_alarm(struct server *s)
+{
+    const struct storage storage = server__storage(s);
+    const struct pb_alarm own = {.member_id = s->member_id, .type = ALARM_NOSPACE};
+    s->space.alarm_recorded = storage_has_flag(&storage, DATADIR_DISK_ALARM);
+    atomic_store(&s->status.disk_alarm, s->space.alarm_recorded && alarm_find(s->face.alarms, own));
+}
+
 void server__space_start(struct server *s)
 {
     struct space *sp = &s->space;
@@ -365,5 +374,6 @@ void server__space_start(struct server *s)
     struct node_space_facts v = server__space_measure(s);
     tend_ballast(s, &v);
     server__space_alarms(s, s->face.alarms);
+    recall_alarm(s);
     (void)server__space_measure(s);
 }

@@ -207,6 +207,7 @@ static bool commit(struct server *s, struct store_item *item, struct list *more,
     for (uint64_t tries = 0;; tries++) {
         uint64_t start_ns = now_ns(s);
         server__disk_enter(s, &s->store.calls);
+        server__space_record_alarm(s);
         int rc = commit_once(s, item, &times, &em);
         server__disk_leave(&s->store.calls);
         count_commit(s, now_ns(s) - start_ns, &times);

@@ -84,7 +84,8 @@ def a_compaction_is_logged_once(folder):
 
 def back_up_and_recover(folder, member, keys, size):
     """With NOSPACE raised: a backup, a restart, deletes, the documented steps, and a restart."""
-    expect_in("NOSPACE", member.ctl("alarm", "list"))
+    if "NOSPACE" not in member.ctl("alarm", "list"):  # its WAL has freed enough
+        until(lambda: logged(member, "cleared this member's NOSPACE alarm"), "an alarm")
     member.ctl("snapshot", "save", folder + "/backup.db")
     expect_holds(folder + "/backup.db", keys, size)
     member.kill()

@@ -78,6 +78,20 @@ def the_alarm_for_full_disks_ends_with_them(folder, size):
         m.insist("put", "a", "2")
 
 
+def the_cause_of_an_alarm_survives_a_restart(folder):
+    """After a kill only the WAL has the alarm, and after a stop the store."""
+    m = with_shim(Member(folder, "--backend-batch-interval=1h"))
+    for end in (m.kill, m.stop):
+        m.start()
+        with fault("full", m):
+            until(lambda: NO_SPACE in m.ctl("put", "a", "1", check=False).stderr, "a refusal")
+            end()
+        m.start()
+        until(lambda: m.ctl("alarm", "list") == "", "the end of the alarm", pause_s=0.2)
+        m.stop()
+        expect(pathlib.Path(m.data, "member/disk-alarm").exists(), False)
+
+
 def auto_disarm_clears_the_alarm_of_a_restored_backup(folder):
     old = Cluster(folder, "--quota-backend-bytes=100000", size=1).start()[0]
     expect_in(NO_SPACE, old.ctl("put", "a", "v" * 100000, check=False).stderr)
@@ -99,6 +113,7 @@ def register(tap):
         (tap.case, the_alarm_for_full_disks_ends_with_them, 1),
         (tap.long_case, the_alarm_for_full_disks_ends_with_them, 3),
         (tap.long_case, a_learner_that_has_stepped_aside_is_not_promoted),
+        (tap.case, the_cause_of_an_alarm_survives_a_restart),
         (tap.case, auto_disarm_clears_the_alarm_of_a_restored_backup),
     ):
         name = " ".join(["standing:", *case.__name__.split("_"), *map(str, arguments)])
