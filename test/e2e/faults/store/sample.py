@@ -124,8 +124,14 @@ def utl(*arguments):
     return done
 
 
-def releases():
-    """Returns the directories with the programs of earlier releases, oldest first."""
-    if not os.environ.get("RELEASES"):
-        raise Skip("RELEASES does not name the programs of earlier releases")
-    return os.environ["RELEASES"].split()
+def releases(store_format=1):
+    """Returns the directories of the earlier releases whose newest format that is, oldest first."""
+
+    def format_in(programs):
+        done = tool("etcd-server", "--help", programs=programs)
+        return 2 if "--store-format" in done.stdout + done.stderr else 1
+
+    found = [r for r in os.environ.get("RELEASES", "").split() if format_in(r) == store_format]
+    if not found:
+        raise Skip(f"RELEASES names no earlier release with store format {store_format}")
+    return found
