@@ -174,6 +174,7 @@ enum { NODE_SAMPLE_LEVELS = 22, NODE_SAMPLES_PER_LEVEL = 4 };
 struct node_peer_status {
     _Atomic uint64_t id;
     _Atomic uint32_t reasons;
+    _Atomic bool left_alarm; /* it has raised NOSPACE for its disk, and can no longer clear it */
 };
 
 struct node_status {

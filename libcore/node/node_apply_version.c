@@ -2,6 +2,7 @@
  * storage version (doc/spec/walkthroughs.md, section 9). */
 #include "alarm/alarm.h"
 #include "node/node_apply_int.h"
+#include "node/node_condition_int.h"
 
 typedef Etcdserverpb__InternalRaftRequest request_msg;
 
@@ -81,8 +82,9 @@ static bool is_stale(const struct node_apply *n, struct pb_alarm alarm)
 {
     const struct membership *members = apply_members(n->core);
     if (membership_is_removed(members, alarm.member_id)) return true;
-    return n->opts.auto_disarm && alarm.type == ALARM_NOSPACE && alarm.member_id != 0 &&
-           membership_find(members, alarm.member_id) == NULL;
+    if (alarm.type != ALARM_NOSPACE || alarm.member_id == 0) return false;
+    if (membership_find(members, alarm.member_id) == NULL) return n->opts.auto_disarm;
+    return node__has_left_alarm(n->opts.status, alarm.member_id);
 }
 
 static void clear_stale_alarms(struct node_apply *n)
@@ -98,7 +100,8 @@ static void clear_stale_alarms(struct node_apply *n)
         clear.alarm = (Etcdserverpb__AlarmType)alarm.type;
         request_msg req = ETCDSERVERPB__INTERNAL_RAFT_REQUEST__INIT;
         req.alarm = &clear;
-        LOG(n->opts.apply.log, LOG_INFO, "clearing the alarm of a removed member",
+        LOG(n->opts.apply.log, LOG_INFO,
+            "clearing the alarm of a removed member, or of one that cannot clear it",
             LOGF_HEX("member-id", alarm.member_id));
         (void)node__propose_as_leader(n, &req);
     }

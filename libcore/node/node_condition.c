@@ -66,13 +66,24 @@ struct node_standing node_standing(uint32_t reasons)
     return (struct node_standing){.votes = node_is_ready(c), .sound = !node_is_closed(c)};
 }
 
-struct node_standing node_standing_of(const struct node_status *status, raft_id id)
+static const struct node_peer_status *peer_of(const struct node_status *status, raft_id id)
 {
     for (size_t i = 0; i < sizeof status->peers / sizeof *status->peers; i++) {
-        const struct node_peer_status *p = &status->peers[i];
-        if (atomic_load(&p->id) == id) return node_standing(atomic_load(&p->reasons));
+        if (atomic_load(&status->peers[i].id) == id) return &status->peers[i];
     }
-    return node_standing(0);
+    return NULL;
+}
+
+struct node_standing node_standing_of(const struct node_status *status, raft_id id)
+{
+    const struct node_peer_status *p = peer_of(status, id);
+    return node_standing(p != NULL ? atomic_load(&p->reasons) : 0);
+}
+
+bool node__has_left_alarm(const struct node_status *status, raft_id id)
+{
+    const struct node_peer_status *p = peer_of(status, id);
+    return p != NULL && atomic_load(&p->left_alarm);
 }
 
 /* --- in node_status: one word, so that a reader sees a whole condition ------------------------ */
@@ -124,6 +135,7 @@ enum field {
     APPLIED,
     REPAIR_SERIAL,
     REPAIR_INDEX,
+    DISK_ALARM,
     FIELDS
 };
 
@@ -136,6 +148,7 @@ struct bytes node_report_encode(const struct node_report *r, uint8_t out[NODE_RE
                                      [TO] = r->to,
                                      [REASON_BITS] = r->reasons,
                                      [LOW] = r->low,
+                                     [DISK_ALARM] = r->disk_alarm,
                                      [AMPLE] = r->ample,
                                      [CONSENT] = r->consent,
                                      [WAL_NS] = (uint64_t)r->wal_ns,
@@ -172,6 +185,7 @@ int node_report_decode(struct bytes wire, struct node_report *out)
                                 .to = values[TO],
                                 .reasons = (uint32_t)values[REASON_BITS],
                                 .low = values[LOW] != 0,
+                                .disk_alarm = values[DISK_ALARM] != 0,
                                 .ample = values[AMPLE] != 0,
                                 .consent = values[CONSENT] != 0,
                                 .wal_ns = duration_of(values[WAL_NS]),

@@ -125,6 +125,7 @@ struct node_report {
     raft_id from, to;
     uint32_t reasons;
     bool low, ample;          /* the sender's disk */
+    bool disk_alarm;          /* as in its node_status */
     bool consent;             /* for the receiver; it counts if the sender leads */
     int64_t wal_ns, store_ns; /* how long the sender's recent disk calls took at most */
     raft_index commit;

@@ -24,6 +24,8 @@ struct node__reporter {
     bool voter;
     struct node_report heard; /* `from` is 0 if there is none, or it is too old */
     int64_t heard_ns;
+    raft_index
+        alarm_index; /* its commit index when it last reported `disk_alarm`; 0: it has none */
     struct node_report told;
     int64_t tell_ns; /* when a report is due even without news */
     uint64_t served; /* its last request for a store that was met */
@@ -65,6 +67,8 @@ struct node__condition {
 };
 
 void node__condition_publish(struct node_status *status, struct node_condition c);
+/* Returns `left_alarm` of another member. Any thread. */
+bool node__has_left_alarm(const struct node_status *status, raft_id id);
 
 /* --- node_raft_condition.c --- */
 

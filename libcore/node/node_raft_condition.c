@@ -246,6 +246,14 @@ struct node_standing node__standing_of(const struct node_raft *n, raft_id id)
     return node_standing(known_reasons(n, id));
 }
 
+/* If it returns with a disk that is still full, it raises the alarm again. */
+static bool has_left_alarm(const struct node_raft *n, const struct node__reporter *r)
+{
+    if (r->alarm_index == 0) return false;
+    return r->heard.from == 0 || !r->heard.disk_alarm ||
+           (!node__standing_of(n, r->id).votes && (!r->heard.low || r->told.consent));
+}
+
 /* Places after the last member may keep old rows. A reader finds the present one first. */
 static void publish_others(struct node_raft *n)
 {
@@ -253,6 +261,7 @@ static void publish_others(struct node_raft *n)
     for (size_t i = 0; i < c->other_count; i++) {
         struct node_peer_status *p = &n->opts.status->peers[i];
         atomic_store(&p->reasons, known_reasons(n, c->others[i].id));
+        atomic_store(&p->left_alarm, has_left_alarm(n, &c->others[i]));
         atomic_store(&p->id, c->others[i].id);
     }
 }

@@ -130,7 +130,8 @@ static bool pace_differs(int64_t a_ns, int64_t b_ns)
 
 static bool is_news(const struct node_report *now, const struct node_report *told)
 {
-    return now->reasons != told->reasons || now->low != told->low || now->ample != told->ample ||
+    return now->reasons != told->reasons || now->low != told->low ||
+           now->disk_alarm != told->disk_alarm || now->ample != told->ample ||
            now->consent != told->consent || pace_differs(now->wal_ns, told->wal_ns) ||
            pace_differs(now->store_ns, told->store_ns) || now->applied != told->applied ||
            node__evidence_is_news(&now->evidence, &told->evidence) ||
@@ -151,6 +152,7 @@ bool node_raft_next_report(struct node_raft *n, struct node_report *out)
                                            .repair_index = asks ? n->repair.needed_index : 0,
                                            .reasons = c->now.reasons,
                                            .low = c->low,
+                                           .disk_alarm = atomic_load(&n->opts.status->disk_alarm),
                                            .ample = c->disks.ample,
                                            .consent = consents(n, r->id),
                                            .wal_ns = pace_ns(&c->wal),
@@ -198,6 +200,8 @@ void node_raft_report(struct node_raft *n, const struct node_report *report)
     if (r->heard.from == 0) r->tell_ns = n->now_ns;
     /* It may have restarted with a damaged store, and needs to know its donors. */
     if (report->reasons != r->heard.reasons) r->tell_ns = n->now_ns;
+    /* A member that has lost its data knows nothing of its alarm. */
+    if (report->commit >= r->alarm_index) r->alarm_index = report->disk_alarm ? report->commit : 0;
     r->heard = *report;
     r->heard_ns = n->now_ns;
     if (report->from == n->lead_told) c->leader_commit = report->commit;

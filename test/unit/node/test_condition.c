@@ -565,6 +565,24 @@ static void an_alarm_is_the_disks_until_it_is_also_set_by_hand(void **state)
     cluster_end();
 }
 
+static void the_leader_clears_a_disk_alarm_whose_member_cannot(void **state)
+{
+    for (int dies = 0; dies < 2; dies++) {
+        struct peer *first = begin();
+        struct peer *full = other(first, 0);
+        set_room(first, 50);
+        set_room(full, 0);
+        pass(12 * E);
+        assert_true(alarmed(first));
+        set_room(first, 1024);
+        full->cut = dies;
+        node_raft_diverged(full->w.raft, !dies);
+        pass(12 * E);
+        assert_false(alarmed(first));
+        cluster_end();
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -595,6 +613,7 @@ int main(void)
         cmocka_unit_test(every_reason_counts_while_its_cause_lasts_and_no_longer),
         cmocka_unit_test(a_member_that_stops_reporting_counts_again),
         cmocka_unit_test(an_alarm_is_the_disks_until_it_is_also_set_by_hand),
+        cmocka_unit_test(the_leader_clears_a_disk_alarm_whose_member_cannot),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

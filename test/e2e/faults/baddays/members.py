@@ -35,6 +35,17 @@ def cluster_on_volumes(folder, small, *flags, megabytes=110):
             raise AssertionError(f"{error}\n{cluster.log_tails(12)}") from error
 
 
+def put_until_the_alarm_stays(member):
+    """The first alarms end by themselves, since the members then free most of their WALs."""
+    keys = []
+    for turn in range(20):
+        keys += put_until_refused(member, SIZE, 4, f"k{turn:02}")
+        member.await_ticks(50)
+        if member.insist("alarm", "list"):
+            return keys
+    raise AssertionError("no alarm stays")
+
+
 def writes_fill(folder, which, megabytes=110):
     """Unless all are equal, the others have more space than the first member, but not ample."""
     with cluster_on_volumes(folder, 3, megabytes=megabytes) as cluster:
@@ -42,7 +53,7 @@ def writes_fill(folder, which, megabytes=110):
             subprocess.run(["mount", "-o", "remount,size=125m", member.volume], check=True)
         cluster.make_leader(cluster[1] if which == "a follower" else cluster[0])
         leader = cluster.leader()
-        keys = put_until_refused(leader, SIZE, 4)
+        keys = put_until_the_alarm_stays(leader)
         last = cluster[0].metric("etcd_server_proposals_committed_total")
         for member in cluster.members:
             expect_in(NO_SPACE, member.ctl("put", "a", "v" * SIZE, check=False).stderr)
