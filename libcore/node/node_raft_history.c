@@ -304,11 +304,20 @@ static bool is_outvoted(const struct node_raft *n)
     return foreign > 0 && !n->had_leader && raft_conf(n->core)->voter_count - foreign < majority(n);
 }
 
+/* The others may have stopped first, and then the rest of the log is never committed. */
+static bool is_stranded(const struct node_raft *n)
+{
+    struct raft_status st;
+    raft_status(n->core, &st);
+    return n->had_leader && st.lead == 0 && st.applied == st.hard_state.commit;
+}
+
 /* An empty history has nothing to lose by stopping, however many members share it. */
 static bool yields_to_data(const struct node_raft *n)
 {
     return voter_has_data(n, true) && history_is_empty(n) &&
-           (n->history.divergence == NODE_DIVERGED_EMPTY || node__is_unwritten(n));
+           (n->history.divergence == NODE_DIVERGED_EMPTY || node__is_unwritten(n) ||
+            is_stranded(n));
 }
 
 /* Nothing has passed between the histories, so the member can return with its log, unless it has

@@ -196,6 +196,22 @@ static void an_empty_majority_stops_while_a_voter_has_data(void **state)
     cluster_end();
 }
 
+static void an_entry_that_cannot_commit_keeps_no_empty_member_serving(void **state)
+{
+    const struct node_contact data = {.id = 3, .history = {6, 6}, .holding = {7, 3, true}};
+    begin((const uint64_t[]){5, 5, 6});
+    peers[2].cut = true;
+    pass(5 * E);
+    struct peer *leader = elect();
+    node_raft_contact(peers[leader == peers].w.raft, &data);
+    (void)member_put(&leader->w, 0);
+    pass(1);
+    assert_int_equal(stopped_by(data.id), 1);
+    pass(3 * E);
+    assert_int_equal(stopped_by(data.id), 2);
+    cluster_end();
+}
+
 static void a_verdict_is_confirmed_twice_also_against_the_leader(void **state)
 {
     struct peer *odd = begin_alike();
@@ -280,6 +296,7 @@ int main(void)
         cmocka_unit_test(a_marked_member_that_has_lost_its_history_stays_aside),
         cmocka_unit_test(another_history_gets_no_entry_and_steps_aside),
         cmocka_unit_test(an_empty_majority_stops_while_a_voter_has_data),
+        cmocka_unit_test(an_entry_that_cannot_commit_keeps_no_empty_member_serving),
         cmocka_unit_test(a_verdict_is_confirmed_twice_also_against_the_leader),
         cmocka_unit_test(another_committed_entry_of_its_leader_stops_a_follower),
         cmocka_unit_test(the_leaders_word_alone_stops_nobody),
