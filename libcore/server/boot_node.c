@@ -23,6 +23,15 @@ static int check_same_member(const struct server *s, struct start *st, struct er
     return E_CONFIG;
 }
 
+/* A start on an empty WAL repeats the founding if the flags give its IDs, as they do after a restore
+ * with the same token. A term shows that the member has joined; no leader has this one. */
+static int record_joining(const struct start *st, struct errmsg *em)
+{
+    const struct raft_hard_state joined = {.term = 1};
+    int rc = wal_save(st->files.wal, &joined, NULL, 0, em);
+    return rc < 0 ? rc : wal_sync(st->files.wal, em);
+}
+
 /* A short log is a way to bring about snapshots, and upstream's robustness suite relies on it: a
  * follower whose responses are lost must soon fall behind. So it comes with upstream's window. */
 static uint32_t appends_max(const struct config *c)
@@ -36,6 +45,8 @@ static int raft_new_half(struct server *s, struct start *st, struct errmsg *em)
     const struct config *c = s->config;
     bool again = st->wal_exists && storage_is_fresh(&st->files, &st->store.state);
     int rc = again && !server__joins(c) ? check_same_member(s, st, em) : 0;
+    if (!st->wal_exists && s->peers.joined != NULL && !server__joins(c))
+        rc = record_joining(st, em);
     if (rc < 0) return rc;
     struct storage_raft_opts o = {
         .node = {.id = s->member_id,

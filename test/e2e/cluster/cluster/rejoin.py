@@ -257,6 +257,22 @@ def after_a_restore(folder, size, state):
         expect(member.wait_ready().insist("get", "key"), "key\nvalue\n")
 
 
+def killed_after_joining_a_restored_member(folder):
+    """No election has reached it, and its flags would found a cluster with the same IDs."""
+    cluster = started(folder, size=2)
+    restored, joiner = cluster.members
+    path, flags = backup(restored), restored.flags
+    wipe(joiner)
+    restore(restored, path)
+    restored.flags += ("--election-timeout=50000", "--initial-election-tick-advance=false")
+    restored.spawn().flags = flags
+    joiner.spawn()
+    until(lambda: "became follower" in joiner.log(), f"{joiner} joins")
+    for member in cluster.members:
+        member.kill()
+    expect(cluster.start()[1].insist("get", "key"), "key\nvalue\n")
+
+
 def a_restore_into_a_waiting_member(folder):
     cluster = started(folder)
     member, path = cluster[0], backup(cluster[0])
@@ -314,7 +330,8 @@ def once_without_the_volume(folder, restarted):
     os.rename(member.data, f"{member.folder}/beneath")
     os.rename(f"{member.folder}/volume", member.data)
     until(lambda: not member.running, f"{member} ends")
-    expect_back(cluster, member.spawn(), old)
+    supervise(member)  # it exits as removed if no peer answers its question in time
+    expect_back(cluster, member, old)
     expect(sorted(os.listdir(member.data)), ["member", "member.replaced.1"])
 
 
@@ -653,6 +670,7 @@ def register(tap):
             ("a ticket does not outlast a forced start", a_ticket_does_not_outlast_a_forced_start),
             ("a diverged member", diverged),
             ("a restore into a waiting member", a_restore_into_a_waiting_member),
+            ("a kill after joining a restored member", killed_after_joining_a_restored_member),
             ("one of two is restored", after_a_restore, 2, "new"),
             ("one of three is restored", after_a_restore, 3, "existing"),
             ("one of five is restored", after_a_restore, 5, "new"),
