@@ -5,8 +5,8 @@
 #include "doctor_exam.h"
 
 #define SAVE_FIRST                                                                                 \
-    "save a snapshot of each member; replace the one that differs from the majority, or restore "  \
-    "all members from one backup"
+    "save a snapshot of each member (if it refuses, stop it and use etcd-utl); replace the one "   \
+    "that differs from the majority, or restore all members from one backup"
 
 /* A member of an earlier release does not count its keys. */
 static struct errmsg holding_of(const struct probe *p)

@@ -111,7 +111,8 @@ static void report(const struct node_raft *n, const struct node__reporter *r, bo
                        "the peer steps aside once that is confirmed; then replace it");
     } else {
         log_difference(n, r, "a peer's data differs, and no majority says which is right",
-                       "compare `etcd-ctl endpoint hashkv --cluster`, save a snapshot of each member, then replace those "
+                       "compare `etcd-ctl endpoint hashkv --cluster`, save a snapshot of each "
+                       "member, then replace those "
                        "that have the unwanted data");
     }
 }
@@ -171,8 +172,8 @@ void node__compare_logs(struct node_raft *n, const struct raft_message *m)
         LOGF_UINT("term", term), LOGF_UINT("remote-peer-term", m->log_term),
         LOGF_STR("cause", "they have committed different entries, as after volumes were rolled "
                           "back"),
-        LOGF_STR("advice", "save a snapshot of it, since it may have writes that the others have "
-                           "lost; then replace it"));
+        LOGF_STR("advice", "stop it and run `etcd-utl snapshot save`, since it may have writes "
+                           "that the others have lost; then replace it"));
     node__set_divergence(n, NODE_DIVERGED_DATA);
 }
 

@@ -154,15 +154,24 @@ int server__rejoin_end(struct server *s, int rc, struct server_end *end, struct 
     return E_AGAIN;
 }
 
-/* This run has joined in the directory beneath a volume that came later. Its files will not return,
- * and a cluster with a leader does not need them. */
+/* True if this run has joined a cluster that has a leader, or has founded one that it has given up
+ * without a write. The latter needs no --auto-rejoin. */
+static bool holds_no_last_copy(const struct server *s)
+{
+    const struct node_holding held = node_holding(&s->status.history.holding);
+    const uint64_t lead = atomic_load(&s->status.lead);
+    if (node_divergence(&s->status) != NODE_NOT_DIVERGED && held.revision != 0 && !held.written)
+        return true;
+    return s->rejoin.may_ask && s->peers.joined != NULL && lead != 0 && lead != s->member_id &&
+           node_standing_of(&s->status, lead).votes;
+}
+
+/* The files of a run in the directory beneath a volume that came later will not return. */
 static void end_if_covered(struct server *s)
 {
     const struct config *c = s->config;
-    const uint64_t lead = atomic_load(&s->status.lead);
-    const bool gone = s->peers.joined != NULL && lead != 0 && lead != s->member_id &&
-                      node_has_reason(node_condition(&s->status), NODE_FILES_GONE) &&
-                      node_standing_of(&s->status, lead).votes;
+    const bool gone = node_has_reason(node_condition(&s->status), NODE_FILES_GONE) &&
+                      holds_no_last_copy(s);
     s->rejoin.covered_ticks = gone ? s->rejoin.covered_ticks + 1 : 0;
     if (s->rejoin.covered_ticks * c->heartbeat_interval <
         COVERED_ELECTION_TIMEOUTS * c->election_timeout)
@@ -178,8 +187,9 @@ static void end_if_covered(struct server *s)
 
 bool server__rejoin_is_due(struct server *s)
 {
-    if (!s->rejoin.may_ask || atomic_load(&s->phase) > SERVER_SERVING) return false;
+    if (atomic_load(&s->phase) > SERVER_SERVING) return false;
     end_if_covered(s);
+    if (!s->rejoin.may_ask) return false;
     if (atomic_load(&s->peers.removed) && atomic_load(&s->phase) == SERVER_STARTING) {
         start_again(s, "its ID was removed from the cluster");
         return true;

@@ -16,10 +16,22 @@ from recovery import LAX
 FORCE = "--force-new-cluster"
 
 
-def findings(cluster):
-    """Returns doctor's findings about histories, as one text for each member."""
-    report = json.loads(cluster.ctl("doctor", "-w", "json").stdout)
-    return {f.get("member"): json.dumps(f) for f in report["findings"] if f["check"] == "history"}
+def expect_finding(member, *texts):
+    """Waits until doctor says all that about the member's history; it may be slow to answer."""
+    def found():
+        report = json.loads(member.cluster.ctl("doctor", "-w", "json").stdout)
+        return any((f["check"], f.get("member")) == ("history", member.name) and
+                   all(text in json.dumps(f) for text in texts) for f in report["findings"])
+    until(found, f"doctor's finding about {member}: {texts}")
+
+
+def expect_logged(member, text):
+    until(lambda: text in member.log(), f"{member} logs {text}")
+
+
+def holding(member):
+    """A put that was repeated may have counted twice."""
+    return f"revision {history(member)['header']['revision']} and 1 key"
 
 
 def start_once_with(member, flag):
@@ -58,8 +70,8 @@ def the_first_member_is_wiped(folder):
     wipe(first)
     expect_aside(first.spawn(), "refounded")
     expect(cluster[1].insist("get", "a"), "a\nreal\n")
-    expect_in('"remote-peer-data":"revision 2 and 1 key"', first.log())
-    expect_in("the leader of a larger cluster lists it", findings(cluster)["m1"])
+    expect_logged(first, f'"remote-peer-data":"{holding(cluster[1])}"')
+    expect_finding(first, "the leader of a larger cluster lists it", "cluster-state=existing")
     for member in cluster.members:
         member.kill()
     expect_aside(first.spawn(), "refounded")  # it remembers without the others
@@ -73,6 +85,27 @@ def the_first_member_is_wiped(folder):
     expect(first.insist("get", "a"), "a\nnew\n")
 
 
+def cover(member):
+    """Its volume appears while it runs."""
+    os.rename(member.data, f"{member.data}.beneath")
+    os.rename(f"{member.data}.volume", member.data)
+
+
+def expect_end_for_the_volume(member):
+    expect(member.child.wait(DEADLINE_S), 1)
+    expect_in("has appeared after the start", member.log())
+
+
+def its_volume_is_late(folder):
+    _, first = grown(folder, *QUICK_ELECTIONS)
+    first.kill()
+    os.rename(first.data, f"{first.data}.volume")
+    expect_aside(first.spawn(), "refounded")
+    cover(first)
+    expect_end_for_the_volume(first)
+    expect(first.start().insist("get", "a"), "a\nreal\n")
+
+
 def it_never_serves(folder, others):
     """It leads at first, so the others need an election. They must keep pace with its wait."""
     cluster, first = grown(folder, others=others())
@@ -81,7 +114,7 @@ def it_never_serves(folder, others):
         wipe(first)
         expect_aside(first.spawn(), "refounded")
         expect((READY in first.log(), "became leader" in first.log()), (False, False))
-    expect("revision 2 and 1 key" in first.log(), others() is None, "the leader's data is known")
+    expect(holding(cluster[1]) in first.log(), others() is None, "the leader's data is known")
     cluster[1].insist("member", "remove", first.hex_id)
     wipe(first)
     cluster[1].insist("member", "add", first.name, f"--peer-urls={first.peer_url}")
@@ -111,9 +144,9 @@ def the_others_return_later(folder, established):
         history_id(*cluster.members)
         expect((mark(first), founded(first).exists()), (None, False))
         return
-    until(lambda: "both accept writes" in first.log(), "the line")
+    expect_logged(first, "both accept writes")
     expect((first.metric("etcd_server_other_history_peers"), mark(first)), (1, None))
-    expect_in("both accept writes", findings(cluster)["m1"])
+    expect_finding(first, "both accept writes")
     expect([m.insist("get", "a") for m in cluster[:2]], ["a\nnew\n", "a\nreal\n"])
 
 
@@ -130,15 +163,16 @@ def two_return_empty(folder, way_out):
         member.spawn()
     history_id(*empty)
     expect_aside(survivor.spawn(), "history")
-    data = f"revision {history(survivor)['header']['revision']} and 1 key"
+    data = holding(survivor)
     for member in empty:
-        until(lambda m=member: DIVERGED in history(m).get("errors", ()), f"{member} stops")
-        expect(member.http("/v3/kv/range", method="POST")[0], 503)
-        expect_in(f'"remote-peer-data":"{data}"', member.log())
-    found = until(lambda: len(f := findings(cluster)) == 3 and f, "three findings")
-    expect_in(f"has {data}, and a peer of another history has revision 1 and 0 keys", found["m3"])
-    for text in (found["m3"], survivor.log()):
-        expect_in("keep this member's data directory", text)
+        until(lambda m=member: DIVERGED in history(m).get("errors", ()) and
+              m.http("/v3/kv/range", method="POST")[0] == 503, f"{member} stops")
+        expect_logged(member, f'"remote-peer-data":"{data}"')
+    expect_finding(empty[0], "keep the peer's data directory")
+    advice = "keep this member's data directory; first stop the empty members"
+    expect_finding(survivor, advice,
+                   f"has {data}, and a peer of another history has revision 1 and 0 keys")
+    expect_logged(survivor, advice)
     way_out(survivor, empty)
 
 
@@ -149,6 +183,15 @@ def the_volumes_return(survivor, empty):
     for member in survivor.cluster.start().members:
         expect(member.insist("get", "a"), "a\nlost\n")
     until(lambda: mark(survivor) is None, "the mark is removed")
+
+
+def the_volumes_appear(survivor, empty):
+    for member in empty:
+        cover(member)
+    for member in empty:
+        expect_end_for_the_volume(member)
+    for member in survivor.cluster.start().members:
+        expect(member.insist("get", "a"), "a\nlost\n")
 
 
 def the_survivor_is_forced(survivor, empty):
@@ -164,6 +207,7 @@ def the_survivor_is_stopped(survivor, empty):
     survivor.kill()
     for member in empty:
         expect(member.insist("get", "a"), "")
+    utl("snapshot", "save", f"{survivor.folder}/aside.db", f"--data-dir={survivor.data}")
 
 
 # --- a forced copy --------------------------------------------------------------------------------
@@ -214,6 +258,7 @@ def register(tap):
     tap.case("empty: a restore is killed", a_restore_is_killed, signal.SIGKILL)
     tap.long_case("empty: a restore is ended in its input", a_restore_is_killed, signal.SIGTERM)
     tap.case("empty: the first member of a grown cluster is wiped", the_first_member_is_wiped)
+    tap.case("empty: the volume of the first member is late", its_volume_is_late)
     tap.case("empty: two return empty, then their volumes", two_return_empty, the_volumes_return)
     tap.case("empty: a forced copy stops the others", a_forced_copy_without_its_history)
     for name, *case in (
@@ -222,6 +267,7 @@ def register(tap):
             ("nor beside those of the last release", it_never_serves, last_release),
             ("a young founder yields in spite of writes", the_others_return_later, False),
             ("an established founder only reports", the_others_return_later, True),
+            ("two run beneath their volumes", two_return_empty, the_volumes_appear),
             ("two return empty, and the third is forced", two_return_empty, the_survivor_is_forced),
             ("two return empty, and the third leaves", two_return_empty, the_survivor_is_stopped),
             ("the removed do not rejoin", a_forced_copy_without_its_history, "--auto-rejoin")):
