@@ -64,10 +64,12 @@ static int prune_archive(struct backup_run *b, const struct backup_catalog *c,
     return CLI_OK;
 }
 
-static void warn_of_held(const struct backup_run *b, const struct backup_catalog *c, size_t count)
+static void warn_of_held(const struct backup_run *b, const struct backup_catalog *c, size_t history,
+                         size_t count)
 {
-    const struct backup_entry *e = backup_unaccepted(c);
     if (count == 0) return;
+    const struct backup_entry *e = backup_unaccepted(c, 0);
+    if (e == NULL) e = backup_unaccepted(c, history);
     backup_warn(b, "%s %s, so the backups up to it (%zu) stay until a run with --accept-shrink%s",
                 e->name.text, e->manifest.suspect ? "is suspect" : "may be suspect", count,
                 e->manifest.lacks_branch ? "; earlier releases did not record such runs" : "");
@@ -83,7 +85,7 @@ static int prune(struct backup_run *b, struct backup_catalog *c, struct errmsg *
     if (rc < 0) errmsg_prefix(&why, "nothing was deleted: %s", b->manifest.file);
     if (rc == E_NOENT) backup_warn(b, "%s", why.text);
     if (rc < 0) return rc == E_NOENT ? CLI_OK : cli_fail(em, CLI_ERROR, "%s", why.text);
-    warn_of_held(b, c, backup_retention_mark(c, newest, r));
+    warn_of_held(b, c, newest->history, backup_retention_mark(c, newest, r));
     int status = delete_expired(b, c, newest, em);
     return status == CLI_OK && v->archive.len > 0 ? prune_archive(b, c, newest, em) : status;
 }

@@ -178,6 +178,10 @@ static void report_newer(const struct choice *c, const struct backup_entry *chos
 {
     if (e->rc < 0) {
         report(c, e, false, e->problem);
+    } else if (e->manifest.suspect && chosen != NULL && e->history != chosen->history) {
+        report(c, e, false,
+               "it is of another history, whose revision fell or whose keys halved; if that "
+               "cluster was restored on purpose, this restore undoes it, so name the file");
     } else if (e->manifest.suspect) {
         report(c, e, false, "its revision fell or its keys halved; to restore it, name the file");
     } else if (chosen != NULL && e->history != chosen->history) {
@@ -240,11 +244,9 @@ static int report_files_without_manifest(const struct choice *c, const struct ba
 /* A cluster that has lost its keys and partly filled again no longer looks suspect. */
 static void report_shrink(const struct choice *c, const struct backup_entry *chosen)
 {
-    const struct backup_entry *suspect = backup_unaccepted(&c->catalog);
+    const struct backup_entry *suspect = backup_unaccepted(&c->catalog, chosen->history);
     struct errmsg text;
-    if (suspect == NULL || suspect->history != chosen->history ||
-        !backup_came_before(suspect, chosen))
-        return;
+    if (suspect == NULL || !backup_came_before(suspect, chosen)) return;
     errmsg_set(&text,
                "%s follows the suspect %s, so earlier backups may have keys that it lacks; "
                "`etcd-snap list` shows them",

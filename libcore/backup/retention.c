@@ -32,23 +32,35 @@ bool backup_has_shrunk(const struct backup_content *before, const struct backup_
     return now->revision < before->revision || (before->keys > 0 && now->keys <= before->keys / 2);
 }
 
-static bool is_accepted(const struct backup_catalog *c, const struct backup_entry *suspect)
+/* Another history's backup may have a higher number only because an earlier machine took it. */
+static bool is_accepted(const struct backup_catalog *c, const struct backup_entry *suspect,
+                        size_t history)
 {
     for (size_t i = c->count; i-- > 0;) {
-        if (c->v[i].manifest.accepted && backup_came_before(suspect, &c->v[i])) return true;
+        const struct backup_entry *e = &c->v[i];
+        if (!e->manifest.accepted || !backup_came_before(suspect, e)) continue;
+        if (history == 0 || e->history == history ||
+            backup_surely_before(&suspect->manifest, &e->manifest))
+            return true;
     }
     return false;
 }
 
-const struct backup_entry *backup_unaccepted(const struct backup_catalog *c)
+const struct backup_entry *backup_unaccepted(const struct backup_catalog *c, size_t history)
 {
     const struct backup_entry *last = NULL;
     for (size_t i = c->count; i-- > 0;) {
         const struct backup_entry *e = &c->v[i];
+        if (history != 0 && e->history != history) continue;
         if (is_baseline(e) || (last != NULL && !backup_came_before(last, e))) continue;
-        if (!is_accepted(c, e)) last = e;
+        if (!is_accepted(c, e, history)) last = e;
     }
     return last;
+}
+
+static bool follows(const struct backup_entry *e, const struct backup_entry *suspect)
+{
+    return suspect == NULL || backup_came_before(suspect, e);
 }
 
 /* Within one boot of a machine, a clock that jumps ahead does not make backups old. */
@@ -67,7 +79,8 @@ static bool is_good(const struct backup_entry *e)
 size_t backup_retention_mark(struct backup_catalog *c, const struct backup_entry *newest,
                              struct backup_retention r)
 {
-    const struct backup_entry *suspect = backup_unaccepted(c);
+    const struct backup_entry *own = backup_unaccepted(c, newest->history);
+    const struct backup_entry *any = backup_unaccepted(c, 0);
     const struct backup_moment *now = &newest->manifest.taken;
     int64_t newer_good = 1;
     size_t held = 0;
@@ -77,7 +90,7 @@ size_t backup_retention_mark(struct backup_catalog *c, const struct backup_entry
         if (e == newest || e->history != newest->history || e->state == BACKUP_CHANGED) continue;
         const bool young = r.age_ms > 0 && age_ms(&e->manifest.taken, now) < r.age_ms;
         const bool due = newer_good >= r.count && !young;
-        e->expired = due && (suspect == NULL || backup_came_before(suspect, e));
+        e->expired = due && follows(e, own) && follows(e, any);
         held += due && !e->expired;
         newer_good += is_good(e);
     }

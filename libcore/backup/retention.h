@@ -21,8 +21,9 @@ const struct backup_manifest *backup_shrunk_since(const struct backup_catalog *c
 bool backup_has_shrunk(const struct backup_content *before, const struct backup_content *now);
 
 /* Returns the last backup that is suspect, or may be since its manifest is unreadable, and that no
- * backup with --accept-shrink follows. Returns NULL if there is none. */
-const struct backup_entry *backup_unaccepted(const struct backup_catalog *c);
+ * backup with --accept-shrink follows. Returns NULL if there is none. `history` 0 stands for all,
+ * among which the order is less sure than within one. */
+const struct backup_entry *backup_unaccepted(const struct backup_catalog *c, size_t history);
 
 /* Sets `expired` in the entries that `r` does not keep, now that the entry `newest` has been taken.
  * Only other backups of its history expire, and none unless it is present and not suspect. A backup

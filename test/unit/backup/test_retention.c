@@ -112,6 +112,21 @@ static void what_came_before_a_suspect_backup_stays_until_it_is_accepted(void **
     expect_expired(1, 0, "xx.x.");
 }
 
+static void an_earlier_machines_numbers_release_no_suspect_backup(void **state)
+{
+    v[0].manifest.history_id = 6;
+    v[0].manifest.sequence = 7;
+    v[1].manifest.sequence = 8;
+    v[0].manifest.accepted = v[2].manifest.suspect = true;
+    expect_expired(1, 0, "...x.");
+    v[0].manifest.accepted = false;
+    v[0].manifest.suspect = true;
+    expect_expired(1, 0, ".....");
+    v[4].manifest.sequence = 9;
+    v[4].manifest.accepted = true;
+    expect_expired(1, 0, ".xxx.");
+}
+
 static void a_backup_stays_if_either_rule_keeps_it(void **state)
 {
     expect_expired(0, 0, ".....");
@@ -214,6 +229,7 @@ int main(void)
         cmocka_unit_test_setup(an_index_that_falls_begins_a_history_that_lasts, reset),
         cmocka_unit_test_setup(without_a_branch_the_fall_shows_in_number_and_time, reset),
         cmocka_unit_test_setup(what_came_before_a_suspect_backup_stays_until_it_is_accepted, reset),
+        cmocka_unit_test_setup(an_earlier_machines_numbers_release_no_suspect_backup, reset),
         cmocka_unit_test_setup(a_backup_stays_if_either_rule_keeps_it, reset),
         cmocka_unit_test_setup(other_clusters_and_histories_stay_and_do_not_count, reset),
         cmocka_unit_test_setup(only_good_backups_count, reset),
