@@ -5,6 +5,7 @@
 #include "backup.h"
 #include "backup/archive.h"
 #include "backup/clock.h"
+#include "backup/lineage.h"
 #include "backup/origin.h"
 #include "backup/times.h"
 
@@ -43,6 +44,34 @@ static int64_t await_end(const struct backup_dir *archive, int64_t end, int64_t 
     return end;
 }
 
+/* After a restore, the archiver needs a moment to set the old archive aside and begin the next. */
+static void await_history(const struct backup_dir *archive, const struct backup_manifest *m)
+{
+    for (int i = 0; i < ALIVE_MS / POLL_MS; i++) {
+        const struct backup_origin origin = backup_origin_read(archive);
+        const bool is_whole = origin.cluster_id != 0 && (origin.count > 0 || m->history_id == 0);
+        if ((i == 0 || is_whole) && backup_origin_match(&origin, m) != BACKUP_MATCH_NO) return;
+        (void)nanosleep(&(struct timespec){.tv_nsec = POLL_MS * 1000000L}, NULL);
+    }
+}
+
+/* An archiver without --follow, or of upstream's member, looks current beside a member that is
+ * stuck. The archive has been behind at least since the first backup whose entries it lacks. */
+static void extend_by_backups(struct backup_run *b)
+{
+    const struct backup_manifest *m = &b->manifest;
+    struct backup_catalog c;
+    const int rc = backup_catalog_read(&b->dir, &c, NULL);
+    for (size_t i = 0; rc == 0 && i < c.count; i++) {
+        const struct backup_manifest *earlier = &c.v[i].manifest;
+        const int64_t age_ms = m->taken.time_ms - earlier->taken.time_ms;
+        if (backup_same_branch(earlier, m) &&
+            earlier->content.index > m->content.index - b->lag.entries && age_ms > b->lag.ms)
+            b->lag.ms = age_ms;
+    }
+    backup_catalog_deinit(&c);
+}
+
 /* Returns NULL, or why the archive cannot continue the backup. */
 static const char *measure(const struct backup_dir *archive, const struct backup_manifest *m,
                            struct backup_lag *lag)
@@ -71,7 +100,9 @@ void backup_report_lag(struct backup_run *b)
     const struct backup_dir archive = {b->dir.disk, b->dir.alloc, cli_text(b->v->archive)};
     struct backup_lag *lag = &b->lag;
     struct errmsg text;
+    if (b->manifest.accepted) await_history(&archive, &b->manifest);
     const char *problem = measure(&archive, &b->manifest, lag);
+    if (lag->entries > 0) extend_by_backups(b);
     lag->measured = true;
     lag->usable = problem == NULL;
     errmsg_set(&text, "%s is %" PRId64 " %s and %.1f s behind", archive.path, lag->entries,

@@ -16,7 +16,7 @@ static bool same_ids(const struct backup_manifest *a, const struct backup_manife
     return a->cluster_id == b->cluster_id && backup_history_id(a) == backup_history_id(b);
 }
 
-static bool same_branch(const struct backup_manifest *a, const struct backup_manifest *b)
+bool backup_same_branch(const struct backup_manifest *a, const struct backup_manifest *b)
 {
     return same_ids(a, b) && a->branch == b->branch;
 }
@@ -91,7 +91,7 @@ static size_t find_history(const struct backup_catalog *c, size_t at)
     size_t history = 0;
     for (size_t i = at; i-- > 0 && at - i <= COMPARED_MAX;) {
         const struct backup_entry *e = &c->v[i];
-        if (history == 0 && same_branch(&e->manifest, m)) history = e->history;
+        if (history == 0 && backup_same_branch(&e->manifest, m)) history = e->history;
         if (history == 0 || e->history != history) continue;
         if (!can_precede(&e->manifest, m) && !can_precede(m, &e->manifest)) return 0;
     }
@@ -126,7 +126,7 @@ size_t backup_lineage_place(const struct backup_catalog *c, struct backup_manife
     /* Histories that share a branch would merge once their contradicting backups are deleted. */
     for (size_t i = 0; i < c->count; i++) {
         const struct backup_entry *e = &c->v[i];
-        if (!same_branch(&e->manifest, &last->manifest)) continue;
+        if (!backup_same_branch(&e->manifest, &last->manifest)) continue;
         if (e->history != last->history || !leads_to(&e->manifest.content, &m->content))
             *other = &e->manifest;
     }

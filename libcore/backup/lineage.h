@@ -12,6 +12,9 @@
 /* Returns the history ID, or BACKUP_HISTORY_INHERITED for a backup without one. */
 uint64_t backup_history_id(const struct backup_manifest *m);
 
+/* Returns whether two backups have the same cluster ID, history ID and branch. */
+bool backup_same_branch(const struct backup_manifest *a, const struct backup_manifest *b);
+
 /* Sets `history` in the entries and `history_count`, and sorts them as catalog.h describes. */
 void backup_lineage_sort(struct backup_catalog *c);
 
