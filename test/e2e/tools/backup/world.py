@@ -23,6 +23,8 @@ from tool_runs import Background, records, run, segments
 
 KEEP = 2
 HOUR_MS = 3_600_000
+# An outage of less than a second only lowers the precision, unless the archiver sees it.
+OUTAGE_TICKS = 50
 # With BIN, this tests an earlier release by its own recipe.
 MANUAL = os.environ.get("MANUAL", f"{ROOT}/doc/backup.md")
 
@@ -94,7 +96,7 @@ class World:
         self.local, self.offsite, self.archive = (f"{folder}/{name}"
                                                   for name in ("backups", "off site", "wal"))
         os.mkdir(self.offsite)
-        self.env = machine(folder)
+        self.env, self.is_upstream = machine(folder), bool(program)
         self.cluster = Cluster(folder, *QUICK_ELECTIONS, programs=[program] * size).start()
         self.member, self.archiver = self.cluster[0], None
         self.states, self.backups, self.moments, self.offsets = [], [], [], []
@@ -155,9 +157,12 @@ class World:
 
     def _rest(self):
         """Notes a time at which the cluster is at rest, and lets a working archiver pass it."""
-        if self.cluster[0].program.endswith("/etcd"):  # upstream records a commit with the next
+        if self.is_upstream:  # upstream records a commit with the next
             self.cluster[-1].insist("alarm", "list")
         self._await_archiver(self._has_copied, "the archive has the last write")
+        if self.is_upstream:  # its checks show nothing about the time before the first
+            since_ms = self.now_ms
+            self._await_archiver(lambda: last_check_ms(self.archive) > since_ms, "a check")
         moment = Moment(self.state, self.now_ms + 1)
         until(lambda: self.now_ms > moment.time_ms, "the clock advances", pause_s=0.001)
         if "MANUAL" in os.environ:  # its archiver records no checks
@@ -289,13 +294,15 @@ class World:
             self.mishaps.add("outage")
             self.member.kill()
             self.cluster.leader()
+            if not self.is_upstream:  # which counts no ticks
+                self.cluster[-1].await_ticks(OUTAGE_TICKS)
 
     def freeze_member(self):
         if self.member is not self.cluster[-1] and self.member.running:
             self.mishaps.add("outage")
             self.member.pause()
             self.cluster.leader()
-            self.cluster[-1].await_ticks(40)  # a shorter pause only lowers the precision
+            self.cluster[-1].await_ticks(OUTAGE_TICKS)
 
     def start_member(self):
         if self.member.paused:
@@ -332,7 +339,7 @@ class World:
             os.rename(server.data, f"{server.data}.{self.history}")
             server.known_id = None
             if backup:
-                storage = ["--to-storage=bbolt"] if server.program.endswith("/etcd") else []
+                storage = ["--to-storage=bbolt"] if self.is_upstream else []
                 run("etcd-utl", "snapshot", "restore", f"{self.offsite}/{backup.file}", *flags,
                     "--data-dir", server.data, "--name", server.name, "--initial-cluster",
                     self.cluster.initial_cluster(), "--initial-advertise-peer-urls",
