@@ -261,8 +261,10 @@ static int restore(struct utl *u, const struct utl_restore_values *v, const char
     r.find_source = find_source;
     r.arg = &search;
     if (rc == 0) rc = offline_restore(&r, targets, count, em);
-    if (rc == E_INVAL || rc == E_NOTFOUND) restore_offer_earlier_archives(source);
-    if (rc < 0) return rc;
+    if (rc < 0) {
+        restore_source_advise(source, &r, rc, em);
+        return rc;
+    }
     if (r.replay != NULL) log_replayed(u, &replay);
     if (source->by_time) restore_time_report(source, replay.index);
     log_restored(u, &r, targets, count);

@@ -75,18 +75,21 @@ static void mention_archive(struct restore_source *s, const struct backup_manife
 static int from_directory(struct restore_source *s, const struct backup_wish *wish,
                           struct offline_restore *r, struct errmsg *em)
 {
-    struct backup_manifest m;
-    int rc = backup_choose(&s->given, wish, &m, em);
-    if (rc == 0) rc = wal_fs_join(s->given.path, m.file, &s->file, em);
+    struct backup_manifest *m = &s->chosen;
+    int rc = backup_choose(&s->given, wish, m, em);
+    if (rc == 0) rc = wal_fs_join(s->given.path, m->file, &s->file, em);
     if (rc < 0) return rc;
     LOG(utl_log(s->u), LOG_INFO, "chose backup", LOGF_STR("path", s->file.text),
-        LOGF_STR("time", backup_time_text(m.taken.time_ms).text),
-        LOGF_INT("revision", m.content.revision), LOGF_INT("keys", m.content.keys),
-        LOGF_BOOL("confirmed", m.confirmed));
+        LOGF_STR("time", backup_time_text(m->taken.time_ms).text),
+        LOGF_INT("revision", m->content.revision), LOGF_INT("keys", m->content.keys),
+        LOGF_BOOL("confirmed", m->confirmed));
     r->snapshot = s->file.text;
-    if (wish->archive != NULL) return check_history(s, &wish->origin, &m, em);
-    mention_archive(s, &m);
-    return 0;
+    if (r->replay == NULL) {
+        mention_archive(s, m);
+        return 0;
+    }
+    r->replay->refuses_doubt = true;
+    return check_history(s, &wish->origin, m, em);
 }
 
 /* A file that is named is never replaced by another, but its replay has to be right too. */
@@ -144,9 +147,20 @@ int restore_source_find(struct restore_source *s, const char *target, struct off
                         st.is_dir && !backup_dir_is_member(&s->given);
     int rc = r->replay != NULL ? wish_replay(s, r->replay, &wish, em) : 0;
     if (rc == 0) rc = is_dir ? from_directory(s, &wish, r, em) : check_named(s, &wish, em);
-    if (rc < 0 && s->offered > 0) errmsg_advise(em, rc, "choose from the commands above");
     if (rc < 0 || !is_stdin) return rc;
     r->snapshot = tool->input.path;
     r->name = "standard input";
     return offline_spool_stdin(&spooling, &tool->input, em);
+}
+
+void restore_source_advise(struct restore_source *s, const struct offline_restore *r, int rc,
+                           struct errmsg *em)
+{
+    utl_progress_end(s->u);
+    if (r->replay != NULL && r->replay->doubted) {
+        restore_offer(s, (struct backup_option){&s->chosen, BACKUP_ALONE});
+        restore_offer(s, (struct backup_option){&s->chosen, BACKUP_AS_WISHED});
+    }
+    if (s->offered > 0) errmsg_advise(em, rc, "choose from the commands above");
+    if (rc == E_INVAL || rc == E_NOTFOUND) restore_offer_earlier_archives(s);
 }

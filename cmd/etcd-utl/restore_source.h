@@ -15,6 +15,7 @@ struct restore_source {
     int64_t time_ms;
     struct backup_dir given, archive; /* the argument, and the segments of --replay */
     struct backup_cut cut;            /* of --to-time */
+    struct backup_manifest chosen;    /* of a directory */
     size_t offered;                   /* commands that were printed */
     struct wal_path file, spool_dir;  /* the restore borrows these */
 };
@@ -26,6 +27,10 @@ struct restore_source {
  *         backup_cut_find(), backup_choose() and offline_spool_stdin(). */
 int restore_source_find(struct restore_source *s, const char *target, struct offline_restore *r,
                         struct errmsg *em);
+
+/* After the restore has failed with `rc`: prints what else can be restored, and refers to it. */
+void restore_source_advise(struct restore_source *s, const struct offline_restore *r, int rc,
+                           struct errmsg *em);
 
 /* --- --to-time (restore_time.c) --- */
 

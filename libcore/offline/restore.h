@@ -21,8 +21,10 @@ struct offline_restore_replay {
     /* Where to stop; at most one is set. Without both, at the last committed entry. */
     int64_t to_revision;
     uint64_t to_index;
-    bool or_less; /* with `to_index`: the committed entries may end before it */
+    bool or_less;       /* with `to_index`: the committed entries may end before it */
+    bool refuses_doubt; /* entries that suggest another history are an error, not a warning */
     /* Filled by offline_restore(): */
+    bool doubted;                    /* it has failed with E_INVAL for that reason */
     int64_t from_revision, revision; /* of the snapshot, and of the result */
     uint64_t from_index, index;
 };

@@ -97,16 +97,33 @@ static int check_start(const struct recovery *c, struct errmsg *em)
     return refuse(c, em);
 }
 
-/* Two histories of one member ID often have the same terms. */
-static int check_content(const struct recovery *c, int64_t latest, struct errmsg *em)
+/* Two histories of one member ID often have the same terms, and a volume that was rolled back even
+ * keeps its history ID. */
+static int check_content(const struct recovery *c, struct errmsg *em)
 {
-    const struct offline_restore_replay *r = c->replay;
-    if (!offline_wal_contradicts(r->wal_dir, c->snapshot, r->from_index, latest)) return 0;
-    errmsg_set(em,
-               "the histories differ: the WAL's last write up to index %" PRIu64
-               " is not the snapshot's",
-               r->from_index);
-    return refuse(c, em);
+    struct offline_restore_replay *r = c->replay;
+    struct errmsg text;
+    const enum offline_wal_fit fit =
+        offline_wal_fit(r->wal_dir, c->snapshot, r->from_index, r->from_revision);
+    if (fit == OFFLINE_WAL_MAY_FIT) return 0;
+    if (fit == OFFLINE_WAL_DIFFERS) {
+        errmsg_set(em,
+                   "the histories differ: the WAL's last write up to index %" PRIu64
+                   " is not the snapshot's",
+                   r->from_index);
+        return refuse(c, em);
+    }
+    errmsg_set(&text,
+               "the histories probably differ, as after a restore or a volume's rollback: up to "
+               "index %" PRIu64 ", %s has other writes than the snapshot's last",
+               r->from_index, r->wal_dir);
+    if (r->refuses_doubt) {
+        r->doubted = true;
+        *em = text;
+        return E_INVAL;
+    }
+    if (c->o->warn != NULL) c->o->warn(c->o->warn_arg, text.text);
+    return 0;
 }
 
 /* --- applying --------------------------------------------------------------------------------- */
@@ -186,7 +203,7 @@ int offline__restore_replay(struct offline_restore_replay *replay, struct offlin
     if (rc == 0)
         rc = offline__history_open(&c.history, &wal, replay->wal_dir, replay->from_index, em);
     if (rc == 0) rc = check_start(&c, em);
-    if (rc == 0) rc = check_content(&c, *latest, em);
+    if (rc == 0) rc = check_content(&c, em);
     if (rc == 0) rc = apply(&c, &result, em);
     if (rc == 0) rc = check_target(&c, em);
     offline__history_close(&c.history);

@@ -9,9 +9,12 @@
 #include "pb/raftpb.h"
 #include "pb/wire.h"
 
-/* Field numbers of InternalRaftRequest, and of PutRequest. */
-enum { REQUEST_ID = 1, PUT = 4, HEADER = 100, CLUSTER_VERSION = 1300, MEMBER_ATTRIBUTES = 1301 };
-enum { PUT_KEY = 1, PUT_VALUE = 2, PUT_PREV_KV = 4 };
+/* Field numbers of InternalRaftRequest, TxnRequest, RequestOp and PutRequest. */
+enum { REQUEST_ID = 1, HEADER = 100, CLUSTER_VERSION = 1300, MEMBER_ATTRIBUTES = 1301 };
+enum { PUT = 4, DELETE = 5, TXN = 6, GRANT = 8, REVOKE = 9, CHECKPOINT = 11, LOGIN = 1012 };
+enum { TXN_SUCCESS = 2, TXN_FAILURE = 3 };
+enum { OP_PUT = 2, OP_DELETE = 3, OP_TXN = 4 };
+enum { PUT_KEY = 1, PUT_VALUE = 2, PUT_PREV_KV = 4, PUT_IGNORE_VALUE = 5 };
 
 /* Returns the field that holds a client's request; its number is 0 if the entry has none. */
 static struct pb_field request_of(int64_t type, struct bytes data)
@@ -39,61 +42,121 @@ bool offline_wal_is_quiet(const struct wal_opts *o, const char *dir, raft_index 
     return quiet;
 }
 
-/* A put with a lease, or one that needs the key to exist, may have failed. */
-static bool is_other_put(struct pb_field request, const struct pb_kv *newest)
+/* --- whether the WAL has made the snapshot's last revision ------------------------------------ */
+
+struct inquiry {
+    const struct pb_kv *newest; /* the first change of that revision; NULL unless it is a put */
+    bool auth;                  /* any request may have been denied */
+    bool explained;             /* some entry may have made that revision */
+    enum offline_wal_fit fit;
+    raft_index shown_by; /* the entry that `fit` rests on */
+};
+
+struct effect {
+    bool explains; /* the request may have made the last revision */
+    bool puts;     /* it has a put that needs neither a lease nor the key */
+    bool may_fail;
+};
+
+static void weigh_put(const struct inquiry *q, struct bytes request, struct effect *e)
 {
     struct pb_kv put = {.lease = 0};
     struct pb_field f;
-    if (request.number != PUT || request.wire != PB_WIRE_LEN) return false;
-    for (struct pb_reader r = pb_reader_of(request.data); pb_next(&r, &f) > 0;) {
-        if (f.number == PUT_PREV_KV) continue;
-        if (f.number > PUT_VALUE || f.wire != PB_WIRE_LEN) return false;
-        *(f.number == PUT_KEY ? &put.key : &put.value) = f.data;
+    bool plain = true;
+    bool keeps_value = false;
+    for (struct pb_reader r = pb_reader_of(request); pb_next(&r, &f) > 0;) {
+        if (f.number <= PUT_VALUE && f.wire == PB_WIRE_LEN) {
+            *(f.number == PUT_KEY ? &put.key : &put.value) = f.data;
+        } else {
+            plain &= f.number == PUT_PREV_KV;
+            keeps_value |= f.number == PUT_IGNORE_VALUE;
+        }
     }
-    return !bytes_eq(put.key, newest->key) || !bytes_eq(put.value, newest->value);
+    e->explains |= q->newest != NULL && bytes_eq(put.key, q->newest->key) &&
+                   (keeps_value || bytes_eq(put.value, q->newest->value));
+    e->puts |= plain;
+    e->may_fail |= !plain;
 }
 
-static bool ends_with_other_put(const struct wal_opts *o, const char *dir, raft_index index,
-                                const struct pb_kv *newest)
+static void weigh_txn(const struct inquiry *q, struct bytes request, struct effect *e)
+{
+    struct pb_field f;
+    struct pb_field op;
+    for (struct pb_reader r = pb_reader_of(request); pb_next(&r, &f) > 0;) {
+        e->may_fail |= f.number != TXN_SUCCESS;
+        if ((f.number != TXN_SUCCESS && f.number != TXN_FAILURE) || f.wire != PB_WIRE_LEN) continue;
+        for (struct pb_reader ops = pb_reader_of(f.data); pb_next(&ops, &op) > 0;) {
+            if (op.number == OP_PUT && op.wire == PB_WIRE_LEN) weigh_put(q, op.data, e);
+            e->explains |= op.number >= OP_TXN || (op.number == OP_DELETE && q->newest == NULL);
+            e->may_fail |= op.number != OP_PUT && op.number != OP_DELETE;
+        }
+    }
+}
+
+static void weigh_entry(struct inquiry *q, const struct pb_entry *entry)
+{
+    const struct pb_field request = request_of(entry->type, entry->data);
+    struct effect e = {.may_fail = q->auth};
+    if (entry->index <= q->shown_by) q->fit = OFFLINE_WAL_MAY_FIT; /* that entry is replaced */
+    if (request.number == 0 || request.wire != PB_WIRE_LEN) return;
+    switch (request.number) {
+    case PUT: weigh_put(q, request.data, &e); break;
+    case TXN: weigh_txn(q, request.data, &e); break;
+    case DELETE:
+    case REVOKE: e.explains = q->newest == NULL; break;
+    case GRANT:
+    case CHECKPOINT:
+    case LOGIN: break;
+    /* Earlier puts may have met an alarm or authentication, or are compacted away. */
+    default: q->fit = OFFLINE_WAL_MAY_FIT;
+    }
+    if (e.explains) {
+        q->explained = true;
+        q->fit = OFFLINE_WAL_MAY_FIT;
+    } else if (e.puts && q->fit != OFFLINE_WAL_DIFFERS && !(e.may_fail && q->explained)) {
+        q->fit = e.may_fail ? OFFLINE_WAL_DOUBTFUL : OFFLINE_WAL_DIFFERS;
+        q->shown_by = entry->index;
+    }
+}
+
+static enum offline_wal_fit inquire(struct inquiry *q, const struct wal_opts *o, const char *dir,
+                                    raft_index index)
 {
     struct wal_reader *r = NULL;
     struct wal_view v;
-    raft_index other = 0; /* of the last request, if it is such a put */
-    if (wal_reader_open(o, dir, index, &r, NULL) < 0) return false;
     raft_index last = 0;
+    if (wal_reader_open(o, dir, index, &r, NULL) < 0) return OFFLINE_WAL_MAY_FIT;
     while (wal_reader_next(r, &v, NULL) == 0) {
         struct pb_entry e;
         struct pb_hard_state state;
         if (v.type == WAL_STATE && pb_hard_state_decode(v.data, &state) == 0 &&
             state.commit >= index && last == index)
             break;
-        if (v.type == WAL_SNAPSHOT) other = 0; /* it may replace the entries */
+        if (v.type == WAL_SNAPSHOT) q->fit = OFFLINE_WAL_MAY_FIT; /* it may replace the entries */
         if (v.type != WAL_ENTRY || pb_entry_decode(v.data, &e) < 0 || e.index > index) continue;
-        const struct pb_field request = request_of(e.type, e.data);
-        if (e.index <= other) other = 0;
-        if (request.number != 0) other = is_other_put(request, newest) ? e.index : 0;
+        weigh_entry(q, &e);
         last = e.index;
     }
     wal_reader_close(r);
-    return other != 0 && last == index;
+    return last == index ? q->fit : OFFLINE_WAL_MAY_FIT;
 }
 
-static bool accepts_every_put(const struct alloc *a, const struct backend *b,
-                              struct backend_read *read)
+static bool accepts_puts(const struct alloc *a, const struct backend *b, struct backend_read *read,
+                         bool *with_auth)
 {
     struct alarms *alarms = NULL;
     struct auth *auth = NULL;
     struct errmsg ignored = {""};
     const bool accepts = alarm_load(a, b, read, &alarms, &ignored) == 0 &&
-                         auth_load(a, b, read, &auth, &ignored) == 0 && alarm_count(alarms) == 0 &&
-                         !auth_enabled(auth);
+                         auth_load(a, b, read, &auth, &ignored) == 0 && alarm_count(alarms) == 0;
+    *with_auth = accepts && auth_enabled(auth);
     alarm_unref(alarms);
     auth_unref(auth);
     return accepts;
 }
 
-bool offline_wal_contradicts(const char *dir, struct offline_db *snapshot, raft_index index,
-                             int64_t latest)
+enum offline_wal_fit offline_wal_fit(const char *dir, struct offline_db *snapshot, raft_index index,
+                                     int64_t latest)
 {
     const struct offline_opts *o = offline_db_opts(snapshot);
     const struct wal_opts wal = {.disk = o->disk, .alloc = o->alloc};
@@ -103,13 +166,16 @@ bool offline_wal_contradicts(const char *dir, struct offline_db *snapshot, raft_
     struct backend_read *read = NULL;
     struct errmsg ignored = {""};
     struct pb_kv newest = {.lease = 0};
+    struct inquiry q = {.fit = OFFLINE_WAL_MAY_FIT};
     struct bytes row;
-    if (b->read_begin(b->arg, &read, &ignored) < 0) return false;
-    int rc = accepts_every_put(o->alloc, b, read) ? 0 : E_UNSUPPORTED;
+    if (b->read_begin(b->arg, &read, &ignored) < 0) return OFFLINE_WAL_MAY_FIT;
+    int rc = accepts_puts(o->alloc, b, read, &q.auth) ? 0 : E_UNSUPPORTED;
     if (rc == 0) rc = b->get(read, TABLE_KEY, offline__rev_key(&revision, key), &row);
     if (rc == 0) rc = pb_kv_decode(row, &newest);
-    const bool differs = (rc == 0 || rc == E_NOTFOUND) &&
-                         ends_with_other_put(&wal, dir, index, &newest);
+    if (rc == 0) q.newest = &newest;
+    /* No entry makes the first revision, or the empty row of --bump-revision. */
+    q.explained = latest <= 1 || (rc == 0 && newest.key.len == 0);
+    if (rc == 0 || rc == E_NOTFOUND) q.fit = inquire(&q, &wal, dir, index);
     b->read_end(read);
-    return differs;
+    return q.fit;
 }

@@ -11,9 +11,15 @@
 bool offline_wal_is_quiet(const struct wal_opts *o, const char *dir, raft_index from,
                           raft_index to);
 
-/* Returns true if the WAL's last write up to `index` is a put that cannot have failed, and is not
- * the last revision, `latest`, of the snapshot that was saved there. False proves nothing. */
-bool offline_wal_contradicts(const char *dir, struct offline_db *snapshot, raft_index index,
-                             int64_t latest);
+enum offline_wal_fit {
+    OFFLINE_WAL_MAY_FIT,  /* which proves nothing */
+    OFFLINE_WAL_DOUBTFUL, /* no entry has made that revision, so all of the puts must have failed */
+    OFFLINE_WAL_DIFFERS   /* the snapshot lacks a put that cannot have failed */
+};
+
+/* Compares the last revision, `latest`, of a snapshot that was saved at `index` with the entries up
+ * to there in that segment of the WAL. What cannot be read may fit. */
+enum offline_wal_fit offline_wal_fit(const char *dir, struct offline_db *snapshot, raft_index index,
+                                     int64_t latest);
 
 #endif

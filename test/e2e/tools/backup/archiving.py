@@ -11,7 +11,7 @@ from harness import expect, expect_in, until
 from kit import add_cases, backup, gauges, manifests, newest_file, restored, sequences
 from restoring import now
 from tool_runs import Background, member, put, refused, run
-from world import last_check_ms, real_ms
+from world import HOUR_MS, OUTAGE_TICKS, last_check_ms, machine, real_ms
 
 
 def await_current(archive):
@@ -53,6 +53,18 @@ def a_backup_reports_the_lag(folder):
     expect(report("it is of another history"), (0, None, False))
 
 
+def copying_a_stuck_member_does_not_hide_the_lag(folder):
+    server, backups, archive = member(folder), f"{folder}/backups", f"{folder}/archive"
+    run("etcd-wal", "archive", server.data, f"{folder}/stuck")
+    put(server, "key")
+    Path(f"{folder}/offset").write_text(str(-HOUR_MS))
+    Path(f"{folder}/boot_id").write_text("1")
+    backup(server, backups, env=machine(folder))
+    run("etcd-wal", "archive", f"{folder}/stuck", archive)
+    backup(server, backups, "--archive", archive, "--metrics-file", f"{folder}/metrics")
+    expect(gauges(f"{folder}/metrics")["archive_lag_seconds"] >= HOUR_MS / 1000, True)
+
+
 def a_restart_without_writes_is_no_gap(folder):
     """The WAL has a directory of its own, so only the running member can name its history."""
     server = member(folder, "default", f"--wal-dir={folder}/wal")
@@ -62,9 +74,10 @@ def a_restart_without_writes_is_no_gap(folder):
     put(server, "key")
     await_current(archive)
     server.stop()
+    expect(archiver.stop(), (0, ""))  # it could miss a quick restart
     moment = now()
     server.start()
-    await_current(archive)
+    archiver = follow(f"{folder}/wal", archive)
     expect(archiver.stop(), (0, ""))
     keys, log = restored(folder, backups, "--replay", archive, "--to-time", moment)
     expect((keys, "has every write" in log, "warning" in log), ({"key": "v"}, True, False), log)
@@ -83,6 +96,41 @@ def the_last_put_tells_histories_without_ids_apart(folder):
     for _ in range(6):
         put(server, "key", "new")
     not_restored(folder, "the histories differ", f"{folder}/old.db", "--replay", server.data)
+
+
+def create(server, key, conditional=True):
+    comparison = f'mod("{key}") = "0"\n' if conditional else ""
+    server.ctl("txn", input=f"{comparison}\nput {key} v\n\n\n")
+
+
+def a_volume_that_was_rolled_back_is_another_history(folder):
+    """The IDs and the terms are the same on both sides, provided that no election is repeated."""
+    server, backups = member(folder, "default", "--election-timeout=30000"), f"{folder}/backups"
+    create(server, "shared")
+    server.stop()
+    subprocess.run(["cp", "-a", server.data, f"{folder}/copy"], check=True)
+
+    def roll_back_and_write(prefix, count, conditional=True):
+        shutil.rmtree(server.data)
+        subprocess.run(["cp", "-a", f"{folder}/copy", server.data], check=True)
+        server.start()
+        for number in range(count):
+            create(server, f"{prefix}{number}", conditional)
+    roll_back_and_write("old", 3)
+    create(server, "shared")  # fails
+    server.ctl("lease", "grant", "600")
+    backup(server, backups)
+    server.stop()
+    replay = ("--replay", server.data)
+    expect("warning" in restored(folder, backups, *replay)[1], False)
+    roll_back_and_write("new", 8)
+    server.stop()
+    log = not_restored(folder, "the histories probably differ", backups, *replay)
+    expect(log.count(f"snapshot restore {newest_file(backups)}"), 2, log)
+    expect_in("warning: the histories probably", restored(folder, newest_file(backups), *replay)[1])
+    roll_back_and_write("new", 8, conditional=False)
+    server.stop()
+    not_restored(folder, "the histories differ", newest_file(backups), *replay)
 
 
 def manifests_without_the_newer_members_work(folder):
@@ -129,7 +177,7 @@ def a_member_that_is_cut_off_is_not_current(folder):
     cluster.isolate(server)
     cluster.leader(among=cluster.others(server)).insist("put", "key", "missed")
     moment = now()
-    server.await_ticks(40)
+    server.await_ticks(OUTAGE_TICKS)
     cluster.heal()
     await_current(archive)
     source = (newest_file(backups), "--replay", archive)
@@ -156,6 +204,8 @@ def add(tap):
     add_cases(tap, "archiving",
               [a_backup_reports_the_lag, a_restart_without_writes_is_no_gap,
                the_last_put_tells_histories_without_ids_apart,
+               a_volume_that_was_rolled_back_is_another_history,
+               copying_a_stuck_member_does_not_hide_the_lag,
                manifests_without_the_newer_members_work],
               [the_last_release_and_this_one_read_each_other,
                a_member_that_is_cut_off_is_not_current, archiving_goes_on_after_a_forced_cluster])
