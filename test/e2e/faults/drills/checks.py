@@ -21,8 +21,10 @@ def split(_fleet, survey):
     return None
 
 
-def lost(_fleet, survey):
+def lost(fleet, survey):
     missing = survey.owed.difference(*(view.data for view in survey.serving))
+    if all(view.machine in fleet.ledger.outcasts for view in survey.serving):
+        missing -= fleet.ledger.since_force  # the forced member has failed before they heard of it
     return survey.serving and missing and f"the members that serve lack {some(missing)}"
 
 

@@ -1,5 +1,6 @@
 """The data of a story, and the client that keeps writing to each member."""
 import itertools
+import math
 import threading
 import time
 
@@ -26,7 +27,7 @@ class Client(threading.Thread):
         self.api = machine.api()
         self.keys = (f"w/{machine}{number}" for number in itertools.count())
         self.latest = None  # the key of the last acknowledged write
-        self.served_at = self.empty_at = -1  # when the last such request was sent
+        self.served_at = self.empty_at = -math.inf  # when the last such request was sent
 
     def write(self):
         """Returns whether the store has the origin, or None if the member does not serve."""

@@ -43,12 +43,15 @@ class Ledger:
         self.destroyed = collections.defaultdict(set)  # by machine: the copies that actions took
         self.stored = collections.defaultdict(set)  # by machine: in its store since the last action
         self.outcasts = set()  # the machines that a forced member has left behind
+        self.since_force = set()  # the writes that they cannot have
         self.origin_exists = True
 
     def attempt(self, key, machine):
         self.attempted.add(key)
         if machine in self.outcasts:
             self.forfeited.add(key)
+        elif self.outcasts:
+            self.since_force.add(key)
 
     def acknowledge(self, key, has_origin):
         if not has_origin and self.origin_exists:  # checks.py decides whether it may serve at all

@@ -11,6 +11,7 @@ SHORT = [
     "found a b c +wal-dir; wipe a b c +live; restore a b c +token",
 ]
 LONG = [
+    "found a; fill a; kill a; start a; free a",
     "found a b c; fill a b c; free a b c",
     "found a b c +rejoin; unmount b; mount b",
     "found a b c +rejoin +existing; unmount a b; mount a b +live",

@@ -92,6 +92,7 @@ def copy(fleet, machines, options):
 def fill(fleet, machines, _options):
     for machine in machines:
         machine.volume.fill()
+    fleet.saw_full_disk = fleet.saw_full_disk or {machine.child for machine in fleet.machines}
     fleet.clock.let_pass(NOTICE_S)
 
 
@@ -119,6 +120,8 @@ def damage(fleet, machines, options):
         with machine.frozen():
             count = flip(f"{machine.data}/member/snap/db", value, 2 if "wide" in options else 1)
         note(f"damaged {key} of {machine} in {count} places")
+        if count and "wide" in options:
+            machine.suffered.add("wide")
         if count and "overwritten" not in options:
             fleet.damaged_rows.add(key)
         if count and not has_checksums(machine):

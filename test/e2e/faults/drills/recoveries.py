@@ -83,6 +83,7 @@ def switch(fleet, machines, version):
         if not fleet.reference and (version != "upstream" or programs.run(
                 programs.ours("etcd-utl"), "migrate", "--to-storage=bbolt", *machine.places())):
             machine.version = version
+            machine.suffered.add(version)
         machine.start()
         if machine is not machines[-1]:
             fleet.rest()

@@ -35,8 +35,12 @@ def has_other_data(fleet, _machine):
     return fleet.unchecked_rows or anywhere(fleet, FORGETTING | {"force"})
 
 
+def lacks_donor(fleet, machine):
+    return "force" in machine.suffered or not fleet.serving(but=[machine])
+
+
 def reads_intact_keys(fleet, machine):
-    return "damage" in machine.suffered and not fleet.serving(but=[machine]) and \
+    return "damage" in machine.suffered and lacks_donor(fleet, machine) and \
         machine.api().read(ORIGIN, serializable=True)
 
 
@@ -45,7 +49,12 @@ def is_outdated_founder(fleet, machine):
 
 
 def has_lost_row(fleet, machine):
-    return fleet.damaged_rows and "damage" in machine.suffered and not fleet.serving(but=[machine])
+    return fleet.damaged_rows and "damage" in machine.suffered and lacks_donor(fleet, machine)
+
+
+def has_lost_key(fleet, machine):
+    """A checksum locates one bad byte. With two, the row's key cannot be verified."""
+    return "wide" in machine.suffered and lacks_donor(fleet, machine)
 
 
 def has_lost_majority(fleet, machine):
@@ -58,7 +67,7 @@ def has_lost_majority(fleet, machine):
 RULES = [
     ('auto-rejoin: waiting","reason":"no_(leader|majority)', has_lost_majority),
     ("the leader of a larger cluster lists it", is_outdated_founder),
-    (r'"level":"fatal".*--skip-damaged', has_lost_row),
+    ("--skip-damaged", has_lost_key),
     ("permanently removed from the cluster", was_removed),
     ("has already been bootstrapped|Was the raft log corrupted, truncated, or lost", has_forgotten),
     ("is missing or damaged|the end of the WAL is missing|failed to find database snapshot file",
@@ -70,7 +79,21 @@ RULES = [
 ]
 
 
+def has_alarm_of_unknown_cause(fleet, view):
+    """Its member has lost only the record of the cause, or all data while no leader watched."""
+    status = view.status
+    if "alarm:NOSPACE" not in str(status.get("errors")) or "fill" not in fleet.done:
+        return False
+    leads = (m for m in fleet.members() for row in [view.listed.get(m.peer_url, {})]
+             if row.get("ID") == status.get("leader"))
+    later = set(fleet.done[fleet.done.index("fill"):])
+    return "copy" in later or anywhere(fleet, {"release", "upstream"}) or \
+        later & FORGETTING and all(m.child not in fleet.saw_full_disk for m in leads)
+
+
 def has_true_reason(fleet, view):
+    if has_alarm_of_unknown_cause(fleet, view):
+        return True
     if view.status.get("leader") and "condition:" not in str(view.status.get("errors")):
         return False  # whatever it has logged, that has not stopped it
     log = view.machine.log(runs=2)

@@ -41,7 +41,7 @@ class Machine:
         self.removed = False
         self.image = {}  # an earlier state of the volume
         self.displaced = None  # the process whose files were taken away while it ran
-        self.suffered = set()  # the verbs that have changed its files
+        self.suffered = {version}  # the programs, verbs and options that have acted on its files
 
     def __repr__(self):
         return self.name

@@ -10,6 +10,10 @@ PROBLEM = re.compile(r'"level":"(?:warn|error|fatal|panic)".*?"msg":'
 RECENT_S = 1.5
 
 
+def is_active(fleet, machine):
+    return fleet.clients[machine].served_at > fleet.clock.now - RECENT_S
+
+
 class View:
     """`data` has the result of a linearizable read, or None."""
 
@@ -18,8 +22,7 @@ class View:
         self.machine, self.error = machine, fleet.clients[machine].api.error
         self.status = machine.api(1).call("maintenance/status") or {}
         self.data = api.read("w/") if self.status.get("leader") else None
-        self.serves = self.data is not None and \
-            fleet.clients[machine].served_at > fleet.clock.now - RECENT_S
+        self.serves = self.data is not None and is_active(fleet, machine)
         self.listed = api.members() if self.status else {}
         self.rows = api.read("row/") if self.serves else None
         self.wrong_rows = {key for key, value in (self.rows or {}).items()
@@ -43,8 +46,9 @@ class Survey:
     def __init__(self, fleet):
         # Every read begins after these writes were acknowledged, so it must find them.
         self.acknowledged, self.owed = set(fleet.ledger.acknowledged), fleet.ledger.owed()
+        machines = [m for m in fleet.machines if not m.removed or is_active(fleet, m)]
         with ThreadPoolExecutor(len(fleet.machines)) as pool:
-            self.views = list(pool.map(lambda machine: View(fleet, machine), fleet.members()))
+            self.views = list(pool.map(lambda machine: View(fleet, machine), machines))
         self.serving = [view for view in self.views if view.serves]
 
     def differ(self, one, other):
