@@ -81,10 +81,12 @@ static int reserve_bytes(struct watch_batch *b, size_t more)
     if (cap == 0 && more >= EXACT_BYTES_MIN) want = more;
     while (want < b->used + more)
         want *= 2;
-    struct rcbuf *grown = rcbuf_new(b->alloc, want);
+    const size_t head = sizeof *b->bytes;
+    struct rcbuf *grown = cap == 0
+                              ? rcbuf_new(b->alloc, want)
+                              : b->alloc->resize(b->alloc->arg, b->bytes, head + cap, head + want);
     if (grown == NULL) return E_NOMEM;
-    if (b->used > 0) memcpy(grown->data, b->bytes->data, b->used);
-    rcbuf_unref(b->bytes);
+    grown->len = want;
     b->bytes = grown;
     return 0;
 }
