@@ -2,12 +2,19 @@
 #include "node/node_read.h"
 
 #include "base/assert.h"
+#include "node/node_condition.h"
+
+/* The round also refuses the read of a member that has stepped aside. */
+static bool needs_round(const struct node_status *s)
+{
+    return !node_reads_alone(s) || node_condition(s).refuses;
+}
 
 int node_read_view(const struct node_status *s, struct mvcc *m, int64_t revision,
                    struct mvcc_view *view)
 {
     ASSERT(view != NULL);
-    if (!node_reads_alone(s)) return NODE_READ_ROUND;
+    if (needs_round(s)) return NODE_READ_ROUND;
     int rc = mvcc_view_open(m, revision, view);
     if (node_reads_alone(s)) return rc;
     if (rc == 0) mvcc_view_close(view);
@@ -19,7 +26,7 @@ int node_read_txn(const struct node_status *s, const struct alloc *alloc, struct
 {
     struct apply_read *read = NULL;
     ASSERT(out != NULL);
-    if (!node_reads_alone(s)) return NODE_READ_ROUND;
+    if (needs_round(s)) return NODE_READ_ROUND;
     int rc = apply_read_new(alloc, m, txn, &read);
     if (!node_reads_alone(s)) {
         apply_read_free(read);

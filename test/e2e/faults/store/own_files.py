@@ -39,6 +39,7 @@ def a_deleted_member_takes_no_write_and_still_gives_a_backup(folder):
     shutil.rmtree(m.data)
     expect_gone(m)
     expect(m.ctl("--command-timeout=1s", "put", "b", "2", check=False).stdout, "")
+    expect(m.ctl("--command-timeout=1s", "get", "only-in-memory", check=False).stdout, "")
     expect_in("deleted, moved or replaced", m.ctl("defrag", check=False).stderr)
     expect_saved(m, "only-in-memory")
     expect((m.stop(), os.path.exists(m.data)), (-signal.SIGTERM, False))
