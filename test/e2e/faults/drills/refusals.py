@@ -65,10 +65,11 @@ def has_lost_majority(fleet, machine):
 
 
 RULES = [
+    ("--initial-cluster names no other member", is_outdated_founder),
     ('auto-rejoin: waiting","reason":"no_(leader|majority)', has_lost_majority),
     ("the leader of a larger cluster lists it", is_outdated_founder),
     ("--skip-damaged", has_lost_key),
-    ("permanently removed from the cluster", was_removed),
+    ("permanently removed from the cluster|it was removed, or never added", was_removed),
     ("has already been bootstrapped|Was the raft log corrupted, truncated, or lost", has_forgotten),
     ("is missing or damaged|the end of the WAL is missing|failed to find database snapshot file",
      has_unmatched_parts),
