@@ -9,6 +9,7 @@
 enum {
     FIELD_KEY = 1,
     FIELD_BYTES_MAX = 1 + PB_VARINT_BYTES_MAX, /* a tag with a number or a length */
+    PLAIN_ROW_BYTES_MAX = 512,                 /* a longer row may be compressed */
     KEYS_AHEAD = 8                             /* are prefetched */
 };
 
@@ -158,7 +159,9 @@ static int measure_row(const struct rpc_rows *rows, struct rpc_place *p, size_t 
         return 0;
     }
     *len = row->kv_bytes;
-    if (*len > 0 && index_measures(rows)) return 0;
+    /* The store verifies a compressed row's first record to give its length. Damage that is found
+     * now fails the call with a status, whereas later it can only reset the stream. */
+    if (*len > 0 && *len <= PLAIN_ROW_BYTES_MAX && index_measures(rows)) return 0;
     if (rpc__fetch_waits(&p->fetch, rows, p->at)) return E_AGAIN;
     if (rows->keys_only) {
         struct bare b;

@@ -27,10 +27,11 @@ static struct {
     int thread;
     uint64_t now_ns;
     bool uncached[ROWS];
+    uint64_t damaged_revision;
     struct seen {
         size_t jobs, reads[2], waits[2], bytes;
         uint32_t crc;
-        bool over, ready;
+        bool over, ready, told_of_damage;
     } seen;
     uint64_t waits[2]; /* of all calls */
 } w;
@@ -38,6 +39,7 @@ static struct {
 static int get(struct backend_read *r, enum table t, struct bytes key, struct bytes *value)
 {
     if (t != TABLE_KEY) return E_NOTFOUND;
+    if (endian_load_be64(key.data) == w.damaged_revision) return E_CORRUPT;
     bool *uncached = &w.uncached[endian_load_be64(key.data) - 2];
     w.seen.reads[w.thread]++;
     w.seen.waits[w.thread] += *uncached;
@@ -140,7 +142,8 @@ static void on_message(void *arg, struct grpc_client_call *call, struct bytes ms
 
 static void on_end(void *arg, struct grpc_client_call *call, const struct grpc_status *status)
 {
-    w.seen.over = status->code == GRPC_OK;
+    w.seen.over = status->code == GRPC_OK || w.damaged_revision != 0;
+    w.seen.told_of_damage = bytes_eq(status->text, bytes_str(err_text(E_CORRUPT)));
 }
 
 static void start(const char *method, const char *request)
@@ -215,6 +218,15 @@ static void a_cached_list_looks_each_row_up_once(void **state)
                         ROWS + seen.bytes / 8192); /* some lie in two frames */
         assert_int_equal(seen.jobs, 0);
     }
+    end();
+}
+
+static void the_first_list_to_meet_a_damaged_long_row_gets_a_status(void **state)
+{
+    begin(600);
+    w.damaged_revision = ROWS / 2;
+    for (size_t i = 0; i < PLAIN_LISTS; i++)
+        assert_true(ask(LISTS[i][0], LISTS[i][1]).told_of_damage);
     end();
 }
 
@@ -302,6 +314,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(keys_only_reads_no_row),
         cmocka_unit_test(a_cached_list_looks_each_row_up_once),
+        cmocka_unit_test(the_first_list_to_meet_a_damaged_long_row_gets_a_status),
         cmocka_unit_test(a_worker_waits_for_the_pages_of_a_list),
         cmocka_unit_test(one_missing_page_costs_few_jobs),
         cmocka_unit_test(a_client_may_go_while_a_job_is_out),
