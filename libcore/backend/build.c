@@ -357,7 +357,6 @@ static size_t sink_room(void *arg)
 static int row_put(struct backend_build *b, struct bytes key, struct bytes value)
 {
     const struct record_sink sink = {sink_put, sink_room, b};
-    b->writer.dense = backend_build_bytes(b) >= BACKEND_BUILD_DENSE_BYTES;
     return row_write(&b->writer, b->table, (struct record){key, value}, &sink,
                      &b->tally.table[b->table]);
 }
@@ -456,6 +455,7 @@ int backend_build_new(const struct alloc *alloc, const struct disk *disk, struct
     buf_init(&b->last_key, alloc, SIZE_MAX);
     buf_init(&b->group, alloc, GROUP_BYTES_MAX);
     row_writer_init(&b->writer, alloc, encoding);
+    b->writer.dense = true; /* the source may have been, and its copy must fit the same quota */
     b->block = alloc_new(alloc, BLOCK_BYTES);
     if (b->block == NULL) {
         backend_build_free(b);

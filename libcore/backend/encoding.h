@@ -8,10 +8,6 @@ enum backend_encoding {
     BACKEND_FORMAT_1      /* no checksums and no compression */
 };
 
-/* A new file is compressed densely from this size on. The store that it comes from may have been,
- * and the copy has to fit into the same quota. */
-enum { BACKEND_BUILD_DENSE_BYTES = 128 * 1024 * 1024 };
-
 /* Returns the format, 1 or 2, of a new file with this encoding. */
 static inline unsigned backend_format_of(enum backend_encoding e)
 {

@@ -92,7 +92,6 @@ static int build(const struct convert__packer *p, struct batch *b, struct errmsg
 static int turn(struct convert__packer *p, struct errmsg *em)
 {
     struct batch *b = &p->batch[p->filling];
-    b->writer.dense = backend_build_bytes(p->build) >= BACKEND_BUILD_DENSE_BYTES;
     if (p->wanted) b->thread = p->crew->start(pack, b);
     if (p->wanted && b->thread == NULL) pack(b);
     p->wanted = false;
@@ -141,6 +140,7 @@ int convert__packer_new(const struct crew *crew, struct backend_build *build,
         buf_init(&b->rows, crew->alloc, INT32_MAX);
         buf_init(&b->bodies, crew->alloc, INT32_MAX);
         row_writer_init(&b->writer, crew->alloc, BACKEND_ZSTD);
+        b->writer.dense = true; /* as the builder's own */
     }
     *out = p;
     return 0;

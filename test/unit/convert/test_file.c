@@ -253,6 +253,10 @@ static void put_revisions(struct world *w)
     enum { ROWS = 700, VALUE_BYTES = 16003 };
     static uint8_t keys[ROWS][17], value[VALUE_BYTES] = {5 << 3 | 2, 0x80, 16000 >> 7};
     static struct bbolt_overlay rows[ROWS];
+    struct prng p;
+    prng_init(&p, 1);
+    for (size_t i = 3; i < VALUE_BYTES; i++) /* like base64, which only the dense level shrinks */
+        value[i] = (uint8_t)prng_below(&p, 64);
     for (size_t i = 0; i < ROWS; i++) {
         endian_store_be64(keys[i], i + 2);
         keys[i][8] = '_';
@@ -281,6 +285,22 @@ static void a_crew_writes_the_same_store(void **state)
     expect_same_file(&w, "alone", "again");
     simdisk_set_fault(w.disk, (struct simdisk_fault){.nth = 2, .rc = E_NOSPACE});
     assert_int_equal(convert_to_lmdb(&w.o, "b", "failed", NULL, &w.em), E_NOSPACE);
+    world_deinit(&w);
+}
+
+/* Its source may have been dense, and have filled the quota. */
+static void a_small_store_is_compressed_densely_too(void **state)
+{
+    (void)state;
+    struct world w;
+    size_t plain_bytes = 0;
+    size_t bytes = 0;
+    world_init(&w);
+    put_revisions(&w);
+    assert_int_equal(convert_to_lmdb(&w.o, "b", "a", NULL, &w.em), 0);
+    free(simdisk_get_file(w.disk, "b", &plain_bytes));
+    free(simdisk_get_file(w.disk, "a", &bytes));
+    assert_in_range(bytes, 1, plain_bytes / 8 * 7);
     world_deinit(&w);
 }
 
@@ -442,6 +462,7 @@ int main(void)
         cmocka_unit_test(random_stores_go_there_and_back),
         cmocka_unit_test(both_kinds_have_one_hash_with_long_keys),
         cmocka_unit_test(a_crew_writes_the_same_store),
+        cmocka_unit_test(a_small_store_is_compressed_densely_too),
         cmocka_unit_test(rows_laid_over_replace_add_and_remove),
         cmocka_unit_test(kinds_are_told_apart),
         cmocka_unit_test(who_watches_may_stop_it),
