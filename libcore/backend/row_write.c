@@ -216,6 +216,35 @@ static bool add_frame(struct row_writer *w, struct bytes plain, ZSTD_outBuffer *
     return ZSTD_compressStream2(w->zstd, out, &in, ZSTD_e_end) == 0;
 }
 
+/* Writes a frame for each part, so that a reader can begin at any of them. Returns their length, or
+ * 0 if it exceeds `most`. */
+static size_t pack_parts(struct row_writer *w, struct bytes middle, size_t most)
+{
+    ZSTD_outBuffer out = {w->packed.data, most, 0};
+    for (size_t at = 0; at < middle.len; at += BACKEND_PART_BYTES) {
+        const size_t len = middle.len - at < BACKEND_PART_BYTES ? middle.len - at
+                                                                : BACKEND_PART_BYTES;
+        if (!add_frame(w, bytes_of(middle.data + at, len), &out)) return 0;
+    }
+    return out.pos;
+}
+
+/* Separate frames cannot use what a value repeats from far back. A single one replaces them if it
+ * saves an eighth. */
+static int try_one_frame(struct row_writer *w, struct bytes middle)
+{
+    const size_t stored = w->packed.len > 0 ? w->packed.len : middle.len;
+    const size_t most = stored - stored / 8;
+    if (stored <= PAGE_PAYLOAD_BYTES || stored > VALUE_BYTES_MAX / 2) return 0;
+    if (buf_reserve(&w->packed, most) < 0) return E_NOMEM;
+    uint8_t *frame = w->packed.data + w->packed.len;
+    const size_t n = ZSTD_compressCCtx(w->zstd, frame, most, middle.data, middle.len, DENSE_LEVEL);
+    if (ZSTD_isError(n)) return 0;
+    memmove(w->packed.data, frame, n);
+    w->packed.len = n;
+    return 0;
+}
+
 /* Returns 1 if `w->packed` holds `middle` in at most seven eighths of its size, and 0 if not. */
 static int compress(struct row_writer *w, struct bytes middle)
 {
@@ -225,15 +254,9 @@ static int compress(struct row_writer *w, struct bytes middle)
     const size_t most = middle.len - middle.len / 8;
     buf_reset(&w->packed);
     if (w->zstd == NULL || buf_reserve(&w->packed, most) < 0) return E_NOMEM;
-    ZSTD_outBuffer out = {w->packed.data, most, 0};
-    /* A frame for each part, so that a reader can begin at any of them. */
-    for (size_t at = 0; at < middle.len; at += BACKEND_PART_BYTES) {
-        const size_t len = middle.len - at < BACKEND_PART_BYTES ? middle.len - at
-                                                                : BACKEND_PART_BYTES;
-        if (!add_frame(w, bytes_of(middle.data + at, len), &out)) return 0;
-    }
-    w->packed.len = out.pos;
-    return 1;
+    w->packed.len = pack_parts(w, middle, most);
+    if (w->dense && middle.len > BACKEND_PART_BYTES && try_one_frame(w, middle) < 0) return E_NOMEM;
+    return w->packed.len > 0;
 }
 
 static void write_head(const struct row_head *h, uint8_t out[ROW_HEAD_BYTES])

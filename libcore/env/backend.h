@@ -52,8 +52,8 @@ enum backend_need {
     BACKEND_NEED_LENGTH
 };
 
-/* A long value of TABLE_KEY is read in parts of about this size. One that an earlier release has
- * compressed is a single part. */
+/* A long value of TABLE_KEY is read in parts of about this size. One that was compressed as a
+ * single frame is a single part. */
 enum { BACKEND_PART_BYTES = 64 * 1024 };
 /* About so many bytes at the start of the field `value` can be had at little cost. */
 enum { BACKEND_GLANCE_BYTES = 384 };

@@ -79,6 +79,31 @@ static void a_row_may_be_stored_in_another_way_between_two_parts(void **state)
         store_deinit(&s[i]);
 }
 
+static void a_dense_row_with_distant_repeats_is_one_small_part(void **state)
+{
+    enum { PERIOD_BYTES = 40000, KEPT_BYTES = 100 }; /* the other fields lie at both ends */
+    static uint8_t row[2 * LONG_BYTES];
+    uint8_t key[17];
+    struct store s;
+    struct backend_part part = {0};
+    MDB_stat stat;
+    store_init_as(&s, BACKEND_ZSTD);
+    (void)put_row(&s, 1, TEXT);
+    s.lmdb->dense_bytes = 1;
+    const struct bytes kv = key_value(1, LONG_BYTES, TEXT);
+    memcpy(row, kv.data, kv.len);
+    for (size_t i = PERIOD_BYTES; i < kv.len - KEPT_BYTES; i++)
+        row[i] = row[i - PERIOD_BYTES];
+    put_one(&s, TABLE_KEY, revision(key, 1, 0), bytes_of(row, kv.len));
+    struct backend_read *r = read_begin(&s);
+    assert_int_equal(backend_get_part(&s.face, r, revision(key, 1, 0), 0, &part), 0);
+    assert_true(bytes_eq(part.bytes, bytes_of(row, kv.len)));
+    assert_int_equal(mdb_stat(r->txn, s.lmdb->dbi[TABLE_KEY], &stat), 0);
+    assert_in_range(stat.ms_overflow_pages * stat.ms_psize, 1, PERIOD_BYTES);
+    s.face.read_end(r);
+    store_deinit(&s);
+}
+
 static void damage_in_any_page_ends_the_parts(void **state)
 {
     for (enum content content = TEXT; content <= NOISE; content++) {
@@ -129,6 +154,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_parts_are_the_row_and_are_decompressed_once),
         cmocka_unit_test(a_row_may_be_stored_in_another_way_between_two_parts),
+        cmocka_unit_test(a_dense_row_with_distant_repeats_is_one_small_part),
         cmocka_unit_test(damage_in_any_page_ends_the_parts),
         cmocka_unit_test(a_missing_piece_ends_the_parts),
     };
