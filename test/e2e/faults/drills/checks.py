@@ -1,7 +1,8 @@
 """What must hold at the end of every story. Each check returns a description of a violation."""
 import itertools
 
-from clients import value_of
+from clients import ORIGIN, value_of
+from refusals import EMPTYING
 
 
 def some(keys):
@@ -21,7 +22,14 @@ def split(_fleet, survey):
     return None
 
 
+def is_refounded(view):
+    return ORIGIN not in view.data and len(view.listed) == 1 and view.machine.suffered & EMPTYING
+
+
 def lost(fleet, survey):
+    """Only a leader may stop a sole founder; until there is one, `overwritten` guards the data."""
+    if all(map(is_refounded, survey.serving)) and ORIGIN in survey.owed:
+        return None
     missing = survey.owed.difference(*(view.data for view in survey.serving))
     if all(view.machine in fleet.ledger.outcasts for view in survey.serving):
         missing -= fleet.ledger.since_force  # the forced member has failed before they heard of it
