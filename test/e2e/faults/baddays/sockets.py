@@ -109,7 +109,7 @@ def a_keepalive_timeout_of_zero_is_off(folder):
     hello = PREFACE + frame(SETTINGS)
     with connect(off, hello) as kept, connect(on, hello) as closed, kept.makefile("rb") as stream:
         until(lambda: closed.recv(65536) == b"", "the other member closes its connection")
-        kept.sendall(frame(PING, body=b"12345678"))
+        kept.sendall(frame(PING, payload=b"12345678"))
         until(lambda: read_frame(stream)[:2] == (PING, ACK), "the connection still works")
 
 
