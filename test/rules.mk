@@ -17,13 +17,12 @@
 
 TEST_PACKAGES := libcmocka-dev libjson-c-dev bats bats-support bats-assert bats-file clang clang-format clang-tidy llvm libclang-rt-dev \
     python3 python3-venv protobuf-compiler etcd-client jq $(if $(shell command -v go),,golang-go) xz-utils procps binutils curl ca-certificates man-db \
-    zsh fish systemd strace gnuplot-nox shellcheck git mold
+    zsh fish systemd strace gnuplot-nox shellcheck git
 
 TEST_LIBS := $(shell $(PKG_CONFIG) --libs cmocka json-c 2>/dev/null)
 # The gate links over 200 programs with the sanitizers' libraries, which takes GNU ld three minutes.
-# With some sizes of sections, Debian 12's mold lays out a RELRO segment that the loader refuses.
-MOLD := -fuse-ld=mold -Wl,-z,norelro
-LDFLAGS_ALL += $(if $(SANITIZE),$(if $(CROSS),,$(if $(shell command -v mold),$(MOLD))))
+# Debian 12's mold is faster still, but can hang, or write a program that does not load.
+LDFLAGS_ALL += $(if $(SANITIZE),$(if $(CROSS),,$(if $(shell command -v ld.gold),-fuse-ld=gold)))
 export PYTHONPATH := $(CURDIR)/test/lib
 SUBMAKE = $(MAKE) --no-print-directory
 SUITE_ENV = BIN=$(CURDIR)/$(B)/bin BUILD=$(CURDIR)/$(B)
