@@ -1,8 +1,9 @@
 """What must hold at the end of every story. Each check returns a description of a violation."""
 import itertools
 
-from clients import ORIGIN, value_of
-from refusals import EMPTYING
+from clients import value_of
+from copies import usable
+from volume import read_tree
 
 
 def some(keys):
@@ -22,15 +23,13 @@ def split(_fleet, survey):
     return None
 
 
-def is_refounded(view):
-    return ORIGIN not in view.data and len(view.listed) == 1 and view.machine.suffered & EMPTYING
-
-
 def lost(fleet, survey):
-    """Only a leader may stop a sole founder; until there is one, `overwritten` guards the data."""
-    if all(map(is_refounded, survey.serving)) and ORIGIN in survey.owed:
-        return None
+    """A write is not lost while a member waits with it in another cluster than those that serve."""
     missing = survey.owed.difference(*(view.data for view in survey.serving))
+    listed = set().union(*(view.listed for view in survey.serving))
+    for view in survey.views:
+        if missing and not view.serves and view.machine.peer_url not in listed:
+            missing -= usable(read_tree(view.machine.volume.path))
     if all(view.machine in fleet.ledger.outcasts for view in survey.serving):
         missing -= fleet.ledger.since_force  # the forced member has failed before they heard of it
     return survey.serving and missing and f"the members that serve lack {some(missing)}"
