@@ -12,7 +12,8 @@ enum { PROGRESS_BYTES = 4 * 1024 * 1024, BUCKET_NAME_BYTES_MAX = 100 };
 
 enum { FRONT, OF_KEY, BACK, PART_COUNT };
 
-/* The hash runs over tables in name order, while a walk over LMDB gives `key` last: three parts, put together at the end. */
+/* The hash runs over tables in name order, while a walk over LMDB gives `key` last: three parts,
+ * put together at the end. */
 struct part {
     uint32_t crc;
     uint64_t bytes;

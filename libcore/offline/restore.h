@@ -1,7 +1,7 @@
 /* `snapshot restore`: new data directories of ours from a snapshot, one member at a time or a whole cluster at once.
  *
- * The targets are checked and marked first, so that no server starts empty on them if the restore is
- * killed. The snapshot's SHA-256, pages and rows are checked next. A directory grows as
+ * The targets are checked and marked first, so that no server starts empty there if the restore is
+ * killed. The snapshot's SHA-256, pages and rows are all checked. A directory grows as
  * DATADIR/member.restore and becomes DATADIR/member by one rename; a WAL elsewhere grows in
  * WALDIR/wal.restore and moves up before that. What a failed
  * restore has made, it takes away again.
@@ -42,7 +42,7 @@ struct offline_restore {
     bool dry_run;                          /* look at everything, make nothing */
     struct offline_restore_replay *replay; /* may be NULL */
     /* Called once the targets are marked, for slow work that finds the snapshot. It may change
-     * `snapshot`, `name`, `spool_dir` and `*replay`, and its error ends the restore. May be NULL. */
+     * `snapshot`, `name`, `spool_dir` and `*replay`; its error ends the restore. May be NULL. */
     int (*find_source)(void *arg, struct errmsg *em);
     void *arg;
 };

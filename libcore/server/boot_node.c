@@ -23,7 +23,7 @@ static int check_same_member(const struct server *s, struct start *st, struct er
     return E_CONFIG;
 }
 
-/* A start on an empty WAL repeats the founding if the flags give its IDs, as they do after a restore
+/* A start on an empty WAL repeats the founding if the flags give its IDs, as after a restore
  * with the same token. A term shows that the member has joined; no leader has this one. */
 static int record_joining(const struct start *st, struct errmsg *em)
 {

@@ -140,7 +140,7 @@ static void check_initial(void *arg)
     LOG(s->log, LOG_INFO, "starting initial corruption check");
     if (server__hash_kv(s, 0, &h.own.answer) == 0) gather(s, &h);
     const struct node_hash *other = node_hash_mismatch(&h.own, h.peers, h.count);
-    /* No report has come yet, so a peer that differs from the rest may be known to have diverged. */
+    /* No report has come, so a peer that differs from the rest may be known to have diverged. */
     if (other != NULL && node_hash_vouch(&h.own, h.peers, h.count, false) == NODE_VOUCH_YES) {
         LOG(s->log, LOG_WARN, "a peer's hash differs from that of most members",
             LOGF_HEX("remote-peer-id", other->member_id));

@@ -30,7 +30,7 @@ int server__hash_kv(struct server *s, int64_t revision, struct mvcc_hash_answer 
 /* Compares this member's hash with those of the others, blocking. Errors: as server__hash_kv(). */
 int server__hash_vouched(struct server *s, enum node_vouch *out);
 
-/* Returns true unless this member's hash would mislead, as it is damaged or diverged. Any thread. */
+/* Returns true unless the member is damaged or diverged, so its hash would mislead. Any thread. */
 bool server__is_sound(struct server *s);
 
 #endif

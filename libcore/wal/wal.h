@@ -149,7 +149,7 @@ int wal_reserve(struct wal *w, uint64_t data_bytes, size_t record_count, struct 
 /* Bytes that are allocated and not written yet, in the current segment and in the next. */
 uint64_t wal_room(const struct wal *w);
 bool wal_has_next(const struct wal *w);
-/* Returns the file of the current segment, and its name in `*name`; borrowed until the next save. */
+/* Returns the current segment's file, and its name in `*name`; borrowed until the next save. */
 const struct disk_file *wal_tail_file(const struct wal *w, const char **name);
 
 /* Returns the next segment to the file system, and all but `keep_bytes` of the unwritten part of

@@ -82,7 +82,7 @@ def stalled_clients_give_up_their_copies_and_cost_others_nothing(folder):
     m, stalled = stored(folder, {"/a": value}), []
     for count in (1, COPIES_MAX):
         stalled += [h2.ask(m, "KV/Range", get) for _ in range(count)]
-        until(lambda: metric(m, DECOMPRESSED) >= len(stalled) * PART, "all have a part")
+        until(lambda held=stalled: metric(m, DECOMPRESSED) >= len(held) * PART, "all have a part")
     with decompressing(m, len(value)):
         assert values(in_turn([h2.ask(m, "KV/Range", get)])[0][0]) == [value]
     with decompressing(m, len(value)):  # its first part once more

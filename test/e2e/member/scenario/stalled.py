@@ -34,7 +34,7 @@ def cost_little(m, links, owed_mib, most_mib):
 
 
 def streams_hold_no_chunks(folder):
-    """The chunks would be 300 MiB. Allowed are a part of a row each and 8 of copies, which double."""
+    """The chunks would be 300 MiB. Allowed: a part of a row each, and twice 8 MiB of copies."""
     m = filled(folder, 30, MIB, "--io-threads", "1")
     links = [ask(m, "KV/RangeStream", message((1, "k"), (2, "l"))) for _ in range(30)]
     cost_little(m, links, 10, 48)
