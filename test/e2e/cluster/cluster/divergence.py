@@ -6,7 +6,7 @@ import subprocess
 import time
 import urllib.request
 
-from cluster import EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster, last_release, upstream
+from cluster import EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster, release_0_1, upstream
 from harness import BIN, DEADLINE_S, expect, expect_in, until
 from recovery import LAX, damage_a_value, put_many
 
@@ -348,7 +348,7 @@ def run_as(member, program):
 
 
 def an_upgraded_cluster_gets_a_history(folder):
-    cluster, path = cluster_with_a_backup(folder, programs=[last_release()] * 3)
+    cluster, path = cluster_with_a_backup(folder, programs=[release_0_1()] * 3)
     for member in cluster.members:
         run_as(member, None)
     expect_agreement(cluster)
@@ -374,7 +374,7 @@ def rolled_back_in_two_ways(folder):
     before = history_id(*cluster.members)
     for member in cluster.members:
         member.stop()
-        member.program = last_release()
+        member.program = release_0_1()
     utl("migrate", "--data-dir", cluster[0].data, "--to-storage", "bbolt")
     for member in cluster[1:]:
         utl("defrag", "--data-dir", member.data, "--store-format=1")

@@ -3,7 +3,7 @@ import concurrent.futures
 import http.client
 import json
 
-from cluster import Cluster, last_release, upstream
+from cluster import Cluster, release_0_1, upstream
 from harness import DEADLINE_S, expect, expect_in, until
 from ports import free_port
 from removal import LAX, wal_holds
@@ -12,7 +12,7 @@ TOO_MANY = "too many learner members"
 
 
 def server_of(variable):
-    return last_release() if variable == "RELEASES" else variable and upstream(variable)
+    return release_0_1() if variable == "RELEASES" else variable and upstream(variable)
 
 
 def listed(member):
@@ -77,7 +77,7 @@ def a_joiner_with_a_lower_limit(folder, variable=None):
 
 def a_member_that_missed_a_learner_names_the_flag(folder):
     """It has refused the learner under an earlier release, by a lower limit than the leader's."""
-    cluster = Cluster(folder, LAX, programs=[last_release()] * 3)
+    cluster = Cluster(folder, LAX, programs=[release_0_1()] * 3)
     for member in cluster[:2]:
         member.flags += ("--max-learners=2",)
     cluster.start().make_leader(cluster[0])

@@ -8,7 +8,7 @@ import subprocess
 import time
 
 import power_loss as replay
-from cluster import QUICK_ELECTIONS, Cluster, last_release, upstream
+from cluster import QUICK_ELECTIONS, Cluster, release_0_1, upstream
 from harness import BIN, LONG, expect, fresh_seed, until
 from removal import wal_holds
 from workload import Workload
@@ -98,7 +98,7 @@ def the_last_release_opens_what_a_power_loss_leaves(folder):
             disks[member].slow(1500)
         member.insist("put", f"k{number}", "v")
     disks[member].lose_power()
-    member.program, member.flags = last_release(), ()
+    member.program, member.flags = release_0_1(), ()
     cluster.start().expect_equal_hashes()
 
 

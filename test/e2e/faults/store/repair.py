@@ -6,7 +6,7 @@ import random
 import subprocess
 import time
 
-from cluster import QUICK_ELECTIONS, Cluster, last_release, upstream
+from cluster import QUICK_ELECTIONS, Cluster, release_0_1, upstream
 from harness import DEADLINE_S, Member, expect, expect_in, until
 from sample import db, fill, flip, get_all, noise, pairs_of, put_all, read, tool, utl
 
@@ -274,5 +274,5 @@ def register(tap):
         without_a_donor_it_stays_aside_and_still_votes,
         the_leaders_ordinary_snapshot_repairs_too,
     ):
-        for other in (upstream, last_release):
+        for other in (upstream, release_0_1):
             tap.long_case(f"{name(case)} ({other.__name__})", case, other)

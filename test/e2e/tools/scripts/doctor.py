@@ -108,7 +108,8 @@ def members_and_their_data(folder, variable):
     third.initial_cluster = ",".join(f"{m.name}={m.peer_url}" for m in (first, second, third))
     change_the_value(third, variable)
     third.spawn()
-    expect_problems(first.endpoint, ["broken hashes m3" if variable else "broken condition m3"])
+    checks = ["hashes"] if variable else ["condition", "history"]
+    expect_problems(first.endpoint, [f"broken {check} m3" for check in checks])
 
     second.kill()
     third.kill()
