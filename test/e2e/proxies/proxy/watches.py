@@ -157,12 +157,12 @@ def clients_that_do_not_read_keep_few_watches(folder):
 
 
 def clients_that_do_not_read_keep_no_other_out(folder):
-    """A response from history has 1,000 revisions. Five clients stall at the first, the proxy
+    """Each revision fills a response from history. Five clients stall at the first, the proxy
     keeps the second, and the member the third, a deletion. Those 45 MB are more than it allows
     for one connection, so it refuses further calls there."""
     m, proxy, direct, through = setup(folder)
     start = revision(direct.put("a", "0")) + 10
-    pairs = [(f"k{i}", 1_000_000) for i in range(9)] + [(f"ka{i}", 1100) for i in range(2000)]
+    pairs = [(f"k{i}", 1_000_000) for i in range(9)] + [(f"ka{i}", 1_100_000) for i in range(2)]
     m.ctl("import", "--stdin0", "--batch=1",
           input="".join(f"{key}\0{'v' * size}\0" for key, size in pairs))
     direct.delete("k0", "k:")
