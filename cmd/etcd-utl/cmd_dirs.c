@@ -40,7 +40,7 @@ const struct cli_flag utl_migrate_rows[UTL_MIGRATE_ROWS] = {
     {"target-version", CLI_STRING, 0, DIRS(target), NULL,
      "storage version to migrate to, X.Y (required without --to-storage)", NULL},
     {"to-storage", CLI_STRING, 0, DIRS(storage), NULL,
-     "store format to convert to: bbolt (upstream) or lmdb (etcd-server)", "bbolt lmdb"},
+     "storage engine to convert to: bbolt (upstream) or lmdb (etcd-server)", "bbolt lmdb"},
     {"quota-backend-bytes", CLI_INT, 0, DIRS(quota_bytes), NULL,
      "with --to-storage bbolt: warn if the result exceeds this quota; 0 means 2 GiB", NULL},
     {"force", CLI_BOOL, 0, DIRS(force), NULL,

@@ -124,8 +124,9 @@ static const char COMPACT_DETAILS[] =
     "  etcd-utl compact backup.db --rev 4711";
 
 static const char MIGRATE_DETAILS[] =
-    "Change the storage version (--target-version) or the store format (--to-storage) of a stopped "
-    "member. Upstream etcd needs bbolt; etcd-server uses lmdb.\n\n"
+    "Change the storage version (--target-version) or the storage engine (--to-storage) of a "
+    "stopped member. Upstream etcd needs bbolt; etcd-server uses lmdb. To change between the store "
+    "formats 1 and 2, use defrag --store-format.\n\n"
     "For upstream 3.6, give both flags. This also lowers the cluster version, and requires a "
     "single-member cluster.\n\n"
     "Examples:\n"
@@ -148,7 +149,7 @@ static const struct cli_command COMMANDS[] = {
      .run = utl_defrag},
     {.name = "migrate",
      .usage = "--data-dir <dir> [--target-version X.Y] [--to-storage bbolt|lmdb]",
-     .brief = "Change the storage version or store format of a stopped member",
+     .brief = "Change the storage version or engine of a stopped member",
      .details = MIGRATE_DETAILS,
      .group = DIRECTORIES,
      .rows = utl_migrate_rows,

@@ -1,4 +1,4 @@
-/* Every bound on queues, buffers, retries and loops over outside data, with its reason. */
+/* Bounds on outside data, with their reasons. Many more stand beside the code that they limit. */
 #ifndef BASE_LIMITS_H
 #define BASE_LIMITS_H
 

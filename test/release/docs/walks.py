@@ -49,7 +49,18 @@ def on_one_server(site, text):
     run_blocks(folder, f'```sh\nPATH="$BIN:$PATH"\n```\n\n{text}')
 
 
+def without_tls(site, page):
+    for name, host in zip("abc", (A, B, C)):
+        command = page.block("Three members").replace(f"=a address={A}", f"={name} address={host}")
+        site.run(f"{command.rstrip()} &>plain.log & echo $! >plain.pid", host)
+    members = site.run(page.block("Three members", 1) + "etcd-ctl member list")
+    expect(members.count(", started, "), 3, members)
+    for host in (A, B, C):
+        site.run("kill -9 $(cat plain.pid); flock ?.etcd/member/snap/db true", host)
+
+
 def running(site, page):
+    without_tls(site, page)
     start(site, page)
     before = voters(site)
     paste(site, page.block("Replacing a member") + page.block("Adding a member"))

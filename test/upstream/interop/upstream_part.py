@@ -23,7 +23,7 @@ from upstream_table import CAVEATS, PASSED, WRONG, judge
 CONFIGURATIONS = ("upstream", "upstream-failpoints", "upstream-proxy")
 # It expects a member to see the address that the client dialled, which no proxy allows.
 NOT_THROUGH_A_PROXY = {"TestAuthority"}
-# These race a clock, and lose if another test takes the processors. doc/compatibility.md says how.
+# These race a clock, and lose if another test takes the processors. See doc/upstream-tests.md.
 ALONE = re.compile(r"TestWatchDelay|TestNoMetricsMissing|TestCtlV3AuthFromKeyPerm"
                    r"|TestCtlV3AuthCertCNWithWithConcurrentOperation")
 
