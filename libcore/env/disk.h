@@ -16,6 +16,8 @@
 
 struct disk_file; /* of the implementation */
 
+enum { DISK_PAGE_BYTES = 4096 };
+
 enum disk_open_flag {
     DISK_READ = 0,
     DISK_WRITE = 1,     /* read and write */
@@ -78,6 +80,12 @@ struct disk {
     int (*own_tree_like)(void *arg, const char *path, const char *like);
     /* Starts to read into the page cache, and does not wait. It may read less. May be NULL. */
     void (*prefetch)(void *arg, struct disk_file *f, uint64_t offset, size_t len);
+    /* Returns the block size for `write_direct`, a power of two from 512 to DISK_PAGE_BYTES, or 0
+     * if such writes are impossible for this file or gain nothing. Both may be NULL. */
+    size_t (*direct_block)(void *arg, struct disk_file *f);
+    /* As `write`, but bypasses the page cache. The offset, the length and the data's address are
+     * multiples of the block size. The data is durable only after `datasync`. */
+    int (*write_direct)(void *arg, struct disk_file *f, uint64_t offset, struct bytes data);
     void *arg;
 };
 
