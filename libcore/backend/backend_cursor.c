@@ -38,9 +38,21 @@ static int source_seek(void *arg, struct bytes key, struct record *out)
     return move(arg, key, key.len == 0 ? MDB_FIRST : MDB_SET_RANGE, out);
 }
 
+/* LMDB fills a leaf from its end, which defeats the processor's own prefetching. So each record
+ * fetches its place in the following page, which is usually the next leaf. */
+static void warm_next_leaf(struct record r)
+{
+    enum { PAGE_BYTES = 4096, LINE_BYTES = 64, WARMED_BYTES_MAX = 512 };
+    if (r.bytes.len > WARMED_BYTES_MAX) return;
+    for (size_t at = 0; at < r.bytes.len + LINE_BYTES; at += LINE_BYTES)
+        __builtin_prefetch((const void *)((uintptr_t)r.bytes.data - LINE_BYTES + PAGE_BYTES + at));
+}
+
 static int source_next(void *arg, struct record *out)
 {
-    return move(arg, BYTES_EMPTY, MDB_NEXT, out);
+    int rc = move(arg, BYTES_EMPTY, MDB_NEXT, out);
+    if (rc == 0) warm_next_leaf(*out);
+    return rc;
 }
 
 static int source_tally(void *arg, struct table_tally *out)

@@ -22,6 +22,7 @@ enum {
 /* All zeros is the beginning of a scan. */
 struct extents {
     uint8_t asked[EXTENTS_MAX / 8];
+    uintptr_t current; /* in a map */
 };
 
 /* Note that the scan is at `offset` of a file, or at an address in a map of it. Neither waits. */

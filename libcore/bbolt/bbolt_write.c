@@ -209,6 +209,7 @@ static struct element leads_to(const struct level *l, uint64_t number)
  * from the top down each one's element goes into the page that was just made empty above it. */
 static int feed(struct bbolt_writer *w, unsigned depth, const struct element *e)
 {
+    if (fits(w, depth, e)) return add(w, depth, e);
     uint64_t number[BBOLT_DEPTH_MAX];
     struct element up = *e;
     unsigned top = depth;

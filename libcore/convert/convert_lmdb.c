@@ -1,6 +1,7 @@
 /* Fills a new LMDB file in the pass that validates the source. */
 #include "backend/build.h"
 #include "backend/row.h"
+#include "base/err.h"
 #include "convert/convert_int.h"
 #include "convert/packer.h"
 
@@ -10,7 +11,7 @@ struct pusher {
     struct backend_build *build;
     struct convert__packer *packer; /* NULL: the builder compresses */
     struct convert_result *result;
-    struct errmsg *em;
+    struct errmsg *em, *source_em;
     uint32_t begun; /* tables: bits */
     bool filling;
     enum table table;
@@ -66,6 +67,10 @@ static int begin_table(struct pusher *p, enum table t)
 static int reach(struct pusher *p, enum table t, struct bytes key)
 {
     bool hidden = false;
+    if (t == TABLE_KEY && p->c->is_revision != NULL && !p->c->is_revision(key)) {
+        errmsg_set(p->source_em, "%s is damaged: a key is not a valid revision", p->c->from->path);
+        return E_CORRUPT;
+    }
     int rc = p->filling && t == p->table ? 0 : begin_table(p, t);
     if (rc == 0) rc = put_overlay(p, &key, &hidden);
     if (t == TABLE_KEY && convert__drops(p->c, p->key_rows++)) hidden = true;
@@ -101,7 +106,7 @@ int convert__fill_lmdb(const struct convert_copy *c, struct disk_file *file,
                        struct convert_result *result, struct convert__faults *why)
 {
     const struct convert_opts *o = c->from->o;
-    struct pusher p = {.c = c, .result = result, .em = &why->target};
+    struct pusher p = {.c = c, .result = result, .em = &why->target, .source_em = &why->source};
     const struct convert_scan scan = {.row = push,
                                       .packed = c->encoding == BACKEND_ZSTD ? push_packed : NULL,
                                       .arg = &p,

@@ -22,6 +22,7 @@ struct convert_copy {
     const struct convert_digest *trailer; /* bbolt only; NULL: none */
     const struct bbolt_overlay *overlay;  /* as in `struct bbolt_tables` */
     size_t overlay_count;
+    bool (*is_revision)(struct bytes key); /* LMDB only; unless NULL, it validates those of `key` */
     /* Rows of `key` that are left out: a bit for each of the first `drop_rows`. */
     const uint8_t *drop;
     uint64_t drop_rows;

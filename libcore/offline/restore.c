@@ -313,6 +313,44 @@ static int scan(struct offline_db *db, int64_t *latest, struct errmsg *em)
     return rc;
 }
 
+static bool is_revision(struct bytes key)
+{
+    struct offline__rev rev;
+    return offline__rev_parse(key, &rev) == 0;
+}
+
+/* Finds the last revision bit by bit, since cursors do not move backwards. */
+static int seek_latest(const struct backend *b, int64_t *latest)
+{
+    struct errmsg ignored = {""};
+    struct backend_read *read = NULL;
+    struct backend_cursor *cursor = NULL;
+    int rc = b->read_begin(b->arg, &read, &ignored);
+    if (rc < 0) return rc;
+    rc = b->cursor_open(read, TABLE_KEY, &cursor);
+    for (int64_t bit = INT64_MAX / 2 + 1; bit > 0 && rc == 0; bit /= 2) {
+        const struct offline__rev from = {.main = *latest | bit};
+        uint8_t raw[OFFLINE_REV_TOMB_BYTES];
+        struct bytes key;
+        rc = b->seek(cursor, offline__rev_key(&from, raw), &key, NULL);
+        if (rc == 0) rc = is_revision(key) ? 0 : E_CORRUPT;
+        if (rc == 0) *latest = from.main;
+        if (rc == E_NOTFOUND) rc = 0;
+    }
+    if (cursor != NULL) b->cursor_close(cursor);
+    b->read_end(read);
+    return rc;
+}
+
+/* The copy of a backup into LMDB validates it, which saves a pass. A scan also names any fault. */
+static int find_latest(const struct offline_restore *r, struct offline_db *db, int64_t *latest,
+                       struct errmsg *em)
+{
+    const bool copies = offline_db_info(db)->kind == OFFLINE_BBOLT && !r->to_bbolt && !r->dry_run &&
+                        r->replay == NULL;
+    return copies && seek_latest(offline_db_face(db), latest) == 0 ? 0 : scan(db, latest, em);
+}
+
 static int bump_fits(const struct offline_restore *r, int64_t latest, struct errmsg *em)
 {
     if (r->bump_revision <= (uint64_t)(INT64_MAX - latest)) return 0;
@@ -367,13 +405,14 @@ static int restore_from(const struct offline_restore *r, struct offline_db *db, 
     if (rc < 0 || r->dry_run) return rc;
     const struct convert_copy copy = {.from = offline_db_source(db),
                                       .to_bbolt = r->to_bbolt,
+                                      .is_revision = is_revision,
                                       .overlay = rows.rows,
                                       .overlay_count = rows.count};
     return make_all(r, &copy, t, dirs, count, em);
 }
 
-/* Opens the snapshot, through a temporary copy if it is compressed, starts its hash, and validates
- * its pages and rows. Close `*db` in any case. */
+/* Opens the snapshot, through a temporary copy if it is compressed, starts its hash, and finds
+ * its last revision. Close `*db` in any case. */
 static int look_into(const struct offline_restore *r, struct offline_spool *copy, struct hashing *h,
                      struct offline_db **db, int64_t *latest, struct errmsg *em)
 {
@@ -390,7 +429,7 @@ static int look_into(const struct offline_restore *r, struct offline_spool *copy
     h->path = plain.snapshot;
     hash_begin(h);
     rc = offline_db_open_as(r->opts, plain.snapshot, plain.name, db, em);
-    if (rc == 0) rc = scan(*db, latest, em);
+    if (rc == 0) rc = find_latest(r, *db, latest, em);
     /* A replay takes long, and prints what it finds. */
     return r->replay != NULL ? hash_end(h, rc, em) : rc;
 }

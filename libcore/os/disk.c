@@ -21,11 +21,13 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "os/clock.h"
+#include "os/flusher.h"
 #include "os/heap.h"
 #include "os/thread.h"
 
 /* A stream is handed to the device in steps, of which a few may be on their way: what a sync of another file may wait behind. */
 enum { STREAM_STEP_BYTES = 1024 * 1024, STREAM_AHEAD_BYTES = 4 * STREAM_STEP_BYTES };
+enum { STREAM_HELD_BYTES_MAX = 2 * FLUSHER_STEP_BYTES };
 
 /* A paced stream has one step on its way, and pauses after each. The longest pause leaves it
  * 40 MB/s on a device that is always behind. */
@@ -38,6 +40,8 @@ struct disk_file {
     bool stream, paced;
     uint64_t pause_ns;
     uint64_t sent_bytes; /* of a stream: handed to the device */
+    uint64_t end_bytes;  /* unless it is paced: written */
+    struct flusher flusher;
 };
 
 static int open_flags(unsigned flags)
@@ -91,6 +95,7 @@ static void disk_close(void *arg, struct disk_file *f)
 {
     (void)arg;
     if (f == NULL) return;
+    (void)flusher_wait(&f->flusher);
     (void)close(
         f->fd); /* Linux frees the descriptor whatever it returns; data safety is datasync's */
     alloc_free(&os_heap, f, sizeof *f);
@@ -145,6 +150,24 @@ static int stream_on(struct disk_file *f, uint64_t end)
     return unable ? 0 : err_from_errno(errno);
 }
 
+static int stream_catch_up(struct disk_file *f)
+{
+    int rc = 0;
+    while (rc == 0 && f->sent_bytes + STREAM_STEP_BYTES <= f->end_bytes)
+        rc = stream_on(f, f->sent_bytes + STREAM_STEP_BYTES);
+    return rc;
+}
+
+/* A device may take no write during a flush, so the page cache holds them meanwhile. */
+static int stream_grown(struct disk_file *f, uint64_t end)
+{
+    if (f->paced) return stream_on(f, end);
+    if (end > f->end_bytes) f->end_bytes = end;
+    if (flusher_is_busy(&f->flusher) && end < f->sent_bytes + STREAM_HELD_BYTES_MAX) return 0;
+    int rc = stream_catch_up(f);
+    return rc < 0 ? rc : flusher_note(&f->flusher, f->fd, end);
+}
+
 static int disk_write(void *arg, struct disk_file *f, uint64_t offset, struct bytes data)
 {
     (void)arg;
@@ -156,12 +179,15 @@ static int disk_write(void *arg, struct disk_file *f, uint64_t offset, struct by
         if (n == 0) return E_IO; /* never on a regular file; would loop for ever */
         done += (size_t)n;
     }
-    return f->stream ? stream_on(f, offset + data.len) : 0;
+    return f->stream ? stream_grown(f, offset + data.len) : 0;
 }
 
 static int disk_datasync(void *arg, struct disk_file *f)
 {
     (void)arg;
+    int rc = f->stream ? flusher_wait(&f->flusher) : 0;
+    if (rc == 0) rc = stream_catch_up(f);
+    if (rc < 0) return rc;
     return fdatasync(f->fd) == 0 ? 0 : err_from_errno(errno);
 }
 

@@ -8,6 +8,7 @@
 
 #include "base/crc32c.h"
 #include "base/err.h"
+#include "os/crew.h"
 #include "os/disk.h"
 
 enum { PIECE_BYTES = 64 * 1024 };
@@ -66,17 +67,42 @@ int part_file_append(struct part_file *p, struct bytes data)
     return 0;
 }
 
+/* A range of the file, and what reading it gave. */
+struct half {
+    const struct part_file *p;
+    uint64_t from, to;
+    uint32_t crc;
+    int rc;
+};
+
+static void read_half(void *arg)
+{
+    struct half *h = arg;
+    const struct disk *d = h->p->disk;
+    uint8_t piece[PIECE_BYTES];
+    for (uint64_t at = h->from; at < h->to && h->rc == 0; at += sizeof piece) {
+        const size_t len = h->to - at < sizeof piece ? (size_t)(h->to - at) : sizeof piece;
+        size_t got = 0;
+        h->rc = d->read(d->arg, h->p->file, at, piece, len, &got);
+        if (h->rc == 0 && got < len) h->rc = E_CORRUPT;
+        h->crc = crc32c_update(h->crc, piece, got);
+    }
+}
+
 static int read_back(const struct part_file *p)
 {
-    uint8_t piece[PIECE_BYTES];
-    uint64_t at = 0;
-    uint32_t crc = 0;
-    for (size_t got = sizeof piece; got == sizeof piece && at <= p->bytes; at += got) {
-        int rc = p->disk->read(p->disk->arg, p->file, at, piece, sizeof piece, &got);
-        if (rc < 0) return rc;
-        crc = crc32c_update(crc, piece, got);
-    }
-    return at == p->bytes && crc == p->crc && has_name(p) ? 0 : E_CORRUPT;
+    struct half front = {.p = p, .to = p->bytes / 2};
+    struct half back = {.p = p, .from = front.to, .to = p->bytes};
+    struct disk_stat st;
+    void *thread = os_crew.start(read_half, &back);
+    read_half(&front);
+    if (thread != NULL) os_crew.join(thread);
+    if (thread == NULL) read_half(&back);
+    int rc = front.rc < 0 ? front.rc : back.rc;
+    if (rc == 0) rc = p->disk->file_stat(p->disk->arg, p->file, &st);
+    if (rc < 0) return rc;
+    const uint32_t crc = crc32c_combine(front.crc, back.crc, back.to - back.from);
+    return st.size_bytes == p->bytes && crc == p->crc && has_name(p) ? 0 : E_CORRUPT;
 }
 
 static int fail(struct errmsg *em, int rc, const char *step, const char *path)

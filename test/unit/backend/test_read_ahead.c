@@ -86,6 +86,14 @@ int madvise(void *addr, size_t len, int advice)
     return 0;
 }
 
+static bool all_resident;
+
+int mincore(void *start, size_t len, unsigned char *vec)
+{
+    vec[0] = all_resident;
+    return 0;
+}
+
 static void the_map_is_random_and_a_cursor_reads_ahead(void **state)
 {
     (void)state;
@@ -175,6 +183,12 @@ static void every_scan_of_scattered_pages_asks_for_each_extent_once(void **state
     expect_few_requests();
     scan(&s.face, true);
     expect_few_requests();
+    all_resident = true;
+    most_bytes = 0;
+    scan(&s.face, false);
+    assert_in_range(most_bytes, 0, 2 * READ_AHEAD_BLOCK_BYTES);
+    all_resident = false;
+    memset(&cache, 0, sizeof cache);
     const struct backend_file_opts o = {.alloc = &s.heap.alloc, .disk = &disk, .path = s.path};
     assert_int_equal(backend_file_open(&o, &f, &s.em), 0);
     const struct backend face = backend_file_face(f);

@@ -12,6 +12,8 @@
 
 #include "backend/build.h"
 #include "base/err.h"
+#include "convert/convert.h"
+#include "offline/db_rows.h"
 #include "offline/db_status.h"
 #include "offline/restore.h"
 #include "os/disk.h"
@@ -248,6 +250,45 @@ static void running_out_of_memory_leaves_nothing(void **state)
     assert_true(test_heap_every_failure(restore_in, NULL) > 30);
 }
 
+/* Replaces the store by a bbolt file that also has a row with this key. */
+static void add_to_backup(struct bytes key)
+{
+    const struct bbolt_overlay row = {TABLE_KEY, key, bytes_str("\x0a\x01k")};
+    const struct convert_opts o = {
+        .disk = os_disk(), .alloc = &os_heap, .overlay = &row, .overlay_count = 1};
+    assert_int_equal(convert_to_bbolt(&o, world.store, world.dir[0], NULL, &world.em), 0);
+    assert_int_equal(rename(world.dir[0], world.store), 0);
+}
+
+static void a_backup_is_bumped_from_its_last_revision(void **state)
+{
+    static const struct offline__rev revisions[] = {
+        {2, 0, false}, {255, 3, true}, {256, 0, false}, {INT64_MAX - 10, 0, false}};
+    const struct offline_opts o = {.disk = os_disk(), .alloc = &os_heap};
+    assert_int_equal(parse("a=http://1.2.3.4:1,b=http://1.2.3.4:2"), 0);
+    for (size_t i = 0; i < sizeof revisions / sizeof *revisions; i++) {
+        uint8_t key[OFFLINE_REV_TOMB_BYTES];
+        struct offline_db *db = NULL;
+        struct offline_status st;
+        add_to_backup(offline__rev_key(&revisions[i], key));
+        if (restore_both(&os_heap, false) < 0) fail_msg("%s", world.em.text);
+        assert_int_equal(offline_db_open(&o, world.dir[0], &db, &world.em), 0);
+        assert_int_equal(offline_db_status(db, &st, &world.em), 0);
+        assert_int_equal(st.revision, revisions[i].main + 10);
+        offline_db_close(db);
+        remove_both();
+    }
+}
+
+static void a_backup_with_a_key_that_is_no_revision_is_refused(void **state)
+{
+    assert_int_equal(parse("a=http://1.2.3.4:1,b=http://1.2.3.4:2"), 0);
+    add_to_backup(bytes_of("\0", 1));
+    assert_int_equal(restore_both(&os_heap, false), E_CORRUPT);
+    assert_non_null(strstr(world.em.text, "store is damaged: a key is not a valid revision"));
+    expect_nothing();
+}
+
 static int set_up(void **state)
 {
     (void)state;
@@ -290,6 +331,8 @@ int main(void)
         cmocka_unit_test(running_out_of_memory_leaves_nothing),
         cmocka_unit_test(a_hash_that_differs_is_a_fault),
         cmocka_unit_test(running_out_of_memory_ends_the_hash),
+        cmocka_unit_test(a_backup_is_bumped_from_its_last_revision),
+        cmocka_unit_test(a_backup_with_a_key_that_is_no_revision_is_refused),
     };
     return cmocka_run_group_tests(tests, set_up, tear_down);
 }
