@@ -474,8 +474,8 @@ int offline_restore(const struct offline_restore *r, const struct offline_restor
     if (rc == 0) warn_of_alarms(r->opts, db);
     offline_db_close(db);
     offline_spool_close(&copy);
-    for (size_t i = count; i-- > 0 && rc < 0 && dirs != NULL;)
-        offline__restore_dir_undo(&dirs[i]);
+    for (size_t i = count; i-- > 0 && dirs != NULL;)
+        offline__restore_dir_end(&dirs[i], rc < 0);
     if (rc < 0 && em->text[0] == '\0') errmsg_set(em, "%s", err_text(rc));
     arena_deinit(&arena);
     return rc;

@@ -109,13 +109,32 @@ static int sweep(const struct offline__restore_dir *d, struct errmsg *em)
     return rc < 0 ? rc : sweep_log(d->o, path.text, em);
 }
 
+static void unmark(const struct offline__restore_dir *d);
+
+/* Without the lock, a second restore would sweep away the files of one that is still running. */
+static int claim(struct offline__restore_dir *d, struct errmsg *em)
+{
+    int rc = wal_fs_mkdir_all(d->o->disk, d->building, em);
+    if (rc < 0) return rc;
+    rc = filelock_take_dir(d->building, &d->lock);
+    if (rc == E_LOCKED) {
+        errmsg_set(em, "another restore into \"%s\" is running; wait for it, or end it", d->root);
+        return rc;
+    }
+    if (rc < 0) return wal_fs_fail(em, rc, "open", d->building);
+    rc = sweep(d, em);
+    if (rc < 0) filelock_drop(&d->lock);
+    return rc;
+}
+
 int offline__restore_dir_begin(struct offline__restore_dir *d, struct errmsg *em)
 {
     const struct disk *disk = d->o->disk;
     d->was_marked = exists(disk, d->building);
-    int rc = sweep(d, em);
-    if (rc < 0) return rc;
     d->made_from = first_missing(disk, d->root);
+    int rc = claim(d, em);
+    if (rc < 0 && rc != E_LOCKED) unmark(d);
+    if (rc < 0) return rc;
     d->begun = true;
     rc = wal_fs_mkdir_all(disk, d->snap, em);
     if (rc == 0) rc = sync_parent(disk, d->building, em);
@@ -287,13 +306,22 @@ static void remove_log(const struct offline__restore_dir *d)
     unmake(disk, d->wal_final, d->wal_made_from);
 }
 
-void offline__restore_dir_undo(struct offline__restore_dir *d)
+static void unmark(const struct offline__restore_dir *d)
 {
-    const char *member = d->placed ? d->member : d->building;
+    const struct disk *disk = d->o->disk;
+    if (d->placed || !d->was_marked)
+        (void)disk->rmdir(disk->arg, d->placed ? d->member : d->building);
+    unmake(disk, d->root, d->made_from);
+}
+
+void offline__restore_dir_end(struct offline__restore_dir *d, bool undo)
+{
     if (!d->begun) return;
-    remove_log(d);
-    remove_folders(d, member);
-    if (d->placed || !d->was_marked) (void)d->o->disk->rmdir(d->o->disk->arg, member);
-    unmake(d->o->disk, d->root, d->made_from);
+    if (undo) {
+        remove_log(d);
+        remove_folders(d, d->placed ? d->member : d->building);
+        unmark(d);
+    }
+    filelock_drop(&d->lock);
     d->begun = false;
 }

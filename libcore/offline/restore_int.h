@@ -5,6 +5,7 @@
 #include "convert/copy.h"
 #include "offline/db_file.h"
 #include "offline/restore.h"
+#include "os/filelock.h"
 #include "snap/datadir.h"
 #include "wal/wal_fs.h"
 
@@ -40,7 +41,8 @@ struct offline__restore_dir {
     char wal[DATADIR_PATH_BYTES_MAX];       /* where the log is written */
     char wal_final[DATADIR_PATH_BYTES_MAX]; /* "": it goes with `building` */
     size_t wal_made_from;                   /* as made_from */
-    bool was_marked; /* by a restore that was killed; an undo keeps that mark */
+    bool was_marked;      /* by a restore that was killed; an undo keeps that mark */
+    struct filelock lock; /* on `building`, while `begun` */
     bool begun, wal_placed, placed;
 };
 
@@ -54,7 +56,7 @@ int offline__restore_dir_log(struct offline__restore_dir *d, const struct config
                              const struct member *member, struct errmsg *em);
 /* Gives all its name; durable when it returns 0. */
 int offline__restore_dir_place(struct offline__restore_dir *d, struct errmsg *em);
-/* Takes away whatever was made. */
-void offline__restore_dir_undo(struct offline__restore_dir *d);
+/* Releases the directory. With `undo`, first takes away whatever was made. */
+void offline__restore_dir_end(struct offline__restore_dir *d, bool undo);
 
 #endif

@@ -73,6 +73,14 @@ int filelock_take(const char *path, struct filelock *out)
     return 0;
 }
 
+int filelock_take_dir(const char *path, struct filelock *out)
+{
+    int rc = open_file(path, O_RDONLY | O_DIRECTORY, &out->fd);
+    if (rc < 0 || flock_now(out->fd, LOCK_EX) != E_LOCKED) return rc;
+    filelock_drop(out);
+    return E_LOCKED;
+}
+
 void filelock_drop(struct filelock *l)
 {
     if (l->fd >= 0) (void)close(l->fd);

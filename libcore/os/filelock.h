@@ -24,6 +24,10 @@ int filelock_take(const char *path, struct filelock *out);
 /* The same, trying until `wait_ns` have passed. */
 int filelock_take_wait(const char *path, int64_t wait_ns, struct filelock *out);
 
+/* Locks a directory against other callers. If the file system cannot, `*out` protects nothing.
+ * Errors: E_LOCKED, and those of opening it. */
+int filelock_take_dir(const char *path, struct filelock *out);
+
 void filelock_drop(struct filelock *l);
 
 #endif

@@ -250,6 +250,31 @@ static void running_out_of_memory_leaves_nothing(void **state)
     assert_true(test_heap_every_failure(restore_in, NULL) > 30);
 }
 
+static int restore_meanwhile(void *arg, struct errmsg *em)
+{
+    *(int *)arg = restore_both(&os_heap, false);
+    return 0;
+}
+
+static void a_second_restore_into_a_directory_is_refused(void **state)
+{
+    int second = 0;
+    struct errmsg em = {""};
+    assert_int_equal(parse("a=http://1.2.3.4:1,b=http://1.2.3.4:2"), 0);
+    const struct offline_opts o = {.disk = os_disk(), .alloc = &os_heap};
+    const struct offline_restore r = {.opts = &o,
+                                      .snapshot = world.store,
+                                      .cluster = &world.cluster,
+                                      .skip_hash_check = true,
+                                      .find_source = restore_meanwhile,
+                                      .arg = &second};
+    const struct offline_restore_target t = {.member = &world.cluster.members[0],
+                                             .data_dir = world.dir[0]};
+    if (offline_restore(&r, &t, 1, &em) < 0) fail_msg("%s", em.text);
+    assert_int_equal(second, E_LOCKED);
+    remove_both();
+}
+
 /* Replaces the store by a bbolt file that also has a row with this key. */
 static void add_to_backup(struct bytes key)
 {
@@ -331,6 +356,7 @@ int main(void)
         cmocka_unit_test(running_out_of_memory_leaves_nothing),
         cmocka_unit_test(a_hash_that_differs_is_a_fault),
         cmocka_unit_test(running_out_of_memory_ends_the_hash),
+        cmocka_unit_test(a_second_restore_into_a_directory_is_refused),
         cmocka_unit_test(a_backup_is_bumped_from_its_last_revision),
         cmocka_unit_test(a_backup_with_a_key_that_is_no_revision_is_refused),
     };
