@@ -83,7 +83,7 @@ static struct pb_ids ids_of(const raft_id *ids, uint32_t count)
 
 static void on_conf_done(struct node_apply *n, const struct raft_conf_state *cs)
 {
-    ASSERT(n->conf_wait);
+    ASSERT(n->entry == NODE__ENTRY_AWAITS_RAFT);
     const struct pb_conf_state now = {
         .voters = ids_of(cs->voters, cs->voter_count),
         .learners = ids_of(cs->learners, cs->learner_count),
@@ -92,7 +92,7 @@ static void on_conf_done(struct node_apply *n, const struct raft_conf_state *cs)
         .auto_leave = cs->auto_leave,
     };
     apply_conf_done(n->core, &now);
-    n->conf_wait = false;
+    node__entry_move(n, NODE__ENTRY_RUNNING);
 }
 
 static void on_read_ok(struct node_apply *n, const struct node_to_apply *note)
@@ -106,7 +106,7 @@ static void on_stopping(struct node_apply *n)
 {
     ASSERT(n->opts.status != NULL);
     n->stopping = true;
-    n->commit_wanted = true;
+    n->commit.wanted = true;
     on_lost(n);
 }
 
@@ -225,7 +225,7 @@ static void tell_versions(struct node_apply *n, const struct apply_output *out)
 
 void node__tell_tables(struct node_apply *n)
 {
-    ASSERT(!n->entry_open);
+    ASSERT(!node__in_entry(n));
     tell_versions(n, &(struct apply_output){.members_changed = true, .alarms_changed = true});
 }
 
@@ -278,7 +278,7 @@ static void entry_done(struct node_apply *n, struct apply_output *out)
     struct node__span *s = &n->spans[n->span_at.head];
     const struct raft_entry *e = &s->entries[s->at];
     ASSERT(out->index == e->index && e->index == n->applied + 1);
-    n->entry_open = false;
+    node__entry_move(n, NODE__ENTRY_NONE);
     n->applied = e->index;
     if (e->term > n->newest_term) note_term(n, e->term);
     bool conf = e->type != RAFT_ENTRY_NORMAL;
@@ -311,13 +311,15 @@ static void prefetch_entry(const struct raft_entry *e)
 /* False: nothing to begin now. */
 static bool begin_entry(struct node_apply *n)
 {
-    ASSERT(!n->entry_open);
+    ASSERT(!node__in_entry(n));
     if (n->span_at.head == n->span_at.end || n->stopping) return false;
-    n->installing = n->spans[n->span_at.head].snapshot_index != 0;
-    if (n->installing) return false;
+    if (n->spans[n->span_at.head].snapshot_index != 0) {
+        if (!node__is_installing(n->store)) node__store_move(n, NODE__STORE_DRAINING);
+        return false;
+    }
     if (mvcc_run_full(n->mvcc)) {
         /* Rule 6: both runs are full, so entries wait; nothing else does. */
-        n->commit_wanted = true;
+        n->commit.wanted = true;
         return false;
     }
     const struct node__span *s = &n->spans[n->span_at.head];
@@ -334,14 +336,13 @@ static bool begin_entry(struct node_apply *n)
     apply_begin(n->core, &entry);
     if (n->opts.observer != NULL)
         n->entry_begun_ns = n->clock_ns != 0 ? n->clock_ns : look_at_clock(n);
-    n->entry_open = true;
+    node__entry_move(n, NODE__ENTRY_RUNNING);
     return true;
 }
 
 static void ask_conf_change(struct node_apply *n, const struct apply_output *out)
 {
-    ASSERT(!n->conf_wait);
-    n->conf_wait = true;
+    node__entry_move(n, NODE__ENTRY_AWAITS_RAFT);
     const struct raft_conf_single conf = {(enum raft_conf_change_type)out->conf.type,
                                           out->conf.node_id};
     node__apply_note(
@@ -351,12 +352,12 @@ static void ask_conf_change(struct node_apply *n, const struct apply_output *out
 /* One step of the entry in progress. False: no more can be done for now. */
 static bool step_entry(struct node_apply *n, uint32_t *budget)
 {
-    ASSERT(n->entry_open && !n->conf_wait);
+    ASSERT(n->entry == NODE__ENTRY_RUNNING);
     struct apply_output out;
     switch (apply_step(n->core, n->now_ns, budget, &out)) {
     case APPLY_DONE: entry_done(n, &out); return true;
     case APPLY_MORE: return true;
-    case APPLY_PAUSED: n->paused = true; return false;
+    case APPLY_PAUSED: node__entry_move(n, NODE__ENTRY_AWAITS_COMMIT); return false;
     case APPLY_CONF: ask_conf_change(n, &out); return false;
     case APPLY_FATAL:
         n->damage.found |= out.damaged;
@@ -371,16 +372,17 @@ static bool work_on_entries(struct node_apply *n, uint32_t budget)
 {
     ASSERT(budget > 0);
     n->clock_ns = 0;
-    if (n->damage.halted) return false;
-    while (!n->conf_wait && !n->paused && n->fatal.text[0] == '\0') {
+    if (node__is_halted(n->store)) return false;
+    if (n->entry == NODE__ENTRY_AWAITS_RAFT || n->entry == NODE__ENTRY_AWAITS_COMMIT) return false;
+    while (n->fatal.text[0] == '\0') {
         /* The lease table must not change while it is being promoted. */
         if (n->promoting) return true;
-        if (budget == 0) return n->entry_open || n->span_at.head < n->span_at.end;
+        if (budget == 0) return node__in_entry(n) || n->span_at.head < n->span_at.end;
         /* Whatever a step makes has room before it begins. */
         if (node__apply_reserve(n, NODE__OUTPUTS_PER_STEP) < 0) return false;
-        if (!n->entry_open && !begin_entry(n)) return false;
+        if (!node__in_entry(n) && !begin_entry(n)) return false;
         if (!step_entry(n, &budget)) return false;
-        if (!n->entry_open) node__commit_step(n);
+        if (!node__in_entry(n)) node__commit_step(n);
     }
     return false;
 }
@@ -409,10 +411,10 @@ static void stop_step(struct node_apply *n)
 {
     ASSERT(n->stopping);
     node__answer_all(n, E_STOPPED);
-    if (n->entry_open || n->commit_open || n->stopped_told || !nobody_waits(n)) return;
-    if (n->job_listing || n->snapshot.handed_out || n->installing) return;
+    if (node__in_entry(n) || n->stopped_told || !nobody_waits(n)) return;
+    if (node__store_is_busy(n) || node__is_installing(n->store)) return;
     if (n->durable < n->applied && !node__store_is_leaving(n)) {
-        n->commit_wanted = true;
+        n->commit.wanted = true;
         node__commit_step(n);
         return;
     }
@@ -429,10 +431,10 @@ bool node_apply_run(struct node_apply *n, int64_t now_ns, uint32_t budget)
     ASSERT(budget > 0);
     if (n->fatal.text[0] != '\0') return false;
     if (n->damage.found) node__damage_step(n);
-    if (!n->damage.halted) node__own_start(n);
+    if (!node__is_halted(n->store)) node__own_start(n);
     bool more = work_on_entries(n, budget);
     if (n->damage.found) node__damage_step(n);
-    if (n->installing) node__install_step(n);
+    if (node__is_draining(n->store)) node__install_step(n);
     more |= node__background_step(n);
     node__snapshot_step(n);
     node__store_waits_step(n);
@@ -456,15 +458,16 @@ void node_apply_tick(struct node_apply *n, int64_t now_ns)
     node__expire(n);
     /* Renewals that came before are served before it is judged what has run out. */
     (void)node__lease_answer(n);
-    if (!n->damage.halted) node__own_tick(n);
+    if (!node__is_halted(n->store)) node__own_tick(n);
     node__commit_step(n);
 }
 
 int64_t node_apply_deadline(const struct node_apply *n)
 {
     ASSERT(n != NULL);
-    if (n->dirty_since_ns < 0 || n->commit_open || node__store_is_leaving(n)) return INT64_MAX;
-    return n->dirty_since_ns + n->opts.commit_interval_ns;
+    if (n->commit.dirty_since_ns < 0 || n->commit.open || node__store_is_leaving(n))
+        return INT64_MAX;
+    return n->commit.dirty_since_ns + n->opts.commit_interval_ns;
 }
 
 int node_apply_take(struct node_apply *n, struct node_apply_output *out)
@@ -523,7 +526,7 @@ int node_apply_new(const struct node_apply_opts *opts, const struct apply_start 
     n->mvcc = opts->apply.mvcc;
     n->leases = opts->apply.leases;
     n->timeout_ns = node__timeout_ns(opts->timeout_ns, opts->election_ticks, opts->tick_ns);
-    n->dirty_since_ns = -1;
+    n->commit.dirty_since_ns = -1;
     n->durable = start->consistent_index;
     n->applied = opts->replay_index;
     n->applied_told = opts->replay_index;
@@ -583,9 +586,10 @@ static void free_spans(struct node_apply *n)
 
 static void drop_held_commit(struct node_apply *n)
 {
-    ASSERT(n->commit_open);
-    mvcc_run_retire(n->mvcc, n->held_run);
-    if (n->portion_open) mvcc_portion_free(n->portion);
+    ASSERT(n->commit.open);
+    mvcc_run_retire(n->mvcc, n->commit.held_run);
+    if (n->compaction.state == NODE__COMPACTION_COMMITTING)
+        mvcc_portion_free(n->compaction.portion);
 }
 
 void node_apply_free(struct node_apply *n)
@@ -597,9 +601,9 @@ void node_apply_free(struct node_apply *n)
         free_output(n, &n->out[i]);
     alloc_free(n->alloc, n->out, n->out_at.cap * sizeof *n->out);
     free_spans(n);
-    if (n->portion != NULL && !n->portion_open) mvcc_portion_free(n->portion);
-    if (n->held_run != NULL) drop_held_commit(n);
-    mvcc_compact_abandon(n->job);
+    if (n->compaction.state == NODE__COMPACTION_LISTED) mvcc_portion_free(n->compaction.portion);
+    if (n->commit.held_run != NULL) drop_held_commit(n);
+    mvcc_compact_abandon(n->compaction.job);
     alloc_free(n->alloc, n->snapshot.conf, sizeof *n->snapshot.conf);
     membership_unref(n->snapshot.members);
     map_u64_deinit(&n->waiters);

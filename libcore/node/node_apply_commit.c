@@ -15,66 +15,70 @@ static size_t run_bytes_max(const struct node_apply *n)
 void node__sealed(struct node_apply *n, const struct apply_output *out, size_t entry_bytes)
 {
     ASSERT(out->index == n->applied);
-    n->entries_uncommitted++;
-    n->bytes_uncommitted += entry_bytes;
+    n->commit.entries++;
+    n->commit.bytes += entry_bytes;
     n->snapshot_bytes += entry_bytes;
     /* Rule 4: index and term alone start no timer. */
-    if (n->dirty_since_ns < 0 && !mvcc_active_is_trivial(n->mvcc)) n->dirty_since_ns = n->now_ns;
-    if (n->dirty_since_ns < 0 && n->bytes_uncommitted > NODE__TRIVIAL_BYTES)
-        n->commit_wanted = true;
+    if (n->commit.dirty_since_ns < 0 && !mvcc_active_is_trivial(n->mvcc))
+        n->commit.dirty_since_ns = n->now_ns;
+    if (n->commit.dirty_since_ns < 0 && n->commit.bytes > NODE__TRIVIAL_BYTES)
+        n->commit.wanted = true;
     if (out->compacted) {
         FAILPOINT("compactBeforeCommitScheduledCompact");
-        n->commit_wanted = true;
+        n->commit.wanted = true;
     }
     if (out->force_snapshot) n->snapshot_forced = true;
-    if (n->opts.commit_limit != 0 && n->entries_uncommitted >= n->opts.commit_limit)
-        n->commit_wanted = true;
-    if (mvcc_active_bytes(n->mvcc) * 2 >= run_bytes_max(n)) n->commit_wanted = true;
+    if (n->opts.commit_limit != 0 && n->commit.entries >= n->opts.commit_limit)
+        n->commit.wanted = true;
+    if (mvcc_active_bytes(n->mvcc) * 2 >= run_bytes_max(n)) n->commit.wanted = true;
 }
 
 /* What a commit takes along. */
 static struct mvcc_portion *portion_due(const struct node_apply *n)
 {
-    ASSERT(!n->portion_open);
-    return n->defrag.running != NULL ? NULL : n->portion;
+    ASSERT(n->compaction.state != NODE__COMPACTION_COMMITTING);
+    return n->defrag.running != NULL ? NULL : n->compaction.portion;
 }
 
 static bool commit_due(const struct node_apply *n)
 {
-    ASSERT(!n->commit_open);
-    if (n->commit_wanted || portion_due(n) != NULL) return true;
-    return n->dirty_since_ns >= 0 && n->now_ns - n->dirty_since_ns >= n->opts.commit_interval_ns;
+    ASSERT(!n->commit.open);
+    if (n->commit.wanted || portion_due(n) != NULL) return true;
+    return n->commit.dirty_since_ns >= 0 &&
+           n->now_ns - n->commit.dirty_since_ns >= n->opts.commit_interval_ns;
 }
 
 /* Rule 3: the store is never ahead of the WAL. The run is frozen first and waits then, since under
  * load a slow WAL never has all that is applied. One output must have room. */
 static void hand_out_commit(struct node_apply *n, struct mvcc_run *run)
 {
-    ASSERT(n->commit_open);
-    n->held_run = run != NULL && mvcc_run_index(run) > n->wal_durable ? run : NULL;
-    if (n->held_run != NULL) return;
+    ASSERT(n->commit.open);
+    n->commit.held_run = run != NULL && mvcc_run_index(run) > n->wal_durable ? run : NULL;
+    if (n->commit.held_run != NULL) return;
     struct node_apply_output o = {.kind = NODE_APPLY_COMMIT};
     o.u.commit.run = run;
-    o.u.commit.portion = n->portion_open ? n->portion : NULL;
+    o.u.commit.portion = n->compaction.state == NODE__COMPACTION_COMMITTING ? n->compaction.portion
+                                                                            : NULL;
     node__apply_out(n, o);
 }
 
 void node__commit_step(struct node_apply *n)
 {
     ASSERT(n->mvcc != NULL);
-    if (n->held_run != NULL && node__apply_reserve(n, 1) == 0) hand_out_commit(n, n->held_run);
-    if (n->commit_open || n->entry_open || node__store_is_leaving(n) || !commit_due(n)) return;
+    if (n->commit.held_run != NULL && node__apply_reserve(n, 1) == 0)
+        hand_out_commit(n, n->commit.held_run);
+    if (n->commit.open || node__in_entry(n) || node__store_is_leaving(n) || !commit_due(n)) return;
     if (node__apply_reserve(n, 1) < 0) return;
     struct mvcc_run *run = NULL;
     if (mvcc_run_swap(n->mvcc, &run) < 0) return; /* no memory: at the next step */
-    n->commit_wanted = false;
-    n->dirty_since_ns = -1;
-    n->entries_uncommitted = 0;
-    n->bytes_uncommitted = 0;
+    n->commit.wanted = false;
+    n->commit.dirty_since_ns = -1;
+    n->commit.entries = 0;
+    n->commit.bytes = 0;
     struct mvcc_portion *portion = portion_due(n);
     if (run == NULL && portion == NULL) return;
-    n->commit_open = true;
-    n->portion_open = portion != NULL;
+    n->commit.open = true;
+    if (portion != NULL) node__compaction_move(n, NODE__COMPACTION_COMMITTING);
     hand_out_commit(n, run);
 }
 
@@ -82,32 +86,41 @@ void node__commit_step(struct node_apply *n)
 
 static void hand_out_job(struct node_apply *n)
 {
-    ASSERT(n->job != NULL);
-    if (n->job_listing || n->job_listed || n->portion != NULL) return;
+    ASSERT(n->compaction.job != NULL);
+    if (n->compaction.state != NODE__COMPACTION_READY) return;
     if (node__apply_reserve(n, 1) < 0) return;
-    n->job_listing = true;
-    node__apply_out(n, (struct node_apply_output){.kind = NODE_APPLY_COMPACT, .u.job = n->job});
+    node__compaction_move(n, NODE__COMPACTION_LISTING);
+    node__apply_out(
+        n, (struct node_apply_output){.kind = NODE_APPLY_COMPACT, .u.job = n->compaction.job});
 }
 
 static void begin_job(struct node_apply *n)
 {
-    ASSERT(n->job == NULL);
-    if (n->stopping || n->entry_open || !mvcc_compact_pending(n->mvcc)) return;
-    if (mvcc_compact_begin(n->mvcc, &n->job) < 0 || n->job == NULL) return;
+    ASSERT(n->compaction.job == NULL);
+    if (n->stopping || node__in_entry(n) || !mvcc_compact_pending(n->mvcc)) return;
+    if (mvcc_compact_begin(n->mvcc, &n->compaction.job) < 0 || n->compaction.job == NULL) return;
     FAILPOINT("compactAfterCommitScheduledCompact");
-    n->job_listing = false;
-    n->job_listed = false;
-    n->job_pruned = false;
-    n->job_durable = false;
-    n->prune_longest_ns = 0;
+    node__compaction_move(n, NODE__COMPACTION_READY);
+    n->compaction.prune_longest_ns = 0;
 }
 
 static void end_job(struct node_apply *n)
 {
-    ASSERT(n->job != NULL);
-    mvcc_compact_end(n->job);
-    n->job = NULL;
+    ASSERT(n->compaction.job != NULL);
+    mvcc_compact_end(n->compaction.job);
+    n->compaction.job = NULL;
+    node__compaction_move(n, NODE__COMPACTION_IDLE);
     if (!mvcc_compact_pending(n->mvcc)) node__answer_list(n, &n->compacting);
+}
+
+void node__drop_compaction(struct node_apply *n, enum node__compaction_state to)
+{
+    struct node__compaction *c = &n->compaction;
+    ASSERT(c->job != NULL);
+    mvcc_portion_free(c->portion);
+    mvcc_compact_abandon(c->job);
+    *c = (struct node__compaction){.state = c->state};
+    node__compaction_move(n, to);
 }
 
 static int64_t clock_ns(const struct node_apply *n)
@@ -119,14 +132,14 @@ static int64_t clock_ns(const struct node_apply *n)
 /* True when there is more to prune. */
 static bool prune(struct node_apply *n)
 {
-    ASSERT(n->job_listed && !n->job_pruned);
+    ASSERT(n->compaction.pruning);
     int64_t start_ns = clock_ns(n);
-    int rc = mvcc_compact_prune(n->job, NODE__SLICE_STEPS);
+    int rc = mvcc_compact_prune(n->compaction.job, NODE__SLICE_STEPS);
     int64_t took_ns = clock_ns(n) - start_ns;
-    if (took_ns > n->prune_longest_ns) n->prune_longest_ns = took_ns;
-    n->job_pruned = rc == 0;
-    if (n->job_pruned && n->opts.observer != NULL)
-        n->opts.observer->pruned(n->opts.observer->arg, n->prune_longest_ns);
+    if (took_ns > n->compaction.prune_longest_ns) n->compaction.prune_longest_ns = took_ns;
+    n->compaction.pruning = rc != 0;
+    if (rc == 0 && n->opts.observer != NULL)
+        n->opts.observer->pruned(n->opts.observer->arg, n->compaction.prune_longest_ns);
     return rc > 0;
 }
 
@@ -138,41 +151,39 @@ bool node__background_step(struct node_apply *n)
         n->promoting = !lease_promote_step(n->leases, NODE__SLICE_STEPS);
         more |= n->promoting;
     }
-    if (node__store_is_leaving(n) || atomic_load(&n->opts.status->compaction_stuck)) return more;
-    if (n->job == NULL) begin_job(n);
-    if (n->job == NULL) return more;
+    if (node__store_is_leaving(n) || n->compaction.state == NODE__COMPACTION_STUCK) return more;
+    if (n->compaction.state == NODE__COMPACTION_IDLE) begin_job(n);
+    if (n->compaction.state == NODE__COMPACTION_IDLE) return more;
     if (!n->stopping) hand_out_job(n);
-    if (n->job_listed && !n->job_pruned && !n->entry_open) more |= prune(n);
-    if (n->job_pruned && n->job_durable) end_job(n);
+    if (n->compaction.pruning && !node__in_entry(n)) more |= prune(n);
+    if (n->compaction.state == NODE__COMPACTION_REMOVED && !n->compaction.pruning) end_job(n);
     return more;
 }
 
 void node_apply_portion(struct node_apply *n, struct mvcc_portion *portion)
 {
-    ASSERT(n->job_listing);
-    ASSERT(n->portion == NULL);
-    n->job_listing = false;
-    n->job_listed = mvcc_portion_is_last(portion);
-    n->portion = portion;
+    n->compaction.pruning = mvcc_portion_is_last(portion);
+    n->compaction.portion = portion;
+    node__compaction_move(n, NODE__COMPACTION_LISTED);
     node__commit_step(n);
 }
 
 static void portion_committed(struct node_apply *n, struct mvcc_portion *portion)
 {
-    ASSERT(n->portion == portion && n->portion_open);
-    n->job_durable = mvcc_portion_is_last(portion);
+    ASSERT(n->compaction.portion == portion);
+    const bool last = mvcc_portion_is_last(portion);
     mvcc_portion_free(portion);
-    n->portion = NULL;
-    n->portion_open = false;
+    n->compaction.portion = NULL;
+    node__compaction_move(n, last ? NODE__COMPACTION_REMOVED : NODE__COMPACTION_READY);
 }
 
 void node_apply_committed(struct node_apply *n, struct mvcc_run *run, struct mvcc_portion *portion,
                           uint64_t store_bytes)
 {
-    ASSERT(n->commit_open);
+    ASSERT(n->commit.open);
     ASSERT(run != NULL || portion != NULL);
-    n->commit_open = false;
-    n->paused = false;
+    n->commit.open = false;
+    if (n->entry == NODE__ENTRY_AWAITS_COMMIT) node__entry_move(n, NODE__ENTRY_RUNNING);
     if (run != NULL) {
         ASSERT(mvcc_run_index(run) >= n->durable);
         n->durable = mvcc_run_index(run);
@@ -187,7 +198,7 @@ void node_apply_committed(struct node_apply *n, struct mvcc_run *run, struct mvc
 void node_apply_flush(struct node_apply *n)
 {
     ASSERT(n->mvcc != NULL);
-    n->commit_wanted = true;
+    n->commit.wanted = true;
     node__commit_step(n);
 }
 
@@ -206,7 +217,7 @@ static bool snapshot_due(const struct node_apply *n)
     ASSERT(n->snapshot.index <= n->applied);
     /* Behind the newest snapshot while a lost store is built anew from the whole log. */
     if (n->applied < n->snapshot_last) return false;
-    if (n->stopping || n->entry_open || n->snapshot.index != 0) return false;
+    if (n->stopping || node__in_entry(n) || n->snapshot.index != 0) return false;
     uint64_t since = n->applied - n->snapshot_last;
     bool wanted = n->snapshot_last < n->snapshot_wanted && n->snapshot_wanted <= n->applied;
     bool early = n->snapshot_forced || wanted || n->snapshot_bytes > NODE__SNAPSHOT_BYTES;
@@ -230,7 +241,7 @@ static void begin_snapshot(struct node_apply *n)
                                           .members = membership_ref(members)};
     n->snapshot_forced = false;
     n->snapshot_bytes = 0;
-    if (n->durable < n->applied) n->commit_wanted = true;
+    if (n->durable < n->applied) n->commit.wanted = true;
 }
 
 void node__snapshot_step(struct node_apply *n)

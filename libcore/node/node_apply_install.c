@@ -31,35 +31,32 @@ int node_snapshot_check(struct raft_snapshot_meta *meta, raft_term leader_term,
 
 static void drop_old_work(struct node_apply *n)
 {
-    ASSERT(!n->portion_open);
-    mvcc_portion_free(n->portion);
-    mvcc_compact_abandon(n->job);
+    if (n->compaction.job != NULL) node__drop_compaction(n, NODE__COMPACTION_IDLE);
     node_conf_free(n->snapshot.conf, n->alloc);
     membership_unref(n->snapshot.members);
-    n->portion = NULL;
-    n->job = NULL;
     n->snapshot = (struct node__snapshot){0};
     n->snapshot_forced = false;
-    n->commit_wanted = false;
-    n->dirty_since_ns = -1;
-    n->entries_uncommitted = 0;
+    n->commit.wanted = false;
+    n->commit.dirty_since_ns = -1;
+    n->commit.entries = 0;
 }
 
 void node__install_step(struct node_apply *n)
 {
-    ASSERT(n->installing);
-    ASSERT(!n->entry_open);
-    if (n->install_handed_out || n->commit_open || n->job_listing || n->snapshot.handed_out) return;
+    ASSERT(node__is_draining(n->store));
+    ASSERT(!node__in_entry(n));
+    if (node__store_is_busy(n)) return;
     if (!node__defragment_gives_way(n) || node__apply_reserve(n, 1) < 0) return;
     drop_old_work(n);
-    n->install_handed_out = true;
+    const bool halted = node__is_halted(n->store);
+    node__store_move(n, halted ? NODE__STORE_HALTED_SWITCHING : NODE__STORE_SWITCHING);
     node__apply_out(n, (struct node_apply_output){.kind = NODE_APPLY_INSTALL});
 }
 
 int node_apply_installed(struct node_apply *n, const struct node_store *store)
 {
     raft_index index = store->start.consistent_index;
-    ASSERT(n->install_handed_out);
+    ASSERT(node__is_switching(n->store));
     const bool beside_log = n->damage.store_index != 0; /* see node/node_repair.h */
     ASSERT(index == (beside_log ? n->applied : n->spans[n->span_at.head].snapshot_index));
     ASSERT(beside_log || index > n->applied);
@@ -76,7 +73,7 @@ int node_apply_installed(struct node_apply *n, const struct node_store *store)
         n->snapshot_last = index;
     }
     node__repaired(n);
-    n->installing = n->install_handed_out = false;
+    node__store_move(n, NODE__STORE_IN_USE);
     n->applied = n->durable = index;
     n->storage_version = store->storage_version;
     node__sample_put(n->opts.status, index, mvcc_digest(n->mvcc));

@@ -6,6 +6,7 @@
 #include "etcdserverpb.pb-c.h"
 #include "lease/lease.h"
 #include "node/node_apply.h"
+#include "node/node_apply_state_int.h"
 #include "node/node_int.h"
 #include "node/node_lease.h"
 
@@ -33,24 +34,6 @@ struct node__span {
     raft_index snapshot_index; /* not 0: no entries, but the snapshot to be installed */
 };
 
-/* A disk snapshot on its way. */
-struct node__snapshot {
-    raft_index index; /* 0: none */
-    raft_term term;
-    struct raft_conf_state *conf;
-    struct membership *members;
-    bool handed_out;
-};
-
-struct node__defrag {
-    struct list waiting;         /* `read_index` was committed when each came */
-    int64_t revision;            /* compacted once the first one's index was applied; 0: unknown */
-    struct node_waiter *running; /* NULL: none */
-    bool canceled;
-    bool ended; /* with `error`; the reply is due */
-    int error;
-};
-
 /* What is applied but not synced, in two parts: a sync that passes `mark` ends the older one. */
 struct node__unsynced {
     raft_index mark;
@@ -62,14 +45,6 @@ struct node__learner {
     enum { NODE__LEARNER_UNASKED, NODE__LEARNER_ASKED, NODE__LEARNER_ANSWERED } state;
     enum node_learner verdict;
     int64_t again_ns; /* it is not asked before */
-};
-
-/* Damage to the present store (node/node_repair.h). */
-struct node__damage {
-    bool found;
-    bool cannot_commit;     /* a run has failed, and stays frozen */
-    bool halted;            /* nothing is applied or written until the store is replaced */
-    raft_index store_index; /* of the donor's store that is ready; 0: none */
 };
 
 /* A revocation that was proposed. */
@@ -112,11 +87,9 @@ struct node_apply {
     struct node__window span_at;
 
     /* The entry in progress. */
-    bool entry_open;
+    enum node__entry_state entry;
     int64_t entry_begun_ns; /* by the observer's clock */
     int64_t clock_ns;       /* read in this run; 0: not yet */
-    bool conf_wait;         /* raft is asked to switch */
-    bool paused;            /* both runs are full: nothing until a commit is done */
     raft_index applied;
     raft_index applied_told;
     bool applied_ack;       /* the next APPLIED asks to be noted */
@@ -148,25 +121,12 @@ struct node_apply {
     raft_term newest_term; /* of the applied entries */
     int64_t older_due_ns;  /* from then on, proposals of older terms count as lost */
 
-    /* Commits. */
-    bool commit_open;
-    bool commit_wanted;
-    struct mvcc_run *held_run; /* of the open commit, until the WAL has its last entry */
-    int64_t dirty_since_ns;    /* -1: nothing but index and term to commit */
-    uint64_t entries_uncommitted;
-    uint64_t bytes_uncommitted;
+    /* The store, and the work on it. */
+    enum node__store_phase store;
     raft_index durable;
-
-    /* Compaction. */
-    struct mvcc_compact *job;
-    bool job_listing; /* lent to a worker */
-    bool job_listed;  /* its last portion is here or committed */
-    bool job_pruned;
-    int64_t prune_longest_ns;
-    bool job_durable;
-    struct mvcc_portion *portion; /* listed, not committed yet */
-    bool portion_open;            /* in the open commit */
-
+    struct node__damage damage;
+    struct node__commit commit;
+    struct node__compaction compaction;
     struct node__defrag defrag;
     enum node_space space;
 
@@ -176,10 +136,7 @@ struct node_apply {
     raft_index snapshot_wanted;
     uint64_t snapshot_bytes; /* of the entries applied since the last one */
     struct node__snapshot snapshot;
-    bool floor_due;  /* raft has not been told of `snapshot_last` */
-    bool installing; /* a received snapshot is at the front of the spans */
-    bool install_handed_out;
-    struct node__damage damage;
+    bool floor_due; /* raft has not been told of `snapshot_last` */
 
     /* The member's own requests. */
     uint64_t publish_id;
@@ -217,7 +174,19 @@ static inline int64_t node__election_ns(const struct node_apply *n)
 /* Returns true while no new work on the store may begin. */
 static inline bool node__store_is_leaving(const struct node_apply *n)
 {
-    return n->installing || n->damage.halted || n->damage.cannot_commit;
+    return n->store != NODE__STORE_IN_USE;
+}
+
+/* Returns true while the driver has a commit, a listing or a local snapshot to complete. */
+static inline bool node__store_is_busy(const struct node_apply *n)
+{
+    return n->commit.open || n->compaction.state == NODE__COMPACTION_LISTING ||
+           n->snapshot.handed_out;
+}
+
+static inline bool node__in_entry(const struct node_apply *n)
+{
+    return n->entry != NODE__ENTRY_NONE;
 }
 
 /* Outputs. node__apply_out() needs room. */
@@ -258,6 +227,8 @@ bool node__admit_conf_change(struct node_apply *n, const struct raft_entry *e);
 void node__sealed(struct node_apply *n, const struct apply_output *out, size_t entry_bytes);
 void node__commit_step(struct node_apply *n);
 bool node__background_step(struct node_apply *n); /* true: more to do now */
+/* Abandons the job and its portion, and moves to IDLE or STUCK. */
+void node__drop_compaction(struct node_apply *n, enum node__compaction_state to);
 void node__snapshot_step(struct node_apply *n);
 void node__compact_log_step(struct node_apply *n);
 void node__install_step(struct node_apply *n);

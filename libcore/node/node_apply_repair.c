@@ -25,7 +25,7 @@ void node_apply_damaged(struct node_apply *n)
 bool node_apply_intact(struct node_apply *n)
 {
     if (!n->damage.found || node__store_is_leaving(n)) return false;
-    if (atomic_load(&n->opts.status->compaction_stuck)) return false;
+    if (n->compaction.state == NODE__COMPACTION_STUCK) return false;
     n->damage.found = false;
     atomic_store(&n->opts.status->damaged, false);
     return true;
@@ -34,37 +34,30 @@ bool node_apply_intact(struct node_apply *n)
 /* Rows that were removed already are below the compacted revision, so no read needs them. */
 static void give_up_compaction(struct node_apply *n)
 {
-    ASSERT(!n->job_listing && !n->portion_open);
-    mvcc_portion_free(n->portion);
-    mvcc_compact_abandon(n->job);
-    n->portion = NULL;
-    n->job = NULL;
+    node__drop_compaction(n, NODE__COMPACTION_STUCK);
     n->damage.found = true;
-    atomic_store(&n->opts.status->compaction_stuck, true);
 }
 
 void node_apply_compact_failed(struct node_apply *n)
 {
-    ASSERT(n->job_listing);
-    n->job_listing = false;
+    ASSERT(n->compaction.state == NODE__COMPACTION_LISTING);
     give_up_compaction(n);
 }
 
 void node_apply_commit_failed(struct node_apply *n, struct mvcc_run *run, const char *why)
 {
-    ASSERT(n->commit_open);
-    const bool compacted = n->portion_open;
-    n->portion_open = false;
+    ASSERT(n->commit.open);
+    const bool compacted = n->compaction.state == NODE__COMPACTION_COMMITTING;
     n->damage.found = true;
     if (compacted) give_up_compaction(n);
     /* The run may commit without the portion. */
     if (compacted && run != NULL) {
-        n->held_run = run;
+        n->commit.held_run = run;
         return;
     }
-    n->commit_open = false;
+    n->commit.open = false;
     if (run == NULL) return;
-    n->damage.cannot_commit = true;
+    if (n->store == NODE__STORE_IN_USE) node__store_move(n, NODE__STORE_UNWRITABLE);
     if (is_alone(n)) errmsg_set(&n->fatal, "%s", why);
 }
 
@@ -73,20 +66,22 @@ void node_apply_commit_failed(struct node_apply *n, struct mvcc_run *run, const 
 /* A change of members is finished first, since raft may have switched already. */
 static bool changes_members(const struct node_apply *n)
 {
-    if (!n->entry_open || n->paused) return false;
+    if (!node__in_entry(n) || n->entry == NODE__ENTRY_AWAITS_COMMIT) return false;
     const struct node__span *s = &n->spans[n->span_at.head];
     return s->entries[s->at].type != RAFT_ENTRY_NORMAL;
 }
 
 bool node__halt(struct node_apply *n)
 {
-    struct node__damage *d = &n->damage;
-    ASSERT(d->found && !d->halted);
-    if (is_alone(n) || n->installing || changes_members(n)) return false;
+    ASSERT(n->damage.found);
+    if (is_alone(n) || node__is_installing(n->store) || changes_members(n)) return false;
     if (node__apply_reserve(n, 1) < 0) return false;
-    if (n->entry_open) apply_abandon(n->core);
-    d->halted = true;
-    n->entry_open = n->paused = n->primary = n->promoting = false;
+    if (node__in_entry(n)) {
+        apply_abandon(n->core);
+        node__entry_move(n, NODE__ENTRY_NONE);
+    }
+    node__store_move(n, NODE__STORE_HALTED);
+    n->primary = n->promoting = false;
     n->unsynced = (struct node__unsynced){.mark = 0};
     node__lease_lost(n);
     raft_index index = apply_index(n->core);
@@ -128,37 +123,38 @@ static void drop_entries(struct node_apply *n, raft_index index)
 
 static void await_store(struct node_apply *n)
 {
-    ASSERT(!n->entry_open);
-    if (n->installing || n->stopping) return;
+    ASSERT(!node__in_entry(n));
+    if (node__is_installing(n->store) || n->stopping) return;
     if (n->damage.store_index != 0) {
         drop_entries(n, n->damage.store_index);
-        n->installing = n->applied == n->damage.store_index;
+        if (n->applied == n->damage.store_index) node__store_move(n, NODE__STORE_HALTED_DRAINING);
     } else if (snapshot_waits(n)) {
         while (n->spans[n->span_at.head].snapshot_index == 0)
             drop_span(n);
-        n->installing = true;
+        node__store_move(n, NODE__STORE_HALTED_DRAINING);
     }
 }
 
 void node__damage_step(struct node_apply *n)
 {
-    const struct node__damage *d = &n->damage;
-    ASSERT(d->found);
+    ASSERT(n->damage.found);
     atomic_store(&n->opts.status->damaged, true);
-    if (!d->halted) (void)node__halt(n);
-    if (d->halted) {
+    if (!node__is_halted(n->store)) (void)node__halt(n);
+    if (node__is_halted(n->store)) {
         node__refuse_all(n);
         await_store(n);
-    } else if (atomic_load(&n->opts.status->compaction_stuck)) {
+    } else if (n->compaction.state == NODE__COMPACTION_STUCK) {
         node__refuse_store_waits(n, E_CORRUPT);
     }
 }
 
 void node__repaired(struct node_apply *n)
 {
-    ASSERT(n->install_handed_out);
-    if (n->damage.halted) node__apply_note(n, (struct node_to_raft){.kind = NODE_REPAIRED});
+    ASSERT(node__is_switching(n->store));
+    if (node__is_halted(n->store))
+        node__apply_note(n, (struct node_to_raft){.kind = NODE_REPAIRED});
     n->damage = (struct node__damage){.found = false};
     atomic_store(&n->opts.status->damaged, false);
-    atomic_store(&n->opts.status->compaction_stuck, false);
+    if (n->compaction.state == NODE__COMPACTION_STUCK)
+        node__compaction_move(n, NODE__COMPACTION_IDLE);
 }

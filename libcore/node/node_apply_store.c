@@ -90,7 +90,7 @@ static void begin_defragment(struct node_apply *n)
 bool node__defragment_gives_way(struct node_apply *n)
 {
     struct node__defrag *d = &n->defrag;
-    ASSERT(n->installing);
+    ASSERT(node__is_installing(n->store));
     if (d->running == NULL || d->ended) return true;
     if (d->canceled || node__apply_reserve(n, 1) < 0) return false;
     d->canceled = true;

@@ -7,7 +7,7 @@
 void node__synced(struct node_apply *n, raft_index index)
 {
     struct node__unsynced *u = &n->unsynced;
-    raft_index begun = n->applied + n->entry_open;
+    raft_index begun = n->applied + node__in_entry(n);
     ASSERT(u->mark <= begun);
     if (index <= n->wal_durable) return;
     n->wal_durable = index;

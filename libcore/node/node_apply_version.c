@@ -121,7 +121,7 @@ void node__upkeep_step(struct node_apply *n)
 void node__storage_version_step(struct node_apply *n)
 {
     ASSERT(n->core != NULL);
-    if (!n->storage_version_due || n->stopping || n->installing) return;
+    if (!n->storage_version_due || n->stopping || node__is_installing(n->store)) return;
     node_version wanted = node_version_parse(membership_version(apply_members(n->core)));
     if (wanted < n->storage_version && (n->snapshot_forced || n->snapshot.index != 0)) return;
     if (node__apply_reserve(n, 1) < 0) return;

@@ -92,7 +92,7 @@ void node__reads_wait(struct node_apply *n, struct node_waiter *chain, raft_inde
 void node__reads_release(struct node_apply *n)
 {
     ASSERT(n->applied >= n->applied_told);
-    if (n->damage.halted) return; /* `applied` may count entries that were dropped */
+    if (node__is_halted(n->store)) return; /* `applied` may count entries that were dropped */
     while (!list_empty(&n->reads)) {
         struct node_waiter *w = node__waiter_of(n->reads.next);
         if (w->read_index > n->applied) return;
@@ -124,8 +124,8 @@ static void answer_waiting(struct node_apply *n, struct list *list, int error);
 /* Returns true if the open commit waits for a WAL that may never get there. */
 static bool commit_is_stuck(const struct node_apply *n, struct node_condition c)
 {
-    ASSERT(n->held_run == NULL || n->commit_open);
-    return n->held_run != NULL && (c.refuses || node_has_reason(c, NODE_WAL_HUNG));
+    ASSERT(n->commit.held_run == NULL || n->commit.open);
+    return n->commit.held_run != NULL && (c.refuses || node_has_reason(c, NODE_WAL_HUNG));
 }
 
 void node__expire(struct node_apply *n)
@@ -213,7 +213,7 @@ void node__refuse_store_waits(struct node_apply *n, int error)
 
 void node__refuse_all(struct node_apply *n)
 {
-    ASSERT(n->damage.halted);
+    ASSERT(node__is_halted(n->store));
     answer_waiting(n, &n->reads, E_STEPPED_ASIDE);
     answer_waiting(n, &n->committing, E_STEPPED_ASIDE);
     /* These were proposed, and may take effect. */
