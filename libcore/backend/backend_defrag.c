@@ -104,7 +104,6 @@ static int state_hold(struct backend_defrag *d, struct state *s, struct errmsg *
 static int sync_copy(struct backend_defrag *d, struct errmsg *em)
 {
     d->unsynced_bytes = 0;
-    if (BACKEND_PLANTED(BACKEND_PLANT_NO_SYNC)) return 0;
     int rc = d->b->disk->datasync(d->b->disk->arg, d->file);
     return rc < 0 ? failed(em, d->path, rc) : 0;
 }
@@ -289,7 +288,6 @@ static int put_change(struct backend_defrag *d, const struct backend_change *c, 
 {
     struct record row = {c->key, BYTES_EMPTY};
     if (d->next.file->info.format == 2 && row_is_piece(c->table, c->key)) return 0;
-    if (c->del && BACKEND_PLANTED(BACKEND_PLANT_LOSE_REMOVALS)) return 0;
     int rc = c->del ? 0 : file__find(d->next.rows, c->table, c->key, &row.bytes);
     if (rc < 0) return read_failed(d, rc == E_NOTFOUND ? E_CORRUPT : rc, em);
     *bytes += row.key.len + row.bytes.len;
@@ -350,7 +348,6 @@ static int compare_table(struct backend_defrag *d, enum table t, struct errmsg *
 
 static int compare_tables(struct backend_defrag *d, struct errmsg *em)
 {
-    if (BACKEND_PLANTED(BACKEND_PLANT_LOSE_REMOVALS)) return 0;
     int rc = copy_failed(d, row_tx_begin(&d->tx, d->env, d->dbi, d->encoding), em);
     if (rc < 0) return rc;
     for (unsigned t = 0; rc == 0 && t < TABLE_COUNT; t++)
@@ -448,7 +445,6 @@ int backend_defrag_next(struct backend_defrag *d, struct errmsg *em)
 /* The rest of the changes, at once. */
 static int catch_up(struct backend_defrag *d, struct errmsg *em)
 {
-    if (BACKEND_PLANTED(BACKEND_PLANT_SWAP_EARLY)) return 0;
     int rc = begin_round(d, em);
     if (rc == 0) rc = 1;
     while (rc == 1)

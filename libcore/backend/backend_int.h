@@ -29,20 +29,6 @@ enum { BACKEND_PARKED_MAX = 16, BACKEND_CACHE_LINE_BYTES = 64 };
 /* LMDB's own two tables. */
 enum { BACKEND_FREE_DBI = 0, BACKEND_MAIN_DBI = 1 };
 
-/* Faults that tests plant into their own copy of backend_defrag.c; a normal build has none of it. */
-#ifdef BACKEND_PLANTS
-enum backend_plant_kind {
-    BACKEND_PLANT_NONE,
-    BACKEND_PLANT_SWAP_EARLY,   /* without what was committed during the last round */
-    BACKEND_PLANT_NO_SYNC,      /* the exchange is made before the copy is durable */
-    BACKEND_PLANT_LOSE_REMOVALS /* of a compaction that ran meanwhile, say */
-};
-extern enum backend_plant_kind backend_plant;
-#define BACKEND_PLANTED(kind) (backend_plant == (kind))
-#else
-#define BACKEND_PLANTED(kind) false
-#endif
-
 struct backend_cursor {
     struct backend_read *read;
     MDB_cursor *mdb;

@@ -85,7 +85,7 @@ int mvcc_compact_begin(struct mvcc *m, struct mvcc_compact **out)
     const struct mvcc_mark *mark = &m->marks[0];
     *out = NULL;
     if (m->job != NULL || m->mark_count == 0) return 0;
-    if (mark->seq > m->durable_seq && !PLANTED(PLANT_REMOVE_BEFORE_MARK)) return 0;
+    if (mark->seq > m->durable_seq) return 0;
     if (mvcc__pins_below(m, mark->rev)) return 0;
     struct mvcc_compact *c = alloc_zero(m->alloc, sizeof *c);
     if (c == NULL) return E_NOMEM;

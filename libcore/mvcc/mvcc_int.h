@@ -22,23 +22,6 @@
 #include "mvcc/mvcc_run_int.h"
 #include "mvcc/view.h"
 
-/* Faults that test/unit/mvcc plants into its own copy of the module; a normal build has none of it. */
-#ifdef MVCC_PLANTS
-enum mvcc_plant_kind {
-    PLANT_NONE,
-    PLANT_PAIR_BEFORE_PIN,
-    PLANT_BACKEND_BEFORE_PAIR,
-    PLANT_REMOVE_BEFORE_MARK,
-    PLANT_PUBLISH_EARLY,
-    PLANT_SPLIT_ENTRY,
-    PLANT_IGNORE_PINS
-};
-extern enum mvcc_plant_kind mvcc_plant;
-#define PLANTED(kind) (mvcc_plant == (kind))
-#else
-#define PLANTED(kind) false
-#endif
-
 /* --- pins (mvcc_pin.c) --- */
 
 enum { PINS_PER_BLOCK = 64 };

@@ -83,7 +83,6 @@ static bool pin_blocks(struct mvcc_pin *p, int64_t rev, int64_t now_ms)
 
 bool mvcc__pins_below(struct mvcc *m, int64_t rev)
 {
-    if (PLANTED(PLANT_IGNORE_PINS)) return false;
     int64_t now_ms = atomic_load_explicit(&m->now_ms, memory_order_relaxed);
     bool blocked = false;
     for (struct mvcc_pin_block *b = &m->pins; b != NULL; b = atomic_load(&b->next)) {

@@ -87,8 +87,7 @@ static void pair_replace(struct mvcc *m, struct mvcc_pair *fresh)
 int mvcc_run_swap(struct mvcc *m, struct mvcc_run **out)
 {
     struct mvcc_run *full = m->pair->active;
-    bool between = !m->in_entry || PLANTED(PLANT_SPLIT_ENTRY);
-    if (!between || m->pair->frozen != NULL || !full->sealed) {
+    if (m->in_entry || m->pair->frozen != NULL || !full->sealed) {
         *out = NULL;
         return 0;
     }

@@ -27,38 +27,19 @@ static int view_admit(struct mvcc_view *v, bool exact)
     v->compacted = mvcc_compacted(m);
     bool ok = exact ? v->pin_rev == v->compacted : v->pin_rev >= v->compacted;
     int rc = atomic_load(&m->successor) != NULL ? E_AGAIN : ok ? 0 : E_COMPACTED;
-    if (rc == 0 && v->pair == NULL) v->pair = mvcc__pair_ref(m->pair);
+    if (rc == 0) v->pair = mvcc__pair_ref(m->pair);
     mvcc__read_unlock(m);
     return rc;
-}
-
-static void view_refuse(struct mvcc_view *v)
-{
-    mvcc__pin_drop(v->pin);
-    mvcc__pair_unref(v->pair);
-    if (v->read != NULL) v->m->backend->read_end(v->read);
-}
-
-/* What the planted faults do too early; nothing in a normal build. */
-static int view_planted(struct mvcc_view *v)
-{
-    if (PLANTED(PLANT_PAIR_BEFORE_PIN)) v->pair = pair_take(v->m);
-    if (PLANTED(PLANT_BACKEND_BEFORE_PAIR)) {
-        return v->m->backend->read_begin(v->m->backend->arg, &v->read, NULL);
-    }
-    return 0;
 }
 
 /* Opens at `v->rev`, or the current revision when that is <= 0, with the pin at the same. */
 static int view_open(struct mvcc *m, int64_t rev, struct mvcc_view *out)
 {
     struct mvcc_view v = {.m = m};
-    int rc = view_planted(&v);
-    if (rc < 0) return rc;
     v.current = mvcc_revision(m);
     v.rev = v.pin_rev = rev > 0 ? rev : v.current;
     v.pin = mvcc__pin_take(m, rev > v.current ? v.current : v.pin_rev);
-    if (v.pin == NULL) rc = E_NOMEM;
+    int rc = v.pin == NULL ? E_NOMEM : 0;
     if (rev > v.current) rc = E_FUTURE_REV;
     if (rc == 0) rc = view_admit(&v, false);
     while (rc == E_COMPACTED && rev <= 0) {
@@ -68,7 +49,7 @@ static int view_open(struct mvcc *m, int64_t rev, struct mvcc_view *out)
         rc = view_admit(&v, false);
     }
     if (rc < 0) {
-        if (v.pin != NULL) view_refuse(&v);
+        if (v.pin != NULL) mvcc__pin_drop(v.pin);
         return rc;
     }
     *out = v;
@@ -112,7 +93,7 @@ static int view_open_hash(struct mvcc *m, int64_t rev, struct mvcc_view *out)
     if (rc == 0)
         rc = rev > v.current ? E_FUTURE_REV : rev > 0 && rev < v.compacted ? E_COMPACTED : 0;
     if (rc < 0) {
-        view_refuse(&v);
+        mvcc__pin_drop(v.pin);
         return rc;
     }
     *out = v;

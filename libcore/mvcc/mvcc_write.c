@@ -66,7 +66,6 @@ static void count_change(struct mvcc *m)
 {
     ASSERT(m->sub < SUB_MAX);
     m->sub++;
-    if (PLANTED(PLANT_PUBLISH_EARLY)) atomic_store(&m->published, m->main);
 }
 
 /* All that can fail of a change to a known key: memory for its item, and its row. */

@@ -172,7 +172,6 @@ int watch_builder_open(struct watch_builder *b, struct mvcc *m, const struct all
     }
     ASSERT(to <= b->view.rev);
     mvcc_history_init(&b->history, &b->view, from, to);
-    if (PLANTED(PLANT_EARLY)) b->history.to = to + 1;
     b->batch = batch;
     b->last = 0;
     b->history.mode = MVCC_HISTORY_BRIEF;

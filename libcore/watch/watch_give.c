@@ -219,7 +219,7 @@ static bool give_one(struct watch_shard *s, struct watch_group *g, struct watch_
     if (rc == E_AGAIN && watch__may_sleep(g)) return false;
     if (rc == E_INTR) rc = E_NOMEM; /* a view was too old: once more */
     if (rc < 0) {
-        mark_leaving(w, rc, PLANTED(PLANT_GAP_AT_PARK) ? first + 1 : first);
+        mark_leaving(w, rc, first);
         return true;
     }
     w->next = last + 1;

@@ -8,21 +8,6 @@
 #include "base/map.h"
 #include "watch/watch.h"
 
-/* Faults on purpose: the tests build the module with them to see that the model finds each. */
-enum watch_plant_kind {
-    PLANT_NONE,
-    PLANT_EARLY,          /* an event before its revision is published */
-    PLANT_GAP_AT_JOIN,    /* a sweep joins one revision too late */
-    PLANT_REPEAT_AT_JOIN, /* it joins where it is ahead, and forgets what it has given */
-    PLANT_GAP_AT_PARK     /* a watcher that waits for room forgets its first event */
-};
-#ifdef WATCH_PLANTED
-extern enum watch_plant_kind watch_plant;
-#define PLANTED(kind) (watch_plant == (kind))
-#else
-#define PLANTED(kind) false
-#endif
-
 enum {
     /* A slice of history: large enough that a small history is one response, as upstream's, and a multiple of the
      * revisions of a response, so that a longer one is cut where upstream cuts it. */

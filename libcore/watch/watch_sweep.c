@@ -144,8 +144,6 @@ static void join(struct watch_shard *s, struct watch_group *g)
     for (int i = 0; i < WATCH_STEP_WATCHERS && !list_empty(&g->watchers); i++) {
         struct watch_watcher *w = LIST_OBJECT(g->watchers.next, struct watch_watcher, link);
         watch__group_drop(w);
-        if (PLANTED(PLANT_GAP_AT_JOIN)) w->next++;
-        if (PLANTED(PLANT_REPEAT_AT_JOIN)) w->next = 0;
         int rc = watch__group_add(&s->live, w);
         ASSERT(rc == 0);
     }
@@ -153,7 +151,7 @@ static void join(struct watch_shard *s, struct watch_group *g)
 
 static int64_t sweep_until(const struct watch_shard *s)
 {
-    return PLANTED(PLANT_REPEAT_AT_JOIN) ? s->published : s->live.pos - 1;
+    return s->live.pos - 1;
 }
 
 static bool has_slice(const struct watch_group *g)

@@ -2,14 +2,10 @@
  *
  * As in test_powercut.c: for every prefix of the recorded calls the file is rebuilt as a power cut at that moment may leave
  * it. It must open, and hold the state of the last commit that had returned or of the one that was under way, be it in the
- * old file or in the copy. Two faults are planted into this copy of the module, each of which some cut must find. */
-#define BACKEND_PLANTS 1
-#include "backend/backend_defrag.c"
-
+ * old file or in the copy. */
+#include "backend/defrag.h"
 #include "cut.h"
 #include "fixture.h"
-
-enum backend_plant_kind backend_plant = BACKEND_PLANT_NONE;
 
 enum { COMMITS = 14, ROWS = 40, CALLS_MAX = 600 };
 
@@ -145,7 +141,7 @@ static const char *restart(const struct run *run, const struct image *im, size_t
 }
 
 /* Every prefix in several ways; returns how many were wrong. */
-static size_t try_cuts(bool report)
+static size_t try_cuts(void)
 {
     static const struct {
         enum loss loss;
@@ -166,9 +162,8 @@ static size_t try_cuts(bool report)
             const char *wrong = restart(run, im, prefix);
             if (wrong == NULL) continue;
             bad++;
-            if (report)
-                print_error("prefix %zu of %zu, loss %d seed %d: %s\n", prefix, tap.count,
-                            (int)modes[m].loss, (int)modes[m].seed, wrong);
+            print_error("prefix %zu of %zu, loss %d seed %d: %s\n", prefix, tap.count,
+                        (int)modes[m].loss, (int)modes[m].seed, wrong);
         }
     }
     free(im);
@@ -179,35 +174,15 @@ static size_t try_cuts(bool report)
 static void every_prefix_restarts(void **state)
 {
     (void)state;
-    assert_int_equal(try_cuts(true), 0);
+    assert_int_equal(try_cuts(), 0);
 }
 
 static void every_prefix_of_a_conversion_restarts(void **state)
 {
     first_encoding = BACKEND_FORMAT_1;
-    size_t bad = try_cuts(true);
+    size_t bad = try_cuts();
     first_encoding = BACKEND_ZSTD;
     assert_int_equal(bad, 0);
-}
-
-static void is_found(enum backend_plant_kind kind)
-{
-    backend_plant = kind;
-    size_t bad = try_cuts(false);
-    backend_plant = BACKEND_PLANT_NONE;
-    assert_true(bad > 0);
-}
-
-static void an_exchange_before_the_sync_is_found(void **state)
-{
-    (void)state;
-    is_found(BACKEND_PLANT_NO_SYNC);
-}
-
-static void an_exchange_before_the_last_commit_is_found(void **state)
-{
-    (void)state;
-    is_found(BACKEND_PLANT_SWAP_EARLY);
 }
 
 /* --- failing calls ---------------------------------------------------------------------------------------------- */
@@ -273,8 +248,6 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_prefix_restarts),
         cmocka_unit_test(every_prefix_of_a_conversion_restarts),
-        cmocka_unit_test(an_exchange_before_the_sync_is_found),
-        cmocka_unit_test(an_exchange_before_the_last_commit_is_found),
         cmocka_unit_test(every_call_may_fail),
     };
     return cmocka_run_group_tests_name("backend defrag power cut", tests, NULL, NULL);

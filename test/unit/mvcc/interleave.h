@@ -46,7 +46,6 @@ enum { SCRIPT_MAX = 16, HASHES_MAX = 64 };
 struct rig {
     struct kit k;
     const struct rig_other *other; /* NULL: the fake backend */
-    bool quiet;                    /* what goes wrong is not told */
     size_t places;                 /* where the script may go on; behind the last it ends */
     struct backend real;           /* the backend's own functions */
     const enum step *script;
@@ -340,7 +339,7 @@ static size_t try_script(const enum step *script, enum reader who, size_t *runs)
         read_as(who);
         ++*runs;
         if (rig.wrong != NULL) {
-            if (!rig.quiet) report(who);
+            report(who);
             bad++;
         }
         rig_stop();
@@ -361,7 +360,7 @@ static size_t try_crashes(const enum step *script)
         rig.in_reader = false;
         crash_and_look();
         if (rig.wrong != NULL) {
-            if (!rig.quiet) print_error("%s after a crash behind step %zu\n", rig.wrong, n);
+            print_error("%s after a crash behind step %zu\n", rig.wrong, n);
             bad++;
         }
         rig_stop();

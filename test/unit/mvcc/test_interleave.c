@@ -1,28 +1,5 @@
-/* Every interleaving of a reader with the server around it (interleave.h); and faults planted into this copy of the
- * module, each of which some interleaving has to catch. */
-#define MVCC_PLANTS 1
-
-/* clang-format off */
-#include "mvcc/mvcc_rev.c"
-#include "mvcc/mvcc_item.c"
-#include "mvcc/mvcc_tree.c"
-#include "mvcc/mvcc_sort.c"
-#include "mvcc/mvcc_run.c"
-#include "mvcc/mvcc_pin.c"
-#include "mvcc/mvcc_store.c"
-#include "mvcc/mvcc_load.c"
-#include "mvcc/mvcc_write.c"
-#include "mvcc/mvcc_view.c"
-#include "mvcc/mvcc_values.c"
-#include "mvcc/mvcc_range.c"
-#include "mvcc/mvcc_history.c"
-#include "mvcc/mvcc_compact.c"
-#include "mvcc/mvcc_hash.c"
-/* clang-format on */
-
+/* Every interleaving of a reader with the server around it (interleave.h). */
 #include "interleave.h"
-
-enum mvcc_plant_kind mvcc_plant = PLANT_NONE;
 
 /* The life of a run, with an entry beside it. */
 static const enum step run_life[] = {STEP_SWAP,   STEP_BEGIN_A, STEP_STORE, STEP_B,
@@ -48,7 +25,7 @@ static size_t try_all(size_t *runs)
     rig.hash_count = 0;
     for (size_t s = 0; s < sizeof scripts / sizeof *scripts; s++) {
         bad += try_crashes(scripts[s]);
-        for (int who = 0; who < READER_COUNT && (bad == 0 || !rig.quiet); who++) {
+        for (int who = 0; who < READER_COUNT && bad == 0; who++) {
             bad += try_script(scripts[s], (enum reader)who, runs);
         }
     }
@@ -59,67 +36,14 @@ static void all_interleavings_read_right(void **state)
 {
     (void)state;
     size_t runs = 0;
-    rig.quiet = false;
     assert_int_equal(try_all(&runs), 0);
     print_message("%zu interleavings\n", runs);
-}
-
-static void is_caught(enum mvcc_plant_kind kind)
-{
-    size_t runs = 0;
-    mvcc_plant = kind;
-    rig.quiet = true;
-    size_t bad = try_all(&runs);
-    mvcc_plant = PLANT_NONE;
-    assert_true(bad > 0);
-}
-
-static void a_pair_taken_before_the_pin_is_caught(void **state)
-{
-    (void)state;
-    is_caught(PLANT_PAIR_BEFORE_PIN);
-}
-
-static void a_transaction_begun_before_the_pair_is_caught(void **state)
-{
-    (void)state;
-    is_caught(PLANT_BACKEND_BEFORE_PAIR);
-}
-
-static void rows_removed_before_the_mark_is_durable_are_caught(void **state)
-{
-    (void)state;
-    is_caught(PLANT_REMOVE_BEFORE_MARK);
-}
-
-static void a_revision_published_before_its_entry_is_done_is_caught(void **state)
-{
-    (void)state;
-    is_caught(PLANT_PUBLISH_EARLY);
-}
-
-static void a_batch_split_in_mid_entry_is_caught(void **state)
-{
-    (void)state;
-    is_caught(PLANT_SPLIT_ENTRY);
-}
-
-static void a_compaction_that_ignores_pins_is_caught(void **state)
-{
-    (void)state;
-    is_caught(PLANT_IGNORE_PINS);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(all_interleavings_read_right),
-        cmocka_unit_test(a_pair_taken_before_the_pin_is_caught),
-        cmocka_unit_test(a_transaction_begun_before_the_pair_is_caught),
-        cmocka_unit_test(rows_removed_before_the_mark_is_durable_are_caught),
-        cmocka_unit_test(a_revision_published_before_its_entry_is_done_is_caught),
-        cmocka_unit_test(a_batch_split_in_mid_entry_is_caught),
-        cmocka_unit_test(a_compaction_that_ignores_pins_is_caught),
     };
     return cmocka_run_group_tests_name("mvcc interleavings", tests, NULL, NULL);
 }

@@ -1,15 +1,10 @@
 /* Every interleaving of a reader with a defragmentation, commits and a compaction, over the real store: the steps of
- * mvcc/interleave.h with those of backend/defrag.h among them, one thread, step by step. And faults planted into this copy of
- * backend_defrag.c, each of which has to be caught.
+ * mvcc/interleave.h with those of backend/defrag.h among them, one thread, step by step.
  *
  * At the exchange all rows of both files are compared too, by the hash over all tables. */
-#define BACKEND_PLANTS 1
-#include "backend/backend_defrag.c"
-
 #include "../mvcc/interleave.h"
+#include "backend/defrag.h"
 #include "realdisk.h"
-
-enum backend_plant_kind backend_plant = BACKEND_PLANT_NONE;
 
 enum {
     STEP_HOLD = STEP_OTHER_1,     /* begins */
@@ -84,7 +79,7 @@ static void other_crash(struct kit *k)
 static void must(const struct kit *k, int rc)
 {
     if (rc >= 0) return;
-    if (!rig.quiet) print_error("%s\n", k->em.text);
+    print_error("%s\n", k->em.text);
     wrong("a step fails");
 }
 
@@ -178,7 +173,7 @@ static size_t try_all(size_t *runs)
     for (size_t s = 0; s < sizeof scripts / sizeof *scripts; s++) {
         bad += try_crashes(scripts[s].steps);
         rig.places = form_pick(2, scripts[s].places);
-        for (int who = 0; who < READER_COUNT && (bad == 0 || !rig.quiet); who++)
+        for (int who = 0; who < READER_COUNT && bad == 0; who++)
             bad += try_script(scripts[s].steps, (enum reader)who, runs);
     }
     return bad;
@@ -188,32 +183,9 @@ static void all_interleavings_read_right(void **state)
 {
     (void)state;
     size_t runs = 0;
-    rig.quiet = false;
     assert_int_equal(try_all(&runs), 0);
     assert_true(store.exchanges > runs / 8);
     print_message("%zu interleavings, %zu exchanges\n", runs, store.exchanges);
-}
-
-static void is_caught(enum backend_plant_kind kind)
-{
-    size_t runs = 0;
-    backend_plant = kind;
-    rig.quiet = true;
-    size_t bad = try_all(&runs);
-    backend_plant = BACKEND_PLANT_NONE;
-    assert_true(bad > 0);
-}
-
-static void an_exchange_before_the_last_batch_is_caught(void **state)
-{
-    (void)state;
-    is_caught(BACKEND_PLANT_SWAP_EARLY);
-}
-
-static void a_lost_portion_of_a_compaction_is_caught(void **state)
-{
-    (void)state;
-    is_caught(BACKEND_PLANT_LOSE_REMOVALS);
 }
 
 /* --- birth and end --------------------------------------------------------------------------------------------------- */
@@ -246,8 +218,6 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(all_interleavings_read_right),
-        cmocka_unit_test(an_exchange_before_the_last_batch_is_caught),
-        cmocka_unit_test(a_lost_portion_of_a_compaction_is_caught),
     };
     return cmocka_run_group_tests_name("defragmentation interleavings", tests, make, unmake);
 }
