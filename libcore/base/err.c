@@ -11,17 +11,16 @@ struct err_row {
     const char *symbol;
     const char *text;
     enum grpc_code code;
-    int exit_code;
 };
 
 static const struct err_row rows[ERR_ORDINAL_END] = {
-    {"E_OK", "ok", GRPC_OK, 0},
-#define ERR(symbol, code, exit_code, text) {#symbol, text, code, exit_code},
+    {"E_OK", "ok", GRPC_OK},
+#define ERR(symbol, code, text) {#symbol, text, code},
 #include "base/err.def"
 #undef ERR
 };
 
-static const struct err_row unknown = {"E_?", "unknown error", GRPC_UNKNOWN, 1};
+static const struct err_row unknown = {"E_?", "unknown error", GRPC_UNKNOWN};
 
 /* An errno without a code of its own becomes -(ERRNO_BASE + errno), so that it keeps its text. */
 enum { ERRNO_BASE = 1000 };
@@ -65,11 +64,6 @@ const char *err_symbol(int rc)
 enum grpc_code err_grpc_code(int rc)
 {
     return row(rc)->code;
-}
-
-int err_exit_code(int rc)
-{
-    return row(rc)->exit_code;
 }
 
 static const struct {

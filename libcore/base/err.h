@@ -1,4 +1,4 @@
-/* The one table of errors: symbol, gRPC code, exit code, text.
+/* The one table of errors: symbol, gRPC code, text.
  *
  * Functions that can fail return 0 or a negative E_... from here. Texts that clients see are
  * byte-exact with upstream. `base/err.def` holds the rows. */
@@ -27,14 +27,14 @@ enum grpc_code {
 
 enum err_ordinal {
     ERR_ORDINAL_OK = 0,
-#define ERR(symbol, code, exit_code, text) symbol##_ORDINAL,
+#define ERR(symbol, code, text) symbol##_ORDINAL,
 #include "base/err.def"
 #undef ERR
     ERR_ORDINAL_END
 };
 
 enum err {
-#define ERR(symbol, code, exit_code, text) symbol = -(int)symbol##_ORDINAL,
+#define ERR(symbol, code, text) symbol = -(int)symbol##_ORDINAL,
 #include "base/err.def"
 #undef ERR
     E_OK = 0
@@ -45,8 +45,6 @@ const char *err_text(int rc);
 /* The symbol's name, "E_NOMEM"; static storage. */
 const char *err_symbol(int rc);
 enum grpc_code err_grpc_code(int rc);
-/* What a program that ends because of `rc` exits with: 0 for 0, else never 0. */
-int err_exit_code(int rc);
 
 /* Maps an errno value to an E_... where callers tell it apart: ENOMEM, ENOSPC, EDQUOT, ENOENT,
  * EEXIST, EACCES, EINTR, EAGAIN, ECONNREFUSED, ... Any other gets a negative code without a name,

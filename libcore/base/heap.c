@@ -83,13 +83,6 @@ struct heap_item *heap_first(const struct heap *h)
     return h->count == 0 ? NULL : h->items[0];
 }
 
-struct heap_item *heap_pop(struct heap *h)
-{
-    struct heap_item *first = heap_first(h);
-    if (first != NULL) heap_remove(h, first);
-    return first;
-}
-
 void heap_remove(struct heap *h, struct heap_item *item)
 {
     ASSERT(item->place > 0 && item->place <= h->count);

@@ -40,7 +40,6 @@ int heap_push(struct heap *h, struct heap_item *item);
 
 /* The first in order, NULL when empty. */
 struct heap_item *heap_first(const struct heap *h);
-struct heap_item *heap_pop(struct heap *h);
 
 void heap_remove(struct heap *h, struct heap_item *item);
 

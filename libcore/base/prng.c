@@ -58,15 +58,3 @@ int64_t prng_between(struct prng *p, int64_t low, int64_t high)
     if (span == UINT64_MAX) return (int64_t)prng_next(p);
     return (int64_t)((uint64_t)low + prng_below(p, span + 1));
 }
-
-void prng_fill(void *arg, void *data, size_t len)
-{
-    uint8_t *out = data;
-    while (len > 0) {
-        uint64_t x = prng_next(arg);
-        size_t n = len < sizeof x ? len : sizeof x;
-        memcpy(out, &x, n);
-        out += n;
-        len -= n;
-    }
-}

@@ -20,7 +20,4 @@ uint64_t prng_below(struct prng *p, uint64_t n);
 /* Uniform in [low, high]. */
 int64_t prng_between(struct prng *p, int64_t low, int64_t high);
 
-/* Fills `len` bytes; `arg` is a struct prng, so this fits a struct rand_source. */
-void prng_fill(void *arg, void *data, size_t len);
-
 #endif

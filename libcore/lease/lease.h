@@ -113,10 +113,6 @@ void lease_remove(struct lease_table *t, lease_id id);
  * error. */
 bool lease_checkpoint(struct lease_table *t, lease_id id, int64_t remaining_s, int64_t now_ns);
 
-/* Row of the lease bucket: the key into `key` and the message appended to `value`. The lease must
- * exist (asserted).
- * Errors: E_NOMEM, E_TOOBIG of the buffer. */
-int lease_encode_row(const struct lease_table *t, lease_id id, uint8_t key[8], struct buf *value);
 /* The key of a lease's row: the id, big endian. */
 void lease_encode_key(lease_id id, uint8_t key[8]);
 

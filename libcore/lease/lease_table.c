@@ -240,15 +240,3 @@ void lease_encode_key(lease_id id, uint8_t key[8])
         key[i] = (uint8_t)(u >> (56 - 8 * i));
     }
 }
-
-int lease_encode_row(const struct lease_table *t, lease_id id, uint8_t key[8], struct buf *value)
-{
-    const struct lease *l = lease__lookup(t, id);
-    ASSERT(l != NULL);
-    int rc = pb_lease_put(
-        &(struct pb_lease){.id = l->id, .ttl_s = l->ttl_s, .remaining_ttl_s = l->remaining_s},
-        value);
-    if (rc < 0) return rc;
-    lease_encode_key(id, key);
-    return 0;
-}

@@ -7,7 +7,6 @@
 #include "net/route_int.h"
 #include "os/clock.h"
 #include "os/sock_lookup.h"
-#include "os/sock_source.h"
 
 enum {
     STAGGER_MS = 300, /* as in Go */

@@ -115,12 +115,3 @@ int filelock_wait(const char *path, int64_t wait_ns)
         rc = filelock_test(path);
     return rc;
 }
-
-int filelock_take_wait(const char *path, int64_t wait_ns, struct filelock *out)
-{
-    int64_t start_ns = now_ns();
-    int rc = filelock_take(path, out);
-    while (rc == E_LOCKED && wait_a_moment(start_ns, wait_ns))
-        rc = filelock_take(path, out);
-    return rc;
-}

@@ -21,8 +21,6 @@ int filelock_wait(const char *path, int64_t wait_ns);
 
 /* Takes both locks for writing, at once. E_LOCKED, E_NOENT, E_ACCES, E_IO: `*out` holds nothing. */
 int filelock_take(const char *path, struct filelock *out);
-/* The same, trying until `wait_ns` have passed. */
-int filelock_take_wait(const char *path, int64_t wait_ns, struct filelock *out);
 
 /* Locks a directory against other callers. If the file system cannot, `*out` protects nothing.
  * Errors: E_LOCKED, and those of opening it. */

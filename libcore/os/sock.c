@@ -13,7 +13,6 @@
 
 #include "base/assert.h"
 #include "base/err.h"
-#include "os/sock_source.h"
 
 enum {
     ACCEPT_TRIES_MAX = 16
@@ -217,29 +216,11 @@ int sock_connect_from(const struct sock_addr *addr, const struct sock_addr *sour
     return connect_to(addr, source, text, out, em);
 }
 
-int sock_connect(const struct sock_addr *addr, int *out, struct errmsg *em)
-{
-    return sock_connect_from(addr, NULL, out, em);
-}
-
-int sock_connect_unix(const char *path, int *out, struct errmsg *em)
-{
-    struct sock_addr a;
-    if (sock_unix_addr(path, &a) < 0) return bad_unix_path("dial", path, em);
-    return connect_to(&a, NULL, path, out, em);
-}
-
 static int pending_errno(int fd)
 {
     int errno_value = 0;
     socklen_t len = sizeof errno_value;
     return getsockopt(fd, SOL_SOCKET, SO_ERROR, &errno_value, &len) == 0 ? errno_value : errno;
-}
-
-int sock_connect_result(int fd)
-{
-    int errno_value = pending_errno(fd);
-    return errno_value == 0 ? 0 : err_from_errno(errno_value);
 }
 
 int sock_connect_finish(int fd, const struct sock_addr *addr, struct errmsg *em)

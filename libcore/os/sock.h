@@ -60,13 +60,13 @@ int sock_listen_unix(const char *path, int *out, struct errmsg *em);
 int sock_accept(int fd, int *out, struct sock_addr *peer);
 
 /* Starts connecting to one address: 0 done, E_AGAIN in progress (writable when done, then
- * sock_connect_result()). Gives a descriptor in both cases. Other errors give none. */
-int sock_connect(const struct sock_addr *addr, int *out, struct errmsg *em);
-int sock_connect_unix(const char *path, int *out, struct errmsg *em);
+ * sock_connect_finish()). Gives a descriptor in both cases. Other errors give none. Binds the
+ * socket to `source` first, unless that is NULL or of another address family. */
+int sock_connect_from(const struct sock_addr *addr, const struct sock_addr *source, int *out,
+                      struct errmsg *em);
 
-/* How a started connect ended: 0, E_CONNREFUSED, E_DEADLINE_EXCEEDED, E_IO. */
-int sock_connect_result(int fd);
-/* Likewise, with an error message that names `addr` and the system's reason. */
+/* Returns how a started connect ended: 0, E_CONNREFUSED, E_DEADLINE_EXCEEDED, E_IO. The message
+ * names `addr` and the system's reason. */
 int sock_connect_finish(int fd, const struct sock_addr *addr, struct errmsg *em);
 
 /* Reads or writes what can be now. `*done` bytes > 0 and 0; E_AGAIN; E_EOF (reads only); E_CLOSED,

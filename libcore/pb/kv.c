@@ -46,15 +46,6 @@ uint8_t *pb_kv_write(const struct pb_kv *kv, uint8_t *at)
     return write_int(at, 6, (uint64_t)kv->lease);
 }
 
-int pb_kv_put(const struct pb_kv *kv, struct buf *out)
-{
-    size_t size = pb_kv_size(kv);
-    int rc = buf_reserve(out, size);
-    if (rc < 0 || size == 0) return rc;
-    pb__put_done(out, pb_kv_write(kv, out->data + out->len), size);
-    return 0;
-}
-
 static void kv_field(struct pb_kv *kv, const struct pb_field *f)
 {
     if (f->wire == PB_WIRE_LEN) {
@@ -90,12 +81,6 @@ uint8_t *pb_lease_write(const struct pb_lease *lease, uint8_t *at)
     return write_int(at, 3, (uint64_t)lease->remaining_ttl_s);
 }
 
-int pb_lease_put(const struct pb_lease *lease, struct buf *out)
-{
-    uint8_t row[PB_LEASE_BYTES_MAX];
-    return buf_put(out, row, (size_t)(pb_lease_write(lease, row) - row));
-}
-
 int pb_lease_decode(struct bytes in, struct pb_lease *out)
 {
     struct pb_lease lease = {0};
@@ -119,12 +104,6 @@ uint8_t *pb_alarm_write(const struct pb_alarm *alarm, uint8_t *at)
     at = write_int(at, 1, alarm->member_id);
     /* An enum goes out as a signed number of 64 bits: a negative one takes ten bytes. */
     return write_int(at, 2, (uint64_t)(int64_t)alarm->type);
-}
-
-int pb_alarm_put(const struct pb_alarm *alarm, struct buf *out)
-{
-    uint8_t row[PB_ALARM_BYTES_MAX];
-    return buf_put(out, row, (size_t)(pb_alarm_write(alarm, row) - row));
 }
 
 int pb_alarm_decode(struct bytes in, struct pb_alarm *out)

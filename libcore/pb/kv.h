@@ -24,8 +24,6 @@ struct pb_kv {
 size_t pb_kv_size(const struct pb_kv *kv);
 /* Writes pb_kv_size() bytes; returns the place behind them. */
 uint8_t *pb_kv_write(const struct pb_kv *kv, uint8_t *at);
-/* Appends; errors as buf_reserve(). */
-int pb_kv_put(const struct pb_kv *kv, struct buf *out);
 /* E_PROTO when malformed; `*out` is then untouched. Spans live as long as `in`. */
 int pb_kv_decode(struct bytes in, struct pb_kv *out);
 
@@ -40,7 +38,6 @@ enum { PB_LEASE_BYTES_MAX = 3 * 11, PB_ALARM_BYTES_MAX = 2 * 11 };
 
 /* Writes at most PB_LEASE_BYTES_MAX bytes; returns the place behind them. */
 uint8_t *pb_lease_write(const struct pb_lease *lease, uint8_t *at);
-int pb_lease_put(const struct pb_lease *lease, struct buf *out);
 int pb_lease_decode(struct bytes in, struct pb_lease *out);
 
 /* etcdserverpb.AlarmMember. */
@@ -51,7 +48,6 @@ struct pb_alarm {
 
 /* Writes at most PB_ALARM_BYTES_MAX bytes; returns the place behind them. */
 uint8_t *pb_alarm_write(const struct pb_alarm *alarm, uint8_t *at);
-int pb_alarm_put(const struct pb_alarm *alarm, struct buf *out);
 int pb_alarm_decode(struct bytes in, struct pb_alarm *out);
 
 #endif

@@ -15,11 +15,6 @@
 #include "pb/scan.h"
 #include "pb/wire.h"
 
-/* pb_scan() for any depth: nesting beyond PB_DEPTH_MAX takes memory from `alloc`. Also E_NOMEM. */
-int pb__scan(const ProtobufCMessageDescriptor *desc, struct bytes in,
-             const struct pb_bounds *bounds, const struct alloc *alloc, struct pb_cost *cost,
-             struct errmsg *em);
-
 enum pb__kind {
     PB__SKIP, /* unknown, or of another wire type than the field has */
     PB__SCALAR,

@@ -24,27 +24,12 @@ static uint64_t signed_bits(int64_t v)
 
 /* ---- raftpb.Entry ------------------------------------------------------------------------------- */
 
-size_t pb_entry_size(const struct pb_entry *e)
-{
-    size_t type = e->type == PB_ENTRY_NORMAL ? 0 : pb_uint_size(1, signed_bits(e->type));
-    return type + pb_uint_size(2, e->term) + pb_uint_size(3, e->index) + data_size(4, e->data);
-}
-
 uint8_t *pb_entry_write(const struct pb_entry *e, uint8_t *at)
 {
     if (e->type != PB_ENTRY_NORMAL) at = pb_write_uint(at, 1, signed_bits(e->type));
     at = pb_write_uint(at, 2, e->term);
     at = pb_write_uint(at, 3, e->index);
     return write_data(at, 4, e->data);
-}
-
-int pb_entry_put(const struct pb_entry *e, struct buf *out)
-{
-    size_t size = pb_entry_size(e);
-    int rc = buf_reserve(out, size);
-    if (rc < 0) return rc;
-    pb__put_done(out, pb_entry_write(e, out->data + out->len), size);
-    return 0;
 }
 
 int pb_entry_decode(struct bytes in, struct pb_entry *out)
@@ -71,12 +56,6 @@ uint8_t *pb_hard_state_write(const struct pb_hard_state *s, uint8_t *at)
     at = pb_write_uint(at, 1, s->term);
     at = pb_write_uint(at, 2, s->vote);
     return pb_write_uint(at, 3, s->commit);
-}
-
-int pb_hard_state_put(const struct pb_hard_state *s, struct buf *out)
-{
-    uint8_t text[PB_HARD_STATE_BYTES_MAX];
-    return buf_put(out, text, (size_t)(pb_hard_state_write(s, text) - text));
 }
 
 int pb_hard_state_decode(struct bytes in, struct pb_hard_state *out)
@@ -176,32 +155,11 @@ int pb_snap_file_decode(struct bytes in, struct pb_snap_file *out)
 
 /* ---- walpb.Record ------------------------------------------------------------------------------- */
 
-size_t pb_wal_record_size(const struct pb_wal_record *r)
-{
-    return pb_uint_size(1, signed_bits(r->type)) + pb_uint_size(2, r->crc) + data_size(3, r->data);
-}
-
 uint8_t *pb_wal_record_write_head(const struct pb_wal_record *r, uint8_t *at)
 {
     at = pb_write_uint(at, 1, signed_bits(r->type));
     at = pb_write_uint(at, 2, r->crc);
     return r->data.len == 0 ? at : pb_write_len(at, 3, r->data.len);
-}
-
-uint8_t *pb_wal_record_write(const struct pb_wal_record *r, uint8_t *at)
-{
-    at = pb_wal_record_write_head(r, at);
-    if (r->data.len > 0) memcpy(at, r->data.data, r->data.len);
-    return at + r->data.len;
-}
-
-int pb_wal_record_put(const struct pb_wal_record *r, struct buf *out)
-{
-    size_t size = pb_wal_record_size(r);
-    int rc = buf_reserve(out, size);
-    if (rc < 0) return rc;
-    pb__put_done(out, pb_wal_record_write(r, out->data + out->len), size);
-    return 0;
 }
 
 int pb_wal_record_decode(struct bytes in, struct pb_wal_record *out)
@@ -226,12 +184,6 @@ uint8_t *pb_metadata_write(const struct pb_metadata *m, uint8_t *at)
 {
     at = pb_write_uint(at, 1, m->node_id);
     return pb_write_uint(at, 2, m->cluster_id);
-}
-
-int pb_metadata_put(const struct pb_metadata *m, struct buf *out)
-{
-    uint8_t text[PB_METADATA_BYTES_MAX];
-    return buf_put(out, text, (size_t)(pb_metadata_write(m, text) - text));
 }
 
 int pb_metadata_decode(struct bytes in, struct pb_metadata *out)

@@ -27,9 +27,7 @@ struct pb_entry {
     struct bytes data;
 };
 
-size_t pb_entry_size(const struct pb_entry *e);
 uint8_t *pb_entry_write(const struct pb_entry *e, uint8_t *at);
-int pb_entry_put(const struct pb_entry *e, struct buf *out);
 int pb_entry_decode(struct bytes in, struct pb_entry *out);
 
 struct pb_hard_state {
@@ -41,7 +39,6 @@ struct pb_hard_state {
 enum { PB_HARD_STATE_BYTES_MAX = 3 * 11 };
 
 uint8_t *pb_hard_state_write(const struct pb_hard_state *s, uint8_t *at);
-int pb_hard_state_put(const struct pb_hard_state *s, struct buf *out);
 int pb_hard_state_decode(struct bytes in, struct pb_hard_state *out);
 
 /* A list of node ids; borrowed. */
@@ -61,7 +58,6 @@ struct pb_conf_state {
 
 size_t pb_conf_state_size(const struct pb_conf_state *cs);
 uint8_t *pb_conf_state_write(const struct pb_conf_state *cs, uint8_t *at);
-int pb_conf_state_put(const struct pb_conf_state *cs, struct buf *out);
 /* Lists live in `arena`. Also E_NOMEM. */
 int pb_conf_state_decode(struct bytes in, struct arena *arena, struct pb_conf_state *out);
 
@@ -124,13 +120,10 @@ struct pb_wal_record {
     struct bytes data;
 };
 
-size_t pb_wal_record_size(const struct pb_wal_record *r);
-uint8_t *pb_wal_record_write(const struct pb_wal_record *r, uint8_t *at);
 /* All before the data bytes (which the caller writes behind), for records made in place: at most
  * PB_WAL_RECORD_HEAD_BYTES_MAX bytes. */
 enum { PB_WAL_RECORD_HEAD_BYTES_MAX = 11 + 6 + 11 };
 uint8_t *pb_wal_record_write_head(const struct pb_wal_record *r, uint8_t *at);
-int pb_wal_record_put(const struct pb_wal_record *r, struct buf *out);
 int pb_wal_record_decode(struct bytes in, struct pb_wal_record *out);
 
 /* walpb.Snapshot. */
@@ -156,7 +149,6 @@ struct pb_metadata {
 enum { PB_METADATA_BYTES_MAX = 2 * 11 };
 
 uint8_t *pb_metadata_write(const struct pb_metadata *m, uint8_t *at);
-int pb_metadata_put(const struct pb_metadata *m, struct buf *out);
 int pb_metadata_decode(struct bytes in, struct pb_metadata *out);
 
 #endif

@@ -39,15 +39,6 @@ uint8_t *pb_conf_state_write(const struct pb_conf_state *cs, uint8_t *at)
     return cs->auto_leave_unset ? at : pb_write_uint(at, 5, cs->auto_leave);
 }
 
-int pb_conf_state_put(const struct pb_conf_state *cs, struct buf *out)
-{
-    size_t size = pb_conf_state_size(cs);
-    int rc = buf_reserve(out, size);
-    if (rc < 0 || size == 0) return rc;
-    pb__put_done(out, pb_conf_state_write(cs, out->data + out->len), size);
-    return 0;
-}
-
 enum { LISTS = 4 }; /* fields 1 to 4 */
 
 /* Takes the ids of one field, packed or not: only counts them while `at` is NULL. */

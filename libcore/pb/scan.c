@@ -142,9 +142,8 @@ static int scan_step(struct scan *s)
     return scan_field(s, pb__field(top->desc, f.number), &f);
 }
 
-int pb__scan(const ProtobufCMessageDescriptor *desc, struct bytes in,
-             const struct pb_bounds *bounds, const struct alloc *alloc, struct pb_cost *cost,
-             struct errmsg *em)
+int pb_scan(const ProtobufCMessageDescriptor *desc, struct bytes in, const struct pb_bounds *bounds,
+            const struct alloc *alloc, struct pb_cost *cost, struct errmsg *em)
 {
     ASSERT(bounds->depth_max >= 1);
     struct frame first[PB_DEPTH_MAX] UNZEROED;
@@ -157,11 +156,4 @@ int pb__scan(const ProtobufCMessageDescriptor *desc, struct bytes in,
     stack_deinit(&s.open);
     if (rc == 0) *cost = s.cost;
     return rc;
-}
-
-int pb_scan(const ProtobufCMessageDescriptor *desc, struct bytes in, const struct pb_bounds *bounds,
-            struct pb_cost *cost, struct errmsg *em)
-{
-    ASSERT(bounds->depth_max <= PB_DEPTH_MAX);
-    return pb__scan(desc, in, bounds, NULL, cost, em);
 }

@@ -14,6 +14,7 @@
 
 #include <protobuf-c/protobuf-c.h>
 
+#include "base/alloc.h"
 #include "base/bytes.h"
 #include "base/errmsg.h"
 #include "base/limits.h"
@@ -48,11 +49,11 @@ struct pb_cost {
 };
 
 /* Fills `*cost` for `in` as a message of type `desc`. Pure, any thread; borrows all.
- * `bounds->depth_max` is at most PB_DEPTH_MAX here; only pb_unpack_opts() has memory to go deeper.
+ * Nesting beyond PB_DEPTH_MAX takes memory from `alloc`, which may otherwise be NULL (E_NOMEM).
  *
  * Errors: E_PROTO malformed (cut, invalid tag, invalid UTF-8, a zero byte in a string); E_TOOBIG a bound is exceeded. `em` names the
  *         message type and what was wrong; `*cost` is untouched. */
 int pb_scan(const ProtobufCMessageDescriptor *desc, struct bytes in, const struct pb_bounds *bounds,
-            struct pb_cost *cost, struct errmsg *em);
+            const struct alloc *alloc, struct pb_cost *cost, struct errmsg *em);
 
 #endif

@@ -186,7 +186,7 @@ int pb_unpack_opts(const ProtobufCMessageDescriptor *desc, struct bytes in,
 {
     const struct pb_bounds *bounds = opts->bounds == NULL ? &pb_bounds_default : opts->bounds;
     struct pb_cost cost;
-    int rc = pb__scan(desc, in, bounds, arena->alloc, &cost, em);
+    int rc = pb_scan(desc, in, bounds, arena->alloc, &cost, em);
     if (rc < 0) return rc;
     struct frame first[PB_DEPTH_MAX] UNZEROED;
     struct unpack u = {.open = STACK_IN(first, arena->alloc), .arena = arena, .alias = opts->alias};

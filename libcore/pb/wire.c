@@ -113,12 +113,6 @@ bool pb_utf8_valid(struct bytes s)
 
 /* ---- writing ------------------------------------------------------------------------------------ */
 
-int pb_put_varint(struct buf *out, uint64_t v)
-{
-    uint8_t text[PB_VARINT_BYTES_MAX];
-    return buf_put(out, text, (size_t)(pb_write_varint(text, v) - text));
-}
-
 int pb_put_uint(struct buf *out, uint32_t number, uint64_t v)
 {
     uint8_t text[2 * PB_VARINT_BYTES_MAX];

@@ -173,7 +173,6 @@ static inline uint8_t *pb_write_bytes(uint8_t *at, uint32_t number, struct bytes
 }
 
 /* The same into a buffer; errors as buf_reserve(). */
-int pb_put_varint(struct buf *out, uint64_t v);
 int pb_put_uint(struct buf *out, uint32_t number, uint64_t v);
 int pb_put_len(struct buf *out, uint32_t number, size_t len);
 int pb_put_bytes(struct buf *out, uint32_t number, struct bytes s);

@@ -13,6 +13,7 @@
 #include "base/err.h"
 #include "lease/lease.h"
 #include "pb/kv.h"
+#include "pb_put.h"
 #include "test_heap.h"
 
 enum { LEASES_MAX = 64, KEYS = 16, ROW_BYTES_MAX = 64, SCAN_MAX = 8 };
@@ -297,7 +298,14 @@ static void restart(struct world *w)
     buf_init(&row, &w->heap.alloc, 1 << 16);
     for (size_t i = 0; i < w->count; i++) {
         buf_reset(&row);
-        rc = lease_encode_row(w->t, w->leases[i].id, key, &row);
+        struct lease_info info;
+        const bool found = lease_find(w->t, w->leases[i].id, &info);
+        ASSERT(found);
+        lease_encode_key(w->leases[i].id, key);
+        rc = pb_lease_put(&(struct pb_lease){.id = w->leases[i].id,
+                                             .ttl_s = info.ttl_s,
+                                             .remaining_ttl_s = info.remaining_s},
+                          &row);
         ASSERT(rc == 0);
         ASSERT(endian_load_be64(key) == (uint64_t)w->leases[i].id);
         rc = lease_load(next, buf_bytes(&row), &em);

@@ -15,6 +15,7 @@
 #include "offline/wal_fix.h"
 #include "os/heap.h"
 #include "pb/raftpb.h"
+#include "pb_put.h"
 #include "simdisk.h"
 
 enum { SNAP = 1, FRAMED = 2, ALIGN = 8 };

@@ -21,6 +21,7 @@
 #include "pb/pack.h"
 #include "pb/raftpb.h"
 #include "pb/unpack.h"
+#include "pb_put.h"
 #include "raftpb.pb-c.h"
 #include "v3electionpb.pb-c.h"
 #include "walpb.pb-c.h"

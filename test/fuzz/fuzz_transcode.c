@@ -53,7 +53,7 @@ static void try_request(const ProtobufCMessageDescriptor *type, struct bytes inp
     ASSERT(b[0].len == 0 || room[0] == b[0].data[0]);
 #endif
     /* A NUL in a string is valid protobuf, which the handler then refuses, as it does over gRPC. */
-    rc = pb_scan(type, buf_bytes(&b[0]), &pb_bounds_own, &cost, &em);
+    rc = pb_scan(type, buf_bytes(&b[0]), &pb_bounds_own, NULL, &cost, &em);
     ASSERT(rc != E_PROTO || strstr(em.text, "a string contains a zero byte") != NULL);
     ASSERT(transcode_request(type, bytes_of(input.data, len), &b[2], &b[1], &em) == 0);
     ASSERT(to_json(type, buf_bytes(&b[0]), BYTES_MAX, &b[2]) == 0);

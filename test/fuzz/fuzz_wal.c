@@ -13,6 +13,7 @@
 #include "base/err.h"
 #include "os/heap.h"
 #include "pb/raftpb.h"
+#include "pb_put.h"
 #include "simdisk.h"
 #include "wal/wal.h"
 #include "wal/wal_int.h"

@@ -228,9 +228,9 @@ def check_errors(tree):
     table = os.path.join(tree.root, "doc/spec/errors.tsv")
     ours = {}
     for number, line in enumerate(open(path), 1):
-        found = re.match(r'ERR\((\w+), GRPC_(\w+), (\d+), "(.*)"\)', line)
+        found = re.match(r'ERR\((\w+), GRPC_(\w+), "(.*)"\)', line)
         if found:
-            ours.setdefault(found.group(4), (found.group(2).replace("_", "").lower(), number))
+            ours.setdefault(found.group(3), (found.group(2).replace("_", "").lower(), number))
     compared = 0
     for line in open(table):
         words = line.rstrip("\n").split("\t")

@@ -173,9 +173,10 @@ int main(int argc, char **argv)
     struct raw r = {.fd = -1};
     size_t count = 0;
     if (argc != 2 || sock_resolve(argv[1], addrs, &count, &em) < 0) return 2;
-    int rc = sock_connect(&addrs[0], &r.fd, &em);
+    int rc = sock_connect_from(&addrs[0], NULL, &r.fd, &em);
     struct pollfd p = {.fd = r.fd, .events = POLLOUT};
-    if (rc == E_AGAIN && poll(&p, 1, CALL_LIMIT_MS) > 0) rc = sock_connect_result(r.fd);
+    if (rc == E_AGAIN && poll(&p, 1, CALL_LIMIT_MS) > 0)
+        rc = sock_connect_finish(r.fd, &addrs[0], NULL);
     kept = open_memstream(&kept_text, &kept_len);
     if (rc < 0 || kept == NULL) {
         fprintf(stderr, "raw: cannot connect to %s: %s\n", argv[1], em.text);

@@ -91,7 +91,6 @@ static void heap_gives_in_order_whatever_moved(void **state)
     test_heap_init(&memory);
     heap_init(&h, &memory.alloc, sooner);
     assert_null(heap_first(&h));
-    assert_null(heap_pop(&h));
     for (size_t i = 0; i < DEADLINES; i++) {
         d[i].at = prng_below(&p, 100);
         assert_int_equal(heap_push(&h, &d[i].item), 0);
@@ -106,7 +105,8 @@ static void heap_gives_in_order_whatever_moved(void **state)
     EXPECT_ASSERT((void)heap_push(&h, &d[0].item));
     uint64_t last = 0;
     size_t count = 0;
-    for (struct heap_item *it = heap_pop(&h); it != NULL; it = heap_pop(&h)) {
+    for (struct heap_item *it = heap_first(&h); it != NULL; it = heap_first(&h)) {
+        heap_remove(&h, it);
         const struct deadline *got = LIST_OBJECT(it, struct deadline, item);
         assert_true(got->at >= last);
         assert_false(heap_item_queued(it));

@@ -21,7 +21,6 @@ static void every_row_can_be_looked_up(void **state)
     for (int rc = -1; rc > -(int)ERR_ORDINAL_END; rc--) {
         assert_true(strncmp(err_symbol(rc), "E_", 2) == 0);
         assert_true(strlen(err_text(rc)) > 0);
-        assert_true(err_exit_code(rc) > 0);
         assert_true(err_grpc_code(rc) > GRPC_OK && err_grpc_code(rc) <= GRPC_UNAUTHENTICATED);
     }
     assert_string_equal(err_symbol(E_QUOTA), "E_QUOTA");
@@ -32,12 +31,10 @@ static void every_row_can_be_looked_up(void **state)
 static void zero_is_no_error_and_strangers_are_unknown(void **state)
 {
     (void)state;
-    assert_int_equal(err_exit_code(0), 0);
     assert_int_equal(err_grpc_code(0), GRPC_OK);
     assert_string_equal(err_text(1), "unknown error");
     assert_string_equal(err_text(-(int)ERR_ORDINAL_END), "unknown error");
     assert_string_equal(err_text(INT32_MIN), "unknown error");
-    assert_int_equal(err_exit_code(7), 1);
 }
 
 static void errno_values_are_mapped(void **state)

@@ -51,7 +51,8 @@ static void crc_of_every_length_and_alignment(void **state)
     uint8_t data[500];
     struct prng p;
     prng_init(&p, 4);
-    prng_fill(&p, data, sizeof data);
+    for (size_t i = 0; i < sizeof data; i++)
+        data[i] = (uint8_t)prng_next(&p);
     for (size_t start = 0; start < 9; start++) {
         for (size_t len = 0; len + start <= sizeof data; len++) {
             uint32_t seed = (uint32_t)prng_next(&p);
@@ -146,21 +147,6 @@ static void numbers_stay_in_their_range(void **state)
     (void)prng_between(&p, INT64_MIN, INT64_MAX);
 }
 
-static void fill_covers_any_length(void **state)
-{
-    (void)state;
-    struct prng p;
-    uint8_t data[32];
-    for (size_t len = 0; len < 20; len++) {
-        memset(data, 0xAA, sizeof data);
-        prng_init(&p, len);
-        prng_fill(&p, data, len);
-        for (size_t i = len; i < sizeof data; i++) {
-            assert_int_equal(data[i], 0xAA);
-        }
-    }
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -172,7 +158,6 @@ int main(void)
         cmocka_unit_test(prng_is_xoshiro256_starstar),
         cmocka_unit_test(equal_seeds_give_equal_sequences),
         cmocka_unit_test(numbers_stay_in_their_range),
-        cmocka_unit_test(fill_covers_any_length),
     };
     return cmocka_run_group_tests_name("base/numbers", tests, NULL, NULL);
 }

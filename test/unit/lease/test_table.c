@@ -46,25 +46,6 @@ static void test_negative_ids_are_ids(void **state)
     world_close(&w);
 }
 
-static void test_rows_are_upstreams(void **state)
-{
-    struct world w;
-    world_open(&w, 0);
-    grant(&w, 0x0102030405060708, 60);
-    (void)lease_checkpoint(w.t, 0x0102030405060708, 5, w.now_ns);
-    uint8_t key[8];
-    struct buf value;
-    buf_init(&value, &w.heap.alloc, 64);
-    assert_int_equal(lease_encode_row(w.t, 0x0102030405060708, key, &value), 0);
-    assert_memory_equal(key, "\1\2\3\4\5\6\7\10", 8);
-    const uint8_t row[] = {0x08, 0x88, 0x8e, 0x98, 0xa8, 0xc0, 0xe0,
-                           0x80, 0x81, 0x01, 0x10, 0x3c, 0x18, 0x05};
-    assert_int_equal(value.len, sizeof row);
-    assert_memory_equal(value.data, row, sizeof row);
-    buf_deinit(&value);
-    world_close(&w);
-}
-
 static void test_load_takes_rows_back(void **state)
 {
     struct world w;
@@ -320,7 +301,6 @@ int main(void)
         cmocka_unit_test(test_grant_raises_short_ttls),
         cmocka_unit_test(test_grant_refuses_in_upstreams_order),
         cmocka_unit_test(test_negative_ids_are_ids),
-        cmocka_unit_test(test_rows_are_upstreams),
         cmocka_unit_test(test_load_takes_rows_back),
         cmocka_unit_test(test_keys_come_in_byte_order),
         cmocka_unit_test(test_attach_moves_a_key),

@@ -25,6 +25,7 @@
 #include "os/disk.h"
 #include "os/rand.h"
 #include "os/rwlock.h"
+#include "pb_put.h"
 #include "realdisk.h"
 #include "test_heap.h"
 

@@ -94,11 +94,11 @@ static void a_taken_lock_keeps_both_out(void **state)
     struct filelock l = FILELOCK_NONE, second = FILELOCK_NONE;
     const struct disk *d = os_disk();
     struct disk_file *f = NULL;
-    assert_int_equal(filelock_take_wait(place.path, 0, &l), 0);
+    assert_int_equal(filelock_take(place.path, &l), 0);
     assert_int_equal(flock(place.fd, LOCK_SH | LOCK_NB), -1);
     assert_int_equal(d->open(d->arg, place.path, DISK_WRITE, 0, &f), 0);
     assert_int_equal(d->lock(d->arg, f, false), E_LOCKED);
-    assert_int_equal(filelock_take_wait(place.path, 30000000, &second), E_LOCKED);
+    assert_int_equal(filelock_take(place.path, &second), E_LOCKED);
     d->close(d->arg, f);
     filelock_drop(&l);
     assert_int_equal(l.fd, -1);

@@ -104,10 +104,10 @@ static int connect_ok(const char *text)
     size_t count = 0;
     int fd = -1;
     assert_int_equal(sock_resolve(text, a, &count, NULL), 0);
-    int rc = sock_connect(&a[0], &fd, NULL);
+    int rc = sock_connect_from(&a[0], NULL, &fd, NULL);
     assert_true(rc == 0 || rc == E_AGAIN);
     wait_for(fd, POLLOUT);
-    assert_int_equal(sock_connect_result(fd), 0);
+    assert_int_equal(sock_connect_finish(fd, &a[0], NULL), 0);
     return fd;
 }
 
@@ -200,10 +200,10 @@ static void a_refused_connection_is_told(void **state)
     sock_close(listen_ok(text)); /* a port that nobody has now */
     assert_int_equal(sock_resolve(text, a, &count, NULL), 0);
     struct errmsg em = {""};
-    int rc = sock_connect(&a[0], &fd, &em);
+    int rc = sock_connect_from(&a[0], NULL, &fd, &em);
     if (rc == E_AGAIN) {
         wait_for(fd, POLLOUT);
-        rc = sock_connect_result(fd);
+        rc = sock_connect_finish(fd, &a[0], NULL);
         sock_close(fd);
     }
     assert_int_equal(rc, E_CONNREFUSED);
@@ -249,7 +249,9 @@ static void a_unix_socket_replaces_a_dead_one_only(void **state)
     assert_string_equal(text, path);
     assert_int_equal(sock_listen_unix(path, &second, &em), E_BUSY);
     assert_non_null(strstr(em.text, "bind: address already in use"));
-    assert_int_equal(sock_connect_unix(path, &client, NULL), 0);
+    struct sock_addr addr;
+    assert_int_equal(sock_unix_addr(path, &addr), 0);
+    assert_int_equal(sock_connect_from(&addr, NULL, &client, NULL), 0);
     sock_close(client);
     sock_close(first); /* the file stays, as after a crash */
     assert_int_equal(sock_listen_unix(path, &second, NULL), 0);
@@ -285,7 +287,9 @@ static void an_abstract_socket_needs_no_file(void **state)
     assert_int_equal(sock_listen_unix(name, &listener, NULL), 0);
     sock_local_text(listener, text);
     assert_string_equal(text, name);
-    assert_int_equal(sock_connect_unix(name, &client, NULL), 0);
+    struct sock_addr addr;
+    assert_int_equal(sock_unix_addr(name, &addr), 0);
+    assert_int_equal(sock_connect_from(&addr, NULL, &client, NULL), 0);
     sock_close(client);
     sock_close(listener);
     char too_long[200];

@@ -21,6 +21,7 @@
 #include "pb/pack.h"
 #include "pb/raftpb.h"
 #include "pb/unpack.h"
+#include "pb_put.h"
 #include "shared.h"
 #include "test_heap.h"
 

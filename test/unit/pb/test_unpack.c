@@ -320,15 +320,15 @@ static void test_depth_is_bounded(void **state)
     struct pb_cost cost;
     const ProtobufCMessageDescriptor *d = &etcdserverpb__request_op__descriptor;
     struct bytes in = nested(room, sizeof room, PB_REQUEST_DEPTH_MAX);
-    assert_int_equal(0, pb_scan(d, in, &pb_bounds_default, &cost, &f->em));
+    assert_int_equal(0, pb_scan(d, in, &pb_bounds_default, NULL, &cost, &f->em));
     assert_int_equal(PB_REQUEST_DEPTH_MAX, cost.depth);
     (void)unpack(f, d, in);
     in = nested(room, sizeof room, PB_REQUEST_DEPTH_MAX + 1);
-    assert_int_equal(E_TOOBIG, pb_scan(d, in, &pb_bounds_default, &cost, &f->em));
+    assert_int_equal(E_TOOBIG, pb_scan(d, in, &pb_bounds_default, NULL, &cost, &f->em));
     assert_string_equal("etcdserverpb.RequestOp has too deep nesting", f->em.text);
-    assert_int_equal(0, pb_scan(d, in, &pb_bounds_own, &cost, &f->em));
+    assert_int_equal(0, pb_scan(d, in, &pb_bounds_own, NULL, &cost, &f->em));
     in = nested(room, sizeof room, PB_DEPTH_MAX + 1);
-    assert_int_equal(E_TOOBIG, pb_scan(d, in, &pb_bounds_own, &cost, &f->em));
+    assert_int_equal(E_TOOBIG, pb_scan(d, in, &pb_bounds_own, NULL, &cost, &f->em));
 }
 
 static void test_a_request_at_the_bound_can_be_read_as_an_entry(void **state)
@@ -340,14 +340,14 @@ static void test_a_request_at_the_bound_can_be_read_as_an_entry(void **state)
     struct bytes txn;
     assert_int_equal(0, pb_put_bytes(&f->out, 2, op));
     txn = buf_bytes(&f->out);
-    assert_int_equal(
-        0, pb_scan(&etcdserverpb__txn_request__descriptor, txn, &pb_bounds_default, &cost, &f->em));
+    assert_int_equal(0, pb_scan(&etcdserverpb__txn_request__descriptor, txn, &pb_bounds_default,
+                                NULL, &cost, &f->em));
     assert_int_equal(PB_REQUEST_DEPTH_MAX, cost.depth);
     struct buf entry;
     buf_init(&entry, &f->heap.alloc, 4096);
     assert_int_equal(0, pb_put_bytes(&entry, 6, txn));
     assert_int_equal(0, pb_scan(&etcdserverpb__internal_raft_request__descriptor, buf_bytes(&entry),
-                                &pb_bounds_own, &cost, &f->em));
+                                &pb_bounds_own, NULL, &cost, &f->em));
     buf_deinit(&entry);
 }
 
@@ -359,16 +359,16 @@ static void test_counts_and_memory_are_bounded(void **state)
         BYTES(0x12, 0, 0x12, 0, 0x12, 0); /* three steps: 1 + 3 messages, 3 elements */
     struct pb_bounds bounds = {.depth_max = 2, .count_max = 7, .memory_max = 10000};
     struct pb_cost cost;
-    assert_int_equal(0, pb_scan(d, in, &bounds, &cost, &f->em));
+    assert_int_equal(0, pb_scan(d, in, &bounds, NULL, &cost, &f->em));
     assert_int_equal(7, cost.count);
     bounds.memory_max = cost.memory_bytes;
-    assert_int_equal(0, pb_scan(d, in, &bounds, &cost, &f->em));
+    assert_int_equal(0, pb_scan(d, in, &bounds, NULL, &cost, &f->em));
     bounds.memory_max--;
-    assert_int_equal(E_TOOBIG, pb_scan(d, in, &bounds, &cost, &f->em));
+    assert_int_equal(E_TOOBIG, pb_scan(d, in, &bounds, NULL, &cost, &f->em));
     assert_string_equal("etcdserverpb.TxnRequest has too much data", f->em.text);
     bounds.memory_max++;
     bounds.count_max = 6;
-    assert_int_equal(E_TOOBIG, pb_scan(d, in, &bounds, &cost, &f->em));
+    assert_int_equal(E_TOOBIG, pb_scan(d, in, &bounds, NULL, &cost, &f->em));
     assert_string_equal("etcdserverpb.TxnRequest has too many elements", f->em.text);
     assert_int_equal(7, cost.count);
 }

@@ -179,11 +179,10 @@ static void test_puts_append_what_writers_write(void **state)
     test_heap_init(&heap);
     struct buf b;
     buf_init(&b, &heap.alloc, 1000);
-    assert_int_equal(0, pb_put_varint(&b, 300));
     assert_int_equal(0, pb_put_uint(&b, 2, 0));
     assert_int_equal(0, pb_put_len(&b, 16, 3));
     assert_int_equal(0, pb_put_bytes(&b, 1, bytes_str("hi")));
-    struct bytes want = BYTES(0xac, 0x02, 0x10, 0x00, 0x82, 0x01, 0x03, 0x0a, 0x02, 'h', 'i');
+    struct bytes want = BYTES(0x10, 0x00, 0x82, 0x01, 0x03, 0x0a, 0x02, 'h', 'i');
     assert_memory_equal(want.data, b.data, want.len);
     assert_int_equal(want.len, b.len);
     assert_int_equal(4, pb_len_size(1, 2));

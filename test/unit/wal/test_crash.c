@@ -15,6 +15,7 @@
 #include "base/crc32c.h"
 #include "base/err.h"
 #include "pb/raftpb.h"
+#include "pb_put.h"
 #include "simdisk.h"
 #include "test_heap.h"
 #include "wal/wal.h"

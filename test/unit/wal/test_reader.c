@@ -11,6 +11,7 @@
 #include "base/endian.h"
 #include "base/err.h"
 #include "pb/raftpb.h"
+#include "pb_put.h"
 #include "simdisk.h"
 #include "test_heap.h"
 #include "wal/wal.h"

@@ -339,9 +339,9 @@ static void conn_open(struct load *l, struct conn *c)
     size_t count = 0;
     struct grpc_client_opts o = grpc_client_opts_default();
     if (sock_resolve(l->endpoint, addrs, &count, NULL) < 0 || count == 0) die("no such endpoint");
-    int rc = sock_connect(&addrs[0], &c->fd, NULL);
+    int rc = sock_connect_from(&addrs[0], NULL, &c->fd, NULL);
     struct pollfd p = {.fd = c->fd, .events = POLLOUT};
-    if (rc == E_AGAIN && poll(&p, 1, -1) == 1) rc = sock_connect_result(c->fd);
+    if (rc == E_AGAIN && poll(&p, 1, -1) == 1) rc = sock_connect_finish(c->fd, &addrs[0], NULL);
     if (rc < 0) die("the server cannot be reached");
     o.pool = l->pool;
     o.authority = l->endpoint;
