@@ -54,16 +54,23 @@ enum node_divergence node_divergence(const struct node_status *status)
     return (enum node_divergence)atomic_load(&status->history.divergence);
 }
 
-/* A request of a removed member gets no further than the news of its removal. That news must not
- * reach another history, in which the ID may be in use, unless the two may be one. */
+/* The news of a removal must not close another history, in which the ID may be in use, unless the
+ * two may be one. But nobody can outvote a sole voter, so it keeps a second cluster from beginning. */
+static bool tells_of_removal(const struct node_status *status, const struct node_contact *contact)
+{
+    if (contact->holding.written && !node_holding(&status->history.holding).written) return false;
+    return node_history(status).origin == NODE__FORCED_ORIGIN ||
+           (contact->history.branch == 0 && atomic_load(&status->sole_voter));
+}
+
+/* A request of a removed member gets no further than the news of its removal. */
 bool node_admits(const struct node_status *status, const struct node_contact *contact)
 {
     const struct node_history own = node_history(status);
     if (contact->claims && atomic_load(&status->history.alone)) return false;
     if (node_divergence(status) == NODE_DIVERGED_REFOUNDED) return false;
     if (!node_histories_differ(own, contact->history)) return true;
-    return contact->removed && own.origin == NODE__FORCED_ORIGIN &&
-           (node_holding(&status->history.holding).written || !contact->holding.written);
+    return contact->removed && tells_of_removal(status, contact);
 }
 
 /* --- what a store holds: a reader may see the fields of two entries --------------------------- */
@@ -123,7 +130,11 @@ static const struct node_history_text TEXTS[NODE_HISTORY_CASES] = {
     [NODE_CLAIMED] = {"this member serves a cluster of one, and the leader of another cluster "
                       "lists it: both accept writes",
                       "save a snapshot of both sides, and stop the one that clients are not to "
-                      "use; to keep both, run `etcd-ctl member remove` for this member there"}};
+                      "use; to keep both, run `etcd-ctl member remove` for this member there"},
+    [NODE_CALLED] = {"this member was started on an empty directory as a cluster of one, but a "
+                     "member of a larger cluster with the same ID calls it",
+                     "keep the peer's data directory; " BRING_BACK "; if this is meant to be a new "
+                     "cluster, stop that peer"}};
 
 const struct node_history_text *node_history_text(uint32_t history_case)
 {

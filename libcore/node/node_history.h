@@ -29,7 +29,7 @@ enum node_divergence {
     NODE_DIVERGED_DATA,      /* for good: the member must be replaced */
     NODE_DIVERGED_HISTORY,   /* until a majority of the voters has the member's history */
     NODE_DIVERGED_REFOUNDED, /* it has founded a cluster that exists; until it is forced */
-    NODE_DIVERGED_EMPTY      /* while a voter of another history has data; not kept on disk */
+    NODE_DIVERGED_EMPTY      /* while a peer of another history has data; not kept on disk */
 };
 
 /* How a member's history relates to another one. Status has the number, so new ones go last. */
@@ -40,6 +40,7 @@ enum node_history_case {
     NODE_OTHER_IS_EMPTY,
     NODE_REFOUNDED,
     NODE_CLAIMED, /* as NODE_REFOUNDED, but it has served its own data for too long to stop */
+    NODE_CALLED,  /* as NODE_REFOUNDED, but no leader has confirmed it */
     NODE_HISTORY_CASES
 };
 

@@ -27,7 +27,7 @@ struct node__witness {
 /* Of a member that has been alone since it was founded empty. All count ticks. */
 struct node__founder {
     uint64_t age;
-    uint32_t listened, listens; /* it campaigns once the first has reached the second */
+    uint32_t listens; /* until it may campaign */
 };
 
 struct node__history {
@@ -105,6 +105,8 @@ void node__founder_committed(struct node_raft *n, const struct raft_entry *entri
 bool node__is_alone(const struct node_raft *n);
 /* Returns true while it must not campaign. */
 bool node__founder_listens(const struct node_raft *n);
+/* Returns true if it is alone, and has nothing to lose by stopping. */
+bool node__founder_is_empty(const struct node_raft *n);
 /* Sees a peer that is not listed. Returns true if it leads a cluster that claims this member. */
 bool node__founder_hear(struct node_raft *n, const struct node_contact *contact);
 

@@ -7,10 +7,8 @@
 #include "pb/raftpb.h"
 
 enum {
-    LISTEN_TICKS = 3, /* the first comes at once, so two heartbeat intervals pass */
-    /* In election timeouts. */
-    AWAIT_ELECTION_FOR = 5,
-    ESTABLISHED_AFTER = 60
+    LISTEN_TICKS = 3,      /* the first comes at once, so two heartbeat intervals pass */
+    ESTABLISHED_AFTER = 60 /* election timeouts */
 };
 
 bool node__is_alone(const struct node_raft *n)
@@ -20,7 +18,7 @@ bool node__is_alone(const struct node_raft *n)
 
 bool node__founder_listens(const struct node_raft *n)
 {
-    return n->history.founder.listened < n->history.founder.listens;
+    return n->history.founder.listens > 0;
 }
 
 static void set_founded(struct node_raft *n, int64_t founded_ms)
@@ -54,7 +52,7 @@ void node__founder_start(struct node_raft *n, const struct node_history_start *s
 void node__founder_tick(struct node_raft *n)
 {
     n->history.founder.age++;
-    n->history.founder.listened += node__founder_listens(n);
+    n->history.founder.listens -= node__founder_listens(n);
 }
 
 void node__founder_committed(struct node_raft *n, const struct raft_entry *entries, size_t count)
@@ -76,13 +74,15 @@ static bool yields_to(const struct node_raft *n, const struct node_contact *lead
            node__is_unwritten(n) || (own != 0 && own == node_history_id(leader->history));
 }
 
+bool node__founder_is_empty(const struct node_raft *n)
+{
+    return node__is_alone(n) && (node__founder_listens(n) || node__is_unwritten(n));
+}
+
 bool node__founder_hear(struct node_raft *n, const struct node_contact *contact)
 {
     struct raft_status st;
     raft_status(n->core, &st);
-    /* This member may have led them, and they need time to elect another. */
-    if (node__founder_listens(n))
-        n->history.founder.listens = AWAIT_ELECTION_FOR * n->opts.election_ticks;
     /* After a crash, the entry that adds this very peer may be yet to come. */
     const bool replayed = n->had_leader || st.applied >= st.hard_state.commit;
     if (!contact->claims || !node__is_alone(n) || !replayed) return false;

@@ -210,6 +210,7 @@ static enum node_history_case case_with(const struct node_raft *n, const struct 
     if (n->history.divergence == NODE_DIVERGED_REFOUNDED) return NODE_REFOUNDED;
     if (other->id == 0) return NODE_ONE_HISTORY;
     if (other->claims) return NODE_CLAIMED;
+    if (node__founder_is_empty(n)) return NODE_CALLED;
     if (history_is_empty(n) && other->holding.written) return NODE_OWN_IS_EMPTY;
     return own_holding(n).written && is_empty(other->holding) ? NODE_OTHER_IS_EMPTY
                                                               : NODE_TWO_HISTORIES;
@@ -261,7 +262,9 @@ static void hear_stranger(struct node_raft *n, const struct node_contact *contac
 {
     struct node__history *h = &n->history;
     const bool claims = node__founder_hear(n, contact);
-    if (!claims && (h->stranger.claims || !node_histories_differ(h->own, contact->history))) return;
+    const bool foreign = node_histories_differ(h->own, contact->history) ||
+                         node__founder_is_empty(n);
+    if (!claims && (h->stranger.claims || !foreign)) return;
     if (!claims && contact->holding.revision < h->stranger.holding.revision) return;
     h->stranger = *contact;
     h->stranger.claims = claims;
@@ -312,9 +315,11 @@ static bool is_stranded(const struct node_raft *n)
     return n->had_leader && st.lead == 0 && st.applied == st.hard_state.commit;
 }
 
-/* An empty history has nothing to lose by stopping, however many members share it. */
+/* An empty history has nothing to lose by stopping, however many members share it. A sole founder
+ * has never had a peer, so whoever calls is of an earlier cluster, which may lack a leader. */
 static bool yields_to_data(const struct node_raft *n)
 {
+    if (n->history.stranger.id != 0 && node__founder_is_empty(n)) return true;
     return voter_has_data(n, true) && history_is_empty(n) &&
            (n->history.divergence == NODE_DIVERGED_EMPTY || node__is_unwritten(n) ||
             is_stranded(n));

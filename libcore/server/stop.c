@@ -10,6 +10,7 @@
 
 #include "base/assert.h"
 #include "base/err.h"
+#include "node/node_history.h"
 #include "node/node_removal.h"
 #include "os/log.h"
 #include "os/sdnotify.h"
@@ -159,8 +160,13 @@ static const char *const advice = "data-dir used by this member must be removed"
 
 int server__removed_error(const struct server *s, struct errmsg *em)
 {
-    errmsg_set(em, "%s; the %s (%s) before `etcd-ctl member add` can bring it back", removed,
-               advice, s->config->data_dir);
+    const struct node_history own = node_history(&s->status);
+    const char *unless = own.origin != 0 && own.branch == 0
+                             ? "if it is to begin a restored or new cluster, stop the members of "
+                               "the old one; otherwise "
+                             : "";
+    errmsg_set(em, "%s; %sthe %s (%s) before `etcd-ctl member add` can bring it back", removed,
+               unless, advice, s->config->data_dir);
     return E_IO;
 }
 

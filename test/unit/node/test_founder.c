@@ -87,15 +87,25 @@ static void only_the_founding_start_listens(void **state)
     assert_true(leads());
 }
 
-static void a_follower_delays_a_founding_but_does_not_stop_it(void **state)
+/* Upstream's members tell neither a history nor their data. */
+static void a_follower_stops_an_empty_founder_while_it_calls(void **state)
 {
-    for (int tick = 2; tick < 6 * E; tick++) {
-        assert_false(yields_to(&FOLLOWER));
-        assert_int_equal(leads(), tick >= 5 * E);
+    const struct node_contact callers[] = {FOLLOWER, {.id = 8}};
+    for (size_t i = 0; i < sizeof callers / sizeof *callers; i++) {
+        for (int tick = 0; tick < 70 * E; tick++) {
+            node_raft_contact(w->raft, &callers[i]);
+            assert_int_equal(node_divergence(&w->status), NODE_DIVERGED_EMPTY);
+            pass(1);
+        }
+        assert_int_equal(atomic_load(&w->status.history.history_case), NODE_CALLED);
+        assert_int_equal(disk.divergence, NODE_NOT_DIVERGED);
+        pass(8 * E);
+        assert_int_equal(node_divergence(&w->status), NODE_NOT_DIVERGED);
+        assert_true(leads());
     }
+    write_a_key();
+    assert_false(yields_to(&FOLLOWER));
     assert_int_equal(atomic_load(&w->status.history.foreign_peers), 1);
-    pass(6 * E);
-    assert_int_equal(atomic_load(&w->status.history.foreign_peers), 0);
 }
 
 static void a_leader_stops_it_until_it_is_forced(void **state)
@@ -162,13 +172,26 @@ static void only_forced_data_without_a_history_tells_another_one_of_a_removal(vo
     assert_false(node_admits(&w->status, &removed));
 }
 
+static void a_sole_voter_tells_a_history_that_has_not_begun_of_a_removal(void **state)
+{
+    struct node_contact restored = {
+        .id = 8, .history = {ORIGIN + 1, 0}, .holding = FOLLOWER.holding, .removed = true};
+    atomic_store(&w->status.sole_voter, true);
+    assert_false(node_admits(&w->status, &restored));
+    write_a_key();
+    assert_true(node_admits(&w->status, &restored));
+    restored.history.branch = 9;
+    assert_false(node_admits(&w->status, &restored));
+}
+
 #define CASE(name) cmocka_unit_test_setup_teardown(name, found, end)
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         CASE(only_the_founding_start_listens),
-        CASE(a_follower_delays_a_founding_but_does_not_stop_it),
+        CASE(a_follower_stops_an_empty_founder_while_it_calls),
+        CASE(a_sole_voter_tells_a_history_that_has_not_begun_of_a_removal),
         CASE(a_leader_stops_it_until_it_is_forced),
         CASE(without_a_write_it_yields_at_any_age),
         CASE(with_a_write_it_yields_while_it_is_young),

@@ -9,7 +9,7 @@ from pathlib import Path
 from cluster import QUICK_ELECTIONS, READY, Cluster, last_release, upstream
 from disks import utl
 from divergence import (DIVERGED, backup, cluster_with_a_backup, expect_aside, history, history_id,
-                        mark)
+                        mark, restore)
 from harness import BIN, DEADLINE_S, expect, expect_in, tree, until
 from recovery import LAX
 
@@ -47,13 +47,13 @@ def founded(member):
 
 # --- the first member of a grown cluster ----------------------------------------------------------
 
-def grown(folder, *flags, others=None):
+def grown(folder, *flags, others=None, size=3):
     cluster = Cluster(folder, LAX, *flags, size=1)
     first = cluster[0]
     first.initial_cluster = cluster.initial_cluster()
     first.start().insist("put", "a", "real")
     until(founded(first).exists, "the record of the founding")
-    for _ in range(2):
+    for _ in range(size - 1):
         cluster.add(program=others).start()
     until(lambda: not founded(first).exists(), "the record ends with the first addition")
     return cluster, first
@@ -85,6 +85,23 @@ def the_first_member_is_wiped(folder):
     expect(first.insist("get", "a"), "a\nnew\n")
 
 
+def the_first_of_two_is_wiped(folder, others=lambda: None):
+    """The other cannot lead. The way out is the one that the log advises."""
+    cluster, first = grown(folder, *QUICK_ELECTIONS, others=others(), size=2)
+    second = cluster[1]
+    second.insist("get", "a")
+    wipe(first)
+    second.kill()
+    second.spawn()
+    expect_logged(first.spawn(), "a member of a larger cluster with the same ID calls it")
+    until(lambda: DIVERGED in history(first).get("errors", ()) and
+          first.http("/v3/kv/range", method="POST")[0] == 503, "it refuses clients")
+    expect(mark(first), None)
+    first.kill()
+    second.kill()
+    expect(start_once_with(second, FORCE).insist("get", "a"), "a\nreal\n")
+
+
 def cover(member):
     """Its volume appears while it runs."""
     os.rename(member.data, f"{member.data}.beneath")
@@ -107,7 +124,7 @@ def its_volume_is_late(folder):
 
 
 def it_never_serves(folder, others):
-    """It leads at first, so the others need an election. They must keep pace with its wait."""
+    """It leads at first, so the others need an election. They must call while it listens."""
     cluster, first = grown(folder, others=others())
     cluster.make_leader(first)
     for _ in range(7):
@@ -231,6 +248,25 @@ def a_forced_copy_without_its_history(folder, *flags):
     expect(len(forced.insist("member", "list").splitlines()), 1)
 
 
+def the_removed_are_restored_beside_a_forced_member(folder):
+    cluster, path = cluster_with_a_backup(folder)
+    history_id(*cluster.members)
+    *removed, forced = cluster.members
+    for member in cluster.members:
+        member.stop()
+    start_once_with(forced, FORCE)
+    for member in removed:
+        restore(member, path)
+        expect(member.spawn().child.wait(DEADLINE_S), 1)
+        expect_in("stop the members of the old one", member.log())
+    forced.kill()
+    history_id(*[member.spawn() for member in removed])
+    forced.start()  # now it is a stray, and closes nothing
+    for member in cluster.members:
+        until(lambda m=member: m.metric("etcd_server_other_history_peers") == 1, "the metric")
+    expect(removed[0].insist("get", "a"), "a\nold\n")
+
+
 # --- an unfinished restore ------------------------------------------------------------------------
 
 def a_restore_is_killed(folder, signum):
@@ -261,7 +297,11 @@ def register(tap):
     tap.case("empty: the volume of the first member is late", its_volume_is_late)
     tap.case("empty: two return empty, then their volumes", two_return_empty, the_volumes_return)
     tap.case("empty: a forced copy stops the others", a_forced_copy_without_its_history)
+    tap.case("empty: the first of two is wiped", the_first_of_two_is_wiped)
+    tap.case("empty: a forced member stops a restore of the others",
+             the_removed_are_restored_beside_a_forced_member)
     for name, *case in (
+            ("the first of two is wiped beside upstream's", the_first_of_two_is_wiped, upstream),
             ("the wiped first member never serves", it_never_serves, lambda: None),
             ("nor beside upstream's members", it_never_serves, upstream),
             ("nor beside those of the last release", it_never_serves, last_release),
