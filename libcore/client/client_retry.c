@@ -3,6 +3,7 @@
 
 #include "client/client_int.h"
 #include "os/seed.h"
+#include "pb/login.h"
 #include "pb/wire.h"
 
 enum {
@@ -149,6 +150,7 @@ static int log_in(struct client *c, uint64_t timeout_ns, struct client_status *s
     buf_init(&answer, o->alloc, LOGIN_BYTES_MAX);
     int rc = pb_put_bytes(&body, 1, bytes_str(o->user));
     if (rc == 0) rc = pb_put_bytes(&body, 2, bytes_str(o->password));
+    if (rc == 0 && c->endpoint_count == 1) rc = pb_put_uint(&body, PB_LOGIN_ONE_ENDPOINT, 1);
     const struct client_request req = {.path = "/etcdserverpb.Auth/Authenticate",
                                        .body = buf_bytes(&body),
                                        .timeout_ns = timeout_ns,

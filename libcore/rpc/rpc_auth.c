@@ -8,6 +8,7 @@
 
 #include "base/assert.h"
 #include "pb/describe.h"
+#include "pb/login.h"
 
 /* Fields of InternalRaftRequest. */
 enum {
@@ -182,6 +183,7 @@ struct password_job {
     const struct auth_user *user; /* of a login: verify its hash; NULL: compute `hash` */
     char hash[LOGIN_HASH_BYTES_MAX];
     char token_prefix[TOKEN_LETTERS + 1];
+    bool one_endpoint; /* see pb/login.h */
 };
 
 void rpc__auth_drop(struct rpc_call *c)
@@ -303,14 +305,18 @@ static int put_token(struct rpc_call *c, const struct auth *version, uint64_t in
 {
     const struct password_job *j = c->state;
     const struct rpc_auth *a = c->t->member->auth;
-    if (a->token_kind == LOGIN_TOKEN_SIMPLE) {
-        return buf_printf(token, "%s.%" PRIu64, j->token_prefix, index);
-    }
     if (a->token_kind == LOGIN_TOKEN_NONE) return E_AUTH_FAILED;
-    const struct login_claims claims = {
-        .revision = auth_revision(version),
-        .expires_s = (rpc__wall_ns(c->t) / 1000 + a->jwt_ttl_ns / 1000) / 1000000};
-    return login_jwt_sign(a->jwt, j->user->name, &claims, token);
+    if (a->token_kind == LOGIN_TOKEN_JWT) {
+        const struct login_claims claims = {
+            .revision = auth_revision(version),
+            .expires_s = (rpc__wall_ns(c->t) / 1000 + a->jwt_ttl_ns / 1000) / 1000000};
+        const int rc = login_jwt_sign(a->jwt, j->user->name, &claims, token);
+        if (rc < 0 || (index & RPC_LOCAL_TOKEN_BIT) == 0) return rc;
+        /* The signature has only shown that this member is meant to take logins. */
+        sodium_memzero(token->data, token->len);
+        buf_reset(token);
+    }
+    return buf_printf(token, "%s.%" PRIu64, j->token_prefix, index);
 }
 
 /* Ends a response whose header is written. */
@@ -346,21 +352,22 @@ static void logged_in(struct rpc_call *c)
     }
 }
 
-/* A member whose files are gone proposes nothing, but must give root a backup if no other member
- * can. Unless it is the only voter, it may have missed a change of the password. It then issues
- * only simple tokens, which no other member accepts. */
-static bool logs_in_locally(const struct rpc_member *m)
+/* A member whose files are gone proposes nothing, but must give root a backup. It may have missed a
+ * change of the password, so it issues a token that no other member accepts. A client that may have
+ * a better endpoint is sent there instead. */
+static bool logs_in_locally(const struct rpc_call *c)
 {
-    if (m->node == NULL || !node_has_reason(node_condition(m->node), NODE_FILES_GONE)) return false;
-    return atomic_load(&m->node->sole_voter) ||
-           (atomic_load(&m->node->lead) == 0 && m->auth->token_kind == LOGIN_TOKEN_SIMPLE);
+    const struct password_job *j = c->state;
+    const struct node_status *node = c->t->member->node;
+    if (node == NULL || !node_has_reason(node_condition(node), NODE_FILES_GONE)) return false;
+    return j->one_endpoint || atomic_load(&node->sole_voter) || atomic_load(&node->lead) == 0;
 }
 
 static void log_in_locally(struct rpc_call *c)
 {
     const struct password_job *j = c->state;
     const struct rpc_member *m = c->t->member;
-    const uint64_t index = m->next_request_id(m->arg) | UINT64_C(1) << 63; /* above every entry */
+    const uint64_t index = m->next_request_id(m->arg) | RPC_LOCAL_TOKEN_BIT;
     const struct rpc_header header = rpc__header(c->t, mvcc_revision(m->mvcc));
     buf_reset(&c->t->out);
     int rc = rpc__header_put(&header, &c->t->out);
@@ -383,11 +390,12 @@ static void verified(struct rpc_call *c)
         rpc__fail(c, c->job.wait.rc);
         return;
     }
-    for (size_t i = 0; c->t->member->auth->token_kind == LOGIN_TOKEN_SIMPLE && i < TOKEN_LETTERS;
-         i++) {
+    const bool local = logs_in_locally(c);
+    const bool simple = local || c->t->member->auth->token_kind == LOGIN_TOKEN_SIMPLE;
+    for (size_t i = 0; simple && i < TOKEN_LETTERS; i++) {
         j->token_prefix[i] = LETTERS[randombytes_uniform(sizeof LETTERS - 1)];
     }
-    if (logs_in_locally(c->t->member)) {
+    if (local) {
         log_in_locally(c);
         return;
     }
@@ -401,7 +409,7 @@ static void verify(struct rpc_call *c)
 {
     struct password_job *j = c->state;
     int rc = c->job.wait.rc;
-    if (rc == E_STEPPED_ASIDE && logs_in_locally(c->t->member)) rc = 0;
+    if (rc == E_STEPPED_ASIDE && logs_in_locally(c)) rc = 0;
     /* For the log of denials; the entry of a login names no caller. */
     c->id.who.user = bytes_str(((Etcdserverpb__AuthenticateRequest *)j->request)->name);
     (void)auth_live_refresh(c->t->member->auth->live, &j->version);
@@ -420,5 +428,12 @@ void rpc__auth_authenticate(struct rpc_call *c, struct bytes msg)
 {
     const struct rpc_member *m = c->t->member;
     if (job_begin(c, &etcdserverpb__authenticate_request__descriptor, msg) == NULL) return;
+    struct password_job *j = c->state;
+    struct pb_reader r = pb_reader_of(msg);
+    struct pb_field f;
+    while (pb_next(&r, &f) > 0) {
+        if (f.number == PB_LOGIN_ONE_ENDPOINT && f.wire == PB_WIRE_VARINT)
+            j->one_endpoint = f.value != 0;
+    }
     rpc__ask(c, RPC_ASK_READ, NULL, m->next_request_id(m->arg), verify);
 }

@@ -103,6 +103,13 @@ static int resolve_simple(struct rpc_call *c, struct bytes token)
     return auth_live_use_token(m->auth->live, index, prefix, rpc__now(c->t), &c->id.name);
 }
 
+static bool is_local(struct bytes token)
+{
+    struct bytes prefix;
+    uint64_t index;
+    return auth_token_split(token, &prefix, &index) && (index & RPC_LOCAL_TOKEN_BIT) != 0;
+}
+
 static int resolve_token(struct rpc_call *c)
 {
     struct bytes token = c->token;
@@ -112,7 +119,7 @@ static int resolve_token(struct rpc_call *c)
     }
     switch (c->t->member->auth->token_kind) {
     case LOGIN_TOKEN_SIMPLE: return resolve_simple(c, token);
-    case LOGIN_TOKEN_JWT: return resolve_jwt(c, token);
+    case LOGIN_TOKEN_JWT: return is_local(token) ? resolve_simple(c, token) : resolve_jwt(c, token);
     case LOGIN_TOKEN_NONE: break;
     }
     return E_INVALID_AUTH_TOKEN;

@@ -40,6 +40,9 @@ struct rpc_auth_thread {
     struct rpc_jwt_cache *jwts; /* NULL until the first JWT */
 };
 
+/* Set in the index of a simple token that no entry stands for, and only its member accepts. */
+#define RPC_LOCAL_TOKEN_BIT (UINT64_C(1) << 63)
+
 /* ---- rpc_auth_identity.c ---- */
 
 void rpc__auth_deinit(struct rpc_thread *t);

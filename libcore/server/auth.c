@@ -67,7 +67,7 @@ static int watch_keys(struct server *s, struct errmsg *em)
 static int64_t simple_ttl_ns(const struct server *s)
 {
     uint64_t ttl_s = s->config->auth_token_ttl;
-    if (s->auth.options.kind != LOGIN_TOKEN_SIMPLE) return 0;
+    if (s->auth.options.kind == LOGIN_TOKEN_NONE) return 0; /* beside JWTs: for local logins */
     if (ttl_s == 0) ttl_s = TOKEN_TTL_S_DEFAULT;
     return (int64_t)(ttl_s < TOKEN_TTL_S_MAX ? ttl_s : TOKEN_TTL_S_MAX) * NS_PER_S;
 }

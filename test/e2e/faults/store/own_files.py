@@ -68,14 +68,16 @@ def a_leader_hands_over_and_leaves_a_restored_directory_alone(folder):
     expect("is damaged" in m.log(), False)
 
 
-def a_password_still_gives_a_backup(folder, size=1):
-    cluster = Cluster(folder, *QUICK_ELECTIONS, "--bcrypt-cost=4", size=size).start()
+def a_password_still_gives_a_backup(folder, size=1, flags=(), spared=0):
+    cluster = Cluster(folder, *QUICK_ELECTIONS, "--bcrypt-cost=4", *flags, size=size).start()
     m = cluster.leader()
     for command in ("put a 1", "user add root:pw", "user grant-role root root", "auth enable"):
         m.insist(*command.split())
-    for member in cluster.members:
+    for member in [m, *cluster.others(m)[spared:]]:
         shutil.rmtree(member.data)
     until(lambda: metric(m, GONE) == 1, "the member steps aside")
+    for member in cluster.others(m)[:spared]:
+        member.insist("--user=root:pw", "put", "b", "under another leader")
     m.insist("--user=root:pw", "get", "a", "--consistency=s")
     expect_saved(m, "a", "--user=root:pw")
     refused = m.ctl("--user=root:wrong", "snapshot", "save", f"{folder}/no.db", check=False)
@@ -84,6 +86,13 @@ def a_password_still_gives_a_backup(folder, size=1):
 
 def all_three_are_deleted_and_a_password_still_gives_a_backup(folder):
     a_password_still_gives_a_backup(folder, 3)
+
+
+def one_of_three_with_jwts_gives_a_backup_for_a_password(folder):
+    with open(f"{folder}/key", "w") as key:
+        key.write("a secret of thirty-two characters")
+    jwt = f"--auth-token=jwt,sign-method=HS256,priv-key={key.name}"
+    a_password_still_gives_a_backup(folder, 3, [jwt], spared=2)
 
 
 def a_later_segment_of_a_separate_wal_counts(folder):
@@ -147,6 +156,7 @@ def register(tap):
         (tap.case, a_deleted_member_takes_no_write_and_still_gives_a_backup),
         (tap.case, a_leader_hands_over_and_leaves_a_restored_directory_alone),
         (tap.case, a_password_still_gives_a_backup),
+        (tap.case, one_of_three_with_jwts_gives_a_backup_for_a_password),
         (tap.case, the_store_is_locked_after_every_swap),
         (tap.long_case, all_three_are_deleted_and_a_password_still_gives_a_backup),
         (tap.long_case, a_later_segment_of_a_separate_wal_counts),
