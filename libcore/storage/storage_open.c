@@ -99,8 +99,14 @@ static int refuse_lost(const struct storage *s, const char *why, struct errmsg *
     errmsg_set(em,
                "the store %s is missing or damaged (%s) and the WAL in %s is not complete "
                "enough to rebuild it; if other members serve, replace this one; "
-               "otherwise " NODE_RESCUE_ADVICE,
+               "otherwise keep the data directory, and restore a backup",
                s->dir->db, why[0] != '\0' ? why : "no such file", s->dir->wal);
+    struct disk_stat ignored;
+    if (s->opts->disk->stat(s->opts->disk->arg, s->dir->db, &ignored) < 0) return E_CORRUPT;
+    errmsg_set(em,
+               "%s, or the intact rows, which `etcd-utl snapshot save FILE --skip-damaged "
+               "--data-dir %s --wal-dir %s` saves",
+               em->text, s->dir->root, s->dir->wal);
     return E_CORRUPT;
 }
 

@@ -9,7 +9,7 @@ import subprocess
 
 from cluster import QUICK_ELECTIONS, Cluster
 from harness import Member, expect, expect_in, until
-from sample import db, flip, tool, utl
+from sample import db, flip, patch, read, tool, utl
 
 LAX = "--strict-reconfig-check=false"
 
@@ -66,6 +66,25 @@ def a_copy_whose_wal_is_older_or_missing_is_restored_from_its_store(folder):
         m.kill()
         shutil.rmtree(m.data)
         m.data = data
+
+
+def two_bad_bytes_in_an_overwritten_value_cost_no_key(folder):
+    def restored(path, name):
+        m.data = f"{folder}/{name}"
+        m.flags = (f"--wal-dir={m.data}.wal",)
+        utl("snapshot", "restore", path, f"--data-dir={m.data}", *m.flags)
+        return m.start()
+
+    m, backup, rescue = Member(folder).start(), f"{folder}/backup.db", f"{folder}/rescue.db"
+    m.ctl("put", "a", "the-former-value")
+    m.ctl("snapshot", "save", backup)
+    m.kill()
+    restored(backup, "without-its-first-entries").ctl("put", "a", "late")
+    m.kill()
+    for found in re.finditer(b"the-former-value", read(db(m))):
+        patch(db(m), found.start(), b"TH")
+    utl(*re.search("`etcd-utl (.*?)`", advice_of(m))[1].replace("FILE", rescue).split())
+    expect(restored(rescue, "rescued").ctl("get", "a"), "a\nlate\n")
 
 
 def a_later_version_is_downgraded(folder):
@@ -138,6 +157,7 @@ def register(tap):
         a_damaged_wal_is_restored_only_without_other_voters,
         a_copied_backup_must_be_restored,
         a_copy_whose_wal_is_older_or_missing_is_restored_from_its_store,
+        two_bad_bytes_in_an_overwritten_value_cost_no_key,
         a_later_version_is_downgraded,
         force_new_cluster_warns_at_each_start,
         check_accepts_a_revoked_lease,
