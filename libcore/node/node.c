@@ -60,6 +60,11 @@ struct node_waiter *node__waiter_of(struct list *link)
     return LIST_OBJECT(link, struct node_waiter, link);
 }
 
+bool node__is_unwanted(const struct node_waiter *w)
+{
+    return w->unwanted != NULL && atomic_load(w->unwanted);
+}
+
 struct node_waiter *node__chain_from_list(struct list *head)
 {
     ASSERT(head != NULL);
@@ -116,6 +121,7 @@ void node_to_apply_deinit(struct node_to_apply *n, const struct alloc *alloc)
     ASSERT(n != NULL);
     raft_entries_free(alloc, n->entries, n->entry_count);
     alloc_free(alloc, n->conf, sizeof *n->conf);
+    rcbuf_unref(n->data);
     *n = (struct node_to_apply){.kind = n->kind};
 }
 

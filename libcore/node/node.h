@@ -67,11 +67,15 @@ struct node_waiter {
     bool no_limit;  /* set by the caller: only the client's own deadline ends it (conf changes) */
     bool gives_way; /* set by the caller: an automatic defragmentation */
     bool audited;   /* set by the caller: it writes the audit line of its entry itself */
+    bool moves;     /* set by the caller: an isolated member refuses it */
     bool read;      /* node's */
     raft_index read_index;     /* node's: what must be applied, or noted, before the answer */
     raft_term term;            /* node's: in which it was proposed */
     raft_id transferee;        /* node's: of a MoveLeader */
     struct apply_result *held; /* node's: an answer that something else must come before */
+    struct rcbuf *entry;       /* node's: of a write that may be proposed again */
+    /* Set by the caller; may be NULL. Any thread makes it true when the client has given up. */
+    const atomic_bool *unwanted;
 };
 
 /* An answer. `error` 0: for a read, it may be served now from a view of this moment; for a proposal, `result` has
@@ -90,6 +94,7 @@ enum node_to_apply_kind {
     NODE_INSTALL,   /* the snapshot at `index` is in the WAL; later spans follow it */
     NODE_REPAIR,    /* a donor's store at `index` stands for the entries up to there */
     NODE_REGISTER,  /* who waits for a request; comes before its entry can */
+    NODE_UNMARKED,  /* the repeat of request `id` has left without a mark */
     NODE_CANCEL,    /* nobody waits any more */
     NODE_LEADER,    /* this member leads `term` */
     NODE_LOST,      /* and does no more */
@@ -105,7 +110,7 @@ struct node_to_apply {
     enum node_to_apply_kind kind;
     raft_index index;           /* READ_OK, NOTED, SYNCED; SPAN: as SYNCED */
     raft_term term;             /* LEADER, LOST */
-    uint64_t id;                /* CANCEL: request id; LEAD: member */
+    uint64_t id;                /* CANCEL, UNMARKED: request id; LEAD: member */
     int error;                  /* CANCEL: what to answer */
     struct raft_entry *entries; /* SPAN: given */
     size_t entry_count;         /* SPAN */
@@ -114,12 +119,14 @@ struct node_to_apply {
     bool confirm; /* READ_OK: answers NODE_CONFIRM */
     bool early;   /* LEAD: the last leader was given up before the election timeout */
     struct raft_conf_state *conf; /* CONF_DONE: given */
+    struct rcbuf *data; /* REGISTER: given, if the request can commit only in the waiter's term */
 };
 
 enum node_to_raft_kind {
     NODE_APPLIED,     /* everything up to `index` is sealed */
     NODE_CONF_CHANGE, /* apply stands at `index`: switch, answer CONF_DONE */
     NODE_PROPOSE,     /* a request of the member itself: `data` */
+    NODE_REPEAT,      /* request `id` was lost with its leader: propose `data`, only in `term` */
     NODE_CONFIRM,     /* is this member still the leader? answer READ_OK with confirm */
     NODE_DAMAGED,     /* apply has halted, and needs a store at `index` or later */
     NODE_REPAIRED,    /* and has got one */
@@ -130,7 +137,8 @@ struct node_to_raft {
     enum node_to_raft_kind kind;
     raft_index index;
     bool ack;                     /* APPLIED: answer with NOTED */
-    struct rcbuf *data;           /* PROPOSE: given */
+    uint64_t id;                  /* REPEAT */
+    struct rcbuf *data;           /* PROPOSE, REPEAT: given */
     struct raft_conf_single conf; /* CONF_CHANGE: as raft must see it */
     raft_term
         term; /* PROPOSE: unless 0, it is dropped once this member no longer leads that term */
@@ -193,7 +201,10 @@ struct node_status {
     _Atomic uint64_t condition;   /* read it with node_condition() */
     _Atomic uint64_t stalled;     /* what node_condition_stall() adds to it */
     _Atomic bool lost_log;        /* its FATAL is for entries that it had acknowledged */
+    _Atomic uint64_t repeats;     /* writes that were proposed again */
     _Atomic bool sole_voter;
+    _Atomic uint32_t isolation;       /* read it with node_isolation() */
+    _Atomic int64_t others_compacted; /* see node_watcher_may_move() */
     /* Until the store is replaced: damage was found in it, and that has ended a compaction. */
     _Atomic bool damaged, compaction_stuck;
     _Atomic bool disk_alarm; /* its NOSPACE alarm is active, and was raised only for its disk */

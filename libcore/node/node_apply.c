@@ -4,6 +4,7 @@
 #include "alarm/alarm.h"
 #include "env/failpoint.h"
 #include "node/node_apply_int.h"
+#include "node/node_apply_repeat_int.h"
 #include "node/node_history_int.h"
 
 /* --- outputs ------------------------------------------------------------------------------------- */
@@ -119,7 +120,11 @@ static int take_note(struct node_apply *n, struct node_to_apply *note)
     case NODE_INSTALL:
         return put_span(n, (struct node__span){.snapshot_index = note->index}, note->index);
     case NODE_REPAIR: n->damage.store_index = note->index; return 0;
-    case NODE_REGISTER: node__register(n, note->waiter); return 0;
+    case NODE_REGISTER:
+        note->waiter->entry = note->data;
+        node__register(n, note->waiter);
+        return 0;
+    case NODE_UNMARKED: node__void_proof(map_u64_get(&n->waiters, note->id)); return 0;
     case NODE_CANCEL: node__cancel(n, note->id, note->error); return 0;
     case NODE_LEADER: n->lead_term = note->term; return 0;
     case NODE_LOST: on_lost(n); return 0;
@@ -229,13 +234,14 @@ void node__tell_tables(struct node_apply *n)
     tell_versions(n, &(struct apply_output){.members_changed = true, .alarms_changed = true});
 }
 
-/* A live former leader passes on the proposals that it still gets, so they get an election timeout
- * more. One whose process has ended cannot. */
+/* A live former leader passes on the unmarked proposals that it still gets, so they get an election
+ * timeout more. One whose process has ended cannot. */
 static void note_term(struct node_apply *n, raft_term term)
 {
     ASSERT(term > n->newest_term);
     n->newest_term = term;
     n->older_due_ns = n->now_ns + (n->elected_early ? 0 : node__election_ns(n));
+    node__repeat_lost(n, term);
 }
 
 /* Time for the observer, who alone has a clock: one look serves an entry's end and the next one's begin. */

@@ -6,6 +6,7 @@
 #include "alarm/alarm.h"
 #include "mvcc/replace.h"
 #include "node/node_apply_int.h"
+#include "node/node_apply_repeat_int.h"
 #include "node/node_history_int.h"
 
 int node_snapshot_check(struct raft_snapshot_meta *meta, raft_term leader_term,
@@ -80,6 +81,7 @@ int node_apply_installed(struct node_apply *n, const struct node_store *store)
     node__holding_publish(n);
     atomic_store(&n->opts.status->applied, index);
     node__tell_tables(n);
+    node__void_proofs(n);
     if (!mvcc_compact_pending(n->mvcc)) node__answer_list(n, &n->compacting);
     return 0;
 }

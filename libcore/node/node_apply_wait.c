@@ -1,5 +1,6 @@
 /* Who waits in the apply half: for a request's entry, for an index, or for something after the entry. */
 #include "node/node_apply_int.h"
+#include "node/node_apply_repeat_int.h"
 #include "node/node_condition.h"
 
 bool node__waits(void *arg, uint64_t request_id)
@@ -15,6 +16,7 @@ void node__register(struct node_apply *n, struct node_waiter *w)
     ASSERT(!w->read);
     if (w->start_ns == 0) w->start_ns = n->now_ns; /* it came before the first tick */
     if (map_u64_put(&n->waiters, w->request_id, w) < 0) {
+        node__void_proof(w);
         node__apply_reply(n, w, E_NOMEM, NULL);
         return;
     }
@@ -27,6 +29,7 @@ struct node_waiter *node__unregister(struct node_apply *n, uint64_t request_id)
     if (request_id == 0) return NULL;
     struct node_waiter *w = map_u64_remove(&n->waiters, request_id);
     if (w != NULL) list_remove(&w->link);
+    node__void_proof(w);
     return w;
 }
 
@@ -142,7 +145,7 @@ void node__expire(struct node_apply *n)
         bool lost = overtaken(n, w);
         if (!lost && n->now_ns - w->start_ns < n->timeout_ns) return;
         if (node__apply_reserve(n, 1) < 0) return;
-        (void)map_u64_remove(&n->waiters, w->request_id);
+        node__void_proof(map_u64_remove(&n->waiters, w->request_id));
         list_remove(&w->link);
         answer_held(n, w, lost ? E_TIMEOUT_DUE_TO_LEADER_FAIL : timeout_error(n, w));
     }
@@ -182,7 +185,7 @@ static void answer_waiting(struct node_apply *n, struct list *list, int error)
     while (!list_empty(list)) {
         if (node__apply_reserve(n, 1) < 0) return;
         struct node_waiter *w = node__waiter_of(list_pop_front(list));
-        (void)map_u64_remove(&n->waiters, w->request_id);
+        node__void_proof(map_u64_remove(&n->waiters, w->request_id));
         answer_held(n, w, error);
     }
 }

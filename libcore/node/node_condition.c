@@ -136,10 +136,14 @@ enum field {
     REPAIR_SERIAL,
     REPAIR_INDEX,
     DISK_ALARM,
+    TERM,
+    YIELD_TERM,
+    YIELD_COUNT,
+    YIELD_AGE_NS,
     FIELDS
 };
 
-_Static_assert(FIELDS * 11 + NODE__EVIDENCE_BYTES_MAX <= NODE_REPORT_BYTES_MAX,
+_Static_assert(FIELDS * 12 + NODE__EVIDENCE_BYTES_MAX <= NODE_REPORT_BYTES_MAX,
                "a tag and a varint for each field");
 
 struct bytes node_report_encode(const struct node_report *r, uint8_t out[NODE_REPORT_BYTES_MAX])
@@ -154,6 +158,10 @@ struct bytes node_report_encode(const struct node_report *r, uint8_t out[NODE_RE
                                      [WAL_NS] = (uint64_t)r->wal_ns,
                                      [STORE_NS] = (uint64_t)r->store_ns,
                                      [COMMIT] = r->commit,
+                                     [TERM] = r->term,
+                                     [YIELD_TERM] = r->yield.term,
+                                     [YIELD_COUNT] = r->yield.count,
+                                     [YIELD_AGE_NS] = (uint64_t)r->yield.age_ns,
                                      [APPLIED] = r->applied,
                                      [REPAIR_SERIAL] = r->repair_serial,
                                      [REPAIR_INDEX] = r->repair_index};
@@ -192,6 +200,10 @@ int node_report_decode(struct bytes wire, struct node_report *out)
                                 .store_ns = duration_of(values[STORE_NS]),
                                 .evidence = node__evidence_read(wire),
                                 .commit = values[COMMIT],
+                                .term = values[TERM],
+                                .yield = {.term = values[YIELD_TERM],
+                                          .count = (uint16_t)values[YIELD_COUNT],
+                                          .age_ns = duration_of(values[YIELD_AGE_NS])},
                                 .applied = values[APPLIED],
                                 .repair_serial = values[REPAIR_SERIAL],
                                 .repair_index = values[REPAIR_INDEX]};

@@ -11,7 +11,8 @@
 struct node_raft;
 
 /* Members exchange these as bit numbers, so new ones go at the end. A member with any reason,
- * also with one that is unknown here, gives up leadership and is not handed it. */
+ * also with one that is unknown here, is not handed leadership. It gives it up at once, unless it
+ * is only slow. */
 enum node_reason {
     NODE_DISK_SLOW,
     NODE_WAL_HUNG,
@@ -121,6 +122,13 @@ void node_raft_disks(struct node_raft *n, const struct node_disks *disks);
 
 /* --- reports between members: raft actor ------------------------------------------------------ */
 
+/* The last time that a leader gave up its leadership for a slow disk or slow links. */
+struct node_yield {
+    raft_term term; /* that it led; 0: none is known */
+    uint32_t count; /* of those that followed each other closely, with this one */
+    int64_t age_ns;
+};
+
 struct node_report {
     raft_id from, to;
     uint32_t reasons;
@@ -134,6 +142,8 @@ struct node_report {
     /* Not 0: the receiver is to send its store once, at `repair_index` or later. */
     uint64_t repair_serial;
     raft_index repair_index;
+    raft_term term; /* the sender's; 0 from version 0.2.0 */
+    struct node_yield yield;
 };
 
 enum node_report_outcome {

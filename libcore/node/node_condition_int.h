@@ -46,6 +46,8 @@ struct node__condition {
     struct node__pace wal, store;
     int64_t slow_spent_ns; /* in slow syncs, since the last quick one */
     int64_t slow_seen_ns;  /* when there last was a slow one */
+    size_t unsynced_bytes; /* of the entries that the WAL was given, and has not synced */
+    size_t tick_bytes;     /* of those that were unsynced at any time since the last tick */
 
     /* Full. */
     bool low;
@@ -77,6 +79,8 @@ void node__condition_tick(struct node_raft *n);
 void node__condition_hear(struct node_raft *n, const struct raft_message *m);
 /* Returns true while the member leaves elections to the others. */
 bool node__holds_back(const struct node_raft *n);
+/* Begins a transfer of leadership to a voter without a reason. Returns false if it cannot now. */
+bool node__step_aside(struct node_raft *n);
 /* Sets or clears a reason that is not judged from the disks, and publishes the result. */
 void node__condition_set(struct node_raft *n, enum node_reason reason, bool present);
 bool node__is_diverged(const struct node_raft *n);

@@ -9,6 +9,7 @@
 
 /* A chain of waiters by link.next: how they travel in a note. */
 struct node_waiter *node__waiter_of(struct list *link);
+bool node__is_unwanted(const struct node_waiter *w);
 
 /* Takes all waiters out of `head` and returns them as a chain; NULL for none. */
 struct node_waiter *node__chain_from_list(struct list *head);

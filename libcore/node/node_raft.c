@@ -139,10 +139,16 @@ static void on_persist(struct node_raft *n, struct raft_persist *p)
                                            .must_sync = p->must_sync});
     }
     if (p->ack_count == 0) return;
+    size_t bytes = 0;
+    for (size_t i = 0; i < p->entry_count; i++)
+        bytes += rcbuf_bytes(p->entries[i].data).len;
+    n->condition.unsynced_bytes += bytes;
+    n->condition.tick_bytes += bytes;
     n->tickets[n->ticket_at.end++] =
         (struct node__ticket){.seq = n->seq_next - 1,
                               .acks = p->acks,
                               .ack_count = p->ack_count,
+                              .entry_bytes = bytes,
                               .snapshot_index = p->snapshot ? p->snapshot->meta.index : 0};
 }
 
@@ -362,6 +368,7 @@ int node_raft_tick(struct node_raft *n, int64_t now_ns)
     if (first) n->round_start_ns = n->round_sent_ns = now_ns;
     n->now_ns = now_ns;
     node__condition_tick(n);
+    node__yield_tick(n);
     node__history_tick(n);
     node__compare_tick(n);
     bool waits = node__election_waits(n) || node__founder_listens(n);
@@ -562,6 +569,7 @@ int node_raft_persisted(struct node_raft *n, uint64_t seq)
     while (n->ticket_at.head < n->ticket_at.end && n->tickets[n->ticket_at.head].seq <= seq) {
         int rc = on_ticket(n, &n->tickets[n->ticket_at.head]);
         if (rc < 0) return rc;
+        n->condition.unsynced_bytes -= n->tickets[n->ticket_at.head].entry_bytes;
         node__drop_first(&n->ticket_at);
     }
     n->seq_done = seq;
@@ -588,7 +596,8 @@ int node_raft_note(struct node_raft *n, struct node_to_raft *note)
     switch (note->kind) {
     case NODE_APPLIED: return on_applied(n, note);
     case NODE_CONF_CHANGE: node__log_conf_change(n, note); return on_conf_change(n, note);
-    case NODE_PROPOSE: return node__own_proposal(n, note);
+    case NODE_PROPOSE:
+    case NODE_REPEAT: return node__own_proposal(n, note);
     case NODE_CONFIRM: n->confirm_wanted = true; return 0;
     case NODE_DAMAGED: node__repair_begin(n, note->index); return 0;
     case NODE_REPAIRED: node__repair_end(n); return 0;

@@ -82,6 +82,11 @@ void node_raft_advance(struct node_raft *n, uint32_t ticks);
 int node_raft_message(struct node_raft *n, const struct raft_message *m);
 void node_raft_unreachable(struct node_raft *n, raft_id id);
 
+/* A connection on which member `id` has made the promise of doc/decisions/repeated-proposals.md
+ * has opened or closed. The driver must write a marked proposal only to such a connection, and
+ * only once; without one it drops the message. */
+void node_raft_promise(struct node_raft *n, raft_id id, bool open);
+
 /* The process of member `id` has probably ended. If it was the leader, an election begins early:
  * at once, or after half an election timeout of silence if such a report has lately proved
  * false. */

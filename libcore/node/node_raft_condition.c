@@ -3,7 +3,8 @@
 #include "node/node_space.h"
 
 enum {
-    FACTOR = 4, /* by which a disk call must exceed the usual ones to be slow or hung */
+    FACTOR = 4,   /* by which a disk call must exceed the usual ones to be slow or hung */
+    BYTE_NS = 30, /* that a sync may take for each of its bytes: 33 MB/s */
     /* In election timeouts. */
     SLOW_ENDS_AFTER = 5,       /* of quick syncs */
     SLOW_FORGOTTEN_AFTER = 30, /* without any sync */
@@ -74,10 +75,11 @@ static bool is_slow(struct node_raft *n)
     int64_t others_ns = node__others_pace_ns(n, true);
     int64_t limit_ns = others_ns < 0 ? INT64_MAX : most(NODE__SLOW_NS_MIN, FACTOR * others_ns);
     if (has(n, NODE_DISK_SLOW)) limit_ns /= 2;
-    int64_t running_ns = p->running_ns >= limit_ns ? p->running_ns : 0;
-    if (p->last_ns > 0)
-        c->slow_spent_ns = p->last_ns >= limit_ns ? c->slow_spent_ns + p->spent_ns : 0;
-    if (running_ns > 0 || p->last_ns >= limit_ns) c->slow_seen_ns = n->now_ns;
+    int64_t allowed_ns = (int64_t)c->tick_bytes * BYTE_NS;
+    int64_t running_ns = p->running_ns - allowed_ns >= limit_ns ? p->running_ns : 0;
+    bool ended_slowly = p->last_ns - allowed_ns >= limit_ns;
+    if (p->last_ns > 0) c->slow_spent_ns = ended_slowly ? c->slow_spent_ns + p->spent_ns : 0;
+    if (running_ns > 0 || ended_slowly) c->slow_seen_ns = n->now_ns;
     int64_t quiet_ns = n->now_ns - c->slow_seen_ns;
     if (quiet_ns >= SLOW_FORGOTTEN_AFTER * election_ns) c->slow_spent_ns = 0;
     if (!has(n, NODE_DISK_SLOW))
@@ -111,6 +113,7 @@ static void judge_pace(struct node_raft *n)
     set_reason(n, NODE_WAL_HUNG, is_hung(n, &c->wal, NODE_WAL_HUNG));
     set_reason(n, NODE_STORE_HUNG, is_hung(n, &c->store, NODE_STORE_HUNG));
     c->now.stays_hung = most(c->wal.running_ns, c->store.running_ns) >= n->timeout_ns;
+    c->tick_bytes = c->unsynced_bytes;
 }
 
 /* --- full ------------------------------------------------------------------------------------- */
@@ -203,9 +206,22 @@ void node__condition_hear(struct node_raft *n, const struct raft_message *m)
 bool node__holds_back(const struct node_raft *n)
 {
     const struct node__condition *c = &n->condition;
+    if (n->now_ns < n->yielding.rests_until_ns) return true;
     if (n->leading || c->now.reasons == 0) return false;
     if (node__abstains(n)) return true;
     return n->disk_full || c->silent_ticks < HOLD_BACK_FOR * n->opts.election_ticks;
+}
+
+bool node__step_aside(struct node_raft *n)
+{
+    struct node__condition *c = &n->condition;
+    if (n->now_ns < c->hand_over_ns) return false;
+    raft_id to = node__sound_successor(n);
+    if (to == 0 || raft_transfer_leader(n->core, to) < 0) return false;
+    c->hand_over_ns = n->now_ns + HAND_OVER_AGAIN_AFTER * node__raft_election_ns(n);
+    LOG(n->opts.log, LOG_WARN, "stepping aside; transferring leadership",
+        LOGF_HEX("transferee-member-id", to));
+    return true;
 }
 
 static void lead_tick(struct node_raft *n, const struct raft_status *st)
@@ -216,12 +232,9 @@ static void lead_tick(struct node_raft *n, const struct raft_status *st)
     /* Its election timer stands still, and would keep it from voting for a successor. */
     if (node__holds_back(n) && st->lead != 0 && c->silent_ticks >= n->opts.election_ticks)
         (void)raft_forget_leader(n->core);
-    if (!leads || c->now.reasons == 0 || st->transferee != 0 || n->now_ns < c->hand_over_ns) return;
-    raft_id to = node__sound_successor(n);
-    if (to == 0 || raft_transfer_leader(n->core, to) < 0) return;
-    c->hand_over_ns = n->now_ns + HAND_OVER_AGAIN_AFTER * node__raft_election_ns(n);
-    LOG(n->opts.log, LOG_WARN, "stepping aside; transferring leadership",
-        LOGF_HEX("transferee-member-id", to));
+    /* node_raft_yield.c decides for a disk that is only slow. */
+    const bool urgent = (c->now.reasons & ~(1U << NODE_DISK_SLOW)) != 0;
+    if (leads && urgent && st->transferee == 0) (void)node__step_aside(n);
 }
 
 /* A leader whose files are gone gets an election timeout to bring its successor up to date. */

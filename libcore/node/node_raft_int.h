@@ -7,6 +7,7 @@
 #include "node/node_raft.h"
 #include "node/node_rejoin_int.h"
 #include "node/node_transfer_int.h"
+#include "node/node_yield_int.h"
 
 /* How long a round of reads waits before it asks again (server-behaviour.md 12). */
 #define NODE__READ_RESEND_NS INT64_C(500000000)
@@ -32,8 +33,18 @@ struct node__waiting {
     enum raft_entry_type type;
     struct rcbuf *data;
     struct node_waiter *waiter; /* NULL: the member's own, or forwarded by another member */
-    raft_term term;             /* as node_to_raft.term */
+    uint64_t repeat_id;         /* not 0: a repeat, whose waiter is in the apply half */
+    /* Not 0: it is dropped in any other term, and only a repeat is forwarded. */
+    raft_term term;
     int64_t start_ns;
+};
+
+/* The members that take marked proposals. */
+struct node__promises {
+    raft_id ids[NODE__FOLLOWERS_MAX];
+    size_t count;
+    raft_id lost_id;       /* the leader whose connection has closed; nothing is forwarded to it, */
+    int64_t lost_until_ns; /* until then */
 };
 
 /* What waits for one write. */
@@ -41,6 +52,7 @@ struct node__ticket {
     uint64_t seq;
     struct raft_message *acks;
     size_t ack_count;
+    size_t entry_bytes;
     raft_index snapshot_index; /* not 0: the write has this received snapshot */
     raft_index conf_index;     /* not 0: the write precedes this configuration change */
     struct raft_conf_single conf;
@@ -108,6 +120,7 @@ struct node_raft {
     struct node__waiting *waiting;
     struct node__window waiting_at;
     size_t waiting_bytes;
+    struct node__promises promises;
     struct node__ticket *tickets;
     struct node__window ticket_at;
     uint64_t seq_next;
@@ -149,6 +162,7 @@ struct node_raft {
     bool turn_due;           /* its pre-vote waits for the WAL */
 
     struct node__condition condition;
+    struct node__yielding yielding;
     struct node__history history;
     struct node__comparison comparison;
     struct node__repair repair;

@@ -3,6 +3,8 @@
 
 /* What a WAL record holds, less the frame around the entry. */
 enum { FORWARDED_ENTRY_BYTES_MAX = WAL_RECORD_BYTES_MAX - 1024 };
+/* Enough for a leader to dial again, or to be found dead. */
+enum { PROMISE_AWAITED_TICKS = 2 };
 
 static int enqueue(struct node_raft *n, struct node__waiting w)
 {
@@ -56,18 +58,28 @@ int node_raft_propose(struct node_raft *n, const struct node_request *req)
     return 0;
 }
 
+/* Its caller may cancel unseen, so a repeat does not wait for a leader. */
+static bool is_stranded(const struct node_raft *n, const struct node__waiting *w)
+{
+    if (w->repeat_id == 0) return false;
+    struct raft_status st;
+    raft_status(n->core, &st);
+    return st.lead == 0;
+}
+
 int node__own_proposal(struct node_raft *n, struct node_to_raft *note)
 {
     ASSERT(note->data != NULL);
-    const struct node__waiting w = {.data = note->data, .term = note->term};
-    /* A full queue drops it: whatever the member asks of itself, it asks again. */
-    if (!n->stopping && enqueue(n, w) == E_NOMEM) return E_NOMEM;
+    const struct node__waiting w = {.data = note->data, .repeat_id = note->id, .term = note->term};
+    /* A full queue drops it: whatever the member asks of itself, it asks again, and a repeated
+     * write times out. */
+    if (!n->stopping && !is_stranded(n, &w) && enqueue(n, w) == E_NOMEM) return E_NOMEM;
     node_to_raft_deinit(note);
     return 0;
 }
 
 /* They join the local ones: the leader writes both together, and a member that is handing over its
- * leadership passes them on afterwards instead of dropping them. */
+ * leadership passes them on afterwards instead of dropping them, unless they are marked. */
 int node__forwarded_proposal(struct node_raft *n, const struct raft_message *m)
 {
     ASSERT(m->type == RAFT_MSG_PROP);
@@ -78,7 +90,8 @@ int node__forwarded_proposal(struct node_raft *n, const struct raft_message *m)
         /* Every member would stop at an entry that it cannot write or apply. */
         if (e->type != RAFT_ENTRY_NORMAL && e->type != RAFT_ENTRY_CONF_CHANGE) return E_INVAL;
         if (rcbuf_bytes(e->data).len > FORWARDED_ENTRY_BYTES_MAX) return E_INVAL;
-        int rc = enqueue(n, (struct node__waiting){.type = e->type, .data = e->data});
+        const struct node__waiting w = {.type = e->type, .data = e->data, .term = m->log_term};
+        int rc = enqueue(n, w);
         if (rc < 0) return rc == E_NOMEM ? rc : E_AGAIN;
     }
     return 0;
@@ -109,38 +122,97 @@ void node__fail_waiting(struct node_raft *n, int error)
         drop_waiting(n, n->waiting_at.head, error);
 }
 
-/* Fills `entries` from the front of the queue, and returns how many items that covers. A leader
- * takes all, as one write; a follower as many as fit one message. */
-static size_t gather(const struct node_raft *n, const struct raft_status *st,
-                     struct raft_entry *entries, size_t *count)
+static size_t promise_place(const struct node__promises *p, raft_id id)
 {
-    bool leads = st->state == RAFT_LEADER;
-    size_t bytes = 0;
-    size_t i = n->waiting_at.head;
-    ASSERT(i < n->waiting_at.end);
-    for (*count = 0; i < n->waiting_at.end; i++) {
-        const struct node__waiting *w = &n->waiting[i];
-        if (w->term != 0 && !(leads && w->term == st->hard_state.term)) continue;
-        bytes += rcbuf_bytes(w->data).len;
-        if (!leads && *count > 0 && bytes > NODE__MESSAGE_BYTES_MAX) break;
-        entries[(*count)++] = (struct raft_entry){.type = w->type, .data = w->data};
-    }
-    return i - n->waiting_at.head;
+    size_t i = 0;
+    while (i < p->count && p->ids[i] != id)
+        i++;
+    return i;
 }
 
-/* The first `count` items are raft's now, or were of a term that has ended. */
-static void hand_on(struct node_raft *n, size_t count, raft_term term)
+void node_raft_promise(struct node_raft *n, raft_id id, bool open)
 {
-    ASSERT(count > 0);
-    for (; count > 0; count--) {
-        const struct node__waiting *w = &n->waiting[n->waiting_at.head];
-        if (w->waiter != NULL) {
-            w->waiter->term = term;
-            node__out_note(n, (struct node_to_apply){.kind = NODE_REGISTER, .waiter = w->waiter});
-        }
-        release(n, w);
-        node__drop_first(&n->waiting_at);
+    struct node__promises *p = &n->promises;
+    const size_t i = promise_place(p, id);
+    ASSERT(id != 0);
+    if (open) {
+        if (i == p->count && i < sizeof p->ids / sizeof *p->ids) p->ids[p->count++] = id;
+        if (id == p->lost_id) p->lost_id = 0;
+    } else if (i < p->count) {
+        p->ids[i] = p->ids[--p->count];
+        if (id != n->lead_told) return;
+        p->lost_id = id;
+        p->lost_until_ns = n->now_ns + PROMISE_AWAITED_TICKS * n->opts.tick_ns;
     }
+}
+
+static bool is_repeatable(const struct node__waiting *w)
+{
+    if (w->repeat_id != 0) return true;
+    return w->type == RAFT_ENTRY_NORMAL && w->waiter != NULL && !w->waiter->no_limit;
+}
+
+static bool has_lapsed(const struct node__waiting *w, const struct raft_status *st)
+{
+    if (w->term == 0) return false;
+    return w->term != st->hard_state.term || (st->state != RAFT_LEADER && w->repeat_id == 0);
+}
+
+/* The front of the queue, as raft takes it at once. */
+struct batch {
+    size_t covered; /* items */
+    size_t count;   /* of those, the ones that have not lapsed */
+    bool marked;
+};
+
+/* Fills `entries`. A leader takes all items, as one write; a follower as many as fit one message,
+ * which has one mark. */
+static struct batch gather(const struct node_raft *n, const struct raft_status *st,
+                           struct raft_entry *entries)
+{
+    const bool leads = st->state == RAFT_LEADER;
+    const bool promised = !leads && promise_place(&n->promises, st->lead) < n->promises.count;
+    struct batch b = {.covered = 0};
+    size_t bytes = 0;
+    for (; n->waiting_at.head + b.covered < n->waiting_at.end; b.covered++) {
+        const struct node__waiting *w = &n->waiting[n->waiting_at.head + b.covered];
+        if (has_lapsed(w, st)) continue;
+        const bool marked = promised && is_repeatable(w);
+        bytes += rcbuf_bytes(w->data).len;
+        if (!leads && b.count > 0 && (bytes > NODE__MESSAGE_BYTES_MAX || marked != b.marked)) break;
+        b.marked = marked;
+        entries[b.count++] = (struct raft_entry){.type = w->type, .data = w->data};
+    }
+    ASSERT(b.covered > 0);
+    return b;
+}
+
+static int propose_batch(struct node_raft *n, const struct batch *b,
+                         const struct raft_entry *entries)
+{
+    if (b->count == 0) return 0;
+    return b->marked ? raft_propose_marked(n->core, entries, b->count)
+                     : raft_propose(n->core, entries, b->count);
+}
+
+/* The first item is raft's now, or has lapsed. The note precedes every entry that is committed from
+ * now on. */
+static void hand_on(struct node_raft *n, const struct raft_status *st, bool marked)
+{
+    const struct node__waiting *w = &n->waiting[n->waiting_at.head];
+    const bool in_term = marked || st->state == RAFT_LEADER;
+    if (w->waiter != NULL) {
+        struct node_to_apply note = {.kind = NODE_REGISTER, .waiter = w->waiter};
+        if (in_term && is_repeatable(w)) note.data = rcbuf_ref(w->data);
+        w->waiter->term = st->hard_state.term;
+        node__out_note(n, note);
+    } else if (w->repeat_id != 0 && !has_lapsed(w, st)) {
+        const struct node_to_apply note = {.kind = NODE_UNMARKED, .id = w->repeat_id};
+        if (!in_term) node__out_note(n, note);
+        atomic_fetch_add_explicit(&n->opts.status->repeats, 1, memory_order_relaxed);
+    }
+    release(n, w);
+    node__drop_first(&n->waiting_at);
 }
 
 void node__propose_waiting(struct node_raft *n)
@@ -151,30 +223,45 @@ void node__propose_waiting(struct node_raft *n)
     struct raft_status st;
     raft_status(n->core, &st);
     if (st.lead == 0 || st.transferee != 0 || node__out_reserve(n, total) < 0) return;
+    if (st.lead == n->promises.lost_id && n->now_ns < n->promises.lost_until_ns) return;
     struct raft_entry *entries = alloc_new(n->alloc, total * sizeof *entries);
     while (entries != NULL && n->waiting_at.head < n->waiting_at.end) {
-        size_t count = 0;
-        size_t covered = gather(n, &st, entries, &count);
+        const struct batch b = gather(n, &st, entries);
         /* No leader after all, or no memory: they wait on. */
-        if (count > 0 && raft_propose(n->core, entries, count) < 0) break;
-        hand_on(n, covered, st.hard_state.term);
+        if (propose_batch(n, &b, entries) < 0) break;
+        for (size_t i = 0; i < b.covered; i++)
+            hand_on(n, &st, b.marked);
     }
     alloc_free(n->alloc, entries, total * sizeof *entries);
 }
 
-/* "Not accepted by raft (no leader): DeadlineExceeded after T." */
+/* Returns the error that ends the item's wait, or 0. "Not accepted by raft (no leader):
+ * DeadlineExceeded after T." */
+static int end_of_wait(const struct node_raft *n, const struct node__waiting *w)
+{
+    if (w->waiter != NULL && w->waiter->no_limit) return 0;
+    if (w->waiter != NULL && n->lead_told == 0 && node__is_unwanted(w->waiter)) return E_CANCELED;
+    return n->now_ns - w->start_ns >= n->timeout_ns || is_stranded(n, w) ? E_DEADLINE_EXCEEDED : 0;
+}
+
 void node__waiting_tick(struct node_raft *n, bool first)
 {
+    size_t kept = n->waiting_at.head;
     ASSERT(n->timeout_ns > 0);
     for (size_t i = n->waiting_at.head; i < n->waiting_at.end; i++) {
         struct node__waiting *w = &n->waiting[i];
         /* What came before the first tick has waited since now. */
         if (first) w->start_ns = n->now_ns;
         if (first && w->waiter != NULL) w->waiter->start_ns = n->now_ns;
-        if (w->waiter != NULL && w->waiter->no_limit) continue;
-        if (n->now_ns - w->start_ns < n->timeout_ns || node__out_reserve(n, 1) < 0) continue;
-        drop_waiting(n, i, E_DEADLINE_EXCEEDED);
+        const int error = end_of_wait(n, w);
+        if (error == 0 || node__out_reserve(n, 1) < 0) {
+            n->waiting[kept++] = *w;
+            continue;
+        }
+        node__out_error(n, w->waiter, error);
+        release(n, w);
     }
+    n->waiting_at.end = kept;
 }
 
 int node_raft_cancel(struct node_raft *n, uint64_t request_id, int error)

@@ -135,7 +135,7 @@ static bool is_news(const struct node_report *now, const struct node_report *tol
            now->consent != told->consent || pace_differs(now->wal_ns, told->wal_ns) ||
            pace_differs(now->store_ns, told->store_ns) || now->applied != told->applied ||
            node__evidence_is_news(&now->evidence, &told->evidence) ||
-           now->repair_serial != told->repair_serial;
+           now->repair_serial != told->repair_serial || now->yield.term != told->yield.term;
 }
 
 bool node_raft_next_report(struct node_raft *n, struct node_report *out)
@@ -158,6 +158,8 @@ bool node_raft_next_report(struct node_raft *n, struct node_report *out)
                                            .wal_ns = pace_ns(&c->wal),
                                            .store_ns = pace_ns(&c->store),
                                            .evidence = node__evidence_for(n, r),
+                                           .term = atomic_load(&n->opts.status->term),
+                                           .yield = node__last_yield(n),
                                            .commit = atomic_load(&n->opts.status->commit),
                                            .applied = node__rejoin_applied(n, r->id)};
         if (!due && !is_news(&report, &r->told)) continue;
@@ -204,5 +206,6 @@ void node_raft_report(struct node_raft *n, const struct node_report *report)
     if (report->commit >= r->alarm_index) r->alarm_index = report->disk_alarm ? report->commit : 0;
     r->heard = *report;
     r->heard_ns = n->now_ns;
+    node__yield_hear(n, report->yield);
     if (report->from == n->lead_told) c->leader_commit = report->commit;
 }

@@ -75,6 +75,9 @@ struct peer_handler {
     /* Gives a request for a path outside /raft (peer/exchange.h), unknown paths included. `req`
      * stays valid until peer_exchange_respond(), which must follow. */
     void (*on_request)(void *arg, struct peer_exchange *x, const struct http1_request *req);
+    /* A stream on which `id` takes marked proposals has opened or closed. An owner with this
+     * callback makes the same promise to its peers (doc/decisions/repeated-proposals.md). */
+    void (*on_promise)(void *arg, raft_id id, bool open);
 };
 
 struct peer_listener {
@@ -106,7 +109,7 @@ struct peer_opts {
      * Called in the same way. Both or neither may be NULL. */
     struct peer_history (*history)(void *arg);
     bool (*admits)(void *arg, const struct peer_contact *contact);
-    struct peer_handler handler; /* every callback is required */
+    struct peer_handler handler; /* every callback but on_promise is required */
 };
 
 /* --- life ------------------------------------------------------------------------------------- */
@@ -161,7 +164,8 @@ uint64_t peer_foreign_since_ns(struct peer_transport *t, raft_id id);
  * peer_opts.alloc, and leaves them empty; the array stays the caller's. Not for MsgSnap. A message
  * to an unknown ID is dropped; one that meets a full queue or a lack of memory is dropped too, and
  * in the first case on_unreachable is called. Small messages may be written to the socket by this
- * call, which does not block. */
+ * call, which does not block. A MsgProp with a `log_term` is marked: it is written to a stream
+ * with the promise, or else dropped. */
 void peer_send(struct peer_transport *t, struct raft_message *messages, size_t count);
 
 /* Frees a batch and whatever its messages still hold; the owner may have moved entries out of a

@@ -25,6 +25,9 @@ enum {
 
 /* --- members ---------------------------------------------------------------------------------- */
 
+#define PEER_PROMISE_HEADER "X-Etcd-C-Proposals"
+#define PEER_PROMISE        "in-term"
+
 /* The stream on which this member reads from a peer. The reader dials. */
 struct peer_reader {
     struct peer_member *member;
@@ -43,6 +46,7 @@ struct peer_reader {
 struct peer_writer {
     struct peer_member *member;
     struct peer_conn *conn; /* NULL: not attached */
+    bool promised;          /* its request had PEER_PROMISE_HEADER */
     struct peer_encoder encoder;
     uint64_t put_bytes;  /* given to the connection */
     uint64_t left_bytes; /* of these, how many had left at `progress_ns` */

@@ -305,12 +305,14 @@ static int dial(struct peer_reader *r, struct errmsg *em)
                    r->kind == PEER_STREAM_MSGAPP ? "msgapp" : "message", t->id_text);
     char to[PEER_ID_TEXT_BYTES];
     peer__id_text(r->member->id, to);
-    struct http1_field fields[PEER_FIELDS_MAX];
+    struct http1_field fields[PEER_FIELDS_MAX + 1];
+    size_t count = peer__fields(t, "X-Raft-To", to, fields);
+    if (r->kind == PEER_STREAM_MESSAGE && t->opts.handler.on_promise != NULL) {
+        fields[count++] =
+            (struct http1_field){bytes_str(PEER_PROMISE_HEADER), bytes_str(PEER_PROMISE)};
+    }
     const struct http1_request_head head = {
-        .method = "GET",
-        .target = path,
-        .fields = fields,
-        .field_count = peer__fields(t, "X-Raft-To", to, fields)};
+        .method = "GET", .target = path, .fields = fields, .field_count = count};
     peer__link_deadline(r->link, t->opts.dial_timeout_ms + t->opts.read_timeout_ms);
     return peer__link_request(r->link, head);
 }

@@ -52,10 +52,19 @@ static void chunk_end(struct peer_writer *w)
     put(w, NULL, bytes_str("\r\n"));
 }
 
+static void set_promised(struct peer_writer *w, bool promised)
+{
+    const struct peer_transport *t = w->member->t;
+    if (w->promised == promised || t->opts.handler.on_promise == NULL) return;
+    w->promised = promised;
+    if (!t->down) t->opts.handler.on_promise(t->opts.handler.arg, w->member->id, promised);
+}
+
 static void detach(struct peer_writer *w)
 {
     w->conn->writer = NULL;
     w->conn = NULL;
+    set_promised(w, false);
 }
 
 void peer__writer_end(struct peer_writer *w)
@@ -78,6 +87,8 @@ void peer__writer_attach(struct peer_member *m, enum peer_stream kind, struct pe
     *w = (struct peer_writer){
         .member = m, .conn = c, .encoder.kind = kind, .progress_ns = peer__mono_ns()};
     c->writer = w;
+    const struct bytes promise = http1_request_get(c->req, PEER_PROMISE_HEADER);
+    set_promised(w, kind == PEER_STREAM_MESSAGE && bytes_eq(promise, bytes_str(PEER_PROMISE)));
     peer__reader_hurry(&m->readers[kind]);
     peer__activate(m);
     log_writer(w, LOG_INFO, "established TCP streaming connection with remote peer");
@@ -196,11 +207,22 @@ static struct peer_writer *writer_of(struct peer_member *to, const struct raft_m
     return &to->writers[appends ? PEER_STREAM_MSGAPP : PEER_STREAM_MESSAGE];
 }
 
+/* The sender of a marked proposal will repeat it, so no other receiver may ever see it. Dropping it
+ * is as if it had been written to the last stream just before that was lost. */
+static bool may_carry(const struct peer_writer *w, const struct raft_message *m)
+{
+    return w->promised || m->type != RAFT_MSG_PROP || m->log_term == 0;
+}
+
 static void route(struct peer_transport *t, const struct raft_message *m)
 {
     struct peer_member *to = receiver_of(t, m);
     if (to == NULL) return;
     struct peer_writer *w = writer_of(to, m);
+    if (!may_carry(w, m)) {
+        counter_add_own(&to->counts.sent_failures, 1);
+        return;
+    }
     bool sent = w->conn != NULL ? stream_send(w, m) : pipeline_send(to, m);
     if (!sent) dropped(to, m);
 }
@@ -214,6 +236,7 @@ static bool find_idle_streams(struct peer_transport *t, const struct raft_messag
         if (to == NULL) return false;
         out[i] = writer_of(to, &messages[i]);
         if (out[i]->conn == NULL || net_queued(out[i]->conn->net) > 0) return false;
+        if (!may_carry(out[i], &messages[i])) return false;
     }
     return true;
 }

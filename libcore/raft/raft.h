@@ -178,6 +178,8 @@ int raft_step(struct raft *r, const struct raft_message *m);
  * to the leader. Errors: E_NOMEM; E_AGAIN no leader, a transfer is under way, or uncommitted_bytes_max. A conf
  * change that may not be proposed now is replaced by an empty entry, as upstream does. */
 int raft_propose(struct raft *r, const struct raft_entry *entries, size_t n);
+/* Likewise, and the message to the leader is marked: its `log_term` is this member's term. */
+int raft_propose_marked(struct raft *r, const struct raft_entry *entries, size_t n);
 
 /* Starts an election unless leader, not a voter, or a committed conf change is not applied yet. */
 int raft_campaign(struct raft *r);
@@ -185,6 +187,10 @@ int raft_campaign(struct raft *r);
 /* Opens a read round; RAFT_READ_OK brings `context` back. Takes a reference. Nothing comes when there is no
  * leader: ask again. Errors: E_NOMEM, E_AGAIN (no leader known). */
 int raft_read_index(struct raft *r, struct rcbuf *context);
+
+/* The leader becomes a follower, and tells the voter `to` to campaign at once, with whatever log it
+ * has. Errors: E_NOMEM. */
+int raft_step_down(struct raft *r, raft_id to);
 
 int raft_transfer_leader(struct raft *r, raft_id to);
 int raft_forget_leader(struct raft *r);

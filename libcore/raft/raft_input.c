@@ -194,15 +194,27 @@ void raft_skip_ticks(struct raft *r, uint32_t n)
     r->election_elapsed = n >= max - r->election_elapsed ? max : r->election_elapsed + n;
 }
 
-int raft_propose(struct raft *r, const struct raft_entry *entries, size_t n)
+static int propose(struct raft *r, raft_term mark, const struct raft_entry *entries, size_t n)
 {
     ASSERT(n > 0);
     int rc = raft__begin(r, n);
     if (rc < 0) return rc;
     /* raft only borrows the entries of a message that is stepped, so the cast takes nothing away. */
-    struct raft_message m = {.type = RAFT_MSG_PROP, .from = r->opts.id, .entry_count = n};
+    struct raft_message m = {
+        .type = RAFT_MSG_PROP, .from = r->opts.id, .log_term = mark, .entry_count = n};
     m.entries = (struct raft_entry *)(uintptr_t)entries;
     return raft__step(r, &m);
+}
+
+int raft_propose(struct raft *r, const struct raft_entry *entries, size_t n)
+{
+    return propose(r, 0, entries, n);
+}
+
+int raft_propose_marked(struct raft *r, const struct raft_entry *entries, size_t n)
+{
+    ASSERT(r->term != 0);
+    return propose(r, r->term, entries, n);
 }
 
 int raft_campaign(struct raft *r)
@@ -222,6 +234,16 @@ int raft_read_index(struct raft *r, struct rcbuf *context)
     const struct raft_message m = {
         .type = RAFT_MSG_READ_INDEX, .from = r->opts.id, .entries = &e, .entry_count = 1};
     return raft__step(r, &m);
+}
+
+int raft_step_down(struct raft *r, raft_id to)
+{
+    ASSERT(r->state == RAFT_LEADER);
+    int rc = raft__begin(r, 0);
+    if (rc < 0) return rc;
+    raft__send_timeout_now(r, to);
+    raft__become_follower(r, r->term, 0);
+    return 0;
 }
 
 int raft_transfer_leader(struct raft *r, raft_id to)

@@ -152,6 +152,7 @@ void rpc__ask(struct rpc_call *c, enum rpc_ask ask, struct rcbuf *entry, uint64_
     w->entry = entry;
     memset(&w->waiter, 0, sizeof w->waiter);
     w->waiter.request_id = id;
+    w->waiter.unwanted = &c->job.unwanted;
     if (c->account.audit != NULL) rpc__audit_ask(c);
     rpc__chain(c->t, w);
 }

@@ -40,6 +40,7 @@ struct peer_event {
     struct call_item call; /* first */
     struct peer_batch *batch;
     raft_id id;
+    bool open;
     struct node_contact contact;
 };
 
@@ -77,6 +78,18 @@ static void step_gone(struct server *s, struct call_item *call)
     node_raft_unreachable(s->raft.node, e->id);
     node_raft_peer_gone(s->raft.node, e->id);
     alloc_free(s->alloc, e, sizeof *e);
+}
+
+static void step_promise(struct server *s, struct call_item *call)
+{
+    struct peer_event *e = (struct peer_event *)(void *)call;
+    node_raft_promise(s->raft.node, e->id, e->open);
+    alloc_free(s->alloc, e, sizeof *e);
+}
+
+static void on_promise(void *arg, raft_id id, bool open)
+{
+    post_event(arg, (struct peer_event){.id = id, .open = open}, step_promise);
 }
 
 static void on_messages(void *arg, struct peer_batch *batch)
@@ -345,6 +358,7 @@ int server__peers_init(struct server *s, struct errmsg *em)
                                          .on_messages = on_messages,
                                          .on_unreachable = on_unreachable,
                                          .on_refused = on_refused,
+                                         .on_promise = on_promise,
                                          .on_removed = on_removed,
                                          .on_snapshot = server__on_snapshot,
                                          .on_request = server__on_peer_request};

@@ -148,6 +148,9 @@ void call_propose(struct client *c, uint32_t field, struct bytes message, client
     header.auth_revision = who.revision;
     if (who.user.len > 0) header.username = (char *)(uintptr_t)who.user.data;
     (void)pb_put_bytes(&entry, FIELD_HEADER, client_encode(c, &header.base));
+    atomic_bool *unwanted = alloc_zero(&c->sim->region.alloc, sizeof *unwanted);
+    (void)map_u64_put(&c->sim->unwanted, call->id, unwanted);
+    call->wait.waiter.unwanted = unwanted;
     world_note(&c->sim->world, "proposes", h->id, call->id & UINT32_MAX, field);
     propose(h, call, &entry);
 }
@@ -184,9 +187,22 @@ static void step_cancel(struct host *h, struct job *job)
     (void)node_raft_cancel(h->p->raft, job->u.number, E_CANCELED);
 }
 
+void call_repeated(struct host *h, uint64_t request_id)
+{
+    struct sim *s = h->sim;
+    const atomic_bool *unwanted = map_u64_get(&s->unwanted, request_id);
+    world_note(&s->world, "repeats", h->id, request_id & UINT32_MAX, 0);
+    s->counts[COUNT_REPEATS]++;
+    if (unwanted != NULL && atomic_load(unwanted))
+        world_fail(&s->world, "once: member %" PRIu64 " repeats a canceled write", h->id);
+}
+
+/* For a write, the server only sets the flag. */
 void call_cancel(struct client *c)
 {
-    if (client_is_connected(c))
+    atomic_bool *unwanted = map_u64_get(&c->sim->unwanted, c->request_id);
+    if (unwanted != NULL) atomic_store(unwanted, true);
+    if (client_is_connected(c) && (unwanted == NULL || world_chance(&c->sim->world, 30)))
         host_post(c->host, LANE_RAFT, step_cancel)->u.number = c->request_id;
     c->request_id = 0;
     if (c->done != NULL) c->done(c, E_CANCELED, NULL);

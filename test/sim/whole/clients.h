@@ -105,6 +105,8 @@ void call_read(struct client *c, struct bytes txn, bool serializable, client_don
 void call_renew(struct client *c, client_done_fn done);
 /* Gives the call up; it may still take effect. */
 void call_cancel(struct client *c);
+/* Checks that the host may propose the request again. */
+void call_repeated(struct host *h, uint64_t request_id);
 void call_move_leader(struct host *h, raft_id to);
 /* Takes a question that the host's node has answered. */
 void call_renewed(struct host *h, struct node_lease_question *q);

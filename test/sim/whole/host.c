@@ -123,6 +123,7 @@ static void tick_raft(struct host *h, struct job *job)
     if (h->sim->plan.rejoins) rejoin_tick(h);
     catch_up_check(h);
     host_send_reports(h);
+    host_tend_streams(h);
     host_check_history(h);
     if (p->leaving && atomic_load(&p->status.handed_over)) (void)node_raft_stop(p->raft);
 }

@@ -84,6 +84,12 @@ struct host_calls {
     struct node_disk_calls ended;
 };
 
+/* A connection on which a peer takes marked proposals. */
+struct host_stream {
+    bool open;
+    uint64_t reader_life;
+};
+
 /* What a crash loses. It lives in the host's region. */
 struct process {
     struct lane lanes[LANE_COUNT];
@@ -102,6 +108,7 @@ struct process {
         raft_term failed_term;     /* not 0: the last one failed, */
         uint64_t failed_tick;      /* when `ticks` had this value */
     } sending[NET_HOSTS];
+    struct host_stream streams[NET_HOSTS];
     raft_index log_from; /* the WAL's end at the start, or the last snapshot received */
     struct wal_places places;
     uint64_t ticks;       /* of the raft actor */
@@ -223,6 +230,14 @@ void host_stop(struct host *h);
 void host_raft_flush(struct host *h);
 void host_apply_flush(struct host *h);
 void host_io_flush(struct host *h);
+
+/* --- streams (host_stream.c) --- */
+
+void host_tend_streams(struct host *h);
+void host_close_stream(struct host *h, raft_id peer);
+/* Return false if the message is a marked proposal that is lost at this end. */
+bool host_stream_write(const struct host *h, struct raft_message *m);
+bool host_stream_read(const struct host *h, const struct raft_message *m);
 
 /* --- files (host_wal.c, host_store.c, host_snapshot.c) --- */
 

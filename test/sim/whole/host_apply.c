@@ -16,6 +16,7 @@ static void give_note(struct host *h, const struct node_to_raft *note)
     bool held = note->kind == NODE_PROPOSE && note->term != 0 && sim_leader(s) != h;
     if (held && !s->healing && (s->plan.faults & 1U << FAULT_TRANSFER) != 0)
         call_move_leader(h, sim_any_host(s)->id);
+    if (note->kind == NODE_REPEAT) call_repeated(h, note->id);
     host_post(h, LANE_RAFT, step_note)->u.to_raft = *note;
 }
 

@@ -36,6 +36,7 @@ void host_send(struct host *h, const struct raft_message *m)
         copy.entry_count = (size_t)world_scale(&s->world, 1, (int64_t)m->entry_count);
     bool aimed = s->lasting.phase == LASTING_STRUCK && s->plan.lasting->passes != NULL;
     if (aimed && !s->plan.lasting->passes(s, &copy)) return;
+    if (!host_stream_write(h, &copy)) return;
     copy.entries = NULL;
     if (copy.entry_count > 0)
         copy.entries = alloc_new(alloc, copy.entry_count * sizeof *m->entries);
@@ -54,7 +55,7 @@ static void step_message(struct host *h, struct job *job)
 
 void host_receive(struct host *h, struct raft_message *m)
 {
-    if (h->p == NULL || (h->p->removed & model_bit(m->from)) != 0) {
+    if (h->p == NULL || (h->p->removed & model_bit(m->from)) != 0 || !host_stream_read(h, m)) {
         raft_message_deinit(m, &h->sim->region.alloc);
         return;
     }
@@ -71,6 +72,7 @@ static void step_lost_peer(struct host *h, struct job *job)
 void host_lose_peer(struct host *h, raft_id peer, bool refused)
 {
     if (h->p == NULL) return;
+    host_close_stream(h, peer);
     struct job *job = host_post(h, LANE_RAFT, step_lost_peer);
     job->u.number = peer;
     job->ok = !refused;
@@ -161,6 +163,7 @@ static void give_note(struct host *h, struct node_to_apply *note)
                    " before the sync of its commit",
                    h->id, note->index);
     }
+    h->sim->counts[COUNT_UNMARKED_REPEATS] += note->kind == NODE_UNMARKED;
     if (note->kind == NODE_LEADER) check_leader(h, note->term);
     if (note->kind == NODE_LEAD && note->id == h->id)
         h->sim->counts[COUNT_EARLY_ELECTIONS] += note->early;

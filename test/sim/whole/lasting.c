@@ -187,6 +187,9 @@ static void written(struct client *c, int error, const struct apply_result *resu
     struct lasting *l = &s->lasting;
     int64_t took_us = s->world.now_us - c->sent_us;
     int64_t limit_us = s->plan.lasting->write_us_max;
+    bool early = took_us < 5 * WORLD_S && (healthy_voters(s) & model_bit(l->through)) != 0;
+    if (error < 0 && !s->healing && s->plan.lasting->loses_no_write && early)
+        world_fail(&s->world, "once: a write is lost with its leader: %s", err_symbol(error));
     if (error < 0 || s->healing) return;
     if (limit_us != 0 && has_settled(s, c->sent_us) && took_us > limit_us) {
         world_fail(&s->world,
@@ -310,8 +313,11 @@ static void advance(struct client *c)
 void lasting_probe_step(struct client *c)
 {
     struct sim *s = c->sim;
-    /* A proposal that was forwarded to a leader which then failed is lost. */
-    if (c->request_id != 0 && s->world.now_us - c->sent_us > bound_us(s) / LASTING_TIMEOUTS)
+    /* A proposal may be lost on its way, or wait at the member that was struck. */
+    bool waits = s->plan.lasting->loses_no_write &&
+                 (healthy_voters(s) & model_bit(s->lasting.through)) != 0;
+    if (c->request_id != 0 && !waits &&
+        s->world.now_us - c->sent_us > bound_us(s) / LASTING_TIMEOUTS)
         call_cancel(c);
     advance(c);
     if (s->lasting.phase == LASTING_OVER || s->lasting.phase == LASTING_CALM) return;

@@ -43,6 +43,10 @@ struct lasting_kind {
     int64_t write_us_max;
     /* Once the first bound has passed, no member may win an election. */
     bool keeps_leader;
+    /* No leader may give up its leadership for slowness. */
+    bool never_yields;
+    /* The probe cancels no write, and none fails before the request timeout. */
+    bool loses_no_write;
 };
 
 /* In election timeouts. An election takes one to two of them, and may have to be repeated after a
@@ -59,6 +63,7 @@ struct lasting {
     uint32_t unhealthy;   /* a set of members */
     int64_t majority_us;  /* since when the healthy voters have been a majority */
     raft_term term;       /* of the leader, once the first bound has passed */
+    raft_term yield_term; /* of the last leader that has yielded */
 
     /* Of a fault that is aimed at the commit of one entry. */
     raft_id aimed_at;
@@ -81,6 +86,8 @@ bool lasting_is_running(const struct sim *s);
 void lasting_step(struct sim *s, enum lasting_occasion occasion);
 /* Changes the value of the first put among the entries, for the lasting fault of a wrong apply. */
 void lasting_misapply(struct host *h, struct node_to_apply *span);
+/* Checks the rule `yield`; a member has reported that the leader of `term` yielded. */
+void lasting_saw_yield(struct sim *s, raft_term term);
 /* Returns the plan's election timeout. */
 int64_t lasting_timeout_us(const struct sim *s);
 

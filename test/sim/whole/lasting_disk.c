@@ -182,8 +182,10 @@ const struct lasting_kind lasting_slow_one = {.name = "SLOWER THAN THE OTHERS",
                                               .plan = at_rest,
                                               .begin = slow_one,
                                               .check = check_slow,
+                                              .bound_timeouts = 36,
                                               .keeps_leader = true};
 const struct lasting_kind lasting_slow_all = {.name = "AS SLOW AS THE OTHERS",
                                               .plan = at_rest,
                                               .begin = slow_all,
-                                              .check = check_nobody_aside};
+                                              .check = check_nobody_aside,
+                                              .never_yields = true};

@@ -37,6 +37,7 @@ static void draw_load(struct plan *p, struct world *w)
 {
     p->writers = 1 + (uint32_t)world_below(w, 4);
     p->think_us = p->writers * world_scale(w, 30 * WORLD_MS, 200 * WORLD_MS);
+    p->patience_us = WORLD_S;
     p->watchers = (uint32_t)world_below(w, 3);
     p->lessees = (uint32_t)world_below(w, 4);
     p->locks = world_chance(w, 60);
@@ -139,13 +140,33 @@ static void focus_on_damage(struct plan *p, struct world *w)
     p->duration_us += 4 * WORLD_S;
 }
 
+/* Leaders change under patient writers, while members restart as other programs. */
+static void focus_on_repeats(struct plan *p, struct world *w)
+{
+    p->founders = world_chance(w, 80) ? 3 : 5;
+    p->swaps = world_chance(w, 70);
+    p->writers = 6;
+    p->think_us = 100 * WORLD_MS;
+    p->patience_us = 5 * WORLD_S;
+    p->watchers = 0;
+    p->snapshot_count = (uint64_t)world_scale(w, 4, 64);
+    p->catchup_entries = p->transfer_bytes = 0;
+    p->weather.delay_high_us = world_scale(w, 10 * WORLD_MS, 80 * WORLD_MS);
+    p->faults &= BIT(PAUSE) | BIT(SLOW_LINK) | BIT(ONE_WAY) | BIT(CRASH) | BIT(SLOW_APPLY) |
+                 BIT(STOP);
+    p->faults |= BIT(TRANSFER);
+    p->fault_every_us = 200 * WORLD_MS;
+    p->fault_lasts_us = 2 * WORLD_S;
+}
+
 void plan_draw(struct plan *p, struct world *w)
 {
     static const uint32_t sizes[] = {1, 1, 2, 3, 3, 3, 3, 3, 3, 4, 5, 5, 6, 7};
     static void (*const themes[])(struct plan *, struct world *) = {
-        focus_on_resets, focus_on_leases,  focus_on_leases, focus_on_snapshots, focus_on_snapshots,
-        focus_on_birth,  focus_on_members, focus_on_reads,  lasting_plan,       lasting_plan,
-        lasting_plan,    lasting_plan,     rejoin_plan,     focus_on_damage};
+        focus_on_resets,    focus_on_leases, focus_on_leases,  focus_on_snapshots,
+        focus_on_snapshots, focus_on_birth,  focus_on_members, focus_on_reads,
+        lasting_plan,       lasting_plan,    lasting_plan,     lasting_plan,
+        rejoin_plan,        focus_on_damage, lasting_plan,     focus_on_repeats};
     *p = (struct plan){.founders = sizes[world_below(w, sizeof sizes / sizeof *sizes)]};
     p->duration_us = world_chance(w, 2) ? world_between(w, 30 * WORLD_S, 120 * WORLD_S)
                                         : world_between(w, 5 * WORLD_S, 12 * WORLD_S);
@@ -156,7 +177,7 @@ void plan_draw(struct plan *p, struct world *w)
     if (world_chance(w, 50)) p->faults &= (uint32_t)prng_next(&w->prng);
     p->fault_every_us = world_scale(w, 150 * WORLD_MS, 2 * WORLD_S);
     p->fault_lasts_us = world_scale(w, 500 * WORLD_MS, 6 * WORLD_S);
-    uint64_t theme = world_below(w, 19);
+    uint64_t theme = world_below(w, 21);
     if (theme < sizeof themes / sizeof *themes) themes[theme](p, w);
     if (p->lasting == NULL && (p->faults & BIT(FULL_DISK)) != 0 && world_chance(w, 60))
         p->maintenance_us = world_scale(w, WORLD_S, 15 * WORLD_S);

@@ -141,7 +141,7 @@ static struct ref_answer execute(struct ref *r, const request_msg *req)
 static void keep_answer(struct ref *r, uint64_t request_id, struct ref_answer answer)
 {
     if (map_u64_get(&r->answers, request_id) != NULL)
-        world_fail(r->w, "linearizability: entry %" PRIu64 " repeats a request", r->index);
+        world_fail(r->w, "once: entry %" PRIu64 " repeats a request", r->index);
     struct ref_answer *kept = alloc_new(r->alloc, sizeof *kept);
     *kept = answer;
     kept->index = r->index;

@@ -179,6 +179,7 @@ static void begin(struct sim *s, const struct runner_seed *seed)
     check_init(&s->check, w, (struct model_conf){0});
     ref_init(&s->ref, w, alloc, s->counts);
     map_u64_init(&s->hashes, alloc, 0);
+    map_u64_init(&s->unwanted, alloc, 0);
     buf_init(&s->totals, alloc, SIZE_MAX / 2);
     buf_init(&s->scratch, alloc, BYTES_MAX);
     arena_init(&s->arena, alloc, BYTES_MAX);

@@ -47,6 +47,7 @@ struct plan {
     uint32_t joiners;    /* so many of them, from ID 1 on, join instead of bootstrapping */
     uint32_t strangers;  /* a set of members that run upstream, or an earlier release */
     bool upgrades;       /* a restart may make them ours */
+    bool swaps;          /* each start decides whether a member knows marked proposals */
 
     /* Settings of the members. */
     int64_t tick_us;
@@ -70,7 +71,8 @@ struct plan {
 
     /* Clients. */
     uint32_t writers, watchers, lessees;
-    int64_t think_us; /* at most, between two steps of a writer */
+    int64_t think_us;    /* at most, between two steps of a writer */
+    int64_t patience_us; /* after which a client may cancel its call */
     bool locks, auth, compacts, reconfigures;
     bool damages; /* stores */
 
@@ -96,10 +98,11 @@ struct sim {
     size_t client_count;
     struct backend_memory **stores;
     size_t store_count;
-    struct buf totals;     /* for each committed entry, a uint64_t: the bytes up to it */
-    raft_index changed_at; /* the last committed entry that changes the members, or tries to */
-    struct map_u64 hashes; /* by compacted revision and revision */
-    struct buf scratch;    /* for encoding a request */
+    struct buf totals;       /* for each committed entry, a uint64_t: the bytes up to it */
+    raft_index changed_at;   /* the last committed entry that changes the members, or tries to */
+    struct map_u64 hashes;   /* by compacted revision and revision */
+    struct map_u64 unwanted; /* by request ID: the flag of a write's waiter */
+    struct buf scratch;      /* for encoding a request */
     struct arena arena;
     struct lasting lasting;
     struct rejoins rejoins;

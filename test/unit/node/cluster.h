@@ -13,6 +13,7 @@ struct peer {
     struct member_world w; /* first */
     bool cut;              /* nothing reaches it or leaves it */
     bool frozen;           /* it does not run */
+    bool throttled;        /* the entries that it sends do not arrive */
     bool disk_stuck;
     bool apply_stuck; /* raft is not told what has been applied */
     node_version version;
@@ -79,6 +80,7 @@ static inline void deliver(struct peer *from, struct raft_message *m)
     from->proposals_forwarded += m->type == RAFT_MSG_PROP;
     from->reads_forwarded += m->type == RAFT_MSG_READ_INDEX;
     from->acks_sent += m->type == RAFT_MSG_APP_RESP;
+    if (from->throttled && m->type == RAFT_MSG_APP && m->entry_count > 0) return;
     if (!reaches(from, to)) {
         node_raft_unreachable(from->w.raft, m->to);
         return;

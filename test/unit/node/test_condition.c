@@ -104,12 +104,89 @@ static void a_slow_leader_hands_over_and_returns_by_itself(void **state)
     pass(5);
     assert_int_equal(condition(old).reasons, BIT(DISK_SLOW));
     assert_true(node_is_ready(condition(old)));
+    pass(29 * E);
+    assert_ptr_equal(leader(), old);
+    pass(E + 2);
     assert_ptr_not_equal(elect(), old);
     sight(old)->sync_ns = MS;
     pass(4 * E);
     assert_int_equal(condition(old).reasons, BIT(DISK_SLOW));
     pass(E + 1);
     assert_int_equal(condition(old).reasons, 0);
+    cluster_end();
+}
+
+/* Returns how many election timeouts pass until `p` no longer leads; at most `limit`. */
+static int timeouts_led(const struct peer *p, int limit)
+{
+    int count = 0;
+    for (; count < limit * E && leader() == p; count++)
+        pass(1);
+    return count / E;
+}
+
+static int timeouts_led_slowly(void)
+{
+    struct peer *old = elect();
+    sight(old)->sync_ns = 400 * MS;
+    int count = timeouts_led(old, 200);
+    sight(old)->sync_ns = MS;
+    return count;
+}
+
+static void each_hand_over_for_a_slow_disk_needs_longer_until_there_is_calm(void **state)
+{
+    begin();
+    assert_in_range(timeouts_led_slowly(), 30, 31);
+    pass(60 * E);
+    assert_in_range(timeouts_led_slowly(), 60, 61);
+    pass(360 * E);
+    assert_in_range(timeouts_led_slowly(), 30, 31);
+    cluster_end();
+}
+
+static void spells_of_slow_syncs_move_no_leader(void **state)
+{
+    struct peer *first = begin();
+    for (int i = 0; i < 20; i++) {
+        sight(first)->sync_ns = 200 * MS;
+        pass(25);
+        assert_int_equal(condition(first).reasons, BIT(DISK_SLOW));
+        sight(first)->sync_ns = MS;
+        pass(95);
+        assert_ptr_equal(leader(), first);
+    }
+    cluster_end();
+}
+
+static void a_slow_leader_that_holds_clients_up_hands_over_soon(void **state)
+{
+    struct peer *old = begin();
+    old->apply_stuck = true;
+    put_many(other(old, 0), 1);
+    assert_in_range(timeouts_led_slowly(), 2, 3);
+    old->apply_stuck = false;
+    cluster_end();
+}
+
+static void a_sync_may_take_longer_for_its_bytes(void **state)
+{
+    static uint8_t value[1000 * 1000];
+    struct peer *first = begin();
+    Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
+    Etcdserverpb__InternalRaftRequest req = ETCDSERVERPB__INTERNAL_RAFT_REQUEST__INIT;
+    put.key = (ProtobufCBinaryData){1, value};
+    put.value = (ProtobufCBinaryData){sizeof value, value};
+    put.lease = 1; /* unknown, so that the store stays small */
+    req.put = &put;
+    sight(first)->sync_ns = 100 * MS;
+    for (int i = 0; i < E + 2; i++) {
+        (void)propose(first, &req);
+        pass(1);
+    }
+    assert_int_equal(condition(first).reasons, 0);
+    pass(E + 2);
+    assert_int_equal(condition(first).reasons, BIT(DISK_SLOW));
     cluster_end();
 }
 
@@ -151,6 +228,41 @@ static void a_pause_of_the_process_is_not_the_disks_fault(void **state)
     pass(2);
     assert_int_equal(condition(follower).reasons, 0);
     cluster_end();
+}
+
+/* --- slow links ------------------------------------------------------------------------------- */
+
+static int timeouts_led_throttled(int limit)
+{
+    struct peer *old = elect();
+    old->throttled = true;
+    (void)member_put(&old->w, 0);
+    int count = timeouts_led(old, limit);
+    old->throttled = false;
+    return count;
+}
+
+static void throttled_leaders_step_down_ever_more_seldom(void **state)
+{
+    begin();
+    assert_int_equal(timeouts_led_throttled(200), 2);
+    assert_non_null(leader());
+    assert_in_range(timeouts_led_throttled(200), 60, 61);
+    assert_in_range(timeouts_led_throttled(200), 120, 121);
+    cluster_end();
+}
+
+static void a_throttled_leader_stays_unless_a_majority_reports_sound_disks(void **state)
+{
+    for (int fault = 0; fault < 3; fault++) {
+        struct peer *first = begin();
+        sight(other(first, 0))->mute = fault == 0;
+        sight(other(first, 0))->disks.store_stalled = fault == 1;
+        for (size_t i = 0; fault == 2 && i < CLUSTER_SIZE; i++)
+            sights[i].sync_ns = 1500 * MS;
+        assert_int_equal(timeouts_led_throttled(10), 10);
+        cluster_end();
+    }
 }
 
 /* --- hung ------------------------------------------------------------------------------------- */
@@ -587,6 +699,12 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_slow_leader_hands_over_and_returns_by_itself),
+        cmocka_unit_test(each_hand_over_for_a_slow_disk_needs_longer_until_there_is_calm),
+        cmocka_unit_test(spells_of_slow_syncs_move_no_leader),
+        cmocka_unit_test(a_slow_leader_that_holds_clients_up_hands_over_soon),
+        cmocka_unit_test(a_sync_may_take_longer_for_its_bytes),
+        cmocka_unit_test(throttled_leaders_step_down_ever_more_seldom),
+        cmocka_unit_test(a_throttled_leader_stays_unless_a_majority_reports_sound_disks),
         cmocka_unit_test(single_slow_syncs_are_no_reason),
         cmocka_unit_test(nobody_steps_aside_when_all_disks_are_slow),
         cmocka_unit_test(a_pause_of_the_process_is_not_the_disks_fault),

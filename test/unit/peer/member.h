@@ -37,6 +37,7 @@ struct member {
     atomic_size_t messages, entry_bytes, disorders;
     _Atomic raft_index last_index;
     atomic_uint unreachable, refused, removed, streams_written;
+    atomic_bool promised;
     _Atomic(struct peer_snapshot_in *) snapshot;
     _Atomic(struct peer_exchange *) exchange; /* a request for /later */
     struct log log;
@@ -69,6 +70,11 @@ static inline void member_on_unreachable(void *arg, raft_id id)
 static inline void member_on_refused(void *arg, raft_id id)
 {
     ((struct member *)arg)->refused++;
+}
+
+static inline void member_on_promise(void *arg, raft_id id, bool open)
+{
+    ((struct member *)arg)->promised = open;
 }
 
 static inline void member_on_removed(void *arg, raft_id id)
@@ -105,7 +111,7 @@ static inline void member_on_log(void *arg, const struct log_event *e)
 }
 
 /* Starts a member on a free port; `timeout_ms` is for reads and writes, 0 means a long one. */
-static inline void member_start(struct member *m, raft_id id, uint64_t timeout_ms)
+static inline void member_start_as(struct member *m, raft_id id, uint64_t timeout_ms, bool promises)
 {
     *m = (struct member){.id = id, .log = {.emit = member_on_log, .arg = m}};
     list_init(&m->hoard);
@@ -130,9 +136,15 @@ static inline void member_start(struct member *m, raft_id id, uint64_t timeout_m
                                    .listener_count = 1,
                                    .handler = {m, member_on_messages, member_on_unreachable,
                                                member_on_refused, member_on_removed,
-                                               member_on_snapshot, member_on_request}};
+                                               member_on_snapshot, member_on_request,
+                                               promises ? member_on_promise : NULL}};
     assert_int_equal(peer_transport_new(&opts, &m->t, NULL), 0);
     assert_int_equal(peer_transport_start(m->t, NULL), 0);
+}
+
+static inline void member_start(struct member *m, raft_id id, uint64_t timeout_ms)
+{
+    member_start_as(m, id, timeout_ms, true);
 }
 
 static inline void member_knows(struct member *m, const struct member *other)

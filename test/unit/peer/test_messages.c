@@ -55,6 +55,27 @@ static void an_unknown_sender_becomes_a_remote_and_is_reached_by_pipeline(void *
     assert_int_equal(p->a.streams_written + p->b.streams_written, 0);
 }
 
+static void a_marked_proposal_reaches_only_the_process_that_has_promised(void **state)
+{
+    struct pair *p = *state;
+    pair_connect(p);
+    assert_true(p->a.promised);
+    send_one(&p->a, 2, RAFT_MSG_PROP, 1, NULL);
+    EVENTUALLY(p->b.messages == 1);
+    peer_transport_free(p->b.t);
+    member_start_as(&p->b, 2, 0, false);
+    EVENTUALLY(!p->a.promised);
+    member_knows(&p->a, &p->b);
+    send_one(&p->a, 2, RAFT_MSG_PROP, 2, NULL); /* there is only the pipeline */
+    member_knows(&p->b, &p->a);
+    EVENTUALLY(p->a.streams_written == 4);
+    send_one(&p->a, 2, RAFT_MSG_PROP, 3, NULL);
+    send_one(&p->a, 2, RAFT_MSG_VOTE, 4, NULL);
+    EVENTUALLY(p->b.last_index == 4 && p->b.messages > 0);
+    assert_int_equal(p->b.messages, 1);
+    assert_false(p->a.promised);
+}
+
 static void local_message_types_are_dropped(void **state)
 {
     struct pair *p = *state;
@@ -186,6 +207,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         PAIR_CASE(appends_of_all_sizes_arrive_in_order),
         PAIR_CASE(an_unknown_sender_becomes_a_remote_and_is_reached_by_pipeline),
+        PAIR_CASE(a_marked_proposal_reaches_only_the_process_that_has_promised),
         PAIR_CASE(local_message_types_are_dropped),
         PAIR_CASE(a_stop_delivers_what_was_queued_and_is_seen_as_a_refusal),
         PAIR_CASE(a_dead_url_is_skipped_and_is_not_a_death),

@@ -1,0 +1,37 @@
+/* The raft half's state for giving up leadership because of slowness. */
+#ifndef NODE_YIELD_INT_H
+#define NODE_YIELD_INT_H
+
+#include "node/node_condition.h"
+
+enum { NODE__LOG_ENDS = 32 };
+
+/* What a leader has seen since its term began, or since its process was last paused. */
+struct node__slowness {
+    raft_term term;
+    int64_t slow_ns; /* for which its syncs were slow, since its disk became so */
+    int64_t held_ns; /* for which apply has been behind meanwhile */
+    raft_index commit;
+    int64_t moved_ns; /* when that last changed, or no entry waited */
+    /* A ring of earlier ends of the log that are not committed yet, oldest first. */
+    struct node__log_end {
+        raft_index index;
+        int64_t at_ns;
+    } ends[NODE__LOG_ENDS];
+    size_t first, count;
+};
+
+struct node__yielding {
+    struct node_yield last; /* in the cluster; its age is that at `known_ns` */
+    int64_t known_ns;
+    int64_t rests_until_ns; /* this member has stepped down, and does not campaign before then */
+    struct node__slowness seen;
+};
+
+/* Follows node__condition_tick(). */
+void node__yield_tick(struct node_raft *n);
+/* Returns the last yield that this member knows of, and takes note of one in a report. */
+struct node_yield node__last_yield(const struct node_raft *n);
+void node__yield_hear(struct node_raft *n, struct node_yield yield);
+
+#endif

@@ -1,0 +1,159 @@
+/* Lasting faults of a leader: it is lost under its followers' writes, or it is slow
+ * (doc/decisions/repeated-proposals.md, doc/decisions/slow-leader.md). */
+#include "sim.h"
+
+enum {
+    TRICKLE_US = 1500 * WORLD_MS, /* for each entry: the commit never stands still for long */
+    SPELL_US = 2500 * WORLD_MS,
+    SPELL_EVERY_US = 6 * WORLD_S
+};
+
+/* No snapshot is sent, and apply does not wait for the store. */
+static void plan_plain(struct plan *p, struct world *w)
+{
+    p->occasion = LASTING_AT_REST;
+    p->snapshot_count = 1000;
+    p->run_bytes_max = 0;
+}
+
+static struct host *aim_at_leader(struct sim *s, struct host *victim)
+{
+    if (sim_leader(s) != NULL) victim = sim_leader(s);
+    s->lasting.victim = victim->id;
+    s->lasting.aimed_index = s->ref.index;
+    return victim;
+}
+
+/* --- lost ------------------------------------------------------------------------------------- */
+
+static uint32_t lose_leader(struct sim *s, struct host *victim)
+{
+    struct host *leader = aim_at_leader(s, victim);
+    const uint64_t way = world_below(&s->world, 3);
+    if (way == 0) return lasting_frozen.begin(s, leader);
+    if (way == 1) return lasting_cut_off.begin(s, leader);
+    host_stop(leader);
+    return model_bit(leader->id);
+}
+
+const struct lasting_kind lasting_lost_leader = {
+    .name = "A LOST LEADER", .plan = plan_plain, .begin = lose_leader, .loses_no_write = true};
+
+/* --- slow links ------------------------------------------------------------------------------- */
+
+static uint32_t throttle_leader(struct sim *s, struct host *victim)
+{
+    return model_bit(aim_at_leader(s, victim)->id);
+}
+
+static bool passes_no_entries(struct sim *s, struct raft_message *m)
+{
+    return m->type != RAFT_MSG_APP || m->entry_count == 0;
+}
+
+static bool passes_others_entries(struct sim *s, struct raft_message *m)
+{
+    return m->from != s->lasting.victim || passes_no_entries(s, m);
+}
+
+static bool trickles(struct sim *s, struct raft_message *m)
+{
+    const struct lasting *l = &s->lasting;
+    if (passes_others_entries(s, m)) return true;
+    raft_index last = l->aimed_index + (raft_index)((s->world.now_us - l->phase_us) / TRICKLE_US);
+    if (m->index >= last) return false;
+    if (m->index + m->entry_count > last) m->entry_count = last - m->index;
+    return true;
+}
+
+static void plan_busy(struct plan *p, struct world *w)
+{
+    plan_plain(p, w);
+    p->writers = 4;
+}
+
+static void check_has_yielded(struct sim *s, bool settled)
+{
+    if (settled && sim_leader(s) == &s->hosts[s->lasting.victim])
+        world_fail(&s->world, "yield: a member that is %s keeps leading", s->plan.lasting->name);
+}
+
+const struct lasting_kind lasting_blocked_leader = {.name = "LOSING LARGE PACKETS",
+                                                    .plan = plan_plain,
+                                                    .begin = throttle_leader,
+                                                    .passes = passes_others_entries,
+                                                    .check = check_has_yielded,
+                                                    .keeps_leader = true};
+const struct lasting_kind lasting_throttled_leader = {.name = "THROTTLED",
+                                                      .plan = plan_busy,
+                                                      .begin = throttle_leader,
+                                                      .passes = trickles,
+                                                      .check = check_has_yielded,
+                                                      .bound_timeouts = 14,
+                                                      .keeps_leader = true};
+
+static uint32_t throttle_all(struct sim *s, struct host *victim)
+{
+    return s->ref.now.conf.voters;
+}
+
+const struct lasting_kind lasting_throttled_all = {.name = "THROTTLED WITH THE OTHERS",
+                                                   .plan = plan_plain,
+                                                   .begin = throttle_all,
+                                                   .passes = passes_no_entries};
+
+/* --- a slow disk ------------------------------------------------------------------------------ */
+
+static void toggle_spell(void *arg, uint64_t life, void *payload)
+{
+    struct host *h = arg;
+    const bool begins = h->wal_sync_us == 0;
+    if (h->sim->healing) return;
+    h->wal_sync_us = begins ? 300 * WORLD_MS : 0;
+    world_at(&h->sim->world, begins ? SPELL_US : SPELL_EVERY_US - SPELL_US,
+             (struct world_event){.fn = toggle_spell, .arg = h});
+}
+
+static uint32_t begin_spells(struct sim *s, struct host *victim)
+{
+    toggle_spell(aim_at_leader(s, victim), 0, NULL);
+    return 0;
+}
+
+const struct lasting_kind lasting_slow_spells = {
+    .name = "SLOW AT TIMES", .plan = plan_plain, .begin = begin_spells, .never_yields = true};
+
+/* Apply soon waits for the store, and the store for the WAL. */
+static void plan_small_runs(struct plan *p, struct world *w)
+{
+    plan_busy(p, w);
+    p->run_bytes_max = 256;
+    p->think_us = 200 * WORLD_MS;
+}
+
+static uint32_t hold_up(struct sim *s, struct host *victim)
+{
+    aim_at_leader(s, victim)->wal_sync_us = 1800 * WORLD_MS;
+    return model_bit(s->lasting.victim);
+}
+
+const struct lasting_kind lasting_holding_up = {.name = "HOLDING CLIENTS UP",
+                                                .plan = plan_small_runs,
+                                                .begin = hold_up,
+                                                .check = check_has_yielded,
+                                                .bound_timeouts = 16};
+
+/* --- the rule, for every lasting fault -------------------------------------------------------- */
+
+/* No such run lasts for the pause between two yields. */
+void lasting_saw_yield(struct sim *s, raft_term term)
+{
+    struct lasting *l = &s->lasting;
+    if (term <= l->yield_term) return;
+    s->counts[COUNT_YIELDS]++;
+    if (l->phase == LASTING_STRUCK && (l->yield_term != 0 || s->plan.lasting->never_yields)) {
+        world_fail(&s->world, "yield: while a member is %s, a leader yields %s",
+                   s->plan.lasting->name, l->yield_term != 0 ? "again" : "without need");
+    }
+    l->yield_term = term;
+}
