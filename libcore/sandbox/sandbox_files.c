@@ -96,10 +96,13 @@ static void grant_open(struct sandbox *s, int fd, const char *path, uint64_t rig
     }
 }
 
-/* Adds a rule for what `path` leads to, if it exists. */
+/* Adds a rule for what `path` leads to, if it exists. Only O_DIRECTORY mounts an idle automount
+ * point; a rule for the directory that the mount will hide has no effect. */
 static void grant(struct sandbox *s, const char *path, uint64_t rights)
 {
-    int fd = s->ruleset < 0 ? -1 : open(path, O_PATH | O_CLOEXEC);
+    if (s->ruleset < 0) return;
+    int fd = open(path, O_PATH | O_DIRECTORY | O_CLOEXEC);
+    if (fd < 0) fd = open(path, O_PATH | O_CLOEXEC);
     if (fd < 0) return;
     grant_open(s, fd, path, rights);
     (void)close(fd);
