@@ -9,6 +9,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "os/disk.h"
+#include "os/nocow.h"
 
 #define SEGMENT_SUFFIX ".wal"
 
@@ -119,7 +120,7 @@ static int guarded_open_uncached(void *arg, const char *path, unsigned flags, ui
 
 static int guarded_mkdir(void *arg, const char *path, uint32_t mode)
 {
-    return disk_guard_check(arg) ? E_FILES_GONE : os_disk()->mkdir(NULL, path, mode);
+    return disk_guard_check(arg) ? E_FILES_GONE : nocow_mkdir(path, mode);
 }
 
 static int guarded_unlink(void *arg, const char *path)

@@ -52,7 +52,7 @@ def needs_root():
 
 @contextlib.contextmanager
 def volume(folder, kind, megabytes, name="volume"):
-    """Mounts a new tmpfs, ext3 or ext4 file system; yields its path."""
+    """Mounts a new tmpfs, ext3, ext4, XFS or btrfs file system; yields its path."""
     needs_root()
     path = os.path.join(folder, name)
     os.mkdir(path)
@@ -60,7 +60,10 @@ def volume(folder, kind, megabytes, name="volume"):
         source = ["-t", "tmpfs", "-o", f"size={megabytes}m", "tmpfs"]
     else:
         image = path + ".image"
-        make = [f"mkfs.{kind}", "-q", "-m", "0", "-b", "4096", image, f"{megabytes}M"]
+        with open(image, "wb") as file:
+            file.truncate(megabytes * MB)
+        options = ["-m", "0", "-b", "4096"] if kind.startswith("ext") else []
+        make = [f"mkfs.{kind}", "-q", *options, image]
         subprocess.run(make, check=True, capture_output=True)
         source = ["-o", "loop", image]
     if subprocess.run(["mount", *source, path], capture_output=True).returncode != 0:

@@ -15,6 +15,9 @@ from raw import Raw
 
 REFUSED = (8, NO_SPACE)
 
+# These need more than the others for their own structures.
+SMALL_VOLUME_MB = {"xfs": 320, "btrfs": 320}
+
 
 def value_of(key, size):
     return (key * (size // len(key) + 1))[:size]
@@ -133,7 +136,7 @@ def writes_fill_the_disk_of_the_wal(folder):
 def another_program_fills_the_disk(folder, kind, leave_kb):
     """The WAL segment is near its end, and there is no next one."""
     size = 100000
-    with volume(folder, kind, 160) as path:
+    with volume(folder, kind, SMALL_VOLUME_MB.get(kind, 160)) as path:
         member = member_on(folder, path).start()
         with Raw(member.endpoint) as raw:
             for _ in range(62):
@@ -162,6 +165,22 @@ def another_program_fills_the_disk_during_an_import(folder):
         expect_holds(folder + "/backup.db", keys, 2100)
 
 
+def btrfs_copies_only_backups_on_write(folder):
+    def in_place(pattern):
+        lines = subprocess.check_output(["lsattr", "-d", *glob.glob(pattern)], text=True)
+        return {"C" in line.split()[0] for line in lines.splitlines()}
+
+    with volume(folder, "btrfs", 500) as path:
+        os.makedirs(f"{path}/data/other")
+        os.mkdir(f"{path}/wal")
+        member_on(folder, path, f"--wal-dir={path}/wal").start().ctl("backup", f"{path}/backups")
+        utl("snapshot", "restore", f"{path}/backups", f"--data-dir={path}/restored")
+        for files in ("data/member/snap/db", "wal/*.wal", "restored/member/*/*"):
+            expect(in_place(f"{path}/{files}"), {True}, files)
+        for files in ("data", "backups/*"):
+            expect(in_place(f"{path}/{files}"), {False}, files)
+
+
 def tear(wal):
     """Appends the start of a record, as a power loss leaves it."""
     with open(max(glob.glob(wal + "/*.wal")), "r+b") as segment:
@@ -170,7 +189,7 @@ def tear(wal):
 
 
 def a_start_and_a_repair_need_no_free_space(folder, kind):
-    with volume(folder, kind, 160) as path:
+    with volume(folder, kind, SMALL_VOLUME_MB.get(kind, 160)) as path:
         member = member_on(folder, path).start()
         member.ctl("put", "a", "1")
         for end, torn, repair in (
@@ -310,6 +329,10 @@ LONG = [
     writes_fill_the_disk_of_the_wal,
     *((another_program_fills_the_disk, "tmpfs", kb) for kb in (0, 64, 1000, 3000, 10000, 30000)),
     *((another_program_fills_the_disk, kind, 0) for kind in ("ext3", "ext4")),
+    *((another_program_fills_the_disk, kind, 0) for kind in SMALL_VOLUME_MB),
+    *((writes_fill_the_disk, kind, 320, 100000, 16) for kind in SMALL_VOLUME_MB),
+    *((a_start_and_a_repair_need_no_free_space, kind) for kind in SMALL_VOLUME_MB),
+    btrfs_copies_only_backups_on_write,
     another_program_fills_the_disk_during_an_import,
     *((a_start_and_a_repair_need_no_free_space, kind) for kind in ("tmpfs", "ext3", "ext4")),
     *((a_first_start_without_space_is_an_error, kind) for kind in ("tmpfs", "ext3")),
