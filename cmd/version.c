@@ -11,6 +11,11 @@ bool version_requested(int argc, char *const *argv)
     return argc == 2 && strcmp(argv[1], "--version") == 0;
 }
 
+const char *version_text(void)
+{
+    return BUILD_VERSION ", commit " BUILD_COMMIT;
+}
+
 int version_print(const char *name, const char *label)
 {
     printf("%s %s: %s\netcd in C: %s\nGit SHA: %s\n", name, label, UPSTREAM_VERSION, BUILD_VERSION,

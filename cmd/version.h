@@ -14,4 +14,7 @@ bool version_requested(int argc, char *const *argv);
  * Returns the exit code: 1 if the output cannot be written. */
 int version_print(const char *name, const char *label);
 
+/* Returns our version and commit, as a constant text of one line. */
+const char *version_text(void);
+
 #endif

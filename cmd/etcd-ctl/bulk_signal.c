@@ -3,6 +3,7 @@
 #include <stdatomic.h>
 
 #include "bulk.h"
+#include "os/terminate.h"
 
 static const int SIGNALS[] = {SIGHUP, SIGINT, SIGTERM};
 
@@ -40,7 +41,7 @@ bool bulk_signals_caught(void)
 
 void bulk_signals_release(void)
 {
-    set_handler(SIG_DFL);
+    set_handler(terminate_action());
     waiting = NULL;
     if (caught != 0) (void)raise(caught);
 }

@@ -2,6 +2,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "../start.h"
 #include "../version.h"
 #include "base/secret.h"
 #include "ctl.h"
@@ -20,6 +21,7 @@ static const char *name_of(const char *path)
 int main(int argc, char **argv)
 {
     static struct ctl ctl;
+    start_program("etcd-ctl");
     if (version_requested(argc, argv)) return version_print(name_of(argv[0]), "version");
     struct errmsg failure = {""};
     ctl.environ = environ;

@@ -14,4 +14,5 @@ void handle_early_signals(void)
     if (getpid() != 1) return;
     (void)signal(SIGTERM, exit_now);
     (void)signal(SIGINT, exit_now);
+    (void)signal(SIGHUP, SIG_IGN); /* a request to reload must not end a start */
 }

@@ -5,6 +5,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "../start.h"
 #include "about.h"
 #include "base/buf.h"
 #include "base/err.h"
@@ -17,6 +18,7 @@
 #include "os/failpoint.h"
 #include "os/heap.h"
 #include "os/log.h"
+#include "os/nocow.h"
 #include "os/proc.h"
 #include "server/failpoint_http.h"
 #include "subcommands.h"
@@ -79,7 +81,8 @@ static int run(struct config *c)
     if (address != NULL && failpoint_http_start(address, &failpoints, &em) < 0)
         LOG(face, LOG_WARN, "cannot serve failpoints", LOGF_STR("error", em.text));
 #endif
-    handle_early_signals();
+    nocow_mark_if_empty(c->data_dir);
+    nocow_mark_if_empty(c->wal_dir);
     rc = run_member(c, face, &end, &em);
     if (rc < 0) {
         LOG(face, LOG_FATAL, "fatal error",
@@ -132,6 +135,8 @@ static int run_arguments(int argc, char **argv, char **shown)
 int main(int argc, char **argv)
 {
     struct arena arena;
+    handle_early_signals();
+    start_program("etcd-server");
     if (proc_hold_std_fds() < 0) return 1;
     arena_init(&arena, &os_heap, SIZE_MAX / 2);
     char **words = secret_hide_arguments(&arena, argv);

@@ -2,6 +2,7 @@
  * commands.c. */
 #include <unistd.h>
 
+#include "../start.h"
 #include "../version.h"
 #include "os/disk.h"
 #include "os/heap.h"
@@ -12,6 +13,7 @@
 int main(int argc, char **argv)
 {
     static struct snap_tool t;
+    start_program("etcd-snap");
     if (version_requested(argc, argv)) return version_print("etcd-snap", "version");
     signals_ignore_pipe();
     if (os_rand_init() < 0) return CLI_ERROR;

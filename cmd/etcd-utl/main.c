@@ -2,6 +2,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "../start.h"
 #include "../version.h"
 #include "base/secret.h"
 #include "os/disk.h"
@@ -22,6 +23,7 @@ static const char *name_of(const char *path)
 int main(int argc, char **argv)
 {
     static struct utl utl;
+    start_program("etcd-utl");
     if (version_requested(argc, argv)) return version_print(name_of(argv[0]), "version");
     signals_ignore_pipe();
     if (os_rand_init() < 0) return CLI_ERROR;

@@ -3,6 +3,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "../start.h"
 #include "../version.h"
 #include "os/heap.h"
 #include "os/signal.h"
@@ -17,6 +18,7 @@ static const char *name_of(const char *path)
 int main(int argc, char **argv)
 {
     static struct wal_tool tool;
+    start_program("etcd-wal");
     if (version_requested(argc, argv)) return version_print("etcd-wal", "version");
     const char *name = name_of(argc > 0 ? argv[0] : NULL);
     /* Whoever stops reading is answered by an end without words. */

@@ -1,10 +1,20 @@
-/* A last line for a process that dies of a fault in a mapped file. */
+/* The report of a crash, which doc/troubleshooting.md turns into source lines. */
 #ifndef OS_FAULT_H
 #define OS_FAULT_H
 
-/* From now on SIGBUS and SIGSEGV first write a line to standard error that names the store at
- * `path` as a possible cause, and then end the process as usual. A handler that is already there,
- * such as a sanitizer's, stays. Copies `path`. To be called by one thread at a time. */
+/* From now on a fatal signal, such as that of a failed assertion, writes a report to standard error
+ * before it ends the process. The report has no content of memory or registers. A handler that is
+ * already there, such as a sanitizer's, stays. Borrows both texts for good. Call it once, before
+ * the first other thread. */
+void fault_report_crashes(const char *program, const char *version);
+
+/* Ends the reports of SIGBUS and SIGSEGV with a line that names the store at `path` as a possible
+ * cause. Copies `path`. To be called by one thread at a time. */
 void fault_explain(const char *path);
+
+/* Gives the calling thread a stack on which an overflow of its own can be reported, or NULL if it
+ * has one or memory is short. The same thread passes the result to fault_stack_free(). */
+void *fault_stack_new(void);
+void fault_stack_free(void *stack);
 
 #endif

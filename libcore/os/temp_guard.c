@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "os/terminate.h"
 
 static const int SIGNALS[] = {SIGHUP, SIGINT, SIGTERM};
 enum { SIGNAL_COUNT = sizeof SIGNALS / sizeof SIGNALS[0] };
@@ -18,7 +19,7 @@ static void remove_and_end(int signum)
 {
     for (size_t i = 0; i < guarded_count; i++)
         (void)unlink(guarded[i]);
-    (void)signal(signum, SIG_DFL);
+    (void)signal(signum, terminate_action());
     (void)raise(signum);
 }
 
@@ -38,13 +39,13 @@ void temp_guard_begin(const char *const *paths, size_t count)
     ASSERT(guarded == NULL && paths != NULL);
     guarded = paths;
     guarded_count = count;
-    replace_handler(SIG_DFL, remove_and_end);
+    replace_handler(terminate_action(), remove_and_end);
 }
 
 void temp_guard_end(void)
 {
     ASSERT(guarded != NULL);
-    replace_handler(remove_and_end, SIG_DFL);
+    replace_handler(remove_and_end, terminate_action());
     guarded = NULL;
     guarded_count = 0;
 }

@@ -13,6 +13,7 @@
 
 #include "base/assert.h"
 #include "base/err.h"
+#include "os/fault.h"
 #include "os/heap.h"
 
 enum { NS_PER_S = 1000000000, LONG_SLICE_NS = 8 * 1000 * 1000 };
@@ -30,7 +31,9 @@ static void *thread_main(void *arg)
     struct start s = *(struct start *)arg;
     alloc_free(&os_heap, arg, sizeof s);
     (void)pthread_setname_np(pthread_self(), s.name);
+    void *stack = fault_stack_new();
     s.run(s.arg);
+    fault_stack_free(stack);
     return NULL;
 }
 

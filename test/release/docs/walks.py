@@ -130,6 +130,7 @@ def troubleshooting(site, page):
         expect_in("has been compacted", stale.stderr)
         # Under NOSPACE the revision stands still, so it may have been compacted already.
         paste(site, page.block(heading).rstrip() + " || exit 1")
+    page.block("A program has crashed")  # `packaging` runs it on planted crashes
 
 
 def reference(site, page):
