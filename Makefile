@@ -10,8 +10,10 @@
 ## make uninstall    remove what install put there
 ## make deb          Debian packages of the server and the tools, in build/
 ## make image        an OCI image archive, in build/
+## make tarball      archives of static programs for any Linux, in build/; ARCHITECTURES="amd64 arm64"
+## make symbols      the symbols of all these programs, for reading crash reports, in build/
 ## make dist         a source archive of the last commit, in build/
-## make release      all three from a clean commit, and their checksums, in build/release
+## make release      all five from a clean commit, and their checksums, in build/release
 ## make clean        remove build/
 ##
 ## make quick        lint and unit tests for what you changed: before every commit
@@ -102,6 +104,10 @@ GEN := build/gen
 PKGS := libprotobuf-c lmdb libsodium libnghttp2 libssl libcrypto libuv yaml-0.1 libcrypt zlib libzstd libcares \
     libseccomp
 PKG_CFLAGS := $(shell $(PKG_CONFIG) --cflags $(PKGS) 2>/dev/null)
+# CROSS_ROOT has the libraries of another architecture; doc/packaging/sysroot makes it.
+ifneq ($(CROSS_ROOT),)
+PKG_CFLAGS += -isystem $(CROSS_ROOT)/usr/include -isystem $(CROSS_ROOT)/usr/include/$(CROSS:-=)
+endif
 # The loader searches libraries in this order, and most of the symbols that a start binds are libcrypto's.
 PKG_LIBS   := $(shell $(PKG_CONFIG) --libs libcrypto 2>/dev/null) $(shell $(PKG_CONFIG) --libs $(PKGS) 2>/dev/null) -lhttp_parser -lm
 
@@ -173,9 +179,11 @@ $(B)/libraries-found: Makefile
 	@$(CHECK_LIBRARIES)
 	@mkdir -p $(@D) && touch $@
 
+# Newer releases of protobuf-c have only a plugin for protoc.
+PROTOC ?= $(if $(shell command -v protoc-c),protoc-c,protoc)
 $(GEN)/%.pb-c.c $(GEN)/%.pb-c.h: proto/%.proto $(PROTOS:%=proto/%) | $(B)/libraries-found
 	@mkdir -p $(GEN)
-	@protoc-c -Iproto --c_out=$(GEN) proto/$*.proto
+	@$(PROTOC) -Iproto --c_out=$(GEN) proto/$*.proto
 .PRECIOUS: $(GEN)/%.pb-c.c $(GEN)/%.pb-c.h
 
 $(B)/gen/%.pb-c.o: $(GEN)/%.pb-c.c $(GEN_H) | $(B)/libraries-found
@@ -203,12 +211,32 @@ $(foreach m,$(MODULES),$(eval $(call module_rule,$(m))))
 $(B)/libcore.a: $(LIB_C:%.c=$(B)/%.o) $(GEN_O)
 	@rm -f $@; $(CROSS)ar rcs $@ $^
 
+# A crash report has the build ID, and needs the unwinder, which is not worth loading a library for.
+PROGRAM_LDFLAGS := -Wl,--build-id=sha1 $(if $(SANITIZE),,-static-libgcc)
+program_objs = $(patsubst %.c,$(B)/%.o,$(wildcard cmd/$(1)/*.c) cmd/version.c)
+
+# The static programs have the same objects, with cmd/static.c and without the loading of libssl.
+STATIC_LDFLAGS = $(filter-out -pie,$(LDFLAGS_ALL)) -static-pie -fuse-ld=bfd -Wl,--gc-sections \
+    $(if $(CROSS_ROOT),-L$(CROSS_ROOT)/usr/lib/$(CROSS:-=))
+STATIC_LIBS = $(patsubst -luv,$(if $(wildcard /usr/lib/*/libuv_a.a),-luv_a,-luv),\
+    $(sort $(filter -l%,$(PKG_LIBS) $(shell $(PKG_CONFIG) --static --libs libcrypto))))
+# glibc warns of each function that could load a module, which cmd/static.c prevents.
+HIDE_STATIC_WARNINGS := sed '/: in function /N; /in statically linked applications/d'
+
 define program_rule
-$(B)/bin/$(1): $(patsubst %.c,$(B)/%.o,$(wildcard cmd/$(1)/*.c) cmd/version.c) $(B)/libcore.a
+$(B)/bin/$(1): $(call program_objs,$(1)) $(B)/libcore.a
 	@mkdir -p $$(@D)
-	@$(CC) $$(LDFLAGS_ALL) -o $$@ $$^ $(PKG_LIBS)
+	@$(CC) $$(LDFLAGS_ALL) $(PROGRAM_LDFLAGS) -o $$@ $$^ $(PKG_LIBS)
+$(B)/static/$(1): $(filter-out %/libssl.o,$(call program_objs,$(1))) $(B)/cmd/static.o $(B)/libcore.a
+	@mkdir -p $$(@D)
+	@set -o pipefail; LC_ALL=C $(CC) $$(STATIC_LDFLAGS) $(PROGRAM_LDFLAGS) -o $$@ $$^ \
+	    -Wl,--start-group $$(STATIC_LIBS) -Wl,--end-group 2>&1 | $(HIDE_STATIC_WARNINGS) >&2
 endef
 $(foreach p,$(PROGRAMS),$(eval $(call program_rule,$(p))))
+
+STATIC_BINS := $(PROGRAMS:%=$(B)/static/%)
+.PHONY: static
+static: $(STATIC_BINS)
 
 include doc/rules.mk
 include test/rules.mk

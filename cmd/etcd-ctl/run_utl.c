@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/auxv.h>
 #include <unistd.h>
 
 #include "base/err.h"
@@ -25,13 +26,45 @@ static size_t client_flag_words(const char *word)
     return 0;
 }
 
+/* Returns the path of this program, also where /proc is not mounted. */
+static const char *own_path(char out[CTL_UTL_PATH_BYTES])
+{
+    ssize_t len = readlink("/proc/self/exe", out, CTL_UTL_PATH_BYTES - 1);
+    out[len > 0 ? len : 0] = '\0';
+    /* NOLINTNEXTLINE(performance-no-int-to-ptr): the kernel passes the pointer as a number */
+    const char *executed = (const char *)getauxval(AT_EXECFN);
+    return len > 0 || executed == NULL ? out : executed;
+}
+
+static bool is_in(struct bytes directory, const char *name, char path[CTL_UTL_PATH_BYTES])
+{
+    return directory.len > 0 &&
+           snprintf(path, CTL_UTL_PATH_BYTES, "%.*s/%s", (int)directory.len,
+                    (const char *)directory.data, name) < CTL_UTL_PATH_BYTES &&
+           access(path, X_OK) == 0;
+}
+
+static bool is_in_path(const char *name, char path[CTL_UTL_PATH_BYTES])
+{
+    for (const char *at = getenv("PATH"); at != NULL && *at != '\0'; at += strspn(at, ":")) {
+        struct bytes directory = bytes_of(at, strcspn(at, ":"));
+        if (is_in(directory, name, path)) return true;
+        at += directory.len;
+    }
+    return false;
+}
+
+/* Where this program's file has our name, an etcdutl without an etcd-utl is upstream's. */
 const char *ctl_utl_path(char path[CTL_UTL_PATH_BYTES])
 {
-    ssize_t len = readlink("/proc/self/exe", path, CTL_UTL_PATH_BYTES - sizeof UTL);
-    char *slash = len > 0 ? memrchr(path, '/', (size_t)len) : NULL;
-    if (slash == NULL) return UTL;
-    memcpy(slash + 1, UTL, sizeof UTL);
-    return access(path, X_OK) == 0 ? path : UTL;
+    char link[CTL_UTL_PATH_BYTES];
+    const char *own = own_path(link);
+    const char *name = basename(own);
+    const char *alias = strcmp(name, "etcd-ctl") == 0 ? UTL : "etcdutl";
+    struct bytes beside = bytes_of(own, (size_t)(name - own));
+    bool found = is_in(beside, UTL, path) || is_in(beside, alias, path) || is_in_path(UTL, path) ||
+                 is_in_path(alias, path);
+    return found ? path : UTL;
 }
 
 int ctl_exec_utl(const char **words)

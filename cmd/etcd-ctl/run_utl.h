@@ -4,7 +4,8 @@
 
 enum { CTL_UTL_PATH_BYTES = 4096 + 16 };
 
-/* Returns the path of the etcd-utl beside this program, in `path`, or else its bare name. */
+/* Returns the path of the etcd-utl or etcdutl beside this program or in PATH, in `path`, or else
+ * its bare name. */
 const char *ctl_utl_path(char path[CTL_UTL_PATH_BYTES]);
 
 /* Replaces this process by the etcd-utl beside it or, failing that, in PATH. `words` begins with

@@ -1,4 +1,4 @@
-# Debian packages, the OCI image, the source archive and a release. The Makefile includes this.
+# Debian packages, the OCI image, the archives and a release. The Makefile includes this.
 #
 # The packages and the image hold the programs of the normal build, stripped.
 
@@ -34,6 +34,38 @@ image: deps-build
 	+@$(SUBMAKE) -j$(JOBS) all
 	@doc/packaging/image build/etcd-c-$(VERSION).oci.tar $(IMAGE_REPOSITORY) $(VERSION) $(COMMIT) \
 	    $(BINS)
+
+# An architecture other than this machine's is built with Debian's cross compiler.
+ARCHITECTURES ?= amd64 arm64
+TRIPLET_amd64 := x86_64-linux-gnu
+TRIPLET_arm64 := aarch64-linux-gnu
+LIBRARY_PACKAGES := $(filter-out libc6-dev,$(filter %-dev,$(BUILD_PACKAGES)))
+NATIVE = $(or $(shell dpkg --print-architecture 2>/dev/null),\
+    $(error the archive names Debian's packages; elsewhere, make static links its programs))
+FOREIGN = $(filter-out $(NATIVE),$(ARCHITECTURES))
+triplet = $(or $(TRIPLET_$(1)),$(error ARCHITECTURES may have amd64 and arm64, not $(1)))
+cross_settings = CC=$(call triplet,$(1))-gcc PKG_CONFIG=pkg-config CROSS_ROOT=build/sysroot-$(1)
+
+build/sysroot-%/status: doc/packaging/sysroot Makefile
+	@doc/packaging/sysroot $(@D) $* $(LIBRARY_PACKAGES)
+
+.PHONY: tarball one-tarball symbols
+tarball: deps-build
+	$(if $(CROSS),$(error make tarball chooses the compilers; set ARCHITECTURES instead of CC))
+	@.ci/packages $(foreach a,$(FOREIGN),gcc-$(subst _,-,$(call triplet,$(a))) libc6-dev-$(a)-cross)
+	+@$(foreach a,$(FOREIGN),$(SUBMAKE) -s build/sysroot-$(a)/status &&) true
+	+@$(foreach a,$(ARCHITECTURES),$(SUBMAKE) -j$(JOBS) one-tarball ARCHITECTURE=$(a) \
+	    $(if $(filter $(a),$(FOREIGN)),$(call cross_settings,$(a))) &&) true
+
+one-tarball: $(STATIC_BINS)
+	@CC=$(CC) CROSS=$(CROSS) CROSS_ROOT=$(CROSS_ROOT) PACKAGES='$(LIBRARY_PACKAGES)' \
+	    doc/packaging/tarball $(B)/static $(ARCHITECTURE) $(VERSION) $(COMMIT) $(MANUAL)
+
+symbols: tarball
+	+@$(SUBMAKE) -j$(JOBS) all
+	@doc/packaging/symbols build/etcd-c-symbols-$(VERSION).tar.gz $(BINS) \
+	    $(if $(filter $(NATIVE),$(ARCHITECTURES)),$(STATIC_BINS)) \
+	    $(foreach a,$(FOREIGN),$(PROGRAMS:%=build/$(call triplet,$(a))-gcc/static/%))
 
 dist:
 	@test -e .git || { echo "make dist archives the last commit; run it in a git clone" >&2; exit 1; }

@@ -45,10 +45,14 @@ def make(*arguments):
 
 @functools.cache
 def product(target, pattern):
-    """Runs `make TARGET` once; returns the file in build/ that matches the pattern."""
-    make_once(target)
-    found = glob.glob(f"{ROOT}/build/{pattern}")
-    expect(len(found), 1, f"files that match build/{pattern}: {found}")
+    """Returns the file that matches the pattern: from the release in $PACKAGING_FILES, or else
+    from build/, after running `make TARGET` once."""
+    released = os.environ.get("PACKAGING_FILES")
+    if not released:
+        make_once(target)
+    pattern = os.path.join(ROOT, released or "build", pattern)
+    found = glob.glob(pattern)
+    expect(len(found), 1, f"files that match {pattern}: {found}")
     return found[0]
 
 

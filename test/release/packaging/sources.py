@@ -165,7 +165,9 @@ def release(folder):
     names = [re.sub(r"\+git.*", "", name) for name in sums[0].split()[1::2]]
     version = variable("VERSION")
     expect(names, [f"etcd-c-{version}.oci.tar", f"etcd-c-{version}.tar.gz",
-                   f"etcd-c-server_{version}", f"etcd-c-tools_{version}"])
+                   f"etcd-c-server_{version}", f"etcd-c-symbols-{version}.tar.gz",
+                   f"etcd-c-tools_{version}", "etcd-v3.7.1-linux-amd64.tar.gz",
+                   "etcd-v3.7.1-linux-arm64.tar.gz"])
     os.remove(f"{clone}/README.md")
     expect_in("commit or stash", call(*shell, *MAKE, "release", cwd=clone, code=2))
 
