@@ -13,7 +13,8 @@ CLEAN = {
     "libcore/LAYERS": "0 base pure :\n1 heart pure : base\n4 os edge : base\n",
     "libcore/base/base.h": "/* One. */\n#ifndef BASE_BASE_H\n#define BASE_BASE_H\nint base_one(void);\n#endif\n",
     "libcore/base/base.c": '/* One. */\n#include "base/base.h"\n\nint base_one(void)\n{\n    return 1;\n}\n',
-    "libcore/base/err.def": 'ERR(E_EMPTY_KEY, GRPC_INVALID_ARGUMENT, "etcdserver: key is not provided")\n',
+    "libcore/base/err.def":
+        'ERR(E_EMPTY_KEY, GRPC_INVALID_ARGUMENT, "etcdserver: key is not provided")\n',
     "libcore/heart/heart.h": "/* Two. */\n#ifndef HEART_H\n#define HEART_H\n#include <stddef.h>\n\nsize_t heart_two(void);\n#endif\n",
     "libcore/heart/heart.c": '/* Two. */\n#include "heart/heart.h"\n\n#include "base/base.h"\n\nsize_t heart_two(void)\n{\n'
                              "    return (size_t)base_one() + 1;\n}\n",
@@ -56,9 +57,11 @@ PLANTED = [
      {"libcore/heart/many.c": "\n" * 850, "test/lint/exceptions": "file libcore/heart/many.c 900\n"}, "is down to 850"),
     ("format", "a layout of one's own", {"libcore/heart/odd.c": "int  heart_odd( void ) { return 1 ; }\n"}, "clang-format"),
     ("errors", "an error text that differs",
-     {"libcore/base/err.def": 'ERR(E_EMPTY_KEY, GRPC_INVALID_ARGUMENT, "etcdserver: no key")\n'}, "EmptyKey is missing"),
+     {"libcore/base/err.def":
+         'ERR(E_EMPTY_KEY, GRPC_INVALID_ARGUMENT, "etcdserver: no key")\n'}, "EmptyKey is missing"),
     ("errors", "an error with another code",
-     {"libcore/base/err.def": 'ERR(E_EMPTY_KEY, GRPC_INTERNAL, "etcdserver: key is not provided")\n'},
+     {"libcore/base/err.def":
+         'ERR(E_EMPTY_KEY, GRPC_INTERNAL, "etcdserver: key is not provided")\n'},
      "EmptyKey has code InvalidArgument"),
     ("exceptions", "a new exception", {"test/lint/exceptions": "file a.c 900\n"},
      "split it instead"),
