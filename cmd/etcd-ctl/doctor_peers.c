@@ -5,7 +5,7 @@
 
 #include "base/err.h"
 #include "doctor_exam.h"
-#include "net/net.h"
+#include "net/blocking.h"
 #include "os/heap.h"
 
 enum {
@@ -19,62 +19,6 @@ enum {
 #define ROUND_TRIP       "etcd_network_peer_round_trip_"
 
 /* --- peer URLs: a connection is opened and closed, without TLS or a request ------------------- */
-
-struct knock {
-    struct loop *loop;
-    int rc;
-};
-
-static void knock_end(struct knock *k, int rc)
-{
-    if (k->rc == E_AGAIN) k->rc = rc;
-    loop_stop(k->loop);
-}
-
-static void on_opened(void *arg)
-{
-    knock_end(arg, 0);
-}
-
-static void on_received(void *arg, struct bytes data)
-{
-    knock_end(arg, 0);
-}
-
-static void on_closed(void *arg, int rc, const char *why)
-{
-    knock_end(arg, rc);
-}
-
-static void on_timeout(void *arg)
-{
-    knock_end(arg, E_DEADLINE_EXCEEDED);
-}
-
-static int knock_at(const struct net_address *address, uint64_t timeout_ms)
-{
-    static const struct net_handler handler = {
-        .opened = on_opened, .received = on_received, .closed = on_closed};
-    struct knock k = {.rc = E_AGAIN};
-    struct net *net = NULL;
-    struct net_conn *conn = NULL;
-    struct loop_timer *timer = NULL;
-    int rc = loop_new(&os_heap, &k.loop, NULL);
-    if (rc == 0) rc = net_new(k.loop, &os_heap, &net);
-    if (rc == 0) rc = loop_timer_open(k.loop, on_timeout, &k, &timer);
-    if (rc == 0)
-        rc = net_dial(net, &(struct net_dial_opts){.address = address}, &handler, &k, &conn);
-    if (rc == 0) {
-        loop_timer_start(timer, timeout_ms, 0);
-        loop_run(k.loop);
-        rc = k.rc;
-    }
-    net_close(conn);
-    loop_timer_close(timer);
-    net_free(net);
-    loop_free(k.loop);
-    return rc;
-}
 
 static bool is_local(const struct net_address *a)
 {
@@ -97,7 +41,7 @@ static int try_url(const struct probe *p, const char *url)
     if (address.unix_socket || (is_local(&address) && !is_local(client.address))) return E_NOTFOUND;
     address.tls = false;
     address.proxy = NET_PROXY_NONE;
-    rc = knock_at(&address, DIAL_MS_MAX);
+    rc = net_visit(&os_heap, &(struct net_visit){.dial.address = &address}, DIAL_MS_MAX);
     /* A member with the default URL often runs in a container that exposes only its client port. */
     return rc == E_CONNREFUSED && strcmp(url, DEFAULT_PEER_URL) == 0 ? E_NOTFOUND : rc;
 }

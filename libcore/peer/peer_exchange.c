@@ -2,7 +2,7 @@
  * its connection has gone. */
 #include <stdio.h>
 
-#include "net/source.h"
+#include "net/blocking.h"
 #include "peer/server_int.h"
 
 /* --- serving ---------------------------------------------------------------------------------- */
@@ -174,9 +174,10 @@ int peer_request_blocking(const struct alloc *alloc, struct tls_context *tls,
     struct blocking b = {.dialer = {.alloc = alloc, .tls = tls, .timeout_ms = req->timeout_ms},
                          .done = done,
                          .arg = arg};
-    int rc = loop_new(alloc, &b.dialer.loop, NULL);
-    if (rc == 0) rc = net_new(b.dialer.loop, alloc, &b.dialer.net);
-    if (rc == 0) net_set_source(b.dialer.net, req->source);
+    struct net_blocking own;
+    int rc = net_blocking_open(&own, alloc, req->source, NULL);
+    b.dialer.loop = own.loop;
+    b.dialer.net = own.net;
     struct peer_call *c = rc < 0 ? NULL : peer__call_new(alloc, req, on_blocking_done, &b);
     if (c == NULL) {
         b.rc = rc < 0 ? rc : E_NOMEM;
@@ -188,7 +189,6 @@ int peer_request_blocking(const struct alloc *alloc, struct tls_context *tls,
         loop_run(b.dialer.loop);
         peer__pool_close(&b.pool);
     }
-    net_free(b.dialer.net);
-    loop_free(b.dialer.loop);
+    net_blocking_close(&own);
     return b.rc;
 }
