@@ -9,6 +9,7 @@
 #include "os/clock.h"
 #include "os/heap.h"
 #include "pb/wire.h"
+#include "pb/writer.h"
 
 enum {
     TXN_SUCCESS = 2, /* field numbers */
@@ -67,19 +68,20 @@ int mirror_flush(struct mirror *m)
 
 int mirror_add(struct mirror *m, struct bytes suffix, const struct bytes *value)
 {
-    const uint32_t kind = value != NULL ? OP_PUT : OP_DELETE;
-    const size_t key_len = m->dest_prefix.len + suffix.len;
-    const size_t size = pb_len_size(KEY, key_len) +
-                        (value != NULL ? pb_len_size(VALUE, value->len) : 0);
     int rc = m->ops == m->v->max_txn_ops ? mirror_flush(m) : 0;
-    if (rc == 0) rc = pb_put_len(&m->txn, TXN_SUCCESS, pb_len_size(kind, size));
-    if (rc == 0) rc = pb_put_len(&m->txn, kind, size);
-    if (rc == 0) rc = pb_put_len(&m->txn, KEY, key_len);
-    if (rc == 0) rc = buf_put_bytes(&m->txn, m->dest_prefix);
-    if (rc == 0) rc = buf_put_bytes(&m->txn, suffix);
-    if (rc == 0 && value != NULL) rc = pb_put_bytes(&m->txn, VALUE, *value);
-    m->lone_put_bytes = ++m->ops == 1 && value != NULL ? size : 0;
-    return rc;
+    if (rc != 0) return rc;
+    struct pb_writer w = pb_writer_take(&m->txn);
+    const size_t op = pb_begin(&w, TXN_SUCCESS);
+    const size_t request = pb_begin(&w, value != NULL ? OP_PUT : OP_DELETE);
+    const size_t key = pb_begin(&w, KEY);
+    pb_add_raw(&w, m->dest_prefix);
+    pb_add_raw(&w, suffix);
+    pb_end(&w, key);
+    if (value != NULL) pb_add_bytes(&w, VALUE, *value);
+    m->lone_put_bytes = ++m->ops == 1 && value != NULL ? w.buf.len - request : 0;
+    pb_end(&w, request);
+    pb_end(&w, op);
+    return pb_writer_give(&w, &m->txn);
 }
 
 /* --- the copy --------------------------------------------------------------------------------- */

@@ -10,6 +10,7 @@
 #include "gateway/transcode.h"
 #include "gateway/transcode_scalar.h"
 #include "pb/wire.h"
+#include "pb/writer.h"
 
 /* A JSON object that is open. */
 enum { NAME_BYTES_MAX = 128 }; /* of an unknown name in a message */
@@ -98,21 +99,6 @@ static int next_token(struct parser *p)
 
 /* --- output ----------------------------------------------------------------------------------- */
 
-/* Writes the length of what follows `content_at` into the byte before it. */
-static int close_length(struct buf *out, size_t content_at)
-{
-    size_t len = out->len - content_at;
-    size_t more = pb_varint_size(len) - 1;
-    if (more > 0) {
-        int rc = buf_reserve(out, more);
-        if (rc < 0) return rc;
-        memmove(out->data + content_at + more, out->data + content_at, len);
-        out->len += more;
-    }
-    (void)pb_write_varint(out->data + content_at - 1, len);
-    return 0;
-}
-
 static bool in_oneof(const ProtobufCFieldDescriptor *field)
 {
     return (field->flags & PROTOBUF_C_FIELD_FLAG_ONEOF) != 0;
@@ -150,7 +136,7 @@ static int put_bytes(struct parser *p, const ProtobufCFieldDescriptor *field)
         rc = pb_utf8_valid(text) ? json_unquote(text, p->out) : E_INVAL;
     }
     if (rc < 0) return rc;
-    if (p->out->len > content_at || keeps_zero(field)) return close_length(p->out, content_at);
+    if (p->out->len > content_at || keeps_zero(field)) return pb_put_end(p->out, content_at);
     p->out->len = field_at;
     return 0;
 }
@@ -305,7 +291,7 @@ static int step(struct parser *p)
     if (f->list != NULL) return put_value(p, f->list);
     if (p->token.kind == JSON_KEY) return put_member(p, f);
     ASSERT(p->token.kind == JSON_OBJECT_END);
-    return --p->depth == 0 ? 0 : close_length(p->out, f->content_at);
+    return --p->depth == 0 ? 0 : pb_put_end(p->out, f->content_at);
 }
 
 static int transcode(const ProtobufCMessageDescriptor *type, struct bytes json, bool strict,

@@ -15,6 +15,7 @@
 #include "os/seed.h"
 #include "os/thread.h"
 #include "pb/wire.h"
+#include "pb/writer.h"
 
 static const char EXPORT_PATH[] = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
 static const char SCOPE[] = "go.etcd.io/etcd"; /* as upstream, for queries that name it */
@@ -53,12 +54,15 @@ struct otlp {
 /* Appends a KeyValue with a string to a Resource. */
 static int put_attribute(struct buf *resource, const char *key, const char *value)
 {
-    size_t any_len = pb_len_size(1, strlen(value));
     if (!pb_utf8_valid(bytes_str(value))) return E_CONFIG;
-    int rc = pb_put_len(resource, 1, pb_len_size(1, strlen(key)) + pb_len_size(2, any_len));
-    if (rc == 0) rc = pb_put_bytes(resource, 1, bytes_str(key));
-    if (rc == 0) rc = pb_put_len(resource, 2, any_len);
-    return rc < 0 ? rc : pb_put_bytes(resource, 1, bytes_str(value));
+    struct pb_writer w = pb_writer_take(resource);
+    const size_t pair = pb_begin(&w, 1);
+    pb_add_bytes(&w, 1, bytes_str(key));
+    const size_t any = pb_begin(&w, 2);
+    pb_add_bytes(&w, 1, bytes_str(value));
+    pb_end(&w, any);
+    pb_end(&w, pair);
+    return pb_writer_give(&w, resource);
 }
 
 static int make_resource(struct otlp *o, struct errmsg *em)
@@ -73,16 +77,18 @@ static int make_resource(struct otlp *o, struct errmsg *em)
 
 static int make_request(struct otlp *o)
 {
-    size_t scope_len = pb_len_size(1, strlen(SCOPE));
-    size_t scope_spans_len = pb_len_size(1, scope_len) + o->spans.len;
-    struct buf *out = &o->request;
-    buf_reset(out);
-    int rc = pb_put_len(out, 1, pb_len_size(1, o->resource.len) + pb_len_size(2, scope_spans_len));
-    if (rc == 0) rc = pb_put_bytes(out, 1, buf_bytes(&o->resource));
-    if (rc == 0) rc = pb_put_len(out, 2, scope_spans_len);
-    if (rc == 0) rc = pb_put_len(out, 1, scope_len);
-    if (rc == 0) rc = pb_put_bytes(out, 1, bytes_str(SCOPE));
-    return rc < 0 ? rc : buf_put_bytes(out, buf_bytes(&o->spans));
+    buf_reset(&o->request);
+    struct pb_writer w = pb_writer_take(&o->request);
+    const size_t resource_spans = pb_begin(&w, 1);
+    pb_add_bytes(&w, 1, buf_bytes(&o->resource));
+    const size_t scope_spans = pb_begin(&w, 2);
+    const size_t scope = pb_begin(&w, 1);
+    pb_add_bytes(&w, 1, bytes_str(SCOPE));
+    pb_end(&w, scope);
+    pb_add_raw(&w, buf_bytes(&o->spans));
+    pb_end(&w, scope_spans);
+    pb_end(&w, resource_spans);
+    return pb_writer_give(&w, &o->request);
 }
 
 /* Returns field 1 of `message`, or an empty field. */

@@ -12,6 +12,7 @@
 
 #include "base/buf.h"
 #include "env/clock.h"
+#include "pb/writer.h"
 
 enum {
     TRACE_ID_BYTES = 16,
@@ -78,10 +79,9 @@ enum trace_kind { TRACE_INTERNAL = 1, TRACE_SERVER = 2 }; /* the values of OTLP'
 struct trace_span {
     struct tracer *tracer;
     struct trace_context context;
-    struct buf fields; /* encoded so far */
+    struct pb_writer fields; /* encoded so far */
     uint64_t start_wall_ns;
     uint64_t start_mono_ns;
-    bool broken; /* a field was lost */
 };
 
 /* Returns the context of a new span below `parent`, whose sampling decision it keeps. Without a

@@ -28,11 +28,6 @@ enum {
     TEXT_FIELD_BYTES_MAX = TRACE_VALUE_BYTES_MAX + 2 * PB_VARINT_BYTES_MAX
 };
 
-static void note(struct trace_span *s, int rc)
-{
-    s->broken |= rc < 0;
-}
-
 /* Times after the start come from the monotonic clock, so that no span has a negative length. */
 static uint64_t now_ns(const struct trace_span *s)
 {
@@ -44,7 +39,7 @@ static void put_time(struct trace_span *s, uint32_t number, uint64_t ns)
 {
     uint8_t field[TIME_FIELD_BYTES];
     endian_store_le64(pb_write_tag(field, number, PB_WIRE_FIXED64), ns);
-    note(s, buf_put(&s->fields, field, sizeof field));
+    pb_add_raw(&s->fields, bytes_of(field, sizeof field));
 }
 
 /* Writes a string field with as much of `text` as fits, in valid UTF-8. */
@@ -73,27 +68,27 @@ void trace_span_begin(struct trace_span *s, struct tracer *t, const struct trace
                              .context = opts->context,
                              .start_wall_ns = (uint64_t)clock->wall_ns(clock->arg),
                              .start_mono_ns = clock->mono_ns(clock->arg)};
-    struct buf *out = &s->fields;
-    buf_init(out, t->opts.alloc, SPAN_BYTES_MAX);
-    note(s, buf_reserve(out, SPAN_BYTES_USUAL));
-    note(s, pb_put_bytes(out, SPAN_TRACE_ID, bytes_of(s->context.trace_id, TRACE_ID_BYTES)));
-    note(s, pb_put_bytes(out, SPAN_ID, bytes_of(s->context.span_id, TRACE_SPAN_ID_BYTES)));
+    struct pb_writer *out = &s->fields;
+    buf_init(&out->buf, t->opts.alloc, SPAN_BYTES_MAX);
+    out->rc = buf_reserve(&out->buf, SPAN_BYTES_USUAL);
+    pb_add_bytes(out, SPAN_TRACE_ID, bytes_of(s->context.trace_id, TRACE_ID_BYTES));
+    pb_add_bytes(out, SPAN_ID, bytes_of(s->context.span_id, TRACE_SPAN_ID_BYTES));
     if (opts->parent != NULL) {
         struct bytes parent_id = bytes_of(opts->parent->span_id, TRACE_SPAN_ID_BYTES);
-        note(s, pb_put_bytes(out, SPAN_PARENT_ID, parent_id));
+        pb_add_bytes(out, SPAN_PARENT_ID, parent_id);
     }
-    note(s, pb_put_bytes(out, SPAN_NAME, bytes_str(opts->name)));
-    note(s, pb_put_uint(out, SPAN_KIND, opts->kind));
+    pb_add_bytes(out, SPAN_NAME, bytes_str(opts->name));
+    pb_add_number(out, SPAN_KIND, opts->kind);
     put_time(s, SPAN_START, s->start_wall_ns);
 }
 
 /* `value` is an encoded AnyValue. */
 static void put_attribute(struct trace_span *s, const char *key, struct bytes value)
 {
-    size_t len = pb_len_size(ATTRIBUTE_KEY, strlen(key)) + pb_len_size(ATTRIBUTE_VALUE, value.len);
-    note(s, pb_put_len(&s->fields, SPAN_ATTRIBUTE, len));
-    note(s, pb_put_bytes(&s->fields, ATTRIBUTE_KEY, bytes_str(key)));
-    note(s, pb_put_bytes(&s->fields, ATTRIBUTE_VALUE, value));
+    const size_t mark = pb_begin(&s->fields, SPAN_ATTRIBUTE);
+    pb_add_bytes(&s->fields, ATTRIBUTE_KEY, bytes_str(key));
+    pb_add_bytes(&s->fields, ATTRIBUTE_VALUE, value);
+    pb_end(&s->fields, mark);
 }
 
 static void put_number(struct trace_span *s, const char *key, uint32_t type, uint64_t value)
@@ -120,28 +115,29 @@ void trace_span_bool(struct trace_span *s, const char *key, bool value)
 
 void trace_span_event(struct trace_span *s, const char *name)
 {
-    size_t len = TIME_FIELD_BYTES + pb_len_size(EVENT_NAME, strlen(name));
-    note(s, pb_put_len(&s->fields, SPAN_EVENT, len));
+    const size_t mark = pb_begin(&s->fields, SPAN_EVENT);
     put_time(s, EVENT_TIME, now_ns(s));
-    note(s, pb_put_bytes(&s->fields, EVENT_NAME, bytes_str(name)));
+    pb_add_bytes(&s->fields, EVENT_NAME, bytes_str(name));
+    pb_end(&s->fields, mark);
 }
 
 void trace_span_fail(struct trace_span *s, struct bytes message)
 {
     uint8_t field[TEXT_FIELD_BYTES_MAX];
     struct bytes text = text_field(STATUS_MESSAGE, message, field);
-    note(s, pb_put_len(&s->fields, SPAN_STATUS, text.len + pb_uint_size(STATUS_CODE, CODE_ERROR)));
-    note(s, buf_put_bytes(&s->fields, text));
-    note(s, pb_put_uint(&s->fields, STATUS_CODE, CODE_ERROR));
+    const size_t mark = pb_begin(&s->fields, SPAN_STATUS);
+    pb_add_raw(&s->fields, text);
+    pb_add_number(&s->fields, STATUS_CODE, CODE_ERROR);
+    pb_end(&s->fields, mark);
 }
 
 void trace_span_end(struct trace_span *s)
 {
     put_time(s, SPAN_END, now_ns(s));
-    if (s->broken) {
+    if (s->fields.rc < 0) {
         tracer_count(s->tracer, (struct tracer_counts){.dropped = 1});
     } else {
-        trace__queue(s->tracer, buf_bytes(&s->fields));
+        trace__queue(s->tracer, buf_bytes(&s->fields.buf));
     }
-    buf_deinit(&s->fields);
+    buf_deinit(&s->fields.buf);
 }

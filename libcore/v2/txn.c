@@ -1,9 +1,8 @@
-/* Encoding of requests; see txn.h. Each message is a short list of fields, which is measured and
- * then written in place. */
+/* Encoding of requests; see txn.h. Each message is a short list of fields. */
 #include "v2/txn.h"
 
 #include "base/assert.h"
-#include "pb/wire.h"
+#include "pb/writer.h"
 
 /* Field numbers and enumerations of proto/etcdserverpb.proto. */
 enum { KEY = 1, RANGE_END = 2, TXN_COMPARE = 1, OP_RANGE = 1, OP_PUT = 2, OP_DELETE = 3 };
@@ -34,30 +33,23 @@ struct message {
     struct field fields[FIELDS_MAX];
 };
 
-static size_t message_size(const struct message *m)
-{
-    size_t size = 0;
-    for (const struct field *f = m->fields; f < m->fields + FIELDS_MAX; f++) {
-        if (f->value != 0) size += pb_uint_size(f->number, f->value);
-        if (f->bytes.len > 0) size += pb_len_size(f->number, f->bytes.len + f->more.len);
-    }
-    return size;
-}
-
 /* Appends `m` inside the field `inner`, and that inside `outer`; 0 means no such level. */
 static int put_message(struct buf *out, uint32_t outer, uint32_t inner, const struct message *m)
 {
-    size_t size = message_size(m);
-    int rc = outer == 0 ? 0 : pb_put_len(out, outer, pb_len_size(inner, size));
-    if (rc == 0 && inner != 0) rc = pb_put_len(out, inner, size);
-    for (const struct field *f = m->fields; rc == 0 && f < m->fields + FIELDS_MAX; f++) {
-        if (f->value != 0) rc = pb_put_uint(out, f->number, f->value);
+    struct pb_writer w = pb_writer_take(out);
+    const size_t outer_mark = outer == 0 ? 0 : pb_begin(&w, outer);
+    const size_t inner_mark = inner == 0 ? 0 : pb_begin(&w, inner);
+    for (const struct field *f = m->fields; f < m->fields + FIELDS_MAX; f++) {
+        if (f->value != 0) pb_add_number(&w, f->number, (int64_t)f->value);
         if (f->bytes.len == 0) continue;
-        rc = pb_put_len(out, f->number, f->bytes.len + f->more.len);
-        if (rc == 0) rc = buf_put_bytes(out, f->bytes);
-        if (rc == 0) rc = buf_put_bytes(out, f->more);
+        const size_t mark = pb_begin(&w, f->number);
+        pb_add_raw(&w, f->bytes);
+        pb_add_raw(&w, f->more);
+        pb_end(&w, mark);
     }
-    return rc;
+    if (inner != 0) pb_end(&w, inner_mark);
+    if (outer != 0) pb_end(&w, outer_mark);
+    return pb_writer_give(&w, out);
 }
 
 struct v2_txn v2_txn_begin(struct buf *out)
