@@ -14,7 +14,7 @@
 #include "convert/convert.h"
 #include "convert/convert_int.h"
 #include "pb/wire.h"
-#include "snap/marks.h"
+#include "snap/marker.h"
 #include "wal/wal_fs.h"
 
 struct job {
@@ -125,23 +125,11 @@ static int finish_to_lmdb(struct job *j)
     return rc == 0 ? remove_file(j, j->upstream) : rc;
 }
 
-static int remove_own_file(struct job *j, const char *name)
-{
-    char path[CONVERT_PATH_BYTES_MAX];
-    struct disk_stat st;
-    snprintf(path, sizeof path, "%s/%s", j->o->dir->member, name);
-    if (j->disk->stat(j->disk->arg, path, &st) == E_NOENT) return 0;
-    int rc = remove_file(j, path);
-    return rc < 0 ? rc : convert__sync_folder(j->disk, path, j->em);
-}
-
 /* Upstream writes the WAL and takes snapshots from any history, whatever these files say
  * (storage/history.h, snap/marks.h). */
 static int remove_own_files(struct job *j)
 {
-    int rc = remove_own_file(j, DATADIR_LOG_FLOOR);
-    if (rc == 0) rc = remove_own_file(j, DATADIR_DISK_ALARM);
-    return rc < 0 ? rc : remove_own_file(j, SNAP_HISTORY_FILE);
+    return snap_markers_end(j->disk, j->o->dir->member, SNAP_AT_CONVERSION, j->em);
 }
 
 /* Makes the new store from `from`, and puts it in the place of whatever is called db. */

@@ -3,7 +3,7 @@
 #include "base/crc32c.h"
 #include "base/endian.h"
 #include "scrub/scrub_int.h"
-#include "wal/wal_fs.h"
+#include "snap/marker.h"
 
 enum number {
     BEGAN_S,
@@ -24,27 +24,14 @@ enum {
     SUM_AT = KEY_AT + BACKEND_SCRUB_KEY_BYTES_MAX,
     FILE_BYTES = SUM_AT + 4
 };
-enum { FILE_MODE = 0600 };
-
-static int open_file(const struct scrub *s, unsigned flags, struct disk_file **out)
-{
-    const struct disk *d = s->opts.wal->disk;
-    struct wal_path path;
-    int rc = wal_fs_join(s->opts.dir->member, DATADIR_SCRUB, &path, NULL);
-    return rc < 0 ? rc : d->open(d->arg, path.text, flags, FILE_MODE, out);
-}
 
 bool scrub__load(struct scrub *s)
 {
     const struct disk *d = s->opts.wal->disk;
-    struct disk_file *file = NULL;
     uint8_t raw[FILE_BYTES];
     uint64_t v[NUMBERS];
-    size_t got = 0;
-    if (open_file(s, DISK_READ, &file) < 0) return false;
-    int rc = d->read(d->arg, file, 0, raw, sizeof raw, &got);
-    d->close(d->arg, file);
-    if (rc < 0 || got != sizeof raw) return false;
+    int got = snap_marker_read(d, s->opts.dir->member, SNAP_MARKER_SCRUB, raw, sizeof raw, NULL);
+    if (got != FILE_BYTES) return false;
     if (crc32c(bytes_of(raw, SUM_AT)) != endian_load_le32(raw + SUM_AT)) return false;
     for (size_t i = 0; i < NUMBERS; i++)
         v[i] = endian_load_le64(raw + 8 * i);
@@ -82,14 +69,11 @@ void scrub_save(struct scrub *s)
                                  [SEQ] = s->wal.seq,
                                  [OFFSET] = s->wal.offset,
                                  [CRC] = s->wal.crc};
-    struct disk_file *file = NULL;
     uint8_t raw[FILE_BYTES];
     for (size_t i = 0; i < NUMBERS; i++)
         endian_store_le64(raw + 8 * i, v[i]);
     memcpy(raw + KEY_AT, s->store.key, sizeof s->store.key);
     endian_store_le32(raw + SUM_AT, crc32c(bytes_of(raw, SUM_AT)));
-    if (open_file(s, DISK_WRITE | DISK_CREATE, &file) < 0) return;
-    (void)d->own_like(d->arg, file, s->opts.dir->member);
-    (void)d->write(d->arg, file, 0, bytes_of(raw, sizeof raw));
-    d->close(d->arg, file);
+    (void)snap_marker_write(d, s->opts.dir->member, SNAP_MARKER_SCRUB, bytes_of(raw, sizeof raw),
+                            NULL);
 }

@@ -2,6 +2,7 @@
 #include "alarm/alarm.h"
 #include "base/assert.h"
 #include "server/server_int.h"
+#include "snap/marker.h"
 
 enum { MARK_BYTES = 1 << 20 }; /* a mark takes further entries until it has this much */
 
@@ -121,12 +122,17 @@ void server__space_alarms(struct server *s, const struct alarms *alarms)
                  alarm_has(alarms, ALARM_NOSPACE) && !alarm_has(alarms, ALARM_CORRUPT));
 }
 
+/* A change whose sync has failed is visible all the same. */
+static void record_cause(struct server *s, enum snap_marker m, bool for_disk, bool *recorded)
+{
+    if (for_disk == *recorded) return;
+    int rc = for_disk ? snap_marker_write(s->disk, s->dir.member, m, BYTES_EMPTY, NULL)
+                      : snap_marker_remove(s->disk, s->dir.member, m, NULL);
+    *recorded = rc == 0 ? for_disk : snap_marker_exists(s->disk, s->dir.member, m);
+}
+
 void server__space_record_alarm(struct server *s)
 {
-    const struct storage storage = server__storage(s);
-    const bool for_disk = atomic_load(&s->status.disk_alarm);
-    struct errmsg ignored = {""};
-    if (for_disk == s->space.alarm_recorded) return;
-    if (storage_set_flag(&storage, DATADIR_DISK_ALARM, for_disk, &ignored) == 0)
-        s->space.alarm_recorded = for_disk;
+    record_cause(s, SNAP_MARKER_DISK_ALARM, atomic_load(&s->status.disk_alarm),
+                 &s->space.alarm_recorded);
 }

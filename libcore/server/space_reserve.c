@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "base/err_kind.h"
 #include "server/server_int.h"
+#include "snap/marker.h"
 
 #define RELEASE_BYTES (4 * NODE_MIB) /* of ballast for one more try */
 #define LAST_BYTES    (4 * NODE_MIB) /* that only small entries may use */
@@ -353,9 +354,8 @@ void server__space_before_boot(struct server *s)
 
 static void recall_alarm(struct server *s)
 {
-    const struct storage storage = server__storage(s);
     const struct pb_alarm own = {.member_id = s->member_id, .type = ALARM_NOSPACE};
-    s->space.alarm_recorded = storage_has_flag(&storage, DATADIR_DISK_ALARM);
+    s->space.alarm_recorded = snap_marker_exists(s->disk, s->dir.member, SNAP_MARKER_DISK_ALARM);
     atomic_store(&s->status.disk_alarm, s->space.alarm_recorded && alarm_find(s->face.alarms, own));
 }
 

@@ -9,14 +9,6 @@
 
 enum { DATADIR_PATH_BYTES_MAX = 4096, DATADIR_STRANGERS_NAMED_MAX = 32 };
 
-/* A file in DATADIR/member; see storage/history.h. */
-#define DATADIR_LOG_FLOOR "log-floor"
-/* Likewise; see scrub/scrub.h. */
-#define DATADIR_SCRUB "scrub"
-/* Likewise; see server/space.h. */
-#define DATADIR_DISK_ALARM "disk-alarm"
-/* Likewise; see storage/storage_open.c. */
-#define DATADIR_REBUILDING "rebuilding"
 /* The directory in DATADIR that a restore fills, and then renames to member. */
 #define DATADIR_RESTORING "member.restore"
 

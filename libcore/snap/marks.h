@@ -7,10 +7,6 @@
 #include "base/errmsg.h"
 #include "env/disk.h"
 
-#define SNAP_HISTORY_FILE  "history"
-#define SNAP_DIVERGED_FILE "diverged"
-#define SNAP_FOUNDED_FILE  "founded"
-
 /* As struct node_history. All zero: there is none. */
 struct snap_history {
     uint64_t origin, branch;

@@ -10,12 +10,10 @@
 #include "base/crc32c.h"
 #include "base/err.h"
 #include "base/text.h"
+#include "snap/marker.h"
 #include "snap/marks.h"
-#include "wal/wal_fs.h"
 
-enum { LINE_BYTES_MAX = 64, PART_DIGITS = 16, FILE_MODE = 0600 };
-
-#define TEMPORARY_FILE "mark.tmp"
+enum { LINE_BYTES_MAX = 64, PART_DIGITS = 16 };
 
 static const char *const DIVERGENCE_LINES[] = {[SNAP_NOT_DIVERGED] = "",
                                                [SNAP_DIVERGED_DATA] = "data\n",
@@ -23,50 +21,18 @@ static const char *const DIVERGENCE_LINES[] = {[SNAP_NOT_DIVERGED] = "",
                                                [SNAP_DIVERGED_REFOUNDED] = "refounded\n"};
 
 /* Fills `line`, which begins zeroed. */
-static int read_line(const struct disk *d, const char *dir, const char *name,
+static int read_line(const struct disk *d, const char *dir, enum snap_marker m,
                      char line[LINE_BYTES_MAX])
 {
-    struct wal_path path;
-    struct disk_file *file = NULL;
-    size_t got = 0;
-    int rc = wal_fs_join(dir, name, &path, NULL);
-    if (rc == 0) rc = d->open(d->arg, path.text, DISK_READ, 0, &file);
-    if (rc < 0) return rc;
-    rc = d->read(d->arg, file, 0, line, LINE_BYTES_MAX - 1, &got);
-    d->close(d->arg, file);
-    return rc;
-}
-
-static int put_line(const struct disk *d, const char *dir, const char *path, const char *line)
-{
-    struct wal_path temporary;
-    struct disk_file *file = NULL;
-    int rc = wal_fs_join(dir, TEMPORARY_FILE, &temporary, NULL);
-    if (rc == 0) {
-        rc = d->open(d->arg, temporary.text, DISK_WRITE | DISK_CREATE | DISK_TRUNCATE, FILE_MODE,
-                     &file);
-    }
-    if (rc < 0) return rc;
-    (void)d->own_like(d->arg, file, dir);
-    rc = d->write(d->arg, file, 0, bytes_str(line));
-    if (rc == 0) rc = d->datasync(d->arg, file);
-    d->close(d->arg, file);
-    if (rc == 0) rc = d->rename(d->arg, temporary.text, path);
-    if (rc < 0) (void)d->unlink(d->arg, temporary.text);
-    return rc;
+    return snap_marker_read(d, dir, m, line, LINE_BYTES_MAX - 1, NULL);
 }
 
 /* An empty line removes the file. */
-static int write_line(const struct disk *d, const char *dir, const char *name, const char *line,
+static int write_line(const struct disk *d, const char *dir, enum snap_marker m, const char *line,
                       struct errmsg *em)
 {
-    struct wal_path path;
-    int rc = wal_fs_join(dir, name, &path, em);
-    if (rc < 0) return rc;
-    rc = line[0] == '\0' ? d->unlink(d->arg, path.text) : put_line(d, dir, path.text, line);
-    if (rc == E_NOENT && line[0] == '\0') return 0;
-    if (rc == 0) rc = d->sync_dir(d->arg, dir);
-    return rc < 0 ? wal_fs_fail(em, rc, "write", path.text) : 0;
+    if (line[0] == '\0') return snap_marker_remove(d, dir, m, em);
+    return snap_marker_write(d, dir, m, bytes_str(line), em);
 }
 
 static void history_line(struct snap_history h, char line[LINE_BYTES_MAX])
@@ -83,7 +49,7 @@ struct snap_history snap_history_read(const struct disk *d, const char *member_d
     struct snap_history h = none;
     char line[LINE_BYTES_MAX] = "";
     char expected[LINE_BYTES_MAX];
-    if (read_line(d, member_dir, SNAP_HISTORY_FILE, line) < 0) return none;
+    if (read_line(d, member_dir, SNAP_MARKER_HISTORY, line) < 0) return none;
     (void)text_parse_uint(bytes_of(line, PART_DIGITS), 16, &h.origin, NULL);
     (void)text_parse_uint(bytes_of(line + PART_DIGITS + 1, PART_DIGITS), 16, &h.branch, NULL);
     history_line(h, expected);
@@ -95,18 +61,14 @@ int snap_history_write(const struct disk *d, const char *member_dir, struct snap
 {
     char line[LINE_BYTES_MAX] = "";
     if (history.origin != 0) history_line(history, line);
-    return write_line(d, member_dir, SNAP_HISTORY_FILE, line, em);
+    return write_line(d, member_dir, SNAP_MARKER_HISTORY, line, em);
 }
 
 enum snap_divergence snap_divergence_read(const struct disk *d, const char *member_dir)
 {
     char line[LINE_BYTES_MAX] = "";
-    struct wal_path path;
-    struct disk_stat st;
-    if (wal_fs_join(member_dir, SNAP_DIVERGED_FILE, &path, NULL) < 0 ||
-        d->stat(d->arg, path.text, &st) < 0)
-        return SNAP_NOT_DIVERGED;
-    (void)read_line(d, member_dir, SNAP_DIVERGED_FILE, line);
+    if (!snap_marker_exists(d, member_dir, SNAP_MARKER_DIVERGED)) return SNAP_NOT_DIVERGED;
+    (void)read_line(d, member_dir, SNAP_MARKER_DIVERGED, line);
     for (enum snap_divergence v = SNAP_DIVERGED_HISTORY; v <= SNAP_DIVERGED_REFOUNDED; v++) {
         if (strcmp(line, DIVERGENCE_LINES[v]) == 0) return v;
     }
@@ -116,14 +78,14 @@ enum snap_divergence snap_divergence_read(const struct disk *d, const char *memb
 int snap_divergence_write(const struct disk *d, const char *member_dir,
                           enum snap_divergence divergence, struct errmsg *em)
 {
-    return write_line(d, member_dir, SNAP_DIVERGED_FILE, DIVERGENCE_LINES[divergence], em);
+    return write_line(d, member_dir, SNAP_MARKER_DIVERGED, DIVERGENCE_LINES[divergence], em);
 }
 
 int64_t snap_founded_read(const struct disk *d, const char *member_dir)
 {
     char line[LINE_BYTES_MAX] = "";
     uint64_t wall_ms = 0;
-    if (read_line(d, member_dir, SNAP_FOUNDED_FILE, line) < 0) return 0;
+    if (read_line(d, member_dir, SNAP_MARKER_FOUNDED, line) < 0) return 0;
     int rc = text_parse_uint(bytes_of(line, strcspn(line, "\n")), 10, &wall_ms, NULL);
     return rc == 0 && wall_ms <= INT64_MAX ? (int64_t)wall_ms : 0;
 }
@@ -133,5 +95,5 @@ int snap_founded_write(const struct disk *d, const char *member_dir, int64_t wal
 {
     char line[LINE_BYTES_MAX] = "";
     if (wall_ms != 0) (void)snprintf(line, sizeof line, "%" PRId64 "\n", wall_ms);
-    return write_line(d, member_dir, SNAP_FOUNDED_FILE, line, em);
+    return write_line(d, member_dir, SNAP_MARKER_FOUNDED, line, em);
 }

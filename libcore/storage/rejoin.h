@@ -23,7 +23,7 @@ int storage_read_ticket(const struct storage *s, struct node_ticket *out, struct
  * Errors: of the disk. */
 int storage_write_ticket(const struct storage *s, struct node_ticket ticket, struct errmsg *em);
 
-/* Deletes the ticket durably. Errors: E_NOENT there is none; of the disk. */
+/* Deletes the ticket durably, if there is one. Errors: of the disk. */
 int storage_drop_ticket(const struct storage *s, struct errmsg *em);
 
 /* Sets `ran_id`, `cluster_id` and `history` to those of the old data, if they can be read. */

@@ -66,11 +66,6 @@ void storage_release(struct storage_writer *w, raft_index index, bool frugal);
  * Errors: those of the disk. */
 int storage_keep_broken(const struct storage *s, struct errmsg *em);
 
-/* Creates or removes the empty file `name` in DATADIR/member, durably. Any thread.
- * Errors: those of the disk. */
-int storage_set_flag(const struct storage *s, const char *name, bool set, struct errmsg *em);
-bool storage_has_flag(const struct storage *s, const char *name);
-
 /* Removes the mark of a rebuild from the WAL. If that fails, the next start tries again.
  * Any thread. */
 void storage_end_rebuild(const struct storage *s);

@@ -7,10 +7,10 @@
 #include "base/assert.h"
 #include "base/text.h"
 #include "pb/raftpb.h"
-#include "wal/wal_fs.h"
+#include "snap/marker.h"
 
 /* The file holds the index in decimal, padded so that a torn write shows, and a newline. */
-enum { FLOOR_DIGITS = 20, FILE_MODE = 0600 };
+enum { FLOOR_DIGITS = 20 };
 
 static void raise_floor(struct storage_history *h, raft_index index)
 {
@@ -96,40 +96,32 @@ raft_index storage_history_refusal(const struct storage_history *h,
 
 /* --- the file --------------------------------------------------------------------------------- */
 
-static bool read_floor(const struct disk *d, const char *path, raft_index *out)
+static bool read_floor(const struct storage *s, raft_index *out)
 {
-    struct disk_file *file = NULL;
     char text[FLOOR_DIGITS + 2];
-    size_t got = 0;
-    if (d->open(d->arg, path, DISK_READ, 0, &file) < 0) return false;
-    int rc = d->read(d->arg, file, 0, text, sizeof text, &got);
-    d->close(d->arg, file);
-    return rc == 0 && got == FLOOR_DIGITS + 1 &&
+    int got = snap_marker_read(s->opts->disk, s->dir->member, SNAP_MARKER_LOG_FLOOR, text,
+                               sizeof text, NULL);
+    return got == FLOOR_DIGITS + 1 &&
            text_parse_uint(bytes_of(text, FLOOR_DIGITS), 10, out, NULL) == 0;
 }
 
-static void write_floor(const struct storage *s, const char *path, raft_index index)
+/* An earlier WAL's floor must not outlast a failed write. */
+static void write_floor(const struct storage *s, raft_index index)
 {
     const struct disk *d = s->opts->disk;
-    struct disk_file *file = NULL;
     char text[FLOOR_DIGITS + 2];
     (void)snprintf(text, sizeof text, "%0*" PRIu64 "\n", FLOOR_DIGITS, index);
-    if (d->open(d->arg, path, DISK_WRITE | DISK_CREATE | DISK_TRUNCATE, FILE_MODE, &file) < 0)
-        return;
-    (void)d->own_like(d->arg, file, s->dir->member);
-    (void)d->write(d->arg, file, 0, bytes_str(text));
-    d->close(d->arg, file);
+    (void)snap_marker_remove(d, s->dir->member, SNAP_MARKER_LOG_FLOOR, NULL);
+    (void)snap_marker_write(d, s->dir->member, SNAP_MARKER_LOG_FLOOR, bytes_str(text), NULL);
 }
 
 void storage_history_open(struct storage_history *h, const struct storage *s, raft_index snapshot,
                           bool created)
 {
-    struct wal_path path;
     raft_index floor = snapshot;
-    if (wal_fs_join(s->dir->member, DATADIR_LOG_FLOOR, &path, NULL) == 0 &&
-        (created || !read_floor(s->opts->disk, path.text, &floor))) {
+    if (created || !read_floor(s, &floor)) {
         floor = snapshot;
-        write_floor(s, path.text, floor);
+        write_floor(s, floor);
     }
     raise_floor(h, floor);
 }

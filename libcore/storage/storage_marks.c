@@ -2,6 +2,7 @@
 #include "base/crc32c.h"
 #include "base/endian.h"
 #include "base/err.h"
+#include "snap/marker.h"
 #include "snap/marks.h"
 #include "storage/marks.h"
 
@@ -62,7 +63,7 @@ static int open_marks(const struct storage *s, const struct storage_loaded *stor
         return 0;
     }
     *out = (struct node_marks){.divergence = NODE_NOT_DIVERGED};
-    return storage_save_marks(s, *out, em);
+    return snap_markers_end(s->opts->disk, s->dir->member, SNAP_AT_NEW_WAL, em);
 }
 
 int storage_open_marks(const struct storage *s, const struct storage_loaded *store,

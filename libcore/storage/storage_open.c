@@ -9,6 +9,7 @@
 #include "base/err.h"
 #include "node/node_repair.h"
 #include "pb/raftpb.h"
+#include "snap/marker.h"
 #include "storage/start.h"
 #include "wal/wal_fs.h"
 
@@ -163,36 +164,9 @@ static int await_repair(struct storage_start *st, const struct storage_open_opts
     return 0;
 }
 
-int storage_set_flag(const struct storage *s, const char *name, bool set, struct errmsg *em)
-{
-    const struct disk *d = s->opts->disk;
-    struct disk_file *file = NULL;
-    struct wal_path path;
-    int rc = wal_fs_join(s->dir->member, name, &path, em);
-    if (rc < 0) return rc;
-    rc = set ? d->open(d->arg, path.text, DISK_WRITE | DISK_CREATE, 0600, &file)
-             : d->unlink(d->arg, path.text);
-    if (rc < 0 && (set || rc != E_NOENT))
-        return wal_fs_fail(em, rc, set ? "create" : "remove", path.text);
-    if (set) d->close(d->arg, file);
-    return storage_sync_dirs(d, s->dir->member, 0, em);
-}
-
-bool storage_has_flag(const struct storage *s, const char *name)
-{
-    const struct disk *d = s->opts->disk;
-    struct disk_stat ignored;
-    struct wal_path path;
-    return wal_fs_join(s->dir->member, name, &path, NULL) == 0 &&
-           d->stat(d->arg, path.text, &ignored) == 0;
-}
-
 void storage_end_rebuild(const struct storage *s)
 {
-    const struct disk *d = s->opts->disk;
-    struct wal_path path;
-    if (wal_fs_join(s->dir->member, DATADIR_REBUILDING, &path, NULL) == 0)
-        (void)d->unlink(d->arg, path.text);
+    (void)snap_marker_remove(s->opts->disk, s->dir->member, SNAP_MARKER_REBUILDING, NULL);
 }
 
 static int rebuild_store(struct storage_start *st, const struct storage_open_opts *o,
@@ -203,7 +177,7 @@ static int rebuild_store(struct storage_start *st, const struct storage_open_opt
     int rc = wal_is_whole(s, &whole, em);
     if (rc < 0) return rc;
     if (!whole) return await_repair(st, o, why, em);
-    rc = storage_set_flag(s, DATADIR_REBUILDING, true, em);
+    rc = snap_marker_write(s->opts->disk, s->dir->member, SNAP_MARKER_REBUILDING, BYTES_EMPTY, em);
     if (rc == 0) rc = storage_keep_broken(s, em);
     if (rc < 0) return rc;
     LOG(s->opts->log, LOG_WARN, "the store is missing or damaged; rebuilding it from the WAL",
@@ -221,7 +195,7 @@ static int resume_rebuild(struct storage_start *st, const struct storage_open_op
                           struct errmsg *em)
 {
     const struct storage *s = &st->storage;
-    bool marked = storage_has_flag(s, DATADIR_REBUILDING);
+    bool marked = snap_marker_exists(s->opts->disk, s->dir->member, SNAP_MARKER_REBUILDING);
     bool whole = false;
     if (marked) st->rebuilt_at = st->survey.last_index + 1;
     if (o->state->consistent_index >= st->snapshot.index) return 0;

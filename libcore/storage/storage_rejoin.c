@@ -10,16 +10,13 @@
 #include "base/text.h"
 #include "node/node_history.h"
 #include "pb/raftpb.h"
+#include "snap/marker.h"
 #include "snap/marks.h"
 #include "wal/wal_fs.h"
 #include "wal/wal_read.h"
 
-#define TICKET      "rejoin"
-#define TICKET_TEMP "rejoin.tmp"
-
 enum {
     TICKET_BYTES_MAX = 32,
-    FILE_MODE = 0600,
     HEAD_RECORDS = 2, /* of a segment: a CRC, then the metadata */
     GENERATIONS_MAX = 1000000
 };
@@ -66,20 +63,11 @@ static struct node_ticket parse_ticket(struct bytes text)
 int storage_read_ticket(const struct storage *s, struct node_ticket *out, struct errmsg *em)
 {
     const struct disk *d = s->opts->disk;
-    struct disk_file *file = NULL;
-    struct wal_path path;
     char text[TICKET_BYTES_MAX];
-    size_t got = 0;
-    int rc = wal_fs_join(s->dir->member, TICKET, &path, em);
-    if (rc < 0) return rc;
-    rc = d->open(d->arg, path.text, DISK_READ, 0, &file);
-    if (rc == 0) {
-        rc = d->read(d->arg, file, 0, text, sizeof text, &got);
-        d->close(d->arg, file);
-    }
-    if (rc < 0) return rc == E_NOENT ? rc : wal_fs_fail(em, rc, "read", path.text);
-    rc = storage_sync_dirs(d, s->dir->member, SIZE_MAX, em);
-    if (rc == 0) *out = parse_ticket(bytes_of(text, got));
+    int got = snap_marker_read(d, s->dir->member, SNAP_MARKER_REJOIN, text, sizeof text, em);
+    if (got < 0) return got;
+    int rc = storage_sync_dirs(d, s->dir->member, SIZE_MAX, em);
+    if (rc == 0) *out = parse_ticket(bytes_of(text, (size_t)got));
     return rc;
 }
 
@@ -95,41 +83,19 @@ static int rename_to(const struct disk *d, const char *from, const char *to, str
     return rc < 0 ? wal_fs_fail(em, rc, "rename", from) : 0;
 }
 
-static int write_file(const struct disk *d, const char *path, struct bytes text, struct errmsg *em)
-{
-    struct disk_file *file = NULL;
-    int rc = d->open(d->arg, path, DISK_WRITE | DISK_CREATE | DISK_TRUNCATE, FILE_MODE, &file);
-    if (rc == 0) {
-        rc = d->write(d->arg, file, 0, text);
-        if (rc == 0) rc = d->datasync(d->arg, file);
-        d->close(d->arg, file);
-    }
-    return rc < 0 ? wal_fs_fail(em, rc, "write", path) : 0;
-}
-
 int storage_write_ticket(const struct storage *s, struct node_ticket ticket, struct errmsg *em)
 {
     const struct disk *d = s->opts->disk;
-    struct wal_path temp;
-    struct wal_path path;
     char text[TICKET_BYTES_MAX];
-    int rc = wal_fs_join(s->dir->member, TICKET_TEMP, &temp, em);
-    if (rc == 0) rc = wal_fs_join(s->dir->member, TICKET, &path, em);
-    if (rc == 0) rc = wal_fs_mkdir_all(d, s->dir->member, em);
-    if (rc == 0) rc = write_file(d, temp.text, ticket_text(ticket, text), em);
-    if (rc == 0) rc = rename_to(d, temp.text, path.text, em);
+    const struct bytes line = ticket_text(ticket, text);
+    int rc = wal_fs_mkdir_all(d, s->dir->member, em);
+    if (rc == 0) rc = snap_marker_write(d, s->dir->member, SNAP_MARKER_REJOIN, line, em);
     return rc < 0 ? rc : storage_sync_dirs(d, s->dir->member, SIZE_MAX, em);
 }
 
 int storage_drop_ticket(const struct storage *s, struct errmsg *em)
 {
-    const struct disk *d = s->opts->disk;
-    struct wal_path path;
-    int rc = wal_fs_join(s->dir->member, TICKET, &path, em);
-    if (rc < 0) return rc;
-    rc = d->unlink(d->arg, path.text);
-    if (rc < 0) return rc == E_NOENT ? rc : wal_fs_fail(em, rc, "delete", path.text);
-    return sync_dir(d, s->dir->member, em);
+    return snap_marker_remove(s->opts->disk, s->dir->member, SNAP_MARKER_REJOIN, em);
 }
 
 /* --- old data --------------------------------------------------------------------------------- */
@@ -178,7 +144,8 @@ static unsigned next_generation(const struct wal_fs_names *names, unsigned from)
 /* The ballast and the lock file hold no data, and serve the new ID too. */
 static bool stays(const char *name)
 {
-    return wal_fs_is_replaced(name) || wal_fs_has_prefix(name, TICKET) ||
+    return wal_fs_is_replaced(name) ||
+           wal_fs_has_prefix(name, snap_marker_name(SNAP_MARKER_REJOIN)) ||
            wal_fs_has_suffix(name, ".tmp") || strcmp(name, "ballast") == 0 ||
            strcmp(name, "db-lock") == 0;
 }

@@ -1,4 +1,4 @@
-/* The files that hold a member's history and its divergence. */
+/* Markers, and the contents of those that hold a member's history and its divergence. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -8,6 +8,7 @@
 
 #include "base/err.h"
 #include "simdisk.h"
+#include "snap/marker.h"
 #include "snap/marks.h"
 
 static int setup(void **state)
@@ -62,10 +63,62 @@ static void a_power_loss_leaves_the_old_mark_or_the_new(void **state)
     }
 }
 
+static void write_all(const struct disk *d)
+{
+    for (enum snap_marker m = 0; m < SNAP_MARKERS; m++)
+        assert_int_equal(snap_marker_write(d, "m", m, bytes_str("old"), NULL), 0);
+}
+
+static void a_failed_write_leaves_a_whole_marker(void **state)
+{
+    const struct disk *d = simdisk_face(*state);
+    write_all(d);
+    for (enum snap_marker m = 0; m < SNAP_MARKERS; m++) {
+        int rc = E_IO;
+        for (size_t nth = 1; rc < 0; nth++) {
+            char text[8] = "";
+            simdisk_set_fault(*state, (struct simdisk_fault){nth, E_IO, .half = true});
+            rc = snap_marker_write(d, "m", m, bytes_str("new"), NULL);
+            assert_int_equal(snap_marker_read(d, "m", m, text, sizeof text, NULL), 3);
+            assert_true(strcmp(text, "new") == 0 || (rc < 0 && strcmp(text, "old") == 0));
+        }
+    }
+}
+
+static void only_hints_are_lost_with_the_power(void **state)
+{
+    for (enum snap_marker m = 0; m < SNAP_MARKERS; m++) {
+        char text[8];
+        assert_int_equal(snap_marker_write(simdisk_face(*state), "m", m, bytes_str("1"), NULL), 0);
+        struct simdisk *left = simdisk_crash(*state, simdisk_op_count(*state), SIMDISK_LOST, 0);
+        assert_int_equal(snap_marker_read(simdisk_face(left), "m", m, text, sizeof text, NULL),
+                         m == SNAP_MARKER_LOG_FLOOR || m == SNAP_MARKER_SCRUB ? E_NOENT : 1);
+        simdisk_free(left);
+    }
+}
+
+static void an_event_removes_only_its_markers(void **state)
+{
+    const struct disk *d = simdisk_face(*state);
+    write_all(d);
+    assert_int_equal(snap_markers_end(d, "m", SNAP_AT_CONVERSION, NULL), 0);
+    struct simdisk *left = simdisk_crash(*state, simdisk_op_count(*state), SIMDISK_LOST, 0);
+    assert_false(simdisk_exists(left, "m/log-floor"));
+    assert_false(simdisk_exists(left, "m/history"));
+    assert_true(simdisk_exists(left, "m/diverged"));
+    simdisk_free(left);
+    assert_int_equal(snap_markers_end(d, "m", SNAP_AT_NEW_WAL, NULL), 0);
+    assert_false(simdisk_exists(*state, "m/diverged"));
+    assert_true(simdisk_exists(*state, "m/rejoin"));
+}
+
 int main(void)
 {
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
     const struct CMUnitTest tests[] = {T(both_are_written_and_removed),
+                                       T(a_failed_write_leaves_a_whole_marker),
+                                       T(only_hints_are_lost_with_the_power),
+                                       T(an_event_removes_only_its_markers),
                                        T(damage_gives_no_history_and_lifts_no_mark),
                                        T(a_power_loss_leaves_the_old_mark_or_the_new)};
     return cmocka_run_group_tests_name("marks", tests, NULL, NULL);

@@ -155,7 +155,7 @@ static bool rebuilds(struct wal_snapshot snapshot, raft_index resumed)
     assert_int_equal(storage_open(&r.start, &o, &em), E_CORRUPT);
     assert_int_equal(simdisk_exists(r.disk, r.dir.db), !rebuilt);
     struct wal_path mark;
-    assert_int_equal(wal_fs_join(r.dir.member, DATADIR_REBUILDING, &mark, NULL), 0);
+    assert_int_equal(wal_fs_join(r.dir.member, "rebuilding", &mark, NULL), 0);
     lose_power(&r);
     assert_int_equal(simdisk_exists(r.disk, mark.text), rebuilt);
     end(&r);
