@@ -11,6 +11,7 @@
 #include "key_call.h"
 #include "os/file_util.h"
 #include "os/heap.h"
+#include "pb/compare.h"
 
 struct ctl_compaction_values {
     bool physical;
@@ -44,7 +45,7 @@ static int write_if(struct ctl *ctl, struct cli_call *call, const struct cli_if_
     const struct bytes key = call->args.items[0];
     const bool by_value = ctl_flag_given(call, "if-value");
     if (!by_value || ctl_flag_given(call, "if-mod-rev"))
-        w->conditions[w->condition_count++] = key_at_revision(key, v->mod_revision);
+        w->conditions[w->condition_count++] = pb_modified_at(key, v->mod_revision);
     if (by_value) {
         Etcdserverpb__Compare *c = &w->conditions[w->condition_count++];
         etcdserverpb__compare__init(c);

@@ -9,6 +9,7 @@
 #include "key_pager.h"
 #include "offline/key_diff.h"
 #include "os/heap.h"
+#include "pb/compare.h"
 
 enum {
     ARENA_BYTES_MAX = INT32_MAX,
@@ -144,12 +145,10 @@ static int add_change(struct rollback *r, const struct pb_kv *past, const struct
     key = arena_copy(&r->arena, key);
     value = arena_copy(&r->arena, value);
     if (c == NULL || key.data == NULL || value.data == NULL) return no_memory(em);
-    *c = (struct change){ETCDSERVERPB__COMPARE__INIT, ETCDSERVERPB__REQUEST_OP__INIT,
-                         ETCDSERVERPB__PUT_REQUEST__INIT, ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT};
-    c->guard.key = c->put.key = c->del.key = binary(key);
-    c->guard.target = ETCDSERVERPB__COMPARE__COMPARE_TARGET__MOD;
-    c->guard.target_union_case = ETCDSERVERPB__COMPARE__TARGET_UNION_MOD_REVISION;
-    c->guard.mod_revision = present != NULL ? present->mod_revision : 0;
+    *c = (struct change){pb_modified_at(key, present != NULL ? present->mod_revision : 0),
+                         ETCDSERVERPB__REQUEST_OP__INIT, ETCDSERVERPB__PUT_REQUEST__INIT,
+                         ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT};
+    c->put.key = c->del.key = binary(key);
     if (past != NULL) {
         c->put.value = binary(value);
         c->put.lease = r->v->no_leases ? 0 : past->lease;

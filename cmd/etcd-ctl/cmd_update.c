@@ -13,6 +13,7 @@
 #include "os/heap.h"
 #include "os/seed.h"
 #include "os/thread.h"
+#include "pb/compare.h"
 
 enum { PAUSE_MS = 8, PAUSE_MS_MAX = 1000, TRIES_MAX = 10 * 1000 };
 
@@ -73,7 +74,7 @@ static int filter(struct update *u, struct bytes value, struct errmsg *em)
 static int store(struct update *u, const Mvccpb__KeyValue *old, struct errmsg *em)
 {
     Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
-    struct key_write w = {{key_at_revision(u->key, old->mod_revision)}, 1, .put = &put};
+    struct key_write w = {{pb_modified_at(u->key, old->mod_revision)}, 1, .put = &put};
     struct bytes value = buf_bytes(&u->output);
     const bool was_empty = old->mod_revision > 0 && old->value.len == 0;
     while (u->v->trim && value.len > 0 && value.data[value.len - 1] == '\n')

@@ -9,6 +9,7 @@
 #include "bulk.h"
 #include "get_show.h"
 #include "key_call.h"
+#include "pb/compare.h"
 
 static Etcdserverpb__RangeRequest range_of(const Etcdserverpb__DeleteRangeRequest *del)
 {
@@ -42,13 +43,10 @@ static int list_keys(struct ctl *ctl, const Etcdserverpb__DeleteRangeRequest *de
 static int delete_if_none_newer(struct ctl *ctl, Etcdserverpb__DeleteRangeRequest *del,
                                 int64_t revision, struct errmsg *em)
 {
-    Etcdserverpb__Compare compare = ETCDSERVERPB__COMPARE__INIT;
-    compare.key = del->key;
+    Etcdserverpb__Compare compare =
+        pb_created_at(bytes_of(del->key.data, del->key.len), revision + 1);
     compare.range_end = del->range_end;
-    compare.target = ETCDSERVERPB__COMPARE__COMPARE_TARGET__CREATE;
     compare.result = ETCDSERVERPB__COMPARE__COMPARE_RESULT__LESS;
-    compare.target_union_case = ETCDSERVERPB__COMPARE__TARGET_UNION_CREATE_REVISION;
-    compare.create_revision = revision + 1;
     int status = key_write_if(ctl, &(struct key_write){{compare}, 1, .del = del}, em);
     if (status != CLI_CONDITION_FALSE) return status;
     return cli_fail(em, CLI_CONDITION_FALSE,

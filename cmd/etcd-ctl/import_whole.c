@@ -14,6 +14,7 @@
 #include "key_pager.h"
 #include "offline/key_diff.h"
 #include "os/heap.h"
+#include "pb/compare.h"
 #include "pb/pack.h"
 #include "pb/wire.h"
 
@@ -210,7 +211,7 @@ static int write_in_batches(struct import *m)
 static int put_comparison(struct import *m, struct buf *txn)
 {
     Etcdserverpb__TxnRequest request = ETCDSERVERPB__TXN_REQUEST__INIT;
-    Etcdserverpb__Compare older = key_at_revision(m->o->prefix, m->start_revision + 1);
+    Etcdserverpb__Compare older = pb_modified_at(m->o->prefix, m->start_revision + 1);
     struct bytes end = BYTES_EMPTY;
     int rc = cli_prefix_end(m->o->prefix, &m->ctl->arena, &end);
     older.range_end = key_data(end);

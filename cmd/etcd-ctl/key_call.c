@@ -66,16 +66,6 @@ void key_note_doubt(const struct ctl *ctl, struct errmsg *em)
     errmsg_set(em, "%.512s (the change may or may not have been made)", cause.text);
 }
 
-Etcdserverpb__Compare key_at_revision(struct bytes key, int64_t revision)
-{
-    Etcdserverpb__Compare compare = ETCDSERVERPB__COMPARE__INIT;
-    compare.key = key_data(key);
-    compare.target = ETCDSERVERPB__COMPARE__COMPARE_TARGET__MOD;
-    compare.target_union_case = ETCDSERVERPB__COMPARE__TARGET_UNION_MOD_REVISION;
-    compare.mod_revision = revision;
-    return compare;
-}
-
 static int print_result(struct ctl *ctl, const Etcdserverpb__TxnResponse *r, struct errmsg *em)
 {
     const Etcdserverpb__ResponseOp *op = r->n_responses == 1 ? r->responses[0] : NULL;

@@ -32,9 +32,6 @@ bool key_write_refused(enum grpc_code code);
 /* Adds a remark to the run's error, that of a write, if the write may have been applied. */
 void key_note_doubt(const struct ctl *ctl, struct errmsg *em);
 
-/* Returns the comparison "the modification revision of `key` is `revision`"; 0 means absent. */
-Etcdserverpb__Compare key_at_revision(struct bytes key, int64_t revision);
-
 struct key_write {
     Etcdserverpb__Compare conditions[2];
     size_t condition_count;

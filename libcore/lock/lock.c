@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "base/err.h"
+#include "pb/compare.h"
 #include "pb/pack.h"
 
 enum { LEASE_TEXT_BYTES_MAX = 18 /* a sign, 16 digits and a zero byte */ };
@@ -35,16 +36,6 @@ int lock_claim_init(struct lock_claim *claim, struct bytes name, int64_t lease, 
 static ProtobufCBinaryData binary(struct bytes s)
 {
     return (ProtobufCBinaryData){s.len, (uint8_t *)(uintptr_t)s.data};
-}
-
-static Etcdserverpb__Compare created_at(struct bytes key, int64_t revision)
-{
-    Etcdserverpb__Compare c = ETCDSERVERPB__COMPARE__INIT;
-    c.key = binary(key);
-    c.target = ETCDSERVERPB__COMPARE__COMPARE_TARGET__CREATE;
-    c.target_union_case = ETCDSERVERPB__COMPARE__TARGET_UNION_CREATE_REVISION;
-    c.create_revision = revision;
-    return c;
 }
 
 static Etcdserverpb__Compare value_differs(struct bytes key, struct bytes value)
@@ -110,7 +101,7 @@ static Etcdserverpb__TxnRequest txn_of(Etcdserverpb__Compare **compare,
 /* A transaction that runs `op` if the claim's key still exists. */
 static int put_guarded(const struct lock_claim *claim, Etcdserverpb__RequestOp op, struct buf *out)
 {
-    Etcdserverpb__Compare exists = created_at(claim->key, claim->revision);
+    Etcdserverpb__Compare exists = pb_created_at(claim->key, claim->revision);
     Etcdserverpb__Compare *compare = &exists;
     Etcdserverpb__RequestOp *success = &op;
     const Etcdserverpb__TxnRequest txn = txn_of(&compare, &success, 1);
@@ -150,7 +141,7 @@ int lock_put_enqueue(const struct lock_claim *claim, const struct bytes *value, 
     update_op.request_txn = &update;
     Etcdserverpb__RequestOp *failure[] = {&get_own, &get_owner, &update_op};
 
-    Etcdserverpb__Compare absent = created_at(claim->key, 0);
+    Etcdserverpb__Compare absent = pb_created_at(claim->key, 0);
     Etcdserverpb__Compare *if_absent = &absent;
     Etcdserverpb__TxnRequest txn = txn_of(&if_absent, success, 2);
     txn.failure = failure;
