@@ -210,12 +210,12 @@ int wal__collect(struct wal_reader *r, struct wal_snapshot start, bool keep_entr
 /* ---- read-only questions -------------------------------------------------------------------------------- */
 
 static int read_only(const struct wal_opts *o, const char *dir, struct wal_snapshot start,
-                     bool keep_entries, struct wal_contents *c, struct errmsg *em)
+                     struct wal_contents *c, struct errmsg *em)
 {
     struct wal_reader *r;
     int rc = wal_reader_open(o, dir, start.index, &r, em);
     if (rc < 0) return rc;
-    rc = wal__collect(r, start, keep_entries, c, em);
+    rc = wal__collect(r, start, true, c, em);
     wal_reader_close(r);
     if (rc == E_EOF) {
         c->torn = true;
@@ -233,18 +233,8 @@ int wal_read(const struct wal_opts *o, const char *dir, struct wal_snapshot star
              struct wal_contents *out, struct errmsg *em)
 {
     struct wal_contents c = {.alloc = o->alloc};
-    int rc = read_only(o, dir, start, true, &c, em);
+    int rc = read_only(o, dir, start, &c, em);
     if (rc < 0 && rc != E_WAL_HOLE && rc != E_WAL_SNAPSHOT_NOT_FOUND) wal_contents_deinit(&c);
     *out = c;
-    return rc;
-}
-
-int wal_verify(const struct wal_opts *o, const char *dir, struct wal_snapshot start,
-               struct raft_hard_state *state, struct errmsg *em)
-{
-    struct wal_contents c = {.alloc = o->alloc};
-    int rc = read_only(o, dir, start, false, &c, em);
-    if (rc == 0) *state = c.hard_state;
-    wal_contents_deinit(&c);
     return rc;
 }

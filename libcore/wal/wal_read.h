@@ -44,10 +44,6 @@ int wal_reader_open(const struct wal_opts *o, const char *dir, raft_index from,
 int wal_reader_open_all(const struct wal_opts *o, const char *dir, struct wal_reader **out,
                         struct errmsg *em);
 
-/* One segment alone; its name need not be a segment's. */
-int wal_reader_open_file(const struct wal_opts *o, const char *path, struct wal_reader **out,
-                         struct errmsg *em);
-
 /* The next record; crcs and the chain are checked. E_NOTFOUND at the clean end; calling again looks whether the last
  * segment has grown. On E_WAL_CRC `*out` is filled all the same and the reader stands behind the record with the
  * stored crc as its own, so a tool may go on. After any other error only close. */
@@ -150,10 +146,6 @@ void wal_places_add(struct wal_places *p, struct wal_place place);
 int wal_read_entries(const struct wal_opts *o, const char *dir, raft_index lo, raft_index hi,
                      uint64_t bytes_max, struct wal_place *place, struct raft_entry **out,
                      size_t *n, struct errmsg *em);
-
-/* Reads everything from `start` on and keeps only the last hard state. Errors as wal_read(), holes are not looked for. */
-int wal_verify(const struct wal_opts *o, const char *dir, struct wal_snapshot start,
-               struct raft_hard_state *state, struct errmsg *em);
 
 /* The snapshot records of the whole log with index <= the commit index of its last state record, in log order.
  *

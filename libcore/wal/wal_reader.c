@@ -77,36 +77,6 @@ int wal_reader_open_all(const struct wal_opts *o, const char *dir, struct wal_re
     return open_listed(o, dir, false, 0, out, em);
 }
 
-int wal_reader_open_file(const struct wal_opts *o, const char *path, struct wal_reader **out,
-                         struct errmsg *em)
-{
-    struct wal_path parent;
-    int rc = wal_fs_parent(path, &parent, em);
-    if (rc < 0) return rc;
-    struct wal_reader *r;
-    rc = reader_new(o, parent.text, &r, em);
-    if (rc < 0) return rc;
-    const char *slash = strrchr(path, '/');
-    const char *base = slash == NULL ? path : slash + 1;
-    struct wal__segment one = {0};
-    (void)wal__name_parse(base, &one);
-    size_t shown = strlen(base); /* the name is for messages and views only: a long one is cut */
-    if (shown >= sizeof one.name) shown = sizeof one.name - 1;
-    memcpy(one.name, base, shown);
-    rc = wal__segments_reserve(&r->segs);
-    if (rc == 0) {
-        r->segs.v[r->segs.count++] = one;
-        rc = r->o.disk->open(r->o.disk->arg, path, DISK_READ, 0, &r->file);
-        if (rc < 0) wal_fs_fail(em, rc, "open", path);
-    }
-    if (rc < 0) {
-        wal_reader_close(r);
-        return rc;
-    }
-    *out = r;
-    return 0;
-}
-
 int wal__reader_over(const struct wal_opts *o, const char *dir, const struct wal__segments *segs,
                      struct wal_reader **out)
 {

@@ -120,14 +120,8 @@ static void read_only(const struct wal_opts *o)
 {
     struct errmsg em;
     struct wal_contents c = WAL_CONTENTS_EMPTY;
-    struct raft_hard_state s;
-    int rc = wal_read(o, DIR, zero, &c, &em);
+    (void)wal_read(o, DIR, zero, &c, &em);
     check_entries(&c);
-    int verified = wal_verify(o, DIR, zero, &s, &em);
-    if (rc == 0) {
-        ASSERT(verified == 0);
-        ASSERT(raft_hard_state_eq(s, c.hard_state));
-    }
     wal_contents_deinit(&c);
     struct wal_snapshot *list = NULL;
     size_t n = 0;
@@ -149,12 +143,24 @@ static void read_on(const struct wal_opts *o)
     wal_reader_close(r);
 }
 
+/* As a member starts. With a torn end, that goes through wal_open_repair(). */
+static int start(const struct wal_opts *o, struct wal_contents *c, struct wal **w)
+{
+    struct errmsg em;
+    struct wal_survey survey;
+    int rc = wal_survey(o, DIR, &zero, &survey, &em);
+    if (rc < 0) return wal_open_repair(o, DIR, zero, c, NULL, w, &em); /* as the tools do */
+    rc = wal_survey_open(&survey, zero, c, w, &em);
+    wal_survey_deinit(&survey);
+    return rc;
+}
+
 static void write_on(const struct wal_opts *o)
 {
     struct errmsg em;
     struct wal_contents c = WAL_CONTENTS_EMPTY;
     struct wal *w;
-    if (wal_open_repair(o, DIR, zero, &c, NULL, &w, &em) < 0) return;
+    if (start(o, &c, &w) < 0) return;
     check_entries(&c);
     struct raft_entry e = {1, c.entry_count + 1, RAFT_ENTRY_NORMAL, rcbuf_new(&os_heap, 600)};
     ASSERT(e.data != NULL);

@@ -156,9 +156,9 @@ static void a_saved_commit_makes_a_snapshot_usable(void **state)
     assert_int_equal(wal_save_commit(w.w, 3, &w.em), 0);
     snapshot(&w, 3, 1);
     assert_int_equal(usable_snapshots(&w), before + 1);
-    struct raft_hard_state now;
-    assert_int_equal(wal_verify(&w.o, DIR, zero, &now, &w.em), 0);
-    assert_true(raft_hard_state_eq(now, (struct raft_hard_state){1, 1, 3}));
+    assert_int_equal(wal_read(&w.o, DIR, zero, &c, &w.em), 0);
+    assert_true(raft_hard_state_eq(c.hard_state, (struct raft_hard_state){1, 1, 3}));
+    wal_contents_deinit(&c);
     end(&w);
 }
 

@@ -201,12 +201,8 @@ static void check_readers(struct world *w, struct json_object *wal)
 {
     struct errmsg em = {0};
     struct wal_contents c = WAL_CONTENTS_EMPTY;
-    struct raft_hard_state s = {0};
     check_snapshots(w, get(wal, "valid_snapshot_entries"));
-    int rc = wal_verify(&w->o, DIR, start_of(wal), &s, &em);
-    check_kind(get(wal, "verify"), rc);
-    if (rc == 0) check_state(get(wal, "verify"), s);
-    rc = wal_read(&w->o, DIR, start_of(wal), &c, &em);
+    int rc = wal_read(&w->o, DIR, start_of(wal), &c, &em);
     check_contents(get(wal, "readall_readonly"), rc, &c);
     wal_contents_deinit(&c);
 }

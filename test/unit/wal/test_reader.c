@@ -384,13 +384,11 @@ static void test_hole(void **state)
     struct world *w = *state;
     struct errmsg em;
     struct wal_contents c;
-    struct raft_hard_state s;
     put_first_head(w);
     put_entry(w, 1, 1, 10);
     put_entry(w, 1, 3, 10);
     done(w, SEG0, 64);
     expect_both(w, E_WAL_HOLE, 1);
-    assert_int_equal(wal_verify(&w->o, DIR, zero, &s, &em), 0); /* does not look at entries */
     assert_int_equal(wal_read(&w->o, DIR, zero, &c, &em), E_WAL_HOLE);
     assert_int_equal(c.entries[0].index, 1);
     wal_contents_deinit(&c);
@@ -548,21 +546,6 @@ static void test_following_a_log_that_grows(void **state)
     wal_reader_close(r);
 }
 
-static void test_one_file_alone(void **state)
-{
-    struct world *w = *state;
-    struct errmsg em;
-    struct wal_reader *r;
-    struct wal_view v;
-    put_first_head(w);
-    done(w, "some/copy.bin", 64);
-    assert_int_equal(wal_reader_open_file(&w->o, "some/none", &r, &em), E_NOENT);
-    assert_int_equal(wal_reader_open_file(&w->o, "some/copy.bin", &r, &em), 0);
-    assert_int_equal(wal_reader_next(r, &v, &em), 0);
-    assert_string_equal(v.segment, "copy.bin");
-    wal_reader_close(r);
-}
-
 /* Many records over many windows, with sizes that meet every alignment. */
 static void test_window_is_refilled(void **state)
 {
@@ -642,7 +625,6 @@ int main(void)
         TEST(test_reader_may_start_at_any_segment),
         TEST(test_reading_goes_on_behind_a_wrong_crc),
         TEST(test_following_a_log_that_grows),
-        TEST(test_one_file_alone),
         TEST(test_window_is_refilled),
         TEST(test_memory_fails),
     };
