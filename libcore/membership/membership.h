@@ -144,7 +144,5 @@ int membership_may_promote(const struct membership *m);
 
 /* Appends meta["confState"]: `{"voters":[1,2],"auto_leave":false}`; empty lists are left out. */
 int membership_conf_state_put(const struct pb_conf_state *cs, struct buf *out);
-/* Lists live in `arena`. Errors: E_CORRUPT, E_NOMEM. */
-int membership_conf_state_decode(struct bytes json, struct arena *arena, struct pb_conf_state *out);
 
 #endif

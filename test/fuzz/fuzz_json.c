@@ -1,4 +1,4 @@
-/* The JSON of members and conf states: any bytes are refused, or read, written and read again to the same.
+/* The JSON of members: any bytes are refused, or read, written and read again to the same.
  * The input is also taken as each JSON response of another member, and as a backup's manifest.
  *
  * Built with PLANT_OVERFLOW it holds a bug to be found. */
@@ -66,23 +66,6 @@ static void check_member(struct bytes in)
     pair_deinit(&p);
 }
 
-static void check_conf_state(struct bytes in)
-{
-    struct pair p;
-    struct pb_conf_state cs;
-    pair_init(&p);
-    if (membership_conf_state_decode(in, &p.arena, &cs) == 0) {
-        int rc = membership_conf_state_put(&cs, &p.first);
-        ASSERT(rc == 0);
-        rc = membership_conf_state_decode(buf_bytes(&p.first), &p.arena, &cs);
-        ASSERT(rc == 0);
-        rc = membership_conf_state_put(&cs, &p.second);
-        ASSERT(rc == 0);
-        ASSERT(bytes_eq(buf_bytes(&p.first), buf_bytes(&p.second)));
-    }
-    pair_deinit(&p);
-}
-
 /* All tokens, and the text of each string. */
 static void check_tokens(struct bytes in)
 {
@@ -128,7 +111,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 {
     check_tokens(bytes_of(data, len));
     check_member(bytes_of(data, len));
-    check_conf_state(bytes_of(data, len));
     check_peer_responses(bytes_of(data, len));
     check_manifest(bytes_of(data, len));
     return 0;

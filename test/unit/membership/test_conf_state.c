@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include <cmocka.h>
+#include <json-c/json.h>
 
 #include "base/err.h"
 #include "base/text.h"
@@ -78,6 +79,32 @@ static void test_auto_leave_may_be_absent(void **state)
     check_put(f, &(struct pb_conf_state){.auto_leave_unset = true}, "{}");
 }
 
+static struct pb_ids ids_of(struct fixture *f, const struct json_object *o, const char *name)
+{
+    const struct json_object *list = json_object_object_get(o, name);
+    const size_t count = list == NULL ? 0 : json_object_array_length(list);
+    uint64_t *ids = arena_new(&f->arena, (count + 1) * sizeof *ids);
+    for (size_t i = 0; i < count; i++)
+        ids[i] = json_object_get_uint64(json_object_array_get_idx(list, i));
+    return (struct pb_ids){ids, count};
+}
+
+/* The programs only write this JSON. */
+static struct pb_conf_state parse(struct fixture *f, struct bytes json)
+{
+    char *text = arena_zero(&f->arena, json.len + 1);
+    struct json_object *o = json_tokener_parse(memcpy(text, json.data, json.len));
+    const struct json_object *auto_leave = json_object_object_get(o, "auto_leave");
+    const struct pb_conf_state cs = {.voters = ids_of(f, o, "voters"),
+                                     .learners = ids_of(f, o, "learners"),
+                                     .voters_outgoing = ids_of(f, o, "voters_outgoing"),
+                                     .learners_next = ids_of(f, o, "learners_next"),
+                                     .auto_leave = json_object_get_boolean(auto_leave),
+                                     .auto_leave_unset = auto_leave == NULL};
+    json_object_put(o);
+    return cs;
+}
+
 static void test_what_was_written_is_read(void **state)
 {
     struct fixture *f = *state;
@@ -88,58 +115,9 @@ static void test_what_was_written_is_read(void **state)
         "{\"voters_outgoing\":[3],\"learners_next\":[4,5],\"auto_leave\":false}",
     };
     for (size_t i = 0; i < sizeof texts / sizeof *texts; i++) {
-        struct pb_conf_state cs;
-        assert_int_equal(0, membership_conf_state_decode(bytes_str(texts[i]), &f->arena, &cs));
+        struct pb_conf_state cs = parse(f, bytes_str(texts[i]));
         check_put(f, &cs, texts[i]);
     }
-}
-
-static void test_what_is_no_conf_state_is_corrupt(void **state)
-{
-    struct fixture *f = *state;
-    const char *const bad[] = {"",
-                               "[]",
-                               "{\"voters\":1}",
-                               "{\"voters\":[\"1\"]}",
-                               "{\"voters\":[-1]}",
-                               "{\"voters\":[1}",
-                               "{\"auto_leave\":1}",
-                               "{}{}"};
-    for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
-        struct pb_conf_state cs = {.voters = {NULL, 77}};
-        assert_int_equal(E_CORRUPT,
-                         membership_conf_state_decode(bytes_str(bad[i]), &f->arena, &cs));
-        assert_int_equal(77, cs.voters.count);
-    }
-}
-
-static void test_unknown_names_and_nulls_are_passed_over(void **state)
-{
-    struct fixture *f = *state;
-    struct pb_conf_state cs;
-    struct bytes in =
-        bytes_str("{\"x\":{\"voters\":[9]},\"voters\":null,\"auto_leave\":null,\"LEARNERS\":[2]}");
-    assert_int_equal(0, membership_conf_state_decode(in, &f->arena, &cs));
-    assert_int_equal(0, cs.voters.count);
-    assert_int_equal(1, cs.learners.count);
-    assert_true(cs.auto_leave_unset);
-}
-
-static void decode_once(struct test_heap *h, void *arg)
-{
-    struct arena arena;
-    struct pb_conf_state cs;
-    arena_init(&arena, &h->alloc, 1 << 20);
-    int rc = membership_conf_state_decode(bytes_str(arg), &arena, &cs);
-    assert_int_equal(h->failure_count > 0 ? E_NOMEM : 0, rc);
-    arena_deinit(&arena);
-}
-
-static void test_every_failing_allocation_is_an_answer(void **state)
-{
-    (void)state;
-    char text[] = "{\"voters\":[1,2],\"auto_leave\":false}";
-    assert_int_equal(2, test_heap_every_failure(decode_once, text));
 }
 
 /* ---- rows of upstream: table, key, bytes of the value, value ------------------------------------------ */
@@ -171,7 +149,7 @@ static void check_golden_row(struct fixture *f, const char *table, const char *k
     } else if (strcmp(table, "meta") == 0 && strcmp(key, "636f6e665374617465") == 0) {
         struct pb_conf_state cs;
         assert_int_equal(0, text_get_hex(&f->raw, bytes_str(value)));
-        assert_int_equal(0, membership_conf_state_decode(buf_bytes(&f->raw), &f->arena, &cs));
+        cs = parse(f, buf_bytes(&f->raw));
         assert_int_equal(0, membership_conf_state_put(&cs, &f->out));
         check_same(f, value);
     }
@@ -220,9 +198,6 @@ int main(void)
         CASE(test_empty_lists_are_left_out),
         CASE(test_auto_leave_may_be_absent),
         CASE(test_what_was_written_is_read),
-        CASE(test_what_is_no_conf_state_is_corrupt),
-        CASE(test_unknown_names_and_nulls_are_passed_over),
-        CASE(test_every_failing_allocation_is_an_answer),
         CASE(test_upstreams_rows_come_out_as_they_went_in),
     };
     return cmocka_run_group_tests_name("membership: conf state", tests, NULL, NULL);
