@@ -3,7 +3,7 @@
 #ifndef TEST_FUZZ_ENTRIES_H
 #define TEST_FUZZ_ENTRIES_H
 
-#include "../unit/apply/fixture.h"
+#include "apply_fixture.h"
 #include "os/heap.h"
 #include "pb/describe.h"
 

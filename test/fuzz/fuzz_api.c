@@ -3,10 +3,10 @@
  *
  * First byte: bit 0 enables authentication; bits 1 and 2 choose the entry below, for the rest.
  * Nothing may crash or leak. Built with PLANT_OVERFLOW it holds a bug to be found. */
-#include "../unit/v2/world.h"
 #include "base/assert.h"
 #include "gateway/gateway.h"
 #include "server/bridge.h"
+#include "v2_world.h"
 
 enum entry {
     ENTRY_V2,      /* the bytes of an HTTP/1 connection */

@@ -7,7 +7,7 @@
  * revisions, none is of the future, and nothing follows its end.
  *
  * Built with PLANT_OVERFLOW it holds a bug to be found. */
-#include "../unit/mvcc/kit.h"
+#include "mvcc_kit.h"
 
 #include "base/assert.h"
 #include "etcdserverpb.pb-c.h"

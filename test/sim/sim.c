@@ -3,7 +3,7 @@
  * there, no reply leaves before its sync, the store is never ahead of the log, reads are not stale.
  *
  * sim [first-seed [count]]: one line per failing seed, then a total; exit code 1 when one failed, 2 for a wrong argument. */
-#include "../unit/node/member.h"
+#include "node_member.h"
 
 #include <errno.h>
 

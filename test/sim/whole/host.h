@@ -7,7 +7,7 @@
 #define TEST_SIM_HOST_H
 
 #include "auth/live.h"
-#include "backend/memory.h"
+#include "backend_memory.h"
 #include "base/map.h"
 #include "maintenance/compaction.h"
 #include "maintenance/reclaim.h"

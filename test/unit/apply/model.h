@@ -3,7 +3,7 @@
 #ifndef TEST_UNIT_APPLY_MODEL_H
 #define TEST_UNIT_APPLY_MODEL_H
 
-#include "fixture.h"
+#include "apply_fixture.h"
 
 enum { KEYS = 8, REVISIONS_MAX = 4096, OPS_MAX = 512, ROWS_MAX = KEYS };
 

@@ -1,7 +1,7 @@
 /* Requests are refused for their shape, in upstream's order; costs. */
 #include "apply/check.h"
+#include "apply_build.h"
 #include "base/err.h"
-#include "build.h"
 #include "test_heap.h"
 
 enum { OPS_MAX = 128 };

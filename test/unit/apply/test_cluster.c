@@ -1,5 +1,5 @@
 /* Entries about the cluster, changes of its members, and entries that end the process. */
-#include "fixture.h"
+#include "apply_fixture.h"
 
 /* ---- the cluster ----------------------------------------------------------------------------- */
 

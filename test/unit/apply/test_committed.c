@@ -1,5 +1,5 @@
 /* Entries that this server would not propose but that upstream can commit. */
-#include "fixture.h"
+#include "apply_fixture.h"
 
 #include "apply/check.h"
 #include "auth/auth.h"

@@ -1,5 +1,5 @@
 /* Entries of every kind, one by one. */
-#include "fixture.h"
+#include "apply_fixture.h"
 
 /* ---- puts and deletes ------------------------------------------------------------------------ */
 

@@ -1,5 +1,5 @@
 /* The n-th allocation fails: the entry ends the process and nothing of it is sealed. */
-#include "fixture.h"
+#include "apply_fixture.h"
 
 enum { ENTRIES_MAX = 16 };
 

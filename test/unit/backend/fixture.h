@@ -13,7 +13,7 @@
 #include <cmocka.h>
 
 #include "backend/backend.h"
-#include "backend/memory.h"
+#include "backend_memory.h"
 #include "base/endian.h"
 #include "base/err.h"
 #include "base/prng.h"

@@ -10,7 +10,7 @@
 #define TEST_UNIT_MVCC_INTERLEAVE_H
 
 #include "form.h"
-#include "kit.h"
+#include "mvcc_kit.h"
 
 enum step {
     STEP_BEGIN_A, /* begins an entry, puts a */

@@ -3,7 +3,7 @@
 #define TEST_UNIT_MVCC_MODEL_H
 
 #include "base/crc32c.h"
-#include "kit.h"
+#include "mvcc_kit.h"
 
 enum { MODEL_ROWS = 1500, MODEL_KEYS = 24, MODEL_GENS = MODEL_ROWS };
 

@@ -1,5 +1,5 @@
 /* Compaction, and what a start makes of a stored history. */
-#include "kit.h"
+#include "mvcc_kit.h"
 #include "test_heap.h"
 
 /* --- compaction --- */

@@ -1,7 +1,7 @@
 /* The digest: equal for equal data, whatever the store has been through, and only then. */
 #include "base/prng.h"
-#include "kit.h"
 #include "mvcc/digest.h"
+#include "mvcc_kit.h"
 
 static void assert_same(struct mvcc_digest a, struct mvcc_digest b)
 {

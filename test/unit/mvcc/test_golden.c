@@ -5,7 +5,7 @@
 #include <json-c/json.h>
 #include <string.h>
 
-#include "kit.h"
+#include "mvcc_kit.h"
 #include "shared.h"
 
 enum { FOLDER_BYTES = 512, NAME_BYTES = FOLDER_BYTES + 32, TEXT_BYTES_MAX = 64 * 1024 * 1024 };

@@ -1,5 +1,5 @@
 /* A key that is put once and deleted has no array of revisions, and answers as if it had. */
-#include "kit.h"
+#include "mvcc_kit.h"
 
 #include "mvcc/mvcc_index_int.h"
 #include "test_heap.h"

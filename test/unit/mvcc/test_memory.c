@@ -1,6 +1,6 @@
 /* The n-th allocation fails, for every n: nothing leaks, nothing half-made is ever visible, and what is not inside an entry
  * can be tried again. */
-#include "kit.h"
+#include "mvcc_kit.h"
 
 #include "test_heap.h"
 

@@ -3,7 +3,7 @@
 #include <time.h>
 
 #include "form.h"
-#include "kit.h"
+#include "mvcc_kit.h"
 
 #define KEYS ((uint32_t)form_pick(100000, 1000000))
 

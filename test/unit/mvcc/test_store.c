@@ -1,5 +1,5 @@
 /* Behaviour by behaviour: entries, revisions, ranges, runs, history. */
-#include "kit.h"
+#include "mvcc_kit.h"
 #include "test_heap.h"
 
 /* --- entries --- */

@@ -3,7 +3,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
-#include "kit.h"
+#include "mvcc_kit.h"
 
 enum { READERS = 3, ENTRIES = 400, KEYS = 20 };
 

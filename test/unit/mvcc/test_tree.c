@@ -1,7 +1,7 @@
 /* The index with thousands of keys that come and go: leaves and branches split, share, merge and vanish, and after each
  * round the keys, their order and the counts are those of a plain array. */
-#include "kit.h"
 #include "mvcc/mvcc_int.h"
+#include "mvcc_kit.h"
 
 enum { KEYS = 6000, ROUNDS = 60 };
 

@@ -1,5 +1,5 @@
 /* Sorts by value: the order, and how many rows are read for it. */
-#include "kit.h"
+#include "mvcc_kit.h"
 
 #include "base/prng.h"
 

@@ -1,6 +1,6 @@
 /* A range with a window: the rows it makes ready, walk by walk, are those of a range that keeps them all, whatever is written
  * between the two walks; and it holds memory for the window only. */
-#include "kit.h"
+#include "mvcc_kit.h"
 
 #include "test_heap.h"
 

@@ -3,8 +3,8 @@
 #ifndef TEST_UNIT_NODE_CLUSTER_H
 #define TEST_UNIT_NODE_CLUSTER_H
 
-#include "member.h"
 #include "node/node_lease.h"
+#include "node_member.h"
 #include "pb/raftpb.h"
 
 enum { CLUSTER_SIZE = 3, ELECTION_TICKS = 10 };

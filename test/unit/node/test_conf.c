@@ -1,5 +1,5 @@
 /* Configuration changes between the halves. */
-#include "member.h"
+#include "node_member.h"
 
 static struct test_heap heap;
 static struct node_ids ids;

@@ -1,6 +1,6 @@
 /* Whose --max-learners decides about a learner, and reads beside one. The member's own is 1. */
-#include "member.h"
 #include "node/node_removal.h"
+#include "node_member.h"
 #include "pb/raftpb.h"
 
 enum { NO_LIMIT = -1 };

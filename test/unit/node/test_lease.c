@@ -1,5 +1,5 @@
 /* Leases of a whole member: answers from memory, the end of leases, checkpoints, and what must be waited for. */
-#include "member.h"
+#include "node_member.h"
 
 #include "node/node_lease.h"
 

@@ -1,5 +1,5 @@
 /* One whole member: first boot, requests, restarts, power cuts at every step, planted bugs. */
-#include "member.h"
+#include "node_member.h"
 
 #include "base/limits.h"
 

@@ -1,6 +1,6 @@
 /* From the membership to the transport's peers. */
-#include "member.h"
 #include "node/node_peers.h"
+#include "node_member.h"
 
 /* What the transport was told: "+ID" and "-ID", in order. */
 static char told[32];

@@ -1,6 +1,6 @@
 /* The arithmetic of disk space. */
-#include "member.h"
 #include "node/node_space.h"
+#include "node_member.h"
 
 enum { SEGMENT = 64000000 };
 

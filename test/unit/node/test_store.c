@@ -1,6 +1,6 @@
 /* Reads without a round, and requests that wait for a commit or a defragmentation. */
-#include "member.h"
 #include "node/node_read.h"
+#include "node_member.h"
 
 static struct member_world w; /* large */
 

@@ -14,7 +14,7 @@
 #include "alarm/alarm.h"
 #include "apply/apply.h"
 #include "auth/auth.h"
-#include "backend/memory.h"
+#include "backend_memory.h"
 #include "base/err.h"
 #include "form.h"
 #include "golden.h"

@@ -1,5 +1,5 @@
 /* Reads and writes of /v2/keys, expiry, and the other routes. */
-#include "world.h"
+#include "v2_world.h"
 
 static void test_a_file_is_created_replaced_and_deleted(void **state)
 {

@@ -1,7 +1,7 @@
 /* Listings: their shape, their memory, and what ends one. Also waits. */
 #include "http1/cut_short.h"
 #include "v2/layout.h"
-#include "world.h"
+#include "v2_world.h"
 
 enum { FILES = 40, VALUE_BYTES = 100 * 1024, KIB = 1024 };
 

@@ -1,5 +1,5 @@
 /* Credentials, rights on paths, and the log lines of denials. */
-#include "world.h"
+#include "v2_world.h"
 
 #define AUTH(w, method, request) world_call(w, "etcdserverpb.Auth", method, bytes_str(request))
 #define DENIED                   401, "'errorCode':110"

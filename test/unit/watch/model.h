@@ -7,7 +7,7 @@
 #ifndef TEST_UNIT_WATCH_MODEL_H
 #define TEST_UNIT_WATCH_MODEL_H
 
-#include "../mvcc/kit.h"
+#include "mvcc_kit.h"
 
 #include "base/prng.h"
 #include "pb/wire.h"

@@ -3,7 +3,7 @@
 #ifndef TEST_UNIT_WATCH_RIG_H
 #define TEST_UNIT_WATCH_RIG_H
 
-#include "../mvcc/kit.h"
+#include "mvcc_kit.h"
 
 #include "pb/wire.h"
 #include "test_heap.h"

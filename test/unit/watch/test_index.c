@@ -1,5 +1,5 @@
 /* The index against looking at every watcher. */
-#include "../mvcc/kit.h"
+#include "mvcc_kit.h"
 
 #include "base/prng.h"
 #include "watch/watch_int.h"

@@ -8,11 +8,11 @@
  *
  * Rejected: a persistent balanced tree (copies less per commit, but is several times the code), versions per row
  * (readers and writer would share a structure that changes). */
-#include "backend/memory.h"
+#include "backend_memory.h"
 
 #include <pthread.h>
 
-#include "backend/memory_rows.h"
+#include "backend_memory_rows.h"
 #include "base/assert.h"
 #include "base/err.h"
 

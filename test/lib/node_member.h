@@ -3,8 +3,8 @@
  * The driver does what the outputs of node's halves say, one small step at a time, so that a test or the simulator can
  * stop between any two of them. Violations of the durability rules are counted, not asserted: a test may plant a
  * bug and want them found. */
-#ifndef TEST_UNIT_NODE_MEMBER_H
-#define TEST_UNIT_NODE_MEMBER_H
+#ifndef TEST_LIB_NODE_MEMBER_H
+#define TEST_LIB_NODE_MEMBER_H
 
 #include <setjmp.h>
 #include <stdarg.h>

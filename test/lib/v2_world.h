@@ -1,7 +1,7 @@
 /* A member without raft, disk or sockets, and HTTP clients of its v2 API. A proposal is applied at
  * once, what needs more of raft times out, and the clock stands still unless a test moves it. */
-#ifndef TEST_UNIT_V2_WORLD_H
-#define TEST_UNIT_V2_WORLD_H
+#ifndef TEST_LIB_V2_WORLD_H
+#define TEST_LIB_V2_WORLD_H
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,6 +1,6 @@
 /* What the tests of mvcc share: a store over the fake backend, steps of the server around it, and small words. */
-#ifndef TEST_UNIT_MVCC_KIT_H
-#define TEST_UNIT_MVCC_KIT_H
+#ifndef TEST_LIB_MVCC_KIT_H
+#define TEST_LIB_MVCC_KIT_H
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,8 +1,8 @@
 /* A whole ring 1 over a store in memory: entries go in, outputs and rows are looked at. */
-#ifndef TEST_UNIT_APPLY_FIXTURE_H
-#define TEST_UNIT_APPLY_FIXTURE_H
+#ifndef TEST_LIB_APPLY_FIXTURE_H
+#define TEST_LIB_APPLY_FIXTURE_H
 
-#include "build.h"
+#include "apply_build.h"
 
 #include "alarm/alarm.h"
 #include "apply/apply.h"

@@ -2,8 +2,8 @@
  *
  * It keeps the last two committed states. A commit is durable when it returns, so a power cut between commits
  * leaves the newest state; one in the middle of a commit leaves either. */
-#ifndef BACKEND_MEMORY_H
-#define BACKEND_MEMORY_H
+#ifndef TEST_LIB_BACKEND_MEMORY_H
+#define TEST_LIB_BACKEND_MEMORY_H
 
 #include <stdint.h>
 

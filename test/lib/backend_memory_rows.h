@@ -2,8 +2,8 @@
  *
  * A table is an array of leaves, a leaf a short sorted array of rows, all reference-counted. Whoever holds the only
  * reference to a table may change it; within it, leaves that others hold too are copied first. */
-#ifndef BACKEND_MEMORY_ROWS_H
-#define BACKEND_MEMORY_ROWS_H
+#ifndef TEST_LIB_BACKEND_MEMORY_ROWS_H
+#define TEST_LIB_BACKEND_MEMORY_ROWS_H
 
 #include <stdatomic.h>
 #include <stdbool.h>

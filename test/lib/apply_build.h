@@ -1,6 +1,6 @@
 /* Requests built in an arena, as pb_unpack() would give them. */
-#ifndef TEST_UNIT_APPLY_BUILD_H
-#define TEST_UNIT_APPLY_BUILD_H
+#ifndef TEST_LIB_APPLY_BUILD_H
+#define TEST_LIB_APPLY_BUILD_H
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,5 +1,5 @@
 /* Sorted rows in shared leaves; see memory_rows.h. */
-#include "backend/memory_rows.h"
+#include "backend_memory_rows.h"
 
 #include "base/err.h"
 
