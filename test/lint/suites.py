@@ -1,14 +1,16 @@
 #!/usr/bin/env python3
-"""Checks the Python of the suites without running it, so that long cases are covered too.
+"""Checks the suites without running them, so that long cases are covered too.
 
 Usage: suites.py [ROOT]. Output is TAP.
 
+includes The C of a suite includes no file of another suite.
 imports  A suite imports only itself and test/lib, and only names that exist there.
 unused   Each function is used. A case that is defined but not registered would never run.
 """
 import ast
 import collections
 import os
+import re
 import sys
 
 from harness import ROOT
@@ -57,6 +59,18 @@ def check_imports(files):
                 yield f"{path}:{line}: {module} belongs to another suite; move it to {LIB}"
 
 
+def check_includes(paths):
+    """Other suites are on no include path, so only a name with ".." can reach them."""
+    for path in paths:
+        for name in re.findall(r'^\s*#\s*include\s*["<](.*\.\./.*?)[">]', read(path), re.M):
+            for base in (os.path.dirname(path), suite_of(path), LIB, "libcore"):
+                found = os.path.normpath(f"{base}/{name}")
+                if os.path.exists(found):
+                    if found.startswith("test/") and suite_of(found) not in (suite_of(path), LIB):
+                        yield f"{path}: {found} belongs to another suite; move it to {LIB}"
+                    break
+
+
 def check_unused(files):
     foreign = collections.defaultdict(set)  # suite -> the names that it takes from modules
     for path, nodes in files.items():
@@ -81,9 +95,11 @@ def check_unused(files):
 
 def main():
     os.chdir(sys.argv[1] if sys.argv[1:] else ROOT)
-    files = {path: list(ast.walk(ast.parse(read(path), path))) for path in sources()
-             if path.startswith("test/") and language(path) == "python"}
-    findings = {"imports": list(check_imports(files)), "unused": list(check_unused(files))}
+    tests = [path for path in sources() if path.startswith("test/")]
+    files = {path: list(ast.walk(ast.parse(read(path), path))) for path in tests
+             if language(path) == "python"}
+    findings = {"includes": list(check_includes(p for p in tests if p.endswith((".c", ".h")))),
+                "imports": list(check_imports(files)), "unused": list(check_unused(files))}
     print(f"1..{len(findings)}")
     for number, (name, found) in enumerate(findings.items(), 1):
         print(f"{'not ok' if found else 'ok'} {number} - {name}")

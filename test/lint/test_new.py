@@ -52,6 +52,7 @@ SUITE_FAULTS = [
     ({CASES: CASE}, "works is never used"),
     ({CASES: CASE + SUITES[CASES]}, "works replaces an earlier function"),
     ({CASES: "import other\n"}, "other belongs to another suite"),
+    ({"test/fuzz/a.c": '#include "../unit/b.h"\n', "test/unit/b.h": ""}, "b.h belongs to another"),
     ({CASES: "from kit import gone\n"}, "kit.py has no gone"),
     ({CASES: "import sys\nsys.path += ['..']\n"}, "uses sys.path"),
     ({"test/e2e/tools/b/kit.py": ""}, "hides test/lib/kit.py"),
