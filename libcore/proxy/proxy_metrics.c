@@ -3,7 +3,9 @@
 
 #include "base/prom.h"
 #include "client/client.h"
+#include "os/clock.h"
 #include "os/proc.h"
+#include "tls/clients.h"
 
 struct sample {
     const char *name;
@@ -80,6 +82,15 @@ static int put_handled(const struct proxy *p, struct buf *out)
     return rc;
 }
 
+static int put_client_expiry(const struct proxy *p, struct buf *out)
+{
+    static const char NAME[] = "etcd_grpc_proxy_tls_client_certificate_expiry_timestamp_seconds";
+    const int64_t now_s = (int64_t)(os_clock.wall_ns(os_clock.arg) / 1000000000);
+    if (p->listen_tls == NULL) return 0;
+    int rc = prom_put_head(out, NAME, "gauge", "The Unix time at which a client's chain expires.");
+    return rc < 0 ? rc : tls_clients_put_expiry(p->listen_tls, NAME, "client", now_s, out);
+}
+
 int proxy__put_metrics(const struct proxy *p, struct buf *out)
 {
     static const char *const COUNTERS[][2] = {
@@ -87,6 +98,7 @@ int proxy__put_metrics(const struct proxy *p, struct buf *out)
         {"grpc_server_msg_sent_total", "Messages sent to clients."},
         {"grpc_server_started_total", "Calls that have begun."}};
     int rc = put_samples(p, out);
+    if (rc == 0) rc = put_client_expiry(p, out);
     if (rc == 0) rc = put_handled(p, out);
     for (size_t i = 0; i < sizeof COUNTERS / sizeof *COUNTERS && rc == 0; i++) {
         rc = prom_put_head(out, COUNTERS[i][0], "counter", COUNTERS[i][1]);

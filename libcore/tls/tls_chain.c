@@ -326,6 +326,17 @@ static bool find_path(struct search *s)
     return false;
 }
 
+static int64_t path_expires_s(const struct search *s)
+{
+    char when[TLS_TIME_BYTES];
+    int64_t soonest_s = INT64_MAX;
+    for (int i = 0; i == 0 || i < s->count - 1; i++) {
+        const int64_t at_s = tls__time_text(X509_get0_notAfter(s->path[i]), when, sizeof when);
+        if (at_s < soonest_s) soonest_s = at_s;
+    }
+    return soonest_s;
+}
+
 void tls__verify_chain(const struct tls_chain_opts *o, struct tls_verdict *out)
 {
     ASSERT(sk_X509_num(o->presented) > 0);
@@ -334,5 +345,5 @@ void tls__verify_chain(const struct tls_chain_opts *o, struct tls_verdict *out)
     bool accepted = take_presented(&s) && check_alone(&s, leaf, RANK_FINAL) &&
                     (tls__position(o->roots, leaf) >= 0 ? check_path(&s) : find_path(&s));
     ASSERT(accepted || s.rank != RANK_NONE);
-    if (accepted) *out = (struct tls_verdict){.error = X509_V_OK};
+    if (accepted) *out = (struct tls_verdict){.error = X509_V_OK, .expires_s = path_expires_s(&s)};
 }

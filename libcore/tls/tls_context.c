@@ -231,6 +231,7 @@ int tls_context_new(const struct tls_opts *opts, struct tls_context **out, struc
     if (t == NULL) return E_NOMEM;
     t->opts = *opts;
     mutex_init(&t->mutex);
+    list_init(&t->connected);
     *out = t;
     return 0;
 }

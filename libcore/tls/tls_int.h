@@ -9,6 +9,7 @@
 #include "base/pem.h"
 #include "os/thread.h"
 #include "tls/chain_int.h"
+#include "tls/clients_int.h"
 #include "tls/session.h"
 
 /* The result of one load. Immutable; shared by the context and the sessions that began with it. */
@@ -26,11 +27,14 @@ struct tls_files {
 
 struct tls_context {
     struct tls_opts opts;
-    struct mutex mutex; /* guards `files` */
+    struct mutex mutex; /* guards the rest */
     struct tls_files *files;
+    struct list connected; /* of struct tls_client */
+    struct tls_client_table recent;
 };
 
 struct tls_session {
+    struct tls_context *context;
     const struct tls_opts *opts;
     struct tls_files *files;
     SSL *ssl;
@@ -43,6 +47,8 @@ struct tls_session {
     bool verified;                 /* the other side's certificate was accepted */
     unsigned char *common_name;    /* OpenSSL's memory, or NULL */
     size_t common_name_len;
+    struct tls_client client; /* of a server, once `verified` */
+    bool arrived;             /* `client` is in the context */
 };
 
 static inline bool tls__is_set(const char *text)

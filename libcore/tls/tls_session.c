@@ -146,7 +146,7 @@ int tls_session_new(struct tls_context *t, const struct tls_session_opts *opts,
 {
     struct tls_session *s = alloc_new(&os_heap, sizeof *s);
     if (s == NULL) return E_NOMEM;
-    *s = (struct tls_session){.opts = &t->opts, .io = *opts};
+    *s = (struct tls_session){.context = t, .opts = &t->opts, .io = *opts};
     const char *name = t->opts.server_name;
     if (name == NULL || name[0] == '\0') name = opts->host;
     /* RFC 6066, section 3: the name is sent without a final dot. */
@@ -166,6 +166,7 @@ int tls_session_new(struct tls_context *t, const struct tls_session_opts *opts,
 void tls_session_free(struct tls_session *s)
 {
     if (s == NULL) return;
+    if (s->arrived) tls__client_leaves(s->context, &s->client, time(NULL));
     if (s->ssl != NULL) SSL_free(s->ssl);
     tls__files_unref(s->files);
     alloc_free(&os_heap, s->unconfirmed, sizeof *s->unconfirmed);
@@ -181,6 +182,10 @@ int tls_session_handshake(struct tls_session *s, struct errmsg *em)
     s->starved = false;
     int rc = SSL_do_handshake(s->ssl) == 1 ? 0 : failure(s, em);
     s->refusal = NULL;
+    if (rc == 0 && s->verified && s->opts->server && !s->arrived) {
+        tls__client_arrives(s->context, &s->client, time(NULL));
+        s->arrived = true;
+    }
     if (rc == E_PROTO && refusal.text[0] != '\0') errmsg_set(em, "%s", refusal.text);
     ERR_clear_error();
     return rc;

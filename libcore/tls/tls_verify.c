@@ -173,5 +173,9 @@ bool tls__verify(struct tls_session *s, X509_STORE_CTX *store)
     X509_STORE_CTX_set_error(store, verdict.error);
     s->verified = verdict.error == X509_V_OK;
     if (!s->verified) explain(verdict.reason.text, verdict.culprit, s->refusal);
+    if (s->verified && s->opts->server) {
+        tls__name_text(X509_get_subject_name(leaf), s->client.subject, sizeof s->client.subject);
+        s->client.expires_s = verdict.expires_s;
+    }
     return s->verified;
 }

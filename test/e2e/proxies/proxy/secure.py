@@ -48,6 +48,9 @@ def both_sides_verify_certificates(folder):
                   f"--client-crl-file={ca.crl()}",
                   f"--metrics-addr=https://127.0.0.1:{metrics}").start()
     expect(proxy.ctl(f"--cacert={ca.cert}", *flags_of(user), "put", "k", "v"), "OK\n")
+    own = curl(f"https://127.0.0.1:{metrics}/proxy/metrics", "--cacert", ca.cert, "--cert",
+               server.cert, "--key", server.key)
+    expect_in(f'subject="CN=user"}} {user.expires}\n', own.stdout)
     trust = ["--cacert", ca.cert]
     own = [*trust, "--cert", user.cert, "--key", user.key]
     for version, at in (("--http1.1", proxy.port), ("--http2", proxy.port), ("--http2", metrics)):
