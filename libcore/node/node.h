@@ -203,6 +203,8 @@ struct node_status {
     _Atomic bool lost_log;        /* its FATAL is for entries that it had acknowledged */
     _Atomic uint64_t repeats;     /* writes that were proposed again */
     _Atomic bool sole_voter;
+    _Atomic uint32_t other_members;
+    _Atomic bool quick_voters;        /* none is upstream's, or has reported a reason */
     _Atomic uint32_t isolation;       /* read it with node_isolation() */
     _Atomic int64_t others_compacted; /* see node_watcher_may_move() */
     /* Until the store is replaced: damage was found in it, and that has ended a compaction. */

@@ -48,6 +48,7 @@ struct node_apply_opts {
     int64_t commit_interval_ns;   /* --backend-batch-interval */
     uint64_t commit_limit;        /* --backend-batch-limit; 0: none */
     size_t run_bytes_max;         /* of mvcc; 0: RUN_BYTES_MAX */
+    size_t expired_per_scan;      /* at most LEASE_EXPIRED_PER_SCAN_MAX; 0: that */
     uint64_t snapshot_count;      /* --snapshot-count */
     uint64_t catchup_entries;     /* --snapshot-catchup-entries */
     raft_index snapshot_index;    /* of the newest snapshot record in the WAL */

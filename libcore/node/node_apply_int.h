@@ -14,6 +14,8 @@
 #define NODE__LEASE_SCAN_NS INT64_C(500000000)
 /* Revocations under way at once, as upstream. */
 #define NODE__REVOKES_MAX 16
+/* So many more while the cluster keeps up with them. */
+#define NODE__REVOKES_EXTRA_MAX 240
 /* How often the leader looks at the cluster's version, as upstream. */
 #define NODE__VERSION_CHECK_NS INT64_C(4000000000)
 /* A snapshot is taken after this many bytes of entries too, so that the WAL stays bounded. */
@@ -57,8 +59,9 @@ struct node__revoke {
 struct node__revokes {
     lease_id ids[LEASE_EXPIRED_PER_SCAN_MAX];
     size_t at, count;
-    struct node__revoke flight[NODE__REVOKES_MAX];
+    struct node__revoke flight[NODE__REVOKES_MAX + NODE__REVOKES_EXTRA_MAX];
     size_t flying;
+    size_t extra; /* that may be in flight; 0: the pace is upstream's */
     uint64_t done_total;
 };
 

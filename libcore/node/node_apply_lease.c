@@ -1,6 +1,6 @@
 /* The leader's side of leases: answers to questions, revocations of what has run out, checkpoints.
  *
- * Revocations are proposed at most NODE__REVOKES_MAX at a time, so that other requests find their place between them; a
+ * Only a few revocations are proposed at a time, so that other requests fit between them; a
  * proposal that was lost is made again when the table hands its lease out once more. Questions that wait are looked
  * at again in every run: what they wait for shows in the tables. */
 #include "base/arena.h"
@@ -154,33 +154,39 @@ static void await_checkpoints(struct node_apply *n, const struct lease_checkpoin
 
 /* --- the end of leases ------------------------------------------------------------------------------ */
 
+static size_t scan_max(const struct node_apply *n)
+{
+    ASSERT(n->opts.expired_per_scan <= LEASE_EXPIRED_PER_SCAN_MAX);
+    return n->opts.expired_per_scan > 0 ? n->opts.expired_per_scan : LEASE_EXPIRED_PER_SCAN_MAX;
+}
+
 static void scan_expired(struct node_apply *n)
 {
     struct node__revokes *r = &n->revokes;
     ASSERT(r->at <= r->count);
     if (r->at < r->count) return; /* the last scan's are not all proposed yet */
     r->at = 0;
-    r->count = lease_expired(n->leases, n->now_ns, r->ids, LEASE_EXPIRED_PER_SCAN_MAX);
+    r->count = lease_expired(n->leases, n->now_ns, r->ids, scan_max(n));
 }
 
 static void propose_revokes(struct node_apply *n)
 {
     struct node__revokes *r = &n->revokes;
-    while (r->at < r->count && r->flying < NODE__REVOKES_MAX) {
+    while (r->at < r->count && r->flying < NODE__REVOKES_MAX + r->extra) {
         lease_id id = r->ids[r->at++];
         if (!lease_find(n->leases, id, NULL)) continue;
         uint64_t request_id = propose_revoke(n, id);
         if (request_id == 0) continue; /* no memory: the table hands it out again */
         r->flight[r->flying++] = (struct node__revoke){request_id, n->now_ns + n->timeout_ns};
     }
-    ASSERT(r->flying <= NODE__REVOKES_MAX);
+    ASSERT(r->flying <= sizeof r->flight / sizeof *r->flight);
 }
 
 /* Lets the places of lost proposals go. */
 static void drop_overdue(struct node_apply *n)
 {
     struct node__revokes *r = &n->revokes;
-    ASSERT(r->flying <= NODE__REVOKES_MAX);
+    ASSERT(r->flying <= sizeof r->flight / sizeof *r->flight);
     for (size_t i = r->flying; i > 0; i--) {
         if (r->flight[i - 1].due_ns <= n->now_ns) r->flight[i - 1] = r->flight[--r->flying];
     }
@@ -207,9 +213,24 @@ void node__lease_tick(struct node_apply *n, int64_t gap_ns)
     drop_overdue(n);
     if (!surely_primary(n) || n->now_ns < n->lease_due_ns) return;
     n->lease_due_ns = n->now_ns + NODE__LEASE_SCAN_NS;
+    if (n->revokes.flying == 0) n->revokes.extra = 0;
     scan_expired(n);
     propose_revokes(n);
     checkpoint(n);
+}
+
+/* Upstream revokes 1,000 leases a second, and its members may not apply many more. Among ours, each
+ * revocation that is applied within a tick makes room for another, and a late one ends that. */
+static void set_pace(struct node_apply *n, const struct node__revoke *applied)
+{
+    struct node__revokes *r = &n->revokes;
+    const int64_t took_ns = n->now_ns - (applied->due_ns - n->timeout_ns);
+    ASSERT(took_ns >= 0);
+    if (took_ns > n->opts.tick_ns || !atomic_load(&n->opts.status->quick_voters)) {
+        r->extra = 0;
+    } else if (r->extra < NODE__REVOKES_EXTRA_MAX) {
+        r->extra++;
+    }
 }
 
 void node__lease_applied(struct node_apply *n, uint64_t request_id)
@@ -219,18 +240,20 @@ void node__lease_applied(struct node_apply *n, uint64_t request_id)
     if (r->flying == 0 || request_id == 0) return;
     for (size_t i = 0; i < r->flying; i++) {
         if (r->flight[i].request_id != request_id) continue;
+        set_pace(n, &r->flight[i]);
         r->flight[i] = r->flight[--r->flying];
         r->done_total++;
         break;
     }
     ASSERT(n->lead_term != 0);
+    if (r->extra > 0 && r->count == scan_max(n) && surely_primary(n)) scan_expired(n);
     if (!n->unconfirmed) propose_revokes(n);
 }
 
 void node__lease_lost(struct node_apply *n)
 {
     ASSERT(n->leases != NULL);
-    n->revokes.at = n->revokes.count = n->revokes.flying = 0;
+    n->revokes.at = n->revokes.count = n->revokes.flying = n->revokes.extra = 0;
     n->checkpoint_id = 0;
     lease_demote(n->leases);
 }

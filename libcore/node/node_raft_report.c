@@ -28,6 +28,16 @@ static const struct node_report *report_of(const struct node_raft *n, raft_id id
     return i < c->other_count && c->others[i].heard.from != 0 ? &c->others[i].heard : NULL;
 }
 
+/* Only our members report. One that has fallen silent is taken to be what it was. */
+static bool has_quick_voters(const struct node__condition *c)
+{
+    for (const struct node__reporter *r = c->others; r < c->others + c->other_count; r++) {
+        const bool ours = r->heard_ns != 0 && !r->witness.lacks;
+        if (r->voter && (!ours || (r->heard.from != 0 && r->heard.reasons != 0))) return false;
+    }
+    return true;
+}
+
 void node__reports_tick(struct node_raft *n)
 {
     struct node__condition *c = &n->condition;
@@ -51,6 +61,8 @@ void node__reports_tick(struct node_raft *n)
         c->others[count++] = r;
     }
     c->other_count = count;
+    atomic_store(&n->opts.status->other_members, (uint32_t)count);
+    atomic_store(&n->opts.status->quick_voters, has_quick_voters(c));
 }
 
 uint32_t node__reasons_of(const struct node_raft *n, raft_id id)

@@ -1,6 +1,7 @@
 /* Leases of a whole member: answers from memory, the end of leases, checkpoints, and what must be waited for. */
 #include "node_member.h"
 
+#include "node/node_apply_int.h"
 #include "node/node_lease.h"
 
 static struct member_world w; /* large */
@@ -282,6 +283,27 @@ static void at_most_sixteen_revocations_are_under_way(void **state)
     end();
 }
 
+/* Returns the extra revocations that are allowed in the end, if the first ones take `ticks`. */
+static size_t pace_after(int ticks)
+{
+    begin(8);
+    grant_many(LEASES_MAX, 1);
+    while (w.apply->revokes.flying == 0)
+        member_tick(&w, MEMBER_TICK_NS);
+    for (int i = 0; i < ticks; i++)
+        member_tick(&w, MEMBER_TICK_NS);
+    member_settle(&w);
+    const size_t extra = w.apply->revokes.extra;
+    end();
+    return extra;
+}
+
+static void only_prompt_revocations_raise_the_pace(void **state)
+{
+    assert_int_equal(pace_after(0), LEASES_MAX);
+    assert_int_equal(pace_after(2), LEASES_MAX - NODE__REVOKES_MAX);
+}
+
 static void a_renewal_of_what_has_run_out_waits_for_its_end(void **state)
 {
     (void)state;
@@ -479,6 +501,7 @@ int main(void)
         cmocka_unit_test(what_runs_out_is_revoked_with_its_keys),
         cmocka_unit_test(a_lease_that_is_renewed_lives),
         cmocka_unit_test(at_most_sixteen_revocations_are_under_way),
+        cmocka_unit_test(only_prompt_revocations_raise_the_pace),
         cmocka_unit_test(a_renewal_of_what_has_run_out_waits_for_its_end),
         cmocka_unit_test(a_stalled_leader_asks_before_it_renews),
         cmocka_unit_test(without_leader_questions_end_after_t),
