@@ -9,9 +9,11 @@
 
 enum { PATH_BYTES_MAX = 4096, NUMBERS_BYTES_MAX = 64, CPUS_MAX = 1 << 20 };
 
+#define UNLIMITED_BYTES (INT64_C(1) << 62) /* v1 writes a number above this for "max" */
+
 struct place {
     const char *root;
-    const char *controller; /* "/cpu" in v1, "" in v2 */
+    const char *controller; /* such as "/cpu" in v1, "" in v2 */
     char *group;
 };
 
@@ -31,7 +33,7 @@ static void read_numbers(const struct place *p, const char *name, int64_t out[2]
     out[1] = strtoll(rest, NULL, 10);
 }
 
-static unsigned quota_at(const struct place *p)
+static uint64_t quota_at(const struct place *p)
 {
     int64_t quota[2];
     int64_t period[2];
@@ -44,42 +46,70 @@ static unsigned quota_at(const struct place *p)
     }
     if (quota[0] <= 0 || period[0] <= 0) return 0;
     int64_t cpus = (quota[0] - 1) / period[0] + 1;
-    return cpus < CPUS_MAX ? (unsigned)cpus : CPUS_MAX;
+    return cpus < CPUS_MAX ? (uint64_t)cpus : CPUS_MAX;
 }
 
-static unsigned smaller(unsigned a, unsigned b)
+static uint64_t smaller(uint64_t a, uint64_t b)
 {
     return a == 0 || (b != 0 && b < a) ? b : a;
 }
 
+static uint64_t bytes_in(const struct place *p, const char *name)
+{
+    int64_t bytes[2];
+    read_numbers(p, name, bytes);
+    return bytes[0] > 0 && bytes[0] < UNLIMITED_BYTES ? (uint64_t)bytes[0] : 0;
+}
+
+static uint64_t memory_at(const struct place *p)
+{
+    if (p->controller[0] != '\0') return bytes_in(p, "memory.limit_in_bytes");
+    return smaller(bytes_in(p, "memory.max"), bytes_in(p, "memory.high"));
+}
+
+struct resource {
+    const char *directory, *listed; /* of its controller in v1 */
+    uint64_t (*limit_at)(const struct place *p);
+};
+
 /* A line is ID:CONTROLLERS:PATH; v2 has no controllers. */
-static unsigned quota_of_line(const char *root, char *line)
+static uint64_t limit_of_line(const struct resource *r, const char *root, char *line)
 {
     line[strcspn(line, "\n")] = '\0';
     char *controllers = strchr(line, ':');
     char *group = controllers == NULL ? NULL : strchr(controllers + 1, ':');
     if (group == NULL) return 0;
-    const struct place p = {root, group == controllers + 1 ? "" : "/cpu", group + 1};
+    const struct place p = {root, group == controllers + 1 ? "" : r->directory, group + 1};
     *controllers = ',';
     *group = ',';
-    const char *cpu = strstr(controllers, ",cpu,");
-    if (p.controller[0] != '\0' && (cpu == NULL || cpu > group)) return 0;
-    unsigned quota = quota_at(&p);
+    const char *listed = strstr(controllers, r->listed);
+    if (p.controller[0] != '\0' && (listed == NULL || listed > group)) return 0;
+    uint64_t limit = r->limit_at(&p);
     for (char *slash = strrchr(p.group, '/'); slash != NULL; slash = strrchr(p.group, '/')) {
         *slash = '\0';
-        quota = smaller(quota, quota_at(&p));
+        limit = smaller(limit, r->limit_at(&p));
     }
-    return quota;
+    return limit;
+}
+
+static uint64_t limit_of(const struct resource *r, const char *membership, const char *root)
+{
+    char line[PATH_BYTES_MAX];
+    uint64_t limit = 0;
+    FILE *f = fopen(membership, "re");
+    if (f == NULL) return 0;
+    while (fgets(line, sizeof line, f) != NULL)
+        limit = smaller(limit, limit_of_line(r, root, line));
+    (void)fclose(f);
+    return limit;
 }
 
 unsigned cgroup_cpu_quota(const char *membership, const char *root)
 {
-    char line[PATH_BYTES_MAX];
-    unsigned quota = 0;
-    FILE *f = fopen(membership, "re");
-    if (f == NULL) return 0;
-    while (fgets(line, sizeof line, f) != NULL)
-        quota = smaller(quota, quota_of_line(root, line));
-    (void)fclose(f);
-    return quota;
+    return (unsigned)limit_of(&(struct resource){"/cpu", ",cpu,", quota_at}, membership, root);
+}
+
+uint64_t cgroup_memory_limit(const char *membership, const char *root)
+{
+    return limit_of(&(struct resource){"/memory", ",memory,", memory_at}, membership, root);
 }

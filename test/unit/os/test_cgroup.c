@@ -1,4 +1,4 @@
-/* The CPU quota, read from directories that are laid out like /sys/fs/cgroup. */
+/* The CPU and memory limits, read from directories that are laid out like /sys/fs/cgroup. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -71,9 +71,33 @@ static void version_1_is_read_from_the_cpu_controller(void **state)
     assert_int_equal(quota_for("5:cpuset:/\n4:cpu,cpuacct:/a\nnonsense\n"), 4);
 }
 
+static uint64_t memory_for(const char *membership)
+{
+    char path[PATH_BYTES];
+    put(".", "membership", membership);
+    (void)snprintf(path, sizeof path, "%s/membership", root);
+    return cgroup_memory_limit(path, root);
+}
+
+static void the_smallest_memory_limit_counts_in_both_versions(void **state)
+{
+    put("a/b", "memory.max", "max\n");
+    put("memory", "memory.limit_in_bytes", "9223372036854771712\n");
+    assert_int_equal(memory_for("4:memory:/a\n0::/a/b\n"), 0);
+    put("a", "memory.max", "8589934592\n");
+    assert_int_equal(memory_for("0::/a/b\n"), 8589934592);
+    put("a/b", "memory.high", "4096\n");
+    assert_int_equal(memory_for("0::/a/b\n"), 4096);
+    put("memory/a", "memory.limit_in_bytes", "8192\n");
+    assert_int_equal(memory_for("5:cpu:/\n4:memory:/a\n"), 8192);
+    assert_int_equal(memory_for("5:cpu:/a\n4:memory:/\n"), 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(the_smallest_memory_limit_counts_in_both_versions, set_up,
+                                        tear_down),
         cmocka_unit_test_setup_teardown(the_smallest_quota_above_counts_rounded_up, set_up,
                                         tear_down),
         cmocka_unit_test_setup_teardown(a_container_sees_its_quota_at_the_root, set_up, tear_down),
