@@ -17,6 +17,7 @@
 #include "bulk.h"
 
 #include <inttypes.h>
+#include <poll.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -39,6 +40,8 @@ enum {
     GRACE_NS = 2000 * 1000 * 1000, /* for the responses in flight after a signal */
     SHOW_NS = 500 * 1000 * 1000    /* between two looks at the progress, on a terminal */
 };
+
+enum { MEMORY_PAUSE_MS = 20, MEMORY_PAUSES_MAX = 100 /* for one key */ };
 
 struct bulk;
 
@@ -246,6 +249,12 @@ static int send_piece(struct bulk *b, struct piece piece, struct client_status *
     struct buf answer;
     buf_init(&answer, &os_heap, BODY_BYTES_MAX);
     int rc = client_unary(b->ctl->client, &req, &answer, st);
+    /* A member with a memory limit refuses a large value until it has stored the earlier ones. */
+    for (int i = 0; rc == E_MEMORY_LIMIT && piece.count == 1 && i < MEMORY_PAUSES_MAX; i++) {
+        if (b->failed || bulk_signals_caught()) break;
+        (void)poll(NULL, 0, MEMORY_PAUSE_MS);
+        rc = client_unary(b->ctl->client, &req, &answer, st);
+    }
     if (rc == 0) {
         bulk_op_count(b->ctl, b->o, piece.ops, buf_bytes(&answer), b->result);
         b->written += piece.count;
@@ -307,7 +316,7 @@ static void judge(struct batch *k)
     } else if (may_send_again(k)) {
         send(k);
         return;
-    } else if (k->count > 1 && key_write_refused(k->st.code)) {
+    } else if (k->rc == E_MEMORY_LIMIT || (k->count > 1 && key_write_refused(k->st.code))) {
         send_in_pieces(k);
     } else {
         failed(k);

@@ -337,6 +337,20 @@ static void check_condition(struct exam *x)
     if (exam_found_nothing(x)) exam_find(x, DOCTOR_OK, NULL, NULL, "no member has stepped aside");
 }
 
+/* Returns true if --quota-reserve refuses writes at the member. */
+static bool check_reserve(struct exam *x, const struct probe *p, double used)
+{
+    const double stage = metrics_sum(&p->metrics, "etcd_server_quota_reserve_stage", "");
+    const char *refused = stage < 2 ? "large writes" : "large writes and new keys";
+    if (stage < 1) return false;
+    exam_find(x, stage < 2 ? DOCTOR_WARNING : DOCTOR_BROKEN, p,
+              "find the largest keys with `du`, delete them, and compact; writes return after "
+              "the next defragmentation",
+              "%s are refused: at %.0f%% of the quota, its store is within --quota-reserve",
+              stage < 3 ? refused : "nearly all writes", used);
+    return true;
+}
+
 static void check_quota(struct exam *x)
 {
     const struct probe *p = NULL;
@@ -352,7 +366,7 @@ static void check_quota(struct exam *x)
                 "its store takes %s uncompressed, more than the quota of %s",
                 size_of(p->status->dbsizeuncompressed).text, size_of(quota).text);
         }
-        if (used < QUOTA_WARNING_PERCENT) continue;
+        if (check_reserve(x, p, used) || used < QUOTA_WARNING_PERCENT) continue;
         exam_find(x, DOCTOR_WARNING, p,
                   "run `compaction` and `defrag`, delete keys, or raise --quota-backend-bytes",
                   "its store of %s is %.0f%% of the quota of %s", size_of(p->status->dbsize).text,
@@ -418,6 +432,7 @@ static void check_sync_latency(struct exam *x)
 /* The certificate of a set that expires first. */
 struct expiry {
     bool found;
+    bool of_client;
     int64_t at_s;
     struct errmsg which;
 };
@@ -477,10 +492,27 @@ static void judge_expiry(struct exam *x, const struct probe *p, const struct exp
     if (gmtime_r(&at, &parts) != NULL) (void)strftime(date, sizeof date, "%F", &parts);
     note_expiry(first, e->at_s, bytes_str(date));
     if (left_s > x->d->limits->certificate_ns / NS_PER_S) return;
+    if (e->of_client) { /* the cluster itself works, also after that date */
+        exam_find(x, DOCTOR_WARNING, p, "renew that client's certificate, and have it reconnect",
+                  "a client's certificate %s on %s: %s", left_s < 0 ? "expired" : "expires", date,
+                  e->which.text);
+        return;
+    }
     exam_find(x, left_s < 0 ? DOCTOR_BROKEN : DOCTOR_WARNING, p,
               "issue a new certificate and replace the file; new connections will use it",
               "a certificate %s on %s: %s", left_s < 0 ? "expired" : "expires", date,
               e->which.text);
+}
+
+static void judge_clients(struct exam *x, const struct probe *p, struct expiry *first)
+{
+    static const char NAME[] = "etcd_server_tls_client_certificate_expiry_timestamp_seconds";
+    struct metrics_sample sample;
+    for (size_t at = 0; metrics_next(&p->metrics, NAME, &at, &sample);) {
+        struct expiry e = {.of_client = true};
+        note_expiry(&e, (int64_t)sample.value, sample.labels);
+        judge_expiry(x, p, &e, first);
+    }
 }
 
 static void check_certificates(struct exam *x)
@@ -492,6 +524,7 @@ static void check_certificates(struct exam *x)
     for (size_t i = 0; (p = exam_next_up(x, &i)) != NULL;) {
         e = member_expiry(p);
         judge_expiry(x, p, &e, &first);
+        judge_clients(x, p, &first);
     }
     if (!exam_found_nothing(x) || survey_newest(x->s) == NULL) return;
     exam_find(x, DOCTOR_OK, NULL, NULL, "%s%s",

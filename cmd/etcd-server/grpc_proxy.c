@@ -116,7 +116,7 @@ static const struct cli_flag FLAGS[] = {
     FLAG("max-recv-bytes", INT, max_recv_bytes, "2147483647", "largest response of a member"),
     FLAG("max-send-bytes", INT, max_send_bytes, "1572864", "largest request to a member"),
     FLAG("memory-limit", STRING, memory_limit, NULL,
-         "such as 1GiB; default: 512MiB, and 64KiB per connection"),
+         "such as 1GiB, or auto; default: 512MiB + 64KiB per connection"),
     FLAG("metrics-addr", STRING, metrics_addr, NULL, "URL of another listener, for HTTP only"),
     FLAG("namespace", STRING, key_prefix, NULL, "prefix of all keys, hidden from clients"),
     FLAG("password", STRING, password, NULL, "password of --user"),
@@ -263,6 +263,10 @@ static int take_memory_limit(const struct flags *f, struct proxy_opts *o, struct
     const char *text = cli_text(f->memory_limit);
     uint64_t bytes = 0;
     if (text[0] == '\0') return 0;
+    if (strcmp(text, "auto") == 0) {
+        o->memory_limit = (size_t)config_auto_memory_limit(PROXY_MEMORY_BYTES_MIN);
+        return 0;
+    }
     if (config_parse_size(text, &bytes) < 0 || (bytes > 0 && bytes < PROXY_MEMORY_BYTES_MIN)) {
         errmsg_set(em,
                    "--memory-limit=%s is invalid; give 64MiB or more, such as 1GiB, or 0 for none",

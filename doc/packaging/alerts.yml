@@ -171,6 +171,14 @@ groups:
           description: Check that it is not suspended, and read the log of its last pod.
           runbook: troubleshooting.md#a-backup-is-overdue
 
+      - alert: EtcdQuotaReserve
+        expr: etcd_server_quota_reserve_stage > 0 or increase(etcd_server_quota_reserve_refused_total[5m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} rejects some writes, because its store has reached the quota's reserve."
+          description: Stop the client that fills it and delete its keys, or raise --quota-backend-bytes.
+          runbook: troubleshooting.md#the-quota-is-full
+
       - alert: EtcdQuotaNearlyFull
         expr: etcd_server_quota_warning_percent >= 80
         for: 5m
@@ -189,12 +197,22 @@ groups:
           runbook: troubleshooting.md#an-alarm-is-active
 
       - alert: EtcdMemoryLimit
-        expr: max_over_time(etcd_server_memory_shedding[2m]) > 0
+        expr: max_over_time(etcd_server_memory_shedding[2m]) > 0 or increase(etcd_server_memory_refused_total[2m]) > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} rejects requests because of its memory limit."
           description: Delete keys and compact, or raise --memory-limit.
           runbook: troubleshooting.md#memory-is-short
+
+      - alert: EtcdClientCertificateExpiry
+        expr: >-
+          (etcd_server_tls_client_certificate_expiry_timestamp_seconds
+          or etcd_grpc_proxy_tls_client_certificate_expiry_timestamp_seconds) - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of {{ $labels.subject }}, a client of {{ $labels.instance }}, expires within 14 days."
+          description: Renew it, and have the client reconnect.
+          runbook: troubleshooting.md#a-certificate-expires
 
       - alert: EtcdCertificateExpiry
         expr: etcd_server_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400

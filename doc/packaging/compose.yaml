@@ -11,6 +11,7 @@ x-member: &member
     ETCD_LISTEN_PEER_URLS: http://0.0.0.0:2380
     ETCD_AUTO_REJOIN: "true"
     ETCD_AUTO_DISARM: "true"
+    ETCD_QUOTA_RESERVE: "10"
     ETCD_AUTO_COMPACTION_RETENTION: 1h
   healthcheck:
     test: [CMD, etcd-ctl, endpoint, health, --command-timeout=3s]

@@ -62,6 +62,9 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - name: DOMAIN
               value: etcd.$(NAMESPACE).svc.cluster.local
+            # Not a flag, so that an earlier release starts too.
+            - name: ETCD_QUOTA_RESERVE
+              value: "10"
           command:
             - etcd
             - --name=$(POD)

@@ -12,8 +12,8 @@ static int permit_range(const struct apply_permit *p, enum auth_right right,
 
 int apply_permit_lease(const struct apply_permit *p, lease_id id, enum auth_right right)
 {
-    if (id == LEASE_NONE || auth_check_root(p->auth, p->who) == 0) return 0;
-    ASSERT(p->leases != NULL);
+    ASSERT(p->auth != NULL);
+    if (id == LEASE_NONE || p->leases == NULL || auth_check_root(p->auth, p->who) == 0) return 0;
     struct bytes key;
     for (bool more = lease_key_first(p->leases, id, &key); more;) {
         struct bytes end;

@@ -12,7 +12,7 @@
 struct apply_permit {
     const struct auth *auth;
     const struct auth_caller *who;
-    const struct lease_table *leases; /* the apply actor only; NULL for a txn without puts */
+    const struct lease_table *leases; /* the apply actor only; NULL: their keys are not checked */
 };
 
 /* Checks every compare and every op of both branches, at every level. Also E_NOMEM from `alloc`. */

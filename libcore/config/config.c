@@ -11,6 +11,7 @@
 #include "base/err.h"
 #include "base/text.h"
 #include "config/former.h"
+#include "os/cgroup.h"
 
 enum {
     CONFIG_ARENA_BYTES_MAX = 64 * 1024 * 1024, /* far above any sane command line or file */
@@ -142,6 +143,13 @@ int config_parse_size(const char *text, uint64_t *out)
     return 0;
 }
 
+/* The rest is for the page cache that holds the store, and for the kernel's socket buffers. */
+uint64_t config_auto_memory_limit(uint64_t bytes_min)
+{
+    const uint64_t share = cgroup_memory_limit("/proc/self/cgroup", "/sys/fs/cgroup") / 4 * 3;
+    return share > 0 && share < bytes_min ? bytes_min : share;
+}
+
 static int set_number(void *field, const struct config_flag *f, const char *text, struct errmsg *em)
 {
     struct bytes s = bytes_str(text);
@@ -151,8 +159,11 @@ static int set_number(void *field, const struct config_flag *f, const char *text
         return text_parse_duration(s, (int64_t *)field, NULL) < 0 ? E_INVAL : 0;
     }
     if (f->kind == CONFIG_SIZE) {
-        errmsg_set(em, "expected a number of bytes, optionally followed by KiB, MiB or GiB");
-        return config_parse_size(text, field);
+        errmsg_set(em,
+                   "expected a number of bytes, optionally followed by KiB, MiB or GiB; or auto");
+        if (strcmp(text, "auto") != 0) return config_parse_size(text, field);
+        *(uint64_t *)field = CONFIG_SIZE_AUTO;
+        return 0;
     }
     uint64_t value = 0;
     bool narrow = f->kind == CONFIG_UINT32;

@@ -10,6 +10,7 @@
 #include "base/text.h"
 #include "base/url.h"
 #include "config/compaction.h"
+#include "config/size.h"
 #include "maintenance/reclaim.h"
 #include "sandbox/sandbox.h"
 
@@ -20,6 +21,7 @@ enum {
     REQUEST_BYTES_MAX = WAL_RECORD_BYTES_MAX - 1024 * 1024, /* with room for the entry's own head */
     IO_THREADS_FLAG_MAX = 64,
     SAMPLING_RATE_MAX = 1000000,
+    QUOTA_RESERVE_PERCENT_MAX = 50,
     MEMORY_LIMIT_BYTES_MIN = 64 * 1024 * 1024
 };
 
@@ -289,6 +291,9 @@ static int check_store(const struct config *c, struct errmsg *em)
         errmsg_set(em, "--store-format=%" PRIu64 " is not supported; use 1 or 2", c->store_format);
     } else if (strcmp(codec, "zstd") != 0 && strcmp(codec, "none") != 0) {
         errmsg_set(em, "--store-compression=\"%s\" is not supported; use zstd or none", codec);
+    } else if (c->quota_reserve > QUOTA_RESERVE_PERCENT_MAX) {
+        errmsg_set(em, "--quota-reserve=%" PRIu64 " is too large; give a percentage from 0 to %d",
+                   c->quota_reserve, QUOTA_RESERVE_PERCENT_MAX);
     } else if (c->auto_defrag_delay < MAINTENANCE_DELAY_NS_MIN ||
                c->auto_defrag_delay > MAINTENANCE_DELAY_NS_MAX) {
         errmsg_set(em, "--auto-defrag-delay must be between 1s and 8760h; to turn the "
@@ -322,6 +327,15 @@ static int check_memory_limit(const struct config *c, struct errmsg *em)
     errmsg_set(em, "--memory-limit=%" PRIu64 " is too small; the minimum is %d", c->memory_limit,
                (int)MEMORY_LIMIT_BYTES_MIN);
     return E_CONFIG;
+}
+
+static int resolve_memory_limit(struct config *c)
+{
+    if (c->memory_limit != CONFIG_SIZE_AUTO) return 0;
+    c->memory_limit = config_auto_memory_limit(MEMORY_LIMIT_BYTES_MIN);
+    if (c->memory_limit > 0) return 0;
+    return config__warn(c, "--memory-limit=auto has no effect: the cgroup has no memory limit; "
+                           "set one, or give a size");
 }
 
 static int warn_sizes(struct config *c)
@@ -423,6 +437,7 @@ int config__check(struct config *c, struct errmsg *em)
     if (rc == 0) rc = check_all(c, em);
     config__sort_urls(c);
     if (rc == 0) rc = limit_sizes(c);
+    if (rc == 0) rc = resolve_memory_limit(c);
     if (rc == 0) rc = warn_sizes(c);
     if (rc == 0) rc = warn_deprecated(c);
     if (rc == 0) rc = default_cluster(c);

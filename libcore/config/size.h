@@ -7,4 +7,11 @@
 /* Reads bytes, or a number with KiB, MiB or GiB. Any thread. Errors: E_INVAL. */
 int config_parse_size(const char *text, uint64_t *out);
 
+/* What "auto" is stored as, until the settings are checked. */
+#define CONFIG_SIZE_AUTO UINT64_MAX
+
+/* Returns the meaning of --memory-limit=auto: a share of the cgroup's limit, but no less than
+ * `bytes_min`; 0 if the cgroup has none. Any thread, before the sandbox. */
+uint64_t config_auto_memory_limit(uint64_t bytes_min);
+
 #endif

@@ -150,6 +150,8 @@ size_t grpc_conn_reset_stalled(struct grpc_conn *c, uint64_t now_ns, uint64_t pa
  * `bytes`, or waits for its turn to receive one, and frees what has arrived. Returns how many; then
  * there is something to pull. Not from a handler. */
 size_t grpc_conn_refuse_unfinished(struct grpc_conn *c, size_t bytes, struct bytes text);
+/* Returns the memory that the messages which are being received will take at most. */
+size_t grpc_conn_unfinished_bytes(const struct grpc_conn *c);
 /* Whatever the owner wants to hang on a connection; NULL at first. */
 void grpc_conn_set_data(struct grpc_conn *c, void *data);
 void *grpc_conn_data(const struct grpc_conn *c);

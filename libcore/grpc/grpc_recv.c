@@ -283,13 +283,19 @@ void grpc__run_waiting(struct grpc_conn *c)
     }
 }
 
+size_t grpc_conn_unfinished_bytes(const struct grpc_conn *c)
+{
+    return c->assembling_bytes + (size_t)c->waiting_count * GRPC_STREAM_WINDOW;
+}
+
 size_t grpc_conn_refuse_unfinished(struct grpc_conn *c, size_t bytes, struct bytes text)
 {
     size_t count = 0;
     if (c->assembling_bytes == 0) return 0;
     for (struct list *at = c->calls.next; at != &c->calls; at = at->next) {
         struct grpc_call *call = LIST_OBJECT(at, struct grpc_call, link);
-        if (call->stage != CALL_OPEN || (call->reserved <= bytes && !call->waiting)) continue;
+        const size_t need = call->waiting ? call->in.need : call->reserved;
+        if (call->stage != CALL_OPEN || need <= bytes) continue;
         grpc__call_fail(call, GRPC_RESOURCE_EXHAUSTED, text);
         grpc__in_deinit(&call->in, c->opts.pool);
         buf_deinit(&call->backlog);

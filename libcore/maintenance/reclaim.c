@@ -7,6 +7,8 @@
 #define DISK_DISARM_NS INT64_C(1000000000)
 #define MARGIN_BYTES   (INT64_C(16) << 20) /* for the writes that arrive during the copy */
 
+enum { RESERVE_GAIN_SHARE = 16 }; /* a smaller part of the reserve is not worth a copy */
+
 /* The times, in seconds for a delay of 15 minutes. */
 enum {
     LONG_S = 900,
@@ -63,13 +65,25 @@ int64_t maintenance_reclaim_needed_bytes(const struct maintenance_facts *f)
     return f->copy + f->copy / 8 + MARGIN_BYTES;
 }
 
+static bool in_reserve(const struct maintenance_facts *f)
+{
+    return f->reserve > 0 && f->counted >= f->quota - f->reserve;
+}
+
+/* In the second half any fair gain counts, since deleting objects may take space there. */
+static bool relieves_reserve(const struct maintenance_facts *f)
+{
+    if (!in_reserve(f) || f->counted - f->copy < f->reserve / RESERVE_GAIN_SHARE) return false;
+    return f->copy < f->quota - f->reserve || f->counted >= f->quota - f->reserve / 2;
+}
+
 static bool is_due(struct maintenance_reclaim *r, const struct maintenance_facts *f)
 {
     const int64_t free_bytes = f->store - f->store_in_use;
     const bool half = free_bytes > 0 && free_bytes >= f->store_in_use;
     const bool sparse = half && free_bytes >= MAINTENANCE_FREE_BYTES_MIN;
     const bool cures = f->alarm && !near_quota(f, f->copy);
-    const bool pressed = near_quota(f, f->counted) && (half || cures);
+    const bool pressed = (near_quota(f, f->counted) && (half || cures)) || relieves_reserve(f);
     if (f->revision != r->revision) r->idle_ns = NOT_HELD;
     r->revision = f->revision;
     if (!sparse && !pressed) {
@@ -88,8 +102,9 @@ static enum maintenance_action defragment_step(struct maintenance_reclaim *r,
                                                const struct maintenance_facts *f)
 {
     const bool due = is_due(r, f);
+    const bool urgent = f->alarm || in_reserve(f);
     if (due && r->due_ns == NOT_HELD)
-        r->wait_ns = prng_between(&r->prng, 0, scaled_ns(r, f->alarm ? ALARM_WAIT_S : WAIT_S));
+        r->wait_ns = prng_between(&r->prng, 0, scaled_ns(r, urgent ? ALARM_WAIT_S : WAIT_S));
     if (held_ns(&r->due_ns, due, f->now_ns) < r->wait_ns) return MAINTENANCE_NOTHING;
     if (r->defragmenting || f->busy || f->now_ns < r->retry_ns) return MAINTENANCE_NOTHING;
     const bool reported = r->lacks_space;

@@ -5,7 +5,8 @@
  *   - half of the store, and at least 256 MiB, has been free for 15 minutes,
  *   - or for one minute in which the revision has not changed,
  *   - or, for one minute, the store has been near its quota and half of it free,
- *   - or, for one minute, NOSPACE has been active and the copy would not be near the quota.
+ *   - or, for one minute, NOSPACE has been active and the copy would not be near the quota,
+ *   - or, for one minute, the store has been within --quota-reserve and the copy would relieve it.
  * It begins after a random wait, once the disk has space for the copy. The alarm is cleared when,
  * for 15 s, the store has not been near its quota and the disk has had ample space.
  *
@@ -41,6 +42,7 @@ struct maintenance_facts {
     int64_t revision;
     int64_t store, store_in_use; /* the file, and its pages that are not free */
     int64_t quota;               /* negative: none */
+    int64_t reserve;             /* the last part of the quota */
     int64_t counted;             /* against the quota */
     int64_t copy;                /* what a defragmentation would write at most */
     int64_t room;                /* node_space_store_room() */

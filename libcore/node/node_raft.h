@@ -23,6 +23,7 @@ struct node_raft_opts {
     /* Entries before a COMPACT_LOG are still sent while they are fewer bytes than the store. */
     bool floor_by_size;
     uint32_t appends_max;               /* unacknowledged ones to a follower; 0: 4,096 */
+    uint64_t memory_limit;              /* for node_buffer_bytes() */
     raft_index floor_wanted;            /* as if a COMPACT_LOG had named it */
     raft_index refused_index;           /* of the last addition of a learner that was refused */
     const struct node_log_sizes *sizes; /* of the WAL's entries; copied; may be NULL */

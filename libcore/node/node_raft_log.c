@@ -7,6 +7,7 @@
  * (storage/history.h), nor below the addition of a learner that was refused. Otherwise it follows
  * COMPACT_LOG, and with `floor_by_size` only as far as the entries outweigh the store. See
  * doc/decisions/catch-up.md. */
+#include "node/node_admit.h"
 #include "node/node_raft_int.h"
 #include "node/node_space.h"
 
@@ -43,8 +44,9 @@ static void evict(struct node_raft *n, raft_index index)
     struct raft_status st;
     raft_status(n->core, &st);
     raft_index last = st.first - 1;
+    const size_t bytes_max = node_buffer_bytes(n->opts.memory_limit, KEPT_BYTES_MAX);
     ASSERT(last <= n->kept_index);
-    while (last < n->kept_index && (last < index || n->kept_bytes > KEPT_BYTES_MAX))
+    while (last < n->kept_index && (last < index || n->kept_bytes > bytes_max))
         n->kept_bytes -= kept_bytes_of(n, ++last);
     if (last >= st.first) raft_evict(n->core, last);
 }
@@ -75,14 +77,16 @@ void node__log_applied(struct node_raft *n)
 bool node__log_admits(struct node_raft *n, const struct raft_message *m)
 {
     ASSERT(m->type == RAFT_MSG_APP);
-    if (n->backlog_bound > NODE__UNAPPLIED_BYTES_MAX) {
+    const size_t bytes_max = 2 *
+                             node_buffer_bytes(n->opts.memory_limit, NODE__UNAPPLIED_BYTES_MAX / 2);
+    if (n->backlog_bound > bytes_max) {
         struct raft_status st;
         raft_status(n->core, &st);
         size_t bytes = 0;
         for (raft_index i = n->kept_index + 1; i <= st.hard_state.commit; i++)
             bytes += kept_bytes_of(n, i);
         n->backlog_bound = bytes;
-        if (bytes > NODE__UNAPPLIED_BYTES_MAX) return false;
+        if (bytes > bytes_max) return false;
     }
     for (size_t i = 0; i < m->entry_count; i++)
         n->backlog_bound += rcbuf_bytes(m->entries[i].data).len + KEPT_ENTRY_OVERHEAD_BYTES;

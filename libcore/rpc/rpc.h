@@ -153,6 +153,7 @@ struct rpc_member {
     uint64_t timeout_ms;       /* T: how long a probe waits for its read */
     struct rpc_health_counts *health;
     uint64_t snapshot_window_ms; /* in which a client must take some of its snapshot; 0: 30 s */
+    struct node_admit *admit;    /* node/node_admit.h; NULL: no reserve and no memory limit */
     const _Atomic int *shed;     /* enum rpc_shed; NULL: nothing, ever */
     _Atomic uint64_t *sheds;     /* counts what is refused; where `shed` is */
     _Atomic uint64_t *streamed;  /* counts the bytes of RangeStream's chunks; may be NULL */

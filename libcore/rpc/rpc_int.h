@@ -64,6 +64,7 @@ struct rpc_call {
         uint64_t request_id;
         void (*resume)(struct rpc_call *c);
     } alarmed;
+    uint64_t admitted; /* the cost that node_admit_write() has counted */
     bool heard_out;    /* a stream of many messages has had its last */
     bool wants_leader; /* metadata hasleader: a stream ends when there is none */
     struct {

@@ -9,6 +9,7 @@
 #include "base/unzeroed.h"
 #include "env/failpoint.h"
 #include "etcdserverpb.pb-c.h"
+#include "node/node_admit.h"
 #include "node/node_repair.h"
 #include "pb/pack.h"
 #include "pb/unpack.h"
@@ -48,6 +49,7 @@ static void release(struct rpc_call *c)
     if (c->call != NULL || c->resume != NULL || c->unparking) return;
     if (c->account.audit != NULL) rpc__audit_release(c);
     if (c->method->drop != NULL) c->method->drop(c);
+    if (c->admitted > 0) node_admit_done(c->t->member->admit, c->admitted);
     rpc__answer_free(c->answer);
     apply_result_free(c->job.wait.result);
     rcbuf_unref(c->timed.entry);

@@ -8,6 +8,7 @@
 #include "apply/probe.h"
 #include "apply/txn.h"
 #include "etcdserverpb.pb-c.h"
+#include "node/node_admit.h"
 #include "node/node_repair.h"
 #include "node/node_version.h"
 #include "pb/pack.h"
@@ -180,6 +181,32 @@ bool rpc__has_room(struct rpc_call *c, uint64_t cost)
     return false;
 }
 
+/* Asks node/node_admit.h, once for each call. On false, the call has failed. */
+static bool admits_txn(struct rpc_call *c, const Etcdserverpb__TxnRequest *q, uint64_t cost)
+{
+    const struct rpc_member *m = c->t->member;
+    if (m->admit == NULL || cost == 0 || c->admitted > 0) return true;
+    int rc = node_admit_write(m->admit, q, cost);
+    if (rc == 0) {
+        c->admitted = cost;
+        return true;
+    }
+    if (rc == E_MEMORY_LIMIT) atomic_fetch_add(m->sheds, 1);
+    /* The reserve's verdict shows whether a key exists, which is not for everyone to know. */
+    int denied = rc == E_QUOTA ? rpc__permit_read_txn(c, q) : 0;
+    rpc__fail(c, denied < 0 ? denied : rc);
+    return false;
+}
+
+static bool admits_put(struct rpc_call *c, Etcdserverpb__PutRequest *q, uint64_t cost)
+{
+    if (c->t->member->admit == NULL) return true;
+    Etcdserverpb__RequestOp op = {.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT,
+                                  .request_put = q};
+    Etcdserverpb__RequestOp *ops = &op;
+    return admits_txn(c, &(Etcdserverpb__TxnRequest){.n_success = 1, .success = &ops}, cost);
+}
+
 /* Returns true if a write must be probed for damaged rows first, and fills `out`. */
 static bool probes(const struct rpc_call *c, struct apply_probe *out)
 {
@@ -193,7 +220,8 @@ void rpc__kv_put(struct rpc_call *c, struct bytes msg)
 {
     Etcdserverpb__PutRequest *q = rpc__unpack(c, &etcdserverpb__put_request__descriptor, msg);
     if (q == NULL) return;
-    if (!rpc__has_room(c, apply_cost_put(q->key.len, q->value.len))) return;
+    const uint64_t cost = apply_cost_put(q->key.len, q->value.len);
+    if (!admits_put(c, q, cost) || !rpc__has_room(c, cost)) return;
     struct buf *kept = &c->t->out;
     buf_reset(kept);
     struct apply_probe probe;
@@ -407,7 +435,7 @@ void rpc__kv_txn(struct rpc_call *c, struct bytes msg)
     bool reads = apply_txn_is_readonly(q);
     uint64_t cost = 0;
     int rc = reads ? 0 : apply_cost_txn(q, c->t->alloc, &cost);
-    if (!rpc__has_room(c, cost)) return;
+    if (!admits_txn(c, q, cost) || !rpc__has_room(c, cost)) return;
     if (rc == 0) rc = apply_check_txn(q, m->txn_ops_max, c->t->alloc);
     if (rc == 0 && (reads || cost > 0) && rpc__sheds(c->t, RPC_SHED_GROWTH)) rc = E_MEMORY_LIMIT;
     if (rc == 0 && !reads) rc = check_writing_txn(c, q);

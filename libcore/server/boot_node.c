@@ -3,6 +3,7 @@
 
 #include "alarm/alarm.h"
 #include "base/err.h"
+#include "base/limits.h"
 #include "server/boot.h"
 #include "storage/marks.h"
 
@@ -55,6 +56,7 @@ static int raft_new_half(struct server *s, struct start *st, struct errmsg *em)
                  .pre_vote = c->pre_vote,
                  .floor_by_size = c->origin[CONFIG_snapshot_catchup_entries] == CONFIG_FROM_DEFAULT,
                  .appends_max = appends_max(c),
+                 .memory_limit = c->memory_limit,
                  .ids = &s->ids,
                  .status = &s->status,
                  .alloc = s->alloc,
@@ -91,6 +93,7 @@ static int apply_new_half(struct server *s, struct start *st, struct errmsg *em)
         .election_ticks = (uint32_t)(c->election_timeout / c->heartbeat_interval),
         .commit_interval_ns = interval,
         .commit_limit = c->backend_batch_limit > 0 ? (uint64_t)c->backend_batch_limit : 0,
+        .run_bytes_max = node_buffer_bytes(c->memory_limit, RUN_BYTES_MAX),
         .snapshot_count = c->snapshot_count,
         .catchup_entries = c->snapshot_catchup_entries,
         .auto_disarm = c->auto_disarm,

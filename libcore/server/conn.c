@@ -14,6 +14,7 @@
 #include "http1/cut_short.h"
 #include "http1/sniff.h"
 #include "net/half_close.h"
+#include "node/node_admit.h"
 #include "server/bridge.h"
 #include "v2/v2.h"
 
@@ -48,7 +49,8 @@ struct conn {
     bool discards; /* all is sent; input is dropped until its end or linger_ns */
     uint8_t first[SNIFF_BYTES_MAX];
     size_t first_len;
-    size_t http_queued; /* of `http`, waiting in `net`; reported as sent once it has left */
+    size_t unfinished_bytes; /* as node_admit_unfinished() has counted them */
+    size_t http_queued;      /* of `http`, waiting in `net`; reported as sent once it has left */
     char remote[SOCK_TEXT_BYTES_MAX]; /* of the client; empty until a log line asks for it */
 };
 
@@ -58,7 +60,7 @@ struct conn_set {
     const struct alloc *alloc;
     const struct clock *clock;
     struct conn_limits limits;
-    const _Atomic int *shed; /* enum rpc_shed; NULL: no memory limit */
+    const struct rpc_member *member;
     struct rpc_thread *rpc;
     struct gateway *gateway; /* NULL: turned off */
     struct v2 *v2;           /* NULL: turned off */
@@ -80,6 +82,7 @@ struct conn_set {
 
 static void conn_close(struct conn *c);
 static void conn_write(struct conn *c);
+static bool count_unfinished(struct conn *c);
 
 /* --- timers -------------------------------------------------------------------------------------- */
 
@@ -152,6 +155,8 @@ static void on_timer(void *arg)
 static void conn_close(struct conn *c)
 {
     struct conn_set *s = c->set;
+    if (c->unfinished_bytes > 0)
+        (void)node_admit_unfinished(s->member->admit, &c->unfinished_bytes, 0);
     grpc_conn_free(c->grpc);
     bridge_free(c->bridge);
     if (c->http != NULL) {
@@ -253,6 +258,7 @@ static void conn_finish(struct conn *c)
 /* Sends what there is, then asks the loop for what is wanted next, or closes. `c` may be gone afterwards. */
 static void conn_write(struct conn *c)
 {
+    if (c->unfinished_bytes > 0) (void)count_unfinished(c); /* a deadline may have ended some */
     enum written written = WRITTEN_ALL;
     if (c->dirty) list_remove(&c->dirty_link);
     if (c->bulk) list_remove(&c->bulk_link);
@@ -486,16 +492,36 @@ static void after_input(struct conn *c, bool broken)
     submit_in_this_round(s);
 }
 
+static size_t unfinished_http_bytes(const struct conn *c)
+{
+    if (c->bridge != NULL) return bridge_unfinished_bytes(c->bridge);
+    return c->http != NULL ? http1_conn_unfinished_bytes(c->http) : 0;
+}
+
+/* Returns false if memory is too short for the connection's unfinished requests. */
+static bool count_unfinished(struct conn *c)
+{
+    if (c->set->member->admit == NULL) return true;
+    const size_t bytes = c->grpc != NULL ? grpc_conn_unfinished_bytes(c->grpc) : 0;
+    return node_admit_unfinished(c->set->member->admit, &c->unfinished_bytes,
+                                 bytes + unfinished_http_bytes(c));
+}
+
 /* Unfinished requests are limited per connection, so many connections could exhaust memory with
  * them. Returns whether the connection must close, which is how plain HTTP drops them. */
 static bool shed_unfinished(struct conn *c)
 {
-    if (c->set->shed == NULL || atomic_load(c->set->shed) != RPC_SHED_GROWTH) return false;
+    const struct rpc_member *m = c->set->member;
+    if (m->shed == NULL || (count_unfinished(c) && atomic_load(m->shed) != RPC_SHED_GROWTH))
+        return false;
     const struct bytes why = bytes_str(err_text(E_MEMORY_LIMIT));
-    if (c->grpc != NULL && grpc_conn_refuse_unfinished(c->grpc, UNFINISHED_BYTES_MAX, why) > 0)
-        mark_dirty(c);
-    if (c->bridge != NULL) return bridge_unfinished_bytes(c->bridge) > UNFINISHED_BYTES_MAX;
-    return c->http != NULL && http1_conn_unfinished_bytes(c->http) > UNFINISHED_BYTES_MAX;
+    const size_t refused =
+        c->grpc != NULL ? grpc_conn_refuse_unfinished(c->grpc, UNFINISHED_BYTES_MAX, why) : 0;
+    const bool closes = unfinished_http_bytes(c) > UNFINISHED_BYTES_MAX;
+    if (refused > 0) mark_dirty(c);
+    atomic_fetch_add(m->sheds, refused + closes);
+    (void)count_unfinished(c);
+    return closes;
 }
 
 static void on_received(void *arg, struct bytes data)
@@ -587,7 +613,7 @@ int conn_set_new(struct loop *loop, const struct alloc *alloc, const struct cloc
     s->alloc = alloc;
     s->clock = clock;
     s->limits = *limits;
-    s->shed = member->shed;
+    s->member = member;
     s->flush.run = on_flush;
     list_init(&s->conns);
     list_init(&s->dirty);

@@ -181,6 +181,7 @@ void server__face_init(struct server *s)
                                          .auth = &s->auth.shared,
                                          .timeout_ms = server__timeout_ms(s),
                                          .health = &s->face.health,
+                                         .admit = server__admit_init(s),
                                          .shed = &s->pressure.shed,
                                          .sheds = &s->pressure.refused,
                                          .streamed = &s->pressure.streamed,

@@ -123,6 +123,7 @@ static struct maintenance_facts observe(struct server *s)
                                   .store = (int64_t)atomic_load(&s->store.db_bytes),
                                   .store_in_use = (int64_t)atomic_load(&s->store.db_in_use_bytes),
                                   .quota = quota == 0 ? APPLY_QUOTA_BYTES_DEFAULT : quota,
+                                  .reserve = (int64_t)s->pressure.admit.opts.reserve_bytes,
                                   .room = atomic_load(&s->space.store_room),
                                   .ample = atomic_load(&s->space.ample),
                                   .alarm = atomic_load(&s->space.alarm),

@@ -10,8 +10,9 @@
 enum {
     LARGE_PERCENT = 90,
     GROWTH_PERCENT = 100,
-    RELIEF_PERCENT = 5,  /* below where a step began it ends */
-    WARNING_PERCENT = 2, /* the same of a warning */
+    RELIEF_PERCENT = 5,    /* below where a step began it ends */
+    WARNING_PERCENT = 2,   /* the same of a warning */
+    RESERVE_LOG_MS = 5000, /* between two lines, since a store at a bound crosses it often */
     BURST_MS = 2000,
     BURST_BYTES_MIN = 16 << 20, /* in such an interval */
     TRIM_MS = 1000              /* between two times that free memory is given back to the system */
@@ -69,6 +70,51 @@ void server__note_quota(struct server *s, uint64_t bytes)
     }
 }
 
+struct node_admit *server__admit_init(struct server *s)
+{
+    const struct config *c = s->config;
+    const uint64_t quota = c->quota_backend_bytes > 0 ? (uint64_t)c->quota_backend_bytes
+                                                      : APPLY_QUOTA_BYTES_DEFAULT;
+    const uint64_t reserve = c->quota_backend_bytes < 0 ? 0 : quota / 100 * c->quota_reserve;
+    s->pressure.admit.opts = (struct node_admit_opts){.quota_bytes = quota,
+                                                      .reserve_bytes = reserve,
+                                                      .memory_bytes = c->memory_limit,
+                                                      .apply = node_apply_core(s->apply.node),
+                                                      .mvcc = s->mvcc,
+                                                      .status = &s->status,
+                                                      .alloc = s->alloc};
+    if (reserve > 0 && reserve < 4 * c->max_request_bytes) {
+        LOG(s->log, LOG_WARN,
+            "the quota's reserve holds fewer than four of the largest requests, which may be "
+            "rejected before it begins; raise --quota-reserve or --quota-backend-bytes",
+            LOGF_UINT("reserve-bytes", reserve));
+    }
+    return reserve > 0 || c->memory_limit > 0 ? &s->pressure.admit : NULL;
+}
+
+static void note_reserve(struct server *s, uint64_t now_ns)
+{
+    static const char *const REJECTED[] = {
+        [NODE_RESERVE_NO_LARGE] = "large writes",
+        [NODE_RESERVE_NO_NEW_KEYS] = "large writes and new keys",
+        [NODE_RESERVE_NO_UPDATES] = "large writes, new keys and updates"};
+    struct pressure *p = &s->pressure;
+    const int stage = (int)node_admit_tick(&p->admit);
+    atomic_store(&p->reserve, stage);
+    if (stage == p->reserve_logged) return;
+    if (now_ns - p->reserve_logged_ns < RESERVE_LOG_MS * UINT64_C(1000000)) return;
+    p->reserve_logged = stage;
+    p->reserve_logged_ns = now_ns;
+    if (stage == NODE_RESERVE_UNUSED) {
+        LOG(s->log, LOG_INFO, "the store has left the quota's reserve; accepting all writes");
+        return;
+    }
+    LOG(s->log, LOG_WARN, "the store is within the quota's reserve; delete keys and compact",
+        LOGF_STR("rejecting", REJECTED[stage]),
+        LOGF_UINT("bytes", apply_store_bytes(p->admit.opts.apply)),
+        LOGF_UINT("quota-size-bytes", p->admit.opts.quota_bytes));
+}
+
 /* --- memory ------------------------------------------------------------------------------------------- */
 
 static void say(const struct server *s, enum rpc_shed shed, uint64_t used)
@@ -76,7 +122,7 @@ static void say(const struct server *s, enum rpc_shed shed, uint64_t used)
     static const char *const TEXT[] = {
         [RPC_SHED_NOTHING] = "memory use is well below the limit again; accepting all requests",
         [RPC_SHED_LARGE] = "memory use is approaching the limit; rejecting new streams, new "
-                           "watchers and large ranges",
+                           "watchers, large ranges and large writes",
         [RPC_SHED_GROWTH] = "memory use has reached the limit; also rejecting requests that grow "
                             "the store, and cancelling unread responses; delete keys and compact"};
     LOG(s->log, shed == RPC_SHED_NOTHING ? LOG_INFO : LOG_WARN, TEXT[shed],
@@ -109,6 +155,7 @@ void server__pressure_tick(struct server *s)
 {
     struct pressure *p = &s->pressure;
     uint64_t now = s->clock.mono_ns(s->clock.arg);
+    note_reserve(s, now);
     /* The heap comes a tick after the I/O threads, so that it has their blocks. */
     if (p->burst_ended) reclaim_soon(s);
     p->burst_ended = false;
@@ -127,7 +174,10 @@ static void look(void *arg)
     if (proc_anonymous_bytes(&used) < 0) return;
     enum rpc_shed before = (enum rpc_shed)atomic_load(&s->pressure.shed);
     enum rpc_shed shed = pressure_shed(before, used, s->config->memory_limit);
-    if (shed != RPC_SHED_NOTHING) reclaim_soon(s);
+    const uint64_t refused = atomic_load(&s->pressure.refused);
+    atomic_store(&s->pressure.admit.memory_used, used);
+    if (shed != RPC_SHED_NOTHING || refused != s->pressure.refused_seen) reclaim_soon(s);
+    s->pressure.refused_seen = refused;
     if (shed == before) return;
     atomic_store(&s->pressure.shed, (int)shed);
     say(s, shed, used);

@@ -8,6 +8,7 @@
 #ifndef SERVER_PRESSURE_H
 #define SERVER_PRESSURE_H
 
+#include "node/node_admit.h"
 #include "os/loop.h"
 #include "rpc/rpc.h"
 #include "server/worker.h"
@@ -20,6 +21,11 @@ struct pressure_burst {
 };
 
 struct pressure {
+    struct node_admit admit;
+    _Atomic int reserve;                 /* enum node_reserve_stage; the control loop sets it */
+    uint64_t reserve_logged_ns;          /* control loop */
+    int reserve_logged;                  /* control loop: the stage of that line */
+    uint64_t refused_seen;               /* control loop: `refused` at the last measurement */
     _Atomic int quota_warning;           /* 0, 80, 90; the store thread sets it */
     _Atomic int shed;                    /* enum rpc_shed; the control loop sets it */
     _Atomic uint64_t refused;            /* for it */
@@ -45,8 +51,11 @@ unsigned pressure_warning(unsigned now, uint64_t used, uint64_t quota);
  * over. Pure. */
 bool pressure_burst_ends(struct pressure_burst *b, uint64_t total_bytes);
 
-/* Returns freed memory to the system after such a burst; the heap would keep all that its runs or
- * chunks have touched. Control loop. */
+/* Sets `admit` up, once the node exists. Returns it, or NULL if it would never refuse a write. */
+struct node_admit *server__admit_init(struct server *s);
+
+/* Reports the stage of the quota's reserve, and returns freed memory to the system after a burst;
+ * the heap would keep all that its runs or chunks have touched. Control loop. */
 void server__pressure_tick(struct server *s);
 
 /* Begins to look at memory, if there is a limit. Control loop. Errors: E_NOMEM. */

@@ -158,6 +158,8 @@ static void set_limits(struct server *s)
     s->net.limits.http = http1_opts_default();
     s->net.limits.grpc.recv_bytes_max = (uint32_t)c->max_request_bytes + GRPC_OVERHEAD_BYTES;
     s->net.limits.http.body_bytes_max = gateway_body_bytes_max(s->net.limits.grpc.recv_bytes_max);
+    s->net.limits.grpc.assembly_bytes_max =
+        node_buffer_bytes(c->memory_limit / 2, s->net.limits.grpc.assembly_bytes_max);
     s->net.limits.gateway = c->enable_grpc_gateway;
     if (c->max_concurrent_streams > 0)
         s->net.limits.grpc.streams_max = (uint32_t)c->max_concurrent_streams;

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "base/err.h"
+#include "base/limits.h"
 #include "server/load.h"
 
 /* How often what is left of long leases is replicated, as upstream. */
@@ -56,13 +57,15 @@ static int tables_new(struct server *s, struct loader *l)
     const struct config *c = s->config;
     struct store_tables *t = l->out->tables;
     size_t portion_rows = c->compaction_batch_limit > 0 ? (size_t)c->compaction_batch_limit : 0;
-    struct storage_load_opts o = {.mvcc = {.alloc = s->alloc,
-                                           .index_lock = &s->index_lock.face,
-                                           .backend = &t->backend,
-                                           .log = s->log,
-                                           .portion_rows = portion_rows},
-                                  .heartbeat_ms = c->heartbeat_interval,
-                                  .election_ms = c->election_timeout};
+    struct storage_load_opts o = {
+        .mvcc = {.alloc = s->alloc,
+                 .index_lock = &s->index_lock.face,
+                 .backend = &t->backend,
+                 .run_bytes_max = node_buffer_bytes(s->config->memory_limit, RUN_BYTES_MAX),
+                 .log = s->log,
+                 .portion_rows = portion_rows},
+        .heartbeat_ms = c->heartbeat_interval,
+        .election_ms = c->election_timeout};
     if (config_gate(c, "LeaseCheckpoint")) o.leases.checkpoint_interval_ns = CHECKPOINT_NS;
     os_rand.fill(os_rand.arg, o.leases.hash_seed, sizeof o.leases.hash_seed);
     os_rand.fill(os_rand.arg, &o.mvcc.seed, sizeof o.mvcc.seed);

@@ -8,6 +8,7 @@
 #include "base/url.h"
 #include "os/file_util.h"
 #include "server/metrics_int.h"
+#include "tls/clients.h"
 
 enum {
     NAMES_BYTES_MAX = 1024 * 1024,
@@ -207,6 +208,14 @@ static int put_expiry(void *arg, const struct tls_certificate *cert)
 int server__put_certificate_expiry(const struct scrape *c, const char *name_of, struct buf *out)
 {
     return each_certificate(&c->s->net.tls, put_expiry, &(struct samples){name_of, out});
+}
+
+int server__put_client_expiry(const struct scrape *c, const char *name_of, struct buf *out)
+{
+    const struct server_tls *t = &c->s->net.tls;
+    int rc = tls_clients_put_expiry(t->client, name_of, "client", now_s(c->s), out);
+    if (rc == 0) rc = tls_clients_put_expiry(t->metrics, name_of, "metrics", now_s(c->s), out);
+    return rc < 0 ? rc : tls_clients_put_expiry(t->peer, name_of, "peer", now_s(c->s), out);
 }
 
 /* --- contexts --------------------------------------------------------------------------------- */

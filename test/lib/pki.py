@@ -70,7 +70,7 @@ def alternative_name(name):
 class Authority:
     """A root CA, or an intermediate one if it has a `parent`."""
 
-    def __init__(self, folder, name, parent=None):
+    def __init__(self, folder, name, parent=None, days=(-1, 365)):
         self.folder = os.path.join(folder, name)
         os.makedirs(self.folder)
         self.config = write(self.path("config"), CONFIG.format(self.folder).encode())
@@ -79,7 +79,7 @@ class Authority:
         # A CRL revokes by serial number alone, so each CA has a range of its own.
         write(self.path("serial"), f"01{zlib.crc32(name.encode()):08X}0000\n".encode())
         self.chain, self.own = b"", None
-        self.own = (parent or self).sign(name, f"/CN={name}", CA_EXTENSIONS, "ecdsa", (-1, 365))
+        self.own = (parent or self).sign(name, f"/CN={name}", CA_EXTENSIONS, "ecdsa", days)
         self.cert = self.own.cert
         if parent:
             self.chain = read(self.cert)

@@ -26,6 +26,15 @@ tests:
       - {series: 'etcd_debugging_server_alarms{job="bad", alarm_type="NOSPACE"}', values: 1x20}
       - {series: 'etcd_server_memory_shedding{job="good"}', values: 0x20}
       - {series: 'etcd_server_memory_shedding{job="bad"}', values: 1x20}
+      - {series: 'etcd_server_quota_reserve_stage{job="good"}', values: 0x20}
+      - {series: 'etcd_server_quota_reserve_stage{job="bad"}', values: 1x20}
+      - {series: 'etcd_server_quota_reserve_refused_total{job="good"}', values: 7x20}
+      - {series: 'etcd_server_quota_reserve_refused_total{job="bursts"}', values: 0+1x20}
+      - {series: 'etcd_server_memory_refused_total{job="good"}', values: 7x20}
+      - {series: 'etcd_server_memory_refused_total{job="bursts"}', values: 0+1x20}
+      - {series: 'etcd_server_tls_client_certificate_expiry_timestamp_seconds{job="good"}', values: 2000000x20}
+      - {series: 'etcd_server_tls_client_certificate_expiry_timestamp_seconds{job="bad"}', values: 1000000x20}
+      - {series: 'etcd_grpc_proxy_tls_client_certificate_expiry_timestamp_seconds{job="proxy"}', values: 1000000x20}
       - {series: 'etcd_server_tls_certificate_expiry_timestamp_seconds{job="good"}', values: 2000000x20}
       - {series: 'etcd_server_tls_certificate_expiry_timestamp_seconds{job="bad"}', values: 1000000x20}
       - {series: 'up{job="bad", instance="bad"}', values: 1x20}
@@ -110,4 +119,9 @@ tests:
           - {labels: '{alertname="EtcdQuotaNearlyFull", job="bad"}', value: 1}
           - {labels: '{alertname="EtcdAlarm", job="bad"}', value: 1}
           - {labels: '{alertname="EtcdMemoryLimit", job="bad"}', value: 1}
+          - {labels: '{alertname="EtcdMemoryLimit", job="bursts"}', value: 1}
+          - {labels: '{alertname="EtcdQuotaReserve", job="bad"}', value: 1}
+          - {labels: '{alertname="EtcdQuotaReserve", job="bursts"}', value: 1}
+          - {labels: '{alertname="EtcdClientCertificateExpiry", job="bad"}', value: 1}
+          - {labels: '{alertname="EtcdClientCertificateExpiry", job="proxy"}', value: 1}
           - {labels: '{alertname="EtcdCertificateExpiry", job="bad"}', value: 1}

@@ -76,6 +76,20 @@ static void half_and_256_mib_for_15_minutes(void **state)
     expect_nothing(&m, DAY_S); /* while that one runs */
 }
 
+static void the_reserve_is_left_whenever_a_copy_relieves_it(void **state)
+{
+    struct member m = busy_member(1850, 1810);
+    m.f.reserve = 200 * MIB;
+    expect_nothing(&m, DAY_S);
+    resize(&m, 1801, 1799);
+    expect_nothing(&m, DAY_S);
+    resize(&m, 1850, 1790);
+    assert_in_range(until(&m, MAINTENANCE_DEFRAGMENT, DAY_S), MINUTE_S, MINUTE_S + 10);
+    m = busy_member(1950, 1850);
+    m.f.reserve = 200 * MIB;
+    expect_defragment(&m, MINUTE_S);
+}
+
 static void less_than_half_or_256_mib_is_left_alone(void **state)
 {
     struct member m = busy_member(1000, 501);
@@ -275,6 +289,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(half_and_256_mib_for_15_minutes),
+        cmocka_unit_test(the_reserve_is_left_whenever_a_copy_relieves_it),
         cmocka_unit_test(less_than_half_or_256_mib_is_left_alone),
         cmocka_unit_test(a_moment_of_use_starts_the_time_again),
         cmocka_unit_test(an_idle_member_waits_one_minute),

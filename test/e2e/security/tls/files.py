@@ -1,5 +1,6 @@
 """Bad files at the start, reloading, and expiry."""
 import os
+import re
 import signal
 import ssl
 
@@ -168,7 +169,31 @@ def expiry_is_a_metric_and_a_warning(folder):
     expect([event["file"] for event in m.logged("certificate expires soon")], [soon.cert])
 
 
+def clients_expiry_is_a_metric_and_a_finding(folder):
+    name = "etcd_server_tls_client_certificate_expiry_timestamp_seconds"
+    m = TlsMember(folder).start()
+
+    def reported():
+        with connect(m.metrics_port, client_context(identity())) as connection:
+            text = get(connection, "/metrics")
+        return dict(re.findall(name + r'{listener="client",subject="CN=(\w+)"} (\d+)', text))
+
+    middle = Authority(folder, "middle", authority(), days=(-1, 9))
+    old, foreign = authority().issue("app", days=(-1, 5)), identity(by="other")
+    for who, accepted in ((old, True), (middle.issue("below"), True), (foreign, False)):
+        expect(bool(served(m.port, client_context(who))), accepted)
+    expect(reported(), {"app": str(old.expires), "below": str(middle.own.expires)})
+    findings = m.ctl("doctor", f"--endpoints=https://{m.endpoint}", check=False).stdout
+    expect(sorted(re.findall(r"a client's certificate expires.*CN=(\w+)", findings)),
+           ["app", "below"], findings)
+    new = authority().issue("app")
+    assert served(m.port, client_context(new))
+    until(lambda: reported()["app"] == str(new.expires), "the renewed certificate")
+
+
 def register(tap):
+    tap.case("files: clients' expiry is a metric and a finding",
+             clients_expiry_is_a_metric_and_a_finding)
     tap.case("files: a bad file at the start is named", bad_files_are_named)
     tap.case("files: TLS URLs need a certificate", tls_urls_need_a_certificate)
     tap.case("files: a half-replaced pair leaves the old", a_half_replaced_pair_leaves_the_old_one)

@@ -1,0 +1,26 @@
+/* How the puts of a request compare with the keys that they would replace. */
+#ifndef APPLY_FOOTPRINT_H
+#define APPLY_FOOTPRINT_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/alloc.h"
+#include "etcdserverpb.pb-c.h"
+
+struct mvcc;
+
+struct apply_footprint {
+    bool creates;         /* a key does not exist, or cannot be read */
+    int64_t growth_bytes; /* of the value that grows most; negative if all shrink */
+    int64_t rewrites;     /* of the key that has been overwritten most often */
+    uint64_t kept_bytes;  /* of the values that ignore_value writes again */
+};
+
+/* Examines the puts of both branches, at every level, without decompressing a value. Rewrites count
+ * from the revision `since`, or from the last compaction if that is later. Borrows all.
+ * Thread: any. Errors: E_NOMEM. */
+int apply_footprint(struct mvcc *m, const Etcdserverpb__TxnRequest *txn, int64_t since,
+                    const struct alloc *alloc, struct apply_footprint *out);
+
+#endif

@@ -1,0 +1,72 @@
+/* Which writes a member refuses before it proposes them, so that an overload falls on the client
+ * that causes it: --quota-reserve and --memory-limit (doc/decisions/overload.md).
+ *
+ * Thread: any. Two threads that ask at the same moment may both get the last of the room. */
+#ifndef NODE_NODE_ADMIT_H
+#define NODE_NODE_ADMIT_H
+
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/alloc.h"
+#include "etcdserverpb.pb-c.h"
+
+struct apply;
+struct mvcc;
+struct node_status;
+
+/* Bounds of a write's cost (apply/check.h). */
+enum {
+    NODE_TINY_BYTES = 2 * 1024,  /* a lock, a heartbeat, a Lease object */
+    NODE_SMALL_BYTES = 16 * 1024 /* a pod or a node */
+};
+
+/* The pointers are borrowed for life. */
+struct node_admit_opts {
+    uint64_t quota_bytes;
+    uint64_t reserve_bytes; /* the last part of the quota; 0: none */
+    uint64_t memory_bytes;  /* the limit; 0: none */
+    const struct apply *apply;
+    struct mvcc *mvcc;
+    const struct node_status *status;
+    const struct alloc *alloc;
+};
+
+/* The driver sets `opts` and zeroes the rest. The struct owns nothing. */
+struct node_admit {
+    struct node_admit_opts opts;
+    _Atomic uint64_t memory_used;              /* the driver's latest measurement */
+    _Atomic uint64_t small_bytes, large_bytes; /* of the writes in flight */
+    _Atomic uint64_t unfinished_bytes;         /* of requests that are being received */
+    _Atomic int64_t clear_revision;            /* the last one seen outside the reserve */
+    _Atomic uint64_t reserve_refusals;
+};
+
+/* Judges a write with a `cost` above 0, and counts it as in flight until node_admit_done(). A put
+ * is given as a transaction of one operation. Borrows `txn`.
+ * Errors: E_MEMORY_LIMIT; E_QUOTA, for which no alarm is to be raised; E_NOMEM. */
+int node_admit_write(struct node_admit *a, const Etcdserverpb__TxnRequest *txn, uint64_t cost);
+/* Reports that an admitted write has been applied or has failed. */
+void node_admit_done(struct node_admit *a, uint64_t cost);
+
+/* Records that one connection now needs `bytes` for unfinished requests; `*counted` is its previous
+ * figure, and is updated. Returns false if they have grown beyond what the memory limit allows. */
+bool node_admit_unfinished(struct node_admit *a, size_t *counted, size_t bytes);
+
+/* Returns the size for one of the buffers that writes pass through: `usual_bytes`, or less under a
+ * small memory limit. A follower cannot refuse entries, so only this bounds its memory. */
+size_t node_buffer_bytes(uint64_t memory_limit, size_t usual_bytes);
+
+/* What the reserve refuses; each stage includes the ones before it. The metric has these values. */
+enum node_reserve_stage {
+    NODE_RESERVE_UNUSED,
+    NODE_RESERVE_NO_LARGE,
+    NODE_RESERVE_NO_NEW_KEYS,
+    NODE_RESERVE_NO_UPDATES
+};
+
+/* Returns the present stage. To be called at each tick, by one thread. */
+enum node_reserve_stage node_admit_tick(struct node_admit *a);
+
+#endif

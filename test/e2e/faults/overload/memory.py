@@ -1,0 +1,74 @@
+"""Large writes under --memory-limit, and its value `auto`."""
+import os
+import re
+import subprocess
+from pathlib import Path
+
+from cluster import Cluster
+from harness import Member, Skip, expect, expect_in, until
+from kit import MIB, flood, noise
+from raw import KV, Raw, message
+
+LIMIT = "--memory-limit=64MiB"
+REFUSED = "etcd_server_memory_refused_total"
+
+
+def a_write_that_cannot_fit_is_refused(folder):
+    longest = f"--max-request-bytes={30 * MIB}"
+    m = Cluster(folder, LIMIT, longest, size=1).start()[0]
+    done = m.ctl(longest, "put", "large", input="v" * (20 * MIB), check=False)
+    expect_in("etcdserver: memory limit exceeded", done.stderr)
+    expect(m.metric(REFUSED), 1)
+    for _ in range(6):  # together they exceed what may be in flight
+        m.insist(longest, "put", "large", input="v" * (4 * MIB))
+
+
+def tiny_puts_pass_a_flood(folder, size, *shape):
+    cluster = Cluster(folder, LIMIT, size=size).start()
+    leader = cluster.leader()
+    load = flood(leader, KV + "Put", message((1, "junk"), (2, noise(MIB))), "-n512", *shape)
+    with Raw(leader.endpoint) as near, Raw(cluster.others(leader)[0].endpoint if size > 1
+                                           else leader.endpoint) as far:
+        def is_over():
+            expect([raw.put("tiny", "1").status for raw in (near, far)], 2 * [(0, "")])
+            return "512 done" in load.output()
+
+        until(is_over, "the end of the flood")
+    assert leader.metric(REFUSED) > 0
+    expect(leader.ctl("get", "junk", "--keys-only").split(), ["junk"])
+    leader.insist("put", "large", input="v" * MIB)
+
+
+def an_import_of_large_values_slows_down(folder):
+    m = Cluster(folder, LIMIT, size=1).start()[0]
+    value = noise(700000).hex()
+    m.ctl("import", "--stdin0", input="".join(f"{n}\0{value}\0" for n in range(60)))
+    expect(len(m.ctl("get", "", "--prefix", "--keys-only").split()), 60)
+
+
+def auto_takes_a_share_of_the_cgroups_limit(folder):
+    """The member sees a directory of the test in the place of /sys/fs/cgroup."""
+    groups = Path(folder, "groups")
+    os.makedirs(groups / "memory")
+    wrap = ("unshare", "--mount", "sh", "-c", 'mount --bind "$0" /sys/fs/cgroup && exec "$@"',
+            str(groups))
+    if subprocess.run([*wrap, "true"], capture_output=True, check=False).returncode != 0:
+        raise Skip("needs the right to mount")
+    for given, taken in ((400 * MIB, 300 * MIB), (70 * MIB, 64 * MIB), ("max", 0)):
+        for name in ("memory.max", "memory/memory.limit_in_bytes"):
+            (groups / name).write_text(f"{given}\n")
+        m = Member(folder, "--memory-limit=auto", wrap=wrap).start()
+        limit = re.search(r"\netcd_server_memory_limit_bytes (.*)", m.http("/metrics")[2])[1]
+        m.stop()
+        expect((float(limit), "auto has no effect" in m.log()), (taken, taken == 0))
+
+
+def register(tap):
+    tap.case("memory: a write that cannot fit is refused", a_write_that_cannot_fit_is_refused)
+    tap.case("memory: auto takes a share of the cgroup's limit",
+             auto_takes_a_share_of_the_cgroups_limit)
+    tap.long_case("memory: an import of large values slows down",
+                  an_import_of_large_values_slows_down)
+    for name, *how in (("on one connection", 1, "-c1", "-m64"), ("on many", 1, "-c64", "-m2"),
+                       ("in a cluster", 3, "-c4", "-m16")):
+        tap.long_case(f"memory: tiny puts pass a flood {name}", tiny_puts_pass_a_flood, *how)
