@@ -29,12 +29,18 @@ struct net_handshake {
     char remote[SOCK_TEXT_BYTES_MAX]; /* of a client; the kernel forgets it at a reset */
 };
 
+/* A lookup's job, which is copied and compared as bytes. A name_result follows the names. */
 struct name_check {
-    struct tls_names names;
+    size_t names_len;
     char ip[TLS_HOST_BYTES_MAX];
+    char names[];
+};
+
+struct name_result {
     bool confirmed;
     struct errmsg em;
 };
+_Static_assert(_Alignof(struct name_result) == 1, "it follows a text of any length");
 
 static uint64_t now_ns(void)
 {
@@ -84,19 +90,39 @@ static void fail(struct net_conn *c, int rc, const char *why)
 static bool check_names(void *job)
 {
     struct name_check *check = job;
-    check->confirmed = tls_names_resolve_to(&check->names, check->ip, &check->em);
-    return check->confirmed;
+    struct name_result *result = (void *)(check->names + check->names_len);
+    const struct tls_names names = {check->names, check->names_len};
+    result->confirmed = tls_names_resolve_to(&names, check->ip, &result->em);
+    return result->confirmed;
 }
 
 static void on_names_checked(void *arg, const void *job)
 {
     const struct name_check *check = job;
-    if (check->confirmed) {
+    const struct name_result *result = (const void *)(check->names + check->names_len);
+    if (result->confirmed) {
         succeed(arg);
     } else {
-        net__send_hint(arg, check->em.text); /* it is too late for an alert */
-        fail(arg, E_PROTO, check->em.text);
+        net__send_hint(arg, result->em.text); /* it is too late for an alert */
+        fail(arg, E_PROTO, result->em.text);
     }
+}
+
+static int start_name_check(struct net_handshake *h, const struct tls_names *names)
+{
+    const struct net *net = h->conn->net;
+    const size_t query_bytes = offsetof(struct name_check, names) + names->len;
+    const size_t job_bytes = query_bytes + sizeof(struct name_result);
+    struct name_check *check = alloc_zero(net->alloc, job_bytes);
+    if (check == NULL) return E_NOMEM;
+    check->names_len = names->len;
+    memcpy(check->names, names->text, names->len);
+    memcpy(check->ip, h->host, strlen(h->host));
+    const struct sock_lookup_opts opts = {check,       job_bytes,        query_bytes,
+                                          check_names, on_names_checked, h->conn};
+    int rc = sock_lookup_start(net->loop, &opts, &h->lookup);
+    alloc_free(net->alloc, check, job_bytes);
+    return rc;
 }
 
 static void finish(struct net_handshake *h)
@@ -106,15 +132,7 @@ static void finish(struct net_handshake *h)
         succeed(h->conn);
         return;
     }
-    struct name_check check;
-    memset(&check, 0, sizeof check); /* all bytes of the query are compared, even padding */
-    check.names.len = names->len;
-    memcpy(check.names.text, names->text, names->len);
-    memcpy(check.ip, h->host, strlen(h->host));
-    const struct sock_lookup_opts opts = {
-        &check,      sizeof check,     offsetof(struct name_check, confirmed),
-        check_names, on_names_checked, h->conn};
-    int rc = sock_lookup_start(h->conn->net->loop, &opts, &h->lookup);
+    int rc = start_name_check(h, names);
     if (rc < 0) fail(h->conn, rc, "cannot start a lookup of the certificate's DNS names");
 }
 

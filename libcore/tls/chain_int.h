@@ -40,6 +40,10 @@ void tls__verify_chain(const struct tls_chain_opts *o, struct tls_verdict *out);
 const char *tls__flaw(const X509 *cert);
 /* Gives a decoded extension, or NULL. As in Go, a certificate before version 3 has none. */
 void *tls__extension(const X509 *cert, int nid);
+/* Returns the encoded value, which belongs to `cert`; empty without the extension. */
+struct bytes tls__extension_bytes(const X509 *cert, int nid);
+/* Gives the OIDs in the value of a certificatePolicies extension, or NULL if it is invalid. */
+STACK_OF(ASN1_OBJECT) * tls__decode_policies(struct bytes der);
 bool tls__has_extension(const X509 *cert, int nid);
 bool tls__has_unhandled_critical_extension(const X509 *cert);
 
@@ -82,6 +86,15 @@ X509 *tls__find_revoked(const struct tls_chain_opts *o, X509 *const *path, int c
 /* These write ASCII. tls__time_text() also returns the Unix time. */
 int64_t tls__time_text(const ASN1_TIME *when, char *out, size_t cap);
 void tls__name_text(const X509_NAME *name, char *out, size_t cap);
+
+static inline void *tls__unconst(const void *pointer)
+{
+    const union {
+        const void *constant;
+        void *variable;
+    } both = {pointer};
+    return both.variable;
+}
 
 static inline struct bytes tls__bytes(const ASN1_STRING *s)
 {

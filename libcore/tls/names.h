@@ -7,16 +7,12 @@
 
 #include "base/errmsg.h"
 
-enum {
-    TLS_HOST_BYTES_MAX = 256,       /* a DNS name has at most 253 */
-    TLS_NAMES_BYTES_MAX = 16 * 1024 /* names beyond this are ignored */
-};
+enum { TLS_HOST_BYTES_MAX = 256 /* a DNS name has at most 253 */ };
 
-/* DNS names and IP addresses as text. Holds no pointers, so it can be copied to another thread. */
+/* DNS names and IP addresses. */
 struct tls_names {
+    const char *text; /* borrowed; for each name: 'D' or 'I', the name, NUL */
     size_t len;
-    bool has_dns;
-    char text[TLS_NAMES_BYTES_MAX]; /* each: 'D' or 'I', the name, NUL */
 };
 
 /* Returns whether the names cover `host`, a DNS name or an IP address. "*." stands for exactly one

@@ -61,10 +61,21 @@ static bool is_canonical(const X509 *cert, const EVP_PKEY *key)
     return same;
 }
 
+static bool has_whole_bytes(const ASN1_BIT_STRING *bits)
+{
+#if OPENSSL_VERSION_MAJOR >= 4
+    size_t len = 0;
+    int unused = 0;
+    return ASN1_BIT_STRING_get_length(bits, &len, &unused) == 1 && unused == 0;
+#else
+    return (bits->flags & 7) == 0;
+#endif
+}
+
 bool tls__key_parses(const X509 *cert)
 {
     struct key k = key_of(cert);
-    bool whole = k.decoded != NULL && (X509_get0_pubkey_bitstr(cert)->flags & 7) == 0;
+    bool whole = k.decoded != NULL && has_whole_bytes(X509_get0_pubkey_bitstr(cert));
     switch (k.nid) {
     case NID_rsaEncryption: {
         int bits = whole ? exponent_bits(k.decoded) : 0;

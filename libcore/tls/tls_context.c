@@ -96,6 +96,7 @@ static int set_protocol(SSL_CTX *ssl, const struct tls_opts *o, struct errmsg *e
     (void)SSL_CTX_set_options(ssl, SSL_OP_NO_TICKET | SSL_OP_NO_RENEGOTIATION |
                                        SSL_OP_CIPHER_SERVER_PREFERENCE | SSL_OP_PRIORITIZE_CHACHA);
     (void)SSL_CTX_set_session_cache_mode(ssl, SSL_SESS_CACHE_OFF);
+    (void)SSL_CTX_set_max_cert_list(ssl, TLS_CHAIN_BYTES_MAX);
     (void)SSL_CTX_set_num_tickets(ssl, 0);
     (void)SSL_CTX_set_mode(ssl, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_NO_AUTO_CHAIN);
     if (!o->http2) return 0;
@@ -136,10 +137,9 @@ static int add_root(struct tls_files *f, const struct tls_opts *o, X509 *ca)
 static int load_trust(struct tls_files *f, const struct tls_opts *o, struct tls_warnings *w,
                       struct errmsg *em)
 {
-    if (o->verify) {
+    if (o->verify)
         SSL_CTX_set_verify(f->ssl, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
-        SSL_CTX_set_cert_verify_callback(f->ssl, tls__on_verify, NULL);
-    }
+    SSL_CTX_set_cert_verify_callback(f->ssl, tls__on_verify, NULL);
     if (!tls__is_set(o->ca_file)) return o->verify ? tls__read_system_roots(&f->roots, em) : 0;
     f->roots = sk_X509_new_null();
     int rc = f->roots == NULL ? E_NOMEM : tls__read_trusted(o->ca_file, &f->trusted, w, em);

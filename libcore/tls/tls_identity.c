@@ -42,6 +42,31 @@ static bool handshake_works(SSL_CTX *ssl)
     return works;
 }
 
+/* With TLS 1.2, OpenSSL demands digitalSignature of an ECDSA or Ed25519 server on both sides, and has
+ * no option against it. But it reads the extension only once, so the bit is set for that moment.
+ * What is sent and verified stays the original. */
+void tls__overlook_key_usage(X509 *leaf)
+{
+    enum { BITS_AT = 3 }; /* after the tag, the length and the number of unused bits */
+    const struct bytes usage = tls__extension_bytes(leaf, NID_key_usage);
+    if (usage.len <= BITS_AT) return;
+    uint8_t *bits = tls__unconst(usage.data + BITS_AT);
+    const uint8_t original = *bits;
+    *bits |= KU_DIGITAL_SIGNATURE;
+    (void)ERR_set_mark();
+    (void)X509_get_key_usage(leaf);
+    (void)ERR_pop_to_mark();
+    *bits = original;
+}
+
+static bool may_sign(const X509 *leaf)
+{
+    ASN1_BIT_STRING *usage = tls__extension(leaf, NID_key_usage);
+    bool may = usage == NULL || ASN1_BIT_STRING_get_bit(usage, 0) == 1;
+    ASN1_BIT_STRING_free(usage);
+    return may;
+}
+
 static void warn_of_flaws(const struct tls_files *f, const struct tls_opts *o,
                           struct tls_warnings *w)
 {
@@ -54,11 +79,10 @@ static void warn_of_flaws(const struct tls_files *f, const struct tls_opts *o,
         errmsg_set(tls__warn(w, REFUSED_BY_SOME, path),
                    "its signature algorithm %s is insecure or unsupported",
                    OBJ_nid2ln(X509_get_signature_nid(leaf)));
-    /* OpenSSL demands this on both sides, and has no option against it. */
-    if (o->server && !EVP_PKEY_is_a(X509_get0_pubkey(leaf), "RSA") &&
-        (X509_get_key_usage(leaf) & KU_DIGITAL_SIGNATURE) == 0)
+    if (o->server && !EVP_PKEY_is_a(X509_get0_pubkey(leaf), "RSA") && !may_sign(leaf))
         errmsg_set(tls__warn(w, REFUSED_BY_SOME, path),
-                   "its key usage lacks digitalSignature, so it works only with TLS 1.3");
+                   "its key usage lacks digitalSignature, so other programs that use OpenSSL "
+                   "accept it only with TLS 1.3");
     for (int i = 0; i < sk_X509_num(f->chain); i++) {
         const char *flaw = tls__flaw(sk_X509_value(f->chain, i));
         if (flaw != NULL)

@@ -12,6 +12,8 @@
 #include "tls/clients_int.h"
 #include "tls/session.h"
 
+enum { TLS_CHAIN_BYTES_MAX = 256 * 1024 /* that the other side may present, as in Go */ };
+
 /* The result of one load. Immutable; shared by the context and the sessions that began with it. */
 struct tls_files {
     atomic_uint refs;
@@ -40,12 +42,13 @@ struct tls_session {
     SSL *ssl;
     struct tls_session_opts io;
     char host[TLS_HOST_BYTES_MAX];
-    bool starved;                  /* the current call has run out of input */
-    bool alerted;                  /* the current read has sent an alert of TLS 1.2 */
-    struct errmsg *refusal;        /* during a handshake step: where verification explains itself */
-    struct tls_names *unconfirmed; /* or NULL */
-    bool verified;                 /* the other side's certificate was accepted */
-    unsigned char *common_name;    /* OpenSSL's memory, or NULL */
+    bool starved;                 /* the current call has run out of input */
+    bool alerted;                 /* the current read has sent an alert of TLS 1.2 */
+    struct errmsg *refusal;       /* during a handshake step: where verification explains itself */
+    struct tls_names unconfirmed; /* or empty */
+    struct buf unconfirmed_text;
+    bool verified;              /* the other side's certificate was accepted */
+    unsigned char *common_name; /* OpenSSL's memory, or NULL */
     size_t common_name_len;
     struct tls_client client; /* of a server, once `verified` */
     bool arrived;             /* `client` is in the context */
@@ -85,6 +88,9 @@ struct errmsg *tls__warn(struct tls_warnings *w, const char *message, const char
 int tls__load_identity(struct tls_files *f, const struct tls_opts *o, struct tls_warnings *w,
                        struct errmsg *em);
 
+/* Makes OpenSSL take a newly decoded leaf for one that may sign, as Go does. */
+void tls__overlook_key_usage(X509 *leaf);
+
 /* tls_pem.c */
 
 struct tls_file {
@@ -123,7 +129,9 @@ void tls__describe(const X509 *cert, struct tls_certificate *out);
 
 /* tls_names.c */
 
-void tls__names_of(const X509 *cert, struct tls_names *out);
+/* Initializes `text`, which `out` borrows, also on an error. Errors: E_NOMEM, E_TOOBIG. */
+int tls__names_of(const X509 *cert, struct buf *text, struct tls_names *out);
+bool tls__names_have_dns(const struct tls_names *names);
 bool tls__is_ip(const char *host);
 
 /* tls_session.c */

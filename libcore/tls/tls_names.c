@@ -4,10 +4,12 @@
 #include <string.h>
 #include <strings.h>
 
+#include "os/heap.h"
 #include "os/sock_names.h"
 #include "tls/tls_int.h"
 
 enum { KIND_DNS = 'D', KIND_IP = 'I' };
+enum { NAMES_BYTES_MAX = 4 * TLS_CHAIN_BYTES_MAX /* an address is longer as text */ };
 
 #define EACH_NAME(names, entry)                                                                    \
     for (const char *entry = (names)->text; entry < (names)->text + (names)->len;                  \
@@ -43,36 +45,41 @@ bool tls__is_ip(const char *host)
 
 /* A name that cannot be a host is kept as "?": it matches nothing, but the certificate still
  * counts as one that has names. */
-static void add(struct tls_names *names, char kind, struct bytes name)
+static int add(struct buf *names, char kind, struct bytes name)
 {
     if (name.len == 0 || name.len >= TLS_HOST_BYTES_MAX || memchr(name.data, 0, name.len) != NULL)
         name = bytes_str("?");
-    if (name.len + 2 > sizeof names->text - names->len) return;
-    char *at = names->text + names->len;
-    at[0] = kind;
-    memcpy(at + 1, name.data, name.len);
-    at[1 + name.len] = '\0';
-    names->len += name.len + 2;
-    if (kind == KIND_DNS) names->has_dns = true;
+    return buf_printf(names, "%c%.*s%c", kind, (int)name.len, (const char *)name.data, '\0');
 }
 
-void tls__names_of(const X509 *cert, struct tls_names *out)
+int tls__names_of(const X509 *cert, struct buf *text, struct tls_names *out)
 {
     GENERAL_NAMES *all = tls__extension(cert, NID_subject_alt_name);
-    out->len = 0;
-    out->has_dns = false;
-    for (int i = 0; i < sk_GENERAL_NAME_num(all); i++) {
+    int rc = 0;
+    buf_init(text, &os_heap, NAMES_BYTES_MAX);
+    for (int i = 0; rc == 0 && i < sk_GENERAL_NAME_num(all); i++) {
         char ip[INET6_ADDRSTRLEN];
         int type = 0;
         const ASN1_STRING *value = GENERAL_NAME_get0_value(sk_GENERAL_NAME_value(all, i), &type);
         if (type != GEN_DNS && type != GEN_IPADD) continue;
         struct bytes raw =
             bytes_of(ASN1_STRING_get0_data(value), (size_t)ASN1_STRING_length(value));
-        if (type == GEN_DNS) add(out, KIND_DNS, raw);
+        if (type == GEN_DNS) rc = add(text, KIND_DNS, raw);
         if (type == GEN_IPADD)
-            add(out, KIND_IP, bytes_str(ip_text(raw.data, raw.len, ip) ? ip : ""));
+            rc = add(text, KIND_IP, bytes_str(ip_text(raw.data, raw.len, ip) ? ip : ""));
     }
     GENERAL_NAMES_free(all);
+    *out = (struct tls_names){text->len > 0 ? (const char *)text->data : "", text->len};
+    return rc;
+}
+
+bool tls__names_have_dns(const struct tls_names *names)
+{
+    EACH_NAME(names, entry)
+    {
+        if (entry[0] == KIND_DNS) return true;
+    }
+    return false;
 }
 
 static bool is_wildcard(const char *name)
@@ -80,8 +87,10 @@ static bool is_wildcard(const char *name)
     return name[0] == '*' && name[1] == '.';
 }
 
+/* As in Go, a pattern with a final dot matches only a host that is written in the same way. */
 static bool dns_matches(const char *pattern, const char *host)
 {
+    if (strcasecmp(pattern, host) == 0) return strcmp(host, ".") != 0;
     if (is_wildcard(pattern)) {
         size_t label = strcspn(host, ".");
         if (label == 0) return false;

@@ -120,6 +120,7 @@ static bool is_certificate_label(const struct pem_item *item)
 /* The certificate may be NULL. */
 static int take_own(struct reading *r, const struct pem_item *item, X509 *cert)
 {
+    if (cert != NULL && sk_X509_num(r->list) == 0) tls__overlook_key_usage(cert);
     if (cert != NULL && is_certificate_label(item)) return tls__push_certificate(r->list, cert);
     if (cert != NULL && item->form != PEM_FORM_DER)
         errmsg_set(&r->refusal, "line %zu: its label is not CERTIFICATE", item->line);

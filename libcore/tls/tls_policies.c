@@ -64,15 +64,17 @@ static void *extension(struct state *s, const X509 *cert, int nid)
 /* Section 6.1.3 (d) and (e). */
 static void apply_policies(struct state *s, const X509 *cert, bool any_counts)
 {
-    CERTIFICATEPOLICIES *policies = extension(s, cert, NID_certificate_policies);
+    const struct bytes der = tls__extension_bytes(cert, NID_certificate_policies);
+    STACK_OF(ASN1_OBJECT) *policies = tls__decode_policies(der);
+    if (policies == NULL && der.len > 0) s->failed = true;
     struct set next = {.count = 0};
-    for (int i = 0; i < sk_POLICYINFO_num(policies); i++) {
-        const ASN1_OBJECT *policy = sk_POLICYINFO_value(policies, i)->policyid;
+    for (int i = 0; i < sk_ASN1_OBJECT_num(policies); i++) {
+        const ASN1_OBJECT *policy = sk_ASN1_OBJECT_value(policies, i);
         if (!is_any(policy) && expects(s, policy)) add(s, &next, policy);
         for (int k = 0; is_any(policy) && any_counts && k < s->expected.count; k++)
             add(s, &next, s->expected.items[k]);
     }
-    CERTIFICATEPOLICIES_free(policies);
+    sk_ASN1_OBJECT_pop_free(policies, ASN1_OBJECT_free);
     expect_next(s, &next);
 }
 

@@ -21,6 +21,19 @@ void *tls__extension(const X509 *cert, int nid)
     return tls__has_extension(cert, nid) ? X509_get_ext_d2i(cert, nid, NULL, NULL) : NULL;
 }
 
+/* OpenSSL 4 returns a constant, which the functions of OpenSSL 3 do not take. */
+static X509_EXTENSION *extension_at(const X509 *cert, int index)
+{
+    return tls__unconst(X509_get_ext(cert, index));
+}
+
+struct bytes tls__extension_bytes(const X509 *cert, int nid)
+{
+    if (!tls__has_extension(cert, nid)) return BYTES_EMPTY;
+    return tls__bytes(
+        X509_EXTENSION_get_data(extension_at(cert, X509_get_ext_by_NID(cert, nid, -1))));
+}
+
 /* --- encoding --------------------------------------------------------------------------------- */
 
 static bool oid_fits(struct bytes oid)
@@ -143,17 +156,57 @@ static bool count_is_valid(const ASN1_INTEGER *count)
     return count == NULL || (ASN1_INTEGER_get_int64(&value, count) == 1 && value >= 0);
 }
 
-static bool policies_differ(const CERTIFICATEPOLICIES *policies)
+/* Moves `der` past its first value, if that is DER and begins with the byte `identifier`. */
+static bool take_value(struct bytes *der, uint8_t identifier, struct bytes *content)
 {
-    if (sk_POLICYINFO_num(policies) > POLICIES_MAX) return false;
-    for (int i = 0; i < sk_POLICYINFO_num(policies); i++) {
-        for (int k = 0; k < i; k++) {
-            if (OBJ_cmp(sk_POLICYINFO_value(policies, i)->policyid,
-                        sk_POLICYINFO_value(policies, k)->policyid) == 0)
-                return false;
-        }
-    }
+    const unsigned char *at = der->data;
+    long len = 0;
+    int tag = 0, class = 0;
+    if (der->len == 0 || der->data[0] != identifier) return false;
+    int form = ASN1_get_object(&at, &len, &tag, &class, (long)der->len);
+    long size = at - der->data + len;
+    if ((form & (HEADER_ERROR | HEADER_INDEFINITE)) != 0 ||
+        ASN1_object_size(0, (int)len, tag) != size)
+        return false;
+    *content = bytes_of(at, (size_t)len);
+    *der = bytes_of(der->data + size, der->len - (size_t)size);
     return true;
+}
+
+static bool add_policy(STACK_OF(ASN1_OBJECT) * all, struct bytes policy)
+{
+    struct bytes rest = policy, content;
+    if (!take_value(&rest, V_ASN1_OBJECT, &content)) return false;
+    ASN1_OBJECT *oid = d2i_ASN1_OBJECT(NULL, &policy.data, (long)policy.len);
+    bool valid = oid != NULL && sk_ASN1_OBJECT_num(all) < POLICIES_MAX;
+    for (int i = 0; valid && i < sk_ASN1_OBJECT_num(all); i++)
+        valid = OBJ_cmp(sk_ASN1_OBJECT_value(all, i), oid) != 0;
+    if (valid && sk_ASN1_OBJECT_push(all, oid) > 0) return true;
+    ASN1_OBJECT_free(oid);
+    return false;
+}
+
+/* Go skips what follows a policy's OID. OpenSSL's decoder would refuse the CAs whose notice or link
+ * there has the wrong type of string. */
+STACK_OF(ASN1_OBJECT) * tls__decode_policies(struct bytes der)
+{
+    enum { SEQUENCE = V_ASN1_CONSTRUCTED | V_ASN1_SEQUENCE };
+    STACK_OF(ASN1_OBJECT) *all = sk_ASN1_OBJECT_new_null();
+    struct bytes list = BYTES_EMPTY, policy = BYTES_EMPTY;
+    bool valid = all != NULL && take_value(&der, SEQUENCE, &list) && der.len == 0;
+    while (valid && list.len > 0)
+        valid = take_value(&list, SEQUENCE, &policy) && add_policy(all, policy);
+    if (valid) return all;
+    sk_ASN1_OBJECT_pop_free(all, ASN1_OBJECT_free);
+    return NULL;
+}
+
+static bool policies_parse(struct bytes der)
+{
+    STACK_OF(ASN1_OBJECT) *all = tls__decode_policies(der);
+    bool valid = all != NULL;
+    sk_ASN1_OBJECT_pop_free(all, ASN1_OBJECT_free);
+    return valid;
 }
 
 static bool points_have_full_names(const CRL_DIST_POINTS *points)
@@ -173,7 +226,6 @@ static bool content_is_valid(int nid, const void *content)
         return count_is_valid(((const BASIC_CONSTRAINTS *)content)->pathlen);
     case NID_subject_alt_name: return tls__names_parse(content);
     case NID_name_constraints: return tls__constraints_parse(content);
-    case NID_certificate_policies: return policies_differ(content);
     case NID_crl_distribution_points: return points_have_full_names(content);
     case NID_inhibit_any_policy: return count_is_valid(content);
     case NID_policy_constraints:
@@ -219,6 +271,7 @@ static bool extension_is_valid(X509_EXTENSION *extension, const struct known *kn
 {
     struct bytes der = tls__bytes(X509_EXTENSION_get_data(extension));
     if (X509_EXTENSION_get_critical(extension) != 0 && !known->may_be_critical) return false;
+    if (known->nid == NID_certificate_policies) return policies_parse(der);
     const ASN1_ITEM *item = ASN1_ITEM_ptr(X509V3_EXT_get(extension)->it);
     ASN1_VALUE *content = X509V3_EXT_d2i(extension);
     unsigned char *again = NULL;
@@ -237,7 +290,7 @@ static const char *flaw_of_extensions(const X509 *cert)
 {
     if (X509_get_ext_count(cert) > EXTENSIONS_MAX) return "too many extensions";
     for (int i = 0; i < X509_get_ext_count(cert); i++) {
-        X509_EXTENSION *extension = X509_get_ext(cert, i);
+        X509_EXTENSION *extension = extension_at(cert, i);
         const struct known *known = find_known(extension);
         if (X509_get_ext_by_OBJ(cert, X509_EXTENSION_get_object(extension), i) >= 0)
             return "duplicate extension";
@@ -276,7 +329,7 @@ bool tls__has_unhandled_critical_extension(const X509 *cert)
 {
     if (X509_get_version(cert) != X509_VERSION_3) return false;
     for (int i = 0; i < X509_get_ext_count(cert); i++) {
-        X509_EXTENSION *extension = X509_get_ext(cert, i);
+        X509_EXTENSION *extension = extension_at(cert, i);
         if (X509_EXTENSION_get_critical(extension) == 0) continue;
         const struct known *known = find_known(extension);
         if (known == NULL || (known->nid == NID_subject_alt_name && !has_known_name(cert)) ||

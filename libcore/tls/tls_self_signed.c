@@ -46,14 +46,21 @@ static bool set_serial(X509 *cert)
     return ok;
 }
 
-static bool fill(X509 *cert, EVP_PKEY *key, const struct tls_self_signed_opts *o)
+static bool set_names(X509 *cert)
 {
     static const unsigned char ORGANIZATION[] = "etcd";
+    X509_NAME *name = X509_NAME_new();
+    bool ok = name != NULL &&
+              X509_NAME_add_entry_by_txt(name, "O", MBSTRING_ASC, ORGANIZATION, -1, -1, 0) == 1 &&
+              X509_set_subject_name(cert, name) == 1 && X509_set_issuer_name(cert, name) == 1;
+    X509_NAME_free(name);
+    return ok;
+}
+
+static bool fill(X509 *cert, EVP_PKEY *key, const struct tls_self_signed_opts *o)
+{
     int days = 365 * (int)(o->years < YEARS_MAX ? o->years : YEARS_MAX);
-    X509_NAME *name = X509_get_subject_name(cert);
-    return X509_set_version(cert, X509_VERSION_3) == 1 && set_serial(cert) &&
-           X509_NAME_add_entry_by_txt(name, "O", MBSTRING_ASC, ORGANIZATION, -1, -1, 0) == 1 &&
-           X509_set_issuer_name(cert, name) == 1 &&
+    return X509_set_version(cert, X509_VERSION_3) == 1 && set_serial(cert) && set_names(cert) &&
            X509_time_adj_ex(X509_getm_notBefore(cert), 0, 0, NULL) != NULL &&
            X509_time_adj_ex(X509_getm_notAfter(cert), days, 0, NULL) != NULL &&
            X509_set_pubkey(cert, key) == 1 &&

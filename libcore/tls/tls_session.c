@@ -67,14 +67,16 @@ static void explain_refused(const struct tls_session *s, const char *alert, stru
 {
     struct tls_certificate own;
     struct tls_names names;
+    struct buf text;
     char list[ERRMSG_BYTES_MAX / 4];
     if (s->files->chain == NULL) {
         errmsg_set(em, "remote error: tls: %s; no client certificate is configured", alert);
         return;
     }
     tls__describe(sk_X509_value(s->files->chain, 0), &own);
-    tls__names_of(sk_X509_value(s->files->chain, 0), &names);
+    (void)tls__names_of(sk_X509_value(s->files->chain, 0), &text, &names);
     tls_names_text(&names, list, sizeof list);
+    buf_deinit(&text);
     errmsg_set(em,
                "remote error: tls: %s; the other side refused %s (subject \"%s\", names [%s], "
                "valid until %s)",
@@ -119,7 +121,18 @@ int tls__on_verify(X509_STORE_CTX *store, void *arg)
 {
     const SSL *ssl = X509_STORE_CTX_get_ex_data(store, SSL_get_ex_data_X509_STORE_CTX_idx());
     struct tls_session *s = SSL_get_app_data(ssl);
-    return s->refusal != NULL && tls__verify(s, store);
+    if (!s->opts->server) tls__overlook_key_usage(X509_STORE_CTX_get0_cert(store));
+    return !s->opts->verify || (s->refusal != NULL && tls__verify(s, store));
+}
+
+/* RFC 6066, section 3: only a DNS name is sent, and without a final dot. */
+static bool set_server_name(struct tls_session *s)
+{
+    char name[TLS_HOST_BYTES_MAX];
+    size_t len = strlen(s->host);
+    if (len > 0 && s->host[len - 1] == '.') len--;
+    (void)snprintf(name, sizeof name, "%.*s", (int)len, s->host);
+    return len == 0 || tls__is_ip(name) || SSL_set_tlsext_host_name(s->ssl, name) == 1;
 }
 
 static bool make_ssl(struct tls_session *s)
@@ -136,9 +149,7 @@ static bool make_ssl(struct tls_session *s)
         return true;
     }
     SSL_set_connect_state(s->ssl);
-    /* RFC 6066, section 3: only DNS names are sent. */
-    return s->host[0] == '\0' || tls__is_ip(s->host) ||
-           SSL_set_tlsext_host_name(s->ssl, s->host) == 1;
+    return set_server_name(s);
 }
 
 int tls_session_new(struct tls_context *t, const struct tls_session_opts *opts,
@@ -149,10 +160,7 @@ int tls_session_new(struct tls_context *t, const struct tls_session_opts *opts,
     *s = (struct tls_session){.context = t, .opts = &t->opts, .io = *opts};
     const char *name = t->opts.server_name;
     if (name == NULL || name[0] == '\0') name = opts->host;
-    /* RFC 6066, section 3: the name is sent without a final dot. */
-    size_t len = strlen(name);
-    if (len > 1 && name[len - 1] == '.') len--;
-    (void)snprintf(s->host, sizeof s->host, "%.*s", (int)len, name);
+    (void)snprintf(s->host, sizeof s->host, "%s", name);
     int rc = tls__files_get(t, &s->files, em);
     if (rc == 0 && !make_ssl(s)) rc = E_NOMEM;
     if (rc < 0) {
@@ -169,7 +177,7 @@ void tls_session_free(struct tls_session *s)
     if (s->arrived) tls__client_leaves(s->context, &s->client, time(NULL));
     if (s->ssl != NULL) SSL_free(s->ssl);
     tls__files_unref(s->files);
-    alloc_free(&os_heap, s->unconfirmed, sizeof *s->unconfirmed);
+    buf_deinit(&s->unconfirmed_text);
     OPENSSL_free(s->common_name);
     alloc_free(&os_heap, s, sizeof *s);
 }
@@ -193,7 +201,7 @@ int tls_session_handshake(struct tls_session *s, struct errmsg *em)
 
 const struct tls_names *tls_session_unconfirmed_names(const struct tls_session *s)
 {
-    return s->unconfirmed;
+    return s->unconfirmed.len > 0 ? &s->unconfirmed : NULL;
 }
 
 int tls_session_read(struct tls_session *s, uint8_t *out, size_t cap, size_t *got,

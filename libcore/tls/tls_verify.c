@@ -9,7 +9,6 @@
 
 #include "base/assert.h"
 #include "base/err.h"
-#include "os/heap.h"
 #include "tls/tls_int.h"
 
 int64_t tls__time_text(const ASN1_TIME *when, char *out, size_t cap)
@@ -140,20 +139,27 @@ static int refuse_names(struct tls_session *s, const struct tls_names *names, bo
     return X509_V_ERR_CERT_REJECTED;
 }
 
+static int match_names(struct tls_session *s, const struct tls_names *names)
+{
+    if (!is_allowed(s, names)) return refuse_names(s, names, false);
+    /* A client's certificate without names is valid from every address. */
+    bool bound = !s->opts->server ||
+                 (s->opts->check_address && s->host[0] != '\0' && names->len > 0);
+    if (!bound || tls_names_match(names, s->host)) return X509_V_OK;
+    if (!s->opts->server || !tls__names_have_dns(names)) return refuse_names(s, names, true);
+    s->unconfirmed = *names;
+    return X509_V_OK;
+}
+
 static int check_names(struct tls_session *s, const X509 *leaf)
 {
     struct tls_names names;
-    tls__names_of(leaf, &names);
-    if (!is_allowed(s, &names)) return refuse_names(s, &names, false);
-    /* A client's certificate without names is valid from every address. */
-    bool bound = !s->opts->server ||
-                 (s->opts->check_address && s->host[0] != '\0' && names.len > 0);
-    if (!bound || tls_names_match(&names, s->host)) return X509_V_OK;
-    if (!s->opts->server || !names.has_dns) return refuse_names(s, &names, true);
-    if (s->unconfirmed == NULL) s->unconfirmed = alloc_new(&os_heap, sizeof names);
-    if (s->unconfirmed == NULL) return X509_V_ERR_OUT_OF_MEM;
-    *s->unconfirmed = names;
-    return X509_V_OK;
+    buf_deinit(&s->unconfirmed_text);
+    s->unconfirmed.len = 0;
+    int error = tls__names_of(leaf, &s->unconfirmed_text, &names) < 0 ? X509_V_ERR_OUT_OF_MEM
+                                                                      : match_names(s, &names);
+    if (s->unconfirmed.len == 0) buf_deinit(&s->unconfirmed_text);
+    return error;
 }
 
 bool tls__verify(struct tls_session *s, X509_STORE_CTX *store)

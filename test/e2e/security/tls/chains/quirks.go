@@ -186,7 +186,9 @@ func (g *generator) givePolicies(c *cert) {
 			c.set(number, g.chance(50), value)
 		}
 	}
-	set(85, policies, pick(g, seq(seq(a)), seq(seq(a)), seq(seq(b)), seq(seq(a), seq(b)), seq(seq(anyPolicy))))
+	// A user notice may not be a PrintableString, but Go does not read it.
+	notice := seq(seq(oid(1, 3, 6, 1, 5, 5, 7, 2, 2), seq(tlv(0x13, []byte("notice")))))
+	set(85, policies, pick(g, seq(seq(a)), seq(seq(a, notice)), seq(seq(b)), seq(seq(a), seq(b)), seq(seq(anyPolicy))))
 	set(35, policyConstraints, pick(g, seq(count(0x80)), seq(count(0x81)), seq(count(0x80), count(0x81))))
 	set(30, policyMappings, pick(g, seq(seq(a, b)), seq(seq(b, a)), seq(seq(a, a), seq(a, b), seq(b, a))))
 	set(25, inhibitAnyPolicy, count(2))
