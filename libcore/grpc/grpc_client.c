@@ -2,6 +2,7 @@
 #include "grpc/grpc_client_int.h"
 
 #include "base/assert.h"
+#include "grpc/grpc_options_int.h"
 
 enum { FRAME_HEAD_BYTES = 9, NAME_BYTES_MAX = 1024 };
 
@@ -153,8 +154,7 @@ static int session_new(struct grpc_client_conn *c)
     if (rc == 0) rc = nghttp2_option_new(&o);
     if (rc == 0) {
         set_callbacks(cb);
-        nghttp2_option_set_no_auto_window_update(o, 1);
-        nghttp2_option_set_no_closed_streams(o, 1);
+        grpc__set_common_options(o);
         rc = nghttp2_session_client_new3(&c->session, cb, c, o, &mem);
     }
     nghttp2_option_del(o);

@@ -254,6 +254,27 @@ static void cancels(void **state)
     pair_free(p);
 }
 
+/* nghttp2 1.67 and 1.68 by default end a connection after 1000 frames for closed streams. */
+static void survives_responses_to_cancelled_calls(void **state)
+{
+    struct pair *p = pair_new();
+    for (int i = 0; i < 1500; i++) {
+        struct grpc_client_call *call = start(p, "/t.S/Echo", GRPC_UNARY, GRPC_NEVER);
+        uint8_t late[GRPC_PULL_BYTES];
+        assert_int_equal(grpc_client_send(call, bytes_str("abc")), 0);
+        grpc_client_half_close(call);
+        assert_true(client_to_server(p));
+        size_t len = grpc_conn_pull(p->r->conn, late, sizeof late, p->r->now_ns);
+        grpc_client_cancel(call);
+        run(p);
+        (void)grpc_client_conn_feed(p->client, late, len, p->r->now_ns);
+        EXPECT_LOG(&p->told, "end 1 context canceled\n");
+        rig_forget(&p->r->seen);
+    }
+    assert_true(grpc_client_conn_ready(p->client));
+    pair_free(p);
+}
+
 static void bounds_answers(void **state)
 {
     struct pair *p = pair_new_with(10, UINT32_MAX);
@@ -576,6 +597,7 @@ int main(void)
         RIG_TEST(streams_both_ways),
         RIG_TEST(starts_calls_inside_on_end),
         RIG_TEST(cancels),
+        RIG_TEST(survives_responses_to_cancelled_calls),
         RIG_TEST(bounds_answers),
         RIG_TEST(bounds_requests),
         RIG_TEST(gives_large_answers_in_pieces),
