@@ -4,7 +4,7 @@ import os
 import re
 import shutil
 
-from builds import BUILD, MAKE, Background, call, make, product, read, variable
+from builds import BUILD, MAKE, Background, call, make, product, read, variable, write
 from harness import BIN, ROOT, Member, expect, expect_in, shared
 from machine import Machine
 from ports import free_ports
@@ -69,6 +69,28 @@ def without_apt(folder):
         for name in ("library lmdb\n", "library libuv\n", "protoc-c", "C compiler gcc"):
             expect_in(name, seen)
         expect(re.findall(r"dpkg|apt|not found", seen.replace(folder, "")), [], seen)
+
+
+def old_libraries(folder):
+    modules = variable("PKGS").split()
+    for module in modules:
+        write(f"{folder}/{module}.pc", "Name: old\nDescription: old\nVersion: 0.1\n")
+    seen = call("sh", "-c", '.ci/libraries "$@" 2>&1', "-", *modules, code=1, env={
+        "CC": "gcc", "PKG_CONFIG": "pkg-config", "PKG_CONFIG_PATH": folder})
+    lowest = dict(re.findall(r"library (\S+) (\S+) or later; this system has 0.1", seen))
+    expect(list(lowest), modules)
+    for version in lowest.values():
+        expect_in(f"| {version} |", read(f"{ROOT}/doc/installing.md"))
+
+
+def without_protoc_c(folder):
+    os.mkdir(f"{folder}/bin")
+    for tool in ("env make bash awk find sed sort grep mkdir touch pkg-config gcc protoc "
+                 "protoc-gen-c").split():
+        os.symlink(shutil.which(tool, path=os.defpath), f"{folder}/bin/{tool}")
+    call(*MAKE, f"B={folder}/b", f"GEN={folder}/gen", f"{folder}/gen/mvccpb.pb-c.c",
+         env={"PATH": f"{folder}/bin"})
+    expect(read(f"{folder}/gen/mvccpb.pb-c.c"), read(f"{ROOT}/build/gen/mvccpb.pb-c.c"))
 
 
 def session(machine):
@@ -212,6 +234,8 @@ def add(tap):
     tap.case("the build is hardened", hardened)
     tap.case("the build needs only the libraries that it links", only_linked_libraries)
     tap.case("without apt, make names what is missing", without_apt)
+    tap.case("make names libraries that are too old, as the manual does", old_libraries)
+    tap.case("make uses protoc where protobuf-c has no protoc-c", without_protoc_c)
     tap.long_case("a clone builds, runs and installs on bare Debian 12", clone_on_debian_12)
     tap.long_case("the source archive builds, runs and installs on bare Debian 13 without git",
                   archive_on_debian_13)
