@@ -42,7 +42,7 @@ static bool handshake_works(SSL_CTX *ssl)
     return works;
 }
 
-/* With TLS 1.2, OpenSSL demands digitalSignature of an ECDSA or Ed25519 server on both sides, and has
+/* With TLS 1.2, OpenSSL demands digitalSignature of a server without RSA on both sides, with
  * no option against it. But it reads the extension only once, so the bit is set for that moment.
  * What is sent and verified stays the original. */
 void tls__overlook_key_usage(X509 *leaf)
