@@ -124,8 +124,10 @@ struct record_sink {
 
 struct row_writer {
     enum backend_encoding encoding; /* may be changed between rows */
-    struct ZSTD_CCtx_s *zstd;       /* NULL until needed */
-    bool dense; /* may be set: values take less space, and twice the time to decompress */
+    bool dense; /* may be set: values take less space, and three times as long to decompress */
+    struct ZSTD_CCtx_s *zstd; /* these three are NULL until needed */
+    struct light_writer *light;
+    struct ZSTD_DCtx_s *checker;
     struct buf packed, record;
 };
 
@@ -206,7 +208,11 @@ int row_read(struct row_reader *r, struct record rec, struct row *out, struct er
 const char *row_verify_piece(const struct row_reader *r, struct record rec, size_t body_at,
                              struct bytes *payload);
 
-/* Decompresses whole frames to exactly `len` bytes. Errors: E_CORRUPT; E_NOMEM. */
+/* zstd copies in strides, and is slower near the end of its buffer. */
+enum { ROW_SLACK_BYTES = 64 };
+
+/* Decompresses whole frames to exactly `len` bytes, and may overwrite ROW_SLACK_BYTES after them.
+ * Errors: E_CORRUPT; E_NOMEM. */
 int row_decompress(struct row_reader *r, struct bytes packed, uint8_t *to, size_t len);
 
 /* Decompresses the complete blocks of a frame's beginning, until `len` bytes are out. Returns their

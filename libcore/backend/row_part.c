@@ -93,7 +93,7 @@ static int append_frame(struct row_cursor *c, size_t *at, size_t left)
     const uint64_t len =
         *at == r->head.body_bytes ? left : ZSTD_getFrameContentSize(r->frame.data, packed);
     if (len > left) return damaged(c, "the row's lengths disagree");
-    if (buf_reserve(&r->value, len + r->head.back_bytes + 1) < 0) return E_NOMEM;
+    if (buf_reserve(&r->value, len + r->head.back_bytes + ROW_SLACK_BYTES) < 0) return E_NOMEM;
     int rc = row_decompress(r, bytes_of(r->frame.data, packed), r->value.data + r->value.len, len);
     if (rc == 0) r->value.len += len;
     return rc == E_CORRUPT ? damaged(c, "the value does not decompress") : rc;

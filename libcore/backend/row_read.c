@@ -171,7 +171,9 @@ int row_decompress(struct row_reader *r, struct bytes packed, uint8_t *to, size_
     if (r->zstd == NULL) r->zstd = ZSTD_createDCtx();
     if (r->zstd == NULL) return E_NOMEM;
     count_decompressed(r, len);
-    return ZSTD_decompressDCtx(r->zstd, to, len, packed.data, packed.len) == len ? 0 : E_CORRUPT;
+    const size_t n =
+        ZSTD_decompressDCtx(r->zstd, to, len + ROW_SLACK_BYTES, packed.data, packed.len);
+    return n == len ? 0 : E_CORRUPT;
 }
 
 /* Makes the value from the complete body. */
@@ -184,18 +186,17 @@ static int expand(struct row_reader *r, struct bytes body, struct bytes *out)
     *out = body;
     if (h->codec == ROW_CODEC_NONE && h->back_bytes == 0) return 0;
     buf_reset(&r->value);
-    if (buf_reserve(&r->value, h->value_bytes) < 0) return E_NOMEM;
+    if (buf_reserve(&r->value, (size_t)h->value_bytes + ROW_SLACK_BYTES) < 0) return E_NOMEM;
     uint8_t *to = r->value.data;
+    const struct bytes stored = bytes_of(body.data + brief, body.len - brief);
+    const bool packed = h->codec != ROW_CODEC_NONE;
+    int rc = packed ? row_decompress(r, stored, to + h->front_bytes, middle) : 0;
+    if (rc < 0) return rc;
+    if (!packed) memcpy(to + h->front_bytes, stored.data, middle);
     memcpy(to, body.data, h->front_bytes);
     memcpy(to + h->front_bytes + middle, body.data + h->front_bytes, h->back_bytes);
     *out = bytes_of(to, h->value_bytes);
-    if (h->codec == ROW_CODEC_NONE) {
-        memcpy(to + h->front_bytes, body.data + brief, middle);
-        return 0;
-    }
-    int rc = row_decompress(r, bytes_of(body.data + brief, body.len - brief), to + h->front_bytes,
-                            middle);
-    return rc == 0 && crc32c(*out) != h->value_crc ? E_CORRUPT : rc;
+    return packed && crc32c(*out) != h->value_crc ? E_CORRUPT : 0;
 }
 
 /* Returns how much of the body the caller gets to see. */
