@@ -32,6 +32,7 @@ TABLE = {
     "4.5kB base64": "put 10x10, list, stream 10x1, watch-history",
     "4.5kB json aged": """list, put 10x10, start uncached, backup uncached, get 10x10 uncached,
         list uncached, list-beside-gets uncached, hash-kv uncached""",
+    "6kB random aged": "put-large uncached",
     "100kB json": """get, get gzip, get-keys 10x10, put 10x1, list, list tls, delete-prev 10x1,
         txn-compare-value 10x1, watch-resume, watch-shared, watch-history-fragments""",
     "100kB random aged": "get 10x10, put 10x1 uncached, start uncached, backup uncached",

@@ -7,7 +7,7 @@ COLUMNS = {"cpu_ms": "CPU, ms", "memory_mib": "peak memory, MiB", "sent_mb": "se
 GROWTH_MAX = 13
 # On an aged, uncached store: operation, figure, the greatest ratio.
 UNCACHED = (("start", "reads", 1), ("backup", "reads", 1.5), ("put", "writes", 2),
-            ("list-beside-gets", "p90_ms", 1))
+            ("put-large", "writes", 2), ("list-beside-gets", "p90_ms", 1))
 
 
 def ratios(figures, figure):

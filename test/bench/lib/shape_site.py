@@ -1,10 +1,11 @@
 """The members on which points of `shapes` run, their data, and the clients of one point.
 
-Points with the same data share a site, which is filled once. Every point gets new processes, so
-that its memory is its own, and a fresh copy of the data if the point before has changed it.
+Points with the same data share a site, which is filled once for all rounds. Every point gets new
+processes, so that its memory is its own, and a fresh copy of the data if that has been changed.
 """
 import contextlib
 import ctypes
+import functools
 import gzip
 import json
 import os
@@ -18,7 +19,7 @@ from lib.server import ENV, PROGRAMS, QUOTA, Fault, MemoryWatch, cpu_seconds, me
 from cluster import Cluster
 from harness import until
 from ports import free_port
-from raw import message
+from raw import message, varint
 
 ALL = ((1, "k/"), (2, "k0"))
 AGES, STALLED_LISTS = 20, 20
@@ -75,12 +76,21 @@ def copy(source, target):
     subprocess.run(["cp", "-a", "--sparse=always", source, target], check=True)
 
 
+@functools.lru_cache(maxsize=1 + AGES)  # the other side needs the same
+def transactions(shape, numbers, fields):
+    each = max(1, min(20, 200_000 // shape.size, len(set(numbers))))
+    puts = [message((2, message((2, message((1, key(n)), (2, shape.value(i)), *fields)))))
+            for i, n in enumerate(numbers)]
+    return [b"".join(puts[i:i + each]) for i in range(0, len(puts), each)]
+
+
 class Client:
     """A running `play`."""
 
     def __init__(self, command, requests, env):
         with open(os.memfd_create("requests"), "wb") as file:  # the device's requests are counted
-            file.writelines(message((1, request)) for request in requests)
+            for request in requests:
+                file.writelines((b"\x0a" + varint(len(request)), request))  # field 1
             file.flush()
             self.child = subprocess.Popen(
                 [*command, "--file", f"/dev/fd/{file.fileno()}"], pass_fds=[file.fileno()],
@@ -202,11 +212,7 @@ class Site:
 
     def write(self, numbers, *fields):
         """Puts keys, up to 20 in a revision; so no key may repeat that soon."""
-        shape = self.shape
-        each = max(1, min(20, 200_000 // shape.size, len(set(numbers))))
-        puts = [(2, message((2, message((1, key(n)), (2, shape.value(i)), *fields))))
-                for i, n in enumerate(numbers)]
-        self.arrange("KV/Txn", [message(*puts[i:i + each]) for i in range(0, len(puts), each)])
+        self.arrange("KV/Txn", transactions(self.shape, tuple(numbers), fields))
 
     def stall(self):
         lists = [message(*ALL, (3, 1 + 1000_000 // self.shape.size))] * STALLED_LISTS

@@ -6,6 +6,7 @@ proportional to the shape's scale, so that a faster growth of its cost is the se
 import collections
 import random
 
+from lib.shape import Shape
 from lib.shape_site import ALL, key
 from harness import until
 from ports import free_port
@@ -146,6 +147,13 @@ def rewritten(shape):
 def put(site, shape, *fields):
     grant(site, 1)
     site.measure("KV/Put", puts(shape, rewritten(shape), *fields))
+
+
+@operation("put-large", writes=True)
+def put_large(site, shape):
+    """Incompressible megabytes go into the pages that the shape's own values have freed."""
+    large = Shape("put 1MB random", shape.scale)
+    site.measure("KV/Put", puts(large, range(large.requests(WRITE_MB // 2))))
 
 
 @operation("put-ignore-value", writes=True)
