@@ -27,7 +27,7 @@ struct grpc_conn_opts grpc_conn_opts_default(void)
         .call_queue_bytes = 256 * 1024,
         .conn_queue_bytes_max = 32 * 1024 * 1024,
         .assembly_bytes_max = 32 * 1024 * 1024,
-        .gzip_bytes_max = (size_t)256 * 1024 * 1024,
+        .gzip_bytes_max = (size_t)16 * 1024 * 1024,
         .handshake_timeout_ns = 10 * SECOND_NS,
         .keepalive_time_ns = 2 * 3600 * SECOND_NS,
         .keepalive_timeout_ns = 20 * SECOND_NS,

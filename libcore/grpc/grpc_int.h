@@ -196,5 +196,9 @@ void grpc__deflater_free(struct grpc__deflater *d, struct grpc_pool *pool);
 /* Appends to `out` what is complete so far. Errors: E_NOMEM. */
 int grpc__deflater_put(struct grpc__deflater *d, struct grpc_pool *pool, struct bytes piece,
                        bool last, struct grpc__queue *out);
+/* Instead of a last piece: ends the output where another deflate block can follow, and sets the
+ * CRC-32 of the input so far. Errors: E_NOMEM. */
+int grpc__deflater_break(struct grpc__deflater *d, struct grpc_pool *pool, struct grpc__queue *out,
+                         uint32_t *crc);
 
 #endif

@@ -78,6 +78,14 @@ void grpc_pool_put(struct grpc_pool *p, void *block, size_t bytes)
     p->idle_bytes += room;
 }
 
+/* The heap can often do this without a copy, and without touching new pages for the old bytes. */
+static void *grow_large(struct grpc_pool *p, void *old, size_t old_bytes, size_t new_bytes)
+{
+    void *block = p->alloc->resize(p->alloc->arg, old, old_bytes, new_bytes);
+    if (block != NULL) p->used_bytes += new_bytes - old_bytes;
+    return block;
+}
+
 static void *view_resize(void *arg, void *old, size_t old_bytes, size_t new_bytes)
 {
     struct grpc_pool *p = arg;
@@ -86,6 +94,8 @@ static void *view_resize(void *arg, void *old, size_t old_bytes, size_t new_byte
         return NULL;
     }
     if (old != NULL && pool_round(old_bytes) == pool_round(new_bytes)) return old;
+    if (old != NULL && pool_class(old_bytes) >= POOL_CLASSES && new_bytes > old_bytes)
+        return grow_large(p, old, old_bytes, new_bytes);
     void *block = grpc_pool_get(p, new_bytes);
     if (block == NULL || old == NULL) return block;
     memcpy(block, old, old_bytes < new_bytes ? old_bytes : new_bytes);

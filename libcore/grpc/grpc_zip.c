@@ -138,18 +138,33 @@ void grpc__deflater_free(struct grpc__deflater *d, struct grpc_pool *pool)
     grpc_pool_put(pool, d, sizeof *d);
 }
 
-int grpc__deflater_put(struct grpc__deflater *d, struct grpc_pool *pool, struct bytes piece,
-                       bool last, struct grpc__queue *out)
+static int deflater_run(struct grpc__deflater *d, struct grpc_pool *pool, int flush,
+                        struct grpc__queue *out)
 {
-    d->z.next_in = (Bytef *)(uintptr_t)piece.data;
-    d->z.avail_in = (uInt)piece.len;
     for (bool ended = false; !ended; d->len = 0) {
         d->z.next_out = d->piece + d->len;
         d->z.avail_out = (uInt)(sizeof d->piece - d->len);
-        ended = deflate(&d->z, last ? Z_FINISH : Z_NO_FLUSH) == Z_STREAM_END;
+        ended = deflate(&d->z, flush) == Z_STREAM_END ||
+                (flush == Z_SYNC_FLUSH && d->z.avail_out > 0);
         d->len = sizeof d->piece - d->z.avail_out;
         if (!ended && d->len < sizeof d->piece) break;
         if (grpc__queue_put(out, pool, bytes_of(d->piece, d->len)) < 0) return E_NOMEM;
     }
     return 0;
+}
+
+int grpc__deflater_put(struct grpc__deflater *d, struct grpc_pool *pool, struct bytes piece,
+                       bool last, struct grpc__queue *out)
+{
+    d->z.next_in = (Bytef *)(uintptr_t)piece.data;
+    d->z.avail_in = (uInt)piece.len;
+    return deflater_run(d, pool, last ? Z_FINISH : Z_NO_FLUSH, out);
+}
+
+int grpc__deflater_break(struct grpc__deflater *d, struct grpc_pool *pool, struct grpc__queue *out,
+                         uint32_t *crc)
+{
+    ASSERT(d->z.avail_in == 0);
+    *crc = (uint32_t)d->z.adler;
+    return deflater_run(d, pool, Z_SYNC_FLUSH, out);
 }

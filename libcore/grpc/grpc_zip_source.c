@@ -2,13 +2,22 @@
  *
  * A message begins with its length, so all of it is compressed into memory before its first byte
  * leaves. That starts when the call has its turn, and takes one step in each pull, so that other
- * calls continue. A message that might exceed the thread's budget is sent as it is, which gRPC
- * allows for any message. */
+ * calls continue. When the thread's budget runs out, the rest of the message follows in stored
+ * blocks (RFC 1951, 3.2.4), whose length is known beforehand. Without any budget it is sent as it
+ * is, which gRPC allows for any message. */
 #include "grpc/grpc_conn_int.h"
 
-#include "base/assert.h"
+#include <zlib.h>
 
-enum { STEP_BYTES = 32 * 1024 }; /* under a millisecond */
+#include "base/assert.h"
+#include "base/endian.h"
+
+enum {
+    STEP_BYTES = 32 * 1024, /* under a millisecond */
+    STORED_HEAD_BYTES = 5,
+    STORED_BYTES_MAX = UINT16_MAX,
+    TRAILER_BYTES = 8
+};
 
 enum stage { STAGE_NEW, STAGE_ZIPPING, STAGE_SENDING };
 
@@ -23,17 +32,29 @@ struct grpc__zipper {
     struct grpc__queue zipped;
     size_t reserved;    /* of the budget */
     size_t *framed_len; /* in the call's queue */
-    uint8_t prefix[GRPC_PREFIX_BYTES];
-    size_t prefix_sent;
+    /* What is sent next: the message's prefix, the head of a stored block, or gzip's trailer. */
+    uint8_t mark[TRAILER_BYTES];
+    struct bytes unsent;
+    bool stores;
+    size_t block_left;
+    uint32_t crc;
 };
+
+/* Returns true if the budget covers a deflater beside the output so far. */
+static bool reserve(struct grpc__zipper *z)
+{
+    const size_t more = GRPC_DEFLATER_BYTES + z->zipped.bytes - z->reserved;
+    if (!grpc__pool_reserve(z->pool, more, z->call->conn->opts.gzip_bytes_max)) return false;
+    z->reserved += more;
+    return true;
+}
 
 static void begin(struct grpc__zipper *z)
 {
-    size_t worst = (size_t)z->left + GRPC_DEFLATER_BYTES;
-    grpc__prefix_make(z->prefix, 0, (size_t)z->left);
+    grpc__prefix_make(z->mark, 0, (size_t)z->left);
+    z->unsent = bytes_of(z->mark, GRPC_PREFIX_BYTES);
     z->stage = STAGE_SENDING;
-    if (!grpc__pool_reserve(z->pool, worst, z->call->conn->opts.gzip_bytes_max)) return;
-    z->reserved = worst;
+    if (!reserve(z)) return;
     z->deflater = grpc__deflater_new(z->pool);
     if (z->deflater != NULL) z->stage = STAGE_ZIPPING;
 }
@@ -49,6 +70,48 @@ static void stop(struct grpc__zipper *z, size_t bytes)
     z->reserved = bytes;
 }
 
+static uint64_t stored_bytes(uint64_t plain)
+{
+    const uint64_t blocks = (plain + STORED_BYTES_MAX - 1) / STORED_BYTES_MAX;
+    return plain == 0 ? 0 : plain + blocks * STORED_HEAD_BYTES + TRAILER_BYTES;
+}
+
+static int pull_mark(struct grpc__zipper *z, uint8_t *out)
+{
+    *out = *z->unsent.data++;
+    z->unsent.len--;
+    return 1;
+}
+
+/* Begins the next stored block, or after the last one the trailer. */
+static void next_mark(struct grpc__zipper *z)
+{
+    z->block_left = z->left < STORED_BYTES_MAX ? (size_t)z->left : STORED_BYTES_MAX;
+    z->unsent = bytes_of(z->mark, z->left == 0 ? TRAILER_BYTES : STORED_HEAD_BYTES);
+    if (z->left == 0) {
+        endian_store_le64(z->mark, (uint64_t)z->plain.len << 32 | z->crc);
+    } else {
+        z->mark[0] = z->block_left == z->left;
+        endian_store_le32(z->mark + 1, (uint32_t)(~z->block_left << 16 | z->block_left));
+    }
+}
+
+static int pull_stored(struct grpc__zipper *z, uint8_t *out, size_t cap)
+{
+    if (z->block_left == 0) {
+        next_mark(z);
+        return pull_mark(z, out);
+    }
+    if (cap > z->block_left) cap = z->block_left;
+    int n = z->plain.pull(z->plain.arg, out, cap);
+    if (n < 0) return n;
+    if ((size_t)n > cap) return E_IO;
+    z->crc = (uint32_t)crc32(z->crc, out, (uInt)n);
+    z->block_left -= (size_t)n;
+    z->left -= (size_t)n;
+    return n;
+}
+
 static int pull(void *arg, uint8_t *out, size_t cap)
 {
     struct grpc__zipper *z = arg;
@@ -60,12 +123,10 @@ static int pull(void *arg, uint8_t *out, size_t cap)
         if (list_empty(&call->zip_link)) list_push_back(&call->conn->zipping, &call->zip_link);
         return E_AGAIN;
     }
-    if (z->prefix_sent < sizeof z->prefix) {
-        *out = z->prefix[z->prefix_sent++];
-        return 1;
-    }
-    if (z->left > 0) return z->plain.pull(z->plain.arg, out, cap);
-    return grpc__queue_read(&z->zipped, z->pool, out, cap);
+    if (z->unsent.len > 0) return pull_mark(z, out);
+    stop(z, z->zipped.bytes); /* what was sent returns to the budget */
+    if (z->zipped.bytes > 0) return grpc__queue_read(&z->zipped, z->pool, out, cap);
+    return z->stores ? pull_stored(z, out, cap) : z->plain.pull(z->plain.arg, out, cap);
 }
 
 static void release(void *arg)
@@ -113,13 +174,15 @@ void grpc__zip_step(struct grpc_conn *c)
     int rc = compress_more(z);
     if (rc == E_AGAIN) return; /* grpc_call_resume() leads to the next pull() */
     grpc__call_moved(call);
-    if (rc == 0 && z->left > 0) {
+    if (rc == 0 && z->left > 0 && reserve(z)) {
         list_push_back(&c->zipping, link);
         return;
     }
-    z->failure = rc;
-    grpc__prefix_make(z->prefix, 1, z->zipped.bytes);
-    *z->framed_len = GRPC_PREFIX_BYTES + z->zipped.bytes;
+    z->stores = rc == 0 && z->left > 0;
+    z->failure = z->stores ? grpc__deflater_break(z->deflater, z->pool, &z->zipped, &z->crc) : rc;
+    const size_t len = z->zipped.bytes + (size_t)stored_bytes(z->left);
+    grpc__prefix_make(z->mark, 1, len);
+    *z->framed_len = GRPC_PREFIX_BYTES + len;
     stop(z, z->zipped.bytes);
     grpc_call_resume(call);
 }

@@ -147,14 +147,14 @@ static void a_waiting_call_is_stalled_only_if_its_lane_is(void **state)
     rig_free(r);
 }
 
-static void expect_body(struct rig *r, bool zipped)
+/* Returns the length of the message as it was sent. */
+static size_t expect_message(struct rig *r, bool zipped)
 {
     struct bytes body = bytes_of(r->body + 5, r->body_len - 5);
     struct buf plain;
     buf_init(&plain, &r->heap.alloc, SIZE_MAX / 2);
     assert_int_equal(r->body[0], zipped);
     assert_int_equal(endian_load_be32(r->body + 1), body.len);
-    assert_int_equal(body.len < LARGE / 2, zipped);
     assert_int_equal(
         zipped ? grpc__gunzip(r->pool, body, LARGE, &plain) : buf_put_bytes(&plain, body), 0);
     assert_int_equal(plain.len, LARGE);
@@ -162,6 +162,31 @@ static void expect_body(struct rig *r, bool zipped)
         assert_int_equal(plain.data[i], byte_at(i));
     buf_deinit(&plain);
     r->body_len = 0;
+    return body.len;
+}
+
+static void expect_body(struct rig *r, bool zipped)
+{
+    assert_int_equal(expect_message(r, zipped) < LARGE / 2, zipped);
+}
+
+static void gzip_beyond_the_budget_continues_in_stored_blocks(void **state)
+{
+    struct rig *r = malloc(sizeof *r);
+    rig_init_opts(r);
+    r->opts.gzip_bytes_max = GRPC_DEFLATER_BYTES;
+    rig_open(r);
+    widen(r, 0);
+    for (int i = 0; i < 2; i++) {
+        struct maker m = {0};
+        respond(r, &m, LARGE, "gzip");
+        drain(r);
+        assert_in_range(m.made, 1, LARGE - 1); /* the client has stalled */
+        widen(r, m.stream_id);
+        drain(r);
+        assert_in_range(expect_message(r, true), LARGE / 2, LARGE - 1);
+    }
+    rig_free(r);
 }
 
 static void gzip_is_skipped_while_the_budget_is_taken(void **state)
@@ -212,6 +237,7 @@ int main(void)
         RIG_TEST(smaller_responses_do_not_wait),
         RIG_TEST(cancelled_and_failed_calls_pass_the_turn_on),
         RIG_TEST(a_waiting_call_is_stalled_only_if_its_lane_is),
+        RIG_TEST(gzip_beyond_the_budget_continues_in_stored_blocks),
         RIG_TEST(gzip_is_skipped_while_the_budget_is_taken),
         RIG_TEST(gzip_survives_every_failed_allocation),
     };
