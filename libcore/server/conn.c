@@ -19,7 +19,8 @@
 #include "v2/v2.h"
 
 enum {
-    BULK_PER_ROUND = 4, /* connections with more than a buffer to send */
+    WRITE_BYTES = 2 * GRPC_PULL_BYTES, /* seven frames, which nearly fill two offloaded segments */
+    BULK_PER_ROUND = 2,                /* connections with more than a buffer to send */
     FEEDS_PER_SUBMIT =
         32,            /* at most; bounds how long a request waits for the others of its round */
     STALLED_MS = 2000, /* that an answer may lie unread while memory is at its limit */
@@ -185,9 +186,9 @@ static enum written write_grpc(struct conn *c)
     struct conn_set *s = c->set;
     size_t pulled = 0;
     while (net_queued(c->net) == 0) {
-        if (pulled > GRPC_PULL_BYTES / 2) return WRITTEN_PART;
-        size_t len = grpc_conn_pull(c->grpc, s->pull_buffer, GRPC_PULL_BYTES,
-                                    s->clock->mono_ns(s->clock->arg));
+        if (pulled > WRITE_BYTES / 2) return WRITTEN_PART;
+        size_t len =
+            grpc_conn_pull(c->grpc, s->pull_buffer, WRITE_BYTES, s->clock->mono_ns(s->clock->arg));
         if (len == 0) return grpc_conn_busy(c->grpc) ? WRITTEN_PART : WRITTEN_ALL;
         if (net_write(c->net, bytes_of(s->pull_buffer, len)) < 0) return WRITTEN_BROKEN;
         pulled += len;
@@ -596,7 +597,7 @@ static int set_init(struct conn_set *s, const struct rpc_member *member)
     if (s->limits.gateway && gateway_new(&gateway, &s->gateway) < 0) return E_NOMEM;
     const struct v2_opts v2 = {s->limits.v2, member, s->rpc, s->loop, v3_handler(s)};
     if (s->limits.v2 != NULL && v2_new(&v2, &s->v2) < 0) return E_NOMEM;
-    s->pull_buffer = alloc_new(s->alloc, GRPC_PULL_BYTES);
+    s->pull_buffer = alloc_new(s->alloc, WRITE_BYTES);
     if (s->pull_buffer == NULL || net_new(s->loop, s->alloc, &s->net) < 0) return E_NOMEM;
     net_log_refusals(s->net, member->log, "rejected connection on client endpoint");
     rpc_thread_on_common_name(s->rpc, on_common_name);
@@ -717,7 +718,7 @@ void conn_set_free(struct conn_set *s)
     heap_deinit(&s->timers);
     map_u64_deinit(&s->by_http);
     net_free(s->net);
-    alloc_free(s->alloc, s->pull_buffer, GRPC_PULL_BYTES);
+    alloc_free(s->alloc, s->pull_buffer, WRITE_BYTES);
     v2_free(s->v2);
     gateway_free(s->gateway);
     rpc_thread_free(s->rpc);
