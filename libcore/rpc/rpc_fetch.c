@@ -8,7 +8,9 @@
 enum {
     JOB_ROWS_MAX = 64,
     JOB_BYTES_MAX = 1024 * 1024,
-    CACHED_JOBS = 4, /* in a row end the fetching */
+    CACHED_JOBS = 4,         /* in a row end the fetching */
+    CACHED_GETS = 32,        /* likewise */
+    HISTORY_ROW_BYTES = 512, /* are added for each row, which bounds their number */
     /* Counting waits is a system call. It is made when the clock allows that there was one. */
     ROWS_PER_CLOCK = 4,
     COUNT_EVERY_NS = 100000
@@ -19,9 +21,31 @@ struct rpc_fetch_job {
     struct rpc_thread *t;
     struct rpc_fetch *owner; /* NULL: it has gone */
     size_t first, count;
+    bool of_history; /* those are revisions, and there are no `rows` */
     bool waited;
     struct mvcc_row rows[JOB_ROWS_MAX];
 };
+
+/* Returns the number of revisions at which a sweep's step can begin, for it reads further than
+ * those. Errors are left to the sweep. */
+static size_t fetch_history(struct mvcc *m, int64_t from)
+{
+    struct mvcc_view view;
+    struct mvcc_history history;
+    struct mvcc_change c;
+    int64_t last = from;
+    if (mvcc_view_open_history(m, from, &view) < 0) return 1;
+    mvcc_history_init(&history, &view, from, view.rev);
+    history.mode = MVCC_HISTORY_VERIFIED;
+    for (size_t bytes = 0;
+         bytes < (size_t)2 * JOB_BYTES_MAX && mvcc_history_next(&history, &c, NULL) == 0;) {
+        if (bytes < JOB_BYTES_MAX) last = c.main;
+        bytes += c.brief.whole_bytes + HISTORY_ROW_BYTES;
+    }
+    mvcc_history_deinit(&history);
+    mvcc_view_close(&view);
+    return (size_t)(last - from) + 1;
+}
 
 static void work(struct rpc_job *job)
 {
@@ -29,7 +53,8 @@ static void work(struct rpc_job *job)
     const struct rpc_member *m = j->t->member;
     if (atomic_load(&job->unwanted)) return;
     const uint64_t before = m->page_waits();
-    j->count = mvcc_fetch_rows(m->mvcc, j->rows, j->count, JOB_BYTES_MAX);
+    j->count = j->of_history ? fetch_history(m->mvcc, (int64_t)j->first)
+                             : mvcc_fetch_rows(m->mvcc, j->rows, j->count, JOB_BYTES_MAX);
     j->waited = m->page_waits() != before;
 }
 
@@ -39,6 +64,9 @@ static void tell_owner(struct rpc_fetch *f, const struct rpc_fetch_job *j)
     f->job = NULL;
     f->until = j->first + j->count;
     f->jobs_left = j->waited ? CACHED_JOBS : f->jobs_left - 1;
+    unsigned *cold = &f->t->page_waits.cold_gets;
+    if (f->is_get) *cold = j->waited ? CACHED_GETS : *cold - (*cold > 0);
+    f->is_get = false;
     if (f->wake != NULL) {
         f->wake(f->t, f->wake_arg);
     } else {
@@ -54,43 +82,73 @@ static void worked(struct task *task)
     alloc_free(j->t->alloc, j, sizeof *j);
 }
 
-static bool thread_has_waited(struct rpc_thread *t)
+static bool thread_has_waited(struct rpc_thread *t, uint64_t now_ns)
 {
-    const struct rpc_member *m = t->member;
-    const uint64_t now_ns = m->clock->mono_ns(m->clock->arg);
     const uint64_t before = t->page_waits.count;
-    if (now_ns - t->page_waits.counted_ns < COUNT_EVERY_NS) return false;
+    if (now_ns < t->page_waits.counted_ns + COUNT_EVERY_NS) return false;
     t->page_waits.counted_ns = now_ns;
-    t->page_waits.count = m->page_waits();
+    t->page_waits.count = t->member->page_waits();
     return t->page_waits.count != before;
 }
 
 bool rpc__fetch_is_due(struct rpc_fetch *f)
 {
     if (f->t == NULL || f->t->member->page_waits == NULL) return false;
-    if (f->asked++ % ROWS_PER_CLOCK == 0 && thread_has_waited(f->t)) f->jobs_left = CACHED_JOBS;
+    const struct clock *clock = f->t->member->clock;
+    if (f->asked++ % ROWS_PER_CLOCK == 0 && thread_has_waited(f->t, clock->mono_ns(clock->arg)))
+        f->jobs_left = CACHED_JOBS;
     return f->jobs_left > 0;
 }
 
-bool rpc__fetch_waits(struct rpc_fetch *f, const struct rpc_rows *rows, size_t i)
+bool rpc__fetch_is_cold(struct rpc_thread *t)
 {
-    ASSERT(i < rows->end);
+    if (t->member->page_waits != NULL && thread_has_waited(t, (uint64_t)rpc__now(t)))
+        t->page_waits.cold_gets = CACHED_GETS;
+    return t->page_waits.cold_gets > 0;
+}
+
+bool rpc__fetch_first(struct rpc_fetch *f)
+{
+    f->is_get = f->t != NULL && rpc__fetch_is_cold(f->t);
+    if (f->is_get && f->jobs_left == 0) f->jobs_left = 1;
+    return f->is_get;
+}
+
+/* Without `rows`, `first` is a revision. Returns false without memory. */
+static bool begin_job(struct rpc_fetch *f, const struct rpc_rows *rows, size_t first)
+{
     struct rpc_thread *t = f->t;
-    if (f->job != NULL) return true;
-    if (i < f->until || !rpc__fetch_is_due(f)) return false;
     struct rpc_fetch_job *j = alloc_new(t->alloc, sizeof *j);
     if (j == NULL) return false;
     *j =
         (struct rpc_fetch_job){.job = {.wait = {.task.run = worked, .loop = t->loop}, .work = work},
                                .t = t,
                                .owner = f,
-                               .first = i};
-    for (; j->count < JOB_ROWS_MAX && i + j->count < rows->end; j->count++)
-        j->rows[j->count] = *rpc__row_at(rows, i + j->count);
+                               .first = first,
+                               .of_history = rows == NULL};
+    for (; rows != NULL && j->count < JOB_ROWS_MAX && first + j->count < rows->end; j->count++)
+        j->rows[j->count] = *rpc__row_at(rows, first + j->count);
     f->job = j;
+    f->from = first;
     rpc__pending_add(t, 1);
     t->member->work(t->member->arg, &j->job);
     return true;
+}
+
+bool rpc__fetch_waits(struct rpc_fetch *f, const struct rpc_rows *rows, size_t i)
+{
+    ASSERT(i < rows->end);
+    return f->job != NULL || (i >= f->until && rpc__fetch_is_due(f) && begin_job(f, rows, i));
+}
+
+bool rpc__fetch_history_waits(struct rpc_fetch *f, int64_t revision)
+{
+    ASSERT(revision > 0);
+    const size_t at = (size_t)revision;
+    if (f->job != NULL) return true;
+    f->asked = 0; /* a step has many rows */
+    if (!rpc__fetch_is_due(f)) return false;
+    return (at < f->from || at >= f->until) && begin_job(f, NULL, at);
 }
 
 void rpc__fetch_yield(struct rpc_fetch *f, struct rpc_call *c, void (*resume)(struct rpc_call *c))

@@ -2,7 +2,8 @@
  *
  * The store is mapped, so a missing page stops the thread and all its connections. That cannot be
  * foreseen cheaply, but it is noticed. From then on a worker reads the response's next rows into
- * the page cache first, until it has found them all there a few times.
+ * the page cache first, until it has found them all there a few times. A get has no next rows, so
+ * it is the thread's following gets that go to a worker. Watchers that catch up are like a list.
  *
  * Thread: the response's I/O thread. */
 #ifndef RPC_RPC_FETCH_H
@@ -20,6 +21,8 @@ struct rpc_fetch {
     size_t until;              /* the rows before it have been fetched */
     unsigned jobs_left;        /* that must find their rows cached */
     unsigned asked;
+    size_t from; /* of a history, where it and `until` are revisions */
+    bool is_get; /* its next job tells whether the thread is still cold */
     /* Who waits for the job: a call, or else a source. */
     struct rpc_call *call;
     void (*resume)(struct rpc_call *c);
@@ -32,6 +35,16 @@ bool rpc__fetch_is_due(struct rpc_fetch *f);
 
 /* To be called before row `i` is read. Returns true if the response has to wait for a worker. */
 bool rpc__fetch_waits(struct rpc_fetch *f, const struct rpc_rows *rows, size_t i);
+
+/* Returns true if the thread's recent gets have waited for the disk. */
+bool rpc__fetch_is_cold(struct rpc_thread *t);
+
+/* The same for the thread of `f`. If so, even its first rows will be fetched. */
+bool rpc__fetch_first(struct rpc_fetch *f);
+
+/* To be called before a sweep's step from `revision` on. Returns true if that has to wait for
+ * `wake`. */
+bool rpc__fetch_history_waits(struct rpc_fetch *f, int64_t revision);
 
 /* As rpc__yield(), but only when no job is out any more. */
 void rpc__fetch_yield(struct rpc_fetch *f, struct rpc_call *c, void (*resume)(struct rpc_call *c));

@@ -94,9 +94,13 @@ struct rpc_thread {
     struct {
         struct list places; /* of rpc_rows.h; the first has not been pulled for longest */
         size_t count, bytes;
-    } rests;
+        struct loop_timer *timer; /* NULL: none waits, and the next two are void */
+        struct list waiting;
+        unsigned idle_ticks;
+    } rests; /* rpc_rests.c */
     struct {
         uint64_t count, counted_ns;
+        unsigned cold_gets; /* that have yet to find their rows cached */
     } page_waits;           /* rpc_fetch.c */
     struct buf out;         /* of one answer being made */
     atomic_size_t pending;  /* waits that are out; counted by this thread only */

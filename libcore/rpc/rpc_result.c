@@ -251,6 +251,7 @@ static struct rpc_answer *answer_new(struct rpc_thread *t, const struct apply_re
     *a = (struct rpc_answer){
         .e = {.result = r, .top = rpc__header(t, r->revision)}, .t = t, .op = r->op_count};
     a->place.fetch.t = t;
+    (void)rpc__fetch_first(&a->place.fetch);
     a->e.body = alloc_new(t->alloc, r->op_count * sizeof *a->e.body);
     if (a->e.body != NULL) return a;
     grpc_pool_put(t->pool, a, sizeof *a);
@@ -363,7 +364,7 @@ static int make_one_piece(struct rpc_thread *t, const struct apply_result *r)
     size_t rows = 0;
     for (size_t i = 0; i < r->op_count; i++)
         rows += r->ops[i].row_count;
-    if (rows > RPC_ONE_PIECE_ROWS_MAX) return 1;
+    if (rows > RPC_ONE_PIECE_ROWS_MAX || (rows > 0 && rpc__fetch_is_cold(t))) return 1;
     e.body = r->op_count == 1 ? &one : arena_new(&t->scratch, r->op_count * sizeof *e.body);
     if (e.body == NULL) return E_NOMEM;
     int rc = measure_all(&e);

@@ -5,11 +5,11 @@
 #include "base/unzeroed.h"
 #include "pb/kv.h"
 #include "rpc/rpc_int.h"
+#include "rpc/rpc_rests.h"
 
 enum {
     FIELD_KEY = 1,
     FIELD_BYTES_MAX = 1 + PB_VARINT_BYTES_MAX, /* a tag with a number or a length */
-    PLAIN_ROW_BYTES_MAX = 512,                 /* a longer row may be compressed */
     KEYS_AHEAD = 8                             /* are prefetched */
 };
 
@@ -34,43 +34,6 @@ int rpc__frame_pulled(const struct rpc_frame *f, int rc)
     return rc >= 0 || (rc == E_AGAIN && f->len > 0) ? (int)f->len : rc;
 }
 
-/* --- the unsent rest of a part ---------------------------------------------------------------- */
-
-static void rest_drop(struct rpc_place *p)
-{
-    struct rpc_thread *t = p->fetch.t;
-    p->part.bytes = BYTES_EMPTY;
-    if (p->rest == NULL) return;
-    list_remove(&p->link);
-    t->rests.count--;
-    t->rests.bytes -= p->rest_bytes;
-    alloc_free(t->alloc, p->rest, p->rest_bytes);
-    p->rest = NULL;
-}
-
-/* One copy may pass the limit alone. Without memory, the part is read again. */
-static void rest_keep(struct rpc_place *p)
-{
-    struct rpc_thread *t = p->fetch.t;
-    const struct bytes rest = p->part.bytes;
-    if (p->rest != NULL) {
-        list_remove(&p->link);
-        list_push_back(&t->rests.places, &p->link);
-        return;
-    }
-    while (t->rests.count == RPC_RESTS_MAX ||
-           (t->rests.count > 0 && t->rests.bytes + rest.len > RPC_RESTS_BYTES_MAX))
-        rest_drop(LIST_OBJECT(t->rests.places.next, struct rpc_place, link));
-    p->part.bytes = BYTES_EMPTY;
-    p->rest = alloc_new(t->alloc, rest.len);
-    if (p->rest == NULL) return;
-    p->rest_bytes = rest.len;
-    p->part.bytes = bytes_of(memcpy(p->rest, rest.data, rest.len), rest.len);
-    t->rests.count++;
-    t->rests.bytes += rest.len;
-    list_push_back(&t->rests.places, &p->link);
-}
-
 void rpc__place_seek(struct rpc_place *p, size_t at)
 {
     ASSERT(p->prefix_at == 0 && p->fetch.job == NULL);
@@ -80,7 +43,7 @@ void rpc__place_seek(struct rpc_place *p, size_t at)
 
 void rpc__place_deinit(struct rpc_place *p)
 {
-    rest_drop(p);
+    rpc__rest_drop(p);
     rpc__fetch_cancel(&p->fetch);
 }
 
@@ -144,12 +107,6 @@ static void unlock_keys(const struct rpc_rows *rows)
 
 /* --- lengths ---------------------------------------------------------------------------------- */
 
-/* A few rows are measured in the store, which costs little and fetches them. */
-static bool index_measures(const struct rpc_rows *rows)
-{
-    return !rows->keys_only && !rows->verifies && rows->end > RPC_ONE_PIECE_ROWS_MAX;
-}
-
 static int measure_row(const struct rpc_rows *rows, struct rpc_place *p, size_t *len)
 {
     const struct mvcc_row *row = rpc__row_at(rows, p->at);
@@ -158,10 +115,8 @@ static int measure_row(const struct rpc_rows *rows, struct rpc_place *p, size_t 
         *len = pb_kv_size(&kv);
         return 0;
     }
-    *len = row->kv_bytes;
-    /* The store verifies a compressed row's first record to give its length. Damage that is found
-     * now fails the call with a status, whereas later it can only reset the stream. */
-    if (*len > 0 && *len <= PLAIN_ROW_BYTES_MAX && index_measures(rows)) return 0;
+    /* The index knows most lengths. But a missing or damaged row that is found now fails the call
+     * with a status, whereas later it can only reset the stream. */
     if (rpc__fetch_waits(&p->fetch, rows, p->at)) return E_AGAIN;
     if (rows->keys_only) {
         struct bare b;
@@ -210,7 +165,7 @@ int rpc__rows_put(const struct rpc_rows *rows, struct rpc_place *p, struct buf *
     int rc = lock_keys(rows);
     if (rc < 0) return rc;
     for (; rc == 0 && p->at < rows->end; p->at++)
-        rc = index_measures(rows) && rpc__fetch_is_due(&p->fetch) ? 1 : put_row(rows, p->at, out);
+        rc = put_row(rows, p->at, out);
     unlock_keys(rows);
     return rc;
 }
@@ -220,7 +175,7 @@ int rpc__rows_try(const struct rpc_rows *rows, struct rpc_place *p, struct buf *
     if (rows->keys_only || rows->end > RPC_ONE_PIECE_ROWS_MAX) return 1;
     for (; p->at < rows->end; p->at++) {
         struct backend_brief b;
-        if (p->at > 0 && rpc__fetch_is_due(&p->fetch)) return 1;
+        if (p->at == 0 ? rpc__fetch_first(&p->fetch) : rpc__fetch_is_due(&p->fetch)) return 1;
         int rc =
             mvcc_view_brief(rows->view, rpc__row_at(rows, p->at), BACKEND_NEED_FIELDS, &b, NULL);
         if (rc < 0) return rc;
@@ -275,7 +230,7 @@ static int pull_part(const struct rpc_rows *rows, struct rpc_place *p, struct rp
 {
     struct backend_part *part = &p->part;
     if (part->bytes.len == 0) {
-        if (rpc__fetch_waits(&p->fetch, rows, p->at)) return E_AGAIN;
+        if (rpc__rest_waits(p) || rpc__fetch_waits(&p->fetch, rows, p->at)) return E_AGAIN;
         int rc = mvcc_view_part(rows->view, rpc__row_at(rows, p->at), p->kv_at, part, NULL);
         if (rc < 0) return rc;
     }
@@ -284,10 +239,10 @@ static int pull_part(const struct rpc_rows *rows, struct rpc_place *p, struct rp
     size_t n = 0;
     (void)rpc__frame_take(f, bytes_of(prefix, (size_t)(end - prefix)), &p->prefix_at);
     if (rpc__frame_take(f, part->bytes, &n) || part->in_place) {
-        rest_drop(p);
+        rpc__rest_drop(p);
     } else {
         part->bytes = bytes_of(part->bytes.data + n, part->bytes.len - n);
-        rest_keep(p);
+        rpc__rest_keep(p);
     }
     p->kv_at += n;
     if (p->kv_at == part->whole_bytes) next_row(p);

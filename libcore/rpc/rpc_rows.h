@@ -2,11 +2,10 @@
  * transactions share it.
  *
  * A row is decompressed only to be sent, part by part. What does not fit into a frame is copied for
- * the next one. A thread keeps a bounded number of such copies, and takes away the one whose client
- * has not read for longest; that response decompresses one part again.
+ * the next one (rpc_rests.h).
  *
- * Thread: the response's I/O thread. Errors: those of mvcc_view_kv(); E_AGAIN the rows are being
- * fetched (rpc_fetch.h), and the call is to be repeated after the wake-up. */
+ * Thread: the response's I/O thread. Errors: those of mvcc_view_kv(); E_AGAIN the response waits
+ * for its rows (rpc_fetch.h) or for space, and the call is to be repeated after the wake-up. */
 #ifndef RPC_RPC_ROWS_H
 #define RPC_RPC_ROWS_H
 
@@ -18,8 +17,6 @@ enum {
     RPC_ONE_PIECE_BYTES_MAX = 48 * 1024, /* a shorter response is cheaper copied than as a source */
     RPC_ONE_PIECE_ROWS_MAX = 64,         /* so many rows are tried as one piece at once */
     RPC_ROWS_PER_SLICE = 256,            /* are measured before other requests have their turn */
-    RPC_RESTS_MAX = 256,                 /* copies of a thread: 16 MiB of ordinary parts */
-    RPC_RESTS_BYTES_MAX = 64 * 1024 * 1024 /* reached only by parts that are whole long values */
 };
 
 /* Some rows, and how they are shown. All is borrowed. */
@@ -51,7 +48,9 @@ struct rpc_place {
     struct backend_part part; /* its `bytes` are the unsent ones in `rest`, or empty */
     uint8_t *rest;
     size_t rest_bytes;
-    struct list link; /* in the thread's `rests`, while there is one */
+    size_t lost_bytes; /* of a long rest that was taken away; else 0 */
+    bool waits;
+    struct list link; /* in the thread's `rests`, while it has one or waits */
 };
 
 /* Goes to row `at`, possibly of other rows. */
@@ -62,8 +61,7 @@ void rpc__place_deinit(struct rpc_place *p);
 int rpc__rows_measure(const struct rpc_rows *rows, struct rpc_place *p, size_t count,
                       uint64_t *bytes);
 
-/* Appends the remaining rows, which were measured, to `out`. Returns 1 in place of E_AGAIN: they
- * have to be sent as a source. */
+/* Appends the remaining rows, which were measured, to `out`. */
 int rpc__rows_put(const struct rpc_rows *rows, struct rpc_place *p, struct buf *out);
 
 /* The same for rows of unknown length. Returns 1, having decompressed nothing, if they have to be

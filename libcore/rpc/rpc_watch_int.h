@@ -7,6 +7,7 @@
 #include "base/heap.h"
 #include "base/map.h"
 #include "os/mpsc.h"
+#include "rpc/rpc_fetch.h"
 #include "rpc/rpc_hub.h"
 #include "rpc/rpc_int.h"
 #include "watch/interest.h"
@@ -42,6 +43,7 @@ struct rpc_watch {
     struct loop_timer *retry; /* memory was short */
     struct loop_timer *admit; /* see watch_shard_gathering() */
     bool admit_armed;
+    struct rpc_fetch fetch;   /* of the history that sweeps read */
     struct list calls;        /* of struct watch_call */
     struct list failing;      /* of them, those that end after this step */
     struct rpc_header header; /* of the present step */

@@ -65,6 +65,8 @@ static void run_steps(struct rpc_watch *rw)
     rw->header = rpc__header(rw->t, 0);
     uint64_t end_ns = now_ns(rw) + TASK_NS;
     for (int i = 0; i < STEPS_PER_TASK && rc > 0; i++) {
+        const int64_t reads = watch_shard_reads(rw->shard);
+        watch_shard_hold(rw->shard, reads > 0 && rpc__fetch_history_waits(&rw->fetch, reads));
         rc = watch_shard_step(rw->shard);
         if (rc > 0 && now_ns(rw) >= end_ns) break;
     }
@@ -83,6 +85,13 @@ static void on_step(struct task *task)
     rw->t->now_ns = 0;
     rw->step_posted = false;
     run_steps(rw);
+}
+
+static void on_fetched(struct rpc_thread *t, void *arg)
+{
+    struct rpc_watch *rw = arg;
+    t->now_ns = 0;
+    if (!rw->step_posted) run_steps(rw);
 }
 
 static void on_admit(void *arg)
@@ -295,6 +304,7 @@ int rpc__watch_init(struct rpc_thread *t)
     rw->t = t;
     rw->arrive.run = on_arrive;
     rw->step.run = on_step;
+    rw->fetch = (struct rpc_fetch){.t = t, .wake = on_fetched, .wake_arg = rw};
     mpsc_init(&rw->news);
     heap_init(&rw->timers, t->alloc, due_before);
     list_init(&rw->calls);

@@ -137,6 +137,11 @@ int watch_shard_step(struct watch_shard *s);
 bool watch_shard_gathering(const struct watch_shard *s);
 void watch_shard_admit(struct watch_shard *s);
 
+/* Returns the revision from which a sweep reads history in the next step, or 0. */
+int64_t watch_shard_reads(const struct watch_shard *s);
+/* While held, sweeps neither advance nor count as work, so that their rows can be fetched. */
+void watch_shard_hold(struct watch_shard *s, bool held);
+
 /* p: every live watcher has all events up to here. */
 int64_t watch_shard_position(const struct watch_shard *s);
 size_t watch_shard_watchers(const struct watch_shard *s);

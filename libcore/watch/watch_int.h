@@ -123,6 +123,7 @@ struct watch_shard {
     struct heap future;
     int64_t published;
     size_t watcher_count, behind_count;
+    bool held;    /* see watch_shard_hold() */
     bool starved; /* memory was short in this step */
     uint32_t turn;
 

@@ -142,7 +142,7 @@ static bool has_work(const struct watch_shard *s)
     const struct watch_group *g = &s->live;
     if (g->count > 0 && (g->pos <= s->published || g->batch != NULL || g->builder.batch != NULL))
         return true;
-    return !list_empty(&s->sweeps) || !list_empty(&s->pending);
+    return (!list_empty(&s->sweeps) && !s->held) || !list_empty(&s->pending);
 }
 
 int watch_shard_step(struct watch_shard *s)

@@ -159,10 +159,23 @@ static bool has_slice(const struct watch_group *g)
     return g->builder.batch != NULL || g->batch != NULL;
 }
 
+int64_t watch_shard_reads(const struct watch_shard *s)
+{
+    if (list_empty(&s->sweeps)) return 0;
+    const struct watch_group *g = LIST_OBJECT(s->sweeps.next, struct watch_group, link);
+    if (g->builder.batch == NULL) return 0;
+    return g->builder.last > 0 ? g->builder.last : g->builder.batch->from;
+}
+
+void watch_shard_hold(struct watch_shard *s, bool held)
+{
+    s->held = held;
+}
+
 /* A sweep keeps the turn from opening a slice to giving it, so that only one is read at a time. */
 void watch__sweep_step(struct watch_shard *s)
 {
-    if (list_empty(&s->sweeps)) return;
+    if (list_empty(&s->sweeps) || s->held) return;
     struct watch_group *g = LIST_OBJECT(s->sweeps.next, struct watch_group, link);
     if (!g->begun && !list_empty(&s->pending) && !s->starved) return; /* more may join it */
     bool gives = g->batch != NULL;

@@ -5,18 +5,18 @@
 
 #include "backend/light_frame.h"
 #include "backend/row.h"
-#include "os/heap.h"
 
+static struct test_heap heap;
 static uint8_t text[LIGHT_PLAIN_BYTES_MAX];
 static uint8_t other[2 * LIGHT_PLAIN_BYTES_MAX];
 
 /* Returns the frame's length. The copy lets a sanitizer see a read beyond the input. */
 static size_t round_trip(struct bytes plain, size_t first_bytes)
 {
-    struct light_writer *w = light_writer_new(&os_heap);
+    struct light_writer *w = light_writer_new(&heap.alloc);
     uint8_t *exact = memcpy(malloc(plain.len), plain.data, plain.len);
     struct buf frame;
-    buf_init(&frame, &os_heap, SIZE_MAX);
+    buf_init(&frame, &heap.alloc, SIZE_MAX);
     assert_int_equal(light_frame_put(w, bytes_of(exact, plain.len), first_bytes, &frame), 0);
     const size_t len = frame.len;
     assert_int_equal(ZSTD_getFrameContentSize(frame.data, len), plain.len);
@@ -26,6 +26,7 @@ static size_t round_trip(struct bytes plain, size_t first_bytes)
     buf_deinit(&frame);
     free(exact);
     light_writer_free(w);
+    test_heap_check_empty(&heap);
     return len;
 }
 
@@ -91,8 +92,8 @@ static void the_blocks_of_a_row_describe_no_table(void **state)
     struct buf body;
     const struct pb_kv kv = {.key = bytes_str("k"), .value = bytes_of(text, write_json(20000))};
     const struct bytes row = bytes_of(other, (size_t)(pb_kv_write(&kv, other) - other));
-    row_writer_init(&w, &os_heap, BACKEND_ZSTD);
-    buf_init(&body, &os_heap, SIZE_MAX);
+    row_writer_init(&w, &heap.alloc, BACKEND_ZSTD);
+    buf_init(&body, &heap.alloc, SIZE_MAX);
     assert_int_equal(row_pack(&w, row, &head, &body), 0);
     assert_in_range(body.len, 1, row.len / 2);
     const uint8_t *block = body.data + head.front_bytes + FRAME_HEAD_BYTES;
@@ -116,5 +117,6 @@ int main(void)
         cmocka_unit_test(json_is_nearly_as_small_as_at_a_fast_level),
         cmocka_unit_test(the_blocks_of_a_row_describe_no_table),
     };
+    test_heap_init(&heap);
     return cmocka_run_group_tests_name("backend/light_frame", tests, NULL, NULL);
 }

@@ -184,7 +184,7 @@ static void gzip_beyond_the_budget_continues_in_stored_blocks(void **state)
         assert_in_range(m.made, 1, LARGE - 1); /* the client has stalled */
         widen(r, m.stream_id);
         drain(r);
-        assert_in_range(expect_message(r, true), LARGE / 2, LARGE - 1);
+        assert_in_range(expect_message(r, true), UINT16_MAX, LARGE - 1);
     }
     rig_free(r);
 }

@@ -36,17 +36,28 @@ static struct {
     uint64_t waits[2]; /* of all calls */
 } w;
 
-static int get(struct backend_read *r, enum table t, struct bytes key, struct bytes *value)
+static void touch(struct bytes key)
 {
-    if (t != TABLE_KEY) return E_NOTFOUND;
-    if (endian_load_be64(key.data) == w.damaged_revision) return E_CORRUPT;
     bool *uncached = &w.uncached[endian_load_be64(key.data) - 2];
     w.seen.reads[w.thread]++;
     w.seen.waits[w.thread] += *uncached;
     w.waits[w.thread] += *uncached;
     w.now_ns += *uncached ? 1000000 : 0;
     *uncached = false;
+}
+
+static int get(struct backend_read *r, enum table t, struct bytes key, struct bytes *value)
+{
+    if (t != TABLE_KEY || endian_load_be64(key.data) == w.damaged_revision) return E_NOTFOUND;
+    touch(key);
     return w.store.face.get(r, t, key, value);
+}
+
+static int next(struct backend_cursor *c, struct bytes *key, struct bytes *value)
+{
+    int rc = w.store.face.next(c, key, value);
+    if (rc == 0 && key != NULL) touch(*key);
+    return rc;
 }
 
 static uint64_t page_waits(void)
@@ -109,6 +120,7 @@ static void begin(size_t value_bytes)
     fill_store(value_bytes);
     w.counted = w.store.face;
     w.counted.get = get;
+    w.counted.next = next;
     w.member = (struct rpc_member){.clock = &CLOCK,
                                    .times = &w.times,
                                    .request_bytes_max = 1 << 20,
@@ -207,12 +219,12 @@ static const char *const LISTS[][2] = {{"KV/Range", ALL},
                                        {"KV/Range", ALL BY_VALUE},
                                        {"KV/Range", ALL "\x18\x3c"},      /* 60 rows */
                                        {"KV/Range", ALL "\x18\xac\x02"}}; /* 300, in one piece */
-enum { PLAIN_LISTS = 4 };
+enum { PLAIN_RANGES = 3, PLAIN_LISTS = 4 };
 
-static void a_cached_list_looks_each_row_up_once(void **state)
+static void a_cached_range_looks_short_rows_up_once(void **state)
 {
     begin(100);
-    for (size_t i = 0; i < PLAIN_LISTS; i++) {
+    for (size_t i = 0; i < PLAIN_RANGES; i++) {
         const struct seen seen = ask(LISTS[i][0], LISTS[i][1]);
         assert_in_range(seen.reads[IO], ROWS,
                         ROWS + seen.bytes / 8192); /* some lie in two frames */
@@ -221,12 +233,47 @@ static void a_cached_list_looks_each_row_up_once(void **state)
     end();
 }
 
-static void the_first_list_to_meet_a_damaged_long_row_gets_a_status(void **state)
+static void the_first_list_to_miss_a_row_gets_a_status(void **state)
 {
-    begin(600);
-    w.damaged_revision = ROWS / 2;
-    for (size_t i = 0; i < PLAIN_LISTS; i++)
-        assert_true(ask(LISTS[i][0], LISTS[i][1]).told_of_damage);
+    for (size_t value_bytes = 100; value_bytes < 2000; value_bytes += 800) {
+        begin(value_bytes);
+        w.damaged_revision = ROWS - 100;
+        for (size_t i = 0; i < PLAIN_LISTS; i++)
+            assert_true(ask(LISTS[i][0], LISTS[i][1]).told_of_damage);
+        end();
+    }
+}
+
+static void gets_go_to_a_worker_while_they_miss_the_cache(void **state)
+{
+    static const char *const GETS[][2] = {{"KV/Range", ALL "\x18\x01"},
+                                          {"KV/Txn", TXN("\x0c", "\x0a") ALL "\x18\x01"}};
+    for (size_t i = 0; i < 2; i++) {
+        begin(100);
+        const uint32_t crc = ask(GETS[i][0], GETS[i][1]).crc;
+        for (int turn = 0; turn < 140; turn++) {
+            if (turn < 100 && turn % 10 == 0) drop_cache();
+            assert_int_equal(ask(GETS[i][0], GETS[i][1]).crc, crc);
+        }
+        assert_int_equal(w.waits[IO], 1);
+        assert_int_equal(w.waits[WORKER], 9);
+        assert_int_equal(w.seen.jobs, 0);
+        end();
+    }
+}
+
+static void a_worker_waits_for_the_pages_of_a_watcher(void **state)
+{
+    begin(VALUE_BYTES_MAX);
+    drop_cache();
+    start("Watch/Watch", "\x0a\x08\x0a\x01\x01\x12\x01\xff\x18\x02"); /* all, from revision 2 */
+    for (int i = 0; w.seen.bytes < (size_t)ROWS * VALUE_BYTES_MAX; i++) {
+        assert_true(i < WIRE_ROUNDS_MAX);
+        run_jobs();
+        assert_true(wire_exchange(&w.wire, false));
+    }
+    assert_in_range(w.waits[IO], 1, 25); /* one step */
+    assert_true(w.waits[WORKER] > ROWS - 50);
     end();
 }
 
@@ -313,8 +360,10 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(keys_only_reads_no_row),
-        cmocka_unit_test(a_cached_list_looks_each_row_up_once),
-        cmocka_unit_test(the_first_list_to_meet_a_damaged_long_row_gets_a_status),
+        cmocka_unit_test(a_cached_range_looks_short_rows_up_once),
+        cmocka_unit_test(the_first_list_to_miss_a_row_gets_a_status),
+        cmocka_unit_test(gets_go_to_a_worker_while_they_miss_the_cache),
+        cmocka_unit_test(a_worker_waits_for_the_pages_of_a_watcher),
         cmocka_unit_test(a_worker_waits_for_the_pages_of_a_list),
         cmocka_unit_test(one_missing_page_costs_few_jobs),
         cmocka_unit_test(a_client_may_go_while_a_job_is_out),
