@@ -87,6 +87,10 @@ spec:
             - --auto-rejoin
             - --auto-disarm
             - --auto-compaction-retention=1h
+          # The memory also caches the store. A CPU limit would delay heartbeats.
+          resources:
+            requests: {cpu: 250m, memory: 2Gi}
+            limits: {memory: 2Gi}
           # A member that waits for the others answers no probe; restarting it does no harm.
           startupProbe:
             httpGet: {path: /livez, port: 2381}

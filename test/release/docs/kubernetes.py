@@ -147,6 +147,10 @@ def run_a_stateful_set(site, page):
     ctl = ("etcd-ctl --cacert /etc/etcd/ca.crt --cert /etc/etcd/etcd.crt --key /etc/etcd/etcd.key "
            f"--endpoints https://etcd-0.{DOMAIN}:2379")
     site.run(f"{ctl} put key value", B)
+    with Path(site.folder, A, "etc/hosts").open("a") as hosts:
+        hosts.writelines(f"{host} etcd.default.svc\n" for host in PODS.values())
+    expect(site.run(issue + page.block("A StatefulSet", 1), A), "OK\n")
+    expect(sorted(container(site)["resources"]["requests"]), ["cpu", "memory"])
 
     site.run("kill -9 $(cat pid); rm -r /var/lib/etcd/default", D)
     start_pods(site, "etcd-2")

@@ -82,6 +82,9 @@ def live(folder):
     load.kill()
     expect(prometheus.query('ALERTS{alertstate="firing"}'), [], "alerts of a healthy cluster")
 
+    missing, alarms = QUERIES[:2]
+    expect(prometheus.query(f"({missing}) + ({alarms}) == 0"), [{}])
+
     survivor = cluster.leader()
     for member in cluster.others(survivor):
         member.kill()
@@ -89,6 +92,7 @@ def live(folder):
                    "EtcdNoLeader fires", 2 * DEADLINE_S, pause_s=0.5)
     expect([alert["instance"] for alert in firing], [survivor.endpoint])
     expect(len(prometheus.query('ALERTS{alertname="EtcdMemberDown"}')), 2, "members that are down")
+    expect(prometheus.query(f"({missing}) == 2"), [{}])
     down = 'ALERTS{alertname="EtcdAllMembersDown"}'
     expect(prometheus.query(down), [])
     survivor.kill()
