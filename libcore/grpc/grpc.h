@@ -101,6 +101,7 @@ struct grpc_conn_opts {
     bool keepalive_without_calls;   /* with no call open that interval holds, else 2 hours */
     uint32_t reset_burst;           /* calls cancelled at once that may pile up ... */
     uint32_t reset_per_s;           /* ... and win back each second; each finished call gives one */
+    _Atomic uint64_t *resets_slowed; /* counts the further ones, which pause reading; may be NULL */
 };
 
 /* The defaults of upstream's server, and where it has none, ours; pool is NULL. */
@@ -131,7 +132,8 @@ uint64_t grpc_conn_tick(struct grpc_conn *c, uint64_t now_ns);
 bool grpc_conn_busy(const struct grpc_conn *c);
 /* Whether a pull would give bytes, or do such work. */
 bool grpc_conn_want_write(const struct grpc_conn *c);
-/* False while the client does not take what we answer: it must not be read from then. */
+/* False while the client does not take what we answer, or has cancelled too many calls: it must not
+ * be read from then. A tick may change that. */
 bool grpc_conn_want_read(const struct grpc_conn *c);
 /* Whether the socket is to be closed once all that pull gives has been sent. */
 bool grpc_conn_done(const struct grpc_conn *c);

@@ -396,6 +396,7 @@ bool grpc_conn_busy(const struct grpc_conn *c)
 
 bool grpc_conn_want_read(const struct grpc_conn *c)
 {
+    if (c->resume_ns != 0) return false;
     return nghttp2_session_get_outbound_queue_size(c->session) < GRPC_CONTROL_QUEUE_MAX;
 }
 

@@ -121,6 +121,7 @@ struct grpc_conn {
     uint64_t close_ns;     /* a connection that was told off is closed then; GRPC_NEVER */
     uint64_t drain_ns;     /* the second GOAWAY goes then at the latest */
     uint64_t reset_ns;     /* when reset_credit was last topped up */
+    uint64_t resume_ns;    /* reading pauses until then; 0: it does not */
     uint32_t reset_credit;
     uint32_t strikes;
     bool sent_since_ping; /* data or headers: clears the strikes */

@@ -3,6 +3,8 @@
  * Ping strikes, the texts and the order of GOAWAYs are upstream's (http.md, section 5). */
 #include "grpc/grpc_conn_int.h"
 
+#include <stdatomic.h>
+
 #include "base/assert.h"
 
 #define SECOND_NS 1000000000ULL
@@ -12,6 +14,8 @@ enum { PING_STRIKES_MAX = 2 };
 static const uint64_t PING_IDLE_MIN_NS = 2 * 3600 * SECOND_NS; /* between pings without a call */
 static const uint64_t TOLD_OFF_NS = SECOND_NS;                 /* to read our GOAWAY */
 static const uint64_t DRAIN_PING_NS = 5 * SECOND_NS;           /* to answer the draining ping */
+static const uint64_t RESET_PAUSE_NS = SECOND_NS / 5000;       /* for each reset without credit */
+static const uint64_t RESET_PAUSE_NS_MAX = SECOND_NS;
 static const uint8_t DRAIN_PING[8] = {1, 6, 1, 8, 0, 3, 3, 9};
 static const uint8_t KEEPALIVE_PING[8] = {0};
 
@@ -81,13 +85,19 @@ static void credit_top_up(struct grpc_conn *c)
     c->reset_credit = credit < c->opts.reset_burst ? (uint32_t)credit : c->opts.reset_burst;
 }
 
+/* After a pause of this process, calls arrive together with their cancellations, just as in a
+ * flood. Closing the connection would end its other calls too. */
 void grpc__live_reset(struct grpc_conn *c)
 {
     credit_top_up(c);
-    if (c->reset_credit > 0)
+    if (c->reset_credit > 0) {
         c->reset_credit--;
-    else
-        grpc__live_enhance_calm(c, "too_many_resets");
+        return;
+    }
+    if (c->resume_ns < c->now_ns) c->resume_ns = c->now_ns;
+    if (c->resume_ns - c->now_ns < RESET_PAUSE_NS_MAX) c->resume_ns += RESET_PAUSE_NS;
+    if (c->opts.resets_slowed != NULL)
+        atomic_fetch_add_explicit(c->opts.resets_slowed, 1, memory_order_relaxed);
 }
 
 void grpc__live_finished(struct grpc_conn *c)
@@ -145,12 +155,14 @@ static uint64_t min_ns(uint64_t a, uint64_t b)
 uint64_t grpc__live_next(const struct grpc_conn *c)
 {
     uint64_t next = min_ns(half_said_ns(c), keepalive_ns(c));
+    if (c->resume_ns != 0) next = min_ns(next, c->resume_ns);
     return min_ns(next, min_ns(c->close_ns, c->drain_ns));
 }
 
 void grpc__live_tick(struct grpc_conn *c)
 {
     if (c->now_ns >= half_said_ns(c) || c->now_ns >= c->close_ns) c->dead = true;
+    if (c->now_ns >= c->resume_ns) c->resume_ns = 0;
     if (c->now_ns >= c->drain_ns) drain_finish(c);
     if (c->now_ns < keepalive_ns(c)) return;
     if (c->ping_sent_ns != 0) {

@@ -318,6 +318,7 @@ static void begin_grpc(struct conn *c, uint64_t now)
     struct proxy *p = c->listener->p;
     struct grpc_conn_opts o = grpc_conn_opts_default();
     o.pool = p->pool;
+    o.resets_slowed = &p->resets_slowed;
     o.recv_bytes_max = p->opts.send_bytes_max > REQUEST_BYTES_MIN ? p->opts.send_bytes_max
                                                                   : REQUEST_BYTES_MIN;
     o.streams_max = p->opts.streams_max;

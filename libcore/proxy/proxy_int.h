@@ -136,6 +136,7 @@ struct proxy {
     size_t fetch_count;      /* requests for /metrics in flight */
 
     struct cache cache;
+    _Atomic uint64_t resets_slowed;
     uint64_t cache_hits;
     uint64_t cache_misses;
     int64_t highest_revision; /* with ordering: of any response to a read */

@@ -36,6 +36,8 @@ static int put_samples(const struct proxy *p, struct buf *out)
          (double)proxy__memory_used(p)},
         {"etcd_grpc_proxy_memory_limit_bytes", "gauge", "The memory limit.",
          (double)proxy__memory_limit(p)},
+        {"etcd_grpc_proxy_slowed_resets_total", "counter",
+         "Stream resets for which reading from a client was paused.", (double)p->resets_slowed},
         {"etcd_grpc_proxy_watchers_coalescing_total", "gauge",
          "Watchers that share the watch of another.", (double)watchers},
         {"process_cpu_seconds_total", "counter", "User and system CPU time.", process.cpu_s},

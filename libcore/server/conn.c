@@ -280,8 +280,8 @@ static void conn_write(struct conn *c)
     if (written == WRITTEN_PART) mark_bulk(c);
     uint64_t now = c->set->clock->mono_ns(c->set->clock->arg);
     if (is_done(c) && c->linger_ns == GRPC_NEVER) c->linger_ns = now + LINGER_MS * 1000000ULL;
-    net_set_reading(c->net, may_read(c));
     uint64_t due_ns = c->grpc != NULL ? grpc_conn_tick(c->grpc, now) : c->due_ns;
+    net_set_reading(c->net, may_read(c));
     set_due(c, due_ns < bridge_ns ? due_ns : bridge_ns);
 }
 

@@ -218,12 +218,14 @@ static void bounds_rapid_resets(void **state)
 {
     struct rig *r = malloc(sizeof *r);
     rig_init_opts(r);
+    _Atomic uint64_t slowed = 0;
+    r->opts.resets_slowed = &slowed;
     r->opts.reset_burst = 20;
     r->opts.reset_per_s = 10;
     rig_open(r);
     rig_run(r);
     int calls = 0;
-    while (strstr(r->frames.text, "GOAWAY") == NULL && calls < 60) {
+    while (grpc_conn_want_read(r->conn) && calls < 60) {
         memset(r->bodies, 0, sizeof r->bodies);
         int32_t id = wire_call(r, "/t.S/Later", NULL, NULL, framed(room, 0, "a", 1), true);
         while (rig_wire_to_conn(r)) {}
@@ -232,7 +234,13 @@ static void bounds_rapid_resets(void **state)
         calls++;
     }
     assert_int_equal(calls, 21);
-    assert_non_null(strstr(r->frames.text, "GOAWAY 41 11 too_many_resets"));
+    assert_int_equal(slowed, 1);
+    const uint64_t resume_ns = grpc_conn_tick(r->conn, r->now_ns);
+    assert_int_equal(resume_ns - r->now_ns, RIG_SECOND / 5000);
+    assert_false(grpc_conn_want_read(r->conn));
+    (void)grpc_conn_tick(r->conn, resume_ns);
+    assert_true(grpc_conn_want_read(r->conn));
+    assert_null(strstr(r->frames.text, "GOAWAY"));
     assert_int_equal(grpc_conn_call_count(r->conn), 0);
     rig_free(r);
 }
@@ -253,7 +261,7 @@ static void forgives_resets_among_finished_calls(void **state)
         nghttp2_submit_rst_stream(r->wire, 0, id, NGHTTP2_CANCEL);
         rig_run(r);
         rig_forget(&r->seen);
-        assert_null(strstr(r->frames.text, "GOAWAY"));
+        assert_true(grpc_conn_want_read(r->conn));
         rig_forget(&r->frames);
     }
     rig_free(r);
