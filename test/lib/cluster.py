@@ -256,6 +256,8 @@ class Cluster:
                            [(m, member) for m in others if receiving])
 
     def heal(self):
+        self.network.throttle([], 0)
+        self.network.limit([], 0)
         self.network.block([])
 
     def expect_equal_hashes(self):

@@ -14,6 +14,7 @@ import struct
 import threading
 
 READ_BYTES = 256 * 1024
+THROTTLED_READ_BYTES = 4096
 PEER_URLS = re.compile(rb"\nX-PeerURLs: http://127.0.0.1:(\d+)", re.IGNORECASE)
 RESET_ON_CLOSE = struct.pack("ii", 1, 0)
 
@@ -52,6 +53,9 @@ class Network:
         self.members = set()  # also those whose port refuses: they may still dial
         self.blocked = set()  # (sender, receiver)
         self.replacements = {}  # receiver -> (bytes, others of that length)
+        self.rates = {}  # (sender, receiver) -> bytes a second
+        self.busy_until = {}  # (sender, receiver) -> when a throttled link has sent all
+        self.limits = {}  # (sender, receiver) -> bytes
         self.waiters = []
         self.connections = {}  # task -> [target, dialler]
 
@@ -69,6 +73,15 @@ class Network:
     def block(self, pairs):
         """Blocks exactly these (sender, receiver) directions."""
         self.call(self._block(set(pairs)))
+
+    def throttle(self, pairs, bytes_per_s):
+        """Throttles exactly these directions. The connections of each share its rate."""
+        self.rates = dict.fromkeys(pairs, bytes_per_s)
+
+    def limit(self, pairs, packet_bytes):
+        """Drops larger packets in exactly these directions: a connection stalls at its first."""
+        self.limits = dict.fromkeys(pairs, packet_bytes)
+        self.block(self.blocked)
 
     def reset(self, member, dialled_by_it=True):
         """Resets the connections to the member, and those from it; bytes that wait are lost."""
@@ -128,19 +141,25 @@ class Network:
         name = await asyncio.to_thread(socket_name, port, target.advertised_port)
         return next((m for m in self.members if m.child and holds(m.child.pid, name)), None)
 
-    async def _passable(self, sender, receiver):
-        while (sender, receiver) in self.blocked:
+    async def _passable(self, sender, receiver, size=0):
+        pair = sender, receiver
+        while pair in self.blocked or size > self.limits.get(pair, size):
             self.waiters.append(asyncio.Event())
             await self.waiters[-1].wait()
+        if rate := self.rates.get(pair):
+            now = self.loop.time()
+            self.busy_until[pair] = max(self.busy_until.get(pair, 0), now) + size / rate
+            await asyncio.sleep(self.busy_until[pair] - now)
 
     async def _copy(self, source, sink, sender, receiver):
         while True:
+            size = THROTTLED_READ_BYTES if (sender, receiver) in self.rates else READ_BYTES
             try:
-                data = await self.loop.sock_recv(source, READ_BYTES)
+                data = await self.loop.sock_recv(source, size)
             except OSError:
                 await self._passable(sender, receiver)
                 raise
-            await self._passable(sender, receiver)
+            await self._passable(sender, receiver, len(data))
             if not data:
                 sink.shutdown(socket.SHUT_WR)
                 return

@@ -14,6 +14,10 @@ FOREVER_MS = 3600 * 1000
 FLAP_EVERY_S, FLAP_S = 2, 0.03
 
 
+def term(members):
+    return max((m.status() or {}).get("raftTerm", 0) for m in members)
+
+
 def control_file(member):
     """Returns the file with which baddisk delays the member's syncs."""
     return os.path.join(member.folder, "syncs")

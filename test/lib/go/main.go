@@ -298,6 +298,10 @@ func maintenance(ctx context.Context, c *clientv3.Client) error {
 }
 
 func main() {
+	if len(os.Args) > 2 && os.Args[2] == "steady" {
+		steady(os.Args[1])
+		return
+	}
 	client, err := clientv3.New(clientv3.Config{Endpoints: []string{os.Args[1]}, DialTimeout: time.Minute})
 	if err != nil {
 		fmt.Printf("Bail out! %v\n", err)
