@@ -58,6 +58,15 @@ groups:
           description: Every write waits for a sync. Move the WAL to a faster or less busy disk.
           runbook: troubleshooting.md#requests-are-slow-or-the-leader-keeps-changing
 
+      - alert: EtcdMemberIsolated
+        expr: etcd_server_is_isolated == 1 unless etcd_server_has_leader == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} knows a leader, but cannot work with it."
+          description: Check their link for packet loss, bandwidth and the MTU.
+          runbook: troubleshooting.md#a-member-is-isolated
+
       - alert: EtcdMemberSteppedAside
         expr: etcd_server_condition == 1
         for: 2m

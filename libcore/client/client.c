@@ -7,6 +7,7 @@
 #include "base/assert.h"
 #include "base/crc32c.h"
 #include "client/client_int.h"
+#include "grpc/grpc_failover.h"
 #include "pb/pack.h"
 #include "pb/unpack.h"
 #include "tls/tls.h"
@@ -342,6 +343,8 @@ static size_t put_fields(const struct client *c, const struct client_request *re
         out[n++] = (struct grpc_field){bytes_str("token"), bytes_str(token)};
     if (req->require_leader)
         out[n++] = (struct grpc_field){bytes_str("hasleader"), bytes_str("true")};
+    if (c->endpoint_count > 1)
+        out[n++] = (struct grpc_field){bytes_str(GRPC_FAILOVER_FIELD), bytes_str("true")};
     return n;
 }
 

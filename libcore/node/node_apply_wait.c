@@ -2,6 +2,7 @@
 #include "node/node_apply_int.h"
 #include "node/node_apply_repeat_int.h"
 #include "node/node_condition.h"
+#include "node/node_isolation_int.h"
 
 bool node__waits(void *arg, uint64_t request_id)
 {
@@ -131,11 +132,22 @@ static bool commit_is_stuck(const struct node_apply *n, struct node_condition c)
     return n->commit.held_run != NULL && (c.refuses || node_has_reason(c, NODE_WAL_HUNG));
 }
 
+/* Without memory they go back, behind reads of later indexes. */
+static void send_reads_away(struct node_apply *n)
+{
+    struct list moving;
+    list_init(&moving);
+    node__take_moving(&n->reads, &moving);
+    answer_waiting(n, &moving, E_STEPPED_ASIDE);
+    list_splice_back(&n->reads, &moving);
+}
+
 void node__expire(struct node_apply *n)
 {
     ASSERT(n->timeout_ns > 0);
     const struct node_condition condition = node_condition(n->opts.status);
     if (commit_is_stuck(n, condition)) answer_waiting(n, &n->committing, E_STEPPED_ASIDE);
+    if (node_isolation(n->opts.status).isolated) send_reads_away(n);
     if (condition.refuses) {
         answer_waiting(n, &n->reads, E_STEPPED_ASIDE);
         answer_waiting(n, &n->limited, E_TIMEOUT); /* they were proposed, and may take effect */

@@ -140,6 +140,8 @@ enum field {
     YIELD_TERM,
     YIELD_COUNT,
     YIELD_AGE_NS,
+    LED,
+    COMPACTED, /* 19; the evidence follows */
     FIELDS
 };
 
@@ -158,6 +160,8 @@ struct bytes node_report_encode(const struct node_report *r, uint8_t out[NODE_RE
                                      [WAL_NS] = (uint64_t)r->wal_ns,
                                      [STORE_NS] = (uint64_t)r->store_ns,
                                      [COMMIT] = r->commit,
+                                     [LED] = r->led,
+                                     [COMPACTED] = (uint64_t)r->compacted,
                                      [TERM] = r->term,
                                      [YIELD_TERM] = r->yield.term,
                                      [YIELD_COUNT] = r->yield.count,
@@ -200,6 +204,9 @@ int node_report_decode(struct bytes wire, struct node_report *out)
                                 .store_ns = duration_of(values[STORE_NS]),
                                 .evidence = node__evidence_read(wire),
                                 .commit = values[COMMIT],
+                                .led = values[LED] <= NODE_ISOLATED ? (enum node_led)values[LED]
+                                                                    : NODE_LED_UNKNOWN,
+                                .compacted = (int64_t)values[COMPACTED],
                                 .term = values[TERM],
                                 .yield = {.term = values[YIELD_TERM],
                                           .count = (uint16_t)values[YIELD_COUNT],

@@ -129,6 +129,9 @@ struct node_yield {
     int64_t age_ns;
 };
 
+/* Whether a member has a working leader (node/node_isolation.h). */
+enum node_led { NODE_LED_UNKNOWN, NODE_LED, NODE_ISOLATED };
+
 struct node_report {
     raft_id from, to;
     uint32_t reasons;
@@ -144,6 +147,8 @@ struct node_report {
     raft_index repair_index;
     raft_term term; /* the sender's; 0 from version 0.2.0 */
     struct node_yield yield;
+    enum node_led led;
+    int64_t compacted; /* the revision of the sender's store */
 };
 
 enum node_report_outcome {

@@ -248,6 +248,7 @@ static void on_obligation(struct node_raft *n, struct raft_obligation *o)
     case RAFT_APPLY: on_apply(n, &o->u.apply); break;
     case RAFT_READ_OK:
         node__reads_answered(n, &o->u.read);
+        node__isolation_answered(n, &o->u.read);
         rcbuf_unref(o->u.read.context);
         break;
     case RAFT_LOAD:
@@ -305,6 +306,7 @@ static void pump_once(struct node_raft *n)
     node__lead_pump(n);
     tell_synced(n);
     node__reads_pump(n);
+    node__isolation_pump(n);
     while (drain_one(n)) {}
     sync_for_repair(n);
 }
@@ -379,6 +381,7 @@ int node_raft_tick(struct node_raft *n, int64_t now_ns)
     node__election_tick(n);
     node__log_step(n);
     node__early_tick(n);
+    node__isolation_tick(n);
     node__waiting_tick(n, first);
     node__reads_tick(n);
     write_commit_at_rest(n);

@@ -4,6 +4,7 @@
 
 #include "node/node_condition_int.h"
 #include "node/node_int.h"
+#include "node/node_isolation_int.h"
 #include "node/node_raft.h"
 #include "node/node_rejoin_int.h"
 #include "node/node_transfer_int.h"
@@ -163,6 +164,7 @@ struct node_raft {
 
     struct node__condition condition;
     struct node__yielding yielding;
+    struct node__isolation isolation;
     struct node__history history;
     struct node__comparison comparison;
     struct node__repair repair;

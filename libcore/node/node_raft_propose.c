@@ -42,7 +42,7 @@ int node_raft_propose(struct node_raft *n, const struct node_request *req)
 {
     ASSERT(req->waiter != NULL && req->waiter->request_id != 0);
     if (n->stopping) return E_STOPPED;
-    if (n->condition.now.refuses) return E_STEPPED_ASIDE;
+    if (n->condition.now.refuses || node__isolation_refuses(n, req->waiter)) return E_STEPPED_ASIDE;
     if (n->disk_full) return E_QUOTA;
     if (backlog_full(n, req->kind)) return E_TOO_MANY_REQUESTS;
     enum raft_entry_type type = is_conf_change(req->kind) ? RAFT_ENTRY_CONF_CHANGE
@@ -240,6 +240,7 @@ void node__propose_waiting(struct node_raft *n)
 static int end_of_wait(const struct node_raft *n, const struct node__waiting *w)
 {
     if (w->waiter != NULL && w->waiter->no_limit) return 0;
+    if (w->waiter != NULL && w->waiter->moves && n->isolation.now.isolated) return E_STEPPED_ASIDE;
     if (w->waiter != NULL && n->lead_told == 0 && node__is_unwanted(w->waiter)) return E_CANCELED;
     return n->now_ns - w->start_ns >= n->timeout_ns || is_stranded(n, w) ? E_DEADLINE_EXCEEDED : 0;
 }

@@ -146,8 +146,9 @@ static bool is_news(const struct node_report *now, const struct node_report *tol
            now->disk_alarm != told->disk_alarm || now->ample != told->ample ||
            now->consent != told->consent || pace_differs(now->wal_ns, told->wal_ns) ||
            pace_differs(now->store_ns, told->store_ns) || now->applied != told->applied ||
-           node__evidence_is_news(&now->evidence, &told->evidence) ||
-           now->repair_serial != told->repair_serial || now->yield.term != told->yield.term;
+           node__evidence_is_news(&now->evidence, &told->evidence) || now->led != told->led ||
+           now->compacted != told->compacted || now->repair_serial != told->repair_serial ||
+           now->yield.term != told->yield.term;
 }
 
 bool node_raft_next_report(struct node_raft *n, struct node_report *out)
@@ -170,6 +171,8 @@ bool node_raft_next_report(struct node_raft *n, struct node_report *out)
                                            .wal_ns = pace_ns(&c->wal),
                                            .store_ns = pace_ns(&c->store),
                                            .evidence = node__evidence_for(n, r),
+                                           .led = node__led(n),
+                                           .compacted = n->isolation.compacted,
                                            .term = atomic_load(&n->opts.status->term),
                                            .yield = node__last_yield(n),
                                            .commit = atomic_load(&n->opts.status->commit),
@@ -214,6 +217,8 @@ void node_raft_report(struct node_raft *n, const struct node_report *report)
     if (r->heard.from == 0) r->tell_ns = n->now_ns;
     /* It may have restarted with a damaged store, and needs to know its donors. */
     if (report->reasons != r->heard.reasons) r->tell_ns = n->now_ns;
+    /* It counts only the reports that it gets from now on. */
+    if (report->led == NODE_ISOLATED && node__led(n) == NODE_LED) r->tell_ns = n->now_ns;
     /* A member that has lost its data knows nothing of its alarm. */
     if (report->commit >= r->alarm_index) r->alarm_index = report->disk_alarm ? report->commit : 0;
     r->heard = *report;

@@ -6,7 +6,7 @@
 #ifndef PROXY_FORWARD_H
 #define PROXY_FORWARD_H
 
-#include "grpc/grpc.h"
+#include "grpc/grpc_failover.h"
 
 struct forward;
 struct proxy;
@@ -17,6 +17,7 @@ struct origin {
     struct bytes api_version;
     struct bytes trace_parent;
     bool needs_leader;
+    enum grpc_failover failover; /* how the client can be sent to another proxy */
 };
 
 /* Copies `text` to `*space`, which it advances, and returns the copy. */

@@ -182,6 +182,8 @@ void proxy__complete(struct call *c, const struct outcome *o)
     int rc = o->response.data != NULL ? send_stripped(c, o->response) : 0;
     if (rc < 0) {
         proxy__fail(c, rc);
+    } else if (c->origin.failover == GRPC_FAILOVER_GO && proxy__failed_with(o, E_STEPPED_ASIDE)) {
+        proxy__finish(c, o->code, bytes_str(GRPC_FAILOVER_GO_TEXT));
     } else {
         proxy__finish(c, o->code, o->text);
     }
@@ -265,6 +267,14 @@ static struct origin origin_of(const struct grpc_head *head)
         .needs_leader = bytes_eq(grpc_head_get(head, "hasleader"), bytes_str("true"))};
 }
 
+/* Returns whether a member's refusal shows that no part of the call has taken effect. With leasing
+ * a call takes several requests, and a promotion may be refused after the leader has made it. */
+static bool is_one_step(const struct proxy *p, const struct method *m)
+{
+    return m->kind == GRPC_UNARY && p->leasing == NULL &&
+           strcmp(m->service, "etcdserverpb.Cluster") != 0;
+}
+
 static enum grpc_kind on_call(void *arg, struct grpc_call *call, const struct grpc_head *head)
 {
     struct proxy *p = arg;
@@ -284,6 +294,7 @@ static enum grpc_kind on_call(void *arg, struct grpc_call *call, const struct gr
     }
     *c = (struct call){.p = p, .method = m, .grpc = call, .bytes = bytes};
     c->origin = proxy__origin_copy(&origin, (uint8_t *)(c + 1));
+    if (is_one_step(p, m)) c->origin.failover = grpc_failover_of(head);
     buf_init(&c->request, p->alloc, UINT32_MAX);
     list_init(&c->turn);
     list_init(&c->check_link);

@@ -1,6 +1,6 @@
 /* Calls to the cluster: waiting for a connection, retries, and cancellation.
  *
- * A server closes a connection on which many calls are cancelled just after they began. All clients
+ * A server slows a connection on which many calls are cancelled just after they began. All clients
  * share our connections, so one of them must not be able to cause that: beyond a small rate, such a
  * call is cancelled only when it is older. */
 #include "proxy/endpoint.h"
@@ -20,7 +20,7 @@ enum {
     AVOID_SILENT_MS = 5000,   /* and for one that has not responded at all */
     ATTEMPTS_PER_ENDPOINT = 2,
     ORDERING_ATTEMPTS_PER_ENDPOINT = 5, /* as upstream */
-    FIELDS_MAX = 4,
+    FIELDS_MAX = 5,
     STREAM_WHOLE_BYTES_MAX = 128 * 1024 /* what no cache needs is not assembled */
 };
 
@@ -70,7 +70,7 @@ struct bytes proxy__store(struct bytes text, uint8_t **space)
 
 struct origin proxy__origin_copy(const struct origin *o, uint8_t *space)
 {
-    struct origin copy = {.needs_leader = o->needs_leader};
+    struct origin copy = {.needs_leader = o->needs_leader, .failover = o->failover};
     copy.token = proxy__store(o->token, &space);
     copy.api_version = proxy__store(o->api_version, &space);
     copy.trace_parent = proxy__store(o->trace_parent, &space);
@@ -252,12 +252,22 @@ static void on_end(void *arg, struct grpc_client_call *call, const struct grpc_s
 
 /* --- starting --------------------------------------------------------------------------------- */
 
-static size_t fields_of(const struct origin *o, struct grpc_field out[FIELDS_MAX])
+/* Returns whether an isolated member should refuse the next attempt. The last one waits there,
+ * unless the client can try another proxy. */
+static bool may_move(const struct forward *f)
+{
+    const size_t endpoints = proxy__endpoint_count(f->p);
+    return f->origin.failover != GRPC_FAILOVER_NONE ||
+           (endpoints > 1 && f->attempts < ATTEMPTS_PER_ENDPOINT * endpoints);
+}
+
+static size_t fields_of(const struct origin *o, bool moves, struct grpc_field out[FIELDS_MAX])
 {
     const struct grpc_field all[FIELDS_MAX] = {
         {bytes_str("token"), o->token},
         {bytes_str("client-api-version"), o->api_version},
         {bytes_str("traceparent"), o->trace_parent},
+        {bytes_str(GRPC_FAILOVER_FIELD), bytes_str(moves ? "true" : "")},
         {bytes_str("hasleader"), bytes_str(o->needs_leader ? "true" : "")}};
     size_t count = 0;
     for (size_t i = 0; i < FIELDS_MAX; i++) {
@@ -279,7 +289,7 @@ static int start_on(struct forward *f, struct link *l)
     const struct grpc_client_call_opts opts = {
         .path = f->opts.path,
         .fields = fields,
-        .field_count = fields_of(&origin, fields),
+        .field_count = fields_of(&origin, may_move(f), fields),
         .deadline_ns = f->opts.deadline_ns > soonest_ns ? f->opts.deadline_ns : soonest_ns,
         .kind = f->opts.kind,
         .events = f->opts.events->piece != NULL ? &PIECES : &WHOLE,

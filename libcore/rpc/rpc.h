@@ -19,10 +19,12 @@
 #include "env/backend.h"
 #include "env/clock.h"
 #include "grpc/grpc.h"
+#include "grpc/grpc_failover.h"
 #include "http1/http1.h"
 #include "mvcc/compact.h"
 #include "node/node.h"
 #include "node/node_condition.h"
+#include "node/node_isolation.h"
 #include "node/node_lease.h"
 #include "node/node_read.h"
 #include "os/actor.h"
@@ -149,7 +151,7 @@ struct rpc_member {
     /* Told of each call's :authority; NULL: nobody listens. */
     void (*see_authority)(void *arg, struct bytes authority);
     int64_t watch_progress_ns; /* --watch-progress-notify-interval; 0: 10 minutes */
-    int64_t election_ns;       /* how often a stream that wants a leader looks for one; 0: never */
+    int64_t election_ns;       /* E */
     uint64_t timeout_ms;       /* T: how long a probe waits for its read */
     struct rpc_health_counts *health;
     uint64_t snapshot_window_ms; /* in which a client must take some of its snapshot; 0: 30 s */
@@ -196,6 +198,7 @@ struct rpc_metadata {
     struct bytes api_version; /* "client-api-version" */
     struct bytes traceparent; /* W3C Trace Context */
     bool wants_leader;        /* "hasleader" is "true" */
+    enum grpc_failover failover;
 };
 
 struct rpc_thread;
@@ -218,8 +221,8 @@ void rpc_thread_submit(struct rpc_thread *t);
 /* Requests that still wait for the member; 0 before the thread may be freed. Any thread. */
 size_t rpc_thread_pending(const struct rpc_thread *t);
 
-/* rpc_status.defragmenting or .condition has changed: health watchers are told, and watch streams
- * that cannot be fed end. */
+/* rpc_status.defragmenting, .condition or the isolation has changed: health watchers are told, and
+ * streams that cannot be fed end. */
 void rpc_thread_health_changed(struct rpc_thread *t);
 
 /* The member begins to stop: health watchers are told. */

@@ -43,6 +43,7 @@ struct rpc_errand *rpc__errand_new(struct rpc_call *c, ProtobufCBinaryData name,
     e->c = c;
     e->metadata = (struct rpc_metadata){
         .token = c->token, .traceparent = rpc__trace_parent(c), .wants_leader = c->wants_leader};
+    e->metadata.failover = c->failover.client;
     e->common_name = rpc__common_name(c);
     rpc__address(c, e->address);
     e->name = bytes_of(name.data, name.len);
@@ -143,6 +144,7 @@ static void send_request(struct rpc_errand *e)
     rpc_local_close(e->call);
     e->call = NULL;
     e->tries++;
+    e->metadata.failover = GRPC_FAILOVER_NONE; /* this call may take effect */
     int rc = rpc_local_open(e->t, &opts, &e->call);
     if (rc < 0) {
         step_failed_rc(e, rc);
@@ -151,10 +153,20 @@ static void send_request(struct rpc_errand *e)
     }
 }
 
+/* The first call was refused, so the client may begin again at another member. */
+static void send_away(struct rpc_errand *e)
+{
+    struct rpc_call *c = detach(e);
+    if (c != NULL) rpc__fail(c, E_STEPPED_ASIDE);
+    errand_free(e);
+}
+
 static void call_ended(struct rpc_errand *e)
 {
     const struct rpc_local_status status = rpc_local_status(e->call);
-    if (status.code == GRPC_OK) {
+    if (status.refused) {
+        send_away(e);
+    } else if (status.code == GRPC_OK) {
         step_failed_rc(e, E_WATCH_CANCELED); /* only a stream can end without a new step */
     } else if (status.code == GRPC_UNAVAILABLE && e->step->repeatable && e->tries < TRIES_MAX) {
         send_request(e);

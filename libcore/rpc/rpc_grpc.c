@@ -97,6 +97,7 @@ static struct rpc_metadata read_metadata(const struct grpc_head *head)
         .token = token.data != NULL ? token : grpc_head_get(head, "authorization"),
         .api_version = grpc_head_get(head, "client-api-version"),
         .wants_leader = bytes_eq(grpc_head_get(head, "hasleader"), bytes_str("true")),
+        .failover = grpc_failover_of(head),
     };
 }
 
@@ -115,7 +116,8 @@ static enum grpc_kind on_call(void *arg, struct grpc_call *call, const struct gr
     struct rpc_call *c = NULL;
     int rc = rpc__call_begin(t, method, &metadata, &c);
     if (rc < 0) {
-        grpc_call_finish_err(call, rc);
+        const char *text = rpc__failover_text(method, rpc__failover_client(method, &metadata), rc);
+        grpc_call_finish(call, err_grpc_code(rc), bytes_str(text));
         return GRPC_UNARY;
     }
     c->transport = &TRANSPORT;
@@ -126,6 +128,7 @@ static enum grpc_kind on_call(void *arg, struct grpc_call *call, const struct gr
 
 static void on_message(void *arg, struct grpc_call *call, void *data, struct bytes msg)
 {
+    rpc__failover_request(data, msg);
     rpc__call_message(data, msg);
 }
 

@@ -20,6 +20,7 @@ static uint8_t status_of(const struct rpc_thread *t)
 {
     struct rpc_status s;
     t->member->status(t->member->arg, &s);
+    if (rpc__isolation(t).others_led) return NOT_SERVING;
     return s.stopping || s.defragmenting || !node_is_ready(s.condition) ? NOT_SERVING : SERVING;
 }
 
@@ -94,6 +95,7 @@ void rpc_thread_health_changed(struct rpc_thread *t)
     uint8_t status = status_of(t);
     struct rpc_status s;
     t->member->status(t->member->arg, &s);
+    rpc__failover_wake(t);
     if (s.condition.refuses) rpc__watch_drain(t, E_STEPPED_ASIDE);
     if (node_is_closed(s.condition)) rpc__keepalives_drain(t);
     for (struct list *at = t->health_watches.next; at != &t->health_watches; at = next) {

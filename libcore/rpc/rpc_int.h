@@ -15,6 +15,7 @@
 #include "rpc/rpc_auth_int.h"
 #include "rpc/rpc_clients.h"
 #include "rpc/rpc_count_int.h"
+#include "rpc/rpc_failover_int.h"
 #include "rpc/rpc_transport.h"
 
 struct rpc_method {
@@ -56,6 +57,7 @@ struct rpc_call {
     struct rpc_trace *trace; /* rpc_trace.c; NULL unless the call is sampled */
     struct rpc_identity id;
     struct rpc_account account;
+    struct rpc_failover failover;
     struct rcbuf *parked;                    /* a request message that is handled later */
     struct node_lease_question *kept_leases; /* rpc_kept_lease.c */
     bool unparking; /* keeps the struct alive while the parked message is handled */
@@ -122,6 +124,7 @@ struct rpc_thread {
     struct list keepalives_idle; /* the others */
     struct list http_waits;      /* of struct http_wait: requests that wait for the member */
     struct rpc_auth_thread auth;
+    struct rpc_failover_thread failover;
     struct rpc_watch *watch;  /* rpc_watch_int.h */
     struct list locals_ready; /* of struct rpc_local: their clients are to be notified */
     struct task locals_task;

@@ -42,6 +42,7 @@ struct rpc_local {
     enum grpc_code code;
     struct buf text;
     struct rpc_origin origin;
+    bool refused;
     bool has_common_name; /* which may be empty */
     size_t common_name_len;
     size_t address_len;
@@ -205,8 +206,10 @@ static void output(struct rpc_call *c)
 
 static void finish(struct rpc_call *c, enum grpc_code code, struct bytes text)
 {
-    set_status(c->call, code, text);
-    mark_ready(c->call);
+    struct rpc_local *l = c->call;
+    l->refused = c->failover.refused;
+    set_status(l, code, text);
+    mark_ready(l);
 }
 
 static struct bytes interrupted_text(void)
@@ -388,5 +391,5 @@ int rpc_local_read_message(struct rpc_local *l, struct buf *msg)
 struct rpc_local_status rpc_local_status(const struct rpc_local *l)
 {
     ASSERT(l->c == NULL);
-    return (struct rpc_local_status){l->code, buf_bytes(&l->text)};
+    return (struct rpc_local_status){l->code, buf_bytes(&l->text), l->refused};
 }

@@ -64,6 +64,7 @@ static void end(struct rpc_call *c, enum grpc_code code, const char *text)
     if (c->trace != NULL) rpc__trace_end(c, code, text);
     if (c->account.audit != NULL) rpc__audit_end(c, code, text);
     rpc__count_handled(c, code);
+    list_remove(&c->failover.link);
     c->call = NULL;
     release(c);
 }
@@ -91,10 +92,12 @@ void rpc__finish(struct rpc_call *c, int rc)
     if (rc != 0) count_unsent(c);
     if (rc != 0) rpc__log_denial(c, rc);
     rpc__timed_end(c, err_grpc_code(rc));
+    c->failover.refused = rc == E_STEPPED_ASIDE && c->failover.client != GRPC_FAILOVER_NONE;
     if (rc == E_INTR) {
         c->transport->reset(c);
     } else {
-        c->transport->finish(c, err_grpc_code(rc), rc == 0 ? BYTES_EMPTY : bytes_str(err_text(rc)));
+        c->transport->finish(c, err_grpc_code(rc),
+                             bytes_str(rpc__failover_text(c->method, c->failover.client, rc)));
     }
     end(c, err_grpc_code(rc), rc == 0 ? "" : err_text(rc));
 }
@@ -102,6 +105,7 @@ void rpc__finish(struct rpc_call *c, int rc)
 static void on_wait_done(struct task *task)
 {
     struct rpc_call *c = (struct rpc_call *)(void *)task;
+    if (rpc__failover_holds(c)) return;
     void (*resume)(struct rpc_call * c) = c->resume;
     c->resume = NULL;
     rpc__pending_add(c->t, -1);
@@ -154,6 +158,7 @@ void rpc__ask(struct rpc_call *c, enum rpc_ask ask, struct rcbuf *entry, uint64_
     w->entry = entry;
     memset(&w->waiter, 0, sizeof w->waiter);
     w->waiter.request_id = id;
+    w->waiter.moves = c->failover.client != GRPC_FAILOVER_NONE && ask != RPC_ASK_LEASE;
     w->waiter.unwanted = &c->job.unwanted;
     if (c->account.audit != NULL) rpc__audit_ask(c);
     rpc__chain(c->t, w);
@@ -406,6 +411,7 @@ int rpc__call_begin(struct rpc_thread *t, const struct rpc_method *method,
     c->method = method;
     if (token.data != NULL) c->token = bytes_of(memcpy(c + 1, token.data, token.len), token.len);
     c->wants_leader = metadata->wants_leader;
+    rpc__failover_begin(c, metadata);
     c->timed.start_ns = rpc__now(t);
     rpc__count_started(t, method, metadata->api_version);
     if (t->member->tracer != NULL) rpc__trace_begin(c, metadata->traceparent);
@@ -507,6 +513,7 @@ int rpc_thread_new(const struct rpc_member *member, struct loop *loop, const str
     list_init(&t->http_waits);
     rpc__http_init(t);
     int rc = rpc__watch_init(t);
+    if (rc == 0) rc = rpc__failover_init(t);
     if (rc < 0) {
         rpc_thread_free(t);
         return rc;
@@ -520,6 +527,7 @@ void rpc_thread_free(struct rpc_thread *t)
     if (t == NULL) return;
     ASSERT(rpc_thread_pending(t) == 0);
     rpc__watch_deinit(t);
+    rpc__failover_deinit(t);
     rpc__auth_deinit(t);
     arena_deinit(&t->scratch);
     buf_deinit(&t->out);

@@ -28,7 +28,7 @@ static struct watch_call *stream_new(struct rpc_call *c)
     uint64_t now = clock->mono_ns(clock->arg);
     struct watch_call *s = grpc_pool_get(c->t->pool, sizeof *s);
     if (s == NULL) return NULL;
-    *s = (struct watch_call){.c = c, .due_ns = GRPC_NEVER, .leader_due_ns = GRPC_NEVER};
+    *s = (struct watch_call){.c = c, .due_ns = GRPC_NEVER};
     if (heap_push(&rw->timers, &s->timer) < 0) {
         grpc_pool_put(c->t->pool, s, sizeof *s);
         return NULL;
@@ -40,8 +40,6 @@ static struct watch_call *stream_new(struct rpc_call *c)
     list_push_back(&rw->calls, &s->link);
     s->progress_period_ns = draw_period(c, now);
     s->progress_due_ns = now + s->progress_period_ns;
-    if (c->wants_leader && c->t->member->election_ns > 0)
-        s->leader_due_ns = now + c->t->member->election_ns;
     c->state = s;
     atomic_fetch_add_explicit(&rw->counts.streams, 1, memory_order_relaxed);
     rpc__watch_arm(s);
@@ -76,6 +74,28 @@ void rpc__watch_drop(struct rpc_call *c)
     list_remove(&s->link);
     list_remove(&s->failing);
     grpc_pool_put(c->t->pool, s, sizeof *s);
+}
+
+bool rpc__watch_has_watchers(const struct rpc_call *c)
+{
+    const struct watch_call *s = c->state;
+    return s != NULL && s->ids.count > 0;
+}
+
+bool rpc__watch_may_move(const struct rpc_call *c)
+{
+    const struct watch_call *s = c->state;
+    size_t at = 0;
+    uint64_t key = 0;
+    void *value = NULL;
+    if (!list_empty(&s->rests)) return false; /* their events count as sent */
+    while (map_u64_next(&s->ids, &at, &key, &value)) {
+        const struct rpc_watcher *w = value;
+        const bool told = w->serial < s->progressed.serial && s->progressed.resume > w->resume;
+        if (!node_watcher_may_move(c->t->member->node, told ? s->progressed.resume : w->resume))
+            return false;
+    }
+    return true;
 }
 
 /* --- create -------------------------------------------------------------------------------------- */
@@ -151,9 +171,11 @@ static int add(struct watch_call *s, struct rpc_watcher *w)
     int64_t current = 0;
     rc = watch_add(&w->w, &s->stream, &current);
     if (rc < 0) return rc;
+    w->resume = w->w.start > 0 ? w->w.start : current;
     watch_interest_add(&rw->interest, w->w.key, w->w.end);
     /* A progress response waits until the shard has reached both. */
     rpc__watch_await(rw, w->w.start > current ? w->w.start : current);
+    w->serial = s->progressed.serial;
     (void)map_u64_put(&s->ids, (uint64_t)w->id, w);
     if (w->progress) s->progress_count++;
     rpc__watch_arm(s);

@@ -81,15 +81,19 @@ struct watch_call {
     uint64_t due_ns;
     uint64_t progress_due_ns;
     uint64_t progress_period_ns;
-    uint64_t leader_due_ns; /* GRPC_NEVER: it did not ask for a leader */
-    int64_t pause_ns;       /* the end of a failpoint's sleep */
-    unsigned leaderless;    /* checks in a row that saw no leader */
+    struct {
+        uint64_t serial;
+        int64_t resume;
+    } progressed;     /* the last progress response to all watchers */
+    int64_t pause_ns; /* the end of a failpoint's sleep */
 };
 
 struct rpc_watcher {
     struct watch_watcher w; /* first */
     int64_t id;
-    size_t bytes; /* of this block; key and end stand behind it */
+    uint64_t serial; /* of the stream's `progressed` when it was created */
+    int64_t resume;  /* the revision at which Go's client would create it again */
+    size_t bytes;    /* of this block; key and end stand behind it */
     bool progress;
     bool silent; /* nothing was sent since the last tick */
 };

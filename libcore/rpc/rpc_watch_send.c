@@ -263,6 +263,7 @@ static int sink_events(void *arg, struct watch_watcher *watcher, const struct wa
     }
     if (rc == 0) {
         w->silent = false;
+        w->resume = out->last + 1;
         count_step(rw->t, RPC_WATCH_EVENTS, start_ns, out->count > 0 ? out->count : 1);
         atomic_fetch_add_explicit(&rw->counts.events, out->count, memory_order_relaxed);
     }
@@ -290,8 +291,12 @@ static int sink_overtaken(void *arg, struct watch_watcher *watcher, int64_t comp
 static int sink_progress(void *arg, struct watch_stream *stream, int64_t rev)
 {
     (void)arg;
-    return rpc__watch_say((struct watch_call *)(void *)stream,
-                          &(struct watch_head){.revision = rev, .id = -1});
+    struct watch_call *s = (struct watch_call *)(void *)stream;
+    int rc = rpc__watch_say(s, &(struct watch_head){.revision = rev, .id = -1});
+    if (rc < 0) return rc;
+    s->progressed.serial++;
+    s->progressed.resume = rev + 1;
+    return 0;
 }
 
 static void sink_failed(void *arg, struct watch_watcher *watcher, int rc)

@@ -1,6 +1,5 @@
 /* A thread's part of the Watch service: news in, the shard's steps, timers. */
 #include "base/assert.h"
-#include "rpc/rpc_learner.h"
 #include "rpc/rpc_watch_int.h"
 
 enum {
@@ -12,8 +11,7 @@ enum {
     ADMIT_MS = 100, /* upstream lets every watcher from the past wait as long */
     /* Of news that concerns no watcher, before the thread is woken to drop it. */
     QUIET_EVENTS_MAX = 32,
-    QUIET_BYTES_MAX = 256 * 1024,
-    NO_LEADER_CHECKS = 3 /* as upstream */
+    QUIET_BYTES_MAX = 256 * 1024
 };
 
 static struct watch_call *call_of_timer(const struct heap_item *item)
@@ -208,8 +206,7 @@ static void arm(struct rpc_watch *rw)
 void rpc__watch_arm(struct watch_call *s)
 {
     struct rpc_watch *rw = s->c->t->watch;
-    uint64_t progress = s->progress_count > 0 ? s->progress_due_ns : GRPC_NEVER;
-    uint64_t due = progress < s->leader_due_ns ? progress : s->leader_due_ns;
+    uint64_t due = s->progress_count > 0 ? s->progress_due_ns : GRPC_NEVER;
     if (due == s->due_ns) return;
     s->due_ns = due;
     heap_update(&rw->timers, &s->timer);
@@ -231,29 +228,17 @@ static void tick_progress(struct watch_call *s)
         struct rpc_watcher *w = value;
         if (!w->progress) continue;
         if (w->silent && watch_is_current(&w->w) && rpc__watch_room(s)) {
-            (void)rpc__watch_say(
-                s, &(struct watch_head){.revision = watch_shard_position(rw->shard), .id = w->id});
+            const struct watch_head h = {.revision = watch_shard_position(rw->shard), .id = w->id};
+            if (rpc__watch_say(s, &h) == 0) w->resume = h.revision + 1;
             s->progress_at = at;
         }
         w->silent = true;
     }
 }
 
-/* True when the stream has ended. */
-static bool tick_leader(struct watch_call *s, uint64_t now)
-{
-    const struct rpc_member *m = s->c->t->member;
-    s->leaderless = rpc__has_leader(s->c->t) ? 0 : s->leaderless + 1;
-    s->leader_due_ns = now + m->election_ns;
-    if (s->leaderless < NO_LEADER_CHECKS) return false;
-    rpc__fail(s->c, E_NO_LEADER);
-    return true;
-}
-
 static void tick(struct watch_call *s, uint64_t now)
 {
     if (s->c->call == NULL) { /* the client has gone; its wait is about to come home */
-        s->leader_due_ns = GRPC_NEVER;
         s->progress_count = 0;
         rpc__watch_arm(s);
         return;
@@ -262,7 +247,6 @@ static void tick(struct watch_call *s, uint64_t now)
         tick_progress(s);
         s->progress_due_ns = now + s->progress_period_ns;
     }
-    if (s->leader_due_ns <= now && tick_leader(s, now)) return;
     rpc__watch_arm(s);
 }
 

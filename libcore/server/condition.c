@@ -227,6 +227,7 @@ void server__raft_tick(struct server *s)
 {
     struct node_report report;
     tell_disks(s);
+    node_raft_compacted(s->raft.node, mvcc_compacted(s->face.member.mvcc));
     (void)node_raft_tick(s->raft.node, now_ns(s)); /* without memory, the next tick retries */
     server__rejoin_tick(s);
     while (node_raft_next_report(s->raft.node, &report))
@@ -236,6 +237,9 @@ void server__raft_tick(struct server *s)
     s->raft.condition_told = now;
     bool changed = node_is_ready(now) != node_is_ready(told) || now.refuses != told.refuses ||
                    node_is_closed(now) != node_is_closed(told);
+    const uint32_t isolation = atomic_load(&s->status.isolation);
+    changed |= isolation != s->raft.isolation_told;
+    s->raft.isolation_told = isolation;
     if (changed && atomic_load(&s->phase) == SERVER_SERVING)
         server__call_io(s, conn_set_health_changed);
 }

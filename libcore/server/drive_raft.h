@@ -25,6 +25,7 @@ struct raft_driver {
     struct actor actor;
     struct wal_places places; /* of read_back.c */
     struct lone_input tick, hand_over, stop;
+    uint32_t isolation_told;
     struct node_condition condition_told; /* to the I/O threads */
     unsigned report_turn;                 /* chooses a peer URL; advances when a report is lost */
 };

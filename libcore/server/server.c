@@ -155,6 +155,7 @@ static void set_limits(struct server *s)
 {
     const struct config *c = s->config;
     s->net.limits.grpc = grpc_conn_opts_default();
+    s->net.limits.grpc.resets_slowed = &s->counts.resets_slowed;
     s->net.limits.http = http1_opts_default();
     s->net.limits.grpc.recv_bytes_max = (uint32_t)c->max_request_bytes + GRPC_OVERHEAD_BYTES;
     s->net.limits.http.body_bytes_max = gateway_body_bytes_max(s->net.limits.grpc.recv_bytes_max);

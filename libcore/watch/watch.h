@@ -91,6 +91,7 @@ struct watch_piece {
 };
 struct watch_out {
     int64_t revision; /* for the header */
+    int64_t last;     /* the revision of the last event */
     const struct watch_piece *pieces;
     size_t count; /* one piece is one event */
 };

@@ -212,6 +212,7 @@ static bool give_one(struct watch_shard *s, struct watch_group *g, struct watch_
     int rc = sink->writable(sink->arg, w->stream) ? make_pieces(s, w, b) : E_AGAIN;
     if (rc == 0) {
         struct watch_out out = {.revision = g->live ? last : mvcc_revision(s->mvcc),
+                                .last = last,
                                 .pieces = s->pieces,
                                 .count = s->piece_count};
         rc = sink->events(sink->arg, w, &out);

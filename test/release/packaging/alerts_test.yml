@@ -18,6 +18,8 @@ tests:
       - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="bad", le="0.008"}', values: 0+90x20}
       - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="bad", le="0.256"}', values: 0+100x20}
       - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="bad", le="+Inf"}', values: 0+100x20}
+      - {series: 'etcd_server_is_isolated{job="good"}', values: 0x20}
+      - {series: 'etcd_server_is_isolated{job="narrow"}', values: 1x20}
       - {series: 'etcd_server_condition{job="good", reason="disk_full"}', values: 0x20}
       - {series: 'etcd_server_condition{job="bad", reason="disk_full"}', values: 1x20}
       - {series: 'etcd_server_quota_warning_percent{job="good"}', values: 0x20}
@@ -99,6 +101,7 @@ tests:
           - {labels: '{alertname="EtcdNoLeader", job="bad"}', value: 1}
           - {labels: '{alertname="EtcdFrequentElections", job="bad"}', value: 1}
           - {labels: '{alertname="EtcdSlowSyncs", job="bad"}', value: 1}
+          - {labels: '{alertname="EtcdMemberIsolated", job="narrow"}', value: 1}
           - {labels: '{alertname="EtcdMemberSteppedAside", job="bad"}', value: 1}
           - {labels: '{alertname="EtcdMemberSteppedAside", job="judged"}', value: 1}
           - {labels: '{alertname="EtcdMemberDiverged", job="judged"}', value: 1}

@@ -47,6 +47,7 @@ static struct call *call_new(struct host *h, struct client *c, client_done_fn do
     c->request_id = call->id;
     c->sent_us = call->sent_us;
     c->done = done;
+    c->moves = false;
     return call;
 }
 
@@ -54,6 +55,7 @@ static void call_end(struct host *h, struct call *call, int error, struct apply_
 {
     struct client *c = call->client;
     world_note(&h->sim->world, "responds", h->id, call->id & UINT32_MAX, (uint64_t)-error);
+    if (error == E_STEPPED_ASIDE) isolation_refused(h, &call->wait.waiter);
     if (c != NULL && c->request_id == call->id) {
         c->request_id = 0;
         if (c->done != NULL) c->done(c, error, error == 0 ? result : NULL);
@@ -66,6 +68,13 @@ static void call_end(struct host *h, struct call *call, int error, struct apply_
 static uint64_t number_of(const struct client *c)
 {
     return (uint64_t)(c - c->sim->clients);
+}
+
+/* Three calls in four are those of a client that repeats a refused one elsewhere. */
+static void draw_moves(struct call *call, bool reads)
+{
+    call->client->moves = call->wait.waiter.moves = call->sent_us % 4 != 0;
+    call->client->reads = reads;
 }
 
 struct auth_caller call_identify(const struct client *c)
@@ -151,6 +160,7 @@ void call_propose(struct client *c, uint32_t field, struct bytes message, client
     atomic_bool *unwanted = alloc_zero(&c->sim->region.alloc, sizeof *unwanted);
     (void)map_u64_put(&c->sim->unwanted, call->id, unwanted);
     call->wait.waiter.unwanted = unwanted;
+    draw_moves(call, false);
     world_note(&c->sim->world, "proposes", h->id, call->id & UINT32_MAX, field);
     propose(h, call, &entry);
 }
@@ -319,6 +329,7 @@ void call_read(struct client *c, struct bytes txn, bool serializable, client_don
     ASSERT(rc == 0);
     call->txn = (const Etcdserverpb__TxnRequest *)message;
     call->serializable = serializable;
+    if (!serializable) draw_moves(call, true);
     world_note(&c->sim->world, "reads", h->id, call->id & UINT32_MAX, serializable);
     host_post(h, LANE_IO, begin_read)->u.object = call;
 }

@@ -54,8 +54,9 @@ struct client {
     uint64_t request_id; /* 0: none */
     client_done_fn done; /* may be NULL */
     int64_t sent_us;
-    bool wrote;  /* since the faults stopped, and not refused for lack of space */
-    bool served; /* and a linearizable read was answered after that */
+    bool moves, reads; /* it waits in node with a waiter that moves; for a read */
+    bool wrote;        /* since the faults stopped, and not refused for lack of space */
+    bool served;       /* and a linearizable read was answered after that */
 
     /* Of a lessee. */
     int64_t lease; /* 0: none */

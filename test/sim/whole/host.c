@@ -119,6 +119,7 @@ static void tick_raft(struct host *h, struct job *job)
     p->raft_tick_queued = false;
     p->ticks++;
     host_tell_disks(h);
+    node_raft_compacted(p->raft, mvcc_compacted(p->mvcc));
     (void)node_raft_tick(p->raft, host_now_ns(h));
     if (h->sim->plan.rejoins) rejoin_tick(h);
     catch_up_check(h);

@@ -69,6 +69,10 @@ struct lasting {
     raft_id aimed_at;
     raft_index aimed_index;
 
+    /* Of a bad link from the leader, which is the `subject`. */
+    raft_id bad_link_to;
+    int64_t isolated_us; /* when that follower was first seen isolated */
+
     /* Of the probe. */
     raft_id through;  /* the voter that it writes through; 0: none */
     int64_t begun_us; /* its first attempt at this write */
@@ -88,6 +92,8 @@ void lasting_step(struct sim *s, enum lasting_occasion occasion);
 void lasting_misapply(struct host *h, struct node_to_apply *span);
 /* Checks the rule `yield`; a member has reported that the leader of `term` yielded. */
 void lasting_saw_yield(struct sim *s, raft_term term);
+/* Checks a request that has ended with E_STEPPED_ASIDE, in any run. */
+void isolation_refused(struct host *h, const struct node_waiter *w);
 /* Returns the plan's election timeout. */
 int64_t lasting_timeout_us(const struct sim *s);
 

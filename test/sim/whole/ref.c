@@ -29,6 +29,7 @@ void ref_init(struct ref *r, struct world *w, const struct alloc *alloc, uint64_
     r->now = (struct ref_state){.revision = 1, .compacted = -1, .auth = {.revision = 1}};
     arena_init(&r->scratch, alloc, SCRATCH_BYTES_MAX);
     map_u64_init(&r->answers, alloc, 0);
+    map_u64_init(&r->refused, alloc, 0);
     keep_state(r);
 }
 
@@ -140,6 +141,8 @@ static struct ref_answer execute(struct ref *r, const request_msg *req)
 
 static void keep_answer(struct ref *r, uint64_t request_id, struct ref_answer answer)
 {
+    if (map_u64_get(&r->refused, request_id) != NULL)
+        world_fail(r->w, "isolation: a request that was refused is committed");
     if (map_u64_get(&r->answers, request_id) != NULL)
         world_fail(r->w, "once: entry %" PRIu64 " repeats a request", r->index);
     struct ref_answer *kept = alloc_new(r->alloc, sizeof *kept);

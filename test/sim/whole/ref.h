@@ -92,6 +92,7 @@ struct ref {
     size_t change_cap;
     struct ref_lease leases[REF_LEASES_MAX];
     size_t lease_count;              /* that exist */
+    struct map_u64 refused;          /* the IDs of requests that their clients may repeat */
     struct map_u64 answers;          /* by request ID */
     bool nospace_raised;             /* ever */
     raft_index removed_at[32];       /* by member ID */

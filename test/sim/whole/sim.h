@@ -6,6 +6,7 @@
 #include "clients.h"
 #include "host.h"
 #include "lasting.h"
+#include "node/node_isolation.h"
 #include "ref.h"
 #include "rejoin.h"
 #include "runner.h"

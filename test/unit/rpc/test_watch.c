@@ -5,8 +5,6 @@
 #include "rpc/rpc_watch_int.h"
 #include "wire.h"
 
-enum { LOOK_EVERY_NS = 1000000 };
-
 struct world {
     struct test_heap heap;
     struct fake_backend store;
@@ -86,7 +84,6 @@ static void begin(struct world *w, const char *leads)
                                     .clock = &os_clock,
                                     .status = status,
                                     .term = wire_term,
-                                    .election_ns = LOOK_EVERY_NS,
                                     .request_bytes_max = 1 << 20};
     assert_int_equal(rpc_hub_new(w->mvcc, &w->heap.alloc, &w->member.hub), 0);
     wire_begin(&w->wire, &w->member, &w->heap.alloc, &w->heap.alloc);
@@ -100,27 +97,6 @@ static void end(struct world *w)
     mvcc_free(w->mvcc);
     fake_backend_deinit(&w->store);
     test_heap_check_empty(&w->heap);
-}
-
-static void it_ends_when_three_looks_in_a_row_find_no_leader(void **state)
-{
-    (void)state;
-    struct world w;
-    struct told wishes, does_not;
-    begin(&w, "1");
-    watch(&w, &does_not, false);
-    watch(&w, &wishes, true);
-    w.leads = "0010001";
-    assert_int_equal(wishes.messages, 1);
-    uint64_t until = os_clock.mono_ns(os_clock.arg) + UINT64_C(60000000000);
-    while (!wishes.over && os_clock.mono_ns(os_clock.arg) < until)
-        assert_true(wire_exchange(&w.wire, false));
-    assert_true(wishes.over);
-    assert_string_equal(w.leads, "1"); /* the one after the third */
-    assert_int_equal(wishes.code, GRPC_UNAVAILABLE);
-    assert_string_equal(wishes.text, "etcdserver: no leader");
-    assert_false(does_not.over);
-    end(&w);
 }
 
 static void without_a_leader_it_does_not_begin(void **state)
@@ -229,7 +205,6 @@ int main(void)
         cmocka_unit_test(one_round_catches_up_with_many_revisions),
         cmocka_unit_test(revisions_of_other_directories_seldom_wake_the_thread),
         cmocka_unit_test(progress_is_reported_of_revisions_that_would_not_wake_the_thread),
-        cmocka_unit_test(it_ends_when_three_looks_in_a_row_find_no_leader),
         cmocka_unit_test(without_a_leader_it_does_not_begin),
     };
     return cmocka_run_group_tests_name("rpc/watch", tests, NULL, NULL);

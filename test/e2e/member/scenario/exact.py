@@ -348,6 +348,8 @@ OUR_METRICS = {"etcd_server_memory_limit_bytes": "gauge", "etcd_server_memory_re
                "etcd_mvcc_db_damaged_reads_total": "counter", "etcd_mvcc_db_format": "gauge",
                "etcd_mvcc_db_decompressed_bytes_total": "counter",
                "etcd_mvcc_db_total_size_uncompressed_in_bytes": "gauge",
+               "etcd_server_is_isolated": "gauge",
+               "etcd_network_client_grpc_slowed_resets_total": "counter",
                "etcd_server_tick_late_seconds": "histogram"}
 
 

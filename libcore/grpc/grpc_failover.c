@@ -1,0 +1,22 @@
+/* Recognizes the clients of grpc_failover.h. */
+#include "grpc/grpc_failover.h"
+
+/* grpc-go puts its own name after the application's. */
+static bool is_grpc_go(struct bytes agent)
+{
+    const struct bytes name = bytes_str("grpc-go/");
+    size_t at = agent.len;
+    while (at > 0 && agent.data[at - 1] != ' ')
+        at--;
+    return agent.len - at >= name.len && bytes_eq(bytes_of(agent.data + at, name.len), name);
+}
+
+/* In Go's client, the interceptor that retries is also the one that adds the API version. */
+enum grpc_failover grpc_failover_of(const struct grpc_head *head)
+{
+    if (head->field_count == 0) return GRPC_FAILOVER_NONE;
+    if (is_grpc_go(head->user_agent) && grpc_head_get(head, "client-api-version").len > 0)
+        return GRPC_FAILOVER_GO;
+    const bool own = bytes_eq(grpc_head_get(head, GRPC_FAILOVER_FIELD), bytes_str("true"));
+    return own ? GRPC_FAILOVER_OWN : GRPC_FAILOVER_NONE;
+}

@@ -1,0 +1,23 @@
+/* Which clients repeat a refused call at another endpoint (doc/decisions/isolation.md). */
+#ifndef GRPC_GRPC_FAILOVER_H
+#define GRPC_GRPC_FAILOVER_H
+
+#include "grpc/grpc.h"
+
+/* Our client and our proxy send this metadata, as "true", when they have another endpoint. */
+#define GRPC_FAILOVER_FIELD "etcd-c-failover"
+
+/* Go's etcd client repeats a write after Unavailable with this text (isSafeRetryMutableRPC), so no
+ * part of a call that gets it may ever take effect. */
+#define GRPC_FAILOVER_GO_TEXT "there is no connection available"
+
+enum grpc_failover {
+    GRPC_FAILOVER_NONE,
+    GRPC_FAILOVER_OWN, /* it understands E_STEPPED_ASIDE */
+    GRPC_FAILOVER_GO   /* Go's etcd client, which may have only one endpoint */
+};
+
+/* Returns the kind of client that has sent these headers, which it borrows. Any thread. */
+enum grpc_failover grpc_failover_of(const struct grpc_head *head);
+
+#endif

@@ -1,0 +1,72 @@
+/* The decisions of an isolated member that the clients' threads ask for. */
+#include "node/node_isolation_int.h"
+
+#include "base/assert.h"
+
+enum { ISOLATED = 1, OTHERS_LED = 2, STARVED = 4 };
+
+void node__isolation_publish(struct node_status *status, struct node_isolation i)
+{
+    ASSERT(i.isolated || (!i.others_led && !i.starved));
+    atomic_store(&status->isolation, (i.isolated ? ISOLATED : 0U) |
+                                         (i.others_led ? OTHERS_LED : 0U) |
+                                         (i.starved ? STARVED : 0U));
+}
+
+struct node_isolation node_isolation(const struct node_status *status)
+{
+    const uint32_t word = atomic_load(&status->isolation);
+    return (struct node_isolation){.isolated = (word & ISOLATED) != 0,
+                                   .others_led = (word & OTHERS_LED) != 0,
+                                   .starved = (word & STARVED) != 0};
+}
+
+bool node_watcher_may_move(const struct node_status *status, int64_t revision)
+{
+    const struct node_isolation i = node_isolation(status);
+    return i.starved && i.others_led && revision > atomic_load(&status->others_compacted);
+}
+
+void node__take_moving(struct list *from, struct list *to)
+{
+    struct list *at = NULL;
+    struct list *spare = NULL;
+    LIST_EACH_SAFE(from, at, spare)
+    {
+        if (!LIST_OBJECT(at, struct node_waiter, link)->moves) continue;
+        list_remove(at);
+        list_push_back(to, at);
+    }
+}
+
+/* --- retries ---------------------------------------------------------------------------------- */
+
+enum {
+    SLOTS_PER_CALL = 8,
+    /* In holds. */
+    RETURNS_WITHIN = 5,
+    STAYS_AFTER = 25 /* some 15 tries in a row, which a client with a choice does not make */
+};
+
+static struct node_retry *slot_of(struct node_retries *r, uint64_t call, int64_t now_ns)
+{
+    struct node_retry *vacant = NULL;
+    for (uint64_t i = 0; i < SLOTS_PER_CALL; i++) {
+        struct node_retry *slot = &r->slots[(call + i) % NODE_RETRIES_MAX];
+        if (slot->until_ns > now_ns && slot->call == call) return slot;
+        if (slot->until_ns <= now_ns) vacant = slot;
+    }
+    if (vacant != NULL) *vacant = (struct node_retry){.call = call, .first_ns = now_ns};
+    return vacant;
+}
+
+bool node_retry_stays(struct node_retries *r, uint64_t call, int64_t now_ns, int64_t timeout_ns)
+{
+    const int64_t hold_ns = node_refusal_hold_ns(timeout_ns);
+    struct node_retry *slot = slot_of(r, call, now_ns);
+    if (slot == NULL) return false;
+    const bool stays = now_ns - slot->first_ns >= STAYS_AFTER * hold_ns;
+    /* A read that stays may wait for two rounds before the next try. */
+    slot->until_ns = now_ns + RETURNS_WITHIN * hold_ns + (stays ? 2 * timeout_ns : 0);
+    return stays;
+}

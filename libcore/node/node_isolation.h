@@ -1,0 +1,50 @@
+/* An isolated member, and which of its clients it sends to the others (doc/decisions/isolation.md).
+ *
+ * The raft half decides whether the member is isolated. It then answers each waiter that `moves`
+ * with E_STEPPED_ASIDE, unless that is a proposal which it has already passed to raft. */
+#ifndef NODE_NODE_ISOLATION_H
+#define NODE_NODE_ISOLATION_H
+
+#include "node/node.h"
+
+struct node_raft;
+
+struct node_isolation {
+    bool isolated;   /* the other fields are false without it */
+    bool others_led; /* a peer has since reported a working leader */
+    bool starved;    /* it has got no entries for long, so streams that require a leader end */
+};
+
+/* Returns what was last published. Any thread. */
+struct node_isolation node_isolation(const struct node_status *status);
+
+/* Returns true if a watcher that would resume at `revision` is better off at another member. Any
+ * thread. */
+bool node_watcher_may_move(const struct node_status *status, int64_t revision);
+
+/* Tells the store's compacted revision, before each tick. Raft actor. */
+void node_raft_compacted(struct node_raft *n, int64_t revision);
+
+/* --- clients that have no other member; any one thread ---------------------------------------- */
+
+/* Returns for how long a refusal is held: Go's client gives up after 100 tries. */
+static inline int64_t node_refusal_hold_ns(int64_t timeout_ns)
+{
+    return timeout_ns / 100;
+}
+
+enum { NODE_RETRIES_MAX = 4096 };
+
+/* The calls that were refused lately. All zero at first. */
+struct node_retries {
+    struct node_retry {
+        uint64_t call;
+        int64_t first_ns, until_ns;
+    } slots[NODE_RETRIES_MAX];
+};
+
+/* Notes a try of `call`, a hash that all its tries share. Returns true if the call keeps coming
+ * back, and should wait here like any other client's. A call that finds no slot counts as new. */
+bool node_retry_stays(struct node_retries *r, uint64_t call, int64_t now_ns, int64_t timeout_ns);
+
+#endif

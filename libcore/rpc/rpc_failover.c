@@ -1,0 +1,248 @@
+/* Carries out what node/node_isolation.h decides: holds refusals, and ends streams.
+ *
+ * The timer runs only while the member is isolated or has refused a call. */
+#include "base/map.h"
+#include "rpc/rpc_learner.h"
+
+enum {
+    NS_PER_MS = 1000 * 1000,
+    CHECKS_PER_HOLD = 4,
+    DEADLINE_SHIFT = 27 /* the deadlines of a call's tries differ by far less than 134 ms */
+};
+
+static int64_t timeout_ns(const struct rpc_thread *t)
+{
+    return (int64_t)t->member->timeout_ms * NS_PER_MS;
+}
+
+static int64_t hold_ns(const struct rpc_thread *t)
+{
+    return node_refusal_hold_ns(timeout_ns(t));
+}
+
+struct node_isolation rpc__isolation(const struct rpc_thread *t)
+{
+    return t->member->node != NULL ? node_isolation(t->member->node) : (struct node_isolation){0};
+}
+
+static bool refuses(const struct rpc_thread *t)
+{
+    const struct node_status *node = t->member->node;
+    return node != NULL && (node_isolation(node).isolated || node_condition(node).refuses);
+}
+
+static void arm(struct rpc_thread *t)
+{
+    if (t->failover.armed) return;
+    t->failover.armed = true;
+    loop_timer_start(t->failover.timer, (uint64_t)hold_ns(t) / CHECKS_PER_HOLD / NS_PER_MS + 1, 0);
+}
+
+void rpc__failover_wake(struct rpc_thread *t)
+{
+    if (rpc__isolation(t).isolated) arm(t);
+}
+
+/* --- which calls move ------------------------------------------------------------------------- */
+
+static bool is_administrative(const struct rpc_method *m)
+{
+    if (m->rule != RPC_RULE_USER && m->rule != RPC_RULE_ROOT) return false;
+    return m->handle != rpc__alarm && (strcmp(m->service, "etcdserverpb.Maintenance") == 0 ||
+                                       strcmp(m->service, "etcdserverpb.Cluster") == 0);
+}
+
+/* Go's client does not repeat a server stream. It logs in before it reopens a watch stream, and
+ * gives the watches up if that times out, as it would at its only endpoint. */
+enum grpc_failover rpc__failover_client(const struct rpc_method *m, const struct rpc_metadata *md)
+{
+    if (md->failover == GRPC_FAILOVER_NONE || is_administrative(m)) return GRPC_FAILOVER_NONE;
+    const bool fragile = m->kind == GRPC_SERVER_STREAM ||
+                         (m->handle == rpc__watch && md->token.len > 0);
+    return md->failover == GRPC_FAILOVER_GO && fragile ? GRPC_FAILOVER_NONE : md->failover;
+}
+
+const char *rpc__failover_text(const struct rpc_method *m, enum grpc_failover client, int rc)
+{
+    if (rc == E_STEPPED_ASIDE && client == GRPC_FAILOVER_GO && m->kind == GRPC_UNARY)
+        return GRPC_FAILOVER_GO_TEXT;
+    return rc == 0 ? "" : err_text(rc);
+}
+
+/* A backup and a RangeStream end by themselves, and need no leader once they have begun. */
+static bool is_watched(const struct rpc_call *c)
+{
+    const struct rpc_method *m = c->method;
+    const bool moves = c->failover.client != GRPC_FAILOVER_NONE;
+    if (m->kind == GRPC_UNARY) return moves && m->handle == rpc__lease_time_to_live;
+    if (m->handle == rpc__snapshot || m->handle == rpc__kv_range_stream) return false;
+    return moves || c->wants_leader;
+}
+
+void rpc__failover_begin(struct rpc_call *c, const struct rpc_metadata *md)
+{
+    c->failover.client = rpc__failover_client(c->method, md);
+    list_init(&c->failover.link);
+    if (!is_watched(c)) return;
+    list_push_back(&c->t->failover.watched, &c->failover.link);
+    rpc__failover_wake(c->t);
+}
+
+/* The tries of one call have the same connection, method, request and deadline. */
+void rpc__failover_request(struct rpc_call *c, struct bytes msg)
+{
+    struct rpc_thread *t = c->t;
+    struct rpc_failover_thread *f = &t->failover;
+    if (c->failover.client == GRPC_FAILOVER_NONE || c->method->kind == GRPC_BIDI || !refuses(t))
+        return;
+    if (f->retries == NULL) f->retries = alloc_zero(t->alloc, sizeof *f->retries);
+    if (f->retries == NULL) return;
+    arm(t);
+    uint64_t call = map_hash_u64((uintptr_t)grpc_call_conn(c->call), (uintptr_t)c->method);
+    call = map_hash_u64(call, grpc_call_deadline_ns(c->call) >> DEADLINE_SHIFT);
+    if (node_retry_stays(f->retries, map_hash_bytes(call, msg), rpc__now(t), timeout_ns(t)))
+        c->failover.client = GRPC_FAILOVER_NONE;
+}
+
+/* --- refusals --------------------------------------------------------------------------------- */
+
+static bool asks_leader(const struct rpc_wait *w)
+{
+    return w->ask == RPC_ASK_LEASE &&
+           (w->lease->ask == NODE_LEASE_RENEW || w->lease->ask == NODE_LEASE_LEFT);
+}
+
+bool rpc__failover_holds(struct rpc_call *c)
+{
+    struct rpc_thread *t = c->t;
+    struct rpc_wait *w = &c->job.wait;
+    const bool moves = w->waiter.moves;
+    w->waiter.moves = false;
+    c->failover.since_ns = 0;
+    if (t->failover.armed && w->rc == 0 && asks_leader(w))
+        t->failover.answered_until_ns = rpc__clock(t) + timeout_ns(t);
+    /* Raft has had its entry. */
+    if (w->waiter.term != 0 && w->ask != RPC_ASK_READ) c->failover.client = GRPC_FAILOVER_NONE;
+    if (w->rc != E_STEPPED_ASIDE || !moves || c->failover.client == GRPC_FAILOVER_NONE)
+        return false;
+    ASSERT(w->ask == RPC_ASK_READ || c->timed.entry != NULL);
+    c->failover.since_ns = rpc__clock(t);
+    w->next = t->failover.held;
+    t->failover.held = w;
+    arm(t);
+    return true;
+}
+
+static void ask_again(struct rpc_call *c)
+{
+    struct rpc_wait *w = &c->job.wait;
+    w->rc = 0;
+    w->waiter.moves = true;
+    if (w->ask != RPC_ASK_READ) w->entry = rcbuf_ref(c->timed.entry);
+    rpc__chain(c->t, w);
+}
+
+static void check_held(struct rpc_thread *t, int64_t now_ns)
+{
+    struct rpc_wait *next = t->failover.held;
+    t->failover.held = NULL;
+    while (next != NULL) {
+        struct rpc_wait *w = next;
+        struct rpc_call *c = LIST_OBJECT(w, struct rpc_call, job.wait);
+        next = w->next;
+        if (c->call != NULL && !refuses(t)) {
+            ask_again(c);
+        } else if (c->call == NULL || now_ns - c->failover.since_ns >= hold_ns(t)) {
+            w->task.run(&w->task);
+        } else {
+            w->next = t->failover.held;
+            t->failover.held = w;
+        }
+    }
+}
+
+/* --- streams ---------------------------------------------------------------------------------- */
+
+/* Renewals have connections of their own, so the leader may answer them while nothing else works.
+ * An answer that comes too late for its call still keeps the next ones here. */
+static bool waits_in_vain(struct rpc_call *c, int64_t now_ns)
+{
+    const struct rpc_thread *t = c->t;
+    if (c->resume == NULL || !asks_leader(&c->job.wait)) return false;
+    if (now_ns < t->failover.answered_until_ns && rpc__has_leader(t)) return false;
+    if (c->failover.since_ns == 0) c->failover.since_ns = now_ns;
+    return now_ns - c->failover.since_ns >= hold_ns(t);
+}
+
+/* Returns the error that ends a call at an isolated member, or 0. */
+static int verdict(struct rpc_call *c, bool starved, int64_t now_ns)
+{
+    const bool moves = c->failover.client != GRPC_FAILOVER_NONE;
+    const bool lacks = starved && c->wants_leader && c->method->kind != GRPC_UNARY;
+    if (lacks && !rpc__has_leader(c->t)) return E_NO_LEADER;
+    if (c->method->handle != rpc__watch) {
+        if (!(moves || lacks) || !waits_in_vain(c, now_ns)) return 0;
+        return moves ? E_STEPPED_ASIDE : E_NO_LEADER;
+    }
+    /* A client with one endpoint comes back at once, and creates all its watchers again. */
+    if (!rpc__watch_has_watchers(c) || now_ns - c->timed.start_ns < c->t->member->election_ns)
+        return 0;
+    if (lacks) return E_NO_LEADER;
+    return moves && rpc__watch_may_move(c) ? E_STEPPED_ASIDE : 0;
+}
+
+/* The end of one call may end others, so each is put back before it is checked. */
+static void check_watched(struct rpc_thread *t, int64_t now_ns)
+{
+    const struct node_isolation i = rpc__isolation(t);
+    struct list due;
+    struct list *at = NULL;
+    if (!i.isolated || now_ns - t->failover.swept_ns < hold_ns(t)) return;
+    t->failover.swept_ns = now_ns;
+    list_init(&due);
+    list_splice_back(&due, &t->failover.watched);
+    while ((at = list_pop_front(&due)) != NULL) {
+        struct rpc_call *c = LIST_OBJECT(at, struct rpc_call, failover.link);
+        list_push_back(&t->failover.watched, at);
+        const int rc = verdict(c, i.starved, now_ns);
+        if (rc < 0) rpc__fail(c, rc);
+    }
+}
+
+/* --- the thread ------------------------------------------------------------------------------- */
+
+static void forget(struct rpc_thread *t)
+{
+    struct rpc_failover_thread *f = &t->failover;
+    if (f->retries != NULL) alloc_free(t->alloc, f->retries, sizeof *f->retries);
+    f->retries = NULL;
+    f->answered_until_ns = 0;
+}
+
+void rpc__failover_check(void *thread)
+{
+    struct rpc_thread *t = thread;
+    const int64_t now_ns = rpc__clock(t);
+    t->failover.armed = false;
+    check_held(t, now_ns);
+    check_watched(t, now_ns);
+    rpc_thread_submit(t);
+    if (t->failover.held != NULL || refuses(t)) {
+        arm(t);
+    } else {
+        forget(t);
+    }
+}
+
+int rpc__failover_init(struct rpc_thread *t)
+{
+    list_init(&t->failover.watched);
+    return loop_timer_open(t->loop, rpc__failover_check, t, &t->failover.timer);
+}
+
+void rpc__failover_deinit(struct rpc_thread *t)
+{
+    ASSERT(t->failover.held == NULL);
+    if (t->failover.timer != NULL) loop_timer_close(t->failover.timer);
+    forget(t);
+}

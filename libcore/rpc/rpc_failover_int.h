@@ -1,0 +1,60 @@
+/* Inside rpc: sending clients to other members (doc/decisions/isolation.md). Everything belongs to
+ * the call's I/O thread. */
+#ifndef RPC_RPC_FAILOVER_INT_H
+#define RPC_RPC_FAILOVER_INT_H
+
+#include "node/node_isolation.h"
+#include "rpc/rpc.h"
+
+struct rpc_call;
+
+struct rpc_failover {
+    struct list link;          /* in the thread's `watched`, or empty */
+    enum grpc_failover client; /* NONE once the call must not be repeated elsewhere */
+    int64_t since_ns;          /* of its hold, or of its wait for the leader; 0: neither */
+    bool refused;              /* it has ended so that it can be repeated */
+};
+
+struct rpc_failover_thread {
+    struct list watched;          /* streams and lease queries that an isolation may end */
+    struct rpc_wait *held;        /* refusals, by `next` */
+    struct node_retries *retries; /* NULL while the member serves */
+    struct loop_timer *timer;
+    bool armed;
+    int64_t swept_ns;
+    int64_t answered_until_ns; /* the leader counts as answering renewals until then */
+};
+
+/* Errors: E_NOMEM. */
+int rpc__failover_init(struct rpc_thread *t);
+void rpc__failover_deinit(struct rpc_thread *t);
+
+/* Returns the member's isolation. */
+struct node_isolation rpc__isolation(const struct rpc_thread *t);
+
+/* Begins to check the thread's calls if the member is isolated. */
+void rpc__failover_wake(struct rpc_thread *t);
+
+/* The timer's callback: ends or repeats the calls that are due. */
+void rpc__failover_check(void *thread);
+
+/* Returns how the client of a call that begins can be sent elsewhere. */
+enum grpc_failover rpc__failover_client(const struct rpc_method *m, const struct rpc_metadata *md);
+
+/* Returns the text of the error `rc` for such a client. */
+const char *rpc__failover_text(const struct rpc_method *m, enum grpc_failover client, int rc);
+
+/* Prepares a new call. Its link must be removed when it ends. */
+void rpc__failover_begin(struct rpc_call *c, const struct rpc_metadata *md);
+
+/* Sees the request (borrowed) of a gRPC call, before its handler does. */
+void rpc__failover_request(struct rpc_call *c, struct bytes msg);
+
+/* Sees each wait that comes back. Returns true if it keeps the wait, whose task runs again. */
+bool rpc__failover_holds(struct rpc_call *c);
+
+/* Return whether a Watch call has watchers, and whether all may resume elsewhere (rpc_watch.c). */
+bool rpc__watch_has_watchers(const struct rpc_call *c);
+bool rpc__watch_may_move(const struct rpc_call *c);
+
+#endif

@@ -1,0 +1,126 @@
+/* When a member is isolated. The simulator has the bad links and the peers' reports. */
+#include "cluster.h"
+#include "node/node_isolation.h"
+
+enum { E = ELECTION_TICKS };
+
+static struct node_isolation isolation(const struct peer *p)
+{
+    return node_isolation(&p->w.status);
+}
+
+static struct peer *follower(void)
+{
+    cluster_init();
+    return other(cluster_start(), 0);
+}
+
+static struct member_client *moving(struct member_client *c)
+{
+    c->waiter.moves = true;
+    return c;
+}
+
+static void silence_isolates_until_the_leader_is_back(void **state)
+{
+    struct peer *p = follower();
+    p->cut = true;
+    ticks(2 * E - 1);
+    assert_false(isolation(p).isolated);
+    ticks(1);
+    assert_true(isolation(p).isolated);
+    ticks(2 * E - 2);
+    assert_false(isolation(p).starved);
+    ticks(E + 2);
+    assert_true(isolation(p).starved);
+    p->cut = false;
+    ticks(1);
+    assert_false(isolation(p).isolated);
+    cluster_end();
+}
+
+static void only_what_has_not_left_is_refused(void **state)
+{
+    struct peer *p = follower();
+    p->cut = true;
+    const struct member_client *forwarded = moving(member_put(&p->w, 0));
+    const struct member_client *read = moving(member_read(&p->w, 0));
+    settle();
+    node_raft_peer_gone(p->w.raft, leader()->w.id);
+    const struct member_client *queued = moving(member_put(&p->w, 1));
+    const struct member_client *staying = member_put(&p->w, 2);
+    ticks(2 * E);
+    assert_int_equal(read->error, E_STEPPED_ASIDE);
+    assert_int_equal(queued->error, E_STEPPED_ASIDE);
+    assert_int_equal(forwarded->state, CLIENT_WAITS);
+    assert_int_equal(staying->state, CLIENT_WAITS);
+    cluster_end();
+}
+
+static void a_pause_of_its_own_does_not_isolate(void **state)
+{
+    struct peer *p = follower();
+    p->frozen = true;
+    ticks(5 * E);
+    p->w.now_ns += MEMBER_TICK_NS;
+    assert_int_equal(node_raft_tick(p->w.raft, p->w.now_ns), 0);
+    assert_false(isolation(p).isolated);
+    cluster_end();
+}
+
+static bool drop_appends(struct member_world *w, struct node_raft_output *o)
+{
+    const bool dropped = o->kind == NODE_RAFT_SEND && o->u.message.type == RAFT_MSG_APP &&
+                         o->u.message.to == other((struct peer *)w, 0)->w.id;
+    return !dropped && cluster_raft_hook(w, o);
+}
+
+static bool ignore_transfers(struct member_world *w, struct node_raft_output *o)
+{
+    return o->kind == NODE_RAFT_TRANSFER || cluster_raft_hook(w, o);
+}
+
+static void a_snapshot_is_progress_while_it_flows(void **state)
+{
+    struct peer *p = follower();
+    struct node_arrival arrival = {.term = atomic_load(&p->w.status.term)};
+    leader()->w.raft_hook = drop_appends;
+    p->w.raft_hook = ignore_transfers;
+    put_many(leader(), 1);
+    node_raft_arrival(p->w.raft, &arrival);
+    for (int i = 0; i < 6 * E; i++) {
+        atomic_fetch_add(&arrival.received_bytes, 1);
+        ticks(1);
+        assert_false(isolation(p).isolated);
+    }
+    ticks(3 * E);
+    assert_true(isolation(p).isolated);
+    node_raft_arrival_end(p->w.raft, &arrival);
+    cluster_end();
+}
+
+static void a_call_stays_only_while_it_is_remembered(void **state)
+{
+    static struct node_retries r;
+    const int64_t timeout_ns = 100;
+    for (int64_t now_ns = 0; now_ns <= 25; now_ns++) {
+        for (uint64_t i = 0; i < 9; i++) { /* one more than share their slots */
+            assert_int_equal(node_retry_stays(&r, i * NODE_RETRIES_MAX, now_ns, timeout_ns),
+                             now_ns == 25 && i < 8);
+        }
+    }
+    assert_true(node_retry_stays(&r, 0, 2 * timeout_ns, timeout_ns));
+    assert_false(node_retry_stays(&r, 0, 5 * timeout_ns, timeout_ns));
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(silence_isolates_until_the_leader_is_back),
+        cmocka_unit_test(only_what_has_not_left_is_refused),
+        cmocka_unit_test(a_pause_of_its_own_does_not_isolate),
+        cmocka_unit_test(a_snapshot_is_progress_while_it_flows),
+        cmocka_unit_test(a_call_stays_only_while_it_is_remembered),
+    };
+    return cmocka_run_group_tests_name("node/isolation", tests, NULL, NULL);
+}

@@ -1,0 +1,294 @@
+/* What the clients of an isolated member are told, and when. The test is the member. */
+#include "node/node_isolation_int.h"
+#include "rpc/rpc_hub.h"
+#include "rpc/rpc_int.h"
+#include "wire.h"
+
+#define MS         INT64_C(1000000)
+#define DELETE     "/etcdserverpb.KV/DeleteRange"
+#define WATCH      "/etcdserverpb.Watch/Watch"
+#define KEEP_ALIVE "/etcdserverpb.Lease/LeaseKeepAlive"
+
+enum { GO = 1, WANTS_LEADER = 2, TOKEN = 4, PLAIN_GRPC_GO = 8, HOLD_MS = 70, E_MS = 1000 };
+
+static struct {
+    struct test_heap heap;
+    struct fake_backend store;
+    struct node_status node;
+    struct rpc_member member;
+    struct wire wire;
+    struct rpc_wait *asked;
+    int64_t now_ns;
+    bool leaderless;
+} w;
+
+struct call {
+    struct grpc_client_call *grpc;
+    char text[96]; /* of its error */
+};
+
+static uint64_t now(void *arg)
+{
+    return (uint64_t)w.now_ns;
+}
+
+static void status(void *arg, struct rpc_status *out)
+{
+    *out = (struct rpc_status){.leader = w.leaderless ? 0 : 9};
+}
+
+static void submit(void *arg, struct rpc_wait *wait)
+{
+    assert_null(w.asked);
+    rcbuf_unref(wait->entry);
+    wait->entry = NULL;
+    w.asked = wait;
+}
+
+static void settle(void)
+{
+    for (int i = 0; i < 4; i++)
+        assert_true(wire_exchange(&w.wire, false));
+}
+
+static void answer(int rc)
+{
+    struct rpc_wait *wait = w.asked;
+    assert_non_null(wait);
+    w.asked = NULL;
+    wait->rc = rc;
+    if (wait->ask == RPC_ASK_LEASE) wait->lease->done = rc == 0;
+    loop_post(wait->loop, &wait->task);
+    settle();
+}
+
+/* Moves the clock, and fires the thread's timer if it runs. */
+static void pass_ms(int64_t ms)
+{
+    w.now_ns += ms * MS;
+    if (w.wire.thread->failover.armed) rpc__failover_check(w.wire.thread);
+    settle();
+}
+
+static void isolate(struct node_isolation i)
+{
+    node__isolation_publish(&w.node, i);
+    rpc_thread_health_changed(w.wire.thread);
+}
+
+static const struct node_isolation ISOLATED = {.isolated = true};
+static const struct node_isolation STARVED = {.isolated = true, .starved = true};
+static const struct node_isolation LEFT_OUT = {true, true, true};
+
+static void on_message(void *arg, struct grpc_client_call *call, struct bytes msg)
+{
+    /* Only the end of a call matters. */
+}
+
+static void on_end(void *arg, struct grpc_client_call *call, const struct grpc_status *st)
+{
+    struct call *c = arg;
+    (void)snprintf(c->text, sizeof c->text, "%.*s", (int)st->text.len, (const char *)st->text.data);
+}
+
+static void say(const struct call *c, const char *request)
+{
+    assert_int_equal(grpc_client_send(c->grpc, bytes_str(request)), 0);
+    settle();
+}
+
+static struct call *start(const char *path, unsigned traits, const char *request)
+{
+    static const struct grpc_client_events EVENTS = {.on_message = on_message, .on_end = on_end};
+    static struct call calls[8];
+    static size_t turn;
+    struct call *c = &calls[turn++ % 8];
+    const struct grpc_field fields[] = {
+        {bytes_str("user-agent"),
+         bytes_str(traits & (GO | PLAIN_GRPC_GO) ? "app grpc-go/1.8" : "grpc-java/1.8")},
+        {bytes_str(traits & PLAIN_GRPC_GO ? "other" : "client-api-version"), bytes_str("3.7")},
+        {bytes_str("hasleader"), bytes_str(traits & WANTS_LEADER ? "true" : "false")},
+        {bytes_str(traits & TOKEN ? "token" : "other"), bytes_str("t")}};
+    const struct grpc_client_call_opts o = {.path = path,
+                                            .fields = fields,
+                                            .field_count = 4,
+                                            .deadline_ns = GRPC_NEVER,
+                                            .kind = GRPC_BIDI,
+                                            .events = &EVENTS,
+                                            .arg = c};
+    *c = (struct call){0};
+    assert_int_equal(grpc_client_start(w.wire.client, &o, 1, &c->grpc), 0);
+    if (request != NULL) say(c, request);
+    settle();
+    return c;
+}
+
+static int begin(void **state)
+{
+    static const struct clock CLOCK = {.mono_ns = now};
+    memset(&w, 0, sizeof w);
+    w.now_ns = E_MS * MS;
+    test_heap_init(&w.heap);
+    fake_backend_init(&w.store);
+    w.member = (struct rpc_member){.clock = &CLOCK,
+                                   .node = &w.node,
+                                   .status = status,
+                                   .submit = submit,
+                                   .term = wire_term,
+                                   .next_request_id = now,
+                                   .election_ns = E_MS * MS,
+                                   .timeout_ms = UINT64_C(100) * HOLD_MS,
+                                   .txn_ops_max = 128,
+                                   .request_bytes_max = 1 << 20};
+    const struct mvcc_opts mo = {
+        .alloc = &w.heap.alloc, .index_lock = &WIRE_NO_LOCK, .backend = &w.store.face};
+    assert_int_equal(mvcc_open(&mo, &w.member.mvcc, NULL), 0);
+    assert_int_equal(rpc_hub_new(w.member.mvcc, &w.heap.alloc, &w.member.hub), 0);
+    wire_begin(&w.wire, &w.member, &w.heap.alloc, &w.heap.alloc);
+    return 0;
+}
+
+static int end(void **state)
+{
+    wire_cut(&w.wire);
+    wire_end(&w.wire);
+    rpc_hub_free(w.member.hub);
+    mvcc_free(w.member.mvcc);
+    fake_backend_deinit(&w.store);
+    test_heap_check_empty(&w.heap);
+    return 0;
+}
+
+/* Requests, as protobuf. */
+static const char KEY[] = "\n\1k";
+static const char LEASE[] = "\10\2";
+static const char WATCH_KEY[] = "\n\3\n\1k";
+static const char WATCH_QUIET_KEY[] = "\n\3\n\1q";
+
+static void a_refusal_is_held(void **state)
+{
+    isolate(ISOLATED);
+    const struct call *c = start(DELETE, GO, KEY);
+    answer(E_STEPPED_ASIDE);
+    pass_ms(HOLD_MS - 1);
+    assert_string_equal(c->text, "");
+    pass_ms(1);
+    assert_string_equal(c->text, "there is no connection available");
+}
+
+static void a_held_call_is_served_when_the_isolation_ends(void **state)
+{
+    isolate(ISOLATED);
+    const struct call *c = start(DELETE, GO, KEY);
+    answer(E_STEPPED_ASIDE);
+    isolate((struct node_isolation){0});
+    pass_ms(1);
+    answer(E_PERMISSION_DENIED);
+    assert_string_equal(c->text, err_text(E_PERMISSION_DENIED));
+}
+
+static void a_write_that_raft_has_had_is_not_repeated(void **state)
+{
+    isolate(ISOLATED);
+    const struct call *c = start(DELETE, GO, KEY);
+    w.asked->waiter.term = 2;
+    answer(E_STEPPED_ASIDE);
+    assert_string_equal(c->text, err_text(E_STEPPED_ASIDE));
+}
+
+static void other_clients_do_not_move(void **state)
+{
+    isolate(ISOLATED);
+    for (unsigned traits = 0; traits <= PLAIN_GRPC_GO; traits += PLAIN_GRPC_GO) {
+        const struct call *c = start(DELETE, traits, KEY);
+        assert_false(w.asked->waiter.moves);
+        answer(E_STEPPED_ASIDE);
+        assert_string_equal(c->text, err_text(E_STEPPED_ASIDE));
+    }
+}
+
+static void a_call_that_keeps_coming_back_waits_here(void **state)
+{
+    isolate(ISOLATED);
+    for (int tries = 0; tries < 100; tries++) {
+        (void)start(DELETE, GO, KEY);
+        const bool moves = w.asked->waiter.moves;
+        assert_int_equal(moves, tries < 19);
+        answer(moves ? E_STEPPED_ASIDE : E_DEADLINE_EXCEEDED);
+        pass_ms(25 + (moves ? HOLD_MS : 100 * HOLD_MS));
+    }
+    (void)start(DELETE, GO, "\n\1z");
+    assert_true(w.asked->waiter.moves);
+    answer(E_STOPPED);
+}
+
+static void every_stream_that_requires_a_leader_ends_without_one(void **state)
+{
+    const struct call *calls[] = {start(WATCH, WANTS_LEADER, WATCH_KEY),
+                                  start(WATCH, WANTS_LEADER, NULL),
+                                  start(KEEP_ALIVE, GO | WANTS_LEADER, NULL)};
+    const struct call *plain = start(KEEP_ALIVE, GO, NULL);
+    w.leaderless = true;
+    isolate(ISOLATED);
+    pass_ms(E_MS);
+    assert_string_equal(calls[0]->text, "");
+    isolate(STARVED);
+    pass_ms(HOLD_MS);
+    for (size_t i = 0; i < 3; i++)
+        assert_string_equal(calls[i]->text, err_text(E_NO_LEADER));
+    assert_string_equal(plain->text, "");
+}
+
+static void renewals_move_unless_the_leader_answers_them(void **state)
+{
+    isolate(LEFT_OUT);
+    for (int answered = 0; answered < 2; answered++) {
+        const struct call *c = start(KEEP_ALIVE, GO | WANTS_LEADER, LEASE);
+        pass_ms(E_MS);
+        pass_ms(E_MS);
+        assert_string_equal(c->text, answered ? "" : err_text(E_STEPPED_ASIDE));
+        answer(0);
+    }
+}
+
+static void a_plain_watch_moves_only_if_it_can_resume(void **state)
+{
+    const struct call *busy = start(WATCH, GO, WATCH_KEY);
+    const struct call *quiet = start(WATCH, GO, WATCH_KEY);
+    const struct call *others[] = {start(WATCH, 0, WATCH_KEY), start(WATCH, GO | TOKEN, WATCH_KEY)};
+    say(quiet, WATCH_QUIET_KEY);
+    mvcc_entry_begin(w.member.mvcc);
+    assert_int_equal(mvcc_write_put(w.member.mvcc, bytes_str("k"), bytes_str("v"), 0, NULL), 0);
+    mvcc_entry_seal(w.member.mvcc, 1, 2);
+    rpc_hub_publish(w.member.hub, &(struct loop_batch){0});
+    atomic_store(&w.node.others_compacted, 2);
+    isolate(STARVED);
+    pass_ms(E_MS);
+    assert_string_equal(busy->text, "");
+    isolate(LEFT_OUT);
+    pass_ms(E_MS);
+    assert_string_equal(busy->text, err_text(E_STEPPED_ASIDE));
+    assert_string_equal(quiet->text, "");
+    assert_int_equal(grpc_client_send(quiet->grpc, bytes_of("\x1a", 2)), 0); /* progress */
+    settle();
+    pass_ms(E_MS);
+    assert_string_equal(quiet->text, err_text(E_STEPPED_ASIDE));
+    assert_string_equal(others[0]->text, "");
+    assert_string_equal(others[1]->text, "");
+}
+
+int main(void)
+{
+#define CASE(name) cmocka_unit_test_setup_teardown(name, begin, end)
+    const struct CMUnitTest tests[] = {
+        CASE(a_refusal_is_held),
+        CASE(a_held_call_is_served_when_the_isolation_ends),
+        CASE(a_write_that_raft_has_had_is_not_repeated),
+        CASE(other_clients_do_not_move),
+        CASE(a_call_that_keeps_coming_back_waits_here),
+        CASE(every_stream_that_requires_a_leader_ends_without_one),
+        CASE(renewals_move_unless_the_leader_answers_them),
+        CASE(a_plain_watch_moves_only_if_it_can_resume),
+    };
+    return cmocka_run_group_tests_name("rpc/failover", tests, NULL, NULL);
+}
