@@ -43,6 +43,7 @@ struct mvcc_opts {
     const struct backend *backend;
     size_t run_bytes_max; /* when a run counts as full; 0: RUN_BYTES_MAX */
     size_t portion_rows;  /* that a compaction removes in one commit at most; 0: as many as fit */
+    bool compaction_reads_all; /* also the rows that stay, whose hash it knows */
     const struct log *log;
     uint64_t seed; /* of the hash table used while loading; any value, best an unknown one */
     /* At the end of a load, once for each key whose newest row has a lease; borrows `key`. May be NULL. */

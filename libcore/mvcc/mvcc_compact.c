@@ -6,7 +6,8 @@
  * one, and stays (upstream loses it).
  *
  * The lister reads rows and parses them without the lock, then looks up a batch under it: no page fault is ever
- * waited for with the lock held. */
+ * waited for with the lock held.
+ * It skips stretches without a deletion (mvcc/mvcc_stretch_int.h). */
 #include "base/crc32c.h"
 #include "mvcc/mvcc_int.h"
 #include "pb/kv.h"
@@ -24,6 +25,7 @@ enum {
     LONG_COPIED_BYTES_MIN = 512 * 1024,
     LONG_COPIED_SHARE = 64,
     DAMAGED_ROWS_MAX = 256, /* in one compaction; each costs a scan of the index */
+    MARK_KEYS = 256,        /* checked for stale stretches, in one hold of the lock */
     SCAN_KEYS = 4096        /* of that scan, in one hold of the lock */
 };
 
@@ -48,7 +50,9 @@ struct mvcc_compact {
     bool remember;
     /* the lister's */
     struct mvcc_keep keep;
-    struct mvcc_rev next; /* where to read on */
+    struct mvcc_stretches known, made; /* by the last job, and by this one */
+    bool marked;                       /* the stale ones of `known` */
+    struct mvcc_rev next;              /* where to read on */
     struct mvcc_portion *open;
     uint32_t charged;    /* rows that count against the limit of the open portion */
     size_t copied_bytes; /* an estimate of what its commit will copy */
@@ -59,7 +63,7 @@ struct mvcc_compact {
     uint32_t damaged_count; /* of rows, which `crc` lacks */
     bool listed;
     /* the apply actor's */
-    uint8_t *key; /* where pruning goes on */
+    uint8_t *key; /* where pruning continues, and before that the lister's marking */
     size_t key_len, key_cap;
     bool pruning, pruned;
 };
@@ -95,11 +99,81 @@ int mvcc_compact_begin(struct mvcc *m, struct mvcc_compact **out)
     c->remember = mark->remember;
     c->keep = (struct mvcc_keep){.rev = mark->rev, .tombs = true, .known = mark->prev < 0};
     c->crc = crc32c(bytes_str(table_name(TABLE_KEY)));
+    c->known = m->stretches;
+    m->stretches = (struct mvcc_stretches){0};
+    c->marked = c->known.all.len == 0;
+    mvcc__stretches_init(&c->made, m->alloc, c->rev, c->crc);
     m->mark_count--;
     memmove(m->marks, m->marks + 1, m->mark_count * sizeof m->marks[0]);
     m->job = c;
     *out = c;
     return 0;
+}
+
+/* --- skipping --- */
+
+/* Returns the item at `p`, or NULL after the last. Of a leaf that has not changed since the last
+ * compaction it returns only the last item, so that a walk counts the leaf as one key. */
+static struct mvcc_item *walk_item(const struct mvcc_compact *c, struct mvcc_path *p)
+{
+    if (mvcc__tree_item(&p->leaf, &p->slot) == NULL) return NULL;
+    if (p->leaf->sum.mod_max < c->known.rev) p->slot = p->leaf->count - 1;
+    return p->leaf->items[p->slot];
+}
+
+static int mark_stale(struct mvcc_compact *c)
+{
+    struct mvcc *m = c->m;
+    struct mvcc_path p;
+    int rc = 0;
+    ASSERT(c->known.rev < c->rev);
+    mvcc__read_lock(m);
+    mvcc__tree_seek(&m->tree, bytes_of(c->key, c->key_len), &p);
+    const struct mvcc_item *it = walk_item(c, &p);
+    for (size_t seen = 0; it != NULL && seen < MARK_KEYS; seen++) {
+        mvcc__stretches_mark(&c->known, it, c->rev);
+        p.slot++;
+        it = walk_item(c, &p);
+    }
+    c->marked = it == NULL;
+    if (c->marked) {
+        c->key_len = 0;
+    } else {
+        rc = mvcc__key_copy(m->alloc, mvcc__item_key(it), &c->key, &c->key_len, &c->key_cap);
+    }
+    mvcc__read_unlock(m);
+    return rc;
+}
+
+/* Passes the stretches that stay whole from `c->next` on. Returns true if there were any. */
+static bool skip_known(struct mvcc_compact *c)
+{
+    for (bool skipped = false;; skipped = true) {
+        const struct mvcc_stretch *s = mvcc__stretches_at(&c->known, c->next);
+        if (s == NULL) return skipped;
+        mvcc__stretches_add(&c->made, *s, c->crc);
+        c->crc = crc32c_combine(c->crc, s->crc, s->bytes);
+        c->passed_bytes += s->bytes;
+        c->next = s->end;
+    }
+}
+
+/* A batch also ends before a stretch that can be skipped. */
+static bool batch_takes(struct mvcc_compact *c, const struct mvcc_batch *b, size_t room)
+{
+    if (!mvcc__batch_takes(b, room)) return false;
+    if (b->count == 0) return true;
+    const struct mvcc_rev last = b->rows[b->count - 1].rev;
+    return mvcc__stretches_at(&c->known, (struct mvcc_rev){last.main, last.sub + 1}) == NULL;
+}
+
+/* Called before the row is hashed. A row that is in this hash but not in the next spoils a sum. */
+static void sum_up(struct mvcc_compact *c, const struct mvcc_batch_row *row, bool kept)
+{
+    const struct mvcc_stretch one = {
+        .end = c->next, .bytes = REV_KEY_BYTES + row->kv_bytes, .rows = 1, .stale = row->tomb};
+    if (kept) mvcc__stretches_add(&c->made, one, c->crc);
+    c->made.open.stale |= !kept && (row->rev.main > c->prev || c->keep.empty);
 }
 
 /* --- listing --- */
@@ -186,6 +260,7 @@ static void list_batch(struct mvcc_compact *c, const struct mvcc_batch *b)
         const struct mvcc_batch_row *row = &b->rows[i];
         const bool kept = list_row(c, row);
         count_copies(c, row, kept);
+        sum_up(c, row, kept);
         /* A configured limit paces the reading too, so it counts the rows that stay. */
         c->charged += !kept || c->m->portion_rows != 0;
         c->crc = mvcc__hash_row(c->crc, b, i, c->prev, kept || c->keep.empty);
@@ -193,19 +268,26 @@ static void list_batch(struct mvcc_compact *c, const struct mvcc_batch *b)
     if (c->m->portion_rows == 0 && copies_enough(c)) c->charged = portion_max(c);
 }
 
+static int seek_next(const struct mvcc_compact *c, struct backend_cursor *cur, struct bytes *k,
+                     struct bytes *v)
+{
+    uint8_t key[REV_KEY_TOMB_BYTES];
+    return c->m->backend->seek(cur, mvcc__rev_key(c->next.main, c->next.sub, false, key), k, v);
+}
+
 /* Decompresses nothing: a compressed row brings the checksum of its bytes along. */
 static int list_rows(struct mvcc_compact *c, struct backend_cursor *cur, struct mvcc_batch *b,
                      size_t rows_max, struct errmsg *em)
 {
     const struct backend_brief *brief = backend_cursor_brief(c->m->backend, cur);
-    uint8_t key[REV_KEY_TOMB_BYTES];
     struct bytes k, v;
-    int rc = c->m->backend->seek(cur, mvcc__rev_key(c->next.main, c->next.sub, false, key), &k, &v);
+    (void)skip_known(c);
+    int rc = seek_next(c, cur, &k, &v);
     size_t done = 0;
     while (rc == 0 && done < rows_max && c->charged < portion_max(c)) {
         size_t room = portion_room(c);
         mvcc__batch_reset(b);
-        while (rc == 0 && mvcc__batch_takes(b, room)) {
+        while (rc == 0 && batch_takes(c, b, room)) {
             const struct backend_brief kv = brief != NULL ? *brief : backend_brief_of(v);
             rc = mvcc__batch_add(b, k, &kv, c->rev, em);
             if (rc == 0) rc = c->m->backend->next(cur, &k, &v);
@@ -214,6 +296,7 @@ static int list_rows(struct mvcc_compact *c, struct backend_cursor *cur, struct 
         mvcc__batch_look_up(c->m, b, c->rev, c->rev);
         list_batch(c, b);
         done += b->count;
+        if (rc == 0 && skip_known(c)) rc = seek_next(c, cur, &k, &v);
     }
     /* As upstream, the last portion is the first one that is not full. */
     if (rc == E_NOTFOUND) return c->charged == portion_max(c);
@@ -306,8 +389,8 @@ int mvcc_compact_list(struct mvcc_compact *c, size_t rows_max, struct mvcc_porti
 {
     ASSERT(!c->listed);
     *portion = NULL;
-    if (!c->keep.known) {
-        int rc = mvcc__keep_scan(c->m, &c->keep, rows_max);
+    if (!c->keep.known || !c->marked) {
+        int rc = c->marked ? mvcc__keep_scan(c->m, &c->keep, rows_max) : mark_stale(c);
         return rc < 0 ? rc : 1;
     }
     int rc = portion_need(c);
@@ -317,6 +400,7 @@ int mvcc_compact_list(struct mvcc_compact *c, size_t rows_max, struct mvcc_porti
         c->open->finished = c->rev;
         c->open->sum = (struct mvcc_compact_sum){.rows = c->gone_count,
                                                  .hash = c->damaged_count == 0 ? c->crc : 0};
+        mvcc__stretches_close(&c->made, c->crc);
         c->listed = true;
     }
     if (rc == 0 || c->charged == portion_max(c)) portion_give(c, portion);
@@ -389,7 +473,7 @@ static int prune_stretch(struct mvcc_compact *c, size_t keys_max, size_t *seen, 
     struct mvcc_path p;
     mvcc__tree_seek(&m->tree, bytes_of(c->key, c->key_len), &p);
     for (;; p.slot++, ++*seen) {
-        struct mvcc_item *it = mvcc__tree_item(&p.leaf, &p.slot);
+        struct mvcc_item *it = walk_item(c, &p);
         *end = it == NULL;
         if (it == NULL) return 0;
         struct mvcc_item_change ch = {0};
@@ -445,6 +529,10 @@ void mvcc_compact_end(struct mvcc_compact *c)
         hash_remember(m, (struct mvcc_hash_answer){
                              .hash = c->crc, .compact_rev = c->prev, .hash_rev = c->rev});
     }
+    if (!m->compaction_reads_all && !c->made.lost && c->damaged_count == 0) {
+        m->stretches = c->made;
+        c->made = (struct mvcc_stretches){0};
+    }
     m->finished = c->rev;
     mvcc_compact_abandon(c);
 }
@@ -455,6 +543,8 @@ void mvcc_compact_abandon(struct mvcc_compact *c)
     struct mvcc *m = c->m;
     m->job = NULL;
     mvcc_portion_free(c->open);
+    mvcc__stretches_deinit(&c->known);
+    mvcc__stretches_deinit(&c->made);
     alloc_free(m->alloc, c->keep.key, c->keep.key_cap);
     alloc_free(m->alloc, c->key, c->key_cap);
     alloc_free(m->alloc, c, sizeof *c);

@@ -20,6 +20,7 @@
 #include "mvcc/mvcc.h"
 #include "mvcc/mvcc_index_int.h"
 #include "mvcc/mvcc_run_int.h"
+#include "mvcc/mvcc_stretch_int.h"
 #include "mvcc/view.h"
 
 /* --- pins (mvcc_pin.c) --- */
@@ -110,6 +111,8 @@ struct mvcc {
     struct mvcc_mark marks[MARKS_MAX];
     uint32_t mark_count;
     struct mvcc_compact *job;
+    bool compaction_reads_all;
+    struct mvcc_stretches stretches;                  /* of the last job; the next one takes them */
     struct mvcc_hash_answer hashes[MVCC_HASHES_KEPT]; /* newest first */
     uint32_t hash_count;
 };

@@ -70,6 +70,7 @@ static void store_init(struct mvcc *m, const struct mvcc_opts *opts)
     m->backend = opts->backend;
     m->log = opts->log;
     m->portion_rows = opts->portion_rows;
+    m->compaction_reads_all = opts->compaction_reads_all;
     m->run_bytes_max = opts->run_bytes_max == 0 ? RUN_BYTES_MAX : opts->run_bytes_max;
     m->tree.alloc = opts->alloc;
     m->finished = -1;

@@ -51,6 +51,7 @@ void mvcc_free(struct mvcc *m)
     mvcc__load_free(m);
     mvcc__tree_free(&m->tree);
     mvcc__sums_free(m);
+    mvcc__stretches_deinit(&m->stretches);
     mvcc__pair_unref(m->pair);
     mvcc__pair_unref(m->next_pair);
     mvcc__pins_free(m);

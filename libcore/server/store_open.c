@@ -66,6 +66,8 @@ static int tables_new(struct server *s, struct loader *l)
                  .portion_rows = portion_rows},
         .heartbeat_ms = c->heartbeat_interval,
         .election_ms = c->election_timeout};
+    /* The check is meant to find what has changed in the file, and the limit counts all rows. */
+    o.mvcc.compaction_reads_all = config_gate(c, "CompactHashCheck") || portion_rows != 0;
     if (config_gate(c, "LeaseCheckpoint")) o.leases.checkpoint_interval_ns = CHECKPOINT_NS;
     os_rand.fill(os_rand.arg, o.leases.hash_seed, sizeof o.leases.hash_seed);
     os_rand.fill(os_rand.arg, &o.mvcc.seed, sizeof o.mvcc.seed);

@@ -1,0 +1,127 @@
+/* A compaction skips the rows that stay, and has the result of one that reads them all. */
+#include "base/prng.h"
+#include "mvcc_kit.h"
+
+enum { KEYS = 1500, STRETCH_ROWS = 64 };
+
+static size_t rows_read;
+static int (*plain_next)(struct backend_cursor *, struct bytes *, struct bytes *);
+
+static int counted_next(struct backend_cursor *c, struct bytes *key, struct bytes *value)
+{
+    rows_read++;
+    return plain_next(c, key, value);
+}
+
+static void change(struct kit *k, uint64_t number, bool deletes)
+{
+    char key[24];
+    (void)snprintf(key, sizeof key, "k%u", (unsigned)number);
+    if (deletes) {
+        kit_erase(k, S(key), BYTES_EMPTY);
+    } else {
+        kit_write(k, key, key);
+    }
+}
+
+static void put(struct kit *k, uint64_t number)
+{
+    mvcc_entry_begin(k->m);
+    change(k, number, false);
+    kit_seal(k);
+}
+
+/* Returns the compaction's hash. */
+static uint32_t compact(struct kit *k, int64_t back)
+{
+    struct mvcc_hash_answer hashes[MVCC_HASHES_KEPT];
+    const int64_t rev = mvcc_revision(k->m) - back;
+    assert_int_equal(kit_compact(k, rev), 0);
+    kit_commit(k);
+    rows_read = 0;
+    assert_true(kit_work(k));
+    assert_true(mvcc_hash_remembered(k->m, hashes) > 0);
+    assert_int_equal(hashes[0].hash_rev, rev);
+    return hashes[0].hash;
+}
+
+static void fill(struct kit *k, bool reads_all)
+{
+    kit_prepare(k);
+    plain_next = k->backend.face.next;
+    k->backend.face.next = counted_next;
+    k->opts.compaction_reads_all = reads_all;
+    kit_open(k);
+    for (uint64_t i = 0; i < KEYS; i++)
+        put(k, i * 7 % KEYS);
+    compact(k, 0);
+}
+
+static size_t rows_read_for_one_deletion(bool reads_all)
+{
+    struct kit k;
+    fill(&k, reads_all);
+    put(&k, 700);
+    compact(&k, 0);
+    assert_int_equal(fake_backend_count(&k.backend, TABLE_KEY), KEYS);
+    kit_deinit(&k);
+    return rows_read;
+}
+
+static void one_deletion_reads_one_stretch(void **state)
+{
+    assert_in_range(rows_read_for_one_deletion(false), 1, STRETCH_ROWS + 1);
+}
+
+static void all_rows_are_read_on_request(void **state)
+{
+    assert_int_equal(rows_read_for_one_deletion(true), KEYS + 1);
+}
+
+/* A few transactions, on hot keys or on any; rarely, the deletion of many keys or of all. */
+static uint32_t random_round(struct kit *k, uint64_t round)
+{
+    struct prng dice;
+    prng_init(&dice, round);
+    for (int i = 0; i < 3; i++)
+        put(k, prng_below(&dice, KEYS));
+    for (uint64_t entries = prng_below(&dice, 6); entries > 0; entries--) {
+        mvcc_entry_begin(k->m);
+        const uint64_t keys = prng_below(&dice, 2) == 0 ? 4 : KEYS;
+        for (uint64_t n = 1 + prng_below(&dice, 3); n > 0; n--) {
+            const bool deletes = prng_below(&dice, 3) == 0;
+            change(k, prng_below(&dice, keys), deletes);
+        }
+        kit_seal(k);
+    }
+    mvcc_entry_begin(k->m);
+    if (round % 100 == 50) kit_erase(k, S("k"), S(round < 200 ? "k3" : "l"));
+    kit_seal(k);
+    return compact(k, round == 250 ? 0 : (int64_t)prng_below(&dice, 3));
+}
+
+static void skipping_changes_neither_hash_nor_rows_nor_index(void **state)
+{
+    struct kit skips;
+    struct kit reads;
+    fill(&skips, false);
+    fill(&reads, true);
+    for (uint64_t round = 0; round < 300; round++) {
+        assert_int_equal(random_round(&skips, round), random_round(&reads, round));
+        assert_int_equal(fake_backend_count(&skips.backend, TABLE_KEY),
+                         fake_backend_count(&reads.backend, TABLE_KEY));
+        assert_int_equal(mvcc_key_count(skips.m), mvcc_key_count(reads.m));
+    }
+    kit_deinit(&skips);
+    kit_deinit(&reads);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(one_deletion_reads_one_stretch),
+        cmocka_unit_test(all_rows_are_read_on_request),
+        cmocka_unit_test(skipping_changes_neither_hash_nor_rows_nor_index),
+    };
+    return cmocka_run_group_tests_name("mvcc/stretch", tests, NULL, NULL);
+}
