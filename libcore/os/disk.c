@@ -1,8 +1,8 @@
 /* env/disk.h over Linux system calls.
  *
- * Reads and writes are positional, so threads may share a handle, but for a stream. A failed fdatasync
- * is not tried again, not even after EINTR: what the kernel then says about the earlier pages is
- * not known. */
+ * Reads and writes are positional, so threads may share a handle, but for a stream or one with
+ * direct writes. A failed fdatasync is not tried again, not even after EINTR: what the kernel
+ * then says about the earlier pages is not known. */
 #include "os/disk.h"
 
 #include <dirent.h>
@@ -10,12 +10,15 @@
 #include <fcntl.h>
 #include <fts.h>
 #include <limits.h>
+#include <linux/magic.h>
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/file.h>
 #include <sys/stat.h>
+#include <sys/statfs.h>
 #include <sys/statvfs.h>
+#include <sys/sysmacros.h>
 #include <unistd.h>
 
 #include "base/assert.h"
@@ -38,6 +41,8 @@ enum { ZEROS_BYTES = 64 * 1024, STAT_BLOCK_BYTES = 512 };
 struct disk_file {
     int fd;
     bool stream, paced;
+    bool direct;    /* the descriptor has O_DIRECT */
+    bool no_direct; /* it is not to get it again */
     uint64_t pause_ns;
     uint64_t sent_bytes; /* of a stream: handed to the device */
     uint64_t end_bytes;  /* unless it is paced: written */
@@ -101,11 +106,20 @@ static void disk_close(void *arg, struct disk_file *f)
     alloc_free(&os_heap, f, sizeof *f);
 }
 
+/* The flag stays from one direct write to the next. Its removal cannot fail. */
+static void set_direct(struct disk_file *f, bool direct)
+{
+    if (f->direct == direct) return;
+    f->direct = fcntl(f->fd, F_SETFL, direct ? O_DIRECT : 0) == 0 && direct;
+    f->no_direct |= f->direct != direct;
+}
+
 static int disk_read(void *arg, struct disk_file *f, uint64_t offset, void *data, size_t len,
                      size_t *got)
 {
     (void)arg;
     size_t done = 0;
+    set_direct(f, false);
     while (done < len) {
         ssize_t n = pread(f->fd, (char *)data + done, len - done, (off_t)(offset + done));
         if (n < 0 && errno == EINTR) continue;
@@ -172,6 +186,7 @@ static int disk_write(void *arg, struct disk_file *f, uint64_t offset, struct by
 {
     (void)arg;
     size_t done = 0;
+    set_direct(f, false);
     while (done < data.len) {
         ssize_t n = pwrite(f->fd, data.data + done, data.len - done, (off_t)(offset + done));
         if (n < 0 && errno == EINTR) continue;
@@ -180,6 +195,46 @@ static int disk_write(void *arg, struct disk_file *f, uint64_t offset, struct by
         done += (size_t)n;
     }
     return f->stream ? stream_grown(f, offset + data.len) : 0;
+}
+
+/* Returns the least that the device writes without reading first, up to a page. A partition has the
+ * queue of its parent. */
+static size_t device_block(dev_t device)
+{
+    char path[96];
+    char text[16] = "";
+    int fd = -1;
+    for (int up = 0; up < 2 && fd < 0; up++) {
+        (void)snprintf(path, sizeof path, "/sys/dev/block/%u:%u/%squeue/minimum_io_size",
+                       major(device), minor(device), up ? "../" : "");
+        fd = open_retry(path, O_RDONLY | O_CLOEXEC, 0);
+    }
+    if (fd < 0) return DISK_PAGE_BYTES;
+    const bool sectors = read(fd, text, sizeof text - 1) > 0 && strcmp(text, "512\n") == 0;
+    (void)close(fd);
+    return sectors ? 512 : DISK_PAGE_BYTES;
+}
+
+/* Only ext4 and XFS are known to overwrite in place, and to keep cached readers up to date. */
+static size_t disk_direct_block(void *arg, struct disk_file *f)
+{
+    struct statfs fs;
+    struct stat st;
+    if (f->no_direct || fstatfs(f->fd, &fs) != 0 || fstat(f->fd, &st) != 0) return 0;
+    f->no_direct = fs.f_type != EXT4_SUPER_MAGIC && fs.f_type != XFS_SUPER_MAGIC;
+    return f->no_direct ? 0 : device_block(st.st_dev);
+}
+
+/* What the file system refuses, or a short write leaves, goes through the page cache. */
+static int disk_write_direct(void *arg, struct disk_file *f, uint64_t offset, struct bytes data)
+{
+    set_direct(f, !f->no_direct);
+    const ssize_t n = pwrite(f->fd, data.data, data.len, (off_t)offset);
+    if (n == (ssize_t)data.len) return 0;
+    if (n < 0 && errno != EINVAL && errno != EINTR) return err_from_errno(errno);
+    f->no_direct |= n < 0 && errno == EINVAL;
+    const size_t done = n < 0 ? 0 : (size_t)n;
+    return disk_write(arg, f, offset + done, bytes_of(data.data + done, data.len - done));
 }
 
 static int disk_datasync(void *arg, struct disk_file *f)
@@ -234,6 +289,7 @@ static int write_zeros(struct disk_file *f, uint64_t from, uint64_t to)
     static const uint8_t zeros[ZEROS_BYTES];
     struct disk_file plain = {.fd = f->fd};
     int rc = 0;
+    set_direct(f, false);
     for (; from < to && rc == 0; from += sizeof zeros) {
         size_t n = to - from < sizeof zeros ? (size_t)(to - from) : sizeof zeros;
         rc = disk_write(NULL, &plain, from, bytes_of(zeros, n));
@@ -428,6 +484,8 @@ static const struct disk real = {
     .space = disk_space,
     .own_tree_like = disk_own_tree_like,
     .prefetch = disk_prefetch,
+    .direct_block = disk_direct_block,
+    .write_direct = disk_write_direct,
     .arg = NULL,
 };
 

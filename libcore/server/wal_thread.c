@@ -148,6 +148,7 @@ static int serve(struct server *s, struct list *waiting, struct list *batch, str
     mutex_lock(&s->space.mutex);
     server__disk_enter(s, &s->wal.calls);
     rc = server__space_tend(s, idle, em);
+    if (rc == 0 && idle) rc = wal_zero_ahead(s->wal.writer.wal, em);
     server__disk_leave(&s->wal.calls);
     mutex_unlock(&s->space.mutex);
     return rc;

@@ -140,6 +140,11 @@ int wal_sync(struct wal *w, struct errmsg *em);
  * moments of the WAL thread. Errors: E_NOSPACE and others of the disk; `w` is as before. */
 int wal_prepare_next(struct wal *w, struct errmsg *em);
 
+/* Writes zeros after the last record if recent batches were small, so that the next ones can bypass
+ * the page cache. Usually does nothing. For idle moments of the WAL thread.
+ * Errors: E_IO; `w` takes no more. A full disk is not an error. */
+int wal_zero_ahead(struct wal *w, struct errmsg *em);
+
 /* ---- disk space: a full disk is met here, where it leaves the handle usable ---- */
 
 /* Makes sure that records with `data_bytes` in all, `record_count` of them, can be written without

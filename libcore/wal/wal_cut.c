@@ -94,6 +94,7 @@ static void adopt_next(struct wal *w)
     w->segs.v[w->segs.count++] = s;
     w->next = NULL;
     w->offset = 0;
+    w->zeroed = 0;
     w->allocated = w->next_bytes;
 }
 

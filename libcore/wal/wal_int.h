@@ -12,6 +12,8 @@ enum {
     WAL__SECTOR_BYTES = 512, /* what a disk writes whole; the torn-write test goes by it */
     WAL__PAGE_BYTES = 4096,  /* what an overflowing buffer is cut to */
     WAL__BUFFER_BYTES = 128 * 1024,
+    /* One page each for alignment, a repeated block, an overflow, and the zeros of a last block. */
+    WAL__MEMORY_BYTES = WAL__BUFFER_BYTES + 4 * WAL__PAGE_BYTES,
     WAL__NAME_BYTES_MAX = 64,
     WAL__FRAME_BYTES = 8 /* the length word */
 };
@@ -103,7 +105,9 @@ struct wal {
     struct wal_opts o;
     struct wal_path dir;
     struct wal__segments segs; /* those whose locks are held; the last one is being written */
-    uint8_t *buffer;           /* WAL__BUFFER_BYTES + WAL__PAGE_BYTES */
+    uint8_t *memory;           /* WAL__MEMORY_BYTES */
+    uint8_t *blocks;           /* the first page boundary in it */
+    uint8_t *buffer;           /* WAL__BUFFER_BYTES + WAL__PAGE_BYTES, starting in that page */
     size_t buffered;
     uint64_t offset;    /* of the file, behind what was handed to the disk */
     uint64_t allocated; /* length of the file; `offset` passes it when nothing was reserved */
@@ -116,10 +120,14 @@ struct wal {
     uint64_t next_bytes;    /* its length */
     unsigned next_count;    /* prepared so far; its parity names the file */
     uint64_t written_bytes;
-    bool sync_due; /* see wal_sync_due() */
-    bool unsynced; /* something was handed to the disk or the buffer since the last sync */
-    bool put_off;  /* there was no room for the next segment */
-    bool failed;   /* takes no more */
+    uint64_t synced_bytes; /* `written_bytes` at the last sync */
+    uint64_t recent_bytes; /* a decaying sum of the bytes of each sync */
+    uint64_t zeroed;       /* the end of the zeros that were written ahead, or 0 */
+    size_t block_bytes;    /* of direct writes */
+    bool sync_due;         /* see wal_sync_due() */
+    bool unsynced;         /* something was handed to the disk or the buffer since the last sync */
+    bool put_off;          /* there was no room for the next segment */
+    bool failed;           /* takes no more */
 };
 
 /* Behind the last record of the last segment. */
@@ -164,6 +172,15 @@ bool wal__lacks_space(const struct wal_opts *o, const char *dir, uint64_t bytes)
 int wal__zero_tail(struct wal *w, struct errmsg *em);
 /* Deletes the prepared segment, if any. */
 void wal__drop_next(struct wal *w);
+
+/* ---- direct writes (wal_direct.c) ---- */
+
+/* Returns true if the buffer is to be written by wal__write_direct(). */
+bool wal__is_direct(const struct wal *w);
+/* Writes the buffer; the caller then advances `offset` and empties it. Errors: of the disk. */
+int wal__write_direct(struct wal *w);
+/* Counts a sync into the average size of a batch. */
+void wal__note_batch(struct wal *w);
 
 static inline bool wal__all_zero(const uint8_t *p, size_t n)
 {

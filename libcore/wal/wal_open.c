@@ -10,8 +10,9 @@ static int wal_fill(struct wal *w, const char *dir, struct bytes metadata)
     size_t len = strlen(dir);
     if (len >= sizeof w->dir.text) return E_TOOBIG;
     memcpy(w->dir.text, dir, len + 1);
-    w->buffer = alloc_new(w->o.alloc, WAL__BUFFER_BYTES + WAL__PAGE_BYTES);
-    if (w->buffer == NULL) return E_NOMEM;
+    w->memory = alloc_new(w->o.alloc, WAL__MEMORY_BYTES);
+    if (w->memory == NULL) return E_NOMEM;
+    w->buffer = w->blocks = w->memory + -(uintptr_t)w->memory % WAL__PAGE_BYTES;
     if (metadata.len == 0) return 0;
     w->metadata = alloc_new(w->o.alloc, metadata.len);
     if (w->metadata == NULL) return E_NOMEM;
@@ -41,7 +42,7 @@ void wal__free(struct wal *w)
     if (w->next != NULL) w->o.disk->close(w->o.disk->arg, w->next);
     wal__segments_close(&w->segs, w->o.disk);
     wal__segments_deinit(&w->segs);
-    alloc_free(a, w->buffer, WAL__BUFFER_BYTES + WAL__PAGE_BYTES);
+    alloc_free(a, w->memory, WAL__MEMORY_BYTES);
     alloc_free(a, w->metadata, w->metadata_len);
     alloc_free(a, w, sizeof *w);
 }

@@ -111,6 +111,7 @@ void wal_shrink(struct wal *w, uint64_t keep_bytes)
     if (w->failed || tail_room(w) <= keep_bytes) return;
     /* The length may be either one after an error; the shorter is the safe one to assume. */
     w->allocated = wal_offset(w) + keep_bytes;
+    w->zeroed = 0;
     (void)d->truncate(d->arg, wal__tail(w)->file, w->allocated);
 }
 

@@ -46,19 +46,27 @@ static int usable(const struct wal *w, struct errmsg *em)
 
 /* ---- the buffer ------------------------------------------------------------------------------------- */
 
+/* Accounts for a write of `bytes` that has returned `rc`. */
+static int written(struct wal *w, int rc, size_t bytes, struct errmsg *em)
+{
+    if (rc < 0) return wal__fail(w, rc, "write", em);
+    w->offset += bytes;
+    w->written_bytes += bytes;
+    return 0;
+}
+
 static int hand_over(struct wal *w, struct bytes data, struct errmsg *em)
 {
+    w->zeroed = 0;
     int rc = w->o.disk->write(w->o.disk->arg, wal__tail(w)->file, w->offset, data);
-    if (rc < 0) return wal__fail(w, rc, "write", em);
-    w->offset += data.len;
-    w->written_bytes += data.len;
-    return 0;
+    return written(w, rc, data.len, em);
 }
 
 int wal__flush(struct wal *w, struct errmsg *em)
 {
     if (w->buffered == 0) return 0;
-    int rc = hand_over(w, bytes_of(w->buffer, w->buffered), em);
+    int rc = wal__is_direct(w) ? written(w, wal__write_direct(w), w->buffered, em)
+                               : hand_over(w, bytes_of(w->buffer, w->buffered), em);
     if (rc == 0) w->buffered = 0;
     return rc;
 }
@@ -305,6 +313,7 @@ int wal_sync(struct wal *w, struct errmsg *em)
     if (w->unsynced && !w->o.unsafe_no_sync) {
         rc = w->o.disk->datasync(w->o.disk->arg, wal__tail(w)->file);
         if (rc < 0) return wal__fail(w, rc, "sync", em);
+        wal__note_batch(w);
     }
     w->unsynced = false;
     w->sync_due = false;

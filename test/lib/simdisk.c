@@ -263,6 +263,33 @@ static int sim_file_stat(void *arg, struct disk_file *f, struct disk_stat *out)
     return 0;
 }
 
+static size_t sim_direct_block(void *arg, struct disk_file *f)
+{
+    const struct simdisk *d = arg;
+    return d->direct_block_bytes;
+}
+
+static int sim_write_direct(void *arg, struct disk_file *f, uint64_t offset, struct bytes data)
+{
+    struct simdisk *d = arg;
+    struct disk_stat st;
+    (void)sim_file_stat(d, f, &st);
+    if ((offset | data.len | (uintptr_t)data.data) % d->direct_block_bytes != 0) abort();
+    if (offset + data.len > st.size_bytes) abort();
+    d->direct_count++;
+    return sim_write(d, f, offset, data);
+}
+
+void simdisk_set_direct_block(struct simdisk *d, size_t bytes)
+{
+    d->direct_block_bytes = bytes;
+}
+
+size_t simdisk_direct_count(struct simdisk *d)
+{
+    return d->direct_count;
+}
+
 static bool lock_is_held(const struct simdisk *d, const struct disk_file *by)
 {
     for (const struct disk_file *f = d->open; f != NULL; f = f->next) {
@@ -475,6 +502,8 @@ static const struct disk face = {
     .rmdir = sim_rmdir,
     .list = sim_list,
     .sync_dir = sim_sync_dir,
+    .direct_block = sim_direct_block,
+    .write_direct = sim_write_direct,
 };
 
 struct simdisk *simdisk_new(void)
@@ -482,6 +511,7 @@ struct simdisk *simdisk_new(void)
     struct simdisk *d = sim_alloc(sizeof *d);
     d->face = face;
     d->face.arg = d;
+    d->direct_block_bytes = SIMDISK_SECTOR_BYTES;
     (void)pthread_mutex_init(&d->mutex, NULL);
     (void)pthread_cond_init(&d->unlocked, NULL);
     sim_image_init(&d->base);

@@ -61,6 +61,12 @@ void simdisk_free(struct simdisk *d);
 /* Lives as long as `d`. */
 const struct disk *simdisk_face(struct simdisk *d);
 
+/* Sets the block size of direct writes, at first a sector; with 0 there are none. The trace has
+ * them as ordinary writes. One that is not aligned, or that would extend its file, aborts. */
+void simdisk_set_direct_block(struct simdisk *d, size_t bytes);
+/* Returns how many were tried. */
+size_t simdisk_direct_count(struct simdisk *d);
+
 /* --- the trace -------------------------------------------------------------------------------- */
 
 size_t simdisk_op_count(struct simdisk *d);

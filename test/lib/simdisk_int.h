@@ -75,6 +75,8 @@ struct simdisk {
     struct simdisk_fault fault;
     size_t fault_seen; /* operations counted since it was set */
     size_t fault_struck;
+    size_t direct_block_bytes;
+    _Atomic size_t direct_count;
 };
 
 void *sim_alloc(size_t bytes); /* zeroed; aborts without memory */

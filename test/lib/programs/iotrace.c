@@ -33,14 +33,17 @@
  * writes hold one lock meanwhile, so the order of records is the order of operations. Those two take long and
  * do not hold it; their from=N says how far the trace was when they began: a sync covers what has seq <= N, and
  * what was sent while it ran stands before it. A failed operation has rc=-ERRNO; a failed write may have
- * arrived in part (half: `len` says how much).
+ * arrived in part (half: `len` says how much). A failed write of zeros has the flag "zeros".
  *
  * Like Linux, a failed sync is reported once to every descriptor of the file that is open: after one, the first
  * sync through another descriptor of that file fails too.
  *
+ * Traced files appear to be on ext4, so that the WAL makes its direct writes on any file system.
+ *
  * Not seen: mmap'd stores, io_uring, sendfile and splice, and children of a process after exec without the variable. */
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/magic.h>
 #include <pthread.h>
 #include <signal.h>
 #include <stdarg.h>
@@ -51,6 +54,7 @@
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
+#include <sys/statfs.h>
 #include <sys/syscall.h>
 #include <sys/uio.h>
 #include <time.h>
@@ -331,6 +335,12 @@ static ssize_t failing_write(int fd, const struct iovec *v, int64_t offset)
     return -1;
 }
 
+static bool is_zeros(const struct iovec *v)
+{
+    const char *p = v->iov_base;
+    return v->iov_len > 0 && p[0] == 0 && memcmp(p, p + 1, v->iov_len - 1) == 0;
+}
+
 /* Called, and returns, with the lock held. */
 static ssize_t write_file(int fd, const struct iovec *v, int count, int64_t offset,
                           const char *path)
@@ -349,6 +359,7 @@ static ssize_t write_file(int fd, const struct iovec *v, int count, int64_t offs
     ssize_t n = fails ? failing_write(fd, v, offset) : raw_write(fd, v, count, offset);
     if (durable) enter();
     if (fails && trace.fail_errno == 0) r.flags = durable ? "dsync,half" : "half";
+    if (n < 0 && !durable && is_zeros(v)) r.flags = "zeros";
     r.len = n > 0 ? (size_t)n : 0;
     r.rc = n;
     put_record(&r);
@@ -515,6 +526,15 @@ int fdatasync(int fd)
 int fsync(int fd)
 {
     return any_sync(fd, SYS_fsync, "FSYNC");
+}
+
+int fstatfs(int fildes, struct statfs *buf)
+{
+    char path[PATH_MAX_BYTES];
+    const bool is_wal = watched(fildes, path) && strstr(path, ".wal") != NULL;
+    int rc = (int)syscall(SYS_fstatfs, fildes, buf);
+    if (rc == 0 && is_wal) buf->f_type = EXT4_SUPER_MAGIC;
+    return rc;
 }
 
 int ftruncate(int fd, off_t size)

@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -194,6 +195,28 @@ static void a_paced_stream_yields_to_a_device_that_is_behind(void **state)
     assert_in_range(os_disk_next_pause_ns(20 * ms, 0), 19 * ms, 20 * ms - 1);
 }
 
+/* The last length is not aligned, so a file system refuses it as if it had larger blocks. */
+static void direct_writes_mix_with_cached_reads_and_writes(void **state)
+{
+    static _Alignas(DISK_PAGE_BYTES) uint8_t page[DISK_PAGE_BYTES];
+    static const size_t LENGTHS[] = {sizeof page, sizeof page, 100};
+    const struct disk *d = os_disk();
+    struct disk_file *f = NULL;
+    char path[sizeof dir.path + 8];
+    (void)snprintf(path, sizeof path, "%s/direct", dir.path);
+    assert_int_equal(d->open(NULL, path, DISK_WRITE | DISK_CREATE, 0600, &f), 0);
+    for (size_t i = 0; i < sizeof LENGTHS / sizeof *LENGTHS; i++) {
+        uint8_t seen[3];
+        size_t got = 0;
+        memset(page, 'a' + (int)i, sizeof page);
+        assert_int_equal(d->write_direct(NULL, f, 0, bytes_of(page, LENGTHS[i])), 0);
+        if (i == 0) assert_int_equal(d->write(NULL, f, 9, bytes_str("x")), 0);
+        assert_int_equal(d->read(NULL, f, 1, seen, sizeof seen, &got), 0);
+        assert_memory_equal(seen, page, sizeof seen);
+    }
+    d->close(NULL, f);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -206,6 +229,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(descriptors_are_not_inherited, setup, teardown),
         cmocka_unit_test_setup_teardown(a_mode_can_be_exact, setup, teardown),
         cmocka_unit_test_setup_teardown(only_what_nobody_can_read_is_shrunk, setup, teardown),
+        cmocka_unit_test_setup_teardown(direct_writes_mix_with_cached_reads_and_writes, setup,
+                                        teardown),
         cmocka_unit_test(a_full_device_is_no_space),
         cmocka_unit_test(a_paced_stream_yields_to_a_device_that_is_behind),
         cmocka_unit_test(a_failed_sync_keeps_its_errno),

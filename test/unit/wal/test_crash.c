@@ -56,6 +56,9 @@ struct run {
     int rc;
 };
 
+/* Every case runs twice: through the page cache only, and with direct writes. */
+static bool direct;
+
 /* ---- the model -------------------------------------------------------------------------------------- */
 
 static void model_add(struct run *r, int64_t type, struct bytes data)
@@ -120,7 +123,7 @@ static void run_init(struct run *r, struct test_heap *heap, bool half_writes)
     simdisk_settle(r->disk);
     r->half = *r->o.disk;
     whole_write = r->half.write;
-    r->half.write = half_write;
+    r->half.write = r->half.write_direct = half_write;
     if (half_writes) r->o.disk = &r->half;
 }
 
@@ -153,6 +156,7 @@ static void step_save(struct run *r, raft_term term, size_t n, size_t bytes)
 {
     struct raft_entry e[8] = {{0}};
     struct errmsg em;
+    if (r->rc == 0 && direct) r->rc = wal_zero_ahead(r->log, &em);
     if (r->rc < 0) return;
     for (size_t i = 0; i < n; i++) {
         e[i] = (struct raft_entry){term, r->next + i, RAFT_ENTRY_NORMAL, NULL};
@@ -372,6 +376,7 @@ static void test_run_is_as_meant(void **state)
     run_all(&r);
     assert_int_equal(r.rc, 0);
     assert_int_equal(r.seq, 3);
+    assert_int_equal(simdisk_direct_count(r.disk) > 5, direct);
     assert_true(simdisk_exists(r.disk, DIR "/0.tmp") == simdisk_exists(r.disk, DIR "/1.tmp"));
     assert_false(simdisk_exists(r.disk, DIR "/0000000000000000-0000000000000000.wal"));
     run_deinit(&r);
@@ -572,5 +577,7 @@ int main(void)
         cmocka_unit_test(test_disk_that_is_full_once),
         cmocka_unit_test(test_memory_fails_at_each_allocation),
     };
-    return cmocka_run_group_tests_name("wal/crash", tests, NULL, NULL);
+    const int failed = cmocka_run_group_tests_name("wal/crash", tests, NULL, NULL);
+    direct = true;
+    return failed + cmocka_run_group_tests_name("wal/crash, direct", tests, NULL, NULL);
 }

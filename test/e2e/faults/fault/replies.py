@@ -69,7 +69,8 @@ class LogBytes:
             for c in writes:
                 _, off, data = c.what
                 content[off:off + len(data)] = data
-                spans.append((off, off + len(data), c.durable_at))
+                # Zeros that were written ahead do not make a later value durable.
+                spans.append((off, off + len(data.rstrip(b"\0")), c.durable_at))
             self.files.append((bytes(content), spans))
 
     def durable_at(self, value):

@@ -1,0 +1,99 @@
+/* Small batches bypass the page cache, into blocks that were filled with zeros a little earlier.
+ *
+ * The first write to a preallocated block changes the file system's metadata, which the sync must
+ * then write too. The zeros pay that price once for many batches. A direct write covers whole
+ * blocks: it repeats the records in the last block, and ends in zeros. The page cache sends the
+ * device the same bytes, so a power loss leaves the same states: each sector is old or new, and
+ * both have all that was synced.
+ *
+ * While `offset` < `zeroed`, `blocks` starts with the file's last partial block, and `buffer`
+ * points to its end. */
+#include "base/assert.h"
+#include "base/err.h"
+#include "base/err_kind.h"
+#include "wal/wal_int.h"
+
+enum {
+    ZEROS_BYTES = WAL__BUFFER_BYTES, /* in one write, which a request may have to wait for */
+    AHEAD_BYTES_MIN = 32 * 1024,
+    /* For larger batches, the zeros cost more than the metadata. */
+    SMALL_BATCH_BYTES_MAX = 8 * 1024,
+    AVERAGED_BATCHES = 16
+};
+
+_Static_assert((int)DISK_PAGE_BYTES == WAL__PAGE_BYTES, "the buffer is aligned for any block");
+
+static uint64_t block_end(const struct wal *w, uint64_t offset)
+{
+    ASSERT(w->block_bytes > 0);
+    return (offset + w->block_bytes - 1) / w->block_bytes * w->block_bytes;
+}
+
+bool wal__is_direct(const struct wal *w)
+{
+    return w->offset < w->zeroed && block_end(w, wal_offset(w)) <= w->allocated;
+}
+
+int wal__write_direct(struct wal *w)
+{
+    const struct disk *d = w->o.disk;
+    const size_t repeated = (size_t)(w->buffer - w->blocks);
+    const size_t used = repeated + w->buffered;
+    const size_t bytes = (size_t)block_end(w, used);
+    ASSERT(repeated == w->offset % w->block_bytes);
+    ASSERT(w->blocks + bytes <= w->memory + WAL__MEMORY_BYTES);
+    memset(w->blocks + used, 0, bytes - used);
+    int rc = d->write_direct(d->arg, wal__tail(w)->file, w->offset - repeated,
+                             bytes_of(w->blocks, bytes));
+    if (rc < 0) return rc;
+    const size_t partial = used % w->block_bytes;
+    memmove(w->blocks, w->blocks + used - partial, partial);
+    w->buffer = w->blocks + partial;
+    return 0;
+}
+
+void wal__note_batch(struct wal *w)
+{
+    ASSERT(w->written_bytes >= w->synced_bytes);
+    w->recent_bytes -= w->recent_bytes / AVERAGED_BATCHES;
+    w->recent_bytes += w->written_bytes - w->synced_bytes;
+    w->synced_bytes = w->written_bytes;
+}
+
+static bool wants_zeros(const struct wal *w)
+{
+    if (w->failed || w->o.unsafe_no_sync || w->o.disk->direct_block == NULL) return false;
+    return w->buffered == 0 && w->zeroed < w->offset + AHEAD_BYTES_MIN &&
+           w->recent_bytes / AVERAGED_BATCHES <= SMALL_BATCH_BYTES_MAX;
+}
+
+/* Reads the last partial block. Returns false if the segment gets no direct writes. */
+static bool begin_direct(struct wal *w)
+{
+    const struct disk *d = w->o.disk;
+    struct disk_file *f = wal__tail(w)->file;
+    w->block_bytes = d->direct_block(d->arg, f);
+    ASSERT(w->block_bytes <= WAL__PAGE_BYTES);
+    if (w->block_bytes == 0) return false;
+    const size_t partial = (size_t)(w->offset % w->block_bytes);
+    size_t got = 0;
+    w->buffer = w->blocks + partial;
+    return d->read(d->arg, f, w->offset - partial, w->blocks, partial, &got) == 0 && got == partial;
+}
+
+int wal_zero_ahead(struct wal *w, struct errmsg *em)
+{
+    const struct disk *d = w->o.disk;
+    if (!wants_zeros(w) || (w->offset >= w->zeroed && !begin_direct(w))) return 0;
+    const uint64_t from = w->offset < w->zeroed ? w->zeroed : block_end(w, w->offset);
+    uint64_t to = from + ZEROS_BYTES < w->allocated ? from + ZEROS_BYTES : w->allocated;
+    to -= to % WAL__PAGE_BYTES;
+    if (to <= from) return 0;
+    ASSERT(from >= w->offset);
+    uint8_t *zeros = w->blocks + WAL__PAGE_BYTES;
+    memset(zeros, 0, (size_t)(to - from));
+    int rc = d->write_direct(d->arg, wal__tail(w)->file, from, bytes_of(zeros, to - from));
+    if (rc == 0) w->zeroed = to;
+    /* However much of it was written, the range still reads as zeros. */
+    return rc == 0 || err_kind(rc) == E_NOSPACE ? 0 : wal__fail(w, rc, "write", em);
+}

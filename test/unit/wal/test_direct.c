@@ -1,0 +1,144 @@
+/* When the WAL writes directly, and that the file has the same bytes either way. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "base/err.h"
+#include "base/prng.h"
+#include "plain_heap.h"
+#include "simdisk.h"
+#include "wal/wal.h"
+
+#define SEGMENT "wal/0000000000000000-0000000000000000.wal"
+
+enum { SEGMENT_BYTES = 4000000, SMALL_BYTES = 3300, LARGE_BYTES = 200000 };
+
+struct writer {
+    struct simdisk *disk;
+    struct wal *wal;
+};
+
+static struct writer writer_open(size_t block_bytes, bool no_sync)
+{
+    struct writer w = {simdisk_new(), NULL};
+    const struct wal_opts o = {.disk = simdisk_face(w.disk),
+                               .alloc = &plain_heap,
+                               .segment_bytes = SEGMENT_BYTES,
+                               .unsafe_no_sync = no_sync};
+    simdisk_set_direct_block(w.disk, block_bytes);
+    assert_int_equal(wal_create(&o, "wal", bytes_str("id"), &w.wal, NULL), 0);
+    return w;
+}
+
+static void writer_close(struct writer w)
+{
+    wal_abandon(w.wal);
+    simdisk_free(w.disk);
+}
+
+/* Syncs `count` batches of one entry, each after an idle moment. Returns the direct writes. */
+static size_t append(struct writer w, size_t count, size_t bytes)
+{
+    const size_t before = simdisk_direct_count(w.disk);
+    for (size_t i = 0; i < count; i++) {
+        const struct raft_entry e = {1, wal_last_index(w.wal) + 1, RAFT_ENTRY_NORMAL,
+                                     rcbuf_new(&plain_heap, bytes)};
+        memset(e.data->data, (int)(e.index % 255) + 1, bytes);
+        assert_int_equal(wal_zero_ahead(w.wal, NULL), 0);
+        assert_int_equal(wal_save(w.wal, NULL, &e, 1, NULL), 0);
+        assert_int_equal(wal_sync(w.wal, NULL), 0);
+        rcbuf_unref(e.data);
+    }
+    return simdisk_direct_count(w.disk) - before;
+}
+
+static void small_batches_are_direct_and_share_their_zeros(void **state)
+{
+    struct writer w = writer_open(DISK_PAGE_BYTES, false);
+    assert_int_equal(append(w, 100, SMALL_BYTES), 100 + 3);
+    writer_close(w);
+}
+
+static void large_batches_use_the_page_cache_until_small_ones_return(void **state)
+{
+    struct writer w = writer_open(DISK_PAGE_BYTES, false);
+    append(w, 20, 20000);
+    assert_int_equal(append(w, 20, 20000), 0);
+    append(w, 20, 100);
+    assert_int_equal(append(w, 20, 100), 20);
+    writer_close(w);
+}
+
+static void nothing_is_direct_without_syncs(void **state)
+{
+    struct writer w = writer_open(DISK_PAGE_BYTES, true);
+    assert_int_equal(append(w, 3, SMALL_BYTES), 0);
+    writer_close(w);
+}
+
+static void zeros_that_find_no_space_are_left_out(void **state)
+{
+    struct writer w = writer_open(DISK_PAGE_BYTES, false);
+    simdisk_set_fault(w.disk, (struct simdisk_fault){.nth = 1, .rc = E_NOSPACE, .half = true});
+    assert_int_equal(append(w, 1, SMALL_BYTES), 1);
+    assert_int_equal(simdisk_fault_count(w.disk), 1);
+    writer_close(w);
+}
+
+static void an_io_error_of_the_zeros_is_final(void **state)
+{
+    struct writer w = writer_open(DISK_PAGE_BYTES, false);
+    simdisk_set_fault(w.disk, (struct simdisk_fault){.nth = 1, .rc = E_IO});
+    assert_int_equal(wal_zero_ahead(w.wal, NULL), E_IO);
+    assert_int_equal(wal_sync(w.wal, NULL), E_IO);
+    writer_close(w);
+}
+
+/* Gives the segment after batches of all sizes, on a disk that is short of space now and then. */
+static uint8_t *random_segment(size_t block_bytes, uint64_t seed, size_t *len)
+{
+    struct writer w = writer_open(block_bytes, false);
+    struct prng dice;
+    prng_init(&dice, seed);
+    for (int i = 0; i < 200; i++) {
+        const size_t most = prng_below(&dice, 40) == 0 ? LARGE_BYTES : SMALL_BYTES;
+        const size_t bytes = 1 + prng_below(&dice, most);
+        if (prng_below(&dice, 20) == 0) wal_shrink(w.wal, prng_below(&dice, 20000));
+        assert_int_equal(wal_reserve(w.wal, bytes, 1, NULL), 0);
+        append(w, 1, bytes);
+    }
+    assert_int_equal(simdisk_direct_count(w.disk) > 50, block_bytes != 0);
+    uint8_t *content = simdisk_get_file(w.disk, SEGMENT, len);
+    writer_close(w);
+    return content;
+}
+
+static void the_file_is_the_same_byte_for_byte(void **state)
+{
+    for (uint64_t seed = 0; seed < 12; seed++) {
+        size_t cached_len = 0;
+        size_t direct_len = 0;
+        uint8_t *cached = random_segment(0, seed, &cached_len);
+        uint8_t *direct = random_segment(seed % 2 == 0 ? 512 : DISK_PAGE_BYTES, seed, &direct_len);
+        assert_int_equal(direct_len, cached_len);
+        assert_int_equal(memcmp(direct, cached, cached_len), 0);
+        free(cached);
+        free(direct);
+    }
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(small_batches_are_direct_and_share_their_zeros),
+        cmocka_unit_test(large_batches_use_the_page_cache_until_small_ones_return),
+        cmocka_unit_test(nothing_is_direct_without_syncs),
+        cmocka_unit_test(zeros_that_find_no_space_are_left_out),
+        cmocka_unit_test(an_io_error_of_the_zeros_is_final),
+        cmocka_unit_test(the_file_is_the_same_byte_for_byte),
+    };
+    return cmocka_run_group_tests_name("wal/direct", tests, NULL, NULL);
+}
