@@ -137,12 +137,39 @@ static void yield_for_links(struct node_raft *n)
 {
     const raft_id to = blameless_successor(n);
     if (to == 0 || raft_step_down(n->core, to) < 0) return;
+    n->yielding.seen.heir = 0;
     record_yield(n);
     /* It has the longest log, and would win again. */
     n->yielding.rests_until_ns = n->now_ns + REST_FOR * node__raft_election_ns(n);
     LOG(n->opts.log, LOG_WARN, "entries do not reach the followers in time; stepping down",
         LOGF_HEX("successor-member-id", to),
         LOGF_STR("advice", "check the bandwidth, packet loss and MTU of this member's links"));
+}
+
+/* Returns the voter without a reason that has the longest log, if the others are a majority. */
+static raft_id choose_heir(const struct node_raft *n)
+{
+    struct raft_progress_status followers[NODE__FOLLOWERS_MAX];
+    const size_t count = node__followers(n, followers);
+    const struct raft_progress_status *best = NULL;
+    for (const struct raft_progress_status *f = followers; f < followers + count; f++) {
+        if (f->learner || node__reasons_of(n, f->id) != 0) continue;
+        if (best == NULL || f->match > best->match) best = f;
+    }
+    return best != NULL && raft_conf(n->core)->voter_count > 2 ? best->id : 0;
+}
+
+/* Raft itself steps down if the responses are stuck behind forwarded writes. The followers would
+ * not notice for as long as its last entries keep arriving. */
+static void tell_heir(struct node_raft *n, const struct raft_status *st)
+{
+    struct node__slowness *t = &n->yielding.seen;
+    const struct raft_message m = {
+        .type = RAFT_MSG_TIMEOUT_NOW, .from = st->id, .to = t->heir, .term = t->term};
+    ASSERT(st->state != RAFT_LEADER);
+    t->heir = 0;
+    if (m.to == 0 || m.term != st->hard_state.term || node__out_reserve(n, 1) < 0) return;
+    node__out(n, (struct node_raft_output){.kind = NODE_RAFT_SEND, .u.message = m});
 }
 
 /* --- the whole -------------------------------------------------------------------------------- */
@@ -153,11 +180,15 @@ void node__yield_tick(struct node_raft *n)
     struct raft_status st;
     raft_status(n->core, &st);
     if (st.lead != 0) n->yielding.rests_until_ns = 0;
-    if (st.state != RAFT_LEADER) return;
+    if (st.state != RAFT_LEADER) {
+        tell_heir(n, &st);
+        return;
+    }
     if (t->term != st.hard_state.term || n->condition.resumed_ns == n->now_ns)
         *t = (struct node__slowness){.term = st.hard_state.term};
     watch_disk(n);
     watch_commit(n, &st);
+    t->heir = t->count > 0 ? choose_heir(n) : 0;
     if (st.transferee != 0 || n->leaving || !pauses_have_passed(n, 1)) return;
     if (is_stuck(n)) {
         yield_for_links(n);

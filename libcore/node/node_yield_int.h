@@ -19,6 +19,7 @@ struct node__slowness {
         int64_t at_ns;
     } ends[NODE__LOG_ENDS];
     size_t first, count;
+    raft_id heir; /* who is to campaign if the quorum check ends this term; 0: nobody */
 };
 
 struct node__yielding {

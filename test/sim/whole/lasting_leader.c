@@ -92,6 +92,38 @@ const struct lasting_kind lasting_throttled_leader = {.name = "THROTTLED",
                                                       .bound_timeouts = 14,
                                                       .keeps_leader = true};
 
+/* What the leader has sent in `term` keeps arriving. */
+static void arrive_late(void *arg, uint64_t term, void *payload)
+{
+    struct sim *s = arg;
+    if (s->healing) return;
+    for (raft_id id = 1; id <= s->plan.founders; id++) {
+        struct raft_message m = {
+            .type = RAFT_MSG_HEARTBEAT, .from = s->lasting.victim, .to = id, .term = term};
+        if (id != m.from) net_send(&s->net, &m);
+    }
+    world_at(&s->world, lasting_timeout_us(s) / 2,
+             (struct world_event){.fn = arrive_late, .arg = s, .life = term});
+}
+
+static uint32_t clog_leader(struct sim *s, struct host *victim)
+{
+    const struct host *leader = aim_at_leader(s, victim);
+    if (leader == sim_leader(s)) arrive_late(s, atomic_load(&leader->p->status.term), NULL);
+    return model_bit(leader->id);
+}
+
+static bool passes_no_responses(struct sim *s, struct raft_message *m)
+{
+    return m->to != s->lasting.victim || m->type == RAFT_MSG_PROP;
+}
+
+const struct lasting_kind lasting_clogged_leader = {.name = "CLOGGED BY WRITES",
+                                                    .plan = plan_busy,
+                                                    .begin = clog_leader,
+                                                    .passes = passes_no_responses,
+                                                    .keeps_leader = true};
+
 static uint32_t throttle_all(struct sim *s, struct host *victim)
 {
     return s->ref.now.conf.voters;
