@@ -41,13 +41,18 @@ def last_release():
     return os.path.join(os.environ["RELEASES"].split()[-1], "etcd-server")
 
 
-def release_0_1():
-    """Returns the server of version 0.1.0, which neither reports, compares, donates nor rejoins."""
+def release(version):
+    """Returns the server of that release of ours, or skips the case."""
     for programs in os.environ.get("RELEASES", "").split():
         server = os.path.join(programs, "etcd-server")
-        if " 0.1.0" in subprocess.check_output([server, "--version"], text=True):
+        if f" {version}" in subprocess.check_output([server, "--version"], text=True):
             return server
-    raise harness.Skip("RELEASES does not name the programs of version 0.1.0")
+    raise harness.Skip(f"RELEASES does not name the programs of version {version}")
+
+
+def release_0_1():
+    """Returns the server of version 0.1.0, which neither reports, compares, donates nor rejoins."""
+    return release("0.1.0")
 
 
 def flavour(suffix):

@@ -4,12 +4,15 @@ A fault lasts until the members that should still work have shown progress, and 
 members have. Nothing depends on how long that takes. Our members must compare their data, and never
 find a difference.
 """
+import os
 import random
 import signal
 
-from cluster import EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster, flavour, upstream
-from divergence import expect_agreement
-from harness import LONG, expect, fresh_seed, until
+from cluster import (EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster, flavour, release,
+                     upstream)
+from divergence import expect_agreement, utl
+from harness import BIN, LONG, expect, fresh_seed, until
+from lost_leader import REPEATED
 from workload import Workload, check
 
 SANITIZER_ENV = {"ASAN_OPTIONS": "abort_on_error=1", "TSAN_OPTIONS": "halt_on_error=1"}
@@ -46,6 +49,16 @@ class Run:
     def terminate(self, victim):
         stop(victim)
         self.others_work(victim)
+        self.cluster.start()
+
+    def transfer(self, successor):
+        self.cluster.make_leader(successor)
+
+    def swap(self, victim, program):
+        stop(victim)
+        if program == upstream() != victim.program:
+            utl("migrate", "--data-dir", victim.data, "--to-storage", "bbolt")
+        victim.program = program
         self.cluster.start()
 
     def pause(self, victim):
@@ -104,7 +117,7 @@ class Run:
 EACH_ONCE = [(Run.catch_up, Run.follower), (Run.kill, Run.leader), (Run.kill, Run.follower),
              (Run.kill_all, Run.leader), (Run.pause, Run.leader), (Run.isolate, Run.leader),
              (Run.mute, Run.leader), (Run.deafen, Run.leader), (Run.deafen, Run.follower),
-             (Run.terminate, Run.leader)]
+             (Run.terminate, Run.leader), (Run.transfer, Run.follower)]
 ALL = [*EACH_ONCE, (Run.pause, Run.follower), (Run.isolate, Run.follower), (Run.mute, Run.follower)]
 
 
@@ -128,6 +141,24 @@ def mixed_programs(ours):
 
 def mixed_run(folder, ours):
     fault_run(folder, 30, mixed_programs(ours))
+
+
+def swapping_run(folder, rounds):
+    """Leaders are lost, and restart as programs that do and do not pass marked proposals on."""
+    seed = int(fresh_seed())
+    print(f"# SEED={seed}", flush=True)
+    ours = os.path.join(BIN, "etcd-server")
+    programs = [upstream(), ours, release("0.2.0"), ours]
+    run, repeated = Run(folder, seed), False
+    for turn in range(rounds):
+        victim = run.leader()
+        run.swap(victim, programs[turn % len(programs)])
+        for fault in (Run.pause, run.random.choice([Run.isolate, Run.deafen, Run.kill])):
+            run.inject(Run.transfer, victim)
+            run.inject(fault, victim)
+        repeated = repeated or any(m.metric(REPEATED) for m in run.cluster.members)
+    expect(repeated, True, "some write was repeated")
+    run.finish()
 
 
 def mixed_snapshots(folder, ours):
@@ -178,6 +209,7 @@ def register(tap):
     tap.long_case("faults: 300 at random", fault_run, 300)
     tap.long_case("faults: under AddressSanitizer", sanitized_run, 40, "address-undefined")
     tap.long_case("faults: under ThreadSanitizer", sanitized_run, 40, "thread")
+    tap.long_case("faults: while members swap programs", swapping_run, 12)
     for ours in (1, 2):
         mix = f"mixed, {ours} of ours and {3 - ours} of upstream's"
         tap.long_case(f"{mix}: each kind leads and sends a snapshot", mixed_snapshots, ours)

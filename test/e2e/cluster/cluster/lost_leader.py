@@ -1,16 +1,17 @@
 """A write that is lost with its leader succeeds, and is applied once.
 
 The sender's link to the leader is blocked, leadership moves, and the blocked bytes then arrive."""
+import http.client
 import json
 import os
 import subprocess
 
-from cluster import Cluster, last_release, upstream
-from harness import BIN, DEADLINE_S, expect, until
+from cluster import Cluster, release, upstream
+from harness import BIN, DEADLINE_S, expect, expect_in, until
 
 PENDING = "etcd_server_proposals_pending"
 REPEATED = "etcd_server_proposals_repeated_total"
-LONG_TIMEOUTS = ("--election-timeout=8000", )
+LONG_TIMEOUTS = ("--election-timeout=8000", "--raft-read-timeout=2m", "--raft-write-timeout=2m")
 
 
 def begin(member, *arguments):
@@ -23,14 +24,29 @@ def begin(member, *arguments):
     return child
 
 
+def begin_http(member, method, path, body):
+    """Likewise for an HTTP request; returns its connection."""
+    pending = member.metric(PENDING)
+    connection = http.client.HTTPConnection(member.endpoint, timeout=DEADLINE_S)
+    connection.request(method, path, body)
+    until(lambda: member.metric(PENDING) > pending, f"{member} proposes")
+    return connection
+
+
+def await_canceled(member):
+    until(lambda: member.metric('grpc_server_handled_total{grpc_code="Canceled",grpc_method="Put"'),
+          "the member sees that the client has gone")
+
+
 def writes_to(sender, receiver):
     marks = ("established", '"stream-writer-type":"stream Message"', receiver.hex_id)
     return any(all(mark in line for mark in marks) for line in sender.log().splitlines())
 
 
-def block_sender(folder, program=None):
+def block_sender(folder, *flags, program=None):
     """Returns a cluster whose first member leads, and gets nothing from the second."""
-    cluster = Cluster(folder, *LONG_TIMEOUTS, programs=[program, None, None], proxied=True).start()
+    cluster = Cluster(folder, *LONG_TIMEOUTS, *flags, programs=[program, None, None],
+                      proxied=True).start()
     cluster.make_leader(cluster[0])
     until(lambda: writes_to(cluster[1], cluster[0]), "a stream to the leader")
     cluster[1].insist("del", "nothing")
@@ -53,8 +69,7 @@ def repeated_unless_canceled(folder):
     canceled = begin(sender, "put", "canceled", "1")
     canceled.kill()
     canceled.wait()
-    until(lambda: sender.metric('grpc_server_handled_total{grpc_code="Canceled",grpc_method="Put"'),
-          "the member sees that the client has gone")
+    await_canceled(sender)
     calls = [begin(sender, "put", "kept", "1"), begin(sender, "lease", "grant", "600")]
     cluster.make_leader(successor)
     expect([call.wait(DEADLINE_S) for call in calls], [0, 0])
@@ -62,8 +77,31 @@ def repeated_unless_canceled(folder):
     expect(versions(cluster), [1])
 
 
+def repeated_over_http(folder):
+    cluster = block_sender(folder, "--enable-v2")
+    _, sender, successor = cluster.members
+    begin_http(sender, "POST", "/v3/kv/put", '{"key":"YQ=="}').close()
+    await_canceled(sender)
+    calls = [begin_http(sender, "POST", "/v3/kv/put", '{"key":"Yg=="}'),
+             begin_http(sender, "POST", "/v3/lock/lock", '{"name":"Yw=="}'),
+             begin_http(sender, "PUT", "/v2/keys/d?value=1&prevExist=false", "")]
+    cluster.make_leader(successor)
+    expect([call.getresponse().status for call in calls], [200, 200, 201])
+    expect(sender.metric(REPEATED), 3)
+    expect(set(versions(cluster)), {1})
+
+
+def a_leader_that_loses_large_packets(folder):
+    cluster = Cluster(folder, proxied=True).start()
+    leader = cluster.leader()
+    followers = cluster.others(leader)
+    cluster.network.limit([(leader, follower) for follower in followers], 8000)
+    followers[0].insist("put", "large", "x" * 20000)
+    expect_in("entries do not reach the followers in time", leader.log())
+
+
 def not_repeated_without_the_promise(folder, program):
-    cluster = block_sender(folder, program())
+    cluster = block_sender(folder, program=program())
     _, sender, successor = cluster.members
     call = begin(sender, "put", "passed-on", "1")
     cluster.make_leader(successor)
@@ -76,6 +114,9 @@ def not_repeated_without_the_promise(folder, program):
 
 def register(tap):
     tap.case("lost leader: a write is repeated, unless it was canceled", repeated_unless_canceled)
-    for name, program in (("upstream", upstream), ("0.2.0", last_release)):
+    tap.long_case("lost leader: JSON, lock and v2 requests are repeated", repeated_over_http)
+    tap.long_case("lost leader: it steps down if its links lose large packets",
+                  a_leader_that_loses_large_packets)
+    for name, program in (("upstream", upstream), ("0.2.0", lambda: release("0.2.0"))):
         tap.long_case(f"lost leader: {name} passes a write on, so it is not repeated",
                       not_repeated_without_the_promise, program)
