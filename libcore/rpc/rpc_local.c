@@ -305,6 +305,11 @@ void rpc_local_close(struct rpc_local *l)
     grpc_pool_put(l->t->pool, l, sizeof *l + l->common_name_len + l->address_len);
 }
 
+void rpc_local_desert(struct rpc_local *l)
+{
+    if (l != NULL && l->c != NULL) atomic_store(&l->c->deserted, true);
+}
+
 void rpc_local_wake(struct rpc_local *l)
 {
     mark_ready(l);

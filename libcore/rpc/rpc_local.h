@@ -61,6 +61,10 @@ int rpc_local_open(struct rpc_thread *t, const struct rpc_local_opts *opts, stru
 /* Frees the call, and cancels it if it has not ended. A NULL `l` is allowed. */
 void rpc_local_close(struct rpc_local *l);
 
+/* The client may have left. The call is still answered, but its write neither waits for an election
+ * nor is repeated after one. A NULL `l` is allowed. */
+void rpc_local_desert(struct rpc_local *l);
+
 /* Lets `on_ready` run at the end of this round of the loop, whether or not there is news. */
 void rpc_local_wake(struct rpc_local *l);
 

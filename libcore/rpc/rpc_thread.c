@@ -159,7 +159,7 @@ void rpc__ask(struct rpc_call *c, enum rpc_ask ask, struct rcbuf *entry, uint64_
     memset(&w->waiter, 0, sizeof w->waiter);
     w->waiter.request_id = id;
     w->waiter.moves = c->failover.client != GRPC_FAILOVER_NONE && ask != RPC_ASK_LEASE;
-    w->waiter.unwanted = &c->job.unwanted;
+    w->waiter.unwanted = &c->deserted;
     if (c->account.audit != NULL) rpc__audit_ask(c);
     rpc__chain(c->t, w);
 }
@@ -467,6 +467,7 @@ void rpc__call_half_close(struct rpc_call *c)
 void rpc__call_cancel(struct rpc_call *c, enum grpc_code code)
 {
     atomic_store(&c->job.unwanted, true);
+    atomic_store(&c->deserted, true);
     count_unsent(c);
     count_end(c);
     rpc__timed_end(c, code);

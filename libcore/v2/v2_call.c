@@ -65,6 +65,7 @@ int v2__call_start(struct v2 *v, struct v2_call *c, enum v2_rpc rpc, struct rpc_
     c->rpc = rpc;
     opts->method = v->methods[rpc];
     int rc = rpc_local_open(v->opts.rpc, opts, &c->local);
+    if (rc == 0 && c->deserted) rpc_local_desert(c->local);
     if (rc == 0) rpc_local_send(c->local, buf_bytes(&v->message));
     v2__shrink(&v->message);
     return rc;

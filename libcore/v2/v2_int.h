@@ -61,6 +61,7 @@ struct v2 {
 struct v2_call {
     struct rpc_local *local; /* NULL: none is open */
     enum v2_rpc rpc;
+    bool deserted; /* rpc_local_desert() holds for each further call */
     struct buf response;
     struct bytes error; /* the text of the last failure; valid until the call is closed */
 };

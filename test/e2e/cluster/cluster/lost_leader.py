@@ -33,11 +33,6 @@ def begin_http(member, method, path, body):
     return connection
 
 
-def await_canceled(member):
-    until(lambda: member.metric('grpc_server_handled_total{grpc_code="Canceled",grpc_method="Put"'),
-          "the member sees that the client has gone")
-
-
 def writes_to(sender, receiver):
     marks = ("established", '"stream-writer-type":"stream Message"', receiver.hex_id)
     return any(all(mark in line for mark in marks) for line in sender.log().splitlines())
@@ -69,7 +64,8 @@ def repeated_unless_canceled(folder):
     canceled = begin(sender, "put", "canceled", "1")
     canceled.kill()
     canceled.wait()
-    await_canceled(sender)
+    until(lambda: sender.metric('grpc_server_handled_total{grpc_code="Canceled",grpc_method="Put"'),
+          "the member sees that the client has gone")
     calls = [begin(sender, "put", "kept", "1"), begin(sender, "lease", "grant", "600")]
     cluster.make_leader(successor)
     expect([call.wait(DEADLINE_S) for call in calls], [0, 0])
@@ -81,7 +77,7 @@ def repeated_over_http(folder):
     cluster = block_sender(folder, "--enable-v2")
     _, sender, successor = cluster.members
     begin_http(sender, "POST", "/v3/kv/put", '{"key":"YQ=="}').close()
-    await_canceled(sender)
+    begin_http(sender, "PUT", "/v2/keys/gone?value=1", "").close()
     calls = [begin_http(sender, "POST", "/v3/kv/put", '{"key":"Yg=="}'),
              begin_http(sender, "POST", "/v3/lock/lock", '{"name":"Yw=="}'),
              begin_http(sender, "PUT", "/v2/keys/d?value=1&prevExist=false", "")]

@@ -339,6 +339,7 @@ OUR_METRICS = {"etcd_server_memory_limit_bytes": "gauge", "etcd_server_memory_re
                "etcd_server_auto_defrags_total": "counter",
                "etcd_server_auto_defrag_failures_total": "counter",
                "etcd_server_auto_disarms_total": "counter",
+               "etcd_server_proposals_repeated_total": "counter",
                "etcd_server_audit_dropped_total": "counter",
                **{f"etcd_server_scrub_{name}": "gauge" for name in (
                    "interval_seconds", "last_clean_timestamp_seconds", "progress_ratio",
