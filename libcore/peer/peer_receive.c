@@ -177,6 +177,8 @@ static void dial_failed(struct peer_reader *r, int rc, const char *why)
     hang_up(r);
     check_death(r, rc);
     if (r->reset_dials == 0) r->url_index++;
+    /* A member that starts empty listens for its peers only briefly, and a refusal costs little. */
+    if (rc == E_CONNREFUSED) backoff_reset(&r->pauses);
     loop_timer_start(r->timer, r->reset_dials > 0 ? RESET_REDIAL_MS : backoff_next_ms(&r->pauses),
                      0);
 }
