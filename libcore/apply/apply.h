@@ -102,8 +102,8 @@ struct apply_output {
     uint64_t request_id;         /* of the entry, 0: none */
     struct apply_result *result; /* gives: apply_result_free(); NULL when nobody waits */
     bool empty;                  /* a new leader's no-op: leases may be promoted */
-    bool raise_nospace; /* over the quota: propose {ACTIVATE, own id, NOSPACE}, then answer */
-    bool own_nospace;   /* the entry activates this member's NOSPACE, which may be active already */
+    bool raise_nospace;   /* over the quota: propose {ACTIVATE, own id, NOSPACE}, then answer */
+    uint64_t nospace_of;  /* the entry activates this member's NOSPACE, maybe again; 0: none */
     bool force_snapshot;  /* the cluster version went down: take a disk snapshot after this batch */
     bool members_changed; /* a new apply_members(): members, cluster version or downgrade info */
     bool alarms_changed;  /* a new apply_alarms() */

@@ -271,8 +271,7 @@ static int alarm_set(struct apply *a, struct pb_alarm alarm, bool raise)
     if (rc < 0) return rc;
     alarm_unref(a->alarms);
     a->alarms = c.next;
-    a->out->own_nospace = raise && alarm.type == ALARM_NOSPACE &&
-                          alarm.member_id == a->config.member_id;
+    if (raise && alarm.type == ALARM_NOSPACE) a->out->nospace_of = alarm.member_id;
     if (c.changed) {
         struct bytes key = bytes_of(c.key_data, c.key_len);
         rc = c.del ? mvcc_table_del(a->config.mvcc, TABLE_ALARM, key)

@@ -39,12 +39,13 @@ uint64_t node_ids_for_disk(uint64_t id)
 }
 
 /* An earlier run may have given the ID, up to a year before this one or by a clock that was off. */
-bool node_ids_is_for_disk(const struct node_ids *ids, uint64_t id)
+bool node_ids_is_for_disk(const struct node_ids *ids, uint64_t member_id, uint64_t id)
 {
     const uint64_t mask = (UINT64_C(1) << LOW_BITS) - 1;
     const uint64_t year = UINT64_C(1) << 43;
     const uint64_t low = atomic_load_explicit(&ids->low, memory_order_relaxed);
-    return (id & ~mask) == ids->high && ((node_ids_for_disk(id) - low + year) & mask) < 2 * year;
+    return (id & ~mask) == member_id << LOW_BITS &&
+           ((node_ids_for_disk(id) - low + year) & mask) < 2 * year;
 }
 
 bool node_ids_gave(const struct node_ids *ids, uint64_t id)

@@ -52,9 +52,9 @@ uint64_t node_ids_next(struct node_ids *ids);
 /* Returns whether node_ids_next() has given `id` since node_ids_init(). Any thread. */
 bool node_ids_gave(const struct node_ids *ids, uint64_t id);
 /* Turns a new ID into that of an entry which raises NOSPACE for this member's disk. An alarm has no
- * field for its cause, so the member knows it by the ID when it applies the entry. Any thread. */
+ * field for its cause, so each member knows it by the ID when it applies the entry. Any thread. */
 uint64_t node_ids_for_disk(uint64_t id);
-bool node_ids_is_for_disk(const struct node_ids *ids, uint64_t id);
+bool node_ids_is_for_disk(const struct node_ids *ids, uint64_t member_id, uint64_t id);
 
 /* --- who waits -------------------------------------------------------------------------------------- */
 
@@ -93,6 +93,8 @@ enum node_to_apply_kind {
     NODE_SYNCED,    /* the WAL has the committed entries up to `index`, by index and term */
     NODE_INSTALL,   /* the snapshot at `index` is in the WAL; later spans follow it */
     NODE_REPAIR,    /* a donor's store at `index` stands for the entries up to there */
+    NODE_GO_ON,     /* there is no donor: apply to the damaged store */
+    NODE_HALT,      /* there is one now */
     NODE_REGISTER,  /* who waits for a request; comes before its entry can */
     NODE_UNMARKED,  /* the repeat of request `id` has left without a mark */
     NODE_CANCEL,    /* nobody waits any more */
@@ -129,7 +131,7 @@ enum node_to_raft_kind {
     NODE_REPEAT,      /* request `id` was lost with its leader: propose `data`, only in `term` */
     NODE_CONFIRM,     /* is this member still the leader? answer READ_OK with confirm */
     NODE_DAMAGED,     /* apply has halted, and needs a store at `index` or later */
-    NODE_REPAIRED,    /* and has got one */
+    NODE_REPAIRED,    /* and has got one, or has compacted the damage away */
     NODE_COMPACT_LOG  /* members that need entries up to `index` may be sent a snapshot instead */
 };
 
@@ -139,6 +141,7 @@ struct node_to_raft {
     bool ack;                     /* APPLIED: answer with NOTED */
     uint64_t id;                  /* REPEAT */
     struct rcbuf *data;           /* PROPOSE, REPEAT: given */
+    bool unusable;                /* DAMAGED: it cannot go on with this store */
     struct raft_conf_single conf; /* CONF_CHANGE: as raft must see it */
     raft_term
         term; /* PROPOSE: unless 0, it is dropped once this member no longer leads that term */
@@ -182,7 +185,7 @@ enum { NODE_SAMPLE_LEVELS = 22, NODE_SAMPLES_PER_LEVEL = 4 };
 struct node_peer_status {
     _Atomic uint64_t id;
     _Atomic uint32_t reasons;
-    _Atomic bool left_alarm; /* it has raised NOSPACE for its disk, and can no longer clear it */
+    _Atomic bool left_alarm; /* it can neither clear nor justify a NOSPACE for its disk */
 };
 
 struct node_status {
@@ -210,6 +213,7 @@ struct node_status {
     /* Until the store is replaced: damage was found in it, and that has ended a compaction. */
     _Atomic bool damaged, compaction_stuck;
     _Atomic bool disk_alarm; /* its NOSPACE alarm is active, and was raised only for its disk */
+    _Atomic bool others_disk_alarms; /* likewise all of the other members, and there is one */
     struct node_peer_status peers[2 * RAFT_MEMBERS_MAX];
     _Atomic bool stopped;
     _Atomic bool handed_over; /* node_raft_hand_over() has ended, with or without success */

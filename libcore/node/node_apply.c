@@ -125,6 +125,8 @@ static int take_note(struct node_apply *n, struct node_to_apply *note)
         node__register(n, note->waiter);
         return 0;
     case NODE_UNMARKED: node__void_proof(map_u64_get(&n->waiters, note->id)); return 0;
+    case NODE_GO_ON: node__go_on(n); return 0;
+    case NODE_HALT: n->damage.tolerated = false; return 0;
     case NODE_CANCEL: node__cancel(n, note->id, note->error); return 0;
     case NODE_LEADER: n->lead_term = note->term; return 0;
     case NODE_LOST: on_lost(n); return 0;
@@ -212,7 +214,7 @@ static void tell_versions(struct node_apply *n, const struct apply_output *out)
         node__apply_out(n, o);
         n->storage_version_due = true;
     }
-    if (out->alarms_changed || out->own_nospace) node__note_alarm(n, out);
+    if (out->alarms_changed || out->nospace_of != 0) node__note_alarm(n, out);
     if (out->alarms_changed) {
         o = (struct node_apply_output){.kind = NODE_APPLY_ALARMS};
         o.u.alarms = alarm_ref(apply_alarms(n->core));

@@ -80,6 +80,7 @@ int node_apply_installed(struct node_apply *n, const struct node_store *store)
     node__sample_put(n->opts.status, index, mvcc_digest(n->mvcc));
     node__holding_publish(n);
     atomic_store(&n->opts.status->applied, index);
+    atomic_store(&n->opts.status->others_disk_alarms, false); /* a store has no causes */
     node__tell_tables(n);
     node__void_proofs(n);
     if (!mvcc_compact_pending(n->mvcc)) node__answer_list(n, &n->compacting);

@@ -152,6 +152,7 @@ struct node_apply {
     node_version storage_version;
     bool storage_version_due;
     int64_t lease_due_ns;
+    int64_t alarms_due_ns; /* by then the members have reported on the newest NOSPACE */
     bool nospace_wanted;
 
     /* Leases. */
@@ -246,6 +247,8 @@ bool node__halt(struct node_apply *n);
 void node__damage_step(struct node_apply *n);
 /* The store was replaced. One output must have room. */
 void node__repaired(struct node_apply *n);
+/* Follows NODE_GO_ON: ends the halt, or reports again that the store is unusable. */
+void node__go_on(struct node_apply *n);
 
 /* The member's own requests. */
 void node__own_start(struct node_apply *n);
@@ -259,7 +262,7 @@ void node__upkeep_step(struct node_apply *n);
 void node__storage_version_step(struct node_apply *n);
 /* Proposes {ACTIVATE, own id, NOSPACE}; returns its request id, 0 without memory. */
 uint64_t node__raise_nospace(struct node_apply *n);
-/* Keeps `disk_alarm` of the status up to date, after an entry or a new store. */
+/* Keeps the alarms' causes in the status up to date, after an entry or a new store. */
 void node__note_alarm(struct node_apply *n, const struct apply_output *out);
 
 /* Leases. The first two on a leader only. */

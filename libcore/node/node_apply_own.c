@@ -14,6 +14,8 @@
 typedef Etcdserverpb__InternalRaftRequest request_msg;
 typedef Etcdserverpb__RequestHeader header_msg;
 
+enum { REPORTED_AFTER = 3 /* election timeouts; every member reports within two */ };
+
 static struct rcbuf *entry_of(const struct alloc *alloc, request_msg *req, header_msg *header)
 {
     ASSERT(header->id != 0);
@@ -183,16 +185,31 @@ uint64_t node__raise_nospace(struct node_apply *n)
     return raise_nospace(n, false);
 }
 
-/* Once the quota or an operator has asked for the alarm too, the disk is not its only cause. */
+/* Keeps `only_disk` for the member's own alarm, or for those of all others. Once the quota or an
+ * operator has asked for an alarm too, the disk is not its only cause. */
+static void note_cause(struct node_apply *n, const struct apply_output *out, bool own,
+                       _Atomic bool *only_disk)
+{
+    const struct alarms *alarms = apply_alarms(n->core);
+    const uint64_t self = n->opts.apply.member_id;
+    bool for_disk = atomic_load(only_disk);
+    size_t active = 0;
+    for (size_t i = 0; i < alarm_count(alarms); i++) {
+        const struct pb_alarm a = alarm_at(alarms, i);
+        active += a.type == ALARM_NOSPACE && a.member_id != 0 && (a.member_id == self) == own;
+    }
+    if (out->nospace_of != 0 && (out->nospace_of == self) == own) {
+        for_disk = (for_disk || (out->alarms_changed && active == 1)) &&
+                   node_ids_is_for_disk(n->opts.ids, out->nospace_of, out->request_id);
+    }
+    atomic_store(only_disk, for_disk && active > 0);
+}
+
 void node__note_alarm(struct node_apply *n, const struct apply_output *out)
 {
-    const struct pb_alarm own = {.member_id = n->opts.apply.member_id, .type = ALARM_NOSPACE};
-    bool for_disk = atomic_load(&n->opts.status->disk_alarm);
-    if (out->own_nospace) {
-        for_disk = (for_disk || out->alarms_changed) &&
-                   node_ids_is_for_disk(n->opts.ids, out->request_id);
-    }
-    atomic_store(&n->opts.status->disk_alarm, for_disk && alarm_find(apply_alarms(n->core), own));
+    note_cause(n, out, true, &n->opts.status->disk_alarm);
+    note_cause(n, out, false, &n->opts.status->others_disk_alarms);
+    if (out->nospace_of != 0) n->alarms_due_ns = 0;
 }
 
 static void nospace_step(struct node_apply *n)
@@ -221,6 +238,7 @@ void node__own_tick(struct node_apply *n)
     if (n->stopping) return;
     publish_step(n);
     nospace_step(n);
+    if (n->alarms_due_ns == 0) n->alarms_due_ns = n->now_ns + REPORTED_AFTER * node__election_ns(n);
     if (n->lead_term == 0) return;
     if (n->primary) node__upkeep_step(n);
     node__lease_tick(n, gap_ns);

@@ -14,6 +14,14 @@ static bool is_alone(const struct node_apply *n)
     return node_is_sole_voter(apply_members(n->core), n->opts.apply.member_id);
 }
 
+/* Needs room for a note. */
+static void end_damage(struct node_apply *n)
+{
+    if (n->damage.reported) node__apply_note(n, (struct node_to_raft){.kind = NODE_REPAIRED});
+    n->damage = (struct node__damage){.found = false};
+    atomic_store(&n->opts.status->damaged, false);
+}
+
 /* --- inputs ----------------------------------------------------------------------------------- */
 
 void node_apply_damaged(struct node_apply *n)
@@ -26,8 +34,8 @@ bool node_apply_intact(struct node_apply *n)
 {
     if (!n->damage.found || node__store_is_leaving(n)) return false;
     if (n->compaction.state == NODE__COMPACTION_STUCK) return false;
-    n->damage.found = false;
-    atomic_store(&n->opts.status->damaged, false);
+    if (node__apply_reserve(n, 1) < 0) return false;
+    end_damage(n);
     return true;
 }
 
@@ -57,6 +65,8 @@ void node_apply_commit_failed(struct node_apply *n, struct mvcc_run *run, const 
     }
     n->commit.open = false;
     if (run == NULL) return;
+    n->damage.unusable = true;
+    n->damage.tolerated = false;
     if (n->store == NODE__STORE_IN_USE) node__store_move(n, NODE__STORE_UNWRITABLE);
     if (is_alone(n)) errmsg_set(&n->fatal, "%s", why);
 }
@@ -71,6 +81,15 @@ static bool changes_members(const struct node_apply *n)
     return s->entries[s->at].type != RAFT_ENTRY_NORMAL;
 }
 
+static void report_halt(struct node_apply *n)
+{
+    raft_index index = apply_index(n->core);
+    if (index < n->snapshot_last) index = n->snapshot_last;
+    n->damage.reported = true;
+    node__apply_note(n, (struct node_to_raft){
+                            .kind = NODE_DAMAGED, .index = index, .unusable = n->damage.unusable});
+}
+
 bool node__halt(struct node_apply *n)
 {
     ASSERT(n->damage.found);
@@ -78,19 +97,34 @@ bool node__halt(struct node_apply *n)
     if (node__apply_reserve(n, 1) < 0) return false;
     if (node__in_entry(n)) {
         apply_abandon(n->core);
+        n->damage.unusable = true;
         node__entry_move(n, NODE__ENTRY_NONE);
     }
     node__store_move(n, NODE__STORE_HALTED);
     n->primary = n->promoting = false;
     n->unsynced = (struct node__unsynced){.mark = 0};
     node__lease_lost(n);
-    raft_index index = apply_index(n->core);
-    if (index < n->snapshot_last) index = n->snapshot_last;
-    node__apply_note(n, (struct node_to_raft){.kind = NODE_DAMAGED, .index = index});
+    report_halt(n);
     return true;
 }
 
 /* --- while halted ----------------------------------------------------------------------------- */
+
+void node__go_on(struct node_apply *n)
+{
+    ASSERT(n->damage.found);
+    ASSERT(n->damage.store_index == 0);
+    if (n->damage.unusable) {
+        report_halt(n);
+        return;
+    }
+    n->damage.tolerated = n->damage.reported = true;
+    if (n->store != NODE__STORE_HALTED) return; /* it has not run since the start */
+    node__store_move(n, NODE__STORE_IN_USE);
+    /* A leader that has applied the first entry of its term takes the leases up again. */
+    const struct apply_output first = {.index = n->applied, .term = n->newest_term, .empty = true};
+    if (first.index != 0) node__own_applied(n, &first);
+}
 
 static void drop_span(struct node_apply *n)
 {
@@ -139,7 +173,7 @@ void node__damage_step(struct node_apply *n)
 {
     ASSERT(n->damage.found);
     atomic_store(&n->opts.status->damaged, true);
-    if (!node__is_halted(n->store)) (void)node__halt(n);
+    if (!node__is_halted(n->store) && !n->damage.tolerated) (void)node__halt(n);
     if (node__is_halted(n->store)) {
         node__refuse_all(n);
         await_store(n);
@@ -151,10 +185,7 @@ void node__damage_step(struct node_apply *n)
 void node__repaired(struct node_apply *n)
 {
     ASSERT(node__is_switching(n->store));
-    if (node__is_halted(n->store))
-        node__apply_note(n, (struct node_to_raft){.kind = NODE_REPAIRED});
-    n->damage = (struct node__damage){.found = false};
-    atomic_store(&n->opts.status->damaged, false);
+    end_damage(n);
     if (n->compaction.state == NODE__COMPACTION_STUCK)
         node__compaction_move(n, NODE__COMPACTION_IDLE);
 }

@@ -74,6 +74,9 @@ struct node__defrag {
 /* Damage to the present store (node/node_repair.h). */
 struct node__damage {
     bool found;
+    bool reported;          /* to the raft half */
+    bool unusable;          /* an entry was abandoned, or a commit has failed */
+    bool tolerated;         /* only an entry or a commit that meets the damage halts the member */
     raft_index store_index; /* of the donor's store that is ready; 0: none */
 };
 

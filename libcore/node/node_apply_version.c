@@ -84,7 +84,9 @@ static bool is_stale(const struct node_apply *n, struct pb_alarm alarm)
     if (membership_is_removed(members, alarm.member_id)) return true;
     if (alarm.type != ALARM_NOSPACE || alarm.member_id == 0) return false;
     if (membership_find(members, alarm.member_id) == NULL) return n->opts.auto_disarm;
-    return node__has_left_alarm(n->opts.status, alarm.member_id);
+    if (n->alarms_due_ns == 0 || n->now_ns < n->alarms_due_ns) return false;
+    return atomic_load(&n->opts.status->others_disk_alarms) &&
+           node__has_left_alarm(n->opts.status, alarm.member_id);
 }
 
 static void clear_stale_alarms(struct node_apply *n)

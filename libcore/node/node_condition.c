@@ -24,7 +24,9 @@ static const struct node_reason_row REASONS[NODE_REASONS] = {
                         .alarm = "NOSPACE"},
     [NODE_STORE_DAMAGED] = {.name = "store_damaged",
                             .text = "its store is damaged",
-                            .advice = "it repairs itself from a healthy member; check its disk",
+                            .advice =
+                                "it repairs itself from a healthy member, and logs the next step "
+                                "if there is none; check its disk",
                             .check = "data_integrity"},
     [NODE_DIVERGED] = {.name = "diverged",
                        .text = "its data differs from that of the other members",
@@ -47,7 +49,7 @@ const struct node_reason_row *node_reason_row(enum node_reason reason)
 bool node_is_ready(struct node_condition c)
 {
     for (enum node_reason r = 0; r < NODE_REASONS; r++) {
-        if (node_has_reason(c, r) && REASONS[r].check != NULL) return false;
+        if (node_is_impaired_by(c, r) && REASONS[r].check != NULL) return false;
     }
     return true;
 }
@@ -88,15 +90,15 @@ bool node__has_left_alarm(const struct node_status *status, raft_id id)
 
 /* --- in node_status: one word, so that a reader sees a whole condition ------------------------ */
 
-enum { REFUSES_BIT = 32, STAYS_HUNG_BIT, CONSENT_BIT, BLOCKED_BIT, NO_DONOR_BIT };
+enum { REFUSES_BIT = 32, STAYS_HUNG_BIT, GOES_ON_BIT, CONSENT_BIT, BLOCKED_BIT, NO_DONOR_BIT };
 
 void node__condition_publish(struct node_status *status, struct node_condition c)
 {
     ASSERT(c.reasons != 0 || !c.refuses);
-    atomic_store(&status->condition, c.reasons | (uint64_t)c.refuses << REFUSES_BIT |
-                                         (uint64_t)c.stays_hung << STAYS_HUNG_BIT |
-                                         (uint64_t)c.consent << CONSENT_BIT |
-                                         (uint64_t)c.no_donor << NO_DONOR_BIT);
+    atomic_store(&status->condition,
+                 c.reasons | (uint64_t)c.refuses << REFUSES_BIT |
+                     (uint64_t)c.stays_hung << STAYS_HUNG_BIT | (uint64_t)c.goes_on << GOES_ON_BIT |
+                     (uint64_t)c.consent << CONSENT_BIT | (uint64_t)c.no_donor << NO_DONOR_BIT);
 }
 
 void node_condition_stall(struct node_status *status, struct node_stall stall, int64_t timeout_ns)
@@ -116,6 +118,7 @@ struct node_condition node_condition(const struct node_status *status)
                                    .refuses = (word >> REFUSES_BIT & 1) != 0,
                                    .stays_hung = (word >> STAYS_HUNG_BIT & 1) != 0,
                                    .blocked = (word >> BLOCKED_BIT & 1) != 0,
+                                   .goes_on = (word >> GOES_ON_BIT & 1) != 0,
                                    .no_donor = (word >> NO_DONOR_BIT & 1) != 0,
                                    .consent = (word >> CONSENT_BIT & 1) != 0};
 }

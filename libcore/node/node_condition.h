@@ -46,6 +46,7 @@ struct node_condition {
     bool blocked;     /* every thread that serves clients waits for the store */
     bool consent;     /* with a low disk it steps aside, instead of raising NOSPACE */
     bool no_donor;    /* no member can replace its damaged store, so it serves the intact keys */
+    bool goes_on;     /* and most voters are damaged, so it also applies and takes writes */
 };
 
 /* Returns the condition that was last published. Any thread. */
@@ -56,10 +57,16 @@ static inline bool node_has_reason(struct node_condition c, enum node_reason rea
     return (c.reasons >> reason & 1) != 0;
 }
 
+/* As node_has_reason(), but for damage with which the member goes on. Any thread. */
+static inline bool node_is_impaired_by(struct node_condition c, enum node_reason reason)
+{
+    return node_has_reason(c, reason) && !(reason == NODE_STORE_DAMAGED && c.goes_on);
+}
+
 /* Returns true if the member's data cannot be trusted, so that it serves none of it. Any thread. */
 static inline bool node_is_closed(struct node_condition c)
 {
-    return node_has_reason(c, NODE_STORE_DAMAGED) || node_has_reason(c, NODE_DIVERGED);
+    return node_is_impaired_by(c, NODE_STORE_DAMAGED) || node_has_reason(c, NODE_DIVERGED);
 }
 
 /* Returns true unless one of the reasons fails a readiness probe. Any thread. */

@@ -24,8 +24,6 @@ struct node__reporter {
     bool voter;
     struct node_report heard; /* `from` is 0 if there is none, or it is too old */
     int64_t heard_ns;
-    raft_index
-        alarm_index; /* its commit index when it last reported `disk_alarm`; 0: it has none */
     struct node_report told;
     int64_t tell_ns; /* when a report is due even without news */
     uint64_t served; /* its last request for a store that was met */

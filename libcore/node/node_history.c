@@ -55,7 +55,7 @@ enum node_divergence node_divergence(const struct node_status *status)
 }
 
 /* The news of a removal must not close another history, in which the ID may be in use, unless the
- * two may be one. But nobody can outvote a sole voter, so it keeps a second cluster from beginning. */
+ * two may be one. But nobody can outvote a sole voter, so it lets no second cluster begin. */
 static bool tells_of_removal(const struct node_status *status, const struct node_contact *contact)
 {
     if (contact->holding.written && !node_holding(&status->history.holding).written) return false;

@@ -602,7 +602,7 @@ int node_raft_note(struct node_raft *n, struct node_to_raft *note)
     case NODE_PROPOSE:
     case NODE_REPEAT: return node__own_proposal(n, note);
     case NODE_CONFIRM: n->confirm_wanted = true; return 0;
-    case NODE_DAMAGED: node__repair_begin(n, note->index); return 0;
+    case NODE_DAMAGED: node__repair_begin(n, note); return 0;
     case NODE_REPAIRED: node__repair_end(n); return 0;
     case NODE_COMPACT_LOG:
         n->floor_wanted = note->index;

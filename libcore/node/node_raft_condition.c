@@ -185,7 +185,7 @@ bool node__condition_admits(struct node_raft *n, size_t bytes)
 {
     struct node__condition *c = &n->condition;
     bool piles_up = n->leading && (has(n, NODE_WAL_HUNG) || has(n, NODE_STORE_HUNG) ||
-                                   has(n, NODE_STORE_DAMAGED));
+                                   node_is_impaired_by(c->now, NODE_STORE_DAMAGED));
     if (!piles_up) c->hung_bytes = 0;
     if (c->hung_bytes > HUNG_BYTES_MAX) return false;
     c->hung_bytes += bytes + sizeof(struct raft_entry);
@@ -262,9 +262,9 @@ struct node_standing node__standing_of(const struct node_raft *n, raft_id id)
 /* If it returns with a disk that is still full, it raises the alarm again. */
 static bool has_left_alarm(const struct node_raft *n, const struct node__reporter *r)
 {
-    if (r->alarm_index == 0) return false;
-    return r->heard.from == 0 || !r->heard.disk_alarm ||
-           (!node__standing_of(n, r->id).votes && (!r->heard.low || r->told.consent));
+    if (r->heard.from == 0) return true;
+    const bool clears_it = r->heard.disk_alarm && node__standing_of(n, r->id).votes;
+    return !clears_it && (!r->heard.low || r->told.consent);
 }
 
 /* Places after the last member may keep old rows. A reader finds the present one first. */

@@ -96,6 +96,7 @@ void node_raft_start_history(struct node_raft *n, const struct node_history_star
     if (!is_whole(own) && !is_damaged(n))
         own.origin = start->forced ? NODE__FORCED_ORIGIN : start->origin;
     set_own(n, own);
+    n->repair.forced = start->forced;
     node__founder_start(n, start);
     if (start->marks.divergence == NODE_DIVERGED_REFOUNDED && !node__is_alone(n)) {
         n->history.wanted.divergence = NODE_NOT_DIVERGED;

@@ -65,6 +65,8 @@ struct node__repair {
     raft_index needed_index; /* no older store will do */
     int64_t since_ns;
     bool said_no_donor;
+    bool unusable; /* as in NODE_DAMAGED */
+    bool forced;   /* it has yet to apply the removals of --force-new-cluster */
     /* The last request. */
     raft_id donor; /* 0: none */
     uint64_t serial;
@@ -254,7 +256,7 @@ void node__removal_tell(const struct node_raft *n, struct raft_message *m);
 void node__removal_hear(struct node_raft *n, const struct raft_message *m);
 
 /* Repair. The first two follow the notes NODE_DAMAGED and NODE_REPAIRED. */
-void node__repair_begin(struct node_raft *n, raft_index index);
+void node__repair_begin(struct node_raft *n, const struct node_to_raft *note);
 void node__repair_end(struct node_raft *n);
 void node__repair_tick(struct node_raft *n);
 /* Returns true if a snapshot that raft has no use for will replace the damaged store. */

@@ -10,12 +10,14 @@ static bool is_damaged(const struct node_raft *n)
     return node_has_reason(n->condition.now, NODE_STORE_DAMAGED);
 }
 
-void node__repair_begin(struct node_raft *n, raft_index index)
+void node__repair_begin(struct node_raft *n, const struct node_to_raft *note)
 {
     struct node__repair *r = &n->repair;
     ASSERT(r->store_index == 0);
-    if (!is_damaged(n)) *r = (struct node__repair){.since_ns = n->now_ns};
-    if (index > r->needed_index) r->needed_index = index;
+    if (!is_damaged(n)) *r = (struct node__repair){.since_ns = n->now_ns, .forced = r->forced};
+    if (note->index > r->needed_index) r->needed_index = note->index;
+    r->unusable |= note->unusable;
+    n->condition.now.goes_on = false;
     node__condition_set(n, NODE_STORE_DAMAGED, true);
 }
 
@@ -23,7 +25,7 @@ void node__repair_end(struct node_raft *n)
 {
     ASSERT(is_damaged(n));
     n->repair = (struct node__repair){.store_index = 0};
-    n->condition.now.no_donor = n->opts.stand_in = false;
+    n->condition.now.no_donor = n->condition.now.goes_on = n->opts.stand_in = false;
     node__condition_set(n, NODE_STORE_DAMAGED, false);
 }
 
@@ -71,13 +73,46 @@ static void say_no_donor(struct node_raft *n)
                            "if all are damaged, " NODE_RESCUE_ADVICE));
 }
 
+/* Returns true if waiting for a repair would stop the whole cluster for good. A healthy member that
+ * lacks the entries may need a store itself. */
+static bool waits_in_vain(const struct node_raft *n)
+{
+    const struct node__condition *c = &n->condition;
+    size_t damaged = node__is_voter(n, n->opts.id);
+    if (n->repair.forced) return true;
+    for (const struct node__reporter *r = c->others; r < c->others + c->other_count; r++) {
+        const struct node_condition theirs = {.reasons = node__reasons_of(n, r->id)};
+        if (can_donate(n, r) && r->heard.commit >= n->repair.needed_index) return false;
+        damaged += r->voter && node_has_reason(theirs, NODE_STORE_DAMAGED);
+    }
+    return c->now.goes_on || 2 * damaged > raft_conf(n->core)->voter_count;
+}
+
+/* Returns true while the apply half may use the damaged store, so that no other is asked for. */
+static bool go_on_tick(struct node_raft *n)
+{
+    struct node__repair *r = &n->repair;
+    struct node_condition *now = &n->condition.now;
+    const bool awaited = n->now_ns - r->since_ns >= DONOR_AWAITED_FOR * node__raft_election_ns(n);
+    const bool wanted = (awaited || r->forced) && !r->unusable && waits_in_vain(n);
+    if (wanted == now->goes_on || node__out_reserve(n, 1) < 0) return now->goes_on;
+    node__out_note(n, (struct node_to_apply){.kind = wanted ? NODE_GO_ON : NODE_HALT});
+    if (!wanted) return true; /* until NODE_DAMAGED */
+    r->donor = 0;
+    now->goes_on = true;
+    node__condition_set(n, NODE_STORE_DAMAGED, true);
+    LOG(n->opts.log, LOG_ERROR, "no member has an intact store; going on with the damaged one",
+        LOGF_STR("advice", NODE_SOLE_DAMAGE_ADVICE));
+    return true;
+}
+
 /* A new term ends a transfer, and so does not wait for the pause. */
 static void ask_tick(struct node_raft *n, const struct raft_status *st)
 {
     struct node__repair *r = &n->repair;
     if (r->since_ns == 0) r->since_ns = n->now_ns;
     if (!list_empty(&n->transfers.arrivals) || n->transfers.installing != 0) return;
-    if (r->store_index != 0 || n->disk_full || node__abstains(n)) return;
+    if (r->store_index != 0 || n->disk_full || node__abstains(n) || go_on_tick(n)) return;
     const bool hands_over = n->leading && n->now_ns - r->since_ns < node__raft_election_ns(n);
     const bool due = n->now_ns >= r->ask_ns || r->term != st->hard_state.term || donor_is_gone(n);
     if (hands_over || !due) return;
@@ -128,6 +163,7 @@ void node__repair_tick(struct node_raft *n)
     struct node__condition *c = &n->condition;
     struct raft_status st;
     raft_status(n->core, &st);
+    n->repair.forced &= !raft_is_sole_voter(n->core);
     if (n->stopping || node__is_diverged(n)) return;
     if (is_damaged(n)) {
         ask_tick(n, &st);
@@ -145,7 +181,7 @@ bool node__repair_accepts(struct node_raft *n, const struct raft_snapshot_meta *
     struct raft_status st;
     raft_status(n->core, &st);
     ASSERT(r->store_index == 0);
-    if (!is_damaged(n) || meta->index < r->needed_index) return false;
+    if (!is_damaged(n) || n->condition.now.goes_on || meta->index < r->needed_index) return false;
     if (meta->index > st.hard_state.commit || meta->index < st.applied) return false;
     if (meta->term == 0 || raft_term_of(n->core, meta->index) != meta->term) return false;
     r->store_index = meta->index;

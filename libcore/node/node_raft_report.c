@@ -219,8 +219,6 @@ void node_raft_report(struct node_raft *n, const struct node_report *report)
     if (report->reasons != r->heard.reasons) r->tell_ns = n->now_ns;
     /* It counts only the reports that it gets from now on. */
     if (report->led == NODE_ISOLATED && node__led(n) == NODE_LED) r->tell_ns = n->now_ns;
-    /* A member that has lost its data knows nothing of its alarm. */
-    if (report->commit >= r->alarm_index) r->alarm_index = report->disk_alarm ? report->commit : 0;
     r->heard = *report;
     r->heard_ns = n->now_ns;
     node__yield_hear(n, report->yield);

@@ -10,6 +10,8 @@
  *   5. apply half  drops the entries that the store contains, and asks for an INSTALL
  *
  * A sole voter has no donor. It goes on, and compactions delete its superseded damaged rows.
+ * So do the members of a cluster whose majority is damaged, from NODE_GO_ON until there is a donor
+ * or an entry needs a damaged row.
  *
  * Thread: the apply actor, unless a comment says otherwise. */
 #ifndef NODE_NODE_REPAIR_H

@@ -250,7 +250,7 @@ static const struct node_reason_row *failing_reason(const struct rpc_member *m,
     for (enum node_reason r = 0; r < NODE_REASONS; r++) {
         const struct node_reason_row *row = node_reason_row(r);
         bool hung = r == NODE_WAL_HUNG || r == NODE_STORE_HUNG;
-        if (!node_has_reason(s.condition, r) || row->check == NULL) continue;
+        if (!node_is_impaired_by(s.condition, r) || row->check == NULL) continue;
         if (asks_liveness(q) && !hung && r != NODE_DISK_FULL) continue;
         if (hung ? asks_liveness(q) && !s.condition.stays_hung : q->page == PAGE_LIVEZ) continue;
         if (row->alarm != NULL && query_has(q->query, "exclude", row->alarm)) continue;

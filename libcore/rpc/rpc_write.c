@@ -211,7 +211,7 @@ static bool admits_put(struct rpc_call *c, Etcdserverpb__PutRequest *q, uint64_t
 static bool probes(const struct rpc_call *c, struct apply_probe *out)
 {
     const struct rpc_member *m = c->t->member;
-    if (m->node == NULL || node_repairs(m->node)) return false;
+    if (m->node == NULL || (node_repairs(m->node) && !atomic_load(&m->node->damaged))) return false;
     *out = (struct apply_probe){m->mvcc, c->t->alloc, atomic_load(&m->node->damaged)};
     return true;
 }

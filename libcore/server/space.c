@@ -135,4 +135,6 @@ void server__space_record_alarm(struct server *s)
 {
     record_cause(s, SNAP_MARKER_DISK_ALARM, atomic_load(&s->status.disk_alarm),
                  &s->space.alarm_recorded);
+    record_cause(s, SNAP_MARKER_OTHERS_DISK_ALARMS, atomic_load(&s->status.others_disk_alarms),
+                 &s->space.others_recorded);
 }

@@ -55,6 +55,7 @@ struct space {
     uint64_t measured_ns, ballast_needed_ns, snapshot_asked_ns;
     struct space_backlog backlog;
     bool alarm_recorded;       /* member/disk-alarm exists; the store thread's, without the mutex */
+    bool others_recorded;      /* likewise member/disk-alarm-of-others */
     struct disk_calls resizes; /* of the ballast */
 
     _Atomic uint64_t ballast_bytes, wal_room;
@@ -109,8 +110,8 @@ void server__space_stall(struct server *s, bool stalled);
 
 /* --- the store thread --- */
 
-/* Before a commit: keeps the file member/disk-alarm while the member's alarm is for its disk. A
- * start needs it once the store has the alarm's entry. After a failure the next commit retries. */
+/* Before a commit: keeps the files member/disk-alarm* while the alarms are for a disk. A
+ * start needs them once the store has the alarm's entry. The next commit retries a failure. */
 void server__space_record_alarm(struct server *s);
 /* A commit has succeeded; the store holds the entries up to `index`, if that is not 0. */
 void server__space_committed(struct server *s, raft_index index);

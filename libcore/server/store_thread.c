@@ -264,7 +264,10 @@ static uint64_t recheck(struct server *s)
     enum { PAUSE_PER_SLICE = 9 };
     struct store_thread *t = &s->store;
     const uint64_t start_ns = now_ns(s);
-    if (!atomic_load(&s->status.sole_voter)) t->recheck.due_ns = 0; /* it gets another store */
+    if (node_repairs(&s->status) && !node_condition(&s->status).goes_on) {
+        t->recheck.begun = false; /* it may get another store */
+        return UINT64_MAX;
+    }
     if (t->recheck.due_ns != 0 && start_ns >= t->recheck.due_ns) {
         server__disk_enter(s, &t->calls);
         const int rc = scrub_recheck(&t->scrub, t->lmdb, !t->recheck.begun);

@@ -21,7 +21,7 @@ struct storage_start {
     bool rebuilds;      /* the store was lost, and is rebuilt from the whole WAL */
     bool awaits_repair; /* or nothing is applied until another member has sent one */
     bool damaged;       /* it is open in spite of damaged values; else an empty one awaits that */
-    raft_index damaged_index; /* what it has applied, if it awaits a repair */
+    raft_index damaged_index; /* what it has applied, if other members may repair it */
     uint64_t member_id;
     uint64_t cluster_id;
     struct wal *wal;              /* once it is open; the caller closes it */

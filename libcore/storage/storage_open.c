@@ -132,9 +132,19 @@ static int open_until_repair(struct storage_start *st, const struct storage_open
     st->damaged = o->open_damaged != NULL && o->open_damaged(o->arg, em) == 0;
     if (!st->damaged) return o->open_stand_in(o->arg, em);
     st->damaged_index = o->state->consistent_index;
-    o->state->consistent_term = 0;
     return storage_check_reach(st->storage.dir->db, st->damaged_index, st->survey.last_index, 0,
                                em);
+}
+
+/* Returns true if the WAL continues the damaged store, whose members are the committed ones. */
+static bool can_go_on(const struct storage_start *st)
+{
+    const struct wal_contents *c = &st->contents;
+    for (size_t i = 0; i < c->entry_count; i++) {
+        const struct raft_entry *e = &c->entries[i];
+        if (e->index > st->damaged_index && e->type != RAFT_ENTRY_NORMAL) return false;
+    }
+    return st->damaged_index != 0 && st->damaged_index >= st->snapshot.index;
 }
 
 /* The damaged file stays where it is, so that every start comes here until it is replaced. */
@@ -157,6 +167,11 @@ static int await_repair(struct storage_start *st, const struct storage_open_opts
     LOG(s->opts->log, LOG_ERROR,
         "the store is missing or damaged; repairing it from another member",
         LOGF_STR("path", s->dir->db), LOGF_STR("reason", why));
+    if (can_go_on(st)) {
+        membership_unref(members);
+        return 0;
+    }
+    o->state->consistent_term = 0;
     membership_unref(o->state->members);
     o->state->members = members;
     o->state->consistent_index = st->snapshot.index;

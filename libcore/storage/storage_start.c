@@ -245,9 +245,11 @@ int storage_new_raft(const struct storage_start *st, const struct storage_state 
     if (opts->force_new_cluster)
         rc = force_new_cluster(st, state->members, &disk, &restored, &forced, em);
     if (rc == 0) rc = node_raft_new(&node, &restored, NULL, 0, out, em);
-    if (rc == 0 && st->awaits_repair) {
+    if (rc == 0 && (st->awaits_repair || st->damaged_index != 0)) {
         /* Clients may have seen every committed entry. */
-        struct node_to_raft damaged = {.kind = NODE_DAMAGED, .index = restored.hard_state.commit};
+        struct node_to_raft damaged = {.kind = NODE_DAMAGED,
+                                       .index = restored.hard_state.commit,
+                                       .unusable = st->awaits_repair};
         if (damaged.index < st->damaged_index) damaged.index = st->damaged_index;
         rc = node_raft_note(*out, &damaged);
     }

@@ -3,6 +3,7 @@
 #include "cluster.h"
 #include "node/node_condition.h"
 #include "node/node_reconfig.h"
+#include "node/node_repair.h"
 #include "node/node_space.h"
 
 #define MS        INT64_C(1000000)
@@ -652,6 +653,17 @@ static void a_member_that_stops_reporting_counts_again(void **state)
     cluster_end();
 }
 
+static void raise_by_hand(struct peer *at, const struct peer *of)
+{
+    Etcdserverpb__AlarmRequest alarm = ETCDSERVERPB__ALARM_REQUEST__INIT;
+    Etcdserverpb__InternalRaftRequest request = ETCDSERVERPB__INTERNAL_RAFT_REQUEST__INIT;
+    alarm.action = ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE;
+    alarm.alarm = ETCDSERVERPB__ALARM_TYPE__NOSPACE;
+    alarm.memberid = of->w.id;
+    request.alarm = &alarm;
+    (void)propose(at, &request);
+}
+
 static void an_alarm_is_the_disks_until_it_is_also_set_by_hand(void **state)
 {
     struct peer *first = begin();
@@ -665,13 +677,7 @@ static void an_alarm_is_the_disks_until_it_is_also_set_by_hand(void **state)
     set_room(other(first, 0), 1024);
     pass(3);
     assert_true(node_disk_alarm_may_end(&first->w.status, 0));
-    Etcdserverpb__AlarmRequest alarm = ETCDSERVERPB__ALARM_REQUEST__INIT;
-    Etcdserverpb__InternalRaftRequest request = ETCDSERVERPB__INTERNAL_RAFT_REQUEST__INIT;
-    alarm.action = ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE;
-    alarm.alarm = ETCDSERVERPB__ALARM_TYPE__NOSPACE;
-    alarm.memberid = first->w.id;
-    request.alarm = &alarm;
-    (void)propose(first, &request);
+    raise_by_hand(first, first);
     pass(E);
     assert_false(atomic_load(&first->w.status.disk_alarm));
     cluster_end();
@@ -691,8 +697,32 @@ static void the_leader_clears_a_disk_alarm_whose_member_cannot(void **state)
         node_raft_diverged(full->w.raft, !dies);
         pass(12 * E);
         assert_false(alarmed(first));
+        raise_by_hand(first, full);
+        pass(12 * E);
+        assert_true(alarmed(first));
         cluster_end();
     }
+}
+
+static void a_damaged_majority_goes_on_until_there_is_a_donor(void **state)
+{
+    struct peer *first = begin();
+    struct peer *healthy = other(first, 1);
+    healthy->cut = true;
+    pass(6 * E);
+    node_apply_damaged(first->w.apply);
+    node_apply_damaged(other(first, 0)->w.apply);
+    pass(2 * E);
+    assert_true(node_is_closed(condition(first)));
+    pass(8 * E);
+    assert_true(node_is_ready(condition(first)));
+    assert_int_equal(condition(first).reasons, BIT(STORE_DAMAGED));
+    put_many(leader(), 2);
+    assert_true(node_apply_intact(other(first, 0)->w.apply));
+    pass(3 * E);
+    assert_int_equal(condition(first).reasons | condition(other(first, 0)).reasons, 0);
+    put_many(leader(), 2);
+    cluster_end();
 }
 
 int main(void)
@@ -731,6 +761,7 @@ int main(void)
         cmocka_unit_test(every_reason_counts_while_its_cause_lasts_and_no_longer),
         cmocka_unit_test(a_member_that_stops_reporting_counts_again),
         cmocka_unit_test(an_alarm_is_the_disks_until_it_is_also_set_by_hand),
+        cmocka_unit_test(a_damaged_majority_goes_on_until_there_is_a_donor),
         cmocka_unit_test(the_leader_clears_a_disk_alarm_whose_member_cannot),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

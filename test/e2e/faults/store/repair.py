@@ -117,16 +117,56 @@ def without_a_donor_each_serves_its_intact_keys(folder):
     for member, key in bad.items():
         for other in cluster.others(member):
             expect(other.insist(*value_of, key).encode(), pairs[key] + b"\n")
-    expect_aside(cluster[0])
+    cluster[0].insist("put", "writes", "go on")
     done = cluster[0].ctl("--command-timeout=1s", *value_of, "/small/0", check=False)
     expect((done.returncode > 0, done.stdout), (True, ""))
     expect_in("--skip-damaged", cluster[0].log())
     for member in cluster.members:
-        member.kill()
+        member.insist("get", "writes")
+    for member in cluster.members:
+        member.stop()
     saved = [f"{folder}/a.db", f"{folder}/b.db"]
     for member, path in zip(cluster.members, saved):
         utl("snapshot", "save", path, f"--data-dir={member.data}", "--skip-damaged")
     expect(tool("etcd-utl", "diff", *saved).stdout, "+ /small/0\n- /text/1\n")
+
+
+def all_damaged(folder):
+    """In a row that is overwritten; the first member also in a current one."""
+    cluster, pairs = filled(folder)
+    pairs["/noise/1"] = b"new"
+    cluster[0].insist("put", "/noise/1", "new")
+    for member in cluster.members:
+        flip(db(member), ROW)
+    flip(db(cluster[0]), noise(9000, 0)[5000:5016])
+    cluster[0].ctl("--command-timeout=1s", "get", "/noise/0", check=False)
+    for member in cluster.members:
+        until(lambda m=member: "going on with the damaged one" in m.log(), f"{member} goes on")
+        until(lambda m=member: m.http("/readyz")[0] == 200, f"{member} is ready")
+    return cluster, pairs
+
+
+def a_damaged_cluster_goes_on_and_a_compaction_heals_it(folder):
+    cluster, pairs = all_damaged(folder)
+    lease = cluster[0].insist("lease", "grant", "1").split()[1]
+    until(lambda: lease not in cluster[0].insist("lease", "list"), "the lease expires")
+    cluster[1].insist("put", "--ignore-value", "/noise/0")
+    until(lambda: "data_integrity" in cluster[0].http("/readyz")[2], "the entry halts the first")
+    revision = str(cluster[1].status()["header"]["revision"])
+    until(lambda: "been compacted" in cluster[1].ctl("compaction", revision, check=False).stderr,
+          "a compaction")
+    for member in cluster.members:
+        until(lambda m=member: m.metric(DAMAGED) == 0, f"{member} is intact")
+    expect_repaired(cluster, cluster[0], pairs)
+
+
+def a_damaged_member_can_be_forced(folder):
+    cluster, pairs = all_damaged(folder)
+    for member in cluster.members:
+        member.kill()
+    cluster[1].flags += ("--force-new-cluster",)
+    cluster[1].start().insist("put", "alone", "1")
+    expect(get_all(cluster[1]), pairs)
 
 
 def an_entry_that_needs_the_row_waits_for_the_repair(folder):
@@ -259,12 +299,14 @@ def register(tap):
         a_start_without_the_members_table_waits_for_a_donor,
         an_entry_that_needs_the_row_waits_for_the_repair,
         without_a_donor_each_serves_its_intact_keys,
+        a_damaged_cluster_goes_on_and_a_compaction_heals_it,
         a_write_whose_response_meets_the_row_is_not_repeated,
     ):
         tap.case(name(case), case)
     for case in (
         a_compaction_that_meets_the_row_leads_to_a_repair,
         a_learner_and_a_member_without_a_store_file_are_repaired,
+        a_damaged_member_can_be_forced,
         upstreams_client_sees_no_failed_read,
         a_follower_is_the_donor_under_upstreams_leader,
         a_kill_at_any_moment_leaves_a_member_that_repairs_itself,

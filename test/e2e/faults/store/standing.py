@@ -92,6 +92,22 @@ def the_cause_of_an_alarm_survives_a_restart(folder):
         expect(pathlib.Path(m.data, "member/disk-alarm").exists(), False)
 
 
+def restarted_members_clear_the_alarm_of_a_dead_one(folder):
+    cluster = Cluster(folder, *QUICK_ELECTIONS)
+    *others, dead = [with_shim(m) for m in cluster.members]
+    cluster.start().leader()
+    with fault("full", *cluster.members):
+        until(lambda: dead.insist("alarm", "list").count("NOSPACE") == 3, "the alarms")
+        for member in others:
+            until(pathlib.Path(member.data, "member/disk-alarm-of-others").exists, "the record")
+        for member in cluster.members:
+            member.stop()
+    for member in [m.spawn() for m in others]:
+        until(lambda m=member: m.insist("alarm", "list") == "", "their end", pause_s=0.2)
+        member.insist("put", "a", "1")
+        until(lambda m=member: not list(pathlib.Path(m.data).glob("member/disk-*")), "no record")
+
+
 def auto_disarm_clears_the_alarm_of_a_restored_backup(folder):
     old = Cluster(folder, "--quota-backend-bytes=100000", size=1).start()[0]
     expect_in(NO_SPACE, old.ctl("put", "a", "v" * 100000, check=False).stderr)
@@ -107,6 +123,8 @@ def auto_disarm_clears_the_alarm_of_a_restored_backup(folder):
 
 
 def register(tap):
+    tap.case("standing: restarted members clear the alarm of a dead one",
+             restarted_members_clear_the_alarm_of_a_dead_one)
     for add, case, *arguments in (
         (tap.case, the_hash_of_a_diverged_member_is_not_given_or_used),
         (tap.long_case, only_the_diverged_member_may_be_removed),
