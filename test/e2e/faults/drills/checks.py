@@ -1,4 +1,4 @@
-"""What must hold at the end of every story. Each check returns a description of a violation."""
+"""What must hold in every story. Each check returns a description of a violation."""
 import itertools
 
 from clients import value_of
@@ -15,20 +15,19 @@ def crash(fleet, _survey):
 
 
 def split(_fleet, survey):
-    """A member can reach those that it lists."""
-    for one, other in itertools.permutations(survey.serving, 2):
+    """A member can reach those that it lists. Other programs may have no way to report."""
+    for one, other in itertools.permutations([v for v in survey.serving if v.machine.ours], 2):
         if other.machine.peer_url in one.listed and survey.differ(one, other) \
                 and not (one.reports_split() or other.reports_split()):
-            return f"{one.machine} and {other.machine} serve two histories, and neither reports it"
+            return f"{one.machine} and {other.machine} serve two lineages, and neither reports it"
     return None
 
 
 def lost(fleet, survey):
     """A write is not lost while a member waits with it in another cluster than those that serve."""
     missing = survey.owed.difference(*(view.data for view in survey.serving))
-    listed = set().union(*(view.listed for view in survey.serving))
     for view in survey.views:
-        if missing and not view.serves and view.machine.peer_url not in listed:
+        if missing and not view.serves and not survey.serving_with(view.machine):
             missing -= usable(read_tree(view.machine.volume.path))
     if all(view.machine in fleet.ledger.outcasts for view in survey.serving):
         missing -= fleet.ledger.since_force  # the forced member has failed before they heard of it
@@ -48,9 +47,13 @@ def overwritten(fleet, _survey):
     return keys and f"the last copy of {some(keys)} is gone"
 
 
-def violation(fleet, survey):
+AFTER_EACH_STEP = (crash, split, wrong)
+AT_THE_END = (crash, split, lost, wrong, overwritten)
+
+
+def violation(fleet, survey, checks=AT_THE_END):
     """Returns the name of the first check that fails and its description, or None."""
-    for check in (crash, split, lost, wrong, overwritten):
+    for check in checks:
         if description := check(fleet, survey):
             return check.__name__, description
     return None

@@ -17,6 +17,9 @@ LONG = [
     "found a b c +rejoin +existing; unmount a b; mount a b +live",
     "found a b c; restore a b c +killed",
     "grow a b c; kill b c; force a; add b c",
+    "found a b c; restore a b c; damage a b c +overwritten",
+    "found a b c +scrub; damage a b c +overwritten +same +live",
+    "grow a b +careful; unmount a; mount a",
 ]
 
 

@@ -31,7 +31,6 @@ class Fleet:
         self.ledger = Ledger(self.machines)
         self.done = []  # the verbs that have taken effect, in order
         self.step_checks = []  # to be called before the next step
-        self.saw_full_disk = set()  # the processes that have run since the first `fill`
         self.unchecked_rows = set()  # damaged in a store without checksums
         self.damaged_rows = set()  # whose current value was damaged
         threading.Thread(target=self.supervise, daemon=True).start()

@@ -9,10 +9,23 @@ def has_data(machine):
     return ORIGIN in usable(read_tree(machine.volume.path))
 
 
+def cluster_of(machine):
+    return (machine.api(1).call("maintenance/status") or {}).get("header", {}).get("cluster_id")
+
+
+def callers(fleet, founder):
+    """Returns the members that run on the data and list a sole founder, with their processes."""
+    if founder.peers != [founder] or founder.forced:
+        return []
+    return [(m, m.child) for m in fleet.members() if m.child and m.version != "release"
+            and has_data(m) and founder.peer_url in m.api(1).members()]
+
+
 def start(fleet, machines):
     empty = [m for m in machines if m.ours and not m.child and not read_tree(m.volume.path)]
     witness = fleet.serving(but=machines) if empty else None
     term, listed = (witness.api().term(), witness.api().members()) if witness else (None, {})
+    calling = {machine: callers(fleet, machine) for machine in empty}
     began = fleet.clock.now
     fleet.start(machines)
 
@@ -26,6 +39,10 @@ def start(fleet, machines):
                     and term and witness.api().term() == term:
                 raise Violation("empty", f"{machine} serves an empty store, although {witness} "
                                 "lists it and has had one leader all the time")
+            for peer, child in calling[machine]:
+                if peer.child is child and (cluster_of(peer) or "") == cluster_of(machine):
+                    raise Violation("empty", f"{machine} serves an empty store, although {peer} "
+                                    "has the data and calls it")
 
     # An empty cluster that exists already may be joined; its founding was checked.
     if all(client.empty_at < 0 for client in fleet.clients.values()):

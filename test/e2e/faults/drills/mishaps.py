@@ -92,7 +92,6 @@ def copy(fleet, machines, options):
 def fill(fleet, machines, _options):
     for machine in machines:
         machine.volume.fill()
-    fleet.saw_full_disk = fleet.saw_full_disk or {machine.child for machine in fleet.machines}
     fleet.clock.let_pass(NOTICE_S)
 
 

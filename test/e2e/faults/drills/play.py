@@ -44,6 +44,18 @@ def prepare(fleet, steps):
     fleet.rest(limit_s)
 
 
+def check_meanwhile(fleet):
+    """A later step may hide a violation, so the story pauses for the members to report one."""
+    def violation():
+        return checks.violation(fleet, Survey(fleet, with_idle=False), checks.AFTER_EACH_STEP)
+
+    end = fleet.clock.now + fleet.patience_s
+    while found := violation():
+        if found[0] != "split" or fleet.clock.now >= end:
+            raise Violation(*found)
+        fleet.clock.let_pass(0.5)
+
+
 def perform(fleet, step):
     note("step:", step)
     if step.verb == "add":
@@ -55,6 +67,8 @@ def perform(fleet, step):
         ACTIONS[step.verb](fleet, machines, step.options)
     if "hasty" not in step.options:
         fleet.rest()
+        if not fleet.reference:
+            check_meanwhile(fleet)
     while fleet.step_checks:
         fleet.step_checks.pop()()
     fleet.ledger.take_stock()

@@ -3,6 +3,7 @@ import os
 
 import founding
 import programs
+from copies import WAL
 from fleet import Violation
 from mishaps import changing_files
 from volume import delete, read_tree
@@ -60,12 +61,14 @@ def restore(fleet, machines, options):
     with changing_files(fleet, machines, "live" in options):
         for machine in machines:
             machine.volume.replace(restored[machine])
+            machine.restored_beside = {m.child for m in fleet.machines}
 
 
 def force(fleet, machines, _options):
     """Restarts the members with --force-new-cluster, and takes the flag away again."""
     fleet.stop(machines)
-    fleet.ledger.force(machines)
+    if survivors := [m for m in machines if any(map(WAL.search, read_tree(m.volume.path)))]:
+        fleet.ledger.force(survivors)  # an empty member removes nobody
     for machine in machines:
         machine.forced = True
     began = fleet.clock.now

@@ -2,8 +2,12 @@
 import itertools
 import re
 
+import programs
 from clients import ORIGIN
+from copies import keys_in, visible
 from founding import has_data
+from recoveries import STAGE
+from volume import delete, read_tree, write_tree
 
 EMPTYING = {"wipe", "unmount", "no-wal", "rewind"}
 FORGETTING = EMPTYING | {"old-wal", "restore"}
@@ -27,8 +31,12 @@ def has_unmatched_parts(_fleet, machine):
     return machine.suffered & {"no-wal", "no-snap", "no-db", "old-wal", "old-snap"}
 
 
-def has_other_history(fleet, _machine):
-    return anywhere(fleet, EMPTYING | {"restore", "force"})
+def has_other_lineage(fleet, machine):
+    """A majority that has the data and one lineage must go on."""
+    peers = [m for m in fleet.machines if m in machine.peers or not m.removed]
+    allies = [m for m in peers if machine.lineage() and m.lineage() == machine.lineage()]
+    return anywhere(fleet, EMPTYING | {"restore", "force"}) and \
+        not (has_data(machine) and 2 * len(allies) > len(peers))
 
 
 def has_other_data(fleet, _machine):
@@ -36,12 +44,19 @@ def has_other_data(fleet, _machine):
 
 
 def lacks_donor(fleet, machine):
-    return "force" in machine.suffered or not fleet.serving(but=[machine])
+    unfit = [m for m in fleet.machines if m is machine or m.is_foreign_to(machine)
+             or "store_damaged" in str(m.api(1).call("maintenance/status"))]
+    donor = fleet.serving(but=unfit)
+    return not donor or machine.peer_url not in donor.api().members()
 
 
 def reads_intact_keys(fleet, machine):
-    return "damage" in machine.suffered and lacks_donor(fleet, machine) and \
-        machine.api().read(ORIGIN, serializable=True)
+    """Damage to overwritten rows alone is no reason to stop."""
+    return has_lost_row(fleet, machine) and machine.api().read(ORIGIN, serializable=True)
+
+
+def has_lost_store(fleet, machine):
+    return machine.suffered & {"no-snap", "no-db"} and lacks_donor(fleet, machine)
 
 
 def is_outdated_founder(fleet, machine):
@@ -52,9 +67,21 @@ def has_lost_row(fleet, machine):
     return fleet.damaged_rows and "damage" in machine.suffered and lacks_donor(fleet, machine)
 
 
+def can_be_rescued(machine):
+    """Follows the advice on a copy, and looks for all writes that the store has."""
+    with machine.frozen():
+        files, keys = read_tree(machine.volume.path), visible(machine)
+    delete(STAGE)
+    write_tree(STAGE, files)
+    if not programs.run(programs.ours("etcd-utl"), "snapshot", "save", f"{STAGE}/rescued.db",
+                        "--skip-damaged", *machine.places(STAGE)):
+        return False
+    return keys <= keys_in(read_tree(STAGE), re.compile("rescued"))
+
+
 def has_lost_key(fleet, machine):
     """A checksum locates one bad byte. With two, the row's key cannot be verified."""
-    return "wide" in machine.suffered and lacks_donor(fleet, machine)
+    return "wide" in machine.suffered and lacks_donor(fleet, machine) and can_be_rescued(machine)
 
 
 def has_lost_majority(fleet, machine):
@@ -67,29 +94,30 @@ def has_lost_majority(fleet, machine):
 RULES = [
     ("--initial-cluster names no other member", is_outdated_founder),
     ('auto-rejoin: waiting","reason":"no_(leader|majority)', has_lost_majority),
-    ("the leader of a larger cluster lists it", is_outdated_founder),
+    ("the leader of a larger cluster lists it|with the same ID calls it", is_outdated_founder),
     ("--skip-damaged", has_lost_key),
     ("permanently removed from the cluster|it was removed, or never added", was_removed),
     ("has already been bootstrapped|Was the raft log corrupted, truncated, or lost", has_forgotten),
-    ("is missing or damaged|the end of the WAL is missing|failed to find database snapshot file",
+    ("enough to rebuild it|the end of the WAL is missing|failed to find database snapshot file",
      has_unmatched_parts),
     ("cluster ID mismatch|belongs to another history|is of another cluster or history",
-     has_other_history),
+     has_other_lineage),
     ("this member's data differs from that of a majority", has_other_data),
     ("no member can send a store for the repair", reads_intact_keys),
+    ("no member can send a store for the repair", has_lost_store),
 ]
 
 
 def has_alarm_of_unknown_cause(fleet, view):
-    """Its member has lost only the record of the cause, or all data while no leader watched."""
+    """An earlier release has raised it, or the leader has lost the record of its cause."""
     status = view.status
     if "alarm:NOSPACE" not in str(status.get("errors")) or "fill" not in fleet.done:
         return False
     leads = (m for m in fleet.members() for row in [view.listed.get(m.peer_url, {})]
              if row.get("ID") == status.get("leader"))
-    later = set(fleet.done[fleet.done.index("fill"):])
-    return "copy" in later or anywhere(fleet, {"release", "upstream"}) or \
-        later & FORGETTING and all(m.child not in fleet.saw_full_disk for m in leads)
+    later = set(fleet.done[fleet.done.index("fill"):]) & (FORGETTING | {"copy", "rollback"})
+    return anywhere(fleet, {"release"}) or \
+        any(m.suffered & (later | {"upstream"}) or "applying snapshot" in m.log() for m in leads)
 
 
 def has_true_reason(fleet, view):
@@ -109,10 +137,21 @@ def was_divided(survey):
                for one, other in itertools.combinations(forced, 2))
 
 
+def was_restored_unseen(survey):
+    """A sole member was down while members that it has removed began to serve a restore."""
+    return any(len(sole.listed) == 1 and sole.machine.is_foreign_to(other.machine)
+               and other.machine.restored_beside is not None
+               and sole.machine.child not in other.machine.restored_beside
+               and ORIGIN in sole.data and sole.reports_split() and other.reports_split()
+               for sole, other in itertools.permutations(survey.serving, 2))
+
+
 def hopeless(fleet, survey):
     """Names the kind of the story if no design can save it; doc/drills.md lists them."""
     if not fleet.ledger.origin_exists:
         return "all copies were destroyed"
+    if was_restored_unseen(survey):
+        return "members were restored while a sole one was down"
     return "two members were forced" if was_divided(survey) else None
 
 
@@ -131,4 +170,4 @@ def excused(fleet, survey):
     if fleet.done[-1:] != ["change"]:
         stopped += [view for view in idle if lacks_majority(view, survey, stopped)]
     return stopped + [view for view in survey.serving if has_lost_row(fleet, view.machine)
-                      and len(view.listed) == 1 and "the store is damaged" in view.machine.log()]
+                      and re.search("the store is (missing or )?damaged", view.machine.log())]

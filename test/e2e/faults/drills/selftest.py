@@ -9,14 +9,16 @@ from generate import WEIGHTS, generate
 from harness import BIN, expect
 from shrink import shrink
 
+GO_ASTRAY = ('set -- "$@" --data-dir=volumes/other --initial-cluster=a=http://127.0.0.1:13001 '
+             '--listen-peer-urls=http://127.0.0.1:13099')
 # The check, a story, and shell commands that run before each start of member a but its first.
 PLANTED = [
     ("lost", "found a; stop a", "mv volumes/a/member volumes/a/aside"),
     ("overwritten", "found a; stop a", "rm -rf volumes/a/member; exit 1"),
     ("crash", "found a; stop a", "kill -ABRT $$"),
     ("stuck", "found a; stop a", "exit 1"),
-    ("split", "found a b c; stop a", 'set -- "$@" --data-dir=volumes/other '
-     '--initial-cluster=a=http://127.0.0.1:13001 --listen-peer-urls=http://127.0.0.1:13099'),
+    ("split", "found a b c; stop a", GO_ASTRAY),
+    ("split", "found a b c; stop a; start a; stop a", f"mkdir once 2>/dev/null && {GO_ASTRAY}"),
 ]
 
 
@@ -56,4 +58,4 @@ def add(tap):
     for case in (seeds_give_every_step_and_can_be_replayed, a_story_shrinks_to_what_fails):
         tap.case(case.__name__.replace("_", " "), case)
     for planted in PLANTED:
-        tap.long_case(f"the check `{planted[0]}` finds a planted fault", finds, *planted)
+        tap.long_case(f"the check `{planted[0]}` finds a fault in `{planted[1]}`", finds, *planted)

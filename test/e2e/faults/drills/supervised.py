@@ -41,6 +41,7 @@ class Machine:
         self.removed = False
         self.image = {}  # an earlier state of the volume
         self.displaced = None  # the process whose files were taken away while it ran
+        self.restored_beside = None  # the processes that ran at its last restore
         self.suffered = {version}  # the programs, verbs and options that have acted on its files
 
     def __repr__(self):
@@ -53,6 +54,15 @@ class Machine:
 
     def api(self, timeout_s=2):
         return Api(self.port, timeout_s)
+
+    def lineage(self):
+        """Returns the record of its lineage, or None."""
+        with contextlib.suppress(OSError), open(f"{self.data}/member/history") as file:
+            return file.read()
+        return None
+
+    def is_foreign_to(self, other):
+        return len({self.lineage(), other.lineage()} - {None}) == 2
 
     def places(self, top=None):
         top = top or self.volume.path

@@ -43,13 +43,18 @@ class View:
 
 
 class Survey:
-    def __init__(self, fleet):
+    def __init__(self, fleet, with_idle=True):
         # Every read begins after these writes were acknowledged, so it must find them.
         self.acknowledged, self.owed = set(fleet.ledger.acknowledged), fleet.ledger.owed()
-        machines = [m for m in fleet.machines if not m.removed or is_active(fleet, m)]
+        machines = [m for m in fleet.machines if with_idle and not m.removed or is_active(fleet, m)]
         with ThreadPoolExecutor(len(fleet.machines)) as pool:
             self.views = list(pool.map(lambda machine: View(fleet, machine), machines))
         self.serving = [view for view in self.views if view.serves]
+
+    def serving_with(self, machine):
+        """Returns the other members that serve, and are of the same cluster."""
+        return [view for view in self.serving if view.machine is not machine
+                and machine.peer_url in view.listed and not machine.is_foreign_to(view.machine)]
 
     def differ(self, one, other):
         return (one.data.keys() ^ other.data.keys()) & self.acknowledged

@@ -41,6 +41,15 @@ def read_tree(top):
     return files
 
 
+def write_tree(top, files):
+    for name, (content, size) in files.items():
+        path = os.path.join(top, name)
+        os.makedirs(os.path.dirname(path), exist_ok=True)
+        with open(path, "wb") as file:
+            file.truncate(size)
+            file.write(content)
+
+
 def delete(path):
     while os.path.isdir(path):  # a running member may add files meanwhile
         shutil.rmtree(path, ignore_errors=True)
@@ -86,9 +95,4 @@ class Volume:
         self.free()
         for name in os.listdir(self.path):
             delete(os.path.join(self.path, name))
-        for name, (content, size) in files.items():
-            path = os.path.join(self.path, name)
-            os.makedirs(os.path.dirname(path), exist_ok=True)
-            with open(path, "wb") as file:
-                file.truncate(size)
-                file.write(content)
+        write_tree(self.path, files)
