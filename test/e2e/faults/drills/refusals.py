@@ -137,9 +137,10 @@ def was_divided(survey):
                for one, other in itertools.combinations(forced, 2))
 
 
-def was_restored_unseen(survey):
+def was_restored_unseen(fleet, survey):
     """A sole member was down while members that it has removed began to serve a restore."""
     return any(len(sole.listed) == 1 and sole.machine.is_foreign_to(other.machine)
+               and was_removed(fleet, other.machine) and sole.machine.peer_url in other.listed
                and other.machine.restored_beside is not None
                and sole.machine.child not in other.machine.restored_beside
                and ORIGIN in sole.data and sole.reports_split() and other.reports_split()
@@ -150,7 +151,7 @@ def hopeless(fleet, survey):
     """Names the kind of the story if no design can save it; doc/drills.md lists them."""
     if not fleet.ledger.origin_exists:
         return "all copies were destroyed"
-    if was_restored_unseen(survey):
+    if was_restored_unseen(fleet, survey):
         return "members were restored while a sole one was down"
     return "two members were forced" if was_divided(survey) else None
 
