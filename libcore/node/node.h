@@ -6,7 +6,7 @@
  * order. Neither touches disk, network, clock or thread: a driver does what the outputs say, in their order, and feeds
  * back what became of it. So equal inputs give equal outputs, in the server and in simulation.
  *
- *      io threads -> raft half:   propose, read, cancel, message, tick
+ *      io threads -> raft half:   propose, read, message, tick
  *      raft half  -> WAL thread:  PERSIST;   back: node_raft_persisted(seq), in order
  *      raft half  -> peers:       SEND, SEND_SNAPSHOT;   back: node_raft_snapshot_sent()
  *      raft half  -> peers:       TRANSFER;  see node/node_transfer.h
@@ -97,7 +97,6 @@ enum node_to_apply_kind {
     NODE_HALT,      /* there is one now */
     NODE_REGISTER,  /* who waits for a request; comes before its entry can */
     NODE_UNMARKED,  /* the repeat of request `id` has left without a mark */
-    NODE_CANCEL,    /* nobody waits any more */
     NODE_LEADER,    /* this member leads `term` */
     NODE_LOST,      /* and does no more */
     NODE_LEAD,      /* who leads, for errors: `lead` */
@@ -112,8 +111,7 @@ struct node_to_apply {
     enum node_to_apply_kind kind;
     raft_index index;           /* READ_OK, NOTED, SYNCED; SPAN: as SYNCED */
     raft_term term;             /* LEADER, LOST */
-    uint64_t id;                /* CANCEL, UNMARKED: request id; LEAD: member */
-    int error;                  /* CANCEL: what to answer */
+    uint64_t id;                /* UNMARKED: request id; LEAD: member */
     struct raft_entry *entries; /* SPAN: given */
     size_t entry_count;         /* SPAN */
     struct node_waiter

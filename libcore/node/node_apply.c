@@ -127,7 +127,6 @@ static int take_note(struct node_apply *n, struct node_to_apply *note)
     case NODE_UNMARKED: node__void_proof(map_u64_get(&n->waiters, note->id)); return 0;
     case NODE_GO_ON: node__go_on(n); return 0;
     case NODE_HALT: n->damage.tolerated = false; return 0;
-    case NODE_CANCEL: node__cancel(n, note->id, note->error); return 0;
     case NODE_LEADER: n->lead_term = note->term; return 0;
     case NODE_LOST: on_lost(n); return 0;
     case NODE_LEAD: on_lead(n, note->id, note->early); return 0;

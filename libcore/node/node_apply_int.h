@@ -204,7 +204,6 @@ void node__apply_reply(struct node_apply *n, struct node_waiter *w, int error,
 bool node__waits(void *arg, uint64_t request_id);
 void node__register(struct node_apply *n, struct node_waiter *w);
 struct node_waiter *node__unregister(struct node_apply *n, uint64_t request_id);
-void node__cancel(struct node_apply *n, uint64_t request_id, int error);
 void node__reads_wait(struct node_apply *n, struct node_waiter *chain, raft_index index);
 void node__reads_release(struct node_apply *n);
 void node__expire(struct node_apply *n);

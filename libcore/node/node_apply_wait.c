@@ -34,19 +34,7 @@ struct node_waiter *node__unregister(struct node_apply *n, uint64_t request_id)
     return w;
 }
 
-static struct node_waiter *find_in(struct list *head, uint64_t request_id)
-{
-    struct list *link;
-    ASSERT(request_id != 0);
-    LIST_EACH(head, link)
-    {
-        struct node_waiter *w = node__waiter_of(link);
-        if (w->request_id == request_id) return w;
-    }
-    return NULL;
-}
-
-/* An answer that is known goes out with the cancel; one output must have room. */
+/* An answer that is known goes out instead of `error`; one output must have room. */
 static void answer_held(struct node_apply *n, struct node_waiter *w, int error)
 {
     ASSERT(w != NULL);
@@ -56,20 +44,6 @@ static void answer_held(struct node_apply *n, struct node_waiter *w, int error)
         node__apply_reply(n, w, held->error, held);
     else
         node__apply_reply(n, w, error, NULL);
-}
-
-void node__cancel(struct node_apply *n, uint64_t request_id, int error)
-{
-    ASSERT(error < 0);
-    struct node_waiter *w = node__unregister(n, request_id);
-    if (w == NULL) {
-        w = find_in(&n->reads, request_id);
-        if (w == NULL) w = find_in(&n->noted, request_id);
-        if (w == NULL) w = find_in(&n->compacting, request_id);
-        if (w == NULL) return; /* answered already */
-        list_remove(&w->link);
-    }
-    answer_held(n, w, error);
 }
 
 /* Indexes nearly always come in order, so the place is nearly always the end. */

@@ -72,10 +72,6 @@ int node_raft_propose(struct node_raft *n, const struct node_request *req);
 /* A linearizable read. Errors: E_TOO_MANY_REQUESTS, E_STOPPED, E_STEPPED_ASIDE. */
 int node_raft_read(struct node_raft *n, struct node_waiter *waiter);
 
-/* Ends the wait for a request, if it is not answered yet, with `error` (E_CANCELED, E_DEADLINE_EXCEEDED).
- * Errors: E_NOMEM. */
-int node_raft_cancel(struct node_raft *n, uint64_t request_id, int error);
-
 /* --initial-election-tick-advance: the next election comes `ticks` sooner, but not now. */
 void node_raft_advance(struct node_raft *n, uint32_t ticks);
 

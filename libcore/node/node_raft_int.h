@@ -271,7 +271,6 @@ void node__reads_tick(struct node_raft *n);
 void node__reads_pump(struct node_raft *n);
 void node__reads_leader_changed(struct node_raft *n);
 void node__reads_answered(struct node_raft *n, const struct raft_read *read);
-bool node__reads_cancel(struct node_raft *n, uint64_t request_id, int error);
 void node__reads_fail_list(struct node_raft *n, struct list *head, int error);
 
 #endif

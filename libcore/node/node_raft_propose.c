@@ -104,22 +104,14 @@ static void release(struct node_raft *n, const struct node__waiting *w)
     rcbuf_unref(w->data);
 }
 
-/* Takes the i-th out of the queue and answers it. */
-static void drop_waiting(struct node_raft *n, size_t i, int error)
-{
-    ASSERT(i >= n->waiting_at.head && i < n->waiting_at.end);
-    node__out_error(n, n->waiting[i].waiter, error);
-    release(n, &n->waiting[i]);
-    for (size_t k = i; k > n->waiting_at.head; k--)
-        n->waiting[k] = n->waiting[k - 1];
-    node__drop_first(&n->waiting_at);
-}
-
 void node__fail_waiting(struct node_raft *n, int error)
 {
     ASSERT(error < 0);
-    while (n->waiting_at.head < n->waiting_at.end)
-        drop_waiting(n, n->waiting_at.head, error);
+    while (n->waiting_at.head < n->waiting_at.end) {
+        node__out_error(n, n->waiting[n->waiting_at.head].waiter, error);
+        release(n, &n->waiting[n->waiting_at.head]);
+        node__drop_first(&n->waiting_at);
+    }
 }
 
 static size_t promise_place(const struct node__promises *p, raft_id id)
@@ -263,21 +255,4 @@ void node__waiting_tick(struct node_raft *n, bool first)
         release(n, w);
     }
     n->waiting_at.end = kept;
-}
-
-int node_raft_cancel(struct node_raft *n, uint64_t request_id, int error)
-{
-    ASSERT(error < 0);
-    int rc = node__out_reserve(n, 1);
-    if (rc < 0) return rc;
-    for (size_t i = n->waiting_at.head; i < n->waiting_at.end; i++) {
-        if (n->waiting[i].waiter == NULL || n->waiting[i].waiter->request_id != request_id)
-            continue;
-        drop_waiting(n, i, error);
-        return 0;
-    }
-    if (!node__reads_cancel(n, request_id, error))
-        node__out_note(
-            n, (struct node_to_apply){.kind = NODE_CANCEL, .id = request_id, .error = error});
-    return 0;
 }

@@ -140,26 +140,3 @@ void node__reads_answered(struct node_raft *n, const struct raft_read *read)
                                              .confirm = n->round_confirm});
     end_round(n);
 }
-
-static bool cancel_in(struct node_raft *n, struct list *head, uint64_t request_id, int error)
-{
-    struct list *link;
-    ASSERT(error < 0);
-    LIST_EACH(head, link)
-    {
-        struct node_waiter *w = node__waiter_of(link);
-        if (w->request_id != request_id) continue;
-        list_remove(link);
-        n->read_count--;
-        node__out_error(n, w, error);
-        return true;
-    }
-    return false;
-}
-
-bool node__reads_cancel(struct node_raft *n, uint64_t request_id, int error)
-{
-    ASSERT(request_id != 0);
-    return cancel_in(n, &n->round, request_id, error) ||
-           cancel_in(n, &n->next_round, request_id, error);
-}

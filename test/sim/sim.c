@@ -22,8 +22,8 @@ static void client_step(void)
                 &w, 1 + (int64_t)prng_below(&w.prng, (uint64_t)mvcc_revision(w.mvcc)));
         break;
     case 2: {
-        uint64_t id = w.clients[prng_below(&w.prng, MEMBER_CLIENTS_MAX)].waiter.request_id;
-        if (id != 0) MEMBER_MUST(node_raft_cancel(w.raft, id, E_CANCELED) == 0);
+        static const atomic_bool canceled = true;
+        w.clients[prng_below(&w.prng, MEMBER_CLIENTS_MAX)].waiter.unwanted = &canceled;
         break;
     }
     default: (void)member_put(&w, key); break;

@@ -192,11 +192,6 @@ void call_change_members(struct client *c, enum pb_conf_change_type type, raft_i
     propose(h, call, &entry);
 }
 
-static void step_cancel(struct host *h, struct job *job)
-{
-    (void)node_raft_cancel(h->p->raft, job->u.number, E_CANCELED);
-}
-
 void call_repeated(struct host *h, uint64_t request_id)
 {
     struct sim *s = h->sim;
@@ -207,13 +202,11 @@ void call_repeated(struct host *h, uint64_t request_id)
         world_fail(&s->world, "once: member %" PRIu64 " repeats a canceled write", h->id);
 }
 
-/* For a write, the server only sets the flag. */
+/* The server only sets the flag of a write, and every waiter stays until its response. */
 void call_cancel(struct client *c)
 {
     atomic_bool *unwanted = map_u64_get(&c->sim->unwanted, c->request_id);
     if (unwanted != NULL) atomic_store(unwanted, true);
-    if (client_is_connected(c) && (unwanted == NULL || world_chance(&c->sim->world, 30)))
-        host_post(c->host, LANE_RAFT, step_cancel)->u.number = c->request_id;
     c->request_id = 0;
     if (c->done != NULL) c->done(c, E_CANCELED, NULL);
 }

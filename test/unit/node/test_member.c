@@ -427,33 +427,6 @@ static void without_leader_requests_end_with_deadline_exceeded(void **state)
     member_world_deinit(&w);
 }
 
-static void cancels_end_each_kind_of_wait(void **state)
-{
-    (void)state;
-    member_world_init(&w, 13);
-    up();
-    member_raft_outputs(&w);
-    struct member_client *queued = member_put(&w, 0);
-    struct member_client *read = member_read(&w, 0);
-    assert_int_equal(node_raft_cancel(w.raft, queued->waiter.request_id, E_CANCELED), 0);
-    assert_int_equal(node_raft_cancel(w.raft, read->waiter.request_id, E_CANCELED), 0);
-    member_work(&w);
-    assert_int_equal(queued->error, E_CANCELED);
-    assert_int_equal(read->error, E_CANCELED);
-    member_recover(&w);
-    struct member_client *proposed = member_put(&w, 0);
-    member_work(&w);
-    assert_int_equal(node_raft_cancel(w.raft, proposed->waiter.request_id, E_CANCELED), 0);
-    assert_int_equal(node_raft_cancel(w.raft, 999, E_CANCELED), 0); /* nobody's */
-    member_work(&w);
-    assert_int_equal(proposed->state, CLIENT_DONE);
-    assert_int_equal(proposed->error, E_CANCELED);
-    member_settle(&w); /* its entry is applied all the same */
-    assert_int_equal(member_get(&w, 0), proposed->value);
-    member_stop(&w);
-    member_world_deinit(&w);
-}
-
 static void a_stop_answers_everybody(void **state)
 {
     (void)state;
@@ -597,7 +570,6 @@ int main(void)
         cmocka_unit_test(a_log_shorter_than_the_store_is_refused),
         cmocka_unit_test(without_progress_requests_end_after_t),
         cmocka_unit_test(without_leader_requests_end_with_deadline_exceeded),
-        cmocka_unit_test(cancels_end_each_kind_of_wait),
         cmocka_unit_test(a_stop_answers_everybody),
         cmocka_unit_test(a_backlog_over_5000_is_refused),
         cmocka_unit_test(nothing_is_lost_wherever_the_power_goes),
