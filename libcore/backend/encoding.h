@@ -8,12 +8,6 @@ enum backend_encoding {
     BACKEND_FORMAT_1      /* no checksums and no compression */
 };
 
-/* Returns the format, 1 or 2, of a new file with this encoding. */
-static inline unsigned backend_format_of(enum backend_encoding e)
-{
-    return e == BACKEND_FORMAT_1 ? 1 : 2;
-}
-
 /* Returns the encoding that is closest to `wanted` among those of `format`. */
 static inline enum backend_encoding backend_encoding_in(unsigned format,
                                                         enum backend_encoding wanted)

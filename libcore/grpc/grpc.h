@@ -161,7 +161,6 @@ void *grpc_conn_data(const struct grpc_conn *c);
 /* ---- one call -------------------------------------------------------------------------------- */
 
 void grpc_call_set_data(struct grpc_call *call, void *data);
-void *grpc_call_data(const struct grpc_call *call);
 struct grpc_conn *grpc_call_conn(const struct grpc_call *call);
 uint64_t grpc_call_deadline_ns(const struct grpc_call *call);
 

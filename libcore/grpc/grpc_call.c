@@ -95,11 +95,6 @@ void grpc_call_set_data(struct grpc_call *call, void *data)
     call->data = data;
 }
 
-void *grpc_call_data(const struct grpc_call *call)
-{
-    return call->data;
-}
-
 struct grpc_conn *grpc_call_conn(const struct grpc_call *call)
 {
     return call->conn;

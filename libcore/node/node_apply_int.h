@@ -253,9 +253,8 @@ void node__go_on(struct node_apply *n);
 void node__own_start(struct node_apply *n);
 void node__own_tick(struct node_apply *n);
 void node__own_applied(struct node_apply *n, const struct apply_output *out);
-/* Marshals and hands to the raft half, with a header of its own. Returns the request's id, 0 without memory. */
-uint64_t node__propose(struct node_apply *n, Etcdserverpb__InternalRaftRequest *req);
-/* Likewise, for a request that is only valid while this member leads its present term. */
+/* Proposes a request that is only valid while this member leads its present term, with a header of
+ * its own. Returns the request's ID, or 0 without memory. */
 uint64_t node__propose_as_leader(struct node_apply *n, Etcdserverpb__InternalRaftRequest *req);
 void node__upkeep_step(struct node_apply *n);
 void node__storage_version_step(struct node_apply *n);

@@ -48,12 +48,6 @@ static uint64_t propose(struct node_apply *n, request_msg *req, uint64_t id, raf
     return header.id;
 }
 
-uint64_t node__propose(struct node_apply *n, request_msg *req)
-{
-    ASSERT(req->header == NULL);
-    return propose(n, req, 0, 0);
-}
-
 uint64_t node__propose_as_leader(struct node_apply *n, request_msg *req)
 {
     ASSERT(n->lead_term != 0);

@@ -143,11 +143,9 @@ int peer_set(struct peer_transport *t, raft_id id, const char *const *urls, size
 int peer_set_remote(struct peer_transport *t, raft_id id, const char *const *urls,
                     size_t url_count);
 
-/* Sends what is queued for the peer, closes its connections and forgets it. Errors: E_NOMEM. */
-int peer_drop(struct peer_transport *t, raft_id id);
-
-/* As peer_drop(), and refuses `id` from now on with 410 or 403. The ID need not be known, so this
- * also loads the removed members at start. Errors: E_NOMEM. */
+/* Sends what is queued for the peer, closes its connections, and refuses `id` from now on with 410
+ * or 403. The ID need not be known, so this also loads the removed members at start.
+ * Errors: E_NOMEM. */
 int peer_remove(struct peer_transport *t, raft_id id);
 
 /* Returns the time (os_clock's mono_ns) since which the peer has been active, or 0 if it is

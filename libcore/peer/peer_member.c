@@ -188,7 +188,7 @@ static void member_change(struct peer_member *m, enum peer_role role, struct buf
     enum peer_role was = m->role;
     if (!may_become(was, role)) return;
     m->role = role;
-    if (role == PEER_ROLE_NONE || role == PEER_ROLE_REMOVED) {
+    if (role == PEER_ROLE_REMOVED) {
         member_close(m);
         if (was == PEER_ROLE_PEER) log_change(m, "removed remote peer");
         return;
@@ -314,11 +314,6 @@ int peer_set(struct peer_transport *t, raft_id id, const char *const *urls, size
 int peer_set_remote(struct peer_transport *t, raft_id id, const char *const *urls, size_t url_count)
 {
     return post_change(t, id, PEER_ROLE_REMOTE, urls, url_count);
-}
-
-int peer_drop(struct peer_transport *t, raft_id id)
-{
-    return post_change(t, id, PEER_ROLE_NONE, NULL, 0);
 }
 
 int peer_remove(struct peer_transport *t, raft_id id)

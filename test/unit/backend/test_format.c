@@ -46,7 +46,7 @@ static void every_reader_gives_what_was_put(void **state)
             if (i % 20 == 19) expect_model(&s, &m);
         }
         store_reopen(&s);
-        assert_int_equal(backend_lmdb_format(s.lmdb), backend_format_of(encodings[e]));
+        assert_int_equal(backend_lmdb_format(s.lmdb), encodings[e] == BACKEND_FORMAT_1 ? 1 : 2);
         expect_model(&s, &m);
         bool must_end = false;
         assert_int_equal(backend_lmdb_compact(s.lmdb, &must_end, &s.em), 0);

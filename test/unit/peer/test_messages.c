@@ -133,16 +133,6 @@ static void a_removed_member_learns_it_from_the_pipeline_too(void **state)
     EVENTUALLY(p->b.unreachable == 1);
 }
 
-static void a_dropped_peer_may_come_back(void **state)
-{
-    struct pair *p = *state;
-    pair_connect(p);
-    assert_int_equal(peer_drop(p->a.t, 2), 0);
-    member_knows(&p->a, &p->b);
-    EVENTUALLY(p->a.streams_written == 4);
-    assert_int_equal(p->b.removed, 0);
-}
-
 static void a_receiver_that_keeps_its_batches_bounds_both_sides(void **state)
 {
     struct pair *p = *state;
@@ -213,7 +203,6 @@ int main(void)
         PAIR_CASE(a_dead_url_is_skipped_and_is_not_a_death),
         PAIR_CASE(a_removed_member_gets_its_last_messages_and_learns_of_its_removal),
         PAIR_CASE(a_removed_member_learns_it_from_the_pipeline_too),
-        PAIR_CASE(a_dropped_peer_may_come_back),
         PAIR_CASE(a_receiver_that_keeps_its_batches_bounds_both_sides),
         PAIR_CASE(small_messages_that_fill_the_socket_arrive_in_order),
         PAIR_CASE(a_silent_stream_is_dropped_and_dialled_again),
