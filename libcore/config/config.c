@@ -441,15 +441,6 @@ static const char *file_variable(char *const *envp)
     return NULL;
 }
 
-/* Of Go's own debugging one thing is understood, since tests of clients ask for it. */
-static bool debugs_http2(char *const *envp)
-{
-    for (; *envp != NULL; envp++) {
-        if (strncmp(*envp, "GODEBUG=", 8) == 0) return strstr(*envp, "http2debug=2") != NULL;
-    }
-    return false;
-}
-
 /* Warns of the flags and variables that the settings file replaces. */
 static int warn_replaced(struct config *c, const char *path, char *const *envp)
 {
@@ -499,7 +490,6 @@ int config_parse(struct config *c, const struct alloc *alloc, int argc, char *co
     const char *file = c->config_file[0] != '\0' ? c->config_file : file_variable(envp);
     rc = file != NULL ? load_file_only(c, file, envp, em) : parse_variables(c, envp, em);
     if (rc == 0) rc = config__former_apply(c, em);
-    c->tells_authority = debugs_http2(envp);
     return rc < 0 ? rc : config__check(c, em);
 }
 

@@ -61,9 +61,7 @@ struct config {
     enum config_origin origin[CONFIG_COUNT];
     struct config_former_value *former; /* given under other names: config/former.h */
     struct config_list warnings;        /* what to log once the log is there */
-    bool
-        tells_authority; /* $GODEBUG has http2debug=2: :authority of each call, on standard error */
-    struct arena arena;  /* holds every string above */
+    struct arena arena;                 /* holds every string above */
 };
 
 /* One row of the table, for help, man page and completion. */

@@ -281,12 +281,6 @@ const struct log *os_log_face(const struct os_log *l)
     return &l->face;
 }
 
-void os_log_plain(struct bytes text)
-{
-    ssize_t n = write(STDERR_FILENO, text.data, text.len);
-    (void)n; /* as with events: nobody is told that a line is lost */
-}
-
 void os_log_set_level(struct os_log *l, enum log_level level)
 {
     atomic_store_explicit(&l->level, (int)level, memory_order_relaxed);

@@ -37,9 +37,6 @@ void os_log_flush(const struct os_log *l);
 /* What modules are given; lives as long as `l`. Any thread may emit. */
 const struct log *os_log_face(const struct os_log *l);
 
-/* Bytes as they are to standard error, for what other programs look for there. Any thread. */
-void os_log_plain(struct bytes text);
-
 /* Takes effect for the next event. Any thread. */
 void os_log_set_level(struct os_log *l, enum log_level level);
 enum log_level os_log_level(const struct os_log *l);

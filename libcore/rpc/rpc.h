@@ -148,11 +148,9 @@ struct rpc_member {
     struct audit *audit;         /* audit/audit.h; NULL: there is no audit log */
     struct rpc_clients *clients; /* rpc/rpc_clients.h; NULL: they are never counted */
     struct rpc_hub *hub;         /* tells threads what is published (rpc/rpc_hub.h) */
-    /* Told of each call's :authority; NULL: nobody listens. */
-    void (*see_authority)(void *arg, struct bytes authority);
-    int64_t watch_progress_ns; /* --watch-progress-notify-interval; 0: 10 minutes */
-    int64_t election_ns;       /* E */
-    uint64_t timeout_ms;       /* T: how long a probe waits for its read */
+    int64_t watch_progress_ns;   /* --watch-progress-notify-interval; 0: 10 minutes */
+    int64_t election_ns;         /* E */
+    uint64_t timeout_ms;         /* T: how long a probe waits for its read */
     struct rpc_health_counts *health;
     uint64_t snapshot_window_ms; /* in which a client must take some of its snapshot; 0: 30 s */
     struct node_admit *admit;    /* node/node_admit.h; NULL: no reserve and no memory limit */

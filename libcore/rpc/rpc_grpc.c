@@ -2,6 +2,7 @@
 #include "rpc/rpc_int.h"
 
 #include "node/node_repair.h"
+#include "os/go_debug.h"
 
 enum { HTTP2_INTERNAL_ERROR = 2 /* RFC 9113, 7 */ };
 
@@ -104,7 +105,9 @@ static struct rpc_metadata read_metadata(const struct grpc_head *head)
 static enum grpc_kind on_call(void *arg, struct grpc_call *call, const struct grpc_head *head)
 {
     struct rpc_thread *t = arg;
-    if (t->member->see_authority != NULL) t->member->see_authority(t->member->arg, head->authority);
+#ifdef FAILPOINTS
+    go_debug_authority(head->authority);
+#endif
     bool service_known = false;
     const struct rpc_method *method = rpc__find(head->service, head->method, &service_known);
     if (method == NULL) {

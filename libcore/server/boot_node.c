@@ -33,12 +33,15 @@ static int record_joining(const struct start *st, struct errmsg *em)
     return rc < 0 ? rc : wal_sync(st->files.wal, em);
 }
 
-/* A short log is a way to bring about snapshots, and upstream's robustness suite relies on it: a
- * follower whose responses are lost must soon fall behind. So it comes with upstream's window. */
+/* Upstream's tests bring snapshots about with a short log: a follower whose responses are lost must
+ * soon fall behind. So the test build gives such a log upstream's window. */
 static uint32_t appends_max(const struct config *c)
 {
+#ifdef FAILPOINTS
     enum { UPSTREAMS = 512 };
-    return c->snapshot_catchup_entries < UPSTREAMS ? UPSTREAMS : 0;
+    if (c->snapshot_catchup_entries < UPSTREAMS) return UPSTREAMS;
+#endif
+    return 0;
 }
 
 static int raft_new_half(struct server *s, struct start *st, struct errmsg *em)

@@ -129,21 +129,6 @@ static void work(void *arg, struct rpc_job *job)
     workers_put_request(s->workers, &item->work);
 }
 
-enum { AUTHORITY_LINE_BYTES_MAX = 64 * 1024 }; /* quoted, of a header list as long as they may be */
-
-/* The words of Go's HTTP/2 library under GODEBUG=http2debug=2, by which upstream's own tests see what a client sends. */
-static void see_authority(void *arg, struct bytes authority)
-{
-    struct buf line;
-    (void)arg;
-    buf_init(&line, &os_heap, AUTHORITY_LINE_BYTES_MAX);
-    int rc = buf_put_str(&line, "http2: decoded hpack field header field \":authority\" = ");
-    if (rc == 0) rc = text_put_quoted(&line, authority);
-    if (rc == 0) rc = buf_put_u8(&line, '\n');
-    if (rc == 0) os_log_plain(buf_bytes(&line));
-    buf_deinit(&line);
-}
-
 int server__audit_open(struct server *s, struct errmsg *em)
 {
     const struct config *c = s->config;
@@ -208,7 +193,6 @@ void server__face_init(struct server *s)
                                          .page_waits = thread_page_waits,
                                          .metrics = server__metrics,
                                          .vars = server__vars,
-                                         .see_authority = c->tells_authority ? see_authority : NULL,
                                          .watch_progress_ns = c->watch_progress_notify_interval,
                                          .election_ns = (int64_t)c->election_timeout * 1000000};
     if (rpc_hub_new(s->mvcc, s->alloc, &s->face.member.hub) < 0) (void)server__need(s, SIZE_MAX);

@@ -361,18 +361,6 @@ static void the_last_word_on_a_gate_counts(void **state)
     config_deinit(&o.c);
 }
 
-static void of_gos_debugging_one_thing_is_understood(void **state)
-{
-    (void)state;
-    struct outcome o;
-    parse(&o, NO_WORDS, WORDS("GODEBUG=gctrace=1,http2debug=2"));
-    assert_true(o.c.tells_authority);
-    config_deinit(&o.c);
-    parse(&o, NO_WORDS, WORDS("GODEBUG=http2debug=1"));
-    assert_false(o.c.tells_authority);
-    config_deinit(&o.c);
-}
-
 static void what_upstream_will_drop_is_a_warning(void **state)
 {
     (void)state;
@@ -513,7 +501,6 @@ int main(void)
         cmocka_unit_test(words_depend_on_where_a_value_stands),
         cmocka_unit_test(what_is_switched_off_may_be_described),
         cmocka_unit_test(the_last_word_on_a_gate_counts),
-        cmocka_unit_test(of_gos_debugging_one_thing_is_understood),
         cmocka_unit_test(what_upstream_will_drop_is_a_warning),
         cmocka_unit_test(a_gate_that_speaks_of_other_members_may_be_open),
         cmocka_unit_test(what_is_not_there_is_refused_not_ignored),

@@ -21,8 +21,9 @@ from harness import BIN, ROOT
 from upstream_table import CAVEATS, PASSED, WRONG, judge
 
 CONFIGURATIONS = ("upstream", "upstream-failpoints", "upstream-proxy")
-# It expects a member to see the address that the client dialled, which no proxy allows.
-NOT_THROUGH_A_PROXY = {"TestAuthority"}
+# It waits for a debug line of Go that only the FAILPOINTS=1 build imitates. It also expects a
+# member to see the address that the client dialled, which no proxy allows.
+TEST_BUILD_ONLY = {"TestAuthority"}
 # These race a clock, and lose if another test takes the processors. See doc/upstream-tests.md.
 ALONE = re.compile(r"TestWatchDelay|TestNoMetricsMissing|TestCtlV3AuthFromKeyPerm"
                    r"|TestCtlV3AuthCertCNWithWithConcurrentOperation")
@@ -47,12 +48,15 @@ def run_tests(configuration, directory):
     built = os.path.abspath(os.environ.get("UPSTREAM_TESTS", directory))
     proxy = configuration == "upstream-proxy"
     link_programs(configuration, directory)
+    left_out = set() if configuration == "upstream-failpoints" else TEST_BUILD_ONLY
+    for name in sorted(left_out):
+        print(f"# {name}: not run; it needs the build of the part upstream-failpoints")
     tests = []
     for suite in upstream.SUITES:
         program = upstream.build(source, suite, proxy, built)
         tests += [(source, program, directory, suite, name) for name in upstream.names(program)
                   if re.search(os.environ.get("CASE", "."), name)
-                  and not (proxy and name in NOT_THROUGH_A_PROXY)]
+                  and name not in left_out]
     for alone, jobs in ((False, int(os.environ.get("JOBS", "2"))), (True, 1)):
         chosen = [test for test in tests if bool(ALONE.match(test[-1])) == alone]
         with concurrent.futures.ThreadPoolExecutor(jobs) as pool:

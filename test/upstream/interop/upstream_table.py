@@ -39,7 +39,9 @@ FAILURES = (
 )
 # Passes that show less than they seem to. Each is said where the pass is counted.
 CAVEATS = {"TestAuthority":
-           "passes because the server imitates a debug line of Go's HTTP/2 library"}
+           "passes because the test build imitates a debug line of Go's HTTP/2 library",
+           "TestRecoverSnapshotBackend":
+           "passes because the test build has upstream's window of 512 appends"}
 SKIPS = (
     Rule("skipped: an empty test", r"Test(Downgrade|MoveLeader|Snapshot)With\w*Auth",
          r"maintenance_auth_test.go:\d+: *\n"),
