@@ -92,15 +92,10 @@ static void log_ignored(struct gateway_exchange *x, const char *what)
 {
     struct gateway *g = x->g;
     uint64_t now_ns = loop_now_ns(g->opts.loop);
-    if (now_ns < g->quiet_until_ns) {
-        g->suppressed++;
-        return;
-    }
+    if (!log_limit_admit(&g->ignored, now_ns, IGNORED_LOG_INTERVAL_NS, 1)) return;
     LOG(g->opts.log, LOG_WARN, "ignored an unknown name in a JSON request",
         LOGF_STR("request", x->route->request->short_name), LOGF_STR("error", what),
-        LOGF_UINT("suppressed", g->suppressed));
-    g->quiet_until_ns = now_ns + IGNORED_LOG_INTERVAL_NS;
-    g->suppressed = 0;
+        LOGF_UINT("suppressed", log_limit_take_suppressed(&g->ignored)));
 }
 
 static void send_request(struct gateway_exchange *x, struct bytes json)

@@ -2,6 +2,7 @@
 #ifndef GATEWAY_GATEWAY_INT_H
 #define GATEWAY_GATEWAY_INT_H
 
+#include "base/log_limit.h"
 #include "gateway/gateway.h"
 #include "gateway/transcode.h"
 #include "gateway/websocket.h"
@@ -21,9 +22,9 @@ struct gateway {
     struct gateway_opts opts;
     const struct alloc *pool; /* for the small blocks of each exchange */
     struct http1_handler handler;
-    const struct http1_handler *plain;   /* serves all other paths */
-    struct buf routes;                   /* of struct gateway_route */
-    uint64_t quiet_until_ns, suppressed; /* of log lines about unknown names */
+    const struct http1_handler *plain; /* serves all other paths */
+    struct buf routes;                 /* of struct gateway_route */
+    struct log_limit ignored;          /* of log lines about unknown names */
     /* Working memory of whichever exchange runs. */
     struct buf message;
     struct buf json;

@@ -86,8 +86,8 @@ static void report_proxy(const struct net_dial *d)
 {
     const struct net_conn *c = d->conn;
     uint64_t now_ns = loop_now_ns(c->net->loop);
-    if (c->handler->proxy_failed == NULL || now_ns < c->net->proxy_report_ns) return;
-    c->net->proxy_report_ns = now_ns + PROXY_REPORT_NS;
+    if (c->handler->proxy_failed == NULL) return;
+    if (!log_limit_admit(&c->net->proxy_reports, now_ns, PROXY_REPORT_NS, 1)) return;
     const char *why = d->tunnel_failure.text;
     if (d->tunnel_state == ROUTE_RUNNING) why = "no response in time";
     if (d->tunnel_state == ROUTE_UNUSED) {

@@ -4,6 +4,7 @@
 
 #include "base/buf.h"
 #include "base/list.h"
+#include "base/log_limit.h"
 #include "net/net.h"
 #include "os/thread.h"
 #include "tls/session.h"
@@ -55,8 +56,7 @@ struct net_handshakes {
 struct net_refusals {
     const struct log *log;
     const char *message;
-    uint64_t paid_until_ns; /* every line moves this on by one interval */
-    uint64_t suppressed;    /* since the last line */
+    struct log_limit limit;
 };
 
 struct net {
@@ -72,7 +72,7 @@ struct net {
     struct buf tls_output;          /* records of the session being called; empty in between */
     struct net_handshakes handshakes;
     struct net_refusals refusals;
-    uint64_t proxy_report_ns; /* no failure of a proxy is reported before */
+    struct log_limit proxy_reports;
 };
 
 /* Bytes that wait for the socket, as a list of copied or shared pieces. */

@@ -12,15 +12,6 @@ void net_log_refusals(struct net *n, const struct log *log, const char *message)
     n->refusals.message = message;
 }
 
-/* Allows LINES_BURST lines at once, and one per interval after that. */
-static bool may_log(struct net_refusals *r, uint64_t now_ns)
-{
-    if (r->paid_until_ns < now_ns) r->paid_until_ns = now_ns;
-    if (r->paid_until_ns - now_ns > (LINES_BURST - 1) * (uint64_t)LINE_INTERVAL_NS) return false;
-    r->paid_until_ns += LINE_INTERVAL_NS;
-    return true;
-}
-
 void net__refuse(struct net_conn *c, const char *remote, int rc, const char *why)
 {
     struct net_refusals *r = &c->net->refusals;
@@ -30,12 +21,10 @@ void net__refuse(struct net_conn *c, const char *remote, int rc, const char *why
     (void)sock_read(c->fd, unread, sizeof unread, &got);
     if (rc == E_EOF || rc == E_CLOSED) { /* port scans and TCP health checks */
         LOG(r->log, LOG_DEBUG, r->message, LOGF_STR("remote-addr", remote), LOGF_STR("error", why));
-    } else if (!may_log(r, loop_now_ns(c->net->loop))) {
-        r->suppressed++;
-    } else {
+    } else if (log_limit_admit(&r->limit, loop_now_ns(c->net->loop), LINE_INTERVAL_NS,
+                               LINES_BURST)) {
         LOG(r->log, LOG_WARN, r->message, LOGF_STR("remote-addr", remote), LOGF_STR("error", why),
-            LOGF_UINT("suppressed", r->suppressed));
-        r->suppressed = 0;
+            LOGF_UINT("suppressed", log_limit_take_suppressed(&r->limit)));
     }
 }
 

@@ -7,6 +7,7 @@
 #include "base/backoff.h"
 #include "base/err.h"
 #include "base/histogram.h"
+#include "base/log_limit.h"
 #include "os/thread.h"
 #include "peer/client_int.h"
 #include "peer/codec.h"
@@ -81,10 +82,10 @@ struct peer_member {
     bool refuses; /* its streams were reset, dials are refused, and the owner was not told yet */
     bool removal_reported;
     size_t pipeline_count, pipeline_bytes; /* posts in flight */
-    uint64_t drop_logged_ns;
+    struct log_limit drop_lines;
     struct loop_timer *probe_timer;
     uint64_t probe_began_ns; /* 0: no probe is in flight */
-    uint64_t probe_logged_ns;
+    struct log_limit probe_lines;
     struct peer_counts counts;
 };
 
@@ -120,7 +121,7 @@ struct peer_transport {
     struct loop_timer *stop_timer;
     uint64_t stop_ns; /* when flushing ends; 0: not stopping */
     bool down;        /* everything is closed; remaining tasks only clean up */
-    uint64_t mismatch_logged_ns;
+    struct log_limit mismatch_lines;
     char history_text[2 * PEER_ID_TEXT_BYTES];
     char data_text[3 * PEER_ID_TEXT_BYTES];
     struct peer_acceptor acceptors[PEER_LISTENERS_MAX];

@@ -50,9 +50,7 @@ bool peer__probe_time_ms(struct bytes body, int64_t *out_ms)
 
 static bool may_log(struct peer_member *m, uint64_t now_ns)
 {
-    if (m->probe_logged_ns != 0 && now_ns - m->probe_logged_ns < LOG_INTERVAL_NS) return false;
-    m->probe_logged_ns = now_ns;
-    return true;
+    return log_limit_admit(&m->probe_lines, now_ns, LOG_INTERVAL_NS, 1);
 }
 
 static void check_clock(struct peer_member *m, struct bytes body, uint64_t rtt_ns)

@@ -112,9 +112,7 @@ static bool version_compatible(const struct peer_conn *c)
 static void log_mismatch(struct peer_conn *c, const char *text, const char *header)
 {
     struct peer_transport *t = c->t;
-    uint64_t now_ns = peer__mono_ns();
-    if (now_ns - t->mismatch_logged_ns < 1000000000ULL) return;
-    t->mismatch_logged_ns = now_ns;
+    if (!log_limit_admit(&t->mismatch_lines, peer__mono_ns(), 1000000000ULL, 1)) return;
     char value[PEER_VERSION_BYTES_MAX];
     char remote[SOCK_TEXT_BYTES_MAX];
     struct bytes sent = http1_request_get(c->req, header);

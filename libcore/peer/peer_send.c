@@ -183,9 +183,7 @@ static void dropped(struct peer_member *to, const struct raft_message *m)
 {
     counter_add_own(&to->counts.sent_failures, 1);
     report_unreachable(to);
-    uint64_t now_ns = peer__mono_ns();
-    if (now_ns - to->drop_logged_ns < DROP_LOG_INTERVAL_NS) return;
-    to->drop_logged_ns = now_ns;
+    if (!log_limit_admit(&to->drop_lines, peer__mono_ns(), DROP_LOG_INTERVAL_NS, 1)) return;
     LOG(to->t->opts.log, LOG_WARN,
         "dropped internal Raft message since sending buffer is full (overloaded network)",
         LOGF_STR("message-type", raft_message_name(m->type)),

@@ -4,6 +4,7 @@
 
 #include <stdatomic.h>
 
+#include "base/log_limit.h"
 #include "proxy/proxy.h"
 
 #define PROXY_SHORT_OF_MEMORY                                                                      \
@@ -17,7 +18,7 @@ struct memory {
     atomic_size_t limit;
     struct loop_timer *timer;
     uint64_t armed_ns;
-    uint64_t quiet_until_ns; /* of the warning */
+    struct log_limit warnings;
 };
 
 /* Has all that comes from `p->opts.alloc` counted and limited, even on failure. Errors: E_NOMEM. */

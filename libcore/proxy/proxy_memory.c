@@ -89,8 +89,7 @@ static void on_timer(void *arg)
     uint64_t now = proxy__now();
     p->memory.armed_ns = GRPC_NEVER;
     if (!proxy__memory_busy(p)) return;
-    if (now >= p->memory.quiet_until_ns) {
-        p->memory.quiet_until_ns = now + WARNING_S * PROXY_SECOND_NS;
+    if (log_limit_admit(&p->memory.warnings, now, WARNING_S * PROXY_SECOND_NS, 1)) {
         LOG(p->opts.log, LOG_WARN,
             "memory use is near the limit; rejecting new calls and cancelling unread responses",
             LOGF_UINT("used-bytes", proxy__memory_used(p)),

@@ -5,17 +5,11 @@
 #include <stdatomic.h>
 
 #include "auth/live.h"
+#include "base/log_limit.h"
 #include "login/jwt.h"
 #include "login/options.h"
 #include "login/password.h"
 #include "login/pool.h"
-
-/* Counts the log lines of one kind within the current second. All zero at first. */
-struct rpc_log_limit {
-    _Atomic int64_t second;
-    _Atomic uint64_t lines;
-    _Atomic uint64_t suppressed; /* since the last line that was written */
-};
 
 struct rpc_auth {
     struct auth_live *live;
@@ -24,8 +18,8 @@ struct rpc_auth {
     enum login_token_kind token_kind;
     struct login_jwt *jwt; /* with LOGIN_TOKEN_JWT */
     int64_t jwt_ttl_ns;
-    struct rpc_log_limit denials;
-    struct rpc_log_limit changes;
+    struct log_limit denials;
+    struct log_limit changes;
 };
 
 #endif

@@ -149,26 +149,18 @@ bool rpc__gate(struct rpc_call *c, struct bytes msg)
 
 /* ---- the log ---- */
 
-/* Returns whether a line may be written now. Concurrent threads may let a few more through. */
-static bool within_limit(struct rpc_thread *t, struct rpc_log_limit *l, uint64_t per_second)
+static bool within_limit(struct rpc_thread *t, struct log_limit *l, unsigned per_second)
 {
-    int64_t second = rpc__now(t) / 1000000000;
-    if (atomic_load(&l->second) < second) {
-        atomic_store(&l->second, second);
-        atomic_store(&l->lines, 0);
-    }
-    if (atomic_fetch_add(&l->lines, 1) < per_second) return true;
-    atomic_fetch_add(&l->suppressed, 1);
-    return false;
+    return log_limit_admit(l, (uint64_t)rpc__now(t), UINT64_C(1000000000) / per_second, per_second);
 }
 
 static void log_call(struct rpc_call *c, enum log_level level, const char *message,
-                     struct log_field detail, struct rpc_log_limit *limit)
+                     struct log_field detail, struct log_limit *limit)
 {
     const struct rpc_caller_text caller = rpc__caller_text(c);
     LOG(c->t->member->log, level, message, LOGF_STR("method", c->method->name),
         LOGF_STR("user-name", caller.user), LOGF_STR("remote", caller.remote), detail,
-        LOGF_UINT("suppressed", atomic_exchange(&limit->suppressed, 0)));
+        LOGF_UINT("suppressed", log_limit_take_suppressed(limit)));
 }
 
 void rpc__log_denial(struct rpc_call *c, int rc)

@@ -77,8 +77,7 @@ bool server__descriptors_spent(struct server *s, size_t open, bool client)
     uint64_t most = connections_max(s, client);
     if (open < most) return false;
     uint64_t now = s->clock.mono_ns(s->clock.arg);
-    if (d->logged_ns != 0 && now - d->logged_ns < LOG_AGAIN_NS) return true;
-    d->logged_ns = now;
+    if (!log_limit_admit(&d->refusals, now, LOG_AGAIN_NS, 1)) return true;
     LOG(s->log, LOG_WARN,
         "refusing new connections until others close; raise the limit of open files (ulimit -n, "
         "LimitNOFILE)",

@@ -9,13 +9,14 @@
 #include <stdint.h>
 
 #include "base/errmsg.h"
+#include "base/log_limit.h"
 
 struct server;
 
 struct descriptors {
     uint64_t limit;             /* RLIMIT_NOFILE */
     _Atomic uint64_t available; /* for connections of all kinds, peers included */
-    uint64_t logged_ns;         /* of the last line about a refusal; 0: none yet */
+    struct log_limit refusals;
 };
 
 /* Counts what is open when the start is complete, and sets aside what files need later.
