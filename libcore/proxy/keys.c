@@ -63,33 +63,33 @@ static struct key_range range_of(enum shape shape, struct bytes msg)
     return range;
 }
 
-void proxy__put_prefix_end(struct writer *w, struct bytes prefix)
+void proxy__put_prefix_end(struct pb_writer *w, struct bytes prefix)
 {
     while (prefix.len > 0 && prefix.data[prefix.len - 1] == UINT8_MAX)
         prefix.len--;
-    proxy__put_raw(w, prefix.len > 0 ? prefix : bytes_of("", 1));
+    pb_add_raw(w, prefix.len > 0 ? prefix : bytes_of("", 1));
     if (w->rc == 0 && prefix.len > 0) w->buf.data[w->buf.len - 1]++;
 }
 
-void proxy__put_prefixed(struct writer *w, struct bytes prefix, struct key_range range,
+void proxy__put_prefixed(struct pb_writer *w, struct bytes prefix, struct key_range range,
                          uint32_t key_field, uint32_t end_field)
 {
-    size_t mark = proxy__begin(w, key_field);
-    proxy__put_raw(w, prefix);
-    proxy__put_raw(w, range.key);
-    proxy__end(w, mark);
+    size_t mark = pb_begin(w, key_field);
+    pb_add_raw(w, prefix);
+    pb_add_raw(w, range.key);
+    pb_end(w, mark);
     if (range.end.len == 0) return;
-    mark = proxy__begin(w, end_field);
+    mark = pb_begin(w, end_field);
     if (proxy__is_open_end(range.end)) {
         proxy__put_prefix_end(w, prefix);
     } else {
-        proxy__put_raw(w, prefix);
-        proxy__put_raw(w, range.end);
+        pb_add_raw(w, prefix);
+        pb_add_raw(w, range.end);
     }
-    proxy__end(w, mark);
+    pb_end(w, mark);
 }
 
-static void put_request_keys(struct writer *w, enum shape shape, struct bytes msg,
+static void put_request_keys(struct pb_writer *w, enum shape shape, struct bytes msg,
                              struct bytes prefix)
 {
     if (!has_request_keys(shape)) return;
@@ -98,13 +98,13 @@ static void put_request_keys(struct writer *w, enum shape shape, struct bytes ms
         proxy__put_prefixed(w, prefix, range, LAYOUTS[shape].key, LAYOUTS[shape].end);
 }
 
-static void put_stripped(struct writer *w, const struct pb_field *f, struct bytes prefix)
+static void put_stripped(struct pb_writer *w, const struct pb_field *f, struct bytes prefix)
 {
     if (f->data.len < prefix.len || !bytes_eq(bytes_of(f->data.data, prefix.len), prefix)) return;
-    proxy__put_bytes(w, f->number, bytes_of(f->data.data + prefix.len, f->data.len - prefix.len));
+    pb_add_bytes(w, f->number, bytes_of(f->data.data + prefix.len, f->data.len - prefix.len));
 }
 
-void proxy__rewrite(struct writer *w, enum shape shape, struct bytes msg, struct bytes prefix)
+void proxy__rewrite(struct pb_writer *w, enum shape shape, struct bytes msg, struct bytes prefix)
 {
     struct level open[KEYS_DEPTH_MAX];
     size_t depth = 1;
@@ -119,14 +119,14 @@ void proxy__rewrite(struct writer *w, enum shape shape, struct bytes msg, struct
         if (rc < 0) {
             w->rc = rc;
         } else if (rc == 0) {
-            if (--depth > 0) proxy__end(w, top->mark);
+            if (--depth > 0) pb_end(w, top->mark);
         } else if (child != SHAPE_NONE && depth == KEYS_DEPTH_MAX) {
             w->rc = E_TOOBIG;
         } else if (child != SHAPE_NONE) {
-            open[depth++] = (struct level){pb_reader_of(f.data), child, proxy__begin(w, f.number)};
+            open[depth++] = (struct level){pb_reader_of(f.data), child, pb_begin(w, f.number)};
             put_request_keys(w, child, f.data, prefix);
         } else if (!is_key_field(top->shape, &f)) {
-            proxy__put_raw(w, bytes_of(from, (size_t)(top->reader.at - from)));
+            pb_add_raw(w, bytes_of(from, (size_t)(top->reader.at - from)));
         } else if (!has_request_keys(top->shape)) {
             put_stripped(w, &f, prefix);
         }

@@ -31,18 +31,18 @@ enum shape {
 };
 
 /* Appends the end of the range of all keys that start with `prefix`. */
-void proxy__put_prefix_end(struct writer *w, struct bytes prefix);
+void proxy__put_prefix_end(struct pb_writer *w, struct bytes prefix);
 
 /* Writes `range` inside `prefix`, as the fields `key_field` and, unless it is one key,
  * `end_field`. */
-void proxy__put_prefixed(struct writer *w, struct bytes prefix, struct key_range range,
+void proxy__put_prefixed(struct pb_writer *w, struct bytes prefix, struct key_range range,
                          uint32_t key_field, uint32_t end_field);
 
 /* Appends `msg` with `prefix` added to the keys of a request, or removed from those of a response.
  * Keys of a response that lack the prefix are left out. A request without any key stays without,
  * so that the server rejects it.
  * Errors, in `w->rc`: E_PROTO; E_TOOBIG nested deeper than KEYS_DEPTH_MAX; E_NOMEM. */
-void proxy__rewrite(struct writer *w, enum shape shape, struct bytes msg, struct bytes prefix);
+void proxy__rewrite(struct pb_writer *w, enum shape shape, struct bytes msg, struct bytes prefix);
 
 /* Calls `visit` for each range, put, delete and compare of a request, in both branches of a
  * transaction. Errors, after some calls: E_PROTO, E_TOOBIG. */

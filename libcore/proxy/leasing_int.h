@@ -38,10 +38,10 @@ struct leasing {
 struct key_range proxy__leasing_range(const struct proxy *p, struct key_range range);
 
 /* Writes a comparison of the leasing keys of `range`. */
-void proxy__leasing_compare(struct writer *w, const struct leasing *l, struct key_range range,
+void proxy__leasing_compare(struct pb_writer *w, const struct leasing *l, struct key_range range,
                             enum compare_target target, enum compare_result result, int64_t value);
 /* Writes a failure branch that reads the leasing keys of `range`. */
-void proxy__leasing_put_read(struct writer *w, const struct leasing *l, struct key_range range);
+void proxy__leasing_put_read(struct pb_writer *w, const struct leasing *l, struct key_range range);
 
 /* Returns the revision since which this proxy owns `key`, or 0. */
 int64_t proxy__leasing_owned(const struct leasing *l, struct bytes key);

@@ -42,10 +42,10 @@ void proxy__warn(const struct proxy *p, const char *message, const struct outcom
         LOGF_STR("error", text));
 }
 
-void proxy__put_credentials(struct writer *w, const struct origin *o)
+void proxy__put_credentials(struct pb_writer *w, const struct origin *o)
 {
-    proxy__put_raw(w, bytes_str(o->needs_leader ? "L" : "-"));
-    proxy__put_raw(w, o->token);
+    pb_add_raw(w, bytes_str(o->needs_leader ? "L" : "-"));
+    pb_add_raw(w, o->token);
 }
 
 /* --- jobs ------------------------------------------------------------------------------------- */

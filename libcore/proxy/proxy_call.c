@@ -86,10 +86,10 @@ static void log_request(const struct call *c, struct bytes msg)
 {
     const ProtobufCMessageDescriptor *type = request_type(c->method);
     char remote[SOCK_TEXT_BYTES_MAX];
-    struct writer w = proxy__writer(c->p->alloc);
+    struct pb_writer w = proxy__writer(c->p->alloc);
     proxy__remote_text(c->grpc, remote);
     if (type != NULL) w.rc = pb_describe(type, msg, LOGGED_BYTES_MAX, &w.buf);
-    proxy__put_raw(&w, bytes_of("", 1));
+    pb_add_raw(&w, bytes_of("", 1));
     LOG(c->p->opts.log, LOG_INFO, "received request", LOGF_STR("method", c->method->path),
         LOGF_STR("remote", remote), LOGF_UINT("size", msg.len),
         LOGF_STR("request", w.rc == 0 ? (const char *)w.buf.data : ""));
@@ -120,7 +120,7 @@ static int send_stripped(struct call *c, struct bytes msg)
     struct bytes prefix = c->p->opts.key_prefix;
     if (prefix.len == 0 || c->method->response == SHAPE_NONE)
         return proxy__send(c, &(struct grpc_part){.bytes = msg}, 1);
-    struct writer w = proxy__writer(c->p->alloc);
+    struct pb_writer w = proxy__writer(c->p->alloc);
     proxy__rewrite(&w, c->method->response, msg, prefix);
     int rc = w.rc < 0 ? w.rc : proxy__send(c, &(struct grpc_part){.bytes = buf_bytes(&w.buf)}, 1);
     buf_deinit(&w.buf);
@@ -308,9 +308,9 @@ static enum grpc_kind on_call(void *arg, struct grpc_call *call, const struct gr
 static int keep_request(struct call *c, struct bytes msg)
 {
     struct bytes prefix = c->p->opts.key_prefix;
-    struct writer w = proxy__writer(c->p->alloc);
+    struct pb_writer w = proxy__writer(c->p->alloc);
     if (prefix.len == 0) {
-        proxy__put_raw(&w, msg);
+        pb_add_raw(&w, msg);
     } else {
         proxy__rewrite(&w, c->method->request, msg, prefix);
     }

@@ -154,7 +154,7 @@ void proxy__arm(struct loop_timer *timer, uint64_t *armed_ns, uint64_t due_ns);
 void proxy__warn(const struct proxy *p, const char *message, const struct outcome *o);
 
 /* Writes the name under which streams with these credentials are shared. */
-void proxy__put_credentials(struct writer *w, const struct origin *o);
+void proxy__put_credentials(struct pb_writer *w, const struct origin *o);
 
 /* --- proxy_tls.c, proxy_conn.c ---------------------------------------------------------------- */
 

@@ -247,7 +247,7 @@ static struct keeper *keeper_new(struct proxy *p, struct bytes name, const struc
 static struct keeper *keeper_for(struct call *call)
 {
     struct proxy *p = call->p;
-    struct writer name = proxy__writer(p->alloc);
+    struct pb_writer name = proxy__writer(p->alloc);
     proxy__put_credentials(&name, &call->origin);
     struct keeper *k = name.rc == 0 ? map_bytes_get(&p->keepers, buf_bytes(&name.buf)) : NULL;
     if (k == NULL && name.rc == 0) k = keeper_new(p, buf_bytes(&name.buf), &call->origin);

@@ -29,13 +29,13 @@ static void note_revision(struct proxy *p, const struct outcome *o)
 int proxy__probe(struct proxy *p, struct key_range range, bool linearizable,
                  struct forward_opts *opts, struct forward **slot)
 {
-    struct writer w = proxy__writer(p->alloc);
-    size_t branch = proxy__begin(&w, TXN_FAILURE);
-    size_t op = proxy__begin(&w, OP_RANGE);
+    struct pb_writer w = proxy__writer(p->alloc);
+    size_t branch = pb_begin(&w, TXN_FAILURE);
+    size_t op = pb_begin(&w, OP_RANGE);
     proxy__put_range(&w, range);
-    proxy__put_number(&w, RANGE_SERIALIZABLE, !linearizable);
-    proxy__end(&w, op);
-    proxy__end(&w, branch);
+    pb_add_number(&w, RANGE_SERIALIZABLE, !linearizable);
+    pb_end(&w, op);
+    pb_end(&w, branch);
     opts->path = PATH_TXN;
     opts->kind = GRPC_UNARY;
     opts->request = buf_bytes(&w.buf);
@@ -175,7 +175,7 @@ static void store_ranges(const struct call *c, struct bytes response)
         struct bytes found = proxy__field(result, OP_RANGE);
         /* The server would merge a second field of the operation into the first. */
         if (found.data == NULL || op.len != pb_len_size(OP_RANGE, request.len)) continue;
-        struct writer w = proxy__writer(c->p->alloc);
+        struct pb_writer w = proxy__writer(c->p->alloc);
         proxy__put_unwrapped(&w, response, found);
         store(c, request, w.rc == 0 ? buf_bytes(&w.buf) : BYTES_EMPTY);
         buf_deinit(&w.buf);

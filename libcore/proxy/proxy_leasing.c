@@ -51,31 +51,31 @@ struct key_range proxy__leasing_range(const struct proxy *p, struct key_range ra
     return own;
 }
 
-static void put_operand(struct writer *w, enum compare_target target, enum compare_result result,
+static void put_operand(struct pb_writer *w, enum compare_target target, enum compare_result result,
                         int64_t value)
 {
     enum { RESULT = 1, TARGET = 2, FIRST_OPERAND = 4 };
-    proxy__put_number(w, RESULT, result);
-    proxy__put_number(w, TARGET, target);
-    proxy__put_number(w, FIRST_OPERAND + (uint32_t)target, value);
+    pb_add_number(w, RESULT, result);
+    pb_add_number(w, TARGET, target);
+    pb_add_number(w, FIRST_OPERAND + (uint32_t)target, value);
 }
 
-void proxy__leasing_compare(struct writer *w, const struct leasing *l, struct key_range range,
+void proxy__leasing_compare(struct pb_writer *w, const struct leasing *l, struct key_range range,
                             enum compare_target target, enum compare_result result, int64_t value)
 {
-    size_t mark = proxy__begin(w, TXN_COMPARE);
+    size_t mark = pb_begin(w, TXN_COMPARE);
     put_operand(w, target, result, value);
     proxy__put_prefixed(w, l->prefix, range, COMPARE_KEY, COMPARE_END);
-    proxy__end(w, mark);
+    pb_end(w, mark);
 }
 
-void proxy__leasing_put_read(struct writer *w, const struct leasing *l, struct key_range range)
+void proxy__leasing_put_read(struct pb_writer *w, const struct leasing *l, struct key_range range)
 {
-    size_t branch = proxy__begin(w, TXN_FAILURE);
-    size_t op = proxy__begin(w, OP_RANGE);
+    size_t branch = pb_begin(w, TXN_FAILURE);
+    size_t op = pb_begin(w, OP_RANGE);
     proxy__put_prefixed(w, l->prefix, range, KEY_FIELD, END_FIELD);
-    proxy__end(w, op);
-    proxy__end(w, branch);
+    pb_end(w, op);
+    pb_end(w, branch);
 }
 
 /* --- keys ------------------------------------------------------------------------------------- */
@@ -138,15 +138,15 @@ static void delete_if_unwanted(struct leased *k)
     struct leasing *l = k->leasing;
     if (!k->unwanted || k->reader != NULL || k->deletion != NULL) return;
     const struct key_range range = {.key = k->key};
-    struct writer w = proxy__writer(l->session.p->alloc);
+    struct pb_writer w = proxy__writer(l->session.p->alloc);
     proxy__leasing_compare(&w, l, range, TARGET_LEASE, RESULT_EQUAL, l->session.lease);
     if (k->revision > 0)
         proxy__leasing_compare(&w, l, range, TARGET_CREATE, RESULT_EQUAL, k->revision);
-    size_t branch = proxy__begin(&w, TXN_SUCCESS);
-    size_t op = proxy__begin(&w, OP_DELETE);
+    size_t branch = pb_begin(&w, TXN_SUCCESS);
+    size_t op = pb_begin(&w, OP_DELETE);
     proxy__put_prefixed(&w, l->prefix, range, KEY_FIELD, END_FIELD);
-    proxy__end(&w, op);
-    proxy__end(&w, branch);
+    pb_end(&w, op);
+    pb_end(&w, branch);
     const struct forward_opts opts = {.path = PATH_TXN,
                                       .request = buf_bytes(&w.buf),
                                       .deadline_ns = proxy__now() + TIMEOUT_S * PROXY_SECOND_NS,
@@ -243,7 +243,7 @@ static void on_acquired(void *arg, const struct outcome *o)
         refresh(c);
         return;
     }
-    struct writer w = proxy__writer(c->p->alloc);
+    struct pb_writer w = proxy__writer(c->p->alloc);
     proxy__put_unwrapped(&w, o->response,
                          proxy__field(proxy__field(o->response, TXN_RESPONSES), OP_RANGE));
     if (w.rc < 0) {
@@ -255,7 +255,7 @@ static void on_acquired(void *arg, const struct outcome *o)
 }
 
 /* Takes `txn`. */
-static void send_txn(struct call *c, struct writer *txn, struct forward_opts opts)
+static void send_txn(struct call *c, struct pb_writer *txn, struct forward_opts opts)
 {
     opts.path = PATH_TXN;
     opts.request = buf_bytes(&txn->buf);
@@ -267,13 +267,13 @@ static void send_txn(struct call *c, struct writer *txn, struct forward_opts opt
     buf_deinit(&txn->buf);
 }
 
-static void put_key_compare(struct writer *w, struct bytes key, enum compare_target target,
+static void put_key_compare(struct pb_writer *w, struct bytes key, enum compare_target target,
                             int64_t value)
 {
-    size_t mark = proxy__begin(w, TXN_COMPARE);
+    size_t mark = pb_begin(w, TXN_COMPARE);
     put_operand(w, target, RESULT_EQUAL, value);
-    proxy__put_bytes(w, COMPARE_KEY, key);
-    proxy__end(w, mark);
+    pb_add_bytes(w, COMPARE_KEY, key);
+    pb_end(w, mark);
 }
 
 /* A caller without a token takes the key and reads it in one transaction. For one with a token, the
@@ -284,7 +284,7 @@ static void acquire(struct call *c, const struct leased *k, struct bytes full_ke
     const struct leasing *l = k->leasing;
     const struct key_range range = {.key = k->key};
     struct forward_opts opts = proxy__forward_opts(c, BYTES_EMPTY, &EVENTS);
-    struct writer w = proxy__writer(c->p->alloc);
+    struct pb_writer w = proxy__writer(c->p->alloc);
     opts.read = false;
     opts.own = c->origin.token.len > 0;
     proxy__leasing_compare(&w, l, range, TARGET_CREATE, RESULT_EQUAL, 0);
@@ -292,12 +292,12 @@ static void acquire(struct call *c, const struct leased *k, struct bytes full_ke
         put_key_compare(&w, full_key, TARGET_LEASE, 0);
         proxy__put_op(&w, TXN_SUCCESS, OP_RANGE, buf_bytes(&c->request));
     }
-    size_t branch = proxy__begin(&w, TXN_SUCCESS);
-    size_t op = proxy__begin(&w, OP_PUT);
+    size_t branch = pb_begin(&w, TXN_SUCCESS);
+    size_t op = pb_begin(&w, OP_PUT);
     proxy__put_prefixed(&w, l->prefix, range, KEY_FIELD, END_FIELD);
-    proxy__put_number(&w, PUT_LEASE, l->session.lease);
-    proxy__end(&w, op);
-    proxy__end(&w, branch);
+    pb_add_number(&w, PUT_LEASE, l->session.lease);
+    pb_end(&w, op);
+    pb_end(&w, branch);
     if (!opts.own) proxy__put_op(&w, TXN_FAILURE, OP_RANGE, buf_bytes(&c->request));
     send_txn(c, &w, opts);
 }
@@ -318,7 +318,7 @@ static void serve(struct call *c, const struct leased *k, struct key_range range
     static const struct forward_events EVENTS = {.end = on_confirmed};
     const struct bytes value = buf_bytes(&k->value);
     if (c->origin.token.len > 0 && !c->permitted) {
-        struct writer w = proxy__writer(c->p->alloc);
+        struct pb_writer w = proxy__writer(c->p->alloc);
         put_key_compare(&w, range.key, TARGET_MOD,
                         proxy__number(proxy__field(value, RANGE_KVS), KV_MOD_REVISION));
         send_txn(c, &w, proxy__forward_opts(c, BYTES_EMPTY, &EVENTS));
@@ -448,12 +448,12 @@ static void on_watch_end(void *arg, const struct outcome *o)
 static void start_watch(struct leasing *l)
 {
     static const struct forward_events EVENTS = {.end = on_watch_end, .message = on_watch_message};
-    struct writer w = proxy__writer(l->session.p->alloc);
-    size_t mark = proxy__begin(&w, WATCH_CREATE);
+    struct pb_writer w = proxy__writer(l->session.p->alloc);
+    size_t mark = pb_begin(&w, WATCH_CREATE);
     const struct key_range all = {.end = bytes_of("", 1)};
     proxy__put_prefixed(&w, l->prefix, all, KEY_FIELD, END_FIELD);
-    proxy__put_number(&w, CREATE_START, l->watch_next);
-    proxy__end(&w, mark);
+    pb_add_number(&w, CREATE_START, l->watch_next);
+    pb_end(&w, mark);
     const struct forward_opts opts = {.path = PATH_WATCH,
                                       .kind = GRPC_SERVER_STREAM,
                                       .request = buf_bytes(&w.buf),

@@ -73,7 +73,7 @@ static void forget_ranges(const struct write *w, bool release)
 }
 
 /* Takes `txn`. */
-static void send_txn(struct write *w, struct writer *txn, const struct forward_events *events,
+static void send_txn(struct write *w, struct pb_writer *txn, const struct forward_events *events,
                      bool own)
 {
     struct forward_opts opts = proxy__forward_opts(w->call, buf_bytes(&txn->buf), events);
@@ -118,7 +118,7 @@ static void on_revoked(void *arg, const struct outcome *o)
 
 /* Writes a put of "REVOKE" for each key of `found` that needs one. Returns whether another proxy
  * owns any of the keys. */
-static bool put_revocations(struct writer *txn, const struct leasing *l, struct bytes found)
+static bool put_revocations(struct pb_writer *txn, const struct leasing *l, struct bytes found)
 {
     struct pb_reader r = pb_reader_of(found);
     struct bytes kv;
@@ -127,13 +127,13 @@ static bool put_revocations(struct writer *txn, const struct leasing *l, struct 
         if (l->session.lease != 0 && proxy__number(kv, KV_LEASE) == l->session.lease) continue;
         foreign = true;
         if (bytes_eq(proxy__field(kv, KV_VALUE), bytes_str(LEASING_REVOKE))) continue;
-        size_t branch = proxy__begin(txn, TXN_SUCCESS);
-        size_t op = proxy__begin(txn, OP_PUT);
-        proxy__put_bytes(txn, KEY_FIELD, proxy__field(kv, KEY_FIELD));
-        proxy__put_bytes(txn, PUT_VALUE, bytes_str(LEASING_REVOKE));
-        proxy__put_number(txn, PUT_IGNORE_LEASE, 1);
-        proxy__end(txn, op);
-        proxy__end(txn, branch);
+        size_t branch = pb_begin(txn, TXN_SUCCESS);
+        size_t op = pb_begin(txn, OP_PUT);
+        pb_add_bytes(txn, KEY_FIELD, proxy__field(kv, KEY_FIELD));
+        pb_add_bytes(txn, PUT_VALUE, bytes_str(LEASING_REVOKE));
+        pb_add_number(txn, PUT_IGNORE_LEASE, 1);
+        pb_end(txn, op);
+        pb_end(txn, branch);
         count++;
     }
     return foreign;
@@ -144,7 +144,7 @@ static void on_blocked(struct write *w, struct bytes response)
 {
     static const struct forward_events EVENTS = {.end = on_revoked};
     struct proxy *p = w->call->p;
-    struct writer txn = proxy__writer(p->alloc);
+    struct pb_writer txn = proxy__writer(p->alloc);
     struct pb_reader r = pb_reader_of(response);
     struct bytes result;
     bool foreign = false;
@@ -170,7 +170,7 @@ static uint32_t op_of(const struct call *c)
 
 static void on_executed(struct call *c, struct bytes response)
 {
-    struct writer own = proxy__writer(c->p->alloc);
+    struct pb_writer own = proxy__writer(c->p->alloc);
     proxy__put_unwrapped(&own, response,
                          proxy__field(proxy__field(response, TXN_RESPONSES), op_of(c)));
     if (own.rc < 0) {
@@ -232,7 +232,7 @@ static void attempt(void *arg)
     struct write *w = arg;
     struct call *c = w->call;
     const struct leasing *l = c->p->leasing;
-    struct writer txn = proxy__writer(c->p->alloc);
+    struct pb_writer txn = proxy__writer(c->p->alloc);
     for (size_t i = 0; i < w->range_count; i++) {
         struct key_range range = w->ranges[i];
         int64_t known = range.end.len == 0 ? proxy__leasing_owned(l, range.key) : 0;

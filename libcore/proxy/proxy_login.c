@@ -27,7 +27,7 @@ struct login {
 };
 
 /* Writes the first line of the password file, which is read each time so that it can be changed. */
-static int put_password(const struct proxy *p, struct writer *w, struct errmsg *em)
+static int put_password(const struct proxy *p, struct pb_writer *w, struct errmsg *em)
 {
     struct bytes password = p->opts.password;
     struct buf file;
@@ -48,13 +48,13 @@ static int put_password(const struct proxy *p, struct writer *w, struct errmsg *
         rc = E_CONFIG;
     }
     if (rc < 0) errmsg_prefix(em, "--password-file");
-    if (rc == 0) proxy__put_bytes(w, PASSWORD_FIELD, password);
+    if (rc == 0) pb_add_bytes(w, PASSWORD_FIELD, password);
     if (file.len > 0) explicit_bzero(file.data, file.len);
     buf_deinit(&file);
     return rc < 0 ? rc : w->rc;
 }
 
-static void writer_wipe(struct writer *w)
+static void writer_wipe(struct pb_writer *w)
 {
     if (w->buf.len > 0) explicit_bzero(w->buf.data, w->buf.len);
     buf_deinit(&w->buf);
@@ -86,10 +86,10 @@ static void log_in(struct proxy *p)
     static const struct forward_events EVENTS = {.end = on_logged_in};
     struct login *l = p->login;
     struct errmsg em = {""};
-    struct writer w = proxy__writer(p->alloc);
+    struct pb_writer w = proxy__writer(p->alloc);
     buf_reset(&l->token);
     l->generation++;
-    proxy__put_bytes(&w, NAME_FIELD, p->opts.user);
+    pb_add_bytes(&w, NAME_FIELD, p->opts.user);
     int rc = put_password(p, &w, &em);
     const struct forward_opts opts = {.path = PATH_AUTHENTICATE,
                                       .request = buf_bytes(&w.buf),
@@ -139,7 +139,7 @@ int proxy__login_open(struct proxy *p, struct errmsg *em)
     if (l == NULL) return E_NOMEM;
     buf_init(&l->token, p->alloc, SECRET_BYTES_MAX);
     backoff_init(&l->pauses, PAUSE_MS_MIN, PAUSE_MS_MAX, os_seed());
-    struct writer w = proxy__writer(p->alloc);
+    struct pb_writer w = proxy__writer(p->alloc);
     int rc = put_password(p, &w, em);
     writer_wipe(&w);
     return rc;

@@ -21,11 +21,11 @@ struct members {
 };
 
 /* Writes the namespace, the resolver prefix and a slash. */
-static void put_directory(struct writer *w, const struct proxy *p)
+static void put_directory(struct pb_writer *w, const struct proxy *p)
 {
-    proxy__put_raw(w, p->opts.key_prefix);
-    proxy__put_raw(w, bytes_str(p->opts.resolver_prefix));
-    proxy__put_raw(w, bytes_str("/"));
+    pb_add_raw(w, p->opts.key_prefix);
+    pb_add_raw(w, bytes_str(p->opts.resolver_prefix));
+    pb_add_raw(w, bytes_str("/"));
 }
 
 /* --- the member list -------------------------------------------------------------------------- */
@@ -33,7 +33,7 @@ static void put_directory(struct writer *w, const struct proxy *p)
 /* Responds with the proxies in a RangeResponse, or else with this one. */
 static void list_proxies(struct call *c, struct bytes registered)
 {
-    struct writer w = proxy__writer(c->p->alloc);
+    struct pb_writer w = proxy__writer(c->p->alloc);
     struct pb_reader r = pb_reader_of(registered);
     struct bytes kv;
     while (proxy__next(&r, RANGE_KVS, &kv))
@@ -56,8 +56,8 @@ static void on_registry_read(void *arg, const struct outcome *o)
 static int read_registry(struct call *c)
 {
     static const struct forward_events EVENTS = {.end = on_registry_read};
-    struct writer directory = proxy__writer(c->p->alloc);
-    struct writer w = proxy__writer(c->p->alloc);
+    struct pb_writer directory = proxy__writer(c->p->alloc);
+    struct pb_writer w = proxy__writer(c->p->alloc);
     put_directory(&directory, c->p);
     const struct key_range all = {.end = bytes_of("", 1)};
     proxy__put_prefixed(&w, buf_bytes(&directory.buf), all, KEY_FIELD, END_FIELD);
@@ -103,15 +103,15 @@ static void on_session(struct session *s)
     struct proxy *p = s->p;
     proxy__forward_cancel(&p->members->registration);
     if (s->lease == 0) return;
-    struct writer w = proxy__writer(p->alloc);
-    size_t mark = proxy__begin(&w, KEY_FIELD);
+    struct pb_writer w = proxy__writer(p->alloc);
+    size_t mark = pb_begin(&w, KEY_FIELD);
     put_directory(&w, p);
-    proxy__put_raw(&w, bytes_str(p->opts.advertise_url));
-    proxy__end(&w, mark);
-    mark = proxy__begin(&w, PUT_VALUE);
+    pb_add_raw(&w, bytes_str(p->opts.advertise_url));
+    pb_end(&w, mark);
+    mark = pb_begin(&w, PUT_VALUE);
     proxy__put_registration(&w, p->opts.advertise_url, p->members->host);
-    proxy__end(&w, mark);
-    proxy__put_number(&w, PUT_LEASE, s->lease);
+    pb_end(&w, mark);
+    pb_add_number(&w, PUT_LEASE, s->lease);
     const struct forward_opts opts = {.path = PATH_PUT,
                                       .request = buf_bytes(&w.buf),
                                       .deadline_ns = proxy__now() + TIMEOUT_S * PROXY_SECOND_NS,
@@ -145,13 +145,13 @@ static size_t urls_of(struct bytes list, struct arena *arena, const char *urls[P
 
 static void log_endpoints(struct proxy *p, const char *const *urls, size_t count)
 {
-    struct writer text = proxy__writer(p->alloc);
+    struct pb_writer text = proxy__writer(p->alloc);
     struct json_writer w = json_writer_of(&text.buf, JSON_ESCAPE_PLAIN);
     json_begin_array(&w, NULL);
     for (size_t i = 0; i < count; i++)
         json_put_str(&w, NULL, urls[i]);
     json_end_array(&w);
-    proxy__put_raw(&text, bytes_of("", 1));
+    pb_add_raw(&text, bytes_of("", 1));
     uint64_t hash = map_hash_bytes(0, buf_bytes(&text.buf));
     if (w.rc == 0 && text.rc == 0 && hash != p->members->synced_hash) {
         LOG(p->opts.log, LOG_INFO, "set etcd endpoints by autoSync",

@@ -309,7 +309,7 @@ static void pass_progress(struct feed *f, struct bytes response)
 static int pass_events(struct feed *f, struct bytes response)
 {
     struct proxy *p = f->group->hub->p;
-    struct writer stripped = proxy__writer(p->alloc);
+    struct pb_writer stripped = proxy__writer(p->alloc);
     if (p->opts.key_prefix.len > 0) {
         proxy__rewrite(&stripped, SHAPE_WATCH_RESPONSE, response, p->opts.key_prefix);
         response = buf_bytes(&stripped.buf);
@@ -447,23 +447,23 @@ static struct group *group_new(struct watches *hub, struct bytes name)
 }
 
 /* The cluster applies filters and adds previous values, so events need no decoding per watcher. */
-static void put_name(struct writer *name, const struct call *c, const struct watch_request *q)
+static void put_name(struct pb_writer *name, const struct call *c, const struct watch_request *q)
 {
     struct bytes prefix = c->p->opts.key_prefix;
     struct key_range range = q->range;
     if (range.key.len == 0 && prefix.len == 0) range.key = bytes_of("", 1); /* the least key */
     proxy__put_prefixed(name, prefix, range, KEY_FIELD, END_FIELD);
     for (int type = 0; type <= EVENT_TYPE_DELETE; type++) {
-        if ((q->filters >> type & 1) != 0) proxy__put_number(name, CREATE_FILTERS, type);
+        if ((q->filters >> type & 1) != 0) pb_add_number(name, CREATE_FILTERS, type);
     }
-    if (q->prev_kv) proxy__put_number(name, CREATE_PREV_KV, 1);
-    proxy__put_raw(name, bytes_str(c->origin.needs_leader ? "L" : "-"));
+    if (q->prev_kv) pb_add_number(name, CREATE_PREV_KV, 1);
+    pb_add_raw(name, bytes_str(c->origin.needs_leader ? "L" : "-"));
 }
 
 int proxy__group_join(struct watcher *w, const struct watch_request *q)
 {
     struct watches *hub = w->stream->hub;
-    struct writer name = proxy__writer(hub->p->alloc);
+    struct pb_writer name = proxy__writer(hub->p->alloc);
     put_name(&name, w->stream->call, q);
     struct group *g = name.rc == 0 ? map_bytes_get(&hub->groups, buf_bytes(&name.buf)) : NULL;
     if (g == NULL && name.rc == 0) g = group_new(hub, buf_bytes(&name.buf));

@@ -56,21 +56,21 @@ static void trunk_free(struct trunk *t)
 
 /* --- requests --------------------------------------------------------------------------------- */
 
-static void put_create(struct writer *w, const struct feed *f)
+static void put_create(struct pb_writer *w, const struct feed *f)
 {
-    size_t mark = proxy__begin(w, WATCH_CREATE);
-    proxy__put_raw(w, bytes_of(f->group->name.data, f->group->name.len - 1));
-    proxy__put_number(w, CREATE_START, f->start);
-    proxy__put_number(w, CREATE_PROGRESS, 1);
-    proxy__put_number(w, CREATE_ID, f->id);
-    proxy__end(w, mark);
+    size_t mark = pb_begin(w, WATCH_CREATE);
+    pb_add_raw(w, bytes_of(f->group->name.data, f->group->name.len - 1));
+    pb_add_number(w, CREATE_START, f->start);
+    pb_add_number(w, CREATE_PROGRESS, 1);
+    pb_add_number(w, CREATE_ID, f->id);
+    pb_end(w, mark);
 }
 
-static void put_next_request(struct trunk *t, struct writer *w)
+static void put_next_request(struct trunk *t, struct pb_writer *w)
 {
     struct feed *f = list_empty(&t->outbox) ? NULL : feed_at(t->outbox.next);
     if (f == NULL) {
-        proxy__put_bytes(w, WATCH_PROGRESS, BYTES_EMPTY);
+        pb_add_bytes(w, WATCH_PROGRESS, BYTES_EMPTY);
         if (!t->unanswered) t->asked_serial = t->hub->progress_serial;
         t->unanswered = true;
         t->wants_progress = false;
@@ -79,9 +79,9 @@ static void put_next_request(struct trunk *t, struct writer *w)
         f->state = FEED_SENT;
         move(f, &t->sent);
     } else {
-        size_t mark = proxy__begin(w, WATCH_CANCEL);
-        proxy__put_number(w, 1, f->id);
-        proxy__end(w, mark);
+        size_t mark = pb_begin(w, WATCH_CANCEL);
+        pb_add_number(w, 1, f->id);
+        pb_end(w, mark);
         feed_free(f);
     }
 }
@@ -108,7 +108,7 @@ static void on_job(struct job *job)
         trunk_free(t);
         return;
     }
-    struct writer w = proxy__writer(t->hub->p->alloc);
+    struct pb_writer w = proxy__writer(t->hub->p->alloc);
     while (w.rc == 0 && (!list_empty(&t->outbox) || t->wants_progress) &&
            proxy__forward_writable(t->forward)) {
         buf_reset(&w.buf);
@@ -224,7 +224,7 @@ static struct trunk *trunk_new(struct watches *hub, struct bytes name, const str
 
 static struct trunk *shared_trunk(struct watches *hub, const struct origin *origin)
 {
-    struct writer name = proxy__writer(hub->p->alloc);
+    struct pb_writer name = proxy__writer(hub->p->alloc);
     proxy__put_credentials(&name, origin);
     struct trunk *t = name.rc == 0 ? map_bytes_get(&hub->trunks, buf_bytes(&name.buf)) : NULL;
     if (t == NULL && name.rc == 0) t = trunk_new(hub, buf_bytes(&name.buf), origin);

@@ -81,11 +81,11 @@ static void report_health(struct exchange *x, const char *reason)
 /* Starts a call about the key "a". `wrapper` is the field of the request that has the key, or 0. */
 static void check(struct exchange *x, struct forward_opts opts, uint32_t wrapper)
 {
-    struct writer w = proxy__writer(x->p->alloc);
-    size_t mark = wrapper != 0 ? proxy__begin(&w, wrapper) : 0;
+    struct pb_writer w = proxy__writer(x->p->alloc);
+    size_t mark = wrapper != 0 ? pb_begin(&w, wrapper) : 0;
     const struct key_range range = {.key = bytes_str("a")};
     proxy__put_prefixed(&w, x->p->opts.key_prefix, range, KEY_FIELD, END_FIELD);
-    if (wrapper != 0) proxy__end(&w, mark);
+    if (wrapper != 0) pb_end(&w, mark);
     opts.request = buf_bytes(&w.buf);
     opts.read = true;
     opts.arg = x;

@@ -4,9 +4,9 @@
 #include "base/json.h"
 #include "base/json_write.h"
 
-void proxy__put_registration(struct writer *w, const char *url, const char *name)
+void proxy__put_registration(struct pb_writer *w, const char *url, const char *name)
 {
-    struct writer metadata = proxy__writer(w->buf.alloc);
+    struct pb_writer metadata = proxy__writer(w->buf.alloc);
     struct json_writer inner = json_writer_of(&metadata.buf, JSON_ESCAPE_HTML);
     json_begin_object(&inner, NULL);
     json_put_str(&inner, "name", name);
@@ -21,16 +21,16 @@ void proxy__put_registration(struct writer *w, const char *url, const char *name
     buf_deinit(&metadata.buf);
 }
 
-void proxy__put_member(struct writer *w, struct bytes url, struct bytes name)
+void proxy__put_member(struct pb_writer *w, struct bytes url, struct bytes name)
 {
-    size_t mark = proxy__begin(w, LIST_MEMBERS);
-    if (name.len > 0) proxy__put_bytes(w, MEMBER_NAME, name);
-    proxy__put_bytes(w, MEMBER_CLIENT_URLS, url);
-    proxy__end(w, mark);
+    size_t mark = pb_begin(w, LIST_MEMBERS);
+    if (name.len > 0) pb_add_bytes(w, MEMBER_NAME, name);
+    pb_add_bytes(w, MEMBER_CLIENT_URLS, url);
+    pb_end(w, mark);
 }
 
 /* Appends the string `name` of a JSON object, if it has one. */
-static void put_string_of(struct writer *out, struct bytes object, const char *name)
+static void put_string_of(struct pb_writer *out, struct bytes object, const char *name)
 {
     struct json_reader r;
     struct json_token key;
@@ -46,10 +46,10 @@ static void put_string_of(struct writer *out, struct bytes object, const char *n
     }
 }
 
-void proxy__put_registered(struct writer *w, struct bytes value)
+void proxy__put_registered(struct pb_writer *w, struct bytes value)
 {
     enum { URL, METADATA, NAME, TEXTS };
-    struct writer texts[TEXTS];
+    struct pb_writer texts[TEXTS];
     for (size_t i = 0; i < TEXTS; i++)
         texts[i] = proxy__writer(w->buf.alloc);
     put_string_of(&texts[URL], value, "Addr");

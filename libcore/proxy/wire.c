@@ -139,66 +139,32 @@ int proxy__watch_parse(struct bytes msg, struct watch_request *out)
 
 /* --- writing ---------------------------------------------------------------------------------- */
 
-struct writer proxy__writer(const struct alloc *alloc)
+struct pb_writer proxy__writer(const struct alloc *alloc)
 {
-    struct writer w = {0};
+    struct pb_writer w = {0};
     buf_init(&w.buf, alloc, UINT32_MAX); /* the largest message that gRPC can frame */
     return w;
 }
 
-void proxy__put_raw(struct writer *w, struct bytes raw)
+void proxy__put_range(struct pb_writer *w, struct key_range range)
 {
-    if (w->rc == 0) w->rc = buf_put_bytes(&w->buf, raw);
+    pb_add_bytes(w, KEY_FIELD, range.key);
+    if (range.end.len > 0) pb_add_bytes(w, END_FIELD, range.end);
 }
 
-void proxy__put_number(struct writer *w, uint32_t number, int64_t value)
+void proxy__put_op(struct pb_writer *w, uint32_t branch, uint32_t op, struct bytes request)
 {
-    if (w->rc == 0) w->rc = pb_put_uint(&w->buf, number, (uint64_t)value);
+    size_t mark = pb_begin(w, branch);
+    pb_add_bytes(w, op, request);
+    pb_end(w, mark);
 }
 
-void proxy__put_bytes(struct writer *w, uint32_t number, struct bytes value)
-{
-    if (w->rc == 0) w->rc = pb_put_bytes(&w->buf, number, value);
-}
-
-void proxy__put_range(struct writer *w, struct key_range range)
-{
-    proxy__put_bytes(w, KEY_FIELD, range.key);
-    if (range.end.len > 0) proxy__put_bytes(w, END_FIELD, range.end);
-}
-
-/* One byte is set aside for the length; a longer one moves the content. */
-size_t proxy__begin(struct writer *w, uint32_t number)
-{
-    if (w->rc == 0) w->rc = pb_put_len(&w->buf, number, 0);
-    return w->buf.len;
-}
-
-void proxy__end(struct writer *w, size_t mark)
-{
-    if (w->rc < 0) return;
-    size_t len = w->buf.len - mark;
-    size_t more = pb_varint_size(len) - 1;
-    w->rc = buf_reserve(&w->buf, more);
-    if (w->rc < 0) return;
-    if (more > 0) memmove(w->buf.data + mark + more, w->buf.data + mark, len);
-    (void)pb_write_varint(w->buf.data + mark - 1, len);
-    w->buf.len += more;
-}
-
-void proxy__put_op(struct writer *w, uint32_t branch, uint32_t op, struct bytes request)
-{
-    size_t mark = proxy__begin(w, branch);
-    proxy__put_bytes(w, op, request);
-    proxy__end(w, mark);
-}
-
-void proxy__put_unwrapped(struct writer *w, struct bytes txn, struct bytes result)
+void proxy__put_unwrapped(struct pb_writer *w, struct bytes txn, struct bytes result)
 {
     struct pb_reader r = pb_reader_of(result);
     struct pb_field f;
-    proxy__put_bytes(w, HEADER_FIELD, proxy__field(txn, HEADER_FIELD));
+    pb_add_bytes(w, HEADER_FIELD, proxy__field(txn, HEADER_FIELD));
     for (const uint8_t *from = r.at; pb_next(&r, &f) > 0; from = r.at) {
-        if (f.number != HEADER_FIELD) proxy__put_raw(w, bytes_of(from, (size_t)(r.at - from)));
+        if (f.number != HEADER_FIELD) pb_add_raw(w, bytes_of(from, (size_t)(r.at - from)));
     }
 }

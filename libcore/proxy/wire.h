@@ -5,6 +5,7 @@
 #define PROXY_WIRE_H
 
 #include "pb/wire.h"
+#include "pb/writer.h"
 
 enum { HEADER_FIELD = 1, HEADER_REVISION = 3 }; /* of every response */
 enum { KEY_FIELD = 1, END_FIELD = 2 };          /* of Range, DeleteRange and WatchCreate */
@@ -86,30 +87,17 @@ int proxy__watch_parse(struct bytes msg, struct watch_request *out);
 
 /* --- writing ---------------------------------------------------------------------------------- */
 
-/* Builds one message. The first error is kept in `rc`, and later calls do nothing. */
-struct writer {
-    struct buf buf;
-    int rc;
-};
-
 /* Returns an empty writer; the caller ends it with buf_deinit() of `buf`. */
-struct writer proxy__writer(const struct alloc *alloc);
+struct pb_writer proxy__writer(const struct alloc *alloc);
 
-void proxy__put_raw(struct writer *w, struct bytes raw);
-void proxy__put_number(struct writer *w, uint32_t number, int64_t value);
-void proxy__put_bytes(struct writer *w, uint32_t number, struct bytes value);
 /* Writes a key, and an end unless it is empty, as KEY_FIELD and END_FIELD. */
-void proxy__put_range(struct writer *w, struct key_range range);
-
-/* Begins a length-delimited field, and returns the mark that proxy__end() needs to complete it. */
-size_t proxy__begin(struct writer *w, uint32_t number);
-void proxy__end(struct writer *w, size_t mark);
+void proxy__put_range(struct pb_writer *w, struct key_range range);
 
 /* Writes the field `branch` of a TxnRequest, with one operation of the kind `op`. */
-void proxy__put_op(struct writer *w, uint32_t branch, uint32_t op, struct bytes request);
+void proxy__put_op(struct pb_writer *w, uint32_t branch, uint32_t op, struct bytes request);
 
 /* Writes `result`, the response of one operation in the TxnResponse `txn`, with the header of the
  * transaction instead of its own, which is incomplete. */
-void proxy__put_unwrapped(struct writer *w, struct bytes txn, struct bytes result);
+void proxy__put_unwrapped(struct pb_writer *w, struct bytes txn, struct bytes result);
 
 #endif

@@ -77,7 +77,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct range_request range;
     test_heap_init(&heap);
     arena_init(&arena, &heap.alloc, SIZE_MAX / 2);
-    struct writer w = proxy__writer(&heap.alloc);
+    struct pb_writer w = proxy__writer(&heap.alloc);
     for (int shape = SHAPE_RANGE; shape < SHAPE_COUNT; shape++) {
         w.rc = 0;
         buf_reset(&w.buf);

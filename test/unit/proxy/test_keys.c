@@ -17,7 +17,7 @@ static void expect_rewrite(enum shape shape, struct bytes prefix, struct bytes i
 {
     struct test_heap heap;
     test_heap_init(&heap);
-    struct writer w = proxy__writer(&heap.alloc);
+    struct pb_writer w = proxy__writer(&heap.alloc);
     proxy__rewrite(&w, shape, in, prefix);
     assert_int_equal(w.rc, 0);
     assert_int_equal(w.buf.len, out.len);
@@ -57,23 +57,23 @@ static void test_unknown_fields_are_kept(void **state)
 }
 
 /* Writes a put of `key` inside `depth` transactions. */
-static void put_nested(struct writer *w, size_t depth, const char *key)
+static void put_nested(struct pb_writer *w, size_t depth, const char *key)
 {
     size_t marks[2 * KEYS_DEPTH_MAX];
     for (size_t i = 0; i < depth; i++) {
-        marks[2 * i] = proxy__begin(w, TXN_SUCCESS);
-        marks[2 * i + 1] = proxy__begin(w, i + 1 < depth ? OP_TXN : OP_PUT);
+        marks[2 * i] = pb_begin(w, TXN_SUCCESS);
+        marks[2 * i + 1] = pb_begin(w, i + 1 < depth ? OP_TXN : OP_PUT);
     }
-    proxy__put_bytes(w, KEY_FIELD, bytes_str(key));
+    pb_add_bytes(w, KEY_FIELD, bytes_str(key));
     for (size_t i = 2 * depth; i-- > 0;)
-        proxy__end(w, marks[i]);
+        pb_end(w, marks[i]);
 }
 
 static void rewrite_nested(struct test_heap *heap, void *arg)
 {
-    struct writer in = proxy__writer(&heap->alloc);
-    struct writer expected = proxy__writer(&heap->alloc);
-    struct writer out = proxy__writer(&heap->alloc);
+    struct pb_writer in = proxy__writer(&heap->alloc);
+    struct pb_writer expected = proxy__writer(&heap->alloc);
+    struct pb_writer out = proxy__writer(&heap->alloc);
     put_nested(&in, 100, "k");
     put_nested(&expected, 100, "namespace/k");
     if (in.rc == 0) proxy__rewrite(&out, SHAPE_TXN, buf_bytes(&in.buf), BYTES("namespace/"));
@@ -102,8 +102,8 @@ static void test_nesting_is_limited(void **state)
     struct test_heap heap;
     int count = 0;
     test_heap_init(&heap);
-    struct writer in = proxy__writer(&heap.alloc);
-    struct writer out = proxy__writer(&heap.alloc);
+    struct pb_writer in = proxy__writer(&heap.alloc);
+    struct pb_writer out = proxy__writer(&heap.alloc);
     put_nested(&in, KEYS_DEPTH_MAX, "k");
     proxy__rewrite(&out, SHAPE_TXN, buf_bytes(&in.buf), BYTES("n"));
     assert_int_equal(out.rc, E_TOOBIG);
@@ -116,8 +116,8 @@ static void test_nesting_is_limited(void **state)
 
 static void register_and_list(struct test_heap *heap, void *arg)
 {
-    struct writer value = proxy__writer(&heap->alloc);
-    struct writer list = proxy__writer(&heap->alloc);
+    struct pb_writer value = proxy__writer(&heap->alloc);
+    struct pb_writer list = proxy__writer(&heap->alloc);
     proxy__put_registration(&value, "h:1", "a\"b");
     if (value.rc == 0) proxy__put_registered(&list, buf_bytes(&value.buf));
     if (heap->failure_count == 0) {
