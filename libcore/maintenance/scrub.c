@@ -2,6 +2,7 @@
 #include "maintenance/scrub.h"
 
 #include "base/assert.h"
+#include "base/pace.h"
 
 /* A hundred years, so that sums of times cannot overflow. */
 #define INTERVAL_NS_MAX INT64_C(3153600000000000000)
@@ -51,5 +52,5 @@ void maintenance_scrub_sliced(struct maintenance_scrub *p, uint32_t progress, in
         due_ns = p->began_ns + p->interval_ns / MAINTENANCE_SCRUB_WHOLE * progress;
         due_ns = least(due_ns, now_ns + MAINTENANCE_SCRUB_PAUSE_NS_MAX);
     }
-    p->due_ns = most(due_ns, now_ns + MAINTENANCE_SCRUB_REST * took_ns);
+    p->due_ns = most(due_ns, now_ns + (int64_t)pace_pause_ns(PACE_CHECK, (uint64_t)took_ns));
 }

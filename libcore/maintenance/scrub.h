@@ -13,7 +13,6 @@
 
 enum {
     MAINTENANCE_SCRUB_WHOLE = 1000000, /* the progress of a complete pass */
-    MAINTENANCE_SCRUB_REST = 9 /* a pause is at least this many times as long as its slice */
 };
 
 #define MAINTENANCE_SCRUB_PAUSE_NS_MAX INT64_C(10000000000)

@@ -1,14 +1,11 @@
-/* Pacing a transfer by what it does to the WAL's syncs (node/node_transfer.h).
- *
- * A fixed rate was rejected: it is too slow for one disk and too fast for another. */
+/* Pacing a transfer by what it does to the WAL's syncs (node/node_transfer.h). */
 #include "base/assert.h"
+#include "base/pace.h"
 #include "node/node_transfer.h"
 
 enum {
-    SLICE_NS = 10 * 1000 * 1000, /* of work between two decisions */
-    NOISE_NS = 1000 * 1000,      /* by which a sync may be late for other reasons */
-    PAUSE_PER_WORK = 3,          /* so a transfer keeps a quarter of its speed */
-    PAUSE_NS_MAX = 100 * 1000 * 1000,
+    SLICE_NS = 10 * 1000 * 1000,   /* of work between two decisions */
+    NOISE_NS = 1000 * 1000,        /* by which a sync may be late for other reasons */
     SERVES_NS = 1000 * 1000 * 1000 /* after a commit; longer than a sync that is merely slow */
 };
 
@@ -44,8 +41,7 @@ uint64_t node_pace_pause_ns(struct node_pace *p, uint64_t now_ns, struct node_sy
     bool delays = p->usual_ns != 0 && mean_ns > 2 * p->usual_ns + NOISE_NS;
     if (syncs.commit > p->seen.commit) p->serves_until_ns = now_ns + SERVES_NS;
     bool serves = now_ns < p->serves_until_ns;
-    uint64_t pause_ns = delays && serves ? PAUSE_PER_WORK * (now_ns - p->resumed_ns) : 0;
-    if (pause_ns > PAUSE_NS_MAX) pause_ns = PAUSE_NS_MAX;
+    uint64_t pause_ns = delays && serves ? pace_pause_ns(PACE_TRANSFER, now_ns - p->resumed_ns) : 0;
     p->seen = syncs;
     p->resumed_ns = now_ns + pause_ns;
     return pause_ns;

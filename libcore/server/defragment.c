@@ -13,6 +13,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/err_kind.h"
+#include "base/pace.h"
 #include "os/clock.h"
 #include "os/disk.h"
 #include "server/server_int.h"
@@ -21,10 +22,9 @@ enum {
     MEGABYTE = 1024 * 1024,
     STEP_ROWS = 512,        /* between two looks whether to go on: a millisecond */
     SHRINK_BYTES = 4 << 20, /* of the old file, in one step */
-    PAUSE_PER_STEP = 2      /* of a step's time, while there are writers */
 };
 
-#define PAUSE_NS_MAX 100000000ULL
+#define READERS_POLL_NS 100000000ULL
 
 static uint64_t now_ns(const struct server *s)
 {
@@ -77,8 +77,7 @@ static int step(struct server *s, struct store_item *item)
     uint64_t start_ns = now_ns(s);
     int rc = backend_defrag_step(item->copy, STEP_ROWS, &item->em);
     if (rc != 1 || counter_get(&s->counts.wal_bytes) == log_bytes) return rc;
-    uint64_t pause_ns = PAUSE_PER_STEP * (now_ns(s) - start_ns);
-    thread_pause(pause_ns < PAUSE_NS_MAX ? pause_ns : PAUSE_NS_MAX);
+    thread_pause(pace_pause_ns(PACE_DEFRAGMENT, now_ns(s) - start_ns));
     return rc;
 }
 
@@ -106,9 +105,10 @@ void server__old_store_step(struct server *s, struct old_store *old)
     uint64_t start_ns = now_ns(s);
     if (old->file == NULL || start_ns < old->due_ns) return;
     if (!backend_defrag_close_old(s->store.lmdb) || atomic_load(&s->install.unreleased) > 0) {
-        old->due_ns = start_ns + PAUSE_NS_MAX;
+        old->due_ns = start_ns + READERS_POLL_NS;
     } else if (os_disk_shrink_orphan(old->file, SHRINK_BYTES) == 1) {
-        old->due_ns = start_ns + (1 + PAUSE_PER_STEP) * (now_ns(s) - start_ns);
+        const uint64_t end_ns = now_ns(s);
+        old->due_ns = end_ns + pace_pause_ns(PACE_RELEASE, end_ns - start_ns);
     } else {
         server__old_store_drop(s, old);
     }

@@ -7,6 +7,7 @@
 
 #include "base/err.h"
 #include "base/err_kind.h"
+#include "base/pace.h"
 #include "base/text.h"
 #include "node/node_repair.h"
 #include "os/clock.h"
@@ -261,7 +262,6 @@ static void clear_stale_readers(struct server *s)
 /* The compaction may have deleted all damaged rows. Returns when the next slice is due. */
 static uint64_t recheck(struct server *s)
 {
-    enum { PAUSE_PER_SLICE = 9 };
     struct store_thread *t = &s->store;
     const uint64_t start_ns = now_ns(s);
     if (node_repairs(&s->status) && !node_condition(&s->status).goes_on) {
@@ -273,7 +273,8 @@ static uint64_t recheck(struct server *s)
         const int rc = scrub_recheck(&t->scrub, t->lmdb, !t->recheck.begun);
         server__disk_leave(&t->calls);
         t->recheck.begun = true;
-        t->recheck.due_ns = rc > 0 ? now_ns(s) + PAUSE_PER_SLICE * (now_ns(s) - start_ns) : 0;
+        t->recheck.due_ns = rc > 0 ? now_ns(s) + pace_pause_ns(PACE_CHECK, now_ns(s) - start_ns)
+                                   : 0;
         if (rc == 0) server__store_intact(s);
     }
     return t->recheck.due_ns != 0 ? t->recheck.due_ns : UINT64_MAX;
