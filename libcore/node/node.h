@@ -61,14 +61,13 @@ bool node_ids_is_for_disk(const struct node_ids *ids, uint64_t member_id, uint64
 /* Embedded in the caller's request. From node_raft_propose()/node_raft_read() returning 0 until it comes back in a
  * REPLY it belongs to node; it comes back exactly once. */
 struct node_waiter {
-    struct list link;    /* node's */
-    uint64_t request_id; /* set by the caller: node_ids_next() */
-    int64_t start_ns;    /* node's: when it came in */
-    bool no_limit;  /* set by the caller: only the client's own deadline ends it (conf changes) */
-    bool gives_way; /* set by the caller: an automatic defragmentation */
-    bool audited;   /* set by the caller: it writes the audit line of its entry itself */
-    bool moves;     /* set by the caller: an isolated member refuses it */
-    bool read;      /* node's */
+    struct list link;          /* node's */
+    uint64_t request_id;       /* set by the caller: node_ids_next() */
+    int64_t start_ns;          /* node's: when it came in */
+    bool gives_way;            /* set by the caller: an automatic defragmentation */
+    bool audited;              /* set by the caller: it writes the audit line of its entry itself */
+    bool moves;                /* set by the caller: an isolated member refuses it */
+    bool read;                 /* node's */
     raft_index read_index;     /* node's: what must be applied, or noted, before the answer */
     raft_term term;            /* node's: in which it was proposed */
     raft_id transferee;        /* node's: of a MoveLeader */

@@ -408,8 +408,8 @@ static void tell_applied(struct node_apply *n)
 static bool nobody_waits(const struct node_apply *n)
 {
     ASSERT(n->stopping);
-    return list_empty(&n->limited) && list_empty(&n->unlimited) && list_empty(&n->reads) &&
-           list_empty(&n->noted) && list_empty(&n->compacting) && list_empty(&n->committing) &&
+    return list_empty(&n->limited) && list_empty(&n->reads) && list_empty(&n->noted) &&
+           list_empty(&n->compacting) && list_empty(&n->committing) &&
            list_empty(&n->defrag.waiting);
 }
 
@@ -510,7 +510,6 @@ static void init_lists(struct node_apply *n)
     ASSERT(n->alloc != NULL);
     map_u64_init(&n->waiters, n->alloc, n->opts.apply.member_id);
     list_init(&n->limited);
-    list_init(&n->unlimited);
     list_init(&n->reads);
     list_init(&n->noted);
     list_init(&n->compacting);

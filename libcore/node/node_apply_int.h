@@ -102,8 +102,7 @@ struct node_apply {
 
     /* Who waits. */
     struct map_u64 waiters; /* request id -> waiter */
-    struct list limited;    /* of those, with T, in order of start */
-    struct list unlimited;  /* and without */
+    struct list limited;    /* the same, in order of start; each waits for at most T */
     struct list reads;      /* ascending `read_index` */
     struct list noted;      /* conf changes, until raft has noted them */
     struct list compacting; /* physical compactions, until they have run */

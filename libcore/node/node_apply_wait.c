@@ -21,7 +21,7 @@ void node__register(struct node_apply *n, struct node_waiter *w)
         node__apply_reply(n, w, E_NOMEM, NULL);
         return;
     }
-    list_push_back(w->no_limit ? &n->unlimited : &n->limited, &w->link);
+    list_push_back(&n->limited, &w->link);
 }
 
 struct node_waiter *node__unregister(struct node_apply *n, uint64_t request_id)
@@ -180,7 +180,6 @@ void node__answer_all(struct node_apply *n, int error)
 {
     ASSERT(error < 0);
     answer_waiting(n, &n->limited, error);
-    answer_waiting(n, &n->unlimited, error);
     answer_waiting(n, &n->reads, error);
     answer_waiting(n, &n->noted, error);
     answer_waiting(n, &n->compacting, error);
@@ -207,7 +206,6 @@ void node__refuse_all(struct node_apply *n)
     answer_waiting(n, &n->committing, E_STEPPED_ASIDE);
     /* These were proposed, and may take effect. */
     answer_waiting(n, &n->limited, E_TIMEOUT);
-    answer_waiting(n, &n->unlimited, E_TIMEOUT);
     answer_waiting(n, &n->defrag.waiting, E_STEPPED_ASIDE);
     node__refuse_store_waits(n, E_TIMEOUT);
 }

@@ -141,7 +141,7 @@ void node_raft_promise(struct node_raft *n, raft_id id, bool open)
 static bool is_repeatable(const struct node__waiting *w)
 {
     if (w->repeat_id != 0) return true;
-    return w->type == RAFT_ENTRY_NORMAL && w->waiter != NULL && !w->waiter->no_limit;
+    return w->type == RAFT_ENTRY_NORMAL && w->waiter != NULL;
 }
 
 static bool has_lapsed(const struct node__waiting *w, const struct raft_status *st)
@@ -231,7 +231,6 @@ void node__propose_waiting(struct node_raft *n)
  * DeadlineExceeded after T." */
 static int end_of_wait(const struct node_raft *n, const struct node__waiting *w)
 {
-    if (w->waiter != NULL && w->waiter->no_limit) return 0;
     if (w->waiter != NULL && w->waiter->moves && n->isolation.now.isolated) return E_STEPPED_ASIDE;
     if (w->waiter != NULL && n->lead_told == 0 && node__is_unwanted(w->waiter)) return E_CANCELED;
     return n->now_ns - w->start_ns >= n->timeout_ns || is_stranded(n, w) ? E_DEADLINE_EXCEEDED : 0;

@@ -187,7 +187,6 @@ void call_change_members(struct client *c, enum pb_conf_change_type type, raft_i
     (void)pb_conf_change_put(&cc, &entry);
     call->request.kind = promotes ? NODE_REQUEST_PROMOTE : NODE_REQUEST_CONF_CHANGE;
     call->request.learner = id;
-    call->wait.waiter.no_limit = true;
     world_note(&c->sim->world, "changes members", h->id, id, type);
     propose(h, call, &entry);
 }

@@ -73,7 +73,7 @@ static void raft_half(struct test_heap *heap, void *arg)
 {
     (void)arg;
     struct half h = {.heap = heap};
-    struct node_waiter waiters[12] = {{.no_limit = false}};
+    struct node_waiter waiters[12] = {{.read = false}};
     node_ids_init(&h.ids, MEMBER_ID, 1);
     if (make(&h) < 0) return;
     outputs(&h);
