@@ -182,11 +182,11 @@ static int on_snapshot(const struct wal_view *v, struct wal_snapshot start, stru
 }
 
 int wal__collect_record(struct wal_reader *r, const struct wal_view *v, struct wal_snapshot start,
-                        bool keep_entries, struct wal_contents *c, struct errmsg *em)
+                        struct wal_contents *c, struct errmsg *em)
 {
     switch (v->type) {
     case WAL_METADATA: return on_metadata(v, c, em);
-    case WAL_ENTRY: return keep_entries ? on_entry(r, v, start.index, c, em) : 0;
+    case WAL_ENTRY: return on_entry(r, v, start.index, c, em);
     case WAL_STATE: return wal__state_decode(v, &c->hard_state, em);
     case WAL_SNAPSHOT: return on_snapshot(v, start, c, em);
     case WAL_CRC: return 0;
@@ -195,13 +195,13 @@ int wal__collect_record(struct wal_reader *r, const struct wal_view *v, struct w
     return E_CORRUPT;
 }
 
-int wal__collect(struct wal_reader *r, struct wal_snapshot start, bool keep_entries,
-                 struct wal_contents *c, struct errmsg *em)
+int wal__collect(struct wal_reader *r, struct wal_snapshot start, struct wal_contents *c,
+                 struct errmsg *em)
 {
     struct wal_view v;
     int rc;
     while ((rc = wal_reader_next(r, &v, em)) == 0) {
-        rc = wal__collect_record(r, &v, start, keep_entries, c, em);
+        rc = wal__collect_record(r, &v, start, c, em);
         if (rc < 0) return rc;
     }
     return rc == E_NOTFOUND ? 0 : rc;
@@ -215,7 +215,7 @@ static int read_only(const struct wal_opts *o, const char *dir, struct wal_snaps
     struct wal_reader *r;
     int rc = wal_reader_open(o, dir, start.index, &r, em);
     if (rc < 0) return rc;
-    rc = wal__collect(r, start, true, c, em);
+    rc = wal__collect(r, start, c, em);
     wal_reader_close(r);
     if (rc == E_EOF) {
         c->torn = true;

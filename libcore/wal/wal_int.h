@@ -94,10 +94,10 @@ int wal__state_decode(const struct wal_view *v, struct raft_hard_state *out, str
 int wal__snapshot_decode(const struct wal_view *v, struct wal_snapshot *out, struct errmsg *em);
 /* Adds the record that was just read. */
 int wal__collect_record(struct wal_reader *r, const struct wal_view *v, struct wal_snapshot start,
-                        bool keep_entries, struct wal_contents *c, struct errmsg *em);
+                        struct wal_contents *c, struct errmsg *em);
 /* Reads to the end. 0 at a clean end, else what ended it. */
-int wal__collect(struct wal_reader *r, struct wal_snapshot start, bool keep_entries,
-                 struct wal_contents *c, struct errmsg *em);
+int wal__collect(struct wal_reader *r, struct wal_snapshot start, struct wal_contents *c,
+                 struct errmsg *em);
 
 /* ---- writer (wal_write.c, wal_cut.c, wal_open.c) ---- */
 

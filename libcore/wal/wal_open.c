@@ -153,7 +153,7 @@ static int read_for_writing(const struct wal_opts *o, const char *dir, struct wa
     struct wal_reader *r;
     int rc = wal__reader_over(o, dir, segs, &r);
     if (rc < 0) return rc;
-    rc = wal__collect(r, start, true, c, em);
+    rc = wal__collect(r, start, c, em);
     const struct wal__end end = {wal_reader_offset(r), wal_reader_crc(r), start.index};
     wal_reader_close(r);
     return rc < 0 ? rc : wal__resume(o, dir, segs, c, end, out, em);

@@ -42,7 +42,7 @@ static void gather(struct wal_survey *s, struct wal_reader *r, const struct wal_
 {
     struct wal_gathered *g = s->gathered;
     if (g == NULL || wal_reader_at(r) + g->segs.count < wal_reader_segment_count(r)) return;
-    if (wal__collect_record(r, v, g->start, true, &g->contents, NULL) < 0) gathered_drop(s);
+    if (wal__collect_record(r, v, g->start, &g->contents, NULL) < 0) gathered_drop(s);
 }
 
 /* The reader has listed the folder later than the locks were taken: its last segment must be theirs. */
