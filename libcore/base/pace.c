@@ -18,3 +18,12 @@ uint64_t pace_pause_ns(enum pace_job job, uint64_t worked_ns)
     const uint64_t pause_ns = JOBS[job].pause_per_work * worked_ns;
     return pause_ns < JOBS[job].pause_ns_max ? pause_ns : JOBS[job].pause_ns_max;
 }
+
+/* With steps of 1 MiB, the longest pause leaves 40 MB/s on a device that is always behind. */
+uint64_t pace_device_pause_ns(uint64_t pause_ns, uint64_t waited_ns)
+{
+    enum { BEHIND_NS = 1000 * 1000, PAUSE_NS_MAX = 25 * 1000 * 1000, RECOVERY = 64 };
+    if (waited_ns < BEHIND_NS) return pause_ns - pause_ns / RECOVERY;
+    pause_ns = 2 * pause_ns + BEHIND_NS;
+    return pause_ns < PAUSE_NS_MAX ? pause_ns : PAUSE_NS_MAX;
+}

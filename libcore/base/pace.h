@@ -17,4 +17,9 @@ enum pace_job {
 /* Returns the pause after a step of `job` that took `worked_ns`. */
 uint64_t pace_pause_ns(enum pace_job job, uint64_t worked_ns);
 
+/* For writes that the device finishes after the step: returns the next pause, given the last one
+ * and the wait for the step before. It doubles while the device is behind, and otherwise shrinks
+ * slowly. */
+uint64_t pace_device_pause_ns(uint64_t pause_ns, uint64_t waited_ns);
+
 #endif

@@ -23,6 +23,7 @@
 
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/pace.h"
 #include "os/clock.h"
 #include "os/flusher.h"
 #include "os/heap.h"
@@ -32,9 +33,8 @@
 enum { STREAM_STEP_BYTES = 1024 * 1024, STREAM_AHEAD_BYTES = 4 * STREAM_STEP_BYTES };
 enum { STREAM_HELD_BYTES_MAX = 2 * FLUSHER_STEP_BYTES };
 
-/* A paced stream has one step on its way, and pauses after each. The longest pause leaves it
- * 40 MB/s on a device that is always behind. */
-enum { PACED_WAIT_NS = 1000 * 1000, PACED_PAUSE_NS_MAX = 25 * 1000 * 1000, PACED_RECOVERY = 64 };
+/* A paced stream has one step on its way, and pauses after each. */
+enum { PACED_PAUSE_NS_MIN = 64 };
 
 enum { ZEROS_BYTES = 64 * 1024, STAT_BLOCK_BYTES = 512 };
 
@@ -131,21 +131,14 @@ static int disk_read(void *arg, struct disk_file *f, uint64_t offset, void *data
     return 0;
 }
 
-uint64_t os_disk_next_pause_ns(uint64_t pause_ns, uint64_t waited_ns)
-{
-    if (waited_ns < PACED_WAIT_NS) return pause_ns - pause_ns / PACED_RECOVERY;
-    pause_ns = 2 * pause_ns + PACED_WAIT_NS;
-    return pause_ns < PACED_PAUSE_NS_MAX ? pause_ns : PACED_PAUSE_NS_MAX;
-}
-
 /* Waits until the device has written the first `end` bytes. Fails as sync_file_range() does. */
 static int stream_wait(struct disk_file *f, uint64_t end)
 {
     uint64_t start_ns = os_clock.mono_ns(os_clock.arg);
     int rc = sync_file_range(f->fd, 0, (off_t)end, SYNC_FILE_RANGE_WAIT_BEFORE);
     if (rc != 0 || !f->paced) return rc;
-    f->pause_ns = os_disk_next_pause_ns(f->pause_ns, os_clock.mono_ns(os_clock.arg) - start_ns);
-    if (f->pause_ns >= PACED_RECOVERY) thread_pause(f->pause_ns);
+    f->pause_ns = pace_device_pause_ns(f->pause_ns, os_clock.mono_ns(os_clock.arg) - start_ns);
+    if (f->pause_ns >= PACED_PAUSE_NS_MIN) thread_pause(f->pause_ns);
     return 0;
 }
 

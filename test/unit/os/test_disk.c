@@ -11,6 +11,7 @@
 #include <cmocka.h>
 
 #include "base/err.h"
+#include "base/pace.h"
 #include "disk_contract.h"
 #include "os/disk.h"
 #include "shared.h"
@@ -188,11 +189,11 @@ static void a_failed_sync_keeps_its_errno(void **state)
 static void a_paced_stream_yields_to_a_device_that_is_behind(void **state)
 {
     const uint64_t ms = 1000000;
-    assert_int_equal(os_disk_next_pause_ns(0, ms / 10), 0);
-    assert_int_equal(os_disk_next_pause_ns(0, 5 * ms), ms);
-    assert_int_equal(os_disk_next_pause_ns(ms, 5 * ms), 3 * ms);
-    assert_int_equal(os_disk_next_pause_ns(20 * ms, 5 * ms), 25 * ms);
-    assert_in_range(os_disk_next_pause_ns(20 * ms, 0), 19 * ms, 20 * ms - 1);
+    assert_int_equal(pace_device_pause_ns(0, ms / 10), 0);
+    assert_int_equal(pace_device_pause_ns(0, 5 * ms), ms);
+    assert_int_equal(pace_device_pause_ns(ms, 5 * ms), 3 * ms);
+    assert_int_equal(pace_device_pause_ns(20 * ms, 5 * ms), 25 * ms);
+    assert_in_range(pace_device_pause_ns(20 * ms, 0), 19 * ms, 20 * ms - 1);
 }
 
 /* The last length is not aligned, so a file system refuses it as if it had larger blocks. */
