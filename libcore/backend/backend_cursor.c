@@ -39,11 +39,11 @@ static int source_seek(void *arg, struct bytes key, struct record *out)
 }
 
 /* LMDB fills a leaf from its end, which defeats the processor's own prefetching. So each record
- * fetches its place in the following page, which is usually the next leaf. */
-static void warm_next_leaf(struct record r)
+ * of a scan fetches its place in the following page, which is usually the next leaf. */
+__attribute__((always_inline)) static inline void warm_next_leaf(struct record r)
 {
-    enum { PAGE_BYTES = 4096, LINE_BYTES = 64, WARMED_BYTES_MAX = 512 };
-    if (r.bytes.len > WARMED_BYTES_MAX) return;
+    enum { PAGE_BYTES = 4096, LINE_BYTES = 64 };
+    if (r.bytes.len > PAGE_BYTES) return;
     for (size_t at = 0; at < r.bytes.len + LINE_BYTES; at += LINE_BYTES)
         __builtin_prefetch((const void *)((uintptr_t)r.bytes.data - LINE_BYTES + PAGE_BYTES + at));
 }
@@ -51,7 +51,8 @@ static void warm_next_leaf(struct record r)
 static int source_next(void *arg, struct record *out)
 {
     int rc = move(arg, BYTES_EMPTY, MDB_NEXT, out);
-    if (rc == 0) warm_next_leaf(*out);
+    const struct backend_cursor *c = arg;
+    if (rc == 0 && c->rows.at != AT_START) warm_next_leaf(*out);
     return rc;
 }
 

@@ -120,6 +120,13 @@ static int revisions_cmp(const MDB_val *a, const MDB_val *b)
         uint64_t x = endian_load_be64(a->mv_data), y = endian_load_be64(b->mv_data);
         if (x != y) return x < y ? -1 : 1;
     }
+    if (a->mv_size >= ROW_REVISION_BYTES && b->mv_size >= ROW_REVISION_BYTES) {
+        const uint8_t *p = a->mv_data;
+        const uint8_t *q = b->mv_data;
+        const uint64_t x = endian_load_be64(p + 9); /* the number within a transaction */
+        const uint64_t y = endian_load_be64(q + 9);
+        if (p[8] == q[8] && x != y) return x < y ? -1 : 1;
+    }
     return bytes_cmp(backend__bytes(a), backend__bytes(b));
 }
 
