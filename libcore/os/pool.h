@@ -8,7 +8,7 @@
 #include "base/alloc.h"
 
 enum {
-    /* Larger blocks go straight to the heap. */
+    /* Larger blocks go to the heap, through os/spares.h. */
     POOL_BLOCK_BYTES_MAX = 1016,
     /* Idle blocks that all threads share: those of some thousand requests. What comes back beyond it goes to the heap. */
     POOL_SHARED_BYTES_MAX = 4 * 1024 * 1024
@@ -27,5 +27,8 @@ const struct alloc *pool_alloc(const struct pool *p);
 
 /* Gives the shared idle blocks back to the heap. Any thread. */
 void pool_trim(struct pool *p);
+
+/* As spares_tick(), for the large blocks. */
+void pool_tick(struct pool *p, size_t large_bytes_max);
 
 #endif

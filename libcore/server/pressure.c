@@ -151,11 +151,19 @@ static void reclaim_soon(struct server *s)
     workers_put(s->workers, &s->pressure.trim);
 }
 
+/* Idle blocks count as used, so they get only a small share of a limit. */
+static size_t idle_bytes_max(uint64_t limit)
+{
+    enum { SHARE = 64 };
+    return limit == 0 ? SIZE_MAX : (size_t)(limit / SHARE);
+}
+
 void server__pressure_tick(struct server *s)
 {
     struct pressure *p = &s->pressure;
     uint64_t now = s->clock.mono_ns(s->clock.arg);
     note_reserve(s, now);
+    pool_tick(s->pool, idle_bytes_max(s->config->memory_limit));
     /* The heap comes a tick after the I/O threads, so that it has their blocks. */
     if (p->burst_ended) reclaim_soon(s);
     p->burst_ended = false;

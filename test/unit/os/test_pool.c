@@ -9,6 +9,7 @@
 #include "base/prng.h"
 #include "os/heap.h"
 #include "os/pool.h"
+#include "os/spares.h"
 #include "os/thread.h"
 #include "test_heap.h"
 
@@ -48,6 +49,33 @@ static void what_another_thread_gives_back_is_used_again(void **state)
     take_all(&b);
     assert_in_range(h.allocation_count - before, 0, BLOCKS / 20);
     give_all(&b);
+    pool_free(p);
+    test_heap_check_empty(&h);
+}
+
+static void large_blocks_are_used_again_for_a_few_ticks(void **state)
+{
+    struct test_heap h;
+    struct pool *p = NULL;
+    test_heap_init(&h);
+    assert_int_equal(pool_new(&h.alloc, &p), 0);
+    const struct alloc *a = pool_alloc(p);
+    const size_t empty_bytes = h.live_bytes;
+    for (size_t bytes = 200000; bytes < 200100; bytes++) {
+        pool_tick(p, SIZE_MAX);
+        uint8_t *block = alloc_new(a, bytes);
+        block[bytes - 1] = (uint8_t)bytes;
+        block = a->resize(a->arg, block, bytes, 2 * bytes);
+        assert_int_equal(block[bytes - 1], (uint8_t)bytes);
+        alloc_free(a, block, 2 * bytes);
+    }
+    assert_in_range(h.allocation_count, 1, 4);
+    for (size_t bytes = SPARE_BYTES_MIN; bytes < SPARES_BYTES_MAX / 4; bytes += bytes / 8)
+        alloc_free(a, alloc_new(a, bytes), bytes);
+    assert_in_range(h.live_bytes - empty_bytes, SPARES_BYTES_MAX / 2, SPARES_BYTES_MAX);
+    for (int i = 0; i < SPARE_TICKS_MAX; i++)
+        pool_tick(p, SIZE_MAX);
+    assert_int_equal(h.live_bytes, empty_bytes);
     pool_free(p);
     test_heap_check_empty(&h);
 }
@@ -128,6 +156,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(what_another_thread_gives_back_is_used_again),
+        cmocka_unit_test(large_blocks_are_used_again_for_a_few_ticks),
         cmocka_unit_test(idle_blocks_are_bounded),
         cmocka_unit_test(threads_share_no_block),
         cmocka_unit_test(any_allocation_may_fail),
