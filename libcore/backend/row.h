@@ -24,7 +24,8 @@ enum {
     ROW_HEAD_BYTES = 21,   /* struct row_head */
     ROW_REVISION_BYTES = 17,
     ROW_PIECE_KEY_BYTES = ROW_REVISION_BYTES + 5,
-    ROW_PIECE_MARK = '+' /* sorts before the 't' of a tombstone */
+    ROW_ONE_BLOCK_BYTES_MAX = 1024, /* a glance would save too little of such a middle */
+    ROW_PIECE_MARK = '+'            /* sorts before the 't' of a tombstone */
 };
 
 /* The low four bits of a record's tag. The high four are the table. */
@@ -124,10 +125,8 @@ struct record_sink {
 
 struct row_writer {
     enum backend_encoding encoding; /* may be changed between rows */
-    bool dense; /* may be set: values take less space, and three times as long to decompress */
-    struct ZSTD_CCtx_s *zstd; /* these three are NULL until needed */
-    struct light_writer *light;
-    struct ZSTD_DCtx_s *checker;
+    struct ZSTD_CCtx_s *zstd;       /* NULL until needed */
+    bool dense; /* may be set: values take less space, and twice the time to decompress */
     struct buf packed, record;
 };
 

@@ -161,7 +161,8 @@ int row_part_read(struct row_cursor *c, size_t offset, struct backend_part *part
         part->in_place = row->in_place;
         return rc;
     }
-    if (part->glance) return glance(c, part);
+    if (part->glance && row->whole_bytes - row->bytes.len > ROW_ONE_BLOCK_BYTES_MAX)
+        return glance(c, part);
     ASSERT(part->start.value_at <= offset);
     struct backend_part p = {.whole_bytes = row->whole_bytes, .encoding = c->reader.first_checksum};
     if (part->encoding == p.encoding) p.end = offset < part->end.value_at ? part->start : part->end;

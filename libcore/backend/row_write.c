@@ -5,7 +5,6 @@
  * uncompressed row is split only at whole pages, which a compaction frees as they are. */
 #include <zstd.h>
 
-#include "backend/light_frame.h"
 #include "backend/row.h"
 #include "base/assert.h"
 #include "base/crc32c.h"
@@ -16,10 +15,14 @@
 enum {
     FIELD_VALUE = 5, /* of mvccpb.KeyValue */
     FIELD_LEASE = 6,
+    /* Negative levels leave out Huffman coding, which is half the cost of decompression, and all
+     * that base64 would gain from. Longer matches are fewer to decode. */
+    FAST_LEVEL = -1,
     DENSE_LEVEL = 1,
+    MATCH_BYTES_MIN = 7,
     /* Below this, a call of zstd costs as much as the rest of the put, and saves little. */
     COMPRESS_BYTES_MIN = 512,
-    /* Up to this length a sample decides. The search itself skips quickly through longer noise. */
+    /* Up to this length a sample decides. zstd itself skips quickly through longer noise. */
     SAMPLED_BYTES_MAX = 16 * 1024,
     SAMPLES = 256,
     NOISE_DISTINCT_MIN = 140, /* 256 random bytes have 162 +- 5 distinct values */
@@ -45,11 +48,7 @@ void row_writer_init(struct row_writer *w, const struct alloc *alloc, enum backe
 void row_writer_deinit(struct row_writer *w)
 {
     (void)ZSTD_freeCCtx(w->zstd);
-    light_writer_free(w->light);
-    (void)ZSTD_freeDCtx(w->checker);
     w->zstd = NULL;
-    w->light = NULL;
-    w->checker = NULL;
     buf_deinit(&w->packed);
     buf_deinit(&w->record);
 }
@@ -198,52 +197,34 @@ static bool is_noise(struct bytes s)
     return distinct >= NOISE_DISTINCT_MIN;
 }
 
-/* Each part gets a frame, so that a reader can begin at any of them. */
-static struct bytes part_at(struct bytes middle, size_t at)
+/* Returns true if `out` had space for the frame. The first of a value begins with a short block,
+ * which is all that most comparisons decompress. */
+static bool add_frame(struct row_writer *w, struct bytes plain, ZSTD_outBuffer *out)
 {
-    ASSERT(at < middle.len);
-    const size_t left = middle.len - at;
-    return bytes_of(middle.data + at, left < BACKEND_PART_BYTES ? left : BACKEND_PART_BYTES);
+    const bool glances = out->pos == 0 && !w->dense && plain.len > ROW_ONE_BLOCK_BYTES_MAX;
+    ZSTD_inBuffer in = {plain.data, BACKEND_GLANCE_BYTES, 0};
+    ASSERT(!glances || plain.len > in.size);
+    (void)ZSTD_CCtx_reset(w->zstd, ZSTD_reset_session_only);
+    (void)ZSTD_CCtx_setParameter(w->zstd, ZSTD_c_compressionLevel,
+                                 w->dense ? DENSE_LEVEL : FAST_LEVEL);
+    (void)ZSTD_CCtx_setParameter(w->zstd, ZSTD_c_minMatch, w->dense ? 0 : MATCH_BYTES_MIN);
+    (void)ZSTD_CCtx_setPledgedSrcSize(w->zstd, plain.len);
+    if (glances && ZSTD_compressStream2(w->zstd, out, &in, ZSTD_e_flush) != 0) return false;
+    in.size = plain.len;
+    return ZSTD_compressStream2(w->zstd, out, &in, ZSTD_e_end) == 0;
 }
 
-/* Returns 1 if libzstd gets `part` back from the frame. No value depends on our encoder alone. */
-static int reads_back(struct row_writer *w, size_t frame_at, struct bytes part)
-{
-    struct buf *to = &w->record;
-    buf_reset(to);
-    if (w->checker == NULL) w->checker = ZSTD_createDCtx();
-    if (w->checker == NULL || buf_reserve(to, part.len + ROW_SLACK_BYTES) < 0) return E_NOMEM;
-    const size_t n = ZSTD_decompressDCtx(w->checker, to->data, to->cap, w->packed.data + frame_at,
-                                         w->packed.len - frame_at);
-    return n == part.len && memcmp(to->data, part.data, n) == 0;
-}
-
-/* The first frame begins with a short block, which is all that most comparisons decompress. */
-static int pack_light(struct row_writer *w, struct bytes middle, size_t most)
-{
-    if (w->light == NULL) w->light = light_writer_new(w->packed.alloc);
-    int rc = w->light == NULL ? E_NOMEM : 1;
-    for (size_t at = 0; rc > 0 && at < middle.len; at += BACKEND_PART_BYTES) {
-        const struct bytes part = part_at(middle, at);
-        const size_t frame_at = w->packed.len;
-        rc = light_frame_put(w->light, part, at == 0 ? BACKEND_GLANCE_BYTES : 0, &w->packed);
-        if (rc == 0 && w->packed.len <= most) rc = reads_back(w, frame_at, part);
-    }
-    return rc;
-}
-
-/* Returns the length of the dense frames, or 0 if it exceeds `most`. */
+/* Writes a frame for each part, so that a reader can begin at any of them. Returns their length, or
+ * 0 if it exceeds `most`. */
 static size_t pack_parts(struct row_writer *w, struct bytes middle, size_t most)
 {
-    size_t len = 0;
+    ZSTD_outBuffer out = {w->packed.data, most, 0};
     for (size_t at = 0; at < middle.len; at += BACKEND_PART_BYTES) {
-        const struct bytes part = part_at(middle, at);
-        const size_t n = ZSTD_compressCCtx(w->zstd, w->packed.data + len, most - len, part.data,
-                                           part.len, DENSE_LEVEL);
-        if (ZSTD_isError(n)) return 0;
-        len += n;
+        const size_t len = middle.len - at < BACKEND_PART_BYTES ? middle.len - at
+                                                                : BACKEND_PART_BYTES;
+        if (!add_frame(w, bytes_of(middle.data + at, len), &out)) return 0;
     }
-    return len;
+    return out.pos;
 }
 
 /* Separate frames cannot use what a value repeats from far back. A single one replaces them if it
@@ -262,23 +243,18 @@ static int try_one_frame(struct row_writer *w, struct bytes middle)
     return 0;
 }
 
-static int pack_dense(struct row_writer *w, struct bytes middle, size_t most)
-{
-    if (w->zstd == NULL) w->zstd = ZSTD_createCCtx();
-    if (w->zstd == NULL || buf_reserve(&w->packed, most) < 0) return E_NOMEM;
-    w->packed.len = pack_parts(w, middle, most);
-    if (middle.len > BACKEND_PART_BYTES && try_one_frame(w, middle) < 0) return E_NOMEM;
-    return w->packed.len > 0;
-}
-
 /* Returns 1 if `w->packed` holds `middle` in at most seven eighths of its size, and 0 if not. */
 static int compress(struct row_writer *w, struct bytes middle)
 {
     if (w->encoding != BACKEND_ZSTD || middle.len < COMPRESS_BYTES_MIN || is_noise(middle))
         return 0;
+    if (w->zstd == NULL) w->zstd = ZSTD_createCCtx();
     const size_t most = middle.len - middle.len / 8;
     buf_reset(&w->packed);
-    return w->dense ? pack_dense(w, middle, most) : pack_light(w, middle, most);
+    if (w->zstd == NULL || buf_reserve(&w->packed, most) < 0) return E_NOMEM;
+    w->packed.len = pack_parts(w, middle, most);
+    if (w->dense && middle.len > BACKEND_PART_BYTES && try_one_frame(w, middle) < 0) return E_NOMEM;
+    return w->packed.len > 0;
 }
 
 static void write_head(const struct row_head *h, uint8_t out[ROW_HEAD_BYTES])

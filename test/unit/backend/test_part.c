@@ -52,8 +52,9 @@ static void the_parts_are_the_row_and_are_decompressed_once(void **state)
             assert_int_equal(get_part(&s, kv, 0, &part), 0);
             assert_true(part.bytes.len >= BACKEND_GLANCE_BYTES || part.bytes.len == kv.len);
             assert_int_equal(get_all(&s, kv), 0);
-            assert_in_range(backend_lmdb_decompressed_bytes(s.lmdb) - before, 0,
-                            kv.len + BACKEND_GLANCE_BYTES);
+            assert_in_range(
+                backend_lmdb_decompressed_bytes(s.lmdb) - before, 0,
+                kv.len + (kv.len <= ROW_ONE_BLOCK_BYTES_MAX ? kv.len : BACKEND_GLANCE_BYTES));
         }
         store_deinit(&s);
     }
