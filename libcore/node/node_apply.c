@@ -612,6 +612,7 @@ void node_apply_free(struct node_apply *n)
     mvcc_compact_abandon(n->compaction.job);
     alloc_free(n->alloc, n->snapshot.conf, sizeof *n->snapshot.conf);
     membership_unref(n->snapshot.members);
+    node__void_proofs(n);
     map_u64_deinit(&n->waiters);
     apply_free(n->core);
     alloc_free(n->alloc, n, sizeof *n);
