@@ -17,6 +17,7 @@
 #include "backend/walk.h"
 #include "base/alloc.h"
 #include "base/errmsg.h"
+#include "base/log.h"
 #include "env/backend.h"
 #include "env/disk.h"
 
@@ -46,6 +47,7 @@ struct backend_lmdb_opts {
     /* Called on the reader's thread whenever a read finds damage. May be NULL. */
     void (*damaged)(void *arg, const char *what);
     void *damaged_arg;
+    const struct log *log; /* outlives the store; may be NULL */
 };
 
 /* Checks that the LMDB library is a 0.9.x with data format 1, whose pages we read and write

@@ -260,8 +260,7 @@ static int open_copy(struct backend_defrag *d, struct errmsg *em)
                                                                       : backend_map_bytes(used);
         rc = backend__map_fit(d->path, used, wanted, &map_bytes, em);
     }
-    if (rc == 0)
-        rc = backend__env_open(b->disk, d->path, map_bytes, b->reader_count + 1, &d->env, em);
+    if (rc == 0) rc = backend__env_open(b, d->path, map_bytes, b->reader_count + 1, &d->env, em);
     if (rc == 0) backend__env_set_format(d->env, stats.format);
     if (rc == 0) rc = backend__tables_open(d->env, d->dbi, d->path, em);
     if (rc == 0) rc = backend__error(mdb_env_set_flags(d->env, MDB_NOSYNC, 1), d->path, em);

@@ -90,6 +90,7 @@ struct backend_lmdb {
     enum backend_encoding encoding;
     void (*damaged)(void *arg, const char *what);
     void *damaged_arg;
+    const struct log *log;
     /* For messages on other threads: the name at the opening, or `path` after the one rename. */
     const char *_Atomic shown_path;
     char opened_as[BACKEND_PATH_BYTES_MAX];
@@ -120,7 +121,7 @@ struct backend_lmdb {
 /* Maps what LMDB returned (0, an errno or MDB_...) to 0 or an E_...; puts LMDB's words and `what` in `em`. */
 int backend__error(int mdb_rc, const char *what, struct errmsg *em);
 
-int backend__env_open(const struct disk *disk, const char *path, size_t map_bytes,
+int backend__env_open(const struct backend_lmdb *b, const char *path, size_t map_bytes,
                       unsigned reader_count, MDB_env **out, struct errmsg *em);
 /* The format belongs to the environment: a read from before a conversion goes on in the old one. */
 void backend__env_set_format(MDB_env *env, unsigned format);
@@ -211,8 +212,8 @@ void backend__unlock_memory(struct backend_lmdb *b);
 /* Closes the retired environment if no reader touches it any more. The writer only. */
 void backend__retired_close(struct backend_lmdb *b);
 /* Moves the table of readers of the environment just opened at `store` into memory. If that fails,
- * as without /proc, the table stays in its file. */
-void backend__lock_detach(const char *store);
+ * as without /proc, the table stays in its file, and `log` gets a warning. */
+void backend__lock_detach(const char *store, const struct log *log);
 
 /* Gives the copy and its lock file the store's names. Errors: as before, unless `*must_end`. */
 int backend__take_place(struct backend_lmdb *b, const char *copy, const char *copy_lock,

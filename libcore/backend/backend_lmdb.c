@@ -75,11 +75,11 @@ static int reserve_lock(const struct disk *d, const char *store, unsigned reader
     return rc;
 }
 
-int backend__env_open(const struct disk *disk, const char *path, size_t map_bytes,
+int backend__env_open(const struct backend_lmdb *b, const char *path, size_t map_bytes,
                       unsigned reader_count, MDB_env **out, struct errmsg *em)
 {
     MDB_env *env = NULL;
-    int rc = reserve_lock(disk, path, reader_count, em);
+    int rc = reserve_lock(b->disk, path, reader_count, em);
     if (rc < 0) return rc;
     rc = mdb_env_create(&env);
     if (rc != 0) return backend__error(rc, path, em);
@@ -96,7 +96,7 @@ int backend__env_open(const struct disk *disk, const char *path, size_t map_byte
         mdb_env_close(env);
         return backend__error(rc, path, em);
     }
-    backend__lock_detach(path);
+    backend__lock_detach(path, b->log);
     *out = env;
     return 0;
 }
@@ -245,8 +245,8 @@ static int open_env(struct backend_lmdb *b, const struct backend_lmdb_opts *o, s
     rc = backend__map_fit(o->path, used, o->map_bytes > wanted ? o->map_bytes : wanted, &map_bytes,
                           em);
     if (rc < 0) return rc;
-    rc = backend__env_open(b->disk, o->path, map_bytes / stats.page_bytes * stats.page_bytes,
-                           readers + 1, &env, em);
+    rc = backend__env_open(b, o->path, map_bytes / stats.page_bytes * stats.page_bytes, readers + 1,
+                           &env, em);
     if (rc < 0) return rc;
     backend__env_set_format(env, stats.format);
     b->env = env;
@@ -272,6 +272,7 @@ int backend_lmdb_open(const struct backend_lmdb_opts *o, struct backend_lmdb **o
     b->encoding = o->encoding;
     b->damaged = o->damaged;
     b->damaged_arg = o->damaged_arg;
+    b->log = o->log;
     b->shown_path = b->opened_as;
     row_tx_init(&b->tx.rows, &b->alloc);
     atomic_flag_clear(&b->size_busy);

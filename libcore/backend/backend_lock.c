@@ -28,21 +28,33 @@ static size_t find_mapping(const char *path, void **start)
     return found ? (size_t)((char *)end - (char *)*start) : 0;
 }
 
-void backend__lock_detach(const char *store)
+/* Returns NULL, or why the table stays in its file. */
+static const char *detach(const char *store)
 {
     char path[BACKEND_PATH_BYTES_MAX];
     char real[PATH_MAX];
     void *table = NULL;
-    if (backend__path_join(path, store, "-lock", NULL) < 0 || realpath(path, real) == NULL) return;
+    if (backend__path_join(path, store, "-lock", NULL) < 0 || realpath(path, real) == NULL)
+        return "the path of the lock file cannot be resolved";
     size_t bytes = find_mapping(real, &table);
-    if (bytes == 0) return;
+    if (bytes == 0) return "/proc/self/maps cannot be read, or does not name the lock file";
     void *copy = mmap(NULL, bytes, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
-    if (copy == MAP_FAILED) return;
+    if (copy == MAP_FAILED) return "there is no memory for the table";
     memcpy(copy, table, bytes);
     /* Without its magic number, LMDB refuses the file to other processes, whose reads nothing would
      * protect. The next one to open the store alone initializes the file again. */
     memset(table, 0, sizeof(uint32_t));
-    if (mremap(copy, bytes, bytes, MREMAP_MAYMOVE | MREMAP_FIXED, table) != MAP_FAILED) return;
+    if (mremap(copy, bytes, bytes, MREMAP_MAYMOVE | MREMAP_FIXED, table) != MAP_FAILED) return NULL;
     memcpy(table, copy, sizeof(uint32_t));
     (void)munmap(copy, bytes);
+    return "the system has refused mremap()";
+}
+
+void backend__lock_detach(const char *store, const struct log *log)
+{
+    const char *reason = detach(store);
+    if (reason == NULL) return;
+    LOG(log, LOG_WARN,
+        "LMDB's table of readers stays on disk, so a hung disk can stop cached reads",
+        LOGF_STR("path", store), LOGF_STR("reason", reason));
 }

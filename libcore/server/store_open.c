@@ -98,7 +98,8 @@ static int open_and_load(struct server *s, const char *path, bool create, struct
                                            .trusts_values = l->trusts_values},
                                   .encoding = server__store_encoding(s),
                                   .damaged = server__store_damaged,
-                                  .damaged_arg = t};
+                                  .damaged_arg = t,
+                                  .log = s->log};
     int rc = tables_new(s, l);
     if (rc == 0) rc = load_new(t->mvcc, s->alloc, &s->clock, s->log, &l->rows);
     if (rc == 0) rc = backend_lmdb_open(&o, &t->lmdb, em);

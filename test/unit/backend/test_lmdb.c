@@ -419,10 +419,36 @@ static void ballast_on_a_full_disk_leaves_nothing(void **state)
     realdisk_remove(folder);
 }
 
+static void count_warning(void *arg, const struct log_event *event)
+{
+    *(int *)arg += event->level == LOG_WARN;
+}
+
+/* The kernel escapes a newline in its list of mappings, so such a name is not found there. */
+static void a_table_of_readers_that_stays_on_disk_is_logged(void **state)
+{
+    for (int hidden = 0; hidden <= 1; hidden++) {
+        int warnings = 0;
+        const struct log log = {.emit = count_warning, .arg = &warnings};
+        struct store s;
+        store_prepare(&s, KIND_LMDB);
+        if (hidden) s.path[strlen(s.path) - 1] = '\n';
+        const struct backend_lmdb_opts o = {.alloc = &s.heap.alloc,
+                                            .disk = realdisk(),
+                                            .path = s.path,
+                                            .create = true,
+                                            .log = &log};
+        assert_int_equal(backend_lmdb_open(&o, &s.lmdb, &s.em), 0);
+        assert_int_equal(warnings, hidden);
+        store_deinit(&s);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(absent_file_needs_create),
+        cmocka_unit_test(a_table_of_readers_that_stays_on_disk_is_logged),
         cmocka_unit_test(second_opener_is_locked_out),
         cmocka_unit_test(damaged_file_is_refused_unchanged),
         cmocka_unit_test(leftovers_of_a_cut_creation_are_removed),
