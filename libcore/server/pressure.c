@@ -102,9 +102,8 @@ static void note_reserve(struct server *s, uint64_t now_ns)
     const int stage = (int)node_admit_tick(&p->admit);
     atomic_store(&p->reserve, stage);
     if (stage == p->reserve_logged) return;
-    if (now_ns - p->reserve_logged_ns < RESERVE_LOG_MS * UINT64_C(1000000)) return;
+    if (!log_limit_admit(&p->reserve_lines, now_ns, RESERVE_LOG_MS * UINT64_C(1000000), 1)) return;
     p->reserve_logged = stage;
-    p->reserve_logged_ns = now_ns;
     if (stage == NODE_RESERVE_UNUSED) {
         LOG(s->log, LOG_INFO, "the store has left the quota's reserve; accepting all writes");
         return;

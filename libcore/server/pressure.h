@@ -8,6 +8,7 @@
 #ifndef SERVER_PRESSURE_H
 #define SERVER_PRESSURE_H
 
+#include "base/log_limit.h"
 #include "node/node_admit.h"
 #include "os/loop.h"
 #include "rpc/rpc.h"
@@ -23,7 +24,7 @@ struct pressure_burst {
 struct pressure {
     struct node_admit admit;
     _Atomic int reserve;                 /* enum node_reserve_stage; the control loop sets it */
-    uint64_t reserve_logged_ns;          /* control loop */
+    struct log_limit reserve_lines;      /* control loop */
     int reserve_logged;                  /* control loop: the stage of that line */
     uint64_t refused_seen;               /* control loop: `refused` at the last measurement */
     _Atomic int quota_warning;           /* 0, 80, 90; the store thread sets it */
