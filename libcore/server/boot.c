@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "os/heap.h"
 #include "server/boot.h"
+#include "server/role.h"
 #include "storage/rejoin.h"
 
 static int look(struct server *s, struct start *st, struct errmsg *em)
@@ -89,6 +90,7 @@ static int boot(struct server *s, struct start *st, struct errmsg *em)
 
 int server__boot(struct server *s, struct errmsg *em)
 {
+    ASSERT(server__has_role(ROLE_CONTROL));
     struct start st = {.files = {.storage = server__storage(s)}};
     arena_init(&st.arena, s->alloc, 16 * 1024 * 1024);
     int rc = boot(s, &st, em);

@@ -1,6 +1,7 @@
 /* Carries out node/node_condition.h: tells the raft half about the disks, exchanges its reports
  * with the other members, and passes its verdict on to the I/O threads. */
 #include "base/err.h"
+#include "server/role.h"
 #include "server/server_int.h"
 #include "storage/marks.h"
 #include "wal/wal_fs.h"
@@ -75,6 +76,7 @@ static void tell_disks(struct server *s)
 /* Time is counted in ticks, so that a pause of the whole process is no stall. */
 void server__stall_tick(struct server *s)
 {
+    ASSERT(server__has_role(ROLE_CONTROL));
     const int64_t tick_ns = (int64_t)s->config->heartbeat_interval * 1000000;
     struct node_stall stall = {.longest_ns = tick_ns * stall_look(&s->apply.stall),
                                .all_ns = INT64_MAX};
@@ -172,6 +174,7 @@ static void on_report(struct server *s, struct call_item *call)
 void server__serve_report(struct server *s, struct peer_exchange *x,
                           const struct http1_request *req)
 {
+    ASSERT(server__has_role(ROLE_PEER));
     struct node_report report;
     if (node_report_decode(req->body, &report) < 0) {
         server__respond_error(s, x, 400, "error unmarshalling request");
@@ -214,6 +217,7 @@ static void save_marks(void *arg)
 
 void server__save_marks(struct server *s)
 {
+    ASSERT(server__has_role(ROLE_RAFT));
     struct node_marks marks;
     if (!node_raft_next_marks(s->raft.node, &marks)) return;
     struct marks_item *item = server__need(s, sizeof *item);
@@ -225,6 +229,7 @@ void server__save_marks(struct server *s)
 
 void server__raft_tick(struct server *s)
 {
+    ASSERT(server__has_role(ROLE_RAFT));
     struct node_report report;
     tell_disks(s);
     node_raft_compacted(s->raft.node, mvcc_compacted(s->face.member.mvcc));

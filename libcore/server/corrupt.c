@@ -9,6 +9,7 @@
 #include "base/text.h"
 #include "node/node_corrupt.h"
 #include "server/peer_call.h"
+#include "server/role.h"
 #include "server/server_int.h"
 
 enum { HASH_ROWS_PER_STEP = 65536, MEMBERS_MAX = 2 * RAFT_MEMBERS_MAX };
@@ -234,6 +235,7 @@ static void start_if_due(struct server *s, uint64_t *due_ns, int64_t interval_ns
 
 void server__corrupt_tick(struct server *s)
 {
+    ASSERT(server__has_role(ROLE_CONTROL));
     const struct config *c = s->config;
     if (atomic_load(&s->phase) != SERVER_SERVING) return;
     start_if_due(s, &s->corrupt.periodic_due_ns, c->corrupt_check_time, check_periodic);

@@ -16,6 +16,7 @@
 #include "base/pace.h"
 #include "os/clock.h"
 #include "os/disk.h"
+#include "server/role.h"
 #include "server/server_int.h"
 
 enum {
@@ -35,6 +36,7 @@ static uint64_t now_ns(const struct server *s)
 
 void server__defragment(struct server *s, struct rpc_wait *w)
 {
+    ASSERT(server__has_role(ROLE_APPLY));
     struct store_item *item = server__need(s, sizeof *item);
     *item = (struct store_item){
         .defragments = true, .automatic = w->waiter.gives_way, .s = s, .rc = E_STOPPED};
@@ -47,6 +49,7 @@ void server__defragment(struct server *s, struct rpc_wait *w)
 
 void server__defragmented(struct server *s, struct store_item *item)
 {
+    ASSERT(server__has_role(ROLE_APPLY));
     if (item->rc == 0) apply_set_store_bytes(node_apply_core(s->apply.node), item->store_bytes);
     if (item->rc < 0 && s->apply.defrag->why != NULL) *s->apply.defrag->why = item->em;
     s->apply.defrag = NULL;
@@ -95,6 +98,7 @@ static void work_copy(struct work *w)
 
 void server__old_store_drop(struct server *s, struct old_store *old)
 {
+    ASSERT(server__has_role(ROLE_STORE));
     if (old->file != NULL) s->disk->close(s->disk->arg, old->file);
     *old = (struct old_store){0};
 }
@@ -102,6 +106,7 @@ void server__old_store_drop(struct server *s, struct old_store *old)
 /* A file that another program has open, or that has another name, stays whole. */
 void server__old_store_step(struct server *s, struct old_store *old)
 {
+    ASSERT(server__has_role(ROLE_STORE));
     uint64_t start_ns = now_ns(s);
     if (old->file == NULL || start_ns < old->due_ns) return;
     if (!backend_defrag_close_old(s->store.lmdb) || atomic_load(&s->install.unreleased) > 0) {
@@ -217,6 +222,7 @@ static bool end(struct server *s, struct store_item *item, struct old_store *old
 enum store_next server__defragment_step(struct server *s, struct store_item *item,
                                         struct old_store *old)
 {
+    ASSERT(server__has_role(ROLE_STORE));
     if (item->start_ns == 0) {
         (void)backend_defrag_close_old(s->store.lmdb);
         server__old_store_drop(s, old); /* the copy may need its space */

@@ -5,6 +5,7 @@
 
 #include "base/err.h"
 #include "os/proc.h"
+#include "server/role.h"
 #include "server/server_int.h"
 
 enum {
@@ -73,6 +74,7 @@ static uint64_t connections_max(struct server *s, bool client)
 
 bool server__descriptors_spent(struct server *s, size_t open, bool client)
 {
+    ASSERT(server__has_role(ROLE_CONTROL));
     struct descriptors *d = &s->descriptors;
     uint64_t most = connections_max(s, client);
     if (open < most) return false;

@@ -16,6 +16,8 @@
 
 #include <stdio.h>
 
+#include "server/role.h"
+
 enum {
     SLOW_USER_BYTES_MAX = 128,
     SLOW_TEXT_BYTES_MAX = 4096, /* of a request in a line about it */
@@ -405,11 +407,25 @@ static void flush(void *arg)
     if (more) server__lone_post(s, &s->apply.resume, false, APPLY_IN_CONTINUE, false);
 }
 
+static void on_input(void *arg, struct actor_input *link)
+{
+    const enum server_role former = server__set_role(ROLE_APPLY);
+    handle(arg, link);
+    (void)server__set_role(former);
+}
+
+static void on_flush(void *arg)
+{
+    const enum server_role former = server__set_role(ROLE_APPLY);
+    flush(arg);
+    (void)server__set_role(former);
+}
+
 void server__apply_init(struct server *s)
 {
     list_init(&s->apply.forwards);
-    actor_init(&s->apply.actor, &(struct actor_opts){.handle = handle,
-                                                     .flush = flush,
+    actor_init(&s->apply.actor, &(struct actor_opts){.handle = on_input,
+                                                     .flush = on_flush,
                                                      .arg = s,
                                                      .loop = s->net.io[s->net.io_count - 1].loop,
                                                      .clock = &s->clock});

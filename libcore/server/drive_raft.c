@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "base/err.h"
+#include "server/role.h"
 
 static int64_t now_ns(const struct server *s)
 {
@@ -167,10 +168,24 @@ static void flush(void *arg)
     server__save_marks(s);
 }
 
+static void on_input(void *arg, struct actor_input *link)
+{
+    const enum server_role former = server__set_role(ROLE_RAFT);
+    handle(arg, link);
+    (void)server__set_role(former);
+}
+
+static void on_flush(void *arg)
+{
+    const enum server_role former = server__set_role(ROLE_RAFT);
+    flush(arg);
+    (void)server__set_role(former);
+}
+
 void server__raft_init(struct server *s)
 {
-    actor_init(&s->raft.actor, &(struct actor_opts){.handle = handle,
-                                                    .flush = flush,
+    actor_init(&s->raft.actor, &(struct actor_opts){.handle = on_input,
+                                                    .flush = on_flush,
                                                     .arg = s,
                                                     .loop = s->net.io[0].loop,
                                                     .clock = &s->clock});

@@ -10,6 +10,7 @@
 #include "os/log.h"
 #include "otlp/otlp.h"
 #include "rpc/rpc_hub.h"
+#include "server/role.h"
 
 #define WARN_UNARY_NS_DEFAULT (300 * INT64_C(1000000))
 
@@ -94,6 +95,7 @@ static struct alarms *alarms(void *arg)
 
 void server__publish_members(struct server *s, struct membership *m)
 {
+    ASSERT(server__has_role(ROLE_APPLY));
     mutex_lock(&s->face.versions_mutex);
     struct membership *old = s->face.members;
     s->face.members = m;
@@ -103,6 +105,7 @@ void server__publish_members(struct server *s, struct membership *m)
 
 void server__publish_alarms(struct server *s, struct alarms *a)
 {
+    ASSERT(server__has_role(ROLE_APPLY));
     server__space_alarms(s, a);
     mutex_lock(&s->face.versions_mutex);
     struct alarms *old = s->face.alarms;

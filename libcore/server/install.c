@@ -4,10 +4,12 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "mvcc/replace.h"
+#include "server/role.h"
 #include "server/server_int.h"
 
 void server__install_begin(struct server *s)
 {
+    ASSERT(server__has_role(ROLE_APPLY));
     ASSERT(s->install.store.tables != NULL);
     LOG(s->log, LOG_INFO, "applying snapshot",
         LOGF_UINT("current-applied-index", atomic_load(&s->status.applied)),
@@ -56,6 +58,7 @@ static bool await_own_files(struct server *s)
 enum store_next server__install_step(struct server *s, struct store_item *item,
                                      struct old_store *old)
 {
+    ASSERT(server__has_role(ROLE_STORE));
     const struct store_start *store = &s->install.store;
     FAILPOINT("applyBeforeOpenSnapshot");
     if (!await_own_files(s)) return STORE_ENDS;
@@ -82,6 +85,7 @@ enum store_next server__install_step(struct server *s, struct store_item *item,
 
 void server__installed(struct server *s, struct store_item *item)
 {
+    ASSERT(server__has_role(ROLE_APPLY));
     struct store_start *store = &s->install.store;
     const struct node_store tables = {.mvcc = store->tables->mvcc,
                                       .leases = store->tables->leases,
@@ -122,6 +126,7 @@ static void release_tables(struct work *w)
 
 void server__release_replaced(struct server *s)
 {
+    ASSERT(server__has_role(ROLE_APPLY));
     if (atomic_load(&s->phase) >= SERVER_STOPPING) return;
     for (struct store_tables *t = s->apply.tables->older; t != NULL; t = t->older) {
         if (t->release.run != NULL || !mvcc_unused(t->mvcc)) continue;

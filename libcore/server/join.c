@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "config/cluster.h"
 #include "server/peer_call.h"
+#include "server/role.h"
 #include "server/server_int.h"
 
 enum {
@@ -346,6 +347,7 @@ static void query_learner(void *arg)
 
 void server__ask_learner(struct server *s, uint64_t id)
 {
+    ASSERT(server__has_role(ROLE_APPLY));
     struct learner_query *q = server__need(s, sizeof *q);
     *q = (struct learner_query){.j.s = s, .id = id};
     if (errands_start(&s->errands, "learner", query_learner, q) < 0)

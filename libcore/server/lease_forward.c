@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "base/text.h"
 #include "pb/wire.h"
+#include "server/role.h"
 #include "server/server_int.h"
 
 enum {
@@ -73,6 +74,7 @@ static struct rpc_wait *take_wait(struct forward *f)
 /* A leader that is frozen or cut off would keep its requests until they time out. */
 void server__recall_leases(struct server *s)
 {
+    ASSERT(server__has_role(ROLE_APPLY));
     struct list *at;
     struct list *spare;
     LIST_EACH_SAFE(&s->apply.forwards, at, spare)
@@ -198,6 +200,7 @@ static void send_request(struct forward *f, const char *url, uint64_t timeout_ms
 
 void server__forward_lease(struct server *s, struct rpc_wait *w)
 {
+    ASSERT(server__has_role(ROLE_APPLY));
     const struct node_lease_question *q = w->lease;
     const struct member *leader =
         membership_find(apply_members(node_apply_core(s->apply.node)), q->leader);
@@ -306,6 +309,7 @@ static void serve(struct server *s, struct peer_exchange *x, const struct http1_
 void server__serve_renewal(struct server *s, struct peer_exchange *x,
                            const struct http1_request *req)
 {
+    ASSERT(server__has_role(ROLE_PEER));
     FAILPOINT("beforeServeHTTPLeaseRenew");
     serve(s, x, req, NODE_LEASE_RENEW, req->body);
 }
@@ -313,6 +317,7 @@ void server__serve_renewal(struct server *s, struct peer_exchange *x,
 void server__serve_time_to_live(struct server *s, struct peer_exchange *x,
                                 const struct http1_request *req)
 {
+    ASSERT(server__has_role(ROLE_PEER));
     struct pb_field message;
     FAILPOINT("beforeLookupWhenForwardLeaseTimeToLive");
     if (field_of(req->body, INTERNAL_MESSAGE, &message) < 0) {

@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "peer/peer.h"
+#include "server/role.h"
 
 /* A socket on its way to its io thread. */
 struct handover {
@@ -120,6 +121,7 @@ static bool is_full(void *arg)
 static void on_handover(struct task *task)
 {
     struct handover *h = (struct handover *)(void *)task;
+    ASSERT(loop_is_current(h->io->loop));
     conn_set_add(h->io->conns, h->fd, h->face);
     atomic_fetch_sub(&h->io->s->net.handed_out, 1);
     alloc_free(h->io->s->alloc, h, sizeof *h);
@@ -133,6 +135,7 @@ static void run_io(void *arg)
 
 int server__io_start(struct io_thread *io, struct errmsg *em)
 {
+    ASSERT(server__has_role(ROLE_CONTROL));
     struct server *s = io->s;
     int rc = io->conns != NULL ? 0
                                : conn_set_new(io->loop, s->alloc, &s->clock, &s->face.member,
@@ -165,6 +168,7 @@ static struct io_thread *next_thread(struct server *s)
 
 void server__unpark(struct server *s)
 {
+    ASSERT(server__has_role(ROLE_CONTROL));
     while (!list_empty(&s->net.parked)) {
         struct handover *h = LIST_OBJECT(s->net.parked.next, struct handover, link);
         h->io = next_thread(s);
@@ -193,6 +197,7 @@ static void hand_over(void *arg, int fd)
 
 int server__accept(struct server *s, bool clients, struct errmsg *em)
 {
+    ASSERT(server__has_role(ROLE_CONTROL));
     static const struct net_listener_handler handler = {.accepted = hand_over, .is_full = is_full};
     for (unsigned i = 0; i < s->net.listener_count; i++) {
         struct listener *l = &s->net.listeners[i];
@@ -211,6 +216,7 @@ int server__accept(struct server *s, bool clients, struct errmsg *em)
 
 void server__unlisten(struct server *s)
 {
+    ASSERT(server__has_role(ROLE_CONTROL));
     for (unsigned i = 0; i < s->net.listener_count; i++) {
         net_listener_close(s->net.listeners[i].socket);
     }

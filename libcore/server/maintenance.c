@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "config/compaction.h"
 #include "os/seed.h"
+#include "server/role.h"
 #include "server/server_int.h"
 
 static int64_t now_ns(const struct server *s)
@@ -184,6 +185,7 @@ static void disarm(struct server *s)
 
 void server__maintenance_tick(struct server *s)
 {
+    ASSERT(server__has_role(ROLE_CONTROL));
     struct upkeep *u = &s->control.upkeep;
     if (atomic_load(&s->phase) != SERVER_SERVING) return;
     const struct maintenance_facts f = observe(s);

@@ -2,6 +2,7 @@
 #include "server/peer_call.h"
 
 #include "base/err.h"
+#include "server/role.h"
 #include "server/server_int.h"
 
 enum { REPLY_BYTES_MAX = 16 * 1024 * 1024 }; /* a list of members is the largest */
@@ -133,6 +134,7 @@ static void poll_versions(void *arg)
 
 void server__ask_versions(struct server *s, struct membership *members)
 {
+    ASSERT(server__has_role(ROLE_APPLY));
     struct version_poll *p = server__need(s, sizeof *p);
     p->s = s;
     p->members = members;

@@ -4,6 +4,7 @@
 #include "base/text.h"
 #include "server/corrupt.h"
 #include "server/peer_call.h"
+#include "server/role.h"
 #include "server/server_int.h"
 
 enum { BODY_BYTES_MAX = 16 * 1024 * 1024 };
@@ -243,6 +244,8 @@ void server__on_peer_request(void *arg, struct peer_exchange *x, const struct ht
                server__is_from_another_cluster(arg, req)) {
         server__respond_error(arg, x, 412, "cluster ID mismatch");
     } else {
+        const enum server_role former = server__set_role(ROLE_PEER);
         route->serve(arg, x, req);
+        (void)server__set_role(former);
     }
 }

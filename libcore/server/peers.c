@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "node/node_removal.h"
+#include "server/role.h"
 #include "server/server_int.h"
 #include "v2/v2.h"
 
@@ -151,6 +152,7 @@ static bool admits(void *arg, const struct peer_contact *from)
 
 void server__peers_flush(struct server *s)
 {
+    ASSERT(server__has_role(ROLE_RAFT));
     struct peers *p = &s->peers;
     if (p->outbox_count > 0) peer_send(p->transport, p->outbox, p->outbox_count);
     p->outbox_count = 0;
@@ -158,6 +160,7 @@ void server__peers_flush(struct server *s)
 
 void server__peers_send(struct server *s, const struct raft_message *m)
 {
+    ASSERT(server__has_role(ROLE_RAFT));
     struct peers *p = &s->peers;
     if (p->outbox_count == PEERS_OUTBOX_MESSAGES) server__peers_flush(s);
     if (s->net.limits.v2 != NULL) v2_note_sent(s->net.limits.v2, m);
@@ -193,6 +196,7 @@ bool server__in_contact(struct server *s, int64_t since_ns)
  * that a member that restarts hears from the present leader first. */
 void server__peers_tick(struct server *s)
 {
+    ASSERT(server__has_role(ROLE_RAFT));
     const struct config *c = s->config;
     if (s->peers.ticks_advanced || !c->initial_election_tick_advance) return;
     bool late = now_ns(s) - (int64_t)s->start_ns > ADVANCE_WINDOW_MS * INT64_C(1000000);
@@ -214,6 +218,7 @@ static bool is_foreign(struct server *s, const struct member *m)
 
 void server__foreign_tick(struct server *s)
 {
+    ASSERT(server__has_role(ROLE_CONTROL));
     if (atomic_load(&s->phase) != SERVER_STARTING) return;
     struct membership *members = s->face.member.members(s);
     size_t voters = membership_voter_count(members);

@@ -5,6 +5,7 @@
 #include "os/heap.h"
 #include "os/pool.h"
 #include "os/proc.h"
+#include "server/role.h"
 #include "server/server_int.h"
 
 enum {
@@ -55,6 +56,7 @@ bool pressure_burst_ends(struct pressure_burst *b, uint64_t total_bytes)
 
 void server__note_quota(struct server *s, uint64_t bytes)
 {
+    ASSERT(server__has_role(ROLE_STORE | ROLE_CONTROL));
     int64_t quota = s->config->quota_backend_bytes;
     if (quota < 0) return;
     if (quota == 0) quota = APPLY_QUOTA_BYTES_DEFAULT;
@@ -159,6 +161,7 @@ static size_t idle_bytes_max(uint64_t limit)
 
 void server__pressure_tick(struct server *s)
 {
+    ASSERT(server__has_role(ROLE_CONTROL));
     struct pressure *p = &s->pressure;
     uint64_t now = s->clock.mono_ns(s->clock.arg);
     note_reserve(s, now);

@@ -9,6 +9,7 @@
 #include "pb/wire.h"
 #include "rpc/rpc_local.h"
 #include "server/peer_call.h"
+#include "server/role.h"
 #include "server/server_int.h"
 
 #define PATH "/members/promote/"
@@ -98,6 +99,7 @@ static void forward_promotion(void *arg)
 
 void server__forward_promotion(struct server *s, struct rpc_wait *w)
 {
+    ASSERT(server__has_role(ROLE_RAFT));
     struct forward *f = server__need(s, sizeof *f);
     *f = (struct forward){s, w};
     int rc = errands_start(&s->errands, "promote", forward_promotion, f);
@@ -178,6 +180,7 @@ static void on_start(struct task *t)
 void server__serve_promotion(struct server *s, struct peer_exchange *x,
                              const struct http1_request *req)
 {
+    ASSERT(server__has_role(ROLE_PEER));
     struct bytes text = bytes_of(req->path.data + strlen(PATH), req->path.len - strlen(PATH));
     uint64_t id = 0;
     if (text_parse_uint(text, 10, &id, NULL) < 0) {

@@ -1,5 +1,6 @@
 /* While an archiver follows the WAL, runs a linearizable read at each tick and publishes its index
  * (os/pulse.h). A quiet WAL alone does not show that the cluster is quiet. On the control loop. */
+#include "server/role.h"
 #include "server/server_int.h"
 
 static void on_read(struct task *t)
@@ -15,6 +16,7 @@ static void on_read(struct task *t)
 
 void server__pulse_tick(struct server *s)
 {
+    ASSERT(server__has_role(ROLE_CONTROL));
     struct control *c = &s->control;
     const bool can_read = atomic_load(&s->phase) == SERVER_SERVING &&
                           atomic_load(&s->status.lead) != 0 && !node_condition(&s->status).refuses;

@@ -1,6 +1,7 @@
 /* Removes old files. The .snap files beyond --max-snapshots go at the start and then every 30 s, as
  * upstream's do. WAL segments are large, and go after each snapshot instead (wal_thread.c); those
  * that stayed for a member that is away also go every 30 s, and at once when space gets short. */
+#include "server/role.h"
 #include "server/server_int.h"
 
 #define PURGE_INTERVAL_NS UINT64_C(30000000000)
@@ -31,6 +32,7 @@ static void purge(struct work *w)
 
 void server__purge_tick(struct server *s)
 {
+    ASSERT(server__has_role(ROLE_CONTROL));
     uint64_t now_ns = s->clock.mono_ns(s->clock.arg);
     bool due = now_ns >= s->control.purge_due_ns ||
                (atomic_load(&s->control.wal_kept) && wal_kept_from(s) == 0);

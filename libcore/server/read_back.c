@@ -1,5 +1,6 @@
 /* Reads old entries back from the WAL, on a worker, for a follower that lags. */
 #include "base/err.h"
+#include "server/role.h"
 #include "server/server_int.h"
 #include "wal/wal_read.h"
 
@@ -35,6 +36,7 @@ static void read_entries(struct work *w)
 
 void server__read_back(struct server *s, const struct raft_load *load)
 {
+    ASSERT(server__has_role(ROLE_RAFT));
     if (atomic_load(&s->status.stopped)) return; /* the workers may have ended */
     struct read_back *r = server__need(s, sizeof *r);
     *r = (struct read_back){.work = {.run = read_entries}, .s = s, .load = *load};

@@ -6,6 +6,7 @@
 #include "config/cluster.h"
 #include "node/node_history.h"
 #include "os/disk.h"
+#include "server/role.h"
 #include "server/server_int.h"
 
 enum {
@@ -187,6 +188,7 @@ static void end_if_covered(struct server *s)
 
 bool server__rejoin_is_due(struct server *s)
 {
+    ASSERT(server__has_role(ROLE_CONTROL));
     if (atomic_load(&s->phase) > SERVER_SERVING) return false;
     end_if_covered(s);
     if (!s->rejoin.may_ask) return false;
@@ -201,6 +203,7 @@ bool server__rejoin_is_due(struct server *s)
 
 bool server__awaits_promotion(struct server *s)
 {
+    ASSERT(server__has_role(ROLE_CONTROL));
     if (!s->config->auto_rejoin) return false;
     struct membership *members = s->face.member.members(s);
     bool awaits = node_rejoin_stands_in(members, s->member_id, NODE_REJOIN_VOTER_STEP);
@@ -230,6 +233,7 @@ static struct node_rejoin_view view_of(struct server *s, struct membership **mem
 
 void server__rejoin_tick(struct server *s)
 {
+    ASSERT(server__has_role(ROLE_RAFT));
     struct membership *members = NULL;
     if (!s->config->auto_rejoin) return;
     const struct node_rejoin_view view = view_of(s, &members);

@@ -14,6 +14,7 @@
 #include "os/pool.h"
 #include "os/proc.h"
 #include "os/sdnotify.h"
+#include "server/role.h"
 #include "server/server_int.h"
 
 /* --- the end of everything ----------------------------------------------------------------------------- */
@@ -333,6 +334,7 @@ static void add_advice(int rc, struct errmsg *em)
 int server_run(const struct config *config, const struct log *log, struct server_end *end,
                struct errmsg *em)
 {
+    (void)server__set_role(ROLE_CONTROL);
     const struct server_end last = *end;
     *end = (struct server_end){.rejoins = false};
     struct server *s = alloc_zero(&os_heap, sizeof *s);

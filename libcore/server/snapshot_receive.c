@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "convert/convert_stream.h"
 #include "os/disk.h"
+#include "server/role.h"
 #include "server/server_int.h"
 
 enum {
@@ -199,6 +200,7 @@ static void abort_receiver(struct receiver *r, const char *why)
 
 void server__transfer(struct server *s, const struct node_transfer *t)
 {
+    ASSERT(server__has_role(ROLE_RAFT));
     struct receiver *r = LIST_OBJECT(t->arrival, struct receiver, arrival);
     switch (t->kind) {
     case NODE_TRANSFER_RECEIVE: begin(r); break;

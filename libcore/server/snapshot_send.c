@@ -2,6 +2,7 @@
  * members are read from the same transaction as the rows. The outcome always reaches raft. */
 #include "base/err.h"
 #include "rpc/store_image.h"
+#include "server/role.h"
 #include "server/server_int.h"
 
 enum { PLAN_ROWS = 16384, PIECE_BYTES = 128 * 1024 };
@@ -121,6 +122,7 @@ static void send_snapshot(void *arg)
 
 void server__send_snapshot(struct server *s, struct raft_message *m)
 {
+    ASSERT(server__has_role(ROLE_RAFT));
     struct sender *x = server__need(s, sizeof *x);
     x->s = s;
     x->message = *m;

@@ -1,6 +1,7 @@
 /* Measuring the disks, the backlog of the store, and admission; see space.h. */
 #include "alarm/alarm.h"
 #include "base/assert.h"
+#include "server/role.h"
 #include "server/server_int.h"
 #include "snap/marker.h"
 
@@ -20,6 +21,7 @@ static bool in_cluster(struct server *s)
 
 void server__space_written(struct server *s, raft_index index, uint64_t bytes)
 {
+    ASSERT(server__has_role(ROLE_WAL));
     struct space_backlog *b = &s->space.backlog;
     mutex_lock(&b->mutex);
     bool begins = b->count == 0 || b->marks[b->count - 1].bytes >= MARK_BYTES;
@@ -46,6 +48,7 @@ static void backlog_drop(struct space_backlog *b, raft_index index)
 
 void server__space_committed(struct server *s, raft_index index)
 {
+    ASSERT(server__has_role(ROLE_STORE));
     if (index != 0) backlog_drop(&s->space.backlog, index);
     atomic_store(&s->space.store_short, false);
     if (atomic_exchange(&s->space.store_stalled, false))
@@ -133,6 +136,7 @@ static void record_cause(struct server *s, enum snap_marker m, bool for_disk, bo
 
 void server__space_record_alarm(struct server *s)
 {
+    ASSERT(server__has_role(ROLE_STORE));
     record_cause(s, SNAP_MARKER_DISK_ALARM, atomic_load(&s->status.disk_alarm),
                  &s->space.alarm_recorded);
     record_cause(s, SNAP_MARKER_OTHERS_DISK_ALARMS, atomic_load(&s->status.others_disk_alarms),

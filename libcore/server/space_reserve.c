@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/err_kind.h"
+#include "server/role.h"
 #include "server/server_int.h"
 #include "snap/marker.h"
 
@@ -98,6 +99,7 @@ static void on_snapshot_wanted(struct server *s, struct call_item *call)
 
 void server__space_stall(struct server *s, bool stalled)
 {
+    ASSERT(server__has_role(ROLE_WAL));
     if (atomic_exchange(&s->space.wal_stalled, stalled) == stalled) return;
     if (stalled) {
         LOG(s->log, LOG_ERROR,
@@ -149,6 +151,7 @@ static bool reserve_store(struct server *s, int64_t bytes)
 
 int server__space_reserve(struct server *s, const struct node_persist *p, struct errmsg *em)
 {
+    ASSERT(server__has_role(ROLE_WAL));
     struct space *sp = &s->space;
     size_t count = p != NULL ? p->entry_count : 0;
     uint64_t wal_bytes = RECORDS_BYTES;
@@ -250,6 +253,7 @@ uint64_t server__space_poll_ms(const struct server *s)
 
 int server__space_tend(struct server *s, bool idle, struct errmsg *em)
 {
+    ASSERT(server__has_role(ROLE_WAL));
     struct space *sp = &s->space;
     uint64_t now = now_ns(s);
     note_wal_room(s);
@@ -278,6 +282,7 @@ int server__space_tend(struct server *s, bool idle, struct errmsg *em)
 
 bool server__space_release(struct server *s)
 {
+    ASSERT(server__has_role(ROLE_STORE));
     struct space *sp = &s->space;
     mutex_lock(&sp->mutex);
     atomic_store(&sp->store_short, true);
@@ -293,6 +298,7 @@ bool server__space_release(struct server *s)
 
 int server__space_lend(struct server *s, uint64_t bytes, struct errmsg *em)
 {
+    ASSERT(server__has_role(ROLE_STORE));
     struct space *sp = &s->space;
     int64_t wanted = (int64_t)bytes + backlog_bytes(s) + NODE_LEFT_FREE_BYTES;
     mutex_lock(&sp->mutex);
@@ -312,6 +318,7 @@ int server__space_lend(struct server *s, uint64_t bytes, struct errmsg *em)
 
 void server__space_repay(struct server *s)
 {
+    ASSERT(server__has_role(ROLE_STORE));
     mutex_lock(&s->space.mutex);
     s->space.lent = false;
     mutex_unlock(&s->space.mutex);

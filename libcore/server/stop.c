@@ -15,6 +15,7 @@
 #include "os/log.h"
 #include "os/sdnotify.h"
 #include "rpc/rpc_hub.h"
+#include "server/role.h"
 #include "server/server_int.h"
 #include "v2/v2.h"
 
@@ -33,6 +34,7 @@ struct io_call {
 static void on_io_call(struct task *t)
 {
     struct io_call *call = (struct io_call *)(void *)t;
+    ASSERT(loop_is_current(call->io->loop));
     call->fn(call->io->conns);
     alloc_free(call->io->s->alloc, call, sizeof *call);
 }
@@ -132,6 +134,7 @@ static void toggle_level(struct server *s)
 
 void server__on_signal(void *arg, int signum)
 {
+    ASSERT(server__has_role(ROLE_CONTROL));
     struct server *s = arg;
     if (signum == SIGHUP) {
         reloader_force(s->net.tls.reloader);
@@ -172,6 +175,7 @@ int server__removed_error(const struct server *s, struct errmsg *em)
 
 void server__removal_tick(struct server *s)
 {
+    ASSERT(server__has_role(ROLE_CONTROL));
     const bool is_removed = atomic_load(&s->peers.removed);
     uint64_t now_ns = s->clock.mono_ns(s->clock.arg);
     if (server__rejoin_is_due(s)) begin_drain(s);
@@ -260,6 +264,7 @@ static bool run_rest(struct server *s)
 
 bool server__take_down(struct server *s)
 {
+    ASSERT(server__has_role(ROLE_CONTROL));
     server__unlisten(s);
     close_timers(s);
     if (s->actors_ready) server__lone_post(s, &s->raft.stop, true, RAFT_IN_STOP, true);

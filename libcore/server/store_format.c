@@ -7,6 +7,7 @@
 
 #include "base/err.h"
 #include "node/node_repair.h"
+#include "server/role.h"
 #include "server/server_int.h"
 
 #define SECOND_NS    UINT64_C(1000000000)
@@ -34,6 +35,7 @@ static void on_intact(struct server *s, struct call_item *call)
 
 void server__store_intact(struct server *s)
 {
+    ASSERT(server__has_role(ROLE_STORE));
     struct call_item *call = server__need(s, sizeof *call);
     call->run = on_intact;
     server__apply_post(s, &call->input, APPLY_IN_CALL, false);
@@ -127,6 +129,7 @@ static bool has_space(struct server *s)
 
 void server__store_format_tick(struct server *s)
 {
+    ASSERT(server__has_role(ROLE_CONTROL));
     struct store_conversion *c = &s->store.conversion;
     if (atomic_load(&s->store.format) == s->config->store_format) return;
     if (atomic_load(&s->phase) != SERVER_SERVING || atomic_load(&c->running)) return;

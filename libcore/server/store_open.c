@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "base/limits.h"
 #include "server/load.h"
+#include "server/role.h"
 
 /* How often what is left of long leases is replicated, as upstream. */
 #define CHECKPOINT_NS INT64_C(300000000000)
@@ -177,6 +178,7 @@ int server__store_stand_in(struct server *s, struct store_start *out, struct err
 
 void server__store_use(struct server *s, const struct store_start *store)
 {
+    ASSERT(server__has_role(ROLE_STORE | ROLE_CONTROL));
     mutex_lock(&s->face.versions_mutex);
     s->store.lmdb = store->tables->lmdb;
     s->store.tables = store->tables;

@@ -12,6 +12,7 @@
 #include "node/node_repair.h"
 #include "os/clock.h"
 #include "os/fault.h"
+#include "server/role.h"
 
 enum {
     READERS_MS = 2000,       /* between two checks for readers whose process has died */
@@ -113,6 +114,7 @@ struct backend_size server__store_measure(struct server *s)
 
 void server__note_size(struct server *s, struct store_item *item)
 {
+    ASSERT(server__has_role(ROLE_STORE));
     const struct backend_size size = server__store_measure(s);
     item->store_bytes = s->config->quota_backend_in_use ? size.in_use_bytes : size.total_bytes;
     server__note_quota(s, item->store_bytes);
@@ -124,6 +126,7 @@ void server__note_size(struct server *s, struct store_item *item)
 
 int server__store_lock(struct server *s, struct errmsg *em)
 {
+    ASSERT(server__has_role(ROLE_STORE | ROLE_CONTROL));
     return s->store.locks_memory ? backend_lmdb_lock_memory(s->store.lmdb, em) : 0;
 }
 
@@ -315,6 +318,7 @@ static bool take(struct server *s, struct list *batch, struct old_store *old)
 
 static void run(void *arg)
 {
+    (void)server__set_role(ROLE_STORE);
     struct server *s = arg;
     struct list batch;
     struct old_store old = {0};
@@ -385,6 +389,7 @@ static void work_compact(struct work *w)
 
 void server__compact_unpause(void *arg)
 {
+    ASSERT(server__has_role(ROLE_CONTROL));
     struct server *s = arg;
     struct compact_item *item = s->control.compact_paused;
     s->control.compact_paused = NULL;
@@ -404,6 +409,7 @@ static void on_pause(struct task *t)
 
 void server__compact_begin(struct server *s, struct mvcc_compact *job, bool first)
 {
+    ASSERT(server__has_role(ROLE_APPLY));
     struct compact_item *item = server__need(s, sizeof *item);
     *item = (struct compact_item){.s = s, .job = job, .work = {.run = work_compact}};
     if (first || s->config->compaction_sleep_interval <= 0) {

@@ -9,6 +9,7 @@
 #include "base/buf.h"
 #include "base/err.h"
 #include "base/err_kind.h"
+#include "server/role.h"
 #include "snap/snap.h"
 
 enum { RETRY_MS = 50 }; /* between two tries while the disk is full */
@@ -156,6 +157,7 @@ static int serve(struct server *s, struct list *waiting, struct list *batch, str
 
 static void run(void *arg)
 {
+    (void)server__set_role(ROLE_WAL);
     struct server *s = arg;
     struct list waiting;
     struct list batch;
@@ -264,6 +266,7 @@ static void work_snapshot(struct work *w)
 
 void server__snapshot_begin(struct server *s, struct snapshot_item *item)
 {
+    ASSERT(server__has_role(ROLE_APPLY));
     item->work.run = work_snapshot;
     workers_put(s->workers, &item->work);
 }
