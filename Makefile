@@ -217,7 +217,7 @@ program_objs = $(patsubst %.c,$(B)/%.o,$(wildcard cmd/$(1)/*.c) cmd/version.c)
 
 # The static programs have the same objects, with cmd/static.c and without the loading of libssl.
 STATIC_LDFLAGS = $(filter-out -pie,$(LDFLAGS_ALL)) -static-pie -fuse-ld=bfd -Wl,--gc-sections \
-    $(if $(CROSS_ROOT),-L$(CROSS_ROOT)/usr/lib/$(CROSS:-=))
+    $(if $(CROSS_ROOT),$(addsuffix $(CROSS_ROOT)/usr/lib/$(CROSS:-=),-L -B))
 STATIC_LIBS = $(patsubst -luv,$(if $(wildcard /usr/lib/*/libuv_a.a),-luv_a,-luv),\
     $(sort $(filter -l%,$(PKG_LIBS) $(shell $(PKG_CONFIG) --static --libs libcrypto))))
 # glibc warns of each function that could load a module, which cmd/static.c prevents.

@@ -3,14 +3,11 @@
 #include <nss.h>
 #include <openssl/crypto.h>
 
-/* A program that does not use OpenSSL stays without it. */
-#pragma weak OPENSSL_init_crypto
-
 __attribute__((constructor)) static void ignore_modules_of_host(void)
 {
     /* These two sources are a part of glibc since 2.34. */
     (void)__nss_configure_lookup("hosts", "files dns");
     (void)__nss_configure_lookup("services", "files");
     /* The configuration can name providers and engines, and options of another version. */
-    if (OPENSSL_init_crypto != NULL) (void)OPENSSL_init_crypto(OPENSSL_INIT_NO_LOAD_CONFIG, NULL);
+    (void)OPENSSL_init_crypto(OPENSSL_INIT_NO_LOAD_CONFIG, NULL);
 }

@@ -35,11 +35,12 @@ image: deps-build
 	@doc/packaging/image build/etcd-c-$(VERSION).oci.tar $(IMAGE_REPOSITORY) $(VERSION) $(COMMIT) \
 	    $(BINS)
 
-# An architecture other than this machine's is built with Debian's cross compiler.
+# An architecture other than this machine's is built with Debian's cross compiler. Its own C library
+# gets no security updates, so that is downloaded with the other libraries.
 ARCHITECTURES ?= amd64 arm64
 TRIPLET_amd64 := x86_64-linux-gnu
 TRIPLET_arm64 := aarch64-linux-gnu
-LIBRARY_PACKAGES := $(filter-out libc6-dev,$(filter %-dev,$(BUILD_PACKAGES)))
+LIBRARY_PACKAGES := $(filter %-dev,$(BUILD_PACKAGES))
 NATIVE = $(or $(shell dpkg --print-architecture 2>/dev/null),\
     $(error the archive names Debian's packages; elsewhere, make static links its programs))
 FOREIGN = $(filter-out $(NATIVE),$(ARCHITECTURES))

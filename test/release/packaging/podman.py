@@ -36,7 +36,8 @@ class Podman:
 
     def kill(self):
         harness.RUNNING.remove(self)
-        self("rm", "--all", "--force", "--time=0")
+        for which in ("watch", "--all"):  # it uses the network of another
+            self("rm", "--force", "--ignore", "--time=0", which)
 
 
 def serves_stops_and_restores(folder):

@@ -78,7 +78,7 @@ def complete(folder, architecture):
     for name in (*FILES, "etcd-wal", "etcd-snap", "etcd-dump-logs"):
         expect_in("etcd in C: ", call(*emulator(architecture), f"{top}/{name}", "--version"))
     listed = re.findall(r"^\| (\S+) \| \d\S+ \| \S+ \d\S+ \|$", read(f"{top}/README.md"), re.M)
-    expect(listed[2:], variable("LIBRARY_PACKAGES").split(), "after glibc and libgcc")
+    expect(listed[1:], variable("LIBRARY_PACKAGES").split(), "after libgcc")
     for name in (*listed, "common-licenses/LGPL-2.1"):
         expect_in("copyright", read(f"{top}/licenses/{name}").lower())
     expect_service(folder, f"{top}/etcd", f"{top}/etcdctl", emulator(architecture))
@@ -97,7 +97,9 @@ class Root:
         serve_names(folder, network.pid, *(
             f"--srv-host=_etcd-{kind}-ssl._tcp.{DOMAIN},{name}.{DOMAIN},{port + offset}"
             for name, port in PORTS.items() for offset, kind in enumerate(("client", "server"))))
-        self.enter = [*network.enter, "env", "-i", "/usr/bin/unshare", f"--root={root}"]
+        os.makedirs(f"{root}/proc", exist_ok=True)
+        self.enter = [*network.enter, "env", "-i", "/usr/bin/unshare", "--mount-proc",
+                      f"--root={root}"]
 
     def ctl(self, *words):
         return call(*self.enter, "/opt/etcdctl", *PATIENCE, f"--discovery-srv={DOMAIN}",
@@ -144,7 +146,7 @@ def serve_and_restore(root):
 
 
 def in_an_empty_root(folder):
-    """It has not even /etc, /dev, /proc or /tmp."""
+    """It has /proc, but no /etc, /dev or /tmp."""
     serve_and_restore(Root(folder, f"{folder}/root"))
 
 
