@@ -8,6 +8,7 @@
 
 #include "base/assert.h"
 #include "base/endian.h"
+#include "grpc/grpc_options_int.h"
 
 enum {
     FRAME_HEAD_BYTES = 9,
@@ -178,11 +179,8 @@ static void set_callbacks(nghttp2_session_callbacks *cb)
 
 static void set_options(nghttp2_option *o)
 {
-    nghttp2_option_set_no_auto_window_update(o, 1);
+    grpc__set_common_options(o);
     nghttp2_option_set_no_http_messaging(o, 1); /* grpc_head.c judges instead */
-    nghttp2_option_set_no_closed_streams(o, 1);
-    /* nghttp2's own bucket reads a clock; ours is in grpc_live.c. */
-    nghttp2_option_set_stream_reset_rate_limit(o, UINT64_MAX, 0);
 }
 
 static int session_new(struct grpc_conn *c)
