@@ -4,12 +4,20 @@ groups:
   - name: etcd
     rules:
       # A member is recognized by its metrics of the last day, so the job may have any name.
+      # The second part needs no target: the others list the member, but none is connected to it.
+      # It leaves out members that are scraped, or that the first part names.
       - alert: EtcdMemberDown
-        expr: up == 0 and on (job, instance) last_over_time(etcd_server_has_leader[1d])
+        expr: |
+          up == 0 and on (job, instance) last_over_time(etcd_server_has_leader[1d])
+          or max by (job, Remote) (etcd_network_known_peers) == 1
+            unless on (job, Remote) etcd_network_active_peers == 1
+            unless on (job, Remote) label_replace(
+              etcd_server_id or last_over_time(etcd_server_id[1d]) and on (job, instance) up == 0,
+              "Remote", "$1", "server_id", "(.+)")
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not respond."
+          summary: "Member {{ or $labels.instance $labels.Remote }} of {{ $labels.job }} does not respond."
           description: Start the member again, or replace it if its data is lost.
           runbook: troubleshooting.md#a-member-is-down
 

@@ -128,3 +128,42 @@ tests:
           - {labels: '{alertname="EtcdClientCertificateExpiry", job="bad"}', value: 1}
           - {labels: '{alertname="EtcdClientCertificateExpiry", job="proxy"}', value: 1}
           - {labels: '{alertname="EtcdCertificateExpiry", job="bad"}', value: 1}
+
+  # One alert for each member that the survivor misses, whatever became of its target.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="pods", instance="a"}', values: 1x1600}
+      - {series: 'etcd_server_id{job="pods", instance="a", server_id="a"}', values: 1x1600}
+      - {series: 'etcd_network_known_peers{job="pods", instance="a", Remote="a"}', values: 1x1600}
+      - {series: 'etcd_network_known_peers{job="pods", instance="a", Remote="unscraped"}', values: 1x1600}
+      - {series: 'etcd_network_active_peers{job="pods", instance="a", Remote="unscraped"}', values: 1x1600}
+      - {series: 'etcd_network_known_peers{job="pods", instance="a", Remote="vanished"}', values: 1x1600}
+      - {series: 'etcd_network_active_peers{job="pods", instance="a", Remote="vanished"}', values: 1 0x1600}
+      - {series: 'etcd_network_known_peers{job="pods", instance="a", Remote="unseen"}', values: 1x1600}
+      - {series: 'etcd_network_known_peers{job="pods", instance="a", Remote="removed"}', values: 1 0x1600}
+      - {series: 'etcd_network_active_peers{job="pods", instance="a", Remote="removed"}', values: 1 0x1600}
+      - {series: 'etcd_network_known_peers{job="pods", instance="a", Remote="moved"}', values: 1x1600}
+      - {series: 'etcd_network_active_peers{job="pods", instance="a", Remote="moved"}', values: 1 0x1600}
+      - {series: 'etcd_network_known_peers{job="pods", instance="a", Remote="static"}', values: 1x1600}
+      - {series: 'etcd_network_active_peers{job="pods", instance="a", Remote="static"}', values: 1 0x1600}
+      - {series: 'up{job="pods", instance="old"}', values: 1 stale}
+      - {series: 'etcd_server_id{job="pods", instance="old", server_id="moved"}', values: 1 stale}
+      - {series: 'up{job="pods", instance="new"}', values: _ 0x1600}
+      - {series: 'up{job="pods", instance="s"}', values: 1 0x1600}
+      - {series: 'etcd_server_id{job="pods", instance="s", server_id="static"}', values: 1 stale}
+      - {series: 'etcd_server_has_leader{job="pods", instance="s"}', values: 1 stale}
+    promql_expr_test:
+      - expr: count by (instance, Remote) (ALERTS{alertname="EtcdMemberDown", alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{Remote="vanished"}', value: 1}
+          - {labels: '{Remote="unseen"}', value: 1}
+          - {labels: '{Remote="moved"}', value: 1}
+          - {labels: '{instance="s"}', value: 1}
+      - expr: count by (instance, Remote) (ALERTS{alertname="EtcdMemberDown", alertstate="firing"})
+        eval_time: 25h
+        exp_samples:
+          - {labels: '{Remote="vanished"}', value: 1}
+          - {labels: '{Remote="unseen"}', value: 1}
+          - {labels: '{Remote="moved"}', value: 1}
+          - {labels: '{Remote="static"}', value: 1}
