@@ -5,7 +5,7 @@
  * as the client makes room, and holds no read transaction while it waits. Rows in order of keys are measured as the
  * walk finds them and found again in pass two, so that an answer of any length costs a window of rows.
  * Chunks of streams are copied in pass one, where a worker helps, up to COPIED_BYTES_MAX a
- * thread. So are the first short rows of a Range. */
+ * thread. */
 #include "rpc/rpc_range_int.h"
 
 #include "apply/check.h"
@@ -17,8 +17,6 @@ enum {
     COPIED_PER_SLICE_BYTES = GRPC_PULL_BYTES, /* as much as a round of the loop sends */
     ROWS_KEPT_MAX = 2 * MVCC_SLICE_KEYS,      /* a shorter answer needs no second walk */
     COPIED_BYTES_MAX = 8 * 1024 * 1024,
-    SHORT_ROW_BYTES_MAX = 1024, /* is copied faster than it is found again */
-    SHORT_COPY_BYTES_MAX = 1024 * 1024,
     ROWS_SHED_MIN = 4 * ROWS_KEPT_MAX,
     SORT_STEPS_PER_JOB = 32, /* a few milliseconds */
     STEPS_PER_PULL = 8       /* walks that find no row, before what was found is sent */
@@ -218,17 +216,6 @@ static void copy_row(struct rpc_range *r, struct bytes kv)
                 (e->copy.cap == cap || r->t->copied_bytes <= COPIED_BYTES_MAX);
 }
 
-/* The rows must be short on average. Half of the thread's budget is left to streams. */
-static bool is_worth_copying(const struct rpc_range *r, const struct mvcc_row *row)
-{
-    const struct rpc_emit *e = &r->emit;
-    if (!e->short_only) return true;
-    const size_t len = e->copy.len + pb_len_size(FIELD_KVS, row->kv_bytes);
-    return row->kv_bytes > 0 && len <= SHORT_COPY_BYTES_MAX &&
-           len <= RPC_ONE_PIECE_BYTES_MAX + e->copied_rows * SHORT_ROW_BYTES_MAX &&
-           r->t->copied_bytes <= COPIED_BYTES_MAX / 2;
-}
-
 static int copy_rows(struct rpc_range *r, const struct rpc_rows *rows)
 {
     struct rpc_emit *e = &r->emit;
@@ -238,8 +225,6 @@ static int copy_rows(struct rpc_range *r, const struct rpc_rows *rows)
     const size_t end = rows->end - p->at < RPC_ROWS_PER_SLICE ? rows->end
                                                               : p->at + RPC_ROWS_PER_SLICE;
     while (e->copies && e->copy.len < bytes_end && p->at < end) {
-        e->copies = is_worth_copying(r, rpc__row_at(rows, p->at));
-        if (!e->copies) break;
         struct bytes kv = rpc__ahead_row(e->ahead, p->at);
         if (kv.len == 0 && rpc__fetch_waits(&p->fetch, rows, p->at)) return E_AGAIN;
         int rc = kv.len == 0 ? mvcc_view_kv(&r->view, rpc__row_at(rows, p->at), &kv, NULL) : 0;
@@ -257,10 +242,10 @@ int rpc__range_measure(struct rpc_range *r)
     if (rc < 0) return rc;
     struct rpc_rows rows = rows_of(r);
     rows.verifies = r->range.row_count == 1 || rpc__store_is_damaged(r->t);
+    rows.were_read = r->opts.target == MVCC_SORT_VALUE;
     if (e->place.at < rows.end) e->last = *rpc__row_at(&rows, rows.end - 1);
-    rc = e->copies ? copy_rows(r, &rows) : 0;
-    if (rc == 0 && !e->copies)
-        rc = rpc__rows_measure(&rows, &e->place, RPC_ROWS_PER_SLICE, &e->kv_bytes);
+    rc = e->copies ? copy_rows(r, &rows)
+                   : rpc__rows_measure(&rows, &e->place, RPC_ROWS_PER_SLICE, &e->kv_bytes);
     mvcc_view_rest(&r->view);
     if (rc < 0 && rc != E_AGAIN) return rc;
     return e->place.at < rows.end || r->range.state != MVCC_RANGE_DONE;
@@ -433,7 +418,6 @@ static void begin_walk(struct rpc_call *c)
     } else if (rc == 0) {
         rpc__reply(c, buf_bytes(&c->t->out));
     } else {
-        r->emit.copies = r->emit.short_only = !r->keys_only;
         measure(c);
     }
 }

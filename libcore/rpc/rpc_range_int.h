@@ -15,7 +15,6 @@ struct rpc_emit {
     uint64_t kv_bytes;      /* of all kvs fields */
     struct mvcc_row last;   /* that was measured */
     bool copies;            /* pass one keeps its rows in `copy`, while there is room */
-    bool short_only;        /* the copy serves only to spare short rows a second look-up */
     struct buf copy;
     size_t copied_rows;
     int sort_rc;             /* of the last job that has sorted */

@@ -117,6 +117,8 @@ static int measure_row(const struct rpc_rows *rows, struct rpc_place *p, size_t 
     }
     /* The index knows most lengths. But a missing or damaged row that is found now fails the call
      * with a status, whereas later it can only reset the stream. */
+    *len = row->kv_bytes;
+    if (*len > 0 && rows->were_read && !rows->verifies && !rows->keys_only) return 0;
     if (rpc__fetch_waits(&p->fetch, rows, p->at)) return E_AGAIN;
     if (rows->keys_only) {
         struct bare b;

@@ -28,6 +28,7 @@ struct rpc_rows {
     uint32_t field;
     bool keys_only;
     bool keeps_lease; /* with keys_only: upstream drops the lease too, unless it sorts by value */
+    bool were_read;   /* by a sort, so that measuring would find nothing new */
     bool verifies;    /* measuring finds all damage, while the call can still get a status */
 };
 

@@ -219,17 +219,27 @@ static const char *const LISTS[][2] = {{"KV/Range", ALL},
                                        {"KV/Range", ALL BY_VALUE},
                                        {"KV/Range", ALL "\x18\x3c"},      /* 60 rows */
                                        {"KV/Range", ALL "\x18\xac\x02"}}; /* 300, in one piece */
-enum { PLAIN_RANGES = 3, PLAIN_LISTS = 4 };
+enum { PLAIN_LISTS = 4 };
 
-static void a_cached_range_looks_short_rows_up_once(void **state)
+static void a_cached_list_looks_each_row_up_once_in_each_pass(void **state)
 {
     begin(100);
-    for (size_t i = 0; i < PLAIN_RANGES; i++) {
+    for (size_t i = 0; i < PLAIN_LISTS; i++) {
         const struct seen seen = ask(LISTS[i][0], LISTS[i][1]);
-        assert_in_range(seen.reads[IO], ROWS,
-                        ROWS + seen.bytes / 8192); /* some lie in two frames */
+        const size_t least = strcmp(LISTS[i][0], "KV/RangeStream") == 0 ? ROWS : 2 * ROWS;
+        /* Some rows lie in two frames. */
+        assert_in_range(seen.reads[IO], least, least + seen.bytes / 8192);
         assert_int_equal(seen.jobs, 0);
     }
+    end();
+}
+
+static void a_sort_by_value_does_not_measure_its_rows_again(void **state)
+{
+    begin(2000);
+    const struct seen seen = ask("KV/Range", ALL BY_VALUE);
+    assert_in_range(seen.reads[IO], ROWS, ROWS + seen.bytes / 8192);
+    assert_int_equal(seen.crc, ask("KV/Range", ALL).crc);
     end();
 }
 
@@ -360,7 +370,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(keys_only_reads_no_row),
-        cmocka_unit_test(a_cached_range_looks_short_rows_up_once),
+        cmocka_unit_test(a_cached_list_looks_each_row_up_once_in_each_pass),
+        cmocka_unit_test(a_sort_by_value_does_not_measure_its_rows_again),
         cmocka_unit_test(the_first_list_to_miss_a_row_gets_a_status),
         cmocka_unit_test(gets_go_to_a_worker_while_they_miss_the_cache),
         cmocka_unit_test(a_worker_waits_for_the_pages_of_a_watcher),
