@@ -23,8 +23,7 @@ struct node_isolation node_isolation(const struct node_status *status)
 
 bool node_watcher_may_move(const struct node_status *status, int64_t revision)
 {
-    const struct node_isolation i = node_isolation(status);
-    return i.starved && i.others_led && revision > atomic_load(&status->others_compacted);
+    return node_isolation(status).others_led && revision > atomic_load(&status->others_compacted);
 }
 
 void node__take_moving(struct list *from, struct list *to)
@@ -44,8 +43,9 @@ void node__take_moving(struct list *from, struct list *to)
 enum {
     SLOTS_PER_CALL = 8,
     /* In holds. */
-    RETURNS_WITHIN = 5,
-    STAYS_AFTER = 25 /* some 15 tries in a row, which a client with a choice does not make */
+    RETURNS_WITHIN = 4,
+    CIRCLES_WITHIN = 12, /* without a leader anywhere, each endpoint holds the call in turn */
+    STAYS_AFTER = 25     /* some 15 tries in a row, which a client with a choice does not make */
 };
 
 static struct node_retry *slot_of(struct node_retries *r, uint64_t call, int64_t now_ns)
@@ -60,13 +60,15 @@ static struct node_retry *slot_of(struct node_retries *r, uint64_t call, int64_t
     return vacant;
 }
 
-bool node_retry_stays(struct node_retries *r, uint64_t call, int64_t now_ns, int64_t timeout_ns)
+bool node_retry_stays(struct node_retries *r, struct node_isolation i, uint64_t call,
+                      int64_t now_ns, int64_t timeout_ns)
 {
     const int64_t hold_ns = node_refusal_hold_ns(timeout_ns);
     struct node_retry *slot = slot_of(r, call, now_ns);
     if (slot == NULL) return false;
     const bool stays = now_ns - slot->first_ns >= STAYS_AFTER * hold_ns;
+    const int64_t gap_ns = (i.others_led ? RETURNS_WITHIN : CIRCLES_WITHIN) * hold_ns;
     /* A read that stays may wait for two rounds before the next try. */
-    slot->until_ns = now_ns + RETURNS_WITHIN * hold_ns + (stays ? 2 * timeout_ns : 0);
+    slot->until_ns = now_ns + gap_ns + (stays ? 2 * timeout_ns : 0);
     return stays;
 }

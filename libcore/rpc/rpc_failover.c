@@ -100,7 +100,8 @@ void rpc__failover_request(struct rpc_call *c, struct bytes msg)
     arm(t);
     uint64_t call = map_hash_u64((uintptr_t)grpc_call_conn(c->call), (uintptr_t)c->method);
     call = map_hash_u64(call, grpc_call_deadline_ns(c->call) >> DEADLINE_SHIFT);
-    if (node_retry_stays(f->retries, map_hash_bytes(call, msg), rpc__now(t), timeout_ns(t)))
+    call = map_hash_bytes(call, msg);
+    if (node_retry_stays(f->retries, rpc__isolation(t), call, rpc__now(t), timeout_ns(t)))
         c->failover.client = GRPC_FAILOVER_NONE;
 }
 

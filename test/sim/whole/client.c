@@ -69,6 +69,7 @@ static void wake(void *arg, uint64_t life, void *payload)
     struct client *c = arg;
     struct world *w = &c->sim->world;
     bool impatient = w->now_us - c->sent_us > c->sim->plan.patience_us && world_chance(w, 20);
+    if (c->sim->lasting.bad_link_to != 0 && c->moves && c->reads) impatient = false;
     if (c->request_id != 0 && (impatient || !client_is_connected(c))) {
         call_cancel(c);
         c->host = NULL;

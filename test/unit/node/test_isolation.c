@@ -99,18 +99,30 @@ static void a_snapshot_is_progress_while_it_flows(void **state)
     cluster_end();
 }
 
+static const struct node_isolation ALONE = {.isolated = true};
+
+static void a_call_that_circles_stays_unless_the_others_have_a_leader(void **state)
+{
+    static struct node_retries r;
+    const struct node_isolation left_out = {.isolated = true, .others_led = true};
+    for (int64_t now_ns = 0; now_ns < 50; now_ns += 7) {
+        assert_int_equal(node_retry_stays(&r, ALONE, 1, now_ns, 100), now_ns >= 25);
+        assert_false(node_retry_stays(&r, left_out, 2, now_ns, 100));
+    }
+}
+
 static void a_call_stays_only_while_it_is_remembered(void **state)
 {
     static struct node_retries r;
     const int64_t timeout_ns = 100;
     for (int64_t now_ns = 0; now_ns <= 25; now_ns++) {
         for (uint64_t i = 0; i < 9; i++) { /* one more than share their slots */
-            assert_int_equal(node_retry_stays(&r, i * NODE_RETRIES_MAX, now_ns, timeout_ns),
+            assert_int_equal(node_retry_stays(&r, ALONE, i * NODE_RETRIES_MAX, now_ns, timeout_ns),
                              now_ns == 25 && i < 8);
         }
     }
-    assert_true(node_retry_stays(&r, 0, 2 * timeout_ns, timeout_ns));
-    assert_false(node_retry_stays(&r, 0, 5 * timeout_ns, timeout_ns));
+    assert_true(node_retry_stays(&r, ALONE, 0, 2 * timeout_ns, timeout_ns));
+    assert_false(node_retry_stays(&r, ALONE, 0, 5 * timeout_ns, timeout_ns));
 }
 
 int main(void)
@@ -120,6 +132,7 @@ int main(void)
         cmocka_unit_test(only_what_has_not_left_is_refused),
         cmocka_unit_test(a_pause_of_its_own_does_not_isolate),
         cmocka_unit_test(a_snapshot_is_progress_while_it_flows),
+        cmocka_unit_test(a_call_that_circles_stays_unless_the_others_have_a_leader),
         cmocka_unit_test(a_call_stays_only_while_it_is_remembered),
     };
     return cmocka_run_group_tests_name("node/isolation", tests, NULL, NULL);

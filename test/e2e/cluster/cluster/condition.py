@@ -15,6 +15,7 @@ from bad_disk import fault, with_shim
 from cluster import QUICK_ELECTIONS, Cluster, release_0_1, upstream
 from disks import fill, fill_under, logged, volume
 from harness import BIN, LONG, expect, expect_in, until
+from isolation import GO, RETRY
 from peer_port import ask
 from raw import HEALTH, Raw, message, one
 
@@ -254,6 +255,7 @@ def a_frozen_store_under_load(folder):
             expect_in(ASIDE[1], watch.child.stdout.readline())
             with Raw(hung.endpoint) as raw:
                 expect([raw.put("a").status, raw.range("a").status], [ASIDE, ASIDE])
+                expect(raw.put("a", **GO).status, RETRY)
                 expect(raw.call("/etcdserverpb.Watch/Watch").status, ASIDE)
                 expect(raw.range("a", b"", (7, True)).code, 0, "a serializable read")
             for _ in range(10):

@@ -1,12 +1,15 @@
 """An isolated member sends its clients to the others."""
+import itertools
 import json
 import os
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import h2
 from builds import Background, call
-from cluster import QUICK_ELECTIONS, Cluster
+from cluster import QUICK_ELECTIONS, Cluster, upstream
 from harness import BIN, expect, expect_in, until
+from kube_apiserver import LEASES, KubeApiServer
 from ports import free_port
 from raw import CLUSTER, HEALTH, KV, Raw, message, one
 from steady_client import SteadyClient, applied_twice
@@ -15,6 +18,7 @@ GO = {"user_agent": "grpc-go/1.80.0", "client_api_version": "3.7"}
 RETRY = (14, "there is no connection available")
 ASIDE = (14, "etcdserver: member has stepped aside; use another endpoint")
 SERVING, NOT_SERVING = 1, 2
+LOCK = "/v3lockpb.Lock/"
 RST_STREAM = 3
 
 
@@ -53,7 +57,7 @@ def behind_a_cut_link(folder):
             return one(raw.call(HEALTH + "Check").body, 1)
         until(lambda: health() == NOT_SERVING and not follower.status().get("leader"), "isolation")
         expect_in("this member is isolated", follower.log())
-        for path in (KV + "Put", KV + "Range", KV + "DeleteRange", "/v3lockpb.Lock/Lock",
+        for path in (KV + "Put", KV + "Range", KV + "DeleteRange", LOCK + "Lock",
                      "/v3electionpb.Election/Campaign", "/etcdserverpb.Auth/Authenticate"):
             expect(raw.call(path, message((1, "refused")), **GO).status, RETRY, path)
         for method in ("LeaseGrant", "LeaseTimeToLive"):
@@ -88,7 +92,7 @@ def without_large_packets(folder):
 
 def cancellations_during_a_pause(folder):
     member = Cluster(folder, size=1).start()[0]
-    streams = range(1, 4001, 2)
+    streams = range(1, 10001, 2)
     calls = b"".join(h2.call(KV + "Put", message((1, "a")), s) +
                      h2.frame(RST_STREAM, 0, s, (8).to_bytes(4, "big")) for s in streams)
     with h2.connect(member, h2.PREFACE + h2.frame(h2.SETTINGS) + calls) as link:
@@ -111,18 +115,62 @@ def go_with_all_endpoints(folder):
     expect(applied_twice(follower), 0)
 
 
-def go_with_one_endpoint(folder):
+def go_outlasts_an_election(folder):
     """A hundred held refusals would last for 9 s."""
-    cluster = Cluster(folder, *QUICK_ELECTIONS).start()
-    client = SteadyClient(cluster.members[:1], rate=2, deadline_s=120)
-    for member in cluster.members[1:]:
-        member.kill()
-    await_isolation(cluster[0])
+    cluster = Cluster(folder, *QUICK_ELECTIONS, proxied=True).start()
+    clients = [SteadyClient(cluster.members[:count], rate=2, deadline_s=120) for count in (1, 3)]
+    cluster.network.block(itertools.permutations(cluster.members, 2))
+    for member in cluster.members:
+        await_isolation(member)
     since = time.time()
     cluster[0].await_ticks(1000)
-    cluster.start()
-    expect(client.stop().errors(since), [])
+    healed = time.time()
+    cluster.heal()
+    for client in clients:
+        calls = [c for c in client.stop().report["Calls"] if c["Sent"] >= since]
+        expect([c for c in calls if c["End"] < healed or RETRY[1] in c["Error"]], [])
+        # A put may time out just after it has been forwarded, but a get is repeated.
+        expect("" in (calls[0]["Error"], calls[1]["Error"]), True, calls[:2])
     expect(applied_twice(cluster[0]), 0)
+
+
+def a_lock_that_has_its_key_is_not_sent_away(folder):
+    cluster, leader, follower = cluster_with_one_candidate(folder)
+    with Raw(leader.endpoint) as owner, Raw(follower.endpoint) as raw, ThreadPoolExecutor() as pool:
+        key = one(owner.call(LOCK + "Lock", message((1, "l"))).body, 2)
+        until(lambda: raw.range("l", **GO).code == 0, "the follower serves")
+        waiter = pool.submit(raw.call, LOCK + "Lock", message((1, "l")), **GO)
+        until(lambda: follower.metric("etcd_debugging_mvcc_watcher_total"), "the wait")
+        cluster.network.block([(leader, follower), (follower, leader)])
+        await_isolation(follower)
+        follower.await_ticks(50)
+        cluster.heal()
+        owner.call(LOCK + "Unlock", message((1, key)))
+        expect(waiter.result().status, (0, ""))
+
+
+def kube_apiserver_moves_on(folder):
+    upstream("KUBERNETES")
+    cluster = Cluster(folder, proxied=True).start()
+    api = KubeApiServer(cluster.members, folder)
+    leader, follower = cluster.leader(), cluster.followers()[0]
+    cluster.network.block([(leader, follower), (follower, leader)])
+    await_isolation(follower)
+    for number in range(60):
+        api.send("POST", LEASES + "?timeout=5s", {"metadata": {"name": f"n{number}"}})
+    expect(len(json.loads(api.send("GET", LEASES))["items"]), 60)
+
+
+def under_upstreams_leader(folder):
+    cluster = Cluster(folder, programs=[upstream(), None, None], proxied=True).start()
+    leader, follower, third = cluster.members
+    cluster.make_leader(leader)
+    cluster.network.block([(follower, leader)])
+    await_isolation(follower)
+    third.await_ticks(20)
+    expect(third.metric("etcd_server_is_isolated"), 0)
+    cluster.heal()
+    until(lambda: not follower.metric("etcd_server_is_isolated"), "the end of the isolation")
 
 
 def register(tap):
@@ -131,5 +179,8 @@ def register(tap):
              without_large_packets)
     tap.case("isolation: many cancellations close no connection", cancellations_during_a_pause)
     tap.long_case("isolation: Go's client with all endpoints moves on", go_with_all_endpoints)
-    tap.long_case("isolation: Go's client with one endpoint outlasts 30 s without a leader",
-                  go_with_one_endpoint)
+    tap.long_case("isolation: Go's client outlasts 30 s without a leader", go_outlasts_an_election)
+    tap.long_case("isolation: kube-apiserver moves on", kube_apiserver_moves_on)
+    tap.long_case("isolation: upstream's leader answers the probes", under_upstreams_leader)
+    tap.long_case("isolation: a Lock that has its key is not sent away",
+                  a_lock_that_has_its_key_is_not_sent_away)
