@@ -139,7 +139,7 @@ def unfinished_json_requests_on_one_connection(target):
 
 
 def unfinished_requests_on_many_connections(target):
-    """They would hold 720 MiB."""
+    """They would hold 600 MiB. Under the limit, a fifth gRPC request would wait for its turn."""
     def send(number):
         with contextlib.suppress(IndexError, *REFUSED):
             if number % 4 == 3:
@@ -149,7 +149,7 @@ def unfinished_requests_on_many_connections(target):
                 return
             path = (PUT, *JSON_PATHS)[number % 4]
             client = http2(target, path)
-            for stream in range(1, 24, 2):
+            for stream in range(1, 8 if path == PUT else 24, 2):
                 send_unfinished(client, stream, path)
     in_parallel(send, 60, threads=4)
 
