@@ -5,6 +5,7 @@
 #include "apply/txn.h"
 #include "base/assert.h"
 #include "node/node_read.h"
+#include "overload.h"
 #include "pb/raftpb.h"
 #include "pb/unpack.h"
 #include "pb/wire.h"
@@ -20,6 +21,7 @@ struct call {
     raft_index floor; /* the highest index that any client had seen when the call began */
     int64_t sent_us;
     struct node_request request;
+    uint64_t admitted; /* for overload_done() */
 
     /* Of a read. */
     struct arena arena;
@@ -61,6 +63,7 @@ static void call_end(struct host *h, struct call *call, int error, struct apply_
         if (c->done != NULL) c->done(c, error, error == 0 ? result : NULL);
     }
     apply_result_free(result);
+    overload_done(h, call->admitted);
     arena_deinit(&call->arena);
     host_wait_free(h, call, sizeof *call);
 }
@@ -149,6 +152,11 @@ void call_propose(struct client *c, uint32_t field, struct bytes message, client
     struct call *call = call_new(h, c, done);
     const struct auth_caller who = call_identify(c);
     struct buf entry;
+    int rc = field == FIELD_PUT ? overload_admit(h, message, &call->admitted) : 0;
+    if (rc < 0) {
+        call_end(h, call, rc, NULL);
+        return;
+    }
     buf_init(&entry, &h->region.alloc, MESSAGE_BYTES_MAX);
     (void)pb_put_len(&entry, field, message.len);
     (void)buf_put_bytes(&entry, message);

@@ -12,6 +12,7 @@
 #include "maintenance/compaction.h"
 #include "maintenance/reclaim.h"
 #include "net.h"
+#include "node/node_admit.h"
 #include "node/node_condition.h"
 #include "node/node_lease.h"
 #include "node/node_peers.h"
@@ -120,6 +121,8 @@ struct process {
     bool defragmenting; /* from the store thread's first step to its last */
     bool defragment_canceled;
     bool defragment_gives_way; /* the one that runs is automatic */
+    struct node_admit admit;   /* unused while `opts` is zero */
+    uint64_t flying_bytes;     /* that it has admitted */
     struct maintenance_reclaim reclaim;
     struct maintenance_compaction compaction;
     bool compacting; /* an automatic compaction is in flight */

@@ -1,6 +1,7 @@
 /* Runs the policies of the maintenance module on a host, as server/maintenance.c does. */
 #include "alarm/alarm.h"
 #include "node/node_space.h"
+#include "overload.h"
 #include "sim.h"
 
 enum { IN_USE_BYTES = 4096 };
@@ -98,13 +99,16 @@ static struct maintenance_facts observe(struct host *h, struct pb_alarm own)
     const struct node_space_facts space = host_space(h);
     const struct alarms *alarms = apply_alarms(node_apply_core(h->p->apply));
     const int64_t bytes = (int64_t)store_bytes(h);
-    const int64_t in_use = h->over_quota ? bytes : IN_USE_BYTES;
+    const int64_t reserve = h->sim->plan.reserve_bytes;
+    int64_t in_use = h->over_quota ? bytes : IN_USE_BYTES;
+    if (h->bloated && reserve > 0) in_use = (int64_t)overload_in_use_bytes(h->sim);
     return (struct maintenance_facts){
         .now_ns = host_now_ns(h),
         .revision = mvcc_revision(h->p->mvcc),
         .store = bytes,
         .store_in_use = in_use,
         .quota = APPLY_QUOTA_BYTES_DEFAULT,
+        .reserve = reserve,
         .counted = bytes,
         .copy = in_use,
         .room = node_space_store_room(&space),

@@ -162,6 +162,7 @@ static int new_apply(struct host *h, const struct storage_start *st, struct errm
                                       .election_ticks = plan->election_ticks,
                                       .commit_interval_ns = plan->commit_interval_us * 1000,
                                       .run_bytes_max = plan->run_bytes_max,
+                                      .expired_per_scan = plan->expired_per_scan,
                                       .snapshot_count = plan->snapshot_count,
                                       .catchup_entries = plan->catchup_entries,
                                       .name = bytes_str("m"),

@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "node/node_repair.h"
+#include "overload.h"
 #include "sim.h"
 
 enum { COMPACT_LIST_ROWS = 16 };
@@ -130,6 +131,7 @@ int store_load(struct host *h, const char *path, struct tables **out, struct err
 
 uint64_t store_bytes(const struct host *h)
 {
+    if (h->bloated && h->sim->plan.reserve_bytes > 0) return overload_store_bytes(h->sim);
     return h->over_quota || h->bloated ? APPLY_QUOTA_BYTES_DEFAULT : 4096;
 }
 

@@ -63,6 +63,8 @@ struct plan {
     size_t run_bytes_max;
     size_t portion_rows;
     size_t ring_bytes_max;
+    size_t expired_per_scan;
+    int64_t reserve_bytes;  /* of the quota */
     int64_t maintenance_us; /* --auto-defrag-delay, with --auto-disarm; 0: both are off */
 
     /* Their speed. */

@@ -1,0 +1,16 @@
+/* What the hosts need of the lasting faults in which one client overloads the cluster. */
+#ifndef TEST_SIM_OVERLOAD_H
+#define TEST_SIM_OVERLOAD_H
+
+#include "host.h"
+
+/* Has the host judge an encoded put, as rpc does, and checks the verdict. Returns 0 or the refusal.
+ * overload_done() must follow with `*cost`. */
+int overload_admit(struct host *h, struct bytes put, uint64_t *cost);
+void overload_done(struct host *h, uint64_t cost);
+
+/* Return the size of a `bloated` store in a run with a reserve, and its part that is in use. */
+uint64_t overload_store_bytes(const struct sim *s);
+uint64_t overload_in_use_bytes(const struct sim *s);
+
+#endif
