@@ -26,6 +26,7 @@ struct node__isolation {
     uint64_t leaderless_ticks; /* since raft has forgotten its leader */
     uint64_t led_ticks;        /* for which a peer has reported a working leader */
     bool late;                 /* a probe took too long, and none has been quick since */
+    bool yielded;              /* it has stepped down for its links, and knows no successor yet */
     bool in_use;               /* a client has made a request since the last probe began */
 };
 

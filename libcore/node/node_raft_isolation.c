@@ -58,7 +58,8 @@ static bool has_use_for_probes(const struct node_raft *n)
     return !raft_is_sole_voter(n->core) && !n->condition.now.refuses && !n->stopping;
 }
 
-/* Follows the leader and the log. A new leader is not blamed for the last one. */
+/* Follows the leader and the log. A new leader is not blamed for the last one, but a member that
+ * has yielded for its own links must show that they work. */
 static void observe(struct node_raft *n)
 {
     struct node__isolation *i = &n->isolation;
@@ -67,7 +68,9 @@ static void observe(struct node_raft *n)
     if ((st.lead != 0 && st.hard_state.term != i->term) || !has_use_for_probes(n)) {
         i->term = st.hard_state.term;
         i->probe = (struct node__probe){0};
-        i->late = false;
+        i->late = i->yielded && has_use_for_probes(n);
+        i->yielded = false;
+        if (i->late) probe_begin(n);
     }
     if (st.lead != i->lead) {
         i->lead = st.lead;
@@ -153,6 +156,7 @@ static const char *cause(const struct node_raft *n)
     if (raft_is_sole_voter(n->core)) return NULL;
     if (leader_is_silent(n, ISOLATED_AFTER)) return "it hears no leader";
     if (!n->isolation.late) return NULL;
+    if (n->isolation.yielded) return "its links were too slow to lead";
     return n->isolation.probe.index == 0 ? "its reads get no answer"
                                          : "its log stays behind the leader's";
 }
@@ -189,6 +193,7 @@ void node__isolation_tick(struct node_raft *n)
 {
     struct node__isolation *i = &n->isolation;
     i->ticks++;
+    if (n->now_ns < n->yielding.rests_until_ns) i->late = i->yielded = true;
     i->still_ticks = receives_snapshot(n) ? 0 : i->still_ticks + 1;
     observe(n);
     i->leaderless_ticks = i->lead == 0 ? i->leaderless_ticks + 1 : 0;

@@ -2,6 +2,7 @@
 #include "alarm/alarm.h"
 #include "cluster.h"
 #include "node/node_condition.h"
+#include "node/node_isolation.h"
 #include "node/node_reconfig.h"
 #include "node/node_repair.h"
 #include "node/node_space.h"
@@ -250,6 +251,23 @@ static void throttled_leaders_step_down_ever_more_seldom(void **state)
     assert_non_null(leader());
     assert_in_range(timeouts_led_throttled(200), 60, 61);
     assert_in_range(timeouts_led_throttled(200), 120, 121);
+    cluster_end();
+}
+
+static void a_leader_that_steps_down_is_isolated_until_it_gets_entries(void **state)
+{
+    struct peer *old = begin();
+    for (size_t i = 0; i < CLUSTER_SIZE; i++)
+        peers[i].throttled = true;
+    (void)member_put(&old->w, 0);
+    for (int i = 0; i < 5 * E && leader() == old; i++)
+        pass(1);
+    assert_ptr_not_equal(elect(), old);
+    pass(2);
+    assert_true(node_isolation(&old->w.status).isolated);
+    leader()->throttled = false;
+    pass(E);
+    assert_false(node_isolation(&old->w.status).isolated);
     cluster_end();
 }
 
@@ -734,6 +752,7 @@ int main(void)
         cmocka_unit_test(a_slow_leader_that_holds_clients_up_hands_over_soon),
         cmocka_unit_test(a_sync_may_take_longer_for_its_bytes),
         cmocka_unit_test(throttled_leaders_step_down_ever_more_seldom),
+        cmocka_unit_test(a_leader_that_steps_down_is_isolated_until_it_gets_entries),
         cmocka_unit_test(a_throttled_leader_stays_unless_a_majority_reports_sound_disks),
         cmocka_unit_test(single_slow_syncs_are_no_reason),
         cmocka_unit_test(nobody_steps_aside_when_all_disks_are_slow),
