@@ -3,10 +3,10 @@
  * Usage: kube_floor --objects FIXTURE --dir DIR --members 1|3 --rate R --count N
  *
  * Each member is a process with one thread. A write goes from its client's member to the leader and
- * on to the followers, and each appends it to a preallocated file and syncs that. Once two have it,
- * each client gets the bytes of its watch event. Nothing is parsed, checked or stored. Prints the
- * members' CPU time as one line of JSON. */
-#include <fcntl.h>
+ * on to the followers, and each appends it to a file and syncs that. Once two have it, each client
+ * gets the bytes of its watch event. Nothing is parsed, checked or stored. The file is a ring of
+ * blocks that were written before, and takes direct writes where the WAL does, so a sync has no
+ * metadata to write. Prints the members' CPU time as one line of JSON. */
 #include <limits.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -18,6 +18,7 @@
 
 #include "lib/objects.h"
 #include "lib/tool.h"
+#include "os/disk.h"
 
 enum {
     MEMBERS_MAX = 3,
@@ -26,7 +27,7 @@ enum {
     OWED_BYTES_MAX = 128 * 1024,
     BUFFER_BYTES = 3 * OWED_BYTES_MAX,
     ENVELOPE_BYTES = 200, /* keys, revisions and framing */
-    SEGMENT_BYTES = 64 * 1000 * 1000
+    RING_BYTES = 1024 * 1024
 };
 
 /* Progress is counted in bytes of events, so a member needs no list of entries. */
@@ -47,6 +48,8 @@ struct member {
     size_t link_count, peer_count;
     struct link links[LINKS_MAX]; /* the peers come first */
     uint64_t appended, committed, delivered, log_bytes;
+    struct disk_file *log;
+    size_t block_bytes; /* of direct writes, or 0 */
     size_t batch_len;
     uint8_t batch[BUFFER_BYTES];
 };
@@ -94,15 +97,37 @@ static void receive(struct member *m, struct link *l)
     memmove(l->in, l->in + at, l->len);
 }
 
-static void append(struct member *m, int log)
+/* Only the place and the length of a write matter, not its content. */
+static void write_log(struct member *m, size_t len)
 {
-    const off_t at = (off_t)m->log_bytes;
-    if (m->leads) send_to_peers(m, m->batch, m->batch_len);
-    m->log_bytes += m->batch_len;
-    if (at == 0 || at / SEGMENT_BYTES != (off_t)m->log_bytes / SEGMENT_BYTES)
-        (void)posix_fallocate(log, at, SEGMENT_BYTES + BUFFER_BYTES);
-    if (pwrite(log, m->batch, m->batch_len, at) != (ssize_t)m->batch_len || fdatasync(log) != 0)
+    static _Alignas(DISK_PAGE_BYTES) uint8_t blocks[RING_BYTES];
+    const struct disk *d = os_disk();
+    const size_t block = m->block_bytes == 0 ? 1 : m->block_bytes;
+    if (blocks[0] == 0) memset(blocks, 1, sizeof blocks);
+    if (m->log_bytes + len > RING_BYTES) m->log_bytes = 0;
+    const uint64_t from = m->log_bytes / block * block;
+    m->log_bytes += len;
+    const struct bytes data = bytes_of(blocks, (m->log_bytes + block - 1) / block * block - from);
+    if ((block == 1 ? d->write : d->write_direct)(d->arg, m->log, from, data) < 0 ||
+        d->datasync(d->arg, m->log) < 0)
         tool_fail("cannot write the log");
+}
+
+static void create_log(struct member *m, const char *dir, size_t number)
+{
+    const struct disk *d = os_disk();
+    char path[PATH_MAX];
+    (void)snprintf(path, sizeof path, "%s/floor.%zu", dir, number);
+    if (d->open(d->arg, path, DISK_WRITE | DISK_CREATE | DISK_EXCLUSIVE, 0600, &m->log) < 0)
+        tool_fail("cannot create a file in --dir");
+    m->block_bytes = d->direct_block(d->arg, m->log);
+    write_log(m, RING_BYTES);
+}
+
+static void append(struct member *m)
+{
+    if (m->leads) send_to_peers(m, m->batch, m->batch_len);
+    write_log(m, m->batch_len);
     m->batch_len = 0;
     const struct frame synced = {FRAME_SYNCED, sizeof synced, m->appended};
     if (!m->leads) send_to_peers(m, &synced, sizeof synced);
@@ -118,20 +143,16 @@ static void deliver(struct member *m)
     m->delivered = m->committed;
 }
 
-_Noreturn static void serve(struct member *m, const char *dir)
+_Noreturn static void serve(struct member *m)
 {
     struct pollfd fds[LINKS_MAX];
-    char path[PATH_MAX];
-    (void)snprintf(path, sizeof path, "%s/floor.%d", dir, (int)getpid());
-    const int log = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-    if (log < 0) tool_fail("cannot create a file in --dir");
     for (size_t i = 0; i < m->link_count; i++)
         fds[i] = (struct pollfd){m->links[i].fd, POLLIN, 0};
     while (poll(fds, m->link_count, -1) > 0) {
         for (size_t i = 0; i < m->link_count; i++) {
             if (fds[i].revents != 0) receive(m, &m->links[i]);
         }
-        if (m->batch_len > 0) append(m, log);
+        if (m->batch_len > 0) append(m);
         if (m->committed > m->delivered) deliver(m);
     }
     tool_fail("cannot poll");
@@ -203,14 +224,14 @@ static void load(struct pollfd *fds, const struct objects *objects, uint64_t rat
     }
 }
 
-static void start_member(struct member *m, const char *dir, const struct pollfd *clients)
+static void start_member(struct member *m, const struct pollfd *clients)
 {
     const pid_t pid = fork();
     if (pid < 0) tool_fail("cannot fork");
     if (pid > 0) return;
     for (size_t i = 0; i < OBJECT_CLIENTS; i++)
         (void)close(clients[i].fd); /* the member ends when the clients do */
-    serve(m, dir);
+    serve(m);
 }
 
 int main(int argc, char **argv)
@@ -238,8 +259,10 @@ int main(int argc, char **argv)
     }
     for (size_t i = 0; i < OBJECT_CLIENTS; i++)
         clients[i] = (struct pollfd){connect_to(&members[i % size]), POLLIN, 0};
-    for (size_t i = 0; i < size; i++)
-        start_member(&members[i], dir, clients);
+    for (size_t i = 0; i < size; i++) {
+        create_log(&members[i], dir, i);
+        start_member(&members[i], clients);
+    }
     load(clients, objects, rate, count);
     for (size_t i = 0; i < OBJECT_CLIENTS; i++)
         (void)close(clients[i].fd);

@@ -17,6 +17,8 @@ from lib.server import BUILD, ENV, PROGRAMS, TOP, Fault, Job, MemoryWatch, end_a
 
 FIXTURE = os.path.join(TOP, "test/bench/kubernetes.pb.xz")
 RATE = int(ENV("KUBE_RATE", "1000"))
+# By members. Three of upstream's fall behind at RATE on two cores, and then batch more.
+RATES = {1: RATE, 3: int(ENV("KUBE_RATE", "300"))}
 POD_BYTES = 7762  # on average
 LISTS = {"pages": "--limit 500", "stream": "--stream 1", "keys_only": "--keys-only 1",
          "keys_only_stream": "--keys-only 1 --stream 1"}
@@ -96,8 +98,8 @@ def scratch():
 
 
 def floor(size, seconds):
-    writes = int(RATE * seconds)
-    options = f"--members {size} --rate {RATE} --count {writes}".split()
+    writes = int(RATES[size] * seconds)
+    options = f"--members {size} --rate {RATES[size]} --count {writes}".split()
     with scratch() as folder:
         device = device_bytes(folder)
         seen = Job([tool("kube_floor"), "--objects", f"{folder}/objects", "--dir", folder,
@@ -112,6 +114,7 @@ class Cluster:
 
     def __init__(self, side, folder, size, pods, encrypted=False, flags=()):
         self.group, self.pods = Group(side, PROGRAMS[side], folder, size, flags=flags), pods
+        self.rate = RATES[size]
         self.command = [tool("kube_write"), "--objects", f"{folder}/objects", "--pods", str(pods),
                         "--state", f"{folder}/state", "--encrypted", str(int(encrypted)),
                         "--ports", ",".join(str(m.port) for m in self.group.members)]
@@ -130,7 +133,7 @@ class Cluster:
 
     def interval(self, seconds):
         """Runs the load with one compaction. The first after the pods' creation removes nothing."""
-        return self.begin(RATE, seconds, seconds).result()
+        return self.begin(self.rate, seconds, seconds).result()
 
     def list(self, name):
         """Returns the milliseconds of a list, and those of the members' CPU time."""
@@ -143,14 +146,14 @@ class Cluster:
     def run(self, seconds, compact_s, jobs):
         """Runs the load for at least `seconds`, and each of the jobs once, evenly spaced."""
         meter = Meter(self.group)
-        load, began = self.begin(RATE, 10**6, compact_s), time.monotonic()
+        load, began = self.begin(self.rate, 10**6, compact_s), time.monotonic()
         try:
             for turn, job in enumerate((*jobs, lambda: None), 1):
                 time.sleep(max(began + seconds * turn / (len(jobs) + 1) - time.monotonic(), 0))
                 job()
         finally:
             result = load.finish()
-        if self.group.side == "ours":  # on two cores, three of upstream's members time out
+        if self.group.side == "ours":  # the peer's failures are reported as a figure
             self.checked(result)
         return meter.per_write(result["requests"]) | {
             name: result[name]
