@@ -1,3 +1,5 @@
+SHIM_C += $(scenario_DIR)/counts.c
+
 # The suite `sanitized` repeats scenarios.
 SUITES += sanitized
 sanitized_COMMAND = $(scenario_DIR)/sanitized
