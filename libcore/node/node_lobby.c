@@ -203,7 +203,10 @@ static size_t obstacle(const struct node_lobby *l)
     static const enum node_rejoin_verdict order[] = {NODE_REJOIN_PLAIN,   NODE_REJOIN_OTHER_FLAGS,
                                                      NODE_REJOIN_FOLLOWS, NODE_REJOIN_SILENT,
                                                      NODE_REJOIN_LOST,    NODE_REJOIN_EMPTY};
+    /* Other flags matter only for a founding, so a running member says more to one that has run. */
+    const bool founds = !l->question.lost;
     for (size_t k = 0; k < sizeof order / sizeof *order; k++) {
+        if (order[k] == NODE_REJOIN_OTHER_FLAGS && !founds) continue;
         for (size_t i = 0; i < l->opts.peer_count; i++) {
             if (l->answers[i].verdict == order[k]) return i;
         }

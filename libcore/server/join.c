@@ -131,10 +131,23 @@ static const struct member *await_local(struct joiner *j, const struct member *r
     }
 }
 
+/* A wiped member's --initial-cluster is often outdated, but correcting it would not help. */
+static int check_own_urls_unused(const struct joiner *j, struct errmsg *em)
+{
+    for (const struct member *m = j->local.members; m < j->local.members + j->local.count; m++) {
+        for (size_t i = 0; m->id == j->local.own_id && i < j->remote_count; i++) {
+            if (same_urls(m, &j->remote[i])) return check_not_wiped(j, j->remote[i].id, em);
+        }
+    }
+    return 0;
+}
+
 /* Pairs the cluster's members with those of --initial-cluster, and so finds this member's ID. */
 static int match_members(struct joiner *j, struct errmsg *em)
 {
     const char *advice = "use the --initial-cluster that `etcd-ctl member add` printed";
+    const int wiped = check_own_urls_unused(j, em);
+    if (wiped < 0) return wiped;
     if (j->remote_count != j->local.count) {
         errmsg_set(em,
                    "error validating peerURLs: member count is unequal (the cluster has %zu, "

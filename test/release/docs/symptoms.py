@@ -14,7 +14,8 @@ BRIEF = "etcd-ctl --command-timeout 5s"
 STARTS = (
     (f"{EMPTY} etcd-server", "has already been bootstrapped"),
     (f"{EMPTY} ETCD_INITIAL_CLUSTER_STATE=existing "
-     f"ETCD_INITIAL_CLUSTER=a=https://{A}:2380,c=https://{C}:2380 etcd-server",
+     f"ETCD_INITIAL_ADVERTISE_PEER_URLS=https://{C}:2390 "
+     f"ETCD_INITIAL_CLUSTER=a=https://{A}:2380,c=https://{C}:2390 etcd-server",
      "error validating peerURLs"),
     (f"{EMPTY} ETCD_INITIAL_CLUSTER=c=https://{A}:2380,c=https://{C}:2380 etcd-server",
      "times in --initial-cluster"),

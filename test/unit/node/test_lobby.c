@@ -80,6 +80,14 @@ static void nobody_founds_with_old_data_or_the_state_existing(void **state)
     assert_int_equal(hear(founder(), EMPTY).action, NODE_LOBBY_JOIN);
 }
 
+static void other_flags_explain_only_a_founding_that_waits(void **state)
+{
+    const struct node_rejoin_answer other = {.verdict = NODE_REJOIN_OTHER_FLAGS};
+    assert_int_equal(hear(other, founder()).reason, NODE_REJOIN_OTHER_FLAGS);
+    enter(OWN_ID, true);
+    assert_int_equal(hear(other, founder()).reason, NODE_REJOIN_FOLLOWS);
+}
+
 static void a_survivor_is_not_forgotten(void **state)
 {
     assert_int_equal(hear(running(NODE_REJOIN_FOLLOWS, OWN_ID, true), EMPTY).action,
@@ -200,6 +208,7 @@ int main(void)
         CASE(only_the_process_that_saw_the_founding_keeps_its_id),
         CASE(the_leader_of_the_highest_term_decides),
         CASE(a_leader_outside_the_list_is_asked),
+        CASE(other_flags_explain_only_a_founding_that_waits),
         CASE(any_member_can_veto_an_id_that_has_run),
         CASE(an_added_member_joins_without_a_leader),
         CASE(the_only_voter_vouches_for_an_addition_to_a_long_list),

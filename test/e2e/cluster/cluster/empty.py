@@ -102,6 +102,17 @@ def the_first_of_two_is_wiped(folder, others=lambda: None):
     expect(start_once_with(second, FORCE).insist("get", "a"), "a\nreal\n")
 
 
+def the_second_is_wiped(folder):
+    """Its --initial-cluster is from before the third member."""
+    cluster, first = grown(folder, *QUICK_ELECTIONS)
+    second = cluster[1]
+    first.insist("get", "a")
+    wipe(second)
+    second.initial_cluster = ",".join(f"{m.name}={m.peer_url}" for m in (first, second))
+    expect(second.spawn().child.wait(DEADLINE_S), 1)
+    expect_in("has already been bootstrapped", second.log())
+
+
 def cover(member):
     """Its volume appears while it runs."""
     os.rename(member.data, f"{member.data}.beneath")
@@ -297,6 +308,7 @@ def register(tap):
     tap.case("empty: the volume of the first member is late", its_volume_is_late)
     tap.case("empty: two return empty, then their volumes", two_return_empty, the_volumes_return)
     tap.case("empty: a forced copy stops the others", a_forced_copy_without_its_history)
+    tap.case("empty: the second member of a grown cluster is wiped", the_second_is_wiped)
     tap.case("empty: the first of two is wiped", the_first_of_two_is_wiped)
     tap.case("empty: a forced member stops a restore of the others",
              the_removed_are_restored_beside_a_forced_member)
