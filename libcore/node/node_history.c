@@ -59,8 +59,10 @@ enum node_divergence node_divergence(const struct node_status *status)
 static bool tells_of_removal(const struct node_status *status, const struct node_contact *contact)
 {
     if (contact->holding.written && !node_holding(&status->history.holding).written) return false;
-    return node_history(status).origin == NODE__FORCED_ORIGIN ||
-           (contact->history.branch == 0 && atomic_load(&status->sole_voter));
+    const uint64_t origin = node_history(status).origin;
+    if (origin == NODE__FORCED_ORIGIN) return true;
+    return atomic_load(&status->sole_voter) &&
+           (origin == NODE__INHERITED_ORIGIN || contact->history.branch == 0);
 }
 
 /* A request of a removed member gets no further than the news of its removal. */

@@ -8,6 +8,8 @@
 struct node__reporter;
 struct node_apply;
 
+/* The origin of a cluster in which no member saw the beginning, or has kept the record of it. */
+enum { NODE__INHERITED_ORIGIN = 1 };
 /* The origin of a member that was forced without a history, and so cannot tell its former peers by
  * theirs. */
 enum { NODE__FORCED_ORIGIN = 2 };

@@ -8,7 +8,7 @@
 enum { FORGET_AFTER = 5 }; /* election timeouts */
 
 /* Of a cluster in which no member saw the beginning, because other software ran it then. */
-static const struct node_history INHERITED = {1, 1};
+static const struct node_history INHERITED = {NODE__INHERITED_ORIGIN, 1};
 
 static bool is_whole(struct node_history h)
 {

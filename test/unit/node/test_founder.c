@@ -184,6 +184,18 @@ static void a_sole_voter_tells_a_history_that_has_not_begun_of_a_removal(void **
     assert_false(node_admits(&w->status, &restored));
 }
 
+static void a_sole_voter_that_has_lost_its_history_still_tells_of_a_removal(void **state)
+{
+    struct node_contact removed = FOLLOWER;
+    removed.removed = true;
+    write_a_key();
+    disk.history = (struct node_history){0, 0};
+    restart((struct node_history_start){.had_others = true});
+    pass(E);
+    assert_false(node_admits(&w->status, &FOLLOWER));
+    assert_true(node_admits(&w->status, &removed));
+}
+
 #define CASE(name) cmocka_unit_test_setup_teardown(name, found, end)
 
 int main(void)
@@ -192,6 +204,7 @@ int main(void)
         CASE(only_the_founding_start_listens),
         CASE(a_follower_stops_an_empty_founder_while_it_calls),
         CASE(a_sole_voter_tells_a_history_that_has_not_begun_of_a_removal),
+        CASE(a_sole_voter_that_has_lost_its_history_still_tells_of_a_removal),
         CASE(a_leader_stops_it_until_it_is_forced),
         CASE(without_a_write_it_yields_at_any_age),
         CASE(with_a_write_it_yields_while_it_is_young),
