@@ -10,6 +10,7 @@ from recoveries import STAGE
 from volume import delete, read_tree, write_tree
 
 EMPTYING = {"wipe", "unmount", "no-wal", "rewind"}
+PARTIAL = {"no-wal", "no-snap", "no-db", "old-wal", "old-snap"}
 FORGETTING = EMPTYING | {"old-wal", "restore"}
 
 
@@ -28,7 +29,7 @@ def has_forgotten(fleet, machine):
 
 
 def has_unmatched_parts(_fleet, machine):
-    return machine.suffered & {"no-wal", "no-snap", "no-db", "old-wal", "old-snap"}
+    return machine.suffered & PARTIAL
 
 
 def has_other_lineage(fleet, machine):
@@ -84,11 +85,24 @@ def has_lost_key(fleet, machine):
     return "wide" in machine.suffered and lacks_donor(fleet, machine) and can_be_rescued(machine)
 
 
+def can_vote(machine):
+    """Not if an action has left it with outdated or incomplete files, and it has noticed that."""
+    return has_data(machine) and not (
+        machine.suffered & (FORGETTING | PARTIAL) and not machine.api(1).term()
+        and "this member's data cannot be used" in machine.log(runs=2))
+
+
 def has_lost_majority(fleet, machine):
-    """It may have voted under its ID, and too few are left to give it another."""
-    holders = [m for m in fleet.members() if has_data(m)]
-    return machine not in holders and 2 * len(holders) <= len(fleet.members()) and \
-        not any("restore" in m.suffered for m in holders)
+    """It may have voted under its ID, and too few are left to give it another.
+
+    Nobody has voted in a restored cluster that has yet to begin.
+    """
+    voters = [m for m in fleet.members() if can_vote(m)]
+    if voters and all("restore" in m.suffered and not m.lineage() for m in voters):
+        return False
+    return machine not in voters and all(
+        2 * sum(not m.is_foreign_to(voter) for m in voters) <= len(fleet.members())
+        for voter in voters)
 
 
 RULES = [

@@ -62,7 +62,8 @@ class Machine:
         return None
 
     def is_foreign_to(self, other):
-        return len({self.lineage(), other.lineage()} - {None}) == 2
+        own, others = self.lineage(), other.lineage()
+        return own != others if own and others else self.restored_beside != other.restored_beside
 
     def places(self, top=None):
         top = top or self.volume.path
