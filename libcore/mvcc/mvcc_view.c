@@ -94,6 +94,7 @@ static int view_open_hash(struct mvcc *m, int64_t rev, struct mvcc_view *out)
         rc = rev > v.current ? E_FUTURE_REV : rev > 0 && rev < v.compacted ? E_COMPACTED : 0;
     if (rc < 0) {
         mvcc__pin_drop(v.pin);
+        mvcc__pair_unref(v.pair);
         return rc;
     }
     *out = v;

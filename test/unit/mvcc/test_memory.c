@@ -83,6 +83,8 @@ static int read_all(struct rig *r)
     mvcc_range_deinit(&range);
     mvcc_view_close(&v);
     struct mvcc_hash h;
+    AGAIN(rc, mvcc_hash_open(r->k.m, INT64_MAX, &h));
+    assert_int_equal(rc, E_FUTURE_REV);
     AGAIN(rc, mvcc_hash_open(r->k.m, 0, &h));
     assert_int_equal(rc, 0);
     do {
