@@ -13,7 +13,7 @@
 
 enum {
     SPARE_BYTES_MIN = 128 * 1024,
-    SPARES_BYTES_MAX = 16 * 1024 * 1024,
+    SPARES_BYTES_MAX = 8 * 1024 * 1024,
     SPARE_TICKS_MAX = 3 /* then an unused block goes to the heap */
 };
 

@@ -17,6 +17,7 @@ enum {
     COPIED_PER_SLICE_BYTES = GRPC_PULL_BYTES, /* as much as a round of the loop sends */
     ROWS_KEPT_MAX = 2 * MVCC_SLICE_KEYS,      /* a shorter answer needs no second walk */
     COPIED_BYTES_MAX = 8 * 1024 * 1024,
+    COPY_STEP_BYTES = 1024 * 1024, /* chunks of one size get the same memory again */
     ROWS_SHED_MIN = 4 * ROWS_KEPT_MAX,
     SORT_STEPS_PER_JOB = 32, /* a few milliseconds */
     STEPS_PER_PULL = 8       /* walks that find no row, before what was found is sent */
@@ -194,7 +195,8 @@ void rpc__range_begin(struct rpc_range *r)
     if (!e->copies) return;
     /* A copy that grows by doubling is moved several times, and leaves holes in the heap. */
     ASSERT(e->copy.cap == 0 && (e->row_bytes == 0 || r->opts.limit >= 0));
-    const uint64_t bytes = e->row_bytes * (uint64_t)r->opts.limit / 4 * 5;
+    uint64_t bytes = e->row_bytes * (uint64_t)r->opts.limit / 4 * 5;
+    if (bytes > COPY_STEP_BYTES) bytes += -bytes % COPY_STEP_BYTES;
     e->copies = e->row_bytes <= BACKEND_PART_BYTES &&
                 r->t->copied_bytes + bytes <= COPIED_BYTES_MAX &&
                 buf_reserve(&e->copy, (size_t)bytes) == 0;
