@@ -402,6 +402,7 @@ static int restore_from(const struct offline_restore *r, struct offline_db *db, 
     struct offline__restore_rows rows;
     int rc = bump_fits(r, latest, em);
     if (rc == 0) rc = offline__restore_rows(r, db, latest, arena, &rows, em);
+    if (rc == E_CORRUPT) (void)scan(db, &latest, em); /* a cursor does not name the page */
     if (rc < 0 || r->dry_run) return rc;
     const struct convert_copy copy = {.from = offline_db_source(db),
                                       .to_bbolt = r->to_bbolt,

@@ -314,6 +314,24 @@ static void a_backup_with_a_key_that_is_no_revision_is_refused(void **state)
     expect_nothing();
 }
 
+static void damage_to_a_backups_members_is_named(void **state)
+{
+    enum { FILE_BYTES_MAX = 1 << 20 };
+    static const char bucket[] = "members_removed"; /* its root's page number follows */
+    static char data[FILE_BYTES_MAX];
+    assert_int_equal(parse("a=http://1.2.3.4:1,b=http://1.2.3.4:2"), 0);
+    FILE *f = fopen(world.store, "r+");
+    assert_non_null(f);
+    const char *name = memmem(data, fread(data, 1, sizeof data, f), bucket, strlen(bucket));
+    assert_non_null(name);
+    assert_int_equal(pwrite(fileno(f), "\xff\xff", 2, name + strlen(bucket) - data), 2);
+    assert_int_equal(restore_both(&os_heap, false), E_CORRUPT);
+    assert_non_null(strstr(world.em.text, "store is damaged: page "));
+    expect_nothing();
+    assert_int_equal(pwrite(fileno(f), name + strlen(bucket), 2, name + strlen(bucket) - data), 2);
+    assert_int_equal(fclose(f), 0);
+}
+
 static int set_up(void **state)
 {
     (void)state;
@@ -358,6 +376,7 @@ int main(void)
         cmocka_unit_test(running_out_of_memory_ends_the_hash),
         cmocka_unit_test(a_second_restore_into_a_directory_is_refused),
         cmocka_unit_test(a_backup_is_bumped_from_its_last_revision),
+        cmocka_unit_test(damage_to_a_backups_members_is_named),
         cmocka_unit_test(a_backup_with_a_key_that_is_no_revision_is_refused),
     };
     return cmocka_run_group_tests(tests, set_up, tear_down);
