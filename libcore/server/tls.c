@@ -210,12 +210,12 @@ int server__put_certificate_expiry(const struct scrape *c, const char *name_of, 
     return each_certificate(&c->s->net.tls, put_expiry, &(struct samples){name_of, out});
 }
 
+/* Peers report their own files. Their connections outlast a rotation, and keep the old date. */
 int server__put_client_expiry(const struct scrape *c, const char *name_of, struct buf *out)
 {
     const struct server_tls *t = &c->s->net.tls;
     int rc = tls_clients_put_expiry(t->client, name_of, "client", now_s(c->s), out);
-    if (rc == 0) rc = tls_clients_put_expiry(t->metrics, name_of, "metrics", now_s(c->s), out);
-    return rc < 0 ? rc : tls_clients_put_expiry(t->peer, name_of, "peer", now_s(c->s), out);
+    return rc < 0 ? rc : tls_clients_put_expiry(t->metrics, name_of, "metrics", now_s(c->s), out);
 }
 
 /* --- contexts --------------------------------------------------------------------------------- */

@@ -26,7 +26,8 @@ struct tls_verdict {
     int error;     /* X509_V_OK, or the X509_V_ERR_... that selects the alert */
     X509 *culprit; /* on an error: one of the given certificates */
     struct errmsg reason;
-    /* Without an error: the soonest expiry in the path. Our own root does not count. */
+    /* Without an error: the soonest expiry in the path, or INT64_MAX. Our own root does not count,
+     * nor does a short-lived certificate before the last tenth of its life. */
     int64_t expires_s;
 };
 

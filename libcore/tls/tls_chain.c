@@ -326,12 +326,21 @@ static bool find_path(struct search *s)
     return false;
 }
 
+/* A short-lived certificate is always near its end. That is news only if its renewal is overdue. */
+static int64_t notable_expiry_s(const X509 *cert, int64_t now_s)
+{
+    enum { SHORT_LIFE_S = 35 * 86400, OVERDUE_SHARE = 10 };
+    char when[TLS_TIME_BYTES];
+    const int64_t end_s = tls__time_text(X509_get0_notAfter(cert), when, sizeof when);
+    const int64_t life_s = end_s - tls__time_text(X509_get0_notBefore(cert), when, sizeof when);
+    return life_s > SHORT_LIFE_S || end_s - now_s < life_s / OVERDUE_SHARE ? end_s : INT64_MAX;
+}
+
 static int64_t path_expires_s(const struct search *s)
 {
-    char when[TLS_TIME_BYTES];
     int64_t soonest_s = INT64_MAX;
     for (int i = 0; i == 0 || i < s->count - 1; i++) {
-        const int64_t at_s = tls__time_text(X509_get0_notAfter(s->path[i]), when, sizeof when);
+        const int64_t at_s = notable_expiry_s(s->path[i], s->o->now_s);
         if (at_s < soonest_s) soonest_s = at_s;
     }
     return soonest_s;

@@ -83,6 +83,7 @@ int tls_clients_put_expiry(struct tls_context *t, const char *name, const char *
     int rc = 0;
     for (size_t i = 0; i < soonest.count && rc == 0; i++) {
         const struct tls_client *c = &soonest.rows[i];
+        if (c->expires_s == INT64_MAX) continue;
         rc = prom_put_count(out, name, PROM_LABELS("listener", listener, "subject", c->subject),
                             (uint64_t)c->expires_s);
     }

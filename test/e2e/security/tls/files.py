@@ -6,8 +6,8 @@ import ssl
 
 from harness import Member, expect, expect_in, until
 from pki import Authority, Identity, openssl, read, write
-from tls_members import (TlsMember, authority, client_context, connect, file_flags, get, identity,
-                         revoked, served)
+from tls_members import (LOOPBACK, TlsMember, authority, client_context, connect, file_flags, get,
+                         identity, revoked, served)
 
 FAILED = "cannot reload files"
 
@@ -178,8 +178,8 @@ def clients_expiry_is_a_metric_and_a_finding(folder):
             text = get(connection, "/metrics")
         return dict(re.findall(name + r'{listener="client",subject="CN=(\w+)"} (\d+)', text))
 
-    middle = Authority(folder, "middle", authority(), days=(-1, 9))
-    old, foreign = authority().issue("app", days=(-1, 5)), identity(by="other")
+    middle = Authority(folder, "middle", authority(), days=(-356, 9))
+    old, foreign = authority().issue("app", days=(-360, 5)), identity(by="other")
     for who, accepted in ((old, True), (middle.issue("below"), True), (foreign, False)):
         expect(bool(served(m.port, client_context(who))), accepted)
     expect(reported(), {"app": str(old.expires), "below": str(middle.own.expires)})
@@ -191,7 +191,24 @@ def clients_expiry_is_a_metric_and_a_finding(folder):
     until(lambda: reported()["app"] == str(new.expires), "the renewed certificate")
 
 
+def certificates_that_are_renewed_in_time_are_no_finding(folder):
+    m = TlsMember(folder)
+    m.add_flags(*m.peer_tls_flags()).start()
+
+    def warns_after(port, name, days):
+        assert served(port, client_context(authority().issue(name, (LOOPBACK,), days=days)))
+        findings = m.ctl("doctor", f"--endpoints={m.url}", check=False).stdout
+        expect_in("certificates", findings)
+        return "a client's certificate" in findings
+
+    expect([warns_after(m.peer_port, "rotated", (-360, 5)), warns_after(m.port, "daily", (0, 1)),
+            warns_after(m.port, "monthly", (-29, 1))], [False, False, True])
+    until(lambda: not warns_after(m.port, "monthly", (0, 30)), "the renewed certificate")
+
+
 def register(tap):
+    tap.case("files: certificates that are renewed in time are no finding",
+             certificates_that_are_renewed_in_time_are_no_finding)
     tap.case("files: clients' expiry is a metric and a finding",
              clients_expiry_is_a_metric_and_a_finding)
     tap.case("files: a bad file at the start is named", bad_files_are_named)
