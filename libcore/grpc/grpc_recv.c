@@ -149,7 +149,9 @@ static void call_message_head(struct grpc_call *call, size_t have)
                     "grpc: received message larger than max (%u vs. %u)", call->in.need,
                     c->opts.recv_bytes_max);
     } else if (have < call->in.need) {
-        if (budget_allows(c, call->in.need))
+        /* Only small ones may pass the line, or the first in it might never find room. */
+        const bool has_turn = c->waiting_count == 0 || call->in.need <= GRPC_STREAM_WINDOW;
+        if (has_turn && budget_allows(c, call->in.need))
             call_reserve(call);
         else
             call_wait(call);

@@ -15,6 +15,10 @@ bool http1_conn_stalled(struct http1_conn *c, uint64_t now_ns, uint64_t patience
 /* Returns how much of the body of an unfinished request is in memory. */
 size_t http1_conn_unfinished_bytes(const struct http1_conn *c);
 
+/* Frees that body, which must not be empty, and ends the connection. Unless a response has begun,
+ * the client gets the gateway's response for E_MEMORY_LIMIT. Not from a handler. */
+void http1_conn_refuse_unfinished(struct http1_conn *c);
+
 /* For the handler of a streamed body: says how much of it the handler is keeping. */
 void http1_keep_unfinished(struct http1_conn *c, size_t bytes);
 

@@ -331,6 +331,29 @@ size_t http1_conn_unfinished_bytes(const struct http1_conn *c)
     return c->state == HTTP1__BODY ? c->body.len : 0;
 }
 
+static void put_memory_refusal(struct http1_conn *c)
+{
+    static const char BODY[] = "{\"code\":8,\"message\":\"etcdserver: memory limit exceeded\"}";
+    const size_t before = c->out.len;
+    int rc = buf_printf(&c->out,
+                        "HTTP/1.1 429 Too Many Requests\r\nContent-Type: application/json\r\n"
+                        "Content-Length: %zu\r\nConnection: close\r\n\r\n%s",
+                        sizeof BODY - 1, BODY);
+    if (rc < 0) c->out.len = before;
+    c->cut_short = rc == 0;
+}
+
+void http1_conn_refuse_unfinished(struct http1_conn *c)
+{
+    ASSERT(!c->feeding && http1_conn_unfinished_bytes(c) > 0);
+    if (c->state == HTTP1__BODY || c->state == HTTP1__ASKED) put_memory_refusal(c);
+    abort_request(c);
+    if (c->state != HTTP1__OVER) http1__move(c, HTTP1__OVER);
+    buf_deinit(&c->body);
+    buf_init(&c->body, c->alloc, c->opts.body_bytes_max);
+    c->kept_bytes = 0;
+}
+
 void http1_keep_unfinished(struct http1_conn *c, size_t bytes)
 {
     c->kept_bytes = bytes;

@@ -143,15 +143,20 @@ static void on_request(void *arg, struct grpc_call *call, const struct grpc_http
     buf_deinit(&request);
 }
 
+static void count_unfinished(struct bridge *b, struct stream *s)
+{
+    b->unfinished_bytes -= s->unfinished_bytes;
+    s->unfinished_bytes = http1_conn_unfinished_bytes(s->http);
+    b->unfinished_bytes += s->unfinished_bytes;
+}
+
 static void feed_chunk(struct bridge *b, struct stream *s, struct bytes piece)
 {
     char line[HTTP1_CHUNK_HEAD_BYTES_MAX];
     feed(b, s, http1_chunk_head(piece.len, line));
     feed(b, s, piece);
     feed(b, s, bytes_str("\r\n"));
-    b->unfinished_bytes -= s->unfinished_bytes;
-    s->unfinished_bytes = http1_conn_unfinished_bytes(s->http);
-    b->unfinished_bytes += s->unfinished_bytes;
+    count_unfinished(b, s);
 }
 
 static void on_body(void *arg, struct grpc_call *call, void *data, struct bytes piece)
@@ -269,6 +274,28 @@ static uint64_t pump(struct bridge *b, struct stream *s)
 size_t bridge_unfinished_bytes(const struct bridge *b)
 {
     return b->unfinished_bytes;
+}
+
+static size_t refuse_above(struct bridge *b, size_t bytes)
+{
+    size_t count = 0;
+    for (struct list *at = b->streams.next; at != &b->streams; at = at->next) {
+        struct stream *s = LIST_OBJECT(at, struct stream, link);
+        if (http1_conn_unfinished_bytes(s->http) > bytes) {
+            http1_conn_refuse_unfinished(s->http);
+            count++;
+        }
+        count_unfinished(b, s);
+    }
+    return count;
+}
+
+size_t bridge_refuse_unfinished(struct bridge *b, size_t bytes)
+{
+    size_t count = 0;
+    for (size_t each = bytes; b->unfinished_bytes > bytes; each /= 2)
+        count += refuse_above(b, each);
+    return count;
 }
 
 uint64_t bridge_pump(struct bridge *b, uint64_t now_ns)

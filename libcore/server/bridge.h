@@ -42,4 +42,8 @@ uint64_t bridge_pump(struct bridge *b, uint64_t now_ns);
 /* Returns how much of the bodies of unfinished requests is in memory. */
 size_t bridge_unfinished_bytes(const struct bridge *b);
 
+/* Refuses unfinished requests, the large ones first, until the rest hold at most `bytes` together.
+ * Returns how many; then there is something to pump. Not from a handler. */
+size_t bridge_refuse_unfinished(struct bridge *b, size_t bytes);
+
 #endif

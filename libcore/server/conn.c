@@ -509,20 +509,22 @@ static bool count_unfinished(struct conn *c)
 }
 
 /* Unfinished requests are limited per connection, so many connections could exhaust memory with
- * them. Returns whether the connection must close, which is how plain HTTP drops them. */
-static bool shed_unfinished(struct conn *c)
+ * them. */
+static void shed_unfinished(struct conn *c)
 {
     const struct rpc_member *m = c->set->member;
-    if (m->shed == NULL || (count_unfinished(c) && atomic_load(m->shed) != RPC_SHED_GROWTH))
-        return false;
+    if (m->shed == NULL || (count_unfinished(c) && atomic_load(m->shed) != RPC_SHED_GROWTH)) return;
     const struct bytes why = bytes_str(err_text(E_MEMORY_LIMIT));
-    const size_t refused =
-        c->grpc != NULL ? grpc_conn_refuse_unfinished(c->grpc, UNFINISHED_BYTES_MAX, why) : 0;
-    const bool closes = unfinished_http_bytes(c) > UNFINISHED_BYTES_MAX;
+    size_t refused = 0;
+    if (c->grpc != NULL) refused += grpc_conn_refuse_unfinished(c->grpc, UNFINISHED_BYTES_MAX, why);
+    if (c->bridge != NULL) refused += bridge_refuse_unfinished(c->bridge, UNFINISHED_BYTES_MAX);
+    if (c->http != NULL && http1_conn_unfinished_bytes(c->http) > UNFINISHED_BYTES_MAX) {
+        http1_conn_refuse_unfinished(c->http);
+        refused++;
+    }
     if (refused > 0) mark_dirty(c);
-    atomic_fetch_add(m->sheds, refused + closes);
+    atomic_fetch_add(m->sheds, refused);
     (void)count_unfinished(c);
-    return closes;
 }
 
 static void on_received(void *arg, struct bytes data)
@@ -530,7 +532,9 @@ static void on_received(void *arg, struct bytes data)
     struct conn *c = arg;
     if (c->discards) return;
     c->in_event = true;
-    after_input(c, feed(c, data) < 0 || shed_unfinished(c));
+    const bool broken = feed(c, data) < 0;
+    if (!broken) shed_unfinished(c);
+    after_input(c, broken);
 }
 
 /* Only an HTTP/1 client may end its side and still wait for a response. */
@@ -668,7 +672,8 @@ void conn_set_shed_stalled(struct conn_set *s)
         if (c->grpc != NULL && grpc_conn_reset_stalled(c->grpc, now, STALLED_MS * 1000000ULL) > 0)
             mark_dirty(c);
         bool stalled = c->http != NULL && http1_conn_stalled(c->http, now, STALLED_MS * 1000000ULL);
-        if (stalled || shed_unfinished(c)) conn_close(c);
+        shed_unfinished(c);
+        if (stalled) conn_close(c);
     }
 }
 

@@ -1,13 +1,16 @@
 """Large writes under --memory-limit, and its value `auto`."""
+import json
 import os
 import re
+import socket
 import subprocess
 from pathlib import Path
 
 from cluster import Cluster
 from harness import Member, Skip, expect, expect_in, until
-from kit import MIB, flood, noise
+from kit import KIB, MIB, flood, noise
 from raw import KV, Raw, message
+from tls_members import DATA, WINDOW_UPDATE, Http2, TlsMember, curl, identity
 
 LIMIT = "--memory-limit=64MiB"
 REFUSED = "etcd_server_memory_refused_total"
@@ -21,6 +24,41 @@ def a_write_that_cannot_fit_is_refused(folder):
     expect(m.metric(REFUSED), 1)
     for _ in range(6):  # together they exceed what may be in flight
         m.insist(longest, "put", "large", input="v" * (4 * MIB))
+
+
+def a_json_upload_that_cannot_fit_gets_the_error(folder):
+    m = TlsMember(folder, LIMIT, f"--max-request-bytes={30 * MIB}").start()
+    body = json.dumps({"key": "YQ==", "value": "A" * (30 * MIB)})
+    error = '{"code":8,"message":"etcdserver: memory limit exceeded"}'
+    done = curl(identity(), "--http1.1", "-w%{http_code}", "-d@-", f"{m.url}/v3/kv/put", input=body)
+    expect(done.stdout, error + "429", done.stderr)
+
+    client = Http2(m.port)
+    client.connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    client.begin(1, "/v3/kv/put", "application/json")
+    kind, window = None, 65535
+    while kind != DATA:
+        while window >= 16 * KIB:
+            client.send(DATA, b" " * (16 * KIB), 1)
+            window -= 16 * KIB
+        kind, stream, payload = client.frame()
+        window += int.from_bytes(payload, "big") if (kind, stream) == (WINDOW_UPDATE, 1) else 0
+    expect(payload.decode(), error)
+    client.call(3, KV + "Range", message((1, "a")))
+    until(lambda: client.frame()[:2] == (DATA, 3), "a response on the same connection")
+
+
+def large_requests_are_received_in_turn(folder):
+    """The connection has room for 2 MiB, so the third request would fit beside the first."""
+    client = Http2(TlsMember(folder, LIMIT).start().port)
+    for stream, size in ((1, MIB), (3, MIB * 3 // 2), (5, MIB * 3 // 4)):
+        client.begin(stream, KV + "Put", "application/grpc")
+        client.send(DATA, b"\0" + size.to_bytes(4, "big"), stream)
+    invited = (stream for kind, stream, _ in iter(client.frame, None)
+               if kind == WINDOW_UPDATE and stream != 0)
+    for stream in (1, 3, 5):
+        expect(next(invited), stream)
+        client.send(DATA, b"", stream, flags=1)
 
 
 def tiny_puts_pass_a_flood(folder, size, *shape):
@@ -65,6 +103,9 @@ def auto_takes_a_share_of_the_cgroups_limit(folder):
 
 def register(tap):
     tap.case("memory: a write that cannot fit is refused", a_write_that_cannot_fit_is_refused)
+    tap.case("memory: a JSON upload that cannot fit gets the error",
+             a_json_upload_that_cannot_fit_gets_the_error)
+    tap.case("memory: large requests are received in turn", large_requests_are_received_in_turn)
     tap.case("memory: auto takes a share of the cgroup's limit",
              auto_takes_a_share_of_the_cgroups_limit)
     tap.long_case("memory: an import of large values slows down",
