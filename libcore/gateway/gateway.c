@@ -271,7 +271,7 @@ static void on_body_end(void *arg, struct http1_conn *conn)
 static void on_eof(void *arg, struct http1_conn *conn)
 {
     struct gateway_exchange *x = http1_conn_data(conn);
-    if (x != NULL) rpc_local_desert(x->call);
+    if (x != NULL) (void)rpc_local_eof(x->call);
     if (x == NULL || x->route == NULL || !x->route->endless) return;
     gateway__fail(x, GRPC_CANCELED, bytes_str("context canceled"));
     gateway__advance(x);

@@ -42,6 +42,7 @@ struct rpc_local {
     enum grpc_code code;
     struct buf text;
     struct rpc_origin origin;
+    int64_t sent_ns; /* of the last request; 0: none yet */
     bool refused;
     bool has_common_name; /* which may be empty */
     size_t common_name_len;
@@ -310,6 +311,20 @@ void rpc_local_desert(struct rpc_local *l)
     if (l != NULL && l->c != NULL) atomic_store(&l->c->deserted, true);
 }
 
+static int64_t mono_ns(const struct rpc_local *l)
+{
+    const struct clock *clock = l->t->member->clock;
+    return (int64_t)clock->mono_ns(clock->arg);
+}
+
+bool rpc_local_eof(struct rpc_local *l)
+{
+    if (l == NULL || l->sent_ns == 0) return false;
+    const bool gave_up = mono_ns(l) - l->sent_ns >= l->t->member->election_ns / 10;
+    if (gave_up) rpc_local_desert(l);
+    return gave_up;
+}
+
 void rpc_local_wake(struct rpc_local *l)
 {
     mark_ready(l);
@@ -323,6 +338,7 @@ bool rpc_local_sendable(const struct rpc_local *l)
 void rpc_local_send(struct rpc_local *l, struct bytes msg)
 {
     ASSERT(!l->held);
+    l->sent_ns = mono_ns(l);
     if (l->c == NULL) return;
     post_task(l->t);
     rpc__call_message(l->c, msg);

@@ -65,6 +65,11 @@ void rpc_local_close(struct rpc_local *l);
  * nor is repeated after one. A NULL `l` is allowed. */
 void rpc_local_desert(struct rpc_local *l);
 
+/* An HTTP client has ended its side of the connection. Scripts do that right after their request,
+ * and go on waiting. One that has first waited for a tenth of an election timeout has given up:
+ * then this deserts the call, and returns true. A NULL `l` is allowed. */
+bool rpc_local_eof(struct rpc_local *l);
+
 /* Lets `on_ready` run at the end of this round of the loop, whether or not there is news. */
 void rpc_local_wake(struct rpc_local *l);
 

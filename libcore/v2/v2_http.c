@@ -178,8 +178,7 @@ static void on_eof(void *arg, struct http1_conn *conn)
     struct v2 *v = arg;
     struct v2_exchange *x = exchange_of(v, conn);
     if (x != NULL) {
-        x->call.deserted = true;
-        rpc_local_desert(x->call.local);
+        x->call.deserted = rpc_local_eof(x->call.local);
         if (x->serve == v2__serve_wait) v2__wait_end(x);
     } else if (v->opts.next->on_eof != NULL) {
         v->opts.next->on_eof(v->opts.next->arg, conn);

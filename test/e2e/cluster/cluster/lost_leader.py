@@ -4,6 +4,7 @@ The sender's link to the leader is blocked, leadership moves, and the blocked by
 import http.client
 import json
 import os
+import socket
 import subprocess
 
 from cluster import Cluster, release, upstream
@@ -24,11 +25,16 @@ def begin(member, *arguments):
     return child
 
 
-def begin_http(member, method, path, body):
+def begin_http(member, method, path, body, half_closes=False):
     """Likewise for an HTTP request; returns its connection."""
     pending = member.metric(PENDING)
     connection = http.client.HTTPConnection(member.endpoint, timeout=DEADLINE_S)
+    connection.connect()
+    # Corked, the request and the end of the stream arrive together.
+    connection.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, half_closes)
     connection.request(method, path, body)
+    if half_closes:
+        connection.sock.shutdown(socket.SHUT_WR)
     until(lambda: member.metric(PENDING) > pending, f"{member} proposes")
     return connection
 
@@ -76,8 +82,12 @@ def repeated_unless_canceled(folder):
 def repeated_over_http(folder):
     cluster = block_sender(folder, "--enable-v2")
     _, sender, successor = cluster.members
-    begin_http(sender, "POST", "/v3/kv/put", '{"key":"YQ=="}').close()
-    begin_http(sender, "PUT", "/v2/keys/gone?value=1", "").close()
+    gone = [begin_http(sender, "POST", "/v3/kv/put", '{"key":"YQ=="}'),
+            begin_http(sender, "POST", "/v3/lock/unlock", '{"key":"YQ=="}'),
+            begin_http(sender, "PUT", "/v2/keys/gone?value=1", "")]
+    sender.await_ticks(10)
+    for connection in gone:
+        connection.close()
     calls = [begin_http(sender, "POST", "/v3/kv/put", '{"key":"Yg=="}'),
              begin_http(sender, "POST", "/v3/lock/lock", '{"name":"Yw=="}'),
              begin_http(sender, "PUT", "/v2/keys/d?value=1&prevExist=false", "")]
@@ -85,6 +95,16 @@ def repeated_over_http(folder):
     expect([call.getresponse().status for call in calls], [200, 200, 201])
     expect(sender.metric(REPEATED), 3)
     expect(set(versions(cluster)), {1})
+
+
+def repeated_after_a_half_close(folder):
+    cluster = block_sender(folder, "--enable-v2")
+    _, sender, successor = cluster.members
+    calls = [begin_http(sender, "POST", "/v3/kv/put", '{"key":"YQ=="}', half_closes=True),
+             begin_http(sender, "PUT", "/v2/keys/b?value=1&prevExist=false", "", half_closes=True)]
+    cluster.make_leader(successor)
+    cluster.heal()
+    expect([call.getresponse().status for call in calls], [200, 201])
 
 
 def a_leader_that_loses_large_packets(folder):
@@ -111,6 +131,8 @@ def not_repeated_without_the_promise(folder, program):
 def register(tap):
     tap.case("lost leader: a write is repeated, unless it was canceled", repeated_unless_canceled)
     tap.long_case("lost leader: JSON, lock and v2 requests are repeated", repeated_over_http)
+    tap.long_case("lost leader: requests are repeated for a client that half-closes",
+                  repeated_after_a_half_close)
     tap.long_case("lost leader: it steps down if its links lose large packets",
                   a_leader_that_loses_large_packets)
     for name, program in (("upstream", upstream), ("0.2.0", lambda: release("0.2.0"))):
