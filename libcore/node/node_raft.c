@@ -140,8 +140,10 @@ static void on_persist(struct node_raft *n, struct raft_persist *p)
     }
     if (p->ack_count == 0) return;
     size_t bytes = 0;
-    for (size_t i = 0; i < p->entry_count; i++)
+    for (size_t i = 0; i < p->entry_count; i++) {
         bytes += rcbuf_bytes(p->entries[i].data).len;
+        node__yield_allow(n, rcbuf_bytes(p->entries[i].data).len);
+    }
     n->condition.unsynced_bytes += bytes;
     n->condition.tick_bytes += bytes;
     n->tickets[n->ticket_at.end++] =

@@ -12,6 +12,7 @@ enum {
     STANDS_STILL_FOR = 2,
     REST_FOR = 5,
 
+    LINK_BYTE_NS = 7000, /* that a link may take for each byte of one entry: about 1 Mbit/s */
     DOUBLINGS_MAX = 4,
     SERIES_ENDS_AFTER = 3 /* pauses */
 };
@@ -98,10 +99,22 @@ static void watch_commit(struct node_raft *n, const struct raft_status *st)
     t->count++;
 }
 
+/* One large entry stops the commit index on links that are fast enough for the load. An election
+ * would discard the part that was sent, and its write would time out. */
+void node__yield_allow(struct node_raft *n, size_t bytes)
+{
+    struct node__yielding *y = &n->yielding;
+    const int64_t needed_ns = (int64_t)bytes * LINK_BYTE_NS;
+    const int64_t allowed_ns = needed_ns < n->timeout_ns ? needed_ns : n->timeout_ns;
+    if (allowed_ns < y->allowed_ns / 2 && n->now_ns < y->allowed_until_ns) return;
+    if (allowed_ns > y->allowed_ns || n->now_ns >= y->allowed_until_ns) y->allowed_ns = allowed_ns;
+    y->allowed_until_ns = n->now_ns + n->timeout_ns;
+}
+
 static bool is_stuck(const struct node_raft *n)
 {
     const struct node__slowness *t = &n->yielding.seen;
-    if (t->count == 0) return false;
+    if (t->count == 0 || n->now_ns - t->ends[t->first].at_ns < n->yielding.allowed_ns) return false;
     return n->now_ns - t->moved_ns >= STANDS_STILL_FOR * node__raft_election_ns(n) ||
            n->now_ns - t->ends[t->first].at_ns >= n->timeout_ns / 2;
 }

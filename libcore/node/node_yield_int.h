@@ -26,11 +26,15 @@ struct node__yielding {
     struct node_yield last; /* in the cluster; its age is that at `known_ns` */
     int64_t known_ns;
     int64_t rests_until_ns; /* this member has stepped down, and does not campaign before then */
+    int64_t allowed_ns;     /* for the largest recent entry to reach the followers */
+    int64_t allowed_until_ns;
     struct node__slowness seen;
 };
 
 /* Follows node__condition_tick(). */
 void node__yield_tick(struct node_raft *n);
+/* Takes note of the size of an entry that is appended to the log. */
+void node__yield_allow(struct node_raft *n, size_t bytes);
 /* Returns the last yield that this member knows of, and takes note of one in a report. */
 struct node_yield node__last_yield(const struct node_raft *n);
 void node__yield_hear(struct node_raft *n, struct node_yield yield);

@@ -271,6 +271,26 @@ static void a_leader_that_steps_down_is_isolated_until_it_gets_entries(void **st
     cluster_end();
 }
 
+static void a_large_entry_gets_time_for_its_bytes(void **state)
+{
+    static uint8_t value[640 * 1000];
+    struct peer *first = begin();
+    struct member_client *c = client_free(&first->w);
+    Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
+    Etcdserverpb__InternalRaftRequest req = ETCDSERVERPB__INTERNAL_RAFT_REQUEST__INIT;
+    put.key = (ProtobufCBinaryData){1, value};
+    put.value = (ProtobufCBinaryData){sizeof value, value};
+    req.put = &put;
+    c->maintenance = true;
+    first->throttled = true;
+    (void)member_propose(&first->w, c, member_pack(&first->w, &req, c->waiter.request_id));
+    pass(4 * E);
+    assert_ptr_equal(leader(), first);
+    pass(E);
+    assert_ptr_not_equal(leader(), first);
+    cluster_end();
+}
+
 static void a_throttled_leader_stays_unless_a_majority_reports_sound_disks(void **state)
 {
     for (int fault = 0; fault < 3; fault++) {
@@ -753,6 +773,7 @@ int main(void)
         cmocka_unit_test(a_sync_may_take_longer_for_its_bytes),
         cmocka_unit_test(throttled_leaders_step_down_ever_more_seldom),
         cmocka_unit_test(a_leader_that_steps_down_is_isolated_until_it_gets_entries),
+        cmocka_unit_test(a_large_entry_gets_time_for_its_bytes),
         cmocka_unit_test(a_throttled_leader_stays_unless_a_majority_reports_sound_disks),
         cmocka_unit_test(single_slow_syncs_are_no_reason),
         cmocka_unit_test(nobody_steps_aside_when_all_disks_are_slow),
