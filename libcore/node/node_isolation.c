@@ -65,7 +65,7 @@ bool node_retry_stays(struct node_retries *r, struct node_isolation i, uint64_t 
 {
     const int64_t hold_ns = node_refusal_hold_ns(timeout_ns);
     struct node_retry *slot = slot_of(r, call, now_ns);
-    if (slot == NULL) return false;
+    if (slot == NULL) return !i.others_led;
     const bool stays = now_ns - slot->first_ns >= STAYS_AFTER * hold_ns;
     const int64_t gap_ns = (i.others_led ? RETURNS_WITHIN : CIRCLES_WITHIN) * hold_ns;
     /* A read that stays may wait for two rounds before the next try. */

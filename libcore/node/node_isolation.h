@@ -44,7 +44,8 @@ struct node_retries {
 };
 
 /* Notes a try of `call`, a hash that all its tries share. Returns true if the call keeps coming
- * back, and should wait here like any other client's. A call that finds no slot counts as new. */
+ * back, and should wait here like any other client's. So does one that finds no slot, unless the
+ * others have a leader. */
 bool node_retry_stays(struct node_retries *r, struct node_isolation i, uint64_t call,
                       int64_t now_ns, int64_t timeout_ns);
 

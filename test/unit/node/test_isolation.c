@@ -118,7 +118,7 @@ static void a_call_stays_only_while_it_is_remembered(void **state)
     for (int64_t now_ns = 0; now_ns <= 25; now_ns++) {
         for (uint64_t i = 0; i < 9; i++) { /* one more than share their slots */
             assert_int_equal(node_retry_stays(&r, ALONE, i * NODE_RETRIES_MAX, now_ns, timeout_ns),
-                             now_ns == 25 && i < 8);
+                             now_ns == 25 || i == 8);
         }
     }
     assert_true(node_retry_stays(&r, ALONE, 0, 2 * timeout_ns, timeout_ns));

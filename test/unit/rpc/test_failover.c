@@ -251,6 +251,16 @@ static void renewals_move_unless_the_leader_answers_them(void **state)
     }
 }
 
+static void renewals_with_a_token_stay_while_a_leader_is_known(void **state)
+{
+    isolate(LEFT_OUT);
+    const struct call *c = start(KEEP_ALIVE, GO | WANTS_LEADER | TOKEN, LEASE);
+    pass_ms(E_MS);
+    pass_ms(E_MS);
+    assert_string_equal(c->text, "");
+    answer(0);
+}
+
 static void a_plain_watch_moves_only_if_it_can_resume(void **state)
 {
     const struct call *busy = start(WATCH, GO, WATCH_KEY);
@@ -288,6 +298,7 @@ int main(void)
         CASE(a_call_that_keeps_coming_back_waits_here),
         CASE(every_stream_that_requires_a_leader_ends_without_one),
         CASE(renewals_move_unless_the_leader_answers_them),
+        CASE(renewals_with_a_token_stay_while_a_leader_is_known),
         CASE(a_plain_watch_moves_only_if_it_can_resume),
     };
     return cmocka_run_group_tests_name("rpc/failover", tests, NULL, NULL);
