@@ -12,7 +12,6 @@ enum {
     STANDS_STILL_FOR = 2,
     REST_FOR = 5,
 
-    LINK_BYTE_NS = 7000, /* that a link may take for each byte of one entry: about 1 Mbit/s */
     DOUBLINGS_MAX = 4,
     SERIES_ENDS_AFTER = 3 /* pauses */
 };
@@ -98,6 +97,8 @@ static void watch_commit(struct node_raft *n, const struct raft_status *st)
     t->ends[next] = (struct node__log_end){st->last, n->now_ns};
     t->count++;
 }
+
+enum { LINK_BYTE_NS = 7000 }; /* that a link may take for each byte of one entry: about 1 Mbit/s */
 
 /* One large entry stops the commit index on links that are fast enough for the load. An election
  * would discard the part that was sent, and its write would time out. */
