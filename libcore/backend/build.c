@@ -455,7 +455,7 @@ int backend_build_new(const struct alloc *alloc, const struct disk *disk, struct
     buf_init(&b->last_key, alloc, SIZE_MAX);
     buf_init(&b->group, alloc, GROUP_BYTES_MAX);
     row_writer_init(&b->writer, alloc, encoding);
-    b->writer.dense = true; /* the source may have been, and its copy must fit the same quota */
+    b->writer.dense = true;
     b->block = alloc_new(alloc, BLOCK_BYTES);
     if (b->block == NULL) {
         backend_build_free(b);
@@ -479,6 +479,11 @@ void backend_build_free(struct backend_build *b)
     buf_deinit(&b->group);
     row_writer_deinit(&b->writer);
     alloc_free(b->alloc, b, sizeof *b);
+}
+
+void backend_build_set_dense(struct backend_build *b, bool dense)
+{
+    b->writer.dense = dense;
 }
 
 uint64_t backend_build_bytes(const struct backend_build *b)

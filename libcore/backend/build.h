@@ -28,6 +28,10 @@ int backend_build_new(const struct alloc *alloc, const struct disk *disk, struct
                       enum backend_encoding encoding, struct backend_build **out);
 void backend_build_free(struct backend_build *b); /* NULL is allowed */
 
+/* Chooses how later rows are compressed (row.h). A new builder is dense: its source may have been,
+ * and the copy must fit the same quota. */
+void backend_build_set_dense(struct backend_build *b, bool dense);
+
 /* Adds a row: one table after the other, in any order, keys rising in each, one byte at least.
  * Borrows both spans.
  * Errors: E_CORRUPT rows are out of order, or a key is reserved (row.h);

@@ -207,6 +207,11 @@ int bbolt_stream_put(struct bbolt_stream *s, struct bytes piece, struct errmsg *
     return rc;
 }
 
+uint64_t bbolt_stream_total_bytes(const struct bbolt_stream *s)
+{
+    return s->page_count * s->page_bytes;
+}
+
 size_t bbolt_stream_held_bytes(const struct bbolt_stream *s)
 {
     return s->held.len;

@@ -30,6 +30,9 @@ void bbolt_stream_free(struct bbolt_stream *s); /* NULL is allowed */
  * Errors, after which only the free is left: E_CORRUPT; E_NOMEM; those of `row`. */
 int bbolt_stream_put(struct bbolt_stream *s, struct bytes piece, struct errmsg *em);
 
+/* Returns the size that the file claims. It is known before the first row. */
+uint64_t bbolt_stream_total_bytes(const struct bbolt_stream *s);
+
 /* Returns the number of bytes that wait for the rest of their page. */
 size_t bbolt_stream_held_bytes(const struct bbolt_stream *s);
 

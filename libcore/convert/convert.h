@@ -34,6 +34,7 @@ struct convert_opts {
     const struct bbolt_overlay *overlay;
     size_t overlay_count;
     enum backend_encoding encoding; /* of a new LMDB file */
+    uint64_t dense_bytes;           /* only a larger source is compressed densely */
 };
 
 enum convert_kind {

@@ -116,7 +116,9 @@ int convert__fill_lmdb(const struct convert_copy *c, struct disk_file *file,
     const bool packs = o->crew != NULL && c->encoding == BACKEND_ZSTD && c->from->format != 2;
     int rc = backend_build_new(o->alloc, o->disk, file, packs ? BACKEND_UNCOMPRESSED : c->encoding,
                                &p.build);
-    if (rc == 0 && packs) rc = convert__packer_new(o->crew, p.build, &p.packer);
+    const bool dense = c->from->total_bytes > o->dense_bytes;
+    if (rc == 0) backend_build_set_dense(p.build, dense);
+    if (rc == 0 && packs) rc = convert__packer_new(o->crew, p.build, dense, &p.packer);
     if (rc == 0) rc = convert_scan(c->from, &scan, &why->source);
     if (rc == 0) rc = push_rest(&p);
     if (rc == 0 && packs) rc = convert__packer_flush(p.packer, p.em);

@@ -9,12 +9,16 @@ enum { FILE_MODE = 0600 };
 
 struct target {
     struct backend_build *build;
+    const struct bbolt_stream *stream;
+    uint64_t dense_bytes;
     struct errmsg why;
 };
 
 static int put_row(void *arg, enum table t, struct bytes key, struct bytes value)
 {
     struct target *target = arg;
+    backend_build_set_dense(target->build,
+                            bbolt_stream_total_bytes(target->stream) > target->dense_bytes);
     return backend_build_put(target->build, t, key, value, &target->why);
 }
 
@@ -23,6 +27,7 @@ static int fill(const struct convert_opts *o, struct target *target, convert_pie
     struct bbolt_stream *stream = NULL;
     struct bytes piece;
     int rc = bbolt_stream_new(o->alloc, &stream, put_row, target);
+    target->stream = stream;
     while (rc == 0) {
         rc = next(o->arg, bbolt_stream_held_bytes(stream), &piece);
         if (rc < 0 || piece.len == 0) break;
@@ -39,7 +44,7 @@ int convert_stream_to_lmdb(const struct convert_opts *o, const char *to, struct 
     const unsigned flags = DISK_WRITE | DISK_CREATE | DISK_EXCLUSIVE | DISK_STREAM |
                            (o->paced ? DISK_PACED : 0);
     struct disk_file *file = NULL;
-    struct target target = {.build = NULL};
+    struct target target = {.dense_bytes = o->dense_bytes};
     int rc = o->disk->open(o->disk->arg, to, flags, FILE_MODE, &file);
     if (rc < 0) return wal_fs_fail(em, rc, "create", to);
     rc = backend_build_new(o->alloc, o->disk, file, o->encoding, &target.build);

@@ -126,7 +126,7 @@ int convert__packer_put(struct convert__packer *p, enum table t, struct bytes ke
     return rc < 0 || b->rows.len + b->items.len < BATCH_BYTES ? rc : turn(p, em);
 }
 
-int convert__packer_new(const struct crew *crew, struct backend_build *build,
+int convert__packer_new(const struct crew *crew, struct backend_build *build, bool dense,
                         struct convert__packer **out)
 {
     struct convert__packer *p = alloc_zero(crew->alloc, sizeof *p);
@@ -140,7 +140,7 @@ int convert__packer_new(const struct crew *crew, struct backend_build *build,
         buf_init(&b->rows, crew->alloc, INT32_MAX);
         buf_init(&b->bodies, crew->alloc, INT32_MAX);
         row_writer_init(&b->writer, crew->alloc, BACKEND_ZSTD);
-        b->writer.dense = true; /* as the builder's own */
+        b->writer.dense = dense;
     }
     *out = p;
     return 0;

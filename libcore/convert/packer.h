@@ -9,7 +9,7 @@
 struct convert__packer;
 
 /* Gives `*out`, which borrows both arguments. `build` has BACKEND_UNCOMPRESSED. Errors: E_NOMEM. */
-int convert__packer_new(const struct crew *crew, struct backend_build *build,
+int convert__packer_new(const struct crew *crew, struct backend_build *build, bool dense,
                         struct convert__packer **out);
 
 /* Waits for its threads, and drops the rows that were not flushed. NULL is allowed. */

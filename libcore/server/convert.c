@@ -16,6 +16,7 @@
 #include "preflight/preflight.h"
 #include "server/convert_check.h"
 #include "server/server_int.h"
+#include "server/store_format.h"
 #include "v2/legacy.h"
 
 #define PROGRESS_NS (5 * UINT64_C(1000000000))
@@ -78,7 +79,8 @@ static int convert(struct server *s, bool fresh, struct errmsg *em)
                                           .crew = &os_crew,
                                           .progress = on_progress,
                                           .arg = &c,
-                                          .encoding = server__store_encoding(s)},
+                                          .encoding = server__store_encoding(s),
+                                          .dense_bytes = server__dense_bytes(s)},
                                  .dir = &s->dir};
     struct convert_result result = {.bytes = 0};
     bool changed = false;
@@ -101,8 +103,10 @@ static int convert(struct server *s, bool fresh, struct errmsg *em)
 static int convert_received(void *arg, const char *from, const char *to, struct errmsg *em)
 {
     struct server *s = arg;
-    const struct convert_opts o = {
-        .disk = s->disk, .alloc = s->alloc, .encoding = server__store_encoding(s)};
+    const struct convert_opts o = {.disk = s->disk,
+                                   .alloc = s->alloc,
+                                   .encoding = server__store_encoding(s),
+                                   .dense_bytes = server__dense_bytes(s)};
     enum convert_kind kind = CONVERT_OTHER;
     int rc = server__convert_check(s, from, em);
     if (rc == 0) rc = convert_kind(s->disk, from, &kind, em);

@@ -9,6 +9,7 @@
 #include "os/disk.h"
 #include "server/role.h"
 #include "server/server_int.h"
+#include "server/store_format.h"
 
 enum {
     SHRINK_BYTES = 4 << 20,                         /* of a discarded file, in one step */
@@ -85,7 +86,8 @@ static int build_store(struct receiver *r)
                                    .paced = s->install.files.paced,
                                    .progress = on_converted,
                                    .arg = r,
-                                   .encoding = server__store_encoding(s)};
+                                   .encoding = server__store_encoding(s),
+                                   .dense_bytes = server__dense_bytes(s)};
     struct storage_incoming *files = &s->install.files;
     const bool streams = bbolt_lists_contents(buf_bytes(&r->head));
     int rc = streams ? convert_stream_to_lmdb(&o, files->store, &r->em, next_piece)

@@ -9,6 +9,7 @@
 #include "node/node_repair.h"
 #include "server/role.h"
 #include "server/server_int.h"
+#include "server/store_format.h"
 
 #define SECOND_NS    UINT64_C(1000000000)
 #define PAUSE_NS_MAX (600 * SECOND_NS)
@@ -18,6 +19,13 @@ enum backend_encoding server__store_encoding(const struct server *s)
 {
     if (s->config->store_format == 1) return BACKEND_FORMAT_1;
     return strcmp(s->config->store_compression, "none") == 0 ? BACKEND_UNCOMPRESSED : BACKEND_ZSTD;
+}
+
+uint64_t server__dense_bytes(const struct server *s)
+{
+    const int64_t quota = s->config->quota_backend_bytes;
+    if (quota < 0) return UINT64_MAX;
+    return (quota > 0 ? (uint64_t)quota : APPLY_QUOTA_BYTES_DEFAULT) / 2;
 }
 
 static void on_damage(struct server *s, struct call_item *call)

@@ -7,6 +7,7 @@
 #include "base/limits.h"
 #include "server/load.h"
 #include "server/role.h"
+#include "server/store_format.h"
 
 /* How often what is left of long leases is replicated, as upstream. */
 #define CHECKPOINT_NS INT64_C(300000000000)
@@ -89,7 +90,7 @@ static int open_and_load(struct server *s, const char *path, bool create, struct
                                   .path = path,
                                   .create = create,
                                   .map_bytes = backend_map_bytes(quota_bytes),
-                                  .dense_bytes = quota < 0 ? 0 : quota_bytes / 2,
+                                  .dense_bytes = server__dense_bytes(s),
                                   .walk = {.row = on_row,
                                            .revision = on_revision,
                                            .end = on_end,

@@ -289,7 +289,7 @@ static void a_crew_writes_the_same_store(void **state)
 }
 
 /* Its source may have been dense, and have filled the quota. */
-static void a_small_store_is_compressed_densely_too(void **state)
+static void a_store_is_dense_unless_it_is_known_to_fit(void **state)
 {
     (void)state;
     struct world w;
@@ -301,6 +301,14 @@ static void a_small_store_is_compressed_densely_too(void **state)
     free(simdisk_get_file(w.disk, "b", &plain_bytes));
     free(simdisk_get_file(w.disk, "a", &bytes));
     assert_in_range(bytes, 1, plain_bytes / 8 * 7);
+    const struct crew crew = {w.o.alloc, one_core, start_late, join_late};
+    w.o.dense_bytes = plain_bytes;
+    assert_int_equal(convert_to_lmdb(&w.o, "b", "light", NULL, &w.em), 0);
+    free(simdisk_get_file(w.disk, "light", &bytes));
+    assert_true(bytes > plain_bytes / 8 * 7);
+    w.o.crew = &crew;
+    assert_int_equal(convert_to_lmdb(&w.o, "b", "together", NULL, &w.em), 0);
+    expect_same_file(&w, "light", "together");
     world_deinit(&w);
 }
 
@@ -462,7 +470,7 @@ int main(void)
         cmocka_unit_test(random_stores_go_there_and_back),
         cmocka_unit_test(both_kinds_have_one_hash_with_long_keys),
         cmocka_unit_test(a_crew_writes_the_same_store),
-        cmocka_unit_test(a_small_store_is_compressed_densely_too),
+        cmocka_unit_test(a_store_is_dense_unless_it_is_known_to_fit),
         cmocka_unit_test(rows_laid_over_replace_add_and_remove),
         cmocka_unit_test(kinds_are_told_apart),
         cmocka_unit_test(who_watches_may_stop_it),

@@ -27,10 +27,13 @@ static int rewind_table(void *arg, size_t bucket, struct errmsg *em)
     return 0;
 }
 
+/* A KeyValue that has only its value. */
+static uint8_t text[LONG_VALUE_BYTES] = {5 << 3 | 2, 0x80 | (LONG_VALUE_BYTES - 3) % 128,
+                                         (LONG_VALUE_BYTES - 3) / 128};
+
 /* Some tables are empty, most are inline and need several root pages, and some have pages. */
 static int next_row(void *arg, struct bytes *key, struct bytes *value, struct errmsg *em)
 {
-    static const uint8_t text[LONG_VALUE_BYTES] = "value";
     struct sent *f = arg;
     size_t rows = f->table == TABLE_LEASE ? 40 : (size_t)f->table % 5;
     if (f->row == (f->table == TABLE_KEY ? f->key_rows : rows)) return E_NOTFOUND;
@@ -104,6 +107,26 @@ static void every_cut_gives_the_same_store(void **state)
         expect_digest(&w, "to", CONVERT_LMDB, &f->digest);
     }
     assert_in_range(f->unwritten_bytes_max, LONG_VALUE_BYTES, LONG_VALUE_BYTES + 2 * PAGE);
+    free(f);
+    world_deinit(&w);
+}
+
+static void only_a_large_file_is_compressed_densely(void **state)
+{
+    struct world w;
+    struct prng p;
+    size_t bytes[2] = {0, 0};
+    world_init(&w);
+    prng_init(&p, 1);
+    for (size_t i = 3; i < sizeof text; i++) /* only the dense level shrinks this */
+        text[i] = (uint8_t)prng_below(&p, 16);
+    struct sent *f = sent_new(&w, KEY_ROWS, true);
+    for (size_t dense = 0; dense < 2; dense++) {
+        w.o.dense_bytes = f->bytes - dense;
+        assert_int_equal(receive(&w), 0);
+        free(simdisk_get_file(w.disk, "to", &bytes[dense]));
+    }
+    assert_true(bytes[1] < bytes[0]);
     free(f);
     world_deinit(&w);
 }
@@ -269,6 +292,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_cut_gives_the_same_store),
+        cmocka_unit_test(only_a_large_file_is_compressed_densely),
         cmocka_unit_test(the_list_leaves_it_a_bbolt_file),
         cmocka_unit_test(only_an_intact_list_counts),
         cmocka_unit_test(a_file_of_another_length_is_refused),
