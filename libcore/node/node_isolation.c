@@ -61,14 +61,20 @@ static struct node_retry *slot_of(struct node_retries *r, uint64_t call, int64_t
 }
 
 bool node_retry_stays(struct node_retries *r, struct node_isolation i, uint64_t call,
-                      int64_t now_ns, int64_t timeout_ns)
+                      uint64_t client, int64_t now_ns, int64_t timeout_ns)
 {
     const int64_t hold_ns = node_refusal_hold_ns(timeout_ns);
-    struct node_retry *slot = slot_of(r, call, now_ns);
+    struct node_retry *slot = client != 0 ? slot_of(r, client, now_ns) : NULL;
+    if (slot != NULL && slot->until_ns > now_ns) return true;
+    slot = slot_of(r, call, now_ns);
     if (slot == NULL) return !i.others_led;
     const bool stays = now_ns - slot->first_ns >= STAYS_AFTER * hold_ns;
     const int64_t gap_ns = (i.others_led ? RETURNS_WITHIN : CIRCLES_WITHIN) * hold_ns;
     /* A read that stays may wait for two rounds before the next try. */
     slot->until_ns = now_ns + gap_ns + (stays ? 2 * timeout_ns : 0);
+    const bool has_no_choice = stays && i.others_led && !slot->inconclusive;
+    slot->inconclusive |= stays || !i.others_led;
+    slot = has_no_choice && client != 0 ? slot_of(r, client, now_ns) : NULL;
+    if (slot != NULL) slot->until_ns = now_ns + 2 * timeout_ns;
     return stays;
 }

@@ -40,13 +40,15 @@ struct node_retries {
     struct node_retry {
         uint64_t call;
         int64_t first_ns, until_ns;
+        bool inconclusive; /* it may have come back for want of a leader, or after a wait */
     } slots[NODE_RETRIES_MAX];
 };
 
 /* Notes a try of `call`, a hash that all its tries share. Returns true if the call keeps coming
  * back, and should wait here like any other client's. So does one that finds no slot, unless the
- * others have a leader. */
+ * others have a leader. If it kept coming back although they had one, its client has no other
+ * member: for a while, all calls with the same hash `client`, if not 0, then stay at once. */
 bool node_retry_stays(struct node_retries *r, struct node_isolation i, uint64_t call,
-                      int64_t now_ns, int64_t timeout_ns);
+                      uint64_t client, int64_t now_ns, int64_t timeout_ns);
 
 #endif

@@ -88,6 +88,18 @@ void rpc__failover_begin(struct rpc_call *c, const struct rpc_metadata *md)
     rpc__failover_wake(c->t);
 }
 
+/* Returns a hash of the call's connection, or 0 if its deadline leaves ample time for refusals. A
+ * proxy's connection carries the calls of many clients. */
+static uint64_t hurried_client(struct rpc_call *c)
+{
+    char address[RPC_REMOTE_BYTES_MAX];
+    const uint64_t ample_ns = (uint64_t)(rpc__now(c->t) + 2 * timeout_ns(c->t));
+    if (c->failover.client != GRPC_FAILOVER_GO || grpc_call_deadline_ns(c->call) > ample_ns)
+        return 0;
+    rpc__address(c, address); /* a later connection may get the same memory */
+    return map_hash_bytes((uintptr_t)grpc_call_conn(c->call), bytes_str(address));
+}
+
 /* The tries of one call have the same connection, method, request and deadline. */
 void rpc__failover_request(struct rpc_call *c, struct bytes msg)
 {
@@ -101,7 +113,8 @@ void rpc__failover_request(struct rpc_call *c, struct bytes msg)
     uint64_t call = map_hash_u64((uintptr_t)grpc_call_conn(c->call), (uintptr_t)c->method);
     call = map_hash_u64(call, grpc_call_deadline_ns(c->call) >> DEADLINE_SHIFT);
     call = map_hash_bytes(call, msg);
-    if (node_retry_stays(f->retries, rpc__isolation(t), call, rpc__now(t), timeout_ns(t)))
+    if (node_retry_stays(f->retries, rpc__isolation(t), call, hurried_client(c), rpc__now(t),
+                         timeout_ns(t)))
         c->failover.client = GRPC_FAILOVER_NONE;
 }
 

@@ -106,8 +106,8 @@ static void a_call_that_circles_stays_unless_the_others_have_a_leader(void **sta
     static struct node_retries r;
     const struct node_isolation left_out = {.isolated = true, .others_led = true};
     for (int64_t now_ns = 0; now_ns < 50; now_ns += 7) {
-        assert_int_equal(node_retry_stays(&r, ALONE, 1, now_ns, 100), now_ns >= 25);
-        assert_false(node_retry_stays(&r, left_out, 2, now_ns, 100));
+        assert_int_equal(node_retry_stays(&r, ALONE, 1, 0, now_ns, 100), now_ns >= 25);
+        assert_false(node_retry_stays(&r, left_out, 2, 0, now_ns, 100));
     }
 }
 
@@ -117,12 +117,26 @@ static void a_call_stays_only_while_it_is_remembered(void **state)
     const int64_t timeout_ns = 100;
     for (int64_t now_ns = 0; now_ns <= 25; now_ns++) {
         for (uint64_t i = 0; i < 9; i++) { /* one more than share their slots */
-            assert_int_equal(node_retry_stays(&r, ALONE, i * NODE_RETRIES_MAX, now_ns, timeout_ns),
-                             now_ns == 25 || i == 8);
+            assert_int_equal(
+                node_retry_stays(&r, ALONE, i * NODE_RETRIES_MAX, 0, now_ns, timeout_ns),
+                now_ns == 25 || i == 8);
         }
     }
-    assert_true(node_retry_stays(&r, ALONE, 0, 2 * timeout_ns, timeout_ns));
-    assert_false(node_retry_stays(&r, ALONE, 0, 5 * timeout_ns, timeout_ns));
+    assert_true(node_retry_stays(&r, ALONE, 0, 0, 2 * timeout_ns, timeout_ns));
+    assert_false(node_retry_stays(&r, ALONE, 0, 0, 5 * timeout_ns, timeout_ns));
+}
+
+static void a_client_that_has_shown_to_have_no_choice_stays_for_a_while(void **state)
+{
+    static struct node_retries r;
+    const struct node_isolation left_out = {.isolated = true, .others_led = true};
+    for (int64_t now_ns = 0; now_ns <= 25; now_ns++) {
+        (void)node_retry_stays(&r, left_out, 1, 100, now_ns, 100);
+        (void)node_retry_stays(&r, now_ns < 20 ? ALONE : left_out, 2, 200, now_ns, 100);
+    }
+    assert_true(node_retry_stays(&r, left_out, 3, 100, 26, 100));
+    assert_false(node_retry_stays(&r, left_out, 4, 200, 26, 100));
+    assert_false(node_retry_stays(&r, left_out, 5, 100, 225, 100));
 }
 
 int main(void)
@@ -134,6 +148,7 @@ int main(void)
         cmocka_unit_test(a_snapshot_is_progress_while_it_flows),
         cmocka_unit_test(a_call_that_circles_stays_unless_the_others_have_a_leader),
         cmocka_unit_test(a_call_stays_only_while_it_is_remembered),
+        cmocka_unit_test(a_client_that_has_shown_to_have_no_choice_stays_for_a_while),
     };
     return cmocka_run_group_tests_name("node/isolation", tests, NULL, NULL);
 }
