@@ -186,6 +186,27 @@ static void tell_heir(struct node_raft *n, const struct raft_status *st)
     node__out(n, (struct node_raft_output){.kind = NODE_RAFT_SEND, .u.message = m});
 }
 
+bool node__yield_is_recent(const struct node_raft *n)
+{
+    return !pauses_have_passed(n, 1);
+}
+
+/* If all links are slow, the repeated writes delay the responses to each new leader, and the quorum
+ * check would depose one after another. A mark of this term shows that its sender follows. A
+ * response without a context confirms no read. */
+void node__yield_see_proposal(struct node_raft *n, const struct raft_message *m)
+{
+    struct raft_status st;
+    struct raft_progress_status p;
+    if (!node__yield_is_recent(n)) return;
+    raft_status(n->core, &st);
+    if (st.state != RAFT_LEADER || m->log_term != st.hard_state.term) return;
+    if (raft_progress(n->core, m->from, &p) < 0 || p.recent_active) return;
+    const struct raft_message response = {
+        .type = RAFT_MSG_HEARTBEAT_RESP, .from = m->from, .to = st.id, .term = m->log_term};
+    (void)raft_step(n->core, &response); /* without memory, the next proposal counts */
+}
+
 /* --- the whole -------------------------------------------------------------------------------- */
 
 void node__yield_tick(struct node_raft *n)

@@ -35,6 +35,10 @@ struct node__yielding {
 void node__yield_tick(struct node_raft *n);
 /* Takes note of the size of an entry that is appended to the log. */
 void node__yield_allow(struct node_raft *n, size_t bytes);
+/* Returns true during the pause that follows a yield in the cluster. */
+bool node__yield_is_recent(const struct node_raft *n);
+/* Sees each proposal that another member forwards. */
+void node__yield_see_proposal(struct node_raft *n, const struct raft_message *m);
 /* Returns the last yield that this member knows of, and takes note of one in a report. */
 struct node_yield node__last_yield(const struct node_raft *n);
 void node__yield_hear(struct node_raft *n, struct node_yield yield);

@@ -291,6 +291,25 @@ static void a_large_entry_gets_time_for_its_bytes(void **state)
     cluster_end();
 }
 
+static void after_a_yield_marked_proposals_count_for_the_quorum_check(void **state)
+{
+    begin();
+    assert_int_equal(timeouts_led_throttled(200), 2);
+    struct peer *next = elect();
+    pass(E);
+    other(next, 0)->frozen = other(next, 1)->frozen = true;
+    struct raft_message m = {.type = RAFT_MSG_PROP, .from = other(next, 0)->w.id, .to = next->w.id};
+    for (raft_term age = 0; age < 2; age++) {
+        m.log_term = atomic_load(&next->w.status.term) - age;
+        for (int i = 0; i < 3 * E; i++) {
+            assert_int_equal(node_raft_message(next->w.raft, &m), 0);
+            pass(1);
+        }
+        assert_int_equal(atomic_load(&next->w.status.leader), age == 0);
+    }
+    cluster_end();
+}
+
 static void a_throttled_leader_stays_unless_a_majority_reports_sound_disks(void **state)
 {
     for (int fault = 0; fault < 3; fault++) {
@@ -774,6 +793,7 @@ int main(void)
         cmocka_unit_test(throttled_leaders_step_down_ever_more_seldom),
         cmocka_unit_test(a_leader_that_steps_down_is_isolated_until_it_gets_entries),
         cmocka_unit_test(a_large_entry_gets_time_for_its_bytes),
+        cmocka_unit_test(after_a_yield_marked_proposals_count_for_the_quorum_check),
         cmocka_unit_test(a_throttled_leader_stays_unless_a_majority_reports_sound_disks),
         cmocka_unit_test(single_slow_syncs_are_no_reason),
         cmocka_unit_test(nobody_steps_aside_when_all_disks_are_slow),
