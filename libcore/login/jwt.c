@@ -78,6 +78,14 @@ uint64_t login_jwt_generation(const struct login_jwt *j)
 
 /* ---- signing ---- */
 
+bool login_jwt_can_sign(struct login_jwt *j)
+{
+    j->lock.face.read(j->lock.face.arg);
+    bool can_sign = j->key.can_sign;
+    j->lock.face.read_done(j->lock.face.arg);
+    return can_sign;
+}
+
 static int put_part(struct buf *out, const char *separator, struct bytes part)
 {
     size_t room = sodium_base64_encoded_len(part.len, BASE64URL);

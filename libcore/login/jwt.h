@@ -44,7 +44,10 @@ int login_jwt_set_keys(struct login_jwt *j, const struct login_jwt_keys *keys, s
 /* Returns a number that changes with the keys, for callers that remember verified tokens. */
 uint64_t login_jwt_generation(const struct login_jwt *j);
 
-/* Appends a token; `not_before_s` is not written. Errors: E_UNSUPPORTED there is only a public key;
+/* Returns false if there is no private key, or if OpenSSL refuses to sign with it. */
+bool login_jwt_can_sign(struct login_jwt *j);
+
+/* Appends a token; `not_before_s` is not written. Errors: E_UNSUPPORTED the key cannot sign;
  * E_NOMEM, E_TOOBIG. */
 int login_jwt_sign(struct login_jwt *j, struct bytes user, const struct login_claims *claims,
                    struct buf *out);

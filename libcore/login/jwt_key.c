@@ -110,15 +110,10 @@ static int load_pair(const struct login__method *m, const struct login_jwt_keys 
 }
 
 /* OpenSSL checks a key's length against its policy and the padding only when it signs. */
-static int sign_a_trial(const struct login__key *k, struct errmsg *em)
+static bool signs_a_trial(const struct login__key *k)
 {
     struct login__signature signature;
-    if (k->pkey != NULL && login__sign(k, bytes_str("trial"), &signature)) return 0;
-    errmsg_set(em,
-               "OpenSSL cannot sign a %s token with priv-key; use a longer key or another "
-               "sign-method (FIPS mode needs a secret of 14 bytes, or RSA with 2048 bits)",
-               k->method->name);
-    return E_CONFIG;
+    return login__sign(k, bytes_str("trial"), &signature);
 }
 
 int login__key_load(const struct login__method *m, const struct login_jwt_keys *keys,
@@ -133,12 +128,12 @@ int login__key_load(const struct login__method *m, const struct login_jwt_keys *
     int rc = 0;
     if (m->family == LOGIN__HMAC) {
         k.pkey = EVP_PKEY_new_raw_private_key(EVP_PKEY_HMAC, NULL, secret.data, secret.len);
+        if (k.pkey == NULL) rc = E_NOMEM;
     } else {
         rc = load_pair(m, keys, &k.pkey, em);
     }
-    if (rc == 0 && k.can_sign) rc = sign_a_trial(&k, em);
+    if (rc == 0 && k.can_sign) k.can_sign = signs_a_trial(&k);
     ERR_clear_error();
-    if (rc < 0) EVP_PKEY_free(k.pkey);
     if (rc == 0) *out = k;
     return rc;
 }

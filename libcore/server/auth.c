@@ -40,6 +40,12 @@ static int load_keys(void *arg, struct errmsg *em)
         LOG(s->log, LOG_WARN, "the JWT private key is empty, so logins at this member will fail",
             LOGF_STR("file", a->private_key_path));
     }
+    if (rc == 0 && private_key.len > 0 && !login_jwt_can_sign(a->shared.jwt)) {
+        LOG(s->log, LOG_WARN, "the JWT private key cannot sign, so logins at this member will fail",
+            LOGF_STR("file", a->private_key_path),
+            LOGF_STR("advice", "use a longer key or another sign-method; FIPS mode needs a secret "
+                               "of 14 bytes, or RSA with 2048 bits"));
+    }
     if (private_key.len > 0) sodium_memzero(private_key.data, private_key.len);
     buf_deinit(&private_key);
     buf_deinit(&public_key);

@@ -231,11 +231,11 @@ def jwt_keys_are_read_alike(folder):
     expect_in("it is a private key in DER", m.fails()[1])
 
 
-def a_jwt_key_that_cannot_sign_stops_the_start(folder):
+def a_jwt_key_that_cannot_sign_is_a_warning(folder):
     """The padding of PS512 does not fit into 1024 bits."""
     openssl("genrsa", "-out", f"{folder}/key", "1024")
-    m = Member(folder, f"--auth-token=jwt,sign-method=PS512,priv-key={folder}/key")
-    expect_in("cannot sign a PS512 token", m.fails()[1])
+    m = TlsMember(folder, f"--auth-token=jwt,sign-method=PS512,priv-key={folder}/key")
+    expect_in("use a longer key", m.start().logged("the JWT private key cannot sign")[0]["advice"])
 
 
 def register(tap):
@@ -245,5 +245,5 @@ def register(tap):
                  every_form_of_a_second_crl_applies, a_ca_does_not_revoke_itself,
                  a_pinned_md5_certificate_gets_a_warning,
                  an_empty_generated_key_is_made_again, jwt_keys_are_read_alike,
-                 a_jwt_key_that_cannot_sign_stops_the_start):
+                 a_jwt_key_that_cannot_sign_is_a_warning):
         tap.case(f"contents: {case.__name__.replace('_', ' ')}", case)
