@@ -18,7 +18,6 @@
 #include "os/failpoint.h"
 #include "os/heap.h"
 #include "os/log.h"
-#include "os/nocow.h"
 #include "os/proc.h"
 #include "server/failpoint_http.h"
 #include "subcommands.h"
@@ -81,8 +80,6 @@ static int run(struct config *c)
     if (address != NULL && failpoint_http_start(address, &failpoints, &em) < 0)
         LOG(face, LOG_WARN, "cannot serve failpoints", LOGF_STR("error", em.text));
 #endif
-    nocow_mark_if_empty(c->data_dir);
-    nocow_mark_if_empty(c->wal_dir);
     rc = run_member(c, face, &end, &em);
     if (rc < 0) {
         LOG(face, LOG_FATAL, "fatal error",

@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "node/node.h"
 #include "offline/restore_int.h"
+#include "os/nocow.h"
 #include "pb/raftpb.h"
 #include "raft/raft.h"
 #include "snap/snap.h"
@@ -136,12 +137,15 @@ int offline__restore_dir_begin(struct offline__restore_dir *d, struct errmsg *em
     if (rc < 0 && rc != E_LOCKED) unmark(d);
     if (rc < 0) return rc;
     d->begun = true;
+    nocow_mark_if_empty(d->building);
     rc = wal_fs_mkdir_all(disk, d->snap, em);
     if (rc == 0) rc = sync_parent(disk, d->building, em);
     if (rc == 0 && d->made_from > 0) rc = sync_parent(disk, d->root, em);
     if (rc < 0 || d->wal_final[0] == '\0') return rc;
     d->wal_made_from = first_missing(disk, d->wal_final);
-    return wal_fs_mkdir_all(disk, d->wal_final, em);
+    rc = wal_fs_mkdir_all(disk, d->wal_final, em);
+    if (rc == 0) nocow_mark_if_empty(d->wal_final);
+    return rc;
 }
 
 /* --- log and .snap file --------------------------------------------------------------------------------------- */

@@ -120,7 +120,12 @@ static int guarded_open_uncached(void *arg, const char *path, unsigned flags, ui
 
 static int guarded_mkdir(void *arg, const char *path, uint32_t mode)
 {
-    return disk_guard_check(arg) ? E_FILES_GONE : nocow_mkdir(path, mode);
+    struct disk_guard *g = arg;
+    if (disk_guard_check(g)) return E_FILES_GONE;
+    const int rc = os_disk()->mkdir(NULL, path, mode);
+    if (rc == 0 && g->snap_dir != NULL) nocow_mark_if_empty(g->snap_dir);
+    if (rc == 0 && g->wal_dir != NULL) nocow_mark_if_empty(g->wal_dir);
+    return rc;
 }
 
 static int guarded_unlink(void *arg, const char *path)

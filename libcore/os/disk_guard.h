@@ -31,6 +31,8 @@ struct disk_guard {
     struct disk disk, uncached; /* as os_disk() and os_disk_uncached() */
     struct mutex mutex;
     struct disk_watched store, segment;
+    /* Borrowed, or NULL. After each mkdir, these two are marked as in nocow.h if they are empty. */
+    const char *snap_dir, *wal_dir;
 };
 
 /* Until disk_guard_watch(), the disks refuse nothing. `g` must not move. */

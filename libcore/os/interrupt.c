@@ -6,7 +6,6 @@
 
 #include "base/err.h"
 #include "os/disk.h"
-#include "os/nocow.h"
 
 static const int SIGNALS[] = {SIGHUP, SIGINT, SIGTERM};
 enum { SIGNAL_COUNT = sizeof SIGNALS / sizeof SIGNALS[0] };
@@ -47,7 +46,7 @@ static int disk_mkdir(void *arg, const char *path, uint32_t mode)
 {
     hold_back();
     int rc = go_on();
-    return rc < 0 ? rc : nocow_mkdir(path, mode);
+    return rc < 0 ? rc : os_disk()->mkdir(arg, path, mode);
 }
 
 static int disk_read(void *arg, struct disk_file *f, uint64_t offset, void *data, size_t len,

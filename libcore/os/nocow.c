@@ -9,8 +9,6 @@
 #include <sys/statfs.h>
 #include <unistd.h>
 
-#include "os/disk.h"
-
 void nocow_mark_if_empty(const char *path)
 {
     struct statfs fs;
@@ -25,11 +23,4 @@ void nocow_mark_if_empty(const char *path)
         (void)ioctl(fd, FS_IOC_SETFLAGS, &flags);
     }
     (void)close(fd);
-}
-
-int nocow_mkdir(const char *path, uint32_t mode)
-{
-    int rc = os_disk()->mkdir(NULL, path, mode);
-    if (rc == 0) nocow_mark_if_empty(path);
-    return rc;
 }

@@ -3,13 +3,9 @@
 #ifndef OS_NOCOW_H
 #define OS_NOCOW_H
 
-#include <stdint.h>
-
 /* Does as `chattr +C` if `path` is an empty directory on btrfs; what is created there inherits the
- * attribute. A failure is ignored, since the directory works without it. */
+ * attribute, and so has no checksums: mark no directory that others may use. A failure is ignored,
+ * since the directory works without it. */
 void nocow_mark_if_empty(const char *path);
-
-/* Creates a directory and marks it. Errors: as mkdir() of `struct disk`. */
-int nocow_mkdir(const char *path, uint32_t mode);
 
 #endif

@@ -240,6 +240,8 @@ static int init(struct server *s, const struct config *config, const struct log 
     s->log = log;
     s->clock = os_clock;
     disk_guard_init(&s->guard);
+    s->guard.snap_dir = s->dir.snap;
+    s->guard.wal_dir = s->dir.wal;
     s->disk = &s->guard.disk;
     s->start_ns = s->clock.mono_ns(s->clock.arg);
     s->wal.opts = (struct wal_opts){.disk = s->disk,

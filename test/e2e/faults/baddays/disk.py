@@ -171,13 +171,18 @@ def btrfs_copies_only_backups_on_write(folder):
         return {"C" in line.split()[0] for line in lines.splitlines()}
 
     with volume(folder, "btrfs", 500) as path:
-        os.makedirs(f"{path}/data/other")
+        os.mkdir(f"{path}/data")
         os.mkdir(f"{path}/wal")
-        member_on(folder, path, f"--wal-dir={path}/wal").start().ctl("backup", f"{path}/backups")
-        utl("snapshot", "restore", f"{path}/backups", f"--data-dir={path}/restored")
-        for files in ("data/member/snap/db", "wal/*.wal", "restored/member/*/*"):
-            expect(in_place(f"{path}/{files}"), {True}, files)
-        for files in ("data", "backups/*"):
+        member = member_on(folder, path, f"--wal-dir={path}/wal").start()
+        member.ctl("backup", f"{path}/data/backups")
+        member.stop()
+        member_on(folder, f"{path}/new", f"--wal-dir={path}/new/wal/", "--sandbox=off").start()
+        utl("snapshot", "restore", f"{path}/data/backups", f"--data-dir={path}/restored/data",
+            f"--wal-dir={path}/restored/wal")
+        for top in (".", "new", "restored"):
+            for files in ("data/member/snap/db", "wal/*.wal"):
+                expect(in_place(f"{path}/{top}/{files}"), {True}, f"{top}/{files}")
+        for files in ("data", "data/backups/*", "new", "restored", "*/data"):
             expect(in_place(f"{path}/{files}"), {False}, files)
 
 
