@@ -186,7 +186,10 @@ static bool waits_in_vain(struct rpc_call *c, int64_t now_ns)
     /* Go's client would have to log in again, which it cannot do here. */
     const bool logs_in = c->failover.client == GRPC_FAILOVER_GO && c->token.len > 0 &&
                          c->method->kind == GRPC_BIDI;
-    if ((logs_in || now_ns < t->failover.answered_until_ns) && rpc__has_leader(t)) return false;
+    /* An isolated leader lacks the quick round that it needs for its own clients' renewals. */
+    const bool answered = now_ns < t->failover.answered_until_ns &&
+                          !atomic_load(&t->member->node->leader);
+    if ((logs_in || answered) && rpc__has_leader(t)) return false;
     if (c->failover.since_ns == 0) c->failover.since_ns = now_ns;
     return now_ns - c->failover.since_ns >= hold_ns(t);
 }

@@ -242,7 +242,9 @@ static void every_stream_that_requires_a_leader_ends_without_one(void **state)
 static void renewals_move_unless_the_leader_answers_them(void **state)
 {
     isolate(LEFT_OUT);
-    for (int answered = 0; answered < 2; answered++) {
+    for (int round = 0; round < 3; round++) {
+        const bool answered = round == 1; /* earlier answers do not count once it leads itself */
+        atomic_store(&w.node.leader, round == 2);
         const struct call *c = start(KEEP_ALIVE, GO | WANTS_LEADER, LEASE);
         pass_ms(E_MS);
         pass_ms(E_MS);
