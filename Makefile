@@ -33,6 +33,7 @@
 ## make lockstep     the same requests to us and to upstream: ETCD_PEER=PATH [SEED=1 SEEDS=50 N=10000]
 ##
 ## make bench        measure; ETCD_PEER=PATH compares with another etcd
+## make bench-report measure and rewrite the tables of doc/performance.md; needs ETCD_PEER
 ## make bench-pairs  small differences from the release of ours that ETCD_PEER names
 ## make bench-kubernetes            pods, node leases and events at 1,000 writes per second
 ## make bench-kubernetes-large      the same with KUBE_GB=30 of pods, and with a tenth of that
@@ -246,7 +247,7 @@ TIDY_FLAGS += -DBUILD_VERSION="0" -DBUILD_COMMIT="0"
 # SOURCE:TARGET:MODE below PREFIX, and NAME:LINK; uninstalling removes exactly these.
 STRIP ?=
 UNIT_FOLDER := lib/systemd/system
-MANUAL := SECURITY.md $(wildcard doc/*.md doc/decisions/* doc/formats/* doc/spec/* doc/plots/*.svg \
+MANUAL := SECURITY.md $(wildcard doc/*.md doc/decisions/* doc/formats/* doc/spec/* \
     $(addprefix doc/packaging/,*.yaml alerts.yml dashboard.json etcd.service.in))
 INSTALL_FILES := $(foreach p,$(PROGRAMS),$(B)/bin/$(p):bin/$(p):755) \
     $(foreach p,$(PAGES),$(p):$(p:$(B)/%=%):644) \

@@ -4,7 +4,7 @@ OWN_TARGET += bench
 bench_COMMAND = test/bench/smoke
 
 BENCHES := secure logins steady soak files costs json proxy replay v2 cluster cluster-soak faults store \
-    kubernetes kubernetes-large kubernetes-apiserver pairs h2load shapes
+    kubernetes kubernetes-large kubernetes-apiserver pairs h2load shapes report
 .PHONY: bench $(BENCHES:%=bench-%) bench-smoke
 bench: all test-programs
 	@$(SUITE_ENV) test/bench/run

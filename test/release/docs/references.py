@@ -29,7 +29,7 @@ def anchors(page):
 
 def broken_in_pages(root):
     broken = []
-    for page in files(root, "*.md", "doc/**/*.md", "completion/*.md"):
+    for page in files(root, "*.md", "doc/**/*.md", "completion/*.md", "test/bench/*.md"):
         text, name = read(page), os.path.relpath(page, root)
         for target, anchor in LINK.findall(re.sub(r"```.*?```|`[^`\n]*`", "", text, flags=re.S)):
             path = os.path.join(os.path.dirname(page), target) if target else page

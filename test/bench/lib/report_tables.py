@@ -1,0 +1,101 @@
+"""The tables of doc/performance.md: the benchmarks behind each, and its rows, the head first."""
+import re
+import statistics
+
+from lib.server import ENV
+from lib.shape_report import ratios
+
+
+def rounded(value):
+    """Two digits are all that the noise allows."""
+    value = float(f"{value:.2g}")
+    return f"{value:,.0f}" if value >= 10 else f"{value:g}"
+
+
+def pair(f, row, figure):
+    values = [f.middle(row, figure, side) for side in ("ours", "peer")]
+    return " / ".join(rounded(value) for value in values if value is not None)
+
+
+def with_ratio(f, row, figure):
+    ratio = f.ratio(row, figure)
+    return (pair(f, row, figure), rounded(ratio[0])) if ratio else ("", "")
+
+
+def small(f):
+    keys = f"{int(ENV('BENCH_KEYS', '1000000')):,} keys"
+    yield "", "ours / upstream", "ratio"
+    for label, row, figure in (
+            ("Puts per second", "h2load, 1 member: put 100x10", "rate"),
+            ("The same, three members", "h2load, 3 members: put 100x10", "rate"),
+            ("Linearizable gets per second", "h2load, 1 member: get l 100x10", "rate"),
+            ("The same, three members", "h2load, 3 members: get l 100x10", "rate"),
+            ("One put at a time, median, µs", "put 1x1", "p50_us"),
+            ("Events per second, 1,000 watchers", "1,000 watchers, 2,000 puts flat out", "rate"),
+            (f"Memory after writing {keys}, MiB", f"load of {keys}", "anon_mib"),
+            ("Start with those keys, s", "start after a clean stop", "seconds")):
+        yield label, *with_ratio(f, row, figure)
+
+
+def kubernetes(f):
+    yield "", "one member", "ratio", "three members", "ratio"
+    for label, figure in (("CPU per write, µs", "cpu_us"), ("p99 latency, ms", "p99_ms"),
+                          ("Peak memory, MiB", "anon_peak_mib"),
+                          ("Written per write, kB", "device_kb"), ("Store, MB", "store_mb"),
+                          ("List by pages, ms", "list_pages_ms"),
+                          ("List by RangeStream, ms", "list_stream_ms"),
+                          ("List with `keys_only`, ms", "list_keys_only_ms")):
+        yield label, *with_ratio(f, "1 member", figure), *with_ratio(f, "3 members", figure)
+    yield ("Writes per second, p99 under 100 ms", "", "",
+           *with_ratio(f, "highest rate", "rate"))
+
+
+# A point counts for the first kind whose pattern matches the start of its name.
+KINDS = {"Gets": "get", "Lists and sorts": "list|stream|sort|count|txn-(put-)?list",
+         "Writes": "put|delete|txn", "Watches": "watch", "Leases and locks": "lease|lock|election",
+         "Maintenance": "hash|backup|compact|defragment|start|member-|move", "Others": ""}
+
+
+def shapes(f):
+    cpu, memory = ratios(f, "cpu_ms"), ratios(f, "memory_mib")
+    yield "kind of work", "points", "median CPU", "highest CPU", "at", "highest memory"
+    for kind, pattern in KINDS.items():
+        if its := {name: cpu.pop(name) for name in list(cpu) if re.match(pattern, name)}:
+            worst = max(its, key=its.get)
+            yield (kind, str(len(its)), rounded(statistics.median(its.values())),
+                   rounded(its[worst]), f"`{worst}`", rounded(max(memory.get(n, 0) for n in its)))
+
+
+FAULTS = {"leader: killed": "Leader killed", "leader: frozen": "Leader frozen",
+          "leader: syncs take 400 ms": "Leader's syncs take 400 ms",
+          "leader: disk hangs": "Leader's disk hangs", "Go: leader cut off": "Leader cut off",
+          "Go: leader throttled": "Leader throttled", "Go: one link cut": "One link cut",
+          "Go: one link drops large packets": "One link drops large packets"}
+
+
+def faults(f):
+    yield "fault", "clients", "failed calls", "longest gap, ms", "lost leases"
+    for row, label in FAULTS.items():
+        clients = "Go" if row.startswith("Go") else "others"
+        yield label, clients, *(pair(f, row, figure) for figure in ("failed", "gap_ms", "leases"))
+
+
+def files(f):
+    yield "job", "small keys, s", "ratio", "pods, s", "ratio"
+    for job in ("snapshot save", "snapshot status", "snapshot restore", "defrag"):
+        yield (f"`{job}`", *with_ratio(f, f"keys: {job}", "seconds"),
+               *with_ratio(f, f"pods: {job}", "seconds"))
+    for label, row in (("Conversion at the first start", "conversion at start"),
+                       ("`cp` and `fsync` of the snapshot", "cp and fsync of our snapshot")):
+        keys, pods = (f.middle(f"{store}: {row}", "seconds", "ours") for store in ("keys", "pods"))
+        yield label, rounded(keys), "", rounded(pods), ""
+
+
+TABLES = {
+    "small": ({"h2load": {"BENCH_ROWS": "(put|get l) 100x10"},
+               "run": {"BENCH_ROWS": "^put 1x1$|flat out|^start", "BENCH_STEADY": "0"}}, small),
+    "kubernetes": ({"kubernetes": {"BENCH_ROWS": "members?$|highest"}}, kubernetes),
+    "shapes": ({"shapes": {}}, shapes),
+    "faults": ({"faults": {"BENCH_ROWS": f"^({'|'.join(FAULTS)})$"}}, faults),
+    "files": ({"files": {"BENCH_ROUNDS": "3"}}, files),
+}
