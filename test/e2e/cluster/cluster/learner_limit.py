@@ -53,7 +53,8 @@ def refuse_raise_and_add_again(folder, variable=None):
     add_learner(cluster).start()
     port = free_port()
     expect_in(TOO_MANY, add_learner(cluster, port=port))
-    expect(wal_holds(cluster[0], f":{port}".encode()), bool(variable), "the refusal is in the log")
+    expect(wal_holds(cluster[0], f"127.0.0.1:{port}".encode()), bool(variable),
+           "the refusal is in the log")
     restart_all(cluster, 2)
     second = add_learner(cluster, "--max-learners=2", port=port).start()
     cluster[0].insist("member", "promote", "--wait", second.hex_id)
