@@ -34,6 +34,7 @@ void mvcc_release(struct mvcc *old)
     ASSERT(old->read == NULL);
     mvcc__tree_free(&old->tree);
     mvcc__sums_free(old);
+    mvcc__stretches_deinit(&old->stretches);
     mvcc__pair_unref(old->pair);
     mvcc__pair_unref(old->next_pair);
     old->pair = NULL;

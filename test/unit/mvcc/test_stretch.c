@@ -1,6 +1,8 @@
 /* A compaction skips the rows that stay, and has the result of one that reads them all. */
 #include "base/prng.h"
+#include "mvcc/replace.h"
 #include "mvcc_kit.h"
+#include "test_heap.h"
 
 enum { KEYS = 1500, STRETCH_ROWS = 64 };
 
@@ -111,9 +113,36 @@ static void skipping_changes_neither_hash_nor_rows_nor_index(void **state)
         assert_int_equal(fake_backend_count(&skips.backend, TABLE_KEY),
                          fake_backend_count(&reads.backend, TABLE_KEY));
         assert_int_equal(mvcc_key_count(skips.m), mvcc_key_count(reads.m));
+        if (round % 40 == 7) kit_crash(&skips);
     }
     kit_deinit(&skips);
     kit_deinit(&reads);
+}
+
+static size_t bytes_left_of_a_replaced_store(bool reads_all)
+{
+    struct test_heap heap;
+    struct kit k;
+    test_heap_init(&heap);
+    kit_prepare(&k);
+    k.alloc = heap.alloc;
+    k.opts.compaction_reads_all = reads_all;
+    kit_open(&k);
+    put(&k, 1);
+    compact(&k, 0);
+    struct mvcc *old = k.m;
+    kit_open(&k);
+    mvcc_replace(old, k.m);
+    mvcc_release(old);
+    const size_t bytes = heap.live_bytes;
+    mvcc_free(old);
+    kit_deinit(&k);
+    return bytes;
+}
+
+static void a_replaced_store_keeps_no_sums(void **state)
+{
+    assert_int_equal(bytes_left_of_a_replaced_store(false), bytes_left_of_a_replaced_store(true));
 }
 
 int main(void)
@@ -122,6 +151,7 @@ int main(void)
         cmocka_unit_test(one_deletion_reads_one_stretch),
         cmocka_unit_test(all_rows_are_read_on_request),
         cmocka_unit_test(skipping_changes_neither_hash_nor_rows_nor_index),
+        cmocka_unit_test(a_replaced_store_keeps_no_sums),
     };
     return cmocka_run_group_tests_name("mvcc/stretch", tests, NULL, NULL);
 }
