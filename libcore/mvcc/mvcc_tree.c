@@ -5,6 +5,7 @@
  * splits in halves, but a leaf that grows at the right end of the tree starts an empty neighbour, so keys put in order
  * fill their leaves. A node that falls below NODE_MIN is merged with a neighbour under the same parent or shares with
  * it. Nothing recurses: a path of the descent is kept and walked upwards. */
+#include "base/prefetch.h"
 #include "mvcc/mvcc_int.h"
 
 static uint64_t key_head(struct bytes key)
@@ -34,12 +35,13 @@ static uint32_t branch_find(const struct mvcc_branch *b, struct bytes key, uint6
 
 static uint32_t leaf_find(const struct mvcc_leaf *leaf, struct bytes key)
 {
+    prefetch_range(leaf, sizeof *leaf);
     uint32_t lo = 0, hi = leaf->count;
     while (lo < hi) {
         uint32_t mid = lo + (hi - lo) / 2;
         if (hi - lo > 2) { /* items lie anywhere: ask for both that may come next */
-            __builtin_prefetch(leaf->items[lo + (mid - lo) / 2]);
-            __builtin_prefetch(leaf->items[mid + 1 + (hi - mid - 1) / 2]);
+            __builtin_prefetch(leaf->items[lo + (mid - lo) / 2]->key);
+            __builtin_prefetch(leaf->items[mid + 1 + (hi - mid - 1) / 2]->key);
         }
         if (bytes_cmp(mvcc__item_key(leaf->items[mid]), key) < 0) {
             lo = mid + 1;

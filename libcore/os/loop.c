@@ -26,6 +26,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/list.h"
+#include "base/prefetch.h"
 #include "os/stall.h"
 #include "os/thread.h"
 
@@ -72,12 +73,14 @@ static int from_uv(int uv_rc)
 
 static void run_tasks(struct loop *l, struct mpsc *queue)
 {
+    enum { REQUEST_BYTES = 768 }; /* most tasks begin a request that another thread had last */
     struct mpsc_link *link = mpsc_take(queue);
     if (link == NULL) return;
     stall_enter(&l->stall);
     while (link != NULL) {
         struct mpsc_link *next = link->next; /* the task is free once it is called */
         struct task *t = LIST_OBJECT(link, struct task, link);
+        if (next != NULL) prefetch_range(next, REQUEST_BYTES);
         t->run(t);
         link = next;
     }

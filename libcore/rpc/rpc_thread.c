@@ -6,6 +6,7 @@
 #include "rpc/rpc_int.h"
 
 #include "base/assert.h"
+#include "base/prefetch.h"
 #include "base/unzeroed.h"
 #include "env/failpoint.h"
 #include "etcdserverpb.pb-c.h"
@@ -104,7 +105,11 @@ void rpc__finish(struct rpc_call *c, int rc)
 
 static void on_wait_done(struct task *task)
 {
+    enum { TOUCHED_BYTES = 384 };
     struct rpc_call *c = (struct rpc_call *)(void *)task;
+    /* With many calls in flight, what the response needs has left the cache during the wait. */
+    prefetch_range(c->call, TOUCHED_BYTES);
+    __builtin_prefetch(c->timed.entry);
     if (rpc__failover_holds(c)) return;
     void (*resume)(struct rpc_call * c) = c->resume;
     c->resume = NULL;
