@@ -183,6 +183,9 @@ def excused(fleet, survey):
     stopped = [view for view in idle if has_true_reason(fleet, view)]
     # A change of members that costs the majority should have been refused.
     if fleet.done[-1:] != ["change"]:
-        stopped += [view for view in idle if lacks_majority(view, survey, stopped)]
+        # A wiped member must not vote, whichever error stops it first. It is judged on its own.
+        absent = [view for view in idle if view in stopped or has_forgotten(fleet, view.machine)
+                  and not view.status and not has_data(view.machine)]
+        stopped += [view for view in idle if lacks_majority(view, survey, absent)]
     return stopped + [view for view in survey.serving if has_lost_row(fleet, view.machine)
                       and re.search("the store is (missing or )?damaged", view.machine.log())]
