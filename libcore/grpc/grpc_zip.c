@@ -118,7 +118,8 @@ int grpc_gzip(struct grpc_pool *pool, struct bytes data, struct buf *out)
 
 struct grpc__deflater {
     z_stream z;
-    size_t len; /* of `piece` */
+    uint32_t crc; /* of the input; zlib-ng sets `z.adler` only at the end */
+    size_t len;   /* of `piece` */
     uint8_t piece[ZIP_PIECE_BYTES];
 };
 
@@ -126,6 +127,7 @@ struct grpc__deflater *grpc__deflater_new(struct grpc_pool *pool)
 {
     struct grpc__deflater *d = grpc_pool_get(pool, sizeof *d);
     if (d == NULL) return NULL;
+    d->crc = 0;
     d->len = 0;
     if (deflate_begin(&d->z, pool) == 0) return d;
     grpc_pool_put(pool, d, sizeof *d);
@@ -158,6 +160,7 @@ int grpc__deflater_put(struct grpc__deflater *d, struct grpc_pool *pool, struct 
 {
     d->z.next_in = (Bytef *)(uintptr_t)piece.data;
     d->z.avail_in = (uInt)piece.len;
+    d->crc = (uint32_t)crc32(d->crc, piece.data, (uInt)piece.len);
     return deflater_run(d, pool, last ? Z_FINISH : Z_NO_FLUSH, out);
 }
 
@@ -165,6 +168,6 @@ int grpc__deflater_break(struct grpc__deflater *d, struct grpc_pool *pool, struc
                          uint32_t *crc)
 {
     ASSERT(d->z.avail_in == 0);
-    *crc = (uint32_t)d->z.adler;
+    *crc = d->crc;
     return deflater_run(d, pool, Z_SYNC_FLUSH, out);
 }
