@@ -362,7 +362,9 @@ static bool step_entry(struct node_apply *n, uint32_t *budget)
     ASSERT(n->entry == NODE__ENTRY_RUNNING);
     struct apply_output out;
     switch (apply_step(n->core, n->now_ns, budget, &out)) {
-    case APPLY_DONE: entry_done(n, &out); return true;
+    case APPLY_DONE:
+        entry_done(n, &out);
+        return !n->damage.found || n->damage.tolerated || !node__halt(n);
     case APPLY_MORE: return true;
     case APPLY_PAUSED: node__entry_move(n, NODE__ENTRY_AWAITS_COMMIT); return false;
     case APPLY_CONF: ask_conf_change(n, &out); return false;

@@ -173,7 +173,9 @@ void node__damage_step(struct node_apply *n)
 {
     ASSERT(n->damage.found);
     atomic_store(&n->opts.status->damaged, true);
-    if (!node__is_halted(n->store) && !n->damage.tolerated) (void)node__halt(n);
+    /* With half an entry applied, the member could not go on if there is no donor. */
+    const bool finishes = n->entry == NODE__ENTRY_RUNNING && !n->damage.unusable;
+    if (!node__is_halted(n->store) && !n->damage.tolerated && !finishes) (void)node__halt(n);
     if (node__is_halted(n->store)) {
         node__refuse_all(n);
         await_store(n);

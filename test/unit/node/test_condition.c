@@ -782,6 +782,33 @@ static void a_damaged_majority_goes_on_until_there_is_a_donor(void **state)
     cluster_end();
 }
 
+static void damage_that_is_found_during_an_entry_does_not_stop_it_for_good(void **state)
+{
+    enum { COMPARES = 10000 };
+    static Etcdserverpb__Compare *compares[COMPARES];
+    uint8_t key = '?';
+    Etcdserverpb__Compare absent = ETCDSERVERPB__COMPARE__INIT;
+    Etcdserverpb__TxnRequest txn = ETCDSERVERPB__TXN_REQUEST__INIT;
+    Etcdserverpb__InternalRaftRequest req = ETCDSERVERPB__INTERNAL_RAFT_REQUEST__INIT;
+    absent.key = (ProtobufCBinaryData){1, &key};
+    while (txn.n_compare < COMPARES)
+        compares[txn.n_compare++] = &absent;
+    txn.compare = compares;
+    req.txn = &txn;
+    const struct member_client *client = propose(begin(), &req);
+    settle();
+    assert_int_not_equal(client->state, CLIENT_DONE);
+    for (struct peer *p = peers; p < peers + CLUSTER_SIZE; p++)
+        node_apply_damaged(p->w.apply);
+    pass(2 * E);
+    assert_true(node_is_closed(condition(peers)));
+    pass(8 * E);
+    for (struct peer *p = peers; p < peers + CLUSTER_SIZE; p++)
+        assert_true(node_is_ready(condition(p)));
+    put_many(leader(), 2);
+    cluster_end();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -822,6 +849,7 @@ int main(void)
         cmocka_unit_test(a_member_that_stops_reporting_counts_again),
         cmocka_unit_test(an_alarm_is_the_disks_until_it_is_also_set_by_hand),
         cmocka_unit_test(a_damaged_majority_goes_on_until_there_is_a_donor),
+        cmocka_unit_test(damage_that_is_found_during_an_entry_does_not_stop_it_for_good),
         cmocka_unit_test(the_leader_clears_a_disk_alarm_whose_member_cannot),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
