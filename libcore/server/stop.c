@@ -163,8 +163,8 @@ static const char *const advice = "data-dir used by this member must be removed"
 
 int server__removed_error(const struct server *s, struct errmsg *em)
 {
-    const struct node_history own = node_history(&s->status);
-    const char *unless = own.origin != 0 && own.branch == 0
+    /* In the lobby no history is known, so there too the data may have just been restored. */
+    const char *unless = node_history(&s->status).branch == 0
                              ? "if it is to begin a restored or new cluster, stop the members of "
                                "the old one; otherwise "
                              : "";

@@ -266,10 +266,13 @@ def the_removed_are_restored_beside_a_forced_member(folder):
     for member in cluster.members:
         member.stop()
     start_once_with(forced, FORCE)
+    plain = removed[1].flags
+    removed[1].flags += ("--auto-rejoin",)
     for member in removed:
         restore(member, path)
         expect(member.spawn().child.wait(DEADLINE_S), 1)
         expect_in("stop the members of the old one", member.log())
+    removed[1].flags = plain
     forced.kill()
     history_id(*[member.spawn() for member in removed])
     forced.start()  # now it is a stray, and closes nothing
