@@ -175,6 +175,8 @@ int backup_exec_utl(struct backup_run *b, const char *command, int in, int out, 
         said.len > strlen(LABEL) && memcmp(text, LABEL, strlen(LABEL)) == 0 ? strlen(LABEL) : 0;
     if (said.len == 0) errmsg_prefix(em, "etcd-utl, beside this program or in PATH, has failed");
     if (said.len > 0) errmsg_set(em, "%.*s", (int)(said.len - skip), said.data + skip);
+    if (strcmp(basename(cli_text(words[0])), "etcdutl") == 0)
+        errmsg_prefix(em, "%s, which must be of this release and not upstream's", path);
     return status;
 }
 

@@ -39,8 +39,10 @@ static const char *own_path(char out[CTL_UTL_PATH_BYTES])
 static bool is_in(struct bytes directory, const char *name, char path[CTL_UTL_PATH_BYTES])
 {
     return directory.len > 0 &&
-           snprintf(path, CTL_UTL_PATH_BYTES, "%.*s/%s", (int)directory.len,
-                    (const char *)directory.data, name) < CTL_UTL_PATH_BYTES &&
+           snprintf(path, CTL_UTL_PATH_BYTES, "%.*s%s%s", (int)directory.len,
+                    (const char *)directory.data,
+                    directory.data[directory.len - 1] == '/' ? "" : "/",
+                    name) < CTL_UTL_PATH_BYTES &&
            access(path, X_OK) == 0;
 }
 

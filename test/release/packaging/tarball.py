@@ -3,6 +3,7 @@ import os
 import platform
 import re
 import signal
+import subprocess
 from pathlib import Path
 
 from builds import BUILD, Background, call, product, read, variable, write
@@ -49,6 +50,10 @@ def three_files_alone(folder):
     os.rename(f"{folder}/bin/etcdutl", f"{folder}/etcdutl")
     call(*ctl, "snapshot", "restore", f"{folder}/backups", f"--data-dir={folder}/new", env=env)
     expect(call(f"{folder}/etcdutl", "get", f"{folder}/new", "key"), "key\nvalue\n")
+    call("install", "/bin/false", f"{folder}/bin/etcdutl")
+    done = subprocess.run([*ctl, "backup", f"{folder}/backups"], env=env, text=True,
+                          capture_output=True)
+    expect_in("bin/etcdutl, which must be of this release", done.stderr)
 
 
 def expect_service(folder, server, ctl, wrap=()):
