@@ -143,10 +143,13 @@ def has_true_reason(fleet, view):
     return any(re.search(message, log) and holds(fleet, view.machine) for message, holds in RULES)
 
 
-def was_divided(survey):
-    """The operator has forced two members that had the data, and so has asked for two clusters."""
-    forced = [view for view in survey.serving
-              if "force" in view.machine.suffered and ORIGIN in view.data]
+def was_divided(fleet, survey):
+    """The operator has forced two members, and so has asked for two clusters.
+
+    With --auto-rejoin, an empty member must ignore the flag.
+    """
+    forced = [view for view in survey.serving if "force" in view.machine.suffered
+              and (ORIGIN in view.data or "rejoin" not in fleet.options)]
     return any(one.listed.keys().isdisjoint(other.listed)
                for one, other in itertools.combinations(forced, 2))
 
@@ -167,7 +170,7 @@ def hopeless(fleet, survey):
         return "all copies were destroyed"
     if was_restored_unseen(fleet, survey):
         return "members were restored while a sole one was down"
-    return "two members were forced" if was_divided(survey) else None
+    return "two members were forced" if was_divided(fleet, survey) else None
 
 
 def lacks_majority(view, survey, stopped):
