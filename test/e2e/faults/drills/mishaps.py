@@ -24,6 +24,8 @@ def changing_files(fleet, machines, live=False):
             stack.enter_context(machine.lock)  # no restart on half of the files
             if machine.child and any(map(WAL.search, read_tree(machine.volume.path))):
                 machine.displaced = machine.displaced or machine.child
+                if "serving peer traffic" in machine.log():
+                    machine.robbed = machine.child
         with fleet.ledger.destroying(machines, unseen=any(m.displaced for m in machines)):
             yield
     founding.start(fleet, machines)

@@ -77,7 +77,7 @@ def perform(fleet, step):
 def await_retreat(fleet, machine):
     """A member whose files were taken away must stop acknowledging by itself."""
     def has_retreated():
-        return machine.child is not machine.displaced or \
+        return machine.child is not machine.robbed or \
             fleet.clients[machine].served_at < fleet.clock.now - 1
 
     if machine.ours and not fleet.clock.wait(has_retreated, fleet.patience_s):

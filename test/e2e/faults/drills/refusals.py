@@ -184,8 +184,8 @@ def excused(fleet, survey):
     """Returns the members that a rule stops, and those that lack a majority without them."""
     idle = [view for view in survey.views if not view.serves]
     stopped = [view for view in idle if has_true_reason(fleet, view)]
-    # A change of members that costs the majority should have been refused.
-    if fleet.done[-1:] != ["change"]:
+    # A change of members that costs the majority should have been refused by the strict check.
+    if fleet.done[-1:] != ["change"] or "lax" in fleet.options:
         # A wiped member must not vote, whichever error stops it first. It is judged on its own.
         absent = [view for view in idle if view in stopped or has_forgotten(fleet, view.machine)
                   and not view.status and not has_data(view.machine)]

@@ -41,6 +41,7 @@ class Machine:
         self.removed = False
         self.image = {}  # an earlier state of the volume
         self.displaced = None  # the process whose files were taken away while it ran
+        self.robbed = None  # the same, unless it may not have opened them yet
         self.restored_beside = None  # the processes that ran at its last restore
         self.suffered = {version}  # the programs, verbs and options that have acted on its files
 
