@@ -72,7 +72,7 @@ int storage_open_marks(const struct storage *s, const struct storage_loaded *sto
     const struct membership *members = store->state->members;
     struct node_history_start start = {
         .had_others = membership_count(members) + membership_removed_count(members) > 1,
-        .forced = store->forced && (!store->fresh || node_raft_founds_alone(raft)),
+        .forced = store->forced && !store->fresh, /* an empty directory has nothing to force */
         .listens = store->listens,
         .wall_ms = store->wall_ms > 0 ? store->wall_ms : 1};
     int rc = open_marks(s, store, raft, &start.marks, em);

@@ -102,6 +102,14 @@ def the_first_of_two_is_wiped(folder, others=lambda: None):
     expect(start_once_with(second, FORCE).insist("get", "a"), "a\nreal\n")
 
 
+def the_wiped_first_member_is_forced(folder):
+    cluster, first = grown(folder, *QUICK_ELECTIONS)
+    wipe(first)
+    first.flags += (FORCE,)
+    expect_aside(first.spawn(), "refounded")
+    expect(cluster[1].insist("get", "a"), "a\nreal\n")
+
+
 def the_second_is_wiped(folder):
     """Its --initial-cluster is from before the third member."""
     cluster, first = grown(folder, *QUICK_ELECTIONS)
@@ -308,6 +316,7 @@ def register(tap):
     tap.case("empty: a restore is killed", a_restore_is_killed, signal.SIGKILL)
     tap.long_case("empty: a restore is ended in its input", a_restore_is_killed, signal.SIGTERM)
     tap.case("empty: the first member of a grown cluster is wiped", the_first_member_is_wiped)
+    tap.case("empty: the wiped first member is forced", the_wiped_first_member_is_forced)
     tap.case("empty: the volume of the first member is late", its_volume_is_late)
     tap.case("empty: two return empty, then their volumes", two_return_empty, the_volumes_return)
     tap.case("empty: a forced copy stops the others", a_forced_copy_without_its_history)
