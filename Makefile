@@ -241,7 +241,8 @@ static: $(STATIC_BINS)
 
 include doc/rules.mk
 include test/rules.mk
-TIDY_FLAGS += -DBUILD_VERSION="0" -DBUILD_COMMIT="0"
+# Any string will do, and this one needs no quotes.
+TIDY_FLAGS += -DBUILD_VERSION=__FILE__ -DBUILD_COMMIT=__FILE__
 
 # ---- installing ---------------------------------------------------------------------------------
 # SOURCE:TARGET:MODE below PREFIX, and NAME:LINK; uninstalling removes exactly these.

@@ -93,7 +93,7 @@ static int read_back(const struct part_file *p)
 {
     struct half front = {.p = p, .to = p->bytes / 2};
     struct half back = {.p = p, .from = front.to, .to = p->bytes};
-    struct disk_stat st;
+    struct disk_stat st = {0};
     void *thread = os_crew.start(read_half, &back);
     read_half(&front);
     if (thread != NULL) os_crew.join(thread);

@@ -7,6 +7,7 @@
 #include "rpc/rpc.h"
 
 struct rpc_call;
+struct rpc_method;
 
 struct rpc_failover {
     struct list link;          /* in the thread's `watched`, or empty */

@@ -140,7 +140,7 @@ static void fake_login(struct fake *f, struct grpc_call *call, struct fake_call 
     if (atomic_load(&f->auth_off)) {
         free(k);
         grpc_call_finish_err(call, E_AUTH_NOT_ENABLED);
-    } else if (!bytes_has_prefix(msg, bytes_str(RIGHT))) {
+    } else if (msg.len < strlen(RIGHT) || memcmp(msg.data, RIGHT, strlen(RIGHT)) != 0) {
         free(k);
         grpc_call_finish_err(call, E_AUTH_FAILED);
     } else {
