@@ -5,7 +5,6 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "net/net_int.h"
-#include "os/pool.h"
 
 enum {
     BLOCK_BYTES_MIN = 4000, /* with its header, a block fits in a page */
@@ -45,11 +44,7 @@ static int put_copy(struct net_queue *q, const struct alloc *alloc, struct bytes
 {
     struct piece *p = list_empty(&q->pieces) ? NULL : piece_of(q->pieces.prev);
     if (p == NULL || p->block_bytes - p->block_used < data.len) {
-        /* A lone message, or the framing around a shared one, needs no block from the heap. */
-        const bool lone = p == NULL || p->owner != NULL;
-        const size_t pooled = POOL_BLOCK_BYTES_MAX - sizeof *p;
-        const size_t least = lone && data.len <= pooled ? pooled : BLOCK_BYTES_MIN;
-        p = piece_append(q, alloc, data.len > least ? data.len : least);
+        p = piece_append(q, alloc, data.len > BLOCK_BYTES_MIN ? data.len : BLOCK_BYTES_MIN);
         if (p == NULL) return E_NOMEM;
     }
     memcpy(p->block + p->block_used, data.data, data.len);
