@@ -40,7 +40,8 @@ int snap_marker_read(const struct disk *d, const char *member_dir, enum snap_mar
                      size_t cap, struct errmsg *em);
 
 /* Creates or replaces the marker atomically, with the owner of its directory. After an error it is
- * the old one or the new one. A marker that is not durable may be torn by a power loss. */
+ * the old one or the new one. A marker that is not durable may be torn by a power loss, and is
+ * overwritten in place on a full disk. */
 int snap_marker_write(const struct disk *d, const char *member_dir, enum snap_marker m,
                       struct bytes content, struct errmsg *em);
 

@@ -9,7 +9,8 @@
 
 enum { FILE_MODE = 0600 };
 
-/* Losing a HINT only costs work, so it is not synced, and its reader must recognize a torn one. */
+/* Losing a HINT only costs work, so it is not synced, and its reader must recognize a torn one.
+ * It has a fixed size, so that it can be overwritten where the disk has no block for a new one. */
 enum durability { HINT, DURABLE };
 
 /* A comment says when the marker's user removes it, beside the events. */
@@ -88,13 +89,25 @@ static int replace(const struct disk *d, const char *dir, const char *path, stru
     return rc == 0 && durable ? d->sync_dir(d->arg, dir) : rc;
 }
 
+static int overwrite(const struct disk *d, const char *path, struct bytes content)
+{
+    struct disk_file *file = NULL;
+    int rc = d->open(d->arg, path, DISK_WRITE, 0, &file);
+    if (rc < 0) return rc;
+    rc = d->write(d->arg, file, 0, content);
+    d->close(d->arg, file);
+    return rc;
+}
+
 int snap_marker_write(const struct disk *d, const char *member_dir, enum snap_marker m,
                       struct bytes content, struct errmsg *em)
 {
     struct wal_path path;
     int rc = wal_fs_join(member_dir, snap_marker_name(m), &path, em);
     if (rc < 0) return rc;
-    rc = replace(d, member_dir, path.text, content, MARKERS[m].durability == DURABLE);
+    const bool durable = MARKERS[m].durability == DURABLE;
+    rc = replace(d, member_dir, path.text, content, durable);
+    if (rc == E_NOSPACE && !durable && overwrite(d, path.text, content) == 0) rc = 0;
     return rc < 0 ? wal_fs_fail(em, rc, "write", path.text) : 0;
 }
 

@@ -85,6 +85,21 @@ static void a_failed_write_leaves_a_whole_marker(void **state)
     }
 }
 
+static void only_hints_are_overwritten_on_a_full_disk(void **state)
+{
+    const struct disk *d = simdisk_face(*state);
+    write_all(d);
+    for (enum snap_marker m = 0; m < SNAP_MARKERS; m++) {
+        const bool hint = m == SNAP_MARKER_LOG_FLOOR || m == SNAP_MARKER_SCRUB;
+        char text[8] = "";
+        simdisk_set_fault(*state, (struct simdisk_fault){1, E_NOSPACE, .half = false});
+        assert_int_equal(snap_marker_write(d, "m", m, bytes_str("new"), NULL),
+                         hint ? 0 : E_NOSPACE);
+        assert_int_equal(snap_marker_read(d, "m", m, text, sizeof text, NULL), 3);
+        assert_string_equal(text, hint ? "new" : "old");
+    }
+}
+
 static void only_hints_are_lost_with_the_power(void **state)
 {
     for (enum snap_marker m = 0; m < SNAP_MARKERS; m++) {
@@ -117,6 +132,7 @@ int main(void)
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
     const struct CMUnitTest tests[] = {T(both_are_written_and_removed),
                                        T(a_failed_write_leaves_a_whole_marker),
+                                       T(only_hints_are_overwritten_on_a_full_disk),
                                        T(only_hints_are_lost_with_the_power),
                                        T(an_event_removes_only_its_markers),
                                        T(damage_gives_no_history_and_lifts_no_mark),
