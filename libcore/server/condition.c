@@ -1,6 +1,7 @@
 /* Carries out node/node_condition.h: tells the raft half about the disks, exchanges its reports
  * with the other members, and passes its verdict on to the I/O threads. */
 #include "base/err.h"
+#include "os/nocow.h"
 #include "server/role.h"
 #include "server/server_int.h"
 #include "storage/marks.h"
@@ -13,6 +14,15 @@ static int64_t now_ns(const struct server *s)
 
 /* --- the disks -------------------------------------------------------------------------------- */
 
+static void warn_of_copy_on_write(struct server *s, const char *path)
+{
+    if (!nocow_is_missing(path)) return;
+    LOG(s->log, LOG_WARN, "btrfs copies this file on write, so a full disk can stop the member",
+        LOGF_STR("path", path),
+        LOGF_STR("advice", "keep free space, or replace the member on an empty directory; "
+                           "`lsattr` must then show C"));
+}
+
 int server__watch_files(struct server *s, struct errmsg *em)
 {
     const char *name = NULL;
@@ -20,7 +30,10 @@ int server__watch_files(struct server *s, struct errmsg *em)
     struct wal_path path;
     int rc = wal_fs_join(s->dir.wal, name, &path, em);
     if (rc == 0) rc = disk_guard_watch(&s->guard, s->dir.db, path.text, tail);
-    return rc < 0 ? wal_fs_fail(em, rc, "examine", s->dir.db) : 0;
+    if (rc < 0) return wal_fs_fail(em, rc, "examine", s->dir.db);
+    warn_of_copy_on_write(s, s->dir.db);
+    warn_of_copy_on_write(s, path.text);
+    return 0;
 }
 
 void server__disk_enter(struct server *s, struct disk_calls *calls)

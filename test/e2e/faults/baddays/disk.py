@@ -184,6 +184,11 @@ def btrfs_copies_only_backups_on_write(folder):
                 expect(in_place(f"{path}/{top}/{files}"), {True}, f"{top}/{files}")
         for files in ("data", "data/backups/*", "new", "restored", "*/data"):
             expect(in_place(f"{path}/{files}"), {False}, files)
+        expect(member.log().count("btrfs copies"), 0, "warnings")
+        store = f"{path}/data/member/snap/db"
+        subprocess.run(["cp", "--reflink=never", store, f"{path}/copy"], check=True)
+        os.rename(f"{path}/copy", store)
+        expect(member.start().log().count("btrfs copies"), 1, "warnings")
 
 
 def tear(wal):
