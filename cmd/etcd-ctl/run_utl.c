@@ -56,7 +56,8 @@ static bool is_in_path(const char *name, char path[CTL_UTL_PATH_BYTES])
     return false;
 }
 
-/* Where this program's file has our name, an etcdutl without an etcd-utl is upstream's. */
+/* Where this program's file has our name, an etcdutl without an etcd-utl is upstream's. Where it
+ * has upstream's name, the etcdutl beside it came with it, and an etcd-utl may be left over. */
 const char *ctl_utl_path(char path[CTL_UTL_PATH_BYTES])
 {
     char link[CTL_UTL_PATH_BYTES];
@@ -64,7 +65,7 @@ const char *ctl_utl_path(char path[CTL_UTL_PATH_BYTES])
     const char *name = basename(own);
     const char *alias = strcmp(name, "etcd-ctl") == 0 ? UTL : "etcdutl";
     struct bytes beside = bytes_of(own, (size_t)(name - own));
-    bool found = is_in(beside, UTL, path) || is_in(beside, alias, path) || is_in_path(UTL, path) ||
+    bool found = is_in(beside, alias, path) || is_in(beside, UTL, path) || is_in_path(UTL, path) ||
                  is_in_path(alias, path);
     return found ? path : UTL;
 }

@@ -46,7 +46,9 @@ def three_files_alone(folder):
     member.ctl("put", "key", "value")
     ctl = (f"{folder}/bin/etcdctl", *PATIENCE, f"--endpoints={member.endpoint}")
     env = {"PATH": f"{folder}/none::{folder}"}
+    call("install", "/bin/false", f"{folder}/bin/etcd-utl")  # left by an earlier installation
     call(*ctl, "backup", f"{folder}/backups", env=env)
+    os.remove(f"{folder}/bin/etcd-utl")
     os.rename(f"{folder}/bin/etcdutl", f"{folder}/etcdutl")
     call(*ctl, "snapshot", "restore", f"{folder}/backups", f"--data-dir={folder}/new", env=env)
     expect(call(f"{folder}/etcdutl", "get", f"{folder}/new", "key"), "key\nvalue\n")
