@@ -317,7 +317,7 @@ static bool is_stranded(const struct node_raft *n)
 }
 
 /* An empty history has nothing to lose by stopping, however many members share it. A sole founder
- * has never had a peer, so whoever calls is of an earlier cluster, which may lack a leader. */
+ * has never had a peer, so any caller belongs to an earlier cluster, which may lack a leader. */
 static bool yields_to_data(const struct node_raft *n)
 {
     if (n->history.stranger.id != 0 && node__founder_is_empty(n)) return true;
