@@ -513,11 +513,6 @@ uint64_t backend_defrag_copy_bytes(const struct backend_defrag *d)
     return ((uint64_t)info.me_last_pgno + 1) * WALK_PAGE_BYTES_MIN;
 }
 
-uint64_t backend_defrag_round_bytes(const struct backend_defrag *d)
-{
-    return d->round_bytes;
-}
-
 unsigned backend_defrag_rounds(const struct backend_defrag *d)
 {
     return d->rounds;

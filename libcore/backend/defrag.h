@@ -86,8 +86,7 @@ void backend_defrag_drop(struct backend_defrag *d);
 /* Returns the size of the copy, after a 0 of step(). */
 uint64_t backend_defrag_copy_bytes(const struct backend_defrag *d);
 
-/* Bytes of rows that the last round has put in, and rounds so far: for logs. */
-uint64_t backend_defrag_round_bytes(const struct backend_defrag *d);
+/* Returns the number of rounds so far, for the log. */
 unsigned backend_defrag_rounds(const struct backend_defrag *d);
 
 #endif

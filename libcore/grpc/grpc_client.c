@@ -327,12 +327,6 @@ uint64_t grpc_client_conn_tick(struct grpc_client_conn *c, uint64_t now_ns)
     return first != NULL && deadline_of(first) < next ? deadline_of(first) : next;
 }
 
-bool grpc_client_conn_want_write(const struct grpc_client_conn *c)
-{
-    if (c->out.rest_len > 0) return true;
-    return !c->lost && nghttp2_session_want_write(c->session) != 0;
-}
-
 static bool awaits_a_call(const struct grpc_client_conn *c)
 {
     for (const struct list *at = c->calls.next; at != &c->calls; at = at->next) {

@@ -87,7 +87,6 @@ int grpc_client_conn_feed(struct grpc_client_conn *c, const uint8_t *data, size_
                           uint64_t now_ns);
 size_t grpc_client_conn_pull(struct grpc_client_conn *c, uint8_t *out, size_t cap, uint64_t now_ns);
 uint64_t grpc_client_conn_tick(struct grpc_client_conn *c, uint64_t now_ns);
-bool grpc_client_conn_want_write(const struct grpc_client_conn *c);
 bool grpc_client_conn_done(const struct grpc_client_conn *c);
 
 /* The server's SETTINGS have arrived: it is alive and speaks HTTP/2. */

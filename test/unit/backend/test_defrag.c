@@ -337,7 +337,6 @@ static void a_quiet_store_needs_one_round(void **state)
     put_text(&s, TABLE_META, "b", "2");
     assert_int_equal(backend_defrag_next(d, &s.em), 1);
     copy(&s, d);
-    assert_true(backend_defrag_round_bytes(d) < 100);
     assert_int_equal(backend_defrag_next(d, &s.em), 0);
     put_text(&s, TABLE_META, "c", "3");
     swap(&s, d);

@@ -123,7 +123,7 @@ static void run(struct pair *p)
         if (server_to_client(p)) more = true;
         (void)grpc_conn_tick(p->r->conn, p->r->now_ns);
         (void)grpc_client_conn_tick(p->client, p->r->now_ns);
-        if (grpc_client_conn_want_write(p->client)) more = true;
+        if (client_to_server(p)) more = true;
         if (grpc_conn_want_write(p->r->conn) && !grpc_conn_done(p->r->conn)) more = true;
     }
 }
