@@ -155,7 +155,7 @@ static int give_long(struct row_cursor *c, struct bytes key)
     backend__key_store(&s, key);
     int rc = row_cursor_find(c, s.key);
     if (rc < 0) return rc;
-    tally_add(&c->seen, &c->row);
+    if (c->scans) tally_add(&c->seen, &c->row);
     c->at = key.len == 0 ? AT_EMPTY_KEY : AT_GROUP;
     return unwrap(c);
 }
@@ -190,7 +190,7 @@ static int ended(struct row_cursor *c, int rc)
     return rc;
 }
 
-static int give_short(struct row_cursor *c, struct record rec, struct bound from)
+static inline int give_short(struct row_cursor *c, struct record rec, struct bound from)
 {
     ASSERT(rec.key.len < KEY_HEAD_BYTES);
     if (!reaches(rec.key, from)) return damaged(c, rec, "keys are out of order");
@@ -198,7 +198,7 @@ static int give_short(struct row_cursor *c, struct record rec, struct bound from
     c->last_bytes = rec.key.len;
     int rc = decode(c, rec);
     if (rc < 0) return rc;
-    tally_add(&c->seen, &c->row);
+    if (c->scans) tally_add(&c->seen, &c->row);
     c->at = AT_ROW;
     return 0;
 }
@@ -237,7 +237,7 @@ static int settle_from(struct row_cursor *c, struct bound from)
 int row_cursor_seek(struct row_cursor *c, struct bytes key)
 {
     c->at = AT_START;
-    c->scans = key.len == 0;
+    c->scans = key.len == 0 && c->reader.want != ROW_WANT_LENGTH;
     c->seen = (struct table_tally){0, 0, 0};
     int rc = key.len == 0 ? give_long(c, key) : E_NOTFOUND;
     return rc == E_NOTFOUND ? settle_from(c, (struct bound){key, false}) : ended(c, rc);
@@ -251,5 +251,7 @@ int row_cursor_next(struct row_cursor *c)
     if (c->at == AT_GROUP) return settle_from(c, (struct bound){buf_bytes(&c->given), true});
     struct record rec = {BYTES_EMPTY, BYTES_EMPTY};
     int rc = c->source->next(c->arg, &rec);
-    return settle(c, rc, rec, (struct bound){bytes_of(c->last, c->last_bytes), true});
+    const struct bound from = {bytes_of(c->last, c->last_bytes), true};
+    const bool plain = rc == 0 && row_is_revision(c->reader.table, rec.key);
+    return plain ? ended(c, give_short(c, rec, from)) : settle(c, rc, rec, from);
 }

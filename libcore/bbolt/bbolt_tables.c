@@ -16,7 +16,10 @@ static int tables_rewind(void *arg, size_t bucket, struct errmsg *em)
         t->overlay_at++;
     int rc = t->backend->cursor_open(t->read, t->table, &t->cursor);
     if (rc < 0) return backend_read_failed(t->backend, t->read, rc, em);
-    t->brief = t->lengths_only ? backend_cursor_brief(t->backend, t->cursor) : NULL;
+    t->brief = NULL;
+    /* The writer's second run verifies each row before any byte of it leaves. */
+    if (t->lengths_only && t->table == TABLE_KEY && t->backend->cursor_brief != NULL)
+        t->backend->cursor_brief(t->cursor, BACKEND_NEED_LENGTH, &t->brief);
     return 0;
 }
 

@@ -157,7 +157,8 @@ static bool fits(const struct bbolt_writer *w, unsigned depth, const struct elem
     const struct level *l = &w->level[depth];
     if (l->count < (depth == 0 ? 1u : 2u)) return true;
     if (l->count == COUNT_MAX) return false;
-    if (depth > 0) return BBOLT_HEAD_BYTES + l->bytes + element_bytes(e) <= w->page_bytes;
+    if (BBOLT_HEAD_BYTES + l->bytes + element_bytes(e) <= w->page_bytes) return true;
+    if (depth > 0) return false;
     /* A leaf grows by further pages rather than end with a large gap. */
     const uint64_t run = pages_of(w, l->bytes) * w->page_bytes;
     const uint64_t gap = run - BBOLT_HEAD_BYTES - l->bytes;
@@ -166,10 +167,10 @@ static bool fits(const struct bbolt_writer *w, unsigned depth, const struct elem
 
 static int put_element(struct level *l, unsigned depth, const struct element *e)
 {
-    uint8_t raw[BBOLT_ELEMENT_BYTES];
     int rc = buf_reserve(&l->data, e->key.len + e->value.len);
-    if (rc == 0) rc = buf_reserve(&l->elements, sizeof raw);
+    if (rc == 0) rc = buf_reserve(&l->elements, BBOLT_ELEMENT_BYTES);
     if (rc < 0) return rc;
+    uint8_t *raw = l->elements.data + l->elements.len;
     if (depth == 0) {
         endian_store_le32(raw, e->is_bucket ? BBOLT_VALUE_IS_BUCKET : 0);
         endian_store_le32(raw + 4, (uint32_t)l->data.len);
@@ -180,7 +181,7 @@ static int put_element(struct level *l, unsigned depth, const struct element *e)
         endian_store_le32(raw + 4, (uint32_t)e->key.len);
         endian_store_le64(raw + 8, e->child);
     }
-    (void)buf_put(&l->elements, raw, sizeof raw);
+    l->elements.len += BBOLT_ELEMENT_BYTES;
     (void)buf_put_bytes(&l->data, e->key);
     (void)buf_put_bytes(&l->data, e->value);
     return 0;
@@ -278,14 +279,19 @@ static int check_row(struct bbolt_writer *w, struct bytes key, struct bytes valu
     return buf_put_bytes(&w->last_key, key);
 }
 
+static int rewind_source(struct bbolt_writer *w, struct errmsg *em)
+{
+    if (w->source->lengths_only != NULL) *w->source->lengths_only = !w->emitting;
+    return w->source->rewind(w->source->arg, w->bucket, em);
+}
+
 static int begin_bucket(struct bbolt_writer *w, struct errmsg *em)
 {
     start_tree(w);
     w->rows = 0;
     w->row_bytes = 0;
     w->begun = true;
-    if (w->source->lengths_only != NULL) *w->source->lengths_only = !w->emitting;
-    return w->source->rewind(w->source->arg, w->bucket, em);
+    return rewind_source(w, em);
 }
 
 static int take_row(struct bbolt_writer *w, struct errmsg *em)
@@ -406,7 +412,7 @@ static int make_root_value(struct bbolt_writer *w, struct errmsg *em)
     struct level l = {.count = 0};
     buf_init(&l.elements, w->alloc, w->page_bytes);
     buf_init(&l.data, w->alloc, w->page_bytes);
-    rc = w->source->rewind(w->source->arg, w->bucket, em);
+    rc = rewind_source(w, em);
     while (rc == 0) {
         struct element e = {.child = 0};
         rc = w->source->next(w->source->arg, &e.key, &e.value, em);
@@ -447,7 +453,7 @@ static int emit_root_row(struct bbolt_writer *w, struct errmsg *em)
     return rc;
 }
 
-static int emit_bucket_row(struct bbolt_writer *w, struct errmsg *em)
+static int emit_bucket_page(struct bbolt_writer *w, struct errmsg *em)
 {
     if (w->bucket == w->source->bucket_count) {
         w->stage = STAGE_ROOT;
@@ -460,7 +466,8 @@ static int emit_bucket_row(struct bbolt_writer *w, struct errmsg *em)
         return 0;
     }
     int rc = w->begun ? 0 : begin_bucket(w, em);
-    if (rc == 0) rc = take_row(w, em);
+    while (rc == 0 && w->out.len == 0)
+        rc = take_row(w, em);
     if (rc != E_NOTFOUND) return rc;
     rc = end_bucket(w, em);
     w->begun = false;
@@ -472,7 +479,7 @@ static int emit_some(struct bbolt_writer *w, struct errmsg *em)
 {
     switch (w->stage) {
     case STAGE_META: w->stage = STAGE_BUCKET; return emit_meta(w);
-    case STAGE_BUCKET: return emit_bucket_row(w, em);
+    case STAGE_BUCKET: return emit_bucket_page(w, em);
     case STAGE_ROOT: return emit_root_row(w, em);
     case STAGE_DONE: break;
     }

@@ -59,6 +59,23 @@ def every_encoding_gives_the_same_responses(folder):
     )
 
 
+def a_store_of_one_value_is_backed_up_and_converted(folder):
+    """Up to a quarter of a page, bbolt keeps a table inside the root page."""
+    for size in (10, 700, 1100):
+        os.mkdir(here := f"{folder}/{size}")
+        m = Member(here).start()
+        pairs = {"/only": b"x" * size}
+        put_all(m, pairs)
+        m.ctl("snapshot", "save", f"{here}/backup.db")
+        m.stop()
+        utl("migrate", f"--data-dir={m.data}", "--to-storage=bbolt")
+        expect(get_all(m.start()), pairs)
+        m.stop()
+        m.data = f"{here}/restored"
+        utl("snapshot", "restore", f"{here}/backup.db", f"--data-dir={m.data}")
+        expect(get_all(m.start()), pairs)
+
+
 def a_compaction_has_the_same_hash(folder):
     """It takes the checksums of compressed values instead of their bytes."""
     hashes = []
@@ -134,6 +151,7 @@ def wrong_values_of_the_flags_are_refused(folder):
 def register(tap):
     for case in (
         every_encoding_gives_the_same_responses,
+        a_store_of_one_value_is_backed_up_and_converted,
         a_compaction_has_the_same_hash,
         more_than_the_quota_is_stored_and_reported,
         a_defragmentation_does_not_expand_beyond_the_quota,
