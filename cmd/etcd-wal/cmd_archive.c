@@ -1,9 +1,7 @@
 /* archive: copies a member's WAL for point-in-time recovery. */
 #include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
 #include <signal.h>
-#include <sys/file.h>
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
@@ -14,6 +12,7 @@
 #include "offline/wal_archive.h"
 #include "os/clock.h"
 #include "os/disk.h"
+#include "os/filelock.h"
 #include "os/heap.h"
 #include "wal.h"
 
@@ -71,9 +70,9 @@ static int fail_errno(struct errmsg *em, const char *what, const char *path)
     return WAL_EXIT_TROUBLE;
 }
 
-/* Creates the destination durably, and locks it against other archivers through `*fd`. Returns an
- * exit code. */
-static int claim(const char *source, const char *destination, int *fd, struct errmsg *em)
+/* Creates the destination durably, and locks it against other archivers. Returns an exit code. */
+static int claim(const char *source, const char *destination, struct filelock *lock,
+                 struct errmsg *em)
 {
     const struct disk *d = os_disk();
     struct wal_path parent;
@@ -82,16 +81,20 @@ static int claim(const char *source, const char *destination, int *fd, struct er
     if (wal_fs_mkdir_all(d, destination, em) < 0 || wal_fs_join(destination, "..", &parent, em) < 0)
         return WAL_EXIT_TROUBLE;
     (void)d->sync_dir(d->arg, parent.text); /* it need not be readable */
-    *fd = open(destination, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (*fd < 0 || fstat(*fd, &to) < 0) return fail_errno(em, "open", destination);
+    if (stat(destination, &to) < 0) return fail_errno(em, "open", destination);
     if (stat(source, &from) < 0) return fail_errno(em, "stat", source);
     if (from.st_dev == to.st_dev && from.st_ino == to.st_ino) {
         errmsg_set(em, "%s is the member's own WAL directory; name another one", destination);
         return WAL_EXIT_TROUBLE;
     }
     /* NFS cannot lock a directory; there the lock on the last segment has to do. */
-    if (flock(*fd, LOCK_EX | LOCK_NB) == 0 || errno != EWOULDBLOCK) return CLI_OK;
-    errmsg_set(em, "%s is in use by another `etcd-wal archive`", destination);
+    int rc = filelock_take_dir(destination, lock);
+    if (rc == 0) return CLI_OK;
+    if (rc == E_LOCKED) {
+        errmsg_set(em, "%s is in use by another `etcd-wal archive`", destination);
+    } else {
+        (void)wal_fs_fail(em, rc, "open", destination);
+    }
     return WAL_EXIT_TROUBLE;
 }
 
@@ -174,15 +177,15 @@ int wal_archive(void *arg, struct cli_call *call, struct errmsg *em)
     const struct wal_archive_values *v = call->values;
     struct archiving a = {.tool = tool, .bar.to = &tool->err};
     struct wal_path source;
-    int fd = -1;
+    struct filelock lock = FILELOCK_NONE;
     if (call->args.count != 2 || call->args.items[1].len == 0)
         return cli_fail(em, CLI_BAD_ARGS, "archive needs a data directory and a destination");
     const char *destination = cli_text(call->args.items[1]);
     int status = wal_format_get(tool, 1U << WAL_SIMPLE | 1U << WAL_JSON, &a.format, em);
     if (status == CLI_OK)
         status = wal_dir_of(tool, cli_text(call->args.items[0]), &source, NULL, em);
-    if (status == CLI_OK) status = claim(source.text, destination, &fd, em);
+    if (status == CLI_OK) status = claim(source.text, destination, &lock, em);
     if (status == CLI_OK) status = run(&a, source.text, destination, v, em);
-    if (fd >= 0) (void)close(fd);
+    filelock_drop(&lock);
     return status;
 }
