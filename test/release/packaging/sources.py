@@ -175,8 +175,11 @@ def arm64(folder):
 
 
 def release(folder):
-    sums, clone = [], ROOT
-    for name, umask, zone in (("a", "022", "UTC"), ("another/path", "077", "Asia/Tokyo")):
+    """The files of $PACKAGING_FILES stand for those of the first clone."""
+    given = os.environ.get("PACKAGING_FILES")
+    sums, clone = [read(product("release", "SHA256SUMS"))] if given else [], ROOT
+    clones = (("a", "022", "UTC"), ("another/path", "077", "Asia/Tokyo"))
+    for name, umask, zone in clones[len(sums):]:
         origin, clone = clone, f"{folder}/{name}"
         shell = ("sh", "-c", f'umask {umask}; "$@" 2>&1', "-")
         call(*shell, "git", "clone", origin, clone)
