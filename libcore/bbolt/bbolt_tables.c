@@ -23,16 +23,22 @@ static int tables_rewind(void *arg, size_t bucket, struct errmsg *em)
     return 0;
 }
 
+static int read_row(struct bbolt_tables *t, struct bytes *key, struct bytes *value)
+{
+    int rc = t->begun ? t->backend->next(t->cursor, key, value)
+                      : t->backend->seek(t->cursor, BYTES_EMPTY, key, value);
+    t->begun = true;
+    if (rc == 0 && t->brief != NULL && !t->brief->in_place)
+        *value = (struct bytes){.data = NULL, .len = t->brief->whole_bytes};
+    return rc;
+}
+
 /* Makes the store's next row wait, if there is one. */
 static int hold(struct bbolt_tables *t)
 {
     if (t->held) return 0;
-    int rc = t->begun ? t->backend->next(t->cursor, &t->held_key, &t->held_value)
-                      : t->backend->seek(t->cursor, BYTES_EMPTY, &t->held_key, &t->held_value);
-    t->begun = true;
+    int rc = read_row(t, &t->held_key, &t->held_value);
     t->held = rc == 0;
-    if (t->held && t->brief != NULL && !t->brief->in_place)
-        t->held_value = (struct bytes){.data = NULL, .len = t->brief->whole_bytes};
     return rc == E_NOTFOUND ? 0 : rc;
 }
 
@@ -46,6 +52,10 @@ static const struct bbolt_overlay *laid_over(const struct bbolt_tables *t)
 static int tables_next(void *arg, struct bytes *key, struct bytes *value, struct errmsg *em)
 {
     struct bbolt_tables *t = arg;
+    if (!t->held && laid_over(t) == NULL) {
+        int rc = read_row(t, key, value);
+        return rc == 0 || rc == E_NOTFOUND ? rc : backend_read_failed(t->backend, t->read, rc, em);
+    }
     for (;;) {
         int rc = hold(t);
         if (rc < 0) return backend_read_failed(t->backend, t->read, rc, em);

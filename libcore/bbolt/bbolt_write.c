@@ -13,6 +13,7 @@
 #include "base/buf.h"
 #include "base/endian.h"
 #include "base/err.h"
+#include "base/unzeroed.h"
 #include "bbolt/bbolt_int.h"
 
 enum {
@@ -211,7 +212,7 @@ static struct element leads_to(const struct level *l, uint64_t number)
 static int feed(struct bbolt_writer *w, unsigned depth, const struct element *e)
 {
     if (fits(w, depth, e)) return add(w, depth, e);
-    uint64_t number[BBOLT_DEPTH_MAX];
+    uint64_t number[BBOLT_DEPTH_MAX] UNZEROED;
     struct element up = *e;
     unsigned top = depth;
     while (!fits(w, top, &up)) {
