@@ -12,13 +12,24 @@ static void source_damaged(void *arg, const char *what)
     backend__read_damaged(c->read, what);
 }
 
+static void meet_extent(struct backend_cursor *c, const void *key, const void *value)
+{
+    struct extents *e = c->extents;
+    if (e->end == 0) {
+        const struct bytes map = backend__map_around(mdb_txn_env(c->read->txn), key);
+        e->start = (uintptr_t)map.data;
+        e->end = e->start + map.len;
+    }
+    extents_meet_map(e, value);
+}
+
 static int move(struct backend_cursor *c, struct bytes key, MDB_cursor_op op, struct record *out)
 {
     MDB_val k = backend__val(key);
     MDB_val v = {0, NULL};
     int rc = mdb_cursor_get(c->mdb, &k, &v, op);
     if (rc == 0) {
-        if (c->extents != NULL) extents_meet_map(c->extents, v.mv_data);
+        if (c->extents != NULL) meet_extent(c, k.mv_data, v.mv_data);
         read_ahead_note(&c->ahead, v.mv_data);
         const enum row_want want = c->rows.reader.want;
         if (v.mv_size > READ_AHEAD_BLOCK_BYTES &&

@@ -205,6 +205,10 @@ int backend__map_fit(const char *path, uint64_t used_bytes, uint64_t wanted_byte
 int backend__map_grow(struct backend_lmdb *b, struct errmsg *em);
 /* Returns E_NOSPACE with a message that names the size of the map and the limit. */
 int backend__map_full(const struct backend_lmdb *b, struct errmsg *em);
+
+/* Returns the used pages of the map, given a key that a read transaction has found in it. Damage to
+ * the header of that key's page makes the address wrong. */
+struct bytes backend__map_around(MDB_env *env, const void *key);
 void backend__unlock_memory(struct backend_lmdb *b);
 
 /* --- backend_compact.c ---------------------------------------------------------------------------- */

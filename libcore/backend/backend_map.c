@@ -110,25 +110,30 @@ int backend__map_full(const struct backend_lmdb *b, struct errmsg *em)
     return E_NOSPACE;
 }
 
+/* LMDB does not report where its map is. A key lies in a page, which starts with its number. */
+struct bytes backend__map_around(MDB_env *env, const void *key)
+{
+    MDB_stat stat = {0};
+    uint64_t map_bytes = 0;
+    (void)mdb_env_stat(env, &stat);
+    const uint8_t *page = (const uint8_t *)key - (uintptr_t)key % stat.ms_psize;
+    const uintptr_t start = (uintptr_t)page - endian_load_le64(page) * stat.ms_psize;
+    return bytes_of((const void *)start, used_bytes_of(env, &map_bytes));
+}
+
 /* --- locking ---------------------------------------------------------------------------------- */
 
-/* LMDB does not report where its map is. A key lies in a page, which starts with its number. */
 static int find_map(struct backend_lmdb *b, const uint8_t **out)
 {
     struct backend_read *r = NULL;
     MDB_cursor *cursor = NULL;
-    MDB_stat stat = {0};
     MDB_val key;
     MDB_val value;
     int rc = backend__read_begin(b, &r, NULL);
     if (rc < 0) return rc;
-    (void)mdb_env_stat(b->env, &stat);
     rc = mdb_cursor_open(r->txn, BACKEND_MAIN_DBI, &cursor);
     if (rc == 0) rc = mdb_cursor_get(cursor, &key, &value, MDB_FIRST);
-    if (rc == 0) {
-        const uint8_t *page = (const uint8_t *)key.mv_data - (uintptr_t)key.mv_data % stat.ms_psize;
-        *out = page - endian_load_le64(page) * stat.ms_psize;
-    }
+    if (rc == 0) *out = backend__map_around(b->env, key.mv_data).data;
     if (cursor != NULL) mdb_cursor_close(cursor);
     backend__read_end(r);
     return backend__error(rc, b->path, NULL);

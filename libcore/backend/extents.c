@@ -4,25 +4,34 @@
 #include <string.h>
 #include <sys/mman.h>
 
+#include "base/assert.h"
+
 /* Linux silently cuts each call to a limit of the device, by default at least 128 kB. So an extent
  * is asked for in ever smaller calls, which skip the pages that are already being read. */
 static const size_t CALL_BYTES[] = {EXTENT_BYTES, EXTENT_BYTES / 4, EXTENT_BYTES / 16,
                                     EXTENT_BYTES / 32};
 
-/* This is far cheaper than asking for pages that are there. It fails outside the map. */
-static bool is_cached(uintptr_t from)
+bool extents_are_cached(uintptr_t from, size_t bytes)
 {
     enum { PAGE_BYTES_MIN = 4096 };
     unsigned char pages[EXTENT_BYTES / PAGE_BYTES_MIN];
-    memset(pages, 1, sizeof pages);
-    return mincore((void *)from, EXTENT_BYTES, pages) == 0 &&
-           memchr(pages, 0, sizeof pages) == NULL;
+    const size_t count = bytes / PAGE_BYTES_MIN;
+    ASSERT(bytes <= EXTENT_BYTES);
+    memset(pages, 1, count);
+    return mincore((void *)from, bytes, pages) == 0 && memchr(pages, 0, count) == NULL;
+}
+
+/* What lies outside the file is never in memory, and does not count. */
+static bool lacks_pages(const struct extents *e, uintptr_t from)
+{
+    const uintptr_t start = from > e->start ? from : e->start;
+    const uintptr_t end = from + EXTENT_BYTES < e->end ? from + EXTENT_BYTES : e->end;
+    return start < end && !extents_are_cached(start, end - start);
 }
 
 /* Without a disk, `from` is an address. The advice does no harm outside the map. */
 static void ask(const struct disk *disk, struct disk_file *file, uint64_t from)
 {
-    if (disk == NULL && is_cached(from)) return;
     for (size_t i = 0; i < sizeof CALL_BYTES / sizeof *CALL_BYTES; i++) {
         for (uint64_t at = from; at < from + EXTENT_BYTES; at += CALL_BYTES[i]) {
             if (disk != NULL) {
@@ -40,7 +49,8 @@ static void meet(struct extents *e, const struct disk *disk, struct disk_file *f
     for (uint64_t extent = at / EXTENT_BYTES; extent <= at / EXTENT_BYTES + 1; extent++) {
         uint8_t *byte = &e->asked[extent % EXTENTS_MAX / 8];
         const uint8_t bit = (uint8_t)(1U << extent % 8);
-        if ((*byte & bit) == 0) ask(disk, file, extent * EXTENT_BYTES);
+        const uint64_t from = extent * EXTENT_BYTES;
+        if ((*byte & bit) == 0 && (disk != NULL || lacks_pages(e, from))) ask(disk, file, from);
         *byte |= bit;
     }
 }

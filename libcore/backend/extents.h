@@ -9,6 +9,7 @@
 #ifndef BACKEND_EXTENTS_H
 #define BACKEND_EXTENTS_H
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -22,12 +23,17 @@ enum {
 /* All zeros is the beginning of a scan. */
 struct extents {
     uint8_t asked[EXTENTS_MAX / 8];
-    uintptr_t current; /* in a map */
+    uintptr_t current;    /* in a map */
+    uintptr_t start, end; /* of the map's used pages; set before extents_meet_map() */
 };
 
 /* Note that the scan is at `offset` of a file, or at an address in a map of it. Neither waits. */
 void extents_meet_file(struct extents *e, const struct disk *disk, struct disk_file *file,
                        uint64_t offset);
 void extents_meet_map(struct extents *e, const void *address);
+
+/* Returns true if these whole pages of a map, at most EXTENT_BYTES, are all in memory. That is far
+ * cheaper than asking for pages that are there. Returns false outside the map. */
+bool extents_are_cached(uintptr_t from, size_t bytes);
 
 #endif

@@ -3,6 +3,7 @@
 
 #include <sys/mman.h>
 
+#include "backend/extents.h"
 #include "base/assert.h"
 
 enum {
@@ -43,7 +44,10 @@ static void ask(uintptr_t block, uintptr_t until)
 void read_ahead_enter(struct read_ahead *a, uintptr_t block)
 {
     const unsigned count = read_ahead_move(a, block);
-    ask(a->until - count, a->until);
+    const uintptr_t first = a->until - count;
+    const size_t bytes = (size_t)count * READ_AHEAD_BLOCK_BYTES;
+    if (count > 0 && !extents_are_cached(first * READ_AHEAD_BLOCK_BYTES, bytes))
+        ask(first, a->until);
 }
 
 void read_ahead_whole(const void *record, size_t bytes)

@@ -86,11 +86,12 @@ int madvise(void *addr, size_t len, int advice)
     return 0;
 }
 
-static bool all_resident;
+static struct bytes resident;
 
 int mincore(void *start, size_t len, unsigned char *vec)
 {
-    vec[0] = all_resident;
+    const uintptr_t first = (uintptr_t)resident.data;
+    vec[0] = (uintptr_t)start >= first && (uintptr_t)start + len <= first + resident.len;
     return 0;
 }
 
@@ -183,18 +184,34 @@ static void every_scan_of_scattered_pages_asks_for_each_extent_once(void **state
     expect_few_requests();
     scan(&s.face, true);
     expect_few_requests();
-    all_resident = true;
-    most_bytes = 0;
-    scan(&s.face, false);
-    assert_in_range(most_bytes, 0, 2 * READ_AHEAD_BLOCK_BYTES);
-    all_resident = false;
-    memset(&cache, 0, sizeof cache);
     const struct backend_file_opts o = {.alloc = &s.heap.alloc, .disk = &disk, .path = s.path};
     assert_int_equal(backend_file_open(&o, &f, &s.em), 0);
     const struct backend face = backend_file_face(f);
     scan(&face, false);
     expect_few_requests();
     backend_file_close(f);
+    store_deinit(&s);
+}
+
+static void a_scan_of_cached_pages_asks_only_beyond_their_end(void **state)
+{
+    struct store s;
+    uint8_t key[17];
+    struct bytes found = BYTES_EMPTY;
+    store_init_as(&s, BACKEND_UNCOMPRESSED);
+    const struct bytes kv = key_value(1, 1900, NOISE);
+    struct backend_tx *tx = tx_begin(&s);
+    for (uint64_t rev = 1; rev <= SCATTERED_ROWS; rev++)
+        tx_put(&s, tx, TABLE_KEY, revision(key, rev, 0), kv);
+    tx_commit(&s, tx);
+    struct backend_read *r = read_begin(&s);
+    assert_int_equal(s.face.get(r, TABLE_KEY, revision(key, 1, 0), &found), 0);
+    resident = backend__map_around(s.lmdb->env, found.data);
+    s.face.read_end(r);
+    asked_bytes = 0;
+    scan(&s.face, false);
+    assert_in_range(asked_bytes, 0, (size_t)READ_AHEAD_BLOCKS_MAX * READ_AHEAD_BLOCK_BYTES * 3 / 2);
+    resident = BYTES_EMPTY;
     store_deinit(&s);
 }
 
@@ -206,6 +223,7 @@ int main(void)
         cmocka_unit_test(a_scan_goes_on_after_a_page_elsewhere),
         cmocka_unit_test(the_map_is_random_and_a_cursor_reads_ahead),
         cmocka_unit_test(every_scan_of_scattered_pages_asks_for_each_extent_once),
+        cmocka_unit_test(a_scan_of_cached_pages_asks_only_beyond_their_end),
         cmocka_unit_test(a_long_record_is_asked_for_at_once),
     };
     return cmocka_run_group_tests_name("backend/read_ahead", tests, NULL, NULL);
