@@ -11,7 +11,7 @@
  * With --in-turn, only as many messages as there are streams await their replies.
  *
  * With --stalled it reads only the beginning of each response. With --pause-us it sleeps after each
- * call. Both print "ready" at once, and end with their standard input. */
+ * round of C x M calls. Both print "ready" at once, and end with their standard input. */
 #include <fcntl.h>
 #include <inttypes.h>
 #include <poll.h>
@@ -69,7 +69,8 @@ static void on_done(void *arg, uint64_t began_ns, bool ok, uint64_t bytes)
     hist_add(&p->times, tool_now_ns() - began_ns);
     p->ended++;
     p->bytes += bytes;
-    if (p->pause_us > 0) (void)usleep((useconds_t)p->pause_us);
+    if (p->pause_us == 0 || p->ended < p->sent) return;
+    (void)usleep((useconds_t)p->pause_us); /* no call is open, whose time would include this */
 }
 
 static void on_message(void *arg, uint64_t tag, struct bytes message)
@@ -106,6 +107,7 @@ static bool queue_next(struct player *p)
 {
     size_t turn = p->sent % (p->conns * p->inflight);
     if (p->in_turn && p->sent >= p->replied + p->conns * p->inflight) return false;
+    if (p->pause_us > 0 && turn == 0 && p->ended < p->sent) return false;
     if (p->streams) return h2_send(p->conn[turn % p->conns], p->stream[turn], p->next);
     for (size_t i = 0; i < p->conns; i++) {
         struct h2 *c = p->conn[(turn + i) % p->conns];
