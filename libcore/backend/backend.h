@@ -39,6 +39,8 @@ struct backend_lmdb_opts {
     uint64_t map_bytes;        /* to start with; 0: as the file needs */
     /* While the revisions take more, new ones are compressed densely (row.h). 0: never. */
     uint64_t dense_bytes;
+    /* Until they take so much, short and long values are not compressed. */
+    uint64_t roomy_bytes;
     bool map_fixed;            /* a full map is E_NOSPACE for good */
     unsigned reader_count_max; /* 0: BACKEND_READERS_DEFAULT */
     struct walk_opts walk;     /* what the start-up walk shall hand out; zero: it only validates */

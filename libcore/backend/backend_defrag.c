@@ -144,7 +144,11 @@ static int begin_build(struct backend_defrag *d, struct errmsg *em)
     if (rc < 0) return rc;
     d->face = backend_file_face(d->now.file);
     rc = backend_build_new(&d->b->alloc, d->b->disk, d->file, d->encoding, &d->build);
-    return rc < 0 ? failed(em, d->path, rc) : 0;
+    if (rc < 0) return failed(em, d->path, rc);
+    /* Uncompressed rows are treated as new ones would be. Neither choice makes a row longer. */
+    backend_build_set_dense(d->build, d->expected_bytes > d->b->dense_bytes);
+    if (d->expected_bytes < d->b->roomy_bytes) backend_build_set_spare(d->build, d->b->roomy_bytes);
+    return 0;
 }
 
 static void end_build(struct backend_defrag *d)

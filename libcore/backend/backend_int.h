@@ -94,7 +94,7 @@ struct backend_lmdb {
     /* For messages on other threads: the name at the opening, or `path` after the one rename. */
     const char *_Atomic shown_path;
     char opened_as[BACKEND_PATH_BYTES_MAX];
-    uint64_t dense_bytes;
+    uint64_t dense_bytes, roomy_bytes;
     bool map_fixed;
     bool map_full;         /* the last write transaction has met the end of the map */
     unsigned short_writes; /* in a row, that a full disk could not be proved to have caused */

@@ -87,11 +87,14 @@ static int op_failed(struct backend_tx *tx, int mdb_rc, const char *what, struct
 
 /* --- the contract's functions ---------------------------------------------------------------------- */
 
-static bool is_crowded(const struct backend_lmdb *b)
+static void choose_compression(struct backend_lmdb *b)
 {
+    struct row_writer *w = &b->tx.rows.writer;
     MDB_stat s = {0};
-    if (b->dense_bytes == 0 || mdb_stat(b->tx.rows.txn, b->dbi[TABLE_KEY], &s) != 0) return false;
-    return (uint64_t)(s.ms_leaf_pages + s.ms_overflow_pages) * s.ms_psize > b->dense_bytes;
+    (void)mdb_stat(b->tx.rows.txn, b->dbi[TABLE_KEY], &s);
+    const uint64_t bytes = (uint64_t)(s.ms_leaf_pages + s.ms_overflow_pages) * s.ms_psize;
+    w->dense = b->dense_bytes != 0 && bytes > b->dense_bytes;
+    w->spare_bytes = bytes < b->roomy_bytes ? b->roomy_bytes - bytes : 0;
 }
 
 int backend__begin(void *arg, struct backend_tx **out, struct errmsg *em)
@@ -111,7 +114,7 @@ int backend__begin(void *arg, struct backend_tx **out, struct errmsg *em)
     if (rc == MDB_CORRUPTED) return op_failed(&b->tx, rc, "backend begin", em);
     if (rc != 0) return backend__error(rc, "backend begin", em);
     b->tx.failed = false;
-    b->tx.rows.writer.dense = is_crowded(b);
+    choose_compression(b);
     *out = &b->tx;
     return 0;
 }

@@ -486,6 +486,11 @@ void backend_build_set_dense(struct backend_build *b, bool dense)
     b->writer.dense = dense;
 }
 
+void backend_build_set_spare(struct backend_build *b, uint64_t bytes)
+{
+    b->writer.spare_bytes = bytes;
+}
+
 uint64_t backend_build_bytes(const struct backend_build *b)
 {
     return b->next_page * BUILD_PAGE_BYTES;

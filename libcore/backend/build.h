@@ -32,6 +32,9 @@ void backend_build_free(struct backend_build *b); /* NULL is allowed */
  * and the copy must fit the same quota. */
 void backend_build_set_dense(struct backend_build *b, bool dense);
 
+/* Lets so many bytes of short and long values stay uncompressed (row.h). A new builder has none. */
+void backend_build_set_spare(struct backend_build *b, uint64_t bytes);
+
 /* Adds a row: one table after the other, in any order, keys rising in each, one byte at least.
  * Borrows both spans.
  * Errors: E_CORRUPT rows are out of order, or a key is reserved (row.h);

@@ -127,6 +127,8 @@ struct row_writer {
     enum backend_encoding encoding; /* may be changed between rows */
     struct ZSTD_CCtx_s *zstd;       /* NULL until needed */
     bool dense; /* may be set: values take less space, and twice the time to decompress */
+    /* May be set. Values use it up; until then, short and long ones stay uncompressed. */
+    uint64_t spare_bytes;
     struct buf packed, record;
 };
 

@@ -22,6 +22,10 @@ enum {
     MATCH_BYTES_MIN = 7,
     /* Below this, a call of zstd costs as much as the rest of the put, and saves little. */
     COMPRESS_BYTES_MIN = 512,
+    /* These lengths, which most of Kubernetes' objects have, are compressed even when there is
+     * space to spare (doc/decisions/store-format.md). */
+    MEDIUM_BYTES_MIN = 1024,
+    MEDIUM_BYTES_MAX = 32 * 1024,
     /* Up to this length a sample decides. zstd itself skips quickly through longer noise. */
     SAMPLED_BYTES_MAX = 16 * 1024,
     SAMPLES = 256,
@@ -243,11 +247,19 @@ static int try_one_frame(struct row_writer *w, struct bytes middle)
     return 0;
 }
 
+/* Subtracts a value from the spare bytes. Returns true if it stays uncompressed. */
+static bool take_spare(struct row_writer *w, size_t len)
+{
+    const bool fits = len <= w->spare_bytes;
+    w->spare_bytes = fits ? w->spare_bytes - len : 0;
+    return fits && (len < MEDIUM_BYTES_MIN || len > MEDIUM_BYTES_MAX);
+}
+
 /* Returns 1 if `w->packed` holds `middle` in at most seven eighths of its size, and 0 if not. */
 static int compress(struct row_writer *w, struct bytes middle)
 {
-    if (w->encoding != BACKEND_ZSTD || middle.len < COMPRESS_BYTES_MIN || is_noise(middle))
-        return 0;
+    if (w->encoding != BACKEND_ZSTD || middle.len < COMPRESS_BYTES_MIN) return 0;
+    if (take_spare(w, middle.len) || is_noise(middle)) return 0;
     if (w->zstd == NULL) w->zstd = ZSTD_createCCtx();
     const size_t most = middle.len - middle.len / 8;
     buf_reset(&w->packed);

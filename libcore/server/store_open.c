@@ -91,6 +91,7 @@ static int open_and_load(struct server *s, const char *path, bool create, struct
                                   .create = create,
                                   .map_bytes = backend_map_bytes(quota_bytes),
                                   .dense_bytes = server__dense_bytes(s),
+                                  .roomy_bytes = quota_bytes / 8,
                                   .walk = {.row = on_row,
                                            .revision = on_revision,
                                            .end = on_end,

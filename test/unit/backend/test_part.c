@@ -80,6 +80,33 @@ static void a_row_may_be_stored_in_another_way_between_two_parts(void **state)
         store_deinit(&s[i]);
 }
 
+static bool is_compressed(struct store *s, uint64_t rev, struct bytes kv)
+{
+    uint8_t key[17];
+    const uint64_t before = backend_lmdb_decompressed_bytes(s->lmdb);
+    struct backend_read *r = read_begin(s);
+    expect_row(s, r, TABLE_KEY, revision(key, rev, 0), kv);
+    s->face.read_end(r);
+    return backend_lmdb_decompressed_bytes(s->lmdb) > before;
+}
+
+static void the_spare_bytes_can_end_within_a_transaction(void **state)
+{
+    struct store s;
+    uint8_t key[17];
+    store_init_as(&s, BACKEND_ZSTD);
+    s.lmdb->roomy_bytes = LONG_BYTES * 5 / 2;
+    const struct bytes kv = key_value(1, LONG_BYTES, TEXT);
+    struct backend_tx *tx = tx_begin(&s);
+    for (uint64_t rev = 1; rev <= 3; rev++)
+        tx_put(&s, tx, TABLE_KEY, revision(key, rev, 0), kv);
+    tx_commit(&s, tx);
+    put_one(&s, TABLE_KEY, revision(key, 4, 0), kv);
+    for (uint64_t rev = 1; rev <= 4; rev++)
+        assert_int_equal(is_compressed(&s, rev, kv), rev > 2);
+    store_deinit(&s);
+}
+
 static void a_dense_row_with_distant_repeats_is_one_small_part(void **state)
 {
     enum { PERIOD_BYTES = 40000, KEPT_BYTES = 100 }; /* the other fields lie at both ends */
@@ -155,6 +182,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_parts_are_the_row_and_are_decompressed_once),
         cmocka_unit_test(a_row_may_be_stored_in_another_way_between_two_parts),
+        cmocka_unit_test(the_spare_bytes_can_end_within_a_transaction),
         cmocka_unit_test(a_dense_row_with_distant_repeats_is_one_small_part),
         cmocka_unit_test(damage_in_any_page_ends_the_parts),
         cmocka_unit_test(a_missing_piece_ends_the_parts),

@@ -44,7 +44,8 @@ def every_encoding_gives_the_same_responses(folder):
     more = {f"/same/{n}": text(40000) + bytes([n * 7 % 31]) for n in range(31)}
     more["/huge"] = text(900000)
     put_all(m, more, "--batch=1")
-    expect(get_all(restarted(m)), pairs | more)
+    restarted(m, f"--quota-backend-bytes={8 * QUOTA}").ctl("defrag")  # compresses the long ones
+    expect(get_all(m), pairs | more)
     compressed = responses(m)
     m.ctl("snapshot", "save", f"{folder}/compressed.db")
     assert metric(m, IN_USE) < 0.4 * metric(m, PLAIN), (metric(m, IN_USE), metric(m, PLAIN))

@@ -7,7 +7,7 @@ import struct
 import h2
 from harness import Member, expect, until
 from raw import Raw, all_of, kvs, message, one, op_range, txn
-from sample import get_all, metric, noise, put_all, releases, text
+from sample import get_all, metric, noise, put_all, releases, start_compressing, text
 
 DECOMPRESSED = "etcd_mvcc_db_decompressed_bytes_total"
 ALL = (1, "/"), (2, "0")
@@ -15,9 +15,10 @@ ASCEND, BY_VALUE, KEYS_ONLY = (5, 1), (6, 4), (8, True)
 COPIES_MAX, PART = 256, 65536
 
 
-def stored(folder, pairs, *flags):
-    """Returns a member that reads the pairs from its file."""
-    m = Member(folder, "--io-threads=1", *flags).start()
+def stored(folder, pairs, quota=None):
+    """Returns a member that reads the pairs from its file; without a quota, all compressed."""
+    m = Member(folder, "--io-threads=1", *([f"--quota-backend-bytes={quota}"] if quota else []))
+    m = m.start() if quota else start_compressing(m)
     put_all(m, pairs, f"--batch={max(1, min(100, 500000 // max(map(len, pairs.values()))))}")
     m.stop()
     return m.start()
@@ -124,13 +125,30 @@ def a_sort_by_value_decompresses_each_row_once_at_most(folder):
 
 def base64_is_compressed_only_beyond_half_the_quota(folder):
     value = base64.b64encode(noise(450000))
-    m = stored(folder, {"/a": value, "/b": value, "/c": value}, "--quota-backend-bytes=3400000")
+    m = stored(folder, {"/a": value, "/b": value, "/c": value}, 3400000)
     put_all(m, {"/d": value})
     m.stop()
     m.start()
     for key, count in (("/a", 0), ("/d", len(value))):
         with decompressing(m, count):
             expect(m.ctl("get", key, "--print-value-only") == value.decode() + "\n", True)
+
+
+def short_and_long_values_are_compressed_only_beyond_an_eighth_of_the_quota(folder):
+    pairs = {"/short": text(900), "/medium": text(20000), "/long": text(40000),
+             "/base64": base64.b64encode(noise(9000))}
+    m = stored(folder, pairs, 4000000)
+
+    def expect_compressed(*keys):
+        with decompressing(m, sum(len(pairs[key]) for key in keys)):
+            assert get_all(m) == pairs
+    expect_compressed("/medium")
+    m.ctl("defrag")
+    expect_compressed("/medium")
+    put_all(m, {"filler": noise(500000)})
+    m.stop()
+    m.start().ctl("defrag")
+    expect_compressed("/short", "/medium", "/long")
 
 
 def version_0_2_0_and_we_read_each_others_long_values(folder):
@@ -141,7 +159,7 @@ def version_0_2_0_and_we_read_each_others_long_values(folder):
     put_all(m, old)
     m.stop()
     m.program = ours
-    with decompressing(m.start(), 50 * len(old["/old"])):
+    with decompressing(start_compressing(m), 50 * len(old["/old"])):
         for responses in in_turn([h2.ask(m, "KV/Range", message(*ALL)) for _ in range(50)]):
             assert values(responses[0]) == [old["/old"]]
     put_all(m, new, "--batch=1")
@@ -158,6 +176,7 @@ def register(tap):
         what_needs_no_value_decompresses_none,
         a_sort_by_value_decompresses_each_row_once_at_most,
         base64_is_compressed_only_beyond_half_the_quota,
+        short_and_long_values_are_compressed_only_beyond_an_eighth_of_the_quota,
     ):
         tap.case("decoding: " + case.__name__.replace("_", " "), case)
     tap.long_case("decoding: version 0.2.0 and we read each other's long values",

@@ -34,6 +34,14 @@ def put_all(member, pairs, *flags):
     member.ctl("import", "--base64", "--batch=10", *flags, input="\n".join(lines))
 
 
+def start_compressing(member):
+    """Starts the member with an eighth of its quota in use, so that it compresses values of any
+    length. The key for that is outside "/"."""
+    member.flags = (*member.flags, "--quota-backend-bytes=8000000")
+    put_all(member.start(), {"filler": noise(1000000)})
+    return member
+
+
 def pairs_of(output):
     """Returns key -> value from the output of `get -w json`."""
     return {
