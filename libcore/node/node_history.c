@@ -55,14 +55,15 @@ enum node_divergence node_divergence(const struct node_status *status)
 }
 
 /* The news of a removal must not close another history, in which the ID may be in use, unless the
- * two may be one. But nobody can outvote a sole voter, so it lets no second cluster begin. */
+ * two may be one. But a cluster that has a quorum is no stray, and lets no second one begin. */
 static bool tells_of_removal(const struct node_status *status, const struct node_contact *contact)
 {
     if (contact->holding.written && !node_holding(&status->history.holding).written) return false;
     const uint64_t origin = node_history(status).origin;
     if (origin == NODE__FORCED_ORIGIN) return true;
-    return atomic_load(&status->sole_voter) &&
-           (origin == NODE__INHERITED_ORIGIN || contact->history.branch == 0);
+    const bool sole = atomic_load(&status->sole_voter);
+    if (contact->history.branch == 0) return sole || atomic_load(&status->lead) != 0;
+    return sole && origin == NODE__INHERITED_ORIGIN;
 }
 
 /* A request of a removed member gets no further than the news of its removal. */

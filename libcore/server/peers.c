@@ -150,10 +150,14 @@ static bool admits(void *arg, const struct peer_contact *from)
 
 /* --- from the raft actor ---------------------------------------------------------------------- */
 
+/* The members that a forced one has removed may be a majority of their own list. Once refused, they
+ * must elect nobody and commit nothing in the time that they take to stop. */
 void server__peers_flush(struct server *s)
 {
     ASSERT(server__has_role(ROLE_RAFT));
     struct peers *p = &s->peers;
+    while (p->outbox_count > 0 && atomic_load(&p->refused))
+        raft_message_deinit(&p->outbox[--p->outbox_count], s->alloc);
     if (p->outbox_count > 0) peer_send(p->transport, p->outbox, p->outbox_count);
     p->outbox_count = 0;
 }

@@ -184,6 +184,16 @@ static void a_sole_voter_tells_a_history_that_has_not_begun_of_a_removal(void **
     assert_false(node_admits(&w->status, &restored));
 }
 
+static void one_of_several_voters_tells_it_only_under_a_leader(void **state)
+{
+    const struct node_contact restored = {.id = 8, .history = {ORIGIN + 1, 0}, .removed = true};
+    write_a_key();
+    atomic_store(&w->status.sole_voter, false);
+    assert_true(node_admits(&w->status, &restored));
+    atomic_store(&w->status.lead, 0);
+    assert_false(node_admits(&w->status, &restored));
+}
+
 static void a_sole_voter_that_has_lost_its_history_still_tells_of_a_removal(void **state)
 {
     struct node_contact removed = FOLLOWER;
@@ -204,6 +214,7 @@ int main(void)
         CASE(only_the_founding_start_listens),
         CASE(a_follower_stops_an_empty_founder_while_it_calls),
         CASE(a_sole_voter_tells_a_history_that_has_not_begun_of_a_removal),
+        CASE(one_of_several_voters_tells_it_only_under_a_leader),
         CASE(a_sole_voter_that_has_lost_its_history_still_tells_of_a_removal),
         CASE(a_leader_stops_it_until_it_is_forced),
         CASE(without_a_write_it_yields_at_any_age),

@@ -267,6 +267,20 @@ def a_forced_copy_without_its_history(folder, *flags):
     expect(len(forced.insist("member", "list").splitlines()), 1)
 
 
+def the_removed_acknowledge_nothing_while_they_stop(folder):
+    """They are a majority of their own list. A third refusal shows that one has arrived."""
+    cluster = Cluster(folder).start()
+    leader = cluster.leader()
+    forced = cluster.others(leader)[0]
+    refusal = f'"remote-peer-id-from":"{leader.hex_id}"'
+    forced.insist("put", "a", "kept")
+    forced.kill()
+    start_once_with(forced, FORCE)
+    until(lambda: forced.log().count(refusal) > 2 or not leader.running, "the refusals")
+    expect(leader.ctl("put", "a", "lost", "--command-timeout=1s", check=False).stdout, "")
+    until(lambda: not leader.running, f"{leader} exits")
+
+
 def the_removed_are_restored_beside_a_forced_member(folder):
     cluster, path = cluster_with_a_backup(folder)
     history_id(*cluster.members)
@@ -320,6 +334,8 @@ def register(tap):
     tap.case("empty: the volume of the first member is late", its_volume_is_late)
     tap.case("empty: two return empty, then their volumes", two_return_empty, the_volumes_return)
     tap.case("empty: a forced copy stops the others", a_forced_copy_without_its_history)
+    tap.case("empty: the removed acknowledge nothing",
+             the_removed_acknowledge_nothing_while_they_stop)
     tap.case("empty: the second member of a grown cluster is wiped", the_second_is_wiped)
     tap.case("empty: the first of two is wiped", the_first_of_two_is_wiped)
     tap.case("empty: a forced member stops a restore of the others",
