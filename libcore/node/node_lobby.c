@@ -32,8 +32,9 @@ static const struct node_lobby_reason REASONS[NODE_REJOIN_VERDICTS] = {
                           "if this lasts, start or remove the learner in `etcd-ctl member list`"},
     [NODE_REJOIN_LEARNERS] = {"learner_limit", "the cluster cannot take another learner",
                               "promote or remove a learner, or raise --max-learners everywhere"},
-    [NODE_REJOIN_BACKS_OFF] = {"backs_off", "this member was replaced only a short time ago",
-                               "check why its volume loses data"},
+    [NODE_REJOIN_BACKS_OFF] = {"backs_off",
+                               "this member or another was replaced only a short time ago",
+                               "check why the volumes are missing or lose data"},
     [NODE_REJOIN_UNLISTED] = {"removed",
                               "the cluster has no member with this name and peer URL: it was "
                               "removed, or never added",
@@ -88,15 +89,20 @@ struct node_rejoin_answer node_lobby_answer(struct node_lobby *l, size_t peer,
                                                                    : NODE_REJOIN_EMPTY};
 }
 
-/* Returns the peer with the highest term among those that lead, or else that name a leader. */
+/* A peer that was restored or forced may lead a cluster of its own, whose terms say nothing. */
+static bool knows_better(const struct node_rejoin_answer *a, const struct node_rejoin_answer *b)
+{
+    if (a->lead == 0 || b->lead == 0) return a->lead != 0;
+    if (a->lead != b->lead && (a->listed.id == 0) != (b->listed.id == 0)) return a->listed.id != 0;
+    return a->term > b->term || (a->term == b->term && leads(a));
+}
+
+/* Returns the peer that leads this member's cluster, or else one that names its leader. */
 static size_t best_informed(const struct node_lobby *l)
 {
     size_t best = 0;
     for (size_t i = 1; i <= l->opts.peer_count; i++) {
-        const struct node_rejoin_answer *a = &l->answers[i];
-        const struct node_rejoin_answer *b = &l->answers[best];
-        if (a->lead != 0 && (b->lead == 0 || a->term > b->term || (a->term == b->term && leads(a))))
-            best = i;
+        if (knows_better(&l->answers[i], &l->answers[best])) best = i;
     }
     return best;
 }

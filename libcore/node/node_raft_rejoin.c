@@ -3,6 +3,8 @@
 #include "node/node_raft_int.h"
 #include "pb/raftpb.h"
 
+enum { LATE_VOLUME = 60 }; /* election timeouts, for which a missing volume may still appear */
+
 /* --- tenures ---------------------------------------------------------------------------------- */
 
 static struct node__tenure *tenure_of(struct node_raft *n, raft_id id)
@@ -135,6 +137,27 @@ static int64_t back_off_ns(struct node_raft *n, const struct node_rejoin_view *v
     for (uint32_t i = 1; i < t->strikes && pause < NODE_REJOIN_PAUSE_MAX; i++)
         pause *= 2;
     return t->since_ns + pause * node__raft_election_ns(n) - v->now_ns;
+}
+
+/* A volume that appears late hides the data of the ID that was started beneath it. Returns how long
+ * the empty voter `old` must wait until a majority is free of that risk, or at most 0. */
+static int64_t late_volumes_ns(struct node_raft *n, const struct node_rejoin_view *v, raft_id old)
+{
+    const struct raft_conf_state *conf = raft_conf(n->core);
+    int64_t next_ns = 0;
+    uint32_t safe = 0;
+    for (const raft_id *id = conf->voters; id < conf->voters + conf->voter_count; id++) {
+        if (*id == old) continue;
+        const struct node__tenure *t = tenure_of(n, *id);
+        ASSERT(t != NULL);
+        const int64_t left_ns = t->since_ns + LATE_VOLUME * node__raft_election_ns(n) - v->now_ns;
+        if (left_ns <= 0 || !membership_is_removed(v->members, *id - v->voter_step)) {
+            safe++;
+        } else if (next_ns == 0 || left_ns < next_ns) {
+            next_ns = left_ns;
+        }
+    }
+    return safe > conf->voter_count / 2 ? 0 : next_ns;
 }
 
 static bool is_taken(const struct membership *members, uint64_t id)
@@ -303,8 +326,11 @@ static enum node_rejoin_verdict judge_listed(struct node_raft *n, const struct n
     if (!is_silent(n, v, m->id)) return NODE_REJOIN_ALIVE;
     enum node_rejoin_verdict verdict = check_addition(n, v, a->listed, m);
     if (verdict != NODE_REJOIN_TICKET) return verdict;
-    if (back_off_ns(n, v, m->id) > 0) {
-        a->wait_ns = back_off_ns(n, v, m->id);
+    int64_t wait_ns = back_off_ns(n, v, m->id);
+    const bool empty = q->cluster_id == 0 && q->history == 0;
+    if (wait_ns <= 0 && empty && !m->is_learner) wait_ns = late_volumes_ns(n, v, m->id);
+    if (wait_ns > 0) {
+        a->wait_ns = wait_ns;
         return NODE_REJOIN_BACKS_OFF;
     }
     if (q->ticket.id != m->id || q->ticket.voter != a->listed.voter) return NODE_REJOIN_TICKET;

@@ -30,8 +30,9 @@ struct lobby {
     struct first_cluster first;
     struct contact contacts[RAFT_MEMBERS_MAX]; /* the peers, then the leader */
     size_t peer_count;
-    bool has_files;     /* old data, or a ticket */
-    struct mutex mutex; /* for `node` */
+    bool has_files;                       /* old data, or a ticket */
+    struct node_rejoin_question identity; /* of the old data, when the wait began */
+    struct mutex mutex;                   /* for `node` */
     struct node_lobby node;
 };
 
@@ -299,6 +300,17 @@ static bool data_has_appeared(const struct server *s)
            (datadir_check_restored(&s->dir, s->disk, &em) < 0 || server__has_wal(s));
 }
 
+/* The verdict on the old data does not hold for what a restore or a mount puts in its place. */
+static bool old_data_is_gone(const struct lobby *l)
+{
+    const struct wal_opts quiet = {.disk = l->s->disk, .alloc = l->s->alloc};
+    struct node_rejoin_question now = {.lost = false};
+    if (!l->s->rejoin.resumed) return false;
+    storage_read_identity(&(struct storage){&l->s->dir, &quiet}, &now);
+    return now.ran_id != l->identity.ran_id || now.cluster_id != l->identity.cluster_id ||
+           now.history != l->identity.history;
+}
+
 static int wait_in(struct lobby *l, struct errmsg *em)
 {
     const struct config *c = l->s->config;
@@ -306,10 +318,10 @@ static int wait_in(struct lobby *l, struct errmsg *em)
     backoff_init(&pauses, PAUSE_MS_MIN, PAUSE_MS_MIN + c->election_timeout / 2, os_seed());
     for (;;) {
         const struct node_lobby_step step = ask_all(l);
-        const bool appeared = data_has_appeared(l->s);
-        int rc = appeared ? 0 : take_step(l, &step, em);
+        const bool changed = data_has_appeared(l->s) || old_data_is_gone(l);
+        int rc = changed ? 0 : take_step(l, &step, em);
         forget_round(l);
-        if (appeared) return 1;
+        if (changed) return 1;
         if (rc <= 0) return rc;
         if (step.action == NODE_LOBBY_TICKET) backoff_reset(&pauses);
         thread_pause(backoff_next_ms(&pauses) * 1000000);
@@ -334,6 +346,7 @@ static int look_at_files(struct lobby *l, struct node_rejoin_question *q, struct
     l->has_files |= applied > 0;
     if (rc < 0 || !l->has_files) return rc;
     storage_read_identity(&storage, q);
+    l->identity = *q;
     return snap_divergence_read(s->disk, s->dir.member) == SNAP_DIVERGED_HISTORY
                ? stay_out(NODE_REJOIN_FOREIGN, em)
                : 0;

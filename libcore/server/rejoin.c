@@ -81,6 +81,7 @@ int server__rejoin_start(struct server *s, bool has_wal, struct errmsg *em)
     while (!has_wal || s->rejoin.resumed) {
         int rc = server__lobby(s, em);
         if (rc <= 0) return rc;
+        s->rejoin.resumed = s->rejoin.removed = false;
         await_restore(s);
         has_wal = server__has_wal(s);
         if (has_wal) rc = take_late_data(s, em);

@@ -131,7 +131,7 @@ bool server__has_wal(const struct server *s);
 /* Takes the place of server__ask_cluster(). Errors: as server__lobby(); E_AGAIN with `again`. */
 int server__rejoin_start(struct server *s, bool has_wal, struct errmsg *em);
 /* Blocks until the member may found its cluster, or has learned its IDs and peers to join. Returns
- * 1 if a WAL or an unfinished restore has appeared meanwhile.
+ * 1 if a WAL or an unfinished restore has appeared meanwhile, or the old data has gone.
  * Errors: E_CONFIG it stays out; E_UNSUPPORTED; those of listening and of the disk. */
 int server__lobby(struct server *s, struct errmsg *em);
 /* The start has failed with `em`, because the files are beyond repair. May set `again`. */

@@ -117,6 +117,16 @@ static void the_leader_of_the_highest_term_decides(void **state)
     assert_int_equal(hear(running(NODE_REJOIN_FOREIGN, 0, false), SILENT).action, NODE_LOBBY_STOP);
 }
 
+static void the_leader_of_a_cluster_apart_does_not_decide(void **state)
+{
+    const struct node_rejoin_answer own = running(NODE_REJOIN_JOIN, NEW_ID, false);
+    struct node_rejoin_answer apart = running(NODE_REJOIN_UNLISTED, 0, false);
+    apart.lead++;
+    apart.term++;
+    assert_int_equal(hear(own, apart).action, NODE_LOBBY_JOIN);
+    assert_int_equal(hear(apart, own).action, NODE_LOBBY_JOIN);
+}
+
 static void a_leader_outside_the_list_is_asked(void **state)
 {
     const struct node_rejoin_answer follower = running(NODE_REJOIN_FOLLOWS, OWN_ID, true);
@@ -207,6 +217,7 @@ int main(void)
         CASE(a_survivor_is_not_forgotten),
         CASE(only_the_process_that_saw_the_founding_keeps_its_id),
         CASE(the_leader_of_the_highest_term_decides),
+        CASE(the_leader_of_a_cluster_apart_does_not_decide),
         CASE(a_leader_outside_the_list_is_asked),
         CASE(other_flags_explain_only_a_founding_that_waits),
         CASE(any_member_can_veto_an_id_that_has_run),

@@ -222,6 +222,33 @@ static void the_pause_doubles_and_outlasts_the_leader(void **state)
     assert_int_equal(ask(), NODE_REJOIN_TICKET);
 }
 
+static void pass_with(raft_id successor, int count)
+{
+    for (; count > 0; count--) {
+        acknowledge(successor, atomic_load(&lead->w.status.commit));
+        pass(1);
+    }
+}
+
+static void a_second_empty_voter_waits_for_late_volumes(void **state)
+{
+    const raft_id successor = lost->w.id + STEP;
+    struct peer *second = other(lead, 1);
+    pass(SILENCE);
+    remove_old();
+    pass(2);
+    pass_with(successor, ELECTION_TICKS);
+    second->cut = true;
+    question.who = *membership_find(members_of(second), second->w.id);
+    pass_with(successor, 58 * ELECTION_TICKS);
+    assert_int_equal(ask(), NODE_REJOIN_BACKS_OFF);
+    question.cluster_id = CLUSTER_ID; /* it has its volume */
+    assert_int_equal(ask(), NODE_REJOIN_TICKET);
+    question.cluster_id = 0;
+    pass_with(successor, 2 * ELECTION_TICKS);
+    assert_int_equal(ask(), NODE_REJOIN_TICKET);
+}
+
 static int decode_with_url(const char *text, struct node_rejoin_question *out, struct arena *arena)
 {
     struct buf wire;
@@ -276,6 +303,7 @@ int main(void)
         CASE(data_of_another_cluster_or_history_is_refused),
         CASE(a_new_leader_adds_only_the_holder_of_the_ticket),
         CASE(the_pause_doubles_and_outlasts_the_leader),
+        CASE(a_second_empty_voter_waits_for_late_volumes),
         CASE(a_question_keeps_its_fields_and_needs_valid_urls),
         CASE(an_answer_keeps_its_fields_and_needs_an_id_to_act_on)};
     return cmocka_run_group_tests(tests, NULL, NULL);

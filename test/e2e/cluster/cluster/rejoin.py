@@ -290,6 +290,24 @@ def a_restore_into_a_waiting_member(folder):
         expect(each.wait_ready().insist("get", "key"), "key\nvalue\n")
 
 
+def a_restore_replaces_the_data_of_a_waiting_member(folder):
+    cluster = started(folder, size=2)
+    member, other = cluster.members
+    history_id(member)
+    path, ticket = backup(member), f"voter {member.id:016x}\n"
+    member.kill()
+    restore(other, path)
+    Path(member.data, "member/rejoin").write_text(ticket)
+    waits_for(member.spawn(), "silent")
+    os.rename(f"{member.data}/member", f"{folder}/old")
+    utl("snapshot", "restore", path, f"--name={member.name}", f"--data-dir={member.data}",
+        f"--initial-cluster={cluster.initial_cluster()}",
+        f"--initial-advertise-peer-urls={member.peer_url}")
+    other.spawn()
+    supervise(member)
+    expect((member.insist("get", "key"), os.listdir(member.data)), ("key\nvalue\n", ["member"]))
+
+
 def unmount(member):
     old = member.id
     member.kill()
@@ -657,6 +675,8 @@ def register(tap):
     tap.case("rejoin: two of three wiped members wait", two_of_three, False)
     tap.case("rejoin: two volumes are late", two_volumes_are_late)
     tap.case("rejoin: one start without the volume", once_without_the_volume, True)
+    tap.case("rejoin: a restore replaces the data of a waiting member",
+             a_restore_replaces_the_data_of_a_waiting_member)
     tap.case("rejoin: all three are forced", all_are_forced, 3)
     for name, *case in (
             ("by a snapshot", wiped, *EARLY_SNAPSHOTS),
