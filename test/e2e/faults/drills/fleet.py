@@ -23,7 +23,7 @@ def note(*words):
 
 
 class Fleet:
-    """In a `reference` fleet, all programs are upstream's."""
+    """In a `reference` fleet, upstream's programs replace those under test."""
 
     def __init__(self, options, reference, patience_s):
         self.options, self.reference, self.patience_s = options, reference, patience_s
@@ -42,7 +42,7 @@ class Fleet:
                 machine.supervise()
 
     def new_machine(self, name, version="current"):
-        machine = Machine(name, self.options, "upstream" if self.reference else version, self.clock)
+        machine = Machine(name, self.options, version, self.clock, self.reference)
         self.clients[machine] = Client(machine, self.ledger, "careful" in self.options)
         self.machines.append(machine)
         return machine

@@ -21,6 +21,11 @@ def callers(fleet, founder):
             and has_data(m) and founder.peer_url in m.api(1).members()]
 
 
+def is_unrelated(founder, witness):
+    """Its flags name another cluster, and not the witness: for it, the witness is a stray."""
+    return witness not in founder.peers and cluster_of(founder) not in (None, cluster_of(witness))
+
+
 def start(fleet, machines):
     empty = [m for m in machines if m.ours and not m.child and not read_tree(m.volume.path)]
     witness = fleet.serving(but=machines) if empty else None
@@ -36,7 +41,7 @@ def start(fleet, machines):
                 raise Violation("empty", f"{machine} serves an empty store with --auto-rejoin, "
                                 f"although {holders} in its --initial-cluster have the data")
             if machine.peer_url in listed and fleet.clients[witness].served_at > began \
-                    and term and witness.api().term() == term:
+                    and term and witness.api().term() == term and not is_unrelated(machine, witness):
                 raise Violation("empty", f"{machine} serves an empty store, although {witness} "
                                 "lists it and has had one leader all the time")
             for peer, child in calling[machine]:

@@ -58,7 +58,7 @@ def decide(steps, folder, strict):
     names, members = outcome["open"], outcome["members"]
     if outcome["violation"]:
         return Verdict(*outcome["violation"], members)
-    if outcome["hopeless"]:
+    if outcome["hopeless"] and not names:
         return Verdict("", outcome["hopeless"], members)
     if not names:
         whole = len(outcome["right"]) == len(members)

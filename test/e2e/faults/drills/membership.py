@@ -92,7 +92,9 @@ def add(fleet, names, options):
             machine = fleet.new_machine(name)
             machine.removed = True
             fleet.clients[machine].start()
-        if not machine.removed:
+        # A restore or a rollback of the others may have undone its removal.
+        if not machine.removed or (guide := find_guide(fleet, machine)) and \
+                machine.peer_url in guide.api().members():
             remove(fleet, [machine], ())
         if machine.removed and (guide := find_guide(fleet, machine)):
             fleet.stop([machine])

@@ -20,9 +20,11 @@ import volume
 from clients import ORIGIN
 from fleet import Fleet, Violation, note
 from copies import visible
+from supervised import TESTED
 from survey import Survey
 
 STEADY_S = 2  # for which an end must last, unless every member serves the right data
+BACK_OFF_S = 32  # the pause before a member's fifth replacement
 ACTIONS = {action.__name__: action for action in (
     mishaps.stop, mishaps.kill, mishaps.start, mishaps.wipe, mishaps.unmount, mishaps.mount,
     mishaps.rewind, mishaps.copy, mishaps.fill, mishaps.free, mishaps.damage, membership.remove,
@@ -75,10 +77,13 @@ def perform(fleet, step):
 
 
 def await_retreat(fleet, machine):
-    """A member whose files were taken away must stop acknowledging by itself."""
+    """A member whose files were taken away must stop acknowledging, unless it has new ones."""
+    client = fleet.clients[machine]
+    earlier = set(fleet.ledger.attempted)
+
     def has_retreated():
-        return machine.child is not machine.robbed or \
-            fleet.clients[machine].served_at < fleet.clock.now - 1
+        return machine.child is not machine.robbed or client.served_at < fleet.clock.now - 1 or \
+            visible(machine) - earlier
 
     if machine.ours and not fleet.clock.wait(has_retreated, fleet.patience_s):
         raise Violation("displaced", f"{machine} keeps serving without its files")
@@ -94,8 +99,7 @@ def end_causes(fleet):
     fleet.stop(displaced)
     mishaps.mount(fleet, fleet.members(), ())
     fleet.start(fleet.members())
-    if not fleet.reference:
-        recoveries.upgrade(fleet, [machine for machine in fleet.members() if not machine.ours], ())
+    recoveries.upgrade(fleet, [m for m in fleet.members() if m.installed not in TESTED], ())
     fleet.rest(1)
 
 
@@ -113,16 +117,23 @@ def assess(fleet, survey, lenient):
     excused = refusals.excused(fleet, survey) if lenient else []
     if hopeless := lenient and refusals.hopeless(fleet, survey):
         excused = survey.views
+    elif lenient and refusals.are_strays(fleet, survey):
+        hopeless, excused = "the operator began a second cluster", excused + survey.serving
     return {"violation": None if fleet.reference else checks.violation(fleet, survey),
             "hopeless": hopeless,
             "right": [view.machine.name for view in right],
             "open": [view.machine.name for view in survey.views if view not in right + excused]}
 
 
+def backs_off(machine):
+    return machine.child and '"reason":"backs_off"' in machine.log().rpartition("auto-rejoin: ")[2]
+
+
 def await_end(fleet, lenient):
     """Returns the outcome as soon as it is good, and otherwise when it no longer changes."""
     clock = fleet.clock
     end, previous, since = clock.now + 3 * fleet.patience_s, None, clock.now
+    latest = clock.now + BACK_OFF_S
     while True:
         survey = Survey(fleet)
         outcome = assess(fleet, survey, lenient)
@@ -131,6 +142,8 @@ def await_end(fleet, lenient):
             previous, since = state, clock.now
         steady = clock.now >= since + STEADY_S
         good = not outcome["violation"] and not outcome["open"]
+        if not good and clock.now < latest and any(map(backs_off, fleet.members())):
+            end, since = clock.now + 3 * fleet.patience_s, clock.now
         if good and (steady or len(outcome["right"]) == len(survey.views)) \
                 or clock.now >= min(end, since + fleet.patience_s):
             return outcome | {"members": [str(view) for view in survey.views]}

@@ -6,6 +6,7 @@ import programs
 from copies import WAL
 from fleet import Violation
 from mishaps import changing_files
+from survey import is_active
 from volume import delete, read_tree
 
 BACKUP, STAGE = "volumes/backup.db", "volumes/stage"
@@ -58,10 +59,11 @@ def restore(fleet, machines, options):
             raise Violation("tool", f"the backup cannot be restored for {machine}")
         restored[machine] = read_tree(STAGE)
         delete(STAGE)
+    beside = {m.child: is_active(fleet, m) and m.api(1).term() for m in fleet.machines}
     with changing_files(fleet, machines, "live" in options):
         for machine in machines:
             machine.volume.replace(restored[machine])
-            machine.restored_beside = {m.child for m in fleet.machines}
+            machine.restored_beside = beside
 
 
 def force(fleet, machines, _options):
@@ -69,6 +71,8 @@ def force(fleet, machines, _options):
     fleet.stop(machines)
     if survivors := [m for m in machines if any(map(WAL.search, read_tree(m.volume.path)))]:
         fleet.ledger.force(survivors)  # an empty member removes nobody
+    for machine in survivors:
+        machine.suffered.add("force-files")
     for machine in machines:
         machine.forced = True
     began = fleet.clock.now
@@ -80,12 +84,11 @@ def force(fleet, machines, _options):
 
 
 def switch(fleet, machines, version):
-    """Restarts one member after the other with another program. The reference only restarts."""
+    """Restarts one member after the other with another program."""
     for machine in machines:
         fleet.stop([machine])
-        if not fleet.reference and (version != "upstream" or programs.run(
-                programs.ours("etcd-utl"), "migrate", "--to-storage=bbolt", *machine.places())):
-            machine.version = version
+        if version != "upstream" or fleet.reference or machine.convert_for_upstream():
+            machine.installed = version
             machine.suffered.add(version)
         machine.start()
         if machine is not machines[-1]:

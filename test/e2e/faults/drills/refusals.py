@@ -1,4 +1,5 @@
 """The rules by which a member may refuse to serve: its message, and when that message is true."""
+import collections
 import itertools
 import re
 
@@ -154,22 +155,37 @@ def was_divided(fleet, survey):
                for one, other in itertools.combinations(forced, 2))
 
 
-def was_restored_unseen(fleet, survey):
-    """A sole member was down while members that it has removed began to serve a restore."""
-    return any(len(sole.listed) == 1 and sole.machine.is_foreign_to(other.machine)
-               and was_removed(fleet, other.machine) and sole.machine.peer_url in other.listed
-               and other.machine.restored_beside is not None
-               and sole.machine.child not in other.machine.restored_beside
-               and ORIGIN in sole.data and sole.reports_split() and other.reports_split()
-               for sole, other in itertools.permutations(survey.serving, 2))
+def began_apart(fleet, view, others):
+    """The operator has made it a cluster of its own, and none of the `others` had to prevent that.
+
+    They must if they have removed it, and have had one leader since before its restore.
+    """
+    machine = view.machine
+    if ORIGIN not in view.data:
+        return "force-files" in machine.suffered
+    return machine.restored_beside is not None and not any(
+        was_removed(fleet, machine) and other.machine.peer_url in view.listed
+        and machine.restored_beside.get(other.machine.child) == other.status["raftTerm"]
+        for other in others)
+
+
+def are_strays(fleet, survey):
+    """Several lineages serve, and none may close another. `split` requires the reports."""
+    sides = collections.defaultdict(list)
+    for view in survey.serving:
+        sides[view.machine.lineage()].append(view)
+    if len(sides) < 2 or None in sides or \
+            any(survey.differ(side[0], view) for side in sides.values() for view in side):
+        return False
+    asked = [any(began_apart(fleet, view, set(survey.serving) - set(side)) for view in side)
+             for side in sides.values()]
+    return asked.count(False) <= 1
 
 
 def hopeless(fleet, survey):
     """Names the kind of the story if no design can save it; doc/drills.md lists them."""
     if not fleet.ledger.origin_exists:
         return "all copies were destroyed"
-    if was_restored_unseen(fleet, survey):
-        return "members were restored while a sole one was down"
     return "two members were forced" if was_divided(fleet, survey) else None
 
 

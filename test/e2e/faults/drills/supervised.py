@@ -14,6 +14,7 @@ from volume import Volume
 FIRST_PORT = 13000
 FIRST_BACKOFF_S, LAST_BACKOFF_S = 0.3, 3
 STOP_LIMIT_S = 5
+TESTED = ("current", "format1")
 FLAGS = {
     "initial-check": ["--feature-gates=InitialCorruptCheck=true"],
     "periodic-check": ["--corrupt-check-time=2s"],
@@ -26,8 +27,9 @@ OUR_FLAGS = {"rejoin": ["--auto-rejoin"], "scrub": ["--scrub-interval=2s"]}
 
 
 class Machine:
-    def __init__(self, name, options, version, clock):
-        self.name, self.options, self.version, self.clock = name, options, version, clock
+    def __init__(self, name, options, version, clock, reference):
+        self.name, self.options, self.clock, self.reference = name, options, clock, reference
+        self.installed = version  # as the story has it
         self.port = FIRST_PORT + 2 * NAMES.index(name)
         self.peer_url = f"http://127.0.0.1:{self.port + 1}"
         self.volume = Volume(os.path.abspath(f"volumes/{name}"))
@@ -42,16 +44,21 @@ class Machine:
         self.image = {}  # an earlier state of the volume
         self.displaced = None  # the process whose files were taken away while it ran
         self.robbed = None  # the same, unless it may not have opened them yet
-        self.restored_beside = None  # the processes that ran at its last restore
+        self.restored_beside = None  # at its last restore: the processes, with their terms
         self.suffered = {version}  # the programs, verbs and options that have acted on its files
 
     def __repr__(self):
         return self.name
 
     @property
+    def version(self):
+        """In the reference, upstream takes the place of the program under test, and of no other."""
+        return "upstream" if self.reference and self.installed in TESTED else self.installed
+
+    @property
     def ours(self):
         """Whether it runs the program under test."""
-        return self.version in ("current", "format1")
+        return self.version in TESTED
 
     def api(self, timeout_s=2):
         return Api(self.port, timeout_s)
@@ -88,11 +95,17 @@ class Machine:
                 *(["--store-format=1"] if self.version == "format1" else []),
                 *(["--force-new-cluster"] if self.forced else [])]
 
+    def convert_for_upstream(self):
+        return programs.run(programs.ours("etcd-utl"), "migrate", "--to-storage=bbolt",
+                            *self.places())
+
     def supervise(self):
         with self.lock:
             if self.child and self.child.poll() is not None:
                 self.reap()
             if self.enabled and not self.child and self.clock.now >= self.restart_at:
+                if self.reference and self.version == "upstream" and "release" in self.suffered:
+                    self.convert_for_upstream()
                 with open(f"{self}.log", "ab") as log:
                     self.log_starts.append(log.tell())
                     self.child = subprocess.Popen(self.command(), stdin=subprocess.DEVNULL,
