@@ -341,7 +341,8 @@ static enum step renew_one(struct node_apply *n, struct node_lease_question *q, 
 {
     struct node_renewal *r = &q->renewals[q->done];
     if (!surely_primary(n)) return wait_for_leader(n, q);
-    bool confirmed = witnessed(n, q) || may_renew(n);
+    /* A round that began after the question suffices too, however slow the links have made it. */
+    bool confirmed = witnessed(n, q) || may_renew(n) || n->confirmed_ns > asked_ns;
     if (!confirmed || n->checkpoint_id != 0) return wait_or(n, q, n->timeout_ns, E_TIMEOUT);
     if (FAILPOINT_DELAYS("beforeCheckpointInLeaseRenew", n->now_ns, &q->place.pause_ns))
         return STEP_WAIT;

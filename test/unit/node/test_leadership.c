@@ -314,6 +314,24 @@ static void a_cut_off_leader_renews_for_less_than_an_election_timeout(void **sta
     cluster_end();
 }
 
+static void rounds_that_outlast_an_election_timeout_confirm_an_earlier_renewal(void **state)
+{
+    struct peer *first = begin();
+    const struct node_lease_question *q = NULL;
+    grant(first);
+    first->apply_stuck = true; /* its requests for rounds wait */
+    assert_false(renews(first));
+    for (int round = 0; round < 3 && q == NULL; round++) {
+        ticks(ELECTION_TICKS + 1);
+        member_apply_outputs(&first->w);
+        settle();
+        q = node_apply_answered(first->w.apply);
+    }
+    assert_true(q != NULL && q->renewals[0].ttl_s == TTL_S);
+    first->apply_stuck = false;
+    cluster_end();
+}
+
 static void a_follower_of_its_term_confirms_the_leader_for_a_renewal(void **state)
 {
     struct peer *first = begin();
@@ -403,6 +421,7 @@ int main(void)
         cmocka_unit_test(without_followers_the_handover_ends_at_once),
         cmocka_unit_test(a_revocation_of_a_past_term_is_not_forwarded),
         cmocka_unit_test(a_cut_off_leader_renews_for_less_than_an_election_timeout),
+        cmocka_unit_test(rounds_that_outlast_an_election_timeout_confirm_an_earlier_renewal),
         cmocka_unit_test(a_follower_of_its_term_confirms_the_leader_for_a_renewal),
         cmocka_unit_test(only_a_confirmed_leader_reports_that_a_lease_is_gone),
         cmocka_unit_test(a_renewal_keeps_the_extension_of_a_new_leader),
