@@ -3,14 +3,14 @@
 
 #include "base/assert.h"
 
-enum { ISOLATED = 1, OTHERS_LED = 2, STARVED = 4 };
+enum { ISOLATED = 1, OTHERS_LED = 2, STARVED = 4, SLOW = 8 };
 
 void node__isolation_publish(struct node_status *status, struct node_isolation i)
 {
-    ASSERT(i.isolated || (!i.others_led && !i.starved));
+    ASSERT(i.isolated || (!i.others_led && !i.starved && !i.slow));
     atomic_store(&status->isolation, (i.isolated ? ISOLATED : 0U) |
                                          (i.others_led ? OTHERS_LED : 0U) |
-                                         (i.starved ? STARVED : 0U));
+                                         (i.starved ? STARVED : 0U) | (i.slow ? SLOW : 0U));
 }
 
 struct node_isolation node_isolation(const struct node_status *status)
@@ -18,7 +18,8 @@ struct node_isolation node_isolation(const struct node_status *status)
     const uint32_t word = atomic_load(&status->isolation);
     return (struct node_isolation){.isolated = (word & ISOLATED) != 0,
                                    .others_led = (word & OTHERS_LED) != 0,
-                                   .starved = (word & STARVED) != 0};
+                                   .starved = (word & STARVED) != 0,
+                                   .slow = (word & SLOW) != 0};
 }
 
 bool node_watcher_may_move(const struct node_status *status, int64_t revision)
@@ -48,6 +49,10 @@ enum {
     STAYS_AFTER = 25     /* some 15 tries in a row, which a client with a choice does not make */
 };
 
+/* With one endpoint, Go's client pauses for 25 ms, give or take a tenth, before every try. With
+ * more, it skips at least every other pause (roundRobinQuorumBackoff). */
+enum { PAUSE_NS_MIN = 20 * 1000 * 1000, PAUSE_NS_MAX = 42 * 1000 * 1000, RETURNS_MAX = 8 };
+
 static struct node_retry *slot_of(struct node_retries *r, uint64_t call, int64_t now_ns)
 {
     struct node_retry *vacant = NULL;
@@ -60,21 +65,37 @@ static struct node_retry *slot_of(struct node_retries *r, uint64_t call, int64_t
     return vacant;
 }
 
-bool node_retry_stays(struct node_retries *r, struct node_isolation i, uint64_t call,
-                      uint64_t client, int64_t now_ns, int64_t timeout_ns)
+/* Each hold at a slow member is lost to a client that has to be served there in the end. */
+static enum node_try judge_try(struct node_retry *slot, bool slow, int64_t now_ns, int64_t hold_ns)
+{
+    slot->hasty |= now_ns < slot->back_from_ns;
+    const bool paced = slow && !slot->hasty && now_ns < slot->back_until_ns;
+    if (paced && slot->returns < RETURNS_MAX) slot->returns++;
+    if (slot->returns == RETURNS_MAX) return NODE_TRY_STAYS;
+    if (now_ns - slot->first_ns >= STAYS_AFTER * hold_ns) return NODE_TRY_STAYS;
+    const int64_t held_ns = paced ? 0 : hold_ns;
+    slot->back_from_ns = now_ns + held_ns + PAUSE_NS_MIN;
+    slot->back_until_ns = now_ns + held_ns + held_ns / 4 + PAUSE_NS_MAX;
+    return paced ? NODE_TRY_REFUSED : NODE_TRY_HELD;
+}
+
+enum node_try node_retry(struct node_retries *r, struct node_isolation i, uint64_t call,
+                         uint64_t client, int64_t now_ns, int64_t timeout_ns)
 {
     const int64_t hold_ns = node_refusal_hold_ns(timeout_ns);
     struct node_retry *slot = client != 0 ? slot_of(r, client, now_ns) : NULL;
-    if (slot != NULL && slot->until_ns > now_ns) return true;
+    if (slot != NULL && slot->until_ns > now_ns) return NODE_TRY_STAYS;
     slot = slot_of(r, call, now_ns);
-    if (slot == NULL) return !i.others_led;
-    const bool stays = now_ns - slot->first_ns >= STAYS_AFTER * hold_ns;
+    if (slot == NULL) return i.others_led ? NODE_TRY_HELD : NODE_TRY_STAYS;
+    const enum node_try verdict = judge_try(slot, i.slow, now_ns, hold_ns);
+    const bool stays = verdict == NODE_TRY_STAYS;
     const int64_t gap_ns = (i.others_led ? RETURNS_WITHIN : CIRCLES_WITHIN) * hold_ns;
     /* A read that stays may wait for two rounds before the next try. */
     slot->until_ns = now_ns + gap_ns + (stays ? 2 * timeout_ns : 0);
-    const bool has_no_choice = stays && i.others_led && !slot->inconclusive;
+    /* A client's other calls can be so timed that its round robin always brings this one back. */
+    const bool has_no_choice = stays && i.others_led && !slot->inconclusive && !slot->hasty;
     slot->inconclusive |= stays || !i.others_led;
     slot = has_no_choice && client != 0 ? slot_of(r, client, now_ns) : NULL;
     if (slot != NULL) slot->until_ns = now_ns + 2 * timeout_ns;
-    return stays;
+    return verdict;
 }

@@ -16,9 +16,10 @@ struct node__probe {
 struct node__isolation {
     struct node_isolation now;
     struct node__probe probe;
-    raft_id lead;      /* as last seen */
-    raft_term term;    /* of the last leader */
-    raft_index commit; /* as last seen */
+    struct node__probe next; /* begun while that one is slow, to see a growing lag in time */
+    raft_id lead;            /* as last seen */
+    raft_term term;          /* of the last leader */
+    raft_index commit;       /* as last seen */
     int64_t compacted;
     int64_t since_ns;
     uint64_t ticks;            /* of this isolation */

@@ -9,6 +9,7 @@ enum {
     PROBE_IN_USE_EVERY = 1,
     PROBE_IDLE_EVERY = 6,
     PROBE_REPEAT_EVERY = 2,
+    PROBE_OVERLAPS_AFTER = 2,
     QUICK_WITHIN = 4,
     ISOLATED_AFTER = 8,
     DOUBTFUL_AFTER = 3,   /* of silence, a member no longer vouches for its leader */
@@ -25,9 +26,8 @@ static uint64_t ticks_of(const struct node_raft *n, uint64_t quarters)
 /* --- the probe -------------------------------------------------------------------------------- */
 
 /* Without memory, the next repeat tries again. */
-static void probe_send(struct node_raft *n)
+static void probe_send(struct node_raft *n, const struct node__probe *p)
 {
-    const struct node__probe *p = &n->isolation.probe;
     if (p->id == 0 || p->index != 0 || n->isolation.lead == 0) return;
     struct rcbuf *context = rcbuf_new(n->alloc, sizeof p->id);
     if (context == NULL) return;
@@ -41,15 +41,27 @@ static void probe_begin(struct node_raft *n)
     ASSERT(n->isolation.probe.id == 0);
     n->isolation.probe = (struct node__probe){.id = node_ids_next(n->opts.ids)};
     n->isolation.in_use = false;
-    probe_send(n);
+    probe_send(n, &n->isolation.probe);
 }
 
 void node__isolation_answered(struct node_raft *n, const struct raft_read *read)
 {
-    struct node__probe *p = &n->isolation.probe;
-    const struct bytes id = rcbuf_bytes(read->context);
-    if (p->index == 0 && id.len == sizeof p->id && endian_load_be64(id.data) == p->id)
-        p->index = read->index;
+    struct node__isolation *i = &n->isolation;
+    const struct bytes context = rcbuf_bytes(read->context);
+    if (context.len != sizeof i->probe.id) return;
+    const uint64_t id = endian_load_be64(context.data);
+    struct node__probe *p = id == i->next.id ? &i->next : &i->probe;
+    if (p->index == 0 && id == p->id) p->index = read->index;
+}
+
+static void probe_end(struct node_raft *n)
+{
+    struct node__isolation *i = &n->isolation;
+    i->probe.id = 0;
+    if (i->probe.ticks < ticks_of(n, QUICK_WITHIN)) i->late = false;
+    if (i->late) probe_begin(n);
+    if (i->next.id != 0 && (i->next.index == 0 || i->next.index > i->commit)) i->probe = i->next;
+    i->next = (struct node__probe){0};
 }
 
 /* A member that has stepped aside lags for a known reason. */
@@ -67,21 +79,19 @@ static void observe(struct node_raft *n)
     raft_status(n->core, &st);
     if ((st.lead != 0 && st.hard_state.term != i->term) || !has_use_for_probes(n)) {
         i->term = st.hard_state.term;
-        i->probe = (struct node__probe){0};
+        i->probe = i->next = (struct node__probe){0};
         i->late = i->yielded && has_use_for_probes(n);
         i->yielded = false;
         if (i->late) probe_begin(n);
     }
     if (st.lead != i->lead) {
         i->lead = st.lead;
-        probe_send(n);
+        probe_send(n, &i->probe);
     }
     if (st.hard_state.commit != i->commit) i->still_ticks = 0;
     i->commit = st.hard_state.commit;
     if (i->probe.id == 0 || i->probe.index == 0 || i->commit < i->probe.index) return;
-    i->probe.id = 0;
-    if (i->probe.ticks < ticks_of(n, QUICK_WITHIN)) i->late = false;
-    if (i->late) probe_begin(n);
+    probe_end(n);
 }
 
 static bool receives_snapshot(const struct node_raft *n)
@@ -100,6 +110,19 @@ static bool probe_is_due(const struct node_raft *n)
     return i->probe.ticks >= ticks_of(n, i->in_use ? PROBE_IN_USE_EVERY : PROBE_IDLE_EVERY);
 }
 
+static void next_probe_tick(struct node_raft *n)
+{
+    struct node__isolation *i = &n->isolation;
+    if (i->late || i->probe.ticks < ticks_of(n, PROBE_OVERLAPS_AFTER)) {
+        i->next = (struct node__probe){0};
+    } else if (i->next.id != 0) {
+        i->next.ticks++;
+    } else {
+        i->next = (struct node__probe){.id = node_ids_next(n->opts.ids)};
+        probe_send(n, &i->next);
+    }
+}
+
 static void probe_tick(struct node_raft *n)
 {
     struct node__isolation *i = &n->isolation;
@@ -110,7 +133,8 @@ static void probe_tick(struct node_raft *n)
     }
     if (i->probe.index != 0 && receives_snapshot(n)) i->probe.ticks = 0;
     if (i->probe.ticks >= ticks_of(n, ISOLATED_AFTER)) i->late = true;
-    if (i->probe.ticks % ticks_of(n, PROBE_REPEAT_EVERY) == 0) probe_send(n);
+    if (i->probe.ticks % ticks_of(n, PROBE_REPEAT_EVERY) == 0) probe_send(n, &i->probe);
+    next_probe_tick(n);
 }
 
 /* --- the others ------------------------------------------------------------------------------- */
@@ -181,6 +205,7 @@ static void judge(struct node_raft *n)
 {
     struct node__isolation *i = &n->isolation;
     set_isolated(n, cause(n));
+    i->now.slow = i->now.isolated && i->lead != 0 && !leader_is_silent(n, ISOLATED_AFTER);
     const uint64_t patience = ticks_of(n, STARVED_AFTER);
     const bool lasts = i->leaderless_ticks >= patience || i->ticks >= patience;
     i->now.others_led = i->led_ticks >= ticks_of(n, OTHERS_LED_AFTER);

@@ -113,9 +113,10 @@ void rpc__failover_request(struct rpc_call *c, struct bytes msg)
     uint64_t call = map_hash_u64((uintptr_t)grpc_call_conn(c->call), (uintptr_t)c->method);
     call = map_hash_u64(call, grpc_call_deadline_ns(c->call) >> DEADLINE_SHIFT);
     call = map_hash_bytes(call, msg);
-    if (node_retry_stays(f->retries, rpc__isolation(t), call, hurried_client(c), rpc__now(t),
-                         timeout_ns(t)))
-        c->failover.client = GRPC_FAILOVER_NONE;
+    const enum node_try fate = node_retry(f->retries, rpc__isolation(t), call, hurried_client(c),
+                                          rpc__now(t), timeout_ns(t));
+    if (fate == NODE_TRY_STAYS) c->failover.client = GRPC_FAILOVER_NONE;
+    c->failover.unheld = fate == NODE_TRY_REFUSED;
 }
 
 /* --- refusals --------------------------------------------------------------------------------- */
@@ -139,6 +140,7 @@ bool rpc__failover_holds(struct rpc_call *c)
     if (w->waiter.term != 0 && w->ask != RPC_ASK_READ) c->failover.client = GRPC_FAILOVER_NONE;
     if (w->rc != E_STEPPED_ASIDE || !moves || c->failover.client == GRPC_FAILOVER_NONE)
         return false;
+    if (c->failover.unheld) return false;
     ASSERT(w->ask == RPC_ASK_READ || c->timed.entry != NULL);
     c->failover.since_ns = rpc__clock(t);
     w->next = t->failover.held;

@@ -75,6 +75,39 @@ static bool drop_appends(struct member_world *w, struct node_raft_output *o)
     return !dropped && cluster_raft_hook(w, o);
 }
 
+static raft_index passing; /* the one entry that pass_one_entry() delivers to that follower */
+
+static bool pass_one_entry(struct member_world *w, struct node_raft_output *o)
+{
+    if (o->kind != NODE_RAFT_SEND || o->u.message.type != RAFT_MSG_APP)
+        return cluster_raft_hook(w, o);
+    struct raft_message m = o->u.message;
+    const size_t count_max = m.index + 1 == passing ? 1 : 0;
+    if (m.entry_count > count_max) m.entry_count = count_max;
+    deliver((struct peer *)w, &m);
+    return false;
+}
+
+static void a_lag_that_grows_is_seen_in_time(void **state)
+{
+    struct peer *p = follower();
+    ticks(E / 2);
+    leader()->w.raft_hook = drop_appends;
+    put_many(leader(), 1);
+    passing = atomic_load(&leader()->w.status.last);
+    (void)member_read(&p->w, 0);
+    ticks(3);
+    put_many(leader(), 1);
+    ticks(E + 2);
+    leader()->w.raft_hook = pass_one_entry;
+    ticks(E - 1);
+    assert_int_equal(atomic_load(&p->w.status.commit), passing);
+    assert_false(isolation(p).isolated);
+    ticks(E / 2);
+    assert_true(isolation(p).isolated);
+    cluster_end();
+}
+
 static bool ignore_transfers(struct member_world *w, struct node_raft_output *o)
 {
     return o->kind == NODE_RAFT_TRANSFER || cluster_raft_hook(w, o);
@@ -101,13 +134,19 @@ static void a_snapshot_is_progress_while_it_flows(void **state)
 
 static const struct node_isolation ALONE = {.isolated = true};
 
+static bool stays(struct node_retries *r, struct node_isolation i, uint64_t call, uint64_t client,
+                  int64_t now_ns, int64_t timeout_ns)
+{
+    return node_retry(r, i, call, client, now_ns, timeout_ns) == NODE_TRY_STAYS;
+}
+
 static void a_call_that_circles_stays_unless_the_others_have_a_leader(void **state)
 {
     static struct node_retries r;
     const struct node_isolation left_out = {.isolated = true, .others_led = true};
     for (int64_t now_ns = 0; now_ns < 50; now_ns += 7) {
-        assert_int_equal(node_retry_stays(&r, ALONE, 1, 0, now_ns, 100), now_ns >= 25);
-        assert_false(node_retry_stays(&r, left_out, 2, 0, now_ns, 100));
+        assert_int_equal(stays(&r, ALONE, 1, 0, now_ns, 100), now_ns >= 25);
+        assert_false(stays(&r, left_out, 2, 0, now_ns, 100));
     }
 }
 
@@ -117,26 +156,29 @@ static void a_call_stays_only_while_it_is_remembered(void **state)
     const int64_t timeout_ns = 100;
     for (int64_t now_ns = 0; now_ns <= 25; now_ns++) {
         for (uint64_t i = 0; i < 9; i++) { /* one more than share their slots */
-            assert_int_equal(
-                node_retry_stays(&r, ALONE, i * NODE_RETRIES_MAX, 0, now_ns, timeout_ns),
-                now_ns == 25 || i == 8);
+            assert_int_equal(stays(&r, ALONE, i * NODE_RETRIES_MAX, 0, now_ns, timeout_ns),
+                             now_ns == 25 || i == 8);
         }
     }
-    assert_true(node_retry_stays(&r, ALONE, 0, 0, 2 * timeout_ns, timeout_ns));
-    assert_false(node_retry_stays(&r, ALONE, 0, 0, 5 * timeout_ns, timeout_ns));
+    assert_true(stays(&r, ALONE, 0, 0, 2 * timeout_ns, timeout_ns));
+    assert_false(stays(&r, ALONE, 0, 0, 5 * timeout_ns, timeout_ns));
 }
 
 static void a_client_that_has_shown_to_have_no_choice_stays_for_a_while(void **state)
 {
     static struct node_retries r;
     const struct node_isolation left_out = {.isolated = true, .others_led = true};
-    for (int64_t now_ns = 0; now_ns <= 25; now_ns++) {
-        (void)node_retry_stays(&r, left_out, 1, 100, now_ns, 100);
-        (void)node_retry_stays(&r, now_ns < 20 ? ALONE : left_out, 2, 200, now_ns, 100);
+    const int64_t ms = 1000000;
+    const int64_t timeout_ns = 7000 * ms;
+    for (int64_t i = 0; i <= 25; i++) {
+        (void)stays(&r, left_out, 1, 100, i * 100 * ms, timeout_ns);
+        (void)stays(&r, i < 10 ? ALONE : left_out, 2, 200, i * 100 * ms, timeout_ns);
+        (void)stays(&r, left_out, 3, 300, (i * 100 - i % 2 * 25) * ms, timeout_ns); /* hasty */
     }
-    assert_true(node_retry_stays(&r, left_out, 3, 100, 26, 100));
-    assert_false(node_retry_stays(&r, left_out, 4, 200, 26, 100));
-    assert_false(node_retry_stays(&r, left_out, 5, 100, 225, 100));
+    assert_true(stays(&r, left_out, 4, 100, 2600 * ms, timeout_ns));
+    assert_false(stays(&r, left_out, 5, 200, 2600 * ms, timeout_ns));
+    assert_false(stays(&r, left_out, 6, 300, 2600 * ms, timeout_ns));
+    assert_false(stays(&r, left_out, 7, 100, 1800 * ms + 2 * timeout_ns, timeout_ns));
 }
 
 int main(void)
@@ -145,6 +187,7 @@ int main(void)
         cmocka_unit_test(silence_isolates_until_the_leader_is_back),
         cmocka_unit_test(only_what_has_not_left_is_refused),
         cmocka_unit_test(a_pause_of_its_own_does_not_isolate),
+        cmocka_unit_test(a_lag_that_grows_is_seen_in_time),
         cmocka_unit_test(a_snapshot_is_progress_while_it_flows),
         cmocka_unit_test(a_call_that_circles_stays_unless_the_others_have_a_leader),
         cmocka_unit_test(a_call_stays_only_while_it_is_remembered),

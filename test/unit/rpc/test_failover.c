@@ -78,7 +78,8 @@ static void isolate(struct node_isolation i)
 
 static const struct node_isolation ISOLATED = {.isolated = true};
 static const struct node_isolation STARVED = {.isolated = true, .starved = true};
-static const struct node_isolation LEFT_OUT = {true, true, true};
+static const struct node_isolation LEFT_OUT = {
+    .isolated = true, .others_led = true, .starved = true};
 
 static void on_message(void *arg, struct grpc_client_call *call, struct bytes msg)
 {
@@ -222,6 +223,20 @@ static void a_call_that_keeps_coming_back_waits_here(void **state)
     answer(E_STOPPED);
 }
 
+static void a_slow_member_holds_only_the_first_try_of_a_client_with_one_endpoint(void **state)
+{
+    isolate((struct node_isolation){.isolated = true, .slow = true});
+    for (int tries = 0; tries < 8; tries++) {
+        const struct call *c = start(DELETE, GO, KEY);
+        answer(E_STEPPED_ASIDE);
+        assert_string_equal(c->text, tries == 0 ? "" : "there is no connection available");
+        pass_ms(25 + (tries == 0 ? HOLD_MS : 0));
+    }
+    (void)start(DELETE, GO, KEY);
+    assert_false(w.asked->waiter.moves);
+    answer(E_STOPPED);
+}
+
 static void every_stream_that_requires_a_leader_ends_without_one(void **state)
 {
     const struct call *calls[] = {start(WATCH, WANTS_LEADER, WATCH_KEY),
@@ -298,6 +313,7 @@ int main(void)
         CASE(a_write_that_raft_has_had_is_not_repeated),
         CASE(other_clients_do_not_move),
         CASE(a_call_that_keeps_coming_back_waits_here),
+        CASE(a_slow_member_holds_only_the_first_try_of_a_client_with_one_endpoint),
         CASE(every_stream_that_requires_a_leader_ends_without_one),
         CASE(renewals_move_unless_the_leader_answers_them),
         CASE(renewals_with_a_token_stay_while_a_leader_is_known),
