@@ -230,6 +230,7 @@ static void on_send(struct node_raft *n, struct raft_message *m)
         return;
     }
     node__removal_tell(n, m);
+    node__yield_mark_response(n, m);
     struct node_raft_output *last = n->out_at.end > n->out_at.head ? &n->out[n->out_at.end - 1]
                                                                    : NULL;
     if (last != NULL && last->kind == NODE_RAFT_SEND && supersedes(m, &last->u.message)) {

@@ -5,8 +5,6 @@
 enum { FORWARDED_ENTRY_BYTES_MAX = WAL_RECORD_BYTES_MAX - 1024 };
 /* Enough for a leader to dial again, or to be found dead. */
 enum { PROMISE_AWAITED_TICKS = 2 };
-/* After a yield the links may be slow, and the leader sees only whole messages. */
-enum { SLOW_MESSAGE_BYTES_MAX = 4096 };
 
 static int enqueue(struct node_raft *n, struct node__waiting w)
 {
@@ -86,7 +84,6 @@ int node__forwarded_proposal(struct node_raft *n, const struct raft_message *m)
 {
     ASSERT(m->type == RAFT_MSG_PROP);
     if (m->term != 0) return E_INVAL;
-    node__yield_see_proposal(n, m);
     if (n->stopping || n->waiting_bytes > NODE__WAITING_BYTES_MAX) return E_AGAIN;
     for (size_t i = 0; i < m->entry_count; i++) {
         const struct raft_entry *e = &m->entries[i];
@@ -168,14 +165,13 @@ static struct batch gather(const struct node_raft *n, const struct raft_status *
     const bool leads = st->state == RAFT_LEADER;
     const bool promised = !leads && promise_place(&n->promises, st->lead) < n->promises.count;
     struct batch b = {.covered = 0};
-    const size_t max = node__yield_is_recent(n) ? SLOW_MESSAGE_BYTES_MAX : NODE__MESSAGE_BYTES_MAX;
     size_t bytes = 0;
     for (; n->waiting_at.head + b.covered < n->waiting_at.end; b.covered++) {
         const struct node__waiting *w = &n->waiting[n->waiting_at.head + b.covered];
         if (has_lapsed(w, st)) continue;
         const bool marked = promised && is_repeatable(w);
         bytes += rcbuf_bytes(w->data).len;
-        if (!leads && b.count > 0 && (bytes > max || marked != b.marked)) break;
+        if (!leads && b.count > 0 && (bytes > NODE__MESSAGE_BYTES_MAX || marked != b.marked)) break;
         b.marked = marked;
         entries[b.count++] = (struct raft_entry){.type = w->type, .data = w->data};
     }

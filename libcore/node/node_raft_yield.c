@@ -186,25 +186,25 @@ static void tell_heir(struct node_raft *n, const struct raft_status *st)
     node__out(n, (struct node_raft_output){.kind = NODE_RAFT_SEND, .u.message = m});
 }
 
-bool node__yield_is_recent(const struct node_raft *n)
+/* --- the followers of the next leader --------------------------------------------------------- */
+
+/* A link that goes bad later is left to the quorum check. */
+static void watch_backlog(struct node_raft *n)
 {
-    return !pauses_have_passed(n, 1);
+    struct node__yielding *y = &n->yielding;
+    const bool begins = node__last_yield(n).age_ns < n->timeout_ns;
+    y->backlog = !pauses_have_passed(n, 1) && (begins || (y->backlog && n->isolation.late));
 }
 
-/* If all links are slow, the repeated writes delay the responses to each new leader, and the quorum
- * check would depose one after another. A mark of this term shows that its sender follows. A
- * response without a context confirms no read. */
-void node__yield_see_proposal(struct node_raft *n, const struct raft_message *m)
+/* If all links are slow, the responses would wait behind the repeated writes. The new leader could
+ * confirm no read or renewal, and the quorum check would depose it. Every other response keeps its
+ * place, since the stream of entries may be the one that is stuck. */
+void node__yield_mark_response(struct node_raft *n, struct raft_message *m)
 {
-    struct raft_status st;
-    struct raft_progress_status p;
-    if (!node__yield_is_recent(n)) return;
-    raft_status(n->core, &st);
-    if (st.state != RAFT_LEADER || m->log_term != st.hard_state.term) return;
-    if (raft_progress(n->core, m->from, &p) < 0 || p.recent_active) return;
-    const struct raft_message response = {
-        .type = RAFT_MSG_HEARTBEAT_RESP, .from = m->from, .to = st.id, .term = m->log_term};
-    (void)raft_step(n->core, &response); /* without memory, the next proposal counts */
+    struct node__yielding *y = &n->yielding;
+    if (m->type != RAFT_MSG_HEARTBEAT_RESP || !y->backlog) return;
+    y->marked = !y->marked;
+    if (y->marked) m->log_term = m->term;
 }
 
 /* --- the whole -------------------------------------------------------------------------------- */
@@ -214,6 +214,7 @@ void node__yield_tick(struct node_raft *n)
     struct node__slowness *t = &n->yielding.seen;
     struct raft_status st;
     raft_status(n->core, &st);
+    watch_backlog(n);
     if (st.lead != 0) n->yielding.rests_until_ns = 0;
     if (st.state != RAFT_LEADER) {
         tell_heir(n, &st);

@@ -28,6 +28,8 @@ struct node__yielding {
     int64_t rests_until_ns; /* this member has stepped down, and does not campaign before then */
     int64_t allowed_ns;     /* for the largest recent entry to reach the followers */
     int64_t allowed_until_ns;
+    bool backlog; /* the writes that the last yield has held up may fill the link to the leader */
+    bool marked;  /* the last response to a heartbeat was */
     struct node__slowness seen;
 };
 
@@ -35,10 +37,8 @@ struct node__yielding {
 void node__yield_tick(struct node_raft *n);
 /* Takes note of the size of an entry that is appended to the log. */
 void node__yield_allow(struct node_raft *n, size_t bytes);
-/* Returns true during the pause that follows a yield in the cluster. */
-bool node__yield_is_recent(const struct node_raft *n);
-/* Sees each proposal that another member forwards. */
-void node__yield_see_proposal(struct node_raft *n, const struct raft_message *m);
+/* Sees each message that is sent, and marks those that are to overtake the forwarded writes. */
+void node__yield_mark_response(struct node_raft *n, struct raft_message *m);
 /* Returns the last yield that this member knows of, and takes note of one in a report. */
 struct node_yield node__last_yield(const struct node_raft *n);
 void node__yield_hear(struct node_raft *n, struct node_yield yield);

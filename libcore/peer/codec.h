@@ -58,7 +58,7 @@ struct peer_encoder {
 /* Returns the number of bytes that peer_encode() would write now. */
 size_t peer_encoded_size(const struct peer_encoder *e, const struct raft_message *m);
 
-/* Writes a message; on a msgappv2 stream it must be a MsgApp. */
+/* Writes a message; on a msgappv2 stream it must be a MsgApp or a MsgHeartbeatResp. */
 void peer_encode(struct peer_encoder *e, const struct raft_message *m,
                  const struct peer_sink *sink);
 

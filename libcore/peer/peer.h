@@ -163,7 +163,8 @@ uint64_t peer_foreign_since_ns(struct peer_transport *t, raft_id id);
  * to an unknown ID is dropped; one that meets a full queue or a lack of memory is dropped too, and
  * in the first case on_unreachable is called. Small messages may be written to the socket by this
  * call, which does not block. A MsgProp with a `log_term` is marked: it is written to a stream
- * with the promise, or else dropped. */
+ * with the promise, or else dropped. A marked MsgHeartbeatResp for a peer that has promised takes
+ * the stream of entries, where it does not wait behind proposals. */
 void peer_send(struct peer_transport *t, struct raft_message *messages, size_t count);
 
 /* Frees a batch and whatever its messages still hold; the owner may have moved entries out of a

@@ -17,8 +17,8 @@ enum {
 
 static bool continues(const struct peer_encoder *e, const struct raft_message *m)
 {
-    return e->kind == PEER_STREAM_MSGAPP && m->index == e->index && m->log_term == e->term &&
-           m->log_term == m->term;
+    return e->kind == PEER_STREAM_MSGAPP && m->type == RAFT_MSG_APP && m->index == e->index &&
+           m->log_term == e->term && m->log_term == m->term;
 }
 
 static raft_index last_index(const struct raft_message *m)
@@ -51,7 +51,8 @@ static void encode_entries(const struct raft_message *m, const struct peer_sink 
 
 void peer_encode(struct peer_encoder *e, const struct raft_message *m, const struct peer_sink *sink)
 {
-    ASSERT(e->kind == PEER_STREAM_MESSAGE || m->type == RAFT_MSG_APP);
+    ASSERT(e->kind == PEER_STREAM_MESSAGE || m->type == RAFT_MSG_APP ||
+           m->type == RAFT_MSG_HEARTBEAT_RESP);
     if (continues(e, m)) {
         encode_entries(m, sink);
         e->index += m->entry_count;

@@ -201,7 +201,10 @@ static struct peer_member *receiver_of(struct peer_transport *t, const struct ra
 
 static struct peer_writer *writer_of(struct peer_member *to, const struct raft_message *m)
 {
-    bool appends = m->type == RAFT_MSG_APP && to->writers[PEER_STREAM_MSGAPP].conn != NULL;
+    const bool overtakes = m->type == RAFT_MSG_HEARTBEAT_RESP && m->log_term != 0 &&
+                           to->writers[PEER_STREAM_MESSAGE].promised;
+    bool appends = (m->type == RAFT_MSG_APP || overtakes) &&
+                   to->writers[PEER_STREAM_MSGAPP].conn != NULL;
     return &to->writers[appends ? PEER_STREAM_MSGAPP : PEER_STREAM_MESSAGE];
 }
 

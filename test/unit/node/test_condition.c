@@ -1,88 +1,8 @@
 /* A member's condition in a cluster of three: slow, hung and full disks. */
 #include "alarm/alarm.h"
-#include "cluster.h"
-#include "node/node_condition.h"
-#include "node/node_isolation.h"
+#include "disks.h"
 #include "node/node_reconfig.h"
 #include "node/node_repair.h"
-#include "node/node_space.h"
-
-#define MS        INT64_C(1000000)
-#define BIT(name) (1U << NODE_##name)
-
-enum { E = ELECTION_TICKS };
-
-/* What the driver of each member sees. */
-static struct sight {
-    struct node_disks disks;
-    int64_t sync_ns;  /* one sync follows another, and each takes this long */
-    bool store_hangs; /* in a commit */
-    bool mute;        /* it lacks the feature */
-    unsigned reports;
-} sights[CLUSTER_SIZE];
-
-static struct sight *sight(const struct peer *p)
-{
-    return &sights[p - peers];
-}
-
-static struct node_condition condition(const struct peer *p)
-{
-    return node_condition(&p->w.status);
-}
-
-static void advance_disks(struct sight *s)
-{
-    struct node_disk_calls *wal = &s->disks.wal;
-    wal->running_ns += MEMBER_TICK_NS;
-    if (wal->running_ns >= s->sync_ns) {
-        wal->count++;
-        wal->total_ns += s->sync_ns < MEMBER_TICK_NS ? s->sync_ns : wal->running_ns;
-        wal->running_ns = 0;
-    }
-    s->disks.store.running_ns = s->store_hangs ? s->disks.store.running_ns + MEMBER_TICK_NS : 0;
-}
-
-static void send_reports(struct peer *from)
-{
-    struct node_report report;
-    uint8_t wire[NODE_REPORT_BYTES_MAX];
-    while (node_raft_next_report(from->w.raft, &report)) {
-        struct peer *to = peer_of(report.to);
-        enum node_report_outcome outcome = !reaches(from, to) ? NODE_REPORT_LOST
-                                           : sight(to)->mute  ? NODE_REPORT_UNKNOWN
-                                                              : NODE_REPORT_DELIVERED;
-        assert_int_equal(node_report_decode(node_report_encode(&report, wire), &report), 0);
-        if (outcome == NODE_REPORT_DELIVERED) node_raft_report(to->w.raft, &report);
-        node_raft_report_sent(from->w.raft, report.to, outcome);
-        sight(to)->reports++;
-    }
-}
-
-static void pass(int count)
-{
-    for (; count > 0; count--) {
-        for (struct peer *p = peers; p < peers + CLUSTER_SIZE; p++) {
-            advance_disks(sight(p));
-            if (!p->frozen) node_raft_disks(p->w.raft, &sight(p)->disks);
-        }
-        ticks(1);
-        for (struct peer *p = peers; p < peers + CLUSTER_SIZE; p++) {
-            if (!p->frozen && !sight(p)->mute) send_reports(p);
-        }
-    }
-}
-
-static struct peer *begin(void)
-{
-    for (size_t i = 0; i < CLUSTER_SIZE; i++)
-        sights[i] =
-            (struct sight){.disks = {.room = 1024 * NODE_MIB, .ample = true}, .sync_ns = MS};
-    cluster_init();
-    struct peer *first = cluster_start();
-    pass(3);
-    return first;
-}
 
 static void set_room(const struct peer *p, int64_t mib)
 {
@@ -96,80 +16,6 @@ static bool alarmed(const struct peer *p)
 }
 
 /* --- slow ------------------------------------------------------------------------------------- */
-
-static void a_slow_leader_hands_over_and_returns_by_itself(void **state)
-{
-    struct peer *old = begin();
-    sight(old)->sync_ns = 400 * MS;
-    pass(E - 1);
-    assert_ptr_equal(leader(), old);
-    pass(5);
-    assert_int_equal(condition(old).reasons, BIT(DISK_SLOW));
-    assert_true(node_is_ready(condition(old)));
-    pass(29 * E);
-    assert_ptr_equal(leader(), old);
-    pass(E + 2);
-    assert_ptr_not_equal(elect(), old);
-    sight(old)->sync_ns = MS;
-    pass(4 * E);
-    assert_int_equal(condition(old).reasons, BIT(DISK_SLOW));
-    pass(E + 1);
-    assert_int_equal(condition(old).reasons, 0);
-    cluster_end();
-}
-
-/* Returns how many election timeouts pass until `p` no longer leads; at most `limit`. */
-static int timeouts_led(const struct peer *p, int limit)
-{
-    int count = 0;
-    for (; count < limit * E && leader() == p; count++)
-        pass(1);
-    return count / E;
-}
-
-static int timeouts_led_slowly(void)
-{
-    struct peer *old = elect();
-    sight(old)->sync_ns = 400 * MS;
-    int count = timeouts_led(old, 200);
-    sight(old)->sync_ns = MS;
-    return count;
-}
-
-static void each_hand_over_for_a_slow_disk_needs_longer_until_there_is_calm(void **state)
-{
-    begin();
-    assert_in_range(timeouts_led_slowly(), 30, 31);
-    pass(60 * E);
-    assert_in_range(timeouts_led_slowly(), 60, 61);
-    pass(360 * E);
-    assert_in_range(timeouts_led_slowly(), 30, 31);
-    cluster_end();
-}
-
-static void spells_of_slow_syncs_move_no_leader(void **state)
-{
-    struct peer *first = begin();
-    for (int i = 0; i < 20; i++) {
-        sight(first)->sync_ns = 200 * MS;
-        pass(25);
-        assert_int_equal(condition(first).reasons, BIT(DISK_SLOW));
-        sight(first)->sync_ns = MS;
-        pass(95);
-        assert_ptr_equal(leader(), first);
-    }
-    cluster_end();
-}
-
-static void a_slow_leader_that_holds_clients_up_hands_over_soon(void **state)
-{
-    struct peer *old = begin();
-    old->apply_stuck = true;
-    put_many(other(old, 0), 1);
-    assert_in_range(timeouts_led_slowly(), 2, 3);
-    old->apply_stuck = false;
-    cluster_end();
-}
 
 static void a_sync_may_take_longer_for_its_bytes(void **state)
 {
@@ -230,97 +76,6 @@ static void a_pause_of_the_process_is_not_the_disks_fault(void **state)
     pass(2);
     assert_int_equal(condition(follower).reasons, 0);
     cluster_end();
-}
-
-/* --- slow links ------------------------------------------------------------------------------- */
-
-static int timeouts_led_throttled(int limit)
-{
-    struct peer *old = elect();
-    old->throttled = true;
-    (void)member_put(&old->w, 0);
-    int count = timeouts_led(old, limit);
-    old->throttled = false;
-    return count;
-}
-
-static void throttled_leaders_step_down_ever_more_seldom(void **state)
-{
-    begin();
-    assert_int_equal(timeouts_led_throttled(200), 2);
-    assert_non_null(leader());
-    assert_in_range(timeouts_led_throttled(200), 60, 61);
-    assert_in_range(timeouts_led_throttled(200), 120, 121);
-    cluster_end();
-}
-
-static void a_leader_that_steps_down_is_isolated_until_it_gets_entries(void **state)
-{
-    struct peer *old = begin();
-    for (size_t i = 0; i < CLUSTER_SIZE; i++)
-        peers[i].throttled = true;
-    (void)member_put(&old->w, 0);
-    for (int i = 0; i < 5 * E && leader() == old; i++)
-        pass(1);
-    assert_ptr_not_equal(elect(), old);
-    pass(2);
-    assert_true(node_isolation(&old->w.status).isolated);
-    leader()->throttled = false;
-    pass(E);
-    assert_false(node_isolation(&old->w.status).isolated);
-    cluster_end();
-}
-
-static void a_large_entry_gets_time_for_its_bytes(void **state)
-{
-    static uint8_t value[640 * 1000];
-    struct peer *first = begin();
-    struct member_client *c = client_free(&first->w);
-    Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
-    Etcdserverpb__InternalRaftRequest req = ETCDSERVERPB__INTERNAL_RAFT_REQUEST__INIT;
-    put.key = (ProtobufCBinaryData){1, value};
-    put.value = (ProtobufCBinaryData){sizeof value, value};
-    req.put = &put;
-    c->maintenance = true;
-    first->throttled = true;
-    (void)member_propose(&first->w, c, member_pack(&first->w, &req, c->waiter.request_id));
-    pass(4 * E);
-    assert_ptr_equal(leader(), first);
-    pass(E);
-    assert_ptr_not_equal(leader(), first);
-    cluster_end();
-}
-
-static void after_a_yield_marked_proposals_count_for_the_quorum_check(void **state)
-{
-    begin();
-    assert_int_equal(timeouts_led_throttled(200), 2);
-    struct peer *next = elect();
-    pass(E);
-    other(next, 0)->frozen = other(next, 1)->frozen = true;
-    struct raft_message m = {.type = RAFT_MSG_PROP, .from = other(next, 0)->w.id, .to = next->w.id};
-    for (raft_term age = 0; age < 2; age++) {
-        m.log_term = atomic_load(&next->w.status.term) - age;
-        for (int i = 0; i < 3 * E; i++) {
-            assert_int_equal(node_raft_message(next->w.raft, &m), 0);
-            pass(1);
-        }
-        assert_int_equal(atomic_load(&next->w.status.leader), age == 0);
-    }
-    cluster_end();
-}
-
-static void a_throttled_leader_stays_unless_a_majority_reports_sound_disks(void **state)
-{
-    for (int fault = 0; fault < 3; fault++) {
-        struct peer *first = begin();
-        sight(other(first, 0))->mute = fault == 0;
-        sight(other(first, 0))->disks.store_stalled = fault == 1;
-        for (size_t i = 0; fault == 2 && i < CLUSTER_SIZE; i++)
-            sights[i].sync_ns = 1500 * MS;
-        assert_int_equal(timeouts_led_throttled(10), 10);
-        cluster_end();
-    }
 }
 
 /* --- hung ------------------------------------------------------------------------------------- */
@@ -574,74 +329,6 @@ static void a_report_may_have_unknown_fields_but_must_name_both_ends(void **stat
     assert_int_equal(node_report_decode(bytes_str("\x08\x01\x10\x02\x18"), &r), E_PROTO);
 }
 
-/* --- diverged --------------------------------------------------------------------------------- */
-
-static void a_diverged_leader_hands_over_and_refuses_at_once(void **state)
-{
-    struct peer *old = begin();
-    struct node_waiter read = {.request_id = 1};
-    node_raft_diverged(old->w.raft, true);
-    assert_true(node_is_closed(condition(old)));
-    assert_int_equal(node_raft_read(old->w.raft, &read), E_STEPPED_ASIDE);
-    pass(3);
-    assert_non_null(leader());
-    assert_ptr_not_equal(leader(), old);
-    assert_false(atomic_load(&old->w.status.leader));
-    cluster_end();
-}
-
-static void a_diverged_member_neither_acknowledges_nor_votes_nor_campaigns(void **state)
-{
-    struct peer *first = begin();
-    struct peer *odd = first == peers ? &peers[1] : peers;
-    node_raft_diverged(odd->w.raft, true);
-    const unsigned acks = odd->acks_sent;
-    const raft_term term = atomic_load(&odd->w.status.term);
-    first->cut = true;
-    pass(20 * E);
-    assert_null(leader());
-    assert_int_equal(atomic_load(&odd->w.status.term), term);
-    first->cut = false;
-    pass(5 * E);
-    assert_non_null(leader());
-    assert_int_equal(odd->acks_sent, acks);
-    assert_true(atomic_load(&odd->w.status.last) < atomic_load(&leader()->w.status.last));
-    cluster_end();
-}
-
-/* --- files that are gone ---------------------------------------------------------------------- */
-
-static void without_its_files_a_member_abstains_until_they_return(void **state)
-{
-    struct peer *old = begin();
-    sight(old)->disks.files_gone = true;
-    pass(3);
-    assert_true(condition(old).refuses && !node_is_closed(condition(old)));
-    struct peer *next = leader();
-    assert_true(next != NULL && next != old);
-    const unsigned acks = old->acks_sent;
-    put_many(next, 3);
-    next->cut = true;
-    pass(10 * E);
-    assert_null(leader());
-    assert_int_equal(old->acks_sent, acks);
-    sight(old)->disks.files_gone = false;
-    pass(5 * E);
-    put_many(old, 1);
-    cluster_end();
-}
-
-static void without_its_files_a_leader_goes_even_without_a_successor(void **state)
-{
-    struct peer *old = begin();
-    sight(other(old, 0))->store_hangs = sight(other(old, 1))->store_hangs = true;
-    pass(10 * E);
-    sight(old)->disks.files_gone = true;
-    pass(5 * E);
-    assert_ptr_not_equal(elect(), old);
-    cluster_end();
-}
-
 /* --- what a member counts for ----------------------------------------------------------------- */
 
 static void set_cause(struct peer *p, enum node_reason reason, bool present)
@@ -761,67 +448,10 @@ static void the_leader_clears_a_disk_alarm_whose_member_cannot(void **state)
     }
 }
 
-static void a_damaged_majority_goes_on_until_there_is_a_donor(void **state)
-{
-    struct peer *first = begin();
-    struct peer *healthy = other(first, 1);
-    healthy->cut = true;
-    pass(6 * E);
-    node_apply_damaged(first->w.apply);
-    node_apply_damaged(other(first, 0)->w.apply);
-    pass(2 * E);
-    assert_true(node_is_closed(condition(first)));
-    pass(8 * E);
-    assert_true(node_is_ready(condition(first)));
-    assert_int_equal(condition(first).reasons, BIT(STORE_DAMAGED));
-    put_many(leader(), 2);
-    assert_true(node_apply_intact(other(first, 0)->w.apply));
-    pass(3 * E);
-    assert_int_equal(condition(first).reasons | condition(other(first, 0)).reasons, 0);
-    put_many(leader(), 2);
-    cluster_end();
-}
-
-static void damage_that_is_found_during_an_entry_does_not_stop_it_for_good(void **state)
-{
-    enum { COMPARES = 10000 };
-    static Etcdserverpb__Compare *compares[COMPARES];
-    uint8_t key = '?';
-    Etcdserverpb__Compare absent = ETCDSERVERPB__COMPARE__INIT;
-    Etcdserverpb__TxnRequest txn = ETCDSERVERPB__TXN_REQUEST__INIT;
-    Etcdserverpb__InternalRaftRequest req = ETCDSERVERPB__INTERNAL_RAFT_REQUEST__INIT;
-    absent.key = (ProtobufCBinaryData){1, &key};
-    while (txn.n_compare < COMPARES)
-        compares[txn.n_compare++] = &absent;
-    txn.compare = compares;
-    req.txn = &txn;
-    const struct member_client *client = propose(begin(), &req);
-    settle();
-    assert_int_not_equal(client->state, CLIENT_DONE);
-    for (struct peer *p = peers; p < peers + CLUSTER_SIZE; p++)
-        node_apply_damaged(p->w.apply);
-    pass(2 * E);
-    assert_true(node_is_closed(condition(peers)));
-    pass(8 * E);
-    for (struct peer *p = peers; p < peers + CLUSTER_SIZE; p++)
-        assert_true(node_is_ready(condition(p)));
-    put_many(leader(), 2);
-    cluster_end();
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_slow_leader_hands_over_and_returns_by_itself),
-        cmocka_unit_test(each_hand_over_for_a_slow_disk_needs_longer_until_there_is_calm),
-        cmocka_unit_test(spells_of_slow_syncs_move_no_leader),
-        cmocka_unit_test(a_slow_leader_that_holds_clients_up_hands_over_soon),
         cmocka_unit_test(a_sync_may_take_longer_for_its_bytes),
-        cmocka_unit_test(throttled_leaders_step_down_ever_more_seldom),
-        cmocka_unit_test(a_leader_that_steps_down_is_isolated_until_it_gets_entries),
-        cmocka_unit_test(a_large_entry_gets_time_for_its_bytes),
-        cmocka_unit_test(after_a_yield_marked_proposals_count_for_the_quorum_check),
-        cmocka_unit_test(a_throttled_leader_stays_unless_a_majority_reports_sound_disks),
         cmocka_unit_test(single_slow_syncs_are_no_reason),
         cmocka_unit_test(nobody_steps_aside_when_all_disks_are_slow),
         cmocka_unit_test(a_pause_of_the_process_is_not_the_disks_fault),
@@ -840,17 +470,11 @@ int main(void)
         cmocka_unit_test(members_that_cannot_report_count_as_ample),
         cmocka_unit_test(a_spent_reserve_sends_clients_away_at_once),
         cmocka_unit_test(a_calm_cluster_reports_rarely),
-        cmocka_unit_test(a_diverged_leader_hands_over_and_refuses_at_once),
-        cmocka_unit_test(a_diverged_member_neither_acknowledges_nor_votes_nor_campaigns),
         cmocka_unit_test(a_report_may_have_unknown_fields_but_must_name_both_ends),
-        cmocka_unit_test(without_its_files_a_member_abstains_until_they_return),
-        cmocka_unit_test(without_its_files_a_leader_goes_even_without_a_successor),
         cmocka_unit_test(every_reason_counts_while_its_cause_lasts_and_no_longer),
         cmocka_unit_test(a_member_that_stops_reporting_counts_again),
         cmocka_unit_test(an_alarm_is_the_disks_until_it_is_also_set_by_hand),
-        cmocka_unit_test(a_damaged_majority_goes_on_until_there_is_a_donor),
-        cmocka_unit_test(damage_that_is_found_during_an_entry_does_not_stop_it_for_good),
         cmocka_unit_test(the_leader_clears_a_disk_alarm_whose_member_cannot),
     };
-    return cmocka_run_group_tests(tests, NULL, NULL);
+    return cmocka_run_group_tests_name("node/condition", tests, NULL, NULL);
 }

@@ -34,7 +34,7 @@ struct member {
     atomic_bool hoards; /* batches are kept in `hoard`, which is the peer thread's */
     struct list hoard;
     struct mutex hoard_lock; /* lets a test empty it while the transport runs */
-    atomic_size_t messages, entry_bytes, disorders;
+    atomic_size_t messages, appends, entry_bytes, disorders;
     _Atomic raft_index last_index;
     atomic_uint unreachable, refused, removed, streams_written;
     atomic_bool promised;
@@ -50,6 +50,7 @@ static inline void member_on_messages(void *arg, struct peer_batch *batch)
     for (size_t i = 0; i < count; i++) {
         const struct raft_message *msg = &batch->messages[i];
         if (atomic_exchange(&m->last_index, msg->index) > msg->index) m->disorders++;
+        m->appends += msg->type == RAFT_MSG_APP;
         if (msg->entry_count > 0) m->entry_bytes += msg->entries[0].data->len;
     }
     mutex_lock(&m->hoard_lock);

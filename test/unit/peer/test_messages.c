@@ -76,6 +76,20 @@ static void a_marked_proposal_reaches_only_the_process_that_has_promised(void **
     assert_false(p->a.promised);
 }
 
+static void a_marked_response_takes_the_stream_of_entries(void **state)
+{
+    struct pair *p = *state;
+    struct rcbuf *data = filled(8000000);
+    pair_connect(p);
+    send_one(&p->a, 2, RAFT_MSG_APP, 1, data);
+    send_one(&p->a, 2, RAFT_MSG_HEARTBEAT_RESP, 2, NULL);
+    send_one(&p->a, 2, RAFT_MSG_APP, 2, NULL);
+    rcbuf_unref(data);
+    EVENTUALLY(p->b.messages == 3);
+    assert_int_equal(p->b.disorders, 0);
+    assert_int_equal(p->b.appends, 2);
+}
+
 static void local_message_types_are_dropped(void **state)
 {
     struct pair *p = *state;
@@ -197,6 +211,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         PAIR_CASE(appends_of_all_sizes_arrive_in_order),
         PAIR_CASE(an_unknown_sender_becomes_a_remote_and_is_reached_by_pipeline),
+        PAIR_CASE(a_marked_response_takes_the_stream_of_entries),
         PAIR_CASE(a_marked_proposal_reaches_only_the_process_that_has_promised),
         PAIR_CASE(local_message_types_are_dropped),
         PAIR_CASE(a_stop_delivers_what_was_queued_and_is_seen_as_a_refusal),
