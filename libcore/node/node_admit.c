@@ -116,24 +116,28 @@ size_t node_buffer_bytes(uint64_t memory_limit, size_t usual_bytes)
     return share > 0 && share < usual_bytes ? (size_t)share : usual_bytes;
 }
 
-/* The measurement lags, so what the admitted writes have yet to take is added to it. */
+/* The measurement lags, so what the admitted writes have yet to take is added to it. They reach the
+ * store a run at a time, so only a write that is larger than a run has all its copies at once. */
 static bool has_memory_for(const struct node_admit *a, uint64_t bytes)
 {
-    const uint64_t promised = COPIES * atomic_load(&a->large_bytes) + mvcc_run_bytes(a->opts.mvcc);
+    const uint64_t large = atomic_load(&a->large_bytes);
+    const uint64_t runs = mvcc_run_bytes(a->opts.mvcc);
+    const bool huge = bytes / COPIES > a->opts.memory_bytes / BUFFERS_PER_LIMIT;
+    const uint64_t promised = huge ? COPIES * large + runs : large + (large > runs ? large : runs);
     ASSERT(a->opts.memory_bytes > 0);
     return atomic_load(&a->memory_used) + promised + bytes <=
            a->opts.memory_bytes / 100 * LARGE_PERCENT;
 }
 
-/* Small writes have a bound of their own, so that large ones cannot crowd them out. */
+/* Small writes have a bound of their own, so that large ones cannot crowd them out. Beyond it, only
+ * their entries count. */
 static bool fits_memory(const struct node_admit *a, uint64_t cost)
 {
     ASSERT(cost > 0);
     if (a->opts.memory_bytes == 0 || cost <= NODE_TINY_BYTES) return true;
     if (cost > NODE_SMALL_BYTES) return has_memory_for(a, COPIES * cost);
     const uint64_t bytes = atomic_load(&a->small_bytes) + cost;
-    return bytes <= a->opts.memory_bytes / BUFFERS_PER_LIMIT / COPIES ||
-           has_memory_for(a, COPIES * bytes);
+    return bytes <= a->opts.memory_bytes / BUFFERS_PER_LIMIT / COPIES || has_memory_for(a, bytes);
 }
 
 bool node_admit_unfinished(struct node_admit *a, size_t *counted, size_t bytes)

@@ -11,19 +11,22 @@
 enum {
     VALUE_BYTES = NODE_SMALL_BYTES + 1024,
     BURST_PUTS = 64,
+    SMALL_BYTES = 4096,
+    SMALL_PUTS = 24, /* they fit beside USED_BYTES */
     GREED_US = 2 * WORLD_S,
     RESERVE_BYTES = 1 << 20,
     MEMORY_BYTES = 1 << 20,
     USED_BYTES = 700 << 10, /* before the first put; the measurement never catches up */
-    COPIES = 3,             /* of a put in flight */
+    COPIES = 2,             /* of a put in flight */
     LEASES = 20,
     LEASES_PER_SCAN = 2, /* so upstream's pace takes 5 s */
     LEASE_TTL_S = 2,
     QUICK_EXPIRY_US = LEASE_TTL_S * WORLD_S + 3 * WORLD_S
 };
 
-/* No other client writes this key. */
+/* No other client writes these keys. */
 #define GREEDY_KEY "a9"
+#define NEW_KEY    "a8"
 
 static int64_t lasted_us(const struct sim *s)
 {
@@ -46,6 +49,25 @@ static void plan_at_rest(struct plan *p, struct world *w)
 
 /* --- large puts ------------------------------------------------------------------------------- */
 
+static bool in_second_half(const struct host *h)
+{
+    return apply_store_bytes(node_apply_core(h->p->apply)) >=
+           APPLY_QUOTA_BYTES_DEFAULT - RESERVE_BYTES / 2;
+}
+
+bool overload_put_in_vain(struct host *h, size_t bytes)
+{
+    static uint8_t value[MEMORY_BYTES / 2];
+    struct client *c = offender_at(h->sim, h);
+    Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
+    ASSERT(c != NULL && bytes <= sizeof value);
+    put.key = client_binary(bytes_str(NEW_KEY));
+    put.value = client_binary(bytes_of(value, bytes));
+    put.lease = REF_LEASES_MAX - 1;
+    call_propose(c, FIELD_PUT, client_encode(c, &put.base), NULL);
+    return c->request_id != 0;
+}
+
 int overload_admit(struct host *h, struct bytes put, uint64_t *cost)
 {
     struct sim *s = h->sim;
@@ -67,7 +89,7 @@ int overload_admit(struct host *h, struct bytes put, uint64_t *cost)
     p->flying_bytes += *cost;
     s->counts[COUNT_RESERVE_REFUSALS] += rc == E_QUOTA;
     s->counts[COUNT_MEMORY_REFUSALS] += rc == E_MEMORY_LIMIT;
-    if (rc < 0 && bytes < VALUE_BYTES)
+    if (rc < 0 && bytes < VALUE_BYTES && !in_second_half(h))
         world_fail(&s->world, "overload: member %" PRIu64 " refuses a small put", h->id);
     if (p->admit.opts.memory_bytes > 0 && USED_BYTES + COPIES * p->flying_bytes > MEMORY_BYTES)
         world_fail(&s->world, "overload: member %" PRIu64 " exceeds its memory limit", h->id);
@@ -110,12 +132,22 @@ static uint32_t limit_memory(struct sim *s, struct host *victim)
 {
     for (raft_id id = 1; id <= s->plan.founders; id++)
         set_limits(&s->hosts[id], 0, MEMORY_BYTES);
+    for (int i = 0; i < SMALL_PUTS; i++)
+        (void)overload_put_in_vain(victim, SMALL_BYTES);
     return 0;
 }
 
-const struct lasting_kind lasting_greedy_for_memory = {
-    .name = "SHORT OF MEMORY", .plan = plan_at_rest, .begin = limit_memory, .check = send_burst};
+static void follow_small_puts(struct sim *s, bool settled)
+{
+    if (lasted_us(s) > GREED_US / 2) send_burst(s, settled);
+}
 
+const struct lasting_kind lasting_greedy_for_memory = {.name = "SHORT OF MEMORY",
+                                                       .plan = plan_at_rest,
+                                                       .begin = limit_memory,
+                                                       .check = follow_small_puts};
+
+/* When the large puts end, others have filled more than half of the reserve. */
 uint64_t overload_store_bytes(const struct sim *s)
 {
     uint64_t bytes = APPLY_QUOTA_BYTES_DEFAULT - RESERVE_BYTES - 2 * (uint64_t)VALUE_BYTES;
@@ -124,7 +156,8 @@ uint64_t overload_store_bytes(const struct sim *s)
         if (c->version > 0 && ref_key_in(c->key, bytes_str(GREEDY_KEY), BYTES_EMPTY))
             bytes += VALUE_BYTES;
     }
-    return bytes;
+    const uint64_t filled = APPLY_QUOTA_BYTES_DEFAULT - RESERVE_BYTES * 3 / 8;
+    return lasted_us(s) < GREED_US || bytes > filled ? bytes : filled;
 }
 
 /* The offender's keys are deleted in the end. That frees too little for any other policy. */
@@ -156,6 +189,8 @@ static void check_reserve(struct sim *s, bool settled)
     if (s->ref.nospace_raised) world_fail(&s->world, "overload: large puts have raised NOSPACE");
     for (struct host *h = s->hosts + 1; h <= s->hosts + s->plan.founders; h++) {
         const bool within = node_admit_tick(&h->p->admit) != NODE_RESERVE_UNUSED;
+        if (in_second_half(h) && overload_put_in_vain(h, 1))
+            world_fail(&s->world, "overload: member %" PRIu64 " takes a new key too late", h->id);
         if (within && settled && store_bytes(h) >= APPLY_QUOTA_BYTES_DEFAULT - RESERVE_BYTES)
             world_fail(&s->world, "overload: member %" PRIu64 " stays in its reserve", h->id);
     }

@@ -13,4 +13,8 @@ void overload_done(struct host *h, uint64_t cost);
 uint64_t overload_store_bytes(const struct sim *s);
 uint64_t overload_in_use_bytes(const struct sim *s);
 
+/* Sends a put of `bytes` through `h`, and returns false if it is refused at once. Its key is new,
+ * and its lease unknown, so it changes nothing. */
+bool overload_put_in_vain(struct host *h, size_t bytes);
+
 #endif
