@@ -195,6 +195,9 @@ void call_change_members(struct client *c, enum pb_conf_change_type type, raft_i
     (void)pb_conf_change_put(&cc, &entry);
     call->request.kind = promotes ? NODE_REQUEST_PROMOTE : NODE_REQUEST_CONF_CHANGE;
     call->request.learner = id;
+    atomic_bool *never_again = alloc_new(&c->sim->region.alloc, sizeof *never_again);
+    atomic_init(never_again, true);
+    (void)map_u64_put(&c->sim->unwanted, call->id, never_again);
     world_note(&c->sim->world, "changes members", h->id, id, type);
     propose(h, call, &entry);
 }
@@ -206,7 +209,9 @@ void call_repeated(struct host *h, uint64_t request_id)
     world_note(&s->world, "repeats", h->id, request_id & UINT32_MAX, 0);
     s->counts[COUNT_REPEATS]++;
     if (unwanted != NULL && atomic_load(unwanted))
-        world_fail(&s->world, "once: member %" PRIu64 " repeats a canceled write", h->id);
+        world_fail(&s->world,
+                   "once: member %" PRIu64 " repeats a canceled write or a change of members",
+                   h->id);
 }
 
 /* The server only sets the flag of a write, and every waiter stays until its response. */

@@ -191,7 +191,7 @@ void host_recover(struct host *h)
     const struct plan *plan = &h->sim->plan;
     h->tick_us = plan->tick_us;
     h->budget = plan->budget;
-    h->wal_sync_us = 0;
+    h->wal_sync_us = h->wal_byte_ns = 0;
     memcpy(h->delay_us, plan->delay_us, sizeof h->delay_us);
     h->wal_full = h->store_full = h->over_quota = false;
     h->free_bytes = INT64_C(1) << 40;

@@ -168,6 +168,7 @@ struct host {
     int64_t delay_us[LANE_COUNT]; /* at most, before a lane runs */
     uint32_t budget;              /* of one run of the apply actor */
     int64_t wal_sync_us;          /* not 0: exactly what each sync of the WAL takes */
+    int64_t wal_byte_ns;          /* and so much more for each byte of its entries */
     bool paused;
     bool stays_down;
     bool dying;                      /* it exits when the running job returns */

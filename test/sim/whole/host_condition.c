@@ -111,7 +111,7 @@ void host_send_reports(struct host *h)
     while (!h->lacks_reports && node_raft_next_report(h->p->raft, &report)) {
         struct node_report *copy = alloc_new(&s->region.alloc, sizeof *copy);
         *copy = report;
-        lasting_saw_yield(s, report.yield.term);
+        lasting_saw_yield(h, report.yield.term);
         int64_t delay_us = world_between(&s->world, weather->delay_low_us, weather->delay_high_us);
         world_at(&s->world, delay_us + s->net.slow_us[h->id][report.to],
                  (struct world_event){.fn = arrive, .arg = h, .life = h->life, .payload = copy});

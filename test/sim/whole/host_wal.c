@@ -129,6 +129,17 @@ static void write_batch(struct host *h)
     }
 }
 
+static int64_t sync_us(const struct host *h)
+{
+    size_t bytes = 0;
+    for (const struct list *at = h->p->unsynced.next; at != &h->p->unsynced; at = at->next) {
+        const struct job *job = (const struct job *)at;
+        for (size_t i = 0; !job->is_record && i < job->u.persist.entry_count; i++)
+            bytes += rcbuf_bytes(job->u.persist.entries[i].data).len;
+    }
+    return h->wal_sync_us + (int64_t)bytes * h->wal_byte_ns / 1000;
+}
+
 void host_wal_flush(struct host *h)
 {
     struct process *p = h->p;
@@ -145,7 +156,7 @@ void host_wal_flush(struct host *h)
     }
     if (!list_empty(&p->unsynced)) host_disk_enter(h, &p->wal_calls);
     if (h->wal_sync_us != 0 && !list_empty(&p->unsynced) && storage_sync_due(&p->writer))
-        host_wake_in(h, LANE_WAL, h->wal_sync_us);
+        host_wake_in(h, LANE_WAL, sync_us(h));
     if (!list_empty(&p->unsynced))
         host_wake(h, LANE_WAL);
     else if (stalled)

@@ -64,6 +64,9 @@ struct lasting {
     int64_t majority_us;  /* since when the healthy voters have been a majority */
     raft_term term;       /* of the leader, once the first bound has passed */
     raft_term yield_term; /* of the last leader that has yielded */
+    raft_id yielder;      /* that leader */
+    int64_t yield_us;
+    uint32_t yields;
 
     /* Of a fault that is aimed at the commit of one entry. */
     raft_id aimed_at;
@@ -90,10 +93,12 @@ bool lasting_is_running(const struct sim *s);
 void lasting_step(struct sim *s, enum lasting_occasion occasion);
 /* Changes the value of the first put among the entries, for the lasting fault of a wrong apply. */
 void lasting_misapply(struct host *h, struct node_to_apply *span);
-/* Checks the rule `yield`; a member has reported that the leader of `term` yielded. */
-void lasting_saw_yield(struct sim *s, raft_term term);
+/* Checks the rule `yield`; `h` reports that the leader of `term` yielded. */
+void lasting_saw_yield(const struct host *h, raft_term term);
 /* Checks a request that has ended with E_STEPPED_ASIDE, in any run. */
 void isolation_refused(struct host *h, const struct node_waiter *w);
+/* Starts Go clients with one endpoint and with three at a member that is isolated. */
+void isolation_begin_retries(struct host *h);
 /* Returns the plan's election timeout. */
 int64_t lasting_timeout_us(const struct sim *s);
 

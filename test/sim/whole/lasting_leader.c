@@ -1,11 +1,14 @@
 /* Lasting faults of a leader: it is lost under its followers' writes, or it is slow
  * (doc/decisions/repeated-proposals.md, doc/decisions/slow-leader.md). */
+#include "overload.h"
 #include "sim.h"
 
 enum {
     TRICKLE_US = 1500 * WORLD_MS, /* for each entry: the commit never stands still for long */
     SPELL_US = 2500 * WORLD_MS,
-    SPELL_EVERY_US = 6 * WORLD_S
+    SPELL_EVERY_US = 6 * WORLD_S,
+    YIELD_PAUSE_US = 60 * WORLD_S,
+    STANDSTILL_US_MAX = 3300 * WORLD_MS /* less than half the request timeout */
 };
 
 /* No snapshot is sent, and apply does not wait for the store. */
@@ -78,11 +81,16 @@ static void check_has_yielded(struct sim *s, bool settled)
         world_fail(&s->world, "yield: a member that is %s keeps leading", s->plan.lasting->name);
 }
 
+static void check_standstill(struct sim *s, bool settled)
+{
+    check_has_yielded(s, s->world.now_us - s->lasting.phase_us > STANDSTILL_US_MAX);
+}
+
 const struct lasting_kind lasting_blocked_leader = {.name = "LOSING LARGE PACKETS",
                                                     .plan = plan_plain,
                                                     .begin = throttle_leader,
                                                     .passes = passes_others_entries,
-                                                    .check = check_has_yielded,
+                                                    .check = check_standstill,
                                                     .keeps_leader = true};
 const struct lasting_kind lasting_throttled_leader = {.name = "THROTTLED",
                                                       .plan = plan_busy,
@@ -129,10 +137,36 @@ static uint32_t throttle_all(struct sim *s, struct host *victim)
     return s->ref.now.conf.voters;
 }
 
+/* After the first yield, the repeated writes fill the followers' streams of messages too. */
+static bool passes_beside_writes(struct sim *s, struct raft_message *m)
+{
+    const bool queued = m->type == RAFT_MSG_APP_RESP || m->type == RAFT_MSG_READ_INDEX ||
+                        (m->type == RAFT_MSG_HEARTBEAT_RESP && m->log_term == 0);
+    return passes_no_entries(s, m) && !(queued && s->lasting.yields > 0);
+}
+
+static void check_only_yields(struct sim *s, bool settled)
+{
+    struct lasting *l = &s->lasting;
+    const struct host *leader = sim_leader(s);
+    if (leader == NULL || l->yields == 0) return;
+    const raft_term term = atomic_load(&leader->p->status.term);
+    if (term > l->term && l->term > l->yield_term)
+        world_fail(&s->world, "yield: the quorum check deposes the leader that follows a yield");
+    l->term = term;
+    if (s->world.now_us - l->yield_us > lasting_timeout_us(s) / 2 &&
+        !node_isolation(&s->hosts[l->yielder].p->status).isolated)
+        world_fail(&s->world,
+                   "isolation: a leader has yielded for its links, and keeps its clients");
+}
+
+/* It lasts for more than two of the shortest pauses. */
 const struct lasting_kind lasting_throttled_all = {.name = "THROTTLED WITH THE OTHERS",
                                                    .plan = plan_plain,
                                                    .begin = throttle_all,
-                                                   .passes = passes_no_entries};
+                                                   .passes = passes_beside_writes,
+                                                   .check = check_only_yields,
+                                                   .bound_timeouts = 112};
 
 /* --- a slow disk ------------------------------------------------------------------------------ */
 
@@ -175,17 +209,71 @@ const struct lasting_kind lasting_holding_up = {.name = "HOLDING CLIENTS UP",
                                                 .check = check_has_yielded,
                                                 .bound_timeouts = 16};
 
+/* --- large writes, on a disk and links that suffice for them ---------------------------------- */
+
+enum {
+    LARGE_BYTES = 500 * 1000,
+    LARGE_ARRIVES_US = 3 * WORLD_S,
+    STREAM_BYTES = 4096,
+    STREAM_EVERY_US = 50 * WORLD_MS,
+    SYNC_US = 100 * WORLD_MS - 20, /* only its bytes make a sync longer than a slow one */
+    SYNC_BYTE_NS = 25
+};
+
+static bool large_has_arrived(const struct sim *s)
+{
+    return s->world.now_us - s->lasting.phase_us > LARGE_ARRIVES_US;
+}
+
+static void stream_puts(void *arg, uint64_t life, void *payload)
+{
+    struct host *h = arg;
+    if (large_has_arrived(h->sim)) return;
+    if (node_has_reason(node_condition(&h->p->status), NODE_DISK_SLOW))
+        world_fail(&h->sim->world, "condition: a disk counts as slow for the bytes of its syncs");
+    (void)overload_put_in_vain(h, STREAM_BYTES);
+    world_at(&h->sim->world, STREAM_EVERY_US, (struct world_event){.fn = stream_puts, .arg = h});
+}
+
+static uint32_t write_much(struct sim *s, struct host *victim)
+{
+    struct host *leader = aim_at_leader(s, victim);
+    leader->wal_sync_us = SYNC_US;
+    leader->wal_byte_ns = SYNC_BYTE_NS;
+    (void)overload_put_in_vain(leader, LARGE_BYTES);
+    stream_puts(leader, 0, NULL);
+    return 0;
+}
+
+static bool passes_in_time(struct sim *s, struct raft_message *m)
+{
+    return large_has_arrived(s) || passes_no_entries(s, m);
+}
+
+const struct lasting_kind lasting_large_writes = {.name = "TAKING LARGE WRITES",
+                                                  .plan = plan_plain,
+                                                  .begin = write_much,
+                                                  .passes = passes_in_time,
+                                                  .never_yields = true};
+
 /* --- the rule, for every lasting fault -------------------------------------------------------- */
 
-/* No such run lasts for the pause between two yields. */
-void lasting_saw_yield(struct sim *s, raft_term term)
+/* The first to report a yield is that leader. */
+void lasting_saw_yield(const struct host *h, raft_term term)
 {
+    struct sim *s = h->sim;
     struct lasting *l = &s->lasting;
     if (term <= l->yield_term) return;
     s->counts[COUNT_YIELDS]++;
-    if (l->phase == LASTING_STRUCK && (l->yield_term != 0 || s->plan.lasting->never_yields)) {
-        world_fail(&s->world, "yield: while a member is %s, a leader yields %s",
-                   s->plan.lasting->name, l->yield_term != 0 ? "again" : "without need");
-    }
     l->yield_term = term;
+    if (l->phase != LASTING_STRUCK) return;
+    const int64_t pause_us = l->yields == 0 ? 0 : (int64_t)YIELD_PAUSE_US << (l->yields - 1);
+    const bool early = s->world.now_us - l->yield_us < pause_us - lasting_timeout_us(s);
+    if (early || s->plan.lasting->never_yields) {
+        world_fail(&s->world, "yield: while a member is %s, a leader yields %s",
+                   s->plan.lasting->name, early ? "again too soon" : "without need");
+    }
+    l->yielder = h->id;
+    l->yield_us = s->world.now_us;
+    l->yields++;
 }

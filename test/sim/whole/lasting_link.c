@@ -98,7 +98,10 @@ static void check_link(struct sim *s, bool settled)
             violate(h, "does not notice its bad link");
         return;
     }
-    if (l->isolated_us == 0) l->isolated_us = s->world.now_us;
+    if (l->isolated_us == 0) {
+        l->isolated_us = s->world.now_us;
+        isolation_begin_retries(&s->hosts[h->id]);
+    }
     check_clients(s, h);
     check_streams(s, h, settled);
 }
