@@ -42,7 +42,7 @@ ctl() {
 
 # Opens a way to the member that does harm (way.py); sets WAY, its address. no_way ends it.
 through() {
-    "${BASH_SOURCE[0]%/*}/../e2e/tools/cli/way.py" "$ENDPOINT" "$@" >"$BATS_TEST_TMPDIR/port" 3>&- &
+    "${BASH_SOURCE[0]%/*}/way.py" "$ENDPOINT" "$@" >"$BATS_TEST_TMPDIR/port" 3>&- &
     WAY_PID=$!
     eventually test -s "$BATS_TEST_TMPDIR/port"
     WAY=127.0.0.1:$(cat "$BATS_TEST_TMPDIR/port")
