@@ -37,9 +37,11 @@ SHOWN_LINES, TOLD_LINES = 80, 12
 SETTINGS = re.compile(r"ETCD.*|UPSTREAM.*|LONG|(LIST_)?CASES?|.*SEEDS?|N|EVENTS|LEASES"
                       r"|SCRIPTS|FAULT_.*"
                       r"|GODEBUG|[A-Z]+SAN_OPTIONS|MAKE(FLAGS|LEVEL)|MFLAGS|PLANT|WATCH_EVENTS"
-                      r"|SANITIZED.*|GOFAIL_.*|NOTIFY_SOCKET|AUTH|BENCH_.*")
+                      r"|SANITIZED.*|GOFAIL_.*|NOTIFY_SOCKET|AUTH|BENCH_.*"
+                      r"|CHAINS|STORY|STORIES|MANUAL")
 # A recorded result holds only for the same values of those and of these.
-LONG_SETTINGS = re.compile(r"SHARED|RELEASES|KUBERNETES|LAZYFS|ROUNDS|MUTANTS|ROBUSTNESS_TESTS")
+LONG_SETTINGS = re.compile(r"SHARED|RELEASES|KUBERNETES|LAZYFS|ROUNDS|MUTANTS|ROBUSTNESS_TESTS"
+                           r"|PACKAGING_FILES")
 UNRECORDED = ("SEED", "MAKEFLAGS", "MAKELEVEL", "MFLAGS")
 TMPDIR_LENGTH_MAX = 32  # the path of a unix socket below it must fit in 108 bytes
 
@@ -56,7 +58,7 @@ def succeeds(command):
 
 def go_is_old():
     said = subprocess.run("go version", shell=True, capture_output=True, text=True).stdout
-    with open(os.path.join(HERE, "interop/go/go.mod")) as module:
+    with open(os.path.join(HERE, "lib/go/go.mod")) as module:
         return go_version(said, r"\bgo") < go_version(module.read(), r"\ngo ")
 
 

@@ -17,7 +17,7 @@ def run(folder, code=0, **env):
     write(f"{folder}/build/ran", "")
     said = call(f"{ROOT}/test/run.py", "--long", "--records=build/records",
                 *(f"{name}=. test/upstream/{name}/run" for name in "ab"), cwd=folder, code=code,
-                env={"SEED": "", "AGAIN": "", "ETCD_PEER": "", **env})
+                env={"SEED": "", "AGAIN": "", "ETCD_PEER": "", "STORIES": "", **env})
     return (dict(map(str.split, read(f"{folder}/build/ran").splitlines())),
             re.findall(r"^[ab]  +(\w+(?: run)?) ", said, re.M))
 
@@ -32,6 +32,7 @@ def a_part_runs_again_only_if_what_it_tests_has_changed(folder):
         expect(("".join(ran), results), (parts, ["passed", "passed"]), path)
     expect(run(folder, SEED="7")[0], {"a": "7", "b": "7"})
     expect([*run(folder, AGAIN="1")[0]], ["a", "b"])
+    expect([*run(folder, STORIES="7")[0]], ["a", "b"])
     for content, parts in (("one", "ab"), ("one", ""), ("two", "ab")):
         peer = write(f"{folder}/build/etcd", content)
         expect("".join(run(folder, ETCD_PEER=peer)[0]), parts)
