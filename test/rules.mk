@@ -42,9 +42,11 @@ UNIT_C   := $(sort $(wildcard test/unit/*/test_*.c))
 UNITS    := $(UNIT_C:%.c=$(B)/%)
 TESTLIB_C := $(sort $(wildcard test/lib/*.c))
 TESTLIB_O := $(TESTLIB_C:%.c=$(B)/%.o)
-closure  = $(shell awk -v m=$(1) '/^[0-9]/ {d=""; for(i=5;i<=NF;i++) d=d" "$$i; dep[$$2]=d; order[++n]=$$2} \
-           END {need[m]=1; for(k=n;k>0;k--) if(order[k] in need){c=split(dep[order[k]],a," "); for(j=1;j<=c;j++) need[a[j]]=1} \
-           for(k=n;k>0;k--) if(order[k] in need) print order[k]}' libcore/LAYERS)
+# MODULE:OTHER for each module that MODULE needs, itself included, from the highest layer down.
+CLOSURES := $(shell awk '/^[0-9]/ {order[++n]=$$2; need[$$2,$$2]=1; \
+    for(k=n;k>0;k--) {o=order[k]; for(i=5;i<=NF;i++) if(need[$$i,o]) need[$$2,o]=1; \
+    if(need[$$2,o]) print $$2":"o}}' libcore/LAYERS)
+closure  = $(patsubst $(1):%,%,$(filter $(1):%,$(CLOSURES)))
 
 # A unit test is linked with its module's own closure of LAYERS, so a forbidden edge fails to link.
 define unit_rule

@@ -145,9 +145,11 @@ def check_columns(paths):
             if len(line) > COLUMNS_MAX and is_checked(paths, path, number)]
 
 
-def tidy(path, paths):
+def tidy(batch, paths):
+    """The files of `batch` have one directory and ending, and so need the same flags."""
+    path = batch[0]
     command = ["clang-tidy", "--quiet", "--warnings-as-errors=*",
-               f"--config-file={ROOT}/.clang-tidy", path]
+               f"--config-file={ROOT}/.clang-tidy", *batch]
     flags = ["-x", "c", "-w", *os.environ.get("TIDY_FLAGS", "").split(), *SHALLOW]
     if path.startswith("test/"):
         # The analyzer does not know that a failed cmocka assertion leaves the test.
@@ -156,13 +158,16 @@ def tidy(path, paths):
         flags += ["-Itest/lib", f"-I{suite}", f"-I{suite}/lib", f"-I{os.path.dirname(path)}"]
         if path.endswith(".h"):
             flags += [f"-include{name}.h" for name in ("setjmp", "stdarg", "stddef", "stdint")]
-    return complaints([*command, "--", *flags], {path: paths[path]})
+    return complaints([*command, "--", *flags], {each: paths[each] for each in batch})
 
 
 def check_tidy(paths):
-    with_code = [path for path in paths if path.endswith(".c") or "\n{\n" in read(path)]
+    batches = collections.defaultdict(list)  # starting clang-tidy costs as much as a small file
+    for path in paths:
+        if path.endswith(".c") or "\n{\n" in read(path):
+            batches[os.path.dirname(path), os.path.splitext(path)[1]].append(path)
     with concurrent.futures.ThreadPoolExecutor(2) as pool:
-        found = pool.map(lambda path: tidy(path, paths), with_code)
+        found = pool.map(lambda batch: tidy(batch, paths), batches.values())
         return [line for lines in found for line in lines]
 
 

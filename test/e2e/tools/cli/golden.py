@@ -37,6 +37,8 @@ CALLED = {"dump-logs": "etcd-dump-logs"}
 # Cases of a folder that are replayed once more, with another name for a program.
 AGAIN = {"etcdutl": {"utl": "etcdutl"}}
 WORKERS = 2
+# Only then do commands need as_user(), which costs a full fork of this process.
+IN_BACKGROUND = signal.SIG_IGN in map(signal.getsignal, (signal.SIGINT, signal.SIGQUIT))
 COMMAND_SECONDS_MAX = 60
 SERVER_SECONDS_MAX = 60
 
@@ -48,6 +50,7 @@ PATTERNS = {
 }
 UNVERIFIED = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 UNVERIFIED.check_hostname, UNVERIFIED.verify_mode = False, ssl.CERT_NONE
+OPENER = urllib.request.build_opener(urllib.request.HTTPSHandler(context=UNVERIFIED))
 LOG_LINES = rb'(?:(?:\{"level":|stty: |\d{4}-\d\d-\d\dT\S+\t(?:debug|info|warn|error)\t).*\n)*'
 LINES = rb"(?s:.*)"
 NAME = re.compile(rb"\{([A-Z][A-Z0-9]*)\}")
@@ -267,14 +270,13 @@ class World:
         end = time.monotonic() + SERVER_SECONDS_MAX
         while time.monotonic() < end and child.poll() is None:
             try:
-                with urllib.request.urlopen(f"{self.url(key)}/version", timeout=1,
-                                            context=UNVERIFIED) as answer:
+                with OPENER.open(f"{self.url(key)}/version", timeout=1) as answer:
                     version = json.load(answer)
                 if version.get("etcdcluster") == "3.7.0" and version.get("storage") == "3.7.0":
                     return
             except (OSError, ValueError):
                 pass
-            time.sleep(0.005)
+            time.sleep(0.02)
         with open(os.path.join(self.dir, f"log{key}")) as log:
             said = log.read()
         raise Mismatch(f"server {key} does not serve:\n{said[-2000:]}")
@@ -379,7 +381,8 @@ def execute(world, case, block):
     path = "/bin/sh" if block.tool == "sh" else os.path.join(BIN, TOOLS[block.tool])
     program = [path, "-c"] if block.tool == "sh" else [{**CALLED, **case.called}.get(block.tool, path)]
     child = subprocess.Popen([*program, *arguments], executable=path, stdin=subprocess.PIPE, stdout=subprocess.PIPE,
-                             stderr=subprocess.PIPE, env=environment, cwd=world.dir, preexec_fn=as_user)
+                             stderr=subprocess.PIPE, env=environment, cwd=world.dir,
+                             preexec_fn=as_user if IN_BACKGROUND else None)
     stop = block.stop or {}
     seen, out, err = threading.Event(), [], []
     readers = [threading.Thread(target=gather, args=(child.stdout, out, int(stop.get("lines", 0)), seen)),
