@@ -10,7 +10,7 @@ from machine import Machine
 from ports import free_ports
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-RELEASED = "e2fd876"
+RELEASED = "e2fd876"  # the first; $RELEASES gives other suites the later ones
 BUILD_DEADLINE_S = 3600
 TOOLS = ("etcd-ctl", "etcd-utl", "etcd-wal", "etcd-snap")
 
@@ -244,4 +244,4 @@ def add(tap):
                   archive_on_debian_13)
     tap.long_case("the programs cross-compile for arm64, and unit tests pass under qemu", arm64)
     tap.long_case("release: two clones give the same bytes, and changes are refused", release)
-    tap.long_case("a data directory and a backup of the last release open", released_data)
+    tap.long_case("a data directory and a backup of the first release open", released_data)

@@ -1,0 +1,70 @@
+"""The steps of doc/upgrading.md between two releases with one store format: swap the program of one
+member at a time, and wait until all are healthy. The suite `store` has the change of format."""
+import json
+import random
+
+from cluster import EARLY_SNAPSHOTS, SNAPSHOT_LAG, Cluster, release
+from divergence import expect_agreement, history_id
+from faults import stop
+from harness import BIN, expect, until
+from workload import Workload
+
+VALUE_BYTES = 200_000  # this release compresses it in several frames, and 0.2.0 in one
+
+
+def roll(cluster, program, work):
+    """After each swap, the swapped member leads and then follows, while `work` runs."""
+    for member in cluster.members:
+        stop(member)
+        member.program = program
+        cluster.start()
+        until(lambda: cluster.ctl("endpoint", "health").returncode == 0, "all are healthy")
+        for leader in (member, cluster.others(member)[-1]):
+            cluster.make_leader(leader)
+            work()
+
+
+def old_cluster(folder, version):
+    """Returns the cluster, and the programs that take it forward, back and forward again."""
+    old, new = release(version), f"{BIN}/etcd-server"
+    return Cluster(folder, *EARLY_SNAPSHOTS, programs=[old] * 3).start(), (new, old, new)
+
+
+def under_load(folder, version):
+    cluster, programs = old_cluster(folder, version)
+    load = Workload(cluster, env={"LOAD_LEASES": "1"})
+    load.wait_for_progress()
+    lineage = history_id(*cluster.members)
+    for program in programs:
+        backup = cluster.ctl("backup", f"{folder}/backups", "--accept-shrink")
+        expect(backup.returncode, 0, backup.stderr)
+        roll(cluster, program, lambda: load.wait_for_progress(writes=SNAPSHOT_LAG))
+        expect(history_id(*cluster.members), lineage)
+        with load.paused():
+            cluster.expect_equal_hashes()
+    print(f"# {load.finish()}", flush=True)
+    expect_agreement(cluster)
+    expect(cluster.leader().insist("alarm", "list"), "")
+
+
+def with_long_values(folder, version):
+    cluster, programs = old_cluster(folder, version)
+    values, draw = [], random.Random(1)
+
+    def put_one_and_read_all():
+        values.append(json.dumps(draw.choices(range(1000), k=VALUE_BYTES // 5)))
+        cluster.leader().insist("put", f"long/{len(values):02}", input=values[-1])
+        for member in cluster.members:
+            read = member.insist("get", "long/", "--prefix", "--print-value-only")
+            expect(read.splitlines(), values, f"the values at {member}")
+
+    put_one_and_read_all()
+    for program in programs:
+        roll(cluster, program, put_one_and_read_all)
+        cluster.expect_equal_hashes()
+
+
+def register(tap):
+    name = "upgrade: a cluster of 0.2.0 rolls forward and back"
+    tap.long_case(f"{name} under load", under_load, "0.2.0")
+    tap.long_case(f"{name} with long values", with_long_values, "0.2.0")
