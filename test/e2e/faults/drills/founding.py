@@ -41,7 +41,8 @@ def start(fleet, machines):
                 raise Violation("empty", f"{machine} serves an empty store with --auto-rejoin, "
                                 f"although {holders} in its --initial-cluster have the data")
             if machine.peer_url in listed and fleet.clients[witness].served_at > began \
-                    and term and witness.api().term() == term and not is_unrelated(machine, witness):
+                    and term and witness.api().term() == term \
+                    and not is_unrelated(machine, witness):
                 raise Violation("empty", f"{machine} serves an empty store, although {witness} "
                                 "lists it and has had one leader all the time")
             for peer, child in calling[machine]:
