@@ -10,6 +10,7 @@ from harness import BIN, expect, until
 from workload import Workload
 
 VALUE_BYTES = 200_000  # this release compresses it in several frames, and 0.2.0 in one
+QUOTA_BYTES = 16 << 20  # below an eighth of it, long values are not compressed
 
 
 def roll(cluster, program, work):
@@ -24,10 +25,10 @@ def roll(cluster, program, work):
             work()
 
 
-def old_cluster(folder, version):
+def old_cluster(folder, version, *flags):
     """Returns the cluster, and the programs that take it forward, back and forward again."""
     old, new = release(version), f"{BIN}/etcd-server"
-    return Cluster(folder, *EARLY_SNAPSHOTS, programs=[old] * 3).start(), (new, old, new)
+    return Cluster(folder, *EARLY_SNAPSHOTS, *flags, programs=[old] * 3).start(), (new, old, new)
 
 
 def under_load(folder, version):
@@ -48,8 +49,10 @@ def under_load(folder, version):
 
 
 def with_long_values(folder, version):
-    cluster, programs = old_cluster(folder, version)
+    cluster, programs = old_cluster(folder, version, f"--quota-backend-bytes={QUOTA_BYTES}")
     values, draw = [], random.Random(1)
+    for key in "abcde":
+        cluster.leader().insist("put", key, input=draw.randbytes(QUOTA_BYTES // 32).hex())
 
     def put_one_and_read_all():
         values.append(json.dumps(draw.choices(range(1000), k=VALUE_BYTES // 5)))
