@@ -20,6 +20,7 @@
 
 enum {
     WRITE_BYTES = 2 * GRPC_PULL_BYTES, /* seven frames, which nearly fill two offloaded segments */
+    BACKLOG_BYTES = 4 * WRITE_BYTES,   /* about what watchers that catch up queue in a round */
     BULK_PER_ROUND = 2,                /* connections with more than a buffer to send */
     FEEDS_PER_SUBMIT =
         32,            /* at most; bounds how long a request waits for the others of its round */
@@ -179,14 +180,23 @@ static void conn_close(struct conn *c)
 /* What became of what a connection had to send. */
 enum written { WRITTEN_ALL, WRITTEN_FULL, WRITTEN_PART, WRITTEN_BROKEN };
 
-/* Writes what grpc makes, one buffer of it: a client that reads as fast as we write would else hold the loop for as long as
- * its answer is, with all other connections and what actors have posted to it. */
+/* A connection may send a backlog as fast as that grows, unless others wait to write. Otherwise
+ * its streams would fill megabytes of new memory beside an idle socket. */
+static size_t turn_bytes(const struct conn *c)
+{
+    const bool alone = list_empty(&c->set->bulk) && list_empty(&c->set->dirty);
+    const bool behind = grpc_conn_queued_bytes(c->grpc) > BACKLOG_BYTES;
+    return alone && behind ? BACKLOG_BYTES : WRITE_BYTES / 2;
+}
+
+/* Writes what grpc makes, for one turn. A client that reads as fast as we write would otherwise
+ * hold up the loop's other work for the whole of its response. */
 static enum written write_grpc(struct conn *c)
 {
     struct conn_set *s = c->set;
     size_t pulled = 0;
     while (net_queued(c->net) == 0) {
-        if (pulled > WRITE_BYTES / 2) return WRITTEN_PART;
+        if (pulled > turn_bytes(c)) return WRITTEN_PART;
         size_t len =
             grpc_conn_pull(c->grpc, s->pull_buffer, WRITE_BYTES, s->clock->mono_ns(s->clock->arg));
         if (len == 0) return grpc_conn_busy(c->grpc) ? WRITTEN_PART : WRITTEN_ALL;

@@ -46,6 +46,7 @@ struct world {
     struct loop *loop;
     struct conn_set *set;
     size_t page_bytes;
+    int socket_bytes;
 };
 
 static void no_lock(void *arg)
@@ -86,6 +87,12 @@ static uint64_t term(void *arg)
     return 2;
 }
 
+static void status(void *arg, struct rpc_status *out)
+{
+    (void)arg;
+    memset(out, 0, sizeof *out);
+}
+
 /* One key, "k", whose value is large. */
 static void fill(struct world *w)
 {
@@ -111,6 +118,7 @@ static void begin(struct world *w)
     test_heap_init(&w->heap);
     w->now_ns = STEP_NS;
     w->page_bytes = 5;
+    w->socket_bytes = SMALL_BUFFER_BYTES;
     w->clock = (struct clock){.mono_ns = mono_ns, .wall_ns = wall_ns, .arg = w};
     fake_backend_init(&w->store);
     fill(w);
@@ -119,6 +127,7 @@ static void begin(struct world *w)
     assert_int_equal(mvcc_open(&mo, &w->mvcc, &em), 0);
     w->member = (struct rpc_member){
         .arg = w, .mvcc = w->mvcc, .clock = &w->clock, .term = term, .metrics = metrics};
+    w->member.status = status;
     assert_int_equal(loop_new(&w->heap.alloc, &w->loop, &em), 0);
     assert_int_equal(start(w), 0);
 }
@@ -142,7 +151,7 @@ static const struct conn_face ALL = {true, true, RPC_HTTP_METRICS, {0}};
 static int add(struct world *w, struct conn_face face)
 {
     int fds[2];
-    int bytes = SMALL_BUFFER_BYTES;
+    int bytes = w->socket_bytes;
     assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, fds), 0);
     assert_int_equal(setsockopt(fds[1], SOL_SOCKET, SO_SNDBUF, &bytes, sizeof bytes), 0);
     conn_set_add(w->set, fds[1], face);
@@ -482,6 +491,42 @@ static void a_large_range_waits_for_its_reader(void **state)
     end(&w);
 }
 
+/* Returns what one round of the loop sends of a response that has waited for its window. */
+static size_t bytes_of_a_round(const char *path, const void *request, size_t len, uint8_t flags)
+{
+    static char seen[VALUE_BYTES];
+    static const uint8_t WINDOW[] = {0, 0, 4, FRAME_WINDOW_UPDATE, 0, 0, 0, 0, 0, 0x7f, 0, 0, 0};
+    struct world w;
+    bool over = false;
+    begin(&w);
+    w.socket_bytes = VALUE_BYTES; /* by default Linux grants at least 416 KiB */
+    int fd = add(&w, ALL);
+    say(&w, fd, PREFACE, PREFACE_BYTES);
+    say_frame(&w, fd, (const uint8_t[]){FRAME_SETTINGS, 0, 0}, "\0\4\x7f\xff\xff\xff", 6);
+    say_call(&w, fd, path);
+    say_frame(&w, fd, (const uint8_t[]){FRAME_DATA, flags, 1}, request, len);
+    (void)hear(fd, seen, sizeof seen, &over);
+    assert_int_equal(send(fd, WINDOW, sizeof WINDOW, 0), sizeof WINDOW);
+    loop_run_once(w.loop);
+    const size_t bytes = hear(fd, seen, sizeof seen, &over);
+    close(fd);
+    run(&w);
+    end(&w);
+    return bytes;
+}
+
+static void only_a_backlog_gets_longer_turns(void **state)
+{
+    (void)state;
+    enum { TWO_TURNS_BYTES = 4 * GRPC_PULL_BYTES };
+    static const uint8_t RANGE[] = "\0\0\0\0\x05\x0a\x01k\x38\x01";
+    static const uint8_t WATCH[] = "\0\0\0\0\x07\x0a\x05\x0a\x01k\x18\x02"; /* from revision 2 */
+    assert_in_range(bytes_of_a_round("/etcdserverpb.KV/Range", RANGE, sizeof RANGE - 1, END_STREAM),
+                    1, TWO_TURNS_BYTES);
+    assert_in_range(bytes_of_a_round("/etcdserverpb.Watch/Watch", WATCH, sizeof WATCH - 1, 0),
+                    TWO_TURNS_BYTES, VALUE_BYTES * 3 / 4);
+}
+
 /* --- the end ------------------------------------------------------------------------------------------------ */
 
 static void draining_lets_calls_end_and_takes_no_more(void **state)
@@ -565,6 +610,7 @@ int main(void)
         cmocka_unit_test(last_words_that_nobody_takes_are_given_up),
         cmocka_unit_test(half_a_request_asks_for_nothing),
         cmocka_unit_test(a_large_range_waits_for_its_reader),
+        cmocka_unit_test(only_a_backlog_gets_longer_turns),
         cmocka_unit_test(draining_lets_calls_end_and_takes_no_more),
         cmocka_unit_test(every_allocation_may_fail),
     };
