@@ -65,6 +65,17 @@ static struct node_retry *slot_of(struct node_retries *r, uint64_t call, int64_t
     return vacant;
 }
 
+/* A client's other calls can be so timed that its round robin brings this one back after each hold.
+ * Without the hold, its next endpoint is another one. */
+static bool nudge(struct node_retry *slot, int64_t now_ns, int64_t hold_ns)
+{
+    enum { NUDGES_MAX = 4 };
+    if (!slot->hasty || slot->nudges == NUDGES_MAX) return false;
+    if (now_ns - slot->first_ns < STAYS_AFTER * hold_ns / 2) return false;
+    slot->nudges++;
+    return true;
+}
+
 /* Each hold at a slow member is lost to a client that has to be served there in the end. */
 static enum node_try judge_try(struct node_retry *slot, bool slow, int64_t now_ns, int64_t hold_ns)
 {
@@ -73,6 +84,7 @@ static enum node_try judge_try(struct node_retry *slot, bool slow, int64_t now_n
     if (paced && slot->returns < RETURNS_MAX) slot->returns++;
     if (slot->returns == RETURNS_MAX) return NODE_TRY_STAYS;
     if (now_ns - slot->first_ns >= STAYS_AFTER * hold_ns) return NODE_TRY_STAYS;
+    if (nudge(slot, now_ns, hold_ns)) return NODE_TRY_REFUSED;
     const int64_t held_ns = paced ? 0 : hold_ns;
     slot->back_from_ns = now_ns + held_ns + PAUSE_NS_MIN;
     slot->back_until_ns = now_ns + held_ns + held_ns / 4 + PAUSE_NS_MAX;
@@ -92,7 +104,6 @@ enum node_try node_retry(struct node_retries *r, struct node_isolation i, uint64
     const int64_t gap_ns = (i.others_led ? RETURNS_WITHIN : CIRCLES_WITHIN) * hold_ns;
     /* A read that stays may wait for two rounds before the next try. */
     slot->until_ns = now_ns + gap_ns + (stays ? 2 * timeout_ns : 0);
-    /* A client's other calls can be so timed that its round robin always brings this one back. */
     const bool has_no_choice = stays && i.others_led && !slot->inconclusive && !slot->hasty;
     slot->inconclusive |= stays || !i.others_led;
     slot = has_no_choice && client != 0 ? slot_of(r, client, now_ns) : NULL;

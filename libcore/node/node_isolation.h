@@ -43,7 +43,8 @@ struct node_retries {
         int64_t first_ns, until_ns;
         int64_t back_from_ns, back_until_ns; /* when a client with one endpoint would return */
         uint8_t returns;                     /* within those times */
-        bool hasty;                          /* one try came sooner */
+        uint8_t nudges;    /* refusals without a hold, to change its place in the round robin */
+        bool hasty;        /* one try came sooner */
         bool inconclusive; /* it may have come back for want of a leader, or after a wait */
     } slots[NODE_RETRIES_MAX];
 };

@@ -34,9 +34,9 @@ static void check_try(const struct retrier *r, enum node_try fate)
 {
     const struct sim *s = r->host->sim;
     const bool hears_leader = !s->net.cut[s->lasting.subject][r->host->id];
-    if (fate == NODE_TRY_REFUSED && !hears_leader) violate(r, "does not hold a refusal");
     if (fate == NODE_TRY_STAYS && r->endpoints > 1) violate(r, "keeps a client that has a choice");
     if (fate == NODE_TRY_STAYS || r->endpoints > 1) return;
+    if (fate == NODE_TRY_REFUSED && !hears_leader) violate(r, "does not hold a refusal");
     if (r->tries >= TRIES_MAX) violate(r, "uses up the tries of a client with one endpoint");
     if (hears_leader && s->world.now_us - r->sent_us > LOST_US_MAX)
         violate(r, "is slow, and delays a client with one endpoint further");
@@ -77,7 +77,9 @@ static void try_once(void *arg, uint64_t life, void *payload)
     world_at(w, next_try_us(r, fate), (struct world_event){.fn = try_once, .arg = r});
     if (fate == NODE_TRY_STAYS && r->led && r->tries > 1)
         r->known_until_us = w->now_us + TIMEOUT_US;
-    if (fate == NODE_TRY_STAYS || (r->endpoints > 1 && r->tries == CHANCE_TRIES_MAX)) r->tries = 0;
+    /* The round robin is at its worst: it also returns here after every hold. */
+    const bool leaves = r->endpoints > 1 && r->tries >= CHANCE_TRIES_MAX && fate != NODE_TRY_HELD;
+    if (fate == NODE_TRY_STAYS || leaves) r->tries = 0;
 }
 
 void isolation_begin_retries(struct host *h)
