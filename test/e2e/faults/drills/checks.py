@@ -2,7 +2,7 @@
 import itertools
 
 from clients import value_of
-from copies import trees, usable
+from copies import usable
 from volume import read_tree
 
 
@@ -29,10 +29,6 @@ def lost(fleet, survey):
     for view in survey.views:
         if missing and not view.serves and not survey.serving_with(view.machine):
             missing -= usable(read_tree(view.machine.volume.path))
-    for machine in fleet.machines:  # the story neither starts a removed one nor mounts its volume
-        if missing and machine.removed and machine.restored_beside and all(
-                machine.is_foreign_to(v.machine) for v in survey.serving if v.machine != machine):
-            missing = missing.difference(*map(usable, trees(machine)))
     if all(view.machine in fleet.ledger.outcasts for view in survey.serving):
         missing -= fleet.ledger.since_force  # the forced member has failed before they heard of it
     return survey.serving and missing and f"the members that serve lack {some(missing)}"

@@ -3,7 +3,7 @@ import os
 
 import founding
 import programs
-from copies import WAL
+from copies import WAL, usable
 from fleet import Violation
 from mishaps import changing_files
 from survey import is_active
@@ -63,7 +63,7 @@ def restore(fleet, machines, options):
     with changing_files(fleet, machines, "live" in options):
         for machine in machines:
             machine.volume.replace(restored[machine])
-            machine.restored_beside = beside
+            machine.restored_beside, machine.restored_keys = beside, usable(restored[machine])
 
 
 def force(fleet, machines, _options):

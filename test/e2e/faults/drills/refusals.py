@@ -163,9 +163,12 @@ def began_apart(fleet, view, others):
     machine = view.machine
     if ORIGIN not in view.data:
         return "force-files" in machine.suffered
-    return machine.restored_beside is not None and not any(
+    beside = machine.restored_beside
+    if beside is None or any(other.machine.restored_beside is beside for other in others):
+        return False  # no restore has separated them
+    return not any(
         was_removed(fleet, machine) and other.machine.peer_url in view.listed
-        and machine.restored_beside.get(other.machine.child) == other.status["raftTerm"]
+        and beside.get(other.machine.child) == other.status["raftTerm"]
         for other in others)
 
 

@@ -18,7 +18,9 @@ PLANTED = [
     ("crash", "found a; stop a", "kill -ABRT $$"),
     ("stuck", "found a; stop a", "exit 1"),
     ("split", "found a b c; stop a", GO_ASTRAY),
-    ("split", "found a b c; stop a; start a; stop a", f"mkdir once 2>/dev/null && {GO_ASTRAY}"),
+    # A step waits only briefly for a member to serve; the further starts prolong that.
+    ("split", "found a b c; stop a; " + "start a; " * 8 + "stop a",
+     f"mkdir once 2>/dev/null && {GO_ASTRAY}"),
 ]
 
 

@@ -45,6 +45,7 @@ class Machine:
         self.displaced = None  # the process whose files were taken away while it ran
         self.robbed = None  # the same, unless it may not have opened them yet
         self.restored_beside = None  # at its last restore: the processes, with their terms
+        self.restored_keys = set()  # the writes that this backup had
         self.suffered = {version}  # the programs, verbs and options that have acted on its files
 
     def __repr__(self):

@@ -3,6 +3,7 @@ import re
 from concurrent.futures import ThreadPoolExecutor
 
 from clients import ORIGIN, ROWS
+from copies import trees, usable
 
 ALERTS = re.compile(r"^etcd_server_(data_differs|other_history_peers) [1-9]", re.M)
 PROBLEM = re.compile(r'"level":"(?:warn|error|fatal|panic)".*?"msg":'
@@ -50,6 +51,15 @@ class Survey:
         with ThreadPoolExecutor(len(fleet.machines)) as pool:
             self.views = list(pool.map(lambda machine: View(fleet, machine), machines))
         self.serving = [view for view in self.views if view.serves]
+        for machine in filter(self.waits_apart, fleet.machines if with_idle else ()):
+            served = set().union(*(view.data for view in self.serving))
+            self.owed -= set().union(*map(usable, trees(machine))) - served - machine.restored_keys
+
+    def waits_apart(self, machine):
+        """It was restored, and is idle or removed. Another lineage cannot have its later writes."""
+        return machine.restored_beside and all(
+            machine.removed if view.machine is machine else machine.is_foreign_to(view.machine)
+            for view in self.serving)
 
     def serving_with(self, machine):
         """Returns the other members that serve, and are of the same cluster."""
