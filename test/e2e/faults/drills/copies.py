@@ -68,6 +68,8 @@ class Ledger:
         for machine in self.machines:
             found = trees(machine)
             copies[machine] = set().union(*map(usable, found))
+            if machine.version == "upstream":  # it accepts the snapshot of any lineage
+                self.stored[machine].clear()
             self.stored[machine].update(*(keys_in(files, STORE) for files in found))
         return copies
 

@@ -87,6 +87,7 @@ def switch(fleet, machines, version):
     """Restarts one member after the other with another program."""
     for machine in machines:
         fleet.stop([machine])
+        fleet.ledger.take_stock()
         if version != "upstream" or fleet.reference or machine.convert_for_upstream():
             machine.installed = version
             machine.suffered.add(version)
