@@ -170,7 +170,9 @@ static int measure(struct search *s, uint64_t from)
         int rc = bytes_at(s, at, n, &p);
         if (rc == E_EOF) return 0; /* it became shorter under our eyes */
         if (rc < 0) return rc;
-        for (size_t i = n; i-- > 0;) {
+        /* Most of a preallocated segment is zeros, which memcmp() passes much faster. */
+        const bool zeros = p[0] == 0 && memcmp(p, p + 1, n - 1) == 0;
+        for (size_t i = n; !zeros && i-- > 0;) {
             if (p[i] == 0) continue;
             s->out->behind_bytes = at + i + 1 - from;
             break;
