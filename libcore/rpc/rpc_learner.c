@@ -20,6 +20,8 @@ bool rpc__has_leader(const struct rpc_thread *t)
     const struct rpc_member *m = t->member;
     struct rpc_status s;
     m->status(m->arg, &s);
+    if (s.leader == 0 || !s.is_learner) return s.leader != 0;
     /* A learner never campaigns, so raft does not forget a leader that has gone silent. */
-    return s.leader != 0 && (!s.is_learner || m->connected_ns(m->arg, s.leader) >= 0);
+    const struct node_isolation i = rpc__isolation(t);
+    return (!i.starved || i.slow) && m->connected_ns(m->arg, s.leader) >= 0;
 }
