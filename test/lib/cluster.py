@@ -116,6 +116,9 @@ class ClusterMember(harness.Member):
             self.cluster.network.listen(self)
         return self
 
+    def has_cluster_version(self):
+        return "not_decided" not in self.http("/version")[2]
+
     def wait_ready(self):
         until(lambda: READY in self.log() or not self.running, f"{self} serves")
         if not self.running:
@@ -202,6 +205,8 @@ class Cluster:
     def add(self, *flags, learner=False, program=None):
         """Adds a member with `etcd-ctl member add`; returns it, ready for its start()."""
         leader = self.leader()
+        # As upstream, a member cannot join before the cluster has a version.
+        until(leader.has_cluster_version, "the cluster's version")
         member = self.new_member(*flags, program=program)
         member.state = "existing"
         added = leader.insist("member", "add", member.name, f"--peer-urls={member.peer_url}",

@@ -36,6 +36,9 @@ class SecureMember(Observed, ClusterMember):
                 f"--listen-peer-urls={self.peer_scheme}://{LOOPBACK}:{self.peer_port}",
                 f"--listen-metrics-urls=http://{LOOPBACK}:{self.metrics_port}", *self.peer_flags]
 
+    def has_cluster_version(self):
+        return 'cluster_version="3' in self.http("/metrics", port=self.metrics_port)[2]
+
     def reload(self):
         """Sends SIGHUP, and waits until all three contexts have read the present files."""
         def counts():
