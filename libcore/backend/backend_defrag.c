@@ -407,6 +407,8 @@ int backend_defrag_begin(struct backend_lmdb *b, const struct backend_defrag_opt
     d->encoding = encoding_for(b, d->opts.format);
     d->expected_bytes = backend_defrag_bytes(b, d->opts.format);
     row_tx_init(&d->tx, &b->alloc);
+    /* Rows that change meanwhile are compressed again, and those that were dense must not grow. */
+    d->tx.writer.dense = true;
     int rc = backend__path_join(d->path, b->path, ".tmp.defrag", em);
     if (rc == 0) rc = backend__path_join(d->lock, b->path, ".tmp.defrag-lock", em);
     backend__retired_close(b);

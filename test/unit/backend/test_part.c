@@ -2,6 +2,7 @@
 #include "rows.h"
 
 #include "backend/backend_int.h"
+#include "backend/defrag.h"
 
 enum { LONG_BYTES = 300000, PART_BYTES_MAX = BACKEND_PART_BYTES + 5000 };
 
@@ -132,6 +133,28 @@ static void a_dense_row_with_distant_repeats_is_one_small_part(void **state)
     store_deinit(&s);
 }
 
+static void a_dense_row_written_during_a_defragmentation_does_not_grow(void **state)
+{
+    struct store s;
+    struct backend_defrag *d = NULL;
+    bool must_end = false;
+    store_init_as(&s, BACKEND_ZSTD);
+    (void)put_row(&s, 1, TEXT);
+    s.lmdb->dense_bytes = 1;
+    assert_int_equal(backend_defrag_begin(s.lmdb, NULL, &d, &s.em), 0);
+    (void)put_row(&s, LONG_BYTES, TEXT);
+    const uint64_t before = backend_defrag_bytes(s.lmdb, 0);
+    int rc = 1;
+    while (rc == 1) {
+        rc = backend_defrag_step(d, 1, &s.em);
+        if (rc == 0) rc = backend_defrag_next(d, &s.em);
+    }
+    assert_int_equal(rc, 0);
+    assert_int_equal(backend_defrag_swap(d, &must_end, &s.em), 0);
+    assert_in_range(backend_defrag_bytes(s.lmdb, 0), 1, before);
+    store_deinit(&s);
+}
+
 static void damage_in_any_page_ends_the_parts(void **state)
 {
     for (enum content content = TEXT; content <= NOISE; content++) {
@@ -184,6 +207,7 @@ int main(void)
         cmocka_unit_test(a_row_may_be_stored_in_another_way_between_two_parts),
         cmocka_unit_test(the_spare_bytes_can_end_within_a_transaction),
         cmocka_unit_test(a_dense_row_with_distant_repeats_is_one_small_part),
+        cmocka_unit_test(a_dense_row_written_during_a_defragmentation_does_not_grow),
         cmocka_unit_test(damage_in_any_page_ends_the_parts),
         cmocka_unit_test(a_missing_piece_ends_the_parts),
     };
