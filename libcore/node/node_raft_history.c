@@ -230,6 +230,20 @@ static void log_foreign(const struct node_raft *n, const struct node_contact *ot
         LOGF_STR("cause", text->cause), LOGF_STR("advice", text->advice));
 }
 
+/* No peer is foreign to it any more. It cannot return, since upstream may have appended the others'
+ * entries to its own. */
+static void log_unrecorded(const struct node_raft *n)
+{
+    const struct errmsg own = node_holding_text(own_holding(n));
+    LOG(n->opts.log, LOG_ERROR, "this member stays aside: it had another history than its peers",
+        LOGF_STR("data", own.text),
+        LOGF_STR("cause", "member/history is gone, as after a conversion of the store, so it "
+                          "cannot tell whether its data is now the cluster's"),
+        LOGF_STR("advice", "stop it and run `etcd-utl snapshot save`, since it may have writes "
+                           "that the others lack; then replace it, or restore all members from one "
+                           "backup if no majority serves"));
+}
+
 /* The peer with the highest revision stands for the other side. */
 static void mark_foreign(struct node_raft *n, bool remind)
 {
@@ -393,6 +407,7 @@ void node__history_tick(struct node_raft *n)
     if (is_damaged(n)) node__history_skipped(n);
     mark_foreign(n, remind);
     judge(n);
+    if (remind && h->divergence == NODE_DIVERGED_HISTORY && h->own.origin == 0) log_unrecorded(n);
     const bool needs_one = h->own.origin == 0 && !is_whole(h->wanted.history);
     if (needs_one && !node__is_diverged(n) && node__is_current(n))
         h->wanted.history = history_of_cluster(n);

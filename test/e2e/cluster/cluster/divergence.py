@@ -120,6 +120,16 @@ def restore_without_the_third(cluster, path, *flags, program=None):
     return value
 
 
+def an_old_member_is_converted(folder):
+    cluster, path = cluster_with_a_backup(folder)
+    restore_without_the_third(cluster, path)
+    old = cluster[2]
+    old.stop()
+    utl("migrate", "--to-storage=bbolt", f"--data-dir={old.data}")
+    expect_aside(old.spawn(), "history")
+    until(lambda: "it had another history than its peers" in old.log(), "the cause")
+
+
 def an_old_member_returns(folder, *flags):
     cluster, path = cluster_with_a_backup(folder)
     expect(restore_without_the_third(cluster, path, *flags), "a\nold\n")
@@ -436,6 +446,7 @@ def the_alarm_names_a_changed_upstream_member(folder):
 
 
 def register(tap):
+    tap.case("divergence: a converted member says why it stays aside", an_old_member_is_converted)
     tap.case("divergence: an old member returns after a restore", an_old_member_returns)
     tap.long_case("divergence: the same with a bump", an_old_member_returns, *BUMP)
     tap.long_case("divergence: the same after upstream's restore", after_upstreams_restore)

@@ -41,6 +41,11 @@ def has_other_lineage(fleet, machine):
         not (has_data(machine) and 2 * len(allies) > len(peers))
 
 
+def had_other_lineage(fleet, machine):
+    """The conversion for upstream deletes the record of its lineage."""
+    return "upstream" in machine.suffered and has_other_lineage(fleet, machine)
+
+
 def has_other_data(fleet, _machine):
     return fleet.unchecked_rows or anywhere(fleet, FORGETTING | {"force"})
 
@@ -117,6 +122,7 @@ RULES = [
      has_unmatched_parts),
     ("cluster ID mismatch|belongs to another history|is of another cluster or history",
      has_other_lineage),
+    ("it had another history than its peers", had_other_lineage),
     ("this member's data differs from that of a majority", has_other_data),
     ("no member can send a store for the repair", reads_intact_keys),
     ("no member can send a store for the repair", has_lost_store),
