@@ -42,6 +42,7 @@ class Ledger:
         self.attempted, self.acknowledged, self.forfeited = set(), set(), set()
         self.destroyed = collections.defaultdict(set)  # by machine: the copies that actions took
         self.stored = collections.defaultdict(set)  # by machine: in its store since the last action
+        self.last_stored = {}  # those of them that the last stock-taking found
         self.outcasts = set()  # the machines that a forced member has left behind
         self.since_force = set()  # the writes that they cannot have
         self.origin_exists = True
@@ -69,8 +70,9 @@ class Ledger:
             found = trees(machine)
             copies[machine] = set().union(*map(usable, found))
             if machine.version == "upstream":  # it accepts the snapshot of any lineage
-                self.stored[machine].clear()
-            self.stored[machine].update(*(keys_in(files, STORE) for files in found))
+                self.stored[machine] -= self.last_stored.get(machine, set())
+            self.last_stored[machine] = set().union(*(keys_in(files, STORE) for files in found))
+            self.stored[machine] |= self.last_stored[machine]
         return copies
 
     @contextlib.contextmanager

@@ -89,6 +89,7 @@ def switch(fleet, machines, version):
         fleet.stop([machine])
         fleet.ledger.take_stock()
         if version != "upstream" or fleet.reference or machine.convert_for_upstream():
+            fleet.ledger.take_stock()  # what the conversion has lost is not upstream's fault
             machine.installed = version
             machine.suffered.add(version)
         machine.start()
