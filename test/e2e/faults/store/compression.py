@@ -67,7 +67,10 @@ def a_store_of_one_value_is_backed_up_and_converted(folder):
         m = Member(here).start()
         pairs = {"/only": b"x" * size}
         put_all(m, pairs)
-        m.ctl("snapshot", "save", f"{here}/backup.db")
+        m.stop()
+        utl("defrag", f"--data-dir={m.data}")  # compresses short values too
+        m.start().ctl("snapshot", "save", f"{here}/backup.db")
+        expect(metric(m, "etcd_mvcc_db_decompressed_bytes_total") > 0, size > 10, size)
         m.stop()
         utl("migrate", f"--data-dir={m.data}", "--to-storage=bbolt")
         expect(get_all(m.start()), pairs)
