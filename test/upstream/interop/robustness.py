@@ -31,8 +31,9 @@ REPORTS = os.path.join(ROOT, "build/robustness")
 TIMEOUT_S = 600  # the suite gives its linearizability check 300
 SLOW_RUNS_MAX = 3  # of one scenario in a row
 DRAWS_MAX = 1500  # the rarest failpoint is drawn once in about a hundred times
-# Go marks errors and log lines alike; these files only log.
-ERROR = re.compile(r"^\s+(?!logger|network|testing|downgrade)\w+\.go:\d+: (.*)", re.M)
+# Go marks errors and log lines alike; these files only log, and so does the wait for a leader.
+ERROR = re.compile(r"^\s+(?!logger|network|testing|downgrade)\w+\.go:\d+: "
+                   r"(?!members agree on a leader)(.*)", re.M)
 # gofail does not name the failpoint. If a fatal error while unwinding replaces its text, the stack
 # trace still has its function.
 GOFAIL_PANIC = r"failpoint panic: \{\}|gofail/runtime\.actPanic\("
