@@ -14,8 +14,8 @@ PLAY = os.path.join(os.path.dirname(os.path.abspath(__file__)), "play.py")
 ISOLATED = ("unshare", "--net", "--mount", "--pid", "--kill-child", "--mount-proc")
 PATIENCE_S = {"strict": 2 * DEADLINE_S, "lenient": 10, "reference": 5}
 PLAY_LIMIT_S = 900
-# Elections decide some stories, so a few good ends of upstream's may be luck.
-REFERENCE_RUNS = 5
+# Elections decide some stories, so one good end of upstream's may be luck.
+REFERENCE_RUNS = 3
 # After these alone, every member must serve, whatever upstream does.
 HARMLESS = {"found", "grow", "stop", "kill", "start", "fill", "free", "upgrade"}
 
