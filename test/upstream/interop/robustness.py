@@ -181,7 +181,8 @@ class Suite:
 
     def execute(self, flags, needs):
         """Runs the test program once. EXPECT_DEBUG adds the members' logs to its output."""
-        with tempfile.TemporaryDirectory(dir=self.scratch) as tmp:
+        # The members of a killed run may still create files; those go with the scratch directory.
+        with tempfile.TemporaryDirectory(dir=self.scratch, ignore_cleanup_errors=True) as tmp:
             reports = os.path.join(tmp, "reports")
             with subprocess.Popen(
                     [*self.wrap, self.program, "-test.v", f"-test.timeout={TIMEOUT_S}s",
