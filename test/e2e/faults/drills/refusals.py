@@ -101,10 +101,12 @@ def can_vote(machine):
 def has_lost_majority(fleet, machine):
     """It may have voted under its ID, and too few are left to give it another.
 
-    Nobody has voted in a restored cluster that has yet to begin.
+    Nobody has voted in a restored cluster that has yet to begin, so an empty member must join it.
+    Data of its own may be newer than the backup, and is not given up for it.
     """
     voters = [m for m in fleet.members() if can_vote(m)]
-    if voters and all("restore" in m.suffered and not m.lineage() for m in voters):
+    begins = voters and all("restore" in m.suffered and not m.lineage() for m in voters)
+    if begins and not has_data(machine):
         return False
     return machine not in voters and all(
         2 * sum(not m.is_foreign_to(voter) for m in voters) <= len(fleet.members())
