@@ -308,10 +308,20 @@ static int fill_holes(struct disk_file *f, uint64_t from, uint64_t to)
     return rc;
 }
 
+static bool is_unsupported(int error)
+{
+    return error == EOPNOTSUPP || error == ENOSYS;
+}
+
+bool os_disk_allocates_slowly(const struct disk_file *f)
+{
+    return fallocate(f->fd, 0, 0, 1) != 0 && is_unsupported(errno);
+}
+
 static int reserve_range(struct disk_file *f, uint64_t from, uint64_t to)
 {
     while (fallocate(f->fd, 0, (off_t)from, (off_t)(to - from)) != 0) {
-        if (errno == EOPNOTSUPP || errno == ENOSYS) return fill_holes(f, from, to);
+        if (is_unsupported(errno)) return fill_holes(f, from, to);
         if (errno != EINTR) return err_from_errno(errno);
     }
     return 0;

@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/err_kind.h"
+#include "os/disk.h"
 #include "server/role.h"
 #include "server/server_int.h"
 #include "snap/marker.h"
@@ -370,6 +371,14 @@ static void recall_alarm(struct server *s)
                  s->space.others_recorded && alarm_has(s->face.alarms, ALARM_NOSPACE));
 }
 
+/* Every write would wait while a whole segment of zeros is written, and again for its sync. */
+static void limit_preallocation(struct wal *w)
+{
+    const char *name = NULL;
+    if (os_disk_allocates_slowly(wal_tail_file(w, &name)))
+        wal_limit_preallocation(w, NODE_FRUGAL_SEGMENT_BYTES);
+}
+
 void server__space_start(struct server *s)
 {
     struct space *sp = &s->space;
@@ -379,6 +388,7 @@ void server__space_start(struct server *s)
     (void)s->disk->space(s->disk->arg, s->dir.wal, &wal);
     sp->same_disk = store.device == wal.device;
     sp->ballast_needed_ns = now_ns(s);
+    limit_preallocation(s->wal.writer.wal);
     /* An earlier version may have left a ballast without blocks. */
     if (!resize_ballast(s, ballast_on_disk(s))) (void)resize_ballast(s, 0);
     note_wal_room(s);

@@ -165,6 +165,9 @@ void wal_shrink(struct wal *w, uint64_t keep_bytes);
  * is that long. Errors: as wal_save(). */
 int wal_set_segment_bytes(struct wal *w, uint64_t bytes, struct errmsg *em);
 
+/* From now on, allocates only the first `bytes` of a new segment; wal_reserve() adds the rest. */
+void wal_limit_preallocation(struct wal *w, uint64_t bytes);
+
 /* The index from which a snapshot lets wal_release() drop a segment; 0: only one is held. */
 raft_index wal_release_index(const struct wal *w);
 

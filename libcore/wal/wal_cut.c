@@ -13,24 +13,23 @@ static const char *next_name(const struct wal *w)
     return w->next_count % 2 == 0 ? "0.tmp" : "1.tmp";
 }
 
-static int prepare_file(const struct wal_opts *o, const char *dir, struct disk_file *f)
+static int prepare_file(const struct disk *d, const char *dir, struct disk_file *f, uint64_t bytes)
 {
-    const struct disk *d = o->disk;
     int rc = d->lock(d->arg, f, true);
     if (rc == 0) rc = d->own_like(d->arg, f, dir);
     if (rc == 0) rc = d->truncate(d->arg, f, 0);
-    if (rc == 0) rc = d->allocate(d->arg, f, wal__segment_bytes(o));
+    if (rc == 0) rc = d->allocate(d->arg, f, bytes);
     return rc;
 }
 
-int wal__make_segment(const struct wal_opts *o, const char *dir, const char *path,
+int wal__make_segment(const struct wal_opts *o, const char *dir, const char *path, uint64_t bytes,
                       struct disk_file **out, struct errmsg *em)
 {
     const struct disk *d = o->disk;
     struct disk_file *f;
     int rc = d->open(d->arg, path, DISK_WRITE | DISK_CREATE, 0600, &f);
     if (rc < 0) return wal_fs_fail(em, rc, "create WAL segment", path);
-    rc = prepare_file(o, dir, f);
+    rc = prepare_file(d, dir, f, bytes);
     if (rc < 0) {
         (void)d->unlink(d->arg, path); /* the first error is the one to tell */
         d->close(d->arg, f);
@@ -52,10 +51,11 @@ int wal_prepare_next(struct wal *w, struct errmsg *em)
     int rc = wal_fs_join(w->dir.text, next_name(w), &path, em);
     if (rc < 0) return rc;
     w->next_bytes = wal__segment_bytes(&w->o);
+    if (w->next_limit != 0 && w->next_limit < w->next_bytes) w->next_bytes = w->next_limit;
     /* An attempt that fails would take all free space for a moment. */
     if (wal__lacks_space(&w->o, w->dir.text, w->next_bytes))
         return wal_fs_fail(em, E_NOSPACE, "allocate WAL segment", path.text);
-    return wal__make_segment(&w->o, w->dir.text, path.text, &w->next, em);
+    return wal__make_segment(&w->o, w->dir.text, path.text, w->next_bytes, &w->next, em);
 }
 
 void wal__drop_next(struct wal *w)

@@ -118,6 +118,7 @@ struct wal {
     raft_index last_index;
     struct disk_file *next; /* the prepared segment, locked, or NULL */
     uint64_t next_bytes;    /* its length */
+    uint64_t next_limit;    /* of that length; 0: none */
     unsigned next_count;    /* prepared so far; its parity names the file */
     uint64_t written_bytes;
     uint64_t synced_bytes; /* `written_bytes` at the last sync */
@@ -160,7 +161,7 @@ int wal__flush(struct wal *w, struct errmsg *em);
 int wal__put_head(struct wal *w, struct errmsg *em);
 int wal__cut(struct wal *w, struct errmsg *em);
 /* Makes or reuses `path` as an empty, locked, preallocated file with the owner of `dir`. */
-int wal__make_segment(const struct wal_opts *o, const char *dir, const char *path,
+int wal__make_segment(const struct wal_opts *o, const char *dir, const char *path, uint64_t bytes,
                       struct disk_file **out, struct errmsg *em);
 /* Deletes a file of `dir` if it can. */
 void wal__remove(const struct wal_opts *o, const char *dir, const char *name);

@@ -121,6 +121,12 @@ int wal_set_segment_bytes(struct wal *w, uint64_t bytes, struct errmsg *em)
     return w->failed || w->offset < wal__segment_bytes(&w->o) ? 0 : wal__cut(w, em);
 }
 
+void wal_limit_preallocation(struct wal *w, uint64_t bytes)
+{
+    ASSERT(bytes >= GROW_BYTES);
+    w->next_limit = bytes;
+}
+
 raft_index wal_release_index(const struct wal *w)
 {
     ASSERT(w->segs.count > 0);

@@ -329,6 +329,21 @@ def a_member_without_reserve_waits_for_space(folder):
         expect(revision(member), 3)
 
 
+def without_fallocate_segments_grow_in_steps(folder):
+    """On ext3, each reserved byte is a zero that the WAL's thread has written."""
+    keys, size = [f"k{n:02}" for n in range(72)], 1000000
+    with volume(folder, "ext3", 400) as path:
+        member = member_on(folder, path).start()
+        wal = f"{member.data}/member/wal"
+        with Raw(member.endpoint) as raw:
+            expect({raw.put(key, value_of(key, size)).code for key in keys}, {0})
+        until(lambda: [*map(os.path.getsize, glob.glob(f"{wal}/*.tmp"))] >= [4 * MB], "a spare")
+        member.kill()
+        sizes = sorted(map(os.path.getsize, glob.glob(f"{wal}/*")))
+        expect([each < 12 * MB for each in sizes], [True, True, False], sizes)
+        expect_holds(member.start(), keys, size)
+
+
 CASES = [a_full_quota_is_recovered_by_the_documented_steps, a_compaction_is_logged_once]
 LONG = [
     *((writes_fill_the_disk, "tmpfs", mb, 100000, 16) for mb in (90, 120, 145, 170, 200, 230, 300)),
@@ -343,6 +358,7 @@ LONG = [
     *((writes_fill_the_disk, kind, 320, 100000, 16) for kind in SMALL_VOLUME_MB),
     *((a_start_and_a_repair_need_no_free_space, kind) for kind in SMALL_VOLUME_MB),
     btrfs_copies_only_backups_on_write,
+    without_fallocate_segments_grow_in_steps,
     another_program_fills_the_disk_during_an_import,
     *((a_start_and_a_repair_need_no_free_space, kind) for kind in ("tmpfs", "ext3", "ext4")),
     *((a_first_start_without_space_is_an_error, kind) for kind in ("tmpfs", "ext3")),
