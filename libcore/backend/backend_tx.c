@@ -91,7 +91,7 @@ static void choose_compression(struct backend_lmdb *b)
 {
     struct row_writer *w = &b->tx.rows.writer;
     MDB_stat s = {0};
-    (void)mdb_stat(b->tx.rows.txn, b->dbi[TABLE_KEY], &s);
+    if (mdb_stat(b->tx.rows.txn, b->dbi[TABLE_KEY], &s) != 0) return; /* the last choice stays */
     const uint64_t bytes = (uint64_t)(s.ms_leaf_pages + s.ms_overflow_pages) * s.ms_psize;
     w->dense = b->dense_bytes != 0 && bytes > b->dense_bytes;
     w->spare_bytes = bytes < b->roomy_bytes ? b->roomy_bytes - bytes : 0;

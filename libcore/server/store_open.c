@@ -12,6 +12,9 @@
 /* How often what is left of long leases is replicated, as upstream. */
 #define CHECKPOINT_NS INT64_C(300000000000)
 
+/* Below one such part of the quota, only the values that gain most are compressed. */
+enum { ROOMY_PART = 8 };
+
 #define STORE_STAND_IN_SUFFIX ".tmp.empty"
 
 /* What the walk picks up on its way. */
@@ -91,7 +94,7 @@ static int open_and_load(struct server *s, const char *path, bool create, struct
                                   .create = create,
                                   .map_bytes = backend_map_bytes(quota_bytes),
                                   .dense_bytes = server__dense_bytes(s),
-                                  .roomy_bytes = quota_bytes / 8,
+                                  .roomy_bytes = quota_bytes / ROOMY_PART,
                                   .walk = {.row = on_row,
                                            .revision = on_revision,
                                            .end = on_end,
