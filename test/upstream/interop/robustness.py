@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""Runs upstream's tests/robustness, unchanged, on the FAILPOINTS=1 build, and prints TAP.
+"""Runs upstream's tests/robustness on the FAILPOINTS=1 build, and prints TAP.
 
   UPSTREAM_SOURCE       a checkout of upstream
-  ROBUSTNESS_TESTS      its test program, if it is already built
+  ROBUSTNESS_TESTS      its test program, if it is already built; see patient_proxy()
   GOFAIL_36, GOFAIL_37  upstream's servers, built with gofail: adds mixed clusters and downgrades
   LAZYFS                the LazyFS program: adds power loss, and crashes in a compaction
   ROUNDS                how often each exploratory scenario runs in each setup; default 4
@@ -15,12 +15,14 @@ have no seed; the output and the suite's report of a failed run are kept in buil
 import collections
 import dataclasses
 import itertools
+import json
 import os
 import re
 import shutil
 import signal
 import subprocess
 import tempfile
+from pathlib import Path
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 import upstream
@@ -95,6 +97,20 @@ SETUPS = [Setup("one", ONE, OF_ANY_MEMBER, impossible=WAL_STALLS),
           Setup("3.7", THREE, [], "GOFAIL_37", "etcd-last-release", tuple(DOWNGRADES))]
 
 
+def patient_proxy(source, scratch):
+    """Returns the flag for Go that lengthens the queue of errors in the suite's peer proxy.
+
+    Nothing reads that queue, so after 16 dials to a member that does not listen yet, the proxy
+    blocks for good. A member that was founded late and is then replaced gets more of them.
+    """
+    original, copy = os.path.realpath(f"{source}/pkg/proxy/server.go"), f"{scratch}/server.go"
+    text, count = re.subn(r"(?<=chan error, )16\b", "65536", Path(original).read_text())
+    assert count == 1, f"{original} is not that of v3.7.1"
+    Path(copy).write_text(text)
+    Path(scratch, "overlay.json").write_text(json.dumps({"Replace": {original: copy}}))
+    return f"-overlay={scratch}/overlay.json"
+
+
 def link_programs(setup, links):
     """Fills the suite's directory of programs; returns the variables that they need."""
     programs = {"etcd": flavour("failpoints"), "etcdctl": os.path.join(BIN, "etcd-ctl"),
@@ -167,8 +183,8 @@ class Run:
 class Suite:
     def __init__(self, source, scratch):
         self.folder, self.scratch = os.path.join(source, "tests/robustness"), scratch
-        self.program = (os.environ.get("ROBUSTNESS_TESTS") or
-                        upstream.build(source, "robustness", directory=scratch))
+        self.program = os.environ.get("ROBUSTNESS_TESTS") or upstream.build(
+            source, "robustness", directory=scratch, flags=[patient_proxy(source, scratch)])
         alone = upstream.alone()
         self.wrap = alone and ["unshare", "--mount", *alone]  # LazyFS's mounts end with the run
         self.links, self.env = None, {}

@@ -34,13 +34,13 @@ SETUP = {
 }
 
 
-def build(source, suite, proxy=False, directory=None):
+def build(source, suite, proxy=False, directory=None, flags=()):
     """Returns the test program of a suite, which is built into `directory` or the checkout. A
     program that `directory` already has is used as it is."""
     program = os.path.join(directory or source, suite + ("-proxy.test" if proxy else ".test"))
     if directory is None or not os.path.exists(program):
         tags = "-tags=e2e,cluster_proxy" if proxy else "-tags=e2e"
-        subprocess.run(["go", "test", "-c", tags, "-o", program, f"./{suite}"],
+        subprocess.run(["go", "test", "-c", tags, *flags, "-o", program, f"./{suite}"],
                        cwd=os.path.join(source, "tests"), check=True,
                        env={**os.environ, "NO_PROXY": os.environ.get("no_proxy", "")})
     return program
