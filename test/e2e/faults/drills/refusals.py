@@ -29,6 +29,11 @@ def has_forgotten(fleet, machine):
     return machine.suffered & FORGETTING and "rejoin" not in fleet.options
 
 
+def has_lost_wal(fleet, machine):
+    """Its votes were in it. Upstream begins a new WAL for the old store, and may vote twice."""
+    return "no-wal" in machine.suffered and has_forgotten(fleet, machine)
+
+
 def has_unmatched_parts(_fleet, machine):
     return machine.suffered & PARTIAL
 
@@ -120,6 +125,7 @@ RULES = [
     ("--skip-damaged", has_lost_key),
     ("permanently removed from the cluster|it was removed, or never added", was_removed),
     ("has already been bootstrapped|Was the raft log corrupted, truncated, or lost", has_forgotten),
+    ("contains data, but there is no WAL", has_lost_wal),
     ("enough to rebuild it|the end of the WAL is missing|failed to find database snapshot file",
      has_unmatched_parts),
     ("cluster ID mismatch|belongs to another history|is of another cluster or history",
