@@ -41,7 +41,7 @@ SETTINGS = re.compile(r"ETCD.*|UPSTREAM.*|LONG|(LIST_)?CASES?|.*SEEDS?|N|EVENTS|
                       r"|CHAINS|STORY|STORIES|MANUAL")
 # A recorded result holds only for the same values of those and of these.
 LONG_SETTINGS = re.compile(r"SHARED|RELEASES|KUBERNETES|LAZYFS|ROUNDS|MUTANTS|ROBUSTNESS_TESTS"
-                           r"|PACKAGING_FILES")
+                           r"|PACKAGING_FILES|SETS")
 UNRECORDED = ("SEED", "MAKEFLAGS", "MAKELEVEL", "MFLAGS")
 TMPDIR_LENGTH_MAX = 32  # the path of a unix socket below it must fit in 108 bytes
 

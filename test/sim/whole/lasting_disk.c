@@ -163,7 +163,9 @@ static void check_slow(struct sim *s, bool settled)
 
 static uint32_t slow_all(struct sim *s, struct host *victim)
 {
-    int64_t sync_us = world_scale(&s->world, 150 * WORLD_MS, 3 * WORLD_S);
+    /* The slowest disks stop the commit index for as long as the links of a leader that yields. */
+    const int64_t least_us = world_below(&s->world, 2) == 0 ? 150 * WORLD_MS : 2500 * WORLD_MS;
+    int64_t sync_us = world_scale(&s->world, least_us, 3 * WORLD_S);
     for (raft_id id = 1; id <= s->plan.founders; id++)
         s->hosts[id].wal_sync_us = world_between(&s->world, sync_us * 3 / 4, sync_us);
     return s->ref.now.conf.voters;
