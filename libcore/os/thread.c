@@ -16,6 +16,13 @@
 #include "os/fault.h"
 #include "os/heap.h"
 
+/* ThreadSanitizer keeps its state for a thread on that thread's stack. */
+#ifdef __SANITIZE_THREAD__
+enum { SANITIZER_BYTES = 1024 * 1024 };
+#else
+enum { SANITIZER_BYTES = 0 };
+#endif
+
 enum { NS_PER_S = 1000000000, LONG_SLICE_NS = 8 * 1000 * 1000 };
 
 /* --- threads ---------------------------------------------------------------------------------- */
@@ -64,7 +71,7 @@ int thread_start(struct thread *t, const char *name, void (*run)(void *arg), voi
     memcpy(s->name, name, strnlen(name, THREAD_NAME_BYTES_MAX));
     int rc = pthread_attr_init(&attr);
     ASSERT(rc == 0);
-    (void)pthread_attr_setstacksize(&attr, THREAD_STACK_BYTES);
+    (void)pthread_attr_setstacksize(&attr, THREAD_STACK_BYTES + SANITIZER_BYTES);
     block_signals(&before);
     rc = pthread_create(&t->id, &attr, thread_main, s);
     (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
