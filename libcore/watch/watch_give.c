@@ -41,9 +41,8 @@ static void mark_leaving(struct watch_watcher *w, int rc, int64_t next)
 
 static int push_hit(struct watch_shard *s, struct watch_group *g, struct watch_watcher *w, size_t i)
 {
-    struct watch__hit *last = w->hit_first == 0 ? NULL : &g->hits[w->hit_last - 1];
-    if (last != NULL && last->last + 1 == i) {
-        last->last = i;
+    if (w->hit_first != 0 && g->hits[w->hit_last - 1].last + 1 == i) {
+        g->hits[w->hit_last - 1].last = i;
         return 0;
     }
     if (g->hit_count == g->hit_cap) {
