@@ -126,8 +126,8 @@ RULES = [
     ("permanently removed from the cluster|it was removed, or never added", was_removed),
     ("has already been bootstrapped|Was the raft log corrupted, truncated, or lost", has_forgotten),
     ("contains data, but there is no WAL", has_lost_wal),
-    ("enough to rebuild it|the end of the WAL is missing|failed to find database snapshot file",
-     has_unmatched_parts),
+    ("enough to rebuild it|the end of the WAL is missing|failed to find database snapshot file"
+     "|but the write-ahead log has term", has_unmatched_parts),
     ("cluster ID mismatch|belongs to another history|is of another cluster or history",
      has_other_lineage),
     ("it had another history than its peers", had_other_lineage),
