@@ -5,7 +5,9 @@
 #include "base/crc32c.h"
 #include "node/node_raft_int.h"
 
-enum { FORGET_AFTER = 5 }; /* election timeouts */
+/* In election timeouts. An empty member waits longer, or else a restart of the peer that has the
+ * data would let it take writes. */
+enum { FORGET_AFTER = 5, FORGET_DATA_AFTER = 60 };
 
 /* Of a cluster in which no member saw the beginning, because other software ran it then. */
 static const struct node_history INHERITED = {NODE__INHERITED_ORIGIN, 1};
@@ -391,16 +393,22 @@ void node_raft_contact(struct node_raft *n, const struct node_contact *contact)
     if (yields_to_data(n)) judge(n); /* a write before the next tick would end that */
 }
 
+static bool is_forgotten(const struct node_raft *n, int64_t heard_ns, bool foreign)
+{
+    const bool awaited = foreign && n->history.divergence == NODE_DIVERGED_EMPTY;
+    const int64_t timeouts = awaited ? FORGET_DATA_AFTER : FORGET_AFTER;
+    return n->now_ns - heard_ns > timeouts * node__raft_election_ns(n);
+}
+
 void node__history_tick(struct node_raft *n)
 {
     struct node__condition *c = &n->condition;
     struct node__history *h = &n->history;
     const int64_t election_ns = node__raft_election_ns(n);
     for (struct node__reporter *r = c->others; r < c->others + c->other_count; r++) {
-        if (n->now_ns - r->witness.heard_ns > FORGET_AFTER * election_ns) r->witness.heard_ns = 0;
+        if (is_forgotten(n, r->witness.heard_ns, r->witness.foreign)) r->witness.heard_ns = 0;
     }
-    if (n->now_ns - h->stranger_ns > FORGET_AFTER * election_ns)
-        h->stranger = (struct node_contact){.id = 0};
+    if (is_forgotten(n, h->stranger_ns, true)) h->stranger = (struct node_contact){.id = 0};
     node__founder_tick(n);
     const bool remind = n->now_ns >= h->remind_ns;
     if (remind) h->remind_ns = n->now_ns + NODE__REMIND_AFTER * election_ns;

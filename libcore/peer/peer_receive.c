@@ -236,6 +236,8 @@ static void on_done(void *arg, const struct peer_response *resp)
     peer__refusal(r->member, resp, 410, &em);
     log_refusal(r, resp, em.text);
     note_foreign(r->member, is_foreign(resp, em.text));
+    /* It waits with --auto-rejoin, and may found a cluster at any moment. */
+    if (resp->rc >= 0 && resp->status == 503) backoff_reset(&r->pauses);
     dial_failed(r, resp->rc, em.text);
 }
 

@@ -143,7 +143,10 @@ static bool admits(void *arg, const struct peer_contact *from)
         .removed = from->removed,
         .claims = from->claims};
     const bool admitted = node_admits(&s->status, &contact);
-    if (!admitted || atomic_load(&s->status.history.alone))
+    /* A founder must hear of data before its first election, and a report may come too late. */
+    const struct node_history own = node_history(&s->status);
+    const bool founds = own.origin != 0 && own.branch == 0 && contact.holding.written;
+    if (!admitted || founds || atomic_load(&s->status.history.alone))
         post_event(s, (struct peer_event){.contact = contact}, step_contact);
     return admitted;
 }

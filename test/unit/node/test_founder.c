@@ -99,6 +99,8 @@ static void a_follower_stops_an_empty_founder_while_it_calls(void **state)
         }
         assert_int_equal(atomic_load(&w->status.history.history_case), NODE_CALLED);
         assert_int_equal(disk.divergence, NODE_NOT_DIVERGED);
+        pass(55 * E); /* it may be restarting */
+        assert_int_equal(node_divergence(&w->status), NODE_DIVERGED_EMPTY);
         pass(8 * E);
         assert_int_equal(node_divergence(&w->status), NODE_NOT_DIVERGED);
         assert_true(leads());

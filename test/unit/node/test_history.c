@@ -183,6 +183,20 @@ static int stopped_by(raft_id id)
     return stopped;
 }
 
+static void empty_founders_do_not_campaign_while_an_added_member_has_data(void **state)
+{
+    const struct node_contact added = {.id = 9, .history = {5, 6}, .holding = {7, 3, true}};
+    begin((const uint64_t[]){5, 5, 5});
+    pass(1);
+    for (struct peer *p = peers; p < peers + CLUSTER_SIZE; p++)
+        node_raft_contact(p->w.raft, &added);
+    pass(55 * E);
+    assert_null(leader());
+    pass(10 * E);
+    assert_non_null(leader());
+    cluster_end();
+}
+
 static void an_empty_majority_stops_while_a_voter_has_data(void **state)
 {
     begin((const uint64_t[]){5, 5, 6});
@@ -190,6 +204,8 @@ static void an_empty_majority_stops_while_a_voter_has_data(void **state)
     pass(5 * E);
     assert_int_equal(stopped_by(CLUSTER_SIZE + 1), 0);
     assert_int_equal(stopped_by(CLUSTER_SIZE), 2);
+    pass(55 * E); /* it may be restarting */
+    assert_int_equal(node_divergence(&peers[0].w.status), NODE_DIVERGED_EMPTY);
     pass(10 * E);
     put_many(elect(), 1);
     assert_int_equal(stopped_by(CLUSTER_SIZE), 0);
@@ -295,6 +311,7 @@ int main(void)
         cmocka_unit_test(no_history_is_made_up_until_every_member_has_spoken),
         cmocka_unit_test(a_marked_member_that_has_lost_its_history_stays_aside),
         cmocka_unit_test(another_history_gets_no_entry_and_steps_aside),
+        cmocka_unit_test(empty_founders_do_not_campaign_while_an_added_member_has_data),
         cmocka_unit_test(an_empty_majority_stops_while_a_voter_has_data),
         cmocka_unit_test(an_entry_that_cannot_commit_keeps_no_empty_member_serving),
         cmocka_unit_test(a_verdict_is_confirmed_twice_also_against_the_leader),

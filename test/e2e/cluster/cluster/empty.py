@@ -241,9 +241,31 @@ def the_survivor_is_forced(survivor, empty):
 
 def the_survivor_is_stopped(survivor, empty):
     survivor.kill()
+    empty[0].await_ticks(100)
+    expect_in(DIVERGED, history(empty[0]).get("errors", ()))  # it may only be restarting
     for member in empty:
         expect(member.insist("get", "a"), "")
     utl("snapshot", "save", f"{survivor.folder}/aside.db", f"--data-dir={survivor.data}")
+
+
+def all_founders_are_wiped(folder, *flags):
+    """They would be the first to campaign, since the added member has a longer timeout."""
+    cluster = Cluster(folder, LAX, "--initial-election-tick-advance=false", *flags).start()
+    founders = list(cluster.members)
+    for member in founders:
+        member.initial_cluster = cluster.initial_cluster()
+    added = cluster.add()
+    added.flags += ("--election-timeout=5000",)
+    added.start().insist("put", "a", "real")
+    for member in founders:
+        wipe(member)
+    added.stop()
+    added.spawn()
+    for member in founders:
+        member.spawn()
+    for member in founders:
+        expect(member.insist("get", "a"), "a\nreal\n")
+        expect_in("an unlisted peer has data", member.log())
 
 
 # --- a forced copy --------------------------------------------------------------------------------
@@ -350,5 +372,7 @@ def register(tap):
             ("two run beneath their volumes", two_return_empty, the_volumes_appear),
             ("two return empty, and the third is forced", two_return_empty, the_survivor_is_forced),
             ("two return empty, and the third leaves", two_return_empty, the_survivor_is_stopped),
+            ("all founders are wiped", all_founders_are_wiped),
+            ("all founders are wiped, and rejoin", all_founders_are_wiped, "--auto-rejoin"),
             ("the removed do not rejoin", a_forced_copy_without_its_history, "--auto-rejoin")):
         tap.long_case(f"empty: {name}", *case)
