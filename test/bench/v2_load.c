@@ -83,7 +83,7 @@ int main(int argc, char **argv)
         require(connect(fds[i].fd, (const struct sockaddr *)&to, sizeof to) == 0, "cannot connect");
         send_request(fds[i].fd, &w, sent++);
     }
-    while (now_s() < start_s + seconds) {
+    while (now_s() < start_s + seconds || sent == CONNECTIONS) {
         require(poll(fds, CONNECTIONS, 60000) > 0, "no response");
         for (size_t i = 0; i < CONNECTIONS; i++) {
             if (fds[i].revents != 0 && receive(fds[i].fd, &clients[i])) {

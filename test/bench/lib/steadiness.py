@@ -152,7 +152,7 @@ class SlowDisk(Scenario):
 
     def __init__(self, scale):
         super().__init__(scale)
-        self.env = {"LD_PRELOAD": tool("slowsync.so"), "SLOWSYNC_MS": "50"}
+        self.env = {"LD_PRELOAD": tool("../lib/programs/slowsync.so"), "SLOWSYNC_MS": "50"}
 
     def place(self, m):
         self.switch = self.env["SLOWSYNC_FILE"] = os.path.join(m.folder, "slow")
