@@ -38,7 +38,8 @@ struct node__history {
     struct node_marks wanted; /* on disk */
     struct node_marks saved, saving;
     bool save_open;
-    int64_t save_ns; /* no attempt before then */
+    int64_t save_ns;         /* no attempt before then */
+    raft_index start_commit; /* the commit index with which the member has started */
     size_t foreign_count;
     int64_t remind_ns; /* when a lasting difference is logged again */
     /* The last peer of another history that is not among the members. ID 0: none lately. */

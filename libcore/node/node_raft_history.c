@@ -89,6 +89,9 @@ enum node_past node_raft_past(const struct node_raft *n)
 void node_raft_start_history(struct node_raft *n, const struct node_history_start *start)
 {
     struct node_history own = start->marks.history;
+    struct raft_status st;
+    raft_status(n->core, &st);
+    n->history.start_commit = st.hard_state.commit;
     ASSERT(is_whole(own) || own.origin == 0);
     ASSERT(start->origin == 0 || node_raft_past(n) == NODE_PAST_BEGINNING);
     n->history.wanted = n->history.saved = start->marks;
@@ -342,6 +345,14 @@ static bool yields_to_data(const struct node_raft *n)
             is_stranded(n));
 }
 
+/* A start may pass through earlier lists of members, in which this one was a majority. */
+static bool replays(const struct node_raft *n)
+{
+    struct raft_status st;
+    raft_status(n->core, &st);
+    return st.applied < n->history.start_commit && !is_damaged(n);
+}
+
 /* Nothing has passed between the histories, so the member can return with its log, unless it has
  * lost the record of its own. A sole voter's data is right by definition, which is how
  * --force-new-cluster overrules a verdict. */
@@ -356,10 +367,10 @@ static enum node_divergence verdict(const struct node_raft *n)
         if (allies < majority(n) && is_outvoted(n)) return NODE_DIVERGED_HISTORY;
         break;
     case NODE_DIVERGED_HISTORY:
-        if (allies < majority(n) || is_outvoted(n)) return h->divergence;
+        if (allies < majority(n) || is_outvoted(n) || replays(n)) return h->divergence;
         break;
     case NODE_DIVERGED_DATA:
-        if (!raft_is_sole_voter(n->core)) return h->divergence;
+        if (!raft_is_sole_voter(n->core) || replays(n)) return h->divergence;
         break;
     case NODE_DIVERGED_REFOUNDED:
         if (node__is_alone(n)) return h->divergence;

@@ -106,6 +106,7 @@ struct process {
     struct sending {
         struct transfer *transfer; /* NULL: none is on the wire */
         raft_index match;          /* when the last one began */
+        raft_term sent_term;       /* in which it began */
         raft_term failed_term;     /* not 0: the last one failed, */
         uint64_t failed_tick;      /* when `ticks` had this value */
     } sending[NET_HOSTS];

@@ -43,7 +43,7 @@ static void stop_reading(struct transfer *t);
 static void step_sent(struct host *h, struct job *job)
 {
     struct sending *s = &h->p->sending[job->u.number];
-    s->failed_term = job->ok ? 0 : atomic_load(&h->p->status.term);
+    s->failed_term = job->ok ? 0 : s->sent_term;
     s->failed_tick = h->p->ticks;
     node_raft_snapshot_sent(h->p->raft, job->u.number, job->ok);
 }
@@ -250,6 +250,7 @@ void host_send_snapshot(struct host *h, const struct raft_message *m)
         world_fail(&h->sim->world, "transfer: member %" PRIu64 " does not back off", h->id);
     }
     h->p->sending[m->to].match = pr.match;
+    h->p->sending[m->to].sent_term = m->term;
     lasting_step(h->sim, LASTING_IN_TRANSFER);
     host_post(h, LANE_APPLY, step_flush)->u.message = *m;
 }
