@@ -1,4 +1,4 @@
-/* A member that was founded empty, and above all one that has been alone since.
+/* A member that has been alone since it was founded empty.
  *
  * A cluster that was grown from one member keeps the IDs of that founding. So its first member,
  * started on an empty directory, founds a second cluster with the same IDs, and has nobody to ask.
@@ -53,7 +53,6 @@ void node__founder_tick(struct node_raft *n)
 {
     n->history.founder.age++;
     n->history.founder.listens -= node__founder_listens(n);
-    if (n->had_leader) n->history.founder.listens = 0;
 }
 
 void node__founder_committed(struct node_raft *n, const struct raft_entry *entries, size_t count)
@@ -80,29 +79,10 @@ bool node__founder_is_empty(const struct node_raft *n)
     return node__is_alone(n) && (node__founder_listens(n) || node__is_unwritten(n));
 }
 
-/* All founders may have lost their data, and they do not list a member that was added later. */
-static void leave_election_to(struct node_raft *n, const struct node_contact *peer)
-{
-    struct node__founder *f = &n->history.founder;
-    if (node__is_alone(n) || n->had_leader || node_raft_past(n) != NODE_PAST_BEGINNING) return;
-    if (!peer->holding.written || node_holding(&n->opts.status->history.holding).written) return;
-    if (f->listens == 0) {
-        const struct errmsg data = node_holding_text(peer->holding);
-        LOG(n->opts.log, LOG_WARN,
-            "this member is empty, and an unlisted peer has data; not campaigning",
-            LOGF_HEX("remote-peer-id", peer->id), LOGF_STR("remote-peer-data", data.text),
-            LOGF_STR("advice", "if no leader appears, keep that peer's data directory, and check "
-                               "the volumes of the empty members; to begin a new cluster, stop "
-                               "that peer and restart them"));
-    }
-    f->listens = ESTABLISHED_AFTER * n->opts.election_ticks;
-}
-
 bool node__founder_hear(struct node_raft *n, const struct node_contact *contact)
 {
     struct raft_status st;
     raft_status(n->core, &st);
-    leave_election_to(n, contact);
     /* After a crash, the entry that adds this very peer may be yet to come. */
     const bool replayed = n->had_leader || st.applied >= st.hard_state.commit;
     if (!contact->claims || !node__is_alone(n) || !replayed) return false;

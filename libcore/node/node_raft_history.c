@@ -211,6 +211,17 @@ static bool history_is_empty(const struct node_raft *n)
     return is_empty(own_holding(n)) && !voter_has_data(n, false);
 }
 
+/* All founders may have started without their data, and they do not list a member that was added
+ * later. Its log may be outdated, so they must not elect it either. A founder that is merely late
+ * hears a leader, or another founder with data. */
+static bool founds_beside(const struct node_raft *n, const struct node_contact *unlisted)
+{
+    struct raft_status st;
+    if (!unlisted->holding.written || !awaits_first_request(&n->history)) return false;
+    raft_status(n->core, &st);
+    return st.lead == 0 && !own_holding(n).written && !voter_has_data(n, false);
+}
+
 static enum node_history_case case_with(const struct node_raft *n, const struct node_contact *other)
 {
     if (n->history.divergence == NODE_DIVERGED_REFOUNDED) return NODE_REFOUNDED;
@@ -249,12 +260,20 @@ static void log_unrecorded(const struct node_raft *n)
                            "backup if no majority serves"));
 }
 
+static bool is_strange(const struct node_raft *n, const struct node_contact *unlisted)
+{
+    return node_histories_differ(n->history.own, unlisted->history) || node__founder_is_empty(n) ||
+           founds_beside(n, unlisted);
+}
+
 /* The peer with the highest revision stands for the other side. */
 static void mark_foreign(struct node_raft *n, bool remind)
 {
     struct node__condition *c = &n->condition;
     struct node__history *h = &n->history;
     struct node_history_status *status = &n->opts.status->history;
+    if (!node__is_alone(n) && !is_strange(n, &h->stranger))
+        h->stranger = (struct node_contact){.id = 0};
     struct node_contact other = h->stranger;
     const size_t before = h->foreign_count;
     h->foreign_count = other.id != 0;
@@ -282,9 +301,7 @@ static void hear_stranger(struct node_raft *n, const struct node_contact *contac
 {
     struct node__history *h = &n->history;
     const bool claims = node__founder_hear(n, contact);
-    const bool foreign = node_histories_differ(h->own, contact->history) ||
-                         node__founder_is_empty(n);
-    if (!claims && (h->stranger.claims || !foreign)) return;
+    if (!claims && (h->stranger.claims || !is_strange(n, contact))) return;
     if (!claims && contact->holding.revision < h->stranger.holding.revision) return;
     h->stranger = *contact;
     h->stranger.claims = claims;
@@ -340,6 +357,7 @@ static bool is_stranded(const struct node_raft *n)
 static bool yields_to_data(const struct node_raft *n)
 {
     if (n->history.stranger.id != 0 && node__founder_is_empty(n)) return true;
+    if (founds_beside(n, &n->history.stranger)) return true;
     return voter_has_data(n, true) && history_is_empty(n) &&
            (n->history.divergence == NODE_DIVERGED_EMPTY || node__is_unwritten(n) ||
             is_stranded(n));

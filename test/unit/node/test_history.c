@@ -183,7 +183,7 @@ static int stopped_by(raft_id id)
     return stopped;
 }
 
-static void empty_founders_do_not_campaign_while_an_added_member_has_data(void **state)
+static void empty_founders_stop_while_an_added_member_has_data(void **state)
 {
     const struct node_contact added = {.id = 9, .history = {5, 6}, .holding = {7, 3, true}};
     begin((const uint64_t[]){5, 5, 5});
@@ -192,8 +192,27 @@ static void empty_founders_do_not_campaign_while_an_added_member_has_data(void *
         node_raft_contact(p->w.raft, &added);
     pass(55 * E);
     assert_null(leader());
+    assert_int_equal(node_divergence(&peers[0].w.status), NODE_DIVERGED_EMPTY);
     pass(10 * E);
     assert_non_null(leader());
+    cluster_end();
+}
+
+static void a_late_founder_follows_the_leader_in_spite_of_an_added_member(void **state)
+{
+    struct peer *late = &peers[2];
+    begin((const uint64_t[]){5, 5, 5});
+    late->cut = true;
+    pass(5 * E);
+    put_many(elect(), 1);
+    node_raft_contact(late->w.raft, &(struct node_contact){.id = 9, .holding = {7, 3, true}});
+    assert_int_equal(node_divergence(&late->w.status), NODE_DIVERGED_EMPTY);
+    traits[0].mute = traits[1].mute = true;
+    late->cut = false;
+    pass(E);
+    assert_int_equal(node_divergence(&late->w.status), NODE_NOT_DIVERGED);
+    assert_int_equal(atomic_load(&late->w.status.history.foreign_peers), 0);
+    assert_int_equal(id_of(late), id_of(leader()));
     cluster_end();
 }
 
@@ -311,7 +330,8 @@ int main(void)
         cmocka_unit_test(no_history_is_made_up_until_every_member_has_spoken),
         cmocka_unit_test(a_marked_member_that_has_lost_its_history_stays_aside),
         cmocka_unit_test(another_history_gets_no_entry_and_steps_aside),
-        cmocka_unit_test(empty_founders_do_not_campaign_while_an_added_member_has_data),
+        cmocka_unit_test(empty_founders_stop_while_an_added_member_has_data),
+        cmocka_unit_test(a_late_founder_follows_the_leader_in_spite_of_an_added_member),
         cmocka_unit_test(an_empty_majority_stops_while_a_voter_has_data),
         cmocka_unit_test(an_entry_that_cannot_commit_keeps_no_empty_member_serving),
         cmocka_unit_test(a_verdict_is_confirmed_twice_also_against_the_leader),

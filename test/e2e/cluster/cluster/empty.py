@@ -248,24 +248,26 @@ def the_survivor_is_stopped(survivor, empty):
     utl("snapshot", "save", f"{survivor.folder}/aside.db", f"--data-dir={survivor.data}")
 
 
-def all_founders_are_wiped(folder, *flags):
-    """They would be the first to campaign, since the added member has a longer timeout."""
+def all_founders_return_empty(folder, *flags):
+    """They do not list the added member, which lacks the last write."""
     cluster = Cluster(folder, LAX, "--initial-election-tick-advance=false", *flags).start()
     founders = list(cluster.members)
     for member in founders:
         member.initial_cluster = cluster.initial_cluster()
-    added = cluster.add()
-    added.flags += ("--election-timeout=5000",)
-    added.start().insist("put", "a", "real")
-    for member in founders:
-        wipe(member)
+    added = cluster.add().start()
+    added.insist("put", "a", "outdated")
     added.stop()
+    founders[0].insist("put", "a", "lost")
+    for member in founders:
+        member.kill()
+        os.rename(member.data, f"{member.data}.volume")
     added.spawn()
-    for member in founders:
-        member.spawn()
-    for member in founders:
-        expect(member.insist("get", "a"), "a\nreal\n")
-        expect_in("an unlisted peer has data", member.log())
+    for member in [m.spawn() for m in founders]:
+        until(lambda m=member: DIVERGED in history(m).get("errors", ()), f"{member} stops")
+    expect_logged(founders[0], "keep the peer's data directory")
+    founders[0].await_ticks(40)
+    expect([m.name for m in cluster.members if "became leader" in m.log()], [])
+    the_volumes_appear(added, founders)
 
 
 # --- a forced copy --------------------------------------------------------------------------------
@@ -372,7 +374,7 @@ def register(tap):
             ("two run beneath their volumes", two_return_empty, the_volumes_appear),
             ("two return empty, and the third is forced", two_return_empty, the_survivor_is_forced),
             ("two return empty, and the third leaves", two_return_empty, the_survivor_is_stopped),
-            ("all founders are wiped", all_founders_are_wiped),
-            ("all founders are wiped, and rejoin", all_founders_are_wiped, "--auto-rejoin"),
+            ("all founders return empty", all_founders_return_empty),
+            ("all founders return to the lobby", all_founders_return_empty, "--auto-rejoin"),
             ("the removed do not rejoin", a_forced_copy_without_its_history, "--auto-rejoin")):
         tap.long_case(f"empty: {name}", *case)

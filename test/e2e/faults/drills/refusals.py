@@ -38,6 +38,10 @@ def has_unmatched_parts(_fleet, machine):
     return machine.suffered & PARTIAL
 
 
+def has_parts_of_two_times(_fleet, machine):
+    return machine.suffered & {"old-wal", "old-snap"}
+
+
 def has_other_lineage(fleet, machine):
     """A majority that has the data and one lineage must go on."""
     peers = [m for m in fleet.machines if m in machine.peers or not m.removed]
@@ -126,8 +130,9 @@ RULES = [
     ("permanently removed from the cluster|it was removed, or never added", was_removed),
     ("has already been bootstrapped|Was the raft log corrupted, truncated, or lost", has_forgotten),
     ("contains data, but there is no WAL", has_lost_wal),
-    ("enough to rebuild it|the end of the WAL is missing|failed to find database snapshot file"
-     "|but the write-ahead log has term", has_unmatched_parts),
+    ("enough to rebuild it|the end of the WAL is missing|failed to find database snapshot file",
+     has_unmatched_parts),
+    ("but the write-ahead log has term", has_parts_of_two_times),
     ("cluster ID mismatch|belongs to another history|is of another cluster or history",
      has_other_lineage),
     ("it had another history than its peers", had_other_lineage),
