@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "backend/extents.h"
 #include "net/net.h"
 #include "os/log_output.h"
 
@@ -55,5 +56,6 @@ int confine_member(const struct config *c, struct sandbox *s, struct errmsg *em)
         for (size_t j = 0; j < listeners[i]->count; j++)
             confine_allow_listener(s, listeners[i]->items[j]);
     }
+    if (sandbox_allows_mincore(s)) extents_use_mincore();
     return sandbox_enter(s, em);
 }

@@ -11,12 +11,20 @@
 static const size_t CALL_BYTES[] = {EXTENT_BYTES, EXTENT_BYTES / 4, EXTENT_BYTES / 16,
                                     EXTENT_BYTES / 32};
 
+static bool uses_mincore; /* a filter of system calls holds for the whole process */
+
+void extents_use_mincore(void)
+{
+    uses_mincore = true;
+}
+
 bool extents_are_cached(uintptr_t from, size_t bytes)
 {
     enum { PAGE_BYTES_MIN = 4096 };
     unsigned char pages[EXTENT_BYTES / PAGE_BYTES_MIN];
     const size_t count = bytes / PAGE_BYTES_MIN;
     ASSERT(bytes <= EXTENT_BYTES);
+    if (!uses_mincore) return false;
     memset(pages, 1, count);
     return mincore((void *)from, bytes, pages) == 0 && memchr(pages, 0, count) == NULL;
 }

@@ -36,4 +36,8 @@ void extents_meet_map(struct extents *e, const void *address);
  * cheaper than asking for pages that are there. Returns false outside the map. */
 bool extents_are_cached(uintptr_t from, size_t bytes);
 
+/* Until this is called, no page counts as cached, because a service manager's filter may kill the
+ * process for asking. Call it before the first thread starts. */
+void extents_use_mincore(void);
+
 #endif

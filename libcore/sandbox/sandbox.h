@@ -69,4 +69,8 @@ void sandbox_log(const struct sandbox *s, const struct log *log);
 /* Removes the directories that sandbox_allow() created, if they are still empty. */
 void sandbox_deinit(struct sandbox *s);
 
+/* Returns true if no outer filter kills the process for mincore(). Call it before
+ * sandbox_enter(). */
+bool sandbox_allows_mincore(const struct sandbox *s);
+
 #endif

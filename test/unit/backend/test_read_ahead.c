@@ -1,4 +1,5 @@
 /* What the store reads from the disk beyond the pages that it needs. */
+#include "backend/extents.h"
 #include "rows.h"
 
 #include <sys/mman.h>
@@ -226,5 +227,6 @@ int main(void)
         cmocka_unit_test(a_scan_of_cached_pages_asks_only_beyond_their_end),
         cmocka_unit_test(a_long_record_is_asked_for_at_once),
     };
+    extents_use_mincore();
     return cmocka_run_group_tests_name("backend/read_ahead", tests, NULL, NULL);
 }
