@@ -12,15 +12,25 @@ static size_t run_bytes_max(const struct node_apply *n)
     return n->opts.run_bytes_max == 0 ? RUN_BYTES_MAX : n->opts.run_bytes_max;
 }
 
+/* A sole founder listens before its election, so its first entry waits for the next ones. A commit
+ * of its own would add three pages, and a new store would exceed a quota that upstream's fits. */
+static int64_t founding_delay_ns(const struct node_apply *n)
+{
+    const bool first = n->durable == 0 && n->commit.entries == 1;
+    const bool alone = atomic_load(&n->opts.status->history.alone);
+    return first && alone ? n->opts.tick_ns * n->opts.election_ticks : 0;
+}
+
 void node__sealed(struct node_apply *n, const struct apply_output *out, size_t entry_bytes)
 {
     ASSERT(out->index == n->applied);
     n->commit.entries++;
     n->commit.bytes += entry_bytes;
     n->snapshot_bytes += entry_bytes;
+    if (n->commit.dirty_since_ns > n->now_ns) n->commit.dirty_since_ns = n->now_ns;
     /* Rule 4: index and term alone start no timer. */
     if (n->commit.dirty_since_ns < 0 && !mvcc_active_is_trivial(n->mvcc))
-        n->commit.dirty_since_ns = n->now_ns;
+        n->commit.dirty_since_ns = n->now_ns + founding_delay_ns(n);
     if (n->commit.dirty_since_ns < 0 && n->commit.bytes > NODE__TRIVIAL_BYTES)
         n->commit.wanted = true;
     if (out->compacted) {

@@ -73,6 +73,13 @@ def a_full_quota_is_recovered_by_the_documented_steps(folder):
         member.ctl("put", "k", "again")
 
 
+def a_new_store_fits_into_13_pages(folder):
+    """That is the quota of upstream's TestAlarm. A backup waits for the store's commit."""
+    member = Member(folder, f"--quota-backend-bytes={13 * 4096}").start()
+    member.ctl("snapshot", "save", f"{folder}/backup.db")
+    expect(member.ctl("put", "a", "b"), "OK\n")
+
+
 def a_compaction_is_logged_once(folder):
     member = Member(folder).start()
     for value in "abc":
@@ -359,6 +366,7 @@ LONG = [
     *((a_start_and_a_repair_need_no_free_space, kind) for kind in SMALL_VOLUME_MB),
     btrfs_copies_only_backups_on_write,
     without_fallocate_segments_grow_in_steps,
+    a_new_store_fits_into_13_pages,
     another_program_fills_the_disk_during_an_import,
     *((a_start_and_a_repair_need_no_free_space, kind) for kind in ("tmpfs", "ext3", "ext4")),
     *((a_first_start_without_space_is_an_error, kind) for kind in ("tmpfs", "ext3")),
