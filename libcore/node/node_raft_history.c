@@ -219,6 +219,8 @@ static bool founds_beside(const struct node_raft *n, const struct node_contact *
     struct raft_status st;
     if (!unlisted->holding.written || !awaits_first_request(&n->history)) return false;
     raft_status(n->core, &st);
+    /* Until the first members are applied, the other founders are unlisted too. */
+    if (st.applied < st.hard_state.commit || node__is_voter(n, unlisted->id)) return false;
     return st.lead == 0 && !own_holding(n).written && !voter_has_data(n, false);
 }
 

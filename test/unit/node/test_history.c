@@ -203,7 +203,9 @@ static void a_late_founder_follows_the_leader_in_spite_of_an_added_member(void *
     struct peer *late = &peers[2];
     begin((const uint64_t[]){5, 5, 5});
     late->cut = true;
-    pass(5 * E);
+    node_raft_contact(late->w.raft, &(struct node_contact){.id = 1, .holding = {7, 3, true}});
+    assert_int_equal(node_divergence(&late->w.status), NODE_NOT_DIVERGED);
+    pass(6 * E);
     put_many(elect(), 1);
     node_raft_contact(late->w.raft, &(struct node_contact){.id = 9, .holding = {7, 3, true}});
     assert_int_equal(node_divergence(&late->w.status), NODE_DIVERGED_EMPTY);
