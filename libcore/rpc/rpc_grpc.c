@@ -1,7 +1,6 @@
 /* The gRPC transport of the call interface: `c->call` is a struct grpc_call. */
 #include "rpc/rpc_int.h"
 
-#include "node/node_repair.h"
 #include "os/go_debug.h"
 
 enum { HTTP2_INTERNAL_ERROR = 2 /* RFC 9113, 7 */ };
@@ -15,9 +14,7 @@ static int send_parts(struct rpc_call *c, const struct grpc_part *parts, size_t 
 
 static int send_source(struct rpc_call *c, const struct grpc_source *source)
 {
-    const struct node_status *node = c->t->member->node;
-    const bool proposed = c->timed.entry != NULL;
-    if (!proposed && node != NULL && node_repairs(node)) grpc_call_may_repeat(c->call);
+    if (rpc__source_may_repeat(c)) grpc_call_may_repeat(c->call);
     return grpc_call_send_source(c->call, source);
 }
 
@@ -87,6 +84,7 @@ static const struct rpc_transport TRANSPORT = {
     .reset = reset,
     .address = address,
     .common_name = common_name,
+    .refuses_midway = true,
 };
 
 /* --- from the connection to the handler ------------------------------------------------------- */

@@ -237,13 +237,14 @@ static int copy_rows(struct rpc_range *r, const struct rpc_rows *rows)
     return 0;
 }
 
-int rpc__range_measure(struct rpc_range *r)
+int rpc__range_measure(const struct rpc_call *c, struct rpc_range *r)
 {
     struct rpc_emit *e = &r->emit;
     int rc = e->place.at == mvcc_range_ready(&r->range) ? walk_on(r) : 0;
     if (rc < 0) return rc;
     struct rpc_rows rows = rows_of(r);
-    rows.verifies = r->range.row_count == 1 || rpc__store_is_damaged(r->t);
+    rows.may_repeat = rpc__source_may_repeat(c);
+    rows.verifies = (r->range.row_count == 1 && !rows.may_repeat) || rpc__store_is_damaged(r->t);
     rows.were_read = r->opts.target == MVCC_SORT_VALUE;
     if (e->place.at < rows.end) e->last = *rpc__row_at(&rows, rows.end - 1);
     rc = e->copies ? copy_rows(r, &rows)
@@ -391,7 +392,7 @@ static void measure(struct rpc_call *c)
         rpc__work(c, work_sort, measure);
         return;
     }
-    int rc = r->emit.sort_rc < 0 ? r->emit.sort_rc : rpc__range_measure(r);
+    int rc = r->emit.sort_rc < 0 ? r->emit.sort_rc : rpc__range_measure(c, r);
     if (rc > 0) {
         rpc__fetch_yield(&r->emit.place.fetch, c, measure);
         return;

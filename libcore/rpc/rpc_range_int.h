@@ -47,7 +47,7 @@ void rpc__range_free(struct rpc_range *r);
 /* Its view is open: pass one may begin. Each step of that returns 1 while there is more, for after
  * rpc__fetch_yield(); errors are the call's. */
 void rpc__range_begin(struct rpc_range *r);
-int rpc__range_measure(struct rpc_range *r);
+int rpc__range_measure(const struct rpc_call *c, struct rpc_range *r);
 /* Sets what stands around the rows: a header of `revision`, more, count. */
 void rpc__range_set_ends(struct rpc_range *r, int64_t revision, uint64_t count);
 /* Pass two: queues the response on the call, as `field` of the message or (0) as the message

@@ -117,7 +117,7 @@ static void next_chunk(struct rpc_call *c)
 static void measure(struct rpc_call *c)
 {
     struct stream *s = c->state;
-    int rc = rpc__range_measure(s->r);
+    int rc = rpc__range_measure(c, s->r);
     if (rc == 0) rc = chunk_done(c);
     if (rc > 0) {
         rpc__fetch_yield(&s->r->emit.place.fetch, c, measure);

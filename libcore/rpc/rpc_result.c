@@ -69,13 +69,10 @@ static struct rpc_header header_of(const struct encoder *e, size_t i)
 
 /* --- sizes ----------------------------------------------------------------------------------------- */
 
-static int measure_rows(const struct apply_op *op, struct rpc_place *p, size_t count,
-                        uint64_t *bytes)
+static int measure_rows(struct rpc_rows rows, struct rpc_place *p, size_t count, uint64_t *bytes)
 {
-    struct rpc_rows rows = rows_of(op);
-    rows.verifies = p->fetch.t != NULL && rpc__store_is_damaged(p->fetch.t);
     int rc = rpc__rows_measure(&rows, p, count, bytes);
-    mvcc_view_rest(op->view);
+    mvcc_view_rest(rows.view);
     return rc;
 }
 
@@ -143,7 +140,8 @@ static int measure_all(struct encoder *e)
     for (size_t i = e->result->op_count; i-- > 0 && rc == 0;) {
         const struct apply_op *op = &e->result->ops[i];
         uint64_t rows_bytes = 0;
-        if (op->row_count > 0) rc = measure_rows(op, &(struct rpc_place){0}, SIZE_MAX, &rows_bytes);
+        if (op->row_count > 0)
+            rc = measure_rows(rows_of(op), &(struct rpc_place){0}, SIZE_MAX, &rows_bytes);
         set_body(e, i, rows_bytes);
     }
     return rc;
@@ -259,12 +257,15 @@ static struct rpc_answer *answer_new(struct rpc_thread *t, const struct apply_re
 }
 
 /* Looks at some rows; 1 while there are more. */
-static int answer_measure(struct rpc_answer *a)
+static int answer_measure(struct rpc_answer *a, bool may_repeat)
 {
     for (size_t left = RPC_ROWS_PER_SLICE; a->op > 0;) {
         const struct apply_op *op = &a->e.result->ops[a->op - 1];
         const size_t from = a->place.at;
-        int rc = measure_rows(op, &a->place, left, &a->rows_bytes);
+        struct rpc_rows rows = rows_of(op);
+        rows.may_repeat = may_repeat;
+        rows.verifies = rpc__store_is_damaged(a->t);
+        int rc = measure_rows(rows, &a->place, left, &a->rows_bytes);
         if (rc < 0 && rc != E_AGAIN) return rc;
         if (a->place.at < op->row_count) return 1;
         left -= a->place.at - from;
@@ -336,7 +337,7 @@ static void send_answer(struct rpc_call *c)
 static void send_large(struct rpc_call *c)
 {
     struct rpc_answer *a = c->answer;
-    int rc = answer_measure(a);
+    int rc = answer_measure(a, rpc__source_may_repeat(c));
     if (rc > 0) {
         rpc__fetch_yield(&a->place.fetch, c, send_large);
         return;

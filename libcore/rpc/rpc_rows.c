@@ -107,6 +107,16 @@ static void unlock_keys(const struct rpc_rows *rows)
 
 /* --- lengths ---------------------------------------------------------------------------------- */
 
+/* Reading a row twice is up to a quarter of a list's cost. It is done where damage must be found before
+ * anything is sent, and for what may become one piece, which is made without fetching. */
+static bool trusts_index(const struct rpc_rows *rows, const struct mvcc_row *row,
+                         uint64_t bytes_before)
+{
+    if (row->kv_bytes == 0 || rows->verifies || rows->keys_only) return false;
+    return rows->were_read ||
+           (rows->may_repeat && bytes_before + row->kv_bytes > RPC_ONE_PIECE_BYTES_MAX);
+}
+
 static int measure_row(const struct rpc_rows *rows, struct rpc_place *p, size_t *len)
 {
     const struct mvcc_row *row = rpc__row_at(rows, p->at);
@@ -115,10 +125,6 @@ static int measure_row(const struct rpc_rows *rows, struct rpc_place *p, size_t 
         *len = pb_kv_size(&kv);
         return 0;
     }
-    /* The index knows most lengths. But a missing or damaged row that is found now fails the call
-     * with a status, whereas later it can only reset the stream. */
-    *len = row->kv_bytes;
-    if (*len > 0 && rows->were_read && !rows->verifies && !rows->keys_only) return 0;
     if (rpc__fetch_waits(&p->fetch, rows, p->at)) return E_AGAIN;
     if (rows->keys_only) {
         struct bare b;
@@ -137,8 +143,9 @@ int rpc__rows_measure(const struct rpc_rows *rows, struct rpc_place *p, size_t c
                       uint64_t *bytes)
 {
     for (; count > 0 && p->at < rows->end; count--, p->at++) {
-        size_t len = 0;
-        int rc = measure_row(rows, p, &len);
+        const struct mvcc_row *row = rpc__row_at(rows, p->at);
+        size_t len = row->kv_bytes;
+        int rc = trusts_index(rows, row, *bytes) ? 0 : measure_row(rows, p, &len);
         if (rc < 0) return rc;
         *bytes += pb_len_size(rows->field, len);
     }
@@ -233,6 +240,7 @@ static int pull_part(const struct rpc_rows *rows, struct rpc_place *p, struct rp
     struct backend_part *part = &p->part;
     if (part->bytes.len == 0) {
         if (rpc__rest_waits(p) || rpc__fetch_waits(&p->fetch, rows, p->at)) return E_AGAIN;
+        if (p->at + 1 < rows->end) __builtin_prefetch(&rpc__row_at(rows, p->at + 1)->mod);
         int rc = mvcc_view_part(rows->view, rpc__row_at(rows, p->at), p->kv_at, part, NULL);
         if (rc < 0) return rc;
     }

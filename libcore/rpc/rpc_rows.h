@@ -29,6 +29,7 @@ struct rpc_rows {
     bool keys_only;
     bool keeps_lease; /* with keys_only: upstream drops the lease too, unless it sorts by value */
     bool were_read;   /* by a sort, so that measuring would find nothing new */
+    bool may_repeat;  /* see rpc__source_may_repeat() */
     bool verifies;    /* measuring finds all damage, while the call can still get a status */
 };
 

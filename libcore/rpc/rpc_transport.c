@@ -25,6 +25,12 @@ int rpc__send_source(struct rpc_call *c, const struct grpc_source *source)
     return transport_of(c)->send_source(c, source);
 }
 
+bool rpc__source_may_repeat(const struct rpc_call *c)
+{
+    const bool proposed = c->timed.entry != NULL;
+    return c->transport->refuses_midway && !proposed;
+}
+
 bool rpc__writable(struct rpc_call *c)
 {
     return transport_of(c)->writable(c);

@@ -28,6 +28,7 @@ struct rpc_transport {
     void (*reset)(struct rpc_call *c);
     void (*address)(const struct rpc_call *c, char out[RPC_REMOTE_BYTES_MAX]);
     struct bytes (*common_name)(const struct rpc_call *c);
+    bool refuses_midway; /* it can end a half-sent response so that the client repeats the call */
 };
 
 /* --- for handlers ----------------------------------------------------------------------------- */
@@ -37,6 +38,9 @@ struct rpc_transport {
 int rpc__send(struct rpc_call *c, struct bytes msg);
 int rpc__send_parts(struct rpc_call *c, const struct grpc_part *parts, size_t count);
 int rpc__send_source(struct rpc_call *c, const struct grpc_source *source);
+
+/* Returns true if a source that meets damage makes the client repeat the call. */
+bool rpc__source_may_repeat(const struct rpc_call *c);
 
 /* Returns false while the client has too much to read; `c->on_writable` runs when that is over. */
 bool rpc__writable(struct rpc_call *c);

@@ -3,6 +3,7 @@
 #include "base/endian.h"
 #include "pb/kv.h"
 #include "rpc/rpc_local.h"
+#include "rpc/rpc_rows.h"
 #include "wire.h"
 
 enum { ROWS = 1500, VALUE_BYTES_MAX = 12000, LONG_KEY_BYTES = 40000, JOBS_MAX = 4, IO = 0, WORKER };
@@ -31,7 +32,7 @@ static struct {
     struct seen {
         size_t jobs, reads[2], waits[2], bytes;
         uint32_t crc;
-        bool over, ready, told_of_damage;
+        bool over, ready, refused, told_of_damage;
     } seen;
     uint64_t waits[2]; /* of all calls */
 } w;
@@ -155,6 +156,7 @@ static void on_message(void *arg, struct grpc_client_call *call, struct bytes ms
 static void on_end(void *arg, struct grpc_client_call *call, const struct grpc_status *status)
 {
     w.seen.over = status->code == GRPC_OK || w.damaged_revision != 0;
+    w.seen.refused = status->unprocessed;
     w.seen.told_of_damage = bytes_eq(status->text, bytes_str(err_text(E_CORRUPT)));
 }
 
@@ -221,14 +223,14 @@ static const char *const LISTS[][2] = {{"KV/Range", ALL},
                                        {"KV/Range", ALL "\x18\xac\x02"}}; /* 300, in one piece */
 enum { PLAIN_LISTS = 4 };
 
-static void a_cached_list_looks_each_row_up_once_in_each_pass(void **state)
+static void a_cached_list_looks_most_rows_up_once(void **state)
 {
     begin(100);
     for (size_t i = 0; i < PLAIN_LISTS; i++) {
         const struct seen seen = ask(LISTS[i][0], LISTS[i][1]);
-        const size_t least = strcmp(LISTS[i][0], "KV/RangeStream") == 0 ? ROWS : 2 * ROWS;
-        /* Some rows lie in two frames. */
-        assert_in_range(seen.reads[IO], least, least + seen.bytes / 8192);
+        /* Twice: those that one piece could hold, and those that lie in two frames. */
+        assert_in_range(seen.reads[IO], ROWS,
+                        ROWS + RPC_ONE_PIECE_BYTES_MAX / 100 + seen.bytes / 8192);
         assert_int_equal(seen.jobs, 0);
     }
     end();
@@ -243,13 +245,17 @@ static void a_sort_by_value_does_not_measure_its_rows_again(void **state)
     end();
 }
 
-static void the_first_list_to_miss_a_row_gets_a_status(void **state)
+static void a_list_that_misses_a_row_gets_a_status_or_is_repeated(void **state)
 {
     for (size_t value_bytes = 100; value_bytes < 2000; value_bytes += 800) {
         begin(value_bytes);
-        w.damaged_revision = ROWS - 100;
-        for (size_t i = 0; i < PLAIN_LISTS; i++)
-            assert_true(ask(LISTS[i][0], LISTS[i][1]).told_of_damage);
+        w.damaged_revision = 10;
+        assert_true(ask("KV/Range", ALL).told_of_damage);
+        w.damaged_revision = ROWS / 2;
+        for (size_t i = 0; i < PLAIN_LISTS; i++) {
+            const struct seen seen = ask(LISTS[i][0], LISTS[i][1]);
+            assert_true(seen.told_of_damage || seen.refused);
+        }
         end();
     }
 }
@@ -370,9 +376,9 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(keys_only_reads_no_row),
-        cmocka_unit_test(a_cached_list_looks_each_row_up_once_in_each_pass),
+        cmocka_unit_test(a_cached_list_looks_most_rows_up_once),
         cmocka_unit_test(a_sort_by_value_does_not_measure_its_rows_again),
-        cmocka_unit_test(the_first_list_to_miss_a_row_gets_a_status),
+        cmocka_unit_test(a_list_that_misses_a_row_gets_a_status_or_is_repeated),
         cmocka_unit_test(gets_go_to_a_worker_while_they_miss_the_cache),
         cmocka_unit_test(a_worker_waits_for_the_pages_of_a_watcher),
         cmocka_unit_test(a_worker_waits_for_the_pages_of_a_list),

@@ -89,6 +89,23 @@ def a_running_member_serves_all_but_the_row(folder):
     expect(get_all(m), pairs | {"/noise/1": b"new"})
 
 
+def a_long_response_that_meets_the_row_names_the_damage(folder):
+    m = Member(folder).start()
+    put_all(m, {f"/{n:02}": noise(9000, n) for n in range(20)} | {"/last": noise(300000, 99)})
+    m.stop()
+    intact = read(db(m))
+    for command, lines in (
+        (["get", "/last"], None),
+        (["get", "--prefix", "/"], None),
+        (["txn"], "\nget / --prefix\n\n\n"),
+    ):
+        flip(db(m.start()), noise(300000, 99)[200000:200016])
+        done = m.ctl(*command, "-w", "json", input=lines, check=False)
+        expect_in("data is corrupt", done.stderr, command)
+        m.stop()
+        patch(db(m), 0, intact)
+
+
 def a_sole_member_refuses_writes_that_need_the_row(folder):
     m = Member(folder).start()
     pairs = fill(m)
@@ -381,6 +398,7 @@ def register(tap):
     for case in (
         a_stopped_member_and_every_tool_name_the_row,
         a_running_member_serves_all_but_the_row,
+        a_long_response_that_meets_the_row_names_the_damage,
         a_sole_member_refuses_writes_that_need_the_row,
         a_sole_member_starts_if_it_knows_the_damaged_key,
         a_rescue_saves_all_but_the_rows_that_it_lists,
