@@ -202,7 +202,8 @@ static int sift(struct watch_builder *b, struct mvcc_change *c, struct errmsg *e
         rc = mvcc_history_kv(&b->history, c, &c->kv, em);
         if (rc == 0 && pb_kv_decode(c->kv, &kv) < 0) rc = E_CORRUPT;
     }
-    if (rc == 0 && b->batch->bytes == NULL) rc = reserve_bytes(b->batch, b->expected_bytes);
+    if (rc == 0 && b->batch->bytes == NULL && c->kv.len < b->expected_bytes)
+        rc = reserve_bytes(b->batch, b->expected_bytes);
     return rc < 0 ? rc : add(b->batch, c, &kv);
 }
 

@@ -144,15 +144,10 @@ static void share_or_copy(struct watch_shard *s, const struct watch_batch *b)
         s->pieces[i].shared = NULL;
 }
 
-static void forget_with_prev(struct watch_shard *s)
+static int encode_with_prev(struct watch_shard *s, struct watch_group *g, struct watch__hit h)
 {
-    rcbuf_unref(s->with_prev);
-    s->with_prev = NULL;
-}
-
-static int encode_with_prev(struct watch_shard *s, const struct watch_batch *b, struct watch__hit h)
-{
-    forget_with_prev(s);
+    const struct watch_batch *b = g->batch;
+    watch__group_forget_prev(g);
     for (size_t i = h.first; i <= h.last; i++) {
         size_t before = s->scratch.len;
         int rc = put_prev(s, b, &b->events[i]);
@@ -160,32 +155,32 @@ static int encode_with_prev(struct watch_shard *s, const struct watch_batch *b, 
             rc = buf_put_bytes(&s->scratch, watch_event_piece(b, &b->events[i]));
         if (rc < 0) return rc;
     }
-    s->with_prev = rcbuf_copy(s->alloc, buf_bytes(&s->scratch));
-    s->with_prev_of = h;
-    return s->with_prev == NULL ? E_NOMEM : 0;
+    g->with_prev = rcbuf_copy(s->alloc, buf_bytes(&s->scratch));
+    g->with_prev_of = h;
+    return g->with_prev == NULL ? E_NOMEM : 0;
 }
 
 /* Watchers of the same keys come one behind the other: what a deletion of a range has taken away is read and kept once for all. */
-static int share_with_prev(struct watch_shard *s, const struct watch_batch *b, struct watch__hit h)
+static int share_with_prev(struct watch_shard *s, struct watch_group *g, struct watch__hit h)
 {
-    bool known = s->with_prev != NULL && s->with_prev_of.first == h.first &&
-                 s->with_prev_of.last == h.last;
-    int rc = known ? 0 : encode_with_prev(s, b, h);
-    struct pb_reader r = pb_reader_of(rcbuf_bytes(s->with_prev));
+    bool known = g->with_prev != NULL && g->with_prev_of.first == h.first &&
+                 g->with_prev_of.last == h.last;
+    int rc = known ? 0 : encode_with_prev(s, g, h);
+    struct pb_reader r = pb_reader_of(rcbuf_bytes(g->with_prev));
     struct pb_field f;
     for (const uint8_t *at = r.at; rc == 0 && pb_next(&r, &f) > 0; at = r.at)
-        rc = push_piece(s, bytes_of(at, (size_t)(r.at - at)), s->with_prev);
+        rc = push_piece(s, bytes_of(at, (size_t)(r.at - at)), g->with_prev);
     return rc;
 }
 
 static int make_pieces(struct watch_shard *s, const struct watch_watcher *w,
                        const struct watch_batch *b)
 {
-    const struct watch_group *g = w->group;
+    struct watch_group *g = w->group;
     s->piece_count = 0;
     buf_reset(&s->scratch);
     if (w->prev_kv && w->hit_first == w->hit_last)
-        return share_with_prev(s, b, g->hits[w->hit_first - 1]);
+        return share_with_prev(s, g, g->hits[w->hit_first - 1]);
     for (size_t at = w->hit_first; at != 0; at = g->hits[at - 1].next) {
         const struct watch__hit h = g->hits[at - 1];
         for (size_t i = h.first; i <= h.last; i++) {
@@ -280,7 +275,6 @@ static size_t meet_all(struct watch_shard *s, struct watch_group *g, size_t i)
 static void shrink(struct watch_shard *s, bool more_slices)
 {
     prev_close(s);
-    forget_with_prev(s);
     if (s->piece_cap * sizeof *s->pieces > KEPT_BYTES) {
         alloc_free(s->alloc, s->pieces, s->piece_cap * sizeof *s->pieces);
         s->pieces = NULL;
@@ -328,6 +322,7 @@ int watch__give(struct watch_shard *s, struct watch_group *g, int64_t until)
         watch__sleep(s, g);
         return 1;
     }
+    watch__group_forget_prev(g);
     if (g->hit_cap * sizeof *g->hits > KEPT_BYTES) watch__group_free_hits(s, g);
     if (has_more(g, until)) {
         g->pos = b->events[g->at].main;

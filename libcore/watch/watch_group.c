@@ -12,8 +12,15 @@ void watch__group_init(struct watch_group *g, const struct watch_shard *s, bool 
     list_init(&g->touched);
 }
 
+void watch__group_forget_prev(struct watch_group *g)
+{
+    rcbuf_unref(g->with_prev);
+    g->with_prev = NULL;
+}
+
 void watch__group_drop_slice(struct watch_group *g)
 {
+    watch__group_forget_prev(g);
     watch_builder_close(&g->builder);
     while (!list_empty(&g->touched))
         list_remove(g->touched.next);

@@ -73,6 +73,11 @@ int watch__batch_append(struct watch_batch *out, const struct watch_batch *b, in
 
 /* --- groups --------------------------------------------------------------------------------------- */
 
+struct watch__hit {
+    size_t first, last; /* events, inclusive */
+    size_t next;        /* + 1; 0: none */
+};
+
 /* Watchers that are given the same events at the same time. */
 struct watch_group {
     struct watch_index index;
@@ -91,7 +96,9 @@ struct watch_group {
     struct list touched;
     struct watch__hit *hits;
     size_t hit_count, hit_cap;
-    bool response_full; /* a watcher has gathered WATCH_RESPONSE_REVISIONS */
+    bool response_full;      /* a watcher has gathered WATCH_RESPONSE_REVISIONS */
+    struct rcbuf *with_prev; /* the pieces of `with_prev_of`, for the next watcher; or NULL */
+    struct watch__hit with_prev_of;
 
     /* Of a sweep. */
     struct watch_stream *stream; /* of all its watchers; NULL: they have several */
@@ -99,11 +106,6 @@ struct watch_group {
     bool begun; /* it has opened a slice since it was placed */
     bool asleep;
     size_t sleeping_bytes;
-};
-
-struct watch__hit {
-    size_t first, last; /* events, inclusive */
-    size_t next;        /* + 1; 0: none */
 };
 
 struct watch_shard {
@@ -137,9 +139,6 @@ struct watch_shard {
     struct watch_piece *pieces;
     size_t piece_count, piece_cap;
     struct buf scratch; /* pieces with prev_kv */
-    struct rcbuf *
-        with_prev; /* the pieces of `with_prev_of`, for the next watcher that has the same; or NULL */
-    struct watch__hit with_prev_of;
     struct mvcc_view prev_view;
     int64_t prev_rev; /* of prev_view; 0: closed */
 };
@@ -148,6 +147,7 @@ struct watch_shard {
 
 void watch__group_init(struct watch_group *g, const struct watch_shard *s, bool live);
 void watch__group_deinit(const struct watch_shard *s, struct watch_group *g);
+void watch__group_forget_prev(struct watch_group *g);
 void watch__group_free_hits(const struct watch_shard *s, struct watch_group *g);
 /* Lets go of what is being read or given; the group goes on at its position. */
 void watch__group_drop_slice(struct watch_group *g);

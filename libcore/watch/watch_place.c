@@ -81,7 +81,8 @@ void watch__sleep(struct watch_shard *s, struct watch_group *g)
     if (g->batch == NULL) return;
     while (s->sleeping_bytes > WATCH_SLEEPING_BYTES_MAX)
         give_up_slice(s, LIST_OBJECT(s->sleepers.next, struct watch_group, link));
-    g->sleeping_bytes = watch_batch_bytes(g->batch) + g->hit_cap * sizeof *g->hits;
+    g->sleeping_bytes = watch_batch_bytes(g->batch) + g->hit_cap * sizeof *g->hits +
+                        rcbuf_bytes(g->with_prev).len;
     /* One huge revision cannot be read in parts, so a few of them may stay. */
     if (g->sleeping_bytes > WATCH_SLEEPING_BYTES_MAX / 4)
         g->sleeping_bytes = WATCH_SLEEPING_BYTES_MAX / 4;

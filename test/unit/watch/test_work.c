@@ -124,6 +124,19 @@ static void test_watchers_of_the_same_keys_share_the_rows(void **state)
     end(&r, 200, (size_t)200 * ROWS);
 }
 
+static void test_they_share_previous_values_while_their_stream_is_full(void **state)
+{
+    struct rig r;
+    begin(&r, NULL);
+    for (size_t i = 0; i < 30; i++) {
+        add(&r, i, "k", "", 1);
+        watchers[i].w.prev_kv = true;
+    }
+    read_slowly(&r, &r.st);
+    assert_int_equal(store.decoded, ROWS + (ROWS - WATCHERS));
+    end(&r, 30, (size_t)30 * ROWS);
+}
+
 static void test_only_values_that_are_sent_are_decoded(void **state)
 {
     struct rig r;
@@ -217,6 +230,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_resuming_watchers_of_one_stream_read_each_row_once),
         cmocka_unit_test(test_watchers_of_the_same_keys_share_the_rows),
+        cmocka_unit_test(test_they_share_previous_values_while_their_stream_is_full),
         cmocka_unit_test(test_only_values_that_are_sent_are_decoded),
         cmocka_unit_test(test_a_large_deletion_is_read_twice_at_most),
         cmocka_unit_test(test_watchers_that_resume_in_sequence_are_gathered),
