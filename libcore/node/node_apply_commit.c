@@ -6,10 +6,15 @@
 #include "env/failpoint.h"
 #include "node/node_apply_int.h"
 
-static size_t run_bytes_max(const struct node_apply *n)
+/* A run of this size is committed at once. The next ones then reuse its memory and LMDB's pages,
+ * whereas faulting in more is a fifth of the cost of large puts. */
+enum { EARLY_COMMIT_BYTES = 3 * 1024 * 1024 };
+
+static size_t early_commit_bytes(const struct node_apply *n)
 {
     ASSERT(n->mvcc != NULL);
-    return n->opts.run_bytes_max == 0 ? RUN_BYTES_MAX : n->opts.run_bytes_max;
+    const size_t half = (n->opts.run_bytes_max == 0 ? RUN_BYTES_MAX : n->opts.run_bytes_max) / 2;
+    return half < EARLY_COMMIT_BYTES ? half : EARLY_COMMIT_BYTES;
 }
 
 /* A sole founder listens before its election, so its first entry waits for the next ones. A commit
@@ -40,7 +45,7 @@ void node__sealed(struct node_apply *n, const struct apply_output *out, size_t e
     if (out->force_snapshot) n->snapshot_forced = true;
     if (n->opts.commit_limit != 0 && n->commit.entries >= n->opts.commit_limit)
         n->commit.wanted = true;
-    if (mvcc_active_bytes(n->mvcc) * 2 >= run_bytes_max(n)) n->commit.wanted = true;
+    if (mvcc_active_bytes(n->mvcc) >= early_commit_bytes(n)) n->commit.wanted = true;
 }
 
 /* What a commit takes along. */

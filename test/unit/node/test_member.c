@@ -188,6 +188,34 @@ static void flush_commits_now(void **state)
     member_world_deinit(&w);
 }
 
+static void large_puts_are_committed_before_the_interval_ends(void **state)
+{
+    static uint8_t value[700000];
+    member_world_init(&w, 7);
+    w.run_bytes_max = RUN_BYTES_MAX;
+    up();
+    member_recover(&w);
+    Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
+    Etcdserverpb__InternalRaftRequest req = ETCDSERVERPB__INTERNAL_RAFT_REQUEST__INIT;
+    put.key = (ProtobufCBinaryData){1, value};
+    put.value = (ProtobufCBinaryData){sizeof value, value};
+    req.put = &put;
+    for (int i = 0; i < 5; i++) {
+        assert_false(w.commit_waits);
+        struct member_client *c = client_free(&w);
+        c->maintenance = true; /* its value is not checked */
+        member_propose(&w, c, member_pack(&w, &req, c->waiter.request_id));
+        for (int round = 0; round < 5; round++) {
+            member_work(&w);
+            member_wal_write(&w);
+            member_wal_sync(&w);
+        }
+    }
+    assert_true(w.commit_waits);
+    member_settle(&w);
+    member_world_deinit(&w);
+}
+
 static void full_runs_pause_entries_and_nothing_else(void **state)
 {
     (void)state;
@@ -560,6 +588,7 @@ int main(void)
         cmocka_unit_test(a_restart_finds_everything),
         cmocka_unit_test(index_and_term_alone_start_no_timer),
         cmocka_unit_test(flush_commits_now),
+        cmocka_unit_test(large_puts_are_committed_before_the_interval_ends),
         cmocka_unit_test(full_runs_pause_entries_and_nothing_else),
         cmocka_unit_test(a_physical_compaction_answers_when_it_has_run),
         cmocka_unit_test(held_portions_wait_and_nothing_else),
