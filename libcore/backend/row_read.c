@@ -14,6 +14,7 @@
 #include "base/err.h"
 
 enum { KEPT_BYTES_MAX = 4 * BACKEND_PART_BYTES, NAME_BYTES_MAX = 160, KEY_FIELD_TAG = 0x0a };
+enum { RESERVED_BYTES_MAX = 2 * 1024 * 1024 }; /* on the word of a head; more grows by doubling */
 
 void row_reader_init(struct row_reader *r, const struct alloc *alloc)
 {
@@ -234,6 +235,7 @@ static int add_body(struct row_reader *r, struct bytes part, struct row *out, st
     ASSERT(r->body_seen <= r->head.body_bytes);
     if (first && r->body_seen >= needed) return finish(r, part, out, em);
     size_t n = wanted - r->body.len < part.len ? wanted - r->body.len : part.len;
+    if (first && wanted <= RESERVED_BYTES_MAX) (void)buf_reserve(&r->body, wanted);
     if (buf_put(&r->body, part.data, n) < 0) {
         r->open = false;
         return E_NOMEM;

@@ -109,7 +109,14 @@ uint32_t crc32c_update(uint32_t crc, const void *data, size_t len)
 /* The polynomial and its powers as they stand in a crc: the bit of x^0 is the highest. */
 #define POLYNOMIAL 0x82F63B78U
 #define X_TO_0     0x80000000U
-#define X_TO_8     0x00800000U
+
+/* Entry k is x^(8 * 2^k). After the last they repeat. */
+enum { POWER_COUNT = 31 };
+static const uint32_t POWERS[POWER_COUNT] = {
+    0x00800000, 0x00008000, 0x82F63B78, 0x6EA2D55C, 0x18B8EA18, 0x510AC59A, 0xB82BE955, 0xB8FDB1E7,
+    0x88E56F72, 0x74C360A4, 0xE4172B16, 0x0D65762A, 0x35D73A62, 0x28461564, 0xBF455269, 0xE2EA32DC,
+    0xFE7740E6, 0xF946610B, 0x3C204F8F, 0x538586E3, 0x59726915, 0x734D5309, 0xBC1AC763, 0x7D0722CC,
+    0xD289CABE, 0xE94CA9BC, 0x05B74F3F, 0xA51E1F42, 0x40000000, 0x20000000, 0x08000000};
 
 #if defined(__x86_64__)
 /* The crc instruction reduces the upper powers of the product, which are its low half. */
@@ -140,10 +147,7 @@ static uint32_t multiply(uint32_t a, uint32_t b)
  * before and after cancels out. */
 uint32_t crc32c_combine(uint32_t crc_a, uint32_t crc_b, uint64_t b_len)
 {
-    uint32_t shift = X_TO_0;
-    for (uint32_t power = X_TO_8; b_len != 0; b_len >>= 1) {
-        if ((b_len & 1) != 0) shift = multiply(shift, power);
-        power = multiply(power, power);
-    }
-    return multiply(crc_a, shift) ^ crc_b;
+    for (; b_len != 0; b_len &= b_len - 1)
+        crc_a = multiply(crc_a, POWERS[__builtin_ctzll(b_len) % POWER_COUNT]);
+    return crc_a ^ crc_b;
 }

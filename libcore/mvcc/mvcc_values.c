@@ -19,6 +19,7 @@ enum {
 struct note {
     uint32_t group; /* the place of its first row in the order of the round before */
     int32_t side;   /* has the sign of value - pivot, and is larger the sooner they differ */
+    uint32_t lead;  /* the first bytes of the head, which decide most comparisons */
     uint32_t head;  /* its number */
     uint16_t head_len;
     bool cut;      /* the value goes on after the head */
@@ -84,6 +85,7 @@ int mvcc__values_cmp(const struct mvcc_values *s, size_t x, size_t y)
     const struct note *b = &s->notes[y];
     if (a->group != b->group) return (a->group < b->group) != s->descends ? -1 : 1;
     if (a->side != b->side) return a->side < b->side ? -1 : 1;
+    if (a->lead != b->lead) return a->lead < b->lead ? -1 : 1;
     const int order = bytes_cmp(head_of(s, a), head_of(s, b));
     return order != 0 ? order : a->cut - b->cut;
 }
@@ -131,6 +133,8 @@ static void take_note(struct mvcc_values *s, const struct mvcc_value *v, struct 
     n->side = v->common == v->like.len || *from > v->like.data[v->common] ? distance : -distance;
     n->cut = rest > s->head_bytes;
     n->head_len = (uint16_t)(n->cut ? s->head_bytes : rest);
+    for (size_t i = 0; i < sizeof n->lead; i++)
+        n->lead = n->lead << 8 | (i < rest ? from[i] : 0);
     n->head = (uint32_t)--s->open;
     memcpy(s->heads.data + n->head * s->head_bytes, from, n->head_len);
 }

@@ -34,6 +34,10 @@ static void crcs_of_parts_combine(void **state)
         uint32_t a = crc32c_update(0, text, cut), b = crc32c_update(0, text + cut, len - cut);
         assert_int_equal(crc32c_combine(a, b, len - cut), whole);
     }
+    for (uint64_t n = 1; n <= UINT64_MAX / 2; n *= 2) {
+        const uint32_t twice = crc32c_combine(crc32c_combine(whole, 0, n), 0, n);
+        assert_int_equal(crc32c_combine(whole, 0, 2 * n), twice);
+    }
 }
 
 static void crc_knows_its_check_value(void **state)
