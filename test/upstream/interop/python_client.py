@@ -19,7 +19,7 @@ def python_program():
     folder = os.path.join(BUILD, "python")
     python = os.path.join(folder, "bin/python")
     if not os.path.exists(os.path.join(folder, "done")):
-        run_or_skip([sys.executable, "-m", "venv", folder], "needs Python's venv")
+        run_or_skip([os.path.realpath(sys.executable), "-m", "venv", folder], "needs Python's venv")
         run_or_skip([python, "-m", "pip", "install", "-q", "-r", os.path.join(HERE, "requirements.txt")],
                     "etcd3 cannot be installed here")
         open(os.path.join(folder, "done"), "w").close()
