@@ -54,14 +54,15 @@ __attribute__((target("sse4.2"))) static uint32_t update_sse42(uint32_t crc, con
 enum { LANE_BYTES = 80, BLOCK_BYTES = 3 * LANE_BYTES };
 #define PAST_ONE_LANE  0x39D3B296
 #define PAST_TWO_LANES 0x878A92A7
+#define PAST_BLOCK     0x299847D5
 
 __attribute__((target("sse4.2,pclmul"))) static uint32_t update_lanes(uint32_t crc,
                                                                       const uint8_t *p, size_t len)
 {
     const __m128i factors = _mm_set_epi64x(PAST_ONE_LANE, PAST_TWO_LANES);
-    uint64_t a = ~crc;
+    uint64_t sum = ~crc; /* no lane starts from it, so none waits for the block before */
     for (; len >= BLOCK_BYTES; len -= BLOCK_BYTES, p += BLOCK_BYTES) {
-        uint64_t b = 0, c = 0;
+        uint64_t a = 0, b = 0, c = 0;
 #pragma GCC unroll 10
         for (size_t at = 0; at < LANE_BYTES; at += 8) {
             a = _mm_crc32_u64(a, endian_load_le64(p + at));
@@ -71,9 +72,11 @@ __attribute__((target("sse4.2,pclmul"))) static uint32_t update_lanes(uint32_t c
         __m128i lanes = _mm_set_epi64x((int64_t)b, (int64_t)a);
         __m128i moved = _mm_xor_si128(_mm_clmulepi64_si128(lanes, factors, 0x00),
                                       _mm_clmulepi64_si128(lanes, factors, 0x11));
-        a = c ^ _mm_crc32_u64(0, (uint64_t)_mm_cvtsi128_si64(moved));
+        moved = _mm_xor_si128(moved, _mm_clmulepi64_si128(_mm_cvtsi64_si128((int64_t)sum),
+                                                          _mm_cvtsi64_si128(PAST_BLOCK), 0));
+        sum = c ^ _mm_crc32_u64(0, (uint64_t)_mm_cvtsi128_si64(moved));
     }
-    return update_sse42(~(uint32_t)a, p, len);
+    return update_sse42(~(uint32_t)sum, p, len);
 }
 #elif defined(__aarch64__)
 /* The instructions are optional in Armv8.0. gcc and clang disagree on how one function enables
