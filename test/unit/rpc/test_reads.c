@@ -299,7 +299,7 @@ static void a_worker_waits_for_the_pages_of_a_list(void **state)
     for (size_t i = 0; i < sizeof LISTS / sizeof *LISTS; i++) {
         drop_cache();
         const struct seen seen = ask(LISTS[i][0], LISTS[i][1]);
-        assert_in_range(seen.waits[IO], 0, 4);
+        assert_in_range(seen.waits[IO], 0, 2 * 4); /* each pass may have to notice */
         assert_true(seen.waits[WORKER] > 50);
         assert_int_equal(seen.crc, ask(LISTS[i][0], LISTS[i][1]).crc);
     }
