@@ -32,6 +32,7 @@ struct mvcc_values {
     size_t count;
     bool descends;
     struct note *notes;
+    uint32_t *stored; /* during the first round: the rows in about the order of the store */
     struct buf heads, pivot;
     size_t head_bytes;
     struct prng prng;
@@ -55,7 +56,8 @@ struct mvcc_values *mvcc__values_new(struct mvcc_view *v, const struct mvcc_row 
     buf_init(&s->pivot, a, INT32_MAX);
     prng_init(&s->prng, (uint64_t)v->current);
     s->notes = alloc_new(a, count * sizeof *s->notes);
-    if (s->notes == NULL) {
+    s->stored = alloc_new(a, count * sizeof *s->stored);
+    if (s->notes == NULL || s->stored == NULL) {
         mvcc__values_free(s);
         return NULL;
     }
@@ -63,11 +65,18 @@ struct mvcc_values *mvcc__values_new(struct mvcc_view *v, const struct mvcc_row 
     return s;
 }
 
+static void drop_stored(struct mvcc_values *s)
+{
+    alloc_free(s->v->m->alloc, s->stored, s->count * sizeof *s->stored);
+    s->stored = NULL;
+}
+
 void mvcc__values_free(struct mvcc_values *s)
 {
     if (s == NULL) return;
     const struct alloc *a = s->v->m->alloc;
     alloc_free(a, s->notes, s->count * sizeof *s->notes);
+    drop_stored(s);
     buf_deinit(&s->heads);
     buf_deinit(&s->pivot);
     alloc_free(a, s, sizeof *s);
@@ -92,9 +101,32 @@ int mvcc__values_cmp(const struct mvcc_values *s, size_t x, size_t y)
 
 /* --- reading: these return the bytes that they have read, or an error ------------------------- */
 
+/* Neighbours in the store share their pages. This is a counting sort by the leading bits of the
+ * revisions, which counts in the `head` of the notes, since no row has one yet. */
+static void order_as_stored(struct mvcc_values *s)
+{
+    int64_t low = INT64_MAX;
+    int64_t high = 0;
+    for (size_t i = 0; i < s->count; i++) {
+        if (s->rows[i].mod < low) low = s->rows[i].mod;
+        if (s->rows[i].mod > high) high = s->rows[i].mod;
+        s->notes[i].head = 0;
+    }
+    unsigned shift = 0;
+    while ((uint64_t)(high - low) >> shift >= s->count)
+        shift++;
+    for (size_t i = 0; i < s->count; i++)
+        s->notes[(s->rows[i].mod - low) >> shift].head++;
+    for (size_t i = 1; i < s->count; i++)
+        s->notes[i].head += s->notes[i - 1].head;
+    for (size_t i = s->count; i-- > 0;)
+        s->stored[--s->notes[(s->rows[i].mod - low) >> shift].head] = (uint32_t)i;
+}
+
 static int begin_round(struct mvcc_values *s)
 {
     ASSERT(s->open > 1);
+    if (s->stored != NULL) order_as_stored(s);
     const size_t most = s->head_bytes == 0 ? FIRST_HEAD_BYTES_MAX : HEAD_BYTES_MAX;
     s->head_bytes = HEADS_BYTES / s->open;
     if (s->head_bytes < HEAD_BYTES_MIN) s->head_bytes = HEAD_BYTES_MIN;
@@ -141,14 +173,18 @@ static void take_note(struct mvcc_values *s, const struct mvcc_value *v, struct 
 
 static int read_next(struct mvcc_values *s, const uint32_t *perm, struct errmsg *em)
 {
+    const size_t at = s->stored != NULL ? s->stored[s->at] : s->at;
+    if (s->stored != NULL && s->at + 1 < s->count)
+        __builtin_prefetch(&s->rows[s->stored[s->at + 1]].mod);
     struct note note = {.group = (uint32_t)s->first};
     struct mvcc_value value = {.like = buf_bytes(&s->pivot), .beyond = s->head_bytes + 1};
-    if (s->pivot_at != SIZE_MAX && s->pivot_at != s->at) {
-        int rc = mvcc_view_value(s->v, &s->rows[perm[s->at]], &value, em);
+    if (s->pivot_at != SIZE_MAX && s->pivot_at != at) {
+        int rc = mvcc_view_value(s->v, &s->rows[perm[at]], &value, em);
         if (rc < 0) return rc;
         take_note(s, &value, &note);
     }
-    s->notes[perm[s->at++]] = note;
+    s->notes[perm[at]] = note;
+    s->at++;
     return (int)value.start.len;
 }
 
@@ -177,6 +213,7 @@ int mvcc__values_step(struct mvcc_values *s, const uint32_t *perm, size_t rows_m
         done += (size_t)bytes / BYTES_PER_COST;
     }
     if (s->at < s->count) return VALUES_MORE;
+    drop_stored(s);
     s->at = s->first = s->end = 0;
     s->grouping = !s->grouping;
     if (!s->grouping) return s->open == 0 ? VALUES_SORTED : VALUES_MORE;

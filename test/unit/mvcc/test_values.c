@@ -1,6 +1,7 @@
 /* Sorts by value: the order, and how many rows are read for it. */
 #include "mvcc_kit.h"
 
+#include "base/endian.h"
 #include "base/prng.h"
 
 enum { ROWS = 300, VALUE_BYTES_MAX = 30000 };
@@ -15,11 +16,14 @@ enum family {
 
 static char values[ROWS][VALUE_BYTES_MAX + 1];
 static struct backend real;
-static size_t reads;
+static size_t reads, steps_back;
+static uint64_t last_read;
 
 static int get(struct backend_read *r, enum table t, struct bytes key, struct bytes *value)
 {
     reads++;
+    steps_back += endian_load_be64(key.data) < last_read;
+    last_read = endian_load_be64(key.data);
     return real.get(r, t, key, value);
 }
 
@@ -91,11 +95,40 @@ static void several_long_beginnings_take_few_rounds(void **state)
     sort(STAIRCASE, 4);
 }
 
+static void values_are_read_in_the_order_of_the_store(void **state)
+{
+    struct kit k;
+    struct mvcc_view v;
+    struct mvcc_range r;
+    kit_init(&k);
+    real = k.backend.face;
+    k.backend.face.get = get;
+    for (size_t i = 0; i < ROWS; i++) {
+        char key[16];
+        (void)snprintf(key, sizeof key, "%04zu", i * 77 % ROWS);
+        (void)snprintf(values[i], sizeof *values, "%04zu", ROWS - i);
+        (void)kit_put(&k, key, values[i]);
+    }
+    kit_commit(&k);
+    assert_int_equal(mvcc_view_open(k.m, 0, &v), 0);
+    const struct mvcc_range_opts o = {.key = ALL_KEYS, .end = ALL_KEYS, .target = MVCC_SORT_VALUE};
+    steps_back = last_read = 0;
+    mvcc_range_init(&r, &v, &o);
+    while (mvcc_range_step(&r, 7, &k.em) == 1)
+        assert_in_range(steps_back, 0, 1); /* from the pivot */
+    for (size_t i = 0; i < ROWS; i++)
+        assert_int_equal(mvcc_range_row(&r, i)->mod, ROWS + 1 - i);
+    mvcc_range_deinit(&r);
+    mvcc_view_close(&v);
+    kit_deinit(&k);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(ordinary_values_are_read_once),
         cmocka_unit_test(several_long_beginnings_take_few_rounds),
+        cmocka_unit_test(values_are_read_in_the_order_of_the_store),
     };
     return cmocka_run_group_tests_name("mvcc values", tests, NULL, NULL);
 }
