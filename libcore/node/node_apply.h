@@ -3,9 +3,10 @@
  * A driver gives notes and feedback, calls node_apply_run() while it asks for more, and takes all outputs. A run is
  * short, so that a tick, a read or a change of leader between two of them never waits for a large entry.
  *
- * When the backend commits (design, rules 4 and 5): a change starts a timer of `commit_interval_ns`; a run of a few
- * megabytes, a scheduled compaction, a snapshot, a stop and node_apply_flush() commit at once; index and term alone wait for
- * the next commit. No commit is above the WAL's durable index.
+ * When the backend commits (design, rules 4 and 5): a change starts a timer of
+ * `commit_interval_ns`; a run of a few megabytes, a scheduled compaction, a snapshot, a stop and
+ * node_apply_flush() commit at once; index and term alone wait for the next commit. No commit is
+ * above the WAL's durable index.
  *
  * Thread: one at a time (the apply actor), but node_status. */
 #ifndef NODE_NODE_APPLY_H

@@ -107,8 +107,8 @@ static void unlock_keys(const struct rpc_rows *rows)
 
 /* --- lengths ---------------------------------------------------------------------------------- */
 
-/* Reading a row twice is up to a quarter of a list's cost. It is done where damage must be found before
- * anything is sent, and for what may become one piece, which is made without fetching. */
+/* Reading a row twice is up to a quarter of a list's cost. It is done where damage must be found
+ * before anything is sent, and for what may become one piece, which is made without fetching. */
 static bool trusts_index(const struct rpc_rows *rows, const struct mvcc_row *row,
                          uint64_t bytes_before)
 {
