@@ -87,6 +87,9 @@ raft_index node__sample_pick(const struct node_status *status, raft_index after)
 /* --- node_raft_history.c --- */
 
 void node__history_tick(struct node_raft *n);
+
+/* Returns true while an empty founder must not campaign, because another founder has data. */
+bool node__leaves_lead_to_data(const struct node_raft *n);
 /* Sees the entries that are handed to the apply half, and each snapshot that replaces some. */
 void node__history_committed(struct node_raft *n, const struct raft_entry *entries, size_t count);
 void node__history_skipped(struct node_raft *n);

@@ -211,6 +211,27 @@ static bool history_is_empty(const struct node_raft *n)
     return is_empty(own_holding(n)) && !voter_has_data(n, false);
 }
 
+/* Such founders could elect each other, and take writes before their new history is compared. */
+bool node__leaves_lead_to_data(const struct node_raft *n)
+{
+    struct raft_status st;
+    if (!awaits_first_request(&n->history) || own_holding(n).written) return false;
+    raft_status(n->core, &st);
+    return raft_term_of(n->core, st.last) == 1 && voter_has_data(n, false);
+}
+
+/* Until the first members are applied, the other founders are unlisted too. */
+static bool is_being_added(const struct node_raft *n, const struct raft_status *st, raft_id id)
+{
+    for (raft_index i = st->applied + 1; raft_term_of(n->core, i) == 1; i++) {
+        const struct raft_entry *e = raft_entries(n->core, i, i + 1);
+        struct pb_conf_change cc;
+        if (e == NULL || e->type != RAFT_ENTRY_CONF_CHANGE) continue;
+        if (pb_conf_change_decode(rcbuf_bytes(e->data), &cc) == 0 && cc.node_id == id) return true;
+    }
+    return false;
+}
+
 /* All founders may have started without their data, and they do not list a member that was added
  * later. Its log may be outdated, so they must not elect it either. A founder that is merely late
  * hears a leader, or another founder with data. */
@@ -219,8 +240,7 @@ static bool founds_beside(const struct node_raft *n, const struct node_contact *
     struct raft_status st;
     if (!unlisted->holding.written || !awaits_first_request(&n->history)) return false;
     raft_status(n->core, &st);
-    /* Until the first members are applied, the other founders are unlisted too. */
-    if (st.applied < st.hard_state.commit || node__is_voter(n, unlisted->id)) return false;
+    if (is_being_added(n, &st, unlisted->id) || node__is_voter(n, unlisted->id)) return false;
     return st.lead == 0 && !own_holding(n).written && !voter_has_data(n, false);
 }
 
@@ -304,6 +324,8 @@ static void hear_stranger(struct node_raft *n, const struct node_contact *contac
     struct node__history *h = &n->history;
     const bool claims = node__founder_hear(n, contact);
     if (!claims && (h->stranger.claims || !is_strange(n, contact))) return;
+    if (contact->holding.written && h->divergence == NODE_DIVERGED_EMPTY)
+        h->stranger_ns = n->now_ns;
     if (!claims && contact->holding.revision < h->stranger.holding.revision) return;
     h->stranger = *contact;
     h->stranger.claims = claims;

@@ -183,13 +183,34 @@ static int stopped_by(raft_id id)
     return stopped;
 }
 
+static void call_all(struct node_contact caller)
+{
+    for (struct peer *p = peers; p < peers + CLUSTER_SIZE; p++) {
+        if (p->w.id != caller.id) node_raft_contact(p->w.raft, &caller);
+    }
+}
+
+static void empty_founders_do_not_elect_each_other_beside_one_with_data(void **state)
+{
+    begin((const uint64_t[]){5, 5, 5});
+    peers[0].cut = true;
+    for (int i = 0; i < 10 * E; i++) {
+        call_all((struct node_contact){.id = 1, .history = {5, 6}, .holding = {7, 3, true}});
+        pass(1);
+        assert_null(leader());
+    }
+    pass(20 * E);
+    assert_non_null(leader());
+    cluster_end();
+}
+
 static void empty_founders_stop_while_an_added_member_has_data(void **state)
 {
     const struct node_contact added = {.id = 9, .history = {5, 6}, .holding = {7, 3, true}};
     begin((const uint64_t[]){5, 5, 5});
-    pass(1);
-    for (struct peer *p = peers; p < peers + CLUSTER_SIZE; p++)
-        node_raft_contact(p->w.raft, &added);
+    call_all(added); /* before the first members are applied */
+    pass(55 * E);
+    call_all((struct node_contact){.id = 8, .history = {5, 6}, .holding = {6, 2, true}});
     pass(55 * E);
     assert_null(leader());
     assert_int_equal(node_divergence(&peers[0].w.status), NODE_DIVERGED_EMPTY);
@@ -332,6 +353,7 @@ int main(void)
         cmocka_unit_test(no_history_is_made_up_until_every_member_has_spoken),
         cmocka_unit_test(a_marked_member_that_has_lost_its_history_stays_aside),
         cmocka_unit_test(another_history_gets_no_entry_and_steps_aside),
+        cmocka_unit_test(empty_founders_do_not_elect_each_other_beside_one_with_data),
         cmocka_unit_test(empty_founders_stop_while_an_added_member_has_data),
         cmocka_unit_test(a_late_founder_follows_the_leader_in_spite_of_an_added_member),
         cmocka_unit_test(an_empty_majority_stops_while_a_voter_has_data),
