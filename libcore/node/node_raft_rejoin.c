@@ -379,7 +379,9 @@ struct node_rejoin_answer node_raft_rejoin(struct node_raft *n, const struct nod
     } else if (differ(q->cluster_id, view->cluster_id) || differ(q->history, view->history)) {
         a.verdict = NODE_REJOIN_FOREIGN;
     } else if (!is_settled(n, view->members)) {
-        a.verdict = NODE_REJOIN_WORKING;
+        /* A leader without sound data may never apply its change, nor get it committed. */
+        a.verdict = node__standing_of(n, n->opts.id).sound ? NODE_REJOIN_WORKING
+                                                           : NODE_REJOIN_UNHEALTHY;
     } else {
         a.verdict = a.listed.id == 0 ? judge_unlisted(n, view, q) : judge_listed(n, view, q, &a);
     }

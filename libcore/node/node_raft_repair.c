@@ -70,7 +70,7 @@ static void say_no_donor(struct node_raft *n)
     LOG(n->opts.log, LOG_ERROR, "no member can send a store for the repair",
         LOGF_STR("advice", "start a healthy member of this release; if a majority serves without "
                            "this one, replace it with `etcd-ctl member remove` and `member add`; "
-                           "if all are damaged, " NODE_RESCUE_ADVICE));
+                           "if all are damaged or empty, " NODE_RESCUE_ADVICE));
 }
 
 /* Returns true if waiting for a repair would stop the whole cluster for good. A healthy member that

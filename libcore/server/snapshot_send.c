@@ -65,6 +65,8 @@ static int prepare(struct sender *x)
     struct server *s = x->s;
     struct raft_snapshot *snapshot = x->message.snapshot;
     int rc = server__await(s, RPC_ASK_COMMIT, NULL, 0);
+    if (rc == E_STEPPED_ASIDE)
+        errmsg_set(&x->em, "this member has stepped aside; run `etcd-ctl doctor` for it");
     if (rc == 0) rc = store_image_open(&x->image, s->mvcc, s->alloc, &x->em);
     if (rc < 0) return rc;
     bbolt_writer_list_contents(x->image.writer);

@@ -3,6 +3,7 @@
 #include "cluster.h"
 #include "node/node_condition.h"
 #include "node/node_rejoin.h"
+#include "node/node_repair.h"
 
 enum { STEP = 10, CLUSTER_ID = 7, HISTORY = 9, SILENCE = NODE_REJOIN_SILENCE * ELECTION_TICKS + 1 };
 
@@ -154,6 +155,18 @@ static void the_other_voters_must_be_a_healthy_majority(void **state)
     assert_int_equal(ask(), NODE_REJOIN_UNHEALTHY);
 }
 
+static void a_leader_without_sound_data_promises_no_progress(void **state)
+{
+    pass(SILENCE);
+    question.ticket = ask_at(lead).listed;
+    other(lead, 1)->cut = true;
+    assert_int_equal(ask(), NODE_REJOIN_WORKING);
+    assert_int_equal(ask(), NODE_REJOIN_WORKING);
+    node_apply_damaged(lead->w.apply);
+    pass(1);
+    assert_int_equal(ask(), NODE_REJOIN_UNHEALTHY);
+}
+
 static void the_learner_limit_is_checked_before_the_removal(void **state)
 {
     pass(SILENCE);
@@ -299,6 +312,7 @@ int main(void)
         CASE(a_voter_is_removed_added_and_promoted_once_it_has_applied),
         CASE(nothing_changes_before_the_silence_or_without_a_ticket),
         CASE(the_other_voters_must_be_a_healthy_majority),
+        CASE(a_leader_without_sound_data_promises_no_progress),
         CASE(the_learner_limit_is_checked_before_the_removal),
         CASE(data_of_another_cluster_or_history_is_refused),
         CASE(a_new_leader_adds_only_the_holder_of_the_ticket),
