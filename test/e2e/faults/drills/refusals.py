@@ -13,6 +13,9 @@ from volume import delete, read_tree, write_tree
 EMPTYING = {"wipe", "unmount", "no-wal", "rewind"}
 PARTIAL = {"no-wal", "no-snap", "no-db", "old-wal", "old-snap"}
 FORGETTING = EMPTYING | {"old-wal", "restore"}
+UNMATCHED = ("enough to rebuild it|the end of the WAL is missing"
+             "|failed to find database snapshot file")
+UNUSABLE = f"this member's data cannot be used|{UNMATCHED}|but the write-ahead log has term"
 
 
 def anywhere(fleet, verbs):
@@ -104,7 +107,7 @@ def can_vote(machine):
     """Not if an action has left it with outdated or incomplete files, and it has noticed that."""
     return has_data(machine) and not (
         machine.suffered & (FORGETTING | PARTIAL) and not machine.api(1).term()
-        and "this member's data cannot be used" in machine.log(runs=2))
+        and re.search(UNUSABLE, machine.log(runs=2)))
 
 
 def has_lost_majority(fleet, machine):
@@ -130,8 +133,7 @@ RULES = [
     ("permanently removed from the cluster|it was removed, or never added", was_removed),
     ("has already been bootstrapped|Was the raft log corrupted, truncated, or lost", has_forgotten),
     ("contains data, but there is no WAL", has_lost_wal),
-    ("enough to rebuild it|the end of the WAL is missing|failed to find database snapshot file",
-     has_unmatched_parts),
+    (UNMATCHED, has_unmatched_parts),
     ("but the write-ahead log has term", has_parts_of_two_times),
     ("cluster ID mismatch|belongs to another history|is of another cluster or history",
      has_other_lineage),
@@ -218,9 +220,20 @@ def lacks_majority(view, survey, stopped):
         2 * sum(other.machine.peer_url in listed for other in stopped) >= len(listed)
 
 
+def all_copies_are_damaged(fleet, survey):
+    """The others need a store to form a majority, and a damaged one is not sent."""
+    copies = [view for view in survey.views if has_data(view.machine)]
+    return 0 < 2 * len(copies) <= len(fleet.members()) and all(
+        "damage" in view.machine.suffered and "store_damaged" in str(view.status.get("errors"))
+        and "--skip-damaged" in view.machine.log() and can_be_rescued(view.machine)
+        for view in copies)
+
+
 def excused(fleet, survey):
     """Returns the members that a rule stops, and those that lack a majority without them."""
     idle = [view for view in survey.views if not view.serves]
+    if not survey.serving and all_copies_are_damaged(fleet, survey):
+        return idle
     stopped = [view for view in idle if has_true_reason(fleet, view)]
     # A change of members that costs the majority should have been refused by the strict check.
     if fleet.done[-1:] != ["change"] or "lax" in fleet.options:
