@@ -14,7 +14,7 @@
 #include "base/err.h"
 
 enum { KEPT_BYTES_MAX = 4 * BACKEND_PART_BYTES, NAME_BYTES_MAX = 160, KEY_FIELD_TAG = 0x0a };
-enum { RESERVED_BYTES_MAX = 2 * 1024 * 1024 }; /* on the word of a head; more grows by doubling */
+enum { RESERVED_BYTES_MAX = 2 * 1024 * 1024 }; /* for a body, before its records are verified */
 
 void row_reader_init(struct row_reader *r, const struct alloc *alloc)
 {

@@ -209,7 +209,7 @@ void grpc_call_finish_err(struct grpc_call *call, int rc);
 /* Unimplemented, "unknown service S" or "unknown method M for service S". */
 void grpc_call_finish_unknown(struct grpc_call *call, const struct grpc_head *head,
                               bool service_known);
-/* Says that the request has changed nothing, and that a repetition may get a better answer.
+/* Says that the request has changed nothing, so the client may repeat it here or elsewhere.
  * A source that fails with E_CORRUPT then resets the call with REFUSED_STREAM, which clients
  * retry. */
 void grpc_call_may_repeat(struct grpc_call *call);
