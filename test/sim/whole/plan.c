@@ -144,7 +144,7 @@ static void focus_on_damage(struct plan *p, struct world *w)
 static void focus_on_repeats(struct plan *p, struct world *w)
 {
     p->founders = world_chance(w, 80) ? 3 : 5;
-    p->swaps = world_chance(w, 70);
+    p->swaps = world_chance(w, 80);
     p->writers = 6;
     p->think_us = 100 * WORLD_MS;
     p->patience_us = 5 * WORLD_S;
@@ -163,10 +163,10 @@ void plan_draw(struct plan *p, struct world *w)
 {
     static const uint32_t sizes[] = {1, 1, 2, 3, 3, 3, 3, 3, 3, 4, 5, 5, 6, 7};
     static void (*const themes[])(struct plan *, struct world *) = {
-        focus_on_resets,    focus_on_leases, focus_on_leases,  focus_on_snapshots,
-        focus_on_snapshots, focus_on_birth,  focus_on_members, focus_on_reads,
-        lasting_plan,       lasting_plan,    lasting_plan,     lasting_plan,
-        rejoin_plan,        focus_on_damage, lasting_plan,     focus_on_repeats};
+        focus_on_resets,  focus_on_leases,  focus_on_leases, focus_on_snapshots, focus_on_snapshots,
+        focus_on_birth,   focus_on_members, focus_on_reads,  lasting_plan,       lasting_plan,
+        lasting_plan,     lasting_plan,     rejoin_plan,     focus_on_damage,    lasting_plan,
+        focus_on_repeats, focus_on_repeats};
     *p = (struct plan){.founders = sizes[world_below(w, sizeof sizes / sizeof *sizes)]};
     p->duration_us = world_chance(w, 2) ? world_between(w, 30 * WORLD_S, 120 * WORLD_S)
                                         : world_between(w, 5 * WORLD_S, 12 * WORLD_S);
