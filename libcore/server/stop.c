@@ -181,6 +181,9 @@ void server__removal_tick(struct server *s)
     if (server__rejoin_is_due(s)) begin_drain(s);
     int phase = atomic_load(&s->phase);
     if (!is_removed || phase > SERVER_SERVING) return;
+    if (s->control.removed_ns == 0 && phase == SERVER_SERVING && !atomic_load(&s->peers.refused))
+        LOG(s->log, LOG_WARN, "this member was removed; it runs until a voter confirms that",
+            LOGF_INT("max-election-timeouts", NODE_REMOVAL_ELECTIONS_MAX));
     if (s->control.removed_ns == 0) s->control.removed_ns = now_ns;
     if (phase == SERVER_STARTING) {
         struct errmsg em = {""};

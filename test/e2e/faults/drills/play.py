@@ -129,6 +129,10 @@ def backs_off(machine):
     return machine.child and '"reason":"backs_off"' in machine.log().rpartition("auto-rejoin: ")[2]
 
 
+def is_leaving(machine):
+    return machine.child and "it runs until a voter confirms" in machine.log()
+
+
 def await_end(fleet, lenient):
     """Returns the outcome as soon as it is good, and otherwise when it no longer changes."""
     clock = fleet.clock
@@ -142,7 +146,8 @@ def await_end(fleet, lenient):
             previous, since = state, clock.now
         steady = clock.now >= since + STEADY_S
         good = not outcome["violation"] and not outcome["open"]
-        if not good and clock.now < latest and any(map(backs_off, fleet.members())):
+        if not good and clock.now < latest and \
+                (any(map(backs_off, fleet.members())) or any(map(is_leaving, fleet.machines))):
             end, since = clock.now + 3 * fleet.patience_s, clock.now
         if good and (steady or len(outcome["right"]) == len(survey.views)) \
                 or clock.now >= min(end, since + fleet.patience_s):
