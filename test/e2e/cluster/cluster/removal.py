@@ -3,7 +3,7 @@ import glob
 import os
 import subprocess
 
-from cluster import Cluster, upstream
+from cluster import QUICK_ELECTIONS, Cluster, upstream
 from harness import BIN, DEADLINE_S, expect, expect_in, until
 from raw import varint
 
@@ -67,7 +67,24 @@ def the_member_runs_until_a_refusal(folder):
     follower.insist("put", "a", "2")
 
 
+def a_forced_member_at_a_learners_url_stops_the_others(folder):
+    cluster = Cluster(folder, LAX, *QUICK_ELECTIONS).start()
+    forced, *others = cluster.members
+    old_id = forced.hex_id
+    forced.stop()
+    others[0].insist("member", "remove", old_id)
+    others[0].insist("member", "add", forced.name, f"--peer-urls={forced.peer_url}", "--learner")
+    forced.flags += ("--force-new-cluster",)
+    forced.start()
+    for member in others:
+        expect_stop(member)
+        expect_in("it runs until a voter confirms", member.log())
+    forced.insist("put", "a", "1")
+
+
 def register(tap):
+    tap.long_case("removal: a forced member at a learner's URL stops the others",
+                  a_forced_member_at_a_learners_url_stops_the_others)
     tap.case("removal: a peer's refusal stops the member", a_refusal_stops_the_member)
     for variable in ("ETCD_PEER", "ETCD_36"):
         tap.long_case(f"removal: a refusal by {variable} stops the member",
