@@ -156,7 +156,11 @@ class Scenario:
     def fill_a_disk(self):
         member = self.cluster.leader()
         filler = fill_under(member, os.path.dirname(member.data))
-        self.wait(lambda: "disk_full" in reasons(member), f"{member} steps aside")
+        start = len(member.log())
+        # Slow writers let it get by on the space of its old WAL segments.
+        self.wait(lambda: "disk_full" in reasons(member)
+                  or member.log()[start:].count("created a new WAL segment") > 2,
+                  f"{member} steps aside, or reuses its space")
         self.writes_go_on()
         os.unlink(filler)  # the other program is done
 
