@@ -12,6 +12,7 @@ enum {
     PROBE_OVERLAPS_AFTER = 2,
     QUICK_WITHIN = 4,
     ISOLATED_AFTER = 8,
+    ELECTED_WITHIN = 10,
     DOUBTFUL_AFTER = 3,   /* of silence, a member no longer vouches for its leader */
     OTHERS_LED_AFTER = 2, /* the news of an election may come from a peer first */
     REPORT_COUNTS_FOR = 12,
@@ -174,10 +175,19 @@ void node_raft_compacted(struct node_raft *n, int64_t revision)
 
 /* --- the verdict ------------------------------------------------------------------------------ */
 
+/* An election can begin just before ISOLATED_AFTER. With pre-vote, its term shows a quorum. */
+static bool awaits_election(const struct node_raft *n)
+{
+    const struct node__isolation *i = &n->isolation;
+    if (i->now.isolated || !n->opts.pre_vote || i->term == 0) return false;
+    return i->lead == 0 && atomic_load(&n->opts.status->term) > i->term &&
+           !leader_is_silent(n, ELECTED_WITHIN);
+}
+
 /* Returns NULL if the member is not isolated. */
 static const char *cause(const struct node_raft *n)
 {
-    if (raft_is_sole_voter(n->core)) return NULL;
+    if (raft_is_sole_voter(n->core) || awaits_election(n)) return NULL;
     if (leader_is_silent(n, ISOLATED_AFTER)) return "it hears no leader";
     if (!n->isolation.late) return NULL;
     if (n->isolation.yielded) return "its links were too slow to lead";
