@@ -55,8 +55,11 @@ static void on_fault(int signum)
 static uint64_t run_seed(uint64_t seed, const struct args *a, struct totals *t)
 {
     struct runner_outcome o = {.corner = ""};
+    uint64_t counts[RUNNER_COUNTERS_MAX] = {0}; /* a history may depend on them */
     running_seed = seed;
-    a->sim->run(&(struct runner_seed){seed, a->trace, a->time_us}, t->counts, &o);
+    a->sim->run(&(struct runner_seed){seed, a->trace, a->time_us}, counts, &o);
+    for (size_t i = 0; i < a->sim->counter_count; i++)
+        t->counts[i] += counts[i];
     double end_s = (double)o.world.now_us / WORLD_S;
     t->steps += o.world.steps;
     t->virtual_us += o.world.now_us;

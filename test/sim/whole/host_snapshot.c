@@ -410,7 +410,8 @@ static int convert_at_start(void *arg, const char *from, const char *to, struct 
 {
     struct host *h = arg;
     /* Every other one stands for the bbolt file that an earlier release leaves. */
-    return h->sim->counts[COUNT_FINISHED_INSTALLS]++ % 2 == 0 ? 1 : convert(h, from, to, em);
+    const uint64_t turn = h->life + h->sim->counts[COUNT_FINISHED_INSTALLS]++;
+    return turn % 2 == 0 ? 1 : convert(h, from, to, em);
 }
 
 int host_finish_install(struct host *h, struct errmsg *em)
