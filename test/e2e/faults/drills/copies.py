@@ -45,6 +45,7 @@ class Ledger:
         self.last_stored = {}  # those of them that the last stock-taking found
         self.outcasts = set()  # the machines that a forced member has left behind
         self.since_force = set()  # the writes that they cannot have
+        self.refounded = set()  # the writes that a store without the origin has acknowledged
         self.origin_exists = True
 
     def attempt(self, key, machine):
@@ -57,6 +58,8 @@ class Ledger:
     def acknowledge(self, key, has_origin):
         if not has_origin and self.origin_exists:  # checks.py decides whether it may serve at all
             self.forfeited.add(key)
+        if not has_origin:
+            self.refounded.add(key)
         self.acknowledged.add(key)
 
     def owed(self):

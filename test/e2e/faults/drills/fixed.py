@@ -22,6 +22,7 @@ LONG = [
     "found a b c; restore a b c; damage a b c +overwritten",
     "found a b c +scrub; damage a b c +overwritten +same +live",
     "grow a b +careful; unmount a; mount a",
+    "found a +scrub; restore a; damage a +overwritten; add b",
 ]
 
 

@@ -46,7 +46,18 @@ def join(fleet, guide, machine, voter, limit_s):
     if "listed" in fleet.options:
         for peer in machine.peers:
             peer.peers = machine.peers
-    return voter or change(fleet, guide, machine, "promote", limit_s)
+    machine.unpromoted = not (voter or change(fleet, guide, machine, "promote", limit_s))
+    return not machine.unpromoted
+
+
+def promote_learners(survey):
+    """The operator tries again once the obstacle is gone, as after the compaction of damage."""
+    for view in survey.serving:
+        for row in view.listed.values():
+            if row.get("isLearner") and any(
+                    other.machine.unpromoted and [other.machine.peer_url] == row["peerURLs"]
+                    for other in survey.views):
+                view.machine.api().call("cluster/member/promote", ID=row["ID"])
 
 
 def set_up(fleet, step):

@@ -152,6 +152,7 @@ def await_end(fleet, lenient):
         if good and (steady or len(outcome["right"]) == len(survey.views)) \
                 or clock.now >= min(end, since + fleet.patience_s):
             return outcome | {"members": [str(view) for view in survey.views]}
+        membership.promote_learners(survey)
         clock.let_pass(1)
 
 

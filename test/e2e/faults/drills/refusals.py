@@ -229,11 +229,15 @@ def all_copies_are_damaged(fleet, survey):
         for view in copies)
 
 
+def promises_progress(machine):
+    return "it continues by itself" in machine.log().rpartition("auto-rejoin: ")[2]
+
+
 def excused(fleet, survey):
     """Returns the members that a rule stops, and those that lack a majority without them."""
     idle = [view for view in survey.views if not view.serves]
     if not survey.serving and all_copies_are_damaged(fleet, survey):
-        return idle
+        return [view for view in idle if not promises_progress(view.machine)]
     stopped = [view for view in idle if has_true_reason(fleet, view)]
     # A change of members that costs the majority should have been refused by the strict check.
     if fleet.done[-1:] != ["change"] or "lax" in fleet.options:

@@ -41,6 +41,7 @@ class Machine:
         self.log_starts = [0]  # of each run since the operator's last start
         self.crashes = []
         self.removed = False
+        self.unpromoted = False  # the operator has added it as a learner, and failed to promote it
         self.image = {}  # an earlier state of the volume
         self.displaced = None  # the process whose files were taken away while it ran
         self.robbed = None  # the same, unless it may not have opened them yet

@@ -3,7 +3,7 @@ import re
 from concurrent.futures import ThreadPoolExecutor
 
 from clients import ORIGIN, ROWS
-from copies import trees, usable
+from copies import trees, usable, visible
 
 ALERTS = re.compile(r"^etcd_server_(data_differs|other_history_peers) [1-9]", re.M)
 PROBLEM = re.compile(r'"level":"(?:warn|error|fatal|panic)".*?"msg":'
@@ -54,6 +54,10 @@ class Survey:
         for machine in filter(self.waits_apart, fleet.machines if with_idle else ()):
             served = set().union(*(view.data for view in self.serving))
             self.owed -= set().union(*map(usable, trees(machine))) - served - machine.restored_keys
+        if with_idle and self.serving and all(ORIGIN in view.data for view in self.serving):
+            # Old files have brought the first cluster back, after an empty one had taken its place.
+            for machine in set(fleet.machines) - {view.machine for view in self.serving}:
+                self.owed -= fleet.ledger.refounded & visible(machine)
 
     def waits_apart(self, machine):
         """It was restored, and is idle or removed. Another lineage cannot have its later writes."""
