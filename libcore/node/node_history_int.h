@@ -45,6 +45,7 @@ struct node__history {
     /* The last peer of another history that is not among the members. ID 0: none lately. */
     struct node_contact stranger;
     int64_t stranger_ns; /* when it was heard */
+    uint64_t held_back;  /* ticks for which it has waited for a founder with data to lead */
     struct node__founder founder;
 };
 

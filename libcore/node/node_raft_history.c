@@ -282,6 +282,17 @@ static void log_unrecorded(const struct node_raft *n)
                            "backup if no majority serves"));
 }
 
+static void log_held_back(struct node_raft *n, bool remind)
+{
+    struct node__history *h = &n->history;
+    h->held_back = n->lead_told == 0 && node__leaves_lead_to_data(n) ? h->held_back + 1 : 0;
+    const uint64_t patience = (uint64_t)FORGET_AFTER * n->opts.election_ticks;
+    if (h->held_back < patience || (h->held_back > patience && !remind)) return;
+    LOG(n->opts.log, LOG_WARN, "this member is empty, and leaves the election to a peer with data",
+        LOGF_STR("advice", "mount its volume if that is missing; otherwise run `etcd-ctl doctor` "
+                           "for the other members"));
+}
+
 static bool is_strange(const struct node_raft *n, const struct node_contact *unlisted)
 {
     return node_histories_differ(n->history.own, unlisted->history) || node__founder_is_empty(n) ||
@@ -469,6 +480,7 @@ void node__history_tick(struct node_raft *n)
     mark_foreign(n, remind);
     judge(n);
     if (remind && h->divergence == NODE_DIVERGED_HISTORY && h->own.origin == 0) log_unrecorded(n);
+    log_held_back(n, remind);
     const bool needs_one = h->own.origin == 0 && !is_whole(h->wanted.history);
     if (needs_one && !node__is_diverged(n) && node__is_current(n))
         h->wanted.history = history_of_cluster(n);

@@ -100,6 +100,8 @@ struct member_world {
     raft_id id;
     size_t first_count; /* the first members have the IDs 1 to this; 0: it is alone */
     bool joins;         /* it begins with an empty log */
+
+    const struct log *raft_log; /* for its messages; may be NULL */
     bool (*raft_hook)(struct member_world *w, struct node_raft_output *o);
     bool (*apply_hook)(struct member_world *w, struct node_apply_output *o);
     bool (*majority_has)(uint64_t value);
@@ -632,6 +634,7 @@ static inline int member_make_raft(struct member_world *w, struct node_disk_stat
                                       .seed = w->first_count == 0 ? 7 : w->id,
                                       .floor_by_size = w->floor_by_size,
                                       .appends_max = w->appends_max,
+                                      .log = w->raft_log,
                                       .ids = &w->ids,
                                       .status = &w->status,
                                       .alloc = &w->heap.alloc};

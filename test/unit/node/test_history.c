@@ -9,7 +9,14 @@ static struct trait {
     uint64_t skew; /* others see this added to its digests, and it sees it taken from theirs */
     bool saves_fail;
     struct node_marks disk;
+    struct log log;
+    unsigned held_back; /* how often it has logged that */
 } traits[CLUSTER_SIZE];
+
+static void count_held_back(void *arg, const struct log_event *event)
+{
+    ((struct trait *)arg)->held_back += strstr(event->msg, "leaves the election") != NULL;
+}
 
 static struct trait *trait(const struct peer *p)
 {
@@ -54,6 +61,8 @@ static void begin(const uint64_t origins[CLUSTER_SIZE])
     memset(traits, 0, sizeof traits);
     cluster_init();
     for (size_t i = 0; i < CLUSTER_SIZE; i++) {
+        traits[i].log = (struct log){.emit = count_held_back, .arg = &traits[i]};
+        peers[i].w.raft_log = &traits[i].log;
         assert_int_equal(member_up(&peers[i].w, &em), 0);
         node_raft_start_history(peers[i].w.raft,
                                 &(struct node_history_start){.origin = origins[i], .wall_ms = 1});
@@ -199,6 +208,8 @@ static void empty_founders_do_not_elect_each_other_beside_one_with_data(void **s
         pass(1);
         assert_null(leader());
     }
+    assert_int_equal(traits[0].held_back, 0);
+    assert_int_equal(traits[1].held_back, 1);
     pass(20 * E);
     assert_non_null(leader());
     cluster_end();
