@@ -54,6 +54,7 @@ struct control {
     bool published;      /* clients are served once the initial corruption check has passed, too */
     bool said_ready;     /* in the log output */
     uint64_t removed_ns; /* when it learnt of its removal; 0: it has not */
+    bool removal_logged; /* it has said why it still runs */
     int stop_signal;
     bool debugging;         /* SIGUSR1 has switched the log to level debug */
     uint64_t stop_start_ns; /* of the phase DRAINING or STOPPING */

@@ -181,20 +181,21 @@ void server__removal_tick(struct server *s)
     if (server__rejoin_is_due(s)) begin_drain(s);
     int phase = atomic_load(&s->phase);
     if (!is_removed || phase > SERVER_SERVING) return;
-    if (s->control.removed_ns == 0 && phase == SERVER_SERVING && !atomic_load(&s->peers.refused))
-        LOG(s->log, LOG_WARN, "this member was removed; it runs until a voter confirms that",
-            LOGF_INT("max-election-timeouts", NODE_REMOVAL_ELECTIONS_MAX));
     if (s->control.removed_ns == 0) s->control.removed_ns = now_ns;
+    const int64_t since_ns = (int64_t)(now_ns - s->control.removed_ns);
     if (phase == SERVER_STARTING) {
         struct errmsg em = {""};
         (void)server__removed_error(s, &em);
         server__fatal(s, &em);
-    } else if (node_removal_ends((int64_t)(now_ns - s->control.removed_ns),
-                                 atomic_load(&s->peers.refused),
+    } else if (node_removal_ends(since_ns, atomic_load(&s->peers.refused),
                                  (int64_t)s->config->election_timeout * 1000000)) {
         LOG(s->log, LOG_WARN, "server error", LOGF_STR("error", removed));
         LOG(s->log, LOG_WARN, advice, LOGF_STR("data-dir", s->config->data_dir));
         begin_drain(s);
+    } else if (since_ns >= NODE_REMOVAL_GRACE_NS && !s->control.removal_logged) {
+        s->control.removal_logged = true;
+        LOG(s->log, LOG_WARN, "this member was removed; it runs until a voter confirms that",
+            LOGF_INT("max-election-timeouts", NODE_REMOVAL_ELECTIONS_MAX));
     }
 }
 
