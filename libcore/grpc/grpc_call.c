@@ -2,8 +2,8 @@
  *
  * HEADERS are handed to nghttp2 with the first message, DATA is made when nghttp2 asks for it, trailers are
  * handed over with the last DATA frame, so a whole unary answer leaves in one write. A payload of copies is
- * written straight behind its frame head in the pull's buffer (NO_COPY); one with a source in it goes
- * through nghttp2's frame buffer, because a source may give less than was hoped for. */
+ * written straight behind its frame head in the pull's buffer (NO_COPY). One with a source in it is
+ * put there before nghttp2 makes the head, because a source may give less than was hoped for. */
 #include "grpc/grpc_conn_int.h"
 
 #include "base/assert.h"
@@ -409,7 +409,9 @@ ssize_t grpc__call_read(nghttp2_session *session, int32_t stream_id, uint8_t *ou
                         uint32_t *flags, nghttp2_data_source *source, void *arg)
 {
     struct grpc_call *call = source->ptr;
+    struct grpc_conn *c = call->conn;
     bool finished = call->stage == CALL_FINISHED;
+    c->payload_placed = false;
     if (grpc__queue_empty(&call->out)) {
         if (finished) return call_end_data(call, 0, flags);
         call->deferred = true;
@@ -421,14 +423,17 @@ ssize_t grpc__call_read(nghttp2_session *session, int32_t stream_id, uint8_t *ou
         if (finished && n == call->out.bytes) return call_end_data(call, (ssize_t)n, flags);
         return (ssize_t)n;
     }
+    if (c->out.cap - c->out.len < FRAME_HEAD_BYTES + cap) return NGHTTP2_ERR_PAUSE;
     if (!grpc__turn_take(call)) return NGHTTP2_ERR_DEFERRED;
-    int n = grpc__call_take(call, out, cap);
+    int n = grpc__call_take(call, c->out.to + c->out.len + FRAME_HEAD_BYTES, cap);
     if (n == E_AGAIN) {
         call->deferred = true;
         return NGHTTP2_ERR_DEFERRED;
     }
     if (n == E_CORRUPT && call->may_repeat) call_rst(call, NGHTTP2_REFUSED_STREAM);
     if (n < 0) return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
+    *flags |= NGHTTP2_DATA_FLAG_NO_COPY;
+    c->payload_placed = true;
     if (finished && grpc__queue_empty(&call->out)) return call_end_data(call, n, flags);
     return n;
 }

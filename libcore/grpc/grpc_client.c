@@ -4,7 +4,7 @@
 #include "base/assert.h"
 #include "grpc/grpc_options_int.h"
 
-enum { FRAME_HEAD_BYTES = 9, NAME_BYTES_MAX = 1024 };
+enum { NAME_BYTES_MAX = 1024 };
 
 #define SECOND_NS 1000000000ULL
 

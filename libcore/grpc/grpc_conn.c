@@ -11,7 +11,6 @@
 #include "grpc/grpc_options_int.h"
 
 enum {
-    FRAME_HEAD_BYTES = 9,
     GOAWAY_CODE_AT = FRAME_HEAD_BYTES + 4,
     MAX_FRAME_BYTES = 16384,
     HEADER_BYTES_DEFAULT = 128 * 1024
@@ -147,10 +146,11 @@ static int on_send_data(nghttp2_session *session, nghttp2_frame *frame, const ui
     if (c->out.cap - c->out.len < FRAME_HEAD_BYTES + len) return NGHTTP2_ERR_WOULDBLOCK;
     uint8_t *out = c->out.to + c->out.len;
     memcpy(out, head, FRAME_HEAD_BYTES);
-    int n = len == 0 ? 0 : grpc__call_take(source->ptr, out + FRAME_HEAD_BYTES, len);
-    if (n != (int)len) return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
+    if (len > 0 && !c->payload_placed &&
+        grpc__call_take(source->ptr, out + FRAME_HEAD_BYTES, len) != (int)len)
+        return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
     c->out.len += FRAME_HEAD_BYTES + len;
-    return 0;
+    return grpc__turn_due(c) ? NGHTTP2_ERR_PAUSE : 0;
 }
 
 /* ---- birth and death ----------------------------------------------------------------------------- */

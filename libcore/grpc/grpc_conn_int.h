@@ -112,6 +112,7 @@ struct grpc_conn {
     size_t waiting_count;
 
     struct grpc__out out;
+    bool payload_placed; /* of the DATA frame that nghttp2 is making, in `out` */
 
     /* liveness: grpc_live.c */
     uint64_t born_ns;

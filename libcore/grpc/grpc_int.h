@@ -16,6 +16,8 @@
 #include "base/errmsg.h"
 #include "grpc/grpc.h"
 
+enum { FRAME_HEAD_BYTES = 9 };
+
 /* Every message on the wire: a flag byte (1: compressed) and a big-endian length before it. */
 #define GRPC_PREFIX_BYTES 5
 /* A call's own part of the window at its start; HTTP/2's default, and upstream announces no other. */
