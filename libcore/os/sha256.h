@@ -1,4 +1,5 @@
-/* SHA-256 of a stream, by OpenSSL's EVP: it uses what the processor offers. For large data; small keys are hashed where they are. */
+/* SHA-256 of a stream, by OpenSSL: it uses what the processor offers. For large data; small keys
+ * are hashed where they are. */
 #ifndef OS_SHA256_H
 #define OS_SHA256_H
 

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include <cmocka.h>
+#include <openssl/evp.h>
 
 #include "os/sha256.h"
 
@@ -33,9 +34,16 @@ static void digests_are_those_of_the_standard_in_any_pieces(void **state)
     sha256_free(NULL);
 }
 
+static void a_missing_provider_does_not_matter(void **state)
+{
+    assert_int_equal(EVP_set_default_properties(NULL, "provider=missing"), 1);
+    digests_are_those_of_the_standard_in_any_pieces(state);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(digests_are_those_of_the_standard_in_any_pieces)};
+        cmocka_unit_test(digests_are_those_of_the_standard_in_any_pieces),
+        cmocka_unit_test(a_missing_provider_does_not_matter)};
     return cmocka_run_group_tests_name("os_sha256", tests, NULL, NULL);
 }
