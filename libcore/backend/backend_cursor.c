@@ -4,6 +4,8 @@
 #include "base/assert.h"
 #include "base/err.h"
 
+enum { PAGE_BYTES = 4096, LINE_BYTES = 64 };
+
 /* --- the source of records -------------------------------------------------------------------- */
 
 static void source_damaged(void *arg, const char *what)
@@ -15,6 +17,7 @@ static void source_damaged(void *arg, const char *what)
 static void meet_extent(struct backend_cursor *c, const void *key, const void *value)
 {
     struct extents *e = c->extents;
+    if ((uintptr_t)value / EXTENT_BYTES == e->current) return;
     if (e->end == 0) {
         const struct bytes map = backend__map_around(mdb_txn_env(c->read->txn), key);
         e->start = (uintptr_t)map.data;
@@ -44,16 +47,30 @@ static int move(struct backend_cursor *c, struct bytes key, MDB_cursor_op op, st
     return rc;
 }
 
+/* The record is verified next. If its row goes on, that is usually at the end of the following
+ * page, whose head LMDB reads first. */
+__attribute__((always_inline)) static inline void warm_row(const struct backend_cursor *c,
+                                                           struct record r)
+{
+    if (c->rows.reader.want == ROW_WANT_LENGTH) return;
+    if (r.bytes.len < (size_t)4 * LINE_BYTES || r.bytes.len > PAGE_BYTES) return;
+    const uintptr_t next = ((uintptr_t)r.bytes.data | (PAGE_BYTES - 1)) + 1;
+    __builtin_prefetch((const void *)next);
+    for (size_t at = 0; at < r.bytes.len; at += LINE_BYTES)
+        __builtin_prefetch(r.bytes.data + at);
+}
+
 static int source_seek(void *arg, struct bytes key, struct record *out)
 {
-    return move(arg, key, key.len == 0 ? MDB_FIRST : MDB_SET_RANGE, out);
+    int rc = move(arg, key, key.len == 0 ? MDB_FIRST : MDB_SET_RANGE, out);
+    if (rc == 0) warm_row(arg, *out);
+    return rc;
 }
 
 /* LMDB fills a leaf from its end, which defeats the processor's own prefetching. So each record
  * of a scan fetches its place in the following page, which is usually the next leaf. */
 __attribute__((always_inline)) static inline void warm_next_leaf(struct record r)
 {
-    enum { PAGE_BYTES = 4096, LINE_BYTES = 64 };
     if (r.bytes.len > PAGE_BYTES) return;
     for (size_t at = 0; at < r.bytes.len + LINE_BYTES; at += LINE_BYTES)
         __builtin_prefetch((const void *)((uintptr_t)r.bytes.data - LINE_BYTES + PAGE_BYTES + at));
@@ -64,6 +81,7 @@ static int source_next(void *arg, struct record *out)
     int rc = move(arg, BYTES_EMPTY, MDB_NEXT, out);
     const struct backend_cursor *c = arg;
     if (rc == 0 && c->rows.at != AT_START) warm_next_leaf(*out);
+    if (rc == 0 && c->rows.at == AT_START) warm_row(c, *out);
     return rc;
 }
 

@@ -285,22 +285,29 @@ static int begin_row(struct row_reader *r, struct record rec, const struct verif
     return add_body(r, r->first_body, out, em);
 }
 
-static int unchecked(struct record rec, struct row *out)
+/* Assigns each field: gcc clears and copies a whole struct, at a tenth of a short row's cost. */
+static int give_record(struct row *out, struct bytes key, struct bytes value)
 {
-    *out = (struct row){rec.key, backend_brief_of(rec.bytes), 0};
+    out->key = key;
+    out->value.bytes = value;
+    out->value.whole_bytes = value.len;
+    out->value.whole_crc = out->sum = 0;
+    out->value.in_place = true;
     return 1;
 }
 
 int row_read(struct row_reader *r, struct record rec, struct row *out, struct errmsg *em)
 {
     ASSERT(r->format == 1 || r->format == 2);
-    if (r->format == 1) return unchecked(rec, out);
+    if (r->format == 1) return give_record(out, rec.key, rec.bytes);
     if (r->open) return add_piece(r, rec, out, em);
     /* Only the first byte is touched: the rest of the record is seldom in the processor's cache. */
     if (r->want == ROW_WANT_LENGTH && rec.bytes.len > ROW_TRAILER_BYTES &&
         rec.bytes.len <= ROW_PAGE_ROOM && row_is_revision(r->table, rec.key) &&
         rec.bytes.data[0] == KEY_FIELD_TAG) {
-        *out = (struct row){rec.key, {.whole_bytes = rec.bytes.len - ROW_TRAILER_BYTES}, 0};
+        (void)give_record(out, rec.key, BYTES_EMPTY);
+        out->value.whole_bytes = rec.bytes.len - ROW_TRAILER_BYTES;
+        out->value.in_place = false;
         return 1;
     }
     struct verified v = {.kind = 0};
@@ -308,7 +315,8 @@ int row_read(struct row_reader *r, struct record rec, struct row *out, struct er
                                                       : verify(r->table, rec, 0, &v);
     if (why != NULL) return row_damaged(r->table, rec, why, em);
     if (v.kind != ROW_WHOLE) return begin_row(r, rec, &v, out, em);
-    *out = (struct row){rec.key, backend_brief_of(v.payload), v.checksum};
+    (void)give_record(out, rec.key, v.payload);
+    out->sum = v.checksum;
     out->value.whole_crc = v.payload_crc;
     return 1;
 }

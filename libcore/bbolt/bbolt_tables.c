@@ -23,7 +23,7 @@ static int tables_rewind(void *arg, size_t bucket, struct errmsg *em)
     return 0;
 }
 
-static int read_row(struct bbolt_tables *t, struct bytes *key, struct bytes *value)
+static inline int read_row(struct bbolt_tables *t, struct bytes *key, struct bytes *value)
 {
     int rc = t->begun ? t->backend->next(t->cursor, key, value)
                       : t->backend->seek(t->cursor, BYTES_EMPTY, key, value);

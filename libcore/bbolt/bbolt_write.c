@@ -153,7 +153,7 @@ static uint64_t element_bytes(const struct element *e)
     return BBOLT_ELEMENT_BYTES + (uint64_t)e->key.len + e->value.len;
 }
 
-static bool fits(const struct bbolt_writer *w, unsigned depth, const struct element *e)
+static inline bool fits(const struct bbolt_writer *w, unsigned depth, const struct element *e)
 {
     const struct level *l = &w->level[depth];
     if (l->count < (depth == 0 ? 1u : 2u)) return true;
@@ -183,12 +183,14 @@ static int put_element(struct level *l, unsigned depth, const struct element *e)
         endian_store_le64(raw + 8, e->child);
     }
     l->elements.len += BBOLT_ELEMENT_BYTES;
-    (void)buf_put_bytes(&l->data, e->key);
-    (void)buf_put_bytes(&l->data, e->value);
+    uint8_t *to = l->data.data + l->data.len;
+    if (e->key.len > 0) memcpy(to, e->key.data, e->key.len);
+    if (e->value.len > 0) memcpy(to + e->key.len, e->value.data, e->value.len);
+    l->data.len += e->key.len + e->value.len;
     return 0;
 }
 
-static int add(struct bbolt_writer *w, unsigned depth, const struct element *e)
+static inline int add(struct bbolt_writer *w, unsigned depth, const struct element *e)
 {
     struct level *l = &w->level[depth];
     if (w->emitting) {
@@ -211,7 +213,6 @@ static struct element leads_to(const struct level *l, uint64_t number)
  * from the top down each one's element goes into the page that was just made empty above it. */
 static int feed(struct bbolt_writer *w, unsigned depth, const struct element *e)
 {
-    if (fits(w, depth, e)) return add(w, depth, e);
     uint64_t number[BBOLT_DEPTH_MAX] UNZEROED;
     struct element up = *e;
     unsigned top = depth;
@@ -303,7 +304,7 @@ static int take_row(struct bbolt_writer *w, struct errmsg *em)
     if (rc < 0) return rc;
     w->rows++;
     w->row_bytes += element_bytes(&e);
-    return feed(w, 0, &e);
+    return fits(w, 0, &e) ? add(w, 0, &e) : feed(w, 0, &e);
 }
 
 static bool small(const struct bbolt_writer *w)
