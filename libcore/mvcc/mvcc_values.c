@@ -8,6 +8,7 @@
 #include "mvcc/mvcc_int.h"
 
 enum {
+    ORDERED_ROWS_MAX = 16384,      /* order_as_stored() must fit into one step */
     HEADS_BYTES = 2 * 1024 * 1024, /* shared by the rows of a round */
     HEAD_BYTES_MIN = 16,
     HEAD_BYTES_MAX = 4096,
@@ -56,8 +57,9 @@ struct mvcc_values *mvcc__values_new(struct mvcc_view *v, const struct mvcc_row 
     buf_init(&s->pivot, a, INT32_MAX);
     prng_init(&s->prng, (uint64_t)v->current);
     s->notes = alloc_new(a, count * sizeof *s->notes);
-    s->stored = alloc_new(a, count * sizeof *s->stored);
-    if (s->notes == NULL || s->stored == NULL) {
+    const bool orders = count <= ORDERED_ROWS_MAX;
+    if (orders) s->stored = alloc_new(a, count * sizeof *s->stored);
+    if (s->notes == NULL || (orders && s->stored == NULL)) {
         mvcc__values_free(s);
         return NULL;
     }
