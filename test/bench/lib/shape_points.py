@@ -28,7 +28,7 @@ TABLE = {
         list-max-create, stream, sort-value, sort-value-limit, sort-mod, txn-list, txn-put-list,
         hash, hash-kv, backup, defragment, member-promote, watch-resume, watch-resume-prev,
         watch-quiet, watch-history, watch-history-prev, watch-history-deletions,
-        watch-shared-prev 10x1, watch-reconnect""",
+        watch-shared-prev 10x1, watch-reconnect, watch-deletion-unread""",
     "4.5kB base64": "put 10x10, list, stream 10x1, watch-history",
     "4.5kB json aged": """list, put 10x10, start uncached, backup uncached, get 10x10 uncached,
         list uncached, list-beside-gets uncached, hash-kv uncached""",

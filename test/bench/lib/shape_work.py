@@ -261,6 +261,18 @@ def watch_deletion(site, shape, *fields):
         site.finish(client)
 
 
+@operation("watch-deletion-unread", writes=True)
+def watch_deletion_unread(site, shape):
+    """Clients with `prev_kv` resume at a deletion of all keys, one after another, and stall."""
+    request = message((1, message(*ALL, (3, site.revision() + 1), WATCH_PREV_KV)))
+    site.arrange("KV/DeleteRange", [message(*ALL)])
+    with site.measured():
+        for _ in range(5):
+            site.begin("Watch/Watch", [request], conns=1, inflight=1, streams=True,
+                       stalled=True).ready()
+            site.settle()
+
+
 @operation({"watch-shared": (), "watch-shared-prev": (WATCH_PREV_KV,)}, writes=True)
 def watch_shared(site, shape, *fields):
     """All watchers get all events."""
