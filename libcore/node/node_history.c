@@ -118,7 +118,8 @@ static const struct node_history_text TEXTS[NODE_HISTORY_CASES] = {
                             "replace the members that have the unwanted data, or restore all "
                             "members from one backup"},
     [NODE_OWN_IS_EMPTY] = {"this member was started on an empty directory, and a peer has the data",
-                           "keep the peer's data directory; " BRING_BACK},
+                           "keep the peer's data directory; if this member has never run, start "
+                           "another one of its --initial-cluster; if it has, " BRING_BACK},
     [NODE_OTHER_IS_EMPTY] = {"a peer was started on an empty directory, and this member has the "
                              "data",
                              "keep this member's data directory; " BRING_BACK},

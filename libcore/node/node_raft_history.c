@@ -211,13 +211,28 @@ static bool history_is_empty(const struct node_raft *n)
     return is_empty(own_holding(n)) && !voter_has_data(n, false);
 }
 
+static bool is_within(const struct node_raft *n, int64_t then_ns, int64_t timeouts)
+{
+    return then_ns != 0 && n->now_ns - then_ns <= timeouts * node__raft_election_ns(n);
+}
+
 /* Such founders could elect each other, and take writes before their new history is compared. */
 bool node__leaves_lead_to_data(const struct node_raft *n)
 {
     struct raft_status st;
     if (!awaits_first_request(&n->history) || own_holding(n).written) return false;
     raft_status(n->core, &st);
-    return raft_term_of(n->core, st.last) == 1 && voter_has_data(n, false);
+    return raft_term_of(n->core, st.last) == 1 &&
+           is_within(n, n->history.data_ns, FORGET_DATA_AFTER);
+}
+
+/* Other programs report no data. Beside an added member, a founder's log shows that it has run. */
+void node__history_hear(struct node_raft *n, const struct raft_message *m)
+{
+    struct node__history *h = &n->history;
+    if ((m->type != RAFT_MSG_VOTE && m->type != RAFT_MSG_PRE_VOTE) || m->log_term <= 1) return;
+    if (!h->stranger.holding.written && h->campaign_ns == 0) return;
+    if (node__is_voter(n, m->from)) h->data_ns = h->campaign_ns = n->now_ns;
 }
 
 /* Until the first members are applied, the other founders are unlisted too. */
@@ -241,7 +256,8 @@ static bool founds_beside(const struct node_raft *n, const struct node_contact *
     if (!unlisted->holding.written || !awaits_first_request(&n->history)) return false;
     raft_status(n->core, &st);
     if (is_being_added(n, &st, unlisted->id) || node__is_voter(n, unlisted->id)) return false;
-    return st.lead == 0 && !own_holding(n).written && !voter_has_data(n, false);
+    return st.lead == 0 && !own_holding(n).written && !voter_has_data(n, false) &&
+           !is_within(n, n->history.campaign_ns, FORGET_AFTER);
 }
 
 static enum node_history_case case_with(const struct node_raft *n, const struct node_contact *other)
@@ -289,14 +305,21 @@ static void log_held_back(struct node_raft *n, bool remind)
     const uint64_t patience = (uint64_t)FORGET_AFTER * n->opts.election_ticks;
     if (h->held_back < patience || (h->held_back > patience && !remind)) return;
     LOG(n->opts.log, LOG_WARN, "this member is empty, and leaves the election to a peer with data",
-        LOGF_STR("advice", "mount its volume if that is missing; otherwise run `etcd-ctl doctor` "
-                           "for the other members"));
+        LOGF_STR("advice", "mount its volume if that is missing; otherwise start the other "
+                           "members, and run `etcd-ctl doctor` for them"));
 }
 
 static bool is_strange(const struct node_raft *n, const struct node_contact *unlisted)
 {
     return node_histories_differ(n->history.own, unlisted->history) || node__founder_is_empty(n) ||
            founds_beside(n, unlisted);
+}
+
+static void note_data(struct node__history *h, const struct node__reporter *r)
+{
+    const struct node__witness *w = &r->witness;
+    if (r->voter && !w->foreign && w->holding.written && w->heard_ns > h->data_ns)
+        h->data_ns = w->heard_ns;
 }
 
 /* The peer with the highest revision stands for the other side. */
@@ -313,6 +336,7 @@ static void mark_foreign(struct node_raft *n, bool remind)
     for (struct node__reporter *r = c->others; r < c->others + c->other_count; r++) {
         struct node__witness *w = &r->witness;
         w->foreign = w->heard_ns != 0 && node_histories_differ(h->own, w->history);
+        note_data(h, r);
         if (!w->foreign) continue;
         r->heard.from = 0;
         h->foreign_count++;

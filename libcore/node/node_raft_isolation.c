@@ -207,8 +207,8 @@ static void set_isolated(struct node_raft *n, const char *why)
         return;
     }
     LOG(n->opts.log, LOG_WARN, "this member is isolated", LOGF_STR("cause", why),
-        LOGF_STR("advice", "check that the other members run, and the links to them for loss, "
-                           "bandwidth and MTU"));
+        LOGF_STR("advice", "unless `etcd-ctl doctor` names another cause, check that the other "
+                           "members run, and the links to them for loss, bandwidth and MTU"));
 }
 
 static void judge(struct node_raft *n)

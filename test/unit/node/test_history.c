@@ -210,6 +210,8 @@ static void empty_founders_do_not_elect_each_other_beside_one_with_data(void **s
     }
     assert_int_equal(traits[0].held_back, 0);
     assert_int_equal(traits[1].held_back, 1);
+    pass(55 * E); /* it may be restarting */
+    assert_null(leader());
     pass(20 * E);
     assert_non_null(leader());
     cluster_end();
@@ -247,6 +249,28 @@ static void a_late_founder_follows_the_leader_in_spite_of_an_added_member(void *
     assert_int_equal(node_divergence(&late->w.status), NODE_NOT_DIVERGED);
     assert_int_equal(atomic_load(&late->w.status.history.foreign_peers), 0);
     assert_int_equal(id_of(late), id_of(leader()));
+    cluster_end();
+}
+
+static void a_late_founder_votes_for_one_that_reports_nothing(void **state)
+{
+    struct peer *late = &peers[2];
+    const struct node_contact added = {.id = 9, .holding = {7, 3, true}};
+    begin((const uint64_t[]){5, 5, 5});
+    traits[0].mute = traits[1].mute = late->cut = true;
+    pass(6 * E);
+    struct peer *first = elect();
+    put_many(first, 1);
+    first->cut = true;
+    node_raft_contact(late->w.raft, &added);
+    assert_int_equal(node_divergence(&late->w.status), NODE_DIVERGED_EMPTY);
+    late->cut = false;
+    for (int i = 0; i < 10 * E; i++) {
+        node_raft_contact(late->w.raft, &added);
+        pass(1);
+    }
+    assert_int_equal(node_divergence(&late->w.status), NODE_NOT_DIVERGED);
+    assert_ptr_equal(leader(), &peers[first == peers]);
     cluster_end();
 }
 
@@ -367,6 +391,7 @@ int main(void)
         cmocka_unit_test(empty_founders_do_not_elect_each_other_beside_one_with_data),
         cmocka_unit_test(empty_founders_stop_while_an_added_member_has_data),
         cmocka_unit_test(a_late_founder_follows_the_leader_in_spite_of_an_added_member),
+        cmocka_unit_test(a_late_founder_votes_for_one_that_reports_nothing),
         cmocka_unit_test(an_empty_majority_stops_while_a_voter_has_data),
         cmocka_unit_test(an_entry_that_cannot_commit_keeps_no_empty_member_serving),
         cmocka_unit_test(a_verdict_is_confirmed_twice_also_against_the_leader),
