@@ -108,13 +108,18 @@ static void on_refused(void *arg, raft_id id)
     post_event(arg, (struct peer_event){.id = id}, step_gone);
 }
 
+/* A forced start dials the old members until it has applied their removal. If their refusals
+ * counted, each side could stop the other. */
 static void on_removed(void *arg, raft_id id)
 {
     struct server *s = arg;
+    const bool starts = atomic_load(&s->phase) == SERVER_STARTING;
     struct membership *members = s->face.member.members(s);
-    if (node_removal_is_safe_with(members, id)) atomic_store(&s->peers.refused, true);
+    if (!s->rejoin.forces || !(starts || membership_is_removed(members, id))) {
+        if (node_removal_is_safe_with(members, id)) atomic_store(&s->peers.refused, true);
+        atomic_store(&s->peers.removed, true);
+    }
     membership_unref(members);
-    atomic_store(&s->peers.removed, true);
 }
 
 static void step_contact(struct server *s, struct call_item *call)

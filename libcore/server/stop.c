@@ -194,7 +194,8 @@ void server__removal_tick(struct server *s)
         begin_drain(s);
     } else if (since_ns >= NODE_REMOVAL_GRACE_NS && !s->control.removal_logged) {
         s->control.removal_logged = true;
-        LOG(s->log, LOG_WARN, "this member was removed; it runs until a voter confirms that",
+        LOG(s->log, LOG_WARN,
+            "this member was removed; it runs until a voter confirms that, or time is up",
             LOGF_INT("max-election-timeouts", NODE_REMOVAL_ELECTIONS_MAX));
     }
 }

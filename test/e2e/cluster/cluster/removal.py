@@ -79,6 +79,7 @@ def a_forced_member_at_a_learners_url_stops_the_others(folder):
     for member in others:
         expect_stop(member)
         expect_in("it runs until a voter confirms", member.log())
+    expect(REMOVED in forced.log(), False, "the others have stopped the forced member")
     forced.insist("put", "a", "1")
 
 
