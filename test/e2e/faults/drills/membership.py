@@ -51,8 +51,9 @@ def join(fleet, guide, machine, voter, limit_s):
 
 
 def promote_learners(survey):
-    """The operator tries again once the obstacle is gone, as after the compaction of damage."""
+    """The operator tries again once the obstacle is gone, which a compaction does for damage."""
     for view in survey.serving:
+        view.machine.unpromoted = False
         for row in view.listed.values():
             if row.get("isLearner") and any(
                     other.machine.unpromoted and [other.machine.peer_url] == row["peerURLs"]

@@ -149,10 +149,12 @@ def await_end(fleet, lenient):
         if not good and clock.now < latest and \
                 (any(map(backs_off, fleet.members())) or any(map(is_leaving, fleet.machines))):
             end, since = clock.now + 3 * fleet.patience_s, clock.now
-        if good and (steady or len(outcome["right"]) == len(survey.views)) \
+        final = outcome["violation"] and outcome["violation"][0] == "wrong"
+        if final or good and (steady or len(outcome["right"]) == len(survey.views)) \
                 or clock.now >= min(end, since + fleet.patience_s):
             return outcome | {"members": [str(view) for view in survey.views]}
-        membership.promote_learners(survey)
+        if "damage" in fleet.done:
+            membership.promote_learners(survey)
         clock.let_pass(1)
 
 

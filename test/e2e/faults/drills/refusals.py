@@ -62,6 +62,11 @@ def has_other_data(fleet, _machine):
     return fleet.unchecked_rows or anywhere(fleet, FORGETTING | {"force"})
 
 
+def has_unchecked_damage(fleet, machine):
+    """InitialCorruptCheck is meant to stop it. Where upstream's misses it, the value is wrong."""
+    return fleet.unchecked_rows and "damage" in machine.suffered
+
+
 def lacks_donor(fleet, machine):
     unfit = [m for m in fleet.machines if m is machine or m.is_foreign_to(machine)
              or "store_damaged" in str(m.api(1).call("maintenance/status"))]
@@ -139,6 +144,7 @@ RULES = [
      has_other_lineage),
     ("it had another history than its peers", had_other_lineage),
     ("this member's data differs from that of a majority", has_other_data),
+    ("found data inconsistency with peers", has_unchecked_damage),
     ("no member can send a store for the repair", reads_intact_keys),
     ("no member can send a store for the repair", has_lost_store),
 ]
@@ -237,7 +243,8 @@ def excused(fleet, survey):
     """Returns the members that a rule stops, and those that lack a majority without them."""
     idle = [view for view in survey.views if not view.serves]
     if not survey.serving and all_copies_are_damaged(fleet, survey):
-        return [view for view in idle if not promises_progress(view.machine)]
+        return [view for view in idle if not promises_progress(view.machine)
+                and (view.machine.child or has_true_reason(fleet, view))]
     stopped = [view for view in idle if has_true_reason(fleet, view)]
     # A change of members that costs the majority should have been refused by the strict check.
     if fleet.done[-1:] != ["change"] or "lax" in fleet.options:
