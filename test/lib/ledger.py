@@ -22,9 +22,9 @@ def file_hash(path):
 
 
 @functools.cache
-def sources():
+def sources(top="."):
     found = []
-    for base, folders, names in os.walk("."):
+    for base, folders, names in os.walk(top):
         folders[:] = [name for name in folders if not NOT_SOURCE.fullmatch(name)]
         found += (os.path.relpath(f"{base}/{name}") for name in names)
     return sorted(filter(os.path.isfile, found))
@@ -33,8 +33,7 @@ def sources():
 def named_files(value):
     """The files that a setting names, itself or as the content of a directory."""
     for word in filter(os.path.isabs, value.split()):
-        inside = sorted(os.listdir(word)) if os.path.isdir(word) else []
-        yield from filter(os.path.isfile, [word, *(f"{word}/{name}" for name in inside)])
+        yield from [word] if os.path.isfile(word) else sources(word)
 
 
 def fingerprint(commands, settings):

@@ -36,6 +36,8 @@ def a_part_runs_again_only_if_what_it_tests_has_changed(folder):
     for content, parts in (("one", "ab"), ("one", ""), ("two", "ab")):
         peer = write(f"{folder}/build/etcd", content)
         expect("".join(run(folder, ETCD_PEER=peer)[0]), parts)
+        write(f"{folder}/build/checkout/tests/t", content)
+        expect("".join(run(folder, UPSTREAM_SOURCE=f"{folder}/build/checkout")[0]), parts)
 
 
 def a_failed_part_keeps_its_seed(folder):
