@@ -136,7 +136,8 @@ HARDEN += $(or $(call if_supported,-U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=3),-U_FOR
     $(call if_supported,-fstack-clash-protection) \
     $(or $(call if_supported,-fcf-protection=full),$(call if_supported,-mbranch-protection=standard)) \
     $(or $(call if_supported,-ftrivial-auto-var-init=zero),$(call if_supported,-ftrivial-auto-var-init=zero $(CLANG_ZERO)))
-OPT := -O2 -g
+# The programs are linked without the functions that only tests call.
+OPT := -O2 -g -ffunction-sections
 else
 # This compiles twice as fast as -O1 -g, and reports still have line numbers. For gdb, add CFLAGS=-g.
 OPT := -Og -g1 -fno-omit-frame-pointer
@@ -213,11 +214,12 @@ $(B)/libcore.a: $(LIB_C:%.c=$(B)/%.o) $(GEN_O)
 	@rm -f $@; $(CROSS)ar rcs $@ $^
 
 # A crash report has the build ID, and needs the unwinder, which is not worth loading a library for.
-PROGRAM_LDFLAGS := -Wl,--build-id=sha1 $(if $(SANITIZE),,-static-libgcc)
+PROGRAM_LDFLAGS := -Wl,--build-id=sha1 $(if $(SANITIZE),,-static-libgcc) \
+    $(if $(SANITIZE)$(COVERAGE),,-Xlinker --gc-sections)
 program_objs = $(patsubst %.c,$(B)/%.o,$(wildcard cmd/$(1)/*.c) cmd/version.c)
 
 # The static programs have the same objects, with cmd/static.c and without the loading of libssl.
-STATIC_LDFLAGS = $(filter-out -pie,$(LDFLAGS_ALL)) -static-pie -fuse-ld=bfd -Wl,--gc-sections \
+STATIC_LDFLAGS = $(filter-out -pie,$(LDFLAGS_ALL)) -static-pie -fuse-ld=bfd \
     $(if $(CROSS_ROOT),$(addsuffix $(CROSS_ROOT)/usr/lib/$(CROSS:-=),-L -B))
 STATIC_LIBS = $(patsubst -luv,$(if $(wildcard /usr/lib/*/libuv_a.a),-luv_a,-luv),\
     $(sort $(filter -l%,$(PKG_LIBS) $(shell $(PKG_CONFIG) --static --libs libcrypto))))
