@@ -8,7 +8,7 @@
 #include "mvcc/mvcc_int.h"
 
 enum {
-    ORDERED_ROWS_MAX = 16384,      /* order_as_stored() must fit into one step */
+    ORDERED_ROWS_MAX = 16384,      /* are put into the order of the store in one step */
     HEADS_BYTES = 2 * 1024 * 1024, /* shared by the rows of a round */
     HEAD_BYTES_MIN = 16,
     HEAD_BYTES_MAX = 4096,
@@ -57,9 +57,8 @@ struct mvcc_values *mvcc__values_new(struct mvcc_view *v, const struct mvcc_row 
     buf_init(&s->pivot, a, INT32_MAX);
     prng_init(&s->prng, (uint64_t)v->current);
     s->notes = alloc_new(a, count * sizeof *s->notes);
-    const bool orders = count <= ORDERED_ROWS_MAX;
-    if (orders) s->stored = alloc_new(a, count * sizeof *s->stored);
-    if (s->notes == NULL || (orders && s->stored == NULL)) {
+    s->stored = alloc_new(a, count * sizeof *s->stored);
+    if (s->notes == NULL || s->stored == NULL) {
         mvcc__values_free(s);
         return NULL;
     }
@@ -103,32 +102,34 @@ int mvcc__values_cmp(const struct mvcc_values *s, size_t x, size_t y)
 
 /* --- reading: these return the bytes that they have read, or an error ------------------------- */
 
-/* Neighbours in the store share their pages. This is a counting sort by the leading bits of the
- * revisions, which counts in the `head` of the notes, since no row has one yet. */
+/* Neighbours in the store share their pages. This is a counting sort of the next rows by the
+ * leading bits of their revisions. It counts in the `head` of their notes, which is not set yet. */
 static void order_as_stored(struct mvcc_values *s)
 {
+    const struct mvcc_row *rows = s->rows + s->at;
+    struct note *notes = s->notes + s->at;
+    const size_t count = s->count - s->at < ORDERED_ROWS_MAX ? s->count - s->at : ORDERED_ROWS_MAX;
     int64_t low = INT64_MAX;
     int64_t high = 0;
-    for (size_t i = 0; i < s->count; i++) {
-        if (s->rows[i].mod < low) low = s->rows[i].mod;
-        if (s->rows[i].mod > high) high = s->rows[i].mod;
-        s->notes[i].head = 0;
+    for (size_t i = 0; i < count; i++) {
+        if (rows[i].mod < low) low = rows[i].mod;
+        if (rows[i].mod > high) high = rows[i].mod;
+        notes[i].head = 0;
     }
     unsigned shift = 0;
-    while ((uint64_t)(high - low) >> shift >= s->count)
+    while ((uint64_t)(high - low) >> shift >= count)
         shift++;
-    for (size_t i = 0; i < s->count; i++)
-        s->notes[(s->rows[i].mod - low) >> shift].head++;
-    for (size_t i = 1; i < s->count; i++)
-        s->notes[i].head += s->notes[i - 1].head;
-    for (size_t i = s->count; i-- > 0;)
-        s->stored[--s->notes[(s->rows[i].mod - low) >> shift].head] = (uint32_t)i;
+    for (size_t i = 0; i < count; i++)
+        notes[(rows[i].mod - low) >> shift].head++;
+    for (size_t i = 1; i < count; i++)
+        notes[i].head += notes[i - 1].head;
+    for (size_t i = count; i-- > 0;)
+        s->stored[s->at + --notes[(rows[i].mod - low) >> shift].head] = (uint32_t)(s->at + i);
 }
 
 static int begin_round(struct mvcc_values *s)
 {
     ASSERT(s->open > 1);
-    if (s->stored != NULL) order_as_stored(s);
     const size_t most = s->head_bytes == 0 ? FIRST_HEAD_BYTES_MAX : HEAD_BYTES_MAX;
     s->head_bytes = HEADS_BYTES / s->open;
     if (s->head_bytes < HEAD_BYTES_MIN) s->head_bytes = HEAD_BYTES_MIN;
@@ -175,8 +176,9 @@ static void take_note(struct mvcc_values *s, const struct mvcc_value *v, struct 
 
 static int read_next(struct mvcc_values *s, const uint32_t *perm, struct errmsg *em)
 {
+    if (s->stored != NULL && s->at % ORDERED_ROWS_MAX == 0) order_as_stored(s);
     const size_t at = s->stored != NULL ? s->stored[s->at] : s->at;
-    if (s->stored != NULL && s->at + 1 < s->count)
+    if (s->stored != NULL && s->at + 1 < s->count && (s->at + 1) % ORDERED_ROWS_MAX != 0)
         __builtin_prefetch(&s->rows[s->stored[s->at + 1]].mod);
     struct note note = {.group = (uint32_t)s->first};
     struct mvcc_value value = {.like = buf_bytes(&s->pivot), .beyond = s->head_bytes + 1};

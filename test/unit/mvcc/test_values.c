@@ -4,7 +4,7 @@
 #include "base/endian.h"
 #include "base/prng.h"
 
-enum { ROWS = 300, VALUE_BYTES_MAX = 30000 };
+enum { ROWS = 300, NEAR_REVISIONS = 64, VALUE_BYTES_MAX = 30000 };
 
 enum family {
     SHORT, /* many are equal, empty, or the beginning of another */
@@ -22,7 +22,7 @@ static uint64_t last_read;
 static int get(struct backend_read *r, enum table t, struct bytes key, struct bytes *value)
 {
     reads++;
-    steps_back += endian_load_be64(key.data) < last_read;
+    steps_back += endian_load_be64(key.data) + NEAR_REVISIONS < last_read;
     last_read = endian_load_be64(key.data);
     return real.get(r, t, key, value);
 }
@@ -97,17 +97,18 @@ static void several_long_beginnings_take_few_rounds(void **state)
 
 static void values_are_read_in_the_order_of_the_store(void **state)
 {
+    enum { MANY = 17000 }; /* more than one step orders */
     struct kit k;
     struct mvcc_view v;
     struct mvcc_range r;
     kit_init(&k);
     real = k.backend.face;
     k.backend.face.get = get;
-    for (size_t i = 0; i < ROWS; i++) {
+    for (size_t i = 0; i < MANY; i++) {
         char key[16];
-        (void)snprintf(key, sizeof key, "%04zu", i * 77 % ROWS);
-        (void)snprintf(values[i], sizeof *values, "%04zu", ROWS - i);
-        (void)kit_put(&k, key, values[i]);
+        (void)snprintf(key, sizeof key, "%05zu", i * 77 % MANY);
+        (void)snprintf(values[0], sizeof *values, "%05zu", MANY - i);
+        (void)kit_put(&k, key, values[0]);
     }
     kit_commit(&k);
     assert_int_equal(mvcc_view_open(k.m, 0, &v), 0);
@@ -115,9 +116,9 @@ static void values_are_read_in_the_order_of_the_store(void **state)
     steps_back = last_read = 0;
     mvcc_range_init(&r, &v, &o);
     while (mvcc_range_step(&r, 7, &k.em) == 1)
-        assert_in_range(steps_back, 0, 1); /* from the pivot */
-    for (size_t i = 0; i < ROWS; i++)
-        assert_int_equal(mvcc_range_row(&r, i)->mod, ROWS + 1 - i);
+        assert_in_range(steps_back, 0, 2); /* from the pivot, and to the second block */
+    for (size_t i = 0; i < MANY; i++)
+        assert_int_equal(mvcc_range_row(&r, i)->mod, MANY + 1 - i);
     mvcc_range_deinit(&r);
     mvcc_view_close(&v);
     kit_deinit(&k);
