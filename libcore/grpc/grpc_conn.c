@@ -143,7 +143,9 @@ static int on_send_data(nghttp2_session *session, nghttp2_frame *frame, const ui
                         size_t len, nghttp2_data_source *source, void *arg)
 {
     struct grpc_conn *c = arg;
-    if (c->out.cap - c->out.len < FRAME_HEAD_BYTES + len) return NGHTTP2_ERR_WOULDBLOCK;
+    const bool fits = c->out.cap - c->out.len >= FRAME_HEAD_BYTES + len;
+    ASSERT(fits || !c->payload_placed);
+    if (!fits) return NGHTTP2_ERR_WOULDBLOCK;
     uint8_t *out = c->out.to + c->out.len;
     memcpy(out, head, FRAME_HEAD_BYTES);
     if (len > 0 && !c->payload_placed &&
