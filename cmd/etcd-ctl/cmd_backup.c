@@ -312,7 +312,7 @@ const struct cli_command ctl_backup_command = {
     .details =
         "Save a snapshot of a healthy member, a follower if possible. Verify it, compare its hash "
         "with another member's, and store it compressed beside a JSON manifest.\n\n"
-        "Old backups of the same cluster and history are deleted only after all else has "
+        "Old backups of the same cluster and lineage are deleted only after all else has "
         "succeeded. If the revision has fallen or the keys have halved, the backup is saved, "
         "nothing is deleted, and the exit status is 9. The earlier backups then stay until a run "
         "with --accept-shrink.\n\n"

@@ -182,7 +182,7 @@ static const struct cli_flag DOCTOR_ROWS[] = {
 const struct cli_command ctl_doctor_command = {
     .name = "doctor",
     .brief = "Check a cluster and suggest the next steps",
-    .details = "Check all members of a cluster: reachability, leader, versions, raft lag, history, "
+    .details = "Check all members of a cluster: reachability, leader, versions, raft lag, lineage, "
                "hashes, "
                "alarms, each member's condition, quota, reclaimable space, WAL sync latency, peer "
                "URLs and latency, and certificates. Each problem comes with its next step, and its "

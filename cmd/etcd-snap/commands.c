@@ -40,7 +40,7 @@ static const char LIST_DETAILS[] =
     "RECORD shows whether the WAL has a committed record of the snapshot, without which the server "
     "does not use it.\n\n"
     "For a directory of `etcd-ctl backup`, list what the manifests record, the oldest first. "
-    "CLUSTER has the IDs of the cluster and its history.\n\n"
+    "CLUSTER has the IDs of the cluster and its lineage.\n\n"
     "Examples:\n"
     "  etcd-snap list -w table /var/lib/etcd";
 

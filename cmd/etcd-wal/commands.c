@@ -75,7 +75,7 @@ static const char ARCHIVE_DETAILS[] =
     "Only complete records that are durable in the member's WAL are copied. Prints the name, size "
     "and last index of each segment that was extended.\n\n"
     "The exit status is 3 if a segment was purged before it was copied, if the destination holds a "
-    "different history, or if a WAL is damaged, and 2 on any other error.\n\n"
+    "different lineage, or if a WAL is damaged, and 2 on any other error.\n\n"
     "Examples:\n"
     "  etcd-wal archive --follow /var/lib/etcd /backup/wal";
 
