@@ -60,6 +60,16 @@ static bool donor_is_gone(const struct node_raft *n)
     return true;
 }
 
+/* A healthy member that lacks the entries may need a store itself. */
+static bool has_current_donor(const struct node_raft *n)
+{
+    const struct node__condition *c = &n->condition;
+    for (const struct node__reporter *r = c->others; r < c->others + c->other_count; r++) {
+        if (can_donate(n, r) && r->heard.commit >= n->repair.needed_index) return true;
+    }
+    return false;
+}
+
 static void say_no_donor(struct node_raft *n)
 {
     struct node__repair *r = &n->repair;
@@ -70,19 +80,18 @@ static void say_no_donor(struct node_raft *n)
     LOG(n->opts.log, LOG_ERROR, "no member can send a store for the repair",
         LOGF_STR("advice", "start a healthy member of this release; if a majority serves without "
                            "this one, replace it with `etcd-ctl member remove` and `member add`; "
-                           "if all are damaged or empty, " NODE_RESCUE_ADVICE));
+                           "if all are damaged, empty or outdated, " NODE_RESCUE_ADVICE));
 }
 
-/* Returns true if waiting for a repair would stop the whole cluster for good. A healthy member that
- * lacks the entries may need a store itself. */
+/* Returns true if waiting for a repair would stop the whole cluster for good. */
 static bool waits_in_vain(const struct node_raft *n)
 {
     const struct node__condition *c = &n->condition;
     size_t damaged = node__is_voter(n, n->opts.id);
     if (n->repair.forced) return true;
+    if (has_current_donor(n)) return false;
     for (const struct node__reporter *r = c->others; r < c->others + c->other_count; r++) {
         const struct node_condition theirs = {.reasons = node__reasons_of(n, r->id)};
-        if (can_donate(n, r) && r->heard.commit >= n->repair.needed_index) return false;
         damaged += r->voter && node_has_reason(theirs, NODE_STORE_DAMAGED);
     }
     return c->now.goes_on || 2 * damaged > raft_conf(n->core)->voter_count;
@@ -113,15 +122,13 @@ static void ask_tick(struct node_raft *n, const struct raft_status *st)
     if (r->since_ns == 0) r->since_ns = n->now_ns;
     if (!list_empty(&n->transfers.arrivals) || n->transfers.installing != 0) return;
     if (r->store_index != 0 || n->disk_full || node__abstains(n) || go_on_tick(n)) return;
+    n->condition.now.no_donor = false;
+    if (!has_current_donor(n)) say_no_donor(n);
     const bool hands_over = n->leading && n->now_ns - r->since_ns < node__raft_election_ns(n);
     const bool due = n->now_ns >= r->ask_ns || r->term != st->hard_state.term || donor_is_gone(n);
     if (hands_over || !due) return;
     r->donor = choose_donor(n, r->turn);
-    if (r->donor == 0) {
-        say_no_donor(n);
-        return;
-    }
-    n->condition.now.no_donor = false;
+    if (r->donor == 0) return;
     r->turn++;
     r->term = st->hard_state.term;
     r->serial = (uint64_t)n->now_ns;

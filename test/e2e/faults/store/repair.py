@@ -131,6 +131,25 @@ def without_a_donor_each_serves_its_intact_keys(folder):
     expect(tool("etcd-utl", "diff", *saved).stdout, "+ /small/0\n- /text/1\n")
 
 
+def an_outdated_member_is_no_donor(folder):
+    cluster, pairs = filled(folder)
+    damaged, outdated, gone = cluster.members
+    outdated.stop()
+    for n in range(30):
+        damaged.insist("put", "later", str(n))
+    gone.kill()
+    damaged.stop()
+    flip(db(damaged), ROW)
+    outdated.spawn()
+    damaged.spawn()
+    until(lambda: "asking a member for its store" in damaged.log(), "the request")
+    value = damaged.insist("get", "--consistency=s", "--print-value-only", "/small/0")
+    expect(value.encode(), pairs["/small/0"] + b"\n")
+    expect_in("if all are damaged, empty or outdated", damaged.log())
+    gone.start()
+    expect_repaired(cluster, damaged, pairs)
+
+
 def all_damaged(folder):
     """In a row that is overwritten; the first member also in a current one."""
     cluster, pairs = filled(folder)
@@ -307,6 +326,7 @@ def register(tap):
         a_compaction_that_meets_the_row_leads_to_a_repair,
         a_learner_and_a_member_without_a_store_file_are_repaired,
         a_damaged_member_can_be_forced,
+        an_outdated_member_is_no_donor,
         upstreams_client_sees_no_failed_read,
         a_follower_is_the_donor_under_upstreams_leader,
         a_kill_at_any_moment_leaves_a_member_that_repairs_itself,
