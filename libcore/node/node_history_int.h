@@ -45,6 +45,7 @@ struct node__history {
     /* The last peer of another history that is not among the members. ID 0: none lately. */
     struct node_contact stranger;
     int64_t stranger_ns; /* when it was heard */
+    int64_t settled_ns;  /* an earlier report that a member has no history proves nothing */
     int64_t data_ns;     /* when a voter with data was heard, of no other history; 0: never */
     int64_t campaign_ns; /* the same, of one that has shown its data only by asking for a vote */
     uint64_t held_back;  /* ticks for which it has waited for a founder with data to lead */
@@ -93,6 +94,7 @@ void node__history_tick(struct node_raft *n);
 
 /* Returns true while an empty founder must not campaign, because another founder has data. */
 bool node__leaves_lead_to_data(const struct node_raft *n);
+void node__history_member_left(struct node_raft *n);
 /* For every raft message, also while the member abstains. */
 void node__history_hear(struct node_raft *n, const struct raft_message *m);
 /* Sees the entries that are handed to the apply half, and each snapshot that replaces some. */

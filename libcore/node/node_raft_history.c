@@ -136,6 +136,12 @@ void node__history_skipped(struct node_raft *n)
     if (awaits_first_request(&n->history)) set_own(n, (struct node_history){0, 0});
 }
 
+/* It may have been the last with a history, which another member is just recording. */
+void node__history_member_left(struct node_raft *n)
+{
+    n->history.settled_ns = n->now_ns + FORGET_AFTER * node__raft_election_ns(n);
+}
+
 /* Returns the leader's history, or else the only one that the others have. INHERITED takes the word
  * of every member: one that is silent, or awaits the first request, may have another, and one that
  * lacks the feature may have kept the file through a rollback. */
@@ -152,7 +158,7 @@ static struct node_history history_of_cluster(const struct node_raft *n)
         const bool without = heard && w->history.origin == 0;
         const bool has_one = heard && is_whole(w->history);
         if (r->id == n->lead_told && !without && !w->lacks) return has_one ? w->history : none;
-        all_without &= without;
+        all_without &= without && w->heard_ns >= n->history.settled_ns;
         several |= has_one && is_whole(found) && !is_same(found, w->history);
         if (has_one) found = w->history;
     }

@@ -60,6 +60,7 @@ void node__reports_tick(struct node_raft *n)
         c->others[at] = c->others[count];
         c->others[count++] = r;
     }
+    if (count < c->other_count) node__history_member_left(n);
     c->other_count = count;
     atomic_store(&n->opts.status->other_members, (uint32_t)count);
     atomic_store(&n->opts.status->quick_voters, has_quick_voters(c));
