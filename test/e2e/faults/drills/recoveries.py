@@ -11,6 +11,7 @@ from volume import delete, read_tree
 
 BACKUP, STAGE = "volumes/backup.db", "volumes/stage"
 FORCE_LIMIT_S = 5
+BUMP = 100000
 KILL_AT_RENAME = ("strace", "-f", "-o", "/dev/null", "-e", "inject=/^rename:signal=KILL")
 
 
@@ -23,7 +24,7 @@ def restore_command(machine, options, top=None):
     theirs = "etcdutl" in options or machine.version == "upstream"
     return [programs.ETCDUTL if theirs else programs.ours("etcd-utl"), "snapshot", "restore",
             BACKUP, *machine.places(top), *machine.identity(),
-            *(["--bump-revision=100000", "--mark-compacted"] if "bump" in options else [])]
+            *([f"--bump-revision={BUMP}", "--mark-compacted"] if "bump" in options else [])]
 
 
 def interrupt_restore(fleet, machines):

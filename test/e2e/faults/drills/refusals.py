@@ -7,7 +7,7 @@ import programs
 from clients import ORIGIN
 from copies import keys_in, visible
 from founding import has_data
-from recoveries import STAGE
+from recoveries import BUMP, STAGE
 from volume import delete, read_tree, write_tree
 
 EMPTYING = {"wipe", "unmount", "no-wal", "rewind"}
@@ -212,26 +212,52 @@ def are_strays(fleet, survey):
     return asked.count(False) <= 1
 
 
+def no_majority_agrees(fleet, survey):
+    """A member has lost the record of its lineage, and has joined restored ones. All report it."""
+    kinds = collections.Counter((frozenset(view.data.keys() & survey.acknowledged),
+                                 int(view.status["header"]["revision"]) > BUMP)
+                                for view in survey.serving)
+    return anywhere(fleet, {"restore"}) and anywhere(fleet, {"copy", "upstream"}) and \
+        len(kinds) > 1 and 2 * max(kinds.values()) <= len(fleet.members()) and \
+        all(view.reports_split() and "no majority says which is right" in view.machine.log()
+            for view in survey.serving)
+
+
 def hopeless(fleet, survey):
     """Names the kind of the story if no design can save it; doc/drills.md lists them."""
     if not fleet.ledger.origin_exists:
         return "all copies were destroyed"
+    if no_majority_agrees(fleet, survey):
+        return "lineages were mixed, and no majority agrees"
     return "two members were forced" if was_divided(fleet, survey) else None
 
 
 def lacks_majority(view, survey, stopped):
-    """It runs without a leader, and half of the members that it lists are stopped."""
-    listed = view.listed.keys() or {other.machine.peer_url for other in survey.views}
+    """It runs without a leader, and half of the voters that it lists are stopped."""
+    # A learner that stands in for a voter answers no client.
+    rows = view.listed or next((other.listed for other in survey.views if other.listed.get(
+        view.machine.peer_url, {}).get("isLearner")), {})
+    listed = {url for url, row in rows.items() if not row.get("isLearner")} or \
+        {other.machine.peer_url for other in survey.views}
     return view.machine.child and not view.status.get("leader") and \
         2 * sum(other.machine.peer_url in listed for other in stopped) >= len(listed)
+
+
+def is_outdated(view, views):
+    return "store_damaged" not in str(view.status.get("errors")) and any(
+        int(other.status.get("raftIndex", 0)) > int(view.status.get("raftIndex", 0))
+        for other in views)
 
 
 def all_copies_are_damaged(fleet, survey):
     """The others need a store to form a majority, and a damaged one is not sent."""
     copies = [view for view in survey.views if has_data(view.machine)]
+    if any("failed to send database snapshot" in view.machine.log() for view in copies):
+        copies = [view for view in copies if not is_outdated(view, copies)]
     return 0 < 2 * len(copies) <= len(fleet.members()) and all(
         "damage" in view.machine.suffered and "store_damaged" in str(view.status.get("errors"))
         and "--skip-damaged" in view.machine.log() and can_be_rescued(view.machine)
+        and ("wide" in view.machine.suffered or view.machine.api().read(ORIGIN, serializable=True))
         for view in copies)
 
 
