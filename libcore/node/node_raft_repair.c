@@ -70,9 +70,11 @@ static bool has_current_donor(const struct node_raft *n)
     return false;
 }
 
-static void say_no_donor(struct node_raft *n)
+static void judge_donors(struct node_raft *n)
 {
     struct node__repair *r = &n->repair;
+    n->condition.now.no_donor = false;
+    if (has_current_donor(n)) return;
     if (n->now_ns - r->since_ns < DONOR_AWAITED_FOR * node__raft_election_ns(n)) return;
     n->condition.now.no_donor = !n->opts.stand_in;
     if (r->said_no_donor) return;
@@ -122,8 +124,7 @@ static void ask_tick(struct node_raft *n, const struct raft_status *st)
     if (r->since_ns == 0) r->since_ns = n->now_ns;
     if (!list_empty(&n->transfers.arrivals) || n->transfers.installing != 0) return;
     if (r->store_index != 0 || n->disk_full || node__abstains(n) || go_on_tick(n)) return;
-    n->condition.now.no_donor = false;
-    if (!has_current_donor(n)) say_no_donor(n);
+    judge_donors(n);
     const bool hands_over = n->leading && n->now_ns - r->since_ns < node__raft_election_ns(n);
     const bool due = n->now_ns >= r->ask_ns || r->term != st->hard_state.term || donor_is_gone(n);
     if (hands_over || !due) return;
