@@ -358,6 +358,13 @@ static bool saw_election(const struct node_raft *n, const struct raft_status *st
     return raft_term_of(n->core, st->last) > 1 || (n->opts.pre_vote && st->hard_state.term > 1);
 }
 
+static bool is_foreign(const struct node_raft *n, const struct node_rejoin_view *view,
+                       const struct node_rejoin_question *q)
+{
+    return differ(q->cluster_id, view->cluster_id) ||
+           (differ(q->history, view->history) && q->history != n->history.own.origin);
+}
+
 struct node_rejoin_answer node_raft_rejoin(struct node_raft *n, const struct node_rejoin_view *view,
                                            const struct node_rejoin_question *q)
 {
@@ -376,7 +383,7 @@ struct node_rejoin_answer node_raft_rejoin(struct node_raft *n, const struct nod
     a.term = st.hard_state.term;
     if (!leads) {
         a.verdict = NODE_REJOIN_FOLLOWS;
-    } else if (differ(q->cluster_id, view->cluster_id) || differ(q->history, view->history)) {
+    } else if (is_foreign(n, view, q)) {
         a.verdict = NODE_REJOIN_FOREIGN;
     } else if (!is_settled(n, view->members)) {
         /* A leader without sound data may never apply its change, nor get it committed. */

@@ -68,7 +68,8 @@ struct node_rejoin_question {
     struct member who;         /* name and peer URLs; borrowed */
     struct node_ticket ticket; /* that the requester has synced */
     uint64_t ran_id;           /* not 0: it knows that it has run under this ID */
-    /* Of its old data; 0: it has none, or they cannot be read. */
+    /* Of its old data; 0: it has none, or they cannot be read. Restored data that has yet to begin
+     * its history gives the origin in its place. */
     uint64_t cluster_id, history;
     bool lost; /* as NODE_REJOIN_LOST */
 };

@@ -347,6 +347,7 @@ static int look_at_files(struct lobby *l, struct node_rejoin_question *q, struct
     if (rc < 0 || !l->has_files) return rc;
     storage_read_identity(&storage, q);
     l->identity = *q;
+    if (q->history == 0 && s->rejoin.removed) q->history = s->rejoin.origin;
     return snap_divergence_read(s->disk, s->dir.member) == SNAP_DIVERGED_HISTORY
                ? stay_out(NODE_REJOIN_FOREIGN, em)
                : 0;

@@ -99,6 +99,7 @@ void server__rejoin_init(struct server *s, const struct server_end *last)
     const struct config *c = s->config;
     s->rejoin.resumed = last->rejoins;
     s->rejoin.removed = last->removed;
+    s->rejoin.origin = last->origin;
     s->rejoin.forces = c->force_new_cluster &&
                        (!c->auto_rejoin || (!last->rejoins && server__has_wal(s)));
     s->rejoin.may_ask = c->auto_rejoin && !s->rejoin.forces && has_others_to_ask(s);
@@ -150,6 +151,8 @@ int server__rejoin_end(struct server *s, int rc, struct server_end *end, struct 
     bool again = s->rejoin.again && end->stop_signal == 0;
     end->rejoins = again && !end->threads_left;
     end->removed = atomic_load(&s->peers.removed);
+    if (node_holding(&s->status.history.holding).written)
+        end->origin = node_history(&s->status).origin;
     mark_lost_log(s);
     if (rc < 0 || !again || end->rejoins) return rc;
     errmsg_set(em, "this member must start again in order to rejoin its cluster");

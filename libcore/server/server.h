@@ -14,6 +14,7 @@ struct server_end {
      * run has been logged. */
     bool rejoins;
     bool removed;    /* with `rejoins`: because its ID was removed */
+    uint64_t origin; /* with `removed`: of its history, if it has data; else 0 */
     int stop_signal; /* the signal that ended it, 0 for none */
     bool
         threads_left; /* not everything could be taken down: leave the process by _exit() or a signal, at once */

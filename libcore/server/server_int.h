@@ -76,6 +76,7 @@ struct server {
         bool may_ask;           /* --auto-rejoin is on, and there are other members to ask */
         bool resumed;           /* an earlier run of this process has ended with `again` */
         bool removed;           /* that run has found its ID removed */
+        uint64_t origin;        /* with `removed`: as in struct server_end */
         bool forces;            /* --force-new-cluster is set, and not ignored */
         bool again;             /* this run ends so that the next one replaces the member */
         bool said_waiting;      /* it has logged that it awaits its promotion */

@@ -15,7 +15,7 @@ from cluster import (EARLY_SNAPSHOTS, QUICK_ELECTIONS, READY, SNAPSHOT_LAG, Clus
                      upstream)
 from disks import utl, volume
 from divergence import (backup, changed_leader, cluster_with_a_backup, expect_aside, history_id,
-                        restore)
+                        restore, start)
 from harness import expect, expect_in, tree, until
 from ports import free_ports
 from workload import Workload
@@ -576,6 +576,30 @@ def another_history(folder, known):
     expect_in("its data is of another cluster or history", log)
 
 
+def a_replaced_member_is_restored(folder, alone):
+    """A restore brings its first ID back. If all were restored, its volume was only late."""
+    cluster = started(folder)
+    member, path = cluster[2], backup(cluster[0])
+    others, old = cluster.others(member), wipe(member)
+    if not alone:
+        for other in others:
+            restore(other, path)
+        start(*others)
+    history_id(*others)
+    expect_back(cluster, member.spawn(), old)
+    if alone:  # with a second new ID, too few of the members that it lists can outvote it
+        old = wipe(cluster[1])
+        expect_back(cluster, cluster[1].spawn(), old)
+    before, old = listed(cluster[0]), member.id
+    restore(member, path)
+    if alone:
+        status, log = member.fails()
+        expect((status, os.listdir(member.data), listed(cluster[0])), (1, ["member"], before), log)
+        expect_in("its data is of another cluster or history", log)
+    else:
+        expect_back(cluster, member.spawn(), old)
+
+
 def the_leader_lacks_the_flag(folder, program):
     cluster = Cluster(folder, programs=[program(), None, None])
     for member in cluster.members[1:]:
@@ -689,6 +713,8 @@ def register(tap):
             ("a volume that was rolled back", rolled_back),
             ("a ticket does not outlast a forced start", a_ticket_does_not_outlast_a_forced_start),
             ("a diverged member", diverged),
+            ("a restore of a replaced member is kept", a_replaced_member_is_restored, True),
+            ("a restored volume is late", a_replaced_member_is_restored, False),
             ("a restore into a waiting member", a_restore_into_a_waiting_member),
             ("a kill after joining a restored member", killed_after_joining_a_restored_member),
             ("one of two is restored", after_a_restore, 2, "new"),
