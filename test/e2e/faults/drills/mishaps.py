@@ -22,6 +22,7 @@ def changing_files(fleet, machines, live=False):
     with contextlib.ExitStack() as stack:
         for machine in machines:
             stack.enter_context(machine.lock)  # no restart on half of the files
+            machine.lost_lineage = False
             if machine.child and any(map(WAL.search, read_tree(machine.volume.path))):
                 machine.displaced = machine.displaced or machine.child
                 if "serving peer traffic" in machine.log():
@@ -89,6 +90,7 @@ def copy(fleet, machines, options):
                 files |= part(machine.image, name) if how == "old" else {}
                 machine.suffered.add(f"{how}-{name}")
             machine.volume.replace(files)
+            machine.lost_lineage = True
 
 
 def fill(fleet, machines, _options):

@@ -92,6 +92,7 @@ def switch(fleet, machines, version):
         if version != "upstream" or fleet.reference or machine.convert_for_upstream():
             fleet.ledger.take_stock()  # what the conversion has lost is not upstream's fault
             machine.installed = version
+            machine.lost_lineage |= version == "upstream"
             machine.suffered.add(version)
         machine.start()
         if machine is not machines[-1]:

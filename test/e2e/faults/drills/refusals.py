@@ -217,10 +217,10 @@ def no_majority_agrees(fleet, survey):
     kinds = collections.Counter((frozenset(view.data.keys() & survey.acknowledged),
                                  int(view.status["header"]["revision"]) > BUMP)
                                 for view in survey.serving)
-    return anywhere(fleet, {"restore"}) and anywhere(fleet, {"copy", "upstream"}) and \
+    return anywhere(fleet, {"restore"}) and any(m.lost_lineage for m in fleet.members()) and \
         len(kinds) > 1 and 2 * max(kinds.values()) <= len(fleet.members()) and \
-        all(view.reports_split() and "no majority says which is right" in view.machine.log()
-            for view in survey.serving)
+        all(view.serves and view.reports_split()
+            and "no majority says which is right" in view.machine.log() for view in survey.views)
 
 
 def hopeless(fleet, survey):
@@ -243,17 +243,17 @@ def lacks_majority(view, survey, stopped):
         2 * sum(other.machine.peer_url in listed for other in stopped) >= len(listed)
 
 
-def is_outdated(view, views):
-    return "store_damaged" not in str(view.status.get("errors")) and any(
-        int(other.status.get("raftIndex", 0)) > int(view.status.get("raftIndex", 0))
-        for other in views)
+def needs_a_store(view, views):
+    """Another member fails to send one to its ID. It may not have opened its client port."""
+    ids = re.findall(r"newRaft (\w+)", view.machine.log())[-1:]
+    return any(re.search(f'failed to send database snapshot".*"{own}"', other.machine.log())
+               for other in views for own in ids)
 
 
 def all_copies_are_damaged(fleet, survey):
     """The others need a store to form a majority, and a damaged one is not sent."""
     copies = [view for view in survey.views if has_data(view.machine)]
-    if any("failed to send database snapshot" in view.machine.log() for view in copies):
-        copies = [view for view in copies if not is_outdated(view, copies)]
+    copies = [view for view in copies if not needs_a_store(view, copies)]
     return 0 < 2 * len(copies) <= len(fleet.members()) and all(
         "damage" in view.machine.suffered and "store_damaged" in str(view.status.get("errors"))
         and "--skip-damaged" in view.machine.log() and can_be_rescued(view.machine)

@@ -42,6 +42,7 @@ class Machine:
         self.crashes = []
         self.removed = False
         self.unpromoted = False  # the operator has added it as a learner, and failed to promote it
+        self.lost_lineage = False  # a copy or a conversion of its present data lacked the record
         self.image = {}  # an earlier state of the volume
         self.displaced = None  # the process whose files were taken away while it ran
         self.robbed = None  # the same, unless it may not have opened them yet
