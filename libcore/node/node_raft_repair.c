@@ -13,7 +13,8 @@ static bool is_damaged(const struct node_raft *n)
 void node__repair_begin(struct node_raft *n, const struct node_to_raft *note)
 {
     struct node__repair *r = &n->repair;
-    ASSERT(r->store_index == 0);
+    /* A start reports the damage itself, so a store may be here before the apply half's note. */
+    ASSERT(r->store_index == 0 || note->index <= r->store_index);
     if (!is_damaged(n)) *r = (struct node__repair){.since_ns = n->now_ns, .forced = r->forced};
     if (note->index > r->needed_index) r->needed_index = note->index;
     r->unusable |= note->unusable;
