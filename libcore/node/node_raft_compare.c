@@ -36,7 +36,10 @@ static bool differ(const struct mvcc_digest *a, const struct mvcc_digest *b)
 struct node_evidence node__evidence_for(const struct node_raft *n, const struct node__reporter *r)
 {
     ASSERT(r->id != n->opts.id);
-    return (struct node_evidence){.history = n->history.own,
+    /* While it records a history, the others must not make one up for lack of any. */
+    struct node_history history = n->history.own;
+    if (history.origin == 0) history.origin = n->history.wanted.history.origin;
+    return (struct node_evidence){.history = history,
                                   .holding = node_holding(&n->opts.status->history.holding),
                                   .round = n->comparison.round,
                                   .asks = n->comparison.open ? n->comparison.index : 0,

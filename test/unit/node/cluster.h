@@ -296,6 +296,19 @@ static inline struct member_client *propose(struct peer *p, Etcdserverpb__Intern
     return member_propose(&p->w, c, member_pack(&p->w, req, c->waiter.request_id));
 }
 
+static inline void propose_removal(struct peer *at, const struct peer *removed)
+{
+    struct member_client *c = client_free(&at->w);
+    const struct pb_conf_change cc = {
+        .id = c->waiter.request_id, .type = PB_REMOVE_NODE, .node_id = removed->w.id};
+    struct rcbuf *data = rcbuf_new(&at->w.heap.alloc, pb_conf_change_size(&cc));
+    const struct node_request req = {NODE_REQUEST_CONF_CHANGE, data, &c->waiter, 0};
+    c->maintenance = true; /* there is no value to compare */
+    (void)pb_conf_change_write(&cc, data->data);
+    assert_int_equal(node_raft_propose(at->w.raft, &req), 0);
+    rcbuf_unref(data);
+}
+
 static inline void put_many(struct peer *p, int count)
 {
     for (int i = 0; i < count; i++) {

@@ -25,6 +25,34 @@ static void a_damaged_majority_goes_on_until_there_is_a_donor(void **state)
     cluster_end();
 }
 
+static void a_repair_goes_on_after_a_late_note_of_the_same_damage(void **state)
+{
+    struct peer *first = begin();
+    struct peer *odd = other(first, 0);
+    put_many(first, 2);
+    struct apply *applied = node_apply_core(first->w.apply);
+    struct node_to_raft note = {.kind = NODE_DAMAGED, .index = apply_index(applied)};
+    struct raft_snapshot store = {.meta = {.index = note.index,
+                                           .term = apply_term(applied),
+                                           .conf = *raft_conf(node_raft_core(first->w.raft))}};
+    const struct raft_message donation = {.type = RAFT_MSG_SNAP,
+                                          .from = other(first, 1)->w.id,
+                                          .to = odd->w.id,
+                                          .reject = true,
+                                          .snapshot = &store};
+    assert_int_equal(node_raft_note(odd->w.raft, &note), 0);
+    odd->has_received = node_raft_snapshot(odd->w.raft, &donation);
+    node_apply_damaged(odd->w.apply);
+    member_apply_outputs(&odd->w);
+    node_apply_flush(first->w.apply);
+    peer_step(first);
+    copy_store(&first->w.store.face, &odd->received.face);
+    pass(E);
+    assert_int_equal(odd->installs, 1);
+    assert_int_equal(condition(odd).reasons, 0);
+    cluster_end();
+}
+
 static void damage_that_is_found_during_an_entry_does_not_stop_it_for_good(void **state)
 {
     enum { COMPARES = 10000 };
@@ -124,6 +152,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_damaged_majority_goes_on_until_there_is_a_donor),
+        cmocka_unit_test(a_repair_goes_on_after_a_late_note_of_the_same_damage),
         cmocka_unit_test(damage_that_is_found_during_an_entry_does_not_stop_it_for_good),
         cmocka_unit_test(a_diverged_leader_hands_over_and_refuses_at_once),
         cmocka_unit_test(a_diverged_member_neither_acknowledges_nor_votes_nor_campaigns),

@@ -148,6 +148,41 @@ static void no_history_is_made_up_until_every_member_has_spoken(void **state)
     cluster_end();
 }
 
+static void no_history_is_made_up_while_one_cannot_be_saved(void **state)
+{
+    begin((const uint64_t[]){5, 0, 0});
+    peers[1].cut = traits[2].saves_fail = true;
+    pass(5 * E);
+    put_many(elect(), 1);
+    pass(3 * E);
+    const uint64_t founders = id_of(&peers[0]);
+    assert_int_not_equal(founders, 0);
+    propose_removal(leader(), &peers[0]);
+    settle();
+    peers[0].frozen = peers[0].cut = true;
+    peers[1].cut = false;
+    pass(20 * E);
+    traits[2].saves_fail = false;
+    pass(8 * E);
+    assert_int_equal(id_of(&peers[2]), founders);
+    assert_int_equal(id_of(&peers[1]), founders);
+    cluster_end();
+}
+
+static void reports_from_before_a_removal_make_up_no_history(void **state)
+{
+    begin((const uint64_t[]){0, 0, 0});
+    peers[2].cut = true;
+    pass(5 * E);
+    propose_removal(elect(), &peers[2]);
+    pass(4 * E);
+    assert_int_equal(id_of(&peers[0]) | id_of(&peers[1]), 0);
+    pass(5 * E);
+    assert_int_not_equal(id_of(&peers[0]), 0);
+    assert_int_equal(id_of(&peers[1]), id_of(&peers[0]));
+    cluster_end();
+}
+
 /* As after a conversion, which deletes only the history. */
 static void a_marked_member_that_has_lost_its_history_stays_aside(void **state)
 {
@@ -386,6 +421,8 @@ int main(void)
         cmocka_unit_test(founders_agree_on_history_and_data),
         cmocka_unit_test(a_history_is_told_only_when_it_is_on_disk),
         cmocka_unit_test(no_history_is_made_up_until_every_member_has_spoken),
+        cmocka_unit_test(no_history_is_made_up_while_one_cannot_be_saved),
+        cmocka_unit_test(reports_from_before_a_removal_make_up_no_history),
         cmocka_unit_test(a_marked_member_that_has_lost_its_history_stays_aside),
         cmocka_unit_test(another_history_gets_no_entry_and_steps_aside),
         cmocka_unit_test(empty_founders_do_not_elect_each_other_beside_one_with_data),

@@ -113,19 +113,6 @@ static void a_joiner_that_has_only_the_entry_adding_itself_does_not_campaign(voi
     cluster_end();
 }
 
-static void propose_removal(struct peer *at, const struct peer *removed)
-{
-    struct member_client *c = client_free(&at->w);
-    const struct pb_conf_change cc = {
-        .id = c->waiter.request_id, .type = PB_REMOVE_NODE, .node_id = removed->w.id};
-    struct rcbuf *data = rcbuf_new(&at->w.heap.alloc, pb_conf_change_size(&cc));
-    const struct node_request req = {NODE_REQUEST_CONF_CHANGE, data, &c->waiter, 0};
-    c->maintenance = true; /* there is no value to compare */
-    (void)pb_conf_change_write(&cc, data->data);
-    assert_int_equal(node_raft_propose(at->w.raft, &req), 0);
-    rcbuf_unref(data);
-}
-
 static void a_leader_that_is_left_alone_reads_what_the_removed_voter_has_answered(void **state)
 {
     struct peer *first = begin(10000, 5000);
