@@ -40,8 +40,8 @@ SETTINGS = re.compile(r"ETCD.*|UPSTREAM.*|LONG|(LIST_)?CASES?|.*SEEDS?|N|EVENTS|
                       r"|SANITIZED.*|GOFAIL_.*|NOTIFY_SOCKET|AUTH|BENCH_.*"
                       r"|CHAINS|STORY|STORIES|MANUAL")
 # A recorded result holds only for the same values of those and of these.
-LONG_SETTINGS = re.compile(r"SHARED|RELEASES|KUBERNETES|LAZYFS|ROUNDS|MUTANTS|ROBUSTNESS_TESTS"
-                           r"|PACKAGING_FILES|SETS")
+LONG_SETTINGS = re.compile(r"RELEASES|KUBERNETES|LAZYFS|ROUNDS|MUTANTS|ROBUSTNESS_TESTS"
+                           r"|PACKAGING_FILES|SETS|KEYS|FAILPOINTS_BIN|CC|CFLAGS|LDFLAGS")
 UNRECORDED = ("SEED", "MAKEFLAGS", "MAKELEVEL", "MFLAGS")
 TMPDIR_LENGTH_MAX = 32  # the path of a unix socket below it must fit in 108 bytes
 
@@ -112,22 +112,26 @@ def may_skip(reason, options):
 class Suite:
     def __init__(self, name):
         self.name, self.passed, self.failed, self.skipped = name, 0, 0, []
+        self.reasons = []  # of the skips
         self.seconds, self.cpu_seconds = 0.0, 0.0
         self.commands = 0  # that are still to end
         self.told = []  # of each failure, its name and the last that it printed
         self.seed, self.entry, self.result = None, None, None  # the last two: of the ledger
 
     def resume(self, commands, options):
-        """Takes over a recorded result without a failure. A failed part keeps its seed."""
+        """Takes over a recorded result that a run cannot improve. A failed part keeps its seed."""
         settings = {name: value for name, value in options.environment.items()
                     if (SETTINGS.fullmatch(name) or LONG_SETTINGS.fullmatch(name))
                     and value and name not in UNRECORDED}
+        settings["SHARED"] = shared() or ""
         self.entry = ledger.Entry(options.records, self.name, commands, settings)
-        earlier = self.entry.read()
-        if earlier is None or os.environ.get("AGAIN") or os.environ.get("SEED"):
+        if os.environ.get("SEED"):
             return
-        self.seed = earlier["seed"]
-        if not earlier["failed"]:
+        earlier = None if os.environ.get("AGAIN") else self.entry.read()
+        if seed := self.entry.failed_seed():
+            self.seed = seed
+        elif earlier and not earlier["failed"] and all(may_skip(reason, options)
+                                                       for reason in earlier["reasons"]):
             self.result, self.passed, self.skipped = earlier, earlier["passed"], earlier["skipped"]
 
     def fail(self, what, noise):
@@ -139,6 +143,7 @@ class Suite:
     def skip(self, name, reason, options):
         if may_skip(reason, options):
             self.skipped.append(f"{self.name}: {name}: {reason}")
+            self.reasons.append(reason)
         else:
             self.fail(f"{name}: test/skips does not allow this skip here: {reason}", [])
 
@@ -149,8 +154,10 @@ class Suite:
                   f" skipped ({self.seconds:.1f} s, {self.cpu_seconds:.1f} s of CPU)", flush=True)
         if self.commands == 0 and self.entry:
             self.result = {"passed": self.passed, "failed": self.failed, "skipped": self.skipped,
-                           "seed": self.seed, "ended": time.strftime("%F %R")}
-            self.entry.write(self.result)
+                           "reasons": self.reasons, "seed": self.seed,
+                           "ended": time.strftime("%F %R")}
+            if changed := self.entry.write(self.result):
+                print(f"{self.name}: not recorded, since {changed} has changed", flush=True)
 
 
 def read_tap(suite, lines, options):
@@ -255,6 +262,8 @@ def run(suite, command, options):
             wrong = f"printed no plan after {seen} cases (exit {code})"
         elif seen < planned:
             wrong = f"stopped after {seen} of {planned} cases (exit {code})"
+        elif any(line.startswith("Bail out!") for line in lines):
+            wrong = f"bailed out after {seen} cases"
         elif seen == 0:
             wrong = "ran no case"
         elif code != 0 and suite.failed == failed_before:

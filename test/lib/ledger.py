@@ -1,72 +1,101 @@
 """The results of `make check-long`, each under a hash of what its part tests.
 
 The hash covers the part's commands, the settings, the programs that the settings name, and the
-source tree, less the other suites and, unless the part tests a release, the manual. The seed is
-left out, so that a run with a new seed continues an interrupted one.
+source tree, less the other suites and the pages of the manual that the part does not read. The
+seed is left out, so that a run with a new seed continues an interrupted one.
 """
 import functools
 import hashlib
 import json
 import os
 import re
+from pathlib import Path
 
 SUITE = re.compile(r"test/(?:e2e/\w+|upstream|release)/\w+/")
 MANUAL = re.compile(r"(?!doc/spec/).*\.md")
-NOT_SOURCE = re.compile(r"\.git|build|__pycache__|.*\.etcd")
+PAGE_NAME = re.compile(r'(doc/[\w/-]+\.md)"')
+NOT_SOURCE = re.compile(r"\.git|build|__pycache__|\.\w+_cache|.*\.etcd")
+NOT_PATHS = ("CASE", "CASES", "STORY")
 
 
-@functools.cache
 def file_hash(path):
-    with open(path, "rb") as file:
-        return hashlib.file_digest(file, "sha256").hexdigest()
+    try:
+        with open(path, "rb") as file:
+            return hashlib.file_digest(file, "sha256").hexdigest()
+    except FileNotFoundError:
+        return None
+
+
+first_hash = functools.cache(file_hash)
 
 
 @functools.cache
 def sources(top="."):
-    found = []
-    for base, folders, names in os.walk(top):
-        folders[:] = [name for name in folders if not NOT_SOURCE.fullmatch(name)]
+    found, seen = [], set()
+    for base, folders, names in os.walk(top, followlinks=True):
+        seen.add(os.path.realpath(base))
+        folders[:] = sorted(name for name in folders if not NOT_SOURCE.fullmatch(name)
+                            and os.path.realpath(f"{base}/{name}") not in seen)
         found += (os.path.relpath(f"{base}/{name}") for name in names)
     return sorted(filter(os.path.isfile, found))
 
 
-def named_files(value):
-    """The files that a setting names, itself or as the content of a directory."""
-    for word in filter(os.path.isabs, value.split()):
-        yield from [word] if os.path.isfile(word) else sources(word)
+def named_files(settings):
+    """The files that the settings name, themselves or as the content of a directory."""
+    for name in settings.keys() - NOT_PATHS:
+        for word in settings[name].split():
+            yield from [word] if os.path.isfile(word) else sources(word)
 
 
-def fingerprint(commands, settings):
-    own = set(SUITE.findall(" ".join(commands)))
+def tested_sources(commands):
+    own = tuple(SUITE.findall(" ".join(commands)))
     reads_manual = any(suite.startswith("test/release/") for suite in own)
+    pages = {page for path in sources() if path.startswith(own)
+             for page in PAGE_NAME.findall(Path(path).read_text(errors="replace"))}
 
     def matters(path):
         if suite := SUITE.match(path):
             return suite[0] in own
-        return reads_manual or not MANUAL.fullmatch(path)
+        return reads_manual or path in pages or not MANUAL.fullmatch(path)
 
-    paths = [*filter(matters, sources()), *named_files(" ".join(settings.values()))]
-    facts = [commands, settings, {path: file_hash(path) for path in paths}]
+    return list(filter(matters, sources()))
+
+
+def digest(*facts):
     return hashlib.sha256(json.dumps(facts, sort_keys=True).encode()).hexdigest()[:16]
 
 
 class Entry:
-    """The place of one part's result."""
+    """The place of one part's result, and of a seed with which it has failed and not passed since.
+    That seed outlasts changes of the sources, so that a fix meets it."""
 
     def __init__(self, folder, part, commands, settings):
-        self.path = f"{folder}/{part}-{fingerprint(commands, settings)}.json"
+        self.sources = tested_sources(commands)
+        hashes = {path: first_hash(path) for path in (*self.sources, *named_files(settings))}
+        self.path = Path(folder, f"{part}-{digest(commands, settings, hashes)}.json")
+        self.seed_path = Path(folder, f"{part}-{digest(settings)}.failed")
+
+    def failed_seed(self):
+        return self.seed_path.read_text() if self.seed_path.exists() else None
 
     def read(self):
         try:
-            with open(self.path) as file:
-                return json.load(file)
+            return json.loads(self.path.read_text())
         except (FileNotFoundError, ValueError):  # a run may be killed while it writes
             return None
 
     def write(self, result):
-        os.makedirs(os.path.dirname(self.path), exist_ok=True)
-        with open(self.path, "w") as file:
-            json.dump(result, file)
+        """Returns a source that has changed during the run, if one has: no result is then kept."""
+        self.path.parent.mkdir(parents=True, exist_ok=True)
+        if result["failed"]:
+            self.seed_path.write_text(result["seed"])
+        for path in self.sources:
+            if file_hash(path) != first_hash(path):
+                return path
+        self.path.write_text(json.dumps(result))
+        if not result["failed"] and result["seed"] == self.failed_seed():
+            self.seed_path.unlink()
+        return None
 
 
 def verdict(result):

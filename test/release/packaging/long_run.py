@@ -17,7 +17,8 @@ def run(folder, code=0, **env):
     write(f"{folder}/build/ran", "")
     said = call(f"{ROOT}/test/run.py", "--long", "--records=build/records",
                 *(f"{name}=. test/upstream/{name}/run" for name in "ab"), cwd=folder, code=code,
-                env={"SEED": "", "AGAIN": "", "ETCD_PEER": "", "STORIES": "", **env})
+                env={"SEED": "", "AGAIN": "", "ETCD_PEER": "", "STORIES": "", "CFLAGS": "",
+                     "SHARED": f"{folder}/build/shared", **env})
     return (dict(map(str.split, read(f"{folder}/build/ran").splitlines())),
             re.findall(r"^[ab]  +(\w+(?: run)?) ", said, re.M))
 
@@ -40,11 +41,44 @@ def a_part_runs_again_only_if_what_it_tests_has_changed(folder):
         expect("".join(run(folder, UPSTREAM_SOURCE=f"{folder}/build/checkout")[0]), parts)
 
 
+def pages_flags_and_linked_programs_count_too(folder):
+    suite(folder, "a", PASSES)
+    suite(folder, "b", f'test -e "doc/page.md"; {PASSES}')
+    run(folder, UPSTREAM="build/named")
+    os.mkdir(f"{folder}/build/named")
+    os.symlink("../elsewhere", f"{folder}/build/named/bin")
+    for path, parts in (("doc/page.md", "b"), ("build/elsewhere/x", "ab"), ("build/other", "")):
+        write(f"{folder}/{path}", "new")
+        expect("".join(run(folder, UPSTREAM="build/named")[0]), parts, path)
+    expect([*run(folder, UPSTREAM="build/named", CFLAGS="-O0")[0]], ["a", "b"])
+
+
+def a_part_that_is_edited_while_it_runs_is_not_recorded(folder):
+    suite(folder, "a", PASSES)
+    suite(folder, "b", f"echo mended >test/upstream/b/x; {PASSES}")
+    for parts in ("ab", "b"):
+        write(f"{folder}/test/upstream/b/x", "broken")
+        expect("".join(run(folder)[0]), parts)
+
+
+def a_skipped_case_runs_once_its_cause_is_gone(folder):
+    suite(folder, "a", PASSES)
+    suite(folder, "b", "echo 1..1; echo ok 1 $(strace || echo '# SKIP strace may not trace')")
+    for status, parts in ((1, "ab"), (1, ""), (0, "b")):
+        os.chmod(write(f"{folder}/build/strace", f"#!/bin/sh\nexit {status}"), 0o755)
+        ran, _ = run(folder, code=status, PATH=f"{folder}/build:{os.environ['PATH']}")
+        expect("".join(ran), parts)
+
+
 def a_failed_part_keeps_its_seed(folder):
     suite(folder, "a", PASSES)
-    suite(folder, "b", "echo 1..1; echo not ok 1")
+    suite(folder, "b", f"{PASSES}; echo 'Bail out!'")
     seed = run(folder, code=1)[0]["b"]
     expect(run(folder, code=1), ({"b": seed}, ["passed", "FAILED"]))
+    suite(folder, "b", PASSES)
+    run(folder, SEED="0")
+    expect(run(folder), ({"b": seed}, ["passed", "passed"]), "the fix meets the seed")
+    expect(run(folder)[0], {})
 
 
 def an_interrupted_run_is_continued(folder):
@@ -76,5 +110,8 @@ def only_the_late_suites_wait_for_the_build(folder):
 def add(tap):
     for case in (a_part_runs_again_only_if_what_it_tests_has_changed, a_failed_part_keeps_its_seed,
                  an_interrupted_run_is_continued, it_fails_while_upstream_is_not_named,
+                 pages_flags_and_linked_programs_count_too,
+                 a_part_that_is_edited_while_it_runs_is_not_recorded,
+                 a_skipped_case_runs_once_its_cause_is_gone,
                  only_the_late_suites_wait_for_the_build):
         tap.case("runner: " + case.__name__.replace("_", " "), case)

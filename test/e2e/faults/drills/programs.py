@@ -5,6 +5,7 @@ import subprocess
 ETCD_PEER = os.environ.get("ETCD_PEER", "")
 ETCDUTL = os.path.join(os.environ.get("UPSTREAM") or os.path.dirname(ETCD_PEER), "etcdutl")
 RELEASES = os.environ.get("RELEASES", "").split()
+VARIABLES = {"upstream": "ETCD_PEER", "etcdutl": "UPSTREAM", "release": "RELEASES"}
 
 
 def lacking():

@@ -5,6 +5,7 @@ import re
 import signal
 import time
 
+from cluster import upstream
 from harness import Member, expect, expect_in, shared, until
 from raw import KV, MAINTENANCE, Raw, message, op_delete, op_put, op_range
 
@@ -257,7 +258,7 @@ def numbers_are_upstreams(folder):
 
 def recorded_numbers_are_the_peers(folder):
     """The record itself, against the peer when there is one."""
-    check_numbers(Member(folder, program=os.environ["ETCD_PEER"]).start())
+    check_numbers(Member(folder, program=upstream()).start())
 
 
 # --- lines about slow requests ---------------------------------------------------------------------------------
@@ -358,8 +359,7 @@ def add(tap):
         tap.case("metrics: buckets are upstream's", buckets_are_upstreams)
         tap.case("metrics: extensive adds times of methods", extensive_adds_times_of_methods)
     tap.case("metrics: numbers after known work are upstream's", numbers_are_upstreams)
-    if os.environ.get("ETCD_PEER"):
-        tap.case("metrics: the peer has the recorded numbers", recorded_numbers_are_the_peers)
+    tap.long_case("metrics: the peer has the recorded numbers", recorded_numbers_are_the_peers)
     tap.case("metrics: ticks tell how late they are", ticks_tell_how_late_they_are)
     tap.case("metrics: slow applies are told", slow_applies_are_told)
     tap.case("metrics: slow calls are told", slow_calls_are_told)

@@ -395,6 +395,8 @@ def main():
     if not PEER:
         print("1..1\nok 1 - both clients # SKIP ETCDCTL_PEER names no other etcdctl")
         return 0
+    if len(SERVERS) == 1:
+        print("1..1\nok 1 - both clients against upstream's server # SKIP needs ETCD_PEER")
     lines = [line for line in command_lines() if len(sys.argv) == 1 or re.search(sys.argv[1], line.title())]
     print(f"1..{(len(lines) + 1) * len(SERVERS)}", flush=True)
     failed = number = 0
