@@ -5,7 +5,7 @@ Usage: suites.py [ROOT]. Output is TAP.
 
 includes The C of a suite includes no file of another suite.
 imports  A suite imports only itself and test/lib, and only names that exist there.
-unused   Each function is used. A case that is defined but not registered would never run.
+unused   Each function and module is used. A case that is not registered would never run.
 """
 import ast
 import collections
@@ -17,6 +17,7 @@ from harness import ROOT
 from new import language, read, sources, suite_of
 
 LIB = "test/lib"
+HAS_CASES = r"^def (add|register)\(tap\b|^SHORT = "
 RUNNER = "test/run.py"  # gives test/lib to the suites, so it must find that directory itself
 
 
@@ -93,13 +94,26 @@ def check_unused(files):
             seen.add(node.name)
 
 
+def check_modules(files):
+    """A module that registers cases must be named in its suite's `run`, or be found by that."""
+    for path in filter(lambda path: path.endswith(".py"), files):
+        run = f"{suite_of(path)}/run"
+        if run not in files or not re.search(HAS_CASES, read(path), re.M):
+            continue
+        named = {word for node in files[run] for field in ("id", "attr", "value")
+                 for word in str(getattr(node, field, "")).split()}
+        if os.path.basename(path)[:-3] not in named and not {"listdir", "import_module"} <= named:
+            yield f"{path}: {run} does not register its cases"
+
+
 def main():
     os.chdir(sys.argv[1] if sys.argv[1:] else ROOT)
     tests = [path for path in sources() if path.startswith("test/")]
     files = {path: list(ast.walk(ast.parse(read(path), path))) for path in tests
              if language(path) == "python"}
     findings = {"includes": list(check_includes(p for p in tests if p.endswith((".c", ".h")))),
-                "imports": list(check_imports(files)), "unused": list(check_unused(files))}
+                "imports": list(check_imports(files)),
+                "unused": [*check_unused(files), *check_modules(files)]}
     print(f"1..{len(findings)}")
     for number, (name, found) in enumerate(findings.items(), 1):
         print(f"{'not ok' if found else 'ok'} {number} - {name}")

@@ -50,6 +50,9 @@ SUITES = {"test/lib/kit.py": "add = print\n", "test/e2e/tools/b/other.py": "x = 
           CASES: f"from kit import add\n{CASE}add(works)\n"}
 SUITE_FAULTS = [
     ({CASES: CASE}, "works is never used"),
+    ({CASES: "def add(tap):\n    pass\n",
+      "test/e2e/tools/a/run": "#!/usr/bin/env python3\n__import__('more').add(0)\n"},
+     "does not register its cases"),
     ({CASES: CASE + SUITES[CASES]}, "works replaces an earlier function"),
     ({CASES: "import other\n"}, "other belongs to another suite"),
     ({"test/fuzz/a.c": '#include "../unit/b.h"\n', "test/unit/b.h": ""}, "b.h belongs to another"),
