@@ -46,9 +46,15 @@ def read_bytes(members):
                for m in members)
 
 
+def slow_syncs(member):
+    """Returns how many syncs of its WAL have taken more than 32 ms."""
+    numbers, name = member.numbers(), "etcd_disk_wal_fsync_duration_seconds"
+    return numbers[f"{name}_count"] - numbers[f'{name}_bucket{{le="0.032"}}']
+
+
 def use_of(members):
     """Returns what the members have used so far. Threads that have ended count only in the sums."""
-    use = collections.Counter(read=read_bytes(members))
+    use = collections.Counter(read=read_bytes(members), slow=sum(map(slow_syncs, members)))
     for member in members:
         fields = text_of(f"/proc/{member.pid}/stat").rpartition(")")[2].split()
         user, kernel = map(int, fields[11:13])
@@ -73,7 +79,7 @@ class Meter:
         members, cpu_s = self.group.members, self.group.cpu_seconds() - self.cpu_s
         use = use_of(members) - self.use
         seen = {"cpu_us": cpu_s * 1e6 / writes, "switches": use["switches"] / writes,
-                "read_kb": use["read"] / 1e3 / writes,
+                "read_kb": use["read"] / 1e3 / writes, "slow_syncs": use["slow"],
                 "kernel_percent": 100 * use["kernel_ticks"] / max(use["ticks"], 1),
                 "anon_mib": max(memory(m.pid, "RssAnon") for m in members),
                 "anon_peak_mib": max(w.growth()[0] + w.first["RssAnon"] for w in self.watches),

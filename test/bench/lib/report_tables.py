@@ -22,6 +22,11 @@ def with_ratio(f, row, figure):
     return (pair(f, row, figure), rounded(ratio[0])) if ratio else ("", "")
 
 
+def extremes(f, row, figure):
+    sides = (f.get(row, figure, side) for side in ("ours", "peer"))
+    return " / ".join(f"{rounded(min(its))} to {rounded(max(its))}" for its in sides if its), ""
+
+
 def small(f):
     keys = f"{int(ENV('BENCH_KEYS', '1000000')):,} keys"
     yield "", "ours / upstream", "ratio"
@@ -46,8 +51,12 @@ def kubernetes(f):
                           ("List by RangeStream, ms", "list_stream_ms"),
                           ("List with `keys_only`, ms", "list_keys_only_ms")):
         yield label, *with_ratio(f, "1 member", figure), *with_ratio(f, "3 members", figure)
+        if figure == "p99_ms":
+            yield ("The same, in single rounds", *extremes(f, "1 member", figure),
+                   *extremes(f, "3 members", figure))
     yield ("Writes per second, p99 under 100 ms", "", "",
            *with_ratio(f, "highest rate", "rate"))
+    yield "The same, in single rounds", "", "", *extremes(f, "highest rate", "rate")
 
 
 # A point counts for the first kind whose pattern matches the start of its name.
@@ -94,7 +103,8 @@ def files(f):
 TABLES = {
     "small": ({"h2load": {"BENCH_ROWS": "(put|get l) 100x10"},
                "run": {"BENCH_ROWS": "^put 1x1$|flat out|^start", "BENCH_STEADY": "0"}}, small),
-    "kubernetes": ({"kubernetes": {"BENCH_ROWS": "members?$|highest"}}, kubernetes),
+    "kubernetes": ({"kubernetes": {"BENCH_ROWS": "members?$|highest", "BENCH_ROUNDS": "3",
+                                   "KUBE_SECONDS": "45"}}, kubernetes),
     "shapes": ({"shapes": {}}, shapes),
     "faults": ({"faults": {"BENCH_ROWS": f"^({'|'.join(FAULTS)})$"}}, faults),
     "files": ({"files": {"BENCH_ROUNDS": "3"}}, files),
