@@ -295,7 +295,7 @@ static const struct cli_flag ROWS[] = {
      "limit for --filter and for --then; 0 means none", NULL},
     {"filter", CLI_STRING, 0, AT(filter), NULL, "shell command to pipe the verified file through",
      NULL},
-    {"keep", CLI_INT, 0, AT(keep), NULL, "delete all but the newest so many backups", NULL},
+    {"keep", CLI_INT, 0, AT(keep), NULL, "keep this many backups, and delete older ones", NULL},
     {"keep-for", CLI_STRING, 0, AT(keep_for), NULL,
      "delete backups older than this (7d, 36h), unless --keep keeps them", NULL},
     {"metrics-file", CLI_STRING, 0, AT(metrics_file), NULL,
