@@ -7,7 +7,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-/* All zero at first. */
+/* All zero at first. For a burst of 1, `paid_until_ns` may start as the time of the first line. */
 struct log_limit {
     _Atomic uint64_t paid_until_ns; /* every line moves this on by one interval */
     _Atomic uint64_t suppressed;

@@ -531,13 +531,6 @@ int client__stream_send(struct client_stream *s, const ProtobufCMessage *msg)
     return rc == E_CLOSED ? 0 : rc;
 }
 
-void client_stream_half_close(struct client_stream *s)
-{
-    if (s->call == NULL) return;
-    grpc_client_half_close(s->call);
-    client__flush(s->e);
-}
-
 /* Exchanges the contents, where both grow by the same means and the bound of `msg` allows. */
 static int hand_over(struct buf *msg, struct buf *body)
 {

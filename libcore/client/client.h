@@ -177,7 +177,6 @@ int client_stream_open(struct client *c, const struct client_request *req, bool 
 
 /* Queues one message to send. Errors: E_NOMEM, E_TOOBIG, E_CLOSED. */
 int client_stream_send(struct client_stream *s, struct bytes msg);
-void client_stream_half_close(struct client_stream *s);
 
 /* Waits for the next message: 1 and the message in `msg` (replaced); 0 when the stream has ended well; E_AGAIN when
  * `timeout_ns` (0: none) went by; E_TOOBIG beyond the bound of `msg`; or an error with `*st`. */

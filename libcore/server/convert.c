@@ -11,6 +11,7 @@
 #include <stdio.h>
 
 #include "base/err.h"
+#include "base/log_limit.h"
 #include "os/crew.h"
 #include "os/filelock.h"
 #include "preflight/preflight.h"
@@ -24,7 +25,7 @@
 struct conversion {
     struct server *s;
     uint64_t start_ns;
-    uint64_t told_ns;
+    struct log_limit progress;
 };
 
 static uint64_t now_ns(const struct server *s)
@@ -35,9 +36,7 @@ static uint64_t now_ns(const struct server *s)
 static int on_progress(void *arg, uint64_t done_bytes, uint64_t total_bytes)
 {
     struct conversion *c = arg;
-    uint64_t now = now_ns(c->s);
-    if (now - c->told_ns < PROGRESS_NS) return 0;
-    c->told_ns = now;
+    if (!log_limit_admit(&c->progress, now_ns(c->s), PROGRESS_NS, 1)) return 0;
     LOG(c->s->log, LOG_INFO, "converting the store from bbolt to LMDB",
         LOGF_UINT("done-bytes", done_bytes), LOGF_UINT("total-bytes", total_bytes));
     return 0;
@@ -73,7 +72,8 @@ static void warn_of_v2_keys(const struct server *s)
 
 static int convert(struct server *s, bool fresh, struct errmsg *em)
 {
-    struct conversion c = {.s = s, .start_ns = now_ns(s), .told_ns = now_ns(s)};
+    struct conversion c = {
+        .s = s, .start_ns = now_ns(s), .progress.paid_until_ns = now_ns(s) + PROGRESS_NS};
     struct convert_dir_opts o = {.base = {.disk = s->disk,
                                           .alloc = s->alloc,
                                           .crew = &os_crew,

@@ -7,7 +7,10 @@
 #include "base/buf.h"
 #include "base/err.h"
 #include "base/limits.h"
+#include "base/log_limit.h"
 #include "os/thread.h"
+
+#define PROGRESS_NS (LOAD_PROGRESS_MS * UINT64_C(1000000))
 
 enum {
     TIMED_BYTES = 128 * 1024, /* of the file, between two looks at the clock */
@@ -30,7 +33,7 @@ struct load {
     const struct alloc *alloc;
     const struct clock *clock;
     const struct log *log;
-    uint64_t told_ns; /* of the last line about progress, or the start */
+    struct log_limit progress;
     uint64_t start_ns;
     uint64_t rows;
     size_t untimed_bytes;
@@ -112,8 +115,7 @@ static void tell_progress(struct load *l)
 {
     uint64_t now = l->clock->mono_ns(l->clock->arg);
     l->untimed_bytes = 0;
-    if (now - l->told_ns < LOAD_PROGRESS_MS * UINT64_C(1000000)) return;
-    l->told_ns = now;
+    if (!log_limit_admit(&l->progress, now, PROGRESS_NS, 1)) return;
     LOG(l->log, LOG_INFO, "reading the store", LOGF_UINT("rows", l->rows),
         LOGF_DURATION("took", (int64_t)(now - l->start_ns)));
 }
@@ -159,7 +161,8 @@ int load_new(struct mvcc *m, const struct alloc *alloc, const struct clock *cloc
     l->alloc = alloc;
     l->clock = clock;
     l->log = log;
-    l->start_ns = l->told_ns = clock->mono_ns(clock->arg);
+    l->start_ns = clock->mono_ns(clock->arg);
+    l->progress.paid_until_ns = l->start_ns + PROGRESS_NS;
     list_init(&l->empty);
     if (batch_new(l) < 0) {
         alloc_free(alloc, l, sizeof *l);

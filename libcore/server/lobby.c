@@ -10,6 +10,7 @@
 #include "os/seed.h"
 #include "server/convert_check.h"
 #include "server/peer_call.h"
+#include "server/role.h"
 #include "server/server_int.h"
 #include "snap/marks.h"
 #include "storage/rejoin.h"
@@ -376,6 +377,7 @@ static int prepare(struct lobby *l, struct errmsg *em)
 
 int server__lobby(struct server *s, struct errmsg *em)
 {
+    ASSERT(server__has_role(ROLE_CONTROL));
     struct lobby *l = server__need(s, sizeof *l);
     l->s = s;
     arena_init(&l->arena, s->alloc, ARENA_BYTES_MAX);

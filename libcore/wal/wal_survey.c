@@ -6,6 +6,7 @@
  * Rejected: gathering behind every snapshot in turn, which copies each entry of the log to keep the last few. */
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/log_limit.h"
 #include "wal/wal_int.h"
 
 /* ---- what is gathered for the guess ----------------------------------------------------------------------- */
@@ -120,7 +121,7 @@ enum { TIMED_BYTES = 128 * 1024, PROGRESS_NS = 1000 * 1000 * 1000 };
 
 struct progress {
     size_t untimed_bytes;
-    uint64_t told_ns; /* 0: the clock was not looked at yet */
+    struct log_limit limit; /* 0: the clock was not looked at yet */
 };
 
 static void tell_progress(const struct wal_survey *s, const struct wal_reader *r,
@@ -131,9 +132,8 @@ static void tell_progress(const struct wal_survey *s, const struct wal_reader *r
     if (p->untimed_bytes < TIMED_BYTES || clock == NULL) return;
     uint64_t now = clock->mono_ns(clock->arg);
     p->untimed_bytes = 0;
-    if (p->told_ns == 0) p->told_ns = now;
-    if (now - p->told_ns < PROGRESS_NS) return;
-    p->told_ns = now;
+    if (p->limit.paid_until_ns == 0) p->limit.paid_until_ns = now + PROGRESS_NS;
+    if (!log_limit_admit(&p->limit, now, PROGRESS_NS, 1)) return;
     LOG(s->opts.log, LOG_INFO, "reading the WAL", LOGF_UINT("segment", wal_reader_at(r) + 1),
         LOGF_UINT("segments", wal_reader_segment_count(r)), LOGF_UINT("index", s->last_index));
 }

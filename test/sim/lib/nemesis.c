@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "cluster.h"
+#include "pb/wire.h"
 
 typedef void (*trouble_fn)(struct nemesis *n, struct world *w);
 
@@ -183,21 +184,13 @@ static void slow_link(struct nemesis *n, struct world *w)
 
 /* --- raft ---------------------------------------------------------------------------------------- */
 
-static uint8_t *put_varint(uint8_t *at, uint64_t v)
-{
-    for (; v >= 0x80; v >>= 7)
-        *at++ = (uint8_t)(v | 0x80);
-    *at++ = (uint8_t)v;
-    return at;
-}
-
 /* A ConfChangeV2; no changes leave a joint configuration. */
 static void propose_change(struct nemesis *n, struct member *at, const struct raft_conf_change *cc)
 {
     uint8_t bytes[16 + RAFT_CONF_CHANGES_MAX * 8];
     uint8_t *end = bytes;
     *end++ = 1 << 3;
-    end = put_varint(end, (uint64_t)cc->transition);
+    end = pb_write_varint(end, (uint64_t)cc->transition);
     for (uint32_t i = 0; i < cc->change_count; i++) {
         *end++ = 2 << 3 | 2;
         *end++ = 4;

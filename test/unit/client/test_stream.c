@@ -79,6 +79,7 @@ static void messages_of_any_size_and_any_buffer(void **state)
         for (uint64_t left = 6; left > 0; left--)
             expect_next(k, s, left, size);
         assert_int_equal(client_stream_next(s, 0, &k->answer, &k->st), 0);
+        assert_int_equal(client_stream_send(s, bytes_str("late")), E_CLOSED);
         client_stream_close(s);
     }
     kit_free(k);
@@ -95,9 +96,6 @@ static void both_sides_talk(void **state)
         assert_int_equal(client_stream_next(s, 0, &k->answer, &k->st), 1);
         assert_memory_equal(k->answer.data, &i, sizeof i);
     }
-    client_stream_half_close(s);
-    assert_int_equal(client_stream_next(s, 0, &k->answer, &k->st), 0);
-    assert_int_equal(client_stream_send(s, bytes_str("late")), E_CLOSED);
     client_stream_close(s);
     kit_free(k);
     fake_stop(f);

@@ -5,6 +5,7 @@
 #include <strings.h>
 
 #include "interaction.h"
+#include "pb/wire.h"
 
 typedef const char *(*directive_fn)(struct env *env, const struct dd_case *c);
 
@@ -309,20 +310,11 @@ static const char *send_snapshot(struct env *env, const struct dd_case *c)
 
 /* --- configuration changes ----------------------------------------------------------------------- */
 
-static void put_varint(struct buf *out, uint64_t v)
-{
-    for (; v >= 0x80; v >>= 7)
-        (void)buf_put_u8(out, (uint8_t)(v | 0x80));
-    (void)buf_put_u8(out, (uint8_t)v);
-}
-
 /* `types[k]` and `nodes[k]` as the protobuf of ConfChange or ConfChangeV2 (disk-format.md 4). */
-static void put_single(struct buf *out, uint8_t type_tag, uint64_t type, uint64_t node)
+static void put_single(struct buf *out, uint32_t type_field, uint64_t type, uint64_t node)
 {
-    (void)buf_put_u8(out, type_tag);
-    put_varint(out, type);
-    (void)buf_put_u8(out, (uint8_t)(type_tag + 8));
-    put_varint(out, node);
+    (void)pb_put_uint(out, type_field, type);
+    (void)pb_put_uint(out, type_field + 1, node);
 }
 
 static const char *encode_changes(struct buf *out, const char *input, bool v1)
@@ -338,11 +330,8 @@ static const char *encode_changes(struct buf *out, const char *input, bool v1)
         if (!dd_u64(number, &node)) return "unknown input";
         struct buf single;
         buf_init(&single, &scenario_heap, 64);
-        put_single(&single, v1 ? 0x10 : 0x08, (uint64_t)(letter - letters), node);
-        if (!v1) {
-            (void)buf_put_u8(out, 0x12);
-            put_varint(out, single.len);
-        }
+        put_single(&single, v1 ? 2 : 1, (uint64_t)(letter - letters), node);
+        if (!v1) (void)pb_put_len(out, 2, single.len);
         (void)buf_put_bytes(out, buf_bytes(&single));
         buf_deinit(&single);
         at += len;
