@@ -123,7 +123,7 @@ class Suite:
         settings = {name: value for name, value in options.environment.items()
                     if (SETTINGS.fullmatch(name) or LONG_SETTINGS.fullmatch(name))
                     and value and name not in UNRECORDED}
-        settings["SHARED"] = shared() or ""
+        settings["SHARED"] = " ".join(filter(None, map(shared, ("golden", "raft-testdata"))))
         self.entry = ledger.Entry(options.records, self.name, commands, settings)
         if os.environ.get("SEED"):
             return
@@ -156,8 +156,7 @@ class Suite:
             self.result = {"passed": self.passed, "failed": self.failed, "skipped": self.skipped,
                            "reasons": self.reasons, "seed": self.seed,
                            "ended": time.strftime("%F %R")}
-            if changed := self.entry.write(self.result):
-                print(f"{self.name}: not recorded, since {changed} has changed", flush=True)
+            self.result["again"] = self.entry.write(self.result)
 
 
 def read_tap(suite, lines, options):
@@ -376,6 +375,10 @@ def main():
     incomplete = options.records and any(suite.skipped for suite in suites)
     if incomplete:
         print("not green: the skipped cases above name what they need")
+    for suite in suites:
+        if suite.result and suite.result.get("again"):
+            print(f"not green: run {suite.name} again: {suite.result['again']}")
+            incomplete = True
     print(f"{sum(s.passed for s in suites)} passed, {sum(s.failed for s in suites)} failed, "
           f"{sum(len(s.skipped) for s in suites)} skipped")
     return 1 if failed or incomplete else 0

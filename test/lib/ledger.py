@@ -15,7 +15,8 @@ SUITE = re.compile(r"test/(?:e2e/\w+|upstream|release)/\w+/")
 MANUAL = re.compile(r"(?!doc/spec/).*\.md")
 PAGE_NAME = re.compile(r'(doc/[\w/-]+\.md)"')
 NOT_SOURCE = re.compile(r"\.git|build|__pycache__|\.\w+_cache|.*\.etcd")
-NOT_PATHS = ("CASE", "CASES", "STORY")
+SELECTORS = ("CASE", "CASES", "STORY")
+NOT_INPUTS = (*SELECTORS, "UPSTREAM_TESTS")  # a run fills that directory itself
 
 
 def file_hash(path):
@@ -42,7 +43,7 @@ def sources(top="."):
 
 def named_files(settings):
     """The files that the settings name, themselves or as the content of a directory."""
-    for name in settings.keys() - NOT_PATHS:
+    for name in settings.keys() - NOT_INPUTS:
         for word in settings[name].split():
             yield from [word] if os.path.isfile(word) else sources(word)
 
@@ -66,17 +67,17 @@ def digest(*facts):
 
 
 class Entry:
-    """The place of one part's result, and of a seed with which it has failed and not passed since.
-    That seed outlasts changes of the sources, so that a fix meets it."""
+    """The place of one part's result, and of the seeds with which it has failed and not passed
+    since. Those outlast changes of the sources, so that a fix meets them."""
 
     def __init__(self, folder, part, commands, settings):
         self.sources = tested_sources(commands)
         hashes = {path: first_hash(path) for path in (*self.sources, *named_files(settings))}
         self.path = Path(folder, f"{part}-{digest(commands, settings, hashes)}.json")
-        self.seed_path = Path(folder, f"{part}-{digest(settings)}.failed")
+        self.seeds = Path(folder, "failed", f"{part}-{digest(*map(settings.get, SELECTORS))}")
 
     def failed_seed(self):
-        return self.seed_path.read_text() if self.seed_path.exists() else None
+        return min((path.name for path in self.seeds.glob("*")), default=None)
 
     def read(self):
         try:
@@ -85,17 +86,19 @@ class Entry:
             return None
 
     def write(self, result):
-        """Returns a source that has changed during the run, if one has: no result is then kept."""
-        self.path.parent.mkdir(parents=True, exist_ok=True)
+        """Returns why the part must run again even if it has passed, or None."""
+        self.seeds.mkdir(parents=True, exist_ok=True)
         if result["failed"]:
-            self.seed_path.write_text(result["seed"])
+            (self.seeds / result["seed"]).touch()
         for path in self.sources:
             if file_hash(path) != first_hash(path):
-                return path
+                return f"{path} has changed during the run"
         self.path.write_text(json.dumps(result))
-        if not result["failed"] and result["seed"] == self.failed_seed():
-            self.seed_path.unlink()
-        return None
+        if result["failed"]:
+            return None
+        (self.seeds / result["seed"]).unlink(missing_ok=True)
+        seed = self.failed_seed()
+        return seed and f"seed {seed} has failed, and not passed since"
 
 
 def verdict(result):
@@ -103,6 +106,8 @@ def verdict(result):
         return "not run"
     if result["failed"]:
         return "FAILED"
+    if result.get("again"):
+        return "run again"
     if result["skipped"]:
         return "incomplete" if result["passed"] else "not run"
     return "passed"

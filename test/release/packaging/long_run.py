@@ -20,7 +20,7 @@ def run(folder, code=0, **env):
                 env={"SEED": "", "AGAIN": "", "ETCD_PEER": "", "STORIES": "", "CFLAGS": "",
                      "SHARED": f"{folder}/build/shared", **env})
     return (dict(map(str.split, read(f"{folder}/build/ran").splitlines())),
-            re.findall(r"^[ab]  +(\w+(?: run)?) ", said, re.M))
+            re.findall(r"^[ab]  +(\w+(?: run| again)?) ", said, re.M))
 
 
 def a_part_runs_again_only_if_what_it_tests_has_changed(folder):
@@ -58,7 +58,8 @@ def a_part_that_is_edited_while_it_runs_is_not_recorded(folder):
     suite(folder, "b", f"echo mended >test/upstream/b/x; {PASSES}")
     for parts in ("ab", "b"):
         write(f"{folder}/test/upstream/b/x", "broken")
-        expect("".join(run(folder)[0]), parts)
+        ran, results = run(folder, code=1)
+        expect(("".join(ran), results), (parts, ["passed", "run again"]))
 
 
 def a_skipped_case_runs_once_its_cause_is_gone(folder):
@@ -75,8 +76,9 @@ def a_failed_part_keeps_its_seed(folder):
     suite(folder, "b", f"{PASSES}; echo 'Bail out!'")
     seed = run(folder, code=1)[0]["b"]
     expect(run(folder, code=1), ({"b": seed}, ["passed", "FAILED"]))
+    run(folder, code=1, SEED="0", CFLAGS="-O0")
     suite(folder, "b", PASSES)
-    run(folder, SEED="0")
+    expect(run(folder, code=1), ({"b": "0"}, ["passed", "run again"]))
     expect(run(folder), ({"b": seed}, ["passed", "passed"]), "the fix meets the seed")
     expect(run(folder)[0], {})
 
