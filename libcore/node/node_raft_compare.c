@@ -37,9 +37,8 @@ struct node_evidence node__evidence_for(const struct node_raft *n, const struct 
 {
     ASSERT(r->id != n->opts.id);
     /* While it records a history, the others must not make one up for lack of any. */
-    struct node_history history = n->history.own;
-    if (history.origin == 0) history.origin = n->history.wanted.history.origin;
-    return (struct node_evidence){.history = history,
+    const struct node__history *h = &n->history;
+    return (struct node_evidence){.history = h->own.origin != 0 ? h->own : h->wanted.history,
                                   .holding = node_holding(&n->opts.status->history.holding),
                                   .round = n->comparison.round,
                                   .asks = n->comparison.open ? n->comparison.index : 0,

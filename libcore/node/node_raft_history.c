@@ -180,7 +180,7 @@ bool node_raft_next_marks(struct node_raft *n, struct node_marks *out)
     return true;
 }
 
-/* No member hears of a history that a crash could take back. */
+/* No member hears of a new branch that a crash could take back. */
 void node_raft_marks_saved(struct node_raft *n, bool ok)
 {
     struct node__history *h = &n->history;

@@ -169,6 +169,23 @@ static void no_history_is_made_up_while_one_cannot_be_saved(void **state)
     cluster_end();
 }
 
+static void a_member_that_cannot_save_is_no_ally_of_another_branch(void **state)
+{
+    begin((const uint64_t[]){5, 0, 0});
+    traits[1].saves_fail = peers[2].cut = true;
+    traits[2].disk = (struct node_marks){.history = {5, 6}, .divergence = NODE_DIVERGED_HISTORY};
+    node_raft_start_history(peers[2].w.raft,
+                            &(struct node_history_start){.marks = traits[2].disk, .wall_ms = 1});
+    pass(5 * E);
+    put_many(elect(), 1);
+    pass(3 * E);
+    peers[0].cut = true;
+    peers[2].cut = false;
+    pass(10 * E);
+    assert_int_equal(divergence(&peers[2]), NODE_DIVERGED_HISTORY);
+    cluster_end();
+}
+
 static void reports_from_before_a_removal_make_up_no_history(void **state)
 {
     begin((const uint64_t[]){0, 0, 0});
@@ -422,6 +439,7 @@ int main(void)
         cmocka_unit_test(a_history_is_told_only_when_it_is_on_disk),
         cmocka_unit_test(no_history_is_made_up_until_every_member_has_spoken),
         cmocka_unit_test(no_history_is_made_up_while_one_cannot_be_saved),
+        cmocka_unit_test(a_member_that_cannot_save_is_no_ally_of_another_branch),
         cmocka_unit_test(reports_from_before_a_removal_make_up_no_history),
         cmocka_unit_test(a_marked_member_that_has_lost_its_history_stays_aside),
         cmocka_unit_test(another_history_gets_no_entry_and_steps_aside),
