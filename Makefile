@@ -188,12 +188,13 @@ $(GEN)/%.pb-c.c $(GEN)/%.pb-c.h: proto/%.proto $(PROTOS:%=proto/%) | $(B)/librar
 	@$(PROTOC) -Iproto --c_out=$(GEN) proto/$*.proto
 .PRECIOUS: $(GEN)/%.pb-c.c $(GEN)/%.pb-c.h
 
-$(B)/gen/%.pb-c.o: $(GEN)/%.pb-c.c $(GEN_H) | $(B)/libraries-found
+$(B)/gen/%.pb-c.o: $(GEN)/%.pb-c.c $(GEN_H) $(B)/libraries-found
 	@mkdir -p $(@D)
 	@$(CC) $(GENFLAGS) -c -o $@ $<
 
 # Generated headers count as the system's, which -MMD leaves out; all depends on them.
-$(B)/%.o: %.c $(GEN_H) | $(B)/libraries-found
+# Through libraries-found, all also depends on this file and its flags.
+$(B)/%.o: %.c $(GEN_H) $(B)/libraries-found
 	@mkdir -p $(@D)
 	@$(CC) $(CFLAGS_ALL) $(if $(filter libcore/%,$<),-include libcore/base/banned.h) -MMD -MP -c -o $@ $<
 
