@@ -162,8 +162,19 @@ def has_alarm_of_unknown_cause(fleet, view):
         any(m.suffered & (later | {"upstream"}) or "applying snapshot" in m.log() for m in leads)
 
 
+def has_alarm_of_two_leaders(fleet, view):
+    """Old files let a member vote twice. Raft then takes two leaders' entries for the same."""
+    if "alarm:CORRUPT" not in str(view.status.get("errors")):
+        return False
+    log = "".join(machine.whole_log() for machine in fleet.machines)
+    terms = re.findall(r"became leader at term (\d+)", log)
+    lineages = set(re.findall(r'history","history-id":"(\w+)', log))
+    return anywhere(fleet, {"rewind"}) and len(lineages) == 1 and len(set(terms)) < len(terms) \
+        and "a peer's data differs" in view.machine.log()
+
+
 def has_true_reason(fleet, view):
-    if has_alarm_of_unknown_cause(fleet, view):
+    if has_alarm_of_unknown_cause(fleet, view) or has_alarm_of_two_leaders(fleet, view):
         return True
     if view.status.get("leader") and "condition:" not in str(view.status.get("errors")):
         return False  # whatever it has logged, that has not stopped it

@@ -4,6 +4,7 @@ from unittest import mock
 
 import judge
 import namespace
+import refusals
 import story
 from generate import WEIGHTS, generate
 from harness import BIN, expect
@@ -44,6 +45,21 @@ def a_story_shrinks_to_what_fails(_folder):
     expect(story.text(shortest), "found a b +rejoin; wipe b")
 
 
+def a_corrupt_alarm_needs_old_files_and_two_leaders_of_one_term(_folder):
+    def excuses(verb="rewind", term=4, lineage="f2", finding="a peer's data differs"):
+        machine = mock.Mock(suffered={verb})
+        machine.log.return_value = finding
+        machine.whole_log.return_value = "".join(
+            f'history","history-id":"{of}" became leader at term {at}"'
+            for of, at in (("f2", 4), (lineage, term)))
+        view = mock.Mock(machine=machine, status={"leader": 1, "errors": ["alarm:CORRUPT"]})
+        return refusals.has_true_reason(mock.Mock(machines=[machine]), view)
+
+    expect(excuses(), True)
+    for other in ({"verb": "kill"}, {"term": 5}, {"lineage": "e1"}, {"finding": ""}):
+        expect(excuses(**other), False, other)
+
+
 def finds(folder, check, text, fault):
     namespace.require()
     with open(f"{folder}/etcd-server", "w") as script:
@@ -57,7 +73,8 @@ def finds(folder, check, text, fault):
 
 
 def add(tap):
-    for case in (seeds_give_every_step_and_can_be_replayed, a_story_shrinks_to_what_fails):
+    for case in (seeds_give_every_step_and_can_be_replayed, a_story_shrinks_to_what_fails,
+                 a_corrupt_alarm_needs_old_files_and_two_leaders_of_one_term):
         tap.case(case.__name__.replace("_", " "), case)
     for planted in PLANTED:
         tap.long_case(f"the check `{planted[0]}` finds a fault in `{planted[1]}`", finds, *planted)

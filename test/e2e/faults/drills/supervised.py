@@ -156,3 +156,8 @@ class Machine:
         with self.lock, open(f"{self}.log", "rb") as log:
             log.seek(self.log_starts[-runs:][0])
             return log.read().decode(errors="replace")
+
+    def whole_log(self):
+        with self.lock, open(f"{self}.log", "a+", errors="replace") as log:
+            log.seek(0)
+            return log.read()
