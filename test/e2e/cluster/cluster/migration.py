@@ -41,7 +41,8 @@ class Host:
                "DATA_DIR": self.member.data, "PEER_URL": self.member.peer_url,
                "ETCDCTL_ENDPOINTS": others, "ETCDCTL_CACERT": authority().cert,
                "ETCDCTL_CERT": identity().cert, "ETCDCTL_KEY": identity().key,
-               "ETCDCTL_USER": f"root:{PASSWORD}"}
+               "ETCDCTL_USER": f"root:{PASSWORD}", "ETCDCTL_DIAL_TIMEOUT": f"{DEADLINE_S}s",
+               "ETCDCTL_COMMAND_TIMEOUT": f"{DEADLINE_S}s"}
         done = subprocess.run(["bash", "-c", line], env=env, capture_output=True, text=True,
                               timeout=2 * DEADLINE_S, check=False)
         # An operator repeats a check, or a downgrade that is refused just after a change.
