@@ -60,14 +60,18 @@ static void check_library(const ProtobufCMessageDescriptor *type, struct bytes p
 }
 
 #ifdef PLANT_OVERFLOW
-/* The bug: a key is taken to be short. */
+/* The bug: the bound for a number is off by one. */
 static void planted(const ProtobufCMessage *msg)
 {
-    if (msg->descriptor != &mvccpb__key_value__descriptor) return;
-    const Mvccpb__KeyValue *kv = (const Mvccpb__KeyValue *)msg;
-    uint8_t key[16];
-    if (kv->key.len > 0) memcpy(key, kv->key.data, kv->key.len);
-    ASSERT(kv->key.len == 0 || key[0] == kv->key.data[0]);
+    volatile bool seen[101];
+    for (unsigned i = 0; i < msg->descriptor->n_fields; i++) {
+        const ProtobufCFieldDescriptor *f = &msg->descriptor->fields[i];
+        uint64_t number;
+        if (f->type != PROTOBUF_C_TYPE_UINT64 && f->type != PROTOBUF_C_TYPE_INT64) continue;
+        if (f->label == PROTOBUF_C_LABEL_REPEATED) continue;
+        memcpy(&number, (const char *)msg + f->offset, sizeof number);
+        if (number <= sizeof seen) seen[number] = true;
+    }
 }
 #else
 static void planted(const ProtobufCMessage *msg)
