@@ -54,9 +54,6 @@ def kubernetes(f):
         if figure == "p99_ms":
             yield ("The same, in single rounds", *extremes(f, "1 member", figure),
                    *extremes(f, "3 members", figure))
-    yield ("Writes per second, p99 under 100 ms", "", "",
-           *with_ratio(f, "highest rate", "rate"))
-    yield "The same, in single rounds", "", "", *extremes(f, "highest rate", "rate")
 
 
 # A point counts for the first kind whose pattern matches the start of its name.
@@ -103,7 +100,7 @@ def files(f):
 TABLES = {
     "small": ({"h2load": {"BENCH_ROWS": "(put|get l) 100x10"},
                "run": {"BENCH_ROWS": "^put 1x1$|flat out|^start", "BENCH_STEADY": "0"}}, small),
-    "kubernetes": ({"kubernetes": {"BENCH_ROWS": "members?$|highest", "BENCH_ROUNDS": "3",
+    "kubernetes": ({"kubernetes": {"BENCH_ROWS": "members?$", "BENCH_ROUNDS": "3",
                                    "KUBE_SECONDS": "45"}}, kubernetes),
     "shapes": ({"shapes": {}}, shapes),
     "faults": ({"faults": {"BENCH_ROWS": f"^({'|'.join(FAULTS)})$"}}, faults),
