@@ -217,7 +217,7 @@ $(B)/libcore.a: $(LIB_C:%.c=$(B)/%.o) $(GEN_O)
 # A crash report has the build ID, and needs the unwinder, which is not worth loading a library for.
 PROGRAM_LDFLAGS := -Wl,--build-id=sha1 $(if $(SANITIZE),,-static-libgcc) \
     $(if $(SANITIZE)$(COVERAGE),,-Xlinker --gc-sections)
-program_objs = $(patsubst %.c,$(B)/%.o,$(wildcard cmd/$(1)/*.c) cmd/version.c)
+program_objs = $(patsubst %.c,$(B)/%.o,$(wildcard cmd/$(1)/*.c cmd/$(1)/*/*.c) cmd/version.c)
 
 # The static programs have the same objects, with cmd/static.c and without the loading of libssl.
 STATIC_LDFLAGS = $(filter-out -pie,$(LDFLAGS_ALL)) -static-pie -fuse-ld=bfd \

@@ -1,10 +1,10 @@
 /* diff: compares the keys of two clusters, snapshots or exports. */
 #include <unistd.h>
 
-#include "export_reader.h"
 #include "key_pager.h"
 #include "offline/key_diff.h"
 #include "os/disk.h"
+#include "transfer/export_reader.h"
 
 struct side {
     struct bytes name;

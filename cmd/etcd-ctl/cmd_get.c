@@ -9,7 +9,6 @@
 #include <string.h>
 
 #include "base/err.h"
-#include "bulk.h"
 #include "get_show.h"
 #include "key_call.h"
 #include "key_pager.h"
@@ -17,6 +16,7 @@
 #include "pb/kv.h"
 #include "pb/pack.h"
 #include "pb/wire.h"
+#include "transfer/bulk.h"
 
 enum {
     FIELD_RESPONSE = 1, /* of RangeStreamResponse */

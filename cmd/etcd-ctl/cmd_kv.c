@@ -4,7 +4,6 @@
 
 #include "base/err.h"
 #include "base/text.h"
-#include "bulk.h"
 #include "cli/kv.h"
 #include "ctl.h"
 #include "del_guard.h"
@@ -12,6 +11,7 @@
 #include "os/file_util.h"
 #include "os/heap.h"
 #include "pb/compare.h"
+#include "transfer/bulk.h"
 
 struct ctl_compaction_values {
     bool physical;

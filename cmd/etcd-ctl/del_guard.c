@@ -6,10 +6,10 @@
 
 #include <inttypes.h>
 
-#include "bulk.h"
 #include "get_show.h"
 #include "key_call.h"
 #include "pb/compare.h"
+#include "transfer/bulk.h"
 
 static Etcdserverpb__RangeRequest range_of(const Etcdserverpb__DeleteRangeRequest *del)
 {

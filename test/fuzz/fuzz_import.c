@@ -10,10 +10,10 @@
 #include <unistd.h>
 
 #include "../../cmd/etcd-ctl/auth.h"
-#include "../../cmd/etcd-ctl/bulk.h"
-#include "../../cmd/etcd-ctl/export_reader.h"
 #include "../../cmd/etcd-ctl/metrics.h"
 #include "../../cmd/etcd-ctl/mirror.h"
+#include "../../cmd/etcd-ctl/transfer/bulk.h"
+#include "../../cmd/etcd-ctl/transfer/export_reader.h"
 #include "base/assert.h"
 #include "base/crc32c.h"
 #include "os/heap.h"

@@ -1,9 +1,9 @@
 /* import --dry-run: parses the input and lists its keys. Only --if-absent needs the server. */
 #include <inttypes.h>
 
+#include "../get_show.h"
 #include "base/err.h"
 #include "bulk.h"
-#include "get_show.h"
 #include "os/heap.h"
 
 enum { RESPONSE_BYTES_MAX = 2 * INPUT_RECORD_BYTES_MAX };

@@ -2,9 +2,9 @@
 #ifndef ETCD_CTL_BULK_H
 #define ETCD_CTL_BULK_H
 
+#include "../ctl.h"
+#include "../input.h"
 #include "cli/kv.h"
-#include "ctl.h"
-#include "input.h"
 #include "print/jsonl.h"
 
 enum bulk_form {

@@ -3,8 +3,8 @@
 #ifndef ETCD_CTL_IMPORT_H
 #define ETCD_CTL_IMPORT_H
 
+#include "../key_sort.h"
 #include "bulk.h"
-#include "key_sort.h"
 
 struct import_values {
     struct cli_bulk_values bulk;

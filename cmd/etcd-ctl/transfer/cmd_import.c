@@ -1,6 +1,6 @@
 /* import: its flags, and the choice between streaming and reading all input first. */
+#include "../key_call.h"
 #include "import.h"
-#include "key_call.h"
 
 /* Returns whether the input has names, which the prefix turns into keys. */
 static bool has_names(const struct import_values *v)

@@ -8,10 +8,10 @@
  * input cannot have known of a later write. */
 #include <inttypes.h>
 
+#include "../key_call.h"
+#include "../key_pager.h"
 #include "bulk_op.h"
 #include "import.h"
-#include "key_call.h"
-#include "key_pager.h"
 #include "offline/key_diff.h"
 #include "os/heap.h"
 #include "pb/compare.h"

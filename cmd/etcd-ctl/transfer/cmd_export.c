@@ -1,7 +1,7 @@
 /* export: the keys of a prefix at one revision, in a form that import reads. */
+#include "../key_call.h"
 #include "bulk.h"
 #include "export.h"
-#include "key_call.h"
 
 struct export_values {
     struct cli_get_values get;

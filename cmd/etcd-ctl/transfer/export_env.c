@@ -1,8 +1,8 @@
 /* export --env: assignments that a POSIX shell can evaluate, and that import --env reads back. */
 #include <ctype.h>
 
+#include "../key_call.h"
 #include "export.h"
-#include "key_call.h"
 
 /* Quoting does not make these safe. A final * matches any rest. */
 static const char SPECIAL_NAMES[] =

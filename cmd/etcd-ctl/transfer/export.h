@@ -3,7 +3,7 @@
 #ifndef ETCD_CTL_EXPORT_H
 #define ETCD_CTL_EXPORT_H
 
-#include "key_pager.h"
+#include "../key_pager.h"
 
 enum { EXPORT_DEPTH_MAX = 128 /* parts of a path; import keeps a directory open for each */ };
 

@@ -1,9 +1,9 @@
 /* Records from standard input, in each of the forms of enum bulk_form. */
+#include "../key_call.h"
+#include "../key_sort.h"
 #include "base/err.h"
 #include "base/text.h"
 #include "bulk.h"
-#include "key_call.h"
-#include "key_sort.h"
 #include "os/heap.h"
 
 void bulk_in_init(struct bulk_in *in, const struct bulk_opts *o, struct cli_out *warnings)

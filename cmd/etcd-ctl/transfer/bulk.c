@@ -21,11 +21,11 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "../key_call.h"
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/map.h"
 #include "bulk_op.h"
-#include "key_call.h"
 #include "os/clock.h"
 #include "os/heap.h"
 

@@ -6,9 +6,9 @@
 
 #include <sys/types.h>
 
-#include "ctl.h"
-#include "input.h"
-#include "key_sort.h"
+#include "../ctl.h"
+#include "../input.h"
+#include "../key_sort.h"
 #include "offline/db_tool.h"
 #include "pb/kv.h"
 #include "print/jsonl.h"

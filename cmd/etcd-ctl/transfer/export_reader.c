@@ -10,9 +10,9 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "../run_utl.h"
 #include "base/text.h"
 #include "os/heap.h"
-#include "run_utl.h"
 
 enum { HEAD_BYTES = 32, EXIT_NO_PROGRAM = 127 };
 
