@@ -79,6 +79,7 @@ static int check_reserve(struct node_admit *a, const Etcdserverpb__TxnRequest *t
     ASSERT(o->reserve_bytes > 0);
     if (fits_reserve(a, SHARE_LARGE, cost)) return 0;
     if (apply_store_bytes(o->apply) >= o->quota_bytes) return 0; /* NOSPACE is raised as usual */
+    if (txn == NULL) return E_QUOTA;
     int rc = apply_footprint(o->mvcc, txn, atomic_load(&a->clear_revision), o->alloc, &f);
     if (rc < 0) return rc;
     cost += f.kept_bytes;

@@ -27,15 +27,21 @@ int rpc__permit_read(struct rpc_call *c, struct bytes key, struct bytes range_en
     return auth_check_range(c->t->auth.version, &c->id.who, AUTH_READ, key, range_end);
 }
 
-int rpc__permit_read_txn(struct rpc_call *c, const Etcdserverpb__TxnRequest *txn)
+int rpc__permit_write_txn(struct rpc_call *c, const Etcdserverpb__TxnRequest *txn)
 {
     int rc = rpc__identify(c);
     if (rc < 0 || !enabled(c)) return rc;
     const struct apply_permit p = {.auth = c->t->auth.version, .who = &c->id.who};
-    rc = apply_permit_txn(&p, txn, c->t->alloc);
+    return apply_permit_txn(&p, txn, c->t->alloc);
+}
+
+int rpc__permit_read_txn(struct rpc_call *c, const Etcdserverpb__TxnRequest *txn)
+{
+    int rc = rpc__permit_write_txn(c, txn);
+    if (rc < 0 || !enabled(c)) return rc;
     /* Upstream refuses an outdated token even if the txn names no key. */
-    bool outdated = p.who->revision != 0 && p.who->revision < auth_revision(p.auth);
-    return rc == 0 && outdated ? E_AUTH_OLD_REVISION : rc;
+    const uint64_t revision = c->id.who.revision;
+    return revision != 0 && revision < auth_revision(c->t->auth.version) ? E_AUTH_OLD_REVISION : 0;
 }
 
 int rpc__restricted(struct rpc_call *c)

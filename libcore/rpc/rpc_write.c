@@ -1,7 +1,11 @@
 /* Requests that become entries: put, delete_range, txn, compaction, alarm; and txns that only read.
  *
  * The entry is an InternalRaftRequest: the request as decoded and encoded anew, so that unknown fields are gone and the
- * bytes are those that upstream would have logged, then the header with the request's id. */
+ * bytes are those that upstream would have logged, then the header with the request's id.
+ *
+ * Some checks before a proposal read the store. They are skipped for a caller who lacks the
+ * permission, so that no response depends on data. Apply still gives the denial, since this
+ * member's permissions may lag. */
 #include "rpc/rpc_int.h"
 
 #include "apply/check.h"
@@ -181,30 +185,32 @@ bool rpc__has_room(struct rpc_call *c, uint64_t cost)
     return false;
 }
 
-/* Asks node/node_admit.h, once for each call. On false, the call has failed. */
-static bool admits_txn(struct rpc_call *c, const Etcdserverpb__TxnRequest *q, uint64_t cost)
+/* Asks node/node_admit.h, once for each call. `denial` is that of rpc__permit_write_txn(). On
+ * false, the call has failed. */
+static bool admits(struct rpc_call *c, const Etcdserverpb__TxnRequest *q, uint64_t cost, int denial)
 {
     const struct rpc_member *m = c->t->member;
+    if (denial == E_NOMEM) {
+        rpc__fail(c, denial);
+        return false;
+    }
     if (m->admit == NULL || cost == 0 || c->admitted > 0) return true;
-    int rc = node_admit_write(m->admit, q, cost);
+    int rc = node_admit_write(m->admit, denial < 0 ? NULL : q, cost);
     if (rc == 0) {
         c->admitted = cost;
         return true;
     }
     if (rc == E_MEMORY_LIMIT) atomic_fetch_add(m->sheds, 1);
-    /* The reserve's verdict shows whether a key exists, which is not for everyone to know. */
-    int denied = rc == E_QUOTA ? rpc__permit_read_txn(c, q) : 0;
-    rpc__fail(c, denied < 0 ? denied : rc);
+    rpc__fail(c, rc == E_QUOTA && denial < 0 ? denial : rc);
     return false;
 }
 
-static bool admits_put(struct rpc_call *c, Etcdserverpb__PutRequest *q, uint64_t cost)
+/* As admits(), for a request that is not a txn. Sets `*denial`. */
+static bool admits_op(struct rpc_call *c, Etcdserverpb__RequestOp *op, uint64_t cost, int *denial)
 {
-    if (c->t->member->admit == NULL) return true;
-    Etcdserverpb__RequestOp op = {.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT,
-                                  .request_put = q};
-    Etcdserverpb__RequestOp *ops = &op;
-    return admits_txn(c, &(Etcdserverpb__TxnRequest){.n_success = 1, .success = &ops}, cost);
+    const Etcdserverpb__TxnRequest txn = {.n_success = 1, .success = &op};
+    *denial = rpc__permit_write_txn(c, &txn);
+    return admits(c, &txn, cost, *denial);
 }
 
 /* Returns true if a write must be probed for damaged rows first, and fills `out`. */
@@ -221,13 +227,17 @@ void rpc__kv_put(struct rpc_call *c, struct bytes msg)
     Etcdserverpb__PutRequest *q = rpc__unpack(c, &etcdserverpb__put_request__descriptor, msg);
     if (q == NULL) return;
     const uint64_t cost = apply_cost_put(q->key.len, q->value.len);
-    if (!admits_put(c, q, cost) || !rpc__has_room(c, cost)) return;
+    Etcdserverpb__RequestOp op = {.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT,
+                                  .request_put = q};
+    int denial;
+    if (!admits_op(c, &op, cost, &denial) || !rpc__has_room(c, cost)) return;
     struct buf *kept = &c->t->out;
     buf_reset(kept);
     struct apply_probe probe;
     int rc = apply_check_put(q);
-    if (rc == 0 && probes(c, &probe)) rc = apply_probe_put(&probe, q);
-    if (rc == 0 && q->ignore_lease) rc = pb_put_bytes(kept, 1, bytes_of(q->key.data, q->key.len));
+    if (rc == 0 && denial == 0 && probes(c, &probe)) rc = apply_probe_put(&probe, q);
+    if (rc == 0 && denial == 0 && q->ignore_lease)
+        rc = pb_put_bytes(kept, 1, bytes_of(q->key.data, q->key.len));
     if (rc < 0) {
         rpc__fail(c, rc);
     } else if (rpc__kept_leases_exist(c, buf_bytes(kept), msg)) {
@@ -240,9 +250,14 @@ void rpc__kv_delete_range(struct rpc_call *c, struct bytes msg)
     Etcdserverpb__DeleteRangeRequest *q =
         rpc__unpack(c, &etcdserverpb__delete_range_request__descriptor, msg);
     if (q == NULL) return;
+    Etcdserverpb__RequestOp op = {
+        .request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE,
+        .request_delete_range = q};
+    int denial;
+    if (!admits_op(c, &op, 0, &denial)) return;
     struct apply_probe probe;
     int rc = apply_check_delete_range(q);
-    if (rc == 0 && probes(c, &probe)) rc = apply_probe_delete(&probe, q);
+    if (rc == 0 && denial == 0 && probes(c, &probe)) rc = apply_probe_delete(&probe, q);
     if (rc < 0) {
         rpc__fail(c, rc);
     } else {
@@ -417,13 +432,12 @@ static int check_ranges_for_36(struct rpc_call *c, const Etcdserverpb__TxnReques
     return 0;
 }
 
-/* Leaves the keys whose leases the txn keeps in the thread's `out`. */
+/* Appends the keys whose leases the txn keeps to the thread's `out`. */
 static int check_writing_txn(struct rpc_call *c, const Etcdserverpb__TxnRequest *q)
 {
     struct apply_probe probe;
     int rc = check_ranges_for_36(c, q);
     if (rc == 0 && probes(c, &probe)) rc = apply_probe_txn(&probe, q);
-    buf_reset(&c->t->out);
     return rc < 0 ? rc : apply_txn_kept_leases(q, c->t->alloc, &c->t->out);
 }
 
@@ -435,10 +449,12 @@ void rpc__kv_txn(struct rpc_call *c, struct bytes msg)
     bool reads = apply_txn_is_readonly(q);
     uint64_t cost = 0;
     int rc = reads ? 0 : apply_cost_txn(q, c->t->alloc, &cost);
-    if (!admits_txn(c, q, cost) || !rpc__has_room(c, cost)) return;
+    const int denial = reads ? 0 : rpc__permit_write_txn(c, q);
+    if (!admits(c, q, cost, denial) || !rpc__has_room(c, cost)) return;
     if (rc == 0) rc = apply_check_txn(q, m->txn_ops_max, c->t->alloc);
     if (rc == 0 && (reads || cost > 0) && rpc__sheds(c->t, RPC_SHED_GROWTH)) rc = E_MEMORY_LIMIT;
-    if (rc == 0 && !reads) rc = check_writing_txn(c, q);
+    buf_reset(&c->t->out);
+    if (rc == 0 && !reads && denial == 0) rc = check_writing_txn(c, q);
     if (rc < 0) {
         rpc__fail(c, rc);
     } else if (reads) {

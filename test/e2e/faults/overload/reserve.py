@@ -1,6 +1,7 @@
 """--quota-reserve."""
 import itertools
 
+from auth_api import NO_USER
 from cluster import Cluster
 from harness import Member, expect, expect_in, until
 from kit import KIB, MIB, NO_SPACE, QUICK, STAGE, await_stage, flood, noise
@@ -9,7 +10,7 @@ from raw import KV, Raw, message, op_put, op_txn
 OK, REFUSED = (0, ""), (8, NO_SPACE)
 LARGE, SMALL = 20 * KIB, 12 * KIB
 ALWAYS = [message((3, "absent"))]  # a comparison: its version is 0
-IGNORE_VALUE = (5, True)
+IGNORE_VALUE, IGNORE_LEASE = (5, True), (6, True)
 
 
 def sole_member(folder, *flags):
@@ -78,6 +79,11 @@ def a_refusal_does_not_show_which_keys_exist(folder):
     for key, error in (("junk0", "denied"), ("absent", "denied"), ("own", NO_SPACE)):
         done = m.ctl("--user=u:u", "put", f"--lease={lease}", key, input="v" * LARGE, check=False)
         expect_in(error, done.stderr, key)
+    with Raw(m.endpoint) as raw:
+        for key, size in itertools.product(("junk0", "absent"), (LARGE, 200 * KIB)):
+            invalid = message((1, key), (2, noise(size)), (3, 7), IGNORE_LEASE)
+            expect(raw.call(KV + "Put", invalid).status, NO_USER, f"{key}, {size}")
+            expect(raw.txn(success=[message((2, invalid))]).status, NO_USER, f"{key}, {size}")
 
 
 def a_bad_percentage_is_refused(folder):

@@ -127,6 +127,22 @@ def a_sole_member_refuses_writes_that_need_the_row(folder):
     expect(m.stop(), -signal.SIGTERM)
 
 
+def a_caller_without_permission_does_not_find_the_row(folder):
+    m = Member(folder, "--bcrypt-cost=4").start()
+    fill(m)
+    m.ctl("user", "add", "root:r")
+    m.ctl("auth", "enable")
+    m.stop()
+    flip(db(m.start()), noise(9000, 1)[:16])
+    expect_in("data is corrupt", m.ctl("--user=root:r", "get", "/noise/1", check=False).stderr)
+    for command, lines in (
+        (["put", "--ignore-value", "/noise/1"], None),
+        (["txn"], 'value("/noise/1") = "x"\n\nput a b\n\n\n'),
+        (["del", "--prev-kv", "--prefix", "/"], None),
+    ):
+        expect_in("user name is empty", m.ctl(*command, input=lines, check=False).stderr, command)
+
+
 def compact(member):
     return member.ctl("compaction", "--physical", str(revision(member)), check=False)
 
@@ -400,6 +416,7 @@ def register(tap):
         a_running_member_serves_all_but_the_row,
         a_long_response_that_meets_the_row_names_the_damage,
         a_sole_member_refuses_writes_that_need_the_row,
+        a_caller_without_permission_does_not_find_the_row,
         a_sole_member_starts_if_it_knows_the_damaged_key,
         a_rescue_saves_all_but_the_rows_that_it_lists,
         a_compaction_deletes_superseded_damaged_rows,
