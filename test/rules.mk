@@ -8,7 +8,7 @@
 #   NAME_NEEDS = TARGET...       built before it runs: asan-server, tsan-server, failpoints-server, ...
 #   NAME_LONG_NEEDS = TARGET...  built before its long form runs
 #   NAME_COMMAND = COMMAND       runs in place of DIR/run
-#   TEST_PACKAGES += PACKAGE...  Debian packages
+#   TEST_PACKAGES += PACKAGE...  Debian packages; test/lib/foreign.py unpacks those with a service
 #   NAME_MORE_JOBS = NAME="COMMAND"...  run beside it, in both forms
 #   LONG_ONLY += NAME            the suite is no part of `make check`
 #   LONG_PARTS += PART           one more part of `make check-long`, with a PART_COMMAND
@@ -16,7 +16,7 @@
 #   OWN_TARGET += NAME           suite.mk has the rule for `make NAME`
 
 TEST_PACKAGES := libcmocka-dev libjson-c-dev bats bats-support bats-assert bats-file clang clang-format clang-tidy llvm libclang-rt-dev \
-    python3 python3-venv protobuf-compiler etcd-client jq $(if $(shell command -v go),,golang-go) xz-utils procps binutils curl ca-certificates man-db \
+    python3 python3-venv protobuf-compiler jq $(if $(shell command -v go),,golang-go) xz-utils procps binutils curl ca-certificates man-db \
     zsh fish systemd strace gnuplot-nox shellcheck git
 
 TEST_LIBS := $(shell $(PKG_CONFIG) --libs cmocka json-c 2>/dev/null)

@@ -84,6 +84,7 @@ CONDITIONS = {
     "no-seccomp": lambda *_: not kernel.has_seccomp(),
     "no-landlock": lambda *_: not kernel.has_landlock(),
     "no-core-files": lambda *_: not kernel.writes_core_files(),
+    "no-apt": lambda *_: shutil.which("apt-get") is None,
     "no-history": lambda commit, _: not succeeds(
         f"git --git-dir={shlex.quote(HERE)}/../.git cat-file -e {commit}"),
     "unnamed": lambda variable, environment: not environment.get(variable),

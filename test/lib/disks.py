@@ -6,6 +6,7 @@ import os
 import signal
 import subprocess
 
+import foreign
 from harness import BIN, Member, Skip, end_all, expect
 
 MB = 1 << 20
@@ -64,7 +65,11 @@ def volume(folder, kind, megabytes, name="volume"):
             file.truncate(megabytes * MB)
         options = ["-m", "0", "-b", "4096"] if kind.startswith("ext") else []
         make = [f"mkfs.{kind}", "-q", *options, image]
-        subprocess.run(make, check=True, capture_output=True)
+        env = None
+        if kind == "xfs":
+            root = foreign.unpacked("xfsprogs")
+            env = {**foreign.environment(root), "PATH": f"{root}/usr/sbin:{root}/sbin"}
+        subprocess.run(make, check=True, capture_output=True, env=env)
         source = ["-o", "loop", image]
     if subprocess.run(["mount", *source, path], capture_output=True).returncode != 0:
         raise Skip(f"cannot mount {kind} here")

@@ -4,25 +4,41 @@ import glob
 import json
 import os
 import pwd
+import shutil
 import signal
 import subprocess
 import urllib.request
 
+import foreign
 import harness
 from harness import DEADLINE_S, until
 from ports import free_ports
 
-POSTGRES_BIN = max(glob.glob("/usr/lib/postgresql/*/bin"), default="")
 TTL_S = 20  # of Patroni's leader key; its minimum
 # PostgreSQL refuses to run as root.
 USER = pwd.getpwnam("nobody") if os.getuid() == 0 else None
 
 
-class Patroni:
-    """One Patroni with its PostgreSQL server."""
+def debians(folder, *more):
+    """Returns a copy of PostgreSQL and further packages in `folder`, where USER can read it."""
+    return shutil.copytree(foreign.unpacked("postgresql", *more), f"{folder}/root", symlinks=True)
 
-    def __init__(self, folder, programs, name, cluster):
+
+def postgres_program(root, name):
+    """A package that the system has already is not below `root`."""
+    pattern = f"/usr/lib/postgresql/*/bin/{name}"
+    return max(glob.glob(root + pattern) or glob.glob(pattern))
+
+
+class Patroni:
+    """One Patroni with its PostgreSQL server. `root` is a result of debians()."""
+
+    def __init__(self, folder, root, programs, name, cluster):
         self.name, self.folder = name, os.path.join(folder, name)
+        self.postgres = os.path.dirname(postgres_program(root, "initdb"))
+        self.psql = postgres_program(root, "psql")
+        self.environment = {"PATH": "/usr/bin:/bin", "HOME": self.folder,
+                            **foreign.environment(root)}
         self.api_port, self.port = free_ports(2)
         os.mkdir(self.folder)
         path = os.path.join(self.folder, "patroni.yml")
@@ -35,7 +51,7 @@ class Patroni:
             self.child = subprocess.Popen(
                 [f"{programs}/patroni", path],
                 cwd=self.folder,
-                env={"PATH": "/usr/bin:/bin", "HOME": self.folder},
+                env=self.environment,
                 stdout=log,
                 stderr=log,
                 start_new_session=True,
@@ -58,7 +74,7 @@ class Patroni:
             "postgresql": {
                 "listen": postgres,
                 "connect_address": postgres,
-                "bin_dir": POSTGRES_BIN,
+                "bin_dir": self.postgres,
                 "data_dir": os.path.join(self.folder, "data"),
                 "pgpass": os.path.join(self.folder, "pgpass"),
                 "authentication": {
@@ -89,8 +105,9 @@ class Patroni:
 
     def sql(self, statement):
         """Returns the output of a statement, or None if it has failed."""
-        psql = [f"{POSTGRES_BIN}/psql", "-XAtq", "-h127.0.0.1", f"-p{self.port}", "-Upostgres"]
-        done = subprocess.run([*psql, "-c", statement], capture_output=True, text=True)
+        psql = [self.psql, "-XAtq", "-h127.0.0.1", f"-p{self.port}", "-Upostgres"]
+        done = subprocess.run([*psql, "-c", statement], capture_output=True, text=True,
+                              env=self.environment)
         return done.stdout.strip() if done.returncode == 0 else None
 
     def log(self):

@@ -1,3 +1,3 @@
 TEST_PACKAGES += e2fsprogs util-linux mount
 # For the long form.
-TEST_PACKAGES += btrfs-progs xfsprogs
+TEST_PACKAGES += btrfs-progs

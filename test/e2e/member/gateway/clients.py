@@ -6,7 +6,7 @@ import subprocess
 
 from cluster import Cluster
 from harness import DEADLINE_S, Member, expect
-from patroni_node import Patroni, TTL_S, await_true
+from patroni_node import Patroni, TTL_S, await_true, debians
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 
@@ -56,7 +56,8 @@ def exercise(cluster, nodes):
 
 def patroni_elects_a_primary_keeps_it_while_members_fail_and_fails_over(folder):
     programs, cluster = install(folder), Cluster(folder).start()
-    nodes = [Patroni(folder, programs, name, cluster) for name in ("pg1", "pg2")]
+    root = debians(folder)
+    nodes = [Patroni(folder, root, programs, name, cluster) for name in ("pg1", "pg2")]
     try:
         exercise(cluster, nodes)
     except (AssertionError, KeyError) as error:

@@ -4,6 +4,7 @@ import os
 import subprocess
 
 from cluster import Cluster
+from foreign import debians_etcdctl
 from harness import DEADLINE_S, expect, expect_in
 from v2_api import Client, add_cases
 
@@ -16,7 +17,7 @@ def etcdctl_34_survives_the_loss_of_the_leader(folder):
     limits = [f"--timeout={DEADLINE_S}s", f"--total-timeout={DEADLINE_S}s"]
 
     def ctl(*arguments, status=0):
-        command = ["/usr/bin/etcdctl", f"--endpoints={urls}", *limits, *arguments]
+        command = [debians_etcdctl(), f"--endpoints={urls}", *limits, *arguments]
         done = subprocess.run(command, capture_output=True, text=True, env={"ETCDCTL_API": "2"})
         expect(done.returncode, status, f"{arguments}: {done.stderr}")
         return done.stdout

@@ -112,7 +112,8 @@ def debians_patroni_runs(folder):
                               "key": key, "username": "patroni", "password": "pw"}}
 
     m.endpoints = m.endpoint
-    node = Patroni(folder, "/usr/bin", "pg1", m)
+    root = patroni_node.debians(folder, "patroni", "python3-etcd")
+    node = Patroni(folder, root, f"{root}/usr/bin", "pg1", m)
     await_true(lambda: node.sql("create table t ()") == "" or "Error" in node.log(),
                "a primary")
     leader = ["--user=root:pw", "get", "/service/test/leader", "--print-value-only"]

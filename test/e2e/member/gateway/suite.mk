@@ -1,2 +1,0 @@
-# Patroni runs Debian's PostgreSQL in the long form.
-TEST_PACKAGES += postgresql

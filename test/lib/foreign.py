@@ -1,0 +1,70 @@
+"""Debian packages that the tests run but must not install, unpacked below build/foreign.
+
+Some of them enable a service, and Debian's etcd-client conflicts with our own package of the tools.
+"""
+import fcntl
+import glob
+import os
+import re
+import shutil
+import subprocess
+import tempfile
+
+from harness import ROOT, Skip
+
+TOP = os.path.join(ROOT, "build/foreign")
+
+
+def apt(*arguments, cwd=None):
+    return subprocess.run(["apt-get", "-q", "-oAcquire::Retries=3", *arguments], cwd=cwd,
+                          capture_output=True, text=True, env={**os.environ, "LC_ALL": "C"})
+
+
+def download(packages, folder, *options):
+    """Downloads the packages, and those of their dependencies that the system lacks."""
+    plan = apt(*options, "install", "--simulate", "--no-install-recommends", *packages)
+    if plan.returncode != 0:
+        return plan
+    missing = re.findall(r"^Inst (\S+)", plan.stdout, re.M)
+    return apt(*options, "download", *{*packages, *missing}, cwd=folder)
+
+
+def fetch(packages, folder):
+    """Uses lists of its own if the system's are missing or outdated, which needs no root."""
+    if download(packages, folder).returncode == 0:
+        return
+    os.makedirs(f"{TOP}/lists/partial", exist_ok=True)
+    options = (f"-oDir::State::Lists={TOP}/lists", f"-oDir::Cache={TOP}/lists")
+    apt(*options, "update")
+    done = download(packages, folder, *options)
+    if done.returncode != 0:
+        raise AssertionError(f"cannot download {' '.join(packages)}:\n{done.stderr}")
+
+
+def unpacked(*packages):
+    """Returns a directory that has the files of the packages, as / would have."""
+    if shutil.which("apt-get") is None:
+        raise Skip(f"needs apt, for Debian's {packages[0]}")
+    root = os.path.join(TOP, "+".join(packages))
+    os.makedirs(TOP, exist_ok=True)
+    with open(f"{TOP}/lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if os.path.isdir(root):
+            return root
+        with tempfile.TemporaryDirectory(dir=TOP) as folder:
+            fetch(packages, folder)
+            for package in glob.glob(f"{folder}/*.deb"):
+                subprocess.run(["dpkg-deb", "--extract", package, f"{folder}/root"], check=True)
+            os.rename(f"{folder}/root", root)
+    return root
+
+
+def environment(root):
+    """Returns the variables with which the programs below `root` find their libraries."""
+    libraries = glob.glob(f"{root}/usr/lib/*-linux-gnu") + glob.glob(f"{root}/lib/*-linux-gnu")
+    return {"LD_LIBRARY_PATH": ":".join(libraries),
+            "PYTHONPATH": f"{root}/usr/lib/python3/dist-packages"}
+
+
+def debians_etcdctl():
+    return f"{unpacked('etcd-client')}/usr/bin/etcdctl"
