@@ -3,62 +3,25 @@
 #
 ## make run          install what a build needs, build, start a member in ./default.etcd
 ## make run-cluster  the same with three members in ./cluster.etcd
-## make              build the programs into build/FLAVOUR/bin (FLAVOUR: gcc, clang, gcc-thread, ...)
-## make deps         install the Debian packages that building and testing need
-## make docs         man pages and completion scripts, in build/FLAVOUR/share
-## make install      programs, links, man pages, completion, systemd units; STRIP=1 without symbols
-## make uninstall    remove what install put there
-## make deb          Debian packages of the server and the tools, in build/
-## make image        an OCI image archive, in build/
-## make tarball      archives of static programs for any Linux, in build/; ARCHITECTURES="amd64 arm64"
-## make symbols      the symbols of all these programs, for reading crash reports, in build/
-## make dist         a source archive of the last commit, in build/
+## make              build the programs into build/gcc/bin; `make docs` the man pages and completion
+## make install      programs, man pages, completion and systemd units; `make uninstall` removes them
+## make deb          Debian packages, in build/; likewise `make image`, `tarball`, `symbols`, `dist`
 ## make release      all five from a clean commit, and their checksums, in build/release
 ## make clean        remove build/
 ##
+## make check        the test gate, which CI runs; it first installs what it needs, as `make deps` does
+## make check-long   the long form of every suite, with a fixed seed; PARTS="sim fault" picks parts
+## make search       the same with a fresh seed, to find new bugs
 ## make quick        lint and unit tests for what you changed: before every commit
-## make check        the test gate, which is what CI runs: fixed seeds, one total line at the end
-## make check-long   fresh seeds, long runs, clang, root cases, upstream; PARTS="sim fault" picks parts
-## make coverage     line coverage by module, from the gate's tests without golden data
-## make lint         every lint check; lint-changed checks only the files that you changed
-## make format       lay out all C by .clang-format
-## make tidy M=wal   clang-tidy with its deep analysis over a module
-## make unit         all unit tests; M=wal: those of one module
+## make unit M=wal   the unit tests, of all modules or of one
 ## make SUITE        the short form of a suite: cli, utl, scenario, raft, sim, fault, interop, ...
-## make drills       play 300 generated stories of operators' mishaps on real processes
-## make fuzz S=60    run the fuzzers for S seconds in all
-## make fuzz-network fuzz each parser that faces the network for 20 minutes, and print its coverage
-## make mutants      show that the simulator finds each planted bug
-## make watch-model  the watch model test with EVENTS=1000000 events
-## make lockstep     the same requests to us and to upstream: ETCD_PEER=PATH [SEED=1 SEEDS=50 N=10000]
-##
-## make bench        measure; ETCD_PEER=PATH compares with another etcd
-## make bench-report measure and rewrite the tables of doc/performance.md; needs ETCD_PEER
-## make bench-pairs  small differences from the release of ours that ETCD_PEER names
-## make bench-kubernetes            pods, node leases and events at 1,000 writes per second
-## make bench-kubernetes-large      the same with KUBE_GB=30 of pods, and with a tenth of that
-## make bench-kubernetes-apiserver  the same through the kube-apiserver in KUBERNETES=DIR
-## make bench-secure only the rows of `make bench` with mutual TLS and authentication
-## make bench-logins put latency while 200 clients send wrong passwords
-## make bench-steady how compaction, defragmentation and other big jobs affect puts and watchers
-## make bench-files  the file tools beside those of the etcd that ETCD_PEER names
-## make bench-costs  the memory that a key, a lease, a watcher and a connection take
-## make bench-store  the size of the store with pods, a fragmented free list, a conversion, a scrub, a repair
-## make bench-json   puts and gets through the JSON gateway
-## make bench-h2load gRPC from a third-party client, h2load, on one and on three members
-## make bench-v2     the v2 API beside Debian's etcd 3.4
-## make bench-cluster       network delay, background jobs, plots and 10 million keys on a cluster
-## make bench-cluster-soak  an hour of writes, compactions and leader changes on three members
-## make bench-faults        failed writes, gaps and elections while one member is bad
-## make bench-proxy  the CPU time and memory of grpc-proxy
-## make bench-replay point-in-time recovery against the rate at which a cluster wrote
-## make bench-soak   SOAK_S=3600 seconds of writes and compaction beside clients that do not read
-## make bench-shapes some 160 shapes of work beside ETCD_PEER, worst first; BENCH_ROWS selects
-## make bench-smoke  all benchmarks at tiny sizes, to show that they still work
+## make lint         every lint check; `make format` lays out all C
+## make help-tests   the other targets for tests: fuzzers, drills, coverage, comparisons with upstream
+## make help-bench   the benchmarks
 ##
 ## Variables: PREFIX=/usr/local DESTDIR= CC=gcc|clang|aarch64-linux-gnu-gcc CFLAGS= LDFLAGS= JOBS=CORES
-##            WERROR= lets a build with warnings succeed
-##            SANITIZE=address,undefined | thread and FAILPOINTS=1 each build into their own directory
+##            STRIP=1 installs without symbols; WERROR= lets a build with warnings succeed
+##            SANITIZE=address,undefined|thread and FAILPOINTS=1 each build into their own directory
 
 MAKEFLAGS += --no-builtin-rules
 .SUFFIXES:
@@ -176,8 +139,16 @@ all: $(B)/libcore.a $(BINS)
 
 # ---- rules --------------------------------------------------------------------------------------
 .PHONY: FORCE
+# This file is rewritten only when the caller's flags have changed, which then rebuilds everything.
+GIVEN_FLAGS := $(strip CFLAGS=$(CFLAGS) LDFLAGS=$(LDFLAGS))
+ifneq ($(GIVEN_FLAGS),$(strip $(file <$(B)/flags)))
+$(B)/flags: FORCE
+endif
+$(B)/flags:
+	@mkdir -p $(@D) && printf '%s\n' '$(subst ','\'',$(GIVEN_FLAGS))' >$@
+
 CHECK_LIBRARIES = CC='$(CC) $(CFLAGS)' PKG_CONFIG='$(PKG_CONFIG)' .ci/libraries $(PKGS)
-$(B)/libraries-found: Makefile
+$(B)/libraries-found: Makefile $(B)/flags
 	@$(CHECK_LIBRARIES)
 	@mkdir -p $(@D) && touch $@
 
@@ -303,9 +274,12 @@ run-cluster: deps-build
 	@$(MAKE) --no-print-directory -j$(JOBS) all
 	@.ci/cluster $(B)/bin
 
-.PHONY: help clean
-help:
-	@sed -n 's/^## \{0,1\}//p' Makefile
+.PHONY: help help-tests help-bench clean
+help: HELP = Makefile
+help-tests: HELP = test/rules.mk
+help-bench: HELP = test/bench/suite.mk
+help help-tests help-bench:
+	@sed -n 's/^## \{0,1\}//p' $(HELP)
 clean:
 	rm -rf build
 

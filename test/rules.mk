@@ -2,7 +2,7 @@
 #
 # A directory DIR below test/ with a program `run` that prints TAP is a suite, and the last part of
 # DIR is its NAME. `make check` runs its short form, and `make check-long` runs it with LONG=1 and a
-# fresh SEED. Each DIR/*.c becomes a program in $BUILD/DIR, linked with libcore, test/lib/*.c and
+# SEED. Each DIR/*.c becomes a program in $BUILD/DIR, linked with libcore, test/lib/*.c and
 # DIR/lib/*.c. A suite that needs more says so in DIR/suite.mk:
 #
 #   NAME_NEEDS = TARGET...       built before it runs: asan-server, tsan-server, failpoints-server, ...
@@ -14,6 +14,17 @@
 #   LONG_PARTS += PART           one more part of `make check-long`, with a PART_COMMAND
 #   SHIM_C += FILE.c             built as FILE.so, for LD_PRELOAD
 #   OWN_TARGET += NAME           suite.mk has the rule for `make NAME`
+#
+## make coverage     line coverage by module, from the gate's tests without golden data
+## make lint-changed lint only the files that you changed
+## make tidy M=wal   clang-tidy with its deep analysis over a module
+## make docs-check   the manual's commands, links and quoted errors, and the help
+## make drills       play 300 generated stories of operators' mishaps on real processes
+## make fuzz S=60    run the fuzzers for S seconds in all
+## make fuzz-network fuzz each parser that faces the network for 20 minutes, and print its coverage
+## make mutants      show that the simulator finds each planted bug
+## make watch-model  the watch model test with EVENTS=1000000 events
+## make lockstep     the same requests to us and to upstream: ETCD_PEER=PATH [SEED=1 SEEDS=50 N=10000]
 
 TEST_PACKAGES := libcmocka-dev libjson-c-dev bats bats-support bats-assert bats-file clang clang-format clang-tidy llvm libclang-rt-dev \
     python3 python3-venv protobuf-compiler jq $(if $(shell command -v go),,golang-go) xz-utils procps binutils curl ca-certificates man-db \
@@ -183,7 +194,7 @@ CHECK_NEEDS = all docs test-programs asan-units $(LINT_NEEDS) $(foreach s,$(CHEC
 
 # Tests of real processes wait for a third of their time, so one job more than JOBS runs. The lint
 # has no deadlines, and takes the CPU time that is still idle.
-.PHONY: check check-build check-long
+.PHONY: check check-build check-long search
 check-build: $(filter-out $(ASAN_TARGETS),$(CHECK_NEEDS))
 # The suites that need no sanitized program run while those are built.
 LATE_SUITES = unit $(foreach s,$(CHECK_SUITES),$(if $(filter $(ASAN_TARGETS),$($(s)_NEEDS)),$(s)))
@@ -210,9 +221,11 @@ asan-simulators: $(GEN_H)
 
 ALL_PARTS := $(sort $(SUITES) $(LONG_PARTS))
 PARTS ?= $(ALL_PARTS)
-check-long: deps
+check-long: LONG_RUN = --long --records build/records
+search: LONG_RUN = --long --search --records build/records/search
+check-long search: deps
 	$(if $(filter-out $(ALL_PARTS),$(PARTS)),\
 	    $(error no such part: $(filter-out $(ALL_PARTS),$(PARTS)). The parts are: $(ALL_PARTS)))
 	+@$(TIMED_BUILD) $(SUBMAKE) -k -j$(JOBS) WERROR=-Werror all test-programs \
 	    $(foreach p,$(PARTS),$($(p)_NEEDS) $($(p)_LONG_NEEDS))
-	@$(RUN) --long --records build/records $(foreach p,$(PARTS),$(or $($(p)_JOBS),$(call job,$(p))))
+	@$(RUN) $(LONG_RUN) $(foreach p,$(PARTS),$(or $($(p)_JOBS),$(call job,$(p))))

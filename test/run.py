@@ -32,6 +32,7 @@ from harness import go_version, shared
 
 LINE = re.compile(r"^(not )?ok\b\s*(\d+)?\s*(?:-\s*)?(.*?)(?:\s*#\s*(SKIP|TODO)\b\s*(.*))?$", re.I)
 TIMEOUT_S, LONG_TIMEOUT_S = 1800, 4 * 3600
+FIXED_SEED = 1
 SHOWN_LINES, TOLD_LINES = 80, 12
 # Variables that select cases, sizes, seeds or other programs. The gate does not inherit them.
 SETTINGS = re.compile(r"ETCD.*|UPSTREAM.*|LONG|(LIST_)?CASES?|.*SEEDS?|N|EVENTS|LEASES"
@@ -128,7 +129,7 @@ class Suite:
         self.entry = ledger.Entry(options.records, self.name, commands, settings)
         if os.environ.get("SEED"):
             return
-        earlier = None if os.environ.get("AGAIN") else self.entry.read()
+        earlier = None if options.search or os.environ.get("AGAIN") else self.entry.read()
         if seed := self.entry.failed_seed():
             self.seed = seed
         elif earlier and not earlier["failed"] and all(may_skip(reason, options)
@@ -155,7 +156,7 @@ class Suite:
                   f" skipped ({self.seconds:.1f} s, {self.cpu_seconds:.1f} s of CPU)", flush=True)
         if self.commands == 0 and self.entry:
             self.result = {"passed": self.passed, "failed": self.failed, "skipped": self.skipped,
-                           "reasons": self.reasons, "seed": self.seed,
+                           "reasons": self.reasons, "seed": self.seed, "seconds": self.seconds,
                            "ended": time.strftime("%F %R")}
             self.result["again"] = self.entry.write(self.result)
 
@@ -300,7 +301,8 @@ def environment_for(options):
     found["NO_PROXY"] = "*"
     if options.long:
         found["LONG"] = "1"
-        found["SEED"] = found.get("SEED") or str(random.randrange(1, 2**31))
+        seed = random.randrange(1, 2**31) if options.search else FIXED_SEED
+        found["SEED"] = found.get("SEED") or str(seed)
         print(f"seed {found['SEED']}", flush=True)
     return found
 
@@ -310,7 +312,9 @@ def parse_options():
     parser.add_argument("--jobs", type=int, default=1, help="commands that run at a time")
     parser.add_argument("--timeout", type=float, help="seconds that one command may take")
     parser.add_argument("--gate", action="store_true", help="ignore the caller's test settings")
-    parser.add_argument("--long", action="store_true", help="set LONG=1 and, if unset, a new SEED")
+    parser.add_argument("--long", action="store_true", help="set LONG=1 and, if unset, a fixed SEED")
+    parser.add_argument("--search", action="store_true",
+                        help="with --long: draw a fresh SEED, and repeat parts that have passed")
     parser.add_argument("--background", metavar="SUITE",
                         help="run its commands beside the jobs, in turn and at a low priority")
     parser.add_argument("--build", metavar="COMMAND", help="run it first in the background")

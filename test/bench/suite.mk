@@ -1,4 +1,29 @@
 # Benchmarks. `make check-long` runs them at tiny sizes, to show that they still work.
+#
+## make bench        measure; ETCD_PEER=PATH compares with another etcd
+## make bench-report measure and rewrite the tables of doc/performance.md; needs ETCD_PEER
+## make bench-pairs  small differences from the release of ours that ETCD_PEER names
+## make bench-kubernetes            pods, node leases and events at 1,000 writes per second
+## make bench-kubernetes-large      the same with KUBE_GB=30 of pods, and with a tenth of that
+## make bench-kubernetes-apiserver  the same through the kube-apiserver in KUBERNETES=DIR
+## make bench-secure only the rows of `make bench` with mutual TLS and authentication
+## make bench-logins put latency while 200 clients send wrong passwords
+## make bench-steady how compaction, defragmentation and other big jobs affect puts and watchers
+## make bench-files  the file tools beside those of the etcd that ETCD_PEER names
+## make bench-costs  the memory that a key, a lease, a watcher and a connection take
+## make bench-store  the size of the store with pods, a fragmented free list, a conversion, a scrub, a repair
+## make bench-json   puts and gets through the JSON gateway
+## make bench-h2load gRPC from a third-party client, h2load, on one and on three members
+## make bench-v2     the v2 API beside Debian's etcd 3.4
+## make bench-cluster       network delay, background jobs, plots and 10 million keys on a cluster
+## make bench-cluster-soak  an hour of writes, compactions and leader changes on three members
+## make bench-faults        failed writes, gaps and elections while one member is bad
+## make bench-proxy  the CPU time and memory of grpc-proxy
+## make bench-replay point-in-time recovery against the rate at which a cluster wrote
+## make bench-soak   SOAK_S=3600 seconds of writes and compaction beside clients that do not read
+## make bench-shapes some 160 shapes of work beside ETCD_PEER, worst first; BENCH_ROWS selects
+## make bench-smoke  all benchmarks at tiny sizes, to show that they still work
+
 LONG_ONLY += bench
 OWN_TARGET += bench
 bench_COMMAND = test/bench/smoke

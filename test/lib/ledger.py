@@ -2,7 +2,7 @@
 
 The hash covers the part's commands, the settings, the programs that the settings name, and the
 source tree, less the other suites and the pages of the manual that the part does not read. The
-seed is left out, so that a run with a new seed continues an interrupted one.
+seed is left out, so that the replay of a failure counts.
 """
 import functools
 import hashlib
@@ -15,8 +15,10 @@ SUITE = re.compile(r"test/(?:e2e/\w+|upstream|release)/\w+/")
 MANUAL = re.compile(r"(?!doc/spec/).*\.md")
 PAGE_NAME = re.compile(r'(doc/[\w/-]+\.md)"')
 NOT_SOURCE = re.compile(r"\.git|build|__pycache__|\.\w+_cache|.*\.etcd")
-SELECTORS = ("CASE", "CASES", "STORY")
-NOT_INPUTS = (*SELECTORS, "UPSTREAM_TESTS")  # a run fills that directory itself
+# These settings name programs, data and compiler flags. Any other may narrow a run to fewer cases.
+NOT_NARROWING = re.compile(r"CC|CFLAGS|LDFLAGS|SHARED|ETCD.*|UPSTREAM.*|GOFAIL_.*|RELEASES"
+                           r"|KUBERNETES|LAZYFS|PACKAGING_FILES|FAILPOINTS_BIN")
+NOT_INPUTS = ("CASE", "CASES", "STORY", "UPSTREAM_TESTS")  # a run fills that directory itself
 
 
 def file_hash(path):
@@ -74,7 +76,9 @@ class Entry:
         self.sources = tested_sources(commands)
         hashes = {path: first_hash(path) for path in (*self.sources, *named_files(settings))}
         self.path = Path(folder, f"{part}-{digest(commands, settings, hashes)}.json")
-        self.seeds = Path(folder, "failed", f"{part}-{digest(*map(settings.get, SELECTORS))}")
+        narrowing = {name: value for name, value in settings.items()
+                     if not NOT_NARROWING.fullmatch(name)}
+        self.seeds = Path(folder, "failed", f"{part}-{digest(commands, narrowing)}")
 
     def failed_seed(self):
         return min((path.name for path in self.seeds.glob("*")), default=None)
@@ -88,15 +92,17 @@ class Entry:
     def write(self, result):
         """Returns why the part must run again even if it has passed, or None."""
         self.seeds.mkdir(parents=True, exist_ok=True)
+        failure = self.seeds / result["seed"]  # lists the cases that the failing run skipped
         if result["failed"]:
-            (self.seeds / result["seed"]).touch()
+            failure.write_text("\n".join(result["skipped"]))
         for path in self.sources:
             if file_hash(path) != first_hash(path):
                 return f"{path} has changed during the run"
         self.path.write_text(json.dumps(result))
         if result["failed"]:
             return None
-        (self.seeds / result["seed"]).unlink(missing_ok=True)
+        if failure.exists() and set(result["skipped"]) <= set(failure.read_text().split("\n")):
+            failure.unlink()
         seed = self.failed_seed()
         return seed and f"seed {seed} has failed, and not passed since"
 
@@ -115,9 +121,10 @@ def verdict(result):
 
 def table(results):
     """`results` maps each part to its result, or to None."""
-    row = "{:<22}{:<12}{:>7}{:>7}{:>9}{:>12}  {}".format
-    lines = [row("part", "result", "passed", "failed", "not run", "seed", "ended")]
+    row = "{:<22}{:<12}{:>7}{:>7}{:>9}{:>9}{:>12}  {}".format
+    lines = [row("part", "result", "passed", "failed", "not run", "minutes", "seed", "ended")]
     for part, r in results.items():
-        figures = r and (r["passed"], r["failed"], len(r["skipped"]), r["seed"], r["ended"])
-        lines.append(row(part, verdict(r), *(figures or "-----")))
+        figures = r and (r["passed"], r["failed"], len(r["skipped"]), f"{r['seconds'] / 60:.1f}",
+                         r["seed"], r["ended"])
+        lines.append(row(part, verdict(r), *(figures or "------")))
     return "\n".join(lines)

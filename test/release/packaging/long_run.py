@@ -12,10 +12,10 @@ def suite(folder, name, text):
     write(f"{folder}/test/upstream/{name}/run", f"echo {name} $SEED >>build/ran\n{text}\n")
 
 
-def run(folder, code=0, **env):
+def run(folder, *options, code=0, **env):
     """Runs the parts a and b. Returns the seeds of those that ran, and the table's results."""
     write(f"{folder}/build/ran", "")
-    said = call(f"{ROOT}/test/run.py", "--long", "--records=build/records",
+    said = call(f"{ROOT}/test/run.py", "--long", "--records=build/records", *options,
                 *(f"{name}=. test/upstream/{name}/run" for name in "ab"), cwd=folder, code=code,
                 env={"SEED": "", "AGAIN": "", "ETCD_PEER": "", "STORIES": "", "CFLAGS": "",
                      "SHARED": f"{folder}/build/shared", **env})
@@ -83,6 +83,27 @@ def a_failed_part_keeps_its_seed(folder):
     expect(run(folder)[0], {})
 
 
+def a_narrower_run_does_not_clear_a_failure(folder):
+    suite(folder, "a", PASSES)
+    suite(folder, "b", """echo 1..1
+        if [ -n "$STORIES" ] || [ -e build/fixed ]; then echo ok 1
+        elif [ -z "$ETCD_PEER" ]; then echo 'ok 1 # SKIP needs ETCD_PEER'
+        else echo not ok 1; fi""")
+    run(folder, code=1, SEED="7", ETCD_PEER="etcd")
+    run(folder, SEED="7", ETCD_PEER="etcd", STORIES="1")
+    run(folder, code=1, SEED="7")
+    write(f"{folder}/build/fixed", "")
+    expect(run(folder, ETCD_PEER="etcd", AGAIN="1")[0], {"a": "1", "b": "7"})
+    expect(run(folder, ETCD_PEER="etcd", AGAIN="1")[0], {"a": "1", "b": "1"})
+
+
+def only_a_search_draws_seeds(folder):
+    for name in "ab":
+        suite(folder, name, PASSES)
+    seeds = [run(folder, *options)[0]["a"] for options in ((), ["--search"], ["--search"])]
+    expect((seeds[0], len(set(seeds))), ("1", 3))
+
+
 def an_interrupted_run_is_continued(folder):
     suite(folder, "a", PASSES)
     suite(folder, "b", f"mkdir build/once && kill $PPID && tail -f /dev/null\n{PASSES}")
@@ -111,6 +132,7 @@ def only_the_late_suites_wait_for_the_build(folder):
 
 def add(tap):
     for case in (a_part_runs_again_only_if_what_it_tests_has_changed, a_failed_part_keeps_its_seed,
+                 a_narrower_run_does_not_clear_a_failure, only_a_search_draws_seeds,
                  an_interrupted_run_is_continued, it_fails_while_upstream_is_not_named,
                  pages_flags_and_linked_programs_count_too,
                  a_part_that_is_edited_while_it_runs_is_not_recorded,
