@@ -1,6 +1,23 @@
 /* An image of the store (rpc/store_image.h). */
 #include "rpc/store_image.h"
 
+#include "base/err.h"
+
+/* Our store has no auth revision before the first change of users or roles. Upstream takes a
+ * missing one for 1 at a start, but for 0 in a leader's snapshot, and then accepts requests that
+ * the other members refuse. */
+static void supply_auth_revision(struct store_image *image)
+{
+    static const uint8_t key[] = "authRevision";
+    static const uint8_t first[8] = {[7] = 1};
+    static const struct bbolt_overlay row = {
+        TABLE_AUTH, {key, sizeof key - 1}, {first, sizeof first}};
+    struct bytes stored;
+    if (image->hold.backend->get(image->read, row.table, row.key, &stored) != E_NOTFOUND) return;
+    image->tables.overlay = &row;
+    image->tables.overlay_count = 1;
+}
+
 int store_image_open(struct store_image *image, struct mvcc *mvcc, const struct alloc *alloc,
                      struct errmsg *em)
 {
@@ -10,6 +27,7 @@ int store_image_open(struct store_image *image, struct mvcc *mvcc, const struct 
     rc = b->read_begin(b->arg, &image->read, em);
     if (rc < 0) return rc;
     bbolt_tables_init(&image->tables, b, image->read);
+    supply_auth_revision(image);
     const struct bbolt_writer_opts o = {.alloc = alloc, .source = &image->tables.source};
     return bbolt_writer_new(&o, &image->writer);
 }

@@ -36,8 +36,6 @@ def mixed(folder, variable, *flags):
         member.insist("put", "after", member.name)
     cluster.expect_equal_hashes()
     rows = [rows_of(member) for member in cluster.members]
-    for tables in rows:  # we write this row with the first change of users or roles
-        tables["auth"].setdefault(b"authRevision", (1).to_bytes(8, "big"))
     for table in ("key", "auth", "authUsers", "authRoles", "alarm", "members"):
         expect([r[table] for r in rows], [rows[0][table]] * len(rows), table)
 
