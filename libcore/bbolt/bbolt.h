@@ -102,6 +102,9 @@ struct bbolt_stats {
     bool bucket_met[TABLE_COUNT];
     uint64_t free_count;  /* pages that nothing uses, named by a stored free list or not */
     uint64_t fault_count; /* that were told to `fault` */
+    /* Branches with one child, which releases up to 0.3.0 could write. They are readable, but
+     * upstream panics when it deletes rows below one. */
+    uint64_t lone_branch_count;
 };
 
 /* Goes through the whole file: every page of every bucket once, in key order, buckets in name order; pages used twice,

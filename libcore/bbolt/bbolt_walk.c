@@ -284,6 +284,7 @@ static int enter(struct walk *w, unsigned depth, uint64_t from, uint64_t number,
     if (fault != NULL) return bad(w, number, fault);
     if (h.flags == BBOLT_PAGE_LEAF) return leaf_rows(w, number, run.data);
     *is_branch = true;
+    if (h.count == 1) w->stats.lone_branch_count++;
     return keep_branch(w, depth, number, run, h.count);
 }
 

@@ -5,8 +5,8 @@
  * runs take the same steps, the second finds every page where the first one put it. A small bucket closes no page before its
  * end; then it is known whether it is small enough to lie in the root bucket.
  *
- * A branch takes two elements at least, however long their keys (its page then overflows), so that each level has at most half
- * the pages of the one below. */
+ * A branch has two elements at least, even if its page then overflows: upstream panics when it
+ * rebalances an only child. Each level therefore has at most half the pages of the one below. */
 #include "bbolt/bbolt_write.h"
 
 #include "base/assert.h"
@@ -246,8 +246,10 @@ static int finish_tree(struct bbolt_writer *w, uint64_t *root)
             *root = number;
             return 0;
         }
+        /* The last element joins the open page even if that is full: it must not be alone. */
         struct element up = leads_to(l, number);
-        rc = feed(w, depth + 1, &up);
+        ASSERT(w->level[depth + 1].count > 0);
+        rc = add(w, depth + 1, &up);
         if (rc < 0) return rc;
         level_reset(l);
     }

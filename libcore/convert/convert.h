@@ -96,7 +96,8 @@ int convert_dir_to_lmdb(const struct convert_dir_opts *o, bool *changed,
                         struct convert_result *result, struct errmsg *em);
 
 /* Makes it one that upstream starts from: db and any INDEX.snap.db become bbolt, our own db-lock
- * and ballast go.
+ * and ballast go. A file that is bbolt already is validated, and written again if it has a branch
+ * with one child (bbolt/bbolt.h).
  *
  * Errors: the same; E_UNSUPPORTED there are users whose password upstream cannot check, and not `force`. */
 int convert_dir_to_bbolt(const struct convert_dir_opts *o, bool *changed,

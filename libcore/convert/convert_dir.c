@@ -277,15 +277,32 @@ static int remove_own(struct job *j)
     return rc == 0 ? remove_file(j, path) : rc;
 }
 
-/* After a crash during an installation, upstream would rename INDEX.snap.db over db unseen. */
+/* Writes the bbolt file `path` again if an earlier release has left a tree in it that upstream
+ * cannot delete from. Returns 1 if it has, or in a dry run would have. */
+static int rewrite_lone_branches(struct job *j, const char *path)
+{
+    struct convert_source s = {.o = j->base, .path = path};
+    int rc = convert_source_open(&s, j->em);
+    if (rc == 0) rc = convert_scan(&s, &(struct convert_scan){.row = NULL}, j->em);
+    convert_source_close(&s);
+    if (rc < 0 || !s.has_lone_branch) return rc;
+    if (!j->o->dry_run) rc = convert__replace_by_bbolt(j->base, path, j->temp, NULL, j->em);
+    return rc < 0 ? rc : 1;
+}
+
+/* After a crash during an installation, upstream would rename INDEX.snap.db over db unseen. A
+ * damaged bbolt file of that name is usually a leftover that no start opens. */
 static int received_to_bbolt(struct job *j, const char *name)
 {
     struct wal_path path;
     enum convert_kind kind = CONVERT_OTHER;
     int rc = wal_fs_join(j->o->dir->snap, name, &path, j->em);
     if (rc == 0) rc = convert_kind(j->disk, path.text, &kind, j->em);
-    if (rc < 0 || kind != CONVERT_LMDB) return rc;
-    return convert__replace_by_bbolt(j->base, path.text, j->temp, NULL, j->em);
+    if (rc < 0) return rc;
+    if (kind == CONVERT_LMDB)
+        return convert__replace_by_bbolt(j->base, path.text, j->temp, NULL, j->em);
+    if (kind == CONVERT_BBOLT) rc = rewrite_lone_branches(j, path.text);
+    return rc > 0 || rc == E_CORRUPT || rc == E_EOF ? 0 : rc;
 }
 
 static int all_received_to_bbolt(struct job *j)
@@ -314,6 +331,14 @@ static int give_back(struct job *j)
     return rc == 0 ? sync_folder(j) : rc;
 }
 
+static int keep_bbolt(struct job *j, bool *changed)
+{
+    int rc = j->o->dry_run ? 0 : all_received_to_bbolt(j);
+    if (rc == 0) rc = rewrite_lone_branches(j, j->db);
+    if (rc > 0) *changed = true;
+    return rc < 0 ? rc : 0;
+}
+
 static int to_bbolt(struct job *j, bool *changed)
 {
     bool cut_short = j->db_kind != CONVERT_LMDB && j->upstream_kind == CONVERT_BBOLT;
@@ -321,9 +346,9 @@ static int to_bbolt(struct job *j, bool *changed)
     if (cut_short && j->db_kind == CONVERT_ABSENT) {
         if (!j->o->dry_run) rc = give_back(j);
         *changed = rc == 0;
-        return rc;
+        return rc < 0 || j->o->dry_run ? rc : keep_bbolt(j, changed);
     }
-    if (j->db_kind == CONVERT_BBOLT) return 0;
+    if (j->db_kind == CONVERT_BBOLT) return keep_bbolt(j, changed);
     if (j->db_kind == CONVERT_ABSENT) return no_store(j);
     rc = check_users(j);
     if (rc == 0 && j->o->dry_run) return try_source(j, j->db);

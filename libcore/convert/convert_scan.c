@@ -207,7 +207,9 @@ static int scan_bbolt(struct scan *c)
                                       .progress = report,
                                       .arg = c,
                                       .key_last = c->s->hash == NULL};
-    int rc = bbolt_walk(c->from->bbolt, &o, NULL, &c->why);
+    struct bbolt_stats stats = {0};
+    int rc = bbolt_walk(c->from->bbolt, &o, &stats, &c->why);
+    if (stats.lone_branch_count > 0) c->from->has_lone_branch = true;
     if (rc == 0 && c->s->hash != NULL) *c->s->hash = c->part[FRONT].crc;
     return rc;
 }

@@ -34,7 +34,8 @@ struct convert_source {
     struct bbolt *bbolt;
     struct backend_file *lmdb;
     bool owns_file;
-    bool copyable; /* a scan `for_copy` has passed */
+    bool copyable;        /* a scan `for_copy` has passed */
+    bool has_lone_branch; /* a scan has found one (bbolt/bbolt.h); a copy has none */
 };
 
 /* Opens `s`, and validates its meta pages. After an error nothing is open.

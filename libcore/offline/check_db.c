@@ -196,6 +196,11 @@ static int check_meta(struct db_check *d)
 
 static void sum_up(struct db_check *d)
 {
+    if (offline_db_source(d->db)->has_lone_branch) {
+        offline__check_say(d->c, OFFLINE_WARNING, "db",
+                           "a branch page has one child, so upstream etcd can panic in a "
+                           "compaction; `etcd-utl defrag` or `etcd-utl snapshot save` rewrites it");
+    }
     if (d->row_faults > ROW_FAULTS_MAX) {
         offline__check_say(d->c, OFFLINE_FAULT, "db", "and %u more",
                            d->row_faults - ROW_FAULTS_MAX);

@@ -14,7 +14,9 @@ COMMANDS = re.compile(r"(etcd\S*|etcdutl|man|make|systemctl|journalctl|kubeadm|k
                       r"df|du|member|endpoint|snapshot|auth|user|alarm|compaction|defrag|get|del|"
                       r"watch|txn|import|rollback|lease|lock|-\S+|\.) ")
 OTHERS_FLAGS = {"--etcd-servers-overrides", "--now", "--config"}
-OTHERS_TEXTS = {"Bearer, TOKEN", "address already in use"}  # the latter is from strerror()
+OTHERS_TEXTS = {"Bearer, TOKEN",
+                "address already in use",  # from strerror()
+                "parent must have at least 2 children"}  # a panic of upstream's
 DELETES = re.compile(r"\b(rm|mv|del|compaction|member remove|FORCE_NEW_CLUSTER)\b")
 
 

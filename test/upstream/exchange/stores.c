@@ -1,5 +1,10 @@
 /* Stores for the suite: `stores make SEED PAGE_BYTES FILE` writes a bbolt file of random rows by our writer, `stores digest FILE` reads
- * one by our reader: per bucket its name, its number of rows and the CRC-32C of all keys and values, one line each. */
+ * one by our reader: per bucket its name, its number of rows and the CRC-32C of all keys and
+ * values, one line each.
+ *
+ * `stores rows SEED PAGE_BYTES FILE KEY_BYTES VALUE_BYTES COUNT BUCKETS` writes COUNT rows into the
+ * first bucket, one more into the next, and so on. Seed 0 gives all rows those sizes, and any other
+ * seed sizes up to those. A row's sizes depend only on the seed and its position. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -61,13 +66,43 @@ static int gen_next(void *arg, struct bytes *key, struct bytes *value, struct er
     return 0;
 }
 
-static int make(const char *seed, const char *page_bytes, const char *path)
+static struct {
+    size_t key_bytes, value_bytes, count, buckets;
+} counted;
+
+static int counted_rewind(void *arg, size_t bucket, struct errmsg *em)
+{
+    (void)arg, (void)em;
+    prng_init(&gen.rng, gen.seed);
+    gen.left = bucket < counted.buckets ? counted.count + bucket : 0;
+    gen.number = 0;
+    return 0;
+}
+
+static size_t up_to(size_t least, size_t most)
+{
+    return gen.seed == 0 ? most : least + prng_below(&gen.rng, most - least + 1);
+}
+
+static int counted_next(void *arg, struct bytes *key, struct bytes *value, struct errmsg *em)
+{
+    (void)arg, (void)em;
+    if (gen.left == 0) return E_NOTFOUND;
+    gen.left--;
+    endian_store_be64(gen.key, ++gen.number);
+    *key = bytes_of(gen.key, up_to(8, counted.key_bytes));
+    *value = bytes_of(gen.value, up_to(0, counted.value_bytes));
+    return 0;
+}
+
+static int make(struct bbolt_source source, const char *seed, const char *page_bytes,
+                const char *path)
 {
     struct bytes names[TABLE_COUNT];
     for (unsigned t = 0; t < TABLE_COUNT; t++)
         names[t] = bytes_str(table_name((enum table)t));
-    const struct bbolt_source source = {
-        .bucket_count = TABLE_COUNT, .names = names, .rewind = gen_rewind, .next = gen_next};
+    source.bucket_count = TABLE_COUNT;
+    source.names = names;
     const struct bbolt_writer_opts o = {.alloc = &os_heap,
                                         .source = &source,
                                         .page_bytes = (uint32_t)strtoul(page_bytes, NULL, 10)};
@@ -81,6 +116,16 @@ static int make(const char *seed, const char *page_bytes, const char *path)
     d->close(d->arg, f);
     if (rc < 0) fprintf(stderr, "%s\n", em.text);
     return rc;
+}
+
+static int make_counted(char **argv)
+{
+    counted.key_bytes = strtoul(argv[3], NULL, 10);
+    counted.value_bytes = strtoul(argv[4], NULL, 10);
+    counted.count = strtoul(argv[5], NULL, 10);
+    counted.buckets = strtoul(argv[6], NULL, 10);
+    const struct bbolt_source source = {.rewind = counted_rewind, .next = counted_next};
+    return make(source, argv[0], argv[1], argv[2]);
 }
 
 /* --- reading ---------------------------------------------------------------------------------------------- */
@@ -134,7 +179,9 @@ static int digest(const char *path)
 int main(int argc, char **argv)
 {
     int rc = E_INVAL;
-    if (argc == 5 && strcmp(argv[1], "make") == 0) rc = make(argv[2], argv[3], argv[4]);
+    const struct bbolt_source random = {.rewind = gen_rewind, .next = gen_next};
+    if (argc == 5 && strcmp(argv[1], "make") == 0) rc = make(random, argv[2], argv[3], argv[4]);
+    if (argc == 9 && strcmp(argv[1], "rows") == 0) rc = make_counted(argv + 2);
     if (argc == 3 && strcmp(argv[1], "digest") == 0) rc = digest(argv[2]);
     return rc < 0 ? 1 : 0;
 }

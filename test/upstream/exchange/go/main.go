@@ -1,6 +1,6 @@
 // Upstream's own library and client, for comparison: `check FILE` runs bbolt's consistency check and prints, per bucket, name, rows and
 // CRC-32C of all keys and values; `make SEED FILE` writes a file by many transactions; `save ENDPOINT FILE` is what
-// `etcdctl snapshot save` does.
+// `etcdctl snapshot save` does; `drain FILE` deletes all rows from copies of the file.
 package main
 
 import (
@@ -139,6 +139,8 @@ func run(arguments []string) error {
 	switch {
 	case len(arguments) == 2 && arguments[0] == "check":
 		return check(arguments[1])
+	case len(arguments) == 2 && arguments[0] == "drain":
+		return drain(arguments[1])
 	case len(arguments) == 3 && arguments[0] == "make":
 		seed, err := strconv.ParseInt(arguments[1], 10, 64)
 		if err != nil {
@@ -148,7 +150,7 @@ func run(arguments []string) error {
 	case len(arguments) == 3 && arguments[0] == "save":
 		return save(arguments[1], arguments[2])
 	}
-	return errors.New("usage: check FILE | make SEED FILE | save ENDPOINT FILE")
+	return errors.New("usage: check FILE | drain FILE | make SEED FILE | save ENDPOINT FILE")
 }
 
 func main() {

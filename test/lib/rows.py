@@ -39,6 +39,6 @@ class Bolt:
 def rows_of(member):
     """Returns {bucket: {key: value}}."""
     path = os.path.join(member.folder, "rows.db")
-    member.insist("snapshot", "save", path)
+    getattr(member, "insist", member.ctl)("snapshot", "save", path)
     with open(path, "rb") as snapshot:
         return Bolt(snapshot.read()).buckets()
