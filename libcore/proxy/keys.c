@@ -94,7 +94,7 @@ static void put_request_keys(struct pb_writer *w, enum shape shape, struct bytes
 {
     if (!has_request_keys(shape)) return;
     struct key_range range = range_of(shape, msg);
-    if (range.key.len > 0 || range.end.len > 0)
+    if (range.key.len > 0)
         proxy__put_prefixed(w, prefix, range, LAYOUTS[shape].key, LAYOUTS[shape].end);
 }
 

@@ -39,8 +39,8 @@ void proxy__put_prefixed(struct pb_writer *w, struct bytes prefix, struct key_ra
                          uint32_t key_field, uint32_t end_field);
 
 /* Appends `msg` with `prefix` added to the keys of a request, or removed from those of a response.
- * Keys of a response that lack the prefix are left out. A request without any key stays without,
- * so that the server rejects it.
+ * Keys of a response that lack the prefix are left out. A request with an empty key stays without
+ * a key, whatever its range end, so that the server rejects it.
  * Errors, in `w->rc`: E_PROTO; E_TOOBIG nested deeper than KEYS_DEPTH_MAX; E_NOMEM. */
 void proxy__rewrite(struct pb_writer *w, enum shape shape, struct bytes msg, struct bytes prefix);
 

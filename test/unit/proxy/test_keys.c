@@ -38,10 +38,10 @@ static void test_ranges_overlap_only_where_they_share_a_key(void **state)
 
 static void test_an_open_end_becomes_the_end_of_the_namespace(void **state)
 {
-    const struct bytes all = BYTES("\x12\1\0");
-    expect_rewrite(SHAPE_RANGE, BYTES("n"), all, BYTES("\n\1n\x12\1o"));
-    expect_rewrite(SHAPE_RANGE, BYTES("n\xff"), all, BYTES("\n\2n\xff\x12\1o"));
-    expect_rewrite(SHAPE_RANGE, BYTES("\xff"), all, BYTES("\n\1\xff\x12\1\0"));
+    const struct bytes all = BYTES("\n\1k\x12\1\0");
+    expect_rewrite(SHAPE_RANGE, BYTES("n"), all, BYTES("\n\2nk\x12\1o"));
+    expect_rewrite(SHAPE_RANGE, BYTES("n\xff"), all, BYTES("\n\3n\xffk\x12\1o"));
+    expect_rewrite(SHAPE_RANGE, BYTES("\xff"), all, BYTES("\n\2\xffk\x12\1\0"));
 }
 
 static void test_a_repeated_key_does_not_escape(void **state)

@@ -83,11 +83,26 @@ def a_namespace_covers_every_key(folder):
     expect(pairs(direct.range(b"\0", b"\0")), [("ns", "old"), ("ns0", "old")])
     expect([(e.type, e.key, e.previous) for e in watch.events(2)[0]],
            [(0, "a", (b"a", b"old")), (DELETE, "a", (b"a", b"new"))])
-    expect(through.put("", "v").status, (3, "etcdserver: key is not provided"))
     deep = txn()
     for _ in range(200):
         deep = message((2, message((4, deep))))
     expect_in("nested too deeply", through.call(KV + "Txn", deep).text)
+
+
+def an_empty_key_is_refused_in_a_namespace(folder):
+    m, _, direct, plain = setup(folder, "--namespace=ns/")
+    leasing = Proxy(folder, [m], "--namespace=ns/", "--experimental-leasing-prefix=own/").start()
+    direct.put("ns/a", "v")
+    for through in (direct, plain, client(leasing)):
+        for end in (b"", b"z", b"\0"):
+            answers = [through.delete("", end), through.range("", end), cached(through, "", end),
+                       through.put("", "v"),
+                       through.call(KV + "RangeStream", message((2, end))),
+                       through.txn([], [op_delete("", end)]),
+                       through.txn([], [], [op_txn([], [op_range("", end)])]),
+                       through.txn([message((64, end))], [op_delete("a")])]
+            expect([a.status for a in answers], [(3, "etcdserver: key is not provided")] * 8)
+    expect(pairs(direct.range(b"\0", b"\0")), [("ns/a", "v")])
 
 
 def message_limits_apply(folder):
@@ -333,6 +348,7 @@ def many_cancellations_do_not_cost_the_shared_connection(folder):
 
 SHORT = [errors_keep_their_code_and_text, range_stream_passes_through,
          a_learner_is_promoted_through_the_proxy, locks_and_elections_pass_through,
+         an_empty_key_is_refused_in_a_namespace,
          a_namespace_covers_every_key, message_limits_apply, calls_wait_for_an_endpoint,
          endpoints_follow_the_members, proxies_register_and_list_each_other,
          both_listeners_serve_health_and_metrics, logged_calls_show_no_secrets,
