@@ -87,22 +87,36 @@ static bool await_deletion(struct wait *w, struct bytes predecessor, int64_t rev
     return rc != E_INTR;
 }
 
+/* Sends the request that `*state` calls for, and sets the next state. Returns an exit code. */
+static int advance(struct wait *w, int *state, struct bytes *predecessor, struct errmsg *em)
+{
+    struct lock_claim *claim = &w->contender->claim;
+    const bool adopts = *state == LOCK_SHARED;
+    struct buf *out = new_request(w);
+    int rc = adopts ? lock_put_adopt(claim, NULL, out) : lock_put_check(claim, out);
+    int status = call(w, &TXN, rc, em);
+    if (status != CLI_OK) return status;
+    const Etcdserverpb__TxnResponse *r = (const void *)w->response;
+    *state = adopts ? lock_read_adopt(claim, r) : lock_read_check(claim, r, predecessor);
+    return CLI_OK;
+}
+
 static int await_turn(struct wait *w, struct errmsg *em)
 {
     struct contender *c = w->contender;
-    int status = call(w, &TXN, lock_put_enqueue(&c->claim, c->proposal, new_request(w)), em);
+    const struct bytes value = c->proposal != NULL ? *c->proposal : BYTES_EMPTY;
+    int status = call(w, &TXN, lock_put_enqueue(&c->claim, value, new_request(w)), em);
     if (status != CLI_OK) return status;
     const Etcdserverpb__TxnResponse *r = (const void *)w->response;
     int state = lock_read_enqueue(&c->claim, r);
-    if (state == LOCK_WAITING && c->only_tries)
-        return cli_fail(em, CLI_CONDITION_FALSE, "\"%s\" is held (--try)", cli_text(c->name));
-    while (state == LOCK_WAITING) {
+    while (state == LOCK_WAITING || state == LOCK_SHARED) {
         struct bytes predecessor = BYTES_EMPTY;
-        status = call(w, &TXN, lock_put_check(&c->claim, new_request(w)), em);
+        if (state == LOCK_WAITING && c->only_tries)
+            return cli_fail(em, CLI_CONDITION_FALSE, "\"%s\" is held (--try)", cli_text(c->name));
+        status = advance(w, &state, &predecessor, em);
         if (status != CLI_OK) return status;
         r = (const void *)w->response;
-        state = lock_read_check(r, &predecessor);
-        if (state == LOCK_WAITING && !await_deletion(w, predecessor, r->header->revision))
+        if (predecessor.len > 0 && !await_deletion(w, predecessor, r->header->revision))
             return fail_rc(em, E_INTR);
     }
     if (state == LOCK_EXPIRED) w->session->lost = true;

@@ -38,15 +38,12 @@ static ProtobufCBinaryData binary(struct bytes s)
     return (ProtobufCBinaryData){s.len, (uint8_t *)(uintptr_t)s.data};
 }
 
-static Etcdserverpb__Compare value_differs(struct bytes key, struct bytes value)
+static Etcdserverpb__RangeRequest own_key(const struct lock_claim *claim)
 {
-    Etcdserverpb__Compare c = ETCDSERVERPB__COMPARE__INIT;
-    c.key = binary(key);
-    c.result = ETCDSERVERPB__COMPARE__COMPARE_RESULT__NOT_EQUAL;
-    c.target = ETCDSERVERPB__COMPARE__COMPARE_TARGET__VALUE;
-    c.target_union_case = ETCDSERVERPB__COMPARE__TARGET_UNION_VALUE;
-    c.value = binary(value);
-    return c;
+    Etcdserverpb__RangeRequest r = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    r.key = binary(claim->key);
+    r.keys_only = true;
+    return r;
 }
 
 /* The oldest contender, or with `newest` the youngest. */
@@ -98,11 +95,26 @@ static Etcdserverpb__TxnRequest txn_of(Etcdserverpb__Compare **compare,
     return txn;
 }
 
-/* A transaction that runs `op` if the claim's key still exists. */
-static int put_guarded(const struct lock_claim *claim, Etcdserverpb__RequestOp op, struct buf *out)
+/* A transaction that runs one or two operations if the claim's key still exists. */
+static int put_guarded(const struct lock_claim *claim, Etcdserverpb__RequestOp first,
+                       Etcdserverpb__RangeRequest *second, struct buf *out)
 {
     Etcdserverpb__Compare exists = pb_created_at(claim->key, claim->revision);
     Etcdserverpb__Compare *compare = &exists;
+    Etcdserverpb__RequestOp read = range_op(second);
+    Etcdserverpb__RequestOp *success[] = {&first, &read};
+    const Etcdserverpb__TxnRequest txn = txn_of(&compare, success, second != NULL ? 2 : 1);
+    return pb_pack(&txn.base, out);
+}
+
+static int put_delete_if(Etcdserverpb__Compare condition, struct buf *out)
+{
+    Etcdserverpb__DeleteRangeRequest del = ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
+    Etcdserverpb__RequestOp op = ETCDSERVERPB__REQUEST_OP__INIT;
+    del.key = condition.key;
+    op.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE;
+    op.request_delete_range = &del;
+    Etcdserverpb__Compare *compare = &condition;
     Etcdserverpb__RequestOp *success = &op;
     const Etcdserverpb__TxnRequest txn = txn_of(&compare, &success, 1);
     return pb_pack(&txn.base, out);
@@ -119,42 +131,45 @@ static int put_watch(Etcdserverpb__WatchCreateRequest *create, int64_t revision,
 
 /* --- requests --------------------------------------------------------------------------------- */
 
-int lock_put_enqueue(const struct lock_claim *claim, const struct bytes *value, struct buf *out)
+int lock_put_enqueue(const struct lock_claim *claim, struct bytes value, struct buf *out)
 {
-    const struct bytes content = value != NULL ? *value : BYTES_EMPTY;
-    Etcdserverpb__PutRequest put = put_of(claim, content);
+    Etcdserverpb__PutRequest put = put_of(claim, value);
     Etcdserverpb__RangeRequest owner = contender(claim, false);
-    Etcdserverpb__RangeRequest own = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    own.key = binary(claim->key);
-    own.keys_only = true;
+    Etcdserverpb__RangeRequest own = own_key(claim);
     owner.keys_only = true;
     Etcdserverpb__RequestOp write = put_op(&put);
     Etcdserverpb__RequestOp get_owner = range_op(&owner);
     Etcdserverpb__RequestOp get_own = range_op(&own);
     Etcdserverpb__RequestOp *success[] = {&write, &get_owner};
-
-    Etcdserverpb__Compare differs = value_differs(claim->key, content);
-    Etcdserverpb__Compare *if_differs = &differs;
-    Etcdserverpb__TxnRequest update = txn_of(&if_differs, success, 1);
-    Etcdserverpb__RequestOp update_op = ETCDSERVERPB__REQUEST_OP__INIT;
-    update_op.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN;
-    update_op.request_txn = &update;
-    Etcdserverpb__RequestOp *failure[] = {&get_own, &get_owner, &update_op};
+    Etcdserverpb__RequestOp *failure = &get_own;
 
     Etcdserverpb__Compare absent = pb_created_at(claim->key, 0);
     Etcdserverpb__Compare *if_absent = &absent;
     Etcdserverpb__TxnRequest txn = txn_of(&if_absent, success, 2);
-    txn.failure = failure;
-    txn.n_failure = value != NULL ? 3 : 2;
+    txn.failure = &failure;
+    txn.n_failure = 1;
     return pb_pack(&txn.base, out);
+}
+
+int lock_put_adopt(const struct lock_claim *claim, const struct bytes *value, struct buf *out)
+{
+    Etcdserverpb__PutRequest put = put_of(claim, value != NULL ? *value : BYTES_EMPTY);
+    Etcdserverpb__RangeRequest owner = contender(claim, false);
+    owner.keys_only = true;
+    if (value == NULL) {
+        put.lease = 0;
+        put.ignore_value = put.ignore_lease = true;
+    }
+    return put_guarded(claim, put_op(&put), &owner, out);
 }
 
 int lock_put_check(const struct lock_claim *claim, struct buf *out)
 {
+    Etcdserverpb__RangeRequest own = own_key(claim);
     Etcdserverpb__RangeRequest predecessor = contender(claim, true);
     predecessor.max_create_revision = claim->revision - 1;
     predecessor.keys_only = true;
-    return put_guarded(claim, range_op(&predecessor), out);
+    return put_guarded(claim, range_op(&predecessor), &own, out);
 }
 
 int lock_put_watch_delete(struct bytes key, int64_t revision, struct buf *out)
@@ -184,12 +199,12 @@ int lock_put_owner(const struct lock_claim *claim, struct buf *out)
 
 int lock_put_withdraw(const struct lock_claim *claim, struct buf *out)
 {
-    Etcdserverpb__DeleteRangeRequest del = ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
-    Etcdserverpb__RequestOp op = ETCDSERVERPB__REQUEST_OP__INIT;
-    del.key = binary(claim->key);
-    op.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE;
-    op.request_delete_range = &del;
-    return put_guarded(claim, op, out);
+    return put_delete_if(pb_modified_at(claim->key, claim->written), out);
+}
+
+int lock_put_resign(const struct lock_claim *claim, struct buf *out)
+{
+    return put_delete_if(pb_created_at(claim->key, claim->revision), out);
 }
 
 int lock_put_proclaim(const struct lock_claim *claim, struct bytes value, struct buf *out)
@@ -197,7 +212,7 @@ int lock_put_proclaim(const struct lock_claim *claim, struct bytes value, struct
     Etcdserverpb__PutRequest put = put_of(claim, value);
     /* Revision 0 compares equal for an absent key, on which ignore_lease is an error. */
     put.ignore_lease = claim->lease == 0 && claim->revision != 0;
-    return put_guarded(claim, put_op(&put), out);
+    return put_guarded(claim, put_op(&put), NULL, out);
 }
 
 /* --- responses -------------------------------------------------------------------------------- */
@@ -210,23 +225,40 @@ static const Etcdserverpb__RangeResponse *range_at(const Etcdserverpb__TxnRespon
     return is_range ? op->response_range : NULL;
 }
 
-int lock_read_enqueue(struct lock_claim *claim, const Etcdserverpb__TxnResponse *response)
+static const Mvccpb__KeyValue *key_at(const Etcdserverpb__TxnResponse *txn, size_t i)
 {
-    const Etcdserverpb__RangeResponse *own = range_at(response, 0);
-    const Etcdserverpb__RangeResponse *owner = range_at(response, 1);
-    if (owner == NULL || owner->n_kvs == 0) return E_PROTO;
-    if (!response->succeeded && (own == NULL || own->n_kvs == 0)) return E_PROTO;
-    claim->revision = response->succeeded ? response->header->revision
-                                          : own->kvs[0]->create_revision;
-    return owner->kvs[0]->create_revision == claim->revision ? LOCK_OWNED : LOCK_WAITING;
+    const Etcdserverpb__RangeResponse *range = range_at(txn, i);
+    return range != NULL && range->n_kvs > 0 ? range->kvs[0] : NULL;
 }
 
-int lock_read_check(const Etcdserverpb__TxnResponse *response, struct bytes *predecessor)
+int lock_read_enqueue(struct lock_claim *claim, const Etcdserverpb__TxnResponse *response)
+{
+    const Mvccpb__KeyValue *found = key_at(response, response->succeeded ? 1 : 0);
+    if (found == NULL) return E_PROTO;
+    claim->written = response->succeeded ? response->header->revision : 0;
+    claim->revision = response->succeeded ? claim->written : found->create_revision;
+    if (!response->succeeded) return LOCK_SHARED;
+    return found->create_revision == claim->revision ? LOCK_OWNED : LOCK_WAITING;
+}
+
+int lock_read_adopt(struct lock_claim *claim, const Etcdserverpb__TxnResponse *response)
+{
+    if (!response->succeeded) return LOCK_EXPIRED;
+    const Mvccpb__KeyValue *owner = key_at(response, 1);
+    if (owner == NULL) return E_PROTO;
+    const bool owns = owner->create_revision == claim->revision;
+    claim->written = owns ? 0 : response->header->revision;
+    return owns ? LOCK_OWNED : LOCK_WAITING;
+}
+
+int lock_read_check(const struct lock_claim *claim, const Etcdserverpb__TxnResponse *response,
+                    struct bytes *predecessor)
 {
     if (!response->succeeded) return LOCK_EXPIRED;
     const Etcdserverpb__RangeResponse *older = range_at(response, 0);
-    if (older == NULL) return E_PROTO;
-    if (older->n_kvs == 0) return LOCK_OWNED;
+    const Mvccpb__KeyValue *own = key_at(response, 1);
+    if (older == NULL || own == NULL) return E_PROTO;
+    if (older->n_kvs == 0) return own->mod_revision == claim->written ? LOCK_OWNED : LOCK_SHARED;
     *predecessor = bytes_of(older->kvs[0]->key.data, older->kvs[0]->key.len);
     return LOCK_WAITING;
 }

@@ -79,7 +79,7 @@ void rpc__election_resign(struct rpc_call *c, struct bytes msg)
     const V3electionpb__ResignRequest *r =
         rpc__unpack(c, &v3electionpb__resign_request__descriptor, msg);
     struct rpc_errand *e = r == NULL ? NULL : leader_errand(c, r->leader, &claim);
-    if (e != NULL) rpc__errand_start(e, &STEP, lock_put_withdraw(&claim, rpc__errand_request(e)));
+    if (e != NULL) rpc__errand_start(e, &STEP, lock_put_resign(&claim, rpc__errand_request(e)));
 }
 
 /* --- Leader ----------------------------------------------------------------------------------- */

@@ -119,9 +119,15 @@ void rpc__errand_fail(struct rpc_errand *e)
 
 /* --- steps ------------------------------------------------------------------------------------ */
 
+static bool is_passing(enum grpc_code code)
+{
+    return code == GRPC_UNAVAILABLE || code == GRPC_DEADLINE_EXCEEDED;
+}
+
 static void step_failed(struct rpc_errand *e, enum grpc_code code, struct bytes text)
 {
     rpc__errand_set_error(e, code, text);
+    e->passing = is_passing(code);
     (e->step->on_failure != NULL ? e->step->on_failure : rpc__errand_fail)(e);
 }
 
@@ -168,7 +174,7 @@ static void call_ended(struct rpc_errand *e)
         send_away(e);
     } else if (status.code == GRPC_OK) {
         step_failed_rc(e, E_WATCH_CANCELED); /* only a stream can end without a new step */
-    } else if (status.code == GRPC_UNAVAILABLE && e->step->repeatable && e->tries < TRIES_MAX) {
+    } else if (is_passing(status.code) && e->step->repeatable && e->tries < TRIES_MAX) {
         send_request(e);
     } else {
         step_failed(e, status.code, status.text);

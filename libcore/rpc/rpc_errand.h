@@ -26,7 +26,7 @@ struct rpc_step {
      * with that error. */
     void (*on_failure)(struct rpc_errand *e);
     bool completes;  /* it goes on when the client has gone */
-    bool repeatable; /* it is tried again after an error with the code Unavailable */
+    bool repeatable; /* it is tried again after a timeout, or an error with the code Unavailable */
 };
 
 struct rpc_errand {
@@ -47,6 +47,7 @@ struct rpc_errand {
     struct arena decoded;
     enum grpc_code code; /* of the first failure */
     struct errmsg error;
+    bool passing; /* the latest failure was a timeout or Unavailable */
 
     /* The state of the Lock and Election services. */
     struct lock_claim claim;
@@ -56,6 +57,7 @@ struct rpc_errand {
     Etcdserverpb__ResponseHeader header; /* of the enqueue */
     int64_t checked_revision;
     bool watches_own_key;
+    unsigned withdrawals;    /* that have failed */
     struct buf leader_key;   /* of an observer; empty without a leader */
     int64_t leader_revision; /* the mod revision that was reported last */
     size_t event_at;         /* the next event of the current response */

@@ -1,17 +1,24 @@
 /* The Lock service, and the wait that it shares with Election.Campaign (recipe: lock/lock.h).
  *
- *   grant a lease (if none is given) -> enqueue -> check <-> watch
+ *   grant a lease (if none is given) -> enqueue -> [adopt] -> check <-> watch
+ *                                                             check -> [adopt]
  *
- * Enqueue and check reply when the claim owns the lock. Once the key exists, every failure and the
- * departure of the client lead to the withdrawal of the key. */
+ * Enqueue, adopt and check reply when the claim owns the lock. Once the call has written the key,
+ * every failure and the departure of the client lead to its withdrawal. */
 #include "pb/pack.h"
 #include "rpc/rpc_errand.h"
 #include "v3electionpb.pb-c.h"
 #include "v3lockpb.pb-c.h"
 
-enum { DEFAULT_TTL_S = 60 /* of the lease for a request that names none, as upstream */ };
+enum {
+    DEFAULT_TTL_S = 60,  /* of the lease for a request that names none, as upstream */
+    WITHDRAWALS_MAX = 30 /* of three tries each, which outlast a partition of several minutes */
+};
 
+static void enqueue(struct rpc_errand *e);
+static void adopt(struct rpc_errand *e);
 static void check(struct rpc_errand *e);
+static void withdraw(struct rpc_errand *e);
 
 /* --- the two ends of a wait ------------------------------------------------------------------- */
 
@@ -20,18 +27,40 @@ static void on_withdrawn(struct rpc_errand *e, const void *response)
     rpc__errand_fail(e);
 }
 
+/* A key that stays behind gets the lock, and keeps it for as long as its lease is renewed. */
+static void on_not_withdrawn(struct rpc_errand *e)
+{
+    rpc__errand_report(e);
+    if (e->passing && ++e->withdrawals < WITHDRAWALS_MAX) {
+        withdraw(e);
+    } else {
+        rpc__errand_fail(e);
+    }
+}
+
 static void withdraw(struct rpc_errand *e)
 {
     static const struct rpc_step STEP = {.service = "etcdserverpb.KV",
                                          .method = "Txn",
                                          .response = &etcdserverpb__txn_response__descriptor,
                                          .on_response = on_withdrawn,
+                                         .on_failure = on_not_withdrawn,
                                          .completes = true,
                                          .repeatable = true};
+    if (e->claim.written == 0) {
+        rpc__errand_fail(e);
+        return;
+    }
     /* A client that requires a leader is told at once; its key is deleted when there is one. */
     if (e->metadata.wants_leader) rpc__errand_report(e);
     e->metadata.wants_leader = false;
     rpc__errand_start(e, &STEP, lock_put_withdraw(&e->claim, rpc__errand_request(e)));
+}
+
+static void expire(struct rpc_errand *e)
+{
+    rpc__errand_set_error(e, GRPC_UNKNOWN, bytes_str("mutex: session is expired"));
+    rpc__errand_fail(e);
 }
 
 static void withdraw_because(struct rpc_errand *e, const char *text)
@@ -95,7 +124,7 @@ static void on_checked(struct rpc_errand *e, const void *response)
                                           .on_failure = withdraw};
     const Etcdserverpb__TxnResponse *r = response;
     struct bytes predecessor = BYTES_EMPTY;
-    int state = lock_read_check(r, &predecessor);
+    int state = lock_read_check(&e->claim, r, &predecessor);
     if (state == LOCK_OWNED) {
         reply_owner(e, r->header);
     } else if (state == LOCK_WAITING) {
@@ -103,9 +132,10 @@ static void on_checked(struct rpc_errand *e, const void *response)
         e->checked_revision = r->header->revision;
         int rc = lock_put_watch_delete(predecessor, e->checked_revision, rpc__errand_request(e));
         rpc__errand_start(e, &WATCH, rc);
+    } else if (state == LOCK_SHARED) {
+        adopt(e);
     } else if (state == LOCK_EXPIRED) {
-        rpc__errand_set_error(e, GRPC_UNKNOWN, bytes_str("mutex: session is expired"));
-        rpc__errand_fail(e);
+        expire(e);
     } else {
         withdraw_because(e, err_text(state));
     }
@@ -124,24 +154,48 @@ static void check(struct rpc_errand *e)
 
 /* --- joining the queue ------------------------------------------------------------------------ */
 
-static void on_enqueued(struct rpc_errand *e, const void *response)
+/* Continues after an enqueue or an adoption. A call whose client has gone adopts nothing, so if it
+ * arrives after its repeat, it leaves the key alone. */
+static void proceed(struct rpc_errand *e, const Etcdserverpb__TxnResponse *r, int state)
 {
-    const Etcdserverpb__TxnResponse *r = response;
-    int state = lock_read_enqueue(&e->claim, r);
-    if (state < 0) {
-        rpc__errand_set_error(e, GRPC_INTERNAL, bytes_str(err_text(state)));
-        rpc__errand_fail(e);
+    if (state < 0 || !rpc__errand_wanted(e)) {
+        withdraw_because(e, err_text(state < 0 ? state : E_CANCELED));
+        return;
+    }
+    if (state == LOCK_EXPIRED) {
+        /* The key of an earlier call was withdrawn before this one could adopt it. */
+        (e->claim.written == 0 ? enqueue : expire)(e);
         return;
     }
     e->header = *r->header;
-    /* A lease that owned the lock before this call keeps it, even if this client has gone. */
-    if (state == LOCK_OWNED && (rpc__errand_wanted(e) || !r->succeeded)) {
+    if (state == LOCK_OWNED) {
         reply_owner(e, r->header);
-    } else if (rpc__errand_wanted(e)) {
-        check(e);
     } else {
-        withdraw_because(e, err_text(E_CANCELED));
+        (state == LOCK_SHARED ? adopt : check)(e);
     }
+}
+
+static void on_adopted(struct rpc_errand *e, const void *response)
+{
+    proceed(e, response, lock_read_adopt(&e->claim, response));
+}
+
+static void adopt(struct rpc_errand *e)
+{
+    static const struct rpc_step STEP = {.service = "etcdserverpb.KV",
+                                         .method = "Txn",
+                                         .response = &etcdserverpb__txn_response__descriptor,
+                                         .on_response = on_adopted,
+                                         .on_failure = withdraw,
+                                         .completes = true};
+    /* A campaign writes its value once; after that, the key has the value of a later call. */
+    const struct bytes *value = e->campaign && e->claim.written == 0 ? &e->value : NULL;
+    rpc__errand_start(e, &STEP, lock_put_adopt(&e->claim, value, rpc__errand_request(e)));
+}
+
+static void on_enqueued(struct rpc_errand *e, const void *response)
+{
+    proceed(e, response, lock_read_enqueue(&e->claim, response));
 }
 
 static void enqueue(struct rpc_errand *e)
@@ -151,8 +205,7 @@ static void enqueue(struct rpc_errand *e)
                                          .response = &etcdserverpb__txn_response__descriptor,
                                          .on_response = on_enqueued,
                                          .completes = true};
-    const struct bytes *value = e->campaign ? &e->value : NULL;
-    rpc__errand_start(e, &STEP, lock_put_enqueue(&e->claim, value, rpc__errand_request(e)));
+    rpc__errand_start(e, &STEP, lock_put_enqueue(&e->claim, e->value, rpc__errand_request(e)));
 }
 
 static void on_granted(struct rpc_errand *e, const void *response)

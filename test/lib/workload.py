@@ -17,6 +17,9 @@ from harness import BIN, DEADLINE_S, expect, until
 
 PROGRAM = os.path.join(os.environ.get("BUILD", os.path.dirname(BIN)), "test/lib/programs/load")
 
+# Keys with this prefix are watched, but written by others.
+CONTENDED = "k/contended/"
+
 Operation = collections.namedtuple("Operation", "kind endpoint begin end key value revision")
 
 
@@ -100,6 +103,8 @@ def check_values(operations, history):
     sent = {(o.key, o.value) for o in operations if o.kind == "put"}
     revisions = collections.defaultdict(list)
     for revision, event in enumerate(history, 2):
+        if event[0].startswith(CONTENDED):
+            continue
         if event not in sent:
             raise AssertionError(f"revision {revision} was never sent, or applied twice: {event}")
         sent.remove(event)
@@ -130,7 +135,7 @@ def check(lines, watcher_count):
     check_values(operations, history)
     check_order(operations)
     kinds = collections.Counter((o.kind, o.revision > 0) for o in operations)
-    ended = sum(value == "-" for _, value in history)
+    ended = sum(value == "-" for key, value in history if not key.startswith(CONTENDED))
     return (f"{kinds['put', True]} acknowledged writes, {kinds['put', False]} of unknown outcome, "
             f"{kinds['get', True]} reads, {ended} keys deleted with their lease, "
             f"{len(history)} events for each watcher")

@@ -36,7 +36,9 @@ static void respond(const struct apply_result *result, struct response *r)
         p->kvs = &p->kv;
         p->range.kvs = &p->kvs;
         p->range.n_kvs = op->row_count > 0;
-        if (op->row_count > 0) p->kv.create_revision = op->rows[0].create;
+        if (op->row_count == 0) continue;
+        p->kv.create_revision = op->rows[0].create;
+        p->kv.mod_revision = op->rows[0].mod;
     }
 }
 
@@ -57,15 +59,28 @@ static void own(struct client *c, int64_t revision)
     c->lock = LESSEE_OWNS;
 }
 
+static void enter(struct client *c, int state, int64_t revision)
+{
+    if (state == LOCK_OWNED) own(c, revision);
+    if (state == LOCK_WAITING) c->lock = LESSEE_QUEUED;
+    if (state == LOCK_SHARED) c->lock = LESSEE_SHARES;
+    if (state == LOCK_EXPIRED) c->lock = LESSEE_IDLE;
+}
+
 static void enqueued(struct client *c, int error, const struct apply_result *result)
 {
     struct response r;
     if (error < 0) return;
     respond(result, &r);
-    if (lock_read_enqueue(&c->claim, &r.txn) == LOCK_OWNED)
-        own(c, result->revision);
-    else
-        c->lock = LESSEE_QUEUED;
+    enter(c, lock_read_enqueue(&c->claim, &r.txn), result->revision);
+}
+
+static void adopted(struct client *c, int error, const struct apply_result *result)
+{
+    struct response r;
+    if (error < 0) return;
+    respond(result, &r);
+    enter(c, lock_read_adopt(&c->claim, &r.txn), result->revision);
 }
 
 static void checked(struct client *c, int error, const struct apply_result *result)
@@ -74,9 +89,7 @@ static void checked(struct client *c, int error, const struct apply_result *resu
     struct bytes predecessor;
     if (error < 0) return;
     respond(result, &r);
-    int state = lock_read_check(&r.txn, &predecessor);
-    if (state == LOCK_OWNED) own(c, result->revision);
-    if (state == LOCK_EXPIRED) c->lock = LESSEE_IDLE;
+    enter(c, lock_read_check(&c->claim, &r.txn, &predecessor), result->revision);
 }
 
 static void lock_step(struct client *c)
@@ -84,13 +97,16 @@ static void lock_step(struct client *c)
     struct buf *txn = &c->sim->scratch;
     buf_reset(txn);
     if (c->lock == LESSEE_IDLE) {
-        (void)lock_put_enqueue(&c->claim, NULL, txn);
+        (void)lock_put_enqueue(&c->claim, BYTES_EMPTY, txn);
         call_propose(c, FIELD_TXN, buf_bytes(txn), enqueued);
+    } else if (c->lock == LESSEE_SHARES) {
+        (void)lock_put_adopt(&c->claim, &BYTES_EMPTY, txn);
+        call_propose(c, FIELD_TXN, buf_bytes(txn), adopted);
     } else if (c->lock == LESSEE_QUEUED) {
         (void)lock_put_check(&c->claim, txn);
         call_read(c, buf_bytes(txn), false, checked);
     } else {
-        (void)lock_put_withdraw(&c->claim, txn);
+        (void)lock_put_resign(&c->claim, txn);
         call_propose(c, FIELD_TXN, buf_bytes(txn), NULL);
         c->lock = LESSEE_IDLE;
     }

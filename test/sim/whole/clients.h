@@ -62,7 +62,7 @@ struct client {
     int64_t lease; /* 0: none */
     bool misled;   /* its member leads a past term */
     struct lock_claim claim;
-    enum { LESSEE_IDLE, LESSEE_QUEUED, LESSEE_OWNS } lock;
+    enum { LESSEE_IDLE, LESSEE_SHARES, LESSEE_QUEUED, LESSEE_OWNS } lock;
 
     /* Of a watcher. */
     struct watch_stream stream;

@@ -1,4 +1,4 @@
-"""The fault run: three processes under writers, readers and watchers, and one fault after another.
+"""The fault run: one fault after another, under writers, readers, watchers and holders of locks.
 
 A fault lasts until the members that should still work have shown progress, and is over when all
 members have. Nothing depends on how long that takes. Our members must compare their data, and never
@@ -10,6 +10,7 @@ import signal
 
 from cluster import (EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster, flavour, release,
                      upstream)
+from contenders import Contenders
 from divergence import expect_agreement, utl
 from harness import BIN, LONG, expect, fresh_seed, until
 from lost_leader import REPEATED
@@ -26,11 +27,16 @@ def stop(member):
 
 
 class Run:
-    def __init__(self, folder, seed, programs=None, flags=()):
+    def __init__(self, folder, seed, programs=None, flags=(), locks=True):
         self.random = random.Random(seed)
         self.cluster = Cluster(folder, *QUICK_ELECTIONS, *EARLY_SNAPSHOTS, *flags,
                                programs=programs, env=SANITIZER_ENV, proxied=True).start()
         self.load = Workload(self.cluster, seed)
+        # Upstream's members may withdraw the key of a repeated call.
+        self.contenders = Contenders(self.ours(), seed) if locks else None
+
+    def ours(self):
+        return [m for m in self.cluster.members if m.program.endswith("/etcd-server")]
 
     def leader(self):
         return self.cluster.leader()
@@ -107,9 +113,10 @@ class Run:
             raise AssertionError(f"{fault.__name__}: {error}\n{logs}") from error
 
     def finish(self):
+        if self.contenders:
+            print(f"# {self.contenders.finish()}", flush=True)
         print(f"# {self.load.finish()}", flush=True)
-        ours = [m for m in self.cluster.members if m.program.endswith("/etcd-server")]
-        expect_agreement(self.cluster, ours)
+        expect_agreement(self.cluster, self.ours())
         for member in self.cluster.members:
             stop(member)
 
@@ -149,7 +156,7 @@ def swapping_run(folder, rounds):
     print(f"# SEED={seed}", flush=True)
     ours = os.path.join(BIN, "etcd-server")
     programs = [upstream(), ours, release("0.2.0"), ours]
-    run, repeated = Run(folder, seed), False
+    run, repeated = Run(folder, seed, locks=False), False
     for turn in range(rounds):
         victim = run.leader()
         run.swap(victim, programs[turn % len(programs)])

@@ -99,6 +99,23 @@ def a_waiter_that_disconnects_leaves_no_key(folder):
     await_watchers(m, 0)
 
 
+def a_repeat_keeps_its_place_and_is_withdrawn_in_its_turn(folder):
+    m = Member(folder).start()
+    owner = acquire(m)
+    for route in ("lock/lock", "election/campaign"):
+        lease, first = contend(m, route)
+        last, last_conn = contend(m, route)
+        repeat = send(m, route, {"name": NAME, "lease": lease})
+        await_watchers(m, 6)
+        first.close()
+        await_watchers(m, 4)
+        put(m, "barrier", "")
+        expect(keys(m, "l"), [key_of(owner), key_of(lease), key_of(last)])
+        repeat.close()
+        last_conn.close()
+        until(lambda: keys(m, "l") == [key_of(owner)], "only the owner's key")
+
+
 def a_member_with_waiters_stops(folder):
     m = Member(folder).start()
     acquire(m)
@@ -136,16 +153,16 @@ def an_election_is_won_proclaimed_observed_and_resigned(folder):
     expect(leader, {"name": NAME, "key": b64(key_of(lease)), "rev": "2", "lease": lease})
     _, second = contend(m, "election/campaign", value=b64("next"))
     call(m, "election/proclaim", {"leader": leader, "value": b64("b")})
-    for value in ("b", "c"):  # only a new value is written
+    for value in ("b", "c"):  # a repeat writes the key again
         request = {"name": NAME, "lease": lease, "value": b64(value)}
         expect(call(m, "election/campaign", request)["leader"], leader)
     kv = call(m, "election/leader", {"name": NAME})["kv"]
-    expect((text(kv["value"]), kv["version"]), ("c", "3"))
+    expect((text(kv["value"]), kv["version"]), ("c", "4"))
     call(m, "election/resign", {"leader": {**leader, "rev": 1}})
     expect(keys(m, "l")[0], key_of(lease), "another revision resigns nothing")
     call(m, "election/resign", {"leader": leader})
     expect(receive(second)[0], 200)
-    expect([text(observer.result()["kv"]["value"]) for _ in range(4)], ["a", "b", "c", "next"])
+    expect([text(observer.result()["kv"]["value"]) for _ in range(5)], [*"abbc", "next"])
     expect(
         post(m, "election/proclaim", {"leader": leader}),
         (500, {"code": 2, "message": "election: not leader"}),
@@ -169,6 +186,7 @@ def add(tap):
         a_waiter_whose_lease_ends_is_never_granted_the_lock,
         a_waiter_that_loses_its_key_with_the_owner_is_not_granted_the_lock,
         a_waiter_that_disconnects_leaves_no_key,
+        a_repeat_keeps_its_place_and_is_withdrawn_in_its_turn,
         a_member_with_waiters_stops,
         a_release_wakes_one_of_a_thousand_waiters,
         an_election_is_won_proclaimed_observed_and_resigned,

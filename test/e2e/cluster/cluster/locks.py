@@ -1,0 +1,180 @@
+"""An abandoned Lock or Campaign never deletes a key that another call was told it holds.
+
+The writes of one member wait behind a blocked link, and arrive after the repeat at another."""
+import contextlib
+import http.client
+import json
+import subprocess
+
+from cluster import QUICK_ELECTIONS, Cluster
+from contenders import b64, post
+from harness import BIN, DEADLINE_S, expect, expect_in, until
+from lost_leader import PENDING, begin_http, block_sender
+from raw import Raw, kvs
+
+ROUTES = ("lock/lock", "election/campaign")
+CANCELED = 'grpc_server_handled_total{grpc_code="Canceled",grpc_method="%s"'
+WATCHERS = "etcd_debugging_mvcc_watcher_total"
+
+
+class Queue:
+    """A name with a holder, and the lease of the caller who repeats."""
+
+    def __init__(self, cluster, route, name):
+        self.cluster, self.route, self.name = cluster, route, f"{name}-{route[0]}"
+        self.near, self.far = cluster[:2]
+        self.holder, self.lease = (self.call("lease/grant", TTL=3600)["ID"] for _ in range(2))
+        self.call(route, name=b64(self.name), lease=self.holder)
+
+    def call(self, route, **body):
+        return until(lambda: post(self.near, route, body), route)
+
+    def keys(self):
+        """Returns (create revision, version) of each key of the caller's lease."""
+        with Raw(self.near.endpoint) as raw:
+            found = kvs(raw.range(f"{self.name}/{int(self.lease):x}").body)
+        return [(kv[2], kv[4]) for kv in found]
+
+    def body(self):
+        return json.dumps({"name": b64(self.name), "lease": self.lease})
+
+    def wait_at(self, member, **headers):
+        """Returns the connection of a call, once it waits for its turn."""
+        watchers = member.metric(WATCHERS)
+        connection = http.client.HTTPConnection(member.endpoint, timeout=DEADLINE_S)
+        connection.request("POST", f"/v3/{self.route}", self.body(), headers)
+        until(lambda: member.metric(WATCHERS) == watchers + 2, f"a waiter at {member}")
+        return connection
+
+    def begin_late(self):
+        return begin_http(self.far, "POST", f"/v3/{self.route}", self.body())
+
+    def block(self):
+        self.cluster.network.block([(self.far, self.near)])
+
+    def abandon(self, connection):
+        """Closes a waiting call at the far member, whose withdrawal then waits."""
+        pending = self.far.metric(PENDING)
+        connection.close()
+        until(lambda: self.far.metric(PENDING) > pending, "the withdrawal")
+
+    def heal(self):
+        self.cluster.heal()
+        for _ in range(2):  # what a late write has started is then applied too
+            self.far.insist("del", "nothing")
+
+    def release(self):
+        self.call("lease/revoke", ID=self.holder)
+
+    def expect_told(self, connection):
+        with contextlib.closing(connection):
+            response = connection.getresponse()
+            expect(response.status, 200, response.read())
+        until(lambda: self.near.metric(WATCHERS) + self.far.metric(WATCHERS) == 0, "no waiter")
+
+
+def a_late_withdrawal(q):
+    first = q.wait_at(q.far)
+    (created, _), = q.keys()
+    q.block()
+    q.abandon(first)
+    q.release()
+    q.call(q.route, name=b64(q.name), lease=q.lease)
+    q.heal()
+    expect(q.keys(), [(created, 2)])
+
+
+def a_late_enqueue(q):
+    q.block()
+    canceled = CANCELED % q.route.split("/")[1].title()
+    before = q.far.metric(canceled)
+    q.begin_late().close()
+    until(lambda: q.far.metric(canceled) > before, "the member sees that the client has gone")
+    repeat = q.wait_at(q.near)
+    untouched = q.keys()
+    q.heal()
+    expect(q.keys(), untouched)
+    q.release()
+    q.expect_told(repeat)
+
+
+def a_late_call_that_waits(q):
+    repeat = q.wait_at(q.near)
+    late = q.wait_at(q.far)
+    q.block()
+    q.abandon(late)
+    q.release()
+    q.expect_told(repeat)
+    q.heal()
+    expect(len(q.keys()), 1)
+
+
+def a_withdrawal_between_the_steps_of_the_repeat(q):
+    first = q.wait_at(q.far)
+    withdrawn = q.keys()
+    q.block()
+    repeat = q.begin_late()
+    q.abandon(first)
+    q.heal()
+    until(lambda: q.keys() not in ([], withdrawn), "a new key")
+    q.release()
+    q.expect_told(repeat)
+
+
+def a_call_with_the_lease_of_a_command(q):
+    words = ("lock", q.name, "--ttl=3600") if q.route == ROUTES[0] else ("elect", q.name, "v")
+    with subprocess.Popen([f"{BIN}/etcd-ctl", f"--endpoints={q.near.endpoint}",
+                           f"--command-timeout={DEADLINE_S}s", f"--dial-timeout={DEADLINE_S}s",
+                           *words], stdout=subprocess.PIPE, text=True) as command:
+        try:
+            until(lambda: q.near.metric(WATCHERS) == 2, "the command waits")
+            with Raw(q.near.endpoint) as raw:
+                found = kvs(raw.range(f"{q.name}/", f"{q.name}0").body)
+            key, *_, q.lease = max(found, key=lambda kv: kv[2])
+            other = q.wait_at(q.far)
+            q.block()
+            q.abandon(other)
+            q.release()
+            expect(command.stdout.readline(), key + "\n")
+            q.heal()
+            expect(len(q.keys()), 1)
+        finally:
+            command.terminate()
+    until(lambda: q.near.metric(WATCHERS) == 0, "the end of the command's watch")
+
+
+def late_writes(folder):
+    cluster = block_sender(folder)
+    cluster.heal()
+    for story in (a_late_withdrawal, a_late_enqueue, a_late_call_that_waits,
+                  a_withdrawal_between_the_steps_of_the_repeat, a_call_with_the_lease_of_a_command):
+        for route in ROUTES:
+            try:
+                story(Queue(cluster, route, story.__name__))
+            except AssertionError as error:
+                raise AssertionError(f"{story.__name__}, {route}: {error}") from error
+
+
+def cut_off(folder):
+    """The partition outlasts the first tries of the withdrawals, and loses them."""
+    cluster = Cluster(folder, *QUICK_ELECTIONS, proxied=True).start()
+    cluster.make_leader(cluster[0])
+    repeated, given_up = (Queue(cluster, ROUTES[0], name) for name in ("repeated", "given-up"))
+    calls = [q.wait_at(q.far, **{"Grpc-Metadata-hasleader": "true"}) for q in (repeated, given_up)]
+    cluster.isolate(cluster[1])
+    for call in calls:
+        expect_in("no leader", call.getresponse().read().decode())
+    repeated.release()
+    repeated.call(ROUTES[0], name=b64(repeated.name), lease=repeated.lease)
+    failed = "etcd_server_proposals_failed_total"
+    until(lambda: cluster[1].metric(failed) >= 2 * 3, "three tries of each", pause_s=0.2)
+    cluster.network.reset(cluster[1])
+    repeated.heal()
+    until(lambda: not given_up.keys(), "the withdrawal")
+    until(lambda: cluster[1].metric(PENDING) == 0, "the other withdrawal")
+    expect(len(repeated.keys()), 1)
+
+
+def register(tap):
+    tap.case("locks: late writes of abandoned calls leave the holder its key", late_writes)
+    tap.long_case("locks: a waiter that was cut off is withdrawn unless it has repeated", cut_off)
