@@ -338,6 +338,8 @@ static int exec_ops(struct apply_txn *x, uint32_t *budget, struct errmsg *em)
 int apply__exec_step(struct apply_txn *x, uint32_t *budget, struct errmsg *em)
 {
     int rc = exec_ops(x, budget, em);
-    if (x->leases != NULL) mvcc_puts_end(x->m);
+    if (x->leases == NULL) return rc;
+    mvcc_puts_end(x->m);
+    mvcc_write_rest(x->m);
     return rc;
 }

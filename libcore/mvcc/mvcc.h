@@ -147,10 +147,14 @@ void mvcc_puts_end(struct mvcc *m);
 int mvcc_write_get(const struct mvcc *m, struct bytes key, struct mvcc_row *out);
 
 /* The stored KeyValue of a row from mvcc_write_get(); without `value` it may lack that field. `*kv`
- * is valid until the next call or mvcc_entry_seal(). Errors: of the backend; E_CORRUPT the backend
+ * is valid until the next call or mvcc_write_rest(). Errors: of the backend; E_CORRUPT the backend
  * does not have the row. */
 int mvcc_write_kv(struct mvcc *m, const struct mvcc_row *row, bool value, struct bytes *kv,
                   struct errmsg *em);
+
+/* Ends the read transaction of mvcc_write_kv(), as the seal does. It must precede each pause of an
+ * entry: a run may be retired meanwhile, and only a later transaction has its rows. */
+void mvcc_write_rest(struct mvcc *m);
 
 /* A change to another table, committed with the entry. Borrows the spans. Not for TABLE_KEY, nor for meta's
  * consistent_index and term, which the seal writes. Errors: E_NOMEM. */

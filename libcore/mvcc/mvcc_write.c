@@ -22,11 +22,16 @@ void mvcc_entry_begin(struct mvcc *m)
     m->sub = 0;
 }
 
+void mvcc_write_rest(struct mvcc *m)
+{
+    if (m->read != NULL) m->backend->read_end(m->read);
+    m->read = NULL;
+}
+
 void mvcc_entry_abandon(struct mvcc *m)
 {
     ASSERT(m->load == NULL);
-    if (m->read != NULL) m->backend->read_end(m->read);
-    m->read = NULL;
+    mvcc_write_rest(m);
     m->in_entry = false;
 }
 
@@ -288,8 +293,7 @@ void mvcc_entry_seal(struct mvcc *m, uint64_t index, uint64_t term)
     run->sealed = true;
     m->index = index;
     m->term = term;
-    if (m->read != NULL) m->backend->read_end(m->read);
-    m->read = NULL;
+    mvcc_write_rest(m);
     m->in_entry = false;
     if (m->sub > 0) atomic_store_explicit(&m->published, m->main, memory_order_release);
     if (m->has_mark) seal_mark(m);

@@ -111,6 +111,7 @@ struct member_world {
     uint64_t catchup_entries;
     bool floor_by_size;
     uint32_t appends_max;
+    uint32_t budget; /* of each run of the apply half; 0: 64 */
     size_t run_bytes_max;
     int64_t checkpoint_interval_ns; /* of leases */
     bool plant_reply_before_sync;
@@ -452,7 +453,7 @@ static inline void member_apply_output(struct member_world *w, struct node_apply
 static inline void member_apply_outputs(struct member_world *w)
 {
     struct node_apply_output o;
-    (void)node_apply_run(w->apply, w->now_ns, 64);
+    (void)node_apply_run(w->apply, w->now_ns, w->budget == 0 ? 64 : w->budget);
     while (node_apply_take(w->apply, &o) > 0)
         member_apply_output(w, &o);
 }
