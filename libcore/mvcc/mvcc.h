@@ -182,7 +182,8 @@ struct mvcc_delete {
         *prev; /* the deleted rows in key order; to be read through a view of this entry */
     size_t prev_count, prev_cap;
     struct bytes end;
-    const struct mvcc_item *at; /* where to go on; no item goes while the delete is stepped */
+    uint8_t *resume; /* a copy of the next key, whose item may be pruned between two steps */
+    size_t resume_len, resume_cap;
     struct bytes key;
 };
 

@@ -85,7 +85,6 @@ int64_t mvcc_compact_rev(const struct mvcc_compact *c)
 
 int mvcc_compact_begin(struct mvcc *m, struct mvcc_compact **out)
 {
-    ASSERT(!m->in_entry);
     const struct mvcc_mark *mark = &m->marks[0];
     *out = NULL;
     if (m->job != NULL || m->mark_count == 0) return 0;
@@ -494,7 +493,7 @@ static int prune_stretch(struct mvcc_compact *c, size_t keys_max, size_t *seen, 
 int mvcc_compact_prune(struct mvcc_compact *c, size_t keys_max)
 {
     ASSERT(c->listed);
-    ASSERT(!c->m->in_entry);
+    ASSERT(c->m->puts_held == 0);
     size_t seen = 0;
     bool end = c->pruned;
     while (!end && seen < keys_max) {

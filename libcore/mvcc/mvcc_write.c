@@ -413,17 +413,23 @@ static uint32_t slots_end(const struct mvcc_path *p, const struct mvcc_bounds *b
     return end;
 }
 
+static int delete_pause(struct mvcc_delete *d, struct bytes next)
+{
+    int rc = mvcc__key_copy(d->m->alloc, next, &d->resume, &d->resume_len, &d->resume_cap);
+    return rc < 0 ? rc : 1;
+}
+
 int mvcc_delete_step(struct mvcc_delete *d, size_t keys_max)
 {
     struct mvcc *m = d->m;
     ASSERT(m->in_entry);
     struct mvcc_bounds b = mvcc__bounds(d->key, d->end);
     struct mvcc_path p;
-    mvcc__tree_seek(&m->tree, d->at == NULL ? d->key : mvcc__item_key(d->at), &p);
+    mvcc__tree_seek(&m->tree, d->resume_len == 0 ? d->key : bytes_of(d->resume, d->resume_len), &p);
     for (;;) {
-        d->at = mvcc__path_item(&m->tree, &p);
-        if (d->at == NULL || mvcc__beyond(&b, mvcc__item_key(d->at))) return 0;
-        if (keys_max == 0) return 1;
+        const struct mvcc_item *it = mvcc__path_item(&m->tree, &p);
+        if (it == NULL || mvcc__beyond(&b, mvcc__item_key(it))) return 0;
+        if (keys_max == 0) return delete_pause(d, mvcc__item_key(it));
         uint32_t end = slots_end(&p, &b, keys_max);
         keys_max -= end - p.slot;
         int rc = delete_slots(d, &p, end);
@@ -434,6 +440,6 @@ int mvcc_delete_step(struct mvcc_delete *d, size_t keys_max)
 void mvcc_delete_deinit(struct mvcc_delete *d)
 {
     alloc_free(d->m->alloc, d->prev, d->prev_cap * sizeof *d->prev);
-    d->prev = NULL;
-    d->prev_cap = d->prev_count = 0;
+    alloc_free(d->m->alloc, d->resume, d->resume_cap);
+    *d = (struct mvcc_delete){.m = d->m, .count = d->count};
 }

@@ -1,7 +1,11 @@
 /* When the backend commits, compacts and is snapshotted.
  *
  * One commit is open at a time: a frozen run, a portion of a compaction, or both. Rules 3 to 5 of the design are
- * decided here; the backend thread only does what it is handed. */
+ * decided here; the backend thread only does what it is handed.
+ *
+ * Only a commit needs the end of an entry, and each entry's end offers one. Compactions and
+ * snapshots concern sealed entries only, and proceed while a later one is paused: under a backlog
+ * of long entries, hardly any slice ends between two of them. */
 #include "alarm/alarm.h"
 #include "env/failpoint.h"
 #include "node/node_apply_int.h"
@@ -112,7 +116,7 @@ static void hand_out_job(struct node_apply *n)
 static void begin_job(struct node_apply *n)
 {
     ASSERT(n->compaction.job == NULL);
-    if (n->stopping || node__in_entry(n) || !mvcc_compact_pending(n->mvcc)) return;
+    if (n->stopping || !mvcc_compact_pending(n->mvcc)) return;
     if (mvcc_compact_begin(n->mvcc, &n->compaction.job) < 0 || n->compaction.job == NULL) return;
     FAILPOINT("compactAfterCommitScheduledCompact");
     node__compaction_move(n, NODE__COMPACTION_READY);
@@ -170,7 +174,7 @@ bool node__background_step(struct node_apply *n)
     if (n->compaction.state == NODE__COMPACTION_IDLE) begin_job(n);
     if (n->compaction.state == NODE__COMPACTION_IDLE) return more;
     if (!n->stopping) hand_out_job(n);
-    if (n->compaction.pruning && !node__in_entry(n)) more |= prune(n);
+    if (n->compaction.pruning) more |= prune(n);
     if (n->compaction.state == NODE__COMPACTION_REMOVED && !n->compaction.pruning) end_job(n);
     return more;
 }
@@ -232,7 +236,7 @@ static bool snapshot_due(const struct node_apply *n)
     ASSERT(n->snapshot.index <= n->applied);
     /* Behind the newest snapshot while a lost store is built anew from the whole log. */
     if (n->applied < n->snapshot_last) return false;
-    if (n->stopping || node__in_entry(n) || n->snapshot.index != 0) return false;
+    if (n->stopping || n->snapshot.index != 0) return false;
     uint64_t since = n->applied - n->snapshot_last;
     bool wanted = n->snapshot_last < n->snapshot_wanted && n->snapshot_wanted <= n->applied;
     bool early = n->snapshot_forced || wanted || n->snapshot_bytes > NODE__SNAPSHOT_BYTES;

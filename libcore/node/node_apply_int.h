@@ -24,7 +24,7 @@
 #define NODE__TRIVIAL_BYTES (UINT64_C(4) << 20)
 /* Entries that are applied before the local WAL has them. */
 #define NODE__UNSYNCED_BYTES_MAX (UINT64_C(16) << 20)
-/* Keys pruned, leases promoted in one go between entries. */
+/* Keys pruned, leases promoted in one go. */
 #define NODE__SLICE_STEPS 256
 /* Outputs that one entry, or one small step, makes at most. */
 #define NODE__OUTPUTS_PER_STEP 8
