@@ -83,13 +83,25 @@ int64_t mvcc_compact_rev(const struct mvcc_compact *c)
     return c->rev;
 }
 
+/* Returns false while a pin needs rows below the mark. The lock orders this against the opening of
+ * a kept view, which either is found here or finds `begun`. */
+static bool claim_rows(struct mvcc *m, const struct mvcc_mark *mark)
+{
+    ASSERT(m->puts_held == 0);
+    mvcc__write_lock(m);
+    const bool pinned = mvcc__pins_below(m, mark->rev, mark->sealed_ms);
+    if (!pinned) m->begun = mark->rev;
+    mvcc__write_unlock(m);
+    return !pinned;
+}
+
 int mvcc_compact_begin(struct mvcc *m, struct mvcc_compact **out)
 {
     const struct mvcc_mark *mark = &m->marks[0];
     *out = NULL;
     if (m->job != NULL || m->mark_count == 0) return 0;
     if (mark->seq > m->durable_seq) return 0;
-    if (mvcc__pins_below(m, mark->rev)) return 0;
+    if (!claim_rows(m, mark)) return 0;
     struct mvcc_compact *c = alloc_zero(m->alloc, sizeof *c);
     if (c == NULL) return E_NOMEM;
     c->m = m;

@@ -29,7 +29,7 @@ enum { PINS_PER_BLOCK = 64 };
 
 struct mvcc_pin {
     _Atomic int64_t value; /* PIN_FREE, PIN_CLAIMED, PIN_BROKEN, or the revision + PIN_BIAS */
-    _Atomic int64_t born_ms;
+    _Atomic int64_t born_ms; /* INT64_MAX: it does not age */
 };
 
 struct mvcc_pin_block {
@@ -42,8 +42,9 @@ struct mvcc_pin *mvcc__pin_take(struct mvcc *m, int64_t rev);
 void mvcc__pin_move(struct mvcc_pin *p, int64_t rev);
 void mvcc__pin_drop(struct mvcc_pin *p);
 bool mvcc__pin_broken(const struct mvcc_pin *p);
-/* Whether a pin below `rev` is left after those that are too old were broken. */
-bool mvcc__pins_below(struct mvcc *m, int64_t rev);
+/* Returns whether a pin below `rev` is left after those that are too old were broken. All are too
+ * old once the compaction, which has waited since `since_ms`, is. */
+bool mvcc__pins_below(struct mvcc *m, int64_t rev, int64_t since_ms);
 /* Returns true if any pin is taken, broken ones included. */
 bool mvcc__pins_taken(struct mvcc *m);
 void mvcc__pins_free(struct mvcc *m);
@@ -60,6 +61,7 @@ struct mvcc_mark {
     int64_t prev;  /* the compact revision before */
     uint64_t seq;  /* of the run with the mark: to be durable first */
     bool remember; /* the hash will be complete */
+    int64_t sealed_ms;
 };
 
 /* What mvcc/digest.h is made of. */
@@ -107,6 +109,7 @@ struct mvcc {
     uint64_t durable_seq; /* of the last retired run */
     struct mvcc_sums sums;
 
+    int64_t begun;    /* the last compaction that may have removed rows; under the index lock */
     int64_t finished; /* the last compaction that is done; -1 */
     struct mvcc_mark marks[MARKS_MAX];
     uint32_t mark_count;

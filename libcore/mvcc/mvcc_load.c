@@ -356,6 +356,7 @@ static int load_meta(struct mvcc *m, const struct mvcc_meta *meta, struct errmsg
     atomic_store(&m->published, max_rev(current, max_rev(finished, scheduled)));
     m->finished = finished;
     atomic_store(&m->compacted, max_rev(finished, scheduled));
+    m->begun = max_rev(finished, scheduled);
     if (scheduled > finished) {
         m->marks[0] = (struct mvcc_mark){.rev = scheduled, .prev = finished};
         m->mark_count = 1;

@@ -71,23 +71,24 @@ bool mvcc__pin_broken(const struct mvcc_pin *p)
 }
 
 /* Whether this pin holds back a compaction at `rev`; breaks it when it is too old. */
-static bool pin_blocks(struct mvcc_pin *p, int64_t rev, int64_t now_ms)
+static bool pin_blocks(struct mvcc_pin *p, int64_t rev, int64_t now_ms, bool overdue)
 {
     int64_t v = atomic_load(&p->value);
     if (v == PIN_FREE || v == PIN_BROKEN) return false;
     if (v == PIN_CLAIMED) return true; /* it is being taken: its revision is not known yet */
     if (v - PIN_BIAS >= rev) return false;
-    if (now_ms - atomic_load(&p->born_ms) <= READ_PIN_MAX_MS) return true;
+    if (!overdue && now_ms - atomic_load(&p->born_ms) <= READ_PIN_MAX_MS) return true;
     return !atomic_compare_exchange_strong(&p->value, &v, PIN_BROKEN);
 }
 
-bool mvcc__pins_below(struct mvcc *m, int64_t rev)
+bool mvcc__pins_below(struct mvcc *m, int64_t rev, int64_t since_ms)
 {
     int64_t now_ms = atomic_load_explicit(&m->now_ms, memory_order_relaxed);
+    const bool overdue = now_ms - since_ms > READ_PIN_MAX_MS;
     bool blocked = false;
     for (struct mvcc_pin_block *b = &m->pins; b != NULL; b = atomic_load(&b->next)) {
         for (size_t i = 0; i < PINS_PER_BLOCK; i++) {
-            if (pin_blocks(&b->pins[i], rev, now_ms)) blocked = true;
+            if (pin_blocks(&b->pins[i], rev, now_ms, overdue)) blocked = true;
         }
     }
     return blocked;

@@ -52,11 +52,29 @@ int mvcc_hold_open(struct mvcc *m, struct mvcc_hold *out)
         bool replaced = atomic_load(&m->successor) != NULL;
         mvcc__read_unlock(m);
         if (!replaced) {
-            *out = (struct mvcc_hold){m->backend, pin};
+            *out = (struct mvcc_hold){m->backend, pin, m};
             return 0;
         }
         mvcc__pin_drop(pin);
     }
+}
+
+int mvcc_hold_keep(struct mvcc *m, int64_t rev, struct mvcc_hold *h)
+{
+    ASSERT(rev >= 0);
+    if (h->pin == NULL || h->store != mvcc__newest(m) || mvcc__pin_broken(h->pin)) {
+        mvcc_hold_close(h);
+        int rc = mvcc_hold_open(m, h);
+        if (rc < 0) return rc;
+        atomic_store(&h->pin->born_ms, INT64_MAX);
+    }
+    mvcc__pin_move(h->pin, rev);
+    return 0;
+}
+
+const void *mvcc_identity(const struct mvcc *m)
+{
+    return mvcc__newest(m);
 }
 
 void mvcc_hold_close(struct mvcc_hold *h)

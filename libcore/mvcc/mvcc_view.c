@@ -64,11 +64,40 @@ int mvcc_view_open(struct mvcc *m, int64_t rev, struct mvcc_view *out)
     return rc;
 }
 
+/* Errors: as view_admit(). */
+static int view_admit_kept(struct mvcc_view *v)
+{
+    struct mvcc *m = v->m;
+    mvcc__read_lock(m);
+    v->compacted = mvcc_compacted(m);
+    int rc = v->pin_rev < m->begun ? E_COMPACTED : 0;
+    if (atomic_load(&m->successor) != NULL) rc = E_AGAIN;
+    if (rc == 0) v->pair = mvcc__pair_ref(m->pair);
+    mvcc__read_unlock(m);
+    return rc;
+}
+
+int mvcc_view_open_kept(struct mvcc *m, int64_t rev, struct mvcc_view *out)
+{
+    ASSERT(rev > 0);
+    for (;;) {
+        struct mvcc_view v = {.m = mvcc__newest(m), .rev = rev, .pin_rev = rev};
+        v.current = mvcc_revision(v.m);
+        if (rev > v.current) return E_FUTURE_REV;
+        v.pin = mvcc__pin_take(v.m, rev);
+        if (v.pin == NULL) return E_NOMEM;
+        int rc = view_admit_kept(&v);
+        if (rc == 0) *out = v;
+        if (rc < 0) mvcc__pin_drop(v.pin);
+        if (rc != E_AGAIN) return rc;
+    }
+}
+
 int mvcc_view_open_history(struct mvcc *m, int64_t from, struct mvcc_view *out)
 {
     ASSERT(from > 0);
     struct mvcc_view v;
-    int rc = mvcc_view_open(m, from, &v);
+    int rc = mvcc_view_open_kept(m, from, &v);
     if (rc < 0) return rc;
     v.rev = v.current;
     *out = v;

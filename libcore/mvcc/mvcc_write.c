@@ -274,6 +274,7 @@ static void seal_mark(struct mvcc *m)
         m->marks[m->mark_count++] =
             (struct mvcc_mark){.rev = m->mark_rev, .prev = prev, .seq = seq, .remember = complete};
     }
+    m->marks[m->mark_count - 1].sealed_ms = atomic_load(&m->now_ms);
     mvcc__write_lock(m);
     atomic_store_explicit(&m->compacted, m->mark_rev, memory_order_release);
     mvcc__write_unlock(m);

@@ -27,10 +27,19 @@ void mvcc_release(struct mvcc *old);
 struct mvcc_hold {
     const struct backend *backend;
     struct mvcc_pin *pin; /* NULL: not open */
+    const struct mvcc *store;
 };
 
 /* Opens a hold in the caller's storage. Any thread. Errors: E_NOMEM. */
 int mvcc_hold_open(struct mvcc *m, struct mvcc_hold *out);
+
+/* Makes a hold, open or not, one on the newest store that does delay compactions above `rev`, each
+ * for READ_PIN_MAX_MS at most. It must have no read transaction. Any thread.
+ * Errors: E_NOMEM, and the hold is closed. */
+int mvcc_hold_keep(struct mvcc *m, int64_t rev, struct mvcc_hold *h);
+
+/* Returns a value that changes whenever the store is replaced. Any thread. */
+const void *mvcc_identity(const struct mvcc *m);
 
 /* Closes a hold, if it is open. Its read transactions must have ended. Any thread. */
 void mvcc_hold_close(struct mvcc_hold *h);

@@ -31,7 +31,11 @@ struct mvcc_view {
 /* Opens a view at `rev`; <= 0 is the current revision. Any thread. Errors: E_COMPACTED, E_FUTURE_REV, E_NOMEM. */
 int mvcc_view_open(struct mvcc *m, int64_t rev, struct mvcc_view *out);
 
-/* A view for changes from `from` on, up to the current revision (history below `from` may go). Errors: as above. */
+/* The same for `rev` > 0, which may be below the compacted revision as long as that compaction has
+ * not begun to remove rows. It is for events that were due to a watcher before the compaction. */
+int mvcc_view_open_kept(struct mvcc *m, int64_t rev, struct mvcc_view *out);
+
+/* A kept view for the changes from `from` up to the current revision. Errors: as above. */
 int mvcc_view_open_history(struct mvcc *m, int64_t from, struct mvcc_view *out);
 
 /* Inside an entry, apply actor: sees the entry's own changes so far when `rev` <= 0, else the state at `rev`. Its rows stay readable

@@ -45,6 +45,7 @@ int rpc_hub_new(struct mvcc *mvcc, const struct alloc *alloc, struct rpc_hub **o
                                             .next = next_active,
                                             .arg = h,
                                             .feed = feed};
+    watch_publish(&h->publisher); /* notes the store's state, while there is no thread to wake */
     *out = h;
     return 0;
 }

@@ -12,6 +12,8 @@ struct watch_publisher {
     const struct alloc *alloc;
     size_t events_max; /* of a batch; shards read a larger publication from history */
     int64_t published; /* at first, the revision of `mvcc` */
+    int64_t compacted; /* these two are as at the last call, and zero at first */
+    const void *store;
 
     /* Returns the owner of the next shard that has watchers, or NULL. `*at` begins at 0. */
     void *(*next)(void *arg, size_t *at);
@@ -20,7 +22,8 @@ struct watch_publisher {
     void (*feed)(void *owner, int64_t to, struct watch_batch *batch);
 };
 
-/* Passes on what was published since the last call.
+/* Passes on what was published since the last call. After a compaction or a replacement of the
+ * store it also feeds each shard without a batch, so that a sleeping one moves its pin.
  *
  * The revision is published before `next` is asked. So if a shard counts as having watchers before
  * a new one reads the revision, that watcher is either fed here or starts after the publication. */

@@ -10,6 +10,9 @@
  * A stream that cannot take a whole slice gets sweeps of its own. Such a sweep sleeps with its
  * slice while the stream is full, so each row is read once, at the pace of the client.
  *
+ * The shard pins p, so a compaction removes nothing that a live watcher has still to get, however
+ * late this thread runs. Only watchers that are not live can be overtaken.
+ *
  * Every watcher filters by its own next revision; that is what makes joining anywhere exact: no event is lost,
  * repeated or out of order, wherever it stands.
  *

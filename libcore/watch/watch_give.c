@@ -68,30 +68,32 @@ static void prev_close(struct watch_shard *s)
     s->prev_rev = 0;
 }
 
-/* The key's row as of the revision before; E_NOTFOUND when there is none, or compaction took it. */
-static int prev_kv(struct watch_shard *s, const struct watch_batch *b, const struct watch_event *e,
+/* The key's row as of the revision before; E_NOTFOUND when there is none, or compaction took it.
+ * For live watchers the shard's pin has kept it. */
+static int prev_kv(struct watch_shard *s, const struct watch_group *g, const struct watch_event *e,
                    struct bytes *kv)
 {
     int64_t rev = e->main - 1;
     if (e->creation || rev <= 0) return E_NOTFOUND;
     if (s->prev_rev != rev) {
         prev_close(s);
-        int rc = mvcc_view_open(s->mvcc, rev, &s->prev_view);
+        int rc = g->live ? mvcc_view_open_kept(s->mvcc, rev, &s->prev_view)
+                         : mvcc_view_open(s->mvcc, rev, &s->prev_view);
         if (rc < 0) return rc == E_COMPACTED ? E_NOTFOUND : rc;
         s->prev_rev = rev;
     }
     struct mvcc_row row;
-    int rc = mvcc_view_get(&s->prev_view, watch_event_key(b, e), &row);
+    int rc = mvcc_view_get(&s->prev_view, watch_event_key(g->batch, e), &row);
     return rc < 0 ? rc : mvcc_view_kv(&s->prev_view, &row, kv, NULL);
 }
 
 /* Appends to scratch the event with its previous value; nothing when it has none. */
-static int put_prev(struct watch_shard *s, const struct watch_batch *b, const struct watch_event *e)
+static int put_prev(struct watch_shard *s, const struct watch_group *g, const struct watch_event *e)
 {
     struct bytes kv = BYTES_EMPTY;
-    int rc = prev_kv(s, b, e, &kv);
+    int rc = prev_kv(s, g, e, &kv);
     if (rc == E_NOTFOUND) return 0;
-    struct bytes piece = watch_event_piece(b, e);
+    struct bytes piece = watch_event_piece(g->batch, e);
     struct bytes body = bytes_of(piece.data + e->body, piece.len - e->body);
     if (rc == 0)
         rc = pb_put_len(&s->scratch, WATCH_FIELD_EVENT,
@@ -116,7 +118,7 @@ static int add_piece(struct watch_shard *s, const struct watch_watcher *w,
                      const struct watch_batch *b, const struct watch_event *e)
 {
     size_t before = s->scratch.len;
-    int rc = w->prev_kv ? put_prev(s, b, e) : 0;
+    int rc = w->prev_kv ? put_prev(s, w->group, e) : 0;
     if (rc < 0) return rc;
     if (s->scratch.len > before)
         return push_piece(s, bytes_of(NULL, s->scratch.len - before), NULL);
@@ -150,7 +152,7 @@ static int encode_with_prev(struct watch_shard *s, struct watch_group *g, struct
     watch__group_forget_prev(g);
     for (size_t i = h.first; i <= h.last; i++) {
         size_t before = s->scratch.len;
-        int rc = put_prev(s, b, &b->events[i]);
+        int rc = put_prev(s, g, &b->events[i]);
         if (rc == 0 && s->scratch.len == before)
             rc = buf_put_bytes(&s->scratch, watch_event_piece(b, &b->events[i]));
         if (rc < 0) return rc;

@@ -6,6 +6,7 @@
 #include "base/buf.h"
 #include "base/err.h"
 #include "base/map.h"
+#include "mvcc/replace.h"
 #include "watch/watch.h"
 
 enum {
@@ -124,6 +125,7 @@ struct watch_shard {
     struct list asking;   /* streams with an open progress request */
     struct heap future;
     int64_t published;
+    struct mvcc_hold hold; /* at the position, while there are watchers */
     size_t watcher_count, behind_count;
     bool held;    /* see watch_shard_hold() */
     bool starved; /* memory was short in this step */

@@ -1,7 +1,9 @@
 /* One batch for all shards that have watchers (watch/publish.h). */
 #include "watch/publish.h"
 
-void watch_publish(struct watch_publisher *p)
+#include "mvcc/replace.h"
+
+static void publish_events(struct watch_publisher *p)
 {
     int64_t from = p->published + 1;
     int64_t to = mvcc_revision(p->mvcc);
@@ -14,4 +16,15 @@ void watch_publish(struct watch_publisher *p)
     for (; owner != NULL; owner = p->next(p->arg, &at))
         p->feed(owner, to, watch_batch_ref(batch));
     watch_batch_unref(batch);
+}
+
+void watch_publish(struct watch_publisher *p)
+{
+    publish_events(p);
+    if (p->compacted == mvcc_compacted(p->mvcc) && p->store == mvcc_identity(p->mvcc)) return;
+    p->compacted = mvcc_compacted(p->mvcc);
+    p->store = mvcc_identity(p->mvcc);
+    size_t at = 0;
+    for (void *owner = p->next(p->arg, &at); owner != NULL; owner = p->next(p->arg, &at))
+        p->feed(owner, p->published, NULL);
 }

@@ -137,6 +137,12 @@ static void follow(struct watch_shard *s)
     if (g->pos <= s->published) g->pos = s->published + 1;
 }
 
+/* Keeps the history that live watchers have not got yet. Errors: E_NOMEM. */
+static int hold_position(struct watch_shard *s)
+{
+    return mvcc_hold_keep(s->mvcc, watch_shard_position(s), &s->hold);
+}
+
 static bool has_work(const struct watch_shard *s)
 {
     const struct watch_group *g = &s->live;
@@ -153,6 +159,7 @@ int watch_shard_step(struct watch_shard *s)
     } else {
         (void)watch__advance(s, &s->live, s->published);
     }
+    if (s->watcher_count > 0 && hold_position(s) < 0) s->starved = true;
     pass_starts(s);
     watch__place_pending(s);
     /* Those who come together are to be swept together; but a steady stream of newcomers must not hold up the others. */
@@ -249,12 +256,14 @@ int watch_add(struct watch_watcher *w, struct watch_stream *st, int64_t *current
     ASSERT(w->key.len > 0);
     if (range_is_empty(w)) return E_INVAL;
     int rc = reserve(s);
+    if (rc == 0) rc = hold_position(s); /* before the revision is read */
     if (rc < 0) return rc;
     reset(w, st);
     int64_t now = mvcc_revision(s->mvcc);
     if (s->watcher_count == 0) { /* nobody followed until now */
         if (now > s->published) s->published = now;
         follow(s);
+        (void)hold_position(s); /* the next step repeats it */
     }
     s->watcher_count++;
     st->watcher_count++;
@@ -295,7 +304,7 @@ void watch_remove(struct watch_watcher *w)
         st->future_count--;
     }
     watch__set_place(w, WATCH_NEW);
-    s->watcher_count--;
+    if (--s->watcher_count == 0) mvcc_hold_close(&s->hold);
     st->watcher_count--;
     if (st->watcher_count > 0) return;
     list_remove(&st->asking); /* nobody is left that the answer would be about */
