@@ -361,7 +361,10 @@ static bool step_entry(struct node_apply *n, uint32_t *budget)
 {
     ASSERT(n->entry == NODE__ENTRY_RUNNING);
     struct apply_output out;
-    switch (apply_step(n->core, n->now_ns, budget, &out)) {
+    const uint32_t before = *budget;
+    const enum apply_state state = apply_step(n->core, n->now_ns, budget, &out);
+    n->listings.debt -= n->listings.debt < before - *budget ? n->listings.debt : before - *budget;
+    switch (state) {
     case APPLY_DONE:
         entry_done(n, &out);
         return !n->damage.found || n->damage.tolerated || !node__halt(n);
@@ -376,7 +379,7 @@ static bool step_entry(struct node_apply *n, uint32_t *budget)
     return false;
 }
 
-/* True: the budget or a promotion ended it, and more can be done. */
+/* True: the budget, a promotion or a listing ended it, and more can be done. */
 static bool work_on_entries(struct node_apply *n, uint32_t budget)
 {
     ASSERT(budget > 0);
@@ -384,8 +387,8 @@ static bool work_on_entries(struct node_apply *n, uint32_t budget)
     if (node__is_halted(n->store)) return false;
     if (n->entry == NODE__ENTRY_AWAITS_RAFT || n->entry == NODE__ENTRY_AWAITS_COMMIT) return false;
     while (n->fatal.text[0] == '\0') {
-        /* The lease table must not change while it is being promoted. */
-        if (n->promoting) return true;
+        /* The lease table must not change while it is being promoted or listed. */
+        if (n->promoting || node__listing_has_turn(n)) return true;
         if (budget == 0) return node__in_entry(n) || n->span_at.head < n->span_at.end;
         /* Whatever a step makes has room before it begins. */
         if (node__apply_reserve(n, NODE__OUTPUTS_PER_STEP) < 0) return false;
@@ -441,7 +444,9 @@ bool node_apply_run(struct node_apply *n, int64_t now_ns, uint32_t budget)
     if (n->fatal.text[0] != '\0') return false;
     if (n->damage.found) node__damage_step(n);
     if (!node__is_halted(n->store)) node__own_start(n);
+    n->slice_steps = budget < NODE__SLICE_STEPS ? budget : NODE__SLICE_STEPS;
     bool more = work_on_entries(n, budget);
+    if (!more) n->listings.debt = 0;
     if (n->damage.found) node__damage_step(n);
     if (node__is_draining(n->store)) node__install_step(n);
     more |= node__background_step(n);
@@ -520,6 +525,7 @@ static void init_lists(struct node_apply *n)
     list_init(&n->questions);
     list_init(&n->waiting);
     list_init(&n->answers);
+    list_init(&n->listings.queue);
 }
 
 int node_apply_new(const struct node_apply_opts *opts, const struct apply_start *start,
@@ -534,6 +540,7 @@ int node_apply_new(const struct node_apply_opts *opts, const struct apply_start 
     n->mvcc = opts->apply.mvcc;
     n->leases = opts->apply.leases;
     n->timeout_ns = node__timeout_ns(opts->timeout_ns, opts->election_ticks, opts->tick_ns);
+    n->slice_steps = NODE__SLICE_STEPS;
     n->commit.dirty_since_ns = -1;
     n->durable = start->consistent_index;
     n->applied = opts->replay_index;

@@ -153,7 +153,7 @@ static bool prune(struct node_apply *n)
 {
     ASSERT(n->compaction.pruning);
     int64_t start_ns = clock_ns(n);
-    int rc = mvcc_compact_prune(n->compaction.job, NODE__SLICE_STEPS);
+    int rc = mvcc_compact_prune(n->compaction.job, n->slice_steps);
     int64_t took_ns = clock_ns(n) - start_ns;
     if (took_ns > n->compaction.prune_longest_ns) n->compaction.prune_longest_ns = took_ns;
     n->compaction.pruning = rc != 0;
@@ -167,7 +167,7 @@ bool node__background_step(struct node_apply *n)
     ASSERT(n->leases != NULL);
     bool more = false;
     if (n->promoting) {
-        n->promoting = !lease_promote_step(n->leases, NODE__SLICE_STEPS);
+        n->promoting = !lease_promote_step(n->leases, n->slice_steps);
         more |= n->promoting;
     }
     if (node__store_is_leaving(n) || n->compaction.state == NODE__COMPACTION_STUCK) return more;

@@ -68,6 +68,7 @@ int node_apply_installed(struct node_apply *n, const struct node_store *store)
     mvcc_replace(n->opts.apply.mvcc, store->mvcc);
     n->mvcc = store->mvcc;
     n->leases = store->leases;
+    node__lease_restart(n);
     mvcc_tick(n->mvcc, n->now_ns / 1000000);
     if (!beside_log) {
         node__drop_first(&n->span_at);

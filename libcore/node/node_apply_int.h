@@ -24,7 +24,7 @@
 #define NODE__TRIVIAL_BYTES (UINT64_C(4) << 20)
 /* Entries that are applied before the local WAL has them. */
 #define NODE__UNSYNCED_BYTES_MAX (UINT64_C(16) << 20)
-/* Keys pruned, leases promoted in one go. */
+/* Keys pruned or listed, leases promoted in one go, unless a run's budget is smaller. */
 #define NODE__SLICE_STEPS 256
 /* Outputs that one entry, or one small step, makes at most. */
 #define NODE__OUTPUTS_PER_STEP 8
@@ -73,6 +73,14 @@ struct node__lease_sight {
     bool primary, unconfirmed, stopping;
 };
 
+/* Questions that list leases, or the keys of one. Each sees the table as it is between two entries,
+ * so no entry begins until it is done. They take turns with the entries. */
+struct node__listings {
+    struct list queue;
+    bool open;   /* the first of the queue has begun */
+    size_t debt; /* steps that they have had, and the entries have not had since */
+};
+
 struct node_apply {
     struct node_apply_opts opts;
     const struct alloc *alloc;
@@ -82,6 +90,7 @@ struct node_apply {
     int64_t now_ns;
     int64_t tick_last_ns;
     int64_t timeout_ns;
+    uint32_t slice_steps; /* of the jobs beside the entries, in one run */
 
     /* Queues, each with its place in the vector. */
     struct node_apply_output *out;
@@ -161,6 +170,7 @@ struct node_apply {
     struct list questions;     /* to be looked at */
     struct list waiting;       /* until `sight` changes */
     struct list answers;
+    struct node__listings listings;
     struct node__lease_sight sight;
 
     bool stopping;
@@ -268,5 +278,9 @@ void node__lease_applied(struct node_apply *n, uint64_t request_id);
 void node__lease_confirmed(struct node_apply *n);
 void node__lease_lost(struct node_apply *n);
 bool node__lease_answer(struct node_apply *n); /* true: more to do now */
+/* Returns true while entries must wait for a listing. */
+bool node__listing_has_turn(const struct node_apply *n);
+/* The table was replaced: questions that were reading it begin again. */
+void node__lease_restart(struct node_apply *n);
 
 #endif

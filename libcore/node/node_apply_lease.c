@@ -10,8 +10,10 @@
 #include "pb/wire.h"
 
 enum {
-    SCAN_KEYS = 256,            /* keys or leases listed in one go: far below 200 us */
-    RENEWALS_PER_RUN = 1024,    /* likewise */
+    RENEWALS_PER_RUN = 1024,    /* far below 200 us */
+    QUESTION_STEPS = 256,       /* what any other question counts as */
+    LISTING_STEPS_MIN = 16,     /* the debt for a slice of a listing, beside its items */
+    LISTING_DEBT_MAX = 1024,    /* from then on no listing begins, and entries have their turn */
     CHECKPOINT_ENTRIES_MAX = 8, /* of one scan: enough for several million leases */
     KEYS_FIELD = 5              /* of LeaseTimeToLiveResponse */
 };
@@ -267,7 +269,7 @@ uint64_t node_apply_leases_expired(const struct node_apply *n)
 /* --- answers ---------------------------------------------------------------------------------------- */
 
 /* What a step of a question came to. */
-enum step { STEP_DONE, STEP_MORE, STEP_WAIT };
+enum step { STEP_DONE, STEP_MORE, STEP_WAIT, STEP_QUEUE /* among the listings */ };
 
 static enum step fail(struct node_lease_question *q, int error)
 {
@@ -370,20 +372,26 @@ static enum step renew(struct node_apply *n, struct node_lease_question *q, size
     return q->done > 0 ? STEP_DONE : STEP_MORE;
 }
 
-/* Where listing goes on is the last key of the list itself, so keys may come and go meanwhile. */
+static bool is_open_listing(const struct node_apply *n, const struct node_lease_question *q)
+{
+    return n->listings.open && n->listings.queue.next == &q->link;
+}
+
+/* Continues after the last key of the list itself. */
 static enum step list_keys(struct node_apply *n, struct node_lease_question *q)
 {
+    if (!is_open_listing(n, q)) return STEP_QUEUE;
     struct bytes key = BYTES_EMPTY;
     bool found = q->place.cursor == 0 ? lease_key_first(n->leases, q->id, &key)
                                       : lease_key_after(n->leases, q->id,
                                                         bytes_of(q->list.data + q->place.cursor,
                                                                  q->list.len - q->place.cursor),
                                                         &key);
-    for (int i = 0; found; i++) {
+    for (uint32_t i = 0; found; i++, n->listings.debt++) {
+        if (i == n->slice_steps) return STEP_MORE;
         int rc = pb_put_bytes(&q->list, KEYS_FIELD, key);
         if (rc < 0) return fail(q, rc);
         q->place.cursor = q->list.len - key.len;
-        if (i == SCAN_KEYS) return STEP_MORE;
         found = lease_key_next(&key);
     }
     return STEP_DONE;
@@ -418,7 +426,8 @@ static enum step list_leases(struct node_apply *n, struct node_lease_question *q
 {
     struct lease_info info;
     ASSERT(q->list.len % sizeof(struct node_lease_item) == 0);
-    for (int i = 0; i < SCAN_KEYS; i++) {
+    if (!is_open_listing(n, q)) return STEP_QUEUE;
+    for (uint32_t i = 0; i < n->slice_steps; i++, n->listings.debt++) {
         if (!lease_next(n->leases, &q->place.cursor, &info)) return STEP_DONE;
         const struct node_lease_item item = {info.id, info.expiry_ns};
         int rc = buf_put(&q->list, &item, sizeof item);
@@ -439,17 +448,12 @@ static enum step step(struct node_apply *n, struct node_lease_question *q, size_
 {
     ASSERT(q->error == 0);
     if (n->stopping) return fail(q, E_STOPPED);
+    if (q->ask != NODE_LEASE_RENEW) *budget -= *budget < QUESTION_STEPS ? *budget : QUESTION_STEPS;
     switch (q->ask) {
     case NODE_LEASE_RENEW: return renew(n, q, budget);
-    case NODE_LEASE_LEFT:
-        *budget -= *budget < SCAN_KEYS ? *budget : SCAN_KEYS;
-        return tell_left(n, q);
-    case NODE_LEASE_INSPECT:
-        *budget -= *budget < SCAN_KEYS ? *budget : SCAN_KEYS;
-        return inspect(n, q);
-    case NODE_LEASE_LIST:
-        *budget -= *budget < SCAN_KEYS ? *budget : SCAN_KEYS;
-        return list_leases(n, q);
+    case NODE_LEASE_LEFT: return tell_left(n, q);
+    case NODE_LEASE_INSPECT: return inspect(n, q);
+    case NODE_LEASE_LIST: return list_leases(n, q);
     }
     return fail(q, E_INVAL);
 }
@@ -474,6 +478,44 @@ static bool moved(struct node_apply *n)
     return !same;
 }
 
+static struct node_lease_question *question_of(struct list *link)
+{
+    return LIST_OBJECT(link, struct node_lease_question, link);
+}
+
+/* An entry that waits for raft changes no lease. */
+bool node__listing_has_turn(const struct node_apply *n)
+{
+    const struct node__listings *l = &n->listings;
+    if (list_empty(&l->queue)) return false;
+    if (l->open || n->stopping) return true;
+    return n->entry != NODE__ENTRY_RUNNING && l->debt < LISTING_DEBT_MAX;
+}
+
+static void serve_listings(struct node_apply *n)
+{
+    struct node__listings *l = &n->listings;
+    for (size_t budget = RENEWALS_PER_RUN; budget > 0 && node__listing_has_turn(n);) {
+        l->open = true;
+        l->debt += LISTING_STEPS_MIN;
+        const enum step s = step(n, question_of(l->queue.next), &budget);
+        ASSERT(s != STEP_QUEUE);
+        if (s == STEP_MORE) return;
+        l->open = false;
+        list_push_back(s == STEP_DONE ? &n->answers : &n->waiting, list_pop_front(&l->queue));
+    }
+}
+
+void node__lease_restart(struct node_apply *n)
+{
+    for (struct list *at = n->questions.next; at != &n->questions; at = at->next)
+        question_of(at)->place.cursor = 0;
+    if (!n->listings.open) return;
+    struct node_lease_question *q = question_of(n->listings.queue.next);
+    q->place.cursor = 0;
+    buf_reset(&q->list);
+}
+
 bool node__lease_answer(struct node_apply *n)
 {
     size_t budget = RENEWALS_PER_RUN;
@@ -481,15 +523,17 @@ bool node__lease_answer(struct node_apply *n)
     if (!list_empty(&n->waiting) && moved(n)) list_splice_back(&n->questions, &n->waiting);
     struct list again;
     list_init(&again);
+    struct list *const places[] = {[STEP_DONE] = &n->answers,
+                                   [STEP_MORE] = &again,
+                                   [STEP_WAIT] = &n->waiting,
+                                   [STEP_QUEUE] = &n->listings.queue};
     while (!list_empty(&n->questions) && budget > 0) {
         struct list *link = list_pop_front(&n->questions);
-        struct node_lease_question *q = LIST_OBJECT(link, struct node_lease_question, link);
-        enum step s = step(n, q, &budget);
-        struct list *to = s == STEP_DONE ? &n->answers : s == STEP_WAIT ? &n->waiting : &again;
-        list_push_back(to, &q->link);
+        list_push_back(places[step(n, question_of(link), &budget)], link);
     }
     list_splice_back(&n->questions, &again);
-    return !list_empty(&n->questions);
+    serve_listings(n);
+    return !list_empty(&n->questions) || !list_empty(&n->listings.queue);
 }
 
 void node_apply_ask(struct node_apply *n, struct node_lease_question *q)
@@ -523,5 +567,5 @@ struct node_lease_question *node_apply_answered(struct node_apply *n)
 {
     ASSERT(n != NULL);
     struct list *link = list_pop_front(&n->answers);
-    return link == NULL ? NULL : LIST_OBJECT(link, struct node_lease_question, link);
+    return link == NULL ? NULL : question_of(link);
 }

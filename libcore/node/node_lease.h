@@ -5,6 +5,8 @@
  * yet, cannot be sure that it still leads, has not applied what is committed, or revokes the lease
  * at the moment) stays inside until it can, or until its time is over.
  *
+ * A list of keys or of leases shows the table as it is between two entries.
+ *
  * On a follower the answer is "ask `leader`": the driver forwards the question, and if that fails
  * it calls node_apply_ask_again().
  *

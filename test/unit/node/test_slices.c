@@ -1,6 +1,8 @@
 /* Work that is sliced, and what happens between its slices. */
 #include "slices.h"
 
+#include "pb/wire.h"
+
 static int begin(void **state)
 {
     open_member();
@@ -109,6 +111,136 @@ static void a_deletion_continues_after_a_key_that_is_pruned(void **state)
     assert_int_equal(mvcc_live_count(w.mvcc), 0);
 }
 
+/* --- leases --- */
+
+enum { LEASE = 5, LEASE_KEYS = 600 };
+
+static void ask(struct node_lease_question *q, enum node_lease_ask what)
+{
+    *q = (struct node_lease_question){.ask = what, .id = LEASE, .keys = true};
+    buf_init(&q->list, &w.heap.alloc, 1 << 20);
+    node_apply_ask(w.apply, q);
+}
+
+static void await_answer(const struct node_lease_question *q)
+{
+    for (int i = 0; node_apply_answered(w.apply) != q; i++) {
+        assert_true(i < 100000);
+        step();
+    }
+    assert_int_equal(q->error, 0);
+}
+
+/* Returns the number of keys in the answer, and frees it. */
+static size_t take_keys(struct node_lease_question *q)
+{
+    struct pb_reader keys = pb_reader_of(buf_bytes(&q->list));
+    struct pb_field key;
+    size_t count = 0;
+    while (pb_next(&keys, &key) == 1)
+        count++;
+    buf_deinit(&q->list);
+    return count;
+}
+
+static struct member_client *submit_rename(const char *from, const char *to)
+{
+    txn_request *txn = txn_new(&requests);
+    txn_success(&requests, txn, op_delete(&requests, delete_of(&requests, from, "")));
+    txn_success(&requests, txn, leased_put(to, "", LEASE));
+    return submit(RAFT_REQUEST(.txn = txn));
+}
+
+static void grant_with_keys(unsigned count)
+{
+    finish(submit_grant(LEASE));
+    put_keys(0, count, LEASE);
+    finish(submit_rename("a", "z"));
+}
+
+static void no_write_comes_between_the_keys_of_a_lease(void **state)
+{
+    struct node_lease_question q;
+    grant_with_keys(LEASE_KEYS);
+    ask(&q, NODE_LEASE_LEFT);
+    step();
+    struct member_client *c = submit_rename("z", "a");
+    await_answer(&q);
+    assert_int_equal(take_keys(&q), LEASE_KEYS + 1);
+    finish(c);
+}
+
+static void the_keys_of_a_lease_show_no_half_of_an_entry(void **state)
+{
+    struct node_lease_question q;
+    grant_with_keys(0);
+    w.budget = 1;
+    struct member_client *c = submit_rename("z", "a");
+    while (mvcc_live_count(w.mvcc) == 1)
+        step();
+    /* The raft half has yet to publish that the entry is committed. */
+    atomic_store(&w.status.commit, atomic_load(&w.status.applied));
+    ask(&q, NODE_LEASE_LEFT);
+    node_apply_tick(w.apply, w.now_ns);
+    await_answer(&q);
+    assert_int_equal(take_keys(&q), 1);
+    finish(c);
+}
+
+static void no_write_comes_between_the_leases_of_a_list(void **state)
+{
+    struct node_lease_question q;
+    for (lease_id id = 1; id <= LEASE_KEYS; id++)
+        finish(submit_grant(id));
+    finish(submit_revoke(1));
+    ask(&q, NODE_LEASE_LIST);
+    step();
+    (void)submit_grant(1); /* takes the free place, which the list has passed */
+    struct member_client *c = submit_revoke(LEASE_KEYS);
+    await_answer(&q);
+    assert_true(q.list.len >= (LEASE_KEYS - 1) * sizeof(struct node_lease_item));
+    buf_deinit(&q.list);
+    finish(c);
+}
+
+static bool is_answered(void)
+{
+    static bool answered;
+    return answered |= node_apply_answered(w.apply) != NULL;
+}
+
+static void keys_are_listed_under_a_backlog(void **state)
+{
+    struct node_lease_question q;
+    grant_with_keys(LEASE_KEYS);
+    (void)submit_long_txn();
+    step();
+    ask(&q, NODE_LEASE_LEFT);
+    assert_true(happens_under_backlog(is_answered));
+    assert_true(take_keys(&q) >= LEASE_KEYS);
+}
+
+static void entries_are_applied_beside_endless_listings(void **state)
+{
+    struct node_lease_question questions[2];
+    grant_with_keys(LEASE_KEYS);
+    ask(&questions[0], NODE_LEASE_LEFT);
+    ask(&questions[1], NODE_LEASE_LEFT);
+    step();
+    struct member_client *c = submit_long_txn();
+    for (int i = 0; i < BACKLOG_STEPS && c->state == CLIENT_WAITS; i++) {
+        step();
+        for (struct node_lease_question *q = NULL; (q = node_apply_answered(w.apply)) != NULL;) {
+            (void)take_keys(q);
+            ask(q, NODE_LEASE_LEFT);
+        }
+    }
+    assert_int_equal(c->state, CLIENT_DONE);
+    member_settle(&w);
+    (void)take_keys(&questions[0]);
+    (void)take_keys(&questions[1]);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, begin, end)
 
 int main(void)
@@ -118,6 +250,11 @@ int main(void)
         TEST(a_compaction_ends_under_a_backlog),
         TEST(a_snapshot_is_taken_under_a_backlog),
         TEST(a_deletion_continues_after_a_key_that_is_pruned),
+        TEST(no_write_comes_between_the_keys_of_a_lease),
+        TEST(the_keys_of_a_lease_show_no_half_of_an_entry),
+        TEST(no_write_comes_between_the_leases_of_a_list),
+        TEST(keys_are_listed_under_a_backlog),
+        TEST(entries_are_applied_beside_endless_listings),
     };
     return cmocka_run_group_tests_name("node slices", tests, NULL, NULL);
 }
