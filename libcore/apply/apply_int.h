@@ -126,6 +126,9 @@ int apply__txn_step(struct apply_txn *x, uint32_t *budget, struct errmsg *em);
 /* Drops what is in progress; the result stays. Safe at any time after init. */
 void apply__txn_deinit(struct apply_txn *x);
 
+/* Asserts that a paused txn holds no read transaction (doc/decisions/pauses.md). */
+void apply__txn_assert_rests(const struct apply_txn *x);
+
 /* Shared by the phases: */
 int apply__txn_push(struct apply_txn *x, const struct apply__prog_op *op); /* E_NOMEM */
 /* Opens `base`. Errors: those of mvcc_view_open(). */

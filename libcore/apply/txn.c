@@ -107,7 +107,7 @@ static int check_step(struct apply_txn *x, uint32_t *budget)
     return result_shape(x);
 }
 
-int apply__txn_step(struct apply_txn *x, uint32_t *budget, struct errmsg *em)
+static int run_phases(struct apply_txn *x, uint32_t *budget, struct errmsg *em)
 {
     int rc = 0;
     if (x->phase == APPLY__COMPARE) {
@@ -127,6 +127,13 @@ int apply__txn_step(struct apply_txn *x, uint32_t *budget, struct errmsg *em)
         x->phase = APPLY__FINISHED;
     }
     return 0;
+}
+
+int apply__txn_step(struct apply_txn *x, uint32_t *budget, struct errmsg *em)
+{
+    int rc = run_phases(x, budget, em);
+    apply__txn_assert_rests(x);
+    return rc;
 }
 
 /* ---- reads beside raft ----------------------------------------------------------------------- */

@@ -155,6 +155,8 @@ int mvcc_write_kv(struct mvcc *m, const struct mvcc_row *row, bool value, struct
 /* Ends the read transaction of mvcc_write_kv(), as the seal does. It must precede each pause of an
  * entry: a run may be retired meanwhile, and only a later transaction has its rows. */
 void mvcc_write_rest(struct mvcc *m);
+/* Returns true if the writer holds neither a read transaction nor the index lock. */
+bool mvcc_write_rests(const struct mvcc *m);
 
 /* A change to another table, committed with the entry. Borrows the spans. Not for TABLE_KEY, nor for meta's
  * consistent_index and term, which the seal writes. Errors: E_NOMEM. */

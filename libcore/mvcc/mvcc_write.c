@@ -28,6 +28,11 @@ void mvcc_write_rest(struct mvcc *m)
     m->read = NULL;
 }
 
+bool mvcc_write_rests(const struct mvcc *m)
+{
+    return m->read == NULL && m->puts_held == 0 && !m->puts_share;
+}
+
 void mvcc_entry_abandon(struct mvcc *m)
 {
     ASSERT(m->load == NULL);

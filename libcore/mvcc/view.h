@@ -49,6 +49,12 @@ void mvcc_view_close(struct mvcc_view *v);
  * from mvcc_view_kv() are no longer valid. NULL is allowed. */
 void mvcc_view_rest(struct mvcc_view *v);
 
+/* Returns true if the view, which may be NULL, holds no read transaction. */
+static inline bool mvcc_view_rests(const struct mvcc_view *v)
+{
+    return v == NULL || v->read == NULL;
+}
+
 /* Across a wait: ends the backend's read transaction and lets the runs go; the pin stays. Spans from mvcc_view_kv() are no longer valid.
  * Errors of resume: E_INTR the pin was older than READ_PIN_MAX_MS and was broken: the answer is to be reset. */
 void mvcc_view_suspend(struct mvcc_view *v);

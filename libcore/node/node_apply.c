@@ -460,6 +460,7 @@ bool node_apply_run(struct node_apply *n, int64_t now_ns, uint32_t budget)
     if (n->elected_early) node__expire(n);
     more |= node__lease_answer(n);
     if (n->stopping) stop_step(n);
+    node__assert_rests(n);
     return more && n->fatal.text[0] == '\0';
 }
 

@@ -202,6 +202,9 @@ static inline bool node__in_entry(const struct node_apply *n)
     return n->entry != NODE__ENTRY_NONE;
 }
 
+/* Asserts what the paused jobs may hold between two runs (doc/decisions/pauses.md). */
+void node__assert_rests(const struct node_apply *n);
+
 /* Outputs. node__apply_out() needs room. */
 int node__apply_reserve(struct node_apply *n, size_t more);
 void node__apply_out(struct node_apply *n, struct node_apply_output o);
