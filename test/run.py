@@ -312,7 +312,7 @@ def parse_options():
     parser.add_argument("--jobs", type=int, default=1, help="commands that run at a time")
     parser.add_argument("--timeout", type=float, help="seconds that one command may take")
     parser.add_argument("--gate", action="store_true", help="ignore the caller's test settings")
-    parser.add_argument("--long", action="store_true", help="set LONG=1 and, if unset, a fixed SEED")
+    parser.add_argument("--long", action="store_true", help="set LONG=1, and SEED if it is unset")
     parser.add_argument("--search", action="store_true",
                         help="with --long: draw a fresh SEED, and repeat parts that have passed")
     parser.add_argument("--background", metavar="SUITE",
