@@ -25,7 +25,7 @@ static const char *const DENIED[] = {
     "fsmount", "fspick", "pivot_root", "chroot", "unshare", "setns",
     /* Changes to files that Landlock does not see, or not in every version. */
     "open_by_handle_at", "mknod", "mknodat", "truncate", "truncate64", "chmod", "fchmodat",
-    "fchmodat2", "chown", "chown32", "lchown", "lchown32", "fchownat", "setxattr", "lsetxattr",
+    "chown", "chown32", "lchown", "lchown32", "fchownat", "setxattr", "lsetxattr",
     "fsetxattr", "removexattr", "lremovexattr", "fremovexattr",
     /* The identity of the process. */
     "setuid", "setuid32", "setgid", "setgid32", "setreuid", "setreuid32", "setregid", "setregid32",
@@ -40,6 +40,16 @@ static const char *const DENIED[] = {
     "bpf", "perf_event_open", "userfaultfd", "io_uring_setup", "io_uring_enter",
     "io_uring_register", "add_key", "request_key", "keyctl", "fanotify_init", "modify_ldt",
     "uselib"};
+
+/* Calls that are newer than Debian's libseccomp, which would skip their names. Since Linux 5.1, a
+ * new call has the same number on every architecture that we run on. */
+static const int DENIED_NUMBERS[] = {
+    452, /* fchmodat2 */
+    463, /* setxattrat */
+    466, /* removexattrat */
+    467, /* open_tree_attr */
+    469, /* file_setattr */
+};
 
 /* LeakSanitizer stops the threads from a process that traces them, and reports run a symbolizer. */
 static const char *const PROCESSES[] = {"execve", "execveat", "ptrace", "fork", "vfork"};
@@ -86,6 +96,8 @@ static int build(scmp_filter_ctx filter, bool for_sanitizer)
     (void)seccomp_attr_set(filter, SCMP_FLTATR_API_SYSRAWRC, 1);
     int rc = seccomp_attr_set(filter, SCMP_FLTATR_ACT_BADARCH, SCMP_ACT_ERRNO(EPERM));
     if (rc == 0) rc = deny_all(filter, DENIED, sizeof DENIED / sizeof *DENIED);
+    for (size_t i = 0; i < sizeof DENIED_NUMBERS / sizeof *DENIED_NUMBERS && rc == 0; i++)
+        rc = seccomp_rule_add(filter, SCMP_ACT_ERRNO(EPERM), DENIED_NUMBERS[i], 0);
     if (rc == 0) rc = deny_if(filter, SCMP_SYS(ioctl), 1, UINT32_MAX, TIOCSTI);
     if (rc == 0) rc = deny_if(filter, SCMP_SYS(socket), 0, UINT32_MAX, AF_PACKET);
     return rc < 0 || for_sanitizer ? rc : deny_processes(filter);

@@ -131,6 +131,20 @@ static void test_new_directories_are_removed_if_empty(void **state)
     in_child(make_and_take_back);
 }
 
+/* fchmodat2, setxattrat, removexattrat, open_tree_attr and file_setattr, with invalid arguments. */
+static void make_new_calls(struct sandbox *s)
+{
+    static const long NUMBERS[] = {452, 463, 466, 467, 469};
+    EXPECT(sandbox_enter(s, NULL) == 0);
+    for (size_t i = 0; i < sizeof NUMBERS / sizeof *NUMBERS && s->seccomp; i++)
+        EXPECT(syscall(NUMBERS[i], -1L, 0L, -1L, 0L, 0L, 0L) == -1 && errno == EPERM);
+}
+
+static void test_calls_of_new_kernels_are_denied(void **state)
+{
+    in_child(make_new_calls);
+}
+
 static void test_modes_are_parsed(void **state)
 {
     enum sandbox_mode mode = SANDBOX_AUTO;
@@ -149,6 +163,7 @@ int main(void)
                                        TEST(test_a_linked_store_or_log_can_be_set_aside),
                                        TEST(test_a_pipe_for_a_rotated_log_opens_no_directory),
                                        TEST(test_new_directories_are_removed_if_empty),
+                                       TEST(test_calls_of_new_kernels_are_denied),
                                        TEST(test_modes_are_parsed)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
