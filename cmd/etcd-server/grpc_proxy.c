@@ -2,6 +2,7 @@
 #include <signal.h>
 
 #include "base/err.h"
+#include "base/size.h"
 #include "config/size.h"
 #include "config/suites.h"
 #include "discovery/endpoints.h"
@@ -267,7 +268,7 @@ static int take_memory_limit(const struct flags *f, struct proxy_opts *o, struct
         o->memory_limit = (size_t)config_auto_memory_limit(PROXY_MEMORY_BYTES_MIN);
         return 0;
     }
-    if (config_parse_size(text, &bytes) < 0 || (bytes > 0 && bytes < PROXY_MEMORY_BYTES_MIN)) {
+    if (size_parse(f->memory_limit, &bytes) < 0 || (bytes > 0 && bytes < PROXY_MEMORY_BYTES_MIN)) {
         errmsg_set(em,
                    "--memory-limit=%s is invalid; give 64MiB or more, such as 1GiB, or 0 for none",
                    text);

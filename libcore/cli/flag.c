@@ -7,6 +7,7 @@
 #include "base/assert.h"
 #include "base/buf.h"
 #include "base/err.h"
+#include "base/size.h"
 #include "base/text.h"
 
 enum { QUOTED_BYTES_MAX = 64 * 1024 };
@@ -167,13 +168,29 @@ static int set_list(struct cli_flags *f, struct cli_table *t, const struct cli_f
     return 0;
 }
 
+/* A text that does not even begin as a number gets only pflag's error. */
+static int set_int(const struct cli_flag *flag, struct bytes text, int64_t *out, struct errmsg *em)
+{
+    const bool numeric = text.len > 0 && text.data[0] >= '0' && text.data[0] <= '9';
+    if (!numeric || !size_is_flag(flag->name)) return text_parse_int(text, 0, out, em);
+    struct errmsg why = {""};
+    uint64_t bytes = 0;
+    if (text_parse_int(text, 0, out, &why) == 0) return 0;
+    if (size_parse(text, &bytes) < 0) {
+        errmsg_set(em, "%s; " SIZE_FORMS, why.text);
+        return E_INVAL;
+    }
+    *out = (int64_t)bytes;
+    return 0;
+}
+
 int cli_flag_set(struct cli_flags *f, struct cli_table *t, const struct cli_flag *flag,
                  struct bytes text, struct errmsg *em)
 {
     int rc = 0;
     switch (flag->kind) {
     case CLI_BOOL: rc = text_parse_bool(text, value_at(t, flag), em); break;
-    case CLI_INT: rc = text_parse_int(text, 0, value_at(t, flag), em); break;
+    case CLI_INT: rc = set_int(flag, text, value_at(t, flag), em); break;
     case CLI_STRING: *(struct bytes *)value_at(t, flag) = text; break;
     case CLI_DURATION: rc = text_parse_duration(text, value_at(t, flag), em); break;
     case CLI_LIST: rc = set_list(f, t, flag, text, em); break;

@@ -9,6 +9,7 @@
 
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/size.h"
 #include "base/text.h"
 #include "config/former.h"
 #include "os/cgroup.h"
@@ -124,25 +125,6 @@ int config_split(struct arena *arena, const char *text, struct config_list *out)
     return 0;
 }
 
-int config_parse_size(const char *text, uint64_t *out)
-{
-    static const struct {
-        const char *name;
-        unsigned shift;
-    } UNITS[] = {{"KiB", 10}, {"MiB", 20}, {"GiB", 30}};
-    size_t len = strspn(text, "0123456789");
-    unsigned shift = 0;
-    uint64_t value = 0;
-    for (size_t i = 0; i < sizeof UNITS / sizeof *UNITS; i++) {
-        if (strcmp(text + len, UNITS[i].name) == 0) shift = UNITS[i].shift;
-    }
-    if (shift == 0 && text[len] != '\0') return E_INVAL;
-    if (text_parse_uint(bytes_of(text, len), 10, &value, NULL) < 0) return E_INVAL;
-    if (value > (uint64_t)INT64_MAX >> shift) return E_INVAL;
-    *out = value << shift;
-    return 0;
-}
-
 /* The rest is for the page cache that holds the store, and for the kernel's socket buffers. */
 uint64_t config_auto_memory_limit(uint64_t bytes_min)
 {
@@ -159,9 +141,8 @@ static int set_number(void *field, const struct config_flag *f, const char *text
         return text_parse_duration(s, (int64_t *)field, NULL) < 0 ? E_INVAL : 0;
     }
     if (f->kind == CONFIG_SIZE) {
-        errmsg_set(em,
-                   "expected a number of bytes, optionally followed by KiB, MiB or GiB; or auto");
-        if (strcmp(text, "auto") != 0) return config_parse_size(text, field);
+        errmsg_set(em, SIZE_FORMS "; or auto");
+        if (strcmp(text, "auto") != 0) return size_parse(s, field);
         *(uint64_t *)field = CONFIG_SIZE_AUTO;
         return 0;
     }
@@ -173,6 +154,23 @@ static int set_number(void *field, const struct config_flag *f, const char *text
         return E_INVAL;
     }
     *(uint64_t *)field = value;
+    return 0;
+}
+
+/* Go's forms of a number come first, since they read "010" as octal. */
+static int set_size(void *field, const struct config_flag *f, const char *text, struct errmsg *em)
+{
+    uint64_t bytes = 0;
+    if (set_number(field, f, text, em) == 0) return 0;
+    if (size_parse(bytes_str(text), &bytes) < 0) {
+        errmsg_set(em, "parse error; " SIZE_FORMS);
+        return E_INVAL;
+    }
+    if (f->kind == CONFIG_UINT32 && bytes > UINT32_MAX) {
+        errmsg_set(em, "value out of range; it must be below 4GiB");
+        return E_INVAL;
+    }
+    *(uint64_t *)field = bytes;
     return 0;
 }
 
@@ -272,7 +270,7 @@ int config__set(struct config *c, enum config_id id, const char *text, enum conf
     if (f->kind == CONFIG_BOOL) {
         rc = text_parse_bool(bytes_str(text), field, NULL);
     } else if (f->kind <= CONFIG_DURATION) {
-        rc = set_number(field, f, text, &why);
+        rc = (size_is_flag(f->name) ? set_size : set_number)(field, f, text, &why);
     } else {
         rc = set_text(c, id, text, origin);
     }

@@ -1,11 +1,8 @@
-/* Sizes as flags give them. */
+/* The memory limit "auto". */
 #ifndef CONFIG_SIZE_H
 #define CONFIG_SIZE_H
 
 #include <stdint.h>
-
-/* Reads bytes, or a number with KiB, MiB or GiB. Any thread. Errors: E_INVAL. */
-int config_parse_size(const char *text, uint64_t *out);
 
 /* What "auto" is stored as, until the settings are checked. */
 #define CONFIG_SIZE_AUTO UINT64_MAX

@@ -58,6 +58,21 @@ static void expect_list(const struct cli_words *list, const char *joined)
     assert_string_equal(text, joined);
 }
 
+static void sizes_take_units(void **state)
+{
+    static const struct cli_flag SIZES[] = {{"max-bytes", CLI_INT, 0, 0, NULL, "size", NULL}};
+    struct run *r = run_new();
+    int64_t size = 0;
+    assert_int_equal(cli_flags_add(&r->f, SIZES, 1, &size), 0);
+    assert_int_equal(parse(r, "--max-bytes=3KiB"), 0);
+    assert_int_equal(size, 3072);
+    assert_int_equal(parse(r, "--max-bytes=8589934592GiB"), E_INVAL);
+    assert_int_equal(parse(r, "--max-bytes=8GB"), E_INVAL);
+    assert_non_null(strstr(r->k->em.text, "followed by KiB, MiB or GiB"));
+    assert_int_equal(parse(r, "--limit=3KiB"), E_INVAL);
+    run_free(r);
+}
+
 static void defaults_stand_until_flags_come(void **state)
 {
     struct run *r = run_new();
@@ -274,6 +289,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(defaults_stand_until_flags_come),
+        cmocka_unit_test(sizes_take_units),
         cmocka_unit_test(all_ways_to_write_a_flag),
         cmocka_unit_test(bools_take_a_value_only_behind_an_equals_sign),
         cmocka_unit_test(two_dashes_end_flags_and_one_is_an_argument),

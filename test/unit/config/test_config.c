@@ -85,6 +85,33 @@ static void flags_take_all_forms(void **state)
     config_deinit(&o.c);
 }
 
+static void sizes_take_units(void **state)
+{
+    struct outcome o;
+    parse(&o, WORDS("--quota-backend-bytes", "8GiB", "--discovery-max-recv-bytes=0x10"),
+          WORDS("ETCD_MAX_REQUEST_BYTES=2MiB"));
+    assert_int_equal(o.rc, 0);
+    assert_int_equal(o.c.quota_backend_bytes, INT64_C(8) << 30);
+    assert_int_equal(o.c.max_request_bytes, 2 << 20);
+    assert_int_equal(o.c.discovery_max_recv_bytes, 16);
+    config_deinit(&o.c);
+    expect_error(WORDS("--quota-backend-bytes=8GB"), NO_WORDS, E_INVAL,
+                 "invalid value \"8GB\" for flag -quota-backend-bytes: parse error; expected a "
+                 "number of bytes, optionally followed by KiB, MiB or GiB");
+    expect_error(WORDS("--discovery-max-recv-bytes=4GiB"), NO_WORDS, E_INVAL,
+                 "invalid value \"4GiB\" for flag -discovery-max-recv-bytes: value out of range; "
+                 "it must be below 4GiB");
+    expect_error(WORDS("--snapshot-count=1KiB"), NO_WORDS, E_INVAL,
+                 "invalid value \"1KiB\" for flag -snapshot-count: parse error");
+}
+
+static void the_help_names_every_gate(void **state)
+{
+    const char *help = config_flags()[CONFIG_feature_gates].help;
+    for (size_t i = 0; config_gate_at(i) != NULL; i++)
+        assert_non_null(strstr(help, config_gate_at(i)->name));
+}
+
 static void bad_flags_get_gos_words(void **state)
 {
     (void)state;
@@ -489,6 +516,8 @@ int main(void)
         cmocka_unit_test(defaults_are_upstreams),
         cmocka_unit_test(flags_take_all_forms),
         cmocka_unit_test(bad_flags_get_gos_words),
+        cmocka_unit_test(sizes_take_units),
+        cmocka_unit_test(the_help_names_every_gate),
         cmocka_unit_test(a_variable_sets_what_no_flag_sets),
         cmocka_unit_test(flag_and_variable_together_are_refused),
         cmocka_unit_test(a_file_replaces_everything),
