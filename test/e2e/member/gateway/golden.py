@@ -1,23 +1,22 @@
-"""Upstream's recorded HTTP exchanges, replayed in order against one member per directory.
+"""The transcripts of HTTP exchanges, each replayed against a member of its own."""
 
-The README of the golden directory describes the format.
-"""
-
-import glob
+import functools
 import http.client
 import json
 import os
 import re
 
-from exchanges import Exchange, expect_json
-from harness import DEADLINE_S, Member, Skip, expect, shared, until
+from cluster import upstream
+from exchanges import add_transcript, expect_json
+from harness import DEADLINE_S, Member, expect, until
 from ports import free_port
 from web import b64, call, post
 
+HERE = os.path.dirname(os.path.abspath(__file__))
 FLAGS = {
     "base": (),
     "auth": ("--bcrypt-cost", "4"),
-    "quota": ("--quota-backend-bytes", "200000", "--store-compression=none"),
+    "quota": ("--quota-backend-bytes", "200000"),
     "access": ("--host-whitelist", "127.0.0.1,good.example", "--cors", "http://ok.example:80"),
 }
 
@@ -38,10 +37,13 @@ def expect_body(kind, response, wanted):
 
 
 class Replay:
-    def __init__(self, folder, directory):
+    def __init__(self, folder, name, on_upstream):
         metrics_port = free_port()
-        flags = ("--listen-metrics-urls", f"http://127.0.0.1:{metrics_port}", *FLAGS[directory])
-        m = self.member = Member(folder, *flags, name="g1").start()
+        flags = ("--listen-metrics-urls", f"http://127.0.0.1:{metrics_port}", *FLAGS[name])
+        if name == "quota" and not on_upstream:
+            flags += ("--store-compression=none",)
+        program = upstream() if on_upstream else None
+        m = self.member = Member(folder, *flags, name="g1", program=program).start()
         self.ports = {"client": m.port, "peer": m.peer_port, "metrics": metrics_port}
         until(lambda: '"storage":"3.7.0"' in m.http("/version")[2], "the storage version")
         header = call(m, "maintenance/status", {})["header"]
@@ -66,7 +68,7 @@ class Replay:
         status, body = post(self.member, "kv/put", self.bind(e.body))
         if status != 200:
             expect((status, body["message"]), (429, "etcdserver: mvcc: database space exceeded"))
-            expect(e.name.startswith("001"), False, "the first put must fit")
+            expect(e.name.endswith("-0"), False, "the first put must fit")
         self.extra_revisions += (status == 200) - (e.status == 200)
         if status == 200:
             least = 60000 * (int(body["header"]["revision"]) - 1)
@@ -82,7 +84,7 @@ class Replay:
         return re.sub(r'(?<="revision":")\d+', shifted, self.bind(e.response))
 
     def exchange(self, e):
-        if "-put-60000-bytes-" in e.name:
+        if e.name.startswith("put-60000-bytes-"):
             self.fill_store(e)
             return
         conn = http.client.HTTPConnection("127.0.0.1", self.ports[e.port], timeout=DEADLINE_S)
@@ -99,32 +101,9 @@ class Replay:
             self.bound[f"<TOKEN:{json.loads(e.body)['name']}>"] = json.loads(body)["token"]
 
 
-def check(folder, directory, exchanges, name, results):
-    """Replays the whole directory at its first case, and reports the result of one exchange."""
-    if not results:
-        replay = Replay(folder, directory)
-        for e in exchanges:
-            try:
-                results[e.name] = replay.exchange(e)
-            except (AssertionError, OSError, ValueError, http.client.HTTPException) as error:
-                results[e.name] = error
-    if results[name] is not None:
-        raise results[name]
-
-
-def missing(folder):
-    raise Skip("needs the golden data")
-
-
 def add(tap):
-    top = shared("golden", "http")
-    if top is None:
-        tap.case("golden http", missing)
-        return
-    for directory in FLAGS:
-        paths = sorted(glob.glob(os.path.join(top, directory, "*.txt")))
-        exchanges = [Exchange(path) for path in paths]
-        results = {}
-        for e in exchanges:
-            name = f"golden http/{directory}/{e.name}"
-            tap.case(name, check, directory, exchanges, e.name, results)
+    for name in FLAGS:
+        for add_case, title, on_upstream in ((tap.case, "transcript", False),
+                                             (tap.long_case, "upstream: transcript", True)):
+            add_transcript(add_case, f"{title} {name}", f"{HERE}/transcripts/{name}.txt",
+                           functools.partial(Replay, name=name, on_upstream=on_upstream))

@@ -1,14 +1,15 @@
-"""The exchanges that were recorded from etcd 3.4, replayed in order against one member.
+"""The transcript of v2 exchanges, replayed against one member of ours or of etcd 3.4.
 
 Each write takes one index on both sides, so the recorded indexes only differ by a constant.
 """
 
-import glob
 import json
+import os
 import re
 
-from exchanges import Exchange, expect_json, same
-from harness import Member, Skip, expect, shared
+from cluster import upstream
+from exchanges import add_transcript, expect_json, same
+from harness import Member, expect, until
 from v2_api import Client
 
 RECORDED_FIRST_INDEX = 3
@@ -17,8 +18,10 @@ COMPARED_INDEX = r"(?<=\[1 != )\d+"
 
 
 class Replay:
-    def __init__(self, folder):
-        self.member = Member(folder, "--enable-v2", "--unsafe-no-fsync", name="g1").start()
+    def __init__(self, folder, program=None):
+        self.member = Member(folder, "--enable-v2", "--unsafe-no-fsync", name="g1", program=program)
+        self.member.start()
+        until(lambda: "not_decided" not in self.member.http("/version")[2], "the cluster's version")
         self.client = Client(self.member)
         first = int(self.client.keys("GET", "/").headers["X-Etcd-Index"])
         self.shift = first - RECORDED_FIRST_INDEX
@@ -71,29 +74,8 @@ def with_recorded_ttl(text):
     return json.dumps(body)
 
 
-def check(folder, exchanges, name, results):
-    """Replays all exchanges at the first case, and reports the result of one."""
-    if not results:
-        replay = Replay(folder)
-        for e in exchanges:
-            try:
-                results[e.name] = replay.exchange(e)
-            except (AssertionError, ValueError) as error:
-                results[e.name] = error
-    if results[name] is not None:
-        raise results[name]
-
-
-def missing(folder):
-    raise Skip("needs the golden data")
-
-
 def add(tap):
-    top = shared("golden", "http", "v2")
-    if top is None:
-        tap.case("golden http/v2", missing)
-        return
-    exchanges = [Exchange(path) for path in sorted(glob.glob(f"{top}/*.txt"))]
-    results = {}
-    for e in exchanges:
-        tap.case(f"golden http/v2/{e.name}", check, exchanges, e.name, results)
+    path = os.path.join(os.path.dirname(os.path.abspath(__file__)), "transcript.txt")
+    add_transcript(tap.case, "transcript", path, Replay)
+    add_transcript(tap.long_case, "upstream: transcript", path,
+                   lambda folder: Replay(folder, upstream("ETCD_34")))

@@ -1,13 +1,13 @@
 #!/usr/bin/env python3
-"""Replays recorded transcripts of upstream's tools against our programs; prints TAP, one line a case.
+"""Replays the transcripts of the command lines that we share with upstream; prints TAP.
 
-Usage: BIN=FOLDER golden.py [PATTERN...]    replays the cases whose path matches any pattern; none: all
+Usage: BIN=FOLDER golden.py [--upstream] [PATTERN...]
 
-The cases lie in $SHARED/golden/cli (../shared beside the tree unless SHARED says otherwise), are described in the README
-there, and are read at run time. A case that needs a command, a topology or a protocol that is not there yet is
-skipped; what it needs is seen from the case and from the program's own list of commands.
+It replays the cases whose name matches any pattern, or all. With --upstream it plays them on the
+programs in $UPSTREAM. transcripts/README.md describes the format.
 """
 import concurrent.futures
+import glob
 import json
 import os
 import re
@@ -22,21 +22,22 @@ import threading
 import time
 import urllib.request
 
-import differences
 from harness import ROOT
 from raw import fields
 from ports import free_port
 
+ON_UPSTREAM = "--upstream" in sys.argv
 BIN = os.path.abspath(os.environ.get("BIN", os.path.join(ROOT, "build/gcc/bin")))
-CASES = os.path.join(os.environ.get("SHARED", os.path.join(ROOT, "../shared")), "golden/cli/etcdctl")
-# Folders beside CASES that are replayed, too.
-MORE = ["etcd-dump-logs", "etcdutl", "etcd/gateway", "etcd/grpc-proxy"]
+CASES = os.path.join(os.path.dirname(os.path.abspath(__file__)), "transcripts")
 TOOLS = {"ctl": "etcd-ctl", "server": "etcd-server", "dump-logs": "etcd-wal", "utl": "etcd-utl"}
+if ON_UPSTREAM:
+    BIN = os.path.abspath(os.environ.get("UPSTREAM", ""))
+    TOOLS = {"ctl": "etcdctl", "server": "etcd", "utl": "etcdutl"}
 # What a program is called when it stands in for upstream's.
 CALLED = {"dump-logs": "etcd-dump-logs"}
 # Cases of a folder that are replayed once more, with another name for a program.
 AGAIN = {"etcdutl": {"utl": "etcdutl"}}
-WORKERS = 2
+WORKERS = 8 if ON_UPSTREAM else 2  # upstream's servers take seconds to set their versions
 # Only then do commands need as_user(), which costs a full fork of this process.
 IN_BACKGROUND = signal.SIG_IGN in map(signal.getsignal, (signal.SIGINT, signal.SIGQUIT))
 COMMAND_SECONDS_MAX = 60
@@ -58,10 +59,6 @@ NAME = re.compile(rb"\{([A-Z][A-Z0-9]*)\}")
 
 class Mismatch(Exception):
     pass
-
-
-class Lacking(Exception):
-    """Our server lacks an RPC that the case calls."""
 
 
 # --- case files ----------------------------------------------------------------------------------------------------
@@ -89,16 +86,11 @@ class Block:
 
 
 class Case:
-    def __init__(self, path):
-        self.path = path
-        self.called = {}
-        self.group, self.name = os.path.relpath(path, CASES)[:-len(".case")].split(os.sep)[-2:]
+    def __init__(self, group, text):
+        self.group, self.name, self.called, self.differs = group, None, {}, False
         self.topology, self.server, self.env, self.blocks = "none", [], {}, []
-        with open(path, encoding="utf-8") as lines:
-            for line in lines.read().split("\n"):
-                if line:
-                    self.take(*line.partition(" ")[::2])
-        differences.apply(self)
+        for line in filter(None, text.split("\n")):
+            self.take(*line.partition(" ")[::2])
 
     def take(self, key, value):
         block = self.blocks[-1] if self.blocks else None
@@ -111,7 +103,11 @@ class Case:
             self.topology = value
         elif key == "server":
             self.server = value.split()
-        elif key in ("case", "about"):
+        elif key == "case":
+            self.name = value
+        elif key == "differs":
+            self.differs = True
+        elif key == "about":
             pass
         elif key in ("in", "in-"):
             block.stdin += decode(value[1:]) + (b"" if key == "in-" else b"\n")
@@ -129,60 +125,26 @@ class Case:
         elif key == "cap":
             block.captures.append(value.split(" ", 1))
         else:
-            raise ValueError(f"{self.path}: a line begins with {key!r}")
+            raise ValueError(f"{self.group}/{self.name}: a line begins with {key!r}")
 
 
-# --- what a case needs ------------------------------------------------------------------------------------------------
+def read_cases():
+    for path in sorted(glob.glob(f"{CASES}/**/*.txt", recursive=True)):
+        group = os.path.relpath(path, CASES).removesuffix(".txt")
+        with open(path, encoding="utf-8") as file:
+            texts = re.split(r"^(?=case )", file.read(), flags=re.M)[1:]
+        called = None if ON_UPSTREAM else AGAIN.get(group.split(os.sep)[0])
+        for text in texts:
+            yield Case(group, text)
+            if called:
+                again = Case(group, text)
+                again.called = called
+                yield again
 
-class Commands:
-    """What our program can do, asked from itself, and what upstream's can, seen from the folders of cases."""
 
-    def __init__(self):
-        self.known = self.ask("")
-        self.subs = {name: self.ask(name, "") for name in self.known}
-        self.recorded = {group: {f[:-5] for f in os.listdir(os.path.join(CASES, group))}
-                         for group in os.listdir(CASES) if os.path.isdir(os.path.join(CASES, group))}
-
-    @staticmethod
-    def ask(*line):
-        env = {"ETCDCTL_ENDPOINTS": "unix:/dev/null", "ETCDCTL_COMMAND_TIMEOUT": "0s"}  # no keys
-        shown = subprocess.run([os.path.join(BIN, "etcd-ctl"), "__complete", *line], env=env,
-                               capture_output=True, text=True, check=False)
-        return {row.split("\t")[0] for row in shown.stdout.splitlines() if not row.startswith(":")}
-
-    def missing(self, arguments):
-        """The command that `arguments` call and that is not there; None when it is, or is meant not to be."""
-        plain = [word.decode(errors="replace") for word in arguments if not word.startswith(b"-")]
-        for value_of in (b"--endpoints", b"-w", b"--write-out"):
-            if value_of in arguments[:-1]:
-                value = arguments[arguments.index(value_of) + 1].decode(errors="replace")
-                if value in plain:
-                    plain.remove(value)
-        if not plain:
-            return None
-        if plain[0] not in self.known:
-            return plain[0] if plain[0] in self.recorded else None
-        subs = self.subs[plain[0]]
-        if len(plain) > 1 and subs and plain[1] not in subs:
-            named = any(case.split("-")[0] == plain[1] for case in self.recorded.get(plain[0], ()))
-            return f"{plain[0]} {plain[1]}" if named else None
-        return None
-
-    def needs(self, case):
-        """Why a case cannot be replayed yet; None when it can."""
-        for block in case.blocks:
-            if block.tool == "ctl":
-                lacking = self.missing(block.arguments())
-                if lacking:
-                    return f"command {lacking}"
-            elif block.kind != "bg" and block.tool not in TOOLS and block.tool not in (
-                    "sh", "sleep", "stopserver", "startserver"):
-                return f"program {block.tool}"
-            for text, _ in block.err:
-                suggested = text[2:] if text.startswith("\\t") else None
-                if suggested in self.recorded and suggested not in self.known:
-                    return f"command {suggested}"
-        return None
+def upstream_can_play(case):
+    """The log dumper of 3.7.1 crashes on every WAL."""
+    return not case.differs and all(block.tool != "dump-logs" for block in case.blocks)
 
 
 # --- servers ------------------------------------------------------------------------------------------------------------
@@ -286,7 +248,7 @@ class World:
         self.end(next(child for child in self.children if child.pid == pid))
 
     def ctl(self, key, *arguments):
-        return subprocess.run([os.path.join(BIN, "etcd-ctl"), f"--endpoints={self.url(key)}",
+        return subprocess.run([os.path.join(BIN, TOOLS["ctl"]), f"--endpoints={self.url(key)}",
                                "--command-timeout=60s",
                                "--insecure-skip-tls-verify", *arguments],
                               capture_output=True, env={}, check=True).stdout
@@ -515,9 +477,6 @@ def capture(world, name, pattern, out):
 
 def check(world, case, block):
     code, out, err = execute(world, case, block)
-    missing = re.search(rb"code = Unimplemented desc = unknown (method \w+|service [\w.]+)", err)
-    if missing and not any("Unimplemented" in text for text, _ in block.err):
-        raise Lacking(f"server {missing.group(1).decode()}")
     if code not in block.exit.split("|"):
         raise Mismatch(f"{block.command}: exit {code}, expected {block.exit}\nstdout: {out[-2000:]!r}\nstderr: {err[-2000:]!r}")
     for name, pattern in block.captures:
@@ -578,37 +537,24 @@ def replay(case):
 # --- the suite --------------------------------------------------------------------------------------------------------------
 
 def main():
-    if not os.path.isdir(CASES):
-        print(f"1..1\nok 1 - golden transcripts # SKIP no {CASES}")
+    if ON_UPSTREAM and not os.environ.get("UPSTREAM"):
+        print("1..1\nok 1 - transcripts on upstream # SKIP needs UPSTREAM")
         return 0
-    roots = [CASES, *(os.path.join(os.path.dirname(CASES), name) for name in MORE)]
-    paths = sorted(os.path.join(folder, name) for root in roots for folder, _, names in os.walk(root) for name in names
-                   if name.endswith(".case"))
-    cases = [Case(path) for path in paths if len(sys.argv) == 1 or any(re.search(p, path) for p in sys.argv[1:])]
-    for case in list(cases):
-        called = AGAIN.get(os.path.relpath(case.path, os.path.dirname(CASES)).split(os.sep)[0])
-        if called:
-            cases.append(Case(case.path))
-            cases[-1].called = called
-    commands = Commands()
+    wanted = "|".join(word for word in sys.argv[1:] if word != "--upstream")
+    cases = [case for case in read_cases() if re.search(wanted, f"{case.group}/{case.name}")
+             and (upstream_can_play(case) or not ON_UPSTREAM)]
     print(f"1..{len(cases)}", flush=True)
     failed = 0
     with concurrent.futures.ThreadPoolExecutor(WORKERS) as pool:
-        reasons = [commands.needs(case) for case in cases]
-        results = [pool.submit(replay, case) if reason is None else None for case, reason in zip(cases, reasons)]
-        for number, (case, reason, result) in enumerate(zip(cases, reasons, results), 1):
-            title = f"{number} - {case.group}/{case.name}" + "".join(f" as {name}" for name in case.called.values())
-            wrong = None
+        results = [pool.submit(replay, case) for case in cases]
+        for number, (case, result) in enumerate(zip(cases, results), 1):
+            title = f"{number} - {'upstream: ' * ON_UPSTREAM}{case.group}/{case.name}"
+            title += "".join(f" as {name}" for name in case.called.values())
             try:
-                wrong = result.result() if reason is None else None
-            except Lacking as lacking:
-                reason = str(lacking)
+                wrong = result.result()
             except Exception as error:  # of the runner itself; must not hide the other cases
                 wrong = repr(error)
-            if reason is not None:
-                print(f"ok {title} # SKIP needs {reason}", flush=True)
-                continue
-            for line in (wrong or "").split("\n") if wrong else ():
+            for line in wrong.split("\n") if wrong else ():
                 print(f"# {line}")
             print(f"{'not ok' if wrong else 'ok'} {title}", flush=True)
             failed += wrong is not None
