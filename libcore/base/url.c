@@ -3,10 +3,15 @@
 
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/text.h"
 
+/* `name` consists of lower-case letters. */
 static bool is_scheme(struct bytes s, const char *name)
 {
-    return bytes_eq(s, bytes_str(name));
+    bool same = s.len == strlen(name);
+    for (size_t i = 0; same && i < s.len; i++)
+        same = (s.data[i] | 0x20) == name[i];
+    return same;
 }
 
 static size_t find(struct bytes s, char c)
@@ -35,17 +40,21 @@ static bool split_authority(struct url *u)
     for (size_t i = 0; i < u->port.len; i++) {
         if (u->port.data[i] < '0' || u->port.data[i] > '9') return false;
     }
-    return u->port.len <= 5;
+    return true;
 }
 
 static bool split_scheme(struct url *u, struct bytes *rest)
 {
+    static const char *const SCHEMES[] = {"http", "https", "unix", "unixs"};
     size_t colon = find(*rest, ':');
-    if (colon == rest->len || colon == 0) return false;
-    u->scheme = bytes_of(rest->data, colon);
-    *rest = bytes_of(rest->data + colon + 1, rest->len - colon - 1);
-    u->unix_socket = is_scheme(u->scheme, "unix") || is_scheme(u->scheme, "unixs");
-    return u->unix_socket || is_scheme(u->scheme, "http") || is_scheme(u->scheme, "https");
+    for (size_t i = 0; i < sizeof SCHEMES / sizeof *SCHEMES && colon < rest->len; i++) {
+        if (!is_scheme(bytes_of(rest->data, colon), SCHEMES[i])) continue;
+        u->scheme = bytes_str(SCHEMES[i]);
+        u->unix_socket = SCHEMES[i][0] == 'u';
+        *rest = bytes_of(rest->data + colon + 1, rest->len - colon - 1);
+        return true;
+    }
+    return false;
 }
 
 /* Drops the user name, the query and the fragment, which upstream accepts and does not use. */
@@ -62,6 +71,7 @@ static struct bytes address_and_path(struct bytes rest)
 int url_parse(struct url *out, struct bytes text, struct errmsg *em)
 {
     struct url u = {0};
+    text = text_trim(text);
     struct bytes rest = text;
     int width = (int)(text.len > 512 ? 512 : text.len);
     if (!split_scheme(&u, &rest)) {
@@ -93,4 +103,20 @@ struct bytes url_unix_path(const struct url *u)
     ASSERT(u->unix_socket);
     return u->authority.len == 0 ? u->path
                                  : bytes_of(u->authority.data, u->authority.len + u->path.len);
+}
+
+int url_escape_at(struct bytes text, size_t at)
+{
+    uint64_t value = 0;
+    if (at + 2 >= text.len || text.data[at] != '%') return -1;
+    return text_parse_uint(bytes_of(text.data + at + 1, 2), 16, &value, NULL) < 0 ? -1 : (int)value;
+}
+
+bool url_same(struct bytes a, struct bytes b)
+{
+    struct url x;
+    struct url y;
+    if (url_parse(&x, a, NULL) < 0 || url_parse(&y, b, NULL) < 0) return bytes_eq(a, b);
+    return bytes_eq(x.scheme, y.scheme) && bytes_eq(x.authority, y.authority) &&
+           bytes_eq(x.path, y.path);
 }

@@ -11,7 +11,7 @@
 #include "base/errmsg.h"
 
 struct url {
-    struct bytes scheme;
+    struct bytes scheme; /* in lower case */
     struct bytes
         host; /* without brackets of IPv6; for unix schemes host:port or the path is the file name */
     struct bytes port;      /* decimal digits; empty when absent */
@@ -21,9 +21,19 @@ struct url {
 };
 
 /* Splits `text` and demands what upstream's list flags demand: a scheme of http, https, unix, unixs; for http(s) a
- * port and no path. Blanks around are not taken.
+ * port and no path. White space around it and the case of the scheme do not matter.
  * Errors: E_INVAL with upstream's words in `em` (server-flags.tsv, "each item"). */
 int url_parse(struct url *out, struct bytes text, struct errmsg *em);
+
+/* Checks that upstream can parse `text`. url_parse() accepts more, because our earlier releases
+ * have stored such URLs. Errors: E_INVAL, with the URL and its fault in `em`. */
+int url_check(struct bytes text, struct errmsg *em);
+
+/* Returns whether both URLs have the same scheme, address and path. */
+bool url_same(struct bytes a, struct bytes b);
+
+/* Returns the byte that "%HH" at offset `at` stands for, or -1 if no such escape is there. */
+int url_escape_at(struct bytes text, size_t at);
 
 /* The file name of a unix URL: "unix://a:1" is "a:1", "unix:///x/y" is "/x/y". */
 struct bytes url_unix_path(const struct url *u);

@@ -40,7 +40,7 @@ static bool among(struct bytes url, const struct bytes *list, size_t count, stru
 {
     char mine[RESOLVED_BYTES_MAX], other[RESOLVED_BYTES_MAX];
     for (size_t i = 0; i < count; i++) {
-        if (bytes_eq(url, list[i])) return true;
+        if (url_same(url, list[i])) return true;
     }
     resolve(url, mine, failure);
     for (size_t i = 0; i < count; i++) {

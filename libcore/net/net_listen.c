@@ -29,8 +29,15 @@ int net_address_parse(struct net_address *out, const char *url, struct errmsg *e
         errmsg_set(em, "URL \"%.32s...\" is too long", url);
         return E_INVAL;
     }
-    memcpy(out->place, place.data, place.len);
-    out->place[place.len] = '\0';
+    size_t len = 0;
+    for (size_t i = 0; i < place.len; i++) {
+        /* As in "[fe80::1%25eth0]". A zone without the escape, which we once required, stays. */
+        const bool escaped = !u.unix_socket && url_escape_at(place, i) == '%' &&
+                             place.data[i + 3] != ']';
+        out->place[len++] = (char)place.data[i];
+        if (escaped) i += 2;
+    }
+    out->place[len] = '\0';
     out->unix_socket = u.unix_socket;
     out->tls = u.scheme.data[u.scheme.len - 1] == 's';
     return 0;

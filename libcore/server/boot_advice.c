@@ -4,6 +4,7 @@
 
 #include "base/err.h"
 #include "base/err_kind.h"
+#include "base/url.h"
 #include "convert/convert.h"
 #include "server/boot.h"
 
@@ -111,7 +112,7 @@ static void join_urls(const struct bytes *urls, size_t count, struct errmsg *out
 static bool has_url(const struct member *m, const char *url)
 {
     for (size_t i = 0; i < m->peer_url_count; i++) {
-        if (bytes_eq(m->peer_urls[i], bytes_str(url))) return true;
+        if (url_same(m->peer_urls[i], bytes_str(url))) return true;
     }
     return false;
 }

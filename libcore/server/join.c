@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "base/err.h"
+#include "base/url.h"
 #include "config/cluster.h"
 #include "server/peer_call.h"
 #include "server/role.h"
@@ -47,7 +48,7 @@ static bool same_urls(const struct member *a, const struct member *b)
 {
     bool same = a->peer_url_count == b->peer_url_count;
     for (size_t i = 0; same && i < a->peer_url_count; i++)
-        same = bytes_eq(a->peer_urls[i], b->peer_urls[i]);
+        same = url_same(a->peer_urls[i], b->peer_urls[i]);
     return same;
 }
 

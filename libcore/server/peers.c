@@ -2,9 +2,11 @@
 #include "server/peers.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/url.h"
 #include "node/node_removal.h"
 #include "server/role.h"
 #include "server/server_int.h"
@@ -30,9 +32,13 @@ uint64_t server__timeout_ms(const struct server *s)
 
 void server__url_text(struct bytes url, char out[PEERS_URL_BYTES_MAX])
 {
-    size_t len = url.len < PEERS_URL_BYTES_MAX ? url.len : 0;
-    if (len > 0) memcpy(out, url.data, len);
-    out[len] = '\0';
+    struct url u;
+    out[0] = '\0';
+    if (url_parse(&u, url, NULL) < 0) return;
+    int len = snprintf(out, PEERS_URL_BYTES_MAX, "%.*s://%.*s%.*s", (int)u.scheme.len,
+                       u.scheme.data, (int)u.authority.len, u.authority.data, (int)u.path.len,
+                       u.path.data);
+    if (len < 0 || len >= PEERS_URL_BYTES_MAX) out[0] = '\0';
 }
 
 /* --- from the peer thread to the raft actor --------------------------------------------------- */
@@ -332,6 +338,17 @@ static uint64_t stream_timeout_ms(const struct server *s, int64_t given_ns, cons
     return STREAM_TIMEOUT_MS_MIN;
 }
 
+/* Every request names the sender's URLs, and an upstream member that does not know the sender yet
+ * panics at one that it cannot parse. */
+static size_t announced_urls(const struct config_list *all, const char *out[PEER_URLS_MAX])
+{
+    size_t count = 0;
+    for (size_t i = 0; i < all->count && count < PEER_URLS_MAX; i++) {
+        if (url_check(bytes_str(all->items[i]), NULL) == 0) out[count++] = all->items[i];
+    }
+    return count;
+}
+
 int server__transport_new(struct server *s, const struct peer_handler *handler, struct errmsg *em)
 {
     const struct config *c = s->config;
@@ -342,13 +359,14 @@ int server__transport_new(struct server *s, const struct peer_handler *handler, 
     ASSERT(count <= PEER_LISTENERS_MAX);
     for (size_t i = 0; i < count; i++)
         listeners[i] = (struct peer_listener){bound[i].socket, bound[i].face.accept.tls};
+    const char *urls[PEER_URLS_MAX];
     const struct peer_opts opts = {
         .alloc = s->alloc,
         .log = s->log,
         .id = s->member_id,
         .cluster_id = s->cluster_id,
-        .urls = (const char *const *)c->initial_advertise_peer_urls.items,
-        .url_count = c->initial_advertise_peer_urls.count,
+        .urls = urls,
+        .url_count = announced_urls(&c->initial_advertise_peer_urls, urls),
         .version = RPC_SERVER_VERSION,
         .dial_timeout_ms = DIAL_MS + c->election_timeout,
         .read_timeout_ms = stream_timeout_ms(s, c->raft_read_timeout,

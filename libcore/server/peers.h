@@ -65,7 +65,8 @@ int64_t server__connected_ns(void *arg, uint64_t id);
  * since the monotonic time `since_ns`. Any thread. */
 bool server__in_contact(struct server *s, int64_t since_ns);
 
-/* Writes `url` with a terminating zero; one that is too long becomes "", which fails to dial. */
+/* Writes the scheme and address of a stored `url`, however it is spelled, with a terminating zero.
+ * One that does not parse or is too long becomes "", which fails to dial. */
 void server__url_text(struct bytes url, char out[PEERS_URL_BYTES_MAX]);
 
 /* Returns T, the time limit of a request. */
