@@ -147,11 +147,24 @@ static void respond_hash(struct server *s, struct peer_exchange *x,
     buf_deinit(&body);
 }
 
+/* After a compaction at revision 0, an upstream leader compares the hash of that compaction, and
+ * would raise CORRUPT at the current one. */
+static bool recall_compaction_at_zero(struct server *s, struct mvcc_hash_answer *out)
+{
+    struct mvcc_hash_answer kept[MVCC_HASHES_KEPT];
+    const size_t count = mvcc_hash_remembered(s->mvcc, kept);
+    if (count == 0 || kept[count - 1].hash_rev != 0) return false;
+    *out = kept[count - 1];
+    out->current_rev = mvcc_revision(s->mvcc);
+    return true;
+}
+
 static void compute_hash(void *arg)
 {
     struct hash_query *q = arg;
     struct mvcc_hash_answer answer;
-    int rc = server__hash_kv(q->s, q->revision, &answer);
+    const bool recalled = q->revision == 0 && recall_compaction_at_zero(q->s, &answer);
+    int rc = recalled ? 0 : server__hash_kv(q->s, q->revision, &answer);
     const char *text = rc == E_COMPACTED    ? "mvcc: required revision has been compacted"
                        : rc == E_FUTURE_REV ? "mvcc: required revision is a future revision"
                                             : err_text(rc);

@@ -45,6 +45,9 @@ def routes(folder):
     expect(json.loads(ask(member, "GET", "/members/hashkv", b'{"revision":2}')[1]),
            {"header": {"revision": 3}, "hash": member.hash_kv(2)[0], "compact_revision": -1,
             "hash_revision": 2})
+    member.ctl("compaction", "--physical", "0")
+    recalled = json.loads(ask(member, "GET", "/members/hashkv", b"{}")[1])
+    expect((recalled["compact_revision"], recalled.get("hash_revision", 0)), (-1, 0))
     expect(one(ask(member, "POST", "/leases", message((1, lease)))[1], 3), 1000)
     left = ask(member, "POST", "/leases/internal", message((1, message((1, lease), (2, True)))))[1]
     expect((one(one(left, 1), 4), one(one(left, 1), 5)), (1000, b"b"))

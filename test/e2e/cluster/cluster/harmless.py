@@ -1,0 +1,155 @@
+"""Rows of doc/differences.md, and rules of the lockstep comparison, that touch replicated state or
+files. Each case takes upstream through the code that later reads the difference."""
+import os
+import subprocess
+
+from cluster import Cluster, upstream
+from harness import BIN, expect, until
+from raw import KV, MAINTENANCE, Raw, message, one, op_delete, op_put, txn
+from recovery import LAX
+from rows import rows_of
+
+ACTIVATE, UNKNOWN_ALARM = 1, 7
+
+
+def call(member, path, body=b""):
+    with Raw(member.endpoint) as raw:
+        return raw.call(path, body).body
+
+
+def comparable_rows(member):
+    """The index and term of the last commit are the only rows that depend on the moment."""
+    tables = rows_of(member)
+    for key in (b"consistent_index", b"term"):
+        del tables["meta"][key]
+    return tables
+
+
+def every_table_and_the_whole_hash_are_equal(folder):
+    """The lockstep comparison masks Hash, since its two servers have different members."""
+    cluster = Cluster(folder, LAX, "--bcrypt-cost=4", "--feature-gates=LeaseCheckpoint=true",
+                      programs=[upstream(), None]).start()
+    for member in cluster.members:
+        cluster.make_leader(member)
+        lease = member.insist("lease", "grant", "5000").split()[1]
+        member.insist("put", member.name, "leased", f"--lease={lease}")
+        member.insist("lease", "keep-alive", "--once", lease)
+        member.insist("user", "add", f"{member.name}:secret")
+        member.insist("user", "add", f"{member.name}-cn", "--no-password")
+        member.insist("role", "add", member.name)
+        member.insist("role", "grant-permission", member.name, "readwrite", "a", "--from-key")
+        member.insist("user", "grant-role", member.name, member.name)
+        call(member, MAINTENANCE + "Alarm", message((1, ACTIVATE), (2, member.id),
+                                                    (3, UNKNOWN_ALARM)))
+        learner = cluster.add(learner=True)
+        cluster.members.remove(learner)
+        member.insist("member", "remove", learner.hex_id)
+        member.insist("compaction", "--physical", str(member.status()["header"]["revision"]))
+    seen = []
+
+    def equal():
+        seen[:] = [comparable_rows(member) for member in cluster.members]
+        return seen[0] == seen[1]
+    try:
+        until(equal, "equal tables")
+    finally:
+        for table in seen[0].keys() | seen[1].keys():
+            expect(seen[1].get(table), seen[0].get(table), table)
+    theirs, ours = (one(call(member, MAINTENANCE + "Hash"), 2) for member in cluster.members)
+    expect(ours, theirs, "Hash")
+
+
+def a_compaction_at_zero_raises_no_alarm(folder, variable):
+    cluster = Cluster(folder, programs=[upstream(variable), None])
+    theirs, ours = cluster.members
+    theirs.flags += ("--corrupt-check-time=200ms",) if variable == "ETCD_PEER" else (
+        "--experimental-corrupt-check-time=200ms",)
+    cluster.start().make_leader(ours)
+    ours.insist("put", "a", "1")
+    ours.insist("compaction", "--physical", "0")
+    until(lambda: "finished scheduled compaction" in theirs.log(), "upstream's compaction")
+    cluster.make_leader(theirs)
+    checks = theirs.log().count("finished peer corruption check")
+    until(lambda: theirs.log().count("finished peer corruption check") > checks + 1, "two checks")
+    expect(ours.insist("alarm", "list"), "")
+
+
+def to_upstream(member, program):
+    subprocess.run([os.path.join(BIN, "etcd-utl"), "migrate", "--to-storage=bbolt",
+                    f"--data-dir={member.data}"], check=True, capture_output=True)
+    member.program = program
+    return member.start()
+
+
+def a_put_that_only_we_keep_goes_to_upstream(folder):
+    """Upstream loses a put after a deletion in one txn, if it compacts at that revision."""
+    cluster = Cluster(folder, programs=[upstream(), None]).start()
+    theirs, ours = cluster.members
+    theirs.insist("put", "k", "old")
+    call(theirs, KV + "Txn", txn([], [op_delete("a", b"\0"), op_put("k", "new")]))
+    ours.insist("compaction", "--physical", "3")
+    ours.stop()
+    to_upstream(ours, upstream())
+    expect(ours.insist("get", "k"), "k\nnew\n")
+    ours.insist("put", "after", "1")
+    ours.insist("compaction", "--physical", "4")
+    ours.insist("defrag")
+    ours.stop()
+    expect(ours.start().insist("get", "k"), "k\nnew\n")
+
+
+def upstream_starts_on_what_a_kill_leaves(folder):
+    """We write the commit index late, and keep files that upstream does not know."""
+    member = Cluster(folder, "--snapshot-count=5", "--backend-batch-limit=1", size=1).start()[0]
+    for number in range(12):
+        member.ctl("put", "a", str(number))
+    member.kill()
+    for name in ("snap/snap.tmp", "snap/db.broken", "wal/0000000000000000-0.wal.broken.1"):
+        with open(os.path.join(member.data, "member", name), "wb") as left:
+            left.write(b"left over")
+    member.env["ETCD_VERIFY"] = "all"
+    to_upstream(member, upstream())
+    expect(member.insist("get", "a"), "a\n11\n")
+    member.insist("put", "a", "upstream")
+    member.stop()
+    member.program = os.path.join(BIN, "etcd-server")
+    expect(member.start().insist("get", "a"), "a\nupstream\n")
+
+
+def founders_disagree_on_blanks_around_a_name(folder):
+    """Each founder writes the first entries itself, and we trim the names in them."""
+    cluster = Cluster(folder, programs=[upstream(), None])
+    for member in cluster.members:
+        member.initial_cluster = cluster.initial_cluster().replace(",", ", ")
+    theirs, ours = cluster.start().members
+    theirs.stop()
+    theirs.start().insist("put", "a", "1")
+    ours.insist("get", "a")
+    expect(rows_of(ours)["members"], rows_of(theirs)["members"])
+
+
+def upstream_stores_a_hash_that_it_cannot_verify(folder):
+    cluster = Cluster(folder, programs=[upstream(), None])
+    theirs, ours = cluster.members
+    ours.flags += ("--auth-password-hash=argon2id",)
+    cluster.start()
+    ours.insist("user", "add", "root:secret")
+    ours.insist("user", "grant-role", "root", "root")
+    ours.insist("auth", "enable")
+    theirs.stop()
+    refused = theirs.start().ctl("--command-timeout=60s", "--user=root:secret", "get", "a",
+                                 check=False)
+    expect("authentication failed" in refused.stderr, True, refused.stderr)
+    ours.insist("--user=root:secret", "auth", "disable")
+    theirs.insist("get", "a")
+    expect(rows_of(theirs)["authUsers"], rows_of(ours)["authUsers"])
+
+
+def register(tap):
+    for case in (every_table_and_the_whole_hash_are_equal, a_put_that_only_we_keep_goes_to_upstream,
+                 upstream_starts_on_what_a_kill_leaves, founders_disagree_on_blanks_around_a_name,
+                 upstream_stores_a_hash_that_it_cannot_verify):
+        tap.long_case("harmless: " + case.__name__.replace("_", " "), case)
+    for variable, version in (("ETCD_PEER", "3.7"), ("ETCD_36", "3.6")):
+        tap.long_case(f"harmless: beside {version}, a compaction at zero raises no alarm",
+                      a_compaction_at_zero_raises_no_alarm, variable)
