@@ -31,6 +31,7 @@ static const struct {
     {"raft-lag", "a-member-lags-behind"},
     {"history", "members-have-diverged"},
     {"hashes", "the-members-data-differs"},
+    {"auth-revision", "the-auth-revisions-differ"},
     {"alarms", "an-alarm-is-active"},
     {"condition", "a-member-has-stepped-aside"},
     {"quota", "the-quota-is-full"},
@@ -183,7 +184,7 @@ const struct cli_command ctl_doctor_command = {
     .name = "doctor",
     .brief = "Check a cluster and suggest the next steps",
     .details = "Check all members of a cluster: reachability, leader, versions, raft lag, lineage, "
-               "hashes, "
+               "hashes, auth revisions, "
                "alarms, each member's condition, quota, reclaimable space, WAL sync latency, peer "
                "URLs and latency, and certificates. Each problem comes with its next step, and its "
                "entry in the manual, which is installed in "

@@ -555,6 +555,7 @@ void doctor_examine(struct doctor *d)
                   {"raft-lag", check_lag, true},
                   {"history", exam_history, true},
                   {"hashes", exam_hashes, true},
+                  {"auth-revision", exam_auth_revisions, true},
                   {"alarms", check_alarms, true},
                   {"condition", check_condition, true},
                   {"quota", check_quota, true},

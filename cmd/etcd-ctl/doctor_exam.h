@@ -25,6 +25,8 @@ const struct probe *exam_next_up(const struct exam *x, size_t *i);
 /* Returns the name of the member `id`, or words for an unknown one. */
 const char *exam_name_of(const struct exam *x, uint64_t id);
 
+/* doctor_auth.c */
+void exam_auth_revisions(struct exam *x);
 /* doctor_data.c */
 void exam_hashes(struct exam *x);
 /* doctor_history.c */

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/err.h"
+#include "base/url.h"
 #include "doctor_exam.h"
 #include "net/blocking.h"
 #include "os/heap.h"
@@ -90,6 +91,22 @@ static void judge_url(struct exam *x, const struct probe *p, const char *url, bo
     }
 }
 
+/* Covers members that are down or have never started too. */
+static void judge_spelling(struct exam *x, const Etcdserverpb__MemberListResponse *list)
+{
+    for (size_t i = 0; i < list->n_members; i++) {
+        const Etcdserverpb__Member *m = list->members[i];
+        for (size_t k = 0; k < m->n_peerurls; k++) {
+            struct errmsg why;
+            if (url_check(bytes_str(m->peerurls[k]), &why) == 0) continue;
+            exam_find(x, DOCTOR_WARNING, NULL,
+                      "correct it with `member update ID --peer-urls URL`, and in the settings",
+                      "upstream's members would panic at a peer URL of member %" PRIx64 ": %s",
+                      m->id, why.text);
+        }
+    }
+}
+
 void exam_peer_urls(struct exam *x)
 {
     struct tries t = {.members = {NULL}};
@@ -106,6 +123,7 @@ void exam_peer_urls(struct exam *x)
             if (list->members[k]->id == p->id) t.members[i] = list->members[k];
         }
     }
+    judge_spelling(x, list);
     survey_each(x->s, try_member, &t);
     const bool shut_out = is_shut_out(x, &t);
     for (size_t i = 0; i < x->s->count; i++) {

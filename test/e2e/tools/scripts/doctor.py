@@ -11,16 +11,16 @@ import time
 import types
 import urllib.request
 
-from cluster import QUICK_ELECTIONS, Cluster, upstream
+from cluster import EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster, release, upstream
 from harness import BIN, DEADLINE_S, Member, expect, expect_in, until
 from pki import Authority
 from ports import free_port
 from raw import varint
 from relay import Relay
 
-CHECKS = ["reachability", "leader", "versions", "raft-lag", "history", "hashes", "alarms",
-          "condition", "quota", "reclaimable", "sync-latency", "peer-urls", "peer-latency",
-          "certificates"]
+CHECKS = ["reachability", "leader", "versions", "raft-lag", "history", "hashes", "auth-revision",
+          "alarms", "condition", "quota", "reclaimable", "sync-latency", "peer-urls",
+          "peer-latency", "certificates"]
 EXIT_CODES = {"healthy": 0, "warnings": 1, "broken": 2}
 ANY_DISK = "--max-sync-latency=1h"
 ANY_LINK = "--max-peer-latency=1h"
@@ -436,6 +436,70 @@ def a_failed_read_is_no_difference(folder):
     expect([f for f in findings if f["check"] == "hashes" and f["severity"] == "broken"], [])
 
 
+def auth_revisions_differ(folder):
+    """The relay changes one member's revision in its metrics: for good, or in the first response,
+    as a change of users between two responses would."""
+    def showing(revision, times=-1):
+        left = [times]
+
+        def change(data):
+            metric = b"\netcd_debugging_auth_revision "
+            if metric not in data or left[0] == 0:
+                return data
+            left[0] -= 1
+            return re.sub(metric + rb"\d", metric + b"%d" % revision, data)
+        relay = Relay(cluster[2], on_response=change)
+        return f"{cluster[0].endpoint},{cluster[1].endpoint},{relay.endpoint}"
+    cluster = Cluster(folder, *QUICK_ELECTIONS).start()
+    expect_problems(showing(0), ["warning auth-revision m3"], saying="restart it")
+    cluster[0].insist("role", "add", "a")
+    cluster[0].insist("role", "add", "b")
+    expect_problems(showing(2), ["broken auth-revision m3"], saying="revision 2 where m2 has 3")
+    expect([f["severity"] for f in doctor(showing(2, times=1)) if f["check"] == "auth-revision"],
+           ["ok"])
+
+
+def the_cures_for_an_auth_revision(folder, restarts):
+    """The snapshots of version 0.3.0 lack the revision until the first user is added."""
+    cluster = Cluster(folder, LAX, *EARLY_SNAPSHOTS, "--bcrypt-cost=4",
+                      programs=[release("0.3.0")] * 2).start()
+    first = cluster[0]
+    first.insist("import", "--escape", "--batch=1",
+                 input="".join(f"{i}\tv\n" for i in range(SNAPSHOT_LAG)))
+    third = cluster.add(program=upstream()).start()
+    expect_problems(first.endpoint, ["warning auth-revision m3"], saying="restart it")
+    if restarts:
+        third.stop()
+        third.start()
+    first.insist("user", "add", "root:secret")
+    first.insist("user", "grant-role", "root", "root")
+    first.insist("auth", "enable")
+    root = "--user=root:secret"
+    if not restarts:
+        expect_problems(first.endpoint, ["broken auth-revision m3"], root, saying="replace")
+        third.insist(root, "put", "only", "here")
+        expect(first.insist(root, "get", "only"), "", "the write is missing on the others")
+        third.insist(root, "snapshot", "save", os.path.join(folder, "third.db"))
+        first.insist(root, "member", "remove", third.hex_id)
+        third.kill()
+        cluster.members.remove(third)
+        third = cluster.new_member(program=upstream())
+        third.state = "existing"
+        first.insist(root, "member", "add", third.name, f"--peer-urls={third.peer_url}")
+        third.start()
+    third.insist(root, "put", "after", "the cure")
+    expect(first.insist(root, "get", "after"), "after\nthe cure\n")
+    expect_problems(first.endpoint, [], root)
+
+
+def a_peer_url_that_upstream_cannot_parse(folder):
+    member = Cluster(folder, size=1).start()[0]
+    url = member.peer_url.encode()
+    relay = Relay(member, on_response=lambda data: data.replace(url, url.replace(b"//", b"u@")))
+    expect_in('missing "//" after the scheme', " ".join(
+        f["message"] for f in doctor(relay.endpoint) if f["severity"] == "warning"))
+
+
 def add(tap):
     for name, run in (("members and their data", members_and_their_data),
                       ("a partitioned member lags", a_partitioned_member_lags),
@@ -460,6 +524,11 @@ def add(tap):
     tap.long_case("doctor, upstream: no false verdict under load", no_false_verdict_under_load,
                   [None, "ETCD_PEER", "ETCD_36"], 100)
     tap.case("doctor: a failed read is no difference", a_failed_read_is_no_difference)
+    tap.case("doctor: auth revisions differ", auth_revisions_differ)
+    for restarts, cure in ((True, "a restart"), (False, "a replacement")):
+        tap.long_case(f"doctor, upstream: {cure} cures an auth revision",
+                      the_cures_for_an_auth_revision, restarts)
+    tap.case("doctor: a peer URL that upstream cannot parse", a_peer_url_that_upstream_cannot_parse)
     tap.case("doctor: a member has moved", a_member_has_moved)
     tap.case("doctor: a full disk is not a full quota", a_full_disk_is_not_a_full_quota)
     tap.case("doctor: a slow link is read from the metrics", a_slow_link_is_read_from_the_metrics)
